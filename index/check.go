@@ -14,7 +14,7 @@ func (q *Queue) Check() []error {
 	for i, c := range q.chunks {
 		if i > 0 {
 			before := q.chunks[i-1]
-			k.hold(before.number < c.number, "chunk %d behind chunk %d", c.number, before.number)
+			k.hold(before.number < c.number || q.inserted != nil, "chunk %d behind chunk %d", c.number, before.number)
 			k.hold(before.last < c.base, "chunk %d begins at %d, chunk %d ends at %d", c.number, c.base, before.number, before.last)
 		}
 		k.hold(c != q.open || i == len(q.chunks)-1, "open chunk %d is not the last", c.number)
@@ -160,7 +160,7 @@ func (k *checker) deadlines(q *Queue, c *chunk) {
 	k.hold(c.due <= ready && x.due <= ready, "least deadline of the ready is %d, noted %d, of the queue %d", ready, c.due, x.due)
 	for slot, at := range p.deadlines()[:c.n] {
 		k.hold(at >= 0 && at < noDeadline, "slot %d: deadline %d", slot, at)
-		missed := at != 0 && at <= x.at && c.position(slot) < x.searchedTo && testBit(p.ready, slot)
+		missed := at != 0 && at <= x.at && c.lsn(slot) < x.searchedTo && testBit(p.ready, slot)
 		k.hold(!missed, "slot %d: deadline %d was missed at %d", slot, at, x.at)
 	}
 }

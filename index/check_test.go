@@ -38,7 +38,7 @@ func TestCheckReportsEveryFault(t *testing.T) {
 		"queue due late":    {func(q *Queue) { q.expiry.due = noDeadline }, "least deadline of the ready"},
 		"least too high":    {func(q *Queue) { q.chunks[1].leastDeadline++ }, "least deadline is"},
 		"no deadlines":      {func(q *Queue) { q.expiry = nil }, "knows of none"},
-		"swept too far":     {func(q *Queue) { q.expiry.searchedTo, q.expiry.at = q.chunks[2].position(0), 9000 }, "was missed"},
+		"swept too far":     {func(q *Queue) { q.expiry.searchedTo, q.expiry.at = q.chunks[2].base, 9000 }, "was missed"},
 		"negative deadline": {func(q *Queue) { q.chunks[1].page.optional.deadlines[0] = -1 }, "deadline -1"},
 		"fewer deadlines":   {func(q *Queue) { q.chunks[1].page.optional.deadlines = make([]int64, 9) }, "9 deadlines"},
 		"fewer returns":     {func(q *Queue) { q.chunks[1].page.optional.returns = make([]uint32, 9) }, "9 counts of returns"},

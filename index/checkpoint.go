@@ -104,12 +104,8 @@ func (c *Checkpoint) Queue(q *Queue) {
 		q.pageOutIdle()
 		return
 	}
-	if o := q.open; o != nil && o.live == 0 {
-		// Nothing to store, and an idle queue should not keep a page.
-		q.chunks = q.chunks[:len(q.chunks)-1]
-		q.forget(o)
-		q.rewind()
-	}
+	q.dropEmptyOpen() // nothing to store, and an idle queue should not keep a page
+	q.forgetInserts()
 	chunks := len(c.chunks)
 	for _, chunk := range q.resident {
 		if chunk.page != nil && chunk.unsaved(committed) {

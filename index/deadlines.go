@@ -1,15 +1,19 @@
 package index
 
-import "math/bits"
+import (
+	"math/bits"
+
+	"github.com/millrace-mq/millrace/segment"
+)
 
 // expiry is the state of deadlines in a queue that has had any.
 //
-// Invariants: no ready entry has a deadline below due, and none before swept has one
+// Invariants: no ready entry has a deadline below due, and none before searchedTo has one
 // that is not after at.
 type expiry struct {
-	due        int64    // noDeadline = no ready entry has one
-	searchedTo Position // where the last call of Due ended
-	at         int64    // its now
+	due        int64       // noDeadline = no ready entry has one
+	searchedTo segment.LSN // where the last call of Due ended
+	at         int64       // its now
 }
 
 // NextDeadline returns a time before which Due has nothing: the least deadline of the ready entries. It may be too
@@ -35,7 +39,7 @@ func (q *Queue) Due(now int64) (e Entry, ok bool) {
 	if now != x.at {
 		x.searchedTo, x.at = 0, now
 	}
-	for i := q.indexOf(uint64(x.searchedTo) >> chunkShift); i < len(q.chunks); i++ {
+	for i := q.firstReaching(x.searchedTo); i < len(q.chunks); i++ {
 		c := q.chunks[i]
 		if c.ready == 0 || c.due > now {
 			continue
@@ -44,7 +48,7 @@ func (q *Queue) Due(now int64) (e Entry, ok bool) {
 			return e, false
 		}
 		if slot, ok := c.dueFrom(x.searchedTo, now); ok {
-			x.searchedTo = c.position(slot) + 1
+			x.searchedTo = c.lsn(slot)
 			q.take(&e, c, slot)
 			return e, true
 		}
@@ -63,15 +67,13 @@ func (q *Queue) Due(now int64) (e Entry, ok bool) {
 }
 
 // dueFrom returns the first ready slot of a loaded chunk whose deadline is not after
-// now, and whose position is not before from.
-func (c *chunk) dueFrom(from Position, now int64) (int, bool) {
-	deadlines, first := c.page.deadlines(), 0
+// now, and whose LSN is not before from.
+func (c *chunk) dueFrom(from segment.LSN, now int64) (int, bool) {
+	deadlines := c.page.deadlines()
 	if deadlines == nil {
 		return 0, false
 	}
-	if begin := c.position(0); from > begin {
-		first = int(from - begin)
-	}
+	first := c.search(from)
 	for w := first >> 6; w < len(c.page.ready); w++ {
 		rest := c.page.ready[w] & rangeMask(w, first, chunkSlots)
 		for ; rest != 0; rest &= rest - 1 {
@@ -113,7 +115,7 @@ func (q *Queue) noteDeadline(c *chunk, slot int, deadline int64) {
 	}
 	c.due = min(c.due, deadline)
 	q.expiry.due = min(q.expiry.due, deadline)
-	q.expiry.searchedTo = min(q.expiry.searchedTo, c.position(slot))
+	q.expiry.searchedTo = min(q.expiry.searchedTo, c.base+segment.LSN(slot)) // the slot's LSN is no lower
 }
 
 // tightenDeadlines makes the least deadlines of a loaded chunk exact. They are lower bounds

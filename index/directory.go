@@ -7,8 +7,11 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// indexOf returns the index of the first chunk whose number is at least number.
+// indexOf returns the index of the chunk with a number. If there is none, it is that of another chunk or their count.
 func (q *Queue) indexOf(number uint64) int {
+	if q.inserted != nil { // consumers are at the front, and locate remembers its last chunk
+		return max(0, slices.IndexFunc(q.chunks, func(c *chunk) bool { return c.number == number }))
+	}
 	if len(q.chunks) == 0 || number <= q.chunks[0].number {
 		return 0
 	}
@@ -42,6 +45,15 @@ func (q *Queue) drop(c *chunk) {
 		q.chunks = slices.Delete(q.chunks, i, i+1)
 	}
 	q.forget(c)
+}
+
+// dropEmptyOpen takes the open chunk out of the queue if all its entries are settled.
+func (q *Queue) dropEmptyOpen() {
+	if o := q.open; o != nil && o.live == 0 {
+		q.chunks = q.chunks[:len(q.chunks)-1]
+		q.forget(o)
+		q.rewind()
+	}
 }
 
 // forget settles the remaining entries of a chunk and notes its keys for deletion. The caller takes it out of chunks and

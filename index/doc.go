@@ -72,7 +72,7 @@
 // Entries live in chunks of up to 4096. A position is a chunk's number times 4096 plus the slot. Numbers grow and are
 // never used twice, so a position held by a consumer names its entry for ever; they need not be dense. A chunk ends
 // early when its LSNs span more than 32 bits, when the queue runs empty, and when the queue is loaded. So the stored
-// entries of a sealed chunk never change.
+// entries of a sealed chunk never change. Insert replaces the chunks that get entries: see insert.go.
 //
 // Of each chunk a small struct (its directory entry: range of LSNs, counts, bytes) is always resident. Its page (entries
 // and bitmaps) is resident while it has changes that no checkpoint has stored. So are the pages of the open chunk, the

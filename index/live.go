@@ -97,3 +97,46 @@ func (q *Queue) Held(dst []segment.LSN) ([]segment.LSN, bool) {
 	}
 	return dst, true
 }
+
+// Runs reports ranges of LSNs that cover the ready entries, or with inFlight all live ones, in ascending order and until report returns
+// false. A range covers no other entry that was ever pushed. Up to the LSN exactTo it covers no other number at all: that is for inserted
+// entries. Only chunks with gaps are read. Runs returns whether it came to the end.
+func (q *Queue) Runs(inFlight bool, exactTo segment.LSN, report func(segment.Range) bool) bool {
+	for _, c := range q.chunks {
+		n := c.ready
+		if inFlight {
+			n = c.live
+		}
+		switch {
+		case n == 0:
+		case n == c.n && (c.base > exactTo || c.last-c.base == segment.LSN(n-1)):
+			if !report(segment.Range{From: c.base, To: c.last}) {
+				return false
+			}
+		case !q.touch(c) || !c.runs(inFlight, exactTo, report):
+			return false
+		}
+	}
+	return true
+}
+
+// runs is Runs for a loaded chunk that has some such entries.
+func (c *chunk) runs(inFlight bool, exactTo segment.LSN, report func(segment.Range) bool) bool {
+	chosen := c.page.ready
+	if inFlight {
+		chosen = c.page.live
+	}
+	var run segment.Range
+	for slot := range int(c.n) {
+		switch lsn := c.lsn(slot); {
+		case !testBit(chosen, slot):
+		case run.From != 0 && (lsn == run.To+1 || run.To > exactTo && testBit(chosen, slot-1)):
+			run.To = lsn
+		case run.From != 0 && !report(run):
+			return false
+		default:
+			run = segment.Range{From: lsn, To: lsn}
+		}
+	}
+	return report(run)
+}

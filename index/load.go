@@ -1,9 +1,11 @@
 package index
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -51,6 +53,43 @@ func (s *Store) LoadLevels(id segment.QueueID) (map[byte]*Queue, error) {
 	return queues, nil
 }
 
+// LoadEmptyQueues returns the queues that have one level and no entry, as most of very many do, in one pass. It leaves all others
+// to LoadLevels, and to tell of faults too.
+func (s *Store) LoadEmptyQueues() map[segment.QueueID]*Queue {
+	queues := make(map[segment.QueueID]*Queue)
+	for from, end := []byte{prefixQueue}, []byte{prefixQueue + 1}; ; {
+		err := s.scanRange(from, end, func(key, value []byte) error {
+			k, ok := parseQueueKey(key)
+			if !ok {
+				return corruptf("key %x", key)
+			}
+			if k.kind == kindMeta && k.id.level == 0 { // the keys of its chunks would have come before
+				payload, err := openValue(key, value)
+				if err != nil {
+					return err
+				}
+				if m, err := decodeMeta(key, payload); err == nil && m.chunks|m.live|m.liveBytes == 0 {
+					queues[k.id.queue] = s.queueOf(k.id, m)
+					return nil
+				}
+			}
+			delete(queues, k.id.queue)
+			from = keyAfter(appendQueuePrefix(nil, k.id.queue))
+			return errStop
+		})
+		if err == nil {
+			return queues
+		} else if !errors.Is(err, errStop) {
+			return nil
+		}
+	}
+}
+
+// queueOf makes a queue of its meta value, as yet without chunks.
+func (s *Store) queueOf(id levelID, m meta) *Queue {
+	return &Queue{store: s, id: id.queue, level: id.level, next: m.next, last: m.last, horizon: m.horizon, redeliveredTo: m.redeliveredTo}
+}
+
 // levels returns the levels of which the view has keys, in order. It seeks from
 // level to level, over the keys of each.
 func (s *Store) levels(id segment.QueueID) (levels []byte, err error) {
@@ -91,10 +130,7 @@ func (s *Store) loadQueue(id levelID) (*Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	q := &Queue{
-		store: s, id: id.queue, level: id.level, next: m.next,
-		last: m.last, horizon: m.horizon, redeliveredTo: m.redeliveredTo,
-	}
+	q := s.queueOf(id, m)
 	prefix := append(appendLevelPrefix(nil, id), byte(kindDirectory))
 	err = s.scan(prefix, func(key, value []byte) error {
 		k, ok := parseQueueKey(key)
@@ -118,8 +154,25 @@ func (s *Store) loadQueue(id levelID) (*Queue, error) {
 		return nil, corruptf("meta says %d chunks, %d entries, %d bytes; directory %d, %d, %d",
 			m.chunks, m.live, m.liveBytes, len(q.chunks), q.live, q.liveBytes)
 	}
+	if err := q.orderChunks(); err != nil {
+		return nil, err
+	}
 	q.rewind()
 	return q, nil
+}
+
+// orderChunks puts chunks that were read in the order of their numbers into that of their LSNs.
+func (q *Queue) orderChunks() error {
+	slices.SortFunc(q.chunks, func(a, b *chunk) int { return cmp.Compare(a.base, b.base) })
+	for i := 1; i < len(q.chunks); i++ {
+		if c := q.chunks[i]; q.chunks[i-1].last >= c.base {
+			return corruptf("chunk %d: LSN %d is not above the chunk before", c.number, c.base)
+		}
+	}
+	if !q.numbersAscend() {
+		q.inserted = &inserted{}
+	}
+	return nil
 }
 
 func (s *Store) loadMeta(id levelID) (m meta, err error) {
@@ -138,9 +191,6 @@ func (s *Store) loadMeta(id levelID) (m meta, err error) {
 func (q *Queue) adopt(c *chunk, key []byte) error {
 	if c.number == 0 || c.number >= q.next || c.last > q.last {
 		return corruptf("key %x: chunk %d up to LSN %d is ahead of the queue", key, c.number, c.last)
-	}
-	if n := len(q.chunks); n > 0 && q.chunks[n-1].last >= c.base {
-		return corruptf("key %x: LSN %d is not above the chunk before", key, c.base)
 	}
 	q.chunks = append(q.chunks, c)
 	q.live += int(c.live)

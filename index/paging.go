@@ -76,7 +76,8 @@ func (q *Queue) Retry() bool {
 func (q *Queue) postpone(p Position, requeue bool) bool {
 	number := uint64(p) >> chunkShift
 	i := q.indexOf(number)
-	if q.readFailure == nil || i == len(q.chunks) || q.chunks[i].number != number || q.chunks[i].loaded() {
+	_, moved := q.movedTo(p)
+	if q.readFailure == nil || !moved && (i == len(q.chunks) || q.chunks[i].number != number || q.chunks[i].loaded()) {
 		return false
 	}
 	q.readFailure.postponed = append(q.readFailure.postponed, postponed{p, requeue})

@@ -7,9 +7,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Position is the ordinal of an entry within its queue: it grows from entry to
-// entry, is never used twice while the store is open, and is not dense. 0 names
-// no entry.
+// Position names an entry within its queue. It grows from one pushed entry to the next, is never used twice while the store is open,
+// and is not dense. 0 names no entry.
 type Position uint64
 
 // Item describes a message for Push.
@@ -36,7 +35,7 @@ type Entry struct {
 // the lock of its owner guards it, also while Checkpoint.Queue copies it.
 //
 // Invariants, which Check verifies:
-//   - chunks are ordered by number and by LSN; the open chunk, if any, is the last
+//   - chunks are ordered by LSN, and by number unless some were inserted; the open chunk, if any, is the last
 //   - no entry before the cursor is ready; a nil cursor means that nothing is
 //     ready and no chunk is open
 //   - resident lists every chunk that has a page, once
@@ -60,7 +59,8 @@ type Queue struct {
 	live, ready           int
 	liveBytes, readyBytes int64
 
-	expiry *expiry // nil = there were no deadlines
+	expiry   *expiry   // nil = there were no deadlines
+	inserted *inserted // nil = chunks are ordered by number, and each entry has one position
 
 	last          segment.LSN // last pushed
 	horizon       segment.LSN
@@ -346,7 +346,7 @@ func (q *Queue) Requeue(p Position) {
 	q.ready++
 	q.readyBytes += size
 	q.dirty = true
-	if w := uint16(slot >> 6); q.cursor == nil || c.number < q.cursor.number || c == q.cursor && w < q.cursorWord {
+	if w := uint16(slot >> 6); q.cursor == nil || c.base < q.cursor.base || c == q.cursor && w < q.cursorWord {
 		q.cursor, q.cursorWord = c, w
 	}
 	if deadlines := c.page.deadlines(); deadlines != nil {
@@ -389,6 +389,10 @@ func (q *Queue) locate(p Position) (*chunk, int) {
 	number, slot := uint64(p)>>chunkShift, int(p&chunkMask)
 	c := q.recent
 	if c == nil || c.number != number {
+		if lsn, moved := q.movedTo(p); moved {
+			now, _ := q.Find(lsn)
+			return q.locate(now)
+		}
 		i := q.indexOf(number)
 		if i == len(q.chunks) || q.chunks[i].number != number {
 			return nil, 0

@@ -75,5 +75,5 @@ func (q *Queue) retime(c *chunk, lsns []segment.LSN, deadlines []int64) {
 		q.expiry = &expiry{due: noDeadline}
 	}
 	q.expiry.due = min(q.expiry.due, c.due)
-	q.expiry.searchedTo = min(q.expiry.searchedTo, c.position(0))
+	q.expiry.searchedTo = min(q.expiry.searchedTo, c.base)
 }

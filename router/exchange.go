@@ -83,7 +83,7 @@ type exchange[Q comparable] struct {
 	alternate string // in effect; empty for none
 	bindings  map[identity]*binding[Q]
 	matcher   matcher[Q]
-	chooses   bool // among its bindings: see choosesTargets
+	chooses   bool // among its bindings: see Exchange.Chooses
 	live      int  // bindings whose destination is there; right for auto-delete exchanges only
 }
 

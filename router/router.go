@@ -51,7 +51,7 @@ func New[Q comparable]() *Router[Q] {
 }
 
 func (r *Router[Q]) install(e Exchange, m matcher[Q]) {
-	x := &exchange[Q]{declared: e, bindings: make(map[identity]*binding[Q]), matcher: m, chooses: choosesTargets(&e)}
+	x := &exchange[Q]{declared: e, bindings: make(map[identity]*binding[Q]), matcher: m, chooses: e.Chooses()}
 	x.self = target[Q]{id: r.ids.take(), exchange: x}
 	x.resolveAlternate()
 	r.exchanges[e.Name] = x

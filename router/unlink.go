@@ -32,9 +32,9 @@ func (r *Router[Q]) unlinkExchange(x *exchange[Q]) {
 	r.unlink(&x.vertex)
 }
 
-// choosesTargets reports whether an exchange sends a message to some of its bindings that could take it: they must not be
+// Chooses reports whether an exchange sends a message to some of its bindings that could take it: they must not be
 // unlinked ones.
-func choosesTargets(e *Exchange) bool {
+func (e *Exchange) Chooses() bool {
 	switch routesAs(e.Type, e.Arguments) {
 	case Direct, Fanout, Topic, Headers, FederationUpstream, RecentHistory:
 		return false

@@ -236,12 +236,14 @@ func canonical(table map[string]any) string {
 	if len(table) == 0 {
 		return ""
 	}
-	return string(appendTable(nil, table))
+	return string(appendTable(make([]byte, 0, 128), table))
 }
 
 func appendTable(dst []byte, table map[string]any) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(table)))
-	for _, key := range slices.Sorted(maps.Keys(table)) {
+	keys := slices.AppendSeq(make([]string, 0, 8), maps.Keys(table)) // few stay on the stack
+	slices.Sort(keys)
+	for _, key := range keys {
 		dst = appendText(dst, key)
 		dst = appendValue(dst, table[key])
 	}

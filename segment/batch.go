@@ -77,6 +77,12 @@ func (b *Batch) Len() int { return max(len(b.buf), BatchHeaderSize) }
 // Count is the number of finished records.
 func (b *Batch) Count() int { return len(b.records) }
 
+// Record returns the finished record at a place, from 0. It has no number and no checksum yet, and holds until the batch changes.
+func (b *Batch) Record(place int) Record {
+	record := b.buf[b.records[place].start:]
+	return record[:binary.LittleEndian.Uint32(record[recordLength:])]
+}
+
 // Sets returns the route sets that the batch's publishes refer to; it holds until the next call.
 func (b *Batch) Sets() []*RouteSet { return b.sets }
 
@@ -332,5 +338,13 @@ func (b *Batch) need(set *RouteSet) {
 func (b *Batch) fault(err error) {
 	if b.err == nil {
 		b.err = err
+	}
+}
+
+// Reserve makes room for a record with a payload of that size, and if that takes a larger buffer, for as much again as the batch has: a
+// batch of many megabytes is then copied a few times only.
+func (b *Batch) Reserve(size int) {
+	if need := align(RecordHeaderSize + size); cap(b.buf)-len(b.buf) < need {
+		b.buf = append(make([]byte, 0, BatchHeaderSize+2*len(b.buf)+need), b.buf...)
 	}
 }

@@ -215,6 +215,9 @@ func (f *Footer) At(i int) int64 {
 	return int64(binary.LittleEndian.Uint32(f.table[4*i:])) << 3
 }
 
+// EntryOffset is where in the file At reads.
+func (f *Footer) EntryOffset(i int) int64 { return int64(f.tables.at + 4*i) }
+
 // SetCount is the number of route-set records.
 func (f *Footer) SetCount() int { return len(f.sets) / 4 }
 

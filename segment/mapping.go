@@ -3,7 +3,9 @@ package segment
 import (
 	"fmt"
 	"os"
+	"slices"
 	"sync/atomic"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -66,6 +68,22 @@ func (m *Mapping) ReleaseLast() bool {
 // ReleasePages gives pages that were read back to the kernel, so that they no longer count as the process's memory. They stay in the
 // kernel's cache while it has room, and are mapped again when they are read. The caller has a lease; others may read meanwhile.
 func (m *Mapping) ReleasePages() error { return unix.Madvise(m.data, unix.MADV_DONTNEED) }
+
+// BringIn reads a part from the disk unless the kernel has all of it, and reports whether it had to. from is a multiple of the page size.
+// What fails here shows when the bytes are read, and before Linux 5.14 it reads nothing. The caller has a lease.
+func (m *Mapping) BringIn(from, to int64) (missed bool) {
+	size := int64(len(m.data))
+	var resident [64]byte
+	page := os.Getpagesize()
+	for part := range slices.Chunk(m.data[min(from, size):min(to, size)], len(resident)*page) {
+		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&part[0])), uintptr(len(part)), uintptr(unsafe.Pointer(&resident)))
+		if errno == 0 && slices.Contains(resident[:(len(part)+page-1)/page], 0) {
+			_ = unix.Madvise(part, unix.MADV_POPULATE_READ)
+			missed = true
+		}
+	}
+	return missed
+}
 
 // Cool releases pages.
 //

@@ -13,7 +13,7 @@ type Range struct{ From, To LSN }
 // Kind says what a record's payload is.
 type Kind uint8
 
-// The kinds of records. A new kind needs a required feature bit (see docs/format.md).
+// The kinds of records. Older versions must refuse a log with a new kind (see docs/format.md).
 const (
 	KindPublish          Kind = 1
 	KindSettle           Kind = 2
@@ -23,6 +23,7 @@ const (
 	KindRouteSet         Kind = 6
 	KindConsumer         Kind = 7
 	KindStart            Kind = 8
+	KindRestore          Kind = 9
 )
 
 // KindCatalogue is the kind of topology snapshots.
@@ -49,6 +50,8 @@ func (k Kind) String() string {
 		return "consumer"
 	case KindStart:
 		return "start"
+	case KindRestore:
+		return "restore"
 	}
 	return "unknown"
 }
@@ -70,6 +73,8 @@ const (
 	FlagSuccessor Flags = 16
 	// FlagNative marks a message with a header that holds what it says in its own protocol. Clients of AMQP 0-9-1 must not see it.
 	FlagNative Flags = 32
+	// FlagUnroutable marks a message that no binding matched.
+	FlagUnroutable Flags = 64
 )
 
 // SettleReason says what happened to entries of a queue: they left it, or with SettleReturn they came back.

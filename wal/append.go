@@ -188,6 +188,8 @@ func (l *Log) writeLocked(b *segment.Batch, vital bool) (segment.LSN, error) {
 	var err error
 	if b == l.mu.prewritten {
 		err = l.writeNumbersLocked(b, at, vital)
+	} else if err = l.zeroAheadLocked(at, end); err != nil {
+		return 0, err
 	} else if end <= l.mu.wholeBlocks {
 		err = l.writeBatchLocked(bytes, at, vital)
 	} else {

@@ -58,6 +58,7 @@ func newBlockCache() (*blockCache, error) {
 func (c *blockCache) block(s *segmentFile, at segment.OldBlock) ([]byte, error) {
 	b := c.entry(blockKey{s, at.Offset, at.Compressed, at.Raw, at.CRC}, at.Raw)
 	b.once.Do(func() {
+		s.warm(at.Offset, at.Offset+int64(at.Compressed))
 		// Once does not know of panics, and others wait.
 		b.err = s.guarded(func() (err error) {
 			b.raw, err = c.decoder.Block(s.mapping.Bytes(), at)

@@ -222,10 +222,12 @@ func (r *compaction) segment(s *segmentFile) error {
 	next := s.base
 	r.sets = map[uint64][]segment.QueueID{}
 	for at := segment.HeaderSize; at < len(data); {
+		s.warm(int64(at), int64(at+blockSize))
 		batch, err := segment.ParseBatch(data, at, s.epoch)
 		if err != nil {
 			return err
 		}
+		s.warm(int64(at), int64(at+batch.Length))
 		for place, record := range batch.Records() {
 			if record.LSN() != next || !record.Valid() {
 				return &segment.CorruptError{Offset: int64(place), LSN: next, Reason: "record is damaged or another's"}
@@ -262,6 +264,7 @@ func (r *compaction) old(s *segmentFile) error {
 	}
 	for i := range footer.Blocks() {
 		block := footer.Block(i)
+		s.warm(block.Offset, block.Offset+int64(block.Compressed))
 		raw, err := s.old.cache.decoder.Block(s.mapping.Bytes(), block)
 		if err != nil {
 			return err

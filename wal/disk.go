@@ -16,8 +16,8 @@ import (
 type Disk struct {
 	WriteAt  func(file *os.File, p []byte, offset int64) (int, error)
 	Datasync func(file *os.File) error
-	// Allocate fills an empty file with size bytes of zeros and syncs it, so that later writes and syncs change no metadata. After
-	// each piece it calls rest, which waits while others need the disk. An error of rest ends it.
+	// Allocate gives an empty file size bytes of zeros, whose blocks are its own, and syncs it. If it has to write them, it calls rest
+	// after each piece, which waits while others need the disk. An error of rest ends it.
 	Allocate func(file *os.File, size int64, rest func(written int64) error) error
 	// Free is how many bytes the file system of a folder has room for.
 	Free func(folder string) (uint64, error)
@@ -44,6 +44,9 @@ func (d Disk) write(file *os.File, p []byte, offset int64) (int, error) {
 	n, err := d.WriteAt(file, p, offset)
 	if err == nil && n < len(p) {
 		err = io.ErrShortWrite
+	}
+	if errors.Is(err, unix.EAGAIN) { // so a full btrfs may answer a write to reserved blocks; no file of the log is opened not to block
+		err = fmt.Errorf("%w: %w", err, unix.ENOSPC)
 	}
 	if err != nil {
 		return n, fmt.Errorf("write %s at %d: %w", file.Name(), offset, err)
@@ -78,12 +81,23 @@ const blockSize = segment.HeaderSize
 // to delay other writes for long.
 var zeros [256 << 10]byte
 
-// allocate reserves the blocks first, which fails at once on a full disk. Then it writes zeros, because the first write to a block
-// that is only reserved costs a journal entry. The file grows with the zeros, so a file of full size is a finished one.
+// allocate reserves the blocks, which fails at once on a full disk. The file gets its size last, so a file of full size is a finished one.
 func allocate(file *os.File, size int64, rest func(int64) error) error {
-	if err := reserveBlocks(file, unix.FALLOC_FL_KEEP_SIZE, size); err != nil && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOSYS) {
+	err := reserveBlocks(file, unix.FALLOC_FL_KEEP_SIZE, size)
+	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
+		return fill(file, size, rest)
+	}
+	if err == nil {
+		err = file.Truncate(size)
+	}
+	if err != nil {
 		return err
 	}
+	return datasync(file)
+}
+
+// fill gives a file its blocks where the file system cannot reserve them.
+func fill(file *os.File, size int64, rest func(int64) error) error {
 	for at := int64(0); at < size; at += int64(len(zeros)) {
 		n := min(int64(len(zeros)), size-at)
 		if _, err := file.WriteAt(zeros[:n], at); err != nil {

@@ -32,7 +32,9 @@ type segmentFile struct {
 
 	tables   sync.Mutex  // a leaf lock; held while a footer's tables are checked or rebuilt
 	wasRead  atomic.Bool // it was read since the page releaser ran last
-	uncached bool        // see uncacheConsumed; guarded by fileList.retiring
+	warmed   warmParts
+	coldFor  atomic.Int32 // rounds of the page releaser for which it counts as read from disk
+	uncached bool         // see uncacheConsumed; guarded by fileList.retiring
 	places   atomic.Pointer[places]
 	sets     atomic.Pointer[[]uint32] // route-set records, number minus base; for segments without footer
 	end      atomic.Int64             // where the last batch ends
@@ -78,7 +80,10 @@ func (s *segmentFile) record(lsn segment.LSN, v *View) (segment.Record, error) {
 func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Record, error) {
 	var at int64
 	if p.footer != nil {
+		entry := p.footer.EntryOffset(int(lsn - s.base))
+		s.warm(entry, entry)
 		at = p.footer.At(int(lsn - s.base))
+		s.warm(at, at+blockSize)
 	} else {
 		at = p.offsets.At(int(lsn - s.base))
 	}
@@ -89,6 +94,9 @@ func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Rec
 	record, err := segment.RecordAt(s.mapping.Bytes()[:end], int(at))
 	if err != nil {
 		return nil, fmt.Errorf("%s: record %d: %w", s.path, lsn, err)
+	}
+	if p.footer != nil && len(record) > blockSize {
+		s.warm(at, at+int64(len(record)))
 	}
 	if v.log == nil {
 		// Another process may overwrite the file after the check, so the copy is checked and returned.

@@ -41,6 +41,28 @@ func (f *fileList) Find(t time.Time) segment.LSN {
 	return last + 1
 }
 
+// HasAny reports whether retirement and compaction have left a record of a range. One that cannot be read counts.
+func (f *fileList) HasAny(r segment.Range) bool {
+	for next := max(r.From, f.First()); next <= min(r.To, f.Last()); {
+		s := f.find(next)
+		switch {
+		case s == nil: // it has just been retired
+			next = max(next+1, f.First())
+		case next > s.lastLSN():
+			next = f.nextBase(next)
+		case s.old == nil:
+			return true
+		case s.mapping.Acquire(): // else the list is another by now
+			_ = s.guarded(func() error { next = s.seek(next); return nil })
+			s.mapping.Release()
+			if next <= s.lastLSN() {
+				return next <= r.To
+			}
+		}
+	}
+	return false
+}
+
 // findTime walks the batch headers, a page or less each.
 func (s *segmentFile) findTime(ms int64, last segment.LSN) (segment.LSN, bool, error) {
 	if s.old != nil {
@@ -50,6 +72,7 @@ func (s *segmentFile) findTime(ms int64, last segment.LSN) (segment.LSN, bool, e
 	data := s.mapping.Bytes()[:s.end.Load()]
 	sound := true
 	for at := segment.HeaderSize; at < len(data); {
+		s.warm(int64(at), int64(at))
 		batch, ok := segment.PeekBatch(data, at, s.epoch)
 		if !ok {
 			at += 8 // damaged; the next header is found by looking

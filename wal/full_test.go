@@ -206,7 +206,7 @@ func TestRelocationMakesRoomOnAFullDisk(t *testing.T) {
 
 // What was written of a batch that did not fit is nothing, to this process and to the next, whatever is written over it.
 func TestHalfABatchOnAFullDiskCountsForNothing(t *testing.T) {
-	for _, cause := range []unix.Errno{unix.ENOSPC, unix.EDQUOT} {
+	for _, cause := range []unix.Errno{unix.ENOSPC, unix.EDQUOT, unix.EAGAIN} {
 		t.Run(cause.Error(), func(t *testing.T) {
 			var f faulty
 			l := openLog(t, Config{Dir: t.TempDir(), Disk: f.disk()})

@@ -26,6 +26,7 @@ type Log struct {
 	fileList                  // list and last record move under mu
 	written     atomic.Int64  // bytes appended since Start; moves under mu
 	covered     atomic.Int64  // how many of them are durable, at least; moved by the syncer
+	lastSync    atomic.Int64  // how many of them the last sync has covered
 	throttledAt atomic.Int64  // when Tight was asked last, in ms
 	durable     atomic.Uint64 // last record that fdatasync covered; moved by the syncer
 	synced      atomic.Uint64 // what Synced returns: durable, or with SyncOS last
@@ -48,6 +49,7 @@ type Log struct {
 		appended        Distribution        // records of each append
 		epoch           uint64              // of the active segment; its high half counts
 		wholeBlocks     int64               // up to here all of the active segment's blocks were written whole
+		unwrittenFrom   int64               // where the active segment's file had its first block that was only reserved
 		started         bool
 		closed          bool
 		stopped         error // set once; what every later append returns
@@ -76,6 +78,7 @@ type Log struct {
 		wanted  segment.LSN   // highest record that somebody wants on disk
 		changed chan struct{} // closed when durable moved or the log stopped; made on demand
 		synced  Distribution  // records of each round of syncs
+		due     time.Duration // when syncTimer fires, since Open; 0 = it is stopped
 		err     error
 	}
 
@@ -85,6 +88,7 @@ type Log struct {
 	failure           sync.Once   // one send to failed
 	failed            chan error  // to the syncer, which calls OnFailure: its caller may hold any lock then
 	wakeSyncer        chan struct{}
+	syncTimer         *time.Timer // wakes the syncer for SyncWithin; set under syncing
 	wakePreallocator  chan struct{}
 	backgroundCtx     context.Context // ends with Close
 	stopBackground    context.CancelFunc
@@ -118,6 +122,8 @@ func Open(cfg Config) (*Log, error) {
 		failed:           make(chan error, 1),
 	}
 	l.room.L = &l.mu
+	l.syncTimer = time.NewTimer(time.Hour)
+	l.syncTimer.Stop()
 	l.stats.opened = time.Now()
 	l.logger, l.wakePageReleaser = cfg.Logger, make(chan struct{}, 1)
 	l.compactionLimiter = rateLimiter{perSecond: cfg.RelocationPace, most: maxCredit, tick: limiterTick, at: time.Now()}

@@ -44,6 +44,7 @@ func (f *fileList) releaseRead() {
 			continue
 		}
 		s.wasRead.Store(false) // first: pages that are read from here on are for the next call
+		s.forgetWarm()
 		if err := s.mapping.ReleasePages(); err != nil {
 			f.logger.Warn("memory of a segment not released", "file", s.path, "cause", err)
 		}

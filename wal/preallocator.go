@@ -182,7 +182,7 @@ func (l *Log) makeSpare(size int64, recycled string, number uint64) (*spare, err
 	if err != nil {
 		return discard(err)
 	}
-	return &spare{path: path, size: size, file: file, mapping: mapping}, nil
+	return &spare{path: path, size: size, file: file, mapping: mapping, unwrittenFrom: firstUnwritten(file, size)}, nil
 }
 
 func hasOtherNames(info os.FileInfo) bool {
@@ -190,7 +190,7 @@ func hasOtherNames(info os.FileInfo) bool {
 	return ok && stat.Nlink > 1
 }
 
-// limitPreallocation limits the rate at which spares are written, so that syncs do not wait behind them. There is no limit while
+// limitPreallocation limits the rate at which spares are filled with zeros, where they must be, so that syncs do not wait behind them. There is no limit while
 // a spare is needed soon: when an append waits for one, or the active segment is half full and no spare is ready.
 func (l *Log) limitPreallocation(written int64) error {
 	p := &l.preallocationLimiter

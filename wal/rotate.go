@@ -11,12 +11,14 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// spare is a file that can become a segment: its blocks are on disk, its header page is zero, and it is mapped.
+// spare is a file that can become a segment: its blocks are reserved, its header page is zero, and it is mapped.
 type spare struct {
 	path    string
 	size    int64
 	file    *os.File
 	mapping *segment.Mapping
+
+	unwrittenFrom int64 // see firstUnwritten
 }
 
 // rotateLocked begins a new segment with room for b and for all route sets of b. If it had to wait for a spare it returns
@@ -144,7 +146,7 @@ func (l *Log) activateLocked(ready *spare, continues bool) error {
 	} else if old != nil {
 		l.mu.sealing = append(l.mu.sealing, old)
 	}
-	l.mu.active, l.mu.failedEnd, l.mu.wholeBlocks = s, 0, segment.HeaderSize
+	l.mu.active, l.mu.failedEnd, l.mu.wholeBlocks, l.mu.unwrittenFrom = s, 0, segment.HeaderSize, ready.unwrittenFrom
 	clear(l.mu.sets)
 	list = append(list, s)
 	l.segments.Store(&list)

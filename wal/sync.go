@@ -3,6 +3,7 @@ package wal
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -42,6 +43,31 @@ func (l *Log) AwaitSafe(lsn segment.LSN) error {
 // SyncSoon requests a sync of everything written so far, like a durable batch, and does not wait. It syncs only as the level asks.
 func (l *Log) SyncSoon() { wake(l.wakeSyncer) }
 
+// SyncWithin is SyncSoon for a caller that can wait: the sync begins after about that time, unless somebody needs one earlier.
+func (l *Log) SyncWithin(patience time.Duration) {
+	if patience <= 0 {
+		l.SyncSoon()
+		return
+	}
+	due := l.stats.now() + patience
+	l.syncing.Lock()
+	defer l.syncing.Unlock()
+	if l.syncing.due == 0 || due < l.syncing.due {
+		l.syncing.due = due
+		l.syncTimer.Reset(patience)
+	}
+}
+
+// stopSyncTimer is called before the syncer looks how far the log is: its sync serves all who have called SyncWithin by then.
+func (l *Log) stopSyncTimer() {
+	l.syncing.Lock()
+	defer l.syncing.Unlock()
+	if l.syncing.due != 0 {
+		l.syncing.due = 0
+		l.syncTimer.Stop()
+	}
+}
+
 // requestSync requests a sync up to lsn. It returns a channel that is closed when more is durable or the log has stopped. The channel
 // is nil if lsn is durable already, and with the error of a stopped log.
 func (l *Log) requestSync(lsn segment.LSN) (changed <-chan struct{}, err error) {
@@ -61,20 +87,21 @@ func (l *Log) requestSync(lsn segment.LSN) (changed <-chan struct{}, err error) 
 	return l.syncing.changed, nil
 }
 
-// runSyncer is the syncer's goroutine: group commit without a timer. All that was appended while one
+// runSyncer is the syncer's goroutine: group commit. All that was appended while one
 // sync ran is covered by the next.
 func (l *Log) runSyncer() {
 	broken := false
 	for final := false; !final; {
 		select {
 		case <-l.wakeSyncer:
+		case <-l.syncTimer.C:
 		case err := <-l.failed:
 			l.notifyFailure(err)
 			continue
 		case <-l.stopSyncer:
 			final = true
 		}
-		if broken {
+		if l.stopSyncTimer(); broken {
 			continue
 		}
 		if err := l.syncOnce(final); err != nil {
@@ -110,7 +137,7 @@ func (l *Log) syncOnce(force bool) error {
 				return err
 			}
 			l.durable.Store(uint64(target))
-			l.covered.Store(bytes)
+			l.lastSync.Store(bytes - l.covered.Swap(bytes))
 			if at := l.sealAfter.Load(); at != 0 && at <= uint64(target) {
 				wake(l.wakePreallocator)
 			}

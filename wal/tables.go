@@ -149,6 +149,7 @@ func (s *segmentFile) oldTables() *oldTables {
 	if t := s.old.tables.Load(); t != nil {
 		return t
 	}
+	s.warm(s.end.Load(), s.size)
 	t := &oldTables{footer: s.old.head}
 	if err := s.guarded(t.footer.Check); err != nil {
 		return s.rebuildOldLocked(err)

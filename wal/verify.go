@@ -223,6 +223,9 @@ func checkRecord(r segment.Record, sets map[uint64]bool, queues []segment.QueueI
 	case segment.KindSettle:
 		_, err := r.Settle()
 		return queues, err
+	case segment.KindRestore:
+		_, err := r.Restore()
+		return queues, err
 	case segment.KindHorizon:
 		_, err := r.Horizon()
 		return queues, err

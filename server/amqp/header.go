@@ -135,7 +135,7 @@ type propertyScanner struct {
 
 // all walks over all properties that the flags tell of.
 func (s *propertyScanner) all() {
-	for p := PropertyContentType; p&allProperties != 0; p >>= 1 {
+	for p, left := PropertyContentType, s.flags&allProperties; left != 0; p, left = p>>1, left&^p {
 		switch p {
 		case PropertyHeaders:
 			s.table()

@@ -34,7 +34,9 @@ func appendTable(dst []byte, t Table, depth int) []byte {
 }
 
 func appendFields(dst []byte, t Table, depth int) []byte {
-	for _, key := range slices.Sorted(maps.Keys(t)) {
+	keys := slices.AppendSeq(make([]string, 0, 8), maps.Keys(t)) // few stay on the stack
+	slices.Sort(keys)
+	for _, key := range keys {
 		dst = appendField(dst, key, t[key], depth)
 	}
 	return dst

@@ -1,0 +1,44 @@
+package wal
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// The blocks of a new segment are only reserved. The first sync of such a block also writes the file system's metadata, which doubles
+// the cost of a small sync and is nothing to a large one. So while syncs are small, zeros are written ahead of the appends, and one sync
+// pays for many. To fill whole segments first would write every byte twice at any rate.
+const (
+	smallSync = 128 << 10 // bytes
+	// syncsAhead is for how many syncs zeros are written at least. More would make the one that pays for them longer.
+	syncsAhead = 8
+)
+
+// firstUnwritten is where a file has its first block that was never written; its size if it has none, or does not tell.
+func firstUnwritten(file *os.File, size int64) int64 {
+	at, err := unix.Seek(int(file.Fd()), 0, unix.SEEK_HOLE)
+	if err != nil {
+		return size
+	}
+	return at
+}
+
+// zeroAheadLocked writes zeros from the place of the next batch on, which ends at end, if that pays.
+func (l *Log) zeroAheadLocked(at, end int64) error {
+	const step = int64(len(zeros))
+	perSync := max(l.written.Load()-l.covered.Load()+end-at, l.lastSync.Load())
+	from, to := max(l.mu.wholeBlocks, at), min(at+syncsAhead*perSync+step-1, l.mu.active.size-1)/step*step
+	if end <= max(from, l.mu.unwrittenFrom) || to < end || perSync > smallSync {
+		return nil
+	}
+	for ; from < to; from += step {
+		if err := l.disk.writeFull(l.mu.active.file, zeros[:min(to-from, step)], from); noRoom(err) {
+			return nil // the batch itself may still fit
+		} else if err != nil {
+			return l.stopLocked(err)
+		}
+	}
+	l.mu.wholeBlocks = to
+	return nil
+}
