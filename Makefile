@@ -115,13 +115,13 @@ bench-once: ## every Go benchmark once and with small sizes, so that none rots
 	echo "$$(grep -c 'ns/op' "$$log") benchmarks run"
 
 .PHONY: bench-compare
-bench-compare: ## workloads on Millrace and on Debian's RabbitMQ, in turns, into docs/SUITE; ARGS are more flags of millrace bench run
+bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in turns, into docs/SUITE; ARGS are more flags of millrace bench run
 	go test -count 1 -timeout 8h -v -run '^TestBrokersAreCompared$$' ./cmd/millrace -args -compare -compare.suite $(SUITE) -- \
 		--out docs/$(SUITE) --note "commit $$(git rev-parse --short HEAD)" $(ARGS)
 
 # What it takes is bounded in benchmarks/figures/measure.go. Data is below TMPDIR, which must not be a memory file system.
 .PHONY: figures
-figures: build ## measure all that docs/performance.md shows and write it there: 15 minutes on a quiet machine; ARGS="-only limit,parts"
+figures: build ## measure all that docs/performance.md shows and write it there: 40 minutes on a quiet machine; ARGS="-only limit,parts"
 	go run ./benchmarks/figures -commit "$$(git rev-parse --short HEAD)" $(ARGS)
 
 # Both brokers and the load generator are built before anything is measured; the generator is that of this checkout.

@@ -8,9 +8,9 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// parseArguments reads NAME=VALUE of queue arguments. A value that is a whole number or true or false is sent as
+// parseArguments reads NAME=VALUE of a flag for arguments. A value that is a whole number or true or false is sent as
 // such, any other as text.
-func parseArguments(fields []string) (amqp.Table, error) {
+func parseArguments(flag string, fields []string) (amqp.Table, error) {
 	if len(fields) == 0 {
 		return nil, nil
 	}
@@ -18,7 +18,7 @@ func parseArguments(fields []string) (amqp.Table, error) {
 	for _, field := range fields {
 		name, value, ok := strings.Cut(field, "=")
 		if !ok || name == "" {
-			return nil, fmt.Errorf("--queue-arg %q is not NAME=VALUE", field)
+			return nil, fmt.Errorf("--%s %q is not NAME=VALUE", flag, field)
 		}
 		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
 			table[name] = n

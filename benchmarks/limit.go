@@ -46,12 +46,12 @@ func runLimit(ctx context.Context, cfg limit.Config, asJSON bool, out io.Writer)
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(results)
 	}
-	fmt.Fprintf(out, "%-31s %9s %11s %10s %10s %10s\n", "", "MB/s", "CPU µs/KiB", "p50", "p99", "p99.9")
+	fmt.Fprintf(out, "%-35s %9s %11s %10s %10s %10s\n", "", "MB/s", "CPU µs/KiB", "p50", "p99", "p99.9")
 	for _, r := range results {
 		if r.Machine != nil && r.Machine.Busy() {
 			r.Note += "; busy machine: " + r.Machine.String()
 		}
-		fmt.Fprintf(out, "%-31s %9.0f %11s %10s %10s %10s  %s\n", r.Name, r.Bytes/1e6, cpuCell(r.KiBCPU), timeCell(r.P50), timeCell(r.P99), timeCell(r.P999), r.Note)
+		fmt.Fprintf(out, "%-35s %9.0f %11s %10s %10s %10s  %s\n", r.Name, r.Bytes/1e6, cpuCell(r.KiBCPU), timeCell(r.P50), timeCell(r.P99), timeCell(r.P999), r.Note)
 	}
 	return nil
 }

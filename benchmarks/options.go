@@ -118,11 +118,11 @@ func (o *options) validate(url string) error {
 
 // loadFlags change workloads.
 type loadFlags struct {
-	flags     *pflag.FlagSet
-	change    load.Workload // what the flags say
-	exchange  string
-	arguments []string
-	only      struct{ publish, consume, backlog bool }
+	flags                        *pflag.FlagSet
+	change                       load.Workload // what the flags say
+	exchange                     string
+	arguments, consumerArguments []string
+	only                         struct{ publish, consume, backlog bool }
 }
 
 func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
@@ -138,6 +138,7 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	flags.IntVar(&c.Queues, "queues", 0, "queues")
 	flags.StringVar(&c.QueueName, "queue-name", "", "name of the queue; with several, .0, .1, … stand behind it; such queues are deleted before and after, but not with --consume-only")
 	flags.StringArrayVar(&f.arguments, "queue-arg", nil, "argument of the queues, x-queue-type=quorum; may be repeated")
+	flags.StringArrayVar(&f.consumerArguments, "consumer-arg", nil, "argument of the consumers, x-stream-offset=first; may be repeated")
 	flags.IntVar(&c.IdleQueues, "idle-queues", 0, "more queues, which are declared and not used")
 	flags.StringVar(&f.exchange, "exchange", "", "default, direct, fanout, topic or headers")
 	flags.IntVar(&c.Bindings, "bindings", 0, "bindings of a direct, topic or headers exchange, spread over the queues")
@@ -146,6 +147,7 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	flags.StringArrayVar(&c.RoutingKeys, "routing-key", nil, "key of messages; may be repeated, they take turns")
 	flags.BoolVar(&c.Persistent, "persistent", false, "messages survive a restart")
 	flags.IntVar(&c.Window, "window", 0, "unconfirmed publishes of a producer; 0 asks for no confirms")
+	flags.BoolVar(&c.Batches, "batches", false, "publish a whole window, then wait for all of its confirms")
 	flags.IntVar(&c.Rate, "rate", 0, "messages a second of all producers, whatever the broker does: latency counts from when each was due; 0 is as fast as it goes")
 	flags.BoolVar(&c.Latency, "latency", false, "measure latency without a rate too, from when each was sent")
 	flags.IntVar(&c.Prefetch, "prefetch", 0, "unacknowledged deliveries of a consumer; 0 is no limit")
@@ -188,7 +190,10 @@ func (f *loadFlags) workloads(names []string) ([]load.Workload, error) {
 
 // prepare reads the flags whose text is not their value.
 func (f *loadFlags) prepare() (err error) {
-	if f.change.Arguments, err = parseArguments(f.arguments); err != nil {
+	if f.change.Arguments, err = parseArguments("queue-arg", f.arguments); err == nil {
+		f.change.ConsumerArguments, err = parseArguments("consumer-arg", f.consumerArguments)
+	}
+	if err != nil {
 		return err
 	}
 	f.change.Exchange = load.ExchangeKind(strings.ToLower(f.exchange))
@@ -227,6 +232,7 @@ func (f *loadFlags) apply(w *load.Workload) {
 		"queues":        func() { w.Queues = c.Queues },
 		"queue-name":    func() { w.QueueName = c.QueueName },
 		"queue-arg":     func() { w.Arguments = c.Arguments },
+		"consumer-arg":  func() { w.ConsumerArguments = c.ConsumerArguments },
 		"idle-queues":   func() { w.IdleQueues = c.IdleQueues },
 		"exchange":      func() { w.Exchange = c.Exchange },
 		"bindings":      func() { w.Bindings = c.Bindings },
@@ -237,6 +243,7 @@ func (f *loadFlags) apply(w *load.Workload) {
 		"routing-key":   func() { w.RoutingKeys = c.RoutingKeys },
 		"persistent":    func() { w.Persistent = c.Persistent },
 		"window":        func() { w.Window = c.Window },
+		"batches":       func() { w.Batches = c.Batches },
 		"rate":          func() { w.Rate = c.Rate },
 		"latency":       func() { w.Latency = c.Latency },
 		"prefetch":      func() { w.Prefetch = c.Prefetch },

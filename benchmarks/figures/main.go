@@ -37,9 +37,13 @@ var steps = []step{
 	{"compare", (*figures).compare},
 	{"machine", (*figures).machine},
 	{"latency", (*figures).latency},
+	{"ordinary", (*figures).ordinary},
 	{"scaling", (*figures).scaling},
 	{"neighbours", (*figures).neighbours},
 	{"restarts", (*figures).restarts},
+	{"history", figuresOf("^TestScaleOf(AStream|AReplay|Restores)$", "result")},
+	{"cold", figuresOf("^TestScaleOfAColdDrain$", "result")},
+	{"mqtt", figuresOf("^TestScaleOfMQTT", "Millrace", "Mosquitto")},
 	{"parts", (*figures).parts},
 }
 

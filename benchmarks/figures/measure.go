@@ -6,14 +6,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 )
 
-// Rounds and scales make the whole take less than 15 minutes on two quiet processors. Half of that is RabbitMQ's; scaling
+// Rounds and scales make the whole take 40 minutes on two quiet processors. Half of that is for other brokers; scaling
 // needs most of its time to fill and stop brokers, whatever the scale.
 const (
 	compareRounds, compareScale       = 3, 0.25
+	ordinaryScale                     = 0.6
 	scalingRounds, scalingScale       = 1, 1
 	neighboursRounds, neighboursScale = 2, 0.5
 )
@@ -56,15 +58,26 @@ func (f *figures) limit(ctx context.Context) (string, error) {
 	return t.String(), nil
 }
 
-// compare measures every workload, on RabbitMQ too if it is installed.
+// compare measures every workload.
 func (f *figures) compare(ctx context.Context) (string, error) {
-	folder, err := filepath.Abs(filepath.Join(f.reports, "compare"))
+	return f.besideOthers(ctx, "compare", compareScale)
+}
+
+// ordinary measures moderate rates, and publishers that wait.
+func (f *figures) ordinary(ctx context.Context) (string, error) {
+	return f.besideOthers(ctx, "ordinary", ordinaryScale)
+}
+
+// besideOthers runs a suite on Millrace, and on RabbitMQ and LavinMQ if they are installed.
+func (f *figures) besideOthers(ctx context.Context, suite string, scale float64) (string, error) {
+	folder, err := filepath.Abs(filepath.Join(f.reports, suite))
 	if err != nil {
 		return "", err
 	}
-	// The test starts a RabbitMQ of its own.
-	if _, err := output(ctx, "go", "test", "-count", "1", "-timeout", "30m", "-run", "^TestBrokersAreCompared$", "./cmd/millrace", "-args", "-compare", "--",
-		"--out", folder, "--note", "commit "+f.commit, "--rounds", fmt.Sprint(compareRounds), "--scale", fmt.Sprint(compareScale*f.scale)); err != nil {
+	// The test starts the brokers.
+	if _, err := output(ctx, "go", "test", "-count", "1", "-timeout", "30m", "-run", "^TestBrokersAreCompared$", "./cmd/millrace",
+		"-args", "-compare", "-compare.suite", suite, "--",
+		"--out", folder, "--note", "commit "+f.commit, "--rounds", fmt.Sprint(compareRounds), "--scale", fmt.Sprint(scale*f.scale)); err != nil {
 		return "", err
 	}
 	r, err := readReport(folder)
@@ -113,19 +126,33 @@ func (f *figures) suite(ctx context.Context, name string, rounds int, scale floa
 
 // restarts is how long a broker takes that holds much, and its memory.
 func (f *figures) restarts(ctx context.Context) (string, error) {
-	args := []string{
-		"test", "-count", "1", "-timeout", "10m", "-v", "-run", "^TestScale", "./cmd/millrace", "-args",
-		"-scale.dir", os.TempDir(),
+	out, err := f.scaleTests(ctx, "^TestScaleOf(ABacklog|IdleQueues|Connections)$")
+	return restartTable(out), err
+}
+
+// figuresOf makes a table of the figures that tests of scale tell.
+func figuresOf(tests string, columns ...string) func(*figures, context.Context) (string, error) {
+	return func(f *figures, ctx context.Context) (string, error) {
+		out, err := f.scaleTests(ctx, tests)
+		t := newTable(append([]string{""}, columns...)...)
+		for _, row := range regexp.MustCompile(`figure: (.*)`).FindAllStringSubmatch(out, -1) {
+			t.row(strings.Split(row[1], " | ")...)
+		}
+		return t.String(), err
 	}
+}
+
+// scaleTests runs some, and returns what they have logged.
+func (f *figures) scaleTests(ctx context.Context, tests string) (string, error) {
+	args := []string{"test", "-count", "1", "-timeout", "10m", "-v", "-run", tests, "./cmd/millrace", "-args", "-scale.dir", os.TempDir()}
 	if f.scale >= 1 {
 		args = append(args, "-scale.full", "-scale.messages", "1000000,10000000")
 	}
 	out, err := output(ctx, "go", args...)
 	if err != nil {
 		fmt.Fprint(os.Stderr, out) // which goal was missed
-		return "", err
 	}
-	return restartTable(out), nil
+	return out, err
 }
 
 // parts are Go benchmarks of what the broker consists of.

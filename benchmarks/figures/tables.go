@@ -98,16 +98,13 @@ func parseReport(text string) *report {
 	return r
 }
 
-// comparison joins rates and costs of each workload. A second broker brings a last column: how many times less the first
+// comparison joins rates and costs of each workload. Each further broker brings a last column: how many times less the first
 // one costs.
 func comparison(rates, costs table) string {
 	if len(costs) == 0 {
 		return ""
 	}
-	brokers := 1
-	if len(costs[0]) > 3 {
-		brokers = 2
-	}
+	brokers := (len(costs[0]) - 1) / 2 // behind id and workload: a cost for each, and a ratio for each but the first
 	var joined table
 	for i, cost := range costs {
 		row := slices.Clone(cost[:2])
@@ -129,14 +126,7 @@ func comparison(rates, costs table) string {
 			}
 			row = append(row, text)
 		}
-		if brokers > 1 {
-			ratio := cost[len(cost)-1]
-			if i == 0 {
-				ratio = "less CPU"
-			}
-			row = append(row, ratio)
-		}
-		joined = append(joined, row)
+		joined = append(joined, append(row, cost[2+brokers:]...))
 	}
 	return joined.String()
 }

@@ -65,6 +65,9 @@ func Measure(ctx context.Context, cfg Config) (results []Result, err error) {
 		func() (Result, error) { return syncs(ctx, cfg.Time, &ring{file: file, size: cfg.Size}, 1<<10) },
 		func() (Result, error) { return syncs(ctx, cfg.Time, &ring{file: file, size: cfg.Size}, 64<<10) },
 		func() (Result, error) { return sequential(ctx, cfg.Time, &ring{file: file, size: cfg.Size}) },
+		func() (Result, error) { return paced(ctx, cfg.Time, &ring{file: file, size: cfg.Size}, 5000, 5) },
+		func() (Result, error) { return paced(ctx, cfg.Time, &ring{file: file, size: cfg.Size}, 1000, 5) },
+		func() (Result, error) { return paced(ctx, cfg.Time, &ring{file: file, size: cfg.Size}, 2000, 1) },
 	} {
 		watch, before := processors.Begin(), processors.Own()
 		r, err := measure()

@@ -14,16 +14,17 @@ import (
 // consumer takes messages from one queue until it is cancelled. All of it is owned by the goroutine that
 // reads its link.
 type consumer struct {
-	link     *link
-	channel  uint16
-	queue    string
-	autoAck  bool
-	ackEvery int
-	timed    bool // stamps tell when messages were due
-	progress *progress
-	number   int // of the queue
-	tally    *tally
-	got      *atomic.Uint64 // of the tally
+	link      *link
+	channel   uint16
+	queue     string
+	autoAck   bool
+	arguments amqp.Table
+	ackEvery  int
+	timed     bool // stamps tell when messages were due
+	progress  *progress
+	number    int // of the queue
+	tally     *tally
+	got       *atomic.Uint64 // of the tally
 	// published, if it is not nil, is how many messages were published: the consumer keeps in step with it
 	// until the measurement ends, so that the backlog stays.
 	published func() uint64
@@ -44,7 +45,7 @@ const consumerTag = "bench"
 // newConsumer makes a consumer that begins with subscribe.
 func newConsumer(l *link, channel uint16, w *Workload, queue int, progress *progress, tally *tally) (*consumer, error) {
 	c := &consumer{
-		link: l, channel: channel, queue: w.queueName(queue), autoAck: w.AutoAck, ackEvery: w.AckEvery,
+		link: l, channel: channel, queue: w.queueName(queue), autoAck: w.AutoAck, arguments: w.ConsumerArguments, ackEvery: w.AckEvery,
 		timed: w.latency() && l.recorder != nil, progress: progress, ledger: newLedger(w),
 		number: queue, tally: tally, got: tally.consumer(queue),
 		pace: pacer{start: l.clock.now(), interval: w.consumerInterval()},
@@ -92,6 +93,10 @@ func (c *consumer) method(f amqp.Frame) error {
 		tag, err := peekDeliveryTag(f.Payload)
 		c.tag = tag
 		return err
+	case amqp.BasicCancelID:
+		if c.arguments["x-browse"] != nil { // it has seen all
+			return nil
+		}
 	case amqp.BasicCancelOkID:
 		if c.unacked > 0 {
 			c.acknowledge()

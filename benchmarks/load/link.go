@@ -82,7 +82,7 @@ func (l *link) subscribe() error {
 	var out []byte
 	for i, e := range l.ends {
 		if c, ok := e.(*consumer); ok {
-			out = amqp.AppendMethod(out, uint16(i+1), &amqp.BasicConsume{Queue: c.queue, ConsumerTag: consumerTag, NoAck: c.autoAck})
+			out = amqp.AppendMethod(out, uint16(i+1), &amqp.BasicConsume{Queue: c.queue, ConsumerTag: consumerTag, NoAck: c.autoAck, Arguments: c.arguments})
 		}
 	}
 	if len(out) == 0 {

@@ -26,6 +26,7 @@ func TestWorkloadsOfAllKinds(t *testing.T) {
 		{"channels", func(w *Workload) { w.Producers, w.Consumers, w.Queues, w.Connections, w.Window = 6, 6, 6, 2, 10 }},
 		{"more connections than channels", func(w *Workload) { w.Connections = 9 }},
 		{"quorum", func(w *Workload) { w.Arguments, w.Persistent = amqp.Table{"x-queue-type": "quorum"}, true }},
+		{"batches", func(w *Workload) { w.Batches, w.Window = true, 7 }},
 		{"latency without a rate", func(w *Workload) { w.Latency, w.Window = true, 20 }},
 		{"rate of many", func(w *Workload) {
 			w.Rate, w.Producers, w.Consumers, w.Queues, w.Window = 5000, 20, 20, 20, 30

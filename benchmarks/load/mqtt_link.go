@@ -222,6 +222,7 @@ type topicProducer struct {
 	number  uint16
 	qos     uint8
 	window  uint64
+	batches bool
 	topics  [][]byte // take turns
 	sizes   []int    // take turns
 	payload []byte   // the largest one
@@ -241,7 +242,7 @@ type topicProducer struct {
 
 func newTopicProducer(l *topicLink, w *Workload, topics [][]byte, number int, qos uint8) *topicProducer {
 	p := &topicProducer{
-		topicLink: l, number: uint16(number), qos: qos, window: uint64(w.Window), sizes: []int{w.Size.least()},
+		topicLink: l, number: uint16(number), qos: qos, window: uint64(w.Window), batches: w.Batches, sizes: []int{w.Size.least()},
 		topics: topics, payload: make([]byte, w.Size.most()), crowd: w.Producers > manyProducers, moved: make(chan struct{}, 1), taken: make(chan struct{}),
 	}
 	if !w.Size.fixed() {
@@ -277,7 +278,7 @@ func (p *topicProducer) run() error {
 		}
 		limit := p.total - sent
 		if p.qos > 0 {
-			limit = min(limit, p.window-(sent-p.confirmed.Load()))
+			limit = min(limit, room(p.window, sent, p.confirmed.Load(), p.batches))
 			if limit == 0 {
 				if !p.wait() {
 					return nil // the reader says why

@@ -33,7 +33,10 @@ func (p *pacer) ready(now time.Duration) uint64 {
 func punctual() (release func()) {
 	runtime.LockOSThread()
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0) // without it, it is late
-	return runtime.UnlockOSThread
+	return func() {
+		_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0) // as it was: a broker that this thread starts later would inherit it
+		runtime.UnlockOSThread()
+	}
 }
 
 // sleepPrecisely sleeps to within some µs on a punctual goroutine, where time.Sleep wakes up to a millisecond late.

@@ -20,6 +20,7 @@ type producer struct {
 	number  uint16
 	first   uint64 // the number of its first message: another one may have sent some before it
 	window  uint64 // 0: no confirms are asked for
+	batches bool
 	share   uint64 // messages after the warm-up, unless there is a time limit
 	timing  timing
 	pace    pacer // interval 0: as fast as it goes
@@ -60,7 +61,7 @@ const unlimited = math.MaxUint64
 // newProducer opens confirms if the workload has them. It has share messages to send.
 func newProducer(l *link, channel uint16, w *Workload, routes []route, number int, first, share uint64) (*producer, error) {
 	p := &producer{
-		link: l, channel: channel, number: uint16(number), first: first, window: uint64(w.Window), share: share,
+		link: l, channel: channel, number: uint16(number), first: first, window: uint64(w.Window), batches: w.Batches, share: share,
 		timed: w.latency() && l.recorder != nil, clock: l.clock,
 		magazine: newMagazine(w, routes, channel, first, l.conn.FrameMax()),
 		moved:    make(chan struct{}, 1),
@@ -143,7 +144,7 @@ func (p *producer) publish() error {
 func (p *producer) allowance(sent uint64) (uint64, error) {
 	limit := p.total - sent
 	if p.window > 0 {
-		limit = min(limit, p.window-(sent-p.confirmed.Load()))
+		limit = min(limit, room(p.window, sent, p.confirmed.Load(), p.batches))
 		if limit == 0 {
 			return 0, p.wait()
 		}
@@ -160,6 +161,14 @@ func (p *producer) allowance(sent uint64) (uint64, error) {
 		return min(limit, ready-sent), nil
 	}
 	return 0, p.rest(p.pace.due(sent) - p.now)
+}
+
+// room is how many more publishes a window allows.
+func room(window, sent, confirmed uint64, batches bool) uint64 {
+	if batches {
+		confirmed -= confirmed % window
+	}
+	return window - (sent - confirmed)
 }
 
 // fixTotal sets the total when its time has come.

@@ -119,3 +119,11 @@ func TestProducersAreWokenInTurn(t *testing.T) {
 		}
 	}
 }
+
+func TestABatchWaitsForAllOfItsConfirms(t *testing.T) {
+	for _, c := range []struct{ sent, confirmed, want uint64 }{{0, 0, 10}, {4, 4, 6}, {10, 9, 0}, {10, 10, 10}, {20, 11, 0}} {
+		if got := room(10, c.sent, c.confirmed, true); got != c.want {
+			t.Errorf("%+v: room for %d", c, got)
+		}
+	}
+}

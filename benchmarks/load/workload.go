@@ -29,6 +29,8 @@ type Workload struct {
 	Persistent bool
 	// Window is how many publishes of a producer may be unconfirmed; 0 asks for no confirms.
 	Window int
+	// Batches has a producer wait for all confirms each time that it has sent a window.
+	Batches bool
 	// Rate is how many messages are sent in a second, by all producers together and whatever the broker
 	// does; latency is then measured from the time that a message was due. 0 sends as fast as it goes.
 	Rate int
@@ -44,7 +46,9 @@ type Workload struct {
 	Queues    int
 	QueueName string     // "" makes one up; with several queues ".0", ".1" and so on stand behind it
 	Arguments amqp.Table // of the queues
-	Exchange  ExchangeKind
+	// ConsumerArguments are those of basic.consume.
+	ConsumerArguments amqp.Table
+	Exchange          ExchangeKind
 	// Bindings of a direct, topic or headers exchange, spread over the queues.
 	Bindings int
 	// BindingKeys and RoutingKeys are used in turn. Without, keys are made up: one for each binding, several
@@ -154,6 +158,7 @@ func (w *Workload) contradictions() (faults []error) {
 		text string
 	}{
 		{w.Messages > 0 && w.Duration > 0, "a number of messages and a duration exclude each other"},
+		{w.Batches && w.Window == 0, "batches need a window, which is their size"},
 		{w.Duration < 0 || w.WarmUp < 0, "a duration is negative"},
 		{w.Mode == ModeBacklog && w.Rate > 0, "a backlog has no latency: it goes without a rate"},
 		{w.Mode == ModeBacklog && w.Prefill > 0, "a backlog is not filled before"},

@@ -1,9 +1,11 @@
 package load
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -138,4 +140,14 @@ func TestPreciseSleepIsNotShort(t *testing.T) {
 		t.Errorf("slept %v", slept)
 	}
 	sleepPrecisely(-1)
+}
+
+func TestAPunctualThreadIsGivenBackAsItWas(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	slack := func() int { n, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); return n }
+	before := slack()
+	if punctual()(); slack() != before {
+		t.Errorf("timer slack %d ns, was %d", slack(), before)
+	}
 }

@@ -113,14 +113,18 @@ func (i interval) String() string {
 func report(out io.Writer, rows []*row) (any bool) {
 	fmt.Fprintf(out, "\nCPU time of the broker for each message; ratio of head to base, medians\n\n")
 	fmt.Fprintf(out, "%-4s %-20s %9s %9s  %-6s %-16s %-6s\n", "", "workload", "base µs", "head µs", "ratio", "95 % interval", "rounds")
-	words := map[verdict][]string{}
+	words, product := map[verdict][]string{}, 1.0
 	for _, r := range rows {
 		i := r.interval()
 		fmt.Fprintf(out, "%-4s %-20s %9.3f %9.3f  %-6.3f %-16s %-6d %s\n",
 			r.id, r.title, middle(r.base), middle(r.head), i.ratio, i, len(r.base), i.verdict())
 		words[i.verdict()] = append(words[i.verdict()], r.id)
+		product *= i.ratio
 	}
 	fmt.Fprintln(out)
+	if len(rows) > 1 {
+		fmt.Fprintf(out, "geometric mean of the ratios: %.3f\n", math.Pow(product, 1/float64(len(rows))))
+	}
 	for _, v := range []struct {
 		verdict verdict
 		text    string

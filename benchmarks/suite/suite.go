@@ -25,7 +25,7 @@ type Case struct {
 }
 
 // All returns the suites.
-func All() []Suite { return []Suite{Compare(), Scaling(), Neighbours()} }
+func All() []Suite { return []Suite{Compare(), Ordinary(), Scaling(), Neighbours()} }
 
 // Find returns the suite of that name.
 func Find(name string) (Suite, error) {
