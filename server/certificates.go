@@ -14,7 +14,7 @@ type certificates struct {
 
 // certificates reads the files if a port needs them.
 func (c Config) certificates() (*certificates, error) {
-	if c.TLSListen == "" && c.HTTPSListen == "" && c.MQTT.TLSListen == "" {
+	if c.TLSListen == "" && c.HTTPSListen == "" && !c.MQTT.needsTLS() {
 		return nil, nil
 	}
 	shown := new(certificates)

@@ -71,6 +71,10 @@ type Config struct {
 	// NackCounts counts a basic.nack that returns a message to a quorum queue towards the delivery limit, and so a
 	// basic.recover, as RabbitMQ 3.8 to 4.2 do (QQ-04).
 	NackCounts bool
+	// SyncGather is how long a sync may be put off for publishers that do not wait for it: 5 ms by default, negative is not at all.
+	SyncGather time.Duration
+	// KeepUnroutable writes messages that no binding matches to the log, in a bounded share of its history, so that they can be rescued.
+	KeepUnroutable bool
 	// HeavyRate is how many bytes a second all connections that publish much may bring together, for each processor,
 	// while others publish little; negative holds nobody back.
 	HeavyRate int64

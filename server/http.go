@@ -79,7 +79,7 @@ func (s *Server) answerHTTP(cfg *Config) *admin.API {
 	m := monitor.New(s.broker)
 	numbers := metrics.New(metrics.Config{Broker: s.broker, Monitor: m, Version: cfg.Version, MQTT: s.countMQTT})
 	api := admin.New(admin.Config{
-		Broker: s.broker, Monitor: m, Metrics: numbers, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool, Version: cfg.Version, Logger: cfg.Logger,
+		Broker: s.broker, Monitor: m, Metrics: numbers, MQTT: s.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool, Version: cfg.Version, Logger: cfg.Logger,
 	})
 	for _, l := range s.http {
 		if l.metrics {

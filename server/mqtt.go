@@ -1,16 +1,15 @@
 package server
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/coder/websocket"
 	"github.com/pires/go-proxyproto"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -21,24 +20,43 @@ import (
 // MQTTConfig says where and how the server speaks MQTT.
 type MQTTConfig struct {
 	// Listen is the address for MQTT, host:port, or several with commas between; empty is none. Optional goes on without it if its port
-	// is taken. TLSListen is the same for MQTT over TLS, and WebSocketListen for MQTT over WebSocket.
-	Listen, TLSListen, WebSocketListen string
-	Optional                           bool
+	// is taken. TLSListen is the same for MQTT over TLS, and the other two for MQTT over WebSocket.
+	Listen, TLSListen, WebSocketListen, WebSocketTLSListen string
+	Optional                                               bool
 	// ProxyProtocol: whoever connects to these ports says first for whom, by the PROXY protocol.
 	ProxyProtocol bool
 	// VHost is where clients work that name no virtual host; empty is /.
 	VHost string
-	// NoAnonymous refuses clients that give no user name. Others work as guest.
-	NoAnonymous bool
+	// NoAnonymous refuses clients that give no user name. Others log in with AnonymousUser and AnonymousPassword; empty is guest.
+	NoAnonymous                      bool
+	AnonymousUser, AnonymousPassword string
+	// PlainUserNames: a colon in a user name does not end the name of a virtual host.
+	PlainUserNames bool
+	// ClientIDFrom is the part of its certificate that a client's identifier must equal, as Config.CertificateName; empty is none.
+	ClientIDFrom string
 	// CertificateLogin lets clients without a user name log in with their certificate.
 	CertificateLogin bool
 	// MaxSessionExpiry is how long sessions are kept for clients that are away; negative is for ever, 0 a day.
 	MaxSessionExpiry time.Duration
+	// WebSocketOrigins are the pages that may connect; none stands for all.
+	WebSocketOrigins []string
+	// Exchange has the topics; empty is amq.topic. ResponsePrefix begins the response topics that clients are told; empty tells none.
+	Exchange, ResponsePrefix string
+	// Unauthorized is the answer to what a client may not do: auto, which is the default, close or drop.
+	Unauthorized string
+	// Prefetch and ReceiveMaximum bound the unacknowledged messages to and from a client: 100 and 1,024 by default. TopicAliases is 16
+	// by default, negative is none. MaxRetained bounds the retained messages of a virtual host unless it is 0.
+	Prefetch, ReceiveMaximum, TopicAliases, MaxRetained int
+	// MaxKeepAlive bounds the keep alive of 5.0 unless it is 0. LoginTimeout is the time for CONNECT, and SysInterval that between
+	// updates of the $SYS topics, which a negative one turns off; both are 10 s by default.
+	MaxKeepAlive, LoginTimeout, SysInterval time.Duration
 }
+
+func (c *MQTTConfig) needsTLS() bool { return c.TLSListen != "" || c.WebSocketTLSListen != "" }
 
 func (c *MQTTConfig) addresses() []string {
 	var all []string
-	for _, list := range []string{c.Listen, c.TLSListen, c.WebSocketListen} {
+	for _, list := range []string{c.Listen, c.TLSListen, c.WebSocketListen, c.WebSocketTLSListen} {
 		if list != "" {
 			all = append(all, addresses(list)...)
 		}
@@ -47,13 +65,13 @@ func (c *MQTTConfig) addresses() []string {
 }
 
 func (c *Config) validateMQTT() error {
-	var faults []error
+	faults := []error{c.mqtt().Validate()}
 	for _, address := range c.MQTT.addresses() {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			faults = append(faults, fmt.Errorf("address %q for MQTT is not host:port: %w", address, err))
 		}
 	}
-	if c.MQTT.TLSListen != "" {
+	if c.MQTT.needsTLS() {
 		faults = append(faults, c.TLS.Validate())
 	}
 	return errors.Join(faults...)
@@ -63,13 +81,17 @@ func (c *Config) validateMQTT() error {
 func (c *Config) mqtt() mqtt.Config {
 	m := mqtt.Config{
 		VHost: c.MQTT.VHost, CertificateLogin: c.MQTT.CertificateLogin,
-		Certificate: access.CertificateName{From: access.CertificateSource(c.CertificateName)}, Logger: c.Logger,
+		Certificate: access.CertificateName{From: access.CertificateSource(c.CertificateName)}, Logger: c.Logger, Version: c.Version,
+		ClientIDFrom: access.CertificateSource(c.MQTT.ClientIDFrom), PlainUserNames: c.MQTT.PlainUserNames, Unauthorized: mqtt.Unauthorized(c.MQTT.Unauthorized),
+		Exchange: c.MQTT.Exchange, ResponsePrefix: c.MQTT.ResponsePrefix, Prefetch: c.MQTT.Prefetch, ReceiveMaximum: c.MQTT.ReceiveMaximum,
+		TopicAliases: c.MQTT.TopicAliases, MaxRetained: c.MQTT.MaxRetained,
+		MaxKeepAlive: c.MQTT.MaxKeepAlive, LoginTimeout: c.MQTT.LoginTimeout, SysInterval: c.MQTT.SysInterval,
 	}
 	if c.MaxMessageSize > 0 {
 		m.MaxPacket = int(c.MaxMessageSize)
 	}
 	if !c.MQTT.NoAnonymous {
-		m.Anonymous = access.Credentials{Name: "guest", Password: "guest"}
+		m.Anonymous = access.Credentials{Name: cmp.Or(c.MQTT.AnonymousUser, "guest"), Password: cmp.Or(c.MQTT.AnonymousPassword, "guest")}
 	}
 	switch expiry := c.MQTT.MaxSessionExpiry / time.Second; {
 	case expiry < 0 || expiry >= mqtt.NeverExpires:
@@ -90,6 +112,8 @@ type mqttListener struct {
 // protocol is what operators call what is spoken there.
 func (l *mqttListener) protocol() string {
 	switch {
+	case l.http != nil && l.tls != nil:
+		return "https/web-mqtt"
 	case l.http != nil:
 		return "http/web-mqtt"
 	case l.tls != nil:
@@ -126,29 +150,30 @@ func (s *Server) listenMQTT(cfg *Config) (err error) {
 	if err := add(cfg.MQTT.Listen, mqttListener{}, cfg.MQTT.Optional); err != nil {
 		return err
 	}
-	if cfg.MQTT.TLSListen != "" {
-		if err := add(cfg.MQTT.TLSListen, mqttListener{tls: s.certificates.config()}, false); err != nil {
-			return err
-		}
+	web := s.webSocketServer(cfg.MQTT.WebSocketOrigins)
+	if err := add(cfg.MQTT.WebSocketListen, mqttListener{http: web}, false); err != nil || !cfg.MQTT.needsTLS() {
+		return err
 	}
-	return add(cfg.MQTT.WebSocketListen, mqttListener{http: &http.Server{
-		Handler: http.HandlerFunc(s.upgrade), ReadHeaderTimeout: 10 * time.Second, MaxHeaderBytes: 64 << 10,
-	}}, false)
+	if err := add(cfg.MQTT.TLSListen, mqttListener{tls: s.certificates.config()}, false); err != nil {
+		return err
+	}
+	return add(cfg.MQTT.WebSocketTLSListen, mqttListener{http: web, tls: s.certificates.config()}, false)
 }
 
 // acceptMQTT serves the clients of a port until it is closed.
 func (s *Server) acceptMQTT(l *mqttListener) {
+	port := l.Listener
+	if l.tls != nil {
+		port = tls.NewListener(port, l.tls) // the handshake is the connection's own business
+	}
 	if l.http != nil {
-		_ = l.http.Serve(l.Listener) // says only that it was closed
+		_ = l.http.Serve(port) // says only that it was closed
 		return
 	}
 	for {
-		conn, err := l.Accept()
+		conn, err := port.Accept()
 		if err != nil { // it was closed
 			return
-		}
-		if l.tls != nil {
-			conn = tls.Server(conn, l.tls) // the handshake is the connection's own business
 		}
 		if !s.enter() {
 			conn.Close()
@@ -161,56 +186,6 @@ func (s *Server) acceptMQTT(l *mqttListener) {
 	}
 }
 
-// The names by which MQTT is asked for in a WebSocket.
-var webSocketProtocols = []string{"mqtt", "mqttv3.1"}
-
-// upgrade serves a client that speaks MQTT over WebSocket.
-func (s *Server) upgrade(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path != "/ws" && r.URL.Path != "/mqtt" {
-		http.NotFound(w, r)
-		return
-	}
-	offered := strings.Join(r.Header.Values("Sec-WebSocket-Protocol"), ",")
-	if !strings.Contains(offered, "mqtt") {
-		http.Error(w, "the sub-protocol mqtt must be offered", http.StatusBadRequest)
-		return
-	}
-	if !s.enter() {
-		w.WriteHeader(http.StatusServiceUnavailable)
-		return
-	}
-	defer s.mu.clients.Done()
-	// Pages of any origin may connect: what a client may do depends upon its login, and browsers add none by themselves.
-	socket, err := websocket.Accept(w, r, &websocket.AcceptOptions{Subprotocols: webSocketProtocols, InsecureSkipVerify: true})
-	if err != nil {
-		return // it has been answered
-	}
-	socket.SetReadLimit(-1) // packets have limits of their own
-	s.mqtt.Serve(webSocketConn{websocket.NetConn(s.underWay, socket, websocket.MessageBinary), r})
-}
-
-// webSocketConn is a WebSocket with the addresses of its connection.
-type webSocketConn struct {
-	net.Conn
-	request *http.Request
-}
-
-// RemoteAddr implements net.Conn.
-func (c webSocketConn) RemoteAddr() net.Addr {
-	if address, err := net.ResolveTCPAddr("tcp", c.request.RemoteAddr); err == nil {
-		return address
-	}
-	return c.Conn.RemoteAddr()
-}
-
-// LocalAddr implements net.Conn.
-func (c webSocketConn) LocalAddr() net.Addr {
-	if address, ok := c.request.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
-		return address
-	}
-	return c.Conn.LocalAddr()
-}
-
 func closeMQTT(all []*mqttListener) {
 	var ports sync.WaitGroup
 	for _, l := range all {
@@ -221,17 +196,19 @@ func closeMQTT(all []*mqttListener) {
 
 // MQTTAddrs are the addresses for MQTT: those without TLS, with it, or for WebSocket.
 func (s *Server) MQTTAddrs() (plain, secure, web []net.Addr) {
+	return s.mqttAddrs("mqtt"), s.mqttAddrs("mqtt/ssl"), s.mqttAddrs("http/web-mqtt")
+}
+
+// MQTTSecureWebAddrs are the addresses for MQTT over WebSocket with TLS.
+func (s *Server) MQTTSecureWebAddrs() []net.Addr { return s.mqttAddrs("https/web-mqtt") }
+
+func (s *Server) mqttAddrs(protocol string) (all []net.Addr) {
 	for _, l := range s.mqttPorts {
-		switch {
-		case l.http != nil:
-			web = append(web, l.Addr())
-		case l.tls != nil:
-			secure = append(secure, l.Addr())
-		default:
-			plain = append(plain, l.Addr())
+		if l.protocol() == protocol {
+			all = append(all, l.Addr())
 		}
 	}
-	return plain, secure, web
+	return all
 }
 
 // countMQTT is for the metrics.

@@ -99,7 +99,7 @@ func (s *Server) openBroker(cfg *Config, logins []access.Step, defined *definiti
 	s.broker, err = broker.Open(broker.Config{
 		Data: cfg.Data, Sync: cfg.Sync, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes,
 		RetainTime: cfg.RetainTime, CheckpointEvery: cfg.CheckpointEvery, Repair: cfg.Repair, Logger: cfg.Logger,
-		ConsumerTimeout: cfg.ConsumerTimeout, HeavyRate: cfg.HeavyRate, EveryReturnFails: cfg.NackCounts,
+		ConsumerTimeout: cfg.ConsumerTimeout, HeavyRate: cfg.HeavyRate, KeepUnroutable: cfg.KeepUnroutable, SyncGather: cfg.SyncGather, EveryReturnFails: cfg.NackCounts,
 		NoFirstStart: defined != nil && len(defined.Users) > 0, // AUTH-06
 		Alarms:       alarm.Config{Memory: cfg.MemoryLimit, DiskFree: uint64(cfg.DiskFreeLimit)},
 		FirstStart:   cfg.First.access(), LoopbackUsers: cfg.LoopbackUsers, Logins: logins, Limits: access.NodeLimits(cfg.Limits),

@@ -74,18 +74,19 @@ type Connections struct {
 // CheckConnection refuses a connection.open (CONN-13). Errors are *refusal.Error.
 func (s *State) CheckConnection(who Subject, open Connections, node NodeLimits) error {
 	if node.Connections > 0 && open.OnNode >= node.Connections {
-		return notOpened("connection refused: node connection limit (%d) is reached", node.Connections)
+		return refusal.AtLimit(refusal.NotAllowed, "connection refused: node connection limit (%d) is reached", node.Connections)
 	}
 	vhost, ok := s.vhosts[who.VHost]
 	if !ok {
 		return notOpened("vhost %s not found", who.VHost)
 	}
 	if limit, reached := vhost.limits.Reached(MaxConnections, open.InVHost); reached {
-		return notOpened("access to vhost '%s' refused for user '%s': connection limit (%d) is reached", who.VHost, who.User, limit)
+		return refusal.AtLimit(refusal.NotAllowed,
+			"access to vhost '%s' refused for user '%s': connection limit (%d) is reached", who.VHost, who.User, limit)
 	}
 	if user, ok := s.users[who.User]; ok {
 		if limit, reached := user.limits.Reached(MaxConnections, open.OfUser); reached {
-			return notOpened("connection refused for user '%s': user connection limit (%d) is reached", who.User, limit)
+			return refusal.AtLimit(refusal.NotAllowed, "connection refused for user '%s': user connection limit (%d) is reached", who.User, limit)
 		}
 	}
 	if who.Authority == nil && !s.MayEnter(who.User, who.VHost) { // another authority was asked before
@@ -110,13 +111,13 @@ type Channels struct{ InVHost, OfUser int }
 func (s *State) CheckChannel(who Subject, open Channels) error {
 	if a, ok := s.users[who.User]; ok {
 		if limit, reached := a.limits.Reached(MaxChannels, open.OfUser); reached {
-			return refusal.Errorf(refusal.NotAllowed,
+			return refusal.AtLimit(refusal.NotAllowed,
 				"number of channels opened for user '%s' has reached the maximum allowed user limit of %d", who.User, limit)
 		}
 	}
 	if d, ok := s.vhosts[who.VHost]; ok {
 		if limit, reached := d.limits.Reached(MaxChannels, open.InVHost); reached {
-			return refusal.Errorf(refusal.NotAllowed,
+			return refusal.AtLimit(refusal.NotAllowed,
 				"number of channels opened in vhost '%s' has reached the maximum allowed limit of %d", who.VHost, limit)
 		}
 	}
@@ -159,13 +160,13 @@ type Queues struct{ InVHost, OfUser int }
 func (s *State) CheckQueue(who Subject, queue string, declared Queues) error {
 	if d, ok := s.vhosts[who.VHost]; ok {
 		if limit, reached := d.limits.Reached(MaxQueues, declared.InVHost); reached {
-			return refusal.Errorf(refusal.Precondition,
+			return refusal.AtLimit(refusal.Precondition,
 				"cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", queue, who.VHost, limit)
 		}
 	}
 	if a, ok := s.users[who.User]; ok {
 		if limit, reached := a.limits.Reached(MaxQueues, declared.OfUser); reached {
-			return refusal.Errorf(refusal.Precondition,
+			return refusal.AtLimit(refusal.Precondition,
 				"cannot declare queue '%s': queue limit of user '%s' (%d) is reached", queue, who.User, limit)
 		}
 	}
@@ -176,7 +177,7 @@ func (s *State) CheckQueue(who Subject, queue string, declared Queues) error {
 // are *refusal.Error.
 func (n NodeLimits) CheckChannel(node string, open int) error {
 	if n.Channels > 0 && open >= n.Channels {
-		return refusal.Errorf(refusal.NotAllowed,
+		return refusal.AtLimit(refusal.NotAllowed,
 			"number of channels opened on node '%s' has reached the maximum allowed limit of %d", node, n.Channels)
 	}
 	return nil
@@ -186,7 +187,7 @@ func (n NodeLimits) CheckChannel(node string, open int) error {
 // *refusal.Error.
 func (n NodeLimits) CheckConsumer(onChannel int) error {
 	if n.ConsumersPerChannel > 0 && onChannel >= n.ConsumersPerChannel {
-		return refusal.Errorf(refusal.NotAllowed,
+		return refusal.AtLimit(refusal.NotAllowed,
 			"reached maximum (%d) of consumers per channel", n.ConsumersPerChannel)
 	}
 	return nil
@@ -196,7 +197,7 @@ func (n NodeLimits) CheckConsumer(onChannel int) error {
 // Errors are *refusal.Error.
 func (n NodeLimits) CheckQueue(queue string, declared int) error {
 	if n.Queues > 0 && declared >= n.Queues {
-		return refusal.Errorf(refusal.Precondition,
+		return refusal.AtLimit(refusal.Precondition,
 			"cannot declare queue '%s': queue limit in cluster (%d) is reached", queue, n.Queues)
 	}
 	return nil
@@ -206,7 +207,7 @@ func (n NodeLimits) CheckQueue(queue string, declared int) error {
 // (EXCH-12). Errors are *refusal.Error.
 func (n NodeLimits) CheckExchange(vhost, exchange string, declared int) error {
 	if n.Exchanges > 0 && declared >= n.Exchanges {
-		return refusal.Errorf(refusal.Precondition,
+		return refusal.AtLimit(refusal.Precondition,
 			"cannot declare exchange '%s' in vhost '%s': exchange limit of %d is reached", exchange, vhost, n.Exchanges)
 	}
 	return nil

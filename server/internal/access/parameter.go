@@ -13,7 +13,7 @@ import (
 )
 
 // Parameter is a global parameter: something that operators and their tools keep in the broker. The broker itself heeds
-// [ClusterName] only.
+// [ClusterName] only, and a front end those that it names.
 type Parameter struct {
 	Name  string
 	Value string // JSON

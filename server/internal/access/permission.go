@@ -173,6 +173,7 @@ type TopicPermission struct {
 type topicPermission struct {
 	TopicPermission
 	write, read *pattern.Pattern
+	levels      [3]bool // by Operation: see hasLevels
 }
 
 // clientID is the variable that is not known before somebody connects.
@@ -190,7 +191,7 @@ func (p TopicPermission) compileFor(who Subject) (*topicPermission, error) {
 		names = append(names, clientID, regexp.QuoteMeta(who.ClientID))
 	}
 	replacer := strings.NewReplacer(names...)
-	compiled := &topicPermission{TopicPermission: p}
+	compiled := &topicPermission{TopicPermission: p, levels: [3]bool{Write: hasLevels(p.Write), Read: hasLevels(p.Read)}}
 	var err error
 	if compiled.write, err = compileAccess(replacer.Replace(p.Write)); err == nil {
 		compiled.read, err = compileAccess(replacer.Replace(p.Read))
@@ -240,6 +241,15 @@ func (p *topicPermission) allows(o Operation, key string) (bool, error) {
 
 // allowsTo asks who decides about somebody.
 func (p *topicPermission) allowsTo(who Subject, o Operation, exchange, key string) (bool, error) {
+	switch {
+	case who.ClientID == "":
+	case p == nil || !p.levels[o%3]:
+		key = asKey.Replace(key)
+	case !who.fitsLevels([3]string{Write: p.Write, Read: p.Read}[o%3]):
+		return false, nil
+	default:
+		key = asLevels(key)
+	}
 	if who.Authority != nil {
 		return who.Authority.AllowsTopic(who.VHost, o, exchange, key), nil
 	}
@@ -252,5 +262,5 @@ func (p *topicPermission) check(who Subject, o Operation, exchange, key string) 
 		return nil
 	}
 	return refusal.Errorf(refusal.Forbidden, "%s%s access to topic '%s' in exchange '%s' in vhost '%s' refused for user '%s'",
-		timeoutPrefix(err), o, key, exchange, who.VHost, who.User)
+		timeoutPrefix(err), o, asKey.Replace(key), exchange, who.VHost, who.User)
 }

@@ -29,7 +29,7 @@ func needs(method, path string) string {
 		return "administrator"
 	case strings.HasPrefix(path, "/api/policies"), strings.HasPrefix(path, "/api/parameters"), strings.HasPrefix(path, "/api/global-parameters"):
 		return "policymaker"
-	case strings.HasPrefix(path, "/api/log/"), strings.HasPrefix(path, "/api/replay/"): // messages of all virtual hosts
+	case strings.HasPrefix(path, "/api/log/"), strings.HasPrefix(path, "/api/replay/"), strings.HasPrefix(path, "/api/undo/"), strings.HasPrefix(path, "/api/rescue/"): // messages of all virtual hosts
 		return "administrator"
 	case strings.HasPrefix(path, "/api/nodes"), strings.HasPrefix(path, "/api/auth/attempts"), strings.HasPrefix(path, "/api/shovels"), strings.HasPrefix(path, "/api/federation-links"):
 		return "monitoring"

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -23,6 +24,7 @@ import (
 type Config struct {
 	Broker  *broker.Broker
 	Monitor *monitor.Monitor
+	MQTT    *mqtt.Server // nil has no sessions
 	Metrics http.Handler // pages for Prometheus; nil is none
 	// Listeners and Certificates are those that clients come to.
 	Listeners    func() []Listener

@@ -14,7 +14,7 @@ import (
 type LogTool func(ctx context.Context, out io.Writer, args ...string) error
 
 // selecting are the flags by which several commands select records.
-var selecting = []string{"since", "from", "to", "kind", "vhost", "exchange", "queue", "key", "header", "body", "body-regexp", "where"}
+var selecting = []string{"since", "from", "to", "kind", "vhost", "exchange", "queue", "key", "header", "body", "body-regexp", "where", "unroutable"}
 
 // logCommands are those that may be run, each with its flags and what it takes beside them. None of them changes anything or runs
 // until it is stopped. They show messages of all virtual hosts, which the tag monitoring does not permit: it is for numbers.

@@ -127,7 +127,7 @@ func (r *request) mayChangeParameters() error {
 	return badRequest("Validation failed\n\ncomponent " + r.names["component"] + " not found\n")
 }
 
-// Global parameters are kept for whoever asks for them. The broker heeds the name of the cluster.
+// Global parameters are kept for whoever asks for them. The broker heeds the name of the cluster, and those of MQTT.
 
 // globals are all global parameters, the name of the cluster among them if nobody has set it.
 func globals(s *access.State) []object {

@@ -17,8 +17,8 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// replay publishes messages of the log again, in its order: those that a search finds, or what a queue held at a moment. It undoes a
-// purge too, or a deletion once the queue has been declared again. It lasts as long as its request, and tells how far it is.
+// replay publishes messages of the log again, in its order: those that a search finds, or what a queue held at a moment. It
+// lasts as long as its request, and tells how far it is.
 type replay struct {
 	find    []string // the command of 'millrace log' that names the messages
 	without []string // one that names those to leave out; nil: there are none

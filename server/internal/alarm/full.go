@@ -16,11 +16,11 @@ type Patient struct {
 	Stop  <-chan struct{}
 }
 
-// Append is wal.Log's. It returns wal.ErrFull only when Stop has been closed.
-func (p Patient) Append(batch *segment.Batch, applied func(segment.LSN)) error {
+// AppendIf is wal.Log's. It returns wal.ErrFull only when Stop has been closed.
+func (p Patient) AppendIf(batch *segment.Batch, may func() error, applied func(segment.LSN)) error {
 	const retry = 100 * time.Millisecond
 	log := p.Log()
-	err := log.Append(batch, applied)
+	err := log.AppendIf(batch, may, applied)
 	if !errors.Is(err, wal.ErrFull) {
 		return err
 	}
@@ -31,7 +31,7 @@ func (p Patient) Append(batch *segment.Batch, applied func(segment.LSN)) error {
 			return err
 		case <-time.After(retry):
 		}
-		if err = log.Append(batch, applied); !errors.Is(err, wal.ErrFull) {
+		if err = log.AppendIf(batch, may, applied); !errors.Is(err, wal.ErrFull) {
 			return err
 		}
 	}

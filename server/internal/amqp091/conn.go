@@ -3,6 +3,7 @@ package amqp091
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/x509"
 	"errors"
 	"io"
@@ -406,7 +407,11 @@ func (c *conn) closeConnection(e *amqp.Error) error {
 	if c.state == closing {
 		return errEnd
 	}
-	c.logger.Warn("closing connection", "error", e.ReplyText())
+	level := slog.LevelWarn
+	if e == shutdown { // nobody's fault
+		level = slog.LevelInfo
+	}
+	c.logger.Log(context.Background(), level, "closing connection", "error", e.ReplyText())
 	if c.client != nil {
 		_ = c.flush() // what came before the fault counts (ERR-05); its own faults do not matter now
 	}

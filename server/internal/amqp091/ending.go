@@ -54,13 +54,15 @@ func (c *conn) sayStopped(why error) error {
 		}
 		c.setReadDeadline(time.Now().Add(lingerTimeout))
 	default:
-		stopped := amqp.Errorf(amqp.ConnectionForced, 0, "broker forced connection closure with reason 'shutdown'")
-		if err := c.closeConnection(stopped); err != nil {
+		if err := c.closeConnection(shutdown); err != nil {
 			return err
 		}
 	}
 	return c.readOn()
 }
+
+// shutdown is what clients are told when the broker stops.
+var shutdown = amqp.Errorf(amqp.ConnectionForced, 0, "broker forced connection closure with reason 'shutdown'")
 
 // failWrites makes the client's next write to the socket fail, as far as it has one: it has not heard that the connection
 // is closed. What we have sent stays readable.

@@ -3,13 +3,13 @@ package amqp091
 import (
 	"crypto/tls"
 	"io"
-	"net"
 	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/remote"
 )
 
 // protocolHeader handles the first eight octets; done is false if they are not all there yet.
@@ -123,8 +123,8 @@ func (c *conn) startOk(m *amqp.ConnectionStartOk) error {
 	}
 	credentials, err := c.cfg.SASL.Credentials(c.cfg.Listener, m.Mechanism, m.Response, c.certificate)
 	if err == nil {
-		credentials.Protocol, credentials.Peer = "amqp091", hostOf(c.net.RemoteAddr())
-		c.user, err = c.broker.Authenticate(credentials, isLoopback(c.net.RemoteAddr()))
+		credentials.Protocol, credentials.Peer = "amqp091", remote.Host(c.net.RemoteAddr())
+		c.user, err = c.broker.Authenticate(credentials, remote.IsLocal(c.net.RemoteAddr()))
 	}
 	c.broker.LoginEnded(c.net.RemoteAddr().String(), err == nil)
 	c.broker.LoggedIn(c.facts, credentials.Name, c.user, err)
@@ -210,19 +210,6 @@ func (c *conn) hesitate(delay time.Duration) {
 		c.setReadDeadline(time.Now().Add(delay))
 		_, _ = io.Copy(io.Discard, c.net)
 	}
-}
-
-// hostOf is an address without its port.
-func hostOf(a net.Addr) string {
-	if tcp, ok := a.(*net.TCPAddr); ok {
-		return tcp.IP.String()
-	}
-	return a.String()
-}
-
-func isLoopback(a net.Addr) bool {
-	tcp, ok := a.(*net.TCPAddr)
-	return !ok || tcp.IP.IsLoopback()
 }
 
 // tuneOk checks what the client chose (CONN-12).

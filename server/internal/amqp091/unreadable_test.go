@@ -1,10 +1,9 @@
 package amqp091_test
 
 import (
-	"errors"
 	"os"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -15,22 +14,23 @@ import (
 // A body that goes out straight from the mapping fails in the kernel, in the midst of its frame: that connection is
 // lost, and the next one must not be lost to the same message.
 func TestBodyThatCannotBeSentCostsItsConnectionAndWaits(t *testing.T) {
-	var size atomic.Int64 // to which the file is cut after each write; 0 leaves it
-	cut := func(file *os.File) error {
-		if to := size.Load(); to > 0 {
-			return file.Truncate(to)
-		}
-		return nil
+	var disk struct {
+		sync.Mutex
+		file *os.File // has the large message
+		cut  bool     // writes are dropped: one would make the file long again, and the body readable as zeros
 	}
-	var file atomic.Pointer[os.File]
 	s := newServerOn(t, broker.Config{
 		SegmentSize: 2 << 20, Sync: wal.SyncOS, // what is synced is read before it is sent
 		Disk: wal.Disk{WriteAt: func(f *os.File, p []byte, at int64) (int, error) {
-			n, err := f.WriteAt(p, at)
-			if n > 100<<10 {
-				file.Store(f)
+			disk.Lock()
+			defer disk.Unlock()
+			if disk.cut {
+				return len(p), nil
 			}
-			return n, errors.Join(err, cut(f))
+			if len(p) > 100<<10 {
+				disk.file = f
+			}
+			return f.WriteAt(p, at)
 		}},
 	})
 	p := s.dialTCP(t)
@@ -42,11 +42,14 @@ func TestBodyThatCannotBeSentCostsItsConnectionAndWaits(t *testing.T) {
 		p.raw(message(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "q")}, amqp.Properties{DeliveryMode: 2}, body))
 		p.expect(1, &amqp.BasicAck{DeliveryTag: uint64(i + 1)})
 	}
-	if file.Load() == nil {
+	disk.Lock()
+	file := disk.file
+	disk.cut = true
+	disk.Unlock()
+	if file == nil {
 		t.Fatal("the large message was not written in one go")
 	}
-	size.Store(150 << 10) // in the midst of the body
-	if err := cut(file.Load()); err != nil {
+	if err := file.Truncate(150 << 10); err != nil { // in the midst of the body
 		t.Fatal(err)
 	}
 	if _, _, body := p.get(1, "q"); body != "first" {
@@ -61,5 +64,7 @@ func TestBodyThatCannotBeSentCostsItsConnectionAndWaits(t *testing.T) {
 	}
 	again.send(1, &amqp.BasicGet{Queue: []byte("q")}, &amqp.BasicGet{Queue: []byte("q")})
 	again.expect(1, &amqp.BasicGetEmpty{}, &amqp.BasicGetEmpty{}) // the last message was behind the cut, too
-	size.Store(0)
+	disk.Lock()
+	defer disk.Unlock()
+	disk.cut = false
 }

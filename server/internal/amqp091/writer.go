@@ -165,6 +165,9 @@ func (w *writer) encode() {
 		}
 		if len(w.buf)+w.spliced >= writeSize && !w.little {
 			w.write()
+			if it.frames == 0 { // a delivery, so the client has logged in
+				w.conn.client.MakeWay()
+			}
 		}
 	}
 }
@@ -276,6 +279,9 @@ func (w *writer) reportKept() {
 // write sends what is gathered. After a failure it only keeps the accounts: the reader finds out about
 // the broken connection and ends it.
 func (w *writer) write() {
+	if w.view.Cold() && w.failed == nil {
+		defer w.conn.client.SentCold(len(w.buf) + w.spliced)
+	}
 	if w.failed == nil && len(w.buf)+w.spliced > 0 {
 		w.failed = w.send()
 		if w.failed != nil {

@@ -31,12 +31,16 @@ type Config struct {
 	Data string
 	// Sync is what a confirm stands for.
 	Sync wal.Level
+	// SyncGather is how long a sync may be put off for publishers that do not wait for it: 5 ms by default, negative is not at all.
+	SyncGather time.Duration
 	// SegmentSize is the size of the log's files in bytes: 64 MiB by default.
 	SegmentSize int64
 	// RetainBytes and RetainTime keep the end of the log whole, with what has been consumed, as far as the disk
 	// has room; 0 keeps nothing beyond what is needed.
 	RetainBytes int64
 	RetainTime  time.Duration
+	// KeepUnroutable writes messages that no binding matches to the log, so that they can be rescued.
+	KeepUnroutable bool
 	// CheckpointEvery and CheckpointBytes limit what a restart replays: 5 s and 256 MiB of log by default.
 	CheckpointEvery time.Duration
 	CheckpointBytes int64
@@ -105,6 +109,7 @@ func (c Config) withDefaults() Config {
 	if c.LoopbackUsers == nil {
 		c.LoopbackUsers = access.DefaultLoopbackUsers()
 	}
+	c.SyncGather = cmp.Or(c.SyncGather, 5*time.Millisecond)
 	c.HeavyRate = cmp.Or(c.HeavyRate, turnRate)
 	if c.ConsumerTimeout == 0 {
 		c.ConsumerTimeout = 30 * time.Minute
@@ -148,10 +153,11 @@ type Broker struct {
 	stopping         atomic.Bool  // set by Stop
 	stateWatcher     StateWatcher // nil if nobody keeps state for clients
 
-	connected connected
-	logins    loginCounts
-	failures  backoff.Logins
-	counted   counted
+	connected  connected
+	logins     loginCounts
+	failures   backoff.Logins
+	counted    counted
+	unroutable unroutableShare
 
 	broken chan struct{} // closed when the log has stopped
 	failed struct {
@@ -209,6 +215,7 @@ func newBroker(cfg Config) *Broker {
 	there := state.New(state.Config{
 		LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins, ConsumerTimeout: cfg.ConsumerTimeout, EveryReturnFails: cfg.EveryReturnFails,
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.Log.BetweenAppends(f) }, Attend: b.attend,
+		InLog: func(r segment.Range) bool { return b.Log.HasAny(r) },
 	})
 	b.alarms = b.newAlarms()
 	b.patient = alarm.Patient{Log: func() *wal.Log { return b.Log }, Watch: b.alarms, Stop: b.stop}
@@ -217,6 +224,8 @@ func newBroker(cfg Config) *Broker {
 	b.Registry = topology.New(topology.Config{
 		State: there, Log: func() *wal.Log { return b.Log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart,
 		Now: b.Now, Gone: b.closeGone, Stop: b.stop, Logger: cfg.Logger,
+		KeepHistory:  func() func() { return b.KeepHistory() },
+		AwaitJournal: func() error { _, err := b.AwaitSettlements(); return err },
 	})
 	b.Data = maintenance.New(there, maintenance.Config{
 		Data: cfg.Data, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes, RetainTime: cfg.RetainTime,

@@ -108,6 +108,24 @@ func (c *Connection) SettleNow(s *Session, tags []queue.Tag, o queue.Outcome) {
 	}
 }
 
+// Claim makes a delivery the client's alone: it leaves its queue in the batch that keeps a value under a key, unless that is empty. It is
+// for any goroutine. The client may hear of it when the record that is returned is safe.
+func (c *Connection) Claim(d *queue.Delivery, from segment.QueueID, key string, value []byte) (segment.LSN, error) {
+	var batch state.Batch
+	b := c.vhost.broker
+	if key != "" {
+		batch.Remember(c.host, key, value, b.Now())
+	}
+	batch.Vital = true // consumers make room, and each holds few such values
+	batch.AppendSettle(b.Now(), c.host.ID, from, segment.SettleAck, []segment.Range{{From: d.LSN, To: d.LSN}})
+	stored, err := batch.Commit(b.Log, c.host)
+	if err != nil {
+		return 0, err
+	}
+	defer c.vhost.unlockState()
+	return stored.Last, d.Session.Settle(d.Tag, false, queue.Acked)
+}
+
 // Numbered returns the number of what was published, remembered or settled last, as [Sink.Confirm] will tell it.
 func (s *Session) Numbered() uint64 { return s.published }
 

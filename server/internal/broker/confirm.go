@@ -78,12 +78,24 @@ func (c *Connection) registerConfirms(first segment.LSN) {
 	}
 }
 
+// awaitWholeBatch has all confirms of the batch wait for its sync, whatever their messages seemed to need when they were staged.
+func (c *Connection) awaitWholeBatch() {
+	for _, s := range c.confirming {
+		s.awaits = c.batch.Count()
+		for i := range s.singly {
+			s.singly[i].awaits = s.awaits
+		}
+	}
+}
+
 // confirmTo sends the confirms that a log synced up to lsn allows, and reports whether publishes still
 // wait. It is safe to call at any time with any watermark that the log has reached.
 func (c *Connection) confirmTo(lsn segment.LSN, syncer bool) (waits bool) {
 	c.confirms.Lock()
 	told := c.confirmToLocked(lsn)
-	waits = len(c.confirms.waiting) > 0
+	if waits = len(c.confirms.waiting) > 0; told && !waits && syncer {
+		c.confirms.answered = c.vhost.broker.clock.time.elapsed()
+	}
 	c.confirms.Unlock()
 	if told && c.sender != nil {
 		c.sender.SendNow(syncer)

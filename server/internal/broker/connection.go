@@ -100,7 +100,8 @@ type Connection struct {
 
 	confirms struct {
 		sync.Mutex
-		waiting []*Session // have publishes that wait for a sync
+		waiting  []*Session    // have publishes that wait for a sync
+		answered time.Duration // when the last of them was confirmed, since the broker's start
 	}
 	listed bool // among the confirmer's waiters; guarded by the confirmer
 
@@ -108,6 +109,8 @@ type Connection struct {
 	memoryHold memoryHold
 	publishing atomic.Pointer[publishCounts] // of nobody while it rests and has published nothing
 	pace       pace
+
+	drain drain // the writer's
 }
 
 // reader is what a connection's reader needs while it has something to do.
@@ -123,6 +126,7 @@ type reader struct {
 	republishes bool                  // see Republishes
 	waited      bool                  // the batch has been refused before: the disk was full
 	flow        flow                  // tells whether it publishes much
+	stride      stride                // tells whether it waits for its confirms
 	rationed    []*queue.Consumer     // have subscribed since the last call of Handled
 	toSame      runToSame
 }
@@ -157,6 +161,7 @@ func (c *Connection) Wake() {
 	}
 	c.reader, c.Permits = &reader{}, access.NewCache(c.vhost.broker.Control, c.login.In(c.vhost.Name))
 	c.routes.init(c.vhost.Topology.Router)
+	c.batch.Begin(c.host)
 	if c.publishing.Load() == &nothingPublished {
 		c.publishing.Store(&publishCounts{})
 	}

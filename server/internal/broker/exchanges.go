@@ -12,6 +12,7 @@ import (
 type exchangeCounts struct {
 	name                       string
 	in, out, returned, dropped atomic.Uint64
+	earnedAt                   int64 // as in unroutableShare, which guards it
 
 	samples *queue.Samples[ExchangeCounts] // nil while nobody has looked; guarded by the exchanges
 }

@@ -193,11 +193,14 @@ func (b *Broker) Contents() (map[segment.QueueID][]segment.LSN, error) {
 }
 
 // Restate returns what the next segment would begin with, made anew or kept.
-func (b *Broker) Restate(anew bool) []*segment.Batch {
-	if anew {
-		b.Snapshot = state.Snapshot{}
-	}
-	return b.TopologySnapshot()
+func (b *Broker) Restate(anew bool) (batches []*segment.Batch) {
+	b.Log.BetweenAppends(func(segment.LSN) { // as the log calls it
+		if anew {
+			b.Snapshot = state.Snapshot{}
+		}
+		batches = b.TopologySnapshot()
+	})
+	return batches
 }
 
 // Topology states all that there is but horizons, an entry of a topology snapshot each, sorted.

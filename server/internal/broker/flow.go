@@ -35,8 +35,7 @@ const (
 	// lightMemory is for how many ms after a batch its light publisher is at work.
 	lightMemory = 100
 	// turnRate is how many bytes a second all heavy publishers may bring together, for each processor, unless Config
-	// says otherwise. Each byte of theirs is written twice, for segments are made of zeros first. With twice as much the
-	// others' p99 is three times that alone.
+	// says otherwise. With twice as much the others' p99 is three times that alone.
 	turnRate = 16 << 20
 	// longestTurn bounds the wait for a turn.
 	longestTurn = 100 * time.Millisecond
@@ -87,6 +86,9 @@ type turns struct {
 	}
 }
 
+// lightAtWork reports whether a light publisher has brought something a moment ago.
+func (t *turns) lightAtWork(now int64) bool { return now-t.light.Load() < lightMemory }
+
 // take reserves the time that so many bytes take at a rate of bytes a second, and returns how long it is until that
 // begins.
 func (t *turns) take(bytes int, now time.Time, rate int64) time.Duration {
@@ -124,14 +126,17 @@ func (c *Connection) patient() bool {
 // Yields reports whether the connection is to stand still before it handles more: it publishes much and somebody else
 // little. One that was light itself a moment ago does not wait for itself.
 func (c *Connection) Yields(now int64) bool {
-	return c.vhost.broker.cfg.HeavyRate > 0 && c.flow.heavy() && now-c.vhost.broker.turns.light.Load() < lightMemory && now-c.flow.lightSince >= lightMemory
+	return c.vhost.broker.cfg.HeavyRate > 0 && c.flow.heavy() && c.vhost.broker.turns.lightAtWork(now) && now-c.flow.lightSince >= lightMemory
 }
 
 // Turn is for how long the connection stands still before it handles so many bytes.
 func (c *Connection) Turn(bytes int) time.Duration {
 	b := c.vhost.broker
-	return b.turns.take(bytes, time.Now(), b.cfg.HeavyRate*int64(runtime.GOMAXPROCS(0)))
+	return b.turns.take(bytes, time.Now(), b.sharedRate())
 }
+
+// sharedRate is the bytes a second that heavy publishers share.
+func (b *Broker) sharedRate() int64 { return b.cfg.HeavyRate * int64(runtime.GOMAXPROCS(0)) }
 
 // Strained returns nil if the log is fit for more from a heavy publisher. Else the channel that it returns is closed when
 // that may have changed.

@@ -17,8 +17,8 @@ import (
 
 // The tools read the broker's records by the names of their fields, without its code. These tests hold them to it.
 
-// past is what package history makes of a folder.
-type past struct {
+// logged is what package history makes of a folder.
+type logged struct {
 	t        testing.TB
 	topology *history.Topology
 	contents *history.Contents
@@ -36,10 +36,10 @@ func (f *fixture) reader() *wal.Reader {
 }
 
 // readPast folds the log of the stopped broker, from a record on.
-func (f *fixture) readPast(from segment.LSN) *past {
+func (f *fixture) readPast(from segment.LSN) *logged {
 	f.Helper()
 	l := f.reader()
-	p := &past{f, history.NewTopology(), history.NewContents(), make(map[string]*history.Story)}
+	p := &logged{f, history.NewTopology(), history.NewContents(), make(map[string]*history.Story)}
 	cursor := l.Cursor(from)
 	defer cursor.Close()
 	for cursor.Next() {
@@ -54,7 +54,7 @@ func (f *fixture) readPast(from segment.LSN) *past {
 	return p
 }
 
-func (p *past) apply(cursor *wal.Cursor) {
+func (p *logged) apply(cursor *wal.Cursor) {
 	p.t.Helper()
 	r := cursor.Record()
 	when := cursor.Time()
@@ -83,7 +83,7 @@ func (p *past) apply(cursor *wal.Cursor) {
 }
 
 // explain holds the explanation of a route against what the record says of it.
-func (p *past) explain(r segment.Record, queues []segment.QueueID) {
+func (p *logged) explain(r segment.Record, queues []segment.QueueID) {
 	p.t.Helper()
 	e, err := p.topology.Explain(r)
 	if err != nil {
@@ -104,7 +104,7 @@ func (p *past) explain(r segment.Record, queues []segment.QueueID) {
 }
 
 // holds is how many messages the queue of a name holds that exists.
-func (p *past) holds(name string) int {
+func (p *logged) holds(name string) int {
 	p.t.Helper()
 	for _, q := range p.topology.Find("/", name) {
 		if q.Exists() {
@@ -116,7 +116,7 @@ func (p *past) holds(name string) int {
 }
 
 // tale is what became of the message of a body: what happened, and in which queue.
-func (p *past) tale(body string) string {
+func (p *logged) tale(body string) string {
 	p.t.Helper()
 	var words []string
 	for _, e := range p.stories[body].Events() {

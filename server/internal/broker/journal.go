@@ -22,6 +22,7 @@ import (
 type journalWriter struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
+	urge   chan struct{} // capacity 1; cuts the pause short
 	done   chan struct{}
 
 	blocked atomic.Bool // by a full disk
@@ -57,13 +58,13 @@ type places struct {
 }
 
 const (
-	journalPause = 2 * time.Millisecond // between two writes, which gathers settlements: one record for many
-	journalRetry = time.Second          // before what the log did not take is tried again
-	journalMost  = 1024                 // queues in one batch: so many are asked with the state lock held
+	journalPause = 10 * time.Millisecond // between two writes that nobody waits for, which gathers settlements: one record for many
+	journalRetry = time.Second           // before what the log did not take is tried again
+	journalMost  = 1024                  // queues in one batch: so many are asked with the state lock held
 )
 
 func newJournalWriter(b *Broker) *journalWriter {
-	w := &journalWriter{broker: b, kick: make(chan struct{}, 1), done: make(chan struct{})}
+	w := &journalWriter{broker: b, kick: make(chan struct{}, 1), urge: make(chan struct{}, 1), done: make(chan struct{})}
 	w.mu.written = make(chan struct{})
 	w.names.State = b.State
 	return w
@@ -78,13 +79,19 @@ func (w *journalWriter) nextWrite() <-chan struct{} {
 
 func (w *journalWriter) wake() { signal(w.kick) }
 
+// hurry is wake for who waits for the write.
+func (w *journalWriter) hurry() {
+	signal(w.urge)
+	w.wake()
+}
+
 // Await returns when everything that was noted before has been written, or with false after the patience.
 func (w *journalWriter) Await(patience time.Duration) bool {
 	timeout := time.NewTimer(patience)
 	defer timeout.Stop()
 	for range 2 { // a write that is under way may have begun before
 		written := w.nextWrite()
-		w.wake()
+		w.hurry()
 		select {
 		case <-written:
 		case <-w.done:
@@ -117,16 +124,19 @@ func (w *journalWriter) run(stop <-chan struct{}) {
 			return
 		case <-w.kick:
 		}
+		urge := w.urge
 		if w.writeAll() {
 			pause.Reset(journalPause)
 		} else {
 			pause.Reset(journalRetry)
+			urge = nil
 			w.wake()
 		}
 		select {
 		case <-stop:
 			return
 		case <-pause.C:
+		case <-urge:
 		}
 	}
 }
@@ -256,7 +266,7 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 	w.batch.Vital = true // settlements make room
 	w.blocked.Store(true)
 	defer w.blocked.Store(false)
-	err = w.broker.patient.Append(&w.batch, func(lsn segment.LSN) {
+	err = w.broker.patient.AppendIf(&w.batch, nil, func(lsn segment.LSN) {
 		first = lsn
 		for _, r := range w.raises {
 			r.queue.HorizonLogged(r.to)

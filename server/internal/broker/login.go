@@ -67,11 +67,12 @@ func mayNotEnter(user, vhost string) error {
 // expireAt ends the connection when its login does.
 func (c *Connection) expireAt(end time.Time) {
 	if !end.IsZero() {
-		c.expiry = time.AfterFunc(time.Until(end), func() { c.sink.CloseConnection(expired()) })
+		c.expiry = time.AfterFunc(time.Until(end), func() { c.sink.CloseConnection(LoginExpired) })
 	}
 }
 
-func expired() *refusal.Error { return &refusal.Error{Cause: refusal.Gone, Text: "credential expired"} }
+// LoginExpired is why a connection is closed whose login has ended. Immutable.
+var LoginExpired = &refusal.Error{Cause: refusal.Gone, Text: "credential expired"}
 
 // Renew takes a new secret (CONN-10). Where one ends the login at some time, the new one must be good and of the same user;
 // what he may do, and until when, is then as it says. Errors are *refusal.Error.
@@ -85,7 +86,7 @@ func (c *Connection) Renew(secret string) error {
 		return refusal.Errorf(refusal.NotAllowed, "New secret was refused by one of the backends")
 	}
 	if c.expiry != nil && !c.expiry.Stop() {
-		return expired() // it was too late
+		return LoginExpired // it was too late
 	}
 	c.login = &next
 	c.Permits = access.NewCache(c.vhost.broker.Control, next.In(c.vhost.Name))

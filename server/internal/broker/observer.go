@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -26,7 +27,7 @@ var errSeen = errors.New("no more messages")
 
 // So many messages are found at once, and so many records are looked at for them before others have their turn.
 const (
-	foundAtOnce  = 512
+	foundAtOnce  = 2048
 	lookedAtOnce = 16 << 10
 )
 
@@ -40,56 +41,19 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 	case !said.ReplayFrom.OK:
 		return nil, nil
 	}
-	from, err := vh.replayFrom(q, &said.ReplayFrom.Value)
+	// Nothing was routed to the queue before its declaration.
+	from, err := past.Begin(vh.broker.Log, said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now()), segment.LSN(q.ID),
+		fmt.Sprintf("x-replay-from for queue '%s' in vhost '%s'", q.Name, vh.Name))
 	if err != nil {
 		return nil, err
 	}
 	last := vh.broker.Log.Barrier() // what came up to here is replayed, what comes later is live
+	vh.broker.Log.SyncSoon()        // only what is synced is replayed
 	r := &replay{queue: q.ID, next: from, cursor: vh.broker.Log.Cursor(from), anywhere: said.ReplayFrom.Value.Kind == policy.FromFirst}
 	if said.ReplayEnds {
 		r.until = last
 	}
 	return &queue.Reading{Record: last + 1, Finder: r}, nil
-}
-
-// replayFrom is the record at which a replay begins. It is refused where the log does not have the whole history from there on.
-func (vh *VHost) replayFrom(q *queue.Queue, asked *policy.StreamOffset) (segment.LSN, error) {
-	log := vh.broker.Log
-	whole, since := wholeFrom(log)
-	whole = max(whole, segment.LSN(q.ID)) // nothing was routed to it before
-	var from segment.LSN
-	switch asked.Kind {
-	case policy.FromFirst:
-		return whole, nil
-	case policy.FromNumber:
-		from = segment.LSN(asked.Number)
-	case policy.FromTime:
-		from = log.Find(asked.Time)
-	case policy.FromAge:
-		from = log.Find(time.UnixMilli(vh.broker.Now()).Add(-asked.Age))
-	}
-	last := log.Last()
-	switch {
-	case from > last+1:
-		return 0, refusal.Errorf(refusal.Precondition, "x-replay-from %d for queue '%s' in vhost '%s': the last record of the log is %d", from, q.Name, vh.Name, last)
-	case from < whole && whole > segment.LSN(q.ID):
-		return 0, refusal.Errorf(refusal.Precondition, "x-replay-from for queue '%s' in vhost '%s': records %d to %d are gone. The history is complete from record %d of %s on; "+
-			"'first' begins there", q.Name, vh.Name, max(from, 1), whole-1, whole, since.UTC().Format(time.RFC3339))
-	}
-	return max(from, segment.LSN(q.ID)), nil
-}
-
-// wholeFrom returns the record from which on the log has all that was written, and about when that was.
-func wholeFrom(log *wal.Log) (whole segment.LSN, since time.Time) {
-	whole = log.First()
-	for _, f := range log.Segments() {
-		if f.Old { // only what was needed is left of it
-			whole = f.Last + 1
-		} else if f.Base <= whole {
-			since = f.MinTime
-		}
-	}
-	return whole, since
 }
 
 // replay finds what was routed to a queue, and then what is. It is one walk through the log, so there is no seam between the two.
@@ -111,7 +75,7 @@ func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Messa
 	defer p.cursor.Close() // it goes on later; until then it keeps no file
 	found, waits, p.failed = p.walk(dst, r)
 	if p.anywhere && len(found) == 0 && errors.Is(p.failed, wal.ErrGone) {
-		whole, _ := wholeFrom(r.broker.Log)
+		whole, _ := past.Complete(r.broker.Log)
 		p.next, p.cursor, p.failed = max(whole, p.next), r.broker.Log.Cursor(max(whole, p.next)), nil
 	}
 	p.anywhere = p.anywhere && len(found) == 0

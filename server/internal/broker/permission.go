@@ -55,18 +55,22 @@ func (c *Connection) mayWrite(p *message.Message) error {
 
 // mayWriteTopics refuses routing keys that the client may not write (AUTH-03), those of copies among them
 // (CC-03).
-func (c *Connection) mayWriteTopics(keys amqp.Keys, copies [][]byte) error {
+func (c *Connection) mayWriteTopics(p *message.Message, copies [][]byte) error {
 	if !c.Permits.RestrictsAnyTopics() {
 		return nil
 	}
-	exchange := string(keys.Exchange())
+	exchange := string(p.Keys.Exchange())
 	if !c.RestrictsTopics(exchange) {
 		return nil
 	}
 	check := func(key []byte) error {
 		return c.Permits.CheckTopic(access.Write, exchange, string(key))
 	}
-	if err := check(keys.RoutingKey()); err != nil {
+	key := p.Keys.RoutingKey()
+	if len(p.ExtraKeys) > 0 { // the same, more exactly
+		key = p.ExtraKeys[0]
+	}
+	if err := check(key); err != nil {
 		return err
 	}
 	for _, key := range copies {

@@ -31,7 +31,7 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	c := s.connection
 	copies, copiesErr := c.carbonCopies(p)
 	generation := c.Permits.Generation()
-	permitted := len(copies) == 0 && c.routes.permits(p.Keys, generation)
+	permitted := len(copies)+len(p.ExtraKeys) == 0 && c.routes.permits(p.Keys, generation)
 	if !permitted {
 		if err := c.mayWrite(p); err != nil {
 			return false, err
@@ -46,7 +46,7 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 		err = cmp.Or(s.rewriteReplyTo(p), p.CheckExpiration(), copiesErr)
 	}
 	if err == nil && !permitted {
-		if err = c.mayWriteTopics(p.Keys, copies); err == nil {
+		if err = c.mayWriteTopics(p, copies); err == nil {
 			c.routes.permit(generation, c.Permits.RestrictsAnyTopics())
 		}
 	}
@@ -78,7 +78,7 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	if p.StateKey != "" {
 		route = route.WithState(c.host)
 	}
-	if len(route.Queues) == 0 {
+	if len(route.Queues) == 0 && (routed || !c.keepsUnroutable(p)) {
 		return routed, nil // CONF-04a: nobody needs it; confirmed with the batch
 	}
 	s.stage(p, route)
@@ -161,12 +161,18 @@ func (c *Connection) Flush() error {
 		c.registerConfirms(0)
 		return err
 	}
+	durable := c.batch.Durable
+	c.batch.Durable = false // the sync is asked for below, perhaps for later
 	stored, err := c.batch.Commit(c.vhost.broker.Log, c.host)
 	if err != nil {
+		c.batch.Durable = c.batch.Durable || durable
 		if c.waited = errors.Is(err, wal.ErrFull); !c.waited {
 			c.Drop()
 		}
 		return err
+	}
+	if b := c.vhost.broker; durable && b.cfg.Sync == wal.SyncDisk {
+		b.Log.SyncWithin(c.syncPatience())
 	}
 	c.endRationsLocked() // a message with a TTL of 0 must find a consumer that can take it (TTL-04)
 	c.concludeLocked()
@@ -177,7 +183,10 @@ func (c *Connection) Flush() error {
 	err = c.settleLocked(now)
 	many := c.vhost.Queues.Agenda.ManyDeaths()
 	c.vhost.unlockAndSend(now, true)
-	c.brought(c.batch.Len(), c.batch.Durable, now)
+	c.brought(c.batch.Len(), durable, now)
+	if c.batch.Rerouted {
+		c.awaitWholeBatch()
+	}
 	c.registerConfirms(stored.First)
 	if many {
 		c.awaitLetters()

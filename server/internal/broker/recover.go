@@ -150,6 +150,8 @@ func (b *Broker) recoverFrom(from segment.LSN) error {
 
 // loadTopology reads the topology as of the checkpoint.
 func (b *Broker) loadTopology() error {
+	b.Loaded = b.Index.LoadEmptyQueues()
+	defer func() { b.Loaded = nil }()
 	return b.Index.Objects(func(key index.ObjectKey, value []byte) error {
 		b.Checkpoints.Found(key)
 		return state.EachChange(value, func(entry []byte) error { return b.ApplyEntry(entry, 0, 0) })

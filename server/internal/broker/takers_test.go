@@ -263,12 +263,15 @@ func TestRelocationDropsWhatOnlyTellsHistory(t *testing.T) {
 	c.durable("q")
 	c.send("slow", "kept")
 	c.consume("q", queue.Consumer{Tag: "c"})
-	for range 800 {
+	for i := range 800 {
 		c.send("q", strings.Repeat("x", 200))
 		c.ch.Settle(0, c.sinkTag(), false, queue.Returned)
 		c.flush()
 		c.sinkTag()
 		c.ack(0, true)
+		if i%100 == 0 { // so that each segment has settlements, however fast this goes
+			f.broker.FlushJournal()
+		}
 	}
 	f.broker.FlushJournal()
 	before := f.count(segment.KindConsumer)

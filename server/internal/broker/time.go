@@ -59,7 +59,10 @@ func newBrokerTime(c Clock) *brokerTime {
 }
 
 // now reads one clock, and is cheaper than time.Now, which reads two.
-func (t *brokerTime) now() int64 { return t.origin.Load() + time.Since(t.started).Milliseconds() }
+func (t *brokerTime) now() int64 { return t.origin.Load() + t.elapsed().Milliseconds() }
+
+// elapsed is the time since the start, without suspensions.
+func (t *brokerTime) elapsed() time.Duration { return time.Since(t.started) }
 
 // notBefore goes on from a time in the log, if that is later. It is called before the broker serves anybody.
 func (t *brokerTime) notBefore(newest time.Time) {

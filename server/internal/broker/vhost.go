@@ -110,7 +110,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	clear(vh.serving.touched)
 	vh.serving.touched = vh.serving.touched[:0]
 	journal, deaths, untimed := s.Agenda.HasJournal(), s.Agenda.HasDeaths(), s.Agenda.HasUntimed()
-	reading := s.Agenda.HasReading()
+	reading, urgent := s.Agenda.HasReading(), s.Agenda.TakeUrgent()
 	next, timed := s.Agenda.NextTime()
 	if s.Agenda.TakeSooner() {
 		vh.broker.clock.before(s.Agenda.NextLook())
@@ -119,7 +119,9 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	for _, c := range first {
 		c.sender.SendNow(false)
 	}
-	if journal {
+	if urgent {
+		vh.broker.journal.hurry()
+	} else if journal {
 		vh.broker.journal.wake()
 	}
 	if deaths {

@@ -8,18 +8,13 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// readGlobalParameters reads what operators keep in a broker. Names with "internal" are the other broker's own, and what a plug-in
-// would act on is skipped: nobody would here.
+// readGlobalParameters reads what operators keep in a broker. Names with "internal" are the other broker's own.
 func (d *Definitions) readGlobalParameters(r *record) {
 	seen := make(seen)
 	for item := range each(r, "global_parameters") {
 		p := access.Parameter{Name: item.text("name")}
 		m, ok := item.required("value")
-		switch {
-		case !ok || item.repeats(seen, p.Name) || strings.HasPrefix(p.Name, "internal"):
-			continue
-		case strings.HasPrefix(p.Name, "mqtt_"):
-			item.skip("the global parameter %q has no effect", p.Name)
+		if !ok || item.repeats(seen, p.Name) || strings.HasPrefix(p.Name, "internal") {
 			continue
 		}
 		p.Value = m.json()

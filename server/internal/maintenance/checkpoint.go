@@ -134,6 +134,8 @@ func (c *Checkpointer) try() bool {
 // Write stores one checkpoint and retires log files that are no longer needed.
 func (c *Checkpointer) Write() error {
 	d := c.data
+	d.checkpointing.Lock()
+	defer d.checkpointing.Unlock()
 	if err := d.Index.Resume(); err != nil {
 		return err
 	}

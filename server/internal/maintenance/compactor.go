@@ -299,12 +299,14 @@ func (r *Compactor) estimateNeeded(files []logFile, snapshot segment.LSN) segmen
 // replace compacts one group of files.
 func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup) error {
 	d := r.data
+	d.compacting.Lock()
+	defer d.compacting.Unlock()
 	s, err := d.FindLive(v.from, v.to)
 	if err != nil {
 		return err
 	}
 	s.clean = r.cleanRanges(s)
-	settled, err := d.awaitSettlements()
+	settled, err := d.AwaitSettlements()
 	if err != nil {
 		return err
 	}
@@ -347,12 +349,12 @@ var errMissing = fmt.Errorf("%w: records that queues need are missing; see 'mill
 
 var errJournalBlocked = errors.New("acknowledgements cannot be written to the log")
 
-// awaitSettlements waits until the log has everything that has left the queues by now, and returns the last record. That record must
+// AwaitSettlements waits until the log has everything that has left the queues by now, and returns the last record. That record must
 // be synced before a new file replaces others. Else messages that the file leaves out could come back, from an older index or from
 // one rebuilt from the log.
 //
 // It is called before the file is written, and not after, so that nobody waits for a sync of newer records.
-func (d *Data) awaitSettlements() (segment.LSN, error) {
+func (d *Data) AwaitSettlements() (segment.LSN, error) {
 	const patience = time.Minute // the journal may be waiting for a sync
 	if !d.Journal.Await(patience) || d.Journal.Err() != nil {
 		return 0, errJournalBlocked

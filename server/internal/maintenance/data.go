@@ -28,6 +28,9 @@ type Data struct {
 	Compactor    *Compactor
 	indexDamaged atomic.Bool // the index, see MarkIndexDamaged
 	backup       sync.Mutex  // one Backup at a time
+
+	// Each is held from finding out which records are needed until the others are given up. See KeepHistory.
+	compacting, checkpointing sync.Mutex
 }
 
 // Config says where the folder is and how much history to keep.
@@ -64,6 +67,17 @@ func New(s *state.State, cfg Config) *Data {
 	d.Checkpoints = newCheckpointer(d)
 	d.Compactor = newCompactor(d)
 	return d
+}
+
+// KeepHistory lets the caller give records to queues that no queue needs now. Until release is called no record goes and no checkpoint
+// is written. It waits for a running compaction and for other callers, so the caller must hold no lock.
+func (d *Data) KeepHistory() (release func()) {
+	d.compacting.Lock()
+	d.checkpointing.Lock()
+	return func() {
+		d.checkpointing.Unlock()
+		d.compacting.Unlock()
+	}
 }
 
 func (d *Data) stopping() bool {

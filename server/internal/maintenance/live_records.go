@@ -14,8 +14,8 @@ import (
 // liveRecords is the set of records in a range of the log that are still needed. Its filter is called for them in order.
 //
 // The set is collected while queues work, with one hold of the state lock for each chunk of the index. That is consistent enough. The
-// range is older than the last checkpoint, so all its entries were pushed before, and an entry that has left its queue never comes
-// back. So nothing can become live after its chunk was read. Entries that leave later are kept in vain until the next compaction.
+// range is older than the last checkpoint, so all its entries were pushed before, and no restore is made
+// meanwhile (see KeepHistory). So nothing can become live after its chunk was read. Entries that leave later are kept in vain until the next compaction.
 //
 // Unacked messages, and those held by the dead-letter worker or an open transaction, are in flight in their queues, and so live.
 type liveRecords struct {
@@ -26,6 +26,12 @@ type liveRecords struct {
 	queues  map[segment.QueueID][]*liveRange // for every existing queue, one range for each level that has entries
 	sent    []segment.Range                  // given to connections, which may not have sent them yet
 	clean   []cleanRange                     // ascending
+
+	// A restored message does not name its queue. The restore brings it back at each replay for as long as the log has the message,
+	// whoever needs it. So the restore, and what tells that the message has left again, are live for just as long.
+	restored map[segment.QueueID]segment.LSN // the last restore of those queues that had one
+	unnamed  []segment.QueueID               // those of them that may have restored entries in the range
+	inLog    func(segment.Range) bool
 
 	found  int   // entries whose records were found
 	needed int64 // their size, calculated as the compactor estimates it
@@ -69,6 +75,7 @@ func (l *liveRange) has(lsn segment.LSN) bool {
 // FindLive finds the live records of a range, which must be older than the last checkpoint.
 func (d *Data) FindLive(from, to segment.LSN) (*liveRecords, error) {
 	s := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}
+	s.restored, s.inLog = make(map[segment.QueueID]segment.LSN), d.Log.HasAny
 	s.asOf = d.Log.Barrier() // all records up to it are applied once their state lock is free
 	hosts := d.Hosts()
 	for _, h := range hosts {
@@ -112,6 +119,11 @@ func (s *liveRecords) gatherQueues(h *state.Host) error {
 				s.queues[id] = append(s.queues[id], live)
 			}
 		}
+		if at := q.Restored(); at != 0 {
+			if s.restored[id] = at; at > s.from && len(s.queues[id]) > 0 {
+				s.unnamed = append(s.unnamed, id)
+			}
+		}
 	}
 	return nil
 }
@@ -127,11 +139,20 @@ func (s *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]segm
 				s.live = append(s.live, id)
 			}
 		}
-		s.found += len(s.live)
-		if p, err := r.Publish(); err == nil {
-			s.needed += int64(len(s.live)) * int64(overhead+len(p.Body))
+		holders := len(s.live)
+		for _, id := range s.unnamed {
+			if s.holds(id, r.LSN()) && !slices.Contains(s.live, id) {
+				holders++
+			}
 		}
-		return s.live, len(s.live) > 0 || s.beingSent(r.LSN())
+		s.found += holders
+		if p, err := r.Publish(); err == nil {
+			s.needed += int64(holders) * int64(overhead+len(p.Body))
+		}
+		return s.live, holders > 0 || s.beingSent(r.LSN())
+	case segment.KindRestore:
+		restore, err := r.Restore()
+		return nil, err != nil || s.restored[restore.Queue] != 0 && s.inLog(restore.Messages.Span())
 	case segment.KindSettle:
 		return nil, s.needsSettle(r)
 	case segment.KindHorizon:
@@ -144,7 +165,7 @@ func (s *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]segm
 		return nil, false
 	case segment.KindStart:
 		// A start drops all transient messages before it. The record is dead if compaction has removed them all.
-		return nil, r.LSN() > 1 && !s.covers(segment.Range{From: 1, To: r.LSN() - 1}, r.LSN())
+		return nil, r.LSN() > 1 && (len(s.restored) > 0 || !s.covers(segment.Range{From: 1, To: r.LSN() - 1}, r.LSN()))
 	}
 	// Topology behind the newest snapshot. Older topology is dropped without a call: see wal.Log.SnapshotLSN.
 	return nil, true
@@ -173,7 +194,7 @@ func (s *liveRecords) needsSettle(r segment.Record) bool {
 		return false // a return removes nothing: it is only history
 	}
 	for span := range settle.Ranges() {
-		if !s.covers(span, r.LSN()) {
+		if !s.covers(span, r.LSN()) || span.From < s.restored[settle.Queue] && s.inLog(span) {
 			return true
 		}
 	}

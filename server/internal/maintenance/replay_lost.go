@@ -102,7 +102,7 @@ func applyWanted(past *state.State, cursor *wal.Cursor, r segment.Record, snapsh
 			return queues, nil
 		}
 		return queues, past.Apply(r, wants)
-	case segment.KindSettle:
+	case segment.KindSettle, segment.KindRestore:
 		return queues, past.Apply(r, nil)
 	case segment.KindStart: // transient messages do not survive a start of the broker
 		for id := range wanted {

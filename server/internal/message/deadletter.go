@@ -153,3 +153,16 @@ func circle(deaths []any, queueName string) bool {
 	}
 	return false
 }
+
+// DeathReason is why a dead letter died last, as its x-death header says; empty if that does not tell.
+func DeathReason(h *amqp.Header) string {
+	headers, _ := h.Headers()
+	value, _, _ := headers.Lookup("x-death")
+	deaths, ok := value.Array()
+	if !ok || !deaths.Next() {
+		return ""
+	}
+	last, _ := deaths.Value().Table()
+	reason, _, _ := last.Lookup("reason")
+	return string(reason.Data)
+}

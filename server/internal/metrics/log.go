@@ -47,6 +47,13 @@ var logMetrics = []metric{
 	{heading{"", "millrace_log_needed_bytes", "What messages in queues take of the log, as the last compaction has estimated.", gauge}, number(func(s *scrape) float64 { return float64(s.log.Needed) })},
 	{heading{"", "millrace_log_damaged_records", "Records that were found damaged when the broker started.", gauge}, number(func(s *scrape) float64 { return float64(s.log.Damaged) })},
 
+	{heading{"", "millrace_unroutable_kept_total", "Messages that reached no queue and were written to the log, for a rescue.", counter}, number(func(s *scrape) float64 { return float64(s.history.Kept) })},
+	{heading{"", "millrace_unroutable_omitted_total", "Messages that reached no queue and were beyond their share of the log.", counter}, number(func(s *scrape) float64 { return float64(s.history.Omitted) })},
+	{heading{"", "millrace_restored_messages_total", "Older messages of the log that were given to a queue.", counter}, func(s *scrape) []*dto.Metric {
+		h := &s.history
+		return []*dto.Metric{series(float64(h.Undone), "cause", "undo"), series(float64(h.Backfilled), "cause", "backfill"), series(float64(h.Rescued), "cause", "rescue")}
+	}},
+
 	{heading{"", "millrace_compaction_runs_total", "Compactions.", counter}, number(func(s *scrape) float64 { return float64(s.log.Compacted.Runs) })},
 	{heading{"", "millrace_compaction_files_total", "Files that compaction has replaced.", counter}, number(func(s *scrape) float64 { return float64(s.log.Compacted.Files) })},
 	{heading{"", "millrace_compaction_read_bytes_total", "Bytes that compaction has read.", counter}, number(func(s *scrape) float64 { return float64(s.log.Compacted.Read) })},

@@ -22,6 +22,7 @@ type scrape struct {
 	publishers int
 	node       monitor.Node
 	churn      broker.Churn
+	history    broker.HistoryCounts
 	logins     []broker.LoginCount
 	log        monitor.Log
 	mqtt       MQTT

@@ -13,7 +13,7 @@ import (
 func (h *Handler) look(endpoint string) *scrape {
 	s := &scrape{
 		endpoint: endpoint, version: h.Version, cluster: h.Broker.Access().ClusterName(), uptime: h.Monitor.Uptime(), queues: h.Monitor.Survey(notable),
-		node: h.Monitor.Node(), churn: h.Broker.Churn(), logins: h.Broker.LoginCounts(), log: h.Monitor.Log(), mqtt: h.MQTT(),
+		node: h.Monitor.Node(), churn: h.Broker.Churn(), history: h.Broker.HistoryCounts(), logins: h.Broker.LoginCounts(), log: h.Monitor.Log(), mqtt: h.MQTT(),
 	}
 	s.counts, s.publishers = h.Broker.Counts()
 	return s

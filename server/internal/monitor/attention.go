@@ -197,7 +197,7 @@ func (m *Monitor) unroutable(pass func(string) bool) []Finding {
 			found = append(found, Finding{
 				Kind: UnroutableKeys, VHost: h.Name, Exchange: u.Exchange, Key: u.Key,
 				Text:   fmt.Sprintf("%s for exchange %q with the key %q reached no queue", counted(u.Messages), exchange, u.Key),
-				Advice: "bind a queue for this key, or give the exchange an alternate exchange; mandatory publishes come back to their publisher",
+				Advice: "bind a queue for this key, or give the exchange an alternate exchange; then 'millrace rescue' delivers those that the log has kept",
 			})
 		}
 	}

@@ -73,10 +73,8 @@ func (m *Monitor) Queue(vhost, name string) (Queue, bool) {
 	if h == nil {
 		return Queue{}, false
 	}
-	h.Topology.RLock()
-	q, ok := h.Topology.Router.Queue(name)
-	h.Topology.RUnlock()
-	if !ok {
+	q := h.QueueNamed(name)
+	if q == nil {
 		return Queue{}, false
 	}
 	in := h.Inventory()

@@ -90,11 +90,7 @@ func TestPermissionsHoldForTopicsAndClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, address := start(t, server.Config{Definitions: definitions, LoginWait: -1})
-	login := func(name, password string) func(*mqtt.Connect) {
-		return func(c *mqtt.Connect) {
-			c.HasUser, c.HasPassword, c.User, c.Password = true, true, []byte(name), []byte(password)
-		}
-	}
+
 	versions(t, func(t *testing.T, v mqtt.Version) {
 		id := fmt.Sprint("dev", int(v))
 		c := dial(t, address, v)
@@ -157,6 +153,26 @@ func TestMQTTComesOverWebSocket(t *testing.T) {
 			t.Errorf("%s without sub-protocol: %v, %v", path, response, err)
 		}
 	}
+}
+
+// A connection that is silent for two seconds gives its buffers back, which it learns from a read that times out.
+func TestAWebSocketOutlivesSilenceAndHeedsOrigins(t *testing.T) {
+	t.Parallel()
+	s, _ := start(t, server.Config{MQTT: server.MQTTConfig{WebSocketListen: "127.0.0.1:0", WebSocketOrigins: []string{"https://shop.example"}}})
+	_, _, web := s.MQTTAddrs()
+	from := func(origin string) (*websocket.Conn, *http.Response, error) {
+		return websocket.Dial(t.Context(), "ws://"+web[0].String()+"/ws", &websocket.DialOptions{Subprotocols: []string{"mqtt"}, HTTPHeader: http.Header{"Origin": {origin}}})
+	}
+	if _, answer, err := from("https://other.example"); answer == nil || answer.StatusCode != http.StatusForbidden {
+		t.Errorf("another origin: %v", err)
+	}
+	socket, _, err := from("https://shop.example")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &peer{t: t, v: mqtt.V5, conn: websocket.NetConn(t.Context(), socket, websocket.MessageBinary)}
+	c.connected(hello(c.v, "page", func(c *mqtt.Connect) { c.KeepAlive = 3 }))
+	c.closed(mqtt.KeepAliveTimeout)
 }
 
 // T-79
@@ -240,6 +256,7 @@ func TestOperatorsSeeClientsOfMQTT(t *testing.T) {
 		c := dial(t, address, mqtt.V5)
 		c.connected(hello(mqtt.V5, id, kept))
 		c.publish(mqtt.Publish{Topic: []byte("state/" + id), Payload: []byte("x"), QoS: 1, Retain: true})
+		c.subscribe("to/"+id+":1", "$share/g/jobs:2")
 		if id == "away" {
 			c.disconnect()
 		}
@@ -253,6 +270,15 @@ func TestOperatorsSeeClientsOfMQTT(t *testing.T) {
 			if time.Now().After(end) {
 				t.Fatalf("metrics have no line %q", line)
 			}
+		}
+	}
+	for path, want := range map[string]string{
+		"sessions?columns=client_id,connected,subscriptions": `[{"client_id":"away","connected":false,"subscriptions":2},{"client_id":"here","connected":true,"subscriptions":2}]`,
+		"subscriptions/%2F?columns=filter,qos":               `[{"filter":"$share/g/jobs","qos":2},{"filter":"to/away","qos":1},{"filter":"$share/g/jobs","qos":2},{"filter":"to/here","qos":1}]`,
+		"retained?columns=bytes,topic":                       `[{"bytes":1,"topic":"state/away"},{"bytes":1,"topic":"state/here"}]`,
+	} {
+		if got := strings.TrimSpace(ask("http://" + s.HTTPAddr().String() + "/api/mqtt-" + path)); got != want {
+			t.Errorf("%s:\n got %s\nwant %s", path, got, want)
 		}
 	}
 	if all := ask("http://" + s.HTTPAddr().String() + "/api/connections"); !strings.Contains(all, `"protocol":"MQTT 5-0"`) || !strings.Contains(all, `"client_id":"here"`) {

@@ -2,7 +2,6 @@ package mqtt
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -11,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -35,9 +33,12 @@ type conn struct {
 	user    string
 
 	version    mqtt.Version
-	bridge     bool // never gets its own messages back
-	problems   bool // the client wants to hear reasons with answers
-	clean      bool // the client has said good-bye: its will is void
+	bridge     bool     // never gets its own messages back
+	problems   bool     // the client wants to hear reasons with answers
+	stored     bool     // its session was to outlive it, as of CONNECT
+	monitors   bool     // its user may see the $SYS topics
+	listens    bool     // to them
+	rivalry    *rivalry // nil if it has taken no other connection's place; immutable once it has the session
 	keepAlive  time.Duration
 	heard      int64 // when something last came, in ms
 	origin     uint64
@@ -82,6 +83,7 @@ func (s *Server) Serve(nc net.Conn) {
 	stopped := s.mu.stopped
 	if !stopped {
 		s.mu.conns[c] = struct{}{}
+		s.mu.mostConns = max(s.mu.mostConns, len(s.mu.conns))
 		s.mu.working.Add(1)
 	}
 	s.mu.Unlock()
@@ -119,11 +121,6 @@ func (c *conn) close(why *ending) {
 // longAgo is a deadline that has passed.
 var longAgo = time.Unix(1, 0)
 
-// takeOver ends the connection because its client has made another.
-func (c *conn) takeOver(fresh bool) {
-	c.close(&ending{code: mqtt.SessionTakenOver, text: "another connection has the same client identifier", fresh: fresh})
-}
-
 // setDeadline moves the read deadline, unless somebody wants the connection to end.
 func (c *conn) setDeadline(t time.Time) {
 	c.net.SetReadDeadline(t)
@@ -139,6 +136,29 @@ func (c *conn) logger() *slog.Logger {
 		l = l.With("client", c.session.key.name, "user", c.user, "vhost", c.session.key.vhost)
 	}
 	return l
+}
+
+// drop counts a message that is not passed on as it should be, and tells the log once a minute.
+func (c *conn) drop(why string, topic []byte) {
+	s := c.server
+	n, now := s.dropped.Add(1), s.broker.Now()
+	if told := s.droppedTold.Load(); now-told >= time.Minute.Milliseconds() && s.droppedTold.CompareAndSwap(told, now) {
+		c.logger().Warn("message dropped", "topic", string(topic), "error", why, "since the start", n)
+	}
+}
+
+// awaitAnswers reads nothing from a client that sends faster than it takes its answers, or than the disk allows them. One that takes none
+// is as silent as one that sends nothing.
+func (c *conn) awaitAnswers() error {
+	for wait := time.Millisecond; c.out.backedUp(c); wait = min(2*wait, roomLook) {
+		if err := c.pause(wait); err != nil {
+			return err
+		}
+		if c.keepAlive > 0 && c.server.broker.Now()-c.heard > max(c.keepAlive, time.Minute).Milliseconds() {
+			return &ending{code: mqtt.KeepAliveTimeout, text: "the client takes no answers"}
+		}
+	}
+	return nil
 }
 
 // read reads and handles packets until the connection ends.
@@ -157,6 +177,9 @@ func (c *conn) read() error {
 		c.in.keep(rest)
 		if err == nil || c.client != nil {
 			err = cmp.Or(err, c.flush())
+		}
+		if err == nil {
+			err = c.awaitAnswers()
 		}
 		if err != nil {
 			return err
@@ -220,6 +243,7 @@ func (c *conn) handle(data []byte) (rest []byte, err error) {
 		if n == 0 || err != nil {
 			return data, err
 		}
+		c.server.received.packets.Add(1)
 		if err := c.packet(p, data[:n]); err != nil {
 			return nil, err
 		}
@@ -288,7 +312,7 @@ func (c *conn) disconnect(p mqtt.Packet) error {
 		}
 		c.session.expiry = min(expiry, c.server.cfg.MaxSessionExpiry)
 	}
-	if c.clean = d.Code == mqtt.Success; c.clean {
+	if d.Code == mqtt.Success {
 		c.session.will = nil
 	}
 	return errEnd
@@ -414,19 +438,9 @@ const lingerTimeout = time.Second
 
 // CloseConnection implements [broker.Sink].
 func (c *conn) CloseConnection(why *refusal.Error) {
-	c.close(&ending{code: mqtt.AdministrativeAction, text: why.Text})
-}
-
-// certificate is the client's, if it has shown one that was verified.
-func (c *conn) credentialsOfCertificate() (access.Credentials, bool, error) {
-	secure, ok := c.net.(*tls.Conn)
-	if !ok || !c.server.cfg.CertificateLogin {
-		return access.Credentials{}, false, nil
+	code := mqtt.AdministrativeAction
+	if why == broker.LoginExpired {
+		code = mqtt.MaximumConnectTime
 	}
-	chains := secure.ConnectionState().VerifiedChains
-	if len(chains) == 0 {
-		return access.Credentials{}, false, nil
-	}
-	name, err := c.server.cfg.Certificate.Of(chains[0][0])
-	return access.Credentials{Name: name, CertificateVerified: true}, true, err
+	c.close(&ending{code: code, text: why.Text})
 }

@@ -2,15 +2,11 @@ package mqtt
 
 import (
 	"bytes"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -93,6 +89,9 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	if len(id) > maxClientID {
 		return c.refuse(mqtt.ClientIDNotValid, fmt.Sprintf("the client identifier has %d bytes; the longest has %d", len(id), maxClientID))
 	}
+	if !c.mayBeCalled(id) {
+		return c.refuse(mqtt.ClientIDNotValid, "the client identifier is not that of the certificate")
+	}
 	if p.Will != nil && (!message.ValidTopic(p.Will.Topic) || len(p.Will.Topic) > maxTopic || c.reserved(p.Will.Topic)) {
 		if c.version != mqtt.V5 {
 			c.logger().Warn("the will has no legal topic", "topic", string(p.Will.Topic))
@@ -107,7 +106,7 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	c.describe(id)
 	if c.client, err = c.server.broker.Connect(user, vhost, c); err != nil {
 		c.client = nil
-		return c.refuse(codeOfEntry(err), err.Error())
+		return c.refuse(c.server.codeOfEntry(vhost, err), err.Error())
 	}
 	c.user = user.Name
 	return c.open(p, id, made)
@@ -146,16 +145,15 @@ func (c *conn) leaveUnopened(code mqtt.ReasonCode, text string) error {
 }
 
 // codeOfEntry is why somebody may not enter a virtual host.
-func codeOfEntry(err error) mqtt.ReasonCode {
-	var refused *refusal.Error
-	if !errors.As(err, &refused) {
+func (s *Server) codeOfEntry(vhost string, err error) mqtt.ReasonCode {
+	_, exists := s.broker.Control.State().VHost(vhost)
+	switch refused, ok := errors.AsType[*refusal.Error](err); {
+	case !ok:
 		return mqtt.ServerUnavailable
-	}
-	if strings.Contains(refused.Text, "not found") {
-		return mqtt.BadUserNameOrPassword
-	}
-	if strings.Contains(refused.Text, "limit") {
+	case refused.Limit:
 		return mqtt.QuotaExceeded
+	case !exists:
+		return mqtt.BadUserNameOrPassword
 	}
 	return mqtt.NotAuthorized
 }
@@ -165,72 +163,7 @@ func (c *conn) describe(id string) {
 	c.facts.Protocol = "MQTT " + strings.ReplaceAll(c.version.String(), ".", "-")
 	c.facts.ClientID = id
 	c.facts.ChannelMax, c.facts.Since = 1, time.Now()
-	if secure, ok := c.net.(*tls.Conn); ok {
-		state := secure.ConnectionState()
-		c.facts.TLS = &state
-	}
-}
-
-// login finds the user and the virtual host.
-func (c *conn) login(p *mqtt.Connect, id string) (*broker.User, string, error) {
-	b, peer := c.server.broker, c.facts.Peer
-	if err := c.pause(b.LoginWait(peer)); err != nil {
-		return nil, "", err
-	}
-	with, vhost, err := c.credentials(p)
-	var login access.Login
-	if err == nil {
-		with.Protocol, with.Peer = "mqtt", hostOf(c.net.RemoteAddr())
-		login, err = b.Login(with, isLoopback(c.net.RemoteAddr()))
-	}
-	b.LoginEnded(peer, err == nil)
-	var user *broker.User
-	if err == nil {
-		login.ClientID = id
-		user = broker.UserOf(login)
-		user.Peer, user.Connection = peer, id
-	}
-	b.LoggedIn(c.facts, with.Name, user, err)
-	if err != nil {
-		c.logger().Warn("login refused", "error", err)
-		_ = c.pause(max(0, c.server.cfg.AuthFailureDelay))
-	}
-	return user, vhost, err
-}
-
-// credentials reads who somebody is: by name and password, by certificate, or nobody in particular.
-func (c *conn) credentials(p *mqtt.Connect) (with access.Credentials, vhost string, err error) {
-	cfg := &c.server.cfg
-	vhost = cfg.VHost
-	name, password := string(p.User), string(p.Password)
-	switch {
-	case name != "" && password != "":
-		if at := strings.LastIndexByte(name, ':'); at >= 0 { // vhost:user
-			vhost, name = name[:at], name[at+1:]
-		}
-		return access.Credentials{Name: name, Password: password}, vhost, nil
-	case name != "" || password != "":
-		return access.Credentials{Name: name}, vhost, errors.New("user name or password is missing")
-	}
-	if with, ok, err := c.credentialsOfCertificate(); ok || err != nil {
-		return with, vhost, err
-	}
-	if cfg.Anonymous.Name == "" {
-		return with, vhost, errors.New("a user name is needed")
-	}
-	return cfg.Anonymous, vhost, nil
-}
-
-func hostOf(a net.Addr) string {
-	if tcp, ok := a.(*net.TCPAddr); ok {
-		return tcp.IP.String()
-	}
-	return a.String()
-}
-
-func isLoopback(a net.Addr) bool {
-	tcp, ok := a.(*net.TCPAddr)
-	return !ok || tcp.IP.IsLoopback()
+	c.facts.TLS = c.encryption()
 }
 
 // open gives the client its session, and the answer.
@@ -239,8 +172,11 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 	if !c.server.exchangeIsThere(vh) {
 		return c.leaveUnopened(mqtt.ImplementationError, fmt.Sprintf("virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
 	}
+	if err := c.mayTakeOver(id); err != nil {
+		return c.leaveUnopened(mqtt.NotAuthorized, err.Error())
+	}
 	asked, expiry := c.expiry(p)
-	if expiry > 0 {
+	if c.stored = expiry > 0; c.stored {
 		if err := vh.HoldClientState(); err != nil {
 			return c.leaveUnopened(mqtt.ServerUnavailable, err.Error())
 		}
@@ -267,6 +203,8 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 	if err != nil {
 		return err
 	}
+	c.awaitRivals()
+	c.server.connections.Add(1)
 	answer := mqtt.Connack{SessionPresent: present}
 	if c.version == mqtt.V5 {
 		c.agree(p, &answer, id, made, asked)
@@ -275,6 +213,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 	}
 	c.keepAlive = time.Duration(p.KeepAlive) * time.Second * 3 / 2
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendConnack(dst, c.version, &answer) })
+	c.heard = c.server.broker.Now() // the login may have taken a while
 	c.setDeadline(c.nextLook())
 	c.logger().Debug("connection open", "version", c.version.String(), "session present", present)
 	return c.resume()
@@ -304,6 +243,10 @@ func (c *conn) agree(p *mqtt.Connect, answer *mqtt.Connack, id string, made bool
 			if most := min(int(one.Number), cfg.TopicAliases); most > 0 {
 				c.named = &names{most: most}
 			}
+		case mqtt.RequestResponseInfo:
+			if one.Number == 1 && cfg.ResponsePrefix != "" {
+				answer.Properties = answer.Properties.AppendText(mqtt.ResponseInfo, []byte(cfg.ResponsePrefix+id+"/"))
+			}
 		case mqtt.RequestProblemInfo:
 			c.problems = one.Number == 1
 		}
@@ -316,6 +259,9 @@ func (c *conn) agree(p *mqtt.Connect, answer *mqtt.Connack, id string, made bool
 	*a = a.AppendNumber(mqtt.ReceiveMaximum, uint32(cfg.ReceiveMaximum)).AppendNumber(mqtt.MaximumPacketSize, uint32(cfg.MaxPacket))
 	if cfg.TopicAliases > 0 {
 		*a = a.AppendNumber(mqtt.TopicAliasMaximum, uint32(cfg.TopicAliases))
+	}
+	if most := uint16(cfg.MaxKeepAlive / time.Second); most > 0 && (p.KeepAlive == 0 || p.KeepAlive > most) {
+		*a, p.KeepAlive = a.AppendNumber(mqtt.ServerKeepAlive, uint32(most)), most
 	}
 	if made {
 		*a = a.AppendText(mqtt.AssignedClientID, []byte(id))
@@ -373,7 +319,8 @@ func (c *conn) endSession() {
 	s, vh := c.session, c.client.VHost()
 	now := c.server.broker.Now()
 	c.out.wait() // it may still write what the client has to know
-	c.keepRetained()
+	c.leaveSys()
+	c.keepUnfinished()
 	if s.will != nil && (s.will.delay == 0 || s.expiry == 0 || c.endsForGood()) {
 		c.publishOwnWill()
 	}

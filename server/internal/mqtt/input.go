@@ -17,7 +17,8 @@ type input struct {
 	kept   []byte
 	buffer *readBuffer // borrowed for what is being handled
 	raw    syscall.RawConn
-	looked bool // whether there is a raw
+	readIt func(fd uintptr) bool // readSocket, made once: each would be an allocation
+	looked bool                  // whether there is a raw
 	n      int
 	err    error
 }
@@ -32,6 +33,7 @@ func (in *input) read(c *conn) ([]byte, error) {
 		in.looked = true
 		if socket, ok := c.net.(*net.TCPConn); ok {
 			in.raw, _ = socket.SyscallConn()
+			in.readIt = in.readSocket
 		}
 	}
 	if err := in.fill(c.net); err != nil {
@@ -40,6 +42,7 @@ func (in *input) read(c *conn) ([]byte, error) {
 	}
 	c.facts.Received.Add(uint64(in.n))
 	c.facts.Reads.Add(1)
+	c.server.received.bytes.Add(uint64(in.n))
 	if len(in.kept) == 0 {
 		return in.buffer[:in.n], nil
 	}
@@ -73,7 +76,7 @@ func (in *input) fill(nc net.Conn) error {
 // fillRaw reads from a socket. The buffer is borrowed when there is something to read.
 func (in *input) fillRaw() error {
 	in.n, in.err = 0, nil
-	if err := in.raw.Read(in.readSocket); err != nil {
+	if err := in.raw.Read(in.readIt); err != nil {
 		return err
 	}
 	if in.err == nil && in.n == 0 {

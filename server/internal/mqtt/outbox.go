@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -38,6 +39,7 @@ type outbox struct {
 type sent struct {
 	tag      queue.Tag // 0 if it is of no queue, or of none any more
 	qos      uint8
+	claimed  bool     // the session keeps its packet: see claim.go
 	released bool     // PUBREL has been sent, or will be after a sync
 	retained retained // what it is, if it is of no queue
 }
@@ -55,8 +57,26 @@ func (o *outbox) add(c *conn, encode func(dst []byte) []byte) {
 	defer o.mu.Unlock()
 	if !o.mu.closed {
 		o.mu.frames = encode(o.mu.frames)
+		c.server.sent.packets.Add(1)
 		o.writeLocked(c)
 	}
+}
+
+// backedUp reports whether so many answers wait that no more requests should be read.
+func (o *outbox) backedUp(c *conn) bool {
+	const mostFrames = 1 << 20 // bytes
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.mu.frames) > mostFrames || len(o.mu.answers) > c.server.cfg.ReceiveMaximum+o.mu.quota
+}
+
+// beginLocked notes a message that is sent and not finished.
+func (o *outbox) beginLocked(id uint16, one sent) {
+	if o.mu.sent == nil {
+		o.mu.sent = make(map[uint16]sent)
+	}
+	o.mu.sent[id] = one
+	o.mu.unfinished++
 }
 
 // writeLocked makes sure that somebody writes.
@@ -121,6 +141,7 @@ func (o *outbox) noteAckLocked(c *conn, a mqtt.Ack) {
 		return
 	}
 	o.mu.frames = mqtt.AppendAck(o.mu.frames, c.version, a)
+	c.server.sent.packets.Add(1)
 	if a.Type == mqtt.PUBACK || a.Type == mqtt.PUBCOMP || a.Type == mqtt.PUBREC && a.Code.Failed() {
 		o.mu.owed = max(0, o.mu.owed-1)
 	}
@@ -132,9 +153,6 @@ func (o *outbox) finishLocked(c *conn, id uint16) {
 		return
 	}
 	delete(o.mu.sent, id)
-	if len(o.mu.sent) == 0 {
-		o.mu.sent = nil
-	}
 	o.mu.unfinished--
 	if o.mu.stuck {
 		o.mu.stuck = false
@@ -155,9 +173,7 @@ func (c *conn) Confirm(_ uint16, seq uint64, _ bool) {
 			o.noteAckLocked(c, a.ack)
 		}
 	}
-	if o.mu.answers = o.mu.answers[:copy(o.mu.answers, o.mu.answers[n:])]; len(o.mu.answers) == 0 {
-		o.mu.answers = nil
-	}
+	o.mu.answers = slices.Delete(o.mu.answers, 0, n)
 }
 
 // Deliver implements [broker.Sink].

@@ -21,7 +21,7 @@ func (c *conn) publish(p mqtt.Packet) error {
 	if err != nil {
 		return err
 	}
-	if m.QoS == 0 {
+	if c.server.received.message(len(m.Payload)); m.QoS == 0 {
 		return c.publishOnce(&m)
 	}
 	if c.owe() > c.server.cfg.ReceiveMaximum && c.version == mqtt.V5 {
@@ -62,6 +62,9 @@ func (c *conn) repeatAnswer(a mqtt.Ack) {
 func (c *conn) publishOnce(m *mqtt.Publish) error {
 	if fault := c.checkTopic(m); fault != nil {
 		return c.refusePublish(m, fault)
+	}
+	if c.version == mqtt.V5 && m.QoS > 0 && c.retainsTooMany(m) {
+		return c.refusePublish(m, mqtt.Errorf(mqtt.QuotaExceeded, "there are %d retained messages already", c.server.cfg.MaxRetained))
 	}
 	routed, err := c.bring(m)
 	var refused *refusal.Error
@@ -120,10 +123,25 @@ func (c *conn) checkTopic(m *mqtt.Publish) *mqtt.Error {
 	return nil
 }
 
+// retainsTooMany reports whether a message would be a retained one beyond their limit.
+func (c *conn) retainsTooMany(m *mqtt.Publish) bool {
+	most := c.server.cfg.MaxRetained
+	if most == 0 || !m.Retain || len(m.Payload) == 0 {
+		return false
+	}
+	_ = c.client.Flush() // so that those before it count; what is wrong shows at the next flush
+	kept := c.server.topicsOf(c.client.VHost())
+	return kept.len() >= most && kept.record(string(m.Topic)) == 0
+}
+
 // bring stages a message.
 func (c *conn) bring(m *mqtt.Publish) (routed bool, err error) {
 	if c.published == nil {
 		c.published = &published{}
+	}
+	if c.retainsTooMany(m) {
+		m.Retain = false
+		c.drop("there are too many retained messages: only present subscribers get it", m.Topic)
 	}
 	terms, now := &c.published.terms, c.heard
 	terms.QoS, terms.Retain, terms.Topic, terms.Origin = m.QoS, m.Retain, m.Topic, c.origin
@@ -181,7 +199,17 @@ func (c *conn) checkProperties(terms *message.MQTT) error {
 // refusePublish tells a client that a message was not taken. Where its version has no word for that, the connection ends: an answer
 // would mean success.
 func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
-	if c.version != mqtt.V5 || m.QoS == 0 || fault.Code == mqtt.ProtocolError || fault.Code == mqtt.TopicNameInvalid && len(m.Topic) <= maxTopic {
+	hasCode, rule := c.version == mqtt.V5 && m.QoS > 0, codeOrClose
+	if fault.Code == mqtt.NotAuthorized {
+		rule = c.server.cfg.Unauthorized
+	}
+	if !hasCode && rule == neverClose {
+		if c.drop(fault.Text, m.Topic); m.QoS > 0 {
+			c.out.ack(c, mqtt.Ack{Type: answerTo(m), ID: m.ID})
+		}
+		return nil
+	}
+	if !hasCode || rule == alwaysClose || fault.Code == mqtt.ProtocolError || fault.Code == mqtt.TopicNameInvalid && len(m.Topic) <= maxTopic {
 		return fault
 	}
 	c.logger().Warn("publish refused", "error", fault.Error())
@@ -199,12 +227,16 @@ func (c *conn) reason(a mqtt.Ack, text string) mqtt.Ack {
 
 // refusedFor is a refusal of the broker in the terms of MQTT.
 func refusedFor(e *refusal.Error) *mqtt.Error {
+	if e.Limit {
+		return mqtt.Errorf(mqtt.QuotaExceeded, "%s", e.Text)
+	}
 	switch e.Cause {
 	case refusal.Forbidden, refusal.NotAllowed:
 		return mqtt.Errorf(mqtt.NotAuthorized, "%s", e.Text)
 	case refusal.Gone:
 		return mqtt.Errorf(mqtt.AdministrativeAction, "%s", e.Text)
 	}
+
 	return mqtt.Errorf(mqtt.ImplementationError, "%s", e.Text)
 }
 
@@ -276,6 +308,7 @@ func (c *conn) receivedBy(a mqtt.Ack) {
 	o, release := &c.out, mqtt.Ack{Type: mqtt.PUBREL, ID: a.ID}
 	if a.Code.Failed() {
 		if one, ok := c.finished(a.ID, 2); ok {
+			c.forgetClaim(a.ID, one)
 			c.settle(one.tag, a.Code)
 		}
 		return
@@ -287,6 +320,7 @@ func (c *conn) receivedBy(a mqtt.Ack) {
 		o.mu.sent[a.ID] = sent{qos: 2, released: true}
 	}
 	o.mu.Unlock()
+	c.forgetClaim(a.ID, one)
 	switch {
 	case !ok || one.qos != 2:
 		if c.version == mqtt.V5 {

@@ -163,7 +163,7 @@ func (c *conn) goOn() {
 
 // rest lets the connection rest, if it can. Its goroutine must then leave it alone.
 func (c *conn) rest() bool {
-	if c.in.raw == nil || len(c.in.kept) > 0 || !c.out.idle() || !c.client.Rest() {
+	if !c.out.rest() || c.in.raw == nil || len(c.in.kept) > 0 || !c.client.Rest() {
 		return false
 	}
 	c.published = nil
@@ -204,11 +204,17 @@ func (c *conn) rest() bool {
 	return true
 }
 
-// idle reports whether nothing waits to be sent, or for a sync.
-func (o *outbox) idle() bool {
+// rest gives back memory unless something waits to be sent, or for a sync, and reports whether it has.
+func (o *outbox) rest() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return !o.mu.writing && len(o.mu.answers) == 0
+	if o.mu.writing || len(o.mu.answers) > 0 {
+		return false
+	}
+	if o.mu.answers = nil; len(o.mu.sent) == 0 {
+		o.mu.sent = nil
+	}
+	return true
 }
 
 // silentConns is a heap of resting connections, first the one whose client must be heard of next.

@@ -71,17 +71,20 @@ func (o *outbox) littleLocked(messages bool) bool {
 
 // sendNow writes what the kernel takes of what is gathered. The rest goes first when the writer goes on.
 func (w *writer) sendNow() {
-	c, n := w.conn, 0
-	_ = c.in.raw.Write(func(fd uintptr) bool { // an error shows with the next ordinary write
-		n, _ = socket.Send(fd, w.buf)
-		return true
-	})
-	c.facts.Sent.Add(uint64(n))
-	c.facts.Writes.Add(1)
-	if n < len(w.buf) {
+	c := w.conn
+	if w.taken = 0; w.needs <= c.server.broker.Log.Synced() {
+		_ = c.in.raw.Write(w.sendIt) // an error shows with the next ordinary write
+		w.count(w.taken)
+	}
+	if n := w.taken; n < len(w.buf) {
 		c.out.mu.Lock()
 		c.out.mu.frames = slices.Concat(w.buf[n:], c.out.mu.frames)
 		c.out.mu.Unlock()
 	}
 	w.written()
+}
+
+func (w *writer) send(fd uintptr) (done bool) {
+	w.taken, _ = socket.Send(fd, w.buf)
+	return true
 }

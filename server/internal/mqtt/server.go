@@ -1,11 +1,12 @@
 package mqtt
 
 import (
+	"cmp"
 	"container/heap"
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -27,19 +28,26 @@ type Server struct {
 
 	mu struct {
 		sync.Mutex
-		sessions map[sessionKey]*session
-		groups   map[sessionKey]int // members of shared subscriptions, by virtual host and queue
-		conns    map[*conn]struct{}
-		stopped  bool
-		due      dueSessions
-		timer    *time.Timer // runs when the first of them is due
-		working  sync.WaitGroup
+		sessions  map[sessionKey]*session
+		groups    map[sessionKey]int // members of shared subscriptions, by virtual host and queue
+		conns     map[*conn]struct{}
+		mostConns int // at one time
+		stopped   bool
+		due       dueSessions
+		timer     *time.Timer // runs when the first of them is due
+		working   sync.WaitGroup
 	}
 	retained sync.Map // *broker.VHost to *topics
 	writers  sync.Pool
 
-	resting   resting
-	takeovers atomic.Uint64
+	resting resting
+	sys     sys
+
+	// Counts since the start, which was at started, in ms.
+	started                         int64
+	takeovers, connections, dropped atomic.Uint64
+	received, sent                  traffic
+	droppedTold                     atomic.Int64 // when the log was last told of a dropped message, in ms
 }
 
 type sessionKey struct{ vhost, name string }
@@ -50,7 +58,8 @@ func New(cfg Config, b *broker.Broker) (*Server, error) {
 	if cfg.Alarms == nil {
 		cfg.Alarms = b.Alarms()
 	}
-	s := &Server{cfg: cfg, broker: b, logger: cfg.Logger}
+	s := &Server{cfg: cfg, broker: b, logger: cfg.Logger, started: b.Now()}
+	s.sys.listeners, s.sys.loads, s.sys.madeAt = make(map[*conn]struct{}), make(map[string]*load), s.started
 	s.mu.sessions, s.mu.groups, s.mu.conns = make(map[sessionKey]*session), make(map[sessionKey]int), make(map[*conn]struct{})
 	b.WatchClientState(func(vh *broker.VHost, key string, record segment.LSN) {
 		if !isInternal(key) {
@@ -78,10 +87,17 @@ func (s *Server) topicsOf(vh *broker.VHost) *topics {
 
 // recall finds what is kept for the clients of a virtual host.
 func (s *Server) recall(vh *broker.VHost) error {
-	all := make(map[string]segment.LSN)
+	type kept struct {
+		key    string
+		record segment.LSN
+	}
+	var all []kept
 	vh.Queues.Lock()
-	maps.Insert(all, vh.EachState)
+	for key, record := range vh.EachState {
+		all = append(all, kept{key, record})
+	}
 	vh.Queues.Unlock()
+	slices.SortFunc(all, func(a, b kept) int { return cmp.Compare(a.record, b.record) }) // the log is read from front to back
 	view := s.broker.NewView()
 	defer view.Release()
 	now := s.broker.Now()
@@ -92,7 +108,8 @@ func (s *Server) recall(vh *broker.VHost) error {
 		}
 		return s.mu.sessions[key]
 	}
-	for key, record := range all {
+	for _, k := range all {
+		key, record := k.key, k.record
 		if !isInternal(key) {
 			s.topicsOf(vh).set(key, record)
 			continue
@@ -101,6 +118,8 @@ func (s *Server) recall(vh *broker.VHost) error {
 		switch one := known(id); kind {
 		case stateReceived:
 			one.received = append(one.received, packet)
+		case stateClaimed:
+			one.claimed = append(one.claimed, packet)
 		case stateReleased:
 			one.released = append(one.released, packet)
 		default:
@@ -137,14 +156,16 @@ func (s *Server) dropLeftQueues(vh *broker.VHost) {
 	var left []*queue.Queue
 	for name, q := range vh.Topology.Router.Queues() {
 		owned := s.mu.groups[sessionKey{vh.Name, name}] > 0
-		id, isSession := strings.CutPrefix(name, queuePrefix)
-		if isSession {
-			owned = s.mu.sessions[sessionKey{vh.Name, strings.TrimSuffix(id, storedSuffix)}] != nil
+		if id := clientOf(name); id != "" {
+			owned = s.mu.sessions[sessionKey{vh.Name, id}] != nil
 		} else if !strings.HasPrefix(name, groupPrefix) {
 			continue
 		}
+		if owned {
+			continue
+		}
 		for b := range vh.Topology.Router.BindingsTo(router.ToQueue, name) {
-			if _, ours := b.Arguments[argumentOptions]; ours && !owned {
+			if _, ours := b.Arguments[argumentOptions]; ours {
 				left = append(left, q)
 				break
 			}
@@ -192,11 +213,12 @@ func (s *Server) Takeovers() uint64 { return s.takeovers.Load() }
 
 // Retained is how many retained messages there are.
 func (s *Server) Retained() (n int) {
-	s.retained.Range(func(_, found any) bool {
-		t := found.(*topics)
-		t.RLock()
-		defer t.RUnlock()
-		n += t.count
+	s.retained.Range(func(of, found any) bool {
+		if vh := of.(*broker.VHost); s.broker.VHost(vh.Name) == vh {
+			n += found.(*topics).len()
+		} else {
+			s.retained.Delete(vh)
+		}
 		return true
 	})
 	return n
@@ -232,8 +254,7 @@ func (s *Server) enter(c *conn, id string, fresh bool) (one *session, before *se
 		left, other := found.left, found.conn
 		s.mu.Unlock()
 		if other != housekeeping {
-			s.takeovers.Add(1)
-			other.takeOver(fresh)
+			c.takeOver(other, id, fresh)
 		}
 		<-left
 	}
@@ -325,10 +346,7 @@ func (s *Server) dropSession(vh *broker.VHost, one *session) {
 }
 
 func (s *Server) dropQueue(vh *broker.VHost, name string) {
-	vh.Topology.RLock()
-	q, ok := vh.Topology.Router.Queue(name)
-	vh.Topology.RUnlock()
-	if ok {
+	if q := vh.QueueNamed(name); q != nil {
 		vh.DeleteIf(q, func() bool { return true })
 	}
 }
@@ -350,8 +368,15 @@ func (s *Server) leaveGroup(vh *broker.VHost, sub *subscription) {
 		delete(s.mu.groups, key)
 	}
 	s.mu.Unlock()
-	if last {
-		s.dropQueue(vh, key.name)
+	if !last {
+		return
+	}
+	if q := vh.QueueNamed(key.name); q != nil {
+		vh.DeleteIf(q, func() bool { // another member may have come meanwhile
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			return s.mu.groups[key] == 0
+		})
 	}
 }
 

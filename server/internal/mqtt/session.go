@@ -23,6 +23,7 @@ type session struct {
 	known         bool            // subscriptions are known: of one from before the last start they are in the topology
 	received      []uint16        // identifiers of QoS 2 messages that the client has not released
 	released      []uint16        // identifiers of ours whose PUBREL waits for PUBCOMP
+	claimed       []uint16        // identifiers of ours whose message is kept, while the client is away: see claim.go
 	retained      []retained      // messages that are yet to be sent
 	will          *will
 	stored        []byte // what the log has of it
@@ -63,9 +64,10 @@ func (s *session) away(now int64) {
 // What is kept for clients has keys that no topic can have: they begin with a control character. Retained messages have their topic.
 const (
 	stateSession  = 's' // a CONNECT packet with expiry, user and will
-	stateGroups   = 'g' // a SUBSCRIBE packet with the shared subscriptions
+	stateGroups   = 'g' // SUBSCRIBE packets with the shared subscriptions
 	stateReceived = 'i' // a packet identifier of the client's
 	stateReleased = 'o' // one of ours
+	stateClaimed  = 'm' // a PUBLISH packet of a shared subscription, by its identifier
 )
 
 func isInternal(key string) bool { return len(key) > 0 && key[0] == 0 }
@@ -81,7 +83,7 @@ func parseStateKey(key string) (kind byte, id string, packet uint16) {
 		return 0, "", 0
 	}
 	kind, id = key[1], key[2:]
-	if (kind == stateReceived || kind == stateReleased) && len(id) >= 2 {
+	if (kind == stateReceived || kind == stateReleased || kind == stateClaimed) && len(id) >= 2 {
 		return kind, id[2:], binary.BigEndian.Uint16([]byte(id))
 	}
 	return kind, id, 0
@@ -90,11 +92,10 @@ func parseStateKey(key string) (kind byte, id string, packet uint16) {
 // stateKeys are all keys under which something may be kept for the session.
 func (s *session) stateKeys() []string {
 	keys := []string{stateKey(stateSession, s.key.name), stateKey(stateGroups, s.key.name)}
-	for _, packet := range s.received {
-		keys = append(keys, packetKey(stateReceived, s.key.name, packet))
-	}
-	for _, packet := range s.released {
-		keys = append(keys, packetKey(stateReleased, s.key.name, packet))
+	for kind, packets := range map[byte][]uint16{stateReceived: s.received, stateReleased: s.released, stateClaimed: s.claimed} {
+		for _, packet := range packets {
+			keys = append(keys, packetKey(kind, s.key.name, packet))
+		}
 	}
 	return keys
 }
@@ -135,31 +136,38 @@ func newWill(w *mqtt.Will, user string) *will {
 }
 
 // groups is what the log is to have of the shared subscriptions; nil if there are none.
-func (s *session) groups() []byte {
-	packet := mqtt.Subscribe{ID: 1}
+func (s *session) groups() (packets []byte) {
 	for _, sub := range s.subscriptions {
-		if sub.group != "" {
-			packet.Filters = append(packet.Filters, mqtt.Filter{Name: []byte(sub.name()), Options: sub.Options})
+		if sub.group == "" {
+			continue
 		}
+		packet := mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte(sub.name()), Options: sub.Options}}}
+		if sub.id != 0 {
+			packet.Properties = packet.Properties.AppendNumber(mqtt.SubscriptionID, sub.id)
+		}
+		packets = mqtt.AppendSubscribe(packets, mqtt.V5, mqtt.SUBSCRIBE, &packet)
 	}
-	if packet.Filters == nil {
-		return nil
-	}
-	return mqtt.AppendSubscribe(nil, mqtt.V5, mqtt.SUBSCRIBE, &packet)
+	return packets
 }
 
 func (s *session) readGroups(value []byte) error {
-	p, _, err := mqtt.ParsePacket(value, mqtt.V5, mqtt.MaxPacket)
-	if err != nil {
-		return err
-	}
-	packet, err := mqtt.ParseSubscribe(p, mqtt.V5)
-	for _, f := range packet.Filters {
-		if group, _, valid := parseShared(string(f.Name)); valid {
-			s.subscriptions = append(s.subscriptions, &subscription{filter: group.filter, group: group.group, Options: f.Options})
+	for {
+		p, n, err := mqtt.ParsePacket(value, mqtt.V5, mqtt.MaxPacket)
+		if n == 0 || err != nil {
+			return err
 		}
+		packet, err := mqtt.ParseSubscribe(p, mqtt.V5)
+		if err != nil {
+			return err
+		}
+		id, _ := packet.Properties.Number(mqtt.SubscriptionID)
+		for _, f := range packet.Filters {
+			if group, _, valid := parseShared(string(f.Name)); valid {
+				s.subscriptions = append(s.subscriptions, &subscription{filter: group.filter, group: group.group, Options: f.Options, id: id})
+			}
+		}
+		value = value[n:]
 	}
-	return err
 }
 
 // find returns the place of a subscription, negative if there is none of the name.

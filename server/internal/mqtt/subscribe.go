@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -27,6 +28,15 @@ const (
 
 func queueName(id, suffix string) string { return queuePrefix + id + suffix }
 
+// clientOf is the identifier of the client whose queue has a name, empty if it is no such name.
+func clientOf(queue string) string {
+	id, ok := strings.CutPrefix(queue, queuePrefix)
+	if !ok || !strings.HasSuffix(id, storedSuffix) && !strings.HasSuffix(id, simpleSuffix) {
+		return ""
+	}
+	return id[:len(id)-len(storedSuffix)]
+}
+
 func groupKey(vhost string, s *subscription) sessionKey {
 	return sessionKey{vhost, groupPrefix + s.group + "/" + s.filter}
 }
@@ -37,8 +47,23 @@ const (
 	argumentFilter  = "x-mqtt-filter" // if the binding key does not tell it
 )
 
+// plainArguments are those of most bindings, by QoS. They are shared: a table takes more memory than a binding.
+var plainArguments = func() (all [3]amqp.Table) {
+	for qos := range uint8(len(all)) {
+		all[qos] = (&subscription{filter: "#", Options: mqtt.Options{QoS: qos}}).ownArguments()
+	}
+	return all
+}()
+
 // arguments are those of the subscription's binding.
 func (s *subscription) arguments() amqp.Table {
+	if s.id == 0 && s.Options == (mqtt.Options{QoS: s.QoS}) && filterOf(s.key()) == s.filter {
+		return plainArguments[s.QoS]
+	}
+	return s.ownArguments()
+}
+
+func (s *subscription) ownArguments() amqp.Table {
 	options := amqp.Table{"qos": int32(s.QoS), "no-local": s.NoLocal, "retain-as-published": s.RetainAsPublished}
 	if s.id != 0 {
 		options["id"] = int64(s.id)
@@ -76,7 +101,7 @@ func subscriptionOf(b *router.Binding) (s *subscription, ok bool) {
 	}
 	qos, _ := amqp.Int(options["qos"])
 	id, _ := amqp.Int(options["id"])
-	s.QoS, s.id = uint8(qos), uint32(id)
+	s.QoS, s.id = min(uint8(qos), 2), uint32(id)
 	s.NoLocal, _ = options["no-local"].(bool)
 	s.RetainAsPublished, _ = options["retain-as-published"].(bool)
 	return s, validFilter(s.filter)
@@ -95,6 +120,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 	answer := mqtt.Suback{ID: packet.ID}
 	var kept []retained
 	var reasons []string
+	var fresh []*subscription // get what is retained
 	groups := c.session.groups()
 	for _, f := range packet.Filters {
 		sub := &subscription{filter: string(f.Name), Options: f.Options, id: id}
@@ -105,12 +131,13 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 		code, isNew, err := c.add(sub)
 		if err != nil {
 			var fault *mqtt.Error
-			if !errors.As(err, &fault) || fault.Code == mqtt.ProtocolError {
+			if !errors.As(err, &fault) || fault.Code == mqtt.ProtocolError || fault.Code == mqtt.NotAuthorized && c.server.cfg.Unauthorized == alwaysClose {
 				return err
 			}
 			c.logger().Warn("subscription refused", "filter", string(f.Name), "error", fault.Error())
 			code, reasons = fault.Code, append(reasons, fault.Text)
 		} else if sub.group == "" && (f.RetainHandling == 0 || f.RetainHandling == 1 && isNew) {
+			fresh = append(fresh, sub)
 			for _, record := range c.server.topicsOf(c.client.VHost()).find(sub.filter) {
 				kept = append(kept, retained{record: record, of: sub})
 			}
@@ -124,6 +151,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 		answer.Properties = answer.Properties.AppendText(mqtt.ReasonString, []byte(strings.Join(reasons, "; ")))
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendSuback(dst, c.version, mqtt.SUBACK, &answer) })
+	c.listenToSys(fresh)
 	c.addRetained(kept)
 	return nil
 }
@@ -160,29 +188,31 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 		return 0, false, mqtt.Errorf(mqtt.ProtocolError, "no local with a shared subscription")
 	case isShared:
 		sub.group, sub.filter, sub.NoLocal = group.group, group.filter, false
-		sub.QoS = min(sub.QoS, 1)
+	case isSys(sub.filter) && !c.monitors:
+		return 0, false, mqtt.Errorf(mqtt.NotAuthorized, "the $SYS topics need the tag monitoring or administrator")
 	}
 	s := c.session
 	at := s.find(sub.name())
 	if at >= 0 && *s.subscriptions[at] == *sub {
 		return mqtt.ReasonCode(sub.QoS), false, nil
 	}
+	before, after := s.subscriptions, slices.Clone(s.subscriptions)
+	if at >= 0 {
+		after[at] = sub
+	} else {
+		after = append(after, sub)
+	}
+	c.subscribed.Store(&after) // the writer must know it before its first message comes
 	if isShared {
 		err = c.joinGroup(sub, at < 0)
 	} else {
 		err = c.bind(sub, at)
 	}
 	if err != nil {
+		c.subscribed.Store(&before)
 		return 0, false, c.ofFilter(err)
 	}
-	subscriptions := slices.Clone(s.subscriptions)
-	if at >= 0 {
-		subscriptions[at] = sub
-	} else {
-		subscriptions = append(subscriptions, sub)
-	}
-	c.setSubscriptions(subscriptions)
-	if !isShared {
+	if c.setSubscriptions(after); !isShared {
 		err = c.consume()
 	}
 	return mqtt.ReasonCode(sub.QoS), at < 0, err
@@ -250,6 +280,7 @@ func (c *conn) consume() error {
 // consumeFrom starts a consumer. tag is the name of a shared subscription, or empty.
 func (c *conn) consumeFrom(name, tag string, noAck bool) (*queue.Consumer, error) {
 	consumer := &queue.Consumer{Tag: tag, Session: c.channel.Session, NoAck: noAck}
+	consumer.Patience = -1 // only a reconnect repeats a message
 	if !noAck {
 		consumer.Limit = c.out.mu.quota
 	}
@@ -257,23 +288,27 @@ func (c *conn) consumeFrom(name, tag string, noAck bool) (*queue.Consumer, error
 }
 
 // joinGroup makes the client a member of a shared subscription.
-func (c *conn) joinGroup(sub *subscription, isNew bool) error {
+func (c *conn) joinGroup(sub *subscription, isNew bool) (err error) {
 	if !isNew {
 		return nil // only its options have changed, which are the member's own
 	}
 	name := groupKey("", sub).name
+	if err := cmp.Or(c.client.MayUse(access.Read, access.Queue(name)), c.client.MayUse(access.Configure, access.Queue(name))); err != nil {
+		return err
+	}
+	c.server.joinGroup(c.session.key.vhost, sub) // first, so that the last member to leave does not take the queue along
+	defer func() {
+		if err != nil {
+			c.server.leaveGroup(c.client.VHost(), sub)
+		}
+	}()
 	if _, err := c.client.DeclareQueue(topology.QueueDeclaration{Name: name, Durable: true}); err != nil {
 		return err
 	}
 	whole := subscription{filter: sub.filter, Options: mqtt.Options{QoS: 1}} // the same for all members
-	err := c.client.BindQueue(c.server.cfg.Exchange, name, whole.key(), whole.arguments())
-	if err == nil {
-		err = c.client.MayUse(access.Read, access.Queue(name))
-	}
-	if err != nil {
+	if err := c.client.BindQueue(c.server.cfg.Exchange, name, whole.key(), whole.arguments()); err != nil {
 		return err
 	}
-	c.server.joinGroup(c.session.key.vhost, sub)
 	return c.takeFromGroup(sub)
 }
 
@@ -366,21 +401,21 @@ func (c *conn) resume() error {
 	s, o := c.session, &c.out
 	s.known = true
 	c.setSubscriptions(s.subscriptions)
-	if s.queue != "" || len(s.subscriptions)+len(s.released)+len(s.retained) > 0 {
+	if s.queue != "" || len(s.subscriptions)+len(s.released)+len(s.retained)+len(s.claimed) > 0 {
 		if err := c.begin(); err != nil {
 			return err
 		}
 	}
 	o.mu.Lock()
 	for _, id := range s.released {
-		if o.mu.sent == nil {
-			o.mu.sent = make(map[uint16]sent)
-		}
-		o.mu.sent[id] = sent{qos: 2, released: true}
-		o.mu.unfinished++
+		o.beginLocked(id, sent{qos: 2, released: true})
 		o.ackLocked(c, mqtt.Ack{Type: mqtt.PUBREL, ID: id})
 	}
 	o.mu.Unlock()
+	if err := c.repeatClaimed(); err != nil {
+		return err
+	}
+	c.listenToSys(nil)
 	for _, sub := range s.subscriptions {
 		if sub.group == "" {
 			continue
@@ -413,15 +448,15 @@ func (c *conn) addRetained(kept []retained) {
 	}
 }
 
-// keepRetained leaves to the session what of retained messages its client has not got.
-func (c *conn) keepRetained() {
+// keepUnfinished leaves to the session the messages of no queue that its client has not got.
+func (c *conn) keepUnfinished() {
 	o := &c.out
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if c.session.expiry == 0 {
-		return
-	}
-	for _, one := range o.mu.sent {
+	for id, one := range o.mu.sent {
+		if one.claimed {
+			c.session.claimed = append(c.session.claimed, id)
+		}
 		if one.retained.record != 0 && !one.released {
 			one.retained.again = true
 			c.session.retained = append(c.session.retained, one.retained)

@@ -127,3 +127,25 @@ func (t *topics) find(filter string) []segment.LSN {
 	slices.Sort(found)
 	return slices.Compact(found)
 }
+
+// each calls visit with all topics.
+func (t *topics) each(visit func(topic string, record segment.LSN)) {
+	t.RLock()
+	defer t.RUnlock()
+	var walk func(at *topicLevel, prefix string)
+	walk = func(at *topicLevel, prefix string) {
+		for name, next := range at.below {
+			if next.record != 0 {
+				visit(prefix+name, next.record)
+			}
+			walk(next, prefix+name+"/")
+		}
+	}
+	walk(&t.root, "")
+}
+
+func (t *topics) len() int {
+	t.RLock()
+	defer t.RUnlock()
+	return t.count
+}

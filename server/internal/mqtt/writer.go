@@ -28,6 +28,10 @@ type writer struct {
 	messages int         // deliveries that are done with
 	bytes    int64       // of their bodies
 	failed   bool
+
+	needs  segment.LSN           // what is gathered may go out when this record is safe
+	sendIt func(fd uintptr) bool // send, made once: each would be an allocation
+	taken  int                   // of buf, by that call
 }
 
 const (
@@ -40,8 +44,9 @@ func (c *conn) borrowWriter() *writer {
 	w, ok := c.server.writers.Get().(*writer)
 	if !ok {
 		w = &writer{view: c.server.broker.NewView()}
+		w.sendIt = w.send
 	}
-	w.conn, w.failed = c, false
+	w.conn, w.failed, w.needs = c, false, 0
 	return w
 }
 
@@ -84,6 +89,7 @@ func (w *writer) encode(atOnce int) {
 		}
 		if len(w.buf) >= atOnce {
 			w.flush()
+			w.conn.client.MakeWay()
 		}
 	}
 }
@@ -100,8 +106,11 @@ func (w *writer) takeLocked() bool {
 	o := &w.conn.out
 	messages := !o.mu.stuck && !o.mu.closed && len(o.mu.deliveries)+len(o.mu.retained) > 0
 	if len(o.mu.frames) == 0 && !messages || w.failed {
-		o.mu.writing, o.mu.frames = false, nil // an idle connection needs no memory for it
-		if len(o.mu.deliveries) == 0 {
+		// An idle connection keeps room for one answer and one message.
+		if o.mu.writing = false; cap(o.mu.frames) > 8 || w.failed {
+			o.mu.frames = nil
+		}
+		if len(o.mu.deliveries) == 0 && cap(o.mu.deliveries) > 1 {
 			o.mu.deliveries = nil
 		}
 		if o.mu.ended != nil {
@@ -162,6 +171,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	now := c.server.broker.Now()
 	if !w.terms.Read(p, r, now, c.version == mqtt.V5) {
+		c.drop("its routing key is no legal topic", w.terms.Topic)
 		return settle()
 	}
 	qos, retain, wanted := w.subscribed(d, kept.of)
@@ -176,8 +186,11 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		}
 		m.Properties = w.properties
 	}
-	if c.largest > 0 && mqtt.PublishSize(c.version, m, len(p.Body)) > int(c.largest) {
-		return settle()
+	if !c.takes(m, len(p.Body)) {
+		if c.drop("it is larger than the client takes", m.Topic); d != nil && !d.Consumer.NoAck {
+			c.client.SettleNow(c.channel, []queue.Tag{d.Tag}, queue.Rejected) // a policy may want it as a dead letter
+		}
+		return true
 	}
 	if m.QoS == 0 {
 		m.Dup = false
@@ -185,12 +198,31 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	} else if !w.number(m, r.LSN(), d, kept) {
 		return false
 	}
-	if c.named != nil {
+	if m.QoS == 2 && c.stored {
+		w.needs = max(w.needs, r.LSN()) // else a power cut could have its publisher repeat it as another message
+	}
+	if m.QoS == 2 && d != nil && d.Consumer.Tag != "" {
+		if err := w.claim(m, p.Body, d); err != nil {
+			c.close(&ending{code: mqtt.ImplementationError, text: err.Error()})
+			return true
+		}
+	}
+	c.server.sent.packets.Add(1)
+	c.server.sent.message(len(p.Body))
+	if c.named != nil && c.takes(m, len(p.Body)+aliasSize) {
 		w.properties = append(w.properties[:0], m.Properties...)
 		m.Topic, m.Properties = c.named.name(m.Topic, w.properties)
 	}
 	w.buf = append(mqtt.AppendPublishHead(w.buf, c.version, m, len(p.Body)), p.Body...)
 	return true
+}
+
+// aliasSize is by how much a topic alias can make a packet longer.
+const aliasSize = 4
+
+// takes reports whether a message with a payload of that size is small enough for the client.
+func (c *conn) takes(m *mqtt.Publish, size int) bool {
+	return c.largest == 0 || mqtt.PublishSize(c.version, m, size) <= int(c.largest)
 }
 
 // number gives a message its packet identifier. It is made of the record's number: if the message is sent again, be it after a crash,
@@ -205,14 +237,10 @@ func (w *writer) number(m *mqtt.Publish, lsn segment.LSN, d *queue.Delivery, kep
 		return false
 	}
 	one := sent{qos: m.QoS, retained: kept}
-	if d != nil {
-		one.tag, m.Dup = d.Tag, d.Redelivered
+	if d != nil && !d.Consumer.NoAck {
+		one.tag, m.Dup = d.Tag, d.Redelivered && d.Consumer.Tag == "" // in a group another member may have had it
 	}
-	if o.mu.sent == nil {
-		o.mu.sent = make(map[uint16]sent)
-	}
-	o.mu.sent[m.ID] = one
-	o.mu.unfinished++
+	o.beginLocked(m.ID, one)
 	return true
 }
 
@@ -252,15 +280,31 @@ func (w *writer) sendRetained() {
 // flush writes what is gathered, and tells the broker what has been sent.
 func (w *writer) flush() {
 	c := w.conn
+	if w.view.Cold() && !w.failed {
+		defer c.client.SentCold(len(w.buf))
+	}
 	if !w.failed && len(w.buf) > 0 {
-		n, err := c.net.Write(w.buf)
-		c.facts.Sent.Add(uint64(n))
-		c.facts.Writes.Add(1)
+		var n int
+		var err error
+		if log := c.server.broker.Log; w.needs > log.Synced() {
+			err = log.AwaitSafe(w.needs)
+		}
+		if err == nil {
+			n, err = c.net.Write(w.buf)
+			w.count(n)
+		}
 		if w.failed = err != nil; w.failed {
 			c.net.Close() // the reader finds out
 		}
 	}
 	w.written()
+}
+
+// count tells operators of a write.
+func (w *writer) count(n int) {
+	w.conn.facts.Sent.Add(uint64(n))
+	w.conn.facts.Writes.Add(1)
+	w.conn.server.sent.bytes.Add(uint64(n))
 }
 
 // written tells the broker that what was gathered is done with.

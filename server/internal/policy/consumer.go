@@ -127,14 +127,23 @@ func consumerFlag(of func(*Consumer) *bool) func(*Consumer, any) string {
 	}
 }
 
-// setReplayFrom takes what an offset of a stream can be, but for the places that have no meaning in a log.
 func setReplayFrom(c *Consumer, value any) string {
-	from, ok := parseOffset(value)
-	if !ok || from.Kind == FromLast || from.Kind == FromNext {
-		return router.StringTerm(`expected "first", the number of a record, a timestamp, or an age such as "10m"`)
+	from, ok := ParseLogPlace(value)
+	if !ok {
+		return router.StringTerm("expected " + LogPlaces)
 	}
 	c.ReplayFrom = some(from)
 	return ""
+}
+
+// LogPlaces tells users what ParseLogPlace takes.
+const LogPlaces = `"first", the number of a record, a timestamp, or an age such as "10m"`
+
+// ParseLogPlace takes what an offset of a stream can be, but for the places that have no meaning in a log.
+func ParseLogPlace(value any) (StreamOffset, bool) {
+	from, ok := parseOffset(value)
+	n, _ := amqp.Int(value)
+	return from, ok && n >= 0 && from.Kind != FromLast && from.Kind != FromNext
 }
 
 func setOffset(c *Consumer, value any) string {

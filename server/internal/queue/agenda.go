@@ -11,6 +11,7 @@ import (
 //
 // The zero Agenda is ready for use. Guarded by the virtual host's state lock, like the queues.
 type Agenda struct {
+	urgent   bool // deliveries wait for the journal
 	dispatch []*Queue
 	journal  []*Queue
 	orphaned []*Queue
@@ -92,6 +93,12 @@ func (a *Agenda) Dispatch(now int64) {
 
 // HasJournal reports whether a queue has something to write to the log, or a consumer has started.
 func (a *Agenda) HasJournal() bool { return len(a.journal) > 0 || len(a.starts) > 0 }
+
+// TakeUrgent reports whether deliveries have come to wait for the journal since the last call.
+func (a *Agenda) TakeUrgent() (urgent bool) {
+	urgent, a.urgent = a.urgent, false
+	return urgent
+}
 
 // TakeJournal appends the queues that have something for the log to dst and clears the list. Each of
 // them must be asked with [Queue.TakeJournal] and [Queue.NextHorizon] before the lock is released.

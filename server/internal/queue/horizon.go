@@ -76,7 +76,7 @@ func (q *Queue) storeHorizon(at segment.LSN) {
 // wait for that, and may not be allowed to (TTL-04).
 func (q *Queue) expect() {
 	if q.Durable && q.horizon.at != openHorizon && q.lanes.first() == nil {
-		q.horizon.wanted = true
+		q.horizon.wanted, q.agenda.urgent = true, true
 		q.agenda.note(q)
 	}
 }
@@ -99,7 +99,7 @@ func (q *Queue) horizonAllows(l *lane) bool {
 	if !ok || e.LSN <= l.at {
 		return true
 	}
-	q.horizon.wanted = true
+	q.horizon.wanted, q.agenda.urgent = true, true
 	q.agenda.note(q)
 	return false
 }

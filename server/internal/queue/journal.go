@@ -32,15 +32,16 @@ type group struct {
 const maxReturns = 1 << 16
 
 // add notes a settled or returned entry and reports whether there is something to write. Transient entries need no
-// record (recovery drops them); one that continues a run is taken along, which keeps the run whole.
+// record (recovery drops them), but for a rejection, which can be undone. One that continues a run is taken along, which keeps the
+// run whole.
 //
-// A range is one of records, in all lanes of the queue. So with one lane neighbours in it make a range,
-// whatever records of other queues lie between; with several only neighbours in the log do.
-func (j *journal) add(e entry, reason segment.SettleReason, by *ConsumerRef, lanes bool) bool {
+// Neighbours in the queue make a range, whatever records of other queues lie between. Up to the record exactTo only neighbours in the
+// log do.
+func (j *journal) add(e entry, reason segment.SettleReason, by *ConsumerRef, exactTo segment.LSN) bool {
 	if g := j.find(reason, by); g != nil {
 		r := &j.runs[g.last]
 		follows := e.position == g.next
-		if lanes {
+		if r.To <= exactTo {
 			follows = e.lsn == r.To+1
 		}
 		if follows {
@@ -49,7 +50,7 @@ func (j *journal) add(e entry, reason segment.SettleReason, by *ConsumerRef, lan
 			return true
 		}
 	}
-	if e.transient || reason == segment.SettleReturn && len(j.runs) >= maxReturns {
+	if e.transient && reason != segment.SettleReject || reason == segment.SettleReturn && len(j.runs) >= maxReturns {
 		return len(j.runs) > 0
 	}
 	j.append(segment.Range{From: e.lsn, To: e.lsn}, reason, by, e.position+1)

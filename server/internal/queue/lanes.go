@@ -148,11 +148,13 @@ func (d *Declaration) normalPriority() byte {
 }
 
 // level returns the level of a message's lane: a priority above the highest counts as that one.
-func (q *Queue) level(m *Message) byte {
-	if q.rules.MaxPriority == 0 || !m.Prioritized {
+func (q *Queue) level(m *Message) byte { return levelOf(m, q.rules.MaxPriority, q.normalPriority()) }
+
+func levelOf(m *Message, highest, normal byte) byte {
+	if highest == 0 || !m.Prioritized {
 		return 0
 	}
-	return min(m.Priority, q.rules.MaxPriority) - q.normalPriority()
+	return min(m.Priority, highest) - normal
 }
 
 // lane returns the lane for a message, which may be its first.

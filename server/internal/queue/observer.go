@@ -27,6 +27,9 @@ func (q *Queue) unobserve(c *Consumer) {
 
 // serveObservers shows each observer some messages.
 func (q *Queue) serveObservers(now int64) {
+	if last := q.lanes.lastPushed(); last > q.agenda.syncing.synced { // a replay waits for that, and its publisher may not
+		q.awaitSync(last)
+	}
 	for _, c := range q.observers {
 		if c.Reading.waits && q.show(c, now) {
 			q.agenda.schedule(q)

@@ -88,6 +88,9 @@ type Queue struct {
 	served  uint64 // when it last delivered something, by Agenda.served
 	deleted bool
 
+	restoring bool          // see restore.go
+	restored  atomic.Uint64 // written under the append lock
+
 	journal journal
 	horizon horizon
 
@@ -183,7 +186,7 @@ func (q *Queue) Push(m Message) {
 	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: transient, Deadline: q.deadline(&m)}
 	q.lane(&m).Push(item)
 	q.counts.Published++
-	if item.Deadline != 0 || q.rules.limited() || q.consumers > 0 && !q.stalled {
+	if item.Deadline != 0 || q.rules.limited() || q.consumers > 0 && !q.stalled || len(q.observers) > 0 {
 		q.agenda.schedule(q)
 	}
 }
@@ -255,7 +258,7 @@ func (q *Queue) Purge() int {
 	before := q.lanes.ready()
 	held, ok := q.heldByOthers()
 	for lane := range q.lanes.each {
-		if !ok {
+		if !ok || q.restoring {
 			q.purgeSingly(lane)
 			continue
 		}
@@ -469,7 +472,7 @@ func (q *Queue) settle(e entry, reason segment.SettleReason, by *ConsumerRef) {
 	if q.deleted || !q.lanes.of(e.level).Settle(e.position) || !q.Durable {
 		return
 	}
-	if q.journal.add(e, reason, by, q.lanes.more != nil) {
+	if q.journal.add(e, reason, by, q.exactTo()) {
 		q.agenda.note(q)
 	}
 }
@@ -505,7 +508,7 @@ func (q *Queue) requeue(e entry, failed bool, by *ConsumerRef) {
 			return
 		}
 	}
-	if q.Durable && q.journal.add(e, segment.SettleReturn, by, q.lanes.more != nil) {
+	if q.Durable && q.journal.add(e, segment.SettleReturn, by, q.exactTo()) {
 		q.agenda.note(q)
 	}
 	if q.rules.CountsReturns {

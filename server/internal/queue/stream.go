@@ -48,8 +48,8 @@ type StreamState struct {
 // ForgottenPlace is the offset that takes a consumer's place away.
 const ForgottenPlace = ^uint64(0)
 
-// with is the state after a change.
-func (s *StreamState) with(c *StreamState) *StreamState {
+// With is the state after a change.
+func (s *StreamState) With(c *StreamState) *StreamState {
 	next := *s
 	if c.After > s.After {
 		next.After, next.First = c.After, c.First
@@ -75,7 +75,7 @@ func (q *Queue) StreamState() *StreamState { return q.stream.state.Load() }
 
 // ChangeStream makes a change that the log holds. The append lock is held, so that topology snapshots agree with the records
 // before them; if messages have gone, so is the state lock.
-func (q *Queue) ChangeStream(c *StreamState) { q.stream.state.Store(q.StreamState().with(c)) }
+func (q *Queue) ChangeStream(c *StreamState) { q.stream.state.Store(q.StreamState().With(c)) }
 
 // StartKind says how a consumer names the place where it begins.
 type StartKind uint8

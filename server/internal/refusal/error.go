@@ -6,6 +6,7 @@ import "fmt"
 type Error struct {
 	Cause Cause
 	Text  string
+	Limit bool // there are too many of something, which some protocols have a code for
 }
 
 // Cause is what a program can branch on.
@@ -26,6 +27,11 @@ const (
 // Errorf makes a refusal.
 func Errorf(cause Cause, format string, args ...any) *Error {
 	return &Error{Cause: cause, Text: fmt.Sprintf(format, args...)}
+}
+
+// AtLimit makes a refusal for a limit that is reached.
+func AtLimit(cause Cause, format string, args ...any) *Error {
+	return &Error{Cause: cause, Text: fmt.Sprintf(format, args...), Limit: true}
 }
 
 // Error implements error.

@@ -22,6 +22,7 @@ func (b *Batch) Admitted(h *Host, r *Route, p *message.Message) (open *Route, co
 		return !q.Admits(waiting.messages+1, waiting.bytes+int64(size))
 	})
 	h.Queues.Unlock()
+	b.refused = b.refused || open != r
 	return open, open == r
 }
 

@@ -31,6 +31,9 @@ func (h *Host) Apply(c *Change, lsn segment.LSN, at int64) error {
 		return nil
 	case PurgeQueue:
 		return nil
+	case RestoreQueue:
+		h.applyRestoreQueue(c, lsn)
+		return nil
 	case NoteStream:
 		h.applyStream(c)
 		return nil
@@ -94,6 +97,7 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	}
 	h.unlinkQueue(d.Name)
 	h.declarers.remove(q.User)
+	delete(h.Topology.rebound, q)
 	h.dropHolding()
 	h.Queues.Lock()
 	defer h.Unlock()

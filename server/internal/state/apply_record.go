@@ -25,6 +25,8 @@ func (s *State) Apply(r segment.Record, queues []segment.QueueID) error {
 		return s.applyPublish(r, queues)
 	case segment.KindSettle:
 		return s.applySettle(r)
+	case segment.KindRestore:
+		return s.applyRestore(r)
 	case segment.KindHorizon:
 		return s.applyHorizon(r)
 	}
@@ -33,14 +35,14 @@ func (s *State) Apply(r segment.Record, queues []segment.QueueID) error {
 
 // ApplyEntry makes a change of the topology or of access, at the time of its record.
 func (s *State) ApplyEntry(payload []byte, lsn segment.LSN, at int64) error {
-	t, op, err := DecodeRecord(payload)
+	t, op, err := s.records.decode(payload)
 	if err != nil {
 		return err
 	}
 	if access.Owns(op) {
 		return s.replayAccess(t)
 	}
-	c, err := decodeChange(t)
+	c, err := DecodeChange(t)
 	if err != nil {
 		return err
 	}
@@ -144,6 +146,9 @@ func unneeded(err error) bool {
 // newQueue makes a queue that is being declared over what the index has of it: of all its levels, where its
 // messages have priorities.
 func (s *State) newQueue(d queue.Declaration, agenda *queue.Agenda) (*queue.Queue, error) {
+	if base := s.Loaded[d.ID]; base != nil {
+		return queue.New(d, base, agenda), nil
+	}
 	var levels map[byte]*index.Queue
 	if s.Replaying {
 		var err error

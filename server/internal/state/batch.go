@@ -1,16 +1,18 @@
 package state
 
 import (
+	"errors"
+
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Log takes a batch of records, as wal.Log does: applied gets the number of the first of them while the append lock is
-// still held.
+// Log takes a batch of records, as wal.Log does. Both functions are called with the append lock held: may, which can be nil, can still
+// refuse the batch, and applied gets the number of its first record.
 type Log interface {
-	Append(batch *segment.Batch, applied func(first segment.LSN)) error
+	AppendIf(batch *segment.Batch, may func() error, applied func(first segment.LSN)) error
 }
 
 // Batch is messages, and what else happens with them, on their way to the log and then to the queues of a virtual host. It is
@@ -24,7 +26,13 @@ type Batch struct {
 	loads   loads // of the first publishes, if somebody asked for them: see waiting
 	counted int   // so many
 
+	// Rerouted says that Commit has found more queues for some messages, which may not be transient any more: see reroute.go.
+	Rerouted bool
+	refused  bool   // a full queue has refused a message
+	rebinds  uint64 // of the host; the routes of all messages know of these
+
 	// For Commit, which would make them anew each time.
+	may     func() error
 	host    *Host
 	first   segment.LSN
 	applied func(segment.LSN)
@@ -39,15 +47,27 @@ type publish struct {
 // Publish adds a message and reports whether it is transient: no restart would bring it back, so nobody
 // waits for its sync (CONF-04b).
 func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) {
-	size := p.Size()
-	// PUB-08; what an exchange holds, or a quorum queue or a stream gets, is stored in any case (chapter 7.6, QQ-09).
-	passing := p.Header.DeliveryMode != amqp.Persistent
-	transient = passing && r.delaying == 0 && r.keeping == 0 && !r.replicated || !r.durable
+	transient = r.loses(p)
+	size := b.write(h, p, r, transient)
+	b.publishes = append(b.publishes, publish{r.Queues, queue.Message{
+		Size: uint32(size), Transient: transient || p.Header.DeliveryMode != amqp.Persistent, Time: p.Time, Expiration: p.Expiration, Delay: p.Delay,
+		Priority: p.Header.Priority, Prioritized: p.Header.Has(amqp.PropertyPriority),
+	}})
+	if p.StateKey != "" {
+		b.states = append(b.states, stateChange{place: len(b.publishes) - 1, key: p.StateKey})
+	}
+	return transient
+}
+
+// write adds the record of a message, and returns the size of its body.
+func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (size int) {
 	head := segment.PublishHead{
 		Flags: p.Flags, Time: p.Time, VHost: h.ID, Queues: r.ids, Set: r.set,
-		Keys: p.Keys, Header: p.Header.Raw, BodySize: size,
+		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(),
 	}
-	if transient {
+	if len(r.Queues) == 0 {
+		head.Flags |= segment.FlagUnroutable
+	} else if transient {
 		head.Flags |= segment.FlagTransient
 	}
 	b.BeginPublish(head)
@@ -55,14 +75,7 @@ func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) 
 		b.AppendBody(piece)
 	}
 	b.EndPublish()
-	b.publishes = append(b.publishes, publish{r.Queues, queue.Message{
-		Size: uint32(size), Transient: passing || transient, Time: p.Time, Expiration: p.Expiration, Delay: p.Delay,
-		Priority: p.Header.Priority, Prioritized: p.Header.Has(amqp.PropertyPriority),
-	}})
-	if p.StateKey != "" {
-		b.states = append(b.states, stateChange{place: len(b.publishes) - 1, key: p.StateKey})
-	}
-	return transient
+	return head.BodySize
 }
 
 // Settled adds that messages have left a queue, and with whom. After all messages: their places in the batch tell which
@@ -110,12 +123,22 @@ type Committed struct {
 func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 	if b.host != h {
 		b.host = h
+		b.may = func() error {
+			if h.rebinds.Load() != b.rebinds {
+				return errRebound
+			}
+			return nil
+		}
 		b.applied = func(first segment.LSN) {
 			b.first = first
 			h.Queues.Lock()
 		}
 	}
-	if err := log.Append(&b.Batch, b.applied); err != nil {
+	for err = log.AppendIf(&b.Batch, b.may, b.applied); errors.Is(err, errRebound); {
+		b.reroute(h)
+		err = log.AppendIf(&b.Batch, b.may, b.applied)
+	}
+	if err != nil {
 		return c, err
 	}
 	b.names.Appended(b.first)
@@ -146,7 +169,7 @@ func (b *Batch) Reset() {
 	clear(b.states)
 	b.states = b.states[:0]
 	clear(b.loads)
-	b.counted = 0
+	b.counted, b.Rerouted, b.refused = 0, false, false
 	if cap(b.publishes) > keepPublishes {
 		b.publishes = nil // a large transaction's
 	}

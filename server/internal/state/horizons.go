@@ -27,7 +27,7 @@ func (s *State) RestatedHorizons(dst []StatedHorizon, r segment.Record) ([]State
 		if err != nil || operation(op) != DeclareQueue {
 			return err
 		}
-		c, err := decodeChange(t)
+		c, err := DecodeChange(t)
 		if err != nil || c.horizon == 0 {
 			return err
 		}

@@ -27,7 +27,8 @@ type Host struct {
 		Router   *router.Router[*queue.Queue]
 		Holding  map[HoldingKey]*queue.Queue // exchanges' own queues, which the router does not know
 		Policies policy.Set
-		revision uint64 // of policies: counts their changes
+		revision uint64                  // counts changes that the router knows nothing of
+		rebound  map[*queue.Queue]uint64 // what rebinds was for each at its last Rebind; guarded by this lock alone
 		// deleted: the log knows nothing of the host any more, and must not be told of anything in it.
 		Deleted bool
 
@@ -37,7 +38,8 @@ type Host struct {
 		}
 	}
 
-	declarers declarers // of the queues
+	declarers declarers     // of the queues
+	rebinds   atomic.Uint64 // counts calls of Rebind; written with the topology lock held
 
 	// How many there were after the last change of the topology: for limits of all hosts together.
 	ExchangeCount, QueueCount atomic.Int64
@@ -165,4 +167,12 @@ func (h *Host) QueuesInTurn(yield func(*queue.Queue) bool) {
 			return
 		}
 	}
+}
+
+// QueueNamed returns nil if there is no such queue. The caller does not hold the topology lock.
+func (h *Host) QueueNamed(name string) *queue.Queue {
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	q, _ := h.Topology.Router.Queue(name)
+	return q
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
 )
@@ -19,12 +20,27 @@ type Inquiry struct {
 	host       *Host  // whose topology lock is held
 	generation uint64 // of its router, when the routing under way began
 	pause      func() bool
+	long       bool // it has an element in State.longRoutings
 }
 
 // Init makes the inquiry ready for its first message.
 func (i *Inquiry) Init() {
 	i.Message.Headers, i.Message.Header, i.Message.Property = i.headers, i.headerValue, i.property
 	i.pause = i.letOthersIn
+}
+
+// About returns the question about a message that was routed before. It borrows from m, and needs no Init.
+func (i *Inquiry) About(m *message.Message) *router.Message {
+	i.Message.Exchange, i.Message.Key = m.Keys.Split()
+	i.Header, i.Message.ExtraKeys = &m.Header, nil
+	if i.Message.Delayed == nil {
+		i.Init()
+		i.Message.Delayed = i.Delayed
+	}
+	if m.Flags&segment.FlagNative == 0 {
+		i.Message.ExtraKeys, _, _ = message.Copies(&m.Header) // they were checked then
+	}
+	return &i.Message
 }
 
 // mostChanges is how often a routing begins anew because the topology has changed. The last time nobody is let in: a client
@@ -36,6 +52,7 @@ const mostChanges = 3
 func (i *Inquiry) Ask(h *Host, route func() error) error {
 	h.Topology.RLock()
 	defer h.Topology.RUnlock()
+	defer i.endTurn()
 	i.host, i.Message.Pause = h, i.pause
 	for changes := 0; ; changes++ {
 		if changes == mostChanges {
@@ -48,11 +65,25 @@ func (i *Inquiry) Ask(h *Host, route func() error) error {
 	}
 }
 
-// letOthersIn is the message's Pause: who waits to change the topology does so now.
+// letOthersIn is the message's Pause: who waits to change the topology does so now, and other long routings have their turns.
 func (i *Inquiry) letOthersIn() bool {
-	i.host.Topology.RUnlock()
-	i.host.Topology.RLock()
-	return i.host.Topology.Router.Generation() == i.generation
+	topology := &i.host.Topology
+	topology.RUnlock()
+	i.endTurn()
+	i.host.of.longRoutings <- struct{}{}
+	i.long = true
+	if !topology.TryRLock() {
+		i.endTurn() // other virtual hosts must not wait for this one's lock
+		topology.RLock()
+	}
+	return topology.Router.Generation() == i.generation
+}
+
+func (i *Inquiry) endTurn() {
+	if i.long {
+		i.long = false
+		<-i.host.of.longRoutings
+	}
 }
 
 // Delayed looks whether the message is to be held (chapter 7.6).

@@ -51,6 +51,9 @@ func (v *view) Payloads(yield func(payload []byte)) {
 		}
 		for _, q := range h.router.Queues() {
 			put(&Change{Op: DeclareQueue, VHost: h.ID, Queue: q.Declaration, horizon: q.LoggedHorizon(), untimed: q.Untimed(), paused: q.Paused()})
+			if at := q.Restored(); at != 0 {
+				put(&Change{Op: RestoreQueue, VHost: h.ID, Queue: q.Declaration, Restore: &Restore{At: at}})
+			}
 			if q.Stream {
 				chunk = appendStreamEntry(chunk, h.ID, q)
 				end()

@@ -32,12 +32,16 @@ type Change struct {
 	untimed bool
 	// paused: consumers get nothing; in a topology snapshot only.
 	paused bool
-	// stream is what has changed of a stream, in a topology snapshot all that is to be said of it.
-	stream *queue.StreamState
+	// Stream is what has changed of a stream, in a topology snapshot all that is to be said of it.
+	Stream *queue.StreamState
 	// By is who asked for it. The log tells it of deletions, purges and policies, events of all.
 	By access.Author
 	// Purged is how many messages a purge has taken away.
 	Purged int
+	// Removal tells which messages a purge or a deletion has taken away, as [queue.Queue.Removal] does; nil if that is not known.
+	Removal []byte
+	// Restore is of RestoreQueue.
+	Restore *Restore
 }
 
 type operation string
@@ -50,6 +54,7 @@ const (
 	PauseQueue      operation = "queue.pause"
 	ResumeQueue     operation = "queue.resume"
 	PurgeQueue      operation = "queue.purge" // only tells of it: the messages have records of their own
+	RestoreQueue    operation = "queue.restore"
 	Bind            operation = "bind"
 	Unbind          operation = "unbind"
 	PutPolicy       operation = "policy.put"
@@ -83,6 +88,8 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		return c.appendQueue(dst)
 	case NoteStream:
 		dst = c.appendStream(dst)
+	case RestoreQueue:
+		dst = c.appendRestore(dst)
 	case DeleteQueue, PauseQueue, ResumeQueue, PurgeQueue:
 		dst = c.By.AppendTo(dst)
 		dst = c.appendID(dst)
@@ -91,6 +98,9 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		}
 		dst = amqp.AppendTextField(dst, "name", c.Queue.Name)
 		dst = c.appendOperation(dst)
+		if c.Removal != nil {
+			dst = amqp.AppendTextField(dst, "removed", string(c.Removal))
+		}
 	case declareHolding:
 		dst = amqp.AppendTextField(dst, "exchange", c.Queue.Name)
 		dst = c.appendID(dst)
@@ -170,8 +180,8 @@ func DecodeRecord(payload []byte) (t amqp.Table, op string, err error) {
 	return t, f.text("op"), f.err
 }
 
-// decodeChange reads a change back.
-func decodeChange(t amqp.Table) (c Change, err error) {
+// DecodeChange reads a change back.
+func DecodeChange(t amqp.Table) (c Change, err error) {
 	f := fields{table: t}
 	if c.Op = operation(f.text("op")); c.Op == declareStream {
 		c.Op, c.Queue.Stream = DeclareQueue, true
@@ -204,8 +214,13 @@ func decodeChange(t amqp.Table) (c Change, err error) {
 			c.untimed, _ = t["untimed"].(bool)
 			c.paused, _ = t["paused"].(bool)
 		}
+		if removed, ok := t["removed"].(string); ok {
+			c.Removal = []byte(removed)
+		}
+	case RestoreQueue:
+		c.Queue.Name, c.Queue.ID, c.Restore = f.text("name"), segment.QueueID(f.number("id")), f.restore()
 	case NoteStream:
-		c.Queue.ID, c.stream = segment.QueueID(f.number("id")), f.stream()
+		c.Queue.ID, c.Stream = segment.QueueID(f.number("id")), f.stream()
 	case declareHolding:
 		c.Queue.Name = f.text("exchange")
 		purpose, ok := f.text("keeps"), false

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -36,6 +37,12 @@ func (r *Route) Clients() []*queue.Queue {
 
 // IsForAll reports whether the route is that of each message with the same keys: no exchange remembers some of them.
 func (r *Route) IsForAll() bool { return r.remembering == 0 }
+
+// loses reports whether no queue on the route keeps a message over a restart (PUB-08). What an exchange holds, or a quorum queue or a
+// stream gets, is stored in any case (chapter 7.6, QQ-09).
+func (r *Route) loses(m *message.Message) bool {
+	return m.Header.DeliveryMode != amqp.Persistent && r.delaying == 0 && r.keeping == 0 && !r.replicated || !r.durable
+}
 
 // Holds reports whether the queue is on the route.
 func (r *Route) Holds(q *queue.Queue) bool { return slices.Contains(r.Queues, q) }

@@ -54,7 +54,10 @@ func (s *State) TopologySnapshot() []*segment.Batch {
 }
 
 func (v *view) appendTo(batch *segment.Batch, now int64) {
-	v.Payloads(func(payload []byte) { batch.Append(segment.KindTopologySnapshot, 0, 0, now, payload) })
+	v.Payloads(func(payload []byte) {
+		batch.Reserve(len(payload))
+		batch.Append(segment.KindTopologySnapshot, 0, 0, now, payload)
+	})
 }
 
 // SnapshotIsLong reports whether TopologySnapshot would take long. The append lock is held.
@@ -123,7 +126,10 @@ func (r *Snapshot) Change(c *Change, lsn segment.LSN) {
 		return
 	}
 	told := *c
-	told.By = access.Author{} // its own record tells who
+	told.By, told.Removal = access.Author{}, nil // its own record tells these
+	if told.Op == RestoreQueue {
+		told.Restore = &Restore{At: lsn}
+	}
 	if told.Queue.ID == 0 && (told.Op == DeclareQueue || told.Op == declareHolding) {
 		told.Queue.ID = segment.QueueID(lsn) // there its own number tells it
 	}

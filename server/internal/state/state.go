@@ -2,6 +2,7 @@ package state
 
 import (
 	"log/slog"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,7 +16,10 @@ import (
 // State is what the records of a log say there is: users, virtual hosts, exchanges, queues and their messages. Who leads
 // changes it after an append, who follows or recovers by Apply; the same code does it.
 type State struct {
-	cfg Config
+	// Owned by the recovery. Loaded are queues that it has read ahead of their declarations.
+	records recordDecoder
+	Loaded  map[segment.QueueID]*index.Queue
+	cfg     Config
 
 	// Control knows users, permissions and virtual hosts. It is written with the log's append lock held; anybody may read it.
 	Control  *access.Control
@@ -24,6 +28,10 @@ type State struct {
 	all atomic.Pointer[[]*Host]
 
 	events atomic.Pointer[Host] // see EventHost
+
+	// longRoutings has an element for each routing that runs after its first pause. Half of the processors stay free of them: Go looks
+	// at the network only every 10 ms while all are busy.
+	longRoutings chan struct{}
 
 	Index    *index.Store
 	sets     atomic.Uint64 // number of the last route set
@@ -56,12 +64,15 @@ type Config struct {
 	Now func() int64
 	// Pause calls back between two appends with the number of the last record.
 	Pause func(func(last segment.LSN))
+	// InLog reports whether the log still has a record of a range.
+	InLog func(segment.Range) bool
 	// Attend is called for each new host, with the append lock held or in a recovery; nil serves nobody.
 	Attend func(*Host) Attendant
 }
 
 func New(cfg Config) *State {
 	s := &State{cfg: cfg, Control: access.New(access.Config{LoopbackUsers: cfg.LoopbackUsers, Steps: cfg.Logins})}
+	s.longRoutings = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
 	s.all.Store(new([]*Host))
 	return s
 }

@@ -11,7 +11,7 @@ import (
 
 // AppendStream appends a change of a stream to a batch. When the log has it, ChangeStream must follow.
 func (h *Host) AppendStream(b *segment.Batch, q *queue.Queue, change *queue.StreamState, now int64) {
-	c := Change{Op: NoteStream, VHost: h.ID, Queue: queue.Declaration{ID: q.ID}, stream: change}
+	c := Change{Op: NoteStream, VHost: h.ID, Queue: queue.Declaration{ID: q.ID}, Stream: change}
 	b.Append(segment.KindTopology, 0, h.ID, now, c.AppendTo(nil))
 }
 
@@ -36,7 +36,7 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	gone := segment.Range{From: q.StreamState().After + 1, To: shed.To}
 	batch.AppendSettled(segment.SettleHead{Time: now, VHost: h.ID, Queue: q.ID, Reason: reason}, []segment.Range{gone})
 	h.AppendStream(&batch, q, shed.After, now)
-	return log.Append(&batch, func(segment.LSN) {
+	return log.AppendIf(&batch, nil, func(segment.LSN) {
 		h.Queues.Lock()
 		defer h.Queues.Unlock()
 		q.Settled(gone.From, gone.To)
@@ -49,7 +49,7 @@ func (h *Host) applyStream(c *Change) {
 	h.Queues.Lock()
 	defer h.Unlock()
 	if q := h.Queues.ByID[c.Queue.ID]; q != nil && q.Stream {
-		q.ChangeStream(c.stream)
+		q.ChangeStream(c.Stream)
 	}
 }
 
@@ -57,20 +57,20 @@ func (h *Host) applyStream(c *Change) {
 func (h *Host) StreamPayload(q *queue.Queue) []byte { return appendStreamEntry(nil, h.ID, q) }
 
 func appendStreamEntry(dst []byte, vhost uint32, q *queue.Queue) []byte {
-	c := Change{Op: NoteStream, VHost: vhost, Queue: queue.Declaration{ID: q.ID}, stream: q.StreamState()}
+	c := Change{Op: NoteStream, VHost: vhost, Queue: queue.Declaration{ID: q.ID}, Stream: q.StreamState()}
 	return appendEntry(dst, c.AppendTo)
 }
 
 func (c *Change) appendStream(dst []byte) []byte {
-	if c.stream.After != 0 {
-		dst = amqp.AppendInt64Field(dst, "after", int64(c.stream.After))
-		dst = amqp.AppendInt64Field(dst, "first", int64(c.stream.First))
+	if c.Stream.After != 0 {
+		dst = amqp.AppendInt64Field(dst, "after", int64(c.Stream.After))
+		dst = amqp.AppendInt64Field(dst, "first", int64(c.Stream.First))
 	}
 	dst = c.appendID(dst)
 	dst = c.appendOperation(dst)
-	if len(c.stream.Places) > 0 {
-		places := make(map[string]any, len(c.stream.Places))
-		for tag, offset := range c.stream.Places {
+	if len(c.Stream.Places) > 0 {
+		places := make(map[string]any, len(c.Stream.Places))
+		for tag, offset := range c.Stream.Places {
 			places[tag] = int64(offset)
 		}
 		dst = amqp.AppendTableField(dst, "places", places)

@@ -117,9 +117,14 @@ func (c *Caller) bind(b router.Binding) error {
 		return err
 	}
 	h.Topology.Lock()
-	exists, err := h.Topology.Router.CheckBind(b)
-	if err == nil && b.DestinationKind == router.ToQueue {
-		err = c.checkExclusive(b.Destination)
+	exists, err := c.checkBindLocked(&b)
+	if q, _ := h.Topology.Router.Queue(b.Destination); err == nil && !exists && b.DestinationKind == router.ToQueue && reachesBack(&b, q) {
+		source, _ := h.Topology.Router.Exchange(b.Source)
+		h.Topology.Unlock()
+		err = c.bindWithPast(&b, q, &source)
+		if h.Topology.Lock(); err == nil {
+			exists, err = c.checkBindLocked(&b)
+		}
 	}
 	lsn := h.of.cfg.Log().Last() // somebody else's binding may not be on disk yet
 	if err == nil && !exists {
@@ -136,6 +141,15 @@ func (c *Caller) bind(b router.Binding) error {
 		}
 	}
 	return h.of.settle(durable, lsn)
+}
+
+// checkBindLocked refuses a binding that cannot be made, and reports whether it is there already.
+func (c *Caller) checkBindLocked(b *router.Binding) (exists bool, err error) {
+	exists, err = c.Host.Topology.Router.CheckBind(*b)
+	if err == nil && b.DestinationKind == router.ToQueue {
+		err = c.checkExclusive(b.Destination)
+	}
+	return exists, err
 }
 
 // unbind takes a binding of either kind away (EXCH-22, QUEUE-16).

@@ -28,6 +28,8 @@ func (h *Host) commitIf(may func() error, changes ...*state.Change) (last segmen
 				h.of.QueuesCreated.Add(1)
 			case state.DeleteQueue:
 				h.of.QueuesDeleted.Add(1)
+			case state.RestoreQueue:
+				h.of.Restored[c.Restore.Cause].Add(uint64(c.Restore.Messages.Count))
 			}
 		}
 	}

@@ -105,6 +105,11 @@ func (c *Caller) createQueueLocked(d QueueDeclaration) (*queue.Queue, segment.LS
 	if err := h.checkQueue(&declaration, h.Wish(&declaration)); err != nil {
 		return nil, 0, err
 	}
+	if from, ok := d.Arguments[argBackfill]; ok {
+		if _, err := h.backfillFrom(&declaration, from, h.of.cfg.Now()); err != nil {
+			return nil, 0, err
+		}
+	}
 	lsn, err := h.commit(&state.Change{Op: state.DeclareQueue, Queue: declaration, By: c.author()})
 	if err != nil {
 		return nil, 0, err
@@ -223,21 +228,22 @@ func (c *Caller) Purge(name string) (int, error) {
 		return 0, err
 	}
 	h.lockSettled(q)
+	removal := q.Removal(false, 0)
 	n := q.Purge()
 	h.Unlock()
 	h.Topology.RUnlock()
-	if n > 0 && q.Durable {
-		c.tellPurge(q, n)
+	if n > 0 {
+		c.tellPurge(q, n, removal)
 	}
 	return n, nil
 }
 
-// tellPurge has the log tell who has purged a queue. That is only for people, so the purge does not fail with it.
-func (c *Caller) tellPurge(q *queue.Queue, n int) {
+// tellPurge has the log tell who has purged a queue, and of what. Only people and an undo need that, so the purge does not fail with it.
+func (c *Caller) tellPurge(q *queue.Queue, n int, removal []byte) {
 	h := c.Host
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	if _, err := h.commit(&state.Change{Op: state.PurgeQueue, Queue: q.Declaration, Purged: n, By: c.author()}); err != nil {
+	if _, err := h.commit(&state.Change{Op: state.PurgeQueue, Queue: q.Declaration, Purged: n, Removal: removal, By: c.author()}); err != nil {
 		h.of.cfg.Logger.Warn("the log does not tell who has purged a queue", "queue", q.Name, "vhost", h.Name, "user", c.author().User, "error", err)
 	}
 }
@@ -297,7 +303,7 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty", name, h.Name)
 			}
 			return nil
-		}, &state.Change{Op: state.DeleteQueue, Queue: q.Declaration, By: c.author()})
+		}, h.deletion(q, c.author()))
 	}
 	h.sweep()
 	h.Topology.Unlock()
@@ -323,12 +329,12 @@ func (h *Host) DeleteIf(q *queue.Queue, condition func() bool) {
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
 	h.Queues.Lock()
-	doomed := !q.Deleted() && condition()
+	due := !q.Deleted() && condition()
 	h.Queues.Unlock()
-	if !doomed {
+	if !due {
 		return
 	}
-	_, err := h.commit(&state.Change{Op: state.DeleteQueue, Queue: q.Declaration})
+	_, err := h.commit(h.deletion(q, access.Author{}))
 	h.sweep()
 	if errors.Is(err, wal.ErrFull) {
 		h.of.cfg.Alarms.Postpone(func() { h.DeleteIf(q, condition) })

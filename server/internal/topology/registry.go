@@ -25,6 +25,10 @@ type Config struct {
 	// Events hears of all that has changed.
 	Events *events.Publisher
 	Limits *atomic.Pointer[access.NodeLimits] // they may change
+	// KeepHistory keeps all records in the log until release is called, for one caller at a time. No lock may be held.
+	KeepHistory func() (release func())
+	// AwaitJournal returns when the log has all that has left the queues so far.
+	AwaitJournal func() error
 	// FirstStart is what a broker without users gets.
 	FirstStart access.FirstStart
 	// Now is the broker's time, in ms.
@@ -40,11 +44,14 @@ type Registry struct {
 	cfg   Config
 	write accessWrite
 
-	QueuesCreated, QueuesDeleted atomic.Uint64 // since the start
+	QueuesCreated, QueuesDeleted atomic.Uint64                  // since the start
+	Restored                     map[state.Cause]*atomic.Uint64 // messages since the start; the map is immutable
 }
 
 // New makes a registry of what a state has.
-func New(cfg Config) *Registry { return &Registry{cfg: cfg} }
+func New(cfg Config) *Registry {
+	return &Registry{cfg: cfg, Restored: map[state.Cause]*atomic.Uint64{state.Undo: {}, state.Backfill: {}, state.Rescue: {}}}
+}
 
 // Host is a virtual host whose topology can be changed.
 type Host struct {

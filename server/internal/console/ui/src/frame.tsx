@@ -10,6 +10,7 @@ import { Connections } from './pages/connections';
 import { ExchangePage } from './pages/exchange';
 import { Exchanges } from './pages/exchanges';
 import { LogPage } from './pages/log';
+import { MQTTPage } from './pages/mqtt';
 import { NodePage } from './pages/node';
 import { OverviewPage } from './pages/overview';
 import { Policies } from './pages/policies';
@@ -54,6 +55,7 @@ const places: Place[] = [
     count: (o) => o.object_totals.connections,
     page: ([name]) => (name ? <ConnectionPage name={name} /> : <Connections />),
   },
+  { name: 'mqtt', title: 'MQTT', page: ([list]) => <MQTTPage list={list || 'sessions'} /> },
   { name: 'log', title: 'Log', may: mayReadLog, page: () => <LogPage /> },
   { name: 'users', title: 'Users', may: mayAdminister, apart: true, page: () => <Users /> },
   { name: 'policies', title: 'Policies', may: maySetPolicies, page: () => <Policies /> },

@@ -9,9 +9,13 @@ export async function startBroker(program) {
   const data = join(folder, 'data');
   /** start runs the broker and returns where it listens. */
   const start = async (listen, http) => {
-    const broker = spawn(program, ['serve', '--data', data, '--listen', listen, '--http', http, '--log-level', 'warn'], {
-      stdio: ['ignore', 'pipe', 'inherit'],
-    });
+    const broker = spawn(
+      program,
+      ['serve', '--data', data, '--listen', listen, '--http', http, '--mqtt', '127.0.0.1:0', '--log-level', 'warn'],
+      {
+        stdio: ['ignore', 'pipe', 'inherit'],
+      },
+    );
     const ended = new Promise((resolve) => broker.on('exit', resolve));
     return new Promise((resolve, reject) => {
       let said = '';

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { chromium } from 'playwright-core';
@@ -133,7 +134,7 @@ async function run() {
     await seen('0 ready');
     await button('Undo…').click();
     await button('Bring back 3 messages').click();
-    await seen('3 messages replayed');
+    await seen('3 messages brought back');
     await seen('3 ready');
   });
 
@@ -149,7 +150,20 @@ async function run() {
     await seen('order.#');
   });
 
+  await step('finds a message that reached no queue and rescues it', async () => {
+    const message = { properties: {}, routing_key: 'early', payload: 'before its queue', payload_encoding: 'string' };
+    await api('POST', '/api/exchanges/%2F/amq.default/publish', message);
+    await api('PUT', '/api/queues/%2F/early', {});
+    await open('log?kind=unroutable');
+    await button('Rescue…').click();
+    await seen('1 message to early');
+    await button('Deliver 1 message').click();
+    await seen('1 message rescued');
+    await api('DELETE', '/api/queues/%2F/early');
+  });
+
   await step('moves, pauses and resumes', async () => {
+    await open('queues/%2F/orders');
     await api('PUT', '/api/queues/%2F/others', {});
     await button('Move…').click();
     await field('Queue', page.getByRole('dialog')).fill('others');
@@ -520,6 +534,20 @@ async function run() {
     await heading('orders');
     await seen(/^[1-9] ready, 0 unacked$/);
     faults.length = 0; // the browser tells of each request that failed
+  });
+
+  await step('shows sessions, subscriptions and retained messages of MQTT', async () => {
+    const { port } = (await api('GET', '/api/overview')).listeners.find(({ protocol }) => protocol === 'mqtt');
+    const packet = (type, body) => Buffer.from(String.fromCharCode(type, body.length) + body, 'latin1');
+    const device = connect(port, '127.0.0.1').resume();
+    device.write(packet(0x10, '\0\x04MQTT\x04\0\0\0\0\x07meter-7'));
+    device.write(packet(0x82, '\0\x01\0\x07plant/#\x01'));
+    device.end(packet(0x31, '\0\x08<b>stateon'));
+    for (const [list, text] of Object.entries({ sessions: 'meter-7', subscriptions: 'plant/#', retained: '<b>state' })) {
+      await open(`mqtt/${list}`);
+      await seen(text);
+      await accessible(list);
+    }
   });
 
   await step('logs out', async () => {

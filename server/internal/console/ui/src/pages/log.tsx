@@ -8,6 +8,7 @@ import { Content } from '../parts/messages';
 import { Chip, Empty, Head, Panel } from '../parts/panel';
 import { PublishDialog } from '../parts/publish';
 import { ReplayDialog } from '../parts/replay';
+import { RescueDialog } from '../parts/restore';
 import { Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import { setQuery, useRoute } from '../route';
@@ -25,6 +26,7 @@ const spans: [since: string, text: string][] = [
 
 const kinds: [kind: string, text: string][] = [
   ['publish', 'messages'],
+  ['unroutable', 'messages that reached no queue'],
   ['ack,requeue,reject,expire,drop,dead-letter', 'what became of them'],
   ['purge', 'purges'],
   ['topology', 'changes of queues, users …'],
@@ -47,11 +49,12 @@ export function LogPage() {
   const asked: Record<string, string> = { since: query.get('since') ?? '10m', kind: query.get('kind') ?? 'publish', vhost };
   for (const name of filters) asked[name] = query.get(name) ?? '';
   const flags = Object.fromEntries(Object.entries(asked).map(([name, value]) => [name, value === all ? '' : value]));
+  if (asked.kind === 'unroutable') Object.assign(flags, { kind: 'publish', unroutable: 'true' });
   const { body: newest, fault } = useLog<LogRecord>('tail', { ...flags, lines: `${mostFound}` });
   const stat = useLog<Bar & { records: number }>('stat', { ...flags, by: 'time' }).body;
   const records = newest?.toReversed();
   const total = stat?.[0]?.records ?? records?.length ?? 0;
-  const [doing, open] = useState<'publish' | 'replay'>();
+  const [doing, open] = useState<'publish' | 'replay' | 'rescue'>();
   const chosen = Number(query.get('record') ?? 0);
   const choose = (record: number) => setQuery({ record: `${record}` });
   const shown = records?.find(({ lsn }) => lsn === chosen);
@@ -65,6 +68,11 @@ export function LogPage() {
           note={
             <span class="chips">
               {total > mostFound && `the last ${mostFound}`}
+              {asked.kind === 'unroutable' && total > 0 && (
+                <button type="button" class="btn small" onClick={() => open('rescue')}>
+                  Rescue…
+                </button>
+              )}
               {asked.kind === 'publish' && total > 0 && (
                 <button type="button" class="btn small" onClick={() => open('replay')}>
                   Replay…
@@ -108,6 +116,7 @@ export function LogPage() {
           onClose={() => open(undefined)}
         />
       )}
+      {doing === 'rescue' && <RescueDialog vhost={records?.[0]?.vhost ?? '/'} onClose={() => open(undefined)} />}
       {doing === 'replay' && (
         <ReplayDialog vhost={vhost} source={{ select: replayed(flags) }} way="to_queue" onClose={() => open(undefined)} />
       )}

@@ -3,7 +3,6 @@ import { path, send } from '../api';
 import { count, counted, duration, perSecond, size } from '../format';
 import { record } from '../history';
 import { useLive } from '../live';
-import { type LogRecord, readLog } from '../log';
 import { AsOf, goTo, useMoment } from '../parts/as_of';
 import { Bindings } from '../parts/bindings';
 import { Chart } from '../parts/chart';
@@ -12,12 +11,13 @@ import { Messages } from '../parts/messages';
 import { act, type Notice } from '../parts/notice';
 import { Chip, Empty, Facts, Head, Missing, Panel } from '../parts/panel';
 import { PublishDialog } from '../parts/publish';
-import { lastPurge, ReplayDialog } from '../parts/replay';
+import { ReplayDialog } from '../parts/replay';
+import { lastLoss, UndoDialog } from '../parts/restore';
 import { Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import { go, href, setQuery, useRoute } from '../route';
 import { mayReadLog, useScope } from '../scope';
-import type { Binding, Consumer, Queue } from '../types';
+import type { Consumer, Queue } from '../types';
 import { QueueThen } from './queue_then';
 import { depthOf, leaving, StateChip } from './queues';
 
@@ -26,21 +26,33 @@ type Asked = 'publish' | 'move' | 'replay' | 'purge' | 'delete';
 /** QueuePage is a queue now, or as of a moment. */
 export function QueuePage(props: { vhost: string; name: string }) {
   const at = useMoment();
-  return at ? <QueueThen {...props} at={at} /> : <QueueNow {...props} />;
+  const undone = useRoute().query.get('undo'); // the kind of loss
+  return (
+    <>
+      {at ? <QueueThen {...props} at={at} /> : <QueueNow {...props} />}
+      {undone && <UndoDialog vhost={props.vhost} queue={props.name} kind={undone} onClose={() => setQuery({ undo: '' })} />}
+    </>
+  );
 }
 
 function QueueNow({ vhost, name }: { vhost: string; name: string }) {
   const address = `/api/queues${path(vhost, name)}`;
   const { body: queue, failure } = useLive<Queue>(address);
-  const { query } = useRoute();
   const reads = mayReadLog(useScope());
-  const restored = query.get('restore'); // the moment whose messages are to be brought back
+  const undo = reads && (
+    <button type="button" class="btn" onClick={() => setQuery({ undo: lastLoss })}>
+      Undo last loss…
+    </button>
+  );
+  const undoable = (text: string, kind: string): Notice =>
+    reads ? { text, action: ['Undo…', () => go(`${href('queues', vhost, name)}?undo=${kind}`)] } : { text };
   const [asked, ask] = useState<Asked>();
   if (queue) record(depthOf(queue), [queue.messages_ready, queue.messages_unacknowledged]);
   if (!queue || failure)
     return (
       <Missing what="This queue" failure={failure}>
         <AsOf />
+        {undo}
       </Missing>
     );
   const paused = queue.state === 'paused';
@@ -80,6 +92,7 @@ function QueueNow({ vhost, name }: { vhost: string; name: string }) {
             Replay…
           </button>
         )}
+        {undo}
         <button type="button" class="btn danger" onClick={() => ask('purge')}>
           Purge…
         </button>
@@ -120,9 +133,6 @@ function QueueNow({ vhost, name }: { vhost: string; name: string }) {
       {asked === 'publish' && <PublishDialog vhost={vhost} exchange="" routingKey={name} onClose={close} />}
       {asked === 'move' && <Move address={address} waiting={queue.messages_ready} onClose={close} />}
       {asked === 'replay' && <ReplayDialog vhost={vhost} source={{ queue: name, at: '' }} way="to_queue" onClose={close} />}
-      {restored && (
-        <ReplayDialog vhost={vhost} source={{ queue: name, at: restored }} way="back" onClose={() => setQuery({ restore: '' })} />
-      )}
       {asked === 'purge' && (
         <Dialog
           title={`Purge ${visible(name)}?`}
@@ -131,10 +141,7 @@ function QueueNow({ vhost, name }: { vhost: string; name: string }) {
           onClose={close}
           act={async () => {
             await send('DELETE', `${address}/contents`);
-            return {
-              text: 'The queue has been purged.',
-              ...(reads ? { action: ['Undo…', () => go(`${href('queues', vhost, name)}?restore=${lastPurge}`)] } : {}),
-            };
+            return undoable('The queue has been purged.', 'purge');
           }}
         >
           <p>{messages} that are ready will be removed. Those that consumers hold stay.</p>
@@ -145,9 +152,9 @@ function QueueNow({ vhost, name }: { vhost: string; name: string }) {
           name={name}
           onClose={close}
           remove={async () => {
-            const notice = await remove(queue, reads);
+            await send('DELETE', address);
             go(href('queues'));
-            return notice;
+            return undoable('The queue has been deleted.', 'delete');
           }}
         >
           <p>
@@ -158,29 +165,6 @@ function QueueNow({ vhost, name }: { vhost: string; name: string }) {
       )}
     </>
   );
-}
-
-/** remove deletes a queue, and offers to declare it anew, bind it and bring its messages back. */
-async function remove(queue: Queue, undo: boolean): Promise<Notice> {
-  const { vhost, name, durable, auto_delete, arguments: settings } = queue;
-  const address = `/api/queues${path(vhost, name)}`;
-  const bindings = (await send<Binding[]>('GET', `${address}/bindings`)) ?? [];
-  await send('DELETE', address);
-  const notice = { text: 'The queue has been deleted.' };
-  if (!undo) return notice;
-  const changes = await readLog<LogRecord>('tail', { kind: 'topology', vhost, lines: '100' });
-  const deletion = changes.findLast(({ change }) => change?.op === 'queue.delete' && change.name === name);
-  if (!deletion) return notice;
-  const restore = () =>
-    act(async () => {
-      await send('PUT', address, { durable, auto_delete, arguments: settings });
-      for (const { source, routing_key, arguments: more } of bindings) {
-        if (source) await send('POST', `/api/bindings${path(vhost, 'e', source, 'q', name)}`, { routing_key, arguments: more });
-      }
-      go(`${href('queues', vhost, name)}?restore=${deletion.lsn - 1}`);
-      return 'The queue and its bindings are there again.';
-    });
-  return { ...notice, action: ['Undo…', restore] };
 }
 
 function facts({ millrace: own, message_stats: stats, ...queue }: Queue): Parameters<typeof Facts>[0]['of'] {

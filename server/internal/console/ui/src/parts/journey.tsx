@@ -43,6 +43,7 @@ const happenings: Record<string, [text: string, mood: string]> = {
   reject: ['rejected', 'bad'],
   expire: ['expired', 'bad'],
   purge: ['purged', 'bad'],
+  restored: ['restored to the queue', ''],
   drop: ['dropped: the queue was full, or no queue took the dead letter', 'bad'],
   transfer: ['dead-lettered', 'bad'],
   'queue-deleted': ['deleted with the queue', 'bad'],

@@ -1,15 +1,12 @@
 import { useState } from 'preact/hooks';
 import { path, request } from '../api';
 import { count, counted, size } from '../format';
-import { type LogRecord, linesOf, messageOf, readLog, timeOf, useAnswer } from '../log';
+import { type LogRecord, linesOf, messageOf, timeOf, useAnswer } from '../log';
 import { useScope } from '../scope';
 import { MomentField } from './as_of';
 import { Destination, Dialog, destinationOf, Field, HostField, type Way } from './dialog';
 import { type Notice, run } from './notice';
 import { Name, visible } from './text';
-
-/** lastPurge stands for the moment before it. */
-export const lastPurge = 'purge';
 
 /** Source is where the messages come from: what a queue held at a moment, or what a search finds. */
 type Source = { queue: string; at: string } | { select: Record<string, string> };
@@ -42,7 +39,7 @@ interface Props {
   onClose: () => void;
 }
 
-/** ReplayDialog shows which messages the log has, and publishes them again. It undoes a purge, too. */
+/** ReplayDialog shows which messages the log has, and publishes them again. */
 export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
   const [from, setSource] = useState(source);
   const [way, setWay] = useState<Ways>(first);
@@ -53,12 +50,11 @@ export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
   const address = `/api/replay${path(host)}`;
   const back = { to_queue: queue, missing: true };
   const look = useAnswer(JSON.stringify([from, way === 'back', host]), async (signal) => {
-    const asked = await settled(from, host, signal);
     const to = way === 'back' ? back : { to_exchange: '' }; // a dry run goes nowhere
-    const response = await request('POST', address, { signal, body: JSON.stringify({ ...asked, ...to, dry_run: true }) });
+    const response = await request('POST', address, { signal, body: JSON.stringify({ ...from, ...to, dry_run: true }) });
     const lines: (Found | LogRecord)[] = [];
     for await (const line of linesOf<Found | LogRecord>(response)) lines.push(line);
-    return { asked, found: lines.pop() as Found, messages: lines as LogRecord[] };
+    return { asked: from, found: lines.pop() as Found, messages: lines as LogRecord[] };
   });
   const replay = async (fields: Record<string, string>) => {
     if (!look.body) throw new Error(look.fault || 'The log is still being read.');
@@ -124,14 +120,6 @@ export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
       <Field label="Messages a second" name="rate" type="number" hint="Empty: as fast as the broker takes them." />
     </Dialog>
   );
-}
-
-/** settled is a source whose moment is known. */
-async function settled(from: Source, vhost: string, signal: AbortSignal): Promise<Source> {
-  if (!('queue' in from) || from.at !== lastPurge) return from;
-  const [purge] = await readLog<LogRecord>('tail', { kind: 'purge', queue: from.queue, vhost, lines: '1' }, signal);
-  if (!purge) throw new Error('The log tells of no purge. Choose a time.');
-  return { ...from, at: `${purge.lsn - 1}` };
 }
 
 /** follow replays, and tells how many messages have been published. */

@@ -1,0 +1,73 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/topology"
+)
+
+// undo reverses a purge, a queue's deletion or a series of rejections.
+func undo(r *request) (any, error) {
+	c, b, err := r.restoring()
+	if err != nil {
+		return nil, err
+	}
+	record, dryRun := b.number("record", 0), b.flag("dry_run", false)
+	query := past.Query{Record: segment.LSN(record), Queue: b.text("queue"), Kind: past.Kind(b.text("kind"))}
+	switch {
+	case b.fault != nil:
+		return nil, b.fault
+	case record < 0 || record == 0 && query.Queue == "":
+		return nil, badRequest("give a queue, or the number of a record")
+	case !slices.Contains([]past.Kind{"", past.Purge, past.Deletion, past.Rejection}, query.Kind):
+		return nil, badRequest(fmt.Sprintf("kind is %.100q, not purge, delete or reject", query.Kind))
+	}
+	u, err := c.Undo(query, dryRun)
+	if err != nil {
+		return nil, err
+	}
+	return object{
+		"kind": u.Kind, "queue": u.Queue.Name, "record": u.Records.From, "time": time.UnixMilli(u.Time).UTC().Format("2006-01-02T15:04:05.000Z"),
+		"messages": u.Count, "bytes": u.Bytes, "declares_queue": u.Declares, "bindings": u.Bound, "bindings_left_out": u.Unbound,
+		"dead_letters": u.LettersFound, "dead_letters_left_out": u.LettersTaken, "dry_run": dryRun,
+	}, nil
+}
+
+// rescue gives unroutable messages to the queues that they reach now.
+func rescue(r *request) (any, error) {
+	c, b, err := r.restoring()
+	if err != nil {
+		return nil, err
+	}
+	matcher := func(field string) func([]byte) bool {
+		given, wanted := b.has(field), b.text(field)
+		return func(name []byte) bool { return !given || string(name) == wanted }
+	}
+	ofExchange, ofKey, dryRun := matcher("exchange"), matcher("routing_key"), b.flag("dry_run", false)
+	if b.fault != nil {
+		return nil, b.fault
+	}
+	found, err := c.Rescue(func(exchange, key []byte) bool { return ofExchange(exchange) && ofKey(key) }, dryRun)
+	if err != nil {
+		return nil, err
+	}
+	queues := object{}
+	for q, messages := range found.ByQueue {
+		queues[q.Name] = messages.Count
+	}
+	return object{"queues": queues, "left": found.Left, "dry_run": dryRun}, nil
+}
+
+// restoring returns who asks for a restore, and for what.
+func (r *request) restoring() (*topology.Caller, *body, error) {
+	c, err := r.caller(r.names["vhost"])
+	if err != nil {
+		return nil, nil, err
+	}
+	b, err := r.body()
+	return c, b, err
+}

@@ -1,0 +1,347 @@
+package broker_test
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/topology"
+)
+
+var restoreSeeds = flag.Int("restore.seeds", 12, "how many runs TestHistoryIsExact makes")
+
+// restoreModel publishes, consumes, loses and restores messages at random, while the log is compacted and retired and the broker
+// crashes. It knows what each queue must hold.
+type restoreModel struct {
+	*fixture
+	*rand.Rand
+	c        *client
+	staged   map[string]*modelMessage // routed and not in the log yet, by body: as a publisher's are beside everything else
+	late     *client                  // who has staged them
+	messages map[segment.LSN]*modelMessage
+	queues   [4]*modelQueue
+	counts   map[string]int // of what was restored and refused, over all seeds
+}
+
+type modelMessage struct {
+	key                   string
+	transient, unroutable bool
+}
+
+type lsnSet map[segment.LSN]bool
+
+type modelQueue struct {
+	name               string
+	keys               map[string]bool
+	holds, had, routed lsnSet
+	purged, rejected   lsnSet // by the last purge, and since the last restore
+	taken              []queue.Delivery
+}
+
+func (s lsnSet) sorted() []segment.LSN { return slices.Sorted(maps.Keys(s)) }
+
+func (q *modelQueue) gets(messages lsnSet) {
+	maps.Copy(q.holds, messages)
+	maps.Copy(q.had, messages)
+	clear(q.rejected)
+}
+
+func (m *restoreModel) must(err error) {
+	if m.Helper(); err != nil {
+		m.Fatal(err)
+	}
+}
+
+func (m *restoreModel) complete() segment.LSN {
+	from, _ := past.Complete(m.broker.Log)
+	return from
+}
+
+// done reports whether something was done that needs the history from a record on. Only if that is gone may it be refused.
+func (m *restoreModel) done(what string, err error, needs ...segment.LSN) bool {
+	m.Helper()
+	if err != nil && slices.Min(needs) < m.complete() && strings.Contains(err.Error(), "The history is complete from record") {
+		m.counts[what+" refused"]++
+		return false
+	}
+	m.must(err)
+	m.counts[what]++
+	return true
+}
+
+func (m *restoreModel) key() string { return fmt.Sprint("k", m.IntN(6)) }
+
+// declare makes a queue that has nothing.
+func (m *restoreModel) declare(q *modelQueue) {
+	d := topology.QueueDeclaration{Name: q.name, Durable: true}
+	if q == m.queues[0] {
+		d.Arguments = amqp.Table{"x-max-priority": int32(2)}
+	}
+	m.c.queue(d)
+	*q = modelQueue{name: q.name, keys: map[string]bool{}, holds: lsnSet{}, had: lsnSet{}, routed: lsnSet{}, rejected: lsnSet{}}
+}
+
+func (m *restoreModel) stage(*modelQueue) {
+	for range m.IntN(12) {
+		message := &modelMessage{key: m.key(), transient: m.IntN(3) == 0}
+		p := amqp.Properties{DeliveryMode: amqp.Persistent, Priority: uint8(m.IntN(4))}
+		if message.transient {
+			p.DeliveryMode = 0
+		}
+		body := fmt.Sprintf("%-*d", m.IntN(300), len(m.staged))
+		m.late.stage(m.late.ch, "amq.direct", message.key, p, body)
+		m.staged[body] = message
+	}
+}
+
+// flush has the staged messages go to the queues that are bound now.
+func (m *restoreModel) flush(*modelQueue) {
+	cursor := m.broker.Log.Cursor(m.broker.LastInLog() + 1)
+	defer cursor.Close()
+	m.late.flush()
+	for cursor.Next() {
+		p, err := cursor.Record().Publish()
+		if err != nil {
+			continue
+		}
+		lsn, message := cursor.LSN(), m.staged[string(p.Body)]
+		m.messages[lsn], message.unroutable = message, true
+		for _, q := range m.queues {
+			if q.keys[message.key] {
+				q.holds[lsn], q.had[lsn], q.routed[lsn], message.unroutable = true, true, true, false
+			}
+		}
+	}
+	clear(m.staged)
+}
+
+// missed are the messages from a record on that a queue never had, and that are wanted.
+func (m *restoreModel) missed(q *modelQueue, from segment.LSN, wanted func(*modelMessage) bool) lsnSet {
+	found := lsnSet{}
+	for lsn, message := range m.messages {
+		if lsn >= from && !q.had[lsn] && wanted(message) {
+			found[lsn] = true
+		}
+	}
+	return found
+}
+
+func (m *restoreModel) somewhere() segment.LSN {
+	return 1 + segment.LSN(m.Uint64N(uint64(m.broker.LastInLog())))
+}
+
+func (m *restoreModel) backfill(q *modelQueue) {
+	key, from := m.key(), m.somewhere()
+	if !q.keys[key] && m.done("backfill", m.c.BindQueue("amq.direct", q.name, key, amqp.Table{"x-backfill-from": int64(from)}), from) {
+		q.keys[key] = true
+		q.gets(m.missed(q, from, func(message *modelMessage) bool { return message.key == key }))
+	}
+}
+
+func (m *restoreModel) rescue(bound *modelQueue) {
+	m.flush(nil)
+	key := m.key()
+	m.c.bind("amq.direct", bound.name, key)
+	bound.keys[key] = true
+	m.must(m.broker.Relocate()) // so the compactor has nothing left to do meanwhile
+	from, rescued := m.complete(), lsnSet{}
+	_, err := m.c.Rescue(func(_, _ []byte) bool { return true }, false)
+	m.must(err)
+	for _, q := range m.queues {
+		if found := m.missed(q, from, func(message *modelMessage) bool { return message.unroutable && q.keys[message.key] }); len(found) > 0 {
+			q.gets(found)
+			maps.Copy(rescued, found)
+			m.counts["rescue"]++
+		}
+	}
+	for lsn := range rescued {
+		m.messages[lsn].unroutable = false
+	}
+}
+
+func (m *restoreModel) deliveries() []queue.Delivery {
+	all := m.c.sink.take()
+	for _, d := range all {
+		m.c.Sent(1, int64(d.Size))
+	}
+	return all
+}
+
+func (m *restoreModel) replay(q *modelQueue) {
+	from, ended := m.somewhere(), len(strings.Fields(m.c.sink.cancels()))
+	m.must(m.broker.Relocate())
+	wanted := slices.DeleteFunc(q.routed.sorted(), func(lsn segment.LSN) bool { return lsn < from })
+	consumer := &queue.Consumer{Session: m.c.ch.Session, Tag: "replay", NoAck: true, Arguments: amqp.Table{"x-replay-from": int64(from), "x-replay-ends": true}}
+	if !m.done("replay", m.c.Consume(q.name, consumer, func() {}), from) {
+		return
+	}
+	m.c.Handled()
+	m.flush(nil)
+	m.c.sink.await(m, "end of the replay", func() bool { return len(m.c.sink.mu.cancels) > ended })
+	var got []segment.LSN
+	for _, d := range m.deliveries() {
+		got = append(got, d.LSN)
+	}
+	want(m, "replay", got, wanted)
+}
+
+// consume takes some messages, and settles some of those that it has.
+func (m *restoreModel) consume(q *modelQueue) {
+	for range m.IntN(25) {
+		_, err := m.c.Take(q.name, m.c.ch, false)
+		m.must(err)
+	}
+	q.taken = slices.DeleteFunc(append(q.taken, m.deliveries()...), func(d queue.Delivery) bool {
+		outcome := []queue.Outcome{queue.Acked, queue.Acked, queue.Rejected, queue.Rejected, queue.Returned}[m.IntN(5)]
+		if m.IntN(4) == 0 {
+			return false
+		}
+		if m.c.ch.Settle(0, d.Tag, false, outcome); outcome != queue.Returned {
+			delete(q.holds, d.LSN)
+		}
+		if outcome == queue.Rejected {
+			q.rejected[d.LSN] = true
+		}
+		return true
+	})
+	m.c.flush()
+}
+
+func (m *restoreModel) purge(q *modelQueue) {
+	n, err := m.c.Purge(q.name)
+	if m.must(err); n == 0 {
+		return
+	}
+	q.purged, q.holds = q.holds, lsnSet{}
+	for _, d := range q.taken {
+		delete(q.purged, d.LSN)
+		q.holds[d.LSN] = true
+	}
+}
+
+func (m *restoreModel) undo(q *modelQueue, kind past.Kind, lost lsnSet, needs ...segment.LSN) bool {
+	_, err := m.c.Undo(past.Query{Queue: q.name, Kind: kind}, false)
+	return m.done("undo "+string(kind), err, append(lost.sorted(), needs...)...)
+}
+
+func (m *restoreModel) undoPurge(q *modelQueue) {
+	if len(q.purged) > 0 && m.undo(q, past.Purge, q.purged) {
+		q.gets(q.purged)
+		q.purged = nil
+	}
+}
+
+// undoRejections leaves out a series whose beginning may be gone: what the history has of it counts as the series then.
+func (m *restoreModel) undoRejections(q *modelQueue) {
+	m.must(m.broker.Relocate())
+	if len(q.rejected) > 0 && q.rejected.sorted()[0] >= m.complete() && m.undo(q, past.Rejection, q.rejected) {
+		q.gets(q.rejected)
+	}
+}
+
+func (m *restoreModel) deleteAndUndo(q *modelQueue) {
+	m.flush(nil)
+	snapshot := m.broker.Log.SnapshotLSN() // which tells what the queue was
+	_, err := m.c.DeleteQueue(q.name, false, false)
+	m.must(err)
+	before := *q
+	if m.IntN(2) == 0 {
+		m.declare(q) // as programs do when they connect again
+	}
+	if m.IntN(2) == 0 {
+		m.tidy(nil)
+	}
+	undone := m.IntN(3) > 0 && m.undo(q, past.Deletion, before.holds, snapshot)
+	if m.declare(q); undone {
+		q.keys = before.keys
+		q.gets(before.holds)
+	}
+}
+
+// age fills the log with what nobody needs.
+func (m *restoreModel) age(*modelQueue) {
+	m.c.send(m.c.durable("ballast"), strings.Repeat("x", 12<<10))
+	_, err := m.c.Purge("ballast")
+	m.must(err)
+}
+
+func (m *restoreModel) tidy(*modelQueue) {
+	m.must(m.broker.Checkpoint())
+	m.must(m.broker.Relocate())
+}
+
+func (m *restoreModel) kill(*modelQueue) {
+	m.flush(nil)
+	m.must(m.broker.Relocate())
+	m.counts["compactions"] += m.broker.CompactionStats().Runs
+	m.crash([]func(string){loseIndex}[:m.IntN(2)]...)
+	m.c, m.late = m.client(), m.client()
+	for _, q := range m.queues {
+		q.taken = nil
+		maps.DeleteFunc(q.holds, func(lsn segment.LSN, _ bool) bool { return m.messages[lsn].transient })
+	}
+}
+
+func (m *restoreModel) compare(step string) {
+	contents, err := m.broker.Contents()
+	m.must(err)
+	for _, q := range m.queues {
+		real, _ := m.c.VHost().Topology.Router.Queue(q.name)
+		if got := contents[real.ID]; !slices.Equal(got, q.holds.sorted()) {
+			m.Fatalf("after %s: %s holds\n%v, want\n%v", step, q.name, got, q.holds.sorted())
+		}
+	}
+}
+
+func (m *restoreModel) run() {
+	m.c, m.late = m.client(), m.client()
+	for i := range m.queues {
+		m.queues[i] = &modelQueue{name: fmt.Sprint("q", i)}
+		m.declare(m.queues[i])
+	}
+	often := []func(*modelQueue){m.stage, m.flush, m.consume, m.age}
+	steps := append(slices.Repeat(often, 3), m.backfill, m.backfill, m.rescue, m.replay, m.purge, m.undoPurge, m.undoPurge, m.undoRejections, m.deleteAndUndo, m.tidy)
+	for i := 1; i <= 120; i++ {
+		n := m.IntN(len(steps))
+		steps[n](m.queues[m.IntN(len(m.queues))])
+		if m.compare(fmt.Sprintf("step %d, of kind %d", i, n)); i%60 == 0 {
+			m.kill(nil)
+			m.compare(fmt.Sprintf("the crash behind step %d", i))
+		}
+	}
+}
+
+// Replay, backfill, undo and rescue give exactly the right messages, or say that history is gone.
+func TestHistoryIsExact(t *testing.T) {
+	var total struct {
+		sync.Mutex
+		counts map[string]int
+	}
+	total.counts = make(map[string]int)
+	t.Cleanup(func() { t.Log(total.counts) })
+	for seed := range *restoreSeeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			m := &restoreModel{
+				fixture: openWith(t, broker.Config{SegmentSize: 16 << 10, RetainBytes: 64 << 10, KeepUnroutable: true}), Rand: rand.New(rand.NewPCG(uint64(seed), 2)),
+				staged: map[string]*modelMessage{}, messages: map[segment.LSN]*modelMessage{}, counts: map[string]int{},
+			}
+			m.run()
+			total.Lock()
+			defer total.Unlock()
+			for what, n := range m.counts {
+				total.counts[what] += n
+			}
+		})
+	}
+}

@@ -1,0 +1,62 @@
+package broker
+
+import (
+	"sync"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// A message that no binding matches is written to the log as history, from where it can be rescued. But exchanges that nobody listens
+// to are common, and must not push all other history out. So each such byte has to be earned by some bytes of the log, and can be
+// advanced as far as the history is long. That leaves them an eighth of the log in the long run, and a quarter of the history at most.
+const (
+	unroutablePrice = 8
+	exchangePrice   = 10 // one exchange alone cannot use up the share
+)
+
+// unroutableShare accounts for them. Its lock is a leaf.
+type unroutableShare struct {
+	sync.Mutex
+	earnedAt      int64 // the log has so many bytes when all that was written is earned
+	kept, omitted uint64
+}
+
+// keepsUnroutable reports whether a message that reaches no queue is to be written to the log.
+func (c *Connection) keepsUnroutable(p *message.Message) bool {
+	b, exchange := c.vhost.broker, c.routes.exchange
+	if !b.cfg.KeepUnroutable || c.republishes { // what is moved or replayed is in the log already
+		return false
+	}
+	size := int64(segment.BatchHeaderSize + segment.RecordHeaderSize + len(p.Keys) + len(p.Header.Raw) + p.Size())
+	share, written := &b.unroutable, b.Log.Written()
+	share.Lock()
+	defer share.Unlock()
+	all, own := max(share.earnedAt, written)+size*unroutablePrice, max(exchange.earnedAt, written)+size*exchangePrice
+	if max(all, own)-written > max(b.cfg.RetainBytes, b.cfg.SegmentSize) {
+		share.omitted++
+		return false
+	}
+	share.earnedAt, exchange.earnedAt = all, own
+	share.kept++
+	return true
+}
+
+// HistoryCounts are numbers of messages since the start.
+type HistoryCounts struct {
+	// Kept are unroutable ones that were written to the log, Omitted those that were beyond their share.
+	Kept, Omitted uint64
+	// These came to a queue by a restore.
+	Undone, Backfilled, Rescued uint64
+}
+
+// HistoryCounts counts unroutable and restored messages.
+func (b *Broker) HistoryCounts() HistoryCounts {
+	b.unroutable.Lock()
+	defer b.unroutable.Unlock()
+	return HistoryCounts{
+		Kept: b.unroutable.kept, Omitted: b.unroutable.omitted,
+		Undone: b.Restored[state.Undo].Load(), Backfilled: b.Restored[state.Backfill].Load(), Rescued: b.Restored[state.Rescue].Load(),
+	}
+}

@@ -1,0 +1,88 @@
+package mqtt
+
+import (
+	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// A message of a shared subscription goes back to its group when the member's connection is lost. With QoS 2 it must not: that member may
+// have it. So before it is sent it leaves the group's queue, and the packet is kept as state of the session until PUBREC.
+
+// claim takes a message that has its identifier out of the group's queue.
+func (w *writer) claim(m *mqtt.Publish, body []byte, d *queue.Delivery) error {
+	c := w.conn
+	group, _, _ := parseShared(d.Consumer.Tag)
+	q := c.client.VHost().QueueNamed(groupKey("", &subscription{group: group.group, filter: group.filter}).name)
+	if q == nil {
+		return nil // nobody else can get it
+	}
+	var key string
+	var packet []byte
+	if c.stored {
+		key, packet = packetKey(stateClaimed, c.facts.ClientID, m.ID), append(mqtt.AppendPublishHead(nil, mqtt.V5, m, len(body)), body...)
+	}
+	record, err := c.client.Claim(d, q.ID, key, packet)
+	if w.needs = max(w.needs, record); err == nil {
+		c.out.mu.Lock()
+		c.out.mu.sent[m.ID] = sent{qos: 2, claimed: c.stored}
+		c.out.mu.Unlock()
+	}
+	return err
+}
+
+// forgetClaim drops what is kept of a message that the client has, with the next flush.
+func (c *conn) forgetClaim(id uint16, one sent) {
+	if one.claimed {
+		c.channel.Forget(packetKey(stateClaimed, c.session.key.name, id))
+	}
+}
+
+// repeatClaimed sends again what the session has claimed and its client may not have got, in the old order.
+func (c *conn) repeatClaimed() error {
+	s, vh := c.session, c.client.VHost()
+	if len(s.claimed) == 0 {
+		return nil
+	}
+	var records []segment.LSN
+	vh.Queues.Lock()
+	for _, id := range s.claimed {
+		records = append(records, vh.StateRecord(packetKey(stateClaimed, s.key.name, id)))
+	}
+	vh.Queues.Unlock()
+	slices.Sort(records)
+	if err := c.server.broker.Log.AwaitSafe(records[len(records)-1]); err != nil {
+		return err
+	}
+	view := c.server.broker.NewView()
+	defer view.Release()
+	for _, record := range records {
+		if err := view.Read(record, c.repeat); err != nil {
+			c.logger().Error("message cannot be read from the log", "lsn", record, "error", err)
+		}
+	}
+	s.claimed = nil // the outbox has them now
+	return nil
+}
+
+func (c *conn) repeat(r segment.Record) error {
+	_, value, _, err := state.StateValue(r)
+	if err != nil {
+		return err
+	}
+	packet, _, err := mqtt.ParsePacket(value, mqtt.V5, mqtt.MaxPacket)
+	if err != nil {
+		return err
+	}
+	m, err := mqtt.ParsePublish(packet, mqtt.V5)
+	if m.Dup = true; err == nil {
+		c.out.add(c, func(dst []byte) []byte {
+			c.out.beginLocked(m.ID, sent{qos: 2, claimed: true})
+			return mqtt.AppendPublish(dst, c.version, &m)
+		})
+	}
+	return err
+}

@@ -1,0 +1,109 @@
+package mqtt
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// SessionView is a session as operators see it.
+type SessionView struct {
+	VHost, ClientID string
+	// Connection is the name of its connection, empty while the client is away. Then it ends in ExpiresIn, or if that is 0 never.
+	Connection    string
+	ExpiresIn     time.Duration
+	Subscriptions []SubscriptionView
+	Queue         string // of its own; empty without one
+	Messages      int    // in that
+}
+
+// SubscriptionView is a subscription as operators see it.
+type SubscriptionView struct {
+	VHost, ClientID, Filter string
+	QoS                     uint8
+}
+
+// RetainedView tells where the retained message of a topic is.
+type RetainedView struct {
+	VHost, Topic string
+	Record       segment.LSN
+}
+
+func (v *SessionView) add(sub *subscription) {
+	v.Subscriptions = append(v.Subscriptions, SubscriptionView{v.VHost, v.ClientID, sub.name(), sub.QoS})
+}
+
+// SessionsIn lists the sessions of a virtual host, by their clients' identifiers.
+func (s *Server) SessionsIn(h *state.Host) []SessionView {
+	var all []SessionView
+	now := s.broker.Now()
+	s.mu.Lock()
+	for key, one := range s.mu.sessions {
+		if key.vhost == h.Name {
+			all = append(all, one.viewLocked(now))
+		}
+	}
+	s.mu.Unlock()
+	slices.SortFunc(all, func(a, b SessionView) int { return cmp.Compare(a.ClientID, b.ClientID) })
+	owner := func(queue string) *SessionView {
+		i, ok := slices.BinarySearchFunc(all, clientOf(queue), func(v SessionView, id string) int { return cmp.Compare(v.ClientID, id) })
+		if !ok {
+			return &SessionView{}
+		}
+		return &all[i]
+	}
+	for b := range s.ownSubscriptions(h) {
+		if sub, ok := subscriptionOf(&b); ok {
+			owner(b.Destination).add(sub)
+		}
+	}
+	for q := range h.QueuesInTurn {
+		v := owner(q.Name)
+		v.Queue, v.Messages = q.Name, q.Ready()+q.Unsettled()
+	}
+	return all
+}
+
+// viewLocked tells what the server's lock lets know. Of the subscriptions it has the shared ones.
+func (s *session) viewLocked(now int64) SessionView {
+	v := SessionView{VHost: s.key.vhost, ClientID: s.key.name}
+	var subscriptions []*subscription
+	if s.conn == nil || s.conn == housekeeping {
+		if subscriptions = s.subscriptions; s.expiresAt != never {
+			v.ExpiresIn = time.Duration(max(s.expiresAt-now, 1)) * time.Millisecond
+		}
+	} else if v.Connection = s.conn.facts.Name(); s.conn.subscribed.Load() != nil {
+		subscriptions = *s.conn.subscribed.Load()
+	}
+	for _, sub := range subscriptions {
+		if sub.group != "" {
+			v.add(sub)
+		}
+	}
+	return v
+}
+
+// ownSubscriptions yields the bindings that are subscriptions of single sessions.
+func (s *Server) ownSubscriptions(h *state.Host) iter.Seq[router.Binding] {
+	return func(yield func(router.Binding) bool) {
+		inventory := h.Inventory()
+		for b := range inventory.Bindings() {
+			if b.Source == s.cfg.Exchange && b.Arguments[argumentOptions] != nil && clientOf(b.Destination) != "" && !yield(b) {
+				return
+			}
+		}
+	}
+}
+
+// RetainedIn lists the retained messages of a virtual host, by their topics.
+func (s *Server) RetainedIn(h *state.Host) (all []RetainedView) {
+	s.topicsOf(h.Attendant().(*broker.VHost)).each(func(topic string, record segment.LSN) { all = append(all, RetainedView{h.Name, topic, record}) })
+	slices.SortFunc(all, func(a, b RetainedView) int { return cmp.Compare(a.Topic, b.Topic) })
+	return all
+}

@@ -1,0 +1,173 @@
+package mqtt
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// The topics below $SYS/broker/ have Mosquitto's names. Their values are in no log: they are made when somebody subscribes, and then at
+// an interval for as long as somebody listens.
+const sysPrefix = "$SYS/broker/"
+
+// traffic counts what has gone one way.
+type traffic struct{ packets, bytes, messages, payload atomic.Uint64 }
+
+func (t *traffic) message(payload int) {
+	t.messages.Add(1)
+	t.payload.Add(uint64(payload))
+}
+
+// sys is who listens, and what they were told. Its lock comes before all others.
+type sys struct {
+	sync.Mutex
+	listeners map[*conn]struct{}
+	timer     *time.Timer // nil while nobody listens
+	values    map[string]string
+	madeAt    int64 // in ms
+	loads     map[string]*load
+}
+
+// load is moving averages of a count, a minute, over the spans of loadMinutes.
+type load struct {
+	count    uint64
+	averages [len(loadMinutes)]float64
+}
+
+var loadMinutes = [...]float64{1, 5, 15}
+
+// isSys reports whether a filter may match these topics. What bridges say of themselves are ordinary messages.
+func isSys(filter string) bool {
+	return strings.HasPrefix(filter, "$SYS/") && !strings.HasPrefix(filter, sysPrefix+"connection/")
+}
+
+// listenToSys has a connection told of changes from now on. The subscriptions in fresh get the present values.
+func (c *conn) listenToSys(fresh []*subscription) {
+	s := c.server
+	if !c.monitors || s.cfg.SysInterval < 0 || !slices.ContainsFunc(c.session.subscriptions, func(sub *subscription) bool { return isSys(sub.filter) }) {
+		return
+	}
+	s.sys.Lock()
+	defer s.sys.Unlock()
+	if s.sys.timer == nil {
+		s.sys.values, s.sys.timer = s.sysValuesLocked(), time.AfterFunc(s.cfg.SysInterval, s.updateSys)
+	}
+	s.sys.listeners[c], c.listens = struct{}{}, true
+	c.tellSys(s.sys.values, fresh, true)
+}
+
+func (c *conn) leaveSys() {
+	if !c.listens {
+		return
+	}
+	sys := &c.server.sys
+	sys.Lock()
+	defer sys.Unlock()
+	if delete(sys.listeners, c); len(sys.listeners) == 0 {
+		sys.timer.Stop()
+		sys.timer = nil
+	}
+}
+
+func (s *Server) updateSys() {
+	s.sys.Lock()
+	defer s.sys.Unlock()
+	if s.sys.timer == nil {
+		return
+	}
+	now := s.sysValuesLocked()
+	changed := maps.Clone(now)
+	maps.DeleteFunc(changed, func(name, value string) bool { return s.sys.values[name] == value })
+	s.sys.values = now
+	for c := range s.sys.listeners {
+		if !c.out.backedUp(c) {
+			c.tellSys(changed, *c.subscribed.Load(), false)
+		}
+	}
+	s.sys.timer.Reset(s.cfg.SysInterval)
+}
+
+// tellSys sends the values that one of some subscriptions matches, with QoS 0.
+func (c *conn) tellSys(values map[string]string, subscriptions []*subscription, retained bool) {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		m, wanted := mqtt.Publish{Topic: []byte(sysPrefix + name), Payload: []byte(values[name]), Retain: retained}, false
+		for _, sub := range subscriptions {
+			if sub.group != "" || !matches(sub.filter, m.Topic) {
+				continue
+			}
+			if wanted = true; sub.id != 0 {
+				m.Properties = m.Properties.AppendNumber(mqtt.SubscriptionID, sub.id)
+			}
+		}
+		if wanted && c.takes(&m, len(m.Payload)) {
+			c.out.add(c, func(dst []byte) []byte { return mqtt.AppendPublish(dst, c.version, &m) })
+		}
+	}
+}
+
+// sysValuesLocked makes the values, by their topics without the prefix.
+func (s *Server) sysValuesLocked() map[string]string {
+	now := s.broker.Now()
+	values := map[string]string{"version": "millrace " + s.cfg.Version, "uptime": fmt.Sprint((now-s.started)/1000, " seconds")}
+	minutes := float64(max(now-s.sys.madeAt, 1)) / 60_000
+	s.sys.madeAt = now
+	average := func(name string, count uint64) {
+		l := cmp.Or(s.sys.loads[name], &load{})
+		rate := float64(count-l.count) / minutes
+		s.sys.loads[name], l.count = l, count
+		for i, span := range loadMinutes {
+			l.averages[i] = rate + (l.averages[i]-rate)*math.Exp(-minutes/span)
+			values[fmt.Sprintf("load/%s/%.0fmin", name, span)] = fmt.Sprintf("%.2f", l.averages[i])
+		}
+	}
+	counts := s.sysCounts()
+	average("connections", s.connections.Load())
+	for way, t := range map[string]*traffic{"received": &s.received, "sent": &s.sent} {
+		counts["messages/"+way], counts["bytes/"+way] = t.packets.Load(), t.bytes.Load()
+		counts["publish/messages/"+way], counts["publish/bytes/"+way] = t.messages.Load(), t.payload.Load()
+		average("messages/"+way, t.packets.Load())
+		average("publish/"+way, t.messages.Load())
+		average("bytes/"+way, t.bytes.Load())
+	}
+	for name, n := range counts {
+		values[name] = strconv.FormatUint(n, 10)
+	}
+	return values
+}
+
+// sysCounts counts what there is.
+func (s *Server) sysCounts() map[string]uint64 {
+	all, connected := s.Sessions()
+	counts := map[string]uint64{
+		"clients/total": uint64(all), "clients/connected": uint64(connected), "clients/disconnected": uint64(all - connected),
+		"retained messages/count": uint64(s.Retained()), "publish/messages/dropped": s.dropped.Load(),
+		"subscriptions/count": 0, "shared_subscriptions/count": 0, "messages/stored": 0,
+	}
+	for _, h := range s.broker.Hosts() {
+		for range s.ownSubscriptions(h) {
+			counts["subscriptions/count"]++
+		}
+		for q := range h.QueuesInTurn {
+			if q.Rules().Holds != queue.ForClientState {
+				counts["messages/stored"] += uint64(q.Ready() + q.Unsettled())
+			}
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	counts["clients/maximum"] = uint64(s.mu.mostConns)
+	for _, members := range s.mu.groups {
+		counts["shared_subscriptions/count"] += uint64(members)
+	}
+	return counts
+}

@@ -1,0 +1,175 @@
+package past
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/policy"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// MaxMessages is how many messages one restore may have. It is one batch of the log, applied with the state lock held.
+const MaxMessages = 20_000_000
+
+var errStopped = errors.New("broker is shutting down")
+
+// History is what the log has of a virtual host.
+type History struct {
+	Log  *wal.Log
+	Host *state.Host
+	Stop <-chan struct{} // ends a search
+}
+
+// Complete returns the record from which on the log has all that was written, and when that was.
+func Complete(log *wal.Log) (from segment.LSN, since time.Time) {
+	from = log.First()
+	for _, f := range log.Segments() {
+		if f.Old { // only what was needed is left of it
+			from = f.Last + 1
+		} else if f.Base <= from {
+			since = f.MinTime
+		}
+	}
+	return from, since
+}
+
+// Begin is the record that a client means by a place in the log; an age counts back from now. Records before needed are of no
+// interest. If others are gone, it is refused with a text that begins with what.
+func Begin(log *wal.Log, asked policy.StreamOffset, now time.Time, needed segment.LSN, what string) (segment.LSN, error) {
+	complete, since := Complete(log)
+	from, at := complete, asked.Time
+	var missing string
+	switch asked.Kind {
+	case policy.FromNumber:
+		if from = segment.LSN(asked.Number); from > log.Last()+1 {
+			return 0, refusal.Errorf(refusal.Precondition, "%s is %d: the last record of the log is %d", what, from, log.Last())
+		}
+		if from < complete {
+			missing = fmt.Sprintf("records %d to %d", max(from, 1), complete-1)
+		}
+	case policy.FromAge:
+		at = now.Add(-asked.Age)
+		fallthrough
+	case policy.FromTime:
+		if from = log.Find(at); from < complete || at.Before(since) {
+			missing = fmt.Sprintf("records from %s to %d", timeText(at), complete-1)
+		}
+	}
+	if missing != "" && complete > needed {
+		return 0, refusal.Errorf(refusal.Precondition, "%s: %s are gone. %s; 'first' begins there", what, missing, reach(log))
+	}
+	return max(from, needed), nil
+}
+
+// reach tells people how far back the history goes.
+func reach(log *wal.Log) string {
+	complete, since := Complete(log)
+	return fmt.Sprintf("The history is complete from record %d of %s on", complete, timeText(since))
+}
+
+func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+// walk calls visit with the records of a range that the log has of the host, and with topology snapshots. queues are those of a publish.
+func (h History) walk(from, to segment.LSN, visit func(r segment.Record, queues []segment.QueueID) error) error {
+	cursor := h.Log.Cursor(from)
+	defer cursor.Close()
+	var queues []segment.QueueID
+	one := func(r segment.Record) (err error) {
+		if r.VHost() != h.Host.ID && r.Kind() != segment.KindTopologySnapshot {
+			return nil
+		}
+		if queues = queues[:0]; r.Kind() == segment.KindPublish {
+			if queues, err = cursor.Queues(queues); err != nil {
+				return err
+			}
+		}
+		return visit(r, queues)
+	}
+	for cursor.LSN() < to && cursor.Next() && cursor.LSN() <= to {
+		select {
+		case <-h.Stop:
+			return errStopped
+		default:
+		}
+		if err := cursor.Use(one); err != nil {
+			return err
+		}
+	}
+	if n := cursor.Skipped(); n > 0 {
+		return refusal.Errorf(refusal.Precondition, "%d of the records %d to %d are damaged; see 'millrace log verify'", n, from, to)
+	}
+	return cursor.Err()
+}
+
+// messages is walk for publishes.
+func (h History) messages(from, to segment.LSN, visit func(*published) error) error {
+	var p published
+	return h.walk(from, to, func(r segment.Record, queues []segment.QueueID) error {
+		if r.Kind() != segment.KindPublish {
+			return nil
+		}
+		m, err := message.Stored(r)
+		if err != nil {
+			return fmt.Errorf("record %d: %w", r.LSN(), err)
+		}
+		p = published{message: m, queues: queues, unroutable: r.Flags()&segment.FlagUnroutable != 0, Restored: segment.Restored{
+			LSN: r.LSN(), Size: uint32(m.Size()), Time: m.Time, Expiration: m.Expiration, Transient: m.Header.DeliveryMode != amqp.Persistent,
+			Priority: m.Header.Priority, Prioritized: m.Header.Has(amqp.PropertyPriority),
+		}}
+		return visit(&p)
+	})
+}
+
+// published is a message of the log, borrowed for a visit.
+type published struct {
+	segment.Restored
+	message    message.Message
+	queues     []segment.QueueID
+	unroutable bool
+}
+
+func (p *published) addTo(found *state.Messages) error {
+	if found.Count == MaxMessages {
+		return refusal.Errorf(refusal.Precondition, "more than %d messages cannot be restored at once; begin later, or use 'millrace replay'", MaxMessages)
+	}
+	found.Add(p.Restored)
+	return nil
+}
+
+// changes calls visit with the host's changes of the topology in a record, be it a topology snapshot. It decodes only those that contain
+// one of some texts.
+func (h History) changes(r segment.Record, visit func(*state.Change), texts ...string) error {
+	one := func(entry []byte) error {
+		if !slices.ContainsFunc(texts, func(text string) bool { return bytes.Contains(entry, []byte(text)) }) {
+			return nil
+		}
+		t, op, err := state.DecodeRecord(entry)
+		if err != nil || access.Owns(op) {
+			return err
+		}
+		c, err := state.DecodeChange(t)
+		if err == nil && c.VHost == h.Host.ID {
+			if c.Op == state.DeclareQueue && c.Queue.ID == 0 {
+				c.Queue.ID = segment.QueueID(r.LSN())
+			}
+			visit(&c)
+		}
+		return err
+	}
+	switch r.Kind() {
+	case segment.KindTopology:
+		return one(r.Payload())
+	case segment.KindTopologySnapshot:
+		return state.EachChange(r.Payload(), one)
+	}
+	return nil
+}

@@ -1,0 +1,112 @@
+package queue
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"sort"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Removal tells which messages a purge or a deletion has taken from a queue, so that it can be undone. Nothing else in the log tells
+// that: transient messages leave without a record. A backlog without gaps takes a few bytes for each 4,096 messages.
+type Removal struct {
+	Messages int
+	// AsOf is a record: all messages up to it had entered the queue.
+	AsOf segment.LSN
+
+	restored                    segment.LSN // up to here runs have no other records; above, none that were routed to their lane
+	maxPriority, normalPriority byte
+	lanes                       map[byte]*removedLane // by level
+}
+
+type removedLane struct {
+	reached segment.LSN
+	runs    []segment.Range
+}
+
+// maxRemovalBytes bounds a record, and the time to make it with the state lock held: two million runs.
+const maxRemovalBytes = 4 << 20
+
+// Removal encodes the ready messages, or with unsettled all. All records up to applied have been applied. It returns nil if the
+// messages are too scattered, or the index cannot be read. docs/format.md has the layout.
+func (q *Queue) Removal(unsettled bool, applied segment.LSN) (encoded []byte) {
+	put := func(numbers ...uint64) {
+		for _, n := range numbers {
+			encoded = binary.AppendUvarint(encoded, n)
+		}
+	}
+	n := q.Ready()
+	if unsettled {
+		n += q.Unsettled()
+	}
+	put(uint64(n), uint64(max(applied, q.lanes.lastPushed())), uint64(q.Restored()), uint64(q.rules.MaxPriority), uint64(q.normalPriority()))
+	for l := range q.lanes.each {
+		put(uint64(l.Level()), uint64(l.reached))
+		var last segment.LSN
+		if !l.Runs(unsettled, q.Restored(), func(r segment.Range) bool {
+			put(uint64(r.From-last), uint64(r.To-r.From))
+			last = r.To
+			return len(encoded) < maxRemovalBytes
+		}) {
+			return nil
+		}
+		put(0)
+	}
+	return encoded
+}
+
+// DecodeRemoval reads what [Queue.Removal] has encoded.
+func DecodeRemoval(p []byte) (*Removal, error) {
+	sound := true
+	next := func(most segment.LSN) segment.LSN {
+		v, used := binary.Uvarint(p)
+		if used <= 0 || v > uint64(most) {
+			sound, p = false, nil
+			return 0
+		}
+		p = p[used:]
+		return segment.LSN(v)
+	}
+	r := &Removal{
+		Messages: int(next(math.MaxInt)), AsOf: next(math.MaxInt64), restored: next(math.MaxInt64),
+		maxPriority: byte(next(math.MaxUint8)), normalPriority: byte(next(math.MaxUint8)), lanes: make(map[byte]*removedLane),
+	}
+	for len(p) > 0 {
+		level, l := byte(next(math.MaxUint8)), &removedLane{reached: next(math.MaxInt64)}
+		var last segment.LSN
+		for gap := next(r.AsOf); gap > 0; gap = next(r.AsOf - last) {
+			from := last + gap
+			last = from + next(r.AsOf-from)
+			l.runs = append(l.runs, segment.Range{From: from, To: last})
+		}
+		r.lanes[level] = l
+	}
+	if !sound {
+		return nil, fmt.Errorf("list of removed messages: %w", segment.ErrCorrupt)
+	}
+	return r, nil
+}
+
+// First is the oldest of the messages, or the record behind AsOf if there are none.
+func (r *Removal) First() segment.LSN {
+	first := r.AsOf + 1
+	for _, l := range r.lanes {
+		if len(l.runs) > 0 {
+			first = min(first, l.runs[0].From)
+		}
+	}
+	return first
+}
+
+// Has reports whether a message is among them, and whether it may have been delivered. routed says that its record names the queue.
+func (r *Removal) Has(m *segment.Restored, routed bool) (has, delivered bool) {
+	message := messageOf(m)
+	l := r.lanes[levelOf(&message, r.maxPriority, r.normalPriority)]
+	if l == nil || !routed && m.LSN > r.restored {
+		return false, false
+	}
+	i := sort.Search(len(l.runs), func(i int) bool { return l.runs[i].To >= m.LSN })
+	return i < len(l.runs) && l.runs[i].From <= m.LSN, m.LSN <= l.reached
+}

@@ -1,0 +1,77 @@
+package queue
+
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Older messages of the log can be restored to a queue, where they stand among the others in the order of the log.
+//
+// The log tells of entries that leave in ranges, which may span records that the queue never had. Such a range must not follow a
+// restore of one of these records. So from BeginRestore on, and afterwards for all that is older than the restore, a range has no
+// record but those that left.
+
+// Restored is the record of the last restore, 0 if there was none. It may be asked without the state lock.
+func (q *Queue) Restored() segment.LSN { return segment.LSN(q.restored.Load()) }
+
+// RestoreLogged says, under the append lock, that the log has a restore.
+func (q *Queue) RestoreLogged(at segment.LSN) { q.restored.Store(uint64(max(at, q.Restored()))) }
+
+// BeginRestore announces a restore. The journal must be written between this call and the restore's record. EndRestore must follow.
+func (q *Queue) BeginRestore() { q.restoring = true }
+
+// EndRestore says that the restore is made, or given up.
+func (q *Queue) EndRestore() { q.restoring = false }
+
+// exactTo is up to which record only neighbours in the log make a range. A range concerns all lanes, so with several that is always so.
+func (q *Queue) exactTo() segment.LSN {
+	if q.lanes.more != nil || q.restoring {
+		return ^segment.LSN(0)
+	}
+	return q.Restored()
+}
+
+// PrepareRestore reads what Restore needs of the index: see [index.Queue.Prepare].
+func (q *Queue) PrepareRestore(messages *segment.RestoreList) error {
+	q.byLane(messages, func(l *lane, entries []index.Entry) { l.Prepare(entries) })
+	return q.Err()
+}
+
+// Restore adds older messages. Their time to live counts from when they were published.
+func (q *Queue) Restore(messages *segment.RestoreList) {
+	q.byLane(messages, func(l *lane, entries []index.Entry) { l.Insert(entries) })
+	q.agenda.schedule(q)
+	q.wake()
+}
+
+// byLane calls do with the entries that the messages make in each lane.
+func (q *Queue) byLane(messages *segment.RestoreList, do func(*lane, []index.Entry)) {
+	if q.deleted {
+		return
+	}
+	byLevel := [256][]index.Entry{0: make([]index.Entry, 0, messages.Len())}
+	for r := range messages.All {
+		m := messageOf(&r)
+		level := q.lane(&m).Level()
+		byLevel[level] = append(byLevel[level], index.Entry{
+			LSN: r.LSN, Size: r.Size, Deadline: q.deadline(&m), Transient: r.Transient && !q.replicated, Redelivered: r.Redelivered,
+		})
+	}
+	for l := range q.lanes.each {
+		do(l, byLevel[l.Level()])
+	}
+}
+
+func messageOf(r *segment.Restored) Message {
+	return Message{LSN: r.LSN, Priority: r.Priority, Prioritized: r.Prioritized, Time: r.Time, Expiration: r.Expiration}
+}
+
+// Has reports whether a message is in the queue, ready or not.
+func (q *Queue) Has(lsn segment.LSN) bool {
+	for l := range q.lanes.each {
+		if _, ok := l.Find(lsn); ok {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,132 @@
+package state
+
+import (
+	"cmp"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// A restore puts older messages of the log into a queue without writing them again. It is one batch: a change of the topology that
+// tells why, and behind it records that list the messages. Topology snapshots repeat that the queue has had a restore. Compaction must
+// know it, and versions that know no restores refuse the operation.
+
+// Cause is why messages are restored.
+type Cause string
+
+// The causes of a restore.
+const (
+	Undo     Cause = "undo"
+	Backfill Cause = "backfill"
+	Rescue   Cause = "rescue"
+)
+
+// Restore is what a change with the operation RestoreQueue says.
+type Restore struct {
+	Cause  Cause
+	Undoes segment.Range // the records that an undo reverses
+	// At is the record of the restore. Only a topology snapshot tells it, and nothing else.
+	At segment.LSN
+
+	// These have records of their own, and are missing in a decoded change.
+	Messages *Messages
+	Leaving  map[*queue.Queue][]segment.Range // entries of other queues that go with it: the messages' dead letters
+}
+
+// Messages are those that a queue is to get, in the order of the log. The zero value is none.
+type Messages struct {
+	Count int
+	Bytes int64                 // of their bodies
+	Lists []segment.RestoreList // a record each
+}
+
+// listLength is that of a chunk of the index.
+const listLength = 4096
+
+// Add appends a message.
+func (m *Messages) Add(one segment.Restored) {
+	if m.Count%listLength == 0 {
+		m.Lists = append(m.Lists, segment.RestoreList{})
+	}
+	m.Lists[len(m.Lists)-1].Add(one)
+	m.Count++
+	m.Bytes += int64(one.Size)
+}
+
+// appendRecords adds the records that stand behind the changes of the batch.
+func (r *Restore) appendRecords(b *segment.Batch, now int64, vhost uint32, q segment.QueueID) {
+	for i := range r.Messages.Lists {
+		b.AppendRestore(now, vhost, q, &r.Messages.Lists[i])
+	}
+	for other, ranges := range r.Leaving {
+		b.AppendSettle(now, vhost, other.ID, segment.SettleDrop, ranges)
+	}
+}
+
+// applyLocked makes what these records say.
+func (r *Restore) applyLocked(q *queue.Queue) {
+	for i := range r.Messages.Lists {
+		q.Restore(&r.Messages.Lists[i])
+	}
+	for other, ranges := range r.Leaving {
+		for _, gone := range ranges {
+			if !other.Deleted() {
+				other.Settled(gone.From, gone.To)
+			}
+		}
+	}
+}
+
+func (h *Host) applyRestoreQueue(c *Change, lsn segment.LSN) {
+	if q, ok := h.Topology.Router.Queue(c.Queue.Name); ok && q.ID == c.Queue.ID {
+		q.RestoreLogged(cmp.Or(c.Restore.At, lsn))
+		h.Topology.revision++
+	}
+}
+
+// applyRestore applies a list of messages. One that the log has given up has left the queue since, and the record of that may be
+// gone with it.
+func (s *State) applyRestore(r segment.Record) error {
+	restore, err := r.Restore()
+	if err != nil {
+		return err
+	}
+	h := s.host(r.VHost())
+	if h == nil || h.Queues.ByID[restore.Queue] == nil {
+		return nil
+	}
+	var left segment.RestoreList
+	for m := range restore.Messages.All {
+		if s.cfg.InLog(segment.Range{From: m.LSN, To: m.LSN}) {
+			left.Add(m)
+		}
+	}
+	h.Queues.ByID[restore.Queue].Restore(&left)
+	return nil
+}
+
+func (c *Change) appendRestore(dst []byte) []byte {
+	r := c.Restore
+	t := amqp.Table{"op": string(c.Op), "id": int64(c.Queue.ID), "name": c.Queue.Name}
+	if r.At != 0 {
+		t["record"] = int64(r.At)
+	} else {
+		t["cause"], t["messages"] = string(r.Cause), int64(r.Messages.Count)
+	}
+	if r.Cause == Undo {
+		t["undoes"], t["undoes_to"] = int64(r.Undoes.From), int64(r.Undoes.To)
+	}
+	return append(c.By.AppendTo(dst), t.Raw()...)
+}
+
+func (f *fields) restore() *Restore {
+	if _, ok := f.table["record"]; ok {
+		return &Restore{At: segment.LSN(f.number("record"))}
+	}
+	r := &Restore{Cause: Cause(f.text("cause"))}
+	if r.Cause == Undo {
+		r.Undoes = segment.Range{From: segment.LSN(f.number("undoes")), To: segment.LSN(f.number("undoes_to"))}
+	}
+	return r
+}

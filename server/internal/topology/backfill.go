@@ -1,0 +1,119 @@
+package topology
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/policy"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// The arguments by which a new binding brings older messages along.
+const (
+	argBackfill = "x-backfill-from" // of a queue, or of one binding
+	argRescue   = "x-rescue"        // of a binding
+)
+
+// backfillFrom is the record that x-backfill-from names, at a time in ms. Errors are *refusal.Error.
+func (h *Host) backfillFrom(q *queue.Declaration, value any, now int64) (segment.LSN, error) {
+	what := fmt.Sprintf("%s for queue '%s' in vhost '%s'", argBackfill, q.Name, h.Name)
+	asked, ok := policy.ParseLogPlace(value)
+	if !ok {
+		return 0, refusal.Errorf(refusal.Precondition, "%s: expected %s", what, policy.LogPlaces)
+	}
+	if q.Stream {
+		return 0, h.noOlderMessages(q)
+	}
+	return past.Begin(h.of.cfg.Log(), asked, time.UnixMilli(now), 1, what)
+}
+
+func (h *Host) noOlderMessages(stream *queue.Declaration) error {
+	return refusal.Errorf(refusal.Precondition, "stream '%s' in vhost '%s' takes no older messages, for its offsets must not change; "+
+		"use a classic or a quorum queue", stream.Name, h.Name)
+}
+
+// reachesBack reports whether a binding to a queue may ask for older messages.
+func reachesBack(b *router.Binding, q *queue.Queue) bool {
+	return b.Arguments[argBackfill] != nil || b.Arguments[argRescue] != nil || q.Arguments[argBackfill] != nil
+}
+
+// olderMessages tells which older messages a new binding asks for; the cause is empty for none. The queue's own argument counts for
+// as long as the history has the queue's declaration, and an age counts from that.
+func (h *Host) olderMessages(b *router.Binding, q *queue.Queue) (cause state.Cause, from segment.LSN, err error) {
+	log := h.of.cfg.Log()
+	complete, _ := past.Complete(log)
+	rescue, isFlag := b.Arguments[argRescue].(bool)
+	switch own := b.Arguments[argBackfill]; {
+	case b.Arguments[argRescue] != nil && !isFlag:
+		return "", 0, refusal.Errorf(refusal.Precondition, "%s for queue '%s' in vhost '%s': expected true or false", argRescue, q.Name, h.Name)
+	case rescue && own != nil:
+		return "", 0, refusal.Errorf(refusal.Precondition, "%s brings unroutable messages, and %s all: ask for one of them", argRescue, argBackfill)
+	case rescue && q.Stream:
+		return "", 0, h.noOlderMessages(&q.Declaration)
+	case rescue:
+		return state.Rescue, complete, nil
+	case own != nil:
+		from, err = h.backfillFrom(&q.Declaration, own, h.of.cfg.Now())
+	case q.Arguments[argBackfill] != nil && segment.LSN(q.ID) >= complete:
+		view := log.NewView()
+		defer view.Release()
+		err = view.Read(segment.LSN(q.ID), func(declared segment.Record) (err error) {
+			from, err = h.backfillFrom(&q.Declaration, q.Arguments[argBackfill], declared.Time())
+			return err
+		})
+	default:
+		return "", 0, nil
+	}
+	return state.Backfill, from, err
+}
+
+// bindWithPast makes a new binding together with the restore that it asks for. If it asks for none it is left to the caller.
+func (c *Caller) bindWithPast(b *router.Binding, q *queue.Queue, source *router.Exchange) error {
+	h := c.Host
+	defer h.of.cfg.KeepHistory()()
+	cause, from, err := h.olderMessages(b, q)
+	if err != nil || cause == "" {
+		return err
+	}
+	if !past.Repeatable(source) {
+		return refusal.Errorf(refusal.Precondition, "the log does not tell what exchange '%s' of type %s would have sent to queue '%s'; "+
+			"a %s needs a direct, fanout, topic or headers exchange", source.Name, source.Type, q.Name, cause)
+	}
+	missed, err := h.history().Missed(q, *b, from, cause)
+	if err != nil {
+		return err
+	}
+	// Publishers wait for the last part of the search. So it first comes as near to the end as it can.
+	const near = 10_000 // records
+	for behind, before := math.MaxInt-1, math.MaxInt; behind > near && behind < before; {
+		before = behind
+		if behind, err = missed.CatchUp(); err != nil {
+			return err
+		}
+	}
+	end, err := h.announce(q)
+	defer end()
+	if err != nil {
+		return err
+	}
+	h.Topology.Lock()
+	defer h.Topology.Unlock()
+	if exists, err := h.Topology.Router.CheckBind(*b); err != nil || exists {
+		return err
+	}
+	h.Rebind(q)
+	if _, err := missed.CatchUp(); err != nil {
+		return err
+	}
+	restore, err := c.restoreLocked(q, &state.Restore{Cause: cause, Messages: &missed.Messages})
+	if err == nil {
+		_, err = h.commit(&state.Change{Op: state.Bind, Binding: *b, By: c.author()}, restore)
+	}
+	return err
+}

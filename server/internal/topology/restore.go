@@ -1,0 +1,74 @@
+package topology
+
+import (
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// Undo, backfill and rescue all restore older messages to queues, in these steps:
+//
+//  1. the log's history is kept, which also lets one restore be made at a time;
+//  2. package past finds the messages, without a lock;
+//  3. the queues are told, and the log gets what has left them before (announce);
+//  4. with the topology lock held, one batch makes the restore and the bindings that belong to it (restoreLocked, commit).
+
+func (h *Host) history() past.History {
+	return past.History{Log: h.of.cfg.Log(), Host: h.Host, Stop: h.of.cfg.Stop}
+}
+
+// announce tells queues of a restore: see [queue.Queue.BeginRestore]. end must be called, after an error too.
+func (h *Host) announce(queues ...*queue.Queue) (end func(), err error) {
+	tell := func(do func(*queue.Queue)) {
+		h.Queues.Lock()
+		defer h.Queues.Unlock()
+		for _, q := range queues {
+			do(q)
+		}
+	}
+	tell((*queue.Queue).BeginRestore)
+	return func() { tell((*queue.Queue).EndRestore) }, h.of.cfg.AwaitJournal()
+}
+
+// admits refuses messages that a queue cannot take.
+func (h *Host) admits(q *queue.Queue, m *state.Messages) error {
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
+	switch {
+	case q.Deleted():
+		return h.NoQueue(q.Name)
+	case m.Count > 0 && !q.Admits(m.Count, m.Bytes):
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %d more messages of %d bytes, and rejects "+
+			"what exceeds its limits; raise them first", q.Name, h.Name, m.Count, m.Bytes)
+	}
+	return nil
+}
+
+// restoreLocked returns the change that makes a restore, which cannot fail once the log has it.
+func (c *Caller) restoreLocked(q *queue.Queue, r *state.Restore) (*state.Change, error) {
+	h := c.Host
+	err := h.admits(q, r.Messages)
+	for i := 0; err == nil && i < len(r.Messages.Lists); i++ {
+		h.Queues.Lock()
+		err = q.PrepareRestore(&r.Messages.Lists[i])
+		h.Queues.Unlock()
+	}
+	return &state.Change{Op: state.RestoreQueue, Queue: q.Declaration, Restore: r, By: c.author()}, err
+}
+
+// settleRestore waits until a restore is safe. Who is told that it is made relies on this sync, which covers the messages too.
+func (h *Host) settleRestore() error { return h.of.settle(true, h.of.cfg.Log().Last()) }
+
+// deletion is the change that deletes a queue, with what an undo needs to know. An exclusive queue cannot come back.
+func (h *Host) deletion(q *queue.Queue, by access.Author) *state.Change {
+	c := &state.Change{Op: state.DeleteQueue, Queue: q.Declaration, By: by}
+	if !q.Exclusive {
+		applied := h.of.cfg.Log().Barrier()
+		h.Queues.Lock()
+		c.Removal = q.Removal(true, applied)
+		h.Queues.Unlock()
+	}
+	return c
+}

@@ -1,0 +1,133 @@
+package topology
+
+import (
+	"cmp"
+
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// Undone tells what an undo does.
+type Undone struct {
+	*past.Loss
+	*past.Lost
+	Declares bool // the queue is declared again
+	// Bound is how many bindings are made again, Unbound how many cannot be: their exchange is gone.
+	Bound, Unbound int
+}
+
+// Undo reverses a purge, a queue's deletion or a series of rejections. With dryRun it only tells what it would do. Errors are
+// *refusal.Error unless the log fails.
+func (c *Caller) Undo(query past.Query, dryRun bool) (u Undone, err error) {
+	h := c.Host
+	defer h.of.cfg.KeepHistory()()
+	if err := h.of.cfg.AwaitJournal(); err != nil { // for the last rejections
+		return u, err
+	}
+	if u.Loss, err = h.history().Loss(query); err != nil {
+		return u, err
+	}
+	if u.Lost, err = h.history().Lost(u.Loss); err != nil {
+		return u, err
+	}
+	q := h.QueueNamed(u.Queue.Name)
+	if err := c.mayUndo(&u, q); err != nil {
+		return u, err
+	}
+	if u.Declares = q == nil; !u.Declares {
+		end, err := h.announce(q)
+		defer end()
+		if err != nil {
+			return u, err
+		}
+	}
+	h.Topology.Lock()
+	if changes := c.bindAgainLocked(&u); !dryRun {
+		err = c.undoLocked(&u, q, changes)
+	}
+	h.Topology.Unlock()
+	if err != nil || dryRun {
+		return u, err
+	}
+	return u, h.settleRestore()
+}
+
+// mayUndo refuses an undo. q is the queue that has the name now, nil if none has.
+func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
+	err := c.MayUse(access.Write, access.Queue(u.Queue.Name))
+	for i := range u.Bindings {
+		err = cmp.Or(err, c.mayBind(&u.Bindings[i]))
+	}
+	for _, x := range u.Exchanges {
+		err = cmp.Or(err, c.MayUse(access.Configure, access.Exchange(x.Name)))
+	}
+	for other := range u.Letters {
+		err = cmp.Or(err, c.MayUse(access.Read, access.Queue(other.Name)))
+	}
+	switch {
+	case err != nil:
+		return err
+	case q == nil && u.Kind == past.Deletion:
+		return cmp.Or(c.MayUse(access.Configure, access.Queue(u.Queue.Name)), c.checkQueueLimits(u.Queue.Name))
+	case q == nil:
+		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the queue has been deleted since; undo that first", u.Loss)
+	case q.Stream:
+		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: a stream has that name now, and its offsets must not change; delete it first", u.Loss)
+	}
+	return c.Host.admits(q, &u.Messages)
+}
+
+// bindAgainLocked returns the changes that bring back the bindings of a deleted queue, and counts them.
+func (c *Caller) bindAgainLocked(u *Undone) (changes []*state.Change) {
+	h := c.Host
+	// Bindings are tried on exchanges of their own: the queue may not be there yet, and an exchange may be of another type by now.
+	trial := router.New[bool]()
+	_ = trial.AddQueue(u.Queue.Name, true)
+	for _, x := range u.Exchanges {
+		if _, ok := h.Topology.Router.Exchange(x.Name); !ok {
+			x = h.WithPolicies(x)
+			_, _ = trial.Declare(x)
+			changes = append(append(changes, &state.Change{Op: state.DeclareExchange, Exchange: x, By: c.author()}), state.HoldingChanges(&x)...)
+		}
+	}
+	for _, b := range u.Bindings {
+		if x, ok := h.Topology.Router.Exchange(b.Source); ok {
+			_, _ = trial.Declare(x)
+		}
+		if _, err := trial.CheckBind(b); err != nil {
+			u.Unbound++
+		} else if !h.Topology.Router.HasBinding(b) {
+			u.Bound++
+			changes = append(changes, &state.Change{Op: state.Bind, Binding: b, By: c.author()})
+		}
+	}
+	return changes
+}
+
+// undoLocked makes the restore, in one batch with other changes. A queue that is missing is declared before: its id is the number of
+// that record. After a crash in between it is there and empty, and the undo can be repeated.
+func (c *Caller) undoLocked(u *Undone, q *queue.Queue, changes []*state.Change) error {
+	h := c.Host
+	if now, _ := h.Topology.Router.Queue(u.Queue.Name); now != q {
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has just been declared or deleted; try again", u.Queue.Name, h.Name)
+	}
+	if q == nil {
+		declaration := u.Queue
+		declaration.ID = 0
+		if _, err := h.commit(&state.Change{Op: state.DeclareQueue, Queue: declaration, By: c.author()}); err != nil {
+			return err
+		}
+		if q, _ = h.Topology.Router.Queue(u.Queue.Name); q.Stream {
+			changes = append(changes, &state.Change{Op: state.NoteStream, Queue: q.Declaration, Stream: &u.Stream})
+		}
+	}
+	restore, err := c.restoreLocked(q, &state.Restore{Cause: state.Undo, Undoes: u.Records, Messages: &u.Messages, Leaving: u.Letters})
+	if err == nil {
+		_, err = h.commit(append(changes, restore)...)
+	}
+	return err
+}

@@ -1,0 +1,60 @@
+package server_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"net"
+	"net/http"
+	"testing"
+
+	"github.com/coder/websocket"
+
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+func TestACertificateNamesUserVHostAndClientOfMQTT(t *testing.T) {
+	trusted := newAuthority(t, "authority")
+	certificate, key := trusted.issue(t, "localhost")
+	s, err := server.Open(server.Config{
+		Data: t.TempDir(), Listen: "127.0.0.1:0", SegmentSize: 1 << 20, CertificateName: "common_name",
+		TLS: server.TLSConfig{
+			CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)), KeyFile: writeFile(t, "key.pem", keyPEM(t, key)),
+			AuthorityFile: writeFile(t, "ca.pem", certificatePEM(trusted.certificate)), Verify: server.VerifyRequire,
+		},
+		MQTT: server.MQTTConfig{TLSListen: "127.0.0.1:0", WebSocketTLSListen: "127.0.0.1:0", CertificateLogin: true, ClientIDFrom: "common_name"},
+		Definitions: writeFile(t, "definitions.json", `{
+			"users": [{"name": "meter", "password": "unused", "tags": ""}], "vhosts": [{"name": "plant"}],
+			"permissions": [{"user": "meter", "vhost": "plant", "configure": ".*", "write": ".*", "read": ".*"}],
+			"global_parameters": [{"name": "mqtt_default_vhosts", "value": {"CN=meter": "plant"}}]}`),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	go s.Serve()
+	defer s.Shutdown()
+	own, ownKey := trusted.issue(t, "meter")
+	client := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost", Certificates: []tls.Certificate{{Certificate: [][]byte{own.Raw}, PrivateKey: ownKey}}}
+	client.RootCAs.AddCert(trusted.certificate)
+	_, secure, _ := s.MQTTAddrs()
+	for id, want := range map[string]byte{"meter": 0, "other": 2} {
+		direct, err := tls.Dial("tcp", secure[0].String(), client)
+		if err != nil {
+			t.Fatal(err)
+		}
+		socket, _, err := websocket.Dial(t.Context(), "wss://"+s.MQTTSecureWebAddrs()[0].String()+"/ws",
+			&websocket.DialOptions{Subprotocols: []string{"mqtt"}, HTTPClient: &http.Client{Transport: &http.Transport{TLSClientConfig: client}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, conn := range []net.Conn{direct, websocket.NetConn(t.Context(), socket, websocket.MessageBinary)} {
+			conn.Write(mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V311, Clean: true, ClientID: []byte(id)}))
+			var connack [4]byte
+			if _, err := io.ReadFull(conn, connack[:]); err != nil || connack[3] != want {
+				t.Errorf("%s over %T: % X, %v; want code %d", id, conn, connack, err, want)
+			}
+			conn.Close()
+		}
+	}
+}
