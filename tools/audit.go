@@ -104,6 +104,9 @@ func deedOf(t amqp.Table) deed {
 	case "queue.purge":
 		n, _ := amqp.Int(t["messages"])
 		d.Detail = counted(uint64(n), "message")
+	case "queue.restore":
+		n, _ := amqp.Int(t["messages"])
+		d.Detail = text("cause") + ", " + counted(uint64(n), "message")
 	case "permission.set":
 		d.Detail = fmt.Sprintf("configure %q, write %q, read %q", text("configure"), text("write"), text("read"))
 	case "user.put":

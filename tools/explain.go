@@ -75,12 +75,15 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 			return err
 		}
 	}
+	for p.begin(p.reader.Last()); p.next(); { // the newest topology tells whether messages may have come back
+	}
+	restored := p.topology.Restored()
 	var ways ways
 	for i := 0; i < len(todo) && i < mostExplained; i++ {
-		e, err := explainOne(c, p, todo[i])
+		e, err := explainOne(c, p, todo[i], restored)
 		for again := 0; again < mostAgain && err == nil && !e.story.Ended() && e.old != p.isOld(todo[i]); again++ {
 			// Its file was relocated while the log was read, and what told of its end may be gone.
-			e, err = explainOne(c, p, todo[i])
+			e, err = explainOne(c, p, todo[i], restored)
 		}
 		if err != nil {
 			return err
@@ -135,7 +138,7 @@ func (p *past) findID(c *cobra.Command, id string) (found []segment.LSN, err err
 		return nil, err
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("no message in the log has the message-id %q; what reached no queue is not in the log", id)
+		return nil, fmt.Errorf("no message in the log has the message-id %q; what reached no queue may not be in the log", id)
 	}
 	return found, nil
 }
@@ -163,8 +166,8 @@ type origin struct {
 	queue segment.QueueID
 }
 
-// explainOne reads the log from the message's file on, until nothing more can happen to it.
-func explainOne(c *cobra.Command, p *past, lsn segment.LSN) (*explanation, error) {
+// explainOne reads the log from the message's file on, until nothing more can happen to it. restored is the last restore.
+func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanation, error) {
 	if p.reader.Last() == 0 {
 		return nil, errEmpty
 	}
@@ -174,7 +177,7 @@ func explainOne(c *cobra.Command, p *past, lsn segment.LSN) (*explanation, error
 	p.begin(p.base(lsn) - 1) // a settlement may name a consumer of the file before its own
 	p.show(c, "follow", lsn)
 	e := &explanation{story: history.NewStory(lsn), deaths: make(map[segment.LSN]string)}
-	for !e.story.Ended() && p.next() {
+	for (!e.story.Ended() || lsn < restored) && p.next() {
 		r := p.record()
 		if r.LSN() < lsn {
 			continue

@@ -282,10 +282,12 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 		return out.Paint(terminal.Red, "rejected") + by
 	case history.Expired:
 		return out.Paint(terminal.Red, "expired")
+	case history.Restored:
+		return "restored to the queue"
 	case history.Purged:
 		return out.Paint(terminal.Red, "purged")
 	case history.Dropped:
-		return out.Paint(terminal.Red, "dropped") + ": the queue was full, or no queue took the dead letter"
+		return out.Paint(terminal.Red, "dropped") + ": the queue was full, no queue took the dead letter, or its rejection was undone"
 	case history.Transferred:
 		return e.transferText(event, by, out)
 	case history.QueueDeleted:

@@ -144,21 +144,23 @@ func loadView(store *index.Store) (*view, error) {
 }
 
 // apply brings the view up to date, as a start of the broker does.
-func (v *view) apply(r segment.Record, queues []segment.QueueID, t *history.Topology) {
+func (v *view) apply(r segment.Record, queues []segment.QueueID, t *history.Topology, contents *history.Contents) {
 	if r.LSN() <= v.mark {
 		return
 	}
 	switch r.Kind() {
 	case segment.KindPublish:
 		for _, id := range queues {
-			q := v.queues[id]
-			if q == nil {
-				q = &viewed{lsns: roaring64.New()}
-				v.queues[id] = q
-			}
-			if r.LSN() > q.last {
+			if q := v.queue(id); r.LSN() > q.last {
 				q.lsns.Add(uint64(r.LSN()))
 				q.last = r.LSN()
+			}
+		}
+	case segment.KindRestore:
+		restore, _ := r.Restore()
+		for m := range restore.Messages.All {
+			if contents.Queue(restore.Queue).Contains(m.LSN) { // else the log has given it up
+				v.queue(restore.Queue).lsns.Add(uint64(m.LSN))
 			}
 		}
 	case segment.KindSettle:
@@ -174,6 +176,13 @@ func (v *view) apply(r segment.Record, queues []segment.QueueID, t *history.Topo
 			delete(v.queues, q.ID)
 		}
 	}
+}
+
+func (v *view) queue(id segment.QueueID) *viewed {
+	if v.queues[id] == nil {
+		v.queues[id] = &viewed{lsns: roaring64.New()}
+	}
+	return v.queues[id]
 }
 
 // restart drops what a start drops, which the index does not say before the next checkpoint.
@@ -203,7 +212,7 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *view) 
 	}
 	p.begin(first)
 	p.show(c, "index", first)
-	contents := history.NewContents()
+	contents := p.newContents()
 	for p.next() {
 		if p.topology.Started().LSN == p.lsn() {
 			v.restart(p.lsn(), contents.Fleeting(p.topology))
@@ -211,7 +220,7 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *view) 
 		if err := contents.Apply(p.record(), p.queues, p.topology); err != nil {
 			continue // told by what reads the log
 		}
-		v.apply(p.record(), p.queues, p.topology)
+		v.apply(p.record(), p.queues, p.topology, contents)
 	}
 	if err := errors.Join(c.Context().Err(), p.cursor.Err()); err != nil {
 		return err
@@ -228,10 +237,7 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *view) 
 		if !q.Exists() {
 			continue
 		}
-		seen := v.queues[q.ID]
-		if seen == nil {
-			seen = &viewed{lsns: roaring64.New()}
-		}
+		seen := v.queue(q.ID)
 		report.Queues++
 		report.Messages += seen.lsns.GetCardinality()
 		for _, reason := range differences(q, contents.Queue(q.ID), seen.lsns) {

@@ -165,7 +165,7 @@ func (p *past) contents(c *cobra.Command, at moment) (contents *history.Contents
 	first := p.reader.First()
 	p.begin(first)
 	p.show(c, "read", first)
-	contents = history.NewContents()
+	contents = p.newContents()
 	old := p.oldFiles()
 	for p.until = at; p.next(); {
 		p.depths.look(p.when, p.lsn(), contents, p.topology)
@@ -177,6 +177,12 @@ func (p *past) contents(c *cobra.Command, at moment) (contents *history.Contents
 	p.correct(contents, old)
 	p.progress.Close()
 	return contents, last, p.reached(last)
+}
+
+func (p *past) newContents() *history.Contents {
+	contents := history.NewContents()
+	contents.InLog = p.reader.HasAny
+	return contents
 }
 
 // oldFiles are the files of the old generation, by path.

@@ -56,7 +56,7 @@ func (p *past) contentsNow(c *cobra.Command, data string, chosen choice) (*histo
 	if err != nil {
 		return nil, last, err
 	}
-	contents := history.NewContents()
+	contents := p.newContents()
 	mark, err := p.restore(c, data, queues, contents)
 	if err != nil {
 		return nil, last, err

@@ -53,11 +53,14 @@ func runTests(m *testing.M) int {
 // tests have it too.
 var buildOnce = sync.OnceValues(func() (string, error) {
 	path := filepath.Join(scratch, "millrace")
-	args := []string{"build", "-o", path}
+	build := exec.Command("go", "build", "-o", path)
 	if raceEnabled {
-		args = append(args, "-race")
+		build.Args = append(build.Args, "-race")
+	} else { // as it is released, for figures are measured with it
+		build.Args = append(build.Args, "-trimpath", "-pgo", "broker.pgo", "-gcflags=all=-dwarf=false")
+		build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	}
-	out, err := exec.Command("go", append(args, ".")...).CombinedOutput()
+	out, err := build.CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("go build: %w\n%s", err, out)
 	}

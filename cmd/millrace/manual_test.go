@@ -17,6 +17,7 @@ var manual = []struct{ page, transcripts string }{
 	{"docs/cookbook.md", "cookbook_*.txtar"},
 	{"docs/data-folder.md", "manual.txtar"},
 	{"docs/operations.md", "operate.txtar"},
+	{"docs/undo.md", "undo.txtar"},
 	{"docs/limits.md", "limits.txtar"},
 	{"docs/events.md", "events.txtar"},
 	{"docs/log-tools.md", "[lmr]*.txtar"},

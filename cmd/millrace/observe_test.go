@@ -171,21 +171,35 @@ func TestReplayTellsWhichHistoryIsGone(t *testing.T) {
 			taker.next()
 		}
 	}
-	slow := c.observe(q, 1, amqp.Table{"x-replay-from": "first"})
-	send(1)
+	// Each replay has its own connection: it loses that if a file goes while a message of it is on its way.
+	slow := b.connect(t).observe(q, 1, amqp.Table{"x-replay-from": "first"})
+	c.sendConfirmed("", q, stored("first"))
+	taker.next()
 	first := slow.next()
 	send(12)
+	replay := func(from any) (<-chan amqp.Delivery, error) {
+		own := b.connect(t)
+		own.qos(1)
+		return own.Consume(q, "", false, false, false, false, amqp.Table{"x-replay-from": from})
+	}
 	eventually(t, "old files go", func() bool {
 		send(1)
-		ch := c.newChannel()
-		ch.qos(1)
-		_, err := ch.Consume(q, "", false, false, false, false, amqp.Table{"x-replay-from": int64(1)})
+		_, err := replay(int64(1))
 		reply, ok := err.(*amqp.Error)
 		return ok && reply.Code == 406 && containsAll(reply.Reason, "records 1 to ", " are gone. The history is complete from record ", "'first' begins there")
 	})
-	c.observe(q, 10, amqp.Table{"x-replay-from": "first"}).next()
-	c.must(first.Ack(false))
 	deadline := time.After(patience)
+	eventually(t, "a replay of what is left", func() (delivered bool) {
+		if deliveries, err := replay("first"); err == nil {
+			select {
+			case _, delivered = <-deliveries:
+			case <-deadline:
+				t.Fatal("'first' brings nothing")
+			}
+		}
+		return delivered
+	})
+	c.must(first.Ack(false))
 	for ended := false; !ended; {
 		select {
 		case m, ok := <-slow.deliveries:

@@ -2,31 +2,21 @@ package main_test
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 )
 
 // rabbitMQ is a RabbitMQ of the test's own: with its own name, ports and
 // folders, and its own epmd. Nothing of it is seen outside of this machine.
 type rabbitMQ struct {
-	url    string
-	api    string // of its management
-	dir    string
-	env    []string
-	output lockedBuffer
-	pids   []int         // of epmd and the broker
-	ctl    string        // the command that administers it
-	ended  chan struct{} // closed when the broker has ended
+	otherBroker
+	api string // of its management
+	ctl string // the command that administers it
 }
 
 // rabbitMQPlugins are those whose exchanges and exchange types Millrace has too.
@@ -55,7 +45,7 @@ func startRabbitMQ(t testing.TB, home string) *rabbitMQ {
 // startRabbitMQWith adds lines to its configuration, and the plugins that they need.
 func startRabbitMQWith(t testing.TB, home, settings string, plugins ...string) *rabbitMQ {
 	t.Helper()
-	r := &rabbitMQ{dir: t.TempDir()}
+	r := &rabbitMQ{otherBroker: otherBroker{dir: t.TempDir()}}
 	port, management, distribution, epmd := freePort(t), freePort(t), freePort(t), freePort(t)
 	r.url = fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)
 	r.api = fmt.Sprint("http://127.0.0.1:", management)
@@ -95,69 +85,6 @@ func startRabbitMQWith(t testing.TB, home, settings string, plugins ...string) *
 		t.Fatalf("RabbitMQ of %s: %v\n%s", home, err, &r.output)
 	}
 	return r
-}
-
-// start runs a program until the test ends, and tells when it has ended before.
-func (r *rabbitMQ) start(t testing.TB, name string, args ...string) (ended chan struct{}) {
-	t.Helper()
-	cmd := exec.Command(name, args...)
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.dir, r.env, &r.output, &r.output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	r.pids = append(r.pids, cmd.Process.Pid)
-	ended = make(chan struct{})
-	go func() {
-		_ = cmd.Wait()
-		close(ended)
-	}()
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // its folder goes too
-		<-ended
-	})
-	return ended
-}
-
-func (r *rabbitMQ) write(t testing.TB, name, text string) {
-	t.Helper()
-	if err := os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// awaitReady waits for the answer to a protocol header, a minute at most.
-func (r *rabbitMQ) awaitReady(port int) error {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(time.Minute)
-	for {
-		err := greet(port)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-r.ended:
-			return errors.New("it ended")
-		case <-deadline:
-			return err
-		case <-tick.C:
-		}
-	}
-}
-
-func greet(port int) error {
-	conn, err := net.DialTimeout("tcp", fmt.Sprint("127.0.0.1:", port), time.Second)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(time.Second))
-	if _, err := io.WriteString(conn, "AMQP\x00\x00\x09\x01"); err != nil {
-		return err
-	}
-	_, err = readFrame(conn) // connection.start
-	return err
 }
 
 // pluginsIn are those of rabbitMQPlugins that this RabbitMQ brings.

@@ -78,6 +78,7 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	hangup := make(chan os.Signal, 1)
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)
+	relaxTimers()
 	s, err := server.Open(cfg)
 	if err != nil {
 		return err
@@ -153,7 +154,7 @@ func mqttLine(s *server.Server) string {
 	for _, port := range []struct {
 		of   []net.Addr
 		form string
-	}{{plain, "on %s"}, {secure, "with TLS on %s"}, {web, "on ws://%s/ws"}} {
+	}{{plain, "on %s"}, {secure, "with TLS on %s"}, {web, "on ws://%s/ws"}, {s.MQTTSecureWebAddrs(), "on wss://%s/ws"}} {
 		for _, address := range port.of {
 			where = append(where, fmt.Sprintf(port.form, listenAddress(address)))
 		}

@@ -62,23 +62,12 @@ func (f *serveFlags) complete(c *cobra.Command) {
 // defaultHTTP is where RabbitMQ's tools look for the management API.
 const defaultHTTP = "127.0.0.1:15672"
 
-// defaultMQTT is where clients of MQTT look for a broker.
-const defaultMQTT = "127.0.0.1:1883"
-
 func (f *serveFlags) listeners(flags *pflag.FlagSet) {
 	flags.StringVar(&f.cfg.Listen, "listen", "127.0.0.1:5672", "`address` for AMQP clients, or several with commas between; port 0 takes a free one, and none leaves only those of --tls-listen")
 	flags.StringVar(&f.cfg.TLSListen, "tls-listen", "", "`address` for AMQP over TLS, usually port 5671")
 	flags.StringVar(&f.http, "http", defaultHTTP, "`address` of the management API, or none")
 	flags.StringVar(&f.cfg.HTTPSListen, "https", "", "`address` of the management API over TLS, usually port 15671")
-	m := &f.cfg.MQTT
-	flags.StringVar(&f.mqtt, "mqtt", defaultMQTT, "`address` for MQTT clients, or several with commas between, or none")
-	flags.StringVar(&m.TLSListen, "mqtt-tls", "", "`address` for MQTT over TLS, usually port 8883")
-	flags.StringVar(&m.WebSocketListen, "mqtt-ws", "", "`address` for MQTT over WebSocket, at the path /ws, usually port 15675")
-	flags.BoolVar(&m.ProxyProtocol, "mqtt-proxy-protocol", false, "expect the PROXY protocol on the ports for MQTT: a proxy says first for whom it connects")
-	flags.StringVar(&m.VHost, "mqtt-vhost", "/", "virtual host of MQTT clients whose user name does not begin with one, as in shop:ann")
-	flags.BoolVar(&m.NoAnonymous, "mqtt-no-anonymous", false, "refuse MQTT clients without a user name; otherwise they are guest")
-	flags.BoolVar(&m.CertificateLogin, "mqtt-cert-login", false, "let MQTT clients without a user name log in with their certificate")
-	flags.DurationVar(&m.MaxSessionExpiry, "mqtt-session-expiry", 24*time.Hour, "longest time that the session of an absent MQTT client is kept; negative means for ever")
+	f.declareMQTT(flags)
 	tls := &f.cfg.TLS
 	flags.StringVar(&tls.CertificateFile, "tls-cert", "",
 		"`file` with the server certificate and intermediate certificates, in PEM or DER")
@@ -119,9 +108,11 @@ func (f *serveFlags) storage(flags *pflag.FlagSet) {
 	flags.StringVar(&f.sync, "sync", "disk",
 		"confirm a message once it is on disk (disk: fdatasync has returned) or once the kernel has it (os)")
 	flags.Var(sizeVar(&f.cfg.SegmentSize, 64<<20), "segment-size", "size of the log's files, 16KiB to 4GiB")
+	flags.DurationVar(&f.cfg.SyncGather, "sync-gather", 5*time.Millisecond, "let steady publishers that do not wait for their confirms share a sync, for at most this long; 0 disables it")
 	flags.Var(sizeVar(&f.cfg.RetainBytes, 1<<30), "retain-bytes",
 		"keep at least this much recent history, consumed messages included, if disk space allows")
 	flags.DurationVar(&f.cfg.RetainTime, "retain-time", 0, "keep history for at least this long, if disk space allows")
+	flags.BoolVar(&f.cfg.KeepUnroutable, "keep-unroutable", true, "keep messages that no binding matches, in up to a quarter of the history, for 'millrace rescue'")
 	flags.DurationVar(&f.cfg.CheckpointEvery, "checkpoint-every", 5*time.Second,
 		"save a checkpoint at least this often; a restart replays the log from the last one")
 	flags.Var(sizeVar(&f.cfg.MaxMessageSize, 16<<20), "max-message-size", "largest message accepted, up to 512MiB")
@@ -141,7 +132,7 @@ func (f *serveFlags) clients(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.cfg.NackCounts, "quorum-nack-counts", false,
 		"count requeues by basic.nack and basic.recover towards the delivery limit of quorum queues, as RabbitMQ 3.8 to 4.2 do")
 	flags.Var(sizeVar(&f.heavyRate, 16<<20), "heavy-rate",
-		"throttle heavy publishers to this many bytes per second and CPU while light publishers are active; 0 disables it")
+		"throttle heavy publishers to this many bytes per second and CPU, and reads from disk to twice that, while light publishers are active; 0 disables it")
 	flags.DurationVar(&f.cfg.Heartbeat, "heartbeat", time.Minute, "heartbeat interval offered to clients")
 	flags.DurationVar(&f.loginWait, "login-wait", 5*time.Second,
 		"longest wait of a login after others from the same address have failed; 0 disables it")
@@ -159,7 +150,7 @@ func (f *serveFlags) config() (server.Config, error) {
 	cfg.HTTPListen, cfg.HTTPOptional = f.http, !f.flags.Changed("http")
 	cfg.MQTT.Listen, cfg.MQTT.Optional = f.mqtt, !f.flags.Changed("mqtt")
 	for _, address := range []*string{
-		&cfg.Listen, &cfg.TLSListen, &cfg.HTTPListen, &cfg.HTTPSListen, &cfg.MQTT.Listen, &cfg.MQTT.TLSListen, &cfg.MQTT.WebSocketListen,
+		&cfg.Listen, &cfg.TLSListen, &cfg.HTTPListen, &cfg.HTTPSListen, &cfg.MQTT.Listen, &cfg.MQTT.TLSListen, &cfg.MQTT.WebSocketListen, &cfg.MQTT.WebSocketTLSListen,
 	} {
 		if *address == "none" {
 			*address = ""
@@ -169,6 +160,8 @@ func (f *serveFlags) config() (server.Config, error) {
 		cfg.LoopbackUsers = []string{}
 	}
 	cfg.HeavyRate = cmp.Or(f.heavyRate, -1)
+	cfg.SyncGather = cmp.Or(cfg.SyncGather, -1)
+	cfg.MQTT.TopicAliases, cfg.MQTT.SysInterval = cmp.Or(cfg.MQTT.TopicAliases, -1), cmp.Or(cfg.MQTT.SysInterval, -1)
 	var faults []error
 	for _, d := range []struct {
 		flag  string

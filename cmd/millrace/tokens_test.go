@@ -86,6 +86,7 @@ func permitted(t *testing.T, url, user, password string) string {
 		}
 		closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 		if err = step.do(ch); err == nil {
+			_ = ch.Qos(0, 0, false) // awaits a refusal: the client forgets one that crosses its own close
 			ch.Close()
 		}
 		if refused := <-closed; err == nil && refused != nil {

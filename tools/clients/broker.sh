@@ -1,5 +1,5 @@
 # The broker that tools/clients/run starts for itself; sourced by it. Each start_… sets
-# broker, its process, and address; another start takes the same address and data. Millrace sets mqtt too.
+# broker, its process, and address; another start takes the same address and data. Millrace sets mqtt and websocket too.
 
 # answers PORT: does anybody listen there?
 answers() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
@@ -7,7 +7,7 @@ answers() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 start_millrace() {
 	[ -e "$work/millrace" ] || (cd "$root" && go build -o "$work/millrace" ./cmd/millrace) || exit 1
 	[ -e "$work/out" ] || mkfifo "$work/out"
-	"$work/millrace" serve --data "$work/data" --listen "${address:-127.0.0.1:0}" --mqtt "${mqtt:-127.0.0.1:0}" --log-level warn >"$work/out" 2>"$work/stderr" &
+	"$work/millrace" serve --data "$work/data" --listen "${address:-127.0.0.1:0}" --mqtt "${mqtt:-127.0.0.1:0}" --mqtt-ws 127.0.0.1:0 --log-level warn >"$work/out" 2>"$work/stderr" &
 	broker=$!
 	# Its first line of output has the port of AMQP, the last one that of MQTT.
 	local lines=$(timeout 30 sed '/^MQTT on /q' "$work/out")
@@ -18,6 +18,7 @@ start_millrace() {
 	fi
 	address=${BASH_REMATCH[1]}
 	[[ $lines =~ MQTT\ on\ ([0-9.:]+) ]] && mqtt=${BASH_REMATCH[1]}
+	[[ $lines =~ ws://[0-9.:]+/ws ]] && websocket=${BASH_REMATCH[0]}
 }
 
 # Debian's RabbitMQ with a name, ports, folders and an epmd of its own, as the tests of cmd/millrace start it.

@@ -26,17 +26,19 @@ type outcome struct {
 var (
 	sumLine  = regexp.MustCompile(`crash: (\d+) rounds, (\d+) cut points, (\d+) faults, (\d+) looked for, (\d+) lost`)
 	testLine = regexp.MustCompile(`(?m)^\s*--- (PASS|FAIL|SKIP): (\S+)`)
+	timedOut = regexp.MustCompile(`panic: test timed out .*\s+running tests:\s+(\S+)`)
 )
 
 // judge reads the output of `go test -v`, whose error is given.
 func judge(name, text string, err error) outcome {
-	o, failed := outcome{name: name}, 0
+	o := outcome{name: name}
+	var failed []string
 	for _, m := range testLine.FindAllStringSubmatch(text, -1) {
 		switch m[1] {
 		case "PASS":
 			o.tests++
 		case "FAIL":
-			failed++
+			failed = append(failed, m[2])
 		case "SKIP":
 			o.skipped = append(o.skipped, m[2])
 		}
@@ -48,9 +50,11 @@ func judge(name, text string, err error) outcome {
 			*n += more
 		}
 	}
-	switch {
-	case failed > 0:
-		o.fault = fmt.Sprintf("%d tests failed", failed)
+	switch hung := timedOut.FindStringSubmatch(text); {
+	case hung != nil:
+		o.fault = hung[1] + " did not end"
+	case len(failed) > 0:
+		o.fault = fmt.Sprintf("%d tests failed, first %s", len(failed), failed[0])
 	case err != nil:
 		o.fault = err.Error()
 	case o.sum.lost > 0:

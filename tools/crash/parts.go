@@ -12,12 +12,12 @@ type part struct {
 // some of it is by chance, and what is used after its release is looked for with the race detector too.
 func parts(rounds int) []part {
 	long := rounds >= 50
-	again, race := 1, []string{}
+	again, race, timeout := 1, []string{}, "8m"
 	if long {
-		again, race = 5, []string{"-race"}
+		again, race, timeout = 5, []string{"-race"}, "60m"
 	}
 	test := func(name, pattern string, count int, packages []string, flags ...string) part {
-		args := []string{"test", "-v", "-timeout", "60m", "-count", fmt.Sprint(count), "-run", pattern}
+		args := []string{"test", "-v", "-timeout", timeout, "-count", fmt.Sprint(count), "-run", pattern}
 		args = append(args, packages...)
 		if len(flags) > 0 {
 			args = append(append(args, "-args"), flags...)
@@ -39,6 +39,6 @@ func parts(rounds int) []part {
 		test("I/O errors", "FailedWrite|FailedSync|FailedCommit|DiskThatFails|LogHasStopped|InTheUse", again, []string{"./wal", "./index", broker, black}),
 		test("relocation", "Relocat|Victims|OldFile", again, []string{"./wal", broker}),
 		// Mappings are kept for ever here, so a file that is deleted gives no room back: full disks have a part of their own.
-		{"use after release", append(append([]string{"test", "-v", "-tags", "leases", "-skip", "FullDisk", "-count", "1", "-timeout", "60m"}, race...), "./wal", broker, session)},
+		{"use after release", append(append([]string{"test", "-v", "-tags", "leases", "-skip", "FullDisk", "-count", "1", "-timeout", timeout}, race...), "./wal", broker, session)},
 	}
 }

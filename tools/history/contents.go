@@ -15,6 +15,9 @@ import (
 //
 // It is as exact as the log: see [Held.Transient] and [Queue.Durable] for what the log does not tell.
 type Contents struct {
+	// InLog reports whether the log still has a record of a range; nil stands for a log that has all. A restored message that it has
+	// given up has left its queue, whether or not the record of that is still there.
+	InLog  func(segment.Range) bool
 	queues map[segment.QueueID]*Held
 	last   *Held // the queue of the last record, for most name the same
 	sizes  sizes
@@ -30,9 +33,10 @@ type Held struct {
 	// Horizon is up to which record messages may have been handed to a client.
 	Horizon segment.LSN
 
-	lsns  roaring64.Bitmap
-	sizes *sizes
-	until segment.LSN // publishes up to here are in lsns if they are held: see Restore
+	lsns     roaring64.Bitmap
+	sizes    *sizes
+	restored segment.LSN // the newest message that was restored
+	until    segment.LSN // publishes up to here are in lsns if they are held: see Restore
 }
 
 // NewContents returns the contents as of before the first record.
@@ -65,6 +69,8 @@ func (c *Contents) Apply(r segment.Record, queues []segment.QueueID, t *Topology
 		if h := c.find(s.Queue); h != nil {
 			h.settle(&s)
 		}
+	case segment.KindRestore:
+		return c.applyRestore(r)
 	case segment.KindHorizon:
 		at, err := r.Horizon()
 		if err != nil {
@@ -108,6 +114,24 @@ func (c *Contents) publish(r segment.Record, queues []segment.QueueID) error {
 		}
 	}
 	return nil
+}
+
+// applyRestore adds older messages to a queue. Where the length of a record is not known any more, that of its body stands for it.
+func (c *Contents) applyRestore(r segment.Record) error {
+	restore, err := r.Restore()
+	for m := range restore.Messages.All {
+		if c.inLog(m.LSN) {
+			size, _ := c.sizes.of(m.LSN)
+			c.Hold(restore.Queue, m.LSN, int(max(size, m.Size)), m.Transient)
+			h := c.held(restore.Queue)
+			h.Published, h.restored = h.Published+1, max(h.restored, m.LSN)
+		}
+	}
+	return err
+}
+
+func (c *Contents) inLog(lsn segment.LSN) bool {
+	return c.InLog == nil || c.InLog(segment.Range{From: lsn, To: lsn})
 }
 
 // Restore says what a queue holds as of a record, before the records behind it are applied: until is the last that came to

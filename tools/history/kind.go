@@ -25,6 +25,7 @@ var Kinds = []Kind{
 	{"purge", segment.KindSettle, []segment.SettleReason{segment.SettlePurge}},
 	{"drop", segment.KindSettle, []segment.SettleReason{segment.SettleDrop}},
 	{"dead-letter", segment.KindSettle, []segment.SettleReason{segment.SettleTransfer}},
+	{"restore", segment.KindRestore, nil},
 	{"topology", segment.KindTopology, nil},
 	{"topology-snapshot", segment.KindTopologySnapshot, nil},
 	{"queue-set", segment.KindRouteSet, nil},

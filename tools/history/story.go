@@ -14,6 +14,7 @@ type Happening string
 // What happens to a message. Those from Acked to Transferred are the reasons of settlements.
 const (
 	Published    Happening = "published"     // it came to the queue
+	Restored     Happening = "restored"      // it came to the queue later, or again: by an undo, a backfill or a rescue
 	HandedOut    Happening = "handed-out"    // it may have been handed to a client, from here on
 	Returned     Happening = "return"        // a consumer gave it back, or was gone
 	Acked        Happening = "ack"           // a consumer has acknowledged it
@@ -70,7 +71,7 @@ func NewStory(lsn segment.LSN) *Story { return &Story{lsn: lsn} }
 // Found reports whether the message's record has been applied, and is a publish.
 func (s *Story) Found() bool { return s.found }
 
-// Ended reports whether no queue holds the message any more, so that nothing more can happen to it.
+// Ended reports whether no queue holds the message any more, so that nothing but a restore can happen to it.
 func (s *Story) Ended() bool { return s.found && len(s.holding) == 0 }
 
 // Holding are the queues that hold the message.
@@ -105,6 +106,15 @@ func (s *Story) Apply(r segment.Record, when time.Time, queues []segment.QueueID
 			return err
 		}
 		s.settle(e, r, &settled, t)
+	case segment.KindRestore:
+		restore, err := r.Restore()
+		for m := range restore.Messages.All {
+			if m.LSN == s.lsn && !s.holds(restore.Queue) {
+				s.holding = append(s.holding, restore.Queue)
+				s.tell(e, Restored, restore.Queue)
+			}
+		}
+		return err
 	case segment.KindHorizon:
 		horizon, err := r.Horizon()
 		if err != nil {

@@ -35,7 +35,7 @@ func (c *Contents) Keep(s *Survivors) {
 			if lsn > s.span.Last {
 				break
 			}
-			if _, ok := s.holds[entry{id, lsn}]; !ok {
+			if _, ok := s.holds[entry{id, lsn}]; !ok && (lsn > h.restored || !c.inLog(lsn)) { // a restored message need not name its queue
 				gone = append(gone, lsn)
 			}
 		}

@@ -18,6 +18,7 @@ import (
 // Topology is what existed at a place of the log, and what its queues were called that are no more. Make it with
 // NewTopology. One goroutine uses it.
 type Topology struct {
+	restored  segment.LSN
 	hosts     map[uint32]*vhost // that exist
 	hostNames map[uint32]string // of all that were seen
 	queues    map[segment.QueueID]*Queue
@@ -144,6 +145,11 @@ func (t *Topology) change(f *fields, lsn segment.LSN) error {
 		t.deleteHost(f.text("name"))
 	case "vhost_limits.set", "user.put", "user.delete", "user_limits.set", "permission.set", "permission.clear",
 		"topic_permission.set", "topic_permission.clear", "topic_permissions.clear", "parameter.set", "parameter.clear", "queue.pause", "queue.resume", "queue.purge":
+	case "queue.restore":
+		t.restored = max(t.restored, lsn)
+		if lsn == 0 {
+			t.restored = max(t.restored, segment.LSN(f.number("record")))
+		}
 	case "broker.start":
 		t.started = t.at
 	case "consumer.start":
@@ -250,6 +256,9 @@ func (t *Topology) has(id segment.QueueID) bool {
 
 // Consumer finds a consumer by the number of the record that told of it; nil if the log has not.
 func (t *Topology) Consumer(lsn segment.LSN) *Consumer { return t.consumers[lsn] }
+
+// Restored is the record of the last restore that the log tells of, 0 if there is none. The messages follow it, in the same batch.
+func (t *Topology) Restored() segment.LSN { return t.restored }
 
 // Started is the last start of the broker that the log tells of.
 func (t *Topology) Started() Moment { return t.started }

@@ -16,12 +16,13 @@ import (
 // Commands are those of all nouns.
 func Commands() []*cobra.Command {
 	all := []*cobra.Command{
-		statusCommand(), topCommand(), attentionCommand(), healthCommand(),
+		statusCommand(), topCommand(), attentionCommand(), healthCommand(), undoCommand(), rescueCommand(),
 		noun("queue", "queues: list, look into, declare, delete, purge, move messages", queueCommands()...),
 		noun("exchange", "exchanges: list, declare, delete", exchangeCommands()...),
 		noun("binding", "bindings: list, add, delete", bindingCommands()...),
 		noun("connection", "connections: list, close", connectionCommands()...),
 		noun("consumer", "consumers: list", lister("ls", "list consumers", "consumers", consumerTable...)),
+		noun("mqtt", "MQTT: list sessions, subscriptions, retained messages", mqttCommands()...),
 		noun("user", "users: list, add, delete, change password or tags", userCommands()...),
 		noun("permission", "permissions: list, set, clear", permissionCommands()...),
 		noun("vhost", "virtual hosts: list, add, delete", vhostCommands()...),

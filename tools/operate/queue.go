@@ -129,7 +129,7 @@ func queueDeclare() *cobra.Command {
 	}
 	vhost := vhostFlag(c)
 	given := c.Flags().StringArray("argument", nil, "`KEY=VALUE`, as clients give them; may be repeated")
-	kind := c.Flags().String("type", "", "classic or quorum")
+	kind := c.Flags().String("type", "", "classic, quorum or stream")
 	transient := c.Flags().Bool("transient", false, "gone when the broker restarts")
 	autoDelete := c.Flags().Bool("auto-delete", false, "deleted with its last consumer")
 	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
@@ -155,7 +155,7 @@ func queueDelete() *cobra.Command {
 }
 
 func queuePurge() *cobra.Command {
-	c := &cobra.Command{Use: "purge NAME", Short: "remove all messages that are ready; 'millrace log' can bring them back", Args: command.Args("NAME")}
+	c := &cobra.Command{Use: "purge NAME", Short: "remove all messages that are ready; 'millrace undo' brings them back", Args: command.Args("NAME")}
 	vhost := vhostFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		var q object

@@ -1,6 +1,8 @@
 package packaging_test
 
 import (
+	"errors"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -47,9 +49,27 @@ func TestGoInstallOfTheModulePathGivesABroker(t *testing.T) {
 		}
 		return err == nil
 	})
+	t.Run("its threads have more timer slack", func(t *testing.T) { wantRelaxedTimers(t, broker.Process.Pid) })
 	_ = broker.Process.Signal(syscall.SIGTERM)
 	if err := broker.Wait(); err != nil {
 		t.Errorf("the broker ends with %v", err)
+	}
+}
+
+// wantRelaxedTimers needs a broker that is built without cgo, which those of the race detector are not.
+func wantRelaxedTimers(t *testing.T, pid int) {
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, thread := range threads {
+		slack, err := os.ReadFile("/proc/" + thread.Name() + "/timerslack_ns")
+		if errors.Is(err, os.ErrPermission) {
+			t.Skip("only root may look")
+		}
+		if err != nil || string(slack) == "50000\n" {
+			t.Errorf("thread %s: %q ns, %v", thread.Name(), slack, err)
+		}
 	}
 }
 

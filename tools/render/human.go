@@ -43,6 +43,12 @@ func (r *Renderer) human(e *Entry) {
 		err = r.humanPublish(e)
 	case segment.KindSettle:
 		err = r.humanSettle(e)
+	case segment.KindRestore:
+		var restore segment.Restore
+		if restore, err = e.Record.Restore(); err == nil {
+			span := restore.Messages.Span()
+			r.printf("  %s: %d of the records %d to %d\n", safe(r.queueName(restore.Queue)), restore.Messages.Len(), span.From, span.To)
+		}
 	case segment.KindHorizon:
 		var h segment.Horizon
 		if h, err = e.Record.Horizon(); err == nil && h.LSN == math.MaxUint64 {
@@ -90,6 +96,7 @@ func (r *Renderer) humanPublish(e *Entry) error {
 	if err != nil {
 		return err
 	}
+	showNative(properties, e.Record.Flags())
 	r.route(e, &p)
 	r.print("\n")
 	for _, property := range properties {

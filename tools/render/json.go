@@ -250,6 +250,15 @@ func (r *Renderer) fields(o *object, e *Entry) error {
 		if s.Successor != 0 {
 			o.number("successor", uint64(s.Successor))
 		}
+	case segment.KindRestore:
+		restore, err := record.Restore()
+		if err != nil {
+			return err
+		}
+		r.queueFields(o, restore.Queue)
+		o.number("messages", uint64(restore.Messages.Len()))
+		o.number("from", uint64(restore.Messages.Span().From))
+		o.number("to", uint64(restore.Messages.Span().To))
 	case segment.KindHorizon:
 		h, err := record.Horizon()
 		if err != nil {
@@ -312,6 +321,7 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 	if err != nil {
 		return err
 	}
+	showNative(properties, e.Record.Flags())
 	exchange, key := amqp.Keys(p.Keys).Split()
 	o.text("exchange", string(exchange))
 	o.text("routing_key", string(key))
@@ -321,6 +331,9 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 	}
 	if e.Record.Flags()&segment.FlagDeadLettered != 0 {
 		o.flag("dead_lettered")
+	}
+	if e.Record.Flags()&segment.FlagUnroutable != 0 {
+		o.flag("unroutable")
 	}
 	o.nested("properties", func() {
 		for _, p := range properties {
@@ -353,6 +366,7 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 func decodeChange(payload []byte) (amqp.Table, error) {
 	change, err := amqp.RawTable(payload).Decode()
 	if err == nil {
+		delete(change, "removed") // packed numbers, for an undo
 		if _, secret := change["password_hash"]; secret {
 			change["password_hash"] = "hidden"
 		}

@@ -23,15 +23,16 @@ type Filter struct {
 	bounds
 	names Names
 
-	kinds    []history.Kind // none is all
-	vhosts   []string
-	queues   map[string]bool
-	exchange []string
-	keys     *keyMatcher
-	headers  []headerTest
-	body     []byte
-	bodyLike *regexp.Regexp
-	where    *expression
+	kinds      []history.Kind // none is all
+	vhosts     []string
+	queues     map[string]bool
+	exchange   []string
+	keys       *keyMatcher
+	headers    []headerTest
+	body       []byte
+	bodyLike   *regexp.Regexp
+	where      *expression
+	unroutable bool
 
 	messages bool // a test that only a message can pass
 	limit    uint64
@@ -46,7 +47,7 @@ type Filter struct {
 // Compile makes a Filter of what the flags say. now is when --since counts from. The names are asked while records
 // are matched, and may become more meanwhile. An error names the flag and says what is wrong with it.
 func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
-	f := &Filter{names: names, vhosts: s.VHosts, exchange: s.Exchange, limit: s.Limit, patience: patience}
+	f := &Filter{names: names, vhosts: s.VHosts, exchange: s.Exchange, unroutable: s.Unroutable, limit: s.Limit, patience: patience}
 	var err error
 	if f.bounds, err = s.bounds(now); err != nil {
 		return nil, err
@@ -124,6 +125,7 @@ func (f *Filter) Match(r segment.Record, when time.Time, queues []segment.QueueI
 	switch {
 	case f.Done() || f.messages && kind != segment.KindPublish || !f.ofKind(r),
 		lsn < f.from || f.Past(lsn, when) || when.Before(f.fromTime),
+		f.unroutable && r.Flags()&segment.FlagUnroutable == 0,
 		len(f.vhosts) > 0 && !f.ofVHost(r),
 		f.queues != nil && !f.ofQueue(r, queues):
 		return false
@@ -179,6 +181,9 @@ func (f *Filter) ofQueue(r segment.Record, queues []segment.QueueID) bool {
 	case segment.KindSettle:
 		s, err := r.Settle()
 		return err == nil && f.isQueue(s.Queue)
+	case segment.KindRestore:
+		restore, err := r.Restore()
+		return err == nil && f.isQueue(restore.Queue)
 	case segment.KindHorizon:
 		h, err := r.Horizon()
 		return err == nil && f.isQueue(h.Queue)

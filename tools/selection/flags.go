@@ -26,6 +26,8 @@ type Selection struct {
 	BodyLike string   // a regular expression
 	Where    string   // an expression
 	Limit    uint64   // 0 is none
+
+	Unroutable bool // only messages that no binding matched
 }
 
 // Flags registers the flags of a selection and returns where their values will be.
@@ -43,6 +45,7 @@ func Flags(flags *pflag.FlagSet) *Selection {
 	flags.StringVar(&s.Body, "body", "", "select messages whose body contains this `text`; compressed bodies are not unpacked")
 	flags.StringVar(&s.BodyLike, "body-regexp", "", "select messages whose body matches this regular `expression` (Go syntax)")
 	flags.StringVar(&s.Where, "where", "", "select records for which this `expression` is true, such as size > 1000 && headers[\"tenant\"] == \"acme\"")
+	flags.BoolVar(&s.Unroutable, "unroutable", false, "select messages that no binding matched when they were published")
 	flags.Uint64Var(&s.Limit, "limit", 0, "stop after this `many` records")
 	return s
 }

@@ -73,6 +73,23 @@ var translations = []translation{
 	{"mqtt.allow_anonymous", "mqtt-no-anonymous", oneOf(map[string]string{"true": "false", "false": "true"})},
 	{"mqtt.ssl_cert_login", "mqtt-cert-login", nil},
 	{"mqtt.max_session_expiry_interval_seconds", "mqtt-session-expiry", orForever},
+	{"mqtt.exchange", "mqtt-exchange", nil},
+	{"anonymous_login_user", "mqtt-anonymous-user", nil},
+	{"anonymous_login_pass", "mqtt-anonymous-pass", notEncrypted},
+	{"mqtt.ignore_colons_in_username", "mqtt-plain-user-names", nil},
+	{"mqtt.ssl_cert_client_id_from", "mqtt-cert-client-id", nil},
+	{"mqtt.disconnect_on_unauthorized", "mqtt-unauthorized", oneOf(map[string]string{"auto": "auto", "true": "close", "false": "drop"})},
+	{"mqtt.prefetch", "mqtt-prefetch", nil},
+	{"mqtt.receive_maximum", "mqtt-receive-maximum", nil},
+	{"mqtt.topic_alias_maximum", "mqtt-topic-aliases", nil},
+	{"mqtt.max_retained", "mqtt-max-retained", nil},
+	{"mqtt.max_keep_alive", "mqtt-max-keep-alive", in("s")},
+	{"mqtt.login_timeout", "mqtt-login-timeout", in("ms")},
+	{"mqtt.sys_interval", "mqtt-sys-interval", in("s")},
+	{"mqtt.response_topic_prefix", "mqtt-response-prefix", nil},
+	{"web_mqtt.ssl.port", "mqtt-wss", httpPort("web_mqtt.ssl")},
+	{"web_mqtt.ssl.ip", "mqtt-wss", httpPort("web_mqtt.ssl")},
+	{"web_mqtt.allow_origins.*", "mqtt-ws-origins", origins},
 	{"auth_backends.*", "auth", authorities},
 	{"auth_http.user_path", "auth-http-user", nil},
 	{"auth_http.vhost_path", "auth-http-vhost", nil},
@@ -211,6 +228,15 @@ func orForever(l line, f file) (string, error) {
 	return in("s")(l, f)
 }
 
+// origins makes one list of the pages that may use MQTT.
+func origins(_ line, f file) (string, error) {
+	var all []string
+	for _, l := range f.withKeys("web_mqtt.allow_origins.*") {
+		all = append(all, l.value)
+	}
+	return strings.Join(all, ","), nil
+}
+
 // share refuses what would mean the contrary here: RabbitMQ blocks all publishers with 0.
 func share(l line, _ file) (string, error) {
 	if n, err := strconv.ParseFloat(l.value, 64); err != nil || n <= 0 || n > 1 {
@@ -283,7 +309,7 @@ func sameAs(key string) func(line, file) (string, error) {
 	}
 }
 
-var standardPorts = map[string]string{"management.tcp": "15672", "management.ssl": "15671", "prometheus.tcp": "15692", "web_mqtt.tcp": "15675"}
+var standardPorts = map[string]string{"management.tcp": "15672", "management.ssl": "15671", "prometheus.tcp": "15692", "web_mqtt.tcp": "15675", "web_mqtt.ssl": "15676"}
 
 // httpPort makes an address of a port and an IP address.
 func httpPort(listener string) func(line, file) (string, error) {

@@ -46,7 +46,7 @@ var ignored = []unused{
 	{[]string{"ssl_options.*", "ssl_allow_poodle_attack"}, "TLS has versions 1.2 and 1.3, with the ciphers that Go takes for safe"},
 	{[]string{"ssl_cert_login_san_*"}, "the first alternative name of a certificate counts"},
 	{[]string{"auth_mechanisms.*"}, "PLAIN and AMQPLAIN are always offered, and EXTERNAL to clients with a certificate"},
-	{[]string{"auth_*", "anonymous_login_*", "password_hashing_module", "credential_validator.*"}, "Millrace has no such way to log in"},
+	{[]string{"auth_*", "password_hashing_module", "credential_validator.*"}, "Millrace has no such way to log in"},
 	{[]string{"management.ssl.*", "management.listener.*"}, "write management.tcp.port or management.ssl.port"},
 	{[]string{"management.*", "management_agent.*", "collect_statistics*", "prometheus.*"}, "the management API has no such setting"},
 	{[]string{"log.*"}, "the log goes to standard error, with one level for all"},
