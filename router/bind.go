@@ -29,8 +29,11 @@ func (r *Router[Q]) Bind(b Binding) (added bool, err error) {
 	if old := x.bindings[id]; old != nil { // to a queue or exchange of the same name, which was unlinked
 		r.removeBinding(old, &removal[Q]{})
 	}
-	made := &binding[Q]{declared: b, identity: id, source: x, destination: destination}
-	x.bindings[id] = made
+	if id.arguments != r.lastArguments {
+		r.lastArguments = id.arguments
+	}
+	made := &binding[Q]{declared: b, arguments: r.lastArguments, source: x, destination: destination}
+	x.bindings[made.identity()] = made
 	destination.attach(made)
 	x.matcher.add(made)
 	x.live++

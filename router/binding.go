@@ -75,7 +75,7 @@ type vertex[Q comparable] struct {
 }
 
 func (v *vertex[Q]) attach(b *binding[Q]) {
-	b.incomingPos = len(v.incoming)
+	b.incomingPos = int32(len(v.incoming))
 	v.incoming = append(v.incoming, b)
 	if b.source.heedsUnlinked() {
 		v.heeded++
@@ -97,13 +97,17 @@ func (v *vertex[Q]) detach(b *binding[Q]) {
 // binding is a binding at work.
 type binding[Q comparable] struct {
 	declared    Binding
-	identity    identity
+	arguments   string // those of declared in canonical form
 	source      *exchange[Q]
 	destination *vertex[Q]
-	incomingPos int // in destination.incoming
-	bucketPos   int // in the bucket its matcher put it into
+	incomingPos int32 // in destination.incoming
+	bucketPos   int32 // in the bucket its matcher put it into
 	// waiting for another one to the same destination to go: see consistentMatcher. Snapshots read it without a lock.
 	waiting atomic.Bool
+}
+
+func (b *binding[Q]) identity() identity {
+	return identity{b.declared.DestinationKind, b.declared.Destination, b.declared.Key, b.arguments}
 }
 
 // bucket is bindings that match together. targets[i] is the target of bindings[i], kept beside it
@@ -116,7 +120,7 @@ type bucket[Q comparable] struct {
 func (k *bucket[Q]) empty() bool { return len(k.bindings) == 0 }
 
 func (k *bucket[Q]) add(b *binding[Q]) {
-	b.bucketPos = len(k.bindings)
+	b.bucketPos = int32(len(k.bindings))
 	k.bindings = append(k.bindings, b)
 	k.targets = append(k.targets, b.destination.self)
 }
@@ -137,14 +141,14 @@ func (k *bucket[Q]) remove(b *binding[Q]) {
 func (b *binding[Q]) compare(other *binding[Q]) int {
 	byDestination := cmp.Or(
 		cmp.Compare(b.declared.Source, other.declared.Source),
-		cmp.Compare(b.identity.kind, other.identity.kind),
-		cmp.Compare(b.identity.destination, other.identity.destination),
+		cmp.Compare(b.declared.DestinationKind, other.declared.DestinationKind),
+		cmp.Compare(b.declared.Destination, other.declared.Destination),
 	)
 	switch {
 	case byDestination != 0:
 		return byDestination
 	case b.waiting.Load() == other.waiting.Load():
-		return b.identity.compare(other.identity)
+		return b.identity().compare(other.identity())
 	case b.waiting.Load():
 		return 1
 	}

@@ -173,7 +173,7 @@ func (e *explainer[Q]) alone(x *exchange[Q], b *binding[Q]) bool {
 	if err != nil {
 		return false
 	}
-	m.add(&binding[Q]{declared: b.declared, identity: b.identity, source: x, destination: b.destination})
+	m.add(&binding[Q]{declared: b.declared, arguments: b.arguments, source: x, destination: b.destination})
 	var s Scratch[Q]
 	s.begin(nil, e.message, ids.limit)
 	m.match(&s)

@@ -81,7 +81,7 @@ func (m *headersMatcher[Q]) add(b *binding[Q]) {
 }
 
 func (m *headersMatcher[Q]) remove(b *binding[Q]) {
-	position, last := b.bucketPos, len(m.rules)-1
+	position, last := int(b.bucketPos), len(m.rules)-1
 	m.index.remove(m.rules[position])
 	m.rules[position] = m.rules[last] // as the bucket moves the binding
 	m.rules[position].position = position

@@ -35,7 +35,7 @@ func (m *removal[Q]) report(asked int) Removed {
 // itself. A source that is being deleted already is off the map, and left to whoever deletes it.
 func (r *Router[Q]) removeBinding(b *binding[Q], out *removal[Q]) {
 	x := b.source
-	delete(x.bindings, b.identity)
+	delete(x.bindings, b.identity())
 	b.destination.detach(b)
 	r.listed.bindings.Delete(b)
 	x.matcher.remove(b)

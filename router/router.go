@@ -17,6 +17,9 @@ type Router[Q comparable] struct {
 	// them in an array. Invariant: every id in use is below ids.limit.
 	ids *idPool
 
+	// lastArguments are those of the binding that was made last, in canonical form. The next one shares them if it has the same.
+	lastArguments string
+
 	generation atomic.Uint64 // written under the owner's write lock, read without
 }
 

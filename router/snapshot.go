@@ -87,8 +87,8 @@ func (s *Snapshot[Q]) Bindings() iter.Seq[Binding] {
 
 // besides reports whether two bindings have both ends in common.
 func (b *binding[Q]) besides(other *binding[Q]) bool {
-	return b.declared.Source == other.declared.Source && b.identity.kind == other.identity.kind &&
-		b.identity.destination == other.identity.destination
+	return b.declared.Source == other.declared.Source && b.declared.DestinationKind == other.declared.DestinationKind &&
+		b.declared.Destination == other.declared.Destination
 }
 
 // place orders bindings by what never changes of them: source, kind, destination, key, arguments.
@@ -96,5 +96,5 @@ func (b *binding[Q]) place(other *binding[Q]) int {
 	if c := cmp.Compare(b.declared.Source, other.declared.Source); c != 0 {
 		return c
 	}
-	return b.identity.compare(other.identity)
+	return b.identity().compare(other.identity())
 }

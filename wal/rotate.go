@@ -95,6 +95,7 @@ func (l *Log) writeSnapshotLocked(vital bool) error {
 		l.mu.snapshotBytes += int64(part.Len())
 	}
 	l.mu.active.snapshotEnd, l.mu.snapshotAt = l.Last(), l.Written()
+	l.mu.unwrittenSnapshot, l.mu.prewritten = nil, nil // their memory is not the log's to keep
 	return nil
 }
 

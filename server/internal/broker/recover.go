@@ -127,10 +127,11 @@ func unreadable(files []string) string {
 }
 
 func (b *Broker) recoverFrom(from segment.LSN) error {
-	b.recovery.Replayed, b.Replayed = 0, nil
+	b.recovery.Replayed, b.Replayed, b.Entries = 0, nil, 0
 	if err := b.loadTopology(); err != nil {
 		return err
 	}
+	loaded := b.Entries
 	if err := b.replay(from); err != nil {
 		return err
 	}
@@ -144,6 +145,9 @@ func (b *Broker) recoverFrom(from segment.LSN) error {
 				return fmt.Errorf("queue %q: %w", q.Name, err)
 			}
 		}
+	}
+	if loaded > 0 && b.Entries == loaded {
+		b.Checkpoints.TopologyIsStored()
 	}
 	return nil
 }

@@ -6,9 +6,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"weak"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -228,6 +230,59 @@ func TestUnchangedTopologyIsNotEncodedAgain(t *testing.T) {
 	}
 	if kept, anew := length(false), length(true); kept > 2*anew+(16<<10) {
 		t.Errorf("%d bytes after 2,000 deletions, %d made anew", kept, anew)
+	}
+}
+
+// hugeTopology declares so much that a topology snapshot has more bytes than it returns.
+func (c *client) hugeTopology() (bytes uint64) {
+	const queues, each = 100, 50 << 10
+	for i := range queues {
+		c.queue(topology.QueueDeclaration{Name: fmt.Sprint("huge-", i), Durable: true, Arguments: amqp.Table{"note": strings.Repeat("x", each)}})
+	}
+	return queues * each
+}
+
+func TestHugeTopologySnapshotIsLeftToTheGarbageCollector(t *testing.T) {
+	f := openWith(t, broker.Config{SegmentSize: 16 << 20}) // no other segment is due, whose snapshot the log would hold
+	f.client().hugeTopology()
+	f.restart()
+	first := f.broker.Restate(false)[0]
+	size, kept := first.Len(), weak.Make(first)
+	first = nil
+	if runtime.GC(); kept.Value() != nil {
+		t.Error("the snapshot stays in memory")
+	}
+	f.client().durable("later")
+	if again := f.broker.Restate(false)[0]; again.Len() <= size {
+		t.Errorf("%d bytes with a queue more, %d before", again.Len(), size)
+	}
+}
+
+func TestStartDoesNotStoreAnUnchangedTopologyAgain(t *testing.T) {
+	f := openWith(t, broker.Config{SegmentSize: 16 << 20})
+	size := f.client().hugeTopology()
+	storesTopology := func() bool {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		if err := f.broker.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		runtime.ReadMemStats(&after)
+		return after.TotalAlloc-before.TotalAlloc > size
+	}
+	f.restart()
+	if storesTopology() {
+		t.Error("an unchanged topology is stored again")
+	}
+	f.client().durable("in the log alone")
+	f.crash()
+	if !storesTopology() {
+		t.Error("what was replayed is not stored")
+	}
+	f.restart()
+	f.client().durable("behind the start")
+	if f.restart(); !f.client().exists("in the log alone") || !f.client().exists("behind the start") {
+		t.Error("a queue is gone")
 	}
 }
 

@@ -254,14 +254,16 @@ func (c *Checkpointer) Found(key index.ObjectKey) {
 	c.SnapshotChunks = max(c.SnapshotChunks, key.ID+1)
 }
 
-// copyTopology takes the mark. If the topology has changed since the last checkpoint, it stores it as of the mark.
-func (c *Checkpointer) copyTopology(ck *index.Checkpoint) segment.LSN {
-	// Every record up to the mark is applied, or will be when its state lock, which is held by now, is released. The queues of a
-	// virtual host that is being deleted are dropped before this lock is released.
-	c.data.cfg.Deleting.Lock()
-	v, mark := c.data.View()
-	c.data.cfg.Deleting.Unlock()
-	changed := v.Generation != c.access
+// TopologyIsStored says that a start has found the topology in the index, and no change of it in the log behind. The next checkpoint need
+// not store it again.
+func (c *Checkpointer) TopologyIsStored() {
+	v, _ := c.data.View()
+	c.noteTopology(&v)
+}
+
+// noteTopology takes a view for the one that is stored, and reports whether the last one was another.
+func (c *Checkpointer) noteTopology(v *state.View) (changed bool) {
+	changed = v.Generation != c.access
 	c.access = v.Generation
 	for _, h := range v.Hosts {
 		if c.generations[h.ID] != h.Generation {
@@ -269,7 +271,17 @@ func (c *Checkpointer) copyTopology(ck *index.Checkpoint) segment.LSN {
 			changed = true
 		}
 	}
-	if !changed {
+	return changed
+}
+
+// copyTopology takes the mark. If the topology has changed since the last checkpoint, it stores it as of the mark.
+func (c *Checkpointer) copyTopology(ck *index.Checkpoint) segment.LSN {
+	// Every record up to the mark is applied, or will be when its state lock, which is held by now, is released. The queues of a
+	// virtual host that is being deleted are dropped before this lock is released.
+	c.data.cfg.Deleting.Lock()
+	v, mark := c.data.View()
+	c.data.cfg.Deleting.Unlock()
+	if !c.noteTopology(&v) {
 		return mark
 	}
 	var chunks uint64

@@ -29,6 +29,7 @@ type Agenda struct {
 	shedding []*Queue    // streams: see shed.go
 
 	totals ByType // of all queues, deleted ones too
+	rules  *Rules // that were set last: see share
 
 	turn   int    // so many messages may still be given up in this turn
 	others bool   // scheduled queues wait behind the one that delivers

@@ -129,7 +129,7 @@ func (q *Queue) shorten() bool {
 }
 
 func (q *Queue) beyondLimits() bool {
-	r := &q.rules
+	r := q.rules
 	return q.lanes.ready() > 0 &&
 		(r.MaxLength >= 0 && int64(q.lanes.ready()) > r.MaxLength || r.MaxBytes >= 0 && q.lanes.readyBytes() > r.MaxBytes)
 }
@@ -137,7 +137,7 @@ func (q *Queue) beyondLimits() bool {
 // Admits reports whether the queue takes so many more messages and bytes: one that rejects has limits that nothing may go
 // beyond (LEN-03).
 func (q *Queue) Admits(messages int, bytes int64) bool {
-	r := &q.rules
+	r := q.rules
 	return !r.Rejects || (r.MaxLength < 0 || int64(q.lanes.ready()+messages) <= r.MaxLength) &&
 		(r.MaxBytes < 0 || q.lanes.readyBytes()+bytes <= r.MaxBytes)
 }
@@ -145,7 +145,7 @@ func (q *Queue) Admits(messages int, bytes int64) bool {
 // SetRules changes what the queue does with its messages. now is in milliseconds.
 func (q *Queue) SetRules(r Rules, now int64) {
 	before := q.rules.TTL
-	q.rules = r
+	q.rules = q.agenda.share(r)
 	if q.ruled && r.TTL != before {
 		q.retime(r.TTL < 0 || before >= 0 && r.TTL > before)
 	}
@@ -165,7 +165,7 @@ func (q *Queue) SetRules(r Rules, now int64) {
 func (q *Queue) Rejects() bool { return q.rejects.Load() }
 
 // Rules are what the queue does with its messages.
-func (q *Queue) Rules() Rules { return q.rules }
+func (q *Queue) Rules() Rules { return *q.rules }
 
 // Use says that the queue was declared again or asked for a message (TTL-06).
 func (q *Queue) Use(now int64) {

@@ -94,7 +94,7 @@ type Queue struct {
 	journal journal
 	horizon horizon
 
-	rules    Rules
+	rules    *Rules      // never changed: queues share them
 	ruled    bool        // SetRules was called
 	retiming *retiming   // nil: all deadlines are those of the rules
 	untimed  atomic.Bool // retiming is not nil, for who writes a topology snapshot without the state lock
@@ -120,7 +120,7 @@ type Queue struct {
 // do not survive a restart need no horizon and no journal: nobody will ask the log about them. After a
 // recovery, Recovered must follow.
 func New(d Declaration, entries *index.Queue, agenda *Agenda) *Queue {
-	q := &Queue{Declaration: d, agenda: agenda, rules: NoRules, replicated: d.Quorum || d.Stream}
+	q := &Queue{Declaration: d, agenda: agenda, rules: &NoRules, replicated: d.Quorum || d.Stream}
 	if d.Stream {
 		q.stream = &stream{}
 		q.stream.state.Store(&StreamState{})

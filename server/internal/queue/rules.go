@@ -61,6 +61,14 @@ const (
 // NoRules is a queue that keeps every message until somebody takes it.
 var NoRules = Rules{TTL: -1, MaxLength: -1, MaxBytes: -1, DeliveryLimit: -1}
 
+// share returns rules for a queue to keep. Where there are very many queues, most have the rules of the one before.
+func (a *Agenda) share(r Rules) *Rules {
+	if a.rules == nil || *a.rules != r {
+		a.rules = new(r)
+	}
+	return a.rules
+}
+
 func (r *Rules) limited() bool { return !r.Rejects && (r.MaxLength >= 0 || r.MaxBytes >= 0) }
 
 // String returns the purpose as the log names it; ParsePurpose reads it.

@@ -8,7 +8,7 @@ import "github.com/millrace-mq/millrace/segment"
 
 // examine has the oldest messages looked at if they may have to go.
 func (q *Queue) examine(now int64) {
-	s, r, entries := q.stream, &q.rules, q.lanes.base.Queue
+	s, r, entries := q.stream, q.rules, q.lanes.base.Queue
 	if s.shedding || entries.LiveBytes() < r.SegmentBytes {
 		return
 	}
@@ -39,7 +39,7 @@ type Shed struct {
 
 // OldestSegment returns the segment that goes next; false if none does.
 func (q *Queue) OldestSegment() (shed Shed, ok bool) {
-	entries, r := q.lanes.base.Queue, &q.rules
+	entries, r := q.lanes.base.Queue, q.rules
 	shed.MaxAge = r.MaxAge
 	shed.Over = r.MaxBytes >= 0 && entries.LiveBytes() > r.MaxBytes
 	if q.deleted || !shed.Over && r.MaxAge <= 0 {

@@ -38,6 +38,9 @@ func (h *Host) Apply(c *Change, lsn segment.LSN, at int64) error {
 		h.applyStream(c)
 		return nil
 	case Bind:
+		if q, ok := r.Queue(c.Binding.Destination); ok {
+			c.Binding.Destination = q.Name // the same text, kept once
+		}
 		_, err := r.Bind(c.Binding)
 		return err
 	case Unbind:

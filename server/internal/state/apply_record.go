@@ -35,6 +35,7 @@ func (s *State) Apply(r segment.Record, queues []segment.QueueID) error {
 
 // ApplyEntry makes a change of the topology or of access, at the time of its record.
 func (s *State) ApplyEntry(payload []byte, lsn segment.LSN, at int64) error {
+	s.Entries++
 	t, op, err := s.records.decode(payload)
 	if err != nil {
 		return err

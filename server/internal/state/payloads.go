@@ -17,7 +17,7 @@ const payloadShare = 32
 
 // Payloads calls yield with the payloads of the records that state the whole topology of a view: entries, each a
 // change behind its length as u32. A payload holds until the next.
-func (v *view) Payloads(yield func(payload []byte)) {
+func (v *View) Payloads(yield func(payload []byte)) {
 	chunk, total := make([]byte, 0, payloadBytes+payloadBytes/4), 0
 	end := func() {
 		if len(chunk) >= max(payloadBytes, total/payloadShare) {

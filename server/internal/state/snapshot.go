@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"weak"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -18,9 +19,10 @@ import (
 // It is guarded by the append lock. Whoever changes the topology, users, or a queue's horizon says so here, under
 // that lock.
 type Snapshot struct {
-	batch   *segment.Batch // nil = it is to be made
-	making  bool           // somebody does; until then the batch is his
-	entries []byte         // of what has changed since
+	batch   weak.Pointer[segment.Batch] // to nothing = it is to be made
+	pinned  *segment.Batch              // the same, unless it is huge
+	size    int                         // of the batch, in bytes; 0 while somebody makes it, whose it is until then
+	entries []byte                      // of what has changed since
 	moved   map[segment.QueueID]movedHorizon
 	streams map[*queue.Queue]uint32 // those of which something has changed, with their virtual hosts
 
@@ -39,21 +41,51 @@ const (
 	longSnapshot = 256 << 10 // bytes: so much is made and written while appends wait
 	longTopology = 2000      // exchanges, queues and bindings that make about so many bytes
 	mostSince    = 1 << 20   // bytes that have changed since
+	// A huge snapshot is needed again only after many segments, and is left to the garbage collector meanwhile. Messages make next to no
+	// garbage, so it lasts while segments follow fast.
+	hugeSnapshot = 4 << 20 // bytes
 )
 
 // TopologySnapshot returns the records that a segment of the log begins with, so that older ones may go. The log calls it with
 // its append lock held, under which they hold.
 func (s *State) TopologySnapshot() []*segment.Batch {
 	r := &s.Snapshot
-	if r.batch == nil || r.making {
-		*r = Snapshot{batch: new(segment.Batch)}
+	batch := r.kept()
+	if batch == nil {
+		batch = r.begin()
 		v := s.viewLocked()
-		v.appendTo(r.batch, s.cfg.Now())
+		v.appendTo(batch, s.cfg.Now())
+		r.made(batch)
 	}
-	return []*segment.Batch{r.batch, r.changes(s.cfg.Now())}
+	return []*segment.Batch{batch, r.changes(s.cfg.Now())}
 }
 
-func (v *view) appendTo(batch *segment.Batch, now int64) {
+// kept returns the batch, nil unless it is there and complete.
+func (r *Snapshot) kept() *segment.Batch {
+	if r.size == 0 {
+		return nil
+	}
+	return r.batch.Value()
+}
+
+// begin returns a new batch to be filled. Changes are noted from now on.
+func (r *Snapshot) begin() *segment.Batch {
+	batch := new(segment.Batch)
+	*r = Snapshot{batch: weak.Make(batch)}
+	return batch
+}
+
+// made says that a batch is complete. It may have been given up meanwhile.
+func (r *Snapshot) made(batch *segment.Batch) {
+	if r.batch.Value() != batch {
+		return
+	}
+	if r.size = batch.Len(); r.size <= hugeSnapshot {
+		r.pinned = batch
+	}
+}
+
+func (v *View) appendTo(batch *segment.Batch, now int64) {
 	v.Payloads(func(payload []byte) {
 		batch.Reserve(len(payload))
 		batch.Append(segment.KindTopologySnapshot, 0, 0, now, payload)
@@ -62,8 +94,8 @@ func (v *view) appendTo(batch *segment.Batch, now int64) {
 
 // SnapshotIsLong reports whether TopologySnapshot would take long. The append lock is held.
 func (s *State) SnapshotIsLong() bool {
-	if r := &s.Snapshot; r.batch != nil && !r.making {
-		return r.batch.Len() > longSnapshot
+	if size := s.Snapshot.size; size > 0 {
+		return size > longSnapshot
 	}
 	n := 0
 	for _, h := range s.Hosts() {
@@ -75,26 +107,21 @@ func (s *State) SnapshotIsLong() bool {
 // SnapshotAhead makes what TopologySnapshot returns first, unless there is one still, and returns the way to what has changed since.
 func (s *State) SnapshotAhead() (*segment.Batch, func() (*segment.Batch, bool)) {
 	r := &s.Snapshot
-	batch, v := new(segment.Batch), view{}
+	var batch *segment.Batch
+	var v View
 	kept := false
 	s.cfg.Pause(func(segment.LSN) {
-		if kept = r.batch != nil && !r.making; kept {
-			batch = r.batch
-			return
+		batch = r.kept()
+		if kept = batch != nil; !kept {
+			batch, v = r.begin(), s.viewLocked()
 		}
-		v = s.viewLocked()
-		*r = Snapshot{batch: batch, making: true}
 	})
 	if !kept {
 		v.appendTo(batch, s.cfg.Now())
-		s.cfg.Pause(func(segment.LSN) {
-			if r.batch == batch {
-				r.making = false
-			}
-		})
+		s.cfg.Pause(func(segment.LSN) { r.made(batch) })
 	}
 	return batch, func() (*segment.Batch, bool) {
-		if r.batch != batch {
+		if r.batch.Value() != batch {
 			return nil, false
 		}
 		return r.changes(s.cfg.Now()), true
@@ -142,7 +169,7 @@ func (r *Snapshot) Access(c access.Change) {
 }
 
 func (r *Snapshot) entry(encode func(dst []byte) []byte) {
-	if r.batch == nil {
+	if r.batch.Value() == nil {
 		return
 	}
 	r.entries = appendEntry(r.entries, encode)
@@ -151,7 +178,7 @@ func (r *Snapshot) entry(encode func(dst []byte) []byte) {
 
 // Horizon says that the log holds a queue's horizon.
 func (r *Snapshot) Horizon(vhost uint32, id segment.QueueID, at segment.LSN) {
-	if r.batch == nil {
+	if r.batch.Value() == nil {
 		return
 	}
 	if r.moved == nil {
@@ -163,7 +190,7 @@ func (r *Snapshot) Horizon(vhost uint32, id segment.QueueID, at segment.LSN) {
 
 // stream says that the log holds a change of a stream.
 func (r *Snapshot) stream(vhost uint32, q *queue.Queue) {
-	if r.batch == nil {
+	if r.batch.Value() == nil {
 		return
 	}
 	if r.streams == nil {
@@ -180,8 +207,8 @@ func (r *Snapshot) changed() {
 	const horizon = 48
 	r.stale = true
 	most := mostSince
-	if !r.making {
-		most = min(max(least, r.batch.Len()/4), most)
+	if r.size > 0 {
+		most = min(max(least, r.size/4), most)
 	}
 	if len(r.entries)+horizon*len(r.moved) > most {
 		*r = Snapshot{}

@@ -50,6 +50,7 @@ type State struct {
 	Deleted      map[segment.QueueID]struct{}
 	SnapshotLSN  segment.LSN     // a whole topology snapshot: queues with smaller ids that it does not name were deleted
 	Replayed     []access.Change // to be applied together
+	Entries      int             // counts the calls of ApplyEntry
 }
 
 // Config says what is not in the log.

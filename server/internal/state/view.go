@@ -10,10 +10,10 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// view is all that a topology snapshot tells, as it was after some record of the log. It is taken in no time, whatever there is, and
+// View is all that a topology snapshot tells, as it was after some record of the log. It is taken in no time, whatever there is, and
 // read without a lock. What it tells of a queue's horizon and deadlines is that of the moment at which it is read: records
 // behind the view say the same again.
-type view struct {
+type View struct {
 	access     *access.State
 	Generation uint64 // of access; another one tells of a change, as those of hosts do
 	Hosts      []hostView
@@ -28,8 +28,8 @@ type hostView struct {
 }
 
 // viewLocked takes a view. The append lock is held.
-func (s *State) viewLocked() view {
-	v := view{access: s.Control.State(), Generation: s.Control.Generation(), Hosts: make([]hostView, 0, len(s.Hosts()))}
+func (s *State) viewLocked() View {
+	v := View{access: s.Control.State(), Generation: s.Control.Generation(), Hosts: make([]hostView, 0, len(s.Hosts()))}
 	for _, h := range s.Hosts() {
 		v.Hosts = append(v.Hosts, h.viewLocked())
 	}
@@ -60,7 +60,7 @@ func (h *hostView) queues(yield func(*queue.Queue) bool) {
 }
 
 // View takes a view, and returns the number of the last record in it.
-func (s *State) View() (v view, mark segment.LSN) {
+func (s *State) View() (v View, mark segment.LSN) {
 	s.cfg.Pause(func(last segment.LSN) { v, mark = s.viewLocked(), last })
 	return v, mark
 }
