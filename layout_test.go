@@ -78,9 +78,10 @@ var importTable = map[string]struct {
 	"internal/spelling":           {forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/textfile":           {forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/certfile":           {ours: []string{"internal/textfile"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
+	"internal/trim":               {forbidden: []string{"os", "net"}},
 	"internal/smalldisk":          {forbidden: []string{"net"}},
 	"cmd/millrace/settings":       {ours: []string{"internal/textfile", "tools/command", "tools/terminal"}, forbidden: []string{"os", "time", "sync", "context"}},
-	"cmd/millrace":                {ours: []string{"cmd/millrace/settings", "server", "server/control", "tools", "tools/command", "tools/operate", "benchmarks", "wal"}},
+	"cmd/millrace":                {ours: []string{"cmd/millrace/settings", "internal/trim", "server", "server/control", "tools", "tools/command", "tools/operate", "benchmarks", "wal"}},
 }
 
 func TestPackagesImportOnlyWhatStandsBelowThem(t *testing.T) {

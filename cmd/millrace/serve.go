@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/cmd/millrace/output"
+	"github.com/millrace-mq/millrace/internal/trim"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/tools/command"
 )
@@ -79,6 +80,7 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)
 	relaxTimers()
+	trim.Start()
 	s, err := server.Open(cfg)
 	if err != nil {
 		return err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime/debug"
 	"sync"
 	"syscall"
 	"time"
@@ -27,34 +26,7 @@ type resting struct {
 		sync.Mutex
 		byFD map[int32]*conn
 		due  silentConns
-
-		rested int         // connections since the memory was given back
-		trim   *time.Timer // gives it back
 	}
-}
-
-// After a rush of so many connections, what they took to log in is given back to the machine when no more have come for a while. The
-// runtime would keep it for the next rush: as much again as the connections take.
-const (
-	rush      = 1000
-	rushIsOff = 5 * time.Second
-)
-
-// countLocked notes another connection that rests.
-func (r *resting) countLocked() {
-	if r.mu.rested++; r.mu.rested < rush {
-		return
-	}
-	if r.mu.trim == nil {
-		r.mu.trim = time.AfterFunc(rushIsOff, func() {
-			r.mu.Lock()
-			r.mu.rested = 0
-			r.mu.Unlock()
-			debug.FreeOSMemory()
-		})
-		return
-	}
-	r.mu.trim.Reset(rushIsOff)
 }
 
 // restAfter is for how long a client has been silent when its connection rests. To rest and to wake costs some microseconds.
@@ -90,11 +62,6 @@ func (r *resting) close() {
 	}
 	r.file.Close()
 	<-r.done
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.mu.trim != nil {
-		r.mu.trim.Stop()
-	}
 }
 
 // run wakes connections until the descriptor is closed.
@@ -193,7 +160,6 @@ func (c *conn) rest() bool {
 	}
 	c.restingAs = int32(fd) + 1
 	r.mu.byFD[int32(fd)] = c
-	r.countLocked()
 	if c.keepAlive > 0 {
 		c.silentUntil = c.heard + c.keepAlive.Milliseconds()
 		heap.Push(&r.mu.due, c)
