@@ -32,24 +32,22 @@ type conn struct {
 	session *session
 	user    string
 
-	version    mqtt.Version
-	bridge     bool     // never gets its own messages back
-	problems   bool     // the client wants to hear reasons with answers
-	stored     bool     // its session was to outlive it, as of CONNECT
-	monitors   bool     // its user may see the $SYS topics
-	listens    bool     // to them
-	rivalry    *rivalry // nil if it has taken no other connection's place; immutable once it has the session
-	keepAlive  time.Duration
-	heard      int64 // when something last came, in ms
-	origin     uint64
-	largest    uint32                          // packet that the client takes, in bytes; 0 is any
-	named      *names                          // the topic aliases that we have given; nil if the client takes none. Owned by the writer
-	subscribed atomic.Pointer[[]*subscription] // as the session's, for the writer
-	aliases    []string                        // of topics, the client's
-	deferred   []byte                          // publishes that wait until an alarm is over
-	published  *published
-	consumer   *queue.Consumer   // of the session's queue
-	members    []*queue.Consumer // of shared subscriptions
+	version   mqtt.Version
+	bridge    bool     // never gets its own messages back
+	problems  bool     // the client wants to hear reasons with answers
+	stored    bool     // its session was to outlive it, as of CONNECT
+	monitors  bool     // its user may see the $SYS topics
+	listens   bool     // to them
+	rivalry   *rivalry // nil if it has taken no other connection's place; immutable once it has the session
+	keepAlive time.Duration
+	heard     int64    // when something last came, in ms
+	largest   uint32   // packet that the client takes, in bytes; 0 is any
+	named     *names   // the topic aliases that we have given; nil if the client takes none. Owned by the writer
+	aliases   []string // of topics, the client's
+	deferred  []byte   // publishes that wait until an alarm is over
+	published *published
+	consumer  *queue.Consumer   // of the session's queue
+	members   []*queue.Consumer // of shared subscriptions
 
 	// While the connection rests; guarded by resting.
 	restingAs   int32 // its file descriptor plus one; 0 while it does not

@@ -306,10 +306,8 @@ func (c *conn) endFormer(before *session) error {
 	}
 	vh := c.client.VHost()
 	c.server.dropQueue(vh, queueName(before.key.name, storedSuffix))
-	for _, sub := range before.subscriptions {
-		if sub.group != "" {
-			c.server.leaveGroup(vh, sub)
-		}
+	for sub := range before.subscriptions.groups {
+		c.server.leaveGroup(vh, sub)
 	}
 	return nil
 }

@@ -73,18 +73,15 @@ func (s *Server) SessionsIn(h *state.Host) []SessionView {
 // viewLocked tells what the server's lock lets know. Of the subscriptions it has the shared ones.
 func (s *session) viewLocked(now int64) SessionView {
 	v := SessionView{VHost: s.key.vhost, ClientID: s.key.name}
-	var subscriptions []*subscription
-	if s.conn == nil || s.conn == housekeeping {
-		if subscriptions = s.subscriptions; s.expiresAt != never {
-			v.ExpiresIn = time.Duration(max(s.expiresAt-now, 1)) * time.Millisecond
-		}
-	} else if v.Connection = s.conn.facts.Name(); s.conn.subscribed.Load() != nil {
-		subscriptions = *s.conn.subscribed.Load()
+	if s.conn != nil && s.conn != housekeeping {
+		v.Connection = s.conn.facts.Name()
+	} else if s.expiresAt != never {
+		v.ExpiresIn = time.Duration(max(s.expiresAt-now, 1)) * time.Millisecond
 	}
-	for _, sub := range subscriptions {
-		if sub.group != "" {
-			v.add(sub)
-		}
+	s.subscriptions.Lock()
+	defer s.subscriptions.Unlock()
+	for sub := range s.subscriptions.groups {
+		v.add(sub)
 	}
 	return v
 }

@@ -144,7 +144,10 @@ func (c *conn) bring(m *mqtt.Publish) (routed bool, err error) {
 		c.drop("there are too many retained messages: only present subscribers get it", m.Topic)
 	}
 	terms, now := &c.published.terms, c.heard
-	terms.QoS, terms.Retain, terms.Topic, terms.Origin = m.QoS, m.Retain, m.Topic, c.origin
+	terms.QoS, terms.Retain, terms.Topic, terms.Origin = m.QoS, m.Retain, m.Topic, 0
+	if c.session != nil && c.session.subscriptions.noLocal > 0 { // a delayed will has no session
+		terms.Origin = originOf(c.session.key.name)
+	}
 	if terms.Properties = m.Properties; len(m.Properties) > 0 {
 		if err := c.checkProperties(terms); err != nil {
 			return false, err

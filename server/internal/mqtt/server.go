@@ -142,7 +142,7 @@ func (s *Server) recall(vh *broker.VHost) error {
 		}
 		one.away(now)
 		heap.Push(&s.mu.due, one)
-		for _, sub := range one.subscriptions {
+		for sub := range one.subscriptions.groups {
 			s.mu.groups[groupKey(vh.Name, sub)]++
 		}
 	}
@@ -338,10 +338,8 @@ func (s *Server) dropSession(vh *broker.VHost, one *session) {
 		vh.DropState(key, 0)
 	}
 	s.dropQueue(vh, queueName(one.key.name, storedSuffix))
-	for _, sub := range one.subscriptions {
-		if sub.group != "" {
-			s.leaveGroup(vh, sub)
-		}
+	for sub := range one.subscriptions.groups {
+		s.leaveGroup(vh, sub)
 	}
 }
 

@@ -17,14 +17,14 @@ type session struct {
 	conn *conn         // guarded by the server's lock
 	left chan struct{} // closed when conn has left it, if somebody waits for that; guarded by the server's lock
 
-	expiry        uint32          // how long it outlives its connection, in seconds
-	subscriptions []*subscription // replaced as a whole, never changed: the writer has them too
-	queue         string          // of its own; empty before the first subscription
-	known         bool            // subscriptions are known: of one from before the last start they are in the topology
-	received      []uint16        // identifiers of QoS 2 messages that the client has not released
-	released      []uint16        // identifiers of ours whose PUBREL waits for PUBCOMP
-	claimed       []uint16        // identifiers of ours whose message is kept, while the client is away: see claim.go
-	retained      []retained      // messages that are yet to be sent
+	expiry        uint32        // how long it outlives its connection, in seconds
+	subscriptions subscriptions // the writer and operators read them too
+	queue         string        // of its own; empty before the first subscription
+	known         bool          // subscriptions are known: of one from before the last start they are in the topology
+	received      []uint16      // identifiers of QoS 2 messages that the client has not released
+	released      []uint16      // identifiers of ours whose PUBREL waits for PUBCOMP
+	claimed       []uint16      // identifiers of ours whose message is kept, while the client is away: see claim.go
+	retained      []retained    // messages that are yet to be sent
 	will          *will
 	stored        []byte // what the log has of it
 
@@ -137,10 +137,7 @@ func newWill(w *mqtt.Will, user string) *will {
 
 // groups is what the log is to have of the shared subscriptions; nil if there are none.
 func (s *session) groups() (packets []byte) {
-	for _, sub := range s.subscriptions {
-		if sub.group == "" {
-			continue
-		}
+	for sub := range s.subscriptions.groups {
 		packet := mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte(sub.name()), Options: sub.Options}}}
 		if sub.id != 0 {
 			packet.Properties = packet.Properties.AppendNumber(mqtt.SubscriptionID, sub.id)
@@ -163,16 +160,11 @@ func (s *session) readGroups(value []byte) error {
 		id, _ := packet.Properties.Number(mqtt.SubscriptionID)
 		for _, f := range packet.Filters {
 			if group, _, valid := parseShared(string(f.Name)); valid {
-				s.subscriptions = append(s.subscriptions, &subscription{filter: group.filter, group: group.group, Options: f.Options, id: id})
+				s.subscriptions.put(&subscription{filter: group.filter, group: group.group, Options: f.Options, id: id})
 			}
 		}
 		value = value[n:]
 	}
-}
-
-// find returns the place of a subscription, negative if there is none of the name.
-func (s *session) find(name string) int {
-	return slices.IndexFunc(s.subscriptions, func(sub *subscription) bool { return sub.name() == name })
 }
 
 // dueSessions is a heap of the sessions whose clients are away, the earliest due first.

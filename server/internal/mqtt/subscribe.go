@@ -122,6 +122,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 	var reasons []string
 	var fresh []*subscription // get what is retained
 	groups := c.session.groups()
+	c.client.PutOffSyncs()
 	for _, f := range packet.Filters {
 		sub := &subscription{filter: string(f.Name), Options: f.Options, id: id}
 		sub.RetainHandling = 0 // it is of this packet only
@@ -144,7 +145,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 		}
 		answer.Codes = append(answer.Codes, code)
 	}
-	if err := c.storeGroups(groups); err != nil {
+	if err := cmp.Or(c.storeGroups(groups), c.client.AwaitSyncs()); err != nil { // the answer stands on these syncs
 		return err
 	}
 	if c.version == mqtt.V5 && c.problems && len(reasons) > 0 {
@@ -192,30 +193,26 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 		return 0, false, mqtt.Errorf(mqtt.NotAuthorized, "the $SYS topics need the tag monitoring or administrator")
 	}
 	s := c.session
-	at := s.find(sub.name())
-	if at >= 0 && *s.subscriptions[at] == *sub {
+	if same := s.subscriptions.named(sub.name()); same != nil && *same == *sub {
 		return mqtt.ReasonCode(sub.QoS), false, nil
 	}
-	before, after := s.subscriptions, slices.Clone(s.subscriptions)
-	if at >= 0 {
-		after[at] = sub
-	} else {
-		after = append(after, sub)
-	}
-	c.subscribed.Store(&after) // the writer must know it before its first message comes
+	before := s.subscriptions.put(sub) // the writer must know it before its first message comes
 	if isShared {
-		err = c.joinGroup(sub, at < 0)
+		err = c.joinGroup(sub, before == nil)
 	} else {
-		err = c.bind(sub, at)
+		err = c.bind(sub, before)
 	}
-	if err != nil {
-		c.subscribed.Store(&before)
-		return 0, false, c.ofFilter(err)
+	switch {
+	case err == nil && !isShared:
+		return mqtt.ReasonCode(sub.QoS), before == nil, c.consume()
+	case err == nil:
+		return mqtt.ReasonCode(sub.QoS), before == nil, nil
+	case before != nil:
+		s.subscriptions.put(before)
+	default:
+		s.subscriptions.remove(sub.name())
 	}
-	if c.setSubscriptions(after); !isShared {
-		err = c.consume()
-	}
-	return mqtt.ReasonCode(sub.QoS), at < 0, err
+	return 0, false, c.ofFilter(err)
 }
 
 // ofFilter makes a refusal one of a single filter.
@@ -227,18 +224,8 @@ func (c *conn) ofFilter(err error) error {
 	return err
 }
 
-// setSubscriptions replaces the session's subscriptions; the writer sees them too.
-func (c *conn) setSubscriptions(all []*subscription) {
-	c.session.subscriptions = all
-	c.subscribed.Store(&all)
-	c.origin = 0
-	if slices.ContainsFunc(all, func(s *subscription) bool { return s.NoLocal }) {
-		c.origin = originOf(c.session.key.name)
-	}
-}
-
-// bind declares the session's queue if it is the first subscription, and binds it.
-func (c *conn) bind(sub *subscription, at int) error {
+// bind declares the session's queue if it is the first subscription, and binds it. before is nil, or the one that it replaces.
+func (c *conn) bind(sub, before *subscription) error {
 	s := c.session
 	if s.queue == "" {
 		d := topology.QueueDeclaration{Name: queueName(s.key.name, storedSuffix), Durable: s.expiry > 0, Exclusive: s.expiry == 0}
@@ -253,16 +240,19 @@ func (c *conn) bind(sub *subscription, at int) error {
 	if err := c.client.BindQueue(c.server.cfg.Exchange, s.queue, sub.key(), sub.arguments()); err != nil {
 		return err
 	}
-	if at < 0 {
+	if before == nil {
 		return nil
 	}
-	before := s.subscriptions[at] // of the same key, so nothing is missed between the two
-	return c.client.UnbindQueue(c.server.cfg.Exchange, s.queue, before.key(), before.arguments())
+	return c.unbind(before) // of the same key, so nothing is missed between the two
+}
+
+func (c *conn) unbind(sub *subscription) error {
+	return c.client.UnbindQueue(c.server.cfg.Exchange, c.session.queue, sub.key(), sub.arguments())
 }
 
 // consume has the session's queue deliver to the connection. Where no subscription has more than QoS 0 nothing is acknowledged.
 func (c *conn) consume() error {
-	noAck := !slices.ContainsFunc(c.session.subscriptions, func(s *subscription) bool { return s.group == "" && s.QoS > 0 })
+	noAck := c.session.subscriptions.acked == 0
 	if c.consumer != nil && c.consumer.NoAck == noAck {
 		return nil
 	}
@@ -331,11 +321,12 @@ func (c *conn) unsubscribe(p mqtt.Packet) error {
 	}
 	answer := mqtt.Suback{ID: packet.ID}
 	groups := c.session.groups()
+	c.client.PutOffSyncs()
 	for _, f := range packet.Filters {
 		code := mqtt.Success
-		if at := c.session.find(string(f.Name)); at < 0 {
+		if sub := c.session.subscriptions.named(string(f.Name)); sub == nil {
 			code = mqtt.NoSubscriptionExisted
-		} else if err := c.remove(at); err != nil {
+		} else if err := c.remove(sub); err != nil {
 			var fault *mqtt.Error
 			if !errors.As(err, &fault) {
 				return err
@@ -344,7 +335,7 @@ func (c *conn) unsubscribe(p mqtt.Packet) error {
 		}
 		answer.Codes = append(answer.Codes, code)
 	}
-	if err := c.storeGroups(groups); err != nil {
+	if err := cmp.Or(c.storeGroups(groups), c.client.AwaitSyncs()); err != nil { // the answer stands on these syncs
 		return err
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendSuback(dst, c.version, mqtt.UNSUBACK, &answer) })
@@ -352,18 +343,17 @@ func (c *conn) unsubscribe(p mqtt.Packet) error {
 }
 
 // remove ends a subscription. What is in the queue already is still delivered.
-func (c *conn) remove(at int) error {
-	sub := c.session.subscriptions[at]
+func (c *conn) remove(sub *subscription) error {
 	if sub.group != "" {
 		if i := slices.IndexFunc(c.members, func(m *queue.Consumer) bool { return m.Tag == sub.name() }); i >= 0 {
 			c.client.CancelConsumer(c.members[i])
 			c.members = slices.Delete(c.members, i, i+1)
 		}
 		c.server.leaveGroup(c.client.VHost(), sub)
-	} else if err := c.client.UnbindQueue(c.server.cfg.Exchange, c.session.queue, sub.key(), sub.arguments()); err != nil {
+	} else if err := c.unbind(sub); err != nil {
 		return c.ofFilter(err)
 	}
-	c.setSubscriptions(slices.Delete(slices.Clone(c.session.subscriptions), at, at+1))
+	c.session.subscriptions.remove(sub.name())
 	return nil
 }
 
@@ -374,12 +364,20 @@ func (c *conn) recall() (present bool) {
 		return true // it had no subscription
 	}
 	name := queueName(s.key.name, storedSuffix)
+	// A crash may have come while a subscription was replaced. The client had no SUBACK then, so either of the two bindings may stay.
+	var twins []*subscription
+	defer func() {
+		for _, twin := range twins {
+			_ = c.unbind(twin) // else it is found again after the next start
+		}
+	}()
 	vh.Topology.RLock()
 	defer vh.Topology.RUnlock()
 	_, there := vh.Topology.Router.Queue(name)
 	if s.known {
 		if !there { // somebody has deleted it: the client has to subscribe again
-			s.queue, s.subscriptions = "", nil
+			s.queue = ""
+			s.subscriptions.clear()
 		}
 		return there
 	}
@@ -390,7 +388,9 @@ func (c *conn) recall() (present bool) {
 	s.queue = name
 	for b := range vh.Topology.Router.BindingsTo(router.ToQueue, name) {
 		if sub, ok := subscriptionOf(&b); ok && b.Source == c.server.cfg.Exchange {
-			s.subscriptions = append(s.subscriptions, sub)
+			if twin := s.subscriptions.put(sub); twin != nil {
+				twins = append(twins, twin)
+			}
 		}
 	}
 	return true
@@ -400,8 +400,7 @@ func (c *conn) recall() (present bool) {
 func (c *conn) resume() error {
 	s, o := c.session, &c.out
 	s.known = true
-	c.setSubscriptions(s.subscriptions)
-	if s.queue != "" || len(s.subscriptions)+len(s.released)+len(s.retained)+len(s.claimed) > 0 {
+	if s.queue != "" || len(s.subscriptions.list)+len(s.released)+len(s.retained)+len(s.claimed) > 0 {
 		if err := c.begin(); err != nil {
 			return err
 		}
@@ -416,10 +415,7 @@ func (c *conn) resume() error {
 		return err
 	}
 	c.listenToSys(nil)
-	for _, sub := range s.subscriptions {
-		if sub.group == "" {
-			continue
-		}
+	for sub := range s.subscriptions.groups {
 		if err := c.takeFromGroup(sub); err != nil {
 			return err
 		}
@@ -483,16 +479,11 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 		return qos, true, true
 	}
 	own := false
-	for _, s := range *c.subscribed.Load() {
-		switch {
-		case d.Consumer.Tag != "":
-			if s.group != "" && s.name() == d.Consumer.Tag {
-				add(s)
-			}
-		case s.group != "" || !matches(s.filter, m.Topic):
-		case s.NoLocal && m.Origin != 0 && m.Origin == c.origin:
+	w.wanting = c.appendWanting(w.wanting[:0], d.Consumer.Tag, m.Topic)
+	for _, s := range w.wanting {
+		if s.NoLocal && m.Origin != 0 && m.Origin == originOf(c.session.key.name) {
 			own = true
-		default:
+		} else {
 			add(s)
 		}
 	}
@@ -501,6 +492,21 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 	}
 	// No subscription has brought it here, but perhaps a binding that an AMQP program has made, or one that has gone since.
 	return 1, false, !m.Exact && m.Topic[0] != '$'
+}
+
+// appendWanting appends the subscriptions for which a message has come: the shared one of a name, or without a name all others that match
+// its topic. Anybody may call it.
+func (c *conn) appendWanting(dst []*subscription, shared string, topic []byte) []*subscription {
+	all := &c.session.subscriptions
+	all.Lock()
+	defer all.Unlock()
+	if shared == "" {
+		return all.appendMatching(dst, topic)
+	}
+	if sub := all.named(shared); sub != nil {
+		dst = append(dst, sub)
+	}
+	return dst
 }
 
 // stillRetained reports whether a retained message is still that of its topic, and its time is not over.

@@ -54,7 +54,7 @@ func isSys(filter string) bool {
 // listenToSys has a connection told of changes from now on. The subscriptions in fresh get the present values.
 func (c *conn) listenToSys(fresh []*subscription) {
 	s := c.server
-	if !c.monitors || s.cfg.SysInterval < 0 || !slices.ContainsFunc(c.session.subscriptions, func(sub *subscription) bool { return isSys(sub.filter) }) {
+	if !c.monitors || s.cfg.SysInterval < 0 || c.session.subscriptions.sys == 0 {
 		return
 	}
 	s.sys.Lock()
@@ -63,7 +63,7 @@ func (c *conn) listenToSys(fresh []*subscription) {
 		s.sys.values, s.sys.timer = s.sysValuesLocked(), time.AfterFunc(s.cfg.SysInterval, s.updateSys)
 	}
 	s.sys.listeners[c], c.listens = struct{}{}, true
-	c.tellSys(s.sys.values, fresh, true)
+	c.tellSys(s.sys.values, true, func(topic []byte) []*subscription { return appendMatching(nil, fresh, topic) })
 }
 
 func (c *conn) leaveSys() {
@@ -91,20 +91,17 @@ func (s *Server) updateSys() {
 	s.sys.values = now
 	for c := range s.sys.listeners {
 		if !c.out.backedUp(c) {
-			c.tellSys(changed, *c.subscribed.Load(), false)
+			c.tellSys(changed, false, func(topic []byte) []*subscription { return c.appendWanting(nil, "", topic) })
 		}
 	}
 	s.sys.timer.Reset(s.cfg.SysInterval)
 }
 
-// tellSys sends the values that one of some subscriptions matches, with QoS 0.
-func (c *conn) tellSys(values map[string]string, subscriptions []*subscription, retained bool) {
+// tellSys sends the values that a subscription matches, with QoS 0.
+func (c *conn) tellSys(values map[string]string, retained bool, matching func(topic []byte) []*subscription) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		m, wanted := mqtt.Publish{Topic: []byte(sysPrefix + name), Payload: []byte(values[name]), Retain: retained}, false
-		for _, sub := range subscriptions {
-			if sub.group != "" || !matches(sub.filter, m.Topic) {
-				continue
-			}
+		for _, sub := range matching(m.Topic) {
 			if wanted = true; sub.id != 0 {
 				m.Properties = m.Properties.AppendNumber(mqtt.SubscriptionID, sub.id)
 			}

@@ -22,6 +22,7 @@ type writer struct {
 	terms      message.MQTT
 	publish    mqtt.Publish
 	properties mqtt.Properties
+	wanting    []*subscription
 	ids        []uint32
 
 	settled  []queue.Tag // by being sent, or since the client cannot have them
@@ -54,6 +55,7 @@ func (w *writer) giveBack() {
 	s := w.conn.server
 	w.conn = nil
 	clear(w.deliveries)
+	clear(w.wanting)
 	if cap(w.buf) > keepBuffer {
 		w.buf = nil
 	}

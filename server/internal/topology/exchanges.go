@@ -140,7 +140,7 @@ func (c *Caller) bind(b router.Binding) error {
 			return err
 		}
 	}
-	return h.of.settle(durable, lsn)
+	return c.settle(durable, lsn)
 }
 
 // checkBindLocked refuses a binding that cannot be made, and reports whether it is there already.
@@ -173,7 +173,7 @@ func (c *Caller) unbind(b router.Binding) error {
 	if err != nil {
 		return err
 	}
-	return h.of.settle(durable, lsn)
+	return c.settle(durable, lsn)
 }
 
 // durable reports whether a binding survives a restart: both its ends do (EXCH-13).

@@ -79,6 +79,31 @@ type Caller struct {
 	Owner   Owner
 	// Peer is the address that the caller comes from, for the log.
 	Peer string
+
+	putsOff bool        // see PutOffSyncs
+	owed    segment.LSN // the last record whose sync was put off
+}
+
+// PutOffSyncs lets bindings be made and removed without a wait for the disk, until AwaitSyncs is called. It is for a request with many
+// of them and one answer.
+func (c *Caller) PutOffSyncs() { c.putsOff = true }
+
+// AwaitSyncs returns when all is safe that was changed since PutOffSyncs.
+func (c *Caller) AwaitSyncs() error {
+	owed := c.owed
+	c.putsOff, c.owed = false, 0
+	return c.settle(true, owed)
+}
+
+// settle is [Registry.settle], unless that is put off.
+func (c *Caller) settle(durable bool, lsn segment.LSN) error {
+	if !c.putsOff {
+		return c.Host.of.settle(durable, lsn)
+	}
+	if durable {
+		c.owed = max(c.owed, lsn)
+	}
+	return nil
 }
 
 // author is the caller as the log names him.
