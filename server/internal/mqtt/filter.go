@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -101,3 +102,6 @@ func (s *subscription) name() string {
 	}
 	return s.filter
 }
+
+// String names the subscription for the log.
+func (s *subscription) String() string { return fmt.Sprintf("%s with QoS %d", s.name(), s.QoS) }
