@@ -1,10 +1,49 @@
 package router
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 )
+
+func TestCallersOfALargeRouterShareTheirMarks(t *testing.T) {
+	const devices = 2000
+	r := New[int]()
+	if _, err := r.Declare(Exchange{Name: "x", Type: Topic}); err != nil {
+		t.Fatal(err)
+	}
+	for q := range devices {
+		name := fmt.Sprint(q)
+		err := r.AddQueue(name, q)
+		for _, key := range []string{"to." + name, "*." + name} {
+			_, failed := r.Bind(Binding{Source: "x", Destination: name, Key: key})
+			err = errors.Join(err, failed)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	const together = 4
+	var callers sync.WaitGroup
+	for first := range together {
+		callers.Go(func() {
+			for q := first; q < devices; q += together {
+				var s Scratch[int]
+				got, _, err := r.Route(nil, &Message{Exchange: []byte("x"), Key: fmt.Append(nil, "to.", q)}, &s)
+				if err != nil || !slices.Equal(got, []int{q}) || len(s.marks) > 0 {
+					t.Errorf("device %d: routed to %v, %v, and keeps %d marks", q, got, err, len(s.marks))
+					return
+				}
+			}
+		})
+	}
+	callers.Wait()
+	if r.markings[together].Load() != nil {
+		t.Errorf("more markings than the %d callers", together)
+	}
+}
 
 // What was added and removed again must leave nothing behind.
 func TestNothingStaysAfterRemoval(t *testing.T) {

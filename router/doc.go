@@ -23,7 +23,7 @@
 // # Locking
 //
 // The owner guards a Router with a read-write lock: methods that change it need the write lock, all
-// others the read lock. Route writes to nothing but the caller's Scratch, so that any number of
+// others the read lock. Route writes only to the caller's Scratch and to what it borrows, so that any number of
 // callers route at once. Generation needs no lock, which lets a Cache answer without one. Reading a Snapshot needs none
 // either, and taking one costs next to nothing: so a walk over everything holds nobody up.
 //
@@ -33,7 +33,7 @@
 // decode headers.
 //
 //   - Fan-out is linear in its bindings. Queues and exchanges have small dense ids, and the visited
-//     mark is one word in the Scratch.
+//     mark is one word. In a large router these words are borrowed: see marks.go.
 //
 //   - Topic patterns stand in a trie, which is walked once for a key. Any number of '#' costs no more
 //     than the words of the patterns. A long walk releases the lock now and then (Message.Pause).

@@ -66,8 +66,7 @@ type Scratch[Q comparable] struct {
 	// missing when it is needed is made, with a seed from the runtime.
 	Random rand.Source
 
-	marks []uint64 // by id: the round in which it was last seen
-	round uint64   // never repeats, so marks are never cleared
+	marking
 
 	// State of the Route under way.
 	message     *Message
@@ -95,6 +94,11 @@ func (r *Router[Q]) Route(dst []Q, m *Message, s *Scratch[Q]) ([]Q, Outcome, err
 	if !ok {
 		return dst, Outcome{}, NoExchange{Name: string(m.Exchange)}
 	}
+	var borrowed *marking
+	if r.ids.limit > ownMarks {
+		borrowed = r.markings.take()
+		s.marking, *borrowed = *borrowed, s.marking
+	}
 	s.begin(dst, m, r.ids.limit)
 	s.avoid(r.unlinked)
 	s.reach(x)
@@ -111,6 +115,10 @@ func (r *Router[Q]) Route(dst []Q, m *Message, s *Scratch[Q]) ([]Q, Outcome, err
 				s.reach(alternate)
 			}
 		}
+	}
+	if borrowed != nil {
+		s.marking, *borrowed = *borrowed, s.marking
+		r.markings.give(borrowed)
 	}
 	return s.end(dst, x.declared.Internal)
 }

@@ -21,6 +21,8 @@ type Router[Q comparable] struct {
 	lastArguments string
 
 	generation atomic.Uint64 // written under the owner's write lock, read without
+
+	markings *spareMarkings // apart from the rest, which all routings read: these they write
 }
 
 // idPool hands out small numbers and takes them back.
@@ -48,6 +50,7 @@ func New[Q comparable]() *Router[Q] {
 		queues:    make(map[string]*vertex[Q]),
 		listed:    newSnapshot[Q](),
 		ids:       &idPool{},
+		markings:  new(spareMarkings),
 	}
 	r.install(Exchange{Type: Direct, Durable: true}, defaultMatcher[Q]{queues: r.queues})
 	return r
