@@ -205,7 +205,7 @@ func (b *Broker) Restate(anew bool) (batches []*segment.Batch) {
 
 // Topology states all that there is but horizons, an entry of a topology snapshot each, sorted.
 func (b *Broker) Topology() (entries []string) {
-	v, _ := b.View()
+	v := b.View()
 	v.Payloads(func(payload []byte) {
 		err := state.EachChange(payload, func(entry []byte) error {
 			t, _, err := state.DecodeRecord(entry)

@@ -154,11 +154,12 @@ func (b *Broker) recoverFrom(from segment.LSN) error {
 
 // loadTopology reads the topology as of the checkpoint.
 func (b *Broker) loadTopology() error {
-	b.Loaded = b.Index.LoadEmptyQueues()
-	defer func() { b.Loaded = nil }()
+	b.Loaded, b.Deleted = b.Index.LoadEmptyQueues(), make(map[segment.QueueID]struct{})
+	defer func() { b.Loaded, b.Deleted = nil, nil }()
 	return b.Index.Objects(func(key index.ObjectKey, value []byte) error {
-		b.Checkpoints.Found(key)
-		return state.EachChange(value, func(entry []byte) error { return b.ApplyEntry(entry, 0, 0) })
+		b.Checkpoints.Found(key, value)
+		entries, _ := state.StoredEntries(value)
+		return state.EachChange(entries, func(entry []byte) error { return b.ApplyEntry(entry, 0, 0) })
 	})
 }
 

@@ -233,18 +233,16 @@ func TestUnchangedTopologyIsNotEncodedAgain(t *testing.T) {
 	}
 }
 
-// hugeTopology declares so much that a topology snapshot has more bytes than it returns.
-func (c *client) hugeTopology() (bytes uint64) {
-	const queues, each = 100, 50 << 10
+// hugeTopology declares so much that a topology snapshot grows by 50 KiB for each of the queues.
+func (c *client) hugeTopology(prefix string, queues int) {
 	for i := range queues {
-		c.queue(topology.QueueDeclaration{Name: fmt.Sprint("huge-", i), Durable: true, Arguments: amqp.Table{"note": strings.Repeat("x", each)}})
+		c.queue(topology.QueueDeclaration{Name: fmt.Sprint(prefix, i), Durable: true, Arguments: amqp.Table{"note": strings.Repeat("x", 50<<10)}})
 	}
-	return queues * each
 }
 
 func TestHugeTopologySnapshotIsLeftToTheGarbageCollector(t *testing.T) {
 	f := openWith(t, broker.Config{SegmentSize: 16 << 20}) // no other segment is due, whose snapshot the log would hold
-	f.client().hugeTopology()
+	f.client().hugeTopology("huge-", 100)
 	f.restart()
 	first := f.broker.Restate(false)[0]
 	size, kept := first.Len(), weak.Make(first)
@@ -255,34 +253,6 @@ func TestHugeTopologySnapshotIsLeftToTheGarbageCollector(t *testing.T) {
 	f.client().durable("later")
 	if again := f.broker.Restate(false)[0]; again.Len() <= size {
 		t.Errorf("%d bytes with a queue more, %d before", again.Len(), size)
-	}
-}
-
-func TestStartDoesNotStoreAnUnchangedTopologyAgain(t *testing.T) {
-	f := openWith(t, broker.Config{SegmentSize: 16 << 20})
-	size := f.client().hugeTopology()
-	storesTopology := func() bool {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		if err := f.broker.Checkpoint(); err != nil {
-			t.Fatal(err)
-		}
-		runtime.ReadMemStats(&after)
-		return after.TotalAlloc-before.TotalAlloc > size
-	}
-	f.restart()
-	if storesTopology() {
-		t.Error("an unchanged topology is stored again")
-	}
-	f.client().durable("in the log alone")
-	f.crash()
-	if !storesTopology() {
-		t.Error("what was replayed is not stored")
-	}
-	f.restart()
-	f.client().durable("behind the start")
-	if f.restart(); !f.client().exists("in the log alone") || !f.client().exists("behind the start") {
-		t.Error("a queue is gone")
 	}
 }
 

@@ -27,9 +27,7 @@ type Checkpointer struct {
 	kick   chan struct{} // capacity 1: it must not sleep on
 
 	// Owned by the goroutine, and by Close when that has ended.
-	generations    map[uint32]uint64 // of the topology as last stored
-	access         uint64            // generation, as last stored
-	SnapshotChunks uint64            // of the topology snapshot as last stored
+	topology storedTopology
 	// streams are those of which there is an object, with what it says: nil as long as that is not known.
 	streams map[segment.QueueID]*queue.StreamState
 	pause   time.Duration // before the next try, after the last has failed; else 0
@@ -49,7 +47,7 @@ const (
 const journalPatience = time.Second
 
 func newCheckpointer(d *Data) *Checkpointer {
-	return &Checkpointer{data: d, Done: make(chan struct{}), kick: make(chan struct{}, 1), generations: make(map[uint32]uint64), streams: make(map[segment.QueueID]*queue.StreamState)}
+	return &Checkpointer{data: d, Done: make(chan struct{}), kick: make(chan struct{}, 1), streams: make(map[segment.QueueID]*queue.StreamState)}
 }
 
 func (c *Checkpointer) Run(stop <-chan struct{}) {
@@ -237,7 +235,7 @@ func (d *Data) NeededFrom() segment.LSN {
 
 // The kinds of the index's objects, in the order in which a start applies them.
 const (
-	snapshotObject byte = 'T' // the topology snapshot, in parts that are numbered from 0
+	snapshotObject byte = 'T' // the topology, in parts that are numbered from 0: see storedTopology
 	streamObject   byte = 's' // what the log says of a stream besides its messages, by its queue's id
 )
 
@@ -246,32 +244,18 @@ func streamKey(id segment.QueueID) index.ObjectKey {
 }
 
 // Found notes an object that a start has found.
-func (c *Checkpointer) Found(key index.ObjectKey) {
+func (c *Checkpointer) Found(key index.ObjectKey, value []byte) {
 	if key.Kind == streamObject {
 		c.streams[segment.QueueID(key.ID)] = nil
-		return
+	} else {
+		c.topology.found(key.ID, value)
 	}
-	c.SnapshotChunks = max(c.SnapshotChunks, key.ID+1)
 }
 
 // TopologyIsStored says that a start has found the topology in the index, and no change of it in the log behind. The next checkpoint need
 // not store it again.
 func (c *Checkpointer) TopologyIsStored() {
-	v, _ := c.data.View()
-	c.noteTopology(&v)
-}
-
-// noteTopology takes a view for the one that is stored, and reports whether the last one was another.
-func (c *Checkpointer) noteTopology(v *state.View) (changed bool) {
-	changed = v.Generation != c.access
-	c.access = v.Generation
-	for _, h := range v.Hosts {
-		if c.generations[h.ID] != h.Generation {
-			c.generations[h.ID] = h.Generation
-			changed = true
-		}
-	}
-	return changed
+	c.topology.current, c.topology.generation = true, c.data.View().Generation
 }
 
 // copyTopology takes the mark. If the topology has changed since the last checkpoint, it stores it as of the mark.
@@ -279,19 +263,11 @@ func (c *Checkpointer) copyTopology(ck *index.Checkpoint) segment.LSN {
 	// Every record up to the mark is applied, or will be when its state lock, which is held by now, is released. The queues of a
 	// virtual host that is being deleted are dropped before this lock is released.
 	c.data.cfg.Deleting.Lock()
-	v, mark := c.data.View()
+	v, mark, since, complete := c.data.TakeView()
 	c.data.cfg.Deleting.Unlock()
-	if !c.noteTopology(&v) {
-		return mark
+	if c.data.stopping() && c.topology.changes+len(since) > 0 {
+		complete = false // older versions can open a folder with a whole topology
 	}
-	var chunks uint64
-	v.Payloads(func(payload []byte) {
-		ck.PutObject(index.ObjectKey{Kind: snapshotObject, ID: chunks}, payload)
-		chunks++
-	})
-	for id := chunks; id < c.SnapshotChunks; id++ {
-		ck.DeleteObject(index.ObjectKey{Kind: snapshotObject, ID: id})
-	}
-	c.SnapshotChunks = chunks
+	c.topology.update(ck, &v, since, complete)
 	return mark
 }

@@ -47,10 +47,8 @@ func (c *Checkpointer) rebuildIndex() error {
 		}
 		r.lost, r.replaced = lost, true
 		d.cfg.Logger.Info("readable part of the index copied; the rest is read from the log", "rest", len(lost))
-		// The whole topology must be stored again.
-		clear(c.generations)
+		c.topology.current = false
 		clear(c.streams)
-		c.access = ^uint64(0)
 	}
 	for len(r.lost) > 0 {
 		some := min(len(r.lost), restoreAtOnce)

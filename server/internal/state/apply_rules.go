@@ -19,7 +19,6 @@ func (h *Host) applyPolicy(c *Change, at int64) error {
 	} else if _, err := t.Policies.Put(c.Policy); err != nil {
 		return err
 	}
-	t.revision++
 	if h.of.Replaying {
 		h.ApplyRules(at, func() {})
 	}

@@ -31,6 +31,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 			last = first + segment.LSN(i)
 			h.Apply(c, last, now) // under the append lock: see package broker's words on topology
 			h.of.Snapshot.Change(c, last)
+			h.of.changes.note(c, last)
 		}
 		h.Count()
 		if restores != nil {

@@ -27,7 +27,6 @@ type Host struct {
 		Router   *router.Router[*queue.Queue]
 		Holding  map[HoldingKey]*queue.Queue // exchanges' own queues, which the router does not know
 		Policies policy.Set
-		revision uint64                  // counts changes that the router knows nothing of
 		rebound  map[*queue.Queue]uint64 // what rebinds was for each at its last Rebind; guarded by this lock alone
 		// deleted: the log knows nothing of the host any more, and must not be told of anything in it.
 		Deleted bool

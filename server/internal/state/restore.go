@@ -81,7 +81,6 @@ func (r *Restore) applyLocked(q *queue.Queue) {
 func (h *Host) applyRestoreQueue(c *Change, lsn segment.LSN) {
 	if q, ok := h.Topology.Router.Queue(c.Queue.Name); ok && q.ID == c.Queue.ID {
 		q.RestoreLogged(cmp.Or(c.Restore.At, lsn))
-		h.Topology.revision++
 	}
 }
 

@@ -152,6 +152,12 @@ func (r *Snapshot) Change(c *Change, lsn segment.LSN) {
 	if c.Op == PurgeQueue {
 		return
 	}
+	told := c.asEntry(lsn)
+	r.entry(told.AppendTo)
+}
+
+// asEntry is a change as it is repeated away from its record.
+func (c *Change) asEntry(lsn segment.LSN) Change {
 	told := *c
 	told.By, told.Removal = access.Author{}, nil // its own record tells these
 	if told.Op == RestoreQueue {
@@ -160,7 +166,7 @@ func (r *Snapshot) Change(c *Change, lsn segment.LSN) {
 	if told.Queue.ID == 0 && (told.Op == DeclareQueue || told.Op == declareHolding) {
 		told.Queue.ID = segment.QueueID(lsn) // there its own number tells it
 	}
-	r.entry(told.AppendTo)
+	return told
 }
 
 // Access says that users or virtual hosts have changed by a record of the log.

@@ -37,6 +37,7 @@ type State struct {
 	sets     atomic.Uint64 // number of the last route set
 	Segments atomic.Uint64 // counts the log's segments of this start: see naming
 	Snapshot Snapshot      // guarded by the log's append lock
+	changes  changes       // likewise
 
 	dropped struct { // queues that were deleted and that the index still has
 		sync.Mutex

@@ -15,22 +15,25 @@ import (
 // behind the view say the same again.
 type View struct {
 	access     *access.State
-	Generation uint64 // of access; another one tells of a change, as those of hosts do
+	Generation Generation
 	Hosts      []hostView
 }
 
+// Generation tells of what changes in a view without [Host.Commit].
+type Generation struct{ access, retimed uint64 }
+
 type hostView struct {
-	ID         uint32
-	Generation uint64
-	policies   policy.Set
-	holding    map[HoldingKey]*queue.Queue
-	router     router.Snapshot[*queue.Queue]
+	ID       uint32
+	policies policy.Set
+	holding  map[HoldingKey]*queue.Queue
+	router   router.Snapshot[*queue.Queue]
 }
 
 // viewLocked takes a view. The append lock is held.
 func (s *State) viewLocked() View {
-	v := View{access: s.Control.State(), Generation: s.Control.Generation(), Hosts: make([]hostView, 0, len(s.Hosts()))}
+	v := View{access: s.Control.State(), Generation: Generation{access: s.Control.Generation()}, Hosts: make([]hostView, 0, len(s.Hosts()))}
 	for _, h := range s.Hosts() {
+		v.Generation.retimed += h.Retimed.Load()
 		v.Hosts = append(v.Hosts, h.viewLocked())
 	}
 	return v
@@ -41,7 +44,6 @@ func (h *Host) viewLocked() hostView {
 	t := &h.Topology
 	return hostView{
 		ID: h.ID, policies: t.Policies, holding: maps.Clone(t.Holding), router: t.Router.Snapshot(),
-		Generation: t.Router.Generation() + t.revision + h.Retimed.Load(), // all only grow
 	}
 }
 
@@ -59,10 +61,10 @@ func (h *hostView) queues(yield func(*queue.Queue) bool) {
 	}
 }
 
-// View takes a view, and returns the number of the last record in it.
-func (s *State) View() (v View, mark segment.LSN) {
-	s.cfg.Pause(func(last segment.LSN) { v, mark = s.viewLocked(), last })
-	return v, mark
+// View takes a view.
+func (s *State) View() (v View) {
+	s.cfg.Pause(func(segment.LSN) { v = s.viewLocked() })
+	return v
 }
 
 // Inventory is what a virtual host has at one moment. It is read without a lock.
