@@ -317,6 +317,34 @@ func TestStreamRemembersItsConsumers(t *testing.T) {
 	reader.wantStream(100, 101)
 }
 
+// pika requeues what it has fetched ahead when a consumer is cancelled.
+func TestStreamRemembersWhatAConsumerHasRequeued(t *testing.T) {
+	t.Parallel()
+	needsProcess(t)
+	c := startBroker(t, t.TempDir()).connect(t)
+	c.confirmMode()
+	for name, test := range map[string]struct {
+		settle func(*channel, amqp.Delivery) error
+		goesOn int
+	}{
+		"reject":  {func(_ *channel, d amqp.Delivery) error { return d.Reject(true) }, 3},
+		"nack":    {func(_ *channel, d amqp.Delivery) error { return d.Nack(true, true) }, 3},
+		"recover": {func(ch *channel, _ amqp.Delivery) error { return ch.Recover(true) }, 3},
+		"discard": {func(_ *channel, d amqp.Delivery) error { return d.Reject(false) }, 4},
+	} {
+		q, ch := c.stream(name, nil), c.newChannel()
+		ch.qos(10)
+		reader := ch.consumer(q, consumerSpec{tag: "worker"})
+		c.fill(q, 0, 6)
+		reader.wantStream(0, 3)
+		c.must(test.settle(ch, reader.next()))
+		c.must(ch.Close())
+		ch = c.newChannel()
+		ch.qos(10)
+		ch.consumer(q, consumerSpec{tag: "worker"}).wantStream(test.goesOn, 6)
+	}
+}
+
 // STR-09, PUB-10: all of it, whatever its publisher says.
 func TestStreamSurvivesACrashWhole(t *testing.T) {
 	t.Parallel()

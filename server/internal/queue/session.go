@@ -225,7 +225,7 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged bool) {
 	switch {
 	case u.returned:
 		if c != nil && c.Reading != nil {
-			q.concludeRead(s, u)
+			q.concludeRead(s, u, o)
 			return
 		}
 	case o == Returned || o == Failed:

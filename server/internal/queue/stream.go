@@ -110,6 +110,9 @@ type Reading struct {
 	settled bool   // it has settled something: else there is nothing to remember
 	left    bool   // the subscription has ended: resumes says where it stood
 	resumes uint64
+	// givenBack is the first offset that it has requeued, plus one; 0 is none. It does not get that message again, but the next consumer of
+	// its tag does: libraries requeue what they have fetched ahead when a subscription ends.
+	givenBack uint64
 
 	choosing bool      // somebody looks through messages
 	chosen   []Message // that it wants and has not got yet: their LSNs and sizes
@@ -381,13 +384,17 @@ const mostPlaces = 1000
 
 // nextPlace is the offset from which on a consumer has not settled all: where the next of its tag goes on.
 func (c *Consumer) nextPlace() uint64 {
+	r := c.Reading
+	at := r.offset
 	if u, ok := c.Session.held.first(c); ok {
-		return uint64(u.entry.position)
+		at = uint64(u.entry.position)
+	} else if len(r.offsets) > 0 {
+		at = r.offsets[0]
 	}
-	if r := c.Reading; len(r.offsets) > 0 {
-		return r.offsets[0]
+	if r.givenBack > 0 {
+		return min(at, r.givenBack-1)
 	}
-	return c.Reading.offset
+	return at
 }
 
 // leave notes the place of a consumer whose subscription ends, before its channel gives back what it holds.
@@ -403,8 +410,8 @@ func (q *Queue) leave(c *Consumer) {
 }
 
 // concludeRead gives back the credit of a delivery, and notes that the consumer has come further.
-func (q *Queue) concludeRead(s *Session, u *unsettled) {
-	c := u.consumer
+func (q *Queue) concludeRead(s *Session, u *unsettled, o Outcome) {
+	c, offset := u.consumer, uint64(u.entry.position)
 	u.queue, u.consumer = nil, nil
 	c.unsettled--
 	if c.queue != nil {
@@ -420,6 +427,9 @@ func (q *Queue) concludeRead(s *Session, u *unsettled) {
 		return
 	}
 	r.settled = true
+	if (o == Returned || o == Failed || o == Unread) && (r.givenBack == 0 || offset < r.givenBack) {
+		r.givenBack = offset + 1
+	}
 	q.notePlace(c)
 	if r.left {
 		r.resumes = c.nextPlace()
