@@ -348,4 +348,5 @@ func (p *peer) reset() {
 func (p *peer) disconnect() {
 	p.send(mqtt.AppendDisconnect(nil, p.v, &mqtt.Disconnect{}))
 	p.closed()
+	p.conn.Close()
 }

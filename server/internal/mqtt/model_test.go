@@ -1,0 +1,151 @@
+package mqtt_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// fleet is some devices that are away most of the time, and a model of what the server has promised to keep for them.
+type fleet struct {
+	*process
+	random   *rand.Rand
+	sent     int
+	retained map[string]string         // payloads by topic
+	sessions map[string]*sessionOfTest // by client identifier
+}
+
+type sessionOfTest struct {
+	topics  map[string]bool
+	waiting []string        // payloads
+	seen    map[string]bool // payloads that may come again after a crash
+}
+
+// Checkpoints and compaction run between the steps, so a start has little to replay: what they leave out is missed here.
+func TestStoredStateFollowsAModelThroughCrashes(t *testing.T) {
+	f := &fleet{process: startProcess(t), random: rand.New(rand.NewPCG(uint64(*killRounds), 5)), retained: map[string]string{}, sessions: map[string]*sessionOfTest{}}
+	for round := range *killRounds {
+		for range 1 + f.random.IntN(1+4*round) {
+			f.step()
+		}
+		if f.random.IntN(2) == 0 {
+			f.fillFiles()
+		}
+		<-time.After(time.Duration(f.random.IntN(400)) * time.Millisecond) // for none to four checkpoints
+		if f.kill(); f.random.IntN(3) == 0 {
+			if err := os.RemoveAll(filepath.Join(f.dir, "index")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		f.start()
+		f.checkRetained()
+	}
+	for id := range f.sessions {
+		f.visit(id).disconnect()
+	}
+}
+
+func (f *fleet) step() {
+	id, topic := fmt.Sprint("device-", f.random.IntN(4)), fmt.Sprint("t/", f.random.IntN(6))
+	switch f.random.IntN(8) {
+	case 0, 1:
+		c := f.visit(id)
+		c.subscribeWith(mqtt.Subscribe{Filters: []mqtt.Filter{{Name: []byte(topic), Options: mqtt.Options{QoS: uint8(1 + f.random.IntN(2)), RetainHandling: 2}}}})
+		f.sessions[id].topics[topic] = true
+		c.disconnect()
+	case 2:
+		c := f.visit(id)
+		c.send(mqtt.AppendSubscribe(nil, c.v, mqtt.UNSUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte(topic)}}}))
+		c.next(mqtt.UNSUBACK)
+		delete(f.sessions[id].topics, topic)
+		c.disconnect()
+	case 3:
+		f.passer(id).disconnect()
+		delete(f.sessions, id)
+	case 4:
+		f.publish(topic, "", true)
+	default:
+		f.sent++
+		f.publish(topic, fmt.Sprint(f.sent), f.random.IntN(2) == 0)
+	}
+}
+
+// passer connects with a clean start, and leaves no session.
+func (f *fleet) passer(id string) *peer {
+	c := dial(f.t, f.address, mqtt.V5)
+	c.connected(hello(mqtt.V5, id))
+	return c
+}
+
+func (f *fleet) publish(topic, payload string, retain bool) {
+	c := f.passer("publisher")
+	c.publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte(payload), QoS: 1, Retain: retain})
+	c.disconnect()
+	if retain && payload == "" {
+		delete(f.retained, topic)
+	} else if retain {
+		f.retained[topic] = payload
+	}
+	for _, s := range f.sessions {
+		if s.topics[topic] && payload != "" {
+			s.waiting = append(s.waiting, payload)
+		}
+	}
+}
+
+// visit connects a device, and takes what has waited for it. A message to a topic of its own tells where that ends.
+func (f *fleet) visit(id string) *peer {
+	c, s := dial(f.t, f.address, mqtt.V5), f.sessions[id]
+	if present := c.connected(hello(mqtt.V5, id, kept)); present != (s != nil) {
+		f.t.Fatalf("%s: session present is %v", id, present)
+	}
+	if s == nil {
+		c.subscribe(id + ":1")
+		f.sessions[id] = &sessionOfTest{topics: map[string]bool{id: true}, seen: map[string]bool{"": true}}
+		return c
+	}
+	f.sent++
+	last := fmt.Sprint(f.sent)
+	var got []string
+	for f.publish(id, last, false); !s.seen[last]; {
+		m := c.message()
+		if c.answer(mqtt.PUBACK, m.ID); !s.seen[string(m.Payload)] {
+			got, s.seen[string(m.Payload)] = append(got, string(m.Payload)), true
+		}
+	}
+	if !slices.Equal(got, s.waiting) {
+		f.t.Fatalf("%s got %v, want %v", id, got, s.waiting)
+	}
+	s.waiting = nil
+	return c
+}
+
+// fillFiles has some files of the log filled with what nobody needs afterwards.
+func (f *fleet) fillFiles() {
+	c := f.passer("noisy")
+	c.subscribe("noise:0")
+	for range 100 {
+		c.publish(mqtt.Publish{Topic: []byte("noise"), Payload: make([]byte, 50<<10)})
+		c.message()
+	}
+	c.disconnect()
+}
+
+func (f *fleet) checkRetained() {
+	c, got := f.passer("reader"), map[string]string{}
+	f.publish("t/last", "retained behind all others", true)
+	for c.subscribe("t/#:0"); got["t/last"] == ""; {
+		m := c.message()
+		got[string(m.Topic)] = string(m.Payload)
+	}
+	if c.disconnect(); !maps.Equal(got, f.retained) {
+		f.t.Fatalf("retained are %v, want %v", got, f.retained)
+	}
+}
