@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -164,27 +163,33 @@ func TestScaleOfMQTTSessions(t *testing.T) {
 }
 
 func TestScaleOfMQTTMessages(t *testing.T) {
-	rate := func(r *load.Result) float64 { return r.DeliverRate() / 1000 }
-	cost := func(r *load.Result) float64 { return r.PerMessage(r.Broker.CPU) }
 	for _, w := range []struct {
 		row, sync, flags string
 		messages         int
-		value            func(*load.Result) float64
 	}{
-		{"QoS 1, 4 to 4, Millrace with fdatasync, thousands a second", "disk", "--qos 1 --producers 4 --queues 4 --window 100", 200_000, rate},
-		{"QoS 0, 1 to 1,000, thousands of deliveries a second", "disk", fmt.Sprint("--consumers ", scaled(1000)), 1000, rate},
-		{"QoS 0 at 100,000 a second, CPU for a message, µs", "disk", "--rate 100000", 200_000, cost},
-		{"QoS 1 at 50,000 a second, `--sync os`, CPU for a message, µs", "os", "--qos 1 --window 100 --rate 50000", 100_000, cost},
-		{"QoS 0 at 20,000 a second, CPU for a message, µs", "disk", "--rate 20000", 60_000, cost},
-		{"QoS 1 at 20,000 a second, `--sync os`, CPU for a message, µs", "os", "--qos 1 --window 100 --rate 20000", 60_000, cost},
+		{"QoS 1, 4 to 4, Millrace with fdatasync, thousands a second", "disk", "--qos 1 --producers 4 --queues 4 --window 100", 200_000},
+		{"QoS 0, 1 to 1,000, thousands of deliveries a second", "disk", fmt.Sprint("--consumers ", scaled(1000)), 1000},
+		{"QoS 0 at 100,000 a second", "disk", "--rate 100000", 200_000},
+		{"QoS 1 at 50,000 a second, `--sync os`", "os", "--qos 1 --window 100 --rate 50000", 100_000},
+		{"QoS 0 at 20,000 a second", "disk", "--rate 20000", 60_000},
+		{"QoS 1 at 20,000 a second, `--sync os`", "os", "--qos 1 --window 100 --rate 20000", 60_000},
 	} {
+		rows, paced := []string{w.row}, strings.Contains(w.flags, "--rate")
+		if paced { // a broker that lets messages wait sends more at once, for less CPU time
+			rows = []string{w.row + ", CPU for a message, µs", "… end to end, p50, µs"}
+		}
 		sideBySide(t, func(b *mqttBroker) []float64 {
 			b.run("--sync", w.sync)
 			r := b.bench("--protocol mqtt --url mqtt://%s --server-pid %d --size 100 --messages %d %s", b.address, b.broker.cmd.Process.Pid, scaled(w.messages), w.flags)
-			if b.t.Failed() {
+			switch {
+			case b.t.Failed():
 				return nil
+			case !paced:
+				return []float64{r.DeliverRate() / 1000}
+			case r.EndToEnd == nil:
+				return []float64{r.PerMessage(r.Broker.CPU)}
 			}
-			return []float64{w.value(&r)}
-		}, w.row)
+			return []float64{r.PerMessage(r.Broker.CPU), float64(r.EndToEnd.P50.Microseconds())}
+		}, rows...)
 	}
 }
