@@ -185,13 +185,15 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 	if err != nil {
 		return c.leaveUnopened(mqtt.ServerUnavailable, "the server shuts down")
 	}
-	c.session = session
+	if c.session = session; present && !c.recall() {
+		session, before, present = c.server.renew(session), session, false
+		c.session = session
+	}
 	if before != nil {
 		if err := c.endFormer(before); err != nil {
 			return err
 		}
 	}
-	present = present && c.recall()
 	session.expiry, session.will = expiry, nil
 	if p.Will != nil {
 		session.will = newWill(p.Will, c.user)
@@ -291,7 +293,7 @@ func (c *conn) store() (changed bool, err error) {
 	return true, c.flush()
 }
 
-// endFormer ends what a client had before that wants a clean start.
+// endFormer ends the session that a client has had before its new one.
 func (c *conn) endFormer(before *session) error {
 	if before.will != nil {
 		c.server.publishWill(before)

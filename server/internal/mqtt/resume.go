@@ -7,40 +7,29 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// recall finds out what the session had subscribed, if it is one from before the last start, and whether its queue is still there.
+// recall finds out what the session had subscribed, if it is one from before the last start. It returns false if somebody has deleted the
+// session's queue, or a policy has let it expire: that ends the session.
 func (c *conn) recall() (present bool) {
 	s, vh := c.session, c.client.VHost()
-	if s.queue == "" && s.known {
-		return true // it had no subscription
-	}
 	name := queueName(s.key.name, storedSuffix)
-	// A crash may have come while a subscription was replaced. The client had no SUBACK then, so either of the two bindings may stay.
-	var twins []*subscription
-	defer func() {
-		for _, twin := range twins {
-			_ = c.unbind(twin) // else it is found again after the next start
-		}
-	}()
-	vh.Topology.RLock()
-	defer vh.Topology.RUnlock()
-	_, there := vh.Topology.Router.Queue(name)
-	if s.known {
-		if !there { // somebody has deleted it: the client has to subscribe again
-			s.queue = ""
-			s.subscriptions.clear()
-		}
-		return there
+	if vh.QueueNamed(name) == nil {
+		return s.queue == ""
 	}
-	s.known = true
-	if !there {
+	if s.known {
 		return true
 	}
-	s.queue = name
-	for b := range vh.Topology.Router.BindingsTo(router.ToQueue, name) {
-		if sub, ok := subscriptionOf(&b); ok && b.Source == c.server.cfg.Exchange {
-			if twin := s.subscriptions.put(sub); twin != nil {
-				twins = append(twins, twin)
-			}
+	s.queue, s.known = name, true
+	vh.Topology.RLock()
+	bindings := slices.Collect(vh.Topology.Router.BindingsTo(router.ToQueue, name))
+	vh.Topology.RUnlock()
+	for _, b := range bindings {
+		sub, ok := subscriptionOf(&b)
+		if !ok || b.Source != c.server.cfg.Exchange {
+			continue
+		}
+		// A crash may have come while a subscription was replaced. The client had no SUBACK then, so either of the two bindings may stay.
+		if twin := s.subscriptions.put(sub); twin != nil {
+			_ = c.unbind(twin) // else it is found again after the next start
 		}
 	}
 	return true

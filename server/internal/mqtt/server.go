@@ -260,6 +260,15 @@ func (s *Server) enter(c *conn, id string, fresh bool) (one *session, before *se
 	}
 }
 
+// renew gives a connection an empty session in place of the one that it has entered.
+func (s *Server) renew(ended *session) *session {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	one := &session{key: ended.key, conn: ended.conn, left: ended.left}
+	s.mu.sessions[one.key] = one
+	return one
+}
+
 // leave takes a session back from a connection that has ended at that time.
 func (s *Server) leave(one *session, now int64) {
 	s.mu.Lock()

@@ -63,7 +63,7 @@ func (s *session) away(now int64) {
 
 // What is kept for clients has keys that no topic can have: they begin with a control character. Retained messages have their topic.
 const (
-	stateSession  = 's' // a CONNECT packet with expiry, user and will
+	stateSession  = 's' // a CONNECT packet with expiry, user and will; its client identifier is empty unless there is a queue
 	stateGroups   = 'g' // SUBSCRIBE packets with the shared subscriptions
 	stateReceived = 'i' // a packet identifier of the client's
 	stateReleased = 'o' // one of ours
@@ -103,6 +103,9 @@ func (s *session) stateKeys() []string {
 // record is what the log is to have of the session.
 func (s *session) record() []byte {
 	c := mqtt.Connect{Version: mqtt.V5, Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, s.expiry)}
+	if s.queue != "" {
+		c.ClientID = []byte(storedSuffix)
+	}
 	if s.will != nil {
 		c.Will, c.HasUser, c.User = &s.will.Will, true, []byte(s.will.user)
 	}
@@ -120,7 +123,9 @@ func (s *session) read(value []byte) error {
 		return err
 	}
 	s.expiry, _ = c.Properties.Number(mqtt.SessionExpiry)
-	s.stored = slices.Clone(value)
+	if s.stored = slices.Clone(value); len(c.ClientID) > 0 {
+		s.queue = queueName(s.key.name, storedSuffix)
+	}
 	if c.Will != nil {
 		s.will = newWill(c.Will, string(c.User))
 	}

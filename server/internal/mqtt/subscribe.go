@@ -51,7 +51,8 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 		}
 		answer.Codes = append(answer.Codes, code)
 	}
-	if err := cmp.Or(c.storeGroups(groups), c.client.AwaitSyncs()); err != nil { // the answer stands on these syncs
+	_, err = c.store()                                                                // that it has a queue now
+	if err := cmp.Or(err, c.storeGroups(groups), c.client.AwaitSyncs()); err != nil { // the answer stands on these syncs
 		return err
 	}
 	if c.version == mqtt.V5 && c.problems && len(reasons) > 0 {

@@ -77,13 +77,6 @@ func (s *subscriptions) removeLocked(name string) *subscription {
 	return sub
 }
 
-// clear takes all away.
-func (s *subscriptions) clear() {
-	for len(s.list) > 0 {
-		s.remove(s.list[len(s.list)-1].name())
-	}
-}
-
 func (s *subscriptions) count(sub *subscription, by int32) {
 	if sub.group != "" {
 		s.shared += by

@@ -48,7 +48,10 @@ func TestSubscriptionsAreFoundAsByASearchOfAll(t *testing.T) {
 		if set.index == nil {
 			t.Fatalf("seed %d: no index was tried", seed)
 		}
-		if set.clear(); len(set.index.places)+len(set.index.root.below) > 0 || set.shared|set.acked != 0 {
+		for name := range model {
+			set.remove(name)
+		}
+		if len(set.index.places)+len(set.index.root.below) > 0 || set.shared|set.acked != 0 {
 			t.Errorf("seed %d: left are %+v, %d shared, %d acknowledged", seed, set.index, set.shared, set.acked)
 		}
 	}
