@@ -200,6 +200,24 @@ func (f *fixture) cutTopologySnapshot(folder string) {
 	}
 }
 
+// The topology is stored while the horizon is open, and not again when that has fallen to nothing.
+func TestMessageThatNobodyHasSeenIsNotMarkedByAnOldHorizon(t *testing.T) { // ACK-07
+	t.Parallel()
+	f := open(t)
+	c := f.client()
+	c.durable("q")
+	consumer := c.consume("q", queue.Consumer{Tag: "c"})
+	for _, then := range []func(){func() { c.CancelConsumer(consumer) }, func() { c.sendConfirmed("q", "a") }} {
+		f.broker.FlushJournal()
+		if err := f.broker.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		then()
+	}
+	f.crash()
+	want(t, "messages", f.client().drain("q"), "a")
+}
+
 func TestUnchangedTopologyIsNotEncodedAgain(t *testing.T) {
 	f := openWith(t, broker.Config{SegmentSize: 64 << 20})
 	c := f.client()

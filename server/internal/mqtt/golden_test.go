@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -88,8 +89,9 @@ func (s *stage) act(words []string) {
 	case "connects":
 		s.clients[name] = dial(s.t, s.address, s.v)
 		s.clients[name].connected(hello(s.v, name, kept, func(c *mqtt.Connect) { c.Clean = slices.Contains(rest, "afresh") }))
-	case "drops":
-		c.reset()
+	case "drops": // without a DISCONNECT; the next step waits until the broker has noticed
+		_ = c.conn.(*net.TCPConn).CloseWrite()
+		c.closed()
 		delete(s.clients, name)
 	case "subscribes":
 		c.subscribe(rest[0] + ":2")

@@ -63,15 +63,12 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 	}
 	d.Quorum = !d.Stream && h.settingsOf(&d).Type == policy.Quorum
 	d.User = h.declarers.add(d.User)
-	q, err := h.of.newQueue(d, h.Queues.Agenda)
+	q, err := h.of.newQueue(d, c.horizon, h.Queues.Agenda)
 	if err != nil {
 		return err
 	}
 	h.Queues.Lock()
 	defer h.Unlock()
-	if q.Horizon() == 0 {
-		q.ReplayHorizon(c.horizon)
-	}
 	// The time is only for the queue's own life, which a restart begins anew: nothing of it is recovered.
 	q.SetRules(h.rulesOf(&d), at)
 	q.Pause(c.paused)

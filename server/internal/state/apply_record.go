@@ -145,8 +145,8 @@ func unneeded(err error) bool {
 }
 
 // newQueue makes a queue that is being declared over what the index has of it: of all its levels, where its
-// messages have priorities.
-func (s *State) newQueue(d queue.Declaration, agenda *queue.Agenda) (*queue.Queue, error) {
+// messages have priorities. horizon is what a topology snapshot says. It may be of long ago, so it counts only if the index has nothing.
+func (s *State) newQueue(d queue.Declaration, horizon segment.LSN, agenda *queue.Agenda) (*queue.Queue, error) {
 	if base := s.Loaded[d.ID]; base != nil {
 		return queue.New(d, base, agenda), nil
 	}
@@ -166,6 +166,9 @@ func (s *State) newQueue(d queue.Declaration, agenda *queue.Agenda) (*queue.Queu
 		if level != 0 {
 			q.AddLevel(entries)
 		}
+	}
+	if len(levels) == 0 && d.Durable {
+		q.ReplayHorizon(horizon)
 	}
 	return q, nil
 }

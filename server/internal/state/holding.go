@@ -63,7 +63,7 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	if _, ok := h.Topology.Holding[key]; ok {
 		return nil // told again by a topology snapshot or a replay
 	}
-	q, err := h.of.newQueue(d, h.Queues.Agenda)
+	q, err := h.of.newQueue(d, 0, h.Queues.Agenda)
 	if err != nil {
 		return err
 	}
