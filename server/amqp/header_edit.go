@@ -37,3 +37,31 @@ func (h *Header) appendUpTo(dst []byte, p Property, present bool) (appended, res
 	dst = append(dst, h.Raw[listStart:where.from]...)
 	return dst, h.Raw[where.to:]
 }
+
+// AppendWithFields appends to dst a payload with more fields at the end of its headers table, and without those of some names. It is for
+// payloads that [ParseHeader] has accepted before, and reads no further than the table. If that cannot be read, ok is false.
+func AppendWithFields(dst, payload []byte, fields RawTable, without ...string) (appended []byte, ok bool) {
+	if len(payload) < listStart {
+		return dst, false
+	}
+	s := propertyScanner{raw: payload, off: listStart, flags: Property(binary.BigEndian.Uint16(payload[contentHeadSize:]))}
+	s.shortstr(PropertyContentType)
+	s.shortstr(PropertyContentEncoding)
+	before := s.off
+	table := s.table()
+	if s.off > len(payload) {
+		return dst, false
+	}
+	appended = append(append(dst, payload[:before]...), 0, 0, 0, 0)
+	start := len(appended)
+	if table.from < table.to {
+		var err error
+		if appended, err = RawTable(payload[table.from:table.to]).AppendWithout(appended, without...); err != nil {
+			return dst, false
+		}
+	}
+	appended = append(appended, fields...)
+	binary.BigEndian.PutUint16(appended[len(dst)+contentHeadSize:], uint16(s.flags|PropertyHeaders))
+	binary.BigEndian.PutUint32(appended[start-4:], uint32(len(appended)-start))
+	return append(appended, payload[s.off:]...), true
+}

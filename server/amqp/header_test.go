@@ -232,6 +232,8 @@ func FuzzParseHeader(f *testing.F) {
 		f.Add([]byte(octets))
 	}
 	f.Fuzz(func(t *testing.T, payload []byte) {
+		field := amqp.AppendFlagField(nil, "k", true)
+		quickly, ok := amqp.AppendWithFields([]byte("before"), payload, field, "k")
 		h, err := amqp.ParseHeader(payload)
 		if err != nil {
 			var e *amqp.Error
@@ -239,6 +241,11 @@ func FuzzParseHeader(f *testing.F) {
 				t.Fatalf("failed with %v", err)
 			}
 			return
+		}
+		table, _ := h.Headers()
+		rest, err := table.AppendWithout(nil, "k")
+		if want := h.AppendWithHeaders([]byte("before"), append(rest, field...)); ok != (err == nil) || ok && !bytes.Equal(quickly, want) {
+			t.Fatalf("with a field: %x, %v; want %x, %v", quickly, ok, want, err)
 		}
 		for _, each := range everyProperty {
 			edited, err := amqp.ParseHeader(h.AppendWithout(nil, each.property))

@@ -20,36 +20,28 @@ const (
 // WithOffset makes a copy of a stored content header that tells the message's offset in its stream. It is made in buffer, which is
 // returned for the next. A header that cannot be read goes out as it came (WIRE-14).
 func WithOffset(buffer, stored []byte, offset uint64) (header, grown []byte) {
-	return withFields(buffer, stored, func(table []byte) []byte {
-		return amqp.AppendInt64Field(table, headerStreamOffset, int64(offset))
-	}, headerStreamOffset) // instead of one that another broker's stream gave it
+	field := amqp.AppendInt64Field(make([]byte, 0, fieldsSize), headerStreamOffset, int64(offset))
+	return withFields(buffer, stored, field, headerStreamOffset) // instead of one that another broker's stream gave it
 }
 
 // WithRecord is WithOffset for a copy: it tells the number of the message's record, and whether it was there before the consumer.
 func WithRecord(buffer, stored []byte, record segment.LSN, replayed bool) (header, grown []byte) {
-	return withFields(buffer, stored, func(table []byte) []byte {
-		table = amqp.AppendInt64Field(table, headerRecord, int64(record))
-		if replayed {
-			table = amqp.AppendFlagField(table, headerReplayed, true)
-		}
-		return table
-	}, headerRecord, headerReplayed)
+	fields := amqp.AppendInt64Field(make([]byte, 0, fieldsSize), headerRecord, int64(record))
+	if replayed {
+		fields = amqp.AppendFlagField(fields, headerReplayed, true)
+	}
+	return withFields(buffer, stored, fields, headerRecord, headerReplayed)
 }
 
+// fieldsSize is room for the fields of either, which then stay on the stack.
+const fieldsSize = 32
+
 // withFields makes a copy of a content header with more fields in its table, and without some.
-func withFields(buffer, stored []byte, add func(table []byte) []byte, without ...string) (header, grown []byte) {
-	h, err := amqp.ParseHeader(stored)
-	if err != nil {
-		return stored, buffer
+func withFields(buffer, stored []byte, fields amqp.RawTable, without ...string) (header, grown []byte) {
+	if grown, ok := amqp.AppendWithFields(buffer[:0], stored, fields, without...); ok {
+		return grown, grown
 	}
-	raw, _ := h.Headers()
-	table, err := raw.AppendWithout(buffer[:0], without...)
-	if err != nil {
-		return stored, buffer
-	}
-	table = add(table)
-	grown = h.AppendWithHeaders(table, amqp.RawTable(table))
-	return grown[len(table):], grown
+	return stored, buffer
 }
 
 // FilterValue returns the value by which consumers of streams choose messages; ok is false if the message has none (STR-07).
