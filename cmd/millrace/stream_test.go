@@ -327,8 +327,9 @@ func TestStreamRemembersWhatAConsumerHasRequeued(t *testing.T) {
 		settle func(*channel, amqp.Delivery) error
 		goesOn int
 	}{
-		"reject":  {func(_ *channel, d amqp.Delivery) error { return d.Reject(true) }, 3},
-		"nack":    {func(_ *channel, d amqp.Delivery) error { return d.Nack(true, true) }, 3},
+		"reject": {func(_ *channel, d amqp.Delivery) error { return d.Reject(true) }, 3},
+		"nack":   {func(_ *channel, d amqp.Delivery) error { return d.Nack(true, true) }, 3},
+		//lint:ignore SA1019 old programs still use basic.recover
 		"recover": {func(ch *channel, _ amqp.Delivery) error { return ch.Recover(true) }, 3},
 		"discard": {func(_ *channel, d amqp.Delivery) error { return d.Reject(false) }, 4},
 	} {
