@@ -13,18 +13,10 @@ const (
 // WithReturns returns a copy of a stored content header that says how often the message came back. A header
 // that cannot be read goes out as it came (WIRE-14).
 func WithReturns(stored []byte, acquisitions, failures int64) []byte {
-	header, err := amqp.ParseHeader(stored)
-	if err != nil {
-		return stored
-	}
-	raw, _ := header.Headers()
-	table, err := raw.AppendWithout(nil, headerDeliveryCount, headerAcquiredCount)
-	if err != nil {
-		return stored
-	}
-	table = amqp.AppendField(table, headerAcquiredCount, acquisitions)
+	fields := amqp.AppendField(nil, headerAcquiredCount, acquisitions)
 	if failures > 0 {
-		table = amqp.AppendField(table, headerDeliveryCount, failures)
+		fields = amqp.AppendField(fields, headerDeliveryCount, failures)
 	}
-	return header.AppendWithHeaders(nil, table)
+	header, _ := withFields(nil, stored, fields, headerDeliveryCount, headerAcquiredCount)
+	return header
 }
