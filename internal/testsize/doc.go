@@ -1,0 +1,14 @@
+// Package testsize chooses how much work a test does: how many seeds, rounds or messages.
+//
+// There are three sizes of test run:
+//
+//	quick    go test -short ./...
+//	default  go test ./...
+//	soak     MILLRACE_SOAK=1 go test ./...
+//
+// A test makes the same assertions at every size. Only tests import this package, and it starts no goroutines.
+//
+//	for seed := range testsize.Pick(1, 10, 200) {
+//		runModel(t, seed)
+//	}
+package testsize
