@@ -12,6 +12,7 @@ import (
 
 // What was confirmed before is in the backup, in whatever state checkpoints and queues were, and a broker opens it.
 func TestABackupIsADataFolder(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durable("q")
@@ -33,6 +34,7 @@ func TestABackupIsADataFolder(t *testing.T) {
 }
 
 func TestABackupThatFailsLeavesNothing(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	f.client().durable("q")
 	ended, cancel := context.WithCancel(t.Context())

@@ -66,6 +66,7 @@ func keptMessage(exchange, key, stateKey, body string) *message.Message {
 }
 
 func TestClientStateOutlivesTheBroker(t *testing.T) {
+	t.Parallel()
 	for _, e := range ends {
 		t.Run(e.name, func(t *testing.T) {
 			f := open(t)
@@ -103,6 +104,7 @@ func TestClientStateOutlivesTheBroker(t *testing.T) {
 
 // A client that is told that its acknowledgement counts must not get the message again.
 func TestASafeSettlementComesWithWhatIsRememberedOrNotAtAll(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.holdState()
 	c.durable("q")
@@ -123,6 +125,7 @@ func TestASafeSettlementComesWithWhatIsRememberedOrNotAtAll(t *testing.T) {
 }
 
 func TestClientsOfAMQPSeeNothingOfAnotherProtocol(t *testing.T) {
+	t.Parallel()
 	m := keptMessage("", "q", "key", "body")
 	native, ok := message.NativeOf(&m.Header, m.Flags)
 	want(t, "native part", fmt.Sprintf("%s %s %v", native.StateKey, native.Data, ok), "key more true")

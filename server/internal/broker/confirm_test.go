@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -227,7 +228,7 @@ func TestGetEndsWhenTheLogHasStopped(t *testing.T) {
 		if err == nil {
 			t.Error("got a message that the log does not know to be handed out")
 		}
-	case <-timeout(t):
+	case <-time.After(patience):
 		t.Error("basic.get waits for ever, and a shutdown would wait for it")
 		go b.Close() // ends it
 		<-done

@@ -8,6 +8,7 @@ import (
 )
 
 func TestDestinationsAreCountedWhileSomebodyLooks(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableExchange("orders", "topic")

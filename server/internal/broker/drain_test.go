@@ -6,6 +6,7 @@ import (
 )
 
 func TestABacklogOnDiskShrinksAtTheRateWhateverIsPublished(t *testing.T) {
+	t.Parallel()
 	const rate, buffer = 64 << 20, 128 << 10
 	for _, published := range []int64{0, rate / 10, rate, 4 * rate} {
 		for _, piece := range []int64{1 << 10, 1 << 20} { // what the log grows by at once

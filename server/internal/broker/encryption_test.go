@@ -13,6 +13,7 @@ import (
 
 // What is wanted is what RabbitMQ 3.10 tells of such connections.
 func TestEncryptionIsToldInRabbitMQsWords(t *testing.T) {
+	t.Parallel()
 	subject, err := asn1.Marshal(pkix.Name{Country: []string{"DE"}, Organization: []string{"Tests, Ltd"}, CommonName: "client"}.ToRDNSequence())
 	if err != nil {
 		t.Fatal(err)

@@ -50,6 +50,7 @@ func (c *client) keys(n int) string {
 }
 
 func TestTracingAndItsBindingsOutlastACrash(t *testing.T) {
+	t.Parallel()
 	for name, harm := range map[string]func(string){"with the index": func(string) {}, "without": loseIndex} {
 		t.Run(name, func(t *testing.T) {
 			f := open(t)
@@ -73,6 +74,7 @@ func TestTracingAndItsBindingsOutlastACrash(t *testing.T) {
 
 // What a transaction publishes is told of at once, also if it is rolled back; that takes an append of its own.
 func TestTraceTellsOfWhatATransactionPublishes(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durable("q")
@@ -89,6 +91,7 @@ func TestTraceTellsOfWhatATransactionPublishes(t *testing.T) {
 
 // A consumer of traces that stands still must not fill the disk.
 func TestQueueThatHoldsVeryMuchGetsNoMoreTraces(t *testing.T) {
+	t.Parallel()
 	const most = 100_000
 	f := openWith(t, broker.Config{SegmentSize: 8 << 20})
 	c := f.client()
@@ -112,6 +115,7 @@ func TestQueueThatHoldsVeryMuchGetsNoMoreTraces(t *testing.T) {
 }
 
 func TestAlarmsAreToldOf(t *testing.T) {
+	t.Parallel()
 	var held atomic.Uint64
 	f := openWith(t, broker.Config{Alarms: alarm.Config{
 		Memory: alarm.Limit{Bytes: 1}, Every: time.Millisecond, Sources: alarm.Sources{Held: held.Load, Collect: func() {}},
@@ -126,6 +130,7 @@ func TestAlarmsAreToldOf(t *testing.T) {
 }
 
 func TestMessageAsLargeAsAFileOfTheLogIsTraced(t *testing.T) {
+	t.Parallel()
 	f := openWith(t, broker.Config{SegmentSize: 256 << 10})
 	c := f.client()
 	c.durable("q")
@@ -140,6 +145,7 @@ func TestMessageAsLargeAsAFileOfTheLogIsTraced(t *testing.T) {
 
 // A header that is longer than a frame would cost whoever reads events his connection.
 func TestEventsFitIntoAFrame(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableBound(eventExchange, "events", "parameter.*")

@@ -10,6 +10,7 @@ import (
 
 // TTL-04: a message that must not wait reaches the consumer of a durable queue, the first one too.
 func TestMessageThatMustNotWaitReachesAWaitingConsumer(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-message-ttl": int32(0)}})

@@ -40,10 +40,13 @@ func open(t testing.TB) *fixture { return openWith(t, broker.Config{}) }
 
 func openWith(t testing.TB, cfg broker.Config) *fixture {
 	t.Helper()
+	if _, benchmark := t.(*testing.B); !benchmark {
+		cfg = withoutSyncs(cfg)
+	}
 	return openAt(t, t.TempDir(), cfg)
 }
 
-// openAt is openWith for a data folder of the caller's choice.
+// openAt is openWith for a data folder of the caller's choice, with real syncs.
 func openAt(t testing.TB, data string, cfg broker.Config) *fixture {
 	t.Helper()
 	cfg.Data = data

@@ -7,6 +7,7 @@ import (
 
 // A publisher that brings so many bytes every 10 ms, for so long, is then light, heavy, or neither.
 func TestFlowTellsLightFromHeavyPublishers(t *testing.T) {
+	t.Parallel()
 	const second = 100 // batches
 	type part struct{ batches, bytes int }
 	for _, c := range []struct {
@@ -49,6 +50,7 @@ func TestFlowTellsLightFromHeavyPublishers(t *testing.T) {
 }
 
 func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
+	t.Parallel()
 	b := &Broker{cfg: Config{HeavyRate: turnRate}}
 	vh := &VHost{broker: b}
 	light, heavy, equal := &Connection{vhost: vh, reader: &reader{}}, &Connection{vhost: vh, reader: &reader{}}, &Connection{vhost: vh, reader: &reader{}}
@@ -92,6 +94,7 @@ func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 }
 
 func TestHeavyPublishersShareARate(t *testing.T) {
+	t.Parallel()
 	const each = 64 << 10
 	var turns turns
 	now := time.Now()

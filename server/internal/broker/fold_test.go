@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -339,7 +340,7 @@ func (m *foldModel) check(when string) {
 // Who folds the log by the rules of docs/format.md knows what is in the queues, whatever happened to them.
 func TestLogAloneTellsWhatIsInTheQueues(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(4) {
+	for seed := range testsize.Pick[uint64](1, 4, 20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			m := &foldModel{fixture: openKeeping(t), Rand: rand.New(rand.NewPCG(seed, 2))}

@@ -83,6 +83,7 @@ func (f *fixture) eventually(what string, done func() bool) {
 }
 
 func TestBatchOutlastsAFullDiskWhileConsumersMakeRoom(t *testing.T) {
+	t.Parallel()
 	f, disk := openFull(t)
 	publisher, consumer := f.client(), f.client()
 	publisher.durable("q")
@@ -114,6 +115,7 @@ func TestBatchOutlastsAFullDiskWhileConsumersMakeRoom(t *testing.T) {
 
 // Without a descriptor left there is no room for a segment, and as with a full disk it may come.
 func TestProcessWithoutDescriptorsWaitsAsOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	f, disk := openFullFor(t, unix.EMFILE)
 	c := f.client()
 	c.durable("q")
@@ -127,6 +129,7 @@ func TestProcessWithoutDescriptorsWaitsAsOnAFullDisk(t *testing.T) {
 
 // What has left its queue while the disk was full is nowhere but with the journal's writer.
 func TestSettlementsThatFoundNoRoomAreWrittenAtTheEnd(t *testing.T) {
+	t.Parallel()
 	f, disk := openFull(t)
 	c, other := f.client(), f.client()
 	const sent = 400
@@ -167,6 +170,7 @@ func (c *client) fillReserve() {
 }
 
 func TestGivenUpBatchIsNotStored(t *testing.T) {
+	t.Parallel()
 	f, disk := openFull(t)
 	c := f.client()
 	c.durable("q")
@@ -179,6 +183,7 @@ func TestGivenUpBatchIsNotStored(t *testing.T) {
 }
 
 func TestTransactionOutlastsAFullDisk(t *testing.T) {
+	t.Parallel()
 	f, disk := openFull(t)
 	c := f.client()
 	c.durable("q")
@@ -215,6 +220,7 @@ func TestTransactionOutlastsAFullDisk(t *testing.T) {
 }
 
 func TestWhatCannotBeDeletedOnAFullDiskIsDeletedLater(t *testing.T) {
+	t.Parallel()
 	f, disk := openFull(t)
 	c, other := f.client(), f.client()
 	c.queue(topology.QueueDeclaration{Name: "mine", Exclusive: true})

@@ -182,6 +182,7 @@ func busyPast(f *fixture) *client {
 }
 
 func TestHistoryTellsTheTopologyAndTheRoutesOfTheBroker(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := busyPast(f)
 	for i, to := range []struct{ exchange, key string }{
@@ -240,6 +241,7 @@ func TestHistoryTellsTheTopologyAndTheRoutesOfTheBroker(t *testing.T) {
 }
 
 func TestHistoryTellsWhatBecameOfMessages(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := busyPast(f)
 	c.send("a", "acked", "kept")

@@ -40,6 +40,7 @@ const (
 )
 
 func TestOthersDeclareWhileQueuesGetTheirRules(t *testing.T) { // POL-04
+	t.Parallel()
 	f := openWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
 	f.idle(heldQueues)
 	vh := f.host()
@@ -60,6 +61,7 @@ func TestOthersDeclareWhileQueuesGetTheirRules(t *testing.T) { // POL-04
 }
 
 func TestOthersDeclareWhileDefinitionsAreBroughtAbout(t *testing.T) {
+	t.Parallel()
 	f := openWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
 	d := parse(t, manyQueues(heldQueues))
 	c := f.client()
@@ -73,6 +75,7 @@ func TestOthersDeclareWhileDefinitionsAreBroughtAbout(t *testing.T) {
 }
 
 func TestOthersDeclareWhileBindingsAreRemoved(t *testing.T) { // QUEUE-13, EXCH-10, EXCH-11
+	t.Parallel()
 	f := openWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
 	for name, remove := range map[string]func(*client) error{
 		"queue": func(c *client) error {

@@ -62,6 +62,7 @@ func (c *client) header(d queue.Delivery, name string) any {
 }
 
 func TestDelayedMessagesComeInTheOrderInWhichTheyAreDue(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "direct", "q", "k")
@@ -79,6 +80,7 @@ func TestDelayedMessagesComeInTheOrderInWhichTheyAreDue(t *testing.T) {
 }
 
 func TestDelayedMessageTellsThatItWasDelayed(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "direct", "q", "k")
@@ -93,6 +95,7 @@ func TestDelayedMessageTellsThatItWasDelayed(t *testing.T) {
 
 // Clients write numbers as text, and as floating point.
 func TestDelayMayBeAnyNumber(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "direct", "q", "k")
@@ -121,6 +124,7 @@ func TestDelayMayBeAnyNumber(t *testing.T) {
 
 // The bindings of the moment at which it is due count.
 func TestDelayedMessageIsRoutedWhenItIsDue(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "fanout", "early", "")
@@ -137,6 +141,7 @@ func TestDelayedMessageIsRoutedWhenItIsDue(t *testing.T) {
 }
 
 func TestDelayedMessageKeepsItsCopies(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "direct", "q", "k")
@@ -169,6 +174,7 @@ func TestDelayedMessageKeepsItsCopies(t *testing.T) {
 
 // REPLY-02: also where the header that is stored still has the blind copies.
 func TestDelayedRequestSaysWhoAsks(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "direct", "q", "k")
@@ -200,6 +206,7 @@ func TestDelayedRequestSaysWhoAsks(t *testing.T) {
 
 // LEN-03: what an exchange remembers is published like anything else.
 func TestHistoryIsNotToldToAFullQueue(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableExchange("recent", "x-recent-history")
@@ -214,6 +221,7 @@ func TestHistoryIsNotToldToAFullQueue(t *testing.T) {
 
 // More than fits one batch.
 func TestLongHistoryIsToldInOrder(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableExchange("recent", "x-recent-history")
@@ -231,6 +239,7 @@ func TestLongHistoryIsToldInOrder(t *testing.T) {
 }
 
 func TestWhatIsHeldSurvivesAnyEnd(t *testing.T) {
+	t.Parallel()
 	for _, end := range ends {
 		t.Run(end.name, func(t *testing.T) {
 			f := open(t)
@@ -263,6 +272,7 @@ func TestWhatIsHeldSurvivesAnyEnd(t *testing.T) {
 }
 
 func TestDeletedExchangeDropsWhatItHeld(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "direct", "q", "k")
@@ -281,6 +291,7 @@ func TestDeletedExchangeDropsWhatItHeld(t *testing.T) {
 
 // An exchange that deletes itself with its last binding, and one that does not survive a restart.
 func TestExchangeThatGoesByItselfDropsWhatItHeld(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durable("q")
@@ -305,6 +316,7 @@ func TestExchangeThatGoesByItselfDropsWhatItHeld(t *testing.T) {
 
 // A delay as a retry: dead letters are held like what a client publishes.
 func TestDeadLettersAreHeldToo(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "fanout", "q", "")
@@ -325,6 +337,7 @@ func TestDeadLettersAreHeldToo(t *testing.T) {
 
 // TTL counts from the moment at which it is due, not from the publish.
 func TestTimeToLiveBeginsWhenTheDelayIsOver(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.delayedExchange("later", "direct", "q", "k")
@@ -360,6 +373,7 @@ func (c *client) tell(exchange string, bodies ...string) {
 }
 
 func TestNewBindingIsToldTheRecentHistory(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.historyExchange("news", amqp.Table{"x-recent-history-length": int32(3)})
@@ -378,6 +392,7 @@ func TestNewBindingIsToldTheRecentHistory(t *testing.T) {
 }
 
 func TestMessageMayRefuseToBeRemembered(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.historyExchange("news", nil)
@@ -393,6 +408,7 @@ func TestMessageMayRefuseToBeRemembered(t *testing.T) {
 }
 
 func TestExchangeIsToldTheRecentHistory(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.historyExchange("news", nil)
@@ -406,6 +422,7 @@ func TestExchangeIsToldTheRecentHistory(t *testing.T) {
 }
 
 func TestHistorySurvivesAnyEnd(t *testing.T) {
+	t.Parallel()
 	for _, end := range ends {
 		t.Run(end.name, func(t *testing.T) {
 			f := open(t)
@@ -424,6 +441,7 @@ func TestHistorySurvivesAnyEnd(t *testing.T) {
 
 // LavinMQ's policy key: any exchange can be made to hold messages, and stop doing so; what it holds goes on.
 func TestPolicyMakesAnExchangeHoldMessages(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durable("q")

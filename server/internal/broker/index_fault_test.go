@@ -40,6 +40,7 @@ func (f *indexFault) fs() vfs.FS {
 
 // While the index finds no room, consumers are served; with room the log gives back what they have consumed.
 func TestCheckpointsResumeAfterAFullDisk(t *testing.T) {
+	t.Parallel()
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.EIO, syscall.EROFS} {
 		t.Run(errno.Error(), func(t *testing.T) {
 			t.Parallel()
@@ -71,6 +72,7 @@ func TestCheckpointsResumeAfterAFullDisk(t *testing.T) {
 
 // The log has everything, so a stop is a good one without room for the index, and the next start replays what it lacks.
 func TestStopWithoutRoomForTheIndexIsAGoodOne(t *testing.T) {
+	t.Parallel()
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.EIO, syscall.EROFS} {
 		t.Run(errno.Error(), func(t *testing.T) {
 			t.Parallel()
@@ -95,6 +97,7 @@ func TestStopWithoutRoomForTheIndexIsAGoodOne(t *testing.T) {
 
 // A disk that did not give the index for a while keeps no message from its consumer for longer.
 func TestQueueThatCouldNotReadItsIndexIsServedLater(t *testing.T) {
+	t.Parallel()
 	fault := &indexFault{}
 	f := openWith(t, broker.Config{SegmentSize: 32 << 20, IndexFS: fault.fs(), Alarms: alarm.Config{Every: 10 * time.Millisecond}})
 	c := f.client()

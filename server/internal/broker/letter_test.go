@@ -42,6 +42,7 @@ func (c *client) reject(tag queue.Tag) {
 
 // DLX-11: a dead letter that nobody takes stays, and goes as soon as somebody does.
 func TestDeadLetterWaitsUntilSomebodyTakesIt(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableExchange("dlx", "fanout")
@@ -60,6 +61,7 @@ func TestDeadLetterWaitsUntilSomebodyTakesIt(t *testing.T) {
 
 // DLX-11: other deaths do not put off the next attempt, however many there are.
 func TestDeadLetterIsTriedAgainWhileOthersDie(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableExchange("dlx", "fanout")
@@ -83,6 +85,7 @@ func TestDeadLetterIsTriedAgainWhileOthersDie(t *testing.T) {
 
 // DLX-11: an exchange that only remembers a letter has brought it to nobody.
 func TestDeadLetterThatIsOnlyRememberedStays(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableExchange("dlx", "x-recent-history")
@@ -99,6 +102,7 @@ func TestDeadLetterThatIsOnlyRememberedStays(t *testing.T) {
 
 // DLX-11: so many that nobody takes do not keep others of their queue from arriving.
 func TestDeadLettersBehindManyThatNobodyTakesArrive(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableExchange("dlx", "direct")
@@ -128,6 +132,7 @@ func TestDeadLettersBehindManyThatNobodyTakesArrive(t *testing.T) {
 
 // DLX-11: a full queue that refuses counts as nobody.
 func TestDeadLetterWaitsForRoom(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableExchange("dlx", "fanout")
@@ -146,6 +151,7 @@ func TestDeadLetterWaitsForRoom(t *testing.T) {
 
 // DLX-11: a crash gives a dead letter that nobody took back to its queue.
 func TestDeadLetterThatWaitsSurvivesACrash(t *testing.T) {
+	t.Parallel()
 	for _, end := range ends {
 		t.Run(end.name, func(t *testing.T) {
 			f := open(t)
@@ -163,6 +169,7 @@ func TestDeadLetterThatWaitsSurvivesACrash(t *testing.T) {
 
 // DLX-02: without that strategy it is dropped, also by a full queue that refuses.
 func TestDeadLetterThatNobodyTakesIsDropped(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableExchange("dlx", "fanout")
@@ -182,6 +189,7 @@ func TestDeadLetterThatNobodyTakesIsDropped(t *testing.T) {
 
 // LEN-04: what a full queue does not take is nacked and goes to its dead-letter exchange.
 func TestRejectedPublishIsDeadLettered(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durable("grave")
@@ -207,6 +215,7 @@ func TestRejectedPublishIsDeadLettered(t *testing.T) {
 
 // TX-04: a transaction that a full queue refuses is not applied at all.
 func TestTransactionThatAFullQueueRefusesChangesNothing(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durable("open")

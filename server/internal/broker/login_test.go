@@ -57,6 +57,7 @@ func (s *sink) closed() string {
 
 // Whether a key is a topic depends on the exchange, which may be another one by the next message.
 func TestATopicIsCheckedOnceItsExchangeHasTopics(t *testing.T) {
+	t.Parallel()
 	backend := &elsewhere{}
 	f := openWith(t, broker.Config{Logins: backend.steps()})
 	c := f.clientOf(f.user("foreign", "x"), "/")
@@ -85,6 +86,7 @@ func TestATopicIsCheckedOnceItsExchangeHasTopics(t *testing.T) {
 }
 
 func TestAConnectionEndsWithItsLogin(t *testing.T) {
+	t.Parallel()
 	backend := &elsewhere{lasts: time.Hour}
 	f := openWith(t, broker.Config{Logins: backend.steps()})
 	synctest.Test(t, func(t *testing.T) {
@@ -115,6 +117,7 @@ func TestAConnectionEndsWithItsLogin(t *testing.T) {
 }
 
 func TestOnlyOurOwnUsersAreDeletedWithTheirConnections(t *testing.T) {
+	t.Parallel()
 	backend := &elsewhere{}
 	f := openWith(t, broker.Config{Logins: backend.steps()})
 	c := f.clientOf(f.user("foreign", "x"), "/")
@@ -132,6 +135,7 @@ func TestOnlyOurOwnUsersAreDeletedWithTheirConnections(t *testing.T) {
 }
 
 func TestSourcesOfLoginsAreBounded(t *testing.T) {
+	t.Parallel()
 	f := openWith(t, broker.Config{})
 	for i := range 1500 {
 		_, _ = f.broker.Login(access.Credentials{Name: fmt.Sprint(i), Protocol: "http", Peer: "10.0.0.1"}, false)

@@ -11,6 +11,7 @@ import (
 
 // A consumer that settles nothing is held back when memory is low, and not before; and goes on after that.
 func TestWhoSettlesNothingIsHeldBackWhileMemoryIsLow(t *testing.T) {
+	t.Parallel()
 	const n, some = 130_000, 100_000
 	var held atomic.Uint64
 	held.Store(2)

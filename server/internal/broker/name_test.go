@@ -14,6 +14,7 @@ import (
 
 // QUEUE-01, QUEUE-03: the broker makes names, with the prefix that it is asked for.
 func TestGeneratedNames(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	declare := func(args amqp.Table) string {
@@ -36,6 +37,7 @@ func TestGeneratedNames(t *testing.T) {
 
 // REPLY-03: an answer given in a transaction leaves with its commit.
 func TestAnswerInATransactionLeavesWithTheCommit(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	asking, answering := f.client(), f.client()
 	if err := asking.ch.ConsumeReplies(&queue.Consumer{Tag: "r", NoAck: true, Session: asking.ch.Session}, func() {}); err != nil {

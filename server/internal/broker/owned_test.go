@@ -8,6 +8,7 @@ import (
 )
 
 func TestExclusiveQueuesThatAreDeletedAreForgotten(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.queue(topology.QueueDeclaration{Name: "stays", Exclusive: true})

@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -24,18 +26,20 @@ import (
 )
 
 var (
-	powerCuts = flag.Int("power.cuts", 24, "cut points of the power cut test, of each of which two remains are checked")
+	powerCuts = flag.Int("power.cuts", 0, "cut points of the power cut test, each checked twice; 0 follows the size of the test run")
 	powerSeed = flag.Uint64("power.seed", 1, "seed of the power cut test")
 )
 
 // TestNothingPromisedIsLostInPowerCuts cuts the power of a whole broker at moments of its work on the disk, and holds
 // what starts from the remains against what clients had been told by then.
 func TestNothingPromisedIsLostInPowerCuts(t *testing.T) {
+	t.Parallel()
 	const each = 40 // cut points of one broker
+	cuts := cmp.Or(*powerCuts, testsize.Pick(4, 24, 400))
 	var sum powerSum
-	for seed := *powerSeed; sum.cuts < *powerCuts && !t.Failed(); seed++ {
+	for seed := *powerSeed; sum.cuts < cuts && !t.Failed(); seed++ {
 		run := &powerRun{t: t, chance: rand.New(rand.NewPCG(seed, 3)), sum: &sum}
-		run.run(min(each, *powerCuts-sum.cuts))
+		run.run(min(each, cuts-sum.cuts))
 		if t.Failed() {
 			t.Logf("seed %d", seed)
 		}

@@ -52,6 +52,7 @@ func TestQuorumQueuesKeepTransientMessages(t *testing.T) { // QQ-09, PUB-10
 
 // ACK-07: each priority knows what of it was handed out, also after a clean end.
 func TestPriorityThatNobodyReachedIsNotRedelivered(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-max-priority": int64(9)}})

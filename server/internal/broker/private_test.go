@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
 // openToAll lists what others than owner and group can get at in a folder.
@@ -34,7 +36,7 @@ func openToAll(t *testing.T, folder string) (paths []string) {
 // An older version, cp or a mount point has left everything readable by all. Not parallel: the umask is the process's.
 func TestADataFolderThatWasOpenIsClosedAtTheStart(t *testing.T) {
 	defer unix.Umask(unix.Umask(0o022))
-	f := open(t)
+	f := openAt(t, t.TempDir(), broker.Config{})
 	f.client().durable("q")
 	f.stop()
 	data := f.cfg.Data

@@ -18,6 +18,7 @@ func same[T comparable](t testing.TB, what string, got, want T) {
 }
 
 func TestPublishesAreCountedWhereOperatorsLook(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durableExchange("x", "fanout")
@@ -58,6 +59,7 @@ func TestPublishesAreCountedWhereOperatorsLook(t *testing.T) {
 
 // Whoever watches takes a counter that falls for one that began anew, and what is left of it for new messages.
 func TestCountsStayWhenAVirtualHostGoes(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	if err := f.broker.ChangeAccess(
 		access.PutVHost{VHost: access.VHost{Name: "shop"}},
@@ -83,6 +85,7 @@ func TestCountsStayWhenAVirtualHostGoes(t *testing.T) {
 
 // Each exchange that somebody has published to is counted: those that are gone must not stay for ever.
 func TestCountsOfExchangesThatAreGoneAreForgotten(t *testing.T) {
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	publish := func(exchange string) {

@@ -6,6 +6,7 @@ import (
 )
 
 func TestBindingsOfOneRequestShareTheirSync(t *testing.T) { // MQTT-SUB-06
+	t.Parallel()
 	f := open(t)
 	c := f.client()
 	c.durable("q")

@@ -7,6 +7,7 @@ import (
 )
 
 func TestRateLimitSavesUpASecondAndLetsDebtsBePaidOff(t *testing.T) {
+	t.Parallel()
 	const start = time.Hour
 	newLimit := func(rate int64) *rateLimit {
 		l := &rateLimit{rate: rate}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -179,7 +180,7 @@ func (m *relocationModel) check() {
 
 func TestRelocationAgreesWithAModel(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(12) {
+	for seed := range testsize.Pick[uint64](1, 12, 60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			m := newRelocationModel(t, seed)

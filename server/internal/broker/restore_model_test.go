@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -18,7 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-var restoreSeeds = flag.Int("restore.seeds", 12, "how many runs TestHistoryIsExact makes")
+var restoreSeeds = flag.Int("restore.seeds", 0, "how many runs TestHistoryIsExact makes; 0 follows the size of the test run")
 
 // restoreModel publishes, consumes, loses and restores messages at random, while the log is compacted and retired and the broker
 // crashes. It knows what each queue must hold.
@@ -323,13 +325,14 @@ func (m *restoreModel) run() {
 
 // Replay, backfill, undo and rescue give exactly the right messages, or say that history is gone.
 func TestHistoryIsExact(t *testing.T) {
+	t.Parallel()
 	var total struct {
 		sync.Mutex
 		counts map[string]int
 	}
 	total.counts = make(map[string]int)
 	t.Cleanup(func() { t.Log(total.counts) })
-	for seed := range *restoreSeeds {
+	for seed := range cmp.Or(*restoreSeeds, testsize.Pick(1, 12, 100)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			m := &restoreModel{

@@ -14,6 +14,7 @@ import (
 )
 
 func TestUnroutableMessagesKeepToTheirShare(t *testing.T) {
+	t.Parallel()
 	const history = 1 << 20
 	f := openWith(t, broker.Config{RetainBytes: history, KeepUnroutable: true})
 	c := f.client()
@@ -30,6 +31,7 @@ func TestUnroutableMessagesKeepToTheirShare(t *testing.T) {
 }
 
 func TestRestoredMessagesKeepTheirDeadlines(t *testing.T) {
+	t.Parallel()
 	c := openWith(t, broker.Config{KeepUnroutable: true}).client()
 	for _, ttl := range []string{"60000", "7200000"} {
 		m := publication("amq.fanout", "", amqp.Properties{Expiration: ttl}, ttl)
@@ -43,6 +45,7 @@ func TestRestoredMessagesKeepTheirDeadlines(t *testing.T) {
 }
 
 func TestConfirmWaitsForAQueueThatWasBackfilledAfterRouting(t *testing.T) {
+	t.Parallel()
 	f := openWith(t, broker.Config{KeepUnroutable: true})
 	c, publisher := f.client(), f.client()
 	selectConfirms(t, publisher.ch)
@@ -57,6 +60,7 @@ func TestConfirmWaitsForAQueueThatWasBackfilledAfterRouting(t *testing.T) {
 
 // This broker writes no checkpoint, whose sync would bring them too.
 func TestReplayGoesOnWithMessagesThatNobodySyncs(t *testing.T) {
+	t.Parallel()
 	c := open(t).client()
 	c.sendTransient(c.durable("q"), "before")
 	c.consume("q", queue.Consumer{NoAck: true, Arguments: amqp.Table{"x-replay-from": "first"}})

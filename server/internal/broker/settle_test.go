@@ -3,19 +3,12 @@ package broker_test
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
-
-// timeout is for what is expected not to happen within a moment.
-func timeout(t testing.TB) <-chan time.Time {
-	t.Helper()
-	return time.After(2 * time.Second)
-}
 
 func TestSettlementsTakeEffectWithTheFlush(t *testing.T) {
 	t.Parallel()

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"weak"
 
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -62,7 +63,7 @@ func (f *fixture) changeTopology(c *client, r *rand.Rand) {
 // The topology snapshot is some KB and a file is 64, so about every second begins with one.
 func TestTopologyOutlivesTheFilesThatToldIt(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(4) {
+	for seed := range testsize.Pick[uint64](1, 4, 20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 2))

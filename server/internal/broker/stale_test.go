@@ -14,6 +14,7 @@ import (
 // An index that was put back from any earlier time brings no consumed message back: it is brought up to date, made anew, or
 // refused.
 func TestOlderIndexBesideANewerLogCountsNothingTwice(t *testing.T) {
+	t.Parallel()
 	for _, pinned := range []bool{true, false} {
 		t.Run(fmt.Sprintf("an old message is %t", pinned), func(t *testing.T) {
 			t.Parallel()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -24,7 +25,7 @@ func TestCheckpointStoresEachChangeOfTheTopology(t *testing.T) {
 		func(c *client) error { return c.PauseQueue("q", false) },
 		func(c *client) error { return c.VHost().HoldClientState() },
 	}
-	for range 40 {
+	for range testsize.Pick(5, 40, 200) {
 		changes = append(changes, func(c *client) error { f.changeTopology(c, r); return nil })
 	}
 	for i, change := range changes {
@@ -43,7 +44,7 @@ func TestCheckpointsOfALargeTopologyStoreWhatHasChanged(t *testing.T) {
 	f, r := openWith(t, broker.Config{SegmentSize: 16 << 20}), rand.New(rand.NewPCG(1, 2))
 	f.client().hugeTopology("huge-", 50)
 	f.wantStoredChanges(0, "at first")
-	for round := range 4 {
+	for round := range testsize.Pick(1, 4, 12) {
 		c := f.client()
 		for step := range 3 {
 			for range 20 {

@@ -33,12 +33,14 @@ func publishing(messages, batch int, interval time.Duration) (syncs, delayed int
 }
 
 func TestSteadyPublishersShareSyncs(t *testing.T) {
+	t.Parallel()
 	if syncs, _ := publishing(100_000, 0, 200*time.Microsecond); syncs > 21_000 {
 		t.Errorf("%d syncs for 100,000 messages", syncs)
 	}
 }
 
 func TestPublishersThatWaitAreNotKeptWaiting(t *testing.T) {
+	t.Parallel()
 	const messages = 1_000_000
 	for _, batch := range []int{1, 10, 100} {
 		for _, interval := range []time.Duration{2, 20, 60, 200, 1000} {

@@ -112,6 +112,7 @@ func openKeeping(t testing.TB) *fixture {
 }
 
 func TestLogTellsWhatBecameOfAMessage(t *testing.T) {
+	t.Parallel()
 	f := openKeeping(t)
 	user := f.user("guest", "guest")
 	user.Peer, user.Connection = "10.0.0.7:40000", "billing"
@@ -153,6 +154,7 @@ func TestLogTellsWhatBecameOfAMessage(t *testing.T) {
 }
 
 func TestLogTellsWhoseTransactionSettledAMessage(t *testing.T) {
+	t.Parallel()
 	f := openKeeping(t)
 	c := f.client()
 	c.durable("q")
@@ -171,6 +173,7 @@ func TestLogTellsWhoseTransactionSettledAMessage(t *testing.T) {
 
 // What a segment tells can be read without those before the last, which may be gone.
 func TestConsumerIsNamedAgainInEachSegmentInWhichItSettles(t *testing.T) {
+	t.Parallel()
 	f := openKeeping(t)
 	c := f.client()
 	c.durable("q")
@@ -207,6 +210,7 @@ func TestConsumerIsNamedAgainInEachSegmentInWhichItSettles(t *testing.T) {
 }
 
 func TestManyStartsAreOneRecordEach(t *testing.T) {
+	t.Parallel()
 	f := openKeeping(t)
 	c := f.client()
 	c.durable("q")
@@ -218,6 +222,7 @@ func TestManyStartsAreOneRecordEach(t *testing.T) {
 }
 
 func TestClientThatComesAndGoesWritesNoMoreThanHorizons(t *testing.T) {
+	t.Parallel()
 	f := openKeeping(t)
 	c := f.client()
 	c.durable("q")
@@ -230,6 +235,7 @@ func TestClientThatComesAndGoesWritesNoMoreThanHorizons(t *testing.T) {
 }
 
 func TestConsumersOfWhatEndsWithTheBrokerAreNotNamed(t *testing.T) {
+	t.Parallel()
 	f := openKeeping(t)
 	c := f.client()
 	name := c.queue(topology.QueueDeclaration{Name: "passing"})
@@ -241,6 +247,7 @@ func TestConsumersOfWhatEndsWithTheBrokerAreNotNamed(t *testing.T) {
 }
 
 func TestLogTellsWhenTheBrokerStarted(t *testing.T) {
+	t.Parallel()
 	f := openKeeping(t)
 	f.restart()
 	f.crash()
@@ -257,6 +264,7 @@ func TestLogTellsWhenTheBrokerStarted(t *testing.T) {
 }
 
 func TestRelocationDropsWhatOnlyTellsHistory(t *testing.T) {
+	t.Parallel()
 	f := openWith(t, smallFiles)
 	c := f.client()
 	c.durable("slow")
@@ -287,6 +295,7 @@ func TestRelocationDropsWhatOnlyTellsHistory(t *testing.T) {
 
 // Thousands of consumers that settle in each segment are not all named in each of them.
 func TestConsumersNamedAgainTakeABoundedPartOfASegment(t *testing.T) {
+	t.Parallel()
 	f := openKeeping(t)
 	c := f.client()
 	c.durable("q")

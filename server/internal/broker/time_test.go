@@ -48,6 +48,7 @@ func (c *client) sendNow(exchange, key string, p amqp.Properties, body string) {
 }
 
 func TestDelaysAndLifetimesDoNotFollowTheMachinesClock(t *testing.T) {
+	t.Parallel()
 	for name, off := range map[string]time.Duration{
 		"a day behind": -aDay, "right": 0, "a day ahead": aDay, "before 1970": -200 * aYear, "far ahead": 200 * aYear,
 	} {
@@ -75,6 +76,7 @@ func TestDelaysAndLifetimesDoNotFollowTheMachinesClock(t *testing.T) {
 
 // What survives a restart is reckoned from the later of the time of day and the newest time in the log.
 func TestDelaysSurviveARestartWithAnotherClock(t *testing.T) {
+	t.Parallel()
 	for name, off := range map[string]struct{ before, after time.Duration }{
 		"the same": {0, 0}, "a day behind": {0, -aDay}, "before 1970": {0, -200 * aYear}, "right at last": {200 * aYear, 0},
 	} {
@@ -94,6 +96,7 @@ func TestDelaysSurviveARestartWithAnotherClock(t *testing.T) {
 }
 
 func TestTimeGoesOnWhileTheMachineIsSuspended(t *testing.T) {
+	t.Parallel()
 	m := &clocks{}
 	f := openOn(t, m, 0)
 	c := f.client()
@@ -107,6 +110,7 @@ func TestTimeGoesOnWhileTheMachineIsSuspended(t *testing.T) {
 // A message enters its queue with the commit, however long before it was published: its lifetime and its delay begin then,
 // and a restart that reads the log finds the same.
 func TestTimeOfATransactionIsThatOfItsCommit(t *testing.T) { // TTL-01
+	t.Parallel()
 	for name, end := range map[string]func(*fixture){
 		"at once": func(*fixture) {}, "after a restart": (*fixture).restart, "after a crash": func(f *fixture) { f.crash(loseIndex) },
 	} {

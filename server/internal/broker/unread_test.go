@@ -54,6 +54,7 @@ func (t tellings) Write(p []byte) (int, error) {
 
 // A dead letter that the disk does not give waits for it, in its old queue.
 func TestDeadLetterThatCannotBeReadWaitsForTheDisk(t *testing.T) {
+	t.Parallel()
 	told := make(tellings, 100)
 	f := openWith(t, broker.Config{SegmentSize: 64 << 10, Logger: slog.New(slog.NewTextHandler(told, nil))})
 	c := f.client()
@@ -75,6 +76,7 @@ func TestDeadLetterThatCannotBeReadWaitsForTheDisk(t *testing.T) {
 
 // What the disk does not give stays in its queue, and what is damaged leaves it.
 func TestOnlyWhatIsDamagedLeavesItsQueueUnread(t *testing.T) {
+	t.Parallel()
 	for _, end := range ends {
 		t.Run(end.name, func(t *testing.T) {
 			f := open(t)
