@@ -19,6 +19,10 @@ var recordAPI = flag.Bool("released.record", false, "take today's exported names
 // TestReleasedGoNamesStay holds what was promised to programs that import our packages: what they use of them compiles and
 // means the same. Packages below internal/ promise nothing. apidiff ends with 0 whatever it finds, so its output counts.
 func TestReleasedGoNamesStay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts apidiff")
+	}
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "api")
 	if err := unzip(releasedAPI, file); err != nil {
 		t.Fatal(err)

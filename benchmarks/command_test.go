@@ -42,6 +42,7 @@ func startServer(t *testing.T) (host string) {
 }
 
 func TestBenchReportsJSON(t *testing.T) {
+	t.Parallel()
 	var out, errOut bytes.Buffer
 	args := []string{"--url", "amqp://" + startServer(t), "--workload", "confirm-1k", "--messages", "300", "--json"}
 	if code := bench(t.Context(), args, &out, &errOut); code != command.ExitOK {
@@ -57,6 +58,7 @@ func TestBenchReportsJSON(t *testing.T) {
 }
 
 func TestBenchExitCodes(t *testing.T) {
+	t.Parallel()
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	host := startServer(t)
@@ -97,6 +99,7 @@ func TestBenchExitCodes(t *testing.T) {
 }
 
 func TestSuiteIsRunOnBrokersInTurns(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	var out, errOut bytes.Buffer
 	args := []string{
@@ -124,6 +127,7 @@ func TestSuiteIsRunOnBrokersInTurns(t *testing.T) {
 
 // What neighbours are told must be what 'millrace bench' understands.
 func TestNeighboursAreLoads(t *testing.T) {
+	t.Parallel()
 	for _, c := range suite.Neighbours().Cases {
 		if c.Beside != nil {
 			parsed(t, append([]string{"--url", "amqp://h"}, c.Beside.Flags...)...)

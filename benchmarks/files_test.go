@@ -15,6 +15,7 @@ import (
 )
 
 func TestFilesHoldSecondsAndHistograms(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	o := output{csv: filepath.Join(dir, "seconds.csv"), hdr: filepath.Join(dir, "latency.hlog")}
 	f, err := openFiles(o)
@@ -70,6 +71,7 @@ func wantCSV(t *testing.T, path string) {
 }
 
 func TestFilesThatCannotBeMadeAreNamed(t *testing.T) {
+	t.Parallel()
 	missing := filepath.Join(t.TempDir(), "no folder", "file")
 	for _, o := range []output{{csv: missing}, {hdr: missing}} {
 		if _, err := openFiles(o); err == nil || !strings.Contains(err.Error(), missing) {
@@ -79,6 +81,7 @@ func TestFilesThatCannotBeMadeAreNamed(t *testing.T) {
 }
 
 func TestLiveLineTellsHowItGoes(t *testing.T) {
+	t.Parallel()
 	l := live{title: "w3"}
 	got := l.line(load.Tick{
 		Phase: "publish", At: 3 * time.Second, Span: 500 * time.Millisecond, WarmUp: true, Sent: 1000, Confirmed: 500,
@@ -97,6 +100,7 @@ func TestLiveLineTellsHowItGoes(t *testing.T) {
 }
 
 func TestResultsOfAnotherRunAreNotReplaced(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "seconds.csv")
 	if err := os.WriteFile(path, []byte("of another run\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -42,6 +42,7 @@ func parsed(t *testing.T, args ...string) options {
 }
 
 func TestOptionsChangeTheWorkload(t *testing.T) {
+	t.Parallel()
 	o := parsed(t,
 		"--workload", "confirm-1k", "--messages", "7", "--size", "99", "--persistent=false", "--window", "0", "--prefetch", "5",
 		"--ack-every", "5", "--producers", "2", "--consumers", "3", "--queues", "3", "--auto-ack", "--connections", "2",
@@ -56,6 +57,7 @@ func TestOptionsChangeTheWorkload(t *testing.T) {
 }
 
 func TestOptionsMakeBadConsumers(t *testing.T) {
+	t.Parallel()
 	o := parsed(t, "--messages", "7", "--exchange", "direct", "--consumer-rate", "9", "--stop-reading", "--idle-bindings", "8")
 	want := load.Base()
 	want.Messages, want.Exchange, want.ConsumerRate, want.StopReading, want.IdleBindings = 7, load.ExchangeDirect, 9, true, 8
@@ -65,6 +67,7 @@ func TestOptionsMakeBadConsumers(t *testing.T) {
 }
 
 func TestOptionsMakeAWorkloadOfTheirOwn(t *testing.T) {
+	t.Parallel()
 	o := parsed(t, "--exchange", "topic", "--queues", "2", "--binding-key", "a.*", "--binding-key", "b.#", "--routing-key", "a.b",
 		"--queue-arg", "x-queue-type=quorum", "--queue-arg", "x-max-length=10", "--queue-arg", "x-single-active-consumer=true",
 		"--queue-name", "mine", "--duration", "3s", "--size", "100:70,1KiB:25", "--rate", "50", "--window", "10")
@@ -83,6 +86,7 @@ func TestOptionsMakeAWorkloadOfTheirOwn(t *testing.T) {
 }
 
 func TestOptionsThatAreNotGivenChangeNothing(t *testing.T) {
+	t.Parallel()
 	for i, w := range load.Catalogue() {
 		if got := parsed(t, "--workload", "all").workloads[i]; !reflect.DeepEqual(got, w) {
 			t.Errorf("got %+v, want %+v", got, w)
@@ -96,6 +100,7 @@ func TestOptionsThatAreNotGivenChangeNothing(t *testing.T) {
 }
 
 func TestOptionsChooseWhatIsDone(t *testing.T) {
+	t.Parallel()
 	for flag, want := range map[string]load.Mode{
 		"--publish-only": load.ModePublish, "--consume-only": load.ModeConsume, "--backlog": load.ModeBacklog, "--latency": load.ModeFlow,
 	} {
@@ -115,6 +120,7 @@ func TestOptionsChooseWhatIsDone(t *testing.T) {
 }
 
 func TestOptionsForMQTT(t *testing.T) {
+	t.Parallel()
 	for url, want := range map[string]string{
 		"mqtt://h": "h:1883 ", "mqtts://ann:secret@h": "h:8883 ann", "mqtt://h:7/": "h:7 ",
 	} {
@@ -143,6 +149,7 @@ func TestOptionsForMQTT(t *testing.T) {
 }
 
 func TestFaultyOptionsAreNamedTogether(t *testing.T) {
+	t.Parallel()
 	tests := []struct {
 		args []string
 		want []string
@@ -180,6 +187,7 @@ func TestFaultyOptionsAreNamedTogether(t *testing.T) {
 }
 
 func TestSuiteOptionsAreChecked(t *testing.T) {
+	t.Parallel()
 	o, err := parseSuite([]string{
 		"compare", "--against", "millrace", "--against", "rabbitmq=amqp://h,pid=7", "--rounds", "3", "--scale", "0.5", "--only", "W1,w3", "--out", "x",
 	})
@@ -202,6 +210,7 @@ func TestSuiteOptionsAreChecked(t *testing.T) {
 }
 
 func TestCommandLineTellsNoPassword(t *testing.T) {
+	t.Parallel()
 	got := commandLine([]string{"compare", "--against", "a b=amqp://u:secret@h,pid=1", "--note", "x", "--rounds", "3", "--out", "/x"})
 	if want := "compare --against 'a b=amqp://u:…@h,pid=1' --rounds 3"; got != want {
 		t.Errorf("got %s, want %s", got, want)

@@ -94,6 +94,7 @@ func TestUnreachableBrokerEndsARunAtOnce(t *testing.T) {
 
 // A broker that does not start is tried once, and the others are measured all the same.
 func TestSuiteLeavesOutABrokerThatDoesNotStart(t *testing.T) {
+	t.Parallel()
 	broken := filepath.Join(t.TempDir(), "broken")
 	if err := os.WriteFile(broken, []byte("#!/bin/sh\nexit 1\n"), 0o755); err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ func sampleResult() load.Result {
 }
 
 func TestReportIsATable(t *testing.T) {
+	t.Parallel()
 	var out strings.Builder
 	r := report{out: &out}
 	r.add(sampleResult())
@@ -54,6 +55,7 @@ declare-10k                     -            -         -          -       0.10  
 
 // How evenly it was spread, that a latency at a rate that was not reached is none, and that the machine was busy.
 func TestReportTellsWhatToThinkOfIt(t *testing.T) {
+	t.Parallel()
 	var out strings.Builder
 	r := report{out: &out}
 	result := sampleResult()
@@ -82,6 +84,7 @@ func TestReportTellsWhatToThinkOfIt(t *testing.T) {
 }
 
 func TestReportIsJSON(t *testing.T) {
+	t.Parallel()
 	var out strings.Builder
 	r := report{out: &out, json: true}
 	r.add(sampleResult())
@@ -105,6 +108,7 @@ func TestReportIsJSON(t *testing.T) {
 }
 
 func TestRatesArePartedInThousands(t *testing.T) {
+	t.Parallel()
 	for n, want := range map[float64]string{0: "-", 1: "1", 999: "999", 1000: "1,000", 1234567: "1,234,567"} {
 		if got := rate(n); got != want {
 			t.Errorf("%v: %q, want %q", n, got, want)
@@ -113,6 +117,7 @@ func TestRatesArePartedInThousands(t *testing.T) {
 }
 
 func TestShortDurationsKeepThreeDigits(t *testing.T) {
+	t.Parallel()
 	for d, want := range map[time.Duration]string{0: "0s", 999: "999ns", 1234: "1.23µs", 96_543_210: "96.5ms", 2 * time.Second: "2s"} {
 		if got := short(d).String(); got != want {
 			t.Errorf("%d: %s, want %s", d, got, want)

@@ -14,6 +14,7 @@ import (
 // TestCheckReportsEveryFault breaks a queue in many ways: a checker that finds
 // nothing proves nothing.
 func TestCheckReportsEveryFault(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		harm func(q *Queue)
 		want string
@@ -62,6 +63,7 @@ func TestCheckReportsEveryFault(t *testing.T) {
 // TestContradictionsInTheStoreAreDamage stores values that are each well formed and
 // do not belong together.
 func TestContradictionsInTheStoreAreDamage(t *testing.T) {
+	t.Parallel()
 	type values struct {
 		meta    meta
 		dir     chunkImage
@@ -141,6 +143,7 @@ func TestContradictionsInTheStoreAreDamage(t *testing.T) {
 }
 
 func TestKeysThatBelongToNothingAreReported(t *testing.T) {
+	t.Parallel()
 	for _, key := range [][]byte{
 		appendChunkKey(nil, levelID{queue: 1}, kindEntries, 99),  // no such chunk
 		appendChunkKey(nil, levelID{queue: 1}, kindBitmaps, 1),   // a chunk that has no bitmaps

@@ -13,6 +13,7 @@ import (
 )
 
 func TestObjectsComeBackInOrder(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s, err := Open(Config{Dir: dir})
 	if err != nil {
@@ -51,6 +52,7 @@ func TestObjectsComeBackInOrder(t *testing.T) {
 }
 
 func TestDroppedQueueLeavesNoKeysAndSparesItsNeighbours(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	var queues []*Queue
 	for _, id := range []segment.QueueID{1, 255, 256, 257} {
@@ -81,6 +83,7 @@ func TestDroppedQueueLeavesNoKeysAndSparesItsNeighbours(t *testing.T) {
 }
 
 func TestCleanQueueIsNotWrittenAgain(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	fill(q, 1, 2*chunkSlots)
@@ -105,6 +108,7 @@ func TestCleanQueueIsNotWrittenAgain(t *testing.T) {
 }
 
 func TestAbandonedCheckpointLosesNothing(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	fill(q, 1, chunkSlots+10)
@@ -123,6 +127,7 @@ func TestAbandonedCheckpointLosesNothing(t *testing.T) {
 // TestCopyIsUntouchedByWhatComesAfterIt has the page, whose entries the checkpoint
 // shares, run empty and serve again before the checkpoint is written.
 func TestCopyIsUntouchedByWhatComesAfterIt(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	fill(q, 1, minSlots)
@@ -151,6 +156,7 @@ func TestCopyIsUntouchedByWhatComesAfterIt(t *testing.T) {
 }
 
 func TestCommitsOutOfOrderAreRefused(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	old, c := s.Checkpoint(), s.Checkpoint()
 	if err := c.Commit(10); err != nil {
@@ -173,6 +179,7 @@ func TestCommitsOutOfOrderAreRefused(t *testing.T) {
 // TestCheckpointsRunBesideTheQueue has an owner change a queue while another
 // goroutine commits: the race detector watches what they share.
 func TestCheckpointsRunBesideTheQueue(t *testing.T) {
+	t.Parallel()
 	fs := vfs.NewMem()
 	s, err := Open(Config{Dir: "index", FS: fs})
 	if err != nil {
@@ -222,6 +229,7 @@ func TestCheckpointsRunBesideTheQueue(t *testing.T) {
 }
 
 func TestBigObjectComesBack(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	c := s.Checkpoint()
 	big := bytes.Repeat([]byte("x"), 1<<20)

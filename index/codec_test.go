@@ -20,6 +20,7 @@ func (s slots) equal(other slots) bool {
 }
 
 func TestEntriesSurviveEncoding(t *testing.T) {
+	t.Parallel()
 	three := []entry{{0, 1}, {1, 1}, {2, 1}}
 	full := make([]entry, chunkSlots)
 	for i := range full {
@@ -43,6 +44,7 @@ func TestEntriesSurviveEncoding(t *testing.T) {
 }
 
 func TestEqualTimesToLiveTakeOneByteAnEntry(t *testing.T) {
+	t.Parallel()
 	s := slots{base: 1 << 40, entries: make([]entry, chunkSlots), deadlines: make([]int64, chunkSlots)}
 	for i := range s.entries {
 		s.entries[i] = entry{delta: uint32(i), size: 1000}
@@ -54,6 +56,7 @@ func TestEqualTimesToLiveTakeOneByteAnEntry(t *testing.T) {
 }
 
 func TestDamagedColumnsAreRefused(t *testing.T) {
+	t.Parallel()
 	one := []byte{1, 1, 1, 0} // base, n, flags, size
 	for name, payload := range map[string][]byte{
 		"deadline below zero": binary.AppendUvarint(slices.Clone(one), zigzag(-1)+1),
@@ -79,6 +82,7 @@ func TestDamagedColumnsAreRefused(t *testing.T) {
 }
 
 func TestEqualSizesInSequenceTakeTwoBytesAnEntry(t *testing.T) {
+	t.Parallel()
 	entries := make([]entry, chunkSlots)
 	for i := range entries {
 		entries[i] = entry{delta: uint32(i), size: 1000}
@@ -89,6 +93,7 @@ func TestEqualSizesInSequenceTakeTwoBytesAnEntry(t *testing.T) {
 }
 
 func TestValueIsBoundToItsKey(t *testing.T) {
+	t.Parallel()
 	key, other := appendMetaKey(nil, levelID{queue: 1}), appendMetaKey(nil, levelID{queue: 2})
 	value := sealValue(key, append(beginValue(nil), "payload"...))
 	if p, err := openValue(key, value); err != nil || string(p) != "payload" {
@@ -111,6 +116,7 @@ func TestValueIsBoundToItsKey(t *testing.T) {
 }
 
 func TestKeysSortByNumberAndParse(t *testing.T) {
+	t.Parallel()
 	var keys [][]byte
 	for _, id := range []levelID{{1, 0}, {1, 1}, {1, 255}, {255, 0}, {256, 0}, {1 << 40, 9}} {
 		for _, kind := range []keyKind{kindBitmaps, kindDirectory, kindEntries} {

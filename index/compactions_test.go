@@ -17,6 +17,7 @@ import (
 // A compaction that cannot read its input is tried again, ever less often, and the log has one line of it. It goes on when
 // the disk does.
 func TestFailedCompactionsPause(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		f, tries := &fault{}, atomic.Int64{}
@@ -67,6 +68,7 @@ func TestFailedCompactionsPause(t *testing.T) {
 
 // A view opens on a disk that takes nothing, also when Pebble flushes its log then and a compaction is due after that.
 func TestViewThatIsDueForCompactionOpensOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		for flushed := range 8 {
 			mem, f := vfs.NewCrashableMem(), &fault{}

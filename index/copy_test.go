@@ -11,6 +11,7 @@ import (
 
 // A copy is a view as of the last checkpoint, and what comes later does not change it.
 func TestACopyIsAViewOfTheLastCheckpoint(t *testing.T) {
+	t.Parallel()
 	store, err := index.Open(index.Config{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
@@ -80,6 +81,7 @@ func TestACopyIsAViewOfTheLastCheckpoint(t *testing.T) {
 }
 
 func TestReadingAViewThatIsNotThereMakesNone(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "none")
 	if store, err := index.Open(index.Config{Dir: dir, ReadOnly: true}); err == nil {
 		store.Close()

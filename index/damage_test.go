@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -141,6 +142,7 @@ func states(t *testing.T) map[segment.LSN]string {
 // TestCrashAtAnySyncLeavesACheckpoint clones the disk at each sync and at each
 // creation, renaming and removal of a file.
 func TestCrashAtAnySyncLeavesACheckpoint(t *testing.T) {
+	t.Parallel()
 	want := states(t)
 	mem := vfs.NewCrashableMem()
 	var committed, clones atomic.Int64 // Pebble's goroutines come here as well
@@ -185,6 +187,7 @@ func TestCrashAtAnySyncLeavesACheckpoint(t *testing.T) {
 // Pebble flushes nothing in it: a flush that fails is retried by a goroutine of its
 // own, and a manifest that cannot be written ends the process.
 func TestFullDiskLeavesACheckpoint(t *testing.T) {
+	t.Parallel()
 	want := states(t)
 	for n := int64(0); ; n++ {
 		mem, committed := vfs.NewCrashableMem(), segment.LSN(0)
@@ -261,6 +264,7 @@ func writeFile(t *testing.T, fs vfs.FS, name string, data []byte) {
 // TestDamageIsReportedOrHarmless damages each kind of file in each way. A store may
 // say that it is damaged, or be one of its checkpoints: never anything else.
 func TestDamageIsReportedOrHarmless(t *testing.T) {
+	t.Parallel()
 	good := slices.Collect(func(yield func(string) bool) {
 		for _, text := range states(t) {
 			if !yield(text) {
@@ -285,7 +289,7 @@ func TestDamageIsReportedOrHarmless(t *testing.T) {
 		"zeroed":     func(b []byte) []byte { return make([]byte, len(b)) },
 		"noise":      func(b []byte) []byte { return slices.Repeat([]byte{0xa5}, len(b)) },
 	}
-	for at := 0; at <= 100; at += 2 {
+	for at := 0; at <= 100; at += testsize.Pick(25, 2, 1) {
 		damages[fmt.Sprintf("flipped at %d%%", at)] = flip(at)
 	}
 	kinds := []string{".sst", ".log", "MANIFEST-", "OPTIONS-", "marker.manifest", "marker.format-version"}
@@ -335,6 +339,7 @@ func put(key, payload []byte, version byte) func(t *testing.T, fs vfs.FS) {
 
 // TestOlderViewIsToBeRebuilt: a caller that knows of damage alone rebuilds it too.
 func TestOlderViewIsToBeRebuilt(t *testing.T) {
+	t.Parallel()
 	for version := range byte(formatVersion) {
 		fs := vfs.NewMem()
 		if err := script(fs, (*pebble.DB).Flush, func(segment.LSN) {}); err != nil {
@@ -354,6 +359,7 @@ func TestOlderViewIsToBeRebuilt(t *testing.T) {
 }
 
 func TestNewerViewIsRefusedAndNotCalledDamaged(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(t *testing.T, fs vfs.FS){
 		"layout": put([]byte{prefixFormat}, append([]byte(formatMagic), formatVersion+1, 0, 0, 0), valueVersion),
 		"format": put([]byte{prefixFormat}, []byte("anything"), valueVersion+1),
@@ -384,6 +390,7 @@ func (quiet) Errorf(string, ...any)             {}
 func (quiet) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
 func TestForeignDatabaseIsRefused(t *testing.T) {
+	t.Parallel()
 	fs := vfs.NewMem()
 	db, err := pebble.Open("index", &pebble.Options{FS: fs, FormatMajorVersion: pebbleFormat, Logger: quiet{}})
 	if err != nil {
@@ -398,6 +405,7 @@ func TestForeignDatabaseIsRefused(t *testing.T) {
 }
 
 func TestLockedFolderIsNotCalledDamaged(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	openStore(t, dir)
 	if _, err := Open(Config{Dir: dir}); err == nil || errors.Is(err, ErrCorrupt) {
@@ -406,6 +414,7 @@ func TestLockedFolderIsNotCalledDamaged(t *testing.T) {
 }
 
 func TestUnreadableDiskIsNotCalledDamaged(t *testing.T) {
+	t.Parallel()
 	mem := vfs.NewMem()
 	if err := script(mem, (*pebble.DB).Flush, func(segment.LSN) {}); err != nil {
 		t.Fatal(err)
@@ -424,6 +433,7 @@ func TestUnreadableDiskIsNotCalledDamaged(t *testing.T) {
 }
 
 func TestConfigFaultsAreReportedTogether(t *testing.T) {
+	t.Parallel()
 	_, err := Open(Config{CacheBytes: -1})
 	if err == nil || !strings.Contains(err.Error(), "folder") || !strings.Contains(err.Error(), "cache") {
 		t.Errorf("got %v", err)

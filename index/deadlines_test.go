@@ -33,6 +33,7 @@ func wantNextDeadline(t *testing.T, q *Queue, want int64) {
 }
 
 func TestEntriesAreDueBehindOthersThatAreNot(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	pushDeadlines(q, 0, 30, 10, 99, 20, 0)
 	wantNextDeadline(t, q, 10)
@@ -49,6 +50,7 @@ func TestEntriesAreDueBehindOthersThatAreNot(t *testing.T) {
 }
 
 func TestDueEntryIsInFlightAndComesBackWithItsDeadline(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	pushDeadlines(q, 10)
 	e, ok := q.Due(10)
@@ -64,6 +66,7 @@ func TestDueEntryIsInFlightAndComesBackWithItsDeadline(t *testing.T) {
 }
 
 func TestEntryInFlightIsNotDueUntilItReturns(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	pushDeadlines(q, 10, 20)
 	e, _ := q.Next()
@@ -80,6 +83,7 @@ func TestEntryInFlightIsNotDueUntilItReturns(t *testing.T) {
 // TestNextDeadlineIsNeverStuck returns an entry without a deadline to a chunk that the
 // sweep has passed, and whose entry with the least deadline is still in flight.
 func TestNextDeadlineIsNeverStuck(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	const nextChunk = math.MaxUint32 + 9
 	q.Push(Item{LSN: 1, Deadline: 5})
@@ -101,6 +105,7 @@ func TestNextDeadlineIsNeverStuck(t *testing.T) {
 }
 
 func TestClockMayGoBackwards(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	pushDeadlines(q, 50, 10, 50)
 	for _, step := range []struct {
@@ -115,6 +120,7 @@ func TestClockMayGoBackwards(t *testing.T) {
 }
 
 func TestDeadlinesOutOfRangeAreNone(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	pushDeadlines(q, -1, math.MinInt64, math.MaxInt64, math.MaxInt64-1)
 	wantNextDeadline(t, q, math.MaxInt64-1)
@@ -124,6 +130,7 @@ func TestDeadlinesOutOfRangeAreNone(t *testing.T) {
 }
 
 func TestDeadlinesSurviveARestart(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	pushDeadlines(q, 30, 0, 10, 20)
@@ -143,6 +150,7 @@ func TestDeadlinesSurviveARestart(t *testing.T) {
 }
 
 func TestOnlyChunksThatAreDueArePagedIn(t *testing.T) {
+	t.Parallel()
 	const chunks = 50
 	due := map[int]bool{3: true, 4: true, 30: true} // chunks with a due entry each
 	s := openStore(t, t.TempDir())
@@ -176,6 +184,7 @@ func TestOnlyChunksThatAreDueArePagedIn(t *testing.T) {
 // TestStoredLeastDeadlineIsThatOfTheLive has the entry with the least deadline leave
 // each chunk: a restart must not read chunks for what is gone.
 func TestStoredLeastDeadlineIsThatOfTheLive(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	for i := range 5 * chunkSlots {
@@ -194,6 +203,7 @@ func TestStoredLeastDeadlineIsThatOfTheLive(t *testing.T) {
 }
 
 func TestPageThatServesAgainHasForgottenItsDeadlines(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	lsn := segment.LSN(0)
 	for round := range 4 {
@@ -215,6 +225,7 @@ func TestPageThatServesAgainHasForgottenItsDeadlines(t *testing.T) {
 }
 
 func TestReplayedDeadlineIsNotPushedTwice(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	pushDeadlines(q, 50)
 	if q.Push(Item{LSN: 1, Deadline: 10}) != 0 {

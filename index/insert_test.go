@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -104,7 +105,8 @@ func (m *insertModel) step() (err error) {
 }
 
 func TestInsertedEntriesStandInOrderAndPositionsStayValid(t *testing.T) {
-	for seed := range uint64(3) {
+	t.Parallel()
+	for seed := range testsize.Pick[uint64](1, 3, 20) {
 		store, err := index.Open(index.Config{Dir: "index", FS: vfs.NewMem()})
 		if err != nil {
 			t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestLevelsAreLoadedTogetherAndApartFromOtherQueues(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	var all []*Queue
 	for i, id := range []levelID{{1, 0}, {2, 0}, {2, 3}, {2, 255}, {3, 7}} {
@@ -47,6 +48,7 @@ func TestLevelsAreLoadedTogetherAndApartFromOtherQueues(t *testing.T) {
 }
 
 func TestDroppedQueueLosesAllItsLevels(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	low, high, other := s.NewLevel(7, 1), s.NewLevel(7, 255), s.NewLevel(8, 1)
 	for _, q := range []*Queue{low, high, other} {
@@ -69,6 +71,7 @@ func TestDroppedQueueLosesAllItsLevels(t *testing.T) {
 }
 
 func TestLevelThatIsEmptyIsLoaded(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := s.NewLevel(1, 5)
 	fill(q, 1, 10)
@@ -81,6 +84,7 @@ func TestLevelThatIsEmptyIsLoaded(t *testing.T) {
 }
 
 func TestDamagedLevelIsReported(t *testing.T) {
+	t.Parallel()
 	for name, harm := range map[string]func(s *Store) error{
 		"no meta": func(s *Store) error { return s.db.Delete(appendMetaKey(nil, levelID{1, 5}), pebble.NoSync) },
 		"strange key": func(s *Store) error {

@@ -74,6 +74,7 @@ func (m *machine) Spread(t *rapid.T) {
 }
 
 func TestSpreadFollowsWhereEntriesLie(t *testing.T) {
+	t.Parallel()
 	_, q := stored(t, 10*chunkSlots)
 	for _, r := range []segment.Range{{From: 1, To: 3 * chunkSlots}, {From: 5*chunkSlots + 1, To: 6 * chunkSlots}} {
 		q.SettleRange(r.From, r.To)
@@ -92,6 +93,7 @@ func TestSpreadFollowsWhereEntriesLie(t *testing.T) {
 }
 
 func TestEnumerationTellsOfAChunkThatCannotBeRead(t *testing.T) {
+	t.Parallel()
 	_, q := closedStore(t)
 	if lsns, err := q.LiveIn(nil, 1, 10); !errors.Is(err, ErrClosed) {
 		t.Errorf("a closed store gave %d entries and error %v", len(lsns), err)

@@ -529,6 +529,7 @@ func (m *machine) check(t *rapid.T) {
 // TestQueuesBehaveLikeTheModel is the main test of the package: any sequence of
 // operations, checkpoints and crashes leaves queues as the slice model has them.
 func TestQueuesBehaveLikeTheModel(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m := newMachine(t)
 		t.Repeat(map[string]func(*rapid.T){

@@ -35,6 +35,7 @@ func stored(t testing.TB, n int) (*Store, *Queue) {
 }
 
 func TestStoredBacklogIsPagedOut(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	for i := range 20 {
@@ -62,6 +63,7 @@ func TestStoredBacklogIsPagedOut(t *testing.T) {
 }
 
 func TestUnstoredChunksStayResident(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	fill(q, 1, 10*chunkSlots)
@@ -73,6 +75,7 @@ func TestUnstoredChunksStayResident(t *testing.T) {
 }
 
 func TestEntriesInFlightSurvivePaging(t *testing.T) {
+	t.Parallel()
 	s, q := stored(t, 10*chunkSlots)
 	var taken []Entry
 	for range 5 * chunkSlots {
@@ -104,6 +107,7 @@ func TestEntriesInFlightSurvivePaging(t *testing.T) {
 }
 
 func TestRestartReadsNoChunk(t *testing.T) {
+	t.Parallel()
 	s, q := stored(t, 10*chunkSlots)
 	q.SettleRange(1, 100)
 	q.SetHorizon(500)
@@ -130,6 +134,7 @@ func TestRestartReadsNoChunk(t *testing.T) {
 }
 
 func TestHorizonSetAheadDoesNotReachLaterEntries(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	fill(q, 1, 10)
@@ -147,6 +152,7 @@ func TestHorizonSetAheadDoesNotReachLaterEntries(t *testing.T) {
 }
 
 func TestTransientEntriesVanishAtRecovery(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	fill(q, 1, 2*chunkSlots) // two chunks without
@@ -173,6 +179,7 @@ func TestTransientEntriesVanishAtRecovery(t *testing.T) {
 }
 
 func TestSettledChunksLeaveNoKeys(t *testing.T) {
+	t.Parallel()
 	s, q := stored(t, 5*chunkSlots)
 	q.SettleRange(chunkSlots+1, 2*chunkSlots)                // a chunk whole
 	q.SettleRange(2*chunkSlots+10, 4*chunkSlots+10)          // parts and a whole one
@@ -201,6 +208,7 @@ func countKeys(t testing.TB, s *Store) int {
 }
 
 func TestSettleRangeOverWholeChunksReadsNone(t *testing.T) {
+	t.Parallel()
 	_, q := stored(t, 10*chunkSlots)
 	if n := q.SettleRange(1, 9*chunkSlots); n != 9*chunkSlots || pages(q) != 0 {
 		t.Errorf("settled %d, %d pages", n, pages(q))
@@ -211,6 +219,7 @@ func TestSettleRangeOverWholeChunksReadsNone(t *testing.T) {
 }
 
 func TestPurgeReportsRangesBetweenEntriesInFlight(t *testing.T) {
+	t.Parallel()
 	s, q := stored(t, 6*chunkSlots)
 	const far = 3*chunkSlots + 7
 	inFlight := map[segment.LSN]bool{1: true, 2: true, 500: true, far: true}
@@ -237,6 +246,7 @@ func TestPurgeReportsRangesBetweenEntriesInFlight(t *testing.T) {
 }
 
 func TestPurgeSparesAChunkInFlight(t *testing.T) {
+	t.Parallel()
 	s, q := stored(t, 3*chunkSlots)
 	var first []Entry
 	for range 2 * chunkSlots {
@@ -257,6 +267,7 @@ func TestPurgeSparesAChunkInFlight(t *testing.T) {
 }
 
 func TestUnreadableChunkStopsTheQueueWithItsError(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, s *Store, key []byte){
 		"missing": func(t *testing.T, s *Store, key []byte) {
 			if err := s.db.Delete(key, pebble.NoSync); err != nil {
@@ -307,6 +318,7 @@ func TestUnreadableChunkStopsTheQueueWithItsError(t *testing.T) {
 }
 
 func TestPurgeLeavesWhatItCannotRead(t *testing.T) {
+	t.Parallel()
 	s, err := Open(Config{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
@@ -350,6 +362,7 @@ func closedStore(t *testing.T) (*Store, *Queue) {
 }
 
 func TestQueueOfAClosedStoreCannotPageIn(t *testing.T) {
+	t.Parallel()
 	s, q := closedStore(t)
 	if _, ok := q.Next(); ok || !errors.Is(q.Err(), ErrClosed) {
 		t.Errorf("next %t, error %v", ok, q.Err())

@@ -79,6 +79,7 @@ func lsns(q *Queue) []segment.LSN {
 }
 
 func TestEntriesComeInOrderOfArrival(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	q.Push(Item{LSN: 5, Size: 100})
 	q.Push(Item{LSN: 9, Size: 200, Transient: true})
@@ -100,6 +101,7 @@ func TestEntriesComeInOrderOfArrival(t *testing.T) {
 }
 
 func TestRequeuedEntryComesFirstAndRedelivered(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	fill(q, 1, 3*chunkSlots)
 	var early Position
@@ -120,6 +122,7 @@ func TestRequeuedEntryComesFirstAndRedelivered(t *testing.T) {
 }
 
 func TestSettledEntryIsGoneOnce(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	fill(q, 1, 3)
 	e, _ := q.Next()
@@ -139,6 +142,7 @@ func TestSettledEntryIsGoneOnce(t *testing.T) {
 }
 
 func TestPositionsOfAnEmptiedQueueAreNotUsedAgain(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	seen := map[Position]bool{}
 	for i := range 10 * minSlots {
@@ -157,6 +161,7 @@ func TestPositionsOfAnEmptiedQueueAreNotUsedAgain(t *testing.T) {
 }
 
 func TestPageThatServesAgainHasForgottenItsFlags(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	for i := range minSlots {
 		q.Push(Item{LSN: segment.LSN(i + 1), Size: 1, Transient: true})
@@ -175,6 +180,7 @@ func TestPageThatServesAgainHasForgottenItsFlags(t *testing.T) {
 }
 
 func TestLSNsFarApartBeginAChunk(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	want := []segment.LSN{1, math.MaxUint32 + 1, math.MaxUint32 + 2, 1 << 60, math.MaxUint64}

@@ -4,12 +4,14 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/segment"
 )
 
 // Readers see the entries of a plain list, wherever they begin, while the queue grows, loses its oldest, and pages chunks out.
 func TestReadersSeeWhatAListHas(t *testing.T) {
-	for seed := range uint64(40) {
+	t.Parallel()
+	for seed := range testsize.Pick[uint64](2, 40, 200) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		s := openStore(t, t.TempDir())
 		q := checked(t, s.NewQueue(1))

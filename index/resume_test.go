@@ -45,6 +45,7 @@ func writes(op errorfs.Op) bool { return op.Kind.ReadOrWrite() == errorfs.OpIsWr
 // A disk that takes nothing from the n-th write on, for each n, and then everything again, stops neither reads nor the
 // checkpoints that follow.
 func TestCheckpointsResumeAfterFailedWrites(t *testing.T) {
+	t.Parallel()
 	want := states(t)[300]
 	rounds := 0
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EIO, syscall.EMFILE} {
@@ -92,6 +93,7 @@ func reads(op errorfs.Op) bool {
 
 // What the disk does not give once is read later, and what was decided meanwhile counts.
 func TestFailedReadIsTriedAgain(t *testing.T) {
+	t.Parallel()
 	for _, errno := range []syscall.Errno{syscall.EIO, syscall.EMFILE} {
 		t.Run(errno.Error(), func(t *testing.T) {
 			f := &fault{}

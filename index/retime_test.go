@@ -19,6 +19,7 @@ func live(q *Queue) (all []segment.LSN) {
 }
 
 func TestLiveEntriesAreListedInFlightOrNot(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	if got := live(q); got != nil {
 		t.Errorf("an empty queue has %v", got)
@@ -45,6 +46,7 @@ func TestLiveEntriesAreListedInFlightOrNot(t *testing.T) {
 }
 
 func TestRetimedEntriesAreDueAtTheirNewTime(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	pushDeadlines(q, 0, 30, 10, 0)
 	q.Next()                                                  // in flight
@@ -64,6 +66,7 @@ func TestRetimedEntriesAreDueAtTheirNewTime(t *testing.T) {
 }
 
 func TestRetimedEntriesMayBeDueAfterASweepThatPassedThem(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	pushDeadlines(q, 0, 10)
 	if got := dueLSNs(q, 50); !slices.Equal(got, []segment.LSN{2}) {
@@ -77,6 +80,7 @@ func TestRetimedEntriesMayBeDueAfterASweepThatPassedThem(t *testing.T) {
 
 // A queue of several chunks, some of them paged out, is retimed between checkpoints, and loaded again.
 func TestRetimedDeadlinesAreStored(t *testing.T) {
+	t.Parallel()
 	store := openStore(t, t.TempDir())
 	q := checked(t, store.NewQueue(1))
 	const n = 5 * chunkSlots

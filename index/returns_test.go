@@ -14,6 +14,7 @@ func (q *Queue) RequeueCounted(p Position) {
 }
 
 func TestOnlyCountedReturnsCount(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	fill(q, 1, 2)
 	for i, requeue := range []func(Position){q.Requeue, q.RequeueCounted, q.Requeue, q.RequeueCounted} {
@@ -36,6 +37,7 @@ func TestOnlyCountedReturnsCount(t *testing.T) {
 }
 
 func TestReturnsAreStoredAtCheckpoints(t *testing.T) {
+	t.Parallel()
 	s, q := stored(t, 3*chunkSlots)
 	var held []Entry
 	for range 2*chunkSlots + 10 {
@@ -62,6 +64,7 @@ func TestReturnsAreStoredAtCheckpoints(t *testing.T) {
 }
 
 func TestReturnsOutliveTheEntriesOfTheirPage(t *testing.T) {
+	t.Parallel()
 	s, q := stored(t, 8*chunkSlots)
 	first, _ := q.Next()
 	q.RequeueCounted(first.Position)
@@ -80,6 +83,7 @@ func TestReturnsOutliveTheEntriesOfTheirPage(t *testing.T) {
 }
 
 func TestReturnsSaturate(t *testing.T) {
+	t.Parallel()
 	s := openStore(t, t.TempDir())
 	q := checked(t, s.NewQueue(1))
 	fill(q, 1, 1)
@@ -97,6 +101,7 @@ func TestReturnsSaturate(t *testing.T) {
 }
 
 func TestPageThatServesAgainHasForgottenItsReturns(t *testing.T) {
+	t.Parallel()
 	q := checked(t, openStore(t, t.TempDir()).NewQueue(1))
 	for i := range 4 * minSlots {
 		q.Push(Item{LSN: segment.LSN(i + 1), Deadline: 9})

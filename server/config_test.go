@@ -12,6 +12,7 @@ import (
 func valid() server.Config { return server.Config{Data: "data", Listen: "127.0.0.1:5672"} }
 
 func TestConfigIsChecked(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name   string
 		change func(*server.Config)
@@ -69,6 +70,7 @@ func TestConfigIsChecked(t *testing.T) {
 }
 
 func TestAllFaultsAreReportedTogether(t *testing.T) {
+	t.Parallel()
 	err := server.Config{Listen: "nowhere", MaxMessageSize: -1, Heartbeat: -1, CheckpointEvery: -1, SegmentSize: 1, RetainBytes: -1}.Validate()
 	if err == nil {
 		t.Fatal("no fault")

@@ -11,6 +11,7 @@ import (
 )
 
 func TestTheConsoleStandsBesideTheAPI(t *testing.T) {
+	t.Parallel()
 	s := start(t, server.Config{HTTPListen: "127.0.0.1:0"})
 	for path, want := range map[string]string{"/": "text/html; charset=utf-8", "/api/overview": "application/json", "/api": "text/html; charset=utf-8"} {
 		r, _ := http.NewRequest("GET", "http://"+s.HTTPAddr().String()+path, nil)
@@ -32,6 +33,7 @@ func TestTheConsoleStandsBesideTheAPI(t *testing.T) {
 
 // A page that is open asks for events without end.
 func TestAnOpenPageDoesNotHoldUpTheEnd(t *testing.T) {
+	t.Parallel()
 	s := start(t, server.Config{HTTPListen: "127.0.0.1:0"})
 	r, _ := http.NewRequest("GET", "http://"+s.HTTPAddr().String()+"/api/live?get=/api/whoami", nil)
 	r.SetBasicAuth("guest", "guest")

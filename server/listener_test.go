@@ -9,6 +9,7 @@ import (
 )
 
 func TestServerListensOnSeveralAddresses(t *testing.T) {
+	t.Parallel()
 	s, err := server.Open(server.Config{Data: t.TempDir(), Listen: "127.0.0.1:0, 127.0.0.1:0", SegmentSize: 1 << 20})
 	if err != nil {
 		t.Fatal(err)

@@ -152,6 +152,7 @@ func (s *loginService) config(log *logged, backends ...string) server.Config {
 }
 
 func TestAnHTTPServiceLogsIn(t *testing.T) {
+	t.Parallel()
 	var log logged
 	service := newLoginService(t)
 	s := start(t, service.config(&log, "internal", "http"))
@@ -186,6 +187,7 @@ func TestAnHTTPServiceLogsIn(t *testing.T) {
 
 // Its answer may take a minute, but nobody waits for so long when the broker is told to stop.
 func TestALoginServiceThatHangsDoesNotHoldUpTheEnd(t *testing.T) {
+	t.Parallel()
 	service := newLoginService(t)
 	asked := make(chan struct{}, 2)
 	service.breaks(func(_ http.ResponseWriter, r *http.Request) {
@@ -216,6 +218,7 @@ func TestALoginServiceThatHangsDoesNotHoldUpTheEnd(t *testing.T) {
 }
 
 func TestPublishingDoesNotAskForEachMessage(t *testing.T) {
+	t.Parallel()
 	service := newLoginService(t)
 	s := start(t, service.config(&logged{}, "http"))
 	conn, refused := s.dial("ann", "secret", "/")
@@ -242,6 +245,7 @@ func TestPublishingDoesNotAskForEachMessage(t *testing.T) {
 }
 
 func TestAListAsksOnceForEachVirtualHost(t *testing.T) {
+	t.Parallel()
 	service := newLoginService(t)
 	cfg := service.config(&logged{}, "internal", "http")
 	cfg.HTTPListen = "127.0.0.1:0"
@@ -264,6 +268,7 @@ func TestAListAsksOnceForEachVirtualHost(t *testing.T) {
 }
 
 func TestALoginServiceMayFailAndComeBack(t *testing.T) {
+	t.Parallel()
 	var log logged
 	service := newLoginService(t)
 	s := start(t, service.config(&log, "internal", "http"))
@@ -335,6 +340,7 @@ func (p *identityProvider) token(t *testing.T, user string, lasts time.Duration,
 }
 
 func TestTokensLogIn(t *testing.T) {
+	t.Parallel()
 	p := newIdentityProvider(t, "internal", "oauth2")
 	s := start(t, p.config)
 	token := p.token(t, "ann", time.Hour, "mq.configure:%2F/ann-*", "mq.write:%2F/*", "mq.write:%2F/amq.topic/ann.*")
@@ -372,6 +378,7 @@ func TestTokensLogIn(t *testing.T) {
 }
 
 func TestATokenEndsItsConnectionUnlessItIsRenewed(t *testing.T) { // CONN-10
+	t.Parallel()
 	p := newIdentityProvider(t, "oauth2")
 	s := start(t, p.config)
 	open := func() (*amqp091.Connection, chan *amqp091.Error) {
@@ -451,6 +458,7 @@ func form(user, password string) func(*http.Request) {
 }
 
 func TestTheManagementAPITakesTokens(t *testing.T) { // API-02
+	t.Parallel()
 	p := newIdentityProvider(t, "internal", "oauth2")
 	s := start(t, p.config)
 	manager := p.token(t, "ann", time.Hour, "mq.tag:management", "mq.read:shop/*")
@@ -480,6 +488,7 @@ func TestTheManagementAPITakesTokens(t *testing.T) { // API-02
 }
 
 func TestLoginsAreCounted(t *testing.T) {
+	t.Parallel()
 	s := start(t, server.Config{HTTPListen: "127.0.0.1:0"})
 	s.dial("guest", "guest", "/")
 	s.dial("guest", "wrong", "/")
@@ -507,6 +516,7 @@ func TestLoginsAreCounted(t *testing.T) {
 }
 
 func TestOthersMayCheckThePasswordOfTheBrokersOwnUsers(t *testing.T) {
+	t.Parallel()
 	p := newIdentityProvider(t, "oauth2:internal")
 	s := start(t, p.config)
 	conn, refused := s.dial("", p.token(t, "guest", time.Hour), "/") // no scope at all
@@ -523,6 +533,7 @@ func TestOthersMayCheckThePasswordOfTheBrokersOwnUsers(t *testing.T) {
 }
 
 func TestSettingsOfLoginsAreChecked(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name   string
 		logins server.LoginConfig

@@ -15,6 +15,7 @@ import (
 )
 
 func TestACertificateNamesUserVHostAndClientOfMQTT(t *testing.T) {
+	t.Parallel()
 	trusted := newAuthority(t, "authority")
 	certificate, key := trusted.issue(t, "localhost")
 	s, err := server.Open(server.Config{

@@ -13,6 +13,7 @@ import (
 
 // Files may get other names while a server runs, and a port for TLS keeps what it asks of clients.
 func TestReconfiguredServerReadsOtherFiles(t *testing.T) {
+	t.Parallel()
 	files := func(a *authority) server.TLSConfig {
 		certificate, key := a.issue(t, "localhost")
 		return server.TLSConfig{
@@ -60,6 +61,7 @@ func TestReconfiguredServerReadsOtherFiles(t *testing.T) {
 }
 
 func TestLimitsChangeWhileTheServerRuns(t *testing.T) {
+	t.Parallel()
 	s := start(t, server.Config{Limits: server.Limits{Channels: 1}})
 	conn, _ := s.connect()
 	cfg := server.Config{Data: "data", Listen: "127.0.0.1:0", Heartbeat: 3 * time.Second, Limits: server.Limits{Channels: 2, ConsumersPerChannel: 1, Queues: 1, Exchanges: 8}}

@@ -90,6 +90,7 @@ func publish(t testing.TB, ch *amqp091.Channel, queue string, bodies ...string) 
 }
 
 func TestServerKeepsWhatItConfirmedFromRunToRun(t *testing.T) {
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "is", "created")
 	for run := range 3 {
 		s := start(t, server.Config{Data: data})
@@ -155,6 +156,7 @@ func TestShutdownTellsTheClients(t *testing.T) { // chapter 4.5
 }
 
 func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
+	t.Parallel()
 	data := t.TempDir()
 	s := start(t, server.Config{Data: data})
 	_, setup := s.connect()
@@ -213,6 +215,7 @@ func TestShutdownUnderLoadLosesNothingConfirmed(t *testing.T) { // DUR-02
 }
 
 func TestPortInUse(t *testing.T) {
+	t.Parallel()
 	s := start(t, server.Config{})
 	data := filepath.Join(t.TempDir(), "data")
 	_, err := server.Open(server.Config{Data: data, Listen: s.Addr().String()})
@@ -225,6 +228,7 @@ func TestPortInUse(t *testing.T) {
 }
 
 func TestDataFolderInUse(t *testing.T) {
+	t.Parallel()
 	data := t.TempDir()
 	start(t, server.Config{Data: data})
 	_, err := server.Open(server.Config{Data: data, Listen: "127.0.0.1:0"})
@@ -234,6 +238,7 @@ func TestDataFolderInUse(t *testing.T) {
 }
 
 func TestDataFolderThatCannotBe(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o640); err != nil {
 		t.Fatal(err)
@@ -260,6 +265,7 @@ func freeAddress(t testing.TB) string {
 }
 
 func TestShutdownBeforeServe(t *testing.T) {
+	t.Parallel()
 	s, err := server.Open(server.Config{Data: t.TempDir(), Listen: "127.0.0.1:0", SegmentSize: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
@@ -273,6 +279,7 @@ func TestShutdownBeforeServe(t *testing.T) {
 }
 
 func TestSettingsReachTheClients(t *testing.T) {
+	t.Parallel()
 	s := start(t, server.Config{MaxMessageSize: 100, Heartbeat: 7 * time.Second, Version: "9.9"})
 	conn, ch := s.connect()
 	if conn.Properties["broker_version"] != "9.9" || conn.Config.Heartbeat != 7*time.Second {

@@ -124,6 +124,7 @@ func handshake(t *testing.T, serverConfig, clientConfig *tls.Config) (tls.Connec
 }
 
 func TestTLSVerifyModeDecidesWhichClientsComeIn(t *testing.T) { // chapter 11
+	t.Parallel()
 	trusted, stranger := newAuthority(t, "authority"), newAuthority(t, "stranger")
 	certificate, key := trusted.issue(t, "localhost")
 	cfg := server.TLSConfig{
@@ -182,6 +183,7 @@ func TestTLSVerifyModeDecidesWhichClientsComeIn(t *testing.T) { // chapter 11
 }
 
 func TestTLSVersions(t *testing.T) { // chapter 11
+	t.Parallel()
 	a := newAuthority(t, "authority")
 	certificate, key := a.issue(t, "localhost")
 	config, err := server.TLSConfig{
@@ -206,6 +208,7 @@ func TestTLSVersions(t *testing.T) { // chapter 11
 }
 
 func TestTLSErrorsNameTheFileInOneLine(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t, "authority")
 	certificate, key := a.issue(t, "localhost")
 	_, otherKey := a.issue(t, "localhost")
@@ -291,6 +294,7 @@ func TestTLSErrorsNameTheFileInOneLine(t *testing.T) {
 }
 
 func TestTLSConfigReportsAllFaultsTogether(t *testing.T) {
+	t.Parallel()
 	err := server.TLSConfig{Verify: "maybe"}.Validate()
 	const want = "tls: no certificate file is given\ntls: no key file is given\n" +
 		`tls: unknown verify mode "maybe"; choose none, peer or require`
@@ -309,6 +313,7 @@ func TestTLSConfigReportsAllFaultsTogether(t *testing.T) {
 // A chain whose second certificate is lost on the way fails at the clients, which can only say that they do not know the
 // authority. So the files are read however they were saved.
 func TestCertificatesAreReadAsPeopleSaveThem(t *testing.T) {
+	t.Parallel()
 	root := newAuthority(t, "root")
 	between := &authority{key: newKey(t)}
 	template := certificateTemplate("between")

@@ -17,6 +17,7 @@ import (
 )
 
 func TestAppliedIsCalledInTheLogsOrder(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	var order []segment.LSN // guarded by the append lock
 	var appenders sync.WaitGroup
@@ -42,6 +43,7 @@ func TestAppliedIsCalledInTheLogsOrder(t *testing.T) {
 }
 
 func TestBatchIsWrittenOnlyIfItMay(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	defer closeLog(t, l)
 	var b segment.Batch
@@ -79,6 +81,7 @@ func TestBatchIsWrittenOnlyIfItMay(t *testing.T) {
 }
 
 func TestEmptyAndFaultyBatchesAreRefused(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	var b segment.Batch
 	if err := l.Append(&b, nil); err == nil {
@@ -94,6 +97,7 @@ func TestEmptyAndFaultyBatchesAreRefused(t *testing.T) {
 }
 
 func TestNoAppendBeforeStartOrAfterClose(t *testing.T) {
+	t.Parallel()
 	l := openOnly(t, Config{Dir: t.TempDir()})
 	if err := tryAppend(l, "early"); !errors.Is(err, ErrClosed) {
 		t.Fatalf("before start: %v", err)
@@ -114,6 +118,7 @@ func TestNoAppendBeforeStartOrAfterClose(t *testing.T) {
 }
 
 func TestABatchLargerThanASegmentGetsItsOwn(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := []string{"before", strings.Repeat("y", 3*testSegmentSize), strings.Repeat("z", 5000)}
 	for _, text := range want {
@@ -134,6 +139,7 @@ func TestABatchLargerThanASegmentGetsItsOwn(t *testing.T) {
 }
 
 func TestALargeFirstBatchReplacesTheEmptySegment(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := []string{strings.Repeat("y", 3*testSegmentSize), strings.Repeat("z", 9000)}
 	for _, text := range want {
@@ -158,6 +164,7 @@ func TestALargeFirstBatchReplacesTheEmptySegment(t *testing.T) {
 }
 
 func TestCatalogueStartsEverySegment(t *testing.T) {
+	t.Parallel()
 	n := 0
 	var stated, empty segment.Batch
 	l := openLog(t, Config{Dir: t.TempDir(), Catalogue: func() []*segment.Batch {
@@ -186,6 +193,7 @@ func TestCatalogueStartsEverySegment(t *testing.T) {
 }
 
 func TestRouteSetsAreDefinedOnceASegment(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	wide := &segment.RouteSet{ID: 1}
 	for q := range 500 {
@@ -249,6 +257,7 @@ func TestRouteSetsAreDefinedOnceASegment(t *testing.T) {
 }
 
 func TestDurableBatchesAreSyncedUnasked(t *testing.T) {
+	t.Parallel()
 	for _, level := range []Level{SyncDisk, SyncOS} {
 		t.Run(level.String(), func(t *testing.T) {
 			announced := make(chan segment.LSN, 100)
@@ -278,6 +287,7 @@ func TestDurableBatchesAreSyncedUnasked(t *testing.T) {
 }
 
 func TestSyncToEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	block := make(chan struct{})
 	var armed atomic.Bool
 	l := openLog(t, Config{Dir: t.TempDir(), Disk: Disk{Datasync: func(file *os.File) error {
@@ -310,6 +320,7 @@ func TestSyncToEndsWithItsContext(t *testing.T) {
 }
 
 func TestFindGivesTheFirstRecordSinceATime(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		l, err := Open(Config{Dir: dir, SegmentSize: testSegmentSize})
@@ -404,6 +415,7 @@ func TestAppendAllocatesNothing(t *testing.T) {
 }
 
 func TestBarrierAndWrittenFollowAppends(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	before := l.Written()
 	for i := range 3 {

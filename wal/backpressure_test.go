@@ -9,6 +9,7 @@ import (
 )
 
 func TestLogIsTightWhenNoSegmentIsReadyToFollow(t *testing.T) {
+	t.Parallel()
 	hold := make(chan struct{})
 	var f faulty
 	disk := f.disk()
@@ -42,6 +43,7 @@ func TestLogIsTightWhenNoSegmentIsReadyToFollow(t *testing.T) {
 }
 
 func TestLogIsBehindUntilASyncHasCovered(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), Sync: SyncDisk})
 	var b segment.Batch
 	addPublish(&b, strings.Repeat("x", 5000), 1)

@@ -51,6 +51,7 @@ func mustHold(t *testing.T, dir string, all []string, last, n segment.LSN) {
 // TestCrashAtEveryStepOfARelocation clones the directory before and after each write and sync of a compaction, and
 // in ready, and opens each clone.
 func TestCrashAtEveryStepOfARelocation(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex // guards what the disk's hooks use
 	var cuts []string
 	dir, clones, armed := t.TempDir(), t.TempDir(), false
@@ -159,6 +160,7 @@ func putBack(t *testing.T, from, dir string, last segment.LSN, without ...int) (
 }
 
 func TestVictimsLeftByACrashAreSuperseded(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name    string
 		without []int
@@ -195,6 +197,7 @@ func TestVictimsLeftByACrashAreSuperseded(t *testing.T) {
 }
 
 func TestADamagedOldFileLosesAgainstItsVictims(t *testing.T) {
+	t.Parallel()
 	chance := rand.New(rand.NewPCG(1, 2))
 	dir, before, old, all := relocatedLog(t)
 	info, err := os.Stat(old.path(dir))
@@ -236,6 +239,7 @@ func TestADamagedOldFileLosesAgainstItsVictims(t *testing.T) {
 }
 
 func TestDamageInAnOldFileCostsNoMoreThanItsBlock(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})
 	var all []string
 	chance := rand.New(rand.NewPCG(3, 4))
@@ -337,6 +341,7 @@ func TestDamageInAnOldFileCostsNoMoreThanItsBlock(t *testing.T) {
 }
 
 func TestADamagedOldHeaderIsWrittenAnew(t *testing.T) {
+	t.Parallel()
 	dir, _, old, all := relocatedLog(t)
 	edit(t, old.path(dir), flip(60))
 	l := openLog(t, Config{Dir: dir})
@@ -350,6 +355,7 @@ func TestADamagedOldHeaderIsWrittenAnew(t *testing.T) {
 }
 
 func TestAnUnreadableOldFileIsForAPersonToDecide(t *testing.T) {
+	t.Parallel()
 	dir, _, old, all := relocatedLog(t)
 	edit(t, old.path(dir), func(p []byte) []byte { return p[:100] })
 	if _, err := Open(Config{Dir: dir}); err == nil || !strings.Contains(err.Error(), "--repair") {
@@ -366,6 +372,7 @@ func TestAnUnreadableOldFileIsForAPersonToDecide(t *testing.T) {
 }
 
 func TestFutureVersionOfAnOldFileStopsOpen(t *testing.T) {
+	t.Parallel()
 	dir, _, old, _ := relocatedLog(t)
 	editVersion(t, old.path(dir))
 	if _, err := Open(Config{Dir: dir}); !errors.Is(err, segment.ErrVersion) || !strings.Contains(err.Error(), old.path(dir)) {
@@ -374,6 +381,7 @@ func TestFutureVersionOfAnOldFileStopsOpen(t *testing.T) {
 }
 
 func TestARenamedOldFileIsRefused(t *testing.T) {
+	t.Parallel()
 	dir, _, old, _ := relocatedLog(t)
 	other := name{oldKind, 1, old.last - 1, 0}
 	if err := os.Rename(old.path(dir), other.path(dir)); err != nil {

@@ -56,6 +56,7 @@ func survivors(bodies []string, last, n segment.LSN) []string {
 }
 
 func TestSurvivorsKeepTheirNumbers(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	all := rotated(t, l, 5)
 	awaitSealed(t, l, 4)
@@ -106,6 +107,7 @@ func TestSurvivorsKeepTheirNumbers(t *testing.T) {
 }
 
 func TestRelocatedFilesAreUsedAgain(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 4)
 	await(t, "spares", func() bool { return sparesOf(l) == readySpares })
@@ -127,6 +129,7 @@ func TestRelocatedFilesAreUsedAgain(t *testing.T) {
 }
 
 func TestOldFilesAreRelocatedAgain(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	all := rotated(t, l, 6)
 	compactFiles(t, l, 0, 1, every(2))
@@ -154,6 +157,7 @@ func TestOldFilesAreRelocatedAgain(t *testing.T) {
 }
 
 func TestARelocatedPublishNamesTheQueuesLeft(t *testing.T) {
+	t.Parallel()
 	var stated segment.Batch
 	stated.Append(segment.KindTopologySnapshot, 0, 0, 7, []byte("topology"))
 	catalogue := func() []*segment.Batch { return []*segment.Batch{&stated} }
@@ -215,6 +219,7 @@ func TestARelocatedPublishNamesTheQueuesLeft(t *testing.T) {
 }
 
 func TestAnAbandonedRelocationChangesNothing(t *testing.T) {
+	t.Parallel()
 	stop := errors.New("not now")
 	for _, c := range []struct {
 		name    string
@@ -300,6 +305,7 @@ func TestAnAbandonedRelocationChangesNothing(t *testing.T) {
 }
 
 func TestOnlyWholeSealedFilesAreRelocated(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 4)
 	awaitSealed(t, l, 3)
@@ -337,6 +343,7 @@ func TestOnlyWholeSealedFilesAreRelocated(t *testing.T) {
 }
 
 func TestOldFilesAreRetired(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 5)
 	compactFiles(t, l, 0, 1, every(3))
@@ -364,6 +371,7 @@ func TestOldFilesAreRetired(t *testing.T) {
 }
 
 func TestFindKnowsOldFiles(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	var times []int64 // of record i+1
 	for len(l.Segments()) < 4 {
@@ -388,6 +396,7 @@ func TestFindKnowsOldFiles(t *testing.T) {
 }
 
 func TestAViewBoundsTheBlocksItHolds(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})
 	for i := 0; len(l.Segments()) < 8; i++ {
 		appendBodies(t, l, fmt.Sprintf("%06d %s", i, strings.Repeat("x", 10000)))
@@ -431,6 +440,7 @@ func TestAViewBoundsTheBlocksItHolds(t *testing.T) {
 }
 
 func TestTheBlockCacheIsBounded(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 8 << 20})
 	for i := 0; len(l.Segments()) < 5; i++ {
 		appendBodies(t, l, strings.Repeat("y", 100000))
@@ -455,6 +465,7 @@ func TestTheBlockCacheIsBounded(t *testing.T) {
 // TestReadersAndRelocationAtOnce has views and a cursor read while what they read is compacted, over and over, and
 // its files are used again.
 func TestReadersAndRelocationAtOnce(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

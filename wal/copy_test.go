@@ -37,6 +37,7 @@ func copied(t testing.TB, l *Log) (dir string, done Copied) {
 }
 
 func TestACopyIsALogAndStaysOneWhileFilesAreUsedAgain(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := rotated(t, l, 5)
 	awaitSealed(t, l, 4)
@@ -65,6 +66,7 @@ func TestACopyIsALogAndStaysOneWhileFilesAreUsedAgain(t *testing.T) {
 }
 
 func TestALogThatIsHeldRetiresNothing(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 3)
 	awaitSealed(t, l, 2)
@@ -81,6 +83,7 @@ func TestALogThatIsHeldRetiresNothing(t *testing.T) {
 
 // What a killed process left has no footer and will be written to by the next start: it is copied, not linked.
 func TestACopyOfALogThatWasNotStartedSharesNothingThatChanges(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := rotated(t, l, 3)
 	awaitSealed(t, l, 2)
@@ -105,6 +108,7 @@ func TestACopyOfALogThatWasNotStartedSharesNothingThatChanges(t *testing.T) {
 }
 
 func TestACopyEndsWithItsContextAndWithTheLog(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 3)
 	release := l.Hold()
@@ -122,6 +126,7 @@ func TestACopyEndsWithItsContextAndWithTheLog(t *testing.T) {
 
 // A file that a copy shares is not among the spares that are used again, and its other name goes all the same.
 func TestASpareWithAnotherNameIsNotWiped(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	spare, other := filepath.Join(dir, spareName(7)), filepath.Join(t.TempDir(), "other")
 	text := slices.Repeat([]byte("x"), 64<<10)

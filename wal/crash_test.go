@@ -17,6 +17,7 @@ import (
 // TestPowerCutAtEverySync clones the directory whenever the log syncs anything, takes away what no
 // earlier sync covered, and recovers each clone: nothing that was declared synced may be missing.
 func TestPowerCutAtEverySync(t *testing.T) {
+	t.Parallel()
 	const segmentSize = 2 * minSegmentSize
 	type cut struct {
 		dir    string
@@ -133,6 +134,7 @@ func vouchedFor(t *testing.T, dir string) segment.LSN {
 }
 
 func TestCloseEndsAnAppendThatWaitsForASpare(t *testing.T) {
+	t.Parallel()
 	block := make(chan struct{})
 	waiting := make(chan struct{}, 10)
 	made := 0

@@ -30,6 +30,7 @@ func passedBy(t *testing.T, c *Cursor) (numbers []segment.LSN, skipped int) {
 
 // What an old-generation file has lost is a range of numbers, of which nobody knows how many had records.
 func TestCursorCountsOnceWhatAnOldFileHasLost(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})
 	rotated(t, l, 2)
 	compactFiles(t, l, 0, 0, every(2))
@@ -63,6 +64,7 @@ func TestCursorCountsOnceWhatAnOldFileHasLost(t *testing.T) {
 
 // The numbers of an old-generation file are as many as there ever were records: no step, and no line, for each.
 func TestCursorPassesOverAWholeFileAtOnce(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name string
 		harm func(path string) error

@@ -64,6 +64,7 @@ func tryAppend(l *Log, body string) error {
 }
 
 func TestFailedWriteStopsTheLog(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name string
 		arm  func(f *faulty)
@@ -104,6 +105,7 @@ func TestFailedWriteStopsTheLog(t *testing.T) {
 }
 
 func TestFailedSyncStopsTheLogForGood(t *testing.T) {
+	t.Parallel()
 	for _, level := range []Level{SyncDisk, SyncOS} {
 		t.Run(level.String(), func(t *testing.T) {
 			var f faulty
@@ -153,6 +155,7 @@ func TestFailedSyncStopsTheLogForGood(t *testing.T) {
 }
 
 func TestFailedSyncOfARecoveredTailStopsStart(t *testing.T) {
+	t.Parallel()
 	dir, _, _, _ := crashed(t, 0)
 	var f faulty
 	l := openOnly(t, Config{Dir: dir, Disk: f.disk()})
@@ -170,6 +173,7 @@ func TestFailedSyncOfARecoveredTailStopsStart(t *testing.T) {
 }
 
 func TestFullDiskRefusesAppendsUntilThereIsRoom(t *testing.T) {
+	t.Parallel()
 	for _, cause := range []unix.Errno{unix.ENOSPC, unix.EDQUOT, unix.EFBIG, unix.EMFILE, unix.ENFILE, unix.ENOMEM} {
 		t.Run(cause.Error(), func(t *testing.T) { testFullDisk(t, cause) })
 	}
@@ -220,6 +224,7 @@ func testFullDisk(t *testing.T, cause error) {
 }
 
 func TestRetireMakesRoomOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	var f faulty
 	l := openLog(t, Config{Dir: t.TempDir(), Disk: f.disk()})
 	text := strings.Repeat("x", 10000)
@@ -254,6 +259,7 @@ func TestRetireMakesRoomOnAFullDisk(t *testing.T) {
 
 // An append that waits for a spare could only be refused for ever.
 func TestFailedWriteOfASpareStopsTheLog(t *testing.T) {
+	t.Parallel()
 	var f faulty
 	told := make(chan error, 1)
 	l := openLog(t, Config{Dir: t.TempDir(), Disk: f.disk(), OnFailure: func(err error) { told <- err }})
@@ -283,6 +289,7 @@ func TestFailedWriteOfASpareStopsTheLog(t *testing.T) {
 }
 
 func TestStartFailsWithoutASpare(t *testing.T) {
+	t.Parallel()
 	for _, cause := range []error{unix.EIO, unix.EMFILE} {
 		var f faulty
 		fail(&f.allocate, cause)
@@ -294,6 +301,7 @@ func TestStartFailsWithoutASpare(t *testing.T) {
 }
 
 func TestRemovedSpareIsNotMissed(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	await(t, "spares", func() bool { return sparesOf(l) == readySpares })
 	closeLog(t, l)

@@ -206,6 +206,7 @@ func TestRelocationMakesRoomOnAFullDisk(t *testing.T) {
 
 // What was written of a batch that did not fit is nothing, to this process and to the next, whatever is written over it.
 func TestHalfABatchOnAFullDiskCountsForNothing(t *testing.T) {
+	t.Parallel()
 	for _, cause := range []unix.Errno{unix.ENOSPC, unix.EDQUOT, unix.EAGAIN} {
 		t.Run(cause.Error(), func(t *testing.T) {
 			var f faulty
@@ -249,6 +250,7 @@ func TestHalfABatchOnAFullDiskCountsForNothing(t *testing.T) {
 // A topology snapshot that is cut short by a full disk is finished before anything else is written, and no file is given up for it
 // until then.
 func TestCatalogueIsFinishedWhenAFullDiskHasRoom(t *testing.T) {
+	t.Parallel()
 	const parts = 3
 	for room := range 1 + parts + 1 { // header, topology snapshot, batch
 		left, disk := atomic.Int64{}, unsyncedDisk()
@@ -309,6 +311,7 @@ func TestCatalogueIsFinishedWhenAFullDiskHasRoom(t *testing.T) {
 
 // The room is counted in fragments. A FUSE file system may say that it likes to be read in larger blocks.
 func TestFreeRoomIsCountedInFragments(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		stat unix.Statfs_t
 		want uint64

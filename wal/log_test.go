@@ -97,6 +97,7 @@ func bodiesOf(t testing.TB, c *Cursor) []string {
 }
 
 func TestAppendedRecordsAreReadBack(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	l := openLog(t, Config{Dir: dir, Disk: realDisk()})
 	var want []string

@@ -24,6 +24,7 @@ func (m *logModel) crash(last int) { m.bodies = m.bodies[:last] }
 // TestLogBehavesAsItsModel does at random what a broker does to a log, crashes included, and compares
 // it with the model after each step.
 func TestLogBehavesAsItsModel(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		level := rapid.SampledFrom([]Level{SyncDisk, SyncOS}).Draw(rt, "level")
 		root, err := os.MkdirTemp(t.TempDir(), "")

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -111,6 +112,7 @@ func TestLongCatalogueIsNotWrittenWhileAppendsWait(t *testing.T) {
 
 // Where too much changes for a topology snapshot to be of use when the segment is full, one begins as soon as a topology snapshot is ready.
 func TestSegmentBeginsEarlyForACatalogueThatIsLate(t *testing.T) {
+	t.Parallel()
 	var stale atomic.Bool
 	cfg := foresighted(4, &stale)
 	cfg.Dir, cfg.SegmentSize = t.TempDir(), 64<<10
@@ -133,6 +135,7 @@ func TestSegmentBeginsEarlyForACatalogueThatIsLate(t *testing.T) {
 
 // The file of a topology snapshot that was made ahead has all but some bytes. A power cut may leave any of those out.
 func TestPowerCutWhileACatalogueIsNumbered(t *testing.T) {
+	t.Parallel()
 	cfg := foresighted(20, new(atomic.Bool))
 	cfg.Dir, cfg.SegmentSize = t.TempDir(), 64<<10
 	l := openLog(t, cfg)
@@ -153,8 +156,8 @@ func TestPowerCutWhileACatalogueIsNumbered(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	lost := 0
-	for seed := range uint64(40) {
+	lost, cuts := 0, testsize.Pick(10, 40, 200)
+	for seed := range uint64(cuts) {
 		chance := rand.New(rand.NewPCG(seed, 1))
 		cut := clone(t, dir)
 		edit(t, segmentPaths(t, cut)[i], func(data []byte) []byte {
@@ -192,8 +195,8 @@ func TestPowerCutWhileACatalogueIsNumbered(t *testing.T) {
 		appendBodies(t, after, "after")
 		closeLog(t, after)
 	}
-	if lost == 0 || lost == 40 {
-		t.Errorf("%d of 40 catalogues were torn", lost)
+	if lost == 0 || lost == cuts {
+		t.Errorf("%d of %d catalogues were torn", lost, cuts)
 	}
-	t.Logf("crash: 1 rounds, 40 cut points, %d faults, %d looked for, 0 lost", lost, 40*(stated-1))
+	t.Logf("crash: 1 rounds, %d cut points, %d faults, %d looked for, 0 lost", cuts, lost, cuts*int(stated-1))
 }

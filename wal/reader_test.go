@@ -84,6 +84,7 @@ func drain(t testing.TB, c *Cursor) (numbers []segment.LSN) {
 }
 
 func TestReaderFollowsALogThatIsWritten(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize})
 	r := openReader(t, l.cfg.Dir)
 	c := r.Cursor(0)
@@ -124,6 +125,7 @@ func TestReaderFollowsALogThatIsWritten(t *testing.T) {
 
 // While readers scan, the log appends, compacts, retires and uses files again as fast as it can.
 func TestReaderNeverShowsAWrongRecordWhileFilesAreUsedAgain(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize})
 	done := make(chan struct{})
 	var running sync.WaitGroup
@@ -211,6 +213,7 @@ func churn(t *testing.T, l *Log, rounds int) {
 // Between the listing of a directory and the opening of its files these may all be compacted. What is left then looks
 // like a log that ends before them.
 func TestReaderListsAgainWhenAListedFileHasGone(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize})
 	for n := 1; len(l.Segments()) < 6; n++ {
 		appendNumbered(t, l, n, 1)
@@ -237,6 +240,7 @@ func TestReaderListsAgainWhenAListedFileHasGone(t *testing.T) {
 
 // A cursor that stands in files which are compacted goes on with the file that stands for them.
 func TestReaderCursorGoesOnWithTheFileThatHasTheRecordsNow(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize})
 	for n := 1; len(l.Segments()) < 8; n++ {
 		appendNumbered(t, l, n, 1)
@@ -272,6 +276,7 @@ func TestReaderCursorGoesOnWithTheFileThatHasTheRecordsNow(t *testing.T) {
 
 // What was retired before a cursor came to it is passed over, and told.
 func TestReaderCursorTellsWhatItMissed(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize})
 	for n := 1; len(l.Segments()) < 6; n++ {
 		appendNumbered(t, l, n, 1)
@@ -298,6 +303,7 @@ func TestReaderCursorTellsWhatItMissed(t *testing.T) {
 
 // A file that cannot be read costs its records only, and a damaged one is told with its place.
 func TestReaderPassesOverWhatIsDamagedAndTellsWhere(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize})
 	for n := 1; len(l.Segments()) < 5; n++ {
 		appendNumbered(t, l, n, 1)
@@ -336,6 +342,7 @@ func ruinTablesInPlace(t *testing.T, path string) int64 {
 }
 
 func TestReaderFindsByTime(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize})
 	for n := 1; len(l.Segments()) < 5; n++ {
 		appendNumbered(t, l, n, 1)

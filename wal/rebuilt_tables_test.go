@@ -78,6 +78,7 @@ func tablesOf(t testing.TB, s *segmentFile) (from, to int64) {
 
 // A file that cannot be read for a moment is read in the next.
 func TestABlipOfTheDiskIsForgotten(t *testing.T) {
+	t.Parallel()
 	l, all, _ := manyRelocated(t)
 	for _, s := range l.list()[:2] {
 		mend := forbid(t, s, 0, s.size)
@@ -100,6 +101,7 @@ func TestABlipOfTheDiskIsForgotten(t *testing.T) {
 }
 
 func TestPagesThatCannotBeReadCostTheRecordsThere(t *testing.T) {
+	t.Parallel()
 	for _, used := range []bool{false, true} {
 		l, all, said := manyRelocated(t)
 		for _, s := range l.list()[:2] {
@@ -134,6 +136,7 @@ func TestPagesThatCannotBeReadCostTheRecordsThere(t *testing.T) {
 }
 
 func TestTablesDamagedAfterTheirFirstUseAreMadeAnew(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, s *segmentFile, from, to int64){
 		"noise": func(t *testing.T, s *segmentFile, from, to int64) {
 			chance := rand.New(rand.NewPCG(3, 4))
@@ -179,6 +182,7 @@ func overwrite(t testing.TB, path string, at int64, bytes []byte) {
 
 // What is not synced is delivered unchecked, but not once the log has stopped: the kernel may have dropped it.
 func TestEveryRecordIsCheckedOnceTheLogHasStopped(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), Sync: SyncOS, Disk: unsyncedDisk()})
 	appendBodies(t, l, "written and not synced")
 	s := l.list()[0]
@@ -201,6 +205,7 @@ func former(data []byte) []byte {
 }
 
 func TestFootersOfTheFormerLayoutAreNoDamage(t *testing.T) {
+	t.Parallel()
 	dir, _, old, all := relocatedLog(t)
 	for _, path := range append(segmentPaths(t, dir), old.path(dir)) {
 		edit(t, path, former)
@@ -226,6 +231,7 @@ func TestFootersOfTheFormerLayoutAreNoDamage(t *testing.T) {
 
 // An epoch is believed only where a checksum vouches for it: the next segment's would have to be above it.
 func TestEpochOfAnUnsoundTrailerIsNotBelieved(t *testing.T) {
+	t.Parallel()
 	dir, _, old, _ := relocatedLog(t)
 	edit(t, old.path(dir), func(data []byte) []byte {
 		data[41] ^= 1 // in the header
@@ -245,6 +251,7 @@ func TestEpochOfAnUnsoundTrailerIsNotBelieved(t *testing.T) {
 }
 
 func TestRecordsLostAreCounted(t *testing.T) {
+	t.Parallel()
 	r := Recovery{Quarantined: []Quarantine{{From: 5, To: 4}, {From: 7, To: 7}, {From: 10, To: 19}}}
 	if r.Lost() != 11 {
 		t.Errorf("%d records lost, want 11", r.Lost())

@@ -70,6 +70,7 @@ func goOn(t *testing.T, dir string, want []string) {
 }
 
 func TestEmptyDirectoryIsAnEmptyLog(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "made", "on", "demand")
 	l := openOnly(t, Config{Dir: dir})
 	if r := l.Recovery(); !r.Clean || r.Last != 0 || l.First() != 1 {
@@ -86,6 +87,7 @@ func TestEmptyDirectoryIsAnEmptyLog(t *testing.T) {
 }
 
 func TestHeaderOnlySegmentIsTakenOver(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	dir := clone(t, l.cfg.Dir)
 	again := openOnly(t, Config{Dir: dir})
@@ -98,6 +100,7 @@ func TestHeaderOnlySegmentIsTakenOver(t *testing.T) {
 }
 
 func TestLogClosedEmptyIsCleanAndKeepsItsNumber(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	appendBodies(t, l, "one")
 	closeLog(t, l)
@@ -112,6 +115,7 @@ func TestLogClosedEmptyIsCleanAndKeepsItsNumber(t *testing.T) {
 }
 
 func TestHalfWrittenHeaderMeansNothingWasWritten(t *testing.T) {
+	t.Parallel()
 	header := segment.AppendHeader(nil, segment.Header{Epoch: 99 << 32, Base: 7, FileSize: testSegmentSize})
 	for name, file := range map[string][]byte{
 		"no byte":         {},
@@ -132,6 +136,7 @@ func TestHalfWrittenHeaderMeansNothingWasWritten(t *testing.T) {
 }
 
 func TestTornTailAtAnyByteEndsBeforeItsBatch(t *testing.T) {
+	t.Parallel()
 	_, path, offsets, end := crashed(t, 0)
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -174,6 +179,7 @@ func TestTornTailAtAnyByteEndsBeforeItsBatch(t *testing.T) {
 }
 
 func TestTornFileAtAnyLength(t *testing.T) {
+	t.Parallel()
 	_, path, offsets, end := crashed(t, 0)
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -193,6 +199,7 @@ func TestTornFileAtAnyLength(t *testing.T) {
 }
 
 func TestTailRule(t *testing.T) {
+	t.Parallel()
 	const none = segment.LSN(0)
 	cases := []struct {
 		name        string
@@ -278,6 +285,7 @@ func rotated(t testing.TB, l *Log, n int) []string {
 }
 
 func TestMissingFootersAreRebuilt(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := rotated(t, l, 4)
 	closeLog(t, l)
@@ -295,6 +303,7 @@ func TestMissingFootersAreRebuilt(t *testing.T) {
 }
 
 func TestCrashBetweenSealAndNextSegment(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := rotated(t, l, 3)
 	await(t, "two sealed segments", func() bool { return l.Segments()[1].Sealed })
@@ -314,6 +323,7 @@ func TestCrashBetweenSealAndNextSegment(t *testing.T) {
 }
 
 func TestSegmentsBeyondTheEndAreSetAside(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), Sync: SyncOS})
 	want := rotated(t, l, 4)
 	closeLog(t, l)
@@ -369,6 +379,7 @@ func withoutWatermarks(t testing.TB, data []byte) []byte {
 }
 
 func TestFirstBatchTornKeepsItsBytesAside(t *testing.T) {
+	t.Parallel()
 	dir, path, offsets, _ := crashed(t, 0)
 	edit(t, path, func(data []byte) []byte {
 		clear(data[offsets[0]+100:])
@@ -391,6 +402,7 @@ func TestFirstBatchTornKeepsItsBytesAside(t *testing.T) {
 }
 
 func TestDamagedHeaderCostsNoRecord(t *testing.T) {
+	t.Parallel()
 	for _, sealed := range []bool{true, false} {
 		t.Run(fmt.Sprint("sealed ", sealed), func(t *testing.T) {
 			l := openLog(t, Config{Dir: t.TempDir()})
@@ -424,6 +436,7 @@ func TestDamagedHeaderCostsNoRecord(t *testing.T) {
 
 // A file of a former use under the name of another, say: its batches are sound and are not of this place.
 func TestDamagedHeaderThatDoesNotFollowFromTheRestIsRefused(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 3)
 	closeLog(t, l)
@@ -453,6 +466,7 @@ func reepoch(t testing.TB, data []byte, epoch uint64) []byte {
 }
 
 func TestMissingSegmentIsReportedAndTheRestKept(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := rotated(t, l, 4)
 	closeLog(t, l)
@@ -483,6 +497,7 @@ func (l *Log) segmentsOf(t testing.TB, i int) SegmentInfo {
 }
 
 func TestCorruptionInASealedSegmentIsFoundWhenRead(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := rotated(t, l, 3)
 	closeLog(t, l)
@@ -514,6 +529,7 @@ func TestCorruptionInASealedSegmentIsFoundWhenRead(t *testing.T) {
 }
 
 func TestFutureVersionStopsOpenInOneLine(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	appendBodies(t, l, "one")
 	closeLog(t, l)
@@ -545,6 +561,7 @@ func editVersion(t *testing.T, path string) []byte {
 }
 
 func TestOtherShardIsRefused(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), Shard: 1})
 	appendBodies(t, l, "one")
 	closeLog(t, l)
@@ -554,6 +571,7 @@ func TestOtherShardIsRefused(t *testing.T) {
 }
 
 func TestDirectoryHasOneLogAtATime(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	if _, err := Open(Config{Dir: l.cfg.Dir}); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Fatalf("second open: %v", err)
@@ -563,6 +581,7 @@ func TestDirectoryHasOneLogAtATime(t *testing.T) {
 }
 
 func TestUnknownFilesAreLeftAloneAndLogged(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	names := []string{"notes.txt", "1.seg", "spare-x.seg", "spare-01.seg", "00000000000000000000.seg", "000000000000000000001.seg"}
 	for _, name := range names {
@@ -585,6 +604,7 @@ func TestUnknownFilesAreLeftAloneAndLogged(t *testing.T) {
 }
 
 func TestSparesOfAnEarlierRunAreUsed(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	await(t, "two spares", func() bool {
 		l.mu.Lock()
@@ -606,6 +626,7 @@ func TestSparesOfAnEarlierRunAreUsed(t *testing.T) {
 }
 
 func TestValidateReportsAllFaults(t *testing.T) {
+	t.Parallel()
 	err := Config{SegmentSize: 5000, Sync: 7, Shard: anyShard}.Validate()
 	if err == nil {
 		t.Fatal("valid")
@@ -620,6 +641,7 @@ func TestValidateReportsAllFaults(t *testing.T) {
 // A power cut may leave the first batch of a new segment and not the header that was written before it: none of it
 // was synced, so it is no damage.
 func TestHeaderThatDidNotReachTheDiskIsWrittenAnew(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := rotated(t, l, 2)
 	paths := segmentPaths(t, l.cfg.Dir)

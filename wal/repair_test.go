@@ -39,6 +39,7 @@ func baseOf(path string) segment.LSN { return parseName(filepath.Base(path)).bas
 
 // Whatever is damaged, what is left is sound and complete but for what is told to be lost, and the damaged file is kept.
 func TestMendReplacesWhatIsDamaged(t *testing.T) {
+	t.Parallel()
 	const which = 2 // segment, in the midst
 	for name, row := range map[string]struct {
 		harm func(t *testing.T, paths []string)
@@ -121,6 +122,7 @@ var errInterrupted = errors.New("interrupted")
 // Each file is a step of its own. After any of them, and with a file that has been replaced but not removed yet, the
 // log can be opened and be mended again, and comes to the same.
 func TestMendThatIsInterruptedCanBeDoneAgain(t *testing.T) {
+	t.Parallel()
 	for stop := range 4 {
 		dir, want := severalSegments(t)
 		paths := segmentPaths(t, dir)
@@ -168,6 +170,7 @@ func TestMendThatIsInterruptedCanBeDoneAgain(t *testing.T) {
 }
 
 func TestMendOfAnOldFileKeepsItsSoundBlocks(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})
 	want := rotated(t, l, 3)
 	awaitSealed(t, l, 2)
@@ -206,6 +209,7 @@ func TestMendOfAnOldFileKeepsItsSoundBlocks(t *testing.T) {
 }
 
 func TestMendLeavesASoundLogAndOneInUseAlone(t *testing.T) {
+	t.Parallel()
 	dir, _ := severalSegments(t)
 	before := contents(t, dir)
 	never := func(m Repaired) error { t.Errorf("done: %+v", m); return nil }

@@ -37,6 +37,7 @@ func sparesOf(l *Log) int {
 }
 
 func TestVitalBatchesHaveRoomWhenOthersHaveNot(t *testing.T) {
+	t.Parallel()
 	var f faulty
 	l := openLog(t, Config{Dir: t.TempDir(), Disk: f.disk()})
 	await(t, "spares", func() bool { return sparesOf(l) == readySpares })
@@ -76,6 +77,7 @@ func TestVitalBatchesHaveRoomWhenOthersHaveNot(t *testing.T) {
 }
 
 func TestLogLeavesRoomForOthers(t *testing.T) {
+	t.Parallel()
 	var free atomic.Uint64
 	disk := unsyncedDisk()
 	disk.Free = func(string) (uint64, error) { return free.Load(), nil }

@@ -28,6 +28,7 @@ func awaitSealed(t testing.TB, l *Log, n int) {
 }
 
 func TestRetireRemovesThePrefixBelowTheFloor(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	want := rotated(t, l, 5)
 	awaitSealed(t, l, 4)
@@ -54,6 +55,7 @@ func TestRetireRemovesThePrefixBelowTheFloor(t *testing.T) {
 }
 
 func TestFilesAreUsedAgainAndStaleBytesNeverRead(t *testing.T) {
+	t.Parallel()
 	made := 0
 	l := openLog(t, Config{Dir: t.TempDir(), Disk: Disk{Allocate: func(file *os.File, size int64, rest func(int64) error) error {
 		made++
@@ -85,6 +87,7 @@ func TestFilesAreUsedAgainAndStaleBytesNeverRead(t *testing.T) {
 }
 
 func TestAReaderKeepsItsRecordsThroughRetirement(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 3)
 	awaitSealed(t, l, 2)
@@ -112,6 +115,7 @@ func TestAReaderKeepsItsRecordsThroughRetirement(t *testing.T) {
 }
 
 func TestACursorOvertakenByRetirementSaysSo(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 4)
 	awaitSealed(t, l, 3)
@@ -132,6 +136,7 @@ func TestACursorOvertakenByRetirementSaysSo(t *testing.T) {
 }
 
 func TestACursorFollowsAppends(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	c := l.Cursor(0)
 	defer c.Close()
@@ -151,6 +156,7 @@ func TestACursorFollowsAppends(t *testing.T) {
 // TestEverythingAtOnce is for the race detector: appenders, readers at random, cursors, syncs and
 // retirement side by side.
 func TestEverythingAtOnce(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize, Disk: realDisk()})
 	const perAppender = 600
 	var appenders, others sync.WaitGroup
@@ -254,6 +260,7 @@ func followWithCursor(t *testing.T, l *Log, running func() bool) {
 
 // An appender that takes each spare as soon as it is made must not keep the preallocator from sealing what it left.
 func TestSegmentsAreSealedWhileAppendsUseUpTheSpares(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize})
 	var batch segment.Batch
 	body := strings.Repeat("x", minSegmentSize/2)
@@ -280,6 +287,7 @@ func TestSegmentsAreSealedWhileAppendsUseUpTheSpares(t *testing.T) {
 // The syncer wakes the preallocator when it has synced what waits to be sealed, though nothing else happens and nobody
 // asks for syncs.
 func TestTheLastSegmentsAreSealedWithoutFurtherAppends(t *testing.T) {
+	t.Parallel()
 	for _, level := range []Level{SyncDisk, SyncOS} {
 		l := openLog(t, Config{Dir: t.TempDir(), Sync: level})
 		for range 20 {

@@ -36,6 +36,7 @@ func continuing(t testing.TB, l *Log) (without []bool) {
 }
 
 func TestCataloguesAreASmallShareOfTheLog(t *testing.T) {
+	t.Parallel()
 	for _, bytes := range []int{50, 1000, 3000} {
 		cfg := stating(bytes)
 		cfg.Dir = t.TempDir()
@@ -58,6 +59,7 @@ func TestCataloguesAreASmallShareOfTheLog(t *testing.T) {
 }
 
 func TestWhatIsLeftOfALogBeginsWithACatalogue(t *testing.T) {
+	t.Parallel()
 	cfg := stating(5000) // in every few segments
 	cfg.Dir = t.TempDir()
 	l := openLog(t, cfg)
@@ -113,6 +115,7 @@ func TestWhatIsLeftOfALogBeginsWithACatalogue(t *testing.T) {
 // Files are given up one by one, and a process may end after each: what has a topology snapshot shall not go before what needs
 // it.
 func TestCrashInTheMidstOfRetirementLeavesACatalogue(t *testing.T) {
+	t.Parallel()
 	for _, first := range []string{"segment", "old generation"} {
 		t.Run(first, func(t *testing.T) {
 			dir := t.TempDir()
@@ -213,6 +216,7 @@ func wantRetired(t *testing.T, what, dir string, cfg Config, first segment.LSN, 
 
 // What a name says of older files holds only where there are newer ones: else it would take away the whole log.
 func TestFilesGivenUpAreNotRemovedWhenNoneIsBehindThem(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 3)
 	closeLog(t, l)
@@ -233,6 +237,7 @@ func TestFilesGivenUpAreNotRemovedWhenNoneIsBehindThem(t *testing.T) {
 
 // A process may end between the pieces of a topology snapshot: nothing in the file tells that more was to come.
 func TestFileWithNothingButACatalogueIsNotTakenToBeginWithAWholeOne(t *testing.T) {
+	t.Parallel()
 	cfg := stating(50) // in each
 	cfg.Dir = t.TempDir()
 	l := openLog(t, cfg)
@@ -252,6 +257,7 @@ func TestFileWithNothingButACatalogueIsNotTakenToBeginWithAWholeOne(t *testing.T
 }
 
 func TestLogThatHasStoppedGivesNothingUp(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 3)
 	awaitSealed(t, l, 2)
@@ -262,6 +268,7 @@ func TestLogThatHasStoppedGivesNothingUp(t *testing.T) {
 }
 
 func TestCatalogueThatIsNotSyncedLetsNothingGo(t *testing.T) {
+	t.Parallel()
 	cfg := stating(50) // in each
 	cfg.Dir, cfg.Sync = t.TempDir(), SyncOS
 	l := openLog(t, cfg)
@@ -279,6 +286,7 @@ func TestCatalogueThatIsNotSyncedLetsNothingGo(t *testing.T) {
 }
 
 func TestFileWithADamagedHeaderIsNotTakenToBeginWithACatalogue(t *testing.T) {
+	t.Parallel()
 	cfg := stating(3000)
 	cfg.Dir = t.TempDir()
 	l := openLog(t, cfg)

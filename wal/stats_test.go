@@ -8,6 +8,7 @@ import (
 )
 
 func TestValuesFallBetweenPowersOfTwo(t *testing.T) {
+	t.Parallel()
 	for value, want := range map[uint64]int{0: 0, 1: 0, 2: 1, 3: 2, 4: 2, 5: 3, 1024: 10, 1025: 11, 1 << 60: len(Distribution{}.Counts) - 1} {
 		var got Distribution
 		got.add(value)
@@ -23,6 +24,7 @@ func TestValuesFallBetweenPowersOfTwo(t *testing.T) {
 }
 
 func TestStatsCountAppendsAndSyncs(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	before := l.Stats()
 	for range 5 {
@@ -45,6 +47,7 @@ func TestStatsCountAppendsAndSyncs(t *testing.T) {
 
 // One append in eight is timed, whatever the length of the batches.
 func TestTimedAppendsStandForAll(t *testing.T) {
+	t.Parallel()
 	for _, records := range []int{1, 8, 20} {
 		l := openLog(t, Config{Dir: t.TempDir()})
 		const appends = 2000
@@ -62,6 +65,7 @@ func TestTimedAppendsStandForAll(t *testing.T) {
 }
 
 func TestRecordTimeIsWhenARecordWasMade(t *testing.T) {
+	t.Parallel()
 	now := int64(1_000_000)
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: minSegmentSize, Now: func() int64 { return now }})
 	var batch segment.Batch

@@ -14,6 +14,7 @@ import (
 )
 
 func TestSyncThatWasPutOffComesByTheEarliestWish(t *testing.T) {
+	t.Parallel()
 	for _, fault := range []error{nil, unix.EIO} {
 		synctest.Test(t, func(t *testing.T) {
 			var armed atomic.Bool

@@ -63,6 +63,7 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 // With the tables of all but the newest segment ruined Open finds nothing amiss: it has read none, so it takes as long
 // for many records as for few.
 func TestOpenReadsNoTables(t *testing.T) {
+	t.Parallel()
 	dir, _, old, all := relocatedLog(t)
 	paths := allButNewest(t, dir, old)
 	for _, path := range paths {
@@ -106,6 +107,7 @@ func allButNewest(t testing.TB, dir string, old name) []string {
 }
 
 func TestManyReadersNeedDamagedTablesAtOnce(t *testing.T) {
+	t.Parallel()
 	dir, _, old, all := relocatedLog(t)
 	ruined := allButNewest(t, dir, old)
 	for _, path := range ruined {
@@ -142,6 +144,7 @@ func TestManyReadersNeedDamagedTablesAtOnce(t *testing.T) {
 }
 
 func TestDamagedTablesAndRecordsCostTheRecords(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	all := rotated(t, l, 3)
 	awaitSealed(t, l, 2)
@@ -181,6 +184,7 @@ func TestDamagedTablesAndRecordsCostTheRecords(t *testing.T) {
 
 // The disk gives the batches and not the tables, and later neither.
 func TestTablesThatCannotBeReadAreMadeAnew(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})
 	var all []string
 	for len(l.Segments()) < 3 {

@@ -37,6 +37,7 @@ func wantUnreadable(t *testing.T, err error, path string) {
 }
 
 func TestBytesThatCannotBeBroughtInAreAnErrorForEveryReader(t *testing.T) {
+	t.Parallel()
 	l, cut := sealedLog(t)
 	cutShort(t, cut.Path, segment.HeaderSize)
 	length := func(r segment.Record) error { _, err := r.Publish(); return err }
@@ -72,6 +73,7 @@ func TestBytesThatCannotBeBroughtInAreAnErrorForEveryReader(t *testing.T) {
 // Of a file that Verify reads before it knows where the log ends, a page that cannot be read is a fault of that file
 // alone: the scan of all would stop at it.
 func TestVerifyTellsTheFileThatCannotBeReadFromTheOthers(t *testing.T) {
+	t.Parallel()
 	dir, path, _, _ := crashed(t, 0)
 	c, err := openFile(path, parseName(filepath.Base(path)), anyShard, nil)
 	if err != nil {
@@ -88,6 +90,7 @@ func TestVerifyTellsTheFileThatCannotBeReadFromTheOthers(t *testing.T) {
 }
 
 func TestCursorPassesOverWhatCannotBeReadWhenToldToRepair(t *testing.T) {
+	t.Parallel()
 	l, cut := sealedLog(t)
 	l.cfg.Repair = true
 	cutShort(t, cut.Path, segment.HeaderSize)
@@ -107,6 +110,7 @@ func TestCursorPassesOverWhatCannotBeReadWhenToldToRepair(t *testing.T) {
 
 // The record was checked when the view gave it; what fails then is its use.
 func TestFaultInTheUseOfARecordIsAnError(t *testing.T) {
+	t.Parallel()
 	l, cut := sealedLog(t)
 	v := l.NewView()
 	defer v.Release()
@@ -119,6 +123,7 @@ func TestFaultInTheUseOfARecordIsAnError(t *testing.T) {
 }
 
 func TestPanicThatIsNoFaultOfADiskIsNotCaught(t *testing.T) {
+	t.Parallel()
 	l, cut := sealedLog(t)
 	v := l.NewView()
 	defer v.Release()
@@ -139,6 +144,7 @@ func TestPanicThatIsNoFaultOfADiskIsNotCaught(t *testing.T) {
 }
 
 func TestFooterThatCannotBeReadBackStopsTheLog(t *testing.T) {
+	t.Parallel()
 	var f faulty
 	disk := f.disk()
 	var cut atomic.Pointer[string] // a file that loses its end with each sync
@@ -165,6 +171,7 @@ func TestFooterThatCannotBeReadBackStopsTheLog(t *testing.T) {
 }
 
 func TestFlippedByteInASegmentSealedByThisProcessIsFound(t *testing.T) {
+	t.Parallel()
 	l, hit := sealedLog(t)
 	v := l.NewView()
 	defer v.Release()
@@ -179,6 +186,7 @@ func TestFlippedByteInASegmentSealedByThisProcessIsFound(t *testing.T) {
 
 // What is synced may have left memory and come back from the disk, in the segment that is being written too.
 func TestFlippedByteOfASyncedRecordIsFoundInTheActiveSegment(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	appendBodies(t, l, "hit by the flip", "beside it")
 	if err := l.SyncTo(t.Context(), 2); err != nil {
@@ -219,6 +227,7 @@ func flipInPlace(t *testing.T, path string, at int64) {
 // Neither tables nor blocks of an old-generation file are in memory for good, and what could not be brought in is no
 // verdict: the file is read when it can be.
 func TestOldFileThatCannotBeBroughtInIsAnErrorUntilItCan(t *testing.T) {
+	t.Parallel()
 	l := openLog(t, Config{Dir: t.TempDir()})
 	rotated(t, l, 4)
 	compactFiles(t, l, 0, 1, every(2))

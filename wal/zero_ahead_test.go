@@ -9,6 +9,7 @@ import (
 )
 
 func TestZerosAreWrittenAheadOfSmallSyncsOnly(t *testing.T) {
+	t.Parallel()
 	for _, size := range []int{3001, 100_000, 200_000} {
 		var ahead atomic.Int64
 		cfg := Config{Dir: t.TempDir(), SegmentSize: 1 << 20, Disk: unsyncedDisk()}

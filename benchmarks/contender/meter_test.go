@@ -41,6 +41,9 @@ func TestMeterNamesAMissingProcess(t *testing.T) {
 
 // A shell that waits for a child counts as one broker of two processes.
 func TestMeterFindsChildren(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a process")
+	}
 	cmd := exec.Command("/bin/sh", "-c", "sleep 600 & echo ready; wait")
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {

@@ -23,6 +23,7 @@ func (t *tally) deliver(queue, consumer int, n uint64) {
 }
 
 func TestSharesAreComparedWhileAllHaveWork(t *testing.T) {
+	t.Parallel()
 	y := tallied(1, 2)
 	y.deliver(0, 0, 70) // before all had begun
 	y.begin()
@@ -45,6 +46,7 @@ func TestSharesAreComparedWhileAllHaveWork(t *testing.T) {
 }
 
 func TestQueuesAreEmptyWhenTheirProducersHaveEnded(t *testing.T) {
+	t.Parallel()
 	y := tallied(1, 1)
 	both, second := []route{{queues: []int{0, 1}}}, []route{{queues: []int{1}}}
 	y.feeds(both)
@@ -63,6 +65,7 @@ func TestQueuesAreEmptyWhenTheirProducersHaveEnded(t *testing.T) {
 }
 
 func TestNothingIsComparedWithoutWork(t *testing.T) {
+	t.Parallel()
 	y := tallied(1, 1)
 	if y.end(); y.evenness([]uint64{1, 1}) != nil {
 		t.Error("before it began")
@@ -75,6 +78,7 @@ func TestNothingIsComparedWithoutWork(t *testing.T) {
 
 // Whatever the kind of run, its result says how deliveries were spread.
 func TestRunsTellHowEvenTheyWere(t *testing.T) {
+	t.Parallel()
 	address := startServer(t, smallSegment)
 	for name, test := range map[string]struct {
 		change            func(*Workload)
@@ -112,6 +116,7 @@ func TestRunsTellHowEvenTheyWere(t *testing.T) {
 
 // A consumer that gets nothing although its queue is full shows: here by the user's own wish.
 func TestOneThatGetsNothingShows(t *testing.T) {
+	t.Parallel()
 	w := Base()
 	w.Name, w.Messages, w.Consumers, w.Arguments = "uneven", 2000, 2, amqp.Table{"x-single-active-consumer": true}
 	m := Measurement{Workload: w, Address: startServer(t, smallSegment)}

@@ -206,6 +206,7 @@ func (b *fakeBroker) deliverLocked() error {
 
 // TestFaultsOfABrokerAreFound runs whole measurements against brokers that do what they must not.
 func TestFaultsOfABrokerAreFound(t *testing.T) {
+	t.Parallel()
 	const messages = 100
 	tests := []struct {
 		name   string

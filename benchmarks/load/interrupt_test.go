@@ -18,6 +18,7 @@ func gone(t *testing.T, a client.Address, w *Workload) bool {
 }
 
 func TestInterruptedRunTellsWhatItHas(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(*Workload){
 		"flow":         func(w *Workload) { w.Window = 100 },
 		"slow":         func(w *Workload) { w.ConsumerRate, w.Prefetch, w.AckEvery = 100, 10, 10 },
@@ -51,6 +52,7 @@ func TestInterruptedRunTellsWhatItHas(t *testing.T) {
 }
 
 func TestRunInterruptedBeforeItMeasuresTellsNothing(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	w := Base()
 	w.Duration, w.WarmUp = time.Hour, time.Hour
@@ -62,6 +64,7 @@ func TestRunInterruptedBeforeItMeasuresTellsNothing(t *testing.T) {
 }
 
 func TestConsumersTakeNoMoreThanTheirRate(t *testing.T) {
+	t.Parallel()
 	w := Base()
 	w.Name, w.Messages, w.ConsumerRate, w.Prefetch, w.AckEvery, w.Queues, w.Consumers = "slow", 300, 1000, 10, 10, 2, 2
 	m := Measurement{Workload: w, Address: startServer(t, smallSegment)}
@@ -76,6 +79,7 @@ func TestConsumersTakeNoMoreThanTheirRate(t *testing.T) {
 }
 
 func TestConsumersThatStopReadingEndWithTheRun(t *testing.T) {
+	t.Parallel()
 	w := Base()
 	w.Name, w.Messages, w.StopReading, w.Prefetch, w.Window = "deaf", 3000, true, 0, 100
 	m := Measurement{Workload: w, Address: startServer(t, smallSegment)}

@@ -20,6 +20,7 @@ func auditOf(w *Workload, sent []uint64, byQueue ...[]*ledger) Faults {
 }
 
 func TestLedgerFindsFaults(t *testing.T) {
+	t.Parallel()
 	w := &Workload{Exchange: ExchangeDefault, Size: Bytes(stampSize), Producers: 1, Queues: 1, Consumers: 2}
 	tests := []struct {
 		name          string
@@ -56,6 +57,7 @@ func TestLedgerFindsFaults(t *testing.T) {
 }
 
 func TestLedgerRefusesWhatIsNoStampOfTheRun(t *testing.T) {
+	t.Parallel()
 	l := newLedger(&Workload{Size: Bytes(100), Producers: 2})
 	for _, b := range [][]byte{nil, make([]byte, stampSize-1), body(2, 0), body(1, maxGap)} {
 		if _, first := l.note(b); first {
@@ -68,6 +70,7 @@ func TestLedgerRefusesWhatIsNoStampOfTheRun(t *testing.T) {
 }
 
 func TestAuditFindsMisroutedMessages(t *testing.T) {
+	t.Parallel()
 	// Two queues take turns: queue 0 is to get 0 and 2, queue 1 is to get 1 and 3.
 	w := &Workload{Name: "test", Exchange: ExchangeDefault, Size: Bytes(stampSize), Producers: 1, Queues: 2, Consumers: 2}
 	zero, one := newLedger(w), newLedger(w)
@@ -81,6 +84,7 @@ func TestAuditFindsMisroutedMessages(t *testing.T) {
 }
 
 func TestAuditOnlyCountsBodiesWithoutStamp(t *testing.T) {
+	t.Parallel()
 	w := &Workload{Exchange: ExchangeDefault, Size: Bytes(stampSize - 1), Producers: 1, Queues: 1}
 	for got, want := range map[uint64]Faults{10: {}, 7: {Lost: 3}, 12: {Duplicated: 2}} {
 		if faults := auditOf(w, []uint64{10}, []*ledger{{messages: got}}); faults != want {
@@ -91,6 +95,7 @@ func TestAuditOnlyCountsBodiesWithoutStamp(t *testing.T) {
 
 // A chunk that is complete takes no memory, and still knows what came.
 func TestLedgerForgetsNothing(t *testing.T) {
+	t.Parallel()
 	w := &Workload{Exchange: ExchangeDefault, Size: Bytes(stampSize), Producers: 1, Queues: 1, Consumers: 1}
 	l := newLedger(w)
 	const sent = 3*chunkSize + 10
@@ -114,6 +119,7 @@ func TestLedgerForgetsNothing(t *testing.T) {
 }
 
 func TestStampsComeBack(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		want := stamp{
 			producer: rapid.Uint16().Draw(t, "producer"),

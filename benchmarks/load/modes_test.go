@@ -9,6 +9,7 @@ import (
 
 // TestWorkloadsOfAllKinds runs what the catalogue has not.
 func TestWorkloadsOfAllKinds(t *testing.T) {
+	t.Parallel()
 	address := startServer(t, smallSegment)
 	tests := []struct {
 		name   string
@@ -63,6 +64,7 @@ func TestWorkloadsOfAllKinds(t *testing.T) {
 }
 
 func TestTimeLimitsAndWarmUps(t *testing.T) {
+	t.Parallel()
 	address := startServer(t, smallSegment)
 	for _, test := range []struct {
 		name      string
@@ -112,6 +114,7 @@ func TestTimeLimitsAndWarmUps(t *testing.T) {
 
 // TestWhatIsPublishedAloneIsConsumedAlone: two runs with nothing in common but the queue.
 func TestWhatIsPublishedAloneIsConsumedAlone(t *testing.T) {
+	t.Parallel()
 	const all = 20_000 // more than a busy machine delivers until it notices that ten were wanted
 	address := startServer(t, smallSegment)
 	w := Base()
@@ -149,6 +152,7 @@ func TestWhatIsPublishedAloneIsConsumedAlone(t *testing.T) {
 }
 
 func TestContradictionsAreNamed(t *testing.T) {
+	t.Parallel()
 	for want, change := range map[string]func(*Workload){
 		"exclude each other":     func(w *Workload) { w.Duration = time.Second },
 		"duration is negative":   func(w *Workload) { w.Messages, w.Duration = 0, -1 },

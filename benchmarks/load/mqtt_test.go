@@ -33,6 +33,7 @@ func startMQTT(t *testing.T) client.Address {
 }
 
 func TestLoadOfMQTTComesWhole(t *testing.T) {
+	t.Parallel()
 	address := startMQTT(t)
 	for qos := range uint8(3) {
 		for name, change := range map[string]func(*Workload){
@@ -64,6 +65,7 @@ func TestLoadOfMQTTComesWhole(t *testing.T) {
 
 // The broker of this test delivers the first message twice and the second one never.
 func TestLoadOfMQTTFindsFaults(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

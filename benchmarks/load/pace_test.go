@@ -6,6 +6,7 @@ import (
 )
 
 func TestRatesAreReachedOrNot(t *testing.T) {
+	t.Parallel()
 	const ms = time.Millisecond
 	for _, test := range []struct {
 		name string
@@ -37,6 +38,7 @@ func TestRatesAreReachedOrNot(t *testing.T) {
 
 // A rate beyond what any broker does is not reached, and then there is no latency at it.
 func TestLatencyAtARateThatWasNotReachedIsNone(t *testing.T) {
+	t.Parallel()
 	address := startServer(t, smallSegment)
 	run := func(change func(*Workload)) *Result {
 		t.Helper()

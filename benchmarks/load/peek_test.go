@@ -7,6 +7,7 @@ import (
 )
 
 func TestPeekingFindsWhatDecodingFinds(t *testing.T) {
+	t.Parallel()
 	deliver := amqp.AppendDeliver(nil, "a consumer", 1<<40+7, true, amqp.MakeKeys("exchange", "key"))
 	var decoded amqp.BasicDeliver
 	if err := decoded.Decode(deliver); err != nil {

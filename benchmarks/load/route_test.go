@@ -9,6 +9,7 @@ import (
 )
 
 func TestTopicPatternsMatchAsTheProtocolSays(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		pattern, key string
 		want         bool
@@ -33,6 +34,7 @@ func TestTopicPatternsMatchAsTheProtocolSays(t *testing.T) {
 }
 
 func TestRoutesOfTheUsersKeys(t *testing.T) {
+	t.Parallel()
 	tests := []struct {
 		name              string
 		exchange          ExchangeKind
@@ -65,6 +67,7 @@ func TestRoutesOfTheUsersKeys(t *testing.T) {
 }
 
 func TestQueuesAreNamedAsTheUserSays(t *testing.T) {
+	t.Parallel()
 	w := Base()
 	if got := w.queueName(0); got != "millrace-bench.custom.0" {
 		t.Error(got)
@@ -80,6 +83,7 @@ func TestQueuesAreNamedAsTheUserSays(t *testing.T) {
 }
 
 func TestWhatCannotBeCheckedIsSaid(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name   string
 		change func(*Workload)

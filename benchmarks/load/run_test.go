@@ -31,6 +31,7 @@ func tiny(w Workload) Workload {
 }
 
 func TestEveryWorkloadRunsWithoutFault(t *testing.T) {
+	t.Parallel()
 	address := startServer(t, smallSegment)
 	for _, w := range Catalogue() {
 		t.Run(w.Name, func(t *testing.T) {
@@ -76,6 +77,7 @@ func wantComplete(t *testing.T, m *Measurement, results []Result) {
 
 // TestRunGivesUpWhenNothingMoves: somebody unbinds one of the queues, so its messages never come.
 func TestRunGivesUpWhenNothingMoves(t *testing.T) {
+	t.Parallel()
 	broker := startServer(t, smallSegment)
 	w, _ := Find("fanout-10")
 	w = tiny(w)
@@ -104,6 +106,7 @@ func TestRunGivesUpWhenNothingMoves(t *testing.T) {
 }
 
 func TestInterruptedRunLosesNothing(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	w, _ := Find("confirm-1k")
 	m := Measurement{Workload: w, Address: startServer(t, smallSegment), Meter: hook{cancel}}

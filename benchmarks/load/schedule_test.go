@@ -10,6 +10,7 @@ import (
 
 // TestScheduleSetsTheTotal: how many messages a producer sends, of a share of 100, by what is limited.
 func TestScheduleSetsTheTotal(t *testing.T) {
+	t.Parallel()
 	const second = time.Second
 	tests := []struct {
 		name   string
@@ -35,6 +36,7 @@ func TestScheduleSetsTheTotal(t *testing.T) {
 }
 
 func TestUnpacedProducerStopsWhenTheTimeIsUp(t *testing.T) {
+	t.Parallel()
 	p := producer{share: 100}
 	p.schedule(timing{until: time.Second}, pacer{})
 	p.now = time.Second - 1
@@ -54,6 +56,7 @@ func TestUnpacedProducerStopsWhenTheTimeIsUp(t *testing.T) {
 // TestLatencyCountsFromWhenItWasDue: a sender that was kept for a second sends what was due meanwhile, and
 // each message is charged with its own delay.
 func TestLatencyCountsFromWhenItWasDue(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newClock()
 		p := &producer{pace: pacer{interval: 100 * time.Millisecond}, clock: c, total: unlimited}
@@ -86,6 +89,7 @@ func wantLatency(t *testing.T, h *hdrhistogram.Histogram, count int64, least, mo
 
 // TestRecorderTakesAnyLatency: neither a clock that jumps nor a broker that sleeps breaks it.
 func TestRecorderTakesAnyLatency(t *testing.T) {
+	t.Parallel()
 	r := newRecorder(0)
 	r.mu.Lock()
 	for _, now := range []time.Duration{-time.Hour, 0, 1000 * time.Hour} {
@@ -104,6 +108,7 @@ func TestRecorderTakesAnyLatency(t *testing.T) {
 
 // TestProducersAreWokenInTurn: each is told of all that is due, and nobody waits for one that does not listen.
 func TestProducersAreWokenInTurn(t *testing.T) {
+	t.Parallel()
 	c := newClock()
 	producers := make([]*producer, 3)
 	for i := range producers {
@@ -121,6 +126,7 @@ func TestProducersAreWokenInTurn(t *testing.T) {
 }
 
 func TestABatchWaitsForAllOfItsConfirms(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ sent, confirmed, want uint64 }{{0, 0, 10}, {4, 4, 6}, {10, 9, 0}, {10, 10, 10}, {20, 11, 0}} {
 		if got := room(10, c.sent, c.confirmed, true); got != c.want {
 			t.Errorf("%+v: room for %d", c, got)

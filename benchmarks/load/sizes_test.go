@@ -7,6 +7,7 @@ import (
 )
 
 func TestSizesAreReadFromTheirText(t *testing.T) {
+	t.Parallel()
 	tests := []struct {
 		text, said        string
 		least, most, mean int
@@ -40,6 +41,7 @@ func TestSizesAreReadFromTheirText(t *testing.T) {
 
 // A sample has as much of each part as its weight says, and no pattern.
 func TestSizesAreSpreadByWeight(t *testing.T) {
+	t.Parallel()
 	s, err := ParseSizes("100:70,200-299:25,1000:5")
 	if err != nil {
 		t.Fatal(err)

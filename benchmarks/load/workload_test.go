@@ -13,6 +13,7 @@ import (
 )
 
 func TestCatalogueIsValid(t *testing.T) {
+	t.Parallel()
 	names := map[string]bool{}
 	for _, w := range Catalogue() {
 		if err := w.Validate(); err != nil {
@@ -28,6 +29,7 @@ func TestCatalogueIsValid(t *testing.T) {
 // TestEveryQueueHasMessages: a workload that leaves a queue without messages measures something else
 // than it says, and what is expected must be what the routes of all messages add up to.
 func TestEveryQueueHasMessages(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		w := Workload{
 			Name:      "test",
@@ -58,6 +60,7 @@ func TestEveryQueueHasMessages(t *testing.T) {
 
 // TestMagazineEncodesWhatTheWorkloadSays decodes what would be sent.
 func TestMagazineEncodesWhatTheWorkloadSays(t *testing.T) {
+	t.Parallel()
 	const frameMax = amqp.MinFrameMax
 	for _, size := range []int{0, 15, 16, 1000, 10_000} {
 		w := Workload{Name: "test", Exchange: ExchangeDefault, Size: Bytes(size), Persistent: true, Producers: 1, Queues: 3}
@@ -114,6 +117,7 @@ func checkPublish(t *testing.T, octets []byte, size int, key string, want stamp)
 }
 
 func TestPacerCatchesUp(t *testing.T) {
+	t.Parallel()
 	p := pacer{start: time.Second, interval: 200 * time.Microsecond}
 	for now, want := range map[time.Duration]uint64{
 		0:                                     0,

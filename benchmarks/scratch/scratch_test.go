@@ -83,6 +83,9 @@ func TestOnlyWhatIsOursAndNobodysIsCleared(t *testing.T) {
 
 // A broker whose generator was killed is given the time to stop.
 func TestFoldersStayWhileABrokerHasALease(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a process")
+	}
 	parent := t.TempDir()
 	f, err := Make(parent, Bench)
 	if err != nil {

@@ -67,9 +67,12 @@ const mounting = `trap '' INT TERM HUP
 mount -o "$3" "$1" "$2" && rm "$1" && echo mounted && cat >/dev/null
 umount "$2" 2>/dev/null || umount -l "$2"`
 
-// New makes a disk and mounts it until the test ends. The test is skipped where the machine cannot do that.
+// New makes a disk and mounts it until the test ends. The test is skipped under -short, and where the machine cannot do that.
 func New(t *testing.T, kind Kind) *Disk {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("mounting a disk starts processes")
+	}
 	if os.Geteuid() != 0 {
 		t.Skipf("only root can mount a small %s", kind.Name)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -82,7 +83,7 @@ func TestRelocationWritesLittleAgainAndGivesTheRestBack(t *testing.T) {
 			var files []logFile
 			appended, written, next := int64(0), int64(0), segment.LSN(1)
 			worth := filePicker{below: ^segment.LSN(0), maxLive: maxLivePercent, target: size, minGain: size / 2}
-			for i := range 3000 {
+			for i := range testsize.Pick(600, 3000, 3000) {
 				files = append(files, logFile{first: next, last: next + 9, size: size, needed: remains})
 				next, appended = next+10, appended+size
 				if i%pass != 0 {
