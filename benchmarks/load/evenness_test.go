@@ -78,7 +78,6 @@ func TestNothingIsComparedWithoutWork(t *testing.T) {
 
 // Whatever the kind of run, its result says how deliveries were spread.
 func TestRunsTellHowEvenTheyWere(t *testing.T) {
-	t.Parallel()
 	address := startServer(t, smallSegment)
 	for name, test := range map[string]struct {
 		change            func(*Workload)

@@ -64,7 +64,6 @@ func TestWorkloadsOfAllKinds(t *testing.T) {
 }
 
 func TestTimeLimitsAndWarmUps(t *testing.T) {
-	t.Parallel()
 	address := startServer(t, smallSegment)
 	for _, test := range []struct {
 		name      string

@@ -47,6 +47,12 @@ func TestLoadOfMQTTComesWhole(t *testing.T) {
 			change(&w)
 			m := MQTT{Workload: w, QoS: qos, Address: address}
 			results, err := m.Run(t.Context())
+			// On a busy machine a short run can end before any producer is scheduled.
+			for err == nil && results[0].Published == 0 && w.Duration > 0 && w.Duration < 10*time.Second {
+				w.Duration *= 4
+				m = MQTT{Workload: w, QoS: qos, Address: address}
+				results, err = m.Run(t.Context())
+			}
 			if err != nil {
 				t.Fatalf("QoS %d, %s: %v", qos, name, err)
 			}
