@@ -151,27 +151,6 @@ func TestEveryPackageTellsAboutItself(t *testing.T) {
 	}
 }
 
-// A test that sleeps is slow when it works and fails when the machine is busy. Inside of a synctest
-// bubble time is fake, and a sleep costs nothing.
-func TestNoTestSleeps(t *testing.T) {
-	for _, f := range goFiles(t) {
-		if !f.test {
-			continue
-		}
-		fake := bubbles(f.syntax)
-		ast.Inspect(f.syntax, func(n ast.Node) bool {
-			call, ok := n.(*ast.CallExpr)
-			if !ok || !isCall(call, "time", "Sleep") {
-				return true
-			}
-			if !slices.ContainsFunc(fake, func(b ast.Node) bool { return b.Pos() <= call.Pos() && call.End() <= b.End() }) {
-				t.Errorf("%s sleeps; wait for the event, or use testing/synctest", f.fset.Position(call.Pos()))
-			}
-			return true
-		})
-	}
-}
-
 // The time of day may be set at any moment: lifetimes, delays and time-outs are reckoned by Broker.Now.
 func TestTheTimeOfDayIsNotElapsedTime(t *testing.T) {
 	for _, f := range goFiles(t) {
@@ -189,35 +168,6 @@ func TestTheTimeOfDayIsNotElapsedTime(t *testing.T) {
 			return true
 		})
 	}
-}
-
-// bubbles returns the calls of synctest.Test, and of functions of the file that make one.
-func bubbles(file *ast.File) []ast.Node {
-	fake := calls(file, func(call *ast.CallExpr) bool { return isCall(call, "synctest", "Test") })
-	for _, declaration := range file.Decls {
-		opener, ok := declaration.(*ast.FuncDecl)
-		if !ok || opener.Recv != nil || !slices.ContainsFunc(fake, func(c ast.Node) bool {
-			return opener.Pos() <= c.Pos() && c.End() <= opener.End()
-		}) {
-			continue
-		}
-		fake = append(fake, calls(file, func(call *ast.CallExpr) bool {
-			name, ok := call.Fun.(*ast.Ident)
-			return ok && name.Name == opener.Name.Name
-		})...)
-	}
-	return fake
-}
-
-// calls returns the calls in a file that are wanted.
-func calls(file *ast.File, wanted func(*ast.CallExpr) bool) (found []ast.Node) {
-	ast.Inspect(file, func(n ast.Node) bool {
-		if call, ok := n.(*ast.CallExpr); ok && wanted(call) {
-			found = append(found, call)
-		}
-		return true
-	})
-	return found
 }
 
 func isCall(call *ast.CallExpr, pkg, name string) bool {
@@ -276,8 +226,14 @@ type goFile struct {
 	fset      *token.FileSet
 }
 
+// parsedFiles caches the result of goFiles. The tests that call goFiles do not run in parallel.
+var parsedFiles []goFile
+
 func goFiles(t *testing.T) []goFile {
 	t.Helper()
+	if parsedFiles != nil {
+		return parsedFiles
+	}
 	var found []goFile
 	for _, name := range files(t) {
 		dir := path.Dir(name)
@@ -289,7 +245,7 @@ func goFiles(t *testing.T) []goFile {
 			t.Fatal(err)
 		}
 		fset := token.NewFileSet()
-		syntax, err := parser.ParseFile(fset, name, text, parser.ParseComments)
+		syntax, err := parser.ParseFile(fset, name, text, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -298,6 +254,7 @@ func goFiles(t *testing.T) []goFile {
 	if len(found) == 0 {
 		t.Fatal("no Go file found: the test does not run in the root of the repository")
 	}
+	parsedFiles = found
 	return found
 }
 

@@ -45,7 +45,7 @@ func startBench(t *testing.T, args ...string) *benchUnderWay {
 		if time.Now().After(deadline) {
 			t.Fatal("it does not begin")
 		}
-		<-time.After(10 * time.Millisecond)
+		<-time.After(10 * time.Millisecond) // pause: polls another process
 	}
 	return b
 }

@@ -37,7 +37,7 @@ func TestIdleBrokerSleeps(t *testing.T) {
 	least := 0.0
 	for end := time.Now().Add(patience); time.Now().Before(end); {
 		before := b.wakes(t)
-		<-time.After(window)
+		<-time.After(window) // pause: counts wakeups in a period of real time
 		least = float64(b.wakes(t)-before) / window.Seconds()
 		if least < idleWakes {
 			t.Logf("%.1f wakes a second", least)

@@ -100,9 +100,9 @@ func TestMetricsWakeNobody(t *testing.T) {
 	var read, never []float64
 	for range *scrapesRounds {
 		scrape(t, "http://"+open+"/metrics")
-		<-time.After(time.Second) // what it has left to do is done
+		<-time.After(time.Second) // pause: lets the broker process finish the work of the scrape
 		before := [2]int{with.wakes(t), without.wakes(t)}
-		<-time.After(window)
+		<-time.After(window) // pause: counts wakeups in a period of real time
 		read = append(read, float64(with.wakes(t)-before[0])/window.Seconds())
 		never = append(never, float64(without.wakes(t)-before[1])/window.Seconds())
 	}

@@ -320,7 +320,7 @@ func torturesOfSockets() []torture {
 			defer pause.Stop()
 			for _, octet := range whole() {
 				p.raw([]byte{octet})
-				<-pause.C
+				<-pause.C // pause: a slow client in real time
 			}
 		}, want: ending{kind: goesOn}},
 		{name: "a peer that never reads its returns", do: func(p *rawPeer) {

@@ -42,7 +42,7 @@ func socketPair(t testing.TB) (mine, theirs net.Conn) {
 // silence checks that the server sends nothing but heartbeats for a while of fake time, and counts these.
 func (p *peer) silence(while time.Duration) (heartbeats int) {
 	p.t.Helper()
-	<-time.After(while) // of the bubble that the caller is in
+	<-time.After(while) // pause: the caller is in a bubble
 	p.in.Lock()
 	defer p.in.Unlock()
 	for len(p.in.octets) > 0 {

@@ -204,7 +204,7 @@ func TestWhoGoesOnAfterTheServersCloseIsCutOff(t *testing.T) { // ERR-07: what i
 				if time.Since(start) > 10*time.Second {
 					t.Fatal("writes succeed for ever")
 				}
-				<-tick.C
+				<-tick.C // pause: paces writes to a real socket
 			}
 		}
 		for socket, dial := range sockets {

@@ -489,7 +489,7 @@ func (p *peer) expectReady(channel uint16, name string, ready, consumers uint32)
 		if got, ok := p.method("queue.declare-ok", channel).(*amqp.QueueDeclareOk); ok && *got == *want {
 			return
 		}
-		<-time.After(20 * time.Millisecond)
+		<-time.After(20 * time.Millisecond) // pause: polls an external broker
 		p.script.Reset()
 		p.script.WriteString(before)
 		p.send(channel, ask)

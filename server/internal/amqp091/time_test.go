@@ -45,7 +45,7 @@ func TestHandshakeMustEndInTime(t *testing.T) { // HDR-05
 			p.header()
 			go func() {
 				for _, octet := range encode(0, plain("guest", "guest")) {
-					<-time.After(time.Second) // of the bubble that begin is called in
+					<-time.After(time.Second) // pause: begin is called in a bubble
 					p.raw([]byte{octet})
 				}
 			}()
