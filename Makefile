@@ -144,6 +144,10 @@ operators: ## what an operator who looks at a busy broker costs it, beside 10,00
 scrapes: ## what Prometheus costs a busy broker with 10,000 queues, and an idle one: 6 minutes on a quiet machine
 	go test -count 1 -timeout 20m -v -run '^(TestScrapesCostLittle|TestMetricsWakeNobody)$$' ./cmd/millrace -args -scrapes $(ARGS)
 
+.PHONY: soak
+soak: ## all tests at their largest sizes: more seeds, rounds and cut points
+	MILLRACE_SOAK=1 go test -timeout 2h ./...
+
 .PHONY: crash
 crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after release: what was promised must hold; CRASH rounds
 	go run ./tools/crash -rounds $(CRASH) $(ARGS)
