@@ -55,7 +55,7 @@ check: lint test bench-once fuzz ## the whole gate: format, vet, staticcheck, im
 
 # 'make test' runs these tests, too; alone they take a minute less than all.
 .PHONY: released
-released: ## what users of released versions rely on: commands, exit codes, JSON fields, Go names, data folders
+released: ## what users of released versions rely on: commands, JSON fields, routes, metrics, Go names, data folders
 	go test . ./cmd/millrace -run '^TestReleased'
 
 # The import table and the other rules of layout_test.go are tests; they stand here too because they are quick.

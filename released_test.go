@@ -8,34 +8,42 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
-// releasedAPI is what apidiff knows of the exported names of the last release, so that no old commit is needed.
-const releasedAPI = "cmd/millrace/testdata/released/api.gz"
+// releasedAPIs matches one file for each release, in which apidiff has recorded the exported names. No old commit is needed.
+const releasedAPIs = "cmd/millrace/testdata/released/*/api.gz"
 
-var recordAPI = flag.Bool("released.record", false, "take today's exported names for those of the last release")
+var recordAPI = flag.String("released.api", "", "record the current exported names as those of the release with this name")
 
-// TestReleasedGoNamesStay holds what was promised to programs that import our packages: what they use of them compiles and
-// means the same. Packages below internal/ promise nothing. apidiff ends with 0 whatever it finds, so its output counts.
+// TestReleasedGoNamesStay checks that programs which import a released package still compile. Packages below internal/
+// promise nothing.
 func TestReleasedGoNamesStay(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts apidiff")
+		t.Skip("runs apidiff")
 	}
 	t.Parallel()
-	file := filepath.Join(t.TempDir(), "api")
-	if err := unzip(releasedAPI, file); err != nil {
-		t.Fatal(err)
+	today := filepath.Join(t.TempDir(), "api")
+	apidiff(t, "-m", "-w", today, module)
+	releases, err := filepath.Glob(releasedAPIs)
+	if err != nil || len(releases) == 0 {
+		t.Fatalf("%d releases, %v", len(releases), err)
 	}
-	if found := apidiff(t, "-m", "-incompatible", file, module); found != "" {
-		t.Fatalf("released, and gone or changed; keep the old name as a deprecated one:\n%s", found)
+	for _, release := range releases {
+		file := filepath.Join(t.TempDir(), "api")
+		if err := unzip(release, file); err != nil {
+			t.Fatal(err)
+		}
+		// apidiff exits with 0 whatever it finds.
+		if found := apidiff(t, "-m", "-incompatible", file, today); found != "" {
+			t.Errorf("released in %s, and gone or changed; keep the old name as a deprecated one:\n%s", release, found)
+		}
 	}
-	if !*recordAPI {
-		return
-	}
-	apidiff(t, "-m", "-w", file, module)
-	if err := zip(file, releasedAPI); err != nil {
-		t.Fatal(err)
+	if *recordAPI != "" && !t.Failed() {
+		if err := zip(today, strings.Replace(releasedAPIs, "*", *recordAPI, 1)); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

@@ -12,19 +12,56 @@ import (
 	"strings"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
+	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// releasedList is what programs may rely on of the command line, a line each. Lines come with a release and stay.
-const releasedList = "testdata/released/commands.txt"
+var recordReleased = flag.Bool("released.record", false, "add the current commands, routes, metrics and JSON fields to the released ones")
 
-var recordReleased = flag.Bool("released.record", false, "add today's commands, flags, exit codes and JSON fields to the list of released ones")
+// promises is a set of lines, each of which states one thing that programs may rely on.
+type promises map[string]bool
 
-// releasedLines are command lines whose exit codes are promised, and the fields of what they print with --json. They run one
-// after the other. DIR has data folders that a release has written: stopped, killed, and damaged; URL is a running broker.
+func (p promises) add(format string, args ...any) {
+	p[strings.TrimSpace(fmt.Sprintf(format, args...))] = true
+}
+
+// check reports every line of a released list that p lacks. With -released.record it then adds p to the list.
+func (p promises) check(t *testing.T, list string) {
+	t.Helper()
+	file := filepath.Join(releasedFolders, list)
+	text, err := os.ReadFile(file)
+	if !*recordReleased {
+		failOn(t, err)
+	}
+	for line := range strings.Lines(string(text)) {
+		if line = strings.TrimSpace(line); !p[line] {
+			t.Errorf("released, and gone or changed: %s%s", line, p.codeInstead(line))
+		}
+	}
+	if *recordReleased && !t.Failed() {
+		failOn(t, os.WriteFile(file, []byte(strings.Join(slices.Sorted(maps.Keys(p)), "\n")+"\n"), 0o644))
+	}
+}
+
+// codeInstead names the current exit code or HTTP status for a line that promises another one.
+func (p promises) codeInstead(line string) string {
+	if strings.HasPrefix(line, "exit ") || strings.HasPrefix(line, "status ") {
+		_, request, _ := strings.Cut(line, ": ")
+		for other := range p {
+			if code, ok := strings.CutSuffix(other, ": "+request); ok {
+				return ", today " + code
+			}
+		}
+	}
+	return ""
+}
+
+// releasedLines are run in order. Their exit codes are promised, and so are the fields that they print with --json.
+// DIR holds the folders of releasedExamples. URL, API and LIVE are the AMQP URL, the API and the folder of a running broker.
 var releasedLines = []string{
 	"", "version", "--version", "--help", "dance", "log", "log --help", "log dance", "serve --nope", "serve extra", "serve --sync maybe",
 	"serve --segment-size 1KiB", "bench --workload nope", "serve --data DIR/file",
@@ -58,78 +95,123 @@ var releasedLines = []string{
 	"bench --workload W6 --messages 500 --size 8 --json",
 	"bench --workload W11 --queues 100 --json",
 	"bench limit --duration 50ms --json --data DIR",
+	"log bindings --json --data DIR/full",
+	"log bindings --exchange topic --key a.b.c --json --data DIR/full",
+	"log cat --json --data DIR/full",
+	"log stat --json --data DIR/full",
+	"log queue unpurged --depth 1m --json --data DIR/full",
+	"audit --json --data DIR/full",
+	"serve --print-config --json",
+	"status --json --data LIVE",
+	"status --json --url API",
+	"status --data DIR/none",
+	"attention --json --data LIVE",
+	"vhost ls --json --data LIVE",
+	"user ls --json --data LIVE",
+	"permission ls --json --data LIVE",
+	"policy ls --json --data LIVE",
+	"limits ls --json --data LIVE",
+	"exchange ls --json --data LIVE",
+	"binding ls --json --data LIVE",
+	"connection ls --json --data LIVE",
+	"consumer ls --json --data LIVE",
+	"mqtt sessions --json --data LIVE",
+	"mqtt subscriptions --json --data LIVE",
+	"mqtt retained --json --data LIVE",
+	"queue ls --json --data LIVE",
+	"queue show classic --json --data LIVE",
+	"queue show nobody --data LIVE",
+	"queue browse classic --json --data LIVE",
+	"queue get classic --json --data LIVE",
+	"queue declare scratch --data LIVE",
+	"queue publish scratch hello --data LIVE",
+	"queue pause scratch --data LIVE",
+	"queue resume scratch --data LIVE",
+	"queue move scratch work --data LIVE",
+	"queue purge work --data LIVE",
+	"undo --queue work --yes --json --data LIVE",
+	"undo --queue work --yes --data LIVE",
+	"rescue --json --data LIVE",
+	"exchange declare scratch --data LIVE",
+	"binding add scratch scratch key --data LIVE",
+	"binding delete scratch scratch key --data LIVE",
+	"exchange delete scratch --data LIVE",
+	"queue delete scratch --data LIVE",
+	"vhost add scratch --data LIVE",
+	"permission set bob -p scratch --data LIVE",
+	"permission clear bob -p scratch --data LIVE",
+	"policy set scratch .* max-length=1 -p scratch --data LIVE",
+	"policy delete scratch -p scratch --data LIVE",
+	"limits set max-queues 1 -p scratch --data LIVE",
+	"limits clear max-queues -p scratch --data LIVE",
+	"vhost delete scratch --data LIVE",
+	"user tags bob management --data LIVE",
+	"user delete nobody --data LIVE",
+	"definitions export DIR/definitions.json --data LIVE",
+	"definitions import DIR/definitions.json --data LIVE",
+	"backup DIR/live-backup --json --data LIVE",
 }
 
 func TestReleasedCommandLineStays(t *testing.T) {
-	needsProcess(t)
-	today := map[string]bool{}
-	tell := func(format string, args ...any) { today[strings.TrimSpace(fmt.Sprintf(format, args...))] = true }
-	listCommands(main.RootCommand(), tell)
-	where := strings.NewReplacer("DIR", releasedExamples(t), "URL", startBroker(t, t.TempDir()).URL)
+	binary := currentBinary(t)
+	t.Parallel()
+	today := promises{}
+	listCommands(main.RootCommand(), today.add)
+	b := startBusyBroker(t, binary)
+	where := strings.NewReplacer(
+		"DIR", releasedExamples(t), "URL", b.amqpURL("ann:secret", ""), "API", "http://ann:secret@"+b.httpAddr, "LIVE", b.dir)
 	for _, line := range releasedLines {
-		got := millrace(t, strings.Fields(where.Replace(line))...)
-		tell("exit %d: millrace %s", got.code, line)
+		code, stdout, _ := runReleased(t, binary, strings.Fields(where.Replace(line))...)
+		today.add("exit %d: millrace %s", code, line)
 		if command, _, found := strings.Cut(line, " --json"); found {
-			listFields(t, "json "+commandOf(command), got.stdout, tell)
+			listFields(t, "json "+commandOf(command), stdout, today.add)
 		}
 	}
-
-	text, err := os.ReadFile(releasedList)
-	if err != nil && !*recordReleased {
-		t.Fatal(err)
-	}
-	released := strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
-	for _, line := range released {
-		if !today[line] {
-			t.Errorf("released, and gone or changed: %s%s", line, exitInstead(line, today))
-		}
-	}
-	if *recordReleased && !t.Failed() {
-		for _, line := range released {
-			today[line] = true
-		}
-		all := strings.Join(slices.Sorted(maps.Keys(today)), "\n") + "\n"
-		if err := os.WriteFile(releasedList, []byte(all), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
+	today.check(t, "commands.txt")
 }
 
-// exitInstead tells the exit code of today of a line that promises another one.
-func exitInstead(line string, today map[string]bool) string {
-	code, command, _ := strings.Cut(line, ": ")
-	for other := range today {
-		if now, same := strings.CutSuffix(other, ": "+command); same && strings.HasPrefix(code, "exit ") {
-			return ", today " + now
-		}
-	}
-	return ""
+// startBusyBroker starts a broker that has an object of every kind, including connections, consumers and unacked messages.
+func startBusyBroker(t *testing.T, binary string) *releasedBroker {
+	t.Helper()
+	dir := t.TempDir()
+	failOn(t, unpack(filepath.Join(releasedFolders, "f782ebe", "stopped.tar.gz"), dir))
+	b := startReleased(t, binary, dir, "--sync", "os")
+	c := b.dialAdmin()
+	c.awaitReady("late", 1)
+	c.store("direct", "k", "routed")
+	c.store("direct", "no binding", "unroutable")
+	failOn(t, c.get("classic").Ack(false))
+	deliveries, err := c.Consume("quorum", "busy", false, false, false, false, amqp.Table{"x-priority": int32(1)})
+	failOn(t, err)
+	<-deliveries
+	b.dialMQTT("sensor", mqtt.V5).publish(mqttMessage("plant/1/temperature", "busy", 1, 1))
+	return b
 }
 
-// listCommands tells each command and its flags.
-func listCommands(c *cobra.Command, tell func(string, ...any)) {
+// listCommands lists a command, its flags and its subcommands.
+func listCommands(c *cobra.Command, add printLine) {
 	path := c.CommandPath()
-	tell("command %s", path)
+	add("command %s", path)
 	for _, alias := range c.Aliases {
-		tell("command %s %s", c.Parent().CommandPath(), alias)
+		add("command %s %s", c.Parent().CommandPath(), alias)
 	}
 	each := func(f *pflag.Flag) {
-		tell("flag %s --%s %s", path, f.Name, f.Value.Type())
+		add("flag %s --%s %s", path, f.Name, f.Value.Type())
 		if f.Shorthand != "" {
-			tell("flag %s -%s is --%s", path, f.Shorthand, f.Name)
+			add("flag %s -%s is --%s", path, f.Shorthand, f.Name)
 		}
 		if f.NoOptDefVal != "" && f.Value.Type() != "bool" {
-			tell("flag %s --%s goes without a value", path, f.Name)
+			add("flag %s --%s goes without a value", path, f.Name)
 		}
 	}
 	c.LocalFlags().VisitAll(each)
 	c.InheritedFlags().VisitAll(each)
 	for _, child := range c.Commands() {
-		listCommands(child, tell)
+		listCommands(child, add)
 	}
 }
 
-// commandOf is the command of a command line, without its arguments.
+// commandOf returns the command of a command line, without its arguments.
 func commandOf(line string) string {
 	c, _, err := main.RootCommand().Find(strings.Fields(line))
 	if err != nil {
@@ -138,61 +220,61 @@ func commandOf(line string) string {
 	return c.CommandPath()
 }
 
-// releasedExamples returns a folder with what the command lines need.
+// releasedExamples returns a directory with the files that releasedLines need.
 func releasedExamples(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	for name, archive := range map[string]string{"stopped": "stopped", "killed": "killed", "damaged": "stopped"} {
-		if err := unpack(filepath.Join(releasedFolders, "ade636a", archive+".tar.gz"), filepath.Join(dir, name)); err != nil {
-			t.Fatal(err)
-		}
+	for name, archive := range map[string]string{
+		"stopped": "ade636a/stopped", "killed": "ade636a/killed", "damaged": "ade636a/stopped", "full": "f782ebe/stopped",
+	} {
+		failOn(t, unpack(filepath.Join(releasedFolders, archive+".tar.gz"), filepath.Join(dir, name)))
 	}
-	editFile(t, firstSegment(t, filepath.Join(dir, "damaged")), func(data []byte) { data[bytes.Index(data, []byte("message 3"))] ^= 1 })
-	if err := os.WriteFile(filepath.Join(dir, "file"), nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	segments, err := filepath.Glob(filepath.Join(dir, "damaged", "log", "*.seg"))
+	failOn(t, err)
+	data, err := os.ReadFile(segments[0])
+	failOn(t, err)
+	data[bytes.Index(data, []byte("message 3"))] ^= 1
+	failOn(t, os.WriteFile(segments[0], data, 0o644))
+	failOn(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o644))
 	return dir
 }
 
-// listFields tells each field of JSON that a command printed.
-func listFields(t *testing.T, command, printed string, tell func(string, ...any)) {
+// listFields lists the fields of a sequence of JSON values.
+func listFields(t *testing.T, source, text string, add printLine) {
 	t.Helper()
-	for decoder := json.NewDecoder(strings.NewReader(printed)); decoder.More(); {
+	for decoder := json.NewDecoder(strings.NewReader(text)); decoder.More(); {
 		var value any
 		if err := decoder.Decode(&value); err != nil {
-			t.Fatalf("%s: %v", command, err)
+			t.Fatalf("%s: %v", source, err)
 		}
-		fieldsOf(value, command+": ", tell)
+		fieldsOf(value, source+": ", add)
 	}
 }
 
-// usersTables have the names that users gave, which are no fields.
-var usersTables = []string{"headers", "arguments", "definition"}
+// opaqueObjects have keys that are data, such as header names, rather than fields.
+var opaqueObjects = []string{"headers", "arguments", "definition", "client_properties", "paths"}
 
-// fieldsOf tells the type at each path of a value.
-func fieldsOf(value any, at string, tell func(string, ...any)) {
+// fieldsOf lists the path and the type of every field in a value.
+func fieldsOf(value any, at string, add printLine) {
 	switch value := value.(type) {
 	case map[string]any:
-		if strings.HasSuffix(at, " ") {
-			at += "."
-		} else {
-			tell("%s object", at)
-			at += "."
+		if !strings.HasSuffix(at, " ") {
+			add("%s object", at)
 		}
-		if slices.ContainsFunc(usersTables, func(name string) bool { return strings.HasSuffix(at, "."+name+".") }) {
+		if slices.ContainsFunc(opaqueObjects, func(name string) bool { return strings.HasSuffix(at, "."+name) }) {
 			return
 		}
 		for name, field := range value {
-			fieldsOf(field, at+name, tell)
+			fieldsOf(field, at+"."+name, add)
 		}
 	case []any:
 		for _, element := range value {
-			fieldsOf(element, at+"[]", tell)
+			fieldsOf(element, at+"[]", add)
 		}
 	case nil:
 	case float64:
-		tell("%s number", at)
+		add("%s number", at)
 	default:
-		tell("%s %T", at, value)
+		add("%s %T", at, value)
 	}
 }

@@ -1,0 +1,431 @@
+package main_test
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// The tests of released behaviour have their own small harness. It must be able to drive the binaries of old releases,
+// so it uses only flags and output that were released.
+
+// A test that passes reaches neither limit.
+const (
+	releasedTimeout  = time.Minute     // for one event
+	releasedLifetime = 4 * time.Minute // for a process; killing the broker also ends every wait of an AMQP client
+)
+
+// currentBinary returns the program under test. It is the test binary itself, which TestMain puts on the PATH as millrace.
+func currentBinary(t *testing.T) string {
+	t.Helper()
+	if testing.Short() || os.Getenv("MILLRACE_TEST_URL") != "" {
+		t.Skip("starts a broker process")
+	}
+	path, err := exec.LookPath("millrace")
+	failOn(t, err)
+	found, err := os.Stat(path)
+	failOn(t, err)
+	self, err := os.Stat("/proc/self/exe")
+	failOn(t, err)
+	if found.Size() != self.Size() {
+		t.Fatalf("%s is not the test binary; TestMain must register millrace with testscript.Main", path)
+	}
+	return path
+}
+
+func failOn(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// pollUntil waits for a condition that no event announces.
+func pollUntil(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	timeout := time.After(releasedTimeout)
+	for !done() {
+		select {
+		case <-tick.C:
+		case <-timeout:
+			t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+// releasedCommand prepares a command that is killed after releasedLifetime and ignores the user's MILLRACE_ variables.
+func releasedCommand(t *testing.T, binary string, args ...string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(context.Background(), releasedLifetime)
+	t.Cleanup(cancel)
+	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	for _, variable := range os.Environ() {
+		if !strings.HasPrefix(variable, "MILLRACE_") {
+			cmd.Env = append(cmd.Env, variable)
+		}
+	}
+	cmd.Env = append(cmd.Env, "GORACE=atexit_sleep_ms=0", "XDG_CONFIG_HOME="+t.TempDir())
+	return cmd
+}
+
+// runReleased runs a command to its end.
+func runReleased(t *testing.T, binary string, args ...string) (code int, stdout, stderr string) {
+	t.Helper()
+	cmd := releasedCommand(t, binary, args...)
+	var out, log bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &log
+	var exit *exec.ExitError
+	if err := cmd.Run(); !errors.As(err, &exit) {
+		failOn(t, err)
+	}
+	return cmd.ProcessState.ExitCode(), out.String(), log.String()
+}
+
+// releasedBroker is a running `millrace serve` of any release.
+type releasedBroker struct {
+	t                            *testing.T
+	binary, dir                  string
+	amqpAddr, httpAddr, mqttAddr string
+	cmd                          *exec.Cmd
+	stderr                       bytes.Buffer // read only after the process has ended
+}
+
+// century keeps the sessions and the history in the recorded folders from expiring as the folders age.
+const century = "876000h"
+
+// startReleased starts a broker and returns when all its listeners are open.
+func startReleased(t *testing.T, binary, dir string, flags ...string) *releasedBroker {
+	t.Helper()
+	b := &releasedBroker{t: t, binary: binary, dir: dir}
+	b.cmd = releasedCommand(t, binary, append([]string{
+		"serve", "--data", dir, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0",
+		"--segment-size", "256KiB", "--mqtt-session-expiry", century, "--retain-time", century,
+	}, flags...)...)
+	b.cmd.Stderr = &b.stderr
+	stdout, err := b.cmd.StdoutPipe()
+	failOn(t, err)
+	failOn(t, b.cmd.Start())
+	t.Cleanup(func() {
+		b.kill()
+		if t.Failed() {
+			t.Logf("stderr of the broker:\n%s", &b.stderr)
+		}
+	})
+	lines, address := bufio.NewScanner(stdout), regexp.MustCompile(`127\.0\.0\.1:\d+`)
+	for b.amqpAddr == "" || b.httpAddr == "" || b.mqttAddr == "" {
+		if !lines.Scan() {
+			t.Fatal("the broker ended before it was ready")
+		}
+		for prefix, field := range map[string]*string{"millrace ": &b.amqpAddr, "management API ": &b.httpAddr, "MQTT ": &b.mqttAddr} {
+			if strings.HasPrefix(lines.Text(), prefix) {
+				*field = address.FindString(lines.Text())
+			}
+		}
+	}
+	return b
+}
+
+// stop shuts the broker down and fails the test unless it exits with 0.
+func (b *releasedBroker) stop() {
+	b.t.Helper()
+	failOn(b.t, b.cmd.Process.Signal(syscall.SIGTERM))
+	failOn(b.t, b.cmd.Wait())
+}
+
+func (b *releasedBroker) kill() {
+	_ = b.cmd.Process.Kill() // both calls fail if the process has ended already
+	_ = b.cmd.Wait()
+}
+
+// run runs a command on the broker's data folder. The command must succeed.
+func (b *releasedBroker) run(line string) (stdout string) {
+	b.t.Helper()
+	code, stdout, stderr := runReleased(b.t, b.binary, append(strings.Fields(line), "--data", b.dir)...)
+	if code != 0 {
+		b.t.Fatalf("millrace %s: exit code %d\n%s%s", line, code, stdout, stderr)
+	}
+	return stdout
+}
+
+// releasedAPI is an HTTP client that logs in as the administrator ann.
+type releasedAPI struct {
+	t      *testing.T
+	client *http.Client
+}
+
+func (b *releasedBroker) api() releasedAPI { return b.apiAt("tcp", b.httpAddr) }
+
+func (b *releasedBroker) controlSocket() releasedAPI {
+	b.t.Helper()
+	// The folder's path may be too long for a socket address.
+	dir, err := os.Open(b.dir)
+	failOn(b.t, err)
+	b.t.Cleanup(func() { _ = dir.Close() })
+	return b.apiAt("unix", filepath.Join("/proc/self/fd", strconv.Itoa(int(dir.Fd())), "control.sock"))
+}
+
+func (b *releasedBroker) apiAt(network, address string) releasedAPI {
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}}
+	b.t.Cleanup(transport.CloseIdleConnections)
+	return releasedAPI{b.t, &http.Client{
+		Transport: transport, Timeout: releasedTimeout,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
+}
+
+// do sends a request, given as "METHOD PATH BODY". Of an event stream it returns the data of the first event.
+func (a releasedAPI) do(request string) (status int, contentType, body string) {
+	a.t.Helper()
+	method, rest, _ := strings.Cut(request, " ")
+	path, content, _ := strings.Cut(rest, " ")
+	r, err := http.NewRequest(method, "http://localhost"+path, strings.NewReader(content))
+	failOn(a.t, err)
+	r.SetBasicAuth("ann", "secret")
+	r.Header.Set("Content-Type", "application/json")
+	if strings.HasPrefix(content, "username=") {
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	response, err := a.client.Do(r)
+	failOn(a.t, err)
+	defer response.Body.Close()
+	contentType, _, _ = strings.Cut(response.Header.Get("Content-Type"), ";")
+	if contentType == "text/event-stream" {
+		line, err := bufio.NewReader(response.Body).ReadString('\n')
+		failOn(a.t, err)
+		return response.StatusCode, contentType, strings.TrimPrefix(line, "data: ")
+	}
+	data, err := io.ReadAll(response.Body)
+	failOn(a.t, err)
+	return response.StatusCode, contentType, string(data)
+}
+
+// must sends requests that must succeed and returns the body of the last response.
+func (a releasedAPI) must(requests ...string) (body string) {
+	a.t.Helper()
+	for _, request := range requests {
+		var status int
+		if status, _, body = a.do(request); status/100 != 2 {
+			a.t.Fatalf("%s: status %d: %s", request, status, body)
+		}
+	}
+	return body
+}
+
+// releasedAMQP is a connection with one channel in confirm mode.
+type releasedAMQP struct {
+	*amqp.Channel
+	t    *testing.T
+	conn *amqp.Connection
+}
+
+func (b *releasedBroker) amqpURL(login, vhost string) string {
+	return "amqp://" + login + "@" + b.amqpAddr + "/" + vhost
+}
+
+// dialAMQP connects with a login of the form "user:password". An empty vhost means "/".
+func (b *releasedBroker) dialAMQP(login, vhost string) releasedAMQP {
+	b.t.Helper()
+	conn, err := amqp.Dial(b.amqpURL(login, vhost))
+	failOn(b.t, err)
+	b.t.Cleanup(func() { _ = conn.Close() })
+	ch, err := conn.Channel()
+	failOn(b.t, err)
+	failOn(b.t, ch.Confirm(false))
+	return releasedAMQP{ch, b.t, conn}
+}
+
+func (b *releasedBroker) dialAdmin() releasedAMQP { return b.dialAMQP("ann:secret", "") }
+
+// declare declares a durable queue and returns its number of ready messages.
+func (c releasedAMQP) declare(queue string, args amqp.Table) int {
+	c.t.Helper()
+	state, err := c.QueueDeclare(queue, true, false, false, false, args)
+	failOn(c.t, err)
+	return state.Messages
+}
+
+// tryPublish publishes a message and returns the error with which the broker closed the channel, or nil after a confirm.
+func (c releasedAMQP) tryPublish(exchange, key string, m amqp.Publishing) error {
+	c.t.Helper()
+	closed := c.NotifyClose(make(chan *amqp.Error, 1))
+	confirm, err := c.PublishWithDeferredConfirm(exchange, key, false, false, m)
+	failOn(c.t, err)
+	switch {
+	case confirm.Wait():
+		return nil
+	case c.IsClosed():
+		return <-closed
+	}
+	return errors.New("nacked")
+}
+
+func (c releasedAMQP) publish(exchange, key string, m amqp.Publishing) {
+	c.t.Helper()
+	failOn(c.t, c.tryPublish(exchange, key, m))
+}
+
+// store publishes a persistent message for each body.
+func (c releasedAMQP) store(exchange, key string, bodies ...string) {
+	c.t.Helper()
+	for _, body := range bodies {
+		c.publish(exchange, key, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(body)})
+	}
+}
+
+// get waits for the next message of a queue and leaves it unacked.
+func (c releasedAMQP) get(queue string) (m amqp.Delivery) {
+	c.t.Helper()
+	pollUntil(c.t, "a message in "+queue, func() (ok bool) {
+		var err error
+		m, ok, err = c.Get(queue, false)
+		failOn(c.t, err)
+		return ok
+	})
+	return m
+}
+
+func (c releasedAMQP) awaitReady(queue string, want int) {
+	c.t.Helper()
+	pollUntil(c.t, "the messages of "+queue, func() bool {
+		state, err := c.QueueDeclarePassive(queue, false, false, false, false, nil)
+		failOn(c.t, err)
+		return state.Messages == want
+	})
+}
+
+func (c releasedAMQP) purge(queue string) int {
+	c.t.Helper()
+	n, err := c.QueuePurge(queue, false)
+	failOn(c.t, err)
+	return n
+}
+
+// releasedMQTT is an MQTT connection that is driven packet by packet, so that a test can stop in the middle of a QoS 2 exchange.
+type releasedMQTT struct {
+	t       *testing.T
+	conn    net.Conn
+	version mqtt.Version
+	unread  []byte
+	resumed bool // the broker had a session for the client
+}
+
+// dialMQTT connects as ann and asks for a session that never expires.
+func (b *releasedBroker) dialMQTT(id string, version mqtt.Version) *releasedMQTT {
+	b.t.Helper()
+	conn, err := net.Dial("tcp", b.mqttAddr)
+	failOn(b.t, err)
+	b.t.Cleanup(func() { _ = conn.Close() })
+	c := &releasedMQTT{t: b.t, conn: conn, version: version}
+	connect := mqtt.Connect{
+		Version: version, ClientID: []byte(id), HasUser: true, User: []byte("ann"), HasPassword: true, Password: []byte("secret"),
+	}
+	if version == mqtt.V5 {
+		connect.Properties = connect.Properties.AppendNumber(mqtt.SessionExpiry, 1<<32-1)
+	}
+	c.write(mqtt.AppendConnect(nil, &connect))
+	ack, err := mqtt.ParseConnack(c.expect(mqtt.CONNACK), version)
+	if err != nil || ack.Code.Failed() {
+		b.t.Fatalf("CONNACK for %s: %v, %v", id, ack.Code, err)
+	}
+	c.resumed = ack.SessionPresent
+	return c
+}
+
+func (c *releasedMQTT) write(packet []byte) {
+	c.t.Helper()
+	_, err := c.conn.Write(packet)
+	failOn(c.t, err)
+}
+
+func (c *releasedMQTT) read() mqtt.Packet {
+	c.t.Helper()
+	failOn(c.t, c.conn.SetReadDeadline(time.Now().Add(releasedTimeout)))
+	for {
+		p, n, err := mqtt.ParsePacket(c.unread, c.version, mqtt.MaxPacket)
+		failOn(c.t, err)
+		if n > 0 {
+			c.unread = c.unread[n:]
+			return p
+		}
+		buf := make([]byte, 4096)
+		n, err = c.conn.Read(buf)
+		failOn(c.t, err)
+		c.unread = append(c.unread, buf[:n]...)
+	}
+}
+
+func (c *releasedMQTT) expect(want mqtt.Type) mqtt.Packet {
+	c.t.Helper()
+	p := c.read()
+	if p.Type != want {
+		c.t.Fatalf("got %v, want %v", p.Type, want)
+	}
+	return p
+}
+
+func (c *releasedMQTT) receive() mqtt.Publish {
+	c.t.Helper()
+	m, err := mqtt.ParsePublish(c.expect(mqtt.PUBLISH), c.version)
+	failOn(c.t, err)
+	return m
+}
+
+func (c *releasedMQTT) ack(kind mqtt.Type, id uint16) {
+	c.t.Helper()
+	c.write(mqtt.AppendAck(nil, c.version, mqtt.Ack{Type: kind, ID: id}))
+}
+
+// publish sends a message with QoS 1 or 2 and waits for its PUBACK or PUBREC.
+func (c *releasedMQTT) publish(m mqtt.Publish) {
+	c.t.Helper()
+	c.write(mqtt.AppendPublish(nil, c.version, &m))
+	if m.QoS == 1 {
+		c.expect(mqtt.PUBACK)
+	} else {
+		c.expect(mqtt.PUBREC)
+	}
+}
+
+// release completes a QoS 2 publish and returns the reason code of the PUBCOMP.
+func (c *releasedMQTT) release(id uint16) mqtt.ReasonCode {
+	c.t.Helper()
+	c.ack(mqtt.PUBREL, id)
+	ack, err := mqtt.ParseAck(c.expect(mqtt.PUBCOMP), c.version)
+	failOn(c.t, err)
+	return ack.Code
+}
+
+func (c *releasedMQTT) subscribe(filter string, options mqtt.Options, properties mqtt.Properties) {
+	c.t.Helper()
+	s := mqtt.Subscribe{ID: 1, Properties: properties, Filters: []mqtt.Filter{{Name: []byte(filter), Options: options}}}
+	c.write(mqtt.AppendSubscribe(nil, c.version, mqtt.SUBSCRIBE, &s))
+	c.expect(mqtt.SUBACK)
+}
+
+// disconnect returns when the broker has closed the connection.
+func (c *releasedMQTT) disconnect() {
+	c.t.Helper()
+	c.write(mqtt.AppendDisconnect(nil, c.version, &mqtt.Disconnect{}))
+	_, _ = io.Copy(io.Discard, c.conn) // a reset is as good as EOF
+}
