@@ -1,20 +1,16 @@
-// Package benchmarks is the command line of 'millrace bench': its flags and its reports.
-// What a flag asks for is done by the packages below it.
+// Package benchmarks implements the flags and reports of 'millrace bench'. Its subpackages do the work:
 //
-//   - load puts a load on a broker and tells what came of it.
-//   - contender says which broker is measured, starts it if need be, and reads what its processes use.
-//   - suite runs named scenarios on several brokers in turns, and compares them.
+//   - load generates load and reports the results.
+//   - contender starts or identifies a broker and measures its processes.
+//   - suite runs named scenarios on several brokers in turn and compares them.
 //   - chart draws the comparison.
-//   - limit measures what the machine allows without any broker.
-//   - scratch has folders for the time being, of which nothing stays.
-//   - processors says who else used the machine meanwhile.
+//   - limit measures the machine's limits without a broker.
+//   - scratch manages temporary folders.
+//   - processors detects other load on the machine.
 //
-// Nothing here knows more of a broker than the protocol and its process ids. Microbenchmarks stand beside the code
-// that they measure.
-//
-// Called by cmd/millrace:
+// They know a broker only by its protocol and process ids. Microbenchmarks live beside the code that they measure.
 //
 //	root := command.Root(version, benchmarks.Command())
 //
-// Each command has a goroutine that looks whether its output is still read, and waits for it.
+// Each command runs, and waits for, a goroutine that checks whether its output is still being read.
 package benchmarks

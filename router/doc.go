@@ -1,53 +1,47 @@
-// Package router answers one question: which queues get this message?
+// Package router decides which queues get a message.
 //
-// A Router holds the exchanges, the bindings and the queue names of one vhost, and routes messages
-// by them: the default exchange, direct, fanout, topic and headers exchanges, and those that RabbitMQ
-// has in plugins (x-consistent-hash, x-modulus-hash, x-random, x-local-random, x-recent-history,
-// x-delayed-message), bindings between exchanges, alternate exchanges, CC and BCC keys. It follows
-// RabbitMQ; the clauses of the behaviour specification that a line obeys are named beside it
-// (ROUTE-01, TOPIC-03, …; 7.6 is the chapter of the plugins).
+// A [Router] holds the exchanges, bindings and queue names of one virtual host. It supports the default, direct, fanout,
+// topic and headers exchanges, exchange-to-exchange bindings, alternate exchanges, and CC and BCC keys. It also has
+// RabbitMQ's plugin types: x-consistent-hash, x-modulus-hash, x-random, x-local-random, x-recent-history and
+// x-delayed-message. Behaviour follows RabbitMQ, and comments cite the clause that a line implements (ROUTE-01, TOPIC-03,
+// …; chapter 7.6 covers the plugins).
 //
-// It does not know protocol, storage, permissions, policies or time. It reads no wire, writes no
-// file, starts no goroutine and takes no lock. Router is generic over the caller's type of queue.
+// The package does no I/O and starts no goroutines. It knows nothing of protocols, storage, permissions, policies or
+// time. Router is generic over the caller's queue type.
 //
-// Some exchanges hold messages: x-recent-history replays the last ones to new bindings, and
-// x-delayed-message holds each until it is due. Route only names these exchanges (Kept); the broker
-// stores the messages. Reserved names, exclusive queues, direct reply-to and the texts of AMQP errors
-// are the broker's too. Errors here are small types with the data that those texts need.
+// Two exchange types hold messages: x-recent-history replays the latest ones to new bindings, and x-delayed-message holds
+// each one until it is due. Route only reports these exchanges (Kept); the broker stores the messages. The broker also
+// handles reserved names, exclusive queues, direct reply-to and AMQP error texts. Errors here are small types that carry
+// the data for those texts.
 //
-// The broker calls it. A change is checked (CheckDeclare, CheckBind, InUse), logged, then applied
-// (Declare, Bind, Delete, …). Applying is deterministic: a replay of the log gives the same router,
-// auto-deleted exchanges included. So does applying the listings in their order. Random numbers, which
-// x-random needs, come from a source in the caller's Scratch.
+// The caller checks a change (CheckDeclare, CheckBind, InUse), logs it, then applies it (Declare, Bind, Delete, …).
+// Applying is deterministic: replaying the log gives the same router, including auto-deleted exchanges. So does applying
+// the router's listings in order. Random numbers for x-random come from a source in the caller's Scratch.
 //
 // # Locking
 //
-// The owner guards a Router with a read-write lock: methods that change it need the write lock, all
-// others the read lock. Route writes only to the caller's Scratch and to what it borrows, so that any number of
-// callers route at once. Generation needs no lock, which lets a Cache answer without one. Reading a Snapshot needs none
-// either, and taking one costs next to nothing: so a walk over everything holds nobody up.
+// The owner guards a Router with a read-write lock. Methods that change it need the write lock, all others the read lock.
+// Route writes only to the caller's Scratch and to memory that it borrows, so any number of callers can route at once.
+// Generation needs no lock, so a Cache hit needs none. A Snapshot is cheap to take and is read without a lock, so a full
+// listing blocks no one.
 //
 // # Cost
 //
-// Route allocates nothing once its Scratch has grown, except where the Message's own functions do so to
-// decode headers.
+// Once its Scratch has grown, Route allocates only if the Message's functions do so to decode headers.
 //
-//   - Fan-out is linear in its bindings. Queues and exchanges have small dense ids, and the visited
-//     mark is one word. In a large router these words are borrowed: see marks.go.
+//   - Fan-out is linear in the number of bindings. Queues and exchanges have small dense ids, and each has a one-word
+//     visited mark. With a large router a Scratch borrows the marks: see marks.go.
+//   - Topic patterns are stored in a trie, which is walked once per key. The cost is bounded by the words in the
+//     patterns, however many are '#'. A long walk releases the lock periodically (Message.Pause).
+//   - Headers bindings are indexed by header. A message is compared only with bindings that share a header with it.
+//   - x-consistent-hash visits every destination. x-modulus-hash and the random types visit only the chosen one.
 //
-//   - Topic patterns stand in a trie, which is walked once for a key. Any number of '#' costs no more
-//     than the words of the patterns. A long walk releases the lock now and then (Message.Pause).
+// # Example
 //
-//   - Bindings of a headers exchange are indexed by the headers that they ask for. A message is compared only
-//     with those that share a header with it.
-//
-//   - x-consistent-hash looks at each destination, x-modulus-hash and the random types only at the
-//     one that they choose.
-//
-//     r := router.New[*Queue]()
-//     r.Declare(router.Exchange{Name: "logs", Type: router.Topic})
-//     r.AddQueue("errors", q)
-//     r.Bind(router.Binding{Source: "logs", Destination: "errors", Key: "*.error.#"})
-//     var s router.Scratch[*Queue]
-//     queues, _, err := r.Route(nil, &router.Message{Exchange: []byte("logs"), Key: []byte("db.error")}, &s)
+//	r := router.New[*Queue]()
+//	r.Declare(router.Exchange{Name: "logs", Type: router.Topic})
+//	r.AddQueue("errors", q)
+//	r.Bind(router.Binding{Source: "logs", Destination: "errors", Key: "*.error.#"})
+//	var s router.Scratch[*Queue]
+//	queues, _, err := r.Route(nil, &router.Message{Exchange: []byte("logs"), Key: []byte("db.error")}, &s)
 package router

@@ -1,41 +1,41 @@
-// Package segment says what the bytes of one log file are.
+// Package segment defines the format of one log file.
 //
-// It holds the record number (LSN) and the layouts of header, batch, record, payloads, footer and trailer,
-// with a builder and decoders for them. It has the scan that goes past damage, and the read-only mapping with
-// its leases. docs/format.md has the layouts byte by byte.
+// It has the record number (LSN), builders and decoders for every part of a file, a scan that continues past damage, and
+// a read-only mapping with leases. docs/format.md gives the layouts byte by byte.
 //
-// It does not open, create, name or delete files. It knows no other files, and not what queues or topology mean.
-// It does not decide where a log ends: it finds damage and offers the cut (Scan.Cut), and the log applies it.
-// Package wal writes and reads segments through it; index, queue, broker and tools use its types and decoders.
+// The package does not open, create, name or delete files, and does not interpret queues or topology. It does not decide
+// where a log ends: it finds damage and proposes a cut (Scan.Cut), which package wal applies.
 //
-// It starts no goroutine. A Batch has one user at a time; Offsets has one writer and any readers;
-// Mapping, Footer and Record may be used by any number of goroutines that hold a lease.
+// It starts no goroutines. A Batch is not safe for concurrent use. Offsets allows one writer and many readers. Any
+// goroutine that holds a lease may use a Mapping, Footer or Record.
 //
 // # Layout
 //
-//	0        header, one page: magic, version, features, shard, epoch, base record number, checksum
-//	4096     batches, each: header of 72 bytes, then its records, each padded to eight bytes
-//	end      zeros, or stale bytes of a former use of the file
-//	n        footer: places of all records, route-set records, summary
-//	size-64  trailer: where the footer is, checksums
+//	0        header, one page: magic, version, features, shard, epoch, base LSN, checksum
+//	4096     batches: a 72-byte header, then records, each padded to eight bytes
+//	end      zeros, or stale bytes from an earlier use of the file
+//	n        footer: offsets of all records, route-set records, summary
+//	size-64  trailer: offset of the footer, checksums
 //
-// An old-generation file (OldWriter, OldFooter, ScanOld) is the result of a compaction. It holds the records of a range
-// that are still needed:
+// Compaction writes old-generation files (OldWriter, OldFooter, ScanOld), which hold the still needed records of an LSN
+// range:
 //
-//	0        header, one page: magic, version, features, shard, epoch, first and last record number, checksum
-//	4096     blocks: a header of 72 bytes, then records compressed together
-//	n        footer: places of all blocks and records, summary
+//	0        header, one page: magic, version, features, shard, epoch, first and last LSN, checksum
+//	4096     blocks: a 72-byte header, then records compressed together
+//	n        footer: offsets of all blocks and records, summary
 //	size-64  trailer
 //
-// # Why a crash is safe
+// The payload of a topology record is an AMQP field table. Such records are rare, and a table can gain fields without a
+// new format.
 //
-// The header is written first, alone in its page. A batch is one write. Its header's checksum covers the length and
-// checksum of each record, and each record's checksum covers the record. So a batch that was cut short anywhere is
-// recognised.
+// # Crash safety
 //
-// Each use of a file has its own epoch, whose low half is random. So neither bytes of a former use nor bytes that a
-// client sent pass for a batch. Footer and trailer are written once the data is synced, and only save a scan. An
-// old-generation file counts only when it is whole, which wal ensures.
+// The header is written first, alone in its page. A batch is one write. The batch header's checksum covers the length and
+// checksum of each record, and each record's checksum covers the record. A batch torn at any byte is therefore detected.
+//
+// Files are reused by overwriting them. Each use has its own epoch, whose low half is random, and every batch carries it.
+// So neither stale bytes nor a client's message body can pass for a batch. The footer and trailer are written after the
+// data is synced and only save a scan. Package wal uses an old-generation file only if it is complete.
 //
 // # Example
 //

@@ -1,14 +1,13 @@
-// Package tools answers what is in a log: it holds the bodies of the command line's subcommands that work on a
-// data folder. Each file has a command and what only that needs; LogCommand joins those of 'millrace log'. How a
-// command is made is told by package command.
+// Package tools implements the commands that work on a data folder or move messages. Each command has its own file, and
+// LogCommand groups those of 'millrace log'. Package command describes how to write one.
 //
-// Those that look into a log read it alone, without a lock: beside a running broker, and whether the index is there or not.
-// They change nothing. A past is what they read: records, and what existed and what it was called at each. What queues hold
-// now they ask the index first, where it is there and the log is long (queue_now.go); of a running broker they have a copy made.
+// Commands that inspect the log change nothing and take no lock. They work beside a running broker, with or without an
+// index. They read records together with the topology as of each record (past.go). For the current contents of queues in
+// a long log they try the index first, asking a running broker for a copy (queue_now.go).
 //
-// What takes care of a data folder asks the broker that runs on it
-// (package control), or, where none may run, has it done by the server, which the command line hands in as Offline.
+// Maintenance commands ask the running broker through package control. Those that need a stopped broker call the server
+// code that cmd/millrace passes in as [Offline].
 //
-// Messages are carried elsewhere from a source (a log, an archive, a queue of a running broker) to an archive or, by a
-// delivery, to a broker; packages archive and republish do the work.
+// Commands that move messages read from a source (a log, an archive or a queue of a running broker) and write to an
+// archive or a broker. Packages archive and republish do the work.
 package tools

@@ -1,105 +1,126 @@
-// Package wal is one shard's commit log.
+// Package wal implements the commit log of one shard.
 //
-// It answers what was written, in what order, and whether it is safe. It appends batches of records to segment files,
-// syncs them, and finds them again by number or time. After a crash it finds where the log ends. The broker appends and
-// reads through a Log. Tools read through a Reader, also beside a running broker, and check a log with Verify.
+// It appends batches of records to segment files, syncs them, and finds records by number (LSN) or time. After a crash it
+// finds the end of the log. The broker appends and reads through a [Log]. Tools read through a [Reader], even while a
+// broker is running, and check a log with [Verify].
 //
-// It does not know what records mean or who still needs them: it is told a floor (see Log.Retire). It knows nothing of
-// AMQP. A Log never repairs what was synced and never deletes files that it does not know. Repair, which an operator asks
-// for, replaces damaged files and keeps them aside.
+// The package does not interpret records or track which are still needed: the caller passes a floor to [Log.Retire]. A
+// Log never repairs synced data and never deletes unknown files. [Repair] runs only at an operator's request. It keeps
+// the damaged files aside and replaces them with compacted files. Those may lack any record, so no other code needs to
+// know about repairs.
 //
 // # Goroutines
 //
-// Start makes three goroutines, Close ends them.
+// Start starts three goroutines and Close stops them.
 //
-//   - The syncer syncs whatever was appended while its last sync ran (group commit, no timer). It calls OnSynced and
-//     OnFailure.
-//   - The preallocator makes spare segments ahead. If the next topology snapshot is long, it writes that into one of them
-//     (see SnapshotAhead). It also seals segments that are full.
-//   - The page releaser gives pages that were read back to the kernel, so that they do not count as the process's memory.
+//   - The syncer does group commit: each fdatasync covers everything appended during the previous one. A lone append
+//     waits for one sync; under load one sync covers hundreds. Only [Log.SyncWithin] delays a sync. The syncer calls
+//     OnSynced and OnFailure.
+//   - The preallocator creates spare segments, writes long topology snapshots into them in advance (see [SnapshotAhead]),
+//     and seals full segments.
+//   - The page releaser unmaps pages that were read, so that they do not count as the process's memory.
 //
-// Any goroutine may append and ask; a View or a Cursor has one user at a time. One mutex orders appends. It is never held
-// across a sync. An append that needs a segment when no spare is ready waits for the preallocator, with the mutex released.
+// A Log is safe for concurrent use; a View or Cursor is not. One mutex orders appends and is never held across a sync. An
+// append that needs a new segment when no spare is ready releases the mutex and waits for the preallocator.
 //
-// # Readers beside a log
+// # Writing
 //
-// A Reader has no lock and no goroutine, and writes nothing. It shares files, tables, views and cursors with Log. But a Log
-// is the only writer of its files, and a Reader must expect another one: any file in its list may be retired, compacted or
-// reused at any moment. These rules keep it from ever showing a wrong record:
+// Appends use pwrite, not a writable mapping. A mapping saves a system call, but each sync write-protects its pages
+// again, which triples the cost of a synced write (go test ./wal -run '^$' -bench WriteWay). A mapping also reports a
+// full disk with a signal instead of an error. O_DIRECT or fresh pages for each sync would gain nothing, because pwrite
+// does not wait for a sync in progress.
 //
-//   - A record is copied first. Then number and checksum of the copy prove that it is the one. Record numbers are never
-//     reused, so what a later use of the file has written there cannot pass for the record. Old-generation files are only
-//     removed, never written again.
-//   - A file loses its name, and the directory is synced, before any byte of it is overwritten. So when something does not
-//     fit, or has just been read to learn of a file, a look at the name tells damage from a file that was deleted.
-//   - A file that replaces others has its name before they lose theirs. So the directory is listed until nothing is missing
-//     in it, or until two listings are the same. What is missing then is really missing.
-//   - The log ends behind the last whole batch. A later Refresh takes in a batch that is being written now. Batches that are
-//     not synced yet are shown too: a power cut may take them back.
+// Unlike socket calls, pwrite and fdatasync go through Go's scheduler, although that wakes a thread. Otherwise a hung
+// disk would hold a processor, and the next garbage collection would stop the process. Kernel AIO only moves the cost to
+// kernel threads. Timer slack does reduce it: see cmd/millrace/timer_slack.go.
+//
+// # Topology snapshots
+//
+// A segment begins with a topology snapshot so that older segments can be deleted. If a long snapshot is not ready in
+// time, the segment begins without one and the log keeps its older files longer. A snapshot is never added to a segment
+// later, because no record after its place could be confirmed until then. Nor is there one full snapshot followed by
+// differences, because it would have to be copied forward again and again.
+//
+// # Reading
+//
+// Reads go through read-only mappings. A failed read is not cached: when a file was skipped for a second after an error,
+// a brief fault cost thousands of messages. Checksums are skipped only for recent, unsynced records (see recent in
+// file.go), which saves 7% of CPU time with small messages. Synced records at the end of a file must be checked; without
+// that, damaged ones were delivered.
+//
+// A Reader takes no lock, starts no goroutine and writes nothing. It shares its code for files, tables, views and cursors
+// with Log, but must expect a writer to retire, compact or reuse any file at any time. These rules keep it from returning
+// a wrong record:
+//
+//   - It copies a record first, then checks the copy's LSN and checksum. LSNs are never reused, so bytes from a later use
+//     of the file cannot pass the check. Old-generation files are only removed, never rewritten.
+//   - The writer renames a file and syncs the directory before it overwrites any byte. So after a mismatch, or after
+//     reading a file's metadata, the Reader checks the name to distinguish damage from deletion.
+//   - A replacement file gets its name before the replaced files lose theirs. So the Reader lists the directory until
+//     nothing is missing or two listings are equal. Files missing at that point are really missing.
+//   - The log ends after the last complete batch; a later Refresh picks up a batch that is still being written. Unsynced
+//     batches are visible too, although a power cut may undo them.
 //
 // # A full disk
 //
-// When there is no room for the next segment, Append fails with ErrFull and writes nothing. The same batch may be appended
-// again when there is room. One spare is a reserve for vital batches: those that make room, and those that cannot be refused.
+// If there is no room for the next segment, Append writes nothing and returns ErrFull. The caller may retry the same
+// batch later. One spare is reserved for vital batches: those that free space, such as acknowledgements, and those that
+// cannot be refused. Consumers free space, so they must never wait for it. Compaction may use the last free blocks,
+// because it frees more than it takes. Two 1 MiB files are reserved for the next start: see start_reserve.go.
 //
-// The same holds for a write into an existing segment. It needs new blocks where a file system copies on write (btrfs),
-// compresses, or has promised more than it has. Then spares are deleted to make room, the reserve for vital batches only. A
-// footer that finds no room is written later. A sync that fails for want of room is a failure like any other.
+// A write into an existing segment can also run out of space, if the file system copies on write (btrfs), compresses or
+// overcommits. The log then deletes spares to make room, the reserved one only for a vital batch. A footer that does not
+// fit is written later. A sync that fails for lack of space is fatal, like any failed sync.
 //
-// A start needs a segment before consumers can make room. So two small files are kept for a start that finds neither a spare
-// nor a free block: see start_reserve.go.
-//
-// Running out of descriptors or memory counts as a full disk. Any other error in making the file stops the log, as that of a
-// write does.
+// Running out of descriptors or memory counts as a full disk. Any other error in creating a segment stops the log.
 //
 // # Files
 //
-//	00000000000000000001.seg                   a segment, named by its first record
-//	<first>-<last>.old                         an old-generation file: what compaction kept of these records
-//	<first>-<last>.retired                     files with these records are being deleted, this one last
-//	spare-3.seg                                zeroed or used blocks, waiting to become a segment
-//	start-reserve-0                            blocks for a start on a full disk
-//	00000000000000000900.seg.dropped-<epoch>   set aside by a recovery: behind the end of the log
+//	00000000000000000001.seg                   a segment, named after its first record
+//	<first>-<last>.old                         an old-generation file: the records of this range that compaction kept
+//	<first>-<last>.retired                     the files of this range are being deleted, this one last
+//	spare-3.seg                                zeroed or used blocks that will become a segment
+//	start-reserve-0                            blocks reserved for a start on a full disk
+//	00000000000000000900.seg.dropped-<epoch>   set aside by recovery: it lay past the end of the log
 //
-// # Copies
+// CopyTo copies a live log, with hard links where files no longer change. No file is deleted between Hold and its
+// release. A retired file with a second link is unlinked instead of reused, so a copy never changes.
 //
-// CopyTo copies the log while it is appended to, by hard links where possible. Between Hold and its release no file is
-// deleted. A file with a second name is never reused but unlinked, so a copy never changes.
+// # Crash safety
 //
-// # Why a crash is safe
+// A record counts as synced once its segment, all earlier segments and, for a new segment, the directory are on disk.
+// Each batch stores the sync watermark at the time it was written, so the disk itself shows how much was promised.
+// Recovery scans the unsealed segments for damage:
 //
-// A record is declared synced once three things are on disk: its segment, every segment before it and, for a new segment, the
-// directory. Each batch carries the watermark of its time, so the disk itself tells how much of it was promised. Recovery
-// reads the unsealed segments and looks for damage:
+//   - A bad batch past the highest watermark was never promised. The log ends before it.
+//   - Damage at or below the watermark is a media fault. Recovery quarantines and reports the record, and keeps all later
+//     ones.
 //
-//   - A bad batch past the highest watermark found was promised to nobody. The log ends before it.
-//   - Damage at or below the watermark is the medium's. The record is quarantined and reported, and all after it is kept.
+// Synced data is never truncated. Start always begins a new segment, so torn bytes are never overwritten. A full disk can
+// leave part of a batch behind. The next batch overwrites it and zeros cover the rest, so it is never read as a later
+// record.
 //
-// Nothing that was synced is ever truncated.
+// A footer is written only after its segment is synced, so a segment with a valid footer needs no scan. Open reads only
+// the footer's fixed-size head; the tables are rebuilt if they point to a wrong place. Each footer is synced before the
+// next is written, so a power cut can tear only the newest. Open checks that footer's tables, and Start rewrites it.
 //
-// Start always begins a new segment, so torn bytes are never overwritten. A full disk may have let a part of a batch
-// through. The next batch overwrites it, and zeros overwrite the rest, so it is never taken for a later record.
+// A spare becomes a segment through a header write and a rename. A crash in between leaves a spare, or a file without a
+// header, which recovery treats as unused. A topology snapshot written in advance is a torn batch until all its records
+// have LSNs and the batch has its header. A used file becomes a spare through a rename that is synced before the header
+// is wiped.
 //
-// A footer is written only once its segment is synced, so a segment with a sound footer needs no reading. Open reads the
-// footer's head, which has a fixed size. The tables behind it are rebuilt when they lead to a wrong place. Each footer is
-// synced before the next is written, so a power cut tears only the newest. Open checks its tables, and Start rewrites it.
+// Some segments depend on the topology snapshot of an older one. A single rename deletes such a group: see
+// retireTogether. A snapshot counts once it is synced. If nothing follows it, a crash may have truncated it, so its file
+// is marked as depending on an older snapshot.
 //
-// A spare becomes a segment by a header write and a rename. A crash in between leaves a spare, or a file without header that
-// recovery takes for never used. If a topology snapshot was written into it ahead, that counts once all its records have
-// their numbers and the batch its header. Until then it is a torn batch. A used file becomes a spare by a rename that is on
-// disk before its header is wiped.
+// Compaction writes and syncs its file under a temporary name, which recovery removes. It asks the caller whether to
+// proceed, renames the file and syncs the directory. Only then does it delete the replaced files. A crash leaves the old
+// files, the new one, or both. If Open finds both, it reads the whole new file and uses it if it is intact, otherwise the
+// old ones. A failed write or sync of the temporary file aborts only that compaction.
 //
-// Some segments need the topology snapshot of an older one. Such files are deleted together, by one rename that speaks for
-// all of them: see retireTogether. A topology snapshot counts once it is synced. If nothing was written behind it, a crash may
-// have cut it short, and its file is marked as one that needs an older snapshot.
-//
-// Compaction writes its file under a temporary name, which recovery removes, and syncs it. It asks whether it may go on,
-// renames the file and syncs the directory. Only then are the files that it replaces deleted. A crash leaves the old files, or
-// both, or the new one. When Open finds both it reads the new file to the last record: if that is sound it counts, else the
-// old ones do. A failed write or sync of the temporary file ends this compaction and nothing else.
-//
-// Assumptions: fdatasync does what it says; a file system keeps renames in one directory in order; a failed fdatasync is
-// reported to the descriptor that asks next. A failed write or fdatasync stops the log for good; it is never retried.
+// The log assumes that fdatasync works, that renames within a directory stay in order, and that a writeback error is
+// reported to the next descriptor that syncs. A failed write or fdatasync stops the log permanently. It is never retried:
+// the kernel may have dropped the pages, and a second fdatasync would then succeed.
 //
 // # Example
 //
@@ -109,10 +130,10 @@
 //	err = l.Append(&batch, func(first segment.LSN) { apply(first) })
 //	err = l.SyncTo(ctx, l.Last())
 //
-// And beside it, in another process:
+// At the same time, in another process:
 //
 //	r, err := wal.OpenReader(dir)
 //	c := r.Cursor(r.Find(since))
 //	for c.Next() { show(c.LSN(), c.Time(), c.Record()) }
-//	// what was not there yet: r.Refresh(), and c.Next() again
+//	// for newer records: r.Refresh(), then c.Next() again
 package wal

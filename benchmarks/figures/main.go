@@ -1,5 +1,5 @@
-// Command figures measures what docs/performance.md shows and writes it there: see 'make figures'. Each table of the page
-// stands between two comments that name it. What cannot be measured stays as it was, and makes the exit code 1.
+// Command figures measures the tables of docs/performance.md and writes them into that page; see 'make figures'. Two
+// comments mark and name each table. A table that cannot be measured is left unchanged, and the exit code is then 1.
 package main
 
 import (

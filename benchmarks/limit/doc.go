@@ -1,8 +1,7 @@
-// Package limit measures what the machine allows to any broker: what it costs to pass bytes from one TCP
-// connection to another, to write them to a file on the way, and how long the disk takes to say that they
-// are safe. No broker that does this much can be faster than that.
+// Package limit measures the machine's limits for any broker: the cost of relaying bytes between two TCP connections, of
+// writing them to a file on the way, and of syncing that file. No broker that does the same work can be faster.
 //
 //	results, err := limit.Measure(ctx, limit.Config{Data: "/var/lib", Time: 3 * time.Second})
 //
-// Goroutines: one that writes, one that relays and one that reads, for each relay; Measure waits for them.
+// Each relay has three goroutines, which write, relay and read. Measure waits for them.
 package limit

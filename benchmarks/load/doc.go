@@ -1,20 +1,18 @@
-// Package load puts a load on a broker and tells what came of it: rates, latencies, the broker's cost and
-// its faults.
+// Package load generates load on a broker and reports rates, latencies, the broker's cost and any faults.
 //
-// A [Workload] is run against a broker over TCP or TLS by a [Measurement]. The generator is a client of
-// its own, made so that it costs far less than a broker: what it publishes is encoded once and only
-// stamped again, what it reads is parsed where it lies, and neither allocates per message. Its cost is
-// reported beside the broker's all the same.
+// A [Measurement] runs a [Workload] over TCP or TLS; [MQTT] does the same job for that protocol. The generator has its
+// own client so that it costs far less than a broker. It encodes a message once and only restamps it, parses input in
+// place, and does not allocate per message. Its cost is still reported beside the broker's.
 //
-// Numbers of a broker that loses messages are worth nothing, so every run is checked: each body carries
-// its producer and sequence number, and what is lost, duplicated, reordered or delivered to a queue
-// that it was not routed to is a fault. [Workload.Unchecked] says what of it cannot be checked, and why.
+// Results from a broker that loses messages are worthless, so every run is checked. Each body carries its producer and
+// sequence number. A lost, duplicated, reordered or misrouted message is a fault. [Workload.Unchecked] lists the checks
+// that a workload does not allow, and why.
 //
-// It knows nothing of the broker but the protocol. It starts none; package contender does.
+// The package knows a broker only by its protocol. Package contender starts brokers.
 //
 //	m := load.Measurement{Workload: w, Address: address, Meter: meter}
 //	results, err := m.Run(ctx)
 //
-// Goroutines of a run: one for each connection, which reads; one for each producer, which writes; one that
-// wakes the producers, if many have a rate; one that looks at the counters each second. Run waits for all of them.
+// A run has a reader goroutine per connection and a writer per producer. One more samples the counters each second, and
+// one wakes the producers if many are rate-limited. Run waits for all of them.
 package load

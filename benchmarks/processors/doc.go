@@ -1,13 +1,11 @@
-// Package processors answers who else used this machine's processors during a measurement: processes that were neither
-// measured nor measuring, and other machines of the same host. Numbers that were taken while they did are worse than
-// the broker's own.
-//
-// The kernel's own threads are no others: most of what they do is write what a broker has written.
+// Package processors reports how much CPU time others used during a measurement, which makes a broker's results look
+// worse. Others are unrelated processes and other virtual machines on the same host. Kernel threads do not count, because
+// they mostly write back the broker's data.
 //
 //	watch := processors.Begin()
 //	// … measure …
 //	watch.End(brokerCPU + generatorCPU)
 //	fmt.Println(watch.Shared()) // "others used 0.8 of 2 CPUs"
 //
-// It reads /proc. Begin starts a goroutine that ends by itself within milliseconds; Shared waits for it.
+// The package reads /proc. Begin starts a goroutine that exits within milliseconds; Shared waits for it.
 package processors

@@ -1,17 +1,16 @@
-// Command regression tells which workloads cost a broker more CPU time a message than they cost another build of it.
-// 'make bench-workloads BASE=ref' builds both and calls it.
+// Command regression compares two builds of the broker and lists the workloads whose CPU time per message has risen.
+// 'make bench-workloads BASE=ref' builds both and runs it.
 //
-// On a machine that does other work, runs of one build differ by more than what is looked for. So nothing is concluded
-// from one run. A round starts both brokers anew and gives both the same load at the same time, a few runs of it: what
-// disturbs one disturbs the other. It yields one ratio. The broker that comes first in one round comes second in the next.
-// Rounds go on, a workload after the other, until the median ratio of each is known well enough, or the time is up. The
-// load generator is this process, for both.
+// On a busy machine, runs of one build vary by more than the difference sought, so a single run proves nothing. Each
+// round restarts both brokers and runs the same load on both at the same time, a few times, so that noise affects them
+// equally. A round yields one ratio, and the brokers swap order between rounds. Rounds cycle through the workloads until
+// each median ratio is precise enough or time is up. This process generates the load for both.
 //
-// Not done: runs in turns. Beside 20 busy processes on two CPUs they needed three to five times as long for the same
-// interval, whether they lasted 0.2 s or 1 s. Nor are runs limited by time: the messages between two moments are not those
-// that the CPU time between them was spent on, and with short runs that was most of the noise.
+// Two alternatives were tried. Alternating runs took three to five times as long to reach the same confidence interval
+// beside 20 busy processes on two CPUs, with runs of either 0.2 s or 1 s. Time-limited runs count different messages from
+// those that used the CPU time, which caused most of the noise in short runs.
 //
 //	regression -base /tmp/base/millrace -head bin/millrace -only W3,W9 -time 10m
 //
-// Goroutines: one for each of the two loads of a run, which waits for them, and those of packages load and contender.
+// A run starts one goroutine for each of the two loads and waits for both.
 package main

@@ -1,14 +1,12 @@
-// Package suite runs named scenarios on several brokers in turns and compares them.
+// Package suite runs named scenarios on several brokers in turn and compares the results.
 //
-// A [Suite] is a list of cases: a workload each, and what is varied in it. [Run] takes each case to each
-// broker before it takes the next one, and that as many times as there are rounds: whatever else the
-// machine does meets all brokers alike. A broker that is started here is started anew for each case. Of
-// the rounds, medians count.
-//
-// [Report] words and draws the outcome: markdown, JSON and charts.
+// A [Suite] is a list of cases, each a workload and the parameter that is varied. [Run] runs a case on every broker
+// before it moves to the next, so that background load affects all brokers alike. It repeats this for each round and uses
+// the medians. A broker that the suite starts is restarted for each case. [Report] writes the outcome as Markdown, JSON
+// and charts.
 //
 //	outcome, err := suite.Run(ctx, suite.Config{Suite: suite.Compare(), Contenders: brokers, Rounds: 3})
-//	err = suite.Report{Outcome: outcome}.Write("out")
+//	err = (&suite.Report{Outcome: outcome}).Write("out")
 //
-// It starts no goroutines; those of the measurements are package load's.
+// Apart from those of package load, the only goroutine waits for a background load process (beside.go).
 package suite

@@ -1,9 +1,9 @@
-// Package certfile answers one question: which certificates and keys are in this file? It reads PEM and DER as people save
-// them: in UTF-16 or with byte-order marks, with any line ends or none, several files joined with nothing between, or
-// copied out of a mail, whose dashes are no hyphens any more.
+// Package certfile parses certificates and keys from PEM and DER data. It tolerates the ways people save them: UTF-16,
+// byte-order marks, any or no line endings, files joined without a separator, and hyphens that a mail program turned into
+// dashes.
 //
-// Nothing is passed over in silence: a certificate that cannot be read is an error, for a chain that lacks one fails at
-// the clients, which can only say "unknown CA". It opens no file; a file's name is for errors.
+// An unreadable certificate is an error and is never skipped: an incomplete chain would fail at the clients, which report
+// only "unknown CA". The package opens no files; the name argument is for error messages.
 //
-//	certificates, err := certfile.Certificates("chain.pem", data) // all of them, and at least one
+//	certificates, err := certfile.Certificates("chain.pem", data) // all of them; at least one
 package certfile

@@ -1,20 +1,19 @@
-// Package smalldisk gives a test real file systems of a few hundred megabytes: ext4, XFS and btrfs in files that are
-// mounted, which the test can fill to the last block and empty again.
+// Package smalldisk gives tests real ext4, XFS and btrfs file systems of a few hundred megabytes, mounted from files. A
+// test can fill one to the last block and empty it again.
 //
-// It is for tests alone, and knows nothing of Millrace. It needs root and the mkfs of a kind; a test is skipped, with the
-// reason, where either is missing or the machine refuses to mount. So such a test belongs to a part of `make crash` that
-// has others too: its name holds FullDisk.
+// It needs root and the file system's mkfs. If either is missing or the mount fails, the test is skipped with the reason.
+// Put FullDisk in the test's name: that places it in a part of `make crash` that also has tests which always run.
 //
-// There are no goroutines. Each disk has a shell that unmounts it when the test ends, and also when its process is killed
-// or panics: nothing stays mounted.
+// The package starts no goroutines. Each disk has a shell process that unmounts it when the test ends, panics or is
+// killed.
 //
 //	func TestFullDisk…(t *testing.T) {
 //		smalldisk.Each(t, func(t *testing.T, disk *smalldisk.Disk) {
 //			log := open(t, filepath.Join(disk.Folder, "log"))
 //			disk.Fill(1 << 20) // leave 1 MiB
-//			…                  // what must hold on a full disk
+//			…                  // check behaviour on a full disk
 //			disk.Empty()
-//			…                  // and that it goes on with room
+//			…                  // check that work resumes
 //		})
 //	}
 package smalldisk

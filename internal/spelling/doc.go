@@ -1,5 +1,5 @@
-// Package spelling answers one question: how far is one word from another? Callers look for the name that a misspelt one was meant to be,
-// and decide how far is too far.
+// Package spelling computes the edit distance between two words. Callers use it to suggest a name for a misspelt one, and
+// choose their own threshold.
 //
 //	spelling.Distance("auto-delte", "auto-delete") // 1
 package spelling

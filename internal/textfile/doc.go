@@ -1,8 +1,8 @@
-// Package textfile answers one question: what text is in this file, however it was saved? Windows' editors and
-// PowerShell write UTF-16, and a byte-order mark before UTF-8; `copy a+b` ends a file with Ctrl-Z.
+// Package textfile converts the contents of a text file to UTF-8. Windows editors and PowerShell write UTF-16 or put a
+// byte-order mark before UTF-8, and `copy a+b` ends a file with Ctrl-Z.
 //
-// It returns UTF-8. What a file does not mark it does not guess: bytes of a code page stay as they are, for the reader of
-// the format to refuse with their place. It opens no file.
+// It does not guess code pages. Their bytes pass through, so that the caller's parser can reject them with a position.
+// The package opens no files.
 //
 //	text := textfile.Decode(data)
 package textfile

@@ -1,8 +1,9 @@
-// Package trim answers when the process gives memory back to the machine.
+// Package trim returns memory to the operating system after a burst of allocation.
 //
-// A rush, such as a start with a large topology or the logins of a fleet, leaves about as much garbage as it leaves in use. Go's runtime
-// keeps that memory for the next rush, and the garbage itself for up to two minutes. This package returns both once the rush is over.
+// A burst, such as a start with a large topology or a fleet of devices logging in, leaves about as much garbage as live
+// data. Go's runtime keeps the garbage for up to two minutes and keeps the freed memory for the next burst. This package
+// releases both once the burst is over.
 //
-// It concerns the whole process, so only a command may start it. It has one goroutine, which sleeps until the runtime has collected
-// garbage: an idle process is not woken for it.
+// It affects the whole process, so only a command may start it. Its one goroutine sleeps until the next garbage
+// collection, so it never wakes an idle process.
 package trim

@@ -1,22 +1,19 @@
-// Package amqp is the wire codec of AMQP 0-9-1 with RabbitMQ's extensions: frames, methods, field
-// tables, content headers, reply codes and errors, in both directions.
+// Package amqp encodes and decodes AMQP 0-9-1 with RabbitMQ's extensions: frames, methods, field tables, content headers,
+// reply codes and errors, for both clients and servers.
 //
-// It knows octets and no semantics: which frame is due, which limits were negotiated and what a method
-// does is the business of its callers, the server's sessions and the load generator. It opens no
-// connection, starts no goroutine and keeps no state; all of its values may be used by one goroutine
-// at a time.
+// It handles syntax only. The caller tracks which frame is expected, which limits were negotiated and what a method does.
+// The package does no I/O, starts no goroutines and keeps no state. Its values are not safe for concurrent use.
 //
-// Encoding appends to the caller's slice and cannot fail. Decoding reads from a slice, compares every
-// length with what is there before it makes use of it, and returns faults as *Error with the text that
-// RabbitMQ gives. What a result borrows from that slice is said where it is declared; it lives until
-// the caller overwrites the slice.
+// Encoders append to the caller's slice and cannot fail. Decoders check every length against the input before using it,
+// and return an *Error with RabbitMQ's text. A result that borrows from the input says so in its comment, and is valid
+// until the caller overwrites the input.
 //
-// The frames of a read buffer are parsed in place:
+// Parse frames in place in a read buffer:
 //
 //	for {
 //		frame, n, err := amqp.ParseFrame(buf, frameMax)
 //		if err != nil || n == 0 {
-//			return buf, err // n == 0: read more, at least up to amqp.FrameSize(buf) octets
+//			return buf, err // n == 0: read more, until buf has amqp.FrameSize(buf) bytes
 //		}
 //		buf = buf[n:]
 //		if frame.Type == amqp.FrameMethod && amqp.PeekMethod(frame.Payload) == amqp.BasicAckID {
@@ -25,7 +22,7 @@
 //		…
 //	}
 //
-// and frames are appended to a write buffer:
+// Append frames to a write buffer:
 //
 //	start := len(out)
 //	out = amqp.BeginFrame(out, amqp.FrameMethod, channel)
@@ -33,6 +30,6 @@
 //	out = amqp.EndFrame(out, start)
 //	out = amqp.AppendContent(out, channel, header, body, frameMax)
 //
-// What goes out once a message, or is stored, keeps the form that it came in: exchange and routing key
-// as Keys, the content header as Header.Raw, tables as RawTable.
+// Data that is stored or sent with every message stays in wire format: exchange and routing key as Keys, the content
+// header as Header.Raw, and tables as RawTable.
 package amqp

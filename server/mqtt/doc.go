@@ -1,13 +1,14 @@
-// Package mqtt is the wire codec of MQTT 3.1, 3.1.1 and 5.0: packets, properties and reason codes, in both directions.
+// Package mqtt encodes and decodes MQTT 3.1, 3.1.1 and 5.0: packets, properties and reason codes, for both clients and
+// servers.
 //
-// It knows bytes and no semantics: which packet is due, what a topic means and who may publish is the business of its callers,
-// the server's sessions and the load generator. It opens no connection, starts no goroutine and keeps no state.
+// It handles syntax only. The caller tracks which packet is expected, what a topic means and which client may publish.
+// The package does no I/O, starts no goroutines and keeps no state.
 //
-// Decoding reads from a slice, compares each length with what is there before it makes use of it, and returns faults as *Error with
-// a reason code of MQTT 5.0. What it returns borrows from that slice. Encoding appends to the caller's slice and cannot fail; what
-// the version cannot say is left out.
+// Decoders check every length against the input before using it, and return an *Error with an MQTT 5.0 reason code.
+// Results borrow from the input. Encoders append to the caller's slice and cannot fail; they omit fields that the
+// protocol version lacks.
 //
-// The packets of a read buffer are parsed in place:
+// Parse packets in place in a read buffer:
 //
 //	for {
 //		p, n, err := mqtt.ParsePacket(buf, version, limit)
@@ -21,7 +22,7 @@
 //		}
 //	}
 //
-// and packets are appended to a write buffer:
+// Append packets to a write buffer:
 //
 //	out = mqtt.AppendAck(out, version, mqtt.Ack{Type: mqtt.PUBACK, ID: publish.ID})
 package mqtt

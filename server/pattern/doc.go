@@ -1,16 +1,16 @@
-// Package pattern matches names against the regular expressions of policies and permissions, as RabbitMQ
-// takes them: one matches if any part of a name does, unless it says ^ or $. The package knows no policies,
-// permissions or resources; packages policy and access compile what operators give them, once, and any goroutine may match.
+// Package pattern matches names against the regular expressions of policies and permissions. As in RabbitMQ, an
+// expression matches any part of a name unless it is anchored with ^ or $. A compiled [Pattern] is safe for concurrent
+// use.
 //
-// RabbitMQ's expressions are Perl's and match octet by octet. Here Go's engine takes what it can, look-aheads behind a
-// leading ^ included, as RabbitMQ's own guides recommend them: it takes time in proportion to the name, whatever the
-// expression. Look-ahead and look-behind anywhere, back-references, atomic groups and possessive quantifiers need an engine
-// that tries one way after the other. It has a quarter of a second for a match: a name that takes longer does not match, and
-// callers are told, for they know what is safe. \K, \R, \h, recursion and conditions on groups by number are refused. A dot
-// matches a character, not an octet, and $ does not match before a final line feed.
+// RabbitMQ uses Perl syntax and matches bytes. This package uses Go's linear-time engine where it can. That includes
+// look-aheads after a leading ^, which RabbitMQ's guides recommend. Other look-arounds, back-references, atomic groups
+// and possessive quantifiers need a backtracking engine, which gets 250 ms per match. A name that takes longer does not
+// match; Test and Overrun report the timeout so that the caller can choose the safe result. The backtracking engine's
+// clock is a goroutine that exits a second after the last match.
 //
-// The second engine's clock is a goroutine of its own, which ends a second after the last match.
+// Compile rejects \K, \R, \h, recursion and conditions on numbered groups. Unlike in RabbitMQ, a dot matches a character
+// instead of a byte, and $ does not match before a final newline.
 //
-//	p, err := pattern.Compile(`^((?!dlq).)*$`) // all but those
+//	p, err := pattern.Compile(`^((?!dlq).)*$`) // names without "dlq"
 //	p.Match("orders")                          // true
 package pattern

@@ -1,6 +1,7 @@
 //go:build ignore
 
-// Eclipse's client of MQTT 5.0 asks, and a program of AMQP answers. tools/clients/run builds this in a module of its own.
+// This program sends a request with Eclipse's MQTT 5.0 client and answers it over AMQP. tools/clients/run builds it in a
+// separate module.
 //
 //	paho_client MQTT-ADDRESS AMQP-URL
 package main

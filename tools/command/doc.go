@@ -1,21 +1,20 @@
-// Package command answers what a command of millrace is like: how its help reads, how its errors are told and
-// which exit code it ends with. Each area makes its commands with cobra and returns them; this package knows none
-// of them, and prints what cobra would print in words of its own.
+// Package command gives all millrace commands the same help layout, error messages and exit codes. Other packages build
+// their commands with cobra. This package runs them and replaces cobra's own output.
 //
-// A command has Use, Short, Long, Example and RunE, and writes to its OutOrStdout and ErrOrStderr. Its context ends
-// with the first Ctrl-C; it then tidies up and returns the context's error. One that is marked by OnlyLooks has nothing to
-// tidy up, and is left if it does not end soon. What it returns decides the rest:
+// A command sets Use, Short, Long, Example and RunE, and writes to OutOrStdout and ErrOrStderr. The first Ctrl-C cancels
+// its context; the command then cleans up and returns the context's error. The returned error decides the exit code:
 //
-//   - nil: exit code 0.
-//   - Usage(err): 2, and the line points at the help. Flags and arguments that are off are such errors already.
-//   - an error that is context.Canceled: 130, "interrupted".
-//   - ErrFaults: 1, without another line; the faults have been told.
-//   - any other: 1, and one line, "millrace log ls: …".
+//   - nil: 0.
+//   - Usage(err): 2, with a pointer to the help. Invalid flags and arguments already produce such errors.
+//   - context.Canceled: 130, with the message "interrupted".
+//   - ErrFaults: 1, with no message, because the command has already reported the faults.
+//   - any other error: 1, with one line such as "millrace log ls: …".
 //
-// A command without RunE has children and needs one of them. A command without Args takes none. For instance:
+// A command without RunE requires a subcommand. A command without Args takes no arguments.
 //
-//	root := command.Root("0.1.0", tools.LogCommand(), benchmarks.Command())
+//	root := command.Root("0.1.0", tools.LogCommand(offline), benchmarks.Command())
 //	os.Exit(command.Run(ctx, root, command.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr}, os.Args[1:]))
 //
-// Run has a goroutine for the command, and waits for it but in that one case.
+// Run executes the command in a goroutine and waits for it. A read-only command, marked with [OnlyLooks], has nothing to
+// clean up; Run abandons it if it does not return soon after Ctrl-C.
 package command

@@ -1,13 +1,11 @@
-// Command crash answers whether anything that was promised gets lost: it runs every test that injects faults, a part
-// after the other, and prints one table of what was done and what was lost. It is what `make crash` runs.
+// Command crash checks that faults lose no confirmed data. It runs all fault-injection tests, one part at a time, and
+// prints a table of the totals. `make crash` runs it.
 //
-// A test says what it did in one line of its log, which is what is summed up:
+// It selects tests by name. Each test reports its numbers in one log line:
 //
 //	crash: 200 rounds, 0 cut points, 341 faults, 812033 looked for, 0 lost
 //
-// Looked for are confirmed messages, or records that were declared synced. A part that fails, that says no such
-// line, that was skipped as a whole, or that lost something makes the exit code 1, and its whole output is shown. Single
-// tests that were skipped, because of what the machine lacks, are counted and named beside the total.
-//
-// It knows the tests by their names only, and has no goroutines of its own.
+// "Looked for" counts confirmed messages or synced records. If a part fails, logs no such line, is skipped entirely or
+// loses data, the command prints the part's output and exits with 1. Individual tests that the machine cannot run are
+// counted and listed beside the total.
 package main

@@ -1,21 +1,19 @@
-// Package history answers what a broker's state was at a place of its log. Topology folds what the log says of virtual
-// hosts, exchanges, queues, bindings and policies, and explains routes as of then. Contents folds publishes and
-// settlements into what each queue holds. Story tells what became of one message.
+// Package history reconstructs a broker's state at any point in its log. [Topology] tracks virtual hosts, exchanges,
+// queues, bindings and policies, and explains routing at that point. [Contents] tracks the messages in each queue.
+// [Story] follows one message.
 //
-// They are fed with the records in order, one after the other, by whoever reads the log, and know the state as of the
-// last one: to look at another moment, stop there. A log may begin in the middle, because its beginning was retired;
-// its first catalogue then states what went before. What a retired record said of contents needs no knowing: it is
-// retired because no queue held anything in it.
+// The caller applies records in order and stops at the point of interest. If the start of the log has been retired, the
+// first topology snapshot supplies the earlier topology. Retired messages do not matter, because no queue still held
+// them.
 //
-// Nothing here reads files or clocks, starts a goroutine or takes a lock. What the log does not tell is marked so:
-// messages that need not survive a restart leave their queues without a record (see [Held.Transient]), and those of
-// queues that do not survive one as well.
+// The package does no I/O, reads no clock, takes no locks and starts no goroutines. It marks results that the log cannot
+// confirm: transient messages, and messages in transient queues, leave without a record (see [Held.Transient]).
 //
 //	topology, contents := history.NewTopology(), history.NewContents()
 //	for cursor.Next() {
 //		r := cursor.Record()
 //		if err := topology.Apply(r, when); err != nil { … }
-//		queues, err = cursor.Queues(queues[:0]) // of a publish
+//		queues, err = cursor.Queues(queues[:0]) // for a publish
 //		contents.Apply(r, queues, topology)
 //	}
 //	for _, q := range topology.Find("/", "orders") {

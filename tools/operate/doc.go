@@ -1,8 +1,8 @@
-// Package operate answers: what can an operator see and change in a running broker, from a shell? Its commands are a noun and a verb,
-// as in 'millrace queue ls', and talk to the broker's management API: on the same machine through the socket in the data folder, without
-// a password, elsewhere with --url.
+// Package operate implements the commands that inspect and change a running broker. Most are a noun and a verb, as in
+// 'millrace queue ls'; [RabbitMQ] accepts the syntax of RabbitMQ's own tools.
+//
+// The commands use only the management API: locally through the socket in the data folder, without a password, or
+// remotely with --url. They escape names and texts from the broker before printing them to a terminal.
 //
 //	root := command.Root(version, operate.Commands()...)
-//
-// It knows no broker, only its API. Names and texts of others are escaped before a terminal shows them.
 package operate

@@ -1,35 +1,34 @@
-// Package render shows records of the log: as lines for people, as a JSON object a line, as raw bodies, or as hex
-// dumps. It decodes bodies by their content type and encoding when it is asked to, never beyond a limit. It reads no
-// log and knows no topology: names of queues and virtual hosts come from its caller. The tools call it. One goroutine
-// uses a Renderer.
+// Package render prints log records as readable lines, JSON lines, raw bodies or hex dumps. On request it decodes bodies
+// by content type and encoding, up to a size limit. It does not read the log; the caller supplies records and the names
+// of queues and virtual hosts. A [Renderer] is not safe for concurrent use.
 //
 // # JSON
 //
-// Every object has
+// Every object has these fields:
 //
-//	lsn          number of the record
-//	time         when the log took it in, RFC 3339 with milliseconds, UTC
-//	kind         publish, settle, horizon, topology, catalogue, route-set
-//	vhost        name of the virtual host, or # and its number if the name is not known; not of what belongs to none
+//	lsn          the record number
+//	time         when the record was appended: RFC 3339 with milliseconds, UTC
+//	kind         publish, settle, horizon, restore, topology, consumer, start, catalogue (a topology snapshot), route-set
+//	vhost        the virtual host's name, or # and its id if the name is unknown; absent if the record has none
 //
-// and, by its kind,
+// The other fields depend on the kind:
 //
-//	publish      exchange, routing_key, queues (names, or # and a number), transient, dead_lettered (if so), properties, size (octets of the
-//	             body), and one of body (text), body_base64 (what is no UTF-8) or json (with decoding: the body's own JSON);
-//	             body_note, if the body could not be decoded, was cut, or is text in a character set that it does not name
-//	settle       queue, queue_id, reason, ranges (pairs of first and last), span (record numbers within them: some may
-//	             belong to other queues)
+//	publish      exchange, routing_key, queues (names, or # and an id), properties, size (of the body, in bytes);
+//	             transient, dead_lettered and unroutable, if true; one of body (text), body_base64 (not UTF-8) or
+//	             json (a decoded body); body_note, if the body is undecodable, truncated or in an undeclared character set
+//	settle       queue, queue_id, reason, ranges (pairs of first and last LSN), span (LSNs in the ranges, including
+//	             those of other queues); consumer and successor, if set
 //	horizon      queue, queue_id, to
-//	topology     change: the fields of the change, op is what it does
-//	catalogue    entries: the same, one for each thing that exists
+//	restore      queue, queue_id, messages, from, to
+//	topology     change: its fields, with the operation in op; the same for consumer and start
+//	catalogue    entries: one such change for each object that exists
 //	route-set    set, queues
 //
-// What a name or a header holds that is no UTF-8 is an object {"base64": "…"}. Properties have the names of AMQP with
-// underscores: content_type, content_encoding, headers, delivery_mode, priority, correlation_id, reply_to, expiration,
-// message_id, timestamp, type, user_id, app_id, cluster_id; those that are absent are left out. In headers integers
-// and floats are numbers, timestamps have the form of time, decimals numbers, octets {"base64": "…"}, void is null; not-a-number
-// and infinities are text. Hashes of passwords are never shown. A payload that cannot be decoded gives error and
-// payload_base64.
+// Properties use AMQP's names with underscores: content_type, content_encoding, headers, delivery_mode, priority,
+// correlation_id, reply_to, expiration, message_id, timestamp, type, user_id, app_id, cluster_id. Absent ones are
+// omitted. In headers, integers, floats and decimals are numbers, timestamps have the format of time, and void is null.
+// NaN and infinities are strings. Byte arrays, and names or strings that are not UTF-8, become {"base64": "…"}. Password
+// hashes are never printed. An undecodable payload gives the fields error and payload_base64.
 //
 //	r := render.New(os.Stdout, render.Config{Format: render.JSON, Decode: true})
 //	err := r.Write(render.Entry{Record: cursor.Record(), Time: when, Queues: queues})

@@ -1,18 +1,16 @@
-// Package republish answers how messages get to a broker: to which exchange or queues, how fast, and what is known to have
-// arrived. Messages come as package archive has them, one after the other, and go out as the octets that they are.
+// Package republish sends archive messages to a broker's exchanges or queues, unchanged and at a chosen pace.
 //
-// Nothing is lost in silence: each publish is mandatory and confirmed. A [Sender] keeps a window of publishes that wait
-// for their confirm, counts what came back because it reached no queue, stops at the first that the broker refuses, and
-// notes in a [Progress] file up to which record all is confirmed. Who goes on from there sends some messages twice, and
-// leaves none out.
+// Every publish is mandatory and confirmed, so no message is lost silently. A [Sender] keeps a window of unconfirmed
+// publishes, counts unroutable messages, and stops at the first nack. It saves the LSN up to which all messages are
+// confirmed in a [Progress] file. Resuming from there may send some messages twice but skips none.
 //
 //	s, err := republish.Open(ctx, republish.Config{Address: address, Pace: republish.Pace{Speed: 10}})
 //	for … {
 //		err = s.Send(ctx, message)
 //	}
-//	result, err := s.Finish()
+//	result, err := s.Finish(ctx)
 //
-// It knows no log and no command line. A Sender has one user and two connections: one for publishing, with a goroutine
-// that reads (package client), and one that asks whether exchanges and queues are there, before the first message goes to
-// them: a publish to an exchange that is not there would close the channel with all that is under way.
+// A Sender is not safe for concurrent use. It publishes on one connection, which has a reader goroutine (package client).
+// On a second connection it checks that each exchange or queue exists before first use, because publishing to a missing
+// exchange would close the channel with all messages in flight.
 package republish

@@ -1,6 +1,6 @@
-// Package selection answers which records of a log are asked for: by place or time, kind, names, routing key, headers,
-// body, or an expression over all of them. It registers the flags that say so, for each command that reads records,
-// and makes a Filter of them. It reads no log: the caller finds where to start, and asks of each record.
+// Package selection filters log records by position, time, kind, names, routing key, headers, body or an expression over
+// all of these. It registers the flags for each command that reads records and compiles them into a [Filter]. The caller
+// reads the log and passes each record to the filter.
 //
 //	s := selection.Flags(command.Flags())
 //	…
@@ -13,7 +13,7 @@
 //		if filter.Match(cursor.Record(), cursor.Time(), queues) { … }
 //	}
 //
-// Tests are made in the order of their cost: kind and number first, then names, then the key, the headers, the body, and
-// the expression last. Headers are decoded only for an expression that asks for them. One goroutine uses a Filter. An
-// expression that may take long runs in one of its own, which Match waits for, but no longer than some seconds.
+// The cheapest checks run first: kind and LSN, then names, key, headers, body and the expression. Headers are decoded
+// only for an expression that uses them. A Filter is not safe for concurrent use. An expression that may be slow runs in
+// its own goroutine, and Match waits at most five seconds for it.
 package selection

@@ -1,10 +1,8 @@
-// Package wholefile writes a file that a user has asked for, as a whole or not at all.
+// Package wholefile writes a command's output file atomically. It writes a temporary file in the same folder, syncs it
+// and renames it, so readers see either the old file or the complete new one.
 //
-// Nobody finds half a file: it is written under another name beside the one it is for, synced and renamed, and what was
-// there before stays until then. Who may read it is for the user's umask to say, as with any file of a shell; a file that
-// is replaced is never opened to more users than it was.
-//
-// It writes no file of a broker. Commands and packages that save something call it. There are no goroutines.
+// A new file's permissions follow the umask, and replacing a file never widens its permissions. The package is not used
+// for the broker's own files, and starts no goroutines.
 //
 //	err := wholefile.Write("orders.mra", func(out io.Writer) error { … })
 package wholefile

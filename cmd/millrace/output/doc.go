@@ -1,17 +1,17 @@
-// Package output writes the broker's log without ever holding up the broker. Log lines are written while locks are
-// held, and a pipe whose reader stands still, a terminal stopped by Ctrl-S or a slow disk would keep them for as long.
+// Package output writes the broker's log lines without ever blocking the broker. Lines are logged under locks, and a
+// stalled pipe, a terminal stopped with Ctrl-S or a slow disk would otherwise keep those locks held.
 //
-// A Writer takes lines into a buffer of 256 KiB, and a goroutine that exists while there are any writes them. What does not fit, and what the
-// file refuses (a full disk, a reader that has gone), is dropped and counted, and told as soon as writing works again.
-// Finish waits for the last lines, but not for long.
+// A [Writer] buffers up to 256 KiB and runs a goroutine while the buffer has lines. It drops lines that do not fit or
+// cannot be written (a full disk, a closed pipe), and reports their number once writing works again. Finish waits up to
+// two seconds for the last lines.
 //
-// The Go runtime writes panics itself, to descriptor 2, while everything else stands still. Own sees to it that
-// this cannot take for ever either.
+// The Go runtime writes a panic to descriptor 2 while all goroutines are stopped. [Own] keeps that write from blocking
+// forever.
 //
 //	log := output.New(output.Own(os.Stderr), func(lines int) string { return fmt.Sprintln(lines, "lines lost") })
 //	defer log.Finish()
 //	logger := slog.New(slog.NewTextHandler(log, nil))
 //
-// Only the broker uses it. Commands that are part of a pipeline write as others do: they wait for a slow reader, and
-// end when it has gone.
+// Only the broker uses this package. Other commands behave as usual in a pipeline: they wait for a slow reader and exit
+// when it is gone.
 package output

@@ -1,16 +1,14 @@
-// Package settings answers one question: which settings was the broker given, and where? There are three places beside the
-// defaults: a configuration file, the environment and the command line. What is given in a later one counts.
+// Package settings collects the broker's settings and records where each came from. A configuration file overrides the
+// defaults, the environment overrides the file, and the command line overrides both.
 //
-// It knows no setting by itself. A setting is a flag: its name is a key of the file and, in capitals, a variable of the
-// environment, and the flag decides which values are good. So a new flag can be set everywhere at once.
+// Every setting is a flag. The flag's name is the key in the file and, in capitals, the environment variable, and the
+// flag validates the value. So a new flag works in all three places at once.
 //
-// # The file
+// The file has the format of rabbitmq.conf: lines of `key = value`. The parser is our own, because no library for this
+// format reports line numbers. The table in rabbitmq.go translates the RabbitMQ keys that apply to Millrace. Other keys
+// are ignored and reported with their line numbers.
 //
-// It is that of rabbitmq.conf, `key = value` in lines. No library reads this format and tells lines, which whoever has to mend the
-// file needs. Keys of rabbitmq.conf that mean something here are translated; rabbitmq.go has the table. Others, and
-// keys that do not exist, are passed over and told, each with its line.
-//
-// The package opens no file and changes no environment; cmd/millrace calls it, at a start and at each SIGHUP.
+// The package opens no files and does not change the environment. cmd/millrace calls it at startup and on SIGHUP.
 //
 //	given, notes, err := settings.FromFile("millrace.conf", text, flags, settings.Machine{Variable: os.LookupEnv, Memory: server.UsableMemory})
 //	given = append(given, settings.FromEnvironment(flags, os.LookupEnv)...)

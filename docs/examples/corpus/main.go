@@ -1,13 +1,11 @@
-// Command corpus sends a tree of files through a broker, one message a
-// line, and writes what comes out into another tree: the two are the same,
-// byte for byte.
+// Command corpus sends a tree of files through a broker, one message per line, and writes the deliveries to a second
+// tree. The two trees end up identical.
 //
 //	go run . --tree "$(go env GOROOT)/src" --out /tmp/copy
 //
-// Every line is a persistent message, published with confirms and routed by
-// a topic exchange on the path of its file: net/http/server.go is
-// net.http.server.go, and a queue for each folder at the top takes
-// "net.#". One consumer a queue writes the files.
+// Each line is a persistent, confirmed message. A topic exchange routes it by its file's path: net/http/server.go has the
+// key net.http.server.go. Each top-level folder has a queue, bound with a pattern such as "net.#", and one consumer that
+// writes the files.
 package main
 
 import (

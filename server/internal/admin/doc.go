@@ -1,16 +1,15 @@
-// Package admin answers: what may this HTTP request see and change? It serves RabbitMQ's management API, as its tools expect it,
-// and what Millrace has beside that.
+// Package admin serves RabbitMQ's management API, as RabbitMQ's tools expect it, and Millrace's extensions to it.
 //
-// All endpoints stand in one table (endpoints.go) with who may use them; requests are matched, permitted and described by that
-// table alone. What an operator sees comes from package monitor, what he changes goes through package topology, with his own
-// permissions. The package holds no lock and starts no goroutine; net/http has one for each connection.
+// One table (endpoints.go) lists every endpoint and the access it requires. That table alone routes, authorizes and
+// documents requests. Reads go through package monitor. Changes go through package topology, with the user's own
+// permissions. Handlers run in the goroutines of net/http; the package has no locks or goroutines of its own.
 //
 //	api := admin.New(admin.Config{Broker: b, Monitor: monitor.New(b), …})
-//	http.Serve(listener, api)                 // with users and passwords
-//	http.Serve(socket, api.As(administrator)) // for whoever may open the socket
+//	http.Serve(listener, api)          // requires a login
+//	http.Serve(socket, api.Operator()) // full access for anyone who can open the socket
 //
-// The web console logs in by session.go, follows answers by live.go, and reads the log by log.go.
+// For the web console, session.go handles logins, live.go streams updates and log.go reads the log.
 //
-// Objects are JSON with RabbitMQ's names. An answer without a body is 201 for what is new and 204 else; a refusal has "error" and
-// "reason".
+// Objects are JSON with RabbitMQ's field names. A response without a body has status 201 if it created something,
+// otherwise 204. An error response has the fields "error" and "reason".
 package admin

@@ -1,22 +1,16 @@
-// Package alarm says whether the broker is low on memory or on disk (FLOW-02).
+// Package alarm reports when the broker is low on memory or disk space (FLOW-02).
 //
-// A [Watch] looks at both about once a second and keeps the answer where everybody can ask for it with one
-// atomic load; who has to wait gets a channel that is closed when the answer changes. It stops nobody
-// itself: what an alarm means to a connection is its front end's business.
+// A [Watch] checks both about once a second, in the goroutine that calls [Watch.Run]. Any goroutine can read the result
+// with one atomic load, or wait on a channel that is closed when the result changes. The Watch blocks no clients itself:
+// the front end decides what an alarm means for a connection.
 //
-// # What is measured
+// Memory means memory that the Go runtime holds and has not returned to the system. Mapped log files do not count. They
+// are page cache, which the kernel reclaims, and counting them would keep a broker with a large backlog in alarm. Garbage
+// does count, so the Watch forces a collection before it raises an alarm and periodically while the alarm lasts.
 //
-// Memory is what the Go runtime holds and has not given back to the system. The pages of the log's mapped
-// files do not count: they are page cache, which the kernel takes back when it needs it, and the memory of a
-// broker with a large backlog would else always be low. Garbage does count until it is collected, so before
-// an alarm is raised, and now and then while it lasts, the Watch has it collected.
-//
-// Disk is the room that the file system of the data folder has for us. A log that refuses an append for want
-// of room is the same alarm, see [Watch.Full].
-//
-// # Goroutines
-//
-// One, the caller of [Watch.Run]. Anybody may ask.
+// Disk space means the space available to the broker on the data folder's file system. An append that fails on a full
+// disk raises the same alarm: see [Watch.Full]. The broker's own appends then wait ([Patient]) or are retried
+// ([Watch.Postpone]).
 //
 //	w := alarm.New(alarm.Config{Memory: alarm.Limit{Share: 0.6}, DiskFree: 50_000_000, Folder: data})
 //	go w.Run(stop, nil)

@@ -1,13 +1,12 @@
-// Package deadletter answers: where does a dead or delayed message go next? A message dies when it expires, is rejected or does
-// not fit into its queue; a delayed one goes on from the exchange that held it. Both get a new record and new queues, and what
-// an exchange remembers gets the queues that are bound to it later.
+// Package deadletter republishes dead and delayed messages. A message is dead when it expires, is rejected or exceeds a
+// queue's limit. A delayed message is republished when the exchange that holds it releases it. Both get a new record and
+// are routed again. The package also replays an exchange's recent history to new bindings.
 //
 //	w := deadletter.New(deadletter.Config{State: s, …})
-//	go w.Run(stop) // carries messages on whenever Wake was called
+//	go w.Run(stop) // republishes pending messages after each call to Wake
 //
-// The new record of a message and the one that says that it has left its old queue are one batch of the log. So it is in the
-// one place or in the other, also after a crash, and no transfer is lost or doubled.
+// The new record and the record that removes the message from its old queue are one batch in the log. So even after a
+// crash the message is in exactly one of the two places.
 //
-// There is one goroutine, the worker's. Everything else runs in the goroutine that calls it. Locks and their order are those of
-// package broker.
+// The [Worker] has the only goroutine; everything else runs in the caller's. Package broker documents the lock order.
 package deadletter

@@ -1,18 +1,18 @@
-// Package events answers: what has happened, and who hears of it? It publishes what happens in the broker to the exchange
-// amq.rabbitmq.event, and copies of what clients publish and get to amq.rabbitmq.trace, with RabbitMQ's keys and headers.
+// Package events publishes broker events to amq.rabbitmq.event, and copies of published and delivered messages to
+// amq.rabbitmq.trace. Routing keys and headers match RabbitMQ's.
 //
 //	p := events.New(events.Config{State: s, …})
 //	go p.Run(stop)
-//	if p.Heard() { // else nobody is bound, and nothing need be made ready
+//	if p.Heard() { // false if nothing is bound: skip building the event
 //		p.Tell(events.Event{Key: "user.deleted", Headers: amqp.Table{"name": "ann"}})
 //	}
 //
-// Events come after the fact, and never hold up what caused them: Tell puts them into a queue with a bound, from which the one
-// goroutine, that of Run, takes them. What does not fit is dropped and counted. It sleeps while there is none.
+// An event is published after its cause and never delays it. Tell adds the event to a bounded queue; events that do not
+// fit are dropped and counted. Run, the package's only goroutine, drains that queue and sleeps while it is empty.
 //
-// Traces are made by the goroutine that publishes or delivers, with a [Tracer] of its own, and go to the log as messages do: none
-// is lost on the way, and a traced client pays for it. They are made only where [state.Host.Traced] is true.
+// Traces are written only where [state.Host.Traced] is true. The publishing or delivering goroutine appends them to the
+// log through its own [Tracer]. So no trace is lost on the way, and the traced client bears the cost.
 //
-// Neither may fill the disk, where publishers would feel it: a queue without a length limit of its own that holds very much gets
-// no more of them; see room.go.
+// Events and traces must not fill the disk and block publishers. A very long queue without its own length limit gets no
+// more of them: see room.go.
 package events

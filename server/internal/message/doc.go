@@ -1,6 +1,9 @@
-// Package message answers: what does a message say? It reads what brokers must know of the properties and headers of a
-// published message (further routing keys, time to live, delay), and makes of a dead message the one that is published again.
-// It knows no queues and no clients, and keeps nothing. Everything that it returns borrows from the message.
+// Package message reads and edits the properties and headers that the broker acts on: CC and BCC keys, expiration, delay
+// and stream offsets. It also builds dead letters and converts MQTT messages to and from the stored form.
+//
+// Every message is stored with an AMQP 0-9-1 content header, whatever protocol it arrived by, so readers of the log need
+// only one format (see native.go). The package keeps no state and knows no queues or clients. Results borrow from the
+// message.
 //
 //	m, err := message.Stored(record) // as it was published
 //	keys, _, err := message.Copies(&m.Header)

@@ -1,16 +1,15 @@
-// Package metrics answers: what does Prometheus see of the broker?
+// Package metrics exports the broker's metrics to Prometheus. Package monitor supplies the values; this package adds
+// names and labels. It serves three pages:
 //
-// It serves three pages. /metrics has totals, with RabbitMQ's names where the official Grafana dashboards use them, and the log's own
-// numbers. /metrics/per-object has a series for each queue, exchange, channel and connection, /metrics/detailed those that are asked
-// for. Package monitor knows what the numbers are; here they get names and labels.
+//   - /metrics has totals and the log's metrics, under RabbitMQ's names where the official Grafana dashboards use them.
+//     It lists only notable queues (monitor.Survey), so it stays small however many there are.
+//   - /metrics/per-object has series for every queue, exchange, channel and connection.
+//   - /metrics/detailed has the series that the request selects.
 //
-// The tables of metrics (broker.go, log.go, objects.go) say all there is to say about each. A page is written from them, one metric after
-// the other, so its memory depends on the number of objects, not on that of their metrics. /metrics is small however many queues there
-// are: it names the notable ones only (monitor.Survey).
-//
-// Nothing happens between two scrapes: counters are counted where things happen, everything else is read when somebody asks. There is no
-// goroutine.
+// The tables in broker.go, log.go and objects.go define the metrics. A page is written one metric at a time, so memory
+// use grows with the number of objects but not with the metrics per object. Counters are updated where events happen and
+// all other values are read during a scrape. The package has no goroutine and does no work between scrapes.
 //
 //	h := metrics.New(metrics.Config{Broker: b, Monitor: monitor.New(b), Version: "1.2.3"})
-//	http.Serve(listener, h) // whoever may reach it may read it
+//	http.Serve(listener, h) // no authentication
 package metrics

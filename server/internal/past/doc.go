@@ -1,8 +1,9 @@
-// Package past finds the messages of the log's history that a queue is to get: those that it lost by an accident (undo), that a new
-// binding would have matched (backfill), or that no binding matched (rescue).
+// Package past searches the log for older messages to restore to a queue: messages that the queue lost by accident
+// (undo), that a new binding would have matched (backfill), or that no binding matched (rescue).
 //
-// It only reads, in its caller's goroutine. Package topology calls it, keeps the log from giving up records meanwhile, and makes the
-// restore. What is found takes a few bytes of memory a message.
+// It only reads, in the caller's goroutine, and a result takes a few bytes per message. Package topology keeps the log
+// from dropping records during the search, and then writes one restore record that lists the messages. Publishing them
+// again instead would store them twice and put them behind newer messages.
 //
 //	history := past.History{Log: log, Host: host, Stop: stop}
 //	loss, err := history.Loss(past.Query{Queue: "billing"}) // the last purge, deletion or series of rejections

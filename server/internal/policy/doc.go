@@ -1,27 +1,22 @@
-// Package policy answers one question: which settings apply to this queue, or to this exchange? It reads
-// the arguments of a declaration, holds the policies of a virtual host, and merges the two.
+// Package policy computes the effective settings of a queue or exchange. It parses declaration arguments, holds the
+// policies of a virtual host, and merges the two.
 //
-// It is plain code: it reads no clock, opens no file, takes no lock and starts no goroutine. What a setting
-// does is not its business, nor is where policies are stored.
+// It does no I/O, reads no clock, takes no locks and starts no goroutines. It neither enforces settings nor stores
+// policies on disk.
 //
-// The broker calls it: [ParseQueue] when a queue is declared, [Equivalent] when it is declared again,
-// [ParseConsumer] when somebody subscribes, and [Set.EffectiveQueue] and [Set.EffectiveExchange] for every
-// object of a virtual host after one of its policies has changed.
+// Call [ParseQueue] when a queue is declared, [Equivalent] when it is redeclared, and [ParseConsumer] for a new consumer.
+// After a policy changes, call [Set.EffectiveQueue] or [Set.EffectiveExchange] for every object in the virtual host.
 //
 //	arguments, err := policy.ParseQueue(policy.Queue{VHost: "/", Name: "orders", Durable: true}, args)
 //	var policies policy.Set
-//	err = p.Validate()       // worded for the management API
-//	_, err = policies.Put(p) // nothing but its pattern can fail now
+//	err = p.Validate()       // errors are worded for the management API
+//	_, err = policies.Put(p) // only the pattern can still fail
 //	settings, applied := policies.EffectiveQueue("orders", arguments)
 //
-// # Two steps
+// At most one policy and one operator policy apply to an object (POL-01). These two are merged first: the smaller of two
+// numbers wins, otherwise the operator's value. The result is merged with the arguments: the smaller of two numbers wins,
+// otherwise the argument. The exception is a quorum queue's overflow setting, where the policy wins (POL-03).
 //
-// Of all policies that match an object one applies, and one operator policy besides (POL-01). These two are
-// merged into one definition first: the least of two numbers, else the operator's value. Then the
-// definition is merged with the arguments: the least of two numbers, else the argument, except that a
-// quorum queue's overflow is the policy's (POL-03).
-//
-// A policy is passed over for a queue whose type could not have one of its keys, as in RabbitMQ: a policy
-// with delivery-limit leaves classic queues to the next policy, with all its keys. Keys of exchanges do
-// not count.
+// As in RabbitMQ, a queue skips a policy that has a key its type does not support. For example, a classic queue ignores a
+// whole policy with delivery-limit and takes the next match. Exchange keys do not count for this rule.
 package policy

@@ -40,11 +40,11 @@ type ration struct {
 
 func (r *ration) usedUp() bool { return r != nil && (r.messages <= 0 || r.bytes <= 0) }
 
-// Ration gives the consumer no more than a turn's worth of messages until [Consumer.GoOn] is called. Those that subscribe
-// together share the room in their connection, and the first would have filled it before the others are there.
+// Ration limits a new consumer to 64 messages or 64 KiB until [Consumer.EndRation]. Consumers that subscribe in the same
+// read share the connection's buffer, and the first would otherwise fill it before the others exist.
 func (c *Consumer) Ration() { c.ration = &ration{handful, handfulBytes} }
 
-// GoOn ends the consumer's ration.
+// EndRation lifts the limit set by Ration.
 func (c *Consumer) EndRation() {
 	waits := c.ration.usedUp()
 	c.ration = nil

@@ -1,5 +1,6 @@
-// Package refusal answers: why was this refused? The broker says so in words for people and with a cause; the front
-// end of each protocol makes of them what its clients understand, a reply code for instance. It knows no protocol.
+// Package refusal defines the error that the broker returns when it refuses a request. An [Error] has a
+// protocol-independent cause and a text for people. Each front end maps the cause to its own protocol, for example to a
+// reply code.
 //
 //	return refusal.Errorf(refusal.NotFound, "no queue '%s' in vhost '%s'", name, vhost)
 package refusal

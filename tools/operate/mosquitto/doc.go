@@ -1,5 +1,5 @@
-// Package mosquitto turns the password file and the ACL file of Mosquitto into definitions: users, their permissions, and topic
-// permissions that allow the same.
+// Package mosquitto converts Mosquitto's password and ACL files to definitions with equivalent users, permissions and
+// topic permissions.
 //
 //	definitions, err := mosquitto.Convert(mosquitto.Source{Passwords: passwords, ACL: acl, VHost: "/"})
 package mosquitto

@@ -1,10 +1,9 @@
-// Command golang does what Go programs do around the end of a connection, a channel or a queue.
+// Command golang closes connections, channels and queues in the ways that Go programs do.
 //
 //	go run ./tools/clients/closing/golang URL closings|cancels|confirms
 //
-// tools/clients/run builds it with several versions of amqp091-go, and with
-// streadway/amqp, which that one was forked from; so it uses just what all of
-// them have.
+// tools/clients/run builds it with several versions of amqp091-go and with its ancestor streadway/amqp, so it uses only
+// the API that they all share.
 package main
 
 import (

@@ -1,9 +1,7 @@
 //go:build ignore
 
-// Watermill is a framework on amqp091-go with its own way of closing: publisher and
-// subscriber share a connection, and are closed in the midst of traffic. The
-// framework is no dependency of ours: tools/clients/run builds this in a module
-// of its own.
+// This program tests how Watermill, a framework on amqp091-go, closes: its publisher and subscriber share a connection
+// and close during traffic. Watermill is not our dependency, so tools/clients/run builds this file in a separate module.
 package main
 
 import (
