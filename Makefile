@@ -116,7 +116,7 @@ bench-once: ## every Go benchmark once and with small sizes, so that none rots
 
 .PHONY: bench-compare
 bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in turns, into docs/SUITE; ARGS are more flags of millrace bench run
-	go test -count 1 -timeout 8h -v -run '^TestBrokersAreCompared$$' ./cmd/millrace -args -compare -compare.suite $(SUITE) -- \
+	go test -count 1 -timeout 8h -v -run '^TestBrokersAreCompared$$' ./internal/e2e -args -compare -compare.suite $(SUITE) -- \
 		--out docs/$(SUITE) --note "commit $$(git rev-parse --short HEAD)" $(ARGS)
 
 # What it takes is bounded in benchmarks/figures/measure.go. Data is below TMPDIR, which must not be a memory file system.
@@ -138,11 +138,11 @@ bench-workloads: build ## CPU a message of W1 to W10 beside commit BASE: what is
 
 .PHONY: operators
 operators: ## what an operator who looks at a busy broker costs it, beside 10,000 queues and 1,000 connections: 3 minutes
-	go test -count 1 -timeout 20m -v -run '^TestOperatorsWhoLookCostLittle$$' ./cmd/millrace -args -operators $(ARGS)
+	go test -count 1 -timeout 20m -v -run '^TestOperatorsWhoLookCostLittle$$' ./internal/e2e -args -operators $(ARGS)
 
 .PHONY: scrapes
 scrapes: ## what Prometheus costs a busy broker with 10,000 queues, and an idle one: 6 minutes on a quiet machine
-	go test -count 1 -timeout 20m -v -run '^(TestScrapesCostLittle|TestMetricsWakeNobody)$$' ./cmd/millrace -args -scrapes $(ARGS)
+	go test -count 1 -timeout 20m -v -run '^(TestScrapesCostLittle|TestMetricsWakeNobody)$$' ./internal/e2e -args -scrapes $(ARGS)
 
 .PHONY: soak
 soak: ## all tests at their largest sizes: more seeds, rounds and cut points
@@ -154,8 +154,8 @@ crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after r
 
 .PHONY: compat
 compat: ## the scenarios of the tests on Millrace and on Debian's RabbitMQ, and what differs
-	go test $(TESTFLAGS) ./cmd/millrace ./server/internal/amqp091
-	go test -count 1 -timeout 20m -v -run '^TestScenariosOnRabbitMQ$$' ./cmd/millrace -args -compat $(ARGS)
+	go test $(TESTFLAGS) ./internal/e2e ./server/internal/amqp091
+	go test -count 1 -timeout 20m -v -run '^TestScenariosOnRabbitMQ$$' ./internal/e2e -args -compat $(ARGS)
 
 .PHONY: clients
 clients: ## stock clients of other languages against a broker

@@ -16,7 +16,7 @@ func TestEveryClauseThatIsHeldIsTested(t *testing.T) {
 	cited := map[string]bool{}
 	clause := regexp.MustCompile(`\b[A-Z]+-[0-9]{2}\b`)
 	for _, f := range goFiles(t) {
-		if f.test && f.path != "cmd/millrace/differences_test.go" { // which tells what is not held
+		if f.test && f.path != "internal/e2e/compat_differences_test.go" { // which tells what is not held
 			for _, id := range clause.FindAllString(string(f.text), -1) {
 				cited[id] = true
 			}

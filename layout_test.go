@@ -80,6 +80,8 @@ var importTable = map[string]struct {
 	"internal/certfile":           {ours: []string{"internal/textfile"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/trim":               {forbidden: []string{"os", "net"}},
 	"internal/smalldisk":          {forbidden: []string{"net"}},
+	"internal/brokertest":         {},
+	"internal/e2e":                {},
 	"internal/testsize":           {forbidden: []string{"net", "time"}},
 	"cmd/millrace/settings":       {ours: []string{"internal/textfile", "tools/command", "tools/terminal"}, forbidden: []string{"os", "time", "sync", "context"}},
 	"cmd/millrace":                {ours: []string{"cmd/millrace/settings", "internal/trim", "server", "server/control", "tools", "tools/command", "tools/operate", "benchmarks", "wal"}},

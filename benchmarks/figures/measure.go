@@ -75,7 +75,7 @@ func (f *figures) besideOthers(ctx context.Context, suite string, scale float64)
 		return "", err
 	}
 	// The test starts the brokers.
-	if _, err := output(ctx, "go", "test", "-count", "1", "-timeout", "30m", "-run", "^TestBrokersAreCompared$", "./cmd/millrace",
+	if _, err := output(ctx, "go", "test", "-count", "1", "-timeout", "30m", "-run", "^TestBrokersAreCompared$", "./internal/e2e",
 		"-args", "-compare", "-compare.suite", suite, "--",
 		"--out", folder, "--note", "commit "+f.commit, "--rounds", fmt.Sprint(compareRounds), "--scale", fmt.Sprint(scale*f.scale)); err != nil {
 		return "", err
@@ -144,7 +144,7 @@ func figuresOf(tests string, columns ...string) func(*figures, context.Context) 
 
 // scaleTests runs some, and returns what they have logged.
 func (f *figures) scaleTests(ctx context.Context, tests string) (string, error) {
-	args := []string{"test", "-count", "1", "-timeout", "10m", "-v", "-run", tests, "./cmd/millrace", "-args", "-scale.dir", os.TempDir()}
+	args := []string{"test", "-count", "1", "-timeout", "10m", "-v", "-run", tests, "./internal/e2e", "-args", "-scale.dir", os.TempDir()}
 	if f.scale >= 1 {
 		args = append(args, "-scale.full", "-scale.messages", "1000000,10000000")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 const sampleConfiguration = "../../docs/millrace.conf"
@@ -55,12 +56,12 @@ type shownSetting struct {
 
 func shownSettings(t *testing.T, args ...string) map[string]shownSetting {
 	t.Helper()
-	got := millrace(t, append([]string{"serve", "--print-config", "--json"}, args...)...)
-	if got.code != 0 {
-		t.Fatalf("exit code %d: %s", got.code, got.stderr)
+	got := brokertest.Run(t, append([]string{"serve", "--print-config", "--json"}, args...)...)
+	if got.Code != 0 {
+		t.Fatalf("exit code %d: %s", got.Code, got.Stderr)
 	}
 	all := map[string]shownSetting{}
-	for decoder := json.NewDecoder(strings.NewReader(got.stdout)); decoder.More(); {
+	for decoder := json.NewDecoder(strings.NewReader(got.Stdout)); decoder.More(); {
 		var one shownSetting
 		if err := decoder.Decode(&one); err != nil {
 			t.Fatal(err)
@@ -109,18 +110,18 @@ func TestFlagsTellWhatTheyWereSetTo(t *testing.T) {
 }
 
 func TestBrokerRunsWithTheFileOfRabbitMQ(t *testing.T) {
-	needsProcess(t)
+	brokertest.NeedsProcess(t)
 	t.Setenv("MILLRACE_CONFIG", writeConfig(t, "\ufeff## as people have it\r\n"+
 		"listeners.tcp.default = 5672\r\nDefault_User = ann\r\ndefault_pass = 'se#cret'\r\ndefault_vhost\t= shop\r\n"+
 		"channel_max_per_node = 1\r\nmax_message_size = 100\r\ncluster_partition_handling = ignore\r\nmqtt.sparkplug = 10"))
 	t.Setenv("MILLRACE_MAX_CHANNELS", "2")
-	b := startBroker(t, t.TempDir()).as("ann", "se#cret", "shop")
-	c := b.connect(t)
-	c.queue("q", queueSpec{})
-	if _, err := c.conn.Channel(); err != nil {
+	b := brokertest.Start(t, t.TempDir()).As("ann", "se#cret", "shop")
+	c := b.Connect(t)
+	c.Queue("q", brokertest.QueueSpec{})
+	if _, err := c.Conn.Channel(); err != nil {
 		t.Errorf("second channel: %v", err)
 	}
-	if _, err := c.conn.Channel(); err == nil {
+	if _, err := c.Conn.Channel(); err == nil {
 		t.Error("the environment allows two channels, and there is a third")
 	}
 }
@@ -129,20 +130,20 @@ func TestBrokerRunsWithTheFileOfRabbitMQ(t *testing.T) {
 func TestWrongSettingsAreNamedWithTheirPlace(t *testing.T) {
 	t.Setenv("MILLRACE_SYNC", "maybe")
 	file := writeConfig(t, "max-queues = many\n\nheartbeat = 1500ms\nmax-exchanges = -1\n")
-	got := millrace(t, "serve", "--config", file, "--data", t.TempDir(), "--listen", "nowhere")
-	got.wantRefusal(t, 2, file+`:1: max-queues: "many" is not a whole number`, file+":3: heartbeat: heartbeat 1.5s is not",
+	got := brokertest.Run(t, "serve", "--config", file, "--data", t.TempDir(), "--listen", "nowhere")
+	got.WantRefusal(t, 2, file+`:1: max-queues: "many" is not a whole number`, file+":3: heartbeat: heartbeat 1.5s is not",
 		file+":4: max-exchanges: limit of exchanges -1 is negative", `MILLRACE_SYNC: sync: --sync is "maybe", not disk or os`, `; listen address "nowhere"`)
-	millrace(t, "serve", "--config", "/nowhere.conf").wantRefusal(t, 2, "/nowhere.conf")
-	millrace(t, "serve", "--json").wantRefusal(t, 2, "--print-config")
+	brokertest.Run(t, "serve", "--config", "/nowhere.conf").WantRefusal(t, 2, "/nowhere.conf")
+	brokertest.Run(t, "serve", "--json").WantRefusal(t, 2, "--print-config")
 }
 
 func TestHangupTakesOverWhatCanChange(t *testing.T) {
 	t.Parallel()
-	needsProcess(t)
+	brokertest.NeedsProcess(t)
 	file := writeConfig(t, "max-queues = 1\n")
-	b := startBroker(t, t.TempDir(), "--config", file)
+	b := brokertest.Start(t, t.TempDir(), "--config", file)
 	declare := func(name string) error {
-		c := b.connect(t)
+		c := b.Connect(t)
 		_, err := c.QueueDeclare(name, false, false, false, false, nil)
 		return err
 	}
@@ -159,18 +160,18 @@ func TestHangupTakesOverWhatCanChange(t *testing.T) {
 		t.Error("there are more queues than the file allows")
 	}
 	change("max-queues = 2\nretain-time = 5s\nsegment-size = 2MiB\nlog-level = debug\nlisten = :1\n")
-	b.hangup(t, "settings changed that need a restart")
+	b.Hangup(t, "settings changed that need a restart")
 	if err := declare("b"); err != nil {
 		t.Errorf("after the limit was raised: %v", err)
 	}
-	log := b.stderr.String()
+	log := b.Stderr.String()
 	for _, want := range []string{`settings="max-queues, log-level"`, `settings=retain-time`, `level=DEBUG`} { // flags still count more than the file
 		if !strings.Contains(log, want) {
 			t.Errorf("the log lacks %s:\n%s", want, log)
 		}
 	}
 	change("max-queues = 3\nheartbeat = soon\n")
-	b.hangup(t, "configuration not reloaded")
+	b.Hangup(t, "configuration not reloaded")
 	if declare("c") == nil {
 		t.Error("a part of a wrong file counts")
 	}
@@ -178,14 +179,14 @@ func TestHangupTakesOverWhatCanChange(t *testing.T) {
 
 func TestLogCanBeJSON(t *testing.T) {
 	t.Parallel()
-	needsProcess(t)
-	b := startBroker(t, t.TempDir(), "--log-format", "json", "--config", writeConfig(t, "max-queus = 1\n"))
-	b.connect(t).queue("q", queueSpec{})
+	brokertest.NeedsProcess(t)
+	b := brokertest.Start(t, t.TempDir(), "--log-format", "json", "--config", writeConfig(t, "max-queus = 1\n"))
+	b.Connect(t).Queue("q", brokertest.QueueSpec{})
 	if code := b.Stop(); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
 	told := map[string]bool{}
-	for line := range strings.Lines(b.stderr.String()) {
+	for line := range strings.Lines(b.Stderr.String()) {
 		var entry struct{ Time, Level, Msg string }
 		if err := json.Unmarshal([]byte(line), &entry); err != nil || entry.Time == "" || entry.Level == "" {
 			t.Errorf("%v: %s", err, line)
@@ -200,11 +201,11 @@ func TestLogCanBeJSON(t *testing.T) {
 
 func TestBrokerCanHaveNoPortWithoutTLS(t *testing.T) {
 	t.Parallel()
-	needsProcess(t)
-	ca := newAuthority(t)
-	b := startBroker(t, t.TempDir(), ca.serverFlags(t, "--listen", "none")...)
+	brokertest.NeedsProcess(t)
+	ca := brokertest.NewAuthority(t)
+	b := brokertest.Start(t, t.TempDir(), ca.ServerFlags(t, "--listen", "none")...)
 	if strings.Count(b.StartLine, "127.0.0.1:") != 1 {
 		t.Errorf("more than one port: %s", b.StartLine)
 	}
-	b.overTLS().connectWith(t, amqp.Config{TLSClientConfig: ca.client(t, nil)}).queue("q", queueSpec{})
+	b.OverTLS().ConnectWith(t, amqp.Config{TLSClientConfig: ca.ClientConfig(t, nil)}).Queue("q", brokertest.QueueSpec{})
 }

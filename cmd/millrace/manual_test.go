@@ -9,6 +9,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/rogpeppe/go-internal/txtar"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 // manual are the pages that show what commands print, and the transcripts that have it.
@@ -43,7 +45,7 @@ func TestConfigurationSaysOfFlagsWhatTheHelpSays(t *testing.T) {
 	link := regexp.MustCompile(`\[([^]]*)\]\([^)]*\)`)
 	plain := link.ReplaceAllString(strings.ReplaceAll(string(text), "`", ""), "$1")
 	flag := regexp.MustCompile(`(?m)^ +(--[a-z0-9-]+)(?: [A-Za-z]+)* {2,}(.*?)(?: \(default [^ ]*\))?$`)
-	help := millrace(t, "serve", "--help").stdout
+	help := brokertest.Run(t, "serve", "--help").Stdout
 	flags := flag.FindAllStringSubmatch(help, -1)
 	if want := strings.Count(help, "\n      --"); len(flags) != want || want == 0 {
 		t.Fatalf("%d of %d flags found: this test looks for the wrong thing", len(flags), want)

@@ -14,6 +14,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 var updateTranscripts = flag.Bool("update", false, "write what commands print into the transcripts")
@@ -34,7 +36,7 @@ var updateTranscripts = flag.Bool("update", false, "write what commands print in
 //
 // 'go test ./cmd/millrace -run Transcripts -update' writes them anew; read the difference.
 func TestTranscripts(t *testing.T) {
-	needsProcess(t)
+	brokertest.NeedsProcess(t)
 	below := makeScenarios(t)
 	testscript.Run(t, testscript.Params{
 		Dir:           "testdata/script",
@@ -42,18 +44,18 @@ func TestTranscripts(t *testing.T) {
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("GORACE", "atexit_sleep_ms=0")
 			env.Setenv("TZ", "UTC")
-			env.Values[brokersKey{}] = map[string]*Broker{}
+			env.Values[brokersKey{}] = map[string]*brokertest.Broker{}
 			return nil
 		},
 		Condition: func(name string) (bool, error) {
 			if name != "rabbitmq" {
 				return false, fmt.Errorf("unknown condition %s", name)
 			}
-			return rabbitMQHome() != "" && !testing.Short(), nil
+			return brokertest.RabbitMQHome() != "" && !testing.Short(), nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"rabbitmq": func(ts *testscript.TestScript, _ bool, _ []string) {
-				ts.Setenv("URL", startRabbitMQ(t, rabbitMQHome()).url)
+				ts.Setenv("URL", brokertest.StartRabbitMQ(t, brokertest.RabbitMQHome()).URL)
 			},
 			"exits":  exits,
 			"damage": damage,
@@ -110,7 +112,7 @@ func brokerCommand(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: broker start|publish|delete|stop|kill DIR …")
 	}
-	brokers, dir := ts.Value(brokersKey{}).(map[string]*Broker), args[1]
+	brokers, dir := ts.Value(brokersKey{}).(map[string]*brokertest.Broker), args[1]
 	if args[0] == "start" {
 		brokers[dir] = startForScript(ts, dir, args[2:])
 		ts.Setenv("URL", brokers[dir].URL)
@@ -133,7 +135,7 @@ func brokerCommand(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(deleteForScript(b.URL, args[2]))
 	case "stop":
 		if code := b.Stop(); code != 0 {
-			ts.Fatalf("exit code %d\n%s", code, b.stderr.String())
+			ts.Fatalf("exit code %d\n%s", code, b.Stderr.String())
 		}
 	case "kill":
 		b.Kill()
@@ -142,16 +144,16 @@ func brokerCommand(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-func startForScript(ts *testscript.TestScript, dir string, flags []string) *Broker {
+func startForScript(ts *testscript.TestScript, dir string, flags []string) *brokertest.Broker {
 	path, err := exec.LookPath("millrace") // this binary
 	ts.Check(err)
-	b, err := launchBroker(path, ts.MkAbs(dir), flags...)
+	b, err := brokertest.Launch(path, ts.MkAbs(dir), flags...)
 	if b != nil {
 		ts.Defer(func() {
 			if b.Running() {
 				b.Kill()
 			}
-			if fault := processFault(b.stderr.String()); fault != "" {
+			if fault := brokertest.ProcessFault(b.Stderr.String()); fault != "" {
 				ts.Fatalf("broker: %s", fault)
 			}
 		})
@@ -192,8 +194,8 @@ func publishForScript(url, queue string, bodies []string) error {
 			return err
 		}
 		var confirm *amqp.DeferredConfirmation
-		if confirm, err = ch.PublishWithDeferredConfirm("", queue, false, false, persistent(body)); err == nil {
-			ctx, cancel := context.WithTimeout(context.Background(), patience)
+		if confirm, err = ch.PublishWithDeferredConfirm("", queue, false, false, brokertest.Persistent(body)); err == nil {
+			ctx, cancel := context.WithTimeout(context.Background(), brokertest.Timeout)
 			_, err = confirm.WaitContext(ctx)
 			cancel()
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 func TestVersionIsThatOfTheBuild(t *testing.T) {
@@ -29,12 +30,12 @@ func TestVersionIsThatOfTheBuild(t *testing.T) {
 // The command line, clients and the log are told the same, with a version of the linker's and without.
 func TestVersionIsTheSameEverywhere(t *testing.T) {
 	t.Parallel()
-	needsProcess(t)
+	brokertest.NeedsProcess(t)
 	linked := filepath.Join(t.TempDir(), "millrace")
 	if out, err := exec.Command("go", "build", "-ldflags", "-X main.version=7.8.9", "-o", linked, ".").CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
-	for _, path := range []string{binaryPath(t), linked} {
+	for _, path := range []string{brokertest.Binary(t), linked} {
 		out, err := exec.Command(path, "version").Output()
 		if err != nil {
 			t.Fatal(err)
@@ -43,14 +44,14 @@ func TestVersionIsTheSameEverywhere(t *testing.T) {
 		if path == linked && want != "7.8.9" {
 			t.Errorf("the linker's version is %s", want)
 		}
-		b, err := launchBroker(path, t.TempDir())
+		b, err := brokertest.Launch(path, t.TempDir())
 		if b != nil {
-			t.Cleanup(func() { b.finish(t) })
+			t.Cleanup(func() { b.Finish(t) })
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := b.connect(t).conn.Properties["broker_version"]; got != want {
+		if got := b.Connect(t).Conn.Properties["broker_version"]; got != want {
 			t.Errorf("clients are told %v, not %s", got, want)
 		}
 		if !strings.HasPrefix(b.StartLine, "millrace "+want+" listening") {
@@ -59,7 +60,7 @@ func TestVersionIsTheSameEverywhere(t *testing.T) {
 		if code := b.Stop(); code != 0 {
 			t.Errorf("exit code %d", code)
 		}
-		log := strings.Join(look(t, b.Dir, "cat", "--json"), "")
+		log := strings.Join(brokertest.LogCommand(t, b.Dir, "cat", "--json"), "")
 		if !strings.Contains(log, `"version":"`+want+`"`) {
 			t.Errorf("the log does not say %s:\n%s", want, log)
 		}

@@ -21,7 +21,7 @@ start_millrace() {
 	[[ $lines =~ ws://[0-9.:]+/ws ]] && websocket=${BASH_REMATCH[0]}
 }
 
-# Debian's RabbitMQ with a name, ports, folders and an epmd of its own, as the tests of cmd/millrace start it.
+# Debian's RabbitMQ with a name, ports, folders and an epmd of its own, as the black-box tests start it.
 start_rabbitmq() {
 	local home port=${address##*:}
 	home=$(ls -d /usr/lib/rabbitmq/lib/rabbitmq_server-* | sort -V | tail -1) || exit 1

@@ -24,7 +24,7 @@ func parts(rounds int) []part {
 		}
 		return part{name, args}
 	}
-	const broker, session, mqtt, black = "./server/internal/broker", "./server/internal/amqp091", "./server/internal/mqtt", "./cmd/millrace"
+	const broker, session, mqtt, black = "./server/internal/broker", "./server/internal/amqp091", "./server/internal/mqtt", "./internal/e2e"
 	n := func(flag string, n int) string { return fmt.Sprintf("-%s=%d", flag, n) }
 	return []part{
 		test("kill -9", "Crash", 1, []string{black}, n("crash.rounds", rounds)),
@@ -33,7 +33,7 @@ func parts(rounds int) []part {
 		test("power cuts of log and index", "PowerCut|CrashAt|CrashBetween", again, []string{"./wal", "./index", broker}),
 		test("torn tails", "Torn", again, []string{"./segment", "./wal"}),
 		test("flipped bytes", "FlippedBytes", 1, []string{black}, n("flip.rounds", rounds)),
-		test("damaged files", "Damage|Flipped|Corrupt|Contradictions", again, []string{"./segment", "./wal", "./index", broker, black}),
+		test("damaged files", "Damage|Flipped|Corrupt|Contradictions", again, []string{"./segment", "./wal", "./index", broker, black, "./cmd/millrace"}),
 		test("cut and removed files", "FileCutShort|FileRemoved|BroughtIn|CannotBeRead|UnreadableFile|CannotBeSent", again, []string{"./wal", black, session}),
 		test("full disk", "FullDisk", again, []string{"./wal", "./index", broker, session, black}),
 		test("I/O errors", "FailedWrite|FailedSync|FailedCommit|DiskThatFails|LogHasStopped|InTheUse", again, []string{"./wal", "./index", broker, black}),

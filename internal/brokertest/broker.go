@@ -1,0 +1,253 @@
+package brokertest
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"net/url"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// Broker is the broker a test talks to: a `millrace serve` process of its
+// own with its own data folder or, with MILLRACE_TEST_URL, a running one.
+type Broker struct {
+	URL       string // amqp://guest:guest@host:port/
+	Dir       string // data folder; "" for a running broker
+	StartLine string // what the process said on stdout when it was ready
+
+	Cmd    *exec.Cmd
+	Stderr LockedBuffer
+	Exited chan struct{} // closed when the process has ended
+}
+
+var listening = regexp.MustCompile(`listening (?:with TLS )?on (127\.0\.0\.1:\d+)`)
+
+// New gives a scenario its broker: fresh, or the one that the
+// environment names.
+func New(t testing.TB, flags ...string) *Broker {
+	t.Helper()
+	if url := os.Getenv("MILLRACE_TEST_URL"); url != "" {
+		return &Broker{URL: url}
+	}
+	return Start(t, t.TempDir(), flags...)
+}
+
+// External reports whether the broker is somebody else's process.
+func (b *Broker) External() bool { return b.Cmd == nil }
+
+// NeedsProcess skips a test that starts, stops or damages a broker.
+func NeedsProcess(t testing.TB) {
+	t.Helper()
+	if os.Getenv("MILLRACE_TEST_URL") != "" {
+		t.Skip("needs a broker process of its own")
+	}
+}
+
+// ServeArgs are the flags every broker of these tests is started with: a
+// free port, and segments small enough that a test fills several.
+func ServeArgs(dir string, flags ...string) []string {
+	return append([]string{"serve", "--data", dir, "--listen", "127.0.0.1:0", "--segment-size", "1MiB"}, flags...)
+}
+
+// Start runs the binary on the data folder and returns once it said
+// that it listens. The process is stopped when the test ends, and the test
+// fails if that stop is not clean.
+func Start(t testing.TB, dir string, flags ...string) *Broker {
+	t.Helper()
+	b, err := Launch(Binary(t), dir, flags...)
+	if b != nil {
+		t.Cleanup(func() { b.Finish(t) })
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// Launch is Start without a test: it returns the broker also
+// together with an error, so that its stderr can be read.
+func Launch(path, dir string, flags ...string) (*Broker, error) {
+	b := &Broker{Dir: dir, Exited: make(chan struct{})}
+	b.Cmd = exec.Command(path, ServeArgs(dir, flags...)...)
+	b.Cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	b.Cmd.Env = append(os.Environ(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none", "GORACE=atexit_sleep_ms=0") // a race is told at once, not after a pause at exit
+	b.Cmd.Stderr = &b.Stderr
+	stdout, err := b.Cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := b.Cmd.Start(); err != nil {
+		return nil, err
+	}
+	line := make(chan string, 1)
+	go func() {
+		scanner := bufio.NewScanner(stdout)
+		for scanner.Scan() {
+			if listening.MatchString(scanner.Text()) {
+				line <- scanner.Text()
+				break
+			}
+		}
+		for scanner.Scan() { // keep the pipe empty
+		}
+		_ = b.Cmd.Wait()
+		close(b.Exited)
+	}()
+	select {
+	case b.StartLine = <-line:
+		b.URL = "amqp://guest:guest@" + listening.FindStringSubmatch(b.StartLine)[1] + "/"
+		return b, nil
+	case <-b.Exited:
+		return b, errors.New("broker ended before it was ready:\n" + b.Stderr.String())
+	case <-time.After(Timeout):
+		return b, errors.New("broker was not ready in time:\n" + b.Stderr.String())
+	}
+}
+
+// Kill ends the process as kill -9 does and waits until it is gone.
+func (b *Broker) Kill() {
+	_ = b.Cmd.Process.Kill()
+	<-b.Exited
+}
+
+// Stop asks for a clean shutdown and returns the exit code, or -1 when the
+// process had to be killed.
+func (b *Broker) Stop() int {
+	_ = b.Cmd.Process.Signal(syscall.SIGTERM)
+	select {
+	case <-b.Exited:
+		return b.Cmd.ProcessState.ExitCode()
+	case <-time.After(Timeout):
+		b.Kill()
+		return -1
+	}
+}
+
+// Running reports whether the process still lives.
+func (b *Broker) Running() bool {
+	select {
+	case <-b.Exited:
+		return false
+	default:
+		return true
+	}
+}
+
+// Restart stops the broker cleanly and starts another on its data folder.
+func (b *Broker) Restart(t testing.TB, flags ...string) *Broker {
+	t.Helper()
+	if code := b.Stop(); code != 0 {
+		t.Fatalf("clean stop: exit code %d", code)
+	}
+	return Start(t, b.Dir, flags...)
+}
+
+// Finish ends the process after a test and reports what went wrong in it.
+func (b *Broker) Finish(t testing.TB) {
+	if b.Running() {
+		if code := b.Stop(); code != 0 {
+			t.Errorf("clean stop: exit code %d", code)
+		}
+		b.VerifyLog(t)
+	}
+	text := b.Stderr.String()
+	if fault := ProcessFault(text); fault != "" {
+		t.Errorf("broker: %s", fault)
+	}
+	if t.Failed() {
+		t.Logf("stderr of the broker:\n%s", text)
+	}
+}
+
+// VerifyLog runs the checker that operators have on what the broker left.
+func (b *Broker) VerifyLog(t testing.TB) {
+	t.Helper()
+	verify := exec.Command(b.Cmd.Path, "log", "verify", "--data", b.Dir)
+	verify.Env = b.Cmd.Env
+	if out, err := verify.CombinedOutput(); err != nil {
+		t.Errorf("log verify: %v\n%s", err, out)
+	}
+}
+
+// ProcessFault names what no run of the binary may show.
+func ProcessFault(stderr string) string {
+	for _, mark := range []string{"DATA RACE", "panic:", "fatal error:"} {
+		if strings.Contains(stderr, mark) {
+			return mark
+		}
+	}
+	return ""
+}
+
+// LockedBuffer collects the output of a process while a test may read it.
+type LockedBuffer struct {
+	mu     sync.Mutex
+	buffer bytes.Buffer
+}
+
+func (b *LockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buffer.Write(p)
+}
+
+func (b *LockedBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buffer.String()
+}
+
+// Address is where the broker listens, for tests that speak bytes.
+func (b *Broker) Address(t testing.TB) string {
+	t.Helper()
+	parsed, err := url.Parse(b.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return parsed.Host
+}
+
+// Never is longer than any round.
+const Never = "1h"
+
+// As returns the broker as another user sees it, in a virtual host.
+func (b *Broker) As(user, password, vhost string) *Broker {
+	other := &Broker{Dir: b.Dir, Cmd: b.Cmd}
+	uri, err := amqp.ParseURI(b.URL)
+	if err != nil {
+		panic(err) // it is our own
+	}
+	uri.Username, uri.Password, uri.Vhost = user, password, vhost
+	other.URL = uri.String()
+	return other
+}
+
+// WantNoLogin expects that a user cannot connect.
+func (b *Broker) WantNoLogin(t testing.TB) {
+	t.Helper()
+	conn, err := amqp.Dial(b.URL)
+	if err == nil {
+		_ = conn.Close()
+		t.Errorf("%s is let in", b.URL)
+	}
+}
+
+// Hangup has the broker read its definitions again, and waits until it has logged what came of that.
+func (b *Broker) Hangup(t testing.TB, logged string) {
+	t.Helper()
+	said := func() int { return strings.Count(b.Stderr.String(), `msg="`+logged) }
+	before := said()
+	if err := b.Cmd.Process.Signal(syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	Eventually(t, logged, func() bool { return said() > before })
+}

@@ -1,0 +1,335 @@
+package brokertest
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// Client is one connection with one open channel, which is all that most
+// scenarios need. Every helper fails the test on an error; scenarios about
+// errors call the embedded amqp.Channel itself.
+type Client struct {
+	*Chan
+	Conn   *amqp.Connection
+	Closed chan *amqp.Error // the connection's close, if the server sent one
+}
+
+// Chan is an open channel that remembers how it ended.
+type Chan struct {
+	*amqp.Channel
+	T          testing.TB
+	broker     *Broker
+	ChanClosed chan *amqp.Error
+}
+
+// Connect opens a connection that is closed when the test ends.
+func (b *Broker) Connect(t testing.TB) *Client {
+	t.Helper()
+	return b.ConnectWith(t, amqp.Config{})
+}
+
+// ConnectWith is Connect with a client configuration.
+func (b *Broker) ConnectWith(t testing.TB, config amqp.Config) *Client {
+	t.Helper()
+	conn, err := amqp.DialConfig(b.URL, config)
+	if err != nil {
+		t.Fatalf("dial %s: %v", b.URL, err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	c := &Client{Conn: conn, Closed: conn.NotifyClose(make(chan *amqp.Error, 1))}
+	c.Chan = c.open(t, b)
+	return c
+}
+
+func (c *Client) open(t testing.TB, b *Broker) *Chan {
+	t.Helper()
+	ch, err := c.Conn.Channel()
+	if err != nil {
+		t.Fatalf("channel.open: %v", err)
+	}
+	return &Chan{Channel: ch, T: t, broker: b, ChanClosed: ch.NotifyClose(make(chan *amqp.Error, 1))}
+}
+
+// NewChannel opens one more channel on the connection.
+func (c *Client) NewChannel() *Chan {
+	c.T.Helper()
+	return c.open(c.T, c.broker)
+}
+
+// Disconnect ends the connection and returns once the server has agreed.
+func (c *Client) Disconnect() {
+	c.T.Helper()
+	if err := c.Conn.Close(); err != nil {
+		c.T.Fatalf("connection.close: %v", err)
+	}
+}
+
+// Must fails the test on an error of the embedded channel's methods.
+func (c *Chan) Must(err error) {
+	c.T.Helper()
+	if err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+// Name makes a name that no other test uses, for brokers that are shared.
+func (c *Chan) Name(word string) string { return c.T.Name() + "." + word }
+
+// QueueSpec holds the options of queue.declare.
+type QueueSpec struct {
+	Durable, AutoDelete, Exclusive bool
+	Args                           amqp.Table
+}
+
+// Queue declares a queue under a name of the test's own.
+func (c *Chan) Queue(word string, spec QueueSpec) string {
+	c.T.Helper()
+	return c.Declare(c.Name(word), spec)
+}
+
+// Declare declares a queue with exactly this name.
+func (c *Chan) Declare(name string, spec QueueSpec) string {
+	c.T.Helper()
+	queue, err := c.QueueDeclare(name, spec.Durable, spec.AutoDelete, spec.Exclusive, false, spec.Args)
+	if err != nil {
+		c.T.Fatalf("queue.declare %q: %v", name, err)
+	}
+	c.AtEnd(func(ch *amqp.Channel) { _, _ = ch.QueueDelete(queue.Name, false, false, false) })
+	return queue.Name
+}
+
+// ExchangeSpec holds the options of exchange.declare.
+type ExchangeSpec struct {
+	Durable, AutoDelete, Internal bool
+	Args                          amqp.Table
+}
+
+// Exchange declares an exchange under a name that is unique to the test.
+func (c *Chan) Exchange(word, kind string, spec ExchangeSpec) string {
+	c.T.Helper()
+	name := c.Name(word)
+	if err := c.ExchangeDeclare(name, kind, spec.Durable, spec.AutoDelete, spec.Internal, false, spec.Args); err != nil {
+		c.T.Fatalf("exchange.declare %q: %v", name, err)
+	}
+	c.AtEnd(func(ch *amqp.Channel) { _ = ch.ExchangeDelete(name, false, false) })
+	return name
+}
+
+// AtEnd undoes a declaration on a broker that outlives the test.
+func (c *Chan) AtEnd(undo func(*amqp.Channel)) {
+	if !c.broker.External() {
+		return
+	}
+	url := c.broker.URL
+	c.T.Cleanup(func() {
+		conn, err := amqp.Dial(url)
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		if ch, err := conn.Channel(); err == nil {
+			undo(ch)
+		}
+	})
+}
+
+// Bind binds a queue to an exchange.
+func (c *Chan) Bind(queue, key, exchange string, args amqp.Table) {
+	c.T.Helper()
+	if err := c.QueueBind(queue, key, exchange, false, args); err != nil {
+		c.T.Fatalf("queue.bind %q to %q: %v", queue, exchange, err)
+	}
+}
+
+// Send publishes a transient message with the given text.
+func (c *Chan) Send(exchange, key, body string) {
+	c.T.Helper()
+	c.SendMessage(exchange, key, amqp.Publishing{Body: []byte(body)})
+}
+
+// SendAll publishes each text in turn.
+func (c *Chan) SendAll(exchange, key string, bodies ...string) {
+	c.T.Helper()
+	for _, body := range bodies {
+		c.Send(exchange, key, body)
+	}
+}
+
+// SendMessage publishes a message without waiting for a confirm.
+func (c *Chan) SendMessage(exchange, key string, message amqp.Publishing) {
+	c.T.Helper()
+	if err := c.PublishWithContext(context.Background(), exchange, key, false, false, message); err != nil {
+		c.T.Fatalf("basic.publish to %q: %v", exchange, err)
+	}
+}
+
+// SendConfirmed publishes on a channel in confirm mode and waits for the ack.
+func (c *Chan) SendConfirmed(exchange, key string, message amqp.Publishing) {
+	c.T.Helper()
+	confirmation, err := c.PublishWithDeferredConfirmWithContext(context.Background(), exchange, key, false, false, message)
+	if err != nil {
+		c.T.Fatalf("basic.publish to %q: %v", exchange, err)
+	}
+	c.WantConfirmed(confirmation)
+}
+
+// WantConfirmed waits for a confirm and fails the test unless it is an ack.
+func (c *Chan) WantConfirmed(confirmation *amqp.DeferredConfirmation) {
+	c.T.Helper()
+	if acked := Await(c.T, "confirm", confirmation.Done()); !acked.closed || !confirmation.Acked() {
+		c.T.Fatalf("publish %d was not confirmed", confirmation.DeliveryTag)
+	}
+}
+
+// ConfirmMode puts the channel in confirm mode.
+func (c *Chan) ConfirmMode() {
+	c.T.Helper()
+	if err := c.Confirm(false); err != nil {
+		c.T.Fatalf("confirm.select: %v", err)
+	}
+}
+
+// Prefetch sets the prefetch count of new consumers.
+func (c *Chan) Prefetch(prefetch int) {
+	c.T.Helper()
+	if err := c.Qos(prefetch, 0, false); err != nil {
+		c.T.Fatalf("basic.qos: %v", err)
+	}
+}
+
+// Ready is the queue's number of ready messages. Its answer comes after the
+// effect of everything sent on this channel before.
+func (c *Chan) Ready(queue string) int {
+	c.T.Helper()
+	state, err := c.QueueDeclarePassive(queue, false, false, false, false, nil)
+	if err != nil {
+		c.T.Fatalf("passive queue.declare %q: %v", queue, err)
+	}
+	return state.Messages
+}
+
+// WantReady waits until the queue has just that many ready messages.
+func (c *Chan) WantReady(queue string, want int) {
+	c.T.Helper()
+	deadline := time.Now().Add(Timeout)
+	got := c.Ready(queue)
+	for ; got != want && time.Now().Before(deadline); got = c.Ready(queue) {
+	}
+	if got != want {
+		c.T.Fatalf("queue %q has %d ready messages, want %d", queue, got, want)
+	}
+}
+
+// Fetch takes the next message with basic.get, to be settled by the caller,
+// and waits for it to arrive.
+func (c *Chan) Fetch(queue string) amqp.Delivery {
+	c.T.Helper()
+	deadline := time.Now().Add(Timeout)
+	for time.Now().Before(deadline) {
+		message, ok, err := c.Get(queue, false)
+		if err != nil {
+			c.T.Fatalf("basic.get %q: %v", queue, err)
+		}
+		if ok {
+			return message
+		}
+	}
+	c.T.Fatalf("basic.get %q: queue stays empty", queue)
+	return amqp.Delivery{}
+}
+
+// WantBodies fetches as many messages as there are texts and compares.
+func (c *Chan) WantBodies(queue string, want ...string) []amqp.Delivery {
+	c.T.Helper()
+	var got []amqp.Delivery
+	for i, text := range want {
+		message := c.Fetch(queue)
+		if string(message.Body) != text {
+			c.T.Fatalf("message %d of %q is %q, want %q", i, queue, message.Body, text)
+		}
+		got = append(got, message)
+	}
+	return got
+}
+
+// WantClosed waits for the server's channel.close and compares it.
+func (c *Chan) WantClosed(code int, text string) {
+	c.T.Helper()
+	WantError(c.T, ErrorOf(Await(c.T, "channel.close", c.ChanClosed)), code, text)
+}
+
+// WantConnectionClosed waits for the server's connection.close.
+func (c *Client) WantConnectionClosed(code int, text string) {
+	c.T.Helper()
+	WantError(c.T, ErrorOf(Await(c.T, "connection.close", c.Closed)), code, text)
+}
+
+// WantError compares a reply of the server, code and text.
+func WantError(t testing.TB, err error, code int, text string) {
+	t.Helper()
+	var reply *amqp.Error
+	if !errors.As(err, &reply) {
+		t.Fatalf("got error %v, want %d %q", err, code, text)
+	}
+	if reply.Code != code || reply.Reason != text {
+		t.Fatalf("got %d %q, want %d %q", reply.Code, reply.Reason, code, text)
+	}
+}
+
+// ErrorOf returns the error received from a close notification, or nil.
+func ErrorOf(r Received[*amqp.Error]) error {
+	if r.closed || r.Value == nil {
+		return nil
+	}
+	return r.Value
+}
+
+// Received is what a channel gave: a value, or its end.
+type Received[T any] struct {
+	Value  T
+	closed bool
+}
+
+// Await waits for the next event on a channel.
+func Await[T any](t testing.TB, what string, events <-chan T) Received[T] {
+	t.Helper()
+	select {
+	case value, ok := <-events:
+		return Received[T]{Value: value, closed: !ok}
+	case <-time.After(Timeout):
+		t.Fatalf("no %s in time", what)
+		return Received[T]{}
+	}
+}
+
+// Eventually checks a condition that no event announces.
+func Eventually(t testing.TB, what string, done func() bool) {
+	t.Helper()
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	deadline := time.After(Timeout)
+	for !done() {
+		select {
+		case <-tick.C:
+		case <-deadline:
+			t.Fatalf("%s: not in time", what)
+		}
+	}
+}
+
+// Persistent is a message that must survive a restart in a durable queue.
+func Persistent(body string) amqp.Publishing {
+	return amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(body)}
+}
+
+// IsRabbitMQ3 reports whether the broker answers as RabbitMQ 3.x does, in the few
+// places where Millrace follows 4.x.
+func (c *Client) IsRabbitMQ3() bool {
+	version, _ := c.Conn.Properties["version"].(string)
+	return strings.HasPrefix(version, "3.")
+}

@@ -1,0 +1,99 @@
+package brokertest
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// Result is what a finished command left.
+type Result struct {
+	Code           int
+	Stdout, Stderr string
+}
+
+// Run runs the binary to its end. A command that should refuse to
+// start and serves instead is killed and reported.
+func Run(t *testing.T, args ...string) Result {
+	t.Helper()
+	cmd := exec.Command(Binary(t), args...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0")
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	timer := time.AfterFunc(Timeout, func() { _ = cmd.Process.Kill() })
+	err := cmd.Wait()
+	if !timer.Stop() {
+		t.Fatalf("millrace %s did not end; stdout %q, stderr %q", strings.Join(args, " "), &stdout, &stderr)
+	}
+	var exit *exec.ExitError
+	if err != nil && !errors.As(err, &exit) {
+		t.Fatal(err)
+	}
+	return Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
+}
+
+// WantRefusal checks that the command failed with the code and with one
+// line on stderr that says why.
+func (o Result) WantRefusal(t *testing.T, code int, words ...string) {
+	t.Helper()
+	if o.Code != code {
+		t.Errorf("exit code %d, want %d", o.Code, code)
+	}
+	line, rest, _ := strings.Cut(o.Stderr, "\n")
+	if rest != "" || !strings.HasPrefix(line, "millrace") {
+		t.Errorf("stderr is not one line of millrace's:\n%s", o.Stderr)
+	}
+	for _, word := range words {
+		if !strings.Contains(line, word) {
+			t.Errorf("stderr does not name %q: %s", word, line)
+		}
+	}
+	if strings.Contains(o.Stdout, "listening") {
+		t.Errorf("said that it listens: %s", o.Stdout)
+	}
+}
+
+// StoreOneMessage leaves a data folder with a durable queue and a message.
+func StoreOneMessage(t *testing.T) (dir string) {
+	t.Helper()
+	b := Start(t, t.TempDir())
+	c := b.Connect(t)
+	c.Declare("q", QueueSpec{Durable: true})
+	c.ConfirmMode()
+	c.SendConfirmed("", "q", Persistent("kept"))
+	c.Disconnect()
+	if code := b.Stop(); code != 0 {
+		t.Fatalf("exit code %d", code)
+	}
+	return b.Dir
+}
+
+// Operate runs a command for operators, as the owner of the data folder.
+func (b *Broker) Operate(t *testing.T, args ...string) string {
+	t.Helper()
+	out := Run(t, append(args, "--data", b.Dir)...)
+	if out.Code != 0 {
+		t.Fatalf("millrace %s: exit code %d, %s", strings.Join(args, " "), out.Code, out.Stderr)
+	}
+	return out.Stdout
+}
+
+// LogCommand runs a command that must succeed and say nothing on standard error, and returns its lines.
+func LogCommand(t *testing.T, dir string, args ...string) []string {
+	t.Helper()
+	got := Run(t, append(append([]string{"log"}, args...), "--data", dir)...)
+	if got.Code != 0 || got.Stderr != "" {
+		t.Errorf("log %s: exit code %d: %s", strings.Join(args, " "), got.Code, got.Stderr)
+	}
+	return slices.Collect(strings.Lines(got.Stdout))
+}

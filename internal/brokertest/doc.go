@@ -1,0 +1,20 @@
+// Package brokertest starts millrace processes for black-box tests and talks to them as a user would: over TCP with a
+// stock client, and through flags, signals, exit codes and the data folder.
+//
+// It builds the binary once for each test process, with the race detector if the tests have it. Go's test cache cannot
+// see that binary, so run these tests with -count=1. A package that starts brokers calls [Main] from its TestMain.
+//
+//	b := brokertest.Start(t, t.TempDir())
+//	c := b.Connect(t)
+//	q := c.Queue("q", brokertest.QueueSpec{Durable: true})
+//	c.Send("", q, "hello")
+//	c.WantBodies(q, "hello")
+//
+// When a test ends, its brokers are stopped and their logs verified. An unclean stop, a panic or a data race fails the test.
+//
+// If MILLRACE_TEST_URL is set, [New] returns the broker at that URL, such as a RabbitMQ, and tests that call
+// [NeedsProcess] are skipped.
+//
+// Only tests import this package, and it imports no code of the broker. Each process has one goroutine, which reads its
+// output and waits for it to exit.
+package brokertest

@@ -1,0 +1,117 @@
+package brokertest
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// RabbitMQ is a RabbitMQ of the test's own: with its own name, ports and
+// folders, and its own epmd. Nothing of it is seen outside of this machine.
+type RabbitMQ struct {
+	OtherBroker
+	API string // of its management
+	Ctl string // the command that administers it
+}
+
+// rabbitMQPlugins are those whose exchanges and exchange types Millrace has too.
+var rabbitMQPlugins = []string{
+	"rabbitmq_consistent_hash_exchange", "rabbitmq_random_exchange", "rabbitmq_sharding", "rabbitmq_recent_history_exchange",
+	"rabbitmq_federation", "rabbitmq_management", "rabbitmq_event_exchange",
+}
+
+// RabbitMQHome is where Debian has RabbitMQ, or "". What stands on the PATH
+// there insists on a user of its own; what is in this folder does not.
+func RabbitMQHome() string {
+	homes, _ := filepath.Glob("/usr/lib/rabbitmq/lib/rabbitmq_server-*")
+	if len(homes) == 0 {
+		return ""
+	}
+	return slices.Max(homes)
+}
+
+// StartRabbitMQ starts one on an empty folder and returns when it answers. It
+// is killed when the test ends.
+func StartRabbitMQ(t testing.TB, home string) *RabbitMQ {
+	t.Helper()
+	return StartRabbitMQWith(t, home, "")
+}
+
+// StartRabbitMQWith adds lines to its configuration, and the plugins that they need.
+func StartRabbitMQWith(t testing.TB, home, settings string, plugins ...string) *RabbitMQ {
+	t.Helper()
+	r := &RabbitMQ{OtherBroker: OtherBroker{Dir: t.TempDir()}}
+	port, management, distribution, epmd := FreePort(t), FreePort(t), FreePort(t), FreePort(t)
+	r.URL = fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)
+	r.API = fmt.Sprint("http://127.0.0.1:", management)
+	r.Write(t, "rabbitmq.conf", fmt.Sprintf("listeners.tcp.1 = 127.0.0.1:%d\nlog.file.level = warning\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\n%s",
+		port, management, settings))
+	r.Write(t, "enabled_plugins", "["+strings.Join(append(pluginsIn(home), plugins...), ",")+"].\n")
+	r.env = append(os.Environ(),
+		"HOME="+r.Dir,             // of the cookie
+		"RUNNING_UNDER_SYSTEMD=1", // the script gives its process to the broker
+		fmt.Sprintf("RABBITMQ_NODENAME=compat%d@localhost", port),
+		fmt.Sprintf("RABBITMQ_DIST_PORT=%d", distribution),
+		"ERL_EPMD_ADDRESS=127.0.0.1", fmt.Sprintf("ERL_EPMD_PORT=%d", epmd),
+		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
+		"RABBITMQ_CONFIG_FILE="+filepath.Join(r.Dir, "rabbitmq.conf"),
+		"RABBITMQ_CONF_ENV_FILE="+filepath.Join(r.Dir, "none"),
+		"RABBITMQ_ENABLED_PLUGINS_FILE="+filepath.Join(r.Dir, "enabled_plugins"),
+		"RABBITMQ_MNESIA_BASE="+filepath.Join(r.Dir, "mnesia"),
+		"RABBITMQ_LOG_BASE="+filepath.Join(r.Dir, "log"),
+		"RABBITMQ_PID_FILE="+filepath.Join(r.Dir, "pid"),
+	)
+	r.Ctl = filepath.Join(r.Dir, "ctl")
+	r.Write(t, "ctl", fmt.Sprintf("#!/bin/sh\nexport HOME='%s' RABBITMQ_NODENAME=compat%d@localhost ERL_EPMD_ADDRESS=127.0.0.1 ERL_EPMD_PORT=%d\nexec '%s' -q \"$@\"\n",
+		r.Dir, port, epmd, filepath.Join(home, "sbin", "rabbitmqctl")))
+	if err := os.Chmod(r.Ctl, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	r.Start(t, "epmd", "-address", "127.0.0.1", "-port", fmt.Sprint(epmd))
+	Eventually(t, "epmd", func() bool { // the broker would start one that stays
+		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", epmd))
+		if err == nil {
+			_ = conn.Close()
+		}
+		return err == nil
+	})
+	r.Ended = r.Start(t, filepath.Join(home, "sbin", "rabbitmq-server"))
+	if err := r.AwaitReady(port); err != nil {
+		t.Fatalf("RabbitMQ of %s: %v\n%s", home, err, &r.Output)
+	}
+	return r
+}
+
+// pluginsIn are those of rabbitMQPlugins that this RabbitMQ brings.
+func pluginsIn(home string) []string {
+	return slices.DeleteFunc(slices.Clone(rabbitMQPlugins), func(name string) bool {
+		found, _ := filepath.Glob(filepath.Join(home, "plugins", name+"-*"))
+		return len(found) == 0
+	})
+}
+
+// FreePort is a port that nobody listens on at this moment.
+func FreePort(t testing.TB) int {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	return listener.Addr().(*net.TCPAddr).Port
+}
+
+// FirstLine is the first line of a text that says something.
+func FirstLine(text []byte) string {
+	for line := range bytes.Lines(text) {
+		if line = bytes.TrimSpace(line); len(line) > 0 {
+			return string(line)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,93 @@
+package brokertest
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// What these tests know of the files of a log; docs/format.md has it all.
+const (
+	SegmentHeaderSize = 4096
+	HeaderVersionAt   = 8
+	headerChecksumAt  = 16
+	HeaderRequiredAt  = 24
+	HeaderEpochAt     = 40
+
+	BatchHeaderSize = 72
+	BatchMagic      = 0x42524DB7
+	BatchLengthAt   = 8
+	BatchEpochAt    = 16
+)
+
+// SegmentFiles are the log's segments, oldest first.
+func SegmentFiles(t testing.TB, dir string) []string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "log", strings.Repeat("[0-9]", 20)+".seg"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("log of %s: %d segments, %v", dir, len(files), err)
+	}
+	slices.Sort(files)
+	return files
+}
+
+// OldFiles are the log's files of the old generation.
+func OldFiles(t testing.TB, dir string) []string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "log", "*.old"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+// FirstSegment returns the path of the oldest segment in a data folder.
+func FirstSegment(t testing.TB, dir string) string {
+	t.Helper()
+	return SegmentFiles(t, dir)[0]
+}
+
+// EditHeader changes a segment's header as if it had been written so.
+func EditHeader(t testing.TB, path string, edit func(header []byte)) {
+	t.Helper()
+	EditFile(t, path, func(data []byte) {
+		edit(data[:SegmentHeaderSize])
+		table := crc32.MakeTable(crc32.Castagnoli)
+		sum := crc32.Checksum(data[:headerChecksumAt], table)
+		sum = crc32.Update(sum, table, data[headerChecksumAt+4:SegmentHeaderSize])
+		binary.LittleEndian.PutUint32(data[headerChecksumAt:], sum)
+	})
+}
+
+// EditFile changes the contents of a file in place.
+func EditFile(t testing.TB, path string, edit func(data []byte)) {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	edit(data)
+	if err := os.WriteFile(path, data, 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// DescribeFiles describes the segments of a folder: names, sizes and contents.
+func DescribeFiles(t testing.TB, dir string) string {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var text strings.Builder
+	for _, entry := range entries {
+		data, _ := os.ReadFile(filepath.Join(dir, entry.Name()))
+		fmt.Fprintf(&text, "%s %d %08x\n", entry.Name(), len(data), crc32.ChecksumIEEE(data))
+	}
+	return text.String()
+}

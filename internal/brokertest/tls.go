@@ -1,0 +1,109 @@
+package brokertest
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"math/big"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+)
+
+// Authority signs certificates for one test.
+type Authority struct {
+	Certificate *x509.Certificate
+	key         *ecdsa.PrivateKey
+}
+
+// NewAuthority creates a self-signed certificate authority.
+func NewAuthority(t *testing.T) *Authority {
+	t.Helper()
+	a := &Authority{}
+	a.Certificate, a.key = a.issue(t, &x509.Certificate{
+		Subject: pkix.Name{CommonName: "authority"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+	})
+	return a
+}
+
+// issue signs a certificate with a new key; the first one signs itself.
+func (a *Authority) issue(t *testing.T, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	template.SerialNumber = big.NewInt(time.Now().UnixNano())
+	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	parent, by := a.Certificate, a.key
+	if parent == nil {
+		parent, by = template, key
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), by)
+	if err != nil {
+		t.Fatal(err)
+	}
+	certificate, err := x509.ParseCertificate(der)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return certificate, key
+}
+
+// Write stores one PEM block in a new file and returns its path.
+func (*Authority) Write(t *testing.T, name, kind string, der []byte) (file string) {
+	t.Helper()
+	file = filepath.Join(t.TempDir(), name) // each broker has its own: several may start at once
+	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// ServerFlags make a broker listen with a certificate of the authority's.
+func (a *Authority) ServerFlags(t *testing.T, more ...string) []string {
+	t.Helper()
+	certificate, key := a.issue(t, &x509.Certificate{
+		Subject: pkix.Name{CommonName: "broker"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+	})
+	pkcs8, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return append([]string{
+		"--tls-listen", "127.0.0.1:0", "--tls-cert", a.Write(t, "server.pem", "CERTIFICATE", certificate.Raw),
+		"--tls-key", a.Write(t, "server.key", "PRIVATE KEY", pkcs8),
+		"--tls-ca", a.Write(t, "ca.pem", "CERTIFICATE", a.Certificate.Raw),
+	}, more...)
+}
+
+// ClientConfig is a configuration that trusts the authority, with a certificate for the subject if there is one.
+func (a *Authority) ClientConfig(t *testing.T, subject *pkix.Name) *tls.Config {
+	t.Helper()
+	config := &tls.Config{RootCAs: x509.NewCertPool()}
+	config.RootCAs.AddCert(a.Certificate)
+	if subject != nil {
+		certificate, key := a.issue(t, &x509.Certificate{
+			Subject: *subject, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		})
+		config.Certificates = []tls.Certificate{{Certificate: [][]byte{certificate.Raw}, PrivateKey: key}}
+	}
+	return config
+}
+
+var secured = regexp.MustCompile(`with TLS on (127\.0\.0\.1:\d+)`)
+
+// TLSAddress returns the address of the TLS listener.
+func (b *Broker) TLSAddress() string { return secured.FindStringSubmatch(b.StartLine)[1] }
+
+// OverTLS is the same broker for clients that come over TLS.
+func (b *Broker) OverTLS() *Broker {
+	return &Broker{URL: "amqps://guest:guest@" + b.TLSAddress() + "/", Cmd: b.Cmd}
+}

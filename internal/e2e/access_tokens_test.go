@@ -1,0 +1,150 @@
+package e2e_test
+
+import (
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// issuer signs tokens for a broker called mq.
+type issuer struct {
+	signer jose.Signer
+	file   string // its public key
+}
+
+func newIssuer(t *testing.T) *issuer {
+	t.Helper()
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		t.Fatal(err)
+	}
+	der, err := x509.MarshalPKIXPublicKey(key.Public())
+	if err != nil {
+		t.Fatal(err)
+	}
+	i := &issuer{file: filepath.Join(t.TempDir(), "id.pem")}
+	if err := os.WriteFile(i.file, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	i.signer, err = jose.NewSigner(jose.SigningKey{Algorithm: jose.RS256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return i
+}
+
+func (i *issuer) token(t *testing.T, scopes string) string {
+	t.Helper()
+	token, err := jwt.Signed(i.signer).Claims(map[string]any{
+		"sub": "ann", "aud": []string{"mq"}, "exp": time.Now().Add(time.Hour).Unix(), "scope": scopes,
+	}).Serialize()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return token
+}
+
+// permitted tells what a broker says to somebody who tries this and that, each on a channel of its own.
+func permitted(t *testing.T, url, user, password string) string {
+	t.Helper()
+	conn, err := amqp.Dial((&brokertest.Broker{URL: url}).As(user, password, "/").URL)
+	if err != nil {
+		return fmt.Sprint("login: ", reasonOf(err))
+	}
+	defer conn.Close()
+	var told []string
+	for _, step := range []struct {
+		name string
+		do   func(*amqp.Channel) error
+	}{
+		{"declare orders", func(ch *amqp.Channel) error {
+			_, err := ch.QueueDeclare("orders", false, false, false, false, nil)
+			return err
+		}},
+		{"read orders", func(ch *amqp.Channel) error { _, _, err := ch.Get("orders", true); return err }},
+		{"write to the default exchange", func(ch *amqp.Channel) error { return ch.Publish("", "orders", false, false, amqp.Publishing{}) }},
+		{"write eu.paid", func(ch *amqp.Channel) error {
+			return ch.Publish("amq.topic", "eu.paid", false, false, amqp.Publishing{})
+		}},
+		{"bind us.*", func(ch *amqp.Channel) error { return ch.QueueBind("orders", "us.*", "amq.topic", false, nil) }},
+	} {
+		ch, err := conn.Channel()
+		if err != nil {
+			t.Fatal(err)
+		}
+		closed := ch.NotifyClose(make(chan *amqp.Error, 1))
+		if err = step.do(ch); err == nil {
+			_ = ch.Qos(0, 0, false) // awaits a refusal: the client forgets one that crosses its own close
+			ch.Close()
+		}
+		if refused := <-closed; err == nil && refused != nil {
+			err = refused
+		}
+		told = append(told, step.name+": "+reasonOf(err))
+	}
+	return strings.Join(told, "\n")
+}
+
+func reasonOf(err error) string {
+	if refused, ok := errors.AsType[*amqp.Error](err); ok {
+		return refused.Reason
+	}
+	if err == nil {
+		return "yes"
+	}
+	return err.Error()
+}
+
+// withoutOperation words refusals as RabbitMQ 3 does: from 4 on they say what was not permitted (AUTH-01).
+var withoutOperation = strings.NewReplacer("configure access", "access", "write access", "access", "read access", "access")
+
+// tokensPermitTheSame compares with RabbitMQ, if r is not nil.
+func tokensPermitTheSame(t *testing.T, i *issuer, b, r *brokertest.Broker) {
+	for _, broker := range []*brokertest.Broker{b, r} { // so that there is something to read, whatever comes first
+		if broker != nil {
+			permitted(t, broker.URL, "guest", "guest")
+		}
+	}
+	for scopes, want := range map[string]int{ // how much of it is permitted
+		"mq.configure:*/* mq.read:*/* mq.write:*/*":               3,
+		"mq.configure:*/* mq.read:*/* mq.write:*/*/*":             4,
+		"mq.configure:*/* mq.read:*/*/* mq.write:*/*/*":           5,
+		"mq.read:%2F/ord*s mq.write:%2f/amq.*/eu.*":               3,
+		"mq.configure:%2F/orders-*":                               0,
+		"mq.read:*/*/us.* mq.write:*/orders":                      2,
+		"mq.read:other/* mq.write:other/*":                        0,
+		"other.read:*/* mq.tag:administrator":                     0,
+		"mq.write:*/amq.topic/us.* mq.read:*/amq.topic/eu.*":      0,
+		"mq.read:*/orders/none mq.write:*/amq.default/none":       2,
+		"mq.read:* mq.write:*/*/*/* mq.configure mq.everything:*": 0,
+	} {
+		token := i.token(t, scopes)
+		ours := permitted(t, b.URL, "ann", token)
+		if got := strings.Count(ours, ": yes"); got != want {
+			t.Errorf("%s permits %d, want %d:\n%s", scopes, got, want, ours)
+		}
+		if r == nil {
+			continue
+		}
+		if their := permitted(t, r.URL, "ann", token); withoutOperation.Replace(ours) != withoutOperation.Replace(their) {
+			t.Errorf("%s\nMillrace:\n%s\nRabbitMQ:\n%s", scopes, ours, their)
+		}
+	}
+	if r == nil {
+		t.Skip("not compared: rabbitmq-server is not installed")
+	}
+}

@@ -1,0 +1,327 @@
+package e2e_test
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// listenTo returns what a queue gets that is bound to an exchange of the broker's own.
+func listenTo(t testing.TB, b *brokertest.Broker, exchange, keys string) <-chan amqp.Delivery {
+	t.Helper()
+	c := b.Connect(t)
+	q, err := c.QueueDeclare("", false, false, true, false, nil)
+	c.Must(err)
+	c.Must(c.QueueBind(q.Name, keys, exchange, false, nil))
+	deliveries, err := c.Consume(q.Name, "", true, false, false, false, nil)
+	c.Must(err)
+	return deliveries
+}
+
+// until collects what comes, up to a message that last recognises.
+func until(t testing.TB, deliveries <-chan amqp.Delivery, last func(amqp.Delivery) bool) (all []amqp.Delivery) {
+	t.Helper()
+	for {
+		select {
+		case d, open := <-deliveries:
+			if !open {
+				t.Fatalf("the channel was closed after %d messages", len(all))
+			}
+			all = append(all, d)
+			if last(d) {
+				return all
+			}
+		case <-time.After(brokertest.Timeout):
+			t.Fatalf("the last message did not come after %d others", len(all))
+		}
+	}
+}
+
+var scripted = amqp.Config{Properties: amqp.Table{"connection_name": "scripted"}}
+
+// eventSession does one thing of each kind that brokers tell of. url is a broker's, api its management.
+func eventSession(t *testing.T, url, api string) {
+	t.Helper()
+	b := &brokertest.Broker{URL: url}
+	c := b.ConnectWith(t, scripted)
+	c.Must(c.ExchangeDeclare("orders", "topic", true, false, false, false, amqp.Table{"alternate-exchange": "other"}))
+	c.Must(c.ExchangeDeclare("passing", "fanout", false, true, false, false, nil))
+	for _, q := range []struct {
+		name                           string
+		durable, autoDelete, exclusive bool
+		arguments                      amqp.Table
+	}{{"jobs", true, false, false, amqp.Table{"x-max-length": 5}}, {"passing", false, true, false, nil}, {"mine", false, false, true, nil}} {
+		_, err := c.QueueDeclare(q.name, q.durable, q.autoDelete, q.exclusive, false, q.arguments)
+		c.Must(err)
+	}
+	c.Must(c.QueueBind("jobs", "order.#", "orders", false, amqp.Table{"a": "b"}))
+	c.Must(c.QueueBind("mine", "order.#", "orders", false, nil))
+	c.Must(c.QueueBind("passing", "", "passing", false, nil))
+	c.Must(c.ExchangeBind("amq.fanout", "x", "orders", false, nil))
+	c.Must(c.ExchangeUnbind("amq.fanout", "x", "orders", false, nil))
+	c.Must(c.Qos(7, 0, false))
+	_, err := c.Consume("passing", "short", false, false, false, false, amqp.Table{"x-priority": 3})
+	c.Must(err)
+	_, err = c.Consume("mine", "long", true, true, false, false, nil)
+	c.Must(err)
+	c.Must(c.Cancel("short", false)) // and so the queue goes, and with it the exchange
+	_, err = c.QueueDelete("jobs", false, false, false)
+	c.Must(err)
+	c.Must(c.ExchangeDelete("orders", false, false))
+	c.Must(c.Close())
+	c.Disconnect()
+	if conn, err := amqp.Dial(strings.Replace(url, "guest:guest", "guest:wrong", 1)); err == nil {
+		_ = conn.Close()
+		t.Fatal("a wrong password was right")
+	}
+	api = strings.Replace(api, "http://", "http://guest:guest@", 1) + "/api/"
+	for _, call := range []struct{ method, path, body string }{
+		{http.MethodPut, "users/ann", `{"password":"one","tags":"monitoring,policymaker"}`},
+		{http.MethodPut, "users/ann", `{"password":"two","tags":"monitoring,policymaker"}`},
+		{http.MethodPut, "vhosts/shop", `{"description":"sells","tags":"a,b"}`},
+		{http.MethodPut, "permissions/shop/ann", `{"configure":"a","write":"b","read":"c"}`},
+		{http.MethodPut, "topic-permissions/shop/ann", `{"exchange":"amq.topic","write":"x","read":"y"}`},
+		{http.MethodDelete, "topic-permissions/shop/ann", ""},
+		{http.MethodDelete, "permissions/shop/ann", ""},
+		{http.MethodPut, "policies/%2F/p", `{"pattern":"^none$","definition":{"max-length":5},"priority":1,"apply-to":"queues"}`},
+		{http.MethodDelete, "policies/%2F/p", ""},
+		{http.MethodPut, "operator-policies/%2F/o", `{"pattern":"^none$","definition":{"max-length":5},"priority":1,"apply-to":"queues"}`},
+		{http.MethodDelete, "operator-policies/%2F/o", ""},
+		{http.MethodPut, "vhost-limits/shop/max-queues", `{"value":5}`},
+		{http.MethodDelete, "vhost-limits/shop/max-queues", ""},
+		{http.MethodPut, "user-limits/ann/max-channels", `{"value":5}`},
+		{http.MethodDelete, "user-limits/ann/max-channels", ""},
+		{http.MethodDelete, "users/ann", ""},
+		{http.MethodDelete, "vhosts/shop", ""},
+	} {
+		ask(t, call.method, api+call.path, call.body)
+	}
+}
+
+// shown is a message's key and headers, a line: names and types, and the values that are the same in each run.
+func shown(d amqp.Delivery) string {
+	line := d.RoutingKey
+	for _, name := range slices.Sorted(maps.Keys(d.Headers)) {
+		line += " " + name + ":" + typed(name, d.Headers[name])
+	}
+	return line
+}
+
+func typed(name string, v any) string {
+	volatile := strings.Contains(" error pid channel connection connection_name host peer_host node protocol owner_pid consumer_tag ", " "+name+" ")
+	switch v := v.(type) {
+	case amqp.Table:
+		return "table"
+	case []any:
+		return "array"
+	case string:
+		if volatile || strings.Contains(v, " -> ") {
+			return "string"
+		}
+		return fmt.Sprintf("%q", v)
+	case bool:
+		return fmt.Sprint(v)
+	}
+	return fmt.Sprintf("%T", v)
+}
+
+// eventDifferences are what RabbitMQ's events have otherwise than Millrace's, and why. What Millrace tells in addition is none.
+var eventDifferences = []struct {
+	theirs *regexp.Regexp
+	ours   string // in its place; nothing: Millrace does not tell of it
+	reason string
+}{
+	{regexp.MustCompile(`(arguments|client_properties):array`), "$1:table", "they are tables, not arrays of Erlang terms written as text"},
+	{regexp.MustCompile(`error:array`), "error:string", "it is text, not an array of characters"},
+	{regexp.MustCompile(` metadata:"[^ ]*( [^ ]*)*?}"`), "", "it repeats description and tags as an Erlang term"},
+	{regexp.MustCompile(`^exchange\.(created|deleted) .* vhost:"shop".*`), "", "of a virtual host that comes or goes, what it has inside is not told of"},
+	{regexp.MustCompile(`^permission\.deleted .* user:"guest" .*`), "", "of a virtual host that comes or goes, what it has inside is not told of"},
+	{regexp.MustCompile(`^vhost\.down .*`), "", "a virtual host is up as long as it exists"},
+	{regexp.MustCompile(`^parameter\..*`), "", "policies and limits have events of their own, and a deletion none before it is done"},
+	{regexp.MustCompile(`^(vhost\.limits\.)set( name:"limits")`), "${1}cleared$2", "limits that are set to none are cleared"},
+}
+
+// recordedEvents has those of eventSession in RabbitMQ 3.10; -update writes it anew where RabbitMQ is installed.
+const recordedEvents = "testdata/events.txt"
+
+// sessionEvents plays eventSession and returns the events, each once and sorted.
+func sessionEvents(t *testing.T, url, api string) []string {
+	t.Helper()
+	b := &brokertest.Broker{URL: url}
+	heard := listenTo(t, b, "amq.rabbitmq.event", "#")
+	eventSession(t, url, api)
+	c := b.ConnectWith(t, scripted)
+	c.Must(c.ExchangeDeclare("end", "direct", false, false, false, false, nil))
+	var lines []string
+	for _, d := range until(t, heard, func(d amqp.Delivery) bool { return d.Headers["name"] == "end" }) {
+		if at, _ := d.Headers["timestamp_in_ms"].(int64); d.DeliveryMode != amqp.Persistent || len(d.Body) > 0 || d.Timestamp.Unix() != at/1000 {
+			t.Errorf("%s: delivery mode %d, body %q, timestamp %s, header %d", d.RoutingKey, d.DeliveryMode, d.Body, d.Timestamp, at)
+		}
+		if !strings.Contains(shown(d), `"amq.gen-`) { // the listener's own
+			lines = append(lines, shown(d))
+		}
+	}
+	slices.Sort(lines)
+	return slices.Compact(lines)
+}
+
+// Keys, headers, their types, and values as far as they are the same in each run.
+func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
+	b, api := startManaged(t)
+	ours := sessionEvents(t, b.URL, api)
+	data, err := os.ReadFile(recordedEvents)
+	if err != nil {
+		t.Fatal(err)
+	}
+	recorded := strings.Split(strings.TrimSpace(string(data)), "\n")
+	explained := make([]int, len(eventDifferences))
+	known := make(map[string]bool) // of ours, that RabbitMQ has too
+	for _, theirs := range recorded {
+		want := theirs
+		for i, d := range eventDifferences {
+			if changed := d.theirs.ReplaceAllString(want, d.ours); changed != want {
+				explained[i]++
+				want = changed
+			}
+		}
+		if want == "" {
+			continue
+		}
+		if i := slices.IndexFunc(ours, func(line string) bool { return says(line, want) }); i >= 0 {
+			known[ours[i]] = true
+		} else {
+			t.Errorf("RabbitMQ tells\n\t%s\nand Millrace does not", theirs)
+		}
+	}
+	for _, line := range ours {
+		if !known[line] {
+			t.Errorf("Millrace tells\n\t%s\nand RabbitMQ does not", line)
+		}
+	}
+	for i, d := range eventDifferences {
+		if explained[i] == 0 {
+			t.Errorf("%q is listed as a difference, and is none", d.theirs)
+		}
+	}
+	home := brokertest.RabbitMQHome()
+	if home == "" || testing.Short() {
+		t.Skip("the record is not compared: rabbitmq-server is not installed")
+	}
+	r := brokertest.StartRabbitMQ(t, home)
+	if *update {
+		if err := os.WriteFile(recordedEvents, []byte(strings.Join(sessionEvents(t, r.URL, r.API), "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	for _, line := range sessionEvents(t, r.URL, r.API) { // it may leave some out: it promises no more than we do
+		if !slices.Contains(recorded, line) {
+			t.Errorf("RabbitMQ tells\n\t%s\nwhich %s does not have", line, recordedEvents)
+		}
+	}
+}
+
+// says reports whether a line tells all that another one does. Who did it may be told more exactly.
+func says(line, all string) bool {
+	fields := strings.Fields(line)
+	for _, field := range strings.Fields(all) {
+		if !slices.Contains(fields, field) && field != `user_who_performed_action:"rmq-internal"` {
+			return false
+		}
+	}
+	return true
+}
+
+// startTrace switches the tracing of the default virtual host on until the test ends.
+func startTrace(t testing.TB, b *brokertest.Broker) {
+	t.Helper()
+	command := []string{brokertest.Binary(t), "rabbitmqctl", "-q", "--data", b.Dir}
+	if b.External() {
+		if command = strings.Fields(os.Getenv(rabbitmqctl)); len(command) == 0 {
+			t.Skipf("needs %s, the command that administers the broker under test", rabbitmqctl)
+		}
+	}
+	turn := func(word, want string) {
+		out, err := exec.Command(command[0], append(command[1:], word)...).CombinedOutput()
+		if err != nil || strings.TrimSpace(string(out)) != want {
+			t.Errorf("%s: %v, printed\n%s", word, err, out)
+		}
+	}
+	turn("trace_on", "Trace enabled for vhost /")
+	t.Cleanup(func() { turn("trace_off", "Trace disabled for vhost /") })
+}
+
+func TestTraceHasWhatClientsPublishAndGet(t *testing.T) {
+	b := brokertest.New(t)
+	startTrace(t, b)
+	c := b.Connect(t)
+	x, q := c.Exchange("x", "direct", brokertest.ExchangeSpec{}), c.Queue("q", brokertest.QueueSpec{})
+	c.Bind(q, "k", x, nil)
+	heard := listenTo(t, b, "amq.rabbitmq.trace", "publish."+x)
+	c.Must(c.QueueBind(c.Queue("more", brokertest.QueueSpec{}), "more", x, false, nil))
+
+	properties := amqp.Table{
+		"headers": amqp.Table{"h": int32(1), "CC": []any{"copy"}}, "content_type": "text/plain", "content_encoding": "utf-8", "delivery_mode": int32(2),
+		"priority": int32(3), "correlation_id": "c", "reply_to": "r", "expiration": "60000", "message_id": "m", "timestamp": int32(1_700_000_000),
+		"type": "t", "user_id": "guest", "app_id": "a",
+	}
+	c.SendMessage(x, "k", amqp.Publishing{
+		Headers: amqp.Table{"h": int32(1), "CC": []any{"copy"}, "BCC": []any{"more"}}, ContentType: "text/plain", ContentEncoding: "utf-8", DeliveryMode: 2,
+		Priority: 3, CorrelationId: "c", ReplyTo: "r", Expiration: "60000", MessageId: "m", Timestamp: time.Unix(1_700_000_000, 0), Type: "t",
+		UserId: "guest", AppId: "a", Body: []byte("all of it"),
+	})
+	c.Send(x, "nowhere", "lost")
+	published := until(t, heard, func(d amqp.Delivery) bool { return string(d.Body) == "lost" })
+	wantTrace(t, published[0], "publish."+x, "all of it", amqp.Table{
+		"exchange_name": x, "routing_keys": []any{"k", "copy", "more"}, "properties": properties, "vhost": "/", "channel": int32(1), "user": "guest",
+		"routed_queues": []any{c.Name("more"), q},
+	})
+	wantTrace(t, published[1], "publish."+x, "lost", amqp.Table{
+		"exchange_name": x, "routing_keys": []any{"nowhere"}, "properties": amqp.Table{}, "vhost": "/", "channel": int32(1), "user": "guest", "routed_queues": []any{},
+	})
+
+	heard = listenTo(t, b, "amq.rabbitmq.trace", "deliver."+q)
+	if _, ok, err := c.Get(q, false); err != nil || !ok {
+		t.Fatalf("basic.get: %t, %v", ok, err)
+	}
+	c.Must(c.Close()) // gives it back
+	d := c.NewChannel()
+	deliveries, err := d.Consume(q, "", true, false, false, false, nil)
+	d.Must(err)
+	<-deliveries
+	for i, delivered := range until(t, heard, func(d amqp.Delivery) bool { return d.Headers["redelivered"] == int32(1) }) {
+		wantTrace(t, delivered, "deliver."+q, "all of it", amqp.Table{
+			"exchange_name": x, "routing_keys": []any{"k", "copy", "more"}, "properties": properties, "vhost": "/", "channel": int32(i + 1), "user": "guest",
+			"redelivered": int32(i),
+		})
+	}
+}
+
+func wantTrace(t *testing.T, d amqp.Delivery, key, body string, headers amqp.Table) {
+	t.Helper()
+	for _, name := range []string{"connection", "node"} { // which are others each time
+		if text, ok := d.Headers[name].(string); !ok || text == "" {
+			t.Errorf("header %s is %v", name, d.Headers[name])
+		}
+		delete(d.Headers, name)
+	}
+	if queues, ok := d.Headers["routed_queues"].([]any); ok { // in no order
+		slices.SortFunc(queues, func(a, b any) int { return strings.Compare(a.(string), b.(string)) })
+		d.Headers["routed_queues"] = append([]any{}, queues...) // which is not nil
+	}
+	if d.RoutingKey != key || string(d.Body) != body || !reflect.DeepEqual(d.Headers, headers) {
+		t.Errorf("trace %s has the body %q and\n%v\nnot %s, %q and\n%v", d.RoutingKey, d.Body, d.Headers, key, body, headers)
+	}
+}

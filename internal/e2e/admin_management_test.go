@@ -1,0 +1,444 @@
+package e2e_test
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	rabbithole "github.com/michaelklishin/rabbit-hole/v2"
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// managementStep is something that operators' programs do, and what they see of it.
+type managementStep struct {
+	name string
+	do   func(c *rabbithole.Client) (any, error)
+}
+
+// status is the answer to a change: only the number counts.
+func status(r *http.Response, err error) (any, error) {
+	if r == nil {
+		return nil, err
+	}
+	return r.StatusCode, err
+}
+
+var managementSteps = []managementStep{
+	{"overview", func(c *rabbithole.Client) (any, error) {
+		o, err := c.Overview()
+		if err != nil {
+			return nil, err
+		}
+		return []any{o.ObjectTotals.Queues, o.ObjectTotals.Exchanges, o.ManagementVersion != "", o.Node != "", len(o.ExchangeTypes) > 3}, nil
+	}},
+	{"whoami", func(c *rabbithole.Client) (any, error) { return c.Whoami() }},
+	{"new virtual host", func(c *rabbithole.Client) (any, error) {
+		return status(c.PutVhost("a/b", rabbithole.VhostSettings{Description: "d", Tracing: false}))
+	}},
+	{"the same virtual host", func(c *rabbithole.Client) (any, error) {
+		return status(c.PutVhost("a/b", rabbithole.VhostSettings{Description: "e"}))
+	}},
+	{"a virtual host", func(c *rabbithole.Client) (any, error) {
+		v, err := c.GetVhost("a/b")
+		if err != nil {
+			return nil, err
+		}
+		return []any{v.Name, v.Description, v.Tracing}, nil
+	}},
+	{"no such virtual host", func(c *rabbithole.Client) (any, error) { return c.GetVhost("nothing") }},
+	{"new user", func(c *rabbithole.Client) (any, error) {
+		return status(c.PutUser("ann", rabbithole.UserSettings{Password: "x", Tags: rabbithole.UserTags{"policymaker", "monitoring"}}))
+	}},
+	{"user without a password", func(c *rabbithole.Client) (any, error) {
+		return status(c.PutUserWithoutPassword("bob", rabbithole.UserSettings{Tags: rabbithole.UserTags{}}))
+	}},
+	{"a user", func(c *rabbithole.Client) (any, error) {
+		u, err := c.GetUser("ann")
+		if err != nil {
+			return nil, err
+		}
+		return []any{u.Name, u.Tags, u.HashingAlgorithm, len(u.PasswordHash)}, nil
+	}},
+	{"permissions", func(c *rabbithole.Client) (any, error) {
+		return status(c.UpdatePermissionsIn("a/b", "ann", rabbithole.Permissions{Configure: "c", Write: "w", Read: "r"}))
+	}},
+	{"a permission", func(c *rabbithole.Client) (any, error) { return c.GetPermissionsIn("a/b", "ann") }},
+	{"topic permissions", func(c *rabbithole.Client) (any, error) {
+		return status(c.UpdateTopicPermissionsIn("a/b", "ann", rabbithole.TopicPermissions{Exchange: "amq.topic", Write: "w", Read: "r"}))
+	}},
+	{"a topic permission", func(c *rabbithole.Client) (any, error) { return c.GetTopicPermissionsIn("a/b", "ann") }},
+	{"limits of a virtual host", func(c *rabbithole.Client) (any, error) {
+		return status(c.PutVhostLimits("a/b", rabbithole.VhostLimitsValues{"max-queues": 9}))
+	}},
+	{"its limits", func(c *rabbithole.Client) (any, error) { return c.GetVhostLimits("a/b") }},
+	{"new exchange", func(c *rabbithole.Client) (any, error) {
+		return status(c.DeclareExchange("a/b", "x", rabbithole.ExchangeSettings{Type: "topic", Durable: true, Arguments: map[string]any{"alternate-exchange": "amq.fanout"}}))
+	}},
+	{"the same exchange, otherwise", func(c *rabbithole.Client) (any, error) {
+		return status(c.DeclareExchange("a/b", "x", rabbithole.ExchangeSettings{Type: "fanout", Durable: true}))
+	}},
+	{"an exchange", func(c *rabbithole.Client) (any, error) {
+		x, err := c.GetExchange("a/b", "x")
+		if err != nil {
+			return nil, err
+		}
+		return []any{x.Name, x.Vhost, x.Type, x.Durable, x.AutoDelete, x.Internal, x.Arguments}, nil
+	}},
+	{"new queue", func(c *rabbithole.Client) (any, error) {
+		return status(c.DeclareQueue("a/b", "q 1", rabbithole.QueueSettings{Durable: true, Arguments: map[string]any{"x-max-length": 10, "x-message-ttl": 3600000}}))
+	}},
+	{"the same queue", func(c *rabbithole.Client) (any, error) {
+		return status(c.DeclareQueue("a/b", "q 1", rabbithole.QueueSettings{Durable: true, Arguments: map[string]any{"x-max-length": 10, "x-message-ttl": 3600000}}))
+	}},
+	{"the same queue, otherwise", func(c *rabbithole.Client) (any, error) {
+		return status(c.DeclareQueue("a/b", "q 1", rabbithole.QueueSettings{Durable: false}))
+	}},
+	{"a reserved name", func(c *rabbithole.Client) (any, error) {
+		return status(c.DeclareQueue("a/b", "amq.mine", rabbithole.QueueSettings{Durable: true}))
+	}},
+	{"a queue", func(c *rabbithole.Client) (any, error) {
+		q, err := c.GetQueue("a/b", "q 1")
+		if err != nil {
+			return nil, err
+		}
+		return []any{q.Name, q.Vhost, q.Durable, q.AutoDelete, q.Arguments, q.Messages, q.Consumers}, nil
+	}},
+	{"a policy", func(c *rabbithole.Client) (any, error) {
+		return status(c.PutPolicy("a/b", "p", rabbithole.Policy{Pattern: "^q", ApplyTo: "queues", Priority: 2, Definition: rabbithole.PolicyDefinition{"max-length": 5}}))
+	}},
+	{"a policy that is none", func(c *rabbithole.Client) (any, error) {
+		return status(c.PutPolicy("a/b", "p2", rabbithole.Policy{Pattern: "^q", Definition: rabbithole.PolicyDefinition{"colour": 5}}))
+	}},
+	{"the policy", func(c *rabbithole.Client) (any, error) { return c.GetPolicy("a/b", "p") }},
+	{"an operator policy", func(c *rabbithole.Client) (any, error) {
+		return status(c.PutOperatorPolicy("a/b", "o", rabbithole.OperatorPolicy{Pattern: "^z", ApplyTo: "queues", Definition: rabbithole.PolicyDefinition{"max-length": 5}}))
+	}},
+	{"new bindings", func(c *rabbithole.Client) (any, error) {
+		var codes []any
+		for _, b := range []rabbithole.BindingInfo{{RoutingKey: "a/b"}, {RoutingKey: ""}, {RoutingKey: "k", Arguments: map[string]any{"n": 1}}} {
+			b.Source, b.Destination, b.DestinationType, b.Vhost = "x", "q 1", "queue", "a/b"
+			code, err := status(c.DeclareBinding("a/b", b))
+			if err != nil {
+				return nil, err
+			}
+			codes = append(codes, code)
+		}
+		return codes, nil
+	}},
+	{"bindings", func(c *rabbithole.Client) (any, error) {
+		all, err := c.ListQueueBindingsBetween("a/b", "x", "q 1")
+		var keys []string
+		for _, b := range all {
+			keys = append(keys, fmt.Sprint(b.RoutingKey, " ", b.Arguments))
+		}
+		slices.Sort(keys)
+		return keys, err
+	}},
+	{"bindings deleted", func(c *rabbithole.Client) (any, error) {
+		all, err := c.ListQueueBindingsBetween("a/b", "x", "q 1")
+		for _, b := range all {
+			if _, err := status(c.DeleteBinding("a/b", b)); err != nil {
+				return nil, err
+			}
+		}
+		left, _ := c.ListQueueBindingsBetween("a/b", "x", "q 1")
+		return len(left), err
+	}},
+	{"name of the cluster", func(c *rabbithole.Client) (any, error) {
+		if code, err := status(c.SetClusterName(rabbithole.ClusterName{Name: "shop"})); err != nil {
+			return code, err
+		}
+		return c.GetClusterName()
+	}},
+	{"a global parameter", func(c *rabbithole.Client) (any, error) {
+		return status(c.PutGlobalParameter("mine", map[string]any{"list": []any{1, "two", nil}}))
+	}},
+	{"the global parameter", func(c *rabbithole.Client) (any, error) { return c.GetGlobalParameter("mine") }},
+	{"global parameters", func(c *rabbithole.Client) (any, error) {
+		all, err := c.ListGlobalParameters()
+		return slices.DeleteFunc(all, func(p rabbithole.GlobalRuntimeParameter) bool { return p.Name == "internal_cluster_id" }), err
+	}},
+	{"no global parameter", func(c *rabbithole.Client) (any, error) { return c.GetGlobalParameter("nothing") }},
+	{"parameters", func(c *rabbithole.Client) (any, error) { return c.ListRuntimeParametersIn("operator_policy", "a/b") }},
+	{"limits as parameters", func(c *rabbithole.Client) (any, error) {
+		if code, err := status(c.PutRuntimeParameter("vhost-limits", "a/b", "limits", map[string]any{"max-queues": 8})); err != nil {
+			return code, err
+		}
+		return c.GetRuntimeParameter("vhost-limits", "a/b", "limits")
+	}},
+	{"a parameter of no component", func(c *rabbithole.Client) (any, error) {
+		return status(c.PutRuntimeParameter("nothing", "a/b", "x", map[string]any{"a": 1}))
+	}},
+	{"parameters deleted", func(c *rabbithole.Client) (any, error) {
+		code, err := status(c.DeleteRuntimeParameter("vhost-limits", "a/b", "limits"))
+		if err != nil {
+			return nil, err
+		}
+		global, err := status(c.DeleteGlobalParameter("mine"))
+		return []any{code, global}, err
+	}},
+	{"alarms", func(c *rabbithole.Client) (any, error) {
+		check, err := c.HealthCheckAlarms()
+		return check.Status, err
+	}},
+	{"a port that is closed", func(c *rabbithole.Client) (any, error) {
+		check, err := c.HealthCheckPortListener(1)
+		return []any{check.Status, check.Reason}, err
+	}},
+	{"purge", func(c *rabbithole.Client) (any, error) { return status(c.PurgeQueue("a/b", "q 1")) }},
+	{"delete what is there", func(c *rabbithole.Client) (any, error) {
+		var codes []any
+		for _, remove := range []func() (*http.Response, error){
+			func() (*http.Response, error) { return c.DeleteQueue("a/b", "q 1") },
+			func() (*http.Response, error) { return c.DeleteExchange("a/b", "x") },
+			func() (*http.Response, error) { return c.DeletePolicy("a/b", "p") },
+			func() (*http.Response, error) { return c.DeleteUser("ann") },
+			func() (*http.Response, error) { return c.DeleteVhost("a/b") },
+		} {
+			code, err := status(remove())
+			if err != nil {
+				return nil, err
+			}
+			codes = append(codes, code)
+		}
+		return codes, nil
+	}},
+	{"delete what is not there", func(c *rabbithole.Client) (any, error) { return status(c.DeleteQueue("/", "nothing")) }},
+}
+
+// see does a step and words its outcome.
+func (s *managementStep) see(c *rabbithole.Client) string {
+	v, err := s.do(c)
+	if failed, ok := errors.AsType[rabbithole.ErrorResponse](err); ok {
+		return fmt.Sprintf("%d %s: %s", failed.StatusCode, failed.Message, failed.Reason)
+	}
+	if err != nil {
+		return "error: " + err.Error()
+	}
+	text, err := json.Marshal(v)
+	if err != nil {
+		return err.Error()
+	}
+	return string(text)
+}
+
+// managementDifferences are where Millrace answers otherwise than RabbitMQ 3.10, and why.
+var managementDifferences = map[string]string{
+	"a policy that is none": "RabbitMQ escapes its words for a web page, and wants to be told what a policy applies to",
+}
+
+// startManaged starts a broker with the management API, and returns its address.
+func startManaged(t *testing.T) (b *brokertest.Broker, api string) {
+	t.Helper()
+	brokertest.NeedsProcess(t)
+	port := brokertest.FreePort(t)
+	b = brokertest.Start(t, t.TempDir(), "--http", fmt.Sprint("127.0.0.1:", port))
+	return b, fmt.Sprint("http://127.0.0.1:", port)
+}
+
+func newHole(t *testing.T, api string) *rabbithole.Client {
+	t.Helper()
+	c, err := rabbithole.NewClient(api, "guest", "guest")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// What rabbit-hole does, which the Terraform provider and others use, has the same outcome as against RabbitMQ.
+func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
+	b, api := startManaged(t)
+	ours := newHole(t, api)
+	seen := make(map[string]string)
+	for i := range managementSteps {
+		s := &managementSteps[i]
+		if seen[s.name] = s.see(ours); strings.HasPrefix(seen[s.name], "error") && !strings.Contains(seen[s.name], "401") || strings.HasPrefix(seen[s.name], "5") {
+			t.Errorf("%s: %s", s.name, seen[s.name])
+		}
+	}
+	home := brokertest.RabbitMQHome()
+	if home == "" {
+		t.Skip("not compared: rabbitmq-server is not installed")
+	}
+	r := brokertest.StartRabbitMQ(t, home)
+	theirs := newHole(t, r.API)
+	brokertest.Eventually(t, "RabbitMQ's management API", func() bool { _, err := theirs.Whoami(); return err == nil })
+	for i := range managementSteps {
+		s := &managementSteps[i]
+		got, want := seen[s.name], s.see(theirs)
+		if _, known := managementDifferences[s.name]; (got != want) != known {
+			t.Errorf("%s:\nMillrace: %s\nRabbitMQ: %s\nknown as a difference: %t", s.name, got, want, known)
+		}
+	}
+	exchangeDefinitions(t, api, r.API)
+	useForSamples(t, b.URL)
+	useForSamples(t, r.URL)
+	compareSamples(t, api, r.API)
+}
+
+// exchangeDefinitions has each of two brokers declare something, and load what the other exports.
+func exchangeDefinitions(t *testing.T, apis ...string) {
+	for i, api := range apis {
+		for path, body := range map[string]string{
+			"queues/%2F/": `{"durable":true,"arguments":{"x-max-length":5}}`, "exchanges/%2F/": `{"type":"topic"}`,
+			"policies/%2F/": `{"pattern":"^q","definition":{"max-length":5},"apply-to":"queues"}`, "users/": `{"password":"x","tags":"monitoring"}`,
+		} {
+			ask(t, http.MethodPut, api+"/api/"+path+fmt.Sprint("of", i), body)
+		}
+	}
+	exported := []string{ask(t, http.MethodGet, apis[0]+"/api/definitions", ""), ask(t, http.MethodGet, apis[1]+"/api/definitions", "")}
+	for i, api := range apis {
+		ask(t, http.MethodPost, api+"/api/definitions", exported[1-i])
+		for _, path := range []string{"queues/%2F/", "exchanges/%2F/", "policies/%2F/", "users/"} {
+			ask(t, http.MethodGet, api+"/api/"+path+fmt.Sprint("of", 1-i), "")
+		}
+	}
+}
+
+// ask sends a request as guest, which must succeed.
+func ask(t *testing.T, method, at, body string) string {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, at, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.SetBasicAuth("guest", "guest")
+	r.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	answer, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode >= 300 {
+		t.Errorf("%s %s: %s %s, %v", method, at, response.Status, answer, err)
+	}
+	return string(answer)
+}
+
+// Who closes a connection can say why (API-01, API-11).
+func TestClosedConnectionIsToldWhy(t *testing.T) {
+	b, api := startManaged(t)
+	client := b.Connect(t)
+	all, err := newHole(t, api).ListConnections()
+	if err != nil || len(all) != 1 || all[0].User != "guest" || all[0].Protocol != "AMQP 0-9-1" || all[0].Port == 0 {
+		t.Fatalf("%+v, %v", all, err)
+	}
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, api+"/api/connections/"+url.PathEscape(all[0].Name), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.SetBasicAuth("guest", "guest")
+	r.Header.Set("X-Reason", "maintenance at noon")
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response.Body.Close()
+	if told := <-client.Closed; told == nil || told.Code != 320 || !strings.Contains(told.Reason, "maintenance at noon") {
+		t.Errorf("told %v, after %s", told, response.Status)
+	}
+}
+
+func TestConsumersAreShownWithTheirStatus(t *testing.T) { // SAC-06
+	b, api := startManaged(t)
+	ch := b.Connect(t)
+	ch.Declare("q", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-single-active-consumer": true}})
+	for _, tag := range []string{"first", "second"} {
+		_, err := ch.Consume("q", tag, false, false, false, false, nil)
+		ch.Must(err)
+	}
+	var seen []map[string]any
+	if err := json.Unmarshal([]byte(ask(t, http.MethodGet, api+"/api/consumers?columns=consumer_tag,activity_status,active", "")), &seen); err != nil {
+		t.Fatal(err)
+	}
+	want := "[map[active:true activity_status:single_active consumer_tag:first] map[active:false activity_status:waiting consumer_tag:second]]"
+	if fmt.Sprint(seen) != want {
+		t.Errorf("%v", seen)
+	}
+}
+
+// rabbitmqadmin is Debian's.
+func TestRabbitMQAdminWorksUnchanged(t *testing.T) {
+	program, err := exec.LookPath("rabbitmqadmin")
+	if err != nil {
+		t.Skip("rabbitmqadmin is not installed")
+	}
+	b, api := startManaged(t)
+	u, err := url.Parse(api)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(t.TempDir(), "definitions.json")
+	b.Connect(t)
+	for _, row := range []struct{ args, want string }{
+		{"declare queue name=q durable=true", "queue declared"},
+		{"declare exchange name=x type=topic", "exchange declared"},
+		{"declare binding source=x destination=q routing_key=a.#", "binding declared"},
+		{"publish exchange=x routing_key=a.b payload=hello", "Message published"},
+		{"publish exchange=x routing_key=b payload=hello", "Message published but NOT routed"},
+		{"-f tsv list queues name messages", "q\t1"},
+		{"-f tsv get queue=q ackmode=ack_requeue_false", "hello"},
+		{"-f tsv list bindings source destination routing_key", "x\tq\ta.#"},
+		{"-f tsv list connections user state", "guest\trunning"},
+		{"-f tsv list channels", ""},
+		{"-f tsv list consumers", ""},
+		{"-f tsv list nodes name", "millrace@localhost"},
+		{"-f tsv list exchanges name type", "amq.topic\ttopic"},
+		{"-f tsv list users name tags", "guest\tadministrator"},
+		{"declare user name=ann password=x tags=monitoring", "user declared"},
+		{"declare permission vhost=/ user=ann configure=.* write=.* read=.*", "permission declared"},
+		{"declare policy name=p pattern=^q definition={\"max-length\":5}", "policy declared"},
+		{"declare vhost name=v", "vhost declared"},
+		{"-f tsv show overview", "millrace"},
+		{"purge queue name=q", "queue purged"},
+		{"export " + file, "Exported definitions"},
+		{"import " + file, "Uploaded definitions"},
+		{"close connection name=nothing", "Not found"},
+		{"delete queue name=q", "queue deleted"},
+		{"delete vhost name=v", "vhost deleted"},
+		{"delete user name=ann", "user deleted"},
+	} {
+		cmd := exec.Command(program, append([]string{"-P", u.Port()}, strings.Fields(row.args)...)...)
+		cmd.Env = append(os.Environ(), "HOME="+t.TempDir())
+		out, _ := cmd.CombinedOutput()
+		if !strings.Contains(string(out), row.want) {
+			t.Errorf("rabbitmqadmin %s: %s", row.args, out)
+		}
+	}
+}
+
+// The management API shows the certificate of the AMQP port, and tells when that ends; its users log in with passwords.
+func TestManagementOverTLS(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	a, address := brokertest.NewAuthority(t), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
+	brokertest.Start(t, t.TempDir(), a.ServerFlags(t, "--tls-verify", "require", "--https", address)...)
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.ClientConfig(t, nil).RootCAs}}}
+	defer client.CloseIdleConnections()
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+address+"/api/attention", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.SetBasicAuth("guest", "guest")
+	response, err := client.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	var findings []struct{ Kind string }
+	if err := json.NewDecoder(response.Body).Decode(&findings); err != nil || len(findings) != 1 || findings[0].Kind != "certificate-expires" {
+		t.Errorf("%s: %+v, %v", response.Status, findings, err)
+	}
+}

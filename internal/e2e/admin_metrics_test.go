@@ -1,0 +1,96 @@
+package e2e_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// readPage reads a page as a user; without a name as nobody.
+func readPage(t *testing.T, at, user string) (status int, text string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, at, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if user != "" {
+		r.SetBasicAuth(user, user)
+	}
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return response.StatusCode, string(body)
+}
+
+// The port of the management API asks who wants to read metrics; the one that was opened for them does not.
+func TestMetricsAskForALoginOnOnePortOnly(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	api, open := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t)), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
+	brokertest.Start(t, t.TempDir(), "--http", api, "--metrics", open)
+	for name, tags := range map[string]string{"grafana": "management", "app": ""} {
+		ask(t, http.MethodPut, "http://"+api+"/api/users/"+name, fmt.Sprintf(`{"password":%q,"tags":%q}`, name, tags))
+	}
+	for _, row := range []struct {
+		address, user string
+		want          int
+	}{
+		{api, "", 401}, {api, "app", 401}, {api, "grafana", 200}, {api, "guest", 200}, {open, "", 200},
+	} {
+		for _, path := range []string{"/metrics", "/metrics/per-object", "/metrics/detailed?family=queue_coarse_metrics"} {
+			status, text := readPage(t, "http://"+row.address+path, row.user)
+			if status != row.want || status == 200 && !strings.Contains(text, "rabbitmq_identity_info{") {
+				t.Errorf("%s%s for %q: %d, want %d: %.100s", row.address, path, row.user, status, row.want, text)
+			}
+		}
+	}
+	if status, _ := readPage(t, "http://"+open+"/api/overview", "guest"); status != 404 {
+		t.Errorf("the management API on the port for metrics: %d", status)
+	}
+}
+
+func TestChannelsTellWhatTheyDid(t *testing.T) {
+	b, api := startManaged(t)
+	ch := b.Connect(t)
+	ch.Declare("q", brokertest.QueueSpec{})
+	ch.Must(ch.Confirm(false))
+	for range 3 {
+		confirm, err := ch.PublishWithDeferredConfirmWithContext(t.Context(), "", "q", false, false, amqp.Publishing{Body: []byte("x")})
+		if err != nil || !confirm.Wait() {
+			t.Fatal("not confirmed: ", err)
+		}
+	}
+	deliveries, err := ch.Consume("q", "", false, false, false, false, nil)
+	ch.Must(err)
+	for range 2 {
+		ch.Must((<-deliveries).Ack(false))
+	}
+	<-deliveries
+	var seen string
+	brokertest.Eventually(t, "the second ack", func() bool {
+		var channels []struct {
+			Stats map[string]any `json:"message_stats"`
+		}
+		if err := json.Unmarshal([]byte(ask(t, http.MethodGet, api+"/api/channels", "")), &channels); err != nil || len(channels) != 1 {
+			t.Fatalf("%v: %+v", err, channels)
+		}
+		s := channels[0].Stats
+		seen = fmt.Sprint(s["publish"], s["confirm"], s["deliver"], s["deliver_get"], s["ack"], s["get"])
+		return s["ack"] == 2.0
+	})
+	if want := "3 3 3 3 2 0"; seen != want {
+		t.Errorf("publish, confirm, deliver, deliver_get, ack, get: %s, want %s", seen, want)
+	}
+}

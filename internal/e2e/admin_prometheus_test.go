@@ -1,0 +1,248 @@
+package e2e_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+const monitoringFolder = "../../docs/monitoring"
+
+// prometheus is one of the test's own, which looks at brokers every second.
+type prometheus struct {
+	api    string
+	output brokertest.LockedBuffer
+}
+
+// needsPrometheus skips a test where the program is not installed: it is in Debian's package prometheus.
+func needsPrometheus(t *testing.T, program string) string {
+	t.Helper()
+	brokertest.NeedsProcess(t)
+	path, err := exec.LookPath(program)
+	if err != nil {
+		t.Skip("not checked: " + program + " is not installed")
+	}
+	return path
+}
+
+// startPrometheus starts one with the alert rules of the documentation, which fire without waiting: promtool's tests show their times.
+func startPrometheus(t *testing.T, targets ...string) *prometheus {
+	t.Helper()
+	path, dir := needsPrometheus(t, "prometheus"), t.TempDir()
+	rules, err := os.ReadFile(filepath.Join(monitoringFolder, "alerts.yml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := "global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [alerts.yml]\nscrape_configs:\n" +
+		"  - job_name: millrace\n    static_configs: [{targets: ['" + strings.Join(targets, "', '") + "']}]\n"
+	for name, text := range map[string]string{
+		"prometheus.yml": config, "alerts.yml": regexp.MustCompile(`(?m)^ +for: .*\n`).ReplaceAllString(string(rules), ""),
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p := &prometheus{}
+	address := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
+	p.api = "http://" + address + "/api/v1/"
+	cmd := exec.Command(path, "--config.file", filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path", filepath.Join(dir, "data"),
+		"--web.listen-address", address, "--log.level", "warn")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Stdout, cmd.Stderr = &p.output, &p.output
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+		if t.Failed() {
+			t.Logf("prometheus: %s", p.output.String())
+		}
+	})
+	brokertest.Eventually(t, "Prometheus", func() bool { _, err := p.query("1"); return err == nil })
+	return p
+}
+
+// series is what a query returns: labels of each series.
+func (p *prometheus) query(expression string) (series []map[string]string, err error) {
+	response, err := http.Get(p.api + "query?query=" + url.QueryEscape(expression))
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	var answer struct {
+		Status, Error string
+		Data          struct {
+			ResultType string
+			Result     json.RawMessage
+		}
+	}
+	if err := json.NewDecoder(response.Body).Decode(&answer); err != nil {
+		return nil, err
+	}
+	if answer.Status != "success" {
+		return nil, errors.New(answer.Error)
+	}
+	if answer.Data.ResultType != "vector" {
+		return nil, nil
+	}
+	var result []struct{ Metric map[string]string }
+	err = json.Unmarshal(answer.Data.Result, &result)
+	for _, one := range result {
+		series = append(series, one.Metric)
+	}
+	return series, err
+}
+
+// panelQueries are all queries of a dashboard, by panel, as Grafana would ask them.
+func panelQueries(t *testing.T, name string) map[string]string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(monitoringFolder, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var dashboard struct {
+		Panels []struct {
+			Type, Title string
+			Targets     []struct{ Expr, RefID string }
+		}
+	}
+	if err := json.Unmarshal(text, &dashboard); err != nil {
+		t.Fatalf("%s: %v", name, err)
+	}
+	all := make(map[string]string)
+	for _, panel := range dashboard.Panels {
+		if panel.Type != "row" && len(panel.Targets) == 0 {
+			t.Errorf("%s: panel %q asks for nothing", name, panel.Title)
+		}
+		for _, target := range panel.Targets {
+			all[fmt.Sprintf("%s: %s, %s", name, panel.Title, target.RefID)] = strings.NewReplacer("$__rate_interval", "1m", "$instance", ".*").Replace(target.Expr)
+		}
+	}
+	return all
+}
+
+// Every panel of the dashboards shows something, and alerts fire whose cause can be made here. TestAlertsFireInTime has all of them.
+func TestDashboardsAndAlertsWithPrometheus(t *testing.T) {
+	needsPrometheus(t, "prometheus")
+	busyPort, poorPort := brokertest.FreePort(t), brokertest.FreePort(t)
+	busyAddress, poorAddress := fmt.Sprint("127.0.0.1:", busyPort), fmt.Sprint("127.0.0.1:", poorPort)
+	busy := brokertest.Start(t, t.TempDir(), "--metrics", busyAddress)
+	poorFlags := []string{"--metrics", poorAddress, "--memory-limit", "1MiB", "--disk-free-limit", "1000TiB"}
+	poor := brokertest.Start(t, t.TempDir(), poorFlags...)
+	p := startPrometheus(t, busyAddress, poorAddress)
+
+	ch := busy.Connect(t)
+	ch.Declare("waiting", brokertest.QueueSpec{Durable: true})
+	publish := func(key string, n int) {
+		for range n {
+			ch.Must(ch.PublishWithContext(t.Context(), "", key, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte("x")}))
+		}
+	}
+	publish("waiting", 1000)
+
+	missing := panelQueries(t, "overview.json")
+	for panel, query := range panelQueries(t, "log.json") {
+		missing[panel] = query
+	}
+	if len(missing) < 50 {
+		t.Fatalf("%d queries: this test looks for the wrong thing", len(missing))
+	}
+	t.Cleanup(func() {
+		for panel, query := range missing {
+			t.Errorf("%s: no data for %s", panel, query)
+		}
+	})
+	brokertest.Eventually(t, "data for every panel", func() bool {
+		publish("waiting", 10)
+		publish("nowhere", 1)
+		for panel, query := range missing {
+			series, err := p.query(query)
+			if err != nil {
+				delete(missing, panel)
+				t.Errorf("%s: %s: %v", panel, query, err)
+			} else if len(series) > 0 {
+				delete(missing, panel)
+			}
+		}
+		return len(missing) == 0
+	})
+
+	fires := func(address string, alerts ...string) {
+		t.Helper()
+		brokertest.Eventually(t, strings.Join(alerts, ", "), func() bool {
+			publish("waiting", 10)
+			publish("nowhere", 1)
+			series, err := p.query(fmt.Sprintf(`ALERTS{alertstate="firing",instance=%q}`, address))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return !slices.ContainsFunc(alerts, func(alert string) bool {
+				return !slices.ContainsFunc(series, func(s map[string]string) bool { return s["alertname"] == alert })
+			})
+		})
+	}
+	fires(busyAddress, "MillraceQueueWithoutConsumers", "MillraceUnroutable")
+	fires(poorAddress, "MillraceMemoryAlarm", "MillraceDiskAlarm", "MillraceDiskFills")
+	seen := func(starts int) func() bool {
+		return func() bool {
+			series, err := p.query(fmt.Sprintf(`changes(process_start_time_seconds{instance=%q}[15m]) >= %d`, poorAddress, starts))
+			return err == nil && len(series) > 0
+		}
+	}
+	poor = poor.Restart(t, poorFlags...)
+	brokertest.Eventually(t, "a restart", seen(1))
+	poor = poor.Restart(t, poorFlags...)
+	fires(poorAddress, "MillraceRestarts")
+	if code := poor.Stop(); code != 0 {
+		t.Errorf("exit code %d", code)
+	}
+	fires(poorAddress, "MillraceDown")
+	if series, err := p.query(fmt.Sprintf(`ALERTS{alertname=~".*Alarm|MillraceDown|MillraceRestarts",instance=%q}`, busyAddress)); err != nil || len(series) > 0 {
+		t.Errorf("the broker that is well has alerts: %v, %v", series, err)
+	}
+}
+
+// promtool's tests make each alert fire from numbers, and show that it does not when all is well, or not for long enough.
+func TestAlertsFireInTime(t *testing.T) {
+	tool := needsPrometheus(t, "promtool")
+	cmd := exec.Command(tool, "test", "rules", "alerts_test.yml")
+	cmd.Dir = monitoringFolder
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v:\n%s", err, out)
+	}
+}
+
+func TestEveryAlertHasATest(t *testing.T) {
+	rules, err := os.ReadFile(filepath.Join(monitoringFolder, "alerts.yml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	tests, err := os.ReadFile(filepath.Join(monitoringFolder, "alerts_test.yml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	alerts := regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(string(rules), -1)
+	if len(alerts) < 10 {
+		t.Fatalf("%d alerts: this test looks for the wrong thing", len(alerts))
+	}
+	for _, alert := range alerts {
+		if !strings.Contains(string(tests), `{alertname="`+alert[1]+`"`) {
+			t.Errorf("no test of promtool makes %s fire", alert[1])
+		}
+	}
+}

@@ -1,0 +1,297 @@
+package e2e_test
+
+import (
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// withGrave declares a queue whose dead messages go to a second one.
+func withGrave(c *brokertest.Chan, args amqp.Table) (q, grave string) {
+	c.T.Helper()
+	dlx := c.Exchange("dlx", "fanout", brokertest.ExchangeSpec{Durable: true})
+	grave = c.Queue("grave", brokertest.QueueSpec{Durable: true})
+	c.Bind(grave, "", dlx, nil)
+	all := amqp.Table{"x-dead-letter-exchange": dlx}
+	for key, value := range args {
+		all[key] = value
+	}
+	return c.Queue("q", brokertest.QueueSpec{Durable: true, Args: all}), grave
+}
+
+// buried waits for the next dead message.
+func buried(c *brokertest.Chan, grave string) amqp.Delivery {
+	c.T.Helper()
+	var got amqp.Delivery
+	brokertest.Eventually(c.T, "dead message", func() bool {
+		d, ok, err := c.Get(grave, true)
+		if err != nil {
+			c.T.Fatal(err)
+		}
+		got = d
+		return ok
+	})
+	return got
+}
+
+// wantDeath checks the newest entry of x-death (DLX-05, DLX-06).
+func wantDeath(t testing.TB, d amqp.Delivery, reason, queue string, count int64) amqp.Table {
+	t.Helper()
+	deaths, _ := d.Headers["x-death"].([]any)
+	if len(deaths) == 0 {
+		t.Fatalf("no x-death in %v", d.Headers)
+	}
+	death, _ := deaths[0].(amqp.Table)
+	if death["reason"] != reason || death["queue"] != queue || death["count"] != count {
+		t.Errorf("x-death %v, want reason %s, queue %s, count %d", death, reason, queue, count)
+	}
+	return death
+}
+
+// DLX-01, DLX-02, DLX-06, DLX-07: a rejected message.
+func TestRejectedMessageIsDeadLettered(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	q, grave := withGrave(c.Chan, nil)
+	c.SendMessage("", q, amqp.Publishing{Body: []byte("m"), MessageId: "id", Headers: amqp.Table{"k": "v"}})
+	c.Must(c.Fetch(q).Reject(false))
+	got := buried(c.Chan, grave)
+	death := wantDeath(t, got, "rejected", q, 1)
+	if death["exchange"] != "" || got.MessageId != "id" || string(got.Body) != "m" || got.Headers["k"] != "v" {
+		t.Errorf("dead letter %+v, death %v", got, death)
+	}
+	if keys, _ := death["routing-keys"].([]any); len(keys) != 1 || keys[0] != q {
+		t.Errorf("routing keys %v", death["routing-keys"])
+	}
+	if got.Headers["x-first-death-reason"] != "rejected" || got.Headers["x-first-death-queue"] != q {
+		t.Errorf("first death %v", got.Headers)
+	}
+	if got.RoutingKey != q || got.Exchange != c.Name("dlx") {
+		t.Errorf("published to %q with key %q", got.Exchange, got.RoutingKey)
+	}
+	c.WantReady(q, 0)
+}
+
+// DLX-07, DLX-09: what a publisher says of deaths means nothing.
+func TestDeathsThatAPublisherMadeUpAreNotTold(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	q, grave := withGrave(c.Chan, nil)
+	c.SendMessage("", q, amqp.Publishing{Body: []byte("m"), Headers: amqp.Table{
+		"x-first-death-queue": "made up", "x-first-death-reason": "expired", "x-first-death-exchange": "made up",
+	}})
+	c.Must(c.Fetch(q).Reject(false))
+	got := buried(c.Chan, grave)
+	wantDeath(t, got, "rejected", q, 1)
+	for what, want := range map[string]string{"queue": q, "reason": "rejected", "exchange": ""} {
+		if first := got.Headers["x-first-death-"+what]; first != want {
+			t.Errorf("first death's %s is %v, want %q", what, first, want)
+		}
+	}
+}
+
+// DLX-09, as RabbitMQ 4: a publisher's own x-death is passed on until the message dies, and does not count then.
+func TestDeathsOfAPublisherDoNotCount(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	q, grave := withGrave(c.Chan, nil)
+	c.SendMessage("", q, amqp.Publishing{Body: []byte("m"), Headers: amqp.Table{"x-death": []any{
+		amqp.Table{"count": int64(7), "reason": "rejected", "queue": q, "exchange": "", "routing-keys": []any{q}, "time": time.Unix(1700000000, 0)},
+	}}})
+	alive := c.Fetch(q)
+	wantDeath(t, alive, "rejected", q, 7)
+	c.Must(alive.Reject(false))
+	got := buried(c.Chan, grave)
+	wantDeath(t, got, "rejected", q, 1)
+	if deaths, _ := got.Headers["x-death"].([]any); len(deaths) != 1 {
+		t.Errorf("deaths %v", deaths)
+	}
+}
+
+// TTL-01, DLX-03: what the queue and the message say; the expiration goes, and is remembered.
+func TestExpiredMessageIsDeadLettered(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	q, grave := withGrave(c.Chan, amqp.Table{"x-message-ttl": int32(50)})
+	c.SendMessage("", q, amqp.Publishing{Body: []byte("queue's")})
+	wantDeath(t, buried(c.Chan, grave), "expired", q, 1)
+	c.SendMessage("", q, amqp.Publishing{Body: []byte("its own"), Expiration: "20"})
+	got := buried(c.Chan, grave)
+	if death := wantDeath(t, got, "expired", q, 1); death["original-expiration"] != "20" || got.Expiration != "" {
+		t.Errorf("expiration %q, death %v", got.Expiration, death)
+	}
+	c.WantReady(q, 0)
+}
+
+// TTL-02, ours: a message expires when its time is over, also behind one that stays (RabbitMQ waits for the head).
+func TestMessageExpiresBehindOthers(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	q := c.Queue("q", brokertest.QueueSpec{})
+	c.Send("", q, "stays")
+	c.SendMessage("", q, amqp.Publishing{Body: []byte("goes"), Expiration: "20"})
+	c.Send("", q, "stays too")
+	brokertest.Eventually(t, "expiry", func() bool { return c.Ready(q) == 2 })
+	c.WantBodies(q, "stays", "stays too")
+}
+
+// TTL-04: delivered only to who can take it at once.
+func TestMessageWithoutTimeIsDeliveredAtOnceOrNever(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	q := c.Queue("q", brokertest.QueueSpec{Args: amqp.Table{"x-message-ttl": int32(0)}})
+	c.Send("", q, "nobody is there")
+	brokertest.Eventually(t, "expiry", func() bool { return c.Ready(q) == 0 })
+	consumer := c.NewConsumer(q, brokertest.ConsumerSpec{NoAck: true})
+	c.Send("", q, "somebody is")
+	consumer.WantBodies("somebody is")
+}
+
+// TTL-05: a message that comes back goes on waiting from when it first entered.
+func TestReturnedMessageExpiresFromItsFirstEntry(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	q, grave := withGrave(c.Chan, nil)
+	c.SendMessage("", q, amqp.Publishing{Body: []byte("m"), Expiration: "100"})
+	c.Must(c.Fetch(q).Nack(false, true))
+	wantDeath(t, buried(c.Chan, grave), "expired", q, 1)
+}
+
+// LEN-01, LEN-02: the oldest go.
+func TestQueueThatIsTooLongGivesUpItsOldest(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	q, grave := withGrave(c.Chan, amqp.Table{"x-max-length": int32(2)})
+	c.SendAll("", q, "1", "2", "3", "4")
+	for _, body := range []string{"1", "2"} {
+		got := buried(c.Chan, grave)
+		wantDeath(t, got, "maxlen", q, 1)
+		if string(got.Body) != body {
+			t.Errorf("gave up %q, want %q", got.Body, body)
+		}
+	}
+	c.WantBodies(q, "3", "4")
+
+	bytes := c.Queue("bytes", brokertest.QueueSpec{Args: amqp.Table{"x-max-length-bytes": int32(10)}})
+	c.SendAll("", bytes, "123456", "abc", "defg")
+	c.WantBodies(bytes, "abc", "defg")
+	c.Send("", bytes, "more than fits") // empties the queue and itself
+	c.WantReady(bytes, 0)
+}
+
+// LEN-03, CONF-05: a queue that rejects; the others keep their copy.
+func TestFullQueueRefusesAndThePublisherLearnsIt(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	args := amqp.Table{"x-max-length": int32(2), "x-overflow": "reject-publish"}
+	full, other := c.Queue("full", brokertest.QueueSpec{Durable: true, Args: args}), c.Queue("other", brokertest.QueueSpec{Durable: true})
+	e := c.Exchange("e", "fanout", brokertest.ExchangeSpec{})
+	c.Bind(full, "", e, nil)
+	c.Bind(other, "", e, nil)
+	c.ConfirmMode()
+	confirms := c.NotifyPublish(make(chan amqp.Confirmation, 8))
+	for _, body := range []string{"1", "2", "3", "4"} {
+		c.SendMessage(e, "", brokertest.Persistent(body))
+	}
+	for i := range 4 {
+		got := brokertest.Await(t, "confirm", confirms).Value
+		if want := got.DeliveryTag <= 2; got.Ack != want {
+			t.Errorf("confirm %d of %d: ack %v", i, got.DeliveryTag, got.Ack)
+		}
+	}
+	c.WantBodies(full, "1", "2")
+	c.WantBodies(other, "1", "2", "3", "4")
+}
+
+// DLX-08: a circle that nobody drives is cut, one with a rejection in it is not.
+func TestDeathCircles(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	self := c.Queue("self", brokertest.QueueSpec{Args: amqp.Table{
+		"x-dead-letter-exchange": "", "x-message-ttl": int32(20),
+	}})
+	c.Send("", self, "m")
+	brokertest.Eventually(t, "the end of the circle", func() bool { return c.Ready(self) == 0 })
+
+	again := c.Queue("again", brokertest.QueueSpec{Args: amqp.Table{"x-dead-letter-exchange": ""}})
+	c.Send("", again, "m")
+	for count := range int64(3) {
+		d := buriedHeld(c.Chan, again)
+		if count > 0 {
+			wantDeath(t, d, "rejected", again, count)
+		}
+		c.Must(d.Reject(false))
+	}
+}
+
+// buriedHeld waits for a message and holds it.
+func buriedHeld(c *brokertest.Chan, q string) amqp.Delivery {
+	c.T.Helper()
+	var got amqp.Delivery
+	brokertest.Eventually(c.T, "message", func() bool {
+		d, ok, err := c.Get(q, false)
+		if err != nil {
+			c.T.Fatal(err)
+		}
+		got = d
+		return ok
+	})
+	return got
+}
+
+// DLX-04, Ours: dead messages are in the one queue or in the other, also after a crash.
+func TestDeadMessagesSurviveACrash(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	t.Parallel()
+	b := brokertest.New(t)
+	c := b.Connect(t)
+	q, grave := withGrave(c.Chan, amqp.Table{"x-message-ttl": int32(30)})
+	c.ConfirmMode()
+	for _, body := range []string{"1", "2", "3"} {
+		c.SendConfirmed("", q, brokertest.Persistent(body))
+	}
+	b.Kill()
+	b = brokertest.Start(t, b.Dir)
+	c = b.Connect(t)
+	for _, body := range []string{"1", "2", "3"} {
+		if got := buried(c.Chan, grave); string(got.Body) != body {
+			t.Errorf("found %q, want %q", got.Body, body)
+		}
+	}
+	c.WantReady(q, 0)
+}
+
+// TTL-06: a queue that nobody uses.
+func TestUnusedQueueExpires(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	q := c.Queue("q", brokertest.QueueSpec{Args: amqp.Table{"x-expires": int32(200)}})
+	consumer := c.NewConsumer(q, brokertest.ConsumerSpec{Tag: "c", NoAck: true})
+	c.Send("", q, "m")
+	consumer.WantBodies("m")
+	c.Must(c.Cancel("c", false))
+	returns := c.NotifyReturn(make(chan amqp.Return, 1000))
+	brokertest.Eventually(t, "the queue's end", func() bool { // declaring it to see would keep it alive, publishing does not
+		if err := c.Publish("", q, true, false, amqp.Publishing{}); err != nil {
+			t.Fatal(err)
+		}
+		return len(returns) > 0
+	})
+}
+
+// TTL-06: also a queue that never had a consumer.
+func TestQueueThatNobodyEverUsedExpires(t *testing.T) {
+	t.Parallel()
+	c := brokertest.New(t).Connect(t)
+	q := c.Queue("q", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-expires": int32(150)}})
+	returns := c.NotifyReturn(make(chan amqp.Return, 1000))
+	brokertest.Eventually(t, "the queue's end", func() bool {
+		if err := c.Publish("", q, true, false, amqp.Publishing{}); err != nil {
+			t.Fatal(err)
+		}
+		return len(returns) > 0
+	})
+}

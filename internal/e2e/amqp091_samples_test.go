@@ -1,0 +1,96 @@
+package e2e_test
+
+import (
+	"encoding/json"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// withoutSamples are numbers that RabbitMQ has samples of, and Millrace does not have at all.
+var withoutSamples = []string{".disk_reads_", ".disk_writes_", ".reductions_", "/vhosts data_rates", "/vhosts/%2F data_rates"}
+
+// sampled lists the numbers in an answer that have two samples at least, with all that stands beside them.
+func sampled(path string, v any, found map[string]bool) {
+	switch v := v.(type) {
+	case []any:
+		for _, one := range v {
+			sampled(path, one, found)
+		}
+	case map[string]any:
+		if samples, ok := v["samples"].([]any); ok && len(samples) > 1 {
+			found[path+" with "+strings.Join(slices.Sorted(maps.Keys(v)), ",")+" of "+strings.Join(slices.Sorted(maps.Keys(samples[0].(map[string]any))), ",")] = true
+		}
+		for name, one := range v {
+			sampled(path+"."+name, one, found)
+		}
+	}
+}
+
+// useForSamples has a client use all that is asked about, and stay.
+func useForSamples(t *testing.T, broker string) {
+	conn, err := amqp.Dial(broker)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	ch, err := conn.Channel()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, declared := ch.QueueDeclare("sampled", true, false, false, false, nil)
+	for _, err := range []error{
+		declared, ch.ExchangeDeclare("sampled", "fanout", true, false, false, false, nil), ch.QueueBind("sampled", "", "sampled", false, nil),
+		ch.Confirm(false), ch.Publish("sampled", "", false, false, amqp.Publishing{Body: []byte("x")}),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	brokertest.Eventually(t, "the message", func() bool {
+		_, ok, err := ch.Get("sampled", true)
+		return ok || err != nil
+	})
+}
+
+// samplesOf asks a management API for time ranges of everything, and lists the numbers that have samples.
+func samplesOf(t *testing.T, api string) []string {
+	found := make(map[string]bool)
+	for _, path := range []string{
+		"/overview", "/queues", "/queues/%2F/sampled", "/exchanges", "/exchanges/%2F/sampled", "/connections", "/channels", "/vhosts", "/vhosts/%2F",
+	} {
+		for _, group := range []string{"lengths", "msg_rates", "data_rates"} {
+			var answer any
+			text := ask(t, http.MethodGet, api+"/api"+path+"?"+url.Values{group + "_age": {"10"}, group + "_incr": {"5"}}.Encode(), "")
+			if err := json.Unmarshal([]byte(text), &answer); err != nil {
+				t.Fatal(err)
+			}
+			sampled(path+" "+group+": ", answer, found)
+		}
+	}
+	return slices.Sorted(maps.Keys(found))
+}
+
+// compareSamples has two brokers asked for time ranges until they tell the same of all that both count.
+func compareSamples(t *testing.T, ours, theirs string) {
+	var got, want []string
+	defer func() {
+		if t.Failed() {
+			t.Logf("Millrace has samples of\n%s\nRabbitMQ of\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		}
+	}()
+	brokertest.Eventually(t, "the same samples", func() bool {
+		got = samplesOf(t, ours)
+		want = slices.DeleteFunc(samplesOf(t, theirs), func(line string) bool {
+			return slices.ContainsFunc(withoutSamples, func(name string) bool { return strings.Contains(line, name) })
+		})
+		return len(got) > 0 && slices.Equal(got, want)
+	})
+}

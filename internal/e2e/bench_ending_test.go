@@ -1,0 +1,158 @@
+package e2e_test
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// benchUnderWay is a 'millrace bench …' that would go on for an hour, on a folder of its own.
+type benchUnderWay struct {
+	cmd    *exec.Cmd
+	data   string
+	output *os.File // its standard output and error can be read here
+}
+
+// startBench returns when a broker or a file of hundreds of megabytes is there.
+func startBench(t *testing.T, args ...string) *benchUnderWay {
+	t.Helper()
+	b := &benchUnderWay{data: t.TempDir()}
+	b.cmd = exec.Command(brokertest.Binary(t), append([]string{"bench"}, append(args, "--data", b.data)...)...)
+	near, far, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer far.Close()
+	b.output, b.cmd.Stdout, b.cmd.Stderr = near, far, far
+	if err := b.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		near.Close()
+		if b.cmd.ProcessState == nil {
+			_ = b.cmd.Process.Kill()
+			_ = b.cmd.Wait()
+		}
+	})
+	for deadline := time.Now().Add(brokertest.Timeout); !b.busy(t); {
+		if time.Now().After(deadline) {
+			t.Fatal("it does not begin")
+		}
+		<-time.After(10 * time.Millisecond) // pause: polls another process
+	}
+	return b
+}
+
+// busy says whether there is something to be left behind.
+func (b *benchUnderWay) busy(t *testing.T) bool {
+	t.Helper()
+	for _, pattern := range []string{"*/data/log/*", "*/file"} {
+		found, err := filepath.Glob(filepath.Join(b.data, pattern))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(found) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// wantNothingLeft waits for its end.
+func (b *benchUnderWay) wantNothingLeft(t *testing.T, code int) {
+	t.Helper()
+	said := make(chan []byte, 1)
+	go func() {
+		text, _ := io.ReadAll(b.output) // closed, if nobody is to read it
+		said <- text
+	}()
+	err := b.cmd.Wait()
+	if got := b.cmd.ProcessState.ExitCode(); got != code {
+		t.Errorf("exit code %d, %v: %s", got, err, <-said)
+	}
+	wantEmpty(t, b.data)
+}
+
+func wantEmpty(t *testing.T, dir string) {
+	t.Helper()
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("left behind: %v, %v", left, err)
+	}
+}
+
+// However a run ends, it leaves nothing in the folder for the time being.
+func TestBenchTidiesUpHoweverItEnds(t *testing.T) {
+	t.Parallel()
+	brokertest.NeedsProcess(t)
+	hangups := make(chan os.Signal, 1) // under nohup the processes that are started here would ignore it as well
+	signal.Notify(hangups, syscall.SIGHUP)
+	t.Cleanup(func() { signal.Stop(hangups) })
+	signals := func(signals ...syscall.Signal) func(*testing.T, *benchUnderWay) {
+		return func(t *testing.T, b *benchUnderWay) {
+			for _, s := range signals {
+				if err := b.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
+					t.Fatal(err)
+				}
+			}
+		}
+	}
+	hour := []string{"--duration", "1h", "--rate", "100"}
+	for name, test := range map[string]struct {
+		args []string
+		end  func(*testing.T, *benchUnderWay)
+		code int
+	}{
+		"Ctrl-C":                   {hour, signals(syscall.SIGINT), 130},
+		"TERM":                     {hour, signals(syscall.SIGTERM), 130},
+		"closed terminal":          {hour, signals(syscall.SIGHUP, syscall.SIGHUP, syscall.SIGHUP), 130},
+		"closed terminal of a run": {[]string{"run", "compare", "--against", "millrace", "--only", "W3", "--scale", "1000"}, signals(syscall.SIGHUP), 130},
+		"closed terminal of limit": {[]string{"limit", "--duration", "1h"}, signals(syscall.SIGHUP), 130},
+		// As any program it ends by a signal when it has something to say and nobody reads that either.
+		"closed pipe": {hour, func(_ *testing.T, b *benchUnderWay) { b.output.Close() }, -1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := startBench(t, test.args...)
+			test.end(t, b)
+			b.wantNothingLeft(t, test.code)
+		})
+	}
+}
+
+// What a run leaves that was killed, the next one deletes.
+func TestBenchClearsWhatAKilledOneLeft(t *testing.T) {
+	t.Parallel()
+	brokertest.NeedsProcess(t)
+	for name, args := range map[string][]string{
+		"broker": {"--duration", "1h", "--rate", "100"},
+		"limit":  {"limit", "--duration", "1h"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := startBench(t, args...)
+			if err := b.cmd.Process.Kill(); err != nil {
+				t.Fatal(err)
+			}
+			_ = b.cmd.Wait()
+			if left, err := os.ReadDir(b.data); err != nil || len(left) == 0 {
+				t.Fatalf("there is nothing to clear: %v", err)
+			}
+			var said bytes.Buffer
+			next := exec.Command(brokertest.Binary(t), "bench", "--messages", "10", "--data", b.data)
+			next.Stderr = &said
+			if err := next.Run(); err != nil {
+				t.Errorf("%v: %s", err, &said)
+			}
+			wantEmpty(t, b.data)
+		})
+	}
+}

@@ -1,0 +1,147 @@
+package e2e_test
+
+import (
+	"bytes"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server/amqp"
+	direct "github.com/millrace-mq/millrace/server/client"
+)
+
+func TestQueuesMoveToAnotherBrokerOctetForOctet(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	t.Parallel()
+	from, to := brokertest.Start(t, t.TempDir()), brokertest.Start(t, t.TempDir())
+	old, now := from.Connect(t), to.Connect(t)
+	for _, c := range []*brokertest.Client{old, now} {
+		for _, queue := range []string{"moved", "copied", "empty", "stays"} {
+			c.Declare(queue, brokertest.QueueSpec{Durable: true})
+		}
+	}
+	old.Bind("moved", "", "amq.fanout", nil)
+	old.Bind("stays", "", "amq.fanout", nil)
+	publisher, err := direct.NewPublisher(dialClient(t, from.URL), direct.PublisherConfig{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const many = 1700 // several batches
+	for i := range many {
+		properties, body := everyProperty(i), bytes.Repeat([]byte{byte(i)}, i)
+		if i%100 == 0 {
+			properties.Headers["CC"] = []any{"copied"} // where it must not go once more
+		}
+		if _, err := publisher.Publish(t.Context(), direct.Publishing{
+			Keys: amqp.MakeKeys("amq.fanout", ""), Header: amqp.AppendHeader(nil, uint64(len(body)), &properties), Body: body,
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := publisher.Wait(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	got := brokertest.Run(t, "move", "moved", "copied", "empty", "--from-url", from.URL, "--to-url", to.URL)
+	if want := fmt.Sprintf("%d messages of 3 queues moved", many); got.Code != 0 || !strings.Contains(got.Stdout, want) {
+		t.Fatalf("code %d, stdout %q, stderr %q", got.Code, got.Stdout, got.Stderr)
+	}
+	old.WantReady("moved", 0)
+	old.WantReady("stays", many)
+	now.WantReady("copied", 0)
+	if !slices.Equal(drainRaw(t, to.URL, "moved"), drainRaw(t, from.URL, "stays")) {
+		t.Error("messages came in another order, or changed")
+	}
+}
+
+func TestAMoveThatCannotGoOnLeavesMessagesWhereTheyAre(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	t.Parallel()
+	from, to := brokertest.Start(t, t.TempDir()), brokertest.Start(t, t.TempDir())
+	old, now := from.Connect(t), to.Connect(t)
+	old.Declare("q", brokertest.QueueSpec{Durable: true})
+	old.SendAll("", "q", "1", "2", "3")
+	old.WantReady("q", 3)
+	move := func() brokertest.Result {
+		return brokertest.Run(t, "move", "q", "--from-url", from.URL, "--to-url", to.URL)
+	}
+	move().WantRefusal(t, 1, `"q"`, "declare it there")
+	old.WantReady("q", 3)
+
+	now.Declare("q", brokertest.QueueSpec{Durable: true, Args: amqp091.Table{"x-max-length": 2, "x-overflow": "reject-publish"}})
+	if got := move(); got.Code != 1 || !strings.Contains(got.Stderr, "a queue is full") {
+		t.Errorf("code %d, stderr %q", got.Code, got.Stderr)
+	}
+	old.WantReady("q", 3)
+	now.WantReady("q", 2) // which are at both brokers now
+}
+
+func TestAMoveFollowsProducersUntilItIsInterrupted(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	t.Parallel()
+	from, to := brokertest.Start(t, t.TempDir()), brokertest.Start(t, t.TempDir())
+	old, now := from.Connect(t), to.Connect(t)
+	for _, c := range []*brokertest.Client{old, now} {
+		c.Declare("q", brokertest.QueueSpec{Durable: true})
+		c.Declare("deleted", brokertest.QueueSpec{Durable: true})
+	}
+	moving := startMove(t, "q", "deleted", "--from-url", from.URL, "--to-url", to.URL)
+	for i := range 3 { // it has gone idle in between
+		old.Send("", "q", fmt.Sprint(i))
+		now.WantBodies("q", fmt.Sprint(i))[0].Ack(false)
+		if i == 0 {
+			_, err := old.QueueDelete("deleted", false, false, false)
+			old.Must(err)
+		}
+	}
+	if out := moving.stop(); !strings.Contains(out, "3 messages of 2 queues moved") {
+		t.Errorf("it says %q", out)
+	}
+	old.WantReady("q", 0)
+}
+
+// follower is 'millrace move --follow' under way.
+type follower struct {
+	t      testing.TB
+	cmd    *exec.Cmd
+	output bytes.Buffer
+}
+
+func startMove(t testing.TB, args ...string) *follower {
+	t.Helper()
+	return startFollower(t, exec.Command(brokertest.Binary(t), append([]string{"move", "--follow"}, args...)...))
+}
+
+func startFollower(t testing.TB, cmd *exec.Cmd) *follower {
+	t.Helper()
+	f := &follower{t: t, cmd: cmd}
+	cmd.Stdout, cmd.Stderr = &f.output, &f.output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if cmd.ProcessState == nil { // the test has failed
+			_ = cmd.Process.Kill()
+			_ = cmd.Wait()
+			t.Logf("move said:\n%s", &f.output)
+		}
+	})
+	return f
+}
+
+// stop interrupts it, which must end well, and returns what it said.
+func (f *follower) stop() string {
+	f.t.Helper()
+	_ = f.cmd.Process.Signal(syscall.SIGTERM)
+	if err := f.cmd.Wait(); err != nil {
+		f.t.Errorf("move: %v\n%s", err, &f.output)
+	}
+	return f.output.String()
+}

@@ -1,0 +1,57 @@
+package e2e_test
+
+import (
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// More clients come than there are descriptors, and stay. Those who are there go on, and later ones come in when others leave.
+func TestConnectionsLeaveDescriptorsToTheLog(t *testing.T) {
+	t.Parallel()
+	brokertest.NeedsProcess(t)
+	const limit = 64
+	b := startRedirected(t, fmt.Sprint("ulimit -n ", limit), "--segment-size", "1MiB", "--retain-bytes", "0")
+	c := b.Connect(t)
+	c.ConfirmMode()
+	q := c.Queue("q", brokertest.QueueSpec{Durable: true})
+	address, err := url.Parse(b.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var crowd []net.Conn
+	leave := func() {
+		for _, conn := range crowd {
+			conn.Close()
+		}
+	}
+	defer leave()
+	for range 2 * limit {
+		conn, err := net.Dial("tcp", address.Host)
+		if err != nil {
+			t.Fatal(err)
+		}
+		crowd = append(crowd, conn)
+	}
+	brokertest.Eventually(t, "a broker that accepts no more", func() bool { return strings.Contains(b.Stderr.String(), "new connections wait") })
+	for range 10 {
+		c.SendConfirmed("", q, brokertest.Persistent(strings.Repeat("x", 1<<20))) // each needs another file
+		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.Cmd.Process.Pid))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(open) >= limit {
+			t.Errorf("%d descriptors of %d are in use", len(open), limit)
+		}
+	}
+	leave()
+	b.Connect(t).Conn.Close()
+	if text := b.Stderr.String(); strings.Count(text, "new connections wait") != 1 || strings.Contains(text, "too many open files") {
+		t.Errorf("the log has\n%s", text)
+	}
+}

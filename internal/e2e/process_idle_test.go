@@ -1,0 +1,50 @@
+package e2e_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// idleWakes is fewer than how often in a second a broker may wake that has nothing to do.
+const idleWakes = 5
+
+// A broker that has nothing to do sleeps, whatever it holds: its threads wake fewer than five times a second. A busy machine may have it
+// wake more often for a while, so the quietest of several moments counts.
+func TestIdleBrokerSleeps(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	const queues, connections = 10_000, 1000
+	b := brokertest.Start(t, t.TempDir(), "--http", "127.0.0.1:0", "--metrics", "127.0.0.1:0")
+	var ch *amqp.Channel
+	for range connections {
+		conn, err := amqp.Dial(b.URL + "?heartbeat=0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+		if ch, err = conn.Channel(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i := range queues {
+		if _, err := ch.QueueDeclare(fmt.Sprint("idle.", i), true, false, false, i < queues-1, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const window = 4 * time.Second
+	least := 0.0
+	for end := time.Now().Add(brokertest.Timeout); time.Now().Before(end); {
+		before := wakesOf(t, b)
+		<-time.After(window) // pause: counts wakeups in a period of real time
+		least = float64(wakesOf(t, b)-before) / window.Seconds()
+		if least < idleWakes {
+			t.Logf("%.1f wakes a second", least)
+			return
+		}
+	}
+	t.Errorf("an idle broker wakes %.1f times a second, want fewer than %d", least, idleWakes)
+}

@@ -1,0 +1,125 @@
+package e2e_test
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os/exec"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// scaled is a number at full size, or a thousandth of it.
+func scaled(n int) int {
+	if *scaleFull {
+		return n
+	}
+	return n / 1000
+}
+
+// figure tells a row of docs/performance.md.
+func (s *scale) figure(what, format string, values ...any) {
+	s.t.Logf("figure: %s | %s", what, fmt.Sprintf(format, values...))
+}
+
+// bench gives the broker a load.
+func (s *scale) bench(flags string, values ...any) load.Result {
+	args := append([]string{"bench", "--url", strings.TrimSuffix(s.broker.URL, "/"), "--json"}, strings.Fields(fmt.Sprintf(flags, values...))...)
+	out, err := exec.Command(brokertest.Binary(s.t), args...).Output()
+	var report struct{ Results []load.Result }
+	if err := errors.Join(err, json.Unmarshal(out, &report)); err != nil || len(report.Results) != 1 {
+		s.t.Errorf("%q: %v\n%s", args, err, out)
+		return load.Result{}
+	}
+	return report.Results[0]
+}
+
+// deliveries runs a load that must deliver so many messages, and tells how fast it was.
+func (s *scale) deliveries(what string, n int, flags string) {
+	r := s.bench("--messages %d %s", n, flags)
+	if int(r.Delivered) < n {
+		s.t.Errorf("%s: %d of %d messages", what, r.Delivered, n)
+	}
+	s.figure(what, "%.2f million a second, %v", float64(r.Delivered)/r.Elapsed.Seconds()/1e6, s.memory().anon)
+	s.goal(what+", MiB", float64(s.memory().anon), 200)
+}
+
+func TestScaleOfAStream(t *testing.T) {
+	s, n := newScale(t), scaled(200_000)
+	s.start()
+	s.bench("--publish-only --queue-name s --queue-arg x-queue-type=stream --persistent --window 1000 --messages %d", n)
+	records := func() string { return brokertest.Run(t, "log", "tail", "-n", "1", "--json", "--data", s.dir).Stdout }
+	before := records()
+	for _, consumers := range []int{1, 50, 100} {
+		s.deliveries(fmt.Sprintf("stream of 1 KiB, consumers: %d", consumers), min(consumers, 25)*n,
+			fmt.Sprint("--consume-only --queue-name s --consumer-arg x-stream-offset=first --consumers ", consumers))
+	}
+	if after := records(); after != before {
+		t.Errorf("consumers of a stream wrote to the log: %.200s", after)
+	}
+}
+
+func TestScaleOfAReplay(t *testing.T) {
+	s, n := newScale(t), scaled(10_000_000)
+	s.start("--retain-bytes", "4GiB")
+	const messages = "--size 100 --persistent --window 1000"
+	s.deliveries("classic queue, live, 100 B", n/5, messages)
+	s.bench("--publish-only --queue-name q --messages %d %s", n, messages)
+	s.deliveries(fmt.Sprintf("replay of %d such messages", n), n, "--consume-only --queue-name q --auto-ack --consumer-arg x-replay-from=first")
+	s.deliveries("browsing them", n, "--consume-only --queue-name q --auto-ack --consumer-arg x-browse=true")
+	s.broker.Connect(t).WantReady("q", n)
+}
+
+func TestScaleOfRestores(t *testing.T) {
+	s, n := newScale(t), scaled(1_500_000)
+	s.start("--retain-bytes", "4GiB")
+	c := s.broker.Connect(t)
+	for range n {
+		c.Must(c.Publish("amq.fanout", "", false, false, stored("m")))
+	}
+	q, other := c.Declare("q", brokertest.QueueSpec{Durable: true}), c.Declare("other", brokertest.QueueSpec{Args: amqp.Table{"x-backfill-from": "first"}})
+	measure := func(what, queue string, restore func()) {
+		start := time.Now()
+		restore()
+		s.figure(fmt.Sprintf("%s of %d messages", what, n), "%v, %v", time.Since(start).Round(time.Millisecond), s.memory().anon)
+		s.goal(what+", MiB", float64(s.memory().anon), 200)
+		c.WantReady(queue, n)
+	}
+	measure("rescue", q, func() { c.Bind(q, "", "amq.fanout", amqp.Table{"x-rescue": true}) })
+	measure("backfill", other, func() { c.Bind(other, "", "amq.fanout", nil) })
+	wantDone(t, s.broker, "queue purge q")
+	measure("undo", q, func() { wantDone(t, s.broker, "undo --queue q --yes") })
+}
+
+var coldBytes = flag.Int("scale.cold", 10e9, "bytes of the backlog that is drained from disk, at full size")
+
+func TestScaleOfAColdDrain(t *testing.T) {
+	s, n := newScale(t), scaled(*coldBytes)>>10
+	s.start()
+	s.bench("--publish-only --queue-name cold --persistent --window 1000 --messages %d", n)
+	s.stop()
+	s.forget()
+	s.start()
+	paced := func(what string, messages int) { // a publisher counts as light after a second
+		if r := s.bench("--workload W9 --rate 2000 --warm-up 2s --messages %d", max(messages, 100)); !t.Failed() {
+			s.figure(what, "p50 %v, p99 %v end to end; p99 %v to the confirm", r.EndToEnd.P50.Round(time.Microsecond),
+				r.EndToEnd.P99.Round(time.Microsecond), r.Confirm.P99.Round(time.Microsecond))
+		}
+	}
+	paced("2,000 persistent messages a second, alone", n/200)
+	var drain sync.WaitGroup
+	drain.Go(func() {
+		s.deliveries(fmt.Sprintf("drain of %d MB from disk", n<<10/1e6), n, "--consume-only --queue-name cold")
+	})
+	paced("the same beside a drain from disk", n/(17*runtime.GOMAXPROCS(0))) // about as long as that takes
+	drain.Wait()
+}

@@ -1,0 +1,196 @@
+package e2e_test
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// mqttBroker is Millrace or Mosquitto on a folder and a port of its own.
+type mqttBroker struct {
+	*scale
+	address string
+	// run starts it and returns when it listens. Mosquitto has no flags.
+	run func(flags ...string)
+}
+
+func millraceForMQTT(t *testing.T) *mqttBroker {
+	b := &mqttBroker{scale: newScale(t), address: fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))}
+	b.run = func(flags ...string) { b.start(append(flags, "--mqtt", b.address, "--log-level", "warn")...) }
+	return b
+}
+
+func mosquitto(t *testing.T) *mqttBroker {
+	port := brokertest.FreePort(t)
+	b := &mqttBroker{scale: newScale(t), address: fmt.Sprint("127.0.0.1:", port)}
+	conf := filepath.Join(b.dir, "mosquitto.conf")
+	if err := os.WriteFile(conf, fmt.Appendf(nil, "listener %d 127.0.0.1\nallow_anonymous true\nuser root\npersistence true\npersistence_location %s/\n"+
+		"max_queued_messages 0\nmax_inflight_messages 100\nlog_type information\n", port, b.dir), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b.run = func(...string) {
+		p := &brokertest.Broker{Cmd: exec.Command("mosquitto", "-c", conf), Exited: make(chan struct{})}
+		log, err := p.Cmd.StderrPipe()
+		if err := errors.Join(err, p.Cmd.Start()); err != nil {
+			t.Fatal(err)
+		}
+		for lines := bufio.NewScanner(log); lines.Scan(); {
+			if strings.HasSuffix(lines.Text(), " running") {
+				break
+			}
+		}
+		go func() {
+			_, _ = io.Copy(io.Discard, log)
+			_ = p.Cmd.Wait()
+			close(p.Exited)
+		}()
+		t.Cleanup(p.Kill)
+		b.broker = p
+	}
+	return b
+}
+
+// sideBySide measures, and tells a row for each value. At full size that is the median of three rounds, in turns with Mosquitto.
+func sideBySide(t *testing.T, measure func(*mqttBroker) []float64, rows ...string) {
+	brokers, rounds := []func(*testing.T) *mqttBroker{millraceForMQTT}, max(scaled(3), 1)
+	if _, err := exec.LookPath("mosquitto"); err == nil && *scaleFull {
+		brokers = append(brokers, mosquitto)
+	}
+	values := make([][2][]float64, len(rows))
+	for i := range rounds * len(brokers) {
+		who := i % len(brokers)
+		t.Run("", func(t *testing.T) {
+			for row, value := range measure(brokers[who](t)) {
+				values[row][who] = append(values[row][who], value)
+			}
+		})
+	}
+	for i, row := range rows {
+		for _, all := range values[i] {
+			if slices.Sort(all); len(all) > 0 {
+				row += fmt.Sprintf(" | %.1f", all[len(all)/2])
+			}
+		}
+		t.Log("figure:", row)
+	}
+}
+
+// device connects. One that stays has a session with a subscription; present says that it had one before.
+func (b *mqttBroker) device(n int, stays bool) (conn *net.TCPConn, present bool) {
+	conn, err := net.DialTCP("tcp", nil, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(b.address)))
+	if err != nil {
+		b.t.Error(err)
+		runtime.Goexit()
+	}
+	_ = conn.SetLinger(0) // so that its port is free at once
+	id := fmt.Appendf(nil, "device-%d", n)
+	packets, answer := mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V311, Clean: !stays, ClientID: id}), make([]byte, 4)
+	if stays {
+		packets = mqtt.AppendSubscribe(packets, mqtt.V311, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: append([]byte("to/"), id...), Options: mqtt.Options{QoS: 1}}}})
+		answer = make([]byte, 9)
+	}
+	_, _ = conn.Write(packets)
+	if _, err := io.ReadFull(conn, answer); err != nil || answer[3] != 0 {
+		b.t.Errorf("%s: % X, %v", id, answer, err)
+	}
+	return conn, answer[2] == 1
+}
+
+// settled is the memory, in KiB, once the broker has had nothing to do for a while.
+func (b *mqttBroker) settled() float64 {
+	<-time.After(time.Duration(scaled(8000)) * time.Millisecond) // pause: the broker process releases memory only after an idle period
+	return float64(b.memory().anon) * 1024
+}
+
+func TestScaleOfMQTTConnections(t *testing.T) {
+	few, many := scaled(2000), scaled(15_000)
+	sideBySide(t, func(b *mqttBroker) []float64 {
+		b.run()
+		var before float64
+		for i := range many {
+			if i == few {
+				before = b.settled()
+			}
+			conn, _ := b.device(i, false)
+			b.t.Cleanup(func() { conn.Close() })
+		}
+		return []float64{(b.settled() - before) / float64(many-few)}
+	}, "an idle connection, by the slope from 2,000 to 15,000, KiB")
+}
+
+func TestScaleOfMQTTSessions(t *testing.T) {
+	const together = 100
+	n := scaled(100_000)
+	sideBySide(t, func(b *mqttBroker) []float64 {
+		b.run()
+		before := float64(b.memory().anon) * 1024
+		var devices sync.WaitGroup
+		for first := range together {
+			devices.Go(func() {
+				for i := first; i < n; i += together {
+					conn, _ := b.device(i, true)
+					_, _ = conn.Write(mqtt.AppendDisconnect(nil, mqtt.V311, &mqtt.Disconnect{}))
+					_, _ = io.Copy(io.Discard, conn)
+					conn.Close()
+				}
+			})
+		}
+		devices.Wait()
+		b.stop()
+		began := time.Now()
+		b.run()
+		conn, present := b.device(n-1, true)
+		took := time.Since(began)
+		if conn.Close(); !present {
+			b.t.Error("the last session is gone")
+		}
+		return []float64{took.Seconds(), (b.settled() - before) / float64(n)}
+	}, "start with 100,000 stored sessions until one is resumed, s", "a session whose client is away, with a subscription, KiB")
+}
+
+func TestScaleOfMQTTMessages(t *testing.T) {
+	for _, w := range []struct {
+		row, sync, flags string
+		messages         int
+	}{
+		{"QoS 1, 4 to 4, Millrace with fdatasync, thousands a second", "disk", "--qos 1 --producers 4 --queues 4 --window 100", 200_000},
+		{"QoS 0, 1 to 1,000, thousands of deliveries a second", "disk", fmt.Sprint("--consumers ", scaled(1000)), 1000},
+		{"QoS 0 at 100,000 a second", "disk", "--rate 100000", 200_000},
+		{"QoS 1 at 50,000 a second, `--sync os`", "os", "--qos 1 --window 100 --rate 50000", 100_000},
+		{"QoS 0 at 20,000 a second", "disk", "--rate 20000", 60_000},
+		{"QoS 1 at 20,000 a second, `--sync os`", "os", "--qos 1 --window 100 --rate 20000", 60_000},
+	} {
+		rows, paced := []string{w.row}, strings.Contains(w.flags, "--rate")
+		if paced { // a broker that lets messages wait sends more at once, for less CPU time
+			rows = []string{w.row + ", CPU for a message, µs", "… end to end, p50, µs"}
+		}
+		sideBySide(t, func(b *mqttBroker) []float64 {
+			b.run("--sync", w.sync)
+			r := b.bench("--protocol mqtt --url mqtt://%s --server-pid %d --size 100 --messages %d %s", b.address, b.broker.Cmd.Process.Pid, scaled(w.messages), w.flags)
+			switch {
+			case b.t.Failed():
+				return nil
+			case !paced:
+				return []float64{r.DeliverRate() / 1000}
+			case r.EndToEnd == nil:
+				return []float64{r.PerMessage(r.Broker.CPU)}
+			}
+			return []float64{r.PerMessage(r.Broker.CPU), float64(r.EndToEnd.P50.Microseconds())}
+		}, rows...)
+	}
+}

@@ -1,0 +1,143 @@
+package e2e_test
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+var (
+	scrapes       = flag.Bool("scrapes", false, "measure what Prometheus costs a busy broker, and an idle one")
+	scrapesRounds = flag.Int("scrapes.rounds", 16, "pairs of rounds, of 5 s each")
+)
+
+// scrape reads the metrics once, over a connection of its own, and returns how long that took.
+func scrape(t *testing.T, at string) time.Duration {
+	t.Helper()
+	start := time.Now()
+	r, err := http.NewRequest(http.MethodGet, at, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Close = true
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Error(err)
+		return 0
+	}
+	defer response.Body.Close()
+	if n, err := io.Copy(io.Discard, response.Body); err != nil || response.StatusCode != http.StatusOK || n < 10_000 {
+		t.Errorf("%s: %s, %d bytes, %v", at, response.Status, n, err)
+	}
+	return time.Since(start)
+}
+
+// TestScrapesCostLittle is `make scrapes`: W3's traffic beside 10,000 queues, in turns with a scrape a second and without. So fifteen times
+// as much shows as with one in 15 s, which may raise what the broker's processors do for a message by 1 %. A scrape takes up to 100 ms, but
+// for one in a hundred.
+func TestScrapesCostLittle(t *testing.T) {
+	if !*scrapes {
+		t.Skip("make scrapes runs it")
+	}
+	brokertest.NeedsProcess(t)
+	const often = 15
+	api, open := fmt.Sprint("http://127.0.0.1:", brokertest.FreePort(t)), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
+	b := brokertest.Start(t, t.TempDir(), "--http", api[len("http://"):], "--metrics", open)
+	declareIdle(t, api, 10_000)
+	at := "http://" + open + "/metrics"
+	var took []time.Duration
+	ratios := inTurns(*scrapesRounds, func(with bool) (perMessage float64) {
+		done, ended := make(chan struct{}), make(chan struct{})
+		go func() {
+			defer close(ended)
+			every := time.NewTicker(15 * time.Second / often)
+			defer every.Stop()
+			for with {
+				select {
+				case <-done:
+					return
+				case <-every.C:
+					took = append(took, scrape(t, at))
+				}
+			}
+		}()
+		perMessage = cpuPerMessage(t, b)
+		close(done)
+		<-ended
+		return perMessage
+	})
+	slices.Sort(took)
+	p99, rise := took[len(took)*99/100], (ratios[len(ratios)/2]-1)/often
+	t.Logf("CPU a message with a scrape in 15 s: %+.2f %%, median of %d pairs (%+.2f to %+.2f); %d scrapes: p50 %v, p99 %v",
+		100*rise, len(ratios), 100*(ratios[0]-1)/often, 100*(ratios[len(ratios)-1]-1)/often, len(took), took[len(took)/2], p99)
+	if rise > 0.01 {
+		t.Errorf("CPU a message rises by %.2f %%", 100*rise)
+	}
+	if p99 > 100*time.Millisecond {
+		t.Errorf("a scrape takes %v", p99)
+	}
+}
+
+// TestMetricsWakeNobody is the other part of `make scrapes`: a broker that has nothing to do, and whose metrics have been read a moment ago,
+// sleeps like any other. One that never gave any is watched at the same time. The numbers are so low that Go's own look at what
+// threads do makes most of them, so their ratio tells nothing.
+func TestMetricsWakeNobody(t *testing.T) {
+	if !*scrapes {
+		t.Skip("make scrapes runs it")
+	}
+	brokertest.NeedsProcess(t)
+	open := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
+	with, without := brokertest.Start(t, t.TempDir(), "--metrics", open), brokertest.Start(t, t.TempDir())
+	const window = 5 * time.Second
+	var read, never []float64
+	for range *scrapesRounds {
+		scrape(t, "http://"+open+"/metrics")
+		<-time.After(time.Second) // pause: lets the broker process finish the work of the scrape
+		before := [2]int{wakesOf(t, with), wakesOf(t, without)}
+		<-time.After(window) // pause: counts wakeups in a period of real time
+		read = append(read, float64(wakesOf(t, with)-before[0])/window.Seconds())
+		never = append(never, float64(wakesOf(t, without)-before[1])/window.Seconds())
+	}
+	slices.Sort(read)
+	slices.Sort(never)
+	median := read[len(read)/2]
+	t.Logf("wakes a second, median of %d times %v: %.1f with metrics, %.1f without", len(read), window, median, never[len(never)/2])
+	if median >= idleWakes {
+		t.Errorf("an idle broker with metrics wakes %.1f times a second, want fewer than %d", median, idleWakes)
+	}
+}
+
+// wakesOf is how often the broker's threads have slept so far.
+func wakesOf(t *testing.T, b *brokertest.Broker) (n int) {
+	t.Helper()
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", b.Cmd.Process.Pid))
+	if err != nil || len(threads) == 0 {
+		t.Fatalf("no threads: %v", err)
+	}
+	for _, thread := range threads {
+		text, err := os.ReadFile(thread)
+		if err != nil {
+			t.Fatal(err)
+		}
+		found := regexp.MustCompile(`\nvoluntary_ctxt_switches:\s+(\d+)`).FindSubmatch(text)
+		if found == nil {
+			t.Fatalf("%s tells nothing of sleeps", thread)
+		}
+		one, err := strconv.Atoi(string(found[1]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		n += one
+	}
+	return n
+}

@@ -1,0 +1,54 @@
+package e2e_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// cpuPerMessage is what the broker's processors do for a message of W3, measured over 5 s.
+func cpuPerMessage(t *testing.T, b *brokertest.Broker) float64 {
+	t.Helper()
+	out := brokertest.Run(t, "bench", "--workload", "W3", "--duration", "5s", "--url", b.URL, "--server-pid", fmt.Sprint(b.Cmd.Process.Pid), "--json")
+	var report struct {
+		Results []struct {
+			Published float64
+			Broker    struct{ CPU float64 }
+		}
+	}
+	if err := json.Unmarshal([]byte(out.Stdout), &report); err != nil || len(report.Results) != 1 || report.Results[0].Published == 0 {
+		t.Fatalf("no result in %+v", out)
+	}
+	return report.Results[0].Broker.CPU / report.Results[0].Published
+}
+
+// inTurns measures with and without something, in pairs, and returns the ratios in order. The second of a pair may be a little slower,
+// whichever it is, so they change places.
+func inTurns(pairs int, measure func(with bool) float64) (ratios []float64) {
+	measure(false)
+	for i := range pairs {
+		with := measure(i%2 == 0)
+		without := measure(i%2 != 0)
+		if i%2 != 0 {
+			with, without = without, with
+		}
+		ratios = append(ratios, with/without)
+	}
+	slices.Sort(ratios)
+	return ratios
+}
+
+// declareIdle declares queues that nobody uses.
+func declareIdle(t *testing.T, api string, n int) {
+	t.Helper()
+	var queues strings.Builder
+	for i := range n {
+		fmt.Fprintf(&queues, `,{"name":"idle%d","vhost":"/","durable":true,"auto_delete":false,"arguments":{}}`, i)
+	}
+	ask(t, http.MethodPost, api+"/api/definitions", `{"queues":[`+queues.String()[1:]+`]}`)
+}
