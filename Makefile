@@ -15,9 +15,13 @@ CRASH     = 200
 SUITE     = compare
 ARGS      =
 
+# Packages whose tests build a binary. Go's test cache cannot see that binary, so they run with -count=1.
+BLACK_BOX  = ./cmd/millrace ./internal/e2e ./tools/packaging
+IN_PROCESS = $$(go list ./... | grep -v $(patsubst .%,-e '%$$',$(BLACK_BOX)))
+
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # The first build takes a quarter less time without a debugger's tables, which profiles and the traces of panics do not need, and with
 # a compiler that collects its garbage later.
@@ -46,12 +50,39 @@ deb: ## build a Debian package into ./bin/release; VERSION=1.2.3 names its versi
 release: ## build packages and tarballs for amd64 and arm64, with checksums, into ./bin/release
 	tools/packaging/build deb tar amd64 arm64
 
+.PHONY: quick
+quick: ## the tests that start no process, at their smallest sizes: for every commit
+	go test -short ./...
+
 .PHONY: test
-test: ## all tests, with the race detector
-	go test $(TESTFLAGS) ./...
+test: ## the tests of every package, and one end-to-end path for each protocol; needs only Go
+	go test $(IN_PROCESS)
+	go test -count=1 ./cmd/millrace
+	go test -count=1 -run '^TestSmoke' ./internal/e2e
+
+# The root package only checks source files, so the race detector has nothing to find in it.
+.PHONY: race
+race: ## the tests of every package with the race detector, except internal/e2e and tools/packaging
+	go test $(TESTFLAGS) $$(echo "$(IN_PROCESS)" | grep -vx "$$(go list -m)")
+	go test $(TESTFLAGS) -count=1 ./cmd/millrace
+
+# Many of these tests wait for the broker, so more of them run at once than a small machine has CPUs.
+.PHONY: e2e
+e2e: ## all black-box tests, with the race detector; ARGS are more flags of go test
+	go test $(TESTFLAGS) -count=1 -parallel 4 ./internal/e2e $(ARGS)
+
+.PHONY: packaging
+packaging: ## build the packages and the image, install them and use them
+	go test -count=1 -timeout 20m ./tools/packaging
+
+.PHONY: soak
+soak: ## the tests at their largest sizes: more seeds, rounds and cut points
+	export MILLRACE_SOAK=1
+	go test -count=1 -timeout 4h $(IN_PROCESS)
+	go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
 
 .PHONY: check
-check: lint test bench-once fuzz ## the whole gate: format, vet, staticcheck, import rules, race tests, benchmarks once, short fuzzes
+check: lint test race e2e packaging bench-once fuzz ## the whole gate: lint, all tests, the race detector, benchmarks once, short fuzzes
 
 # 'make test' runs these tests, too; alone they take a minute less than all.
 .PHONY: released
@@ -79,7 +110,7 @@ console-test: build ## check the console's sources and files, and use it in Chro
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME
-	@go test -list '^Fuzz' ./... | awk '/^Fuzz/ {name[n++] = $$1} /^ok/ {for (i = 0; i < n; i++) print $$2, name[i]; n = 0}' |
+	@grep -ro --include='*_test.go' --exclude-dir=node_modules '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort |
 	while read -r package target; do
 		go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) "$$package" </dev/null
 	done
@@ -105,7 +136,7 @@ else
 	go tool benchstat base="$$work/base.txt" head="$$work/head.txt"
 endif
 
-# Numbers of one run tell nothing, so only what fails is shown. Built as for 'make test', whose packages are in Go's cache then.
+# Numbers of one run tell nothing, so only what fails is shown. Built as for 'make race', whose packages are in Go's cache then.
 .PHONY: bench-once
 bench-once: ## every Go benchmark once and with small sizes, so that none rots
 	@log=$$(mktemp)
@@ -144,17 +175,17 @@ operators: ## what an operator who looks at a busy broker costs it, beside 10,00
 scrapes: ## what Prometheus costs a busy broker with 10,000 queues, and an idle one: 6 minutes on a quiet machine
 	go test -count 1 -timeout 20m -v -run '^(TestScrapesCostLittle|TestMetricsWakeNobody)$$' ./internal/e2e -args -scrapes $(ARGS)
 
-.PHONY: soak
-soak: ## all tests at their largest sizes: more seeds, rounds and cut points
-	MILLRACE_SOAK=1 go test -timeout 2h ./...
-
 .PHONY: crash
 crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after release: what was promised must hold; CRASH rounds
 	go run ./tools/crash -rounds $(CRASH) $(ARGS)
 
 .PHONY: compat
 compat: ## the scenarios of the tests on Millrace and on Debian's RabbitMQ, and what differs
-	go test $(TESTFLAGS) ./internal/e2e ./server/internal/amqp091
+	go test $(TESTFLAGS) -count=1 ./internal/e2e ./server/internal/amqp091
+	$(MAKE) compat-rabbitmq
+
+.PHONY: compat-rabbitmq
+compat-rabbitmq: ## the second half of compat: the scenarios on RabbitMQ only
 	go test -count 1 -timeout 20m -v -run '^TestScenariosOnRabbitMQ$$' ./internal/e2e -args -compat $(ARGS)
 
 .PHONY: clients

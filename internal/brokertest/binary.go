@@ -17,7 +17,7 @@ const Timeout = 20 * time.Second
 // scratch is the folder that holds the binary. Main creates and removes it.
 var scratch string
 
-// Main runs the tests, removes the binary that they built, and returns the exit code.
+// Main runs the tests, stops the shared broker, removes the binary, and returns the exit code.
 func Main(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "millrace-test-")
 	if err != nil {
@@ -26,12 +26,30 @@ func Main(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	scratch = dir
-	return m.Run()
+	code := m.Run()
+	if err := stopShared(); err != nil {
+		fmt.Fprintln(os.Stderr, "FAIL: shared broker:", err)
+		return 1
+	}
+	return code
 }
 
-// Binary returns the path of the millrace binary. The first call builds it.
+// ReleaseBuild makes Binary compile the program as a release is compiled, for tests that measure it. Such a build shares
+// no compiled packages with the tests, so it is slow. Set it before calling Main. The race detector overrides it.
+var ReleaseBuild bool
+
+// SkipIfShort skips a test that starts a process if the tests run with -short.
+func SkipIfShort(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts a process; skipped with -short")
+	}
+}
+
+// Binary returns the path of the millrace binary. The first call builds it. With -short it skips the test.
 func Binary(t testing.TB) string {
 	t.Helper()
+	SkipIfShort(t)
 	path, err := buildOnce()
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +67,7 @@ var buildOnce = sync.OnceValues(func() (string, error) {
 	build.Dir = filepath.Join(filepath.Dir(strings.TrimSpace(string(module))), "cmd", "millrace")
 	if RaceEnabled {
 		build.Args = append(build.Args, "-race")
-	} else { // as it is released, because figures are measured with it
+	} else if ReleaseBuild {
 		build.Args = append(build.Args, "-trimpath", "-pgo", "broker.pgo", "-gcflags=all=-dwarf=false")
 		build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"net/url"
 	"os"
 	"os/exec"
@@ -44,9 +45,11 @@ func New(t testing.TB, flags ...string) *Broker {
 // External reports whether the broker is somebody else's process.
 func (b *Broker) External() bool { return b.Cmd == nil }
 
-// NeedsProcess skips a test that starts, stops or damages a broker.
+// NeedsProcess marks a test that starts, stops or damages a broker. It skips the test
+// with -short or if MILLRACE_TEST_URL is set.
 func NeedsProcess(t testing.TB) {
 	t.Helper()
+	SkipIfShort(t)
 	if os.Getenv("MILLRACE_TEST_URL") != "" {
 		t.Skip("needs a broker process of its own")
 	}
@@ -171,11 +174,18 @@ func (b *Broker) Finish(t testing.TB) {
 // VerifyLog runs the checker that operators have on what the broker left.
 func (b *Broker) VerifyLog(t testing.TB) {
 	t.Helper()
+	if err := b.verifyLog(); err != nil {
+		t.Error(err)
+	}
+}
+
+func (b *Broker) verifyLog() error {
 	verify := exec.Command(b.Cmd.Path, "log", "verify", "--data", b.Dir)
 	verify.Env = b.Cmd.Env
 	if out, err := verify.CombinedOutput(); err != nil {
-		t.Errorf("log verify: %v\n%s", err, out)
+		return fmt.Errorf("log verify: %w\n%s", err, out)
 	}
+	return nil
 }
 
 // ProcessFault names what no run of the binary may show.

@@ -289,39 +289,6 @@ func ErrorOf(r Received[*amqp.Error]) error {
 	return r.Value
 }
 
-// Received is what a channel gave: a value, or its end.
-type Received[T any] struct {
-	Value  T
-	closed bool
-}
-
-// Await waits for the next event on a channel.
-func Await[T any](t testing.TB, what string, events <-chan T) Received[T] {
-	t.Helper()
-	select {
-	case value, ok := <-events:
-		return Received[T]{Value: value, closed: !ok}
-	case <-time.After(Timeout):
-		t.Fatalf("no %s in time", what)
-		return Received[T]{}
-	}
-}
-
-// Eventually checks a condition that no event announces.
-func Eventually(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(Timeout)
-	for !done() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("%s: not in time", what)
-		}
-	}
-}
-
 // Persistent is a message that must survive a restart in a durable queue.
 func Persistent(body string) amqp.Publishing {
 	return amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(body)}

@@ -12,8 +12,10 @@
 //
 // When a test ends, its brokers are stopped and their logs verified. An unclean stop, a panic or a data race fails the test.
 //
-// If MILLRACE_TEST_URL is set, [New] returns the broker at that URL, such as a RabbitMQ, and tests that call
-// [NeedsProcess] are skipped.
+// A test that needs no flags and no process of its own uses [Shared]. With -short, tests that start a process are skipped.
+//
+// If MILLRACE_TEST_URL is set, [New] and [Shared] return the broker at that URL, such as a RabbitMQ, and tests that
+// call [NeedsProcess] are skipped.
 //
 // Only tests import this package, and it imports no code of the broker. Each process has one goroutine, which reads its
 // output and waits for it to exit.

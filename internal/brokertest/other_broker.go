@@ -38,6 +38,7 @@ type OtherBroker struct {
 // Start runs a program until the test ends, and tells when it has ended before.
 func (r *OtherBroker) Start(t testing.TB, name string, args ...string) (ended chan struct{}) {
 	t.Helper()
+	SkipIfShort(t)
 	cmd := exec.Command(name, args...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = r.Dir, r.env, &r.Output, &r.Output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -95,17 +95,6 @@ func pluginsIn(home string) []string {
 	})
 }
 
-// FreePort is a port that nobody listens on at this moment.
-func FreePort(t testing.TB) int {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	return listener.Addr().(*net.TCPAddr).Port
-}
-
 // FirstLine is the first line of a text that says something.
 func FirstLine(text []byte) string {
 	for line := range bytes.Lines(text) {

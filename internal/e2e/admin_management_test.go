@@ -259,6 +259,7 @@ func newHole(t *testing.T, api string) *rabbithole.Client {
 
 // What rabbit-hole does, which the Terraform provider and others use, has the same outcome as against RabbitMQ.
 func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
+	t.Parallel()
 	b, api := startManaged(t)
 	ours := newHole(t, api)
 	seen := make(map[string]string)
@@ -330,6 +331,7 @@ func ask(t *testing.T, method, at, body string) string {
 
 // Who closes a connection can say why (API-01, API-11).
 func TestClosedConnectionIsToldWhy(t *testing.T) {
+	t.Parallel()
 	b, api := startManaged(t)
 	client := b.Connect(t)
 	all, err := newHole(t, api).ListConnections()
@@ -353,6 +355,7 @@ func TestClosedConnectionIsToldWhy(t *testing.T) {
 }
 
 func TestConsumersAreShownWithTheirStatus(t *testing.T) { // SAC-06
+	t.Parallel()
 	b, api := startManaged(t)
 	ch := b.Connect(t)
 	ch.Declare("q", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-single-active-consumer": true}})
@@ -372,6 +375,7 @@ func TestConsumersAreShownWithTheirStatus(t *testing.T) { // SAC-06
 
 // rabbitmqadmin is Debian's.
 func TestRabbitMQAdminWorksUnchanged(t *testing.T) {
+	t.Parallel()
 	program, err := exec.LookPath("rabbitmqadmin")
 	if err != nil {
 		t.Skip("rabbitmqadmin is not installed")
@@ -422,6 +426,7 @@ func TestRabbitMQAdminWorksUnchanged(t *testing.T) {
 
 // The management API shows the certificate of the AMQP port, and tells when that ends; its users log in with passwords.
 func TestManagementOverTLS(t *testing.T) {
+	t.Parallel()
 	brokertest.NeedsProcess(t)
 	a, address := brokertest.NewAuthority(t), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	brokertest.Start(t, t.TempDir(), a.ServerFlags(t, "--tls-verify", "require", "--https", address)...)

@@ -37,6 +37,7 @@ func readPage(t *testing.T, at, user string) (status int, text string) {
 
 // The port of the management API asks who wants to read metrics; the one that was opened for them does not.
 func TestMetricsAskForALoginOnOnePortOnly(t *testing.T) {
+	t.Parallel()
 	brokertest.NeedsProcess(t)
 	api, open := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t)), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	brokertest.Start(t, t.TempDir(), "--http", api, "--metrics", open)
@@ -62,6 +63,7 @@ func TestMetricsAskForALoginOnOnePortOnly(t *testing.T) {
 }
 
 func TestChannelsTellWhatTheyDid(t *testing.T) {
+	t.Parallel()
 	b, api := startManaged(t)
 	ch := b.Connect(t)
 	ch.Declare("q", brokertest.QueueSpec{})

@@ -138,6 +138,7 @@ func panelQueries(t *testing.T, name string) map[string]string {
 
 // Every panel of the dashboards shows something, and alerts fire whose cause can be made here. TestAlertsFireInTime has all of them.
 func TestDashboardsAndAlertsWithPrometheus(t *testing.T) {
+	t.Parallel()
 	needsPrometheus(t, "prometheus")
 	busyPort, poorPort := brokertest.FreePort(t), brokertest.FreePort(t)
 	busyAddress, poorAddress := fmt.Sprint("127.0.0.1:", busyPort), fmt.Sprint("127.0.0.1:", poorPort)
@@ -219,6 +220,8 @@ func TestDashboardsAndAlertsWithPrometheus(t *testing.T) {
 
 // promtool's tests make each alert fire from numbers, and show that it does not when all is well, or not for long enough.
 func TestAlertsFireInTime(t *testing.T) {
+	t.Parallel()
+	brokertest.SkipIfShort(t)
 	tool := needsPrometheus(t, "promtool")
 	cmd := exec.Command(tool, "test", "rules", "alerts_test.yml")
 	cmd.Dir = monitoringFolder
@@ -228,6 +231,7 @@ func TestAlertsFireInTime(t *testing.T) {
 }
 
 func TestEveryAlertHasATest(t *testing.T) {
+	t.Parallel()
 	rules, err := os.ReadFile(filepath.Join(monitoringFolder, "alerts.yml"))
 	if err != nil {
 		t.Fatal(err)

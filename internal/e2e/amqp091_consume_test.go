@@ -13,7 +13,7 @@ import (
 // CONS-08
 func TestWorkQueueSharesMessagesBetweenConsumers(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("work", brokertest.QueueSpec{})
 	one, two := c.NewConsumer(q, brokertest.ConsumerSpec{NoAck: true}), c.NewConsumer(q, brokertest.ConsumerSpec{NoAck: true})
 	c.SendAll("", q, "1", "2", "3", "4", "5", "6")
@@ -24,7 +24,7 @@ func TestWorkQueueSharesMessagesBetweenConsumers(t *testing.T) {
 // QOS-02, QOS-04: who is busy gets no more, who is free gets the rest.
 func TestPrefetchGivesTheWorkToTheFreeConsumer(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("work", brokertest.QueueSpec{})
 	slowChannel, fastChannel := c.NewChannel(), c.NewChannel()
 	slowChannel.Prefetch(1)
@@ -54,7 +54,7 @@ func TestPrefetchGivesTheWorkToTheFreeConsumer(t *testing.T) {
 // QOS-02: a limit holds for the consumers that start after it, each alone.
 func TestPrefetchIsPerConsumer(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	work := c.NewChannel()
 	work.Prefetch(2)
@@ -78,7 +78,7 @@ func TestPrefetchIsPerConsumer(t *testing.T) {
 // QOS-03, QOS-05: one limit for all consumers of the channel.
 func TestGlobalPrefetchIsSharedByTheChannel(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	work := c.NewChannel()
 	one, two := work.NewConsumer(q, brokertest.ConsumerSpec{}), work.NewConsumer(q, brokertest.ConsumerSpec{})
@@ -106,7 +106,7 @@ func TestGlobalPrefetchIsSharedByTheChannel(t *testing.T) {
 // QOS-04
 func TestPrefetchDoesNotLimitConsumersWithoutAcks(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Prefetch(1)
 	consumer := c.NewConsumer(q, brokertest.ConsumerSpec{NoAck: true})
@@ -117,7 +117,7 @@ func TestPrefetchDoesNotLimitConsumersWithoutAcks(t *testing.T) {
 // QOS-01, CONS-01, CONS-04
 func TestConsumeRefusals(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	c := b.Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	t.Run("prefetch size", func(t *testing.T) {
@@ -151,7 +151,7 @@ func TestConsumeRefusals(t *testing.T) {
 // CONS-06
 func TestCancelledConsumerKeepsWhatItHolds(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Prefetch(1)
 	consumer := c.NewConsumer(q, brokertest.ConsumerSpec{Tag: "tag"})
@@ -173,7 +173,7 @@ func TestCancelledConsumerKeepsWhatItHolds(t *testing.T) {
 // QUEUE-13, CONS-07
 func TestDeletedQueueCancelsItsConsumers(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	c, other := b.Connect(t), b.Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	cancelled := c.NotifyCancel(make(chan string, 1))
@@ -196,7 +196,7 @@ func TestDeletedQueueCancelsItsConsumers(t *testing.T) {
 // CONS-01
 func TestServerNamesAConsumerWithoutATag(t *testing.T) {
 	t.Parallel()
-	c, tapped := connectTapped(t, brokertest.New(t), amqp.Config{})
+	c, tapped := connectTapped(t, brokertest.Shared(t), amqp.Config{})
 	q := c.Queue("q", brokertest.QueueSpec{})
 	// The library makes tags of its own: ask in raw bytes, with nowait, and
 	// read the tag in the delivery's place: the library drops it.
@@ -215,7 +215,7 @@ func TestServerNamesAConsumerWithoutATag(t *testing.T) {
 // CONS-11, ACK-01
 func TestGetTellsWhatIsLeft(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	if _, ok, err := c.Get(q, false); ok || err != nil {
 		t.Fatalf("get from an empty queue: %v, %v", ok, err)
@@ -254,7 +254,7 @@ func TestRemoteCallsWithAReplyQueue(t *testing.T) {
 // REPLY-01 to REPLY-03
 func TestRemoteCallsWithDirectReplyTo(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 
 	server := b.Connect(t)
 	requests := server.Queue("double", brokertest.QueueSpec{})
@@ -296,7 +296,7 @@ func callAll(t *testing.T, caller *brokertest.Client, requests, replyTo string, 
 // CONS-08
 func TestConsumerOfHigherPriorityIsServedFirst(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	c := b.Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Prefetch(2)

@@ -11,7 +11,7 @@ import (
 // CC-01, CC-02, ROUTE-01: further keys reach further queues, each queue once; the blind ones are not shown.
 func TestSenderSelectedDistribution(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	e := c.Exchange("e", "direct", brokertest.ExchangeSpec{})
 	to, copied, blind := c.Queue("to", brokertest.QueueSpec{}), c.Queue("cc", brokertest.QueueSpec{}), c.Queue("bcc", brokertest.QueueSpec{})
 	c.Bind(to, "to", e, nil)
@@ -36,7 +36,7 @@ func TestSenderSelectedDistribution(t *testing.T) {
 // CC-01: also through the default exchange; a header of another type is refused.
 func TestCopiesMustBeAList(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	a, b := c.Queue("a", brokertest.QueueSpec{}), c.Queue("b", brokertest.QueueSpec{})
 	c.SendMessage("", a, amqp.Publishing{Body: []byte("m"), Headers: amqp.Table{"CC": []any{b}}})
 	c.WantBodies(a, "m")
@@ -51,7 +51,7 @@ func TestCopiesMustBeAList(t *testing.T) {
 // REPLY-01, REPLY-02, REPLY-05: what the pseudo queue refuses.
 func TestDirectReplyToRefusals(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	const pseudo = "amq.rabbitmq.reply-to"
 	_, err := c.NewChannel().Consume(pseudo, "", false, false, false, false, nil)
 	brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - reply consumer cannot acknowledge")
@@ -77,7 +77,7 @@ func TestDirectReplyToRefusals(t *testing.T) {
 // REPLY-04, REPLY-05: a requester that has gone cannot be reached, and one can ask whether it is there.
 func TestRepliesToAGoneRequesterAreUnroutable(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	server := b.Connect(t)
 	requests := server.Queue("requests", brokertest.QueueSpec{})
 	caller := b.Connect(t)
@@ -108,7 +108,7 @@ func TestRepliesToAGoneRequesterAreUnroutable(t *testing.T) {
 // DLX-02, DLX-03, DLX-06: a dead letter goes to the blind copies' keys too, which nobody is shown.
 func TestDeadLetterGoesToAllKeys(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	dlx := c.Exchange("dlx", "direct", brokertest.ExchangeSpec{})
 	graves := []string{c.Queue("to.grave", brokertest.QueueSpec{}), c.Queue("cc.grave", brokertest.QueueSpec{}), c.Queue("bcc.grave", brokertest.QueueSpec{})}
 	q := c.Queue("q", brokertest.QueueSpec{Args: amqp.Table{"x-dead-letter-exchange": dlx}})

@@ -28,7 +28,7 @@ func TestPublishSubscribeGivesEverySubscriberACopy(t *testing.T) {
 // 7.2
 func TestDirectExchangeRoutesByKey(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	logs := c.Exchange("logs", "direct", brokertest.ExchangeSpec{})
 	errors, all := c.Queue("errors", brokertest.QueueSpec{}), c.Queue("all", brokertest.QueueSpec{})
 	c.Bind(errors, "error", logs, nil)
@@ -46,7 +46,7 @@ func TestDirectExchangeRoutesByKey(t *testing.T) {
 // TOPIC-01 to TOPIC-04
 func TestTopicExchangeMatchesWords(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	cases := []struct {
 		pattern      string
 		hits, misses []string
@@ -86,7 +86,7 @@ func TestTopicExchangeMatchesWords(t *testing.T) {
 // HEADERS-01 to HEADERS-05
 func TestHeadersExchangeMatchesArguments(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	cases := map[string]struct {
 		binding      amqp.Table
 		hits, misses []amqp.Table
@@ -142,7 +142,7 @@ func TestHeadersExchangeMatchesArguments(t *testing.T) {
 // HEADERS-01
 func TestHeadersBindingWithAnUnknownMatch(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	exchange, q := c.Exchange("headers", "headers", brokertest.ExchangeSpec{}), c.Queue("q", brokertest.QueueSpec{})
 	err := c.QueueBind(q, "", exchange, false, amqp.Table{"x-match": "foo"})
 	brokertest.WantError(t, err, 406,
@@ -152,7 +152,7 @@ func TestHeadersBindingWithAnUnknownMatch(t *testing.T) {
 // ROUTE-02, EXCH-23
 func TestExchangeToExchangeBindings(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	source := c.Exchange("source", "topic", brokertest.ExchangeSpec{})
 	middle := c.Exchange("middle", "fanout", brokertest.ExchangeSpec{})
 	q := c.Queue("q", brokertest.QueueSpec{})
@@ -178,7 +178,7 @@ func TestExchangeToExchangeBindings(t *testing.T) {
 // ROUTE-01
 func TestQueueGetsOneCopyWhateverItsBindings(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	exchange, q := c.Exchange("topics", "topic", brokertest.ExchangeSpec{}), c.Queue("q", brokertest.QueueSpec{})
 	for _, pattern := range []string{"#", "a.*", "*.b", "a.b", "a.b"} {
 		c.Bind(q, pattern, exchange, nil)
@@ -191,7 +191,7 @@ func TestQueueGetsOneCopyWhateverItsBindings(t *testing.T) {
 // EXCH-20, EXCH-22
 func TestUnbindNeedsTheSameArguments(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	exchange, q := c.Exchange("direct", "direct", brokertest.ExchangeSpec{}), c.Queue("q", brokertest.QueueSpec{})
 	c.Bind(q, "key", exchange, amqp.Table{"note": "a"})
 	unbind := func(key string, args amqp.Table) {
@@ -212,7 +212,7 @@ func TestUnbindNeedsTheSameArguments(t *testing.T) {
 // ROUTE-03
 func TestAlternateExchangeTakesWhatNobodyWanted(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	spare := c.Exchange("spare", "fanout", brokertest.ExchangeSpec{})
 	main := c.Exchange("main", "direct", brokertest.ExchangeSpec{Args: amqp.Table{"alternate-exchange": spare}})
 	wanted, unwanted := c.Queue("wanted", brokertest.QueueSpec{}), c.Queue("unwanted", brokertest.QueueSpec{})
@@ -228,7 +228,7 @@ func TestAlternateExchangeTakesWhatNobodyWanted(t *testing.T) {
 // ROUTE-05, EXCH-03
 func TestDefaultExchangeRoutesByQueueName(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Send("", q, "direct to it")
 	c.WantBodies(q, "direct to it")
@@ -305,7 +305,7 @@ func TestExchangeRefusals(t *testing.T) {
 // EXCH-06
 func TestExchangeRedeclaredOtherwise(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	e := c.Exchange("e", "direct", brokertest.ExchangeSpec{Durable: true})
 	mismatch := func(arg, received, current string) string {
 		return "PRECONDITION_FAILED - inequivalent arg '" + arg + "' for exchange '" + e +
@@ -344,7 +344,7 @@ func TestExchangeRedeclaredOtherwise(t *testing.T) {
 // EXCH-02
 func TestUnknownExchangeType(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	err := c.ExchangeDeclare(c.Name("e"), "x-nope", false, false, false, false, nil)
 	if c.IsRabbitMQ3() {
 		brokertest.WantError(t, err, 503, "COMMAND_INVALID - unknown exchange type 'x-nope'")
@@ -370,7 +370,7 @@ func TestPredeclaredExchangesExist(t *testing.T) {
 // EXCH-09
 func TestInternalExchangeTakesNoPublish(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	front := c.Exchange("front", "fanout", brokertest.ExchangeSpec{})
 	inner := c.Exchange("inner", "fanout", brokertest.ExchangeSpec{Internal: true})
 	q := c.Queue("q", brokertest.QueueSpec{})
@@ -387,7 +387,7 @@ func TestInternalExchangeTakesNoPublish(t *testing.T) {
 // EXCH-10
 func TestAutoDeleteExchangeGoesWithItsLastBinding(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	e := c.Exchange("e", "direct", brokertest.ExchangeSpec{AutoDelete: true})
 	one, two := c.Queue("one", brokertest.QueueSpec{}), c.Queue("two", brokertest.QueueSpec{})
 	c.Bind(one, "key", e, nil)
@@ -407,7 +407,7 @@ func TestAutoDeleteExchangeGoesWithItsLastBinding(t *testing.T) {
 // EXCH-11
 func TestDeletedExchangeTakesItsBindingsAlong(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	e, q := c.Exchange("e", "fanout", brokertest.ExchangeSpec{}), c.Queue("q", brokertest.QueueSpec{})
 	c.Bind(q, "", e, nil)
 	if err := c.ExchangeDelete(e, false, false); err != nil {

@@ -12,7 +12,7 @@ import (
 // SAC-01, SAC-02: one consumer gets everything; when it goes, the next one does.
 func TestSingleActiveConsumer(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	c := b.Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{Args: amqp.Table{"x-single-active-consumer": true}})
 	first, second := c.NewChannel(), c.NewChannel()
@@ -28,7 +28,7 @@ func TestSingleActiveConsumer(t *testing.T) {
 // SAC-03
 func TestExclusiveConsumerOfASingleActiveQueueIsRefused(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{Args: amqp.Table{"x-single-active-consumer": true}})
 	_, err := c.Consume(q, "", true, true, false, false, nil)
 	brokertest.WantError(t, err, 403, fmt.Sprintf("ACCESS_REFUSED - queue '%s' in vhost '/' in exclusive use", q))
@@ -37,7 +37,7 @@ func TestExclusiveConsumerOfASingleActiveQueueIsRefused(t *testing.T) {
 // 7.6: a consistent hash of a property sends equal ones to one queue, whatever the routing key.
 func TestConsistentHashOfAProperty(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	e := c.Exchange("e", "x-consistent-hash", brokertest.ExchangeSpec{Args: amqp.Table{"hash-property": "message_id"}})
 	queues := []string{c.Queue("a", brokertest.QueueSpec{}), c.Queue("b", brokertest.QueueSpec{}), c.Queue("c", brokertest.QueueSpec{})}
 	for _, q := range queues {

@@ -18,7 +18,7 @@ import (
 func TestBodiesOfEverySize(t *testing.T) {
 	t.Parallel()
 	const frame = 131072 - 8 // the body bytes of one frame
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	c := b.Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{Durable: true})
 	c.ConfirmMode()
@@ -144,7 +144,7 @@ func TestPropertiesAndHeadersArriveAsSent(t *testing.T) {
 // PUB-09, WIRE-15: default limit of 4.x
 func TestMessageAboveTheLimitIsRefused(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	if c.IsRabbitMQ3() {
 		t.Skip("the limit of 3.x is larger")
 	}
@@ -179,7 +179,7 @@ func TestLongAndUnusualNames(t *testing.T) {
 // PUB-08, as RabbitMQ 4: a delivery mode that does not exist is not persistent, and is delivered as it came.
 func TestUnknownDeliveryModeIsTransient(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	c.ConfirmMode()
 	q := c.Queue("q", brokertest.QueueSpec{Durable: true})
 	c.SendConfirmed("", q, amqp.Publishing{DeliveryMode: 7, Body: []byte("m")})

@@ -13,7 +13,7 @@ import (
 func TestEveryPublishIsConfirmedOnce(t *testing.T) {
 	t.Parallel()
 	const messages = 2000
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	durable := c.Queue("durable", brokertest.QueueSpec{Durable: true})
 	transient := c.Queue("transient", brokertest.QueueSpec{})
 	c.ConfirmMode()
@@ -38,7 +38,7 @@ func TestEveryPublishIsConfirmedOnce(t *testing.T) {
 // CONF-04, PUB-04, PUB-05
 func TestUnroutableMandatoryPublishIsReturnedThenConfirmed(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	e, q := c.Exchange("e", "direct", brokertest.ExchangeSpec{}), c.Queue("q", brokertest.QueueSpec{})
 	c.Bind(q, "key", e, nil)
 	c.ConfirmMode()
@@ -74,7 +74,7 @@ func TestUnroutableMandatoryPublishIsReturnedThenConfirmed(t *testing.T) {
 // PUB-04: without confirms, and without the flag.
 func TestUnroutablePublishWithoutConfirms(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	returns := c.NotifyReturn(make(chan amqp.Return, 2))
 	for _, mandatory := range []bool{false, true} {
 		if err := c.Publish("", c.Name("nowhere"), mandatory, false, amqp.Publishing{}); err != nil {
@@ -91,7 +91,7 @@ func TestUnroutablePublishWithoutConfirms(t *testing.T) {
 // PUB-01, ERR-05: what came before the failing publish takes effect.
 func TestPublishToAMissingExchangeClosesTheChannel(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	failing := c.NewChannel()
 	failing.ConfirmMode()
@@ -104,7 +104,7 @@ func TestPublishToAMissingExchangeClosesTheChannel(t *testing.T) {
 // PUB-03, PUB-06, PUB-07
 func TestPublishRefusals(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	t.Run("immediate", func(t *testing.T) {
 		c := b.Connect(t)
 		if err := c.Publish("", "key", false, true, amqp.Publishing{}); err != nil {
@@ -132,7 +132,7 @@ func TestPublishRefusals(t *testing.T) {
 // CONF-01
 func TestConfirmAndTransactionsExcludeEachOther(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	confirming, transacted := c.NewChannel(), c.NewChannel()
 	confirming.ConfirmMode()
 	brokertest.WantError(t, confirming.Tx(), 406, "PRECONDITION_FAILED - cannot switch from confirm to tx mode")
@@ -146,7 +146,7 @@ func TestConfirmAndTransactionsExcludeEachOther(t *testing.T) {
 // 12: tx
 func TestTransactionTakesEffectAtCommit(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	c := b.Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Send("", q, "consumed in the transaction")

@@ -91,7 +91,7 @@ func TestSharedQueueCannotBecomeExclusive(t *testing.T) {
 // QUEUE-10, ERR-08, ERR-09
 func TestExclusiveQueueGoesWithItsConnection(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	watcher := b.Connect(t)
 	for name, end := range map[string]func(*brokertest.Client, *tap){
 		"closed": func(c *brokertest.Client, _ *tap) { c.Disconnect() },
@@ -137,7 +137,7 @@ func watchRoute(t *testing.T, ch *brokertest.Chan, queue string) func() bool {
 // QUEUE-08
 func TestQueueRedeclaredOtherwise(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-message-ttl": int32(60000)}})
 	mismatch := func(arg, received, current string) string {
 		return "PRECONDITION_FAILED - inequivalent arg '" + arg + "' for queue '" + q +
@@ -181,7 +181,7 @@ func TestQueueRedeclaredOtherwise(t *testing.T) {
 // QUEUE-05, QUEUE-07, QUEUE-14, CONS-10
 func TestQueueRefusals(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	const missing = "NOT_FOUND - no queue 'noq' in vhost '/'"
 	cases := map[string]struct {
 		code int
@@ -216,7 +216,7 @@ func TestQueueRefusals(t *testing.T) {
 // QUEUE-11
 func TestAutoDeleteQueueGoesWithItsLastConsumer(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{AutoDelete: true})
 	c.Send("", q, "waits for a consumer")
 	c.WantBodies(q, "waits for a consumer") // a get is no consumer
@@ -237,7 +237,7 @@ func TestAutoDeleteQueueGoesWithItsLastConsumer(t *testing.T) {
 // QUEUE-14
 func TestPurgeRemovesOnlyReadyMessages(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.SendAll("", q, "one", "two", "three")
 	held := c.WantBodies(q, "one")[0]
@@ -256,7 +256,7 @@ func TestPurgeRemovesOnlyReadyMessages(t *testing.T) {
 // QUEUE-12
 func TestDeleteIfUnusedAndIfEmpty(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.SendAll("", q, "one", "two")
 	c.Prefetch(1)
@@ -286,7 +286,7 @@ func TestDeleteIfUnusedAndIfEmpty(t *testing.T) {
 // QUEUE-12: what a consumer holds does not make a queue non-empty.
 func TestDeleteIfEmptyIgnoresUnsettledMessages(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Send("", q, "held")
 	c.WantBodies(q, "held")
@@ -298,7 +298,7 @@ func TestDeleteIfEmptyIgnoresUnsettledMessages(t *testing.T) {
 // QUEUE-06
 func TestDeclareTellsMessagesAndConsumers(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.SendAll("", q, "one", "two", "three")
 	c.WantBodies(q, "one")
@@ -352,7 +352,7 @@ func TestNoWaitMethods(t *testing.T) {
 	c.SendConfirmed(hub, "", amqp.Publishing{Body: []byte("kept")})
 	deliveries, err := c.Consume(q, "tag", true, false, false, true, nil)
 	must(err)
-	(&brokertest.Consumer{t, deliveries}).WantBodies("kept")
+	(&brokertest.Consumer{T: t, Deliveries: deliveries}).WantBodies("kept")
 	must(c.Cancel("tag", true))
 	must(c.ExchangeUnbind(e, "", hub, true, nil))
 	must(c.ExchangeDelete(e, false, true))

@@ -22,7 +22,7 @@ func declareQuorum(c *brokertest.Chan, word string, args amqp.Table) string {
 // QQ-01, QQ-08, QUEUE-04, QARG-01, QARG-02
 func TestWhatAQuorumQueueCannotBe(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	for name, test := range map[string]struct {
 		queue string
 		spec  brokertest.QueueSpec
@@ -58,7 +58,7 @@ func TestWhatAQuorumQueueCannotBe(t *testing.T) {
 // QUEUE-08: the type is compared like every other argument.
 func TestQueueTypeIsComparedAtRedeclaration(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	c := b.Connect(t)
 	q := declareQuorum(c.Chan, "q", nil)
 	c.Declare(q, brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-queue-type": "quorum"}})
@@ -163,7 +163,7 @@ func TestNackCountsWhereItIsAskedFor(t *testing.T) {
 // QQ-03, DLX-01
 func TestDeliveryLimit(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	dead := c.Queue("dead", brokertest.QueueSpec{})
 	q := declareQuorum(c.Chan, "q", amqp.Table{"x-delivery-limit": int32(2), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
 	c.Send("", q, "poison")
@@ -180,7 +180,7 @@ func TestDeliveryLimit(t *testing.T) {
 // QOS-03
 func TestQuorumQueueRefusesASharedLimit(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	text := "NOT_IMPLEMENTED - queue '%s' in vhost '/' does not support global qos"
 	t.Run("before", func(t *testing.T) {
 		c := b.Connect(t)
@@ -202,7 +202,7 @@ func TestQuorumQueueRefusesASharedLimit(t *testing.T) {
 // CONS-04: the flag means nothing there.
 func TestExclusiveConsumersOfAQuorumQueue(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := declareQuorum(c.Chan, "q", nil)
 	c.NewConsumer(q, brokertest.ConsumerSpec{Exclusive: true})
 	c.NewChannel().NewConsumer(q, brokertest.ConsumerSpec{Exclusive: true})
@@ -244,7 +244,7 @@ func TestSingleActiveConsumerOfAQuorumQueueGivesWay(t *testing.T) {
 // CONS-05
 func TestConsumerArguments(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	for name, test := range map[string]struct {
 		args amqp.Table
 		text string

@@ -16,7 +16,7 @@ func TestRequeuedMessagesReturnToTheirPlace(t *testing.T) {
 		"reject": func(d amqp.Delivery) error { return d.Reject(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := brokertest.New(t).Connect(t)
+			c := brokertest.Shared(t).Connect(t)
 			q := c.Queue("q", brokertest.QueueSpec{})
 			c.SendAll("", q, "0", "1", "2", "3", "4")
 			held := c.WantBodies(q, "0", "1", "2")
@@ -38,7 +38,7 @@ func TestRequeuedMessagesReturnToTheirPlace(t *testing.T) {
 // ACK-04, to a consumer: what came back goes before what still waits.
 func TestRequeuedMessageGoesBeforeTheWaitingOnes(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Prefetch(1)
 	consumer := c.NewConsumer(q, brokertest.ConsumerSpec{})
@@ -123,7 +123,7 @@ func TestSettlingSeveralAtOnce(t *testing.T) {
 // ACK-03: those above the tag stay with their consumer.
 func TestNackMultipleLeavesTheLaterOnes(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.SendAll("", q, "0", "1", "2", "3")
 	held := c.WantBodies(q, "0", "1", "2", "3")
@@ -141,7 +141,7 @@ func TestNackMultipleLeavesTheLaterOnes(t *testing.T) {
 // ACK-05
 func TestRejectWithoutRequeueDiscards(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).Connect(t)
+	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.SendAll("", q, "rejected", "nacked", "kept")
 	held := c.WantBodies(q, "rejected", "nacked")
@@ -162,7 +162,7 @@ func TestRejectWithoutRequeueDiscards(t *testing.T) {
 // ACK-02, ACK-03, ACK-09
 func TestUnknownDeliveryTags(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	c := b.Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	cases := map[string]struct {
@@ -210,7 +210,7 @@ func settleTwice(queue string, noAck, multiple bool) func(*brokertest.Chan) erro
 // ACK-06
 func TestRecoverRequeuesWhatTheChannelHolds(t *testing.T) {
 	t.Parallel()
-	b := brokertest.New(t)
+	b := brokertest.Shared(t)
 	c := b.Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.SendAll("", q, "0", "1", "2")

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 // Why RabbitMQ answers otherwise, for rows that share a reason. docs/compatibility.md has them too.
@@ -316,11 +318,9 @@ func torturesOfSockets() []torture {
 			}
 		}, want: ending{kind: goesOn}},
 		{name: "slowly", once: true, do: func(p *rawPeer) {
-			pause := time.NewTicker(10 * time.Millisecond)
-			defer pause.Stop()
 			for _, octet := range whole() {
 				p.raw([]byte{octet})
-				<-pause.C // pause: a slow client in real time
+				brokertest.LetRealTimePass(10 * time.Millisecond)
 			}
 		}, want: ending{kind: goesOn}},
 		{name: "a peer that never reads its returns", do: func(p *rawPeer) {

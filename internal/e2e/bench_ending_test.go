@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
@@ -43,12 +42,7 @@ func startBench(t *testing.T, args ...string) *benchUnderWay {
 			_ = b.cmd.Wait()
 		}
 	})
-	for deadline := time.Now().Add(brokertest.Timeout); !b.busy(t); {
-		if time.Now().After(deadline) {
-			t.Fatal("it does not begin")
-		}
-		<-time.After(10 * time.Millisecond) // pause: polls another process
-	}
+	brokertest.Eventually(t, "the start of the benchmark", func() bool { return b.busy(t) })
 	return b
 }
 

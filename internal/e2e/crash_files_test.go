@@ -176,6 +176,7 @@ func TestMessagesOfAFileThatIsPutBackCome(t *testing.T) {
 }
 
 func TestOldFileCutShortUnderTheBrokerCostsOnlyItsMessages(t *testing.T) {
+	t.Parallel()
 	brokertest.NeedsProcess(t)
 	for _, to := range []int64{0, brokertest.SegmentHeaderSize} {
 		t.Run(fmt.Sprint(to), func(t *testing.T) {

@@ -22,6 +22,7 @@ var (
 // TestFlippedBytesCostOnlyTheRecordsTheyHit changes bytes in the files of a broker, at any place, and reads all there
 // is: in the log of one that runs, in that of one that was stopped, in its index.
 func TestFlippedBytesCostOnlyTheRecordsTheyHit(t *testing.T) {
+	t.Parallel()
 	brokertest.NeedsProcess(t)
 	flips, given, old := 0, 0, 0
 	for round := range *flipRounds {

@@ -52,6 +52,7 @@ func failFrom(t *testing.T, b *brokertest.Broker, call string) {
 // error. What it had confirmed is there when it is started again. So it is when no further segment can be made
 // (fallocate), but until one is needed there are confirms.
 func TestDiskThatFailsEndsTheBrokerAndCostsNothingConfirmed(t *testing.T) {
+	t.Parallel()
 	brokertest.NeedsProcess(t)
 	rounds, looked := 0, 0
 	for _, call := range []string{"pwrite64", "fdatasync", "fallocate"} {
@@ -112,6 +113,7 @@ func TestDiskThatFailsEndsTheBrokerAndCostsNothingConfirmed(t *testing.T) {
 // A file of the log that somebody removes is still open: the broker goes on with all of it. What is gone then is said
 // by whoever looks for it.
 func TestFileRemovedUnderTheBrokerIsServedUntilItsEnd(t *testing.T) {
+	t.Parallel()
 	brokertest.NeedsProcess(t)
 	const sent = 120
 	b := brokertest.Start(t, t.TempDir(), "--segment-size", "64KiB", "--retain-bytes", "100MiB", "--checkpoint-every", "20ms")

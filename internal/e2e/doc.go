@@ -9,8 +9,11 @@
 //	compat_    the comparison with RabbitMQ
 //	crash_     kills, damaged files, full disks, I/O errors
 //	log_       the tools that read, copy and repair a log
+//	mqtt_      MQTT
 //	process_   signals, output, file descriptors, idle CPU
 //	scale_     memory and time at large sizes
+//
+// Tests named TestSmoke… take one path through each protocol; make test runs only those.
 //
 // Go's test cache cannot see the binary, so pass -count=1:
 //

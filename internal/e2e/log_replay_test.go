@@ -109,6 +109,7 @@ func TestAReplayGoesOnWhereItWasInterrupted(t *testing.T) {
 
 // Copies of what a queue holds are made without taking it.
 func TestCopiesOfAQueueLeaveItAsItIs(t *testing.T) {
+	t.Parallel()
 	b := brokertest.New(t)
 	c := b.Connect(t).NewChannel()
 	c.ConfirmMode()

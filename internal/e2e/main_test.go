@@ -8,6 +8,13 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-var update = flag.Bool("update", false, "record RabbitMQ's events in testdata again")
+var (
+	update       = flag.Bool("update", false, "record RabbitMQ's events in testdata again")
+	releaseBuild = flag.Bool("release", false, "build the binary as a release is built; flags that start a measurement imply it")
+)
 
-func TestMain(m *testing.M) { os.Exit(brokertest.Main(m)) }
+func TestMain(m *testing.M) {
+	flag.Parse()
+	brokertest.ReleaseBuild = *releaseBuild || *scaleFull || *benchCompare || *operators || *scrapes
+	os.Exit(brokertest.Main(m))
+}

@@ -39,7 +39,7 @@ func TestIdleBrokerSleeps(t *testing.T) {
 	least := 0.0
 	for end := time.Now().Add(brokertest.Timeout); time.Now().Before(end); {
 		before := wakesOf(t, b)
-		<-time.After(window) // pause: counts wakeups in a period of real time
+		brokertest.LetRealTimePass(window)
 		least = float64(wakesOf(t, b)-before) / window.Seconds()
 		if least < idleWakes {
 			t.Logf("%.1f wakes a second", least)

@@ -45,17 +45,10 @@ func TestScaleOfMessagesThatDieTogether(t *testing.T) {
 	c.WantReady(cut, 10)
 
 	peak := filled.anon
-	look := time.NewTicker(50 * time.Millisecond)
-	defer look.Stop()
-	deadline := time.After(10 * time.Minute)
-	for c.Ready(grave) < 3*n-10 {
-		select {
-		case <-look.C:
-			peak = max(peak, s.memory().anon)
-		case <-deadline:
-			t.Fatalf("only %d of %d messages have been carried", c.Ready(grave), 3*n-10)
-		}
-	}
+	brokertest.EventuallyWithin(t, 10*time.Minute, "all dead letters", func() bool {
+		peak = max(peak, s.memory().anon)
+		return c.Ready(grave) >= 3*n-10
+	})
 	t.Logf("%d messages died or were due at once: %v, and %v at the most while they were carried", 3*n-10, filled, peak)
 	if grown := peak - filled.anon; grown > 20 && !brokertest.RaceEnabled {
 		t.Errorf("%v more than before they died", grown)

@@ -113,7 +113,7 @@ func (b *mqttBroker) device(n int, stays bool) (conn *net.TCPConn, present bool)
 
 // settled is the memory, in KiB, once the broker has had nothing to do for a while.
 func (b *mqttBroker) settled() float64 {
-	<-time.After(time.Duration(scaled(8000)) * time.Millisecond) // pause: the broker process releases memory only after an idle period
+	brokertest.LetRealTimePass(time.Duration(scaled(8000)) * time.Millisecond)
 	return float64(b.memory().anon) * 1024
 }
 

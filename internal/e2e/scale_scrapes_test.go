@@ -102,9 +102,9 @@ func TestMetricsWakeNobody(t *testing.T) {
 	var read, never []float64
 	for range *scrapesRounds {
 		scrape(t, "http://"+open+"/metrics")
-		<-time.After(time.Second) // pause: lets the broker process finish the work of the scrape
+		brokertest.LetRealTimePass(time.Second) // the broker finishes the work of the scrape
 		before := [2]int{wakesOf(t, with), wakesOf(t, without)}
-		<-time.After(window) // pause: counts wakeups in a period of real time
+		brokertest.LetRealTimePass(window)
 		read = append(read, float64(wakesOf(t, with)-before[0])/window.Seconds())
 		never = append(never, float64(wakesOf(t, without)-before[1])/window.Seconds())
 	}

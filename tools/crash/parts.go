@@ -1,11 +1,16 @@
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // part is one run of `go test`, with all its arguments.
 type part struct {
 	name string
 	args []string
+	// special is set if the part has a size or a build of its own, which no ordinary test run covers.
+	special bool
 }
 
 // parts are all of them. From fifty rounds on it is the long form: damage of single files is tried several times, for
@@ -16,15 +21,19 @@ func parts(rounds int) []part {
 	if long {
 		again, race, timeout = 5, []string{"-race"}, "60m"
 	}
+	const broker, session, mqtt, black = "./server/internal/broker", "./server/internal/amqp091", "./server/internal/mqtt", "./internal/e2e"
 	test := func(name, pattern string, count int, packages []string, flags ...string) part {
 		args := []string{"test", "-v", "-timeout", timeout, "-count", fmt.Sprint(count), "-run", pattern}
 		args = append(args, packages...)
+		special := len(flags) > 0
+		if slices.Equal(packages, []string{black}) {
+			flags = append(flags, "-release")
+		}
 		if len(flags) > 0 {
 			args = append(append(args, "-args"), flags...)
 		}
-		return part{name, args}
+		return part{name, args, special}
 	}
-	const broker, session, mqtt, black = "./server/internal/broker", "./server/internal/amqp091", "./server/internal/mqtt", "./internal/e2e"
 	n := func(flag string, n int) string { return fmt.Sprintf("-%s=%d", flag, n) }
 	return []part{
 		test("kill -9", "Crash", 1, []string{black}, n("crash.rounds", rounds)),
@@ -39,6 +48,6 @@ func parts(rounds int) []part {
 		test("I/O errors", "FailedWrite|FailedSync|FailedCommit|DiskThatFails|LogHasStopped|InTheUse", again, []string{"./wal", "./index", broker, black}),
 		test("relocation", "Relocat|Victims|OldFile", again, []string{"./wal", broker}),
 		// Mappings are kept for ever here, so a file that is deleted gives no room back: full disks have a part of their own.
-		{"use after release", append(append([]string{"test", "-v", "-tags", "leases", "-skip", "FullDisk", "-count", "1", "-timeout", timeout}, race...), "./wal", broker, session)},
+		{"use after release", append(append([]string{"test", "-v", "-tags", "leases", "-skip", "FullDisk", "-count", "1", "-timeout", timeout}, race...), "./wal", broker, session), true},
 	}
 }

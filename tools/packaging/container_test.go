@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 // patience is how long a test waits for anything that has to happen.
@@ -52,6 +54,7 @@ exec systemd-nspawn --quiet --register=no --keep-unit --private-network --machin
 
 func startMachine(t testing.TB) *machine {
 	t.Helper()
+	brokertest.SkipIfShort(t)
 	if os.Geteuid() != 0 {
 		t.Skip("only root can start a container")
 	}
@@ -200,14 +203,5 @@ func (m *machine) eventually(what string, done func() bool) {
 // eventually waits for something that has to happen.
 func eventually(t testing.TB, what string, done func() bool) {
 	t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(patience)
-	for !done() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("%s: not in time", what)
-		}
-	}
+	brokertest.EventuallyWithin(t, patience, what, done)
 }

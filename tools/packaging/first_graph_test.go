@@ -27,6 +27,7 @@ func block(t testing.TB, page, below string, code *regexp.Regexp) string {
 // A new user has the package and what the pages say, word for word: after it a message has been sent, and Prometheus has something to
 // draw.
 func TestFromThePackageToAGraph(t *testing.T) {
+	needsDpkg(t)
 	for _, tool := range []string{"/usr/bin/prometheus", "/usr/bin/python3"} {
 		if _, err := os.Stat(tool); err != nil {
 			t.Skip(err)

@@ -3,7 +3,6 @@ package packaging_test
 import (
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,11 +11,15 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 // What is installed is the last commit: files that are not committed yet are not in it. Git reads this repository where the module's
 // address is meant, and other modules come from Go's cache, so no network is needed. With -trimpath their packages are those of a release.
 func TestGoInstallOfTheModulePathGivesABroker(t *testing.T) {
+	t.Parallel()
+	brokertest.SkipIfShort(t)
 	bin, dir := t.TempDir(), t.TempDir()
 	commit := strings.TrimSpace(run(t, "git", "rev-parse", "HEAD"))
 	repository := strings.TrimSpace(run(t, "git", "rev-parse", "--path-format=absolute", "--git-common-dir"))
@@ -36,7 +39,7 @@ func TestGoInstallOfTheModulePathGivesABroker(t *testing.T) {
 		t.Errorf("the broker says %q, and not its commit %s", said, commit[:12])
 	}
 
-	port := freePort(t)
+	port := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	broker := exec.Command(binary, "serve", "--data", filepath.Join(dir, "data"), "--listen", port, "--http", "none")
 	broker.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := broker.Start(); err != nil {
@@ -71,15 +74,4 @@ func wantRelaxedTimers(t *testing.T, pid int) {
 			t.Errorf("thread %s: %q ns, %v", thread.Name(), slack, err)
 		}
 	}
-}
-
-// freePort is an address of this machine on which nobody listens at this moment.
-func freePort(t testing.TB) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	return listener.Addr().String()
 }

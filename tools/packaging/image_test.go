@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 // image is what a Dockerfile makes, played without a Docker engine: its RUN and COPY steps are done in a copy of this machine,
@@ -127,6 +129,9 @@ func (i *image) inside(command []string) []string {
 }
 
 func TestTheImageServesAndStopsCleanly(t *testing.T) {
+	// The machine can read Go's build cache but cannot add to it. The Dockerfile compiles as a release does, so after
+	// this call it only has to link.
+	release(t)
 	i := &image{m: startMachine(t)}
 	for _, line := range instructions(t, "container/Dockerfile") {
 		i.play(line)
@@ -156,6 +161,7 @@ func TestTheImageServesAndStopsCleanly(t *testing.T) {
 }
 
 func TestTheDockerfileIsValid(t *testing.T) {
+	brokertest.SkipIfShort(t)
 	linter, err := exec.LookPath("dockerfile-utils")
 	if err != nil {
 		t.Skip("dockerfile-utils is missing; npm has it")
@@ -167,6 +173,7 @@ func TestTheDockerfileIsValid(t *testing.T) {
 
 // Compose reads the file, and what it mounts must be there.
 func TestTheComposeFileIsValid(t *testing.T) {
+	brokertest.SkipIfShort(t)
 	compose, err := exec.LookPath("docker-compose")
 	if err != nil {
 		t.Skip("docker-compose is missing; conda-forge has it")

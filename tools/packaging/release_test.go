@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 // version is that of the release that is tested.
@@ -57,6 +59,7 @@ func build(folder string, architecture ...string) (files, error) {
 
 func needsDpkg(t testing.TB) {
 	t.Helper()
+	brokertest.SkipIfShort(t)
 	if _, err := exec.LookPath("dpkg-deb"); err != nil {
 		t.Skip("dpkg-deb is missing")
 	}
@@ -107,10 +110,8 @@ func wantStripped(t testing.TB, binary string) elf.Machine {
 
 // What is built here for arm64 has that machine's program, which runs there: an emulator stands for the machine.
 func TestTheArm64PackagesHaveABrokerThatServes(t *testing.T) {
+	t.Parallel()
 	needsDpkg(t)
-	if testing.Short() {
-		t.Skip("a broker is compiled for another machine")
-	}
 	f, err := build(t.TempDir(), "arm64")
 	if err != nil {
 		t.Fatal(err)

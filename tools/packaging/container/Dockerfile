@@ -7,7 +7,7 @@ WORKDIR /src
 COPY . .
 ARG VERSION=
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
-    CGO_ENABLED=0 go build -trimpath -pgo cmd/millrace/broker.pgo -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /out/millrace ./cmd/millrace && \
+    CGO_ENABLED=0 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /out/millrace ./cmd/millrace && \
     mkdir /out/data
 
 FROM scratch
