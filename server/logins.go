@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/httpauth"
-	"github.com/millrace-mq/millrace/server/internal/oauth2"
+	"github.com/millrace-mq/millrace/server/internal/access/httpauth"
+	"github.com/millrace-mq/millrace/server/internal/access/oauth2"
 )
 
 // LoginConfig says where users are looked for.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/maintenance"
+	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
 // operator does what is asked for at the control socket.
@@ -27,7 +27,7 @@ func (o operator) Backup(ctx context.Context, to string) (control.Backup, error)
 // CopyIndex implements control.IndexCopier.
 func (o operator) CopyIndex(name string) error {
 	err := o.broker.CopyIndex(name)
-	if errors.Is(err, maintenance.ErrNoBackup) {
+	if errors.Is(err, store.ErrNoBackup) {
 		err = control.Refused(err)
 	}
 	return err
@@ -36,12 +36,12 @@ func (o operator) CopyIndex(name string) error {
 // BackupFolder makes a folder, given by its absolute path, which must be empty or missing, a copy of a data folder that
 // no broker runs on; what is there stays as it is. Errors are those of control.Operator.
 func BackupFolder(ctx context.Context, data, to, version string, logger *slog.Logger) (control.Backup, error) {
-	done, err := maintenance.BackupFolder(ctx, data, to, logger)
+	done, err := store.BackupFolder(ctx, data, to, logger)
 	return told(done, version, err)
 }
 
-func told(b maintenance.Backup, version string, err error) (control.Backup, error) {
-	if errors.Is(err, maintenance.ErrNoBackup) {
+func told(b store.Backup, version string, err error) (control.Backup, error) {
+	if errors.Is(err, store.ErrNoBackup) {
 		err = control.Refused(err)
 	}
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/internal/maintenance"
+	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
 // What was confirmed before is in the backup, in whatever state checkpoints and queues were, and a broker opens it.
@@ -23,7 +23,7 @@ func TestABackupIsADataFolder(t *testing.T) {
 		t.Fatalf("%+v: %v", done, err)
 	}
 	c.sendConfirmed("q", "four")
-	if _, err := f.broker.Backup(t.Context(), to); !errors.Is(err, maintenance.ErrNoBackup) {
+	if _, err := f.broker.Backup(t.Context(), to); !errors.Is(err, store.ErrNoBackup) {
 		t.Errorf("into one that is there: %v", err)
 	}
 
@@ -40,7 +40,7 @@ func TestABackupThatFailsLeavesNothing(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	to := filepath.Join(t.TempDir(), "backup")
-	if _, err := f.broker.Backup(ended, to); !errors.Is(err, context.Canceled) || errors.Is(err, maintenance.ErrNoBackup) {
+	if _, err := f.broker.Backup(ended, to); !errors.Is(err, context.Canceled) || errors.Is(err, store.ErrNoBackup) {
 		t.Errorf("interrupted: %v", err)
 	}
 	if _, err := os.Stat(to); !errors.Is(err, os.ErrNotExist) {
@@ -55,7 +55,7 @@ func TestABackupThatFailsLeavesNothing(t *testing.T) {
 	if entries, err := os.ReadDir(to); err != nil || len(entries) > 0 {
 		t.Errorf("left %v: %v", entries, err)
 	}
-	if _, err := f.broker.Backup(t.Context(), "relative"); !errors.Is(err, maintenance.ErrNoBackup) {
+	if _, err := f.broker.Backup(t.Context(), "relative"); !errors.Is(err, store.ErrNoBackup) {
 		t.Errorf("a relative path: %v", err)
 	}
 	if _, err := f.broker.Backup(t.Context(), to); err != nil { // nothing is held any more

@@ -15,12 +15,12 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/access/backoff"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
-	"github.com/millrace-mq/millrace/server/internal/backoff"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/events"
-	"github.com/millrace-mq/millrace/server/internal/maintenance"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -125,7 +125,7 @@ func (c Config) withDefaults() Config {
 
 // Broker is a running broker. Safe for concurrent use, except that Close must be the last call.
 type Broker struct {
-	*maintenance.Data  // what there is, and where it is kept
+	*store.Data        // what there is, and where it is kept
 	*topology.Registry // changes what there is
 
 	// Immutable.
@@ -183,7 +183,7 @@ func Open(cfg Config) (*Broker, error) {
 	if err := os.MkdirAll(cfg.Data, 0o750); err != nil {
 		return nil, fmt.Errorf("data folder %s: %w", cfg.Data, err)
 	}
-	lock, err := maintenance.LockFolder(cfg.Data)
+	lock, err := store.LockFolder(cfg.Data)
 	if err != nil {
 		return nil, err
 	}
@@ -227,7 +227,7 @@ func newBroker(cfg Config) *Broker {
 		KeepHistory:  func() func() { return b.KeepHistory() },
 		AwaitJournal: func() error { _, err := b.AwaitSettlements(); return err },
 	})
-	b.Data = maintenance.New(there, maintenance.Config{
+	b.Data = store.New(there, store.Config{
 		Data: cfg.Data, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes, RetainTime: cfg.RetainTime,
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, Free: cfg.Alarms.Sources.Free, DiskFree: b.alarms.DiskFree,
 		Repair: cfg.Repair, Offline: cfg.offline, Logger: cfg.Logger, Now: b.Now, Stop: b.stop, Failed: b.Err, Deleting: b.Deleting(),
@@ -264,7 +264,7 @@ func (b *Broker) open() error {
 	for _, file := range log.Segments() {
 		b.clock.time.notBefore(file.MaxTime)
 	}
-	if err := maintenance.SyncFolders(b.cfg.Data); err != nil {
+	if err := store.SyncFolders(b.cfg.Data); err != nil {
 		return err
 	}
 	b.recovery.Log = log.Recovery()

@@ -7,9 +7,9 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/events"
-	"github.com/millrace-mq/millrace/server/internal/maintenance"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
@@ -147,7 +147,7 @@ func (b *Broker) enterSession(c *Connection) error {
 	defer p.Unlock()
 	u, here := p.users[c.user.Name], p.inVHost[c.vhost]
 	if u == nil || here == nil {
-		return maintenance.ErrStopped // the connection is closing
+		return store.ErrStopped // the connection is closing
 	}
 	open := access.Channels{InVHost: here.sessions, OfUser: u.sessions}
 	if err := b.Control.State().CheckChannel(c.Permits.Subject(), open); err != nil {

@@ -7,11 +7,11 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/maintenance"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
 // Consume starts a subscription. started is called when it is certain, before the first delivery is
@@ -137,7 +137,7 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 		select { // the journal writer was woken by unlockState
 		case <-written:
 		case <-vh.broker.stop:
-			return false, maintenance.ErrStopped
+			return false, store.ErrStopped
 		}
 	}
 }

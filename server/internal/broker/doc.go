@@ -17,7 +17,7 @@
 //  4. state lock of a virtual host (state.Host.Queues): the contents of its queues, its channels and consumers.
 //  5. leaf locks: a client's confirms, a connection's outbox, who is connected; and innermost the events that wait.
 //
-// Who restores older messages keeps the history (maintenance.Data.KeepHistory) before all of these, and across syncs: only checkpoints,
+// Who restores older messages keeps the history (store.Data.KeepHistory) before all of these, and across syncs: only checkpoints,
 // compactions and other restores wait for that.
 //
 // The append lock is handed over: Append calls back while it still holds it, the callback takes the
@@ -35,7 +35,7 @@
 // # Goroutines
 //
 // Callers are the connections' readers (one each) and writers. The broker itself runs ten, which end in Close: the journal
-// writer, which puts settled entries and horizons into the log; the checkpointer and the compactor of package maintenance; the
+// writer, which puts settled entries and horizons into the log; the checkpointer and the compactor of package store; the
 // worker of package deadletter; the clock; the synced dispatcher, which hands out what has waited for a sync; the stream reader,
 // which reads in the log what streams need to know of their messages; the TTL updater, which tells queues whose TTL has changed
 // when their messages came; the publisher of package events; the watch for alarms, which also tries again what a full disk has put

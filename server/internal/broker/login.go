@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/backoff"
+	"github.com/millrace-mq/millrace/server/internal/access/backoff"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/maintenance"
+	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -81,7 +81,7 @@ func RebuildIndex(cfg Config) (r Recovery, aside string, err error) {
 	}
 	dir := filepath.Join(cfg.Data, "index")
 	if _, err := os.Stat(dir); err == nil {
-		aside = maintenance.AsideName(dir, "before")
+		aside = store.AsideName(dir, "before")
 	}
 	cfg.indexAside = aside
 	b, err := openOffline(cfg)

@@ -11,9 +11,9 @@ import (
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/maintenance"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
 // The order of recovery:
@@ -34,16 +34,16 @@ func (b *Broker) openIndex() error {
 	if err := b.takeCondemned(cfg.Dir); err != nil {
 		return err
 	}
-	store, err := index.Open(cfg)
+	ix, err := index.Open(cfg)
 	if errors.Is(err, index.ErrCorrupt) {
 		b.logger.Warn("the index cannot be used and is made anew from the log", "why", err)
-		if err := maintenance.SetAside(cfg.Dir, err); err != nil {
+		if err := store.SetAside(cfg.Dir, err); err != nil {
 			return err
 		}
 		b.recovery.Rebuilt = true
-		store, err = index.Open(cfg)
+		ix, err = index.Open(cfg)
 	}
-	b.Index = store
+	b.Index = ix
 	return err
 }
 
@@ -57,7 +57,7 @@ func (b *Broker) takeCondemned(dir string) error {
 		return err
 	}
 	b.logger.Warn("the index was found to be damaged and is made anew from the log", "why", strings.TrimSpace(string(why)))
-	if err := maintenance.SetAside(dir, index.ErrCorrupt); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := store.SetAside(dir, index.ErrCorrupt); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	b.recovery.Rebuilt = true
@@ -71,7 +71,7 @@ func (b *Broker) resetIndex(why error) error {
 		b.logger.Warn("index not closed cleanly", "error", err)
 	}
 	b.Index = nil
-	if err := maintenance.SetAside(filepath.Join(b.cfg.Data, "index"), why); err != nil {
+	if err := store.SetAside(filepath.Join(b.cfg.Data, "index"), why); err != nil {
 		return err
 	}
 	b.recovery.Rebuilt = true
@@ -85,7 +85,7 @@ func (b *Broker) recover() error {
 		return err
 	}
 	if b.IndexTooOld() {
-		if err := b.resetIndex(maintenance.ErrIndexTooOld); err != nil {
+		if err := b.resetIndex(store.ErrIndexTooOld); err != nil {
 			return err
 		}
 	}

@@ -1,4 +1,4 @@
-package scope
+package oauth2
 
 import (
 	"net/url"
@@ -8,8 +8,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// Grants are what the scopes of a token permit. Immutable. They implement [access.Authority].
-type Grants struct {
+// grantSet are what the scopes of a token permit. Immutable. They implement [access.Authority].
+type grantSet struct {
 	// Tags are those of the user, sorted.
 	Tags   []string
 	grants []grant
@@ -22,10 +22,10 @@ type grant struct {
 	topics           bool // there is a pattern of routing keys
 }
 
-// Parse reads scopes. Those without the prefix are for others. In braces a scope may name a claim of the token, which claim returns, or
+// parseScopes reads scopes. Those without the prefix are for others. In braces a scope may name a claim of the token, which claim returns, or
 // the virtual host that is asked about: "read:*/{sub}-*".
-func Parse(scopes []string, prefix string, claim func(name string) (string, bool)) *Grants {
-	g := &Grants{}
+func parseScopes(scopes []string, prefix string, claim func(name string) (string, bool)) *grantSet {
+	g := &grantSet{}
 	for _, s := range scopes {
 		s, ours := strings.CutPrefix(s, prefix)
 		if !ours {
@@ -118,7 +118,7 @@ func (n *names) match(vhost, name string) bool {
 	return n.matches(name)
 }
 
-func (g *Grants) any(vhost string, permits func(*grant) bool) bool {
+func (g *grantSet) any(vhost string, permits func(*grant) bool) bool {
 	for i := range g.grants {
 		if one := &g.grants[i]; permits(one) && one.vhost.match(vhost, vhost) {
 			return true
@@ -128,25 +128,25 @@ func (g *Grants) any(vhost string, permits func(*grant) bool) bool {
 }
 
 // MayEnter implements [access.Authority]: any permission in a virtual host opens it.
-func (g *Grants) MayEnter(vhost string) bool {
+func (g *grantSet) MayEnter(vhost string) bool {
 	return g.any(vhost, func(*grant) bool { return true })
 }
 
 // Allows implements [access.Authority].
-func (g *Grants) Allows(vhost string, o access.Operation, r access.Resource) bool {
+func (g *grantSet) Allows(vhost string, o access.Operation, r access.Resource) bool {
 	return g.any(vhost, func(one *grant) bool {
 		return one.operation == o && one.name.match(vhost, r.Name)
 	})
 }
 
 // AllowsTopic implements [access.Authority]. A scope without a pattern of routing keys permits none, as in RabbitMQ.
-func (g *Grants) AllowsTopic(vhost string, o access.Operation, exchange, key string) bool {
+func (g *grantSet) AllowsTopic(vhost string, o access.Operation, exchange, key string) bool {
 	return g.any(vhost, func(one *grant) bool {
 		return one.topics && one.operation == o && one.name.match(vhost, exchange) && one.key.match(vhost, key)
 	})
 }
 
 // Generation implements [access.Authority]: scopes never change. A new token has its own.
-func (g *Grants) Generation() uint64 { return 0 }
+func (g *grantSet) Generation() uint64 { return 0 }
 
-var _ access.Authority = (*Grants)(nil)
+var _ access.Authority = (*grantSet)(nil)

@@ -1,4 +1,4 @@
-package scope
+package oauth2
 
 import (
 	"net/url"

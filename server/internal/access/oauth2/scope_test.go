@@ -1,11 +1,10 @@
-package scope_test
+package oauth2
 
 import (
 	"slices"
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/scope"
 )
 
 func TestScopesPermitWhatTheyName(t *testing.T) {
@@ -65,7 +64,7 @@ func TestScopesPermitWhatTheyName(t *testing.T) {
 			value, ok := map[string]string{"sub": "ann", "odd": "*/x"}[name]
 			return value, ok
 		}
-		grants := scope.Parse([]string{test.scope}, "mq.", claims)
+		grants := parseScopes([]string{test.scope}, "mq.", claims)
 		if got := grants.Allows(test.vhost, test.operation, test.resource); got != test.want {
 			t.Errorf("%s: %s %s %q in %q is %v, want %v", test.scope, test.operation, test.resource.Kind, test.resource.Name, test.vhost, got, test.want)
 		}
@@ -88,21 +87,21 @@ func TestTopicsNeedAScopeWithRoutingKeys(t *testing.T) {
 		{"read:*/events/%23", "events", "#", access.Read, true},
 		{"write:shop/*/*", "events", "eu.paid", access.Write, false},
 	} {
-		if got := scope.Parse([]string{test.scope}, "", nil).AllowsTopic("/", test.operation, test.exchange, test.key); got != test.want {
+		if got := parseScopes([]string{test.scope}, "", nil).AllowsTopic("/", test.operation, test.exchange, test.key); got != test.want {
 			t.Errorf("%s: %s %s with %q is %v, want %v", test.scope, test.operation, test.exchange, test.key, got, test.want)
 		}
 	}
 }
 
 func TestAnyPermissionOpensAVirtualHost(t *testing.T) {
-	grants := scope.Parse([]string{"mq.read:shop/none", "mq.tag:administrator"}, "mq.", nil)
+	grants := parseScopes([]string{"mq.read:shop/none", "mq.tag:administrator"}, "mq.", nil)
 	if !grants.MayEnter("shop") || grants.MayEnter("/") {
 		t.Errorf("may enter shop: %v, /: %v; want only shop", grants.MayEnter("shop"), grants.MayEnter("/"))
 	}
 }
 
 func TestTagsComeFromScopes(t *testing.T) {
-	grants := scope.Parse([]string{"mq.tag:monitoring", "mq.tag:", "tag:administrator", "mq.tag:management", "mq.tag:monitoring"}, "mq.", nil)
+	grants := parseScopes([]string{"mq.tag:monitoring", "mq.tag:", "tag:administrator", "mq.tag:management", "mq.tag:monitoring"}, "mq.", nil)
 	if want := []string{"management", "monitoring"}; !slices.Equal(grants.Tags, want) {
 		t.Errorf("tags %q, want %q", grants.Tags, want)
 	}

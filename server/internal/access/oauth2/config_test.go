@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/internal/oauth2"
+	"github.com/millrace-mq/millrace/server/internal/access/oauth2"
 )
 
 func rewrite(t testing.TB, file string, data []byte) {

@@ -22,7 +22,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/oauth2"
+	"github.com/millrace-mq/millrace/server/internal/access/oauth2"
 )
 
 // signer is a key of an identity provider's.

@@ -15,7 +15,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/oauth2"
+	"github.com/millrace-mq/millrace/server/internal/access/oauth2"
 )
 
 func TestTokensAreCheckedBeforeTheyAreBelieved(t *testing.T) {

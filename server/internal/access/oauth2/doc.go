@@ -2,7 +2,13 @@
 // sends it as its password; its name is nothing, for the token says who he is.
 //
 // A token must be signed by one of the provider's keys, for this broker, and end some time. Only asymmetric algorithms are known, and
-// a key that names its own is good for no other. What the token permits, package scope reads from it; no server is asked.
+// a key that names its own is good for no other. Its scopes say what it permits; no server is asked:
+//
+//	{prefix}{configure|write|read}:{virtual host}/{name}[/{routing key}]
+//	{prefix}tag:{tag}
+//
+// The three names are patterns in which * stands for any characters, and which are percent-encoded: a virtual host called / is %2F.
+// A scope that reads otherwise permits nothing, for tokens carry other services' scopes too.
 //
 // Keys come from files and from addresses. They are read when a login needs them: once in five minutes, and when a token's key is not
 // among them, so a provider may change its keys at any time. That happens every ten seconds at most, however many wrong tokens come.

@@ -13,7 +13,6 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/scope"
 )
 
 // Tokens logs in who has a token. Safe for concurrent use. It implements [access.Backend].
@@ -62,7 +61,7 @@ func (t *Tokens) Authenticate(with access.Credentials) (access.Login, error) {
 	if err != nil {
 		return access.Login{}, err
 	}
-	grants := scope.Parse(scopes, t.cfg.ScopePrefix, c.text)
+	grants := parseScopes(scopes, t.cfg.ScopePrefix, c.text)
 	login := access.Login{
 		User:      access.User{Name: c.user(t.cfg.UserClaims), Tags: grants.Tags},
 		Authority: grants, Expires: c.Expiry.Time(),

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/httpauth"
+	"github.com/millrace-mq/millrace/server/internal/access/httpauth"
 )
 
 // service is one that was written for RabbitMQ.

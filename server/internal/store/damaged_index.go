@@ -1,4 +1,4 @@
-package maintenance
+package store
 
 import (
 	"errors"
