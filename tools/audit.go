@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -101,15 +102,15 @@ func deedOf(t amqp.Table) deed {
 		d.Detail = "pattern " + pattern
 	}
 	switch d.Did {
-	case "queue.purge":
+	case schema.PurgeQueue:
 		n, _ := amqp.Int(t["messages"])
 		d.Detail = counted(uint64(n), "message")
-	case "queue.restore":
+	case schema.RestoreQueue:
 		n, _ := amqp.Int(t["messages"])
 		d.Detail = text("cause") + ", " + counted(uint64(n), "message")
-	case "permission.set":
+	case schema.SetPermission:
 		d.Detail = fmt.Sprintf("configure %q, write %q, read %q", text("configure"), text("write"), text("read"))
-	case "user.put":
+	case schema.PutUser:
 		tags, _ := t["tags"].([]any)
 		d.Detail = "tags " + strings.Trim(fmt.Sprint(tags...), "[]")
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -185,9 +186,9 @@ func (k *known) hear(p *past) {
 	case segment.KindTopology:
 		change, err := amqp.RawTable(r.Payload()).Decode()
 		name, _ := change["name"].(string)
-		if err == nil && change["op"] == "exchange.declare" {
+		if err == nil && change["op"] == schema.DeclareExchange {
 			k.exchanges.add(name, host)
-		} else if err == nil && change["op"] == "vhost.create" {
+		} else if err == nil && change["op"] == schema.PutVHost {
 			k.hosts[name] = true
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/pattern"
@@ -31,11 +32,11 @@ func (p *policies) list(operator bool) *[]policy {
 
 // put adds a policy, or replaces the one of the same name.
 func (p *policies) put(t amqp.Table) error {
-	f := fields{table: t}
-	made := policy{name: f.text("name"), priority: f.number("priority"), definition: field[amqp.Table](&f, "definition")}
-	source, scope, operator := f.text("pattern"), f.text("apply_to"), f.flag("operator")
-	if f.err != nil {
-		return f.err
+	f := schema.Fields{Table: t}
+	made := policy{name: f.Text("name"), priority: f.Int("priority"), definition: schema.Field[amqp.Table](&f, "definition")}
+	source, scope, operator := f.Text("pattern"), f.Text("apply_to"), f.Flag("operator")
+	if f.Err != nil {
+		return fieldError(&f)
 	}
 	p.remove(made.name, operator)
 	if scope != "" && scope != "all" && scope != "exchanges" {

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -130,50 +131,48 @@ func (t *Topology) entry(raw amqp.RawTable, lsn segment.LSN) error {
 	if err != nil {
 		return fmt.Errorf("topology record: %w", err)
 	}
-	f := fields{table: table}
+	f := schema.Fields{Table: table}
 	if err := t.change(&f, lsn); err != nil {
 		return err
 	}
-	return f.err
+	return fieldError(&f)
 }
 
-func (t *Topology) change(f *fields, lsn segment.LSN) error {
-	switch op := f.text("op"); op {
-	case "vhost.create":
+func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
+	switch op := f.Text("op"); op {
+	case schema.PutVHost:
 		t.createHost(f)
-	case "vhost.delete":
-		t.deleteHost(f.text("name"))
-	case "vhost_limits.set", "user.put", "user.delete", "user_limits.set", "permission.set", "permission.clear",
-		"topic_permission.set", "topic_permission.clear", "topic_permissions.clear", "parameter.set", "parameter.clear", "queue.pause", "queue.resume", "queue.purge":
-	case "queue.restore":
+	case schema.DeleteVHost:
+		t.deleteHost(f.Text("name"))
+	case schema.RestoreQueue:
 		t.restored = max(t.restored, lsn)
 		if lsn == 0 {
-			t.restored = max(t.restored, segment.LSN(f.number("record")))
+			t.restored = max(t.restored, segment.LSN(f.Int("record")))
 		}
-	case "broker.start":
+	case schema.StartBroker:
 		t.started = t.at
-	case "consumer.start":
-		t.consumers[lsn] = f.consumer(t.at)
+	case schema.StartConsumer:
+		t.consumers[lsn] = readConsumer(f, t.at)
 	default:
-		host := t.hosts[uint32(f.number("vhost"))]
-		if host == nil {
-			if f.err != nil {
-				return f.err
-			}
-			return nil // deleted, or told of in a record that is missing
+		known, ok := schema.Operations[op]
+		if known.Scope == schema.Broker {
+			return nil
 		}
-		known, err := host.change(op, f, lsn)
-		if !known && op != "" {
+		host := t.hosts[uint32(f.Int("vhost"))]
+		if host == nil {
+			return nil // deleted, or created in a missing record
+		}
+		if !ok && op != "" {
 			t.unknown[op]++
 		}
-		return err
+		return host.change(op, f, lsn)
 	}
 	return nil
 }
 
-func (t *Topology) createHost(f *fields) {
-	id, name := uint32(f.number("vhost")), f.text("name")
-	if f.err != nil {
+func (t *Topology) createHost(f *schema.Fields) {
+	id, name := uint32(f.Int("vhost")), f.Text("name")
+	if f.Err != nil {
 		return
 	}
 	host := t.hosts[id]
@@ -182,7 +181,7 @@ func (t *Topology) createHost(f *fields) {
 		t.hosts[id] = host
 		t.hostNames[id] = name
 	}
-	host.defaultType, _ = f.table["default_queue_type"].(string)
+	host.defaultType, _ = f.Table["default_queue_type"].(string)
 }
 
 func (t *Topology) deleteHost(name string) {

@@ -1,10 +1,10 @@
 package history
 
 import (
-	"errors"
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -41,70 +41,55 @@ func (v *vhost) all() []*Queue {
 	return all
 }
 
-// change applies a change; known is false for an operation that is not.
-func (v *vhost) change(op string, f *fields, lsn segment.LSN) (known bool, err error) {
+// change applies an operation. It ignores those that affect neither routing nor the set of queues.
+func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error) {
 	switch op {
-	case "exchange.declare":
+	case schema.DeclareExchange:
 		err = v.declareExchange(f)
-	case "exchange.delete":
-		if name := f.text("name"); f.err == nil {
+	case schema.DeleteExchange:
+		if name := f.Text("name"); f.Err == nil {
 			_, err = v.router.Delete(name)
 		}
 		v.dropKeepers()
-	case "queue.declare", "stream.declare":
+	case schema.DeclareQueue, schema.DeclareStream:
 		err = v.declareQueue(f, lsn)
-	case "stream.note": // where it begins, and where its consumers stand
-	case "queue.delete":
-		v.deleteQueue(f.text("name"), segment.QueueID(f.number("id")))
-	case "keeper.declare":
-		q := Queue{ID: f.id(lsn), VHost: v.id, Host: v.name, Name: f.text("exchange"), Keeps: f.text("keeps"), Durable: true}
+	case schema.DeleteQueue:
+		v.deleteQueue(f.Text("name"), segment.QueueID(f.Int("id")))
+	case schema.DeclareHolding:
+		q := Queue{ID: readQueueID(f, lsn), VHost: v.id, Host: v.name, Name: f.Text("exchange"), Keeps: f.Text("keeps"), Durable: true}
 		if q.Declared.LSN = segment.LSN(q.ID); lsn != 0 {
 			q.Declared = v.topology.at
 		}
-		if f.err == nil {
+		if f.Err == nil {
 			v.keepers[v.topology.learn(q)] = struct{}{}
 		}
-	case "bind":
-		if b := f.binding(); f.err == nil {
+	case schema.Bind:
+		if b := f.Binding(); f.Err == nil {
 			_, err = v.router.Bind(b)
 		}
-	case "unbind":
-		if b := f.binding(); f.err == nil {
+	case schema.Unbind:
+		if b := f.Binding(); f.Err == nil {
 			_, err = v.router.Unbind(b)
 		}
 		v.dropKeepers()
-	case "policy.put":
-		if table := field[amqp.Table](f, "policy"); f.err == nil {
+	case schema.PutPolicy:
+		if table := schema.Field[amqp.Table](f, "policy"); f.Err == nil {
 			err = v.policies.put(table)
 			v.applyPolicies()
 		}
-	case "policy.delete":
-		v.policies.remove(f.text("name"), f.flag("operator"))
+	case schema.DeletePolicy:
+		v.policies.remove(f.Text("name"), f.Flag("operator"))
 		v.applyPolicies()
-	default:
-		return false, nil
 	}
-	if unneeded(err) {
-		err = nil
+	if schema.Superseded(err) {
+		return nil
 	}
-	return true, err
+	return err
 }
 
-// unneeded reports whether a change could not be applied because what it is about is not there any more: records
-// that told of it are missing.
-func unneeded(err error) bool {
-	var noExchange router.NoExchange
-	var noQueue router.NoQueue
-	var mismatch router.Mismatch
-	return errors.As(err, &noExchange) || errors.As(err, &noQueue) || errors.As(err, &mismatch)
-}
-
-func (v *vhost) declareExchange(f *fields) error {
-	x := router.Exchange{
-		Name: f.text("name"), Type: f.text("type"), Durable: f.flag("durable"),
-		AutoDelete: f.flag("auto_delete"), Internal: f.flag("internal"), Arguments: f.arguments(),
-	}
-	if f.err != nil {
+func (v *vhost) declareExchange(f *schema.Fields) error {
+	x := f.Exchange()
+	if f.Err != nil {
 		return nil
 	}
 	x.Alternate, x.Delays = v.policies.exchange(x.Name)
@@ -112,15 +97,15 @@ func (v *vhost) declareExchange(f *fields) error {
 	return err
 }
 
-func (v *vhost) declareQueue(f *fields, lsn segment.LSN) error {
+func (v *vhost) declareQueue(f *schema.Fields, lsn segment.LSN) error {
 	q := Queue{
-		ID: f.id(lsn), VHost: v.id, Host: v.name, Name: f.text("name"), Durable: f.flag("durable"),
-		Exclusive: f.flag("exclusive"), AutoDelete: f.flag("auto_delete"), Arguments: f.arguments(),
+		ID: readQueueID(f, lsn), VHost: v.id, Host: v.name, Name: f.Text("name"), Durable: f.Flag("durable"),
+		Exclusive: f.Flag("exclusive"), AutoDelete: f.Flag("auto_delete"), Arguments: f.Arguments(),
 	}
-	if f.err != nil {
+	if f.Err != nil {
 		return nil
 	}
-	q.ServerNamed, _ = f.table["server_named"].(bool)
+	q.ServerNamed, _ = f.Table["server_named"].(bool)
 	if q.Declared.LSN = segment.LSN(q.ID); lsn != 0 {
 		q.Declared = v.topology.at
 	}
@@ -129,7 +114,7 @@ func (v *vhost) declareQueue(f *fields, lsn segment.LSN) error {
 		kind = v.defaultType
 	}
 	q.Quorum = strings.EqualFold(kind, "quorum") && q.Durable
-	q.Stream = f.table["op"] == "stream.declare"
+	q.Stream = f.Table["op"] == schema.DeclareStream
 	if before, ok := v.router.Queue(q.Name); ok {
 		if before.ID == q.ID {
 			return nil
@@ -178,14 +163,4 @@ func (v *vhost) applyPolicies() {
 			_ = v.router.SetDelays(x.Name, delays)
 		}
 	}
-}
-
-func (f *fields) binding() router.Binding {
-	b := router.Binding{
-		Source: f.text("source"), Destination: f.text("destination"), Key: f.text("routing_key"), Arguments: f.arguments(),
-	}
-	if f.text("destination_type") == router.ToExchange.String() {
-		b.DestinationKind = router.ToExchange
-	}
-	return b
 }

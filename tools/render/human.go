@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -233,12 +234,12 @@ func (r *Renderer) change(change amqp.Table) {
 		switch value := change[key].(type) {
 		case uint32, int64, uint64, int32:
 			number, ok := amqp.Int(value)
-			if ok && key == "queue" && op == "consumer.start" {
+			if ok && key == "queue" && op == schema.StartConsumer {
 				r.print(" queue=")
 				r.buffer = appendOctets(r.buffer, r.queueName(segment.QueueID(number)))
 				continue
 			}
-			if ok && key == "vhost" && number >= 0 && number < 1<<32 && op != "vhost.create" {
+			if ok && key == "vhost" && number >= 0 && number < 1<<32 && op != schema.PutVHost {
 				r.print(" vhost=")
 				r.buffer = appendOctets(r.buffer, r.vhostName(uint32(number)))
 				continue

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
@@ -103,7 +104,7 @@ func TestChangesSurviveTheLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !access.Owns(table["op"].(string)) {
+		if schema.Operations[table["op"].(string)].Scope != schema.Broker {
 			t.Fatalf("%s is nobody's", table["op"])
 		}
 		back, err := access.Decode(table)
@@ -328,7 +329,7 @@ func TestRecordsThatCannotBeUnderstood(t *testing.T) {
 			t.Errorf("%v: got %v, want %s", test.table, err, test.want)
 		}
 	}
-	if access.Owns("queue.declare") {
+	if schema.Operations["queue.declare"].Scope == schema.Broker {
 		t.Error("queues are not of this package")
 	}
 }

@@ -3,58 +3,42 @@ package access
 import (
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// The names of the operations in the log.
-const (
-	opPutVHost              = "vhost.create"
-	opDeleteVHost           = "vhost.delete"
-	opSetVHostLimits        = "vhost_limits.set"
-	opPutUser               = "user.put"
-	opDeleteUser            = "user.delete"
-	opSetUserLimits         = "user_limits.set"
-	opSetPermission         = "permission.set"
-	opClearPermission       = "permission.clear"
-	opSetTopicPermission    = "topic_permission.set"
-	opClearTopicPermission  = "topic_permission.clear"
-	opClearTopicPermissions = "topic_permissions.clear"
-	opSetParameter          = "parameter.set"
-	opClearParameter        = "parameter.clear"
-)
-
 // Op returns "vhost.create".
-func (PutVHost) Op() string { return opPutVHost }
+func (PutVHost) Op() string { return schema.PutVHost }
 
 // Op returns "vhost.delete".
-func (DeleteVHost) Op() string { return opDeleteVHost }
+func (DeleteVHost) Op() string { return schema.DeleteVHost }
 
 // Op returns "vhost_limits.set".
-func (SetVHostLimits) Op() string { return opSetVHostLimits }
+func (SetVHostLimits) Op() string { return schema.SetVHostLimits }
 
 // Op returns "user.put".
-func (PutUser) Op() string { return opPutUser }
+func (PutUser) Op() string { return schema.PutUser }
 
 // Op returns "user.delete".
-func (DeleteUser) Op() string { return opDeleteUser }
+func (DeleteUser) Op() string { return schema.DeleteUser }
 
 // Op returns "user_limits.set".
-func (SetUserLimits) Op() string { return opSetUserLimits }
+func (SetUserLimits) Op() string { return schema.SetUserLimits }
 
 // Op returns "permission.set".
-func (SetPermission) Op() string { return opSetPermission }
+func (SetPermission) Op() string { return schema.SetPermission }
 
 // Op returns "permission.clear".
-func (ClearPermission) Op() string { return opClearPermission }
+func (ClearPermission) Op() string { return schema.ClearPermission }
 
 // Op returns "topic_permission.set".
-func (SetTopicPermission) Op() string { return opSetTopicPermission }
+func (SetTopicPermission) Op() string { return schema.SetTopicPermission }
 
 // Op returns "topic_permission.clear".
-func (ClearTopicPermission) Op() string { return opClearTopicPermission }
+func (ClearTopicPermission) Op() string { return schema.ClearTopicPermission }
 
 // Op returns "topic_permissions.clear".
-func (ClearTopicPermissions) Op() string { return opClearTopicPermissions }
+func (ClearTopicPermissions) Op() string { return schema.ClearTopicPermissions }
 
 // Encode returns a change as a field table, as it stands in the log. Of the fields' names "vhost" is the
 // number of a virtual host, as in all records of the topology, and "vhost_name" its name.
@@ -124,147 +108,73 @@ func (l Limits) encode() amqp.Table {
 
 // Decode reads a change back. Fields that it does not know are passed over.
 func Decode(t amqp.Table) (Change, error) {
-	f := fields{table: t}
-	c := f.change(f.text("op"))
-	if f.err != nil {
-		return nil, fmt.Errorf("access record: %w", f.err)
+	f := &schema.Fields{Table: t}
+	c := readChange(f, f.Text("op"))
+	if f.Err != nil {
+		return nil, fmt.Errorf("access record: %w", f.Err)
 	}
 	return c, nil
 }
 
-// Owns reports whether an operation of the log's topology records is one of this package's.
-func Owns(op string) bool {
+func readChange(f *schema.Fields, op string) Change {
 	switch op {
-	case opPutVHost, opDeleteVHost, opSetVHostLimits, opPutUser, opDeleteUser, opSetUserLimits, opSetPermission,
-		opClearPermission, opSetTopicPermission, opClearTopicPermission, opClearTopicPermissions, opSetParameter, opClearParameter:
-		return true
-	}
-	return false
-}
-
-func (f *fields) change(op string) Change {
-	switch op {
-	case opPutVHost:
-		return PutVHost{VHost{
-			Name: f.text("name"), ID: f.number("vhost"), Description: f.optionalText("description"),
-			DefaultQueueType: f.optionalText("default_queue_type"), Tags: f.tags(),
-			Tracing: f.optionalFlag("tracing"), Protected: f.optionalFlag("protected"),
+	case schema.PutVHost:
+		name, id := f.Text("name"), f.Int("vhost")
+		f.Require(id == int64(uint32(id)), "vhost")
+		return PutVHost{VHost{ // the oldest records have only a name and an id
+			Name: name, ID: uint32(id), Description: schema.Optional[string](f, "description"),
+			DefaultQueueType: schema.Optional[string](f, "default_queue_type"), Tags: readTags(f),
+			Tracing: schema.Optional[bool](f, "tracing"), Protected: schema.Optional[bool](f, "protected"),
 		}}
-	case opDeleteVHost:
-		return DeleteVHost{f.text("name")}
-	case opSetVHostLimits:
-		return SetVHostLimits{f.text("vhost_name"), f.limits()}
-	case opPutUser:
+	case schema.DeleteVHost:
+		return DeleteVHost{f.Text("name")}
+	case schema.SetVHostLimits:
+		return SetVHostLimits{f.Text("vhost_name"), readLimits(f)}
+	case schema.PutUser:
 		return PutUser{User{
-			Name: f.text("name"), PasswordHash: f.text("password_hash"), Hashing: Hashing(f.text("hashing_algorithm")), Tags: f.tags(),
+			Name: f.Text("name"), PasswordHash: f.Text("password_hash"), Hashing: Hashing(f.Text("hashing_algorithm")), Tags: readTags(f),
 		}}
-	case opDeleteUser:
-		return DeleteUser{f.text("name")}
-	case opSetUserLimits:
-		return SetUserLimits{f.text("user"), f.limits()}
-	case opSetPermission:
-		return SetPermission{Permission{f.text("user"), f.text("vhost_name"), f.text("configure"), f.text("write"), f.text("read")}}
-	case opClearPermission:
-		return ClearPermission{f.text("user"), f.text("vhost_name")}
-	case opSetTopicPermission:
+	case schema.DeleteUser:
+		return DeleteUser{f.Text("name")}
+	case schema.SetUserLimits:
+		return SetUserLimits{f.Text("user"), readLimits(f)}
+	case schema.SetPermission:
+		return SetPermission{Permission{f.Text("user"), f.Text("vhost_name"), f.Text("configure"), f.Text("write"), f.Text("read")}}
+	case schema.ClearPermission:
+		return ClearPermission{f.Text("user"), f.Text("vhost_name")}
+	case schema.SetTopicPermission:
 		return SetTopicPermission{TopicPermission{
-			f.text("user"), f.text("vhost_name"), f.text("exchange"), f.text("write"), f.text("read"),
+			f.Text("user"), f.Text("vhost_name"), f.Text("exchange"), f.Text("write"), f.Text("read"),
 		}}
-	case opClearTopicPermission:
-		return ClearTopicPermission{f.text("user"), f.text("vhost_name"), f.text("exchange")}
-	case opClearTopicPermissions:
-		return ClearTopicPermissions{f.text("user"), f.text("vhost_name")}
-	case opSetParameter:
-		return SetParameter{Parameter{f.text("name"), f.text("value")}}
-	case opClearParameter:
-		return ClearParameter{f.text("name")}
+	case schema.ClearTopicPermission:
+		return ClearTopicPermission{f.Text("user"), f.Text("vhost_name"), f.Text("exchange")}
+	case schema.ClearTopicPermissions:
+		return ClearTopicPermissions{f.Text("user"), f.Text("vhost_name")}
+	case schema.SetParameter:
+		return SetParameter{Parameter{f.Text("name"), f.Text("value")}}
+	case schema.ClearParameter:
+		return ClearParameter{f.Text("name")}
 	}
-	if f.err == nil {
-		f.err = fmt.Errorf("unknown operation %q; a newer millrace wrote it", op)
+	if f.Err == nil {
+		f.Err = fmt.Errorf("unknown operation %q; a newer millrace wrote it", op)
 	}
 	return nil
 }
 
-// fields reads a table's fields; the first that is missing or of another type sticks as the error.
-type fields struct {
-	table amqp.Table
-	err   error
-}
-
-func (f *fields) fault(key string) {
-	if f.err == nil {
-		f.err = fmt.Errorf("field %q is missing or of a wrong type", key)
-	}
-}
-
-func (f *fields) text(key string) string {
-	v, ok := f.table[key].(string)
-	if !ok {
-		f.fault(key)
-	}
-	return v
-}
-
-// The optional fields are those that the first records of virtual hosts did not have.
-
-func (f *fields) optionalText(key string) string {
-	if _, ok := f.table[key]; !ok {
-		return ""
-	}
-	return f.text(key)
-}
-
-func (f *fields) optionalFlag(key string) bool {
-	value, ok := f.table[key]
-	if !ok {
-		return false
-	}
-	v, ok := value.(bool)
-	if !ok {
-		f.fault(key)
-	}
-	return v
-}
-
-func (f *fields) number(key string) uint32 {
-	n, ok := amqp.Int(f.table[key])
-	if !ok || n < 0 || int64(uint32(n)) != n {
-		f.fault(key)
-	}
-	return uint32(n)
-}
-
-func (f *fields) tags() []string {
-	value, ok := f.table["tags"]
-	if !ok {
-		return nil
-	}
-	array, ok := value.([]any)
-	if !ok {
-		f.fault("tags")
-	}
-	var tags []string
-	for _, v := range array {
+func readTags(f *schema.Fields) (tags []string) {
+	for _, v := range schema.Optional[[]any](f, "tags") {
 		tag, ok := v.(string)
-		if !ok {
-			f.fault("tags")
-		}
+		f.Require(ok, "tags")
 		tags = append(tags, tag)
 	}
 	return tags
 }
 
-func (f *fields) limits() Limits {
-	table, ok := f.table["limits"].(amqp.Table)
-	if !ok {
-		f.fault("limits")
-	}
-	limits := make(Limits, len(table))
-	for name, value := range table {
+func readLimits(f *schema.Fields) Limits {
+	limits := Limits{}
+	for name, value := range schema.Field[amqp.Table](f, "limits") {
 		n, ok := amqp.Int(value)
-		if !ok {
-			f.fault("limits")
-		}
+		f.Require(ok, "limits")
 		limits[Limit(name)] = n
 	}
 	return limits

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
@@ -77,10 +78,10 @@ type SetParameter struct{ Parameter Parameter }
 type ClearParameter struct{ Name string }
 
 // Op returns "parameter.set".
-func (SetParameter) Op() string { return opSetParameter }
+func (SetParameter) Op() string { return schema.SetParameter }
 
 // Op returns "parameter.clear".
-func (ClearParameter) Op() string { return opClearParameter }
+func (ClearParameter) Op() string { return schema.ClearParameter }
 
 func (SetParameter) validate(*State) error   { return nil }
 func (ClearParameter) validate(*State) error { return nil }

@@ -16,7 +16,7 @@ func showDestinations(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	vh := h.Attendant().(*broker.VHost)
+	vh := h.Leader().(*broker.VHost)
 	now, before, span := vh.Destinations(x.Name)
 	queues := object{}
 	for q, n := range now.To {

@@ -183,9 +183,9 @@ func (r *request) peer() string {
 func (r *request) permits(vhost string) *access.Cache {
 	who := r.user.In(vhost)
 	if r.local {
-		return access.NewUnlimited(r.api.Broker.Control, who)
+		return access.NewUnlimited(r.api.Broker.Control(), who)
 	}
-	return access.NewCache(r.api.Broker.Control, who)
+	return access.NewCache(r.api.Broker.Control(), who)
 }
 
 // nobody owns no queue.

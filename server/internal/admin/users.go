@@ -121,7 +121,7 @@ func checkPassword(r *request) (any, error) {
 	if b.fault != nil {
 		return nil, b.fault
 	}
-	if _, err := r.api.Broker.Control.Authenticate(with, true); err != nil {
+	if _, err := r.api.Broker.Control().Authenticate(with, true); err != nil {
 		return nil, badRequest("invalid credentials")
 	}
 	return done{}, nil

@@ -12,7 +12,7 @@ import (
 // limit changes access past the log, which knows nothing of the fake time.
 func (s *server) limit(c access.Change) {
 	s.t.Helper()
-	if err := s.broker.Control.Apply(c); err != nil {
+	if err := s.broker.Control().Apply(c); err != nil {
 		s.t.Fatal(err)
 	}
 }

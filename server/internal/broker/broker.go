@@ -3,10 +3,7 @@ package broker
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -85,14 +82,6 @@ type Config struct {
 	indexAside string // where the index goes before it is opened; empty leaves it
 }
 
-// relocationPace keeps relocations from taking the disk away from others.
-func (c Config) relocationPace() int64 {
-	if c.offline {
-		return 0
-	}
-	return 32 << 20
-}
-
 func (c Config) withDefaults() Config {
 	if c.SegmentSize == 0 {
 		c.SegmentSize = 64 << 20
@@ -125,13 +114,13 @@ func (c Config) withDefaults() Config {
 
 // Broker is a running broker. Safe for concurrent use, except that Close must be the last call.
 type Broker struct {
-	*store.Data        // what there is, and where it is kept
-	*topology.Registry // changes what there is
-
-	// Immutable.
+	// Immutable after Open.
 	cfg      Config
 	logger   *slog.Logger
-	lock     *os.File
+	store    *store.Store
+	state    *state.State       // the store's
+	log      *wal.Log           // the store's
+	registry *topology.Registry // changes the topology and the users
 	recovery Recovery
 
 	limits   atomic.Pointer[access.NodeLimits] // replaced as a whole
@@ -150,8 +139,8 @@ type Broker struct {
 	streamReader     *streamReader
 	stop             chan struct{} // closed by Stop
 	stopOnce         sync.Once
-	stopping         atomic.Bool  // set by Stop
-	stateWatcher     StateWatcher // nil if nobody keeps state for clients
+	stopping         atomic.Bool       // set by Stop
+	stateWatchers    [256]StateWatcher // by key prefix
 
 	connected  connected
 	logins     loginCounts
@@ -168,9 +157,7 @@ type Broker struct {
 
 // Recovery tells what Open found.
 type Recovery struct {
-	Log      wal.Recovery
-	Rebuilt  bool // the index was missing or damaged and has been made anew from the log
-	Replayed int  // records
+	store.Recovery
 	VHosts, Exchanges, Queues,
 	Messages int // ready, after all
 	Duration time.Duration
@@ -180,23 +167,19 @@ type Recovery struct {
 func Open(cfg Config) (*Broker, error) {
 	cfg = cfg.withDefaults()
 	start := time.Now()
-	if err := os.MkdirAll(cfg.Data, 0o750); err != nil {
-		return nil, fmt.Errorf("data folder %s: %w", cfg.Data, err)
-	}
-	lock, err := store.LockFolder(cfg.Data)
-	if err != nil {
+	b := newBroker(cfg)
+	if err := b.store.Open(); err != nil {
 		return nil, err
 	}
-	b := newBroker(cfg)
-	b.lock = lock
-	if err := b.open(); err != nil {
-		b.release()
+	b.recovery.Recovery = b.store.Recovery
+	if err := b.begin(); err != nil {
+		b.store.Close()
 		return nil, err
 	}
 	b.recovery.Duration = time.Since(start)
 	go b.journal.run(b.stop)
-	go b.Checkpoints.Run(b.stop)
-	go b.Compactor.Run(b.stop)
+	go b.store.Checkpoints.Run(b.stop)
+	go b.store.Compactor.Run(b.stop)
 	go b.letters.Run(b.stop)
 	go b.events.Run(b.stop)
 	go b.ttlUpdater.run(b.stop)
@@ -212,30 +195,33 @@ func Open(cfg Config) (*Broker, error) {
 func newBroker(cfg Config) *Broker {
 	b := &Broker{cfg: cfg, logger: cfg.Logger, stop: make(chan struct{}), broken: make(chan struct{})}
 	b.limits.Store(&cfg.Limits)
-	there := state.New(state.Config{
+	b.state = state.New(state.Config{
 		LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins, ConsumerTimeout: cfg.ConsumerTimeout, EveryReturnFails: cfg.EveryReturnFails,
-		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.Log.BetweenAppends(f) }, Attend: b.attend,
-		InLog: func(r segment.Range) bool { return b.Log.HasAny(r) },
+		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, Attend: b.attend,
+		InLog: func(r segment.Range) bool { return b.log.HasAny(r) },
 	})
 	b.alarms = b.newAlarms()
-	b.patient = alarm.Patient{Log: func() *wal.Log { return b.Log }, Watch: b.alarms, Stop: b.stop}
-	b.letters = deadletter.New(deadletter.Config{State: there, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger})
-	b.events = events.New(events.Config{State: there, Log: func() *wal.Log { return b.Log }, Now: b.Now, Logger: cfg.Logger})
-	b.Registry = topology.New(topology.Config{
-		State: there, Log: func() *wal.Log { return b.Log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart,
+	b.patient = alarm.Patient{Log: func() *wal.Log { return b.log }, Watch: b.alarms, Stop: b.stop}
+	b.letters = deadletter.New(deadletter.Config{State: b.state, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger})
+	b.events = events.New(events.Config{State: b.state, Log: func() *wal.Log { return b.log }, Now: b.Now, Logger: cfg.Logger})
+	b.registry = topology.New(topology.Config{
+		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart,
 		Now: b.Now, Gone: b.closeGone, Stop: b.stop, Logger: cfg.Logger,
-		KeepHistory:  func() func() { return b.KeepHistory() },
-		AwaitJournal: func() error { _, err := b.AwaitSettlements(); return err },
+		KeepHistory:  func() func() { return b.store.KeepHistory() },
+		AwaitJournal: func() error { _, err := b.store.AwaitSettlements(); return err },
 	})
-	b.Data = store.New(there, store.Config{
+	b.journal = newJournalWriter(b)
+	b.store = store.New(b.state, store.Config{
 		Data: cfg.Data, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes, RetainTime: cfg.RetainTime,
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, Free: cfg.Alarms.Sources.Free, DiskFree: b.alarms.DiskFree,
-		Repair: cfg.Repair, Offline: cfg.offline, Logger: cfg.Logger, Now: b.Now, Stop: b.stop, Failed: b.Err, Deleting: b.Deleting(),
+		Repair: cfg.Repair, Offline: cfg.offline, MoveIndexTo: cfg.indexAside, IndexFS: cfg.IndexFS, LogOpened: b.logOpened,
+		Journal: b.journal, Logger: cfg.Logger, Now: b.Now, Stop: b.stop, Failed: b.Err, Deleting: b.registry.Deleting(),
+		Log: wal.Config{
+			Sync: cfg.Sync, KeepFree: cfg.Alarms.DiskFree, Disk: cfg.Disk, OnSegment: b.alarms.Notice, OnSynced: b.logSynced, OnFailure: b.logFailed,
+		},
 	})
 	b.connected.init()
 	b.failures.Longest = cfg.LoginWait
-	b.journal = newJournalWriter(b)
-	b.Data.Journal = b.journal
 	b.ttlUpdater = newTTLUpdater(b)
 	b.clock = newClock(b)
 	b.syncedDispatcher = newSyncedDispatcher(b)
@@ -244,44 +230,19 @@ func newBroker(cfg Config) *Broker {
 	return b
 }
 
-func (b *Broker) open() error {
-	if err := b.openIndex(); err != nil {
-		return err
-	}
-	log, err := wal.Open(wal.Config{
-		Dir: filepath.Join(b.cfg.Data, "log"), SegmentSize: b.cfg.SegmentSize, Sync: b.cfg.Sync,
-		Repair: b.cfg.Repair, KeepFree: b.cfg.Alarms.DiskFree, RelocationPace: b.cfg.relocationPace(), Disk: b.cfg.Disk,
-		Catalogue: b.TopologySnapshot, SnapshotAhead: wal.SnapshotAhead{Long: b.SnapshotIsLong, Make: b.SnapshotAhead},
-		GiveRoom:   func() bool { return b.Index.GiveRoom() },
-		NeededFrom: b.NeededFrom,
-		OnSegment:  b.segmentBegun, OnSynced: b.logSynced, OnFailure: b.logFailed,
-		Now: b.Now, Logger: b.logger,
-	})
-	if err != nil {
-		return err
-	}
-	b.Log = log
+// logOpened runs before recovery. It keeps the broker's time from falling behind the times in the log.
+func (b *Broker) logOpened(log *wal.Log) {
+	b.log = log
 	for _, file := range log.Segments() {
 		b.clock.time.notBefore(file.MaxTime)
 	}
-	if err := store.SyncFolders(b.cfg.Data); err != nil {
-		return err
-	}
-	b.recovery.Log = log.Recovery()
-	if err := b.recover(); err != nil {
-		return err
-	}
-	if err := log.Start(); err != nil {
-		return err
-	}
-	return b.begin()
 }
 
 // Recovery tells what Open found.
 func (b *Broker) Recovery() Recovery { return b.recovery }
 
 // NewView gives a connection's writer access to the log.
-func (b *Broker) NewView() *wal.View { return b.Log.NewView() }
+func (b *Broker) NewView() *wal.View { return b.log.NewView() }
 
 // SyncLevel names what a confirm stands for.
 func (b *Broker) SyncLevel() string { return b.cfg.Sync.String() }
@@ -310,8 +271,8 @@ func (b *Broker) Stop() {
 func (b *Broker) Close() error {
 	b.Stop()
 	<-b.journal.done
-	<-b.Checkpoints.Done
-	<-b.Compactor.Done
+	<-b.store.Checkpoints.Done
+	<-b.store.Compactor.Done
 	<-b.letters.Done
 	<-b.events.Done
 	b.events.Publish() // that the clients have gone, too
@@ -331,27 +292,9 @@ func (b *Broker) Close() error {
 	b.journal.writeAll()
 	var err error
 	if b.Err() == nil {
-		err = b.Checkpoints.WriteLast()
+		err = b.store.Checkpoints.WriteLast()
 	}
-	return errors.Join(err, b.release())
-}
-
-func (b *Broker) release() error {
-	var errs []error
-	if b.Log != nil {
-		errs = append(errs, b.Log.Close())
-	}
-	if b.Index != nil {
-		errs = append(errs, b.LogIndexFailure("index not closed in order", b.Index.Close()))
-	}
-	return errors.Join(append(errs, b.lock.Close())...)
-}
-
-// segmentBegun is called with the append lock held.
-func (b *Broker) segmentBegun() {
-	b.Segments.Add(1)
-	b.Compactor.SegmentFull()
-	b.alarms.Notice()
+	return errors.Join(err, b.store.Close())
 }
 
 // logSynced is called by the log's syncer after the watermark has moved.
@@ -359,7 +302,7 @@ func (b *Broker) logSynced(lsn segment.LSN) {
 	b.confirms.synced(lsn)
 	b.syncedDispatcher.synced()
 	b.streamReader.logGrows()
-	b.Checkpoints.Notice()
+	b.store.Checkpoints.Notice()
 	b.alarms.Notice()
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -10,16 +11,18 @@ import (
 // known for good. All of that goes to the log in the connection's next batch, together with the messages in it, or not at all. It is
 // numbered as publishes are, so that [Sink.Confirm] tells when it is safe.
 
-// StateWatcher hears of each change of client state: which record has what is under a key now, 0 if there is nothing any more. The
-// virtual host's state lock is held, so calls come in the order of the log, and the watcher must only note it.
+// StateWatcher is called for each change of client state, with the record that now holds the key's value, or 0 if the key was
+// removed. Calls come in log order with the virtual host's state lock held, so the watcher must not block.
 type StateWatcher func(vh *VHost, key string, lsn segment.LSN)
 
-// WatchClientState names who hears of client state from now on. It is called before clients are served.
-func (b *Broker) WatchClientState(w StateWatcher) { b.stateWatcher = w }
+// WatchClientState sets the watcher for the keys with a registered prefix. It must be called before clients are served.
+func (b *Broker) WatchClientState(prefix schema.KeyPrefix, w StateWatcher) {
+	b.stateWatchers[prefix] = w
+}
 
-// ClientState implements [state.Attendant].
+// ClientState implements [state.Leader].
 func (vh *VHost) ClientState(key string, lsn segment.LSN) {
-	if w := vh.broker.stateWatcher; w != nil {
+	if w := vh.broker.stateWatchers[schema.PrefixOf(key)]; w != nil {
 		w(vh, key, lsn)
 	}
 }
@@ -118,7 +121,7 @@ func (c *Connection) Claim(d *queue.Delivery, from segment.QueueID, key string, 
 	}
 	batch.Vital = true // consumers make room, and each holds few such values
 	batch.AppendSettle(b.Now(), c.host.ID, from, segment.SettleAck, []segment.Range{{From: d.LSN, To: d.LSN}})
-	stored, err := batch.Commit(b.Log, c.host)
+	stored, err := batch.Commit(b.log, c.host)
 	if err != nil {
 		return 0, err
 	}

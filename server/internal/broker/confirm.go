@@ -72,9 +72,9 @@ func (c *Connection) registerConfirms(first segment.LSN) {
 	c.confirms.Unlock()
 
 	b := c.vhost.broker
-	if c.confirmTo(b.Log.Synced(), false) {
+	if c.confirmTo(b.log.Synced(), false) {
 		b.confirms.list(c)
-		c.confirmTo(b.Log.Synced(), false) // a sync may have ended before the client was listed
+		c.confirmTo(b.log.Synced(), false) // a sync may have ended before the client was listed
 	}
 }
 

@@ -37,7 +37,7 @@ func (b *Broker) Churn() Churn {
 	b.connected.Lock()
 	defer b.connected.Unlock()
 	c := b.connected.churn
-	c.QueuesCreated, c.QueuesDeleted = b.Registry.QueuesCreated.Load(), b.Registry.QueuesDeleted.Load()
+	c.QueuesCreated, c.QueuesDeleted = b.registry.QueuesCreated.Load(), b.registry.QueuesDeleted.Load()
 	return c
 }
 
@@ -95,7 +95,7 @@ func (b *Broker) connect(user *User, vhost string, sink Sink, operator bool) (*C
 	p.Lock()
 	defer p.Unlock()
 	// A change that comes now waits for the lock and finds the client.
-	vh, state := b.VHost(vhost), b.Control.State()
+	vh, state := b.VHost(vhost), b.state.Control.State()
 	open := access.Connections{OnNode: len(p.connections)}
 	if here := p.inVHost[vh]; here != nil {
 		open.InVHost = here.connections
@@ -113,7 +113,7 @@ func (b *Broker) connect(user *User, vhost string, sink Sink, operator bool) (*C
 	}
 	c := newConnection(vh, user, sink)
 	if operator {
-		c.Permits, c.pace.exempt = access.NewUnlimited(b.Control, who), true
+		c.Permits, c.pace.exempt = access.NewUnlimited(b.state.Control, who), true
 	}
 	p.churn.ConnectionsOpened++
 	p.connections[c] = struct{}{}
@@ -150,7 +150,7 @@ func (b *Broker) enterSession(c *Connection) error {
 		return store.ErrStopped // the connection is closing
 	}
 	open := access.Channels{InVHost: here.sessions, OfUser: u.sessions}
-	if err := b.Control.State().CheckChannel(c.Permits.Subject(), open); err != nil {
+	if err := b.state.Control.State().CheckChannel(c.Permits.Subject(), open); err != nil {
 		return err
 	}
 	if err := b.limits.Load().CheckChannel(NodeName, p.sessions); err != nil {

@@ -159,7 +159,7 @@ func (c *Connection) Wake() {
 	if c.reader != nil {
 		return
 	}
-	c.reader, c.Permits = &reader{}, access.NewCache(c.vhost.broker.Control, c.login.In(c.vhost.Name))
+	c.reader, c.Permits = &reader{}, access.NewCache(c.vhost.broker.state.Control, c.login.In(c.vhost.Name))
 	c.routes.init(c.vhost.Topology.Router)
 	c.batch.Begin(c.host)
 	if c.publishing.Load() == &nothingPublished {
@@ -167,7 +167,7 @@ func (c *Connection) Wake() {
 	}
 }
 
-// AppendSending implements [state.Attendant].
+// AppendSending implements [state.Leader].
 func (vh *VHost) AppendSending(dst []segment.Range, from, to segment.LSN) []segment.Range {
 	vh.connections.Lock()
 	defer vh.connections.Unlock()
@@ -177,7 +177,7 @@ func (vh *VHost) AppendSending(dst []segment.Range, from, to segment.LSN) []segm
 	return dst
 }
 
-// SendingFloor implements [state.Attendant].
+// SendingFloor implements [state.Leader].
 func (vh *VHost) SendingFloor() segment.LSN {
 	floor := ^segment.LSN(0)
 	vh.connections.Lock()

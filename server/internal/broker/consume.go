@@ -106,7 +106,7 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 		}
 		written := vh.broker.journal.nextWrite()
 		vh.Queues.Lock()
-		vh.Queues.Agenda.SyncedTo(vh.broker.Log.Synced())
+		vh.Queues.Agenda.SyncedTo(vh.broker.log.Synced())
 		found, err := q.Take(s.Session, noAck, vh.broker.Now())
 		if found && c.Traced() {
 			c.traces.noteGot(s.Session, q.Name)
@@ -123,7 +123,7 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 		if errors.Is(err, queue.ErrNotSynced) {
 			// Nothing that is in the queue now is above the log's last record. The wait is one sync at most, so that
 			// Stop need not end it.
-			if err := vh.broker.Log.AwaitSafe(vh.broker.Log.Last()); err != nil {
+			if err := vh.broker.log.AwaitSafe(vh.broker.log.Last()); err != nil {
 				return false, err
 			}
 			continue

@@ -37,7 +37,7 @@ func (c *counted) enter(vh *VHost) {
 // leave keeps the counts of virtual hosts that are deleted.
 func (c *counted) leave(hosts []*state.Host) {
 	for _, h := range hosts {
-		vh, ok := h.Attendant().(*VHost)
+		vh, ok := h.Leader().(*VHost)
 		if !ok {
 			continue
 		}

@@ -17,7 +17,7 @@
 //  4. state lock of a virtual host (state.Host.Queues): the contents of its queues, its channels and consumers.
 //  5. leaf locks: a client's confirms, a connection's outbox, who is connected; and innermost the events that wait.
 //
-// Who restores older messages keeps the history (store.Data.KeepHistory) before all of these, and across syncs: only checkpoints,
+// Who restores older messages keeps the history (store.Store.KeepHistory) before all of these, and across syncs: only checkpoints,
 // compactions and other restores wait for that.
 //
 // The append lock is handed over: Append calls back while it still holds it, the callback takes the

@@ -32,7 +32,7 @@ func (c *Connection) MakeWay() {
 // SentCold is called by a connection's writer when it has sent bytes that came from the disk. It may sleep.
 func (c *Connection) SentCold(bytes int) {
 	if b := c.vhost.broker; b.cfg.HeavyRate > 0 && b.turns.lightAtWork(b.Now()) {
-		time.Sleep(c.drain.rest(int64(bytes), b.Log.Written(), b.clock.time.elapsed(), coldShare*b.sharedRate()))
+		time.Sleep(c.drain.rest(int64(bytes), b.log.Written(), b.clock.time.elapsed(), coldShare*b.sharedRate()))
 	}
 }
 

@@ -1,7 +1,7 @@
 package broker
 
 // AwaitAppend returns when nobody holds the log's append lock.
-func (b *Broker) AwaitAppend() { b.Log.Barrier() }
+func (b *Broker) AwaitAppend() { b.log.Barrier() }
 
 // Stating is how many files of the log begin with a topology snapshot.
-func (b *Broker) Stating() int { return len(b.Log.Segments()) - b.Continuing() }
+func (b *Broker) Stating() int { return len(b.log.Segments()) - b.Continuing() }

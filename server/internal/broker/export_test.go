@@ -11,26 +11,27 @@ import (
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Synced is the log's watermark.
-func (b *Broker) Synced() segment.LSN { return b.Log.Synced() }
+// Store returns the data folder.
+func (b *Broker) Store() *store.Store { return b.store }
 
 // Checkpoint writes one now. Only for a broker whose configuration never asks for one.
-func (b *Broker) Checkpoint() error { return b.Checkpoints.Write() }
+func (b *Broker) Checkpoint() error { return b.store.Checkpoints.Write() }
 
 // FlushJournal returns when all that has left the queues so far is in the log.
 func (b *Broker) FlushJournal() { b.journal.Await(time.Minute) }
 
 // StopLog makes the log refuse everything, as a failed disk does.
-func (b *Broker) StopLog() error { return b.Log.Close() }
+func (b *Broker) StopLog() error { return b.log.Close() }
 
 // FirstInLog is the oldest record that the log still has.
-func (b *Broker) FirstInLog() segment.LSN { return b.Log.First() }
+func (b *Broker) FirstInLog() segment.LSN { return b.log.First() }
 
 // LastInLog is the newest record.
-func (b *Broker) LastInLog() segment.LSN { return b.Log.Last() }
+func (b *Broker) LastInLog() segment.LSN { return b.log.Last() }
 
 // Follow makes a second state of the log alone, as a follower would, and returns what of the durable queues and their
 // bindings is otherwise in the two. The log has everything from its beginning on, and no transient messages.
@@ -40,27 +41,11 @@ func (b *Broker) Follow() (differences []string, err error) {
 		return nil, err
 	}
 	defer store.Close()
-	other := b.Beside(store)
-	cursor := b.Log.Cursor(1)
+	other := b.state.Beside(store)
+	cursor := b.log.Cursor(1)
 	defer cursor.Close()
-	for cursor.Next() {
-		if err := cursor.Use(func(r segment.Record) error {
-			if r.Kind() == segment.KindTopologySnapshot && len(other.Hosts()) > 0 {
-				return nil // it repeats what is known
-			}
-			if r.Kind() == segment.KindTopologySnapshot {
-				return state.EachChange(r.Payload(), func(entry []byte) error { return other.ApplyEntry(entry, r.LSN(), r.Time()) })
-			}
-			var queues []segment.QueueID
-			if r.Kind() == segment.KindPublish {
-				if queues, err = cursor.Queues(nil); err != nil {
-					return err
-				}
-			}
-			return other.Apply(r, queues)
-		}); err != nil {
-			return nil, err
-		}
+	if _, err := other.NewReplayer().Run(cursor, state.Filter{}); err != nil {
+		return nil, err
 	}
 	mine, others := described(b.Hosts()), described(other.Hosts())
 	for name, what := range mine {
@@ -133,22 +118,22 @@ func (b *Broker) Held(vhost string) (n int) {
 
 // Sealed reports whether all of the log's files but the newest are sealed.
 func (b *Broker) Sealed() bool {
-	files := b.Log.Segments()
+	files := b.log.Segments()
 	return !slices.ContainsFunc(files[:len(files)-1], func(s wal.SegmentInfo) bool { return !s.Sealed })
 }
 
 // Gather finds out what of the whole log is needed.
 func (b *Broker) Gather() error {
-	_, err := b.FindLive(b.Log.First(), b.Log.Last())
+	_, err := b.store.FindLive(b.log.First(), b.log.Last())
 	return err
 }
 
 // Relocate makes one pass of the relocator.
-func (b *Broker) Relocate() error { return b.Compactor.Compact(context.Background()) }
+func (b *Broker) Relocate() error { return b.store.Compactor.Compact(context.Background()) }
 
 // EachRecord reads the whole log.
 func (b *Broker) EachRecord(yield func(r segment.Record, queues []segment.QueueID)) error {
-	cursor := b.Log.Cursor(1)
+	cursor := b.log.Cursor(1)
 	defer cursor.Close()
 	var queues []segment.QueueID
 	for cursor.Next() {
@@ -194,18 +179,18 @@ func (b *Broker) Contents() (map[segment.QueueID][]segment.LSN, error) {
 
 // Restate returns what the next segment would begin with, made anew or kept.
 func (b *Broker) Restate(anew bool) (batches []*segment.Batch) {
-	b.Log.BetweenAppends(func(segment.LSN) { // as the log calls it
+	b.log.BetweenAppends(func(segment.LSN) { // as the log calls it
 		if anew {
-			b.Snapshot = state.Snapshot{}
+			b.state.Snapshot = state.Snapshot{}
 		}
-		batches = b.TopologySnapshot()
+		batches = b.state.TopologySnapshot()
 	})
 	return batches
 }
 
 // Topology states all that there is but horizons, an entry of a topology snapshot each, sorted.
 func (b *Broker) Topology() (entries []string) {
-	v := b.View()
+	v := b.state.View()
 	v.Payloads(func(payload []byte) {
 		err := state.EachChange(payload, func(entry []byte) error {
 			t, _, err := state.DecodeRecord(entry)
@@ -224,7 +209,7 @@ func (b *Broker) Topology() (entries []string) {
 
 // Continuing is how many files of the log do not begin with a topology snapshot.
 func (b *Broker) Continuing() (n int) {
-	for _, s := range b.Log.Segments() {
+	for _, s := range b.log.Segments() {
 		if s.Continues {
 			n++
 		}
@@ -233,7 +218,7 @@ func (b *Broker) Continuing() (n int) {
 }
 
 // LogFiles are the files of the log, oldest first.
-func (b *Broker) LogFiles() []wal.SegmentInfo { return b.Log.Segments() }
+func (b *Broker) LogFiles() []wal.SegmentInfo { return b.log.Segments() }
 
 // CountedExchanges is how many exchanges have counts.
 func (vh *VHost) CountedExchanges() int {

@@ -141,7 +141,7 @@ func (b *Broker) sharedRate() int64 { return b.cfg.HeavyRate * int64(runtime.GOM
 // Strained returns nil if the log is fit for more from a heavy publisher. Else the channel that it returns is closed when
 // that may have changed.
 func (c *Connection) Strained(now int64) <-chan struct{} {
-	t, log := &c.vhost.broker.turns, c.vhost.broker.Log
+	t, log := &c.vhost.broker.turns, c.vhost.broker.log
 	if tight := log.Tight(); tight != nil {
 		return tight
 	}

@@ -24,11 +24,11 @@ func (b *Broker) watchAlarms() {
 	written := int64(0)
 	b.alarms.Run(b.stop, func() bool {
 		b.alarms.WorkOff()
-		b.Reread()
+		b.store.Reread()
 		b.clock.look()
-		b.Checkpoints.Notice()
+		b.store.Checkpoints.Notice()
 		before := written
-		written = b.Log.Written()
+		written = b.log.Written()
 		return written != before
 	})
 }

@@ -66,7 +66,7 @@ const (
 func newJournalWriter(b *Broker) *journalWriter {
 	w := &journalWriter{broker: b, kick: make(chan struct{}, 1), urge: make(chan struct{}, 1), done: make(chan struct{})}
 	w.mu.written = make(chan struct{})
-	w.names.State = b.State
+	w.names.State = b.state
 	return w
 }
 
@@ -237,7 +237,7 @@ func (w *journalWriter) write() error {
 	w.places = w.places[:0]
 	if err == nil && len(w.raises) > 0 && w.broker.cfg.Sync == wal.SyncDisk {
 		// What is handed out may survive a power cut that its horizon would not. Rises are rare.
-		err = w.broker.Log.SyncTo(context.Background(), last)
+		err = w.broker.log.SyncTo(context.Background(), last)
 	}
 	if err != nil {
 		// The log has stopped for good: the settlements are lost to it, which costs redeliveries at the next
@@ -270,7 +270,7 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 		first = lsn
 		for _, r := range w.raises {
 			r.queue.HorizonLogged(r.to)
-			w.broker.Snapshot.Horizon(w.host.ID, r.queue.ID, r.to)
+			w.broker.state.Snapshot.Horizon(w.host.ID, r.queue.ID, r.to)
 		}
 		for _, p := range w.places {
 			w.host.ChangeStream(p.stream, p.change)

@@ -9,5 +9,5 @@ import (
 func (b *Broker) SetLimits(limits access.NodeLimits, memory alarm.Limit, diskFree uint64) {
 	b.limits.Store(&limits)
 	b.alarms.SetLimits(memory, diskFree)
-	b.Log.SetKeepFree(diskFree)
+	b.log.SetKeepFree(diskFree)
 }

@@ -32,7 +32,7 @@ func (b *Broker) Authenticate(with access.Credentials, loopback bool) (*User, er
 
 // Login is Authenticate for those who open no connection.
 func (b *Broker) Login(with access.Credentials, loopback bool) (access.Login, error) {
-	login, err := b.Control.Authenticate(with, loopback)
+	login, err := b.state.Control.Authenticate(with, loopback)
 	if err == nil {
 		with.Name = login.Name // a token says another than the client does
 	}
@@ -89,7 +89,7 @@ func (c *Connection) Renew(secret string) error {
 		return LoginExpired // it was too late
 	}
 	c.login = &next
-	c.Permits = access.NewCache(c.vhost.broker.Control, next.In(c.vhost.Name))
+	c.Permits = access.NewCache(c.vhost.broker.state.Control, next.In(c.vhost.Name))
 	c.routes.permitted = 0
 	c.expireAt(next.Expires)
 	return nil

@@ -42,14 +42,14 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 		return nil, nil
 	}
 	// Nothing was routed to the queue before its declaration.
-	from, err := past.Begin(vh.broker.Log, said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now()), segment.LSN(q.ID),
+	from, err := past.Begin(vh.broker.log, said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now()), segment.LSN(q.ID),
 		fmt.Sprintf("x-replay-from for queue '%s' in vhost '%s'", q.Name, vh.Name))
 	if err != nil {
 		return nil, err
 	}
-	last := vh.broker.Log.Barrier() // what came up to here is replayed, what comes later is live
-	vh.broker.Log.SyncSoon()        // only what is synced is replayed
-	r := &replay{queue: q.ID, next: from, cursor: vh.broker.Log.Cursor(from), anywhere: said.ReplayFrom.Value.Kind == policy.FromFirst}
+	last := vh.broker.log.Barrier() // what came up to here is replayed, what comes later is live
+	vh.broker.log.SyncSoon()        // only what is synced is replayed
+	r := &replay{queue: q.ID, next: from, cursor: vh.broker.log.Cursor(from), anywhere: said.ReplayFrom.Value.Kind == policy.FromFirst}
 	if said.ReplayEnds {
 		r.until = last
 	}
@@ -75,15 +75,15 @@ func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Messa
 	defer p.cursor.Close() // it goes on later; until then it keeps no file
 	found, waits, p.failed = p.walk(dst, r)
 	if p.anywhere && len(found) == 0 && errors.Is(p.failed, wal.ErrGone) {
-		whole, _ := past.Complete(r.broker.Log)
-		p.next, p.cursor, p.failed = max(whole, p.next), r.broker.Log.Cursor(max(whole, p.next)), nil
+		whole, _ := past.Complete(r.broker.log)
+		p.next, p.cursor, p.failed = max(whole, p.next), r.broker.log.Cursor(max(whole, p.next)), nil
 	}
 	p.anywhere = p.anywhere && len(found) == 0
 	return found, waits, p.failed
 }
 
 func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
-	synced := r.broker.Log.Synced()
+	synced := r.broker.log.Synced()
 	for looked := 0; looked < lookedAtOnce && len(dst) < foundAtOnce; looked++ {
 		switch {
 		case p.until != 0 && p.next > p.until:

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
@@ -62,10 +61,10 @@ func (b *Broker) compact(ctx context.Context) error {
 			return damaged
 		}
 		done = runs
-		if err := b.Checkpoints.Write(); err != nil { // whose own goroutine is told to leave it alone
+		if err := b.store.Checkpoints.Write(); err != nil { // whose own goroutine is told to leave it alone
 			return err
 		}
-		if err := b.Compactor.Compact(ctx); errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
+		if err := b.store.Compactor.Compact(ctx); errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
 			damaged = err
 		} else if err != nil {
 			return err
@@ -134,19 +133,4 @@ func logSize(data string) (files int, bytes int64, err error) {
 		bytes += info.Size()
 	}
 	return files, bytes, nil
-}
-
-// takeAside sets the index aside as RebuildIndex wants it.
-func (b *Broker) takeAside(dir string) error {
-	if b.cfg.indexAside == "" {
-		return nil
-	}
-	if err := os.Rename(dir, b.cfg.indexAside); err != nil {
-		return fmt.Errorf("set the index aside: %w", err)
-	}
-	b.cfg.indexAside, b.recovery.Rebuilt = "", true
-	if err := os.Remove(index.RebuildMarker(dir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }

@@ -33,7 +33,7 @@ func (c *Connection) MayStillRead(consumer *queue.Consumer) bool {
 
 // MayStay refuses a connection whose user may not enter its virtual host any more (CONN-10).
 func (c *Connection) MayStay() error {
-	if c.login.MayEnter(c.vhost.broker.Control.State(), c.vhost.Name) {
+	if c.login.MayEnter(c.vhost.broker.state.Control.State(), c.vhost.Name) {
 		return nil
 	}
 	return mayNotEnter(c.user.Name, c.vhost.Name)
@@ -101,6 +101,6 @@ func (c *Connection) mayImpersonate() bool {
 	if c.login.Authority != nil {
 		return c.login.MayImpersonate()
 	}
-	user, _ := c.vhost.broker.Control.State().User(c.user.Name) // as he is now
+	user, _ := c.vhost.broker.state.Control.State().User(c.user.Name) // as he is now
 	return user.MayImpersonate()
 }

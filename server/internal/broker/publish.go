@@ -163,7 +163,7 @@ func (c *Connection) Flush() error {
 	}
 	durable := c.batch.Durable
 	c.batch.Durable = false // the sync is asked for below, perhaps for later
-	stored, err := c.batch.Commit(c.vhost.broker.Log, c.host)
+	stored, err := c.batch.Commit(c.vhost.broker.log, c.host)
 	if err != nil {
 		c.batch.Durable = c.batch.Durable || durable
 		if c.waited = errors.Is(err, wal.ErrFull); !c.waited {
@@ -172,7 +172,7 @@ func (c *Connection) Flush() error {
 		return err
 	}
 	if b := c.vhost.broker; durable && b.cfg.Sync == wal.SyncDisk {
-		b.Log.SyncWithin(c.syncPatience())
+		b.log.SyncWithin(c.syncPatience())
 	}
 	c.endRationsLocked() // a message with a TTL of 0 must find a consumer that can take it (TTL-04)
 	c.concludeLocked()

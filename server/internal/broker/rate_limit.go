@@ -150,7 +150,7 @@ func (c *Connection) RateLimited() bool {
 func (p *pace) look(c *Connection, generation uint64) {
 	p.generation, p.messages, p.bytes, p.stored = generation, nil, nil, nil
 	b, who := c.vhost.broker, c.Permits.Subject()
-	if s := b.Control.State(); !p.exempt && s.LimitsRate(who) {
+	if s := b.state.Control.State(); !p.exempt && s.LimitsRate(who) {
 		p.messages, p.bytes, p.stored = b.connected.rateLimitsOf(s, generation, who)
 	}
 	p.portion.messages, p.portion.bytes = portionOf(p.messages), portionOf(p.bytes)

@@ -296,7 +296,7 @@ func TestIndexFoundDamagedAtTheEndIsMadeAnewAtTheNextStart(t *testing.T) {
 	c.sendConfirmed(c.durable("q"), "a", "b")
 	c.close()
 	f.broker.Stop()
-	f.broker.MarkIndexDamaged(fmt.Errorf("key 71: %w", index.ErrCorrupt))
+	f.broker.Store().MarkIndexDamaged(fmt.Errorf("key 71: %w", index.ErrCorrupt))
 	f.restart()
 	if r := f.broker.Recovery(); !r.Rebuilt || r.Messages != 2 {
 		t.Errorf("recovery %+v", r)

@@ -65,7 +65,7 @@ func (m *restoreModel) must(err error) {
 }
 
 func (m *restoreModel) complete() segment.LSN {
-	from, _ := past.Complete(m.broker.Log)
+	from, _ := past.Complete(m.broker.Log())
 	return from
 }
 
@@ -108,7 +108,7 @@ func (m *restoreModel) stage(*modelQueue) {
 
 // flush has the staged messages go to the queues that are bound now.
 func (m *restoreModel) flush(*modelQueue) {
-	cursor := m.broker.Log.Cursor(m.broker.LastInLog() + 1)
+	cursor := m.broker.Log().Cursor(m.broker.LastInLog() + 1)
 	defer cursor.Close()
 	m.late.flush()
 	for cursor.Next() {
@@ -253,7 +253,7 @@ func (m *restoreModel) undoRejections(q *modelQueue) {
 
 func (m *restoreModel) deleteAndUndo(q *modelQueue) {
 	m.flush(nil)
-	snapshot := m.broker.Log.SnapshotLSN() // which tells what the queue was
+	snapshot := m.broker.Log().SnapshotLSN() // which tells what the queue was
 	_, err := m.c.DeleteQueue(q.name, false, false)
 	m.must(err)
 	before := *q

@@ -24,8 +24,8 @@ func TestUnroutableMessagesKeepToTheirShare(t *testing.T) {
 			c.stage(c.ch, exchange, "", persistent, strings.Repeat("x", 1000))
 			c.flush()
 		}
-		if now := f.broker.HistoryCounts(); now.Kept == before.Kept || now.Omitted == before.Omitted || f.broker.Log.Written() > history/4 {
-			t.Errorf("%s: %+v after %+v, in a log of %d bytes", exchange, now, before, f.broker.Log.Written())
+		if now := f.broker.HistoryCounts(); now.Kept == before.Kept || now.Omitted == before.Omitted || f.broker.Log().Written() > history/4 {
+			t.Errorf("%s: %+v after %+v, in a log of %d bytes", exchange, now, before, f.broker.Log().Written())
 		}
 	}
 }

@@ -100,7 +100,7 @@ func (f *fixture) comeAndGo(c *client, r *rand.Rand) {
 // storedChanges writes a checkpoint, and returns how many parts of the index's topology are changes.
 func (f *fixture) storedChanges() (parts int) {
 	f.Helper()
-	if err := errors.Join(f.broker.Checkpoint(), f.broker.Index.Objects(func(_ index.ObjectKey, value []byte) error {
+	if err := errors.Join(f.broker.Checkpoint(), f.broker.Store().Index.Objects(func(_ index.ObjectKey, value []byte) error {
 		if _, changes := state.StoredEntries(value); changes {
 			parts++
 		}

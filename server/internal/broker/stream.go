@@ -37,10 +37,10 @@ func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consume
 	case policy.FromNumber:
 		r.Start, r.Offset = queue.StartOffset, offset.Number
 	case policy.FromTime:
-		r.Start, r.Record = queue.StartRecord, vh.broker.Log.Find(offset.Time)
+		r.Start, r.Record = queue.StartRecord, vh.broker.log.Find(offset.Time)
 	case policy.FromAge:
 		now := time.UnixMilli(vh.broker.Now())
-		r.Start, r.Record = queue.StartRecord, vh.broker.Log.Find(now.Add(-offset.Age))
+		r.Start, r.Record = queue.StartRecord, vh.broker.log.Find(now.Add(-offset.Age))
 	}
 	return r, nil
 }
@@ -70,7 +70,7 @@ func (r *streamReader) wake() { signal(r.kick) }
 
 func (r *streamReader) run(stop <-chan struct{}) {
 	defer close(r.done)
-	r.view = r.broker.Log.NewView()
+	r.view = r.broker.log.NewView()
 	defer r.view.Release()
 	for {
 		select {
@@ -159,7 +159,7 @@ func (r *streamReader) shed(vh *VHost) bool {
 		}
 		if now := r.broker.Now(); again <= now {
 			again = 0
-			if err := vh.ShedStream(r.broker.Log, q, &shed); err != nil {
+			if err := vh.ShedStream(r.broker.log, q, &shed); err != nil {
 				r.broker.logger.Warn("stream keeps messages that should go", "queue", q.Name, "vhost", vh.Name, "error", err)
 				again = now + shedRetry
 			}

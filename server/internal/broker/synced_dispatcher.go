@@ -45,7 +45,7 @@ func (f *syncedDispatcher) run(stop <-chan struct{}) {
 // dispatchSyncedLocked makes the deliveries that the log's watermark allows by now, and sees to it that a sync comes for
 // those that wait for one, whoever published them and however.
 func (vh *VHost) dispatchSyncedLocked(now int64) {
-	log, agenda := vh.broker.Log, vh.Queues.Agenda
+	log, agenda := vh.broker.log, vh.Queues.Agenda
 	// Said before the look: a watermark that the look misses is told to the dispatcher.
 	vh.awaitsSync.Store(true)
 	vh.broker.syncedDispatcher.waits.Store(true)

@@ -30,7 +30,7 @@ func (r *ttlUpdater) wake() { signal(r.kick) }
 
 func (r *ttlUpdater) run(stop <-chan struct{}) {
 	defer close(r.done)
-	r.view = r.broker.Log.NewView()
+	r.view = r.broker.log.NewView()
 	defer r.view.Release()
 	for {
 		select {

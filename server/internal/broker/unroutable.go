@@ -30,7 +30,7 @@ func (c *Connection) keepsUnroutable(p *message.Message) bool {
 		return false
 	}
 	size := int64(segment.BatchHeaderSize + segment.RecordHeaderSize + len(p.Keys) + len(p.Header.Raw) + p.Size())
-	share, written := &b.unroutable, b.Log.Written()
+	share, written := &b.unroutable, b.log.Written()
 	share.Lock()
 	defer share.Unlock()
 	all, own := max(share.earnedAt, written)+size*unroutablePrice, max(exchange.earnedAt, written)+size*exchangePrice
@@ -57,6 +57,6 @@ func (b *Broker) HistoryCounts() HistoryCounts {
 	defer b.unroutable.Unlock()
 	return HistoryCounts{
 		Kept: b.unroutable.kept, Omitted: b.unroutable.omitted,
-		Undone: b.Restored[state.Undo].Load(), Backfilled: b.Restored[state.Backfill].Load(), Rescued: b.Restored[state.Rescue].Load(),
+		Undone: b.registry.Restored[state.Undo].Load(), Backfilled: b.registry.Restored[state.Backfill].Load(), Rescued: b.registry.Restored[state.Rescue].Load(),
 	}
 }

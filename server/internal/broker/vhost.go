@@ -37,7 +37,7 @@ type VHost struct {
 // hosts yields the virtual hosts.
 func (b *Broker) hosts(yield func(*VHost) bool) {
 	for _, h := range b.Hosts() {
-		if !yield(h.Attendant().(*VHost)) {
+		if !yield(h.Leader().(*VHost)) {
 			return
 		}
 	}
@@ -54,16 +54,16 @@ func (b *Broker) VHost(name string) *VHost {
 }
 
 // attend makes a virtual host ready for clients.
-func (b *Broker) attend(h *state.Host) state.Attendant {
+func (b *Broker) attend(h *state.Host) state.Leader {
 	vh := &VHost{Host: b.In(h), broker: b}
 	vh.connections.open = make(map[*Connection]struct{})
-	if !b.Replaying { // begin takes in those that a replay leaves
+	if !b.state.Replaying() { // begin takes in those that a replay leaves
 		b.counted.enter(vh)
 	}
 	return vh
 }
 
-// Cancelled implements [state.Attendant].
+// Cancelled implements [state.Leader].
 func (vh *VHost) Cancelled(of *queue.Queue, consumers []*queue.Consumer) {
 	vh.tellCancelled(of, consumers)
 	for _, consumer := range consumers {
@@ -71,7 +71,7 @@ func (vh *VHost) Cancelled(of *queue.Queue, consumers []*queue.Consumer) {
 	}
 }
 
-// Unlock implements [state.Attendant].
+// Unlock implements [state.Leader].
 func (vh *VHost) Unlock() { vh.unlockState() }
 
 // unlockState makes the deliveries that have become possible, passes them to the connections, and lets
@@ -88,7 +88,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	var sending [2]*Connection
 	first := sending[:0]
 	s := &vh.Queues
-	if !vh.broker.stopping.Load() && !vh.broker.Replaying {
+	if !vh.broker.stopping.Load() && !vh.broker.state.Replaying() {
 		// A broker that replays its log does nothing by itself. One that stops hands out nothing more: what one
 		// connection gives back must not go to another that will be closed next, for an acknowledgement of it
 		// may be on its way.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -57,7 +58,7 @@ func TestEventsThatDoNotFitAreDroppedAndCounted(t *testing.T) {
 
 func TestEventsAreMadeOnlyWhileSomebodyIsBound(t *testing.T) {
 	p, h, _ := newPublisher(t)
-	changes := []*state.Change{{Op: state.DeclareExchange}}
+	changes := []*state.Change{{Op: schema.DeclareExchange}}
 	if !p.Heard() || p.Changing(h, changes) == nil {
 		t.Error("nobody seems to be bound")
 	}

@@ -3,6 +3,7 @@ package events
 import (
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -33,11 +34,11 @@ func (p *Publisher) Changing(h *state.Host, changes []*state.Change) *Changing {
 	c := &Changing{of: p, host: h, changes: changes}
 	for _, change := range changes {
 		switch change.Op {
-		case state.DeleteQueue:
+		case schema.DeleteQueue:
 			c.take(router.ToQueue, change.Queue.Name)
-		case state.DeleteExchange:
+		case schema.DeleteExchange:
 			c.take(router.ToExchange, change.Exchange.Name)
-		case state.Unbind:
+		case schema.Unbind:
 			c.bindings = append(c.bindings, change.Binding)
 			c.loses(change.Binding.Source)
 		}
@@ -97,26 +98,26 @@ func (c *Changing) Done() {
 func (c *Changing) event(change *state.Change) Event {
 	vhost := c.host.Name
 	switch change.Op {
-	case state.DeclareExchange:
+	case schema.DeclareExchange:
 		x := &change.Exchange
 		return c.of.event("exchange.created", change.By, amqp.Table{
 			"name": x.Name, "vhost": vhost, "type": x.Type, "durable": x.Durable, "auto_delete": x.AutoDelete, "internal": x.Internal,
 			"arguments": table(x.Arguments), "policy": "",
 		})
-	case state.DeleteExchange:
+	case schema.DeleteExchange:
 		return c.of.event("exchange.deleted", change.By, amqp.Table{"name": change.Exchange.Name, "vhost": vhost})
-	case state.DeclareQueue:
+	case schema.DeclareQueue:
 		return c.of.event("queue.created", change.By, c.queue(&change.Queue))
-	case state.DeleteQueue:
+	case schema.DeleteQueue:
 		return c.of.event("queue.deleted", change.By, amqp.Table{"name": change.Queue.Name, "vhost": vhost})
-	case state.Bind:
+	case schema.Bind:
 		return c.of.event("binding.created", change.By, c.binding(&change.Binding))
-	case state.PutPolicy:
+	case schema.PutPolicy:
 		p := &change.Policy
 		return c.of.event("policy.set", change.By, amqp.Table{
 			"name": p.Name, "vhost": vhost, "pattern": p.Pattern, "apply-to": string(p.ApplyTo), "priority": p.Priority, "definition": table(p.Definition),
 		})
-	case state.DeletePolicy:
+	case schema.DeletePolicy:
 		key := "policy.cleared"
 		if change.Policy.Operator {
 			key = "operator.policy.cleared"

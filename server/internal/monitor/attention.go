@@ -185,7 +185,7 @@ func (m *Monitor) unroutable(pass func(string) bool) []Finding {
 	var found []Finding
 	since := m.broker.Now() - unroutableFor.Milliseconds()
 	for _, h := range m.broker.Hosts() {
-		vh, ok := h.Attendant().(*broker.VHost)
+		vh, ok := h.Leader().(*broker.VHost)
 		if !ok || !pass(h.Name) {
 			continue
 		}

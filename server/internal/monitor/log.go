@@ -53,11 +53,11 @@ type Compacted struct {
 // Log looks at the log.
 func (m *Monitor) Log() Log {
 	b := m.broker
-	l := Log{Stats: b.Log.Stats(), Files: make(map[FileState]Files), Damaged: b.Recovery().Log.Lost()}
-	l.Unsynced = m.LagFrom(b.Log.Durable() + 1)
-	l.Unsaved = m.LagFrom(b.Index.Mark() + 1)
-	l.Last = b.Log.Last()
-	files := b.Log.Segments()
+	l := Log{Stats: b.Log().Stats(), Files: make(map[FileState]Files), Damaged: b.Recovery().Log.Lost()}
+	l.Unsynced = m.LagFrom(b.Log().Durable() + 1)
+	l.Unsaved = m.LagFrom(b.Checkpointed() + 1)
+	l.Last = b.Log().Last()
+	files := b.Log().Segments()
 	for i, f := range files {
 		state := Sealed
 		switch {
@@ -85,12 +85,12 @@ func (l *Log) add(state FileState, number int, bytes int64) {
 
 // LagFrom measures the log from a record on. It is zero for record 0, and for one that is yet to come.
 func (m *Monitor) LagFrom(first segment.LSN) Lag {
-	last := m.broker.Log.Last()
+	last := m.broker.Log().Last()
 	if first == 0 || first > last {
 		return Lag{}
 	}
 	l := Lag{Records: uint64(last-first) + 1}
-	if at, ok := m.broker.Log.RecordTime(first); ok {
+	if at, ok := m.broker.Log().RecordTime(first); ok {
 		l.Age = max(0, time.UnixMilli(m.broker.Now()).Sub(at))
 	}
 	return l

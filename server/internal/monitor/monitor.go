@@ -99,7 +99,7 @@ func (m *Monitor) Exchanges(vhost string) map[string]broker.ExchangeActivity {
 	if h == nil {
 		return nil
 	}
-	vh, ok := h.Attendant().(*broker.VHost)
+	vh, ok := h.Leader().(*broker.VHost)
 	if !ok {
 		return nil
 	}

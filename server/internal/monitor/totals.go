@@ -69,7 +69,7 @@ func (m *Monitor) Totals(pass func(vhost string) bool) Trend {
 
 func (m *Monitor) totalsOf(h *state.Host) Totals {
 	t := Totals{Queues: int(h.QueueCount.Load()), Exchanges: int(h.ExchangeCount.Load())}
-	if vh, ok := h.Attendant().(*broker.VHost); ok {
+	if vh, ok := h.Leader().(*broker.VHost); ok {
 		t.Published = vh.Published()
 	}
 	for q := range h.QueuesInTurn {

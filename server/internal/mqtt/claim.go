@@ -3,6 +3,7 @@ package mqtt
 import (
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -23,7 +24,7 @@ func (w *writer) claim(m *mqtt.Publish, body []byte, d *queue.Delivery) error {
 	var key string
 	var packet []byte
 	if c.stored {
-		key, packet = packetKey(stateClaimed, c.facts.ClientID, m.ID), append(mqtt.AppendPublishHead(nil, mqtt.V5, m, len(body)), body...)
+		key, packet = packetKey(schema.MQTTClaimed, c.facts.ClientID, m.ID), append(mqtt.AppendPublishHead(nil, mqtt.V5, m, len(body)), body...)
 	}
 	record, err := c.client.Claim(d, q.ID, key, packet)
 	if w.needs = max(w.needs, record); err == nil {
@@ -37,7 +38,7 @@ func (w *writer) claim(m *mqtt.Publish, body []byte, d *queue.Delivery) error {
 // forgetClaim drops what is kept of a message that the client has, with the next flush.
 func (c *conn) forgetClaim(id uint16, one sent) {
 	if one.claimed {
-		c.channel.Forget(packetKey(stateClaimed, c.session.key.name, id))
+		c.channel.Forget(packetKey(schema.MQTTClaimed, c.session.key.name, id))
 	}
 }
 
@@ -50,11 +51,11 @@ func (c *conn) repeatClaimed() error {
 	var records []segment.LSN
 	vh.Queues.Lock()
 	for _, id := range s.claimed {
-		records = append(records, vh.StateRecord(packetKey(stateClaimed, s.key.name, id)))
+		records = append(records, vh.StateRecord(packetKey(schema.MQTTClaimed, s.key.name, id)))
 	}
 	vh.Queues.Unlock()
 	slices.Sort(records)
-	if err := c.server.broker.Log.AwaitSafe(records[len(records)-1]); err != nil {
+	if err := c.server.broker.AwaitSafe(records[len(records)-1]); err != nil {
 		return err
 	}
 	view := c.server.broker.NewView()

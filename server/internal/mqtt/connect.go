@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -146,7 +147,7 @@ func (c *conn) leaveUnopened(code mqtt.ReasonCode, text string) error {
 
 // codeOfEntry is why somebody may not enter a virtual host.
 func (s *Server) codeOfEntry(vhost string, err error) mqtt.ReasonCode {
-	_, exists := s.broker.Control.State().VHost(vhost)
+	_, exists := s.broker.Access().VHost(vhost)
 	switch refused, ok := errors.AsType[*refusal.Error](err); {
 	case !ok:
 		return mqtt.ServerUnavailable
@@ -200,7 +201,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 	}
 	changed, err := c.store()
 	if err == nil && changed { // the client relies upon it from CONNACK on
-		err = c.server.broker.Log.AwaitSafe(c.server.broker.Log.Last())
+		err = c.server.broker.AwaitAllSafe()
 	}
 	if err != nil {
 		return err
@@ -283,7 +284,7 @@ func (c *conn) store() (changed bool, err error) {
 	if err := c.begin(); err != nil {
 		return false, err
 	}
-	key := stateKey(stateSession, s.key.name)
+	key := schema.MQTTSession.Key(s.key.name)
 	if record != nil {
 		c.channel.Remember(key, record)
 	} else {

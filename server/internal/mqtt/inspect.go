@@ -100,7 +100,7 @@ func (s *Server) ownSubscriptions(h *state.Host) iter.Seq[router.Binding] {
 
 // RetainedIn lists the retained messages of a virtual host, by their topics.
 func (s *Server) RetainedIn(h *state.Host) (all []RetainedView) {
-	s.topicsOf(h.Attendant().(*broker.VHost)).each(func(topic string, record segment.LSN) { all = append(all, RetainedView{h.Name, topic, record}) })
+	s.topicsOf(h.Leader().(*broker.VHost)).each(func(topic string, record segment.LSN) { all = append(all, RetainedView{h.Name, topic, record}) })
 	slices.SortFunc(all, func(a, b RetainedView) int { return cmp.Compare(a.Topic, b.Topic) })
 	return all
 }

@@ -74,7 +74,7 @@ func (c *conn) credentials(p *mqtt.Connect) (with access.Credentials, vhost stri
 
 // mapped is the virtual host that a global parameter names for a key, empty if it names none.
 func (s *Server) mapped(parameter, key string) string {
-	p, ok := s.broker.Control.State().Parameter(parameter)
+	p, ok := s.broker.Access().Parameter(parameter)
 	if !ok {
 		return ""
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -93,7 +94,7 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	if m.QoS == 2 {
 		c.session.received = append(c.session.received, m.ID)
 		if c.session.expiry > 0 {
-			c.channel.Remember(packetKey(stateReceived, c.session.key.name, m.ID), nil)
+			c.channel.Remember(packetKey(schema.MQTTReceived, c.session.key.name, m.ID), nil)
 		}
 	}
 	// The answer stands on the sync of the message, and of its identifier: see Confirm.
@@ -301,7 +302,7 @@ func (c *conn) release(id uint16) {
 		c.out.ack(c, done)
 		return
 	}
-	c.channel.Forget(packetKey(stateReceived, c.session.key.name, id))
+	c.channel.Forget(packetKey(schema.MQTTReceived, c.session.key.name, id))
 	// Behind PUBCOMP the client may use the identifier for another message, which must not pass for this one after a crash.
 	c.out.await(answer{seq: c.channel.Numbered(), ack: done})
 }
@@ -340,7 +341,7 @@ func (c *conn) receivedBy(a mqtt.Ack) {
 		if one.tag != 0 {
 			c.channel.SettleSafely(one.tag, queue.Acked)
 		}
-		c.channel.Remember(packetKey(stateReleased, c.session.key.name, a.ID), nil)
+		c.channel.Remember(packetKey(schema.MQTTReleased, c.session.key.name, a.ID), nil)
 		// Behind PUBREL the client forgets the identifier, so the message must not come again after a crash.
 		o.await(answer{seq: c.channel.Numbered(), ack: release})
 	}
@@ -366,7 +367,7 @@ func (c *conn) completed(id uint16) {
 		o.mu.Unlock()
 		return
 	}
-	c.channel.Forget(packetKey(stateReleased, c.session.key.name, id))
+	c.channel.Forget(packetKey(schema.MQTTReleased, c.session.key.name, id))
 	o.await(answer{seq: c.channel.Numbered(), frees: id})
 }
 

@@ -72,7 +72,7 @@ func (o *outbox) littleLocked(messages bool) bool {
 // sendNow writes what the kernel takes of what is gathered. The rest goes first when the writer goes on.
 func (w *writer) sendNow() {
 	c := w.conn
-	if w.taken = 0; w.needs <= c.server.broker.Log.Synced() {
+	if w.taken = 0; w.needs <= c.server.broker.Synced() {
 		_ = c.in.raw.Write(w.sendIt) // an error shows with the next ordinary write
 		w.count(w.taken)
 	}

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
@@ -61,11 +62,7 @@ func New(cfg Config, b *broker.Broker) (*Server, error) {
 	s := &Server{cfg: cfg, broker: b, logger: cfg.Logger, started: b.Now()}
 	s.sys.listeners, s.sys.loads, s.sys.madeAt = make(map[*conn]struct{}), make(map[string]*load), s.started
 	s.mu.sessions, s.mu.groups, s.mu.conns = make(map[sessionKey]*session), make(map[sessionKey]int), make(map[*conn]struct{})
-	b.WatchClientState(func(vh *broker.VHost, key string, record segment.LSN) {
-		if !isInternal(key) {
-			s.topicsOf(vh).set(key, record)
-		}
-	})
+	b.WatchClientState(schema.MQTTRetained, func(vh *broker.VHost, key string, record segment.LSN) { s.topicsOf(vh).set(key, record) })
 	for _, host := range b.Hosts() {
 		if err := s.recall(b.VHost(host.Name)); err != nil {
 			return nil, fmt.Errorf("sessions of MQTT in virtual host %q: %w", host.Name, err)
@@ -94,7 +91,9 @@ func (s *Server) recall(vh *broker.VHost) error {
 	var all []kept
 	vh.Queues.Lock()
 	for key, record := range vh.EachState {
-		all = append(all, kept{key, record})
+		if schema.PrefixOf(key).Owner() == schema.MQTT {
+			all = append(all, kept{key, record})
+		}
 	}
 	vh.Queues.Unlock()
 	slices.SortFunc(all, func(a, b kept) int { return cmp.Compare(a.record, b.record) }) // the log is read from front to back
@@ -110,22 +109,22 @@ func (s *Server) recall(vh *broker.VHost) error {
 	}
 	for _, k := range all {
 		key, record := k.key, k.record
-		if !isInternal(key) {
+		if schema.PrefixOf(key) == schema.MQTTRetained {
 			s.topicsOf(vh).set(key, record)
 			continue
 		}
 		kind, id, packet := parseStateKey(key)
 		switch one := known(id); kind {
-		case stateReceived:
+		case schema.MQTTReceived:
 			one.received = append(one.received, packet)
-		case stateClaimed:
+		case schema.MQTTClaimed:
 			one.claimed = append(one.claimed, packet)
-		case stateReleased:
+		case schema.MQTTReleased:
 			one.released = append(one.released, packet)
 		default:
 			if err := view.Read(record, func(r segment.Record) error {
 				_, value, _, err := state.StateValue(r)
-				if err == nil && kind == stateSession {
+				if err == nil && kind == schema.MQTTSession {
 					err = one.read(value)
 				} else if err == nil {
 					err = one.readGroups(value)

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -61,29 +62,13 @@ func (s *session) away(now int64) {
 	}
 }
 
-// What is kept for clients has keys that no topic can have: they begin with a control character. Retained messages have their topic.
-const (
-	stateSession  = 's' // a CONNECT packet with expiry, user and will; its client identifier is empty unless there is a queue
-	stateGroups   = 'g' // SUBSCRIBE packets with the shared subscriptions
-	stateReceived = 'i' // a packet identifier of the client's
-	stateReleased = 'o' // one of ours
-	stateClaimed  = 'm' // a PUBLISH packet of a shared subscription, by its identifier
-)
-
-func isInternal(key string) bool { return len(key) > 0 && key[0] == 0 }
-
-func stateKey(kind byte, id string) string { return string([]byte{0, kind}) + id }
-
-func packetKey(kind byte, id string, packet uint16) string {
-	return string([]byte{0, kind, byte(packet >> 8), byte(packet)}) + id
+func packetKey(kind schema.KeyPrefix, id string, packet uint16) string {
+	return string([]byte{0, byte(kind), byte(packet >> 8), byte(packet)}) + id
 }
 
-func parseStateKey(key string) (kind byte, id string, packet uint16) {
-	if len(key) < 2 {
-		return 0, "", 0
-	}
-	kind, id = key[1], key[2:]
-	if (kind == stateReceived || kind == stateReleased || kind == stateClaimed) && len(id) >= 2 {
+func parseStateKey(key string) (kind schema.KeyPrefix, id string, packet uint16) {
+	kind, id = schema.PrefixOf(key), key[2:]
+	if (kind == schema.MQTTReceived || kind == schema.MQTTReleased || kind == schema.MQTTClaimed) && len(id) >= 2 {
 		return kind, id[2:], binary.BigEndian.Uint16([]byte(id))
 	}
 	return kind, id, 0
@@ -91,8 +76,8 @@ func parseStateKey(key string) (kind byte, id string, packet uint16) {
 
 // stateKeys are all keys under which something may be kept for the session.
 func (s *session) stateKeys() []string {
-	keys := []string{stateKey(stateSession, s.key.name), stateKey(stateGroups, s.key.name)}
-	for kind, packets := range map[byte][]uint16{stateReceived: s.received, stateReleased: s.released, stateClaimed: s.claimed} {
+	keys := []string{schema.MQTTSession.Key(s.key.name), schema.MQTTGroups.Key(s.key.name)}
+	for kind, packets := range map[schema.KeyPrefix][]uint16{schema.MQTTReceived: s.received, schema.MQTTReleased: s.released, schema.MQTTClaimed: s.claimed} {
 		for _, packet := range packets {
 			keys = append(keys, packetKey(kind, s.key.name, packet))
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -70,7 +71,7 @@ func (c *conn) storeGroups(before []byte) error {
 	if c.session.expiry == 0 || string(now) == string(before) {
 		return nil
 	}
-	key := stateKey(stateGroups, c.session.key.name)
+	key := schema.MQTTGroups.Key(c.session.key.name)
 	if now != nil {
 		c.channel.Remember(key, now)
 	} else {
@@ -79,7 +80,7 @@ func (c *conn) storeGroups(before []byte) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	return c.server.broker.Log.AwaitSafe(c.server.broker.Log.Last())
+	return c.server.broker.AwaitAllSafe()
 }
 
 // add makes a subscription, or replaces the one of the same name in one step. An *mqtt.Error is of this filter only, unless it is a

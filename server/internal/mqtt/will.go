@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -61,7 +62,7 @@ func (s *Server) publishWill(one *session) {
 	if _, err = c.bring(&m); err == nil {
 		if one.expiry > 0 && one.stored != nil { // with the will, or neither
 			one.stored = one.record()
-			c.channel.Remember(stateKey(stateSession, one.key.name), one.stored)
+			c.channel.Remember(schema.MQTTSession.Key(one.key.name), one.stored)
 		}
 		err = c.client.Flush()
 	}

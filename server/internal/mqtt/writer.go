@@ -288,7 +288,7 @@ func (w *writer) flush() {
 	if !w.failed && len(w.buf) > 0 {
 		var n int
 		var err error
-		if log := c.server.broker.Log; w.needs > log.Synced() {
+		if log := c.server.broker.Log(); w.needs > log.Synced() {
 			err = log.AwaitSafe(w.needs)
 		}
 		if err == nil {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -87,21 +88,21 @@ func (c *chronicle) reject(r segment.Record) {
 func (c *chronicle) apply(change *state.Change, r segment.Record) {
 	b := &change.Binding
 	switch change.Op {
-	case state.DeclareExchange:
+	case schema.DeclareExchange:
 		if delete(c.autoDelete, change.Exchange.Name); change.Exchange.AutoDelete {
 			c.autoDelete[change.Exchange.Name] = change.Exchange
 		}
-	case state.DeleteExchange:
+	case schema.DeleteExchange:
 		maps.DeleteFunc(c.bindings, func(_ string, b router.Binding) bool { return b.Source == change.Exchange.Name })
-	case state.Bind, state.Unbind:
+	case schema.Bind, schema.Unbind:
 		if b.DestinationKind != router.ToQueue || b.Destination != c.queue.Name {
 			return
 		}
 		key := fmt.Sprintf("%q %q %v", b.Source, b.Key, amqp.Table(b.Arguments).Normal())
-		if delete(c.bindings, key); change.Op == state.Bind {
+		if delete(c.bindings, key); change.Op == schema.Bind {
 			c.bindings[key] = *b
 		}
-	case state.NoteStream:
+	case schema.NoteStream:
 		if change.Queue.ID == c.queue.ID {
 			c.stream = *c.stream.With(change.Stream)
 		}
@@ -115,19 +116,19 @@ func (c *chronicle) apply(change *state.Change, r segment.Record) {
 func (c *chronicle) applyToQueue(change *state.Change, r segment.Record) {
 	happens := r.Kind() == segment.KindTopology
 	switch change.Op {
-	case state.DeclareQueue:
+	case schema.DeclareQueue:
 		c.queue, c.declared = change.Queue, true
-	case state.PurgeQueue:
+	case schema.PurgeQueue:
 		l := c.add(Purge, r)
 		l.Queue.ID, l.removal = change.Queue.ID, change.Removal
-	case state.DeleteQueue:
+	case schema.DeleteQueue:
 		if happens {
 			c.deleted(c.add(Deletion, r), change)
 			c.series = nil
 		}
 		clear(c.bindings)
 		c.restored, c.stream = 0, queue.StreamState{}
-	case state.RestoreQueue:
+	case schema.RestoreQueue:
 		if c.restored = change.Restore.At; happens {
 			c.restored, c.series = r.LSN(), nil
 			c.undo(change.Restore.Undoes, r.LSN())

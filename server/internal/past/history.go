@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -121,9 +120,10 @@ func (h History) messages(from, to segment.LSN, visit func(*published) error) er
 		if err != nil {
 			return fmt.Errorf("record %d: %w", r.LSN(), err)
 		}
+		queued := state.QueueMessage(&m, m.Size(), false)
 		p = published{message: m, queues: queues, unroutable: r.Flags()&segment.FlagUnroutable != 0, Restored: segment.Restored{
-			LSN: r.LSN(), Size: uint32(m.Size()), Time: m.Time, Expiration: m.Expiration, Transient: m.Header.DeliveryMode != amqp.Persistent,
-			Priority: m.Header.Priority, Prioritized: m.Header.Has(amqp.PropertyPriority),
+			LSN: r.LSN(), Size: queued.Size, Time: queued.Time, Expiration: queued.Expiration, Transient: queued.Transient,
+			Priority: queued.Priority, Prioritized: queued.Prioritized,
 		}}
 		return visit(&p)
 	})
@@ -153,12 +153,12 @@ func (h History) changes(r segment.Record, visit func(*state.Change), texts ...s
 			return nil
 		}
 		t, op, err := state.DecodeRecord(entry)
-		if err != nil || access.Owns(op) {
+		if err != nil || schema.Operations[op].Scope == schema.Broker {
 			return err
 		}
 		c, err := state.DecodeChange(t)
 		if err == nil && c.VHost == h.Host.ID {
-			if c.Op == state.DeclareQueue && c.Queue.ID == 0 {
+			if c.Op == schema.DeclareQueue && c.Queue.ID == 0 {
 				c.Queue.ID = segment.QueueID(r.LSN())
 			}
 			visit(&c)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -126,9 +127,9 @@ func (h History) identify(q *Query) error {
 
 func kindOf(c *state.Change) Kind {
 	switch c.Op {
-	case state.PurgeQueue:
+	case schema.PurgeQueue:
 		return Purge
-	case state.DeleteQueue:
+	case schema.DeleteQueue:
 		return Deletion
 	}
 	return ""

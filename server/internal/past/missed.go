@@ -7,6 +7,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -26,10 +27,10 @@ func (h History) restores(from segment.LSN) (*restores, error) {
 		switch r.Kind() {
 		case segment.KindTopology:
 			return h.changes(r, func(c *state.Change) {
-				if c.Op == state.RestoreQueue {
+				if c.Op == schema.RestoreQueue {
 					cause = c.Restore.Cause
 				}
-			}, string(state.RestoreQueue))
+			}, string(schema.RestoreQueue))
 		case segment.KindRestore:
 			restore, err := r.Restore()
 			had := cmp.Or(all.byQueue[restore.Queue], roaring64.New())

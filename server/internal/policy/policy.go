@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/pattern"
@@ -97,20 +98,13 @@ func (p Policy) Table() amqp.Table {
 
 // FromTable reads back what Table returned. Fields that it does not know are left alone.
 func FromTable(vhost string, t amqp.Table) (Policy, error) {
-	p := Policy{VHost: vhost}
-	var ok [6]bool
-	var applyTo string
-	p.Name, ok[0] = t["name"].(string)
-	p.Pattern, ok[1] = t["pattern"].(string)
-	applyTo, ok[2] = t["apply_to"].(string)
-	p.Priority, ok[3] = amqp.Int(t["priority"])
-	p.Definition, ok[4] = t["definition"].(amqp.Table)
-	p.Operator, ok[5] = t["operator"].(bool)
-	for i, field := range []string{"name", "pattern", "apply_to", "priority", "definition", "operator"} {
-		if !ok[i] {
-			return Policy{}, fmt.Errorf("policy %q: field %q is missing or of a wrong type", p.Name, field)
-		}
+	f := &schema.Fields{Table: t}
+	p := Policy{
+		VHost: vhost, Name: f.Text("name"), Pattern: f.Text("pattern"), ApplyTo: ApplyTo(f.Text("apply_to")), Priority: f.Int("priority"),
+		Definition: schema.Field[amqp.Table](f, "definition"), Operator: f.Flag("operator"),
 	}
-	p.ApplyTo = ApplyTo(applyTo)
+	if f.Err != nil {
+		return Policy{}, fmt.Errorf("policy %q: %w", p.Name, f.Err)
+	}
 	return p, nil
 }

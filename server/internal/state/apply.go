@@ -1,8 +1,11 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -10,44 +13,44 @@ import (
 
 // Apply makes a change that the log holds, now or at recovery. What it returns matters at recovery
 // only: what was checked before commit does not fail.
-func (h *Host) Apply(c *Change, lsn segment.LSN, at int64) error {
+func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 	r := h.Topology.Router
 	switch c.Op {
-	case DeclareExchange:
+	case schema.DeclareExchange:
 		return h.applyDeclareExchange(c.Exchange)
-	case DeleteExchange:
+	case schema.DeleteExchange:
 		err := h.unlinkExchange(c.Exchange.Name)
 		h.dropHolding()
 		return err
-	case declareHolding:
+	case schema.DeclareHolding:
 		return h.applyDeclareHolding(c, lsn)
-	case DeclareQueue:
+	case schema.DeclareQueue:
 		return h.applyDeclareQueue(c, lsn, at)
-	case DeleteQueue:
+	case schema.DeleteQueue:
 		h.applyDeleteQueue(&c.Queue)
 		return nil
-	case PauseQueue, ResumeQueue:
-		h.applyPause(&c.Queue, c.Op == PauseQueue)
+	case schema.PauseQueue, schema.ResumeQueue:
+		h.applyPause(&c.Queue, c.Op == schema.PauseQueue)
 		return nil
-	case PurgeQueue:
+	case schema.PurgeQueue:
 		return nil
-	case RestoreQueue:
+	case schema.RestoreQueue:
 		h.applyRestoreQueue(c, lsn)
 		return nil
-	case NoteStream:
+	case schema.NoteStream:
 		h.applyStream(c)
 		return nil
-	case Bind:
+	case schema.Bind:
 		if q, ok := r.Queue(c.Binding.Destination); ok {
 			c.Binding.Destination = q.Name // the same text, kept once
 		}
 		_, err := r.Bind(c.Binding)
 		return err
-	case Unbind:
+	case schema.Unbind:
 		_, err := r.Unbind(c.Binding)
 		h.dropHolding()
 		return err
-	case PutPolicy, DeletePolicy:
+	case schema.PutPolicy, schema.DeletePolicy:
 		return h.applyPolicy(c, at)
 	}
 	return fmt.Errorf("operation %q cannot be applied to a virtual host", c.Op)
@@ -88,8 +91,8 @@ func (h *Host) applyPause(d *queue.Declaration, paused bool) {
 }
 
 func (h *Host) applyDeleteQueue(d *queue.Declaration) {
-	if h.of.Replaying {
-		h.of.Deleted[d.ID] = struct{}{}
+	if r := h.of.replay; r != nil {
+		r.deleted[d.ID] = struct{}{} // even if the index no longer has the queue
 	}
 	q, ok := h.Topology.Router.Queue(d.Name)
 	if !ok || q.ID != d.ID { // at recovery the name may have been used again already
@@ -106,4 +109,33 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 		h.served.Cancelled(q, consumers)
 	}
 	h.of.drop(q.ID)
+}
+
+// newQueue makes a queue that is being declared over what the index has of it: of all its levels, where its
+// messages have priorities. horizon is what a topology snapshot says. It may be of long ago, so it counts only if the index has nothing.
+func (s *State) newQueue(d queue.Declaration, horizon segment.LSN, agenda *queue.Agenda) (*queue.Queue, error) {
+	var levels map[byte]*index.Queue
+	if s.replay != nil {
+		if base := s.replay.loaded[d.ID]; base != nil {
+			return queue.New(d, base, agenda), nil
+		}
+		var err error
+		if levels, err = s.Index.LoadLevels(d.ID); err != nil && !errors.Is(err, index.ErrNoQueue) {
+			return nil, err
+		}
+	}
+	base := levels[0]
+	if base == nil {
+		base = s.Index.NewQueue(d.ID)
+	}
+	q := queue.New(d, base, agenda)
+	for level, entries := range levels {
+		if level != 0 {
+			q.AddLevel(entries)
+		}
+	}
+	if len(levels) == 0 && d.Durable {
+		q.ReplayHorizon(horizon)
+	}
+	return q, nil
 }

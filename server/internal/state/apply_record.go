@@ -1,11 +1,9 @@
 package state
 
 import (
-	"errors"
 	"fmt"
 
-	"github.com/millrace-mq/millrace/index"
-	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -13,162 +11,159 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Apply makes what a record says, in a recovery or as a follower: what the state is past already changes nothing. queues
-// are those of a publish. Topology snapshots are for [State.ApplyEntry]; of the kinds that are history it does nothing.
-func (s *State) Apply(r segment.Record, queues []segment.QueueID) error {
-	switch r.Kind() {
+// Apply applies one record of any kind; those that are only history change nothing. queues are the destinations of a publish.
+func (r *Replayer) Apply(record segment.Record, queues []segment.QueueID) error {
+	if record.Kind() == segment.KindTopologySnapshot {
+		return EachChange(record.Payload(), func(entry []byte) error {
+			if r.hasTopology {
+				return r.noteHorizon(entry)
+			}
+			return r.applyEntry(entry, record.LSN(), record.Time())
+		})
+	}
+	r.endSnapshot()
+	switch record.Kind() {
 	case segment.KindTopology:
-		if err := s.ApplyEntry(r.Payload(), r.LSN(), r.Time()); !unneeded(err) {
+		if record.LSN() < r.snapshotLSN {
+			return nil
+		}
+		if err := r.applyEntry(record.Payload(), record.LSN(), record.Time()); !schema.Superseded(err) {
 			return err
 		}
 	case segment.KindPublish:
-		return s.applyPublish(r, queues)
+		return r.applyPublish(record, queues)
 	case segment.KindSettle:
-		return s.applySettle(r)
+		settled, err := record.Settle()
+		// A return is not counted again: the index may have counted it already.
+		if q := r.queue(record.VHost(), settled.Queue); err == nil && q != nil && settled.Reason != segment.SettleReturn {
+			for span := range settled.Ranges() {
+				q.Settled(span.From, span.To)
+			}
+		}
+		return err
 	case segment.KindRestore:
-		return s.applyRestore(r)
+		return r.applyRestore(record)
 	case segment.KindHorizon:
-		return s.applyHorizon(r)
+		horizon, err := record.Horizon()
+		if q := r.queue(record.VHost(), horizon.Queue); err == nil && q != nil {
+			q.ReplayHorizon(horizon.LSN)
+		}
+		return err
 	}
 	return nil
 }
 
-// ApplyEntry makes a change of the topology or of access, at the time of its record.
-func (s *State) ApplyEntry(payload []byte, lsn segment.LSN, at int64) error {
-	s.Entries++
-	t, op, err := s.records.decode(payload)
+// queue returns nil if the virtual host or the queue does not exist.
+func (r *Replayer) queue(vhost uint32, id segment.QueueID) *queue.Queue {
+	if h := r.state.host(vhost); h != nil {
+		return h.Queues.ByID[id]
+	}
+	return nil
+}
+
+// applyEntry applies one topology operation, at the time of its record.
+func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
+	r.Entries++
+	t, op, err := r.decoder.decode(payload)
 	if err != nil {
 		return err
 	}
-	if access.Owns(op) {
-		return s.replayAccess(t)
+	if schema.Operations[op].Scope == schema.Broker {
+		c, err := access.Decode(t)
+		if err == nil {
+			r.state.ApplyHost(c) // cannot wait for Flush: the next record may need the virtual host
+			r.pending = append(r.pending, c)
+		}
+		return err
 	}
 	c, err := DecodeChange(t)
 	if err != nil {
 		return err
 	}
-	h := s.host(c.VHost)
-	if h == nil && c.Op == NoteStream {
-		return nil // it was written while the host was being deleted
+	if h := r.state.host(c.VHost); h != nil {
+		return h.apply(&c, lsn, at)
 	}
-	if h == nil {
-		return fmt.Errorf("%s in virtual host %d, which does not exist", c.Op, c.VHost)
+	if c.Op == schema.NoteStream {
+		return nil // written while the virtual host was being deleted
 	}
-	return h.Apply(&c, lsn, at)
+	return fmt.Errorf("%s in virtual host %d, which does not exist", c.Op, c.VHost)
 }
 
-func (s *State) applyPublish(r segment.Record, queues []segment.QueueID) error {
-	p, err := r.Publish()
+// statedHorizon is a queue's delivery horizon according to a topology snapshot.
+type statedHorizon struct {
+	queue *queue.Queue
+	at    segment.LSN
+}
+
+// noteHorizon collects the horizon from a snapshot entry that declares a queue.
+func (r *Replayer) noteHorizon(entry []byte) error {
+	t, op, err := DecodeRecord(entry)
+	if err != nil || op != schema.DeclareQueue {
+		return err
+	}
+	c, err := DecodeChange(t)
+	if q := r.queue(c.VHost, c.Queue.ID); err == nil && q != nil && c.horizon != 0 {
+		r.horizons = append(r.horizons, statedHorizon{q, c.horizon})
+	}
+	return err
+}
+
+// endSnapshot is called for each record that is not part of a topology snapshot.
+func (r *Replayer) endSnapshot() {
+	for _, h := range r.horizons {
+		h.queue.ReplayHorizon(h.at)
+	}
+	r.horizons, r.hasTopology = r.horizons[:0], true
+}
+
+func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID) error {
+	p, err := record.Publish()
 	if err != nil {
 		return err
 	}
-	h := s.host(r.VHost())
-	if h == nil {
-		s.countHomeless(queues)
-		return nil
+	stored := message.Message{Time: record.Time()}
+	var byID map[segment.QueueID]*queue.Queue
+	if h := r.state.host(record.VHost()); h != nil {
+		if stored.Header, err = amqp.ParseHeader(p.Header); err != nil {
+			return err
+		}
+		byID, stored.Expiration = h.Queues.ByID, message.ExpirationOf(&stored.Header)
 	}
-	header, err := amqp.ParseHeader(p.Header)
-	if err != nil {
-		return err
-	}
-	m := queue.Message{
-		LSN: r.LSN(), Size: uint32(len(p.Body)),
-		Transient: r.Flags()&segment.FlagTransient != 0 || header.DeliveryMode != amqp.Persistent,
-		Priority:  header.Priority, Prioritized: header.Has(amqp.PropertyPriority),
-		Time: r.Time(), Expiration: message.ExpirationOf(&header),
-	}
+	m := QueueMessage(&stored, len(p.Body), record.Flags()&segment.FlagTransient != 0)
+	m.LSN = record.LSN()
 	for _, id := range queues {
-		if q := h.Queues.ByID[id]; q != nil {
+		if q := byID[id]; q != nil {
 			if q.Rules().Holds == queue.ForLater {
-				m.Delay = message.DelayOf(&header)
+				m.Delay = message.DelayOf(&stored.Header)
 			}
 			q.Push(m)
-		} else if !s.wasDeleted(id) {
-			s.WithoutQueue++
+		} else if !r.wasDeleted(id) {
+			r.WithoutQueue++
 		}
 	}
 	return nil
 }
 
-// wasDeleted reports whether a queue that is not there was deleted, as far as the replay has come.
-func (s *State) wasDeleted(id segment.QueueID) bool {
-	_, deleted := s.Deleted[id]
-	return deleted || segment.LSN(id) < s.SnapshotLSN
+// wasDeleted reports whether the records so far show that a missing queue was deleted.
+func (r *Replayer) wasDeleted(id segment.QueueID) bool {
+	_, deleted := r.deleted[id]
+	return deleted || r.snapshotIntact && segment.LSN(id) < r.snapshotLSN
 }
 
-// countHomeless counts a message of queues that are not there, unless they were deleted.
-func (s *State) countHomeless(queues []segment.QueueID) {
-	for _, id := range queues {
-		if !s.wasDeleted(id) {
-			s.WithoutQueue++
-		}
-	}
-}
-
-func (s *State) applySettle(r segment.Record) error {
-	settled, err := r.Settle()
-	if err != nil {
+// applyRestore puts the listed messages back into their queue. It skips those that the log no longer has: they have left the queue
+// since, and the record that says so may be gone too.
+func (r *Replayer) applyRestore(record segment.Record) error {
+	restore, err := record.Restore()
+	q := r.queue(record.VHost(), restore.Queue)
+	if err != nil || q == nil {
 		return err
 	}
-	h := s.host(r.VHost())
-	if h == nil || h.Queues.ByID[settled.Queue] == nil {
-		return nil
-	}
-	if settled.Reason == segment.SettleReturn {
-		return nil // how often is not counted again: the view may hold it already
-	}
-	q := h.Queues.ByID[settled.Queue]
-	for span := range settled.Ranges() {
-		q.Settled(span.From, span.To)
-	}
-	return nil
-}
-
-func (s *State) applyHorizon(r segment.Record) error {
-	horizon, err := r.Horizon()
-	if err != nil {
-		return err
-	}
-	if h := s.host(r.VHost()); h != nil && h.Queues.ByID[horizon.Queue] != nil {
-		h.Queues.ByID[horizon.Queue].ReplayHorizon(horizon.LSN)
-	}
-	return nil
-}
-
-// unneeded reports whether a change could not be applied because the view is already past it: the
-// exchange or queue that it is about was deleted later.
-func unneeded(err error) bool {
-	var noExchange router.NoExchange
-	var noQueue router.NoQueue
-	var mismatch router.Mismatch
-	return errors.As(err, &noExchange) || errors.As(err, &noQueue) || errors.As(err, &mismatch)
-}
-
-// newQueue makes a queue that is being declared over what the index has of it: of all its levels, where its
-// messages have priorities. horizon is what a topology snapshot says. It may be of long ago, so it counts only if the index has nothing.
-func (s *State) newQueue(d queue.Declaration, horizon segment.LSN, agenda *queue.Agenda) (*queue.Queue, error) {
-	if base := s.Loaded[d.ID]; base != nil {
-		return queue.New(d, base, agenda), nil
-	}
-	var levels map[byte]*index.Queue
-	if s.Replaying {
-		var err error
-		if levels, err = s.Index.LoadLevels(d.ID); err != nil && !errors.Is(err, index.ErrNoQueue) {
-			return nil, err
+	var kept segment.RestoreList
+	for m := range restore.Messages.All {
+		if r.state.cfg.InLog(segment.Range{From: m.LSN, To: m.LSN}) {
+			kept.Add(m)
 		}
 	}
-	base := levels[0]
-	if base == nil {
-		base = s.Index.NewQueue(d.ID)
-	}
-	q := queue.New(d, base, agenda)
-	for level, entries := range levels {
-		if level != 0 {
-			q.AddLevel(entries)
-		}
-	}
-	if len(levels) == 0 && d.Durable {
-		q.ReplayHorizon(horizon)
-	}
-	return q, nil
+	q.Restore(&kept)
+	return nil
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -14,12 +15,12 @@ import (
 func (h *Host) applyPolicy(c *Change, at int64) error {
 	t := &h.Topology
 	c.Policy.VHost = h.Name
-	if c.Op == DeletePolicy {
+	if c.Op == schema.DeletePolicy {
 		t.Policies.Delete(c.Policy.Name, c.Policy.Operator)
 	} else if _, err := t.Policies.Put(c.Policy); err != nil {
 		return err
 	}
-	if h.of.Replaying {
+	if h.of.Replaying() {
 		h.ApplyRules(at, func() {})
 	}
 	return nil

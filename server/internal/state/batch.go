@@ -49,14 +49,21 @@ type publish struct {
 func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) {
 	transient = r.loses(p)
 	size := b.write(h, p, r, transient)
-	b.publishes = append(b.publishes, publish{r.Queues, queue.Message{
-		Size: uint32(size), Transient: transient || p.Header.DeliveryMode != amqp.Persistent, Time: p.Time, Expiration: p.Expiration, Delay: p.Delay,
-		Priority: p.Header.Priority, Prioritized: p.Header.Has(amqp.PropertyPriority),
-	}})
+	b.publishes = append(b.publishes, publish{r.Queues, QueueMessage(p, size, transient)})
 	if p.StateKey != "" {
 		b.states = append(b.states, stateChange{place: len(b.publishes) - 1, key: p.StateKey})
 	}
 	return transient
+}
+
+// QueueMessage returns the queue's view of a message whose body has size bytes, without the LSN. Publishes, replays and restores all
+// use it. transient says that the route loses the message in a restart, whatever its delivery mode.
+func QueueMessage(m *message.Message, size int, transient bool) queue.Message {
+	return queue.Message{
+		Size: uint32(size), Transient: transient || m.Header.DeliveryMode != amqp.Persistent,
+		Priority: m.Header.Priority, Prioritized: m.Header.Has(amqp.PropertyPriority),
+		Time: m.Time, Expiration: m.Expiration, Delay: m.Delay,
+	}
 }
 
 // write adds the record of a message, and returns the size of its body.

@@ -3,6 +3,7 @@ package state
 import (
 	"bytes"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -27,18 +28,17 @@ var changesMark = appendEntry(nil, func(dst []byte) []byte {
 })
 
 // note says that the topology has changed by a record of the log.
-func (n *changes) note(c *Change, lsn segment.LSN) {
-	usual := c.Op == DeclareQueue || c.Op == DeleteQueue || c.Op == Bind || c.Op == Unbind
+func (n *changes) note(c *Change) {
+	usual := c.Op == schema.DeclareQueue || c.Op == schema.DeleteQueue || c.Op == schema.Bind || c.Op == schema.Unbind
 	switch {
-	case n.lacking || c.Op == PurgeQueue:
+	case n.lacking:
 	case !usual || len(n.entries) > mostChangeBytes:
 		*n = changes{lacking: true}
 	default:
 		if n.entries == nil {
 			n.entries = bytes.Clone(changesMark)
 		}
-		told := c.asEntry(lsn)
-		n.entries = appendEntry(n.entries, told.AppendTo)
+		n.entries = appendEntry(n.entries, c.AppendTo)
 	}
 }
 

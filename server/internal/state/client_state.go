@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
@@ -46,7 +47,9 @@ type stateChange struct {
 func (h *Host) HoldsClientState() bool { return h.stateRoute.Load() != nil }
 
 // ClientStateChange is the declaration of that queue.
-func ClientStateChange() *Change { return &Change{Op: declareHolding, holds: queue.ForClientState} }
+func ClientStateChange() *Change {
+	return &Change{Op: schema.DeclareHolding, holds: queue.ForClientState}
+}
 
 // Remember adds a value to be kept under a key of at most 255 bytes. The host must hold client state.
 func (b *Batch) Remember(h *Host, key string, value []byte, now int64) {

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -21,19 +22,13 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	}
 	var restores []*Change
 	for _, c := range changes {
-		if c.Op == RestoreQueue {
+		if c.Op == schema.RestoreQueue {
 			c.Restore.appendRecords(&s.batch, now, h.ID, c.Queue.ID)
 			restores, s.batch.Vital = append(restores, c), false // it may be large
 		}
 	}
 	err = log.AppendIf(&s.batch, may, func(first segment.LSN) {
-		for i, c := range changes {
-			last = first + segment.LSN(i)
-			h.Apply(c, last, now) // under the append lock: see package broker's words on topology
-			h.of.Snapshot.Change(c, last)
-			h.of.changes.note(c, last)
-		}
-		h.Count()
+		last = h.ApplyCommitted(first, now, changes...)
 		if restores != nil {
 			h.Queues.Lock() // handed over, as in Batch.Commit
 		}
@@ -49,4 +44,20 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 		s.batch.Reset()
 	}
 	return last, nil
+}
+
+// ApplyCommitted applies changes that the log holds in consecutive records from first on, and returns the last of these records. It
+// also notes them for the next topology snapshot and the next checkpoint. The caller holds the topology lock and the append lock.
+func (h *Host) ApplyCommitted(first segment.LSN, at int64, changes ...*Change) (last segment.LSN) {
+	for i, c := range changes {
+		last = first + segment.LSN(i)
+		_ = h.apply(c, last, at) // checked before the append
+		if schema.Operations[c.Op].InSnapshots {
+			entry := c.asEntry(last)
+			h.of.Snapshot.entry(entry.AppendTo)
+			h.of.changes.note(&entry)
+		}
+	}
+	h.Count()
+	return last
 }

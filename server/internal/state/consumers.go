@@ -3,6 +3,7 @@ package state
 import (
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -13,11 +14,6 @@ import (
 // at that time, and named again in each segment in which it settles. So the segments that are kept can be read
 // without those that are gone, and relocation keeps no such record. Where very many settle, only some are named again in a
 // segment, and settles of the others refer to the record that they had: it may be gone, and the state lock is held meanwhile.
-
-const (
-	consumerStart = "consumer.start"
-	BrokerStart   = "broker.start"
-)
 
 // StartsAtOnce is how many new consumers are named in one batch: that is done under a state lock.
 const StartsAtOnce = 256
@@ -103,7 +99,7 @@ func appendConsumer(dst []byte, by *queue.ConsumerRef) []byte {
 		dst = amqp.AppendFlagField(dst, "exclusive", c.Exclusive)
 		dst = amqp.AppendFlagField(dst, "no_ack", c.NoAck)
 	}
-	dst = amqp.AppendTextField(dst, "op", consumerStart)
+	dst = amqp.AppendTextField(dst, "op", schema.StartConsumer)
 	if user.Peer != "" {
 		dst = amqp.AppendTextField(dst, "peer", user.Peer)
 	}

@@ -5,6 +5,6 @@
 //	s := state.New(state.Config{…})
 //	err := s.Apply(record, queues) // a recovery, or a follower; who leads calls Host.Apply after an append
 //
-// A host may have an Attendant, the broker that serves its clients: it makes deliveries whenever the lock of the queues is let
+// A host may have an Leader, the broker that serves its clients: it makes deliveries whenever the lock of the queues is let
 // go of. Locks and their order are those of package broker. There are no goroutines.
 package state

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -36,7 +37,7 @@ func (h *Host) MissingHoldingLocked() []*Change {
 func HoldingChanges(x *router.Exchange) []*Change {
 	var changes []*Change
 	keeper := func(purpose queue.HoldingPurpose) {
-		changes = append(changes, &Change{Op: declareHolding, holds: purpose, Queue: queue.Declaration{Name: x.Name}})
+		changes = append(changes, &Change{Op: schema.DeclareHolding, holds: purpose, Queue: queue.Declaration{Name: x.Name}})
 	}
 	if x.Type == router.DelayedMessage || x.Delays {
 		keeper(queue.ForLater)
@@ -93,9 +94,6 @@ func (h *Host) dropHolding() {
 			continue
 		}
 		delete(h.Topology.Holding, key)
-		if h.of.Replaying {
-			h.of.Deleted[q.ID] = struct{}{}
-		}
 		h.Queues.Lock()
 		delete(h.Queues.ByID, q.ID)
 		q.Delete()

@@ -17,7 +17,7 @@ type Host struct {
 	ID     uint32
 	Name   string
 	of     *State
-	served Attendant // nil where nobody is served
+	served Leader // nil where nobody is served
 
 	traced atomic.Bool // written as access is
 
@@ -56,8 +56,8 @@ type Host struct {
 	}
 }
 
-// Attendant serves the clients of a host: the broker that leads. Who follows has none.
-type Attendant interface {
+// Leader serves the clients of a host: the broker that leads. Who follows has none.
+type Leader interface {
 	// Unlock makes the deliveries that have become possible, and lets go of the state lock.
 	Unlock()
 	// Cancelled hears which consumers a deleted queue had. The state lock is held.
@@ -71,8 +71,8 @@ type Attendant interface {
 	AppendSending(dst []segment.Range, from, to segment.LSN) []segment.Range
 }
 
-// Attendant is who serves the host's clients, nil where nobody is served.
-func (h *Host) Attendant() Attendant { return h.served }
+// Leader is who serves the host's clients, nil where nobody is served.
+func (h *Host) Leader() Leader { return h.served }
 
 func newHost(of *State, id uint32, name string) *Host {
 	h := &Host{ID: id, Name: name, of: of}

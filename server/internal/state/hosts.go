@@ -3,7 +3,6 @@ package state
 import (
 	"slices"
 
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
@@ -27,7 +26,7 @@ func (s *State) ApplyHost(c access.Change) {
 		s.all.Store(&others)
 		h.Topology.Deleted = true
 		s.heard(h, false)
-		if s.Replaying {
+		if s.Replaying() {
 			h.Empty()
 		}
 	}
@@ -57,23 +56,8 @@ func (h *Host) Empty() {
 	for id, q := range h.Queues.ByID {
 		q.Delete() // its consumers' connections are closed
 		h.of.drop(id)
-		if h.of.Replaying {
-			h.of.Deleted[id] = struct{}{}
-		}
 	}
 	clear(h.Queues.ByID)
 	clear(h.Topology.Holding)
 	h.Queues.clients = clientState{}
-}
-
-// replayAccess applies a record of the log: to the virtual hosts at once, for what follows may be in them, to
-// all else at the end of the replay.
-func (s *State) replayAccess(t amqp.Table) error {
-	c, err := access.Decode(t)
-	if err != nil {
-		return err
-	}
-	s.ApplyHost(c)
-	s.Replayed = append(s.Replayed, c)
-	return nil
 }

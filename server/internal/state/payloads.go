@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
@@ -38,21 +39,21 @@ func (v *View) Payloads(yield func(payload []byte)) {
 		h := &v.Hosts[i]
 		for _, operator := range []bool{false, true} { // before what they apply to: see applyPolicy
 			for _, p := range h.policies.List(operator) {
-				put(&Change{Op: PutPolicy, VHost: h.ID, Policy: p})
+				put(&Change{Op: schema.PutPolicy, VHost: h.ID, Policy: p})
 			}
 		}
 		for x := range h.router.Exchanges() {
 			if !predeclared(x.Name) {
-				put(&Change{Op: DeclareExchange, VHost: h.ID, Exchange: x})
+				put(&Change{Op: schema.DeclareExchange, VHost: h.ID, Exchange: x})
 			}
 		}
 		for key, q := range h.holding {
-			put(&Change{Op: declareHolding, VHost: h.ID, holds: key.Purpose, Queue: q.Declaration})
+			put(&Change{Op: schema.DeclareHolding, VHost: h.ID, holds: key.Purpose, Queue: q.Declaration})
 		}
 		for _, q := range h.router.Queues() {
-			put(&Change{Op: DeclareQueue, VHost: h.ID, Queue: q.Declaration, horizon: q.LoggedHorizon(), untimed: q.Untimed(), paused: q.Paused()})
+			put(&Change{Op: schema.DeclareQueue, VHost: h.ID, Queue: q.Declaration, horizon: q.LoggedHorizon(), untimed: q.Untimed(), paused: q.Paused()})
 			if at := q.Restored(); at != 0 {
-				put(&Change{Op: RestoreQueue, VHost: h.ID, Queue: q.Declaration, Restore: &Restore{At: at}})
+				put(&Change{Op: schema.RestoreQueue, VHost: h.ID, Queue: q.Declaration, Restore: &Restore{At: at}})
 			}
 			if q.Stream {
 				chunk = appendStreamEntry(chunk, h.ID, q)
@@ -60,7 +61,7 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			}
 		}
 		for b := range h.router.Bindings() {
-			put(&Change{Op: Bind, VHost: h.ID, Binding: b})
+			put(&Change{Op: schema.Bind, VHost: h.ID, Binding: b})
 		}
 	}
 	if len(chunk) > 0 {

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -19,7 +20,7 @@ import (
 // twice. That record does not carry it; a topology snapshot, which repeats what was declared before, and the
 // record that deletes the queue do.
 type Change struct {
-	Op       operation
+	Op       string
 	VHost    uint32
 	Exchange router.Exchange
 	Queue    queue.Declaration
@@ -44,35 +45,12 @@ type Change struct {
 	Restore *Restore
 }
 
-type operation string
-
-const (
-	DeclareExchange operation = "exchange.declare"
-	DeleteExchange  operation = "exchange.delete"
-	DeclareQueue    operation = "queue.declare"
-	DeleteQueue     operation = "queue.delete"
-	PauseQueue      operation = "queue.pause"
-	ResumeQueue     operation = "queue.resume"
-	PurgeQueue      operation = "queue.purge" // only tells of it: the messages have records of their own
-	RestoreQueue    operation = "queue.restore"
-	Bind            operation = "bind"
-	Unbind          operation = "unbind"
-	PutPolicy       operation = "policy.put"
-	DeletePolicy    operation = "policy.delete"
-	declareHolding  operation = "keeper.declare"
-	NoteStream      operation = "stream.note"
-
-	// declareStream is DeclareQueue in the log where the queue is a stream: a version that knows none must not take it for another
-	// queue, whose messages go when they are consumed.
-	declareStream operation = "stream.declare"
-)
-
 // AppendTo appends the payload of a KindTopology record: an AMQP table, its fields in the order of their names.
 // The virtual host's id travels in the record itself and here too, because entries of a topology snapshot have no record of their
 // own. A topology snapshot has one for each queue and binding, so no table is made on the way.
 func (c *Change) AppendTo(dst []byte) []byte {
 	switch c.Op {
-	case DeclareExchange:
+	case schema.DeclareExchange:
 		dst = amqp.AppendTableField(dst, "arguments", c.Exchange.Arguments)
 		dst = amqp.AppendFlagField(dst, "auto_delete", c.Exchange.AutoDelete)
 		dst = amqp.AppendFlagField(dst, "durable", c.Exchange.Durable)
@@ -80,20 +58,20 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = amqp.AppendTextField(dst, "name", c.Exchange.Name)
 		dst = c.appendOperation(dst)
 		dst = amqp.AppendTextField(dst, "type", c.Exchange.Type)
-	case DeleteExchange:
+	case schema.DeleteExchange:
 		dst = c.By.AppendTo(dst)
 		dst = amqp.AppendTextField(dst, "name", c.Exchange.Name)
 		dst = c.appendOperation(dst)
-	case DeclareQueue:
+	case schema.DeclareQueue:
 		return c.appendQueue(dst)
-	case NoteStream:
+	case schema.NoteStream:
 		dst = c.appendStream(dst)
-	case RestoreQueue:
+	case schema.RestoreQueue:
 		dst = c.appendRestore(dst)
-	case DeleteQueue, PauseQueue, ResumeQueue, PurgeQueue:
+	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue:
 		dst = c.By.AppendTo(dst)
 		dst = c.appendID(dst)
-		if c.Op == PurgeQueue {
+		if c.Op == schema.PurgeQueue {
 			dst = amqp.AppendInt64Field(dst, "messages", int64(c.Purged))
 		}
 		dst = amqp.AppendTextField(dst, "name", c.Queue.Name)
@@ -101,23 +79,23 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		if c.Removal != nil {
 			dst = amqp.AppendTextField(dst, "removed", string(c.Removal))
 		}
-	case declareHolding:
+	case schema.DeclareHolding:
 		dst = amqp.AppendTextField(dst, "exchange", c.Queue.Name)
 		dst = c.appendID(dst)
 		dst = amqp.AppendTextField(dst, "keeps", c.holds.String())
 		dst = c.appendOperation(dst)
-	case Bind, Unbind:
+	case schema.Bind, schema.Unbind:
 		dst = amqp.AppendTableField(dst, "arguments", c.Binding.Arguments)
 		dst = amqp.AppendTextField(dst, "destination", c.Binding.Destination)
 		dst = amqp.AppendTextField(dst, "destination_type", c.Binding.DestinationKind.String())
 		dst = c.appendOperation(dst)
 		dst = amqp.AppendTextField(dst, "routing_key", c.Binding.Key)
 		dst = amqp.AppendTextField(dst, "source", c.Binding.Source)
-	case PutPolicy:
+	case schema.PutPolicy:
 		dst = c.By.AppendTo(dst)
 		dst = c.appendOperation(dst)
 		dst = amqp.AppendTableField(dst, "policy", c.Policy.Table())
-	case DeletePolicy:
+	case schema.DeletePolicy:
 		dst = c.By.AppendTo(dst)
 		dst = amqp.AppendTextField(dst, "name", c.Policy.Name)
 		dst = c.appendOperation(dst)
@@ -161,120 +139,70 @@ func (c *Change) appendID(dst []byte) []byte {
 
 func (c *Change) appendOperation(dst []byte) []byte {
 	op := c.Op
-	if op == DeclareQueue && c.Queue.Stream {
-		op = declareStream
+	if op == schema.DeclareQueue && c.Queue.Stream {
+		op = schema.DeclareStream
 	}
-	return amqp.AppendTextField(dst, "op", string(op))
+	return amqp.AppendTextField(dst, "op", op)
 }
 
 func (c *Change) appendHost(dst []byte) []byte { return amqp.AppendUint32Field(dst, "vhost", c.VHost) }
 
-// DecodeRecord reads the payload of a KindTopology record, or an entry of a topology snapshot. Its operation is one
-// of change's, or package access owns it.
+// DecodeRecord decodes the payload of a topology record or an entry of a topology snapshot. The operation's scope says whether
+// [DecodeChange] or [access.Decode] reads the table.
 func DecodeRecord(payload []byte) (t amqp.Table, op string, err error) {
-	t, err = amqp.RawTable(payload).Decode()
-	if err != nil {
-		return nil, "", fmt.Errorf("topology record: %w", err)
+	var f schema.Fields
+	f.Table, f.Err = amqp.RawTable(payload).Decode()
+	if op = f.Text("op"); f.Err != nil {
+		return nil, "", fmt.Errorf("topology record: %w", f.Err)
 	}
-	f := fields{table: t}
-	return t, f.text("op"), f.err
+	return f.Table, op, nil
 }
 
-// DecodeChange reads a change back.
-func DecodeChange(t amqp.Table) (c Change, err error) {
-	f := fields{table: t}
-	if c.Op = operation(f.text("op")); c.Op == declareStream {
-		c.Op, c.Queue.Stream = DeclareQueue, true
-	}
-	c.VHost = uint32(f.number("vhost"))
+// DecodeChange is the inverse of [Change.AppendTo].
+func DecodeChange(t amqp.Table) (Change, error) {
+	f := &schema.Fields{Table: t}
+	c := Change{Op: f.Text("op"), VHost: uint32(f.Int("vhost"))}
 	switch c.Op {
-	case DeclareExchange, DeleteExchange:
-		c.Exchange.Name = f.text("name")
-		if c.Op == DeclareExchange {
-			c.Exchange = router.Exchange{
-				Name: c.Exchange.Name, Type: f.text("type"), Durable: f.flag("durable"),
-				AutoDelete: f.flag("auto_delete"), Internal: f.flag("internal"), Arguments: f.arguments(),
-			}
+	case schema.DeclareExchange:
+		c.Exchange = f.Exchange()
+	case schema.DeleteExchange:
+		c.Exchange.Name = f.Text("name")
+	case schema.DeclareQueue, schema.DeclareStream:
+		c.Queue = queue.Declaration{
+			Name: f.Text("name"), ID: segment.QueueID(f.OptionalInt("id")), Stream: c.Op == schema.DeclareStream,
+			Durable: f.Flag("durable"), Exclusive: f.Flag("exclusive"), AutoDelete: f.Flag("auto_delete"), Arguments: f.Arguments(),
+			ServerNamed: schema.Optional[bool](f, "server_named"), User: schema.Optional[string](f, "user"),
 		}
-	case DeclareQueue, DeleteQueue, PauseQueue, ResumeQueue, PurgeQueue:
-		c.Queue.Name = f.text("name")
-		if _, ok := t["id"]; ok {
-			c.Queue.ID = segment.QueueID(f.number("id"))
-		}
-		if c.Op == DeclareQueue {
-			c.Queue.Durable = f.flag("durable")
-			c.Queue.Exclusive = f.flag("exclusive")
-			c.Queue.AutoDelete = f.flag("auto_delete")
-			c.Queue.Arguments = f.arguments()
-			c.Queue.ServerNamed, _ = t["server_named"].(bool)
-			c.Queue.User, _ = t["user"].(string)
-			if _, ok := t["horizon"]; ok {
-				c.horizon = segment.LSN(f.number("horizon"))
-			}
-			c.untimed, _ = t["untimed"].(bool)
-			c.paused, _ = t["paused"].(bool)
-		}
+		c.Op, c.horizon = schema.DeclareQueue, segment.LSN(f.OptionalInt("horizon"))
+		c.untimed, c.paused = schema.Optional[bool](f, "untimed"), schema.Optional[bool](f, "paused")
+	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue:
+		c.Queue.Name, c.Queue.ID = f.Text("name"), segment.QueueID(f.OptionalInt("id"))
 		if removed, ok := t["removed"].(string); ok {
 			c.Removal = []byte(removed)
 		}
-	case RestoreQueue:
-		c.Queue.Name, c.Queue.ID, c.Restore = f.text("name"), segment.QueueID(f.number("id")), f.restore()
-	case NoteStream:
-		c.Queue.ID, c.Stream = segment.QueueID(f.number("id")), f.stream()
-	case declareHolding:
-		c.Queue.Name = f.text("exchange")
-		purpose, ok := f.text("keeps"), false
-		if c.holds, ok = queue.ParsePurpose(purpose); !ok && f.err == nil {
-			f.err = fmt.Errorf("exchange %q keeps messages for %q; a newer millrace wrote that", c.Queue.Name, purpose)
+	case schema.RestoreQueue:
+		c.Queue.Name, c.Queue.ID, c.Restore = f.Text("name"), segment.QueueID(f.Int("id")), readRestore(f)
+	case schema.NoteStream:
+		c.Queue.ID, c.Stream = segment.QueueID(f.Int("id")), readStream(f)
+	case schema.DeclareHolding:
+		c.Queue.Name, c.Queue.ID = f.Text("exchange"), segment.QueueID(f.OptionalInt("id"))
+		purpose, ok := f.Text("keeps"), false
+		if c.holds, ok = queue.ParsePurpose(purpose); !ok && f.Err == nil {
+			return Change{}, fmt.Errorf("exchange %q keeps messages for %q; a newer millrace wrote that", c.Queue.Name, purpose)
 		}
-		if _, ok := t["id"]; ok {
-			c.Queue.ID = segment.QueueID(f.number("id"))
+	case schema.Bind, schema.Unbind:
+		c.Binding = f.Binding()
+	case schema.PutPolicy:
+		if table := schema.Field[amqp.Table](f, "policy"); f.Err == nil {
+			c.Policy, f.Err = policy.FromTable("", table)
 		}
-	case Bind, Unbind:
-		c.Binding = router.Binding{
-			Source: f.text("source"), Destination: f.text("destination"), Key: f.text("routing_key"), Arguments: f.arguments(),
-		}
-		if f.text("destination_type") == router.ToExchange.String() {
-			c.Binding.DestinationKind = router.ToExchange
-		}
-	case PutPolicy:
-		var err error
-		if c.Policy, err = policy.FromTable("", field[amqp.Table](&f, "policy")); err != nil && f.err == nil {
-			f.err = fmt.Errorf("topology record: %w", err)
-		}
-	case DeletePolicy:
-		c.Policy.Name, c.Policy.Operator = f.text("name"), f.flag("operator")
+	case schema.DeletePolicy:
+		c.Policy.Name, c.Policy.Operator = f.Text("name"), f.Flag("operator")
 	default:
-		return Change{}, fmt.Errorf("topology record: unknown operation %q; a newer millrace wrote it", c.Op)
+		f.Err = fmt.Errorf("unknown operation %q; a newer millrace wrote it", c.Op)
 	}
-	return c, f.err
-}
-
-// fields reads a table's fields; the first that is missing or of another type sticks as the error.
-type fields struct {
-	table amqp.Table
-	err   error
-}
-
-func field[T any](f *fields, key string) T {
-	v, ok := f.table[key].(T)
-	if !ok && f.err == nil {
-		f.err = fmt.Errorf("topology record: field %q is missing or of a wrong type", key)
+	if f.Err != nil {
+		return Change{}, fmt.Errorf("topology record: %w", f.Err)
 	}
-	return v
-}
-
-func (f *fields) text(key string) string { return field[string](f, key) }
-func (f *fields) flag(key string) bool   { return field[bool](f, key) }
-
-func (f *fields) number(key string) int64 {
-	n, ok := amqp.Int(f.table[key])
-	if !ok && f.err == nil {
-		f.err = fmt.Errorf("topology record: field %q is missing or of a wrong type", key)
-	}
-	return n
-}
-
-func (f *fields) arguments() map[string]any {
-	return field[amqp.Table](f, "arguments")
+	return c, nil
 }

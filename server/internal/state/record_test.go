@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -15,8 +16,8 @@ import (
 
 func TestChangesAreEncodedAsTheirTables(t *testing.T) {
 	arguments := rapid.SampledFrom([]map[string]any{nil, {}, {"x-max-length": int32(5), "deep": amqp.Table{"a": []any{"b", true}}}})
-	operations := []operation{
-		DeclareExchange, DeleteExchange, DeclareQueue, DeleteQueue, Bind, Unbind, PutPolicy, DeletePolicy, declareHolding,
+	operations := []string{
+		schema.DeclareExchange, schema.DeleteExchange, schema.DeclareQueue, schema.DeleteQueue, schema.Bind, schema.Unbind, schema.PutPolicy, schema.DeletePolicy, schema.DeclareHolding,
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		text := func(label string) string { return rapid.StringN(0, 20, 200).Draw(t, label) }
@@ -56,23 +57,23 @@ func TestChangesAreEncodedAsTheirTables(t *testing.T) {
 
 // table is the simple twin of appendTo.
 func (c *Change) table() amqp.Table {
-	t := amqp.Table{"op": string(c.Op), "vhost": c.VHost}
+	t := amqp.Table{"op": c.Op, "vhost": c.VHost}
 	switch c.Op {
-	case DeclareExchange, DeleteExchange:
+	case schema.DeclareExchange, schema.DeleteExchange:
 		t["name"] = c.Exchange.Name
-		if c.Op == DeclareExchange {
+		if c.Op == schema.DeclareExchange {
 			t["type"] = c.Exchange.Type
 			t["durable"] = c.Exchange.Durable
 			t["auto_delete"] = c.Exchange.AutoDelete
 			t["internal"] = c.Exchange.Internal
 			t["arguments"] = amqp.Table(c.Exchange.Arguments)
 		}
-	case DeclareQueue, DeleteQueue:
+	case schema.DeclareQueue, schema.DeleteQueue:
 		t["name"] = c.Queue.Name
 		if c.Queue.ID != 0 {
 			t["id"] = int64(c.Queue.ID)
 		}
-		if c.Op == DeclareQueue {
+		if c.Op == schema.DeclareQueue {
 			t["durable"] = c.Queue.Durable
 			t["exclusive"] = c.Queue.Exclusive
 			t["auto_delete"] = c.Queue.AutoDelete
@@ -90,21 +91,21 @@ func (c *Change) table() amqp.Table {
 				t["untimed"] = true
 			}
 		}
-	case declareHolding:
+	case schema.DeclareHolding:
 		t["exchange"] = c.Queue.Name
 		t["keeps"] = c.holds.String()
 		if c.Queue.ID != 0 {
 			t["id"] = int64(c.Queue.ID)
 		}
-	case Bind, Unbind:
+	case schema.Bind, schema.Unbind:
 		t["source"] = c.Binding.Source
 		t["destination"] = c.Binding.Destination
 		t["destination_type"] = c.Binding.DestinationKind.String()
 		t["routing_key"] = c.Binding.Key
 		t["arguments"] = amqp.Table(c.Binding.Arguments)
-	case PutPolicy:
+	case schema.PutPolicy:
 		t["policy"] = c.Policy.Table()
-	case DeletePolicy:
+	case schema.DeletePolicy:
 		t["name"] = c.Policy.Name
 		t["operator"] = c.Policy.Operator
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -76,7 +75,6 @@ func (b *Batch) rewrite(h *Host) {
 		p := &b.publishes[i]
 		route := h.RouteTo(p.queues...)
 		transient := r.Flags()&(segment.FlagTransient|segment.FlagUnroutable) != 0 && route.loses(&m)
-		p.message.Transient = transient || m.Header.DeliveryMode != amqp.Persistent
-		b.write(h, &m, route, transient)
+		p.message.Transient = QueueMessage(&m, b.write(h, &m, route, transient), transient).Transient
 	}
 }

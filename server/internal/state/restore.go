@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -84,30 +85,9 @@ func (h *Host) applyRestoreQueue(c *Change, lsn segment.LSN) {
 	}
 }
 
-// applyRestore applies a list of messages. One that the log has given up has left the queue since, and the record of that may be
-// gone with it.
-func (s *State) applyRestore(r segment.Record) error {
-	restore, err := r.Restore()
-	if err != nil {
-		return err
-	}
-	h := s.host(r.VHost())
-	if h == nil || h.Queues.ByID[restore.Queue] == nil {
-		return nil
-	}
-	var left segment.RestoreList
-	for m := range restore.Messages.All {
-		if s.cfg.InLog(segment.Range{From: m.LSN, To: m.LSN}) {
-			left.Add(m)
-		}
-	}
-	h.Queues.ByID[restore.Queue].Restore(&left)
-	return nil
-}
-
 func (c *Change) appendRestore(dst []byte) []byte {
 	r := c.Restore
-	t := amqp.Table{"op": string(c.Op), "id": int64(c.Queue.ID), "name": c.Queue.Name}
+	t := amqp.Table{"op": c.Op, "id": int64(c.Queue.ID), "name": c.Queue.Name}
 	if r.At != 0 {
 		t["record"] = int64(r.At)
 	} else {
@@ -119,13 +99,13 @@ func (c *Change) appendRestore(dst []byte) []byte {
 	return append(c.By.AppendTo(dst), t.Raw()...)
 }
 
-func (f *fields) restore() *Restore {
-	if _, ok := f.table["record"]; ok {
-		return &Restore{At: segment.LSN(f.number("record"))}
+func readRestore(f *schema.Fields) *Restore {
+	if f.Has("record") {
+		return &Restore{At: segment.LSN(f.Int("record"))}
 	}
-	r := &Restore{Cause: Cause(f.text("cause"))}
+	r := &Restore{Cause: Cause(f.Text("cause"))}
 	if r.Cause == Undo {
-		r.Undoes = segment.Range{From: segment.LSN(f.number("undoes")), To: segment.LSN(f.number("undoes_to"))}
+		r.Undoes = segment.Range{From: segment.LSN(f.Int("undoes")), To: segment.LSN(f.Int("undoes_to"))}
 	}
 	return r
 }

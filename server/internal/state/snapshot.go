@@ -4,6 +4,7 @@ import (
 	"slices"
 	"weak"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -147,23 +148,14 @@ func (r *Snapshot) changes(now int64) *segment.Batch {
 	return &r.since
 }
 
-// Change says that the topology has changed by a record of the log.
-func (r *Snapshot) Change(c *Change, lsn segment.LSN) {
-	if c.Op == PurgeQueue {
-		return
-	}
-	told := c.asEntry(lsn)
-	r.entry(told.AppendTo)
-}
-
 // asEntry is a change as it is repeated away from its record.
 func (c *Change) asEntry(lsn segment.LSN) Change {
 	told := *c
 	told.By, told.Removal = access.Author{}, nil // its own record tells these
-	if told.Op == RestoreQueue {
+	if told.Op == schema.RestoreQueue {
 		told.Restore = &Restore{At: lsn}
 	}
-	if told.Queue.ID == 0 && (told.Op == DeclareQueue || told.Op == declareHolding) {
+	if told.Queue.ID == 0 && (told.Op == schema.DeclareQueue || told.Op == schema.DeclareHolding) {
 		told.Queue.ID = segment.QueueID(lsn) // there its own number tells it
 	}
 	return told

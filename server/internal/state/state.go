@@ -16,10 +16,9 @@ import (
 // State is what the records of a log say there is: users, virtual hosts, exchanges, queues and their messages. Who leads
 // changes it after an append, who follows or recovers by Apply; the same code does it.
 type State struct {
-	// Owned by the recovery. Loaded are queues that it has read ahead of their declarations.
-	records recordDecoder
-	Loaded  map[segment.QueueID]*index.Queue
-	cfg     Config
+	cfg Config
+	// replay is the open Replayer, or nil. It changes only while a single goroutine uses the state.
+	replay *Replayer
 
 	// Control knows users, permissions and virtual hosts. It is written with the log's append lock held; anybody may read it.
 	Control  *access.Control
@@ -43,15 +42,6 @@ type State struct {
 		sync.Mutex
 		queues []segment.QueueID
 	}
-
-	// Written during a recovery only, before there is a second goroutine. replaying: apply finds queues' entries in the
-	// index. WithoutQueue counts messages of queues that the replay neither knows nor has seen deleted.
-	Replaying    bool
-	WithoutQueue int
-	Deleted      map[segment.QueueID]struct{}
-	SnapshotLSN  segment.LSN     // a whole topology snapshot: queues with smaller ids that it does not name were deleted
-	Replayed     []access.Change // to be applied together
-	Entries      int             // counts the calls of ApplyEntry
 }
 
 // Config says what is not in the log.
@@ -69,7 +59,7 @@ type Config struct {
 	// InLog reports whether the log still has a record of a range.
 	InLog func(segment.Range) bool
 	// Attend is called for each new host, with the append lock held or in a recovery; nil serves nobody.
-	Attend func(*Host) Attendant
+	Attend func(*Host) Leader
 }
 
 func New(cfg Config) *State {
@@ -84,7 +74,7 @@ func (s *State) Beside(store *index.Store) *State {
 	cfg := s.cfg
 	cfg.Attend, cfg.Logger = nil, slog.New(slog.DiscardHandler)
 	other := New(cfg)
-	other.Index, other.Replaying, other.Deleted = store, true, make(map[segment.QueueID]struct{})
+	other.Index = store
 	return other
 }
 
@@ -131,6 +121,9 @@ func (s *State) Forget() {
 
 // drop notes that a queue was deleted.
 func (s *State) drop(id segment.QueueID) {
+	if s.replay != nil {
+		s.replay.deleted[id] = struct{}{}
+	}
 	s.dropped.Lock()
 	s.dropped.queues = append(s.dropped.queues, id)
 	s.dropped.Unlock()

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -11,7 +12,7 @@ import (
 
 // AppendStream appends a change of a stream to a batch. When the log has it, ChangeStream must follow.
 func (h *Host) AppendStream(b *segment.Batch, q *queue.Queue, change *queue.StreamState, now int64) {
-	c := Change{Op: NoteStream, VHost: h.ID, Queue: queue.Declaration{ID: q.ID}, Stream: change}
+	c := Change{Op: schema.NoteStream, VHost: h.ID, Queue: queue.Declaration{ID: q.ID}, Stream: change}
 	b.Append(segment.KindTopology, 0, h.ID, now, c.AppendTo(nil))
 }
 
@@ -57,7 +58,7 @@ func (h *Host) applyStream(c *Change) {
 func (h *Host) StreamPayload(q *queue.Queue) []byte { return appendStreamEntry(nil, h.ID, q) }
 
 func appendStreamEntry(dst []byte, vhost uint32, q *queue.Queue) []byte {
-	c := Change{Op: NoteStream, VHost: vhost, Queue: queue.Declaration{ID: q.ID}, Stream: q.StreamState()}
+	c := Change{Op: schema.NoteStream, VHost: vhost, Queue: queue.Declaration{ID: q.ID}, Stream: q.StreamState()}
 	return appendEntry(dst, c.AppendTo)
 }
 
@@ -78,21 +79,18 @@ func (c *Change) appendStream(dst []byte) []byte {
 	return dst
 }
 
-func (f *fields) stream() *queue.StreamState {
+func readStream(f *schema.Fields) *queue.StreamState {
 	s := &queue.StreamState{}
-	if _, ok := f.table["after"]; ok {
-		s.After, s.First = segment.LSN(f.number("after")), uint64(f.number("first"))
+	if f.Has("after") {
+		s.After, s.First = segment.LSN(f.Int("after")), uint64(f.Int("first"))
 	}
-	if _, ok := f.table["places"]; !ok {
-		return s
-	}
-	places := fields{table: field[amqp.Table](f, "places")}
-	s.Places = make(map[string]uint64, len(places.table))
-	for tag := range places.table {
-		s.Places[tag] = uint64(places.number(tag))
-	}
-	if f.err == nil {
-		f.err = places.err
+	if places := schema.Optional[amqp.Table](f, "places"); places != nil {
+		s.Places = make(map[string]uint64, len(places))
+		for tag, value := range places {
+			offset, ok := amqp.Int(value)
+			f.Require(ok, tag)
+			s.Places[tag] = uint64(offset)
+		}
 	}
 	return s
 }

@@ -14,7 +14,7 @@ const bindingsAtOnce = 256
 
 // mostNow is how many bindings go with what they belonged to. A replay holds nobody up.
 func (h *Host) mostNow() int {
-	if h.of.Replaying {
+	if h.of.Replaying() {
 		return math.MaxInt
 	}
 	return bindingsAtOnce

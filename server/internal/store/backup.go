@@ -39,7 +39,7 @@ func (e notBegun) Is(target error) bool { return target == ErrNoBackup }
 // The order makes the copy consistent. The log is held first, so that no file goes that the copied index needs. The index is copied
 // before the log: everything in its last checkpoint was synced to the log then, so it is in the log's copy, which is made later.
 // Newer records are replayed from there, as after a crash.
-func (d *Data) Backup(ctx context.Context, to string) (Backup, error) {
+func (d *Store) Backup(ctx context.Context, to string) (Backup, error) {
 	if !d.backup.TryLock() {
 		return Backup{}, notBegun{errors.New("another backup is running")}
 	}
@@ -50,7 +50,7 @@ func (d *Data) Backup(ctx context.Context, to string) (Backup, error) {
 	}
 	ctx, cancel := contextUntil(ctx, d.cfg.Stop)
 	defer cancel()
-	d.Journal.Await(journalPatience) // so that fewer messages are redelivered from the copy
+	d.cfg.Journal.Await(journalPatience) // so that fewer messages are redelivered from the copy
 	done, err := backup(ctx, d.cfg.Data, d.Log, store, to)
 	if err == nil {
 		d.cfg.Logger.Info("backup made", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
@@ -63,7 +63,7 @@ func BackupFolder(ctx context.Context, data, to string, logger *slog.Logger) (do
 	if _, err := os.Stat(filepath.Join(data, "log")); err != nil {
 		return Backup{}, notBegun{err}
 	}
-	lock, err := LockFolder(data)
+	lock, err := lockFolder(data)
 	if err != nil {
 		return Backup{}, notBegun{err}
 	}
@@ -121,7 +121,7 @@ func backup(ctx context.Context, data string, log *wal.Log, store *index.Store, 
 	if err := restrictAccess(to); err != nil { // hard links have the mode of the original
 		return done, err
 	}
-	return done, SyncFolders(to)
+	return done, syncFolders(to)
 }
 
 // makeEmpty creates a folder, or checks that it is empty. It returns a function that removes everything put into it.

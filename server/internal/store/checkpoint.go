@@ -20,7 +20,7 @@ import (
 // index may be ahead of the mark for some queues. That is harmless, because applying a record twice is. But the index must never be
 // ahead of the log on disk: before the commit, the log is synced beyond all that was copied.
 type Checkpointer struct {
-	data *Data
+	data *Store
 	Done chan struct{}
 
 	asleep atomic.Bool   // there is nothing to store
@@ -46,7 +46,7 @@ const (
 // checkpoint frees.
 const journalPatience = time.Second
 
-func newCheckpointer(d *Data) *Checkpointer {
+func newCheckpointer(d *Store) *Checkpointer {
 	return &Checkpointer{data: d, Done: make(chan struct{}), kick: make(chan struct{}, 1), streams: make(map[segment.QueueID]*queue.StreamState)}
 }
 
@@ -90,7 +90,7 @@ func (c *Checkpointer) Notice() {
 // hasWork reports whether a checkpoint may become due.
 func (c *Checkpointer) hasWork() bool {
 	d := c.data
-	return uint64(d.Log.Last()) != c.last.Load() || d.indexDamaged.Load() || d.Index.Damage() != nil || d.Journal.Blocked()
+	return uint64(d.Log.Last()) != c.last.Load() || d.indexDamaged.Load() || d.Index.Damage() != nil || d.cfg.Journal.Blocked()
 }
 
 // due reports whether to write a checkpoint, given the time since the last one and the bytes appended since.
@@ -103,7 +103,7 @@ func (c *Checkpointer) due(since time.Duration, volume int64) bool {
 	if d.indexDamaged.Load() {
 		return true
 	}
-	return (since >= d.cfg.CheckpointEvery || volume >= d.cfg.CheckpointBytes) && (uint64(d.Log.Last()) != c.last.Load() || d.Journal.Blocked())
+	return (since >= d.cfg.CheckpointEvery || volume >= d.cfg.CheckpointBytes) && (uint64(d.Log.Last()) != c.last.Load() || d.cfg.Journal.Blocked())
 }
 
 // try writes a checkpoint. It logs the first of several failures, and their end.
@@ -154,14 +154,14 @@ func (c *Checkpointer) Write() error {
 	}
 
 	// The log needs every settlement that the index has. Else an index rebuilt from the log would bring messages back.
-	d.Journal.Await(journalPatience)
+	d.cfg.Journal.Await(journalPatience)
 	// The index must not be ahead of the log on disk, which is all that a crash leaves.
 	if err := d.Log.SyncTo(context.Background(), d.Log.Last()); err != nil {
 		return err
 	}
 	// A stopped log may be synced up to its last record, and still lack settlements: the copied queues have those too that the
 	// journal could not write.
-	if err := d.Journal.Err(); errors.Is(err, wal.ErrStopped) {
+	if err := d.cfg.Journal.Err(); errors.Is(err, wal.ErrStopped) {
 		return err
 	}
 	if err := ck.Commit(mark); err != nil {
@@ -182,12 +182,12 @@ func (c *Checkpointer) WriteLast() error {
 		return err
 	}
 	c.data.MarkIndexDamaged(err)
-	return c.data.LogIndexFailure("no checkpoint at shutdown; the next start replays more of the log", err)
+	return c.data.logIndexFailure("no checkpoint at shutdown; the next start replays more of the log", err)
 }
 
-// LogIndexFailure logs a failure of the index at shutdown and returns nil: the log has everything, so the shutdown is clean. An offline
+// logIndexFailure logs a failure of the index at shutdown and returns nil: the log has everything, so the shutdown is clean. An offline
 // broker gets the error, for it was opened to write the index.
-func (d *Data) LogIndexFailure(what string, err error) error {
+func (d *Store) logIndexFailure(what string, err error) error {
 	if err == nil || d.cfg.Offline {
 		return err
 	}
@@ -217,8 +217,8 @@ func (c *Checkpointer) copyQueues(h *state.Host, ck *index.Checkpoint) segment.L
 	return min(floor, h.SendingFloor())
 }
 
-// NeededFrom returns the oldest record that a queue still has or a client has yet to be sent.
-func (d *Data) NeededFrom() segment.LSN {
+// neededFrom returns the oldest record that a queue still has or a client has yet to be sent.
+func (d *Store) neededFrom() segment.LSN {
 	floor := d.Log.Last() + 1 // before the queues: what is published from here on may be in none of them
 	for _, h := range d.Hosts() {
 		for q := range h.QueuesInTurn {
@@ -243,19 +243,13 @@ func streamKey(id segment.QueueID) index.ObjectKey {
 	return index.ObjectKey{Kind: streamObject, ID: uint64(id)}
 }
 
-// Found notes an object that a start has found.
-func (c *Checkpointer) Found(key index.ObjectKey, value []byte) {
+// found notes an object that a start has found.
+func (c *Checkpointer) found(key index.ObjectKey, value []byte) {
 	if key.Kind == streamObject {
 		c.streams[segment.QueueID(key.ID)] = nil
 	} else {
 		c.topology.found(key.ID, value)
 	}
-}
-
-// TopologyIsStored says that a start has found the topology in the index, and no change of it in the log behind. The next checkpoint need
-// not store it again.
-func (c *Checkpointer) TopologyIsStored() {
-	c.topology.current, c.topology.generation = true, c.data.View().Generation
 }
 
 // copyTopology takes the mark. If the topology has changed since the last checkpoint, it stores it as of the mark.

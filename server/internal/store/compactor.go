@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -20,7 +19,7 @@ import (
 // all acknowledgements from before the file's contents were chosen, and they are synced. So neither an older index nor one that is
 // rebuilt from the log brings an acknowledged message back.
 type Compactor struct {
-	data *Data
+	data *Store
 	kick chan struct{} // capacity 1
 	full chan struct{} // capacity 1: another segment is full
 	Done chan struct{}
@@ -59,7 +58,7 @@ func (r *CompactionStats) Amplification() float64 {
 	return float64(r.Appended+r.Written) / float64(max(r.Appended, 1))
 }
 
-func newCompactor(d *Data) *Compactor {
+func newCompactor(d *Store) *Compactor {
 	return &Compactor{
 		data: d, kick: make(chan struct{}, 1), full: make(chan struct{}, 1), Done: make(chan struct{}),
 		files: make(map[segment.LSN]compactedFile), suspects: make(map[segment.LSN]suspicion),
@@ -75,10 +74,6 @@ func signal(c chan struct{}) {
 	default:
 	}
 }
-
-// SegmentFull says that there may be more to compact. Most files that are compacted are much older than the last checkpoint, so it does
-// not wait for the next. The caller may hold any lock.
-func (r *Compactor) SegmentFull() { signal(r.full) }
 
 func (r *Compactor) Run(stop <-chan struct{}) {
 	defer close(r.Done)
@@ -157,7 +152,7 @@ func contextUntil(parent context.Context, stop <-chan struct{}) (ctx context.Con
 }
 
 // CompactionStats returns the statistics so far.
-func (d *Data) CompactionStats() CompactionStats {
+func (d *Store) CompactionStats() CompactionStats {
 	d.Compactor.mu.Lock()
 	defer d.Compactor.mu.Unlock()
 	stats := d.Compactor.mu.stats
@@ -224,7 +219,7 @@ func (r *Compactor) suspect(files []logFile, v fileGroup) {
 }
 
 // logFiles lists the log's files, oldest first. The last record of an unsealed one counts as unknown, so it is never picked.
-func (d *Data) logFiles() []logFile {
+func (d *Store) logFiles() []logFile {
 	var files []logFile
 	for _, s := range d.Log.Segments() {
 		f := logFile{first: s.Base, last: s.Last, size: s.Size, needed: s.Size, old: s.Old, messages: s.MessagesOnly, newest: s.MaxTime}
@@ -237,10 +232,10 @@ func (d *Data) logFiles() []logFile {
 }
 
 // history returns the record from which on the log is kept whole, and whether disk space is tight.
-func (d *Data) history(files []logFile) (floor segment.LSN, tight bool) {
+func (d *Store) history(files []logFile) (floor segment.LSN, tight bool) {
 	const room = 8 // segments
 	r := retention{bytes: d.cfg.RetainBytes, time: d.cfg.RetainTime, most: 1<<63 - 1}
-	if free, err := d.cfg.Free(filepath.Join(d.cfg.Data, "log")); err == nil {
+	if free, err := d.cfg.Free(d.cfg.logDir()); err == nil {
 		r.most = historyAllowance(free, d.cfg.DiskFree())
 		tight = r.most < max(d.cfg.RetainBytes, room*d.cfg.SegmentSize)
 	}
@@ -354,9 +349,9 @@ var errJournalBlocked = errors.New("acknowledgements cannot be written to the lo
 // one rebuilt from the log.
 //
 // It is called before the file is written, and not after, so that nobody waits for a sync of newer records.
-func (d *Data) AwaitSettlements() (segment.LSN, error) {
+func (d *Store) AwaitSettlements() (segment.LSN, error) {
 	const patience = time.Minute // the journal may be waiting for a sync
-	if !d.Journal.Await(patience) || d.Journal.Err() != nil {
+	if !d.cfg.Journal.Await(patience) || d.cfg.Journal.Err() != nil {
 		return 0, errJournalBlocked
 	}
 	return d.Log.Last(), nil

@@ -9,7 +9,7 @@ import (
 
 // CopyIndex copies the index as of its last checkpoint to a new folder with this name in the data folder. The caller removes it later.
 // Only the next checkpoint waits, while hard links are made.
-func (d *Data) CopyIndex(name string) error {
+func (d *Store) CopyIndex(name string) error {
 	if name != filepath.Base(name) || name == "." || name == ".." {
 		return notBegun{fmt.Errorf("%q is not a folder name", name)}
 	}

@@ -73,7 +73,7 @@ func (l *liveRange) has(lsn segment.LSN) bool {
 }
 
 // FindLive finds the live records of a range, which must be older than the last checkpoint.
-func (d *Data) FindLive(from, to segment.LSN) (*liveRecords, error) {
+func (d *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
 	s := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}
 	s.restored, s.inLog = make(map[segment.QueueID]segment.LSN), d.Log.HasAny
 	s.asOf = d.Log.Barrier() // all records up to it are applied once their state lock is free

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LockFolder locks the data folder against a second process, and closes its files to other users. The kernel releases the lock when the
+// lockFolder locks the data folder against a second process, and closes its files to other users. The kernel releases the lock when the
 // process ends, however it ends.
-func LockFolder(dir string) (*os.File, error) {
+func lockFolder(dir string) (*os.File, error) {
 	path := filepath.Join(dir, "LOCK")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o640)
 	if err != nil {
@@ -34,9 +34,9 @@ func LockFolder(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// SyncFolders syncs the data folder and its parent, so that the names of log and index survive a power cut. Without the names their synced
+// syncFolders syncs the data folder and its parent, so that the names of log and index survive a power cut. Without the names their synced
 // files would be lost.
-func SyncFolders(data string) error {
+func syncFolders(data string) error {
 	dir, err := os.Open(data)
 	if err != nil {
 		return err

@@ -1,11 +1,7 @@
 package store
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -71,7 +67,7 @@ func (c *Checkpointer) rebuildIndex() error {
 // replaceIndex replaces the index by a copy of its readable part, and returns the entries that could not be read.
 func (c *Checkpointer) replaceIndex() ([]index.LostEntries, error) {
 	d := c.data
-	copied, err := d.Index.Rebuild(AsideName(filepath.Join(d.cfg.Data, "index"), "damaged"))
+	copied, err := d.Index.Rebuild(AsideName(d.cfg.indexDir(), "damaged"))
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +81,7 @@ func (c *Checkpointer) replaceIndex() ([]index.LostEntries, error) {
 }
 
 // copyIndex copies the stored chunks of a host's queues. It copies in parts, with the state lock released.
-func (d *Data) copyIndex(h *state.Host, copied *index.Rebuild) error {
+func (d *Store) copyIndex(h *state.Host, copied *index.Rebuild) error {
 	for q := range h.QueuesInTurn {
 		for level := range q.Levels() {
 			copied.Queue(level)
@@ -113,14 +109,14 @@ func (c *Checkpointer) finishRebuild() {
 		return
 	}
 	r.marked = false
-	if err := os.Remove(index.RebuildMarker(filepath.Join(d.cfg.Data, "index"))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := d.removeRebuildMarker(); err != nil {
 		d.cfg.Logger.Warn("the mark of the damaged index could not be removed; the next start rebuilds it again", "error", err)
 	}
 	d.cfg.Logger.Info("index rebuilt", "duration", time.Since(r.begun))
 }
 
 // restoreLost restores entries that the index has lost, from the log, and returns those that it could not restore.
-func (d *Data) restoreLost(lost []index.LostEntries) ([]index.LostEntries, error) {
+func (d *Store) restoreLost(lost []index.LostEntries) ([]index.LostEntries, error) {
 	const rounds = 10 // consumers may settle unreadable entries meanwhile, which needs another round
 	if len(lost) == 0 {
 		return nil, nil
@@ -128,7 +124,7 @@ func (d *Data) restoreLost(lost []index.LostEntries) ([]index.LostEntries, error
 	defer d.Log.Hold()() // the log files must stay until they have been read
 	for range rounds {
 		waiting := d.postponedBy(lost)
-		if !d.Journal.Await(journalPatience) || d.Journal.Err() != nil {
+		if !d.cfg.Journal.Await(journalPatience) || d.cfg.Journal.Err() != nil {
 			return lost, errJournalBlocked // without all settlements in the log, acknowledged messages would come back
 		}
 		past, err := d.replayLost(lost)
@@ -155,7 +151,7 @@ func (d *Data) restoreLost(lost []index.LostEntries) ([]index.LostEntries, error
 }
 
 // postponedBy returns, for each lost part, how many settlements and requeues wait until its queue can read it.
-func (d *Data) postponedBy(lost []index.LostEntries) []int {
+func (d *Store) postponedBy(lost []index.LostEntries) []int {
 	waiting := make([]int, len(lost))
 	for i, l := range lost {
 		withLevel(d.State, l, func(level *index.Queue) { waiting[i] = level.Postponed() })

@@ -8,7 +8,7 @@ import (
 
 // Reread lets queues try to read the index again after a failed read. It is called after each check for alarms. It is not called more
 // often, because a read from a failing disk takes long and holds the state lock. A damaged index has to be rebuilt first.
-func (d *Data) Reread() {
+func (d *Store) Reread() {
 	if !d.Index.TakeReadFailed() {
 		return
 	}

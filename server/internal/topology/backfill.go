@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/past"
@@ -113,7 +114,7 @@ func (c *Caller) bindWithPast(b *router.Binding, q *queue.Queue, source *router.
 	}
 	restore, err := c.restoreLocked(q, &state.Restore{Cause: cause, Messages: &missed.Messages})
 	if err == nil {
-		_, err = h.commit(&state.Change{Op: state.Bind, Binding: *b, By: c.author()}, restore)
+		_, err = h.commit(&state.Change{Op: schema.Bind, Binding: *b, By: c.author()}, restore)
 	}
 	return err
 }

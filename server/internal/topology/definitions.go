@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -297,13 +298,13 @@ func (h *Host) policyChangesLocked(said *hostDefinitions) []*state.Change {
 	for i := range said.policies {
 		p := said.policies[i].Policy
 		if present, ok := h.Topology.Policies.Policy(p.Name, p.Operator); !ok || !reflect.DeepEqual(present, p) {
-			changes = append(changes, &state.Change{Op: state.PutPolicy, Policy: p})
+			changes = append(changes, &state.Change{Op: schema.PutPolicy, Policy: p})
 		}
 	}
 	for i := range said.dropped {
 		p := &said.dropped[i]
 		if _, ok := h.Topology.Policies.Policy(p.Name, p.Operator); ok {
-			changes = append(changes, &state.Change{Op: state.DeletePolicy, Policy: policy.Policy{Name: p.Name, Operator: p.Operator}})
+			changes = append(changes, &state.Change{Op: schema.DeletePolicy, Policy: policy.Policy{Name: p.Name, Operator: p.Operator}})
 		}
 	}
 	return changes
@@ -315,7 +316,7 @@ func (h *Host) missingExchangesLocked(said []definitions.Exchange) []*state.Chan
 		x := definedExchange(&said[i])
 		present, exists := h.Topology.Router.Exchange(x.Name)
 		if !exists {
-			changes = append(changes, &state.Change{Op: state.DeclareExchange, Exchange: x})
+			changes = append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x})
 		} else if err := router.Equivalent(present, x); err != nil {
 			h.leftAsItIs("exchange", x.Name, said[i].Where, err)
 		}
@@ -338,7 +339,7 @@ func (h *Host) missingQueuesLocked(said []definitions.Queue) []*state.Change {
 				"queue", d.Name, "vhost", h.Name, "where", said[i].String(), "error", textOf(err))
 			continue
 		}
-		changes = append(changes, &state.Change{Op: state.DeclareQueue, Queue: d})
+		changes = append(changes, &state.Change{Op: schema.DeclareQueue, Queue: d})
 	}
 	return changes
 }
@@ -348,7 +349,7 @@ func (h *Host) missingBindingsLocked(said []definitions.Binding) []*state.Change
 	for i := range said {
 		binding := definedBinding(&said[i])
 		if exists, err := h.Topology.Router.CheckBind(binding); err == nil && !exists {
-			changes = append(changes, &state.Change{Op: state.Bind, Binding: binding})
+			changes = append(changes, &state.Change{Op: schema.Bind, Binding: binding})
 		}
 	}
 	return changes

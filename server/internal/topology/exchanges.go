@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -56,7 +57,7 @@ func (c *Caller) declareExchangeLocked(x router.Exchange, passive bool) (segment
 		return 0, err
 	}
 	x = h.WithPolicies(x)
-	return h.commit(append([]*state.Change{{Op: state.DeclareExchange, Exchange: x, By: c.author()}}, state.HoldingChanges(&x)...)...)
+	return h.commit(append([]*state.Change{{Op: schema.DeclareExchange, Exchange: x, By: c.author()}}, state.HoldingChanges(&x)...)...)
 }
 
 // DeleteExchange deletes an exchange with its bindings; a missing one is no error (EXCH-11).
@@ -85,7 +86,7 @@ func (c *Caller) DeleteExchange(name string, ifUnused bool) error {
 	case ifUnused && inUse:
 		err = refusal.Errorf(refusal.Precondition, "exchange '%s' in vhost '%s' in use", name, h.Name)
 	default:
-		lsn, err = h.commit(&state.Change{Op: state.DeleteExchange, Exchange: router.Exchange{Name: name}, By: c.author()})
+		lsn, err = h.commit(&state.Change{Op: schema.DeleteExchange, Exchange: router.Exchange{Name: name}, By: c.author()})
 		h.sweep()
 	}
 	h.Topology.Unlock()
@@ -128,7 +129,7 @@ func (c *Caller) bind(b router.Binding) error {
 	}
 	lsn := h.of.cfg.Log().Last() // somebody else's binding may not be on disk yet
 	if err == nil && !exists {
-		lsn, err = h.commit(&state.Change{Op: state.Bind, Binding: b, By: c.author()})
+		lsn, err = h.commit(&state.Change{Op: schema.Bind, Binding: b, By: c.author()})
 	}
 	durable := h.durable(&b)
 	h.Topology.Unlock()
@@ -167,7 +168,7 @@ func (c *Caller) unbind(b router.Binding) error {
 		err = c.checkExclusive(b.Destination)
 	}
 	if err == nil && h.Topology.Router.HasBinding(b) {
-		lsn, err = h.commit(&state.Change{Op: state.Unbind, Binding: b, By: c.author()})
+		lsn, err = h.commit(&state.Change{Op: schema.Unbind, Binding: b, By: c.author()})
 	}
 	h.Topology.Unlock()
 	if err != nil {

@@ -3,6 +3,7 @@ package topology
 import (
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -24,11 +25,11 @@ func (h *Host) commitIf(may func() error, changes ...*state.Change) (last segmen
 		events.Done()
 		for _, c := range changes {
 			switch c.Op {
-			case state.DeclareQueue:
+			case schema.DeclareQueue:
 				h.of.QueuesCreated.Add(1)
-			case state.DeleteQueue:
+			case schema.DeleteQueue:
 				h.of.QueuesDeleted.Add(1)
-			case state.RestoreQueue:
+			case schema.RestoreQueue:
 				h.of.Restored[c.Restore.Cause].Add(uint64(c.Restore.Messages.Count))
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -37,7 +38,7 @@ func (h *Host) setPolicy(p policy.Policy, author access.Author) error {
 		h.Topology.Unlock()
 		return h.of.settle(true, h.of.cfg.Log().Last()) // somebody else's may not be on disk yet
 	}
-	return h.changePolicy(&state.Change{Op: state.PutPolicy, Policy: p, By: author})
+	return h.changePolicy(&state.Change{Op: schema.PutPolicy, Policy: p, By: author})
 }
 
 // DeletePolicy takes a policy, or an operator policy, away. What it gave ends at once, and the deletion is on
@@ -57,7 +58,7 @@ func (h *Host) deletePolicy(name string, operator bool, author access.Author) er
 		h.Topology.Unlock()
 		return fmt.Errorf("%w: %q in virtual host %q", ErrNoPolicy, name, h.Name)
 	}
-	return h.changePolicy(&state.Change{Op: state.DeletePolicy, Policy: policy.Policy{Name: name, Operator: operator}, By: author})
+	return h.changePolicy(&state.Change{Op: schema.DeletePolicy, Policy: policy.Policy{Name: name, Operator: operator}, By: author})
 }
 
 // Policies returns the policies, or the operator policies, in the order of precedence.

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -110,7 +111,7 @@ func (c *Caller) createQueueLocked(d QueueDeclaration) (*queue.Queue, segment.LS
 			return nil, 0, err
 		}
 	}
-	lsn, err := h.commit(&state.Change{Op: state.DeclareQueue, Queue: declaration, By: c.author()})
+	lsn, err := h.commit(&state.Change{Op: schema.DeclareQueue, Queue: declaration, By: c.author()})
 	if err != nil {
 		return nil, 0, err
 	}
@@ -243,7 +244,7 @@ func (c *Caller) tellPurge(q *queue.Queue, n int, removal []byte) {
 	h := c.Host
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	if _, err := h.commit(&state.Change{Op: state.PurgeQueue, Queue: q.Declaration, Purged: n, Removal: removal, By: c.author()}); err != nil {
+	if _, err := h.commit(&state.Change{Op: schema.PurgeQueue, Queue: q.Declaration, Purged: n, Removal: removal, By: c.author()}); err != nil {
 		h.of.cfg.Logger.Warn("the log does not tell who has purged a queue", "queue", q.Name, "vhost", h.Name, "user", c.author().User, "error", err)
 	}
 }
@@ -259,9 +260,9 @@ func (c *Caller) PauseQueue(name string, paused bool) error {
 	q, err := c.FindLocked(name)
 	var lsn segment.LSN
 	if err == nil && q.Paused() != paused {
-		change := state.Change{Op: state.ResumeQueue, Queue: q.Declaration, By: c.author()}
+		change := state.Change{Op: schema.ResumeQueue, Queue: q.Declaration, By: c.author()}
 		if paused {
-			change.Op = state.PauseQueue
+			change.Op = schema.PauseQueue
 		}
 		lsn, err = h.commit(&change)
 	}

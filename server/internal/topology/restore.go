@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -55,7 +56,7 @@ func (c *Caller) restoreLocked(q *queue.Queue, r *state.Restore) (*state.Change,
 		err = q.PrepareRestore(&r.Messages.Lists[i])
 		h.Queues.Unlock()
 	}
-	return &state.Change{Op: state.RestoreQueue, Queue: q.Declaration, Restore: r, By: c.author()}, err
+	return &state.Change{Op: schema.RestoreQueue, Queue: q.Declaration, Restore: r, By: c.author()}, err
 }
 
 // settleRestore waits until a restore is safe. Who is told that it is made relies on this sync, which covers the messages too.
@@ -63,7 +64,7 @@ func (h *Host) settleRestore() error { return h.of.settle(true, h.of.cfg.Log().L
 
 // deletion is the change that deletes a queue, with what an undo needs to know. An exclusive queue cannot come back.
 func (h *Host) deletion(q *queue.Queue, by access.Author) *state.Change {
-	c := &state.Change{Op: state.DeleteQueue, Queue: q.Declaration, By: by}
+	c := &state.Change{Op: schema.DeleteQueue, Queue: q.Declaration, By: by}
 	if !q.Exclusive {
 		applied := h.of.cfg.Log().Barrier()
 		h.Queues.Lock()

@@ -1,6 +1,9 @@
 package topology
 
-import "github.com/millrace-mq/millrace/server/internal/state"
+import (
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
 
 // Start makes what a recovery found in a virtual host fit for clients: what does not survive a restart goes, and exchanges get
 // the queues that they lack.
@@ -36,17 +39,17 @@ func (h *Host) dropTransient() error {
 	var gone []state.Change
 	for _, q := range h.Topology.Router.Queues() {
 		if !q.Durable {
-			gone = append(gone, state.Change{Op: state.DeleteQueue, Queue: q.Declaration})
+			gone = append(gone, state.Change{Op: schema.DeleteQueue, Queue: q.Declaration})
 		}
 	}
 	for x := range h.Topology.Router.Exchanges() {
 		if !x.Durable {
-			gone = append(gone, state.Change{Op: state.DeleteExchange, Exchange: x})
+			gone = append(gone, state.Change{Op: schema.DeleteExchange, Exchange: x})
 		}
 	}
 	for i := range gone {
 		c := &gone[i]
-		if _, ok := h.Topology.Router.Exchange(c.Exchange.Name); c.Op == state.DeleteExchange && !ok {
+		if _, ok := h.Topology.Router.Exchange(c.Exchange.Name); c.Op == schema.DeleteExchange && !ok {
 			continue // an auto-delete exchange went with its last binding
 		}
 		if _, err := h.commit(c); err != nil {

@@ -3,6 +3,7 @@ package topology
 import (
 	"cmp"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/past"
@@ -91,7 +92,7 @@ func (c *Caller) bindAgainLocked(u *Undone) (changes []*state.Change) {
 		if _, ok := h.Topology.Router.Exchange(x.Name); !ok {
 			x = h.WithPolicies(x)
 			_, _ = trial.Declare(x)
-			changes = append(append(changes, &state.Change{Op: state.DeclareExchange, Exchange: x, By: c.author()}), state.HoldingChanges(&x)...)
+			changes = append(append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x, By: c.author()}), state.HoldingChanges(&x)...)
 		}
 	}
 	for _, b := range u.Bindings {
@@ -102,7 +103,7 @@ func (c *Caller) bindAgainLocked(u *Undone) (changes []*state.Change) {
 			u.Unbound++
 		} else if !h.Topology.Router.HasBinding(b) {
 			u.Bound++
-			changes = append(changes, &state.Change{Op: state.Bind, Binding: b, By: c.author()})
+			changes = append(changes, &state.Change{Op: schema.Bind, Binding: b, By: c.author()})
 		}
 	}
 	return changes
@@ -118,11 +119,11 @@ func (c *Caller) undoLocked(u *Undone, q *queue.Queue, changes []*state.Change) 
 	if q == nil {
 		declaration := u.Queue
 		declaration.ID = 0
-		if _, err := h.commit(&state.Change{Op: state.DeclareQueue, Queue: declaration, By: c.author()}); err != nil {
+		if _, err := h.commit(&state.Change{Op: schema.DeclareQueue, Queue: declaration, By: c.author()}); err != nil {
 			return err
 		}
 		if q, _ = h.Topology.Router.Queue(u.Queue.Name); q.Stream {
-			changes = append(changes, &state.Change{Op: state.NoteStream, Queue: q.Declaration, Stream: &u.Stream})
+			changes = append(changes, &state.Change{Op: schema.NoteStream, Queue: q.Declaration, Stream: &u.Stream})
 		}
 	}
 	restore, err := c.restoreLocked(q, &state.Restore{Cause: state.Undo, Undoes: u.Records, Messages: &u.Messages, Leaving: u.Letters})

@@ -1,0 +1,35 @@
+package schema
+
+// KeyPrefix is a class of client state keys. A key is byte 0, the prefix and a name that its owner chooses. The exception is the key
+// of a retained message, which is its bare topic; a topic cannot contain byte 0.
+type KeyPrefix byte
+
+// The registered prefixes. A new one takes an unused letter, and a row in owners.
+const (
+	MQTTRetained KeyPrefix = 0   // a retained message
+	MQTTSession  KeyPrefix = 's' // a CONNECT packet with expiry, user and will; its client identifier is empty unless there is a queue
+	MQTTGroups   KeyPrefix = 'g' // SUBSCRIBE packets with the shared subscriptions
+	MQTTReceived KeyPrefix = 'i' // a packet identifier that the client chose
+	MQTTReleased KeyPrefix = 'o' // a packet identifier that the broker chose
+	MQTTClaimed  KeyPrefix = 'm' // a PUBLISH packet of a shared subscription, by its identifier
+)
+
+// MQTT is the owner of the MQTT front end's prefixes.
+const MQTT = "mqtt"
+
+// owners does not compile if a letter is used twice.
+var owners = [256]string{MQTTRetained: MQTT, MQTTSession: MQTT, MQTTGroups: MQTT, MQTTReceived: MQTT, MQTTReleased: MQTT, MQTTClaimed: MQTT}
+
+// PrefixOf returns the prefix of a key.
+func PrefixOf(key string) KeyPrefix {
+	if len(key) < 2 || key[0] != 0 {
+		return MQTTRetained
+	}
+	return KeyPrefix(key[1])
+}
+
+// Owner returns the front end that registered the prefix, or "" if none has.
+func (p KeyPrefix) Owner() string { return owners[p] }
+
+// Key returns the key for a name under the prefix, which must not be MQTTRetained.
+func (p KeyPrefix) Key(name string) string { return string([]byte{0, byte(p)}) + name }

@@ -1,0 +1,98 @@
+package schema
+
+import (
+	"errors"
+
+	"github.com/millrace-mq/millrace/router"
+)
+
+// Scope says what an operation changes.
+type Scope uint8
+
+const (
+	Broker Scope = 1 + iota // users, permissions, parameters or the set of virtual hosts; package access encodes these
+	VHost                   // the virtual host in the "vhost" field; package state encodes these
+)
+
+// Operation describes an operation of a topology record. The zero value is an unknown operation.
+type Operation struct {
+	Scope Scope
+	// InSnapshots is true if the operation has a lasting effect, which topology snapshots and checkpoints must repeat.
+	InSnapshots bool
+}
+
+// The values of the "op" field.
+const (
+	PutVHost              = "vhost.create"
+	DeleteVHost           = "vhost.delete"
+	SetVHostLimits        = "vhost_limits.set"
+	PutUser               = "user.put"
+	DeleteUser            = "user.delete"
+	SetUserLimits         = "user_limits.set"
+	SetPermission         = "permission.set"
+	ClearPermission       = "permission.clear"
+	SetTopicPermission    = "topic_permission.set"
+	ClearTopicPermission  = "topic_permission.clear"
+	ClearTopicPermissions = "topic_permissions.clear"
+	SetParameter          = "parameter.set"
+	ClearParameter        = "parameter.clear"
+
+	DeclareExchange = "exchange.declare"
+	DeleteExchange  = "exchange.delete"
+	DeclareQueue    = "queue.declare"
+	DeleteQueue     = "queue.delete"
+	PauseQueue      = "queue.pause"
+	ResumeQueue     = "queue.resume"
+	PurgeQueue      = "queue.purge" // history only: the messages leave through settle records
+	RestoreQueue    = "queue.restore"
+	Bind            = "bind"
+	Unbind          = "unbind"
+	PutPolicy       = "policy.put"
+	DeletePolicy    = "policy.delete"
+	DeclareHolding  = "keeper.declare" // a hidden queue that holds messages for an exchange
+	NoteStream      = "stream.note"    // a stream's first offset and its consumers' positions
+	DeclareStream   = "stream.declare" // not DeclareQueue, so that versions without streams refuse it
+
+	// These appear in start and consumer records, not in topology records.
+	StartBroker   = "broker.start"
+	StartConsumer = "consumer.start"
+)
+
+// Operations holds every operation of a topology record, by name. Callers must not modify it.
+var Operations = map[string]Operation{
+	PutVHost:              {Broker, true},
+	DeleteVHost:           {Broker, true},
+	SetVHostLimits:        {Broker, true},
+	PutUser:               {Broker, true},
+	DeleteUser:            {Broker, true},
+	SetUserLimits:         {Broker, true},
+	SetPermission:         {Broker, true},
+	ClearPermission:       {Broker, true},
+	SetTopicPermission:    {Broker, true},
+	ClearTopicPermission:  {Broker, true},
+	ClearTopicPermissions: {Broker, true},
+	SetParameter:          {Broker, true},
+	ClearParameter:        {Broker, true},
+
+	DeclareExchange: {VHost, true},
+	DeleteExchange:  {VHost, true},
+	DeclareQueue:    {VHost, true},
+	DeleteQueue:     {VHost, true},
+	PauseQueue:      {VHost, true},
+	ResumeQueue:     {VHost, true},
+	PurgeQueue:      {VHost, false},
+	RestoreQueue:    {VHost, true},
+	Bind:            {VHost, true},
+	Unbind:          {VHost, true},
+	PutPolicy:       {VHost, true},
+	DeletePolicy:    {VHost, true},
+	DeclareHolding:  {VHost, true},
+	NoteStream:      {VHost, true},
+	DeclareStream:   {VHost, true},
+}
+
+// Superseded reports whether an operation failed only because its exchange or queue is gone or has been declared differently. A replay
+// ignores such errors: its state may be ahead of the record, or records may be missing.
+func Superseded(err error) bool {
+	return errors.As(err, new(router.NoExchange)) || errors.As(err, new(router.NoQueue)) || errors.As(err, new(router.Mismatch))
+}

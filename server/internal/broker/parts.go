@@ -1,0 +1,66 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/store"
+	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// These methods expose the parts of the store and the registry that front ends and operators need.
+
+// Hosts returns the virtual hosts. The caller must not modify the slice.
+func (b *Broker) Hosts() []*state.Host { return b.state.Hosts() }
+
+// In returns a handle for changing the topology of a virtual host.
+func (b *Broker) In(h *state.Host) *topology.Host { return b.registry.In(h) }
+
+// Control authenticates users and checks their permissions.
+func (b *Broker) Control() *access.Control { return b.state.Control }
+
+// Access returns the current users, permissions and virtual hosts.
+func (b *Broker) Access() *access.State { return b.state.Control.State() }
+
+// ChangeAccess calls [topology.Registry.ChangeAccess].
+func (b *Broker) ChangeAccess(c ...access.Change) error { return b.registry.ChangeAccess(c...) }
+
+// ChangeAccessBy calls [topology.Registry.ChangeAccessBy].
+func (b *Broker) ChangeAccessBy(author access.Author, c ...access.Change) error {
+	return b.registry.ChangeAccessBy(author, c...)
+}
+
+// ApplyDefinitions calls [topology.Registry.ApplyDefinitions].
+func (b *Broker) ApplyDefinitions(d, previous *definitions.Definitions) error {
+	return b.registry.ApplyDefinitions(d, previous)
+}
+
+// Log returns the log, for monitoring. Front ends use Synced and AwaitSafe instead.
+func (b *Broker) Log() *wal.Log { return b.log }
+
+// Synced returns the last record that is safe enough to confirm.
+func (b *Broker) Synced() segment.LSN { return b.log.Synced() }
+
+// AwaitSafe waits until a record is safe enough to confirm.
+func (b *Broker) AwaitSafe(lsn segment.LSN) error { return b.log.AwaitSafe(lsn) }
+
+// AwaitAllSafe calls AwaitSafe for the last record appended.
+func (b *Broker) AwaitAllSafe() error { return b.AwaitSafe(b.log.Last()) }
+
+// Checkpointed returns the last record that the latest checkpoint covers.
+func (b *Broker) Checkpointed() segment.LSN { return b.state.Index.Mark() }
+
+// CompactionStats calls [store.Store.CompactionStats].
+func (b *Broker) CompactionStats() store.CompactionStats { return b.store.CompactionStats() }
+
+// Backup calls [store.Store.Backup].
+func (b *Broker) Backup(ctx context.Context, to string) (store.Backup, error) {
+	return b.store.Backup(ctx, to)
+}
+
+// CopyIndex calls [store.Store.CopyIndex].
+func (b *Broker) CopyIndex(name string) error { return b.store.CopyIndex(name) }

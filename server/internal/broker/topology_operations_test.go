@@ -1,0 +1,121 @@
+package broker_test
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/policy"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/topology"
+)
+
+// operationCases causes each topology operation. The cases run in order, on one data folder.
+var operationCases = []operationCase{
+	accessCase(host("v")),
+	accessCase(access.SetVHostLimits{VHost: "v", Limits: access.Limits{access.MaxQueues: 2}}),
+	accessCase(access.PutUser{User: access.User{Name: "ann", Hashing: access.SHA256}}),
+	accessCase(access.SetUserLimits{User: "ann", Limits: access.Limits{access.MaxChannels: 3}}),
+	accessCase(access.SetPermission{Permission: access.Permission{User: "ann", VHost: "v", Read: ".*"}}),
+	accessCase(access.SetTopicPermission{Permission: access.TopicPermission{User: "ann", VHost: "v", Exchange: "a", Read: ".*"}}),
+	accessCase(access.SetTopicPermission{Permission: access.TopicPermission{User: "ann", VHost: "v", Exchange: "b", Read: ".*"}}),
+	accessCase(access.ClearTopicPermission{User: "ann", VHost: "v", Exchange: "a"}),
+	accessCase(access.ClearTopicPermissions{User: "ann", VHost: "v"}),
+	accessCase(access.ClearPermission{User: "ann", VHost: "v"}),
+	accessCase(access.DeleteUser{Name: "ann"}),
+	accessCase(access.DeleteVHost{Name: "v"}),
+	accessCase(access.SetParameter{Parameter: access.Parameter{Name: "p", Value: `"value"`}}),
+	accessCase(access.ClearParameter{Name: "p"}),
+
+	{schema.DeclareExchange, func(c *client) error { c.durableExchange("x", "fanout"); return nil }},
+	{schema.DeclareQueue, func(c *client) error { c.durable("q"); return nil }},
+	{schema.RestoreQueue, func(c *client) error {
+		c.stage(c.ch, "amq.fanout", "", persistent, "unroutable")
+		c.flush()
+		return c.BindQueue("amq.fanout", "q", "", amqp.Table{"x-rescue": true})
+	}},
+	{schema.Bind, func(c *client) error { return c.BindQueue("x", "q", "", nil) }},
+	{schema.Unbind, func(c *client) error { return c.UnbindQueue("x", "q", "", nil) }},
+	{schema.PauseQueue, func(c *client) error { return c.PauseQueue("q", true) }},
+	{schema.ResumeQueue, func(c *client) error { return c.PauseQueue("q", false) }},
+	{schema.PurgeQueue, func(c *client) error { _, err := c.Purge("q"); return err }},
+	{schema.PutPolicy, func(c *client) error {
+		return c.SetPolicy(policy.Policy{Name: "p", Pattern: "^q$", Definition: map[string]any{"max-length": int64(5)}})
+	}},
+	{schema.DeletePolicy, func(c *client) error { return c.DeletePolicy("p", false) }},
+	{schema.DeleteQueue, func(c *client) error { _, err := c.DeleteQueue("q", false, false); return err }},
+	{schema.DeleteExchange, func(c *client) error { return c.DeleteExchange("x", false) }},
+	{schema.DeclareHolding, func(c *client) error { return c.VHost().HoldClientState() }},
+	{schema.DeclareStream, func(c *client) error {
+		arguments := amqp.Table{"x-queue-type": "stream", "x-max-length-bytes": 1, "x-stream-max-segment-size-bytes": 1}
+		_, err := c.DeclareQueue(topology.QueueDeclaration{Name: "s", Durable: true, Arguments: arguments})
+		return err
+	}},
+	{schema.NoteStream, func(c *client) error {
+		c.sendConfirmed("s", "over", "the limit")
+		c.f.eventually("retention", func() bool { return c.ready("s") < 2 })
+		return nil
+	}},
+}
+
+type operationCase struct {
+	op string
+	do func(*client) error
+}
+
+func accessCase(change access.Change) operationCase {
+	return operationCase{change.Op(), func(c *client) error { return c.f.broker.ChangeAccess(change) }}
+}
+
+func TestEveryTopologyOperationHasACase(t *testing.T) {
+	for op := range schema.Operations {
+		if !slices.ContainsFunc(operationCases, func(c operationCase) bool { return c.op == op }) {
+			t.Errorf("%s is missing from operationCases", op)
+		}
+	}
+}
+
+func TestEveryTopologyOperationSurvives(t *testing.T) {
+	t.Parallel()
+	for name, reopen := range map[string]func(*fixture){
+		"a crash":      func(f *fixture) { f.crash() },
+		"a checkpoint": func(f *fixture) { f.restart() },
+		"a lost index": func(f *fixture) { f.restart(); f.crash(loseIndex) }, // the restart writes a snapshot
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := openWith(t, broker.Config{KeepUnroutable: true, RetainBytes: 1 << 30})
+			for _, test := range operationCases {
+				// The first checkpoint leaves only this operation to be replayed or stored.
+				before, from := f.broker.Topology(), f.broker.LastInLog()
+				if err := errors.Join(f.broker.Checkpoint(), test.do(f.client())); err != nil {
+					t.Fatalf("%s: %v", test.op, err)
+				}
+				after, contents := f.broker.Topology(), f.contents()
+				want(t, test.op+" is in the log", slices.Contains(f.operationsAfter(from), test.op), true)
+				want(t, test.op+" changes snapshots", !slices.Equal(before, after), schema.Operations[test.op].InSnapshots)
+				reopen(f)
+				want(t, "topology after "+test.op, f.broker.Topology(), after)
+				want(t, "messages after "+test.op, f.contents(), contents)
+			}
+		})
+	}
+}
+
+// operationsAfter returns the operations of the topology records after an LSN.
+func (f *fixture) operationsAfter(lsn segment.LSN) (ops []string) {
+	f.Helper()
+	err := f.broker.EachRecord(func(r segment.Record, _ []segment.QueueID) {
+		if r.Kind() == segment.KindTopology && r.LSN() > lsn {
+			_, op, _ := state.DecodeRecord(r.Payload())
+			ops = append(ops, op)
+		}
+	})
+	want(f, "reading the log", err, nil)
+	return ops
+}
