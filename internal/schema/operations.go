@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"encoding/binary"
 	"errors"
 
 	"github.com/millrace-mq/millrace/router"
@@ -95,4 +96,14 @@ var Operations = map[string]Operation{
 // ignores such errors: its state may be ahead of the record, or records may be missing.
 func Superseded(err error) bool {
 	return errors.As(err, new(router.NoExchange)) || errors.As(err, new(router.NoQueue)) || errors.As(err, new(router.Mismatch))
+}
+
+// CutEntry splits the first entry off the payload of a topology snapshot. An entry is an operation's table, preceded by its length as a
+// little-endian uint32. ok is false if the payload is too short.
+func CutEntry(payload []byte) (entry, rest []byte, ok bool) {
+	if len(payload) < 4 || uint64(binary.LittleEndian.Uint32(payload)) > uint64(len(payload)-4) {
+		return nil, nil, false
+	}
+	end := 4 + int(binary.LittleEndian.Uint32(payload))
+	return payload[4:end], payload[end:], true
 }

@@ -1,10 +1,10 @@
 package history
 
 import (
-	"encoding/binary"
 	"fmt"
 	"iter"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -15,19 +15,14 @@ import (
 func Entries(payload []byte) iter.Seq2[amqp.RawTable, error] {
 	return func(yield func(amqp.RawTable, error) bool) {
 		for rest := payload; len(rest) > 0; {
-			if len(rest) < 4 {
+			entry, after, ok := schema.CutEntry(rest)
+			if !ok {
 				yield(nil, fmt.Errorf("catalogue record: %w", segment.ErrCorrupt))
+			}
+			if !ok || !yield(entry, nil) {
 				return
 			}
-			n := binary.LittleEndian.Uint32(rest)
-			if rest = rest[4:]; uint64(n) > uint64(len(rest)) {
-				yield(nil, fmt.Errorf("catalogue record: %w", segment.ErrCorrupt))
-				return
-			}
-			if !yield(amqp.RawTable(rest[:n]), nil) {
-				return
-			}
-			rest = rest[n:]
+			rest = after
 		}
 	}
 }

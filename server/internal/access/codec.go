@@ -7,38 +7,21 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Op returns "vhost.create".
-func (PutVHost) Op() string { return schema.PutVHost }
+// The Op methods implement [Change].
 
-// Op returns "vhost.delete".
-func (DeleteVHost) Op() string { return schema.DeleteVHost }
-
-// Op returns "vhost_limits.set".
-func (SetVHostLimits) Op() string { return schema.SetVHostLimits }
-
-// Op returns "user.put".
-func (PutUser) Op() string { return schema.PutUser }
-
-// Op returns "user.delete".
-func (DeleteUser) Op() string { return schema.DeleteUser }
-
-// Op returns "user_limits.set".
-func (SetUserLimits) Op() string { return schema.SetUserLimits }
-
-// Op returns "permission.set".
-func (SetPermission) Op() string { return schema.SetPermission }
-
-// Op returns "permission.clear".
-func (ClearPermission) Op() string { return schema.ClearPermission }
-
-// Op returns "topic_permission.set".
-func (SetTopicPermission) Op() string { return schema.SetTopicPermission }
-
-// Op returns "topic_permission.clear".
-func (ClearTopicPermission) Op() string { return schema.ClearTopicPermission }
-
-// Op returns "topic_permissions.clear".
+func (PutVHost) Op() string              { return schema.PutVHost }
+func (DeleteVHost) Op() string           { return schema.DeleteVHost }
+func (SetVHostLimits) Op() string        { return schema.SetVHostLimits }
+func (PutUser) Op() string               { return schema.PutUser }
+func (DeleteUser) Op() string            { return schema.DeleteUser }
+func (SetUserLimits) Op() string         { return schema.SetUserLimits }
+func (SetPermission) Op() string         { return schema.SetPermission }
+func (ClearPermission) Op() string       { return schema.ClearPermission }
+func (SetTopicPermission) Op() string    { return schema.SetTopicPermission }
+func (ClearTopicPermission) Op() string  { return schema.ClearTopicPermission }
 func (ClearTopicPermissions) Op() string { return schema.ClearTopicPermissions }
+func (SetParameter) Op() string          { return schema.SetParameter }
+func (ClearParameter) Op() string        { return schema.ClearParameter }
 
 // Encode returns a change as a field table, as it stands in the log. Of the fields' names "vhost" is the
 // number of a virtual host, as in all records of the topology, and "vhost_name" its name.

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
@@ -76,12 +75,6 @@ type SetParameter struct{ Parameter Parameter }
 
 // ClearParameter deletes a global parameter.
 type ClearParameter struct{ Name string }
-
-// Op returns "parameter.set".
-func (SetParameter) Op() string { return schema.SetParameter }
-
-// Op returns "parameter.clear".
-func (ClearParameter) Op() string { return schema.ClearParameter }
 
 func (SetParameter) validate(*State) error   { return nil }
 func (ClearParameter) validate(*State) error { return nil }

@@ -83,15 +83,9 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.SegmentSize == 0 {
-		c.SegmentSize = 64 << 20
-	}
-	if c.CheckpointEvery == 0 {
-		c.CheckpointEvery = 5 * time.Second
-	}
-	if c.CheckpointBytes == 0 {
-		c.CheckpointBytes = 256 << 20
-	}
+	c.SegmentSize = cmp.Or(c.SegmentSize, 64<<20)
+	c.CheckpointEvery = cmp.Or(c.CheckpointEvery, 5*time.Second)
+	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, 256<<20)
 	if c.FirstStart.User == "" {
 		c.FirstStart = access.DefaultFirstStart()
 	}
@@ -100,9 +94,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.SyncGather = cmp.Or(c.SyncGather, 5*time.Millisecond)
 	c.HeavyRate = cmp.Or(c.HeavyRate, turnRate)
-	if c.ConsumerTimeout == 0 {
-		c.ConsumerTimeout = 30 * time.Minute
-	}
+	c.ConsumerTimeout = cmp.Or(c.ConsumerTimeout, 30*time.Minute)
 	if c.Alarms.Sources.Free == nil {
 		c.Alarms.Sources.Free = wal.Free
 	}
@@ -123,10 +115,10 @@ type Broker struct {
 	registry *topology.Registry // changes the topology and the users
 	recovery Recovery
 
-	limits   atomic.Pointer[access.NodeLimits] // replaced as a whole
-	alarms   *alarm.Watch
-	patient  alarm.Patient // the log, for what the broker appends by itself
-	watching chan struct{} // closed when the goroutine that runs alarms has ended
+	limits  atomic.Pointer[access.NodeLimits] // replaced as a whole
+	alarms  *alarm.Watch
+	patient alarm.Patient  // the log, for what the broker appends by itself
+	workers sync.WaitGroup // the goroutines that Open starts
 
 	confirms         confirmer
 	turns            turns // of clients that publish much
@@ -177,17 +169,14 @@ func Open(cfg Config) (*Broker, error) {
 		return nil, err
 	}
 	b.recovery.Duration = time.Since(start)
-	go b.journal.run(b.stop)
-	go b.store.Checkpoints.Run(b.stop)
-	go b.store.Compactor.Run(b.stop)
-	go b.letters.Run(b.stop)
-	go b.events.Run(b.stop)
-	go b.ttlUpdater.run(b.stop)
-	go b.clock.run(b.stop)
-	go b.syncedDispatcher.run(b.stop)
-	go b.streamReader.run(b.stop)
+	for _, run := range []func(stop <-chan struct{}){
+		b.journal.run, b.store.Checkpoints.Run, b.store.Compactor.Run, b.letters.Run, b.events.Run,
+		b.ttlUpdater.run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
+	} {
+		b.workers.Go(func() { run(b.stop) })
+	}
 	b.alarms.Check() // so that the alarms hold for the first client already
-	go b.watchAlarms()
+	b.workers.Go(b.watchAlarms)
 	return b, nil
 }
 
@@ -226,7 +215,6 @@ func newBroker(cfg Config) *Broker {
 	b.clock = newClock(b)
 	b.syncedDispatcher = newSyncedDispatcher(b)
 	b.streamReader = newStreamReader(b)
-	b.watching = make(chan struct{})
 	return b
 }
 
@@ -270,17 +258,8 @@ func (b *Broker) Stop() {
 // be gone.
 func (b *Broker) Close() error {
 	b.Stop()
-	<-b.journal.done
-	<-b.store.Checkpoints.Done
-	<-b.store.Compactor.Done
-	<-b.letters.Done
-	<-b.events.Done
-	b.events.Publish() // that the clients have gone, too
-	<-b.ttlUpdater.done
-	<-b.clock.done
-	<-b.syncedDispatcher.done
-	<-b.streamReader.done
-	<-b.watching
+	b.workers.Wait()
+	b.events.Publish() // includes the events of the last disconnects
 	b.alarms.WorkOff()
 	for vh := range b.hosts {
 		vh.Queues.Lock()

@@ -10,7 +10,6 @@ import (
 type clock struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1: an earlier time than the one slept for
-	done   chan struct{}
 	time   *brokerTime
 
 	mu struct {
@@ -20,7 +19,7 @@ type clock struct {
 }
 
 func newClock(b *Broker) *clock {
-	return &clock{broker: b, kick: make(chan struct{}, 1), done: make(chan struct{}), time: newBrokerTime(b.cfg.Clock)}
+	return &clock{broker: b, kick: make(chan struct{}, 1), time: newBrokerTime(b.cfg.Clock)}
 }
 
 // look accounts for the time for which the machine was suspended, in which timers stand still. It comes with each look
@@ -49,7 +48,6 @@ func (c *clock) before(at int64) {
 const longestSleep = 24 * 60 * 60 * 1000
 
 func (c *clock) run(stop <-chan struct{}) {
-	defer close(c.done)
 	timer := time.NewTimer(time.Hour)
 	timer.Stop()
 	defer timer.Stop()

@@ -20,7 +20,6 @@ func (b *Broker) newAlarms() *alarm.Watch {
 func (b *Broker) Alarms() *alarm.Watch { return b.alarms }
 
 func (b *Broker) watchAlarms() {
-	defer close(b.watching)
 	written := int64(0)
 	b.alarms.Run(b.stop, func() bool {
 		b.alarms.WorkOff()

@@ -50,7 +50,6 @@ func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consume
 type streamReader struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
-	done   chan struct{}
 
 	// Owned by the goroutine.
 	choice queue.Choice
@@ -63,13 +62,12 @@ type streamReader struct {
 }
 
 func newStreamReader(b *Broker) *streamReader {
-	return &streamReader{broker: b, kick: make(chan struct{}, 1), done: make(chan struct{})}
+	return &streamReader{broker: b, kick: make(chan struct{}, 1)}
 }
 
 func (r *streamReader) wake() { signal(r.kick) }
 
 func (r *streamReader) run(stop <-chan struct{}) {
-	defer close(r.done)
 	r.view = r.broker.log.NewView()
 	defer r.view.Release()
 	for {

@@ -8,13 +8,12 @@ import "sync/atomic"
 type syncedDispatcher struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
-	done   chan struct{}
 
 	waits atomic.Bool // the same of a host has been set since the last round
 }
 
 func newSyncedDispatcher(b *Broker) *syncedDispatcher {
-	return &syncedDispatcher{broker: b, kick: make(chan struct{}, 1), done: make(chan struct{})}
+	return &syncedDispatcher{broker: b, kick: make(chan struct{}, 1)}
 }
 
 // synced says that the watermark has moved. The log's syncer calls it.
@@ -25,7 +24,6 @@ func (f *syncedDispatcher) synced() {
 }
 
 func (f *syncedDispatcher) run(stop <-chan struct{}) {
-	defer close(f.done)
 	for {
 		select {
 		case <-stop:

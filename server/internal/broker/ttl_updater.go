@@ -14,7 +14,6 @@ import (
 type ttlUpdater struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
-	done   chan struct{}
 
 	// Owned by the goroutine.
 	lsns    []segment.LSN
@@ -23,13 +22,12 @@ type ttlUpdater struct {
 }
 
 func newTTLUpdater(b *Broker) *ttlUpdater {
-	return &ttlUpdater{broker: b, kick: make(chan struct{}, 1), done: make(chan struct{})}
+	return &ttlUpdater{broker: b, kick: make(chan struct{}, 1)}
 }
 
 func (r *ttlUpdater) wake() { signal(r.kick) }
 
 func (r *ttlUpdater) run(stop <-chan struct{}) {
-	defer close(r.done)
 	r.view = r.broker.log.NewView()
 	defer r.view.Release()
 	for {

@@ -28,8 +28,6 @@ type Config struct {
 type Worker struct {
 	cfg  Config
 	kick chan struct{} // capacity 1
-	// Done is closed when Run has ended.
-	Done chan struct{}
 
 	// Owned by Run.
 	deaths  []queue.Death // being carried
@@ -52,7 +50,7 @@ const (
 
 // New makes a worker that does nothing until Run is called.
 func New(cfg Config) *Worker {
-	return &Worker{cfg: cfg, kick: make(chan struct{}, 1), Done: make(chan struct{})}
+	return &Worker{cfg: cfg, kick: make(chan struct{}, 1)}
 }
 
 // Wake says that a queue has dead messages. It does not wait.
@@ -65,7 +63,6 @@ func (w *Worker) Wake() {
 
 // Run carries messages until stop is closed.
 func (w *Worker) Run(stop <-chan struct{}) {
-	defer close(w.Done)
 	w.view = w.cfg.NewView()
 	defer w.view.Release()
 	retry := time.NewTimer(0)

@@ -41,8 +41,6 @@ type Config struct {
 type Publisher struct {
 	cfg  Config
 	kick chan struct{} // capacity 1
-	// Done is closed when Run has ended.
-	Done chan struct{}
 
 	// Its lock is a leaf: events are told of with any other held.
 	waiting struct {
@@ -69,7 +67,7 @@ const (
 
 // New makes a publisher that publishes nothing until Run is called.
 func New(cfg Config) *Publisher {
-	return &Publisher{cfg: cfg, kick: make(chan struct{}, 1), Done: make(chan struct{})}
+	return &Publisher{cfg: cfg, kick: make(chan struct{}, 1)}
 }
 
 // Heard reports whether anybody is bound to hear of events: one atomic load.
@@ -94,7 +92,6 @@ func (p *Publisher) Tell(events ...Event) {
 
 // Run publishes events until stop is closed.
 func (p *Publisher) Run(stop <-chan struct{}) {
-	defer close(p.Done)
 	for {
 		select {
 		case <-stop:

@@ -17,9 +17,10 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 	r := h.Topology.Router
 	switch c.Op {
 	case schema.DeclareExchange:
-		return h.applyDeclareExchange(c.Exchange)
+		_, err := r.Declare(h.WithPolicies(c.Exchange))
+		return err
 	case schema.DeleteExchange:
-		err := h.unlinkExchange(c.Exchange.Name)
+		err := r.UnlinkExchange(c.Exchange.Name, h.unlinkLimit())
 		h.dropHolding()
 		return err
 	case schema.DeclareHolding:
@@ -28,18 +29,13 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 		return h.applyDeclareQueue(c, lsn, at)
 	case schema.DeleteQueue:
 		h.applyDeleteQueue(&c.Queue)
-		return nil
 	case schema.PauseQueue, schema.ResumeQueue:
 		h.applyPause(&c.Queue, c.Op == schema.PauseQueue)
-		return nil
 	case schema.PurgeQueue:
-		return nil
 	case schema.RestoreQueue:
 		h.applyRestoreQueue(c, lsn)
-		return nil
 	case schema.NoteStream:
 		h.applyStream(c)
-		return nil
 	case schema.Bind:
 		if q, ok := r.Queue(c.Binding.Destination); ok {
 			c.Binding.Destination = q.Name // the same text, kept once
@@ -52,8 +48,10 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 		return err
 	case schema.PutPolicy, schema.DeletePolicy:
 		return h.applyPolicy(c, at)
+	default:
+		return fmt.Errorf("operation %q cannot be applied to a virtual host", c.Op)
 	}
-	return fmt.Errorf("operation %q cannot be applied to a virtual host", c.Op)
+	return nil
 }
 
 func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
@@ -98,16 +96,14 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	if !ok || q.ID != d.ID { // at recovery the name may have been used again already
 		return
 	}
-	h.unlinkQueue(d.Name)
+	h.Topology.Router.UnlinkQueue(d.Name, h.unlinkLimit())
 	h.declarers.remove(q.User)
 	delete(h.Topology.rebound, q)
 	h.dropHolding()
 	h.Queues.Lock()
 	defer h.Unlock()
 	delete(h.Queues.ByID, q.ID)
-	if consumers := q.Delete(); h.served != nil {
-		h.served.Cancelled(q, consumers)
-	}
+	h.leader.Cancelled(q, q.Delete())
 	h.of.drop(q.ID)
 }
 

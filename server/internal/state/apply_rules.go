@@ -26,29 +26,12 @@ func (h *Host) applyPolicy(c *Change, at int64) error {
 	return nil
 }
 
-// applyDeclareExchange adds an exchange with what policies give it.
-func (h *Host) applyDeclareExchange(x router.Exchange) error {
-	_, err := h.Topology.Router.Declare(h.WithPolicies(x))
-	return err
-}
-
 // WithPolicies is an exchange with the alternate exchange that policies have for it (ROUTE-03, POL-05), and
 // with what they say of delays.
 func (h *Host) WithPolicies(x router.Exchange) router.Exchange {
 	settings, _ := h.Topology.Policies.EffectiveExchange(x.Name, amqp.Table(x.Arguments))
 	x.Alternate, x.Delays = settings.AlternateExchange.Value, settings.DelayedMessage
 	return x
-}
-
-// applyToExchange gives an exchange what policies have for it.
-func (h *Host) applyToExchange(x router.Exchange) {
-	now := h.WithPolicies(x)
-	if x.Alternate != now.Alternate {
-		_ = h.Topology.Router.SetAlternate(x.Name, now.Alternate) // it exists
-	}
-	if x.Delays != now.Delays {
-		_ = h.Topology.Router.SetDelays(x.Name, now.Delays)
-	}
 }
 
 // applyToExchanges gives exchanges what policies have for them. Who takes a view of the topology has the append lock alone, so
@@ -58,7 +41,7 @@ func (h *Host) applyToExchanges(names []string) {
 	for _, name := range names {
 		x, ok := h.Topology.Router.Exchange(name)
 		if now := h.WithPolicies(x); ok && name != "" && (x.Alternate != now.Alternate || x.Delays != now.Delays) {
-			changed = append(changed, x)
+			changed = append(changed, now)
 		}
 	}
 	if len(changed) == 0 {
@@ -66,7 +49,8 @@ func (h *Host) applyToExchanges(names []string) {
 	}
 	h.of.cfg.Pause(func(segment.LSN) {
 		for _, x := range changed {
-			h.applyToExchange(x)
+			_ = h.Topology.Router.SetAlternate(x.Name, x.Alternate) // the exchange exists
+			_ = h.Topology.Router.SetDelays(x.Name, x.Delays)
 		}
 	})
 }

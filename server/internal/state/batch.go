@@ -159,7 +159,7 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		c.Time = max(c.Time, p.message.Time)
 	}
 	for i := range b.states {
-		h.keep(&b.states[i], b.first+segment.LSN(b.states[i].place))
+		h.applyState(&b.states[i], b.first+segment.LSN(b.states[i].place))
 	}
 	return c, nil
 }

@@ -70,36 +70,35 @@ func (b *Batch) stateRecord(h *Host, key string, body [2][]byte, now int64) {
 	b.states = append(b.states, stateChange{place: len(b.publishes) - 1, key: key, forgotten: body[0][0] == stateForgotten})
 }
 
-// keep makes a change of the client state that the log holds, and tells who serves the clients. The state lock is held.
-func (h *Host) keep(c *stateChange, lsn segment.LSN) {
-	s := &h.Queues.clients
-	if before, ok := s.byKey[c.key]; ok {
-		s.queue.Discard(before)
-	}
-	if c.forgotten {
-		s.queue.Discard(lsn)
-		delete(s.byKey, c.key)
-		lsn = 0
-	} else {
-		s.byKey[c.key] = lsn
-	}
-	if h.served != nil {
-		h.served.ClientState(c.key, lsn)
-	}
-}
-
-// DropState makes a value leave that nobody is to rely upon: the log hears of it later. Unless record is 0, it must be in that one.
-// The state lock is held.
-func (h *Host) DropState(key string, record segment.LSN) {
-	s := &h.Queues.clients
-	found, ok := s.byKey[key]
-	if !ok || record != 0 && record != found {
+// applyState applies a change of client state that record lsn holds. The state lock is held.
+func (h *Host) applyState(c *stateChange, lsn segment.LSN) {
+	if !c.forgotten {
+		h.setState(c.key, lsn)
 		return
 	}
-	s.queue.Discard(found)
-	delete(s.byKey, key)
-	if h.served != nil {
-		h.served.ClientState(key, 0)
+	h.setState(c.key, 0)
+	h.Queues.clients.queue.Discard(lsn)
+}
+
+// setState discards the key's old value and points the key at record lsn, or removes it if lsn is 0.
+func (h *Host) setState(key string, lsn segment.LSN) {
+	s := &h.Queues.clients
+	if old, ok := s.byKey[key]; ok {
+		s.queue.Discard(old)
+	}
+	if lsn == 0 {
+		delete(s.byKey, key)
+	} else {
+		s.byKey[key] = lsn
+	}
+	h.leader.ClientState(key, lsn)
+}
+
+// DropState removes a key. The removal reaches the log later, so a crash can undo it. If record is not 0, the key is removed only if
+// that record holds its value. The state lock is held.
+func (h *Host) DropState(key string, record segment.LSN) {
+	if found := h.StateRecord(key); found != 0 && (record == 0 || record == found) {
+		h.setState(key, 0)
 	}
 }
 
@@ -161,7 +160,7 @@ func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) er
 			s.queue.Discard(lsn)
 			continue
 		}
-		h.keep(&c, lsn)
+		h.applyState(&c, lsn)
 	}
 	return nil
 }

@@ -75,16 +75,11 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	h.Topology.Holding[key] = q
 	if key == clientStateKey {
 		h.Queues.clients = clientState{queue: q, byKey: make(map[string]segment.LSN)}
-		h.stateRoute.Store(h.stateRouteTo(q))
+		route := h.newRoute([]*queue.Queue{q}, 0, 0)
+		route.keeping = 1
+		h.stateRoute.Store(route)
 	}
 	return nil
-}
-
-// stateRouteTo is the route of client state.
-func (h *Host) stateRouteTo(q *queue.Queue) *Route {
-	r := h.newRoute([]*queue.Queue{q}, 0, 0)
-	r.keeping = 1
-	return r
 }
 
 // dropHolding ends the queues of exchanges that are gone. It follows on all that may delete an exchange.

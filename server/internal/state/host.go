@@ -17,7 +17,7 @@ type Host struct {
 	ID     uint32
 	Name   string
 	of     *State
-	served Leader // nil where nobody is served
+	leader Leader
 
 	traced atomic.Bool // written as access is
 
@@ -72,10 +72,21 @@ type Leader interface {
 }
 
 // Leader is who serves the host's clients, nil where nobody is served.
-func (h *Host) Leader() Leader { return h.served }
+func (h *Host) Leader() Leader { return h.leader }
+
+// noLeader is the Leader of a host that serves no clients.
+type noLeader struct{ host *Host }
+
+func (n noLeader) Unlock()                                 { n.host.Queues.Unlock() }
+func (noLeader) Cancelled(*queue.Queue, []*queue.Consumer) {}
+func (noLeader) ClientState(string, segment.LSN)           {}
+func (noLeader) SendingFloor() segment.LSN                 { return ^segment.LSN(0) }
+
+func (noLeader) AppendSending(dst []segment.Range, _, _ segment.LSN) []segment.Range { return dst }
 
 func newHost(of *State, id uint32, name string) *Host {
 	h := &Host{ID: id, Name: name, of: of}
+	h.leader = noLeader{h}
 	h.Topology.Router = NewRouter(name)
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)
 	h.Count()
@@ -84,30 +95,8 @@ func newHost(of *State, id uint32, name string) *Host {
 	return h
 }
 
-// SendingFloor is the lowest record that a client of the host has yet to be sent.
-func (h *Host) SendingFloor() segment.LSN {
-	if h.served == nil {
-		return ^segment.LSN(0)
-	}
-	return h.served.SendingFloor()
-}
-
-// AppendSending adds what of a range of the log clients of the host may have yet to be sent.
-func (h *Host) AppendSending(dst []segment.Range, from, to segment.LSN) []segment.Range {
-	if h.served == nil {
-		return dst
-	}
-	return h.served.AppendSending(dst, from, to)
-}
-
-// Unlock lets go of the state lock.
-func (h *Host) Unlock() {
-	if h.served == nil {
-		h.Queues.Unlock()
-		return
-	}
-	h.served.Unlock()
-}
+// Unlock releases the state lock through the leader, which first makes any deliveries that have become possible.
+func (h *Host) Unlock() { h.leader.Unlock() }
 
 // predeclared reports whether every virtual host has the exchange from the start (chapter 6.1).
 func predeclared(exchange string) bool { return exchange == "" || IsReserved(exchange) }

@@ -80,17 +80,14 @@ func appendEntry(dst []byte, encode func(dst []byte) []byte) []byte {
 // EachChange yields the changes in a record of a topology snapshot.
 func EachChange(payload []byte, yield func(entry []byte) error) error {
 	for len(payload) > 0 {
-		if len(payload) < 4 {
+		entry, rest, ok := schema.CutEntry(payload)
+		if !ok {
 			return fmt.Errorf("topology snapshot: %w", segment.ErrCorrupt)
 		}
-		n := binary.LittleEndian.Uint32(payload)
-		if payload = payload[4:]; uint64(n) > uint64(len(payload)) {
-			return fmt.Errorf("topology snapshot: %w", segment.ErrCorrupt)
-		}
-		if err := yield(payload[:n]); err != nil {
+		if err := yield(entry); err != nil {
 			return err
 		}
-		payload = payload[n:]
+		payload = rest
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = amqp.AppendTextField(dst, "name", c.Exchange.Name)
 		dst = c.appendOperation(dst)
 	case schema.DeclareQueue:
-		return c.appendQueue(dst)
+		dst = c.appendQueue(dst)
 	case schema.NoteStream:
 		dst = c.appendStream(dst)
 	case schema.RestoreQueue:
@@ -101,7 +101,7 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = c.appendOperation(dst)
 		dst = amqp.AppendFlagField(dst, "operator", c.Policy.Operator)
 	}
-	return c.appendHost(dst)
+	return amqp.AppendUint32Field(dst, "vhost", c.VHost)
 }
 
 func (c *Change) appendQueue(dst []byte) []byte {
@@ -127,7 +127,7 @@ func (c *Change) appendQueue(dst []byte) []byte {
 	if c.Queue.User != "" {
 		dst = amqp.AppendTextField(dst, "user", c.Queue.User)
 	}
-	return c.appendHost(dst)
+	return dst
 }
 
 func (c *Change) appendID(dst []byte) []byte {
@@ -144,8 +144,6 @@ func (c *Change) appendOperation(dst []byte) []byte {
 	}
 	return amqp.AppendTextField(dst, "op", op)
 }
-
-func (c *Change) appendHost(dst []byte) []byte { return amqp.AppendUint32Field(dst, "vhost", c.VHost) }
 
 // DecodeRecord decodes the payload of a topology record or an entry of a topology snapshot. The operation's scope says whether
 // [DecodeChange] or [access.Decode] reads the table.

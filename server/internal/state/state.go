@@ -94,7 +94,7 @@ func (s *State) host(id uint32) *Host {
 func (s *State) add(id uint32, name string) {
 	h := newHost(s, id, name)
 	if s.cfg.Attend != nil {
-		h.served = s.cfg.Attend(h)
+		h.leader = s.cfg.Attend(h)
 	}
 	all := append(slices.Clone(s.Hosts()), h)
 	s.all.Store(&all)

@@ -12,18 +12,12 @@ import (
 // bindingsAtOnce is how many bindings are removed in one hold of the locks.
 const bindingsAtOnce = 256
 
-// mostNow is how many bindings go with what they belonged to. A replay holds nobody up.
-func (h *Host) mostNow() int {
+// unlinkLimit is how many bindings go with what they belonged to. A replay holds nobody up.
+func (h *Host) unlinkLimit() int {
 	if h.of.Replaying() {
 		return math.MaxInt
 	}
 	return bindingsAtOnce
-}
-
-func (h *Host) unlinkQueue(name string) { h.Topology.Router.UnlinkQueue(name, h.mostNow()) }
-
-func (h *Host) unlinkExchange(name string) error {
-	return h.Topology.Router.UnlinkExchange(name, h.mostNow())
 }
 
 // Sweep removes some of the bindings that deletions have left, and reports whether there are more. The caller holds the topology

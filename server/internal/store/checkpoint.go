@@ -21,7 +21,6 @@ import (
 // ahead of the log on disk: before the commit, the log is synced beyond all that was copied.
 type Checkpointer struct {
 	data *Store
-	Done chan struct{}
 
 	asleep atomic.Bool   // there is nothing to store
 	kick   chan struct{} // capacity 1: it must not sleep on
@@ -47,11 +46,10 @@ const (
 const journalPatience = time.Second
 
 func newCheckpointer(d *Store) *Checkpointer {
-	return &Checkpointer{data: d, Done: make(chan struct{}), kick: make(chan struct{}, 1), streams: make(map[segment.QueueID]*queue.StreamState)}
+	return &Checkpointer{data: d, kick: make(chan struct{}, 1), streams: make(map[segment.QueueID]*queue.StreamState)}
 }
 
 func (c *Checkpointer) Run(stop <-chan struct{}) {
-	defer close(c.Done)
 	look := min(250*time.Millisecond, c.data.cfg.CheckpointEvery)
 	timer := time.NewTimer(look)
 	defer timer.Stop()
@@ -141,10 +139,7 @@ func (c *Checkpointer) Write() error {
 	mark := c.copyTopology(ck)
 
 	dropped := d.TakeDropped()
-	floor := mark + 1
-	for _, h := range d.Hosts() {
-		floor = min(floor, c.copyQueues(h, ck))
-	}
+	floor := d.scanQueues(mark+1, func(h *state.Host, q *queue.Queue) { c.copyQueue(ck, h, q) })
 	for _, id := range dropped {
 		ck.DropQueue(id)
 		if _, ok := c.streams[id]; ok {
@@ -195,31 +190,22 @@ func (d *Store) logIndexFailure(what string, err error) error {
 	return nil
 }
 
-// copyQueues copies the changes of a host's queues, and returns the lowest record that one of them still needs.
-func (c *Checkpointer) copyQueues(h *state.Host, ck *index.Checkpoint) segment.LSN {
-	d := c.data
-	floor := ^segment.LSN(0)
-	for q := range h.QueuesInTurn {
-		if err := q.Err(); err != nil {
-			d.MarkIndexDamaged(err) // another failed read is tried again: see reread
-		}
-		for level := range q.Levels() {
-			if head, ok := level.Head(); ok {
-				floor = min(floor, head)
-			}
-			ck.Queue(level)
-		}
-		if q.Stream && c.streams[q.ID] != q.StreamState() {
-			c.streams[q.ID] = q.StreamState()
-			ck.PutObject(streamKey(q.ID), h.StreamPayload(q))
-		}
+// copyQueue adds a queue's changes to a checkpoint.
+func (c *Checkpointer) copyQueue(ck *index.Checkpoint, h *state.Host, q *queue.Queue) {
+	c.data.MarkIndexDamaged(q.Err()) // other read errors are retried: see Reread
+	for level := range q.Levels() {
+		ck.Queue(level)
 	}
-	return min(floor, h.SendingFloor())
+	if q.Stream && c.streams[q.ID] != q.StreamState() {
+		c.streams[q.ID] = q.StreamState()
+		ck.PutObject(streamKey(q.ID), h.StreamPayload(q))
+	}
 }
 
-// neededFrom returns the oldest record that a queue still has or a client has yet to be sent.
-func (d *Store) neededFrom() segment.LSN {
-	floor := d.Log.Last() + 1 // before the queues: what is published from here on may be in none of them
+// scanQueues calls visit for each queue, with its state lock held. It returns the oldest record that a queue holds or that a connection
+// has yet to send, or limit if that is older.
+func (d *Store) scanQueues(limit segment.LSN, visit func(*state.Host, *queue.Queue)) segment.LSN {
+	floor := limit
 	for _, h := range d.Hosts() {
 		for q := range h.QueuesInTurn {
 			for level := range q.Levels() {
@@ -227,10 +213,16 @@ func (d *Store) neededFrom() segment.LSN {
 					floor = min(floor, head)
 				}
 			}
+			visit(h, q)
 		}
-		floor = min(floor, h.SendingFloor())
+		floor = min(floor, h.Leader().SendingFloor())
 	}
 	return floor
+}
+
+// neededFrom returns the oldest record still needed. It reads the log's end first, because the scan may miss later publishes.
+func (d *Store) neededFrom() segment.LSN {
+	return d.scanQueues(d.Log.Last()+1, func(*state.Host, *queue.Queue) {})
 }
 
 // The kinds of the index's objects, in the order in which a start applies them.

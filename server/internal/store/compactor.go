@@ -9,6 +9,8 @@ import (
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -22,7 +24,6 @@ type Compactor struct {
 	data *Store
 	kick chan struct{} // capacity 1
 	full chan struct{} // capacity 1: another segment is full
-	Done chan struct{}
 
 	pass sync.Mutex // one at a time
 	// Guarded by pass. Keys are the first records of files: old-generation files made since the start, and files that could not
@@ -60,7 +61,7 @@ func (r *CompactionStats) Amplification() float64 {
 
 func newCompactor(d *Store) *Compactor {
 	return &Compactor{
-		data: d, kick: make(chan struct{}, 1), full: make(chan struct{}, 1), Done: make(chan struct{}),
+		data: d, kick: make(chan struct{}, 1), full: make(chan struct{}, 1),
 		files: make(map[segment.LSN]compactedFile), suspects: make(map[segment.LSN]suspicion),
 	}
 }
@@ -76,7 +77,6 @@ func signal(c chan struct{}) {
 }
 
 func (r *Compactor) Run(stop <-chan struct{}) {
-	defer close(r.Done)
 	ctx, cancel := contextUntil(context.Background(), stop)
 	defer cancel()
 	select {
@@ -248,22 +248,15 @@ const overhead = 96
 // estimateNeeded estimates the live bytes of each file, and returns the lowest live record. In files before snapshot, the newest
 // topology snapshot, only messages are live.
 func (r *Compactor) estimateNeeded(files []logFile, snapshot segment.LSN) segment.LSN {
-	floor := ^segment.LSN(0)
 	ends, shares := make([]segment.LSN, len(files)), make([]index.Share, len(files))
 	for i := range files {
 		ends[i] = files[i].last
 	}
-	for _, h := range r.data.Hosts() {
-		for q := range h.QueuesInTurn {
-			for level := range q.Levels() {
-				level.Spread(ends, shares)
-				if head, ok := level.Head(); ok {
-					floor = min(floor, head)
-				}
-			}
+	floor := r.data.scanQueues(^segment.LSN(0), func(_ *state.Host, q *queue.Queue) {
+		for level := range q.Levels() {
+			level.Spread(ends, shares)
 		}
-		floor = min(floor, h.SendingFloor())
-	}
+	})
 	disk, all := int64(0), int64(0)
 	known := make(map[segment.LSN]compactedFile)
 	for i := range files {

@@ -86,7 +86,7 @@ func (d *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
 	}
 	// After the queues: a message that was handed over meanwhile was live in its queue, or is found here.
 	for _, h := range hosts {
-		s.sent = h.AppendSending(s.sent, from, to)
+		s.sent = h.Leader().AppendSending(s.sent, from, to)
 	}
 	slices.SortFunc(s.sent, func(a, b segment.Range) int { return cmp.Compare(a.From, b.From) })
 	return s, nil

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -117,13 +118,13 @@ func (c *Checkpointer) finishRebuild() {
 
 // restoreLost restores entries that the index has lost, from the log, and returns those that it could not restore.
 func (d *Store) restoreLost(lost []index.LostEntries) ([]index.LostEntries, error) {
-	const rounds = 10 // consumers may settle unreadable entries meanwhile, which needs another round
-	if len(lost) == 0 {
-		return nil, nil
-	}
+	const rounds = 10    // consumers may settle unreadable entries meanwhile, which needs another round
 	defer d.Log.Hold()() // the log files must stay until they have been read
 	for range rounds {
-		waiting := d.postponedBy(lost)
+		waiting := make([]int, len(lost)) // settlements and requeues that wait for each part to become readable
+		for i, l := range lost {
+			withLevel(d.State, l, func(level *index.Queue) { waiting[i] = level.Postponed() })
+		}
 		if !d.cfg.Journal.Await(journalPatience) || d.cfg.Journal.Err() != nil {
 			return lost, errJournalBlocked // without all settlements in the log, acknowledged messages would come back
 		}
@@ -150,15 +151,6 @@ func (d *Store) restoreLost(lost []index.LostEntries) ([]index.LostEntries, erro
 	return lost, fmt.Errorf("%d parts of the index could not be restored from the log yet", len(lost))
 }
 
-// postponedBy returns, for each lost part, how many settlements and requeues wait until its queue can read it.
-func (d *Store) postponedBy(lost []index.LostEntries) []int {
-	waiting := make([]int, len(lost))
-	for i, l := range lost {
-		withLevel(d.State, l, func(level *index.Queue) { waiting[i] = level.Postponed() })
-	}
-	return waiting
-}
-
 // withLevel calls fn with the level of the queue that has lost entries, under the lock of its host. Deleted queues are skipped.
 func withLevel(s *state.State, l index.LostEntries, fn func(*index.Queue)) {
 	for _, h := range s.Hosts() {
@@ -171,5 +163,28 @@ func withLevel(s *state.State, l index.LostEntries, fn func(*index.Queue)) {
 			}
 		}
 		h.Queues.Unlock()
+	}
+}
+
+// Reread lets queues try to read the index again after a failed read. It is called after each check for alarms. It is not called more
+// often, because a read from a failing disk takes long and holds the state lock. A damaged index has to be rebuilt first.
+func (d *Store) Reread() {
+	if !d.Index.TakeReadFailed() {
+		return
+	}
+	for _, h := range d.Hosts() {
+		h.Queues.Lock()
+		for _, q := range h.Queues.ByID {
+			err := q.Err()
+			if err == nil {
+				continue
+			}
+			if q.Reread(); q.Err() != nil {
+				d.MarkIndexDamaged(err)
+			} else if !errors.Is(err, index.ErrCorrupt) {
+				d.cfg.Logger.Warn("queue could not read its index", "queue", q.Name, "vhost", h.Name, "error", err)
+			}
+		}
+		h.Unlock()
 	}
 }

@@ -157,5 +157,3 @@ func place(address string) string {
 	}
 	return (&url.URL{Scheme: u.Scheme, Host: u.Host, Path: u.Path}).String()
 }
-
-var _ access.Backend = (*Service)(nil)

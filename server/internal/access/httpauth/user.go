@@ -43,5 +43,3 @@ func (u *user) ask(address, question string) bool {
 	}
 	return a.allowed
 }
-
-var _ access.Authority = (*user)(nil)

@@ -113,5 +113,3 @@ func fits(key *jose.JSONWebKey, token *jose.Header) bool {
 		(key.Algorithm == "" || key.Algorithm == token.Algorithm) &&
 		(key.Use == "" || key.Use == "sig")
 }
-
-var _ access.Backend = (*Tokens)(nil)
