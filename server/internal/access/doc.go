@@ -1,30 +1,26 @@
-// Package access answers one question: who may do what? It knows users and their passwords, virtual
-// hosts, permissions, topic permissions and limits, and refuses in RabbitMQ's words.
+// Package access decides who may do what. It holds users and their passwords, virtual hosts, permissions, topic permissions and limits.
+// Errors for clients are *refusal.Error values with RabbitMQ's wording; errors from changes are meant for operators.
 //
-// It reads no clock, opens no file or connection, starts no goroutine and counts nothing. Its callers, the
-// broker and the sessions, pass in the numbers of open connections and channels, and random bytes. It does
-// not know what exists in a virtual host, for permission is checked before existence (AUTH-02).
+// It reads no clock, does no I/O, starts no goroutines and counts nothing: callers pass in connection and channel counts and random
+// bytes. It does not know what a virtual host contains, because permission is checked before existence (AUTH-02).
 //
-// Others may know users too: a Backend says who somebody is, and an Authority what he may do. Control asks them in the order of its
-// configuration; only they may wait for a server.
+// Users may also come from elsewhere. A [Backend] authenticates a user and an [Authority] authorises one; packages httpauth and oauth2
+// implement both. [Control] tries the backends in the configured order. Only backends and authorities may wait for a server.
 //
-// All its own knowledge is a State, which never changes. A change is a value that can be logged as a field
-// table; State.With returns the state after it. Control holds the present state for readers in all
-// goroutines. The caller serialises changes with a lock of its own, and logs between the two steps:
+// A [State] is immutable. A [Change] is a value that can be logged as a field table, and State.With returns the state after it. Control
+// publishes the current state to all goroutines. The caller serialises changes with its own lock, and logs each before publishing it:
 //
 //	change := access.PutUser{User: access.User{Name: "ann", PasswordHash: hash, Hashing: access.SHA256}}
-//	next, err := control.State().ValidWith(change) // an error: refuse the change
+//	next, err := control.State().ValidWith(change) // on error, refuse the change
 //	… append access.Encode(change).Raw() to the log …
 //	control.Publish(next)
 //
-// Replaying the log uses With, which does not validate: applying is idempotent, and changes of deleted objects have no
-// effect. Many changes in one call of With cost as much as one, so a replay should batch them.
+// A replay uses With, which does not validate: changes are idempotent, and changes to deleted objects have no effect. One call with many
+// changes costs as much as a call with one, so a replay should batch them.
 //
-// Permissions are checked at each publish, so a connection has a Cache. It is cleared whenever a new
-// state is published. A cached answer costs one atomic load, a few comparisons and no allocation:
+// Every publish checks permissions, so each connection has a [Cache], which is cleared when a new state is published. A hit costs one
+// atomic load and a few comparisons, and does not allocate:
 //
 //	cache := access.NewCache(control, access.Subject{User: "ann", VHost: "/"})
 //	err := cache.Check(access.Write, access.Exchange("orders"))
-//
-// Errors for clients are *refusal.Error; errors of changes are for operators.
 package access

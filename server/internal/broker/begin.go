@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// begin makes a recovered broker ready to serve, now that the log takes appends.
+// begin prepares a recovered broker for clients. It logs the start and drops whatever does not survive a restart.
 func (b *Broker) begin() error {
 	if err := b.logStart(b.Now()); err != nil {
 		return err
@@ -26,7 +26,7 @@ func (b *Broker) begin() error {
 		if err := vh.recoverClientState(); err != nil {
 			return err
 		}
-		vh.rouse(b.Now())
+		vh.restartTimers(b.Now())
 		b.recovery.VHosts++
 		for range vh.Topology.Router.Exchanges() {
 			b.recovery.Exchanges++
@@ -41,17 +41,16 @@ func (b *Broker) begin() error {
 	return nil
 }
 
-// recoverClientState finds out what is kept for clients.
+// recoverClientState rebuilds the map of client state keys.
 func (vh *VHost) recoverClientState() error {
 	view := vh.broker.NewView()
 	defer view.Release()
 	return vh.RecoverClientState(view.Read)
 }
 
-// rouse sets the clocks of the queues after a recovery: what expired meanwhile goes, and nobody was
-// unused while the broker was down (TTL-06). Their rules are those of the policies at the end of the log,
-// for each of them was applied in its turn.
-func (vh *VHost) rouse(now int64) {
+// restartTimers starts the queues' timers after a recovery. Messages that expired meanwhile are removed, but downtime does not count as
+// disuse (TTL-06). The replay has already given each queue its current rules.
+func (vh *VHost) restartTimers(now int64) {
 	vh.Queues.Lock()
 	defer vh.unlockStateAt(now)
 	for _, q := range vh.Queues.ByID {
@@ -59,7 +58,7 @@ func (vh *VHost) rouse(now int64) {
 	}
 }
 
-// logStart tells the log that a broker has started: what does not survive a restart is gone.
+// logStart appends the start record, which marks the end of all earlier transient messages and queues.
 func (b *Broker) logStart(now int64) error {
 	var batch segment.Batch
 	batch.Vital = true

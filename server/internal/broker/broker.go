@@ -22,18 +22,17 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Config says where a broker keeps its data and what a confirm stands for. Zero values mean defaults.
+// Config says where a broker keeps its data and what a confirm guarantees. Zero values mean defaults.
 type Config struct {
-	// Data is the folder of everything that must be kept: log, index, and a lock against a second process.
+	// Data is the folder for the log, the index and the lock file.
 	Data string
-	// Sync is what a confirm stands for.
+	// Sync is the durability that a confirm guarantees.
 	Sync wal.Level
-	// SyncGather is how long a sync may be put off for publishers that do not wait for it: 5 ms by default, negative is not at all.
+	// SyncGather is how long a sync may be delayed for publishers that do not wait for it: 5 ms by default; negative disables it.
 	SyncGather time.Duration
 	// SegmentSize is the size of the log's files in bytes: 64 MiB by default.
 	SegmentSize int64
-	// RetainBytes and RetainTime keep the end of the log whole, with what has been consumed, as far as the disk
-	// has room; 0 keeps nothing beyond what is needed.
+	// RetainBytes and RetainTime keep recent history, including consumed messages, if disk space allows. 0 keeps none.
 	RetainBytes int64
 	RetainTime  time.Duration
 	// KeepUnroutable writes messages that no binding matches to the log, so that they can be rescued.
@@ -41,45 +40,44 @@ type Config struct {
 	// CheckpointEvery and CheckpointBytes limit what a restart replays: 5 s and 256 MiB of log by default.
 	CheckpointEvery time.Duration
 	CheckpointBytes int64
-	// Alarms says when memory and disk are low. The log leaves so much of the disk free as the disk alarm asks
-	// for; the folder and the source of its free space are the broker's to say.
+	// Alarms says when memory and disk space are low. The log leaves as much space free as the disk alarm requires. The broker fills in the
+	// folder and the source of its free space.
 	Alarms alarm.Config
-	// ConsumerTimeout is how long a consumer may take to settle a delivery unless its queue says otherwise: 30
-	// minutes by default, negative is for ever (CONS-12).
+	// ConsumerTimeout is how long a consumer may take to settle a delivery, unless its queue overrides it: 30 minutes by default; negative
+	// disables it (CONS-12).
 	ConsumerTimeout time.Duration
-	// HeavyRate is how many bytes a second all connections that publish much may bring together, for each processor,
-	// while others publish little: 16 MiB by default, negative holds nobody back.
+	// HeavyRate limits all heavy publishers together, in bytes per second and CPU, while light publishers are active: 16 MiB by default;
+	// negative disables it.
 	HeavyRate int64
 	// EveryReturnFails counts each return to a quorum queue towards its delivery limit, basic.nack's too, as RabbitMQ 3.8
 	// to 4.2 do (QQ-04).
 	EveryReturnFails bool
-	// Repair goes on with a log some of which is lost: see wal.Config.
+	// Repair starts even if part of the log is lost: see wal.Config.
 	Repair bool
-	// FirstStart is what a data folder without users gets; one without a name stands for guest's (AUTH-06).
+	// FirstStart is the user created in a data folder that has none. Without a name it is guest (AUTH-06).
 	FirstStart access.FirstStart
-	// NoFirstStart leaves such a folder as it is: somebody else is about to bring users.
+	// NoFirstStart skips that user, because the caller is about to import users.
 	NoFirstStart bool
-	// LoopbackUsers may connect from this machine only; nil is guest, an empty list nobody.
+	// LoopbackUsers may connect only from this machine. nil means guest; an empty list restricts no one.
 	LoopbackUsers []string
-	// Logins are where users are looked for, in this order; none stands for the broker's own users alone.
+	// Logins are the login backends, in order. The default is the broker's own users.
 	Logins []access.Step
-	// Version is what the log says of who wrote it.
+	// Version is recorded in the log at each start.
 	Version string
-	// Limits are those of the whole broker (LIM-03).
+	// Limits apply to the whole broker (LIM-03).
 	Limits access.NodeLimits
-	// LoginWait is as long as a login waits at most because others from its address have failed: 5 s by default, negative is not
-	// at all.
+	// LoginWait is the longest delay of a login after failures from its address: 5 s by default; negative disables it.
 	LoginWait time.Duration
 	Logger    *slog.Logger
-	// Clock is where the time comes from; zero is the machine's.
+	// Clock is the source of time; the zero value is the machine's clock.
 	Clock Clock
-	// Disk is what the log writes with; zero is the operating system's. Tests inject faults.
+	// Disk performs the log's writes; the zero value is the operating system. Tests use it to inject faults.
 	Disk wal.Disk
-	// IndexFS is where the index is kept; nil is the operating system's. Tests cut its power.
+	// IndexFS holds the index; nil is the operating system. Tests use it to simulate power cuts.
 	IndexFS vfs.FS
 
-	offline    bool   // nobody is served, so nobody is to be spared: see offline.go
-	indexAside string // where the index goes before it is opened; empty leaves it
+	offline    bool   // no clients, so compaction is not throttled: see offline.go
+	indexAside string // see store.Config.MoveIndexTo
 }
 
 func (c Config) withDefaults() Config {
@@ -117,11 +115,11 @@ type Broker struct {
 
 	limits  atomic.Pointer[access.NodeLimits] // replaced as a whole
 	alarms  *alarm.Watch
-	patient alarm.Patient  // the log, for what the broker appends by itself
+	patient alarm.Patient  // appends the broker's own records, waiting for disk space
 	workers sync.WaitGroup // the goroutines that Open starts
 
 	confirms         confirmer
-	turns            turns // of clients that publish much
+	turns            turns // throttles heavy publishers
 	journal          *journalWriter
 	letters          *deadletter.Worker
 	events           *events.Publisher
@@ -147,11 +145,11 @@ type Broker struct {
 	}
 }
 
-// Recovery tells what Open found.
+// Recovery reports what Open found.
 type Recovery struct {
 	store.Recovery
 	VHosts, Exchanges, Queues,
-	Messages int // ready, after all
+	Messages int // ready messages
 	Duration time.Duration
 }
 
@@ -175,18 +173,18 @@ func Open(cfg Config) (*Broker, error) {
 	} {
 		b.workers.Go(func() { run(b.stop) })
 	}
-	b.alarms.Check() // so that the alarms hold for the first client already
+	b.alarms.Check() // alarms must apply to the first client
 	b.workers.Go(b.watchAlarms)
 	return b, nil
 }
 
-// newBroker makes a broker that has nothing yet and does nothing by itself.
+// newBroker wires up a broker without opening its store or starting goroutines.
 func newBroker(cfg Config) *Broker {
 	b := &Broker{cfg: cfg, logger: cfg.Logger, stop: make(chan struct{}), broken: make(chan struct{})}
 	b.limits.Store(&cfg.Limits)
 	b.state = state.New(state.Config{
 		LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins, ConsumerTimeout: cfg.ConsumerTimeout, EveryReturnFails: cfg.EveryReturnFails,
-		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, Attend: b.attend,
+		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,
 		InLog: func(r segment.Range) bool { return b.log.HasAny(r) },
 	})
 	b.alarms = b.newAlarms()
@@ -226,27 +224,26 @@ func (b *Broker) logOpened(log *wal.Log) {
 	}
 }
 
-// Recovery tells what Open found.
+// Recovery returns what Open found.
 func (b *Broker) Recovery() Recovery { return b.recovery }
 
 // NewView gives a connection's writer access to the log.
 func (b *Broker) NewView() *wal.View { return b.log.NewView() }
 
-// SyncLevel names what a confirm stands for.
+// SyncLevel names the durability that a confirm guarantees.
 func (b *Broker) SyncLevel() string { return b.cfg.Sync.String() }
 
-// Err is the failure that stopped the log, nil while it works.
+// Err returns the failure that stopped the log, or nil.
 func (b *Broker) Err() error {
 	b.failed.Lock()
 	defer b.failed.Unlock()
 	return b.failed.err
 }
 
-// Failed is closed when the log has stopped: nothing more is stored, what can be read is still delivered.
+// Failed is closed when the log has stopped. Nothing more is stored, but readable messages are still delivered.
 func (b *Broker) Failed() <-chan struct{} { return b.broken }
 
-// Stop ends deliveries, the broker's own goroutines, and every wait of a client for them. It comes before the
-// clients are told.
+// Stop ends deliveries and the broker's goroutines, and wakes clients that wait for them. Call it before closing connections.
 func (b *Broker) Stop() {
 	b.stopOnce.Do(func() {
 		b.stopping.Store(true)
@@ -254,8 +251,7 @@ func (b *Broker) Stop() {
 	})
 }
 
-// Close brings what is left to the log, writes a checkpoint and closes the data folder. All clients must
-// be gone.
+// Close logs pending settlements, writes a checkpoint and closes the data folder. All connections must be closed.
 func (b *Broker) Close() error {
 	b.Stop()
 	b.workers.Wait()
@@ -289,11 +285,11 @@ func (b *Broker) logFailed(err error) {
 	b.failed.Lock()
 	b.failed.err = err
 	b.failed.Unlock()
-	close(b.broken) // the log says it once
+	close(b.broken) // the log reports only one failure
 	b.logger.Error("the log has stopped: nothing more is stored or confirmed; mend the cause and restart", "error", err)
 }
 
-// signal wakes the goroutine behind a channel of capacity 1, unless it has been told already.
+// signal sends on a channel of capacity 1, unless a signal is already pending.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

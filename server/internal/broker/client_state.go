@@ -7,9 +7,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// What a client does can change more than queues: front ends of some protocols keep state for it, and promise that a settlement is
-// known for good. All of that goes to the log in the connection's next batch, together with the messages in it, or not at all. It is
-// numbered as publishes are, so that [Sink.Confirm] tells when it is safe.
+// Some front ends store client state, or promise that a settlement is final. Such changes join the connection's next batch and are atomic
+// with its messages. They are numbered like publishes, so [Sink.Confirm] reports when they are safe.
 
 // StateWatcher is called for each change of client state, with the record that now holds the key's value, or 0 if the key was
 // removed. Calls come in log order with the virtual host's state lock held, so the watcher must not block.
@@ -27,13 +26,13 @@ func (vh *VHost) ClientState(key string, lsn segment.LSN) {
 	}
 }
 
-// Remember has the virtual host keep a value under a key, in place of what was there. The key has at most 255 bytes. Before the first
-// call [topology.Host.HoldClientState] must have been called.
+// Remember stores a value under a key of at most 255 bytes, replacing any earlier one. [topology.Host.HoldClientState] must have been
+// called.
 func (s *Session) Remember(key string, value []byte) {
 	s.stageState(func(b *state.Batch, now int64) { b.Remember(s.connection.host, key, value, now) })
 }
 
-// Forget has the virtual host keep nothing under a key any more.
+// Forget removes a key.
 func (s *Session) Forget(key string) {
 	s.stageState(func(b *state.Batch, now int64) { b.Forget(s.connection.host, key, now) })
 }
@@ -46,22 +45,21 @@ func (s *Session) stageState(add func(*state.Batch, int64)) {
 	s.awaits = c.batch.Messages()
 }
 
-// safeSettle is a staged settlement that somebody relies upon.
+// safeSettle is a settlement staged by SettleSafely.
 type safeSettle struct {
 	session *Session
 	tag     queue.Tag
 	outcome queue.Outcome
 }
 
-// SettleSafely is Settle for an outcome that the client is told to be final. It is in the log when it is confirmed, which other
-// settlements come to later. A delivery that the session does not hold changes nothing.
+// SettleSafely is Settle for an outcome that the client is told is final. Unlike other settlements, it is in the log by the time it is
+// confirmed. It ignores a delivery that the session does not hold.
 func (s *Session) SettleSafely(tag queue.Tag, o queue.Outcome) {
 	s.number()
 	s.connection.safely = append(s.connection.safely, safeSettle{s, tag, o})
 }
 
-// logSafeSettles puts the staged settlements of SettleSafely into the batch, behind all messages. They take effect when the log has
-// it: see concludeLocked.
+// logSafeSettles adds the staged settlements to the batch, after all messages. concludeLocked applies them.
 func (c *Connection) logSafeSettles() {
 	if len(c.safely) == 0 {
 		return
@@ -84,7 +82,7 @@ func (c *Connection) logSafeSettles() {
 	}
 }
 
-// concludeLocked makes the settlements take effect that the log has. The state lock is held.
+// concludeLocked applies the settlements once the log has them. The state lock is held.
 func (c *Connection) concludeLocked() {
 	for i, s := range c.reserving {
 		s.Session.Commit()
@@ -93,33 +91,32 @@ func (c *Connection) concludeLocked() {
 	c.reserving = c.reserving[:0]
 }
 
-// DropState has the virtual host keep nothing under a key any more. Nobody may rely upon it: a crash can undo it. Unless record is 0,
-// only that one is dropped.
+// DropState calls [state.Host.DropState] with the state lock held.
 func (vh *VHost) DropState(key string, record segment.LSN) {
 	vh.Queues.Lock()
 	defer vh.unlockState()
 	vh.Host.DropState(key, record)
 }
 
-// SettleNow gives the outcome of deliveries at once. Unlike Settle it is for any goroutine: the one that writes knows first what needs
+// SettleNow settles deliveries immediately. Unlike Settle, any goroutine may call it: the writer is the first to know that a delivery needs
 // no acknowledgement.
 func (c *Connection) SettleNow(s *Session, tags []queue.Tag, o queue.Outcome) {
 	c.vhost.Queues.Lock()
 	defer c.vhost.unlockState()
 	for _, tag := range tags {
-		_ = s.Session.Settle(tag, false, o) // it may have gone back to its queue
+		_ = s.Session.Settle(tag, false, o) // it may have been requeued
 	}
 }
 
-// Claim makes a delivery the client's alone: it leaves its queue in the batch that keeps a value under a key, unless that is empty. It is
-// for any goroutine. The client may hear of it when the record that is returned is safe.
+// Claim removes a delivery from its queue and, unless key is empty, stores a value in the same batch. Any goroutine may call it. The client
+// may be sent the message once the returned record is safe.
 func (c *Connection) Claim(d *queue.Delivery, from segment.QueueID, key string, value []byte) (segment.LSN, error) {
 	var batch state.Batch
 	b := c.vhost.broker
 	if key != "" {
 		batch.Remember(c.host, key, value, b.Now())
 	}
-	batch.Vital = true // consumers make room, and each holds few such values
+	batch.Vital = true // consumers free disk space, and each holds few such values
 	batch.AppendSettle(b.Now(), c.host.ID, from, segment.SettleAck, []segment.Range{{From: d.LSN, To: d.LSN}})
 	stored, err := batch.Commit(b.log, c.host)
 	if err != nil {
@@ -129,10 +126,10 @@ func (c *Connection) Claim(d *queue.Delivery, from segment.QueueID, key string, 
 	return stored.Last, d.Session.Settle(d.Tag, false, queue.Acked)
 }
 
-// Numbered returns the number of what was published, remembered or settled last, as [Sink.Confirm] will tell it.
+// Numbered returns the sequence number that [Sink.Confirm] will use for the last publish, state change or safe settlement.
 func (s *Session) Numbered() uint64 { return s.published }
 
-// Refused reports whether a full queue has refused the message that was published last.
+// Refused reports whether a full queue refused the last message published.
 func (s *Session) Refused() bool {
 	last := len(s.singly) - 1
 	return last >= 0 && s.singly[last].seq == s.published && s.singly[last].refused

@@ -1,43 +1,49 @@
-// Package broker joins the parts: it appends what clients publish to the log, has package state apply each record in log
-// order, hands out deliveries, tells publishers when their messages are safe, and rebuilds all of it at start. It knows
-// exchanges, queues, messages and users; it knows no frames.
+// Package broker serves clients. It appends their messages to the log, has package state apply each record in log order, makes
+// deliveries, and confirms messages once they are safe. It knows exchanges, queues, messages and users, but no wire protocol. Package store
+// opens and recovers the data folder.
 //
-// # One rule
-//
-// The log is the truth. A change is made by appending a record and applying it; recovery applies the
-// same records to the view that the index holds. What is applied reads no clock.
+// The log is the source of truth. Every change is made by appending a record and then applying it, and recovery applies the same records.
 //
 // # Locks
 //
-// In this order, each may be taken while holding those before it:
+// Each lock may be taken while holding those above it:
 //
-//  1. access lock (topology.Registry): users, permissions, and which virtual hosts there are.
-//  2. topology lock of a virtual host (state.Host.Topology): exchanges, bindings, names of queues.
-//  3. append lock of the log (inside wal): the order of records. Taken by wal.Log.Append.
-//  4. state lock of a virtual host (state.Host.Queues): the contents of its queues, its channels and consumers.
-//  5. leaf locks: a client's confirms, a connection's outbox, who is connected; and innermost the events that wait.
+//  1. The access lock (topology.Registry): users, permissions and the set of virtual hosts.
+//  2. A virtual host's topology lock (state.Host.Topology): exchanges, bindings and queue names.
+//  3. The log's append lock, taken by wal.Log.Append: the order of records.
+//  4. A virtual host's state lock (state.Host.Queues): queue contents, channels and consumers.
+//  5. Leaf locks: a client's confirms, a connection's outbox, the set of connections, and last the pending events.
 //
-// Who restores older messages keeps the history (store.Store.KeepHistory) before all of these, and across syncs: only checkpoints,
-// compactions and other restores wait for that.
+// None of these is held across an fsync, a socket write or a channel send. A restore calls store.Store.KeepHistory before all of them and
+// holds it across syncs; only checkpoints, compactions and other restores wait for that.
 //
-// The append lock is handed over: Append calls back while it still holds it, the callback takes the
-// state lock, then the append lock is released and the records are applied under the state lock alone.
-// So records are applied in log order while the next append is already being written.
+// Append calls back with the append lock held, and the callback takes the state lock. The records are then applied under the state lock
+// alone. Messages therefore enter queues in log order while the next append is being written.
 //
-// Topology is written with its own lock and the append lock held, so it may be read under either: by
-// routing under the first, by who takes a view under the second. A view takes no time and is read without a lock: so
-// checkpoints and the log's topology snapshots hold nobody up, whatever there is. Access is written with
-// the access lock and the append lock held; it is a state that never changes, replaced as a whole, so anybody
-// may read it.
-//
-// No lock is held across an fsync, a socket write or a channel send.
+// Topology is written under both its own lock and the append lock, so either suffices to read it. Routing uses the first; views use the
+// second. A view is cheap to take and is read without a lock, so checkpoints and snapshots block no one. Access is written under the access
+// lock and the append lock. It is an immutable value that is replaced as a whole, so reading it needs no lock.
 //
 // # Goroutines
 //
-// Callers are the connections' readers (one each) and writers. The broker itself runs ten, which end in Close: the journal
-// writer, which puts settled entries and horizons into the log; the checkpointer and the compactor of package store; the
-// worker of package deadletter; the clock; the synced dispatcher, which hands out what has waited for a sync; the stream reader,
-// which reads in the log what streams need to know of their messages; the TTL updater, which tells queues whose TTL has changed
-// when their messages came; the publisher of package events; the watch for alarms, which also tries again what a full disk has put
-// off.
+// Each connection's reader and writer call into the broker. The broker runs ten goroutines, and Close waits for them:
+//
+//   - the journal writer, which logs settlements and delivery horizons;
+//   - the checkpointer and the compactor of package store, the dead-letter worker, the event publisher, and the clock;
+//   - the synced dispatcher, which delivers messages that waited for a sync;
+//   - the stream reader, which reads from the log what streams need to know about their messages;
+//   - the TTL updater, which reads arrival times from the log when a queue's TTL changes, since queues store only deadlines;
+//   - the alarm watcher, which also retries work that a full disk postponed.
+//
+// # Design notes
+//
+//   - The journal writer logs acknowledgements later, because they are decided under the state lock, which ranks below the append lock.
+//     Losing one costs a redelivery.
+//   - Deliveries do not wait for the sync that the confirm waits for, unless the queue has x-deliver-after-sync. Otherwise each would
+//     take as long as a sync.
+//   - A sync is delayed only for publishers that have shown that they do not wait for it (stride.go).
+//   - Heavy publishers pause while light ones are active (flow.go). Yielding is not enough: Go polls the network only when a processor is
+//     idle or after 10 ms, so the light ones would starve.
+//   - Lifetimes count elapsed time, not the time of day (time.go). Following a clock that is set would mean rewriting every deadline, and
+//     times in the log would no longer increase.
 package broker

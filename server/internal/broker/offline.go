@@ -15,18 +15,17 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// What can be done to a data folder by a broker that serves nobody. It is a start and a stop like any other: it drops what
-// does not survive one, and time has passed for what expires.
+// Offline operations open a broker without clients. That is an ordinary start and stop: transient data is dropped and messages expire.
 
-// Compacted tells what Compact did.
+// Compacted reports what Compact did.
 type Compacted struct {
 	FilesBefore, FilesAfter int   // of the log
-	BytesBefore, BytesAfter int64 // of these
-	Records, Survivors      int   // of the files that were written anew
+	BytesBefore, BytesAfter int64 // in those files
+	Records, Survivors      int   // in the rewritten files
 }
 
-// Compact takes out of the log what nobody needs, history too, until there is nothing left to win, and compresses the
-// rest. Only cfg.Data and cfg.Logger count. The end of ctx ends it early, with everything in its place.
+// Compact removes all dead records from the log, including history, and compresses the rest. It uses only cfg.Data and cfg.Logger. If ctx
+// ends, it stops early and leaves the folder consistent.
 func Compact(ctx context.Context, cfg Config) (done Compacted, err error) {
 	if done.FilesBefore, done.BytesBefore, err = logSize(cfg.Data); err != nil {
 		return done, err
@@ -48,8 +47,7 @@ func Compact(ctx context.Context, cfg Config) (done Compacted, err error) {
 	return done, err
 }
 
-// compact relocates all that was there when the broker was opened, some of it several times, until a pass finds nothing.
-// What is damaged stays where it is, and is told at the end.
+// compact runs compaction passes until one finds nothing to do. Damaged files are left alone and reported at the end.
 func (b *Broker) compact(ctx context.Context) error {
 	var damaged error
 	for done := -1; ; {
@@ -61,7 +59,7 @@ func (b *Broker) compact(ctx context.Context) error {
 			return damaged
 		}
 		done = runs
-		if err := b.store.Checkpoints.Write(); err != nil { // whose own goroutine is told to leave it alone
+		if err := b.store.Checkpoints.Write(); err != nil { // openOffline has disabled automatic checkpoints
 			return err
 		}
 		if err := b.store.Compactor.Compact(ctx); errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
@@ -72,8 +70,8 @@ func (b *Broker) compact(ctx context.Context) error {
 	}
 }
 
-// RebuildIndex sets the index aside and makes it anew from the log. aside is where it is then, empty if there was none.
-// Only cfg.Data, cfg.Repair and cfg.Logger count.
+// RebuildIndex sets the index aside and rebuilds it from the log. aside is the old index's new path, or empty if there was none. It uses
+// only cfg.Data, cfg.Repair and cfg.Logger.
 func RebuildIndex(cfg Config) (r Recovery, aside string, err error) {
 	if _, _, err := logSize(cfg.Data); err != nil {
 		return r, "", err
@@ -90,7 +88,7 @@ func RebuildIndex(cfg Config) (r Recovery, aside string, err error) {
 	return b.Recovery(), aside, b.Close()
 }
 
-// openOffline opens a broker that serves nobody and writes checkpoints when it is told to.
+// openOffline opens a broker that has no clients and writes checkpoints only on request.
 func openOffline(cfg Config) (*Broker, error) {
 	return Open(Config{
 		Data: cfg.Data, Logger: cfg.Logger, Repair: cfg.Repair, SegmentSize: segmentSize(cfg.Data),
@@ -99,8 +97,7 @@ func openOffline(cfg Config) (*Broker, error) {
 	})
 }
 
-// segmentSize is what the segments of a data folder are like: spares of another size are of no use, and new ones would
-// have to be made.
+// segmentSize returns the size of the folder's spare segments. With any other size they could not be used.
 func segmentSize(data string) (size int64) {
 	spares, _ := filepath.Glob(filepath.Join(data, "log", "spare-*.seg"))
 	for _, path := range spares {
@@ -111,7 +108,7 @@ func segmentSize(data string) (size int64) {
 	return size
 }
 
-// logSize counts the files of a log, those aside that are not part of it.
+// logSize counts the log's files and bytes, excluding spares and unrelated files.
 func logSize(data string) (files int, bytes int64, err error) {
 	entries, err := os.ReadDir(filepath.Join(data, "log"))
 	if err != nil {

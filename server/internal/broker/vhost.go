@@ -10,9 +10,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// VHost is a virtual host that clients are connected to.
+// VHost is a virtual host that serves clients. It implements [state.Leader].
 type VHost struct {
-	*topology.Host // what there is
+	*topology.Host // its topology and queues
 	broker         *Broker
 
 	awaitsSync atomic.Bool // queues may wait for the log's watermark: set under the state lock, for the synced dispatcher
@@ -20,7 +20,7 @@ type VHost struct {
 	connections struct {
 		sync.Mutex
 		open map[*Connection]struct{}
-		past Published // by connections that have ended
+		past Published // totals of closed connections
 	}
 	unroutables  unroutables
 	exchanges    exchanges
@@ -28,9 +28,9 @@ type VHost struct {
 	stored       stored
 
 	serving struct { // guarded by the state lock
-		touched   []*Connection       // have deliveries to pass on
-		askedSync segment.LSN         // a sync of the log up to here has been asked for
-		replies   map[string]*Session // consumers of the pseudo queue for answers, by the name that stands for them
+		touched   []*Connection       // connections with deliveries to pass on
+		askedSync segment.LSN         // highest LSN for which a sync was requested
+		replies   map[string]*Session // direct reply-to consumers, by reply address
 	}
 }
 
@@ -43,7 +43,7 @@ func (b *Broker) hosts(yield func(*VHost) bool) {
 	}
 }
 
-// VHost finds a virtual host; nil if there is none of the name.
+// VHost returns the named virtual host, or nil.
 func (b *Broker) VHost(name string) *VHost {
 	for vh := range b.hosts {
 		if vh.Name == name {
@@ -53,11 +53,11 @@ func (b *Broker) VHost(name string) *VHost {
 	return nil
 }
 
-// attend makes a virtual host ready for clients.
-func (b *Broker) attend(h *state.Host) state.Leader {
+// newVHost prepares a virtual host for clients.
+func (b *Broker) newVHost(h *state.Host) state.Leader {
 	vh := &VHost{Host: b.In(h), broker: b}
 	vh.connections.open = make(map[*Connection]struct{})
-	if !b.state.Replaying() { // begin takes in those that a replay leaves
+	if !b.state.Replaying() { // begin adds the hosts that remain after the replay
 		b.counted.enter(vh)
 	}
 	return vh
@@ -74,24 +74,21 @@ func (vh *VHost) Cancelled(of *queue.Queue, consumers []*queue.Consumer) {
 // Unlock implements [state.Leader].
 func (vh *VHost) Unlock() { vh.unlockState() }
 
-// unlockState makes the deliveries that have become possible, passes them to the connections, and lets
-// go of the state lock.
+// unlockState makes any deliveries that have become possible, passes them to their connections, and releases the state lock.
 func (vh *VHost) unlockState() { vh.unlockStateAt(vh.broker.Now()) }
 
-// unlockStateAt is unlockState at a time, in milliseconds: messages whose time is over then are not
-// delivered any more.
+// unlockStateAt is unlockState at a given time in ms. Messages that have expired by then are not delivered.
 func (vh *VHost) unlockStateAt(now int64) { vh.unlockAndSend(now, false) }
 
-// unlockAndSend is unlockStateAt. If the caller holds no other lock it may also send deliveries itself, to the first connections: see
+// unlockAndSend is unlockStateAt. If free is true, the caller holds no other lock, and sends the first connections' deliveries itself: see
 // [Sender].
 func (vh *VHost) unlockAndSend(now int64, free bool) {
 	var sending [2]*Connection
 	first := sending[:0]
 	s := &vh.Queues
 	if !vh.broker.stopping.Load() && !vh.broker.state.Replaying() {
-		// A broker that replays its log does nothing by itself. One that stops hands out nothing more: what one
-		// connection gives back must not go to another that will be closed next, for an acknowledgement of it
-		// may be on its way.
+		// Nothing is delivered during a replay or a shutdown. In a shutdown, a message requeued by one connection must not go to another
+		// that is about to close, because its acknowledgement may be on the way.
 		s.Agenda.Dispatch(now)
 		if s.Agenda.AwaitsSync() > 0 {
 			vh.dispatchSyncedLocked(now)

@@ -11,8 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Apply makes a change that the log holds, now or at recovery. What it returns matters at recovery
-// only: what was checked before commit does not fail.
+// apply applies a change that the log holds. Its error matters only in a replay, because a leader checks changes before appending them.
 func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 	r := h.Topology.Router
 	switch c.Op {
@@ -38,7 +37,7 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 		h.applyStream(c)
 	case schema.Bind:
 		if q, ok := r.Queue(c.Binding.Destination); ok {
-			c.Binding.Destination = q.Name // the same text, kept once
+			c.Binding.Destination = q.Name // share the string
 		}
 		_, err := r.Bind(c.Binding)
 		return err
@@ -60,7 +59,7 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 		d.ID = segment.QueueID(lsn)
 	}
 	if _, ok := h.Topology.Router.Queue(d.Name); ok {
-		return nil // told again by a topology snapshot or a replay
+		return nil // repeated by a topology snapshot or a replay
 	}
 	d.Quorum = !d.Stream && h.settingsOf(&d).Type == policy.Quorum
 	d.User = h.declarers.add(d.User)
@@ -70,7 +69,7 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 	}
 	h.Queues.Lock()
 	defer h.Unlock()
-	// The time is only for the queue's own life, which a restart begins anew: nothing of it is recovered.
+	// The time only starts the queue's expiry timer, which restarts with the broker.
 	q.SetRules(h.rulesOf(&d), at)
 	q.Pause(c.paused)
 	if c.untimed {
@@ -93,7 +92,7 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 		r.deleted[d.ID] = struct{}{} // even if the index no longer has the queue
 	}
 	q, ok := h.Topology.Router.Queue(d.Name)
-	if !ok || q.ID != d.ID { // at recovery the name may have been used again already
+	if !ok || q.ID != d.ID { // in a replay, the name may already belong to a newer queue
 		return
 	}
 	h.Topology.Router.UnlinkQueue(d.Name, h.unlinkLimit())
@@ -107,8 +106,8 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	h.of.drop(q.ID)
 }
 
-// newQueue makes a queue that is being declared over what the index has of it: of all its levels, where its
-// messages have priorities. horizon is what a topology snapshot says. It may be of long ago, so it counts only if the index has nothing.
+// newQueue creates a queue. In a replay it loads the queue's entries, of all priority levels, from the index. horizon comes from a topology
+// snapshot and may be stale, so it counts only if the index has nothing.
 func (s *State) newQueue(d queue.Declaration, horizon segment.LSN, agenda *queue.Agenda) (*queue.Queue, error) {
 	var levels map[byte]*index.Queue
 	if s.replay != nil {

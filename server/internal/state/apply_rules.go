@@ -8,10 +8,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// applyPolicy makes a change of the policies that the log holds. There may be very many exchanges and queues, and the
-// append lock is held: package topology calls ApplyRules afterwards, before it answers. A
-// replay has nobody to wait for it, and its queues need the rules of their moment, by which the times of what
-// is pushed next are reckoned.
+// applyPolicy applies a policy change. A leader holds the append lock here and may have many queues, so package topology calls ApplyRules
+// afterwards, before it replies. A replay calls it at once: no client waits, and the next messages need the new rules for their deadlines.
 func (h *Host) applyPolicy(c *Change, at int64) error {
 	t := &h.Topology
 	c.Policy.VHost = h.Name
@@ -26,16 +24,14 @@ func (h *Host) applyPolicy(c *Change, at int64) error {
 	return nil
 }
 
-// WithPolicies is an exchange with the alternate exchange that policies have for it (ROUTE-03, POL-05), and
-// with what they say of delays.
+// WithPolicies returns an exchange with the alternate exchange and delay setting that policies give it (ROUTE-03, POL-05).
 func (h *Host) WithPolicies(x router.Exchange) router.Exchange {
 	settings, _ := h.Topology.Policies.EffectiveExchange(x.Name, amqp.Table(x.Arguments))
 	x.Alternate, x.Delays = settings.AlternateExchange.Value, settings.DelayedMessage
 	return x
 }
 
-// applyToExchanges gives exchanges what policies have for them. Who takes a view of the topology has the append lock alone, so
-// that is taken where one changes.
+// applyToExchanges applies policies to exchanges. Views are taken under the append lock alone, so it takes that lock for any change.
 func (h *Host) applyToExchanges(names []string) {
 	var changed []router.Exchange
 	for _, name := range names {
@@ -55,27 +51,28 @@ func (h *Host) applyToExchanges(names []string) {
 	})
 }
 
-// rulesAtOnce is how many exchanges or queues ApplyRules looks after before it lets others at them.
-const rulesAtOnce = 64
+// rulesBatch is how many exchanges or queues ApplyRules handles between pauses.
+const rulesBatch = 64
 
-// ApplyRules gives all exchanges and queues the rules that their arguments and the policies make. A queue whose rules stay
-// as they were notices nothing: its expiry is not put off. The caller holds the topology lock, and pause lets others have it
-// for a while: there may be very many queues. What is declared meanwhile has the right rules from its beginning, and if others
-// change the policies, the last of these rules stay.
+// ApplyRules gives every exchange and queue the rules that follow from its arguments and the policies. A queue whose rules are unchanged is
+// left alone, so its expiry is not postponed.
+//
+// The caller holds the topology lock, and pause releases it briefly, since there may be many queues. Anything declared meanwhile starts
+// with the right rules. If the policies change meanwhile, the latest rules win.
 func (h *Host) ApplyRules(at int64, pause func()) {
 	all := h.Inventory()
-	names := make([]string, 0, rulesAtOnce)
+	names := make([]string, 0, rulesBatch)
 	for x := range all.Exchanges() {
-		if names = append(names, x.Name); len(names) == rulesAtOnce {
+		if names = append(names, x.Name); len(names) == rulesBatch {
 			h.applyToExchanges(names)
 			names = names[:0]
 			pause()
 		}
 	}
 	h.applyToExchanges(names)
-	queues := make([]*queue.Queue, 0, rulesAtOnce)
+	queues := make([]*queue.Queue, 0, rulesBatch)
 	for _, q := range all.Queues() {
-		if queues = append(queues, q); len(queues) == rulesAtOnce {
+		if queues = append(queues, q); len(queues) == rulesBatch {
 			h.applyToQueues(queues, at)
 			queues = queues[:0]
 			pause()
@@ -84,9 +81,9 @@ func (h *Host) ApplyRules(at int64, pause func()) {
 	h.applyToQueues(queues, at)
 }
 
-// applyToQueues finds out what the rules are before it takes the state lock.
+// applyToQueues computes the rules before it takes the state lock.
 func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
-	var rules [rulesAtOnce]queue.Rules
+	var rules [rulesBatch]queue.Rules
 	for i, q := range queues {
 		rules[i] = h.rulesOf(&q.Declaration)
 	}
@@ -96,5 +93,5 @@ func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
 			q.SetRules(rules[i], at)
 		}
 	}
-	h.Unlock() // drops, expires and hands out what the new rules say
+	h.Unlock() // drops, expires and delivers messages by the new rules
 }

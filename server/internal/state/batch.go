@@ -9,43 +9,43 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Log takes a batch of records, as wal.Log does. Both functions are called with the append lock held: may, which can be nil, can still
-// refuse the batch, and applied gets the number of its first record.
+// Log appends batches, as wal.Log does. It calls both functions with the append lock held. may, if not nil, can refuse the batch; applied
+// receives the first record's LSN.
 type Log interface {
 	AppendIf(batch *segment.Batch, may func() error, applied func(first segment.LSN)) error
 }
 
-// Batch is messages, and what else happens with them, on their way to the log and then to the queues of a virtual host. It is
-// there as a whole or not at all, also after a crash. Owned by one goroutine.
+// Batch collects messages and related records for the log, and then pushes the messages to one virtual host's queues. It is atomic, even
+// across a crash. One goroutine owns it.
 type Batch struct {
 	segment.Batch
 	publishes []publish // one for each of the first records
 	names     ConsumerNames
 	states    []stateChange
 
-	loads   loads // of the first publishes, if somebody asked for them: see waiting
-	counted int   // so many
+	loads   loads // queue loads from the first publishes, computed on demand: see waiting
+	counted int   // publishes already included in loads
 
-	// Rerouted says that Commit has found more queues for some messages, which may not be transient any more: see reroute.go.
+	// Rerouted is set if Commit found more queues for some messages, which may then no longer be transient: see reroute.go.
 	Rerouted bool
 	refused  bool   // a full queue has refused a message
-	rebinds  uint64 // of the host; the routes of all messages know of these
+	rebinds  uint64 // the host's rebinds that all routes in the batch reflect
 
-	// For Commit, which would make them anew each time.
+	// Kept so that Commit does not allocate.
 	may     func() error
 	host    *Host
 	first   segment.LSN
 	applied func(segment.LSN)
 }
 
-// publish is a message in the batch, to be pushed to its queues when the log has it.
+// publish is a message to push to its queues once the log has it.
 type publish struct {
 	queues  []*queue.Queue // immutable
-	message queue.Message  // without its number
+	message queue.Message  // without its LSN
 }
 
-// Publish adds a message and reports whether it is transient: no restart would bring it back, so nobody
-// waits for its sync (CONF-04b).
+// Publish adds a message and reports whether it is transient. No restart brings such a message back, so its confirm waits for no sync
+// (CONF-04b).
 func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) {
 	transient = r.loses(p)
 	size := b.write(h, p, r, transient)
@@ -85,8 +85,8 @@ func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (si
 	return head.BodySize
 }
 
-// Settled adds that messages have left a queue, and with whom. After all messages: their places in the batch tell which
-// queues they go to. The state lock is held, for the names.
+// Settled adds a record that messages left a queue through a consumer. Call it after the last Publish, because publishes must be the first
+// records. The state lock is held, for the consumer's name.
 func (b *Batch) Settled(h *Host, head segment.SettleHead, by *queue.ConsumerRef, messages []segment.Range) {
 	if b.names.State == nil {
 		b.names.State = h.of
@@ -96,10 +96,10 @@ func (b *Batch) Settled(h *Host, head segment.SettleHead, by *queue.ConsumerRef,
 	b.AppendSettled(head, messages)
 }
 
-// Messages is how many the batch has.
+// Messages returns the number of messages in the batch.
 func (b *Batch) Messages() int { return len(b.publishes) }
 
-// Queues yields the queues that get messages of the batch, as often as they get one.
+// Queues yields each destination queue, once per message.
 func (b *Batch) Queues(yield func(*queue.Queue) bool) {
 	for i := range b.publishes {
 		for _, q := range b.publishes[i].queues {
@@ -110,7 +110,7 @@ func (b *Batch) Queues(yield func(*queue.Queue) bool) {
 	}
 }
 
-// Stamp makes everything count from now on: when messages enter their queues (TTL-01), and when delays begin.
+// Stamp sets the time at which the messages enter their queues (TTL-01) and their delays begin.
 func (b *Batch) Stamp(now int64) {
 	b.Batch.SetTime(now)
 	for i := range b.publishes {
@@ -118,15 +118,14 @@ func (b *Batch) Stamp(now int64) {
 	}
 }
 
-// Committed tells where a batch is.
+// Committed is the position of a batch in the log.
 type Committed struct {
 	First, Last segment.LSN
-	Time        int64 // of the last message, in ms: then all can still be delivered (TTL-04)
+	Time        int64 // of the newest message, in ms; no message has expired at that time (TTL-04)
 }
 
-// Commit brings the batch to the log, and then its messages to their queues. Unless it fails it returns with the state lock
-// held, which it took with the append lock: so batches come to the queues in the order of the log, and what the caller
-// decides with the batch takes effect with it.
+// Commit appends the batch and pushes its messages to their queues. On success it returns with the state lock held, which it took under the
+// append lock. Batches therefore reach the queues in log order, and the caller can make related changes atomically.
 func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 	if b.host != h {
 		b.host = h
@@ -164,10 +163,10 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 	return c, nil
 }
 
-// keepPublishes is the length of a list of messages that is worth keeping: a batch of small ones.
+// keepPublishes is the largest capacity that Reset keeps: enough for a full batch of small messages.
 const keepPublishes = 32 << 10
 
-// Reset empties the batch, be it that the log has it or that it is given up.
+// Reset empties the batch, whether or not it was committed.
 func (b *Batch) Reset() {
 	b.Batch.Reset()
 	b.names.Reset()
@@ -178,6 +177,6 @@ func (b *Batch) Reset() {
 	clear(b.loads)
 	b.counted, b.Rerouted, b.refused = 0, false, false
 	if cap(b.publishes) > keepPublishes {
-		b.publishes = nil // a large transaction's
+		b.publishes = nil // left by a large transaction
 	}
 }

@@ -8,32 +8,32 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// A checkpoint must store every change of the topology before its mark. [Host.Commit] notes each, so no operation can be forgotten.
+// A checkpoint must store every topology change before its mark. [Host.ApplyCommitted] notes each one, so none can be missed.
 //
-// Clients that come and go declare, bind and delete queues all the time. Beside 100,000 others, a checkpoint should not store the whole
-// topology again for that. So these changes are kept as entries, which can be applied behind those of a stored view.
+// Short-lived clients declare, bind and delete queues constantly, and a checkpoint should not store 100,000 other queues again for that.
+// These changes are therefore kept as entries, which recovery applies after a stored view.
 
-// changes are those since the last [State.TakeView]. Guarded by the append lock.
+// changes holds the changes since the last [State.TakeView]. Guarded by the append lock.
 type changes struct {
-	entries []byte
-	lacking bool // there was one of another kind, or there were too many
+	entries    []byte
+	incomplete bool // there was a change of another kind, or there were too many
 }
 
-// mostChangeBytes is what some ten thousand queues and their bindings take.
-const mostChangeBytes = 4 << 20
+// maxChangeBytes is enough for some ten thousand queues and their bindings.
+const maxChangeBytes = 4 << 20
 
-// changesMark is the entry that begins a payload of changes. Versions that know only whole views refuse its operation.
+// changesMark is the first entry of a payload of changes. Versions that know only full views reject its operation.
 var changesMark = appendEntry(nil, func(dst []byte) []byte {
 	return append(dst, amqp.Table{"op": "topology.changes", "vhost": uint32(0)}.Raw()...)
 })
 
-// note says that the topology has changed by a record of the log.
+// note adds a change that [Change.asEntry] returned.
 func (n *changes) note(c *Change) {
 	usual := c.Op == schema.DeclareQueue || c.Op == schema.DeleteQueue || c.Op == schema.Bind || c.Op == schema.Unbind
 	switch {
-	case n.lacking:
-	case !usual || len(n.entries) > mostChangeBytes:
-		*n = changes{lacking: true}
+	case n.incomplete:
+	case !usual || len(n.entries) > maxChangeBytes:
+		*n = changes{incomplete: true}
 	default:
 		if n.entries == nil {
 			n.entries = bytes.Clone(changesMark)
@@ -42,17 +42,17 @@ func (n *changes) note(c *Change) {
 	}
 }
 
-// TakeView is View for the one caller that stores views. If complete, since is a payload with all that was committed since the last
-// call, nil for nothing.
+// TakeView is View for the checkpointer, its only caller. If complete is true, since holds all changes committed since the last call, or
+// nil if there were none.
 func (s *State) TakeView() (v View, mark segment.LSN, since []byte, complete bool) {
 	s.cfg.Pause(func(last segment.LSN) {
-		v, mark, since, complete = s.viewLocked(), last, s.changes.entries, !s.changes.lacking
+		v, mark, since, complete = s.viewLocked(), last, s.changes.entries, !s.changes.incomplete
 		s.changes = changes{}
 	})
 	return v, mark, since, complete
 }
 
-// StoredEntries returns the entries of a stored payload, and whether it is one of changes and not a part of a whole view.
+// StoredEntries returns the entries of a stored payload, and whether they are changes rather than part of a full view.
 func StoredEntries(payload []byte) (entries []byte, changes bool) {
 	return bytes.CutPrefix(payload, changesMark)
 }

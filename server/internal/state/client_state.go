@@ -11,22 +11,20 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Some clients have state that outlives their connections: that there is a session, which messages they have begun to send, what
-// they want published when they are lost. Front ends have the virtual host keep it, as values or messages under keys. The last one
-// under a key counts.
+// Some client state outlives a connection: sessions, messages in flight, wills. Front ends store it in the virtual host as values or
+// messages under keys, each key with a [schema.KeyPrefix]. The last write to a key wins.
 //
-// All of it is in one queue of the default exchange that no client sees. So it comes to the log in the same batches as messages and
-// settlements, and is synced, checkpointed, compacted and recovered as messages are. Which entry has which key is known in memory; a
-// start finds out by reading the records. A value that is replaced leaves the queue, which the log is told later: if that is lost,
-// the next start finds two values under the key and keeps the later one. To forget a key is to write a value that says so, which
-// leaves the queue together with the one before it.
+// All of it is in one hidden queue of the default exchange. It therefore shares batches with messages and settlements, and is synced,
+// checkpointed, compacted, backed up and recovered like them. The map of keys is in memory; a start rebuilds it from the records. A
+// replaced value leaves the queue, and the log learns of that later. If a crash intervenes, the next start finds two values and keeps the
+// newer. Forgetting a key writes a tombstone, which leaves the queue together with the old value.
 
 // clientStateKey names the queue.
 var clientStateKey = HoldingKey{Exchange: "", Purpose: queue.ForClientState}
 
-// clientState is what a host keeps for its clients. Guarded by the state lock.
+// clientState is a host's client state. Guarded by the state lock.
 type clientState struct {
-	queue *queue.Queue // nil as long as there is none
+	queue *queue.Queue // nil until it is declared
 	byKey map[string]segment.LSN
 }
 
@@ -36,17 +34,17 @@ const (
 	stateValue
 )
 
-// stateChange is a record of a batch that changes what is kept.
+// stateChange is a record in a batch that changes client state.
 type stateChange struct {
-	place     int // among the batch's messages
+	place     int // index among the batch's messages
 	key       string
 	forgotten bool
 }
 
-// HoldsClientState reports whether the host has the queue that client state is in.
+// HoldsClientState reports whether the queue for client state has been declared.
 func (h *Host) HoldsClientState() bool { return h.stateRoute.Load() != nil }
 
-// ClientStateChange is the declaration of that queue.
+// ClientStateChange returns the declaration of that queue.
 func ClientStateChange() *Change {
 	return &Change{Op: schema.DeclareHolding, holds: queue.ForClientState}
 }
@@ -56,7 +54,7 @@ func (b *Batch) Remember(h *Host, key string, value []byte, now int64) {
 	b.stateRecord(h, key, [2][]byte{{stateValue}, value}, now)
 }
 
-// Forget adds that nothing is kept under a key any more.
+// Forget adds a tombstone for a key.
 func (b *Batch) Forget(h *Host, key string, now int64) {
 	b.stateRecord(h, key, [2][]byte{{stateForgotten}}, now)
 }
@@ -102,11 +100,11 @@ func (h *Host) DropState(key string, record segment.LSN) {
 	}
 }
 
-// StateRecord returns the record that has what is kept under a key; 0 if there is none. The state lock is held.
+// StateRecord returns the record that holds a key's value, or 0. The state lock is held.
 func (h *Host) StateRecord(key string) segment.LSN { return h.Queues.clients.byKey[key] }
 
-// StateValue reads a record of client state: the key, and its value unless it is a message. forgotten says that nothing is kept
-// under the key. All is borrowed.
+// StateValue decodes a record of client state. value is nil for a message, and forgotten is set for a tombstone. The results borrow from
+// the record.
 func StateValue(r segment.Record) (key, value []byte, forgotten bool, err error) {
 	p, err := r.Publish()
 	if err != nil {
@@ -126,8 +124,7 @@ func StateValue(r segment.Record) (key, value []byte, forgotten bool, err error)
 	return key, p.Body[1:], p.Body[0] == stateForgotten, nil
 }
 
-// RecoverClientState finds out what is kept under which key. Records are read with read, which calls back with them. It is called
-// once, before clients are served.
+// RecoverClientState rebuilds the map of keys, using read to fetch records. Call it once, before clients are served.
 func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) error) error) error {
 	h.Queues.Lock()
 	defer h.Queues.Unlock()

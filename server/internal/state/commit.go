@@ -7,9 +7,8 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Commit appends changes to the log as one batch and applies them. The caller holds the topology lock and
-// has checked that they can be applied. It returns the number of the last one's record. may can be nil; the error of a Commit
-// that it has refused matches its own.
+// Commit appends changes to the log as one batch, applies them, and returns the last one's LSN. The caller holds the topology lock and has
+// checked that they apply. If may is not nil, it can refuse the batch, and Commit wraps its error.
 func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segment.LSN, err error) {
 	s := &h.Topology.scratch
 	s.batch.Reset()
@@ -30,7 +29,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	err = log.AppendIf(&s.batch, may, func(first segment.LSN) {
 		last = h.ApplyCommitted(first, now, changes...)
 		if restores != nil {
-			h.Queues.Lock() // handed over, as in Batch.Commit
+			h.Queues.Lock() // taken under the append lock, as in Batch.Commit
 		}
 	})
 	if err != nil {

@@ -9,34 +9,35 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// The log tells who took a message: settles refer to a record of kind consumer. Nothing depends on these records.
-// They are history, and cost a message nothing: a consumer is named when it starts, in the batch that the journal writes
-// at that time, and named again in each segment in which it settles. So the segments that are kept can be read
-// without those that are gone, and relocation keeps no such record. Where very many settle, only some are named again in a
-// segment, and settles of the others refer to the record that they had: it may be gone, and the state lock is held meanwhile.
+// Settle records refer to a consumer record, so that 'millrace log explain' can show who took a message. Nothing depends on these records,
+// and they add no cost per message. A consumer is named when it starts, in the journal's next batch, and again in each segment in which it
+// settles. Each segment is thus readable on its own, and compaction drops consumer records.
+//
+// With very many consumers, only some are named again in a segment, because naming holds the state lock. The others keep their old record,
+// which may be gone.
 
-// StartsAtOnce is how many new consumers are named in one batch: that is done under a state lock.
+// StartsAtOnce limits the new consumers named in one batch, because naming holds the state lock.
 const StartsAtOnce = 256
 
-// againShare is how much of a segment may name consumers that the log has named before: one byte in so many, but againLeast.
+// Naming consumers again may take 1/renameShare of a segment, or minRenameBytes if that is more.
 const (
-	againShare = 256
-	againLeast = 16 << 10
+	renameShare    = 256
+	minRenameBytes = 16 << 10
 )
 
-// ConsumerNames gives consumers names in one batch after the other.
+// ConsumerNames adds consumer records to a series of batches.
 type ConsumerNames struct {
 	State *State
-	// again is how many bytes name consumers again in a segment, and of which that is.
-	again   int64
-	againIn uint64
+	// renamed counts the bytes spent on naming consumers again in segment renamedIn.
+	renamed   int64
+	renamedIn uint64
 
-	Placed     map[*queue.ConsumerRef]int // named by records of the batch, at these places
-	generation uint64                     // of the segment that the log wrote to when the first of them was placed
+	Placed     map[*queue.ConsumerRef]int // positions of the batch's consumer records
+	generation uint64                     // the current segment when the first of them was added
 	encoded    []byte                     // scratch
 }
 
-// Name returns how a settle of the batch refers to a consumer, if need be to a record that it adds. The state lock is held.
+// Name returns the reference that a settle record uses for a consumer, adding a consumer record if necessary. The state lock is held.
 func (n *ConsumerNames) Name(batch *segment.Batch, vhost uint32, by *queue.ConsumerRef, now int64) segment.Reference {
 	if by == nil {
 		return segment.Reference{}
@@ -52,11 +53,11 @@ func (n *ConsumerNames) Name(batch *segment.Batch, vhost uint32, by *queue.Consu
 			n.Placed = make(map[*queue.ConsumerRef]int)
 		}
 		if len(n.Placed) == 0 {
-			n.generation = n.State.Segments.Load() // if the batch comes into the next one, they are named once more
+			n.generation = n.State.Segments.Load() // if the batch lands in the next segment, they are named again
 		}
 		n.encoded = appendConsumer(n.encoded[:0], by)
 		if lsn != 0 {
-			n.again += int64(len(n.encoded)) + segment.RecordHeaderSize
+			n.renamed += int64(len(n.encoded)) + segment.RecordHeaderSize
 		}
 		batch.Append(segment.KindConsumer, 0, vhost, now, n.encoded)
 		place = batch.Count()
@@ -67,13 +68,13 @@ func (n *ConsumerNames) Name(batch *segment.Batch, vhost uint32, by *queue.Consu
 
 // mayRepeat reports whether a segment has room for another consumer that was named before.
 func (n *ConsumerNames) mayRepeat(generation uint64) bool {
-	if n.againIn != generation {
-		n.again, n.againIn = 0, generation
+	if n.renamedIn != generation {
+		n.renamed, n.renamedIn = 0, generation
 	}
-	return n.again < max(n.State.cfg.SegmentSize/againShare, againLeast)
+	return n.renamed < max(n.State.cfg.SegmentSize/renameShare, minRenameBytes)
 }
 
-// Appended says that the log has the batch from first on. The state lock is held.
+// Appended reports that the batch was appended at LSN first. The state lock is held.
 func (n *ConsumerNames) Appended(first segment.LSN) {
 	for by, place := range n.Placed {
 		by.SetNamed(first+segment.LSN(place-1), n.generation)
@@ -81,14 +82,14 @@ func (n *ConsumerNames) Appended(first segment.LSN) {
 	clear(n.Placed)
 }
 
-// Reset gives up the batch.
+// Reset abandons the batch.
 func (n *ConsumerNames) Reset() { clear(n.Placed) }
 
-// maxConnectionName is how much of the name that a client gave its connection is told, in bytes.
+// maxConnectionName is the number of bytes logged of a client's connection name.
 const maxConnectionName = 255
 
-// appendConsumer appends the payload that tells of a consumer: an AMQP table, its fields in the order of their names. The state
-// lock is held, and where thousands take messages all of them are named in each segment: so no table is made on the way.
+// appendConsumer appends a consumer record's payload: an AMQP table with its fields sorted by name. It builds no map, because thousands of
+// consumers may be named in each segment with the state lock held.
 func appendConsumer(dst []byte, by *queue.ConsumerRef) []byte {
 	user, c := by.Session.User, by.Consumer
 	dst = amqp.AppendUint32Field(dst, "channel", uint32(by.Session.Number))

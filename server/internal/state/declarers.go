@@ -2,7 +2,7 @@ package state
 
 import "sync"
 
-// declarers counts the queues that users have declared, for their limits. Its lock is a leaf.
+// declarers counts each user's queues, for the per-user limit. Its lock is a leaf.
 type declarers struct {
 	sync.Mutex
 	byUser map[string]*declarer
@@ -13,7 +13,7 @@ type declarer struct {
 	queues int
 }
 
-// add counts a queue of a user, and returns his name. All his queues share it: after a restart each would have a copy.
+// add counts a queue and returns a shared copy of the user's name. Otherwise each queue would have its own after a restart.
 func (d *declarers) add(user string) string {
 	if user == "" {
 		return ""

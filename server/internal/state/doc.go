@@ -1,10 +1,18 @@
-// Package state answers: what do the log's records say there is? Users, virtual hosts, exchanges, bindings, policies, queues
-// and the messages in them. It applies records, and makes those that state the whole topology again. It knows no clients,
-// no files of the log and no clock: who leads, who follows and who recovers get the same state from the same records.
+// Package state holds what the log's records describe: users, virtual hosts, exchanges, bindings, policies, queues and their messages. It
+// applies records and encodes topology snapshots. It knows no clients and no log files, and applying a record reads no clock, so the same
+// records always give the same state. It has no goroutines. Package broker documents the lock order.
 //
-//	s := state.New(state.Config{…})
-//	err := s.Apply(record, queues) // a recovery, or a follower; who leads calls Host.Apply after an append
+// A leader changes the state through [Host.Commit] and [Batch.Commit], which append records and then apply them. Each host's [Leader]
+// makes deliveries whenever the state lock is released. Recovery and index rebuilds use a [Replayer]:
 //
-// A host may have an Leader, the broker that serves its clients: it makes deliveries whenever the lock of the queues is let
-// go of. Locks and their order are those of package broker. There are no goroutines.
+//	r := s.NewReplayer()
+//	defer r.Close()
+//	_, err := r.Run(cursor, state.Filter{}) // or r.Apply for each record
+//	err = r.Flush()
+//
+// A virtual host has one state lock rather than one per queue. A publish to many queues takes it once, and a channel's consumers share a
+// prefetch limit across queues.
+//
+// A replay does not restore delivery counts from logged returns. The index may have counted them already, and counting them twice would
+// dead-letter messages too early.
 package state

@@ -7,20 +7,17 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// An exchange that keeps messages does so in queues of its own, which no client sees: x-delayed-message in
-// one whose messages are due when their delay is over, x-recent-history in one that gives up its oldest. So
-// what they keep is stored, confirmed, checkpointed and recovered like everything else in a queue; and a
-// message that is due goes on as dead letters do, its new record and the end of the old one being one batch
-// of the log.
+// An exchange that keeps messages stores them in hidden holding queues. x-delayed-message uses one whose messages become due after their
+// delay; x-recent-history uses one that drops its oldest. These messages are stored, confirmed, checkpointed and recovered like any others.
+// A due message moves on like a dead letter: one batch holds its new record and the settlement of the old one.
 
-// HoldingKey names an exchange's own queue: an exchange can have one of each purpose.
+// HoldingKey identifies a holding queue. An exchange can have one for each purpose.
 type HoldingKey struct {
 	Exchange string
 	Purpose  queue.HoldingPurpose
 }
 
-// MissingHoldingLocked are the declarations of the queues that exchanges need and do not have: a policy has
-// come, or a crash between two batches.
+// MissingHoldingLocked returns declarations for the holding queues that are missing, after a new policy or a crash between two batches.
 func (h *Host) MissingHoldingLocked() []*Change {
 	var missing []*Change
 	for x := range h.Topology.Router.Exchanges() {
@@ -33,17 +30,17 @@ func (h *Host) MissingHoldingLocked() []*Change {
 	return missing
 }
 
-// HoldingChanges are the declarations of the queues that a new exchange needs.
+// HoldingChanges returns declarations for the holding queues that a new exchange needs.
 func HoldingChanges(x *router.Exchange) []*Change {
 	var changes []*Change
-	keeper := func(purpose queue.HoldingPurpose) {
+	declare := func(purpose queue.HoldingPurpose) {
 		changes = append(changes, &Change{Op: schema.DeclareHolding, holds: purpose, Queue: queue.Declaration{Name: x.Name}})
 	}
 	if x.Type == router.DelayedMessage || x.Delays {
-		keeper(queue.ForLater)
+		declare(queue.ForLater)
 	}
 	if x.History() > 0 {
-		keeper(queue.ForHistory)
+		declare(queue.ForHistory)
 	}
 	return changes
 }
@@ -62,7 +59,7 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 		d.ID = segment.QueueID(lsn)
 	}
 	if _, ok := h.Topology.Holding[key]; ok {
-		return nil // told again by a topology snapshot or a replay
+		return nil // repeated by a topology snapshot or a replay
 	}
 	q, err := h.of.newQueue(d, 0, h.Queues.Agenda)
 	if err != nil {
@@ -82,7 +79,7 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	return nil
 }
 
-// dropHolding ends the queues of exchanges that are gone. It follows on all that may delete an exchange.
+// dropHolding deletes the holding queues of deleted exchanges. It must follow every operation that can delete an exchange.
 func (h *Host) dropHolding() {
 	for key, q := range h.Topology.Holding {
 		if _, ok := h.Topology.Router.Exchange(key.Exchange); ok {

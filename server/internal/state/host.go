@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Host is a virtual host: a name space of exchanges and queues, with one order of events.
+// Host is a virtual host: a namespace of exchanges and queues with a single order of events.
 type Host struct {
 	// Immutable.
 	ID     uint32
@@ -19,19 +19,19 @@ type Host struct {
 	of     *State
 	leader Leader
 
-	traced atomic.Bool // written as access is
+	traced atomic.Bool // written under the same locks as State.Control
 
 	// Written with this lock and the log's append lock held, read under either.
 	Topology struct {
 		sync.RWMutex
 		Router   *router.Router[*queue.Queue]
-		Holding  map[HoldingKey]*queue.Queue // exchanges' own queues, which the router does not know
+		Holding  map[HoldingKey]*queue.Queue // holding queues, which the router does not know
 		Policies policy.Set
-		rebound  map[*queue.Queue]uint64 // what rebinds was for each at its last Rebind; guarded by this lock alone
-		// deleted: the log knows nothing of the host any more, and must not be told of anything in it.
+		rebound  map[*queue.Queue]uint64 // the value of rebinds at each queue's last Rebind; guarded by this lock alone
+		// Deleted is set once the log has the host's deletion. No more records about the host may be appended.
 		Deleted bool
 
-		scratch struct { // of Commit
+		scratch struct { // for Commit
 			batch   segment.Batch
 			encoded []byte
 		}
@@ -40,14 +40,14 @@ type Host struct {
 	declarers declarers     // of the queues
 	rebinds   atomic.Uint64 // counts calls of Rebind; written with the topology lock held
 
-	// How many there were after the last change of the topology: for limits of all hosts together.
+	// Counts after the last topology change, for the broker-wide limits.
 	ExchangeCount, QueueCount atomic.Int64
 
-	stateRoute atomic.Pointer[Route] // to the queue of client state; nil as long as there is none
+	stateRoute atomic.Pointer[Route] // route to the queue of client state; nil until that is declared
 
-	Retimed atomic.Uint64 // counts queues that got all their deadlines: the topology snapshot tells of those that did not
+	Retimed atomic.Uint64 // counts queues that finished updating their deadlines; snapshots mark the unfinished ones
 
-	// Guards the contents of the queues, and every queue.Session and queue.Consumer of this host.
+	// The state lock. It guards the contents of the queues, and every queue.Session and queue.Consumer of this host.
 	Queues struct {
 		sync.Mutex
 		ByID    map[segment.QueueID]*queue.Queue
@@ -56,22 +56,20 @@ type Host struct {
 	}
 }
 
-// Leader serves the clients of a host: the broker that leads. Who follows has none.
+// Leader serves a host's clients. Package broker implements it.
 type Leader interface {
-	// Unlock makes the deliveries that have become possible, and lets go of the state lock.
+	// Unlock makes any deliveries that have become possible, and releases the state lock.
 	Unlock()
-	// Cancelled hears which consumers a deleted queue had. The state lock is held.
+	// Cancelled receives the consumers of a deleted queue. The state lock is held.
 	Cancelled(of *queue.Queue, consumers []*queue.Consumer)
-	// ClientState hears of each change of what is kept for clients: which record has what is under a key now, 0 if there is nothing
-	// any more. The state lock is held.
+	// ClientState receives each change of client state: the record that now holds the key's value, or 0. The state lock is held.
 	ClientState(key string, lsn segment.LSN)
-	// SendingFloor is the lowest record that a client has yet to be sent, and AppendSending adds what of a range of the log
-	// clients may have yet to be sent.
+	// SendingFloor returns the oldest record not yet sent to a client. AppendSending appends the parts of a range that may be unsent.
 	SendingFloor() segment.LSN
 	AppendSending(dst []segment.Range, from, to segment.LSN) []segment.Range
 }
 
-// Leader is who serves the host's clients, nil where nobody is served.
+// Leader returns the host's leader. It is never nil: a host without clients has one that does nothing.
 func (h *Host) Leader() Leader { return h.leader }
 
 // noLeader is the Leader of a host that serves no clients.
@@ -98,13 +96,13 @@ func newHost(of *State, id uint32, name string) *Host {
 // Unlock releases the state lock through the leader, which first makes any deliveries that have become possible.
 func (h *Host) Unlock() { h.leader.Unlock() }
 
-// predeclared reports whether every virtual host has the exchange from the start (chapter 6.1).
+// predeclared reports whether every virtual host starts with the exchange (chapter 6.1).
 func predeclared(exchange string) bool { return exchange == "" || IsReserved(exchange) }
 
 // IsReserved reports whether a name belongs to the broker (EXCH-04, QUEUE-05).
 func IsReserved(name string) bool { return strings.HasPrefix(name, "amq.") }
 
-// NewRouter makes the router of a virtual host in which nothing has been declared.
+// NewRouter returns the router of a new virtual host.
 func NewRouter(vhost string) *router.Router[*queue.Queue] {
 	r := router.New[*queue.Queue]()
 	for _, x := range router.PredeclaredIn(vhost) {
@@ -115,22 +113,21 @@ func NewRouter(vhost string) *router.Router[*queue.Queue] {
 	return r
 }
 
-// Traced reports whether what clients publish and get here is copied to amq.rabbitmq.trace.
+// Traced reports whether publishes and deliveries are copied to amq.rabbitmq.trace.
 func (h *Host) Traced() bool { return h.traced.Load() }
 
-// Count notes how many exchanges and queues there are, and whether anybody is bound to hear of events. The topology may be read.
+// Count updates the exchange and queue counts and the event host. The caller must be allowed to read the topology.
 func (h *Host) Count() {
 	h.ExchangeCount.Store(int64(h.Topology.Router.CountExchanges()))
 	h.QueueCount.Store(int64(h.Topology.Router.CountQueues()))
 	if h.Name == router.EventVHost {
-		heard, _ := h.Topology.Router.InUse(router.EventExchange)
-		h.of.heard(h, heard)
+		bound, _ := h.Topology.Router.InUse(router.EventExchange)
+		h.of.setEventHost(h, bound)
 	}
 }
 
-// QueuesInTurn yields the queues that there are, those of exchanges among them, with the state lock held. It
-// lets go of the lock now and then, so that nobody waits long for it; so may the caller, and must then have it
-// again when it goes on. A queue that is deleted meanwhile is not yielded.
+// QueuesInTurn yields every queue, including holding queues, with the state lock held. It releases the lock periodically to keep waits
+// short. The caller may do so too, but must hold it again before continuing. Queues deleted meanwhile are skipped.
 func (h *Host) QueuesInTurn(yield func(*queue.Queue) bool) {
 	const atOnce = 64
 	var all hostView

@@ -6,8 +6,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// ApplyHost creates or deletes a virtual host if that is the change, which the log holds. The caller holds
-// the append lock and the topology lock of a host that is deleted, or replays.
+// ApplyHost applies a logged change if it creates, updates or deletes a virtual host. Outside a replay the caller holds the append lock,
+// and the topology lock of a host being deleted.
 func (s *State) ApplyHost(c access.Change) {
 	switch c := c.(type) {
 	case access.PutVHost:
@@ -25,15 +25,14 @@ func (s *State) ApplyHost(c access.Change) {
 		others := slices.Delete(slices.Clone(s.Hosts()), i, i+1)
 		s.all.Store(&others)
 		h.Topology.Deleted = true
-		s.heard(h, false)
+		s.setEventHost(h, false)
 		if s.Replaying() {
 			h.Empty()
 		}
 	}
 }
 
-// Empty takes away all that was in a virtual host that is no more. Nothing else changes it: the topology lock is held, or
-// the log replayed.
+// Empty removes the contents of a deleted virtual host. Outside a replay the caller holds the topology lock.
 func (h *Host) Empty() {
 	r := h.Topology.Router
 	var exchanges, queues []string
@@ -46,7 +45,7 @@ func (h *Host) Empty() {
 		queues = append(queues, name)
 	}
 	for _, name := range exchanges {
-		_, _ = r.Delete(name) // it may have gone with another
+		_, _ = r.Delete(name) // it may have been auto-deleted with another
 	}
 	for _, name := range queues {
 		r.RemoveQueue(name)

@@ -9,15 +9,15 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// payloadBytes is about how much one record of a topology snapshot holds.
+// payloadBytes is the approximate size of one snapshot record.
 const payloadBytes = 64 << 10
 
-// payloadShare keeps the records of a long topology snapshot few: each holds so much of what is before it at least. Where the
-// topology snapshot is written ahead, they are what is left to do with the append lock held.
+// Each record of a long snapshot holds at least 1/payloadShare of the bytes before it. That keeps the records few, which matters because a
+// snapshot written ahead still needs work for each record under the append lock.
 const payloadShare = 32
 
-// Payloads calls yield with the payloads of the records that state the whole topology of a view: entries, each a
-// change behind its length as u32. A payload holds until the next.
+// Payloads calls yield with the payloads of the view's snapshot records. Each is a series of entries (see [schema.CutEntry]) and is valid
+// until the next call.
 func (v *View) Payloads(yield func(payload []byte)) {
 	chunk, total := make([]byte, 0, payloadBytes+payloadBytes/4), 0
 	end := func() {
@@ -69,7 +69,7 @@ func (v *View) Payloads(yield func(payload []byte)) {
 	}
 }
 
-// appendEntry appends an entry of a topology snapshot: its length, and what encode appends.
+// appendEntry appends a snapshot entry: a length, followed by what encode appends.
 func appendEntry(dst []byte, encode func(dst []byte) []byte) []byte {
 	start := len(dst)
 	dst = encode(append(dst, 0, 0, 0, 0))

@@ -12,13 +12,11 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Change is a change of a virtual host's topology, as a record of the log holds it; virtual hosts themselves
-// are access.Changes, beside users and permissions. On disk it is an AMQP field
-// table, which tells its own names and types: fields can be added, and any tool can print it.
+// Change is a change to one virtual host's topology, as a topology record holds it. Virtual hosts, users and permissions use
+// [access.Change] instead. On disk it is a self-describing AMQP field table, so fields can be added and any tool can print it.
 //
-// A queue's id is the number of the record that declared it, so it needs no counter and is never used
-// twice. That record does not carry it; a topology snapshot, which repeats what was declared before, and the
-// record that deletes the queue do.
+// A queue's id is the LSN of the record that declared it. It needs no counter and is never reused, so a redeclared queue gets nothing meant
+// for its predecessor. The declaring record omits the id; snapshots and later records carry it.
 type Change struct {
 	Op       string
 	VHost    uint32
@@ -26,28 +24,27 @@ type Change struct {
 	Queue    queue.Declaration
 	Binding  router.Binding
 	Policy   policy.Policy
-	holds    queue.HoldingPurpose // what an exchange's own queue, named as the exchange, is for
-	// horizon is the queue's (see package queue); in a topology snapshot only, for its own record may be gone.
+	holds    queue.HoldingPurpose // the purpose of a holding queue, which has its exchange's name
+	// Only topology snapshots carry these three. horizon is the queue's delivery horizon, whose own record may be gone.
 	horizon segment.LSN
-	// untimed: the queue has deadlines of an earlier TTL (see package queue); in a topology snapshot only.
+	// untimed is set if the queue has deadlines from an earlier TTL: see package queue.
 	untimed bool
-	// paused: consumers get nothing; in a topology snapshot only.
+	// paused is set if consumers get no deliveries.
 	paused bool
-	// Stream is what has changed of a stream, in a topology snapshot all that is to be said of it.
+	// Stream is the changed part of a stream's state, or all of it in a snapshot.
 	Stream *queue.StreamState
-	// By is who asked for it. The log tells it of deletions, purges and policies, events of all.
+	// By is the author. The log records it for deletions, purges and policies; events report it for all changes.
 	By access.Author
-	// Purged is how many messages a purge has taken away.
+	// Purged is the number of messages that a purge removed.
 	Purged int
-	// Removal tells which messages a purge or a deletion has taken away, as [queue.Queue.Removal] does; nil if that is not known.
+	// Removal lists the messages that a purge or a deletion removed, as [queue.Queue.Removal] does; nil if unknown.
 	Removal []byte
-	// Restore is of RestoreQueue.
+	// Restore is set for [schema.RestoreQueue].
 	Restore *Restore
 }
 
-// AppendTo appends the payload of a KindTopology record: an AMQP table, its fields in the order of their names.
-// The virtual host's id travels in the record itself and here too, because entries of a topology snapshot have no record of their
-// own. A topology snapshot has one for each queue and binding, so no table is made on the way.
+// AppendTo appends the payload of a topology record: an AMQP table with its fields sorted by name. It repeats the virtual host's id,
+// because snapshot entries have no record header. It builds no map, because a snapshot calls it for every queue and binding.
 func (c *Change) AppendTo(dst []byte) []byte {
 	switch c.Op {
 	case schema.DeclareExchange:

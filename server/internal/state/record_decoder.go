@@ -6,8 +6,8 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// recordDecoder decodes the topology records of a recovery. Most fields are as in the record before, and are then not decoded again but
-// shared: the arguments of 100,000 like bindings are one table. The zero value is ready.
+// recordDecoder decodes topology records in a replay. A field with the same bytes as last time reuses the decoded value, so 100,000 similar
+// bindings share one table of arguments. The zero value is ready for use.
 type recordDecoder struct {
 	table amqp.Table
 	last  map[string]*decodedField
@@ -19,7 +19,7 @@ type decodedField struct {
 	value any
 }
 
-// decode is [DecodeRecord]. The table holds until the next call; its values must not be changed.
+// decode is like [DecodeRecord]. The table is valid until the next call, and its values must not be modified.
 func (d *recordDecoder) decode(payload []byte) (t amqp.Table, op string, err error) {
 	if clear(d.table); d.table == nil {
 		d.table, d.last = amqp.Table{}, map[string]*decodedField{}
@@ -34,7 +34,7 @@ func (d *recordDecoder) decode(payload []byte) (t amqp.Table, op string, err err
 		if raw.Type != last.raw.Type || !bytes.Equal(raw.Data, last.raw.Data) {
 			value, err := raw.Decode()
 			if err != nil {
-				return DecodeRecord(payload) // which names the fault
+				return DecodeRecord(payload) // for its error message
 			}
 			last.value, last.raw = value, amqp.Value{Type: raw.Type, Data: append(last.raw.Data[:0], raw.Data...)}
 		}

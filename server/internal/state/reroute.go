@@ -10,14 +10,14 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// A binding that is made with a restore takes up where the restored messages end. But a message is routed some time before its batch
-// comes to the log, in a transaction long before. So it could miss both. Such a batch is refused, and routed once more.
+// A binding made with a restore must continue where the restored messages end. But a message is routed before its batch is appended, long
+// before in a transaction, so it could miss both the restore and the binding. Such a batch is refused and routed again.
 
 // errRebound refuses a batch whose messages may lack a queue.
 var errRebound = errors.New("bindings were made with a restore")
 
-// Rebind says that a queue is about to get a binding with a restore. The caller holds the topology lock for writing. Until it lets go
-// of that, no message of the host comes to the log behind the append that is under way.
+// Rebind announces that a queue is about to get a binding with a restore. The caller holds the topology lock for writing. Until it unlocks,
+// no message of this host is appended after the append in progress.
 func (h *Host) Rebind(q *queue.Queue) {
 	if h.Topology.rebound == nil {
 		h.Topology.rebound = make(map[*queue.Queue]uint64)
@@ -25,7 +25,7 @@ func (h *Host) Rebind(q *queue.Queue) {
 	h.Topology.rebound[q] = h.rebinds.Add(1)
 }
 
-// Begin says that nothing has been routed for the batch yet. It only saves work, so it waits for no lock.
+// Begin notes that nothing has been routed for the batch yet. It is only an optimisation, so it never waits for the lock.
 func (b *Batch) Begin(h *Host) {
 	if h.rebinds.Load() != b.rebinds && h.Topology.TryRLock() {
 		b.rebinds = h.rebinds.Load()
@@ -33,7 +33,7 @@ func (b *Batch) Begin(h *Host) {
 	}
 }
 
-// reroute adds to the messages those queues that have been bound with a restore since the batch was last committed.
+// reroute adds the queues that were bound with a restore since the batch was last committed.
 func (b *Batch) reroute(h *Host) {
 	h.Topology.RLock()
 	defer h.Topology.RUnlock()
@@ -49,7 +49,7 @@ func (b *Batch) reroute(h *Host) {
 		if err != nil || len(m.Keys.Exchange()) == 0 { // the default exchange has no bindings
 			continue
 		}
-		now, _, _ = h.Topology.Router.Route(now[:0], inquiry.About(&m), &scratch) // what fails reaches nobody
+		now, _, _ = h.Topology.Router.Route(now[:0], inquiry.About(&m), &scratch) // a failed routing adds no queues
 		for _, q := range now {
 			if h.Topology.rebound[q] > since && !slices.Contains(p.queues, q) && !(b.refused && q.Rejects()) {
 				p.queues, added = append(slices.Clip(p.queues), q), true
@@ -61,14 +61,14 @@ func (b *Batch) reroute(h *Host) {
 	}
 }
 
-// rewrite makes the records anew, at the same places, with the queues that the messages have now.
+// rewrite rebuilds the records in the same order, with each message's current queues.
 func (b *Batch) rewrite(h *Host) {
 	old := b.Batch
 	b.Batch, b.Rerouted = segment.Batch{Durable: true, Vital: old.Vital}, true
 	for i := range old.Count() {
 		r := old.Record(i)
 		m, err := message.Stored(r)
-		if err != nil { // it is of another kind
+		if err != nil { // not a publish
 			b.Append(r.Kind(), r.Flags(), r.VHost(), r.Time(), r.Payload())
 			continue
 		}

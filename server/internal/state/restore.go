@@ -9,9 +9,11 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// A restore puts older messages of the log into a queue without writing them again. It is one batch: a change of the topology that
-// tells why, and behind it records that list the messages. Topology snapshots repeat that the queue has had a restore. Compaction must
-// know it, and versions that know no restores refuse the operation.
+// A restore puts older messages into a queue without writing them again. Publishing them again would store them twice and put them after
+// newer ones. Undo, backfill and rescue are all restores.
+//
+// A restore is one batch: a topology record with the cause, followed by records that list the messages. Snapshots repeat that the queue had
+// a restore, because compaction must know, and so that versions without restores reject the log.
 
 // Cause is why messages are restored.
 type Cause string
@@ -23,26 +25,26 @@ const (
 	Rescue   Cause = "rescue"
 )
 
-// Restore is what a change with the operation RestoreQueue says.
+// Restore holds the details of a [schema.RestoreQueue] change.
 type Restore struct {
 	Cause  Cause
 	Undoes segment.Range // the records that an undo reverses
-	// At is the record of the restore. Only a topology snapshot tells it, and nothing else.
+	// At is the restore's record. In a snapshot it is the only field set; elsewhere it is 0.
 	At segment.LSN
 
-	// These have records of their own, and are missing in a decoded change.
+	// These are stored in their own records, so a decoded change lacks them.
 	Messages *Messages
-	Leaving  map[*queue.Queue][]segment.Range // entries of other queues that go with it: the messages' dead letters
+	Leaving  map[*queue.Queue][]segment.Range // entries removed from other queues at the same time: the messages' dead letters
 }
 
-// Messages are those that a queue is to get, in the order of the log. The zero value is none.
+// Messages lists the messages to restore, in log order. The zero value is empty.
 type Messages struct {
 	Count int
 	Bytes int64                 // of their bodies
 	Lists []segment.RestoreList // a record each
 }
 
-// listLength is that of a chunk of the index.
+// listLength matches the length of an index chunk.
 const listLength = 4096
 
 // Add appends a message.
@@ -55,7 +57,7 @@ func (m *Messages) Add(one segment.Restored) {
 	m.Bytes += int64(one.Size)
 }
 
-// appendRecords adds the records that stand behind the changes of the batch.
+// appendRecords adds the records that follow the batch's topology records.
 func (r *Restore) appendRecords(b *segment.Batch, now int64, vhost uint32, q segment.QueueID) {
 	for i := range r.Messages.Lists {
 		b.AppendRestore(now, vhost, q, &r.Messages.Lists[i])
@@ -65,7 +67,7 @@ func (r *Restore) appendRecords(b *segment.Batch, now int64, vhost uint32, q seg
 	}
 }
 
-// applyLocked makes what these records say.
+// applyLocked applies those records.
 func (r *Restore) applyLocked(q *queue.Queue) {
 	for i := range r.Messages.Lists {
 		q.Restore(&r.Messages.Lists[i])

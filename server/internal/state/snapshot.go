@@ -10,27 +10,25 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Snapshot is the topology snapshot as the segments of the log begin with it, kept from segment to segment: what the
-// topology was when it was made, and what has changed since, in the log's order. So a segment's start costs the
-// copying of the bytes, and a topology of many queues is encoded and hashed once, not once for each segment.
+// Snapshot caches the topology snapshot that each log segment begins with: the topology when the snapshot was made, and the changes since,
+// in log order. Beginning a segment then only copies bytes, and a large topology is encoded and hashed once.
 //
-// A long one is made without a lock, of a view, and the log writes it ahead; see [wal.SnapshotAhead]. What changes meanwhile is
-// noted as having changed since.
+// A long snapshot is built from a view without a lock, and the log writes it ahead: see [wal.SnapshotAhead]. Changes made meanwhile are
+// added to the changes since.
 //
-// It is guarded by the append lock. Whoever changes the topology, users, or a queue's horizon says so here, under
-// that lock.
+// The append lock guards it. Every change to the topology, the users or a queue's horizon must be noted here under that lock.
 type Snapshot struct {
-	batch   weak.Pointer[segment.Batch] // to nothing = it is to be made
-	pinned  *segment.Batch              // the same, unless it is huge
-	size    int                         // of the batch, in bytes; 0 while somebody makes it, whose it is until then
-	entries []byte                      // of what has changed since
+	batch   weak.Pointer[segment.Batch] // nil if the snapshot must be built
+	pinned  *segment.Batch              // keeps batch alive, unless it is huge
+	size    int                         // bytes in batch; 0 while it is being built, when the builder owns it
+	entries []byte                      // the changes since
 	moved   map[segment.QueueID]movedHorizon
-	streams map[*queue.Queue]uint32 // those of which something has changed, with their virtual hosts
+	streams map[*queue.Queue]uint32 // streams that changed, with their virtual hosts
 
-	// since is entries and moved as records, few so that numbers of records say something about the space that they
-	// take. Horizons stand behind, for nothing but a topology snapshot may stand in its midst: see replay.
+	// since holds entries and moved as records. It uses few, so that record counts stay a rough measure of space. Horizons come last,
+	// because any other kind of record ends a snapshot: see Replayer.
 	since segment.Batch
-	stale bool // the field since must be made anew
+	stale bool // since must be rebuilt
 }
 
 type movedHorizon struct {
@@ -39,16 +37,16 @@ type movedHorizon struct {
 }
 
 const (
-	longSnapshot = 256 << 10 // bytes: so much is made and written while appends wait
-	longTopology = 2000      // exchanges, queues and bindings that make about so many bytes
-	mostSince    = 1 << 20   // bytes that have changed since
-	// A huge snapshot is needed again only after many segments, and is left to the garbage collector meanwhile. Messages make next to no
-	// garbage, so it lasts while segments follow fast.
+	longSnapshot  = 256 << 10 // bytes that may be built and written while appends wait
+	longTopology  = 2000      // exchanges, queues and bindings that take about that many bytes
+	maxSinceBytes = 1 << 20   // bytes of changes
+	// A huge snapshot is needed again only after many segments, so the garbage collector may take it. Messages produce almost no garbage,
+	// so it survives while segments fill quickly.
 	hugeSnapshot = 4 << 20 // bytes
 )
 
-// TopologySnapshot returns the records that a segment of the log begins with, so that older ones may go. The log calls it with
-// its append lock held, under which they hold.
+// TopologySnapshot returns the records that begin a log segment and make older topology records unnecessary. The log calls it with the
+// append lock held, and the batches are valid only under that lock.
 func (s *State) TopologySnapshot() []*segment.Batch {
 	r := &s.Snapshot
 	batch := r.kept()
@@ -61,7 +59,7 @@ func (s *State) TopologySnapshot() []*segment.Batch {
 	return []*segment.Batch{batch, r.changes(s.cfg.Now())}
 }
 
-// kept returns the batch, nil unless it is there and complete.
+// kept returns the batch, or nil if it is gone or incomplete.
 func (r *Snapshot) kept() *segment.Batch {
 	if r.size == 0 {
 		return nil
@@ -76,7 +74,7 @@ func (r *Snapshot) begin() *segment.Batch {
 	return batch
 }
 
-// made says that a batch is complete. It may have been given up meanwhile.
+// made marks a batch as complete, unless it was discarded meanwhile.
 func (r *Snapshot) made(batch *segment.Batch) {
 	if r.batch.Value() != batch {
 		return
@@ -105,7 +103,7 @@ func (s *State) SnapshotIsLong() bool {
 	return n > longTopology
 }
 
-// SnapshotAhead makes what TopologySnapshot returns first, unless there is one still, and returns the way to what has changed since.
+// SnapshotAhead returns the first batch of TopologySnapshot, building it if necessary, and a function that returns the changes since.
 func (s *State) SnapshotAhead() (*segment.Batch, func() (*segment.Batch, bool)) {
 	r := &s.Snapshot
 	var batch *segment.Batch
@@ -148,20 +146,20 @@ func (r *Snapshot) changes(now int64) *segment.Batch {
 	return &r.since
 }
 
-// asEntry is a change as it is repeated away from its record.
+// asEntry returns the change as snapshots and checkpoints repeat it.
 func (c *Change) asEntry(lsn segment.LSN) Change {
-	told := *c
-	told.By, told.Removal = access.Author{}, nil // its own record tells these
-	if told.Op == schema.RestoreQueue {
-		told.Restore = &Restore{At: lsn}
+	entry := *c
+	entry.By, entry.Removal = access.Author{}, nil // only the original record has these
+	if entry.Op == schema.RestoreQueue {
+		entry.Restore = &Restore{At: lsn}
 	}
-	if told.Queue.ID == 0 && (told.Op == schema.DeclareQueue || told.Op == schema.DeclareHolding) {
-		told.Queue.ID = segment.QueueID(lsn) // there its own number tells it
+	if entry.Queue.ID == 0 && (entry.Op == schema.DeclareQueue || entry.Op == schema.DeclareHolding) {
+		entry.Queue.ID = segment.QueueID(lsn) // implicit in the original record
 	}
-	return told
+	return entry
 }
 
-// Access says that users or virtual hosts have changed by a record of the log.
+// Access notes a logged change to users or virtual hosts.
 func (r *Snapshot) Access(c access.Change) {
 	r.entry(func(dst []byte) []byte { return append(dst, access.Encode(c).Raw()...) })
 }
@@ -174,7 +172,7 @@ func (r *Snapshot) entry(encode func(dst []byte) []byte) {
 	r.changed()
 }
 
-// Horizon says that the log holds a queue's horizon.
+// Horizon notes a logged delivery horizon.
 func (r *Snapshot) Horizon(vhost uint32, id segment.QueueID, at segment.LSN) {
 	if r.batch.Value() == nil {
 		return
@@ -186,7 +184,7 @@ func (r *Snapshot) Horizon(vhost uint32, id segment.QueueID, at segment.LSN) {
 	r.changed()
 }
 
-// stream says that the log holds a change of a stream.
+// stream notes a logged change to a stream.
 func (r *Snapshot) stream(vhost uint32, q *queue.Queue) {
 	if r.batch.Value() == nil {
 		return
@@ -198,13 +196,12 @@ func (r *Snapshot) stream(vhost uint32, q *queue.Queue) {
 	r.changed()
 }
 
-// changed gives all up, to be made anew for the next segment, when what has changed would make it much longer than
-// it needs to be.
+// changed discards the snapshot once the changes make it much longer than necessary. The next segment builds a new one.
 func (r *Snapshot) changed() {
 	const least = 4 << 10 // bytes
 	const horizon = 48
 	r.stale = true
-	most := mostSince
+	most := maxSinceBytes
 	if r.size > 0 {
 		most = min(max(least, r.size/4), most)
 	}

@@ -13,53 +13,53 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// State is what the records of a log say there is: users, virtual hosts, exchanges, queues and their messages. Who leads
-// changes it after an append, who follows or recovers by Apply; the same code does it.
+// State is what a log's records describe: users, virtual hosts, exchanges, queues and their messages. A leader changes it after each append
+// and a [Replayer] changes it from the log, both with the same code.
 type State struct {
 	cfg Config
 	// replay is the open Replayer, or nil. It changes only while a single goroutine uses the state.
 	replay *Replayer
 
-	// Control knows users, permissions and virtual hosts. It is written with the log's append lock held; anybody may read it.
+	// Control holds users, permissions and virtual hosts. Writes hold the log's append lock; reads need no lock.
 	Control  *access.Control
-	LastHost uint32 // the highest number that a virtual host has had; written as access is
-	// all is replaced as a whole, never changed; written as access is.
+	LastHost uint32 // the highest virtual host id ever used; written under the same locks as Control
+	// all is copy-on-write, under the same locks as Control.
 	all atomic.Pointer[[]*Host]
 
 	events atomic.Pointer[Host] // see EventHost
 
-	// longRoutings has an element for each routing that runs after its first pause. Half of the processors stay free of them: Go looks
-	// at the network only every 10 ms while all are busy.
+	// longRoutings is a semaphore for routings that continue after their first pause. It keeps half of the processors free, because Go
+	// polls the network only every 10 ms while all are busy.
 	longRoutings chan struct{}
 
 	Index    *index.Store
 	sets     atomic.Uint64 // number of the last route set
-	Segments atomic.Uint64 // counts the log's segments of this start: see naming
+	Segments atomic.Uint64 // segments begun since the start: see ConsumerNames
 	Snapshot Snapshot      // guarded by the log's append lock
 	changes  changes       // likewise
 
-	dropped struct { // queues that were deleted and that the index still has
+	dropped struct { // deleted queues that the index still has
 		sync.Mutex
 		queues []segment.QueueID
 	}
 }
 
-// Config says what is not in the log.
+// Config holds the settings that are not in the log.
 type Config struct {
 	LoopbackUsers    []string
 	Logins           []access.Step
-	ConsumerTimeout  time.Duration // of queues that say nothing of it
+	ConsumerTimeout  time.Duration // default for queues that set none
 	EveryReturnFails bool          // see queue.Rules
 	SegmentSize      int64         // of the log
 	Logger           *slog.Logger
-	// Now stamps records that repeat what there is. Nothing that is applied reads it.
+	// Now timestamps new records. Applying a record never calls it.
 	Now func() int64
-	// Pause calls back between two appends with the number of the last record.
+	// Pause calls its argument between two appends, with the last record's LSN.
 	Pause func(func(last segment.LSN))
-	// InLog reports whether the log still has a record of a range.
+	// InLog reports whether the log still has any record in a range.
 	InLog func(segment.Range) bool
-	// Attend is called for each new host, with the append lock held or in a recovery; nil serves nobody.
-	Attend func(*Host) Leader
+	// NewLeader, if set, is called for each new host, with the append lock held or during a replay.
+	NewLeader func(*Host) Leader
 }
 
 func New(cfg Config) *State {
@@ -69,16 +69,16 @@ func New(cfg Config) *State {
 	return s
 }
 
-// Beside is an empty state with the same settings, which serves nobody and replays over an index of its own.
+// Beside returns an empty state with the same settings and its own index. It serves no clients.
 func (s *State) Beside(store *index.Store) *State {
 	cfg := s.cfg
-	cfg.Attend, cfg.Logger = nil, slog.New(slog.DiscardHandler)
+	cfg.NewLeader, cfg.Logger = nil, slog.New(slog.DiscardHandler)
 	other := New(cfg)
 	other.Index = store
 	return other
 }
 
-// Hosts returns the virtual hosts. The slice is not changed by anybody.
+// Hosts returns the virtual hosts. The slice is immutable.
 func (s *State) Hosts() []*Host { return *s.all.Load() }
 
 func (s *State) host(id uint32) *Host {
@@ -90,29 +90,29 @@ func (s *State) host(id uint32) *Host {
 	return nil
 }
 
-// add makes a new virtual host.
+// add creates a virtual host.
 func (s *State) add(id uint32, name string) {
 	h := newHost(s, id, name)
-	if s.cfg.Attend != nil {
-		h.leader = s.cfg.Attend(h)
+	if s.cfg.NewLeader != nil {
+		h.leader = s.cfg.NewLeader(h)
 	}
 	all := append(slices.Clone(s.Hosts()), h)
 	s.all.Store(&all)
 }
 
-// EventHost is the virtual host to which events are to be published, nil while nobody is bound to hear of them.
+// EventHost returns the virtual host to publish events to, or nil if nothing is bound to its event exchange.
 func (s *State) EventHost() *Host { return s.events.Load() }
 
-// heard says whether anybody is bound to a host's exchange for events.
-func (s *State) heard(h *Host, anybody bool) {
-	if anybody {
+// setEventHost records whether anything is bound to a host's event exchange.
+func (s *State) setEventHost(h *Host, bound bool) {
+	if bound {
 		s.events.Store(h)
 	} else {
 		s.events.CompareAndSwap(h, nil)
 	}
 }
 
-// Forget empties the state, for a recovery that begins anew.
+// Forget empties the state, so that a recovery can start over.
 func (s *State) Forget() {
 	s.all.Store(new([]*Host))
 	s.events.Store(nil)
@@ -138,7 +138,7 @@ func (s *State) TakeDropped() []segment.QueueID {
 	return dropped
 }
 
-// RouteSet gives a list of queues a number under which the log's records can refer to it.
+// RouteSet numbers a list of queues, so that records can refer to it.
 func (s *State) RouteSet(ids []segment.QueueID) *segment.RouteSet {
 	return &segment.RouteSet{ID: s.sets.Add(1), Queues: ids}
 }

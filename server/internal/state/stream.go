@@ -7,22 +7,22 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// What the log says of a stream besides its messages (see package queue) are changes like those of the topology: records tell
-// them, topology snapshots repeat the whole. A checkpoint stores it beside the queue, for it changes far more often than the topology.
+// A stream has state besides its messages: see package queue. Topology records hold its changes, and snapshots repeat all of it. A
+// checkpoint stores it with the queue, because it changes far more often than the topology.
 
-// AppendStream appends a change of a stream to a batch. When the log has it, ChangeStream must follow.
+// AppendStream adds a stream change to a batch. Call ChangeStream once the log has it.
 func (h *Host) AppendStream(b *segment.Batch, q *queue.Queue, change *queue.StreamState, now int64) {
 	c := Change{Op: schema.NoteStream, VHost: h.ID, Queue: queue.Declaration{ID: q.ID}, Stream: change}
 	b.Append(segment.KindTopology, 0, h.ID, now, c.AppendTo(nil))
 }
 
-// ChangeStream makes a change that the log has, as [queue.Queue.ChangeStream] does.
+// ChangeStream applies a logged change with [queue.Queue.ChangeStream], and notes it for the next snapshot.
 func (h *Host) ChangeStream(q *queue.Queue, change *queue.StreamState) {
 	q.ChangeStream(change)
 	h.of.Snapshot.stream(h.ID, q)
 }
 
-// ShedStream has a stream give up its oldest messages. A queue that has been deleted gives up nothing.
+// ShedStream removes a stream's oldest messages. It does nothing if the stream was deleted.
 func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	h.Topology.RLock() // so that the queue is not deleted meanwhile
 	defer h.Topology.RUnlock()
@@ -33,7 +33,7 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	if shed.Over {
 		reason = segment.SettleDrop
 	}
-	batch := segment.Batch{Vital: true} // it makes room
+	batch := segment.Batch{Vital: true} // it frees disk space
 	gone := segment.Range{From: q.StreamState().After + 1, To: shed.To}
 	batch.AppendSettled(segment.SettleHead{Time: now, VHost: h.ID, Queue: q.ID, Reason: reason}, []segment.Range{gone})
 	h.AppendStream(&batch, q, shed.After, now)
@@ -45,7 +45,7 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	})
 }
 
-// applyStream makes a change that the log holds, of a stream that may have been deleted since.
+// applyStream applies a logged change, unless the stream has been deleted since.
 func (h *Host) applyStream(c *Change) {
 	h.Queues.Lock()
 	defer h.Unlock()
@@ -54,7 +54,7 @@ func (h *Host) applyStream(c *Change) {
 	}
 }
 
-// StreamPayload is what a checkpoint stores of a stream, as an entry of a topology snapshot.
+// StreamPayload returns a stream's state for a checkpoint, encoded as a snapshot entry.
 func (h *Host) StreamPayload(q *queue.Queue) []byte { return appendStreamEntry(nil, h.ID, q) }
 
 func appendStreamEntry(dst []byte, vhost uint32, q *queue.Queue) []byte {

@@ -6,26 +6,26 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A queue or an exchange may have 100,000 bindings. They are removed in parts, or nobody could publish for a third of a
-// second. Nothing shows that some are left. See router.Router.UnlinkQueue.
+// A queue or an exchange may have 100,000 bindings. Removing them at once would block publishers for a third of a second, so they are
+// removed in batches. Clients cannot see the leftovers: see router.Router.UnlinkQueue.
 
-// bindingsAtOnce is how many bindings are removed in one hold of the locks.
-const bindingsAtOnce = 256
+// unlinkBatch is how many bindings are removed in one hold of the locks.
+const unlinkBatch = 256
 
-// unlinkLimit is how many bindings go with what they belonged to. A replay holds nobody up.
+// unlinkLimit returns how many bindings are removed together with their queue or exchange. A replay blocks no clients.
 func (h *Host) unlinkLimit() int {
 	if h.of.Replaying() {
 		return math.MaxInt
 	}
-	return bindingsAtOnce
+	return unlinkBatch
 }
 
-// Sweep removes some of the bindings that deletions have left, and reports whether there are more. The caller holds the topology
-// lock, and should let others have it before it goes on.
+// Sweep removes one batch of leftover bindings and reports whether there are more. The caller holds the topology lock, and should release
+// it between calls.
 func (h *Host) Sweep() (more bool) {
 	if !h.Topology.Router.Unswept() {
 		return false
 	}
-	h.of.cfg.Pause(func(segment.LSN) { more = h.Topology.Router.Sweep(bindingsAtOnce) })
+	h.of.cfg.Pause(func(segment.LSN) { more = h.Topology.Router.Sweep(unlinkBatch) })
 	return more
 }

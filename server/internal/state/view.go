@@ -10,16 +10,15 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// View is all that a topology snapshot tells, as it was after some record of the log. It is taken in no time, whatever there is, and
-// read without a lock. What it tells of a queue's horizon and deadlines is that of the moment at which it is read: records
-// behind the view say the same again.
+// View is the content of a topology snapshot as of some record. Taking one is cheap at any size, and reading it needs no lock. A queue's
+// horizon and deadline flag are read late, which is harmless because later records repeat them.
 type View struct {
 	access     *access.State
 	Generation Generation
 	Hosts      []hostView
 }
 
-// Generation tells of what changes in a view without [Host.Commit].
+// Generation changes whenever a view changes other than through [Host.Commit].
 type Generation struct{ access, retimed uint64 }
 
 type hostView struct {
@@ -39,7 +38,7 @@ func (s *State) viewLocked() View {
 	return v
 }
 
-// viewLocked takes a view of a virtual host that is not deleted. Exchanges have few queues of their own.
+// viewLocked takes a view of a virtual host that is not deleted. It copies the holding queues, which are few.
 func (h *Host) viewLocked() hostView {
 	t := &h.Topology
 	return hostView{
@@ -47,7 +46,7 @@ func (h *Host) viewLocked() hostView {
 	}
 }
 
-// queues yields all queues, those of exchanges among them.
+// queues yields all queues, including holding queues.
 func (h *hostView) queues(yield func(*queue.Queue) bool) {
 	for _, q := range h.holding {
 		if !yield(q) {
@@ -67,19 +66,19 @@ func (s *State) View() (v View) {
 	return v
 }
 
-// Inventory is what a virtual host has at one moment. It is read without a lock.
+// Inventory is a virtual host's topology at one instant. Reading it needs no lock.
 type Inventory struct {
 	router.Snapshot[*queue.Queue]
 	Policies policy.Set
 }
 
-// Inventory takes an inventory of the host, in no time, whatever there is.
+// Inventory takes an inventory, which is cheap at any size.
 func (h *Host) Inventory() (i Inventory) {
 	h.of.cfg.Pause(func(segment.LSN) { i = Inventory{h.Topology.Router.Snapshot(), h.Topology.Policies} })
 	return i
 }
 
-// SettingsOf are what is in force for a queue, and the policies that had a hand in it.
+// SettingsOf returns a queue's effective settings and the policies that contributed to them.
 func (i *Inventory) SettingsOf(h *Host, d *queue.Declaration) (policy.Settings, policy.Applied) {
 	return i.Policies.EffectiveQueue(d.Name, h.settingsOf(d))
 }

@@ -18,83 +18,82 @@ import (
 
 // Backup describes a finished backup.
 type Backup struct {
-	First, Last segment.LSN // of the log; Last = First-1 when it is empty
-	Mark        segment.LSN // of the index; 0 = the backup has no index, and a start builds it from the log
-	Time        time.Time   // the backup has everything that was confirmed before
+	First, Last segment.LSN // range of the log; Last is First-1 if it is empty
+	Mark        segment.LSN // the index's mark; 0 if the backup has no index, so that a start rebuilds it
+	Time        time.Time   // the backup holds everything confirmed before this time
 }
 
-// ErrNoBackup marks the error of a backup that was not begun: nothing was made or changed.
+// ErrNoBackup matches the error of a backup that did not start, and so changed nothing.
 var ErrNoBackup = errors.New("no backup was begun")
 
-// notBegun makes an error match ErrNoBackup.
-type notBegun struct{ error }
+// notStarted makes an error match ErrNoBackup.
+type notStarted struct{ error }
 
-func (e notBegun) Unwrap() error        { return e.error }
-func (e notBegun) Is(target error) bool { return target == ErrNoBackup }
+func (e notStarted) Unwrap() error        { return e.error }
+func (e notStarted) Is(target error) bool { return target == ErrNoBackup }
 
-// Backup copies the data folder as of now to a folder, which must be empty or missing. A broker started on the copy has everything that
-// was confirmed before the call. Work goes on meanwhile; only retirement and compaction of the log wait. After an error, also the end
-// of ctx, the copy is removed.
+// Backup copies the data folder to a folder that is empty or missing. The copy holds everything confirmed before the call. Clients are
+// served meanwhile; only retirement and compaction wait. If it fails or ctx ends, the copy is removed.
 //
-// The order makes the copy consistent. The log is held first, so that no file goes that the copied index needs. The index is copied
-// before the log: everything in its last checkpoint was synced to the log then, so it is in the log's copy, which is made later.
-// Newer records are replayed from there, as after a crash.
-func (d *Store) Backup(ctx context.Context, to string) (Backup, error) {
-	if !d.backup.TryLock() {
-		return Backup{}, notBegun{errors.New("another backup is running")}
+// The order of the steps makes the copy consistent. The log is held first, so that no file that the copied index needs is removed. The
+// index is copied next. Its last checkpoint covers only synced records, so the later copy of the log has them all. A start replays newer
+// records, as after a crash.
+func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
+	if !s.backup.TryLock() {
+		return Backup{}, notStarted{errors.New("another backup is running")}
 	}
-	defer d.backup.Unlock()
-	store := d.Index
-	if d.indexDamaged.Load() {
-		store = nil
+	defer s.backup.Unlock()
+	ix := s.Index
+	if s.indexDamaged.Load() {
+		ix = nil
 	}
-	ctx, cancel := contextUntil(ctx, d.cfg.Stop)
+	ctx, cancel := contextUntil(ctx, s.cfg.Stop)
 	defer cancel()
-	d.cfg.Journal.Await(journalPatience) // so that fewer messages are redelivered from the copy
-	done, err := backup(ctx, d.cfg.Data, d.Log, store, to)
+	s.cfg.Journal.Await(journalTimeout) // so that fewer messages are redelivered from the copy
+	done, err := backup(ctx, s.cfg.Data, s.Log, ix, to)
 	if err == nil {
-		d.cfg.Logger.Info("backup made", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
+		s.cfg.Logger.Info("backup made", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
 	}
 	return done, err
 }
 
-// BackupFolder does the same for a data folder that no broker uses, and changes nothing there. A damaged index is left out.
+// BackupFolder is like Backup for a data folder that no broker has open. It leaves the folder unchanged and omits a damaged index.
 func BackupFolder(ctx context.Context, data, to string, logger *slog.Logger) (done Backup, err error) {
 	if _, err := os.Stat(filepath.Join(data, "log")); err != nil {
-		return Backup{}, notBegun{err}
+		return Backup{}, notStarted{err}
 	}
 	lock, err := lockFolder(data)
 	if err != nil {
-		return Backup{}, notBegun{err}
+		return Backup{}, notStarted{err}
 	}
 	defer lock.Close()
 	log, err := wal.Open(wal.Config{Dir: filepath.Join(data, "log"), Logger: logger})
 	if err != nil {
-		return Backup{}, notBegun{err}
+		return Backup{}, notStarted{err}
 	}
 	defer log.Close()
 	dir := filepath.Join(data, "index")
-	_, condemnedErr := os.Stat(index.RebuildMarker(dir))
+	_, markerErr := os.Stat(index.RebuildMarker(dir))
 	_, missing := os.Stat(dir)
-	if condemnedErr == nil || errors.Is(missing, fs.ErrNotExist) {
+	if markerErr == nil || errors.Is(missing, fs.ErrNotExist) {
 		return backup(ctx, data, log, nil, to)
 	}
-	store, err := index.Open(index.Config{Dir: dir, Logger: logger})
+	ix, err := index.Open(index.Config{Dir: dir, Logger: logger})
 	if errors.Is(err, index.ErrCorrupt) {
 		logger.Warn("the index cannot be used and is left out of the backup; a start rebuilds it from the log", "why", err)
 		return backup(ctx, data, log, nil, to)
 	}
 	if err != nil {
-		return Backup{}, notBegun{err}
+		return Backup{}, notStarted{err}
 	}
-	defer func() { err = errors.Join(err, store.Close()) }()
-	return backup(ctx, data, log, store, to)
+	defer func() { err = errors.Join(err, ix.Close()) }()
+	return backup(ctx, data, log, ix, to)
 }
 
-func backup(ctx context.Context, data string, log *wal.Log, store *index.Store, to string) (done Backup, err error) {
+func backup(ctx context.Context, data string, log *wal.Log, ix *index.Store, to string) (done Backup, err error) {
 	remove, err := makeEmpty(data, to)
 	if err != nil {
-		return Backup{}, notBegun{err}
+		return Backup{}, notStarted{err}
 	}
 	defer func() {
 		if err != nil {
@@ -104,8 +103,8 @@ func backup(ctx context.Context, data string, log *wal.Log, store *index.Store, 
 	done.Time = time.Now()
 	release := log.Hold()
 	defer release()
-	if store != nil {
-		if done.Mark, err = store.CopyTo(filepath.Join(to, "index")); err != nil {
+	if ix != nil {
+		if done.Mark, err = ix.CopyTo(filepath.Join(to, "index")); err != nil {
 			return done, err
 		}
 	}
@@ -124,7 +123,7 @@ func backup(ctx context.Context, data string, log *wal.Log, store *index.Store, 
 	return done, syncFolders(to)
 }
 
-// makeEmpty creates a folder, or checks that it is empty. It returns a function that removes everything put into it.
+// makeEmpty creates a folder or checks that it is empty. The returned function removes what the backup put there.
 func makeEmpty(data, to string) (remove func() error, err error) {
 	if !filepath.IsAbs(to) {
 		return nil, fmt.Errorf("%s is not an absolute path", to)
@@ -162,20 +161,20 @@ func makeEmpty(data, to string) (remove func() error, err error) {
 	}, nil
 }
 
-// CopyIndex copies the index as of its last checkpoint to a new folder with this name in the data folder. The caller removes it later.
-// Only the next checkpoint waits, while hard links are made.
-func (d *Store) CopyIndex(name string) error {
+// CopyIndex copies the index's last checkpoint to a new folder of this name in the data folder. The caller removes it later. Only the next
+// checkpoint waits, while the hard links are made.
+func (s *Store) CopyIndex(name string) error {
 	if name != filepath.Base(name) || name == "." || name == ".." {
-		return notBegun{fmt.Errorf("%q is not a folder name", name)}
+		return notStarted{fmt.Errorf("%q is not a folder name", name)}
 	}
-	if d.indexDamaged.Load() {
-		return notBegun{errors.New("the index is damaged; the next start rebuilds it")}
+	if s.indexDamaged.Load() {
+		return notStarted{errors.New("the index is damaged; the next start rebuilds it")}
 	}
-	to := filepath.Join(d.cfg.Data, name)
+	to := filepath.Join(s.cfg.Data, name)
 	if _, err := os.Lstat(to); err == nil {
-		return notBegun{fmt.Errorf("%s already exists", to)}
+		return notStarted{fmt.Errorf("%s already exists", to)}
 	}
-	if _, err := d.Index.CopyTo(to); err != nil {
+	if _, err := s.Index.CopyTo(to); err != nil {
 		return errors.Join(err, os.RemoveAll(to))
 	}
 	return nil

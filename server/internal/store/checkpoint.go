@@ -13,72 +13,69 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Checkpointer stores the index regularly, so that a restart has little to replay. After each checkpoint it lets the log recycle old
-// files.
+// Checkpointer stores the index regularly, so that a restart has little to replay. After each checkpoint it retires old log files.
 //
-// A checkpoint is fuzzy. Mark and topology are taken at one moment; then the queues are copied one by one while work goes on. So the
-// index may be ahead of the mark for some queues. That is harmless, because applying a record twice is. But the index must never be
-// ahead of the log on disk: before the commit, the log is synced beyond all that was copied.
+// A checkpoint is fuzzy. The mark and the topology are taken at one instant; the queues are then copied one by one while clients are
+// served. Some queues may therefore be ahead of the mark, which is harmless because applying a record is idempotent. The index must never
+// be ahead of the log on disk, so the log is synced past everything copied before the commit.
 type Checkpointer struct {
-	data *Store
+	store *Store
 
-	asleep atomic.Bool   // there is nothing to store
-	kick   chan struct{} // capacity 1: it must not sleep on
+	asleep atomic.Bool   // set while there is nothing to store
+	kick   chan struct{} // capacity 1; ends the sleep
 
-	// Owned by the goroutine, and by Close when that has ended.
+	// Owned by Run, and by the caller of WriteLast after Run has returned.
 	topology storedTopology
-	// streams are those of which there is an object, with what it says: nil as long as that is not known.
+	// streams holds the stored state of each stream that has an object in the index; nil if it has not been written since the start.
 	streams map[segment.QueueID]*queue.StreamState
-	pause   time.Duration // before the next try, after the last has failed; else 0
+	pause   time.Duration // delay before the next attempt; 0 unless the last one failed
 	rebuild indexRebuild
 
-	last atomic.Uint64 // the last record when the last checkpoint was written
+	last atomic.Uint64 // the mark of the last checkpoint
 }
 
-// After a failed checkpoint the next is tried soon, and then less and less often.
+// A failed checkpoint is retried with exponential backoff.
 const (
 	checkpointRetry    = time.Second
 	checkpointRetryMax = 8 * time.Second
 )
 
-// journalPatience is how long a checkpoint waits for the journal. It must end: on a full disk the journal waits for the space that this
-// checkpoint frees.
-const journalPatience = time.Second
+// journalTimeout bounds a checkpoint's wait for the journal. On a full disk the journal waits for the space that the checkpoint frees.
+const journalTimeout = time.Second
 
-func newCheckpointer(d *Store) *Checkpointer {
-	return &Checkpointer{data: d, kick: make(chan struct{}, 1), streams: make(map[segment.QueueID]*queue.StreamState)}
+func newCheckpointer(s *Store) *Checkpointer {
+	return &Checkpointer{store: s, kick: make(chan struct{}, 1), streams: make(map[segment.QueueID]*queue.StreamState)}
 }
 
 func (c *Checkpointer) Run(stop <-chan struct{}) {
-	look := min(250*time.Millisecond, c.data.cfg.CheckpointEvery)
-	timer := time.NewTimer(look)
+	interval := min(250*time.Millisecond, c.store.cfg.CheckpointEvery)
+	timer := time.NewTimer(interval)
 	defer timer.Stop()
-	written, at := time.Now(), c.data.Log.Written()
+	written, at := time.Now(), c.store.Log.Written()
 	for {
 		select {
 		case <-stop:
 			return
 		case <-c.kick:
-			timer.Reset(look)
+			timer.Reset(interval)
 			continue
 		case <-timer.C:
 		}
-		if c.data.cfg.Failed() == nil && c.due(time.Since(written), c.data.Log.Written()-at) {
+		if c.store.cfg.Failed() == nil && c.due(time.Since(written), c.store.Log.Written()-at) {
 			if c.try() {
-				c.data.Compactor.wake()
+				c.store.Compactor.wake()
 			}
-			written, at = time.Now(), c.data.Log.Written()
+			written, at = time.Now(), c.store.Log.Written()
 		}
 		c.asleep.Store(true)
 		if c.hasWork() {
 			c.asleep.Store(false)
-			timer.Reset(look)
+			timer.Reset(interval)
 		}
 	}
 }
 
-// Notice wakes the checkpointer if there is something to store again. While there is nothing, it has no timer of its own. It is called
-// after each sync and each look for alarms.
+// Notice wakes an idle checkpointer, which has no timer, if there is work again. Call it after each sync and each check for alarms.
 func (c *Checkpointer) Notice() {
 	if c.asleep.Load() && c.hasWork() && c.asleep.CompareAndSwap(true, false) {
 		signal(c.kick)
@@ -87,40 +84,40 @@ func (c *Checkpointer) Notice() {
 
 // hasWork reports whether a checkpoint may become due.
 func (c *Checkpointer) hasWork() bool {
-	d := c.data
-	return uint64(d.Log.Last()) != c.last.Load() || d.indexDamaged.Load() || d.Index.Damage() != nil || d.cfg.Journal.Blocked()
+	s := c.store
+	return uint64(s.Log.Last()) != c.last.Load() || s.indexDamaged.Load() || s.Index.Damage() != nil || s.cfg.Journal.Blocked()
 }
 
 // due reports whether to write a checkpoint, given the time since the last one and the bytes appended since.
 func (c *Checkpointer) due(since time.Duration, volume int64) bool {
-	d := c.data
+	s := c.store
 	if c.pause > 0 {
 		return since >= c.pause
 	}
-	d.MarkIndexDamaged(d.Index.Damage())
-	if d.indexDamaged.Load() {
+	s.MarkIndexDamaged(s.Index.Damage())
+	if s.indexDamaged.Load() {
 		return true
 	}
-	return (since >= d.cfg.CheckpointEvery || volume >= d.cfg.CheckpointBytes) && (uint64(d.Log.Last()) != c.last.Load() || d.cfg.Journal.Blocked())
+	return (since >= s.cfg.CheckpointEvery || volume >= s.cfg.CheckpointBytes) && (uint64(s.Log.Last()) != c.last.Load() || s.cfg.Journal.Blocked())
 }
 
-// try writes a checkpoint. It logs the first of several failures, and their end.
+// try writes a checkpoint. It logs the first of a series of failures, and the recovery.
 func (c *Checkpointer) try() bool {
-	d := c.data
+	s := c.store
 	err := c.rebuildIndex()
 	if err == nil {
 		err = c.Write()
 	}
 	if err != nil {
-		d.MarkIndexDamaged(err)
+		s.MarkIndexDamaged(err)
 		if c.pause == 0 {
-			d.cfg.Logger.Error("checkpoint failed; it will be retried. Until then the log grows, and a restart takes longer", "error", err)
+			s.cfg.Logger.Error("checkpoint failed; it will be retried. Until then the log grows, and a restart takes longer", "error", err)
 		}
 		c.pause = min(max(2*c.pause, checkpointRetry), checkpointRetryMax)
 		return false
 	}
 	if c.pause > 0 {
-		d.cfg.Logger.Info("checkpoints work again")
+		s.cfg.Logger.Info("checkpoints work again")
 	}
 	c.pause = 0
 	c.finishRebuild()
@@ -129,17 +126,17 @@ func (c *Checkpointer) try() bool {
 
 // Write stores one checkpoint and retires log files that are no longer needed.
 func (c *Checkpointer) Write() error {
-	d := c.data
-	d.checkpointing.Lock()
-	defer d.checkpointing.Unlock()
-	if err := d.Index.Resume(); err != nil {
+	s := c.store
+	s.checkpointing.Lock()
+	defer s.checkpointing.Unlock()
+	if err := s.Index.Resume(); err != nil {
 		return err
 	}
-	ck := d.Index.Checkpoint()
+	ck := s.Index.Checkpoint()
 	mark := c.copyTopology(ck)
 
-	dropped := d.TakeDropped()
-	floor := d.scanQueues(mark+1, func(h *state.Host, q *queue.Queue) { c.copyQueue(ck, h, q) })
+	dropped := s.TakeDropped()
+	floor := s.scanQueues(mark+1, func(h *state.Host, q *queue.Queue) { c.copyQueue(ck, h, q) })
 	for _, id := range dropped {
 		ck.DropQueue(id)
 		if _, ok := c.streams[id]; ok {
@@ -148,51 +145,50 @@ func (c *Checkpointer) Write() error {
 		}
 	}
 
-	// The log needs every settlement that the index has. Else an index rebuilt from the log would bring messages back.
-	d.cfg.Journal.Await(journalPatience)
+	// The log must have every settlement that the index has, or an index rebuilt from the log would bring messages back.
+	s.cfg.Journal.Await(journalTimeout)
 	// The index must not be ahead of the log on disk, which is all that a crash leaves.
-	if err := d.Log.SyncTo(context.Background(), d.Log.Last()); err != nil {
+	if err := s.Log.SyncTo(context.Background(), s.Log.Last()); err != nil {
 		return err
 	}
-	// A stopped log may be synced up to its last record, and still lack settlements: the copied queues have those too that the
-	// journal could not write.
-	if err := d.cfg.Journal.Err(); errors.Is(err, wal.ErrStopped) {
+	// A stopped log may be fully synced and still lack settlements that the copied queues reflect.
+	if err := s.cfg.Journal.Err(); errors.Is(err, wal.ErrStopped) {
 		return err
 	}
 	if err := ck.Commit(mark); err != nil {
 		return err
 	}
 	c.last.Store(uint64(mark))
-	history, _ := d.history(d.logFiles())
-	if err := d.Log.Retire(min(floor, history)); err != nil && !errors.Is(err, wal.ErrStopped) {
-		d.cfg.Logger.Warn("log files could not be recycled", "error", err)
+	history, _ := s.history(s.logFiles())
+	if err := s.Log.Retire(min(floor, history)); err != nil && !errors.Is(err, wal.ErrStopped) {
+		s.cfg.Logger.Warn("log files could not be recycled", "error", err)
 	}
 	return nil
 }
 
-// WriteLast writes the checkpoint of a stop.
+// WriteLast writes the checkpoint at shutdown.
 func (c *Checkpointer) WriteLast() error {
 	err := c.Write()
 	if err == nil || errors.Is(err, wal.ErrStopped) {
 		return err
 	}
-	c.data.MarkIndexDamaged(err)
-	return c.data.logIndexFailure("no checkpoint at shutdown; the next start replays more of the log", err)
+	c.store.MarkIndexDamaged(err)
+	return c.store.logIndexFailure("no checkpoint at shutdown; the next start replays more of the log", err)
 }
 
-// logIndexFailure logs a failure of the index at shutdown and returns nil: the log has everything, so the shutdown is clean. An offline
-// broker gets the error, for it was opened to write the index.
-func (d *Store) logIndexFailure(what string, err error) error {
-	if err == nil || d.cfg.Offline {
+// logIndexFailure logs an index error at shutdown and returns nil: the log has everything, so the shutdown is still clean. An offline store
+// returns the error, because it was opened to write the index.
+func (s *Store) logIndexFailure(what string, err error) error {
+	if err == nil || s.cfg.Offline {
 		return err
 	}
-	d.cfg.Logger.Warn(what, "error", err)
+	s.cfg.Logger.Warn(what, "error", err)
 	return nil
 }
 
 // copyQueue adds a queue's changes to a checkpoint.
 func (c *Checkpointer) copyQueue(ck *index.Checkpoint, h *state.Host, q *queue.Queue) {
-	c.data.MarkIndexDamaged(q.Err()) // other read errors are retried: see Reread
+	c.store.MarkIndexDamaged(q.Err()) // other read errors are retried: see Reread
 	for level := range q.Levels() {
 		ck.Queue(level)
 	}
@@ -204,9 +200,9 @@ func (c *Checkpointer) copyQueue(ck *index.Checkpoint, h *state.Host, q *queue.Q
 
 // scanQueues calls visit for each queue, with its state lock held. It returns the oldest record that a queue holds or that a connection
 // has yet to send, or limit if that is older.
-func (d *Store) scanQueues(limit segment.LSN, visit func(*state.Host, *queue.Queue)) segment.LSN {
+func (s *Store) scanQueues(limit segment.LSN, visit func(*state.Host, *queue.Queue)) segment.LSN {
 	floor := limit
-	for _, h := range d.Hosts() {
+	for _, h := range s.Hosts() {
 		for q := range h.QueuesInTurn {
 			for level := range q.Levels() {
 				if head, ok := level.Head(); ok {
@@ -221,21 +217,21 @@ func (d *Store) scanQueues(limit segment.LSN, visit func(*state.Host, *queue.Que
 }
 
 // neededFrom returns the oldest record still needed. It reads the log's end first, because the scan may miss later publishes.
-func (d *Store) neededFrom() segment.LSN {
-	return d.scanQueues(d.Log.Last()+1, func(*state.Host, *queue.Queue) {})
+func (s *Store) neededFrom() segment.LSN {
+	return s.scanQueues(s.Log.Last()+1, func(*state.Host, *queue.Queue) {})
 }
 
 // The kinds of the index's objects, in the order in which a start applies them.
 const (
-	snapshotObject byte = 'T' // the topology, in parts that are numbered from 0: see storedTopology
-	streamObject   byte = 's' // what the log says of a stream besides its messages, by its queue's id
+	snapshotObject byte = 'T' // the topology, in parts numbered from 0: see storedTopology
+	streamObject   byte = 's' // a stream's first offset and consumer positions, by queue id
 )
 
 func streamKey(id segment.QueueID) index.ObjectKey {
 	return index.ObjectKey{Kind: streamObject, ID: uint64(id)}
 }
 
-// found notes an object that a start has found.
+// found notes an object that recovery read from the index.
 func (c *Checkpointer) found(key index.ObjectKey, value []byte) {
 	if key.Kind == streamObject {
 		c.streams[segment.QueueID(key.ID)] = nil
@@ -246,13 +242,13 @@ func (c *Checkpointer) found(key index.ObjectKey, value []byte) {
 
 // copyTopology takes the mark. If the topology has changed since the last checkpoint, it stores it as of the mark.
 func (c *Checkpointer) copyTopology(ck *index.Checkpoint) segment.LSN {
-	// Every record up to the mark is applied, or will be when its state lock, which is held by now, is released. The queues of a
-	// virtual host that is being deleted are dropped before this lock is released.
-	c.data.cfg.Deleting.Lock()
-	v, mark, since, complete := c.data.TakeView()
-	c.data.cfg.Deleting.Unlock()
-	if c.data.stopping() && c.topology.changes+len(since) > 0 {
-		complete = false // older versions can open a folder with a whole topology
+	// Every record up to the mark has been applied, or its writer holds the state lock and applies it before unlocking. Deleting ensures
+	// that the queues of a deleted virtual host have been dropped.
+	c.store.cfg.Deleting.Lock()
+	v, mark, since, complete := c.store.TakeView()
+	c.store.cfg.Deleting.Unlock()
+	if c.store.stopping() && c.topology.changes+len(since) > 0 {
+		complete = false // store the whole topology at shutdown, so that older versions can open the folder
 	}
 	c.topology.update(ck, &v, since, complete)
 	return mark

@@ -14,20 +14,19 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Compactor replaces files of the log that are mostly dead by old-generation files, which hold only the live records. So the size of
-// the log follows what is in the queues. Without it, one slow queue would keep everything since its oldest message.
+// Compactor replaces mostly dead log files with old-generation files that hold only the live records. The log's size then follows the
+// contents of the queues. Otherwise one slow queue would keep everything written since its oldest message.
 //
-// A compaction that fails or is interrupted does no harm: the new file replaces the others in one rename. Before that, the log has
-// all acknowledgements from before the file's contents were chosen, and they are synced. So neither an older index nor one that is
-// rebuilt from the log brings an acknowledged message back.
+// A failed or interrupted compaction is harmless, because one rename installs the new file. Before that rename, the log has synced every
+// acknowledgement made before the live records were chosen. So neither an older index nor a rebuilt one brings an acknowledged message
+// back.
 type Compactor struct {
-	data *Store
-	kick chan struct{} // capacity 1
-	full chan struct{} // capacity 1: another segment is full
+	store *Store
+	kick  chan struct{} // capacity 1
+	full  chan struct{} // capacity 1; a segment filled up. Most files to compact are far older than the last checkpoint.
 
-	pass sync.Mutex // one at a time
-	// Guarded by pass. Keys are the first records of files: old-generation files made since the start, and files that could not
-	// be compacted.
+	pass sync.Mutex // held during a pass
+	// Guarded by pass, and keyed by a file's first record.
 	files    map[segment.LSN]compactedFile
 	suspects map[segment.LSN]suspicion
 
@@ -43,32 +42,32 @@ type compactedFile struct {
 	needed     int64       // live bytes, as estimated when it was made
 }
 
-// CompactionStats counts what the compactor has done since the start, and gives the present size of the log.
+// CompactionStats holds the compactor's totals since the start, and the current size of the log.
 type CompactionStats struct {
 	Runs, Files             int   // files replaced
 	Read, Written, Returned int64 // bytes
 	Records, Survivors      int
-	// Disk is the size of the log's files. Needed is how much of it messages in queues take, as estimated by the last pass.
+	// Disk is the size of the log's files. Needed is the share that queued messages take, as the last pass estimated it.
 	Disk, Needed int64
-	// Appended is how much was written to the log otherwise, in bytes.
+	// Appended counts the bytes written to the log other than by compaction.
 	Appended int64
 }
 
-// Amplification is how many bytes were written for each that was appended.
+// Amplification returns the bytes written per byte appended.
 func (r *CompactionStats) Amplification() float64 {
 	return float64(r.Appended+r.Written) / float64(max(r.Appended, 1))
 }
 
-func newCompactor(d *Store) *Compactor {
+func newCompactor(s *Store) *Compactor {
 	return &Compactor{
-		data: d, kick: make(chan struct{}, 1), full: make(chan struct{}, 1),
+		store: s, kick: make(chan struct{}, 1), full: make(chan struct{}, 1),
 		files: make(map[segment.LSN]compactedFile), suspects: make(map[segment.LSN]suspicion),
 	}
 }
 
 func (r *Compactor) wake() { signal(r.kick) }
 
-// signal wakes the goroutine behind a channel of capacity 1, unless it has been told already.
+// signal sends on a channel of capacity 1, unless a signal is already pending.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -80,7 +79,7 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 	ctx, cancel := contextUntil(context.Background(), stop)
 	defer cancel()
 	select {
-	case <-r.full: // a start begins a segment, and has filled none
+	case <-r.full: // a start begins a segment without filling one
 	default:
 	}
 	pause := time.Duration(0)
@@ -90,7 +89,7 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 			return
 		case <-r.kick:
 		case <-r.full:
-			if !sleep(gatherFull, stop) {
+			if !sleep(fullSegmentDelay, stop) {
 				return
 			}
 		}
@@ -104,30 +103,30 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 	}
 }
 
-// sleep returns false if stop is closed before the time is over.
-func sleep(d time.Duration, stop <-chan struct{}) bool {
+// sleep returns false if stop is closed first.
+func sleep(delay time.Duration, stop <-chan struct{}) bool {
 	select {
 	case <-stop:
 		return false
-	case <-time.After(d):
+	case <-time.After(delay):
 		return true
 	}
 }
 
-// After a failed pass the next one waits, longer each time: the cause may last, and files fill up many times a second. The pause stays
-// short, because compaction may be what frees a full disk.
+// A failed pass is retried with backoff, because the cause may last and segments can fill many times a second. The limit is low, because
+// compaction may be the only way to free a full disk.
 const (
 	compactionRetry    = time.Second
 	compactionRetryMax = 10 * time.Second
 )
 
-// pauseAfter returns the pause before the next pass. It logs the first of several failures, and their end.
+// pauseAfter returns the delay before the next pass. It logs the first of a series of failures, and the recovery.
 func (r *Compactor) pauseAfter(err error, pause time.Duration) time.Duration {
 	switch {
 	case err != nil && pause == 0:
-		r.data.cfg.Logger.Warn("compaction of log files failed; it will be retried. Until then the log takes more disk space", "error", err)
+		r.store.cfg.Logger.Warn("compaction of log files failed; it will be retried. Until then the log takes more disk space", "error", err)
 	case err == nil && pause > 0:
-		r.data.cfg.Logger.Info("compaction of log files works again")
+		r.store.cfg.Logger.Info("compaction of log files works again")
 	}
 	if err == nil {
 		return 0
@@ -135,10 +134,10 @@ func (r *Compactor) pauseAfter(err error, pause time.Duration) time.Duration {
 	return min(max(2*pause, compactionRetry), compactionRetryMax)
 }
 
-// gatherFull is the time in which segments that are full count as one: small ones may fill many times a second.
-const gatherFull = 100 * time.Millisecond
+// fullSegmentDelay lets one pass handle several full segments. Small ones can fill many times a second.
+const fullSegmentDelay = 100 * time.Millisecond
 
-// contextUntil returns a context that ends with its parent or the channel, or with cancel at the latest.
+// contextUntil returns a context that also ends when stop is closed.
 func contextUntil(parent context.Context, stop <-chan struct{}) (ctx context.Context, cancel context.CancelFunc) {
 	ctx, cancel = context.WithCancel(parent)
 	go func() {
@@ -152,11 +151,11 @@ func contextUntil(parent context.Context, stop <-chan struct{}) (ctx context.Con
 }
 
 // CompactionStats returns the statistics so far.
-func (d *Store) CompactionStats() CompactionStats {
-	d.Compactor.mu.Lock()
-	defer d.Compactor.mu.Unlock()
-	stats := d.Compactor.mu.stats
-	stats.Appended = d.Log.Written()
+func (s *Store) CompactionStats() CompactionStats {
+	s.Compactor.mu.Lock()
+	defer s.Compactor.mu.Unlock()
+	stats := s.Compactor.mu.stats
+	stats.Appended = s.Log.Written()
 	return stats
 }
 
@@ -164,29 +163,29 @@ func (d *Store) CompactionStats() CompactionStats {
 func (r *Compactor) Compact(ctx context.Context) error {
 	r.pass.Lock()
 	defer r.pass.Unlock()
-	d := r.data
-	files := d.logFiles()
-	below, tight := d.history(files)
+	s := r.store
+	files := s.logFiles()
+	below, tight := s.history(files)
 	// Files above the mark may still be replayed, so they stay.
 	picker := filePicker{
-		below: min(below, d.Index.Mark()+1), snapshot: d.Log.SnapshotLSN(),
-		maxLive: maxLivePercent, target: d.cfg.SegmentSize, minGain: d.cfg.SegmentSize / 2,
+		below: min(below, s.Index.Mark()+1), snapshot: s.Log.SnapshotLSN(),
+		maxLive: maxLivePercent, target: s.cfg.SegmentSize, minGain: s.cfg.SegmentSize / 2,
 	}
 	if tight {
 		picker.maxLive = maxLivePercentTight
 	}
-	if d.cfg.Offline { // nobody else writes, so write amplification does not matter
+	if s.cfg.Offline { // there are no other writes, so write amplification does not matter
 		picker.maxLive, picker.minGain = 100, 1
 	}
-	if len(files) == 0 || files[0].last >= picker.below { // none: the log is closed
+	if len(files) == 0 || files[0].last >= picker.below { // a closed log has no files
 		return nil
 	}
 	if files[len(files)-1].first != picker.snapshot {
 		// The newest file may begin with a topology snapshot that is not synced yet. Once it is, older topology can go.
-		if err := d.Log.SyncTo(ctx, d.Log.Last()); err != nil {
+		if err := s.Log.SyncTo(ctx, s.Log.Last()); err != nil {
 			return err
 		}
-		picker.snapshot = d.Log.SnapshotLSN()
+		picker.snapshot = s.Log.SnapshotLSN()
 	}
 	picker.from = r.estimateNeeded(files, picker.snapshot)
 	var faults []error
@@ -198,7 +197,7 @@ func (r *Compactor) Compact(ctx context.Context) error {
 		if errors.Is(err, errJournalBlocked) { // the next group would fail too
 			return err
 		}
-		// The files were retired meanwhile, or there is a newer topology snapshot: the next pass makes other groups.
+		// Retired files and a newer topology snapshot are not faults: the next pass forms new groups.
 		if !errors.Is(err, wal.ErrGone) && !errors.Is(err, wal.ErrSnapshotInside) {
 			faults = append(faults, err)
 		}
@@ -206,7 +205,7 @@ func (r *Compactor) Compact(ctx context.Context) error {
 	return errors.Join(faults...)
 }
 
-// suspect keeps damaged and unreadable files from being tried for ever. After a failure each file of the group is tried alone, once.
+// suspect prevents endless retries of damaged or unreadable files. After a group fails, each of its files is tried once on its own.
 func (r *Compactor) suspect(files []logFile, v fileGroup) {
 	for _, f := range files {
 		if v.from <= f.first && f.last <= v.to {
@@ -218,12 +217,12 @@ func (r *Compactor) suspect(files []logFile, v fileGroup) {
 	}
 }
 
-// logFiles lists the log's files, oldest first. The last record of an unsealed one counts as unknown, so it is never picked.
-func (d *Store) logFiles() []logFile {
+// logFiles lists the log's files, oldest first. An unsealed file gets the highest possible last record, so it is never picked.
+func (s *Store) logFiles() []logFile {
 	var files []logFile
-	for _, s := range d.Log.Segments() {
-		f := logFile{first: s.Base, last: s.Last, size: s.Size, needed: s.Size, old: s.Old, messages: s.MessagesOnly, newest: s.MaxTime}
-		if !s.Sealed {
+	for _, info := range s.Log.Segments() {
+		f := logFile{first: info.Base, last: info.Last, size: info.Size, needed: info.Size, old: info.Old, messages: info.MessagesOnly, newest: info.MaxTime}
+		if !info.Sealed {
 			f.last = ^segment.LSN(0)
 		}
 		files = append(files, f)
@@ -231,15 +230,15 @@ func (d *Store) logFiles() []logFile {
 	return files
 }
 
-// history returns the record from which on the log is kept whole, and whether disk space is tight.
-func (d *Store) history(files []logFile) (floor segment.LSN, tight bool) {
+// history returns the first record of the history that is kept complete, and whether disk space is tight.
+func (s *Store) history(files []logFile) (floor segment.LSN, tight bool) {
 	const room = 8 // segments
-	r := retention{bytes: d.cfg.RetainBytes, time: d.cfg.RetainTime, most: 1<<63 - 1}
-	if free, err := d.cfg.Free(d.cfg.logDir()); err == nil {
-		r.most = historyAllowance(free, d.cfg.DiskFree())
-		tight = r.most < max(d.cfg.RetainBytes, room*d.cfg.SegmentSize)
+	r := retention{bytes: s.cfg.RetainBytes, time: s.cfg.RetainTime, most: 1<<63 - 1}
+	if free, err := s.cfg.Free(s.cfg.logDir()); err == nil {
+		r.most = historyAllowance(free, s.cfg.DiskFree())
+		tight = r.most < max(s.cfg.RetainBytes, room*s.cfg.SegmentSize)
 	}
-	return r.floor(files, time.UnixMilli(d.cfg.Now())), tight
+	return r.floor(files, time.UnixMilli(s.cfg.Now())), tight
 }
 
 // overhead is roughly the size of a record without its body.
@@ -252,7 +251,7 @@ func (r *Compactor) estimateNeeded(files []logFile, snapshot segment.LSN) segmen
 	for i := range files {
 		ends[i] = files[i].last
 	}
-	floor := r.data.scanQueues(^segment.LSN(0), func(_ *state.Host, q *queue.Queue) {
+	floor := r.store.scanQueues(^segment.LSN(0), func(_ *state.Host, q *queue.Queue) {
 		for level := range q.Levels() {
 			level.Spread(ends, shares)
 		}
@@ -286,23 +285,23 @@ func (r *Compactor) estimateNeeded(files []logFile, snapshot segment.LSN) segmen
 
 // replace compacts one group of files.
 func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup) error {
-	d := r.data
-	d.compacting.Lock()
-	defer d.compacting.Unlock()
-	s, err := d.FindLive(v.from, v.to)
+	s := r.store
+	s.compacting.Lock()
+	defer s.compacting.Unlock()
+	live, err := s.FindLive(v.from, v.to)
 	if err != nil {
 		return err
 	}
-	s.clean = r.cleanRanges(s)
-	settled, err := d.AwaitSettlements()
+	live.clean = r.cleanRanges(live)
+	settled, err := s.AwaitSettlements()
 	if err != nil {
 		return err
 	}
-	got, err := d.Log.Compact(ctx, v.from, v.to, s.filter, func() error {
-		if n := s.missing(); n > 0 {
-			return fmt.Errorf("%d of %d: %w", n, s.entries, errMissing)
+	got, err := s.Log.Compact(ctx, v.from, v.to, live.filter, func() error {
+		if n := live.missing(); n > 0 {
+			return fmt.Errorf("%d of %d: %w", n, live.entries, errMissing)
 		}
-		return d.Log.SyncTo(ctx, settled)
+		return s.Log.SyncTo(ctx, settled)
 	})
 	if errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
 		r.suspect(files, v)
@@ -315,7 +314,7 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup) e
 			delete(r.files, first)
 		}
 	}
-	r.files[v.from] = compactedFile{last: v.to, asOf: s.asOf, needed: s.needed}
+	r.files[v.from] = compactedFile{last: v.to, asOf: live.asOf, needed: live.needed}
 	r.mu.Lock()
 	stats := &r.mu.stats
 	stats.Runs++
@@ -326,41 +325,40 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup) e
 	stats.Records += got.Records
 	stats.Survivors += got.Survivors
 	r.mu.Unlock()
-	all := d.CompactionStats()
-	d.cfg.Logger.Info("log files compacted", "from", uint64(v.from), "to", uint64(v.to), "returned_bytes", v.size-got.WrittenBytes,
+	all := s.CompactionStats()
+	s.cfg.Logger.Info("log files compacted", "from", uint64(v.from), "to", uint64(v.to), "returned_bytes", v.size-got.WrittenBytes,
 		"log_bytes", all.Disk, "needed_bytes", all.Needed, "write_amplification", fmt.Sprintf("%.2f", all.Amplification()))
 	return nil
 }
 
-// errMissing means that records that queues need are missing in the log.
+// errMissing reports that the log lacks records that queues need.
 var errMissing = fmt.Errorf("%w: records that queues need are missing; see 'millrace log verify'", segment.ErrCorrupt)
 
 var errJournalBlocked = errors.New("acknowledgements cannot be written to the log")
 
-// AwaitSettlements waits until the log has everything that has left the queues by now, and returns the last record. That record must
-// be synced before a new file replaces others. Else messages that the file leaves out could come back, from an older index or from
-// one rebuilt from the log.
+// AwaitSettlements waits until the log has a settlement for every message that has left its queue, and returns the last record. That record
+// must be synced before a compacted file is installed. Otherwise an older or rebuilt index could refer to messages that the file omits.
 //
-// It is called before the file is written, and not after, so that nobody waits for a sync of newer records.
-func (d *Store) AwaitSettlements() (segment.LSN, error) {
-	const patience = time.Minute // the journal may be waiting for a sync
-	if !d.cfg.Journal.Await(patience) || d.cfg.Journal.Err() != nil {
+// The compactor calls it before writing the file rather than after, to avoid waiting for a sync of newer records.
+func (s *Store) AwaitSettlements() (segment.LSN, error) {
+	const timeout = time.Minute // the journal may be waiting for a sync
+	if !s.cfg.Journal.Await(timeout) || s.cfg.Journal.Err() != nil {
 		return 0, errJournalBlocked
 	}
-	return d.Log.Last(), nil
+	return s.Log.Last(), nil
 }
 
 // cleanRanges returns the parts of the log from which compaction has removed the messages that left the queues: old-generation files,
 // and the files that are being compacted. A file from before this start is clean at least as of its own last record.
-func (r *Compactor) cleanRanges(s *liveRecords) []cleanRange {
-	files := r.data.logFiles()
+func (r *Compactor) cleanRanges(live *liveRecords) []cleanRange {
+	files := r.store.logFiles()
 	always := ^segment.LSN(0)
 	clean := []cleanRange{{segment.Range{From: 1, To: files[0].first - 1}, always}}
 	for i, f := range files {
 		switch was, ok := r.files[f.first]; {
-		case s.from <= f.first && f.first <= s.to:
-			if f.first == s.from {
-				clean = append(clean, cleanRange{segment.Range{From: s.from, To: s.to}, s.asOf})
+		case live.from <= f.first && f.first <= live.to:
+			if f.first == live.from {
+				clean = append(clean, cleanRange{segment.Range{From: live.from, To: live.to}, live.asOf})
 			}
 		case ok && was.last == f.last:
 			clean = append(clean, cleanRange{segment.Range{From: f.first, To: f.last}, was.asOf})

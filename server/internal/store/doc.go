@@ -1,9 +1,27 @@
-// Package store answers: what in the data folder may go, and what must be copied?
+// Package store opens a data folder, recovers its state, and keeps it small. A [Store] holds the log, the index and the [state.State]
+// that they describe. It knows no protocols and no clients; it only asks each host's [state.Leader] which records are still being sent.
 //
-// [Data] is a data folder in use: the log, the index, and the state that they describe. It writes checkpoints, retires and
-// compacts files of the log, rebuilds a damaged index from the log, and copies all of it for a backup. It knows no protocols
-// and no clients. The one exception are deliveries that connections have yet to send: a host's attendant names their records.
+//	s := store.New(state.New(…), store.Config{Data: folder, …})
+//	err := s.Open()
+//	go s.Checkpoints.Run(stop)
+//	go s.Compactor.Run(stop)
 //
-// It has two goroutines, which end when Config.Stop is closed. The [Checkpointer] stores the index. The [Compactor] replaces
-// files of the log that are mostly dead by compressed ones. Their types explain why neither loses anything in a crash.
+// Those are its two goroutines. The comments on [Checkpointer] and [Compactor] explain why a crash in either loses nothing.
+//
+// # Recovery
+//
+//  1. Open the index. An unusable one is set aside, since the log has everything.
+//  2. Open the log, which finds its end, and check that the index belongs to it.
+//  3. Load the topology from the last checkpoint, or without one from the log's newest topology snapshot.
+//  4. Replay the records after the checkpoint. Drop transient messages, and requeue those that were in flight.
+//  5. Begin a new segment with a topology snapshot. The log now accepts appends.
+//
+// # Design notes
+//
+//   - A checkpoint stores only the changes to a large topology, until they reach a quarter of its size. Otherwise, with 100,000 queues,
+//     one client connecting per second would cost 15% of a CPU and 9 MB/s of writes.
+//   - Compaction picks files by their live share alone. It does not need the age-and-benefit rule of log-structured file systems,
+//     because a file that is left alone empties as its queues are consumed.
+//   - A settlement may outlive its message in compacted files, until no older file can bring the message back.
+//   - Backups use hard links for files that no longer change.
 package store

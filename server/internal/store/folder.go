@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockFolder locks the data folder against a second process, and closes its files to other users. The kernel releases the lock when the
-// process ends, however it ends.
+// lockFolder locks the data folder against a second process and denies other users access to its files. The kernel releases the lock
+// however the process ends.
 func lockFolder(dir string) (*os.File, error) {
 	path := filepath.Join(dir, "LOCK")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o640)
@@ -36,8 +36,7 @@ func lockFolder(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// syncFolders syncs the data folder and its parent, so that the names of log and index survive a power cut. Without the names their synced
-// files would be lost.
+// syncFolders syncs the data folder and its parent. Otherwise a power cut could lose the log and index folders, with their synced files.
 func syncFolders(data string) error {
 	dir, err := os.Open(data)
 	if err != nil {
@@ -49,7 +48,7 @@ func syncFolders(data string) error {
 	}
 	parent, err := os.Open(filepath.Join(data, ".."))
 	if err != nil {
-		return nil // without permission to read it, we did not create the data folder in it either
+		return nil // if we cannot read the parent, we did not create the data folder in it
 	}
 	defer parent.Close()
 	if err := parent.Sync(); err != nil {
@@ -58,19 +57,19 @@ func syncFolders(data string) error {
 	return nil
 }
 
-// restrictAccess makes Millrace's files in a data folder inaccessible to other users than owner and group, since they hold messages and
-// password hashes. New files are created so; this is for files of older versions, copies and backups. The data folder itself is left
-// alone: it may be a mount point that others have to pass. So are files of another user.
+// restrictAccess limits Millrace's files to their owner and group, since they hold messages and password hashes. New files already have
+// such modes; this is for copies, backups and files of older versions. It skips files of other users, and the data folder itself, which may
+// be a mount point that others must traverse.
 func restrictAccess(data string) error {
 	entries, err := os.ReadDir(data)
 	if err != nil {
 		return err
 	}
 	for _, entry := range entries {
-		if !ours(entry.Name()) {
+		if !ownedByBroker(entry.Name()) {
 			continue
 		}
-		path, err := filepath.EvalSymlinks(filepath.Join(data, entry.Name())) // the log may lie on a disk of its own
+		path, err := filepath.EvalSymlinks(filepath.Join(data, entry.Name())) // the log may be on its own disk
 		if err == nil {
 			err = filepath.WalkDir(path, restrictEntry)
 		}
@@ -81,9 +80,9 @@ func restrictAccess(data string) error {
 	return nil
 }
 
-// ours reports whether an entry of a data folder is Millrace's: log and index, also those set aside or unfinished, the files that a
-// repair keeps, and the lock.
-func ours(name string) bool {
+// ownedByBroker reports whether Millrace created an entry of the data folder: the log and the index (also set aside or unfinished), the
+// files kept by a repair, and the lock.
+func ownedByBroker(name string) bool {
 	for _, prefix := range []string{"log", "index", "quarantine-", "LOCK"} {
 		if strings.HasPrefix(name, prefix) {
 			return true
@@ -95,17 +94,17 @@ func ours(name string) bool {
 func restrictEntry(path string, entry fs.DirEntry, err error) error {
 	const others fs.FileMode = 0o007
 	if err != nil {
-		return passOver(err)
+		return ignoreInaccessible(err)
 	}
 	if entry.Type()&fs.ModeSymlink != 0 {
 		return nil
 	}
 	info, err := entry.Info()
 	if err != nil {
-		return passOver(err)
+		return ignoreInaccessible(err)
 	}
 	if info.Mode()&others != 0 {
-		return passOver(os.Chmod(path, info.Mode()&^others))
+		return ignoreInaccessible(os.Chmod(path, info.Mode()&^others))
 	}
 	if entry.IsDir() {
 		return fs.SkipDir // others cannot reach its contents
@@ -113,8 +112,8 @@ func restrictEntry(path string, entry fs.DirEntry, err error) error {
 	return nil
 }
 
-// passOver ignores errors of files that are gone or belong to another user.
-func passOver(err error) error {
+// ignoreInaccessible ignores errors of files that are gone or belong to another user.
+func ignoreInaccessible(err error) error {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return nil
 	}

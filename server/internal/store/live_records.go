@@ -11,55 +11,55 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// liveRecords is the set of records in a range of the log that are still needed. Its filter is called for them in order.
+// liveRecords is the set of records in a range of the log that are still needed.
 //
-// The set is collected while queues work, with one hold of the state lock for each chunk of the index. That is consistent enough. The
-// range is older than the last checkpoint, so all its entries were pushed before, and no restore is made
-// meanwhile (see KeepHistory). So nothing can become live after its chunk was read. Entries that leave later are kept in vain until the next compaction.
+// The set is collected while queues change, taking the state lock once per index chunk. That is safe because no record can become live
+// after its chunk was read: the range is older than the last checkpoint, and KeepHistory excludes restores. Entries that leave later are
+// kept until the next compaction.
 //
-// Unacked messages, and those held by the dead-letter worker or an open transaction, are in flight in their queues, and so live.
+// Unacked messages are live, as are those held by the dead-letter worker or an open transaction: all are in flight in their queues.
 type liveRecords struct {
 	from, to segment.LSN
-	// asOf is a record: all settlements up to it are reflected in the set.
+	// The set reflects all settlements up to record asOf.
 	asOf    segment.LSN
 	entries int                              // live entries within the range
 	queues  map[segment.QueueID][]*liveRange // for every existing queue, one range for each level that has entries
-	sent    []segment.Range                  // given to connections, which may not have sent them yet
+	sent    []segment.Range                  // handed to connections, which may not have sent them yet
 	clean   []cleanRange                     // ascending
 
-	// A restored message does not name its queue. The restore brings it back at each replay for as long as the log has the message,
-	// whoever needs it. So the restore, and what tells that the message has left again, are live for just as long.
-	restored map[segment.QueueID]segment.LSN // the last restore of those queues that had one
-	unnamed  []segment.QueueID               // those of them that may have restored entries in the range
+	// A restored message's record does not name the queue. Each replay restores it again for as long as the log has it, whichever queue
+	// keeps it there. The restore record and the message's settlement must therefore stay live just as long.
+	restored map[segment.QueueID]segment.LSN // each queue's last restore, if it had one
+	unnamed  []segment.QueueID               // those queues that may have restored entries in the range
 	inLog    func(segment.Range) bool
 
 	found  int   // entries whose records were found
-	needed int64 // their size, calculated as the compactor estimates it
+	needed int64 // their size, computed as in estimateNeeded
 	live   []segment.QueueID
 }
 
-// cleanRange is a part of the log without the messages that had left their queues by record asOf. Settlements up to asOf that concern
-// only this range are dead.
+// cleanRange is a part of the log that no longer holds the messages settled by record asOf. Settlements up to asOf that refer only to this
+// range are dead.
 type cleanRange struct {
 	segment.Range
 	asOf segment.LSN
 }
 
-// liveRange holds the LSNs of a queue's entries as uvarint distances. They are stored and looked up in ascending order.
+// liveRange holds the LSNs of a queue's entries as uvarint deltas. They are added and looked up in ascending order.
 type liveRange struct {
-	distances []byte
-	last      segment.LSN // added last
+	deltas []byte
+	last   segment.LSN // the last LSN added
 
-	rest []byte // of distances
+	rest []byte // the deltas not yet read
 	at   segment.LSN
 }
 
 func (l *liveRange) add(lsns []segment.LSN) {
 	for _, lsn := range lsns {
-		l.distances = binary.AppendUvarint(l.distances, uint64(lsn-l.last))
+		l.deltas = binary.AppendUvarint(l.deltas, uint64(lsn-l.last))
 		l.last = lsn
 	}
-	l.rest = l.distances
+	l.rest = l.deltas
 }
 
 // has reports whether an LSN is in the range. Calls must come in ascending order.
@@ -73,38 +73,38 @@ func (l *liveRange) has(lsn segment.LSN) bool {
 }
 
 // FindLive finds the live records of a range, which must be older than the last checkpoint.
-func (d *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
-	s := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}
-	s.restored, s.inLog = make(map[segment.QueueID]segment.LSN), d.Log.HasAny
-	s.asOf = d.Log.Barrier() // all records up to it are applied once their state lock is free
-	hosts := d.Hosts()
+func (s *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
+	set := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}
+	set.restored, set.inLog = make(map[segment.QueueID]segment.LSN), s.Log.HasAny
+	set.asOf = s.Log.Barrier() // all records up to it are applied once their state lock is free
+	hosts := s.Hosts()
 	for _, h := range hosts {
-		if err := s.gatherQueues(h); err != nil {
-			d.MarkIndexDamaged(err)
+		if err := set.gatherQueues(h); err != nil {
+			s.MarkIndexDamaged(err)
 			return nil, fmt.Errorf("virtual host %q: %w", h.Name, err)
 		}
 	}
-	// After the queues: a message that was handed over meanwhile was live in its queue, or is found here.
+	// This follows the queues, so a message delivered meanwhile was either live in its queue or is found here.
 	for _, h := range hosts {
-		s.sent = h.Leader().AppendSending(s.sent, from, to)
+		set.sent = h.Leader().AppendSending(set.sent, from, to)
 	}
-	slices.SortFunc(s.sent, func(a, b segment.Range) int { return cmp.Compare(a.From, b.From) })
-	return s, nil
+	slices.SortFunc(set.sent, func(a, b segment.Range) int { return cmp.Compare(a.From, b.From) })
+	return set, nil
 }
 
-// gatherQueues collects the entries of a host's queues. It holds the state lock for one chunk at a time, so that nobody waits long.
-func (s *liveRecords) gatherQueues(h *state.Host) error {
+// gatherQueues collects the entries of a host's queues. It holds the state lock for one chunk at a time, to keep waits short.
+func (set *liveRecords) gatherQueues(h *state.Host) error {
 	var lsns []segment.LSN
 	var levels []*index.Queue
 	for q := range h.QueuesInTurn {
 		id := q.ID
-		s.queues[id] = nil
+		set.queues[id] = nil
 		levels = slices.AppendSeq(levels[:0], q.Levels())
 		for _, level := range levels {
 			live := &liveRange{}
-			for from := s.from; from <= s.to && h.Queues.ByID[id] == q; from = live.last + 1 {
+			for from := set.from; from <= set.to && h.Queues.ByID[id] == q; from = live.last + 1 {
 				var err error
-				if lsns, err = level.LiveIn(lsns[:0], from, s.to); err != nil {
+				if lsns, err = level.LiveIn(lsns[:0], from, set.to); err != nil {
 					return fmt.Errorf("queue %q: %w", q.Name, err)
 				}
 				if len(lsns) == 0 {
@@ -112,16 +112,16 @@ func (s *liveRecords) gatherQueues(h *state.Host) error {
 				}
 				h.Queues.Unlock()
 				live.add(lsns)
-				s.entries += len(lsns)
+				set.entries += len(lsns)
 				h.Queues.Lock()
 			}
 			if live.last != 0 {
-				s.queues[id] = append(s.queues[id], live)
+				set.queues[id] = append(set.queues[id], live)
 			}
 		}
 		if at := q.Restored(); at != 0 {
-			if s.restored[id] = at; at > s.from && len(s.queues[id]) > 0 {
-				s.unnamed = append(s.unnamed, id)
+			if set.restored[id] = at; at > set.from && len(set.queues[id]) > 0 {
+				set.unnamed = append(set.unnamed, id)
 			}
 		}
 	}
@@ -130,49 +130,49 @@ func (s *liveRecords) gatherQueues(h *state.Host) error {
 
 // filter implements [wal.CompactionFilter]. It is called for the records of the range in order. The returned queues are valid until
 // the next call.
-func (s *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) {
+func (set *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]segment.QueueID, bool) {
 	switch r.Kind() {
 	case segment.KindPublish:
-		s.live = s.live[:0]
+		set.live = set.live[:0]
 		for _, id := range queues {
-			if s.holds(id, r.LSN()) {
-				s.live = append(s.live, id)
+			if set.holds(id, r.LSN()) {
+				set.live = append(set.live, id)
 			}
 		}
-		holders := len(s.live)
-		for _, id := range s.unnamed {
-			if s.holds(id, r.LSN()) && !slices.Contains(s.live, id) {
+		holders := len(set.live)
+		for _, id := range set.unnamed {
+			if set.holds(id, r.LSN()) && !slices.Contains(set.live, id) {
 				holders++
 			}
 		}
-		s.found += holders
+		set.found += holders
 		if p, err := r.Publish(); err == nil {
-			s.needed += int64(holders) * int64(overhead+len(p.Body))
+			set.needed += int64(holders) * int64(overhead+len(p.Body))
 		}
-		return s.live, holders > 0 || s.beingSent(r.LSN())
+		return set.live, holders > 0 || set.beingSent(r.LSN())
 	case segment.KindRestore:
 		restore, err := r.Restore()
-		return nil, err != nil || s.restored[restore.Queue] != 0 && s.inLog(restore.Messages.Span())
+		return nil, err != nil || set.restored[restore.Queue] != 0 && set.inLog(restore.Messages.Span())
 	case segment.KindSettle:
-		return nil, s.needsSettle(r)
+		return nil, set.needsSettle(r)
 	case segment.KindHorizon:
 		// The horizons of deleted queues are dead.
 		h, err := r.Horizon()
-		_, exists := s.queues[h.Queue]
+		_, exists := set.queues[h.Queue]
 		return nil, exists || err != nil
 	case segment.KindConsumer:
-		// Each segment names its consumers again, and the settled messages of this one are dropped now.
+		// Each segment names its consumers again, and this segment's settled messages are being dropped.
 		return nil, false
 	case segment.KindStart:
 		// A start drops all transient messages before it. The record is dead if compaction has removed them all.
-		return nil, r.LSN() > 1 && (len(s.restored) > 0 || !s.covers(segment.Range{From: 1, To: r.LSN() - 1}, r.LSN()))
+		return nil, r.LSN() > 1 && (len(set.restored) > 0 || !set.covers(segment.Range{From: 1, To: r.LSN() - 1}, r.LSN()))
 	}
-	// Topology behind the newest snapshot. Older topology is dropped without a call: see wal.Log.SnapshotLSN.
+	// Keep topology records after the newest snapshot. The log drops older ones without calling the filter: see wal.Log.SnapshotLSN.
 	return nil, true
 }
 
-func (s *liveRecords) holds(id segment.QueueID, lsn segment.LSN) bool {
-	for _, live := range s.queues[id] {
+func (set *liveRecords) holds(id segment.QueueID, lsn segment.LSN) bool {
+	for _, live := range set.queues[id] {
 		if live.has(lsn) {
 			return true
 		}
@@ -180,31 +180,31 @@ func (s *liveRecords) holds(id segment.QueueID, lsn segment.LSN) bool {
 	return false
 }
 
-func (s *liveRecords) beingSent(lsn segment.LSN) bool {
-	return slices.ContainsFunc(s.sent, func(r segment.Range) bool { return r.From <= lsn && lsn <= r.To })
+func (set *liveRecords) beingSent(lsn segment.LSN) bool {
+	return slices.ContainsFunc(set.sent, func(r segment.Range) bool { return r.From <= lsn && lsn <= r.To })
 }
 
 // needsSettle reports whether the log still has a message that this settlement removes from its queue.
-func (s *liveRecords) needsSettle(r segment.Record) bool {
+func (set *liveRecords) needsSettle(r segment.Record) bool {
 	settle, err := r.Settle()
 	if err != nil {
 		return true
 	}
-	if _, exists := s.queues[settle.Queue]; !exists || settle.Reason == segment.SettleReturn {
+	if _, exists := set.queues[settle.Queue]; !exists || settle.Reason == segment.SettleReturn {
 		return false // a return removes nothing: it is only history
 	}
 	for span := range settle.Ranges() {
-		if !s.covers(span, r.LSN()) || span.From < s.restored[settle.Queue] && s.inLog(span) {
+		if !set.covers(span, r.LSN()) || span.From < set.restored[settle.Queue] && set.inLog(span) {
 			return true
 		}
 	}
 	return false
 }
 
-// covers reports whether clean ranges cover a span that record by settles.
-func (s *liveRecords) covers(span segment.Range, by segment.LSN) bool {
+// covers reports whether the span lies entirely in ranges that are clean as of record by.
+func (set *liveRecords) covers(span segment.Range, by segment.LSN) bool {
 	next := span.From
-	for _, c := range s.clean {
+	for _, c := range set.clean {
 		if c.From > next {
 			return false
 		}
@@ -219,5 +219,5 @@ func (s *liveRecords) covers(span segment.Range, by segment.LSN) bool {
 	return false
 }
 
-// missing is how many live entries have no record. Their records are damaged, and their file must not be removed.
-func (s *liveRecords) missing() int { return s.entries - s.found }
+// missing returns the number of live entries without a record. Those records are damaged, so their file must stay.
+func (set *liveRecords) missing() int { return set.entries - set.found }

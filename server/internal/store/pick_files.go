@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Which files of the log are worth compacting, and how much of the log is kept whole as history. Both are pure functions of numbers.
+// The choice of files to compact and of the history to keep. Both are pure functions.
 
 // logFile describes a file of the log.
 type logFile struct {
@@ -36,29 +36,28 @@ type fileGroup struct {
 
 // filePicker picks the files that are worth compacting.
 type filePicker struct {
-	from     segment.LSN // files wholly below are left alone: the next checkpoint retires them
-	below    segment.LSN // only files wholly below
+	from     segment.LSN // skip files entirely below this record: the next checkpoint retires them
+	below    segment.LSN // pick only files entirely below this record
 	snapshot segment.LSN // the newest topology snapshot, which must begin a file
-	maxLive  int64       // in percent: a file with no more live bytes is mostly dead
+	maxLive  int64       // a file with at most this percentage of live bytes is mostly dead
 	target   int64       // approximate limit for the size of a new file, in bytes
-	minGain  int64       // least number of bytes that a group must free
+	minGain  int64       // minimum bytes that a group must free
 }
 
-// The greatest live share, in percent, with which a file is compacted. At 25 % compaction writes at most a third of the bytes that it
-// frees, and so at most a third of all that is ever appended. On a full disk more writing is worth it.
+// The highest percentage of live bytes at which a file is compacted. At 25, compaction writes at most a third of the bytes that it frees,
+// and so at most a third of all bytes appended. On a nearly full disk, more writing is worthwhile.
 const (
 	maxLivePercent      = 25
 	maxLivePercentTight = 50
-	// anyPercent is for a log that nobody else writes to. Then even a file that is all live is worth it, for it will be
-	// compressed.
+	// anyPercent is for offline compaction, where even a fully live file is worth compressing.
 	anyPercent = 100
 )
 
-// pick returns the groups of files that are worth compacting, oldest first. Each group has a mostly dead file.
+// pick returns the groups of files worth compacting, oldest first. Each group includes a mostly dead file.
 //
-// An old-generation file that is not mostly dead joins its newer neighbours under two conditions. It is not much larger than what they
-// leave: so old files grow together like the levels of a merge tree. And the live share of the whole group stays within maxLive: so
-// the bound on writing holds for it too.
+// An old-generation file that is not mostly dead joins its newer neighbours on two conditions. It is not much larger than their live bytes,
+// so old files merge like the levels of a merge tree. And the whole group stays within maxLive, which keeps the bound on write
+// amplification.
 func (c *filePicker) pick(files []logFile) []fileGroup {
 	first := slices.IndexFunc(files, func(f logFile) bool { return f.last >= c.from })
 	if first < 0 {
@@ -101,14 +100,14 @@ func (c *filePicker) joins(f *logFile, size, needed int64) bool {
 	return f.old && f.needed <= growth*max(needed, little) && (needed+f.needed)*100 <= (size+f.size)*c.maxLive
 }
 
-// retention says how much of the log is kept whole as history.
+// retention says how much of the log is kept complete as history.
 type retention struct {
-	bytes int64         // this much of its end
+	bytes int64         // keep this much of the log's tail
 	time  time.Duration // and files younger than this; 0 = none
-	most  int64         // but at most this many bytes, which the disk allows
+	most  int64         // but never more than this many bytes, the disk's allowance
 }
 
-// floor returns the first record of the oldest file that is kept whole. The newest file always is.
+// floor returns the first record of the oldest file kept complete. The newest file is always kept.
 func (r *retention) floor(files []logFile, now time.Time) segment.LSN {
 	floor, behind := segment.LSN(0), int64(0)
 	for i, f := range slices.Backward(files) {
@@ -122,8 +121,8 @@ func (r *retention) floor(files []logFile, now time.Time) segment.LSN {
 	return floor
 }
 
-// historyAllowance is how many bytes of history a disk allows: half of what is free beyond the log's own limit. So history shrinks long
-// before the disk is full.
+// historyAllowance returns the bytes of history that a disk allows: half of the free space above the log's own limit. History therefore
+// shrinks long before the disk is full.
 func historyAllowance(free, limit uint64) int64 {
 	if free <= limit {
 		return 0

@@ -10,9 +10,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// A damaged index is rebuilt while clients are served. Its readable part is copied, and the rest is read from the log: see
-// [index.Rebuild] and replay_lost.go. Only queues whose entries cannot be read wait for that. Until the first checkpoint of the new
-// index, a marker file makes the next start rebuild it from the log alone.
+// A damaged index is rebuilt while clients are served. Its readable part is copied and the rest is replayed from the log: see
+// [index.Rebuild] and replay_lost.go. Only queues with unreadable entries wait. A marker file makes the next start rebuild from the log
+// alone, until the new index has its first checkpoint.
 
 // indexRebuild is the progress of a rebuild.
 type indexRebuild struct {
@@ -23,17 +23,17 @@ type indexRebuild struct {
 }
 
 const (
-	copyAtOnce = 1024 // chunks that are collected before they are copied
+	copyBatch = 1024 // chunks collected before each copy
 
-	// restoreAtOnce is how many chunks are restored before a checkpoint moves them from memory to disk: four million messages. The
-	// log is read once for each such group.
-	restoreAtOnce = 1024
+	// restoreBatch is the number of chunks, about four million messages, restored in memory before a checkpoint stores them. Each batch
+	// reads the log once.
+	restoreBatch = 1024
 )
 
 // rebuildIndex rebuilds the index if it is damaged. After an error the next call continues where it stopped.
 func (c *Checkpointer) rebuildIndex() error {
-	d, r := c.data, &c.rebuild
-	if !d.indexDamaged.Load() {
+	s, r := c.store, &c.rebuild
+	if !s.indexDamaged.Load() {
 		return nil
 	}
 	if !r.replaced {
@@ -43,13 +43,13 @@ func (c *Checkpointer) rebuildIndex() error {
 			return err
 		}
 		r.lost, r.replaced = lost, true
-		d.cfg.Logger.Info("readable part of the index copied; the rest is read from the log", "rest", len(lost))
+		s.cfg.Logger.Info("readable part of the index copied; the rest is read from the log", "rest", len(lost))
 		c.topology.current = false
 		clear(c.streams)
 	}
 	for len(r.lost) > 0 {
-		some := min(len(r.lost), restoreAtOnce)
-		left, err := d.restoreLost(r.lost[:some])
+		some := min(len(r.lost), restoreBatch)
+		left, err := s.restoreLost(r.lost[:some])
 		r.lost = slices.Concat(left, r.lost[some:])
 		if err == nil && len(r.lost) > 0 {
 			err = c.Write()
@@ -58,22 +58,22 @@ func (c *Checkpointer) rebuildIndex() error {
 			return err
 		}
 	}
-	d.Index.MarkRebuilt()
-	d.Reread()
+	s.Index.MarkRebuilt()
+	s.Reread()
 	r.replaced = false
-	d.indexDamaged.Store(false)
+	s.indexDamaged.Store(false)
 	return nil
 }
 
 // replaceIndex replaces the index by a copy of its readable part, and returns the entries that could not be read.
 func (c *Checkpointer) replaceIndex() ([]index.LostEntries, error) {
-	d := c.data
-	copied, err := d.Index.Rebuild(AsideName(d.cfg.indexDir(), "damaged"))
+	s := c.store
+	copied, err := s.Index.Rebuild(AsideName(s.cfg.indexDir(), "damaged"))
 	if err != nil {
 		return nil, err
 	}
-	for _, h := range d.Hosts() {
-		if err := d.copyIndex(h, copied); err != nil {
+	for _, h := range s.Hosts() {
+		if err := s.copyIndex(h, copied); err != nil {
 			copied.Abandon()
 			return nil, err
 		}
@@ -82,17 +82,17 @@ func (c *Checkpointer) replaceIndex() ([]index.LostEntries, error) {
 }
 
 // copyIndex copies the stored chunks of a host's queues. It copies in parts, with the state lock released.
-func (d *Store) copyIndex(h *state.Host, copied *index.Rebuild) error {
+func (s *Store) copyIndex(h *state.Host, copied *index.Rebuild) error {
 	for q := range h.QueuesInTurn {
 		for level := range q.Levels() {
 			copied.Queue(level)
 		}
-		if copied.Pending() < copyAtOnce {
+		if copied.Pending() < copyBatch {
 			continue
 		}
 		h.Queues.Unlock()
 		err := copied.Copy()
-		if d.stopping() {
+		if s.stopping() {
 			err = ErrStopped
 		}
 		h.Queues.Lock()
@@ -105,37 +105,37 @@ func (d *Store) copyIndex(h *state.Host, copied *index.Rebuild) error {
 
 // finishRebuild is called after each checkpoint. The first one of a rebuilt index completes it, so the marker file is removed.
 func (c *Checkpointer) finishRebuild() {
-	d, r := c.data, &c.rebuild
-	if !r.marked || d.indexDamaged.Load() {
+	s, r := c.store, &c.rebuild
+	if !r.marked || s.indexDamaged.Load() {
 		return
 	}
 	r.marked = false
-	if err := d.removeRebuildMarker(); err != nil {
-		d.cfg.Logger.Warn("the mark of the damaged index could not be removed; the next start rebuilds it again", "error", err)
+	if err := s.removeRebuildMarker(); err != nil {
+		s.cfg.Logger.Warn("the mark of the damaged index could not be removed; the next start rebuilds it again", "error", err)
 	}
-	d.cfg.Logger.Info("index rebuilt", "duration", time.Since(r.begun))
+	s.cfg.Logger.Info("index rebuilt", "duration", time.Since(r.begun))
 }
 
 // restoreLost restores entries that the index has lost, from the log, and returns those that it could not restore.
-func (d *Store) restoreLost(lost []index.LostEntries) ([]index.LostEntries, error) {
+func (s *Store) restoreLost(lost []index.LostEntries) ([]index.LostEntries, error) {
 	const rounds = 10    // consumers may settle unreadable entries meanwhile, which needs another round
-	defer d.Log.Hold()() // the log files must stay until they have been read
+	defer s.Log.Hold()() // the log files must stay until they have been read
 	for range rounds {
 		waiting := make([]int, len(lost)) // settlements and requeues that wait for each part to become readable
 		for i, l := range lost {
-			withLevel(d.State, l, func(level *index.Queue) { waiting[i] = level.Postponed() })
+			withLevel(s.State, l, func(level *index.Queue) { waiting[i] = level.Postponed() })
 		}
-		if !d.cfg.Journal.Await(journalPatience) || d.cfg.Journal.Err() != nil {
+		if !s.cfg.Journal.Await(journalTimeout) || s.cfg.Journal.Err() != nil {
 			return lost, errJournalBlocked // without all settlements in the log, acknowledged messages would come back
 		}
-		past, err := d.replayLost(lost)
+		past, err := s.replayLost(lost)
 		if err != nil {
 			return lost, fmt.Errorf("restore lost index entries from the log: %w", err)
 		}
 		var again []index.LostEntries
 		for i, l := range lost {
 			items, known := itemsOf(past, l)
-			withLevel(d.State, l, func(level *index.Queue) {
+			withLevel(s.State, l, func(level *index.Queue) {
 				if !known || !level.Restore(l, items, waiting[i]) {
 					again = append(again, l)
 				}
@@ -152,8 +152,8 @@ func (d *Store) restoreLost(lost []index.LostEntries) ([]index.LostEntries, erro
 }
 
 // withLevel calls fn with the level of the queue that has lost entries, under the lock of its host. Deleted queues are skipped.
-func withLevel(s *state.State, l index.LostEntries, fn func(*index.Queue)) {
-	for _, h := range s.Hosts() {
+func withLevel(st *state.State, l index.LostEntries, fn func(*index.Queue)) {
+	for _, h := range st.Hosts() {
 		h.Queues.Lock()
 		if q := h.Queues.ByID[l.Queue]; q != nil {
 			for level := range q.Levels() {
@@ -166,13 +166,13 @@ func withLevel(s *state.State, l index.LostEntries, fn func(*index.Queue)) {
 	}
 }
 
-// Reread lets queues try to read the index again after a failed read. It is called after each check for alarms. It is not called more
-// often, because a read from a failing disk takes long and holds the state lock. A damaged index has to be rebuilt first.
-func (d *Store) Reread() {
-	if !d.Index.TakeReadFailed() {
+// Reread retries failed index reads. Call it after each check for alarms and no more often, because a read from a failing disk is slow and
+// holds the state lock. A damaged index must be rebuilt first.
+func (s *Store) Reread() {
+	if !s.Index.TakeReadFailed() {
 		return
 	}
-	for _, h := range d.Hosts() {
+	for _, h := range s.Hosts() {
 		h.Queues.Lock()
 		for _, q := range h.Queues.ByID {
 			err := q.Err()
@@ -180,9 +180,9 @@ func (d *Store) Reread() {
 				continue
 			}
 			if q.Reread(); q.Err() != nil {
-				d.MarkIndexDamaged(err)
+				s.MarkIndexDamaged(err)
 			} else if !errors.Is(err, index.ErrCorrupt) {
-				d.cfg.Logger.Warn("queue could not read its index", "queue", q.Name, "vhost", h.Name, "error", err)
+				s.cfg.Logger.Warn("queue could not read its index", "queue", q.Name, "vhost", h.Name, "error", err)
 			}
 		}
 		h.Unlock()

@@ -20,31 +20,31 @@ type Recovery struct {
 }
 
 // recover loads the last checkpoint, replays the log after it, and starts the log.
-func (d *Store) recover() error {
-	if err := d.checkIndexFitsLog(); err != nil {
+func (s *Store) recover() error {
+	if err := s.checkIndexFitsLog(); err != nil {
 		return err
 	}
 	var err error = indexTooOld{}
-	if !d.compactedPastIndex() {
-		err = d.replay()
+	if !s.compactedPastIndex() {
+		err = s.replay()
 	}
-	if d.Index.Mark() > 0 && (errors.Is(err, index.ErrCorrupt) || errors.Is(err, indexTooOld{})) {
-		d.Forget()
-		if err = d.resetIndex(err); err == nil {
-			err = d.replay()
+	if s.Index.Mark() > 0 && (errors.Is(err, index.ErrCorrupt) || errors.Is(err, indexTooOld{})) {
+		s.Forget()
+		if err = s.resetIndex(err); err == nil {
+			err = s.replay()
 		}
 	}
 	if err != nil {
 		return err
 	}
-	d.Recovery.Rebuilt = d.Recovery.Rebuilt || d.Index.Mark() == 0 && d.Log.Last() > 0
-	return d.Log.Start()
+	s.Recovery.Rebuilt = s.Recovery.Rebuilt || s.Index.Mark() == 0 && s.Log.Last() > 0
+	return s.Log.Start()
 }
 
 // checkIndexFitsLog checks that the index belongs to this log. A checkpoint is stored only after the log is synced past it. An index
 // that is ahead of the log therefore proves that records are missing, and continuing would silently make the loss permanent.
-func (d *Store) checkIndexFitsLog() error {
-	mark, first, last := d.Index.Mark(), d.Log.First(), d.Log.Last()
+func (s *Store) checkIndexFitsLog() error {
+	mark, first, last := s.Index.Mark(), s.Log.First(), s.Log.Last()
 	if mark <= last && (mark == 0 || first <= mark+1) {
 		return nil
 	}
@@ -52,19 +52,19 @@ func (d *Store) checkIndexFitsLog() error {
 	if last < first {
 		holds = "holds no record"
 	}
-	if files := d.Recovery.Log.Unreadable; len(files) > 0 {
+	if files := s.Recovery.Log.Unreadable; len(files) > 0 {
 		unreadable = ", " + strings.Join(files, " and ") + " cannot be read"
 	}
 	return fmt.Errorf("%s %s, but its index was made from records up to %d: files of the log are missing "+
 		"or damaged%s (see 'millrace log verify'); put them back, or remove %s to go on with what the log holds",
-		d.cfg.logDir(), holds, mark, unreadable, d.cfg.indexDir())
+		s.cfg.logDir(), holds, mark, unreadable, s.cfg.indexDir())
 }
 
 // compactedPastIndex reports whether the index is older than a compaction. Only files below the mark are compacted, so a compacted
 // file that ends above it proves that. A replay would miss the acknowledgements and topology changes that compaction removed.
-func (d *Store) compactedPastIndex() bool {
-	mark := d.Index.Mark()
-	return mark > 0 && slices.ContainsFunc(d.Log.Segments(), func(f wal.SegmentInfo) bool { return f.Old && f.Last > mark })
+func (s *Store) compactedPastIndex() bool {
+	mark := s.Index.Mark()
+	return mark > 0 && slices.ContainsFunc(s.Log.Segments(), func(f wal.SegmentInfo) bool { return f.Old && f.Last > mark })
 }
 
 // indexTooOld matches [index.ErrOutdated], so that the index is set aside as outdated rather than damaged.
@@ -77,25 +77,25 @@ func (indexTooOld) Error() string {
 }
 
 // replay builds the state from the index, which may be empty, and the records after its mark.
-func (d *Store) replay() (err error) {
-	r := d.NewReplayer()
+func (s *Store) replay() (err error) {
+	r := s.NewReplayer()
 	defer r.Close()
-	if err := r.LoadIndex(d.Checkpoints.found); err != nil {
+	if err := r.LoadIndex(s.Checkpoints.found); err != nil {
 		return err
 	}
 	stored := r.Entries
 	if !r.HasTopology() {
-		if _, err := d.loadSnapshot(r); err != nil {
+		if _, err := s.loadSnapshot(r); err != nil {
 			return err
 		}
 	}
-	if err := d.replayTail(r); err != nil {
+	if err := s.replayTail(r); err != nil {
 		return err
 	}
 	if err := r.Flush(); err != nil {
 		return err
 	}
-	for _, h := range d.Hosts() {
+	for _, h := range s.Hosts() {
 		for _, q := range h.Queues.ByID {
 			if err := q.Recovered(); err != nil {
 				return fmt.Errorf("queue %q: %w", q.Name, err)
@@ -103,7 +103,7 @@ func (d *Store) replay() (err error) {
 		}
 	}
 	if stored > 0 && r.Entries == stored { // the topology is unchanged, so the next checkpoint need not store it
-		d.Checkpoints.topology.current, d.Checkpoints.topology.generation = true, d.View().Generation
+		s.Checkpoints.topology.current, s.Checkpoints.topology.generation = true, s.View().Generation
 	}
 	return nil
 }
@@ -111,10 +111,10 @@ func (d *Store) replay() (err error) {
 // loadSnapshot applies the log's newest topology snapshot and returns its first record. The snapshot has everything that existed when
 // it was written, which is why compaction keeps only the messages of older files. If there is none, loadSnapshot returns 0, and the
 // log has every topology record from its start.
-func (d *Store) loadSnapshot(r *state.Replayer) (segment.LSN, error) {
-	lsn := d.Log.SnapshotLSN()
-	for _, f := range d.Log.Segments() {
-		if f.MessagesOnly && f.Last >= lsn && !d.cfg.Repair {
+func (s *Store) loadSnapshot(r *state.Replayer) (segment.LSN, error) {
+	lsn := s.Log.SnapshotLSN()
+	for _, f := range s.Log.Segments() {
+		if f.MessagesOnly && f.Last >= lsn && !s.cfg.Repair {
 			return 0, fmt.Errorf("the log's newest topology snapshot and the index are both damaged or missing, so the queues that existed at %s are "+
 				"unknown; restore one of the two from a copy, or start once with --repair to continue with what is known", f.Path)
 		}
@@ -122,50 +122,50 @@ func (d *Store) loadSnapshot(r *state.Replayer) (segment.LSN, error) {
 	if lsn == 0 {
 		return 0, nil
 	}
-	cursor := d.Log.Cursor(lsn)
+	cursor := s.Log.Cursor(lsn)
 	defer cursor.Close()
 	return lsn, r.LoadSnapshot(cursor, lsn)
 }
 
 // replayTail applies the records after the index's mark.
-func (d *Store) replayTail(r *state.Replayer) (err error) {
+func (s *Store) replayTail(r *state.Replayer) (err error) {
 	var filter state.Filter
 	skipped := 0
 	// The log never deletes the file with the snapshot that its first file continues from, so someone else removed it. Records before
 	// the next snapshot cannot be applied.
-	if files := d.Log.Segments(); !r.HasTopology() && len(files) > 0 && files[0].Continues {
+	if files := s.Log.Segments(); !r.HasTopology() && len(files) > 0 && files[0].Continues {
 		found := false
 		filter.Record = func(record segment.Record) (bool, error) {
 			if found = found || record.Kind() == segment.KindTopologySnapshot; found {
 				return true, nil
 			}
-			if skipped++; d.cfg.Repair {
+			if skipped++; s.cfg.Repair {
 				return false, nil
 			}
 			return false, fmt.Errorf("%s does not tell which queues there were, and neither the file of the log that does nor an index is there; "+
 				"put one of them back, or start once with --repair to begin where a later file tells it", files[0].Path)
 		}
 	}
-	cursor := d.Log.Cursor(d.Index.Mark() + 1)
+	cursor := s.Log.Cursor(s.Index.Mark() + 1)
 	defer cursor.Close()
-	if d.Recovery.Replayed, err = r.Run(cursor, filter); err != nil {
+	if s.Recovery.Replayed, err = r.Run(cursor, filter); err != nil {
 		return err
 	}
 	if skipped > 0 {
-		d.cfg.Logger.Warn("records skipped: no topology snapshot tells their queues", "records", skipped)
+		s.cfg.Logger.Warn("records skipped: no topology snapshot tells their queues", "records", skipped)
 	}
-	return d.checkOrphanedMessages(r, cursor.Skipped())
+	return s.checkOrphanedMessages(r, cursor.Skipped())
 }
 
 // checkOrphanedMessages fails if messages would be lost because the records that name or declare their queues are damaged. Once no
 // queue refers to a message, the log may remove it.
-func (d *Store) checkOrphanedMessages(r *state.Replayer, damaged int) error {
+func (s *Store) checkOrphanedMessages(r *state.Replayer, damaged int) error {
 	orphans := r.WithoutQueue + r.Unresolved
 	if orphans == 0 || damaged == 0 && r.Unresolved == 0 {
 		return nil // even in an intact log, a publish may follow the deletion of its queue
 	}
-	if d.cfg.Repair {
-		d.cfg.Logger.Warn("messages given up whose queues cannot be told", "messages", orphans)
+	if s.cfg.Repair {
+		s.cfg.Logger.Warn("messages given up whose queues cannot be told", "messages", orphans)
 		return nil
 	}
 	return fmt.Errorf("%d messages belong to queues that damaged records of the log told of: see 'millrace log verify'; "+

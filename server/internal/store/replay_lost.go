@@ -12,17 +12,16 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// replayLost reads lost index entries from the log, as a start without an index does. It replays into a second state with an index in
-// memory, which serves no clients and keeps only the wanted entries. The caller holds the log, and closes the index of the returned
-// state.
-func (d *Store) replayLost(lost []index.LostEntries) (*state.State, error) {
-	store, err := index.Open(index.Config{Dir: "index", FS: vfs.NewMem()})
+// replayLost recovers lost index entries from the log. It replays into a second state, which has an in-memory index, serves no clients and
+// keeps only the lost entries. The caller holds the log, and must close the returned state's index.
+func (s *Store) replayLost(lost []index.LostEntries) (*state.State, error) {
+	ix, err := index.Open(index.Config{Dir: "index", FS: vfs.NewMem()})
 	if err != nil {
 		return nil, err
 	}
-	past := d.Beside(store)
-	if err := d.replayInto(past, lost); err != nil {
-		return nil, errors.Join(err, store.Close())
+	past := s.Beside(ix)
+	if err := s.replayInto(past, lost); err != nil {
+		return nil, errors.Join(err, ix.Close())
 	}
 	return past, nil
 }
@@ -35,19 +34,19 @@ func itemsOf(past *state.State, l index.LostEntries) (items []index.Item, known 
 	withLevel(past, l, func(level *index.Queue) {
 		var err error
 		items, err = level.Items(l.From, l.To)
-		known = known && err == nil // always: the index is in memory
+		known = known && err == nil // reads from memory do not fail
 	})
 	return items, known
 }
 
 // replayInto replays the log into past, keeping only the lost entries.
-func (d *Store) replayInto(past *state.State, lost []index.LostEntries) error {
-	if err := d.Log.SyncTo(context.Background(), d.Log.Last()); err != nil { // a topology snapshot counts only once it is synced
+func (s *Store) replayInto(past *state.State, lost []index.LostEntries) error {
+	if err := s.Log.SyncTo(context.Background(), s.Log.Last()); err != nil { // a topology snapshot counts only once it is synced
 		return err
 	}
 	r := past.NewReplayer()
 	defer r.Close()
-	from, err := d.loadSnapshot(r)
+	from, err := s.loadSnapshot(r)
 	if err != nil {
 		return err
 	}
@@ -56,11 +55,11 @@ func (d *Store) replayInto(past *state.State, lost []index.LostEntries) error {
 		from = min(from, l.From)
 		wanted[l.Queue] = append(wanted[l.Queue], l)
 	}
-	cursor := d.Log.Cursor(max(from, 1))
+	cursor := s.Log.Cursor(max(from, 1))
 	defer cursor.Close()
 	_, err = r.Run(cursor, state.Filter{
 		Record: func(record segment.Record) (bool, error) {
-			if d.stopping() {
+			if s.stopping() {
 				return false, ErrStopped
 			}
 			kind := record.Kind()

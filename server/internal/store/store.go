@@ -80,77 +80,77 @@ type Journal interface {
 }
 
 // New returns a store for an empty state. It does not touch the disk until Open.
-func New(s *state.State, cfg Config) *Store {
-	d := &Store{State: s, cfg: cfg}
-	d.Checkpoints, d.Compactor = newCheckpointer(d), newCompactor(d)
-	return d
+func New(st *state.State, cfg Config) *Store {
+	s := &Store{State: st, cfg: cfg}
+	s.Checkpoints, s.Compactor = newCheckpointer(s), newCompactor(s)
+	return s
 }
 
 // Open creates the data folder if necessary, locks it, and recovers the state. When it succeeds, the log has begun a new segment and
 // accepts appends. Otherwise the store is closed.
-func (d *Store) Open() (err error) {
-	if err := os.MkdirAll(d.cfg.Data, 0o750); err != nil {
-		return fmt.Errorf("data folder %s: %w", d.cfg.Data, err)
+func (s *Store) Open() (err error) {
+	if err := os.MkdirAll(s.cfg.Data, 0o750); err != nil {
+		return fmt.Errorf("data folder %s: %w", s.cfg.Data, err)
 	}
-	if d.lock, err = lockFolder(d.cfg.Data); err != nil {
+	if s.lock, err = lockFolder(s.cfg.Data); err != nil {
 		return err
 	}
-	for _, step := range []func() error{d.moveIndex, d.discardDamagedIndex, d.openIndex, d.openLog, d.recover} {
+	for _, step := range []func() error{s.moveIndex, s.discardDamagedIndex, s.openIndex, s.openLog, s.recover} {
 		if err := step(); err != nil {
-			d.Close()
+			s.Close()
 			return err
 		}
 	}
 	return nil
 }
 
-func (d *Store) openLog() (err error) {
-	cfg := d.cfg.Log
-	cfg.Dir, cfg.SegmentSize, cfg.Repair, cfg.Now, cfg.Logger = d.cfg.logDir(), d.cfg.SegmentSize, d.cfg.Repair, d.cfg.Now, d.cfg.Logger
-	cfg.Catalogue, cfg.SnapshotAhead = d.TopologySnapshot, wal.SnapshotAhead{Long: d.SnapshotIsLong, Make: d.SnapshotAhead}
-	cfg.NeededFrom, cfg.GiveRoom = d.neededFrom, func() bool { return d.Index.GiveRoom() }
+func (s *Store) openLog() (err error) {
+	cfg := s.cfg.Log
+	cfg.Dir, cfg.SegmentSize, cfg.Repair, cfg.Now, cfg.Logger = s.cfg.logDir(), s.cfg.SegmentSize, s.cfg.Repair, s.cfg.Now, s.cfg.Logger
+	cfg.Catalogue, cfg.SnapshotAhead = s.TopologySnapshot, wal.SnapshotAhead{Long: s.SnapshotIsLong, Make: s.SnapshotAhead}
+	cfg.NeededFrom, cfg.GiveRoom = s.neededFrom, func() bool { return s.Index.GiveRoom() }
 	cfg.OnSegment = func() {
-		d.Segments.Add(1)
-		signal(d.Compactor.full)
-		d.cfg.Log.OnSegment()
+		s.Segments.Add(1)
+		signal(s.Compactor.full)
+		s.cfg.Log.OnSegment()
 	}
-	if !d.cfg.Offline {
+	if !s.cfg.Offline {
 		cfg.RelocationPace = 32 << 20 // bytes per second, so that compaction leaves the disk to clients
 	}
-	if d.Log, err = wal.Open(cfg); err != nil {
+	if s.Log, err = wal.Open(cfg); err != nil {
 		return err
 	}
-	d.Recovery.Log = d.Log.Recovery()
-	d.cfg.LogOpened(d.Log)
-	return syncFolders(d.cfg.Data)
+	s.Recovery.Log = s.Log.Recovery()
+	s.cfg.LogOpened(s.Log)
+	return syncFolders(s.cfg.Data)
 }
 
 // Close closes the log and the index, and unlocks the folder. It writes no checkpoint. The goroutines must have ended.
-func (d *Store) Close() error {
+func (s *Store) Close() error {
 	var errs []error
-	if d.Log != nil {
-		errs = append(errs, d.Log.Close())
+	if s.Log != nil {
+		errs = append(errs, s.Log.Close())
 	}
-	if d.Index != nil {
-		errs = append(errs, d.logIndexFailure("index not closed in order", d.Index.Close()))
+	if s.Index != nil {
+		errs = append(errs, s.logIndexFailure("index not closed in order", s.Index.Close()))
 	}
-	return errors.Join(append(errs, d.lock.Close())...)
+	return errors.Join(append(errs, s.lock.Close())...)
 }
 
-// KeepHistory lets the caller give records to queues that no queue needs now. Until release is called no record goes and no checkpoint
-// is written. It waits for a running compaction and for other callers, so the caller must hold no lock.
-func (d *Store) KeepHistory() (release func()) {
-	d.compacting.Lock()
-	d.checkpointing.Lock()
+// KeepHistory blocks checkpoints and compaction until release is called, so that the caller can restore records that no queue needs now. It
+// waits for a running compaction and for other callers, so the caller must hold no lock.
+func (s *Store) KeepHistory() (release func()) {
+	s.compacting.Lock()
+	s.checkpointing.Lock()
 	return func() {
-		d.checkpointing.Unlock()
-		d.compacting.Unlock()
+		s.checkpointing.Unlock()
+		s.compacting.Unlock()
 	}
 }
 
-func (d *Store) stopping() bool {
+func (s *Store) stopping() bool {
 	select {
-	case <-d.cfg.Stop:
+	case <-s.cfg.Stop:
 		return true
 	default:
 		return false

@@ -5,25 +5,26 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// storedTopology is what the index has of the topology: the parts of a whole view, and behind them a part for each checkpoint that has
-// stored only changes. A start applies them in that order. The zero value has nothing.
+// storedTopology tracks the topology in the index: the parts of a full view, followed by one part for each checkpoint that stored only
+// changes. Recovery applies them in that order. The zero value is empty.
 type storedTopology struct {
 	parts          uint64
 	whole, changes int // bytes
 
-	// current: the parts make the view that was taken last, which was of that generation. Else the next checkpoint stores all anew.
+	// current is true if the parts add up to the last view taken, which had this generation. Otherwise the next checkpoint stores
+	// everything.
 	current    bool
 	generation state.Generation
 }
 
 const (
-	// smallTopology is the size in bytes up to which a topology is always stored whole: that takes a few milliseconds.
+	// A topology of up to smallTopology bytes is always stored in full, which takes a few milliseconds.
 	smallTopology = 1 << 20
-	// changesShare: changes add at most a quarter to what a start reads.
+	// Stored changes may add at most 1/changesShare to what recovery reads.
 	changesShare = 4
 )
 
-// found notes a part that a start has found.
+// found notes a part that recovery read.
 func (t *storedTopology) found(id uint64, payload []byte) {
 	t.parts = max(t.parts, id+1)
 	if _, changes := state.StoredEntries(payload); changes {
@@ -33,7 +34,7 @@ func (t *storedTopology) found(id uint64, payload []byte) {
 	}
 }
 
-// update has a checkpoint store what the index lacks of a view. The other arguments are as [state.State.TakeView] returns them.
+// update adds to a checkpoint whatever the index lacks of a view. The other arguments come from [state.State.TakeView].
 func (t *storedTopology) update(ck *index.Checkpoint, v *state.View, since []byte, complete bool) {
 	complete = complete && t.current && v.Generation == t.generation
 	t.current, t.generation = true, v.Generation

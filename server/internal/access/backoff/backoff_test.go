@@ -55,7 +55,7 @@ func TestFailuresAreForgotten(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var l Logins
-			fail(&l, peer, free+1, start)
+			fail(&l, peer, freeFailures+1, start)
 			c.then(&l)
 			if got := l.Wait(AddressOf(peer), start.Add(c.at)); got != c.want {
 				t.Errorf("wait %v, want %v", got, c.want)
@@ -91,14 +91,14 @@ func TestAddressesOfOneOwnerCountAsOne(t *testing.T) {
 func TestMemoryIsBoundedForAnyNumberOfAddresses(t *testing.T) {
 	var l Logins
 	const guesser = "192.0.2.1:1"
-	for i := range uint32(10 * mostAddresses) {
+	for i := range uint32(10 * maxAddresses) {
 		var ip [4]byte
 		binary.BigEndian.PutUint32(ip[:], 10<<24+i)
 		l.Ended(AddressOf(netip.AddrPortFrom(netip.AddrFrom4(ip), 1).String()), false, start)
-		if i%mostAddresses == 0 {
+		if i%maxAddresses == 0 {
 			fail(&l, guesser, 1, start)
 		}
-		if n := len(l.mu.recent) + len(l.mu.older); n > 2*mostAddresses {
+		if n := len(l.mu.recent) + len(l.mu.older); n > 2*maxAddresses {
 			t.Fatalf("%d addresses are remembered", n)
 		}
 	}

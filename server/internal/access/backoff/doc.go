@@ -1,17 +1,14 @@
-// Package backoff says how long a login waits because others from the same address have failed.
+// Package backoff delays logins from an address after repeated failures.
 //
-// The first few failures cost nothing, for people mistype. Each further one doubles the wait of the next login from there, up to
-// a limit that clients bear. So guessing passwords is slow, whatever names are tried, and who knows his password gets in after
-// one wait at most: a login that succeeds clears its address.
+// The first few failures are free, because people mistype. Each further one doubles the delay, up to a limit that clients tolerate.
+// Guessing passwords is therefore slow whichever names are tried. A correct password waits at most once, since success clears the address.
 //
-// It refuses nobody, knows no users, reads no clock and starts no goroutine. Front ends ask before they check a password, wait
-// in their own way, and tell how the login has ended:
+// The package refuses no one, knows no users, reads no clock and starts no goroutines. Its memory is bounded: the addresses that failed
+// least recently are forgotten first. A front end asks for the delay, waits in its own way, and reports the result:
 //
 //	var logins backoff.Logins
 //	from := backoff.AddressOf(conn.RemoteAddr().String())
 //	time.Sleep(logins.Wait(from, time.Now()))
 //	… check the password …
 //	logins.Ended(from, succeeded, time.Now())
-//
-// Its memory is bounded, however many addresses there are: those that have failed least recently are forgotten first.
 package backoff

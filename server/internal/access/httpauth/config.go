@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// Config says whom to ask, and how. Zero values stand for defaults.
+// Config says which service to ask, and how. Zero values mean defaults.
 type Config struct {
-	// UserURL, VHostURL, ResourceURL and TopicURL are what RabbitMQ calls user_path and so on. Those that are empty are the
-	// first with vhost, resource or topic in place of the last user in its path.
+	// UserURL, VHostURL, ResourceURL and TopicURL correspond to RabbitMQ's user_path and so on. An empty one is derived from UserURL by
+	// replacing the last "user" in its path with "vhost", "resource" or "topic".
 	UserURL, VHostURL, ResourceURL, TopicURL string
-	// Method is get, which is the default, or post. With get, passwords stand in the address, which many services log.
+	// Method is "get", the default, or "post". With "get", passwords appear in the URL, which many services log.
 	Method string
-	// Timeout is how long an answer may take: 5 s by default.
+	// Timeout limits each request: 5 s by default.
 	Timeout time.Duration
-	// Remember is for how long a yes is good: 15 s by default.
+	// Remember is how long an "allow" is cached: 15 s by default.
 	Remember time.Duration
-	// AuthorityFile has the authorities behind the service's certificate; empty stands for the system's.
+	// AuthorityFile holds the CAs for the service's certificate. Empty means the system's.
 	AuthorityFile string
-	// CertificateFile and KeyFile are what the broker shows the service of itself; empty is nothing.
+	// CertificateFile and KeyFile are the broker's optional client certificate.
 	CertificateFile, KeyFile string
 }
 
@@ -40,7 +40,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports all faults together. Files are not looked at.
+// Validate reports all errors together. It does not read files.
 func (c Config) Validate() error {
 	if c.UserURL == "" {
 		return errors.New("http login: no address is given to ask about users")

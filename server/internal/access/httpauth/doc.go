@@ -1,12 +1,11 @@
-// Package httpauth answers one question: what does an HTTP service say about this user? It asks a service that was written for
-// RabbitMQ's rabbitmq_auth_backend_http, with the same parameters, and understands the same answers: allow, with tags behind it where
-// somebody logs in, and deny, with a reason for the log.
+// Package httpauth authenticates and authorises users through an HTTP service written for RabbitMQ's rabbitmq_auth_backend_http. It sends
+// the same parameters and accepts the same answers: "allow", followed by tags for a login, and "deny", followed by a reason for the log.
 //
-// Whatever is not a clear yes in time is a no, and the log says why: a service that is slow, gone, answers too much or something else.
-// A yes is good for a short time, for all connections of the same user. Nothing else is remembered, so a user who is let in anew
-// does not wait. Passwords are never kept, nor are they in any error.
+// Anything but a timely "allow" denies access, and the log says why: the service was slow or down, or its response was too long or invalid.
+// An "allow" is cached briefly for all of the user's connections. Denials are not cached, so a new permission takes effect at once.
+// Passwords are never stored and never appear in errors.
 //
-// The package has no goroutine. Whoever asks waits for the service, up to the time-out, or until the broker ends.
+// The package has no goroutines. A caller waits until the service answers, the timeout expires or the broker stops.
 //
 //	service, err := httpauth.New(ctx, httpauth.Config{UserURL: "https://id.example.com/user", …}, nil, logger)
 //	login, err := service.Authenticate(access.Credentials{Name: "ann", Password: "…"})

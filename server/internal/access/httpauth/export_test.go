@@ -13,7 +13,7 @@ func (s *Service) SetTransport(t http.RoundTripper) { s.client.Transport = t }
 
 // Remembered returns how many answers are kept.
 func (s *Service) Remembered() int {
-	s.memory.mu.Lock()
-	defer s.memory.mu.Unlock()
-	return len(s.memory.mu.recent) + len(s.memory.mu.older)
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
+	return len(s.cache.mu.recent) + len(s.cache.mu.older)
 }

@@ -18,37 +18,37 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// Service asks about users. Safe for concurrent use. It implements [access.Backend].
+// Service is an [access.Backend] that asks an HTTP service. It is safe for concurrent use.
 type Service struct {
-	until  context.Context // questions end with it
+	until  context.Context // cancels requests
 	cfg    Config
 	post   bool
 	client *http.Client
 	logger *slog.Logger
 	salt   [16]byte
-	memory memory
+	cache  cache
 	now    func() time.Time
 }
 
 const (
-	// maxAnswer is the largest answer that is read. The longest that makes sense is a list of tags.
+	// maxAnswer limits the size of a response. The longest useful one is a list of tags.
 	maxAnswer = 16 << 10
-	// maxRequests is how many questions are asked at once; more wait for their turn.
+	// maxRequests limits concurrent requests. Further ones wait.
 	maxRequests = 32
 )
 
-// New makes a Service, whose questions end with ctx. trust has the certificates of both sides; nil stands for the system's
-// authorities. Nobody is asked yet.
+// New returns a Service without contacting it. Requests are cancelled when ctx ends. trust holds the CAs and the client certificate; nil
+// means the system's CAs.
 func New(ctx context.Context, cfg Config, trust *tls.Config, logger *slog.Logger) (*Service, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	cfg = cfg.withDefaults()
 	s := &Service{until: ctx, cfg: cfg, post: strings.EqualFold(cfg.Method, "post"), logger: logger, now: time.Now}
-	s.memory.keep = cfg.Remember
+	s.cache.keep = cfg.Remember
 	rand.Read(s.salt[:])
 	s.client = &http.Client{
-		// No proxy of the environment's: passwords go to the service and nowhere else, and no redirect takes them along.
+		// Ignore proxy settings and redirects, so that passwords go only to the service.
 		Transport: &http.Transport{
 			TLSClientConfig: trust, MaxConnsPerHost: maxRequests, MaxIdleConnsPerHost: maxRequests, IdleConnTimeout: 10 * time.Second,
 			MaxResponseHeaderBytes: 64 << 10, ForceAttemptHTTP2: true,
@@ -63,7 +63,7 @@ func (s *Service) Authenticate(with access.Credentials) (access.Login, error) {
 	if with.Bearer {
 		return access.Login{}, access.ErrIsToken
 	}
-	a, err := s.ask(s.cfg.UserURL, aboutUser(with))
+	a, err := s.ask(s.cfg.UserURL, userQuery(with))
 	switch {
 	case err != nil:
 		return access.Login{}, err
@@ -76,25 +76,25 @@ func (s *Service) Authenticate(with access.Credentials) (access.Login, error) {
 	return access.Login{User: access.User{Name: with.Name, Tags: a.tags}, Authority: u}, nil
 }
 
-// ask returns what is remembered, or asks the service.
-func (s *Service) ask(address, question string) (answer, error) {
-	k := key(sha256.Sum256(slices.Concat(s.salt[:], []byte(address), []byte{'?'}, []byte(question))))
-	if a, ok := s.memory.find(k, s.now()); ok {
+// ask returns a cached answer, or asks the service.
+func (s *Service) ask(address, query string) (answer, error) {
+	k := key(sha256.Sum256(slices.Concat(s.salt[:], []byte(address), []byte{'?'}, []byte(query))))
+	if a, ok := s.cache.find(k, s.now()); ok {
 		return a, nil
 	}
 	asked := s.now()
-	a, err := s.request(address, question)
+	a, err := s.request(address, query)
 	if err == nil && a.allowed {
-		s.memory.add(k, a, asked)
+		s.cache.add(k, a, asked)
 	}
 	return a, err
 }
 
-// request asks the service. Errors name it, but never the question, which may have a password.
-func (s *Service) request(address, question string) (answer, error) {
+// request asks the service. Errors name the service but never the query, which may contain a password.
+func (s *Service) request(address, query string) (answer, error) {
 	ctx, cancel := context.WithTimeout(s.until, s.cfg.Timeout)
 	defer cancel()
-	request, err := s.newRequest(ctx, address, question)
+	request, err := s.newRequest(ctx, address, query)
 	if err != nil {
 		return answer{}, errors.New("the address of the service is not a URL")
 	}
@@ -108,49 +108,49 @@ func (s *Service) request(address, question string) (answer, error) {
 	case err != nil:
 		return answer{}, s.failed(address, err)
 	case response.StatusCode != http.StatusOK && response.StatusCode != http.StatusCreated:
-		return answer{}, fmt.Errorf("%s answers with status %d, not 200", place(address), response.StatusCode)
+		return answer{}, fmt.Errorf("%s answers with status %d, not 200", redact(address), response.StatusCode)
 	case len(body) > maxAnswer:
-		return answer{}, fmt.Errorf("%s answers more than %d KiB", place(address), maxAnswer>>10)
+		return answer{}, fmt.Errorf("%s answers more than %d KiB", redact(address), maxAnswer>>10)
 	}
-	a, ok := read(string(body))
+	a, ok := parseAnswer(string(body))
 	if !ok {
-		return answer{}, fmt.Errorf("%s answers neither allow nor deny, but %.40q", place(address), body)
+		return answer{}, fmt.Errorf("%s answers neither allow nor deny, but %.40q", redact(address), body)
 	}
 	return a, nil
 }
 
-func (s *Service) newRequest(ctx context.Context, address, question string) (*http.Request, error) {
+func (s *Service) newRequest(ctx context.Context, address, query string) (*http.Request, error) {
 	if !s.post {
 		separator := "?"
 		if strings.Contains(address, "?") {
 			separator = "&"
 		}
-		return http.NewRequestWithContext(ctx, http.MethodGet, address+separator+question, nil)
+		return http.NewRequestWithContext(ctx, http.MethodGet, address+separator+query, nil)
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, strings.NewReader(question))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, strings.NewReader(query))
 	if err == nil {
 		request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		request.Header["Idempotency-Key"] = nil // not sent; says that it may be asked again if an idle connection was closed
+		request.Header["Idempotency-Key"] = nil // not sent; lets net/http retry if an idle connection was closed
 	}
 	return request, err
 }
 
-// failed tells why there is no answer. The error of the client has the whole address in it, with the password.
+// failed describes a failed request. It unwraps the client's error, which contains the full URL and so the password.
 func (s *Service) failed(address string, err error) error {
 	if s.until.Err() != nil {
-		return fmt.Errorf("%s has not answered before the broker ended", place(address))
+		return fmt.Errorf("%s has not answered before the broker ended", redact(address))
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%s does not answer within %v", place(address), s.cfg.Timeout)
+		return fmt.Errorf("%s does not answer within %v", redact(address), s.cfg.Timeout)
 	}
 	if outer, ok := errors.AsType[*url.Error](err); ok {
 		err = outer.Err
 	}
-	return fmt.Errorf("%s: %w", place(address), err)
+	return fmt.Errorf("%s: %w", redact(address), err)
 }
 
-// place is an address without what may be secret in it.
-func place(address string) string {
+// redact returns a URL without its credentials and query.
+func redact(address string) string {
 	u, err := url.Parse(address)
 	if err != nil {
 		return "the service"

@@ -6,36 +6,36 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// user is somebody whom the service has let in. It implements [access.Authority].
+// user is a user whom the service has accepted. It implements [access.Authority].
 type user struct {
 	service        *Service
 	name, ip, tags string
 	since          time.Time
 }
 
-// sure is for how long a connection does not even look whether its answers are still remembered.
-const sure = time.Second
+// recheckEvery is how long a connection reuses its own answers before it consults the cache again.
+const recheckEvery = time.Second
 
 // Generation implements [access.Authority].
-func (u *user) Generation() uint64 { return uint64(u.service.now().Sub(u.since) / sure) }
+func (u *user) Generation() uint64 { return uint64(u.service.now().Sub(u.since) / recheckEvery) }
 
 // MayEnter implements [access.Authority].
 func (u *user) MayEnter(vhost string) bool {
-	return u.ask(u.service.cfg.VHostURL, u.aboutVHost(vhost))
+	return u.ask(u.service.cfg.VHostURL, u.vhostQuery(vhost))
 }
 
 // Allows implements [access.Authority].
 func (u *user) Allows(vhost string, o access.Operation, r access.Resource) bool {
-	return u.ask(u.service.cfg.ResourceURL, u.aboutResource(vhost, r.Kind.String(), r.Name, o).String())
+	return u.ask(u.service.cfg.ResourceURL, u.resourceQuery(vhost, r.Kind.String(), r.Name, o).String())
 }
 
 // AllowsTopic implements [access.Authority].
 func (u *user) AllowsTopic(vhost string, o access.Operation, exchange, key string) bool {
-	return u.ask(u.service.cfg.TopicURL, u.aboutTopic(vhost, exchange, key, o))
+	return u.ask(u.service.cfg.TopicURL, u.topicQuery(vhost, exchange, key, o))
 }
 
-func (u *user) ask(address, question string) bool {
-	a, err := u.service.ask(address, question)
+func (u *user) ask(address, query string) bool {
+	a, err := u.service.ask(address, query)
 	if err != nil {
 		u.service.logger.Warn("permission refused: the login service gives no answer", "user", u.name, "error", err)
 	} else if a.reason != "" {

@@ -8,16 +8,16 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// claims are what a token says.
+// claims is the payload of a token.
 type claims struct {
 	jwt.Claims
 	all map[string]any
 }
 
-// leeway is by how much the clocks of the provider and of this machine may differ.
+// leeway is the allowed clock skew between the provider and this machine.
 const leeway = 10 * time.Second
 
-// check refuses a token that is not for this broker, or not for now.
+// check rejects a token that is not meant for this broker or is not currently valid.
 func (c *claims) check(cfg *Config, now time.Time) error {
 	expected := jwt.Expected{Issuer: cfg.Issuer, Time: now}
 	if !cfg.AnyAudience {
@@ -44,7 +44,7 @@ func (c *claims) text(name string) (string, bool) {
 	return value, ok
 }
 
-// user returns the name of the user; it is empty if there is none.
+// user returns the user's name, or "" if the token has none.
 func (c *claims) user(preferred []string) string {
 	for _, name := range append(preferred[:len(preferred):len(preferred)], "sub", "client_id") {
 		if value, ok := c.text(name); ok && value != "" {
@@ -54,10 +54,10 @@ func (c *claims) user(preferred []string) string {
 	return ""
 }
 
-// maxScopes is how many scopes a token may have; it is RabbitMQ's number.
+// maxScopes limits the scopes in a token, as in RabbitMQ.
 const maxScopes = 2048
 
-// scopes returns all scopes of the token, whomever they are for.
+// scopes returns all of the token's scopes, including those for other services.
 func (c *claims) scopes(cfg *Config) ([]string, error) {
 	all := texts(c.all["scope"])
 	for _, path := range cfg.ScopeClaims {
@@ -72,7 +72,7 @@ func (c *claims) scopes(cfg *Config) ([]string, error) {
 	return all, nil
 }
 
-// lookup finds the texts at a path through objects, and through lists of them.
+// lookup returns the strings at a path through objects and arrays of objects.
 func lookup(value any, path []string) []string {
 	if list, ok := value.([]any); ok && len(path) > 0 {
 		var all []string
@@ -88,7 +88,7 @@ func lookup(value any, path []string) []string {
 	return lookup(object[path[0]], path[1:])
 }
 
-// texts returns a list of strings, which may also stand in one, with spaces between.
+// texts returns the strings in an array or in a space-separated string.
 func texts(value any) []string {
 	switch value := value.(type) {
 	case string:

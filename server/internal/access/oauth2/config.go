@@ -11,29 +11,27 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// Config says whose tokens are taken, and how they are read.
+// Config says which tokens are accepted, and how they are read.
 type Config struct {
-	// Resource is what the identity provider calls this broker: tokens must be for it (aud).
+	// Resource is the identity provider's name for this broker. It must be in a token's audience (aud).
 	Resource string
-	// Issuer is who must have issued them (iss); empty is anybody who has one of the keys.
+	// Issuer is the required issuer (iss). Empty accepts any issuer that has one of the keys.
 	Issuer string
-	// Keys are where the provider's public keys are: files, in PEM or as a JWK set, and addresses of JWK sets. Those must be
-	// https, or on this machine.
+	// Keys locates the provider's public keys: PEM files, JWK set files, or URLs of JWK sets. A URL must be https or local.
 	Keys []string
-	// AuthorityFile has the authorities behind the certificates of these addresses; empty stands for the system's.
+	// AuthorityFile holds the CAs for those URLs. Empty means the system's.
 	AuthorityFile string
-	// AnyAudience takes tokens that are for others too.
+	// AnyAudience disables the audience check.
 	AnyAudience bool
-	// Algorithms are those that tokens may be signed with; none stands for all that are asymmetric.
+	// Algorithms lists the accepted signature algorithms. The default is all asymmetric ones.
 	Algorithms []string
-	// UserClaims are the claims that may hold the user's name; the first that a token has counts. After them come sub and
-	// client_id.
+	// UserClaims lists the claims that may hold the user's name. The first one present wins; sub and client_id are tried last.
 	UserClaims []string
-	// ScopePrefix begins the scopes that are for this broker; empty stands for Resource and a dot.
+	// ScopePrefix marks the scopes meant for this broker. The default is Resource followed by a dot.
 	ScopePrefix string
 	// ScopeClaims are further claims with scopes, such as realm_access.roles.
 	ScopeClaims []string
-	// ScopeAliases are scopes that stand for others.
+	// ScopeAliases maps a scope to the scopes that it implies.
 	ScopeAliases map[string][]string
 }
 
@@ -52,7 +50,7 @@ func (c Config) algorithms() []jose.SignatureAlgorithm {
 	return all
 }
 
-// Validate reports all faults together. Files are not looked at.
+// Validate reports all errors together. It does not read files.
 func (c Config) Validate() error {
 	var faults []error
 	if c.Resource == "" {
@@ -76,18 +74,18 @@ func (c Config) Validate() error {
 
 func isAddress(source string) bool { return strings.Contains(source, "://") }
 
-// checkAddress refuses an address whose answer others could change on its way.
+// checkAddress rejects a URL whose response could be altered in transit.
 func checkAddress(address string) error {
 	u, err := url.Parse(address)
 	if err != nil {
 		return errors.New("oauth2: the address of the keys is not a URL")
 	}
-	if u.Host == "" || u.Scheme != "https" && !(u.Scheme == "http" && onThisMachine(u.Hostname())) {
+	if u.Host == "" || u.Scheme != "https" && !(u.Scheme == "http" && isLoopback(u.Hostname())) {
 		return fmt.Errorf("oauth2: keys from %s: only https is safe, or http on this machine", u.Redacted())
 	}
 	return nil
 }
 
-func onThisMachine(host string) bool {
+func isLoopback(host string) bool {
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }

@@ -1,20 +1,20 @@
-// Package oauth2 answers one question: whom does this token prove? A token is a JWT that an identity provider has signed. A client
-// sends it as its password; its name is nothing, for the token says who he is.
+// Package oauth2 authenticates clients by a JWT that an identity provider has signed. The client sends the token as its password. The user
+// name comes from the token, and the name that the client sends is ignored.
 //
-// A token must be signed by one of the provider's keys, for this broker, and end some time. Only asymmetric algorithms are known, and
-// a key that names its own is good for no other. Its scopes say what it permits; no server is asked:
+// A token must be signed with one of the provider's keys, be meant for this broker, and have an expiry. Only asymmetric algorithms are
+// accepted, and a key that names an algorithm works only with that one. Permissions come from scopes in RabbitMQ's format:
 //
 //	{prefix}{configure|write|read}:{virtual host}/{name}[/{routing key}]
 //	{prefix}tag:{tag}
 //
-// The three names are patterns in which * stands for any characters, and which are percent-encoded: a virtual host called / is %2F.
-// A scope that reads otherwise permits nothing, for tokens carry other services' scopes too.
+// The three names are percent-encoded patterns in which * matches anything; the virtual host / is %2F. Other scopes are ignored, because
+// tokens also carry scopes for other services.
 //
-// Keys come from files and from addresses. They are read when a login needs them: once in five minutes, and when a token's key is not
-// among them, so a provider may change its keys at any time. That happens every ten seconds at most, however many wrong tokens come.
-// The keys that were known last stay good while their source cannot be read.
+// Keys come from files and URLs. A login rereads them if they are five minutes old or the token's key is unknown, so the provider may
+// rotate keys at any time. Each source is read at most every ten seconds, however many bad tokens arrive. While a source is unreadable, its
+// last keys stay valid.
 //
-// The package has no goroutine. No error holds a token or a part of one.
+// The package has no goroutines. Errors never contain any part of a token.
 //
 //	tokens, err := oauth2.New(ctx, oauth2.Config{Resource: "broker", Keys: []string{"https://id.example.com/keys"}}, nil, logger)
 //	login, err := tokens.Authenticate(access.Credentials{Password: token})

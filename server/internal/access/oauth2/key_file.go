@@ -21,10 +21,10 @@ import (
 	"github.com/millrace-mq/millrace/internal/textfile"
 )
 
-// maxKeys is the largest set of keys that is read.
-const maxKeys = 1 << 20
+// maxKeyBytes limits the size of a key set.
+const maxKeyBytes = 1 << 20
 
-// newClient returns a client that trusts what the configuration says, or the system's authorities.
+// newClient returns a client that trusts the configured CAs, or the system's.
 func newClient(trust *tls.Config) *http.Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig, transport.MaxResponseHeaderBytes, transport.IdleConnTimeout = trust, 64<<10, 10*time.Second
@@ -36,7 +36,7 @@ func newClient(trust *tls.Config) *http.Client {
 	}}
 }
 
-// fetch reads keys from an address.
+// fetch reads keys from a URL.
 func fetch(ctx context.Context, client *http.Client, address string) ([]jose.JSONWebKey, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
@@ -50,7 +50,7 @@ func fetch(ctx context.Context, client *http.Client, address string) ([]jose.JSO
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s answers %s", request.URL.Redacted(), response.Status)
 	}
-	data, err := io.ReadAll(io.LimitReader(response.Body, maxKeys+1))
+	data, err := io.ReadAll(io.LimitReader(response.Body, maxKeyBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", request.URL.Redacted(), err)
 	}
@@ -63,17 +63,17 @@ func readFile(name string) ([]jose.JSONWebKey, error) {
 		return nil, err
 	}
 	defer file.Close()
-	data, err := io.ReadAll(io.LimitReader(file, maxKeys+1))
+	data, err := io.ReadAll(io.LimitReader(file, maxKeyBytes+1))
 	if err != nil {
 		return nil, err
 	}
 	return parseKeys(name, data)
 }
 
-// parseKeys reads public keys in PEM, those of certificates too, or a JWK set. Errors name the source and quote nothing of it.
+// parseKeys parses PEM public keys and certificates, or a JWK set. Errors name the source but never quote its contents.
 func parseKeys(from string, data []byte) ([]jose.JSONWebKey, error) {
-	if len(data) > maxKeys {
-		return nil, fmt.Errorf("%s: larger than %d MiB", from, maxKeys>>20)
+	if len(data) > maxKeyBytes {
+		return nil, fmt.Errorf("%s: larger than %d MiB", from, maxKeyBytes>>20)
 	}
 	data = bytes.TrimSpace(textfile.Decode(data))
 	read := parsePEM
@@ -121,7 +121,7 @@ func parsePEM(data []byte) (keys []jose.JSONWebKey, err error) {
 	}
 }
 
-// parseSet leaves out keys that are of no use here: symmetric ones, and kinds that are not known.
+// parseSet skips symmetric keys and unknown key types.
 func parseSet(data []byte) (keys []jose.JSONWebKey, err error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
@@ -129,7 +129,7 @@ func parseSet(data []byte) (keys []jose.JSONWebKey, err error) {
 	if err := json.Unmarshal(data, &set); err != nil {
 		return nil, errors.New("not a JWK set")
 	}
-	if set.Keys == nil { // one key may stand by itself
+	if set.Keys == nil { // a single key, not a set
 		set.Keys = []json.RawMessage{data}
 	}
 	for _, one := range set.Keys {

@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	// refreshEvery is how old keys may get: one that its provider has withdrawn is good for so long.
+	// refreshEvery is the maximum age of keys, and so how long a withdrawn key is still accepted.
 	refreshEvery = 5 * time.Minute
-	// retryEvery is how often a source is read at most.
+	// retryEvery is the minimum time between reads of a source.
 	retryEvery = 10 * time.Second
 	// fetchTimeout is how long a login waits for keys.
 	fetchTimeout = 5 * time.Second
 )
 
-// keySource is a file or an address with keys, and what was last found there.
+// keySource is a file or URL with keys, and the keys last read from it.
 type keySource struct {
 	// Immutable.
-	until  context.Context // fetching ends with it
+	until  context.Context // cancels fetches
 	from   string
 	client *http.Client
 	logger *slog.Logger
@@ -32,12 +32,12 @@ type keySource struct {
 		sync.Mutex
 		keys        []jose.JSONWebKey
 		read, tried time.Time
-		reading     chan struct{} // closed when the reading under way has ended; nil if there is none
+		reading     chan struct{} // closed when the current read ends; nil if there is none
 	}
 }
 
-// current returns the keys. newer says that those known already are not enough. Whoever finds that they must be read does
-// so; others wait only if they have none, or need newer ones.
+// current returns the keys. newer asks for a refresh. The caller that finds a read due performs it; others wait for it only if there are no
+// keys yet or they asked for newer ones.
 func (s *keySource) current(newer bool) []jose.JSONWebKey {
 	s.mu.Lock()
 	now := s.now()

@@ -8,9 +8,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// grantSet are what the scopes of a token permit. Immutable. They implement [access.Authority].
+// grantSet holds the permissions of a token's scopes. It is immutable and implements [access.Authority].
 type grantSet struct {
-	// Tags are those of the user, sorted.
+	// Tags are the user's tags, sorted.
 	Tags   []string
 	grants []grant
 }
@@ -19,11 +19,11 @@ type grantSet struct {
 type grant struct {
 	operation        access.Operation
 	vhost, name, key names
-	topics           bool // there is a pattern of routing keys
+	topics           bool // the scope has a routing key pattern
 }
 
-// parseScopes reads scopes. Those without the prefix are for others. In braces a scope may name a claim of the token, which claim returns, or
-// the virtual host that is asked about: "read:*/{sub}-*".
+// parseScopes parses the scopes that have the prefix. A scope may use {vhost} for the virtual host being checked, or {name} for a claim
+// that claim looks up: "read:*/{sub}-*".
 func parseScopes(scopes []string, prefix string, claim func(name string) (string, bool)) *grantSet {
 	g := &grantSet{}
 	for _, s := range scopes {
@@ -70,11 +70,10 @@ func parseGrant(s string) (g grant, ok bool) {
 	return g, true
 }
 
-// vhostVariable stands for the virtual host that is asked about.
+// vhostVariable is replaced by the virtual host being checked.
 const vhostVariable = "{vhost}"
 
-// expand puts claims in the place of their names. What they hold is encoded, so that a star or a slash in a user's name is nothing
-// but a character.
+// expand substitutes claims. It percent-encodes their values, so that a star or slash in a user's name has no special meaning.
 func expand(s string, claim func(string) (string, bool)) string {
 	var b strings.Builder
 	for {
@@ -98,10 +97,10 @@ func expand(s string, claim func(string) (string, bool)) string {
 	}
 }
 
-// names is a pattern that may differ from one virtual host to another.
+// names is a pattern that may depend on the virtual host.
 type names struct {
 	pattern
-	perVHost string // its text, if that has the variable
+	perVHost string // the pattern's source, if it contains vhostVariable
 }
 
 func parseNames(text string) names {
@@ -149,13 +148,13 @@ func (g *grantSet) AllowsTopic(vhost string, o access.Operation, exchange, key s
 // Generation implements [access.Authority]: scopes never change. A new token has its own.
 func (g *grantSet) Generation() uint64 { return 0 }
 
-// pattern matches names: the parts between its stars, in this order.
+// pattern matches names that contain its parts in order, with anything in place of each star.
 type pattern struct {
 	parts []string
-	valid bool // a pattern that is not percent-encoded as it should be matches nothing
+	valid bool // false for bad percent-encoding; such a pattern matches nothing
 }
 
-// parsePattern reads a pattern. An encoded star is an ordinary character.
+// parsePattern parses a pattern. A percent-encoded star is a literal.
 func parsePattern(text string) pattern {
 	parts := strings.Split(text, "*")
 	for i, part := range parts {
@@ -182,7 +181,7 @@ func (p pattern) matches(name string) bool {
 	}
 	name = name[:len(name)-len(last)]
 	for _, part := range p.parts[1 : len(p.parts)-1] {
-		at := strings.Index(name, part) // the first place leaves most room for the rest
+		at := strings.Index(name, part) // the leftmost match leaves the most room for the rest
 		if at < 0 {
 			return false
 		}

@@ -15,15 +15,15 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// Tokens logs in who has a token. Safe for concurrent use. It implements [access.Backend].
+// Tokens is an [access.Backend] that accepts tokens as passwords. It is safe for concurrent use.
 type Tokens struct {
 	cfg  Config
 	keys []*keySource
 	now  func() time.Time
 }
 
-// New reads the keys that are in files. Those at an address are fetched with the first login, and never after the end of ctx;
-// trust says whom to believe there, nil stands for the system's authorities.
+// New reads the key files. Keys at a URL are fetched at the first login, and never after ctx ends. trust holds the CAs for those URLs; nil
+// means the system's.
 func New(ctx context.Context, cfg Config, trust *tls.Config, logger *slog.Logger) (*Tokens, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -76,21 +76,21 @@ func (t *Tokens) Authenticate(with access.Credentials) (access.Login, error) {
 	return login, nil
 }
 
-// verify checks who has signed a token, and returns what it says.
+// verify checks a token's signature and returns its claims.
 func (t *Tokens) verify(token string) (*claims, error) {
 	parsed, err := jwt.ParseSigned(token, t.cfg.algorithms())
 	if wrong, ok := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); ok {
 		return nil, fmt.Errorf("tokens signed with %.20q are not taken", wrong.Got)
 	}
 	if err != nil {
-		return nil, errors.New("the password is not a token") // the library may quote it
+		return nil, errors.New("the password is not a token") // the library's error may quote the password
 	}
 	header := parsed.Headers[0]
 	tried := false
 	for _, newer := range []bool{false, true} {
 		for _, s := range t.keys {
 			for _, key := range s.current(newer) {
-				if !fits(&key, &header) {
+				if !mayHaveSigned(&key, &header) {
 					continue
 				}
 				c := &claims{}
@@ -107,8 +107,8 @@ func (t *Tokens) verify(token string) (*claims, error) {
 	return nil, errors.New("the signature of the token is wrong")
 }
 
-// fits reports whether a key may have signed a token. Keys and tokens without an id fit any.
-func fits(key *jose.JSONWebKey, token *jose.Header) bool {
+// mayHaveSigned reports whether a key could have signed a token. A missing key id matches any.
+func mayHaveSigned(key *jose.JSONWebKey, token *jose.Header) bool {
 	return (key.KeyID == "" || token.KeyID == "" || key.KeyID == token.KeyID) &&
 		(key.Algorithm == "" || key.Algorithm == token.Algorithm) &&
 		(key.Use == "" || key.Use == "sig")

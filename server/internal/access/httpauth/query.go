@@ -7,10 +7,10 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// question is a list of parameters, in RabbitMQ's order.
-type question struct{ strings.Builder }
+// query builds a list of parameters in RabbitMQ's order.
+type query struct{ strings.Builder }
 
-func (q *question) add(name, value string) {
+func (q *query) add(name, value string) {
 	if q.Len() > 0 {
 		q.WriteByte('&')
 	}
@@ -19,9 +19,9 @@ func (q *question) add(name, value string) {
 	q.WriteString(url.QueryEscape(value))
 }
 
-// aboutUser asks who somebody is. Who has shown a certificate has no password.
-func aboutUser(with access.Credentials) string {
-	var q question
+// userQuery returns the login query. A client with a verified certificate sends no password.
+func userQuery(with access.Credentials) string {
+	var q query
 	q.add("username", with.Name)
 	if !with.CertificateVerified {
 		q.add("password", with.Password)
@@ -29,8 +29,8 @@ func aboutUser(with access.Credentials) string {
 	return q.String()
 }
 
-func (u *user) aboutVHost(vhost string) string {
-	var q question
+func (u *user) vhostQuery(vhost string) string {
+	var q query
 	q.add("username", u.name)
 	q.add("vhost", vhost)
 	q.add("ip", u.ip)
@@ -38,8 +38,8 @@ func (u *user) aboutVHost(vhost string) string {
 	return q.String()
 }
 
-func (u *user) aboutResource(vhost, kind, name string, o access.Operation) *question {
-	q := &question{}
+func (u *user) resourceQuery(vhost, kind, name string, o access.Operation) *query {
+	q := &query{}
 	q.add("username", u.name)
 	q.add("vhost", vhost)
 	q.add("resource", kind)
@@ -49,23 +49,23 @@ func (u *user) aboutResource(vhost, kind, name string, o access.Operation) *ques
 	return q
 }
 
-func (u *user) aboutTopic(vhost, exchange, key string, o access.Operation) string {
-	q := u.aboutResource(vhost, "topic", exchange, o)
+func (u *user) topicQuery(vhost, exchange, key string, o access.Operation) string {
+	q := u.resourceQuery(vhost, "topic", exchange, o)
 	q.add("routing_key", key)
 	q.add("variable_map.username", u.name)
 	q.add("variable_map.vhost", vhost)
 	return q.String()
 }
 
-// answer is what the service said.
+// answer is the service's response.
 type answer struct {
 	allowed bool
 	tags    []string
-	reason  string // of a no, for the log
+	reason  string // why access was denied, for the log
 }
 
-// read understands an answer; ok is false if it is none.
-func read(body string) (a answer, ok bool) {
+// parseAnswer parses a response body. ok is false if it is neither allow nor deny.
+func parseAnswer(body string) (a answer, ok bool) {
 	words := strings.Fields(strings.ToLower(body))
 	switch {
 	case len(words) == 0:
