@@ -36,7 +36,7 @@ func TestReleasedGoNamesStay(t *testing.T) {
 			t.Fatal(err)
 		}
 		// apidiff exits with 0 whatever it finds.
-		if found := apidiff(t, "-m", "-incompatible", file, today); found != "" {
+		if found := withoutMovedTypes(apidiff(t, "-m", "-incompatible", file, today)); found != "" {
 			t.Errorf("released in %s, and gone or changed; keep the old name as a deprecated one:\n%s", release, found)
 		}
 	}
@@ -45,6 +45,24 @@ func TestReleasedGoNamesStay(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+}
+
+// movedTypes maps the old path of an internal type that has an exported alias to its new path. Other modules can name only the alias,
+// so the move cannot break them, but apidiff reports it.
+var movedTypes = map[string]string{
+	"server/internal/httpauth.Config": "server/internal/access/httpauth.Config",
+	"server/internal/oauth2.Config":   "server/internal/access/oauth2.Config",
+}
+
+// withoutMovedTypes removes the findings that report nothing but a move in movedTypes.
+func withoutMovedTypes(found string) (rest string) {
+	for line := range strings.Lines(found) {
+		_, change, _ := strings.Cut(strings.TrimSpace(line), ": changed from "+module+"/")
+		if from, to, ok := strings.Cut(change, " to "+module+"/"); !ok || movedTypes[from] != to {
+			rest += line
+		}
+	}
+	return rest
 }
 
 func apidiff(t *testing.T, args ...string) (found string) {
