@@ -181,7 +181,7 @@ crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after r
 
 .PHONY: compat
 compat: ## the scenarios of the tests on Millrace and on Debian's RabbitMQ, and what differs
-	go test $(TESTFLAGS) -count=1 ./internal/e2e ./server/internal/amqp091
+	go test $(TESTFLAGS) -count=1 ./internal/e2e ./server/internal/frontend/amqp091
 	$(MAKE) compat-rabbitmq
 
 .PHONY: compat-rabbitmq

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
 // listener is a port that clients come to, and how they are spoken to there.

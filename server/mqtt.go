@@ -13,8 +13,8 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
-	"github.com/millrace-mq/millrace/server/internal/mqtt"
 )
 
 // MQTTConfig says where and how the server speaks MQTT.

@@ -12,10 +12,10 @@ import (
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
-	"github.com/millrace-mq/millrace/server/internal/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
-	"github.com/millrace-mq/millrace/server/internal/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 )
 
 // Server is a running server.

@@ -24,7 +24,7 @@ var (
 
 // scenarioPackages have scenarios that run on the broker of
 // MILLRACE_TEST_URL: those of a stock client, and those frame by frame.
-var scenarioPackages = []string{".", "../../server/internal/amqp091"}
+var scenarioPackages = []string{".", "../../server/internal/frontend/amqp091"}
 
 // TestScenariosOnRabbitMQ is `make compat`: what passes on Millrace, and does
 // not on RabbitMQ, is a difference, and must be one that was meant.

@@ -15,8 +15,8 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
-	"github.com/millrace-mq/millrace/server/internal/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 

@@ -2,7 +2,7 @@ package admin
 
 import (
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 

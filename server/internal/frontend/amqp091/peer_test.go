@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
 // patience is how long a test waits for what must come.

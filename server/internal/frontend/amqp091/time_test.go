@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
 // inFakeTime runs a test whose clock moves when everybody waits. The broker stands outside: nothing here

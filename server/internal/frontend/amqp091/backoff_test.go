@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
 // inTimeOf is inFakeTime with a broker that has something already.

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
 // bounded makes a connection that may hold 100,000 bytes, with some channels open.
