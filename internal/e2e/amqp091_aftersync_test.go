@@ -9,8 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// A queue that delivers after the sync delivers everything all the same, in order, whether or not its publisher waits
-// for that sync. RabbitMQ ignores the argument.
+// A queue with x-deliver-after-sync still delivers every message in order, whether or not the publisher waits for the
+// sync. RabbitMQ ignores the argument.
 func TestQueueThatDeliversAfterTheSync(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)
@@ -26,13 +26,13 @@ func TestQueueThatDeliversAfterTheSync(t *testing.T) {
 		consumer.WantBodies(want...)
 	}
 	got := c.Queue("got", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-deliver-after-sync": true}})
-	c.Send("", got, "m") // on the same channel: it is there when the get comes, and so is its sync when that is answered
+	c.Send("", got, "m") // same channel: the message is queued before the get, and synced before the reply
 	if d, ok, err := c.Get(got, true); err != nil || !ok || string(d.Body) != "m" {
 		t.Errorf("get: %q, %v, %v", d.Body, ok, err)
 	}
 }
 
-// What a consumer of such a queue was told of is there after a kill, though nobody waited for a confirm.
+// A message delivered from such a queue survives a kill, even if the publisher did not wait for a confirm.
 func TestWhatWasSeenAfterTheSyncOutlivesTheBroker(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -52,7 +52,7 @@ func TestWhatWasSeenAfterTheSyncOutlivesTheBroker(t *testing.T) {
 	}
 }
 
-// QUEUE-08: the argument is checked, and compared.
+// QUEUE-08: the argument is validated, and compared on redeclaration.
 func TestArgumentDeliverAfterSync(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)
@@ -70,7 +70,7 @@ func TestArgumentDeliverAfterSync(t *testing.T) {
 		"{unacceptable_type,longstr}", c.Name("other")))
 }
 
-// POL-04: the policy comes and goes, and nothing stays behind.
+// POL-04: no message gets stuck when the policy is set or cleared.
 func TestPolicyDeliverAfterSync(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)

@@ -11,12 +11,12 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// blockings lists to connection.blocked and connection.unblocked.
+// blockings listens for connection.blocked and connection.unblocked.
 func blockings(c *brokertest.Client) <-chan amqp.Blocking {
 	return c.Conn.NotifyBlocked(make(chan amqp.Blocking, 16))
 }
 
-// wantFolderTold checks that an operator learns where the disk is full, how much is free there and what the limit is.
+// wantFolderTold checks that the broker reports the folder whose disk is full, the free space and the limit.
 func wantFolderTold(t *testing.T, b *brokertest.Broker) {
 	t.Helper()
 	folder := regexp.QuoteMeta(filepath.Join(b.Dir, "log"))
@@ -46,7 +46,7 @@ func TestAlarmsBlockPublishersAndNobodyElse(t *testing.T) { // CONN-20, CONN-21,
 			publisher.ConfirmMode()
 			deliveries, err := consumer.Consume(queue, "", false, false, false, false, nil)
 			consumer.Must(err)
-			publisher.SendConfirmed("", queue, amqp.Publishing{Body: []byte("the first")}) // is taken in
+			publisher.SendConfirmed("", queue, amqp.Publishing{Body: []byte("the first")}) // still accepted
 			if got := brokertest.Await(t, "connection.blocked", blocked); !got.Value.Active || got.Value.Reason != reason {
 				t.Fatalf("blocked: %+v", got.Value)
 			}
@@ -55,11 +55,11 @@ func TestAlarmsBlockPublishersAndNobodyElse(t *testing.T) { // CONN-20, CONN-21,
 			}
 			publisher.Send("", queue, "waits")
 			consumer.Must(brokertest.Await(t, "delivery", deliveries).Value.Ack(false))
-			consumer.WantReady(queue, 0) // consumers, and whoever does not publish, go on
+			consumer.WantReady(queue, 0) // consumers and other non-publishers are not blocked
 			if other := b.Connect(t); other.Ready(queue) != 0 {
 				t.Error("what a blocked connection sent was handled")
 			}
-			if code := b.Stop(); code != 0 { // a blocked connection does not hold a stop up
+			if code := b.Stop(); code != 0 { // a blocked connection does not delay shutdown
 				t.Errorf("exit code %d", code)
 			}
 			publisher.WantConnectionClosed(amqp.ConnectionForced, "CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'")

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// dialError connects with other parts in the URL and returns the refusal.
+// dialError connects with a modified URL and returns the error.
 func dialError(t testing.TB, b *brokertest.Broker, change func(*url.URL)) error {
 	t.Helper()
 	parsed, err := url.Parse(b.URL)
@@ -33,7 +33,7 @@ func dialError(t testing.TB, b *brokertest.Broker, change func(*url.URL)) error 
 // CONN-02, CONN-03, CONN-11
 func TestHandshakeShowsRabbitMQToItsClients(t *testing.T) {
 	t.Parallel()
-	c := brokertest.New(t).ConnectWith(t, amqp.Config{Heartbeat: 1}) // below a second: the server's wish
+	c := brokertest.New(t).ConnectWith(t, amqp.Config{Heartbeat: 1}) // under a second means: use the server's value
 	properties := c.Conn.Properties
 	if properties["product"] != "RabbitMQ" {
 		t.Errorf("product is %v", properties["product"])
@@ -83,9 +83,8 @@ func TestWrongPasswordIsRefused(t *testing.T) {
 	}
 }
 
-// rawLogin sends a PLAIN response with the client's capabilities (the body of
-// a field table) and returns the payload of the frame that answers it, or ""
-// when the server closes without one.
+// rawLogin sends a PLAIN response with the client's capabilities (the body of a field table). It returns the payload of
+// the reply frame, or "" if the server closes the connection without a reply.
 func rawLogin(t *testing.T, b *brokertest.Broker, response, capabilities string) string {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", b.Address(t), brokertest.Timeout)
@@ -111,7 +110,7 @@ func rawLogin(t *testing.T, b *brokertest.Broker, response, capabilities string)
 	return string(payload)
 }
 
-// CONN-06: stock clients do not ask for the close; they see the socket end.
+// CONN-06: stock clients do not ask for connection.close on a failed login; they only see the socket close.
 func TestWrongPasswordWithAStockClient(t *testing.T) {
 	t.Parallel()
 	err := dialError(t, brokertest.New(t), func(u *url.URL) { u.User = url.UserPassword("guest", "wrong") })
@@ -154,7 +153,7 @@ func TestStrangerIsToldTheProtocolVersion(t *testing.T) {
 			if _, err := io.WriteString(conn, greeting); err != nil {
 				t.Fatal(err)
 			}
-			// The rest may be a reset: the server closes without reading on.
+			// A reset may follow the header: the server closes without reading the remaining input.
 			answer := make([]byte, 8)
 			if _, err := io.ReadFull(conn, answer); err != nil || string(answer) != "AMQP\x00\x00\x09\x01" {
 				t.Fatalf("answer %q, %v", answer, err)
@@ -201,7 +200,7 @@ func TestSmallerLimitsOfTheClientHold(t *testing.T) {
 	c := b.ConnectWith(t, amqp.Config{ChannelMax: 2, FrameSize: 4096})
 	q := c.Queue("q", brokertest.QueueSpec{})
 	big := strings.Repeat("0123456789", 2000)
-	b.Connect(t).Send("", q, big) // in frames larger than the consumer takes
+	b.Connect(t).Send("", q, big) // in frames larger than the consumer accepts
 	c.NewConsumer(q, brokertest.ConsumerSpec{NoAck: true}).WantBodies(big)
 }
 
@@ -223,7 +222,7 @@ func TestMethodOnAChannelThatIsNotOpen(t *testing.T) {
 	c.WantConnectionClosed(504, "CHANNEL_ERROR - expected 'channel.open'")
 }
 
-// ERR-03, CHAN-02: a channel that the server closed is as good as never opened.
+// ERR-03, CHAN-02: a channel that the server closed is treated as never opened.
 func TestMethodOnAClosedChannel(t *testing.T) {
 	t.Parallel()
 	c, tapped := connectTapped(t, brokertest.New(t), amqp.Config{})
@@ -244,7 +243,7 @@ func TestChannelOpenedTwice(t *testing.T) {
 	c.WantConnectionClosed(504, "CHANNEL_ERROR - second 'channel.open' seen")
 }
 
-// ERR-06, CHAN-04: all numbering starts afresh.
+// ERR-06, CHAN-04: all sequence numbers restart on the new channel.
 func TestChannelNumberIsReusedAfterClose(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).ConnectWith(t, amqp.Config{ChannelMax: 1})
@@ -261,7 +260,7 @@ func TestChannelNumberIsReusedAfterClose(t *testing.T) {
 	}
 }
 
-// ERR-04: the other channels of the connection go on.
+// ERR-04: the connection's other channels keep working.
 func TestErrorOnOneChannelLeavesTheOthers(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)

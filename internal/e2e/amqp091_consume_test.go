@@ -21,7 +21,7 @@ func TestWorkQueueSharesMessagesBetweenConsumers(t *testing.T) {
 	two.WantBodies("2", "4", "6")
 }
 
-// QOS-02, QOS-04: who is busy gets no more, who is free gets the rest.
+// QOS-02, QOS-04: a busy consumer gets no more messages; the idle one gets the rest.
 func TestPrefetchGivesTheWorkToTheFreeConsumer(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -51,7 +51,7 @@ func TestPrefetchGivesTheWorkToTheFreeConsumer(t *testing.T) {
 	fast.WantBodies("last")
 }
 
-// QOS-02: a limit holds for the consumers that start after it, each alone.
+// QOS-02: a limit applies separately to each consumer started after it was set.
 func TestPrefetchIsPerConsumer(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -125,7 +125,7 @@ func TestConsumeRefusals(t *testing.T) {
 		brokertest.WantError(t, own.Qos(0, 10, false), 540, "NOT_IMPLEMENTED - prefetch_size!=0 (10)")
 	})
 	t.Run("tag in use", func(t *testing.T) {
-		// The library closes its consumer of that tag itself; ask in raw bytes.
+		// The library would close its own consumer with that tag, so send a raw frame.
 		own, tapped := connectTapped(t, b, amqp.Config{})
 		own.NewConsumer(q, brokertest.ConsumerSpec{Tag: "t1"})
 		payload := fmt.Sprintf("\x00\x3c\x00\x14\x00\x00%c%s\x02t1\x00\x00\x00\x00\x00", len(q), q)
@@ -190,7 +190,7 @@ func TestDeletedQueueCancelsItsConsumers(t *testing.T) {
 	if err := held.Ack(false); err != nil {
 		t.Fatal(err)
 	}
-	c.Queue("another", brokertest.QueueSpec{}) // the channel lives: the ack was no error
+	c.Queue("another", brokertest.QueueSpec{}) // the channel is still open, so the ack was not an error
 }
 
 // CONS-01
@@ -198,8 +198,8 @@ func TestServerNamesAConsumerWithoutATag(t *testing.T) {
 	t.Parallel()
 	c, tapped := connectTapped(t, brokertest.Shared(t), amqp.Config{})
 	q := c.Queue("q", brokertest.QueueSpec{})
-	// The library makes tags of its own: ask in raw bytes, with nowait, and
-	// read the tag in the delivery's place: the library drops it.
+	// The library generates its own tags, so send a raw frame with nowait. Read the tag from the tap, because the library
+	// drops the delivery.
 	c.Send("", q, "body")
 	tags := make(chan string, 1)
 	report := func(tag string) { tags <- tag }
@@ -236,7 +236,7 @@ func TestGetTellsWhatIsLeft(t *testing.T) {
 	c.WantBodies(q, "one", "three") // the second was settled by the get
 }
 
-// RPC over a queue of the client's own.
+// RPC with a reply queue that the client declares.
 func TestRemoteCallsWithAReplyQueue(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)

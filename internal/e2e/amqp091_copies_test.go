@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// CC-01, CC-02, ROUTE-01: further keys reach further queues, each queue once; the blind ones are not shown.
+// CC-01, CC-02, ROUTE-01: CC and BCC keys route to more queues, with one copy per queue. BCC is not delivered.
 func TestSenderSelectedDistribution(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -33,7 +33,7 @@ func TestSenderSelectedDistribution(t *testing.T) {
 	}
 }
 
-// CC-01: also through the default exchange; a header of another type is refused.
+// CC-01: copies also work through the default exchange. A header that is not a list is rejected.
 func TestCopiesMustBeAList(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -48,7 +48,7 @@ func TestCopiesMustBeAList(t *testing.T) {
 	}
 }
 
-// REPLY-01, REPLY-02, REPLY-05: what the pseudo queue refuses.
+// REPLY-01, REPLY-02, REPLY-05: invalid uses of the pseudo-queue.
 func TestDirectReplyToRefusals(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -74,7 +74,7 @@ func TestDirectReplyToRefusals(t *testing.T) {
 	brokertest.WantError(t, err, 404, "NOT_FOUND - no queue 'amq.rabbitmq.reply-to' in vhost '/'")
 }
 
-// REPLY-04, REPLY-05: a requester that has gone cannot be reached, and one can ask whether it is there.
+// REPLY-04, REPLY-05: a requester that is gone is unreachable, and a responder can check whether it still exists.
 func TestRepliesToAGoneRequesterAreUnroutable(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Shared(t)
@@ -105,7 +105,7 @@ func TestRepliesToAGoneRequesterAreUnroutable(t *testing.T) {
 	brokertest.WantError(t, err, 404, "NOT_FOUND - no queue '"+to+"' in vhost '/'")
 }
 
-// DLX-02, DLX-03, DLX-06: a dead letter goes to the blind copies' keys too, which nobody is shown.
+// DLX-02, DLX-03, DLX-06: a dead letter is also routed by its BCC keys, which stay hidden.
 func TestDeadLetterGoesToAllKeys(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -128,7 +128,7 @@ func TestDeadLetterGoesToAllKeys(t *testing.T) {
 		}
 	}
 
-	// With a key of its own, a queue forgets the copies.
+	// With x-dead-letter-routing-key, the CC and BCC keys are ignored.
 	plain := c.Queue("plain", brokertest.QueueSpec{Args: amqp.Table{"x-dead-letter-exchange": dlx, "x-dead-letter-routing-key": "bcc"}})
 	c.SendMessage("", plain, amqp.Publishing{Body: []byte("n"), Headers: amqp.Table{"CC": []any{"cc"}, "BCC": []any{q}}})
 	c.Must(c.Fetch(plain).Reject(false))

@@ -15,8 +15,7 @@ import (
 
 var corpusAll = flag.Bool("corpus.all", false, "send all of the Go source tree through the broker, not a part of it")
 
-// The example in docs/examples/corpus sends source files line by line; what
-// comes out is byte for byte what went in.
+// The example in docs/examples/corpus sends source files line by line. Its output must equal its input byte for byte.
 func TestCorpusComesOutAsItWentIn(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t, "--segment-size", "16MiB")
@@ -47,8 +46,8 @@ func TestCorpusComesOutAsItWentIn(t *testing.T) {
 	compareTrees(t, tree, copied, only)
 }
 
-// compareTrees reports the first files of the tree, or of those entries of
-// it, that are not the same in the copy.
+// compareTrees reports the first files in tree that differ in the copy. If only is not nil, it compares just those
+// entries.
 func compareTrees(t *testing.T, tree, copied string, only []string) {
 	t.Helper()
 	if only == nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// withGrave declares a queue whose dead messages go to a second one.
+// withGrave declares a queue and its dead-letter queue.
 func withGrave(c *brokertest.Chan, args amqp.Table) (q, grave string) {
 	c.T.Helper()
 	dlx := c.Exchange("dlx", "fanout", brokertest.ExchangeSpec{Durable: true})
@@ -22,7 +22,7 @@ func withGrave(c *brokertest.Chan, args amqp.Table) (q, grave string) {
 	return c.Queue("q", brokertest.QueueSpec{Durable: true, Args: all}), grave
 }
 
-// buried waits for the next dead message.
+// buried waits for the next dead letter.
 func buried(c *brokertest.Chan, grave string) amqp.Delivery {
 	c.T.Helper()
 	var got amqp.Delivery
@@ -75,7 +75,7 @@ func TestRejectedMessageIsDeadLettered(t *testing.T) {
 	c.WantReady(q, 0)
 }
 
-// DLX-07, DLX-09: what a publisher says of deaths means nothing.
+// DLX-07, DLX-09: x-first-death headers set by a publisher are overwritten.
 func TestDeathsThatAPublisherMadeUpAreNotTold(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -93,7 +93,8 @@ func TestDeathsThatAPublisherMadeUpAreNotTold(t *testing.T) {
 	}
 }
 
-// DLX-09, as RabbitMQ 4: a publisher's own x-death is passed on until the message dies, and does not count then.
+// DLX-09, as in RabbitMQ 4: a publisher's own x-death header is passed on until the message is dead-lettered, and is
+// then ignored.
 func TestDeathsOfAPublisherDoNotCount(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -111,7 +112,7 @@ func TestDeathsOfAPublisherDoNotCount(t *testing.T) {
 	}
 }
 
-// TTL-01, DLX-03: what the queue and the message say; the expiration goes, and is remembered.
+// TTL-01, DLX-03: queue TTL and message TTL. The expiration property is removed and recorded in x-death.
 func TestExpiredMessageIsDeadLettered(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -126,7 +127,8 @@ func TestExpiredMessageIsDeadLettered(t *testing.T) {
 	c.WantReady(q, 0)
 }
 
-// TTL-02, ours: a message expires when its time is over, also behind one that stays (RabbitMQ waits for the head).
+// TTL-02, unlike RabbitMQ: a message expires on time even behind an unexpired one. RabbitMQ waits until it reaches the
+// head.
 func TestMessageExpiresBehindOthers(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -138,7 +140,7 @@ func TestMessageExpiresBehindOthers(t *testing.T) {
 	c.WantBodies(q, "stays", "stays too")
 }
 
-// TTL-04: delivered only to who can take it at once.
+// TTL-04: a message with TTL 0 is delivered only if a consumer can take it immediately.
 func TestMessageWithoutTimeIsDeliveredAtOnceOrNever(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -150,7 +152,7 @@ func TestMessageWithoutTimeIsDeliveredAtOnceOrNever(t *testing.T) {
 	consumer.WantBodies("somebody is")
 }
 
-// TTL-05: a message that comes back goes on waiting from when it first entered.
+// TTL-05: the TTL of a requeued message still counts from when it was first enqueued.
 func TestReturnedMessageExpiresFromItsFirstEntry(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -160,7 +162,7 @@ func TestReturnedMessageExpiresFromItsFirstEntry(t *testing.T) {
 	wantDeath(t, buried(c.Chan, grave), "expired", q, 1)
 }
 
-// LEN-01, LEN-02: the oldest go.
+// LEN-01, LEN-02: the oldest messages are dropped.
 func TestQueueThatIsTooLongGivesUpItsOldest(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -178,11 +180,11 @@ func TestQueueThatIsTooLongGivesUpItsOldest(t *testing.T) {
 	bytes := c.Queue("bytes", brokertest.QueueSpec{Args: amqp.Table{"x-max-length-bytes": int32(10)}})
 	c.SendAll("", bytes, "123456", "abc", "defg")
 	c.WantBodies(bytes, "abc", "defg")
-	c.Send("", bytes, "more than fits") // empties the queue and itself
+	c.Send("", bytes, "more than fits") // evicts every message, including itself
 	c.WantReady(bytes, 0)
 }
 
-// LEN-03, CONF-05: a queue that rejects; the others keep their copy.
+// LEN-03, CONF-05: a full queue rejects the publish; other queues keep their copy.
 func TestFullQueueRefusesAndThePublisherLearnsIt(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -206,7 +208,7 @@ func TestFullQueueRefusesAndThePublisherLearnsIt(t *testing.T) {
 	c.WantBodies(other, "1", "2", "3", "4")
 }
 
-// DLX-08: a circle that nobody drives is cut, one with a rejection in it is not.
+// DLX-08: a dead-letter cycle is broken unless it includes a rejection.
 func TestDeathCircles(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -227,7 +229,7 @@ func TestDeathCircles(t *testing.T) {
 	}
 }
 
-// buriedHeld waits for a message and holds it.
+// buriedHeld waits for a message and leaves it unacked.
 func buriedHeld(c *brokertest.Chan, q string) amqp.Delivery {
 	c.T.Helper()
 	var got amqp.Delivery
@@ -242,7 +244,7 @@ func buriedHeld(c *brokertest.Chan, q string) amqp.Delivery {
 	return got
 }
 
-// DLX-04, Ours: dead messages are in the one queue or in the other, also after a crash.
+// DLX-04, Millrace's own guarantee: a dead letter is in either the source or the target queue, even after a crash.
 func TestDeadMessagesSurviveACrash(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
@@ -264,7 +266,7 @@ func TestDeadMessagesSurviveACrash(t *testing.T) {
 	c.WantReady(q, 0)
 }
 
-// TTL-06: a queue that nobody uses.
+// TTL-06: an unused queue expires.
 func TestUnusedQueueExpires(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -274,7 +276,7 @@ func TestUnusedQueueExpires(t *testing.T) {
 	consumer.WantBodies("m")
 	c.Must(c.Cancel("c", false))
 	returns := c.NotifyReturn(make(chan amqp.Return, 1000))
-	brokertest.Eventually(t, "the queue's end", func() bool { // declaring it to see would keep it alive, publishing does not
+	brokertest.Eventually(t, "the queue's end", func() bool { // poll by publishing: a declare would keep the queue alive
 		if err := c.Publish("", q, true, false, amqp.Publishing{}); err != nil {
 			t.Fatal(err)
 		}
@@ -282,7 +284,7 @@ func TestUnusedQueueExpires(t *testing.T) {
 	})
 }
 
-// TTL-06: also a queue that never had a consumer.
+// TTL-06: a queue that never had a consumer expires too.
 func TestQueueThatNobodyEverUsedExpires(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// endings are the ways in which a broker is brought down and up again on
-// its data folder. What is promised over a restart holds for each.
+// endings are the ways to stop a broker and restart it on the same data folder. The durability guarantees hold for all
+// of them.
 var endings = map[string]func(testing.TB, *brokertest.Broker) *brokertest.Broker{
 	"clean stop": func(t testing.TB, b *brokertest.Broker) *brokertest.Broker { return b.Restart(t) },
 	"kill": func(t testing.TB, b *brokertest.Broker) *brokertest.Broker {
@@ -31,7 +31,7 @@ var endings = map[string]func(testing.TB, *brokertest.Broker) *brokertest.Broker
 	},
 }
 
-// removeIndex deletes what may be deleted: the index is rebuilt from the log.
+// removeIndex deletes the index. That is safe, because the broker rebuilds it from the log.
 func removeIndex(t testing.TB, dir string) string {
 	t.Helper()
 	if err := os.RemoveAll(filepath.Join(dir, "index")); err != nil {
@@ -40,7 +40,7 @@ func removeIndex(t testing.TB, dir string) string {
 	return dir
 }
 
-// overRestarts runs a scenario of two halves with each ending in between.
+// overRestarts calls before, restarts the broker and calls after, once for each of the endings.
 func overRestarts(t *testing.T, before, after func(*testing.T, *brokertest.Client)) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -130,8 +130,7 @@ func wantNoExchange(c *brokertest.Client, name string) {
 	brokertest.WantError(c.T, err, 404, "NOT_FOUND - no exchange '"+name+"' in vhost '/'")
 }
 
-// DUR-01, DUR-02, ACK-07: unsettled messages come back, in their place and
-// marked as redelivered.
+// DUR-01, DUR-02, ACK-07: unacked messages are requeued in their original position and marked as redelivered.
 func TestUnsettledMessagesComeBackAfterARestart(t *testing.T) {
 	overRestarts(t, func(t *testing.T, c *brokertest.Client) {
 		q := c.Declare("q", brokertest.QueueSpec{Durable: true})
@@ -150,7 +149,7 @@ func TestUnsettledMessagesComeBackAfterARestart(t *testing.T) {
 	})
 }
 
-// DUR-02: what was settled before a clean stop is gone for ever.
+// DUR-02: messages settled before a clean stop never come back.
 func TestSettledMessagesStayAwayAfterACleanStop(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -194,8 +193,8 @@ func TestSettledMessagesStayAwayAfterACleanStop(t *testing.T) {
 	}
 }
 
-// What is consumed goes, what is left stays: neither a queue that is worked off while it fills nor one that
-// nobody reads keeps the log.
+// The space of consumed messages is reclaimed, and unconsumed messages are kept. Neither a queue that is drained as it
+// fills nor a queue without consumers pins the log.
 func TestLogOfConsumedMessagesIsGivenBack(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -219,7 +218,7 @@ func TestLogOfConsumedMessagesIsGivenBack(t *testing.T) {
 	c.WantBodies(slow, "first", "last")
 }
 
-// logBytes is the size of the log's files.
+// logBytes returns the total size of the log files.
 func logBytes(t testing.TB, dir string) int64 {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "log", "*.seg"))

@@ -234,7 +234,7 @@ func TestDefaultExchangeRoutesByQueueName(t *testing.T) {
 	c.WantBodies(q, "direct to it")
 }
 
-// EXCH-03, EXCH-04, EXCH-09, EXCH-11: what is refused about exchanges.
+// EXCH-03, EXCH-04, EXCH-09, EXCH-11: invalid operations on exchanges.
 func TestExchangeRefusals(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// SAC-01, SAC-02: one consumer gets everything; when it goes, the next one does.
+// SAC-01, SAC-02: one consumer gets all messages; when it leaves, the next one takes over.
 func TestSingleActiveConsumer(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Shared(t)
@@ -17,7 +17,7 @@ func TestSingleActiveConsumer(t *testing.T) {
 	q := c.Queue("q", brokertest.QueueSpec{Args: amqp.Table{"x-single-active-consumer": true}})
 	first, second := c.NewChannel(), c.NewChannel()
 	one := first.NewConsumer(q, brokertest.ConsumerSpec{NoAck: true})
-	two := second.NewConsumer(q, brokertest.ConsumerSpec{NoAck: true, Args: amqp.Table{"x-priority": int32(5)}}) // does not push in
+	two := second.NewConsumer(q, brokertest.ConsumerSpec{NoAck: true, Args: amqp.Table{"x-priority": int32(5)}}) // does not take over
 	c.SendAll("", q, "1", "2", "3")
 	one.WantBodies("1", "2", "3")
 	c.Must(first.Close())
@@ -34,7 +34,7 @@ func TestExclusiveConsumerOfASingleActiveQueueIsRefused(t *testing.T) {
 	brokertest.WantError(t, err, 403, fmt.Sprintf("ACCESS_REFUSED - queue '%s' in vhost '/' in exclusive use", q))
 }
 
-// 7.6: a consistent hash of a property sends equal ones to one queue, whatever the routing key.
+// 7.6: when a property is hashed, messages with the same value go to the same queue, regardless of the routing key.
 func TestConsistentHashOfAProperty(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)

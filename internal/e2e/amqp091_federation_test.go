@@ -12,7 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// EXCH-01: what a RabbitMQ declares and binds here that federates an exchange of ours.
+// EXCH-01: the declarations and bindings that RabbitMQ makes when it federates a Millrace exchange.
 func TestExchangeForFederationPassesEverythingOn(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -28,7 +28,7 @@ func TestExchangeForFederationPassesEverythingOn(t *testing.T) {
 	c.WantBodies(q, "1", "2")
 }
 
-// testFederation has a real RabbitMQ federate an exchange of Millrace's.
+// testFederation makes a real RabbitMQ federate a Millrace exchange.
 func testFederation(t *testing.T, r *brokertest.RabbitMQ) {
 	const messages = 200
 	ctl := func(args ...string) {
@@ -49,7 +49,7 @@ func testFederation(t *testing.T, r *brokertest.RabbitMQ) {
 	d.Bind(q, "a.#", "federated", nil)
 	arriving := d.NewConsumer(q, brokertest.ConsumerSpec{NoAck: true})
 	c.ConfirmMode()
-	brokertest.Eventually(t, "link", func() bool { // that is up and has the binding when a message comes through
+	brokertest.Eventually(t, "link", func() bool { // the link is up and bound once a probe gets through
 		c.SendConfirmed("federated", "a.link", amqp.Publishing{Body: []byte("?")})
 		select {
 		case <-arriving.Deliveries:
@@ -63,7 +63,7 @@ func testFederation(t *testing.T, r *brokertest.RabbitMQ) {
 	}
 	for i := 0; i < messages; {
 		switch body := string(arriving.Next().Body); body {
-		case "?": // one more that asked for the link
+		case "?": // a leftover probe
 		case fmt.Sprint(i):
 			i++
 		default:

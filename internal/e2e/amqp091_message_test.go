@@ -14,7 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// WIRE-02, WIRE-04: bodies around the borders of frames, and far past them.
+// WIRE-02, WIRE-04: body sizes near frame boundaries, and bodies of many frames.
 func TestBodiesOfEverySize(t *testing.T) {
 	t.Parallel()
 	const frame = 131072 - 8 // the body bytes of one frame
@@ -38,7 +38,7 @@ func TestBodiesOfEverySize(t *testing.T) {
 			if sha256.Sum256(got.Body) != sha256.Sum256(body) {
 				t.Errorf("delivered %d other bytes", len(got.Body))
 			}
-			// The second one comes by basic.get, while the consumer is at its limit.
+			// Fetch the second message with basic.get while the consumer is at its prefetch limit.
 			other := c.NewChannel()
 			if sha256.Sum256(other.Fetch(q).Body) != sha256.Sum256(body) {
 				t.Error("basic.get gave other bytes")
@@ -157,7 +157,7 @@ func TestMessageAboveTheLimitIsRefused(t *testing.T) {
 	c.WantBodies(q, "the connection goes on")
 }
 
-// WIRE-13: a name may be as long as the wire allows and hold any text.
+// WIRE-13: a name may have the maximum length of the wire format and contain any text.
 func TestLongAndUnusualNames(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -176,7 +176,7 @@ func TestLongAndUnusualNames(t *testing.T) {
 	}
 }
 
-// PUB-08, as RabbitMQ 4: a delivery mode that does not exist is not persistent, and is delivered as it came.
+// PUB-08, as in RabbitMQ 4: an unknown delivery mode counts as transient and is delivered unchanged.
 func TestUnknownDeliveryModeIsTransient(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)

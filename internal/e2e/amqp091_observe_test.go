@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// observe subscribes on a channel of its own.
+// observe subscribes on a new channel.
 func observe(c *brokertest.Client, queue string, prefetch int, args amqp.Table) *brokertest.Consumer {
 	c.T.Helper()
 	ch := c.NewChannel()
@@ -18,7 +18,7 @@ func observe(c *brokertest.Client, queue string, prefetch int, args amqp.Table) 
 	return ch.NewConsumer(queue, brokertest.ConsumerSpec{Args: args})
 }
 
-// wantCopies takes copies of the messages m<from>, m<from+1>, … and returns the record of the last.
+// wantCopies expects copies of the messages m<from>, m<from+1>, … and returns the record number of the last one.
 func wantCopies(c *brokertest.Consumer, from, to int, replayed bool) (record int64) {
 	c.T.Helper()
 	for i := from; i < to; i++ {
@@ -54,14 +54,14 @@ func TestReplayShowsWhatWasConsumedAndGoesOnWithWhatComes(t *testing.T) {
 	if got := c.WantBodies(q, "m300")[0]; got.Redelivered {
 		t.Error("the replay has taken a message of the queue")
 	}
-	// From a record on, and to the end only.
+	// Replay from a given record and stop at the end.
 	again := observe(c, q, 100, amqp.Table{"x-replay-from": record - 9, "x-replay-ends": true})
 	wantCopies(again, 590, 650, true)
 	again.WantEnded()
 	c.WantReady(q, 349)
 }
 
-// There is one walk through the log, so nothing is missing or doubled between what was and what comes.
+// A replay makes a single pass over the log, so no message is lost or duplicated where history meets live traffic.
 func TestReplayHasNoSeam(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -121,7 +121,7 @@ func TestBrowsingShowsAQueueInOrderAndTakesNothing(t *testing.T) {
 			if string(m.Body) != want {
 				t.Fatalf("saw %q, want %q", m.Body, want)
 			}
-			c.Must(m.Reject(false)) // means nothing
+			c.Must(m.Reject(false)) // has no effect
 		}
 		browser.WantEnded()
 	}
@@ -157,7 +157,8 @@ func TestObserversThatMakeNoSense(t *testing.T) {
 	}
 }
 
-// What retention has taken is refused by its numbers, and a replay that falls behind it ends.
+// A replay of history that retention has deleted fails with the missing record numbers. A running replay ends if it
+// falls behind retention.
 func TestReplayTellsWhichHistoryIsGone(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -173,7 +174,7 @@ func TestReplayTellsWhichHistoryIsGone(t *testing.T) {
 			taker.Next()
 		}
 	}
-	// Each replay has its own connection: it loses that if a file goes while a message of it is on its way.
+	// Each replay has its own connection, which is closed if a file is deleted while one of its messages is being sent.
 	slow := observe(b.Connect(t), q, 1, amqp.Table{"x-replay-from": "first"})
 	c.SendConfirmed("", q, stored("first"))
 	taker.Next()

@@ -13,9 +13,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// ORD-01, ORD-03, QQ-06, ACK-04, ACK-07: order per publisher's channel, exchange and
-// queue, with consumers that acknowledge, give back, close their channels and
-// lose their connections. A model of each queue says what may come.
+// ORD-01, ORD-03, QQ-06, ACK-04, ACK-07: order is kept per publishing channel, exchange and queue while consumers ack,
+// requeue, close their channels and lose their connections. A model of each queue checks the deliveries.
 func TestOrderHoldsThroughRequeuesAndLostConsumers(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)
@@ -28,15 +27,15 @@ func TestOrderHoldsThroughRequeuesAndLostConsumers(t *testing.T) {
 }
 
 const (
-	orderChannels = 3   // of publishers, on two connections
-	orderMessages = 200 // a channel
+	orderChannels = 3   // publishing channels, on two connections
+	orderMessages = 200 // per channel
 )
 
-// orderExchanges are those that every publisher uses in turn.
+// orderExchanges are the exchanges that every publisher uses in turn.
 var orderExchanges = []string{"fanout", "direct", "topic"}
 
-// orderQueues are the queues, each bound to several exchanges, so that
-// streams mix in it, and how many consume from it.
+// orderQueues lists the queues and their consumer counts. Each queue is bound to several exchanges, so that streams
+// interleave in it.
 var orderQueues = []struct {
 	word      string
 	exchanges []string
@@ -104,7 +103,7 @@ func playOrder(t *testing.T, b *brokertest.Broker, random *rand.Rand) {
 	}
 }
 
-// orderID names a message: channel, exchange, and its number on the channel.
+// orderID identifies a message by channel, exchange and sequence number on the channel.
 type orderID struct {
 	channel  int
 	exchange string
@@ -113,28 +112,28 @@ type orderID struct {
 
 func (id orderID) String() string { return fmt.Sprint(id.channel, " ", id.exchange, " ", id.number) }
 
-// orderModel is what may come out of one queue.
+// orderModel tracks which deliveries are valid for one queue.
 type orderModel struct {
 	queue string
-	sole  bool // there is one consumer, so all that comes is in one order
+	sole  bool // the queue has one consumer, so deliveries are totally ordered
 	done  chan struct{}
 
 	mu struct {
 		sync.Mutex
 		expected map[orderID]bool // not acknowledged yet
 		seen     map[orderID]bool
-		place    map[orderID]int // in the queue, as its first delivery showed
+		place    map[orderID]int // position in the queue, known from the first delivery
 		newest   orderStreams
-		returned map[orderID]*orderBatch // what was given back and has not come again
+		returned map[orderID]*orderBatch // requeued and not yet redelivered
 		faults   []string
 	}
 }
 
-// orderStreams is the number that was last handed out of each stream, which
-// is a publisher's channel and an exchange.
+// orderStreams holds the last delivered sequence number of each stream. A stream is a pair of publishing channel and
+// exchange.
 type orderStreams map[orderID]int // number is 0 in its keys
 
-// orderBatch is what was given back in one go: it comes again in its order.
+// orderBatch is a group of messages requeued together. They must be redelivered in order.
 type orderBatch struct{ newest int }
 
 func newOrderModel(queue string, sole bool) *orderModel {
@@ -144,8 +143,8 @@ func newOrderModel(queue string, sole bool) *orderModel {
 	return m
 }
 
-// deliver checks a delivery against what came before: on the channel, and,
-// with one consumer, in all.
+// deliver checks a delivery against earlier ones on the same channel. If the queue has one consumer, it also checks the
+// order across channels.
 func (m *orderModel) deliver(id orderID, redelivered bool, channel orderStreams) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -177,13 +176,13 @@ func (m *orderModel) deliver(id orderID, redelivered bool, channel orderStreams)
 	}
 }
 
-// giveBack notes what is requeued in one go.
+// giveBack records messages that are requeued together.
 func (m *orderModel) giveBack(held []heldOrder) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	batch := &orderBatch{newest: -1}
 	for _, h := range held {
-		if _, known := m.mu.place[h.id]; known { // it came again only, if it was on its way to a channel that ended
+		if _, known := m.mu.place[h.id]; known { // unknown if its first delivery was lost with a closing channel
 			m.mu.returned[h.id] = batch
 		}
 	}
@@ -204,8 +203,8 @@ func (m *orderModel) ack(held []heldOrder) {
 	}
 }
 
-// finish reports what went wrong. What is still in the queue was settled on a
-// connection that was lost before the broker knew.
+// finish reports the faults found. Messages still in the queue were settled on a connection that was lost before the
+// broker read the ack.
 func (m *orderModel) finish(c *brokertest.Client) {
 	c.T.Helper()
 	for {
@@ -226,9 +225,8 @@ func (m *orderModel) finish(c *brokertest.Client) {
 	}
 }
 
-// consume takes messages on one channel after another, each of which ends
-// with deliveries unsettled; and some with their connection, which is closed
-// or lost.
+// consume receives messages on a series of channels, each of which ends with unacked deliveries. Some channels end
+// because their connection is closed or lost.
 func (m *orderModel) consume(b *brokertest.Broker, random *rand.Rand) error {
 	deadline := time.Now().Add(brokertest.Timeout)
 	for lives := 0; ; lives++ {
@@ -246,7 +244,7 @@ func (m *orderModel) consume(b *brokertest.Broker, random *rand.Rand) error {
 		if random.IntN(2) == 0 {
 			_ = conn.Close()
 		} else {
-			_ = conn.CloseDeadline(time.Now()) // without a word
+			_ = conn.CloseDeadline(time.Now()) // drop the connection without the close handshake
 		}
 	}
 }
@@ -255,7 +253,7 @@ func (m *orderModel) consume(b *brokertest.Broker, random *rand.Rand) error {
 type orderLife struct {
 	model   *orderModel
 	random  *rand.Rand
-	steady  bool // it acknowledges everything, and does not end
+	steady  bool // acks every delivery and never quits early
 	streams orderStreams
 	ch      *amqp.Channel
 	held    []heldOrder
@@ -289,23 +287,23 @@ func (l *orderLife) run(conn *amqp.Connection, deadline time.Time) (finished boo
 			}
 		case <-l.model.done:
 			return true, l.ch.Close()
-		case <-time.After(50 * time.Millisecond): // what else there is, is held here or elsewhere
+		case <-time.After(50 * time.Millisecond): // the remaining messages are unacked, here or on another consumer
 			if err := l.settleAll(true); err != nil {
 				return false, err
 			}
 			if time.Now().After(deadline) {
-				return true, nil // finish tells what is missing
+				return true, nil // finish reports the missing messages
 			}
 		}
 	}
 	l.model.giveBack(l.held)
 	if l.random.IntN(3) == 0 {
-		return false, nil // the connection's end is the channel's
+		return false, nil // the channel ends with its connection
 	}
 	return false, l.ch.Close()
 }
 
-// take settles the delivery, or another, or all, or none.
+// take records a delivery and then, at random, settles it, another one, all or none.
 func (l *orderLife) take(delivery amqp.Delivery, prefetch int) error {
 	id, err := parseOrderID(delivery.Body)
 	if err != nil {
@@ -328,7 +326,7 @@ func (l *orderLife) take(delivery amqp.Delivery, prefetch int) error {
 	return nil
 }
 
-// settle acknowledges one of those held, or gives it back.
+// settle acks or requeues the i-th unacked delivery.
 func (l *orderLife) settle(i int, ack bool) error {
 	one := l.held[i : i+1 : i+1]
 	defer func() { l.held = slices.Delete(l.held, i, i+1) }()

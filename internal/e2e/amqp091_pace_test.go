@@ -9,11 +9,11 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// CONF-08: a lone publisher does not wait for others. The best of many counts,
-// for the machine may be busy.
+// CONF-08: a lone publisher does not wait for other publishers. The test uses the fastest of many tries, because the
+// machine may be busy.
 func TestLonePublishIsConfirmedSoon(t *testing.T) {
 	t.Parallel()
-	brokertest.NeedsProcess(t) // others gather for longer
+	brokertest.NeedsProcess(t) // other brokers batch for longer
 	c := brokertest.New(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{Durable: true})
 	c.ConfirmMode()
@@ -28,8 +28,8 @@ func TestLonePublishIsConfirmedSoon(t *testing.T) {
 	}
 }
 
-// FLOW-01: a publisher that is faster than the broker waits in TCP. It is told
-// nothing, and nothing of its messages is lost.
+// FLOW-01: TCP backpressure slows a publisher that is faster than the broker. The publisher gets no notification and
+// loses no messages.
 func TestFastPublisherIsHeldUpWithoutAWord(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)

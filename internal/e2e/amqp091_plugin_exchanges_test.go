@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// needsPlugin declares an exchange of a type that other brokers have as a plug-in, or skips the test.
+// needsPlugin skips the test if an external broker lacks the plugin for the given exchange type.
 func needsPlugin(t testing.TB, b *brokertest.Broker, kind string) {
 	t.Helper()
 	if !b.External() {
@@ -22,7 +22,7 @@ func needsPlugin(t testing.TB, b *brokertest.Broker, kind string) {
 	c.Must(c.ExchangeDelete(c.Name("probe"), false, false))
 }
 
-// Chapter 7.6, x-delayed-message: not before its time, in the order in which they are due, and marked so.
+// Chapter 7.6, x-delayed-message: messages are never early, arrive in order of due time, and are marked as delayed.
 func TestDelayedMessages(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)
@@ -61,7 +61,7 @@ func TestDelayedMessages(t *testing.T) {
 	}
 }
 
-// CONF-09, chapter 7.6: a delay survives a restart, confirmed is stored.
+// CONF-09, chapter 7.6: a confirmed delayed message is stored and survives a restart.
 func TestDelayedMessagesSurviveARestart(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -78,7 +78,7 @@ func TestDelayedMessagesSurviveARestart(t *testing.T) {
 	c.WantBodies(q, "m")
 }
 
-// Chapter 7.6: the declaration says what it delays.
+// Chapter 7.6: the declaration must name the underlying exchange type.
 func TestDelayedTypeMustExist(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)
@@ -97,7 +97,7 @@ func TestDelayedTypeMustExist(t *testing.T) {
 	}
 }
 
-// Chapter 7.6, x-recent-history: a new binding is told the last messages, the oldest first.
+// Chapter 7.6, x-recent-history: a new binding receives the most recent messages, oldest first.
 func TestRecentHistory(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)
@@ -126,7 +126,7 @@ func TestRecentHistory(t *testing.T) {
 	brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - Invalid argument 0, 'x-recent-history-length' must be a positive integer")
 }
 
-// LEN-04: what a full queue does not take is a dead letter, and the publisher is told no.
+// LEN-04: a message that a full queue rejects is dead-lettered, and the publisher gets a nack.
 func TestRejectedPublishGoesToTheDeadLetterExchange(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)

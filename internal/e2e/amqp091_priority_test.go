@@ -40,7 +40,7 @@ func TestHigherPrioritiesAreDeliveredFirst(t *testing.T) {
 	}
 }
 
-// LEN-02: what would be delivered next goes.
+// LEN-02: the message that would be delivered next is dropped.
 func TestFullPriorityQueueDropsItsHighest(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -75,7 +75,7 @@ func TestConsumerOfAPriorityQueue(t *testing.T) {
 	c.Must(consumer.WantBodies("middle")[0].Ack(false))
 }
 
-// DUR-01, PRIO-01: through a crash and a clean stop.
+// DUR-01, PRIO-01: priorities survive a crash and a clean stop.
 func TestPrioritiesSurviveARestart(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()

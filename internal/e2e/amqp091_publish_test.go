@@ -71,7 +71,7 @@ func TestUnroutableMandatoryPublishIsReturnedThenConfirmed(t *testing.T) {
 	}
 }
 
-// PUB-04: without confirms, and without the flag.
+// PUB-04: without confirms, and without the mandatory flag.
 func TestUnroutablePublishWithoutConfirms(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -82,13 +82,13 @@ func TestUnroutablePublishWithoutConfirms(t *testing.T) {
 		}
 	}
 	brokertest.Await(t, "basic.return", returns)
-	c.Queue("q", brokertest.QueueSpec{}) // a round trip behind both publishes
+	c.Queue("q", brokertest.QueueSpec{}) // a round trip, so both publishes have been processed
 	if len(returns) != 0 {
 		t.Error("a message without mandatory was returned")
 	}
 }
 
-// PUB-01, ERR-05: what came before the failing publish takes effect.
+// PUB-01, ERR-05: methods sent before the failing publish take effect.
 func TestPublishToAMissingExchangeClosesTheChannel(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -169,7 +169,7 @@ func TestTransactionTakesEffectAtCommit(t *testing.T) {
 	if err := tx.TxCommit(); err != nil {
 		t.Fatal(err)
 	}
-	if err := tx.Close(); err != nil { // what it had not settled would come back
+	if err := tx.Close(); err != nil { // closing would requeue any unacked messages
 		t.Fatal(err)
 	}
 	c.WantBodies(q, "published in the transaction")

@@ -39,13 +39,12 @@ func TestEmptyNameMeansTheLastDeclaredQueue(t *testing.T) {
 	brokertest.WantError(t, err, 404, "NOT_FOUND - no previously declared queue")
 }
 
-// QUEUE-09: every use of somebody else's exclusive queue is refused,
-// publishing to it is not.
+// QUEUE-09: other connections may publish to an exclusive queue, but cannot use it in any other way.
 func TestExclusiveQueueIsLockedForOtherConnections(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)
 	owner, stranger := b.Connect(t), b.Connect(t)
-	q := owner.Declare("mine405", brokertest.QueueSpec{Exclusive: true}) // short: a longer text is cut
+	q := owner.Declare("mine405", brokertest.QueueSpec{Exclusive: true}) // a short name, because long reply texts are truncated
 	owner.Bind(q, "bound", "amq.direct", nil)
 	locked := "RESOURCE_LOCKED - cannot obtain exclusive access to locked queue '" + q + "' in vhost '/'. " +
 		"It could be originally declared on another connection or the exclusive property value " +
@@ -106,14 +105,13 @@ func TestExclusiveQueueGoesWithItsConnection(t *testing.T) {
 				t.Fatal("the queue is not reached while its connection lives")
 			}
 			end(c, tapped)
-			for confirmations() { // until the broker noticed
+			for confirmations() { // until the broker notices
 			}
 		})
 	}
 }
 
-// watchRoute returns a function that tells whether a mandatory publish
-// still reaches the queue.
+// watchRoute returns a function that reports whether a mandatory publish still reaches the queue.
 func watchRoute(t *testing.T, ch *brokertest.Chan, queue string) func() bool {
 	t.Helper()
 	ch.ConfirmMode()
@@ -219,7 +217,7 @@ func TestAutoDeleteQueueGoesWithItsLastConsumer(t *testing.T) {
 	c := brokertest.Shared(t).Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{AutoDelete: true})
 	c.Send("", q, "waits for a consumer")
-	c.WantBodies(q, "waits for a consumer") // a get is no consumer
+	c.WantBodies(q, "waits for a consumer") // basic.get does not count as a consumer
 	second := c.NewChannel()
 	c.NewConsumer(q, brokertest.ConsumerSpec{Tag: "one"})
 	second.NewConsumer(q, brokertest.ConsumerSpec{Tag: "two"})
@@ -283,7 +281,7 @@ func TestDeleteIfUnusedAndIfEmpty(t *testing.T) {
 	}
 }
 
-// QUEUE-12: what a consumer holds does not make a queue non-empty.
+// QUEUE-12: a queue with only unacked messages counts as empty.
 func TestDeleteIfEmptyIgnoresUnsettledMessages(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -313,7 +311,7 @@ func TestDeclareTellsMessagesAndConsumers(t *testing.T) {
 	}
 }
 
-// A queue of the same name is another queue.
+// A queue recreated with the same name is a new queue.
 func TestRecreatedQueueStartsEmpty(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -328,7 +326,7 @@ func TestRecreatedQueueStartsEmpty(t *testing.T) {
 	c.WantReady(q, 0)
 }
 
-// ERR-11: no answer to what succeeds, the usual close for what fails.
+// ERR-11: a method that succeeds gets no reply; one that fails causes the usual close.
 func TestNoWaitMethods(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -339,7 +337,7 @@ func TestNoWaitMethods(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.ConfirmMode() // the library waits for an answer to a confirm.select without one
+	c.ConfirmMode() // the library waits for a reply even to a no-wait confirm.select
 	must(c.ExchangeDeclare(e, "fanout", false, false, false, true, nil))
 	must(c.ExchangeDeclare(hub, "fanout", false, false, false, true, nil))
 	_, err := c.QueueDeclare(q, false, false, false, true, nil)

@@ -67,7 +67,7 @@ func TestQueueTypeIsComparedAtRedeclaration(t *testing.T) {
 		"received 'classic' but current is 'quorum'", q))
 }
 
-// count is what a delivery says of the deliveries before it; -1 is nothing.
+// count returns the value of a delivery-count header, or -1 if the header is absent.
 func count(message amqp.Delivery, header string) int64 {
 	value, ok := message.Headers[header]
 	if !ok {
@@ -87,7 +87,7 @@ func TestQuorumQueueCountsFailedDeliveries(t *testing.T) {
 		message := c.WantBodies(q, "m")[0]
 		failures := count(message, "x-delivery-count")
 		if round == 0 && b.External() {
-			failures = max(failures, 0) - 1 // RabbitMQ 3.10 says 0 the first time
+			failures = max(failures, 0) - 1 // RabbitMQ 3.10 sends 0 on the first delivery
 		}
 		want := round
 		if round == 0 {
@@ -96,13 +96,13 @@ func TestQuorumQueueCountsFailedDeliveries(t *testing.T) {
 		if failures != want || message.Redelivered != (round > 0) || message.Headers["own"] != "kept" || message.MessageId != "id" {
 			t.Errorf("delivery %d: %+v", round+1, message)
 		}
-		if !b.External() && round > 0 && count(message, "x-acquired-count") != round { // of RabbitMQ 4
+		if !b.External() && round > 0 && count(message, "x-acquired-count") != round { // a RabbitMQ 4 header
 			t.Errorf("delivery %d: %v", round+1, message.Headers)
 		}
 		switch round {
 		case 0, 1:
 			c.Must(message.Reject(true))
-		default: // the end of the channel counts too
+		default: // closing the channel counts too
 			ch := c.NewChannel()
 			c.Must(c.Close())
 			c.Chan = ch
@@ -134,7 +134,7 @@ func TestNackIsNoFailedDelivery(t *testing.T) {
 	}
 }
 
-// QQ-04: programs for RabbitMQ 3.8 to 4.2 rely on the limit to end their loop of nacks.
+// QQ-04: programs written for RabbitMQ 3.8 to 4.2 rely on the delivery limit to end a nack loop.
 func TestNackCountsWhereItIsAskedFor(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -193,13 +193,13 @@ func TestQuorumQueueRefusesASharedLimit(t *testing.T) {
 		c := b.Connect(t)
 		q := declareQuorum(c.Chan, "q", nil)
 		consumer := c.NewConsumer(q, brokertest.ConsumerSpec{})
-		c.Must(c.Qos(1, 0, true)) // means nothing to it
+		c.Must(c.Qos(1, 0, true)) // does not affect the existing consumer
 		c.SendAll("", q, "1", "2", "3")
 		consumer.WantBodies("1", "2", "3")
 	})
 }
 
-// CONS-04: the flag means nothing there.
+// CONS-04: quorum queues ignore the exclusive flag.
 func TestExclusiveConsumersOfAQuorumQueue(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -218,7 +218,7 @@ func TestGetFromAQuorumQueueWithASingleActiveConsumer(t *testing.T) {
 		"basic.get operations are not supported by quorum queues with single active consumer", q))
 }
 
-// SAC-02: with a quorum queue a newcomer of a higher priority takes over.
+// SAC-02: on a quorum queue, a new consumer with a higher priority takes over.
 func TestSingleActiveConsumerOfAQuorumQueueGivesWay(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)
@@ -235,7 +235,7 @@ func TestSingleActiveConsumerOfAQuorumQueueGivesWay(t *testing.T) {
 	c.Send("", q, "3")
 	c.WantReady(q, 1)
 	c.Must(held[0].Ack(false))
-	c.WantReady(q, 1) // not before it has settled everything
+	c.WantReady(q, 1) // no handover until the active consumer has settled all its deliveries
 	one.WantNothing()
 	c.Must(held[1].Ack(false))
 	two.WantBodies("3")
@@ -266,7 +266,7 @@ func TestConsumerArguments(t *testing.T) {
 			brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - "+fmt.Sprintf(test.text, q))
 		})
 	}
-	// The queue is found before its arguments are looked at.
+	// The queue is looked up before the arguments are checked.
 	_, err := b.Connect(t).Consume("missing", "", false, false, false, false, amqp.Table{"x-priority": "5"})
 	brokertest.WantError(t, err, 404, "NOT_FOUND - no queue 'missing' in vhost '/'")
 }
@@ -306,7 +306,7 @@ func TestConditionsOfADeletion(t *testing.T) {
 					c.SendAll("", q, "ready", "ready")
 				}
 			}
-			if !b.External() { // of both RabbitMQ 3.10 names the other
+			if !b.External() { // if both conditions fail, RabbitMQ 3.10 reports the other one
 				other := b.Connect(t)
 				other.Prefetch(1)
 				other.NewConsumer(q, brokertest.ConsumerSpec{}).WantBodies("ready")

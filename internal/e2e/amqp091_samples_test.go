@@ -14,10 +14,10 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// withoutSamples are numbers that RabbitMQ has samples of, and Millrace does not have at all.
+// withoutSamples lists the metrics that RabbitMQ samples and Millrace does not have.
 var withoutSamples = []string{".disk_reads_", ".disk_writes_", ".reductions_", "/vhosts data_rates", "/vhosts/%2F data_rates"}
 
-// sampled lists the numbers in an answer that have two samples at least, with all that stands beside them.
+// sampled adds to found each metric in a response that has at least two samples, along with its field names.
 func sampled(path string, v any, found map[string]bool) {
 	switch v := v.(type) {
 	case []any:
@@ -34,7 +34,7 @@ func sampled(path string, v any, found map[string]bool) {
 	}
 }
 
-// useForSamples has a client use all that is asked about, and stay.
+// useForSamples creates activity for every kind of object that the test queries, and leaves the client connected.
 func useForSamples(t *testing.T, broker string) {
 	conn, err := amqp.Dial(broker)
 	if err != nil {
@@ -60,7 +60,7 @@ func useForSamples(t *testing.T, broker string) {
 	})
 }
 
-// samplesOf asks a management API for time ranges of everything, and lists the numbers that have samples.
+// samplesOf queries a management API with time ranges and lists the metrics that have samples.
 func samplesOf(t *testing.T, api string) []string {
 	found := make(map[string]bool)
 	for _, path := range []string{
@@ -78,7 +78,7 @@ func samplesOf(t *testing.T, api string) []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// compareSamples has two brokers asked for time ranges until they tell the same of all that both count.
+// compareSamples polls two brokers until they return samples for the same metrics, apart from withoutSamples.
 func compareSamples(t *testing.T, ours, theirs string) {
 	var got, want []string
 	defer func() {

@@ -35,7 +35,7 @@ func TestRequeuedMessagesReturnToTheirPlace(t *testing.T) {
 	}
 }
 
-// ACK-04, to a consumer: what came back goes before what still waits.
+// ACK-04, with a consumer: requeued messages are delivered before those still waiting.
 func TestRequeuedMessageGoesBeforeTheWaitingOnes(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -120,7 +120,7 @@ func TestSettlingSeveralAtOnce(t *testing.T) {
 	}
 }
 
-// ACK-03: those above the tag stay with their consumer.
+// ACK-03: deliveries with higher tags stay unacked.
 func TestNackMultipleLeavesTheLaterOnes(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
@@ -227,7 +227,7 @@ func TestRecoverRequeuesWhatTheChannelHolds(t *testing.T) {
 	brokertest.WantError(t, b.Connect(t).Recover(false), 540, "NOT_IMPLEMENTED - requeue=false")
 }
 
-// ERR-05, ERR-09: whatever ends a channel gives back what it held.
+// ERR-05, ERR-09: a channel's unacked messages are requeued no matter how the channel ends.
 func TestEndedChannelGivesItsMessagesBack(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)

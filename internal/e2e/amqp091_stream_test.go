@@ -23,7 +23,7 @@ func declareStream(c *brokertest.Chan, word string, args amqp.Table) string {
 	return c.Queue(word, brokertest.QueueSpec{Durable: true, Args: all})
 }
 
-// fillQueue publishes messages with the texts m0, m1, … and waits until they are safe.
+// fillQueue publishes messages with the bodies m0, m1, … and waits for their confirms.
 func fillQueue(c *brokertest.Chan, queue string, from, to int) {
 	c.T.Helper()
 	var last *amqp.DeferredConfirmation
@@ -35,7 +35,7 @@ func fillQueue(c *brokertest.Chan, queue string, from, to int) {
 	c.WantConfirmed(last)
 }
 
-// wantStream takes the messages from one offset to another, which are as fill made them, and acknowledges them.
+// wantStream expects the messages that fillQueue published in a range of offsets, and acks them.
 func wantStream(c *brokertest.Consumer, from, to int) {
 	c.T.Helper()
 	for i := from; i < to; i++ {
@@ -49,7 +49,7 @@ func wantStream(c *brokertest.Consumer, from, to int) {
 	}
 }
 
-// readStream subscribes on a channel of its own, from an offset.
+// readStream subscribes on a new channel, starting at offset.
 func readStream(c *brokertest.Client, queue string, offset any) *brokertest.Consumer {
 	c.T.Helper()
 	ch := c.NewChannel()
@@ -122,7 +122,7 @@ func TestWhatAStreamRefuses(t *testing.T) {
 		_, err := c.Consume(q, "", false, false, false, false, nil)
 		text := "consumer prefetch count is not set for stream queue '%s' in vhost '/'"
 		if b.External() {
-			text = "consumer prefetch count is not set for 'queue '%s' in vhost '/''" // of RabbitMQ 3.10
+			text = "consumer prefetch count is not set for 'queue '%s' in vhost '/''" // RabbitMQ 3.10's wording
 		}
 		brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - "+fmt.Sprintf(text, q))
 	})
@@ -193,7 +193,7 @@ func TestOffsetBeyondTheEndOfAStreamIsItsEnd(t *testing.T) {
 	wantStream(late, 10, 20)
 }
 
-// STR-04, STR-05: nothing that a consumer says of a message takes it away or brings it back.
+// STR-04, STR-05: an ack, nack or reject neither removes nor redelivers a message.
 func TestWhatIsSaidOfAMessageOfAStreamOnlyGivesCredit(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
@@ -217,7 +217,7 @@ func TestWhatIsSaidOfAMessageOfAStreamOnlyGivesCredit(t *testing.T) {
 		case 1:
 			c.Must(m.Reject(i%8 == 1))
 		case 3:
-			c.Must(m.Ack(true)) // and the one before
+			c.Must(m.Ack(true)) // also acks the previous one
 		}
 		if i == 0 && (m.Exchange != x || m.RoutingKey != "key" || m.MessageId != "id" || m.Headers["own"] != "kept") {
 			t.Errorf("first message: %+v", m)
@@ -236,7 +236,7 @@ func TestFilterOfAStream(t *testing.T) {
 	c := b.Connect(t)
 	c.ConfirmMode()
 	q := declareStream(c.Chan, "q", nil)
-	const rounds = 700 // more than are looked through at once
+	const rounds = 700 // more than the broker scans in one pass
 	for i := range rounds {
 		for _, value := range []string{"a", "b", ""} {
 			m := amqp.Publishing{Body: fmt.Appendf(nil, "%s%d", value, i)}
@@ -249,7 +249,7 @@ func TestFilterOfAStream(t *testing.T) {
 	c.WantReady(q, 3*rounds)
 	for name, test := range map[string]struct {
 		args amqp.Table
-		want []int // of each three
+		want []int // indexes within each group of three
 	}{
 		"one":        {amqp.Table{"x-stream-filter": "a"}, []int{0}},
 		"several":    {amqp.Table{"x-stream-filter": []any{"c", "b", "a"}}, []int{0, 1}},
@@ -276,7 +276,7 @@ func TestFilterOfAStream(t *testing.T) {
 	}
 }
 
-// A consumer that names no offset goes on where the last one of its tag stood, also after a crash.
+// A consumer without an offset resumes where the last consumer with the same tag stopped, even after a crash.
 func TestStreamRemembersItsConsumers(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -292,18 +292,18 @@ func TestStreamRemembersItsConsumers(t *testing.T) {
 	first, reader := subscribe(c, "worker")
 	fillQueue(c.Chan, q, 0, 100)
 	wantStream(reader, 0, 40)
-	c.Must(first.Close()) // it holds some that it has not acknowledged
+	c.Must(first.Close()) // it still has unacked deliveries
 	second, reader := subscribe(c, "worker")
 	wantStream(reader, 40, 60)
 	held := reader.Next()
 	c.Must(second.Cancel("worker", false))
-	c.Must(held.Ack(false)) // it still can
+	c.Must(held.Ack(false)) // the ack is still valid
 	c.Must(second.Close())
 	_, reader = subscribe(c, "worker")
 	wantStream(reader, 61, 70)
 	subscribe(c, "other")
 
-	// The log hears of a place within a second; so wait until a new consumer would go on there.
+	// A position reaches the log within a second. Wait until a new consumer would resume from it.
 	brokertest.Eventually(t, "the place is in the log", func() bool {
 		out := run(t, "log", "cat", "--data", b.Dir, "--kind", "topology", "--json")
 		return containsAll(out, `"stream.note"`, `"worker":70`)
@@ -313,13 +313,13 @@ func TestStreamRemembersItsConsumers(t *testing.T) {
 	c.ConfirmMode()
 	_, reader = subscribe(c, "worker")
 	wantStream(reader, 70, 100)
-	_, other := subscribe(c, "other") // it never had anything
+	_, other := subscribe(c, "other") // this tag has no stored position
 	fillQueue(c.Chan, q, 100, 101)
 	wantStream(other, 100, 101)
 	wantStream(reader, 100, 101)
 }
 
-// pika requeues what it has fetched ahead when a consumer is cancelled.
+// pika requeues its prefetched messages when a consumer is cancelled.
 func TestStreamRemembersWhatAConsumerHasRequeued(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -348,7 +348,7 @@ func TestStreamRemembersWhatAConsumerHasRequeued(t *testing.T) {
 	}
 }
 
-// STR-09, PUB-10: all of it, whatever its publisher says.
+// STR-09, PUB-10: every message survives, regardless of its delivery mode.
 func TestStreamSurvivesACrashWhole(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -373,7 +373,7 @@ func TestStreamSurvivesACrashWhole(t *testing.T) {
 	wantStream(readStream(c, q, int64(messages/2)), messages/2, messages/2+100)
 }
 
-// The message with offset n is the n-th that was published, whatever crashes, retention, compaction and a lost index do.
+// Offset n always refers to the n-th published message, despite crashes, retention, compaction and a lost index.
 func TestOffsetsOfAStreamOutlastEverything(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -412,7 +412,8 @@ func TestOffsetsOfAStreamOutlastEverything(t *testing.T) {
 	}
 }
 
-// LEN-06: a segment at a time, and never the last one. Offsets stay, also where neither the index nor the old files are there.
+// LEN-06: retention drops whole segments, and never the last one. Offsets do not change, even if both the index and the
+// old files are gone.
 func TestStreamGivesUpItsOldestMessages(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -426,7 +427,7 @@ func TestStreamGivesUpItsOldestMessages(t *testing.T) {
 			c.ConfirmMode()
 			q, other := declareStream(c.Chan, "q", args), c.Queue("other", brokertest.QueueSpec{Durable: true})
 			c.SendConfirmed("", other, amqp.Publishing{Body: []byte("stays"), DeliveryMode: amqp.Persistent})
-			const messages = 30_000 // of 2 to 6 bytes
+			const messages = 30_000 // 2 to 6 bytes each
 			fillQueue(c.Chan, q, 0, messages)
 			least, most := 40_000/6, 50_000/6
 			if name == "too old" {
@@ -463,11 +464,11 @@ func containsAll(text string, parts ...string) bool {
 	return true
 }
 
-// The examples in Python print what stands below them.
+// The Python examples in the docs print the output shown below them.
 func TestExamplesOfPagesPrintWhatTheyShow(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
-	python := "/usr/bin/python3" // Debian's, which has Debian's pika
+	python := "/usr/bin/python3" // Debian's Python, which can import Debian's pika
 	if err := exec.Command(python, "-c", "import pika").Run(); err != nil {
 		t.Skip("python3-pika is not installed")
 	}

@@ -12,17 +12,17 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// tap is a client's network connection that a test can look into and
-// interfere with, for what a well-behaved library never does.
+// tap wraps a client's network connection so that a test can inspect the traffic and do things that a well-behaved
+// library never does.
 type tap struct {
 	net.Conn
-	muted      atomic.Bool                              // swallow what the library writes
-	heartbeats chan struct{}                            // one event for each heartbeat frame of the server
+	muted      atomic.Bool                              // discard the library's writes
+	heartbeats chan struct{}                            // one event per heartbeat frame from the server
 	onDeliver  atomic.Pointer[func(consumerTag string)] // called by the library's reader
 	pending    []byte                                   // owned by the library's reader: bytes of an unfinished frame
 }
 
-// connectTapped is connectWith over a tapped connection.
+// connectTapped is ConnectWith over a tapped connection.
 func connectTapped(t testing.TB, b *brokertest.Broker, config amqp.Config) (*brokertest.Client, *tap) {
 	t.Helper()
 	tapped := &tap{heartbeats: make(chan struct{}, 64)}
@@ -47,7 +47,7 @@ func (c *tap) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// watch cuts the stream into frames and reports heartbeats.
+// watch splits the stream into frames and reports heartbeats.
 func (c *tap) watch(p []byte) {
 	c.pending = append(c.pending, p...)
 	for len(c.pending) >= 7 {
@@ -83,7 +83,7 @@ const (
 	frameEnd       = 0xCE
 )
 
-// inject writes a frame of the test's own making.
+// inject writes a raw frame.
 func (c *tap) inject(t testing.TB, kind byte, channel uint16, payload ...byte) {
 	t.Helper()
 	frame := binary.BigEndian.AppendUint16([]byte{kind}, channel)

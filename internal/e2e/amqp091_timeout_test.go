@@ -11,7 +11,7 @@ import (
 const timeoutText = "PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: 300 ms. " +
 	"This timeout value can be configured, see consumers doc guide to learn more"
 
-// CONS-12: RabbitMQ looks once a minute, and 3.10 knows no timeout of a queue's own.
+// CONS-12: RabbitMQ checks only once a minute, and 3.10 has no per-queue timeout.
 func TestConsumerThatSettlesTooLate(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
@@ -31,7 +31,7 @@ func TestConsumerThatSettlesTooLate(t *testing.T) {
 			other := c.NewChannel()
 			c.NewConsumer(q, brokertest.ConsumerSpec{}).WantBodies("1", "2")
 			c.WantClosed(406, timeoutText)
-			for _, message := range other.WantBodies(q, "1", "2") { // the connection goes on
+			for _, message := range other.WantBodies(q, "1", "2") { // the connection stays open
 				if !message.Redelivered {
 					t.Errorf("%s is not marked as redelivered", message.Body)
 				}
@@ -41,7 +41,7 @@ func TestConsumerThatSettlesTooLate(t *testing.T) {
 	}
 }
 
-// CONS-12, chapter 26: of a quorum queue only the consumer ends.
+// CONS-12, chapter 26: on a quorum queue, only the consumer is cancelled.
 func TestConsumerOfAQuorumQueueThatSettlesTooLate(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
@@ -58,7 +58,7 @@ func TestConsumerOfAQuorumQueueThatSettlesTooLate(t *testing.T) {
 	if !again.Redelivered || count(again, "x-delivery-count") != 1 {
 		t.Errorf("%+v", again)
 	}
-	c.Must(held.Ack(false)) // late, and without effect
+	c.Must(held.Ack(false)) // too late, so it has no effect
 	c.Must(again.Reject(true))
 	c.WantBodies(q, "m")
 }
@@ -81,5 +81,5 @@ func TestDelayedRetry(t *testing.T) {
 	c.WantBodies(soon, "m")
 	c.Disconnect()
 	b = b.Restart(t)
-	b.Connect(t).WantBodies(q, "m") // ready when the broker comes back
+	b.Connect(t).WantBodies(q, "m") // ready after the restart
 }

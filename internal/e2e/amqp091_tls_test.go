@@ -29,7 +29,7 @@ func TestMessagesOverTLS(t *testing.T) {
 		bodies = append(bodies, body)
 		c.SendConfirmed("", "q", brokertest.Persistent(body))
 	}
-	b.Connect(t).WantBodies("q", bodies...) // without TLS; goes back when that channel closes
+	b.Connect(t).WantBodies("q", bodies...) // without TLS; requeued when that channel closes
 	deliveries, err := c.Consume("q", "", true, false, false, false, nil)
 	c.Must(err)
 	plain := b.Connect(t)

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// Why RabbitMQ answers otherwise, for rows that share a reason. docs/compatibility.md has them too.
+// Reasons, shared by several cases, why RabbitMQ responds differently. They are also in docs/compatibility.md.
 const (
 	whyHandshake = "RabbitMQ closes the socket on faults in the handshake; a close with a reason helps to find them (CONN-12)"
 	whyDecoding  = "RabbitMQ fails inside where it cannot decode a table or properties, and answers 541 or drops the socket (WIRE-14)"
@@ -41,7 +41,7 @@ func sendRaw(octets string) func(*rawPeer) {
 	return func(p *rawPeer) { p.raw([]byte(octets)) }
 }
 
-// inTurn does one after the other.
+// inTurn runs parts in order.
 func inTurn(parts ...func(*rawPeer)) func(*rawPeer) {
 	return func(p *rawPeer) {
 		for _, do := range parts {
@@ -52,12 +52,12 @@ func inTurn(parts ...func(*rawPeer)) func(*rawPeer) {
 
 func header(size uint64) []byte { return amqp.AppendHeader(nil, size, &amqp.Properties{}) }
 
-// withHeader begins a content and sends a header of the test's making.
+// withHeader sends a basic.publish, a content header with the given payload, and any further frames.
 func withHeader(payload []byte, more ...amqp.RawFrame) func(*rawPeer) {
 	return inTurn(sendPublish, sendFrames(append([]amqp.RawFrame{plainFrame(amqp.FrameHeader, 1, payload...)}, more...)...))
 }
 
-// flagged is a header with these property flags and this list of properties.
+// flagged returns a content header with the given property flags and property list.
 func flagged(flags uint16, list ...byte) []byte {
 	payload := header(0)
 	binary.BigEndian.PutUint16(payload[12:], flags)
@@ -73,14 +73,14 @@ var sendPublish = sendMethods(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nob
 
 func body(text string) amqp.RawFrame { return plainFrame(amqp.FrameBody, 1, []byte(text)...) }
 
-// declaration is the arguments of a queue.declare with a table of the test's making.
+// declaration returns the arguments of a queue.declare with the given raw table.
 func declaration(name string, table ...byte) []byte {
 	arguments := append([]byte{0, 0, byte(len(name))}, name...)
 	arguments = binary.BigEndian.AppendUint32(append(arguments, 8), uint32(len(table))) // auto-delete
 	return append(arguments, table...)
 }
 
-// nestedTable is the content of a table in a table in a table.
+// nestedTable returns the body of a table nested depth levels deep.
 func nestedTable(depth int) (table []byte) {
 	for range depth {
 		table = append(binary.BigEndian.AppendUint32([]byte("\x01kF"), uint32(len(table))), table...)

@@ -26,26 +26,26 @@ import (
 
 var tortureRounds = flag.Int("torture.rounds", 50, "how often each case of the torture test runs")
 
-// A torture is what a hostile or broken client does, and how the broker answers. The rows stand in
+// A torture describes the actions of a hostile or broken client and the broker's response. The cases are in
 // amqp091_torture_cases_test.go.
 type torture struct {
 	name string
-	// bare sends without a handshake before. The others have channel 1 open, and a queue of their own.
+	// bare skips the handshake. Other cases start with channel 1 open and their own queue.
 	bare bool
 	do   func(p *rawPeer)
 	want ending
-	// rabbit is what RabbitMQ 3.10 does if that is something else, and why Millrace does not.
+	// rabbit is RabbitMQ 3.10's response, if it differs, and the reason for the difference.
 	rabbit ending
 	why    string
-	once   bool // is slow: only in the first round
+	once   bool // slow, so it runs only in the first round
 }
 
-// ending is how a connection goes on after a torture.
+// ending is the outcome of a torture for the connection.
 type ending struct {
 	kind   endingKind
 	code   int
 	method amqp.MethodID // class and method; 0 if none is at fault
-	text   string        // without the code's name; "" is any
+	text   string        // without the name of the code; "" matches any text
 }
 
 type endingKind int
@@ -53,10 +53,10 @@ type endingKind int
 const (
 	unsaid           endingKind = iota
 	connectionCloses            // connection.close
-	channelCloses               // channel.close, and the connection goes on
-	hangsUp                     // the socket closes without a word
+	channelCloses               // channel.close; the connection stays open
+	hangsUp                     // the socket closes without connection.close
 	headerAndHangsUp            // the protocol header, then the socket closes
-	goesOn                      // nothing is wrong, and the channel answers
+	goesOn                      // no error; the channel still responds
 	weLeave                     // the test itself has ended the connection
 	unreadable                  // a method that cannot be decoded
 )
@@ -78,7 +78,7 @@ func (e ending) String() string {
 	return [...]string{"nothing", "", "", "hangs up", "protocol header and hangs up", "goes on", "we leave", "method that cannot be decoded"}[e.kind] + e.text
 }
 
-// matches compares what was seen with what is wanted.
+// matches reports whether the observed ending e matches want.
 func (e ending) matches(want ending) bool {
 	if want.text == "" {
 		e.text = ""
@@ -86,9 +86,10 @@ func (e ending) matches(want ending) bool {
 	return e == want
 }
 
-// TestTorture runs every case beside a client that publishes with confirms and consumes and must not notice. At
-// the end of all rounds the broker must hold what it held after the first two: its own memory within 64 MiB
-// (256 MiB with the race detector), its file descriptors within 8, and no more than 64 goroutines.
+// TestTorture runs every case while another client publishes with confirms and consumes; that client must be
+// unaffected. After the last round, the broker's resource use is compared with that after the first two. Private memory
+// must be within 64 MiB (256 MiB with the race detector) and file descriptors within 8. At most 64 goroutines may
+// remain.
 func TestTorture(t *testing.T) {
 	b := brokertest.New(t, "--max-message-size", "1MiB")
 	cases := tortures()
@@ -141,7 +142,7 @@ func TestTorture(t *testing.T) {
 	t.Logf("before %+v, after %+v, %d goroutines", before, after, goroutines)
 }
 
-// run plays the case and compares.
+// run runs the case and checks its ending.
 func (c *torture) run(t *testing.T, b *brokertest.Broker) {
 	p, err := dialRaw(b)
 	if err == nil && !c.bare {
@@ -167,9 +168,9 @@ func (c *torture) run(t *testing.T, b *brokertest.Broker) {
 	}
 }
 
-// resources is what a process holds.
+// resources is the resource use of a process.
 type resources struct {
-	memory int64 // bytes of its own: not what it has mapped of files
+	memory int64 // private bytes, excluding mapped files
 	files  int
 }
 
@@ -192,7 +193,7 @@ func resourcesOf(t testing.TB, b *brokertest.Broker) resources {
 	return resources{memory: kilobytes << 10, files: len(files)}
 }
 
-// quitAndCount ends the process by a signal that makes it say what each goroutine does, and counts them.
+// quitAndCount ends the process with a signal that dumps its goroutines, and returns their number.
 func quitAndCount(t testing.TB, b *brokertest.Broker) int {
 	t.Helper()
 	_ = b.Cmd.Process.Signal(syscall.SIGQUIT)
@@ -204,7 +205,7 @@ func quitAndCount(t testing.TB, b *brokertest.Broker) int {
 	return n
 }
 
-// witness is a client that minds its own business all the while.
+// witness is a well-behaved client that runs throughout the test.
 type witness struct {
 	done     chan struct{}
 	ended    sync.WaitGroup
@@ -265,7 +266,7 @@ func (w *witness) stop() {
 	w.ended.Wait()
 }
 
-// rawPeer is a connection that sends whatever it is told to. A broker that hangs up while it sends is no fault.
+// rawPeer is a connection that can send arbitrary bytes. It is not an error if the broker disconnects during a send.
 type rawPeer struct {
 	nc       *net.TCPConn
 	user     *url.URL
@@ -304,14 +305,14 @@ func (p *rawPeer) methods(channel uint16, methods ...amqp.Method) {
 	p.raw(out)
 }
 
-// arguments sends a method with arguments of the test's making.
+// arguments sends a method with raw arguments.
 func (p *rawPeer) arguments(channel uint16, id amqp.MethodID, arguments ...byte) {
 	p.frames(amqp.RawFrame{
 		Type: amqp.FrameMethod, Channel: channel, Payload: append(binary.BigEndian.AppendUint32(nil, uint32(id)), arguments...),
 	})
 }
 
-// errHeader says that the broker sends its protocol header in place of a frame.
+// errHeader means that the broker sent its protocol header instead of a frame.
 var errHeader = errors.New("protocol header")
 
 func (p *rawPeer) frame() (amqp.Frame, error) {
@@ -336,7 +337,7 @@ func (p *rawPeer) frame() (amqp.Frame, error) {
 	}
 }
 
-// until reads frames up to a method.
+// until reads frames until the given method arrives.
 func (p *rawPeer) until(id amqp.MethodID) error {
 	for {
 		f, err := p.frame()
@@ -368,8 +369,8 @@ func (p *rawPeer) handshake() error {
 	return p.until(amqp.QueueDeclareOkID)
 }
 
-// ending reads on until the broker closes something or hangs up. A client that expects nothing of the kind
-// asks for an answer on channel 1.
+// ending reads until the broker closes a channel, the connection or the socket. A caller that expects no close sets
+// ask, which first sends a request on channel 1 to get a reply.
 func (p *rawPeer) ending(ask bool) ending {
 	if ask {
 		p.methods(1, &amqp.AccessRequest{Realm: "/data", Active: true})
@@ -407,7 +408,7 @@ func (p *rawPeer) ending(ask bool) ending {
 	}
 }
 
-// hungUp tells a socket that the broker has closed from one that says nothing.
+// hungUp distinguishes a socket that the broker closed from one that is only silent.
 func (p *rawPeer) hungUp(kind endingKind, err error) ending {
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 		return ending{kind: kind}
@@ -415,7 +416,7 @@ func (p *rawPeer) hungUp(kind endingKind, err error) ending {
 	return ending{text: err.Error()}
 }
 
-// explanation is a reply text without the name of its code.
+// explanation returns a reply text without the name of its code.
 func explanation(text string) string {
 	_, text, _ = strings.Cut(text, " - ")
 	return text
