@@ -18,12 +18,12 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// Broker is the broker a test talks to: a `millrace serve` process of its
-// own with its own data folder or, with MILLRACE_TEST_URL, a running one.
+// Broker is the broker under test: a `millrace serve` process with its own data folder or, if MILLRACE_TEST_URL is set,
+// an external broker.
 type Broker struct {
 	URL       string // amqp://guest:guest@host:port/
-	Dir       string // data folder; "" for a running broker
-	StartLine string // what the process said on stdout when it was ready
+	Dir       string // data folder; "" for an external broker
+	StartLine string // the line that the process printed to stdout when it was ready
 
 	Cmd    *exec.Cmd
 	Stderr LockedBuffer
@@ -32,8 +32,7 @@ type Broker struct {
 
 var listening = regexp.MustCompile(`listening (?:with TLS )?on (127\.0\.0\.1:\d+)`)
 
-// New gives a scenario its broker: fresh, or the one that the
-// environment names.
+// New starts a broker for the test, or returns the one at MILLRACE_TEST_URL.
 func New(t testing.TB, flags ...string) *Broker {
 	t.Helper()
 	if url := os.Getenv("MILLRACE_TEST_URL"); url != "" {
@@ -42,7 +41,7 @@ func New(t testing.TB, flags ...string) *Broker {
 	return Start(t, t.TempDir(), flags...)
 }
 
-// External reports whether the broker is somebody else's process.
+// External reports whether the broker was started outside the tests.
 func (b *Broker) External() bool { return b.Cmd == nil }
 
 // NeedsProcess marks a test that starts, stops or damages a broker. It skips the test
@@ -55,15 +54,14 @@ func NeedsProcess(t testing.TB) {
 	}
 }
 
-// ServeArgs are the flags every broker of these tests is started with: a
-// free port, and segments small enough that a test fills several.
+// ServeArgs returns the arguments that every test broker starts with: a free port, and segments small enough that a
+// test fills several.
 func ServeArgs(dir string, flags ...string) []string {
 	return append([]string{"serve", "--data", dir, "--listen", "127.0.0.1:0", "--segment-size", "1MiB"}, flags...)
 }
 
-// Start runs the binary on the data folder and returns once it said
-// that it listens. The process is stopped when the test ends, and the test
-// fails if that stop is not clean.
+// Start runs the binary on the data folder and returns once it is listening. The process is stopped when the test ends,
+// and the test fails if the shutdown is not clean.
 func Start(t testing.TB, dir string, flags ...string) *Broker {
 	t.Helper()
 	b, err := Launch(Binary(t), dir, flags...)
@@ -76,13 +74,12 @@ func Start(t testing.TB, dir string, flags ...string) *Broker {
 	return b
 }
 
-// Launch is Start without a test: it returns the broker also
-// together with an error, so that its stderr can be read.
+// Launch is like Start but needs no test. It returns the broker even on error, so that the caller can read its stderr.
 func Launch(path, dir string, flags ...string) (*Broker, error) {
 	b := &Broker{Dir: dir, Exited: make(chan struct{})}
 	b.Cmd = exec.Command(path, ServeArgs(dir, flags...)...)
 	b.Cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	b.Cmd.Env = append(os.Environ(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none", "GORACE=atexit_sleep_ms=0") // a race is told at once, not after a pause at exit
+	b.Cmd.Env = append(os.Environ(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none", "GORACE=atexit_sleep_ms=0") // races are reported immediately, so skip the pause at exit
 	b.Cmd.Stderr = &b.Stderr
 	stdout, err := b.Cmd.StdoutPipe()
 	if err != nil {
@@ -100,7 +97,7 @@ func Launch(path, dir string, flags ...string) (*Broker, error) {
 				break
 			}
 		}
-		for scanner.Scan() { // keep the pipe empty
+		for scanner.Scan() { // drain the pipe
 		}
 		_ = b.Cmd.Wait()
 		close(b.Exited)
@@ -116,7 +113,7 @@ func Launch(path, dir string, flags ...string) (*Broker, error) {
 	}
 }
 
-// Kill ends the process as kill -9 does and waits until it is gone.
+// Kill sends SIGKILL and waits for the process to exit.
 func (b *Broker) Kill() {
 	_ = b.Cmd.Process.Kill()
 	<-b.Exited
@@ -135,7 +132,7 @@ func (b *Broker) Stop() int {
 	}
 }
 
-// Running reports whether the process still lives.
+// Running reports whether the process is still running.
 func (b *Broker) Running() bool {
 	select {
 	case <-b.Exited:
@@ -154,7 +151,7 @@ func (b *Broker) Restart(t testing.TB, flags ...string) *Broker {
 	return Start(t, b.Dir, flags...)
 }
 
-// Finish ends the process after a test and reports what went wrong in it.
+// Finish stops the process after a test and reports an unclean stop, a damaged log, a panic or a data race.
 func (b *Broker) Finish(t testing.TB) {
 	if b.Running() {
 		if code := b.Stop(); code != 0 {
@@ -171,7 +168,7 @@ func (b *Broker) Finish(t testing.TB) {
 	}
 }
 
-// VerifyLog runs the checker that operators have on what the broker left.
+// VerifyLog runs `millrace log verify` on the broker's data folder.
 func (b *Broker) VerifyLog(t testing.TB) {
 	t.Helper()
 	if err := b.verifyLog(); err != nil {
@@ -188,7 +185,7 @@ func (b *Broker) verifyLog() error {
 	return nil
 }
 
-// ProcessFault names what no run of the binary may show.
+// ProcessFault returns the marker of a data race, panic or fatal error in stderr, or "" if there is none.
 func ProcessFault(stderr string) string {
 	for _, mark := range []string{"DATA RACE", "panic:", "fatal error:"} {
 		if strings.Contains(stderr, mark) {
@@ -198,7 +195,7 @@ func ProcessFault(stderr string) string {
 	return ""
 }
 
-// LockedBuffer collects the output of a process while a test may read it.
+// LockedBuffer collects the output of a process. It is safe for concurrent use.
 type LockedBuffer struct {
 	mu     sync.Mutex
 	buffer bytes.Buffer
@@ -216,7 +213,7 @@ func (b *LockedBuffer) String() string {
 	return b.buffer.String()
 }
 
-// Address is where the broker listens, for tests that speak bytes.
+// Address returns the broker's listen address, for tests that use a raw socket.
 func (b *Broker) Address(t testing.TB) string {
 	t.Helper()
 	parsed, err := url.Parse(b.URL)
@@ -226,22 +223,22 @@ func (b *Broker) Address(t testing.TB) string {
 	return parsed.Host
 }
 
-// Never is longer than any round.
+// Never is a flag value for an interval longer than any test.
 const Never = "1h"
 
-// As returns the broker as another user sees it, in a virtual host.
+// As returns a handle to the same broker that connects with the given credentials and virtual host.
 func (b *Broker) As(user, password, vhost string) *Broker {
 	other := &Broker{Dir: b.Dir, Cmd: b.Cmd}
 	uri, err := amqp.ParseURI(b.URL)
 	if err != nil {
-		panic(err) // it is our own
+		panic(err) // the URL comes from the test setup
 	}
 	uri.Username, uri.Password, uri.Vhost = user, password, vhost
 	other.URL = uri.String()
 	return other
 }
 
-// WantNoLogin expects that a user cannot connect.
+// WantNoLogin checks that the user cannot connect.
 func (b *Broker) WantNoLogin(t testing.TB) {
 	t.Helper()
 	conn, err := amqp.Dial(b.URL)
@@ -251,7 +248,7 @@ func (b *Broker) WantNoLogin(t testing.TB) {
 	}
 }
 
-// Hangup has the broker read its definitions again, and waits until it has logged what came of that.
+// Hangup sends SIGHUP, which reloads the definitions, and waits until the broker logs the given message.
 func (b *Broker) Hangup(t testing.TB, logged string) {
 	t.Helper()
 	said := func() int { return strings.Count(b.Stderr.String(), `msg="`+logged) }

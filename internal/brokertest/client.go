@@ -19,7 +19,7 @@ type Client struct {
 	Closed chan *amqp.Error // the connection's close, if the server sent one
 }
 
-// Chan is an open channel that remembers how it ended.
+// Chan is an open channel that records why it was closed.
 type Chan struct {
 	*amqp.Channel
 	T          testing.TB
@@ -61,7 +61,7 @@ func (c *Client) NewChannel() *Chan {
 	return c.open(c.T, c.broker)
 }
 
-// Disconnect ends the connection and returns once the server has agreed.
+// Disconnect closes the connection and waits for the server's close-ok.
 func (c *Client) Disconnect() {
 	c.T.Helper()
 	if err := c.Conn.Close(); err != nil {
@@ -69,7 +69,7 @@ func (c *Client) Disconnect() {
 	}
 }
 
-// Must fails the test on an error of the embedded channel's methods.
+// Must fails the test if err is not nil.
 func (c *Chan) Must(err error) {
 	c.T.Helper()
 	if err != nil {
@@ -77,7 +77,7 @@ func (c *Chan) Must(err error) {
 	}
 }
 
-// Name makes a name that no other test uses, for brokers that are shared.
+// Name returns a name that is unique to the test, so that tests can share a broker.
 func (c *Chan) Name(word string) string { return c.T.Name() + "." + word }
 
 // QueueSpec holds the options of queue.declare.
@@ -86,7 +86,7 @@ type QueueSpec struct {
 	Args                           amqp.Table
 }
 
-// Queue declares a queue under a name of the test's own.
+// Queue declares a queue under a name that is unique to the test.
 func (c *Chan) Queue(word string, spec QueueSpec) string {
 	c.T.Helper()
 	return c.Declare(c.Name(word), spec)
@@ -120,7 +120,7 @@ func (c *Chan) Exchange(word, kind string, spec ExchangeSpec) string {
 	return name
 }
 
-// AtEnd undoes a declaration on a broker that outlives the test.
+// AtEnd registers a cleanup that undoes a declaration if the broker outlives the test.
 func (c *Chan) AtEnd(undo func(*amqp.Channel)) {
 	if !c.broker.External() {
 		return
@@ -146,13 +146,13 @@ func (c *Chan) Bind(queue, key, exchange string, args amqp.Table) {
 	}
 }
 
-// Send publishes a transient message with the given text.
+// Send publishes a transient message with the given body.
 func (c *Chan) Send(exchange, key, body string) {
 	c.T.Helper()
 	c.SendMessage(exchange, key, amqp.Publishing{Body: []byte(body)})
 }
 
-// SendAll publishes each text in turn.
+// SendAll publishes one message for each body, in order.
 func (c *Chan) SendAll(exchange, key string, bodies ...string) {
 	c.T.Helper()
 	for _, body := range bodies {
@@ -202,8 +202,7 @@ func (c *Chan) Prefetch(prefetch int) {
 	}
 }
 
-// Ready is the queue's number of ready messages. Its answer comes after the
-// effect of everything sent on this channel before.
+// Ready returns the number of ready messages in the queue. The count reflects everything sent earlier on this channel.
 func (c *Chan) Ready(queue string) int {
 	c.T.Helper()
 	state, err := c.QueueDeclarePassive(queue, false, false, false, false, nil)
@@ -213,7 +212,7 @@ func (c *Chan) Ready(queue string) int {
 	return state.Messages
 }
 
-// WantReady waits until the queue has just that many ready messages.
+// WantReady waits until the queue has exactly want ready messages.
 func (c *Chan) WantReady(queue string, want int) {
 	c.T.Helper()
 	deadline := time.Now().Add(Timeout)
@@ -225,8 +224,7 @@ func (c *Chan) WantReady(queue string, want int) {
 	}
 }
 
-// Fetch takes the next message with basic.get, to be settled by the caller,
-// and waits for it to arrive.
+// Fetch waits for the next message and gets it with basic.get. The caller must settle it.
 func (c *Chan) Fetch(queue string) amqp.Delivery {
 	c.T.Helper()
 	deadline := time.Now().Add(Timeout)
@@ -243,7 +241,7 @@ func (c *Chan) Fetch(queue string) amqp.Delivery {
 	return amqp.Delivery{}
 }
 
-// WantBodies fetches as many messages as there are texts and compares.
+// WantBodies fetches len(want) messages and checks their bodies.
 func (c *Chan) WantBodies(queue string, want ...string) []amqp.Delivery {
 	c.T.Helper()
 	var got []amqp.Delivery
@@ -257,7 +255,7 @@ func (c *Chan) WantBodies(queue string, want ...string) []amqp.Delivery {
 	return got
 }
 
-// WantClosed waits for the server's channel.close and compares it.
+// WantClosed waits for the server's channel.close and checks its code and text.
 func (c *Chan) WantClosed(code int, text string) {
 	c.T.Helper()
 	WantError(c.T, ErrorOf(Await(c.T, "channel.close", c.ChanClosed)), code, text)
@@ -269,7 +267,7 @@ func (c *Client) WantConnectionClosed(code int, text string) {
 	WantError(c.T, ErrorOf(Await(c.T, "connection.close", c.Closed)), code, text)
 }
 
-// WantError compares a reply of the server, code and text.
+// WantError checks that err is a server error with the given code and text.
 func WantError(t testing.TB, err error, code int, text string) {
 	t.Helper()
 	var reply *amqp.Error
@@ -289,7 +287,7 @@ func ErrorOf(r Received[*amqp.Error]) error {
 	return r.Value
 }
 
-// Persistent is a message that must survive a restart in a durable queue.
+// Persistent returns a persistent message with the given body.
 func Persistent(body string) amqp.Publishing {
 	return amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(body)}
 }

@@ -12,14 +12,14 @@ import (
 	"time"
 )
 
-// Result is what a finished command left.
+// Result is the outcome of a finished command.
 type Result struct {
 	Code           int
 	Stdout, Stderr string
 }
 
-// Run runs the binary to its end. A command that should refuse to
-// start and serves instead is killed and reported.
+// Run runs the binary and waits for it to exit. If a command that should fail starts serving instead, Run kills it and
+// fails the test.
 func Run(t *testing.T, args ...string) Result {
 	t.Helper()
 	cmd := exec.Command(Binary(t), args...)
@@ -42,8 +42,7 @@ func Run(t *testing.T, args ...string) Result {
 	return Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
 
-// WantRefusal checks that the command failed with the code and with one
-// line on stderr that says why.
+// WantRefusal checks that the command failed with the given exit code and printed the reason as one line on stderr.
 func (o Result) WantRefusal(t *testing.T, code int, words ...string) {
 	t.Helper()
 	if o.Code != code {
@@ -63,7 +62,7 @@ func (o Result) WantRefusal(t *testing.T, code int, words ...string) {
 	}
 }
 
-// StoreOneMessage leaves a data folder with a durable queue and a message.
+// StoreOneMessage returns a data folder that contains a durable queue with one message.
 func StoreOneMessage(t *testing.T) (dir string) {
 	t.Helper()
 	b := Start(t, t.TempDir())
@@ -78,7 +77,7 @@ func StoreOneMessage(t *testing.T) (dir string) {
 	return b.Dir
 }
 
-// Operate runs a command for operators, as the owner of the data folder.
+// Operate runs an operator command on the broker's data folder, as its owner, and returns stdout.
 func (b *Broker) Operate(t *testing.T, args ...string) string {
 	t.Helper()
 	out := Run(t, append(args, "--data", b.Dir)...)
@@ -88,7 +87,7 @@ func (b *Broker) Operate(t *testing.T, args ...string) string {
 	return out.Stdout
 }
 
-// LogCommand runs a command that must succeed and say nothing on standard error, and returns its lines.
+// LogCommand runs a command that must succeed with empty stderr, and returns the lines of its stdout.
 func LogCommand(t *testing.T, dir string, args ...string) []string {
 	t.Helper()
 	got := Run(t, append(append([]string{"log"}, args...), "--data", dir)...)

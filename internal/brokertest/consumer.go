@@ -39,7 +39,7 @@ func (c *Consumer) Next() amqp.Delivery {
 	return event.Value
 }
 
-// WantBodies takes as many deliveries as there are texts and compares.
+// WantBodies receives len(want) deliveries and checks their bodies.
 func (c *Consumer) WantBodies(want ...string) []amqp.Delivery {
 	c.T.Helper()
 	var got []amqp.Delivery
@@ -53,8 +53,8 @@ func (c *Consumer) WantBodies(want ...string) []amqp.Delivery {
 	return got
 }
 
-// WantNothing checks that nothing was delivered so far. The caller has
-// first made sure of an event that would have come after the delivery.
+// WantNothing checks that no delivery is pending. The caller must first wait for an event that would follow such a
+// delivery.
 func (c *Consumer) WantNothing() {
 	c.T.Helper()
 	select {
@@ -67,7 +67,7 @@ func (c *Consumer) WantNothing() {
 	}
 }
 
-// WantEnded waits until the client library ended the consumer.
+// WantEnded waits until the client library closes the consumer.
 func (c *Consumer) WantEnded() {
 	c.T.Helper()
 	if event := Await(c.T, "end of the consumer", c.Deliveries); !event.closed {

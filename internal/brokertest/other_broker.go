@@ -25,7 +25,7 @@ func ReadFrame(r io.Reader) ([]byte, error) {
 	return payload[:len(payload)-1], err
 }
 
-// OtherBroker is the processes of an AMQP broker that a test runs beside Millrace.
+// OtherBroker holds the processes of another AMQP broker that a test runs alongside Millrace.
 type OtherBroker struct {
 	URL    string
 	Dir    string
@@ -35,7 +35,7 @@ type OtherBroker struct {
 	Ended  chan struct{} // closed when the broker has ended
 }
 
-// Start runs a program until the test ends, and tells when it has ended before.
+// Start runs a program and kills it when the test ends. The returned channel is closed when the program exits.
 func (r *OtherBroker) Start(t testing.TB, name string, args ...string) (ended chan struct{}) {
 	t.Helper()
 	SkipIfShort(t)
@@ -52,7 +52,7 @@ func (r *OtherBroker) Start(t testing.TB, name string, args ...string) (ended ch
 		close(ended)
 	}()
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // its folder goes too
+		_ = cmd.Process.Kill() // no clean stop needed: its folder is deleted too
 		<-ended
 	})
 	return ended
@@ -66,7 +66,7 @@ func (r *OtherBroker) Write(t testing.TB, name, text string) {
 	}
 }
 
-// AwaitReady waits for the answer to a protocol header, a minute at most.
+// AwaitReady waits up to a minute for the broker to answer a protocol header.
 func (r *OtherBroker) AwaitReady(port int) error {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()

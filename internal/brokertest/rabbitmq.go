@@ -11,22 +11,22 @@ import (
 	"testing"
 )
 
-// RabbitMQ is a RabbitMQ of the test's own: with its own name, ports and
-// folders, and its own epmd. Nothing of it is seen outside of this machine.
+// RabbitMQ is a private RabbitMQ node with its own name, ports, folders and epmd. It is not reachable from other
+// machines.
 type RabbitMQ struct {
 	OtherBroker
-	API string // of its management
-	Ctl string // the command that administers it
+	API string // URL of the management API
+	Ctl string // the administration command
 }
 
-// rabbitMQPlugins are those whose exchanges and exchange types Millrace has too.
+// rabbitMQPlugins lists the plugins whose exchanges and exchange types Millrace also provides.
 var rabbitMQPlugins = []string{
 	"rabbitmq_consistent_hash_exchange", "rabbitmq_random_exchange", "rabbitmq_sharding", "rabbitmq_recent_history_exchange",
 	"rabbitmq_federation", "rabbitmq_management", "rabbitmq_event_exchange",
 }
 
-// RabbitMQHome is where Debian has RabbitMQ, or "". What stands on the PATH
-// there insists on a user of its own; what is in this folder does not.
+// RabbitMQHome returns the folder of Debian's RabbitMQ, or "" if it is not installed. Debian's wrappers on the PATH
+// require a dedicated user; the scripts in this folder do not.
 func RabbitMQHome() string {
 	homes, _ := filepath.Glob("/usr/lib/rabbitmq/lib/rabbitmq_server-*")
 	if len(homes) == 0 {
@@ -35,14 +35,13 @@ func RabbitMQHome() string {
 	return slices.Max(homes)
 }
 
-// StartRabbitMQ starts one on an empty folder and returns when it answers. It
-// is killed when the test ends.
+// StartRabbitMQ starts a node in an empty folder and returns once it responds. The node is killed when the test ends.
 func StartRabbitMQ(t testing.TB, home string) *RabbitMQ {
 	t.Helper()
 	return StartRabbitMQWith(t, home, "")
 }
 
-// StartRabbitMQWith adds lines to its configuration, and the plugins that they need.
+// StartRabbitMQWith is like StartRabbitMQ, with extra configuration lines and the plugins they need.
 func StartRabbitMQWith(t testing.TB, home, settings string, plugins ...string) *RabbitMQ {
 	t.Helper()
 	r := &RabbitMQ{OtherBroker: OtherBroker{Dir: t.TempDir()}}
@@ -53,8 +52,8 @@ func StartRabbitMQWith(t testing.TB, home, settings string, plugins ...string) *
 		port, management, settings))
 	r.Write(t, "enabled_plugins", "["+strings.Join(append(pluginsIn(home), plugins...), ",")+"].\n")
 	r.env = append(os.Environ(),
-		"HOME="+r.Dir,             // of the cookie
-		"RUNNING_UNDER_SYSTEMD=1", // the script gives its process to the broker
+		"HOME="+r.Dir,             // for the Erlang cookie
+		"RUNNING_UNDER_SYSTEMD=1", // makes the script exec the broker
 		fmt.Sprintf("RABBITMQ_NODENAME=compat%d@localhost", port),
 		fmt.Sprintf("RABBITMQ_DIST_PORT=%d", distribution),
 		"ERL_EPMD_ADDRESS=127.0.0.1", fmt.Sprintf("ERL_EPMD_PORT=%d", epmd),
@@ -73,7 +72,7 @@ func StartRabbitMQWith(t testing.TB, home, settings string, plugins ...string) *
 		t.Fatal(err)
 	}
 	r.Start(t, "epmd", "-address", "127.0.0.1", "-port", fmt.Sprint(epmd))
-	Eventually(t, "epmd", func() bool { // the broker would start one that stays
+	Eventually(t, "epmd", func() bool { // otherwise the broker starts an epmd that outlives the test
 		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", epmd))
 		if err == nil {
 			_ = conn.Close()
@@ -87,7 +86,7 @@ func StartRabbitMQWith(t testing.TB, home, settings string, plugins ...string) *
 	return r
 }
 
-// pluginsIn are those of rabbitMQPlugins that this RabbitMQ brings.
+// pluginsIn returns the rabbitMQPlugins that are installed in home.
 func pluginsIn(home string) []string {
 	return slices.DeleteFunc(slices.Clone(rabbitMQPlugins), func(name string) bool {
 		found, _ := filepath.Glob(filepath.Join(home, "plugins", name+"-*"))
@@ -95,7 +94,7 @@ func pluginsIn(home string) []string {
 	})
 }
 
-// FirstLine is the first line of a text that says something.
+// FirstLine returns the first non-blank line of text.
 func FirstLine(text []byte) string {
 	for line := range bytes.Lines(text) {
 		if line = bytes.TrimSpace(line); len(line) > 0 {

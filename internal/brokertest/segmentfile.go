@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// What these tests know of the files of a log; docs/format.md has it all.
+// The parts of the log file format that tests need. See docs/format.md for the full format.
 const (
 	SegmentHeaderSize = 4096
 	HeaderVersionAt   = 8
@@ -25,7 +25,7 @@ const (
 	BatchEpochAt    = 16
 )
 
-// SegmentFiles are the log's segments, oldest first.
+// SegmentFiles returns the paths of the log's segments, oldest first.
 func SegmentFiles(t testing.TB, dir string) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "log", strings.Repeat("[0-9]", 20)+".seg"))
@@ -36,7 +36,7 @@ func SegmentFiles(t testing.TB, dir string) []string {
 	return files
 }
 
-// OldFiles are the log's files of the old generation.
+// OldFiles returns the paths of the log's old-generation files (*.old).
 func OldFiles(t testing.TB, dir string) []string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "log", "*.old"))
@@ -52,7 +52,7 @@ func FirstSegment(t testing.TB, dir string) string {
 	return SegmentFiles(t, dir)[0]
 }
 
-// EditHeader changes a segment's header as if it had been written so.
+// EditHeader edits a segment's header and updates its checksum.
 func EditHeader(t testing.TB, path string, edit func(header []byte)) {
 	t.Helper()
 	EditFile(t, path, func(data []byte) {

@@ -33,7 +33,7 @@ func NewAuthority(t *testing.T) *Authority {
 	return a
 }
 
-// issue signs a certificate with a new key; the first one signs itself.
+// issue signs a certificate with a new key. The first certificate is self-signed.
 func (a *Authority) issue(t *testing.T, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -60,14 +60,14 @@ func (a *Authority) issue(t *testing.T, template *x509.Certificate) (*x509.Certi
 // Write stores one PEM block in a new file and returns its path.
 func (*Authority) Write(t *testing.T, name, kind string, der []byte) (file string) {
 	t.Helper()
-	file = filepath.Join(t.TempDir(), name) // each broker has its own: several may start at once
+	file = filepath.Join(t.TempDir(), name) // a separate file per broker: several may start at once
 	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return file
 }
 
-// ServerFlags make a broker listen with a certificate of the authority's.
+// ServerFlags returns the flags that make a broker serve TLS with a certificate signed by a.
 func (a *Authority) ServerFlags(t *testing.T, more ...string) []string {
 	t.Helper()
 	certificate, key := a.issue(t, &x509.Certificate{
@@ -84,7 +84,7 @@ func (a *Authority) ServerFlags(t *testing.T, more ...string) []string {
 	}, more...)
 }
 
-// ClientConfig is a configuration that trusts the authority, with a certificate for the subject if there is one.
+// ClientConfig returns a TLS configuration that trusts a. If subject is not nil, it includes a client certificate.
 func (a *Authority) ClientConfig(t *testing.T, subject *pkix.Name) *tls.Config {
 	t.Helper()
 	config := &tls.Config{RootCAs: x509.NewCertPool()}
@@ -103,7 +103,7 @@ var secured = regexp.MustCompile(`with TLS on (127\.0\.0\.1:\d+)`)
 // TLSAddress returns the address of the TLS listener.
 func (b *Broker) TLSAddress() string { return secured.FindStringSubmatch(b.StartLine)[1] }
 
-// OverTLS is the same broker for clients that come over TLS.
+// OverTLS returns a handle to the same broker that connects over TLS.
 func (b *Broker) OverTLS() *Broker {
 	return &Broker{URL: "amqps://guest:guest@" + b.TLSAddress() + "/", Cmd: b.Cmd}
 }

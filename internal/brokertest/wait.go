@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Received is what a channel gave: a value, or its end.
+// Received is the result of a channel receive: a value, or the close of the channel.
 type Received[T any] struct {
 	Value  T
 	closed bool
