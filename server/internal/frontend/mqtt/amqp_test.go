@@ -78,7 +78,7 @@ func TestProgramsOfAMQPAndClientsOfMQTTHearEachOther(t *testing.T) {
 	})
 }
 
-// T-79, but for the PROXY protocol; T-80
+// T-79 (except the PROXY protocol), T-80
 func TestPermissionsHoldForTopicsAndClients(t *testing.T) {
 	definitions := filepath.Join(t.TempDir(), "definitions.json")
 	if err := os.WriteFile(definitions, []byte(`{
@@ -155,7 +155,7 @@ func TestMQTTComesOverWebSocket(t *testing.T) {
 	}
 }
 
-// A connection that is silent for two seconds gives its buffers back, which it learns from a read that times out.
+// A connection releases its buffers after two idle seconds, which it detects by a read timeout.
 func TestAWebSocketOutlivesSilenceAndHeedsOrigins(t *testing.T) {
 	t.Parallel()
 	s, _ := start(t, server.Config{MQTT: server.MQTTConfig{WebSocketListen: "127.0.0.1:0", WebSocketOrigins: []string{"https://shop.example"}}})
@@ -180,7 +180,7 @@ func TestAProxySaysWhoConnects(t *testing.T) {
 	_, address := start(t, server.Config{MQTT: server.MQTTConfig{ProxyProtocol: true}, LoginWait: -1})
 	versions(t, func(t *testing.T, v mqtt.Version) {
 		for header, want := range map[string]mqtt.ReasonCode{
-			"PROXY TCP4 192.0.2.1 192.0.2.2 1000 1883\r\n": mqtt.BadUserNameOrPassword, // guest comes from this machine only
+			"PROXY TCP4 192.0.2.1 192.0.2.2 1000 1883\r\n": mqtt.BadUserNameOrPassword, // guest may only connect from localhost
 			"PROXY TCP4 127.0.0.1 127.0.0.1 1000 1883\r\n": mqtt.Success,
 			"PROXY UNKNOWN\r\n":                            mqtt.Success,
 		} {
@@ -201,7 +201,8 @@ func TestAProxySaysWhoConnects(t *testing.T) {
 	})
 }
 
-// Mosquitto bridges so: it marks the protocol level, and tells of itself below $SYS.
+// The client acts like a Mosquitto bridge: it sets the bridge bit in the protocol level and publishes its state under
+// $SYS.
 func TestABridgeGetsWhatOthersSay(t *testing.T) {
 	_, address := start(t, server.Config{})
 	for _, v := range []mqtt.Version{mqtt.V31, mqtt.V311} {
@@ -222,7 +223,7 @@ func TestABridgeGetsWhatOthersSay(t *testing.T) {
 			t.Errorf("%v: others got %s", v, got)
 		}
 		other.publish(mqtt.Publish{Topic: []byte("b/x"), Payload: []byte("to the bridge"), QoS: 1})
-		if got := bridge.got(1); got != "b/x=to the bridge/1" { // and not its own before
+		if got := bridge.got(1); got != "b/x=to the bridge/1" { // its own earlier message is not echoed
 			t.Errorf("%v: the bridge got %s", v, got)
 		}
 		bridge.conn.Close()
@@ -265,7 +266,7 @@ func TestOperatorsSeeClientsOfMQTT(t *testing.T) {
 		`millrace_mqtt_sessions{state="connected"} 1`, `millrace_mqtt_sessions{state="away"} 1`,
 		`millrace_mqtt_takeovers_total 1`, `millrace_mqtt_retained_messages 2`,
 	} {
-		// A connection may end a moment after its client has seen that.
+		// The server may finish closing a connection shortly after the client sees the close.
 		for end := time.Now().Add(patience); !strings.Contains(ask("http://"+s.MetricsAddr().String()+"/metrics"), "\n"+line+"\n"); {
 			if time.Now().After(end) {
 				t.Fatalf("metrics have no line %q", line)

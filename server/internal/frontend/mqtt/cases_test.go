@@ -11,22 +11,22 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// run is a case with one version: clients and topics of its own, on a server that all cases share.
+// run is one case with one protocol version. It has its own clients and topics on a server shared by all cases.
 type run struct {
 	testing.TB
 	v       mqtt.Version
 	address string
-	topic   string // that all topics of the case begin with
+	topic   string // prefix of all topics in the case
 	clients int
 }
 
-// peer dials without a CONNECT.
+// peer dials without sending CONNECT.
 func (r *run) peer() *peer { return dial(r.TB, r.address, r.v) }
 
-// id is a client identifier of the case's.
+// id returns a client identifier that is unique to the case.
 func (r *run) id(name string) string { return strings.ReplaceAll(r.topic, "/", "-") + name }
 
-// client connects under a new name.
+// client connects with a new client identifier.
 func (r *run) client(options ...func(*mqtt.Connect)) *peer {
 	r.Helper()
 	r.clients++
@@ -40,7 +40,7 @@ func (r *run) named(name string, options ...func(*mqtt.Connect)) *peer {
 	return p
 }
 
-// watcher is a client that has subscribed all topics of the case.
+// watcher returns a client subscribed to all topics of the case.
 func (r *run) watcher() *peer {
 	r.Helper()
 	w := r.client()
@@ -52,7 +52,7 @@ func (r *run) message(topic, payload string, qos uint8) mqtt.Publish {
 	return mqtt.Publish{Topic: []byte(r.topic + topic), Payload: []byte(payload), QoS: qos}
 }
 
-// want compares what came with what should; topics are without those of the case.
+// want compares got with want, after removing the case's topic prefix from got.
 func (r *run) want(got, want string) {
 	r.Helper()
 	if got = strings.ReplaceAll(got, r.topic, ""); got != want {
@@ -72,14 +72,14 @@ func number(id mqtt.PropertyID, value uint32) func(*mqtt.Connect) {
 
 func unclean(c *mqtt.Connect) { c.Clean = false }
 
-// raw changes the bytes of a packet.
+// raw returns a copy of packet with one byte changed.
 func raw(packet []byte, at int, b byte) []byte {
 	packet = bytes.Clone(packet)
 	packet[at] = b
 	return packet
 }
 
-// cases are black-box cases of MQTT, each with the versions it holds for: 3 is 3.1, 4 is 3.1.1.
+// cases are the black-box MQTT cases, each with the versions it applies to: 3 is 3.1, 4 is 3.1.1.
 var cases = []struct {
 	id, versions, what string
 	run                func(*run)
@@ -645,7 +645,7 @@ var cases = []struct {
 		}
 	}},
 	{"T-59", "345", "wildcards do not find topics that begin with a dollar", func(r *run) {
-		_, r.address = start(r, server.Config{}) // of its own: others publish too
+		_, r.address = start(r, server.Config{}) // a separate server, because other cases publish too
 		s, p := r.client(), r.client()
 		s.subscribe("#:0", "+/broker/#:0")
 		p.publish(mqtt.Publish{Topic: []byte("$mine/broker/x"), Payload: []byte("x")})
@@ -804,7 +804,7 @@ var cases = []struct {
 
 func TestCases(t *testing.T) {
 	_, address := start(t, server.Config{})
-	t.Run("all", func(t *testing.T) { // returns when the parallel ones have ended
+	t.Run("all", func(t *testing.T) { // returns when the parallel subtests have finished
 		for _, c := range cases {
 			for _, version := range c.versions {
 				v := mqtt.Version(version - '0')

@@ -20,7 +20,7 @@ import (
 
 var killRounds = flag.Int("crash.rounds", 6, "rounds of the test that kills the server")
 
-// serveEnv has the test's executable serve the data folder that it names.
+// serveEnv names the variable that makes the test binary run a server. Its value is the data folder.
 const serveEnv = "MILLRACE_TEST_MQTT_SERVE"
 
 func serveUntilKilled(dir string) {
@@ -105,7 +105,7 @@ func TestSessionsOutliveACrash(t *testing.T) {
 		if present := s.connected(hello(v, topic, unclean, number(mqtt.SessionExpiry, 60))); present != (v != mqtt.V31) {
 			t.Errorf("session present: %v", present)
 		}
-		if got := strings.TrimSuffix(s.got(1), "d"); got != topic+"=x/1" { // it may have been sent before, as far as the log knows
+		if got := strings.TrimSuffix(s.got(1), "d"); got != topic+"=x/1" { // the log cannot rule out an earlier send, so DUP may be set
 			t.Errorf("got %s", got)
 		}
 		s.subscribe("kept/" + topic + ":1")
@@ -149,7 +149,8 @@ func TestQoS2IsExactlyOnceThroughCrashes(t *testing.T) {
 	}
 }
 
-// A publisher and a subscriber of QoS 1 and 2 go on through kills at any moment, each with the state that the standard has it keep.
+// A publisher and a subscriber exchange QoS 1 and 2 messages while the server is killed at random times. Both keep the
+// session state that the standard requires.
 func TestNothingIsLostAndQoS2NotDoubledThroughKills(t *testing.T) {
 	p := startProcess(t)
 	counts := map[uint8]map[string]int{1: {}, 2: {}}
@@ -192,12 +193,12 @@ func TestNothingIsLostAndQoS2NotDoubledThroughKills(t *testing.T) {
 	}
 }
 
-// robot is a client that keeps the state of its session over connections.
+// robot is a client that keeps its session state across connections.
 type robot struct {
 	v        mqtt.Version
 	id       string
 	last     uint16
-	open     []*flight                // not finished, in the order of the first sending
+	open     []*flight                // in flight, in the order first sent
 	got      map[uint8]map[string]int // payloads, by QoS
 	received map[uint16]bool          // QoS 2, not released
 }
@@ -207,7 +208,8 @@ type flight struct {
 	released bool
 }
 
-// run connects and works until a time, or until the server is gone. next gives messages to publish.
+// run connects and exchanges messages until the deadline passes or the server dies. next returns the messages to
+// publish.
 func (r *robot) run(address string, until time.Time, next func() *mqtt.Publish) {
 	conn, err := net.Dial("tcp", address)
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the transcripts in testdata")
 
-// A transcript in testdata has a line for each thing that a client or the broker does, and below it, indented, the packets that clients
-// get for it. Those are written by -update.
+// A transcript in testdata has one line per client or broker action, followed by the packets that clients receive,
+// indented. The -update flag writes those packets.
 func TestTranscriptsOfQoS2(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.txt")
 	if len(files) == 0 {
@@ -46,12 +46,12 @@ func TestTranscriptsOfQoS2(t *testing.T) {
 	}
 }
 
-// stage is a broker and the clients of a transcript.
+// stage holds the broker and the clients of a transcript.
 type stage struct {
 	*process
 	v       mqtt.Version
 	clients map[string]*peer
-	// ids are the identifiers that the broker has chosen. Transcripts call them a, b, c.
+	// ids are the packet identifiers that the broker chose. Transcripts call them a, b, c.
 	ids []uint16
 }
 
@@ -101,7 +101,7 @@ func (s *stage) act(words []string) {
 		c.answer(mqtt.PUBREC, s.id(rest[0]))
 	case "PUBREL":
 		c.answer(mqtt.PUBREL, s.id(rest[0]))
-	case "PUBCOMP": // has no answer, so that of a ping tells that it was read
+	case "PUBCOMP": // has no reply, so a ping confirms that the broker read it
 		c.answer(mqtt.PUBCOMP, s.id(rest[0]))
 		c.send([]byte{byte(mqtt.PINGREQ) << 4, 0})
 		c.next(mqtt.PINGRESP)

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// fleet is some devices that are away most of the time, and a model of what the server has promised to keep for them.
+// fleet is a set of mostly offline devices, and a model of the state that the server must keep for them.
 type fleet struct {
 	*process
 	random   *rand.Rand
@@ -25,10 +25,11 @@ type fleet struct {
 type sessionOfTest struct {
 	topics  map[string]bool
 	waiting []string        // payloads
-	seen    map[string]bool // payloads that may come again after a crash
+	seen    map[string]bool // payloads that may be redelivered after a crash
 }
 
-// Checkpoints and compaction run between the steps, so a start has little to replay: what they leave out is missed here.
+// Checkpoints and compaction run between the steps, so recovery has little to replay. The test fails if they drop any
+// state.
 func TestStoredStateFollowsAModelThroughCrashes(t *testing.T) {
 	f := &fleet{process: startProcess(t), random: rand.New(rand.NewPCG(uint64(*killRounds), 5)), retained: map[string]string{}, sessions: map[string]*sessionOfTest{}}
 	for round := range *killRounds {
@@ -77,7 +78,7 @@ func (f *fleet) step() {
 	}
 }
 
-// passer connects with a clean start, and leaves no session.
+// passer connects with a clean start and leaves no session behind.
 func (f *fleet) passer(id string) *peer {
 	c := dial(f.t, f.address, mqtt.V5)
 	c.connected(hello(mqtt.V5, id))
@@ -100,7 +101,8 @@ func (f *fleet) publish(topic, payload string, retain bool) {
 	}
 }
 
-// visit connects a device, and takes what has waited for it. A message to a topic of its own tells where that ends.
+// visit connects a device and receives its queued messages. A message to the device's own topic marks the end of the
+// backlog.
 func (f *fleet) visit(id string) *peer {
 	c, s := dial(f.t, f.address, mqtt.V5), f.sessions[id]
 	if present := c.connected(hello(mqtt.V5, id, kept)); present != (s != nil) {
@@ -127,7 +129,7 @@ func (f *fleet) visit(id string) *peer {
 	return c
 }
 
-// fillFiles has some files of the log filled with what nobody needs afterwards.
+// fillFiles fills a few log files with messages that are no longer needed afterwards.
 func (f *fleet) fillFiles() {
 	c := f.passer("noisy")
 	c.subscribe("noise:0")

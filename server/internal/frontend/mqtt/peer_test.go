@@ -15,7 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// patience is how long a test waits for what must come, and silence for what must not.
+// patience is the timeout for an expected event. silence is how long a test waits to check that nothing arrives.
 const (
 	patience = 10 * time.Second
 	silence  = 300 * time.Millisecond
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// start runs a server until the test ends, and returns where it speaks MQTT.
+// start runs a server until the test ends and returns its MQTT address.
 func start(t testing.TB, cfg server.Config) (s *server.Server, address string) {
 	t.Helper()
 	if cfg.Data == "" {
@@ -66,7 +66,7 @@ type peer struct {
 	conn net.Conn
 	buf  []byte
 
-	early []mqtt.Packet // messages that came before an answer
+	early []mqtt.Packet // messages that arrived before an awaited reply
 }
 
 func dial(t testing.TB, address string, v mqtt.Version) *peer {
@@ -86,7 +86,7 @@ func (p *peer) send(packets ...[]byte) {
 	}
 }
 
-// read waits for a packet. ok is false if the connection was closed; a packet that does not come in time is an error.
+// read waits for a packet. ok is false if the connection was closed. A timeout is an error.
 func (p *peer) read(wait time.Duration) (packet mqtt.Packet, ok bool, err error) {
 	if len(p.early) > 0 {
 		packet, p.early = p.early[0], p.early[1:]
@@ -118,7 +118,8 @@ func (p *peer) receive(wait time.Duration) (packet mqtt.Packet, ok bool, err err
 	}
 }
 
-// next waits for a packet of a type. Before the answer to a publish, messages may come: it waits for the disk, they do not.
+// next waits for a packet of the given type. Messages may arrive before the ack of a publish, because only the ack
+// waits for the disk.
 func (p *peer) next(want mqtt.Type) mqtt.Packet {
 	p.t.Helper()
 	read := p.read
@@ -139,7 +140,7 @@ func (p *peer) next(want mqtt.Type) mqtt.Packet {
 	return packet
 }
 
-// quiet checks that nothing comes for a while.
+// quiet checks that no packet arrives for d.
 func (p *peer) quiet(d time.Duration) {
 	p.t.Helper()
 	packet, ok, err := p.read(d)
@@ -151,7 +152,7 @@ func (p *peer) quiet(d time.Duration) {
 	}
 }
 
-// closed waits for the end of the connection, which 5.0 is told the reason of in a DISCONNECT or a CONNACK.
+// closed waits for the connection to close. An MQTT 5.0 client gets the reason in a DISCONNECT or CONNACK.
 func (p *peer) closed(codes ...mqtt.ReasonCode) {
 	p.t.Helper()
 	for told := false; ; {
@@ -188,7 +189,7 @@ func (p *peer) closed(codes ...mqtt.ReasonCode) {
 	}
 }
 
-// hello makes the CONNECT of a client, with what the options change.
+// hello returns a CONNECT packet with the options applied.
 func hello(v mqtt.Version, id string, options ...func(*mqtt.Connect)) []byte {
 	c := mqtt.Connect{Version: v, Clean: true, ClientID: []byte(id), KeepAlive: 60}
 	for _, o := range options {
@@ -197,7 +198,7 @@ func hello(v mqtt.Version, id string, options ...func(*mqtt.Connect)) []byte {
 	return mqtt.AppendConnect(nil, &c)
 }
 
-// kept has the session outlive the connection.
+// kept makes the session outlive the connection.
 func kept(c *mqtt.Connect) {
 	c.Clean = false
 	if c.Version == mqtt.V5 {
@@ -215,7 +216,7 @@ func (p *peer) connack() mqtt.Connack {
 	return a
 }
 
-// connected sends a CONNECT and expects to be let in.
+// connected sends a CONNECT and expects the server to accept it.
 func (p *peer) connected(packet []byte) (present bool) {
 	p.t.Helper()
 	p.send(packet)
@@ -226,7 +227,7 @@ func (p *peer) connected(packet []byte) (present bool) {
 	return a.SessionPresent
 }
 
-// subscribe subscribes filters, each written as in "a/#:1", and returns the codes.
+// subscribe subscribes to filters of the form "a/#:1" and returns the reason codes.
 func (p *peer) subscribe(filters ...string) []mqtt.ReasonCode {
 	p.t.Helper()
 	s := mqtt.Subscribe{ID: 1}
@@ -250,10 +251,10 @@ func (p *peer) subscribeWith(s mqtt.Subscribe) []mqtt.ReasonCode {
 	return a.Codes
 }
 
-// publishing is a PUBLISH.
+// publishing encodes m as a PUBLISH packet.
 func (p *peer) publishing(m mqtt.Publish) []byte { return mqtt.AppendPublish(nil, p.v, &m) }
 
-// publish publishes with QoS 0, 1 or 2 and sees it through.
+// publish publishes with QoS 0, 1 or 2 and completes the acknowledgement flow.
 func (p *peer) publish(m mqtt.Publish) (code mqtt.ReasonCode) {
 	p.t.Helper()
 	if m.QoS > 0 && m.ID == 0 {
@@ -297,7 +298,8 @@ func (p *peer) message() mqtt.Publish {
 	return m
 }
 
-// got waits for messages, sees them through, and describes them: topic=payload/QoS, with r for retained and d for repeated ones.
+// got receives and acknowledges n messages. It formats each as topic=payload/QoS, followed by r if retained and d if a
+// duplicate.
 func (p *peer) got(n int) string {
 	p.t.Helper()
 	var words []string
@@ -339,7 +341,7 @@ func described(m mqtt.Publish) string {
 	return fmt.Sprintf("%s=%s/%d%s", m.Topic, m.Payload, m.QoS, flags)
 }
 
-// reset ends the connection as a lost network does.
+// reset aborts the connection with a TCP reset, to simulate a network failure.
 func (p *peer) reset() {
 	p.conn.(*net.TCPConn).SetLinger(0)
 	p.conn.Close()

@@ -27,7 +27,8 @@ func login(name, password string) func(*mqtt.Connect) {
 	}
 }
 
-// withDevices starts a server whose user "plant:device" may use the topics below its identifier, and no queue of the client "boss".
+// withDevices starts a server on which the user "plant:device" may use the topics under its client identifier, but no
+// queue of the client "boss".
 func withDevices(t *testing.T, cfg server.MQTTConfig) (address string) {
 	definitions := filepath.Join(t.TempDir(), "definitions.json")
 	if err := os.WriteFile(definitions, []byte(`{

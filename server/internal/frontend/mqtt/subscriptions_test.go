@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// The model is a map, and asks each filter whether it matches.
+// The model is a map of filters, each of which is matched against the topic.
 func TestSubscriptionsAreFoundAsByASearchOfAll(t *testing.T) {
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 0))
