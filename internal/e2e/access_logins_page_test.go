@@ -15,7 +15,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// exampleIn returns the example of a language on a page of the manual.
+// exampleIn returns the code example in the given language from a page of the
+// manual.
 func exampleIn(t *testing.T, page, language string) string {
 	t.Helper()
 	text, err := os.ReadFile(page)

@@ -15,10 +15,10 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// questions is a login service that says yes to everything, and notes what it was asked.
+// questions is a login service that allows everything and records the requests.
 type questions struct {
 	*httptest.Server
-	answer atomic.Pointer[string] // nil is allow
+	answer atomic.Pointer[string] // nil means allow
 	mu     sync.Mutex
 	asked  []string
 }
@@ -45,14 +45,15 @@ func newQuestions(t *testing.T) *questions {
 	return q
 }
 
-// all returns the questions, each once, sorted: how often they are asked is nobody's promise.
+// all returns the distinct requests, sorted. How often each is sent is
+// unspecified.
 func (q *questions) all() []string {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return slices.Compact(slices.Sorted(slices.Values(q.asked)))
 }
 
-// useEverything does what needs each kind of permission.
+// useEverything performs an operation for each kind of permission.
 func useEverything(t *testing.T, b *brokertest.Broker) {
 	t.Helper()
 	ch := b.Connect(t)
@@ -77,8 +78,9 @@ func useEverything(t *testing.T, b *brokertest.Broker) {
 	ch.Must(err)
 }
 
-// loginsCompared starts a Millrace, and if it is installed a RabbitMQ, that know the same users: their own, those with a token, and
-// whom a service lets in. theirs is nil without RabbitMQ.
+// loginsCompared starts Millrace and, if installed, RabbitMQ with the same
+// users: internal users, token users and users of a login service. theirs is
+// nil without RabbitMQ.
 func loginsCompared(t *testing.T, i *issuer, ours, theirs *questions) (b, r *brokertest.Broker) {
 	t.Helper()
 	b = brokertest.Start(t, t.TempDir(), "--auth", "internal,oauth2,http", "--auth-http-user", ours.URL+"/auth/user", "--auth-http-method", "post",

@@ -58,7 +58,8 @@ func (i *issuer) token(t *testing.T, scopes string) string {
 	return token
 }
 
-// permitted tells what a broker says to somebody who tries this and that, each on a channel of its own.
+// permitted tries several operations as user, each on its own channel, and
+// returns the broker's replies.
 func permitted(t *testing.T, url, user, password string) string {
 	t.Helper()
 	conn, err := amqp.Dial((&brokertest.Broker{URL: url}).As(user, password, "/").URL)
@@ -88,7 +89,7 @@ func permitted(t *testing.T, url, user, password string) string {
 		}
 		closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 		if err = step.do(ch); err == nil {
-			_ = ch.Qos(0, 0, false) // awaits a refusal: the client forgets one that crosses its own close
+			_ = ch.Qos(0, 0, false) // wait for a refusal: the client drops one that races with its own close
 			ch.Close()
 		}
 		if refused := <-closed; err == nil && refused != nil {
@@ -109,17 +110,18 @@ func reasonOf(err error) string {
 	return err.Error()
 }
 
-// withoutOperation words refusals as RabbitMQ 3 does: from 4 on they say what was not permitted (AUTH-01).
+// withoutOperation rewrites refusals in RabbitMQ 3's wording; version 4 and
+// later also name the denied operation (AUTH-01).
 var withoutOperation = strings.NewReplacer("configure access", "access", "write access", "access", "read access", "access")
 
 // tokensPermitTheSame compares with RabbitMQ, if r is not nil.
 func tokensPermitTheSame(t *testing.T, i *issuer, b, r *brokertest.Broker) {
-	for _, broker := range []*brokertest.Broker{b, r} { // so that there is something to read, whatever comes first
+	for _, broker := range []*brokertest.Broker{b, r} { // give reads a target, whatever the order of the cases
 		if broker != nil {
 			permitted(t, broker.URL, "guest", "guest")
 		}
 	}
-	for scopes, want := range map[string]int{ // how much of it is permitted
+	for scopes, want := range map[string]int{ // number of operations permitted
 		"mq.configure:*/* mq.read:*/* mq.write:*/*":               3,
 		"mq.configure:*/* mq.read:*/* mq.write:*/*/*":             4,
 		"mq.configure:*/* mq.read:*/*/* mq.write:*/*/*":           5,

@@ -12,7 +12,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// wantDial connects; if an error is wanted, it is the client's own or one of the server with that text.
+// wantDial connects. If want is not empty, it expects a client or server error
+// with that text.
 func wantDial(t *testing.T, url string, config amqp.Config, want string) {
 	t.Helper()
 	conn, err := amqp.DialConfig(url, config)
@@ -48,7 +49,7 @@ func TestFirstUserIsSaidByFlags(t *testing.T) { // AUTH-06
 	try("änn", password, "/", "NOT_ALLOWED - vhost / not found")
 	amqplain := amqp.Config{SASL: []amqp.Authentication{&amqp.AMQPlainAuth{Username: "änn", Password: password}}}
 	wantDial(t, b.As("", "", "/shop/a").URL, amqplain, "")
-	b = b.Restart(t, "--default-user", "bob", "--default-pass", "guest", "--default-vhost", "/") // has users
+	b = b.Restart(t, "--default-user", "bob", "--default-pass", "guest", "--default-vhost", "/") // users already exist, so the flags are ignored
 	try("änn", password, "/shop/a", "")
 	try("bob", "guest", "/shop/a", amqp.ErrCredentials.Reason)
 	b.Kill()
@@ -74,7 +75,8 @@ func TestFirstUserComesFromTheVariablesOfRabbitMQ(t *testing.T) { // AUTH-06
 	wantDial(t, b.As("guest", "guest", "shop").URL, amqp.Config{}, amqp.ErrCredentials.Reason)
 	wantDial(t, b.As("ann", "s:cret", "/").URL, amqp.Config{}, "NOT_ALLOWED - vhost / not found")
 
-	// Flags say it for Millrace alone, so they go first; empty variables say nothing.
+	// Flags are specific to Millrace, so they take precedence. Empty variables
+	// are ignored.
 	t.Setenv("RABBITMQ_DEFAULT_PASS", "")
 	b = brokertest.Start(t, t.TempDir(), "--default-user", "guest", "--default-vhost", "/")
 	wantDial(t, b.As("guest", "guest", "/").URL, amqp.Config{}, "")
@@ -97,7 +99,7 @@ func TestLimitsOfTheNode(t *testing.T) { // LIM-03
 	second.Must(err)
 	_, _ = second.Consume("q", "two", false, false, false, false, nil)
 	second.WantConnectionClosed(530, "NOT_ALLOWED - reached maximum (1) of consumers per channel")
-	third := b.Connect(t) // there is room again
+	third := b.Connect(t) // below the limit again
 	third.NewChannel()
 	third.NewChannel()
 	if _, err := third.Conn.Channel(); err == nil {
@@ -106,7 +108,8 @@ func TestLimitsOfTheNode(t *testing.T) { // LIM-03
 	third.WantConnectionClosed(530, "NOT_ALLOWED - number of channels opened on node 'millrace@localhost' has reached the maximum allowed limit of 3")
 }
 
-// Users of a file, what they are refused, and what a change of the file does to those who are connected.
+// Checks the permissions of users defined in a file, and how a change to the
+// file affects connected clients.
 func TestPermissionsOfConnectedClients(t *testing.T) { // AUTH-01, AUTH-03, AUTH-04, LIM-01
 	t.Parallel()
 	brokertest.NeedsProcess(t)

@@ -31,7 +31,7 @@ func TestDefinitionsSeedABroker(t *testing.T) { // AUTH-06
 	check(b)
 	b = b.Restart(t, "--definitions", exampleDefinitions)
 	check(b)
-	b = b.Restart(t) // what the file brought about is in the data folder
+	b = b.Restart(t) // the definitions are stored in the data folder
 	check(b)
 }
 
@@ -64,7 +64,8 @@ func TestFaultyDefinitionsStopTheStart(t *testing.T) {
 			if text := string(out); strings.Count(text, "\n") != 1 || !strings.HasPrefix(text, "millrace serve: ") || !strings.Contains(text, test.want) {
 				t.Errorf("got %s, want one line with %s", text, test.want)
 			}
-			// Nothing was half applied: without the file, the folder is as good as new.
+			// Nothing was partly applied: without the file, the folder behaves like a
+			// new one.
 			b := brokertest.Start(t, filepath.Join(dir, "data"))
 			b.Connect(t)
 			b.As("u", "p", "/").WantNoLogin(t)
@@ -72,7 +73,8 @@ func TestFaultyDefinitionsStopTheStart(t *testing.T) {
 	}
 }
 
-// The start goes on without what Millrace lacks and what nobody reads, and says so; whoever wants to be sure has it refused.
+// The broker skips unsupported and unknown definitions at startup and logs
+// them. In strict mode it refuses to start.
 func TestSkippedDefinitionsAreNamedOrRefused(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
@@ -127,14 +129,14 @@ func TestHangupReadsTheDefinitionsAgain(t *testing.T) {
 	c.WantReady("q", 1)
 	c.WantReady("of the file", 0)
 
-	write(`{"users":[` + ann + `,"oops"]}`) // a fault changes nothing
+	write(`{"users":[` + ann + `,"oops"]}`) // an invalid file changes nothing
 	b.Hangup(t, "definitions not applied")
 	if log := b.Stderr.String(); !strings.Contains(log, "d.json:1:46: users[1]: this must be an object, not a string") {
 		t.Errorf("the log does not say what is wrong:\n%s", log)
 	}
 	b.As("bob", "b", "/").Connect(t)
 
-	write(`{"users":[` + ann + `],"permissions":[` + permission + `]}`) // bob goes, so does the policy; the queue stays
+	write(`{"users":[` + ann + `],"permissions":[` + permission + `]}`) // bob and the policy are removed; the queue stays
 	b.Hangup(t, "definitions applied")
 	b.As("bob", "b", "/").WantNoLogin(t)
 	c.SendAll("", "q", "c")

@@ -18,7 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// listenTo returns what a queue gets that is bound to an exchange of the broker's own.
+// listenTo binds a queue to a built-in exchange and returns its deliveries.
 func listenTo(t testing.TB, b *brokertest.Broker, exchange, keys string) <-chan amqp.Delivery {
 	t.Helper()
 	c := b.Connect(t)
@@ -30,7 +30,7 @@ func listenTo(t testing.TB, b *brokertest.Broker, exchange, keys string) <-chan 
 	return deliveries
 }
 
-// until collects what comes, up to a message that last recognises.
+// until collects deliveries up to the one for which last returns true.
 func until(t testing.TB, deliveries <-chan amqp.Delivery, last func(amqp.Delivery) bool) (all []amqp.Delivery) {
 	t.Helper()
 	for {
@@ -51,7 +51,8 @@ func until(t testing.TB, deliveries <-chan amqp.Delivery, last func(amqp.Deliver
 
 var scripted = amqp.Config{Properties: amqp.Table{"connection_name": "scripted"}}
 
-// eventSession does one thing of each kind that brokers tell of. url is a broker's, api its management.
+// eventSession triggers one event of each kind. url is the broker's AMQP
+// address and api its management API.
 func eventSession(t *testing.T, url, api string) {
 	t.Helper()
 	b := &brokertest.Broker{URL: url}
@@ -76,7 +77,7 @@ func eventSession(t *testing.T, url, api string) {
 	c.Must(err)
 	_, err = c.Consume("mine", "long", true, true, false, false, nil)
 	c.Must(err)
-	c.Must(c.Cancel("short", false)) // and so the queue goes, and with it the exchange
+	c.Must(c.Cancel("short", false)) // auto-deletes the queue, and then the exchange
 	_, err = c.QueueDelete("jobs", false, false, false)
 	c.Must(err)
 	c.Must(c.ExchangeDelete("orders", false, false))
@@ -110,7 +111,8 @@ func eventSession(t *testing.T, url, api string) {
 	}
 }
 
-// shown is a message's key and headers, a line: names and types, and the values that are the same in each run.
+// shown formats a message's key and headers as one line: names, types, and the
+// values that are stable across runs.
 func shown(d amqp.Delivery) string {
 	line := d.RoutingKey
 	for _, name := range slices.Sorted(maps.Keys(d.Headers)) {
@@ -137,10 +139,11 @@ func typed(name string, v any) string {
 	return fmt.Sprintf("%T", v)
 }
 
-// eventDifferences are what RabbitMQ's events have otherwise than Millrace's, and why. What Millrace tells in addition is none.
+// eventDifferences lists how RabbitMQ's events differ from Millrace's, and why.
+// Extra information in Millrace's events is not a difference.
 var eventDifferences = []struct {
 	theirs *regexp.Regexp
-	ours   string // in its place; nothing: Millrace does not tell of it
+	ours   string // replacement; empty if Millrace does not report it
 	reason string
 }{
 	{regexp.MustCompile(`(arguments|client_properties):array`), "$1:table", "they are tables, not arrays of Erlang terms written as text"},
@@ -153,10 +156,11 @@ var eventDifferences = []struct {
 	{regexp.MustCompile(`^(vhost\.limits\.)set( name:"limits")`), "${1}cleared$2", "limits that are set to none are cleared"},
 }
 
-// recordedEvents has those of eventSession in RabbitMQ 3.10; -update writes it anew where RabbitMQ is installed.
+// recordedEvents holds the events of eventSession on RabbitMQ 3.10. The -update
+// flag regenerates it if RabbitMQ is installed.
 const recordedEvents = "testdata/events.txt"
 
-// sessionEvents plays eventSession and returns the events, each once and sorted.
+// sessionEvents runs eventSession and returns the distinct events, sorted.
 func sessionEvents(t *testing.T, url, api string) []string {
 	t.Helper()
 	b := &brokertest.Broker{URL: url}
@@ -169,7 +173,7 @@ func sessionEvents(t *testing.T, url, api string) []string {
 		if at, _ := d.Headers["timestamp_in_ms"].(int64); d.DeliveryMode != amqp.Persistent || len(d.Body) > 0 || d.Timestamp.Unix() != at/1000 {
 			t.Errorf("%s: delivery mode %d, body %q, timestamp %s, header %d", d.RoutingKey, d.DeliveryMode, d.Body, d.Timestamp, at)
 		}
-		if !strings.Contains(shown(d), `"amq.gen-`) { // the listener's own
+		if !strings.Contains(shown(d), `"amq.gen-`) { // skip the listener's own queue
 			lines = append(lines, shown(d))
 		}
 	}
@@ -177,7 +181,8 @@ func sessionEvents(t *testing.T, url, api string) []string {
 	return slices.Compact(lines)
 }
 
-// Keys, headers, their types, and values as far as they are the same in each run.
+// Compares keys, headers, header types, and the values that are stable across
+// runs.
 func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
 	b, api := startManaged(t)
 	ours := sessionEvents(t, b.URL, api)
@@ -187,7 +192,7 @@ func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
 	}
 	recorded := strings.Split(strings.TrimSpace(string(data)), "\n")
 	explained := make([]int, len(eventDifferences))
-	known := make(map[string]bool) // of ours, that RabbitMQ has too
+	known := make(map[string]bool) // our events that RabbitMQ also has
 	for _, theirs := range recorded {
 		want := theirs
 		for i, d := range eventDifferences {
@@ -226,14 +231,15 @@ func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
 		}
 		return
 	}
-	for _, line := range sessionEvents(t, r.URL, r.API) { // it may leave some out: it promises no more than we do
+	for _, line := range sessionEvents(t, r.URL, r.API) { // RabbitMQ may drop events, as may Millrace
 		if !slices.Contains(recorded, line) {
 			t.Errorf("RabbitMQ tells\n\t%s\nwhich %s does not have", line, recordedEvents)
 		}
 	}
 }
 
-// says reports whether a line tells all that another one does. Who did it may be told more exactly.
+// says reports whether line contains every field of all. The acting user may be
+// more specific in line.
 func says(line, all string) bool {
 	fields := strings.Fields(line)
 	for _, field := range strings.Fields(all) {
@@ -244,7 +250,7 @@ func says(line, all string) bool {
 	return true
 }
 
-// startTrace switches the tracing of the default virtual host on until the test ends.
+// startTrace enables tracing on the default virtual host until the test ends.
 func startTrace(t testing.TB, b *brokertest.Broker) {
 	t.Helper()
 	command := []string{brokertest.Binary(t), "rabbitmqctl", "-q", "--data", b.Dir}
@@ -296,7 +302,7 @@ func TestTraceHasWhatClientsPublishAndGet(t *testing.T) {
 	if _, ok, err := c.Get(q, false); err != nil || !ok {
 		t.Fatalf("basic.get: %t, %v", ok, err)
 	}
-	c.Must(c.Close()) // gives it back
+	c.Must(c.Close()) // requeues the message
 	d := c.NewChannel()
 	deliveries, err := d.Consume(q, "", true, false, false, false, nil)
 	d.Must(err)
@@ -311,15 +317,15 @@ func TestTraceHasWhatClientsPublishAndGet(t *testing.T) {
 
 func wantTrace(t *testing.T, d amqp.Delivery, key, body string, headers amqp.Table) {
 	t.Helper()
-	for _, name := range []string{"connection", "node"} { // which are others each time
+	for _, name := range []string{"connection", "node"} { // values vary between runs
 		if text, ok := d.Headers[name].(string); !ok || text == "" {
 			t.Errorf("header %s is %v", name, d.Headers[name])
 		}
 		delete(d.Headers, name)
 	}
-	if queues, ok := d.Headers["routed_queues"].([]any); ok { // in no order
+	if queues, ok := d.Headers["routed_queues"].([]any); ok { // order is unspecified
 		slices.SortFunc(queues, func(a, b any) int { return strings.Compare(a.(string), b.(string)) })
-		d.Headers["routed_queues"] = append([]any{}, queues...) // which is not nil
+		d.Headers["routed_queues"] = append([]any{}, queues...) // non-nil even if empty
 	}
 	if d.RoutingKey != key || string(d.Body) != body || !reflect.DeepEqual(d.Headers, headers) {
 		t.Errorf("trace %s has the body %q and\n%v\nnot %s, %q and\n%v", d.RoutingKey, d.Body, d.Headers, key, body, headers)

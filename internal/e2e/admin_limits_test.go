@@ -15,7 +15,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// startShared runs a broker with the virtual host shop, where ann and bob may do anything.
+// startShared starts a broker with the virtual host shop, where ann and bob
+// have full permissions.
 func startShared(t *testing.T, flags ...string) (b, ann, bob *brokertest.Broker) {
 	t.Helper()
 	brokertest.NeedsProcess(t)
@@ -27,7 +28,7 @@ func startShared(t *testing.T, flags ...string) (b, ann, bob *brokertest.Broker)
 	return b, b.As("ann", "ann", "shop"), b.As("bob", "bob", "shop")
 }
 
-// writeFile makes a file that is gone after the test.
+// writeFile creates a file that is removed after the test.
 func writeFile(t *testing.T, text string) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "file.json")
@@ -50,7 +51,8 @@ func publishFlood(c *brokertest.Client, queue string, messages int, body string)
 	c.WantConfirmed(last)
 }
 
-// wantNumbers checks that a queue has the messages of a flood, each once and in order.
+// wantNumbers checks that a queue has the messages of publishFlood, each once
+// and in order.
 func wantNumbers(c *brokertest.Client, queue string, messages int) {
 	c.T.Helper()
 	c.WantReady(queue, messages)
@@ -79,11 +81,11 @@ func TestPublishLimitsSlowDownWhoExceedsThemAndNobodyElse(t *testing.T) { // LIM
 			} else {
 				b.Operate(t, append(strings.Fields("limits set "+c.limit), strings.Fields(c.whose)...)...)
 			}
-			heavy, other := ann.Connect(t), b.Connect(t) // the other one is in the virtual host /
+			heavy, other := ann.Connect(t), b.Connect(t) // other uses the virtual host /
 			told := heavy.Conn.NotifyBlocked(make(chan amqp.Blocking, 1))
 			queue, mine := heavy.Declare("q", brokertest.QueueSpec{Durable: true}), other.Declare("mine", brokertest.QueueSpec{Durable: true})
 
-			const messages = 1200 // a second's worth costs nothing
+			const messages = 1200 // the first second's worth is a free burst
 			start, done := time.Now(), make(chan time.Duration)
 			go func() {
 				publishFlood(heavy, queue, messages, c.body)
@@ -141,7 +143,8 @@ func TestLimitOfZeroHoldsPublishersUntilItIsChanged(t *testing.T) { // LIM-02
 	}
 }
 
-// LIM-01, LIM-02: each limit of a number, what a client sees of it, and that others go on.
+// LIM-01, LIM-02: checks each count limit, the error that the client sees, and
+// that other clients are unaffected.
 func TestLimitsOfUsersAndVirtualHosts(t *testing.T) {
 	t.Parallel()
 	b, ann, bob := startShared(t)
@@ -195,7 +198,8 @@ func TestLimitsOfUsersAndVirtualHosts(t *testing.T) {
 	}
 }
 
-// The queues of a user are still known to be his after a restart, with the index and without.
+// Queues still count against their owner after a restart, with or without the
+// index.
 func TestQueuesOfAUserAreCountedAcrossRestarts(t *testing.T) { // LIM-02
 	t.Parallel()
 	b, ann, bob := startShared(t)
@@ -213,7 +217,7 @@ func TestQueuesOfAUserAreCountedAcrossRestarts(t *testing.T) { // LIM-02
 		brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - cannot declare queue '"+name+"': queue limit of user 'ann' (3) is reached")
 	}
 	refused("one more")
-	a.Declare("kept 1", brokertest.QueueSpec{Durable: true}) // it is there
+	a.Declare("kept 1", brokertest.QueueSpec{Durable: true}) // already exists
 
 	for _, without := range []string{"", "index"} {
 		b.Stop()
@@ -224,10 +228,10 @@ func TestQueuesOfAUserAreCountedAcrossRestarts(t *testing.T) { // LIM-02
 		}
 		b = brokertest.Start(t, b.Dir)
 		ann, bob = b.As("ann", "ann", "shop"), b.As("bob", "bob", "shop")
-		refused("one more") // the transient queue has gone, three are left
+		refused("one more") // the transient queue is gone, leaving three
 		bob.Connect(t).Declare("of bob "+without, brokertest.QueueSpec{Durable: true})
 		if without == "" {
-			c := bob.Connect(t) // whoever deletes it, it was ann's
+			c := bob.Connect(t) // frees ann's quota even though bob deletes it
 			_, err := c.QueueDelete("deleted", false, false, false)
 			c.Must(err)
 			ann.Connect(t).Declare("room again", brokertest.QueueSpec{Durable: true})
@@ -235,7 +239,8 @@ func TestQueuesOfAUserAreCountedAcrossRestarts(t *testing.T) { // LIM-02
 	}
 }
 
-// closeOf is why the server has closed the connection, where a call says only that it is closed.
+// closeOf returns the server's reason for closing the connection when err says
+// only that it is closed.
 func closeOf(t *testing.T, c *brokertest.Client, err error) error {
 	if err == nil {
 		return nil
@@ -246,7 +251,7 @@ func closeOf(t *testing.T, c *brokertest.Client, err error) error {
 func TestLoginsWaitAfterOthersFromTheirAddressHaveFailed(t *testing.T) { // ERR-10
 	t.Parallel()
 	b, ann, _ := startShared(t)
-	open := ann.Connect(t) // who is in notices nothing
+	open := ann.Connect(t) // open connections are unaffected
 	queue := open.Declare("q", brokertest.QueueSpec{})
 	var guesses sync.WaitGroup
 	for i := range 6 {

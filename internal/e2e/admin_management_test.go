@@ -21,13 +21,15 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// managementStep is something that operators' programs do, and what they see of it.
+// managementStep is an API operation used by operator tools, with its visible
+// result.
 type managementStep struct {
 	name string
 	do   func(c *rabbithole.Client) (any, error)
 }
 
-// status is the answer to a change: only the number counts.
+// status returns the status code of a response to a change; the rest is
+// ignored.
 func status(r *http.Response, err error) (any, error) {
 	if r == nil {
 		return nil, err
@@ -218,7 +220,7 @@ var managementSteps = []managementStep{
 	{"delete what is not there", func(c *rabbithole.Client) (any, error) { return status(c.DeleteQueue("/", "nothing")) }},
 }
 
-// see does a step and words its outcome.
+// see runs the step and formats its result.
 func (s *managementStep) see(c *rabbithole.Client) string {
 	v, err := s.do(c)
 	if failed, ok := errors.AsType[rabbithole.ErrorResponse](err); ok {
@@ -234,7 +236,8 @@ func (s *managementStep) see(c *rabbithole.Client) string {
 	return string(text)
 }
 
-// managementDifferences are where Millrace answers otherwise than RabbitMQ 3.10, and why.
+// managementDifferences lists where Millrace responds differently from RabbitMQ
+// 3.10, and why.
 var managementDifferences = map[string]string{
 	"a policy that is none": "RabbitMQ escapes its words for a web page, and wants to be told what a policy applies to",
 }
@@ -257,7 +260,8 @@ func newHole(t *testing.T, api string) *rabbithole.Client {
 	return c
 }
 
-// What rabbit-hole does, which the Terraform provider and others use, has the same outcome as against RabbitMQ.
+// Calls through rabbit-hole, the client of the Terraform provider and others,
+// give the same results as on RabbitMQ.
 func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
 	t.Parallel()
 	b, api := startManaged(t)
@@ -289,7 +293,8 @@ func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
 	compareSamples(t, api, r.API)
 }
 
-// exchangeDefinitions has each of two brokers declare something, and load what the other exports.
+// exchangeDefinitions declares objects on two brokers and imports each one's
+// exported definitions into the other.
 func exchangeDefinitions(t *testing.T, apis ...string) {
 	for i, api := range apis {
 		for path, body := range map[string]string{
@@ -329,7 +334,8 @@ func ask(t *testing.T, method, at, body string) string {
 	return string(answer)
 }
 
-// Who closes a connection can say why (API-01, API-11).
+// An operator who closes a connection can give the client a reason (API-01,
+// API-11).
 func TestClosedConnectionIsToldWhy(t *testing.T) {
 	t.Parallel()
 	b, api := startManaged(t)
@@ -373,7 +379,7 @@ func TestConsumersAreShownWithTheirStatus(t *testing.T) { // SAC-06
 	}
 }
 
-// rabbitmqadmin is Debian's.
+// Uses Debian's rabbitmqadmin.
 func TestRabbitMQAdminWorksUnchanged(t *testing.T) {
 	t.Parallel()
 	program, err := exec.LookPath("rabbitmqadmin")
@@ -424,7 +430,8 @@ func TestRabbitMQAdminWorksUnchanged(t *testing.T) {
 	}
 }
 
-// The management API shows the certificate of the AMQP port, and tells when that ends; its users log in with passwords.
+// The management API serves the AMQP port's certificate and reports its expiry.
+// API users log in with passwords.
 func TestManagementOverTLS(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// readPage reads a page as a user; without a name as nobody.
+// readPage fetches a page as user, or anonymously if user is empty.
 func readPage(t *testing.T, at, user string) (status int, text string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, at, nil)
@@ -35,7 +35,8 @@ func readPage(t *testing.T, at, user string) (status int, text string) {
 	return response.StatusCode, string(body)
 }
 
-// The port of the management API asks who wants to read metrics; the one that was opened for them does not.
+// Metrics require a login on the management port, but not on the dedicated
+// metrics port.
 func TestMetricsAskForALoginOnOnePortOnly(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

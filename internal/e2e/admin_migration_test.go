@@ -14,15 +14,16 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// migration plays docs/migrating-from-rabbitmq.md: the commands are those of the page, with the hosts of the test.
+// migration runs the commands of docs/migrating-from-rabbitmq.md against the
+// test's hosts.
 type migration struct {
 	t     testing.TB
 	page  string
-	dir   string // in which the commands run
+	dir   string // working directory of the commands
 	hosts *strings.Replacer
 }
 
-// between says which brokers the page's hosts are.
+// between maps the page's hosts to the given brokers.
 func (m *migration) between(rabbit *brokertest.RabbitMQ, b *brokertest.Broker) {
 	m.t.Helper()
 	m.hosts = strings.NewReplacer("@rabbit", "@"+hostOf(m.t, rabbit.URL), "@millrace", "@"+hostOf(m.t, b.URL),
@@ -38,7 +39,7 @@ func hostOf(t testing.TB, url string) string {
 	return fmt.Sprintf("%s:%d", uri.Host, uri.Port)
 }
 
-// command is the one of the page that begins with some words, as a shell is to run it.
+// command returns the page's shell command that begins with words.
 func (m *migration) command(words string) string {
 	m.t.Helper()
 	for line := range strings.Lines(m.page) {
@@ -50,7 +51,7 @@ func (m *migration) command(words string) string {
 	return ""
 }
 
-// run runs a command of the page to its end.
+// run runs a command from the page and waits for it to exit.
 func (m *migration) run(words string) string {
 	m.t.Helper()
 	cmd := exec.Command("sh", "-c", m.command(words))
@@ -62,7 +63,7 @@ func (m *migration) run(words string) string {
 	return string(out)
 }
 
-// follow starts a command of the page that goes on until it is stopped.
+// follow starts a command from the page that runs until it is stopped.
 func (m *migration) follow(words string) *follower {
 	m.t.Helper()
 	cmd := exec.Command("sh", "-c", "exec "+m.command(words))
@@ -70,7 +71,8 @@ func (m *migration) follow(words string) *follower {
 	return startFollower(m.t, cmd)
 }
 
-// order is one of the shop's messages, with a property that only its publisher or an impersonator may set.
+// order returns one of the shop's messages. It has a property that only its
+// publisher or an impersonator may set.
 func order(i int) amqp.Publishing {
 	return amqp.Publishing{
 		MessageId: fmt.Sprint("order-", i), UserId: "anna", DeliveryMode: amqp.Persistent, Headers: amqp.Table{"number": int32(i)},
@@ -78,7 +80,7 @@ func order(i int) amqp.Publishing {
 	}
 }
 
-// publishOrders sends some of them, each confirmed.
+// publishOrders publishes a range of orders and waits for each confirm.
 func publishOrders(c *brokertest.Chan, from, to int) {
 	c.T.Helper()
 	for i := from; i < to; i++ {
@@ -86,7 +88,7 @@ func publishOrders(c *brokertest.Chan, from, to int) {
 	}
 }
 
-// wantOrders expects orders in their order, each once.
+// wantOrders expects a range of orders in sequence, each once.
 func wantOrders(t testing.TB, deliveries <-chan amqp.Delivery, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
@@ -121,7 +123,7 @@ func TestMigrationFromARunningRabbitMQ(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := &migration{t: t, page: string(page), dir: t.TempDir()}
-	m.between(rabbit, &brokertest.Broker{URL: rabbit.URL}) // there is no other yet
+	m.between(rabbit, &brokertest.Broker{URL: rabbit.URL}) // Millrace is not running yet
 	for _, args := range [][]string{
 		{"add_vhost", "shop"},
 		{"add_user", "anna", "her old password"},
@@ -136,7 +138,8 @@ func TestMigrationFromARunningRabbitMQ(t *testing.T) {
 		m.run(words)
 	}
 
-	// A shop at work: half of its orders have been waiting, a producer and a consumer are connected.
+	// A live shop: half of its orders are already queued, and a producer and a
+	// consumer are connected.
 	old := (&brokertest.Broker{URL: rabbit.URL}).As("anna", "her old password", "shop")
 	producer := old.Connect(t)
 	producer.ConfirmMode()
@@ -168,7 +171,8 @@ func TestMigrationFromARunningRabbitMQ(t *testing.T) {
 		"--definitions", filepath.Join(m.dir, "rabbit.json"))
 	m.between(rabbit, b)
 
-	// Consumers change over, the messages follow them, and the producer is the last.
+	// Switch the consumers first, then move the messages, then switch the
+	// producer.
 	consumer.Disconnect()
 	shop := b.As("anna", "her old password", "shop")
 	consumer = shop.Connect(t)
@@ -187,10 +191,10 @@ func TestMigrationFromARunningRabbitMQ(t *testing.T) {
 	publishOrders(producer.Chan, 1500, 2000)
 	wantOrders(t, orders["classic"], 100, 2000)
 	wantOrders(t, orders["quorum"], 0, 2000)
-	producer.WantReady("short", 1) // the policy came along
+	producer.WantReady("short", 1) // the policy was migrated
 	moving.stop()
 
-	// And back again, without consumers.
+	// Migrate back, without consumers.
 	consumer.Disconnect()
 	publishOrders(producer.Chan, 2000, 2100)
 	m.run("millrace definitions export")

@@ -16,14 +16,15 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// operator sets the policies of a broker: of a Millrace of its own by its definitions file, of a running
-// RabbitMQ by the command that MILLRACE_TEST_RABBITMQCTL names, with its first arguments.
+// operator sets a broker's policies. For a Millrace started by the test it uses
+// the definitions file. For a running RabbitMQ it uses the command and leading
+// arguments in MILLRACE_TEST_RABBITMQCTL.
 type operator struct {
 	t        testing.TB
 	broker   *brokertest.Broker
-	file     string            // of a Millrace
-	policies []json.RawMessage // in it
-	names    []string          // of policies, in their order
+	file     string            // definitions file; Millrace only
+	policies []json.RawMessage // policies in the file
+	names    []string          // policy names, in the same order
 }
 
 const rabbitmqctl = "MILLRACE_TEST_RABBITMQCTL"
@@ -44,8 +45,8 @@ func newOperator(t testing.TB) *operator {
 	return o
 }
 
-// set sets a policy of queues, or, if its name ends so, of exchanges or an operator policy. What it is for is
-// named as the test is.
+// set sets a queue policy, an exchange policy or an operator policy, depending
+// on the suffix of name. The policy applies to objects named after the test.
 func (o *operator) set(name, definition string) {
 	o.t.Helper()
 	applyTo := "queues"
@@ -69,7 +70,7 @@ func (o *operator) set(name, definition string) {
 	o.reload()
 }
 
-// clear takes a policy away.
+// clear removes a policy.
 func (o *operator) clear(name string) {
 	o.t.Helper()
 	if o.broker.External() {
@@ -146,7 +147,7 @@ func TestPolicyShortensALiveQueue(t *testing.T) {
 	c.WantBodies(q, "d", "e", "f", "g")
 }
 
-// POL-01, POL-03: an operator policy limits what policy and argument grant.
+// POL-01, POL-03: an operator policy caps the values of policies and arguments.
 func TestOperatorPolicyBeatsPolicyAndArgument(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
@@ -162,7 +163,7 @@ func TestOperatorPolicyBeatsPolicyAndArgument(t *testing.T) {
 	c.WantReady(q, 3)
 }
 
-// POL-04, TTL-01: messages that come are given the time of the policy.
+// POL-04, TTL-01: new messages get the policy's TTL.
 func TestPolicyExpiresMessages(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
@@ -170,7 +171,7 @@ func TestPolicyExpiresMessages(t *testing.T) {
 	q := c.Queue("q", brokertest.QueueSpec{Durable: true})
 	grave := c.Declare("grave of the expired", brokertest.QueueSpec{Durable: true})
 	o.set("ttl", `{"message-ttl":50,"dead-letter-exchange":"","dead-letter-routing-key":"grave of the expired"}`)
-	brokertest.Eventually(t, "message that expires", func() bool { // RabbitMQ's queues are told in passing
+	brokertest.Eventually(t, "message that expires", func() bool { // RabbitMQ applies policies asynchronously
 		c.Send("", q, "m")
 		return c.Ready(grave) > 0
 	})
@@ -182,7 +183,8 @@ func TestPolicyExpiresMessages(t *testing.T) {
 	})
 }
 
-// POL-04: a TTL holds for what is in the queue already, from the time when it came.
+// POL-04: a TTL also applies to messages already queued, counted from their
+// arrival.
 func TestPolicyExpiresWhatIsInTheQueueAlready(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
@@ -201,7 +203,8 @@ func TestPolicyExpiresWhatIsInTheQueueAlready(t *testing.T) {
 	c.WantReady(q, 1)
 }
 
-// POL-04, TTL-06: a queue that nobody uses expires, its life counted from the policy on.
+// POL-04, TTL-06: an unused queue expires, counted from when the policy was
+// set.
 func TestPolicyExpiresALiveQueue(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
@@ -210,7 +213,7 @@ func TestPolicyExpiresALiveQueue(t *testing.T) {
 	c.Exchange("lost", "fanout", brokertest.ExchangeSpec{Durable: true})
 	o.set("expires", `{"expires":100}`)
 	returns := c.NotifyReturn(make(chan amqp.Return, 1))
-	brokertest.Eventually(t, "queue that is gone", func() bool { // publishing is not using
+	brokertest.Eventually(t, "queue that is gone", func() bool { // publishing does not count as use
 		c.Must(c.PublishWithContext(t.Context(), "", q, true, false, amqp.Publishing{Body: []byte("m")}))
 		select {
 		case <-returns:
@@ -221,7 +224,7 @@ func TestPolicyExpiresALiveQueue(t *testing.T) {
 	})
 }
 
-// POL-04, DLX-02, DLX-10: the next message to die goes to the policy's exchange.
+// POL-04, DLX-02, DLX-10: the next dead letter goes to the policy's exchange.
 func TestPolicyDeadLetters(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
@@ -231,7 +234,7 @@ func TestPolicyDeadLetters(t *testing.T) {
 	}})
 	ownGrave := c.Declare("grave of its own", brokertest.QueueSpec{Durable: true})
 	dlx := c.Exchange("dlx", "fanout", brokertest.ExchangeSpec{Durable: true})
-	grave := c.Declare("grave of the policy", brokertest.QueueSpec{Durable: true}) // which the policy does not match
+	grave := c.Declare("grave of the policy", brokertest.QueueSpec{Durable: true}) // not matched by the policy
 	c.Bind(grave, "", dlx, nil)
 	c.SendAll("", q, "a", "b")
 	c.SendAll("", own, "c")
@@ -263,18 +266,19 @@ func TestPolicyRejectsPublishes(t *testing.T) {
 		brokertest.Await(t, "confirm", confirmation.Done())
 		return !confirmation.Acked()
 	})
-	if got := string(c.Fetch(q).Body); got != "a" && got != "b" { // b if RabbitMQ's queue had not been told yet
+	if got := string(c.Fetch(q).Body); got != "a" && got != "b" { // b if RabbitMQ had not applied the policy yet
 		t.Errorf("message %q", got)
 	}
 }
 
-// ROUTE-03, POL-04, POL-05: exchanges are given an alternate, predeclared ones too.
+// ROUTE-03, POL-04, POL-05: a policy sets the alternate exchange, also on
+// predeclared exchanges.
 func TestPolicyGivesAnAlternateExchange(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
 	c := o.broker.Connect(t)
 	x := c.Exchange("x", "direct", brokertest.ExchangeSpec{Durable: true})
-	lost := c.Exchange("lost", "fanout", brokertest.ExchangeSpec{Durable: true, Args: amqp.Table{"alternate-exchange": "amq.fanout"}}) // which beats the policy's
+	lost := c.Exchange("lost", "fanout", brokertest.ExchangeSpec{Durable: true, Args: amqp.Table{"alternate-exchange": "amq.fanout"}}) // the argument overrides the policy
 	q := c.Queue("q", brokertest.QueueSpec{})
 	c.Bind(q, "", lost, nil)
 	c.Send(x, "nowhere", "a")

@@ -22,13 +22,15 @@ import (
 
 const monitoringFolder = "../../docs/monitoring"
 
-// prometheus is one of the test's own, which looks at brokers every second.
+// prometheus is a Prometheus server started by the test. It scrapes the brokers
+// every second.
 type prometheus struct {
 	api    string
 	output brokertest.LockedBuffer
 }
 
-// needsPrometheus skips a test where the program is not installed: it is in Debian's package prometheus.
+// needsPrometheus skips the test if program is not installed. Debian ships it
+// in the package prometheus.
 func needsPrometheus(t *testing.T, program string) string {
 	t.Helper()
 	brokertest.NeedsProcess(t)
@@ -39,7 +41,8 @@ func needsPrometheus(t *testing.T, program string) string {
 	return path
 }
 
-// startPrometheus starts one with the alert rules of the documentation, which fire without waiting: promtool's tests show their times.
+// startPrometheus starts Prometheus with the documented alert rules, changed to
+// fire immediately. The promtool tests cover their delays.
 func startPrometheus(t *testing.T, targets ...string) *prometheus {
 	t.Helper()
 	path, dir := needsPrometheus(t, "prometheus"), t.TempDir()
@@ -77,7 +80,7 @@ func startPrometheus(t *testing.T, targets ...string) *prometheus {
 	return p
 }
 
-// series is what a query returns: labels of each series.
+// query returns the labels of each series that matches expression.
 func (p *prometheus) query(expression string) (series []map[string]string, err error) {
 	response, err := http.Get(p.api + "query?query=" + url.QueryEscape(expression))
 	if err != nil {
@@ -108,7 +111,8 @@ func (p *prometheus) query(expression string) (series []map[string]string, err e
 	return series, err
 }
 
-// panelQueries are all queries of a dashboard, by panel, as Grafana would ask them.
+// panelQueries returns a dashboard's queries by panel, as Grafana would send
+// them.
 func panelQueries(t *testing.T, name string) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(monitoringFolder, name))
@@ -136,7 +140,8 @@ func panelQueries(t *testing.T, name string) map[string]string {
 	return all
 }
 
-// Every panel of the dashboards shows something, and alerts fire whose cause can be made here. TestAlertsFireInTime has all of them.
+// Every dashboard panel has data, and the alerts that can be provoked here
+// fire. TestAlertsFireInTime covers all alerts.
 func TestDashboardsAndAlertsWithPrometheus(t *testing.T) {
 	t.Parallel()
 	needsPrometheus(t, "prometheus")
@@ -218,7 +223,8 @@ func TestDashboardsAndAlertsWithPrometheus(t *testing.T) {
 	}
 }
 
-// promtool's tests make each alert fire from numbers, and show that it does not when all is well, or not for long enough.
+// The promtool tests fire each alert from synthetic data. They also check that
+// it stays silent when the condition is absent or too brief.
 func TestAlertsFireInTime(t *testing.T) {
 	t.Parallel()
 	brokertest.SkipIfShort(t)

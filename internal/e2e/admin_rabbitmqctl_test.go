@@ -12,7 +12,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// What scripts call, in an order in which each makes sense. They read the output of -q, and exit codes.
+// ctlCommands are the commands that scripts use, in dependency order. Scripts
+// read the -q output and the exit code.
 const ctlCommands = `
 add_user ann secret
 add_user ann secret
@@ -67,7 +68,8 @@ await_startup
 list_queues --formatter json
 `
 
-// seen is what a script has of a command: lists are in no order.
+// seen runs cmd and returns the result that a script sees, ignoring the order
+// of lists.
 func seen(cmd *exec.Cmd) string {
 	var out bytes.Buffer
 	cmd.Stdout = &out
@@ -84,7 +86,7 @@ func seen(cmd *exec.Cmd) string {
 	return strings.TrimSpace(strings.Join(lines, "\n")) + "\nexit code " + string(rune('0'+code/10)) + string(rune('0'+code%10))
 }
 
-// ctlDifferences are commands that answer otherwise than RabbitMQ's, and why.
+// ctlDifferences lists commands whose output differs from RabbitMQ's, and why.
 var ctlDifferences = map[string]string{}
 
 func TestRabbitmqctlIsAsScriptsKnowIt(t *testing.T) {

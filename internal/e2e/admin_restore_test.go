@@ -24,7 +24,8 @@ func ownBroker(t *testing.T, flags ...string) (*brokertest.Broker, *brokertest.C
 	return b, c
 }
 
-// wantDone runs a command on the broker, which must print some texts.
+// wantDone runs a command against the broker and checks that it prints the
+// given texts.
 func wantDone(t *testing.T, b *brokertest.Broker, command string, texts ...string) {
 	t.Helper()
 	if o := brokertest.Run(t, append(strings.Fields(command), "--data", b.Dir)...); o.Code != 0 || !containsAll(o.Stdout, texts...) {
@@ -50,7 +51,7 @@ func stored(body string) amqp.Publishing {
 	return amqp.Publishing{Body: []byte(body), DeliveryMode: amqp.Persistent}
 }
 
-// The messages are transient, so the log has no word of those that were consumed.
+// The messages are transient, so the log does not record which were consumed.
 func TestAfterAnUndonePurgeComesWhatWouldHaveCome(t *testing.T) {
 	b, c := ownBroker(t)
 	q := c.Declare("q", brokertest.QueueSpec{})

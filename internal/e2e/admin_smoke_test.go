@@ -9,7 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// A queue declared through the HTTP API takes a message from it and gives the message back.
+// A message can be published to and fetched from a queue, all through the HTTP
+// API.
 func TestSmokeHTTPAPI(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

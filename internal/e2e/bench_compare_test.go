@@ -17,7 +17,8 @@ var (
 	benchSuite   = flag.String("compare.suite", "compare", "which suite")
 )
 
-// TestBrokersAreCompared is `make bench-compare`. All brokers have their data below TMPDIR.
+// TestBrokersAreCompared implements `make bench-compare`. All brokers keep
+// their data under TMPDIR.
 func TestBrokersAreCompared(t *testing.T) {
 	if !*benchCompare {
 		t.Skip("make bench-compare runs it")
@@ -45,7 +46,8 @@ func TestBrokersAreCompared(t *testing.T) {
 	}
 }
 
-// againstFlags is the flag of `millrace bench run` that measures this broker.
+// againstFlags returns the flags that make `millrace bench run` measure this
+// broker.
 func againstFlags(r *brokertest.OtherBroker, name string) []string {
 	value := name + "=" + r.URL
 	for _, pid := range r.PIDs {
@@ -54,12 +56,13 @@ func againstFlags(r *brokertest.OtherBroker, name string) []string {
 	return []string{"--against", value}
 }
 
-// startLavinMQ starts one with its defaults, on an empty folder and on loopback, and returns when it answers.
+// startLavinMQ starts LavinMQ on loopback with its defaults and an empty
+// folder, and waits until it responds.
 func startLavinMQ(t testing.TB) *brokertest.OtherBroker {
 	t.Helper()
 	port := brokertest.FreePort(t)
 	r := &brokertest.OtherBroker{Dir: t.TempDir(), URL: fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)}
-	r.Write(t, "empty.ini", "") // instead of the machine's
+	r.Write(t, "empty.ini", "") // overrides the system configuration
 	r.Ended = r.Start(t, "lavinmq", "--config=empty.ini", "--data-dir=data", "--control-unix-path=control", "--log-level=warn", "--bind=127.0.0.1",
 		fmt.Sprint("--amqp-port=", port), fmt.Sprint("--http-port=", brokertest.FreePort(t)), fmt.Sprint("--mqtt-port=", brokertest.FreePort(t)),
 		fmt.Sprint("--metrics-http-port=", brokertest.FreePort(t)))

@@ -14,14 +14,16 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// benchUnderWay is a 'millrace bench …' that would go on for an hour, on a folder of its own.
+// benchUnderWay is a running 'millrace bench …' that would last an hour, with
+// its own folder.
 type benchUnderWay struct {
 	cmd    *exec.Cmd
 	data   string
-	output *os.File // its standard output and error can be read here
+	output *os.File // its stdout and stderr
 }
 
-// startBench returns when a broker or a file of hundreds of megabytes is there.
+// startBench starts a run and waits until it has created a broker or a file of
+// hundreds of megabytes.
 func startBench(t *testing.T, args ...string) *benchUnderWay {
 	t.Helper()
 	b := &benchUnderWay{data: t.TempDir()}
@@ -46,7 +48,7 @@ func startBench(t *testing.T, args ...string) *benchUnderWay {
 	return b
 }
 
-// busy says whether there is something to be left behind.
+// busy reports whether the run has created anything that needs cleaning up.
 func (b *benchUnderWay) busy(t *testing.T) bool {
 	t.Helper()
 	for _, pattern := range []string{"*/data/log/*", "*/file"} {
@@ -61,12 +63,12 @@ func (b *benchUnderWay) busy(t *testing.T) bool {
 	return false
 }
 
-// wantNothingLeft waits for its end.
+// wantNothingLeft waits for the run to exit and checks that it cleaned up.
 func (b *benchUnderWay) wantNothingLeft(t *testing.T, code int) {
 	t.Helper()
 	said := make(chan []byte, 1)
 	go func() {
-		text, _ := io.ReadAll(b.output) // closed, if nobody is to read it
+		text, _ := io.ReadAll(b.output) // already closed if the test broke the pipe
 		said <- text
 	}()
 	err := b.cmd.Wait()
@@ -83,11 +85,11 @@ func wantEmpty(t *testing.T, dir string) {
 	}
 }
 
-// However a run ends, it leaves nothing in the folder for the time being.
+// However a run ends, it leaves nothing in the temporary folder.
 func TestBenchTidiesUpHoweverItEnds(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
-	hangups := make(chan os.Signal, 1) // under nohup the processes that are started here would ignore it as well
+	hangups := make(chan os.Signal, 1) // under nohup, child processes would inherit the ignored SIGHUP
 	signal.Notify(hangups, syscall.SIGHUP)
 	t.Cleanup(func() { signal.Stop(hangups) })
 	signals := func(signals ...syscall.Signal) func(*testing.T, *benchUnderWay) {
@@ -110,7 +112,7 @@ func TestBenchTidiesUpHoweverItEnds(t *testing.T) {
 		"closed terminal":          {hour, signals(syscall.SIGHUP, syscall.SIGHUP, syscall.SIGHUP), 130},
 		"closed terminal of a run": {[]string{"run", "compare", "--against", "millrace", "--only", "W3", "--scale", "1000"}, signals(syscall.SIGHUP), 130},
 		"closed terminal of limit": {[]string{"limit", "--duration", "1h"}, signals(syscall.SIGHUP), 130},
-		// As any program it ends by a signal when it has something to say and nobody reads that either.
+		// Like any program, it dies of SIGPIPE if its error output is closed too.
 		"closed pipe": {hour, func(_ *testing.T, b *benchUnderWay) { b.output.Close() }, -1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -122,7 +124,7 @@ func TestBenchTidiesUpHoweverItEnds(t *testing.T) {
 	}
 }
 
-// What a run leaves that was killed, the next one deletes.
+// The next run deletes the files left by a killed run.
 func TestBenchClearsWhatAKilledOneLeft(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// benchRun is what 'millrace bench --json' says.
+// benchRun is the output of 'millrace bench --json'.
 type benchRun struct {
 	Results []struct {
 		Workload, Phase                string
@@ -36,7 +36,8 @@ func benchJSON(t *testing.T, args ...string) benchRun {
 	return run
 }
 
-// The load generator works with any broker: RabbitMQ too, when the environment names one.
+// The load generator works with any broker, including a RabbitMQ named in the
+// environment.
 func TestBenchMeasuresABroker(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)

@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// difference is one or more scenarios that RabbitMQ 3.10 does not pass, on
-// purpose of ours: `make compat` expects them to fail there.
+// difference describes scenarios in which Millrace deliberately differs from
+// RabbitMQ 3.10. `make compat` expects them to fail on RabbitMQ.
 type difference struct {
-	scenario string // as path.Match knows it: package, test, and subtest down to the one that fails
+	scenario string // path.Match pattern: package, test and subtests down to the failing one
 	clause   string
 	reason   string
 }
@@ -21,8 +21,8 @@ func (d difference) covers(scenario string) bool {
 	return match && err == nil
 }
 
-// differences is the one place that says where we differ from RabbitMQ 3.10
-// in what a scenario can see; docs/compatibility.md shows it to readers.
+// differences is the authoritative list of differences from RabbitMQ 3.10 that
+// scenarios can observe. docs/compatibility.md documents it.
 var differences = []difference{
 	{"e2e/TestMessageExpiresBehindOthers", "TTL-02", "a message expires when its time is over, also behind one that stays; RabbitMQ looks at the head only"},
 	{"e2e/TestPolicyExpiresWhatIsInTheQueueAlready", "POL-04", "a TTL of a policy holds for what is in the queue already; RabbitMQ gives it to what comes after"},
@@ -75,7 +75,7 @@ var differences = []difference{
 	{"amqp091/TestMalformedInputEndsItsConnectionOnly/unknown_*", "CHAN-07", "an unknown method is a 503; RabbitMQ hangs up"},
 }
 
-// The table of differences is in docs/compatibility.md too, for readers.
+// docs/compatibility.md must contain the table of differences.
 func TestDifferencesAreDocumented(t *testing.T) {
 	const page, heading = "../../docs/compatibility.md", "## Differences from RabbitMQ 3.10\n"
 	text, err := os.ReadFile(page)

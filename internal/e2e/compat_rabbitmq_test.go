@@ -22,12 +22,12 @@ var (
 	compatRun = flag.String("compat.run", "", "only those that match, as go test -run knows it")
 )
 
-// scenarioPackages have scenarios that run on the broker of
-// MILLRACE_TEST_URL: those of a stock client, and those frame by frame.
+// scenarioPackages hold the scenarios that can run against MILLRACE_TEST_URL:
+// the stock client tests and the frame-level tests.
 var scenarioPackages = []string{".", "../../server/internal/frontend/amqp091"}
 
-// TestScenariosOnRabbitMQ is `make compat`: what passes on Millrace, and does
-// not on RabbitMQ, is a difference, and must be one that was meant.
+// TestScenariosOnRabbitMQ implements `make compat`. A scenario that passes on
+// Millrace and fails on RabbitMQ must be listed in differences.
 func TestScenariosOnRabbitMQ(t *testing.T) {
 	if !*compat {
 		t.Skip("make compat runs it")
@@ -61,8 +61,8 @@ func TestScenariosOnRabbitMQ(t *testing.T) {
 	}
 }
 
-// compare tells each difference in a line, and fails the test for those that
-// nobody meant and for those that are listed and are not there.
+// compare prints one line per difference. It fails the test for unlisted
+// differences and for listed ones that did not occur.
 func compare(t *testing.T, results scenarioResults) {
 	t.Helper()
 	shown := make([]int, len(differences))
@@ -82,15 +82,15 @@ func compare(t *testing.T, results scenarioResults) {
 	}
 }
 
-// scenarioResults are those of `go test -json`.
+// scenarioResults summarizes the output of `go test -json`.
 type scenarioResults struct {
 	passed, skipped int
-	failures        map[string]string // by scenario: what it said
-	broken          []string          // packages that failed without a test that did
+	failures        map[string]string // output by scenario
+	broken          []string          // packages that failed without a failing test
 }
 
-// readResults counts scenarios, which are tests without subtests that tell
-// something of their own.
+// readResults counts scenarios: tests that have no subtests with results of
+// their own.
 func readResults(stream []byte) scenarioResults {
 	type event struct{ Action, Package, Test, Output string }
 	results := scenarioResults{failures: map[string]string{}}
@@ -124,8 +124,8 @@ func readResults(stream []byte) scenarioResults {
 	return results
 }
 
-// fail notes a failure, unless it is that of a subtest or test which is noted
-// already: those inside are told first.
+// fail records a failure, unless it only repeats one already recorded for a
+// subtest or test. Inner failures are reported first.
 func (r *scenarioResults) fail(name string, whole bool, said *strings.Builder) {
 	for inner := range r.failures {
 		if strings.HasPrefix(inner, strings.TrimSuffix(name, "/")+"/") {

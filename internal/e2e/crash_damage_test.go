@@ -13,8 +13,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// tailDamage changes what lies behind the place up to which a log was
-// promised to be safe. used is where its last batch ends.
+// tailDamage corrupts a log after the last offset that is guaranteed durable.
+// used is the end of the last batch.
 type tailDamage struct {
 	name string
 	do   func(data []byte, safe, used int, random *rand.Rand) []byte
@@ -29,7 +29,7 @@ var tailDamages = []tailDamage{
 		return data
 	}},
 	{"flipped", func(data []byte, safe, used int, random *rand.Rand) []byte {
-		end := min(used+4096, len(data)) // also where nothing was written yet
+		end := min(used+4096, len(data)) // includes space not written yet
 		for range 1 + random.IntN(20) {
 			if end > safe {
 				data[safe+random.IntN(end-safe)] ^= byte(1 + random.IntN(255))
@@ -39,8 +39,8 @@ var tailDamages = []tailDamage{
 	}},
 }
 
-// damageTail damages the newest segment behind the last confirmed message,
-// as a crash of the machine might have.
+// damageTail damages the newest segment after the last confirmed message, as a
+// machine crash might.
 func damageTail(dir string, confirmed []messageID, damage tailDamage, random *rand.Rand) error {
 	paths, err := filepath.Glob(filepath.Join(dir, "log", strings.Repeat("[0-9]", 20)+".seg"))
 	if err != nil || len(paths) == 0 {
@@ -53,14 +53,13 @@ func damageTail(dir string, confirmed []messageID, damage tailDamage, random *ra
 	}
 	ends := batchEnds(data)
 	if len(ends) == 0 {
-		return nil // it has just been begun
+		return nil // the segment was just started
 	}
-	// The batch that begins a segment tells of the topology: it is left, for
-	// older segments may be gone, and the index with them.
+	// Keep the segment's first batch, which holds the topology snapshot: older
+	// segments and the index may be gone.
 	safe := ends[0]
 	for _, id := range confirmed {
-		// A message may be in an older segment, or its segment recycled: then
-		// there is nothing of it to spare here.
+		// A message in an older or recycled segment needs no protection here.
 		if at := bytes.LastIndex(data, id.prefix()); at >= 0 {
 			i, _ := slices.BinarySearch(ends, at)
 			if i == len(ends) {
@@ -72,7 +71,7 @@ func damageTail(dir string, confirmed []messageID, damage tailDamage, random *ra
 	return os.WriteFile(newest, damage.do(data, safe, ends[len(ends)-1], random), 0o640)
 }
 
-// batchEnds walks over a segment's batches and tells where each ends.
+// batchEnds returns the end offset of each batch in a segment.
 func batchEnds(segment []byte) []int {
 	var ends []int
 	epoch := segment[brokertest.HeaderEpochAt : brokertest.HeaderEpochAt+8]

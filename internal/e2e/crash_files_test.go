@@ -12,8 +12,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// bodyOf is the n-th body of a test with damaged files: some are sent from the log's mapping, some copied. It does not
-// compress to nothing.
+// bodyOf returns the n-th body for tests with damaged files. Some bodies are
+// sent from the log's mapping and some are copied. They do not compress away.
 func bodyOf(n int) string {
 	chance := rand.New(rand.NewPCG(uint64(n), 1))
 	letters := make([]byte, 100+n%3*6000)
@@ -35,8 +35,8 @@ func fillSegments(t *testing.T, b *brokertest.Broker, n int) *brokertest.Client 
 	return c
 }
 
-// readWhole gets everything from "q", over new connections if need be, and tells which messages came. What
-// comes must be whole.
+// readWhole gets all messages from "q", reconnecting if needed, and reports
+// which arrived. Each must be intact.
 func readWhole(t *testing.T, b *brokertest.Broker) (came map[int]bool, connections int) {
 	t.Helper()
 	came = map[int]bool{}
@@ -51,7 +51,7 @@ func readWhole(t *testing.T, b *brokertest.Broker) (came map[int]bool, connectio
 	return nil, 0
 }
 
-// readSome gets until the queue says that it is empty, or the connection fails.
+// readSome gets messages until the queue is empty or the connection fails.
 func readSome(t *testing.T, b *brokertest.Broker, came map[int]bool) (empty bool) {
 	t.Helper()
 	conn, err := amqp.Dial(b.URL)
@@ -76,7 +76,7 @@ func readSome(t *testing.T, b *brokertest.Broker, came map[int]bool) (empty bool
 			if info.Messages == 0 {
 				return true
 			}
-			continue // one was given up, or waits for the disk
+			continue // a message was dropped or is waiting for the disk
 		}
 		n := -1
 		fmt.Sscan(string(d.Body), &n)
@@ -93,7 +93,7 @@ func readSome(t *testing.T, b *brokertest.Broker, came map[int]bool) (empty bool
 	}
 }
 
-// A file that is cut short under the broker is a bus error for whoever reads there.
+// Reading a mapped file that was truncated under the broker raises SIGBUS.
 func TestFileCutShortUnderTheBrokerCostsOnlyItsMessages(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -104,7 +104,7 @@ func TestFileCutShortUnderTheBrokerCostsOnlyItsMessages(t *testing.T) {
 	} {
 		for _, to := range []int64{0, brokertest.SegmentHeaderSize, 20000} {
 			if name == "active" && to > brokertest.SegmentHeaderSize {
-				continue // what the next append leaves of a message's end is not checked so soon
+				continue // a message end clobbered by the next append is not checked this soon
 			}
 			t.Run(fmt.Sprint(name, " to ", to), func(t *testing.T) {
 				t.Parallel()
@@ -118,7 +118,7 @@ func TestFileCutShortUnderTheBrokerCostsOnlyItsMessages(t *testing.T) {
 				if len(came) == sent || len(came) < sent-25 {
 					t.Errorf("%d of %d messages came, one file of 64 KiB was cut", len(came), sent)
 				}
-				c.SendConfirmed("", "q", brokertest.Persistent(bodyOf(sent))) // the log goes on
+				c.SendConfirmed("", "q", brokertest.Persistent(bodyOf(sent))) // the log still accepts writes
 				if !strings.Contains(b.Stderr.String(), cut) {
 					t.Errorf("stderr does not name %s:\n%s", cut, &b.Stderr)
 				}
@@ -131,18 +131,19 @@ func TestFileCutShortUnderTheBrokerCostsOnlyItsMessages(t *testing.T) {
 				if code := b.Stop(); code != 0 {
 					t.Errorf("exit code %d; stderr:\n%s", code, &b.Stderr)
 				}
-				again := brokertest.Start(t, b.Dir, "--repair") // a file of which nothing is left needs that
+				again := brokertest.Start(t, b.Dir, "--repair") // a file truncated to zero needs --repair
 				if came, _ := readWhole(t, again); !came[sent] {
 					t.Error("message published after the damage is not there")
 				}
-				again.Kill() // what is damaged is not verified at its end
+				again.Kill() // skips verifying the damaged log at shutdown
 				t.Logf("crash: 1 rounds, 0 cut points, 1 faults, %d looked for, 0 lost", len(came)+1)
 			})
 		}
 	}
 }
 
-// What cannot be read is not given up: when the disk is mended the messages come.
+// Unreadable messages are not dropped: they are delivered once the file is
+// restored.
 func TestMessagesOfAFileThatIsPutBackCome(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -165,7 +166,7 @@ func TestMessagesOfAFileThatIsPutBackCome(t *testing.T) {
 	if err := os.WriteFile(cut, whole, 0o640); err != nil {
 		t.Fatal(err)
 	}
-	again := b.Restart(t, "--segment-size", "64KiB", "--retain-bytes", "100MiB") // what waits is ready after a start
+	again := b.Restart(t, "--segment-size", "64KiB", "--retain-bytes", "100MiB") // deferred messages are ready after a restart
 	rest, _ := readWhole(t, again)
 	for n := range sent {
 		if !came[n] && !rest[n] {
@@ -193,7 +194,7 @@ func TestOldFileCutShortUnderTheBrokerCostsOnlyItsMessages(t *testing.T) {
 			}
 			c := b.Connect(t)
 			c.ConfirmMode()
-			c.SendConfirmed("", "q", brokertest.Persistent(bodyOf(flipSent))) // the log goes on
+			c.SendConfirmed("", "q", brokertest.Persistent(bodyOf(flipSent))) // the log still accepts writes
 			c.Disconnect()
 			if came, _ := readWhole(t, b); !came[flipSent] {
 				t.Error("a message published after the damage did not come")

@@ -19,8 +19,9 @@ var (
 	flipSeed   = flag.Uint64("flip.seed", 1, "seed of the test of flipped bytes")
 )
 
-// TestFlippedBytesCostOnlyTheRecordsTheyHit changes bytes in the files of a broker, at any place, and reads all there
-// is: in the log of one that runs, in that of one that was stopped, in its index.
+// TestFlippedBytesCostOnlyTheRecordsTheyHit flips bytes at random offsets and
+// then reads all messages. It covers the log of a running broker, the log of a
+// stopped one, and the index.
 func TestFlippedBytesCostOnlyTheRecordsTheyHit(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -44,7 +45,8 @@ func TestFlippedBytesCostOnlyTheRecordsTheyHit(t *testing.T) {
 	t.Logf("crash: %d rounds, 0 cut points, %d faults, %d looked for, 0 lost", *flipRounds, flips, *flipRounds*flipSent)
 }
 
-// flipSent is how many messages each round looks for: none is served wrong, and none is missing without a word.
+// flipSent is the number of messages that each round checks. None may be
+// delivered corrupt or be lost silently.
 const flipSent = 40
 
 type flipRun struct {
@@ -52,11 +54,12 @@ type flipRun struct {
 	chance    *rand.Rand
 	b         *brokertest.Broker
 	relocated bool     // some of the messages are in old-generation files
-	old       int      // flips in them
-	done      []string // the flips
+	old       int      // flips in old-generation files
+	done      []string // flips so far
 }
 
-// round fills a log, flips bytes and reads; it returns how many were flipped and how many messages did not come.
+// round fills a log, flips bytes and reads it back. It returns the number of
+// flips and of lost messages.
 func (r *flipRun) round(where string) (flips, lost int) {
 	r.t.Helper()
 	r.fill()
@@ -83,7 +86,7 @@ func (r *flipRun) round(where string) (flips, lost int) {
 		r.t.Errorf("%d messages did not come, %d bytes were flipped in the %s", lost, flips, where)
 	case lost > 0 && !strings.Contains(text, ".seg") && !strings.Contains(text, ".old"):
 		r.t.Errorf("%d messages did not come, and nothing was said:\n%s", lost, text)
-	case lost > 0 && !r.relocated: // else the file may have been given back, now that nobody needs it
+	case lost > 0 && !r.relocated: // with compaction, the unneeded file may already be released
 		if got := brokertest.Run(r.t, "log", "verify", "--data", r.b.Dir); got.Code == 0 {
 			r.t.Errorf("%d messages did not come, and log verify finds nothing", lost)
 		}
@@ -97,8 +100,9 @@ func (r *flipRun) round(where string) (flips, lost int) {
 	return flips, lost
 }
 
-// start goes on after the flips. What says the same twice may have been hit twice, as header and footer of an
-// old-generation file: then the broker asks before it goes on without it.
+// start restarts the broker after the flips. Both copies of redundant data may
+// be damaged, such as the header and footer of an old-generation file. The
+// broker then requires --repair.
 func (r *flipRun) start() *brokertest.Broker {
 	r.t.Helper()
 	b, err := brokertest.Launch(brokertest.Binary(r.t), r.b.Dir)
@@ -112,7 +116,8 @@ func (r *flipRun) start() *brokertest.Broker {
 	return b
 }
 
-// fill stores messages, with others in between that are consumed at once where files are to be relocated.
+// fill stores messages. To trigger compaction, it interleaves others that are
+// consumed at once.
 func (r *flipRun) fill() {
 	r.t.Helper()
 	if !r.relocated {
@@ -133,7 +138,7 @@ func (r *flipRun) fill() {
 	c.Disconnect()
 }
 
-// files are those that bytes may be flipped in.
+// files returns the files in which bytes may be flipped.
 func (r *flipRun) files(where string) []string {
 	r.t.Helper()
 	if old := brokertest.OldFiles(r.t, r.b.Dir); where != "index" && len(old) > 0 && r.chance.IntN(2) == 0 {
@@ -161,7 +166,7 @@ func (r *flipRun) files(where string) []string {
 func (r *flipRun) flip(where string) {
 	r.t.Helper()
 	var file *os.File
-	for file == nil { // one may be gone by now that was there
+	for file == nil { // a listed file may have been removed since
 		files := r.files(where)
 		var err error
 		file, err = os.OpenFile(files[r.chance.IntN(len(files))], os.O_RDWR, 0)

@@ -16,7 +16,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/smalldisk"
 )
 
-// flood is a client that publishes numbered messages to a queue in the background, more than a disk has room for.
+// flood is a background client that publishes more numbered messages to a queue
+// than fit on the disk.
 type flood struct {
 	*brokertest.Client
 	queue          string
@@ -66,13 +67,14 @@ func (f *flood) awaitBlocked() {
 		f.T.Fatalf("blocked: %+v", got.Value)
 	}
 	go func() {
-		for range f.blocked { // again and again
+		for range f.blocked { // the connection is blocked repeatedly
 		}
 	}()
 }
 
-// drain has a client that comes to the full disk consume all messages, acknowledging so many at once, and checks that all
-// are delivered in their order and confirmed. each is called after each message.
+// drain consumes all messages on a client that connected while the disk was
+// full, acking atOnce at a time. It checks that all are confirmed and delivered
+// in order, and calls each after every message.
 func (f *flood) drain(consumer *brokertest.Client, atOnce int, each func(n int)) {
 	f.T.Helper()
 	consumer.Prefetch(5 * atOnce)
@@ -97,7 +99,8 @@ func (f *flood) drain(consumer *brokertest.Client, atOnce int, each func(n int))
 	f.T.Logf("crash: 1 rounds, 0 cut points, 1 faults, %d looked for, 0 lost", f.messages)
 }
 
-// startOnSmallDisk runs the broker with its data on a file system of its own, in memory, that only it sees.
+// startOnSmallDisk runs the broker with its data on a private in-memory file
+// system.
 func startOnSmallDisk(t *testing.T, megabytes int, flags ...string) *brokertest.Broker {
 	t.Helper()
 	brokertest.NeedsProcess(t)
@@ -113,7 +116,7 @@ func startOnSmallDisk(t *testing.T, megabytes int, flags ...string) *brokertest.
 	}
 	b, err := brokertest.Launch(script, dir, flags...)
 	if b != nil {
-		t.Cleanup(func() { // what is on that disk goes with it: there is no log to verify
+		t.Cleanup(func() { // the file system disappears with the broker, so there is no log to verify
 			if code := b.Stop(); code != 0 {
 				t.Errorf("exit code %d", code)
 			}
@@ -135,8 +138,9 @@ func TestFullDiskHoldsPublishersUpUntilConsumersMakeRoom(t *testing.T) { // FLOW
 	f.drain(b.Connect(t), 100, func(int) {})
 }
 
-// Somebody else fills the disk to the last block while messages come in. Publishers wait, consumers go on, and with room all
-// is as it was: on file systems that write in place and on those that copy on write.
+// Another process fills the disk completely during publishing. Publishers
+// block, consumers continue, and all recovers once space is freed. Covers
+// in-place and copy-on-write file systems.
 func TestFullDiskFilledByOthersHoldsPublishersUp(t *testing.T) { // FLOW-02
 	brokertest.NeedsProcess(t)
 	smalldisk.Each(t, func(t *testing.T, disk *smalldisk.Disk) {
@@ -145,7 +149,7 @@ func TestFullDiskFilledByOthersHoldsPublishersUp(t *testing.T) { // FLOW-02
 		f.awaitConfirm()
 		disk.Fill(0)
 		f.awaitBlocked()
-		enough := min(200, consumer.Ready(f.queue)) - 1 // there may be few: the disk was full soon
+		enough := min(200, consumer.Ready(f.queue)) - 1 // may be few if the disk filled early
 		f.drain(consumer, 50, func(n int) {
 			if n == enough {
 				disk.Empty()
@@ -154,8 +158,8 @@ func TestFullDiskFilledByOthersHoldsPublishersUp(t *testing.T) { // FLOW-02
 	})
 }
 
-// A broker is killed on a disk without a free block, and its log has no spare segment left. It starts all the same, and
-// consumers make room for publishers.
+// A broker killed on a full disk with no spare segment still starts, and
+// consumers free space for publishers.
 func TestFullDiskWithoutASpareSegmentDoesNotKeepABrokerFromStarting(t *testing.T) { // FLOW-02
 	brokertest.NeedsProcess(t)
 	smalldisk.EachOf(t, []smalldisk.Kind{smalldisk.Ext4, smalldisk.XFS}, func(t *testing.T, disk *smalldisk.Disk) {
@@ -170,7 +174,7 @@ func TestFullDiskWithoutASpareSegmentDoesNotKeepABrokerFromStarting(t *testing.T
 		f.awaitConfirm()
 		disk.Fill(0)
 		f.awaitBlocked()
-		for n := 0; hasSpare(t, data); n++ { // what is vital takes the last
+		for n := 0; hasSpare(t, data); n++ { // topology records may use the last spare
 			filler.Must(filler.ExchangeDeclare(fmt.Sprint("filler", n), "fanout", true, false, false, false,
 				amqp.Table{"filler": strings.Repeat("x", 100_000)}))
 		}
@@ -200,7 +204,7 @@ func TestFullDiskWithoutASpareSegmentDoesNotKeepABrokerFromStarting(t *testing.T
 	})
 }
 
-// A stop on a disk without a free block is a good one, and nothing is lost by it.
+// A shutdown on a full disk is clean and loses nothing.
 func TestFullDiskIsNoFaultOfAStop(t *testing.T) { // FLOW-02
 	brokertest.NeedsProcess(t)
 	smalldisk.Each(t, func(t *testing.T, disk *smalldisk.Disk) {
@@ -219,7 +223,7 @@ func TestFullDiskIsNoFaultOfAStop(t *testing.T) { // FLOW-02
 			d := brokertest.Await(t, fmt.Sprintf("delivery %d", n), deliveries)
 			consumer.Must(d.Value.Ack(false))
 		}
-		consumer.WantReady(f.queue, 0) // the broker has the acknowledgements
+		consumer.WantReady(f.queue, 0) // the broker has processed the acks
 		disk.Fill(0)
 		if code := b.Stop(); code != 0 {
 			t.Errorf("exit code %d\n%s", code, b.Stderr.String())
@@ -231,7 +235,8 @@ func TestFullDiskIsNoFaultOfAStop(t *testing.T) { // FLOW-02
 	})
 }
 
-// hasSpare reports whether a segment is ready to be used; an empty file is one that the disk has no room for.
+// hasSpare reports whether a spare segment is ready. An empty file means that
+// the disk had no room for it.
 func hasSpare(t *testing.T, data string) bool {
 	t.Helper()
 	spares, err := filepath.Glob(filepath.Join(data, "log", "spare-*.seg"))

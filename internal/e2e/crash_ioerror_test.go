@@ -16,7 +16,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// failFrom has a system call of the running broker fail from now on, as it does on a broken disk.
+// failFrom makes a system call of the running broker fail from now on, as on a
+// broken disk.
 func failFrom(t *testing.T, b *brokertest.Broker, call string) {
 	t.Helper()
 	path, err := exec.LookPath("strace")
@@ -42,15 +43,17 @@ func failFrom(t *testing.T, b *brokertest.Broker, call string) {
 			}
 		}
 	}()
-	// The first line tells of all threads that there are; others follow as they are made.
+	// The first line covers all existing threads; new threads are attached as
+	// they start.
 	if line := brokertest.Await(t, "strace", attached).Value; !strings.Contains(line, "attached") {
 		t.Skipf("strace may not attach here: %s", line)
 	}
 }
 
-// A write or a sync that fails is never tried again: the broker confirms nothing any more, says why, and ends with an
-// error. What it had confirmed is there when it is started again. So it is when no further segment can be made
-// (fallocate), but until one is needed there are confirms.
+// A failed write or sync is never retried: the broker stops confirming, logs
+// the cause and exits with an error. All confirmed messages survive the
+// restart. The same holds if fallocate fails, except that confirms continue
+// until a new segment is needed.
 func TestDiskThatFailsEndsTheBrokerAndCostsNothingConfirmed(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -110,8 +113,8 @@ func TestDiskThatFailsEndsTheBrokerAndCostsNothingConfirmed(t *testing.T) {
 	t.Logf("crash: %d rounds, 0 cut points, %[1]d faults, %d looked for, 0 lost", rounds, looked)
 }
 
-// A file of the log that somebody removes is still open: the broker goes on with all of it. What is gone then is said
-// by whoever looks for it.
+// A removed log file stays open, so the broker keeps serving all of it. The
+// loss is reported later, when the file is needed.
 func TestFileRemovedUnderTheBrokerIsServedUntilItsEnd(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -123,14 +126,14 @@ func TestFileRemovedUnderTheBrokerIsServedUntilItsEnd(t *testing.T) {
 	if err := os.Remove(gone); err != nil {
 		t.Fatal(err)
 	}
-	c.SendConfirmed("", "q", brokertest.Persistent(bodyOf(sent))) // the log goes on
+	c.SendConfirmed("", "q", brokertest.Persistent(bodyOf(sent))) // the log still accepts writes
 	for n := range sent + 1 {
 		d, ok, err := c.Get("q", false)
 		if err != nil || !ok || string(d.Body) != bodyOf(n) {
 			t.Fatalf("message %d: %v, %v", n, ok, err)
 		}
 	}
-	c.Disconnect() // gives them back
+	c.Disconnect() // requeues the messages
 	if code := b.Stop(); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
@@ -141,7 +144,7 @@ func TestFileRemovedUnderTheBrokerIsServedUntilItsEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(again.Kill) // what is missing stays missing: there is no log to verify
+	t.Cleanup(again.Kill) // the file stays missing, so skip verifying the log
 	came, _ := readWhole(t, again)
 	if len(came) < sent-25 || len(came) > sent || !came[0] || !came[sent] {
 		t.Errorf("%d of %d messages came, one file of 64 KiB was removed", len(came), sent+1)

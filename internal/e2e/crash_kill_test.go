@@ -18,13 +18,13 @@ var (
 	crashSeed   = flag.Uint64("crash.seed", 0, "seed of the crash test; 0 takes the clock's")
 )
 
-// TestNoConfirmedMessageIsLostInCrashes runs publishers and consumers
-// against the binary, kills it in the middle of their work, damages what a
-// crash of the machine might have left unwritten, and holds what comes after
-// the restart against the ledger; over and over on one data folder.
+// TestNoConfirmedMessageIsLostInCrashes kills the binary under load and damages
+// data that a machine crash might have left unwritten. It then checks
+// deliveries after the restart against the ledger. All rounds share one data
+// folder.
 func TestNoConfirmedMessageIsLostInCrashes(t *testing.T) {
 	brokertest.NeedsProcess(t)
-	brokertest.Binary(t) // built now, so that no restart is charged with it
+	brokertest.Binary(t) // build now, so that restart times exclude it
 	seed := *crashSeed
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano())
@@ -50,15 +50,15 @@ type crashRun struct {
 	random   *rand.Rand
 	rounds   int
 	injected map[string]int // faults by name
-	slowest  time.Duration  // of the restarts
-	history  []string       // what each round did, for the report of a failure
+	slowest  time.Duration  // slowest restart
+	history  []string       // actions of each round, for failure reports
 
 	checkpointing bool // the round's broker writes checkpoints while it runs
-	damaged       bool // what we did to the log is in it still, perhaps
+	damaged       bool // the log may still contain injected damage
 }
 
-// round restarts the broker, drains it or not, puts load on it, and ends it
-// in one of the ways that the ledger's rules allow for.
+// round restarts the broker, optionally drains it, applies load, and ends it in
+// a way that the ledger's rules cover.
 func (r *crashRun) round() {
 	r.t.Helper()
 	r.rounds++
@@ -104,7 +104,7 @@ func (r *crashRun) start(flags ...string) *brokertest.Broker {
 	if err != nil {
 		r.t.Fatalf("round %d: %v", r.rounds, err)
 	}
-	r.t.Cleanup(b.Kill) // nothing to do, unless the round broke off
+	r.t.Cleanup(b.Kill) // no-op unless the round was aborted
 	r.slowest = max(r.slowest, time.Since(begin))
 	return b
 }
@@ -117,7 +117,7 @@ func (r *crashRun) drain(b *brokertest.Broker) {
 	}
 }
 
-// end stops or kills the broker, then spoils what may be spoilt.
+// end stops or kills the broker, then injects damage that a crash could cause.
 func (r *crashRun) end(b *brokertest.Broker, load *crashLoad) {
 	r.t.Helper()
 	deleteIndex := r.random.IntN(4) == 0
@@ -142,8 +142,8 @@ func (r *crashRun) end(b *brokertest.Broker, load *crashLoad) {
 		b.Kill()
 		load.clients.Wait()
 		if damage := r.random.IntN(6); damage < len(tailDamages) {
-			// What a checkpoint tells of was synced. Damage there is nothing that
-			// a crash can do, and the broker refuses it unless the index goes too.
+			// Data covered by a checkpoint was synced, so a crash cannot damage it.
+			// The broker rejects such damage unless the index is deleted too.
 			deleteIndex = deleteIndex || r.checkpointing
 			r.inject("log tail " + tailDamages[damage].name)
 			r.damaged = true
@@ -170,7 +170,7 @@ func (r *crashRun) note(words ...string) {
 	r.history = append(r.history, fmt.Sprint("round ", r.rounds, ": ", strings.Join(words, " ")))
 }
 
-// finalRound drains what is left, and once more after a clean stop.
+// finalRound drains the queues, and drains them again after a clean stop.
 func (r *crashRun) finalRound() {
 	r.t.Helper()
 	for range 2 {
@@ -201,10 +201,11 @@ func (r *crashRun) check(b *brokertest.Broker) {
 	}
 }
 
-// keep copies the data folder of a test that failed to where the environment says.
+// keep copies the data folder of a failed test to the path given in the
+// environment.
 func (r *crashRun) keep() {
 	if kept := os.Getenv("MILLRACE_TEST_KEEP"); kept != "" && r.t.Failed() {
-		_ = os.Remove(filepath.Join(r.dir, "control.sock")) // which cannot be copied
+		_ = os.Remove(filepath.Join(r.dir, "control.sock")) // sockets cannot be copied
 		r.t.Logf("data folder kept as %s: %v", kept, os.CopyFS(kept, os.DirFS(r.dir)))
 		r.t.Log(strings.Join(r.history[max(0, len(r.history)-24):], "\n"))
 	}

@@ -8,8 +8,9 @@ import (
 	"sync"
 )
 
-// messageID names a message of the crash test: the n-th of a publisher.
-// Body and delivery mode follow from it, so that nothing else is stored.
+// messageID identifies a message of the crash test by publisher and sequence
+// number. Body and delivery mode are derived from it, so nothing else is
+// stored.
 type messageID struct {
 	publisher int
 	sequence  int // from 1
@@ -46,7 +47,7 @@ func (m messageID) body() []byte {
 
 func (m messageID) transient() bool { return m.publisher != markers && m.sequence%10 == 0 }
 
-// parseBody returns the message that a body belongs to, if all of it is right.
+// parseBody validates a whole body and returns its message ID.
 func parseBody(body []byte) (messageID, error) {
 	if len(body) < bodyIDLength || string(body[:len(bodyMark)]) != bodyMark {
 		return messageID{}, fmt.Errorf("body of %d bytes that was never published", len(body))
@@ -65,25 +66,24 @@ func (m messageID) String() string {
 	return fmt.Sprintf("message %d of publisher %d", m.sequence, m.publisher)
 }
 
-// ledger is the model of the crash test: what the clients were promised and
-// what they saw. Its rules, the only promises that hold over a kill:
+// ledger is the model of the crash test: it records the broker's guarantees and
+// the deliveries that clients saw. These are the only guarantees across a kill:
 //
 //   - A confirmed persistent message that no consumer acked is delivered
-//     after the restart; so is whatever survived one restart.
+//     after the restart. So is any message that survived one restart.
 //   - A message that was seen before is marked as redelivered, unless the
-//     tail of the log was damaged in between: what told of the delivery may
-//     have been there.
-//   - First deliveries of a publisher's messages come in order.
-//   - An ack holds while the broker lives; for ever after a clean stop, or
-//     once a drain has shown that the message did not come back.
-//   - A transient message does not survive the broker that took it.
+//     tail of the log, which may hold the delivery record, was damaged since.
+//   - First deliveries of a publisher's messages arrive in order.
+//   - An ack holds while the broker runs. It is permanent after a clean stop,
+//     or once a drain has shown that the message did not come back.
+//   - A transient message does not survive a restart.
 type ledger struct {
 	mu struct {
 		sync.Mutex
 		round    int
 		sent     [publishers + 1][]sentMessage // by publisher; sequence-1
 		queues   map[string]*queueLedger
-		unmarked map[int]bool // rounds whose deliveries may come again without a mark
+		unmarked map[int]bool // rounds whose deliveries may repeat without the redelivered flag
 		faults   []string
 		counters counters
 	}
@@ -93,10 +93,10 @@ type counters struct{ published, confirmed, delivered, duplicates, resurrected, 
 
 type sentMessage struct {
 	round     int
-	confirmed bool // or has survived a restart, which promises as much
+	confirmed bool // or survived a restart, which gives the same guarantee
 }
 
-// queueLedger is the ledger's page for one queue.
+// queueLedger is the ledger's state for one queue.
 type queueLedger struct {
 	queue   crashQueue
 	entries [publishers + 1][]queueEntry // by publisher; sequence-1
@@ -124,14 +124,15 @@ func (l *ledger) faultLocked(format string, args ...any) {
 	l.mu.faults = append(l.mu.faults, fmt.Sprintf("round %d: ", l.mu.round)+fmt.Sprintf(format, args...))
 }
 
-// fault notes what the load itself found wrong.
+// fault records an error detected by the load itself.
 func (l *ledger) fault(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.faultLocked(format, args...)
 }
 
-// send names the publisher's next message; it is about to be published.
+// send returns the ID of the publisher's next message, just before it is
+// published.
 func (l *ledger) send(publisher int) messageID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -143,14 +144,14 @@ func (l *ledger) send(publisher int) messageID {
 	return messageID{publisher, len(l.mu.sent[publisher])}
 }
 
-// sentBy is how many messages the publisher has sent.
+// sentBy returns the number of messages that the publisher has sent.
 func (l *ledger) sentBy(publisher int) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.mu.sent[publisher])
 }
 
-// confirm notes the broker's promise and returns how many it made so far.
+// confirm records a confirm and returns the total so far.
 func (l *ledger) confirm(id messageID) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -159,7 +160,7 @@ func (l *ledger) confirm(id messageID) int {
 	return l.mu.counters.confirmed
 }
 
-// lastConfirmed is the newest confirmed message of each publisher.
+// lastConfirmed returns the newest confirmed message of each publisher.
 func (l *ledger) lastConfirmed() []messageID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -207,21 +208,21 @@ func (l *ledger) deliver(queue string, id messageID, redelivered bool) {
 		l.mu.counters.resurrected++
 	}
 	if sent.round < l.mu.round {
-		sent.confirmed = true // recovered, so it is in the log for good
+		sent.confirmed = true // recovered, so it is durable
 	}
 	page.newest[id.publisher] = max(page.newest[id.publisher], id.sequence)
 	entry.seen, entry.acked = l.mu.round, 0
 }
 
-// ack notes that an ack is about to be sent.
+// ack records that an ack is about to be sent.
 func (l *ledger) ack(queue string, id messageID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.queues[queue].entries[id.publisher][id.sequence-1].acked = l.mu.round
 }
 
-// drained is told once a consumer took everything from the queue, and acked
-// it, before anything else was published in this round.
+// drained records that a consumer received and acked everything in the queue
+// before anything else was published in this round.
 func (l *ledger) drained(queue string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -250,7 +251,7 @@ func (l *ledger) begin() int {
 	return l.mu.round
 }
 
-// stoppedCleanly is told after a clean stop that no client was cut off by.
+// stoppedCleanly records a clean stop that cut off no client.
 func (l *ledger) stoppedCleanly() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -264,15 +265,14 @@ func (l *ledger) stoppedCleanly() {
 	}
 }
 
-// flagsLost is told when the round ended with damage to what tells of its
-// deliveries.
+// flagsLost records that the round ended with damage to its delivery records.
 func (l *ledger) flagsLost() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.unmarked[l.mu.round] = true
 }
 
-// result returns the sums and the broken rules so far.
+// result returns the counters and rule violations so far.
 func (l *ledger) result() (counters, []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,11 +19,11 @@ const (
 	crashExchange = "crash"
 )
 
-// crashQueue is a queue of the crash test and what it takes.
+// crashQueue describes a queue of the crash test and its binding.
 type crashQueue struct {
 	name    string
-	pattern string // of its binding; keys are p.<publisher>
-	ordered bool   // one consumer at a time, so that order can be told
+	pattern string // binding pattern; keys are p.<publisher>
+	ordered bool   // one consumer at a time, so that order can be checked
 	takes   func(publisher int) bool
 }
 
@@ -41,7 +41,7 @@ func routingKey(publisher int) string {
 	return fmt.Sprint("p.", publisher)
 }
 
-// declareCrashQueues makes the topology, which survives all that follows.
+// declareCrashQueues declares the topology, which must survive all rounds.
 func declareCrashQueues(url string) error {
 	conn, err := amqp.Dial(url)
 	if err != nil {
@@ -68,22 +68,22 @@ func declareCrashQueues(url string) error {
 	return nil
 }
 
-// crashLoad is the traffic of one round: publishers with confirms and
-// consumers with acks, until they are told to quit or their broker dies.
+// crashLoad is the traffic of one round: publishers with confirms and consumers
+// with acks. They run until stopped or until the broker dies.
 type crashLoad struct {
 	url    string
 	ledger *ledger
-	target int // confirms, over all rounds, that make the round's traffic enough
+	target int // total confirms, over all rounds, at which this round has had enough traffic
 
 	enough  chan struct{} // closed at the target
-	quit    chan struct{} // closed when the clients are to end by themselves
-	dying   atomic.Bool   // the broker may go away: lost connections are expected
+	quit    chan struct{} // closed to make the clients exit
+	dying   atomic.Bool   // the broker is about to die, so lost connections are expected
 	reached sync.Once
 	clients sync.WaitGroup
 }
 
-// startLoad starts the clients of a round. They end after stop or after the
-// death of the broker; join waits for them.
+// startLoad starts the clients of a round. They exit after stop or when the
+// broker dies; join waits for them.
 func startLoad(url string, ledger *ledger, confirms int, random *rand.Rand) *crashLoad {
 	sums, _ := ledger.result()
 	l := &crashLoad{
@@ -123,7 +123,7 @@ func (l *crashLoad) client(name string, run func() error) {
 	})
 }
 
-// stop lets the clients settle what they wait for and close.
+// stop makes the clients finish their pending work and close.
 func (l *crashLoad) stop() {
 	close(l.quit)
 	l.clients.Wait()
@@ -157,14 +157,14 @@ func (l *crashLoad) publish(publisher, window int) error {
 			<-room
 		}
 	}()
-	defer func() { // a confirm that has come counts, whatever ended the rest
+	defer func() { // count the confirms received, even after an error
 		_ = conn.Close()
 		<-ended
 	}()
 	for {
 		select {
 		case <-l.quit:
-			for range window { // until every confirm has come
+			for range window { // wait for all confirms
 				select {
 				case room <- struct{}{}:
 				case <-ended:
@@ -210,8 +210,8 @@ func lostBecause(closed <-chan *amqp.Error) error {
 	return errConnectionLost
 }
 
-// consume takes messages on one channel after another, each of which ends
-// with deliveries unsettled.
+// consume consumes on a series of channels, closing each with deliveries still
+// unacked.
 func (l *crashLoad) consume(queue string, random *rand.Rand) error {
 	conn, err := amqp.Dial(l.url)
 	if err != nil {
@@ -238,7 +238,7 @@ type channelConsumer struct {
 	random   *rand.Rand
 	prefetch int
 	ch       *amqp.Channel
-	held     []heldMessage // unsettled, oldest first
+	held     []heldMessage // unacked, oldest first
 }
 
 type heldMessage struct {
@@ -275,7 +275,8 @@ func (c *channelConsumer) run(conn *amqp.Connection) error {
 	return c.ch.Close()
 }
 
-// take settles the delivery, or it and others, or leaves it for later.
+// take acks or requeues the delivery, possibly with earlier ones, or holds it
+// for later.
 func (c *channelConsumer) take(delivery amqp.Delivery) error {
 	id, err := parseBody(delivery.Body)
 	if err != nil {
@@ -289,9 +290,9 @@ func (c *channelConsumer) take(delivery amqp.Delivery) error {
 		c.held = c.held[:len(c.held)-1]
 		c.load.ledger.ack(c.queue, id)
 		return delivery.Ack(false)
-	case action < 55: // ack all there are
+	case action < 55: // ack all
 		return c.ackOldest(len(c.held))
-	case action < 58: // give it back
+	case action < 58: // requeue
 		c.held = c.held[:len(c.held)-1]
 		return delivery.Nack(false, true)
 	case len(c.held) >= c.prefetch:
@@ -309,7 +310,7 @@ func (c *channelConsumer) ackOldest(n int) error {
 	return c.ch.Ack(tag, true)
 }
 
-// drain takes everything from all queues. Nothing else runs meanwhile.
+// drain empties all queues. Nothing else runs meanwhile.
 func drain(url string, ledger *ledger) error {
 	conn, ch, err := dialChannel(url)
 	if err != nil {
@@ -341,8 +342,8 @@ func drain(url string, ledger *ledger) error {
 	return conn.Close()
 }
 
-// drainQueue takes and acks messages up to the marker, behind which there
-// is nothing.
+// drainQueue consumes and acks messages up to the marker, which is the last
+// message.
 func drainQueue(conn *amqp.Connection, ledger *ledger, queue string, marker messageID) error {
 	ch, err := conn.Channel()
 	if err != nil {

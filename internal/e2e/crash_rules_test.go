@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// A crash test that cannot fail proves nothing: each rule of the ledger is
-// broken here once.
+// A crash test that cannot fail proves nothing, so this test violates each
+// ledger rule once.
 func TestLedgerNoticesEveryBrokenRuleOfCrashes(t *testing.T) {
 	const queue = "crash.all"
 	one, two, transient := messageID{1, 1}, messageID{1, 2}, messageID{1, 10}

@@ -18,11 +18,10 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// TestNothingIsHalfDoneAfterCrashes kills the broker in the middle of
-// transactions and of dead letters on their way (chapter 12, DLX-04). After
-// the restart each transaction is there as a whole, acknowledgements included,
-// or not at all (and as a whole if its commit was answered), and each dead
-// message is in one of the two queues, never in both or in none.
+// TestNothingIsHalfDoneAfterCrashes kills the broker during transactions and
+// dead-lettering (chapter 12, DLX-04). After the restart, each transaction,
+// acks included, is applied fully or not at all, and fully if its commit was
+// answered. Each dead-lettered message is in exactly one of the two queues.
 func TestNothingIsHalfDoneAfterCrashes(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	brokertest.Binary(t)
@@ -38,11 +37,11 @@ func TestNothingIsHalfDoneAfterCrashes(t *testing.T) {
 		t.Logf("crash test of whole steps: seed %d, %d rounds, %d of them with a kill\n"+
 			"transactions: %d committed, %d more found whole without an answer\ndead letters: %d confirmed, %d had moved",
 			seed, run.rounds, run.kills, run.committed, run.found, run.letters.confirmed, run.letters.moved)
-		if !t.Failed() { // what is lost or half done fails
+		if !t.Failed() { // any loss or partial result fails the test
 			t.Logf("crash: %d rounds, 0 cut points, %d faults, %d looked for, 0 lost", run.rounds, run.kills, run.committed+run.letters.confirmed)
 		}
 	}()
-	for range (*crashRounds + 1) / 2 { // so that both crash tests take their share
+	for range (*crashRounds + 1) / 2 { // split the rounds between the two crash tests
 		run.round()
 	}
 }
@@ -81,7 +80,7 @@ func (r *wholeRun) round() {
 		clients.Go(func() {
 			err := run()
 			select {
-			case <-dying: // cut off, as it was meant
+			case <-dying: // disconnected by the kill, as intended
 			default:
 				failures <- err
 			}
@@ -111,7 +110,7 @@ func (r *wholeRun) round() {
 		r.t.Fatalf("round %d: broker: %s\n%s", r.rounds, fault, &b.Stderr)
 	}
 	b.VerifyLog(r.t)
-	if r.random.IntN(4) == 0 { // all of it from the log
+	if r.random.IntN(4) == 0 { // force recovery from the log alone
 		r.must(b, os.RemoveAll(filepath.Join(r.dir, "index")))
 	}
 }
@@ -153,8 +152,8 @@ func (r *wholeRun) declare(url string) error {
 	return err
 }
 
-// check holds what the restart brought back against what was promised, and
-// takes it away in a transaction of its own.
+// check compares the recovered state with the broker's guarantees, then removes
+// it in a separate transaction.
 func (r *wholeRun) check(url string) error {
 	conn, err := amqp.Dial(url)
 	if err != nil {
@@ -173,14 +172,14 @@ func (r *wholeRun) check(url string) error {
 	return r.letters.check(conn)
 }
 
-// put publishes a persistent message that is a number, with as many octets
-// behind it.
+// put publishes a persistent message that holds number, followed by filler
+// bytes.
 func put(ch *amqp.Channel, queue string, number, filler int) error {
 	body := append(binary.BigEndian.AppendUint64(nil, uint64(number)), make([]byte, filler)...)
 	return ch.PublishWithContext(context.Background(), "", queue, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body})
 }
 
-// takeAll gets all that is ready in a queue, and returns the numbers.
+// takeAll gets all ready messages from a queue and returns their numbers.
 func takeAll(ch *amqp.Channel, queue string) (numbers []int, err error) {
 	for {
 		message, ok, err := ch.Get(queue, false)
@@ -191,15 +190,16 @@ func takeAll(ch *amqp.Channel, queue string) (numbers []int, err error) {
 	}
 }
 
-// chains is how many clients work with transactions at the same time.
+// chains is the number of clients that run transactions concurrently.
 const chains = 3
 
-// chain is a row of transactions. The n-th takes the token n from the first
-// queue, puts n+1 there, and leaves its mark n in two others, a few times.
+// chain is a sequence of transactions. The n-th takes token n from the first
+// queue, publishes n+1 there, and publishes a few copies of mark n to two other
+// queues.
 type chain struct {
 	number    int
-	committed int // transactions whose commit was answered, or that were found
-	checked   int // transactions whose marks have been taken away
+	committed int // transactions whose commit was answered or that were recovered
+	checked   int // transactions whose marks have been removed
 	counted   int
 }
 
@@ -207,7 +207,7 @@ func (c *chain) queues() []string {
 	return []string{fmt.Sprint("chain.", c.number, ".token"), fmt.Sprint("chain.", c.number, ".left"), fmt.Sprint("chain.", c.number, ".right")}
 }
 
-// marks is how often the n-th transaction leaves its mark.
+// marks returns the number of marks that the n-th transaction publishes.
 func marks(n int) int { return 1 + n%3 }
 
 // extend adds transactions until the broker dies.
@@ -234,7 +234,7 @@ func (c *chain) extend(url string, dying <-chan struct{}) error {
 		if got := int(binary.BigEndian.Uint64(token.Body)); got != n {
 			return fmt.Errorf("chain %d: token %d where %d is due", c.number, got, n)
 		}
-		if n%5 == 0 { // what is rolled back leaves nothing
+		if n%5 == 0 { // a rollback must leave no trace
 			if err := errors.Join(put(ch, queues[1], n, 0), token.Ack(false), ch.TxRollback()); err != nil {
 				return err
 			}
@@ -255,8 +255,8 @@ func (c *chain) extend(url string, dying <-chan struct{}) error {
 	}
 }
 
-// check finds out how many transactions there are, by the token, and that
-// each of them is whole.
+// check derives the number of transactions from the token and verifies that
+// each is complete.
 func (c *chain) check(conn *amqp.Connection) error {
 	ch, err := conn.Channel()
 	if err != nil {
@@ -289,7 +289,8 @@ func (c *chain) check(conn *amqp.Connection) error {
 			return fmt.Errorf("%s: marks %v, want %v of %d transactions", queue, got, want, c.committed)
 		}
 	}
-	// The marks go with the token, which is put back: this commit is promised too.
+	// Ack the marks and the token, and republish the token. This commit must
+	// survive too.
 	if err := errors.Join(ch.Ack(0, true), put(ch, queues[0], tokens[0], 0), ch.TxCommit()); err != nil {
 		return err
 	}
@@ -303,15 +304,16 @@ const (
 	lettersGrave    = "letters.grave"
 )
 
-// letters are numbered messages, confirmed, that die by rejection or age.
+// letters are numbered, confirmed messages that are dead-lettered by rejection
+// or expiry.
 type letters struct {
-	sent, first      int          // the last one, and the first of this round
+	sent, first      int          // last number sent, and first number of this round
 	confirmed, moved int          // over all rounds
 	open             map[int]bool // neither confirmed nor seen
 
 	mu struct {
 		sync.Mutex
-		confirmed map[int]bool // of this round
+		confirmed map[int]bool // in this round
 	}
 }
 
@@ -357,7 +359,8 @@ func (l *letters) send(url string, dying <-chan struct{}, random *rand.Rand) err
 	}
 }
 
-// reject sends everything to the grave, some of it at once and some together.
+// reject dead-letters every delivery, some singly and some with a multiple
+// nack.
 func (l *letters) reject(url string) error {
 	conn, ch, err := dialChannel(url)
 	if err != nil {
@@ -370,7 +373,7 @@ func (l *letters) reject(url string) error {
 	}
 	for delivery := range deliveries {
 		if delivery.DeliveryTag%3 == 1 {
-			continue // the next but one takes it along
+			continue // covered by the multiple nack two deliveries later
 		}
 		if err := delivery.Nack(delivery.DeliveryTag%3 == 0, false); err != nil {
 			return err
@@ -379,8 +382,8 @@ func (l *letters) reject(url string) error {
 	return errConnectionLost
 }
 
-// check waits until everything that expires is dead, and looks for each
-// letter in its queue and in the grave.
+// check waits for all expiring messages to be dead-lettered, then searches for
+// each message in its queue and in the dead-letter queue.
 func (l *letters) check(conn *amqp.Connection) error {
 	ch, err := conn.Channel()
 	if err != nil {
@@ -401,7 +404,7 @@ func (l *letters) check(conn *amqp.Connection) error {
 			seen[n]++
 		}
 	}
-	missing := func() (n int) { // confirmed, and not seen; they may be on their way
+	missing := func() (n int) { // confirmed but not seen; may be in transit
 		for letter := range l.mu.confirmed {
 			if seen[letter] == 0 {
 				n++
@@ -428,7 +431,7 @@ func (l *letters) check(conn *amqp.Connection) error {
 	var faults []string
 	for n := l.first; n <= l.sent; n++ {
 		if seen[n] == 0 && !l.mu.confirmed[n] {
-			l.open[n] = true // it may be on its way, and come next time
+			l.open[n] = true // may be in transit and appear next round
 		} else if seen[n] != 1 {
 			faults = append(faults, fmt.Sprintf("letter %d is there %d times (confirmed: %v)", n, seen[n], l.mu.confirmed[n]))
 		}

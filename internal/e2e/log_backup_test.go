@@ -16,8 +16,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// What was confirmed before a backup began is in it, whatever the broker does meanwhile and afterwards: it is
-// published to and consumed from, its segments are retired, relocated and used again, and it is killed at last.
+// A backup contains every message confirmed before it began, whatever the
+// broker does during and after it. Here the broker serves traffic, retires,
+// compacts and reuses segments, and is finally killed.
 func TestBackupUnderLoadHoldsWhatWasConfirmedBefore(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -41,7 +42,7 @@ func TestBackupUnderLoadHoldsWhatWasConfirmedBefore(t *testing.T) {
 			c.SendConfirmed("", "kept", brokertest.Persistent(body(n)))
 			n++
 		}
-		// Some that are not waited for are on their way.
+		// Keep some unconfirmed publishes in flight.
 		for i := range 50 {
 			c.SendMessage("", "drained", brokertest.Persistent(fmt.Sprint("late ", i)))
 		}
@@ -49,7 +50,8 @@ func TestBackupUnderLoadHoldsWhatWasConfirmedBefore(t *testing.T) {
 			t.Fatalf("backup %d: %+v", round, got)
 		}
 	}
-	// More goes through than there are segments, so what the backups share would be overwritten if it were used again.
+	// Write more than all segments hold, so that reusing a segment shared with a
+	// backup would overwrite it.
 	stopLoad()
 	if err := <-loaded; err != nil && load.Err() == nil {
 		t.Fatal(err)
@@ -85,9 +87,9 @@ func TestBackupUnderLoadHoldsWhatWasConfirmedBefore(t *testing.T) {
 			}
 		}
 		restored.Kill()
-		wantSums(t, from) // and what is made of it shares nothing with it
+		wantSums(t, from) // the restored folder shares no data with the backup
 	}
-	// A backup of the folder that the killed broker left, and of one that was stopped.
+	// Back up the folder of the killed broker, then that of a stopped one.
 	for _, name := range []string{"killed", "stopped"} {
 		to := filepath.Join(backups, name)
 		if got := brokertest.Run(t, "backup", to, "--data", b.Dir); got.Code != 0 {
@@ -144,7 +146,7 @@ func flow(ctx context.Context, url, queue string) error {
 	}
 }
 
-// wantSums checks that the files of a backup are as it says.
+// wantSums checks the files of a backup against its checksums.
 func wantSums(t *testing.T, dir string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, "millrace-backup.json"))
@@ -190,7 +192,7 @@ func TestBackupThatCannotBeIsToldAndLeavesNothing(t *testing.T) {
 	}
 	brokertest.Run(t, "restore", taken, "--data", t.TempDir()).WantRefusal(t, 1, "not a finished backup")
 
-	// A broker that is there and has no socket is not passed by.
+	// A running broker whose socket is missing must not be bypassed.
 	if err := os.Remove(filepath.Join(b.Dir, "control.sock")); err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +214,7 @@ func TestRestoreRefusesWhatIsDamagedOrInTheWay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rewrite := func(data []byte) { // the link of a stopped folder is the source's file too
+	rewrite := func(data []byte) { // the backup of a stopped folder is hard-linked to the source
 		if err := os.Remove(segment); err != nil {
 			t.Fatal(err)
 		}
@@ -236,7 +238,7 @@ func TestRestoreRefusesWhatIsDamagedOrInTheWay(t *testing.T) {
 	brokertest.Start(t, to).Connect(t).WantBodies("q", "kept")
 }
 
-// A socket's address has room for 107 bytes, a path for 4096.
+// A socket address holds 107 bytes, but a path may have 4096.
 func TestADataFolderMayHaveALongPath(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

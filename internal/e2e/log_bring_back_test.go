@@ -12,7 +12,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// A queue that was deleted comes back with its messages, arguments and bindings, by whichever way.
+// Each way of restoring a deleted queue brings back its messages, arguments and
+// bindings.
 func TestADeletedQueueComesBackWhole(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -55,11 +56,11 @@ func TestADeletedQueueComesBackWhole(t *testing.T) {
 			t.Errorf("%s: no definition: %s", name, definition)
 		}
 		c.SendConfirmed("shop", name+".y", brokertest.Persistent("new"))
-		c.Declare(name, brokertest.QueueSpec{Durable: true, Args: args}) // with other arguments it would be refused
+		c.Declare(name, brokertest.QueueSpec{Durable: true, Args: args}) // would fail if the arguments differed
 		c.WantBodies(name, "before it was bound", "after", "new")
 		c.Must(c.ExchangeDeclare("gone", "fanout", true, false, false, false, nil))
 
-		// Somebody has declared it anew and forgot the bindings.
+		// The queue was declared again, without its bindings.
 		_, err = c.QueueDelete(name, false, false, false)
 		c.Must(err)
 		c.Declare(name, brokertest.QueueSpec{Durable: true, Args: args})

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// Compaction leaves nothing to win: files all of which queues hold are compressed too.
+// Compaction also compresses files in which every message is still queued.
 func TestCompactionCompressesWhatIsNeeded(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

@@ -22,13 +22,14 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// lookLoad publishes to a running broker: most to a queue whose consumer keeps up, so that files are relocated and retired
-// all the time, every 20th to a queue that nobody reads.
+// lookLoad publishes to a running broker. Most messages go to a queue whose
+// consumer keeps up, so files are constantly compacted and retired. Every 20th
+// goes to a queue with no consumer.
 type lookLoad struct {
 	t         *testing.T
 	b         *brokertest.Broker
 	sent      atomic.Int64 // to the slow queue
-	confirmed atomic.Int64 // of them
+	confirmed atomic.Int64 // confirmed messages among those sent
 	stop      atomic.Bool
 	running   sync.WaitGroup
 }
@@ -57,14 +58,15 @@ func startLookLoad(t *testing.T, b *brokertest.Broker) *lookLoad {
 		for !l.stop.Load() {
 			l.publish(publisher)
 		}
-		if err := c.Cancel("worker", false); err != nil { // which ends the deliveries
+		if err := c.Cancel("worker", false); err != nil { // ends the deliveries
 			t.Errorf("cancel: %v", err)
 		}
 	})
 	return l
 }
 
-// publish publishes a message to the slow queue and others to that which is read, and waits for the confirms.
+// publish sends one message to the slow queue and several to the consumed
+// queue, and waits for the confirms.
 func (l *lookLoad) publish(c *brokertest.Chan) {
 	var confirms []*amqp.DeferredConfirmation
 	n := l.sent.Add(1)
@@ -100,7 +102,7 @@ func (l *lookLoad) finish() {
 	l.running.Wait()
 }
 
-// lookMessage is what a line of JSON says of a message.
+// lookMessage is a message as printed in a line of JSON.
 type lookMessage struct {
 	LSN        uint64
 	Kind       string
@@ -119,8 +121,8 @@ func lookLine(t *testing.T, line string) (m lookMessage) {
 	return m
 }
 
-// Commands that look into a log tell the truth beside a running broker, which relocates, retires and uses files again
-// meanwhile, and it does not notice.
+// Log inspection commands give correct results while a running broker compacts,
+// retires and reuses files. They do not disturb the broker.
 func TestLookingIntoALogBesideABrokerUnderLoad(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -155,7 +157,8 @@ func TestLookingIntoALogBesideABrokerUnderLoad(t *testing.T) {
 	l.checkAtRest()
 }
 
-// checkQueue holds what the slow queue is said to have against what was sent to it.
+// checkQueue compares the reported contents of the slow queue with the messages
+// sent to it.
 func (l *lookLoad) checkQueue() {
 	t := l.t
 	least := l.confirmed.Load()
@@ -201,7 +204,7 @@ func (l *lookLoad) checkCat() {
 	}
 }
 
-// checkAtRest expects that nothing is missing when all has come to rest.
+// checkAtRest checks that nothing is missing once the broker is idle.
 func (l *lookLoad) checkAtRest() {
 	if code := l.b.Stop(); code != 0 {
 		l.t.Errorf("exit code %d", code)
@@ -212,7 +215,7 @@ func (l *lookLoad) checkAtRest() {
 	}
 }
 
-// Nothing that looks into a log leaves a trace in the data folder, and none needs the index.
+// Log inspection commands neither modify the data folder nor need the index.
 func TestLookingIntoALogChangesNothing(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -223,7 +226,7 @@ func TestLookingIntoALogChangesNothing(t *testing.T) {
 	for range 3 {
 		c.SendConfirmed("", q, brokertest.Persistent("m"))
 	}
-	b.Kill() // so that the end of the log is as a crash leaves it
+	b.Kill() // leave the log's tail as after a crash
 	commands := [][]string{
 		{"ls"}, {"ls", "--quick"}, {"stat"}, {"cat"}, {"tail", "-n", "3"}, {"queue", "q"}, {"queue", "q", "--at", "2099-01-01T00:00:00Z", "--json"},
 	}
@@ -253,7 +256,7 @@ func TestLookingIntoALogChangesNothing(t *testing.T) {
 	}
 }
 
-// folderState lists all there is, with times of changes.
+// folderState lists all files with their modification times.
 func folderState(t *testing.T, dir string) string {
 	t.Helper()
 	var text strings.Builder
@@ -273,7 +276,8 @@ func folderState(t *testing.T, dir string) string {
 	return text.String()
 }
 
-// log tail -f shows what a running broker appends; an interruption ends it well, and so does the end of who reads from it.
+// log tail -f prints records as a running broker appends them. It exits cleanly
+// when interrupted or when its reader exits.
 func TestTailFollowsARunningBroker(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

@@ -36,7 +36,7 @@ func TestQueuesMoveToAnotherBrokerOctetForOctet(t *testing.T) {
 	for i := range many {
 		properties, body := everyProperty(i), bytes.Repeat([]byte{byte(i)}, i)
 		if i%100 == 0 {
-			properties.Headers["CC"] = []any{"copied"} // where it must not go once more
+			properties.Headers["CC"] = []any{"copied"} // the move must not route to this key again
 		}
 		if _, err := publisher.Publish(t.Context(), direct.Publishing{
 			Keys: amqp.MakeKeys("amq.fanout", ""), Header: amqp.AppendHeader(nil, uint64(len(body)), &properties), Body: body,
@@ -79,7 +79,7 @@ func TestAMoveThatCannotGoOnLeavesMessagesWhereTheyAre(t *testing.T) {
 		t.Errorf("code %d, stderr %q", got.Code, got.Stderr)
 	}
 	old.WantReady("q", 3)
-	now.WantReady("q", 2) // which are at both brokers now
+	now.WantReady("q", 2) // these are now on both brokers
 }
 
 func TestAMoveFollowsProducersUntilItIsInterrupted(t *testing.T) {
@@ -92,7 +92,7 @@ func TestAMoveFollowsProducersUntilItIsInterrupted(t *testing.T) {
 		c.Declare("deleted", brokertest.QueueSpec{Durable: true})
 	}
 	moving := startMove(t, "q", "deleted", "--from-url", from.URL, "--to-url", to.URL)
-	for i := range 3 { // it has gone idle in between
+	for i := range 3 { // the move goes idle between messages
 		old.Send("", "q", fmt.Sprint(i))
 		now.WantBodies("q", fmt.Sprint(i))[0].Ack(false)
 		if i == 0 {
@@ -106,7 +106,7 @@ func TestAMoveFollowsProducersUntilItIsInterrupted(t *testing.T) {
 	old.WantReady("q", 0)
 }
 
-// follower is 'millrace move --follow' under way.
+// follower is a running 'millrace move --follow'.
 type follower struct {
 	t      testing.TB
 	cmd    *exec.Cmd
@@ -136,7 +136,7 @@ func startFollower(t testing.TB, cmd *exec.Cmd) *follower {
 	return f
 }
 
-// stop interrupts it, which must end well, and returns what it said.
+// stop interrupts the command, expects a clean exit, and returns its output.
 func (f *follower) stop() string {
 	f.t.Helper()
 	_ = f.cmd.Process.Signal(syscall.SIGTERM)

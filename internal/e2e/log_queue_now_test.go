@@ -13,7 +13,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// What a queue holds now is told by the index, or by the running broker, and is what the whole log tells.
+// A queue's current contents come from the index or the running broker, and
+// match a scan of the whole log.
 func TestLogQueueReadsALongLogOnlySinceTheLastCheckpoint(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -28,7 +29,7 @@ func TestLogQueueReadsALongLogOnlySinceTheLastCheckpoint(t *testing.T) {
 		}
 	}
 	publish(20)
-	for range 70 { // more than is read anyway
+	for range 70 { // more than the amount that is always read
 		c.SendConfirmed("", "long", brokertest.Persistent(strings.Repeat("x", 1<<20)))
 	}
 	for range 5 {

@@ -12,8 +12,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// Damage in many places of several files costs the records that it hits and no other: what is told to be lost is what is
-// missing, and the broker goes on with the rest. What was damaged is kept.
+// Scattered damage in several files loses only the damaged records. The
+// reported losses match the missing messages, and the broker runs with the
+// rest. The damaged data is preserved.
 func TestRepairLosesWhatWasDamagedAndNothingElse(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -28,7 +29,7 @@ func TestRepairLosesWhatWasDamagedAndNothingElse(t *testing.T) {
 			c.Declare("other", brokertest.QueueSpec{Durable: true})
 			c.ConfirmMode()
 			text := func(n int) string { return fmt.Sprintf("<%05d>%s", n, strings.Repeat("r", 9000)) }
-			const n = 400 // some four segments
+			const n = 400 // about four segments
 			for i := range n {
 				queue := "q"
 				if i%4 == 3 {

@@ -26,7 +26,7 @@ func numbered(c *brokertest.Chan, queue string, n int) {
 	}
 }
 
-// taken takes all messages of a queue, acknowledging them.
+// taken gets and acks all messages of a queue.
 func taken(c *brokertest.Chan, queue string) (got []amqp.Delivery) {
 	c.T.Helper()
 	for {
@@ -41,8 +41,8 @@ func taken(c *brokertest.Chan, queue string) (got []amqp.Delivery) {
 
 func number(d amqp.Delivery) int { return int(d.Body[0]) | int(d.Body[1])<<8 }
 
-// A replay that was interrupted tells up to where all is confirmed, and goes on from there: what is sent twice is little,
-// and nothing is left out.
+// An interrupted replay reports the position up to which everything is
+// confirmed. Resuming there skips nothing and duplicates little.
 func TestAReplayGoesOnWhereItWasInterrupted(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -70,7 +70,7 @@ func TestAReplayGoesOnWhereItWasInterrupted(t *testing.T) {
 	if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
-	_ = cmd.Wait() // its exit code is looked at
+	_ = cmd.Wait() // the exit code is checked below
 	if code := cmd.ProcessState.ExitCode(); code != 130 {
 		t.Fatalf("exit code %d\n%s", code, &out)
 	}
@@ -89,7 +89,7 @@ func TestAReplayGoesOnWhereItWasInterrupted(t *testing.T) {
 	if noted.Messages != len(first) || noted.Messages >= n || int64(noted.LSN) != first[len(first)-1].Headers["x-millrace-lsn"] {
 		t.Errorf("%s says %s, and %d messages arrived\n%s", progress, data, len(first), &out)
 	}
-	args[len(args)-3] = "100000" // the pace may be another
+	args[len(args)-3] = "100000" // the rate may change on resume
 	run(t, args...)
 	all := append(first, taken(c, "again")...)
 	if len(all) != n {
@@ -107,7 +107,7 @@ func TestAReplayGoesOnWhereItWasInterrupted(t *testing.T) {
 	brokertest.Run(t, args...).WantRefusal(t, 1, "belongs to another replay")
 }
 
-// Copies of what a queue holds are made without taking it.
+// Copying a queue's messages does not consume them.
 func TestCopiesOfAQueueLeaveItAsItIs(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)

@@ -23,8 +23,9 @@ var roundTripMessages = flag.Int("roundtrip.messages", 2000, "messages that go t
 // roundTripQueues are bound so that most messages go to one queue and some to several.
 var roundTripQueues = []string{"trip.direct", "trip.topic", "trip.all", "trip.headers", "trip.default"}
 
-// publishMixed makes a topology and publishes n messages: persistent and transient, empty and up to a mebibyte, with each
-// property and each type of header, and keys in CC and BCC headers.
+// publishMixed declares a topology and publishes n messages: persistent and
+// transient, from empty to 1 MiB, with every property and header type, and with
+// CC and BCC keys.
 func publishMixed(t *testing.T, url string, n int) {
 	t.Helper()
 	conn := dialClient(t, url)
@@ -67,7 +68,7 @@ func publishMixed(t *testing.T, url string, n int) {
 	}
 }
 
-// mixedMessage is the message i of n.
+// mixedMessage returns message i of n.
 func mixedMessage(i, n int) direct.Publishing {
 	places := [][2]string{
 		{"trip.d", "a"}, {"trip.t", "a.b.c"}, {"trip.t", "a.b.all"}, {"trip.f", "whatever"}, {"trip.h", ""}, {"", "trip.default"},
@@ -103,7 +104,8 @@ func mixedMessage(i, n int) direct.Publishing {
 	return direct.Publishing{Keys: amqp.MakeKeys(place[0], place[1]), Header: amqp.AppendHeader(nil, uint64(size), &properties), Body: body}
 }
 
-// everyProperty has all properties, and headers of all types that brokers know.
+// everyProperty returns all properties, with headers of every type that brokers
+// support.
 func everyProperty(i int) amqp.Properties {
 	return amqp.Properties{
 		ContentType: "application/json", ContentEncoding: "identity", DeliveryMode: amqp.Persistent, Priority: uint8(i % 10),
@@ -133,10 +135,11 @@ func dialClient(t *testing.T, url string) *direct.Conn {
 	return conn
 }
 
-// drained is what a queue gave: a sum of each message's content header and body, in order.
+// drained holds a checksum of the content header and body of each message from
+// a queue, in order.
 type drained [][8]byte
 
-// drainRaw consumes all that a queue has.
+// drainRaw consumes all messages of a queue.
 func drainRaw(t *testing.T, url, queue string) (got drained) {
 	t.Helper()
 	conn := dialClient(t, url)
@@ -181,7 +184,8 @@ func drainRaw(t *testing.T, url, queue string) (got drained) {
 	return got
 }
 
-// wantSame checks that queues give what they gave elsewhere, and reports how many messages that were.
+// wantSame checks that the queues deliver the messages in want, and logs their
+// number.
 func wantSame(t *testing.T, url string, want map[string]drained) {
 	t.Helper()
 	total := 0
@@ -202,7 +206,7 @@ func wantSame(t *testing.T, url string, want map[string]drained) {
 	t.Logf("%d messages in %d queues are the same, properties and bodies, in the same order", total, len(roundTripQueues))
 }
 
-// run runs millrace, however long it takes, and returns what it printed.
+// run runs millrace without a timeout and returns its output.
 func run(t *testing.T, args ...string) string {
 	t.Helper()
 	began := time.Now()
@@ -217,8 +221,8 @@ func run(t *testing.T, args ...string) string {
 	return string(out)
 }
 
-// Messages of all kinds go through an archive to a broker and to a RabbitMQ, and come out octet for octet, each queue's in its
-// order.
+// Messages of all kinds pass through an archive to Millrace and to RabbitMQ
+// byte for byte, in queue order.
 func TestMessagesComeThroughAnArchiveAsTheyAre(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

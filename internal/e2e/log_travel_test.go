@@ -10,7 +10,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// bodiesAt is what a queue held after a record, 0 for the end of the log, and the last record reckoned with.
+// bodiesAt returns a queue's contents after record at (0 for the end of the
+// log), and the last record applied.
 func bodiesAt(t *testing.T, dir, queue string, at uint64) (bodies []string, lsn uint64) {
 	t.Helper()
 	args := []string{"queue", queue, "--limit", "0", "--json"}
@@ -27,7 +28,8 @@ func bodiesAt(t *testing.T, dir, queue string, at uint64) (bodies []string, lsn 
 	return bodies, lookLine(t, lines[0]).LSN
 }
 
-// After random work log queue --at still tells what the queue held at each moment, and it did so when the moment was now.
+// After a random workload, log queue --at reports the queue's contents at each
+// past point, as it did when that point was current.
 func TestLogQueueTellsWhatWasHeldAtAnyMoment(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

@@ -11,7 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// More clients come than there are descriptors, and stay. Those who are there go on, and later ones come in when others leave.
+// More clients connect than there are file descriptors. Connected clients keep
+// working, and waiting ones are accepted as others leave.
 func TestConnectionsLeaveDescriptorsToTheLog(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

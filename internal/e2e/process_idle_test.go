@@ -10,11 +10,12 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// idleWakes is fewer than how often in a second a broker may wake that has nothing to do.
+// idleWakes is the exclusive limit on wakeups per second for an idle broker.
 const idleWakes = 5
 
-// A broker that has nothing to do sleeps, whatever it holds: its threads wake fewer than five times a second. A busy machine may have it
-// wake more often for a while, so the quietest of several moments counts.
+// An idle broker wakes fewer than five times a second, whatever it stores. A
+// busy machine may cause extra wakeups for a while, so the quietest of several
+// samples counts.
 func TestIdleBrokerSleeps(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	const queues, connections = 10_000, 1000

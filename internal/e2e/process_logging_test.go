@@ -16,7 +16,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// startRedirected starts a broker from a shell that did something first, such as to send standard error elsewhere.
+// startRedirected starts a broker from a shell that runs first beforehand, for
+// example to redirect stderr.
 func startRedirected(t *testing.T, first string, flags ...string) *brokertest.Broker {
 	t.Helper()
 	script := filepath.Join(t.TempDir(), "millrace")
@@ -66,11 +67,11 @@ func fill(t *testing.T, pipe *os.File) {
 	}
 }
 
-// wantService has a broker do what it logs, store a message, and stop.
+// wantService makes the broker log some events, store a message, and stop.
 func wantService(t *testing.T, b *brokertest.Broker) {
 	t.Helper()
 	for range 5 {
-		b.Connect(t).Conn.Close() // each is told in the log
+		b.Connect(t).Conn.Close() // each connection is logged
 	}
 	c := b.Connect(t)
 	c.ConfirmMode()
@@ -104,7 +105,7 @@ func TestWhoReadsTheLogHoldsNothingUp(t *testing.T) {
 	}
 }
 
-// The line that tells where the broker listens must not keep it from listening.
+// Printing the listen address must not block the broker from listening.
 func TestWhoReadsStdoutHoldsNothingUp(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -139,7 +140,7 @@ func TestWhoReadsStdoutHoldsNothingUp(t *testing.T) {
 	}
 }
 
-// Commands of a pipeline end when nobody reads them any more, as others do.
+// Like other Unix tools, commands in a pipeline exit when their reader does.
 func TestToolsEndWithTheirReader(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -158,7 +159,8 @@ func TestToolsEndWithTheirReader(t *testing.T) {
 	}
 }
 
-// SIGHUP never ends a broker: not without a file to read, and not when whoever started it ignores the signal, as nohup does.
+// SIGHUP never stops a broker, even if it has no file to reload or its parent
+// ignores the signal, as nohup does.
 func TestHangupReadsSettingsAgain(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
@@ -185,7 +187,7 @@ func TestHangupReadsCertificatesAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for i := 3; i < len(flags); i += 2 { // behind --tls-cert, --tls-key and --tls-ca
+	for i := 3; i < len(flags); i += 2 { // the values of --tls-cert, --tls-key and --tls-ca
 		replace(flags[i], renewed[i])
 	}
 	b.Hangup(t, "TLS certificates reloaded")

@@ -28,7 +28,7 @@ func listenForNotifications(t testing.TB, path string) *notifications {
 	return &notifications{t, conn, path}
 }
 
-// want reads the next notification, whose first line must be this.
+// want reads the next notification, whose first line must be state.
 func (n *notifications) want(state string) (rest string) {
 	n.t.Helper()
 	_ = n.conn.SetReadDeadline(time.Now().Add(brokertest.Timeout))

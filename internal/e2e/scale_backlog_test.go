@@ -22,9 +22,9 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// What a broker costs that holds much, and how long its restart takes. The
-// small forms run with the suite and check that nothing gets lost; the numbers
-// of docs/performance.md come from
+// The scale tests measure the resource use and restart time of a broker with a
+// large backlog. Small versions run with the suite and check that nothing is
+// lost. The numbers in docs/performance.md come from
 //
 //	go test ./internal/e2e -run Scale -v -count 1 -timeout 60m -args -scale.full -scale.dir /some/disk
 var (
@@ -33,8 +33,8 @@ var (
 	scaleDir      = flag.String("scale.dir", "", "folder for the data of the tests of scale; the system's for such by default")
 )
 
-// scaleTail is how much is published between the last checkpoint and the crash
-// of which restarts are compared: the same for each size.
+// scaleTail is the number of messages published between the last checkpoint and
+// the crash. It is the same for each size, so that restarts are comparable.
 const scaleTail = 500_000
 
 func TestScaleOfABacklog(t *testing.T) {
@@ -137,7 +137,8 @@ func TestScaleOfConnections(t *testing.T) {
 	before := s.memory()
 	for i := range n {
 		c := s.broker.Connect(t)
-		// Used once, so that what a connection makes at its first message is there.
+		// Use the connection once, so that the allocations for its first message
+		// are included.
 		q, err := c.QueueDeclare("", false, true, false, false, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -163,7 +164,7 @@ type scale struct {
 
 func newScale(t *testing.T) *scale {
 	brokertest.NeedsProcess(t)
-	brokertest.Binary(t) // built now, so that no start is charged with it
+	brokertest.Binary(t) // build now, so that start times exclude it
 	s := &scale{t: t, dir: t.TempDir()}
 	if *scaleDir != "" {
 		dir, err := os.MkdirTemp(*scaleDir, "millrace-scale-")
@@ -176,8 +177,8 @@ func newScale(t *testing.T) *scale {
 	return s
 }
 
-// start starts the broker and returns when it has answered a client: how long
-// that took, the start of the process included.
+// start starts the broker and returns the time from process launch to its first
+// reply to a client.
 func (s *scale) start(flags ...string) time.Duration {
 	s.t.Helper()
 	if *scaleFull {
@@ -195,7 +196,7 @@ func (s *scale) start(flags ...string) time.Duration {
 	return took
 }
 
-// stop stops the broker in good order and returns how long that took.
+// stop stops the broker cleanly and returns how long that took.
 func (s *scale) stop() time.Duration {
 	s.t.Helper()
 	start := time.Now()
@@ -221,8 +222,7 @@ func (s *scale) fill(workload string, n int) {
 	}
 }
 
-// forget has the kernel drop what it caches of the folder, as after a start of
-// the machine.
+// forget drops the folder from the page cache, as after a reboot.
 func (s *scale) forget() {
 	s.t.Helper()
 	err := filepath.WalkDir(s.dir, func(path string, entry fs.DirEntry, err error) error {
@@ -234,7 +234,7 @@ func (s *scale) forget() {
 			return err
 		}
 		defer file.Close()
-		// What is not on disk yet cannot be dropped.
+		// Dirty pages cannot be dropped.
 		return errors.Join(file.Sync(), unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED))
 	})
 	if err != nil {
@@ -257,11 +257,11 @@ func (s *scale) wantMessages(workload string, n int) {
 
 var replayedRecords = regexp.MustCompile(`\d+ records replayed`)
 
-// replayed is what the broker says of its recovery.
+// replayed returns the broker's log message about its recovery.
 func (s *scale) replayed() string { return replayedRecords.FindString(s.broker.StartLine) }
 
-// goal holds a number to its goal at full size. A binary with the race detector
-// is not measured: it has memory and time of its own.
+// goal checks a measurement against its goal at full size. Race detector builds
+// are exempt because of their memory and time overhead.
 func (s *scale) goal(what string, got, below float64) {
 	s.t.Helper()
 	if *scaleFull && !brokertest.RaceEnabled && got >= below {
@@ -269,7 +269,8 @@ func (s *scale) goal(what string, got, below float64) {
 	}
 }
 
-// goalFor is the goal of memory for a backlog: small up to ten million messages.
+// goalFor returns the memory goal for a backlog of n messages: small for up to
+// ten million, otherwise large.
 func goalFor(n int, small, large float64) float64 {
 	if n <= 10_000_000 {
 		return small
@@ -277,11 +278,11 @@ func goalFor(n int, small, large float64) float64 {
 	return large
 }
 
-// resident is the memory of the broker's process by the kernel's account.
+// resident is the broker's resident memory as reported by the kernel.
 type resident struct {
-	anon  mebibytes // what only the process can give back
-	files mebibytes // pages of the log that it has mapped and read, which the kernel can take
-	peak  mebibytes // largest of both together since the process started
+	anon  mebibytes // anonymous memory, which only the process can release
+	files mebibytes // mapped log pages, which the kernel can reclaim
+	peak  mebibytes // peak of their sum since the process started
 }
 
 type mebibytes float64

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// Messages that die together, or are due together, need no memory each: a container that holds a backlog must also
-// survive its end.
+// Messages that die or fall due together need no per-message memory: a
+// container that can hold a backlog must also survive its expiry.
 func TestScaleOfMessagesThatDieTogether(t *testing.T) {
 	n := 60_000
 	if *scaleFull {

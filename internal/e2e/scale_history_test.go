@@ -18,7 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// scaled is a number at full size, or a thousandth of it.
+// scaled returns n at full size, and otherwise a thousandth of n.
 func scaled(n int) int {
 	if *scaleFull {
 		return n
@@ -26,12 +26,12 @@ func scaled(n int) int {
 	return n / 1000
 }
 
-// figure tells a row of docs/performance.md.
+// figure prints a row for docs/performance.md.
 func (s *scale) figure(what, format string, values ...any) {
 	s.t.Logf("figure: %s | %s", what, fmt.Sprintf(format, values...))
 }
 
-// bench gives the broker a load.
+// bench runs a load against the broker.
 func (s *scale) bench(flags string, values ...any) load.Result {
 	args := append([]string{"bench", "--url", strings.TrimSuffix(s.broker.URL, "/"), "--json"}, strings.Fields(fmt.Sprintf(flags, values...))...)
 	out, err := exec.Command(brokertest.Binary(s.t), args...).Output()
@@ -43,7 +43,7 @@ func (s *scale) bench(flags string, values ...any) load.Result {
 	return report.Results[0]
 }
 
-// deliveries runs a load that must deliver so many messages, and tells how fast it was.
+// deliveries runs a load that must deliver n messages, and reports its rate.
 func (s *scale) deliveries(what string, n int, flags string) {
 	r := s.bench("--messages %d %s", n, flags)
 	if int(r.Delivered) < n {
@@ -120,6 +120,6 @@ func TestScaleOfAColdDrain(t *testing.T) {
 	drain.Go(func() {
 		s.deliveries(fmt.Sprintf("drain of %d MB from disk", n<<10/1e6), n, "--consume-only --queue-name cold")
 	})
-	paced("the same beside a drain from disk", n/(17*runtime.GOMAXPROCS(0))) // about as long as that takes
+	paced("the same beside a drain from disk", n/(17*runtime.GOMAXPROCS(0))) // lasts about as long as the drain
 	drain.Wait()
 }

@@ -25,7 +25,8 @@ import (
 type mqttBroker struct {
 	*scale
 	address string
-	// run starts it and returns when it listens. Mosquitto has no flags.
+	// run starts the broker and waits until it listens. Mosquitto ignores the
+	// flags.
 	run func(flags ...string)
 }
 
@@ -65,7 +66,8 @@ func mosquitto(t *testing.T) *mqttBroker {
 	return b
 }
 
-// sideBySide measures, and tells a row for each value. At full size that is the median of three rounds, in turns with Mosquitto.
+// sideBySide runs measure and prints a row for each value. At full size it
+// reports the median of three rounds, alternating with Mosquitto.
 func sideBySide(t *testing.T, measure func(*mqttBroker) []float64, rows ...string) {
 	brokers, rounds := []func(*testing.T) *mqttBroker{millraceForMQTT}, max(scaled(3), 1)
 	if _, err := exec.LookPath("mosquitto"); err == nil && *scaleFull {
@@ -90,7 +92,9 @@ func sideBySide(t *testing.T, measure func(*mqttBroker) []float64, rows ...strin
 	}
 }
 
-// device connects. One that stays has a session with a subscription; present says that it had one before.
+// device connects a client. If stays is set, the client has a persistent
+// session with a subscription. present reports whether the session already
+// existed.
 func (b *mqttBroker) device(n int, stays bool) (conn *net.TCPConn, present bool) {
 	conn, err := net.DialTCP("tcp", nil, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(b.address)))
 	if err != nil {
@@ -111,7 +115,8 @@ func (b *mqttBroker) device(n int, stays bool) (conn *net.TCPConn, present bool)
 	return conn, answer[2] == 1
 }
 
-// settled is the memory, in KiB, once the broker has had nothing to do for a while.
+// settled returns the broker's memory in KiB after it has been idle for a
+// while.
 func (b *mqttBroker) settled() float64 {
 	brokertest.LetRealTimePass(time.Duration(scaled(8000)) * time.Millisecond)
 	return float64(b.memory().anon) * 1024
@@ -176,7 +181,7 @@ func TestScaleOfMQTTMessages(t *testing.T) {
 		{"QoS 1 at 20,000 a second, `--sync os`", "os", "--qos 1 --window 100 --rate 20000", 60_000},
 	} {
 		rows, paced := []string{w.row}, strings.Contains(w.flags, "--rate")
-		if paced { // a broker that lets messages wait sends more at once, for less CPU time
+		if paced { // a broker can trade latency for CPU time by batching, so report both
 			rows = []string{w.row + ", CPU for a message, µs", "… end to end, p50, µs"}
 		}
 		sideBySide(t, func(b *mqttBroker) []float64 {

@@ -17,9 +17,10 @@ var (
 	operatorsRounds = flag.Int("operators.rounds", 16, "pairs of rounds, of 5 s each")
 )
 
-// TestOperatorsWhoLookCostLittle is `make operators`: W3's traffic beside 10,000 queues and 1,000 connections, in turns with an operator who
-// looks at the overview every 5 s and without. What the broker's processors do for a message may rise by 3 %, and the first page of the
-// queues comes within 50 ms, but for one in a hundred.
+// TestOperatorsWhoLookCostLittle implements `make operators`. It runs W3 beside
+// 10,000 queues and 1,000 connections, with and without an operator who polls
+// the overview every 5 s. CPU time per message may rise by 3%, and the first
+// page of queues must load within 50 ms at p99.
 func TestOperatorsWhoLookCostLittle(t *testing.T) {
 	if !*operators {
 		t.Skip("make operators runs it")

@@ -42,9 +42,10 @@ func scrape(t *testing.T, at string) time.Duration {
 	return time.Since(start)
 }
 
-// TestScrapesCostLittle is `make scrapes`: W3's traffic beside 10,000 queues, in turns with a scrape a second and without. So fifteen times
-// as much shows as with one in 15 s, which may raise what the broker's processors do for a message by 1 %. A scrape takes up to 100 ms, but
-// for one in a hundred.
+// TestScrapesCostLittle implements `make scrapes`. It runs W3 beside 10,000
+// queues, with and without one scrape per second. That magnifies by 15 the cost
+// of one scrape per 15 s, which may raise CPU time per message by 1%. A scrape
+// may take 100 ms at p99.
 func TestScrapesCostLittle(t *testing.T) {
 	if !*scrapes {
 		t.Skip("make scrapes runs it")
@@ -88,9 +89,10 @@ func TestScrapesCostLittle(t *testing.T) {
 	}
 }
 
-// TestMetricsWakeNobody is the other part of `make scrapes`: a broker that has nothing to do, and whose metrics have been read a moment ago,
-// sleeps like any other. One that never gave any is watched at the same time. The numbers are so low that Go's own look at what
-// threads do makes most of them, so their ratio tells nothing.
+// TestMetricsWakeNobody is the other part of `make scrapes`: an idle broker
+// that was just scraped sleeps like any other. A broker that was never scraped
+// is measured at the same time. The counts are so low that the Go runtime's
+// monitor thread dominates them, so their ratio is meaningless.
 func TestMetricsWakeNobody(t *testing.T) {
 	if !*scrapes {
 		t.Skip("make scrapes runs it")
@@ -117,7 +119,7 @@ func TestMetricsWakeNobody(t *testing.T) {
 	}
 }
 
-// wakesOf is how often the broker's threads have slept so far.
+// wakesOf returns how often the broker's threads have slept so far.
 func wakesOf(t *testing.T, b *brokertest.Broker) (n int) {
 	t.Helper()
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", b.Cmd.Process.Pid))

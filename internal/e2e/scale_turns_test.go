@@ -11,7 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// cpuPerMessage is what the broker's processors do for a message of W3, measured over 5 s.
+// cpuPerMessage returns the broker's CPU time per W3 message, measured over 5
+// s.
 func cpuPerMessage(t *testing.T, b *brokertest.Broker) float64 {
 	t.Helper()
 	out := brokertest.Run(t, "bench", "--workload", "W3", "--duration", "5s", "--url", b.URL, "--server-pid", fmt.Sprint(b.Cmd.Process.Pid), "--json")
@@ -27,8 +28,9 @@ func cpuPerMessage(t *testing.T, b *brokertest.Broker) float64 {
 	return report.Results[0].Broker.CPU / report.Results[0].Published
 }
 
-// inTurns measures with and without something, in pairs, and returns the ratios in order. The second of a pair may be a little slower,
-// whichever it is, so they change places.
+// inTurns measures in pairs, with and without some extra work, and returns the
+// sorted ratios. The second run of a pair may be slightly slower, so the order
+// alternates.
 func inTurns(pairs int, measure func(with bool) float64) (ratios []float64) {
 	measure(false)
 	for i := range pairs {
@@ -43,7 +45,7 @@ func inTurns(pairs int, measure func(with bool) float64) (ratios []float64) {
 	return ratios
 }
 
-// declareIdle declares queues that nobody uses.
+// declareIdle declares n unused queues.
 func declareIdle(t *testing.T, api string, n int) {
 	t.Helper()
 	var queues strings.Builder
