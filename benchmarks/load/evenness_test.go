@@ -1,6 +1,7 @@
 package load
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -78,6 +79,7 @@ func TestNothingIsComparedWithoutWork(t *testing.T) {
 
 // Whatever the kind of run, its result says how deliveries were spread.
 func TestRunsTellHowEvenTheyWere(t *testing.T) {
+	t.Parallel()
 	address := startServer(t, smallSegment)
 	for name, test := range map[string]struct {
 		change            func(*Workload)
@@ -96,19 +98,26 @@ func TestRunsTellHowEvenTheyWere(t *testing.T) {
 		}, 1, 1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := Base()
-			w.Name, w.Messages, w.Prefetch, w.AckEvery = "even", 6000, 50, 10
-			test.change(&w)
-			m := Measurement{Workload: w, Address: address}
-			results, err := m.Run(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			e := results[len(results)-1].Evenness
-			if e == nil || e.Elapsed <= 0 || e.Queues.Count != test.queues || e.Consumers.Count != test.consumers ||
-				e.Consumers.LeastOfEven < test.least || e.Consumers.Most == 0 {
-				t.Errorf("%+v", e)
-			}
+			lengthenUntilSteady(t, func(factor int) error {
+				w := Base()
+				w.Name, w.Messages, w.Prefetch, w.AckEvery = "even", 6000, 50, 10
+				test.change(&w)
+				w.Messages *= factor
+				w.Duration *= time.Duration(factor)
+				m := Measurement{Workload: w, Address: address}
+				results, err := m.Run(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				e := results[len(results)-1].Evenness
+				if e == nil || e.Consumers.LeastOfEven < test.least {
+					return fmt.Errorf("a consumer got too little: %+v", e)
+				}
+				if e.Elapsed <= 0 || e.Queues.Count != test.queues || e.Consumers.Count != test.consumers || e.Consumers.Most == 0 {
+					t.Errorf("%+v", e)
+				}
+				return nil
+			})
 		})
 	}
 }

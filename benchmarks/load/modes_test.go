@@ -1,6 +1,8 @@
 package load
 
 import (
+	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -64,6 +66,7 @@ func TestWorkloadsOfAllKinds(t *testing.T) {
 }
 
 func TestTimeLimitsAndWarmUps(t *testing.T) {
+	t.Parallel()
 	address := startServer(t, smallSegment)
 	for _, test := range []struct {
 		name      string
@@ -80,33 +83,45 @@ func TestTimeLimitsAndWarmUps(t *testing.T) {
 		{"warm-up and time", func(w *Workload) { w.WarmUp, w.Duration, w.Window = 100*time.Millisecond, 100*time.Millisecond, 50 }, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			w := Base()
-			w.Name = "limits"
-			test.change(&w)
-			var ticks []Tick
-			m := Measurement{Workload: w, Address: address, Ticks: func(t Tick) { ticks = append(ticks, t) }}
-			results, err := m.Run(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			r := results[0]
-			if r.Failed() || r.Published == 0 || test.published > 0 && r.Published != test.published {
-				t.Errorf("%+v", r)
-			}
-			if w.WarmUp > 0 && r.Published >= m.published.sent[0] {
-				t.Errorf("%d of %d were measured", r.Published, m.published.sent[0])
-			}
-			// Measuring may begin late on a busy machine, and is shorter then; the load itself is not.
-			if over, least := ticks[len(ticks)-1].At, w.WarmUp+w.Duration*9/10; over < least || r.Elapsed <= 0 {
-				t.Errorf("over after %v, %v of it measured", over, r.Elapsed)
-			}
-			var sent uint64
-			for _, tick := range ticks {
-				sent += tick.Sent
-			}
-			if sent < r.Published {
-				t.Errorf("%d sent by the ticks, %d published", sent, r.Published)
-			}
+			lengthenUntilSteady(t, func(factor int) error {
+				w := Base()
+				w.Name = "limits"
+				test.change(&w)
+				w.Messages *= factor
+				w.Duration *= time.Duration(factor)
+				w.WarmUp *= time.Duration(factor)
+				var ticks []Tick
+				m := Measurement{Workload: w, Address: address, Ticks: func(t Tick) { ticks = append(ticks, t) }}
+				results, err := m.Run(t.Context())
+				if errors.Is(err, errOverInWarmUp) {
+					return err
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				r := results[0]
+				if r.Failed() || test.published > 0 && r.Published != test.published*uint64(factor) {
+					t.Errorf("%+v", r)
+				}
+				if r.Published == 0 {
+					return fmt.Errorf("nothing was published while measuring: %+v", r)
+				}
+				if w.WarmUp > 0 && r.Published >= m.published.sent[0] {
+					return fmt.Errorf("%d of %d were measured", r.Published, m.published.sent[0])
+				}
+				// Measuring may begin late on a busy machine, and is shorter then; the load itself is not.
+				if over, least := ticks[len(ticks)-1].At, w.WarmUp+w.Duration*9/10; over < least || r.Elapsed <= 0 {
+					t.Errorf("over after %v, %v of it measured", over, r.Elapsed)
+				}
+				var sent uint64
+				for _, tick := range ticks {
+					sent += tick.Sent
+				}
+				if sent < r.Published {
+					t.Errorf("%d sent by the ticks, %d published", sent, r.Published)
+				}
+				return nil
+			})
 		})
 	}
 }

@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -28,6 +29,23 @@ func tiny(w Workload) Workload {
 	}
 	w.Queues = min(w.Queues, 100)
 	return w
+}
+
+// lengthenUntilSteady is for checks that hold only if a run is long compared with the pauses of the machine. It calls run
+// with a growing factor for the run's length until run returns nil, and fails the test if the longest run returns an error.
+// Faults that no pause can explain must be reported by run itself.
+func lengthenUntilSteady(t *testing.T, run func(factor int) error) {
+	t.Helper()
+	var err error
+	for _, factor := range []int{1, 4, 16} {
+		if err = run(factor); err == nil || t.Failed() {
+			break
+		}
+		t.Logf("at %d times the length: %v", factor, err)
+	}
+	if err != nil {
+		t.Error(err)
+	}
 }
 
 func TestEveryWorkloadRunsWithoutFault(t *testing.T) {
@@ -78,10 +96,15 @@ func wantComplete(t *testing.T, m *Measurement, results []Result) {
 // TestRunGivesUpWhenNothingMoves: somebody unbinds one of the queues, so its messages never come.
 func TestRunGivesUpWhenNothingMoves(t *testing.T) {
 	t.Parallel()
+	lengthenUntilSteady(t, func(factor int) error { return runWithUnboundQueue(t, time.Duration(factor)*time.Second) })
+}
+
+// runWithUnboundQueue returns an error unless the run gives up with only the messages of the unbound queue missing.
+func runWithUnboundQueue(t *testing.T, patience time.Duration) error {
 	broker := startServer(t, smallSegment)
 	w, _ := Find("fanout-10")
 	w = tiny(w)
-	m := Measurement{Workload: w, Address: broker, Patience: time.Second}
+	m := Measurement{Workload: w, Address: broker, Patience: patience}
 	unbind := func(ctx context.Context) {
 		c, err := dial(ctx, broker, 1)
 		if err != nil {
@@ -97,12 +120,16 @@ func TestRunGivesUpWhenNothingMoves(t *testing.T) {
 	}
 	m.Meter = hook{func() { unbind(t.Context()) }}
 	results, err := m.Run(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "4500 of 5000") {
-		t.Errorf("error %v", err)
+	if err == nil {
+		t.Fatal("the run did not give up")
+	}
+	if !strings.Contains(err.Error(), "4500 of 5000") {
+		return fmt.Errorf("the run gave up at the wrong point: %w", err)
 	}
 	if len(results) != 1 || results[0].Faults != (Faults{Lost: 500}) {
 		t.Errorf("results %+v", results)
 	}
+	return nil
 }
 
 func TestInterruptedRunLosesNothing(t *testing.T) {

@@ -7,6 +7,8 @@ import (
 	"time"
 )
 
+var errOverInWarmUp = errors.New("it was over before the warm-up was")
+
 // watch waits until all that is measured is published and delivered; it gives up when nothing moves. It
 // starts measuring when the warm-up is over.
 func (m *Measurement) watch(ctx context.Context, r *running) error {
@@ -47,7 +49,7 @@ func (m *Measurement) watch(ctx context.Context, r *running) error {
 	}
 	r.sampler.tick(m.clock.now(), !r.measuring)
 	if !r.measuring && !r.unmeasured {
-		return errors.New("it was over before the warm-up was")
+		return errOverInWarmUp
 	}
 	return nil
 }
