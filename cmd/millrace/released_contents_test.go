@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -112,9 +113,11 @@ func createQueues(b *releasedBroker) {
 func describeQueues(b *releasedBroker, printf printLine) {
 	t, c := b.t, b.dialAdmin()
 	b.dialAMQP("ann:secret", "other")
-	if canLogIn(b, "guest:guest", "") {
-		t.Error("guest can log in although the folder has no such user")
-	}
+	b.background.Go(func() {
+		if canLogIn(b, "guest:guest", "") {
+			t.Error("guest can log in although the folder has no such user")
+		}
+	})
 	printf("bob publishes: %v", b.dialAMQP("bob:b", "").tryPublish("", "classic", amqp.Publishing{}))
 
 	c.awaitReady("late", 1)
@@ -162,6 +165,7 @@ func describeDelivery(m amqp.Delivery) string {
 	return text
 }
 
+// canLogIn takes a second if the broker refuses the login, so callers run it beside other work.
 func canLogIn(b *releasedBroker, login, vhost string) bool {
 	conn, err := amqp.Dial(b.amqpURL(login, vhost))
 	return err == nil && conn.Close() == nil
@@ -477,8 +481,15 @@ func describeAccess(b *releasedBroker, printf printLine) {
 	failOn(b.t, json.Unmarshal([]byte(b.api().must("GET /api/global-parameters/owner")), &owner))
 	printf("global parameter owner: %v", owner.Value)
 
-	for _, try := range [][2]string{{"carol:new", "shop"}, {"carol:new", "other"}, {"carol:old", "shop"}, {"dave:d", "shop"}} {
-		printf("%s can log in to %s: %v", try[0], try[1], canLogIn(b, try[0], try[1]))
+	logins := [][2]string{{"carol:new", "shop"}, {"carol:new", "other"}, {"carol:old", "shop"}, {"dave:d", "shop"}}
+	admitted := make([]bool, len(logins))
+	var tries sync.WaitGroup
+	for i, try := range logins {
+		tries.Go(func() { admitted[i] = canLogIn(b, try[0], try[1]) })
+	}
+	tries.Wait()
+	for i, try := range logins {
+		printf("%s can log in to %s: %v", try[0], try[1], admitted[i])
 	}
 	for _, try := range [][2]string{{"amq.topic", "allowed"}, {"amq.topic", "forbidden"}, {"amq.direct", "allowed"}} {
 		accepted := b.dialAMQP("carol:new", "shop").tryPublish(try[0], try[1], amqp.Publishing{}) == nil

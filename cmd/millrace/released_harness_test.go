@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -106,7 +107,8 @@ type releasedBroker struct {
 	binary, dir                  string
 	amqpAddr, httpAddr, mqttAddr string
 	cmd                          *exec.Cmd
-	stderr                       bytes.Buffer // read only after the process has ended
+	stderr                       bytes.Buffer   // read only after the process has ended
+	background                   sync.WaitGroup // checks that must finish before the broker stops
 }
 
 // century keeps the sessions and the history in the recorded folders from expiring as the folders age.
@@ -147,11 +149,13 @@ func startReleased(t *testing.T, binary, dir string, flags ...string) *releasedB
 // stop shuts the broker down and fails the test unless it exits with 0.
 func (b *releasedBroker) stop() {
 	b.t.Helper()
+	b.background.Wait()
 	failOn(b.t, b.cmd.Process.Signal(syscall.SIGTERM))
 	failOn(b.t, b.cmd.Wait())
 }
 
 func (b *releasedBroker) kill() {
+	b.background.Wait()
 	_ = b.cmd.Process.Kill() // both calls fail if the process has ended already
 	_ = b.cmd.Wait()
 }
