@@ -36,8 +36,26 @@ func (f FirstStart) access() access.FirstStart {
 	return first
 }
 
+// sasl lists the login mechanisms. EXTERNAL is offered only on ports that verify client certificates.
+func (c Config) sasl() access.SASL {
+	return access.SASL{
+		Mechanisms:  []access.Mechanism{access.Plain, access.AMQPlain, access.External},
+		Certificate: access.CertificateName{From: access.CertificateSource(c.CertificateName)},
+	}
+}
+
+func (c Config) validateTLS() error {
+	if c.needsTLS() {
+		return c.TLS.Validate()
+	}
+	if c.TLS != (TLSConfig{}) {
+		return errors.New("tls: certificates are given, but no TLS listen address")
+	}
+	return nil
+}
+
 func (c Config) validateAccess() error {
-	faults := append(c.validateTLS(), c.sasl().Validate(), c.Logins.Validate())
+	faults := []error{c.validateTLS(), c.sasl().Validate(), c.Logins.Validate()}
 	for _, name := range c.LoopbackUsers {
 		if name == "" || strings.TrimSpace(name) != name { // would restrict nobody, and nobody would notice
 			faults = append(faults, fmt.Errorf("loopback user %q is not a user name: remove the extra comma or space", name))

@@ -3,6 +3,7 @@ package server
 import (
 	"crypto/tls"
 	"errors"
+	"slices"
 	"sync/atomic"
 )
 
@@ -12,9 +13,14 @@ type certificates struct {
 	current atomic.Pointer[tls.Config]
 }
 
+// needsTLS reports whether any port uses TLS.
+func (c Config) needsTLS() bool {
+	return slices.ContainsFunc(c.listeners(), func(l listener) bool { return l.secure })
+}
+
 // certificates reads the files if a port needs them.
 func (c Config) certificates() (*certificates, error) {
-	if c.TLSListen == "" && c.HTTPSListen == "" && !c.MQTT.needsTLS() {
+	if !c.needsTLS() {
 		return nil, nil
 	}
 	shown := new(certificates)
@@ -38,11 +44,17 @@ func (c *certificates) name(files TLSConfig) {
 	c.files.Store(&files)
 }
 
-// config returns what a listener needs: each handshake uses the certificates read last.
-func (c *certificates) config() *tls.Config {
-	config := c.current.Load().Clone()
-	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.current.Load(), nil }
-	return config
+// config returns the TLS configuration for a listener. Each handshake uses the most recently loaded certificates. Clients are asked for
+// theirs only if verifyClients is set and the verify mode says so.
+func (c *certificates) config(verifyClients bool) *tls.Config {
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		config := c.current.Load()
+		if !verifyClients {
+			config = config.Clone()
+			config.ClientAuth = tls.NoClientCert
+		}
+		return config, nil
+	}}
 }
 
 // ReloadCertificates reads the files with certificates again, for connections that come from now on. After an error

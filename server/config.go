@@ -7,9 +7,11 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -23,6 +25,12 @@ type Config struct {
 	// TLSListen is the same for AMQP over TLS; empty is none. TLS says with what certificates.
 	TLSListen string
 	TLS       TLSConfig
+	// WebSocketListen and WebSocketTLSListen are the addresses for AMQP over WebSocket, without and with TLS; empty means none.
+	WebSocketListen, WebSocketTLSListen string
+	// WebSocketOrigins are the origins of the web pages that may connect to those ports; empty allows all.
+	WebSocketOrigins []string
+	// ProxyProtocol requires a PROXY protocol header, version 1 or 2, on all AMQP ports.
+	ProxyProtocol bool
 	// HTTPListen is the address of the management API, host:port, and HTTPSListen the same over TLS; empty is none.
 	// HTTPOptional goes on without the first if its port is taken.
 	HTTPListen, HTTPSListen string
@@ -96,20 +104,7 @@ func (c Config) Validate() error {
 	if c.Data == "" {
 		faults = append(faults, errors.New("no data folder is given"))
 	}
-	if c.Listen != "" || c.TLSListen == "" {
-		for _, address := range addresses(c.Listen) {
-			if _, _, err := net.SplitHostPort(address); err != nil {
-				faults = append(faults, fmt.Errorf("listen address %q is not host:port: %w", address, err))
-			}
-		}
-	}
-	if _, _, err := net.SplitHostPort(c.HTTPListen); err != nil && c.HTTPListen != "" {
-		faults = append(faults, fmt.Errorf("address %q of the management API is not host:port: %w", c.HTTPListen, err))
-	}
-	if _, _, err := net.SplitHostPort(c.MetricsListen); err != nil && c.MetricsListen != "" {
-		faults = append(faults, fmt.Errorf("address %q for metrics is not host:port: %w", c.MetricsListen, err))
-	}
-	faults = append(faults, c.validateMQTT(), c.validateAccess())
+	faults = append(faults, c.validateAddresses(), c.mqtt().Validate(), c.validateAccess())
 	if c.MaxMessageSize < 0 || c.MaxMessageSize > maxMessageSize {
 		faults = append(faults, fmt.Errorf("maximum message size %d is not between 0 and %d bytes", c.MaxMessageSize, maxMessageSize))
 	}
@@ -131,6 +126,46 @@ func (c Config) Validate() error {
 	faults = append(faults, c.MemoryLimit.Validate())
 	faults = append(faults, wal.Config{Dir: "-", SegmentSize: c.SegmentSize, Sync: c.Sync}.Validate())
 	return errors.Join(faults...)
+}
+
+// validateAddresses checks the form of every listen address, and that there is one for AMQP.
+func (c Config) validateAddresses() error {
+	var faults []error
+	all := c.listeners()
+	if !slices.ContainsFunc(all, func(l listener) bool { return l.service == serviceAMQP }) {
+		all = slices.Insert(all, 0, listener{service: serviceAMQP}) // reported as an empty address
+	}
+	for _, l := range all {
+		subject, list := "listen address %q", addresses(l.address)
+		switch {
+		case l.service == serviceMQTT:
+			subject = "address %q for MQTT"
+		case l.webSocket:
+			subject = "address %q for AMQP over WebSocket"
+		case l.secure:
+			subject = "tls: listen address %q"
+		case l.service == serviceAPI:
+			subject = "address %q of the management API"
+		case l.service == serviceMetrics:
+			subject = "address %q for metrics"
+		}
+		if l.service == serviceAPI || l.service == serviceMetrics {
+			list = []string{l.address} // these take one address only
+		}
+		for _, address := range list {
+			if _, _, err := net.SplitHostPort(address); err != nil {
+				faults = append(faults, fmt.Errorf(subject+" is not host:port: %w", address, err))
+			}
+		}
+	}
+	return errors.Join(faults...)
+}
+
+// amqp returns the settings of the AMQP front end.
+func (c Config) amqp() amqp091.Config {
+	return amqp091.Config{
+		StallTimeout: c.StallTimeout, MaxMessageSize: uint64(c.MaxMessageSize), Heartbeat: c.Heartbeat, Version: c.Version, Logger: c.Logger, SASL: c.sasl(),
+	}.WithDefaults()
 }
 
 const (

@@ -1,67 +1,65 @@
 package server
 
 import (
+	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"slices"
 	"strings"
+	"time"
+
+	"github.com/pires/go-proxyproto"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/admin"
 )
 
-// listener is a port that clients come to, and how they are spoken to there.
+// service is what a listener offers, whatever the transport.
+type service int
+
+const (
+	serviceAMQP service = iota
+	serviceMQTT
+	serviceAPI
+	serviceMetrics
+)
+
+// listener is one port. Its connections are layered in this order: TCP, PROXY protocol, TLS, WebSocket.
 type listener struct {
 	net.Listener
-	tls     *tls.Config    // nil for a port without
-	session amqp091.Config // of connections to come; guarded by Server.mu once the server is open
+	address  string // in the table of Config.listeners, a comma-separated list
+	protocol string // the name that the management API shows
+	service  service
+	optional bool // the server starts without this port if it is taken
+
+	proxy, secure, webSocket bool
+
+	origins []string     // pages that may open a WebSocket; empty allows all
+	http    *http.Server // nil unless the port serves WebSocket, the API or metrics
 }
 
-// session is what clients meet, on whichever port.
-func (c Config) session() amqp091.Config {
-	return amqp091.Config{
-		StallTimeout: c.StallTimeout, MaxMessageSize: uint64(c.MaxMessageSize), Heartbeat: c.Heartbeat, Version: c.Version, Logger: c.Logger, SASL: c.sasl(),
-	}.WithDefaults()
+// listeners is the table of configured ports, in the order in which they are bound.
+func (c *Config) listeners() []listener {
+	m := &c.MQTT
+	return slices.DeleteFunc([]listener{
+		{address: c.Listen, protocol: "amqp", service: serviceAMQP, proxy: c.ProxyProtocol},
+		{address: c.TLSListen, protocol: "amqp/ssl", service: serviceAMQP, proxy: c.ProxyProtocol, secure: true},
+		{address: c.WebSocketListen, protocol: "http/web-amqp", service: serviceAMQP, proxy: c.ProxyProtocol, webSocket: true, origins: c.WebSocketOrigins},
+		{address: c.WebSocketTLSListen, protocol: "https/web-amqp", service: serviceAMQP, proxy: c.ProxyProtocol, secure: true, webSocket: true, origins: c.WebSocketOrigins},
+		{address: c.HTTPListen, protocol: "http", service: serviceAPI, optional: c.HTTPOptional},
+		{address: c.HTTPSListen, protocol: "https", service: serviceAPI, secure: true},
+		{address: c.MetricsListen, protocol: "http/prometheus", service: serviceMetrics},
+		{address: m.Listen, protocol: "mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, optional: m.Optional},
+		{address: m.WebSocketListen, protocol: "http/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, webSocket: true, origins: m.WebSocketOrigins},
+		{address: m.TLSListen, protocol: "mqtt/ssl", service: serviceMQTT, proxy: m.ProxyProtocol, secure: true},
+		{address: m.WebSocketTLSListen, protocol: "https/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, secure: true, webSocket: true, origins: m.WebSocketOrigins},
+	}, func(l listener) bool { return l.address == "" })
 }
 
-// listen takes the ports: those without TLS first. plain is for connections without TLS, and has no port if none is wanted.
-func (c Config) listen(certificates *certificates) (plain *listener, all []*listener, err error) {
-	plain = &listener{session: c.session()}
-	if c.Listen != "" {
-		if all, err = plain.on(addresses(c.Listen)); err != nil {
-			return nil, nil, err
-		}
-	}
-	if c.TLSListen == "" {
-		return plain, all, nil
-	}
-	secure := &listener{session: plain.session, tls: certificates.config()}
-	secure.session.Listener = access.ListenerTLS
-	if secure.tls.ClientAuth != tls.NoClientCert {
-		secure.session.Listener = access.ListenerTLSClients
-	}
-	others, err := secure.on(addresses(c.TLSListen))
-	if err != nil {
-		closeAll(all)
-		return nil, nil, err
-	}
-	return plain, append(all, others...), nil
-}
-
-// on takes a port for each address, where clients are spoken to as l says.
-func (l *listener) on(addresses []string) (all []*listener, err error) {
-	for _, address := range addresses {
-		port := *l
-		if port.Listener, err = listenOn(address, l.session.Logger); err != nil {
-			closeAll(all)
-			return nil, err
-		}
-		all = append(all, &port)
-	}
-	return all, nil
-}
-
-// addresses cuts a list at its commas.
+// addresses splits a comma-separated list.
 func addresses(list string) []string {
 	all := strings.Split(list, ",")
 	for i := range all {
@@ -70,32 +68,111 @@ func addresses(list string) []string {
 	return all
 }
 
-func closeAll(listeners []*listener) {
-	for _, l := range listeners {
-		l.Close()
+// listen binds all configured ports. After an error the caller must close s.listeners.
+func (s *Server) listen(cfg *Config) error {
+	names := map[service]struct{ name, flag string }{
+		serviceMQTT: {"MQTT", "--mqtt"}, serviceAPI: {"management API", "--http"}, serviceMetrics: {name: "metrics"},
+	}
+	for _, l := range cfg.listeners() {
+		for _, l.address = range addresses(l.address) {
+			switch err, of := s.bind(l), names[l.service]; {
+			case err == nil:
+			case l.optional:
+				s.logger.Warn("no "+of.name+": its port is taken; choose another with "+of.flag, "error", err)
+			case l.service == serviceAMQP:
+				return err
+			default:
+				return fmt.Errorf("%s: %w", of.name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// bind opens one port and adds its layers. Accept reads nothing: PROXY headers and TLS handshakes are read in each connection's
+// goroutine, so a slow client delays no other.
+func (s *Server) bind(l listener) (err error) {
+	if l.Listener, err = listenOn(l.address, s.logger); err != nil {
+		return err
+	}
+	if l.proxy {
+		timeout := time.Duration(-1) // the front end's handshake deadline covers the header
+		if l.webSocket {
+			timeout = headerTimeout
+		}
+		l.Listener = &proxyproto.Listener{
+			Listener: l.Listener, ReadHeaderTimeout: timeout,
+			ReadBufferSize: 256, // the front ends rely on this bound on the bytes read ahead
+			ConnPolicy:     func(proxyproto.ConnPolicyOptions) (proxyproto.Policy, error) { return proxyproto.REQUIRE, nil },
+		}
+	}
+	if l.secure {
+		l.Listener = tls.NewListener(l.Listener, s.certificates.config(l.service != serviceAPI)) // API users log in with passwords
+	}
+	if l.webSocket {
+		l.http = s.webSocketServer(&l)
+	}
+	s.listeners = append(s.listeners, &l)
+	return nil
+}
+
+// accept serves a port until it is closed.
+func (s *Server) accept(l *listener) {
+	if l.http != nil {
+		_ = l.http.Serve(l.Listener) // fails only once the port is closed
+		return
+	}
+	for {
+		conn, err := l.Accept()
+		if err != nil { // the port is closed
+			return
+		}
+		s.start(l, conn)
 	}
 }
 
-// sasl offers EXTERNAL too: where clients' certificates are verified, that is.
-func (c Config) sasl() access.SASL {
-	return access.SASL{
-		Mechanisms:  []access.Mechanism{access.Plain, access.AMQPlain, access.External},
-		Certificate: access.CertificateName{From: access.CertificateSource(c.CertificateName)},
+// stop closes the port and gives HTTP requests in progress two seconds to finish. AMQP and MQTT connections stay open.
+func (l *listener) stop() {
+	if l.http != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		if l.webSocket || errors.Is(l.http.Shutdown(ctx), context.DeadlineExceeded) {
+			l.http.Close()
+		}
 	}
+	l.Close()
 }
 
-func (c Config) validateTLS() []error {
-	if c.TLSListen == "" && c.HTTPSListen == "" && c.MQTT.TLSListen == "" {
-		if c.TLS != (TLSConfig{}) {
-			return []error{fmt.Errorf("tls: certificates are given, but no TLS listen address")}
-		}
-		return nil
+// accessKind tells the login code whether a port has TLS and asks for client certificates.
+func (s *Server) accessKind(l *listener) (kind access.Listener) {
+	switch {
+	case !l.secure:
+		return kind
+	case s.certificates.current.Load().ClientAuth == tls.NoClientCert:
+		return access.ListenerTLS
 	}
-	var faults []error
-	for _, address := range append(addresses(c.TLSListen), c.HTTPSListen) {
-		if _, _, err := net.SplitHostPort(address); err != nil && address != "" {
-			faults = append(faults, fmt.Errorf("tls: listen address %q is not host:port: %w", address, err))
+	return access.ListenerTLSClients
+}
+
+// addrs returns the addresses of the ports that serve any of the protocols.
+func (s *Server) addrs(protocols ...string) (all []net.Addr) {
+	for _, l := range s.listeners {
+		if slices.Contains(protocols, l.protocol) {
+			all = append(all, l.Addr())
 		}
 	}
-	return append(faults, c.TLS.Validate())
+	return all
+}
+
+// openPorts lists the listeners for the management API, those for AMQP and MQTT first.
+func (s *Server) openPorts() []admin.Listener {
+	var messaging, others []admin.Listener
+	for _, l := range s.listeners {
+		list := &others
+		if l.service == serviceAMQP || l.service == serviceMQTT {
+			list = &messaging
+		}
+		*list = append(*list, admin.Listener{Protocol: l.protocol, Address: l.Addr()})
+	}
+	return append(messaging, others...)
 }

@@ -2,15 +2,8 @@ package server
 
 import (
 	"cmp"
-	"crypto/tls"
-	"errors"
-	"fmt"
 	"net"
-	"net/http"
-	"sync"
 	"time"
-
-	"github.com/pires/go-proxyproto"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
@@ -52,31 +45,6 @@ type MQTTConfig struct {
 	MaxKeepAlive, LoginTimeout, SysInterval time.Duration
 }
 
-func (c *MQTTConfig) needsTLS() bool { return c.TLSListen != "" || c.WebSocketTLSListen != "" }
-
-func (c *MQTTConfig) addresses() []string {
-	var all []string
-	for _, list := range []string{c.Listen, c.TLSListen, c.WebSocketListen, c.WebSocketTLSListen} {
-		if list != "" {
-			all = append(all, addresses(list)...)
-		}
-	}
-	return all
-}
-
-func (c *Config) validateMQTT() error {
-	faults := []error{c.mqtt().Validate()}
-	for _, address := range c.MQTT.addresses() {
-		if _, _, err := net.SplitHostPort(address); err != nil {
-			faults = append(faults, fmt.Errorf("address %q for MQTT is not host:port: %w", address, err))
-		}
-	}
-	if c.MQTT.needsTLS() {
-		faults = append(faults, c.TLS.Validate())
-	}
-	return errors.Join(faults...)
-}
-
 // mqtt is how clients of MQTT are spoken to.
 func (c *Config) mqtt() mqtt.Config {
 	m := mqtt.Config{
@@ -102,114 +70,13 @@ func (c *Config) mqtt() mqtt.Config {
 	return m
 }
 
-// mqttListener is a port for MQTT.
-type mqttListener struct {
-	net.Listener
-	tls  *tls.Config  // nil without
-	http *http.Server // of a port for WebSocket, nil for others
-}
-
-// protocol is what operators call what is spoken there.
-func (l *mqttListener) protocol() string {
-	switch {
-	case l.http != nil && l.tls != nil:
-		return "https/web-mqtt"
-	case l.http != nil:
-		return "http/web-mqtt"
-	case l.tls != nil:
-		return "mqtt/ssl"
-	}
-	return "mqtt"
-}
-
-// listenMQTT takes the ports for MQTT. One that nobody has asked for may be taken: the broker does without.
-func (s *Server) listenMQTT(cfg *Config) (err error) {
-	add := func(list string, made mqttListener, optional bool) error {
-		if list == "" {
-			return nil
-		}
-		for _, address := range addresses(list) {
-			port := made
-			if port.Listener, err = listenOn(address, cfg.Logger); err != nil {
-				if !optional {
-					return fmt.Errorf("MQTT: %w", err)
-				}
-				cfg.Logger.Warn("no MQTT: its port is taken; choose another with --mqtt", "error", err)
-				continue
-			}
-			if cfg.MQTT.ProxyProtocol {
-				port.Listener = &proxyproto.Listener{
-					Listener: port.Listener, ReadHeaderTimeout: 10 * time.Second,
-					ConnPolicy: func(proxyproto.ConnPolicyOptions) (proxyproto.Policy, error) { return proxyproto.REQUIRE, nil },
-				}
-			}
-			s.mqttPorts = append(s.mqttPorts, &port)
-		}
-		return nil
-	}
-	if err := add(cfg.MQTT.Listen, mqttListener{}, cfg.MQTT.Optional); err != nil {
-		return err
-	}
-	web := s.webSocketServer(cfg.MQTT.WebSocketOrigins)
-	if err := add(cfg.MQTT.WebSocketListen, mqttListener{http: web}, false); err != nil || !cfg.MQTT.needsTLS() {
-		return err
-	}
-	if err := add(cfg.MQTT.TLSListen, mqttListener{tls: s.certificates.config()}, false); err != nil {
-		return err
-	}
-	return add(cfg.MQTT.WebSocketTLSListen, mqttListener{http: web, tls: s.certificates.config()}, false)
-}
-
-// acceptMQTT serves the clients of a port until it is closed.
-func (s *Server) acceptMQTT(l *mqttListener) {
-	port := l.Listener
-	if l.tls != nil {
-		port = tls.NewListener(port, l.tls) // the handshake is the connection's own business
-	}
-	if l.http != nil {
-		_ = l.http.Serve(port) // says only that it was closed
-		return
-	}
-	for {
-		conn, err := port.Accept()
-		if err != nil { // it was closed
-			return
-		}
-		if !s.enter() {
-			conn.Close()
-			continue
-		}
-		go func() {
-			defer s.mu.clients.Done()
-			s.mqtt.Serve(conn)
-		}()
-	}
-}
-
-func closeMQTT(all []*mqttListener) {
-	var ports sync.WaitGroup
-	for _, l := range all {
-		ports.Go(func() { l.Close() })
-	}
-	ports.Wait()
-}
-
 // MQTTAddrs are the addresses for MQTT: those without TLS, with it, or for WebSocket.
 func (s *Server) MQTTAddrs() (plain, secure, web []net.Addr) {
-	return s.mqttAddrs("mqtt"), s.mqttAddrs("mqtt/ssl"), s.mqttAddrs("http/web-mqtt")
+	return s.addrs("mqtt"), s.addrs("mqtt/ssl"), s.addrs("http/web-mqtt")
 }
 
 // MQTTSecureWebAddrs are the addresses for MQTT over WebSocket with TLS.
-func (s *Server) MQTTSecureWebAddrs() []net.Addr { return s.mqttAddrs("https/web-mqtt") }
-
-func (s *Server) mqttAddrs(protocol string) (all []net.Addr) {
-	for _, l := range s.mqttPorts {
-		if l.protocol() == protocol {
-			all = append(all, l.Addr())
-		}
-	}
-	return all
-}
+func (s *Server) MQTTSecureWebAddrs() []net.Addr { return s.addrs("https/web-mqtt") }
 
 // countMQTT is for the metrics.
 func (s *Server) countMQTT() metrics.MQTT {

@@ -1,8 +1,6 @@
 package server
 
 import (
-	"slices"
-
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
@@ -21,10 +19,8 @@ func (s *Server) Reconfigure(cfg Config) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, l := range append(slices.Clone(s.listeners), s.plain) {
-		next := cfg.session()
-		next.Listener, next.Logger, next.Version = l.session.Listener, l.session.Logger, l.session.Version
-		l.session = next
-	}
+	next := cfg.amqp()
+	next.Logger, next.Version = s.mu.amqp.Logger, s.mu.amqp.Version
+	s.mu.amqp = next
 	return nil
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -22,10 +21,7 @@ import (
 type Server struct {
 	broker       *broker.Broker
 	listeners    []*listener
-	plain        *listener // for connections without TLS; it may have no port
-	http         []*httpListener
 	mqtt         *mqtt.Server
-	mqttPorts    []*mqttListener
 	certificates *certificates // nil without TLS
 	logger       *slog.Logger
 	stopper      amqp091.Stopper
@@ -37,6 +33,7 @@ type Server struct {
 
 	mu struct {
 		sync.Mutex
+		amqp    amqp091.Config // for new connections
 		closed  bool           // no client is let in any more
 		clients sync.WaitGroup // who use the broker: the readers of connections, and HTTP requests
 	}
@@ -66,13 +63,8 @@ func Open(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.plain, s.listeners, err = cfg.listen(s.certificates); err != nil {
-		return nil, err
-	}
-	if s.http, err = cfg.listenHTTP(s.certificates); err == nil {
-		err = s.listenMQTT(&cfg)
-	}
-	if err == nil {
+	s.mu.amqp = cfg.amqp()
+	if err = s.listen(&cfg); err == nil {
 		err = s.openBroker(&cfg, logins, defined)
 	}
 	if err == nil {
@@ -81,9 +73,7 @@ func Open(cfg Config) (*Server, error) {
 		}
 	}
 	if err != nil {
-		closeAll(s.listeners)
-		closeHTTP(s.http)
-		closeMQTT(s.mqttPorts)
+		s.stopListeners()
 		return nil, err
 	}
 	api := s.answerHTTP(&cfg)
@@ -123,13 +113,19 @@ func (s *Server) Addr() net.Addr { return first(s.Addrs(false)) }
 func (s *Server) TLSAddr() net.Addr { return first(s.Addrs(true)) }
 
 // Addrs are all addresses that the server listens on, those for TLS or the others.
-func (s *Server) Addrs(secure bool) (all []net.Addr) {
-	for _, l := range s.listeners {
-		if (l.tls != nil) == secure {
-			all = append(all, l.Addr())
-		}
+func (s *Server) Addrs(secure bool) []net.Addr {
+	if secure {
+		return s.addrs("amqp/ssl")
 	}
-	return all
+	return s.addrs("amqp")
+}
+
+// WebSocketAddrs returns the addresses for AMQP over WebSocket, with or without TLS.
+func (s *Server) WebSocketAddrs(secure bool) []net.Addr {
+	if secure {
+		return s.addrs("https/web-amqp")
+	}
+	return s.addrs("http/web-amqp")
 }
 
 func first(all []net.Addr) net.Addr {
@@ -148,12 +144,6 @@ func (s *Server) Serve() error {
 	for _, l := range s.listeners {
 		accepting.Go(func() { s.accept(l) })
 	}
-	for _, l := range s.http {
-		accepting.Go(l.serve)
-	}
-	for _, l := range s.mqttPorts {
-		accepting.Go(func() { s.acceptMQTT(l) })
-	}
 	if s.control != nil {
 		accepting.Go(s.control.Serve)
 	}
@@ -161,31 +151,43 @@ func (s *Server) Serve() error {
 	return nil
 }
 
-func (s *Server) accept(l *listener) {
-	for {
-		conn, err := l.Accept()
-		if err != nil { // it was closed
-			return
-		}
-		if l.tls != nil {
-			conn = tls.Server(conn, l.tls) // the handshake is the connection's own business
-		}
-		s.serve(l, conn)
-	}
-}
-
-func (s *Server) serve(l *listener, conn net.Conn) {
+// start serves a connection in a new goroutine, or closes it if the server is shutting down.
+func (s *Server) start(l *listener, conn net.Conn) {
 	if !s.enter() {
 		conn.Close()
 		return
 	}
-	s.mu.Lock()
-	session := l.session
-	s.mu.Unlock()
 	go func() {
 		defer s.mu.clients.Done()
-		amqp091.Serve(session, s.broker, conn, &s.stopper)
+		s.serve(l, conn)
 	}()
+}
+
+// serve hands a connection to the front end of its listener. The caller must have called enter.
+func (s *Server) serve(l *listener, conn net.Conn) {
+	if l.service == serviceMQTT {
+		s.mqtt.Serve(conn)
+	} else {
+		s.serveAMQP(l, conn)
+	}
+}
+
+// serveAMQP is a separate function so that its copy of the settings does not enlarge the stacks of MQTT connections.
+func (s *Server) serveAMQP(l *listener, conn net.Conn) {
+	s.mu.Lock()
+	cfg := s.mu.amqp
+	s.mu.Unlock()
+	cfg.Listener = s.accessKind(l)
+	amqp091.Serve(cfg, s.broker, conn, &s.stopper)
+}
+
+// stopListeners stops all listeners in parallel and waits for them.
+func (s *Server) stopListeners() {
+	var stopping sync.WaitGroup
+	for _, l := range s.listeners {
+		stopping.Go(l.stop)
+	}
+	stopping.Wait()
 }
 
 // enter lets a client use the broker until it is Done, unless the server shuts down.
@@ -200,7 +202,7 @@ func (s *Server) enter() bool {
 
 // ServeConn serves a client whose connection came some other way than to a port: within the process, over a pipe. It
 // returns at once; the connection is as one that came to a port without TLS.
-func (s *Server) ServeConn(conn net.Conn) { s.serve(s.plain, conn) }
+func (s *Server) ServeConn(conn net.Conn) { s.start(&listener{service: serviceAMQP}, conn) }
 
 // Failed is closed when a write or a sync of the log has failed, which is never tried again. Nothing is stored or
 // confirmed from then on; what Shutdown returns says why.
@@ -212,13 +214,7 @@ const loginPatience = time.Second
 // Shutdown tells the clients, waits until their connections and requests have ended, writes a checkpoint and closes
 // the data folder.
 func (s *Server) Shutdown() error {
-	closeAll(s.listeners)
-	closeMQTT(s.mqttPorts)
-	var ports sync.WaitGroup
-	for _, l := range s.http {
-		ports.Go(l.stop)
-	}
-	ports.Wait()
+	s.stopListeners()
 	if s.control != nil {
 		if err := s.control.Close(); err != nil {
 			s.logger.Warn("control socket not closed", "error", err)

@@ -1,11 +1,10 @@
 package server
 
 import (
-	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -15,54 +14,56 @@ import (
 	"github.com/coder/websocket"
 )
 
-// webSocketServer serves clients that speak MQTT over WebSocket. Without origins pages of any may connect: what a client may do depends
-// upon its login, and browsers add none by themselves.
-func (s *Server) webSocketServer(origins []string) *http.Server {
-	options := &websocket.AcceptOptions{Subprotocols: []string{"mqtt", "mqttv3.1"}, OriginPatterns: origins, InsecureSkipVerify: len(origins) == 0}
-	return &http.Server{
-		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.upgrade(w, r, options) }),
-		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 10 * time.Second, MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(s.logger.Handler(), slog.LevelDebug),
+// connKey is the context key for the connection that carries an HTTP request.
+type connKey struct{}
+
+// webSocketServer serves AMQP or MQTT over WebSocket, at any path. Without a list of origins any page may connect: permissions depend on
+// the login inside the protocol, not on cookies. A client certificate is the exception, because a browser may send one on its own.
+func (s *Server) webSocketServer(l *listener) *http.Server {
+	options := &websocket.AcceptOptions{Subprotocols: []string{"amqp", "binary"}, OriginPatterns: l.origins, InsecureSkipVerify: len(l.origins) == 0}
+	if l.service == serviceMQTT {
+		options.Subprotocols = []string{"mqtt", "mqttv3.1"}
 	}
+	server := s.httpServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.upgrade(l, w, r, options) }))
+	server.ReadTimeout, server.WriteTimeout, server.IdleTimeout = 0, 0, headerTimeout
+	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		return context.WithValue(ctx, connKey{}, conn)
+	}
+	return server
 }
 
-func (s *Server) upgrade(w http.ResponseWriter, r *http.Request, options *websocket.AcceptOptions) {
-	if r.URL.Path != "/ws" && r.URL.Path != "/mqtt" {
-		http.NotFound(w, r)
-		return
-	}
-	offered := strings.Join(r.Header.Values("Sec-WebSocket-Protocol"), ",")
-	if !strings.Contains(offered, "mqtt") {
+// upgrade turns a request into a WebSocket and serves the client until it disconnects.
+func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, options *websocket.AcceptOptions) {
+	if l.service == serviceMQTT && !strings.Contains(strings.Join(r.Header.Values("Sec-WebSocket-Protocol"), ","), "mqtt") {
 		http.Error(w, "the sub-protocol mqtt must be offered", http.StatusBadRequest)
 		return
 	}
-	if !s.enter() {
-		w.WriteHeader(http.StatusServiceUnavailable)
-		return
-	}
-	defer s.mu.clients.Done()
 	socket, err := websocket.Accept(w, r, options)
 	if err != nil {
-		return // it has been answered
+		return // Accept has sent the response
 	}
-	socket.SetReadLimit(-1) // packets have limits of their own
+	socket.SetReadLimit(-1) // frames and packets have their own limits
 	in, out := net.Pipe()
-	c := webSocketConn{websocket.NetConn(s.underWay, socket, websocket.MessageBinary), out, r}
+	c := webSocketConn{websocket.NetConn(s.underWay, socket, websocket.MessageBinary), out, r.Context().Value(connKey{}).(net.Conn)}
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	reading.Go(func() {
 		_, _ = io.CopyBuffer(in, c.Conn, make([]byte, 4<<10))
 		in.Close()
 	})
-	s.mqtt.Serve(c)
+	s.serve(l, c)
 }
 
-// webSocketConn is a WebSocket with the addresses of its connection. It is read through a pipe: a WebSocket ends when a read of it times
-// out, but MQTT goes on behind a deadline.
+// webSocketConn is a WebSocket as a byte stream. Reads go through a pipe because a read timeout would close the WebSocket, and the front
+// ends keep reading after a deadline has passed.
 type webSocketConn struct {
 	net.Conn
-	input   net.Conn
-	request *http.Request
+	input net.Conn // the read end of the pipe
+	below net.Conn // the TCP, PROXY or TLS connection
 }
+
+// NetConn returns the connection that carries the WebSocket.
+func (c webSocketConn) NetConn() net.Conn { return c.below }
 
 // Read implements net.Conn.
 func (c webSocketConn) Read(p []byte) (int, error) { return c.input.Read(p) }
@@ -70,26 +71,24 @@ func (c webSocketConn) Read(p []byte) (int, error) { return c.input.Read(p) }
 // SetReadDeadline implements net.Conn.
 func (c webSocketConn) SetReadDeadline(t time.Time) error { return c.input.SetReadDeadline(t) }
 
+// SetDeadline implements net.Conn.
+func (c webSocketConn) SetDeadline(t time.Time) error {
+	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
+}
+
 // Close implements net.Conn.
 func (c webSocketConn) Close() error { return errors.Join(c.input.Close(), c.Conn.Close()) }
 
-// ConnectionState is that of a tls.Conn. Without TLS no handshake is complete.
-func (c webSocketConn) ConnectionState() tls.ConnectionState {
-	return *cmp.Or(c.request.TLS, &tls.ConnectionState{})
-}
-
 // RemoteAddr implements net.Conn.
-func (c webSocketConn) RemoteAddr() net.Addr {
-	if address, err := net.ResolveTCPAddr("tcp", c.request.RemoteAddr); err == nil {
-		return address
-	}
-	return c.Conn.RemoteAddr()
-}
+func (c webSocketConn) RemoteAddr() net.Addr { return c.below.RemoteAddr() }
 
 // LocalAddr implements net.Conn.
-func (c webSocketConn) LocalAddr() net.Addr {
-	if address, ok := c.request.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
-		return address
+func (c webSocketConn) LocalAddr() net.Addr { return c.below.LocalAddr() }
+
+// ConnectionState returns the TLS state, or the zero value without TLS.
+func (c webSocketConn) ConnectionState() tls.ConnectionState {
+	if secure, ok := c.below.(*tls.Conn); ok {
+		return secure.ConnectionState()
 	}
-	return c.Conn.LocalAddr()
+	return tls.ConnectionState{}
 }

@@ -66,8 +66,8 @@ func (r *reloader) reload(s *server.Server) {
 	}
 }
 
-// secure tells whether there are certificates.
-func (r *reloader) secure() bool { return r.started.TLSListen != "" || r.started.HTTPSListen != "" }
+// secure reports whether any port uses TLS. Validation allows a certificate if and only if one does.
+func (r *reloader) secure() bool { return r.started.TLS.CertificateFile != "" }
 
 // isLive tells whether a setting can change now. Certificates need a port that shows them.
 func (r *reloader) isLive(setting string) bool {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -137,16 +138,21 @@ func startLine(s *server.Server, cfg server.Config) string {
 	if n := r.Log.Lost(); n > 0 {
 		recovered += fmt.Sprintf(", %d damaged records set aside", n)
 	}
-	var where []string
-	for _, secure := range []bool{false, true} {
-		on := map[bool]string{false: "on ", true: "with TLS on "}[secure]
-		for _, address := range s.Addrs(secure) {
-			where = append(where, on+listenAddress(address))
-			on = ""
-		}
-	}
+	where := slices.Concat(
+		describe(s.Addrs(false), "on %s", "%s"), describe(s.Addrs(true), "with TLS on %s", "%s"),
+		describe(s.WebSocketAddrs(false), "on ws://%s", "ws://%s"), describe(s.WebSocketAddrs(true), "on wss://%s", "wss://%s"),
+	)
 	return fmt.Sprintf("millrace %s listening %s, data in %s, sync %s, %s",
 		cfg.Version, strings.Join(where, ", "), cfg.Data, cfg.Sync, recovered)
+}
+
+// describe formats a list of addresses, with one format for the first and another for the rest.
+func describe(addresses []net.Addr, format, rest string) (all []string) {
+	for _, address := range addresses {
+		all = append(all, fmt.Sprintf(format, listenAddress(address)))
+		format = rest
+	}
+	return all
 }
 
 // mqttLine says where the server speaks MQTT; it is empty if it does not.

@@ -63,8 +63,12 @@ func (f *serveFlags) complete(c *cobra.Command) {
 const defaultHTTP = "127.0.0.1:15672"
 
 func (f *serveFlags) listeners(flags *pflag.FlagSet) {
-	flags.StringVar(&f.cfg.Listen, "listen", "127.0.0.1:5672", "`address` for AMQP clients, or several with commas between; port 0 takes a free one, and none leaves only those of --tls-listen")
+	flags.StringVar(&f.cfg.Listen, "listen", "127.0.0.1:5672", "`address` for AMQP clients, or several with commas between; port 0 takes a free one, and none leaves only the TLS and WebSocket ports")
 	flags.StringVar(&f.cfg.TLSListen, "tls-listen", "", "`address` for AMQP over TLS, usually port 5671")
+	flags.StringVar(&f.cfg.WebSocketListen, "amqp-ws", "", "`address` for AMQP over WebSocket, at any path")
+	flags.StringVar(&f.cfg.WebSocketTLSListen, "amqp-wss", "", "`address` for AMQP over WebSocket with TLS")
+	flags.StringSliceVar(&f.cfg.WebSocketOrigins, "amqp-ws-origins", nil, "`origins` of web pages that may use AMQP over WebSocket, such as https://shop.example; without any, all may")
+	flags.BoolVar(&f.cfg.ProxyProtocol, "amqp-proxy-protocol", false, "require a PROXY protocol header, which names the real client, on all AMQP ports")
 	flags.StringVar(&f.http, "http", defaultHTTP, "`address` of the management API, or none")
 	flags.StringVar(&f.cfg.HTTPSListen, "https", "", "`address` of the management API over TLS, usually port 15671")
 	f.declareMQTT(flags)
@@ -150,7 +154,8 @@ func (f *serveFlags) config() (server.Config, error) {
 	cfg.HTTPListen, cfg.HTTPOptional = f.http, !f.flags.Changed("http")
 	cfg.MQTT.Listen, cfg.MQTT.Optional = f.mqtt, !f.flags.Changed("mqtt")
 	for _, address := range []*string{
-		&cfg.Listen, &cfg.TLSListen, &cfg.HTTPListen, &cfg.HTTPSListen, &cfg.MQTT.Listen, &cfg.MQTT.TLSListen, &cfg.MQTT.WebSocketListen, &cfg.MQTT.WebSocketTLSListen,
+		&cfg.Listen, &cfg.TLSListen, &cfg.WebSocketListen, &cfg.WebSocketTLSListen, &cfg.HTTPListen, &cfg.HTTPSListen,
+		&cfg.MQTT.Listen, &cfg.MQTT.TLSListen, &cfg.MQTT.WebSocketListen, &cfg.MQTT.WebSocketTLSListen,
 	} {
 		if *address == "none" {
 			*address = ""

@@ -14,8 +14,8 @@ func (f *serveFlags) declareMQTT(flags *pflag.FlagSet) {
 	m := &f.cfg.MQTT
 	flags.StringVar(&f.mqtt, "mqtt", defaultMQTT, "`address` for MQTT clients, or several with commas between, or none")
 	flags.StringVar(&m.TLSListen, "mqtt-tls", "", "`address` for MQTT over TLS, usually port 8883")
-	flags.StringVar(&m.WebSocketListen, "mqtt-ws", "", "`address` for MQTT over WebSocket, at the path /ws, usually port 15675")
-	flags.BoolVar(&m.ProxyProtocol, "mqtt-proxy-protocol", false, "expect the PROXY protocol on the ports for MQTT: a proxy says first for whom it connects")
+	flags.StringVar(&m.WebSocketListen, "mqtt-ws", "", "`address` for MQTT over WebSocket, at any path, usually port 15675")
+	flags.BoolVar(&m.ProxyProtocol, "mqtt-proxy-protocol", false, "require a PROXY protocol header, which names the real client, on all MQTT ports")
 	flags.StringVar(&m.VHost, "mqtt-vhost", "/", "virtual host of MQTT clients whose user name does not begin with one, as in shop:ann")
 	flags.BoolVar(&m.NoAnonymous, "mqtt-no-anonymous", false, "refuse MQTT clients without a user name; otherwise they are guest")
 	flags.BoolVar(&m.CertificateLogin, "mqtt-cert-login", false, "let MQTT clients without a user name log in with their certificate")

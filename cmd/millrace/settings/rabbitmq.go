@@ -33,6 +33,7 @@ var translations = []translation{
 	{"listeners.tcp.*", "listen", listener},
 	{"listeners.ssl", "tls-listen", none},
 	{"listeners.ssl.*", "tls-listen", listener},
+	{"proxy_protocol", "amqp-proxy-protocol", nil},
 	{"ssl_options.certfile", "tls-cert", nil},
 	{"ssl_options.keyfile", "tls-key", nil},
 	{"ssl_options.cacertfile", "tls-ca", nil},

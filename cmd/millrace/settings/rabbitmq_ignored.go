@@ -37,7 +37,6 @@ var ignored = []unused{
 		"metadata_store.*", "prevent_startup_if_node_was_reset", "ranch_connection_max",
 	}, "it tunes RabbitMQ's internals"},
 	{[]string{"total_memory_available_override_value"}, "set memory-limit to a size"},
-	{[]string{"proxy_protocol"}, "there is no PROXY protocol"},
 	{[]string{"default_permissions.*", "default_user_tags.*"}, "the first user is an administrator with all permissions; definitions can have others"},
 	{[]string{"default_queue_type"}, "it is a property of virtual hosts, which definitions can have"},
 	{[]string{"default_users.*", "default_policies.*", "default_limits.*", "vhost_max"}, "write it into a definitions file"},
@@ -70,7 +69,6 @@ var usual = []struct {
 	{"log.console", []string{"true"}},
 	{"log.file", []string{"false"}},
 	{"ssl_options.versions.*", []string{"tlsv1.2"}},
-	{"proxy_protocol", []string{"false"}},
 	{"reverse_dns_lookups", []string{"false"}},
 }
 

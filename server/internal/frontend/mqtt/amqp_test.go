@@ -148,7 +148,7 @@ func TestMQTTComesOverWebSocket(t *testing.T) {
 			t.Errorf("a text frame: %v", err)
 		}
 	})
-	for path, want := range map[string]int{"/ws": 400, "/other": 404} {
+	for path, want := range map[string]int{"/ws": 400, "/other": 400} {
 		if _, response, err := websocket.Dial(ctx, url+path, nil); err == nil || response == nil || response.StatusCode != want {
 			t.Errorf("%s without sub-protocol: %v, %v", path, response, err)
 		}
