@@ -8,12 +8,12 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// FirstStart is the first user of a data folder, who administers and may do anything in one virtual host.
+// FirstStart describes the first user of a data folder: an administrator with full access to one virtual host.
 type FirstStart struct {
 	User, Password, VHost string
 }
 
-// Limits are limits of the whole broker. Zero is no limit.
+// Limits apply to the whole broker. Zero means no limit.
 type Limits struct {
 	Connections         int
 	Channels            int
@@ -57,7 +57,7 @@ func (c Config) validateTLS() error {
 func (c Config) validateAccess() error {
 	faults := []error{c.validateTLS(), c.sasl().Validate(), c.Logins.Validate()}
 	for _, name := range c.LoopbackUsers {
-		if name == "" || strings.TrimSpace(name) != name { // would restrict nobody, and nobody would notice
+		if name == "" || strings.TrimSpace(name) != name { // it would silently match no user
 			faults = append(faults, fmt.Errorf("loopback user %q is not a user name: remove the extra comma or space", name))
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 )
 
-// certificates are those that a listener shows, and those that it trusts. They can be read again while it listens.
+// certificates holds the server's certificate and the trusted authorities. They can be reloaded while the server runs.
 type certificates struct {
 	files   atomic.Pointer[TLSConfig]
 	current atomic.Pointer[tls.Config]
@@ -18,7 +18,7 @@ func (c Config) needsTLS() bool {
 	return slices.ContainsFunc(c.listeners(), func(l listener) bool { return l.secure })
 }
 
-// certificates reads the files if a port needs them.
+// certificates loads the files, or returns nil if no port uses TLS.
 func (c Config) certificates() (*certificates, error) {
 	if !c.needsTLS() {
 		return nil, nil
@@ -28,7 +28,7 @@ func (c Config) certificates() (*certificates, error) {
 	return shown, shown.load()
 }
 
-// load reads the files. After an error those that were read before stay in use.
+// load reads the files. After an error the previous certificates stay in use.
 func (c *certificates) load() error {
 	config, err := c.files.Load().Load()
 	if err != nil {
@@ -38,7 +38,7 @@ func (c *certificates) load() error {
 	return nil
 }
 
-// name says which files the next load reads. What is asked of clients stays as it is: listeners have told their sessions.
+// name sets the files that the next load reads. The verify mode stays the same, because the login mechanisms of a port depend on it.
 func (c *certificates) name(files TLSConfig) {
 	files.Verify = c.files.Load().Verify
 	c.files.Store(&files)
@@ -57,8 +57,7 @@ func (c *certificates) config(verifyClients bool) *tls.Config {
 	}}
 }
 
-// ReloadCertificates reads the files with certificates again, for connections that come from now on. After an error
-// nothing has changed.
+// ReloadCertificates reads the certificate files again, for new connections. An error leaves the old certificates in use.
 func (s *Server) ReloadCertificates() error {
 	if s.certificates != nil {
 		return s.certificates.load()

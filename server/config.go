@@ -15,14 +15,14 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Config is what a server is told. Zero values mean defaults.
+// Config holds the settings of a server. Zero values mean defaults.
 type Config struct {
-	// Data is the folder that holds everything worth keeping; it is created if missing.
+	// Data is the folder for all durable state; it is created if missing.
 	Data string
-	// Listen is the address for AMQP, host:port, or several with commas between. Port 0 takes a free one. It may be empty if there is a
-	// port for TLS.
+	// Listen is a comma-separated list of host:port addresses for AMQP. Port 0 picks a free port. It may be empty if AMQP has a TLS or
+	// WebSocket port.
 	Listen string
-	// TLSListen is the same for AMQP over TLS; empty is none. TLS says with what certificates.
+	// TLSListen is the same for AMQP over TLS; empty means none. TLS names the certificates for all TLS ports.
 	TLSListen string
 	TLS       TLSConfig
 	// WebSocketListen and WebSocketTLSListen are the addresses for AMQP over WebSocket, without and with TLS; empty means none.
@@ -31,29 +31,29 @@ type Config struct {
 	WebSocketOrigins []string
 	// ProxyProtocol requires a PROXY protocol header, version 1 or 2, on all AMQP ports.
 	ProxyProtocol bool
-	// HTTPListen is the address of the management API, host:port, and HTTPSListen the same over TLS; empty is none.
-	// HTTPOptional goes on without the first if its port is taken.
+	// HTTPListen is the host:port of the management API, and HTTPSListen the same over TLS; empty means none. With HTTPOptional, the
+	// server starts even if the port of HTTPListen is taken.
 	HTTPListen, HTTPSListen string
 	HTTPOptional            bool
-	// MQTT says where and how the server speaks MQTT.
+	// MQTT holds the MQTT ports and settings.
 	MQTT MQTTConfig
-	// MetricsListen is the address of a port for Prometheus that asks for no login, host:port; empty is none.
+	// MetricsListen is the host:port for Prometheus metrics without login; empty means none.
 	MetricsListen string
-	// CertificateName is what of a client's certificate EXTERNAL takes for the user's name:
-	// distinguished_name, which is the default, common_name or subject_alternative_name (CONN-05).
+	// CertificateName is the field of a client certificate that EXTERNAL uses as the user name: distinguished_name (the default),
+	// common_name or subject_alternative_name (CONN-05).
 	CertificateName string
-	// First is who gets into a data folder without users; zero fields are those of guest (AUTH-06).
+	// First is the user created in a data folder that has none; empty fields default to those of guest (AUTH-06).
 	First FirstStart
-	// LoopbackUsers may connect from this machine only; nil is guest, an empty list nobody.
+	// LoopbackUsers may connect from this machine only. Nil means guest; an empty list restricts no user.
 	LoopbackUsers []string
-	// Logins say where users are looked for besides the broker's own.
+	// Logins configures sources of users other than the broker's own.
 	Logins LoginConfig
-	// Limits are those of the whole broker (LIM-03).
+	// Limits apply to the whole broker (LIM-03).
 	Limits Limits
-	// LoginWait is as long as a login waits at most because others from its address have failed, and StallTimeout how long a client
-	// may stop in the middle of a message, or of taking what is sent to it. Negative is not at all, and for ever.
+	// LoginWait is the longest delay of a login after failed logins from the same address. StallTimeout is how long a client may pause in
+	// the middle of a message, or stop reading. A negative value disables either.
 	LoginWait, StallTimeout time.Duration
-	// Sync is what a confirm stands for.
+	// Sync is how durable a message is when it is confirmed.
 	Sync wal.Level
 	// SegmentSize is the size of the log's files in bytes.
 	SegmentSize int64
@@ -64,41 +64,41 @@ type Config struct {
 	CheckpointEvery time.Duration
 	// MaxMessageSize is the largest body accepted, in bytes.
 	MaxMessageSize int64
-	// Definitions is a file of users, permissions, policies and so on, in the JSON of RabbitMQ's definitions. What
-	// it says is brought about before clients are served. Empty is none.
+	// Definitions names a file of users, permissions, policies and so on, in RabbitMQ's JSON format. It is applied before clients are
+	// served. Empty means none.
 	Definitions string
-	// DefinitionsStrict refuses a file of definitions of which something would be skipped.
+	// DefinitionsStrict rejects a definitions file if any part of it would be skipped.
 	DefinitionsStrict bool
 	// MemoryLimit is how much memory the process may hold before connections that publish are blocked, and
 	// DiskFreeLimit how many bytes must be free on the disk with the data. Zero is no limit.
 	MemoryLimit   MemoryLimit
 	DiskFreeLimit int64
-	// ConsumerTimeout is how long a consumer may take to settle a delivery, unless its queue says otherwise;
-	// negative is for ever.
+	// ConsumerTimeout is how long a consumer may take to settle a delivery, unless its queue sets another timeout; negative disables it.
 	ConsumerTimeout time.Duration
 	// NackCounts counts a basic.nack that returns a message to a quorum queue towards the delivery limit, and so a
 	// basic.recover, as RabbitMQ 3.8 to 4.2 do (QQ-04).
 	NackCounts bool
-	// SyncGather is how long a sync may be put off for publishers that do not wait for it: 5 ms by default, negative is not at all.
+	// SyncGather is how long a sync may be delayed for publishers that do not wait for it. The default is 5 ms; negative disables the
+	// delay.
 	SyncGather time.Duration
 	// KeepUnroutable writes messages that no binding matches to the log, in a bounded share of its history, so that they can be rescued.
 	KeepUnroutable bool
-	// HeavyRate is how many bytes a second all connections that publish much may bring together, for each processor,
-	// while others publish little; negative holds nobody back.
+	// HeavyRate limits the combined bytes per second and processor of heavy publishers while light publishers are active; negative
+	// disables the limit.
 	HeavyRate int64
-	// Repair goes on without the records of files in which nothing can be read, and with files whose damaged
-	// headers do not follow from the rest.
+	// Repair starts the server even if log files are unreadable, which loses their records, or have damaged headers that cannot be
+	// reconstructed.
 	Repair bool
 	// Heartbeat is the interval offered to clients.
 	Heartbeat time.Duration
-	// LogTool runs a command of 'millrace log' on Data, for the web console, and writes its lines of JSON; nil if there is none.
+	// LogTool runs a 'millrace log' command on Data for the web console and writes its JSON lines to out. It may be nil.
 	LogTool func(ctx context.Context, out io.Writer, args ...string) error
 	// Version is shown to clients.
 	Version string
 	Logger  *slog.Logger
 }
 
-// Validate reports all faults of the configuration together.
+// Validate reports all errors in the configuration together.
 func (c Config) Validate() error {
 	var faults []error
 	if c.Data == "" {
@@ -170,12 +170,12 @@ func (c Config) amqp() amqp091.Config {
 
 const (
 	maxMessageSize = 512 << 20           // WIRE-15
-	maxHeartbeat   = 65535 * time.Second // it travels as u16
+	maxHeartbeat   = 65535 * time.Second // a 16-bit field on the wire
 )
 
 // MemoryLimit is a number of bytes, or a share of what the process may use.
 type MemoryLimit = alarm.Limit
 
-// UsableMemory is how many bytes of memory this process may use: the machine's, or what its control groups allow. A
-// MemoryLimit with a share is one of it.
+// UsableMemory returns the bytes of memory that this process may use: the machine's, or the limit of its control groups. The share in
+// a MemoryLimit refers to this amount.
 func UsableMemory() uint64 { return alarm.Usable() }

@@ -16,7 +16,7 @@ import (
 // headerTimeout is the time that an HTTP client has to send its request header, and a proxy its PROXY header before that.
 const headerTimeout = 10 * time.Second
 
-// answerHTTP makes the management API and the metrics, and says which port answers with which, before anybody serves or stops.
+// answerHTTP creates the management API and the metrics, and assigns them to their listeners. It must run before Serve and Shutdown.
 func (s *Server) answerHTTP(cfg *Config) *admin.API {
 	m := monitor.New(s.broker)
 	numbers := metrics.New(metrics.Config{Broker: s.broker, Monitor: m, Version: cfg.Version, MQTT: s.countMQTT})
@@ -34,8 +34,8 @@ func (s *Server) answerHTTP(cfg *Config) *admin.API {
 	return api
 }
 
-// httpServer makes a server whose requests Shutdown waits for. The limits keep clients that stand still from holding a connection for
-// ever; whole definitions may take a while.
+// httpServer returns a server whose requests Shutdown waits for. The timeouts keep a stalled client from holding a connection forever,
+// but leave time to transfer large definitions.
 func (s *Server) httpServer(handler http.Handler) *http.Server {
 	return &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -47,16 +47,16 @@ func (s *Server) httpServer(handler http.Handler) *http.Server {
 			handler.ServeHTTP(w, r)
 		}),
 		ReadHeaderTimeout: headerTimeout, ReadTimeout: 5 * time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
-		WriteTimeout: 10 * time.Minute, // for a client that takes no bytes
+		WriteTimeout: 10 * time.Minute, // for a client that stops reading
 		BaseContext:  func(net.Listener) context.Context { return s.underWay },
 		ErrorLog:     slog.NewLogLogger(s.logger.Handler(), slog.LevelDebug),
 	}
 }
 
-// HTTPAddr is the address of the management API, nil if there is none.
+// HTTPAddr returns the address of the management API, or nil if there is none.
 func (s *Server) HTTPAddr() net.Addr { return first(s.addrs("http", "https")) }
 
-// MetricsAddr is the address of the port for metrics alone, nil if there is none.
+// MetricsAddr returns the address of the metrics-only port, or nil if there is none.
 func (s *Server) MetricsAddr() net.Addr { return first(s.addrs("http/prometheus")) }
 
 func (s *Server) shownCertificates() []monitor.Certificate {

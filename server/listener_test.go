@@ -1,12 +1,27 @@
 package server_test
 
 import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/coder/websocket"
+	"github.com/pires/go-proxyproto"
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/mqtt"
 )
+
+const freePort = "127.0.0.1:0"
 
 func TestServerListensOnSeveralAddresses(t *testing.T) {
 	t.Parallel()
@@ -32,4 +47,271 @@ func TestServerListensOnSeveralAddresses(t *testing.T) {
 		t.Error(err)
 	}
 	<-done
+}
+
+// startAllPorts starts a server with all four kinds of AMQP port and the user ann. It returns a TLS configuration with her certificate.
+func startAllPorts(t *testing.T, cfg server.Config) (*running, *tls.Config) {
+	t.Helper()
+	trusted := newAuthority(t, "authority")
+	certificate, key := trusted.issue(t, "localhost")
+	cfg.TLSListen, cfg.WebSocketListen, cfg.WebSocketTLSListen, cfg.HTTPListen = freePort, freePort, freePort, freePort
+	cfg.First, cfg.CertificateName = server.FirstStart{User: "ann", Password: "secret"}, "common_name"
+	cfg.TLS = server.TLSConfig{
+		CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)), KeyFile: writeFile(t, "key.pem", keyPEM(t, key)),
+		AuthorityFile: writeFile(t, "ca.pem", certificatePEM(trusted.certificate)), Verify: server.VerifyPeer,
+	}
+	own, ownKey := trusted.issue(t, "ann")
+	client := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost", Certificates: []tls.Certificate{{Certificate: [][]byte{own.Raw}, PrivateKey: ownKey}}}
+	client.RootCAs.AddCert(trusted.certificate)
+	return start(t, cfg), client
+}
+
+// transport describes the layers of a client's connection.
+type transport struct {
+	proxy     byte   // version of the PROXY header; 0 sends none
+	source    net.IP // the client address in that header
+	tls       *tls.Config
+	webSocket bool
+}
+
+// dial connects to the AMQP port that matches the transport.
+func (via transport) dial(t *testing.T, s *running) (net.Conn, error) {
+	t.Helper()
+	address := s.Addrs(via.tls != nil)[0]
+	if via.webSocket {
+		address = s.WebSocketAddrs(via.tls != nil)[0]
+	}
+	tcp, err := net.Dial("tcp", address.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { tcp.Close() })
+	conn := tcp
+	conn.SetDeadline(time.Now().Add(patience))
+	if via.proxy != 0 {
+		if _, err := proxyproto.HeaderProxyFromAddrs(via.proxy, &net.TCPAddr{IP: via.source, Port: 4711}, address).WriteTo(conn); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if via.tls != nil {
+		conn = tls.Client(conn, via.tls)
+	}
+	if !via.webSocket {
+		return conn, nil
+	}
+	client := &http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}}
+	socket, _, err := websocket.Dial(t.Context(), "ws://"+address.String()+"/any/path", &websocket.DialOptions{HTTPClient: client})
+	if err != nil {
+		return nil, err
+	}
+	return websocket.NetConn(t.Context(), socket, websocket.MessageBinary), nil
+}
+
+func (via transport) open(t *testing.T, s *running, login amqp091.Authentication) (*amqp091.Connection, error) {
+	t.Helper()
+	conn, err := via.dial(t, s)
+	if err != nil {
+		return nil, err
+	}
+	return amqp091.Open(conn, amqp091.Config{SASL: []amqp091.Authentication{login}, Vhost: "/", Locale: "en_US"})
+}
+
+var (
+	annsPassword = &amqp091.PlainAuth{Username: "ann", Password: "secret"}
+	remoteClient = net.IPv4(192, 0, 2, 7) // only ever named in PROXY headers
+)
+
+// getAsAnn decodes a response of the management API.
+func getAsAnn(t *testing.T, s *running, path string, into any) {
+	t.Helper()
+	response, err := http.Get("http://ann:secret@" + s.HTTPAddr().String() + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if err := json.NewDecoder(response.Body).Decode(into); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// echoMessage publishes and consumes a message that spans several frames.
+func echoMessage(t *testing.T, conn *amqp091.Connection) {
+	t.Helper()
+	ch, err := conn.Channel()
+	if err != nil {
+		t.Fatal(err)
+	}
+	queue, err := ch.QueueDeclare("", false, false, true, false, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	deliveries, err := ch.Consume(queue.Name, "", true, false, false, false, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	body := strings.Repeat("0123456789", 30_000)
+	if err := ch.Publish("", queue.Name, false, false, amqp091.Publishing{Body: []byte(body)}); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case got := <-deliveries:
+		if string(got.Body) != body {
+			t.Errorf("the body changed: got %d bytes, sent %d", len(got.Body), len(body))
+		}
+	case <-time.After(patience):
+		t.Fatal("no delivery")
+	}
+}
+
+func TestAMQPWorksOverEveryTransport(t *testing.T) {
+	t.Parallel()
+	for name, proxy := range map[string]byte{"direct": 0, "PROXY v1": 1, "PROXY v2": 2} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, client := startAllPorts(t, server.Config{ProxyProtocol: proxy != 0})
+			for name, via := range map[string]transport{"tcp": {}, "tls": {tls: client}, "ws": {webSocket: true}, "wss": {tls: client, webSocket: true}} {
+				t.Run(name, func(t *testing.T) {
+					via.proxy, via.source = proxy, remoteClient
+					conn, err := via.open(t, s, annsPassword)
+					if err != nil {
+						t.Fatal(err)
+					}
+					defer conn.Close()
+					echoMessage(t, conn)
+					want := "127.0.0.1"
+					if proxy != 0 {
+						want = remoteClient.String()
+					}
+					var listed []struct {
+						Host string `json:"peer_host"`
+					}
+					if getAsAnn(t, s, "/api/connections", &listed); len(listed) == 0 || listed[0].Host != want {
+						t.Errorf("the API lists connections from %v, want %s", listed, want)
+					}
+				})
+			}
+		})
+	}
+}
+
+func TestProxyPortsRefuseClientsWithoutAHeader(t *testing.T) {
+	t.Parallel()
+	s, client := startAllPorts(t, server.Config{ProxyProtocol: true})
+	for name, via := range map[string]transport{"tcp": {}, "tls": {tls: client}, "ws": {webSocket: true}, "wss": {tls: client, webSocket: true}} {
+		if conn, err := via.open(t, s, annsPassword); err == nil {
+			conn.Close()
+			t.Errorf("%s: the client was admitted", name)
+		}
+	}
+}
+
+func TestLoopbackUsersAreCheckedAgainstTheProxyHeader(t *testing.T) {
+	t.Parallel()
+	s, _ := startAllPorts(t, server.Config{ProxyProtocol: true, LoopbackUsers: []string{"ann"}})
+	for _, webSocket := range []bool{false, true} {
+		for _, source := range []net.IP{net.IPv4(127, 0, 0, 1), remoteClient} {
+			conn, err := transport{proxy: 1, source: source, webSocket: webSocket}.open(t, s, annsPassword)
+			if (err == nil) != source.IsLoopback() {
+				t.Errorf("from %v, WebSocket %v: %v", source, webSocket, err)
+			}
+			if err == nil {
+				conn.Close()
+			}
+		}
+	}
+}
+
+func TestAMQPWebSocketChecksOriginsAndEchoesSubprotocols(t *testing.T) {
+	t.Parallel()
+	open := start(t, server.Config{WebSocketListen: freePort})
+	restricted := start(t, server.Config{WebSocketListen: freePort, WebSocketOrigins: []string{"https://shop.example"}})
+	for _, c := range []struct {
+		server              *running
+		origin, subprotocol string
+		status              int
+	}{
+		{open, "https://other.example", "amqp", http.StatusSwitchingProtocols},
+		{restricted, "https://shop.example", "binary", http.StatusSwitchingProtocols},
+		{restricted, "", "", http.StatusSwitchingProtocols},
+		{restricted, "https://other.example", "amqp", http.StatusForbidden},
+	} {
+		options := &websocket.DialOptions{Subprotocols: strings.Fields(c.subprotocol), HTTPHeader: http.Header{"Origin": strings.Fields(c.origin)}}
+		socket, response, err := websocket.Dial(t.Context(), "ws://"+c.server.WebSocketAddrs(false)[0].String(), options)
+		if response == nil || response.StatusCode != c.status {
+			t.Fatalf("origin %q: %v, %v; want status %d", c.origin, response, err, c.status)
+		}
+		if err == nil {
+			if socket.Subprotocol() != c.subprotocol {
+				t.Errorf("sub-protocol %q, want %q", socket.Subprotocol(), c.subprotocol)
+			}
+			socket.CloseNow()
+		}
+	}
+}
+
+func TestMQTTWebSocketAcceptsAnyPath(t *testing.T) {
+	t.Parallel()
+	_, _, web := start(t, server.Config{MQTT: server.MQTTConfig{WebSocketListen: freePort}}).MQTTAddrs()
+	for _, path := range []string{"", "/", "/mqtt", "/any/path"} {
+		socket, _, err := websocket.Dial(t.Context(), "ws://"+web[0].String()+path, &websocket.DialOptions{Subprotocols: []string{"mqtt"}})
+		if err != nil {
+			t.Fatalf("path %q: %v", path, err)
+		}
+		conn := websocket.NetConn(t.Context(), socket, websocket.MessageBinary)
+		conn.Write(mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V311, Clean: true}))
+		var connack [4]byte
+		if _, err := io.ReadFull(conn, connack[:]); err != nil || connack[3] != 0 {
+			t.Errorf("path %q: % X, %v", path, connack, err)
+		}
+		conn.Close()
+	}
+}
+
+func TestTheAPINamesEveryListener(t *testing.T) {
+	t.Parallel()
+	s, _ := startAllPorts(t, server.Config{
+		HTTPSListen: freePort, MetricsListen: freePort,
+		MQTT: server.MQTTConfig{Listen: freePort, TLSListen: freePort, WebSocketListen: freePort, WebSocketTLSListen: freePort},
+	})
+	var overview struct{ Listeners []struct{ Protocol string } }
+	getAsAnn(t, s, "/api/overview", &overview)
+	var got []string
+	for _, l := range overview.Listeners {
+		got = append(got, l.Protocol)
+	}
+	want := strings.Fields("amqp amqp/ssl http/web-amqp https/web-amqp mqtt http/web-mqtt mqtt/ssl https/web-mqtt http https http/prometheus")
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestAnyTLSPortNeedsAndReloadsCertificates(t *testing.T) {
+	t.Parallel()
+	certificate, key := newAuthority(t, "authority").issue(t, "localhost")
+	files := server.TLSConfig{CertificateFile: writeFile(t, "cert.pem", certificatePEM(certificate)), KeyFile: writeFile(t, "key.pem", keyPEM(t, key))}
+	for name, cfg := range map[string]server.Config{
+		"AMQP wss": {WebSocketTLSListen: freePort},
+		"MQTT TLS": {Listen: freePort, MQTT: server.MQTTConfig{TLSListen: freePort}},
+		"MQTT wss": {Listen: freePort, MQTT: server.MQTTConfig{WebSocketTLSListen: freePort}},
+	} {
+		cfg.Data = t.TempDir()
+		if err := cfg.Validate(); err == nil || strings.Count(err.Error(), "no certificate file") != 1 {
+			t.Errorf("%s without a certificate: %v", name, err)
+		}
+		cfg.TLS = files
+		if err := cfg.Validate(); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		if err := start(t, cfg).ReloadCertificates(); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestWebSocketAddressesAreValidated(t *testing.T) {
+	t.Parallel()
+	err := server.Config{Data: t.TempDir(), WebSocketListen: freePort + ",15670"}.Validate()
+	if err == nil || !strings.HasPrefix(err.Error(), `address "15670" for AMQP over WebSocket is not host:port`) {
+		t.Errorf("got %v", err)
+	}
 }

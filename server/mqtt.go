@@ -10,42 +10,45 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 )
 
-// MQTTConfig says where and how the server speaks MQTT.
+// MQTTConfig holds the MQTT ports and settings.
 type MQTTConfig struct {
-	// Listen is the address for MQTT, host:port, or several with commas between; empty is none. Optional goes on without it if its port
-	// is taken. TLSListen is the same for MQTT over TLS, and the other two for MQTT over WebSocket.
+	// Listen is a comma-separated list of host:port addresses for MQTT; empty means none. With Optional, the server starts even if such a
+	// port is taken. The other three are the addresses for TLS, WebSocket, and WebSocket with TLS.
 	Listen, TLSListen, WebSocketListen, WebSocketTLSListen string
 	Optional                                               bool
-	// ProxyProtocol: whoever connects to these ports says first for whom, by the PROXY protocol.
+	// ProxyProtocol requires a PROXY protocol header, version 1 or 2, on all MQTT ports.
 	ProxyProtocol bool
-	// VHost is where clients work that name no virtual host; empty is /.
+	// VHost is the virtual host of clients that name none; empty means /.
 	VHost string
-	// NoAnonymous refuses clients that give no user name. Others log in with AnonymousUser and AnonymousPassword; empty is guest.
+	// NoAnonymous refuses clients that give no user name. Otherwise they log in with AnonymousUser and AnonymousPassword, which both
+	// default to guest.
 	NoAnonymous                      bool
 	AnonymousUser, AnonymousPassword string
-	// PlainUserNames: a colon in a user name does not end the name of a virtual host.
+	// PlainUserNames treats a colon as part of the user name, not as the separator in vhost:user.
 	PlainUserNames bool
-	// ClientIDFrom is the part of its certificate that a client's identifier must equal, as Config.CertificateName; empty is none.
+	// ClientIDFrom is the certificate field that the client identifier must equal, with the values of Config.CertificateName. Empty
+	// disables the check.
 	ClientIDFrom string
 	// CertificateLogin lets clients without a user name log in with their certificate.
 	CertificateLogin bool
-	// MaxSessionExpiry is how long sessions are kept for clients that are away; negative is for ever, 0 a day.
+	// MaxSessionExpiry limits how long the session of a disconnected client is kept. Zero means one day, negative means forever.
 	MaxSessionExpiry time.Duration
-	// WebSocketOrigins are the pages that may connect; none stands for all.
+	// WebSocketOrigins are the origins of the web pages that may connect; empty allows all.
 	WebSocketOrigins []string
-	// Exchange has the topics; empty is amq.topic. ResponsePrefix begins the response topics that clients are told; empty tells none.
+	// Exchange is the topic exchange for MQTT; empty means amq.topic. ResponsePrefix is the prefix of the response topics offered to
+	// clients; empty offers none.
 	Exchange, ResponsePrefix string
-	// Unauthorized is the answer to what a client may not do: auto, which is the default, close or drop.
+	// Unauthorized is the response to a forbidden operation: auto (the default), close or drop.
 	Unauthorized string
-	// Prefetch and ReceiveMaximum bound the unacknowledged messages to and from a client: 100 and 1,024 by default. TopicAliases is 16
-	// by default, negative is none. MaxRetained bounds the retained messages of a virtual host unless it is 0.
+	// Prefetch and ReceiveMaximum limit the unacknowledged messages to and from a client; the defaults are 100 and 1,024. TopicAliases
+	// defaults to 16; negative allows none. MaxRetained limits the retained messages per virtual host; zero means no limit.
 	Prefetch, ReceiveMaximum, TopicAliases, MaxRetained int
-	// MaxKeepAlive bounds the keep alive of 5.0 unless it is 0. LoginTimeout is the time for CONNECT, and SysInterval that between
-	// updates of the $SYS topics, which a negative one turns off; both are 10 s by default.
+	// MaxKeepAlive limits the keep alive of 5.0 clients; zero means no limit. LoginTimeout is the time allowed for CONNECT. SysInterval is
+	// the time between updates of the $SYS topics; negative disables them. Both default to 10 s.
 	MaxKeepAlive, LoginTimeout, SysInterval time.Duration
 }
 
-// mqtt is how clients of MQTT are spoken to.
+// mqtt returns the settings of the MQTT front end.
 func (c *Config) mqtt() mqtt.Config {
 	m := mqtt.Config{
 		VHost: c.MQTT.VHost, CertificateLogin: c.MQTT.CertificateLogin,
@@ -70,15 +73,15 @@ func (c *Config) mqtt() mqtt.Config {
 	return m
 }
 
-// MQTTAddrs are the addresses for MQTT: those without TLS, with it, or for WebSocket.
+// MQTTAddrs returns the addresses for plain MQTT, MQTT over TLS, and MQTT over WebSocket without TLS.
 func (s *Server) MQTTAddrs() (plain, secure, web []net.Addr) {
 	return s.addrs("mqtt"), s.addrs("mqtt/ssl"), s.addrs("http/web-mqtt")
 }
 
-// MQTTSecureWebAddrs are the addresses for MQTT over WebSocket with TLS.
+// MQTTSecureWebAddrs returns the addresses for MQTT over WebSocket with TLS.
 func (s *Server) MQTTSecureWebAddrs() []net.Addr { return s.addrs("https/web-mqtt") }
 
-// countMQTT is for the metrics.
+// countMQTT returns the MQTT counts for the metrics.
 func (s *Server) countMQTT() metrics.MQTT {
 	away, connected := s.mqtt.Sessions()
 	return metrics.MQTT{Connected: connected, Away: away - connected, Retained: s.mqtt.Retained(), Takeovers: s.mqtt.Takeovers()}

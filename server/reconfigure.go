@@ -4,10 +4,10 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// Reconfigure takes over what of a configuration can change while the server runs: Limits, MemoryLimit, DiskFreeLimit; MaxMessageSize,
-// Heartbeat, StallTimeout and CertificateName for connections that come from now on; and the names of the files that ReloadCertificates and
-// ReloadDefinitions read. Nobody is disconnected and nothing deleted that exceeds a new limit. After an error, which Validate has too,
-// nothing has changed.
+// Reconfigure applies the settings that can change while the server runs: Limits, MemoryLimit and DiskFreeLimit; MaxMessageSize,
+// Heartbeat, StallTimeout and CertificateName for new connections; and the names of the files that ReloadCertificates and
+// ReloadDefinitions read. Exceeding a new limit disconnects no client and deletes nothing. Reconfigure fails only if Validate does,
+// and then changes nothing.
 func (s *Server) Reconfigure(cfg Config) error {
 	if err := cfg.Validate(); err != nil {
 		return err

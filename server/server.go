@@ -26,22 +26,21 @@ type Server struct {
 	logger       *slog.Logger
 	stopper      amqp091.Stopper
 	definitions  *definitionsFile
-	control      *control.Server // nil where there can be no socket
+	control      *control.Server // nil if the socket could not be created
 
-	underWay context.Context // of HTTP requests and of questions to login services; ends when Shutdown has waited long enough
+	underWay context.Context // for HTTP requests and calls to login services; Shutdown cancels it after loginGrace
 	giveUp   context.CancelFunc
 
 	mu struct {
 		sync.Mutex
 		amqp    amqp091.Config // for new connections
-		closed  bool           // no client is let in any more
-		clients sync.WaitGroup // who use the broker: the readers of connections, and HTTP requests
+		closed  bool           // new clients are refused
+		clients sync.WaitGroup // connection readers and HTTP requests that use the broker
 	}
 }
 
-// Open takes the port, opens the data folder and recovers what it holds. Clients can connect at once
-// and are served when Serve runs. The port comes first: a server that cannot listen should not spend
-// minutes on recovery before it says so.
+// Open binds the ports, opens the data folder and recovers its contents. Clients can connect at once, and are served when Serve runs.
+// The ports come first so that a server that cannot listen fails before it spends minutes on recovery.
 func Open(cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -84,7 +83,7 @@ func Open(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// openBroker opens the data folder, and brings about what a definitions file says; defined is nil without one.
+// openBroker opens the data folder and applies the definitions; defined is nil if there is no definitions file.
 func (s *Server) openBroker(cfg *Config, logins []access.Step, defined *definitions.Definitions) (err error) {
 	s.broker, err = broker.Open(broker.Config{
 		Data: cfg.Data, Sync: cfg.Sync, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes,
@@ -106,13 +105,13 @@ func (s *Server) openBroker(cfg *Config, logins []access.Step, defined *definiti
 	return nil
 }
 
-// Addr is the address that the server listens on without TLS, the first of several; nil if it does not.
+// Addr returns the first address for AMQP without TLS, or nil if there is none.
 func (s *Server) Addr() net.Addr { return first(s.Addrs(false)) }
 
-// TLSAddr is the address that it listens on for TLS, the first of several; nil if it does not.
+// TLSAddr returns the first address for AMQP over TLS, or nil if there is none.
 func (s *Server) TLSAddr() net.Addr { return first(s.Addrs(true)) }
 
-// Addrs are all addresses that the server listens on, those for TLS or the others.
+// Addrs returns the addresses for AMQP with or without TLS, except those for WebSocket.
 func (s *Server) Addrs(secure bool) []net.Addr {
 	if secure {
 		return s.addrs("amqp/ssl")
@@ -135,7 +134,7 @@ func first(all []net.Addr) net.Addr {
 	return all[0]
 }
 
-// Recovery tells what the data folder held.
+// Recovery reports what was recovered from the data folder.
 func (s *Server) Recovery() broker.Recovery { return s.broker.Recovery() }
 
 // Serve accepts connections until Shutdown is called.
@@ -190,7 +189,8 @@ func (s *Server) stopListeners() {
 	stopping.Wait()
 }
 
-// enter lets a client use the broker until it is Done, unless the server shuts down.
+// enter registers a user of the broker, or returns false if the server is shutting down. After true, the caller must call
+// s.mu.clients.Done.
 func (s *Server) enter() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,19 +200,18 @@ func (s *Server) enter() bool {
 	return !s.mu.closed
 }
 
-// ServeConn serves a client whose connection came some other way than to a port: within the process, over a pipe. It
-// returns at once; the connection is as one that came to a port without TLS.
+// ServeConn serves an AMQP client on a connection that did not come from a port, such as an in-process pipe. It returns at once. The
+// connection is treated like one to a port without TLS.
 func (s *Server) ServeConn(conn net.Conn) { s.start(&listener{service: serviceAMQP}, conn) }
 
-// Failed is closed when a write or a sync of the log has failed, which is never tried again. Nothing is stored or
-// confirmed from then on; what Shutdown returns says why.
+// Failed is closed when a write or sync of the log has failed; neither is ever retried. From then on nothing is stored or confirmed,
+// and Shutdown returns the cause.
 func (s *Server) Failed() <-chan struct{} { return s.broker.Failed() }
 
-// loginPatience is how long Shutdown waits for login services: what they say later is a no.
-const loginPatience = time.Second
+// loginGrace is how long Shutdown waits for login services. A later answer counts as a refusal.
+const loginGrace = time.Second
 
-// Shutdown tells the clients, waits until their connections and requests have ended, writes a checkpoint and closes
-// the data folder.
+// Shutdown notifies the clients, waits for their connections and requests to end, writes a checkpoint and closes the data folder.
 func (s *Server) Shutdown() error {
 	s.stopListeners()
 	if s.control != nil {
@@ -226,7 +225,7 @@ func (s *Server) Shutdown() error {
 	s.broker.Stop()
 	s.stopper.Stop()
 	s.mqtt.Stop()
-	defer time.AfterFunc(loginPatience, s.giveUp).Stop()
+	defer time.AfterFunc(loginGrace, s.giveUp).Stop()
 	s.mu.clients.Wait()
 	s.mqtt.Wait()
 	return s.broker.Close()

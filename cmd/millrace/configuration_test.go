@@ -209,3 +209,25 @@ func TestBrokerCanHaveNoPortWithoutTLS(t *testing.T) {
 	}
 	b.OverTLS().ConnectWith(t, amqp.Config{TLSClientConfig: ca.ClientConfig(t, nil)}).Queue("q", brokertest.QueueSpec{})
 }
+
+func TestWebSocketPortsAreAnnouncedAndTheirCertificatesReloaded(t *testing.T) {
+	t.Parallel()
+	brokertest.NeedsProcess(t)
+	flags := brokertest.NewAuthority(t).ServerFlags(t, "--tls-listen", "none", "--amqp-ws", "none", "--amqp-wss", "127.0.0.1:0")
+	b := brokertest.Start(t, t.TempDir(), flags...)
+	if !strings.Contains(b.StartLine, ", on wss://127.0.0.1:") || strings.Count(b.StartLine, "127.0.0.1:") != 2 {
+		t.Errorf("start line: %s", b.StartLine)
+	}
+	b.Hangup(t, "TLS certificates reloaded")
+}
+
+func TestProxyProtocolIsReadFromRabbitMQConf(t *testing.T) {
+	t.Parallel()
+	brokertest.NeedsProcess(t)
+	b := brokertest.Start(t, t.TempDir(), "--config", writeConfig(t, "proxy_protocol = true\n"))
+	address := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(b.StartLine)
+	if conn, err := amqp.Dial("amqp://guest:guest@" + address); err == nil {
+		conn.Close()
+		t.Error("a client without a PROXY header was admitted")
+	}
+}

@@ -11,13 +11,13 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// live are the settings that can change while the broker runs: server.Server.Reconfigure takes them, but for the level of the log.
+// live lists the settings that can change while the broker runs. server.Server.Reconfigure applies all of them except the log level.
 var live = []string{
 	"max-connections", "max-channels", "max-consumers-per-channel", "max-queues", "max-exchanges", "memory-limit", "disk-free-limit",
 	"max-message-size", "heartbeat", "stall-timeout", "definitions", "definitions-strict", "tls-cert", "tls-key", "tls-ca", "tls-cert-name", "log-level",
 }
 
-// reloader reads the settings again whenever the broker is told to. It belongs to the goroutine that waits for the signal.
+// reloader reloads the settings on SIGHUP. Only the goroutine that waits for the signal uses it.
 type reloader struct {
 	started configuration
 	level   *slog.LevelVar // of the log
@@ -34,12 +34,12 @@ func newReloader(started configuration, level *slog.LevelVar, again func() (conf
 }
 
 func (r *reloader) setLevel(from configuration) {
-	level, _ := from.serveFlags.level() // was checked with the rest
+	level, _ := from.serveFlags.level() // already validated
 	r.level.Set(level)
 }
 
-// reload brings about what has changed, and names what needs a restart. After a fault the old settings stay; the files that they name are
-// read again all the same.
+// reload applies changed settings and logs those that need a restart. If the configuration is invalid, the old settings stay, but the
+// files that they name are still reloaded.
 func (r *reloader) reload(s *server.Server) {
 	logger := r.started.Logger
 	if r.started.file == "" && r.inUse["definitions"] == "" && !r.secure() {
@@ -69,16 +69,16 @@ func (r *reloader) reload(s *server.Server) {
 // secure reports whether any port uses TLS. Validation allows a certificate if and only if one does.
 func (r *reloader) secure() bool { return r.started.TLS.CertificateFile != "" }
 
-// isLive tells whether a setting can change now. Certificates need a port that shows them.
+// isLive reports whether a setting can change now. TLS settings can only if a port uses TLS.
 func (r *reloader) isLive(setting string) bool {
 	return slices.Contains(live, setting) && (r.secure() || !strings.HasPrefix(setting, "tls-"))
 }
 
-// adopt takes over the settings that can change.
+// adopt applies the settings that can change.
 func (r *reloader) adopt(s *server.Server, next configuration) {
 	logger := r.started.Logger
 	var changed, waiting []string
-	if err := s.Reconfigure(next.Config); err != nil { // has been checked: it is our own fault
+	if err := s.Reconfigure(next.Config); err != nil { // already validated, so this is a bug
 		logger.Error("configuration not reloaded", "error", command.Line(err))
 		return
 	}
@@ -101,7 +101,7 @@ func (r *reloader) adopt(s *server.Server, next configuration) {
 	}
 }
 
-// tellNotes logs what of the configuration file is passed over.
+// tellNotes logs the ignored parts of the configuration file.
 func (c configuration) tellNotes(logger *slog.Logger) {
 	for _, note := range c.notes {
 		logger.Warn("configuration: " + note)

@@ -73,10 +73,10 @@ func serveCommand() *cobra.Command {
 
 func silent(int) string { return "" }
 
-// serve runs the broker until it is told to stop.
+// serve runs the broker until ctx is canceled or the broker fails.
 func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	cfg := r.started.Config
-	// Under nohup too: whoever sends the signal wants the settings read again, and a terminal that closes does no harm.
+	// Handle SIGHUP under nohup too: the sender wants a reload, and a reload caused by a closing terminal is harmless.
 	hangup := make(chan os.Signal, 1)
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)
@@ -93,7 +93,7 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	if line := mqttLine(s); line != "" {
 		fmt.Fprintln(out, line)
 	}
-	cfg.Logger.Info("Server startup complete", "version", cfg.Version, "data", cfg.Data) // in RabbitMQ's words, which operators look for
+	cfg.Logger.Info("Server startup complete", "version", cfg.Version, "data", cfg.Data) // RabbitMQ's wording, which operators search for
 	served := make(chan error, 1)
 	go func() { served <- s.Serve() }()
 	notifyReady(cfg.Logger)
@@ -106,7 +106,7 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	return nil
 }
 
-// untilStopped waits for the end, and meanwhile reads the settings again whenever it is told to.
+// untilStopped waits until the broker must stop, and reloads the settings on each SIGHUP.
 func untilStopped(ctx context.Context, s *server.Server, r *reloader, served <-chan error, hangup <-chan os.Signal) error {
 	cfg := r.started.Config
 	for {
@@ -117,17 +117,16 @@ func untilStopped(ctx context.Context, s *server.Server, r *reloader, served <-c
 		case err := <-served:
 			return err
 		case <-s.Failed():
-			// There is one log, so nothing is left that could be served with any promise. A supervisor that starts
-			// us again finds out whether the disk has been mended.
+			// There is only one log, so no guarantee can be kept any longer. A restart by the supervisor shows whether the disk works again.
 			cfg.Logger.Error("stopping: a write or sync of the message log has failed")
-			return nil // Shutdown says why
+			return nil // Shutdown returns the cause
 		case <-hangup:
 			notifyReload(cfg.Logger, func() { r.reload(s) })
 		}
 	}
 }
 
-// startLine says where the server listens, where the data lies and what was recovered.
+// startLine reports the AMQP addresses, the data folder and what was recovered.
 func startLine(s *server.Server, cfg server.Config) string {
 	r := s.Recovery()
 	recovered := fmt.Sprintf("recovered %d queues, %d messages in %v (%d records replayed)",
@@ -155,7 +154,7 @@ func describe(addresses []net.Addr, format, rest string) (all []string) {
 	return all
 }
 
-// mqttLine says where the server speaks MQTT; it is empty if it does not.
+// mqttLine reports the MQTT addresses; it is empty if there are none.
 func mqttLine(s *server.Server) string {
 	var where []string
 	plain, secure, web := s.MQTTAddrs()

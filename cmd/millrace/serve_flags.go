@@ -16,14 +16,14 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// serveFlags is what the flags of serve are read into: the configuration itself, and beside it what has other
-// words on a command line. Each group of flags has a method; their order is that of the help.
+// serveFlags receives the flags of serve: the configuration itself, and the values that need converting first. Each group of flags has
+// a method, and they are called in the order of the help text.
 type serveFlags struct {
 	flags               *pflag.FlagSet
 	cfg                 server.Config
 	http, mqtt, sync    string
 	logLevel, logFormat string
-	// 0 turns them off, while it is the default in the configuration.
+	// As flags, 0 disables these; in server.Config, 0 selects the default.
 	consumerTimeout, loginWait, stallTimeout time.Duration
 	heavyRate                                int64
 }
@@ -48,7 +48,7 @@ func (f *serveFlags) declare(flags *pflag.FlagSet) {
 	flags.StringVar(&f.logFormat, "log-format", "text", "`format` of the log: text or json")
 }
 
-// complete tells shells what the flags take.
+// complete registers shell completions for the flag values.
 func (f *serveFlags) complete(c *cobra.Command) {
 	command.Folder(c, "data")
 	completeLogins(c)
@@ -144,7 +144,7 @@ func (f *serveFlags) clients(flags *pflag.FlagSet) {
 		"close a connection whose client stops in the middle of a message, or of taking data, for this long; 0 disables it")
 }
 
-// config returns the configuration that the flags say, or all its faults. It has no logger.
+// config returns the configuration that the flags describe, without a logger, or all its errors.
 func (f *serveFlags) config() (server.Config, error) {
 	cfg := f.cfg
 	cfg.Version = version
