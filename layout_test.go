@@ -36,8 +36,6 @@ var importTable = map[string]struct {
 	"index":                            {ours: []string{"segment"}, forbidden: []string{"net", "time"}},
 	"server/internal/queue":            {ours: []string{"index", "segment"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"server/internal/refusal":          {forbidden: []string{"os", "net", "time", "sync", "context"}},
-	"server/internal/socket":           {forbidden: []string{"os", "net", "time", "sync", "context"}},
-	"server/internal/remote":           {forbidden: []string{"os", "time", "sync", "context"}},
 	"server/pattern":                   {forbidden: []string{"os", "net", "sync", "context"}},
 	"server/internal/policy":           {ours: []string{"internal/schema", "server/internal/refusal", "router", "server/amqp", "server/pattern"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"server/internal/access":           {ours: []string{"internal/schema", "server/internal/refusal", "server/amqp", "server/pattern"}, forbidden: []string{"os", "net", "context"}},
@@ -54,14 +52,15 @@ var importTable = map[string]struct {
 	"server/internal/access/backoff":   {forbidden: []string{"os", "net", "context"}},
 	"server/internal/events":           {ours: []string{"internal/schema", "server/internal/deadletter", "server/internal/state", "server/internal/message", "server/internal/queue", "server/internal/access", "router", "wal", "segment", "server/amqp"}, forbidden: []string{"os", "net"}},
 	"server/internal/alarm":            {ours: []string{"wal", "segment"}, forbidden: []string{"net", "context"}},
-	"server/internal/frontend/amqp091": {ours: []string{"server/internal/socket", "server/internal/remote", "server/internal/topology", "server/internal/message", "server/internal/refusal", "server/internal/broker", "server/internal/alarm", "server/internal/queue", "server/internal/access", "wal", "segment", "server/amqp"}, forbidden: []string{"os"}},
-	"server/internal/frontend/mqtt":    {ours: []string{"internal/schema", "server/internal/socket", "server/internal/remote", "server/internal/topology", "server/internal/state", "server/internal/message", "server/internal/refusal", "server/internal/broker", "server/internal/alarm", "server/internal/queue", "server/internal/access", "router", "wal", "segment", "server/amqp", "server/mqtt"}},
+	"server/internal/frontend":         {ours: []string{"server/internal/broker", "server/internal/alarm", "server/internal/queue", "server/internal/access", "wal", "segment"}},
+	"server/internal/frontend/amqp091": {ours: []string{"server/internal/frontend", "server/internal/topology", "server/internal/message", "server/internal/refusal", "server/internal/broker", "server/internal/alarm", "server/internal/queue", "server/internal/access", "wal", "segment", "server/amqp"}, forbidden: []string{"os"}},
+	"server/internal/frontend/mqtt":    {ours: []string{"internal/schema", "server/internal/frontend", "server/internal/topology", "server/internal/state", "server/internal/message", "server/internal/refusal", "server/internal/broker", "server/internal/alarm", "server/internal/queue", "server/internal/access", "router", "wal", "segment", "server/amqp", "server/mqtt"}},
 	"server/internal/metrics":          {ours: []string{"server/internal/monitor", "server/internal/broker", "server/internal/queue", "server/internal/alarm", "wal"}, forbidden: []string{"os"}},
 	"server/internal/monitor":          {ours: []string{"server/internal/broker", "server/internal/state", "server/internal/queue", "server/internal/policy", "server/internal/alarm", "wal", "segment"}, forbidden: []string{"net", "net/http"}},
-	"server/internal/admin":            {ours: []string{"server/internal/frontend/mqtt", "server/internal/past", "server/internal/monitor", "server/internal/topology", "server/internal/broker", "server/internal/state", "server/internal/message", "server/internal/queue", "server/internal/definitions", "server/internal/policy", "server/internal/access", "server/internal/refusal", "server/internal/alarm", "internal/textfile", "router", "wal", "segment", "server/amqp"}, forbidden: []string{"os/exec"}},
+	"server/internal/admin":            {ours: []string{"server/internal/frontend", "server/internal/frontend/mqtt", "server/internal/past", "server/internal/monitor", "server/internal/topology", "server/internal/broker", "server/internal/state", "server/internal/message", "server/internal/queue", "server/internal/definitions", "server/internal/policy", "server/internal/access", "server/internal/refusal", "server/internal/alarm", "internal/textfile", "router", "wal", "segment", "server/amqp"}, forbidden: []string{"os/exec"}},
 	"server/internal/console":          {forbidden: []string{"os", "net", "time"}},
 	"server/control":                   {},
-	"server":                           {ours: []string{"server/internal/admin", "server/internal/console", "server/internal/monitor", "server/internal/store", "server/internal/access/httpauth", "server/internal/access/oauth2", "internal/certfile", "server/control", "server/internal/frontend/amqp091", "server/internal/frontend/mqtt", "server/internal/definitions", "server/internal/broker", "server/internal/access", "server/internal/alarm", "wal", "segment", "server/internal/metrics"}},
+	"server":                           {ours: []string{"server/internal/frontend", "server/internal/admin", "server/internal/console", "server/internal/monitor", "server/internal/store", "server/internal/access/httpauth", "server/internal/access/oauth2", "internal/certfile", "server/control", "server/internal/frontend/amqp091", "server/internal/frontend/mqtt", "server/internal/definitions", "server/internal/broker", "server/internal/access", "server/internal/alarm", "wal", "segment", "server/internal/metrics"}},
 	"server/client":                    {ours: []string{"internal/certfile", "server/amqp"}},
 	"tools":                            {ours: []string{"internal/schema", "internal/textfile", "server/control", "server/client", "tools/archive", "tools/republish", "wal", "index", "segment", "router", "server/amqp", "tools/history", "tools/selection", "tools/render", "tools/command", "tools/terminal", "tools/wholefile"}},
 	"tools/history":                    {ours: []string{"internal/schema", "segment", "router", "server/amqp", "server/pattern"}, forbidden: []string{"os", "net", "sync", "context"}},
@@ -156,7 +155,7 @@ func TestEveryPackageTellsAboutItself(t *testing.T) {
 // The time of day may be set at any moment: lifetimes, delays and time-outs are reckoned by Broker.Now.
 func TestTheTimeOfDayIsNotElapsedTime(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if f.test || f.dir != "server/internal/broker" && f.dir != "server/internal/frontend/amqp091" {
+		if f.test || f.dir != "server/internal/broker" && !strings.HasPrefix(f.dir, "server/internal/frontend") {
 			continue
 		}
 		ast.Inspect(f.syntax, func(n ast.Node) bool {

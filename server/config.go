@@ -164,7 +164,7 @@ func (c Config) validateAddresses() error {
 // amqp returns the settings of the AMQP front end.
 func (c Config) amqp() amqp091.Config {
 	return amqp091.Config{
-		StallTimeout: c.StallTimeout, MaxMessageSize: uint64(c.MaxMessageSize), Heartbeat: c.Heartbeat, Version: c.Version, Logger: c.Logger, SASL: c.sasl(),
+		MaxMessageSize: uint64(c.MaxMessageSize), Heartbeat: c.Heartbeat, Version: c.Version, SASL: c.sasl(),
 	}.WithDefaults()
 }
 

@@ -20,7 +20,7 @@ func (s *Server) Reconfigure(cfg Config) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := cfg.amqp()
-	next.Logger, next.Version = s.mu.amqp.Logger, s.mu.amqp.Version
-	s.mu.amqp = next
+	next.Version = s.mu.amqp.Version
+	s.mu.front, s.mu.amqp = s.frontConfig(&cfg), next
 	return nil
 }

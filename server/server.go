@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -13,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 )
@@ -24,7 +26,7 @@ type Server struct {
 	mqtt         *mqtt.Server
 	certificates *certificates // nil without TLS
 	logger       *slog.Logger
-	stopper      amqp091.Stopper
+	conns        frontend.Group
 	definitions  *definitionsFile
 	control      *control.Server // nil if the socket could not be created
 
@@ -33,9 +35,10 @@ type Server struct {
 
 	mu struct {
 		sync.Mutex
-		amqp    amqp091.Config // for new connections
-		closed  bool           // new clients are refused
-		clients sync.WaitGroup // connection readers and HTTP requests that use the broker
+		front   *frontend.Config // for new connections
+		amqp    amqp091.Config   // for new AMQP connections
+		closed  bool             // new clients are refused
+		clients sync.WaitGroup   // connection readers and HTTP requests that use the broker
 	}
 }
 
@@ -75,6 +78,7 @@ func Open(cfg Config) (*Server, error) {
 		s.stopListeners()
 		return nil, err
 	}
+	s.mu.front = s.frontConfig(&cfg)
 	api := s.answerHTTP(&cfg)
 	if s.control, err = control.Listen(cfg.Data, operator{s.broker, cfg.Version, api.Operator()}, cfg.Logger); err != nil {
 		cfg.Logger.Warn("no control socket: backups and log tools cannot ask this broker while it runs", "error", err)
@@ -164,20 +168,30 @@ func (s *Server) start(l *listener, conn net.Conn) {
 
 // serve hands a connection to the front end of its listener. The caller must have called enter.
 func (s *Server) serve(l *listener, conn net.Conn) {
+	s.mu.Lock()
+	front := s.mu.front
+	s.mu.Unlock()
 	if l.service == serviceMQTT {
-		s.mqtt.Serve(conn)
+		s.mqtt.Serve(front, conn)
 	} else {
-		s.serveAMQP(l, conn)
+		s.serveAMQP(front, l, conn)
 	}
 }
 
+// frontConfig returns the settings that the connections of all protocols share.
+func (s *Server) frontConfig(cfg *Config) *frontend.Config {
+	front := frontend.NewConfig(s.broker, &s.conns, s.logger)
+	front.StallTimeout = cmp.Or(cfg.StallTimeout, front.StallTimeout)
+	return &front
+}
+
 // serveAMQP is a separate function so that its copy of the settings does not enlarge the stacks of MQTT connections.
-func (s *Server) serveAMQP(l *listener, conn net.Conn) {
+func (s *Server) serveAMQP(front *frontend.Config, l *listener, conn net.Conn) {
 	s.mu.Lock()
 	cfg := s.mu.amqp
 	s.mu.Unlock()
 	cfg.Listener = s.accessKind(l)
-	amqp091.Serve(cfg, s.broker, conn, &s.stopper)
+	amqp091.Serve(front, cfg, conn)
 }
 
 // stopListeners stops all listeners in parallel and waits for them.
@@ -223,10 +237,11 @@ func (s *Server) Shutdown() error {
 	s.mu.closed = true
 	s.mu.Unlock()
 	s.broker.Stop()
-	s.stopper.Stop()
 	s.mqtt.Stop()
+	s.conns.Stop()
 	defer time.AfterFunc(loginGrace, s.giveUp).Stop()
 	s.mu.clients.Wait()
+	s.conns.Wait() // resting MQTT connections are not among the clients
 	s.mqtt.Wait()
 	return s.broker.Close()
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -84,11 +83,3 @@ func (c webSocketConn) RemoteAddr() net.Addr { return c.below.RemoteAddr() }
 
 // LocalAddr implements net.Conn.
 func (c webSocketConn) LocalAddr() net.Addr { return c.below.LocalAddr() }
-
-// ConnectionState returns the TLS state, or the zero value without TLS.
-func (c webSocketConn) ConnectionState() tls.ConnectionState {
-	if secure, ok := c.below.(*tls.Conn); ok {
-		return secure.ConnectionState()
-	}
-	return tls.ConnectionState{}
-}

@@ -25,7 +25,7 @@ func address(text string) (host string, port any) {
 	return host, n
 }
 
-func peerOf(c *monitor.Connection) (string, any)  { return address(c.Peer) }
+func peerOf(c *monitor.Connection) (string, any)  { return address(c.Identity.Peer) }
 func localOf(c *monitor.Connection) (string, any) { return address(c.Local) }
 
 // heldBackBy names the limit that slows a connection down, if one does.

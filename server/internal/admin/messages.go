@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -26,16 +27,13 @@ type connection struct {
 	confirmed  chan bool        // false if a queue did not take the message
 }
 
-func (c *connection) Deliver(ds []queue.Delivery)                        { c.deliveries = append(c.deliveries, ds...) }
-func (c *connection) Confirm(uint16, uint64, bool)                       { c.confirmed <- true }
-func (c *connection) Refuse(uint16, uint64)                              { c.confirmed <- false }
-func (c *connection) Return([]byte)                                      {}
-func (c *connection) Reply(uint16, string, queue.Tag, amqp.Keys, []byte) {}
-func (c *connection) Content(uint16, *message.Message) []byte            { return nil }
-func (c *connection) Cancel(uint16, string)                              {}
-func (c *connection) CloseSession(*queue.Session, *refusal.Error)        {}
-func (c *connection) CloseConnection(*refusal.Error)                     {}
-func (c *connection) Facts() *broker.Facts                               { return nil }
+func (c *connection) Deliver(ds []queue.Delivery)                 { c.deliveries = append(c.deliveries, ds...) }
+func (c *connection) Confirm(uint16, uint64, bool)                { c.confirmed <- true }
+func (c *connection) Refuse(uint16, uint64)                       { c.confirmed <- false }
+func (c *connection) Cancel(uint16, string)                       {}
+func (c *connection) CloseSession(*queue.Session, *refusal.Error) {}
+func (c *connection) CloseConnection(*refusal.Error)              {}
+func (c *connection) Facts() *broker.Facts                        { return nil }
 
 // connected lends a connection to the virtual host in the path.
 func (r *request) connected(use func(*connection) error) error {
@@ -278,8 +276,8 @@ func getMessages(r *request) (any, error) {
 }
 
 func (c *connection) take(r *request, count int, noAck bool, encoding string, truncate int64) (all []object, err error) {
-	view := r.api.Broker.NewView()
-	defer view.Release()
+	var out frontend.Output // only for its accounting: the messages go out as JSON
+	out.Bind(&frontend.Conn{Config: &frontend.Config{Broker: r.api.Broker}, Client: c.Connection})
 	bytes := int64(0)
 	for range count {
 		found, err := c.Take(r.names["queue"], c.session, noAck)
@@ -291,15 +289,14 @@ func (c *connection) take(r *request, count int, noAck bool, encoding string, tr
 		}
 		d := c.deliveries[0]
 		c.deliveries = c.deliveries[:0]
-		err = view.Read(d.LSN, func(record segment.Record) error {
-			if c.Traced() {
-				c.TraceDelivery(&d, record)
-			}
+		err = out.View.Read(d.LSN, func(record segment.Record) error {
+			out.Trace(&d, record)
 			one, err := taken(record, &d, encoding, truncate)
 			all = append(all, one)
 			return err
 		})
-		c.Sent(1, int64(d.Size))
+		out.Count(&d)
+		out.Finish()
 		if err != nil {
 			return all, err
 		}

@@ -148,7 +148,7 @@ func TestFirstStart(t *testing.T) { // AUTH-06
 	first.User, first.Password, first.VHost = "ann", "päss wörd", access.VHost{Name: "home"}
 	f := openWith(t, broker.Config{FirstStart: first, LoopbackUsers: []string{}})
 	f.clientOf(f.user("ann", "päss wörd"), "home")
-	if _, err := f.broker.Authenticate(access.Credentials{Name: "guest", Password: "guest"}, true); !errors.Is(err, access.ErrNoUser) {
+	if _, err := f.broker.Login(access.Credentials{Name: "guest", Password: "guest"}, true); !errors.Is(err, access.ErrNoUser) {
 		t.Errorf("guest: %v", err)
 	}
 	f.cfg.FirstStart.User = "bob" // counts for folders without users only

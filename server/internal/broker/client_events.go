@@ -85,13 +85,10 @@ func (f *Facts) identify(t amqp.Table) {
 	}
 }
 
-// LoggedIn tells of a login by the name that was given; user is who it is, or err says why it failed.
-func (b *Broker) LoggedIn(f *Facts, name string, user *User, err error) {
+// LoggedIn emits the event for a login. err is nil if it succeeded.
+func (b *Broker) LoggedIn(f *Facts, name string, err error) {
 	if !b.events.Heard() {
 		return
-	}
-	if user != nil { // a token names its user
-		name = user.Name
 	}
 	t := f.headers()
 	t["name"], t["connection_name"], t["connection_type"] = name, f.Name(), "network"

@@ -144,7 +144,7 @@ func (c *Connection) confirmAlone(s *Session, one *singleConfirm) {
 		return
 	}
 	if one.returned != nil {
-		c.sink.Return(one.returned)
+		c.sink.(Replier).Return(one.returned)
 	}
 	if one.refused {
 		c.sink.Refuse(s.Number, one.seq)

@@ -26,15 +26,8 @@ type Sink interface {
 	// Confirm tells a publisher that its messages up to seq are safe; multiple says that there is more
 	// than one of them (CONF-03).
 	Confirm(channel uint16, seq uint64, multiple bool)
-	// Return sends what [Session.Return] was given, before the message is confirmed.
-	Return(frames []byte)
 	// Refuse tells a publisher that a queue did not take its message (CONF-05).
 	Refuse(channel uint16, seq uint64)
-	// Reply sends an answer that no queue and no log holds (REPLY-03). p is borrowed.
-	// Both slices are the connection's from then on; content is what Content made.
-	Reply(channel uint16, consumer string, tag queue.Tag, keys amqp.Keys, content []byte)
-	// Content encodes a message for this connection. It may be called without any lock.
-	Content(channel uint16, p *message.Message) []byte
 	// Facts are for operators; nil if they need not know of the connection.
 	Facts() *Facts
 	// Cancel tells a client that the broker ended a subscription (QUEUE-13).
@@ -43,6 +36,17 @@ type Sink interface {
 	// does so when its reader gets to it, and gives back what was held as after any other fault.
 	CloseSession(*queue.Session, *refusal.Error)
 	CloseConnection(*refusal.Error)
+}
+
+// Replier is a [Sink] whose protocol has returned messages and direct replies. Only a Replier may call [Session.Return]
+// and [Session.ConsumeReplies].
+type Replier interface {
+	// Return sends the frames given to [Session.Return], before the message's confirm.
+	Return(frames []byte)
+	// Reply sends a reply that is in no queue and no log (REPLY-03). It takes ownership of both slices.
+	Reply(channel uint16, consumer string, tag queue.Tag, keys amqp.Keys, content []byte)
+	// Content encodes a message for Reply. The caller need not hold a lock.
+	Content(channel uint16, p *message.Message) []byte
 }
 
 // Sender is a [Sink] that is told when to send what [Sink.Deliver], Confirm, Return and Refuse have noted. Others see to that themselves.
@@ -336,15 +340,16 @@ func (c *Connection) passOn() {
 	c.pending, c.pendingBytes = c.pending[:0], 0
 }
 
-// Sent says that the connection has sent deliveries with so many body bytes. If consumers were passed
-// over for lack of room they get their turn again, once half of the room is free.
+// Sent reports that the connection has sent deliveries with that many body bytes. Consumers that were skipped for lack of
+// room resume once half of the room is free.
 func (c *Connection) Sent(messages int, bytes int64) {
 	if c.SentSome(messages, bytes) {
 		c.Resume()
 	}
 }
 
-// SentSome is Sent for who cannot wait for the queues. If it returns true, somebody else must call [Connection.Resume].
+// SentSome is Sent for a caller that cannot wait for the queues. If it returns true, another goroutine must call
+// [Connection.Resume].
 func (c *Connection) SentSome(messages int, bytes int64) (resume bool) {
 	c.traces.flush()
 	c.outlet.Lock()

@@ -27,7 +27,7 @@ func TestEncryptionIsToldInRabbitMQsWords(t *testing.T) {
 		{tls.VersionTLS12, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, broker.Encryption{Protocol: "tlsv1.2", KeyExchange: "ecdhe_rsa", Cipher: "aes_256_gcm", Hash: "aead"}},
 		{tls.VersionTLS12, tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA, broker.Encryption{Protocol: "tlsv1.2", KeyExchange: "ecdhe_rsa", Cipher: "aes_128_cbc", Hash: "sha"}},
 	} {
-		f := broker.Facts{TLS: &tls.ConnectionState{Version: row.version, CipherSuite: row.suite}}
+		f := broker.Facts{Identity: broker.Identity{TLS: &tls.ConnectionState{Version: row.version, CipherSuite: row.suite}}}
 		if got := f.Encryption(); got != row.want {
 			t.Errorf("%+v, want %+v", got, row.want)
 		}

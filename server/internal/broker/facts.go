@@ -2,6 +2,8 @@ package broker
 
 import (
 	"crypto/tls"
+	"crypto/x509"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -12,17 +14,39 @@ import (
 
 // Facts are what operators are told of a connection. All but Traffic stays as it is while the connection is open.
 type Facts struct {
-	Protocol    string               // as RabbitMQ names it: AMQP 0-9-1
-	Mechanism   string               // of the login
-	Peer, Local string               // addresses
-	TLS         *tls.ConnectionState // nil without
-	Properties  amqp.Table           // what the client says of itself
-	ClientID    string               // its name in protocols that have one (MQTT): then it says nothing else
-	ChannelMax  int
-	FrameMax    uint32
-	Heartbeat   time.Duration
-	Since       time.Time
+	Identity
+	Protocol   string     // as RabbitMQ names it: AMQP 0-9-1
+	Mechanism  string     // of the login
+	Properties amqp.Table // what the client says of itself
+	ClientID   string     // its name in protocols that have one (MQTT): then it says nothing else
+	ChannelMax int
+	FrameMax   uint32
+	Heartbeat  time.Duration
+	Since      time.Time
 	Traffic
+}
+
+// Identity is what the transport knows about a client. It is one value, so that it can travel with a relayed connection.
+type Identity struct {
+	Peer, Local string               // addresses; behind a proxy, those in its PROXY header
+	TLS         *tls.ConnectionState // nil without TLS
+	Loopback    bool                 // the client is on this machine
+}
+
+// PeerHost returns the client's address without its port.
+func (id *Identity) PeerHost() string {
+	if a, err := netip.ParseAddrPort(id.Peer); err == nil {
+		return a.Addr().WithZone("").String()
+	}
+	return id.Peer
+}
+
+// VerifiedCertificate returns the client's certificate, or nil if it has shown none that was verified.
+func (id *Identity) VerifiedCertificate() *x509.Certificate {
+	if id.TLS == nil || len(id.TLS.VerifiedChains) == 0 {
+		return nil
+	}
+	return id.TLS.VerifiedChains[0][0]
 }
 
 // Traffic is what has gone over a connection, in bytes and in calls of the operating system, and whether alarms hold it up.

@@ -163,11 +163,11 @@ func (f *fixture) client() *client {
 // user logs in from this machine.
 func (f *fixture) user(name, password string) *broker.User {
 	f.Helper()
-	user, err := f.broker.Authenticate(access.Credentials{Name: name, Password: password}, true)
+	login, err := f.broker.Login(access.Credentials{Name: name, Password: password}, true)
 	if err != nil {
 		f.Fatal(err)
 	}
-	return user
+	return broker.UserOf(login)
 }
 
 // clientOf connects a user to a virtual host.

@@ -123,9 +123,9 @@ func (c *Connection) patient() bool {
 	return len(c.confirms.waiting) == 0
 }
 
-// Yields reports whether the connection is to stand still before it handles more: it publishes much and somebody else
+// ShouldThrottle reports whether the connection is to stand still before it handles more: it publishes much and somebody else
 // little. One that was light itself a moment ago does not wait for itself.
-func (c *Connection) Yields(now int64) bool {
+func (c *Connection) ShouldThrottle(now int64) bool {
 	return c.vhost.broker.cfg.HeavyRate > 0 && c.flow.heavy() && c.vhost.broker.turns.lightAtWork(now) && now-c.flow.lightSince >= lightMemory
 }
 
@@ -138,9 +138,9 @@ func (c *Connection) Turn(bytes int) time.Duration {
 // sharedRate is the bytes a second that heavy publishers share.
 func (b *Broker) sharedRate() int64 { return b.cfg.HeavyRate * int64(runtime.GOMAXPROCS(0)) }
 
-// Strained returns nil if the log is fit for more from a heavy publisher. Else the channel that it returns is closed when
+// LogBackpressure returns nil if the log is fit for more from a heavy publisher. Else the channel that it returns is closed when
 // that may have changed.
-func (c *Connection) Strained(now int64) <-chan struct{} {
+func (c *Connection) LogBackpressure(now int64) <-chan struct{} {
 	t, log := &c.vhost.broker.turns, c.vhost.broker.log
 	if tight := log.Tight(); tight != nil {
 		return tight

@@ -65,11 +65,11 @@ func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 	yields := func(when string, heavily bool) {
 		t.Helper()
 		for name, c := range map[string]*Connection{"heavy": heavy, "another": equal} {
-			if c.Yields(now) != heavily {
+			if c.ShouldThrottle(now) != heavily {
 				t.Errorf("%s: %s yields: %v", when, name, !heavily)
 			}
 		}
-		if light.Yields(now) {
+		if light.ShouldThrottle(now) {
 			t.Errorf("%s: light yields", when)
 		}
 	}
@@ -88,7 +88,7 @@ func TestOnlyHeavyPublishersYieldAndOnlyWhileALightOneIsAtWork(t *testing.T) {
 	floods()
 	light.brought(100, false, now)
 	light.brought(heavyRate, false, now)
-	if light.Yields(now) {
+	if light.ShouldThrottle(now) {
 		t.Error("it yields to what it was itself a moment ago")
 	}
 }

@@ -20,17 +20,8 @@ func UserOf(login access.Login) *User {
 	return &User{User: queue.User{Name: login.Name}, login: login}
 }
 
-// Authenticate finds the user whom credentials prove (CONN-06), and counts the attempt. loopback says that they come from
-// this machine. It may wait for a server. The error is for the log.
-func (b *Broker) Authenticate(with access.Credentials, loopback bool) (*User, error) {
-	login, err := b.Login(with, loopback)
-	if err != nil {
-		return nil, err
-	}
-	return UserOf(login), nil
-}
-
-// Login is Authenticate for those who open no connection.
+// Login finds the user that the credentials prove (CONN-06), and counts the attempt. loopback says that they come from
+// this machine. Login may wait for a login service. The error is for the log.
 func (b *Broker) Login(with access.Credentials, loopback bool) (access.Login, error) {
 	login, err := b.state.Control.Authenticate(with, loopback)
 	if err == nil {

@@ -106,13 +106,13 @@ func (c *Connection) reply(p *message.Message) (routed bool) {
 		return requester != nil
 	}
 	// A large message takes its time, which others should not wait for.
-	content := requester.connection.sink.Content(requester.Number, p)
+	content := requester.connection.sink.(Replier).Content(requester.Number, p)
 	vh.Queues.Lock()
 	defer vh.Queues.Unlock()
 	if vh.serving.replies[string(p.Keys.RoutingKey())] != requester {
 		return false
 	}
-	requester.connection.sink.Reply(requester.Number, requester.replies.tag, requester.Session.NextTag(), p.Keys, content)
+	requester.connection.sink.(Replier).Reply(requester.Number, requester.replies.tag, requester.Session.NextTag(), p.Keys, content)
 	return true
 }
 

@@ -7,14 +7,13 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
 // inTimeOf is inFakeTime with a broker that has something already.
 func inTimeOf(t *testing.T, outside *server, test func(t *testing.T, s *server)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		test(t, &server{t: t, broker: outside.broker, cfg: amqp091.Config{}.WithDefaults(), patience: 48 * time.Hour})
+		test(t, serverOf(t, outside.broker, 48*time.Hour))
 	})
 }
 

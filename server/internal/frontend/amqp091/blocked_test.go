@@ -11,8 +11,8 @@ import (
 
 // alarmed gives the server alarms of its own.
 func (s *server) alarmed() *alarm.Watch {
-	s.cfg.Alarms = alarm.New(alarm.Config{})
-	return s.cfg.Alarms
+	s.front.Alarms = alarm.New(alarm.Config{})
+	return s.front.Alarms
 }
 
 // dialTCP connects through a socket, of which both ends see what becomes of the other.
@@ -151,7 +151,7 @@ func TestDeliveriesToABlockedConnectionGoOn(t *testing.T) { // CONN-22
 	p.expect(1, &amqp.BasicAck{DeliveryTag: 1}) // it was taken in
 	p.expect(0, lowOnDisk)
 
-	s.cfg.Alarms = alarm.New(alarm.Config{}) // for those that come now all is well
+	s.front.Alarms = alarm.New(alarm.Config{}) // for those that come now all is well
 	other := s.connect(t)
 	for i, body := range []string{"one", "two"} {
 		other.publish(1, "", "q", body)
@@ -223,12 +223,12 @@ func TestContentInPiecesStopsWhileMemoryIsLow(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, s *server) {
 		held := make(chan uint64, 1)
 		held <- 2
-		s.cfg.Alarms = alarm.New(alarm.Config{Memory: alarm.Limit{Bytes: 1}, Sources: alarm.Sources{
+		s.front.Alarms = alarm.New(alarm.Config{Memory: alarm.Limit{Bytes: 1}, Sources: alarm.Sources{
 			Held:    func() uint64 { n := <-held; held <- n; return n },
 			Collect: func() {},
 		}})
 		stop, done := make(chan struct{}), make(chan struct{})
-		go func() { defer close(done); s.cfg.Alarms.Run(stop, nil) }()
+		go func() { defer close(done); s.front.Alarms.Run(stop, nil) }()
 		p := s.runningWith(t, 0)
 		p.openChannel(1)
 		<-time.After(time.Second) // of the bubble

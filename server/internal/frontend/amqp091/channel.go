@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -23,7 +24,7 @@ type channel struct {
 	consumers map[string]*queue.Consumer
 	returns   []byte   // frames of what the open transaction could not route
 	held      int      // octets of this channel's in conn.held
-	looked    progress // of the content at the last look; see stall
+	checked   progress // at the last stall check
 	sweep     int      // number of consumers at which those that have ended are forgotten
 }
 
@@ -44,7 +45,7 @@ func (c *conn) openChannel(f amqp.Frame) error {
 		return amqp.Errorf(amqp.NotAllowed, 0,
 			"number of channels opened (%d) has reached the negotiated channel_max (%d)", c.open, c.channelMax)
 	}
-	opened, err := c.client.OpenSession(f.Channel)
+	opened, err := c.Client.OpenSession(f.Channel)
 	if err != nil {
 		return refusedIn(err, 0)
 	}
@@ -52,7 +53,7 @@ func (c *conn) openChannel(f amqp.Frame) error {
 	c.asks = true
 	c.holdNotices()
 	c.channels[f.Channel] = &channel{Session: opened, conn: c, consumers: make(map[string]*queue.Consumer)}
-	c.out.method(f.Channel, c.spoken(&amqp.ChannelOpenOk{}))
+	c.send(f.Channel, c.spoken(&amqp.ChannelOpenOk{}))
 	return nil
 }
 
@@ -77,13 +78,13 @@ func (c *conn) closeChannel(e *channelError) error {
 	if ch == nil || ch.closing {
 		return nil
 	}
-	c.logger.Warn("closing channel", "channel", e.channel, "error", e.err.ReplyText())
+	c.Logger().Warn("closing channel", "channel", e.channel, "error", e.err.ReplyText())
 	ch.closing = true
 	c.open--
 	err := c.flush()
 	ch.release()
-	c.out.closing()
-	c.out.method(e.channel, e.err.ChannelClose())
+	c.out.SendNotices(c.holding)
+	c.send(e.channel, e.err.ChannelClose())
 	return err
 }
 
@@ -95,7 +96,7 @@ func (c *conn) frameWhileChannelCloses(ch *channel, f amqp.Frame) error {
 	case amqp.ChannelCloseOkID:
 		c.dropChannel(ch.Number)
 	case amqp.ChannelCloseID: // both sides closed at once
-		c.out.method(ch.Number, &amqp.ChannelCloseOk{})
+		c.send(ch.Number, &amqp.ChannelCloseOk{})
 	case amqp.ChannelOpenID:
 		return amqp.Errorf(amqp.ChannelError, id, "second 'channel.open' seen")
 	}
@@ -167,7 +168,7 @@ func (ch *channel) handle(f amqp.Frame) error {
 		return ch.conn.frameWhileChannelCloses(ch, f)
 	}
 	err = ch.method(m)
-	ch.conn.out.answered()
+	ch.conn.out.SendCancels()
 	return err
 }
 
@@ -206,16 +207,16 @@ func (ch *channel) contentFrame(f amqp.Frame) error {
 		return err
 	}
 	err = ch.publishContent()
-	if ch.conn.limited && ch.conn.client.Spend(int(ch.content.header.BodySize)) {
-		ch.conn.owes = true
+	if ch.conn.Spend(int(ch.content.header.BodySize)) {
+		ch.conn.mustPay = true
 	}
 	ch.content.reset()
-	if ch.conn.cfg.Alarms.Active() != 0 {
-		ch.conn.throttle = true // CONN-20: this one is taken in, nothing behind it
+	if ch.conn.Config.Alarms.Active() != 0 {
+		ch.conn.mustBlock = true // CONN-20: this one is taken in, nothing behind it
 	}
-	if err == nil && (ch.conn.client.Full() || ch.conn.returned > maxReplyBytes) {
+	if err == nil && (ch.conn.Client.Full() || ch.conn.returned > frontend.MaxReplyBytes) {
 		err = ch.conn.flushInTurn()
-		if ch.conn.returned > maxReplyBytes { // what waits for a sync must not become too much
+		if ch.conn.returned > frontend.MaxReplyBytes { // what waits for a sync must not become too much
 			ch.conn.sendReturns()
 		}
 	}
@@ -224,7 +225,7 @@ func (ch *channel) contentFrame(f amqp.Frame) error {
 
 func (ch *channel) publishContent() error {
 	if ch.HasSettles() {
-		if err := ch.conn.settled(ch.conn.client.FlushSettles()); err != nil || ch.closing {
+		if err := ch.conn.settled(ch.conn.Client.FlushSettles()); err != nil || ch.closing {
 			return err
 		}
 	}
@@ -240,7 +241,7 @@ func (ch *channel) publishContent() error {
 // sendBack returns an unroutable message to its publisher (PUB-04): with its confirm (PUB-05), at the transaction's commit, or
 // at once.
 func (ch *channel) sendBack(p *message.Message) {
-	ch.conn.client.SentBack()
+	ch.conn.Client.SentBack()
 	switch {
 	case ch.Transactional():
 		ch.returns = ch.appendReturn(ch.returns, p)
@@ -249,7 +250,7 @@ func (ch *channel) sendBack(p *message.Message) {
 		ch.conn.returned += len(frames)
 		ch.Return(frames)
 	default:
-		ch.conn.out.addContent(ch.appendReturn(nil, p))
+		ch.conn.out.AddEncoded(ch.appendReturn(nil, p))
 	}
 }
 
@@ -259,8 +260,8 @@ func (c *conn) sendReturns() {
 		return
 	}
 	c.returned = 0
-	for _, frames := range c.client.TakeReturns() {
-		c.out.addContent(frames)
+	for _, frames := range c.Client.TakeReturns() {
+		c.out.AddEncoded(frames)
 	}
 }
 

@@ -4,79 +4,62 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/x509"
 	"errors"
 	"io"
 	"log/slog"
 	"net"
-	"sync/atomic"
+	"os"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// conn is one connection. Two goroutines work on it: the reader, which runs Serve and owns everything
-// here that says nothing else, and the writer.
+// conn is one connection. It has two goroutines: the writer, and the reader, which runs Serve and owns all fields
+// unless noted otherwise.
 type conn struct {
-	// Immutable.
-	cfg    Config
-	broker *broker.Broker
-	net    net.Conn
-	from   io.Reader // what it reads: net, or the socket below it
-	logger *slog.Logger
-	out    outbox
-	writer *writer
-	facts  *broker.Facts // the reader completes them before others can see them
+	frontend.Conn
+	cfg      Config // immutable
+	out      frontend.Writer
+	scratch  []byte // for a header with a stream offset; owned by the goroutine that writes
+	requests closeRequests
 
-	stopping atomic.Bool   // the server shuts down: the read deadline is not to be moved
-	halt     chan struct{} // has a token when stopping was set
-	broken   chan struct{} // closed by the writer when a write has failed
-	mail     mailbox
-
-	in       input
+	in       frontend.Input
 	state    state
 	channels map[uint16]*channel
 	recent   *channel // the channel used last, nil or in channels
-	now      int64    // when the buffer being handled was read, in ms: one look at the clock serves all of it
+	now      int64    // when the current buffer was read, in ms; one clock reading serves the whole buffer
 	open     int      // channels that count against channelMax: those not waiting for close-ok
-	user     *broker.User
-	// certificate is the client's, verified, or nil.
-	certificate *x509.Certificate
-	secure      bool // by TLS; written before anything is sent
-	features    features
-	blocked     bool   // by an alarm, and the client knows if it can (CONN-21)
-	throttle    bool   // has published under an alarm: nothing more is handled until it is over (CONN-20)
-	limited     bool   // by how fast it may publish, as of the buffer being handled
-	owes        bool   // has published so much that the limits are to be asked
-	heldBy      string // the limit that the log has named last
-	leaving     bool   // ends: nothing is waited for any more
-	asks        bool   // has just sent something that is answered
-	quiet       bool   // notices wait in the outbox: see there
-	deaf        bool   // a frame was malformed: where the next one begins is unknown
-	stopped     bool   // stopping was heard: the read deadline may be moved again
-	agreed      bool   // the client has answered our connection.close
-	old         bool   // the client speaks AMQP 0-8
+	login    access.Login
+	features features
+
+	mustBlock    bool // it published during an alarm, and must wait before the next frame (CONN-20)
+	mustPay      bool // it must check the rate limits before the next frame
+	awaitingRoom bool // it is waiting for room in the log
+	leaving      bool // it is ending, and does not wait any more
+	asks         bool // it has just sent a method that gets a reply
+	holding      bool // the outbox holds notices back
+	holdAgain    bool // it did so before the current wait
+	framingLost  bool // a frame was malformed, so the start of the next one is unknown
+	agreed       bool // the client has answered our connection.close
+	old          bool // the client speaks AMQP 0-8
 
 	closedAt time.Time // when we sent connection.close
 
-	// Negotiated (CONN-11, CONN-12); written by the reader before the first delivery, then constant.
+	// Negotiated (CONN-11, CONN-12). The reader sets them before the first delivery.
 	channelMax int
 	frameMax   uint32
 	heartbeat  time.Duration
-	client     *broker.Connection
 
-	intervals chan time.Duration // to the writer: the heartbeat's half
-	deadline  time.Time          // the read deadline that extendDeadline set last
-	until     time.Time          // the read deadline that holds unless somebody wants the reader
-	partial   []*channel         // have a content that the buffer just read did not complete
-	held      int                // octets that channels hold for work that is not complete; see hold
-	stall     stall
-	returned  int             // octets that came back since the last look at them; see sendReturns
-	ready     message.Message // reused for each publish
+	deadline time.Time       // the read deadline that extendDeadline set last
+	partial  []*channel      // channels with a message that the current buffer did not complete
+	held     int             // bytes that channels hold for incomplete work; see hold
+	returned int             // bytes of returned messages that wait for their confirms; see sendReturns
+	ready    message.Message // reused for each publish
 }
 
 // state is how far a connection has come.
@@ -99,111 +82,76 @@ type features struct {
 	blocked      bool // connection.blocked
 }
 
-// errEnd ends a connection without another word.
-var errEnd = errors.New("connection ends")
-
-// Serve speaks AMQP 0-9-1 on nc until the connection ends, and closes it. It returns when both of the
-// connection's goroutines have ended. stop ends it from outside: see Stopper.
-func Serve(cfg Config, b *broker.Broker, nc net.Conn, stop *Stopper) {
-	c := &conn{
-		cfg: cfg, broker: b, net: nc,
-		logger:     cfg.Logger.With("peer", nc.RemoteAddr().String()),
-		channels:   make(map[uint16]*channel),
-		frameMax:   initialFrameMax,
-		channelMax: cfg.ChannelMax,
-		intervals:  make(chan time.Duration, 1),
-		halt:       make(chan struct{}, 1),
-		asks:       true,
-		broken:     make(chan struct{}),
-	}
-	if c.cfg.Alarms == nil {
-		c.cfg.Alarms = b.Alarms()
-	}
-	c.out.init()
-	c.in.init()
-	c.facts = &broker.Facts{Protocol: "AMQP 0-9-1", Peer: nc.RemoteAddr().String(), Local: nc.LocalAddr().String()}
-	c.in.traffic = &c.facts.Traffic
+// Serve speaks AMQP 0-9-1 on nc until the connection ends, and closes it. It returns when both of the connection's
+// goroutines have ended.
+func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
+	c := &conn{cfg: cfg, channels: make(map[uint16]*channel), frameMax: initialFrameMax, channelMax: cfg.ChannelMax, asks: true}
+	c.Facts().Protocol = "AMQP 0-9-1"
+	c.Open(front, nc, c)
+	c.out.Init(&c.Conn, c)
 	written := make(chan struct{})
-	w := &writer{conn: c, view: b.NewView(), socket: newRawSocket(nc)}
-	c.writer = w
-	if c.from = nc; w.socket != nil {
-		c.from = w.socket
-	}
 	go func() {
 		defer close(written)
-		w.run(c.intervals)
-		if c.client != nil {
-			c.client.Gone()
+		if c.out.Run(); c.Client != nil {
+			c.Client.Gone()
 		}
 	}()
-	stop.add(c)
 
-	err := c.read()
-	if c.stopping.Load() {
+	err := c.Handshake(cfg.HandshakeTimeout) // HDR-05
+	if err == nil {
+		err = c.read()
+	}
+	if c.Stopping() {
 		err = c.sayStopped(err)
 	}
 	c.end(err)
-	// What is in the outbox, the last close or close-ok among it, still goes out, but not for ever.
-	nc.SetWriteDeadline(time.Now().Add(lastWordTimeout))
-	c.out.close()
+	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last close or close-ok
+	c.out.Close()
 	if c.state == ended {
-		stop.awaitHangUp(c) // meanwhile nothing but the writer, as long as it writes, needs c
-		<-written
-		nc.Close()
+		c.Linger(hangUpTimeout, written)
 		return
 	}
-	<-written
-	stop.remove(c)
-	if c.state == closing && !c.agreed {
-		failWrites(nc)
+	if <-written; c.state == closing && !c.agreed {
+		c.Reset()
+	} else {
+		c.Close()
 	}
-	nc.Close()
 }
 
 const (
 	// initialFrameMax limits frames before tune-ok (WIRE-03).
 	initialFrameMax = 8192
 	// minFrameMax is the least a client may ask for (CONN-12).
-	minFrameMax     = amqp.MinFrameMax
-	lastWordTimeout = 5 * time.Second
-	lingerTimeout   = time.Second
+	minFrameMax = amqp.MinFrameMax
 )
 
-// read reads and handles frames until the connection ends.
+// read reads and handles frames, in any state, until the connection ends.
 func (c *conn) read() error {
-	c.setReadDeadline(time.Now().Add(c.cfg.HandshakeTimeout)) // HDR-05
-	if err := c.secureConnection(); err != nil {
-		return err
-	}
-	return c.readOn()
-}
-
-// Facts implements [broker.Sink].
-func (c *conn) Facts() *broker.Facts { return c.facts }
-
-// readOn reads and handles what comes, whatever state the connection is in.
-func (c *conn) readOn() error {
 	for {
-		err := c.in.fill(c.from)
-		if err == nil {
-			c.now = c.broker.Now()
+		err := c.in.Fill(&c.Conn)
+		switch {
+		case err == nil:
+			c.now = c.Config.Broker.Now()
 			if c.asks {
-				c.acknowledgeInput()
+				c.QuickAck()
 				c.asks = c.state != running
 			}
-			c.awaitTurn()
-			c.limited = c.client != nil && c.client.RateLimited()
+			if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
+				c.restartClock()
+			}
 			err = c.handleInput()
-		} else {
-			err = c.openMail(err)
+		case errors.Is(err, frontend.ErrWoken):
+			err = c.afterward(c.handleRequests())
+		default:
+			if forced, ok := errors.AsType[*amqp.Error](err); ok {
+				err = c.closeConnection(forced)
+			}
 		}
-		c.releaseNotices()
+		if c.releaseNotices(); err == nil && c.state == running {
+			err = c.afterward(c.out.AwaitDrain(&c.Conn))
+		}
 		if err != nil {
 			return err
-		}
-		for c.out.full() && c.state == running && !c.mail.waiting.Load() {
-			<-c.out.drained
-			c.stall.stood = true
 		}
 		c.extendDeadline()
 	}
@@ -212,21 +160,21 @@ func (c *conn) readOn() error {
 // holdNotices makes notices wait: an answer follows. A connection that only publishes and acknowledges gets none, and
 // pays nothing for it.
 func (c *conn) holdNotices() {
-	if !c.quiet {
-		c.quiet = true
-		c.out.hold()
+	if !c.holding {
+		c.holding = true
+		c.out.Hold()
 	}
 }
 
 // releaseNotices says that all is answered that was read, or that the reader is about to wait.
 func (c *conn) releaseNotices() {
-	if !c.quiet {
+	if !c.holding {
 		return
 	}
-	c.quiet = false
-	c.out.release()
-	if c.client != nil {
-		c.client.Handled()
+	c.holding = false
+	c.out.SendNotices(false)
+	if c.Client != nil {
+		c.Client.Handled()
 	}
 }
 
@@ -240,18 +188,18 @@ func (c *conn) handleInput() error {
 			}
 			continue
 		}
-		if c.deaf {
+		if c.framingLost {
 			return c.listenForCloseOk()
 		}
-		f, n, err := amqp.ParseFrame(c.in.unread(), c.frameMax)
+		f, n, err := amqp.ParseFrame(c.in.Unread(), c.frameMax)
 		if err == nil && n == 0 {
 			break
 		}
 		if err == nil {
-			c.in.advance(n)
+			c.in.Advance(n)
 			err = c.frame(f)
 		} else {
-			c.deaf = true
+			c.framingLost = true
 		}
 		if err = c.afterward(err); err != nil {
 			return err
@@ -263,10 +211,11 @@ func (c *conn) handleInput() error {
 	if err := c.throttlePartial(); err != nil {
 		return err
 	}
-	if c.limited {
-		if err := c.afterward(c.keepToRate()); err != nil {
-			return err
-		}
+	if err := c.afterward(c.keepToRate()); err != nil {
+		return err
+	}
+	if c.state == running && len(c.partial)+len(c.in.Unread()) > 0 {
+		c.ExpectMore()
 	}
 	var tooMuch error
 	for _, ch := range c.partial {
@@ -281,19 +230,19 @@ func (c *conn) handleInput() error {
 			return err
 		}
 	}
-	c.in.expect(amqp.FrameSize(c.in.unread()))
+	c.in.Expect(amqp.FrameSize(c.in.Unread()))
 	return nil
 }
 
 // afterward answers an error, and lets a connection wait that has published more than its limits allow, or that alarms concern.
 func (c *conn) afterward(err error) error {
-	if err == nil && c.owes {
+	if err == nil && c.mustPay {
 		err = c.keepToRate()
 	}
 	if err != nil {
 		err = c.fail(err)
 	}
-	if err == nil && c.throttle {
+	if err == nil && c.mustBlock {
 		if err = c.awaitAlarms(); err != nil {
 			err = c.fail(err)
 		}
@@ -310,12 +259,12 @@ func (c *conn) flush() error {
 
 // flushInTurn brings what was staged to the broker. Channels whose settlements fail are closed by it.
 func (c *conn) flushInTurn() error {
-	if c.client == nil {
+	if c.Client == nil {
 		return nil
 	}
-	err := c.client.Flush()
+	err := c.Client.Flush()
 	if errors.Is(err, wal.ErrFull) {
-		err = c.awaitRoom(c.client.Flush)
+		err = c.awaitRoom(c.Client.Flush)
 	}
 	return c.settled(err)
 }
@@ -354,7 +303,7 @@ func (c *conn) frame(f amqp.Frame) error {
 		}
 		c.holdNotices()
 		err := refusedIn(c.method(f.Payload), amqp.PeekMethod(f.Payload))
-		c.out.answered()
+		c.out.SendCancels()
 		return err
 	}
 	if c.state != running {
@@ -382,12 +331,12 @@ func (c *conn) fail(err error) error {
 	var protocol *amqp.Error
 	switch {
 	case errors.As(err, &protocol):
-	case errors.Is(err, errEnd) || c.state == closing:
+	case frontend.IsEnd(err) || c.state == closing:
 		return err
 	case errors.Is(err, wal.ErrFull):
 		protocol = amqp.Errorf(amqp.ResourceError, 0, "the broker's disk is full: nothing of this was stored")
 	default:
-		c.logger.Error("connection ends by an internal error", "error", err)
+		c.Logger().Error("connection ends by an internal error", "error", err)
 		protocol = amqp.Errorf(amqp.InternalError, 0, "%s", err)
 	}
 	return c.closeConnection(protocol)
@@ -405,33 +354,33 @@ func (e *channelError) Unwrap() error { return e.err }
 // closeConnection sends connection.close and waits for the answer (ERR-07).
 func (c *conn) closeConnection(e *amqp.Error) error {
 	if c.state == closing {
-		return errEnd
+		return frontend.ErrEnd
 	}
 	level := slog.LevelWarn
 	if e == shutdown { // nobody's fault
 		level = slog.LevelInfo
 	}
-	c.logger.Log(context.Background(), level, "closing connection", "error", e.ReplyText())
-	if c.client != nil {
+	c.Logger().Log(context.Background(), level, "closing connection", "error", e.ReplyText())
+	if c.Client != nil {
 		_ = c.flush() // what came before the fault counts (ERR-05); its own faults do not matter now
 	}
 	blind := e.Code == amqp.ConnectionForced && c.publishesBlindly()
 	c.closeChannels() // nobody else should wait for an answer that may never come
-	c.out.closing()
-	c.out.method(0, c.spoken(e.ConnectionClose()))
+	c.out.SendNotices(c.holding)
+	c.send(0, c.spoken(e.ConnectionClose()))
 	c.state = closing
 	if blind { // as RabbitMQ does to everybody when it stops
-		return errEnd
+		return frontend.ErrEnd
 	}
 	wait := closeOkTimeout
 	if c.heartbeat > 0 {
 		wait = min(wait, c.heartbeat)
 	}
-	if c.stopped {
-		wait = lingerTimeout
+	if c.BeginClose(); c.Stopping() {
+		wait = frontend.LingerTimeout
 	}
 	c.closedAt = time.Now()
-	c.setReadDeadline(c.closedAt.Add(wait))
+	c.SetReadDeadline(c.closedAt.Add(wait))
 	return nil
 }
 
@@ -447,18 +396,18 @@ var (
 // listenForCloseOk discards input of which the frames cannot be told apart any more, until it ends with
 // the answer to our close. Closing the socket earlier could make the peer lose that close.
 func (c *conn) listenForCloseOk() error {
-	unread := c.in.unread()
+	unread := c.in.Unread()
 	c.agreed = bytes.HasSuffix(unread, closeOkFrame) || c.old && bytes.HasSuffix(unread, oldCloseOkFrame)
 	if c.agreed || len(unread) > 2*len(closeOkFrame) && c.goesOn() {
-		return errEnd
+		return frontend.ErrEnd
 	}
-	c.in.advance(max(0, len(unread)-len(closeOkFrame)+1))
+	c.in.Advance(max(0, len(unread)-len(closeOkFrame)+1))
 	return nil
 }
 
 func (c *conn) frameWhileClosing(f amqp.Frame) error {
 	if f.Channel != 0 && c.goesOn() {
-		return errEnd
+		return frontend.ErrEnd
 	}
 	if f.Type != amqp.FrameMethod || f.Channel != 0 {
 		return nil
@@ -468,23 +417,12 @@ func (c *conn) frameWhileClosing(f amqp.Frame) error {
 	}
 	switch amqp.PeekMethod(f.Payload) {
 	case amqp.ConnectionCloseID:
-		c.out.method(0, c.spoken(&amqp.ConnectionCloseOk{}))
+		c.send(0, c.spoken(&amqp.ConnectionCloseOk{}))
 	case amqp.ConnectionCloseOkID:
 		c.agreed = true
-		return errEnd
+		return frontend.ErrEnd
 	}
 	return nil
-}
-
-// setReadDeadline moves the read deadline. Once the server shuts down, or while there is mail, it stays in
-// the past: stop and wakeReader set it after they have said so, and whoever sets another one looks whether
-// that has been said.
-func (c *conn) setReadDeadline(t time.Time) {
-	c.until = t
-	c.net.SetReadDeadline(t)
-	if c.stopping.Load() && !c.stopped || c.mail.waiting.Load() {
-		c.net.SetReadDeadline(longAgo)
-	}
 }
 
 // extendDeadline gives the peer time for its next octet: two and a half heartbeats, and for ever
@@ -496,38 +434,29 @@ func (c *conn) extendDeadline() {
 	}
 	if deadline := time.Now().Add(c.heartbeat * 5 / 2); deadline.Sub(c.deadline) > c.heartbeat/2 {
 		c.deadline = deadline
-		c.setReadDeadline(deadline)
+		c.SetReadDeadline(deadline)
 	}
 }
 
 // end gives back what the connection held (ERR-08, ERR-09).
 func (c *conn) end(err error) {
 	c.leaving = true
-	if c.stall.timer != nil {
-		c.stall.timer.Stop()
-	}
 	c.closeChannels()
-	var timeout net.Error
 	switch {
-	case c.stopping.Load(), errors.Is(err, errEnd):
-	case errors.As(err, &timeout) && timeout.Timeout() && c.state == running: // in RabbitMQ's words, which operators look for
-		c.logger.Warn("missed heartbeats from client", "timeout", c.heartbeat)
-	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
-		if c.state == running {
-			c.logger.Info("client disconnected without closing the connection")
-		}
-	default:
-		c.logger.Info("connection lost", "error", err)
+	case c.state == running && errors.Is(err, os.ErrDeadlineExceeded): // in RabbitMQ's words, which operators search for
+		c.Logger().Warn("missed heartbeats from client", "timeout", c.heartbeat)
+	case c.state != closing || !errors.Is(err, io.EOF):
+		c.LogEnd(err)
 	}
 }
 
 // closeChannels ends all channels and deletes the connection's exclusive queues.
 func (c *conn) closeChannels() {
-	if c.client == nil {
+	if c.Client == nil {
 		return
 	}
 	if err := c.flush(); err != nil {
-		c.logger.Error("last work of the connection not stored", "error", err)
+		c.Logger().Error("last work of the connection not stored", "error", err)
 	}
 	for number, ch := range c.channels {
 		if !ch.closing {
@@ -535,55 +464,5 @@ func (c *conn) closeChannels() {
 		}
 		c.dropChannel(number)
 	}
-	c.client.Close()
-}
-
-// Deliver implements [broker.Sink].
-func (c *conn) Deliver(ds []queue.Delivery) { c.out.deliver(ds) }
-
-// Confirm implements [broker.Sink].
-func (c *conn) Confirm(channel uint16, seq uint64, multiple bool) {
-	c.out.confirm(func(dst []byte) []byte {
-		ack := amqp.BasicAck{DeliveryTag: seq, Multiple: multiple}
-		start := len(dst)
-		return amqp.EndFrame(ack.Append(amqp.BeginFrame(dst, amqp.FrameMethod, channel)), start)
-	})
-}
-
-// Return implements [broker.Sink].
-func (c *conn) Return(frames []byte) { c.out.confirmContent(frames) }
-
-// Refuse implements [broker.Sink].
-func (c *conn) Refuse(channel uint16, seq uint64) {
-	c.out.confirm(func(dst []byte) []byte { return amqp.AppendMethod(dst, channel, &amqp.BasicNack{DeliveryTag: seq}) })
-}
-
-// Reply implements [broker.Sink]. It is dropped when too much waits for a requester that does not read.
-func (c *conn) Reply(channel uint16, consumer string, tag queue.Tag, keys amqp.Keys, content []byte) {
-	if c.out.full() {
-		return
-	}
-	c.out.add(func(dst []byte) []byte {
-		start := len(dst)
-		dst = amqp.AppendDeliver(amqp.BeginFrame(dst, amqp.FrameMethod, channel), consumer, uint64(tag), false, keys)
-		return amqp.EndFrame(dst, start)
-	})
-	c.out.addContent(content)
-}
-
-// Content implements [broker.Sink].
-func (c *conn) Content(channel uint16, p *message.Message) []byte {
-	return c.appendContent(nil, channel, p)
-}
-
-// appendContent appends a message that the log does not have.
-func (c *conn) appendContent(dst []byte, channel uint16, p *message.Message) []byte {
-	return amqp.AppendContent(dst, channel, p.VisibleHeader(), bytes.Join(p.Body, nil), c.frameMax)
-}
-
-// Cancel implements [broker.Sink].
-func (c *conn) Cancel(channel uint16, consumer string) {
-	if c.features.cancelNotify {
-		c.out.cancel(channel, &amqp.BasicCancel{ConsumerTag: consumer, NoWait: true})
-	}
+	c.Client.Close()
 }

@@ -57,7 +57,7 @@ func TestClientHangsUpAfterItsClose(t *testing.T) { // ERR-08
 				if p.hasEnded() {
 					t.Error("the server hung up")
 				}
-				if n := len(s.stopper.Sinks()); n > 0 {
+				if n := len(amqp091.Sinks(&s.stopper)); n > 0 {
 					t.Errorf("%d connections are kept", n)
 				}
 				p.expectEnd()
@@ -177,7 +177,7 @@ func TestWhoGoesOnAfterTheServersCloseIsCutOff(t *testing.T) { // ERR-07: what i
 	for name, end := range map[string]func(*server, *peer){
 		"server stops": func(s *server, _ *peer) { s.stopper.Stop() },
 		"operator closes": func(s *server, _ *peer) {
-			for _, sink := range s.stopper.Sinks() {
+			for _, sink := range amqp091.Sinks(&s.stopper) {
 				sink.CloseConnection(amqp091.ConnectionForced("enough"))
 			}
 		},

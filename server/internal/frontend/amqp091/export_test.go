@@ -2,17 +2,15 @@ package amqp091
 
 import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
-// Sinks are the connections as the broker sees them.
-func (s *Stopper) Sinks() []broker.Sink {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var sinks []broker.Sink
-	for c := range s.mu.conns {
-		sinks = append(sinks, c)
+// Sinks returns the connections of a group as the broker sees them.
+func Sinks(g *frontend.Group) (sinks []broker.Sink) {
+	for _, h := range g.Handlers() {
+		sinks = append(sinks, h.(*conn))
 	}
 	return sinks
 }
@@ -23,9 +21,7 @@ func ChannelOf(s broker.Sink, number uint16) *queue.Session {
 }
 
 // ReadBuffer is the size of the read buffer of a connection that is idle.
-func ReadBuffer(s broker.Sink) int { return len(s.(*conn).in.buf) }
-
-var _ broker.Sink = (*conn)(nil)
+func ReadBuffer(s broker.Sink) int { return s.(*conn).in.Size() }
 
 // ConnectionForced is what an operator's close is worded as.
 func ConnectionForced(why string) *refusal.Error {

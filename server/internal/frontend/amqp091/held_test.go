@@ -151,7 +151,7 @@ func TestReadBufferDoesNotGrowBeforeTheConnectionIsOpen(t *testing.T) {
 		p.header()
 		p.raw(bytes.Repeat(amqp.AppendHeartbeat(nil), 10_000)) // harmless, and nothing else is needed
 		synctest.Wait()
-		if size := amqp091.ReadBuffer(s.stopper.Sinks()[0]); size > 8<<10 {
+		if size := amqp091.ReadBuffer(amqp091.Sinks(&s.stopper)[0]); size > 8<<10 {
 			t.Errorf("a stranger has a buffer of %d bytes", size)
 		}
 	})

@@ -21,7 +21,7 @@ func TestConnectionIsClosedOnRequest(t *testing.T) { // 4.5
 				p.raw(frame[:sent])
 				synctest.Wait()
 				for range 3 { // asked more than once: said once
-					s.stopper.Sinks()[0].CloseConnection(amqp091.ConnectionForced("user 'u' is deleted"))
+					amqp091.Sinks(&s.stopper)[0].CloseConnection(amqp091.ConnectionForced("user 'u' is deleted"))
 				}
 				synctest.Wait()
 				if sent > 0 {
@@ -47,7 +47,7 @@ func TestForcedCloseDoesNotWaitForAClientThatDoesNotRead(t *testing.T) {
 		}()
 		synctest.Wait()
 		start := time.Now()
-		s.stopper.Sinks()[0].CloseConnection(amqp091.ConnectionForced("enough"))
+		amqp091.Sinks(&s.stopper)[0].CloseConnection(amqp091.ConnectionForced("enough"))
 		<-p.ended
 		wantAfter(t, "ended", start, 0, time.Minute)
 	})
@@ -59,7 +59,7 @@ func TestChannelIsClosedOnRequest(t *testing.T) {
 		p.openChannel(1)
 		p.openChannel(2)
 		synctest.Wait()
-		sink := s.stopper.Sinks()[0]
+		sink := amqp091.Sinks(&s.stopper)[0]
 		first := amqp091.ChannelOf(sink, 1)
 		late := refusal.Errorf(refusal.Precondition, "too late")
 		sink.CloseSession(first, late)

@@ -60,7 +60,7 @@ func (ch *channel) method(m amqp.Method) error {
 	return amqp.UnimplementedMethod(m.ID()) // those of a connection too, on any channel but 0
 }
 
-func (ch *channel) reply(m amqp.Method) { ch.conn.out.method(ch.Number, m) }
+func (ch *channel) reply(m amqp.Method) { ch.conn.send(ch.Number, m) }
 
 // replyUnless answers a method that did not ask for silence.
 func (ch *channel) replyUnless(noWait bool, m amqp.Method) {
@@ -74,7 +74,7 @@ func (ch *channel) close() error {
 	ch.release()
 	ch.conn.dropChannel(ch.Number)
 	ch.conn.open--
-	ch.conn.out.closing()
+	ch.conn.out.SendNotices(ch.conn.holding)
 	ch.reply(&amqp.ChannelCloseOk{})
 	return nil
 }

@@ -32,16 +32,16 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 	if tag == "" {
 		tag = "amq.ctag-" + topology.RandomName() // CONS-01
 	}
-	if old := ch.consumers[tag]; old != nil && !ch.conn.client.Ended(old) || ch.ConsumesReplies(tag) {
+	if old := ch.consumers[tag]; old != nil && !ch.conn.Client.Ended(old) || ch.ConsumesReplies(tag) {
 		return amqp.Errorf(amqp.NotAllowed, m.ID(), "attempt to reuse consumer tag '%s'", tag)
 	}
 	if name != broker.ReplyTo {
-		if err := ch.conn.client.MayConsume(name, ch.countConsumers); err != nil {
+		if err := ch.conn.Client.MayConsume(name, ch.countConsumers); err != nil {
 			return err
 		}
 	}
 	if ch.consumers[tag] != nil {
-		ch.conn.out.answered() // its end is told before the next consumer of this tag begins
+		ch.conn.out.SendCancels() // its end is told before the next consumer of this tag begins
 	}
 	consumer := &queue.Consumer{
 		Tag: tag, Session: ch.Session.Session, NoAck: m.NoAck, Exclusive: m.Exclusive,
@@ -53,7 +53,7 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 	if name == broker.ReplyTo {
 		return ch.ConsumeReplies(consumer, started)
 	}
-	err = ch.conn.client.Consume(name, consumer, started)
+	err = ch.conn.Client.Consume(name, consumer, started)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (ch *channel) forgetEnded() {
 	if len(ch.consumers) < max(ch.sweep, few) {
 		return
 	}
-	maps.DeleteFunc(ch.consumers, func(_ string, consumer *queue.Consumer) bool { return ch.conn.client.Ended(consumer) })
+	maps.DeleteFunc(ch.consumers, func(_ string, consumer *queue.Consumer) bool { return ch.conn.Client.Ended(consumer) })
 	ch.sweep = 2 * len(ch.consumers)
 }
 
@@ -76,7 +76,7 @@ func (ch *channel) forgetEnded() {
 func (ch *channel) countConsumers() int {
 	n := 0
 	for _, consumer := range ch.consumers {
-		if !ch.conn.client.Ended(consumer) {
+		if !ch.conn.Client.Ended(consumer) {
 			n++
 		}
 	}
@@ -86,7 +86,7 @@ func (ch *channel) countConsumers() int {
 func (ch *channel) basicCancel(m *amqp.BasicCancel) error {
 	if consumer := ch.consumers[m.ConsumerTag]; consumer != nil {
 		delete(ch.consumers, m.ConsumerTag)
-		ch.conn.client.CancelConsumer(consumer)
+		ch.conn.Client.CancelConsumer(consumer)
 	}
 	ch.CancelReplies(m.ConsumerTag)
 	ch.replyUnless(m.NoWait, &amqp.BasicCancelOk{ConsumerTag: m.ConsumerTag}) // also for an unknown tag (CONS-06)
@@ -98,7 +98,7 @@ func (ch *channel) basicGet(m *amqp.BasicGet) error {
 	if err != nil {
 		return err
 	}
-	found, err := ch.conn.client.Take(name, ch.Session, m.NoAck)
+	found, err := ch.conn.Client.Take(name, ch.Session, m.NoAck)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 func (ch *channel) exchangeDeclare(m *amqp.ExchangeDeclare) error {
-	err := ch.conn.client.DeclareExchange(topology.ExchangeDeclaration{
+	err := ch.conn.Client.DeclareExchange(topology.ExchangeDeclaration{
 		Name: m.Exchange, Type: m.Type, Passive: m.Passive, Durable: m.Durable,
 		AutoDelete: m.AutoDelete, Internal: m.Internal, Arguments: m.Arguments,
 	})
@@ -18,7 +18,7 @@ func (ch *channel) exchangeDeclare(m *amqp.ExchangeDeclare) error {
 }
 
 func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
-	if err := ch.conn.client.DeleteExchange(m.Exchange, m.IfUnused); err != nil {
+	if err := ch.conn.Client.DeleteExchange(m.Exchange, m.IfUnused); err != nil {
 		return err
 	}
 	ch.replyUnless(m.NoWait, &amqp.ExchangeDeleteOk{})
@@ -26,7 +26,7 @@ func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
 }
 
 func (ch *channel) exchangeBind(m *amqp.ExchangeBind) error {
-	err := ch.conn.client.BindExchange(m.Source, m.Destination, m.RoutingKey, m.Arguments)
+	err := ch.conn.Client.BindExchange(m.Source, m.Destination, m.RoutingKey, m.Arguments)
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (ch *channel) exchangeBind(m *amqp.ExchangeBind) error {
 }
 
 func (ch *channel) exchangeUnbind(m *amqp.ExchangeUnbind) error {
-	err := ch.conn.client.UnbindExchange(m.Source, m.Destination, m.RoutingKey, m.Arguments)
+	err := ch.conn.Client.UnbindExchange(m.Source, m.Destination, m.RoutingKey, m.Arguments)
 	if err != nil {
 		return err
 	}

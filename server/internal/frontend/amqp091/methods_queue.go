@@ -6,7 +6,7 @@ import (
 )
 
 func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
-	found, err := ch.conn.client.DeclareQueue(topology.QueueDeclaration{
+	found, err := ch.conn.Client.DeclareQueue(topology.QueueDeclaration{
 		Name: m.Queue, Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive,
 		AutoDelete: m.AutoDelete, Arguments: m.Arguments,
 	})
@@ -40,7 +40,7 @@ func (ch *channel) queueBind(m *amqp.QueueBind) error {
 	if m.Queue == "" && key == "" {
 		key = name // QUEUE-02
 	}
-	if err := ch.conn.client.BindQueue(m.Exchange, name, key, m.Arguments); err != nil {
+	if err := ch.conn.Client.BindQueue(m.Exchange, name, key, m.Arguments); err != nil {
 		return err
 	}
 	ch.replyUnless(m.NoWait, &amqp.QueueBindOk{})
@@ -52,7 +52,7 @@ func (ch *channel) queueUnbind(m *amqp.QueueUnbind) error {
 	if err != nil {
 		return err
 	}
-	if err := ch.conn.client.UnbindQueue(m.Exchange, name, m.RoutingKey, m.Arguments); err != nil {
+	if err := ch.conn.Client.UnbindQueue(m.Exchange, name, m.RoutingKey, m.Arguments); err != nil {
 		return err
 	}
 	ch.reply(&amqp.QueueUnbindOk{})
@@ -64,7 +64,7 @@ func (ch *channel) queuePurge(m *amqp.QueuePurge) error {
 	if err != nil {
 		return err
 	}
-	n, err := ch.conn.client.Purge(name)
+	n, err := ch.conn.Client.Purge(name)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (ch *channel) queueDelete(m *amqp.QueueDelete) error {
 	if err != nil {
 		return err
 	}
-	n, err := ch.conn.client.DeleteQueue(name, m.IfUnused, m.IfEmpty)
+	n, err := ch.conn.Client.DeleteQueue(name, m.IfUnused, m.IfEmpty)
 	if err != nil {
 		return err
 	}

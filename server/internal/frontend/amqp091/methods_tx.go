@@ -37,7 +37,7 @@ func (ch *channel) txCommit(m *amqp.TxCommit) error {
 		return err
 	}
 	if len(ch.returns) > 0 {
-		ch.conn.out.addContent(ch.returns)
+		ch.conn.out.AddEncoded(ch.returns)
 	}
 	ch.returns = nil
 	ch.conn.letGo(ch)

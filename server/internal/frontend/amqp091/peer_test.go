@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"regexp"
 	"slices"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
@@ -29,7 +31,8 @@ type server struct {
 	declared declarations
 	cfg      amqp091.Config
 	broker   *broker.Broker
-	stopper  amqp091.Stopper
+	front    frontend.Config // of later connections
+	stopper  frontend.Group
 	running  sync.WaitGroup
 	patience time.Duration // of its peers
 }
@@ -59,13 +62,21 @@ func newServerOn(t testing.TB, cfg broker.Config) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &server{t: t, broker: b, cfg: amqp091.Config{AuthFailureDelay: -1, Version: "0.0-test"}.WithDefaults(), patience: patience}
+	s := serverOf(t, b, patience)
+	s.cfg.Version, s.front.AuthFailureDelay = "0.0-test", -1
 	t.Cleanup(func() {
 		s.running.Wait()
 		if err := b.Close(); err != nil {
 			t.Error(err)
 		}
 	})
+	return s
+}
+
+// serverOf returns a server for b with the default configuration.
+func serverOf(t testing.TB, b *broker.Broker, patience time.Duration) *server {
+	s := &server{t: t, broker: b, cfg: amqp091.Config{}.WithDefaults(), patience: patience}
+	s.front = frontend.NewConfig(b, &s.stopper, slog.New(slog.DiscardHandler))
 	return s
 }
 
@@ -90,13 +101,14 @@ func (s *server) speak(t testing.TB, mine, theirs net.Conn) *peer {
 	p := &peer{t: t, nc: mine, ended: make(chan struct{}), patience: s.patience}
 	p.in.changed = make(chan struct{})
 	go p.read()
+	front, cfg := s.front, s.cfg
 	s.running.Go(func() {
 		defer close(p.ended)
-		amqp091.Serve(s.cfg, s.broker, theirs, &s.stopper)
+		amqp091.Serve(&front, cfg, theirs)
 	})
 	t.Cleanup(func() {
 		mine.Close()
-		if s.cfg.Alarms != nil {
+		if s.front.Alarms != s.broker.Alarms() {
 			s.stopper.Stop() // a blocked session does not see the end of a pipe
 		}
 		<-p.ended

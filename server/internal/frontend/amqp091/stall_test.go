@@ -91,8 +91,8 @@ func TestSlowOrSilentClientIsNotStalled(t *testing.T) {
 
 func TestClientThatAnAlarmHoldsUpIsNotStalled(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, s *server) {
-		s.cfg.Alarms = alarm.New(alarm.Config{})
-		clear := s.cfg.Alarms.Full()
+		s.front.Alarms = alarm.New(alarm.Config{})
+		clear := s.front.Alarms.Full()
 		p := s.runningWith(t, 0)
 		p.openChannel(1)
 		whole := message(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")}, amqp.Properties{}, "m")
@@ -125,7 +125,7 @@ func TestClientThatTakesNothingLosesItsConnection(t *testing.T) {
 	s := newOwnServer(t)
 	other := s.connect(t)
 	other.declare(1, "q")
-	s.cfg.StallTimeout = 300 * time.Millisecond
+	s.front.StallTimeout = 300 * time.Millisecond
 	mine, theirs := socketPair(t)
 	socket := &sleeper{Conn: mine, end: make(chan struct{})}
 	defer close(socket.end)

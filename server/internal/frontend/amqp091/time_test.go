@@ -19,7 +19,7 @@ func inFakeTime(t *testing.T, test func(t *testing.T, s *server)) {
 	t.Helper()
 	outside := newOwnServer(t)
 	synctest.Test(t, func(t *testing.T) {
-		test(t, &server{t: t, broker: outside.broker, cfg: amqp091.Config{}.WithDefaults(), patience: 48 * time.Hour})
+		test(t, serverOf(t, outside.broker, 48*time.Hour))
 	})
 }
 
@@ -69,7 +69,7 @@ func TestTLSHandshakeMustEndInTime(t *testing.T) { // HDR-05
 		mine, theirs := net.Pipe()
 		start, ended := time.Now(), make(chan struct{})
 		go func() {
-			amqp091.Serve(s.cfg, s.broker, tls.Server(theirs, &tls.Config{}), &s.stopper)
+			amqp091.Serve(&s.front, s.cfg, tls.Server(theirs, &tls.Config{}))
 			close(ended)
 		}()
 		<-ended
@@ -223,7 +223,7 @@ func TestStopSpeaksToEveryoneAndWaitsForNobodyLong(t *testing.T) { // 4.5
 		stuck := make(chan struct{})
 		s.running.Go(func() { // does not read what it is told
 			defer close(stuck)
-			amqp091.Serve(s.cfg, s.broker, theirs, &s.stopper)
+			amqp091.Serve(&s.front, s.cfg, theirs)
 		})
 		mine.Write([]byte(amqp.ProtocolHeader))
 		synctest.Wait()

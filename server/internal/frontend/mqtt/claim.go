@@ -17,16 +17,16 @@ import (
 func (w *writer) claim(m *mqtt.Publish, body []byte, d *queue.Delivery) error {
 	c := w.conn
 	group, _, _ := parseShared(d.Consumer.Tag)
-	q := c.client.VHost().QueueNamed(groupKey("", &subscription{group: group.group, filter: group.filter}).name)
+	q := c.Client.VHost().QueueNamed(groupKey("", &subscription{group: group.group, filter: group.filter}).name)
 	if q == nil {
 		return nil // nobody else can get it
 	}
 	var key string
 	var packet []byte
 	if c.stored {
-		key, packet = packetKey(schema.MQTTClaimed, c.facts.ClientID, m.ID), append(mqtt.AppendPublishHead(nil, mqtt.V5, m, len(body)), body...)
+		key, packet = packetKey(schema.MQTTClaimed, c.Facts().ClientID, m.ID), append(mqtt.AppendPublishHead(nil, mqtt.V5, m, len(body)), body...)
 	}
-	record, err := c.client.Claim(d, q.ID, key, packet)
+	record, err := c.Client.Claim(d, q.ID, key, packet)
 	if w.needs = max(w.needs, record); err == nil {
 		c.out.mu.Lock()
 		c.out.mu.sent[m.ID] = sent{qos: 2, claimed: c.stored}
@@ -44,7 +44,7 @@ func (c *conn) forgetClaim(id uint16, one sent) {
 
 // repeatClaimed sends again what the session has claimed and its client may not have got, in the old order.
 func (c *conn) repeatClaimed() error {
-	s, vh := c.session, c.client.VHost()
+	s, vh := c.session, c.Client.VHost()
 	if len(s.claimed) == 0 {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (c *conn) repeatClaimed() error {
 	defer view.Release()
 	for _, record := range records {
 		if err := view.Read(record, c.repeat); err != nil {
-			c.logger().Error("message cannot be read from the log", "lsn", record, "error", err)
+			c.Logger().Error("message cannot be read from the log", "lsn", record, "error", err)
 		}
 	}
 	s.claimed = nil // the outbox has them now

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
@@ -47,11 +46,7 @@ type Config struct {
 	MaxPacket, MaxFirstPacket int
 	// LoginTimeout is the time from the TCP connection to a complete CONNECT.
 	LoginTimeout time.Duration
-	// AuthFailureDelay is how long the answer to a failed login is held back. Negative: not at all.
-	AuthFailureDelay time.Duration
-	// Alarms block connections that publish; nil is the broker's.
-	Alarms *alarm.Watch
-	Logger *slog.Logger
+	Logger       *slog.Logger
 }
 
 // Unauthorized is what happens when a client asks for what it may not do.
@@ -101,7 +96,6 @@ func (c Config) WithDefaults() Config {
 	c.MaxPacket = cmp.Or(c.MaxPacket, 16<<20)
 	c.MaxFirstPacket = cmp.Or(c.MaxFirstPacket, 64<<10)
 	c.LoginTimeout = cmp.Or(c.LoginTimeout, 10*time.Second)
-	c.AuthFailureDelay = cmp.Or(c.AuthFailureDelay, time.Second)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

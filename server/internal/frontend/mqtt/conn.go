@@ -3,14 +3,15 @@ package mqtt
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"os"
-	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -21,16 +22,12 @@ import (
 // conn is one connection. Its reader, which runs [Server.Serve], owns everything here that says nothing else. There may be a hundred
 // thousand that do nothing, so what only some need is behind a pointer.
 type conn struct {
-	// Immutable.
-	server *Server
-	net    net.Conn
-	facts  *broker.Facts // the reader completes them before others can see them
+	frontend.Conn
+	server *Server // immutable
 
 	in      input
-	client  *broker.Connection // nil before the login
-	channel *broker.Session    // nil before it is needed
+	channel *broker.Session // nil before it is needed
 	session *session
-	user    string
 
 	version   mqtt.Version
 	bridge    bool     // never gets its own messages back
@@ -54,8 +51,7 @@ type conn struct {
 	place       int   // among those that must be heard of, plus one
 	silentUntil int64 // in ms
 
-	ending atomic.Pointer[ending] // why somebody else wants it to end; the first reason counts
-	out    outbox
+	out outbox
 }
 
 // published is what only publishers need.
@@ -73,83 +69,55 @@ type ending struct {
 
 var shuttingDown = &ending{code: mqtt.ServerShuttingDown, text: "the server shuts down"}
 
+// errRefused ends a connection whose CONNECT has been answered with an error code.
+var errRefused = errors.New("connection refused")
+
 // Serve speaks MQTT on nc, and closes it when the connection ends. It returns then, or when the connection rests: see [resting].
-func (s *Server) Serve(nc net.Conn) {
-	c := &conn{server: s, net: nc, problems: true}
-	c.facts = &broker.Facts{Protocol: "MQTT", Peer: nc.RemoteAddr().String(), Local: nc.LocalAddr().String()}
-	s.mu.Lock()
-	stopped := s.mu.stopped
-	if !stopped {
-		s.mu.conns[c] = struct{}{}
-		s.mu.mostConns = max(s.mu.mostConns, len(s.mu.conns))
-		s.mu.working.Add(1)
-	}
-	s.mu.Unlock()
-	if stopped {
-		nc.Close()
+func (s *Server) Serve(front *frontend.Config, nc net.Conn) {
+	c := &conn{server: s, problems: true}
+	c.Facts().Protocol = "MQTT"
+	c.Open(front, nc, c)
+	s.countConnection(1)
+	if err := c.Handshake(s.cfg.LoginTimeout); err != nil {
+		c.finish(err)
 		return
 	}
-	c.setDeadline(time.Now().Add(s.cfg.LoginTimeout))
 	c.run()
 }
 
-// run works for the connection until it ends or rests.
+// run serves the connection until it ends or rests.
 func (c *conn) run() {
-	err := c.read()
-	if err == errRest {
-		return
-	}
-	c.finish(err)
-	s := c.server
-	s.mu.Lock()
-	delete(s.mu.conns, c)
-	s.mu.Unlock()
-	c.net.Close()
-	s.mu.working.Done()
-}
-
-// close asks the connection to end. It may be called by anybody at any time, and does not wait.
-func (c *conn) close(why *ending) {
-	if c.ending.CompareAndSwap(nil, why) {
-		c.net.SetReadDeadline(longAgo)
-		c.server.resting.wake(c)
+	if err := c.read(); err != errRest {
+		c.finish(err)
 	}
 }
 
-// longAgo is a deadline that has passed.
-var longAgo = time.Unix(1, 0)
+// Paused implements [frontend.Handler]. A wait outlasts a hang-up, so that the client's last publishes and its will are kept.
+func (c *conn) Paused() error { return nil }
 
-// setDeadline moves the read deadline, unless somebody wants the connection to end.
-func (c *conn) setDeadline(t time.Time) {
-	c.net.SetReadDeadline(t)
-	if c.ending.Load() != nil {
-		c.net.SetReadDeadline(longAgo)
-	}
-}
+// Resumed implements [frontend.Handler].
+func (c *conn) Resumed() error { return nil }
 
-// logger is made when there is something to say: most connections never have.
-func (c *conn) logger() *slog.Logger {
-	l := c.server.logger.With("peer", c.facts.Peer)
-	if c.session != nil {
-		l = l.With("client", c.session.key.name, "user", c.user, "vhost", c.session.key.vhost)
-	}
-	return l
-}
+// Blocked implements [frontend.Handler]. MQTT has no packet for it.
+func (c *conn) Blocked(alarm.Set) {}
+
+// Woken implements [frontend.Handler].
+func (c *conn) Woken() { c.server.resting.wake(c) }
 
 // drop counts a message that is not passed on as it should be, and tells the log once a minute.
 func (c *conn) drop(why string, topic []byte) {
 	s := c.server
 	n, now := s.dropped.Add(1), s.broker.Now()
 	if told := s.droppedTold.Load(); now-told >= time.Minute.Milliseconds() && s.droppedTold.CompareAndSwap(told, now) {
-		c.logger().Warn("message dropped", "topic", string(topic), "error", why, "since the start", n)
+		c.Logger().Warn("message dropped", "topic", string(topic), "error", why, "since the start", n)
 	}
 }
 
 // awaitAnswers reads nothing from a client that sends faster than it takes its answers, or than the disk allows them. One that takes none
 // is as silent as one that sends nothing.
 func (c *conn) awaitAnswers() error {
-	for wait := time.Millisecond; c.out.backedUp(c); wait = min(2*wait, roomLook) {
-		if err := c.pause(wait); err != nil {
+	for wait := time.Millisecond; c.out.backedUp(c); wait = min(2*wait, pollInterval) {
+		if err := c.Pause(wait); err != nil {
 			return err
 		}
 		if c.keepAlive > 0 && c.server.broker.Now()-c.heard > max(c.keepAlive, time.Minute).Milliseconds() {
@@ -170,10 +138,14 @@ func (c *conn) read() error {
 			continue
 		}
 		c.heard = c.server.broker.Now()
-		c.awaitTurn(len(data))
+		if c.Throttle(len(data), c.heard) {
+			c.heard = c.server.broker.Now()
+		}
 		rest, err := c.handle(data)
-		c.in.keep(rest)
-		if err == nil || c.client != nil {
+		if c.in.keep(rest); len(rest) > 0 && c.Client != nil {
+			c.ExpectMore()
+		}
+		if err == nil || c.Client != nil {
 			err = cmp.Or(err, c.flush())
 		}
 		if err == nil {
@@ -187,17 +159,24 @@ func (c *conn) read() error {
 
 // timedOut looks why a read has failed. It returns nil if reading goes on.
 func (c *conn) timedOut(err error) error {
-	if why := c.ending.Load(); why != nil {
-		return why
+	if errors.Is(err, frontend.ErrWoken) {
+		if c.CheckInput(len(c.in.kept)).Stalled {
+			return mqtt.Errorf(mqtt.QuotaExceeded, "the rest of a packet has not come within %v", c.Config.StallTimeout)
+		}
+		return nil
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
 	}
-	if c.client == nil {
-		return errors.New("no CONNECT has come in time")
+	if c.Client == nil {
+		return fmt.Errorf("no CONNECT has come in time: %w", err)
 	}
 	if len(c.deferred) > 0 {
-		return c.publishDeferred()
+		if c.Config.Alarms.Active() == 0 {
+			return c.publishDeferred()
+		}
+		c.SetReadDeadline(time.Now().Add(pollInterval))
+		return nil
 	}
 	idle := time.Duration(c.server.broker.Now()-c.heard) * time.Millisecond
 	if c.keepAlive > 0 && idle >= c.keepAlive {
@@ -206,7 +185,7 @@ func (c *conn) timedOut(err error) error {
 	if idle >= restAfter && c.rest() {
 		return errRest
 	}
-	c.setDeadline(c.nextLook())
+	c.SetReadDeadline(c.nextLook())
 	return nil
 }
 
@@ -229,7 +208,7 @@ func (e *ending) Error() string { return e.code.String() + ": " + e.text }
 // handle handles the packets in data and returns what is left of an incomplete one.
 func (c *conn) handle(data []byte) (rest []byte, err error) {
 	for len(data) > 0 {
-		if c.client == nil {
+		if c.Client == nil {
 			n, err := c.first(data)
 			if n == 0 || err != nil {
 				return data, err
@@ -246,7 +225,7 @@ func (c *conn) handle(data []byte) (rest []byte, err error) {
 			return nil, err
 		}
 		data = data[n:]
-		if c.client.Full() {
+		if c.Client.Full() {
 			if err := c.flush(); err != nil {
 				return nil, err
 			}
@@ -265,7 +244,7 @@ func (c *conn) packet(p mqtt.Packet, wire []byte) error {
 	}
 	switch p.Type {
 	case mqtt.PUBLISH:
-		if len(c.deferred) > 0 || c.server.alarmed() {
+		if len(c.deferred) > 0 || c.Config.Alarms.Active() != 0 {
 			return c.deferPublish(wire)
 		}
 		return c.publish(p)
@@ -313,126 +292,78 @@ func (c *conn) disconnect(p mqtt.Packet) error {
 	if d.Code == mqtt.Success {
 		c.session.will = nil
 	}
-	return errEnd
+	return frontend.ErrEnd
 }
 
 // flush brings what was staged to the broker, and waits while the disk is full.
 func (c *conn) flush() error {
-	if c.client == nil {
+	if c.Client == nil {
 		return nil
 	}
-	err := c.client.Flush()
-	for errors.Is(err, wal.ErrFull) {
-		done := c.server.cfg.Alarms.Full()
-		c.facts.Blocked.Store(true)
-		err = c.pause(roomLook)
-		if done(); err == nil {
-			err = c.client.Flush()
-		} else {
-			c.client.Drop()
+	err := c.Client.Flush()
+	if errors.Is(err, wal.ErrFull) {
+		if err = c.AwaitRoom(c.Client.Flush); len(c.deferred) == 0 {
+			c.SetBlocked(0)
 		}
-		c.facts.Blocked.Store(false)
+		c.heard = c.server.broker.Now()
 	}
-	c.client.Handled()
+	c.Client.Handled()
 	return err
 }
 
-// roomLook is how often a connection tries again what the disk had no room for.
-const roomLook = 250 * time.Millisecond
+// pollInterval is the longest time between checks whether an alarm is over, or the client has read its replies.
+const pollInterval = 250 * time.Millisecond
 
-// pause waits without reading, but not if the connection is to end.
-func (c *conn) pause(d time.Duration) error {
-	const look = 20 * time.Millisecond
-	for until := time.Now().Add(d); ; {
-		if why := c.ending.Load(); why != nil {
-			return why
-		}
-		left := time.Until(until)
-		if left <= 0 {
-			return nil
-		}
-		time.Sleep(min(left, look))
-	}
-}
-
-// finish ends a connection: it tells the client why, publishes the will if there is reason to, and lets go of the session.
+// finish ends a connection: it sends the reason, publishes the will if one is due, and releases the session.
 func (c *conn) finish(why error) {
+	if errors.Is(why, frontend.ErrShutdown) {
+		why = shuttingDown
+	}
 	code, told := c.explain(why)
-	if c.client == nil {
-		if told {
-			c.out.addLast(c, nil)
-			c.linger()
+	var last func(dst []byte) []byte
+	if told && c.Client != nil && c.version == mqtt.V5 {
+		d := mqtt.Disconnect{Code: code, Properties: mqtt.Properties(nil).AppendText(mqtt.ReasonString, []byte(why.Error()))}
+		last = func(dst []byte) []byte { return mqtt.AppendDisconnect(dst, c.version, &d) }
+	}
+	if c.out.addLast(c, last); c.Client != nil {
+		if err := c.Client.Flush(); err != nil { // publishes before the fault count
+			c.Client.Drop()
 		}
+		c.endSession()
+	}
+	c.out.wait()
+	c.server.countConnection(-1)
+	if !told {
+		c.Close()
 		return
 	}
-	if told && c.version == mqtt.V5 {
-		d := mqtt.Disconnect{Code: code}
-		if why != nil {
-			d.Properties = d.Properties.AppendText(mqtt.ReasonString, []byte(why.Error()))
-		}
-		c.out.addLast(c, func(dst []byte) []byte { return mqtt.AppendDisconnect(dst, c.version, &d) })
-	} else {
-		c.out.addLast(c, nil)
-	}
-	if err := c.client.Flush(); err != nil { // what came before the fault counts
-		c.client.Drop()
-	}
-	c.endSession()
-	if told {
-		c.linger()
-	}
+	c.CloseWrite()
+	c.Linger(frontend.LingerTimeout, nil)
 }
 
-// explain decides what a client is told at the end, and what the log is.
+// explain logs why the connection ends. It returns the code for the client, and whether the client is told at all.
 func (c *conn) explain(why error) (code mqtt.ReasonCode, told bool) {
 	var fault *mqtt.Error
 	var asked *ending
+	var lost net.Error
 	switch {
-	case errors.Is(why, errEnd):
-		return 0, false
+	case errors.Is(why, errRefused):
+		return 0, true
 	case errors.As(why, &fault):
-		c.logger().Warn("connection ends by a fault of the client", "error", fault.Error())
+		c.Logger().Warn("connection ends by a fault of the client", "error", fault.Error())
 		return fault.Code, true
 	case errors.As(why, &asked):
 		if asked != shuttingDown {
-			c.logger().Info("connection ends", "reason", asked.Error())
+			c.Logger().Info("connection ends", "reason", asked.Error())
 		}
 		return asked.code, true
-	case errors.Is(why, io.EOF), errors.Is(why, net.ErrClosed):
-		if c.client != nil {
-			c.logger().Info("client disconnected without closing the connection")
-		}
-		return 0, false
-	case c.client == nil:
-		c.logger().Info("connection ends before a login", "error", why)
+	case c.Client == nil, frontend.IsEnd(why), errors.Is(why, io.EOF), errors.Is(why, io.ErrUnexpectedEOF), errors.As(why, &lost):
+		c.LogEnd(why)
 		return 0, false
 	}
-	var lost net.Error
-	if errors.As(why, &lost) {
-		c.logger().Info("connection lost", "error", why)
-		return 0, false
-	}
-	c.logger().Error("connection ends by an internal error", "error", why)
+	c.Logger().Error("connection ends by an internal error", "error", why)
 	return mqtt.UnspecifiedError, true
 }
-
-// linger lets the client read the last packet: whoever closes a socket with unread input resets it.
-func (c *conn) linger() {
-	c.out.wait()
-	if half, ok := c.net.(interface{ CloseWrite() error }); ok {
-		_ = half.CloseWrite()
-	}
-	c.net.SetReadDeadline(time.Now().Add(lingerTimeout))
-	var drop [512]byte
-	for {
-		if _, err := c.net.Read(drop[:]); err != nil {
-			return
-		}
-	}
-}
-
-// lingerTimeout is how long a client has to read the last packet, and how long it may take to be written.
-const lingerTimeout = time.Second
 
 // CloseConnection implements [broker.Sink].
 func (c *conn) CloseConnection(why *refusal.Error) {
@@ -440,5 +371,5 @@ func (c *conn) CloseConnection(why *refusal.Error) {
 	if why == broker.LoginExpired {
 		code = mqtt.MaximumConnectTime
 	}
-	c.close(&ending{code: code, text: why.Text})
+	c.Interrupt(&ending{code: code, text: why.Text})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -21,8 +22,8 @@ const maxClientID = 233
 func (c *conn) first(data []byte) (n int, err error) {
 	c.version = mqtt.V311 // until it is known
 	if data[0] != byte(mqtt.CONNECT)<<4 {
-		c.logger().Warn("client does not speak MQTT", "begins", fmt.Sprintf("%.8q", data[:min(len(data), 8)]))
-		return 0, errEnd
+		c.Logger().Warn("client does not speak MQTT", "begins", fmt.Sprintf("%.8q", data[:min(len(data), 8)]))
+		return 0, frontend.ErrEnd
 	}
 	p, n, err := mqtt.ParsePacket(data, c.version, c.server.cfg.MaxFirstPacket)
 	if n == 0 || err != nil {
@@ -52,8 +53,8 @@ func (c *conn) silence(err error) error {
 	var fault *mqtt.Error
 	if err == nil || err == error(mqtt.ErrNotMQTT) || !errors.As(err, &fault) || c.version != mqtt.V5 {
 		if err != nil {
-			c.logger().Warn("CONNECT cannot be read", "error", err)
-			return errEnd
+			c.Logger().Warn("CONNECT cannot be read", "error", err)
+			return frontend.ErrEnd
 		}
 		return nil
 	}
@@ -62,15 +63,13 @@ func (c *conn) silence(err error) error {
 
 // refuse answers a CONNECT with a code, and ends the connection.
 func (c *conn) refuse(code mqtt.ReasonCode, text string) error {
-	c.logger().Warn("connection refused", "code", code.String(), "error", text)
+	c.Logger().Warn("connection refused", "code", code.String(), "error", text)
 	answer := mqtt.Connack{Code: code}
 	if c.version == mqtt.V5 && code != mqtt.UnsupportedVersion { // its client may read anything
 		answer.Properties = answer.Properties.AppendText(mqtt.ReasonString, []byte(text))
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendConnack(dst, c.version, &answer) })
-	c.out.addLast(c, nil)
-	c.linger()
-	return errEnd
+	return errRefused
 }
 
 // connect lets a client in. The first check that fails decides the answer; nothing of a former session is touched before all have
@@ -95,21 +94,26 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	}
 	if p.Will != nil && (!message.ValidTopic(p.Will.Topic) || len(p.Will.Topic) > maxTopic || c.reserved(p.Will.Topic)) {
 		if c.version != mqtt.V5 {
-			c.logger().Warn("the will has no legal topic", "topic", string(p.Will.Topic))
-			return errEnd
+			c.Logger().Warn("the will has no legal topic", "topic", string(p.Will.Topic))
+			return frontend.ErrEnd
 		}
 		return c.refuse(mqtt.TopicNameInvalid, "the will has no legal topic")
 	}
-	user, vhost, err := c.login(p, id)
-	if err != nil {
-		return c.refuse(mqtt.BadUserNameOrPassword, "login refused")
+	facts := c.Facts()
+	facts.ClientID = id
+	with, vhost, err := c.credentials(p)
+	with.Protocol = "mqtt"
+	login, err := c.Login(with, err)
+	if errors.Is(err, frontend.ErrLoginRefused) {
+		return c.refuse(mqtt.BadUserNameOrPassword, err.Error())
+	} else if err != nil {
+		return c.refuse(mqtt.ServerUnavailable, err.Error())
 	}
-	c.describe(id)
-	if c.client, err = c.server.broker.Connect(user, vhost, c); err != nil {
-		c.client = nil
+	c.monitors = login.MayMonitor()
+	facts.Protocol, facts.ChannelMax = "MQTT "+strings.ReplaceAll(c.version.String(), ".", "-"), 1
+	if err := c.Connect(login, id, vhost, c); err != nil {
 		return c.refuse(c.server.codeOfEntry(vhost, err), err.Error())
 	}
-	c.user = user.Name
 	return c.open(p, id, made)
 }
 
@@ -118,7 +122,7 @@ func (c *conn) begin() (err error) {
 	if c.channel != nil {
 		return nil
 	}
-	if c.channel, err = c.client.OpenSession(1); err == nil {
+	if c.channel, err = c.Client.OpenSession(1); err == nil {
 		err = c.channel.SelectConfirms()
 	}
 	var refused *refusal.Error
@@ -139,9 +143,9 @@ func (c *conn) endChannel() {
 // leaveUnopened refuses a client that has entered the broker already.
 func (c *conn) leaveUnopened(code mqtt.ReasonCode, text string) error {
 	c.endChannel()
-	c.client.Close()
-	c.client.Gone()
-	c.client = nil
+	c.Client.Close()
+	c.Client.Gone()
+	c.Client = nil
 	return c.refuse(code, text)
 }
 
@@ -159,17 +163,9 @@ func (s *Server) codeOfEntry(vhost string, err error) mqtt.ReasonCode {
 	return mqtt.NotAuthorized
 }
 
-// describe completes what operators see of the connection.
-func (c *conn) describe(id string) {
-	c.facts.Protocol = "MQTT " + strings.ReplaceAll(c.version.String(), ".", "-")
-	c.facts.ClientID = id
-	c.facts.ChannelMax, c.facts.Since = 1, time.Now()
-	c.facts.TLS = c.encryption()
-}
-
 // open gives the client its session, and the answer.
 func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
-	cfg, vh := &c.server.cfg, c.client.VHost()
+	cfg, vh := &c.server.cfg, c.Client.VHost()
 	if !c.server.exchangeIsThere(vh) {
 		return c.leaveUnopened(mqtt.ImplementationError, fmt.Sprintf("virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
 	}
@@ -197,7 +193,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 	}
 	session.expiry, session.will = expiry, nil
 	if p.Will != nil {
-		session.will = newWill(p.Will, c.user)
+		session.will = newWill(p.Will, c.Client.User().Name)
 	}
 	changed, err := c.store()
 	if err == nil && changed { // the client relies upon it from CONNACK on
@@ -217,8 +213,8 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 	c.keepAlive = time.Duration(p.KeepAlive) * time.Second * 3 / 2
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendConnack(dst, c.version, &answer) })
 	c.heard = c.server.broker.Now() // the login may have taken a while
-	c.setDeadline(c.nextLook())
-	c.logger().Debug("connection open", "version", c.version.String(), "session present", present)
+	c.SetReadDeadline(c.nextLook())
+	c.Logger().Debug("connection open", "version", c.version.String(), "session present", present)
 	return c.resume()
 }
 
@@ -307,7 +303,7 @@ func (c *conn) endFormer(before *session) error {
 			c.channel.Forget(key)
 		}
 	}
-	vh := c.client.VHost()
+	vh := c.Client.VHost()
 	c.server.dropQueue(vh, queueName(before.key.name, storedSuffix))
 	for sub := range before.subscriptions.groups {
 		c.server.leaveGroup(vh, sub)
@@ -317,7 +313,7 @@ func (c *conn) endFormer(before *session) error {
 
 // endSession gives back what the connection held.
 func (c *conn) endSession() {
-	s, vh := c.session, c.client.VHost()
+	s, vh := c.session, c.Client.VHost()
 	now := c.server.broker.Now()
 	c.out.wait() // it may still write what the client has to know
 	c.leaveSys()
@@ -326,11 +322,11 @@ func (c *conn) endSession() {
 		c.publishOwnWill()
 	}
 	if _, err := c.store(); err != nil {
-		c.logger().Error("the end of the connection is not stored", "error", err)
+		c.Logger().Error("the end of the connection is not stored", "error", err)
 	}
 	c.endChannel()
-	c.client.Close()
-	c.client.Gone()
+	c.Client.Close()
+	c.Client.Gone()
 	if s.expiry == 0 {
 		c.server.dropSession(vh, s)
 	}
@@ -339,6 +335,6 @@ func (c *conn) endSession() {
 
 // endsForGood reports whether the client has made another connection that wants a new session.
 func (c *conn) endsForGood() bool {
-	why := c.ending.Load()
-	return why != nil && why.fresh
+	why, ok := errors.AsType[*ending](c.Interrupted())
+	return ok && why.fresh
 }

@@ -74,7 +74,7 @@ func (s *Server) SessionsIn(h *state.Host) []SessionView {
 func (s *session) viewLocked(now int64) SessionView {
 	v := SessionView{VHost: s.key.vhost, ClientID: s.key.name}
 	if s.conn != nil && s.conn != housekeeping {
-		v.Connection = s.conn.facts.Name()
+		v.Connection = s.conn.Facts().Name()
 	} else if s.expiresAt != never {
 		v.ExpiresIn = time.Duration(max(s.expiresAt-now, 1)) * time.Millisecond
 	}

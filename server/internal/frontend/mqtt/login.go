@@ -2,16 +2,12 @@ package mqtt
 
 import (
 	"cmp"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"net"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/remote"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -21,40 +17,13 @@ const (
 	vhostsBySubject = "mqtt_default_vhosts"
 )
 
-// login finds the user and the virtual host.
-func (c *conn) login(p *mqtt.Connect, id string) (*broker.User, string, error) {
-	b, peer := c.server.broker, c.facts.Peer
-	if err := c.pause(b.LoginWait(peer)); err != nil {
-		return nil, "", err
-	}
-	with, vhost, err := c.credentials(p)
-	var login access.Login
-	if err == nil {
-		with.Protocol, with.Peer = "mqtt", remote.Host(c.net.RemoteAddr())
-		login, err = b.Login(with, remote.IsLocal(c.net.RemoteAddr()))
-	}
-	b.LoginEnded(peer, err == nil)
-	var user *broker.User
-	if err == nil {
-		login.ClientID, c.monitors = id, login.MayMonitor()
-		user = broker.UserOf(login)
-		user.Peer, user.Connection = peer, id
-	}
-	b.LoggedIn(c.facts, with.Name, user, err)
-	if err != nil {
-		c.logger().Warn("login refused", "client", id, "error", err)
-		_ = c.pause(max(0, c.server.cfg.AuthFailureDelay))
-	}
-	return user, vhost, err
-}
-
 // credentials reads who somebody is: by name and password, by certificate, or nobody in particular.
 func (c *conn) credentials(p *mqtt.Connect) (with access.Credentials, vhost string, err error) {
 	cfg := &c.server.cfg
-	_, port, _ := net.SplitHostPort(c.facts.Local)
+	_, port, _ := net.SplitHostPort(c.Facts().Local)
 	vhost = cmp.Or(c.server.mapped(vhostsByPort, port), cfg.VHost)
 	name, password := string(p.User), string(p.Password)
-	switch certificate := c.certificate(); {
+	switch certificate := c.Facts().VerifiedCertificate(); {
 	case name != "" && password != "":
 		if at := strings.LastIndexByte(name, ':'); at >= 0 && !cfg.PlainUserNames { // vhost:user
 			vhost, name = name[:at], name[at+1:]
@@ -85,27 +54,9 @@ func (s *Server) mapped(parameter, key string) string {
 	return vhosts[key]
 }
 
-// encryption is the state of the connection's TLS, nil without.
-func (c *conn) encryption() *tls.ConnectionState {
-	if secure, ok := c.net.(interface{ ConnectionState() tls.ConnectionState }); ok {
-		if state := secure.ConnectionState(); state.HandshakeComplete {
-			return &state
-		}
-	}
-	return nil
-}
-
-// certificate is the client's, if it has shown one that was verified.
-func (c *conn) certificate() *x509.Certificate {
-	if state := c.encryption(); state != nil && len(state.VerifiedChains) > 0 {
-		return state.VerifiedChains[0][0]
-	}
-	return nil
-}
-
 // mayBeCalled reports whether a client with a certificate has the identifier that it must have.
 func (c *conn) mayBeCalled(id string) bool {
-	from, certificate := c.server.cfg.ClientIDFrom, c.certificate()
+	from, certificate := c.server.cfg.ClientIDFrom, c.Facts().VerifiedCertificate()
 	if from == "" || certificate == nil {
 		return true
 	}
@@ -116,8 +67,8 @@ func (c *conn) mayBeCalled(id string) bool {
 // mayTakeOver refuses the identifier of a session whose queue the user may not read: he could end it.
 func (c *conn) mayTakeOver(id string) error {
 	for _, suffix := range []string{storedSuffix, simpleSuffix} {
-		if q := c.client.VHost().QueueNamed(queueName(id, suffix)); q != nil {
-			return c.client.MayUse(access.Read, access.Queue(q.Name))
+		if q := c.Client.VHost().QueueNamed(queueName(id, suffix)); q != nil {
+			return c.Client.MayUse(access.Read, access.Queue(q.Name))
 		}
 	}
 	return nil

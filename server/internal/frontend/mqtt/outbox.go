@@ -3,11 +3,9 @@ package mqtt
 import (
 	"slices"
 	"sync"
-	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -64,10 +62,9 @@ func (o *outbox) add(c *conn, encode func(dst []byte) []byte) {
 
 // backedUp reports whether so many answers wait that no more requests should be read.
 func (o *outbox) backedUp(c *conn) bool {
-	const mostFrames = 1 << 20 // bytes
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.mu.frames) > mostFrames || len(o.mu.answers) > c.server.cfg.ReceiveMaximum+o.mu.quota
+	return len(o.mu.frames) > frontend.MaxReplyBytes || len(o.mu.answers) > c.server.cfg.ReceiveMaximum+o.mu.quota
 }
 
 // beginLocked notes a message that is sent and not finished.
@@ -89,7 +86,7 @@ func (o *outbox) writeLocked(c *conn) {
 
 // addLast appends the last packet, if there is one, and lets nothing follow. Messages that are not sent yet will not be.
 func (o *outbox) addLast(c *conn, encode func(dst []byte) []byte) {
-	_ = c.net.SetWriteDeadline(time.Now().Add(lingerTimeout))
+	c.LimitWrites(frontend.LingerTimeout)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if encode != nil && !o.mu.closed {
@@ -187,24 +184,12 @@ func (c *conn) Deliver(ds []queue.Delivery) {
 	o.mu.deliveries = append(o.mu.deliveries, ds...)
 }
 
-// Facts implements [broker.Sink].
-func (c *conn) Facts() *broker.Facts { return c.facts }
-
 // Refuse implements [broker.Sink]. The reader has told the client already.
 func (c *conn) Refuse(uint16, uint64) {}
 
-// Return implements [broker.Sink]. Nothing is ever asked back.
-func (c *conn) Return([]byte) {}
-
-// Reply implements [broker.Sink]. No client of MQTT consumes the pseudo queue for answers.
-func (c *conn) Reply(uint16, string, queue.Tag, amqp.Keys, []byte) {}
-
-// Content implements [broker.Sink].
-func (c *conn) Content(uint16, *message.Message) []byte { return nil }
-
 // Cancel implements [broker.Sink]: without its queue a session does not get what it has subscribed, so the client must begin anew.
 func (c *conn) Cancel(uint16, string) {
-	c.close(&ending{code: mqtt.AdministrativeAction, text: "the queue of the session has been deleted"})
+	c.Interrupt(&ending{code: mqtt.AdministrativeAction, text: "the queue of the session has been deleted"})
 }
 
 // CloseSession implements [broker.Sink].

@@ -75,7 +75,9 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	if err != nil {
 		return err
 	}
-	c.spend(len(m.Payload))
+	if c.Spend(len(m.Payload)) {
+		defer c.keepToRate() // last: it flushes, and a QoS 2 message must share a batch with its packet identifier
+	}
 	if m.QoS == 0 {
 		return nil
 	}
@@ -130,8 +132,8 @@ func (c *conn) retainsTooMany(m *mqtt.Publish) bool {
 	if most == 0 || !m.Retain || len(m.Payload) == 0 {
 		return false
 	}
-	_ = c.client.Flush() // so that those before it count; what is wrong shows at the next flush
-	kept := c.server.topicsOf(c.client.VHost())
+	_ = c.Client.Flush() // so that those before it count; what is wrong shows at the next flush
+	kept := c.server.topicsOf(c.Client.VHost())
 	return kept.len() >= most && kept.record(string(m.Topic)) == 0
 }
 
@@ -156,7 +158,7 @@ func (c *conn) bring(m *mqtt.Publish) (routed bool, err error) {
 	}
 	kept := ""
 	if m.Retain {
-		if err := c.client.VHost().HoldClientState(); err != nil {
+		if err := c.Client.VHost().HoldClientState(); err != nil {
 			return false, err
 		}
 		if len(m.Payload) > 0 {
@@ -216,7 +218,7 @@ func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
 	if !hasCode || rule == alwaysClose || fault.Code == mqtt.ProtocolError || fault.Code == mqtt.TopicNameInvalid && len(m.Topic) <= maxTopic {
 		return fault
 	}
-	c.logger().Warn("publish refused", "error", fault.Error())
+	c.Logger().Warn("publish refused", "error", fault.Error())
 	c.out.ack(c, c.reason(mqtt.Ack{Type: answerTo(m), ID: m.ID, Code: fault.Code}, fault.Text))
 	return nil
 }
@@ -384,20 +386,16 @@ func originOf(id string) uint64 {
 // mostDeferred is how many bytes of publishes wait before nothing more is read.
 const mostDeferred = 64 << 10
 
-// alarmLook is how often a connection looks whether the alarm is over.
-const alarmLook = 250 * time.Millisecond
-
 // deferPublish keeps a publish for later; wire is the whole packet.
 func (c *conn) deferPublish(wire []byte) error {
 	if len(c.deferred) == 0 {
-		c.facts.Blocked.Store(true)
-		c.logger().Info("connection is blocked", "reason", c.server.cfg.Alarms.Active().String())
+		c.SetBlocked(c.Config.Alarms.Active())
 	}
 	c.deferred = append(c.deferred, wire...)
 	if len(c.deferred) > mostDeferred {
 		return c.awaitAlarms()
 	}
-	c.setDeadline(time.Now().Add(alarmLook))
+	c.SetReadDeadline(time.Now().Add(pollInterval))
 	return nil
 }
 
@@ -409,23 +407,17 @@ func (c *conn) awaitAlarms() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	for c.server.alarmed() {
-		if err := c.pause(alarmLook); err != nil {
-			return err
-		}
+	if err := c.AwaitAlarms(); err != nil {
+		return err
 	}
 	return c.publishDeferred()
 }
 
-// publishDeferred publishes what has waited, if the alarms are over.
+// publishDeferred publishes the deferred packets. The caller has seen the alarms end.
 func (c *conn) publishDeferred() error {
-	if c.server.alarmed() {
-		c.setDeadline(time.Now().Add(alarmLook))
-		return nil
-	}
 	rest := c.deferred
 	c.deferred = nil
-	c.facts.Blocked.Store(false)
+	c.SetBlocked(0)
 	c.heard = c.server.broker.Now()
 	for len(rest) > 0 {
 		p, n, err := mqtt.ParsePacket(rest, c.version, c.server.cfg.MaxPacket)
@@ -437,34 +429,12 @@ func (c *conn) publishDeferred() error {
 		}
 		rest = rest[n:]
 	}
-	c.setDeadline(c.nextLook())
+	c.SetReadDeadline(c.nextLook())
 	return c.flush()
 }
 
-// awaitTurn has a connection stand still that publishes much while others publish little: see package broker on flow.
-func (c *conn) awaitTurn(bytes int) {
-	if c.client != nil && c.client.Yields(c.heard) {
-		wait := c.client.Turn(bytes)
-		time.Sleep(wait)
-		c.client.Held(wait)
-		c.heard = c.server.broker.Now()
-	}
-}
-
-// spend accounts for a message if there are limits of what may be published a second, and stands still until they are kept.
-func (c *conn) spend(bytes int) {
-	if !c.client.RateLimited() || !c.client.Spend(bytes) {
-		return
-	}
-	wait := c.client.Pay()
-	if wait == 0 || c.client.Flush() != nil {
-		return // what is wrong shows at the next flush
-	}
-	for until := time.Now().Add(wait); time.Now().Before(until) && c.client.StillHeld(); {
-		c.client.HeldBack(c.server.broker.Now() + time.Until(until).Milliseconds())
-		if c.pause(min(time.Until(until), roomLook)) != nil {
-			return
-		}
-	}
+// keepToRate waits for the rate limits. An interrupt or a failed flush shows again at the next read or flush.
+func (c *conn) keepToRate() {
+	_ = c.KeepRate(c.flush)
 	c.heard = c.server.broker.Now()
 }

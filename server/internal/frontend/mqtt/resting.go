@@ -123,39 +123,40 @@ func (r *resting) wakeLocked(c *conn) {
 
 // goOn works for a connection that has rested.
 func (c *conn) goOn() {
-	c.client.Wake()
-	c.setDeadline(c.nextLook())
+	c.Client.Wake()
+	c.SetReadDeadline(c.nextLook())
 	c.run()
 }
 
 // rest lets the connection rest, if it can. Its goroutine must then leave it alone.
 func (c *conn) rest() bool {
-	if !c.out.rest() || c.in.raw == nil || len(c.in.kept) > 0 || !c.client.Rest() {
+	if len(c.in.kept) > 0 || !c.out.rest() {
+		return false
+	}
+	c.Shrink()
+	fd, ok := c.Descriptor()
+	if !ok || !c.Client.Rest() {
 		return false
 	}
 	c.published = nil
-	r, fd := &c.server.resting, 0
-	if c.in.raw.Control(func(s uintptr) { fd = int(s) }) != nil {
-		c.client.Wake()
-		return false
-	}
+	r := &c.server.resting
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if c.ending.Load() != nil { // else whoever ends it finds it here
-		c.client.Wake()
+	if c.Interrupted() != nil { // else whoever ends it finds it here
+		c.Client.Wake()
 		return false
 	}
 	if r.file == nil {
 		if err := r.openLocked(c.server); err != nil {
 			c.server.logger.Warn("silent connections of MQTT cannot rest", "error", err)
-			c.client.Wake()
+			c.Client.Wake()
 			return false
 		}
 	}
 	event := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP, Fd: int32(fd)}
 	err := error(nil)
 	if failed := r.raw.Control(func(epoll uintptr) { err = unix.EpollCtl(int(epoll), unix.EPOLL_CTL_ADD, fd, &event) }); failed != nil || err != nil {
-		c.client.Wake()
+		c.Client.Wake()
 		return false
 	}
 	c.restingAs = int32(fd) + 1

@@ -10,7 +10,7 @@ import (
 // recall finds out what the session had subscribed, if it is one from before the last start. It returns false if somebody has deleted the
 // session's queue, or a policy has let it expire: that ends the session.
 func (c *conn) recall() (present bool) {
-	s, vh := c.session, c.client.VHost()
+	s, vh := c.session, c.Client.VHost()
 	name := queueName(s.key.name, storedSuffix)
 	if vh.QueueNamed(name) == nil {
 		return s.queue == ""

@@ -4,16 +4,11 @@ import (
 	"math"
 	"slices"
 
-	"github.com/millrace-mq/millrace/server/internal/socket"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
 // Who has a message or an answer for a connection that is sending nothing sends it itself, if that is a little and the socket takes it
 // at once: to start the writer for it costs more than the message.
-
-const (
-	littleMessages = 8       // bound for how long a publisher works for others
-	littleBytes    = 4 << 10 // of ready packets, and of each message
-)
 
 // SendLater implements [broker.Sender].
 func (c *conn) SendLater() {
@@ -32,7 +27,7 @@ func (c *conn) SendNow(syncer bool) {
 		o.mu.Unlock()
 		return
 	}
-	if c.in.raw == nil || !o.littleLocked(!syncer) {
+	if !c.Direct() || !o.littleLocked(!syncer) {
 		o.writeLocked(c)
 		o.mu.Unlock()
 		return
@@ -57,12 +52,12 @@ func (o *outbox) waitsLocked() bool {
 
 // littleLocked reports whether what there is can be sent in passing; messages only if so said.
 func (o *outbox) littleLocked(messages bool) bool {
-	if len(o.mu.frames) > littleBytes || len(o.mu.deliveries) > littleMessages || len(o.mu.retained) > 0 || o.mu.closed ||
+	if len(o.mu.frames) > frontend.SpliceFrom || len(o.mu.deliveries) > frontend.InlineItems || len(o.mu.retained) > 0 || o.mu.closed ||
 		len(o.mu.deliveries) > 0 && !messages {
 		return false
 	}
 	for i := range o.mu.deliveries {
-		if o.mu.deliveries[i].Size > littleBytes {
+		if o.mu.deliveries[i].Size > frontend.SpliceFrom {
 			return false
 		}
 	}
@@ -72,19 +67,14 @@ func (o *outbox) littleLocked(messages bool) bool {
 // sendNow writes what the kernel takes of what is gathered. The rest goes first when the writer goes on.
 func (w *writer) sendNow() {
 	c := w.conn
-	if w.taken = 0; w.needs <= c.server.broker.Synced() {
-		_ = c.in.raw.Write(w.sendIt) // an error shows with the next ordinary write
-		w.count(w.taken)
+	if w.needs <= c.server.broker.Synced() {
+		c.server.sent.bytes.Add(uint64(w.TryWrite()))
 	}
-	if n := w.taken; n < len(w.buf) {
+	if len(w.Buf) > 0 {
 		c.out.mu.Lock()
-		c.out.mu.frames = slices.Concat(w.buf[n:], c.out.mu.frames)
+		c.out.mu.frames = slices.Concat(w.Buf, c.out.mu.frames)
 		c.out.mu.Unlock()
 	}
-	w.written()
-}
-
-func (w *writer) send(fd uintptr) (done bool) {
-	w.taken, _ = socket.Send(fd, w.buf)
-	return true
+	w.Finish()
+	w.settle()
 }

@@ -3,7 +3,6 @@ package mqtt
 import (
 	"cmp"
 	"container/heap"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -15,8 +14,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -31,7 +30,7 @@ type Server struct {
 		sync.Mutex
 		sessions  map[sessionKey]*session
 		groups    map[sessionKey]int // members of shared subscriptions, by virtual host and queue
-		conns     map[*conn]struct{}
+		conns     int
 		mostConns int // at one time
 		stopped   bool
 		due       dueSessions
@@ -56,12 +55,9 @@ type sessionKey struct{ vhost, name string }
 // New makes a server that knows what was kept for its clients. It is called before clients are served.
 func New(cfg Config, b *broker.Broker) (*Server, error) {
 	cfg = cfg.WithDefaults()
-	if cfg.Alarms == nil {
-		cfg.Alarms = b.Alarms()
-	}
 	s := &Server{cfg: cfg, broker: b, logger: cfg.Logger, started: b.Now()}
 	s.sys.listeners, s.sys.loads, s.sys.madeAt = make(map[*conn]struct{}), make(map[string]*load), s.started
-	s.mu.sessions, s.mu.groups, s.mu.conns = make(map[sessionKey]*session), make(map[sessionKey]int), make(map[*conn]struct{})
+	s.mu.sessions, s.mu.groups = make(map[sessionKey]*session), make(map[sessionKey]int)
 	b.WatchClientState(schema.MQTTRetained, func(vh *broker.VHost, key string, record segment.LSN) { s.topicsOf(vh).set(key, record) })
 	for _, host := range b.Hosts() {
 		if err := s.recall(b.VHost(host.Name)); err != nil {
@@ -176,7 +172,15 @@ func (s *Server) dropLeftQueues(vh *broker.VHost) {
 	}
 }
 
-// Stop tells every client that the server shuts down, and ends its connection. It does not wait.
+// countConnection adjusts the number of open connections.
+func (s *Server) countConnection(by int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.conns += by
+	s.mu.mostConns = max(s.mu.mostConns, s.mu.conns)
+}
+
+// Stop refuses new sessions, and stops expiring sessions and publishing delayed wills. It does not wait.
 func (s *Server) Stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,12 +188,9 @@ func (s *Server) Stop() {
 	if s.mu.timer != nil {
 		s.mu.timer.Stop()
 	}
-	for c := range s.mu.conns {
-		c.close(shuttingDown)
-	}
 }
 
-// Wait returns when all connections have ended, and all that the timer has begun.
+// Wait waits for the work that the timer has begun. The caller must have waited for the connections to close.
 func (s *Server) Wait() {
 	s.mu.working.Wait()
 	s.resting.close()
@@ -226,12 +227,12 @@ func (s *Server) Retained() (n int) {
 // enter gives a connection the session of its client. Who has it until now is closed, and waited for. present says that it was there
 // and goes on; with fresh it is another one, and what the former has left is in before.
 func (s *Server) enter(c *conn, id string, fresh bool) (one *session, before *session, present bool, err error) {
-	key := sessionKey{c.client.VHost().Name, id}
+	key := sessionKey{c.Client.VHost().Name, id}
 	for {
 		s.mu.Lock()
 		if s.mu.stopped {
 			s.mu.Unlock()
-			return nil, nil, false, errEnd
+			return nil, nil, false, frontend.ErrEnd
 		}
 		found := s.mu.sessions[key]
 		if found == nil || found.conn == nil {
@@ -385,12 +386,6 @@ func (s *Server) leaveGroup(vh *broker.VHost, sub *subscription) {
 		})
 	}
 }
-
-// alarmed reports whether connections that publish must wait.
-func (s *Server) alarmed() bool { return s.cfg.Alarms.Active() != alarm.Set(0) }
-
-// errEnd ends a connection without another word.
-var errEnd = errors.New("connection ends")
 
 // exchangeIsThere reports whether topics have a place in a virtual host.
 func (s *Server) exchangeIsThere(vh *broker.VHost) bool {

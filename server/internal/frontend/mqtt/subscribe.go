@@ -29,7 +29,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 	var reasons []string
 	var fresh []*subscription // get what is retained
 	groups := c.session.groups()
-	c.client.PutOffSyncs()
+	c.Client.PutOffSyncs()
 	for _, f := range packet.Filters {
 		sub := &subscription{filter: string(f.Name), Options: f.Options, id: id}
 		sub.RetainHandling = 0 // it is of this packet only
@@ -42,18 +42,18 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 			if !errors.As(err, &fault) || fault.Code == mqtt.ProtocolError || fault.Code == mqtt.NotAuthorized && c.server.cfg.Unauthorized == alwaysClose {
 				return err
 			}
-			c.logger().Warn("subscription refused", "filter", string(f.Name), "error", fault.Error())
+			c.Logger().Warn("subscription refused", "filter", string(f.Name), "error", fault.Error())
 			code, reasons = fault.Code, append(reasons, fault.Text)
 		} else if sub.group == "" && (f.RetainHandling == 0 || f.RetainHandling == 1 && isNew) {
 			fresh = append(fresh, sub)
-			for _, record := range c.server.topicsOf(c.client.VHost()).find(sub.filter) {
+			for _, record := range c.server.topicsOf(c.Client.VHost()).find(sub.filter) {
 				kept = append(kept, retained{record: record, of: sub})
 			}
 		}
 		answer.Codes = append(answer.Codes, code)
 	}
 	_, err = c.store()                                                                // that it has a queue now
-	if err := cmp.Or(err, c.storeGroups(groups), c.client.AwaitSyncs()); err != nil { // the answer stands on these syncs
+	if err := cmp.Or(err, c.storeGroups(groups), c.Client.AwaitSyncs()); err != nil { // the answer stands on these syncs
 		return err
 	}
 	if c.version == mqtt.V5 && c.problems && len(reasons) > 0 {
@@ -140,12 +140,12 @@ func (c *conn) bind(sub, before *subscription) error {
 		if s.expiry == 0 && sub.QoS == 0 {
 			d.Name = queueName(s.key.name, simpleSuffix)
 		}
-		if _, err := c.client.DeclareQueue(d); err != nil {
+		if _, err := c.Client.DeclareQueue(d); err != nil {
 			return err
 		}
 		s.queue = d.Name
 	}
-	if err := c.client.BindQueue(c.server.cfg.Exchange, s.queue, sub.key(), sub.arguments()); err != nil {
+	if err := c.Client.BindQueue(c.server.cfg.Exchange, s.queue, sub.key(), sub.arguments()); err != nil {
 		return err
 	}
 	if before == nil {
@@ -155,7 +155,7 @@ func (c *conn) bind(sub, before *subscription) error {
 }
 
 func (c *conn) unbind(sub *subscription) error {
-	return c.client.UnbindQueue(c.server.cfg.Exchange, c.session.queue, sub.key(), sub.arguments())
+	return c.Client.UnbindQueue(c.server.cfg.Exchange, c.session.queue, sub.key(), sub.arguments())
 }
 
 // consume has the session's queue deliver to the connection. Where no subscription has more than QoS 0 nothing is acknowledged.
@@ -164,11 +164,11 @@ func (c *conn) consume() error {
 	if c.consumer != nil && c.consumer.NoAck == noAck {
 		return nil
 	}
-	if err := c.client.MayUse(access.Read, access.Queue(c.session.queue)); err != nil {
+	if err := c.Client.MayUse(access.Read, access.Queue(c.session.queue)); err != nil {
 		return c.ofFilter(err)
 	}
 	if c.consumer != nil {
-		c.client.CancelConsumer(c.consumer)
+		c.Client.CancelConsumer(c.consumer)
 	}
 	consumer, err := c.consumeFrom(c.session.queue, "", noAck)
 	c.consumer = consumer
@@ -182,7 +182,7 @@ func (c *conn) consumeFrom(name, tag string, noAck bool) (*queue.Consumer, error
 	if !noAck {
 		consumer.Limit = c.out.mu.quota
 	}
-	return consumer, c.client.Consume(name, consumer, func() {})
+	return consumer, c.Client.Consume(name, consumer, func() {})
 }
 
 // joinGroup makes the client a member of a shared subscription.
@@ -191,20 +191,20 @@ func (c *conn) joinGroup(sub *subscription, isNew bool) (err error) {
 		return nil // only its options have changed, which are the member's own
 	}
 	name := groupKey("", sub).name
-	if err := cmp.Or(c.client.MayUse(access.Read, access.Queue(name)), c.client.MayUse(access.Configure, access.Queue(name))); err != nil {
+	if err := cmp.Or(c.Client.MayUse(access.Read, access.Queue(name)), c.Client.MayUse(access.Configure, access.Queue(name))); err != nil {
 		return err
 	}
 	c.server.joinGroup(c.session.key.vhost, sub) // first, so that the last member to leave does not take the queue along
 	defer func() {
 		if err != nil {
-			c.server.leaveGroup(c.client.VHost(), sub)
+			c.server.leaveGroup(c.Client.VHost(), sub)
 		}
 	}()
-	if _, err := c.client.DeclareQueue(topology.QueueDeclaration{Name: name, Durable: true}); err != nil {
+	if _, err := c.Client.DeclareQueue(topology.QueueDeclaration{Name: name, Durable: true}); err != nil {
 		return err
 	}
 	whole := subscription{filter: sub.filter, Options: mqtt.Options{QoS: 1}} // the same for all members
-	if err := c.client.BindQueue(c.server.cfg.Exchange, name, whole.key(), whole.arguments()); err != nil {
+	if err := c.Client.BindQueue(c.server.cfg.Exchange, name, whole.key(), whole.arguments()); err != nil {
 		return err
 	}
 	return c.takeFromGroup(sub)
@@ -229,7 +229,7 @@ func (c *conn) unsubscribe(p mqtt.Packet) error {
 	}
 	answer := mqtt.Suback{ID: packet.ID}
 	groups := c.session.groups()
-	c.client.PutOffSyncs()
+	c.Client.PutOffSyncs()
 	for _, f := range packet.Filters {
 		code := mqtt.Success
 		if sub := c.session.subscriptions.named(string(f.Name)); sub == nil {
@@ -243,7 +243,7 @@ func (c *conn) unsubscribe(p mqtt.Packet) error {
 		}
 		answer.Codes = append(answer.Codes, code)
 	}
-	if err := cmp.Or(c.storeGroups(groups), c.client.AwaitSyncs()); err != nil { // the answer stands on these syncs
+	if err := cmp.Or(c.storeGroups(groups), c.Client.AwaitSyncs()); err != nil { // the answer stands on these syncs
 		return err
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendSuback(dst, c.version, mqtt.UNSUBACK, &answer) })
@@ -254,10 +254,10 @@ func (c *conn) unsubscribe(p mqtt.Packet) error {
 func (c *conn) remove(sub *subscription) error {
 	if sub.group != "" {
 		if i := slices.IndexFunc(c.members, func(m *queue.Consumer) bool { return m.Tag == sub.name() }); i >= 0 {
-			c.client.CancelConsumer(c.members[i])
+			c.Client.CancelConsumer(c.members[i])
 			c.members = slices.Delete(c.members, i, i+1)
 		}
-		c.server.leaveGroup(c.client.VHost(), sub)
+		c.server.leaveGroup(c.Client.VHost(), sub)
 	} else if err := c.unbind(sub); err != nil {
 		return c.ofFilter(err)
 	}

@@ -29,16 +29,16 @@ func (c *conn) takeOver(other *conn, id string, fresh bool) {
 	}
 	if now.count >= rivalsFrom && now.at-now.told >= rivalsTold {
 		now.told = now.at
-		c.logger().Warn("two clients seem to have the same identifier", "client", id, "other", other.facts.Peer, "takeovers", now.count)
+		c.Logger().Warn("two clients seem to have the same identifier", "client", id, "other", other.Facts().Peer, "takeovers", now.count)
 	}
 	c.rivalry = &now
 	s.takeovers.Add(1)
-	other.close(&ending{code: mqtt.SessionTakenOver, text: "another connection has the same client identifier", fresh: fresh})
+	other.Interrupt(&ending{code: mqtt.SessionTakenOver, text: "another connection has the same client identifier", fresh: fresh})
 }
 
 // awaitRivals holds the answer to CONNECT back if the client keeps being thrown out.
 func (c *conn) awaitRivals() {
 	if c.rivalry != nil && c.rivalry.count >= rivalsFrom {
-		_ = c.pause(rivalsPause) // the next read tells why it was cut short
+		_ = c.Pause(rivalsPause) // the next read tells why it was cut short
 	}
 }

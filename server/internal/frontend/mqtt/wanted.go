@@ -60,7 +60,7 @@ func (w *writer) stillRetained(p *segment.Publish, r segment.Record) bool {
 	if !w.terms.Read(p, r, now, false) {
 		return false
 	}
-	vh, topic := w.conn.client.VHost(), string(w.terms.Topic)
+	vh, topic := w.conn.Client.VHost(), string(w.terms.Topic)
 	if w.conn.server.topicsOf(vh).record(topic) != r.LSN() {
 		return false
 	}

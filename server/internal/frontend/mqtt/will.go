@@ -4,6 +4,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -29,11 +30,11 @@ func (c *conn) publishOwnWill() {
 		_, err = c.bring(&m)
 	}
 	if err != nil {
-		c.logger().Warn("will not published", "topic", string(m.Topic), "error", err)
+		c.Logger().Warn("will not published", "topic", string(m.Topic), "error", err)
 		return
 	}
 	if err := c.flush(); err != nil {
-		c.logger().Warn("will not published", "topic", string(m.Topic), "error", err)
+		c.Logger().Warn("will not published", "topic", string(m.Topic), "error", err)
 	}
 }
 
@@ -41,19 +42,20 @@ func (c *conn) publishOwnWill() {
 func (s *Server) publishWill(one *session) {
 	w := one.will
 	one.will = nil
-	c := &conn{server: s, facts: &broker.Facts{Protocol: "MQTT will"}, heard: s.broker.Now(), version: mqtt.V5}
+	c := &conn{server: s, heard: s.broker.Now(), version: mqtt.V5}
+	c.Config = &frontend.Config{Logger: s.logger} // it has no socket, and only logs
 	refused := func(err error) {
 		s.logger.Warn("will not published", "client", one.key.name, "vhost", one.key.vhost, "user", w.user, "topic", string(w.Topic), "error", err)
 	}
 	user := broker.UserOf(access.Login{User: access.User{Name: w.user}, ClientID: one.key.name})
 	var err error
-	if c.client, err = s.broker.Connect(user, one.key.vhost, silent{c}); err != nil {
+	if c.Client, err = s.broker.Connect(user, one.key.vhost, silent{c}); err != nil {
 		refused(err)
 		return
 	}
-	defer c.client.Gone()
-	defer c.client.Close()
-	if c.channel, err = c.client.OpenSession(1); err != nil {
+	defer c.Client.Gone()
+	defer c.Client.Close()
+	if c.channel, err = c.Client.OpenSession(1); err != nil {
 		refused(err)
 		return
 	}
@@ -64,7 +66,7 @@ func (s *Server) publishWill(one *session) {
 			one.stored = one.record()
 			c.channel.Remember(schema.MQTTSession.Key(one.key.name), one.stored)
 		}
-		err = c.client.Flush()
+		err = c.Client.Flush()
 	}
 	if err != nil {
 		refused(err)

@@ -1,21 +1,19 @@
 package mqtt
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/mqtt"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // writer is what a connection needs while it writes. It is borrowed from the server.
 type writer struct {
+	frontend.Output
 	conn *conn
-	view *wal.View
-	buf  []byte
 
 	frames     []byte
 	deliveries []queue.Delivery
@@ -25,29 +23,21 @@ type writer struct {
 	wanting    []*subscription
 	ids        []uint32
 
-	settled  []queue.Tag // by being sent, or since the client cannot have them
-	messages int         // deliveries that are done with
-	bytes    int64       // of their bodies
-	failed   bool
-
-	needs  segment.LSN           // what is gathered may go out when this record is safe
-	sendIt func(fd uintptr) bool // send, made once: each would be an allocation
-	taken  int                   // of buf, by that call
+	settled []queue.Tag // by being sent, or since the client cannot have them
+	needs   segment.LSN // the gathered bytes may be sent once this record is safe
 }
 
-const (
-	writeSize  = 64 << 10  // a write is made when so much is gathered, or when nothing more waits
-	keepBuffer = 256 << 10 // larger buffers are given back
-)
+// writeSize is how much is gathered for one write, unless nothing more is waiting.
+const writeSize = 64 << 10
 
 // borrowWriter returns a writer that whoever has set writing may use.
 func (c *conn) borrowWriter() *writer {
 	w, ok := c.server.writers.Get().(*writer)
 	if !ok {
-		w = &writer{view: c.server.broker.NewView()}
-		w.sendIt = w.send
+		w = new(writer)
 	}
-	w.conn, w.failed, w.needs = c, false, 0
+	w.conn, w.needs = c, 0
+	w.Bind(&c.Conn)
 	return w
 }
 
@@ -56,9 +46,8 @@ func (w *writer) giveBack() {
 	w.conn = nil
 	clear(w.deliveries)
 	clear(w.wanting)
-	if cap(w.buf) > keepBuffer {
-		w.buf = nil
-	}
+	w.Idle()
+	w.Bind(nil)
 	s.writers.Put(w)
 }
 
@@ -76,22 +65,21 @@ func (w *writer) goOn() {
 	for more := true; more; more = w.take() {
 		w.encode(writeSize)
 		w.sendRetained()
-		w.flush()
+		w.flush(w.Flush)
 	}
 	w.giveBack()
 }
 
 // encode encodes what was taken, and writes whenever it has gathered so much.
 func (w *writer) encode(atOnce int) {
-	w.buf = append(w.buf, w.frames...)
+	w.Buf = append(w.Buf, w.frames...)
 	for i := range w.deliveries {
 		if !w.delivery(&w.deliveries[i]) {
 			w.putBack(w.deliveries[i:])
 			break
 		}
-		if len(w.buf) >= atOnce {
-			w.flush()
-			w.conn.client.MakeWay()
+		if len(w.Buf) >= atOnce {
+			w.flush(w.FlushFull)
 		}
 	}
 }
@@ -107,9 +95,9 @@ func (w *writer) take() bool {
 func (w *writer) takeLocked() bool {
 	o := &w.conn.out
 	messages := !o.mu.stuck && !o.mu.closed && len(o.mu.deliveries)+len(o.mu.retained) > 0
-	if len(o.mu.frames) == 0 && !messages || w.failed {
+	if len(o.mu.frames) == 0 && !messages || w.Failed() {
 		// An idle connection keeps room for one answer and one message.
-		if o.mu.writing = false; cap(o.mu.frames) > 8 || w.failed {
+		if o.mu.writing = false; cap(o.mu.frames) > 8 || w.Failed() {
 			o.mu.frames = nil
 		}
 		if len(o.mu.deliveries) == 0 && cap(o.mu.deliveries) > 1 {
@@ -141,7 +129,7 @@ func (w *writer) putBack(rest []queue.Delivery) {
 // delivery appends a message of a queue. It returns false if the client must finish another one first.
 func (w *writer) delivery(d *queue.Delivery) bool {
 	sent, err := false, error(nil)
-	err = w.view.Read(d.LSN, func(r segment.Record) error {
+	err = w.View.Read(d.LSN, func(r segment.Record) error {
 		p, err := r.Publish()
 		if err != nil {
 			return err
@@ -150,13 +138,11 @@ func (w *writer) delivery(d *queue.Delivery) bool {
 		return nil
 	})
 	if err != nil {
-		w.conn.client.Unreadable(d, !errors.Is(err, wal.ErrUnreadable))
-		w.conn.logger().Error("message cannot be read from the log", "lsn", d.LSN, "error", err)
+		w.Undeliverable(d, err)
 		sent = true
 	}
 	if sent {
-		w.messages++
-		w.bytes += int64(d.Size)
+		w.Count(d)
 	}
 	return sent
 }
@@ -190,7 +176,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	if !c.takes(m, len(p.Body)) {
 		if c.drop("it is larger than the client takes", m.Topic); d != nil && !d.Consumer.NoAck {
-			c.client.SettleNow(c.channel, []queue.Tag{d.Tag}, queue.Rejected) // a policy may want it as a dead letter
+			c.Client.SettleNow(c.channel, []queue.Tag{d.Tag}, queue.Rejected) // a policy may want it as a dead letter
 		}
 		return true
 	}
@@ -205,9 +191,12 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	if m.QoS == 2 && d != nil && d.Consumer.Tag != "" {
 		if err := w.claim(m, p.Body, d); err != nil {
-			c.close(&ending{code: mqtt.ImplementationError, text: err.Error()})
+			c.Interrupt(&ending{code: mqtt.ImplementationError, text: err.Error()})
 			return true
 		}
+	}
+	if d != nil {
+		w.Trace(d, r)
 	}
 	c.server.sent.packets.Add(1)
 	c.server.sent.message(len(p.Body))
@@ -215,7 +204,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		w.properties = append(w.properties[:0], m.Properties...)
 		m.Topic, m.Properties = c.named.name(m.Topic, w.properties)
 	}
-	w.buf = append(mqtt.AppendPublishHead(w.buf, c.version, m, len(p.Body)), p.Body...)
+	w.Buf = append(mqtt.AppendPublishHead(w.Buf, c.version, m, len(p.Body)), p.Body...)
 	return true
 }
 
@@ -258,7 +247,7 @@ func (w *writer) sendRetained() {
 		next := o.mu.retained[0]
 		o.mu.Unlock()
 		done := true
-		_ = w.view.Read(next.record, func(r segment.Record) error { // if it is gone, another one has taken its place and was sent
+		_ = w.View.Read(next.record, func(r segment.Record) error { // if it is gone, another one has taken its place and was sent
 			p, err := r.Publish()
 			if err == nil && w.stillRetained(&p, r) {
 				done = w.message(&p, r, nil, next)
@@ -273,53 +262,26 @@ func (w *writer) sendRetained() {
 			o.mu.retained = nil
 		}
 		o.mu.Unlock()
-		if len(w.buf) >= writeSize {
-			w.flush()
+		if len(w.Buf) >= writeSize {
+			w.flush(w.Flush)
 		}
 	}
 }
 
-// flush writes what is gathered, and tells the broker what has been sent.
-func (w *writer) flush() {
-	c := w.conn
-	if w.view.Cold() && !w.failed {
-		defer c.client.SentCold(len(w.buf))
+// flush writes the gathered bytes with write, once they may be sent.
+func (w *writer) flush(write func() int) {
+	c, b := w.conn, w.conn.server.broker
+	if len(w.Buf) > 0 && w.needs > b.Synced() && b.AwaitSafe(w.needs) != nil {
+		w.Fail()
 	}
-	if !w.failed && len(w.buf) > 0 {
-		var n int
-		var err error
-		if log := c.server.broker.Log(); w.needs > log.Synced() {
-			err = log.AwaitSafe(w.needs)
-		}
-		if err == nil {
-			n, err = c.net.Write(w.buf)
-			w.count(n)
-		}
-		if w.failed = err != nil; w.failed {
-			c.net.Close() // the reader finds out
-		}
-	}
-	w.written()
+	c.server.sent.bytes.Add(uint64(write()))
+	w.settle()
 }
 
-// count tells operators of a write.
-func (w *writer) count(n int) {
-	w.conn.facts.Sent.Add(uint64(n))
-	w.conn.facts.Writes.Add(1)
-	w.conn.server.sent.bytes.Add(uint64(n))
-}
-
-// written tells the broker that what was gathered is done with.
-func (w *writer) written() {
-	c := w.conn
-	w.buf = w.buf[:0]
-	w.view.Release()
+// settle acks the messages that the client will not ack.
+func (w *writer) settle() {
 	if len(w.settled) > 0 {
-		c.client.SettleNow(c.channel, w.settled, queue.Acked)
+		w.conn.Client.SettleNow(w.conn.channel, w.settled, queue.Acked)
 		w.settled = w.settled[:0]
-	}
-	if w.messages > 0 {
-		c.client.Sent(w.messages, w.bytes)
-		w.messages, w.bytes = 0, 0
 	}
 }

@@ -1,4 +1,4 @@
-package amqp091
+package frontend
 
 import (
 	"testing"
@@ -15,7 +15,7 @@ func TestConnectionThatDoesNotReadHoldsNoMoreThanItsBound(t *testing.T) {
 	item := int(unsafe.Sizeof(item{}))
 	// The outbox's two lists grow by doubling at most; replies stop the reader, one of a buffer's worth of requests beyond.
 	outbox := 2 * 2 * messages * item
-	replies := 2 * (maxReplyBytes + maxInput)
+	replies := 2 * (MaxReplyBytes + maxInput)
 	writes := 2*writeSize + 2*keepBuffer
 	if sum := maxInput + outbox + replies + writes; sum > bound {
 		t.Errorf("%d bytes, of them %d an item", sum, item)

@@ -1,0 +1,143 @@
+package amqp091
+
+import (
+	"bytes"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+var _ interface {
+	broker.Sink
+	broker.Sender
+	broker.Replier
+} = (*conn)(nil)
+
+// send adds a method frame to the outbox.
+func (c *conn) send(channel uint16, m amqp.Method) {
+	c.out.Add(func(dst []byte) []byte { return amqp.AppendMethod(dst, channel, m) })
+}
+
+// SendLater implements [broker.Sender].
+func (c *conn) SendLater() { c.out.SendLater() }
+
+// SendNow implements [broker.Sender].
+func (c *conn) SendNow(syncer bool) { c.out.SendNow(syncer) }
+
+// AppendHeartbeat implements [frontend.Encoder].
+func (c *conn) AppendHeartbeat(dst []byte) []byte { return amqp.AppendHeartbeat(dst) }
+
+// AppendDelivery implements [frontend.Encoder]: basic.deliver or basic.get-ok, then the header and body from the log.
+func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record segment.Record) error {
+	p, err := record.Publish()
+	if err != nil {
+		return err
+	}
+	channel, start := d.Session.Number, len(out.Buf)
+	buf := amqp.BeginFrame(out.Buf, amqp.FrameMethod, channel)
+	if d.Consumer != nil {
+		buf = amqp.AppendDeliver(buf, d.Consumer.Tag, uint64(d.Tag), d.Redelivered, p.Keys)
+	} else {
+		getOk := amqp.BasicGetOk{DeliveryTag: uint64(d.Tag), Redelivered: d.Redelivered, Keys: p.Keys, MessageCount: uint32(d.Remaining)}
+		buf = getOk.Append(buf)
+	}
+	buf = amqp.EndFrame(buf, start)
+	header := p.Header
+	if message.HasHidden(record.Flags()) {
+		header = message.Visible(header, record.Flags())
+	}
+	if d.Returns > 0 {
+		header = c.withReturns(d, header)
+	}
+	if len(p.Body) < frontend.SpliceFrom || !c.Direct() {
+		out.Buf = amqp.AppendContent(buf, channel, header, p.Body, c.frameMax)
+		return nil
+	}
+	out.Buf = amqp.AppendFrame(buf, amqp.FrameHeader, channel, header)
+	for limit, body := amqp.MaxBody(c.frameMax), p.Body; len(body) > 0; {
+		n := min(len(body), limit)
+		out.Buf = amqp.AppendFrameHead(out.Buf, amqp.FrameBody, channel, n)
+		out.Splice(body[:n], d)
+		out.Buf = append(out.Buf, amqp.FrameEnd)
+		body = body[n:]
+	}
+	return nil
+}
+
+// withReturns adds the delivery counts, or the offset in a stream, to a content header.
+func (c *conn) withReturns(d *queue.Delivery, header []byte) []byte {
+	offset, ok := d.Offset()
+	if !ok {
+		return message.WithReturns(header, d.Returns.Acquisitions(), d.Returns.Failures())
+	}
+	if r := d.Consumer.Reading; r.Finder != nil {
+		header, c.scratch = message.WithRecord(c.scratch, header, d.LSN, d.LSN < r.Record)
+	} else {
+		header, c.scratch = message.WithOffset(c.scratch, header, offset)
+	}
+	return header
+}
+
+// AppendUndelivered implements [frontend.Encoder]. A consumer sees a gap in its tags; basic.get sees an empty queue.
+func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {
+	if d.Consumer != nil {
+		return dst
+	}
+	return amqp.AppendMethod(dst, d.Session.Number, &amqp.BasicGetEmpty{})
+}
+
+// Deliver implements [broker.Sink].
+func (c *conn) Deliver(ds []queue.Delivery) { c.out.Deliver(ds) }
+
+// Confirm implements [broker.Sink].
+func (c *conn) Confirm(channel uint16, seq uint64, multiple bool) {
+	c.out.AddConfirm(func(dst []byte) []byte {
+		ack := amqp.BasicAck{DeliveryTag: seq, Multiple: multiple}
+		start := len(dst)
+		return amqp.EndFrame(ack.Append(amqp.BeginFrame(dst, amqp.FrameMethod, channel)), start)
+	})
+}
+
+// Return implements [broker.Replier].
+func (c *conn) Return(frames []byte) { c.out.AddReturn(frames) }
+
+// Refuse implements [broker.Sink].
+func (c *conn) Refuse(channel uint16, seq uint64) {
+	c.out.AddConfirm(func(dst []byte) []byte { return amqp.AppendMethod(dst, channel, &amqp.BasicNack{DeliveryTag: seq}) })
+}
+
+// Reply implements [broker.Replier]. It is dropped when too much waits for a requester that does not read.
+func (c *conn) Reply(channel uint16, consumer string, tag queue.Tag, keys amqp.Keys, content []byte) {
+	if c.out.Full() {
+		return
+	}
+	c.out.Add(func(dst []byte) []byte {
+		start := len(dst)
+		dst = amqp.AppendDeliver(amqp.BeginFrame(dst, amqp.FrameMethod, channel), consumer, uint64(tag), false, keys)
+		return amqp.EndFrame(dst, start)
+	})
+	c.out.AddEncoded(content)
+}
+
+// Content implements [broker.Replier].
+func (c *conn) Content(channel uint16, p *message.Message) []byte {
+	return c.appendContent(nil, channel, p)
+}
+
+// appendContent appends a message that the log does not have.
+func (c *conn) appendContent(dst []byte, channel uint16, p *message.Message) []byte {
+	return amqp.AppendContent(dst, channel, p.VisibleHeader(), bytes.Join(p.Body, nil), c.frameMax)
+}
+
+// Cancel implements [broker.Sink].
+func (c *conn) Cancel(channel uint16, consumer string) {
+	if c.features.cancelNotify {
+		c.out.AddCancel(func(dst []byte) []byte {
+			return amqp.AppendMethod(dst, channel, &amqp.BasicCancel{ConsumerTag: consumer, NoWait: true})
+		})
+	}
+}

@@ -1,0 +1,164 @@
+package frontend
+
+import (
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"time"
+)
+
+const (
+	// LingerTimeout is how long a client has to read the broker's last frame, or to answer it during a shutdown.
+	LingerTimeout = time.Second
+	// LastWriteTimeout is how long a closing connection may take to write what is left.
+	LastWriteTimeout = 5 * time.Second
+)
+
+// Group holds the connections of a server, so that it can stop them. The zero Group is ready to use. It is safe for
+// concurrent use.
+type Group struct {
+	open sync.WaitGroup
+	mu   struct {
+		sync.Mutex
+		conns     map[*Conn]struct{}
+		lingering map[net.Conn]struct{}
+		stopped   bool
+	}
+}
+
+// Stop interrupts all connections, including later ones, with [ErrShutdown]. It does not wait. Clients that do not read
+// are cut off after [LastWriteTimeout].
+func (g *Group) Stop() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.stopped = true
+	for c := range g.mu.conns {
+		c.stop()
+	}
+	for nc := range g.mu.lingering {
+		nc.SetReadDeadline(longAgo)
+	}
+	time.AfterFunc(LastWriteTimeout, func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		for c := range g.mu.conns {
+			c.abort()
+		}
+	})
+}
+
+// Wait waits until all connections are closed. The caller must not open any more.
+func (g *Group) Wait() { g.open.Wait() }
+
+// Handlers returns the handlers of the open connections.
+func (g *Group) Handlers() (all []Handler) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for c := range g.mu.conns {
+		all = append(all, c.handler)
+	}
+	return all
+}
+
+func (g *Group) add(c *Conn) {
+	g.open.Add(1)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.mu.conns == nil {
+		g.mu.conns, g.mu.lingering = make(map[*Conn]struct{}), make(map[net.Conn]struct{})
+	}
+	if g.mu.conns[c] = struct{}{}; g.mu.stopped {
+		c.stop()
+	}
+}
+
+func (c *Conn) stop() {
+	c.stopping.Store(true)
+	c.Wake()
+}
+
+// abort closes the socket below all layers, which ends every read and write. Any goroutine may call it.
+func (c *Conn) abort() {
+	c.broken.Store(true)
+	if c.socket.tcp != nil {
+		c.socket.tcp.Close()
+	} else {
+		c.net.Close()
+	}
+	c.Wake()
+}
+
+// Broken reports whether the broker has closed the socket, for example after a failed write.
+func (c *Conn) Broken() bool { return c.broken.Load() }
+
+// LimitWrites gives the remaining writes a deadline.
+func (c *Conn) LimitWrites(timeout time.Duration) { c.net.SetWriteDeadline(time.Now().Add(timeout)) }
+
+// CloseWrite sends the end of the stream, if the transport can do so without closing.
+func (c *Conn) CloseWrite() {
+	if c.socket.direct {
+		_ = c.socket.tcp.CloseWrite()
+	} else if half, ok := c.net.(interface{ CloseWrite() error }); ok {
+		_ = half.CloseWrite()
+	}
+}
+
+// Close closes the connection. The caller must have finished writing.
+func (c *Conn) Close() { c.Linger(0, nil) }
+
+// Reset is Close for a client that has not noticed the end: its next write fails. It can still read what was sent.
+func (c *Conn) Reset() {
+	if c.socket.tcp != nil {
+		_ = c.socket.tcp.SetLinger(0)
+		c.socket.tcp.Close()
+	}
+	c.Close()
+}
+
+// Linger discards input until the client hangs up, the timeout passes or the server shuts down. It then waits for
+// written, if not nil, and closes the connection. Closing a socket with unread input would reset it, and the client
+// could lose the last frame. Linger retains only the socket, so the Conn can be collected meanwhile.
+func (c *Conn) Linger(timeout time.Duration, written <-chan struct{}) {
+	g, nc := c.Config.Group, c.net
+	defer g.open.Done()
+	if check := c.stall.check.Swap(nil); check != nil {
+		check.timer.Stop()
+	}
+	g.mu.Lock()
+	delete(g.mu.conns, c)
+	if timeout > 0 {
+		if g.mu.stopped {
+			timeout = LingerTimeout
+		}
+		g.mu.lingering[nc] = struct{}{}
+		nc.SetReadDeadline(time.Now().Add(timeout))
+		g.mu.Unlock()
+		discardInput(nc)
+		g.mu.Lock()
+		delete(g.mu.lingering, nc)
+	}
+	g.mu.Unlock()
+	if written != nil {
+		<-written
+	}
+	nc.Close()
+}
+
+// IsEnd reports whether err ends a connection for a reason that is neither a protocol error nor an internal one.
+func IsEnd(err error) bool {
+	return errors.Is(err, ErrEnd) || errors.Is(err, ErrShutdown) || errors.Is(err, ErrNotReading) || errors.Is(err, net.ErrClosed)
+}
+
+// LogEnd logs why a connection ended that the protocol did not close itself.
+func (c *Conn) LogEnd(err error) {
+	switch {
+	case errors.Is(err, ErrEnd), c.Stopping():
+	case errors.Is(err, ErrNotReading):
+		c.Logger().Warn("client takes nothing of what is sent to it; connection ends", "after", c.Config.StallTimeout)
+	case !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed):
+		c.Logger().Info("connection lost", "error", err)
+	case c.Client != nil:
+		c.Logger().Info("client disconnected without closing the connection")
+	}
+}

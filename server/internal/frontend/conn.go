@@ -1,0 +1,112 @@
+package frontend
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+)
+
+// Config holds what the connections of all protocols share. It must not change once a connection uses it.
+type Config struct {
+	Broker *broker.Broker
+	Group  *Group
+	// Alarms block connections that publish.
+	Alarms *alarm.Watch
+	Logger *slog.Logger
+	// StallTimeout is how long a client may stop in the middle of a message, or stop reading, before it is
+	// disconnected. Detection takes up to twice as long. A negative value disables it.
+	StallTimeout time.Duration
+	// AuthFailureDelay delays the reply to a failed login (ERR-10). A negative value disables it.
+	AuthFailureDelay time.Duration
+}
+
+// NewConfig returns the default configuration for connections to b.
+func NewConfig(b *broker.Broker, g *Group, logger *slog.Logger) Config {
+	return Config{Broker: b, Group: g, Alarms: b.Alarms(), Logger: logger, StallTimeout: 30 * time.Minute, AuthFailureDelay: time.Second}
+}
+
+// Handler is the protocol's side of a [Conn]. The reader calls its methods, except for Woken.
+type Handler interface {
+	// Paused is called before the reader waits, and Resumed after it. An error from either ends the wait.
+	Paused() error
+	Resumed() error
+	// Blocked reports the alarms that block the connection, or 0 when it is unblocked.
+	Blocked(alarm.Set)
+	// Woken is called by the goroutine that wakes the connection. It must not block.
+	Woken()
+}
+
+// Conn is a client's connection. There may be a hundred thousand idle ones, so channels and timers are created on
+// first use.
+type Conn struct {
+	// Set by the reader before other goroutines can use them, then immutable.
+	Config  *Config
+	Client  *broker.Connection // nil until Connect
+	handler Handler
+	net     net.Conn
+	facts   broker.Facts
+
+	// Owned by the reader.
+	socket     socket
+	deadline   time.Time // the read deadline that applies unless the reader is woken
+	stalledAt  uint64    // input offset of the incomplete frame at the last stall check, or 0
+	loggedRate string    // the rate limit that was logged last
+	limited    bool      // a rate limit applies, as of the last read
+	throttled  bool      // the last read was throttled
+	waited     bool      // the reader has waited since the last stall check
+	reasonSeen bool      // Read ignores reason
+	stopSeen   bool      // Read ignores stopping
+
+	woken    atomic.Bool // the read deadline must stay in the past
+	stopping atomic.Bool
+	broken   atomic.Bool
+	reason   atomic.Pointer[error]
+	wakeups  atomic.Pointer[chan struct{}]
+	stall    stallWatch
+}
+
+var (
+	// ErrEnd ends a connection without a further reply or log line.
+	ErrEnd = errors.New("connection ends")
+	// ErrShutdown interrupts all connections when the server shuts down.
+	ErrShutdown = errors.New("the server shuts down")
+	// ErrWoken is returned by [Conn.Read] after [Conn.Wake]. The caller handles pending requests and reads again.
+	ErrWoken = errors.New("the reader was woken")
+)
+
+// Open starts to serve nc. The caller must finish with Close, Linger or Reset.
+func (c *Conn) Open(cfg *Config, nc net.Conn, h Handler) {
+	c.Config, c.net, c.handler = cfg, nc, h
+	c.socket.init(nc)
+	cfg.Group.add(c)
+}
+
+// Facts implements [broker.Sink]. The protocol completes them before it calls [Conn.Connect].
+func (c *Conn) Facts() *broker.Facts { return &c.facts }
+
+// Logger returns a logger that names the client. It is built on demand, because most connections never log.
+func (c *Conn) Logger() *slog.Logger {
+	attrs := []any{"peer", c.facts.Peer}
+	if name, ok := c.facts.Properties["connection_name"].(string); ok {
+		attrs = append(attrs, "name", name)
+	}
+	if c.facts.ClientID != "" {
+		attrs = append(attrs, "client", c.facts.ClientID)
+	}
+	if c.Client != nil {
+		attrs = append(attrs, "user", c.Client.User().Name, "vhost", strings.ToValidUTF8(c.Client.VHost().Name, "?"))
+	}
+	return c.Config.Logger.With(attrs...)
+}
+
+// Shrink releases the memory that an idle connection does not need. The reader must have no incomplete input.
+func (c *Conn) Shrink() {
+	c.wakeups.Store(nil)
+	c.restartStallWatch(c.stall.check.Load(), false)
+}

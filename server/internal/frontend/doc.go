@@ -1,0 +1,24 @@
+// Package frontend reads, writes, throttles and closes client connections. Each protocol is a package below it that
+// keeps its own state machine and calls this one. Package frontend imports no codec.
+//
+// A protocol embeds a [Conn] in its connection and implements [Handler]:
+//
+//	c.Open(cfg, nc, c)
+//	err := c.Handshake(timeout) // PROXY header, TLS, identity
+//	n, err := c.Read(buffer)    // in a loop, with Login and Connect, then Throttle for each read
+//	c.Close()                   // or Linger, or Reset
+//
+// # Goroutines
+//
+// The package starts none. One goroutine at a time is a connection's reader: it owns the Conn and does all the
+// waiting. Other goroutines reach it through [Conn.Wake] and [Conn.Interrupt]. One goroutine at a time writes, through
+// an [Output]. [Writer] adds an outbox and a write loop to that. MQTT has its own outbox, because packet identifiers
+// decide its order and an idle device must not cost a goroutine.
+//
+// # Back-pressure
+//
+// The broker slows a publisher down by not reading, so the client waits in TCP. The reader waits while light
+// publishers have priority ([Conn.Throttle]), for a rate limit ([Conn.KeepRate]), for an alarm ([Conn.AwaitAlarms]),
+// and for room in the log ([Conn.AwaitRoom]). Deliveries to a client that does not read stop at the broker's limit for
+// a connection.
+package frontend

@@ -1,0 +1,167 @@
+package frontend
+
+import (
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// Outbox holds what a connection has to send, in order: encoded frames and deliveries. Any goroutine may add to it.
+//
+// Its size is bounded at the sources: the broker limits deliveries, and the reader stops while [Outbox.Full].
+//
+// Confirms and cancels are notices: the client did not ask for them. Many clients wait for a reply before they process
+// notices, and some block until then. So while the reader has called [Outbox.Hold], a cancel waits for the next reply,
+// after which its consumer tag may be reused, and confirms wait for the replies to everything that was read.
+type Outbox struct {
+	mu struct {
+		sync.Mutex
+		sequence
+		closed            bool
+		holding           bool
+		cancels, confirms sequence // held notices
+	}
+	// wake signals the writer. Deliveries and confirms do not: the broker decides when to send them, see [broker.Sender].
+	wake chan struct{}
+	// drained signals that the writer has taken the contents.
+	drained chan struct{}
+}
+
+const (
+	// MaxReplyBytes is how many bytes of replies may wait for a client before its requests are no longer read.
+	MaxReplyBytes = 1 << 20
+	// maxItems is the same for items. It leaves room for all the deliveries that the broker allows.
+	maxItems = 32 << 10
+)
+
+// update calls change under the lock, unless the outbox is closed, and wakes the writer if the outbox was empty.
+func (o *Outbox) update(change func()) {
+	o.mu.Lock()
+	wasEmpty := len(o.mu.items) == 0
+	if !o.mu.closed {
+		change()
+	}
+	wake := wasEmpty && len(o.mu.items) > 0
+	o.mu.Unlock()
+	if wake {
+		signal(o.wake)
+	}
+}
+
+// Add adds the frames that encode appends to dst.
+func (o *Outbox) Add(encode func(dst []byte) []byte) { o.update(func() { o.mu.add(encode) }) }
+
+// AddEncoded adds frames and takes ownership of them. Large frames are encoded by the caller, because deliveries wait
+// for the outbox's lock.
+func (o *Outbox) AddEncoded(frames []byte) { o.update(func() { o.mu.addEncoded(frames) }) }
+
+// AddCancel adds a notice that a consumer has ended.
+func (o *Outbox) AddCancel(encode func(dst []byte) []byte) {
+	o.update(func() { o.targetLocked(&o.mu.cancels).add(encode) })
+}
+
+// AddConfirm adds a confirm.
+func (o *Outbox) AddConfirm(encode func(dst []byte) []byte) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.mu.closed {
+		o.targetLocked(&o.mu.confirms).add(encode)
+	}
+}
+
+// AddReturn is AddEncoded for a returned message, which keeps its place among the confirms.
+func (o *Outbox) AddReturn(frames []byte) {
+	o.update(func() { o.targetLocked(&o.mu.confirms).addEncoded(frames) })
+}
+
+// targetLocked returns the sequence that a notice goes to.
+func (o *Outbox) targetLocked(held *sequence) *sequence {
+	if o.mu.holding {
+		return held
+	}
+	return &o.mu.sequence
+}
+
+// Deliver adds deliveries. A closed outbox drops them.
+func (o *Outbox) Deliver(ds []queue.Delivery) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.mu.closed {
+		return
+	}
+	for i := range ds {
+		o.mu.items = append(o.mu.items, item{delivery: ds[i]})
+	}
+}
+
+// Hold makes notices wait.
+func (o *Outbox) Hold() { o.update(func() { o.mu.holding = true }) }
+
+// SendCancels sends the held cancels. The reader calls it after each reply.
+func (o *Outbox) SendCancels() { o.update(func() { o.mu.moveFrom(&o.mu.cancels) }) }
+
+// SendNotices sends all held notices, and goes on holding new ones if hold is true.
+func (o *Outbox) SendNotices(hold bool) {
+	o.update(func() {
+		o.mu.holding = hold
+		o.mu.moveFrom(&o.mu.cancels)
+		o.mu.moveFrom(&o.mu.confirms)
+	})
+}
+
+// Full reports whether so many replies are waiting that the reader must stop.
+func (o *Outbox) Full() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return (len(o.mu.frames)+o.mu.blockBytes > MaxReplyBytes || len(o.mu.items) > maxItems) && !o.mu.closed
+}
+
+// AwaitDrain makes c's reader wait while the outbox is full.
+func (o *Outbox) AwaitDrain(c *Conn) (err error) {
+	for err == nil && o.Full() {
+		err = c.Wait(o.drained, time.Hour)
+	}
+	return err
+}
+
+// Close rejects further additions. The writer still sends the contents.
+func (o *Outbox) Close() {
+	o.mu.Lock()
+	o.mu.closed = true
+	o.mu.Unlock()
+	signal(o.wake)
+}
+
+// take moves the contents to out, and reports whether the outbox is still open.
+func (o *Outbox) take(out *sequence) (open bool) {
+	o.mu.Lock()
+	o.takeLocked(out)
+	open = !o.mu.closed
+	o.mu.Unlock()
+	signal(o.drained)
+	return open
+}
+
+// takeLocked swaps the contents with out, whose memory the outbox reuses.
+func (o *Outbox) takeLocked(out *sequence) {
+	out.reset()
+	*out, o.mu.sequence = o.mu.sequence, *out
+}
+
+// takeFew is take for a few small items, which may include deliveries if the caller allows it. It takes nothing and
+// returns false if the outbox holds anything else.
+func (o *Outbox) takeFew(out *sequence, deliveries bool) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.mu.items) > InlineItems || len(o.mu.frames) > SpliceFrom || len(o.mu.blocks) > 0 || o.mu.closed {
+		return false
+	}
+	for i := range o.mu.items {
+		if it := &o.mu.items[i]; it.frames == 0 && (!deliveries || it.delivery.Size >= SpliceFrom) {
+			return false
+		}
+	}
+	o.takeLocked(out)
+	return true
+}

@@ -1,0 +1,232 @@
+package frontend
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+const (
+	// SpliceFrom is the size from which a body is written from the log's mapping instead of being copied. Measured on
+	// loopback, copying is cheaper below it and a vectored write above.
+	SpliceFrom = 4 << 10
+	// keepBuffer is the largest buffer that is kept after a burst.
+	keepBuffer = 256 << 10
+)
+
+// Output gathers bytes for one write, and accounts for the deliveries among them. One goroutine at a time may use it.
+type Output struct {
+	// Buf holds the gathered bytes. Protocols append to it.
+	Buf []byte
+	// View reads the records of deliveries. They stay valid until the next flush.
+	View *wal.View
+
+	conn    *Conn
+	splices []splice
+	spliced int // bytes in splices
+	failed  bool
+
+	messages    int   // deliveries gathered
+	bytes       int64 // in their bodies
+	traceKnown  bool  // traced is up to date for this write
+	traced      bool
+	unreadables int // deliveries that the disk could not read, since the last log line about them
+
+	vectors, unsent net.Buffers
+	send            func(fd uintptr) bool // created once, because each closure is an allocation
+	sent            int                   // by the last call of send
+}
+
+// splice is a borrowed slice that is written after the first at bytes of the buffer.
+type splice struct {
+	at    int
+	piece []byte
+	of    *queue.Delivery // nil if the piece is not from the log
+}
+
+// Bind makes the output write to c. A pooled Output can be bound again, or to nil, once it is flushed.
+func (o *Output) Bind(c *Conn) {
+	if o.conn, o.failed = c, false; o.View == nil {
+		o.View = c.Config.Broker.NewView()
+		o.send = func(fd uintptr) bool {
+			o.sent, _ = transfer(unix.SYS_SENDTO, fd, o.Buf, unix.MSG_NOSIGNAL)
+			return true
+		}
+	}
+}
+
+// Failed reports whether a write has failed. Later flushes only keep the accounts; the reader ends the connection.
+func (o *Output) Failed() bool { return o.failed }
+
+// Fail closes the socket and writes nothing more.
+func (o *Output) Fail() {
+	o.failed = true
+	o.conn.abort()
+}
+
+// Splice adds piece, a part of d's body, without copying it. Use it only on a [Conn.Direct] connection: TLS copies
+// anyway, and would make a record of each piece.
+func (o *Output) Splice(piece []byte, d *queue.Delivery) {
+	o.splices = append(o.splices, splice{len(o.Buf), piece, d})
+	o.spliced += len(piece)
+}
+
+// Count accounts for a delivery that is gathered or dropped. Each delivery must be counted once.
+func (o *Output) Count(d *queue.Delivery) {
+	o.messages++
+	o.bytes += int64(d.Size)
+}
+
+// Trace copies a delivery to the trace exchange if the virtual host is traced.
+func (o *Output) Trace(d *queue.Delivery, record segment.Record) {
+	if !o.traceKnown {
+		o.traceKnown, o.traced = true, o.conn.Client.Traced()
+	}
+	if o.traced {
+		o.conn.Client.TraceDelivery(d, record)
+	}
+}
+
+// Undeliverable takes back a delivery whose record cannot be read. A damaged message is given up. A message that the
+// disk failed to read stays in its queue.
+func (o *Output) Undeliverable(d *queue.Delivery, err error) {
+	c := o.conn
+	_, hasOffset := d.Offset()
+	switch {
+	case hasOffset && (errors.Is(err, wal.ErrUnreadable) || errors.Is(err, wal.ErrGone)) && !o.failed:
+		// Later messages must not go out without this one: the client would resume after them.
+		c.Logger().Error("message of a stream or a replay cannot be read; its consumer's connection is closed", "lsn", d.LSN, "error", err)
+		o.Fail()
+	case !c.Client.Unreadable(d, !errors.Is(err, wal.ErrUnreadable)):
+		c.Logger().Error("message cannot be read from the log and is given up; see 'millrace log verify'", "lsn", d.LSN, "error", err)
+	default:
+		if o.unreadables++; o.unreadables == 1 { // there may be thousands
+			c.Logger().Error("message cannot be read from the disk; it stays in its queue and is tried again in half a minute", "lsn", d.LSN, "error", err)
+		}
+	}
+}
+
+// Idle is called when nothing is left to send. It logs postponed errors and releases a large buffer.
+func (o *Output) Idle() {
+	if o.unreadables > 1 {
+		o.conn.Logger().Error("more messages cannot be read from the disk", "messages", o.unreadables-1)
+	}
+	if o.unreadables = 0; cap(o.Buf) > keepBuffer {
+		o.Buf = nil
+	}
+}
+
+// Flush writes all that is gathered and reports the deliveries as sent. It returns the number of bytes written.
+func (o *Output) Flush() (n int) {
+	c := o.conn
+	if o.View.Cold() && !o.failed {
+		defer c.Client.SentCold(len(o.Buf) + o.spliced)
+	}
+	if !o.failed && len(o.Buf)+o.spliced > 0 {
+		var err error
+		if n, err = o.write(); err != nil {
+			if errors.Is(err, syscall.EFAULT) {
+				o.takeBackUnreadable()
+			}
+			o.Fail()
+		}
+	}
+	o.Finish()
+	return n
+}
+
+// Finish reports the gathered deliveries as sent, and drops any bytes that are left. It does not write or sleep.
+func (o *Output) Finish() {
+	clear(o.splices)
+	o.Buf, o.splices, o.spliced = o.Buf[:0], o.splices[:0], 0
+	if o.View.Release(); o.messages > 0 {
+		o.conn.Client.Sent(o.messages, o.bytes)
+	}
+	o.messages, o.bytes, o.traceKnown = 0, 0, false
+}
+
+// FlushFull is Flush for a full buffer in a long run of deliveries. It then gives way to light publishers.
+func (o *Output) FlushFull() int {
+	client := (*broker.Connection)(nil)
+	if o.messages > 0 { // otherwise the reader may still be setting Client
+		client = o.conn.Client
+	}
+	n := o.Flush()
+	if client != nil {
+		client.MakeWay()
+	}
+	return n
+}
+
+// TryWrite writes as much of Buf as the socket takes at once, and leaves the rest in Buf. An error shows in the next
+// Flush. The connection must be [Conn.Direct], and nothing may be spliced.
+func (o *Output) TryWrite() int {
+	o.sent = 0
+	_ = o.conn.socket.raw.Write(o.send)
+	o.conn.watchStalls(0, false)
+	o.countWrite(o.sent)
+	o.Buf = o.Buf[:copy(o.Buf, o.Buf[o.sent:])]
+	return o.sent
+}
+
+func (o *Output) write() (n int, err error) {
+	c := o.conn
+	c.stall.writing.Store(true)
+	defer c.stall.writing.Store(false)
+	c.watchStalls(0, false)
+	if len(o.splices) == 0 {
+		n, err = c.net.Write(o.Buf)
+		o.countWrite(n)
+		return n, err
+	}
+	from := 0
+	for _, s := range o.splices {
+		o.vectors = append(o.vectors, o.Buf[from:s.at], s.piece)
+		from = s.at
+	}
+	o.vectors = append(o.vectors, o.Buf[from:])
+	to := c.net
+	if c.socket.direct {
+		to = c.socket.tcp // the PROXY layer has no vectored write
+	}
+	o.unsent = o.vectors // WriteTo consumes its receiver
+	written, err := o.unsent.WriteTo(to)
+	clear(o.vectors)
+	o.vectors = o.vectors[:0]
+	o.countWrite(int(written))
+	return int(written), err
+}
+
+func (o *Output) countWrite(n int) {
+	o.conn.facts.Sent.Add(uint64(n))
+	o.conn.facts.Writes.Add(1)
+}
+
+// takeBackUnreadable takes back the messages of a failed write whose bodies the disk could not read. This connection is
+// lost in the middle of a frame, but the next one must not fail on the same message.
+func (o *Output) takeBackUnreadable() {
+	for i, s := range o.splices {
+		if s.of == nil || i > 0 && o.splices[i-1].of == s.of {
+			continue
+		}
+		if err := o.View.Read(s.of.LSN, verify); err != nil {
+			o.Undeliverable(s.of, err)
+		}
+	}
+}
+
+// verify reads every byte of a record.
+func verify(record segment.Record) error {
+	if !record.Valid() {
+		return fmt.Errorf("record %d: %w", record.LSN(), segment.ErrCorrupt)
+	}
+	return nil
+}

@@ -1,0 +1,185 @@
+package frontend
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"syscall"
+	"unsafe"
+
+	"github.com/pires/go-proxyproto"
+	"golang.org/x/sys/unix"
+)
+
+// socket is the TCP socket below a connection's layers.
+type socket struct {
+	// Immutable.
+	tcp    *net.TCPConn // nil for a connection in memory
+	raw    syscall.RawConn
+	direct bool // the protocol's bytes are the socket's: there is no TLS and no WebSocket
+
+	// Owned by the reader.
+	buffered bool                  // the PROXY layer may hold bytes that followed its header
+	receive  func(fd uintptr) bool // created once, because each method value is an allocation
+	into     ReadBuffer
+	n        int
+	errno    syscall.Errno
+}
+
+// layer finds the layer of type T in a connection. From the top, the layers are WebSocket, TLS, PROXY and TCP.
+func layer[T net.Conn](nc net.Conn) (found T, ok bool) {
+	for {
+		if found, ok = nc.(T); ok {
+			return found, true
+		}
+		switch above := nc.(type) {
+		case interface{ NetConn() net.Conn }:
+			nc = above.NetConn()
+		case *proxyproto.Conn:
+			nc = above.Raw()
+		default:
+			return found, false
+		}
+	}
+}
+
+func (s *socket) init(nc net.Conn) {
+	tcp, ok := layer[*net.TCPConn](nc)
+	if !ok {
+		return
+	}
+	s.tcp, s.receive = tcp, s.receiveOnce
+	s.raw, _ = tcp.SyscallConn() // fails only for a zero TCPConn
+	_, s.buffered = nc.(*proxyproto.Conn)
+	s.direct = s.buffered || nc == net.Conn(tcp)
+}
+
+// control calls f with the file descriptor, and reports whether there is an open one.
+func (s *socket) control(f func(fd uintptr)) bool { return s.raw != nil && s.raw.Control(f) == nil }
+
+// ReadBuffer supplies the memory for a read.
+type ReadBuffer interface {
+	// Room returns the bytes to read into.
+	Room() []byte
+	// Idle reports that no input is ready. The memory may be released; Room is called again when input arrives.
+	Idle()
+}
+
+// throttledRead is the most that a throttled connection reads at once.
+const throttledRead = 64 << 10
+
+// Read waits for input and reads once. Besides I/O errors it returns [ErrWoken], the reason of an interrupt, or
+// [os.ErrDeadlineExceeded].
+func (c *Conn) Read(into ReadBuffer) (n int, err error) {
+	if s := &c.socket; s.direct && !s.buffered && !c.throttled {
+		n, err = s.read(into)
+	} else {
+		room := into.Room()
+		if c.throttled {
+			room = room[:min(len(room), throttledRead)]
+		}
+		n, err = c.net.Read(room)
+		s.buffered = s.buffered && (err != nil || n == len(room))
+	}
+	if n == 0 && err != nil { // after a partial read the error comes again
+		return 0, c.readError(err)
+	}
+	c.facts.Received.Add(uint64(n))
+	c.facts.Reads.Add(1)
+	return n, nil
+}
+
+func (s *socket) read(into ReadBuffer) (int, error) {
+	s.into = into
+	switch err := s.raw.Read(s.receive); {
+	case err != nil:
+		return 0, err
+	case s.errno != 0:
+		return 0, fmt.Errorf("read: %w", s.errno)
+	case s.n == 0:
+		return 0, io.EOF
+	}
+	return s.n, nil
+}
+
+func (s *socket) receiveOnce(fd uintptr) (done bool) {
+	if s.n, s.errno = transfer(unix.SYS_RECVFROM, fd, s.into.Room(), 0); s.errno == unix.EAGAIN {
+		s.into.Idle()
+	}
+	return s.errno != unix.EAGAIN
+}
+
+// transfer makes a non-blocking recvfrom or sendto call without notifying Go's scheduler, which would wake a thread to
+// watch it every 20 µs. buf must not be a mapped file: a slow page fault would hold up the whole process.
+func transfer(call, fd uintptr, buf []byte, flags uintptr) (int, syscall.Errno) {
+	for {
+		n, _, errno := unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(buf))), uintptr(len(buf)), flags|unix.MSG_DONTWAIT, 0, 0)
+		switch errno {
+		case 0:
+			return int(n), 0
+		case unix.EINTR:
+		default:
+			return 0, errno
+		}
+	}
+}
+
+// Direct reports whether the protocol's bytes go straight to a TCP socket, without TLS or WebSocket.
+func (c *Conn) Direct() bool { return c.socket.direct }
+
+// Descriptor returns the socket's file descriptor if polling it shows all input that is ready.
+func (c *Conn) Descriptor() (fd int, ok bool) {
+	ok = c.socket.direct && !c.socket.buffered && c.socket.control(func(s uintptr) { fd = int(s) })
+	return fd, ok
+}
+
+// QuickAck makes the kernel acknowledge input now, instead of waiting up to 40 ms for a reply to carry the ack. A client
+// with Nagle's algorithm sends its next request only after that ack. It costs a system call.
+func (c *Conn) QuickAck() {
+	c.socket.control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) })
+}
+
+// HungUp reports whether the client has closed its side, without reading what it sent.
+func (c *Conn) HungUp() bool {
+	events := 0
+	open := c.socket.control(func(fd uintptr) {
+		events, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+	})
+	return events > 0 || !open && c.socket.tcp != nil
+}
+
+// progress returns how many bytes the peer has acknowledged, and whether more are waiting for it.
+func (s *socket) progress() (acked uint64, pending bool) {
+	s.control(func(fd uintptr) {
+		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			acked, pending = info.Bytes_acked, info.Notsent_bytes > 0 || info.Unacked > 0
+		}
+	})
+	return acked, pending
+}
+
+// discardInput drops input until the peer hangs up or the read deadline passes.
+func discardInput(nc net.Conn) {
+	tcp, ok := nc.(*net.TCPConn)
+	if !ok {
+		for buf := make([]byte, 512); ; { // most clients send nothing more
+			if _, err := nc.Read(buf); err != nil {
+				return
+			}
+		}
+	}
+	// With MSG_TRUNC the kernel drops the bytes, so there is no buffer and no copy.
+	raw, _ := tcp.SyscallConn()
+	for ended := false; !ended; {
+		err := raw.Read(func(fd uintptr) bool {
+			n, _, errno := unix.Syscall6(unix.SYS_RECVFROM, fd, 0, 1<<20, unix.MSG_TRUNC, 0, 0)
+			if errors.Is(errno, unix.EAGAIN) {
+				return false
+			}
+			ended = errno != 0 && errno != unix.EINTR || errno == 0 && n == 0
+			return true
+		})
+		ended = ended || err != nil
+	}
+}

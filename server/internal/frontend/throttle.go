@@ -1,0 +1,109 @@
+package frontend
+
+import (
+	"errors"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+const (
+	// maxThrottle bounds the delay of one read, which may hold acks or requests that others wait for.
+	maxThrottle = time.Second
+	// retryInterval is how often a waiting connection checks for a changed rate limit or for room in the log.
+	retryInterval = 250 * time.Millisecond
+	// alarmInterval is how often a blocked connection calls its handler, which may check for a hang-up.
+	alarmInterval = time.Second
+)
+
+// Throttle is called after each read, with the bytes about to be handled and the broker's time. It delays a heavy
+// publisher while light ones are active or the log is behind, and reports whether it did. The delay is milliseconds,
+// so the client is not told. The caller handles the input even if the connection was interrupted meanwhile.
+func (c *Conn) Throttle(bytes int, now int64) bool {
+	if c.Client == nil {
+		return false
+	}
+	if c.throttled = c.Client.ShouldThrottle(now); c.throttled {
+		began := time.Now()
+		c.sleep(nil, c.Client.Turn(bytes))
+		for now = c.Config.Broker.Now(); c.Client.ShouldThrottle(now); now = c.Config.Broker.Now() {
+			if eased := c.Client.LogBackpressure(now); eased == nil || !c.sleep(eased, maxThrottle-time.Since(began)) {
+				break
+			}
+		}
+		c.Client.Held(time.Since(began))
+	}
+	c.limited = c.Client.RateLimited()
+	return c.throttled
+}
+
+// Spend counts a published message against the rate limits, and reports whether the caller must call KeepRate.
+func (c *Conn) Spend(bytes int) bool { return c.limited && c.Client.Spend(bytes) }
+
+// KeepRate waits while the user or virtual host has published more than a limit allows. It calls flush first, so that
+// earlier messages are confirmed meanwhile. The client is not told.
+func (c *Conn) KeepRate(flush func() error) error {
+	if !c.limited {
+		return nil
+	}
+	wait := c.Client.Pay()
+	if wait == 0 {
+		return nil
+	}
+	err := flush()
+	for until := time.Now().Add(wait); err == nil && wait > 0 && c.Client.StillHeld(); wait = time.Until(until) {
+		now, step := c.Config.Broker.Now(), min(wait, retryInterval)
+		c.Client.HeldBack(now + step.Milliseconds())
+		if limit := c.Client.HeldBackBy(now); limit != c.loggedRate { // once, not for each message
+			c.loggedRate = limit
+			c.Logger().Info("connection publishes more than a limit allows; it is slowed down", "limit", limit)
+		}
+		err = c.Wait(nil, step)
+	}
+	return err
+}
+
+// AwaitAlarms blocks the connection until no alarm is active (CONN-20, CONN-22). Deliveries, confirms and heartbeats
+// are still sent.
+func (c *Conn) AwaitAlarms() error {
+	for {
+		active, changed := c.Config.Alarms.Look()
+		if c.SetBlocked(active); active == 0 {
+			return nil
+		}
+		if err := c.Wait(changed, alarmInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// AwaitRoom retries an append that failed with [wal.ErrFull] until the log has room. It raises the disk alarm for all
+// connections meanwhile, and leaves this one blocked. If the connection must end first, the staged messages are
+// dropped: none of them was confirmed.
+func (c *Conn) AwaitRoom(retry func() error) error {
+	defer c.Config.Alarms.Full()()
+	c.SetBlocked(c.Config.Alarms.Active())
+	for {
+		if err := c.Wait(nil, retryInterval); err != nil {
+			c.Client.Drop()
+			return err
+		}
+		if err := retry(); !errors.Is(err, wal.ErrFull) {
+			return err
+		}
+	}
+}
+
+// SetBlocked records which alarms block the connection, 0 for none, and reports a change to the log and the handler.
+func (c *Conn) SetBlocked(by alarm.Set) {
+	if c.facts.Blocked.Swap(by != 0) == (by != 0) {
+		return
+	}
+	if by != 0 {
+		c.Logger().Info("connection is blocked", "reason", by.String())
+	} else {
+		c.Logger().Info("connection is not blocked any more")
+	}
+	c.handler.Blocked(by)
+}

@@ -1,0 +1,196 @@
+package frontend
+
+import (
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// Encoder turns deliveries and heartbeats into a protocol's bytes.
+type Encoder interface {
+	// AppendDelivery appends a message to out. It must append nothing if it returns an error.
+	AppendDelivery(out *Output, d *queue.Delivery, record segment.Record) error
+	// AppendUndelivered appends what the client gets instead of a message that cannot be read, if anything.
+	AppendUndelivered(dst []byte, d *queue.Delivery) []byte
+	AppendHeartbeat(dst []byte) []byte
+}
+
+const (
+	// writeSize is how much is gathered for one write, unless nothing more is waiting.
+	writeSize = 128 << 10
+	// InlineItems is the most deliveries that SendNow writes. It bounds how long a publisher works for other clients.
+	InlineItems = 8
+)
+
+// Writer sends what its [Outbox] holds.
+type Writer struct {
+	Outbox
+	encoder   Encoder
+	heartbeat chan time.Duration
+
+	// mu is held by the goroutine that writes: Run, or for a few microseconds a caller of SendNow. It guards the rest.
+	mu     sync.Mutex
+	out    Output
+	taken  sequence // from the outbox
+	next   int      // index of the item to encode next
+	frames []byte   // the rest of taken.frames
+	blocks [][]byte // the rest of taken.blocks
+	fault  int      // 1 + the index of the item whose first read faulted
+	inline bool     // SendNow is encoding, and must not block in a write
+	resume bool     // SendNow has left it to Run to resume the consumers
+}
+
+// Init prepares the writer to send to c.
+func (w *Writer) Init(c *Conn, encoder Encoder) {
+	w.encoder, w.heartbeat = encoder, make(chan time.Duration, 1)
+	w.wake, w.drained = make(chan struct{}, 1), make(chan struct{}, 1)
+	w.out.Bind(c)
+}
+
+// StartHeartbeats sends a heartbeat whenever nothing was written for the interval. It may be called once.
+func (w *Writer) StartHeartbeats(interval time.Duration) { w.heartbeat <- interval }
+
+// Run writes until the outbox is closed and empty.
+func (w *Writer) Run() {
+	debug.SetPanicOnFault(true) // see encode
+	timer := time.NewTimer(time.Hour)
+	timer.Stop()
+	defer timer.Stop()
+	for interval, open := time.Duration(0), true; open; {
+		select {
+		case interval = <-w.heartbeat:
+		case <-w.wake:
+			w.mu.Lock()
+			open = w.drain()
+			w.mu.Unlock()
+		case <-timer.C:
+			w.mu.Lock()
+			w.out.Buf = w.encoder.AppendHeartbeat(w.out.Buf)
+			w.out.Flush()
+			w.mu.Unlock()
+		}
+		if interval > 0 {
+			timer.Reset(interval)
+		}
+	}
+}
+
+// drain writes until the outbox is empty, and reports whether it is still open.
+func (w *Writer) drain() (open bool) {
+	if len(w.out.Buf) > 0 { // left by SendNow
+		w.out.Flush()
+	}
+	if w.resume {
+		w.resume = false
+		w.out.conn.Client.Resume()
+	}
+	for open = w.take(&w.taken); len(w.taken.items) > 0; open = w.take(&w.taken) {
+		w.encodeAll()
+		w.out.Flush()
+	}
+	if w.out.Idle(); cap(w.taken.frames) > keepBuffer {
+		w.taken.frames = nil
+	}
+	return open
+}
+
+// SendLater implements [broker.Sender].
+func (w *Writer) SendLater() { signal(w.wake) }
+
+// SendNow implements [broker.Sender]. Waking a goroutine costs more than a message. So the caller writes a few small
+// items itself, if the connection is idle and the socket takes them at once.
+func (w *Writer) SendNow(syncer bool) {
+	if !w.sendInline(!syncer) {
+		w.SendLater()
+	}
+}
+
+// sendInline returns false if it leaves work for Run.
+func (w *Writer) sendInline(deliveries bool) bool {
+	if !w.out.conn.Direct() || !w.mu.TryLock() {
+		return false
+	}
+	defer w.mu.Unlock()
+	if w.out.failed || len(w.out.Buf) > 0 || !w.takeFew(&w.taken, deliveries) {
+		return false
+	}
+	if len(w.taken.items) == 0 {
+		return true
+	}
+	before := debug.SetPanicOnFault(true) // see encode
+	w.inline = true
+	w.encodeAll()
+	w.inline = false
+	debug.SetPanicOnFault(before)
+	w.out.View.Release()
+	if w.out.TryWrite(); len(w.out.Buf) == 0 && w.out.messages > 0 {
+		w.resume = w.out.conn.Client.SentSome(w.out.messages, w.out.bytes) || w.resume
+		w.out.messages, w.out.bytes, w.out.traceKnown = 0, 0, false
+	}
+	return len(w.out.Buf) == 0 && !w.resume && w.out.unreadables == 0
+}
+
+// encodeAll encodes the items taken from the outbox, and writes whenever the buffer is full.
+func (w *Writer) encodeAll() {
+	w.next, w.frames, w.blocks, w.fault = 0, w.taken.frames, w.taken.blocks, 0
+	for w.next < len(w.taken.items) {
+		w.encode()
+	}
+}
+
+// encode encodes the remaining items. It returns early after a page fault in the log's mapping, and discards the part
+// of the message that it had gathered. A second fault makes the message undeliverable: see [wal.View.Fault].
+func (w *Writer) encode() {
+	o := &w.out
+	var buf, splices, spliced int // before the current item
+	defer func() {
+		if r := recover(); r != nil {
+			err := o.View.Fault(r)
+			o.Buf, o.splices, o.spliced = o.Buf[:buf], o.splices[:splices], spliced
+			if w.fault <= w.next {
+				w.fault = w.next + 1
+				return
+			}
+			w.finishDelivery(&w.taken.items[w.next].delivery, err)
+			w.next++
+		}
+	}()
+	for ; w.next < len(w.taken.items); w.next++ {
+		buf, splices, spliced = len(o.Buf), len(o.splices), o.spliced
+		switch it := &w.taken.items[w.next]; {
+		case it.frames > 0:
+			o.Buf = append(o.Buf, w.frames[:it.frames]...)
+			w.frames = w.frames[it.frames:]
+		case it.frames == isBlock:
+			o.Splice(w.blocks[0], nil)
+			w.blocks = w.blocks[1:]
+		default:
+			w.finishDelivery(&it.delivery, w.delivery(&it.delivery))
+		}
+		if len(o.Buf)+o.spliced >= writeSize && !w.inline {
+			o.FlushFull()
+		}
+	}
+}
+
+func (w *Writer) delivery(d *queue.Delivery) error {
+	if w.out.failed {
+		return nil
+	}
+	record, err := w.out.View.Record(d.LSN)
+	if err != nil {
+		return err
+	}
+	w.out.Trace(d, record)
+	return w.encoder.AppendDelivery(&w.out, d, record)
+}
+
+func (w *Writer) finishDelivery(d *queue.Delivery, err error) {
+	if w.out.Count(d); err != nil {
+		w.out.Undeliverable(d, err)
+		w.out.Buf = w.encoder.AppendUndelivered(w.out.Buf, d)
+	}
+}
