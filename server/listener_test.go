@@ -194,6 +194,21 @@ func TestAMQPWorksOverEveryTransport(t *testing.T) {
 	}
 }
 
+func TestCertificateLoginWorksOverEveryTLSTransport(t *testing.T) {
+	t.Parallel()
+	for _, proxy := range []byte{0, 2} {
+		s, client := startAllPorts(t, server.Config{ProxyProtocol: proxy != 0})
+		for _, webSocket := range []bool{false, true} {
+			conn, err := transport{proxy, remoteClient, client, webSocket}.open(t, s, &amqp091.ExternalAuth{})
+			if err != nil {
+				t.Errorf("PROXY version %d, WebSocket %v: %v", proxy, webSocket, err)
+				continue
+			}
+			conn.Close()
+		}
+	}
+}
+
 func TestProxyPortsRefuseClientsWithoutAHeader(t *testing.T) {
 	t.Parallel()
 	s, client := startAllPorts(t, server.Config{ProxyProtocol: true})
@@ -219,6 +234,21 @@ func TestLoopbackUsersAreCheckedAgainstTheProxyHeader(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestShutdownDoesNotWaitForAProxyHeader(t *testing.T) {
+	t.Parallel()
+	s, client := startAllPorts(t, server.Config{ProxyProtocol: true})
+	for _, via := range []transport{{}, {tls: client}} {
+		via.dial(t, s) // stays silent
+		via.proxy, via.source = 2, remoteClient
+		conn, err := via.open(t, s, annsPassword) // once this is served, the silent connection has been accepted
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.Close()
+	}
+	s.stop()
 }
 
 func TestAMQPWebSocketChecksOriginsAndEchoesSubprotocols(t *testing.T) {
