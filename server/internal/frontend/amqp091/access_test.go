@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// change changes access.
+// change applies changes to users and permissions.
 func (s *server) change(changes ...access.Change) {
 	s.t.Helper()
 	if s.external != "" {
@@ -19,7 +19,7 @@ func (s *server) change(changes ...access.Change) {
 	}
 }
 
-// account makes a user whose password is his name.
+// account creates a user whose password equals its name.
 func (s *server) account(name string) {
 	s.t.Helper()
 	hash, err := access.HashPassword(rand.Reader, access.SHA256, name)
@@ -29,7 +29,7 @@ func (s *server) account(name string) {
 	s.change(access.PutUser{User: access.User{Name: name, PasswordHash: hash, Hashing: access.SHA256}})
 }
 
-// permit says what a user may do in /.
+// permit sets a user's permissions in /.
 func (s *server) permit(name, configure, write, read string) {
 	s.t.Helper()
 	s.change(access.SetPermission{Permission: access.Permission{
@@ -37,7 +37,8 @@ func (s *server) permit(name, configure, write, read string) {
 	}})
 }
 
-// logIn does all up to connection.open, whose answer is left. The transcript begins there.
+// logIn runs the handshake through connection.open and leaves the reply unread.
+// The transcript begins there.
 func (p *peer) logIn(name, vhost string) {
 	p.t.Helper()
 	p.header()
@@ -47,7 +48,7 @@ func (p *peer) logIn(name, vhost string) {
 	p.send(0, &amqp.ConnectionTuneOk{ChannelMax: 2047, FrameMax: 131072}, &amqp.ConnectionOpen{VirtualHost: vhost})
 }
 
-// openAs is open for a user of /.
+// openAs is like open, but logs in to / as the named user.
 func openAs(p *peer, name string) {
 	p.logIn(name, "/")
 	p.expect(0, &amqp.ConnectionOpenOk{})
@@ -133,7 +134,7 @@ var accessTranscripts = []transcript{
 func TestAnsweredCloseMakesRoomAtOnce(t *testing.T) { // LIM-02
 	s := newOwnServer(t)
 	s.change(access.SetUserLimits{User: "guest", Limits: access.Limits{access.MaxConnections: 1, access.MaxChannels: 1}})
-	for range 20 { // a client that comes again right behind its close-ok
+	for range 20 { // reconnect immediately after each close-ok
 		p := s.connect(t)
 		p.send(1, &amqp.ChannelClose{})
 		p.expect(1, &amqp.ChannelCloseOk{})

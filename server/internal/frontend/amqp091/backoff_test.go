@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// inTimeOf is inFakeTime with a broker that has something already.
+// inTimeOf is like inFakeTime, but uses the broker of an existing server.
 func inTimeOf(t *testing.T, outside *server, test func(t *testing.T, s *server)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -17,7 +17,7 @@ func inTimeOf(t *testing.T, outside *server, test func(t *testing.T, s *server))
 	})
 }
 
-// login tries a password from an address, and returns how long the answer took.
+// login tries a password from an address and returns how long the reply took.
 func (s *server) login(t *testing.T, from net.IP, password string) (took time.Duration, in bool) {
 	t.Helper()
 	p := s.dialFrom(t, &net.TCPAddr{IP: from, Port: 4711})
@@ -43,7 +43,7 @@ func TestLoginsFromAnAddressWaitAfterFailures(t *testing.T) { // ERR-10
 				t.Errorf("login of %v with %q: %v after %v, want it after %v", from, password, in, took, least)
 			}
 		}
-		const late = time.Second // each refusal comes late
+		const late = time.Second // every refusal is delayed
 		for range 5 {
 			want(guesser, "guess", late)
 		}
@@ -53,7 +53,7 @@ func TestLoginsFromAnAddressWaitAfterFailures(t *testing.T) { // ERR-10
 		for range 10 {
 			s.login(t, guesser, "guess")
 		}
-		want(guesser, "ann", 5*time.Second) // who knows it waits once
+		want(guesser, "ann", 5*time.Second) // the right password waits only once
 		want(guesser, "ann", 0)
 	})
 }

@@ -9,20 +9,21 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 )
 
-// alarmed gives the server alarms of its own.
+// alarmed gives the server its own alarms.
 func (s *server) alarmed() *alarm.Watch {
 	s.front.Alarms = alarm.New(alarm.Config{})
 	return s.front.Alarms
 }
 
-// dialTCP connects through a socket, of which both ends see what becomes of the other.
+// dialTCP connects over a real socket, so that each end can detect the other's
+// close.
 func (s *server) dialTCP(t testing.TB) *peer {
 	t.Helper()
 	mine, theirs := socketPair(t)
 	return s.speak(t, mine, theirs)
 }
 
-// socketPair returns the two ends of a connection through the loopback interface.
+// socketPair returns both ends of a loopback connection.
 func socketPair(t testing.TB) (mine, theirs net.Conn) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -39,7 +40,8 @@ func socketPair(t testing.TB) (mine, theirs net.Conn) {
 	return mine, theirs
 }
 
-// silence checks that the server sends nothing but heartbeats for a while of fake time, and counts these.
+// silence checks that the server sends only heartbeats for a period of fake
+// time, and returns their number.
 func (p *peer) silence(while time.Duration) (heartbeats int) {
 	p.t.Helper()
 	<-time.After(while) // pause: the caller is in a bubble
@@ -65,12 +67,13 @@ func TestAlarmBlocksAConnectionAtItsNextPublish(t *testing.T) { // CONN-20, CONN
 	inFakeTime(t, func(t *testing.T, s *server) {
 		clear := s.alarmed().Full()
 		p := s.runningWith(t, 0)
-		p.openChannel(1) // what does not publish is not touched
+		p.openChannel(1) // methods other than publish are unaffected
 		p.expectNothing(1)
 		publish := message(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")}, amqp.Properties{}, "m")
 		p.raw(append(append(publish, encode(1, &amqp.AccessRequest{})...), publish...)) // in one buffer
 		p.expect(0, lowOnDisk)
-		// Nobody reads a pipe's other end, so writing takes as long as the alarm.
+		// The server is not reading the pipe, so this write blocks until the alarm
+		// clears.
 		go p.raw(append(encode(1, &amqp.AccessRequest{}), encode(0, &amqp.ConnectionClose{ReplyCode: amqp.ReplySuccess})...))
 		p.silence(time.Hour)
 		clear()
@@ -93,7 +96,7 @@ func TestEachAlarmBlocksAnew(t *testing.T) {
 			p.expect(0, lowOnDisk)
 			again := watch.Full()
 			clear()
-			p.silence(time.Minute) // one alarm ended, and another goes on
+			p.silence(time.Minute) // one alarm cleared, but another is still active
 			again()
 			p.expect(0, &amqp.ConnectionUnblocked{})
 			p.publish(1, "", "nobody", "m")
@@ -131,7 +134,7 @@ func TestBlockedConnectionsHeartbeatIsNotWatched(t *testing.T) { // CONN-18
 		clear()
 		for p.frame("connection.unblocked").Type == amqp.FrameHeartbeat {
 		}
-		start := time.Now() // it begins afresh
+		start := time.Now() // the heartbeat timeout restarts
 		p.silence(19 * time.Second)
 		<-p.ended
 		wantAfter(t, "dropped", start, 20*time.Second, 30*time.Second)
@@ -148,10 +151,10 @@ func TestDeliveriesToABlockedConnectionGoOn(t *testing.T) { // CONN-22
 	p.send(1, &amqp.BasicConsume{Queue: "q", ConsumerTag: "c"}, &amqp.ConfirmSelect{})
 	p.expect(1, &amqp.BasicConsumeOk{ConsumerTag: "c"}, &amqp.ConfirmSelectOk{})
 	p.publish(1, "", "nobody", "last")
-	p.expect(1, &amqp.BasicAck{DeliveryTag: 1}) // it was taken in
+	p.expect(1, &amqp.BasicAck{DeliveryTag: 1}) // the publish was accepted
 	p.expect(0, lowOnDisk)
 
-	s.front.Alarms = alarm.New(alarm.Config{}) // for those that come now all is well
+	s.front.Alarms = alarm.New(alarm.Config{}) // new connections see no alarm
 	other := s.connect(t)
 	for i, body := range []string{"one", "two"} {
 		other.publish(1, "", "q", body)
@@ -159,7 +162,7 @@ func TestDeliveriesToABlockedConnectionGoOn(t *testing.T) { // CONN-22
 			t.Errorf("delivery %s, want %s", got, want)
 		}
 	}
-	p.send(1, &amqp.BasicAck{DeliveryTag: 2, Multiple: true}) // waits
+	p.send(1, &amqp.BasicAck{DeliveryTag: 2, Multiple: true}) // not read while the connection is blocked
 	other.expectReady(1, "q", 0, 1)
 	p.nc.Close()
 	<-p.ended
@@ -208,7 +211,7 @@ func TestBlockedConnectionEndsWhenItsSocketDoes(t *testing.T) {
 			p.openChannel(1)
 			p.publish(1, "", "nobody", "m")
 			p.expect(0, lowOnDisk)
-			p.send(1, &amqp.AccessRequest{}) // unread input does not hide the end
+			p.send(1, &amqp.AccessRequest{}) // unread input must not hide the disconnect
 			end(p.nc.(*net.TCPConn))
 			select {
 			case <-p.ended:
@@ -231,7 +234,7 @@ func TestContentInPiecesStopsWhileMemoryIsLow(t *testing.T) {
 		go func() { defer close(done); s.front.Alarms.Run(stop, nil) }()
 		p := s.runningWith(t, 0)
 		p.openChannel(1)
-		<-time.After(time.Second) // of the bubble
+		<-time.After(time.Second) // fake time
 		whole := message(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")}, amqp.Properties{}, "a long body")
 		p.raw(whole[:len(whole)-5])
 		p.expect(0, &amqp.ConnectionBlocked{Reason: "low on memory"})

@@ -37,7 +37,7 @@ func TestMethodsNeedAnOpenChannel(t *testing.T) { // CHAN-02
 		t.Run(m.ID().String(), func(t *testing.T) {
 			p := s.connect(t)
 			p.send(2, m)
-			if m.ID().HasContent() { // which some wait for
+			if m.ID().HasContent() { // some brokers wait for the content
 				p.raw(frame(amqp.FrameHeader, 2, amqp.AppendHeader(nil, 0, &amqp.Properties{})...).Append(nil))
 			}
 			p.expectConnectionClose(closed{amqp.ChannelError, m.ID(), "expected 'channel.open'"})
@@ -71,9 +71,9 @@ func TestClosingChannelDiscardsAllButItsAnswer(t *testing.T) { // ERR-04
 	p.method("channel.close", 1)
 	p.publish(1, "", "q", "discarded")
 	p.send(1, missing, &amqp.QueueDeclare{Queue: "never"}, &amqp.BasicAck{DeliveryTag: 9})
-	p.expectReady(2, "q", 0, 0) // the other channel goes on
+	p.expectReady(2, "q", 0, 0) // the other channel still works
 	p.send(1, &amqp.ChannelClose{ReplyCode: amqp.ReplySuccess})
-	p.expect(1, &amqp.ChannelCloseOk{}) // both closed at once
+	p.expect(1, &amqp.ChannelCloseOk{}) // both sides closed simultaneously
 	p.send(1, &amqp.ChannelCloseOk{})
 	p.openChannel(1)
 	p.send(1, &amqp.QueueDeclare{Queue: "never", Passive: true})
@@ -212,7 +212,7 @@ func TestAcksBeforeACloseCount(t *testing.T) { // ERR-05
 	for range 2 {
 		watcher.publish(1, "", "q", "m")
 	}
-	watcher.expectReady(1, "q", 2, 0) // they are there before another connection asks
+	watcher.expectReady(1, "q", 2, 0) // the messages are queued before another connection checks
 	p := s.connect(t)
 	p.get(1, "q")
 	p.get(1, "q")
@@ -240,7 +240,7 @@ func TestLostConnectionGivesBackWhatItHeld(t *testing.T) { // ERR-09
 	watcher.expectChannelClose(1, closed{amqp.NotFound, amqp.QueueDeclareID, "no queue 'mine' in vhost '/'"})
 }
 
-func TestConnectionThatFailedGivesBackWhatItHeldAtOnce(t *testing.T) { // ERR-05: before the answer to the close
+func TestConnectionThatFailedGivesBackWhatItHeldAtOnce(t *testing.T) { // ERR-05: before close-ok
 	s := newServer(t)
 	watcher := s.connect(t)
 	watcher.declare(1, "q")

@@ -35,7 +35,7 @@ func TestExchangeIsMissedBeforeTheQueue(t *testing.T) { // QUEUE-15, EXCH-21
 		p.send(1, test.send)
 		p.expectChannelClose(1, closed{amqp.NotFound, test.send.ID(), test.text})
 	}
-	p := s.connect(t) // QUEUE-16, EXCH-22: what is not there is not missed
+	p := s.connect(t) // QUEUE-16, EXCH-22: a missing object is not an error
 	p.call(1, &amqp.QueueUnbind{Queue: "noq", Exchange: "amq.direct"}, &amqp.QueueUnbindOk{})
 	p.call(1, &amqp.QueueUnbind{Queue: "noq", Exchange: "nox"}, &amqp.QueueUnbindOk{})
 	p.call(1, &amqp.ExchangeUnbind{Source: "nox", Destination: "amq.direct"}, &amqp.ExchangeUnbindOk{})
@@ -89,7 +89,7 @@ func TestRequeueIntoAFullQueueDropsFromItsHead(t *testing.T) { // ACK-08, LEN-01
 	p.get(1, "q")
 	p.publish(1, "", "q", "a")
 	p.publish(1, "", "q", "b")
-	p.expectReady(1, "q", 2, 0) // what is held does not count
+	p.expectReady(1, "q", 2, 0) // unacked messages do not count
 	p.send(1, &amqp.BasicReject{DeliveryTag: 1, Requeue: true})
 	p.expectReady(1, "q", 2, 0)
 	for _, want := range []string{"a", "b"} {
@@ -105,7 +105,7 @@ func TestClientsDoNotConfirmPublishes(t *testing.T) { // ACK-10, CONF-07
 	p.call(1, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{})
 	p.publish(1, "", "q", "m")
 	p.expect(1, &amqp.BasicAck{DeliveryTag: 1})
-	p.send(1, &amqp.BasicAck{DeliveryTag: 1}) // it has received nothing under that number
+	p.send(1, &amqp.BasicAck{DeliveryTag: 1}) // no delivery has this tag
 	p.expectChannelClose(1, closed{amqp.PreconditionFailed, amqp.BasicAckID, "unknown delivery tag 1"})
 }
 
@@ -241,11 +241,11 @@ func TestSingleActiveConsumerAndTheOthers(t *testing.T) { // SAC-01, SAC-04, SAC
 		p.publish(1, "", "q", body)
 	}
 	p.expectDeliveries(1, "first:1:a")
-	if _, _, body := p.get(1, "q"); body != "b" { // the queue may be asked all the same
+	if _, _, body := p.get(1, "q"); body != "b" { // basic.get still works
 		t.Errorf("got %q", body)
 	}
 	p.call(1, &amqp.BasicCancel{ConsumerTag: "first"}, &amqp.BasicCancelOk{ConsumerTag: "first"})
-	other.expectDeliveries(1, "second:1:c") // not a: it stays with the channel
+	other.expectDeliveries(1, "second:1:c") // not a, which is still unacked on its channel
 	p.send(1, &amqp.BasicReject{DeliveryTag: 1, Requeue: true})
 	other.expectDeliveries(1, "second:2:a+")
 }

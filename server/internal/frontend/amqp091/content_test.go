@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// bodyOf makes a body that shows where it went wrong.
+// bodyOf returns a body whose pattern shows the offset of any corruption.
 func bodyOf(size int) string {
 	var out strings.Builder
 	for i := 0; out.Len() < size; i++ {
@@ -83,7 +83,7 @@ func TestHeaderFrameIsNeverSplit(t *testing.T) { // WIRE-06
 	}
 }
 
-// pieces cuts octets into writes of the given size.
+// pieces splits the input into writes of the given size.
 func pieces(octets []byte, size int) [][]byte { return slices.Collect(slices.Chunk(octets, size)) }
 
 func TestContentInManyReads(t *testing.T) {
@@ -113,14 +113,14 @@ func TestContentInManyReads(t *testing.T) {
 	}
 }
 
-func TestBodyInManyFrames(t *testing.T) { // WIRE-04: also in empty ones
+func TestBodyInManyFrames(t *testing.T) { // WIRE-04: including empty frames
 	p := newServer(t).connect(t)
 	p.declare(1, "q")
 	octets := encode(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "q")})
 	octets = amqp.AppendFrame(octets, amqp.FrameHeader, 1, amqp.AppendHeader(nil, 6, &amqp.Properties{}))
 	for _, piece := range []string{"", "a", "", "", "bcd", "e", "", "f"} {
 		octets = amqp.AppendFrame(octets, amqp.FrameBody, 1, []byte(piece))
-		p.raw(octets) // each in a read of its own
+		p.raw(octets) // each in a separate read
 		octets = nil
 	}
 	if _, _, body := p.get(1, "q"); body != "abcdef" {
@@ -131,7 +131,7 @@ func TestBodyInManyFrames(t *testing.T) { // WIRE-04: also in empty ones
 func TestContentsOfChannelsInterleave(t *testing.T) { // WIRE-07
 	for _, oneRead := range []bool{true, false} {
 		t.Run(fmt.Sprintf("one read %v", oneRead), func(t *testing.T) {
-			s := newServer(t) // its own, for the exclusive queue goes with the connection, but not at once
+			s := newServer(t) // a separate server, because exclusive queues are deleted asynchronously
 			p := s.connect(t)
 			p.openChannel(2)
 			p.send(1, &amqp.QueueDeclare{Queue: "q", Exclusive: true})
@@ -158,10 +158,10 @@ func TestContentsOfChannelsInterleave(t *testing.T) { // WIRE-07
 			}
 			_, _, first := p.get(1, "q")
 			_, _, second := p.get(1, "q")
-			if s.external != "" && first == "one1" { // others promise no order between channels
+			if s.external != "" && first == "one1" { // other brokers guarantee no order across channels
 				first, second = second, first
 			}
-			if first != "two2" || second != "one1" { // in the order in which they were whole (ORD-02)
+			if first != "two2" || second != "one1" { // in order of completion (ORD-02)
 				t.Errorf("bodies %q, %q", first, second)
 			}
 		})
@@ -215,13 +215,14 @@ func TestMandatoryMessageComesBack(t *testing.T) { // PUB-04, PUB-05
 		if want := amqp.AppendHeader(nil, uint64(size), &properties); !bytes.Equal(header.Raw, want) || got != body {
 			t.Errorf("message of %d octets comes back changed", size)
 		}
-		p.expect(1, &amqp.BasicAck{DeliveryTag: uint64(n + 1)}) // behind it
+		p.expect(1, &amqp.BasicAck{DeliveryTag: uint64(n + 1)}) // after the return
 	}
 	p.publish(1, "amq.direct", "nowhere", "not mandatory")
 	p.expect(1, &amqp.BasicAck{DeliveryTag: 4})
 }
 
-// Clients count confirms, or take the next one for that of the message that came back.
+// Clients count confirms, or assume that the confirm after a return belongs to
+// the returned message.
 func TestReturnStandsBetweenTheConfirms(t *testing.T) { // PUB-05, CONF-03
 	s := newServer(t)
 	publish := func(key string, mandatory bool, size int) []byte {
@@ -259,7 +260,8 @@ func TestReturnStandsBetweenTheConfirms(t *testing.T) { // PUB-05, CONF-03
 	}
 }
 
-// What was published before waits for its sync, the answer to a method does not: the message comes back before it.
+// An earlier publish waits for its sync, but a method's reply does not. The
+// return must still precede the reply.
 func TestReturnComesBeforeTheAnswerToWhatFollows(t *testing.T) { // PUB-04
 	p := newServer(t).connect(t)
 	p.call(1, &amqp.QueueDeclare{Queue: "q", Durable: true}, &amqp.QueueDeclareOk{Queue: "q"})

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// describe tells a method in words: its name and the arguments that are not zero.
+// describe formats a method as its name and non-zero arguments.
 func describe(m amqp.Method) string {
 	var out strings.Builder
 	out.WriteString(m.ID().String())
@@ -46,7 +46,7 @@ func describeField(name string, value any) string {
 	return fmt.Sprintf("%s=%v", name, value)
 }
 
-// words writes a Go name as the protocol does.
+// words converts a Go name to the protocol's spelling.
 func words(name string) string {
 	var out strings.Builder
 	before := 'A'
@@ -60,7 +60,7 @@ func words(name string) string {
 	return out.String()
 }
 
-// describeContent tells a content header's properties and the body.
+// describeContent formats a content header's properties and the body.
 func describeContent(header []byte, body string) string {
 	h, err := amqp.ParseHeader(header)
 	if err != nil {

@@ -14,13 +14,13 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
-// goodbye is how a client closes its connection.
+// goodbye closes the connection cleanly from the client side.
 func (p *peer) goodbye() {
 	p.t.Helper()
 	p.call(0, &amqp.ConnectionClose{ReplyCode: amqp.ReplySuccess}, &amqp.ConnectionCloseOk{})
 }
 
-// hasEnded reports whether the server has hung up.
+// hasEnded reports whether the server has closed the socket.
 func (p *peer) hasEnded() bool {
 	p.in.Lock()
 	defer p.in.Unlock()
@@ -51,8 +51,8 @@ func TestClientHangsUpAfterItsClose(t *testing.T) { // ERR-08
 				p.goodbye()
 				start := time.Now()
 				for time.Since(start) < 29*time.Second {
-					p.raw(publish)            // neither heard nor a reason to wait longer
-					<-time.After(time.Second) // of the bubble
+					p.raw(publish)            // ignored, and does not extend the timeout
+					<-time.After(time.Second) // fake time
 				}
 				if p.hasEnded() {
 					t.Error("the server hung up")
@@ -84,7 +84,7 @@ func TestClientHangsUpAfterItsClose(t *testing.T) { // ERR-08
 func TestClosedConnectionCountsNoMore(t *testing.T) { // ERR-08
 	s := newServerOn(t, broker.Config{Limits: access.NodeLimits{Connections: 1}})
 	for range 3 {
-		s.connect(t).goodbye() // and the socket stays open
+		s.connect(t).goodbye() // the socket stays open
 	}
 }
 
@@ -94,7 +94,7 @@ var sockets = map[string]func(*server, testing.TB) *peer{"TCP": (*server).dialTC
 // dialTLS connects through a socket with TLS.
 func (s *server) dialTLS(t testing.TB) *peer {
 	t.Helper()
-	certified := httptest.NewTLSServer(nil) // whose certificate will do
+	certified := httptest.NewTLSServer(nil) // borrow its certificate
 	certified.Close()
 	mine, theirs := socketPair(t)
 	return s.speak(t, tls.Client(mine, &tls.Config{InsecureSkipVerify: true}), tls.Server(theirs, &tls.Config{Certificates: certified.TLS.Certificates}))
@@ -173,7 +173,7 @@ func TestRefusedLoginEnds(t *testing.T) { // CONN-07
 	}
 }
 
-func TestWhoGoesOnAfterTheServersCloseIsCutOff(t *testing.T) { // ERR-07: what it writes would be thrown away
+func TestWhoGoesOnAfterTheServersCloseIsCutOff(t *testing.T) { // ERR-07: its writes would be discarded
 	for name, end := range map[string]func(*server, *peer){
 		"server stops": func(s *server, _ *peer) { s.stopper.Stop() },
 		"operator closes": func(s *server, _ *peer) {
@@ -192,7 +192,7 @@ func TestWhoGoesOnAfterTheServersCloseIsCutOff(t *testing.T) { // ERR-07: what i
 			p.publish(1, "", "nobody", "m")
 			p.expectNothing(1)
 			end(s, p)
-			p.method("connection.close", 0) // can be read in any case
+			p.method("connection.close", 0) // the close is always readable
 			publish := message(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")}, amqp.Properties{}, "m")
 			start := time.Now()
 			tick := time.NewTicker(5 * time.Millisecond)
@@ -219,7 +219,7 @@ func TestServerHangsUpWhenItsCloseIsAnswered(t *testing.T) { // ERR-07
 		start := time.Now()
 		s.stopper.Stop()
 		p.method("connection.close", 0)
-		<-time.After(300 * time.Millisecond) // of the bubble
+		<-time.After(300 * time.Millisecond) // fake time
 		if p.hasEnded() {
 			t.Error("the server did not wait for the answer")
 		}

@@ -13,11 +13,11 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// What is tested here frame by frame holds for other brokers too: with MILLRACE_TEST_URL set, as `make
-// compat` does, the peers connect to the broker found there. It is shared, so tests take turns, and what
-// they declared is deleted behind them.
+// These frame-level tests also apply to other brokers. If MILLRACE_TEST_URL is
+// set, as by `make compat`, the peers connect to that broker. It is shared, so
+// tests run one at a time and their declarations are deleted afterwards.
 
-// externalAddress is the host and port of the other broker, or "".
+// externalAddress returns the host and port of the external broker, or "".
 func externalAddress(t testing.TB) string {
 	t.Helper()
 	text := os.Getenv("MILLRACE_TEST_URL")
@@ -31,7 +31,7 @@ func externalAddress(t testing.TB) string {
 	return parsed.Host
 }
 
-// onExternal lets one test at a time use the other broker.
+// onExternal serializes the tests that use the external broker.
 var onExternal = make(chan struct{}, 1)
 
 func externalServer(t testing.TB, address string) *server {
@@ -45,11 +45,11 @@ func externalServer(t testing.TB, address string) *server {
 	return s
 }
 
-// externalPatience is short, for a difference shows as silence. RabbitMQ hangs up three seconds after what
-// went wrong in a handshake.
+// externalPatience is short because a difference shows up as a timeout.
+// RabbitMQ disconnects three seconds after a handshake error.
 const externalPatience = 5 * time.Second
 
-// dialExternal is dialFrom on the other broker.
+// dialExternal is like dialFrom, but connects to the external broker.
 func (s *server) dialExternal(t testing.TB, from net.Addr) *peer {
 	t.Helper()
 	if from != nil {
@@ -72,13 +72,14 @@ func (s *server) dialExternal(t testing.TB, from net.Addr) *peer {
 	return p
 }
 
-// declarations are how to undo what a test's peers declared.
+// declarations holds the methods that undo the declarations of a test's peers.
 type declarations struct {
 	sync.Mutex
 	undo []amqp.Method
 }
 
-// note looks for declarations in frames; anything else is no concern of it.
+// note records the declarations in the given frames and ignores everything
+// else.
 func (d *declarations) note(octets []byte) {
 	d.Lock()
 	defer d.Unlock()
@@ -100,8 +101,9 @@ func (d *declarations) note(octets []byte) {
 	}
 }
 
-// tidy deletes what was declared. What is refused was refused before, or belongs to a connection that is
-// just going: its queues are waited for.
+// tidy deletes the declared objects. It ignores a refusal, which means that the
+// declaration failed too. For queues locked by a closing connection, it
+// retries.
 func (s *server) tidy() {
 	s.declared.Lock()
 	undo := s.declared.undo
@@ -132,7 +134,8 @@ func (s *server) tidy() {
 
 var startLine = regexp.MustCompile(`connection\.start .*`)
 
-// withoutStart is a transcript without what connection.start says of the broker.
+// withoutStart removes the broker's self-description in connection.start from a
+// transcript.
 func withoutStart(transcript string) string {
 	return startLine.ReplaceAllString(transcript, "connection.start")
 }

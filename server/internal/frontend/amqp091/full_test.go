@@ -38,7 +38,8 @@ func TestFullDiskHoldsPublishersUpAndLosesNothing(t *testing.T) {
 	transactor.send(1, &amqp.TxSelect{})
 	transactor.expect(1, &amqp.TxSelectOk{})
 
-	// Much more than there is room for, in one go: the socket holds what the server does not read.
+	// Publish far more than fits, all at once. The socket buffers the data that
+	// the server does not read.
 	const messages = 2000
 	body := func(n int) string { return fmt.Sprint(n, " ", strings.Repeat("x", 3000)) }
 	go func() {
@@ -72,12 +73,12 @@ func TestFullDiskHoldsPublishersUpAndLosesNothing(t *testing.T) {
 	if confirmed == 0 || confirmed >= messages {
 		t.Fatalf("%d messages confirmed before the disk was full", confirmed)
 	}
-	// A transaction waits like everybody who publishes.
+	// A transaction is blocked like any other publisher.
 	transactor.publish(1, "", "q", "in a transaction")
 	transactor.send(1, &amqp.TxCommit{})
 	transactor.expect(0, lowOnDisk)
 
-	// Consumers that come now drain what there is, which makes room.
+	// New consumers drain the queue, which frees space.
 	consumer.send(1, &amqp.BasicQos{PrefetchCount: 10}, &amqp.BasicConsume{Queue: "q", ConsumerTag: "c"})
 	consumer.expect(1, &amqp.BasicQosOk{}, &amqp.BasicConsumeOk{ConsumerTag: "c"})
 	transacted := 0

@@ -12,8 +12,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the transcripts in testdata")
 
-// transcript is a conversation to be read: it becomes a file in testdata, with what the client (C) and the
-// server (S) send on which channel.
+// transcript is a readable record of the frames that client (C) and server (S)
+// send on each channel. It is stored in testdata.
 type transcript struct {
 	file, about string
 	play        func(*server, *peer)
@@ -65,7 +65,7 @@ var basicTranscripts = []transcript{
 		p.expectDeliveries(1, "one:5:a+")
 		p.send(1, &amqp.BasicAck{DeliveryTag: 5, Multiple: true})
 		p.call(1, &amqp.BasicCancel{ConsumerTag: "one"}, &amqp.BasicCancelOk{ConsumerTag: "one"})
-		p.send(1, &amqp.QueueDeclare{Queue: "jobs", Passive: true}) // went with its last consumer
+		p.send(1, &amqp.QueueDeclare{Queue: "jobs", Passive: true}) // auto-deleted with its last consumer
 		p.expectChannelClose(1, closed{amqp.NotFound, amqp.QueueDeclareID, "*"})
 	}},
 	{"confirms", "A publisher is told that its messages are safe, and of one that went nowhere.", func(_ *server, p *peer) {
@@ -152,7 +152,7 @@ var basicTranscripts = []transcript{
 		p.send(1, &amqp.ConfirmSelect{})
 		p.expect(1, &amqp.ConfirmSelectOk{})
 		p.publishAs(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "jobs")}, amqp.Properties{Headers: amqp.Table{"tries": int32(1)}}, "job")
-		p.expect(1, &amqp.BasicAck{DeliveryTag: 1}) // or RabbitMQ's may not be there yet
+		p.expect(1, &amqp.BasicAck{DeliveryTag: 1}) // otherwise RabbitMQ may not have queued the message yet
 		p.get(1, "jobs")
 		p.send(1, &amqp.BasicNack{DeliveryTag: 1, Requeue: true})
 		p.get(1, "jobs")
@@ -197,7 +197,8 @@ var basicTranscripts = []transcript{
 	}},
 }
 
-// open is the handshake, which only its own transcript shows.
+// open runs the handshake, which appears only in the handshake's own
+// transcript.
 func open(p *peer) {
 	p.handshake()
 	p.openChannel(1)
@@ -223,7 +224,7 @@ func TestTranscripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if s.external != "" { // it tells its own name and version
+			if s.external != "" { // an external broker reports its own name and version
 				got, want = withoutStart(got), []byte(withoutStart(string(want)))
 			}
 			if got != string(want) {

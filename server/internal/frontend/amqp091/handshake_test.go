@@ -100,7 +100,7 @@ func TestClientOfAnOldVersionIsServed(t *testing.T) { // HDR-01
 	}
 	open()
 	p.declare(1, "q")
-	p.raw(raw(method(1, amqp.BasicConsumeID, 0, 0, 1, 'q', 1, 'c', 2))) // without a table of arguments
+	p.raw(raw(method(1, amqp.BasicConsumeID, 0, 0, 1, 'q', 1, 'c', 2))) // no arguments table
 	p.expect(1, &amqp.BasicConsumeOk{ConsumerTag: "c"})
 	p.publish(1, "", "q", "m")
 	p.expectDeliveries(1, "c:1:m")
@@ -129,7 +129,7 @@ func TestHandshakeInPieces(t *testing.T) {
 		p.raw([]byte{octet})
 	}
 	p.method("connection.tune", 0)
-	// and all the rest in one
+	// Send the rest in one write.
 	p.raw(append(encode(0, &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 4096}, &amqp.ConnectionOpen{VirtualHost: "/"}), encode(1, &amqp.ChannelOpen{})...))
 	p.expect(0, &amqp.ConnectionOpenOk{})
 	p.expect(1, &amqp.ChannelOpenOk{})
@@ -184,7 +184,7 @@ func TestLogin(t *testing.T) { // CONN-05, CONN-06, CONN-07
 				"Login was refused using authentication mechanism " + test.refused + ". For details see the broker logfile.",
 			})
 
-			silent := *test.startOk // a client that cannot take the close gets none
+			silent := *test.startOk // a client without the capability gets no connection.close
 			silent.ClientProperties = amqp.Table{}
 			p = s.dialFrom(t, test.from)
 			p.header()
@@ -240,7 +240,7 @@ func TestMethodsOutOfOrderEndTheHandshake(t *testing.T) { // CONN-09
 	tuneOk, open := &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 4096}, &amqp.ConnectionOpen{VirtualHost: "/"}
 	for _, test := range []struct {
 		name  string
-		steps int // of the handshake that come before
+		steps int // handshake steps completed first
 		send  []byte
 	}{
 		{"tune-ok first", 0, encode(0, tuneOk)},
@@ -254,7 +254,7 @@ func TestMethodsOutOfOrderEndTheHandshake(t *testing.T) { // CONN-09
 		{"new secret before open", 2, encode(0, &amqp.ConnectionUpdateSecret{NewSecret: "x"})},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			t.Parallel() // the server hangs up three seconds later
+			t.Parallel() // the server disconnects after three seconds
 			p := s.dial(t)
 			p.header()
 			if test.steps > 0 {

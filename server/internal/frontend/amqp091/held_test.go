@@ -11,7 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
-// bounded makes a connection that may hold 100,000 bytes, with some channels open.
+// bounded opens a connection that may buffer 100,000 bytes, and some channels
+// on it.
 func bounded(t *testing.T, channels uint16) (*server, *peer) {
 	s := newOwnServer(t)
 	s.cfg.MaxHeld = 100_000
@@ -24,7 +25,8 @@ func bounded(t *testing.T, channels uint16) (*server, *peer) {
 
 const heldTooMuch = "messages that are not complete and transactions that are not committed hold %d bytes, a connection may hold 100000"
 
-// expectHeldTooMuch waits for the close of a connection that holds too much, and is told how much.
+// expectHeldTooMuch expects a connection.close for exceeding the buffer limit,
+// and checks the size that it reports.
 func (p *peer) expectHeldTooMuch() {
 	p.t.Helper()
 	m, ok := p.method("connection.close", 0).(*amqp.ConnectionClose)
@@ -94,7 +96,7 @@ func TestTransactionsAreBounded(t *testing.T) {
 				p.send(channel, &amqp.TxSelect{})
 				p.expect(channel, &amqp.TxSelectOk{})
 			}
-			for round := range 6 { // what is committed or given up counts no more
+			for round := range 6 { // committed or discarded data no longer counts
 				for n := range 30 {
 					p.publishAs(uint16(1+n%2), publish, properties, body)
 				}
@@ -149,7 +151,7 @@ func TestReadBufferDoesNotGrowBeforeTheConnectionIsOpen(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, s *server) {
 		p := s.dial(t)
 		p.header()
-		p.raw(bytes.Repeat(amqp.AppendHeartbeat(nil), 10_000)) // harmless, and nothing else is needed
+		p.raw(bytes.Repeat(amqp.AppendHeartbeat(nil), 10_000)) // valid frames that need no login
 		synctest.Wait()
 		if size := amqp091.ReadBuffer(amqp091.Sinks(&s.stopper)[0]); size > 8<<10 {
 			t.Errorf("a stranger has a buffer of %d bytes", size)

@@ -20,7 +20,7 @@ func TestConnectionIsClosedOnRequest(t *testing.T) { // 4.5
 				p.openChannel(1)
 				p.raw(frame[:sent])
 				synctest.Wait()
-				for range 3 { // asked more than once: said once
+				for range 3 { // repeated requests send one close
 					amqp091.Sinks(&s.stopper)[0].CloseConnection(amqp091.ConnectionForced("user 'u' is deleted"))
 				}
 				synctest.Wait()
@@ -37,8 +37,8 @@ func TestForcedCloseDoesNotWaitForAClientThatDoesNotRead(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, s *server) {
 		p := s.runningWith(t, 0)
 		synctest.Wait()
-		p.nc.SetReadDeadline(time.Unix(1, 0)) // it reads nothing more
-		go func() {                           // and asks for more answers than the server keeps
+		p.nc.SetReadDeadline(time.Unix(1, 0)) // the client stops reading
+		go func() {                           // and requests more replies than the server buffers
 			for range 100_000 {
 				if _, err := p.nc.Write(encode(1, &amqp.ChannelOpen{}, &amqp.ChannelClose{})); err != nil {
 					return
@@ -65,17 +65,18 @@ func TestChannelIsClosedOnRequest(t *testing.T) {
 		sink.CloseSession(first, late)
 		p.expectChannelClose(1, closed{amqp.PreconditionFailed, 0, "too late"})
 		p.openChannel(1)
-		sink.CloseSession(first, late) // its successor is not meant
+		sink.CloseSession(first, late) // must not close the reopened channel
 		p.expectNothing(1)
 		p.expectNothing(2)
 
-		start := time.Now() // the deadline of the heartbeats holds as before
+		start := time.Now() // the heartbeat deadline is unchanged
 		p.awaitEnd()
 		wantAfter(t, "dropped for silence", start, 20*time.Second, 30*time.Second)
 	})
 }
 
-// Two requests at once: the reader may have found the second one before its sender wakes it.
+// With two concurrent requests, the reader may handle the second before its
+// sender wakes the reader.
 func TestWakeThatComesLateEndsNothing(t *testing.T) {
 	for name, heartbeat := range map[string]uint16{"with heartbeats": 10, "without": 0} {
 		t.Run(name, func(t *testing.T) {

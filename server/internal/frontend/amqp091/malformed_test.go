@@ -22,12 +22,12 @@ func frame(kind amqp.FrameType, channel uint16, payload ...byte) amqp.RawFrame {
 	return amqp.RawFrame{Type: kind, Channel: channel, Payload: payload}
 }
 
-// method is a METHOD frame with arguments of the test's making.
+// method returns a METHOD frame with the given raw arguments.
 func method(channel uint16, id amqp.MethodID, arguments ...byte) amqp.RawFrame {
 	return frame(amqp.FrameMethod, channel, append(binary.BigEndian.AppendUint32(nil, uint32(id)), arguments...)...)
 }
 
-// change returns octets with the one at i replaced.
+// change returns the input with the byte at i replaced.
 func change(octets []byte, i int, to byte) []byte {
 	octets[i] = to
 	return octets
@@ -151,7 +151,7 @@ func TestMalformedInputEndsItsConnectionOnly(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			p := s.connect(t)
-			p.raw(append(test.send, raw(frame(amqp.FrameHeartbeat, 0))...)) // and what follows is not looked at
+			p.raw(append(test.send, raw(frame(amqp.FrameHeartbeat, 0))...)) // later frames are ignored
 			other.t = t
 			other.expectReady(1, "q", 0, 0)
 			p.expectConnectionClose(test.want)

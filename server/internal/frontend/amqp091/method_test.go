@@ -7,7 +7,8 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// TestRefusals has a line for each situation of chapter 27 that can be brought about with a method.
+// TestRefusals has a case for each error in chapter 27 that a method can
+// trigger.
 func TestRefusals(t *testing.T) {
 	s := newServer(t)
 	owner := s.connect(t)
@@ -93,13 +94,13 @@ func TestRefusals(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			p := s.connect(t)
 			p.send(1, test.send)
-			if test.send.ID().HasContent() { // which some wait for
+			if test.send.ID().HasContent() { // some brokers wait for the content
 				p.raw(frame(amqp.FrameHeader, 1, amqp.AppendHeader(nil, 0, &amqp.Properties{})...).Append(nil))
 			}
 			p.expectClose(1, closed{test.code, test.send.ID(), test.text})
 		})
 	}
-	owner.expectNothing(1) // and is served as before
+	owner.expectNothing(1) // the owner is unaffected
 }
 
 func TestSilentMethodsStillFail(t *testing.T) { // ERR-11
@@ -236,7 +237,7 @@ func TestQosAppliesToConsumersStartedLater(t *testing.T) { // QOS-02, QOS-03
 	p.send(1, &amqp.BasicQos{PrefetchCount: 1, Global: true})
 	p.expect(1, &amqp.BasicQosOk{})
 	p.publish(1, "", "a", "a")
-	p.send(1, &amqp.BasicAck{DeliveryTag: 2, Multiple: true}) // one is still held
+	p.send(1, &amqp.BasicAck{DeliveryTag: 2, Multiple: true}) // one is still unacked
 	p.expectNothing(1)
 	p.send(1, &amqp.BasicQos{PrefetchCount: 5}) // clears the shared limit
 	p.expect(1, &amqp.BasicQosOk{})

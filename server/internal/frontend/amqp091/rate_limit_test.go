@@ -9,7 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// limit changes access past the log, which knows nothing of the fake time.
+// limit applies an access change directly, bypassing the log, which does not
+// use fake time.
 func (s *server) limit(c access.Change) {
 	s.t.Helper()
 	if err := s.broker.Control().Apply(c); err != nil {
@@ -17,10 +18,11 @@ func (s *server) limit(c access.Change) {
 	}
 }
 
-// limitUser gives guest limits; none takes them away.
+// limitUser sets guest's limits. An empty set removes them.
 func (s *server) limitUser(l access.Limits) { s.limit(access.SetUserLimits{User: "guest", Limits: l}) }
 
-// burst is so many publishes that nobody gets, with something behind them that is answered.
+// burst encodes the given number of unroutable publishes, followed by a method
+// that has a reply.
 func burst(messages int, body string) []byte {
 	var out []byte
 	for range messages {
@@ -29,7 +31,7 @@ func burst(messages int, body string) []byte {
 	return append(out, encode(1, &amqp.AccessRequest{})...)
 }
 
-// answered waits for the answer behind a burst, past heartbeats.
+// answered waits for the reply that ends a burst, skipping heartbeats.
 func (p *peer) answered() {
 	p.t.Helper()
 	f := p.frame("answer")
@@ -46,7 +48,7 @@ func TestPublisherAboveALimitStandsStillAndOthersDoNot(t *testing.T) {
 		limits   access.Limits
 		messages int
 		body     string
-		want     time.Duration // with a second's worth for nothing
+		want     time.Duration // the first second's worth is free
 	}{
 		"messages":          {access.Limits{access.MaxPublishRate: 10}, 310, "m", 30 * time.Second},
 		"bytes":             {access.Limits{access.MaxPublishBytes: 100}, 31, "0123456789", 2100 * time.Millisecond},
@@ -61,7 +63,7 @@ func TestPublisherAboveALimitStandsStillAndOthersDoNot(t *testing.T) {
 				publisher.openChannel(1)
 				other.openChannel(1)
 				start := time.Now()
-				go publisher.raw(burst(c.messages, c.body)) // a pipe holds nothing
+				go publisher.raw(burst(c.messages, c.body)) // a pipe has no buffer
 				other.raw(burst(0, ""))
 				other.answered()
 				wantAfter(t, "answer to another connection of the same user", start, 0, 0)
@@ -89,7 +91,7 @@ func TestConnectionsOfAVirtualHostShareItsLimit(t *testing.T) {
 		}
 		wantAfter(t, "120 messages", start, 11*time.Second, 11*time.Second+10*time.Millisecond)
 		start = time.Now()
-		p := s.runningWith(t, 0) // whoever comes again has gained nothing
+		p := s.runningWith(t, 0) // a new connection does not reset the limit
 		p.openChannel(1)
 		go p.raw(burst(10, "m"))
 		p.answered()
@@ -103,12 +105,12 @@ func TestChangedLimitCountsAtOnceForWhoStandsStill(t *testing.T) {
 		p := s.runningWith(t, 10)
 		p.openChannel(1)
 		go p.raw(burst(20, "m"))
-		if n := p.silence(time.Hour); n < 700 { // it is not told, and not dropped for its own silence
+		if n := p.silence(time.Hour); n < 700 { // the client is neither notified nor dropped for missed heartbeats
 			t.Errorf("%d heartbeats in an hour", n)
 		}
 		start := time.Now()
 		s.limitUser(access.Limits{access.MaxPublishRate: 10, access.MaxConnections: 5})
-		p.answered() // one message was taken in under the old limit, ten cost nothing
+		p.answered() // one message was accepted under the old limit, and ten are free
 		wantAfter(t, "answer under the new limit", start, 900*time.Millisecond, 1200*time.Millisecond)
 		s.limitUser(access.Limits{access.MaxPublishRate: 0})
 		go p.raw(burst(20, "m"))
@@ -149,7 +151,7 @@ func TestHeldBackConnectionHearsOfItsEnd(t *testing.T) {
 	}
 }
 
-// A client that hangs up behind its last publish has got rid of all of them.
+// All publishes arrive even if the client disconnects right after the last one.
 func TestWhatWasSentBeforeAHangUpArrivesInItsTime(t *testing.T) {
 	s := newOwnServer(t)
 	p := s.dialTCP(t)

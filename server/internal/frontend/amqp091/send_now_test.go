@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// lazyConn reads no more than once while somebody else has its lock.
+// lazyConn reads at most once while another goroutine holds its lock.
 type lazyConn struct {
 	*net.TCPConn
 	sync.Mutex
@@ -23,7 +23,7 @@ func (c *lazyConn) Read(buf []byte) (int, error) {
 	return n, err
 }
 
-// connectLazily connects through a socket that has little room for what the client does not read.
+// connectLazily connects over a socket with small buffers.
 func (s *server) connectLazily(t testing.TB) (*peer, *lazyConn) {
 	t.Helper()
 	mine, theirs := socketPair(t)
@@ -46,7 +46,7 @@ func TestDeliveriesStayInOrderWhoeverSendsThem(t *testing.T) {
 	publisher.call(1, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{})
 	body := func(i int) string { return fmt.Sprint(i, strings.Repeat(" x", i%700)) }
 	tag := 0
-	for _, stands := range []bool{false, true} { // at first the socket takes all, then less and less, and the rest comes later
+	for _, stands := range []bool{false, true} { // the socket accepts whole writes at first, then partial ones; the rest is sent later
 		if stands {
 			lazy.Lock()
 		}

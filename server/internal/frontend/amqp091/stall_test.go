@@ -23,7 +23,7 @@ func (p *peer) beats() {
 	}
 }
 
-// closing waits for connection.close, past heartbeats.
+// closing waits for connection.close, skipping heartbeats.
 func (p *peer) closing() *amqp.ConnectionClose {
 	p.t.Helper()
 	f := p.frame("connection.close")
@@ -43,7 +43,7 @@ func TestMessageThatNeverEndsEndsItsConnection(t *testing.T) {
 	for name, c := range map[string]struct {
 		begun []byte
 		text  string
-		beats bool // heartbeats go on, which may stand between frames only
+		beats bool // keep sending heartbeats, which is possible only between frames
 	}{
 		"without its header": {encode(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")}), "the rest of a message on channel 1 has not come within 30m0s", true},
 		"within the body":    {whole[:len(whole)-8-(5000-4088)], "the rest of a message on channel 1 has not come within 30m0s", true},
@@ -78,7 +78,7 @@ func TestSlowOrSilentClientIsNotStalled(t *testing.T) {
 		silent, slow := s.runningWith(t, 0), s.runningWith(t, 0)
 		slow.openChannel(1)
 		octets := message(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")}, amqp.Properties{}, strings.Repeat("m", 50_000))
-		for len(octets) > 0 { // a frame in a quarter of an hour
+		for len(octets) > 0 { // one frame per 15 minutes
 			n := min(len(octets), 1024)
 			slow.raw(octets[:n])
 			octets = octets[n:]
@@ -96,7 +96,7 @@ func TestClientThatAnAlarmHoldsUpIsNotStalled(t *testing.T) {
 		p := s.runningWith(t, 0)
 		p.openChannel(1)
 		whole := message(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "nobody")}, amqp.Properties{}, "m")
-		go p.raw(append(whole, whole[:len(whole)-1]...)) // the rest may be in the client's socket
+		go p.raw(append(whole, whole[:len(whole)-1]...)) // the rest may still be in the client's socket
 		p.expect(0, lowOnDisk)
 		p.silence(5 * time.Hour)
 		clear()
@@ -106,7 +106,7 @@ func TestClientThatAnAlarmHoldsUpIsNotStalled(t *testing.T) {
 	})
 }
 
-// sleeper is a client's socket that is not read any more once it sleeps.
+// sleeper is a client socket that stops reading once it is put to sleep.
 type sleeper struct {
 	net.Conn
 	asleep atomic.Bool
@@ -135,7 +135,7 @@ func TestClientThatTakesNothingLosesItsConnection(t *testing.T) {
 	p.call(1, &amqp.BasicConsume{Queue: "q", ConsumerTag: "c"}, &amqp.BasicConsumeOk{ConsumerTag: "c"})
 	socket.asleep.Store(true)
 	const messages = 400
-	for range messages { // more than the sockets of both sides hold
+	for range messages { // more than both socket buffers hold
 		other.publish(1, "", "q", strings.Repeat("m", 64<<10))
 	}
 	select {

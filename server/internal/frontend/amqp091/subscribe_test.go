@@ -8,8 +8,8 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Consumers that a client subscribes together begin together: the first does not fill the connection before the broker has
-// come to the others.
+// Consumers that subscribe together start together: the first must not fill the
+// connection before the broker registers the others.
 func TestConsumersThatSubscribeTogetherTakeTurnsFromTheStart(t *testing.T) { // CONS-08, FLOW-03
 	t.Parallel()
 	const queues, waiting, atOnce = 3, 3000, 64
@@ -22,7 +22,7 @@ func TestConsumersThatSubscribeTogetherTakeTurnsFromTheStart(t *testing.T) { // 
 		p.raw([]byte(strings.Repeat(string(one), waiting)))
 		subscriptions = append(subscriptions, &amqp.BasicConsume{Queue: name, ConsumerTag: name, NoAck: true, NoWait: true})
 	}
-	p.expectReady(1, fmt.Sprint("q", queues-1), waiting, 0) // all have come
+	p.expectReady(1, fmt.Sprint("q", queues-1), waiting, 0) // all messages are queued
 	p.send(1, subscriptions...)
 	got := map[string]int{}
 	for range waiting {
@@ -39,7 +39,8 @@ func TestConsumersThatSubscribeTogetherTakeTurnsFromTheStart(t *testing.T) { // 
 	}
 }
 
-// What a consumer can take at once does not expire, though more consumers may be about to come (TTL-04).
+// A message that a consumer can take immediately does not expire, even if more
+// consumers may be about to subscribe (TTL-04).
 func TestMessageForAConsumerOfTheSameReadDoesNotExpire(t *testing.T) {
 	t.Parallel()
 	const messages = 200

@@ -13,7 +13,7 @@ func TestWhoAsksNeedNotWaitForAnAcknowledgement(t *testing.T) {
 	p := s.dialTCP(t)
 	p.handshake()
 	p.openChannel(1)
-	if err := p.nc.(*net.TCPConn).SetNoDelay(false); err != nil { // as clients in Node are
+	if err := p.nc.(*net.TCPConn).SetNoDelay(false); err != nil { // like Node.js clients
 		t.Fatal(err)
 	}
 	const questions = 100
@@ -21,7 +21,7 @@ func TestWhoAsksNeedNotWaitForAnAcknowledgement(t *testing.T) {
 	for range questions {
 		ask := encode(1, &amqp.AccessRequest{})
 		p.raw(ask[:5])
-		p.raw(ask[5:]) // the client's kernel keeps it back until the first part is acknowledged
+		p.raw(ask[5:]) // Nagle's algorithm delays this until the first part is acknowledged
 		p.expect(1, &amqp.AccessRequestOk{Ticket: 1})
 	}
 	if took := time.Since(start); took > questions*20*time.Millisecond {

@@ -13,8 +13,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
-// inFakeTime runs a test whose clock moves when everybody waits. The broker stands outside: nothing here
-// may be delivered or confirmed, for its goroutines know nothing of that clock.
+// inFakeTime runs a test whose clock advances when all goroutines are blocked.
+// The broker runs outside the synctest bubble on the real clock, so the test
+// must not cause deliveries or confirms.
 func inFakeTime(t *testing.T, test func(t *testing.T, s *server)) {
 	t.Helper()
 	outside := newOwnServer(t)
@@ -58,7 +59,7 @@ func TestHandshakeMustEndInTime(t *testing.T) { // HDR-05
 				begin(p)
 				p.expectEnd()
 				wantAfter(t, "closed", start, 10*time.Second, 10*time.Second)
-				time.Sleep(time.Hour) // for the one that goes on sending
+				time.Sleep(time.Hour) // let the client that keeps sending finish
 			})
 		})
 	}
@@ -108,7 +109,7 @@ func TestFailedLoginIsAnsweredLate(t *testing.T) { // ERR-10
 	})
 }
 
-// runningWith makes a connection with the given heartbeat, in seconds.
+// runningWith opens a connection with the given heartbeat interval in seconds.
 func (s *server) runningWith(t *testing.T, heartbeat uint16) *peer {
 	p := s.dial(t)
 	p.handshakeWith(plain("guest", "guest"), amqp.ConnectionTuneOk{ChannelMax: 10, FrameMax: 4096, Heartbeat: heartbeat})
@@ -128,7 +129,7 @@ func TestIdleServerSendsHeartbeats(t *testing.T) { // CONN-16
 			p.raw(amqp.AppendHeartbeat(nil))
 		}
 		time.Sleep(9 * time.Second)
-		p.openChannel(1) // something is written: the next heartbeat waits
+		p.openChannel(1) // any write postpones the next heartbeat
 		start = time.Now()
 		p.frame("heartbeat")
 		wantAfter(t, "heartbeat after a reply", start, 10*time.Second, 10*time.Second)
@@ -141,14 +142,14 @@ func TestSilentClientIsDroppedWithoutAWord(t *testing.T) { // CONN-17
 			inFakeTime(t, func(t *testing.T, s *server) {
 				interval := time.Duration(heartbeat) * time.Second
 				p := s.runningWith(t, heartbeat)
-				for range 20 { // any octet counts, be it a part of a frame
+				for range 20 { // any byte counts, even part of a frame
 					time.Sleep(interval)
 					p.raw(amqp.AppendHeartbeat(nil)[:4])
 					time.Sleep(interval)
 					p.raw(amqp.AppendHeartbeat(nil)[4:])
 				}
 				start := time.Now()
-				for { // nothing but heartbeats comes
+				for { // only heartbeats arrive
 					p.in.Lock()
 					ended := p.in.err != nil
 					if frame, n, err := amqp.ParseFrame(p.in.octets, 0); err != nil || n > 0 && frame.Type != amqp.FrameHeartbeat {
@@ -171,7 +172,7 @@ func TestConnectionWithoutHeartbeatsLastsForEver(t *testing.T) { // CONN-12
 	inFakeTime(t, func(t *testing.T, s *server) {
 		p := s.runningWith(t, 0)
 		time.Sleep(24 * time.Hour)
-		p.openChannel(1) // and no heartbeat has come before this answer
+		p.openChannel(1) // no heartbeat precedes this reply
 		time.Sleep(24 * time.Hour)
 		p.expectNothing(1)
 	})
@@ -189,7 +190,7 @@ func TestCloseWaitsForItsAnswer(t *testing.T) { // ERR-07
 				p.method("connection.close", 0)
 				start := time.Now()
 				time.Sleep(time.Second)
-				p.send(1, &amqp.ChannelOpen{}, &amqp.QueueDeclare{Queue: "ignored"}) // all is ignored
+				p.send(1, &amqp.ChannelOpen{}, &amqp.QueueDeclare{Queue: "ignored"}) // ignored
 				p.send(0, plain("guest", "guest"))
 				p.send(0, &amqp.ConnectionClose{ReplyCode: amqp.ReplySuccess}) // but this is answered
 				for {
@@ -217,11 +218,11 @@ func TestStopSpeaksToEveryoneAndWaitsForNobodyLong(t *testing.T) { // 4.5
 			p.openChannel(1)
 			peers = append(peers, p)
 		}
-		silent := s.dial(t) // has not even begun
+		silent := s.dial(t) // has not started the handshake
 		mine, theirs := net.Pipe()
 		defer mine.Close()
 		stuck := make(chan struct{})
-		s.running.Go(func() { // does not read what it is told
+		s.running.Go(func() { // does not read the server's close
 			defer close(stuck)
 			amqp091.Serve(&s.front, s.cfg, theirs)
 		})
@@ -243,7 +244,7 @@ func TestStopSpeaksToEveryoneAndWaitsForNobodyLong(t *testing.T) { // 4.5
 		wantAfter(t, "the one that does not ended", start, time.Second, 10*time.Second)
 
 		start = time.Now()
-		late := s.dial(t) // whoever comes now is told at once
+		late := s.dial(t) // a new connection is closed immediately
 		late.method("connection.close", 0)
 		late.expectEnd()
 		s.running.Wait()
@@ -251,7 +252,7 @@ func TestStopSpeaksToEveryoneAndWaitsForNobodyLong(t *testing.T) { // 4.5
 	})
 }
 
-func TestCloseForAMalformedFrameWaitsForItsAnswerToo(t *testing.T) { // ERR-07: hanging up could lose the close
+func TestCloseForAMalformedFrameWaitsForItsAnswerToo(t *testing.T) { // ERR-07: disconnecting could lose the close
 	for _, answered := range []bool{true, false} {
 		t.Run(fmt.Sprintf("answered %v", answered), func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T, s *server) {
@@ -260,7 +261,7 @@ func TestCloseForAMalformedFrameWaitsForItsAnswerToo(t *testing.T) { // ERR-07: 
 				p.method("connection.close", 0)
 				start := time.Now()
 				wait := 30 * time.Second
-				for range 10 { // where a frame begins is unknown
+				for range 10 { // frame boundaries are lost
 					time.Sleep(100 * time.Millisecond)
 					p.raw([]byte("neither frames nor anything else, among it \x01\x00\x00\x00\x00\x00\x04\x00\x0a"))
 				}

@@ -8,8 +8,9 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Beside a publisher that is light for more than a second, one floods and hangs up. Whether it is held back depends on
-// the machine; all that it has sent arrives in any case.
+// One publisher floods and disconnects while another has been light for over a
+// second. Whether the flood is throttled depends on the machine, but all its
+// messages must arrive.
 func TestFloodBesideALightPublisherArrives(t *testing.T) {
 	t.Parallel()
 	s := newOwnServer(t)
@@ -20,7 +21,7 @@ func TestFloodBesideALightPublisherArrives(t *testing.T) {
 	light.declare(1, "flood")
 	round := func() {
 		light.publish(1, "", "light", "m")
-		light.call(1, &amqp.BasicQos{PrefetchCount: 1}, &amqp.BasicQosOk{}) // it is not faster than the broker
+		light.call(1, &amqp.BasicQos{PrefetchCount: 1}, &amqp.BasicQosOk{}) // the round trip keeps it from outrunning the broker
 	}
 	for began := time.Now(); time.Since(began) < 1100*time.Millisecond; {
 		round()

@@ -6,7 +6,8 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// transactional opens channel 1 with a queue of the given name and a transaction on it.
+// transactional opens channel 1, declares the queue and selects transaction
+// mode.
 func transactional(t *testing.T, queue string) *peer {
 	p := newServer(t).connect(t)
 	p.call(1, &amqp.QueueDeclare{Queue: queue}, &amqp.QueueDeclareOk{Queue: queue})
@@ -30,7 +31,7 @@ func TestTransactionsNeedToBeSelected(t *testing.T) { // TX-01
 	rollback(p)
 	p.send(1, &amqp.ConfirmSelect{})
 	p.expectClose(1, closed{amqp.PreconditionFailed, amqp.ConfirmSelectID, "cannot switch from tx to confirm mode"})
-	p.call(1, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{}) // the mode went with the channel
+	p.call(1, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{}) // transaction mode ended with the channel
 	p.send(1, &amqp.TxSelect{})
 	p.expectClose(1, closed{amqp.PreconditionFailed, amqp.TxSelectID, "cannot switch from confirm to tx mode"})
 }
@@ -47,7 +48,7 @@ func TestRollbackForgetsPublishesAndSettlements(t *testing.T) { // TX-02
 	p.publish(1, "", "q", "forgotten")
 	p.send(1, &amqp.BasicAck{DeliveryTag: 1}, &amqp.BasicReject{DeliveryTag: 2, Requeue: true}, &amqp.BasicNack{DeliveryTag: 3})
 	rollback(p)
-	p.expectReady(1, "q", 0, 0) // nothing came, and nothing came back
+	p.expectReady(1, "q", 0, 0) // nothing was published or requeued
 	p.send(1, &amqp.BasicNack{DeliveryTag: 3, Multiple: true, Requeue: true})
 	p.expectReady(1, "q", 0, 0) // not before the commit
 	commit(p)
@@ -94,7 +95,7 @@ func TestEndOfAChannelIsARollback(t *testing.T) { // TX-03
 	}
 }
 
-// refusedTransaction commits two messages, one of them to a queue that is full.
+// refusedTransaction commits two messages, one of them to a full queue.
 func refusedTransaction(t *testing.T) *peer {
 	p := transactional(t, "q")
 	full := amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"}

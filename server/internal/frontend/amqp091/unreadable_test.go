@@ -11,16 +11,16 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// A body that goes out straight from the mapping fails in the kernel, in the midst of its frame: that connection is
-// lost, and the next one must not be lost to the same message.
+// Sending a body straight from the mapping fails in the kernel, mid-frame. That
+// connection is lost, but the same message must not break the next one.
 func TestBodyThatCannotBeSentCostsItsConnectionAndWaits(t *testing.T) {
 	var disk struct {
 		sync.Mutex
-		file *os.File // has the large message
-		cut  bool     // writes are dropped: one would make the file long again, and the body readable as zeros
+		file *os.File // holds the large message
+		cut  bool     // drop writes, which would extend the file and make the body read as zeros
 	}
 	s := newServerOn(t, broker.Config{
-		SegmentSize: 2 << 20, Sync: wal.SyncOS, // what is synced is read before it is sent
+		SegmentSize: 2 << 20, Sync: wal.SyncOS, // with syncing, the body would be read before it is sent
 		Disk: wal.Disk{WriteAt: func(f *os.File, p []byte, at int64) (int, error) {
 			disk.Lock()
 			defer disk.Unlock()
@@ -49,21 +49,21 @@ func TestBodyThatCannotBeSentCostsItsConnectionAndWaits(t *testing.T) {
 	if file == nil {
 		t.Fatal("the large message was not written in one go")
 	}
-	if err := file.Truncate(150 << 10); err != nil { // in the midst of the body
+	if err := file.Truncate(150 << 10); err != nil { // in the middle of the body
 		t.Fatal(err)
 	}
 	if _, _, body := p.get(1, "q"); body != "first" {
 		t.Fatalf("body %.20q", body)
 	}
 	p.send(1, &amqp.BasicGet{Queue: []byte("q")})
-	<-p.ended // frames of the body may come before; what it held is back then
+	<-p.ended // body frames may arrive first; unacked messages are requeued by the end
 
 	again := s.connect(t)
 	if _, _, body := again.get(1, "q"); body != "first" {
 		t.Fatalf("body %.20q, want the one that was not acknowledged", body)
 	}
 	again.send(1, &amqp.BasicGet{Queue: []byte("q")}, &amqp.BasicGet{Queue: []byte("q")})
-	again.expect(1, &amqp.BasicGetEmpty{}, &amqp.BasicGetEmpty{}) // the last message was behind the cut, too
+	again.expect(1, &amqp.BasicGetEmpty{}, &amqp.BasicGetEmpty{}) // the last message was also past the truncation point
 	disk.Lock()
 	defer disk.Unlock()
 	disk.cut = false
