@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"os"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -442,8 +441,9 @@ func (c *conn) extendDeadline() {
 func (c *conn) end(err error) {
 	c.leaving = true
 	c.closeChannels()
+	var timeout net.Error
 	switch {
-	case c.state == running && errors.Is(err, os.ErrDeadlineExceeded): // in RabbitMQ's words, which operators search for
+	case c.state == running && errors.As(err, &timeout) && timeout.Timeout(): // in RabbitMQ's words, which operators search for
 		c.Logger().Warn("missed heartbeats from client", "timeout", c.heartbeat)
 	case c.state != closing || !errors.Is(err, io.EOF):
 		c.LogEnd(err)
