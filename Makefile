@@ -19,6 +19,10 @@ ARGS      =
 BLACK_BOX  = ./cmd/millrace ./internal/e2e ./tools/packaging
 IN_PROCESS = $$(go list ./... | grep -v $(patsubst .%,-e '%$$',$(BLACK_BOX)))
 
+# Many tests wait for timers or the disk, so more packages and tests run at once than a small machine has CPUs.
+AT_ONCE = $(shell cpus=$$(getconf _NPROCESSORS_ONLN); echo $$((cpus > 4 ? cpus : 4)))
+OVERLAP = -p $(AT_ONCE) -parallel $(AT_ONCE)
+
 .PHONY: help
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -52,19 +56,28 @@ release: ## build packages and tarballs for amd64 and arm64, with checksums, int
 
 .PHONY: quick
 quick: ## the tests that start no process, at their smallest sizes: for every commit
-	go test -short ./...
+	go test $(OVERLAP) -short ./...
 
+# The black-box tests run beside the others. Building first keeps the two go commands from compiling the same packages.
 .PHONY: test
 test: ## the tests of every package, and one end-to-end path for each protocol; needs only Go
-	go test $(IN_PROCESS)
-	go test -count=1 ./cmd/millrace
-	go test -count=1 -run '^TestSmoke' ./internal/e2e
+	go build ./...
+	{
+		go test $(OVERLAP) -count=1 ./cmd/millrace
+		go test $(OVERLAP) -count=1 -run '^TestSmoke' ./internal/e2e
+	} &
+	status=0
+	go test $(OVERLAP) $(IN_PROCESS) || status=$$?
+	wait $$!
+	exit $$status
 
 # The root package only checks source files, so the race detector has nothing to find in it.
+# It slows models down tenfold, so they run at their smallest sizes here; 'make test' runs their normal sizes.
 .PHONY: race
 race: ## the tests of every package with the race detector, except internal/e2e and tools/packaging
-	go test $(TESTFLAGS) $$(echo "$(IN_PROCESS)" | grep -vx "$$(go list -m)")
-	go test $(TESTFLAGS) -count=1 ./cmd/millrace
+	export MILLRACE_QUICK=1
+	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -vx "$$(go list -m)")
+	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
 
 # Many of these tests wait for the broker, so more of them run at once than a small machine has CPUs.
 .PHONY: e2e

@@ -54,6 +54,7 @@ func greeting(text string) func(net.Conn) {
 
 // Nobody waits for a broker that is not there, however many workloads there are, and it is said once.
 func TestUnreachableBrokerEndsARunAtOnce(t *testing.T) {
+	t.Parallel()
 	host := startServer(t)
 	for name, test := range map[string]struct{ url, says string }{
 		"refused": {"amqp://127.0.0.1:1", "connection refused"},
@@ -153,6 +154,7 @@ func dying(t *testing.T, broker string, after int64, hangsUp bool) (host string)
 }
 
 func TestBrokerThatDiesDuringARunEndsIt(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		hangsUp bool
 		says    string

@@ -6,6 +6,8 @@
 //	default  go test ./...
 //	soak     MILLRACE_SOAK=1 go test ./...
 //
+// MILLRACE_QUICK=1 chooses the quick sizes too, but unlike -short it skips no test. `make race` sets it.
+//
 // A test makes the same assertions at every size. Only tests import this package, and it starts no goroutines.
 //
 //	for seed := range testsize.Pick(1, 10, 200) {

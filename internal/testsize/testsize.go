@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-// Pick returns quick under -short, soak if MILLRACE_SOAK is 1, and normal otherwise. -short wins over MILLRACE_SOAK.
+// Pick returns quick under -short or if MILLRACE_QUICK is 1, otherwise soak if MILLRACE_SOAK is 1, and otherwise normal.
 // Pick reads a test flag, so it must not be called while package variables are initialized.
 func Pick[T any](quick, normal, soak T) T {
 	switch {
-	case testing.Short():
+	case testing.Short(), os.Getenv("MILLRACE_QUICK") == "1":
 		return quick
 	case os.Getenv("MILLRACE_SOAK") == "1":
 		return soak
