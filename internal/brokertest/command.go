@@ -18,6 +18,10 @@ type Result struct {
 	Stdout, Stderr string
 }
 
+// commandTimeout is longer than Timeout because a command such as a benchmark computes for seconds, and for many times
+// as long with the race detector on a busy machine.
+const commandTimeout = 3 * time.Minute
+
 // Run runs the binary and waits for it to exit. If a command that should fail starts serving instead, Run kills it and
 // fails the test.
 func Run(t *testing.T, args ...string) Result {
@@ -30,7 +34,7 @@ func Run(t *testing.T, args ...string) Result {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	timer := time.AfterFunc(Timeout, func() { _ = cmd.Process.Kill() })
+	timer := time.AfterFunc(commandTimeout, func() { _ = cmd.Process.Kill() })
 	err := cmd.Wait()
 	if !timer.Stop() {
 		t.Fatalf("millrace %s did not end; stdout %q, stderr %q", strings.Join(args, " "), &stdout, &stderr)
