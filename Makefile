@@ -75,7 +75,7 @@ test: ## the tests of every package, and one end-to-end path for each protocol; 
 # It slows models down tenfold, so they run at their smallest sizes here; 'make test' runs their normal sizes.
 .PHONY: race
 race: ## the tests of every package with the race detector, except internal/e2e and tools/packaging
-	export MILLRACE_QUICK=1
+	export MILLRACE_QUICK=1 RAPID_CHECKS=20
 	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -vx "$$(go list -m)")
 	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
 
