@@ -201,6 +201,7 @@ func TestEveryClauseCitedIsExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 	clause := regexp.MustCompile(`\b(WIRE|HDR|ERR|CONN|CHAN|EXCH|ROUTE|TOPIC|HEADERS|CC|AE|QUEUE|QARG|PUB|CONF|TX|QOS|CONS|ACK|REPLY|FLOW|TTL|DLX|LEN|PRIO|SAC|QQ|STR|POL|AUTH|ORD|DUR|API|DEF)-[0-9]{2}\b`)
+	number := regexp.MustCompile(`-[0-9]{2}`) // rules out most lines much faster than clause does
 	explained := map[string]bool{}
 	for _, line := range strings.Split(string(text), "\n") {
 		// A line of a table that begins with a clause explains it.
@@ -209,10 +210,15 @@ func TestEveryClauseCitedIsExplained(t *testing.T) {
 		}
 	}
 	for _, f := range goFiles(t) {
-		for _, id := range clause.FindAllString(string(f.text), -1) {
-			if !explained[id] {
-				t.Errorf("%s cites %s, which %s does not explain", f.path, id, page)
-				explained[id] = true // once is enough
+		for line := range bytes.Lines(f.text) {
+			if !number.Match(line) {
+				continue
+			}
+			for _, id := range clause.FindAllString(string(line), -1) {
+				if !explained[id] {
+					t.Errorf("%s cites %s, which %s does not explain", f.path, id, page)
+					explained[id] = true // once is enough
+				}
 			}
 		}
 	}
