@@ -17,23 +17,23 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// Sink is a connection as the broker sees it. Its methods only note what is to be sent: they must not
-// block and must not call back into the broker.
+// Sink is the broker's view of a connection. Its methods only queue output: they must not block and must not call back
+// into the broker.
 type Sink interface {
-	// Deliver notes deliveries to be sent in this order. The slice is the broker's. When they have been
-	// sent, or dropped, the connection says so with [Connection.Sent].
+	// Deliver queues deliveries to be sent in order. The slice belongs to the broker. The connection calls
+	// [Connection.Sent] once it has sent or dropped them.
 	Deliver([]queue.Delivery)
-	// Confirm tells a publisher that its messages up to seq are safe; multiple says that there is more
-	// than one of them (CONF-03).
+	// Confirm reports to a publisher that its messages up to seq are safe. multiple is true if the confirm covers more
+	// than one message (CONF-03).
 	Confirm(channel uint16, seq uint64, multiple bool)
-	// Refuse tells a publisher that a queue did not take its message (CONF-05).
+	// Refuse reports to a publisher that a queue rejected its message (CONF-05).
 	Refuse(channel uint16, seq uint64)
-	// Facts are for operators; nil if they need not know of the connection.
+	// Facts describes the connection to operators. It returns nil if the connection is hidden from them.
 	Facts() *Facts
-	// Cancel tells a client that the broker ended a subscription (QUEUE-13).
+	// Cancel notifies the client that the broker cancelled a consumer (QUEUE-13).
 	Cancel(channel uint16, consumer string)
-	// CloseSession and CloseConnection ask the connection to end a channel, or itself, with that reason. It
-	// does so when its reader gets to it, and gives back what was held as after any other fault.
+	// CloseSession and CloseConnection ask the connection to close a channel, or itself, with the given reason. The reader
+	// does so asynchronously and releases resources as it does after any other error.
 	CloseSession(*queue.Session, *refusal.Error)
 	CloseConnection(*refusal.Error)
 }
@@ -49,98 +49,97 @@ type Replier interface {
 	Content(channel uint16, p *message.Message) []byte
 }
 
-// Sender is a [Sink] that is told when to send what [Sink.Deliver], Confirm, Return and Refuse have noted. Others see to that themselves.
+// Sender is a [Sink] that the broker prompts to send the output of Deliver, Confirm, Return and Refuse. Other sinks send on their own.
 type Sender interface {
-	// SendLater has a goroutine of the sink's send it.
+	// SendLater sends the queued output from one of the sink's goroutines.
 	SendLater()
-	// SendNow has the caller send it, which saves two switches of threads, as far as nothing must be waited for. The caller holds no
-	// lock. If it is the log's syncer, which waits for no queue, it leaves deliveries to SendLater.
+	// SendNow sends as much as it can without blocking on the caller's goroutine, which saves two thread switches. The caller
+	// holds no lock. The log's syncer must not wait for a queue, so if syncer is true, deliveries are left to SendLater.
 	SendNow(syncer bool)
 }
 
-// A connection that does not read gets no more than this ahead: past either limit its consumers are
-// passed over until its writer has caught up (FLOW-03).
+// Limits on the unsent deliveries of a connection. Past either limit, its consumers are skipped until its writer has
+// caught up (FLOW-03).
 const (
 	maxOutletBytes    = 4 << 20
 	maxOutletMessages = 8192
 )
 
-// Connection is a client's way into a virtual host. It stages publishes and settlements and brings
-// them to the log and the queues in batches: the reader of a connection calls Flush once for each
-// buffer that it read.
+// Connection is a client's connection to a virtual host. It stages publishes and settlements and applies them to the
+// log and the queues in batches: the connection's reader calls Flush once for each buffer it reads.
 type Connection struct {
 	// Immutable.
 	vhost           *VHost
-	host            *state.Host // the same
+	host            *state.Host // vhost's state
 	sink            Sink
-	sender          Sender // the same, nil if it is none
+	sender          Sender // sink as a Sender, or nil
 	user            *User
-	expiry          *time.Timer // closes it when the login ends; nil if it does not. Set anew by the reader only
-	topology.Caller             // its way to change the topology
+	expiry          *time.Timer // closes the connection when the login expires, or nil; only the reader replaces it
+	topology.Caller             // for topology changes
 
-	*reader // owned by the connection's reader; nil while it rests: see [Connection.Rest]
+	*reader // owned by the connection's reader; nil while idle, see [Connection.Rest]
 
-	// Owned by the connection's reader too.
-	login     *access.Login  // the user's, as renewed
+	// Also owned by the connection's reader.
+	login     *access.Login  // the user's login, as last renewed
 	exclusive []*queue.Queue // to be deleted with the connection (QUEUE-10)
-	sweep     int            // length of exclusive at which those that are gone already are forgotten
+	sweep     int            // length of exclusive at which deleted queues are pruned
 
 	// Guarded by the state lock of the virtual host.
 	pending      []queue.Delivery
-	pendingBytes int64 // of their bodies
-	// channels are the open channels, to be resumed when the outlet has room again.
+	pendingBytes int64 // total body size of pending
+	// sessions are the open channels, which are resumed when the outlet has room again.
 	sessions []*Session
 
-	// What the outlet holds. Added to under the state lock, taken from by the connection's writer.
+	// Unsent deliveries. The counts grow under the state lock, and the connection's writer reduces them.
 	outlet struct {
 		bytes, messages atomic.Int64
 		starved         atomic.Bool
 
-		// handed tells from which record on the log must be kept for the deliveries that were handed to the
-		// connection and not sent yet: those that need no settling are not in their queues any more.
+		// handed records which part of the log must be kept for deliveries that the connection has not sent yet. No-ack
+		// deliveries have already left their queues.
 		sync.Mutex
 		handed []handed // oldest first
 	}
 
 	confirms struct {
 		sync.Mutex
-		waiting  []*Session    // have publishes that wait for a sync
-		answered time.Duration // when the last of them was confirmed, since the broker's start
+		waiting  []*Session    // sessions with publishes that wait for a sync
+		answered time.Duration // time of the latest confirm, since the broker started
 	}
-	listed bool // among the confirmer's waiters; guarded by the confirmer
+	listed bool // in the confirmer's wait list; guarded by the confirmer
 
 	traces     traces
 	memoryHold memoryHold
-	publishing atomic.Pointer[publishCounts] // of nobody while it rests and has published nothing
+	publishing atomic.Pointer[publishCounts] // &nothingPublished while idle, if it has never published
 	pace       pace
 
-	drain drain // the writer's
+	drain drain // owned by the writer
 }
 
-// reader is what a connection's reader needs while it has something to do.
+// reader holds the state that a connection's reader needs only while it is active.
 type reader struct {
 	batch       state.Batch // staged publishes
 	settles     []stagedSettle
 	safely      []safeSettle
-	reserving   []*Session // have settlements in the batch that take effect with it
-	confirming  []*Session // have staged publishes to be confirmed
+	reserving   []*Session // sessions with settlements that take effect with the batch
+	confirming  []*Session // sessions with staged publishes to confirm
 	routes      routes
 	copies      [][]byte              // scratch
-	forward     *deadletter.Forwarder // of dead letters that never were in a queue; made when needed
+	forward     *deadletter.Forwarder // for dead letters that were never in a queue; created on first use
 	republishes bool                  // see Republishes
-	waited      bool                  // the batch has been refused before: the disk was full
-	flow        flow                  // tells whether it publishes much
-	stride      stride                // tells whether it waits for its confirms
-	rationed    []*queue.Consumer     // have subscribed since the last call of Handled
+	waited      bool                  // the batch was already refused once because the disk was full
+	flow        flow                  // detects a heavy publisher
+	stride      stride                // detects a publisher that waits for its confirms
+	rationed    []*queue.Consumer     // consumers added since the last call to Handled
 	toSame      runToSame
 }
 
-// nothingPublished is what connections have published that rest and never have.
+// nothingPublished is the zero count shared by idle connections that have never published.
 var nothingPublished publishCounts
 
-// Rest gives back the memory that the connection's reader needs only while something comes. It reports whether it has: not if
-// anything is staged. [Connection.Wake] must be called before the reader does anything else with the connection. Deliveries,
-// confirms and all that operators ask for go on meanwhile.
+// Rest frees the memory that the reader needs only to handle input, and reports whether it did. It fails if anything
+// is staged. The reader must call [Connection.Wake] before it uses the connection again. Deliveries, confirms and
+// operator requests continue in the meantime.
 func (c *Connection) Rest() bool {
 	if c.batch.Count() > 0 || len(c.settles)+len(c.safely)+len(c.reserving)+len(c.confirming)+len(c.rationed) > 0 {
 		return false
@@ -158,7 +157,7 @@ func (c *Connection) Rest() bool {
 	return true
 }
 
-// Wake ends the connection's rest.
+// Wake undoes [Connection.Rest].
 func (c *Connection) Wake() {
 	if c.reader != nil {
 		return
@@ -192,10 +191,10 @@ func (vh *VHost) SendingFloor() segment.LSN {
 	return floor
 }
 
-// handed is a hand-over of deliveries to a connection.
+// handed describes one batch of deliveries passed to a connection.
 type handed struct {
 	messages       int
-	floor, ceiling segment.LSN // the lowest and the highest of them
+	floor, ceiling segment.LSN // lowest and highest LSN in the batch
 }
 
 func newConnection(vh *VHost, user *User, sink Sink) *Connection {
@@ -212,11 +211,11 @@ func newConnection(vh *VHost, user *User, sink Sink) *Connection {
 	return c
 }
 
-// VHost is the virtual host that the client is connected to.
+// VHost returns the virtual host that the client is connected to.
 func (c *Connection) VHost() *VHost { return c.vhost }
 
-// Own implements [topology.Owner]: it notes an exclusive queue of the connection's. Those that have been deleted are forgotten whenever their
-// number has doubled.
+// Own implements [topology.Owner]. It records an exclusive queue of the connection, and prunes deleted queues each
+// time the list has doubled.
 func (c *Connection) Own(q *queue.Queue) {
 	const few = 16
 	if len(c.exclusive) >= max(c.sweep, few) {
@@ -228,8 +227,8 @@ func (c *Connection) Own(q *queue.Queue) {
 	c.exclusive = append(c.exclusive, q)
 }
 
-// Close deletes the connection's exclusive queues, and the connection counts no more against any limit. Its
-// channels must be closed.
+// Close deletes the connection's exclusive queues and stops counting the connection against any limit. Its channels
+// must already be closed.
 func (c *Connection) Close() {
 	defer c.vhost.broker.connected.leave(c)
 	for _, q := range c.exclusive {
@@ -238,7 +237,7 @@ func (c *Connection) Close() {
 	c.exclusive = nil
 }
 
-// Gone says that the connection will send nothing more.
+// Gone records that the connection will send nothing more.
 func (c *Connection) Gone() {
 	c.memoryHold.stop()
 	if c.expiry != nil {
@@ -252,8 +251,8 @@ func (c *Connection) Gone() {
 	c.vhost.connections.Unlock()
 }
 
-// Handled says that all is done that was read from the connection, or that its reader is about to wait. Consumers that have
-// subscribed since the last call get more than a few messages from now on: in turns, for all of them are there.
+// Handled signals that the reader has handled all its input or is about to wait. Consumers added since the last call
+// were limited to a few messages. Now that all of them are registered, they are served in turn without that limit.
 func (c *Connection) Handled() {
 	if len(c.rationed) == 0 {
 		return
@@ -263,7 +262,7 @@ func (c *Connection) Handled() {
 	c.vhost.unlockState()
 }
 
-// endRationsLocked is Handled for the connection's reader when it has the state lock and lets go of it with a dispatch.
+// endRationsLocked is like Handled, for a reader that holds the state lock and will dispatch when it unlocks.
 func (c *Connection) endRationsLocked() {
 	for _, consumer := range c.rationed {
 		consumer.EndRation()
@@ -280,13 +279,13 @@ func (c *Connection) Room() bool {
 	if c.hasRoom() {
 		return true
 	}
-	// Say so first and look again: the writer may have emptied the outlet in between, and would then not
-	// know that somebody waits.
+	// Set the flag first, then check again: the writer may have emptied the outlet in between, without seeing that a
+	// consumer is waiting.
 	c.outlet.starved.Store(true)
 	return c.hasRoom()
 }
 
-// floor is the lowest record that the connection still has to send.
+// floor returns the lowest LSN that the connection has yet to send.
 func (c *Connection) floor() segment.LSN {
 	c.outlet.Lock()
 	defer c.outlet.Unlock()
@@ -297,7 +296,7 @@ func (c *Connection) floor() segment.LSN {
 	return lowest
 }
 
-// appendHanded adds what of a range of the log the connection may still have to send.
+// appendHanded appends the parts of an LSN range that the connection may still have to send.
 func (c *Connection) appendHanded(dst []segment.Range, from, to segment.LSN) []segment.Range {
 	c.outlet.Lock()
 	defer c.outlet.Unlock()
@@ -323,8 +322,8 @@ func (c *Connection) Deliver(d queue.Delivery) {
 	c.pendingBytes += int64(d.Size)
 }
 
-// passOn hands the gathered deliveries to the connection. Called under the state lock, which keeps the
-// deliveries of one connection in the order of their tags.
+// passOn hands the pending deliveries to the sink. The caller holds the state lock, which keeps a connection's
+// deliveries in tag order.
 func (c *Connection) passOn() {
 	floor, ceiling := c.pending[0].LSN, c.pending[0].LSN
 	for i := range c.pending {
@@ -333,15 +332,15 @@ func (c *Connection) passOn() {
 	c.outlet.Lock()
 	c.outlet.handed = append(c.outlet.handed, handed{len(c.pending), floor, ceiling})
 	c.outlet.Unlock()
-	c.outlet.bytes.Add(c.pendingBytes) // before the connection can say that it has sent them
+	c.outlet.bytes.Add(c.pendingBytes) // before the sink can report them as sent
 	c.outlet.messages.Add(int64(len(c.pending)))
 	c.sink.Deliver(c.pending)
 	clear(c.pending)
 	c.pending, c.pendingBytes = c.pending[:0], 0
 }
 
-// Sent reports that the connection has sent deliveries with that many body bytes. Consumers that were skipped for lack of
-// room resume once half of the room is free.
+// Sent records that the connection has sent deliveries with the given total body size. Consumers that were skipped
+// because the outlet was full are resumed once it is half empty.
 func (c *Connection) Sent(messages int, bytes int64) {
 	if c.SentSome(messages, bytes) {
 		c.Resume()
@@ -367,7 +366,7 @@ func (c *Connection) SentSome(messages int, bytes int64) (resume bool) {
 	return left <= maxOutletMessages/2 && leftBytes <= maxOutletBytes/2 && c.outlet.starved.Swap(false)
 }
 
-// Resume gives consumers their turn that were passed over for lack of room.
+// Resume resumes the consumers that were skipped because the outlet was full.
 func (c *Connection) Resume() {
 	c.vhost.Queues.Lock()
 	for _, s := range c.sessions {
@@ -376,9 +375,9 @@ func (c *Connection) Resume() {
 	c.vhost.unlockState()
 }
 
-// Unreadable says that a delivery could not be read from the log. One that is damaged leaves its queue, for it would fail
-// every consumer that it is given to. One that the disk did not give stays and is tried again later; kept is false when
-// it needed no settling and so has left its queue before.
+// Unreadable handles a delivery that could not be read from the log. A damaged message is removed from its queue,
+// because it would fail for every consumer. After a disk error the message stays and is retried later, unless it was a
+// no-ack delivery and has already left its queue; then kept is false.
 func (c *Connection) Unreadable(d *queue.Delivery, damaged bool) (kept bool) {
 	outcome := queue.Unread
 	if damaged {

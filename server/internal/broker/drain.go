@@ -7,21 +7,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A consumer of a backlog is to light publishers what a flood is (flow.go): its connection's writer never waits, and if the backlog is
-// on disk, their syncs wait behind its reads. So while a light publisher is at work, writers give way.
+// A consumer that drains a backlog hurts light publishers as a heavy publisher does (see flow.go). Its writer never
+// blocks, and if the backlog is on disk, its reads delay their syncs. So writers yield while a light publisher is active.
 
 const (
-	// coldShare is how many times the rate of all heavy publishers one connection may be sent from disk. Connections do not share it:
-	// many of them would never catch up.
+	// coldShare limits deliveries from disk to this multiple of the heavy publishers' shared rate. The limit is per
+	// connection: if many connections shared it, they would never catch up.
 	coldShare = 2
-	// coldCredit is how much of a sleep that was too long is made up for.
+	// coldCredit is the most oversleeping that is compensated for.
 	coldCredit = time.Millisecond
-	// mostFree is how much of the log's growth can be saved up.
+	// mostFree caps the credit that log growth can build up.
 	mostFree = 16 << 20
 )
 
-// MakeWay is called by a connection's writer after each full buffer. A goroutine that never waits can keep Go from looking at the
-// network for 10 ms, and its thread keeps the processor for milliseconds.
+// MakeWay yields the CPU. A connection's writer calls it after each full buffer, because a goroutine that never blocks
+// can keep Go from polling the network for 10 ms, and its thread holds the CPU for milliseconds.
 func (c *Connection) MakeWay() {
 	if b := c.vhost.broker; b.turns.lightAtWork(b.Now()) {
 		runtime.Gosched()
@@ -29,21 +29,21 @@ func (c *Connection) MakeWay() {
 	}
 }
 
-// SentCold is called by a connection's writer when it has sent bytes that came from the disk. It may sleep.
+// SentCold is called by a connection's writer after it has sent bytes that were read from disk. It may sleep.
 func (c *Connection) SentCold(bytes int) {
 	if b := c.vhost.broker; b.cfg.HeavyRate > 0 && b.turns.lightAtWork(b.Now()) {
 		time.Sleep(c.drain.rest(int64(bytes), b.log.Written(), b.clock.time.elapsed(), coldShare*b.sharedRate()))
 	}
 }
 
-// drain paces what a connection is sent from disk. Owned by its writer.
+// drain paces a connection's deliveries from disk. It is owned by the connection's writer.
 type drain struct {
-	next    time.Duration // when it may go on
-	written int64         // how much of the log's growth has been set off
+	next    time.Duration // when the writer may continue
+	written int64         // log growth already used as credit
 }
 
-// rest accounts for bytes that were sent, and returns how long to wait. As much as the log has grown by is free, so the backlog shrinks
-// at the rate whatever is published.
+// rest accounts for sent bytes and returns how long to wait. Bytes up to the log's growth are free, so the backlog
+// shrinks at the given rate however much is published.
 func (d *drain) rest(bytes, written int64, now time.Duration, rate int64) time.Duration {
 	d.written = max(d.written, written-mostFree)
 	free := min(bytes, written-d.written)

@@ -12,13 +12,13 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
-// Facts are what operators are told of a connection. All but Traffic stays as it is while the connection is open.
+// Facts describes a connection to operators. Only Traffic changes while the connection is open.
 type Facts struct {
 	Identity
 	Protocol   string     // as RabbitMQ names it: AMQP 0-9-1
-	Mechanism  string     // of the login
-	Properties amqp.Table // what the client says of itself
-	ClientID   string     // its name in protocols that have one (MQTT): then it says nothing else
+	Mechanism  string     // login mechanism
+	Properties amqp.Table // client properties
+	ClientID   string     // client identifier, in protocols that have one instead of properties (MQTT)
 	ChannelMax int
 	FrameMax   uint32
 	Heartbeat  time.Duration
@@ -49,17 +49,17 @@ func (id *Identity) VerifiedCertificate() *x509.Certificate {
 	return id.TLS.VerifiedChains[0][0]
 }
 
-// Traffic is what has gone over a connection, in bytes and in calls of the operating system, and whether alarms hold it up.
-// The front end keeps it up to date.
+// Traffic counts a connection's bytes and system calls, and records whether an alarm blocks it. The front end keeps it
+// up to date.
 type Traffic struct {
 	Received, Reads, Sent, Writes atomic.Uint64
 	Blocked                       atomic.Bool
 }
 
-// Name is how operators call the connection.
+// Name returns the connection's name as shown to operators.
 func (f *Facts) Name() string { return f.Peer + " -> " + f.Local }
 
-// ClientProperties is what the client says of itself.
+// ClientProperties returns the properties that the client announced.
 func (f *Facts) ClientProperties() amqp.Table {
 	if f.Properties == nil && f.ClientID != "" {
 		return amqp.Table{"client_id": f.ClientID}
@@ -67,13 +67,13 @@ func (f *Facts) ClientProperties() amqp.Table {
 	return f.Properties
 }
 
-// Facts returns what is known of the connection, nil of one that is the broker's own.
+// Facts returns the connection's description, or nil for an internal connection.
 func (c *Connection) Facts() *Facts { return c.sink.Facts() }
 
-// User is who the connection speaks for.
+// User returns the connection's authenticated user.
 func (c *Connection) User() *User { return c.user }
 
-// End asks the connection to close, with a reason for its client.
+// End asks the connection to close, and passes the reason to its client.
 func (c *Connection) End(why string) {
 	c.sink.CloseConnection(&refusal.Error{Cause: refusal.Gone, Text: why})
 }
@@ -104,10 +104,10 @@ func (c *Connection) CountSessions() int {
 	return len(c.sessions)
 }
 
-// Folder is the data folder.
+// Folder returns the data folder.
 func (b *Broker) Folder() string { return b.cfg.Data }
 
-// SessionView is how one channel of a connection is at a moment.
+// SessionView is a snapshot of one channel.
 type SessionView struct {
 	Number                       uint16
 	Consumers                    []ConsumerView
@@ -116,34 +116,34 @@ type SessionView struct {
 	Uncommitted, UncommittedAcks int // of an open transaction
 	Prefetch, SharedPrefetch     int
 	Confirming, Transactional    bool
-	Oldest                       queue.Held // delivery; without a queue there is none
+	Oldest                       queue.Held // oldest unacked delivery; its queue is unset if there is none
 	Activity                     SessionActivity
 }
 
-// SessionCounts is what a channel has published, got and acknowledged.
+// SessionCounts counts a channel's publishes, deliveries and acks.
 type SessionCounts struct {
 	queue.Counts
 	Confirmed uint64
-	Returned  uint64 // nobody wanted them, and the client wanted to know
-	Dropped   uint64 // nobody wanted them
+	Returned  uint64 // unroutable and returned to the publisher
+	Dropped   uint64 // unroutable and dropped
 }
 
-// SessionActivity is what a channel has done, and before the last Span ms; without an earlier look that is 0.
+// SessionActivity holds a channel's counts now and Span ms ago. Span is 0 if there is no earlier sample.
 type SessionActivity struct {
 	Now, Before SessionCounts
 	Span        int64
 }
 
-// ConsumerView is how a subscription is at a moment.
+// ConsumerView is a snapshot of a consumer.
 type ConsumerView struct {
 	*queue.Consumer
 	Queue     string
 	Unsettled int
-	Active    bool // not only in reserve
-	Single    bool // the queue has a single active one
+	Active    bool // not on standby
+	Single    bool // the queue has a single active consumer
 }
 
-// Sessions returns how the connection's channels are, each for itself.
+// Sessions returns a snapshot of each of the connection's channels.
 func (c *Connection) Sessions() []SessionView {
 	c.vhost.Queues.Lock()
 	views := make([]SessionView, 0, len(c.sessions))
@@ -180,7 +180,7 @@ func (c *Connection) Sessions() []SessionView {
 	return views
 }
 
-// viewOf looks at a consumer of a queue; the state lock is held.
+// viewOf returns a snapshot of a consumer. The caller holds the state lock.
 func viewOf(c *queue.Consumer) ConsumerView {
 	return ConsumerView{Consumer: c, Queue: c.Queue().Name, Unsettled: c.Unsettled(), Active: c.Active(), Single: c.Queue().Rules().SingleActive}
 }

@@ -7,54 +7,54 @@ import (
 	"time"
 )
 
-// Flow control. All publishers share the processors, the log's lock, its syncs, and the segments that are made ahead
-// of it. One that publishes as fast as it can takes all of them, and those that publish little would wait as long as
-// it does. So while a light publisher is at work, a heavy one stands still before it handles what it has read,
+// Flow control. All publishers share the CPUs and the log's lock, syncs and preallocated segments. A publisher at full
+// speed uses all of these, and light publishers would see the same latency as it does. So while a light publisher is
+// active, a heavy one pauses before it handles its input:
 //
-//   - until its turn comes: heavy ones share a rate, so that processors and disk are free most of the time;
-//   - while little room is left before appends come to wait for a segment: it would wait there, but with all others;
-//   - while the light one needs syncs and much has been appended that the next one must bring to disk.
+//   - until its turn comes: heavy publishers share a rate, which leaves the CPUs and the disk idle most of the time;
+//   - while the log is about to run out of segments: an append would then block, and block all other publishers too;
+//   - while the light publisher needs syncs and the next sync already has a lot of data to write.
 //
-// Where no light publisher is at work nobody is held back. Between light and heavy is a wide gap, so those that publish
-// about equally much never hold each other back. It is the connection that counts; one that only consumes and
-// acknowledges is neither. Nor is one that sends a message when the one before is confirmed, however large: others wait
-// for one message of it at most, and would wait as long for each if there were fewer of them in a second.
+// Without an active light publisher, nothing is throttled. The gap between light and heavy is wide, so publishers with
+// similar rates never throttle each other. Rates are per connection. A connection that only consumes and acks is
+// neither light nor heavy. Nor is one that waits for each confirm before it sends the next message, however large:
+// others wait for at most one of its messages, and would wait just as long for each if it sent fewer per second.
 //
-// Tried and dropped: one bound of 6 MiB a second between light and heavy, or to count every connection as light until it has
-// published that much (ordinary loads of several publishers held each other back and lost 25 to 40 %); no bound for what waits
-// for a sync, or reads of 256 KiB while held back (a higher p99 for the light ones); making segments at nice 10 (a p99 of 12 ms,
-// once of 100).
+// Tried and rejected: a single threshold of 6 MiB/s between light and heavy, or treating every connection as light
+// until it has published that much (ordinary publishers throttled each other and lost 25 to 40%); no limit on unsynced
+// data, or 256 KiB reads while throttled (higher p99 for light publishers); creating segments at nice 10 (p99 of 12
+// ms, once 100 ms).
 const (
-	// lightRate is how many bytes a second a light publisher brings at most, in the last window and in this one.
+	// lightRate is the most bytes per second that a light publisher sends, in both the previous and the current window.
 	lightRate = 4 << 20
-	// heavyRate is how many a heavy one brings at least, reckoned without the time for which it was held back.
+	// heavyRate is the fewest bytes per second that a heavy publisher sends, excluding time spent throttled.
 	heavyRate = 8 * lightRate
-	// flowWindow is for how long bytes are counted, in ms. Who brought nothing for two of them is new again: with what
-	// begins now it may be about to become anything.
+	// flowWindow is the period over which bytes are counted, in ms. A connection that is silent for two windows counts as
+	// new again, because its next burst may be of any size.
 	flowWindow = 1000
-	// lightMemory is for how many ms after a batch its light publisher is at work.
+	// lightMemory is how long a light publisher counts as active after a batch, in ms.
 	lightMemory = 100
-	// turnRate is how many bytes a second all heavy publishers may bring together, for each processor, unless Config
-	// says otherwise. With twice as much the others' p99 is three times that alone.
+	// turnRate is the default rate that all heavy publishers share, in bytes per second per CPU. At twice this rate, the
+	// p99 latency of light publishers is three times what it is when they run alone.
 	turnRate = 16 << 20
 	// longestTurn bounds the wait for a turn.
 	longestTurn = 100 * time.Millisecond
-	// maxUnsynced is how much may wait for a sync when a heavy one goes on. What it has read is added to that.
+	// maxUnsynced is the most unsynced data at which a heavy publisher may continue. Its own input comes on top.
 	maxUnsynced = 64 << 10
 )
 
-// flow tells how much a connection publishes. It is owned by the connection's reader.
+// flow measures a connection's publish rate. It is owned by the connection's reader.
 type flow struct {
-	since      int64 // when the counting began, in ms; 0: it has published nothing
-	bytes      int64 // published since then
-	pushed     int64 // of these, what came before all earlier publishes were confirmed
-	held       int64 // for how many ms since then it was held back
-	rate       int64 // bytes a second in the window before; negative if there was none
-	push       int64 // pushed bytes a second, then
-	lightSince int64 // when it counted as light, in ms
+	since      int64 // start of the window, in ms; 0 before the first publish
+	bytes      int64 // published in this window
+	pushed     int64 // part of bytes sent without waiting for earlier confirms
+	held       int64 // time spent throttled in this window, in ms
+	rate       int64 // bytes per second in the previous window; negative if there was none
+	push       int64 // pushed bytes per second in the previous window
+	lightSince int64 // when it last counted as light, in ms
 }
 
-// count accounts for a batch. patient says that it is one message, which came when all before it were confirmed.
+// count accounts for a batch. patient means that the batch is a single message, sent after all earlier ones were confirmed.
 func (f *flow) count(bytes int, patient bool, now int64) {
 	switch elapsed := now - f.since; {
 	case elapsed >= 2*flowWindow+f.held:
@@ -69,28 +69,28 @@ func (f *flow) count(bytes int, patient bool, now int64) {
 	}
 }
 
-// light reports whether the connection publishes little, and did so before.
+// light reports whether the connection's rate is low in both the current and the previous window.
 func (f *flow) light() bool { return f.rate >= 0 && max(f.rate, f.bytes) < lightRate }
 
-// heavy reports whether it publishes much without waiting for confirms, or did so before.
+// heavy reports whether the connection published heavily, without waiting for confirms, in the current or the previous window.
 func (f *flow) heavy() bool { return max(f.push, f.pushed) >= heavyRate }
 
-// turns is what heavy publishers wait for. Connections' readers call it.
+// turns schedules heavy publishers. It is used by the connections' readers.
 type turns struct {
-	light   atomic.Int64 // when a light publisher brought something, in ms
-	durable atomic.Int64 // when that had to be synced
+	light   atomic.Int64 // time of the latest light publish, in ms
+	durable atomic.Int64 // time of the latest light publish that needed a sync
 
 	mu struct {
 		sync.Mutex
-		next time.Time // when another heavy one may go on
+		next time.Time // when the next heavy publisher may continue
 	}
 }
 
-// lightAtWork reports whether a light publisher has brought something a moment ago.
+// lightAtWork reports whether a light publisher was active recently.
 func (t *turns) lightAtWork(now int64) bool { return now-t.light.Load() < lightMemory }
 
-// take reserves the time that so many bytes take at a rate of bytes a second, and returns how long it is until that
-// begins.
+// take reserves a time slot for bytes at the given rate, in bytes per second, and returns the delay until the slot
+// starts.
 func (t *turns) take(bytes int, now time.Time, rate int64) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -99,7 +99,7 @@ func (t *turns) take(bytes int, now time.Time, rate int64) time.Duration {
 	return wait
 }
 
-// brought accounts for what the connection has published.
+// brought accounts for a batch that the connection has published.
 func (c *Connection) brought(bytes int, durable bool, now int64) {
 	f, t := &c.flow, &c.vhost.broker.turns
 	f.count(bytes, c.patient(), now)
@@ -113,7 +113,7 @@ func (c *Connection) brought(bytes int, durable bool, now int64) {
 	}
 }
 
-// patient reports whether the batch is one message that will be confirmed, and nothing before it waits for that.
+// patient reports whether the batch is a single message to be confirmed, with no earlier confirms outstanding.
 func (c *Connection) patient() bool {
 	if c.batch.Messages() != 1 || len(c.confirming) != 1 {
 		return false
@@ -123,23 +123,23 @@ func (c *Connection) patient() bool {
 	return len(c.confirms.waiting) == 0
 }
 
-// ShouldThrottle reports whether the connection is to stand still before it handles more: it publishes much and somebody else
-// little. One that was light itself a moment ago does not wait for itself.
+// ShouldThrottle reports whether the connection must pause before it handles more input, because it is a heavy
+// publisher and a light one is active. A connection that was itself light a moment ago does not wait for itself.
 func (c *Connection) ShouldThrottle(now int64) bool {
 	return c.vhost.broker.cfg.HeavyRate > 0 && c.flow.heavy() && c.vhost.broker.turns.lightAtWork(now) && now-c.flow.lightSince >= lightMemory
 }
 
-// Turn is for how long the connection stands still before it handles so many bytes.
+// Turn returns how long the connection must pause before it handles the given number of bytes.
 func (c *Connection) Turn(bytes int) time.Duration {
 	b := c.vhost.broker
 	return b.turns.take(bytes, time.Now(), b.sharedRate())
 }
 
-// sharedRate is the bytes a second that heavy publishers share.
+// sharedRate returns the rate that heavy publishers share, in bytes per second.
 func (b *Broker) sharedRate() int64 { return b.cfg.HeavyRate * int64(runtime.GOMAXPROCS(0)) }
 
-// LogBackpressure returns nil if the log is fit for more from a heavy publisher. Else the channel that it returns is closed when
-// that may have changed.
+// LogBackpressure returns nil if the log can take more from a heavy publisher. Otherwise it returns a channel that is
+// closed when that may have changed.
 func (c *Connection) LogBackpressure(now int64) <-chan struct{} {
 	t, log := &c.vhost.broker.turns, c.vhost.broker.log
 	if tight := log.Tight(); tight != nil {
@@ -151,5 +151,5 @@ func (c *Connection) LogBackpressure(now int64) <-chan struct{} {
 	return log.Behind(maxUnsynced)
 }
 
-// Held says for how long the connection stood still.
+// Held records that the connection was throttled for d.
 func (c *Connection) Held(d time.Duration) { c.flow.held += d.Milliseconds() }

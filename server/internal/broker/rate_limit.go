@@ -10,42 +10,42 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// Rate limits. A user or a virtual host may have a limit of messages, or of bytes, that are published a second. All its
-// connections share it: each pays for what it has published, and one that finds the limit in debt stands still until that
-// is paid off. So a message is never refused, and what was published before goes on to be confirmed.
+// Rate limits. A user or a virtual host may be limited in the messages or bytes it publishes per second. All its
+// connections share the limit: each pays after it has published, and pauses while the limit is in debt. So no message
+// is refused, and earlier publishes are still confirmed.
 //
-// A connection without such a limit pays one comparison for each buffer that it reads, and one for each message.
+// Without a limit, the cost is one comparison per buffer read and one per message.
 const (
-	// rateCredit is how long a limit saves up what nobody has used: bursts of up to a second's worth are not slowed down.
+	// rateCredit is how much unused rate a limit saves up: bursts of up to one second's worth are not slowed down.
 	rateCredit = time.Second
-	// rateDebt bounds what one message can cost: a limit may be a byte a second.
+	// rateDebt caps the cost of one message, since a limit may be as low as one byte per second.
 	rateDebt = 24 * time.Hour
-	// forever is how long it is until a limit of 0 allows the next message.
+	// forever is the wait imposed by a limit of 0.
 	forever = time.Duration(math.MaxInt64 / 2)
-	// ratePortion is how much of its limit a connection publishes before it pays: paying has a price too.
+	// ratePortion is how much of its limit a connection may use between payments, which have a cost of their own.
 	ratePortion = 10 * time.Millisecond
-	// shortestHold is for how long a connection stands still at least: less is left to the next payment.
+	// shortestHold is the shortest pause. A smaller debt is carried over to the next payment.
 	shortestHold = 5 * time.Millisecond
-	// heldMemory is for how many ms after it stood still a connection is said to be held back, as in RabbitMQ: it reads
-	// and stands still in turns, and whoever looks would see one or the other.
+	// heldMemory is how long a connection is still reported as throttled after a pause, in ms, as in RabbitMQ. A throttled
+	// connection alternates between reading and pausing, so its reported state would otherwise flicker.
 	heldMemory = 5000
 )
 
-// rateLimit is a limit of what a user or a virtual host publishes a second, or of what a virtual host stores. Safe for concurrent use.
+// rateLimit limits the publish rate of a user or virtual host, or the bytes that a virtual host stores. It is safe for concurrent use.
 type rateLimit struct {
 	// Immutable.
 	name access.Limit
-	of   string // user ann
-	rate int64  // messages or bytes a second, or bytes stored; 0 allows nothing
+	of   string // owner, such as "user ann"
+	rate int64  // messages or bytes per second, or bytes stored; 0 allows nothing
 
-	paid atomic.Int64 // the time at which all that was published will have been paid for
+	paid atomic.Int64 // time at which the debt is paid off
 }
 
-// String says whose limit it is, and which.
+// String names the limit and its owner.
 func (l *rateLimit) String() string { return fmt.Sprintf("%s %d of %s", l.name, l.rate, l.of) }
 
-// take pays for n more messages or bytes, and returns how long it is until the limit allows the next one. now counts from
-// any moment.
+// take pays for n messages or bytes and returns the delay until the limit allows the next one. now may be relative to
+// any fixed time.
 func (l *rateLimit) take(n int64, now time.Duration) time.Duration {
 	if l.rate == 0 {
 		return forever
@@ -60,18 +60,18 @@ func (l *rateLimit) take(n int64, now time.Duration) time.Duration {
 	}
 }
 
-// portion is how much may be published before it is paid for.
+// portion returns how much may be published between payments.
 func (l *rateLimit) portion() int64 { return l.rate / int64(time.Second/ratePortion) }
 
-// rateKey names a rate limit: whose it is, and which.
+// rateKey identifies a rate limit by kind and owner.
 type rateKey struct {
 	name   access.Limit
-	ofUser bool // else of a virtual host
+	ofUser bool // the owner is a user, not a virtual host
 	owner  string
 }
 
-// rateLimitOf returns a limit, nil if there is none. Its debt lasts longer than the connections that have made it: who
-// hangs up and comes again has gained nothing. A limit that was changed begins anew.
+// rateLimitOf returns the limit for k, or nil if there is none. Its debt outlives the connections that caused it, so a
+// client gains nothing by reconnecting. Changing a limit resets its debt.
 func (p *connected) rateLimitOf(s *access.State, k rateKey) *rateLimit {
 	rate, limited := k.in(s)
 	l := p.rates[k]
@@ -98,8 +98,8 @@ func (k *rateKey) in(s *access.State) (rate int64, limited bool) {
 	return s.VHostLimit(k.owner, k.name)
 }
 
-// rateLimitsOf finds the limits of messages, of bytes, and of bytes stored for a user in a virtual host. Limits that nobody has any more are
-// forgotten when somebody looks for the first time after a change.
+// rateLimitsOf returns the limits on messages, bytes and stored bytes for a user in a virtual host. The first call
+// after a change drops the limits that no longer exist.
 func (p *connected) rateLimitsOf(s *access.State, generation uint64, who access.Subject) (messages, bytes []*rateLimit, stored *rateLimit) {
 	p.Lock()
 	defer p.Unlock()
@@ -122,23 +122,23 @@ func (p *connected) rateLimitsOf(s *access.State, generation uint64, who access.
 	return find(access.MaxPublishRate), find(access.MaxPublishBytes), p.rateLimitOf(s, rateKey{access.MaxStoredBytes, false, who.VHost})
 }
 
-// pace is what limits how fast a connection publishes.
+// pace holds the rate limits that apply to a connection.
 type pace struct {
 	// Owned by the connection's reader.
-	exempt          bool   // nothing limits it
-	generation      uint64 // of access, that the limits are of
+	exempt          bool   // no limit applies
+	generation      uint64 // generation of the access state that the limits came from
 	messages, bytes []*rateLimit
-	stored          *rateLimit // nil without
+	stored          *rateLimit // nil if there is no limit
 	unpaid          struct{ messages, bytes int64 }
 	portion         struct{ messages, bytes int64 }
 
 	// For operators.
-	heldBy atomic.Pointer[rateLimit] // which limit held it back last
-	heldAt atomic.Int64              // until when, in ms
+	heldBy atomic.Pointer[rateLimit] // the limit that last throttled the connection
+	heldAt atomic.Int64              // end of that pause, in ms
 }
 
-// RateLimited reports whether there is a limit of how fast the connection may publish. If so, the front end says what was
-// published with [Connection.Spend]. Limits that have been changed count from the next call on.
+// RateLimited reports whether the connection has a publish rate limit. If so, the front end must report each publish
+// with [Connection.Spend]. A changed limit takes effect at the next call.
 func (c *Connection) RateLimited() bool {
 	p := &c.pace
 	if generation := c.Permits.Generation(); generation != p.generation {
@@ -164,7 +164,7 @@ func portionOf(limits []*rateLimit) int64 {
 	return least
 }
 
-// Spend notes a message that was published, and reports whether it is time to [Connection.Pay].
+// Spend records a published message and reports whether it is time to call [Connection.Pay].
 func (c *Connection) Spend(bytes int) bool {
 	p := &c.pace
 	p.unpaid.messages++
@@ -172,7 +172,7 @@ func (c *Connection) Spend(bytes int) bool {
 	return p.unpaid.messages >= p.portion.messages || p.unpaid.bytes >= p.portion.bytes
 }
 
-// Pay pays for what was published, and returns for how long the connection must stand still before it publishes more.
+// Pay charges recent publishes to the limits and returns how long the connection must pause before it publishes more.
 func (c *Connection) Pay() time.Duration {
 	p, now, wait := &c.pace, time.Since(c.vhost.broker.connected.since), time.Duration(0)
 	pay := func(limits []*rateLimit, n int64) {
@@ -183,7 +183,7 @@ func (c *Connection) Pay() time.Duration {
 			}
 		}
 	}
-	if p.unpaid.messages > 0 { // who has published nothing does not wait for others
+	if p.unpaid.messages > 0 { // a connection that published nothing does not wait for the debt of others
 		pay(p.messages, p.unpaid.messages)
 		pay(p.bytes, p.unpaid.bytes)
 		if p.stored != nil && (c.vhost.full(p.stored) || c.vhost.stored.bytes.Add(p.unpaid.bytes) >= p.stored.rate) {
@@ -195,17 +195,17 @@ func (c *Connection) Pay() time.Duration {
 	return wait
 }
 
-// StillHeld reports whether the limit that made the last call of Pay return a time is as it was then.
+// StillHeld reports whether the limit that made the last call to Pay return a delay still applies unchanged.
 func (c *Connection) StillHeld() bool {
 	l := c.pace.heldBy.Load()
 	return c.RateLimited() && (l == c.pace.stored && c.vhost.full(l) || slices.Contains(c.pace.messages, l) || slices.Contains(c.pace.bytes, l))
 }
 
-// HeldBack notes that the connection stands still until a time, in ms.
+// HeldBack records that the connection is paused until the given time, in ms.
 func (c *Connection) HeldBack(until int64) { c.pace.heldAt.Store(until) }
 
-// HeldBackBy names the limit that holds the connection back, or did so a moment ago; empty if there is none. now is the
-// broker's.
+// HeldBackBy names the limit that is throttling the connection or did so recently, or returns "" if there is none. now
+// is the broker's clock.
 func (c *Connection) HeldBackBy(now int64) string {
 	if l := c.pace.heldBy.Load(); l != nil && now-c.pace.heldAt.Load() < heldMemory {
 		return l.String()

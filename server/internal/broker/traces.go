@@ -10,26 +10,26 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// traces copy what a connection publishes and gets to amq.rabbitmq.trace, where that is asked for. Both are nil until then.
+// traces copies a connection's publishes and deliveries to amq.rabbitmq.trace. Both tracers are nil until tracing is enabled.
 type traces struct {
 	published *events.Tracer // owned by the connection's reader
 	delivered *events.Tracer // owned by its writer
 
-	// got are the queues of messages on their way to a basic.get, which their deliveries do not name: that would cost each delivery
-	// something, traced or not.
+	// got holds the queue names of basic.get deliveries in flight. A delivery does not carry its queue's name, because
+	// that would add a cost to every delivery, traced or not.
 	got struct {
 		sync.Mutex
 		queues map[gotten]string
 	}
 }
 
-// gotten names a delivery.
+// gotten identifies a delivery.
 type gotten struct {
 	session *queue.Session
 	tag     queue.Tag
 }
 
-// noteGot notes where the last delivery of a session comes from; the state lock is held, so it is not on its way yet.
+// noteGot records the queue of a session's latest delivery. The caller holds the state lock, so the delivery has not been sent yet.
 func (t *traces) noteGot(s *queue.Session, from string) {
 	t.got.Lock()
 	defer t.got.Unlock()
@@ -39,7 +39,7 @@ func (t *traces) noteGot(s *queue.Session, from string) {
 	t.got.queues[gotten{s, s.Last()}] = from
 }
 
-// queueOf names the queue that a delivery comes from; ok is false if tracing began after it.
+// queueOf returns the name of a delivery's queue. ok is false if tracing was enabled after the delivery was made.
 func (t *traces) queueOf(d *queue.Delivery) (name string, ok bool) {
 	if d.Consumer != nil {
 		return d.Consumer.QueueName(), true
@@ -58,7 +58,7 @@ func (c *Connection) newTracer() *events.Tracer {
 	return c.vhost.broker.events.NewTracer(c.host, c.Name(), c.user.Name)
 }
 
-// tracePublish stages the trace of a message that is about to be staged, be it in a transaction: it tells what was asked for.
+// tracePublish stages the trace of a message that is about to be staged. It does so even in a transaction: a trace shows the request.
 func (c *Connection) tracePublish(s *Session, p *message.Message, to *state.Route) {
 	if c.traces.published == nil {
 		c.traces.published = c.newTracer()
@@ -66,7 +66,7 @@ func (c *Connection) tracePublish(s *Session, p *message.Message, to *state.Rout
 	c.traces.published.Published(&c.batch, s.Number, p, to)
 }
 
-// TraceDelivery notes the trace of a delivery, whose record is borrowed, until [Connection.Sent] is called.
+// TraceDelivery buffers the trace of a delivery until [Connection.Sent] is called. record is borrowed.
 func (c *Connection) TraceDelivery(d *queue.Delivery, record segment.Record) {
 	if c.traces.delivered == nil {
 		c.traces.delivered = c.newTracer()

@@ -15,17 +15,17 @@ type channel struct {
 	*broker.Session
 
 	conn    *conn
-	closing bool // channel.close was sent; everything but its answer is discarded (ERR-04)
+	closing bool // channel.close was sent; everything but close-ok is discarded (ERR-04)
 
 	content   content
 	partial   bool   // in conn.partial
 	lastQueue string // the last queue declared (QUEUE-01)
 	confirms  bool   // publishes are confirmed
 	consumers map[string]*queue.Consumer
-	returns   []byte   // frames of what the open transaction could not route
-	held      int      // octets of this channel's in conn.held
+	returns   []byte   // frames of the open transaction's unroutable messages
+	held      int      // this channel's share of conn.held, in bytes
 	checked   progress // at the last stall check
-	sweep     int      // number of consumers at which those that have ended are forgotten
+	sweep     int      // number of consumers at which ended ones are pruned
 }
 
 // openChannel handles a frame on a channel that is not open.
@@ -47,17 +47,17 @@ func (c *conn) openChannel(f amqp.Frame) error {
 	}
 	opened, err := c.Client.OpenSession(f.Channel)
 	if err != nil {
-		return refusedIn(err, 0)
+		return asReplyError(err, 0)
 	}
 	c.open++
-	c.asks = true
+	c.expectsReply = true
 	c.holdNotices()
 	c.channels[f.Channel] = &channel{Session: opened, conn: c, consumers: make(map[string]*queue.Consumer)}
-	c.send(f.Channel, c.spoken(&amqp.ChannelOpenOk{}))
+	c.send(f.Channel, c.forVersion(&amqp.ChannelOpenOk{}))
 	return nil
 }
 
-// channel finds a channel, nil if the number is free.
+// channel returns the channel with the given number, or nil if the number is free.
 func (c *conn) channel(number uint16) *channel {
 	if c.recent == nil || c.recent.Number != number {
 		c.recent = c.channels[number]
@@ -65,14 +65,14 @@ func (c *conn) channel(number uint16) *channel {
 	return c.recent
 }
 
-// dropChannel makes a channel's number free.
+// dropChannel frees a channel number.
 func (c *conn) dropChannel(number uint16) {
 	delete(c.channels, number)
 	c.recent = nil
 }
 
-// closeChannel sends channel.close (ERR-03) and gives back what the channel held. What came before the
-// fault takes effect (ERR-05).
+// closeChannel sends channel.close (ERR-03) and releases the channel's resources. Commands that preceded the error
+// still take effect (ERR-05).
 func (c *conn) closeChannel(e *channelError) error {
 	ch := c.channels[e.channel]
 	if ch == nil || ch.closing {
@@ -103,11 +103,11 @@ func (c *conn) frameWhileChannelCloses(ch *channel, f amqp.Frame) error {
 	return nil
 }
 
-// release gives back what the channel held.
+// release frees the channel's resources.
 func (ch *channel) release() {
 	ch.content.reset()
 	ch.returns, ch.consumers = nil, nil
-	ch.conn.letGo(ch)
+	ch.conn.releaseHeld(ch)
 	ch.Session.Close()
 }
 
@@ -121,7 +121,7 @@ func (ch *channel) frame(f amqp.Frame) error {
 	if f.Type == amqp.FrameMethod {
 		method = amqp.PeekMethod(f.Payload)
 	}
-	err = refusedIn(err, method)
+	err = asReplyError(err, method)
 	var protocol *amqp.Error
 	if errors.As(err, &protocol) {
 		return &channelError{channel: ch.Number, err: protocol}
@@ -137,14 +137,14 @@ func (ch *channel) handle(f amqp.Frame) error {
 		return amqp.ExpectedMethod()
 	}
 	id := amqp.PeekMethod(f.Payload)
-	switch id { // those that come once a message are staged and cost no allocation
+	switch id { // per-message methods are staged and do not allocate
 	case amqp.BasicPublishID:
 		return ch.publish(f.Payload)
 	case amqp.BasicAckID:
 		return ch.ack(f.Payload)
 	}
 	if ch.conn.old {
-		f.Payload = fromOld(f.Payload)
+		f.Payload = fromV08(f.Payload)
 	}
 	m, err := amqp.DecodeMethod(f.Payload)
 	if err != nil {
@@ -158,9 +158,9 @@ func (ch *channel) handle(f amqp.Frame) error {
 		ch.Settle(uint32(m.ID()), queue.Tag(m.DeliveryTag), false, outcome(m.Requeue, queue.Failed))
 		return nil
 	}
-	ch.conn.asks = true
+	ch.conn.expectsReply = true
 	ch.conn.holdNotices()
-	// All others see what was staged before them, and are answered in order (CHAN-05).
+	// All other methods see the effects of earlier staged work, and are answered in order (CHAN-05).
 	if err := ch.conn.flush(); err != nil {
 		return err
 	}
@@ -172,8 +172,8 @@ func (ch *channel) handle(f amqp.Frame) error {
 	return err
 }
 
-// outcome is what a client says that does not acknowledge: whether the message shall come back, and whether
-// that is a failure (QQ-04).
+// outcome returns the outcome of a nack or reject: whether the message is requeued, and whether that counts as a
+// failed delivery (QQ-04).
 func outcome(requeue bool, returned queue.Outcome) queue.Outcome {
 	if requeue {
 		return returned
@@ -188,12 +188,12 @@ func (ch *channel) publish(payload []byte) error {
 	if ch.content.method.Immediate { // PUB-03
 		return amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "immediate=true")
 	}
-	ch.notePartial()
+	ch.markPartial()
 	return nil
 }
 
-// notePartial makes sure that the content is looked at when the read buffer is about to be reused.
-func (ch *channel) notePartial() {
+// markPartial registers the channel so that its content is copied before the read buffer is reused.
+func (ch *channel) markPartial() {
 	if !ch.partial {
 		ch.partial = true
 		ch.conn.partial = append(ch.conn.partial, ch)
@@ -203,7 +203,7 @@ func (ch *channel) notePartial() {
 func (ch *channel) contentFrame(f amqp.Frame) error {
 	done, err := ch.content.frame(f, ch.conn.cfg.MaxMessageSize)
 	if err != nil || !done {
-		ch.notePartial()
+		ch.markPartial()
 		return err
 	}
 	err = ch.publishContent()
@@ -212,11 +212,11 @@ func (ch *channel) contentFrame(f amqp.Frame) error {
 	}
 	ch.content.reset()
 	if ch.conn.Config.Alarms.Active() != 0 {
-		ch.conn.mustBlock = true // CONN-20: this one is taken in, nothing behind it
+		ch.conn.mustBlock = true // CONN-20: this message is accepted, later ones wait
 	}
 	if err == nil && (ch.conn.Client.Full() || ch.conn.returned > frontend.MaxReplyBytes) {
-		err = ch.conn.flushInTurn()
-		if ch.conn.returned > frontend.MaxReplyBytes { // what waits for a sync must not become too much
+		err = ch.conn.flushStaged()
+		if ch.conn.returned > frontend.MaxReplyBytes { // limit the returns that wait for a sync
 			ch.conn.sendReturns()
 		}
 	}
@@ -225,7 +225,7 @@ func (ch *channel) contentFrame(f amqp.Frame) error {
 
 func (ch *channel) publishContent() error {
 	if ch.HasSettles() {
-		if err := ch.conn.settled(ch.conn.Client.FlushSettles()); err != nil || ch.closing {
+		if err := ch.conn.handleSettleErrors(ch.conn.Client.FlushSettles()); err != nil || ch.closing {
 			return err
 		}
 	}
@@ -233,14 +233,14 @@ func (ch *channel) publishContent() error {
 	ch.content.publication(p, ch.conn.now)
 	routed, err := ch.Publish(p)
 	if err == nil && !routed && ch.content.method.Mandatory {
-		ch.sendBack(p)
+		ch.returnUnroutable(p)
 	}
 	return err
 }
 
-// sendBack returns an unroutable message to its publisher (PUB-04): with its confirm (PUB-05), at the transaction's commit, or
-// at once.
-func (ch *channel) sendBack(p *message.Message) {
+// returnUnroutable returns an unroutable message to its publisher (PUB-04): with its confirm (PUB-05), when the transaction
+// commits, or immediately.
+func (ch *channel) returnUnroutable(p *message.Message) {
 	ch.conn.Client.SentBack()
 	switch {
 	case ch.Transactional():
@@ -254,7 +254,7 @@ func (ch *channel) sendBack(p *message.Message) {
 	}
 }
 
-// sendReturns sends what came back and waits for its confirm.
+// sendReturns sends the returned messages that are waiting for their confirms.
 func (c *conn) sendReturns() {
 	if c.returned == 0 {
 		return

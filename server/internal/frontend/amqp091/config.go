@@ -7,22 +7,21 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// Config is how the server speaks to its clients. Zero values stand for the defaults that
-// [Config.WithDefaults] names.
+// Config configures the server. Zero values select the defaults in [Config.WithDefaults].
 type Config struct {
 	// ChannelMax, FrameMax and Heartbeat are offered to clients (CONN-11).
 	ChannelMax int
 	FrameMax   uint32
 	Heartbeat  time.Duration
-	// SASL says how clients log in, Listener what kind of port they come to.
+	// SASL configures the login mechanisms, and Listener is the kind of port that clients connect to.
 	SASL     access.SASL
 	Listener access.Listener
 	// MaxMessageSize is the largest body accepted, in bytes (WIRE-15).
 	MaxMessageSize uint64
-	// MaxHeld is how many bytes a connection may have sent of messages that are not complete yet and of
-	// transactions that are not committed; by default 64 MiB, or two messages of the largest size.
+	// MaxHeld limits the bytes that a connection holds in incomplete messages and uncommitted transactions.
+	// The default is 64 MiB, or two messages of the largest size.
 	MaxHeld int
-	// HandshakeTimeout is the time from the TCP connection to connection.open (HDR-05).
+	// HandshakeTimeout limits the time from the TCP connection to connection.open (HDR-05).
 	HandshakeTimeout time.Duration
 	// Version is shown to clients.
 	Version string

@@ -40,11 +40,11 @@ type conn struct {
 	mustPay      bool // it must check the rate limits before the next frame
 	awaitingRoom bool // it is waiting for room in the log
 	leaving      bool // it is ending, and does not wait any more
-	asks         bool // it has just sent a method that gets a reply
+	expectsReply bool // it has just sent a method that gets a reply
 	holding      bool // the outbox holds notices back
 	holdAgain    bool // it did so before the current wait
 	framingLost  bool // a frame was malformed, so the start of the next one is unknown
-	agreed       bool // the client has answered our connection.close
+	gotCloseOk   bool // the client has answered our connection.close
 	old          bool // the client speaks AMQP 0-8
 
 	closedAt time.Time // when we sent connection.close
@@ -54,14 +54,14 @@ type conn struct {
 	frameMax   uint32
 	heartbeat  time.Duration
 
-	deadline time.Time       // the read deadline that extendDeadline set last
+	deadline time.Time       // the read deadline last set by extendDeadline
 	partial  []*channel      // channels with a message that the current buffer did not complete
 	held     int             // bytes that channels hold for incomplete work; see hold
 	returned int             // bytes of returned messages that wait for their confirms; see sendReturns
 	ready    message.Message // reused for each publish
 }
 
-// state is how far a connection has come.
+// state is a stage in the life of a connection.
 type state uint8
 
 const (
@@ -70,7 +70,7 @@ const (
 	awaitTuneOk
 	awaitOpen
 	running
-	closing // connection.close was sent; only its answer matters
+	closing // connection.close was sent; only close-ok matters
 	ended
 )
 
@@ -84,7 +84,7 @@ type features struct {
 // Serve speaks AMQP 0-9-1 on nc until the connection ends, and closes it. It returns when both of the connection's
 // goroutines have ended.
 func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
-	c := &conn{cfg: cfg, channels: make(map[uint16]*channel), frameMax: initialFrameMax, channelMax: cfg.ChannelMax, asks: true}
+	c := &conn{cfg: cfg, channels: make(map[uint16]*channel), frameMax: initialFrameMax, channelMax: cfg.ChannelMax, expectsReply: true}
 	c.Facts().Protocol = "AMQP 0-9-1"
 	c.Open(front, nc, c)
 	c.out.Init(&c.Conn, c)
@@ -101,7 +101,7 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 		err = c.read()
 	}
 	if c.Stopping() {
-		err = c.sayStopped(err)
+		err = c.closeForShutdown(err)
 	}
 	c.end(err)
 	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last close or close-ok
@@ -110,7 +110,7 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 		c.Linger(hangUpTimeout, written)
 		return
 	}
-	if <-written; c.state == closing && !c.agreed {
+	if <-written; c.state == closing && !c.gotCloseOk {
 		c.Reset()
 	} else {
 		c.Close()
@@ -120,7 +120,7 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 const (
 	// initialFrameMax limits frames before tune-ok (WIRE-03).
 	initialFrameMax = 8192
-	// minFrameMax is the least a client may ask for (CONN-12).
+	// minFrameMax is the smallest frame_max that a client may request (CONN-12).
 	minFrameMax = amqp.MinFrameMax
 )
 
@@ -131,23 +131,23 @@ func (c *conn) read() error {
 		switch {
 		case err == nil:
 			c.now = c.Config.Broker.Now()
-			if c.asks {
+			if c.expectsReply {
 				c.QuickAck()
-				c.asks = c.state != running
+				c.expectsReply = c.state != running
 			}
 			if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
 				c.restartClock()
 			}
 			err = c.handleInput()
 		case errors.Is(err, frontend.ErrWoken):
-			err = c.afterward(c.handleRequests())
+			err = c.afterFrame(c.handleRequests())
 		default:
 			if forced, ok := errors.AsType[*amqp.Error](err); ok {
 				err = c.closeConnection(forced)
 			}
 		}
 		if c.releaseNotices(); err == nil && c.state == running {
-			err = c.afterward(c.out.AwaitDrain(&c.Conn))
+			err = c.afterFrame(c.out.AwaitDrain(&c.Conn))
 		}
 		if err != nil {
 			return err
@@ -156,8 +156,8 @@ func (c *conn) read() error {
 	}
 }
 
-// holdNotices makes notices wait: an answer follows. A connection that only publishes and acknowledges gets none, and
-// pays nothing for it.
+// holdNotices holds notices in the outbox because a reply will follow. A connection that only publishes and acks gets
+// no replies and does not pay for this.
 func (c *conn) holdNotices() {
 	if !c.holding {
 		c.holding = true
@@ -165,7 +165,7 @@ func (c *conn) holdNotices() {
 	}
 }
 
-// releaseNotices says that all is answered that was read, or that the reader is about to wait.
+// releaseNotices releases the held notices. It is called when all input is answered or the reader is about to wait.
 func (c *conn) releaseNotices() {
 	if !c.holding {
 		return
@@ -188,7 +188,7 @@ func (c *conn) handleInput() error {
 			continue
 		}
 		if c.framingLost {
-			return c.listenForCloseOk()
+			return c.discardUntilCloseOk()
 		}
 		f, n, err := amqp.ParseFrame(c.in.Unread(), c.frameMax)
 		if err == nil && n == 0 {
@@ -200,32 +200,32 @@ func (c *conn) handleInput() error {
 		} else {
 			c.framingLost = true
 		}
-		if err = c.afterward(err); err != nil {
+		if err = c.afterFrame(err); err != nil {
 			return err
 		}
 	}
-	if err := c.afterward(c.flushInTurn()); err != nil {
+	if err := c.afterFrame(c.flushStaged()); err != nil {
 		return err
 	}
 	if err := c.throttlePartial(); err != nil {
 		return err
 	}
-	if err := c.afterward(c.keepToRate()); err != nil {
+	if err := c.afterFrame(c.keepToRate()); err != nil {
 		return err
 	}
 	if c.state == running && len(c.partial)+len(c.in.Unread()) > 0 {
 		c.ExpectMore()
 	}
-	var tooMuch error
+	var overLimit error
 	for _, ch := range c.partial {
 		ch.content.keep() // the buffer is about to be reused
 		ch.partial = false
-		tooMuch = cmp.Or(tooMuch, c.hold(ch))
+		overLimit = cmp.Or(overLimit, c.hold(ch))
 	}
 	clear(c.partial)
 	c.partial = c.partial[:0]
-	if tooMuch != nil {
-		if err := c.fail(tooMuch); err != nil {
+	if overLimit != nil {
+		if err := c.fail(overLimit); err != nil {
 			return err
 		}
 	}
@@ -233,8 +233,8 @@ func (c *conn) handleInput() error {
 	return nil
 }
 
-// afterward answers an error, and lets a connection wait that has published more than its limits allow, or that alarms concern.
-func (c *conn) afterward(err error) error {
+// afterFrame handles err, then pauses the connection if it has exceeded a rate limit or published during an alarm.
+func (c *conn) afterFrame(err error) error {
 	if err == nil && c.mustPay {
 		err = c.keepToRate()
 	}
@@ -249,15 +249,15 @@ func (c *conn) afterward(err error) error {
 	return err
 }
 
-// flush brings what was staged to the broker, before something else is done and answered: what came back to its publisher
-// is sent before that, whether or not it can be confirmed yet.
+// flush passes staged work to the broker before another method is executed and answered. Returned messages are sent
+// first, even if they cannot be confirmed yet.
 func (c *conn) flush() error {
 	c.sendReturns()
-	return c.flushInTurn()
+	return c.flushStaged()
 }
 
-// flushInTurn brings what was staged to the broker. Channels whose settlements fail are closed by it.
-func (c *conn) flushInTurn() error {
+// flushStaged passes staged work to the broker and closes the channels whose settlements fail.
+func (c *conn) flushStaged() error {
 	if c.Client == nil {
 		return nil
 	}
@@ -265,11 +265,11 @@ func (c *conn) flushInTurn() error {
 	if errors.Is(err, wal.ErrFull) {
 		err = c.awaitRoom(c.Client.Flush)
 	}
-	return c.settled(err)
+	return c.handleSettleErrors(err)
 }
 
-// settled closes the channels that settled what they do not hold; other errors it returns.
-func (c *conn) settled(err error) error {
+// handleSettleErrors closes the channels that settled an unknown delivery tag. It returns any other error.
+func (c *conn) handleSettleErrors(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -298,15 +298,15 @@ func (c *conn) frame(f amqp.Frame) error {
 			return amqp.UnexpectedOnChannel(f)
 		}
 		if c.old {
-			f.Payload = fromOld(f.Payload)
+			f.Payload = fromV08(f.Payload)
 		}
 		c.holdNotices()
-		err := refusedIn(c.method(f.Payload), amqp.PeekMethod(f.Payload))
+		err := asReplyError(c.method(f.Payload), amqp.PeekMethod(f.Payload))
 		c.out.SendCancels()
 		return err
 	}
 	if c.state != running {
-		return c.endInSilence()
+		return c.closeSilently()
 	}
 	ch := c.channel(f.Channel)
 	if ch == nil {
@@ -318,8 +318,8 @@ func (c *conn) frame(f amqp.Frame) error {
 	return ch.frame(f)
 }
 
-// fail answers an error: it closes the channel or the connection that the error is about. It returns an
-// error if reading must end now.
+// fail handles an error by closing the affected channel or the connection. It returns an error if reading must stop
+// now.
 func (c *conn) fail(err error) error {
 	var onChannel *channelError
 	if errors.As(err, &onChannel) && !onChannel.err.Code.Connection() {
@@ -341,7 +341,7 @@ func (c *conn) fail(err error) error {
 	return c.closeConnection(protocol)
 }
 
-// channelError is an error of the method or content that one channel handled.
+// channelError is an error caused by a method or content on one channel.
 type channelError struct {
 	channel uint16
 	err     *amqp.Error
@@ -350,25 +350,25 @@ type channelError struct {
 func (e *channelError) Error() string { return e.err.Error() }
 func (e *channelError) Unwrap() error { return e.err }
 
-// closeConnection sends connection.close and waits for the answer (ERR-07).
+// closeConnection sends connection.close and starts waiting for close-ok (ERR-07).
 func (c *conn) closeConnection(e *amqp.Error) error {
 	if c.state == closing {
 		return frontend.ErrEnd
 	}
 	level := slog.LevelWarn
-	if e == shutdown { // nobody's fault
+	if e == shutdown { // not an error
 		level = slog.LevelInfo
 	}
 	c.Logger().Log(context.Background(), level, "closing connection", "error", e.ReplyText())
 	if c.Client != nil {
-		_ = c.flush() // what came before the fault counts (ERR-05); its own faults do not matter now
+		_ = c.flush() // earlier commands take effect (ERR-05); their errors no longer matter
 	}
-	blind := e.Code == amqp.ConnectionForced && c.publishesBlindly()
-	c.closeChannels() // nobody else should wait for an answer that may never come
+	blind := e.Code == amqp.ConnectionForced && c.publishesWithoutConfirms()
+	c.closeChannels() // other clients should not wait for a close-ok that may never come
 	c.out.SendNotices(c.holding)
-	c.send(0, c.spoken(e.ConnectionClose()))
+	c.send(0, c.forVersion(e.ConnectionClose()))
 	c.state = closing
-	if blind { // as RabbitMQ does to everybody when it stops
+	if blind { // RabbitMQ does this to all clients when it stops
 		return frontend.ErrEnd
 	}
 	wait := closeOkTimeout
@@ -383,21 +383,21 @@ func (c *conn) closeConnection(e *amqp.Error) error {
 	return nil
 }
 
-// closeOkTimeout is how long a close waits for its close-ok (ERR-07).
+// closeOkTimeout is how long to wait for close-ok (ERR-07).
 const closeOkTimeout = 30 * time.Second
 
-// closeOkFrame is what a client answers to connection.close.
+// The encoded replies to connection.close.
 var (
 	closeOkFrame    = amqp.AppendMethod(nil, 0, &amqp.ConnectionCloseOk{})
-	oldCloseOkFrame = amqp.AppendMethod(nil, 0, oldMethod{&amqp.ConnectionCloseOk{}})
+	closeOkFrameV08 = amqp.AppendMethod(nil, 0, methodV08{&amqp.ConnectionCloseOk{}})
 )
 
-// listenForCloseOk discards input of which the frames cannot be told apart any more, until it ends with
-// the answer to our close. Closing the socket earlier could make the peer lose that close.
-func (c *conn) listenForCloseOk() error {
+// discardUntilCloseOk discards input after framing is lost, until the input ends with close-ok. Closing the socket
+// earlier could make the peer miss our connection.close.
+func (c *conn) discardUntilCloseOk() error {
 	unread := c.in.Unread()
-	c.agreed = bytes.HasSuffix(unread, closeOkFrame) || c.old && bytes.HasSuffix(unread, oldCloseOkFrame)
-	if c.agreed || len(unread) > 2*len(closeOkFrame) && c.goesOn() {
+	c.gotCloseOk = bytes.HasSuffix(unread, closeOkFrame) || c.old && bytes.HasSuffix(unread, closeOkFrameV08)
+	if c.gotCloseOk || len(unread) > 2*len(closeOkFrame) && c.ignoresClose() {
 		return frontend.ErrEnd
 	}
 	c.in.Advance(max(0, len(unread)-len(closeOkFrame)+1))
@@ -405,28 +405,28 @@ func (c *conn) listenForCloseOk() error {
 }
 
 func (c *conn) frameWhileClosing(f amqp.Frame) error {
-	if f.Channel != 0 && c.goesOn() {
+	if f.Channel != 0 && c.ignoresClose() {
 		return frontend.ErrEnd
 	}
 	if f.Type != amqp.FrameMethod || f.Channel != 0 {
 		return nil
 	}
 	if c.old {
-		f.Payload = fromOld(f.Payload)
+		f.Payload = fromV08(f.Payload)
 	}
 	switch amqp.PeekMethod(f.Payload) {
 	case amqp.ConnectionCloseID:
-		c.send(0, c.spoken(&amqp.ConnectionCloseOk{}))
+		c.send(0, c.forVersion(&amqp.ConnectionCloseOk{}))
 	case amqp.ConnectionCloseOkID:
-		c.agreed = true
+		c.gotCloseOk = true
 		return frontend.ErrEnd
 	}
 	return nil
 }
 
-// extendDeadline gives the peer time for its next octet: two and a half heartbeats, and for ever
-// without heartbeats (CONN-17). Setting a deadline costs about as much as reading a small message, so
-// it is done once in half a heartbeat.
+// extendDeadline gives the peer two and a half heartbeat intervals to send its next byte, or unlimited time without
+// heartbeats (CONN-17). Setting a deadline costs about as much as reading a small message, so it is done at most once
+// per half interval.
 func (c *conn) extendDeadline() {
 	if c.state != running || c.heartbeat == 0 {
 		return
@@ -437,13 +437,13 @@ func (c *conn) extendDeadline() {
 	}
 }
 
-// end gives back what the connection held (ERR-08, ERR-09).
+// end releases the connection's resources (ERR-08, ERR-09).
 func (c *conn) end(err error) {
 	c.leaving = true
 	c.closeChannels()
 	var timeout net.Error
 	switch {
-	case c.state == running && errors.As(err, &timeout) && timeout.Timeout(): // in RabbitMQ's words, which operators search for
+	case c.state == running && errors.As(err, &timeout) && timeout.Timeout(): // RabbitMQ's wording, which operators search for
 		c.Logger().Warn("missed heartbeats from client", "timeout", c.heartbeat)
 	case c.state != closing || !errors.Is(err, io.EOF):
 		c.LogEnd(err)

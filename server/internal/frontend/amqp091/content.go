@@ -7,18 +7,17 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
-// content is a message that is being received: basic.publish, then the header frame, then body frames.
-// While it is whole within the read buffer everything is borrowed from there; what outlives the buffer
-// is copied once by keep.
+// content is a message being received: basic.publish, then the header frame, then the body frames. A message that fits
+// in the read buffer borrows its bytes from there. Bytes that must outlive the buffer are copied once, by keep.
 type content struct {
 	stage   contentStage
 	method  amqp.BasicPublish
 	header  amqp.Header
-	missing uint64 // body octets still to come
+	missing uint64 // body bytes still to come
 	pieces  [][]byte
 
-	kept *bytebufferpool.ByteBuffer // the body so far, once it outlived a read buffer
-	head []byte                     // copies of keys and header, then
+	kept *bytebufferpool.ByteBuffer // the body so far, once it spans read buffers
+	head []byte                     // copy of the keys and header, likewise
 }
 
 type contentStage uint8
@@ -29,7 +28,7 @@ const (
 	awaitContentBody
 )
 
-// begin starts a content with its method.
+// begin starts a message from its basic.publish payload.
 func (c *content) begin(payload []byte) error {
 	if err := c.method.Decode(payload); err != nil {
 		return err
@@ -38,7 +37,7 @@ func (c *content) begin(payload []byte) error {
 	return nil
 }
 
-// frame adds a frame; done is true when the content is whole.
+// frame adds a frame; done is true when the message is complete.
 func (c *content) frame(f amqp.Frame, maxSize uint64) (done bool, err error) {
 	if c.stage == awaitContentHeader {
 		if f.Type != amqp.FrameHeader {
@@ -72,7 +71,7 @@ func (c *content) setHeader(payload []byte, maxSize uint64) (done bool, err erro
 	case size > hardMaxMessageSize:
 		return false, amqp.Errorf(amqp.FrameError, amqp.BasicPublishID,
 			"content body size %d exceeds maximum allowed size %d", size, hardMaxMessageSize)
-	case size > maxSize: // the channel closes, which swallows the frames still to come
+	case size > maxSize: // the channel closes and discards the remaining frames
 		return false, amqp.Errorf(amqp.PreconditionFailed, amqp.BasicPublishID,
 			"message size %d is larger than configured max size %d", size, maxSize)
 	}
@@ -81,10 +80,10 @@ func (c *content) setHeader(payload []byte, maxSize uint64) (done bool, err erro
 	return c.missing == 0, nil
 }
 
-// hardMaxMessageSize is the size that no configuration goes beyond (WIRE-15).
+// hardMaxMessageSize is the size limit regardless of configuration (WIRE-15).
 const hardMaxMessageSize = 512 << 20
 
-// keep copies what is borrowed from the read buffer.
+// keep copies the bytes borrowed from the read buffer.
 func (c *content) keep() {
 	if c.stage == noContent || c.kept != nil {
 		return
@@ -93,7 +92,7 @@ func (c *content) keep() {
 	c.head = append(append(c.head[:0], c.method.Keys...), c.header.Raw...)
 	c.method.Keys = c.head[:keys:keys]
 	if c.stage == awaitContentHeader {
-		return // the header will be borrowed from the next buffer: it is kept at that buffer's end
+		return // the header will be borrowed from the next buffer and copied at the end of that one
 	}
 	c.header.Raw = c.head[keys:]
 	c.kept = bytebufferpool.Get()
@@ -104,7 +103,7 @@ func (c *content) keep() {
 	c.pieces = c.pieces[:0]
 }
 
-// size is how many octets the content has been given that outlive the read buffer.
+// size returns the number of bytes copied out of the read buffer.
 func (c *content) size() int {
 	if c.kept == nil {
 		return 0
@@ -112,7 +111,7 @@ func (c *content) size() int {
 	return len(c.kept.B) + len(c.head)
 }
 
-// publication describes the whole content to the broker, borrowing from it.
+// publication fills in p from the complete content. p borrows the content's memory.
 func (c *content) publication(p *message.Message, now int64) {
 	*p = message.Message{
 		Keys: c.method.Keys, Header: c.header, Body: c.pieces, Time: now,
@@ -123,7 +122,7 @@ func (c *content) publication(p *message.Message, now int64) {
 	}
 }
 
-// reset makes the content ready for the next message.
+// reset prepares the content for the next message.
 func (c *content) reset() {
 	if c.kept != nil {
 		bytebufferpool.Put(c.kept)

@@ -1,56 +1,56 @@
-// Package amqp091 says what a client may do now: it is the state machine of an AMQP 0-9-1 connection
-// and of its channels. It turns frames into calls of package broker and answers into frames. It knows no
-// files and decides nothing about messages.
+// Package amqp091 implements the state machine of an AMQP 0-9-1 connection and its channels. It turns frames into calls
+// to package broker, and the results into frames. It does not access files or make decisions about messages. Package
+// frontend provides the socket, the outbox, login, throttling and closing.
 //
 // # Goroutines
 //
-// Each connection has two. The reader, which is the caller of [Serve], owns all state of the
-// connection and its channels: it reads, handles every frame of what it read, and then flushes what
-// these frames staged to the broker in one batch. The writer waits for the outbox and writes what it
-// holds. Whatever has to be sent goes through the outbox, from any goroutine, so that the order in which
-// things are decided is the order on the wire. If it is little, and the socket takes it at once, the goroutine that brought it also
-// sends it.
+// Each connection has two. The reader, which is the caller of [Serve], owns the state of the connection and its
+// channels. It reads a buffer, handles every frame in it, and flushes the staged work to the broker in one batch. The
+// writer runs a [frontend.Writer]. All output from any goroutine goes through its outbox, so the order of decisions is
+// the order on the wire. A goroutine that adds a small amount of output sends it directly if the socket does not block.
 //
 // # Errors
 //
-// Handlers return *amqp.Error. Its code alone decides whether the channel or the connection is closed
-// (ERR-03). A channel that has been closed by us discards everything but the answer.
+// Handlers return *amqp.Error. Its code alone decides whether the channel or the connection is closed (ERR-03). After
+// the broker has closed a channel, it discards everything on it but the client's reply.
 //
 // # How a connection ends
 //
-// Who closes a socket with unread input resets it. The client's next write then fails, and it may lose what it has not read
-// yet. So the broker reads on until the client has answered, and resets the socket only of one that does not listen.
+// Closing a socket with unread input resets it. The client's next write then fails, and it may lose data that it has not
+// read yet. So the broker keeps reading until the client replies, and resets the socket only if the client does not.
 //
-//	ended by                           is sent             is read                         until, at most
-//	client's connection.close          close-ok            and dropped, with no buffer     client hangs up, 30 s
-//	fault of the client                connection.close    for close-ok                    close-ok; 1 s if it goes on sending; 30 s or a heartbeat
-//	operator, deleted user or vhost    connection.close    for close-ok                    the same; at once if it publishes without confirms
-//	shutdown                           connection.close    what has arrived, for close-ok  close-ok, 1 s; at once if it publishes without confirms
-//	refused login                      connection.close    for close-ok                    a second before the answer, then as a fault
-//	refused login, client cannot tell  nothing             and dropped                     1 s
-//	handshake out of order             nothing             and dropped                     3 s
-//	handshake too slow, no heartbeats  nothing             nothing                         at once
-//	message or frame that stops      connection.close    for close-ok                    as a fault; half an hour or more before it
-//	client that takes nothing        what it takes       nothing                         5 s; half an hour or more before it
-//	another protocol                   protocol header     nothing                         at once
-//	client hangs up, also half         what is left        nothing                         5 s for the writer
+//	cause                            broker sends       broker reads              until, at most
+//	client's connection.close        close-ok           discards, with no buffer  client hangs up; 30 s
+//	client error                     connection.close   close-ok                  close-ok; 1 s if it keeps sending; 30 s or a heartbeat
+//	operator, deleted user or vhost  connection.close   close-ok                  the same; at once if it publishes without confirms
+//	shutdown                         connection.close   pending input, close-ok   close-ok; 1 s; at once if it publishes without confirms
+//	refused login                    connection.close   close-ok                  1 s before the reply, then as for a client error
+//	the same, without capability     nothing            discards                  1 s
+//	handshake out of order           nothing            discards                  3 s
+//	handshake or heartbeat timeout   nothing            nothing                   at once
+//	stalled message or frame         connection.close   close-ok                  after 30 min or more, then as for a client error
+//	client stops reading             as much as fits    nothing                   after 30 min or more, then 5 s
+//	another protocol                 protocol header    nothing                   at once
+//	client hangs up or half-closes   remaining output   nothing                   5 s for the writer
 //
-// A connection that an alarm blocks reads nothing, but hears of a shutdown or an operator's close at once, and within a
-// second that its client has hung up. TLS changes nothing of this: its own end counts as hanging up.
+// The capability is authentication_failure_close. A connection blocked by an alarm reads nothing, but notices a shutdown
+// or an operator's close at once, and a hang-up within a second. The same holds with TLS, whose close counts as a hang-up.
 //
-// # What comes first
+// # Output order
 //
-// While the reader handles what it has read, confirms and the ends of consumers wait in the outbox: answers go first. A message
-// that comes back to a publisher with confirms stands in their order, but before any answer to what came behind it.
+// While the reader handles a buffer, notices (confirms and consumer cancellations) wait in the outbox, so replies go first.
+// With confirms, a returned message is sent in confirm order, but before the reply to any later method.
 //
 // # Back-pressure
 //
-// Publishers: the reader handles one buffer at a time and stands still in the append, so a client that
-// publishes faster than the log can write is slowed down by TCP. While memory or disk are low, package
-// alarm, the reader of a connection that publishes waits in a select until they are not, or until the
-// connection ends (CONN-20); on a full disk with the batch that did not fit. One that publishes much stands still for
-// some ms before it handles what it has read, while somebody else publishes little. One whose user or virtual host has a limit
-// of what it publishes a second stands still until that is kept. Consumers: deliveries to a connection
-// that does not read stop at the broker's limit for it. Replies: the reader stops reading when its peer does not take
-// its answers.
+// The reader handles one buffer at a time and blocks in the append, so TCP slows a client that publishes faster than the
+// log can write. The reader of a publishing connection also waits, in package frontend:
+//
+//   - during a memory or disk alarm, until the alarm clears or the connection ends (CONN-20);
+//   - on a full disk, holding the batch that did not fit;
+//   - for a few ms before each buffer, if it is a heavy publisher and a light one is active;
+//   - while its user or virtual host is over a publish rate limit.
+//
+// Deliveries to a client that does not read stop at the broker's limit for a connection. The reader also stops reading
+// while the client does not read its replies.
 package amqp091

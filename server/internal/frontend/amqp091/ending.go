@@ -8,19 +8,19 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
-// hangUpTimeout is how long a client may take to close the socket once its connection.close is answered (ERR-08).
+// hangUpTimeout is how long a client may take to close the socket after we send close-ok (ERR-08).
 const hangUpTimeout = 30 * time.Second
 
-// underWay is for how long after our connection.close what a client sends may have been on its way. Who goes on after that
-// does not read, and would take what is thrown away here for sent.
-const underWay = time.Second
+// inFlightGrace is how long after our connection.close the client's data may still be in flight. A client that sends for
+// longer is not reading, and would assume that the data we discard was received.
+const inFlightGrace = time.Second
 
-// goesOn reports whether the client cannot have read our connection.close, or does not mind it.
-func (c *conn) goesOn() bool { return time.Since(c.closedAt) > underWay }
+// ignoresClose reports whether the client has failed to read our connection.close in time, or is ignoring it.
+func (c *conn) ignoresClose() bool { return time.Since(c.closedAt) > inFlightGrace }
 
-// publishesBlindly reports whether the client publishes without confirms: it learns that messages are lost from a write
-// that fails, so no more of them may be taken from the socket once they count no more.
-func (c *conn) publishesBlindly() bool {
+// publishesWithoutConfirms reports whether the client publishes without confirms. Such a client learns of lost messages only
+// from a failed write, so we must stop reading the socket once its messages would be discarded.
+func (c *conn) publishesWithoutConfirms() bool {
 	for _, ch := range c.channels {
 		if len(ch.content.method.Keys) > 0 && !ch.confirms && !ch.Transactional() {
 			return true
@@ -29,15 +29,15 @@ func (c *conn) publishesBlindly() bool {
 	return false
 }
 
-// sayStopped tells the client that the server shuts down (chapter 4.5), and waits for its answer. What has arrived before
-// still counts. why says why the connection was about to end.
-func (c *conn) sayStopped(why error) error {
+// closeForShutdown notifies the client of the shutdown (chapter 4.5) and waits for its reply. Input that has already arrived
+// still takes effect. why is the error that stopped the reader.
+func (c *conn) closeForShutdown(why error) error {
 	c.leaving = true
 	c.BeginClose()
 	if c.state == running {
 		c.SetReadDeadline(time.Now().Add(time.Millisecond))
 		if c.in.Fill(&c.Conn) == nil {
-			_ = c.handleInput() // a fault that the client is told of changes the state
+			_ = c.handleInput() // an error that is reported to the client changes the state
 			c.releaseNotices()
 		}
 	}
@@ -57,5 +57,5 @@ func (c *conn) sayStopped(why error) error {
 	return c.read()
 }
 
-// shutdown is what clients are told when the broker stops.
+// shutdown is the error sent to clients when the broker stops.
 var shutdown = amqp.Errorf(amqp.ConnectionForced, 0, "broker forced connection closure with reason 'shutdown'")

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
-// protocolHeader handles the first eight octets; done is false if they are not all there yet.
+// protocolHeader handles the first eight bytes; done is false until all of them have arrived.
 func (c *conn) protocolHeader() (done bool, err error) {
 	protocol, n := amqp.ParseProtocolHeader(c.in.Unread())
 	if n == 0 {
@@ -24,7 +24,7 @@ func (c *conn) protocolHeader() (done bool, err error) {
 		}
 		if c.old = protocol == amqp.ProtocolAMQP08; c.old {
 			start.VersionMajor, start.VersionMinor = 8, 0
-			start.ServerProperties["capabilities"] = amqp.Table{} // they are younger, and of a type that these clients cannot read
+			start.ServerProperties["capabilities"] = amqp.Table{} // capabilities postdate 0-8 and use a type that its clients cannot read
 		}
 		c.send(0, start)
 		c.state = awaitStartOk
@@ -39,7 +39,7 @@ func (c *conn) protocolHeader() (done bool, err error) {
 	return false, frontend.ErrEnd
 }
 
-// serverProperties is what clients branch on (CONN-02, CONN-03): hence the product's name.
+// serverProperties returns the properties for connection.start. Clients branch on them (CONN-02, CONN-03), hence the product name.
 func (c *conn) serverProperties() amqp.Table {
 	capabilities := amqp.Table{}
 	for _, name := range []string{
@@ -59,7 +59,7 @@ func (c *conn) serverProperties() amqp.Table {
 		"information":    "Licensed under the Apache License 2.0",
 		"broker":         "Millrace",
 		"broker_version": c.cfg.Version,
-		"sync":           c.Config.Broker.SyncLevel(), // what a confirm stands for
+		"sync":           c.Config.Broker.SyncLevel(), // the durability that a confirm guarantees
 	}
 }
 
@@ -83,9 +83,9 @@ func (c *conn) method(payload []byte) error {
 			return c.openOk(m)
 		}
 	case *amqp.ConnectionClose:
-		c.closeChannels() // before the answer: exclusive names are free when the client sees it (ERR-08)
+		c.closeChannels() // before the reply, so exclusive queue names are free when the client sees it (ERR-08)
 		c.out.SendNotices(c.holding)
-		c.send(0, c.spoken(&amqp.ConnectionCloseOk{}))
+		c.send(0, c.forVersion(&amqp.ConnectionCloseOk{}))
 		c.state = ended
 		return frontend.ErrEnd
 	case *amqp.ConnectionCloseOk:
@@ -99,7 +99,7 @@ func (c *conn) method(payload []byte) error {
 	}
 	if c.state != running {
 		c.Logger().Warn("method out of order in the handshake", "method", m.ID().String())
-		return c.endInSilence()
+		return c.closeSilently()
 	}
 	return amqp.Errorf(amqp.ChannelError, m.ID(), "unexpected method in connection state running") // CONN-14
 }
@@ -115,7 +115,7 @@ func (c *conn) startOk(m *amqp.ConnectionStartOk) error {
 	credentials.Protocol = "amqp091"
 	switch c.login, err = c.Login(credentials, err); {
 	case errors.Is(err, frontend.ErrLoginRefused) && c.features.authClose: // CONN-06, CONN-07
-		return refusedIn(access.LoginRefused(m.Mechanism), 0)
+		return asReplyError(access.LoginRefused(m.Mechanism), 0)
 	case err != nil:
 		return frontend.ErrEnd
 	}
@@ -126,8 +126,8 @@ func (c *conn) startOk(m *amqp.ConnectionStartOk) error {
 	return nil
 }
 
-// updateSecret verifies a new token, but no new password, as RabbitMQ does not either. Then it looks at what its user may do
-// now (CONN-10): to be here at all, and to go on reading.
+// updateSecret verifies a new token; like RabbitMQ, it does not verify a new password. It then checks that the user
+// may still access the virtual host and read from each consumer's queue (CONN-10).
 func (c *conn) updateSecret(secret string) error {
 	if err := c.flush(); err != nil {
 		return err
@@ -152,16 +152,16 @@ func (c *conn) updateSecret(secret string) error {
 	return nil
 }
 
-// endInSilence ends a handshake that makes no sense, without a word (CONN-09). Clients that have just sent something wrong
-// would take an end at once for another error.
-func (c *conn) endInSilence() error {
+// closeSilently ends an invalid handshake without a reply (CONN-09). It waits first, because clients would mistake an
+// immediate close for a different error.
+func (c *conn) closeSilently() error {
 	c.DelayReply(silenceTimeout)
 	return frontend.ErrEnd
 }
 
 const silenceTimeout = 3 * time.Second
 
-// tuneOk checks what the client chose (CONN-12).
+// tuneOk validates the limits that the client chose (CONN-12).
 func (c *conn) tuneOk(m *amqp.ConnectionTuneOk) error {
 	channelMax, frameMax := c.cfg.ChannelMax, c.cfg.FrameMax
 	switch {
@@ -200,6 +200,6 @@ func (c *conn) openOk(m *amqp.ConnectionOpen) error {
 	c.Logger().Debug("connection open")
 	c.send(0, &amqp.ConnectionOpenOk{})
 	c.state = running
-	c.SetReadDeadline(time.Time{}) // the handshake's; extendDeadline sets the next
+	c.SetReadDeadline(time.Time{}) // clear the handshake deadline; extendDeadline sets the next one
 	return nil
 }

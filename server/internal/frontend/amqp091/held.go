@@ -2,11 +2,10 @@ package amqp091
 
 import "github.com/millrace-mq/millrace/server/amqp"
 
-// A connection may begin a content on each of its channels, and publish into a transaction on each, and never
-// come to an end. What it really has sent of all these is held in memory; it is counted here, and bounded for
-// the connection as a whole.
+// A client may start a message or publish in a transaction on every channel, and never finish. The bytes it has
+// actually sent stay in memory, so they are counted here and limited per connection.
 
-// hold counts what the channel holds now. It returns an error if the connection holds too much.
+// hold updates the count of bytes that the channel holds. It returns an error if the connection is over its limit.
 func (c *conn) hold(ch *channel) error {
 	now := 0
 	if c.channels[ch.Number] == ch && !ch.closing {
@@ -22,8 +21,8 @@ func (c *conn) hold(ch *channel) error {
 		c.held, c.cfg.MaxHeld)
 }
 
-// letGo counts a channel that holds nothing any more.
-func (c *conn) letGo(ch *channel) {
+// releaseHeld resets the count of a channel that no longer holds anything.
+func (c *conn) releaseHeld(ch *channel) {
 	c.held -= ch.held
 	ch.held = 0
 }

@@ -4,7 +4,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// method executes a method of an open channel and answers it.
+// method executes a method on an open channel and replies to it.
 func (ch *channel) method(m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.ChannelOpen:
@@ -48,7 +48,7 @@ func (ch *channel) method(m amqp.Method) error {
 		return ch.basicRecover(m.ID(), m.Requeue, false)
 	case *amqp.ConfirmSelect:
 		return ch.confirmSelect(m)
-	case *amqp.BasicCancelOk: // the answer to our own basic.cancel is not asked for and ignored (CONS-07)
+	case *amqp.BasicCancelOk: // a reply to our own basic.cancel is not required, and is ignored (CONS-07)
 		return nil
 	case *amqp.TxSelect:
 		return ch.txSelect()
@@ -57,19 +57,19 @@ func (ch *channel) method(m amqp.Method) error {
 	case *amqp.TxRollback:
 		return ch.txRollback(m)
 	}
-	return amqp.UnimplementedMethod(m.ID()) // those of a connection too, on any channel but 0
+	return amqp.UnimplementedMethod(m.ID()) // includes connection methods on any channel but 0
 }
 
 func (ch *channel) reply(m amqp.Method) { ch.conn.send(ch.Number, m) }
 
-// replyUnless answers a method that did not ask for silence.
+// replyUnless sends m unless the client set no-wait.
 func (ch *channel) replyUnless(noWait bool, m amqp.Method) {
 	if !noWait {
 		ch.reply(m)
 	}
 }
 
-// close answers channel.close (ERR-06).
+// close handles channel.close (ERR-06).
 func (ch *channel) close() error {
 	ch.release()
 	ch.conn.dropChannel(ch.Number)

@@ -13,7 +13,7 @@ func (ch *channel) basicQos(m *amqp.BasicQos) error {
 	if m.PrefetchSize != 0 { // QOS-01
 		return amqp.Errorf(amqp.NotImplemented, m.ID(), "prefetch_size!=0 (%d)", m.PrefetchSize)
 	}
-	ch.reply(&amqp.BasicQosOk{}) // before what the new limit lets through
+	ch.reply(&amqp.BasicQosOk{}) // before any deliveries that the new limit allows
 	if m.Global {                // QOS-03
 		ch.SetLimit(int(m.PrefetchCount))
 	} else { // QOS-02: also clears a shared limit
@@ -41,7 +41,7 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 		}
 	}
 	if ch.consumers[tag] != nil {
-		ch.conn.out.SendCancels() // its end is told before the next consumer of this tag begins
+		ch.conn.out.SendCancels() // send the old consumer's cancel before its tag is reused
 	}
 	consumer := &queue.Consumer{
 		Tag: tag, Session: ch.Session.Session, NoAck: m.NoAck, Exclusive: m.Exclusive,
@@ -58,12 +58,12 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 		return err
 	}
 	ch.consumers[tag] = consumer
-	ch.forgetEnded()
+	ch.pruneConsumers()
 	return nil
 }
 
-// forgetEnded forgets consumers whose queues were deleted, whenever their number has doubled.
-func (ch *channel) forgetEnded() {
+// pruneConsumers prunes the consumers of deleted queues each time the number of consumers has doubled.
+func (ch *channel) pruneConsumers() {
 	const few = 16
 	if len(ch.consumers) < max(ch.sweep, few) {
 		return

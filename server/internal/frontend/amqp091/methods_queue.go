@@ -20,7 +20,7 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 	return nil
 }
 
-// queueName replaces the empty name by that of the last queue declared on the channel (QUEUE-02).
+// queueName resolves an empty name to the last queue declared on the channel (QUEUE-02).
 func (ch *channel) queueName(id amqp.MethodID, name string) (string, error) {
 	if name != "" {
 		return name, nil

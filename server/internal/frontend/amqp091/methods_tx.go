@@ -24,9 +24,9 @@ func (ch *channel) txSelect() error {
 	return nil
 }
 
-// txCommit makes the transaction take effect; what it could not route comes back first (chapter 12).
+// txCommit commits the transaction. Unroutable messages are returned before commit-ok (chapter 12).
 func (ch *channel) txCommit(m *amqp.TxCommit) error {
-	if err := ch.inTx(m.ID()); err != nil {
+	if err := ch.requireTx(m.ID()); err != nil {
 		return err
 	}
 	err := ch.Commit()
@@ -40,24 +40,24 @@ func (ch *channel) txCommit(m *amqp.TxCommit) error {
 		ch.conn.out.AddEncoded(ch.returns)
 	}
 	ch.returns = nil
-	ch.conn.letGo(ch)
+	ch.conn.releaseHeld(ch)
 	ch.reply(&amqp.TxCommitOk{})
 	return nil
 }
 
 func (ch *channel) txRollback(m *amqp.TxRollback) error {
-	if err := ch.inTx(m.ID()); err != nil {
+	if err := ch.requireTx(m.ID()); err != nil {
 		return err
 	}
 	ch.Rollback()
 	ch.returns = nil
-	ch.conn.letGo(ch)
+	ch.conn.releaseHeld(ch)
 	ch.reply(&amqp.TxRollbackOk{})
 	return nil
 }
 
-// inTx refuses what needs tx.select first (TX-01).
-func (ch *channel) inTx(id amqp.MethodID) error {
+// requireTx returns an error unless tx.select was called on the channel (TX-01).
+func (ch *channel) requireTx(id amqp.MethodID) error {
 	if ch.Transactional() {
 		return nil
 	}

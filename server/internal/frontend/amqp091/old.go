@@ -7,49 +7,49 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Clients of AMQP 0-8 still run that begin with the header which that version's text has (HDR-01). What they use of the protocol
-// is that of 0-9-1, but for what stands here.
+// Some clients still send the protocol header of the AMQP 0-8 specification (HDR-01). The parts of the protocol that
+// they use match 0-9-1, except for the differences in this file.
 
-// The ids of connection.close and its answer in 0-8.
+// The method IDs of connection.close and close-ok in 0-8.
 const (
-	oldCloseID   amqp.MethodID = 10<<16 | 60
-	oldCloseOkID amqp.MethodID = 10<<16 | 61
+	closeIDV08   amqp.MethodID = 10<<16 | 60
+	closeOkIDV08 amqp.MethodID = 10<<16 | 61
 )
 
-// fromOld makes the payload of a METHOD frame of 0-8 one of 0-9-1. It may write to it.
-func fromOld(payload []byte) []byte {
+// fromV08 converts the payload of a method frame from 0-8 to 0-9-1. It may modify payload.
+func fromV08(payload []byte) []byte {
 	switch amqp.PeekMethod(payload) {
-	case oldCloseID:
+	case closeIDV08:
 		binary.BigEndian.PutUint32(payload, uint32(amqp.ConnectionCloseID))
-	case oldCloseOkID:
+	case closeOkIDV08:
 		binary.BigEndian.PutUint32(payload, uint32(amqp.ConnectionCloseOkID))
-	case amqp.BasicConsumeID: // it has no arguments yet
+	case amqp.BasicConsumeID: // 0-8 has no arguments table
 		return append(slices.Clip(payload), 0, 0, 0, 0)
 	}
 	return payload
 }
 
-// oldMethod is a method as 0-8 writes it.
-type oldMethod struct{ amqp.Method }
+// methodV08 encodes a method in the 0-8 format.
+type methodV08 struct{ amqp.Method }
 
-func (m oldMethod) Append(dst []byte) []byte {
+func (m methodV08) Append(dst []byte) []byte {
 	start := len(dst)
 	dst = m.Method.Append(dst)
 	switch m.ID() {
 	case amqp.ConnectionCloseID:
-		binary.BigEndian.PutUint32(dst[start:], uint32(oldCloseID))
+		binary.BigEndian.PutUint32(dst[start:], uint32(closeIDV08))
 	case amqp.ConnectionCloseOkID:
-		binary.BigEndian.PutUint32(dst[start:], uint32(oldCloseOkID))
-	case amqp.ChannelOpenOkID: // the ids are all of it
+		binary.BigEndian.PutUint32(dst[start:], uint32(closeOkIDV08))
+	case amqp.ChannelOpenOkID: // only the class and method IDs
 		dst = dst[:start+4]
 	}
 	return dst
 }
 
-// spoken is a method as the client's version of the protocol writes it.
-func (c *conn) spoken(m amqp.Method) amqp.Method {
+// forVersion adapts a method to the client's protocol version.
+func (c *conn) forVersion(m amqp.Method) amqp.Method {
 	if c.old {
-		return oldMethod{m}
+		return methodV08{m}
 	}
 	return m
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
-// replyCodes are the codes by which clients know the causes of refusals.
+// replyCodes maps the causes of refusals to AMQP reply codes.
 var replyCodes = map[refusal.Cause]amqp.ReplyCode{
 	refusal.NotFound:       amqp.NotFound,
 	refusal.Forbidden:      amqp.AccessRefused,
@@ -20,17 +20,16 @@ var replyCodes = map[refusal.Cause]amqp.ReplyCode{
 	refusal.Gone:           amqp.ConnectionForced,
 }
 
-// replyError is a refusal as the client is told of it. method is the one that was being executed, 0 if none was
-// (ERR-02).
+// replyError converts a refusal to an AMQP error. method is the method being executed, or 0 if there is none (ERR-02).
 func replyError(why *refusal.Error, method amqp.MethodID) *amqp.Error {
-	if why.Cause == refusal.Gone { // whatever the client was about to do
+	if why.Cause == refusal.Gone { // not caused by the client's method
 		method = 0
 	}
 	return &amqp.Error{Code: replyCodes[why.Cause], Text: why.Text, Method: method}
 }
 
-// refusedIn is replyError for any error: those that are no refusal stay as they are.
-func refusedIn(err error, method amqp.MethodID) error {
+// asReplyError is like replyError, but accepts any error. Errors other than refusals are returned unchanged.
+func asReplyError(err error, method amqp.MethodID) error {
 	if why, ok := errors.AsType[*refusal.Error](err); ok {
 		return replyError(why, method)
 	}

@@ -51,7 +51,7 @@ func (c *conn) handleRequests() error {
 	return c.checkStalls()
 }
 
-// progress is how far a channel has come with its messages. It changes with each content frame.
+// progress is a channel's position in its incoming messages. It changes with each content frame.
 type progress struct {
 	stage     contentStage
 	missing   uint64 // bytes of the body

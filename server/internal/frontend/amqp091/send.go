@@ -110,7 +110,7 @@ func (c *conn) Refuse(channel uint16, seq uint64) {
 	c.out.AddConfirm(func(dst []byte) []byte { return amqp.AppendMethod(dst, channel, &amqp.BasicNack{DeliveryTag: seq}) })
 }
 
-// Reply implements [broker.Replier]. It is dropped when too much waits for a requester that does not read.
+// Reply implements [broker.Replier]. The reply is dropped if the requester is not reading and its outbox is full.
 func (c *conn) Reply(channel uint16, consumer string, tag queue.Tag, keys amqp.Keys, content []byte) {
 	if c.out.Full() {
 		return
@@ -128,7 +128,7 @@ func (c *conn) Content(channel uint16, p *message.Message) []byte {
 	return c.appendContent(nil, channel, p)
 }
 
-// appendContent appends a message that the log does not have.
+// appendContent appends the content frames of a message that is not in the log.
 func (c *conn) appendContent(dst []byte, channel uint16, p *message.Message) []byte {
 	return amqp.AppendContent(dst, channel, p.VisibleHeader(), bytes.Join(p.Body, nil), c.frameMax)
 }

@@ -56,7 +56,7 @@ func (c *conn) Woken() {}
 // awaitAlarms flushes the staged messages and then handles nothing more, even from the read buffer, until no alarm is
 // active (CONN-20, CONN-22).
 func (c *conn) awaitAlarms() error {
-	err := c.flushInTurn()
+	err := c.flushStaged()
 	if c.mustBlock = false; err != nil || c.state != running {
 		return err
 	}
@@ -81,7 +81,7 @@ func (c *conn) throttlePartial() error {
 		return nil
 	}
 	c.mustBlock = true
-	return c.afterward(nil)
+	return c.afterFrame(nil)
 }
 
 // keepToRate waits for the rate limits. No message is lost: a client that has hung up is read to the end at the allowed
@@ -90,7 +90,7 @@ func (c *conn) keepToRate() error {
 	if c.mustPay = false; c.state != running || c.leaving {
 		return nil
 	}
-	err := c.KeepRate(c.flushInTurn)
+	err := c.KeepRate(c.flushStaged)
 	if errors.Is(err, frontend.ErrShutdown) || errors.Is(err, net.ErrClosed) {
 		return nil
 	}

@@ -6,17 +6,17 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// names are topic aliases that the server has given to topics.
-type names struct {
+// topicAliases holds the topic aliases that the server has assigned.
+type topicAliases struct {
 	most   int
 	topics []string // alias i+1 stands for topics[i]
-	used   []uint64 // when
+	used   []uint64 // clock at each alias's last use
 	clock  uint64
 }
 
-// name returns how a message says its topic: while aliases are free a topic gets one with its first message, later in place of the one
-// that was used longest ago.
-func (n *names) name(topic []byte, p mqtt.Properties) ([]byte, mqtt.Properties) {
+// name returns the topic and properties to send for a message. A new topic gets a free alias if there is one, and
+// otherwise takes over the least recently used alias.
+func (n *topicAliases) name(topic []byte, p mqtt.Properties) ([]byte, mqtt.Properties) {
 	n.clock++
 	for i := range n.topics {
 		if n.topics[i] == string(topic) {
@@ -34,8 +34,8 @@ func (n *names) name(topic []byte, p mqtt.Properties) ([]byte, mqtt.Properties) 
 	return topic, p.AppendNumber(mqtt.TopicAlias, uint32(at+1))
 }
 
-// aliased finds the topic of a publish, and notes what its alias stands for.
-func (c *conn) aliased(m *mqtt.Publish) error {
+// resolveAlias resolves the topic alias of a publish, or records it if the publish also has a topic.
+func (c *conn) resolveAlias(m *mqtt.Publish) error {
 	if c.version != mqtt.V5 || len(m.Properties) == 0 {
 		return nil
 	}

@@ -9,17 +9,17 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// The names of queues, as RabbitMQ has them.
+// Queue names, as in RabbitMQ.
 const (
 	queuePrefix  = "mqtt-subscription-"
 	storedSuffix = "qos1"
-	simpleSuffix = "qos0" // of a session that ends with its connection and began with QoS 0
+	simpleSuffix = "qos0" // for a session that ends with its connection and first subscribed with QoS 0
 	groupPrefix  = "mqtt-shared-"
 )
 
 func queueName(id, suffix string) string { return queuePrefix + id + suffix }
 
-// clientOf is the identifier of the client whose queue has a name, empty if it is no such name.
+// clientOf returns the client identifier in the name of a session queue, or "" for any other name.
 func clientOf(queue string) string {
 	id, ok := strings.CutPrefix(queue, queuePrefix)
 	if !ok || !strings.HasSuffix(id, storedSuffix) && !strings.HasSuffix(id, simpleSuffix) {
@@ -32,13 +32,13 @@ func groupKey(vhost string, s *subscription) sessionKey {
 	return sessionKey{vhost, groupPrefix + s.group + "/" + s.filter}
 }
 
-// The arguments of bindings that are subscriptions.
+// The binding arguments that mark a binding as a subscription.
 const (
 	argumentOptions = "x-mqtt-subscription-opts"
-	argumentFilter  = "x-mqtt-filter" // if the binding key does not tell it
+	argumentFilter  = "x-mqtt-filter" // set if the filter cannot be derived from the binding key
 )
 
-// plainArguments are those of most bindings, by QoS. They are shared: a table takes more memory than a binding.
+// plainArguments holds the arguments of most bindings, by QoS. They are shared because a table takes more memory than a binding.
 var plainArguments = func() (all [3]amqp.Table) {
 	for qos := range uint8(len(all)) {
 		all[qos] = (&subscription{filter: "#", Options: mqtt.Options{QoS: qos}}).ownArguments()
@@ -46,7 +46,7 @@ var plainArguments = func() (all [3]amqp.Table) {
 	return all
 }()
 
-// arguments are those of the subscription's binding.
+// arguments returns the arguments of the subscription's binding.
 func (s *subscription) arguments() amqp.Table {
 	if s.id == 0 && s.Options == (mqtt.Options{QoS: s.QoS}) && filterOf(s.key()) == s.filter {
 		return plainArguments[s.QoS]
@@ -66,10 +66,10 @@ func (s *subscription) ownArguments() amqp.Table {
 	return t
 }
 
-// key is that of the subscription's binding.
+// key returns the subscription's binding key.
 func (s *subscription) key() string { return message.BindingKey(s.filter) }
 
-// filterOf makes a filter of a binding key.
+// filterOf converts a binding key to a topic filter.
 func filterOf(key string) string {
 	levels := strings.Split(key, ".")
 	for i, level := range levels {
@@ -80,7 +80,7 @@ func filterOf(key string) string {
 	return strings.Join(levels, "/")
 }
 
-// subscriptionOf reads a binding; ok is false if it is no subscription.
+// subscriptionOf converts a binding to a subscription; ok is false if the binding is not one.
 func subscriptionOf(b *router.Binding) (s *subscription, ok bool) {
 	options, ok := b.Arguments[argumentOptions].(amqp.Table)
 	if !ok {

@@ -10,16 +10,16 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// A message of a shared subscription goes back to its group when the member's connection is lost. With QoS 2 it must not: that member may
-// have it. So before it is sent it leaves the group's queue, and the packet is kept as state of the session until PUBREC.
+// A message of a shared subscription is requeued when the member's connection is lost. QoS 2 forbids that, because the member may have
+// received it. So the message leaves the group's queue before it is sent, and the packet is stored as session state until PUBREC.
 
-// claim takes a message that has its identifier out of the group's queue.
+// claim removes a message from the group's queue. The message must already have its packet identifier.
 func (w *writer) claim(m *mqtt.Publish, body []byte, d *queue.Delivery) error {
 	c := w.conn
 	group, _, _ := parseShared(d.Consumer.Tag)
 	q := c.Client.VHost().QueueNamed(groupKey("", &subscription{group: group.group, filter: group.filter}).name)
 	if q == nil {
-		return nil // nobody else can get it
+		return nil // no other member can get it
 	}
 	var key string
 	var packet []byte
@@ -35,15 +35,15 @@ func (w *writer) claim(m *mqtt.Publish, body []byte, d *queue.Delivery) error {
 	return err
 }
 
-// forgetClaim drops what is kept of a message that the client has, with the next flush.
+// forgetClaim deletes the stored copy of a message that the client has received. It takes effect with the next flush.
 func (c *conn) forgetClaim(id uint16, one sent) {
 	if one.claimed {
 		c.channel.Forget(packetKey(schema.MQTTClaimed, c.session.key.name, id))
 	}
 }
 
-// repeatClaimed sends again what the session has claimed and its client may not have got, in the old order.
-func (c *conn) repeatClaimed() error {
+// resendClaimed resends, in their original order, the claimed messages that the client may not have received.
+func (c *conn) resendClaimed() error {
 	s, vh := c.session, c.Client.VHost()
 	if len(s.claimed) == 0 {
 		return nil

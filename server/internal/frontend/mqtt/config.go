@@ -13,52 +13,52 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
-// Config is how the server speaks to its clients. Zero values stand for the defaults that [Config.WithDefaults] names.
+// Config configures the server. Zero values select the defaults in [Config.WithDefaults].
 type Config struct {
-	// VHost is where clients work that name no other, and Exchange is the one that has their topics.
+	// VHost is the default virtual host, and Exchange is the topic exchange that clients use.
 	VHost, Exchange string
-	// Anonymous is who logs in without a name; without one nobody may.
+	// Anonymous is the login for clients that give no user name. If it is empty, they are refused.
 	Anonymous access.Credentials
-	// CertificateLogin lets clients log in with their certificate, by the name that Certificate finds in it.
+	// CertificateLogin lets clients log in with a certificate. Certificate selects the user name in it.
 	CertificateLogin bool
 	Certificate      access.CertificateName
-	// ClientIDFrom is the part of its certificate that a client's identifier must equal; empty is none.
+	// ClientIDFrom is the certificate field that the client identifier must equal; empty disables the check.
 	ClientIDFrom access.CertificateSource
-	// PlainUserNames: a colon in a user name does not end the name of a virtual host.
+	// PlainUserNames disables the vhost:user syntax in user names.
 	PlainUserNames bool
 	Unauthorized   Unauthorized
-	// MaxRetained bounds the retained messages of a virtual host, and MaxKeepAlive the keep alive of 5.0; 0 is no limit.
+	// MaxRetained limits the retained messages per virtual host, and MaxKeepAlive the keep alive in MQTT 5.0; 0 means no limit.
 	MaxRetained  int
 	MaxKeepAlive time.Duration
-	// ResponsePrefix begins the response topics that clients are told; empty tells none.
+	// ResponsePrefix is the prefix of the response topics offered to clients; empty offers none.
 	ResponsePrefix string
-	// SysInterval is the time between updates of the $SYS topics, negative turns them off. Version is one of them.
+	// SysInterval is the time between updates of the $SYS topics; negative disables them. Version is published there.
 	SysInterval time.Duration
 	Version     string
-	// Prefetch is how many messages of QoS 1 and 2 a client may have got and not acknowledged. ReceiveMaximum is the same the other
-	// way round.
+	// Prefetch limits the unacked QoS 1 and 2 messages sent to a client. ReceiveMaximum limits those received from a
+	// client.
 	Prefetch, ReceiveMaximum int
-	// TopicAliases is how many topic aliases there can be in each direction; negative is none.
+	// TopicAliases is the maximum number of topic aliases in each direction; negative disables them.
 	TopicAliases int
-	// MaxSessionExpiry is how long a session is kept for a client that is away, in seconds; NeverExpires is for ever.
+	// MaxSessionExpiry is the longest time that an offline session is kept, in seconds; NeverExpires means no limit.
 	MaxSessionExpiry uint32
-	// MaxPacket is the size of the largest packet, in bytes, and MaxFirstPacket that of a CONNECT.
+	// MaxPacket is the maximum packet size in bytes, and MaxFirstPacket the maximum size of a CONNECT.
 	MaxPacket, MaxFirstPacket int
-	// LoginTimeout is the time from the TCP connection to a complete CONNECT.
+	// LoginTimeout limits the time from the TCP connection to a complete CONNECT.
 	LoginTimeout time.Duration
 	Logger       *slog.Logger
 }
 
-// Unauthorized is what happens when a client asks for what it may not do.
+// Unauthorized selects the response to a request that the client has no permission for.
 type Unauthorized string
 
 const (
-	codeOrClose Unauthorized = "auto"  // a code where its version has one, else the connection ends
-	alwaysClose Unauthorized = "close" // as with RabbitMQ
-	neverClose  Unauthorized = "drop"  // as with Mosquitto: without a code the message is dropped, and acknowledged
+	codeOrClose Unauthorized = "auto"  // send a reason code if the protocol version has one, otherwise close
+	alwaysClose Unauthorized = "close" // as in RabbitMQ
+	neverClose  Unauthorized = "drop"  // as in Mosquitto: if there is no reason code, drop and ack the message
 )
 
-// Validate reports all faults of the configuration together.
+// Validate reports all errors in the configuration at once.
 func (c Config) Validate() error {
 	c = c.WithDefaults()
 	var faults []error

@@ -19,52 +19,52 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// conn is one connection. Its reader, which runs [Server.Serve], owns everything here that says nothing else. There may be a hundred
-// thousand that do nothing, so what only some need is behind a pointer.
+// conn is one connection. Its reader, which runs [Server.Serve], owns all fields unless noted otherwise. There may be
+// 100,000 idle connections, so state that only some of them need is behind a pointer.
 type conn struct {
 	frontend.Conn
 	server *Server // immutable
 
 	in      input
-	channel *broker.Session // nil before it is needed
+	channel *broker.Session // nil until first needed
 	session *session
 
-	version   mqtt.Version
-	bridge    bool     // never gets its own messages back
-	problems  bool     // the client wants to hear reasons with answers
-	stored    bool     // its session was to outlive it, as of CONNECT
-	monitors  bool     // its user may see the $SYS topics
-	listens   bool     // to them
-	rivalry   *rivalry // nil if it has taken no other connection's place; immutable once it has the session
-	keepAlive time.Duration
-	heard     int64    // when something last came, in ms
-	largest   uint32   // packet that the client takes, in bytes; 0 is any
-	named     *names   // the topic aliases that we have given; nil if the client takes none. Owned by the writer
-	aliases   []string // of topics, the client's
-	deferred  []byte   // publishes that wait until an alarm is over
-	published *published
-	consumer  *queue.Consumer   // of the session's queue
-	members   []*queue.Consumer // of shared subscriptions
+	version        mqtt.Version
+	bridge         bool            // never gets its own messages back
+	wantsReasons   bool            // the client wants reason strings in replies
+	stored         bool            // CONNECT asked for a session that outlives the connection
+	mayMonitor     bool            // its user may see the $SYS topics
+	inSysListeners bool            // registered for $SYS updates
+	takeoverStreak *takeoverStreak // nil unless it took over another connection; immutable once it has the session
+	keepAlive      time.Duration
+	lastInput      int64         // time of the latest input, in ms
+	maxPacketSize  uint32        // the client's maximum packet size, in bytes; 0 means no limit
+	named          *topicAliases // topic aliases that we assigned; nil if the client accepts none; owned by the writer
+	aliases        []string      // topic aliases that the client assigned
+	deferred       []byte        // publishes that wait for an alarm to clear
+	published      *published
+	consumer       *queue.Consumer   // consumes from the session's queue
+	members        []*queue.Consumer // consumers of shared subscriptions
 
-	// While the connection rests; guarded by resting.
-	restingAs   int32 // its file descriptor plus one; 0 while it does not
-	place       int   // among those that must be heard of, plus one
-	silentUntil int64 // in ms
+	// Used while the connection is parked; guarded by resting.
+	parkedFD    int32 // file descriptor plus one; 0 while active
+	place       int   // index in the keep-alive heap, plus one
+	keepAliveAt int64 // keep-alive deadline, in ms
 
 	out outbox
 }
 
-// published is what only publishers need.
+// published holds the state that only publishers need.
 type published struct {
 	message message.Message
 	terms   message.MQTT
 }
 
-// ending is why a connection is to end.
+// ending is a reason to close a connection.
 type ending struct {
 	code  mqtt.ReasonCode
 	text  string
-	fresh bool // its session ends with it, for the client wants another
+	fresh bool // the session ends too, because the client asked for a new one
 }
 
 var shuttingDown = &ending{code: mqtt.ServerShuttingDown, text: "the server shuts down"}
@@ -72,9 +72,9 @@ var shuttingDown = &ending{code: mqtt.ServerShuttingDown, text: "the server shut
 // errRefused ends a connection whose CONNECT has been answered with an error code.
 var errRefused = errors.New("connection refused")
 
-// Serve speaks MQTT on nc, and closes it when the connection ends. It returns then, or when the connection rests: see [resting].
+// Serve speaks MQTT on nc and closes it when the connection ends. It returns then, or when the connection is parked; see [resting].
 func (s *Server) Serve(front *frontend.Config, nc net.Conn) {
-	c := &conn{server: s, problems: true}
+	c := &conn{server: s, wantsReasons: true}
 	c.Facts().Protocol = "MQTT"
 	c.Open(front, nc, c)
 	s.countConnection(1)
@@ -85,9 +85,9 @@ func (s *Server) Serve(front *frontend.Config, nc net.Conn) {
 	c.run()
 }
 
-// run serves the connection until it ends or rests.
+// run serves the connection until it ends or is parked.
 func (c *conn) run() {
-	if err := c.read(); err != errRest {
+	if err := c.read(); err != errParked {
 		c.finish(err)
 	}
 }
@@ -104,23 +104,23 @@ func (c *conn) Blocked(alarm.Set) {}
 // Woken implements [frontend.Handler].
 func (c *conn) Woken() { c.server.resting.wake(c) }
 
-// drop counts a message that is not passed on as it should be, and tells the log once a minute.
+// drop counts a message that could not be delivered or retained, and logs at most once a minute.
 func (c *conn) drop(why string, topic []byte) {
 	s := c.server
 	n, now := s.dropped.Add(1), s.broker.Now()
-	if told := s.droppedTold.Load(); now-told >= time.Minute.Milliseconds() && s.droppedTold.CompareAndSwap(told, now) {
+	if told := s.dropLoggedAt.Load(); now-told >= time.Minute.Milliseconds() && s.dropLoggedAt.CompareAndSwap(told, now) {
 		c.Logger().Warn("message dropped", "topic", string(topic), "error", why, "since the start", n)
 	}
 }
 
-// awaitAnswers reads nothing from a client that sends faster than it takes its answers, or than the disk allows them. One that takes none
-// is as silent as one that sends nothing.
+// awaitAnswers stops reading from a client that sends requests faster than it reads the replies or the disk syncs
+// them. A client that reads no replies times out like one that sends nothing.
 func (c *conn) awaitAnswers() error {
 	for wait := time.Millisecond; c.out.backedUp(c); wait = min(2*wait, pollInterval) {
 		if err := c.Pause(wait); err != nil {
 			return err
 		}
-		if c.keepAlive > 0 && c.server.broker.Now()-c.heard > max(c.keepAlive, time.Minute).Milliseconds() {
+		if c.keepAlive > 0 && c.server.broker.Now()-c.lastInput > max(c.keepAlive, time.Minute).Milliseconds() {
 			return &ending{code: mqtt.KeepAliveTimeout, text: "the client takes no answers"}
 		}
 	}
@@ -132,14 +132,14 @@ func (c *conn) read() error {
 	for {
 		data, err := c.in.read(c)
 		if err != nil {
-			if err = c.timedOut(err); err != nil {
+			if err = c.handleReadError(err); err != nil {
 				return err
 			}
 			continue
 		}
-		c.heard = c.server.broker.Now()
-		if c.Throttle(len(data), c.heard) {
-			c.heard = c.server.broker.Now()
+		c.lastInput = c.server.broker.Now()
+		if c.Throttle(len(data), c.lastInput) {
+			c.lastInput = c.server.broker.Now()
 		}
 		rest, err := c.handle(data)
 		if c.in.keep(rest); len(rest) > 0 && c.Client != nil {
@@ -157,8 +157,8 @@ func (c *conn) read() error {
 	}
 }
 
-// timedOut looks why a read has failed. It returns nil if reading goes on.
-func (c *conn) timedOut(err error) error {
+// handleReadError handles a read error. It returns nil if reading should continue.
+func (c *conn) handleReadError(err error) error {
 	if errors.Is(err, frontend.ErrWoken) {
 		if c.CheckInput(len(c.in.kept)).Stalled {
 			return mqtt.Errorf(mqtt.QuotaExceeded, "the rest of a packet has not come within %v", c.Config.StallTimeout)
@@ -178,22 +178,22 @@ func (c *conn) timedOut(err error) error {
 		c.SetReadDeadline(time.Now().Add(pollInterval))
 		return nil
 	}
-	idle := time.Duration(c.server.broker.Now()-c.heard) * time.Millisecond
+	idle := time.Duration(c.server.broker.Now()-c.lastInput) * time.Millisecond
 	if c.keepAlive > 0 && idle >= c.keepAlive {
 		return &ending{code: mqtt.KeepAliveTimeout, text: "nothing has come for one and a half keep alive intervals"}
 	}
-	if idle >= restAfter && c.rest() {
-		return errRest
+	if idle >= parkAfter && c.rest() {
+		return errParked
 	}
-	c.SetReadDeadline(c.nextLook())
+	c.SetReadDeadline(c.nextCheck())
 	return nil
 }
 
-// nextLook is when the reader looks whether the client is still there, or whether the connection can rest.
-func (c *conn) nextLook() time.Time {
-	idle := time.Duration(c.server.broker.Now()-c.heard) * time.Millisecond
-	wait := restAfter - idle
-	if wait <= 0 { // it could not
+// nextCheck returns when the reader should next check for a keep-alive timeout or an idle connection.
+func (c *conn) nextCheck() time.Time {
+	idle := time.Duration(c.server.broker.Now()-c.lastInput) * time.Millisecond
+	wait := parkAfter - idle
+	if wait <= 0 { // it could not be parked
 		wait = time.Minute
 	}
 	if c.keepAlive > 0 {
@@ -205,7 +205,7 @@ func (c *conn) nextLook() time.Time {
 // Error implements error.
 func (e *ending) Error() string { return e.code.String() + ": " + e.text }
 
-// handle handles the packets in data and returns what is left of an incomplete one.
+// handle handles the packets in data and returns the bytes of a trailing incomplete packet.
 func (c *conn) handle(data []byte) (rest []byte, err error) {
 	for len(data) > 0 {
 		if c.Client == nil {
@@ -234,7 +234,7 @@ func (c *conn) handle(data []byte) (rest []byte, err error) {
 	return nil, nil
 }
 
-// packet handles a packet of a client that has logged in; wire is all of it.
+// packet handles a packet from a logged-in client; wire is the whole encoded packet.
 func (c *conn) packet(p mqtt.Packet, wire []byte) error {
 	switch p.Type {
 	case mqtt.PUBLISH, mqtt.SUBSCRIBE, mqtt.PUBREL:
@@ -253,7 +253,7 @@ func (c *conn) packet(p mqtt.Packet, wire []byte) error {
 		if err != nil {
 			return err
 		}
-		return c.acknowledged(ack)
+		return c.handleAck(ack)
 	case mqtt.SUBSCRIBE:
 		return c.subscribe(p)
 	case mqtt.UNSUBSCRIBE:
@@ -274,13 +274,13 @@ func (c *conn) packet(p mqtt.Packet, wire []byte) error {
 	return mqtt.Errorf(mqtt.ProtocolError, "%s from a client", p.Type)
 }
 
-// disconnect ends the connection as the client wants it.
+// disconnect handles a DISCONNECT.
 func (c *conn) disconnect(p mqtt.Packet) error {
 	d, err := mqtt.ParseDisconnect(p, c.version)
 	if err != nil {
 		return err
 	}
-	if err := c.awaitAlarms(); err != nil { // what came before it counts
+	if err := c.awaitAlarms(); err != nil { // earlier publishes still take effect
 		return err
 	}
 	if expiry, ok := d.Properties.Number(mqtt.SessionExpiry); ok {
@@ -295,7 +295,7 @@ func (c *conn) disconnect(p mqtt.Packet) error {
 	return frontend.ErrEnd
 }
 
-// flush brings what was staged to the broker, and waits while the disk is full.
+// flush passes staged work to the broker, and waits while the disk is full.
 func (c *conn) flush() error {
 	if c.Client == nil {
 		return nil
@@ -305,7 +305,7 @@ func (c *conn) flush() error {
 		if err = c.AwaitRoom(c.Client.Flush); len(c.deferred) == 0 {
 			c.SetBlocked(0)
 		}
-		c.heard = c.server.broker.Now()
+		c.lastInput = c.server.broker.Now()
 	}
 	c.Client.Handled()
 	return err
@@ -326,7 +326,7 @@ func (c *conn) finish(why error) {
 		last = func(dst []byte) []byte { return mqtt.AppendDisconnect(dst, c.version, &d) }
 	}
 	if c.out.addLast(c, last); c.Client != nil {
-		if err := c.Client.Flush(); err != nil { // publishes before the fault count
+		if err := c.Client.Flush(); err != nil { // publishes before the error still take effect
 			c.Client.Drop()
 		}
 		c.endSession()
@@ -341,7 +341,7 @@ func (c *conn) finish(why error) {
 	c.Linger(frontend.LingerTimeout, nil)
 }
 
-// explain logs why the connection ends. It returns the code for the client, and whether the client is told at all.
+// explain logs why the connection ends. It returns the code for the client, and whether to send it.
 func (c *conn) explain(why error) (code mqtt.ReasonCode, told bool) {
 	var fault *mqtt.Error
 	var asked *ending

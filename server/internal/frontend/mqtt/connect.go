@@ -15,10 +15,10 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// maxClientID is the length of a client identifier that fits the names of queues and the keys of client state.
+// maxClientID is the length of the longest client identifier that fits in queue names and client state keys.
 const maxClientID = 233
 
-// first handles the first packet, which must be a CONNECT; n is 0 if it is not all there.
+// first handles the first packet, which must be a CONNECT; n is 0 if the packet is incomplete.
 func (c *conn) first(data []byte) (n int, err error) {
 	c.version = mqtt.V311 // until it is known
 	if data[0] != byte(mqtt.CONNECT)<<4 {
@@ -27,7 +27,7 @@ func (c *conn) first(data []byte) (n int, err error) {
 	}
 	p, n, err := mqtt.ParsePacket(data, c.version, c.server.cfg.MaxFirstPacket)
 	if n == 0 || err != nil {
-		return n, c.silence(err)
+		return n, c.refuseMalformed(err)
 	}
 	packet, err := mqtt.ParseConnect(p)
 	var level *mqtt.UnsupportedLevel
@@ -43,13 +43,13 @@ func (c *conn) first(data []byte) (n int, err error) {
 		c.version = packet.Version
 	}
 	if err != nil {
-		return 0, c.silence(err)
+		return 0, c.refuseMalformed(err)
 	}
 	return n, c.connect(&packet)
 }
 
-// silence answers a CONNECT that cannot be read: only 5.0 has a word for that.
-func (c *conn) silence(err error) error {
+// refuseMalformed handles a malformed CONNECT. Only MQTT 5.0 has a reason code for it; other clients get no reply.
+func (c *conn) refuseMalformed(err error) error {
 	var fault *mqtt.Error
 	if err == nil || err == error(mqtt.ErrNotMQTT) || !errors.As(err, &fault) || c.version != mqtt.V5 {
 		if err != nil {
@@ -61,19 +61,19 @@ func (c *conn) silence(err error) error {
 	return c.refuse(fault.Code, fault.Text)
 }
 
-// refuse answers a CONNECT with a code, and ends the connection.
+// refuse replies to a CONNECT with an error code and ends the connection.
 func (c *conn) refuse(code mqtt.ReasonCode, text string) error {
 	c.Logger().Warn("connection refused", "code", code.String(), "error", text)
 	answer := mqtt.Connack{Code: code}
-	if c.version == mqtt.V5 && code != mqtt.UnsupportedVersion { // its client may read anything
+	if c.version == mqtt.V5 && code != mqtt.UnsupportedVersion { // a client of an unknown version may misread properties
 		answer.Properties = answer.Properties.AppendText(mqtt.ReasonString, []byte(text))
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendConnack(dst, c.version, &answer) })
 	return errRefused
 }
 
-// connect lets a client in. The first check that fails decides the answer; nothing of a former session is touched before all have
-// passed.
+// connect handles a CONNECT. The first check that fails determines the reply. An existing session is not touched until
+// all checks have passed.
 func (c *conn) connect(p *mqtt.Connect) error {
 	c.bridge = p.Bridge
 	if _, ok := p.Properties.Text(mqtt.AuthenticationMethod); ok {
@@ -89,7 +89,7 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	if len(id) > maxClientID {
 		return c.refuse(mqtt.ClientIDNotValid, fmt.Sprintf("the client identifier has %d bytes; the longest has %d", len(id), maxClientID))
 	}
-	if !c.mayBeCalled(id) {
+	if !c.clientIDAllowed(id) {
 		return c.refuse(mqtt.ClientIDNotValid, "the client identifier is not that of the certificate")
 	}
 	if p.Will != nil && (!message.ValidTopic(p.Will.Topic) || len(p.Will.Topic) > maxTopic || c.reserved(p.Will.Topic)) {
@@ -109,15 +109,15 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	} else if err != nil {
 		return c.refuse(mqtt.ServerUnavailable, err.Error())
 	}
-	c.monitors = login.MayMonitor()
+	c.mayMonitor = login.MayMonitor()
 	facts.Protocol, facts.ChannelMax = "MQTT "+strings.ReplaceAll(c.version.String(), ".", "-"), 1
 	if err := c.Connect(login, id, vhost, c); err != nil {
-		return c.refuse(c.server.codeOfEntry(vhost, err), err.Error())
+		return c.refuse(c.server.vhostErrorCode(vhost, err), err.Error())
 	}
 	return c.open(p, id, made)
 }
 
-// begin opens the channel that the client publishes and subscribes on. Many clients never do.
+// begin opens the channel for publishing and subscribing on first use. Many clients never need it.
 func (c *conn) begin() (err error) {
 	if c.channel != nil {
 		return nil
@@ -133,15 +133,15 @@ func (c *conn) begin() (err error) {
 	return err
 }
 
-// endChannel gives back what the channel holds.
+// endChannel releases the channel's resources.
 func (c *conn) endChannel() {
 	if c.channel != nil {
 		c.channel.Close()
 	}
 }
 
-// leaveUnopened refuses a client that has entered the broker already.
-func (c *conn) leaveUnopened(code mqtt.ReasonCode, text string) error {
+// refuseRegistered refuses a client that is already registered with the broker.
+func (c *conn) refuseRegistered(code mqtt.ReasonCode, text string) error {
 	c.endChannel()
 	c.Client.Close()
 	c.Client.Gone()
@@ -149,8 +149,8 @@ func (c *conn) leaveUnopened(code mqtt.ReasonCode, text string) error {
 	return c.refuse(code, text)
 }
 
-// codeOfEntry is why somebody may not enter a virtual host.
-func (s *Server) codeOfEntry(vhost string, err error) mqtt.ReasonCode {
+// vhostErrorCode returns the reason code for a failure to access a virtual host.
+func (s *Server) vhostErrorCode(vhost string, err error) mqtt.ReasonCode {
 	_, exists := s.broker.Access().VHost(vhost)
 	switch refused, ok := errors.AsType[*refusal.Error](err); {
 	case !ok:
@@ -163,31 +163,31 @@ func (s *Server) codeOfEntry(vhost string, err error) mqtt.ReasonCode {
 	return mqtt.NotAuthorized
 }
 
-// open gives the client its session, and the answer.
+// open attaches the client to its session and sends CONNACK.
 func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 	cfg, vh := &c.server.cfg, c.Client.VHost()
-	if !c.server.exchangeIsThere(vh) {
-		return c.leaveUnopened(mqtt.ImplementationError, fmt.Sprintf("virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
+	if !c.server.hasTopicExchange(vh) {
+		return c.refuseRegistered(mqtt.ImplementationError, fmt.Sprintf("virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
 	}
 	if err := c.mayTakeOver(id); err != nil {
-		return c.leaveUnopened(mqtt.NotAuthorized, err.Error())
+		return c.refuseRegistered(mqtt.NotAuthorized, err.Error())
 	}
 	asked, expiry := c.expiry(p)
 	if c.stored = expiry > 0; c.stored {
 		if err := vh.HoldClientState(); err != nil {
-			return c.leaveUnopened(mqtt.ServerUnavailable, err.Error())
+			return c.refuseRegistered(mqtt.ServerUnavailable, err.Error())
 		}
 	}
 	session, before, present, err := c.server.enter(c, id, p.Clean)
 	if err != nil {
-		return c.leaveUnopened(mqtt.ServerUnavailable, "the server shuts down")
+		return c.refuseRegistered(mqtt.ServerUnavailable, "the server shuts down")
 	}
-	if c.session = session; present && !c.recall() {
+	if c.session = session; present && !c.restore() {
 		session, before, present = c.server.renew(session), session, false
 		c.session = session
 	}
 	if before != nil {
-		if err := c.endFormer(before); err != nil {
+		if err := c.endPrevious(before); err != nil {
 			return err
 		}
 	}
@@ -196,29 +196,29 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 		session.will = newWill(p.Will, c.Client.User().Name)
 	}
 	changed, err := c.store()
-	if err == nil && changed { // the client relies upon it from CONNACK on
+	if err == nil && changed { // the client relies on the session once it has CONNACK
 		err = c.server.broker.AwaitAllSafe()
 	}
 	if err != nil {
 		return err
 	}
-	c.awaitRivals()
+	c.delayAfterTakeovers()
 	c.server.connections.Add(1)
 	answer := mqtt.Connack{SessionPresent: present}
 	if c.version == mqtt.V5 {
-		c.agree(p, &answer, id, made, asked)
+		c.negotiate(p, &answer, id, made, asked)
 	} else {
 		c.out.mu.quota = cfg.Prefetch
 	}
 	c.keepAlive = time.Duration(p.KeepAlive) * time.Second * 3 / 2
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendConnack(dst, c.version, &answer) })
-	c.heard = c.server.broker.Now() // the login may have taken a while
-	c.SetReadDeadline(c.nextLook())
+	c.lastInput = c.server.broker.Now() // the login may have taken a while
+	c.SetReadDeadline(c.nextCheck())
 	c.Logger().Debug("connection open", "version", c.version.String(), "session present", present)
 	return c.resume()
 }
 
-// expiry is how long the session is to outlive its connection, in seconds: what the client has asked for, and what it gets.
+// expiry returns the requested and the granted session expiry, in seconds.
 func (c *conn) expiry(p *mqtt.Connect) (asked, granted uint32) {
 	if c.version == mqtt.V5 {
 		asked, _ = p.Properties.Number(mqtt.SessionExpiry)
@@ -228,8 +228,8 @@ func (c *conn) expiry(p *mqtt.Connect) (asked, granted uint32) {
 	return asked, min(asked, c.server.cfg.MaxSessionExpiry)
 }
 
-// agree reads what a client of 5.0 can take, and tells it what the server can.
-func (c *conn) agree(p *mqtt.Connect, answer *mqtt.Connack, id string, made bool, asked uint32) {
+// negotiate reads the limits of an MQTT 5.0 client and adds the server's limits to the CONNACK.
+func (c *conn) negotiate(p *mqtt.Connect, answer *mqtt.Connack, id string, made bool, asked uint32) {
 	cfg := &c.server.cfg
 	quota := cfg.Prefetch
 	for one := range p.Properties.All() {
@@ -237,17 +237,17 @@ func (c *conn) agree(p *mqtt.Connect, answer *mqtt.Connack, id string, made bool
 		case mqtt.ReceiveMaximum:
 			quota = min(quota, int(one.Number))
 		case mqtt.MaximumPacketSize:
-			c.largest = min(one.Number, mqtt.MaxPacket)
+			c.maxPacketSize = min(one.Number, mqtt.MaxPacket)
 		case mqtt.TopicAliasMaximum:
 			if most := min(int(one.Number), cfg.TopicAliases); most > 0 {
-				c.named = &names{most: most}
+				c.named = &topicAliases{most: most}
 			}
 		case mqtt.RequestResponseInfo:
 			if one.Number == 1 && cfg.ResponsePrefix != "" {
 				answer.Properties = answer.Properties.AppendText(mqtt.ResponseInfo, []byte(cfg.ResponsePrefix+id+"/"))
 			}
 		case mqtt.RequestProblemInfo:
-			c.problems = one.Number == 1
+			c.wantsReasons = one.Number == 1
 		}
 	}
 	c.out.mu.quota = quota
@@ -267,7 +267,7 @@ func (c *conn) agree(p *mqtt.Connect, answer *mqtt.Connack, id string, made bool
 	}
 }
 
-// store brings to the log what has changed of the session.
+// store writes the session to the log if it has changed.
 func (c *conn) store() (changed bool, err error) {
 	s := c.session
 	var record []byte
@@ -290,8 +290,8 @@ func (c *conn) store() (changed bool, err error) {
 	return true, c.flush()
 }
 
-// endFormer ends the session that a client has had before its new one.
-func (c *conn) endFormer(before *session) error {
+// endPrevious ends the session that the client's new session replaces.
+func (c *conn) endPrevious(before *session) error {
 	if before.will != nil {
 		c.server.publishWill(before)
 	}
@@ -311,14 +311,14 @@ func (c *conn) endFormer(before *session) error {
 	return nil
 }
 
-// endSession gives back what the connection held.
+// endSession releases the connection's resources.
 func (c *conn) endSession() {
 	s, vh := c.session, c.Client.VHost()
 	now := c.server.broker.Now()
-	c.out.wait() // it may still write what the client has to know
+	c.out.wait() // the writer may still be sending the last packets
 	c.leaveSys()
 	c.keepUnfinished()
-	if s.will != nil && (s.will.delay == 0 || s.expiry == 0 || c.endsForGood()) {
+	if s.will != nil && (s.will.delay == 0 || s.expiry == 0 || c.replacedByCleanStart()) {
 		c.publishOwnWill()
 	}
 	if _, err := c.store(); err != nil {
@@ -333,8 +333,8 @@ func (c *conn) endSession() {
 	c.server.leave(s, now)
 }
 
-// endsForGood reports whether the client has made another connection that wants a new session.
-func (c *conn) endsForGood() bool {
+// replacedByCleanStart reports whether the client has reconnected and asked for a new session.
+func (c *conn) replacedByCleanStart() bool {
 	why, ok := errors.AsType[*ending](c.Interrupted())
 	return ok && why.fresh
 }

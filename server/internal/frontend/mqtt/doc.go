@@ -1,26 +1,26 @@
-// Package mqtt says what a client of MQTT may do now: it is the state machine of its connections and sessions. It turns packets into
-// calls of package broker and what the broker says into packets. It knows no files and decides nothing about queues.
+// Package mqtt implements the state machines of MQTT connections and sessions. It turns packets into calls to package broker,
+// and the results into packets. It does not access files or make decisions about queues. Package frontend does the I/O.
 //
-// A topic is a routing key of one topic exchange, a session has a queue, a subscription is a binding of that queue, and a packet
-// identifier that must outlive the broker is client state (see package state). So an AMQP program and an MQTT client see each
-// other's messages, and what was stored is found by the tools for any queue.
+// A topic is a routing key of one topic exchange, a session has a queue, and a subscription is a binding of that queue.
+// Packet identifiers that must survive a restart are client state (see package state). So AMQP and MQTT clients see each
+// other's messages, and the usual queue tools work on stored MQTT messages.
 //
 // # Sessions
 //
-// [Server] knows them all, those of clients that are away too. A session belongs to its connection as long as there is one, and to
-// the server otherwise. Who comes with the same client identifier ends the connection before, waits for it, and takes the session
-// over. What has to happen to a session whose client is away, a will or its end, is done by one timer of the server.
+// [Server] tracks all sessions, including offline ones. A session is owned by its connection, or by the server if it has none.
+// A new connection with the same client identifier closes the old one, waits for it, and takes over the session. One
+// server timer publishes the delayed wills of offline sessions and expires them.
 //
 // # Goroutines
 //
-// Each connection has one, at first the caller of [Server.Serve], which reads and owns all state of the connection that says nothing
-// else. When the client has been silent for a while it ends, and one goroutine waits for all such connections (see resting.go).
-// Another one writes, and exists only while there is something to write.
+// Each connection has a reader, initially the caller of [Server.Serve], which owns its state unless noted otherwise. The
+// reader exits when the client has been silent for a while, and one goroutine waits for all such parked connections (see
+// resting.go). A writer goroutine exists only while the outbox has something to send.
 //
 // # Exactly once
 //
-// A message of QoS 2 comes to the log together with its packet identifier, and PUBREC follows the sync: so a repetition is known as
-// one after any crash. PUBREL takes the identifier away, and PUBCOMP follows that sync, for the identifier may be used again behind
-// it. To a subscriber, PUBREL follows the sync of the settlement and of the identifier that waits for PUBCOMP. Identifiers are made of
-// record numbers: a message that is sent again has the one that it had, whatever has crashed meanwhile.
+// A QoS 2 message is logged with its packet identifier, and PUBREC follows the sync, so a duplicate is recognized after any
+// crash. PUBREL deletes the identifier, and PUBCOMP follows that sync, because the client may then reuse the identifier.
+// Towards a subscriber, PUBREL follows the sync of the ack and of the identifier that waits for PUBCOMP. Identifiers are
+// derived from LSNs, so a resent message keeps its identifier across any crash.
 package mqtt

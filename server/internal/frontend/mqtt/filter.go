@@ -8,13 +8,13 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// Limits of topics and filters, in bytes and levels: a routing key has one length byte.
+// Limits on topics and filters, in bytes and levels. The length of a routing key must fit in one byte.
 const (
 	maxTopic  = 255
 	maxLevels = 128
 )
 
-// validFilter reports whether a topic filter is one: '+' fills its level, '#' too and is the last.
+// validFilter reports whether a topic filter is valid: a wildcard must fill its level, and '#' must be last.
 func validFilter(filter string) bool {
 	if filter == "" || len(filter) > maxTopic || strings.Count(filter, "/") >= maxLevels {
 		return false
@@ -35,7 +35,7 @@ func validFilter(filter string) bool {
 // matches reports whether a valid filter matches a topic.
 func matches(filter string, topic []byte) bool {
 	if len(topic) > 0 && topic[0] == '$' && (filter[0] == '+' || filter[0] == '#') {
-		return false // such topics are found by name only
+		return false // a leading wildcard does not match '$' topics
 	}
 	for at := 0; ; {
 		level, rest, more := strings.Cut(filter, "/")
@@ -60,12 +60,12 @@ func matches(filter string, topic []byte) bool {
 	}
 }
 
-// shared is a filter of a shared subscription.
+// shared is the parsed filter of a shared subscription.
 type shared struct{ group, filter string }
 
 const sharedPrefix = "$share/"
 
-// parseShared cuts $share/{group}/{filter}. is tells whether it means to be one, valid whether it is.
+// parseShared parses $share/{group}/{filter}. The results report whether name starts with $share and whether it is well formed.
 func parseShared(name string) (s shared, is, valid bool) {
 	rest, is := strings.CutPrefix(name, sharedPrefix)
 	if !is {
@@ -75,11 +75,11 @@ func parseShared(name string) (s shared, is, valid bool) {
 	return s, true, valid && s.group != "" && !strings.ContainsAny(s.group, "+#") && validFilter(s.filter)
 }
 
-// maxGroup is the length of group and filter together, so that the queue's name fits.
+// maxGroup limits the combined length of group and filter, so that they fit in a queue name.
 const maxGroup = 242
 
-// reserved reports whether only the broker publishes to a topic. A bridge says there whether it is connected, in a will too, and does
-// not connect without.
+// reserved reports whether only the broker may publish to a topic. Bridges may publish their connection state, also as
+// a will, because they do not connect otherwise.
 func (c *conn) reserved(topic []byte) bool {
 	if c.bridge && matches("$SYS/broker/connection/+/state", topic) {
 		return false
@@ -87,15 +87,15 @@ func (c *conn) reserved(topic []byte) bool {
 	return bytes.HasPrefix(topic, []byte("$SYS/")) || bytes.HasPrefix(topic, []byte(sharedPrefix)) || bytes.HasPrefix(topic, []byte("$queue/"))
 }
 
-// subscription is what a client has subscribed. Immutable.
+// subscription is one subscription of a client. It is immutable.
 type subscription struct {
 	filter string // without $share
-	group  string // of a shared subscription
+	group  string // empty unless the subscription is shared
 	mqtt.Options
-	id uint32 // subscription identifier, 0 without
+	id uint32 // subscription identifier, or 0
 }
 
-// name is the filter as the client gave it.
+// name returns the filter as the client sent it.
 func (s *subscription) name() string {
 	if s.group != "" {
 		return sharedPrefix + s.group + "/" + s.filter

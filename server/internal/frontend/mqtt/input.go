@@ -15,7 +15,7 @@ type readBuffer [32 << 10]byte
 
 var readBuffers = sync.Pool{New: func() any { return new(readBuffer) }}
 
-// read waits for input and returns all that is not handled yet. The bytes are valid until keep is called.
+// read waits for input and returns all unhandled bytes. The bytes are valid until keep is called.
 func (in *input) read(c *conn) ([]byte, error) {
 	in.probe = !c.Direct() && len(in.kept) == 0 // TLS and WebSocket hold the buffer while they wait
 	n, err := c.Read(in)

@@ -15,12 +15,12 @@ import (
 // SessionView is a session as operators see it.
 type SessionView struct {
 	VHost, ClientID string
-	// Connection is the name of its connection, empty while the client is away. Then it ends in ExpiresIn, or if that is 0 never.
+	// Connection is the connection's name, or empty if the client is offline. An offline session ends after ExpiresIn; 0 means never.
 	Connection    string
 	ExpiresIn     time.Duration
 	Subscriptions []SubscriptionView
-	Queue         string // of its own; empty without one
-	Messages      int    // in that
+	Queue         string // the session's own queue, or empty
+	Messages      int    // messages in Queue
 }
 
 // SubscriptionView is a subscription as operators see it.
@@ -29,7 +29,7 @@ type SubscriptionView struct {
 	QoS                     uint8
 }
 
-// RetainedView tells where the retained message of a topic is.
+// RetainedView locates the retained message of a topic.
 type RetainedView struct {
 	VHost, Topic string
 	Record       segment.LSN
@@ -39,7 +39,7 @@ func (v *SessionView) add(sub *subscription) {
 	v.Subscriptions = append(v.Subscriptions, SubscriptionView{v.VHost, v.ClientID, sub.name(), sub.QoS})
 }
 
-// SessionsIn lists the sessions of a virtual host, by their clients' identifiers.
+// SessionsIn lists the sessions of a virtual host, sorted by client identifier.
 func (s *Server) SessionsIn(h *state.Host) []SessionView {
 	var all []SessionView
 	now := s.broker.Now()
@@ -70,7 +70,7 @@ func (s *Server) SessionsIn(h *state.Host) []SessionView {
 	return all
 }
 
-// viewLocked tells what the server's lock lets know. Of the subscriptions it has the shared ones.
+// viewLocked returns the parts of the view that are available under the server's lock. It includes only shared subscriptions.
 func (s *session) viewLocked(now int64) SessionView {
 	v := SessionView{VHost: s.key.vhost, ClientID: s.key.name}
 	if s.conn != nil && s.conn != housekeeping {
@@ -86,7 +86,7 @@ func (s *session) viewLocked(now int64) SessionView {
 	return v
 }
 
-// ownSubscriptions yields the bindings that are subscriptions of single sessions.
+// ownSubscriptions yields the bindings of non-shared subscriptions.
 func (s *Server) ownSubscriptions(h *state.Host) iter.Seq[router.Binding] {
 	return func(yield func(router.Binding) bool) {
 		inventory := h.Inventory()
@@ -98,7 +98,7 @@ func (s *Server) ownSubscriptions(h *state.Host) iter.Seq[router.Binding] {
 	}
 }
 
-// RetainedIn lists the retained messages of a virtual host, by their topics.
+// RetainedIn lists the retained messages of a virtual host, sorted by topic.
 func (s *Server) RetainedIn(h *state.Host) (all []RetainedView) {
 	s.topicsOf(h.Leader().(*broker.VHost)).each(func(topic string, record segment.LSN) { all = append(all, RetainedView{h.Name, topic, record}) })
 	slices.SortFunc(all, func(a, b RetainedView) int { return cmp.Compare(a.Topic, b.Topic) })

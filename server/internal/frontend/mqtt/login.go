@@ -11,17 +11,17 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// The global parameters that choose a virtual host, as in RabbitMQ: objects of JSON by port, and by a certificate's subject.
+// The global parameters that select a virtual host, as in RabbitMQ: JSON objects keyed by port and by certificate subject.
 const (
 	vhostsByPort    = "mqtt_port_to_vhost_mapping"
 	vhostsBySubject = "mqtt_default_vhosts"
 )
 
-// credentials reads who somebody is: by name and password, by certificate, or nobody in particular.
+// credentials returns the client's credentials: a name and password, a certificate, or the anonymous login.
 func (c *conn) credentials(p *mqtt.Connect) (with access.Credentials, vhost string, err error) {
 	cfg := &c.server.cfg
 	_, port, _ := net.SplitHostPort(c.Facts().Local)
-	vhost = cmp.Or(c.server.mapped(vhostsByPort, port), cfg.VHost)
+	vhost = cmp.Or(c.server.mappedVHost(vhostsByPort, port), cfg.VHost)
 	name, password := string(p.User), string(p.Password)
 	switch certificate := c.Facts().VerifiedCertificate(); {
 	case name != "" && password != "":
@@ -34,15 +34,15 @@ func (c *conn) credentials(p *mqtt.Connect) (with access.Credentials, vhost stri
 	case certificate != nil && cfg.CertificateLogin:
 		subject, _ := access.CertificateName{From: access.FromDistinguishedName}.Of(certificate)
 		name, err = cfg.Certificate.Of(certificate)
-		return access.Credentials{Name: name, CertificateVerified: true}, cmp.Or(c.server.mapped(vhostsBySubject, subject), vhost), err
+		return access.Credentials{Name: name, CertificateVerified: true}, cmp.Or(c.server.mappedVHost(vhostsBySubject, subject), vhost), err
 	case cfg.Anonymous.Name == "":
 		return with, vhost, errors.New("a user name is needed")
 	}
 	return cfg.Anonymous, vhost, nil
 }
 
-// mapped is the virtual host that a global parameter names for a key, empty if it names none.
-func (s *Server) mapped(parameter, key string) string {
+// mappedVHost returns the virtual host that a global parameter maps key to, or "" if there is none.
+func (s *Server) mappedVHost(parameter, key string) string {
 	p, ok := s.broker.Access().Parameter(parameter)
 	if !ok {
 		return ""
@@ -54,8 +54,8 @@ func (s *Server) mapped(parameter, key string) string {
 	return vhosts[key]
 }
 
-// mayBeCalled reports whether a client with a certificate has the identifier that it must have.
-func (c *conn) mayBeCalled(id string) bool {
+// clientIDAllowed reports whether id is the identifier that the client's certificate requires, if any.
+func (c *conn) clientIDAllowed(id string) bool {
 	from, certificate := c.server.cfg.ClientIDFrom, c.Facts().VerifiedCertificate()
 	if from == "" || certificate == nil {
 		return true
@@ -64,7 +64,7 @@ func (c *conn) mayBeCalled(id string) bool {
 	return err == nil && name == id
 }
 
-// mayTakeOver refuses the identifier of a session whose queue the user may not read: he could end it.
+// mayTakeOver refuses a client identifier if the user may not read its session's queue, since a takeover could end that session.
 func (c *conn) mayTakeOver(id string) error {
 	for _, suffix := range []string{storedSuffix, simpleSuffix} {
 		if q := c.Client.VHost().QueueNamed(queueName(id, suffix)); q != nil {

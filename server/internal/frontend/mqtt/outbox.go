@@ -11,42 +11,42 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// outbox is what a connection has to send, and what it has sent and is yet to be acknowledged. Anybody may add to it at any time. Who
-// adds to it starts the writer if there is none, and the writer ends when nothing is left.
+// outbox holds a connection's unsent output and its unacked messages. Any goroutine may add to it at any time. Adding
+// starts the writer if none is running, and the writer exits when the outbox is empty.
 type outbox struct {
 	mu struct {
 		sync.Mutex
-		frames     []byte // ready packets, which go before all messages
+		frames     []byte // encoded packets, sent before any messages
 		deliveries []queue.Delivery
 		retained   []retained
-		answers    []answer // wait for a sync, in the order of their numbers
+		answers    []answer // replies that wait for a sync, in sequence order
 
-		sent       map[uint16]sent // messages of QoS 1 and 2 that are not finished, by packet identifier
-		unfinished int             // how many, those that wait for a sync after PUBCOMP among them
-		owed       int             // publishes of the client's that have no last answer yet
+		sent        map[uint16]sent // QoS 1 and 2 messages in flight, by packet identifier
+		unfinished  int             // messages in flight, including those that wait for a sync after PUBCOMP
+		pendingAcks int             // the client's publishes that still need their final ack
 
-		quota   int  // for unfinished
-		stuck   bool // the next message waits until one is finished
+		quota   int  // limit for unfinished
+		stuck   bool // the next message must wait until one in flight completes
 		writing bool
-		closed  bool // nothing is added any more
+		closed  bool // nothing more may be added
 		ended   chan struct{}
 	}
 }
 
-// sent is a message that the client has been sent and has not finished.
+// sent is an outgoing message that the client has not fully acked.
 type sent struct {
-	tag      queue.Tag // 0 if it is of no queue, or of none any more
+	tag      queue.Tag // 0 if the message is not, or no longer, in a queue
 	qos      uint8
-	claimed  bool     // the session keeps its packet: see claim.go
+	claimed  bool     // the session stores its packet; see claim.go
 	released bool     // PUBREL has been sent, or will be after a sync
-	retained retained // what it is, if it is of no queue
+	retained retained // identifies the message if it is a retained one
 }
 
-// answer is a packet that waits for a sync.
+// answer is a reply that waits for a sync.
 type answer struct {
-	seq   uint64 // of what was published or remembered
+	seq   uint64 // sequence number of the publish or state change
 	ack   mqtt.Ack
-	frees uint16 // an identifier of ours that may be used again; then nothing is sent
+	frees uint16 // if not 0, free this packet identifier of ours instead of sending ack
 }
 
 // add appends packets.
@@ -60,14 +60,14 @@ func (o *outbox) add(c *conn, encode func(dst []byte) []byte) {
 	}
 }
 
-// backedUp reports whether so many answers wait that no more requests should be read.
+// backedUp reports whether so many replies are pending that the reader should stop reading requests.
 func (o *outbox) backedUp(c *conn) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.mu.frames) > frontend.MaxReplyBytes || len(o.mu.answers) > c.server.cfg.ReceiveMaximum+o.mu.quota
 }
 
-// beginLocked notes a message that is sent and not finished.
+// beginLocked records a message as in flight.
 func (o *outbox) beginLocked(id uint16, one sent) {
 	if o.mu.sent == nil {
 		o.mu.sent = make(map[uint16]sent)
@@ -76,7 +76,7 @@ func (o *outbox) beginLocked(id uint16, one sent) {
 	o.mu.unfinished++
 }
 
-// writeLocked makes sure that somebody writes.
+// writeLocked starts the writer if it is not running.
 func (o *outbox) writeLocked(c *conn) {
 	if !o.mu.writing {
 		o.mu.writing = true
@@ -84,7 +84,7 @@ func (o *outbox) writeLocked(c *conn) {
 	}
 }
 
-// addLast appends the last packet, if there is one, and lets nothing follow. Messages that are not sent yet will not be.
+// addLast appends the final packet, if any, and closes the outbox. Unsent messages are not sent.
 func (o *outbox) addLast(c *conn, encode func(dst []byte) []byte) {
 	c.LimitWrites(frontend.LingerTimeout)
 	o.mu.Lock()
@@ -98,7 +98,7 @@ func (o *outbox) addLast(c *conn, encode func(dst []byte) []byte) {
 	}
 }
 
-// wait returns when nobody writes any more.
+// wait blocks until the writer has exited.
 func (o *outbox) wait() {
 	o.mu.Lock()
 	if !o.mu.writing {
@@ -113,14 +113,14 @@ func (o *outbox) wait() {
 	<-ended
 }
 
-// await has a packet sent when the broker has confirmed a number.
+// await queues a reply to be sent when the broker confirms its sequence number.
 func (o *outbox) await(a answer) {
 	o.mu.Lock()
 	o.mu.answers = append(o.mu.answers, a)
 	o.mu.Unlock()
 }
 
-// ack sends an answer that waits for nothing.
+// ack sends a reply without waiting for a sync.
 func (o *outbox) ack(c *conn, a mqtt.Ack) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -140,11 +140,11 @@ func (o *outbox) noteAckLocked(c *conn, a mqtt.Ack) {
 	o.mu.frames = mqtt.AppendAck(o.mu.frames, c.version, a)
 	c.server.sent.packets.Add(1)
 	if a.Type == mqtt.PUBACK || a.Type == mqtt.PUBCOMP || a.Type == mqtt.PUBREC && a.Code.Failed() {
-		o.mu.owed = max(0, o.mu.owed-1)
+		o.mu.pendingAcks = max(0, o.mu.pendingAcks-1)
 	}
 }
 
-// finishLocked makes an identifier free, and room for another message.
+// finishLocked frees a packet identifier, which makes room for another message.
 func (o *outbox) finishLocked(c *conn, id uint16) {
 	if _, ok := o.mu.sent[id]; !ok {
 		return
@@ -157,7 +157,7 @@ func (o *outbox) finishLocked(c *conn, id uint16) {
 	}
 }
 
-// Confirm implements [broker.Sink]: answers go out that stand on the sync that it tells of.
+// Confirm implements [broker.Sink]. It releases the replies that were waiting for this sync.
 func (c *conn) Confirm(_ uint16, seq uint64, _ bool) {
 	o := &c.out
 	o.mu.Lock()
@@ -184,10 +184,10 @@ func (c *conn) Deliver(ds []queue.Delivery) {
 	o.mu.deliveries = append(o.mu.deliveries, ds...)
 }
 
-// Refuse implements [broker.Sink]. The reader has told the client already.
+// Refuse implements [broker.Sink]. The reader has already handled the refusal.
 func (c *conn) Refuse(uint16, uint64) {}
 
-// Cancel implements [broker.Sink]: without its queue a session does not get what it has subscribed, so the client must begin anew.
+// Cancel implements [broker.Sink]. A session receives nothing without its queue, so the client must reconnect and start over.
 func (c *conn) Cancel(uint16, string) {
 	c.Interrupt(&ending{code: mqtt.AdministrativeAction, text: "the queue of the session has been deleted"})
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// publish takes a message. Its answer waits until the message is safe.
+// publish handles a PUBLISH. The reply waits until the message is safe.
 func (c *conn) publish(p mqtt.Packet) error {
 	m, err := mqtt.ParsePublish(p, c.version)
 	if err == nil {
-		err = c.aliased(&m)
+		err = c.resolveAlias(&m)
 	}
 	if err != nil {
 		return err
@@ -25,33 +25,33 @@ func (c *conn) publish(p mqtt.Packet) error {
 	if c.server.received.message(len(m.Payload)); m.QoS == 0 {
 		return c.publishOnce(&m)
 	}
-	if c.owe() > c.server.cfg.ReceiveMaximum && c.version == mqtt.V5 {
+	if c.addPendingAck() > c.server.cfg.ReceiveMaximum && c.version == mqtt.V5 {
 		return mqtt.Errorf(mqtt.ReceiveMaximumExceeded, "more than %d messages at once", c.server.cfg.ReceiveMaximum)
 	}
-	if m.QoS == 2 && slices.Contains(c.session.received, m.ID) { // a repetition
-		c.settleDebt()
-		c.repeatAnswer(mqtt.Ack{Type: mqtt.PUBREC, ID: m.ID})
+	if m.QoS == 2 && slices.Contains(c.session.received, m.ID) { // a duplicate
+		c.dropPendingAck()
+		c.resendAck(mqtt.Ack{Type: mqtt.PUBREC, ID: m.ID})
 		return nil
 	}
 	return c.publishOnce(&m)
 }
 
-// owe counts a publish that is to be answered, and returns how many there are.
-func (c *conn) owe() int {
+// addPendingAck counts a publish that needs an ack, and returns the number outstanding.
+func (c *conn) addPendingAck() int {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	c.out.mu.owed++
-	return c.out.mu.owed
+	c.out.mu.pendingAcks++
+	return c.out.mu.pendingAcks
 }
 
-func (c *conn) settleDebt() {
+func (c *conn) dropPendingAck() {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	c.out.mu.owed--
+	c.out.mu.pendingAcks--
 }
 
-// repeatAnswer answers again what was answered before, or will be: then once is enough.
-func (c *conn) repeatAnswer(a mqtt.Ack) {
+// resendAck resends an ack, unless the same ack is still waiting for a sync.
+func (c *conn) resendAck(a mqtt.Ack) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 	if !slices.ContainsFunc(c.out.mu.answers, func(w answer) bool { return w.ack.Type == a.Type && w.ack.ID == a.ID }) {
@@ -59,18 +59,18 @@ func (c *conn) repeatAnswer(a mqtt.Ack) {
 	}
 }
 
-// publishOnce hands a message to the broker.
+// publishOnce passes a message that is not a duplicate to the broker.
 func (c *conn) publishOnce(m *mqtt.Publish) error {
 	if fault := c.checkTopic(m); fault != nil {
 		return c.refusePublish(m, fault)
 	}
-	if c.version == mqtt.V5 && m.QoS > 0 && c.retainsTooMany(m) {
+	if c.version == mqtt.V5 && m.QoS > 0 && c.exceedsRetainedLimit(m) {
 		return c.refusePublish(m, mqtt.Errorf(mqtt.QuotaExceeded, "there are %d retained messages already", c.server.cfg.MaxRetained))
 	}
-	routed, err := c.bring(m)
+	routed, err := c.stage(m)
 	var refused *refusal.Error
 	if errors.As(err, &refused) {
-		return c.refusePublish(m, refusedFor(refused))
+		return c.refusePublish(m, refusalError(refused))
 	}
 	if err != nil {
 		return err
@@ -83,9 +83,9 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	}
 	if c.channel.Refused() {
 		if c.version == mqtt.V5 {
-			c.out.ack(c, c.reason(mqtt.Ack{Type: answerTo(m), ID: m.ID, Code: mqtt.QuotaExceeded}, "a queue is full"))
+			c.out.ack(c, c.reason(mqtt.Ack{Type: ackType(m), ID: m.ID, Code: mqtt.QuotaExceeded}, "a queue is full"))
 		} else {
-			c.settleDebt() // the client sends it again with its next connection
+			c.dropPendingAck() // the client resends it after reconnecting
 		}
 		return nil
 	}
@@ -99,19 +99,19 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 			c.channel.Remember(packetKey(schema.MQTTReceived, c.session.key.name, m.ID), nil)
 		}
 	}
-	// The answer stands on the sync of the message, and of its identifier: see Confirm.
-	c.out.await(answer{seq: c.channel.Numbered(), ack: mqtt.Ack{Type: answerTo(m), ID: m.ID, Code: code}})
+	// The ack waits until the message and its identifier are synced; see Confirm.
+	c.out.await(answer{seq: c.channel.Numbered(), ack: mqtt.Ack{Type: ackType(m), ID: m.ID, Code: code}})
 	return nil
 }
 
-func answerTo(m *mqtt.Publish) mqtt.Type {
+func ackType(m *mqtt.Publish) mqtt.Type {
 	if m.QoS == 2 {
 		return mqtt.PUBREC
 	}
 	return mqtt.PUBACK
 }
 
-// checkTopic refuses topics that nobody, or no client, may publish to.
+// checkTopic rejects invalid and reserved topics.
 func (c *conn) checkTopic(m *mqtt.Publish) *mqtt.Error {
 	switch {
 	case len(m.Topic) == 0 && c.version == mqtt.V5:
@@ -126,27 +126,27 @@ func (c *conn) checkTopic(m *mqtt.Publish) *mqtt.Error {
 	return nil
 }
 
-// retainsTooMany reports whether a message would be a retained one beyond their limit.
-func (c *conn) retainsTooMany(m *mqtt.Publish) bool {
+// exceedsRetainedLimit reports whether retaining m would exceed the limit on retained messages.
+func (c *conn) exceedsRetainedLimit(m *mqtt.Publish) bool {
 	most := c.server.cfg.MaxRetained
 	if most == 0 || !m.Retain || len(m.Payload) == 0 {
 		return false
 	}
-	_ = c.Client.Flush() // so that those before it count; what is wrong shows at the next flush
+	_ = c.Client.Flush() // count earlier messages too; the next flush reports any error
 	kept := c.server.topicsOf(c.Client.VHost())
 	return kept.len() >= most && kept.record(string(m.Topic)) == 0
 }
 
-// bring stages a message.
-func (c *conn) bring(m *mqtt.Publish) (routed bool, err error) {
+// stage stages a message.
+func (c *conn) stage(m *mqtt.Publish) (routed bool, err error) {
 	if c.published == nil {
 		c.published = &published{}
 	}
-	if c.retainsTooMany(m) {
+	if c.exceedsRetainedLimit(m) {
 		m.Retain = false
 		c.drop("there are too many retained messages: only present subscribers get it", m.Topic)
 	}
-	terms, now := &c.published.terms, c.heard
+	terms, now := &c.published.terms, c.lastInput
 	terms.QoS, terms.Retain, terms.Topic, terms.Origin = m.QoS, m.Retain, m.Topic, 0
 	if c.session != nil && c.session.subscriptions.noLocal > 0 { // a delayed will has no session
 		terms.Origin = originOf(c.session.key.name)
@@ -170,12 +170,12 @@ func (c *conn) bring(m *mqtt.Publish) (routed bool, err error) {
 		return false, err
 	}
 	if routed, err = c.channel.Publish(p); err == nil && m.Retain && kept == "" {
-		c.channel.Forget(string(m.Topic)) // behind the message, which the subscribers get
+		c.channel.Forget(string(m.Topic)) // after the message, which subscribers still receive
 	}
 	return routed, err
 }
 
-// checkProperties refuses what a client may not say, and takes the alias out, which is the connection's.
+// checkProperties rejects properties that a client may not send, and removes the topic alias, which is local to the connection.
 func (c *conn) checkProperties(terms *message.MQTT) error {
 	alias := false
 	for p := range terms.Properties.All() {
@@ -202,8 +202,8 @@ func (c *conn) checkProperties(terms *message.MQTT) error {
 	return nil
 }
 
-// refusePublish tells a client that a message was not taken. Where its version has no word for that, the connection ends: an answer
-// would mean success.
+// refusePublish reports a rejected message to the client. If the protocol version has no reason code for that, the
+// connection ends, because an ack would mean success.
 func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
 	hasCode, rule := c.version == mqtt.V5 && m.QoS > 0, codeOrClose
 	if fault.Code == mqtt.NotAuthorized {
@@ -211,7 +211,7 @@ func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
 	}
 	if !hasCode && rule == neverClose {
 		if c.drop(fault.Text, m.Topic); m.QoS > 0 {
-			c.out.ack(c, mqtt.Ack{Type: answerTo(m), ID: m.ID})
+			c.out.ack(c, mqtt.Ack{Type: ackType(m), ID: m.ID})
 		}
 		return nil
 	}
@@ -219,20 +219,20 @@ func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
 		return fault
 	}
 	c.Logger().Warn("publish refused", "error", fault.Error())
-	c.out.ack(c, c.reason(mqtt.Ack{Type: answerTo(m), ID: m.ID, Code: fault.Code}, fault.Text))
+	c.out.ack(c, c.reason(mqtt.Ack{Type: ackType(m), ID: m.ID, Code: fault.Code}, fault.Text))
 	return nil
 }
 
-// reason adds what people want to know, if the client wants to hear it.
+// reason adds a reason string to an ack if the client asked for problem information.
 func (c *conn) reason(a mqtt.Ack, text string) mqtt.Ack {
-	if c.problems && c.version == mqtt.V5 {
+	if c.wantsReasons && c.version == mqtt.V5 {
 		a.Properties = mqtt.Properties(nil).AppendText(mqtt.ReasonString, []byte(text))
 	}
 	return a
 }
 
-// refusedFor is a refusal of the broker in the terms of MQTT.
-func refusedFor(e *refusal.Error) *mqtt.Error {
+// refusalError converts a refusal from the broker to an MQTT error.
+func refusalError(e *refusal.Error) *mqtt.Error {
 	if e.Limit {
 		return mqtt.Errorf(mqtt.QuotaExceeded, "%s", e.Text)
 	}
@@ -246,8 +246,8 @@ func refusedFor(e *refusal.Error) *mqtt.Error {
 	return mqtt.Errorf(mqtt.ImplementationError, "%s", e.Text)
 }
 
-// acknowledged handles the four packets that finish messages of QoS 1 and 2.
-func (c *conn) acknowledged(a mqtt.Ack) error {
+// handleAck handles PUBACK, PUBREC, PUBREL and PUBCOMP.
+func (c *conn) handleAck(a mqtt.Ack) error {
 	switch a.Type {
 	case mqtt.PUBREL:
 		c.release(a.ID)
@@ -256,15 +256,15 @@ func (c *conn) acknowledged(a mqtt.Ack) error {
 			c.settle(one.tag, a.Code)
 		}
 	case mqtt.PUBREC:
-		c.receivedBy(a)
+		c.handlePubrec(a)
 	case mqtt.PUBCOMP:
-		c.completed(a.ID)
+		c.handlePubcomp(a.ID)
 	}
 	return nil
 }
 
-// settle tells the queue what has become of a message. A code that tells of a failure is an acknowledgement all the same: the message
-// is not sent again.
+// settle reports a message's outcome to its queue. An ack with a failure code is still an ack: the message is not sent
+// again.
 func (c *conn) settle(tag queue.Tag, code mqtt.ReasonCode) {
 	outcome := queue.Acked
 	if code.Failed() {
@@ -275,7 +275,7 @@ func (c *conn) settle(tag queue.Tag, code mqtt.ReasonCode) {
 	}
 }
 
-// finished ends a message that was sent with that QoS, and has not been released.
+// finished completes the in-flight message id, if it has the given QoS and PUBREL has not been sent for it.
 func (c *conn) finished(id uint16, qos uint8) (sent, bool) {
 	o := &c.out
 	o.mu.Lock()
@@ -288,7 +288,7 @@ func (c *conn) finished(id uint16, qos uint8) (sent, bool) {
 	return one, true
 }
 
-// release takes back an identifier of the client's that was received.
+// release handles a PUBREL: it frees one of the client's packet identifiers.
 func (c *conn) release(id uint16) {
 	at := slices.Index(c.session.received, id)
 	done := mqtt.Ack{Type: mqtt.PUBCOMP, ID: id}
@@ -296,7 +296,7 @@ func (c *conn) release(id uint16) {
 		if c.version == mqtt.V5 {
 			done.Code = mqtt.PacketIDNotFound
 		}
-		c.repeatAnswer(done)
+		c.resendAck(done)
 		return
 	}
 	c.session.received = slices.Delete(c.session.received, at, at+1)
@@ -305,12 +305,12 @@ func (c *conn) release(id uint16) {
 		return
 	}
 	c.channel.Forget(packetKey(schema.MQTTReceived, c.session.key.name, id))
-	// Behind PUBCOMP the client may use the identifier for another message, which must not pass for this one after a crash.
+	// After PUBCOMP the client may reuse the identifier. The new message must not be mistaken for this one after a crash.
 	c.out.await(answer{seq: c.channel.Numbered(), ack: done})
 }
 
-// receivedBy handles a PUBREC: the client has the message.
-func (c *conn) receivedBy(a mqtt.Ack) {
+// handlePubrec handles a PUBREC: the client has the message.
+func (c *conn) handlePubrec(a mqtt.Ack) {
 	o, release := &c.out, mqtt.Ack{Type: mqtt.PUBREL, ID: a.ID}
 	if a.Code.Failed() {
 		if one, ok := c.finished(a.ID, 2); ok {
@@ -334,7 +334,7 @@ func (c *conn) receivedBy(a mqtt.Ack) {
 		}
 		o.ack(c, release)
 	case !first:
-		c.repeatAnswer(release)
+		c.resendAck(release)
 	case c.session.expiry == 0:
 		c.settle(one.tag, mqtt.Success)
 		o.ack(c, release)
@@ -344,13 +344,13 @@ func (c *conn) receivedBy(a mqtt.Ack) {
 			c.channel.SettleSafely(one.tag, queue.Acked)
 		}
 		c.channel.Remember(packetKey(schema.MQTTReleased, c.session.key.name, a.ID), nil)
-		// Behind PUBREL the client forgets the identifier, so the message must not come again after a crash.
+		// After PUBREL the client forgets the identifier, so the message must not be redelivered after a crash.
 		o.await(answer{seq: c.channel.Numbered(), ack: release})
 	}
 }
 
-// completed handles a PUBCOMP: the client has forgotten the identifier.
-func (c *conn) completed(id uint16) {
+// handlePubcomp handles a PUBCOMP: the client has forgotten the identifier.
+func (c *conn) handlePubcomp(id uint16) {
 	o := &c.out
 	o.mu.Lock()
 	one, ok := o.mu.sent[id]
@@ -373,18 +373,18 @@ func (c *conn) completed(id uint16) {
 	o.await(answer{seq: c.channel.Numbered(), frees: id})
 }
 
-// originOf tells a client's messages from others', for those who do not want their own back.
+// originOf hashes a client identifier, so that No Local subscriptions can recognize the client's own messages.
 func originOf(id string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(id))
 	return max(h.Sum64(), 1)
 }
 
-// While memory or disk are low, publishes wait here, and what comes behind them is handled: acknowledgements make room, and a client
-// whose pings are not answered connects anew.
+// During a memory or disk alarm, publishes are deferred but later packets are still handled: acks free up space, and a
+// client whose pings go unanswered would reconnect.
 
-// mostDeferred is how many bytes of publishes wait before nothing more is read.
-const mostDeferred = 64 << 10
+// maxDeferred is how many bytes of publishes may be deferred before reading stops.
+const maxDeferred = 64 << 10
 
 // deferPublish keeps a publish for later; wire is the whole packet.
 func (c *conn) deferPublish(wire []byte) error {
@@ -392,14 +392,14 @@ func (c *conn) deferPublish(wire []byte) error {
 		c.SetBlocked(c.Config.Alarms.Active())
 	}
 	c.deferred = append(c.deferred, wire...)
-	if len(c.deferred) > mostDeferred {
+	if len(c.deferred) > maxDeferred {
 		return c.awaitAlarms()
 	}
 	c.SetReadDeadline(time.Now().Add(pollInterval))
 	return nil
 }
 
-// awaitAlarms reads nothing until the alarms are over, and then publishes what has waited.
+// awaitAlarms blocks until the alarms clear, then handles the deferred publishes.
 func (c *conn) awaitAlarms() error {
 	if len(c.deferred) == 0 {
 		return nil
@@ -418,7 +418,7 @@ func (c *conn) publishDeferred() error {
 	rest := c.deferred
 	c.deferred = nil
 	c.SetBlocked(0)
-	c.heard = c.server.broker.Now()
+	c.lastInput = c.server.broker.Now()
 	for len(rest) > 0 {
 		p, n, err := mqtt.ParsePacket(rest, c.version, c.server.cfg.MaxPacket)
 		if err == nil {
@@ -429,12 +429,12 @@ func (c *conn) publishDeferred() error {
 		}
 		rest = rest[n:]
 	}
-	c.SetReadDeadline(c.nextLook())
+	c.SetReadDeadline(c.nextCheck())
 	return c.flush()
 }
 
 // keepToRate waits for the rate limits. An interrupt or a failed flush shows again at the next read or flush.
 func (c *conn) keepToRate() {
 	_ = c.KeepRate(c.flush)
-	c.heard = c.server.broker.Now()
+	c.lastInput = c.server.broker.Now()
 }

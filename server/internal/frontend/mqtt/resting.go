@@ -12,34 +12,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// resting has the connections whose clients have been silent for a while: most of a hundred thousand. They have no goroutine and
-// almost no memory. One goroutine waits for all of them. It is woken by the kernel when something comes for one, and by its own
-// deadline for the one that must be heard of next. What is delivered to a connection does not wake it: its writer needs no reader.
+// resting holds the idle connections, which may be most of 100,000. A parked connection has no goroutine and uses
+// almost no memory. One goroutine waits for all of them, and wakes when input arrives or the next keep-alive deadline
+// passes. Deliveries do not wake a connection, because its writer does not need the reader.
 //
-// Only connections without TLS can rest. The kernel tells when there are bytes, and a TLS record needs a reader to make it whole.
+// TLS connections cannot be parked: the kernel reports only raw bytes, and it takes a reader to assemble a TLS record.
 type resting struct {
-	file *os.File // an epoll descriptor, which Go's own poller waits for
+	file *os.File // an epoll descriptor, registered with Go's poller
 	raw  syscall.RawConn
 	done chan struct{}
 
 	mu struct {
 		sync.Mutex
 		byFD map[int32]*conn
-		due  silentConns
+		due  keepAliveHeap
 	}
 }
 
-// restAfter is for how long a client has been silent when its connection rests. To rest and to wake costs some microseconds.
-const restAfter = 2 * time.Second
+// parkAfter is how long a client must be silent before its connection is parked. Parking and waking take a few microseconds.
+const parkAfter = 2 * time.Second
 
-// errRest ends the work of a goroutine for a connection that rests.
-var errRest = errors.New("connection rests")
+// errParked ends the goroutine of a connection that has been parked.
+var errParked = errors.New("connection rests")
 
-// openLocked begins with the first connection that rests.
+// openLocked sets up epoll when the first connection is parked.
 func (r *resting) openLocked(s *Server) error {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err == nil {
-		err = unix.SetNonblock(fd, true) // so that Go waits for it as for a socket
+		err = unix.SetNonblock(fd, true) // so that Go polls it like a socket
 	}
 	if err != nil {
 		return fmt.Errorf("epoll: %w", err)
@@ -84,51 +84,51 @@ func (r *resting) run(s *Server) {
 			}
 		}
 		now := s.broker.Now()
-		for len(r.mu.due) > 0 && r.mu.due[0].silentUntil <= now {
-			r.wakeLocked(r.mu.due[0]) // which finds out that the time is over
+		for len(r.mu.due) > 0 && r.mu.due[0].keepAliveAt <= now {
+			r.wakeLocked(r.mu.due[0]) // its reader detects the timeout
 		}
 		r.setDeadlineLocked(s)
 		r.mu.Unlock()
 	}
 }
 
-// setDeadlineLocked wakes the goroutine when the next client must have been heard of.
+// setDeadlineLocked arranges for run to wake at the next keep-alive deadline.
 func (r *resting) setDeadlineLocked(s *Server) {
 	var next time.Time
 	if len(r.mu.due) > 0 {
-		next = time.Now().Add(time.Duration(max(1, r.mu.due[0].silentUntil-s.broker.Now())) * time.Millisecond)
+		next = time.Now().Add(time.Duration(max(1, r.mu.due[0].keepAliveAt-s.broker.Now())) * time.Millisecond)
 	}
 	_ = r.file.SetReadDeadline(next)
 }
 
-// wake has a connection go on if it rests.
+// wake resumes a connection if it is parked.
 func (r *resting) wake(c *conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if c.restingAs != 0 {
+	if c.parkedFD != 0 {
 		r.wakeLocked(c)
 	}
 }
 
 func (r *resting) wakeLocked(c *conn) {
-	fd := c.restingAs - 1
+	fd := c.parkedFD - 1
 	delete(r.mu.byFD, fd)
 	if c.place > 0 {
 		heap.Remove(&r.mu.due, c.place-1)
 	}
-	c.restingAs = 0
+	c.parkedFD = 0
 	_ = r.raw.Control(func(epoll uintptr) { _ = unix.EpollCtl(int(epoll), unix.EPOLL_CTL_DEL, int(fd), nil) })
 	go c.goOn()
 }
 
-// goOn works for a connection that has rested.
+// goOn serves a connection that has been woken.
 func (c *conn) goOn() {
 	c.Client.Wake()
-	c.SetReadDeadline(c.nextLook())
+	c.SetReadDeadline(c.nextCheck())
 	c.run()
 }
 
-// rest lets the connection rest, if it can. Its goroutine must then leave it alone.
+// rest parks the connection if possible. If it returns true, the calling goroutine must no longer use the connection.
 func (c *conn) rest() bool {
 	if len(c.in.kept) > 0 || !c.out.rest() {
 		return false
@@ -142,7 +142,7 @@ func (c *conn) rest() bool {
 	r := &c.server.resting
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if c.Interrupted() != nil { // else whoever ends it finds it here
+	if c.Interrupted() != nil { // a later close finds the connection parked and wakes it
 		c.Client.Wake()
 		return false
 	}
@@ -159,10 +159,10 @@ func (c *conn) rest() bool {
 		c.Client.Wake()
 		return false
 	}
-	c.restingAs = int32(fd) + 1
+	c.parkedFD = int32(fd) + 1
 	r.mu.byFD[int32(fd)] = c
 	if c.keepAlive > 0 {
-		c.silentUntil = c.heard + c.keepAlive.Milliseconds()
+		c.keepAliveAt = c.lastInput + c.keepAlive.Milliseconds()
 		heap.Push(&r.mu.due, c)
 		if c.place == 1 {
 			r.setDeadlineLocked(c.server)
@@ -171,7 +171,7 @@ func (c *conn) rest() bool {
 	return true
 }
 
-// rest gives back memory unless something waits to be sent, or for a sync, and reports whether it has.
+// rest frees the outbox's memory and reports whether it did. It fails if output is being written or waits for a sync.
 func (o *outbox) rest() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -184,26 +184,26 @@ func (o *outbox) rest() bool {
 	return true
 }
 
-// silentConns is a heap of resting connections, first the one whose client must be heard of next.
-type silentConns []*conn
+// keepAliveHeap is a heap of parked connections, earliest keep-alive deadline first.
+type keepAliveHeap []*conn
 
-func (s silentConns) Len() int           { return len(s) }
-func (s silentConns) Less(i, j int) bool { return s[i].silentUntil < s[j].silentUntil }
+func (s keepAliveHeap) Len() int           { return len(s) }
+func (s keepAliveHeap) Less(i, j int) bool { return s[i].keepAliveAt < s[j].keepAliveAt }
 
-func (s silentConns) Swap(i, j int) {
+func (s keepAliveHeap) Swap(i, j int) {
 	s[i], s[j] = s[j], s[i]
 	s[i].place, s[j].place = i+1, j+1
 }
 
 // Push implements heap.Interface.
-func (s *silentConns) Push(x any) {
+func (s *keepAliveHeap) Push(x any) {
 	c := x.(*conn)
 	*s = append(*s, c)
 	c.place = len(*s)
 }
 
 // Pop implements heap.Interface.
-func (s *silentConns) Pop() any {
+func (s *keepAliveHeap) Pop() any {
 	last := len(*s) - 1
 	c := (*s)[last]
 	(*s)[last] = nil

@@ -7,9 +7,9 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// recall finds out what the session had subscribed, if it is one from before the last start. It returns false if somebody has deleted the
-// session's queue, or a policy has let it expire: that ends the session.
-func (c *conn) recall() (present bool) {
+// restore loads the subscriptions of a session that predates the last restart. It returns false if the session's queue
+// was deleted or expired by a policy, which ends the session.
+func (c *conn) restore() (present bool) {
 	s, vh := c.session, c.Client.VHost()
 	name := queueName(s.key.name, storedSuffix)
 	if vh.QueueNamed(name) == nil {
@@ -27,15 +27,15 @@ func (c *conn) recall() (present bool) {
 		if !ok || b.Source != c.server.cfg.Exchange {
 			continue
 		}
-		// A crash may have come while a subscription was replaced. The client had no SUBACK then, so either of the two bindings may stay.
+		// A crash while a subscription was being replaced leaves two bindings. The client got no SUBACK, so either one may stay.
 		if twin := s.subscriptions.put(sub); twin != nil {
-			_ = c.unbind(twin) // else it is found again after the next start
+			_ = c.unbind(twin) // on failure, it is found again after the next restart
 		}
 	}
 	return true
 }
 
-// resume sends what the session has not finished, and lets new messages come.
+// resume resends the session's in-flight packets and starts delivering new messages.
 func (c *conn) resume() error {
 	s, o := c.session, &c.out
 	s.known = true
@@ -50,12 +50,12 @@ func (c *conn) resume() error {
 		o.ackLocked(c, mqtt.Ack{Type: mqtt.PUBREL, ID: id})
 	}
 	o.mu.Unlock()
-	if err := c.repeatClaimed(); err != nil {
+	if err := c.resendClaimed(); err != nil {
 		return err
 	}
 	c.listenToSys(nil)
 	for sub := range s.subscriptions.groups {
-		if err := c.takeFromGroup(sub); err != nil {
+		if err := c.consumeGroup(sub); err != nil {
 			return err
 		}
 	}
@@ -70,7 +70,7 @@ func (c *conn) resume() error {
 	return nil
 }
 
-// keepUnfinished leaves to the session the messages of no queue that its client has not got.
+// keepUnfinished saves in the session the claimed and retained messages that the client has not received.
 func (c *conn) keepUnfinished() {
 	o := &c.out
 	o.mu.Lock()

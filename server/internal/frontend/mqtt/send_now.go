@@ -7,14 +7,14 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
-// Who has a message or an answer for a connection that is sending nothing sends it itself, if that is a little and the socket takes it
-// at once: to start the writer for it costs more than the message.
+// A goroutine with a message or reply for a connection that is not writing sends it directly, if it is small and the
+// socket accepts it without blocking. Starting the writer would cost more than sending the message.
 
 // SendLater implements [broker.Sender].
 func (c *conn) SendLater() {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	if c.out.waitsLocked() {
+	if c.out.hasOutputLocked() {
 		c.out.writeLocked(c)
 	}
 }
@@ -23,11 +23,11 @@ func (c *conn) SendLater() {
 func (c *conn) SendNow(syncer bool) {
 	o := &c.out
 	o.mu.Lock()
-	if o.mu.writing || !o.waitsLocked() { // a writer looks again before it ends
+	if o.mu.writing || !o.hasOutputLocked() { // a running writer checks again before it exits
 		o.mu.Unlock()
 		return
 	}
-	if !c.Direct() || !o.littleLocked(!syncer) {
+	if !c.Direct() || !o.isSmallLocked(!syncer) {
 		o.writeLocked(c)
 		o.mu.Unlock()
 		return
@@ -41,17 +41,17 @@ func (c *conn) SendNow(syncer bool) {
 	if w.take() {
 		go w.goOn()
 	} else {
-		w.giveBack()
+		w.returnToPool()
 	}
 }
 
-// waitsLocked reports whether there is something that can be sent.
-func (o *outbox) waitsLocked() bool {
+// hasOutputLocked reports whether any output is ready to send.
+func (o *outbox) hasOutputLocked() bool {
 	return len(o.mu.frames) > 0 || !o.mu.stuck && !o.mu.closed && len(o.mu.deliveries)+len(o.mu.retained) > 0
 }
 
-// littleLocked reports whether what there is can be sent in passing; messages only if so said.
-func (o *outbox) littleLocked(messages bool) bool {
+// isSmallLocked reports whether the output is small enough to send directly. It may include deliveries only if messages is true.
+func (o *outbox) isSmallLocked(messages bool) bool {
 	if len(o.mu.frames) > frontend.SpliceFrom || len(o.mu.deliveries) > frontend.InlineItems || len(o.mu.retained) > 0 || o.mu.closed ||
 		len(o.mu.deliveries) > 0 && !messages {
 		return false
@@ -64,7 +64,7 @@ func (o *outbox) littleLocked(messages bool) bool {
 	return true
 }
 
-// sendNow writes what the kernel takes of what is gathered. The rest goes first when the writer goes on.
+// sendNow writes as much of the buffer as the kernel accepts. The writer later sends the remainder first.
 func (w *writer) sendNow() {
 	c := w.conn
 	if w.needs <= c.server.broker.Synced() {

@@ -20,7 +20,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// Server is what the connections share: sessions, retained messages, and what is due later. Safe for concurrent use.
+// Server holds the state that connections share: sessions, retained messages and timers. It is safe for concurrent use.
 type Server struct {
 	cfg    Config
 	broker *broker.Broker
@@ -29,12 +29,12 @@ type Server struct {
 	mu struct {
 		sync.Mutex
 		sessions  map[sessionKey]*session
-		groups    map[sessionKey]int // members of shared subscriptions, by virtual host and queue
+		groups    map[sessionKey]int // member counts of shared subscriptions, by virtual host and queue
 		conns     int
-		mostConns int // at one time
+		peakConns int // peak number of connections
 		stopped   bool
 		due       dueSessions
-		timer     *time.Timer // runs when the first of them is due
+		timer     *time.Timer // fires when the first session is due
 		working   sync.WaitGroup
 	}
 	retained sync.Map // *broker.VHost to *topics
@@ -43,16 +43,16 @@ type Server struct {
 	resting resting
 	sys     sys
 
-	// Counts since the start, which was at started, in ms.
+	// Counters since the start time, started, which is in ms.
 	started                         int64
 	takeovers, connections, dropped atomic.Uint64
 	received, sent                  traffic
-	droppedTold                     atomic.Int64 // when the log was last told of a dropped message, in ms
+	dropLoggedAt                    atomic.Int64 // when a dropped message was last logged, in ms
 }
 
 type sessionKey struct{ vhost, name string }
 
-// New makes a server that knows what was kept for its clients. It is called before clients are served.
+// New returns a server with the stored client state loaded. It must be called before any client is served.
 func New(cfg Config, b *broker.Broker) (*Server, error) {
 	cfg = cfg.WithDefaults()
 	s := &Server{cfg: cfg, broker: b, logger: cfg.Logger, started: b.Now()}
@@ -60,7 +60,7 @@ func New(cfg Config, b *broker.Broker) (*Server, error) {
 	s.mu.sessions, s.mu.groups = make(map[sessionKey]*session), make(map[sessionKey]int)
 	b.WatchClientState(schema.MQTTRetained, func(vh *broker.VHost, key string, record segment.LSN) { s.topicsOf(vh).set(key, record) })
 	for _, host := range b.Hosts() {
-		if err := s.recall(b.VHost(host.Name)); err != nil {
+		if err := s.restore(b.VHost(host.Name)); err != nil {
 			return nil, fmt.Errorf("sessions of MQTT in virtual host %q: %w", host.Name, err)
 		}
 	}
@@ -78,8 +78,8 @@ func (s *Server) topicsOf(vh *broker.VHost) *topics {
 	return found.(*topics)
 }
 
-// recall finds what is kept for the clients of a virtual host.
-func (s *Server) recall(vh *broker.VHost) error {
+// restore loads the stored client state of a virtual host.
+func (s *Server) restore(vh *broker.VHost) error {
 	type kept struct {
 		key    string
 		record segment.LSN
@@ -92,11 +92,11 @@ func (s *Server) recall(vh *broker.VHost) error {
 		}
 	}
 	vh.Queues.Unlock()
-	slices.SortFunc(all, func(a, b kept) int { return cmp.Compare(a.record, b.record) }) // the log is read from front to back
+	slices.SortFunc(all, func(a, b kept) int { return cmp.Compare(a.record, b.record) }) // read the log sequentially
 	view := s.broker.NewView()
 	defer view.Release()
 	now := s.broker.Now()
-	known := func(id string) *session { // identifiers may be found before their session
+	known := func(id string) *session { // packet identifiers may precede their session
 		key := sessionKey{vh.Name, id}
 		if s.mu.sessions[key] == nil {
 			s.mu.sessions[key] = &session{key: key}
@@ -141,12 +141,12 @@ func (s *Server) recall(vh *broker.VHost) error {
 			s.mu.groups[groupKey(vh.Name, sub)]++
 		}
 	}
-	s.dropLeftQueues(vh)
+	s.dropOrphanedQueues(vh)
 	return nil
 }
 
-// dropLeftQueues deletes the queues of sessions and groups that a crash has left without their owner.
-func (s *Server) dropLeftQueues(vh *broker.VHost) {
+// dropOrphanedQueues deletes the session and group queues that a crash has orphaned.
+func (s *Server) dropOrphanedQueues(vh *broker.VHost) {
 	vh.Topology.RLock()
 	var left []*queue.Queue
 	for name, q := range vh.Topology.Router.Queues() {
@@ -177,7 +177,7 @@ func (s *Server) countConnection(by int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.conns += by
-	s.mu.mostConns = max(s.mu.mostConns, s.mu.conns)
+	s.mu.peakConns = max(s.mu.peakConns, s.mu.conns)
 }
 
 // Stop refuses new sessions, and stops expiring sessions and publishing delayed wills. It does not wait.
@@ -196,7 +196,7 @@ func (s *Server) Wait() {
 	s.resting.close()
 }
 
-// Sessions is how many there are, and how many of them have a connection.
+// Sessions returns the number of sessions, and how many of them are connected.
 func (s *Server) Sessions() (all, connected int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,10 +208,10 @@ func (s *Server) Sessions() (all, connected int) {
 	return len(s.mu.sessions), connected
 }
 
-// Takeovers is how many connections have ended for others with the same client identifier.
+// Takeovers returns how many connections were replaced by another with the same client identifier.
 func (s *Server) Takeovers() uint64 { return s.takeovers.Load() }
 
-// Retained is how many retained messages there are.
+// Retained returns the number of retained messages.
 func (s *Server) Retained() (n int) {
 	s.retained.Range(func(of, found any) bool {
 		if vh := of.(*broker.VHost); s.broker.VHost(vh.Name) == vh {
@@ -224,8 +224,8 @@ func (s *Server) Retained() (n int) {
 	return n
 }
 
-// enter gives a connection the session of its client. Who has it until now is closed, and waited for. present says that it was there
-// and goes on; with fresh it is another one, and what the former has left is in before.
+// enter attaches a connection to its client's session. It first closes the session's current connection and waits for it.
+// present reports that an existing session continues. If fresh is set, the session is new and before is the one it replaces.
 func (s *Server) enter(c *conn, id string, fresh bool) (one *session, before *session, present bool, err error) {
 	key := sessionKey{c.Client.VHost().Name, id}
 	for {
@@ -260,7 +260,7 @@ func (s *Server) enter(c *conn, id string, fresh bool) (one *session, before *se
 	}
 }
 
-// renew gives a connection an empty session in place of the one that it has entered.
+// renew replaces a connection's session with an empty one.
 func (s *Server) renew(ended *session) *session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -269,7 +269,7 @@ func (s *Server) renew(ended *session) *session {
 	return one
 }
 
-// leave takes a session back from a connection that has ended at that time.
+// leave detaches a session from a connection that ended at time now.
 func (s *Server) leave(one *session, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -277,7 +277,7 @@ func (s *Server) leave(one *session, now int64) {
 	s.leaveLocked(one, one.expiry == 0)
 }
 
-// leaveLocked lets others have the session, unless it has ended.
+// leaveLocked makes the session available to other connections, or deletes it if it has ended.
 func (s *Server) leaveLocked(one *session, ended bool) {
 	if one.left != nil {
 		close(one.left)
@@ -291,10 +291,10 @@ func (s *Server) leaveLocked(one *session, ended bool) {
 	s.setTimerLocked()
 }
 
-// housekeeping stands for a connection while the server itself works on a session.
+// housekeeping is a placeholder connection that owns a session while the server itself works on it.
 var housekeeping = &conn{}
 
-// setTimerLocked has the timer run when the first session is due.
+// setTimerLocked sets the timer to fire when the first session is due.
 func (s *Server) setTimerLocked() {
 	if len(s.mu.due) == 0 || s.mu.stopped || s.mu.due[0].due == never {
 		return
@@ -307,7 +307,7 @@ func (s *Server) setTimerLocked() {
 	}
 }
 
-// longestWait is a number of ms that a duration can hold.
+// longestWait caps the timer, in ms, so that it fits in a time.Duration.
 const longestWait = 24 * 60 * 60 * 1000
 
 // tick publishes the wills that are due and ends the sessions that have expired.
@@ -321,7 +321,7 @@ func (s *Server) tick() {
 			return
 		}
 		one := heap.Pop(&s.mu.due).(*session)
-		one.conn = housekeeping // who comes now waits
+		one.conn = housekeeping // a client that connects now must wait
 		s.mu.working.Add(1)
 		s.mu.Unlock()
 		expired := one.expiresAt <= now
@@ -341,7 +341,7 @@ func (s *Server) tick() {
 	}
 }
 
-// dropSession takes away what a session has left that has ended. Should a crash undo some of it, the next start finds it.
+// dropSession deletes the state and queues of an ended session. If a crash undoes part of this, the next start finds the rest.
 func (s *Server) dropSession(vh *broker.VHost, one *session) {
 	for _, key := range one.stateKeys() {
 		vh.DropState(key, 0)
@@ -365,7 +365,7 @@ func (s *Server) joinGroup(vhost string, sub *subscription) {
 	s.mu.groups[groupKey(vhost, sub)]++
 }
 
-// leaveGroup ends a shared subscription's queue with its last member.
+// leaveGroup removes a member from a shared subscription, and deletes the queue when the last member leaves.
 func (s *Server) leaveGroup(vh *broker.VHost, sub *subscription) {
 	key := groupKey(vh.Name, sub)
 	s.mu.Lock()
@@ -379,7 +379,7 @@ func (s *Server) leaveGroup(vh *broker.VHost, sub *subscription) {
 		return
 	}
 	if q := vh.QueueNamed(key.name); q != nil {
-		vh.DeleteIf(q, func() bool { // another member may have come meanwhile
+		vh.DeleteIf(q, func() bool { // another member may have joined in the meantime
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return s.mu.groups[key] == 0
@@ -387,8 +387,8 @@ func (s *Server) leaveGroup(vh *broker.VHost, sub *subscription) {
 	}
 }
 
-// exchangeIsThere reports whether topics have a place in a virtual host.
-func (s *Server) exchangeIsThere(vh *broker.VHost) bool {
+// hasTopicExchange reports whether the virtual host has the configured topic exchange.
+func (s *Server) hasTopicExchange(vh *broker.VHost) bool {
 	vh.Topology.RLock()
 	defer vh.Topology.RUnlock()
 	x, ok := vh.Topology.Router.Exchange(s.cfg.Exchange)

@@ -11,46 +11,46 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// session is what the broker keeps for a client identifier. It belongs to its connection while there is one, but for what says
-// otherwise, and to the server's lock while there is none.
+// session is the broker's state for one client identifier. Unless noted otherwise, its fields are owned by its
+// connection, or guarded by the server's lock while it has none.
 type session struct {
 	key  sessionKey
 	conn *conn         // guarded by the server's lock
-	left chan struct{} // closed when conn has left it, if somebody waits for that; guarded by the server's lock
+	left chan struct{} // closed when conn detaches; nil if there is no waiter; guarded by the server's lock
 
 	expiry        uint32        // how long it outlives its connection, in seconds
-	subscriptions subscriptions // the writer and operators read them too
-	queue         string        // of its own; empty before the first subscription
-	known         bool          // subscriptions are known: of one from before the last start they are in the topology
+	subscriptions subscriptions // also read by the writer and by operators
+	queue         string        // the session's own queue; empty before the first subscription
+	known         bool          // subscriptions is loaded; after a restart they are only in the topology
 	received      []uint16      // identifiers of QoS 2 messages that the client has not released
-	released      []uint16      // identifiers of ours whose PUBREL waits for PUBCOMP
-	claimed       []uint16      // identifiers of ours whose message is kept, while the client is away: see claim.go
-	retained      []retained    // messages that are yet to be sent
+	released      []uint16      // our packet identifiers that wait for PUBCOMP
+	claimed       []uint16      // our packet identifiers with a stored message, while offline; see claim.go
+	retained      []retained    // retained messages still to be sent
 	will          *will
-	stored        []byte // what the log has of it
+	stored        []byte // the session's record as last written to the log
 
-	expiresAt, due int64 // in ms, while the client is away
-	place          int   // among the sessions that are due, plus one
+	expiresAt, due int64 // in ms, while the client is offline
+	place          int   // index in dueSessions, plus one
 }
 
-// will is a client's last message.
+// will is a client's Will Message.
 type will struct {
 	mqtt.Will
 	delay uint32 // in seconds
-	user  string // in whose name it is published
+	user  string // the user it is published as
 }
 
-// retained is a retained message that a subscription is yet to get.
+// retained is a retained message still to be sent to a subscription.
 type retained struct {
 	record segment.LSN
 	of     *subscription
-	again  bool // the client may have got it before
+	again  bool // the client may have received it already
 }
 
-// never is when a session is due that waits for nothing.
+// never is the due time of a session with nothing scheduled.
 const never = math.MaxInt64
 
-// away notes when something has to happen to a session whose client has gone.
+// away schedules the expiry and the will of a session whose client has disconnected.
 func (s *session) away(now int64) {
 	s.expiresAt = never
 	if s.expiry != NeverExpires {
@@ -74,7 +74,7 @@ func parseStateKey(key string) (kind schema.KeyPrefix, id string, packet uint16)
 	return kind, id, 0
 }
 
-// stateKeys are all keys under which something may be kept for the session.
+// stateKeys returns all keys under which the session may have stored state.
 func (s *session) stateKeys() []string {
 	keys := []string{schema.MQTTSession.Key(s.key.name), schema.MQTTGroups.Key(s.key.name)}
 	for kind, packets := range map[schema.KeyPrefix][]uint16{schema.MQTTReceived: s.received, schema.MQTTReleased: s.released, schema.MQTTClaimed: s.claimed} {
@@ -85,7 +85,7 @@ func (s *session) stateKeys() []string {
 	return keys
 }
 
-// record is what the log is to have of the session.
+// record encodes the session for the log.
 func (s *session) record() []byte {
 	c := mqtt.Connect{Version: mqtt.V5, Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, s.expiry)}
 	if s.queue != "" {
@@ -97,7 +97,7 @@ func (s *session) record() []byte {
 	return mqtt.AppendConnect(nil, &c)
 }
 
-// read takes over what the log has of it.
+// read restores the session from its log record.
 func (s *session) read(value []byte) error {
 	p, _, err := mqtt.ParsePacket(slices.Clone(value), mqtt.V5, mqtt.MaxPacket)
 	if err != nil {
@@ -125,7 +125,7 @@ func newWill(w *mqtt.Will, user string) *will {
 	return made
 }
 
-// groups is what the log is to have of the shared subscriptions; nil if there are none.
+// groups encodes the shared subscriptions for the log. It returns nil if there are none.
 func (s *session) groups() (packets []byte) {
 	for sub := range s.subscriptions.groups {
 		packet := mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte(sub.name()), Options: sub.Options}}}
@@ -157,7 +157,7 @@ func (s *session) readGroups(value []byte) error {
 	}
 }
 
-// dueSessions is a heap of the sessions whose clients are away, the earliest due first.
+// dueSessions is a heap of offline sessions, earliest due time first.
 type dueSessions []*session
 
 func (d dueSessions) Len() int           { return len(d) }
@@ -185,7 +185,7 @@ func (d *dueSessions) Pop() any {
 	return s
 }
 
-// remove takes a session away whose client is back.
+// remove removes a session whose client has reconnected.
 func (d *dueSessions) remove(s *session) {
 	if s.place > 0 {
 		heap.Remove(d, s.place-1)

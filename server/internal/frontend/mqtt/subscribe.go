@@ -14,25 +14,25 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// subscribe handles a SUBSCRIBE: the filters in their order, as if each had its own packet.
+// subscribe handles a SUBSCRIBE. It processes the filters in order, as if each had its own packet.
 func (c *conn) subscribe(p mqtt.Packet) error {
 	packet, err := mqtt.ParseSubscribe(p, c.version)
 	if err != nil {
 		return err
 	}
-	if err := c.flush(); err != nil { // what was published before goes the old way
+	if err := c.flush(); err != nil { // earlier publishes are routed with the old bindings
 		return err
 	}
 	id, _ := packet.Properties.Number(mqtt.SubscriptionID)
 	answer := mqtt.Suback{ID: packet.ID}
 	var kept []retained
 	var reasons []string
-	var fresh []*subscription // get what is retained
+	var fresh []*subscription // subscriptions that get retained messages
 	groups := c.session.groups()
 	c.Client.PutOffSyncs()
 	for _, f := range packet.Filters {
 		sub := &subscription{filter: string(f.Name), Options: f.Options, id: id}
-		sub.RetainHandling = 0 // it is of this packet only
+		sub.RetainHandling = 0 // applies to this packet only
 		if c.bridge {
 			sub.NoLocal, sub.RetainAsPublished = true, true
 		}
@@ -52,11 +52,11 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 		}
 		answer.Codes = append(answer.Codes, code)
 	}
-	_, err = c.store()                                                                // that it has a queue now
-	if err := cmp.Or(err, c.storeGroups(groups), c.Client.AwaitSyncs()); err != nil { // the answer stands on these syncs
+	_, err = c.store()                                                                // the session may now have a queue
+	if err := cmp.Or(err, c.storeGroups(groups), c.Client.AwaitSyncs()); err != nil { // the reply waits for these syncs
 		return err
 	}
-	if c.version == mqtt.V5 && c.problems && len(reasons) > 0 {
+	if c.version == mqtt.V5 && c.wantsReasons && len(reasons) > 0 {
 		answer.Properties = answer.Properties.AppendText(mqtt.ReasonString, []byte(strings.Join(reasons, "; ")))
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendSuback(dst, c.version, mqtt.SUBACK, &answer) })
@@ -65,7 +65,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 	return nil
 }
 
-// storeGroups brings the shared subscriptions of a stored session to the log, if they are not what they were.
+// storeGroups writes the shared subscriptions of a stored session to the log if they have changed.
 func (c *conn) storeGroups(before []byte) error {
 	now := c.session.groups()
 	if c.session.expiry == 0 || string(now) == string(before) {
@@ -83,8 +83,8 @@ func (c *conn) storeGroups(before []byte) error {
 	return c.server.broker.AwaitAllSafe()
 }
 
-// add makes a subscription, or replaces the one of the same name in one step. An *mqtt.Error is of this filter only, unless it is a
-// protocol error.
+// add creates a subscription, or atomically replaces the one with the same name. An *mqtt.Error applies only to this
+// filter, unless it is a protocol error.
 func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err error) {
 	group, isShared, valid := parseShared(sub.filter)
 	if !isShared {
@@ -97,14 +97,14 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 		return 0, false, mqtt.Errorf(mqtt.ProtocolError, "no local with a shared subscription")
 	case isShared:
 		sub.group, sub.filter, sub.NoLocal = group.group, group.filter, false
-	case isSys(sub.filter) && !c.monitors:
+	case isSys(sub.filter) && !c.mayMonitor:
 		return 0, false, mqtt.Errorf(mqtt.NotAuthorized, "the $SYS topics need the tag monitoring or administrator")
 	}
 	s := c.session
 	if same := s.subscriptions.named(sub.name()); same != nil && *same == *sub {
 		return mqtt.ReasonCode(sub.QoS), false, nil
 	}
-	before := s.subscriptions.put(sub) // the writer must know it before its first message comes
+	before := s.subscriptions.put(sub) // the writer needs it before its first message arrives
 	if isShared {
 		err = c.joinGroup(sub, before == nil)
 	} else {
@@ -120,19 +120,19 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 	default:
 		s.subscriptions.remove(sub.name())
 	}
-	return 0, false, c.ofFilter(err)
+	return 0, false, c.filterError(err)
 }
 
-// ofFilter makes a refusal one of a single filter.
-func (c *conn) ofFilter(err error) error {
+// filterError converts a refusal to an error for a single filter.
+func (c *conn) filterError(err error) error {
 	var refused *refusal.Error
 	if errors.As(err, &refused) {
-		return refusedFor(refused)
+		return refusalError(refused)
 	}
 	return err
 }
 
-// bind declares the session's queue if it is the first subscription, and binds it. before is nil, or the one that it replaces.
+// bind binds the session's queue, and declares it first if necessary. before is the subscription being replaced, or nil.
 func (c *conn) bind(sub, before *subscription) error {
 	s := c.session
 	if s.queue == "" {
@@ -151,34 +151,34 @@ func (c *conn) bind(sub, before *subscription) error {
 	if before == nil {
 		return nil
 	}
-	return c.unbind(before) // of the same key, so nothing is missed between the two
+	return c.unbind(before) // both have the same key, so no message is missed in between
 }
 
 func (c *conn) unbind(sub *subscription) error {
 	return c.Client.UnbindQueue(c.server.cfg.Exchange, c.session.queue, sub.key(), sub.arguments())
 }
 
-// consume has the session's queue deliver to the connection. Where no subscription has more than QoS 0 nothing is acknowledged.
+// consume starts consuming from the session's queue. The consumer is no-ack if all subscriptions are QoS 0.
 func (c *conn) consume() error {
 	noAck := c.session.subscriptions.acked == 0
 	if c.consumer != nil && c.consumer.NoAck == noAck {
 		return nil
 	}
 	if err := c.Client.MayUse(access.Read, access.Queue(c.session.queue)); err != nil {
-		return c.ofFilter(err)
+		return c.filterError(err)
 	}
 	if c.consumer != nil {
 		c.Client.CancelConsumer(c.consumer)
 	}
 	consumer, err := c.consumeFrom(c.session.queue, "", noAck)
 	c.consumer = consumer
-	return c.ofFilter(err)
+	return c.filterError(err)
 }
 
 // consumeFrom starts a consumer. tag is the name of a shared subscription, or empty.
 func (c *conn) consumeFrom(name, tag string, noAck bool) (*queue.Consumer, error) {
 	consumer := &queue.Consumer{Tag: tag, Session: c.channel.Session, NoAck: noAck}
-	consumer.Patience = -1 // only a reconnect repeats a message
+	consumer.Patience = -1 // no ack timeout: only a reconnect redelivers a message
 	if !noAck {
 		consumer.Limit = c.out.mu.quota
 	}
@@ -188,13 +188,13 @@ func (c *conn) consumeFrom(name, tag string, noAck bool) (*queue.Consumer, error
 // joinGroup makes the client a member of a shared subscription.
 func (c *conn) joinGroup(sub *subscription, isNew bool) (err error) {
 	if !isNew {
-		return nil // only its options have changed, which are the member's own
+		return nil // only the options changed, and they are per member
 	}
 	name := groupKey("", sub).name
 	if err := cmp.Or(c.Client.MayUse(access.Read, access.Queue(name)), c.Client.MayUse(access.Configure, access.Queue(name))); err != nil {
 		return err
 	}
-	c.server.joinGroup(c.session.key.vhost, sub) // first, so that the last member to leave does not take the queue along
+	c.server.joinGroup(c.session.key.vhost, sub) // first, so that a departing last member does not delete the queue
 	defer func() {
 		if err != nil {
 			c.server.leaveGroup(c.Client.VHost(), sub)
@@ -207,10 +207,10 @@ func (c *conn) joinGroup(sub *subscription, isNew bool) (err error) {
 	if err := c.Client.BindQueue(c.server.cfg.Exchange, name, whole.key(), whole.arguments()); err != nil {
 		return err
 	}
-	return c.takeFromGroup(sub)
+	return c.consumeGroup(sub)
 }
 
-func (c *conn) takeFromGroup(sub *subscription) error {
+func (c *conn) consumeGroup(sub *subscription) error {
 	consumer, err := c.consumeFrom(groupKey("", sub).name, sub.name(), false)
 	if err == nil {
 		c.members = append(c.members, consumer)
@@ -243,14 +243,14 @@ func (c *conn) unsubscribe(p mqtt.Packet) error {
 		}
 		answer.Codes = append(answer.Codes, code)
 	}
-	if err := cmp.Or(c.storeGroups(groups), c.Client.AwaitSyncs()); err != nil { // the answer stands on these syncs
+	if err := cmp.Or(c.storeGroups(groups), c.Client.AwaitSyncs()); err != nil { // the reply waits for these syncs
 		return err
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendSuback(dst, c.version, mqtt.UNSUBACK, &answer) })
 	return nil
 }
 
-// remove ends a subscription. What is in the queue already is still delivered.
+// remove ends a subscription. Messages already in the queue are still delivered.
 func (c *conn) remove(sub *subscription) error {
 	if sub.group != "" {
 		if i := slices.IndexFunc(c.members, func(m *queue.Consumer) bool { return m.Tag == sub.name() }); i >= 0 {
@@ -259,13 +259,13 @@ func (c *conn) remove(sub *subscription) error {
 		}
 		c.server.leaveGroup(c.Client.VHost(), sub)
 	} else if err := c.unbind(sub); err != nil {
-		return c.ofFilter(err)
+		return c.filterError(err)
 	}
 	c.session.subscriptions.remove(sub.name())
 	return nil
 }
 
-// addRetained has retained messages sent.
+// addRetained queues retained messages for sending.
 func (c *conn) addRetained(kept []retained) {
 	if len(kept) == 0 {
 		return

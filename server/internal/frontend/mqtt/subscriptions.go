@@ -7,34 +7,34 @@ import (
 	"sync"
 )
 
-// subscriptions are those of one session. Most sessions have a few, and a hub of a building has ten thousand. So few are a list that
-// is searched, and many have an index. The zero value has none.
+// subscriptions is the set of a session's subscriptions. Most sessions have a few, which are searched linearly. A
+// building's hub may have ten thousand, so large sets get an index. The zero value is an empty set.
 //
-// Who has the session changes them, with the lock held, and reads them without. All others take the lock, which is a leaf.
+// The session's owner locks to write and reads without locking. All other goroutines must take the lock, which is a leaf lock.
 type subscriptions struct {
 	sync.Mutex
-	list  []*subscription // in no order
-	index *filterIndex    // nil until there have been many
+	list  []*subscription // unordered
+	index *filterIndex    // nil until the list outgrows fewSubscriptions
 
-	// How many are shared, are not and want acknowledgements, leave out the client's own messages, and are of $SYS topics.
+	// Counts of subscriptions: shared; non-shared with QoS above 0; with No Local; to $SYS topics.
 	shared, acked, noLocal, sys int32
 }
 
-// fewSubscriptions are searched in about a microsecond.
+// fewSubscriptions is the longest list without an index. Searching it takes about a microsecond.
 const fewSubscriptions = 32
 
 type filterIndex struct {
-	places map[string]int // in the list, by name
-	root   filterLevel    // of those that are not shared
+	places map[string]int // list index by name
+	root   filterLevel    // trie of the non-shared filters
 }
 
-// filterLevel is the filters that begin with the same levels.
+// filterLevel is a node in the trie of filters.
 type filterLevel struct {
-	ends  *subscription // nil if none ends here
+	ends  *subscription // the subscription whose filter ends here, or nil
 	below map[string]*filterLevel
 }
 
-// put adds a subscription, and returns the one of the same name whose place it takes.
+// put adds a subscription and returns the one with the same name that it replaces, if any.
 func (s *subscriptions) put(sub *subscription) (before *subscription) {
 	s.Lock()
 	defer s.Unlock()
@@ -52,7 +52,7 @@ func (s *subscriptions) put(sub *subscription) (before *subscription) {
 	return before
 }
 
-// remove takes the subscription of a name away, if there is one.
+// remove removes the named subscription, if it exists.
 func (s *subscriptions) remove(name string) {
 	s.Lock()
 	defer s.Unlock()
@@ -91,7 +91,7 @@ func (s *subscriptions) count(sub *subscription, by int32) {
 	}
 }
 
-// named returns the subscription of a name, nil if there is none.
+// named returns the named subscription, or nil if there is none.
 func (s *subscriptions) named(name string) *subscription {
 	if place := s.place(name); place >= 0 {
 		return s.list[place]
@@ -121,7 +121,7 @@ func (s *subscriptions) groups(yield func(*subscription) bool) {
 	}
 }
 
-// appendMatching appends those that match a topic and are not shared.
+// appendMatching appends the non-shared subscriptions that match a topic.
 func (s *subscriptions) appendMatching(dst []*subscription, topic []byte) []*subscription {
 	if s.index == nil {
 		return appendMatching(dst, s.list, topic)
@@ -129,11 +129,11 @@ func (s *subscriptions) appendMatching(dst []*subscription, topic []byte) []*sub
 	if !bytes.HasPrefix(topic, []byte("$")) {
 		return s.index.root.appendMatching(dst, topic, true)
 	}
-	level, rest, more := bytes.Cut(topic, []byte("/")) // such topics are found by name only
+	level, rest, more := bytes.Cut(topic, []byte("/")) // a leading wildcard does not match '$' topics
 	return s.index.root.below[string(level)].appendMatching(dst, rest, more)
 }
 
-// appendMatching appends those of a list that match a topic and are not shared.
+// appendMatching appends the non-shared subscriptions in list that match a topic.
 func appendMatching(dst, list []*subscription, topic []byte) []*subscription {
 	for _, sub := range list {
 		if sub.group == "" && matches(sub.filter, topic) {
@@ -160,7 +160,7 @@ func (x *filterIndex) add(sub *subscription, place int) {
 	at.ends = sub
 }
 
-// remove takes away a filter that is there, and the levels that are of no more use.
+// remove removes a filter, which must exist, and prunes empty levels.
 func (l *filterLevel) remove(filter string) {
 	level, rest, more := strings.Cut(filter, "/")
 	next := l.below[level]
@@ -174,7 +174,7 @@ func (l *filterLevel) remove(filter string) {
 	}
 }
 
-// appendMatching appends the filters from here on that match the rest of a topic; without more the topic has ended. l may be nil.
+// appendMatching appends the subscriptions at or below l that match the rest of a topic. more is false at the topic's end. l may be nil.
 func (l *filterLevel) appendMatching(dst []*subscription, rest []byte, more bool) []*subscription {
 	if l == nil {
 		return dst

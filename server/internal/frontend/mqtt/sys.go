@@ -16,11 +16,11 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// The topics below $SYS/broker/ have Mosquitto's names. Their values are in no log: they are made when somebody subscribes, and then at
-// an interval for as long as somebody listens.
+// The topics under $SYS/broker/ use Mosquitto's names. Their values are not stored in the log: they are computed on
+// subscription, and then periodically while there are subscribers.
 const sysPrefix = "$SYS/broker/"
 
-// traffic counts what has gone one way.
+// traffic counts the traffic in one direction.
 type traffic struct{ packets, bytes, messages, payload atomic.Uint64 }
 
 func (t *traffic) message(payload int) {
@@ -28,17 +28,17 @@ func (t *traffic) message(payload int) {
 	t.payload.Add(uint64(payload))
 }
 
-// sys is who listens, and what they were told. Its lock comes before all others.
+// sys holds the $SYS subscribers and the values last sent to them. Its lock is taken before all others.
 type sys struct {
 	sync.Mutex
 	listeners map[*conn]struct{}
-	timer     *time.Timer // nil while nobody listens
+	timer     *time.Timer // nil while there are no listeners
 	values    map[string]string
 	madeAt    int64 // in ms
 	loads     map[string]*load
 }
 
-// load is moving averages of a count, a minute, over the spans of loadMinutes.
+// load holds the moving averages of a per-minute rate, one for each span in loadMinutes.
 type load struct {
 	count    uint64
 	averages [len(loadMinutes)]float64
@@ -46,15 +46,15 @@ type load struct {
 
 var loadMinutes = [...]float64{1, 5, 15}
 
-// isSys reports whether a filter may match these topics. What bridges say of themselves are ordinary messages.
+// isSys reports whether a filter may match the broker's $SYS topics. Bridge state topics carry ordinary messages.
 func isSys(filter string) bool {
 	return strings.HasPrefix(filter, "$SYS/") && !strings.HasPrefix(filter, sysPrefix+"connection/")
 }
 
-// listenToSys has a connection told of changes from now on. The subscriptions in fresh get the present values.
+// listenToSys registers the connection for $SYS updates. The subscriptions in fresh get the current values.
 func (c *conn) listenToSys(fresh []*subscription) {
 	s := c.server
-	if !c.monitors || s.cfg.SysInterval < 0 || c.session.subscriptions.sys == 0 {
+	if !c.mayMonitor || s.cfg.SysInterval < 0 || c.session.subscriptions.sys == 0 {
 		return
 	}
 	s.sys.Lock()
@@ -62,12 +62,12 @@ func (c *conn) listenToSys(fresh []*subscription) {
 	if s.sys.timer == nil {
 		s.sys.values, s.sys.timer = s.sysValuesLocked(), time.AfterFunc(s.cfg.SysInterval, s.updateSys)
 	}
-	s.sys.listeners[c], c.listens = struct{}{}, true
-	c.tellSys(s.sys.values, true, func(topic []byte) []*subscription { return appendMatching(nil, fresh, topic) })
+	s.sys.listeners[c], c.inSysListeners = struct{}{}, true
+	c.sendSys(s.sys.values, true, func(topic []byte) []*subscription { return appendMatching(nil, fresh, topic) })
 }
 
 func (c *conn) leaveSys() {
-	if !c.listens {
+	if !c.inSysListeners {
 		return
 	}
 	sys := &c.server.sys
@@ -91,14 +91,14 @@ func (s *Server) updateSys() {
 	s.sys.values = now
 	for c := range s.sys.listeners {
 		if !c.out.backedUp(c) {
-			c.tellSys(changed, false, func(topic []byte) []*subscription { return c.appendWanting(nil, "", topic) })
+			c.sendSys(changed, false, func(topic []byte) []*subscription { return c.appendSubscribed(nil, "", topic) })
 		}
 	}
 	s.sys.timer.Reset(s.cfg.SysInterval)
 }
 
-// tellSys sends the values that a subscription matches, with QoS 0.
-func (c *conn) tellSys(values map[string]string, retained bool, matching func(topic []byte) []*subscription) {
+// sendSys sends the values that a subscription matches, with QoS 0.
+func (c *conn) sendSys(values map[string]string, retained bool, matching func(topic []byte) []*subscription) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		m, wanted := mqtt.Publish{Topic: []byte(sysPrefix + name), Payload: []byte(values[name]), Retain: retained}, false
 		for _, sub := range matching(m.Topic) {
@@ -106,13 +106,13 @@ func (c *conn) tellSys(values map[string]string, retained bool, matching func(to
 				m.Properties = m.Properties.AppendNumber(mqtt.SubscriptionID, sub.id)
 			}
 		}
-		if wanted && c.takes(&m, len(m.Payload)) {
+		if wanted && c.fits(&m, len(m.Payload)) {
 			c.out.add(c, func(dst []byte) []byte { return mqtt.AppendPublish(dst, c.version, &m) })
 		}
 	}
 }
 
-// sysValuesLocked makes the values, by their topics without the prefix.
+// sysValuesLocked computes the values, keyed by topic without the prefix.
 func (s *Server) sysValuesLocked() map[string]string {
 	now := s.broker.Now()
 	values := map[string]string{"version": "millrace " + s.cfg.Version, "uptime": fmt.Sprint((now-s.started)/1000, " seconds")}
@@ -142,7 +142,7 @@ func (s *Server) sysValuesLocked() map[string]string {
 	return values
 }
 
-// sysCounts counts what there is.
+// sysCounts counts clients, subscriptions and messages.
 func (s *Server) sysCounts() map[string]uint64 {
 	all, connected := s.Sessions()
 	counts := map[string]uint64{
@@ -162,7 +162,7 @@ func (s *Server) sysCounts() map[string]uint64 {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	counts["clients/maximum"] = uint64(s.mu.mostConns)
+	counts["clients/maximum"] = uint64(s.mu.peakConns)
 	for _, members := range s.mu.groups {
 		counts["shared_subscriptions/count"] += uint64(members)
 	}

@@ -8,20 +8,20 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// topics knows the retained messages of a virtual host: in which record each topic has its own. Its lock is a leaf.
+// topics maps the topics of a virtual host to the records of their retained messages. Its lock is a leaf lock.
 type topics struct {
 	sync.RWMutex
 	root  topicLevel
 	count int
 }
 
-// topicLevel is the topics that begin with the same levels.
+// topicLevel is a node in the trie of topics.
 type topicLevel struct {
-	record segment.LSN // of the topic that ends here; 0 is none
+	record segment.LSN // retained message of the topic that ends here, or 0
 	below  map[string]*topicLevel
 }
 
-// set notes where the retained message of a topic is; 0 says that there is none any more.
+// set sets the record of a topic's retained message; 0 removes the topic.
 func (t *topics) set(topic string, record segment.LSN) {
 	t.Lock()
 	defer t.Unlock()
@@ -49,7 +49,7 @@ func (t *topics) set(topic string, record segment.LSN) {
 	at.record = record
 }
 
-// remove takes a topic away, and the levels that are of no more use. It reports whether at is one of them.
+// remove removes a topic and prunes empty levels. It reports whether at is now empty.
 func (t *topics) remove(at *topicLevel, topic string) bool {
 	level, rest, more := strings.Cut(topic, "/")
 	next := at.below[level]
@@ -70,7 +70,7 @@ func (t *topics) remove(at *topicLevel, topic string) bool {
 	return at.record == 0 && len(at.below) == 0
 }
 
-// record returns where the retained message of a topic is, 0 if there is none.
+// record returns the LSN of a topic's retained message, or 0 if there is none.
 func (t *topics) record(topic string) segment.LSN {
 	t.RLock()
 	defer t.RUnlock()
@@ -86,7 +86,7 @@ func (t *topics) record(topic string) segment.LSN {
 	return at.record
 }
 
-// find returns the records of all topics that a filter matches, in the order of the log.
+// find returns the records of all topics that a filter matches, in log order.
 func (t *topics) find(filter string) []segment.LSN {
 	t.RLock()
 	defer t.RUnlock()
@@ -103,7 +103,7 @@ func (t *topics) find(filter string) []segment.LSN {
 		}
 		switch level {
 		case "#":
-			if at.record != 0 { // '#' stands for no level too
+			if at.record != 0 { // '#' also matches the parent level
 				found = append(found, at.record)
 			}
 			for name, next := range at.below {
@@ -128,7 +128,7 @@ func (t *topics) find(filter string) []segment.LSN {
 	return slices.Compact(found)
 }
 
-// each calls visit with all topics.
+// each calls visit for every topic.
 func (t *topics) each(visit func(topic string, record segment.LSN)) {
 	t.RLock()
 	defer t.RUnlock()

@@ -7,8 +7,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// subscribed finds out how the client wants a message of which w.terms tell: with which QoS and flag, and with which identifiers, which
-// are in w.ids then.
+// subscribed matches the message in w.terms against the client's subscriptions. It returns the QoS and retain flag to
+// send, and leaves the subscription identifiers in w.ids.
 func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, retain, wanted bool) {
 	c, m := w.conn, &w.terms
 	w.ids = w.ids[:0]
@@ -24,8 +24,8 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 		return qos, true, true
 	}
 	own := false
-	w.wanting = c.appendWanting(w.wanting[:0], d.Consumer.Tag, m.Topic)
-	for _, s := range w.wanting {
+	w.matched = c.appendSubscribed(w.matched[:0], d.Consumer.Tag, m.Topic)
+	for _, s := range w.matched {
 		if s.NoLocal && m.Origin != 0 && m.Origin == originOf(c.session.key.name) {
 			own = true
 		} else {
@@ -35,13 +35,13 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 	if wanted || own {
 		return qos, retain, wanted
 	}
-	// No subscription has brought it here, but perhaps a binding that an AMQP program has made, or one that has gone since.
+	// No subscription matches. The message may have come through a binding made by an AMQP client, or one that has since been removed.
 	return 1, false, !m.Exact && m.Topic[0] != '$'
 }
 
-// appendWanting appends the subscriptions for which a message has come: the shared one of a name, or without a name all others that match
-// its topic. Anybody may call it.
-func (c *conn) appendWanting(dst []*subscription, shared string, topic []byte) []*subscription {
+// appendSubscribed appends the subscriptions that a message was delivered for: the named shared subscription or, if
+// shared is empty, all non-shared ones that match the topic. Any goroutine may call it.
+func (c *conn) appendSubscribed(dst []*subscription, shared string, topic []byte) []*subscription {
 	all := &c.session.subscriptions
 	all.Lock()
 	defer all.Unlock()
@@ -54,7 +54,7 @@ func (c *conn) appendWanting(dst []*subscription, shared string, topic []byte) [
 	return dst
 }
 
-// stillRetained reports whether a retained message is still that of its topic, and its time is not over.
+// stillRetained reports whether a message is still its topic's retained message and has not expired.
 func (w *writer) stillRetained(p *segment.Publish, r segment.Record) bool {
 	now := w.conn.server.broker.Now()
 	if !w.terms.Read(p, r, now, false) {

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// message is the will as a publish.
+// message converts the will to a PUBLISH.
 func (w *will) message() mqtt.Publish {
 	m := mqtt.Publish{QoS: w.QoS, Retain: w.Retain, Topic: w.Topic, Payload: w.Payload}
 	for p := range w.Properties.All() {
@@ -20,14 +20,14 @@ func (w *will) message() mqtt.Publish {
 	return m
 }
 
-// publishOwnWill publishes the will of a connection that ends.
+// publishOwnWill publishes the will of a connection that is closing.
 func (c *conn) publishOwnWill() {
 	m := c.session.will.message()
 	c.session.will = nil
-	c.heard = c.server.broker.Now() // its expiry counts from here
+	c.lastInput = c.server.broker.Now() // the message expiry starts now
 	err := c.begin()
 	if err == nil {
-		_, err = c.bring(&m)
+		_, err = c.stage(&m)
 	}
 	if err != nil {
 		c.Logger().Warn("will not published", "topic", string(m.Topic), "error", err)
@@ -38,11 +38,11 @@ func (c *conn) publishOwnWill() {
 	}
 }
 
-// publishWill publishes the will of a session whose client is away, in the name of who has left it.
+// publishWill publishes the will of an offline session, as the user who set it.
 func (s *Server) publishWill(one *session) {
 	w := one.will
 	one.will = nil
-	c := &conn{server: s, heard: s.broker.Now(), version: mqtt.V5}
+	c := &conn{server: s, lastInput: s.broker.Now(), version: mqtt.V5}
 	c.Config = &frontend.Config{Logger: s.logger} // it has no socket, and only logs
 	refused := func(err error) {
 		s.logger.Warn("will not published", "client", one.key.name, "vhost", one.key.vhost, "user", w.user, "topic", string(w.Topic), "error", err)
@@ -61,8 +61,8 @@ func (s *Server) publishWill(one *session) {
 	}
 	defer c.channel.Close()
 	m := w.message()
-	if _, err = c.bring(&m); err == nil {
-		if one.expiry > 0 && one.stored != nil { // with the will, or neither
+	if _, err = c.stage(&m); err == nil {
+		if one.expiry > 0 && one.stored != nil { // stored atomically with the will's publish
 			one.stored = one.record()
 			c.channel.Remember(schema.MQTTSession.Key(one.key.name), one.stored)
 		}
@@ -73,11 +73,11 @@ func (s *Server) publishWill(one *session) {
 	}
 }
 
-// silent is the sink of a connection that only publishes a will. Operators need not know of it.
+// silent is the sink of a connection that only publishes a will. It is hidden from operators.
 type silent struct{ *conn }
 
 // Facts implements [broker.Sink].
 func (silent) Facts() *broker.Facts { return nil }
 
-// CloseConnection implements [broker.Sink]. It is over before anybody could.
+// CloseConnection implements [broker.Sink]. The connection is too short-lived to need closing.
 func (silent) CloseConnection(*refusal.Error) {}

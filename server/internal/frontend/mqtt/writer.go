@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// writer is what a connection needs while it writes. It is borrowed from the server.
+// writer holds the state that a connection needs while it writes. Writers are pooled by the server.
 type writer struct {
 	frontend.Output
 	conn *conn
@@ -20,17 +20,17 @@ type writer struct {
 	terms      message.MQTT
 	publish    mqtt.Publish
 	properties mqtt.Properties
-	wanting    []*subscription
+	matched    []*subscription
 	ids        []uint32
 
-	settled []queue.Tag // by being sent, or since the client cannot have them
+	settled []queue.Tag // deliveries to ack: sent with QoS 0, or not deliverable to the client
 	needs   segment.LSN // the gathered bytes may be sent once this record is safe
 }
 
 // writeSize is how much is gathered for one write, unless nothing more is waiting.
 const writeSize = 64 << 10
 
-// borrowWriter returns a writer that whoever has set writing may use.
+// borrowWriter takes a writer from the pool. The caller must have set writing.
 func (c *conn) borrowWriter() *writer {
 	w, ok := c.server.writers.Get().(*writer)
 	if !ok {
@@ -41,36 +41,36 @@ func (c *conn) borrowWriter() *writer {
 	return w
 }
 
-func (w *writer) giveBack() {
+func (w *writer) returnToPool() {
 	s := w.conn.server
 	w.conn = nil
 	clear(w.deliveries)
-	clear(w.wanting)
+	clear(w.matched)
 	w.Idle()
 	w.Bind(nil)
 	s.writers.Put(w)
 }
 
-// write writes until nothing is left that can be sent.
+// write writes until no more output can be sent.
 func (c *conn) write() {
 	if w := c.borrowWriter(); w.take() {
 		w.goOn()
 	} else {
-		w.giveBack()
+		w.returnToPool()
 	}
 }
 
-// goOn writes what was taken, and then all that comes.
+// goOn writes the output already taken, and continues until the outbox is empty.
 func (w *writer) goOn() {
 	for more := true; more; more = w.take() {
 		w.encode(writeSize)
 		w.sendRetained()
 		w.flush(w.Flush)
 	}
-	w.giveBack()
+	w.returnToPool()
 }
 
-// encode encodes what was taken, and writes whenever it has gathered so much.
+// encode encodes the output taken from the outbox, and writes whenever atOnce bytes are buffered.
 func (w *writer) encode(atOnce int) {
 	w.Buf = append(w.Buf, w.frames...)
 	for i := range w.deliveries {
@@ -84,7 +84,7 @@ func (w *writer) encode(atOnce int) {
 	}
 }
 
-// take takes over what there is to send. It returns false if there is nothing: then there is no writer any more.
+// take moves the pending output from the outbox to the writer. If there is none, it clears writing and returns false.
 func (w *writer) take() bool {
 	o := &w.conn.out
 	o.mu.Lock()
@@ -96,7 +96,7 @@ func (w *writer) takeLocked() bool {
 	o := &w.conn.out
 	messages := !o.mu.stuck && !o.mu.closed && len(o.mu.deliveries)+len(o.mu.retained) > 0
 	if len(o.mu.frames) == 0 && !messages || w.Failed() {
-		// An idle connection keeps room for one answer and one message.
+		// An idle connection keeps capacity for one reply and one message.
 		if o.mu.writing = false; cap(o.mu.frames) > 8 || w.Failed() {
 			o.mu.frames = nil
 		}
@@ -118,7 +118,7 @@ func (w *writer) takeLocked() bool {
 	return true
 }
 
-// putBack leaves messages for later: one that was sent before must be finished first.
+// putBack returns deliveries to the outbox, where they wait until an in-flight message completes.
 func (w *writer) putBack(rest []queue.Delivery) {
 	o := &w.conn.out
 	o.mu.Lock()
@@ -126,7 +126,7 @@ func (w *writer) putBack(rest []queue.Delivery) {
 	o.mu.deliveries = slices.Insert(o.mu.deliveries, 0, rest...)
 }
 
-// delivery appends a message of a queue. It returns false if the client must finish another one first.
+// delivery appends a message from a queue. It returns false if an in-flight message must complete first.
 func (w *writer) delivery(d *queue.Delivery) bool {
 	sent, err := false, error(nil)
 	err = w.View.Read(d.LSN, func(r segment.Record) error {
@@ -147,11 +147,11 @@ func (w *writer) delivery(d *queue.Delivery) bool {
 	return sent
 }
 
-// message appends a message to what is written, if the client may have it. It is of a queue, or d is nil and it is a retained one. It
-// returns false if the client must finish another one first.
+// message appends a message to the buffer if the client should receive it. d is nil for a retained message. It returns
+// false if an in-flight message must complete first.
 func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery, kept retained) bool {
 	c, m := w.conn, &w.publish
-	settle := func() bool { // it is done with
+	settle := func() bool { // no ack will come from the client
 		if d != nil && !d.Consumer.NoAck {
 			w.settled = append(w.settled, d.Tag)
 		}
@@ -174,9 +174,9 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		}
 		m.Properties = w.properties
 	}
-	if !c.takes(m, len(p.Body)) {
+	if !c.fits(m, len(p.Body)) {
 		if c.drop("it is larger than the client takes", m.Topic); d != nil && !d.Consumer.NoAck {
-			c.Client.SettleNow(c.channel, []queue.Tag{d.Tag}, queue.Rejected) // a policy may want it as a dead letter
+			c.Client.SettleNow(c.channel, []queue.Tag{d.Tag}, queue.Rejected) // a policy may dead-letter it
 		}
 		return true
 	}
@@ -187,7 +187,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		return false
 	}
 	if m.QoS == 2 && c.stored {
-		w.needs = max(w.needs, r.LSN()) // else a power cut could have its publisher repeat it as another message
+		w.needs = max(w.needs, r.LSN()) // otherwise, after a power cut, the publisher's resend could become a second message
 	}
 	if m.QoS == 2 && d != nil && d.Consumer.Tag != "" {
 		if err := w.claim(m, p.Body, d); err != nil {
@@ -200,7 +200,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	c.server.sent.packets.Add(1)
 	c.server.sent.message(len(p.Body))
-	if c.named != nil && c.takes(m, len(p.Body)+aliasSize) {
+	if c.named != nil && c.fits(m, len(p.Body)+aliasSize) {
 		w.properties = append(w.properties[:0], m.Properties...)
 		m.Topic, m.Properties = c.named.name(m.Topic, w.properties)
 	}
@@ -208,16 +208,16 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	return true
 }
 
-// aliasSize is by how much a topic alias can make a packet longer.
+// aliasSize is the most bytes that a topic alias adds to a packet.
 const aliasSize = 4
 
-// takes reports whether a message with a payload of that size is small enough for the client.
-func (c *conn) takes(m *mqtt.Publish, size int) bool {
-	return c.largest == 0 || mqtt.PublishSize(c.version, m, size) <= int(c.largest)
+// fits reports whether a message with the given payload size fits the client's maximum packet size.
+func (c *conn) fits(m *mqtt.Publish, size int) bool {
+	return c.maxPacketSize == 0 || mqtt.PublishSize(c.version, m, size) <= int(c.maxPacketSize)
 }
 
-// number gives a message its packet identifier. It is made of the record's number: if the message is sent again, be it after a crash,
-// the client recognises it.
+// number assigns a message its packet identifier. The identifier is derived from the LSN, so the client recognizes a
+// resent message even after a crash.
 func (w *writer) number(m *mqtt.Publish, lsn segment.LSN, d *queue.Delivery, kept retained) bool {
 	o := &w.conn.out
 	m.ID = uint16(1 + lsn%(1<<16-1))
@@ -229,7 +229,7 @@ func (w *writer) number(m *mqtt.Publish, lsn segment.LSN, d *queue.Delivery, kep
 	}
 	one := sent{qos: m.QoS, retained: kept}
 	if d != nil && !d.Consumer.NoAck {
-		one.tag, m.Dup = d.Tag, d.Redelivered && d.Consumer.Tag == "" // in a group another member may have had it
+		one.tag, m.Dup = d.Tag, d.Redelivered && d.Consumer.Tag == "" // in a group, the earlier delivery may have gone to another member
 	}
 	o.beginLocked(m.ID, one)
 	return true
@@ -247,7 +247,7 @@ func (w *writer) sendRetained() {
 		next := o.mu.retained[0]
 		o.mu.Unlock()
 		done := true
-		_ = w.View.Read(next.record, func(r segment.Record) error { // if it is gone, another one has taken its place and was sent
+		_ = w.View.Read(next.record, func(r segment.Record) error { // a missing record was replaced by a newer message, which was sent
 			p, err := r.Publish()
 			if err == nil && w.stillRetained(&p, r) {
 				done = w.message(&p, r, nil, next)
