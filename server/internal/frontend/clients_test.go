@@ -1,0 +1,469 @@
+package frontend_test
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/coder/websocket"
+	"github.com/pires/go-proxyproto"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// timeout limits every wait for something that must happen.
+const timeout = 30 * time.Second
+
+// All clients publish to one topic, and a subscriber has one durable queue that is bound to it.
+const (
+	exchange     = "amq.topic"
+	topic        = "news"
+	subscriberID = "subscriber"
+)
+
+// A protocol encodes and decodes for a client. To run the scenarios for a new protocol, implement this and add it to protocols.
+type protocol interface {
+	// addresses returns the server's plain and WebSocket addresses for this protocol.
+	addresses(s *server.Server) (plain, web []net.Addr)
+	subprotocol() string
+
+	// login and subscribe return the requests to send. Each request has one reply.
+	login(id string) [][]byte
+	subscribe(prefetch int) [][]byte
+	// publish encodes the nth message of a connection, counted from 1. The message is persistent and asks for a confirm.
+	publish(n int, body string) []byte
+	ack(tag uint64) []byte
+
+	// read decodes the server's next frame or packet and records it in c.
+	read(c *client) error
+
+	// closeReasons returns what the server says before it closes a connection. They are empty if the protocol cannot say.
+	closeReasons() (stalled, shutdown string)
+}
+
+var protocols = map[string]protocol{
+	"AMQP 0-9-1": amqpProtocol{},
+	"MQTT 3.1.1": mqttProtocol{mqtt.V311},
+	"MQTT 5.0":   mqttProtocol{mqtt.V5},
+}
+
+type transport string
+
+const (
+	overTCP       transport = "TCP"
+	overProxy     transport = "PROXY"
+	overWebSocket transport = "WebSocket"
+)
+
+// dial connects to the server's port for a protocol. It returns the stream to use and the socket below it.
+func (tr transport) dial(s *server.Server, p protocol) (stream, socket net.Conn, err error) {
+	addresses, web := p.addresses(s)
+	if tr == overWebSocket {
+		addresses = web
+	}
+	if socket, err = net.DialTimeout("tcp", addresses[0].String(), timeout); err != nil {
+		return nil, nil, err
+	}
+	stream = socket
+	switch tr {
+	case overProxy:
+		_, err = proxyproto.HeaderProxyFromAddrs(2, socket.LocalAddr(), socket.RemoteAddr()).WriteTo(socket)
+	case overWebSocket:
+		stream, err = upgrade(socket, p.subprotocol())
+	}
+	if err != nil {
+		socket.Close()
+	}
+	return stream, socket, err
+}
+
+func upgrade(socket net.Conn, subprotocol string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	dial := func(context.Context, string, string) (net.Conn, error) { return socket, nil }
+	ws, _, err := websocket.Dial(ctx, "ws://"+socket.RemoteAddr().String()+"/ws", &websocket.DialOptions{
+		Subprotocols: []string{subprotocol},
+		HTTPClient:   &http.Client{Transport: &http.Transport{DialContext: dial}},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return websocket.NetConn(context.Background(), ws, websocket.MessageBinary), nil
+}
+
+type delivery struct {
+	tag  uint64
+	body string
+}
+
+// client is a connection without heartbeats that can misbehave. A goroutine reads from it until it closes.
+type client struct {
+	t         *testing.T
+	protocol  protocol
+	conn      net.Conn
+	in        *bufio.Reader
+	published int
+
+	paused     sync.Mutex // held while the client must not read
+	replies    chan struct{}
+	deliveries chan delivery
+	confirmed  atomic.Int64 // number of the last confirmed message
+
+	closed chan struct{} // closed when the connection has ended; reason and err may be read then
+	reason string
+	err    error
+}
+
+// connect logs a client in. Its connection is closed when the test ends.
+func (f *fixture) connect(id string) *client {
+	f.t.Helper()
+	stream, socket, err := f.transport.dial(f.server, f.protocol)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	const unread = 1000 // more than any scenario is sent, so the reader never waits for the test
+	c := &client{
+		t: f.t, protocol: f.protocol, conn: stream, in: bufio.NewReader(stream),
+		replies: make(chan struct{}, unread), deliveries: make(chan delivery, unread), closed: make(chan struct{}),
+	}
+	go func() {
+		defer close(c.closed)
+		defer socket.Close()
+		for c.err == nil {
+			c.err = c.protocol.read(c)
+			c.paused.Lock()
+			c.paused.Unlock() //lint:ignore SA2001 the lock is a gate
+		}
+	}()
+	f.t.Cleanup(func() {
+		socket.Close()
+		<-c.closed
+	})
+	c.call(c.protocol.login(id))
+	return c
+}
+
+func (c *client) write(data []byte) {
+	c.t.Helper()
+	c.conn.SetWriteDeadline(time.Now().Add(timeout))
+	if _, err := c.conn.Write(data); err != nil {
+		c.t.Fatalf("write: %v", err)
+	}
+	c.conn.SetWriteDeadline(time.Time{})
+}
+
+// call sends requests and waits for the reply to each.
+func (c *client) call(requests [][]byte) {
+	c.t.Helper()
+	for _, request := range requests {
+		c.write(request)
+		await(c, "reply", c.replies)
+	}
+}
+
+// await returns the next value from one of the client's channels.
+func await[T any](c *client, what string, from <-chan T) (value T) {
+	c.t.Helper()
+	select {
+	case value = <-from:
+	case <-c.closed:
+		c.t.Fatalf("connection closed before a %s: reason %q, %v", what, c.reason, c.err)
+	case <-time.After(timeout):
+		c.t.Fatalf("no %s within %v", what, timeout)
+	}
+	return value
+}
+
+// send publishes messages without waiting for their confirms.
+func (c *client) send(bodies ...string) {
+	c.t.Helper()
+	var data []byte
+	for _, body := range bodies {
+		c.published++
+		data = append(data, c.protocol.publish(c.published, body)...)
+	}
+	c.write(data)
+}
+
+// publish publishes messages and waits for their confirms.
+func (c *client) publish(bodies ...string) {
+	c.t.Helper()
+	c.send(bodies...)
+	c.awaitConfirms()
+}
+
+func (c *client) allConfirmed() bool { return c.confirmed.Load() == int64(c.published) }
+
+func (c *client) awaitConfirms() {
+	c.t.Helper()
+	brokertest.EventuallyWithin(c.t, timeout, "all messages are confirmed", func() bool {
+		select {
+		case <-c.closed:
+			c.t.Fatalf("connection closed before a confirm: reason %q, %v", c.reason, c.err)
+		default:
+		}
+		return c.allConfirmed()
+	})
+}
+
+// sendHalf stops in the middle of a message's body.
+func (c *client) sendHalf() {
+	c.t.Helper()
+	whole := c.protocol.publish(c.published+1, string(make([]byte, 1000)))
+	c.write(whole[:len(whole)/2])
+}
+
+// receive expects these messages in order, and acknowledges each.
+func (c *client) receive(bodies ...string) {
+	c.t.Helper()
+	for _, want := range bodies {
+		got := await(c, "delivery", c.deliveries)
+		if got.body != want {
+			c.t.Fatalf("received %.20q (%d bytes), want %.20q (%d bytes)", got.body, len(got.body), want, len(want))
+		}
+		c.write(c.protocol.ack(got.tag))
+	}
+}
+
+// stopReading stops the reader after at most one more frame or packet. The caller must call resume before the test ends.
+func (c *client) stopReading() (resume func()) {
+	c.paused.Lock()
+	return sync.OnceFunc(c.paused.Unlock)
+}
+
+// awaitClose waits until the server has closed the connection, and returns the reason that it gave.
+func (c *client) awaitClose() string {
+	c.t.Helper()
+	select {
+	case <-c.closed:
+	case <-time.After(timeout):
+		c.t.Fatalf("connection is still open after %v", timeout)
+	}
+	if errors.Is(c.err, errUnexpected) {
+		c.t.Fatal(c.err)
+	}
+	return c.reason
+}
+
+func (c *client) expectClose(reason string) {
+	c.t.Helper()
+	if got := c.awaitClose(); got != reason {
+		c.t.Errorf("closed with reason %q (%v), want %q", got, c.err, reason)
+	}
+}
+
+var errUnexpected = errors.New("unexpected input from the server")
+
+func unexpected(what ...any) error { return fmt.Errorf("%w: %+v", errUnexpected, what) }
+
+// amqpProtocol is AMQP 0-9-1 on channel 1, in confirm mode.
+type amqpProtocol struct{}
+
+const frameMax = 128 << 10
+
+func (amqpProtocol) addresses(s *server.Server) (plain, web []net.Addr) {
+	return s.Addrs(false), s.WebSocketAddrs(false)
+}
+
+func (amqpProtocol) subprotocol() string { return "amqp" }
+
+func (amqpProtocol) closeReasons() (stalled, shutdown string) {
+	return amqp.ResourceError.String(), amqp.ConnectionForced.String()
+}
+
+func method(channel uint16, m amqp.Method) []byte { return amqp.AppendMethod(nil, channel, m) }
+
+func (amqpProtocol) login(string) [][]byte {
+	return [][]byte{
+		[]byte(amqp.ProtocolHeader),
+		method(0, &amqp.ConnectionStartOk{Mechanism: "PLAIN", Response: "\x00guest\x00guest", Locale: "en_US"}),
+		slices.Concat(method(0, &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: frameMax}), method(0, &amqp.ConnectionOpen{VirtualHost: "/"})),
+		method(1, &amqp.ChannelOpen{}),
+		method(1, &amqp.ConfirmSelect{}),
+	}
+}
+
+func (amqpProtocol) subscribe(prefetch int) [][]byte {
+	return [][]byte{
+		method(1, &amqp.QueueDeclare{Queue: subscriberID, Durable: true}),
+		method(1, &amqp.QueueBind{Queue: subscriberID, Exchange: exchange, RoutingKey: topic}),
+		method(1, &amqp.BasicQos{PrefetchCount: uint16(prefetch)}),
+		method(1, &amqp.BasicConsume{Queue: subscriberID}),
+	}
+}
+
+func (amqpProtocol) publish(_ int, body string) []byte {
+	header := amqp.AppendHeader(nil, uint64(len(body)), &amqp.Properties{DeliveryMode: 2})
+	return amqp.AppendContent(method(1, &amqp.BasicPublish{Keys: amqp.MakeKeys(exchange, topic)}), 1, header, []byte(body), frameMax)
+}
+
+func (amqpProtocol) ack(tag uint64) []byte { return method(1, &amqp.BasicAck{DeliveryTag: tag}) }
+
+func (amqpProtocol) read(c *client) error {
+	payload, err := readFrame(c.in)
+	if err != nil {
+		return err
+	}
+	m, err := amqp.DecodeMethod(payload)
+	if err != nil {
+		return unexpected(err)
+	}
+	switch m := m.(type) {
+	case *amqp.BasicAck:
+		c.confirmed.Store(int64(m.DeliveryTag))
+	case *amqp.BasicDeliver:
+		body, err := readContent(c.in)
+		if err != nil {
+			return err
+		}
+		c.deliveries <- delivery{m.DeliveryTag, string(body)}
+	case *amqp.ConnectionClose:
+		c.reason = m.ReplyCode.String()
+		c.conn.Write(method(0, &amqp.ConnectionCloseOk{})) // the server need not wait for it
+	case *amqp.ChannelClose, *amqp.BasicNack:
+		return unexpected(m)
+	default:
+		c.replies <- struct{}{}
+	}
+	return nil
+}
+
+// readFrame returns the payload of the next frame.
+func readFrame(in *bufio.Reader) ([]byte, error) {
+	var head [7]byte // type, channel, size
+	if _, err := io.ReadFull(in, head[:]); err != nil {
+		return nil, err
+	}
+	size := binary.BigEndian.Uint32(head[3:])
+	if size > frameMax {
+		return nil, unexpected(head)
+	}
+	rest := make([]byte, size+1) // with the end byte
+	_, err := io.ReadFull(in, rest)
+	return rest[:size], err
+}
+
+func readContent(in *bufio.Reader) (body []byte, err error) {
+	payload, err := readFrame(in)
+	if err != nil {
+		return nil, err
+	}
+	header, err := amqp.ParseHeader(payload)
+	if err != nil {
+		return nil, unexpected(err)
+	}
+	for err == nil && uint64(len(body)) < header.BodySize {
+		payload, err = readFrame(in)
+		body = append(body, payload...)
+	}
+	return body, err
+}
+
+// mqttProtocol is MQTT with QoS 1 and no keep alive. Only the subscriber's session outlives its connection.
+type mqttProtocol struct{ version mqtt.Version }
+
+func (mqttProtocol) addresses(s *server.Server) (plain, web []net.Addr) {
+	plain, _, web = s.MQTTAddrs()
+	return plain, web
+}
+
+func (mqttProtocol) subprotocol() string { return "mqtt" }
+
+func (p mqttProtocol) closeReasons() (stalled, shutdown string) {
+	if p.version != mqtt.V5 {
+		return "", ""
+	}
+	return mqtt.QuotaExceeded.String(), mqtt.ServerShuttingDown.String()
+}
+
+func (p mqttProtocol) login(id string) [][]byte {
+	connect := mqtt.Connect{Version: p.version, ClientID: []byte(id), Clean: id != subscriberID}
+	if !connect.Clean && p.version == mqtt.V5 {
+		connect.Properties = connect.Properties.AppendNumber(mqtt.SessionExpiry, 3600)
+	}
+	return [][]byte{mqtt.AppendConnect(nil, &connect)}
+}
+
+// subscribe ignores the prefetch, which is a setting of the server in MQTT.
+func (p mqttProtocol) subscribe(int) [][]byte {
+	filter := mqtt.Filter{Name: []byte(topic), Options: mqtt.Options{QoS: 1}}
+	return [][]byte{mqtt.AppendSubscribe(nil, p.version, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{filter}})}
+}
+
+func (p mqttProtocol) publish(n int, body string) []byte {
+	return mqtt.AppendPublish(nil, p.version, &mqtt.Publish{QoS: 1, ID: uint16(n), Topic: []byte(topic), Payload: []byte(body)})
+}
+
+func (p mqttProtocol) ack(tag uint64) []byte {
+	return mqtt.AppendAck(nil, p.version, mqtt.Ack{Type: mqtt.PUBACK, ID: uint16(tag)})
+}
+
+func (p mqttProtocol) read(c *client) error {
+	packet, err := p.readPacket(c.in)
+	if err != nil {
+		return err
+	}
+	switch packet.Type {
+	case mqtt.CONNACK:
+		if a, err := mqtt.ParseConnack(packet, p.version); err != nil || a.Code != mqtt.Success {
+			return unexpected(a, err)
+		}
+		c.replies <- struct{}{}
+	case mqtt.SUBACK:
+		if a, err := mqtt.ParseSuback(packet, p.version); err != nil || !slices.Equal(a.Codes, []mqtt.ReasonCode{mqtt.GrantedQoS1}) {
+			return unexpected(a, err)
+		}
+		c.replies <- struct{}{}
+	case mqtt.PUBACK:
+		a, err := mqtt.ParseAck(packet, p.version)
+		if err != nil || a.Code.Failed() {
+			return unexpected(a, err)
+		}
+		c.confirmed.Store(int64(a.ID))
+	case mqtt.PUBLISH:
+		m, err := mqtt.ParsePublish(packet, p.version)
+		if err != nil || m.QoS != 1 {
+			return unexpected(packet.Type, m.QoS, err)
+		}
+		c.deliveries <- delivery{uint64(m.ID), string(m.Payload)}
+	case mqtt.DISCONNECT:
+		d, err := mqtt.ParseDisconnect(packet, p.version)
+		if err != nil {
+			return unexpected(err)
+		}
+		c.reason = d.Code.String()
+	default:
+		return unexpected(packet.Type)
+	}
+	return nil
+}
+
+func (p mqttProtocol) readPacket(in *bufio.Reader) (mqtt.Packet, error) {
+	first, err := in.ReadByte()
+	if err != nil {
+		return mqtt.Packet{}, err
+	}
+	size, err := binary.ReadUvarint(in) // MQTT encodes the remaining length the same way
+	if err != nil {
+		return mqtt.Packet{}, err
+	}
+	if size > mqtt.MaxPacket {
+		return mqtt.Packet{}, unexpected(first, size)
+	}
+	packet := mqtt.Packet{Type: mqtt.Type(first >> 4), Flags: first & 0xf, Body: make([]byte, size)}
+	_, err = io.ReadFull(in, packet.Body)
+	return packet, err
+}

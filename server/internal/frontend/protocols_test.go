@@ -1,0 +1,391 @@
+package frontend_test
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server"
+)
+
+// The scenarios mostly wait for the server's timers, so many more can run at once than there are CPUs.
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.parallel", "40"); err != nil {
+		panic(err)
+	}
+	os.Exit(m.Run())
+}
+
+const (
+	stallTimeout = 500 * time.Millisecond
+	segmentSize  = 512 << 10
+	hugeDisk     = 1 << 60 // as a limit of free space, it makes every disk full
+)
+
+// TestEveryProtocol checks that all protocols behave alike on every transport. Each case has its own server.
+func TestEveryProtocol(t *testing.T) {
+	t.Parallel()
+	scenarios := []struct {
+		name string
+		cfg  server.Config
+		run  func(*testing.T, *fixture)
+	}{
+		{"stalled publisher", server.Config{StallTimeout: stallTimeout}, stalledPublisher},
+		{"stalled consumer", server.Config{StallTimeout: stallTimeout}, stalledConsumer},
+		{"rate limit", server.Config{}, rateLimit},
+		{"disk alarm", server.Config{MQTT: server.MQTTConfig{Prefetch: 1}}, diskAlarm},
+		{"full log", server.Config{}, fullLog},
+		{"tracing", server.Config{}, tracing},
+		{"shutdown", server.Config{}, shutdown},
+		{"shutdown while blocked", server.Config{DiskFreeLimit: hugeDisk}, shutdownWhileBlocked},
+	}
+	transports := []transport{overTCP, overProxy, overWebSocket}
+	if testing.Short() {
+		transports = transports[:1]
+	}
+	for _, scenario := range scenarios {
+		for name, p := range protocols {
+			for _, tr := range transports {
+				t.Run(fmt.Sprintf("%s/%s/%s", scenario.name, name, tr), func(t *testing.T) {
+					t.Parallel()
+					scenario.run(t, start(t, scenario.cfg, p, tr))
+				})
+			}
+		}
+	}
+}
+
+// A client that stops in the middle of a message is closed. A client that is idle between messages stays.
+func stalledPublisher(t *testing.T, f *fixture) {
+	idle := f.connect("idle")
+	idle.publish("before")
+	stalled := f.connect("stalled")
+	began := time.Now()
+	stalled.sendHalf()
+	reason, _ := f.protocol.closeReasons()
+	stalled.expectClose(reason)
+	if after := time.Since(began); after < stallTimeout {
+		t.Errorf("closed after %v, before the stall timeout of %v", after, stallTimeout)
+	}
+	idle.publish("after")
+}
+
+// A consumer that reads nothing is closed, and its unacknowledged messages return to the queue.
+func stalledConsumer(_ *testing.T, f *fixture) {
+	const messages = 24 // 6 MiB, more than the socket buffers of both sides hold
+	consumer := f.subscribe()
+	resume := consumer.stopReading()
+	defer resume()
+	f.awaitConnections("running")
+	// The API publishes: on a busy machine, a client could exceed the short stall timeout within a large message.
+	message := object{
+		"routing_key": topic, "properties": object{"delivery_mode": 2},
+		"payload": strings.Repeat("m", 256<<10), "payload_encoding": "string",
+	}
+	for range messages {
+		f.api("POST", "exchanges/%2F/"+exchange+"/publish", message, nil)
+	}
+	f.awaitConnections()
+	f.awaitQueue(messages)
+	resume()
+	consumer.awaitClose()
+}
+
+// A rate limit slows a publisher down, shows in the API and loses nothing.
+func rateLimit(t *testing.T, f *fixture) {
+	const rate, messages = 20, 50
+	consumer, publisher := f.subscribe(), f.connect("publisher")
+	bodies := numbered(messages)
+	f.limitRate(0) // holds the publisher for as long as the API takes to report it
+	publisher.send(bodies...)
+	f.awaitConnections("flow", "running")
+
+	began := time.Now()
+	f.limitRate(rate)
+	publisher.awaitConfirms()
+	// One message passed before the limit applied, and one second's worth may pass at once. The last is confirmed before its wait.
+	if took, least := time.Since(began), (messages-rate-2)*time.Second/rate; took < least*9/10 {
+		t.Errorf("%d messages at %d a second took %v, want about %v or more", messages, rate, took, least)
+	}
+	consumer.receive(bodies...)
+	f.awaitQueue(0)
+}
+
+// While free disk space is below the limit, publishers are blocked and consumers go on.
+func diskAlarm(t *testing.T, f *fixture) {
+	consumer, publisher := f.subscribe(), f.connect("publisher")
+	backlog := numbered(5) // with a prefetch of 1, each delivery needs the previous acknowledgement
+	publisher.publish(backlog...)
+	f.limitDisk(hugeDisk)
+	f.awaitDiskAlarm()
+
+	publisher.send("first") // AMQP accepts the message that gets a connection blocked
+	f.awaitConnections("blocked", "running")
+	publisher.send("second")
+	consumer.receive(backlog...)
+	f.awaitConnections("blocked", "running")
+	if publisher.allConfirmed() {
+		t.Error("a message from a blocked connection was confirmed")
+	}
+
+	f.limitDisk(0)
+	publisher.awaitConfirms()
+	consumer.receive("first", "second")
+	f.awaitConnections("running", "running")
+	f.awaitQueue(0)
+}
+
+// A message that the log has no room for blocks its publisher, and is stored once there is room.
+//
+// The log applies a new limit of free space at once, while the alarm polls. So a message that needs a new file gets wal.ErrFull,
+// unless a poll comes first and blocks the publisher. The client must see the same in both cases.
+func fullLog(t *testing.T, f *fixture) {
+	consumer, publisher := f.subscribe(), f.connect("publisher")
+	large := func(letter string) string { return strings.Repeat(letter, segmentSize+1) } // needs a file of its own
+	backlog := []string{large("a"), large("b")}                                          // a log's first files ignore the limit
+	publisher.publish(backlog...)
+
+	f.limitDisk(hugeDisk)
+	refused := large("cc")
+	publisher.send(refused)
+	f.awaitConnections("blocked", "running")
+	f.awaitDiskAlarm()
+	consumer.receive(backlog...)
+	f.awaitQueue(0)
+	if publisher.allConfirmed() {
+		t.Error("a message was confirmed although the log had no room for it")
+	}
+
+	f.limitDisk(0)
+	publisher.awaitConfirms()
+	consumer.receive(refused)
+	f.awaitConnections("running", "running")
+	f.awaitQueue(0)
+}
+
+// With tracing on, a message is copied to amq.rabbitmq.trace when it is published and when it is delivered.
+func tracing(_ *testing.T, f *fixture) {
+	consumer, publisher := f.subscribe(), f.connect("publisher")
+	queue := f.queues()[0].Name
+	f.api("PUT", "queues/%2F/traces", object{"durable": true}, nil)
+	f.api("POST", "bindings/%2F/e/amq.rabbitmq.trace/q/traces", object{"routing_key": "#"}, nil)
+	f.api("PUT", "vhosts/%2F", object{"tracing": true}, nil)
+	publisher.publish("traced")
+	consumer.receive("traced")
+
+	// Reading the traces through the API is not traced itself.
+	eventuallyEqual(f, "traces", []string{"publish." + exchange + " traced", "deliver." + queue + " traced"}, func() (traces []string) {
+		var messages []struct {
+			Key     string `json:"routing_key"`
+			Payload string
+		}
+		f.api("POST", "queues/%2F/traces/get", object{"count": 10, "ackmode": "ack_requeue_true", "encoding": "auto"}, &messages)
+		for _, m := range messages {
+			traces = append(traces, m.Key+" "+m.Payload)
+		}
+		return traces
+	})
+}
+
+// Shutdown gives its reason to an idle client, a consumer with an unacknowledged message and a rate-limited publisher.
+func shutdown(_ *testing.T, f *fixture) {
+	idle, consumer, publisher := f.connect("idle"), f.subscribe(), f.connect("publisher")
+	publisher.publish("unacknowledged")
+	await(consumer, "delivery", consumer.deliveries)
+	f.limitRate(0)
+	publisher.send(numbered(5)...)
+	f.awaitConnections("flow", "running", "running")
+	f.expectShutdown(idle, consumer, publisher)
+}
+
+// Shutdown gives its reason to a blocked publisher, although the server has not handled all of its input.
+func shutdownWhileBlocked(_ *testing.T, f *fixture) {
+	f.awaitDiskAlarm()
+	publisher := f.connect("publisher")
+	publisher.send("first")
+	f.awaitConnections("blocked")
+	publisher.send("second")
+	f.expectShutdown(publisher)
+}
+
+func numbered(n int) (bodies []string) {
+	for i := range n {
+		bodies = append(bodies, fmt.Sprint("message ", i))
+	}
+	return bodies
+}
+
+// fixture is a running server, with the protocol and the transport that its clients use.
+type fixture struct {
+	t         *testing.T
+	protocol  protocol
+	transport transport
+	cfg       server.Config
+	server    *server.Server
+	stop      func() // shuts the server down and waits for it; later calls do nothing
+}
+
+func start(t *testing.T, cfg server.Config, p protocol, tr transport) *fixture {
+	t.Helper()
+	const anyPort = "127.0.0.1:0"
+	cfg.Data, cfg.SegmentSize = t.TempDir(), segmentSize
+	cfg.Listen, cfg.MQTT.Listen, cfg.HTTPListen = anyPort, anyPort, anyPort
+	switch tr {
+	case overProxy:
+		cfg.ProxyProtocol, cfg.MQTT.ProxyProtocol = true, true
+	case overWebSocket:
+		cfg.WebSocketListen, cfg.MQTT.WebSocketListen = anyPort, anyPort
+	}
+	s, err := server.Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	served := make(chan error, 1)
+	go func() { served <- s.Serve() }()
+	stop := sync.OnceFunc(func() {
+		stopped := make(chan error, 1)
+		go func() { stopped <- cmp.Or(s.Shutdown(), <-served) }()
+		select {
+		case err := <-stopped:
+			if err != nil {
+				t.Errorf("shutdown: %v", err)
+			}
+		case <-time.After(timeout):
+			t.Errorf("Shutdown has not returned after %v", timeout)
+		}
+	})
+	t.Cleanup(stop)
+	return &fixture{t: t, protocol: p, transport: tr, cfg: cfg, server: s, stop: stop}
+}
+
+// subscribe connects the subscriber. It has the same prefetch in every protocol.
+func (f *fixture) subscribe() *client {
+	f.t.Helper()
+	c := f.connect(subscriberID)
+	c.call(f.protocol.subscribe(cmp.Or(f.cfg.MQTT.Prefetch, 100)))
+	return c
+}
+
+func (f *fixture) expectShutdown(clients ...*client) {
+	f.t.Helper()
+	f.stop()
+	_, reason := f.protocol.closeReasons()
+	for _, c := range clients {
+		c.expectClose(reason)
+	}
+}
+
+func (f *fixture) limitDisk(free int64) {
+	f.t.Helper()
+	f.cfg.DiskFreeLimit = free
+	if err := f.server.Reconfigure(f.cfg); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *fixture) limitRate(perSecond int) {
+	f.t.Helper()
+	f.api("PUT", "vhost-limits/%2F/max-publish-rate", object{"value": perSecond}, nil)
+}
+
+func (f *fixture) awaitDiskAlarm() {
+	f.t.Helper()
+	brokertest.EventuallyWithin(f.t, timeout, "the disk alarm is active", func() bool {
+		var nodes []struct {
+			Alarm bool `json:"disk_free_alarm"`
+		}
+		f.api("GET", "nodes?columns=disk_free_alarm", nil, &nodes)
+		return nodes[0].Alarm
+	})
+}
+
+// awaitConnections waits until the API lists exactly one connection for each of the states, which must be sorted.
+func (f *fixture) awaitConnections(states ...string) {
+	f.t.Helper()
+	eventuallyEqual(f, "connection states", states, func() (got []string) {
+		var connections []struct{ State string }
+		f.api("GET", "connections?columns=state", nil, &connections)
+		for _, c := range connections {
+			got = append(got, c.State)
+		}
+		slices.Sort(got)
+		return got
+	})
+}
+
+type queueInfo struct {
+	Name    string
+	Ready   int `json:"messages_ready"`
+	Unacked int `json:"messages_unacknowledged"`
+}
+
+func (f *fixture) queues() (all []queueInfo) {
+	f.t.Helper()
+	f.api("GET", "queues?columns=name,messages_ready,messages_unacknowledged", nil, &all)
+	return all
+}
+
+// awaitQueue waits until the subscriber's queue has this many ready messages and no unacknowledged ones.
+func (f *fixture) awaitQueue(ready int) {
+	f.t.Helper()
+	eventuallyEqual(f, "ready and unacknowledged messages", []int{ready, 0}, func() (got []int) {
+		for _, q := range f.queues() {
+			got = append(got, q.Ready, q.Unacked)
+		}
+		return got
+	})
+}
+
+// eventuallyEqual polls get until it returns want. On failure it reports the last value.
+func eventuallyEqual[T comparable](f *fixture, what string, want []T, get func() []T) {
+	f.t.Helper()
+	var got []T
+	defer func() {
+		if !slices.Equal(got, want) {
+			f.t.Logf("last %s: %v", what, got)
+		}
+	}()
+	brokertest.EventuallyWithin(f.t, timeout, fmt.Sprintf("%s are %v", what, want), func() bool {
+		got = get()
+		return slices.Equal(got, want)
+	})
+}
+
+type object = map[string]any
+
+// api calls the management API and decodes the response into result, unless that is nil.
+func (f *fixture) api(method, path string, body object, result any) {
+	f.t.Helper()
+	var encoded []byte
+	if body != nil {
+		encoded, _ = json.Marshal(body) // strings, numbers and booleans cannot fail
+	}
+	request, err := http.NewRequest(method, fmt.Sprintf("http://guest:guest@%s/api/%s", f.server.HTTPAddr(), path), bytes.NewReader(encoded))
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := (&http.Client{Timeout: timeout}).Do(request)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err == nil && result != nil {
+		err = json.Unmarshal(text, result)
+	}
+	if err != nil || response.StatusCode >= 300 {
+		f.t.Fatalf("%s %s: %s %s (%v)", method, path, response.Status, text, err)
+	}
+}
