@@ -102,9 +102,16 @@ func TestMessagesOfASlowQueueOutliveTheirFiles(t *testing.T) {
 				}
 			}
 			f.relocated()
-			files := f.logFiles()
-			if files > 12 { // a MB went by
-				t.Errorf("the log has %d files", files)
+			// Each compaction may leave a small file, and a slow machine makes more of them in the background.
+			if files, runs := f.logFiles(), int(f.broker.CompactionStats().Runs); files > runs+5 {
+				t.Errorf("the log has %d files after %d compactions", files, runs)
+			}
+			size := int64(0)
+			for _, file := range f.broker.LogFiles() {
+				size += file.Size
+			}
+			if size > 6*smallFiles.SegmentSize { // a MB went by
+				t.Errorf("the log has %d bytes", size)
 			}
 			end.end(f)
 			c = f.client()
