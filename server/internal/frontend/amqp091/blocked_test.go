@@ -142,6 +142,7 @@ func TestBlockedConnectionsHeartbeatIsNotWatched(t *testing.T) { // CONN-18
 }
 
 func TestDeliveriesToABlockedConnectionGoOn(t *testing.T) { // CONN-22
+	t.Parallel()
 	s := newOwnServer(t)
 	clear := s.alarmed().Full()
 	p := s.dialTCP(t)
@@ -198,6 +199,7 @@ func TestBlockedConnectionEndsWithTheServerAndWithItsPeer(t *testing.T) {
 }
 
 func TestBlockedConnectionEndsWhenItsSocketDoes(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*net.TCPConn){
 		"closed":      func(c *net.TCPConn) { c.Close() },
 		"half closed": func(c *net.TCPConn) { c.CloseWrite() },

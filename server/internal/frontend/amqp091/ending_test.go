@@ -174,6 +174,7 @@ func TestRefusedLoginEnds(t *testing.T) { // CONN-07
 }
 
 func TestWhoGoesOnAfterTheServersCloseIsCutOff(t *testing.T) { // ERR-07: its writes would be discarded
+	t.Parallel()
 	for name, end := range map[string]func(*server, *peer){
 		"server stops": func(s *server, _ *peer) { s.stopper.Stop() },
 		"operator closes": func(s *server, _ *peer) {
@@ -208,7 +209,10 @@ func TestWhoGoesOnAfterTheServersCloseIsCutOff(t *testing.T) { // ERR-07: its wr
 			}
 		}
 		for socket, dial := range sockets {
-			t.Run(name+"/"+socket, func(t *testing.T) { cutOff(t, dial) })
+			t.Run(name+"/"+socket, func(t *testing.T) {
+				t.Parallel()
+				cutOff(t, dial)
+			})
 		}
 	}
 }

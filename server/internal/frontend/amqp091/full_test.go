@@ -17,6 +17,7 @@ import (
 )
 
 func TestFullDiskHoldsPublishersUpAndLosesNothing(t *testing.T) {
+	t.Parallel()
 	const room = 6 // files
 	s := newServerOn(t, broker.Config{
 		SegmentSize: 512 << 10, CheckpointEvery: 50 * time.Millisecond,

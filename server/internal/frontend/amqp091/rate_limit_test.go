@@ -153,6 +153,7 @@ func TestHeldBackConnectionHearsOfItsEnd(t *testing.T) {
 
 // All publishes arrive even if the client disconnects right after the last one.
 func TestWhatWasSentBeforeAHangUpArrivesInItsTime(t *testing.T) {
+	t.Parallel()
 	s := newOwnServer(t)
 	p := s.dialTCP(t)
 	p.handshake()

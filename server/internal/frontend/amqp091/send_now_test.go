@@ -37,6 +37,7 @@ func (s *server) connectLazily(t testing.TB) (*peer, *lazyConn) {
 }
 
 func TestDeliveriesStayInOrderWhoeverSendsThem(t *testing.T) {
+	t.Parallel()
 	const messages = 600
 	s := newOwnServer(t)
 	consumer, lazy := s.connectLazily(t)

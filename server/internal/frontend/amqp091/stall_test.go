@@ -122,6 +122,7 @@ func (c *sleeper) Read(buf []byte) (int, error) {
 }
 
 func TestClientThatTakesNothingLosesItsConnection(t *testing.T) {
+	t.Parallel()
 	s := newOwnServer(t)
 	other := s.connect(t)
 	other.declare(1, "q")

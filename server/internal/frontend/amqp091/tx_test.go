@@ -184,6 +184,7 @@ func TestFaultsInATransactionAreToldAtOnce(t *testing.T) { // chapter 12: error 
 }
 
 func TestTimeToLiveBeginsWithTheCommit(t *testing.T) { // TTL-01
+	t.Parallel()
 	p := transactional(t, "late")
 	expiring := func(queue string, ttl int32) {
 		p.call(1, &amqp.QueueDeclare{Queue: queue, Arguments: amqp.Table{

@@ -80,6 +80,7 @@ func TestProgramsOfAMQPAndClientsOfMQTTHearEachOther(t *testing.T) {
 
 // T-79 (except the PROXY protocol), T-80
 func TestPermissionsHoldForTopicsAndClients(t *testing.T) {
+	t.Parallel()
 	definitions := filepath.Join(t.TempDir(), "definitions.json")
 	if err := os.WriteFile(definitions, []byte(`{
 		"users": [{"name": "ann", "password": "secret", "tags": ""}, {"name": "guest", "password": "guest", "tags": "administrator"}],
@@ -177,6 +178,7 @@ func TestAWebSocketOutlivesSilenceAndHeedsOrigins(t *testing.T) {
 
 // T-79
 func TestAProxySaysWhoConnects(t *testing.T) {
+	t.Parallel()
 	_, address := start(t, server.Config{MQTT: server.MQTTConfig{ProxyProtocol: true}, LoginWait: -1})
 	versions(t, func(t *testing.T, v mqtt.Version) {
 		for header, want := range map[string]mqtt.ReasonCode{

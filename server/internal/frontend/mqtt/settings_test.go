@@ -130,6 +130,7 @@ func TestSysTopicsTellMonitorsOfChanges(t *testing.T) {
 }
 
 func TestRivalsForAnIdentifierAreSlowedDown(t *testing.T) {
+	t.Parallel()
 	_, address := start(t, server.Config{})
 	for range 10 {
 		client(t, address, mqtt.V5, "twin")
