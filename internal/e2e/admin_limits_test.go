@@ -106,13 +106,14 @@ func TestPublishLimitsSlowDownWhoExceedsThemAndNobodyElse(t *testing.T) { // LIM
 			if got := b.Operate(t, "attention"); !strings.Contains(got, c.limit+" of ") {
 				t.Errorf("attention does not tell of the limit:\n%s", got)
 			}
+			otherStart := time.Now()
 			publishFlood(other, mine, messages, c.body)
-			others := time.Since(start)
-			took := <-done
-			if took < 2900*time.Millisecond {
+			others := time.Since(otherStart)
+			const limited = 2900 * time.Millisecond // the least that the flood takes under the limit
+			if took := <-done; took < limited {
 				t.Errorf("%d messages were confirmed after %v", messages, took)
 			}
-			if others >= took {
+			if others >= limited {
 				t.Errorf("who has no limit needed %v, as long as who has one", others)
 			}
 			if len(told) > 0 {
