@@ -338,10 +338,10 @@ func TestRelocationThatFailsChangesNothing(t *testing.T) {
 	c := f.client()
 	c.durable("q")
 	c.sendConfirmed("q", "a", "b")
+	fails.Store(true) // before any file is full, because passes also run in the background
 	f.traffic(200)
 	f.broker.FlushJournal()
 	f.seal()
-	fails.Store(true)
 	if err := f.broker.Relocate(); err == nil {
 		t.Fatal("a relocation worked without a disk")
 	}
