@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
@@ -54,14 +55,9 @@ type Conn struct {
 
 	// Owned by the reader.
 	socket     socket
-	deadline   time.Time // the read deadline that applies unless the reader is woken
-	stalledAt  uint64    // input offset of the incomplete frame at the last stall check, or 0
-	loggedRate string    // the rate limit that was logged last
-	limited    bool      // a rate limit applies, as of the last read
-	throttled  bool      // the last read was throttled
-	waited     bool      // the reader has waited since the last stall check
-	reasonSeen bool      // Read ignores reason
-	stopSeen   bool      // Read ignores stopping
+	*reading        // nil after Shrink, until the next SetReadDeadline
+	reasonSeen bool // Read ignores reason
+	stopSeen   bool // Read ignores stopping
 
 	woken    atomic.Bool // the read deadline must stay in the past
 	stopping atomic.Bool
@@ -69,6 +65,22 @@ type Conn struct {
 	reason   atomic.Pointer[error]
 	wakeups  atomic.Pointer[chan struct{}]
 	stall    stallWatch
+}
+
+// reading holds the reader's state that an idle connection does not need.
+type reading struct {
+	deadline   time.Time // the read deadline that applies unless the reader is woken
+	stalledAt  uint64    // input offset of the incomplete frame at the last stall check, or 0
+	loggedRate string    // the rate limit that was logged last
+	limited    bool      // a rate limit applies, as of the last read
+	throttled  bool      // the last read was throttled
+	waited     bool      // the reader has waited since the last stall check
+
+	// The current read of the socket.
+	receive func(fd uintptr) bool // created once, because each method value is an allocation
+	into    ReadBuffer
+	n       int
+	errno   syscall.Errno
 }
 
 var (
@@ -105,8 +117,10 @@ func (c *Conn) Logger() *slog.Logger {
 	return c.Config.Logger.With(attrs...)
 }
 
-// Shrink releases the memory that an idle connection does not need. The reader must have no incomplete input.
+// Shrink releases the memory that an idle connection does not need. The reader must have no incomplete input,
+// and must call SetReadDeadline before it uses the connection again.
 func (c *Conn) Shrink() {
+	c.reading = nil
 	c.wakeups.Store(nil)
 	c.restartStallWatch(c.stall.check.Load(), false)
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"time"
+	"unique"
 
 	"github.com/pires/go-proxyproto"
 
@@ -22,7 +23,8 @@ var ErrLoginRefused = errors.New("login refused")
 func (c *Conn) Handshake(timeout time.Duration) error {
 	c.SetReadDeadline(time.Now().Add(timeout))
 	id := &c.facts.Identity
-	id.Peer, id.Local, id.Loopback = c.net.RemoteAddr().String(), c.net.LocalAddr().String(), isLoopback(c.net.RemoteAddr())
+	id.Peer, id.Loopback = c.net.RemoteAddr().String(), isLoopback(c.net.RemoteAddr())
+	id.Local = unique.Make(c.net.LocalAddr().String()).Value() // one copy for the connections of a port
 	if proxy, ok := layer[*proxyproto.Conn](c.net); ok {
 		if proxy.ProxyHeader() == nil {
 			return errors.New("no valid PROXY header")

@@ -20,11 +20,7 @@ type socket struct {
 	direct bool // the protocol's bytes are the socket's: there is no TLS and no WebSocket
 
 	// Owned by the reader.
-	buffered bool                  // the PROXY layer may hold bytes that followed its header
-	receive  func(fd uintptr) bool // created once, because each method value is an allocation
-	into     ReadBuffer
-	n        int
-	errno    syscall.Errno
+	buffered bool // the PROXY layer may hold bytes that followed its header
 }
 
 // layer finds the layer of type T in a connection. From the top, the layers are WebSocket, TLS, PROXY and TCP.
@@ -49,7 +45,7 @@ func (s *socket) init(nc net.Conn) {
 	if !ok {
 		return
 	}
-	s.tcp, s.receive = tcp, s.receiveOnce
+	s.tcp = tcp
 	s.raw, _ = tcp.SyscallConn() // fails only for a zero TCPConn
 	_, s.buffered = nc.(*proxyproto.Conn)
 	s.direct = s.buffered || nc == net.Conn(tcp)
@@ -73,7 +69,7 @@ const throttledRead = 64 << 10
 // [os.ErrDeadlineExceeded].
 func (c *Conn) Read(into ReadBuffer) (n int, err error) {
 	if s := &c.socket; s.direct && !s.buffered && !c.throttled {
-		n, err = s.read(into)
+		n, err = c.reading.read(s.raw, into)
 	} else {
 		room := into.Room()
 		if c.throttled {
@@ -90,24 +86,24 @@ func (c *Conn) Read(into ReadBuffer) (n int, err error) {
 	return n, nil
 }
 
-func (s *socket) read(into ReadBuffer) (int, error) {
-	s.into = into
-	switch err := s.raw.Read(s.receive); {
+func (r *reading) read(raw syscall.RawConn, into ReadBuffer) (int, error) {
+	r.into = into
+	switch err := raw.Read(r.receive); {
 	case err != nil:
 		return 0, err
-	case s.errno != 0:
-		return 0, fmt.Errorf("read: %w", s.errno)
-	case s.n == 0:
+	case r.errno != 0:
+		return 0, fmt.Errorf("read: %w", r.errno)
+	case r.n == 0:
 		return 0, io.EOF
 	}
-	return s.n, nil
+	return r.n, nil
 }
 
-func (s *socket) receiveOnce(fd uintptr) (done bool) {
-	if s.n, s.errno = transfer(unix.SYS_RECVFROM, fd, s.into.Room(), 0); s.errno == unix.EAGAIN {
-		s.into.Idle()
+func (r *reading) receiveOnce(fd uintptr) (done bool) {
+	if r.n, r.errno = transfer(unix.SYS_RECVFROM, fd, r.into.Room(), 0); r.errno == unix.EAGAIN {
+		r.into.Idle()
 	}
-	return s.errno != unix.EAGAIN
+	return r.errno != unix.EAGAIN
 }
 
 // transfer makes a non-blocking recvfrom or sendto call without notifying Go's scheduler, which would wake a thread to

@@ -57,6 +57,10 @@ func (c *Conn) pendingInterrupt() error {
 // SetReadDeadline sets the read deadline. It takes effect once the reader has noticed a pending wake-up: Wake sets its
 // flag before the deadline, and this method checks the flag after it.
 func (c *Conn) SetReadDeadline(t time.Time) {
+	if c.reading == nil {
+		c.reading = new(reading)
+		c.receive = c.reading.receiveOnce
+	}
 	c.deadline = t
 	c.net.SetReadDeadline(t)
 	if c.woken.Load() || c.pendingInterrupt() != nil {

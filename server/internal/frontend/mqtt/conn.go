@@ -38,7 +38,6 @@ type conn struct {
 	takeoverStreak *takeoverStreak // nil unless it took over another connection; immutable once it has the session
 	keepAlive      time.Duration
 	lastInput      int64         // time of the latest input, in ms
-	maxPacketSize  uint32        // the client's maximum packet size, in bytes; 0 means no limit
 	named          *topicAliases // topic aliases that we assigned; nil if the client accepts none; owned by the writer
 	aliases        []string      // topic aliases that the client assigned
 	deferred       []byte        // publishes that wait for an alarm to clear
@@ -46,10 +45,11 @@ type conn struct {
 	consumer       *queue.Consumer   // consumes from the session's queue
 	members        []*queue.Consumer // consumers of shared subscriptions
 
+	maxPacketSize uint32 // the client's maximum packet size, in bytes; 0 means no limit
+
 	// Used while the connection is parked; guarded by resting.
-	parkedFD    int32 // file descriptor plus one; 0 while active
-	place       int   // index in the keep-alive heap, plus one
-	keepAliveAt int64 // keep-alive deadline, in ms
+	parkedFD int32 // file descriptor plus one; 0 while active
+	place    int   // index in the keep-alive heap, plus one
 
 	out outbox
 }

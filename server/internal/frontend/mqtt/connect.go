@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"unique"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
@@ -110,7 +111,7 @@ func (c *conn) connect(p *mqtt.Connect) error {
 		return c.refuse(mqtt.ServerUnavailable, err.Error())
 	}
 	c.mayMonitor = login.MayMonitor()
-	facts.Protocol, facts.ChannelMax = "MQTT "+strings.ReplaceAll(c.version.String(), ".", "-"), 1
+	facts.Protocol, facts.ChannelMax = unique.Make("MQTT "+strings.ReplaceAll(c.version.String(), ".", "-")).Value(), 1
 	if err := c.Connect(login, id, vhost, c); err != nil {
 		return c.refuse(c.server.vhostErrorCode(vhost, err), err.Error())
 	}

@@ -84,7 +84,7 @@ func (r *resting) run(s *Server) {
 			}
 		}
 		now := s.broker.Now()
-		for len(r.mu.due) > 0 && r.mu.due[0].keepAliveAt <= now {
+		for len(r.mu.due) > 0 && r.mu.due[0].keepAliveAt() <= now {
 			r.wakeLocked(r.mu.due[0]) // its reader detects the timeout
 		}
 		r.setDeadlineLocked(s)
@@ -96,7 +96,7 @@ func (r *resting) run(s *Server) {
 func (r *resting) setDeadlineLocked(s *Server) {
 	var next time.Time
 	if len(r.mu.due) > 0 {
-		next = time.Now().Add(time.Duration(max(1, r.mu.due[0].keepAliveAt-s.broker.Now())) * time.Millisecond)
+		next = time.Now().Add(time.Duration(max(1, r.mu.due[0].keepAliveAt()-s.broker.Now())) * time.Millisecond)
 	}
 	_ = r.file.SetReadDeadline(next)
 }
@@ -162,7 +162,6 @@ func (c *conn) rest() bool {
 	c.parkedFD = int32(fd) + 1
 	r.mu.byFD[int32(fd)] = c
 	if c.keepAlive > 0 {
-		c.keepAliveAt = c.lastInput + c.keepAlive.Milliseconds()
 		heap.Push(&r.mu.due, c)
 		if c.place == 1 {
 			r.setDeadlineLocked(c.server)
@@ -188,7 +187,7 @@ func (o *outbox) rest() bool {
 type keepAliveHeap []*conn
 
 func (s keepAliveHeap) Len() int           { return len(s) }
-func (s keepAliveHeap) Less(i, j int) bool { return s[i].keepAliveAt < s[j].keepAliveAt }
+func (s keepAliveHeap) Less(i, j int) bool { return s[i].keepAliveAt() < s[j].keepAliveAt() }
 
 func (s keepAliveHeap) Swap(i, j int) {
 	s[i], s[j] = s[j], s[i]
@@ -211,3 +210,6 @@ func (s *keepAliveHeap) Pop() any {
 	c.place = 0
 	return c
 }
+
+// keepAliveAt returns the keep-alive deadline in ms. It does not change while the connection is parked.
+func (c *conn) keepAliveAt() int64 { return c.lastInput + c.keepAlive.Milliseconds() }
