@@ -68,10 +68,10 @@ func TestFullDiskHoldsPublishersUpAndLosesNothing(t *testing.T) {
 			t.Fatalf("server sends %s", describe(m))
 		}
 	}
-	for blocked == 0 {
+	for blocked == 0 || confirmed == 0 { // the first sync may end after the disk is full
 		next()
 	}
-	if confirmed == 0 || confirmed >= messages {
+	if confirmed >= messages {
 		t.Fatalf("%d messages confirmed before the disk was full", confirmed)
 	}
 	// A transaction is blocked like any other publisher.
