@@ -50,6 +50,10 @@ func (c *Connection) registerConfirms(first segment.LSN) {
 	}
 	c.confirms.Lock()
 	for _, s := range c.confirming {
+		if s.dropped {
+			s.touched, s.awaits, s.singly = false, 0, nil
+			continue
+		}
 		wait := func(awaits int) segment.LSN {
 			if awaits == 0 {
 				return 0

@@ -250,3 +250,15 @@ func TestOnlyWhoDoesNotWaitForConfirmsFloods(t *testing.T) {
 		t.Errorf("floods who waits: %v, who does not: %v", patient.Heavy(), hasty.Heavy())
 	}
 }
+
+func TestNoConfirmCoversADroppedPublish(t *testing.T) {
+	t.Parallel()
+	c := open(t).client()
+	q := c.queue(topology.QueueDeclaration{Name: "q"})
+	selectConfirms(t, c.ch)
+	c.sendTransient(q, "before") // needs no sync, so the flush confirms it
+	c.stage(c.ch, "", q, amqp.Properties{}, "dropped")
+	c.Drop()
+	c.sendTransient(q, "after")
+	want(t, "confirmed", c.sink.confirmed(1), uint64(1))
+}

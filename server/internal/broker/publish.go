@@ -311,7 +311,8 @@ func (e SettleErrors) has(channel uint16) bool {
 	return slices.ContainsFunc(e, func(s SettleError) bool { return s.Channel == channel })
 }
 
-// Drop gives up the publishes that are staged: they are stored nowhere and will not be confirmed.
+// Drop gives up the publishes that are staged: they are not stored and will not be confirmed. Later publishes on their
+// sessions are not confirmed either, because a confirm covers all earlier numbers. The caller is about to close.
 func (c *Connection) Drop() {
 	c.batch.Reset()
 	for _, s := range c.reserving { // the log has refused the batch
@@ -322,7 +323,7 @@ func (c *Connection) Drop() {
 	}
 	c.reserving = nil
 	for _, s := range c.confirming {
-		s.touched, s.awaits, s.singly = false, 0, nil
+		s.touched, s.awaits, s.singly, s.dropped = false, 0, nil, true
 	}
 	clear(c.confirming)
 	c.confirming = c.confirming[:0]

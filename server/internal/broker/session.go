@@ -32,6 +32,7 @@ type Session struct {
 	// awaits is the place in the staged batch of the last publish that must be synced, plus one; 0 is none.
 	awaits   int
 	touched  bool            // in client.published
+	dropped  bool            // Drop has given up a numbered publish, so no later one may be confirmed
 	singly   []singleConfirm // staged publishes that are not confirmed with others
 	settles  int             // staged settlements of this channel
 	reserves bool            // in client.reserving
