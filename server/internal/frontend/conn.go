@@ -122,5 +122,7 @@ func (c *Conn) Logger() *slog.Logger {
 func (c *Conn) Shrink() {
 	c.reading = nil
 	c.wakeups.Store(nil)
-	c.restartStallWatch(c.stall.check.Load(), false)
+	if _, pending := c.socket.progress(); !pending { // otherwise the scheduled check must keep its time
+		c.restartStallWatch(c.stall.check.Load(), false)
+	}
 }

@@ -26,7 +26,7 @@ func (c *conn) Resumed() error {
 	if c.restartClock(); c.holdAgain {
 		c.holdNotices()
 	}
-	if c.Facts().Blocked.Load() && c.HungUp() {
+	if c.Facts().Blocked.Load() && c.Config.Alarms.Active() != 0 && c.HungUp() {
 		c.Logger().Info("client of a blocked connection has gone")
 		return frontend.ErrEnd
 	}

@@ -435,6 +435,6 @@ func (c *conn) publishDeferred() error {
 
 // keepToRate waits for the rate limits. An interrupt or a failed flush shows again at the next read or flush.
 func (c *conn) keepToRate() {
-	_ = c.KeepRate(c.flush)
+	_ = c.KeepRate(c.Client.Flush)
 	c.lastInput = c.server.broker.Now()
 }
