@@ -56,7 +56,7 @@ release: ## build packages and tarballs for amd64 and arm64, with checksums, int
 
 .PHONY: quick
 quick: ## the tests that start no process, at their smallest sizes: for every commit
-	go test $(OVERLAP) -short ./...
+	RAPID_CHECKS=50 go test $(OVERLAP) -short ./...
 
 # The black-box tests run beside the others. Building first keeps the two go commands from compiling the same packages.
 .PHONY: test

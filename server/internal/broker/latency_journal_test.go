@@ -14,7 +14,6 @@ import (
 // The journal is gathered with the state lock held and written with the append lock held. However many queues have something
 // to tell at once, each time it is of a bounded number of them.
 func TestJournalOfManyQueuesIsWrittenInPieces(t *testing.T) {
-	t.Parallel()
 	f := openWith(t, broker.Config{SegmentSize: 8 << 20, Sync: wal.SyncOS})
 	c := f.client()
 	const many = 3000

@@ -15,7 +15,6 @@ import (
 // Beside thousands of queues segments begin with a topology snapshot of them now and then, and queues come and go all the time. None
 // of these topology snapshots is written with the append lock held, and each tells all.
 func TestTopologySnapshotOfManyQueuesHoldsNobodyUp(t *testing.T) {
-	t.Parallel()
 	var longest atomic.Int64 // write with the append lock held
 	disk := wal.Disk{WriteAt: func(file *os.File, p []byte, at int64) (int, error) {
 		callers := make([]uintptr, 20)

@@ -101,6 +101,9 @@ func (s *server) dialTLS(t testing.TB) *peer {
 }
 
 func TestInputBehindACloseIsDropped(t *testing.T) { // ERR-08: a socket closed with unread input would be reset
+	if testing.Short() {
+		t.Skip("sends megabytes; skipped with -short")
+	}
 	for name, dial := range sockets {
 		t.Run(name, func(t *testing.T) {
 			p := dial(newOwnServer(t), t)

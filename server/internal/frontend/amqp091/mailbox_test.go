@@ -34,6 +34,9 @@ func TestConnectionIsClosedOnRequest(t *testing.T) { // 4.5
 }
 
 func TestForcedCloseDoesNotWaitForAClientThatDoesNotRead(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends megabytes; skipped with -short")
+	}
 	inFakeTime(t, func(t *testing.T, s *server) {
 		p := s.runningWith(t, 0)
 		synctest.Wait()

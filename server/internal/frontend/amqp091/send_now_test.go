@@ -37,6 +37,9 @@ func (s *server) connectLazily(t testing.TB) (*peer, *lazyConn) {
 }
 
 func TestDeliveriesStayInOrderWhoeverSendsThem(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends megabytes; skipped with -short")
+	}
 	t.Parallel()
 	const messages = 600
 	s := newOwnServer(t)

@@ -122,6 +122,9 @@ func (c *sleeper) Read(buf []byte) (int, error) {
 }
 
 func TestClientThatTakesNothingLosesItsConnection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends megabytes; skipped with -short")
+	}
 	t.Parallel()
 	s := newOwnServer(t)
 	other := s.connect(t)

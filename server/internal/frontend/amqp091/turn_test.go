@@ -12,6 +12,9 @@ import (
 // second. Whether the flood is throttled depends on the machine, but all its
 // messages must arrive.
 func TestFloodBesideALightPublisherArrives(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends megabytes; skipped with -short")
+	}
 	t.Parallel()
 	s := newOwnServer(t)
 	light, flood := s.connect(t), s.dialTCP(t)

@@ -43,6 +43,9 @@ type process struct {
 }
 
 func startProcess(t testing.TB) *process {
+	if testing.Short() {
+		t.Skip("starts a process; skipped with -short")
+	}
 	p := &process{t: t, dir: t.TempDir()}
 	p.start()
 	t.Cleanup(p.kill)
