@@ -17,7 +17,9 @@ ARGS      =
 
 # Packages whose tests build a binary. Go's test cache cannot see that binary, so they run with -count=1.
 BLACK_BOX  = ./cmd/millrace ./internal/e2e ./tools/packaging
-IN_PROCESS = $$(go list ./... | grep -v $(patsubst .%,-e '%$$',$(BLACK_BOX)))
+# Go tests packages in the order given. These take longest, so they start first.
+SLOWEST    = ./server/internal/frontend/... ./server/internal/broker ./benchmarks/load
+IN_PROCESS = $$(go list $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(BLACK_BOX)))
 
 # Many tests wait for timers or the disk, so more packages and tests run at once than a small machine has CPUs.
 AT_ONCE = $(shell cpus=$$(getconf _NPROCESSORS_ONLN); echo $$((cpus > 4 ? cpus : 4)))
@@ -56,7 +58,7 @@ release: ## build packages and tarballs for amd64 and arm64, with checksums, int
 
 .PHONY: quick
 quick: ## the tests that start no process, at their smallest sizes: for every commit
-	RAPID_CHECKS=50 go test $(OVERLAP) -short ./...
+	RAPID_CHECKS=50 go test $(OVERLAP) -short $(IN_PROCESS) ./cmd/millrace
 
 # The black-box tests run beside the others. Building first keeps the two go commands from compiling the same packages.
 .PHONY: test

@@ -53,7 +53,7 @@ func TestAnOpenPageDoesNotHoldUpTheEnd(t *testing.T) {
 	go s.stop()
 	select {
 	case <-ended:
-	case <-time.After(patience):
+	case <-time.After(eventTimeout):
 		t.Error("the stream goes on")
 	}
 }

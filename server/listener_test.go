@@ -87,7 +87,7 @@ func (via transport) dial(t *testing.T, s *running) (net.Conn, error) {
 	}
 	t.Cleanup(func() { tcp.Close() })
 	conn := tcp
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(eventTimeout))
 	if via.proxy != 0 {
 		if _, err := proxyproto.HeaderProxyFromAddrs(via.proxy, &net.TCPAddr{IP: via.source, Port: 4711}, address).WriteTo(conn); err != nil {
 			t.Fatal(err)
@@ -158,7 +158,7 @@ func echoMessage(t *testing.T, conn *amqp091.Connection) {
 		if string(got.Body) != body {
 			t.Errorf("the body changed: got %d bytes, sent %d", len(got.Body), len(body))
 		}
-	case <-time.After(patience):
+	case <-time.After(eventTimeout):
 		t.Fatal("no delivery")
 	}
 }

@@ -416,7 +416,7 @@ func wait[T any](t *testing.T, from <-chan T) (value T) {
 	t.Helper()
 	select {
 	case value = <-from:
-	case <-time.After(patience):
+	case <-time.After(eventTimeout):
 		t.Fatal("nothing comes")
 	}
 	return value

@@ -241,7 +241,7 @@ func (s *Server) Shutdown() error {
 	s.conns.Stop()
 	defer time.AfterFunc(loginGrace, s.giveUp).Stop()
 	s.mu.clients.Wait()
-	s.conns.Wait() // resting MQTT connections are not among the clients
+	s.conns.Wait() // parked MQTT connections are not among the clients
 	s.mqtt.Wait()
 	return s.broker.Close()
 }

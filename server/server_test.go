@@ -15,8 +15,8 @@ import (
 	"github.com/millrace-mq/millrace/server"
 )
 
-// patience is how long a test waits for what must come.
-const patience = 20 * time.Second
+// eventTimeout is how long a test waits for what must come.
+const eventTimeout = 20 * time.Second
 
 // running is a server that serves until the test ends or stops it.
 type running struct {
@@ -55,7 +55,7 @@ func (r *running) stop() {
 				if err != nil {
 					r.t.Error(err)
 				}
-			case <-time.After(patience):
+			case <-time.After(eventTimeout):
 				r.t.Fatal("the server does not stop")
 			}
 		}
@@ -145,7 +145,7 @@ func TestShutdownTellsTheClients(t *testing.T) { // chapter 4.5
 			if err == nil || err.Code != 320 || err.Reason != "CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'" {
 				t.Errorf("told %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(eventTimeout):
 			t.Error("a client was not told")
 		}
 	}
@@ -294,7 +294,7 @@ func TestSettingsReachTheClients(t *testing.T) {
 		if err == nil || err.Code != 406 || !strings.Contains(err.Reason, "message size 101 is larger than configured max size 100") {
 			t.Errorf("told %v", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(eventTimeout):
 		t.Error("not told")
 	}
 	conn.Close()

@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -209,7 +210,7 @@ func ackUpTo(b *releasedBroker, c releasedAMQP, deliveries <-chan amqp.Delivery,
 		failOn(b.t, m.Ack(false))
 	}
 	failOn(b.t, c.conn.Close())
-	pollUntil(b.t, "the stored offset", func() bool {
+	brokertest.Eventually(b.t, "the stored offset", func() bool {
 		return strings.Contains(b.run("log cat --kind topology --json"), fmt.Sprintf("%q:%d", m.ConsumerTag, offset))
 	})
 }

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/diff"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 // releasedFolders has a directory for each release. In it, NAME.tar.gz is a data folder that the release wrote, and
@@ -137,8 +139,8 @@ func TestReleasedFoldersOpenWhole(t *testing.T) {
 				if index == "without its index" {
 					failOn(t, os.RemoveAll(filepath.Join(dir, "index")))
 				}
-				if code, stdout, stderr := runReleased(t, binary, "log", "verify", "--data", dir); code != 0 {
-					t.Errorf("log verify: exit code %d\n%s%s", code, stdout, stderr)
+				if out := brokertest.RunBinary(t, binary, "log", "verify", "--data", dir); out.Code != 0 {
+					t.Errorf("log verify: exit code %d\n%s%s", out.Code, out.Stdout, out.Stderr)
 				}
 				got := describeFolder(t, binary, dir, func(heading string) bool { return strings.Contains(string(want), heading) })
 				if got != string(want) {

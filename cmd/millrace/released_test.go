@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	main "github.com/millrace-mq/millrace/cmd/millrace"
+	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -159,12 +160,12 @@ func TestReleasedCommandLineStays(t *testing.T) {
 	listCommands(main.RootCommand(), today.add)
 	b := startBusyBroker(t, binary)
 	where := strings.NewReplacer(
-		"DIR", releasedExamples(t), "URL", b.amqpURL("ann:secret", ""), "API", "http://ann:secret@"+b.httpAddr, "LIVE", b.dir)
+		"DIR", releasedExamples(t), "URL", b.amqpURL("ann:secret", ""), "API", "http://ann:secret@"+b.httpAddr, "LIVE", b.Dir)
 	for _, line := range releasedLines {
-		code, stdout, _ := runReleased(t, binary, strings.Fields(where.Replace(line))...)
-		today.add("exit %d: millrace %s", code, line)
+		out := brokertest.RunBinary(t, binary, strings.Fields(where.Replace(line))...)
+		today.add("exit %d: millrace %s", out.Code, line)
 		if command, _, found := strings.Cut(line, " --json"); found {
-			listFields(t, "json "+commandOf(command), stdout, today.add)
+			listFields(t, "json "+commandOf(command), out.Stdout, today.add)
 		}
 	}
 	today.check(t, "commands.txt")

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
 	"os"
 	"os/exec"
@@ -26,6 +27,7 @@ type Broker struct {
 	StartLine string // the line that the process printed to stdout when it was ready
 
 	Cmd    *exec.Cmd
+	Stdout LockedBuffer
 	Stderr LockedBuffer
 	Exited chan struct{} // closed when the process has ended
 }
@@ -74,12 +76,13 @@ func Start(t testing.TB, dir string, flags ...string) *Broker {
 	return b
 }
 
-// Launch is like Start but needs no test. It returns the broker even on error, so that the caller can read its stderr.
+// Launch is like Start but needs no test, and runs any build of millrace, such as an older release. It returns the broker even on error,
+// so that the caller can read its stderr.
 func Launch(path, dir string, flags ...string) (*Broker, error) {
 	b := &Broker{Dir: dir, Exited: make(chan struct{})}
 	b.Cmd = exec.Command(path, ServeArgs(dir, flags...)...)
 	b.Cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	b.Cmd.Env = append(os.Environ(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none", "GORACE=atexit_sleep_ms=0") // races are reported immediately, so skip the pause at exit
+	b.Cmd.Env = append(environment(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none")
 	b.Cmd.Stderr = &b.Stderr
 	stdout, err := b.Cmd.StdoutPipe()
 	if err != nil {
@@ -90,7 +93,7 @@ func Launch(path, dir string, flags ...string) (*Broker, error) {
 	}
 	line := make(chan string, 1)
 	go func() {
-		scanner := bufio.NewScanner(stdout)
+		scanner := bufio.NewScanner(io.TeeReader(stdout, &b.Stdout))
 		for scanner.Scan() {
 			if listening.MatchString(scanner.Text()) {
 				line <- scanner.Text()
@@ -111,6 +114,14 @@ func Launch(path, dir string, flags ...string) (*Broker, error) {
 	case <-time.After(Timeout):
 		return b, errors.New("broker was not ready in time:\n" + b.Stderr.String())
 	}
+}
+
+// Announced waits for the line of stdout that begins with prefix, such as "MQTT ", and returns the address in it.
+func (b *Broker) Announced(t testing.TB, prefix string) (address string) {
+	t.Helper()
+	line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(prefix) + `.*?(127\.0\.0\.1:\d+).*\n`)
+	Eventually(t, "the line "+prefix, func() bool { return line.MatchString(b.Stdout.String()) })
+	return line.FindStringSubmatch(b.Stdout.String())[1]
 }
 
 // Kill sends SIGKILL and waits for the process to exit.

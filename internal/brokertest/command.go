@@ -22,13 +22,25 @@ type Result struct {
 // as long with the race detector on a busy machine.
 const commandTimeout = 3 * time.Minute
 
+// environment returns the variables of a process under test. They hide the user's saved contexts. They also skip the race detector's
+// pause at exit, because races are reported immediately.
+func environment() []string {
+	return append(os.Environ(), "XDG_CONFIG_HOME="+scratch, "GORACE=atexit_sleep_ms=0")
+}
+
 // Run runs the binary and waits for it to exit. If a command that should fail starts serving instead, Run kills it and
 // fails the test.
 func Run(t *testing.T, args ...string) Result {
 	t.Helper()
-	cmd := exec.Command(Binary(t), args...)
+	return RunBinary(t, Binary(t), args...)
+}
+
+// RunBinary is like Run but runs any build of millrace, such as an older release.
+func RunBinary(t *testing.T, path string, args ...string) Result {
+	t.Helper()
+	cmd := exec.Command(path, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0")
+	cmd.Env = environment()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Start(); err != nil {

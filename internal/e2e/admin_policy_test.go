@@ -169,13 +169,13 @@ func TestPolicyExpiresMessages(t *testing.T) {
 	o := newOperator(t)
 	c := o.broker.Connect(t)
 	q := c.Queue("q", brokertest.QueueSpec{Durable: true})
-	grave := c.Declare("grave of the expired", brokertest.QueueSpec{Durable: true})
-	o.set("ttl", `{"message-ttl":50,"dead-letter-exchange":"","dead-letter-routing-key":"grave of the expired"}`)
+	dlq := c.Declare("dlq of the expired", brokertest.QueueSpec{Durable: true})
+	o.set("ttl", `{"message-ttl":50,"dead-letter-exchange":"","dead-letter-routing-key":"dlq of the expired"}`)
 	brokertest.Eventually(t, "message that expires", func() bool { // RabbitMQ applies policies asynchronously
 		c.Send("", q, "m")
-		return c.Ready(grave) > 0
+		return c.Ready(dlq) > 0
 	})
-	wantDeath(t, buried(c.Chan, grave), "expired", q, 1)
+	wantDeath(t, buried(c.Chan, dlq), "expired", q, 1)
 	o.clear("ttl")
 	brokertest.Eventually(t, "a message that stays", func() bool {
 		c.Send("", q, "m")
@@ -230,23 +230,23 @@ func TestPolicyDeadLetters(t *testing.T) {
 	o := newOperator(t)
 	c := o.broker.Connect(t)
 	q, own := c.Queue("q", brokertest.QueueSpec{Durable: true}), c.Queue("own", brokertest.QueueSpec{Durable: true, Args: amqp.Table{
-		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "grave of its own",
+		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dlq of its own",
 	}})
-	ownGrave := c.Declare("grave of its own", brokertest.QueueSpec{Durable: true})
+	ownDLQ := c.Declare("dlq of its own", brokertest.QueueSpec{Durable: true})
 	dlx := c.Exchange("dlx", "fanout", brokertest.ExchangeSpec{Durable: true})
-	grave := c.Declare("grave of the policy", brokertest.QueueSpec{Durable: true}) // not matched by the policy
-	c.Bind(grave, "", dlx, nil)
+	dlq := c.Declare("dlq of the policy", brokertest.QueueSpec{Durable: true}) // not matched by the policy
+	c.Bind(dlq, "", dlx, nil)
 	c.SendAll("", q, "a", "b")
 	c.SendAll("", own, "c")
 	c.WantReady(q, 2)
 	o.set("letters", fmt.Sprintf(`{"dead-letter-exchange":%q,"max-length":1}`, dlx))
-	got := buried(c.Chan, grave)
+	got := buried(c.Chan, dlq)
 	wantDeath(t, got, "maxlen", q, 1)
 	if string(got.Body) != "a" {
 		t.Errorf("message %q died, want the oldest", got.Body)
 	}
 	c.Must(c.Fetch(own).Reject(false))
-	if got := buried(c.Chan, ownGrave); string(got.Body) != "c" {
+	if got := buried(c.Chan, ownDLQ); string(got.Body) != "c" {
 		t.Errorf("dead message %q, want c", got.Body)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/testsize"
 )
 
 // ownBroker starts a broker, and connects with confirms.
@@ -55,16 +56,18 @@ func stored(body string) amqp.Publishing {
 func TestAfterAnUndonePurgeComesWhatWouldHaveCome(t *testing.T) {
 	b, c := ownBroker(t)
 	q := c.Declare("q", brokertest.QueueSpec{})
-	fillQueue(c.Chan, q, 0, 152_000)
+	purged := testsize.Pick(15_000, 15_000, 150_000) // several restore records
+	filled, counted := 2000+purged, fmt.Sprint(purged, " messages")
+	fillQueue(c.Chan, q, 0, filled)
 	reader := observe(c, q, 1000, nil)
 	wantNumbered(reader, 0, 1000)
-	brokertest.Eventually(t, "the consumer holds the next thousand", func() bool { return c.Ready(q) == 150_000 })
-	wantDone(t, b, "queue purge q", "150000")
-	fillQueue(c.Chan, q, 152_000, 152_100)
-	wantDone(t, b, "undo --queue q", "150000 messages", "Nothing was changed")
+	brokertest.Eventually(t, "the consumer holds the next thousand", func() bool { return c.Ready(q) == purged })
+	wantDone(t, b, "queue purge q", fmt.Sprint(purged))
+	fillQueue(c.Chan, q, filled, filled+100)
+	wantDone(t, b, "undo --queue q", counted, "Nothing was changed")
 	c.WantReady(q, 100)
-	wantDone(t, b, "undo --queue q --yes", "150000 messages", "Done")
-	wantNumbered(reader, 1000, 152_100)
+	wantDone(t, b, "undo --queue q --yes", counted, "Done")
+	wantNumbered(reader, 1000, filled+100)
 	brokertest.Run(t, "undo", "--queue", q, "--yes", "--data", b.Dir).WantRefusal(t, 1, "undone already")
 	c.WantReady(q, 0)
 }

@@ -110,21 +110,21 @@ func TestDeadLetterGoesToAllKeys(t *testing.T) {
 	t.Parallel()
 	c := brokertest.Shared(t).Connect(t)
 	dlx := c.Exchange("dlx", "direct", brokertest.ExchangeSpec{})
-	graves := []string{c.Queue("to.grave", brokertest.QueueSpec{}), c.Queue("cc.grave", brokertest.QueueSpec{}), c.Queue("bcc.grave", brokertest.QueueSpec{})}
+	dlqs := []string{c.Queue("to.dlq", brokertest.QueueSpec{}), c.Queue("cc.dlq", brokertest.QueueSpec{}), c.Queue("bcc.dlq", brokertest.QueueSpec{})}
 	q := c.Queue("q", brokertest.QueueSpec{Args: amqp.Table{"x-dead-letter-exchange": dlx}})
 	for i, key := range []string{q, "cc", "bcc"} {
-		c.Bind(graves[i], key, dlx, nil)
+		c.Bind(dlqs[i], key, dlx, nil)
 	}
 	c.SendMessage("", q, amqp.Publishing{Body: []byte("m"), Headers: amqp.Table{"CC": []any{"cc"}, "BCC": []any{"bcc"}}})
 	c.Must(c.Fetch(q).Reject(false))
-	for _, grave := range graves {
-		got := buried(c.Chan, grave)
+	for _, dlq := range dlqs {
+		got := buried(c.Chan, dlq)
 		death := wantDeath(t, got, "rejected", q, 1)
 		if keys, _ := death["routing-keys"].([]any); len(keys) != 2 || keys[0] != q || keys[1] != "cc" {
-			t.Errorf("%s: routing keys %v", grave, death["routing-keys"])
+			t.Errorf("%s: routing keys %v", dlq, death["routing-keys"])
 		}
 		if _, shown := got.Headers["BCC"]; shown || got.Headers["CC"] == nil {
-			t.Errorf("%s: headers %v", grave, got.Headers)
+			t.Errorf("%s: headers %v", dlq, got.Headers)
 		}
 	}
 
@@ -132,7 +132,7 @@ func TestDeadLetterGoesToAllKeys(t *testing.T) {
 	plain := c.Queue("plain", brokertest.QueueSpec{Args: amqp.Table{"x-dead-letter-exchange": dlx, "x-dead-letter-routing-key": "bcc"}})
 	c.SendMessage("", plain, amqp.Publishing{Body: []byte("n"), Headers: amqp.Table{"CC": []any{"cc"}, "BCC": []any{q}}})
 	c.Must(c.Fetch(plain).Reject(false))
-	buried(c.Chan, graves[2])
-	c.WantReady(graves[0], 0)
-	c.WantReady(graves[1], 0)
+	buried(c.Chan, dlqs[2])
+	c.WantReady(dlqs[0], 0)
+	c.WantReady(dlqs[1], 0)
 }

@@ -9,25 +9,25 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// withGrave declares a queue and its dead-letter queue.
-func withGrave(c *brokertest.Chan, args amqp.Table) (q, grave string) {
+// withDLQ declares a queue and its dead-letter queue.
+func withDLQ(c *brokertest.Chan, args amqp.Table) (q, dlq string) {
 	c.T.Helper()
 	dlx := c.Exchange("dlx", "fanout", brokertest.ExchangeSpec{Durable: true})
-	grave = c.Queue("grave", brokertest.QueueSpec{Durable: true})
-	c.Bind(grave, "", dlx, nil)
+	dlq = c.Queue("dlq", brokertest.QueueSpec{Durable: true})
+	c.Bind(dlq, "", dlx, nil)
 	all := amqp.Table{"x-dead-letter-exchange": dlx}
 	for key, value := range args {
 		all[key] = value
 	}
-	return c.Queue("q", brokertest.QueueSpec{Durable: true, Args: all}), grave
+	return c.Queue("q", brokertest.QueueSpec{Durable: true, Args: all}), dlq
 }
 
 // buried waits for the next dead letter.
-func buried(c *brokertest.Chan, grave string) amqp.Delivery {
+func buried(c *brokertest.Chan, dlq string) amqp.Delivery {
 	c.T.Helper()
 	var got amqp.Delivery
 	brokertest.Eventually(c.T, "dead message", func() bool {
-		d, ok, err := c.Get(grave, true)
+		d, ok, err := c.Get(dlq, true)
 		if err != nil {
 			c.T.Fatal(err)
 		}
@@ -55,10 +55,10 @@ func wantDeath(t testing.TB, d amqp.Delivery, reason, queue string, count int64)
 func TestRejectedMessageIsDeadLettered(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
-	q, grave := withGrave(c.Chan, nil)
+	q, dlq := withDLQ(c.Chan, nil)
 	c.SendMessage("", q, amqp.Publishing{Body: []byte("m"), MessageId: "id", Headers: amqp.Table{"k": "v"}})
 	c.Must(c.Fetch(q).Reject(false))
-	got := buried(c.Chan, grave)
+	got := buried(c.Chan, dlq)
 	death := wantDeath(t, got, "rejected", q, 1)
 	if death["exchange"] != "" || got.MessageId != "id" || string(got.Body) != "m" || got.Headers["k"] != "v" {
 		t.Errorf("dead letter %+v, death %v", got, death)
@@ -79,12 +79,12 @@ func TestRejectedMessageIsDeadLettered(t *testing.T) {
 func TestDeathsThatAPublisherMadeUpAreNotTold(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
-	q, grave := withGrave(c.Chan, nil)
+	q, dlq := withDLQ(c.Chan, nil)
 	c.SendMessage("", q, amqp.Publishing{Body: []byte("m"), Headers: amqp.Table{
 		"x-first-death-queue": "made up", "x-first-death-reason": "expired", "x-first-death-exchange": "made up",
 	}})
 	c.Must(c.Fetch(q).Reject(false))
-	got := buried(c.Chan, grave)
+	got := buried(c.Chan, dlq)
 	wantDeath(t, got, "rejected", q, 1)
 	for what, want := range map[string]string{"queue": q, "reason": "rejected", "exchange": ""} {
 		if first := got.Headers["x-first-death-"+what]; first != want {
@@ -98,14 +98,14 @@ func TestDeathsThatAPublisherMadeUpAreNotTold(t *testing.T) {
 func TestDeathsOfAPublisherDoNotCount(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
-	q, grave := withGrave(c.Chan, nil)
+	q, dlq := withDLQ(c.Chan, nil)
 	c.SendMessage("", q, amqp.Publishing{Body: []byte("m"), Headers: amqp.Table{"x-death": []any{
 		amqp.Table{"count": int64(7), "reason": "rejected", "queue": q, "exchange": "", "routing-keys": []any{q}, "time": time.Unix(1700000000, 0)},
 	}}})
 	alive := c.Fetch(q)
 	wantDeath(t, alive, "rejected", q, 7)
 	c.Must(alive.Reject(false))
-	got := buried(c.Chan, grave)
+	got := buried(c.Chan, dlq)
 	wantDeath(t, got, "rejected", q, 1)
 	if deaths, _ := got.Headers["x-death"].([]any); len(deaths) != 1 {
 		t.Errorf("deaths %v", deaths)
@@ -116,11 +116,11 @@ func TestDeathsOfAPublisherDoNotCount(t *testing.T) {
 func TestExpiredMessageIsDeadLettered(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
-	q, grave := withGrave(c.Chan, amqp.Table{"x-message-ttl": int32(50)})
+	q, dlq := withDLQ(c.Chan, amqp.Table{"x-message-ttl": int32(50)})
 	c.SendMessage("", q, amqp.Publishing{Body: []byte("queue's")})
-	wantDeath(t, buried(c.Chan, grave), "expired", q, 1)
+	wantDeath(t, buried(c.Chan, dlq), "expired", q, 1)
 	c.SendMessage("", q, amqp.Publishing{Body: []byte("its own"), Expiration: "20"})
-	got := buried(c.Chan, grave)
+	got := buried(c.Chan, dlq)
 	if death := wantDeath(t, got, "expired", q, 1); death["original-expiration"] != "20" || got.Expiration != "" {
 		t.Errorf("expiration %q, death %v", got.Expiration, death)
 	}
@@ -156,20 +156,20 @@ func TestMessageWithoutTimeIsDeliveredAtOnceOrNever(t *testing.T) {
 func TestReturnedMessageExpiresFromItsFirstEntry(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
-	q, grave := withGrave(c.Chan, nil)
+	q, dlq := withDLQ(c.Chan, nil)
 	c.SendMessage("", q, amqp.Publishing{Body: []byte("m"), Expiration: "100"})
 	c.Must(c.Fetch(q).Nack(false, true))
-	wantDeath(t, buried(c.Chan, grave), "expired", q, 1)
+	wantDeath(t, buried(c.Chan, dlq), "expired", q, 1)
 }
 
 // LEN-01, LEN-02: the oldest messages are dropped.
 func TestQueueThatIsTooLongGivesUpItsOldest(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
-	q, grave := withGrave(c.Chan, amqp.Table{"x-max-length": int32(2)})
+	q, dlq := withDLQ(c.Chan, amqp.Table{"x-max-length": int32(2)})
 	c.SendAll("", q, "1", "2", "3", "4")
 	for _, body := range []string{"1", "2"} {
-		got := buried(c.Chan, grave)
+		got := buried(c.Chan, dlq)
 		wantDeath(t, got, "maxlen", q, 1)
 		if string(got.Body) != body {
 			t.Errorf("gave up %q, want %q", got.Body, body)
@@ -250,7 +250,7 @@ func TestDeadMessagesSurviveACrash(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)
 	c := b.Connect(t)
-	q, grave := withGrave(c.Chan, amqp.Table{"x-message-ttl": int32(30)})
+	q, dlq := withDLQ(c.Chan, amqp.Table{"x-message-ttl": int32(30)})
 	c.ConfirmMode()
 	for _, body := range []string{"1", "2", "3"} {
 		c.SendConfirmed("", q, brokertest.Persistent(body))
@@ -259,7 +259,7 @@ func TestDeadMessagesSurviveACrash(t *testing.T) {
 	b = brokertest.Start(t, b.Dir)
 	c = b.Connect(t)
 	for _, body := range []string{"1", "2", "3"} {
-		if got := buried(c.Chan, grave); string(got.Body) != body {
+		if got := buried(c.Chan, dlq); string(got.Body) != body {
 			t.Errorf("found %q, want %q", got.Body, body)
 		}
 	}

@@ -130,7 +130,7 @@ func TestRecentHistory(t *testing.T) {
 func TestRejectedPublishGoesToTheDeadLetterExchange(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
-	q, grave := withGrave(c.Chan, amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish-dlx"})
+	q, dlq := withDLQ(c.Chan, amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish-dlx"})
 	c.ConfirmMode()
 	c.SendConfirmed("", q, amqp.Publishing{Body: []byte("kept")})
 	refused, err := c.PublishWithDeferredConfirmWithContext(t.Context(), "", q, false, false, amqp.Publishing{Body: []byte("refused")})
@@ -139,7 +139,7 @@ func TestRejectedPublishGoesToTheDeadLetterExchange(t *testing.T) {
 	if refused.Acked() {
 		t.Error("a full queue took a message")
 	}
-	got := buried(c.Chan, grave)
+	got := buried(c.Chan, dlq)
 	wantDeath(t, got, "maxlen", q, 1)
 	if string(got.Body) != "refused" {
 		t.Errorf("dead letter %q", got.Body)

@@ -38,7 +38,7 @@ func TestMessagesOverTLS(t *testing.T) {
 	}
 	for i := range 5 {
 		if got := brokertest.Await(t, "delivery", deliveries); string(got.Value.Body) != bodies[i] {
-			t.Fatalf("delivery %d has %d octets, want %d", i, len(got.Value.Body), len(bodies[i]))
+			t.Fatalf("delivery %d has %d bytes, want %d", i, len(got.Value.Body), len(bodies[i]))
 		}
 	}
 }

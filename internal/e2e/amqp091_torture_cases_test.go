@@ -312,7 +312,7 @@ func torturesOfSockets() []torture {
 		{name: "half closed", do: func(p *rawPeer) { _ = p.nc.CloseWrite() }, want: ending{kind: hangsUp}},
 		{name: "half closed in a frame", do: inTurn(sendRaw("\x01\x00\x01\x00"), func(p *rawPeer) { _ = p.nc.CloseWrite() }), want: ending{kind: hangsUp}},
 		{name: "reset", do: func(p *rawPeer) { _ = p.nc.SetLinger(0); p.nc.Close() }, want: ending{kind: weLeave}},
-		{name: "octet by octet", do: func(p *rawPeer) {
+		{name: "byte by byte", do: func(p *rawPeer) {
 			for _, octet := range whole() {
 				p.raw([]byte{octet})
 			}

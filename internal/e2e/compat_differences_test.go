@@ -32,7 +32,7 @@ var differences = []difference{
 	{"e2e/TestWhatIsSaidOfAMessageOfAStreamOnlyGivesCredit", "STR-05", "basic.nack and basic.reject of a message of a stream give credit, as basic.ack does; RabbitMQ 3.10 answers with 540"},
 	{"amqp091/TestServerSaysWhatItIs", "CONN-02", "each broker tells its own name, version and cluster"},
 	{"amqp091/TestProtocolHeaders/0-8", "HDR-01", "of the headers of AMQP 0-8, `AMQP 1 1 8 0` is not served, as in RabbitMQ 4"},
-	{"amqp091/TestFramesAreSmallBeforeTheTuning", "WIRE-03", "frames may have 8192 octets before tune-ok, as in RabbitMQ 4; 4096 in 3.10"},
+	{"amqp091/TestFramesAreSmallBeforeTheTuning", "WIRE-03", "frames may have 8192 bytes before tune-ok, as in RabbitMQ 4; 4096 in 3.10"},
 	{"amqp091/TestLogin/authorisation_identity", "CONN-07", "a login that cannot be read is answered with 403; RabbitMQ hangs up"},
 	{"amqp091/TestLogin/too_*_parts", "CONN-07", "a login that cannot be read is answered with 403; RabbitMQ hangs up"},
 	{"amqp091/TestLogin/nothing", "CONN-07", "a login that cannot be read is answered with 403; RabbitMQ hangs up"},

@@ -141,14 +141,14 @@ func (r *wholeRun) declare(url string) error {
 			return err
 		}
 	}
-	toGrave := amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": lettersGrave}
+	toDLQ := amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": lettersDLQ}
 	expiring := amqp.Table{"x-message-ttl": int32(8)}
-	for key, value := range toGrave {
+	for key, value := range toDLQ {
 		expiring[key] = value
 	}
-	declare(lettersRejected, toGrave)
+	declare(lettersRejected, toDLQ)
 	declare(lettersExpired, expiring)
-	declare(lettersGrave, nil)
+	declare(lettersDLQ, nil)
 	return err
 }
 
@@ -301,7 +301,7 @@ func (c *chain) check(conn *amqp.Connection) error {
 const (
 	lettersRejected = "letters.rejected"
 	lettersExpired  = "letters.expired"
-	lettersGrave    = "letters.grave"
+	lettersDLQ      = "letters.dlq"
 )
 
 // letters are numbered, confirmed messages that are dead-lettered by rejection
@@ -414,7 +414,7 @@ func (l *letters) check(conn *amqp.Connection) error {
 	}
 	count(alive)
 	for deadline := time.Now().Add(brokertest.Timeout); ; {
-		dead, err := takeAll(ch, lettersGrave)
+		dead, err := takeAll(ch, lettersDLQ)
 		if err != nil {
 			return err
 		}

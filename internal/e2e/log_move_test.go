@@ -16,7 +16,7 @@ import (
 	direct "github.com/millrace-mq/millrace/server/client"
 )
 
-func TestQueuesMoveToAnotherBrokerOctetForOctet(t *testing.T) {
+func TestQueuesMoveToAnotherBrokerByteForByte(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	t.Parallel()
 	from, to := brokertest.Start(t, t.TempDir()), brokertest.Start(t, t.TempDir())

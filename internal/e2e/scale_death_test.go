@@ -20,15 +20,15 @@ func TestScaleOfMessagesThatDieTogether(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	s := &scale{t: t, broker: o.broker}
 	c := o.broker.Connect(t)
-	const grave = "grave of many"
-	c.Declare(grave, brokertest.QueueSpec{Durable: true})
-	letters := amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": grave}
+	const dlq = "dlq of many"
+	c.Declare(dlq, brokertest.QueueSpec{Durable: true})
+	letters := amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dlq}
 	cut := c.Queue("cut", brokertest.QueueSpec{Durable: true, Args: letters})
 	wait := time.Duration(n) * 150 * time.Microsecond
 	letters["x-message-ttl"] = wait.Milliseconds()
 	c.Declare("expires", brokertest.QueueSpec{Durable: true, Args: letters})
 	held := c.Exchange("held", "x-delayed-message", brokertest.ExchangeSpec{Durable: true, Args: amqp.Table{"x-delayed-type": "fanout"}})
-	c.Bind(grave, "", held, nil)
+	c.Bind(dlq, "", held, nil)
 
 	publish := func(exchange, key string, headers amqp.Table) {
 		for range n {
@@ -47,7 +47,7 @@ func TestScaleOfMessagesThatDieTogether(t *testing.T) {
 	peak := filled.anon
 	brokertest.EventuallyWithin(t, 10*time.Minute, "all dead letters", func() bool {
 		peak = max(peak, s.memory().anon)
-		return c.Ready(grave) >= 3*n-10
+		return c.Ready(dlq) >= 3*n-10
 	})
 	t.Logf("%d messages died or were due at once: %v, and %v at the most while they were carried", 3*n-10, filled, peak)
 	if grown := peak - filled.anon; grown > 20 && !brokertest.RaceEnabled {

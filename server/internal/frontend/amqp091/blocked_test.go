@@ -217,7 +217,7 @@ func TestBlockedConnectionEndsWhenItsSocketDoes(t *testing.T) {
 			end(p.nc.(*net.TCPConn))
 			select {
 			case <-p.ended:
-			case <-time.After(patience):
+			case <-time.After(eventTimeout):
 				t.Error("connection goes on")
 			}
 		})

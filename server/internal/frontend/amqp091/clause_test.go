@@ -156,11 +156,11 @@ func TestQueueThatRejectsNeverHoldsMoreThanItsBytes(t *testing.T) { // LEN-03
 
 func TestDeadLettersKeepTheirOrder(t *testing.T) { // DLX-12, DLX-09
 	p := newServer(t).connect(t)
-	p.declare(1, "grave")
+	p.declare(1, "dlq")
 	p.call(1, &amqp.QueueDeclare{
-		Queue: "q", Arguments: amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "grave"},
+		Queue: "q", Arguments: amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dlq"},
 	}, &amqp.QueueDeclareOk{Queue: "q"})
-	p.call(1, &amqp.BasicConsume{Queue: "grave", ConsumerTag: "c", NoAck: true}, &amqp.BasicConsumeOk{ConsumerTag: "c"})
+	p.call(1, &amqp.BasicConsume{Queue: "dlq", ConsumerTag: "c", NoAck: true}, &amqp.BasicConsumeOk{ConsumerTag: "c"})
 	const messages = 50
 	for i := range messages {
 		p.publish(1, "", "q", fmt.Sprint(i))
@@ -178,11 +178,11 @@ func TestDeadLettersKeepTheirOrder(t *testing.T) { // DLX-12, DLX-09
 
 func TestDeathTellsItsFieldsInOneOrder(t *testing.T) { // DLX-06
 	p := newServer(t).connect(t)
-	p.declare(1, "grave")
+	p.declare(1, "dlq")
 	p.call(1, &amqp.QueueDeclare{Queue: "q", Arguments: amqp.Table{
-		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "grave",
+		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dlq",
 	}}, &amqp.QueueDeclareOk{Queue: "q"})
-	p.call(1, &amqp.BasicConsume{Queue: "grave", ConsumerTag: "c"}, &amqp.BasicConsumeOk{ConsumerTag: "c"})
+	p.call(1, &amqp.BasicConsume{Queue: "dlq", ConsumerTag: "c"}, &amqp.BasicConsumeOk{ConsumerTag: "c"})
 	p.publishAs(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "q")}, amqp.Properties{Expiration: "0"}, "m")
 	header, _ := p.content(1, p.method("basic.deliver", 1))
 	headers, _ := header.Headers()

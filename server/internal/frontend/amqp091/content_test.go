@@ -26,7 +26,7 @@ func TestContentComesBackAsItWent(t *testing.T) { // WIRE-04, WIRE-11
 	}
 	for _, frameMax := range []uint32{4096, 131072} {
 		for _, size := range []int{0, 1, 4088, 4089, 4095, 4096, 10000, 131064, 131065, 400_000} {
-			t.Run(fmt.Sprintf("%d octets in frames of %d", size, frameMax), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%d bytes in frames of %d", size, frameMax), func(t *testing.T) {
 				p := s.dial(t)
 				p.handshakeWith(plain("guest", "guest"), amqp.ConnectionTuneOk{ChannelMax: 5, FrameMax: frameMax})
 				p.openChannel(1)
@@ -36,7 +36,7 @@ func TestContentComesBackAsItWent(t *testing.T) { // WIRE-04, WIRE-11
 				p.publishAs(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", name)}, properties, body)
 				m, header, got := p.get(1, name)
 				if got != body {
-					t.Errorf("body of %d octets differs", len(got))
+					t.Errorf("body of %d bytes differs", len(got))
 				}
 				if want := amqp.AppendHeader(nil, uint64(size), &properties); !bytes.Equal(header.Raw, want) {
 					t.Errorf("header % x, want % x", header.Raw, want)
@@ -79,7 +79,7 @@ func TestHeaderFrameIsNeverSplit(t *testing.T) { // WIRE-06
 	publisher.publishAs(1, &amqp.BasicPublish{Keys: amqp.MakeKeys("", "q")}, properties, "m")
 	publisher.expectNothing(1)
 	if _, header, _ := consumer.get(1, "q"); len(header.Raw) < 6000 {
-		t.Errorf("header of %d octets", len(header.Raw))
+		t.Errorf("header of %d bytes", len(header.Raw))
 	}
 }
 
@@ -106,7 +106,7 @@ func TestContentInManyReads(t *testing.T) {
 			for i, body := range want {
 				_, header, got := p.get(1, name)
 				if got != body || string(header.Shortstr(amqp.PropertyAppID)) != strings.Repeat("a", i*50) {
-					t.Errorf("message %d differs: %.20q of %d octets, want %.20q of %d", i, got, len(got), body, len(body))
+					t.Errorf("message %d differs: %.20q of %d bytes, want %.20q of %d", i, got, len(got), body, len(body))
 				}
 			}
 		})
@@ -213,7 +213,7 @@ func TestMandatoryMessageComesBack(t *testing.T) { // PUB-04, PUB-05
 		}
 		header, got := p.content(1, m)
 		if want := amqp.AppendHeader(nil, uint64(size), &properties); !bytes.Equal(header.Raw, want) || got != body {
-			t.Errorf("message of %d octets comes back changed", size)
+			t.Errorf("message of %d bytes comes back changed", size)
 		}
 		p.expect(1, &amqp.BasicAck{DeliveryTag: uint64(n + 1)}) // after the return
 	}

@@ -80,7 +80,7 @@ func describeContent(header []byte, body string) string {
 		}
 	}
 	if len(body) > 60 {
-		body = fmt.Sprintf("%s… (%d octets)", body[:20], len(body))
+		body = fmt.Sprintf("%s… (%d bytes)", body[:20], len(body))
 	}
 	return fmt.Sprintf(" +%s body=%q", out.String(), body)
 }

@@ -110,7 +110,7 @@ func TestInputBehindACloseIsDropped(t *testing.T) { // ERR-08: a socket closed w
 			p.handshake()
 			p.openChannel(1)
 			p.goodbye()
-			p.nc.SetDeadline(time.Now().Add(patience))
+			p.nc.SetDeadline(time.Now().Add(eventTimeout))
 			for range 100 {
 				if _, err := p.nc.Write(make([]byte, 1<<20)); err != nil {
 					t.Fatal(err)

@@ -37,7 +37,7 @@ var onExternal = make(chan struct{}, 1)
 func externalServer(t testing.TB, address string) *server {
 	t.Helper()
 	onExternal <- struct{}{}
-	s := &server{t: t, external: address, patience: externalPatience}
+	s := &server{t: t, external: address, eventTimeout: externalTimeout}
 	t.Cleanup(func() {
 		s.tidy()
 		<-onExternal
@@ -45,9 +45,9 @@ func externalServer(t testing.TB, address string) *server {
 	return s
 }
 
-// externalPatience is short because a difference shows up as a timeout.
+// externalTimeout is short because a difference shows up as a timeout.
 // RabbitMQ disconnects three seconds after a handshake error.
-const externalPatience = 5 * time.Second
+const externalTimeout = 5 * time.Second
 
 // dialExternal is like dialFrom, but connects to the external broker.
 func (s *server) dialExternal(t testing.TB, from net.Addr) *peer {
@@ -55,11 +55,11 @@ func (s *server) dialExternal(t testing.TB, from net.Addr) *peer {
 	if from != nil {
 		t.Skip("connects from elsewhere")
 	}
-	nc, err := net.DialTimeout("tcp", s.external, s.patience)
+	nc, err := net.DialTimeout("tcp", s.external, s.eventTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &peer{t: t, nc: nc, ended: make(chan struct{}), patience: s.patience, sent: s.declared.note, external: true}
+	p := &peer{t: t, nc: nc, ended: make(chan struct{}), eventTimeout: s.eventTimeout, sent: s.declared.note, external: true}
 	p.in.changed = make(chan struct{})
 	go func() {
 		defer close(p.ended)
@@ -114,7 +114,7 @@ func (s *server) tidy() {
 	p := s.dialExternal(s.t, nil)
 	p.sent = nil
 	p.handshake()
-	deadline := time.Now().Add(s.patience)
+	deadline := time.Now().Add(s.eventTimeout)
 	for i := 0; i < len(undo); {
 		p.openChannel(1)
 		p.send(1, undo[i])

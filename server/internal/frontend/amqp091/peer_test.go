@@ -21,20 +21,20 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
-// patience is how long a test waits for what must come.
-const patience = 20 * time.Second
+// eventTimeout is how long a test waits for what must come.
+const eventTimeout = 20 * time.Second
 
 // server is a broker with the sessions that a test starts on it, or the one that MILLRACE_TEST_URL names.
 type server struct {
-	t        testing.TB
-	external string // address of a broker that is not ours, or ""
-	declared declarations
-	cfg      amqp091.Config
-	broker   *broker.Broker
-	front    frontend.Config // of later connections
-	stopper  frontend.Group
-	running  sync.WaitGroup
-	patience time.Duration // of its peers
+	t            testing.TB
+	external     string // address of a broker that is not ours, or ""
+	declared     declarations
+	cfg          amqp091.Config
+	broker       *broker.Broker
+	front        frontend.Config // of later connections
+	stopper      frontend.Group
+	running      sync.WaitGroup
+	eventTimeout time.Duration // of its peers
 }
 
 // newServer opens a broker that lasts as long as the test.
@@ -62,7 +62,7 @@ func newServerOn(t testing.TB, cfg broker.Config) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := serverOf(t, b, patience)
+	s := serverOf(t, b, eventTimeout)
 	s.cfg.Version, s.front.AuthFailureDelay = "0.0-test", -1
 	t.Cleanup(func() {
 		s.running.Wait()
@@ -74,8 +74,8 @@ func newServerOn(t testing.TB, cfg broker.Config) *server {
 }
 
 // serverOf returns a server for b with the default configuration.
-func serverOf(t testing.TB, b *broker.Broker, patience time.Duration) *server {
-	s := &server{t: t, broker: b, cfg: amqp091.Config{}.WithDefaults(), patience: patience}
+func serverOf(t testing.TB, b *broker.Broker, eventTimeout time.Duration) *server {
+	s := &server{t: t, broker: b, cfg: amqp091.Config{}.WithDefaults(), eventTimeout: eventTimeout}
 	s.front = frontend.NewConfig(b, &s.stopper, slog.New(slog.DiscardHandler))
 	return s
 }
@@ -98,7 +98,7 @@ func (s *server) dialFrom(t testing.TB, from net.Addr) *peer {
 
 // speak serves a connection of which the test has the other end.
 func (s *server) speak(t testing.TB, mine, theirs net.Conn) *peer {
-	p := &peer{t: t, nc: mine, ended: make(chan struct{}), patience: s.patience}
+	p := &peer{t: t, nc: mine, ended: make(chan struct{}), eventTimeout: s.eventTimeout}
 	p.in.changed = make(chan struct{})
 	go p.read()
 	front, cfg := s.front, s.cfg
@@ -134,12 +134,12 @@ func (c remoteConn) RemoteAddr() net.Addr { return c.from }
 
 // peer is a client that is scripted frame by frame: it sends what it is told to, and expects.
 type peer struct {
-	t        testing.TB
-	nc       net.Conn
-	ended    chan struct{} // closed when the session has returned
-	patience time.Duration
-	sent     func(octets []byte) // is told of what is sent; may be nil
-	external bool                // the server is not ours: it may hang up without having read everything
+	t            testing.TB
+	nc           net.Conn
+	ended        chan struct{} // closed when the session has returned
+	eventTimeout time.Duration
+	sent         func(octets []byte) // is told of what is sent; may be nil
+	external     bool                // the server is not ours: it may hang up without having read everything
 
 	in struct {
 		sync.Mutex
@@ -167,12 +167,12 @@ func (p *peer) read() {
 	}
 }
 
-// raw sends octets as they are. A server that hangs up while we send is no fault of the test.
+// raw sends bytes as they are. A server that hangs up while we send is no fault of the test.
 func (p *peer) raw(octets []byte) {
 	if p.sent != nil {
 		p.sent(octets)
 	}
-	p.nc.SetWriteDeadline(time.Now().Add(p.patience))
+	p.nc.SetWriteDeadline(time.Now().Add(p.eventTimeout))
 	p.nc.Write(octets)
 }
 
@@ -208,10 +208,10 @@ func (p *peer) publishAs(channel uint16, m *amqp.BasicPublish, properties amqp.P
 	p.raw(message(channel, m, properties, body))
 }
 
-// next waits for n octets at least and gives all there are to take, which returns how many it took.
+// next waits for n bytes at least and gives all there are to take, which returns how many it took.
 func (p *peer) next(what string, take func([]byte) int) {
 	p.t.Helper()
-	deadline := time.After(p.patience)
+	deadline := time.After(p.eventTimeout)
 	for {
 		p.in.Lock()
 		n, err, changed := take(p.in.octets), p.in.err, p.in.changed
@@ -226,7 +226,7 @@ func (p *peer) next(what string, take func([]byte) int) {
 		select {
 		case <-changed:
 		case <-deadline:
-			p.t.Fatalf("no %s within %v\n%s", what, p.patience, p.script.String())
+			p.t.Fatalf("no %s within %v\n%s", what, p.eventTimeout, p.script.String())
 		}
 	}
 }
@@ -263,7 +263,7 @@ func (p *peer) method(what string, channel uint16) amqp.Method {
 	return m
 }
 
-// expect waits for methods, octet by octet the given ones.
+// expect waits for methods, byte by byte the given ones.
 func (p *peer) expect(channel uint16, methods ...amqp.Method) {
 	p.t.Helper()
 	for _, want := range methods {
@@ -342,7 +342,7 @@ func (p *peer) get(channel uint16, queue string) (m *amqp.BasicGetOk, header amq
 // expectEnd waits for the server to hang up, with nothing more to say.
 func (p *peer) expectEnd() {
 	p.t.Helper()
-	deadline := time.After(p.patience)
+	deadline := time.After(p.eventTimeout)
 	for {
 		p.in.Lock()
 		octets, err, changed := bytes.Clone(p.in.octets), p.in.err, p.in.changed

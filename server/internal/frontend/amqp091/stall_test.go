@@ -144,7 +144,7 @@ func TestClientThatTakesNothingLosesItsConnection(t *testing.T) {
 	}
 	select {
 	case <-p.ended:
-	case <-time.After(patience):
+	case <-time.After(eventTimeout):
 		t.Fatal("the connection goes on")
 	}
 	other.expectReady(1, "q", messages, 0) // nothing was acknowledged

@@ -42,7 +42,7 @@ func TestHandshakeMustEndInTime(t *testing.T) { // HDR-05
 			p.method("connection.tune", 0)
 			p.send(0, &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 4096, Heartbeat: 60})
 		},
-		"octet by octet": func(p *peer) {
+		"byte by byte": func(p *peer) {
 			p.header()
 			go func() {
 				for _, octet := range encode(0, plain("guest", "guest")) {

@@ -126,7 +126,7 @@ func TestMQTTComesOverWebSocket(t *testing.T) {
 	s, _ := start(t, server.Config{MQTT: server.MQTTConfig{WebSocketListen: "127.0.0.1:0"}})
 	_, _, web := s.MQTTAddrs()
 	url := "ws://" + web[0].String()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), eventTimeout)
 	defer cancel()
 	versions(t, func(t *testing.T, v mqtt.Version) {
 		socket, _, err := websocket.Dial(ctx, url+"/ws", &websocket.DialOptions{Subprotocols: []string{"mqtt"}})
@@ -194,7 +194,7 @@ func TestAProxySaysWhoConnects(t *testing.T) {
 		}
 		c := dial(t, address, v)
 		c.send(hello(v, "direct"))
-		c.conn.SetReadDeadline(time.Now().Add(patience))
+		c.conn.SetReadDeadline(time.Now().Add(eventTimeout))
 		if n, err := c.conn.Read(make([]byte, 1)); n > 0 || err == nil {
 			t.Error("answered without a header")
 		} else if timeout, ok := err.(net.Error); ok && timeout.Timeout() {
@@ -269,7 +269,7 @@ func TestOperatorsSeeClientsOfMQTT(t *testing.T) {
 		`millrace_mqtt_takeovers_total 1`, `millrace_mqtt_retained_messages 2`,
 	} {
 		// The server may finish closing a connection shortly after the client sees the close.
-		for end := time.Now().Add(patience); !strings.Contains(ask("http://"+s.MetricsAddr().String()+"/metrics"), "\n"+line+"\n"); {
+		for end := time.Now().Add(eventTimeout); !strings.Contains(ask("http://"+s.MetricsAddr().String()+"/metrics"), "\n"+line+"\n"); {
 			if time.Now().After(end) {
 				t.Fatalf("metrics have no line %q", line)
 			}

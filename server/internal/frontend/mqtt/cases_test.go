@@ -92,7 +92,7 @@ var cases = []struct {
 	{"T-02", "345", "a first packet that is no CONNECT is not answered", func(r *run) {
 		p := r.peer()
 		p.send(mqtt.AppendPing(nil, mqtt.PINGREQ))
-		if _, ok, err := p.read(patience); ok || err != nil {
+		if _, ok, err := p.read(eventTimeout); ok || err != nil {
 			r.Errorf("answered, %v", err)
 		}
 	}},
@@ -150,7 +150,7 @@ var cases = []struct {
 		p.connack()
 		seen := map[mqtt.Type]bool{}
 		for range 3 {
-			packet, _, _ := p.read(patience)
+			packet, _, _ := p.read(eventTimeout)
 			seen[packet.Type] = true
 		}
 		if !seen[mqtt.SUBACK] || !seen[mqtt.PUBLISH] || !seen[mqtt.PINGRESP] {
@@ -177,7 +177,7 @@ var cases = []struct {
 		for level, answer := range map[byte]string{9: "\x20\x03\x00\x84\x00", 3: "\x20\x02\x00\x01"} {
 			p := r.peer()
 			p.send(raw(hello(mqtt.V311, "a"), 8, level), p.publishing(r.message("/a", "x", 0)))
-			p.conn.SetReadDeadline(time.Now().Add(patience))
+			p.conn.SetReadDeadline(time.Now().Add(eventTimeout))
 			got := make([]byte, 16)
 			n, _ := p.conn.Read(got)
 			if string(got[:n]) != answer {

@@ -47,7 +47,7 @@ type conn struct {
 
 	maxPacketSize uint32 // the client's maximum packet size, in bytes; 0 means no limit
 
-	// Used while the connection is parked; guarded by resting.
+	// Used while the connection is parked; guarded by parking.
 	parkedFD int32 // file descriptor plus one; 0 while active
 	place    int   // index in the keep-alive heap, plus one
 
@@ -72,7 +72,7 @@ var shuttingDown = &ending{code: mqtt.ServerShuttingDown, text: "the server shut
 // errRefused ends a connection whose CONNECT has been answered with an error code.
 var errRefused = errors.New("connection refused")
 
-// Serve speaks MQTT on nc and closes it when the connection ends. It returns then, or when the connection is parked; see [resting].
+// Serve speaks MQTT on nc and closes it when the connection ends. It returns then, or when the connection is parked; see [parking].
 func (s *Server) Serve(front *frontend.Config, nc net.Conn) {
 	c := &conn{server: s, wantsReasons: true}
 	c.Facts().Protocol = "MQTT"
@@ -102,7 +102,7 @@ func (c *conn) Resumed() error { return nil }
 func (c *conn) Blocked(alarm.Set) {}
 
 // Woken implements [frontend.Handler].
-func (c *conn) Woken() { c.server.resting.wake(c) }
+func (c *conn) Woken() { c.server.parking.wake(c) }
 
 // drop counts a message that could not be delivered or retained, and logs at most once a minute.
 func (c *conn) drop(why string, topic []byte) {

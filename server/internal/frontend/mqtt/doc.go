@@ -15,7 +15,7 @@
 //
 // Each connection has a reader, initially the caller of [Server.Serve], which owns its state unless noted otherwise. The
 // reader exits when the client has been silent for a while, and one goroutine waits for all such parked connections (see
-// resting.go). A writer goroutine exists only while the outbox has something to send.
+// parking.go). A writer goroutine exists only while the outbox has something to send.
 //
 // # Exactly once
 //

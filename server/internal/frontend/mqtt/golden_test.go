@@ -66,7 +66,7 @@ func (s *stage) play(transcript string) string {
 			for due := strings.Count(expected, "\t"+name+" gets"); ; due-- {
 				wait := silence / 3
 				if due > 0 {
-					wait = patience
+					wait = eventTimeout
 				}
 				packet, ok, _ := s.clients[name].read(wait)
 				if !ok {

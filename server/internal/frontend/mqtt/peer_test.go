@@ -15,10 +15,10 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// patience is the timeout for an expected event. silence is how long a test waits to check that nothing arrives.
+// eventTimeout is the timeout for an expected event. silence is how long a test waits to check that nothing arrives.
 const (
-	patience = 10 * time.Second
-	silence  = 300 * time.Millisecond
+	eventTimeout = 10 * time.Second
+	silence      = 300 * time.Millisecond
 )
 
 // The cases wait most of the time, so many can run at once.
@@ -126,10 +126,10 @@ func (p *peer) next(want mqtt.Type) mqtt.Packet {
 	if want == mqtt.PUBACK || want == mqtt.PUBREC {
 		read = p.receive
 	}
-	packet, ok, err := read(patience)
+	packet, ok, err := read(eventTimeout)
 	for (want == mqtt.PUBACK || want == mqtt.PUBREC) && ok && packet.Type == mqtt.PUBLISH {
 		p.early = append(p.early, packet)
-		packet, ok, err = read(patience)
+		packet, ok, err = read(eventTimeout)
 	}
 	if err != nil || !ok {
 		p.t.Fatalf("no %s: closed %v, %v", want, !ok, err)
@@ -156,7 +156,7 @@ func (p *peer) quiet(d time.Duration) {
 func (p *peer) closed(codes ...mqtt.ReasonCode) {
 	p.t.Helper()
 	for told := false; ; {
-		packet, ok, err := p.read(patience)
+		packet, ok, err := p.read(eventTimeout)
 		if err != nil {
 			p.t.Fatalf("not closed: %v", err)
 		}
@@ -304,7 +304,7 @@ func (p *peer) got(n int) string {
 	p.t.Helper()
 	var words []string
 	for unreleased := 0; len(words) < n || unreleased > 0; {
-		packet, ok, err := p.read(patience)
+		packet, ok, err := p.read(eventTimeout)
 		if err != nil || !ok {
 			p.t.Fatalf("after %q: closed %v, %v", words, !ok, err)
 		}

@@ -39,7 +39,7 @@ func (c *conn) SendNow(syncer bool) {
 	w.encode(math.MaxInt) // properties may be long
 	w.sendNow()
 	if w.take() {
-		go w.goOn()
+		go w.flushAll()
 	} else {
 		w.returnToPool()
 	}

@@ -40,7 +40,7 @@ type Server struct {
 	retained sync.Map // *broker.VHost to *topics
 	writers  sync.Pool
 
-	resting resting
+	parking parking
 	sys     sys
 
 	// Counters since the start time, started, which is in ms.
@@ -193,7 +193,7 @@ func (s *Server) Stop() {
 // Wait waits for the work that the timer has begun. The caller must have waited for the connections to close.
 func (s *Server) Wait() {
 	s.mu.working.Wait()
-	s.resting.close()
+	s.parking.close()
 }
 
 // Sessions returns the number of sessions, and how many of them are connected.

@@ -54,14 +54,14 @@ func (w *writer) returnToPool() {
 // write writes until no more output can be sent.
 func (c *conn) write() {
 	if w := c.borrowWriter(); w.take() {
-		w.goOn()
+		w.flushAll()
 	} else {
 		w.returnToPool()
 	}
 }
 
-// goOn writes the output already taken, and continues until the outbox is empty.
-func (w *writer) goOn() {
+// flushAll writes the output already taken, and continues until the outbox is empty.
+func (w *writer) flushAll() {
 	for more := true; more; more = w.take() {
 		w.encode(writeSize)
 		w.sendRetained()

@@ -12,12 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// resting holds the idle connections, which may be most of 100,000. A parked connection has no goroutine and uses
+// parking holds the idle connections, which may be most of 100,000. A parked connection has no goroutine and uses
 // almost no memory. One goroutine waits for all of them, and wakes when input arrives or the next keep-alive deadline
 // passes. Deliveries do not wake a connection, because its writer does not need the reader.
 //
 // TLS connections cannot be parked: the kernel reports only raw bytes, and it takes a reader to assemble a TLS record.
-type resting struct {
+type parking struct {
 	file *os.File // an epoll descriptor, registered with Go's poller
 	raw  syscall.RawConn
 	done chan struct{}
@@ -36,7 +36,7 @@ const parkAfter = 2 * time.Second
 var errParked = errors.New("connection rests")
 
 // openLocked sets up epoll when the first connection is parked.
-func (r *resting) openLocked(s *Server) error {
+func (r *parking) openLocked(s *Server) error {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err == nil {
 		err = unix.SetNonblock(fd, true) // so that Go polls it like a socket
@@ -56,7 +56,7 @@ func (r *resting) openLocked(s *Server) error {
 }
 
 // close is called when no connection is left.
-func (r *resting) close() {
+func (r *parking) close() {
 	if r.file == nil {
 		return
 	}
@@ -65,7 +65,7 @@ func (r *resting) close() {
 }
 
 // run wakes connections until the descriptor is closed.
-func (r *resting) run(s *Server) {
+func (r *parking) run(s *Server) {
 	defer close(r.done)
 	events := make([]unix.EpollEvent, 256)
 	for {
@@ -93,7 +93,7 @@ func (r *resting) run(s *Server) {
 }
 
 // setDeadlineLocked arranges for run to wake at the next keep-alive deadline.
-func (r *resting) setDeadlineLocked(s *Server) {
+func (r *parking) setDeadlineLocked(s *Server) {
 	var next time.Time
 	if len(r.mu.due) > 0 {
 		next = time.Now().Add(time.Duration(max(1, r.mu.due[0].keepAliveAt()-s.broker.Now())) * time.Millisecond)
@@ -102,7 +102,7 @@ func (r *resting) setDeadlineLocked(s *Server) {
 }
 
 // wake resumes a connection if it is parked.
-func (r *resting) wake(c *conn) {
+func (r *parking) wake(c *conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if c.parkedFD != 0 {
@@ -110,7 +110,7 @@ func (r *resting) wake(c *conn) {
 	}
 }
 
-func (r *resting) wakeLocked(c *conn) {
+func (r *parking) wakeLocked(c *conn) {
 	fd := c.parkedFD - 1
 	delete(r.mu.byFD, fd)
 	if c.place > 0 {
@@ -118,11 +118,11 @@ func (r *resting) wakeLocked(c *conn) {
 	}
 	c.parkedFD = 0
 	_ = r.raw.Control(func(epoll uintptr) { _ = unix.EpollCtl(int(epoll), unix.EPOLL_CTL_DEL, int(fd), nil) })
-	go c.goOn()
+	go c.serveWoken()
 }
 
-// goOn serves a connection that has been woken.
-func (c *conn) goOn() {
+// serveWoken serves a connection that has been woken.
+func (c *conn) serveWoken() {
 	c.Client.Wake()
 	c.SetReadDeadline(c.nextCheck())
 	c.run()
@@ -139,7 +139,7 @@ func (c *conn) rest() bool {
 		return false
 	}
 	c.published = nil
-	r := &c.server.resting
+	r := &c.server.parking
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if c.Interrupted() != nil { // a later close finds the connection parked and wakes it

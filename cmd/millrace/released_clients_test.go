@@ -2,7 +2,6 @@ package main_test
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -11,34 +10,25 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// The tests of released behaviour have their own small harness. It must be able to drive the binaries of old releases,
-// so it uses only flags and output that were released.
-
-// A test that passes reaches neither limit.
-const (
-	releasedTimeout  = time.Minute     // for one event
-	releasedLifetime = 4 * time.Minute // for a process; killing the broker also ends every wait of an AMQP client
-)
+// This file has the clients of the tests of released behaviour. They also drive the binaries of old releases, so they use only flags,
+// output and routes that were released.
 
 // currentBinary returns the program under test. It is the test binary itself, which TestMain puts on the PATH as millrace.
 func currentBinary(t *testing.T) string {
 	t.Helper()
-	if testing.Short() || os.Getenv("MILLRACE_TEST_URL") != "" {
-		t.Skip("starts a broker process")
-	}
+	brokertest.NeedsProcess(t)
 	path, err := exec.LookPath("millrace")
 	failOn(t, err)
 	found, err := os.Stat(path)
@@ -58,56 +48,11 @@ func failOn(t *testing.T, err error) {
 	}
 }
 
-// pollUntil waits for a condition that no event announces.
-func pollUntil(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	timeout := time.After(releasedTimeout)
-	for !done() {
-		select {
-		case <-tick.C:
-		case <-timeout:
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
-// releasedCommand prepares a command that is killed after releasedLifetime and ignores the user's MILLRACE_ variables.
-func releasedCommand(t *testing.T, binary string, args ...string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(context.Background(), releasedLifetime)
-	t.Cleanup(cancel)
-	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	for _, variable := range os.Environ() {
-		if !strings.HasPrefix(variable, "MILLRACE_") {
-			cmd.Env = append(cmd.Env, variable)
-		}
-	}
-	cmd.Env = append(cmd.Env, "GORACE=atexit_sleep_ms=0", "XDG_CONFIG_HOME="+t.TempDir())
-	return cmd
-}
-
-// runReleased runs a command to its end.
-func runReleased(t *testing.T, binary string, args ...string) (code int, stdout, stderr string) {
-	t.Helper()
-	cmd := releasedCommand(t, binary, args...)
-	var out, log bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &log
-	var exit *exec.ExitError
-	if err := cmd.Run(); !errors.As(err, &exit) {
-		failOn(t, err)
-	}
-	return cmd.ProcessState.ExitCode(), out.String(), log.String()
-}
-
 // releasedBroker is a running `millrace serve` of any release.
 type releasedBroker struct {
+	*brokertest.Broker
 	t                            *testing.T
-	binary, dir                  string
 	amqpAddr, httpAddr, mqttAddr string
-	cmd                          *exec.Cmd
-	stderr                       bytes.Buffer   // read only after the process has ended
 	background                   sync.WaitGroup // checks that must finish before the broker stops
 }
 
@@ -117,32 +62,19 @@ const century = "876000h"
 // startReleased starts a broker and returns when all its listeners are open.
 func startReleased(t *testing.T, binary, dir string, flags ...string) *releasedBroker {
 	t.Helper()
-	b := &releasedBroker{t: t, binary: binary, dir: dir}
-	b.cmd = releasedCommand(t, binary, append([]string{
-		"serve", "--data", dir, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0",
+	process, err := brokertest.Launch(binary, dir, append([]string{
+		"--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0",
 		"--segment-size", "256KiB", "--mqtt-session-expiry", century, "--retain-time", century,
 	}, flags...)...)
-	b.cmd.Stderr = &b.stderr
-	stdout, err := b.cmd.StdoutPipe()
-	failOn(t, err)
-	failOn(t, b.cmd.Start())
-	t.Cleanup(func() {
-		b.kill()
-		if t.Failed() {
-			t.Logf("stderr of the broker:\n%s", &b.stderr)
-		}
-	})
-	lines, address := bufio.NewScanner(stdout), regexp.MustCompile(`127\.0\.0\.1:\d+`)
-	for b.amqpAddr == "" || b.httpAddr == "" || b.mqttAddr == "" {
-		if !lines.Scan() {
-			t.Fatal("the broker ended before it was ready")
-		}
-		for prefix, field := range map[string]*string{"millrace ": &b.amqpAddr, "management API ": &b.httpAddr, "MQTT ": &b.mqttAddr} {
-			if strings.HasPrefix(lines.Text(), prefix) {
-				*field = address.FindString(lines.Text())
-			}
-		}
+	b := &releasedBroker{Broker: process, t: t}
+	if process != nil {
+		t.Cleanup(func() {
+			b.kill()
+			b.Finish(t)
+		})
 	}
+	failOn(t, err)
+	b.amqpAddr, b.httpAddr, b.mqttAddr = b.Address(t), b.Announced(t, "management API "), b.Announced(t, "MQTT ")
 	return b
 }
 
@@ -150,24 +82,24 @@ func startReleased(t *testing.T, binary, dir string, flags ...string) *releasedB
 func (b *releasedBroker) stop() {
 	b.t.Helper()
 	b.background.Wait()
-	failOn(b.t, b.cmd.Process.Signal(syscall.SIGTERM))
-	failOn(b.t, b.cmd.Wait())
+	if code := b.Stop(); code != 0 {
+		b.t.Fatalf("clean stop: exit code %d", code)
+	}
 }
 
 func (b *releasedBroker) kill() {
 	b.background.Wait()
-	_ = b.cmd.Process.Kill() // both calls fail if the process has ended already
-	_ = b.cmd.Wait()
+	b.Kill()
 }
 
 // run runs a command on the broker's data folder. The command must succeed.
 func (b *releasedBroker) run(line string) (stdout string) {
 	b.t.Helper()
-	code, stdout, stderr := runReleased(b.t, b.binary, append(strings.Fields(line), "--data", b.dir)...)
-	if code != 0 {
-		b.t.Fatalf("millrace %s: exit code %d\n%s%s", line, code, stdout, stderr)
+	out := brokertest.RunBinary(b.t, b.Cmd.Path, append(strings.Fields(line), "--data", b.Dir)...)
+	if out.Code != 0 {
+		b.t.Fatalf("millrace %s: exit code %d\n%s%s", line, out.Code, out.Stdout, out.Stderr)
 	}
-	return stdout
+	return out.Stdout
 }
 
 // releasedAPI is an HTTP client that logs in as the administrator ann.
@@ -181,7 +113,7 @@ func (b *releasedBroker) api() releasedAPI { return b.apiAt("tcp", b.httpAddr) }
 func (b *releasedBroker) controlSocket() releasedAPI {
 	b.t.Helper()
 	// The folder's path may be too long for a socket address.
-	dir, err := os.Open(b.dir)
+	dir, err := os.Open(b.Dir)
 	failOn(b.t, err)
 	b.t.Cleanup(func() { _ = dir.Close() })
 	return b.apiAt("unix", filepath.Join("/proc/self/fd", strconv.Itoa(int(dir.Fd())), "control.sock"))
@@ -193,7 +125,7 @@ func (b *releasedBroker) apiAt(network, address string) releasedAPI {
 	}}
 	b.t.Cleanup(transport.CloseIdleConnections)
 	return releasedAPI{b.t, &http.Client{
-		Transport: transport, Timeout: releasedTimeout,
+		Transport: transport, Timeout: brokertest.Timeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
@@ -300,7 +232,7 @@ func (c releasedAMQP) store(exchange, key string, bodies ...string) {
 // get waits for the next message of a queue and leaves it unacked.
 func (c releasedAMQP) get(queue string) (m amqp.Delivery) {
 	c.t.Helper()
-	pollUntil(c.t, "a message in "+queue, func() (ok bool) {
+	brokertest.Eventually(c.t, "a message in "+queue, func() (ok bool) {
 		var err error
 		m, ok, err = c.Get(queue, false)
 		failOn(c.t, err)
@@ -311,7 +243,7 @@ func (c releasedAMQP) get(queue string) (m amqp.Delivery) {
 
 func (c releasedAMQP) awaitReady(queue string, want int) {
 	c.t.Helper()
-	pollUntil(c.t, "the messages of "+queue, func() bool {
+	brokertest.Eventually(c.t, "the messages of "+queue, func() bool {
 		state, err := c.QueueDeclarePassive(queue, false, false, false, false, nil)
 		failOn(c.t, err)
 		return state.Messages == want
@@ -364,7 +296,7 @@ func (c *releasedMQTT) write(packet []byte) {
 
 func (c *releasedMQTT) read() mqtt.Packet {
 	c.t.Helper()
-	failOn(c.t, c.conn.SetReadDeadline(time.Now().Add(releasedTimeout)))
+	failOn(c.t, c.conn.SetReadDeadline(time.Now().Add(brokertest.Timeout)))
 	for {
 		p, n, err := mqtt.ParsePacket(c.unread, c.version, mqtt.MaxPacket)
 		failOn(c.t, err)
