@@ -57,8 +57,8 @@ release: ## build packages and tarballs for amd64 and arm64, with checksums, int
 	tools/packaging/build deb tar amd64 arm64
 
 .PHONY: quick
-quick: ## the tests that start no process, at their smallest sizes: for every commit
-	RAPID_CHECKS=50 go test $(OVERLAP) -short $(IN_PROCESS) ./cmd/millrace
+quick: ## the tests that start no process or load generator, at their smallest sizes: for every commit
+	RAPID_CHECKS=50 go test $(OVERLAP) -short $$(echo "$(IN_PROCESS)" | grep -v /benchmarks) ./cmd/millrace
 
 # The black-box tests run beside the others. Building first keeps the two go commands from compiling the same packages.
 .PHONY: test
