@@ -254,7 +254,7 @@ func TestShutdownDoesNotWaitForAProxyHeader(t *testing.T) {
 func TestAMQPWebSocketChecksOriginsAndEchoesSubprotocols(t *testing.T) {
 	t.Parallel()
 	open := start(t, server.Config{WebSocketListen: freePort})
-	restricted := start(t, server.Config{WebSocketListen: freePort, WebSocketOrigins: []string{"https://shop.example"}})
+	restricted := start(t, server.Config{WebSocketListen: freePort, WebSocketOrigins: []string{"https://shop.example", " https://pasted.example:443/"}})
 	for _, c := range []struct {
 		server              *running
 		origin, subprotocol string
@@ -262,6 +262,7 @@ func TestAMQPWebSocketChecksOriginsAndEchoesSubprotocols(t *testing.T) {
 	}{
 		{open, "https://other.example", "amqp", http.StatusSwitchingProtocols},
 		{restricted, "https://shop.example", "binary", http.StatusSwitchingProtocols},
+		{restricted, "https://pasted.example", "amqp", http.StatusSwitchingProtocols},
 		{restricted, "", "", http.StatusSwitchingProtocols},
 		{restricted, "https://other.example", "amqp", http.StatusForbidden},
 	} {

@@ -19,7 +19,10 @@ type connKey struct{}
 // webSocketServer serves AMQP or MQTT over WebSocket, at any path. Without a list of origins any page may connect: permissions depend on
 // the login inside the protocol, not on cookies. A client certificate is the exception, because a browser may send one on its own.
 func (s *Server) webSocketServer(l *listener) *http.Server {
-	options := &websocket.AcceptOptions{Subprotocols: []string{"amqp", "binary"}, OriginPatterns: l.origins, InsecureSkipVerify: len(l.origins) == 0}
+	options := &websocket.AcceptOptions{Subprotocols: []string{"amqp", "binary"}, InsecureSkipVerify: len(l.origins) == 0}
+	for _, origin := range l.origins {
+		options.OriginPatterns = append(options.OriginPatterns, originPattern(origin))
+	}
 	if l.service == serviceMQTT {
 		options.Subprotocols = []string{"mqtt", "mqttv3.1"}
 	}
@@ -31,6 +34,18 @@ func (s *Server) webSocketServer(l *listener) *http.Server {
 	return server
 }
 
+// originPattern returns a configured origin as browsers send it: without spaces, a final slash or the default port.
+func originPattern(origin string) string {
+	origin = strings.TrimSuffix(strings.TrimSpace(origin), "/")
+	switch scheme, _, _ := strings.Cut(origin, "://"); scheme {
+	case "http":
+		return strings.TrimSuffix(origin, ":80")
+	case "https":
+		return strings.TrimSuffix(origin, ":443")
+	}
+	return origin
+}
+
 // upgrade turns a request into a WebSocket and serves the client until it disconnects.
 func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, options *websocket.AcceptOptions) {
 	if l.service == serviceMQTT && !strings.Contains(strings.Join(r.Header.Values("Sec-WebSocket-Protocol"), ","), "mqtt") {
@@ -39,7 +54,11 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 	}
 	socket, err := websocket.Accept(w, r, options)
 	if err != nil {
-		return // Accept has sent the response
+		// Accept has sent the response, but a browser hides it from the page. Health checks send no origin.
+		if origin := r.Header.Get("Origin"); origin != "" {
+			s.logger.Warn("WebSocket refused", "peer", r.RemoteAddr, "origin", origin, "error", err)
+		}
+		return
 	}
 	socket.SetReadLimit(-1) // frames and packets have their own limits
 	in, out := net.Pipe()
