@@ -202,6 +202,7 @@ compat: ## the scenarios of the tests on Millrace and on Debian's RabbitMQ, and 
 .PHONY: compat-rabbitmq
 compat-rabbitmq: ## the second half of compat: the scenarios on RabbitMQ only
 	go test -count 1 -timeout 20m -v -run '^TestScenariosOnRabbitMQ$$' ./internal/e2e -args -compat $(ARGS)
+	go test -count 1 -run '^TestTranscripts$$/rabbitmq' ./cmd/millrace -args -compat
 
 .PHONY: clients
 clients: ## stock clients of other languages against a broker

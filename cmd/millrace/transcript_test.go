@@ -18,6 +18,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
+var withRabbitMQ = flag.Bool("compat", false, "also run the transcripts that need RabbitMQ, which may take a minute to start")
+
 var updateTranscripts = flag.Bool("update", false, "write what commands print into the transcripts")
 
 // The transcripts in testdata/script show what commands print. Beside the commands of testscript they have these:
@@ -51,7 +53,7 @@ func TestTranscripts(t *testing.T) {
 			if name != "rabbitmq" {
 				return false, fmt.Errorf("unknown condition %s", name)
 			}
-			return brokertest.RabbitMQHome() != "" && !testing.Short(), nil
+			return *withRabbitMQ && brokertest.RabbitMQHome() != "", nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"rabbitmq": func(ts *testscript.TestScript, _ bool, _ []string) {

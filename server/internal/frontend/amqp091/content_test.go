@@ -156,6 +156,7 @@ func TestContentsOfChannelsInterleave(t *testing.T) { // WIRE-07
 			for _, octets := range frames {
 				p.raw(octets)
 			}
+			p.expectNothing(2) // a round trip: other brokers handle channels concurrently
 			_, _, first := p.get(1, "q")
 			_, _, second := p.get(1, "q")
 			if s.external != "" && first == "one1" { // other brokers guarantee no order across channels
