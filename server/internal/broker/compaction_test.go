@@ -362,6 +362,12 @@ func TestCrashAtEachStepOfARelocation(t *testing.T) {
 	var copies []string // guarded by copying
 	var copying sync.Mutex
 	var watching atomic.Bool
+	cfg.Disk.WriteAt = func(file *os.File, p []byte, offset int64) (int, error) {
+		if !watching.Load() && strings.Contains(file.Name(), ".old") { // a background pass must not do the work unobserved
+			return 0, errors.New("injected")
+		}
+		return file.WriteAt(p, offset)
+	}
 	cfg.Disk.Datasync = func(file *os.File) error {
 		copying.Lock()
 		defer copying.Unlock()
