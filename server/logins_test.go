@@ -75,7 +75,14 @@ func try(t *testing.T, conn *amqp091.Connection, what, want string, do func(*amq
 		t.Fatal(err)
 	}
 	closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
-	err = do(ch)
+	if err := ch.Confirm(false); err != nil {
+		t.Fatal(err)
+	}
+	confirms := ch.NotifyPublish(make(chan amqp091.Confirmation, 1))
+	if err = do(ch); err == nil && ch.GetNextPublishSeqNo() > 1 {
+		// Wait for the confirm or the close. If the client closes at the same moment, it may send channel.close after its close-ok.
+		wait(t, confirms)
+	}
 	if err == nil {
 		ch.Close()
 	}
