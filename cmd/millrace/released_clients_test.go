@@ -51,9 +51,9 @@ func failOn(t *testing.T, err error) {
 // releasedBroker is a running `millrace serve` of any release.
 type releasedBroker struct {
 	*brokertest.Broker
-	t                            *testing.T
-	amqpAddr, httpAddr, mqttAddr string
-	background                   sync.WaitGroup // checks that must finish before the broker stops
+	t                  *testing.T
+	httpAddr, mqttAddr string
+	background         sync.WaitGroup // checks that must finish before the broker stops
 }
 
 // century keeps the sessions and the history in the recorded folders from expiring as the folders age.
@@ -74,7 +74,7 @@ func startReleased(t *testing.T, binary, dir string, flags ...string) *releasedB
 		})
 	}
 	failOn(t, err)
-	b.amqpAddr, b.httpAddr, b.mqttAddr = b.Address(t), b.Announced(t, "management API "), b.Announced(t, "MQTT ")
+	b.httpAddr, b.mqttAddr = b.Announced(t, "management API "), b.Announced(t, "MQTT ")
 	return b
 }
 
@@ -176,7 +176,7 @@ type releasedAMQP struct {
 }
 
 func (b *releasedBroker) amqpURL(login, vhost string) string {
-	return "amqp://" + login + "@" + b.amqpAddr + "/" + vhost
+	return "amqp://" + login + "@" + b.Address(b.t) + "/" + vhost
 }
 
 // dialAMQP connects with a login of the form "user:password". An empty vhost means "/".

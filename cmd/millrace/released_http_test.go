@@ -172,7 +172,7 @@ func listResponses(b *releasedBroker, api releasedAPI, prefix string, requests [
 		} `json:"channel_details"`
 	}
 	failOn(b.t, json.Unmarshal([]byte(api.must("GET /api/consumers")), &consumers))
-	_, port, _ := net.SplitHostPort(b.amqpAddr)
+	_, port, _ := net.SplitHostPort(b.Address(b.t))
 	names := []string{"{node}", nodes[0].Name, "{port}", port}
 	for _, c := range consumers {
 		if c.Tag == "busy" {

@@ -323,17 +323,22 @@ func TestQueuesAndBindingsOutliveTheirFiles(t *testing.T) {
 	})
 }
 
+// failCompaction returns a WriteAt that fails for old-generation files while failing returns true.
+func failCompaction(failing func() bool) func(*os.File, []byte, int64) (int, error) {
+	return func(file *os.File, p []byte, offset int64) (int, error) {
+		if failing() && strings.Contains(file.Name(), ".old") {
+			return 0, errors.New("injected")
+		}
+		return file.WriteAt(p, offset)
+	}
+}
+
 // A relocation that the disk fails is given up: nothing is lost by it, and the next one works.
 func TestRelocationThatFailsChangesNothing(t *testing.T) {
 	t.Parallel()
 	cfg := smallFiles
 	var fails atomic.Bool
-	cfg.Disk.WriteAt = func(file *os.File, p []byte, offset int64) (int, error) {
-		if fails.Load() && strings.Contains(file.Name(), ".old") {
-			return 0, errors.New("injected")
-		}
-		return file.WriteAt(p, offset)
-	}
+	cfg.Disk.WriteAt = failCompaction(fails.Load)
 	f := openWith(t, cfg)
 	c := f.client()
 	c.durable("q")
@@ -362,12 +367,7 @@ func TestCrashAtEachStepOfARelocation(t *testing.T) {
 	var copies []string // guarded by copying
 	var copying sync.Mutex
 	var watching atomic.Bool
-	cfg.Disk.WriteAt = func(file *os.File, p []byte, offset int64) (int, error) {
-		if !watching.Load() && strings.Contains(file.Name(), ".old") { // a background pass must not do the work unobserved
-			return 0, errors.New("injected")
-		}
-		return file.WriteAt(p, offset)
-	}
+	cfg.Disk.WriteAt = failCompaction(func() bool { return !watching.Load() }) // a background pass must not do the work unobserved
 	cfg.Disk.Datasync = func(file *os.File) error {
 		copying.Lock()
 		defer copying.Unlock()

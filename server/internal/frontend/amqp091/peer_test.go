@@ -138,8 +138,8 @@ type peer struct {
 	nc           net.Conn
 	ended        chan struct{} // closed when the session has returned
 	eventTimeout time.Duration
-	sent         func(octets []byte) // is told of what is sent; may be nil
-	external     bool                // the server is not ours: it may hang up without having read everything
+	sent         func(data []byte) // called with the bytes of each write; may be nil
+	external     bool              // the server is not ours: it may hang up without having read everything
 
 	in struct {
 		sync.Mutex
