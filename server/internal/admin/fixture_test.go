@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -30,7 +31,7 @@ type fixture struct {
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
 	f := &fixture{TB: t, user: "guest", peer: "127.0.0.1:1000"}
-	b, err := broker.Open(broker.Config{Data: t.TempDir(), SegmentSize: 1 << 20, Sync: wal.SyncOS})
+	b, err := broker.Open(broker.Config{Data: t.TempDir(), SegmentSize: 1 << 20, Sync: wal.SyncOS, Replicate: grouptest.Lag()})
 	if err != nil {
 		t.Fatal(err)
 	}

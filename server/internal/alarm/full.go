@@ -11,16 +11,17 @@ import (
 // Patient is the log for what the broker appends by itself. A full disk is waited for: what is going on may
 // stand still, but must not go on without the log knowing.
 type Patient struct {
-	Log   func() *wal.Log // which may not be open when this is made
+	Log interface {
+		AppendIf(batch *segment.Batch, may func() error, applied func(segment.LSN)) error
+	}
 	Watch *Watch
 	Stop  <-chan struct{}
 }
 
-// AppendIf is wal.Log's. It returns wal.ErrFull only when Stop has been closed.
+// AppendIf is that of Log. It returns wal.ErrFull only when Stop has been closed.
 func (p Patient) AppendIf(batch *segment.Batch, may func() error, applied func(segment.LSN)) error {
 	const retry = 100 * time.Millisecond
-	log := p.Log()
-	err := log.AppendIf(batch, may, applied)
+	err := p.Log.AppendIf(batch, may, applied)
 	if !errors.Is(err, wal.ErrFull) {
 		return err
 	}
@@ -31,7 +32,7 @@ func (p Patient) AppendIf(batch *segment.Batch, may func() error, applied func(s
 			return err
 		case <-time.After(retry):
 		}
-		if err = log.AppendIf(batch, may, applied); !errors.Is(err, wal.ErrFull) {
+		if err = p.Log.AppendIf(batch, may, applied); !errors.Is(err, wal.ErrFull) {
 			return err
 		}
 	}

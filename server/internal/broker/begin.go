@@ -65,5 +65,5 @@ func (b *Broker) logStart(now int64) error {
 	batch.Append(segment.KindStart, 0, 0, now, amqp.Table{
 		"op": schema.StartBroker, "version": b.cfg.Version, "clean": b.recovery.Log.Clean,
 	}.Raw())
-	return b.log.Append(&batch, func(segment.LSN) {})
+	return b.term.AppendIf(&batch, nil, nil)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/events"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -75,6 +76,8 @@ type Config struct {
 	Disk wal.Disk
 	// IndexFS holds the index; nil is the operating system. Tests use it to simulate power cuts.
 	IndexFS vfs.FS
+	// Replicate makes records safe later than the log does; nil is a single node. Tests use it to hold promises back.
+	Replicate group.Replicate
 
 	offline    bool   // no clients, so compaction is not throttled: see offline.go
 	indexAside string // see store.Config.MoveIndexTo
@@ -109,7 +112,8 @@ type Broker struct {
 	logger   *slog.Logger
 	store    *store.Store
 	state    *state.State       // the store's
-	log      *wal.Log           // the store's
+	log      *wal.Log           // the store's; for reading
+	term     *group.Term        // for all appends and waits
 	registry *topology.Registry // changes the topology and the users
 	recovery Recovery
 
@@ -163,6 +167,7 @@ func Open(cfg Config) (*Broker, error) {
 	}
 	b.recovery.Recovery = b.store.Recovery
 	if err := b.begin(); err != nil {
+		b.term.End()
 		b.store.Close()
 		return nil, err
 	}
@@ -187,13 +192,14 @@ func newBroker(cfg Config) *Broker {
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,
 		InLog: func(r segment.Range) bool { return b.log.HasAny(r) },
 	})
+	b.term = group.NewTerm(group.Config{Sync: cfg.Sync, Replicate: cfg.Replicate, OnSafe: b.safeMoved})
 	b.alarms = b.newAlarms()
-	b.patient = alarm.Patient{Log: func() *wal.Log { return b.log }, Watch: b.alarms, Stop: b.stop}
+	b.patient = alarm.Patient{Log: b.term, Watch: b.alarms, Stop: b.stop}
 	b.letters = deadletter.New(deadletter.Config{State: b.state, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger})
-	b.events = events.New(events.Config{State: b.state, Log: func() *wal.Log { return b.log }, Now: b.Now, Logger: cfg.Logger})
+	b.events = events.New(events.Config{State: b.state, Log: b.term, Now: b.Now, Logger: cfg.Logger})
 	b.registry = topology.New(topology.Config{
 		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart,
-		Now: b.Now, Gone: b.closeGone, Stop: b.stop, Logger: cfg.Logger,
+		Term: b.term, Now: b.Now, Gone: b.closeGone, Stop: b.stop, Logger: cfg.Logger,
 		KeepHistory:  func() func() { return b.store.KeepHistory() },
 		AwaitJournal: func() error { _, err := b.store.AwaitSettlements(); return err },
 	})
@@ -202,7 +208,7 @@ func newBroker(cfg Config) *Broker {
 		Data: cfg.Data, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes, RetainTime: cfg.RetainTime,
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, Free: cfg.Alarms.Sources.Free, DiskFree: b.alarms.DiskFree,
 		Repair: cfg.Repair, Offline: cfg.offline, MoveIndexTo: cfg.indexAside, IndexFS: cfg.IndexFS, LogOpened: b.logOpened,
-		Journal: b.journal, Logger: cfg.Logger, Now: b.Now, Stop: b.stop, Failed: b.Err, Deleting: b.registry.Deleting(),
+		Term: b.term, Journal: b.journal, Logger: cfg.Logger, Now: b.Now, Stop: b.stop, Failed: b.Err, Deleting: b.registry.Deleting(),
 		Log: wal.Config{
 			Sync: cfg.Sync, KeepFree: cfg.Alarms.DiskFree, Disk: cfg.Disk, OnSegment: b.alarms.Notice, OnSynced: b.logSynced, OnFailure: b.logFailed,
 		},
@@ -219,6 +225,7 @@ func newBroker(cfg Config) *Broker {
 // logOpened runs before recovery. It keeps the broker's time from falling behind the times in the log.
 func (b *Broker) logOpened(log *wal.Log) {
 	b.log = log
+	b.term.Begin(log)
 	for _, file := range log.Segments() {
 		b.clock.time.notBefore(file.MaxTime)
 	}
@@ -269,16 +276,22 @@ func (b *Broker) Close() error {
 	if b.Err() == nil {
 		err = b.store.Checkpoints.WriteLast()
 	}
+	b.term.End()
 	return errors.Join(err, b.store.Close())
 }
 
 // logSynced is called by the log's syncer after the watermark has moved.
-func (b *Broker) logSynced(lsn segment.LSN) {
+func (b *Broker) logSynced(segment.LSN) {
+	b.term.Synced()
+	b.store.Checkpoints.Notice()
+	b.alarms.Notice()
+}
+
+// safeMoved releases the promises that waited for records up to lsn. The term calls it, on a single node from the log's syncer.
+func (b *Broker) safeMoved(lsn segment.LSN) {
 	b.confirms.synced(lsn)
 	b.syncedDispatcher.synced()
 	b.streamReader.logGrows()
-	b.store.Checkpoints.Notice()
-	b.alarms.Notice()
 }
 
 func (b *Broker) logFailed(err error) {

@@ -118,7 +118,7 @@ func (c *Connection) Claim(d *queue.Delivery, from segment.QueueID, key string, 
 	}
 	batch.Vital = true // consumers free disk space, and each holds few such values
 	batch.AppendSettle(b.Now(), c.host.ID, from, segment.SettleAck, []segment.Range{{From: d.LSN, To: d.LSN}})
-	stored, err := batch.Commit(b.log, c.host)
+	stored, err := batch.Commit(b.term, c.host)
 	if err != nil {
 		return 0, err
 	}

@@ -76,9 +76,9 @@ func (c *Connection) registerConfirms(first segment.LSN) {
 	c.confirms.Unlock()
 
 	b := c.vhost.broker
-	if c.confirmTo(b.log.Synced(), false) {
+	if c.confirmTo(b.term.Safe(), false) {
 		b.confirms.list(c)
-		c.confirmTo(b.log.Synced(), false) // a sync may have ended before the client was listed
+		c.confirmTo(b.term.Safe(), false) // a sync may have ended before the client was listed
 	}
 }
 
@@ -135,7 +135,7 @@ func (c *Connection) confirm(s *Session, safe []pendingConfirm) {
 		return
 	}
 	seq := safe[len(safe)-1].seq
-	// This is the promise. It stands on wal.Log's watermark: every record of a persistent message among these has been covered by an
+	// This is the promise. It stands on the term's Safe: every record of a persistent message among these has been covered by an
 	// fdatasync that returned (--sync disk), or has been taken by the kernel (--sync os). Transient messages wait for nothing.
 	c.publishing.Load().confirmed.Add(seq - f.last) // first: who has heard of the confirm may ask for the count
 	c.sink.Confirm(s.Number, seq, seq > f.last+1)

@@ -106,7 +106,7 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 		}
 		written := vh.broker.journal.nextWrite()
 		vh.Queues.Lock()
-		vh.Queues.Agenda.SyncedTo(vh.broker.log.Synced())
+		vh.Queues.Agenda.SyncedTo(vh.broker.term.Safe())
 		found, err := q.Take(s.Session, noAck, vh.broker.Now())
 		if found && c.Traced() {
 			c.traces.noteGot(s.Session, q.Name)
@@ -121,9 +121,9 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 			continue // others have had the lock
 		}
 		if errors.Is(err, queue.ErrNotSynced) {
-			// Nothing that is in the queue now is above the log's last record. The wait is one sync at most, so that
-			// Stop need not end it.
-			if err := vh.broker.log.AwaitSafe(vh.broker.log.Last()); err != nil {
+			// Nothing that is in the queue now is above the log's last record. The wait ends with the next sync or
+			// with the term, so that Stop need not end it.
+			if err := vh.broker.term.AwaitSafe(vh.broker.log.Last()); err != nil {
 				return false, err
 			}
 			continue

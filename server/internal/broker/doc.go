@@ -3,6 +3,7 @@
 // opens and recovers the data folder.
 //
 // The log is the source of truth. Every change is made by appending a record and then applying it, and recovery applies the same records.
+// The broker appends through its group.Term, and makes a promise only for records up to the term's Safe.
 //
 // # Locks
 //

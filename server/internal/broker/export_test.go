@@ -226,3 +226,6 @@ func (vh *VHost) CountedExchanges() int {
 	defer vh.exchanges.Unlock()
 	return len(vh.exchanges.byName)
 }
+
+// EndTerm ends the broker's term, as the loss of leadership will.
+func (b *Broker) EndTerm() { b.term.End() }

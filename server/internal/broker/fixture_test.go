@@ -17,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -55,6 +56,9 @@ func openAt(t testing.TB, data string, cfg broker.Config) *fixture {
 	}
 	if cfg.CheckpointEvery == 0 {
 		cfg.CheckpointEvery = time.Hour
+	}
+	if cfg.Replicate == nil {
+		cfg.Replicate = grouptest.Lag()
 	}
 	f := &fixture{TB: t, cfg: cfg}
 	f.start()

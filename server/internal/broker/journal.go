@@ -1,13 +1,13 @@
 package broker
 
 import (
-	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -182,8 +182,10 @@ func (w *journalWriter) forgetQueues() {
 	w.queues, w.asked = w.queues[:0], 0
 }
 
-// final reports whether the log will take nothing more.
-func final(err error) bool { return errors.Is(err, wal.ErrStopped) || errors.Is(err, wal.ErrClosed) }
+// final reports whether the log will take nothing more from this term.
+func final(err error) bool {
+	return errors.Is(err, wal.ErrStopped) || errors.Is(err, wal.ErrClosed) || errors.Is(err, group.ErrNotLeader)
+}
 
 // gather makes a batch of what has left the queues of a virtual host, at most journalMost of them. A queue that is asked
 // in a later batch tells then what has left it meanwhile, too.
@@ -235,9 +237,9 @@ func (w *journalWriter) write() error {
 	w.batch.Reset()
 	clear(w.places)
 	w.places = w.places[:0]
-	if err == nil && len(w.raises) > 0 && w.broker.cfg.Sync == wal.SyncDisk {
+	if err == nil && len(w.raises) > 0 {
 		// What is handed out may survive a power cut that its horizon would not. Rises are rare.
-		err = w.broker.log.SyncTo(context.Background(), last)
+		err = w.broker.term.AwaitSafe(last)
 	}
 	if err != nil {
 		// The log has stopped for good: the settlements are lost to it, which costs redeliveries at the next

@@ -83,7 +83,7 @@ func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Messa
 }
 
 func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
-	synced := r.broker.log.Synced()
+	synced := r.broker.term.Safe()
 	for looked := 0; looked < lookedAtOnce && len(dst) < foundAtOnce; looked++ {
 		switch {
 		case p.until != 0 && p.next > p.until:

@@ -42,11 +42,14 @@ func (b *Broker) ApplyDefinitions(d, previous *definitions.Definitions) error {
 // Log returns the log, for monitoring. Front ends use Synced and AwaitSafe instead.
 func (b *Broker) Log() *wal.Log { return b.log }
 
-// Synced returns the last record that is safe enough to confirm.
-func (b *Broker) Synced() segment.LSN { return b.log.Synced() }
+// Synced returns the last record that is safe enough to confirm: see [group.Term.Safe].
+func (b *Broker) Synced() segment.LSN { return b.term.Safe() }
 
 // AwaitSafe waits until a record is safe enough to confirm.
-func (b *Broker) AwaitSafe(lsn segment.LSN) error { return b.log.AwaitSafe(lsn) }
+func (b *Broker) AwaitSafe(lsn segment.LSN) error { return b.term.AwaitSafe(lsn) }
+
+// Leads reports whether this node is the leader. A single node is until it closes.
+func (b *Broker) Leads() bool { return b.term.Leased() }
 
 // AwaitAllSafe calls AwaitSafe for the last record appended.
 func (b *Broker) AwaitAllSafe() error { return b.AwaitSafe(b.log.Last()) }

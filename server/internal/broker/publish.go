@@ -163,7 +163,7 @@ func (c *Connection) Flush() error {
 	}
 	durable := c.batch.Durable
 	c.batch.Durable = false // the sync is asked for below, perhaps for later
-	stored, err := c.batch.Commit(c.vhost.broker.log, c.host)
+	stored, err := c.batch.Commit(c.vhost.broker.term, c.host)
 	if err != nil {
 		c.batch.Durable = c.batch.Durable || durable
 		if c.waited = errors.Is(err, wal.ErrFull); !c.waited {

@@ -157,7 +157,7 @@ func (r *streamReader) shed(vh *VHost) bool {
 		}
 		if now := r.broker.Now(); again <= now {
 			again = 0
-			if err := vh.ShedStream(r.broker.log, q, &shed); err != nil {
+			if err := vh.ShedStream(r.broker.term, q, &shed); err != nil {
 				r.broker.logger.Warn("stream keeps messages that should go", "queue", q.Name, "vhost", vh.Name, "error", err)
 				again = now + shedRetry
 			}

@@ -47,7 +47,7 @@ func (vh *VHost) dispatchSyncedLocked(now int64) {
 	// Said before the look: a watermark that the look misses is told to the dispatcher.
 	vh.awaitsSync.Store(true)
 	vh.broker.syncedDispatcher.waits.Store(true)
-	agenda.SyncedTo(log.Synced())
+	agenda.SyncedTo(vh.broker.term.Safe())
 	agenda.Dispatch(now)
 	if lsn := agenda.AwaitsSync(); lsn > vh.serving.askedSync {
 		vh.serving.askedSync = lsn

@@ -104,7 +104,7 @@ func (s *Session) commit() error {
 	}
 	now := c.vhost.broker.Now()
 	tx.batch.Stamp(now)
-	stored, err := tx.batch.Commit(c.vhost.broker.log, c.host)
+	stored, err := tx.batch.Commit(c.vhost.broker.term, c.host)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (s *Session) commit() error {
 		c.brought(tx.batch.Len(), true, c.vhost.broker.Now())
 	}
 	// commit-ok is a promise like a confirm, for settlements too: it stands on the sync of the batch.
-	return c.vhost.broker.log.AwaitSafe(stored.Last)
+	return c.vhost.broker.term.AwaitSafe(stored.Last)
 }
 
 // logReserved puts the reserved settlements into a batch. They cannot change before it is in the log: only this channel can settle

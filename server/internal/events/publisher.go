@@ -32,8 +32,8 @@ type Event struct {
 // Config says whose events they are.
 type Config struct {
 	State  *state.State
-	Log    func() *wal.Log // which may not be open when the publisher is made
-	Now    func() int64    // in ms
+	Log    state.Log
+	Now    func() int64 // in ms
 	Logger *slog.Logger
 }
 
@@ -148,7 +148,7 @@ func (p *Publisher) flush(h *state.Host) {
 	if p.batch.Messages() == 0 {
 		return
 	}
-	if _, err := p.batch.Commit(p.cfg.Log(), h); err != nil {
+	if _, err := p.batch.Commit(p.cfg.Log, h); err != nil {
 		p.drop(p.batch.Messages())
 		if !errors.Is(err, wal.ErrFull) {
 			p.cfg.Logger.Warn("events cannot be published", "error", err)

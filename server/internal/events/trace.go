@@ -59,7 +59,7 @@ func (t *Tracer) Flush() {
 	if t.batch.Messages() == 0 {
 		return
 	}
-	if _, err := t.batch.Commit(t.of.cfg.Log(), t.host); err != nil {
+	if _, err := t.batch.Commit(t.of.cfg.Log, t.host); err != nil {
 		t.of.drop(t.batch.Messages())
 	} else {
 		t.host.Unlock()

@@ -145,14 +145,7 @@ func (c *Checkpointer) Write() error {
 		}
 	}
 
-	// The log must have every settlement that the index has, or an index rebuilt from the log would bring messages back.
-	s.cfg.Journal.Await(journalTimeout)
-	// The index must not be ahead of the log on disk, which is all that a crash leaves.
-	if err := s.Log.SyncTo(context.Background(), s.Log.Last()); err != nil {
-		return err
-	}
-	// A stopped log may be fully synced and still lack settlements that the copied queues reflect.
-	if err := s.cfg.Journal.Err(); errors.Is(err, wal.ErrStopped) {
+	if err := c.awaitLog(); err != nil {
 		return err
 	}
 	if err := ck.Commit(mark); err != nil {
@@ -162,6 +155,26 @@ func (c *Checkpointer) Write() error {
 	history, _ := s.history(s.logFiles())
 	if err := s.Log.Retire(min(floor, history)); err != nil && !errors.Is(err, wal.ErrStopped) {
 		s.cfg.Logger.Warn("log files could not be recycled", "error", err)
+	}
+	return nil
+}
+
+// awaitLog waits until the log has all that the copied queues reflect. After an error the checkpoint must be given up.
+func (c *Checkpointer) awaitLog() error {
+	s, journal := c.store, c.store.cfg.Journal
+	for done := false; !done; {
+		// The log must have every settlement that the index has, or an index rebuilt from the log would bring messages back. A journal
+		// that is only slow, because it waits for a horizon to be safe, is waited for again.
+		done = journal.Await(journalTimeout) || journal.Blocked() || journal.Err() != nil || s.stopping()
+		// The index must not be ahead of this disk, which is all that a crash leaves, nor of Safe, above which records may be replaced.
+		// This fails once the term has ended, and so whenever the journal could not be written for that reason.
+		if err := s.cfg.Term.AwaitSafeAndSynced(context.Background(), s.Log.Last()); err != nil {
+			return err
+		}
+	}
+	// A stopped log may be fully synced and still lack settlements that the copied queues reflect.
+	if err := journal.Err(); errors.Is(err, wal.ErrStopped) {
+		return err
 	}
 	return nil
 }

@@ -182,7 +182,7 @@ func (r *Compactor) Compact(ctx context.Context) error {
 	}
 	if files[len(files)-1].first != picker.snapshot {
 		// The newest file may begin with a topology snapshot that is not synced yet. Once it is, older topology can go.
-		if err := s.Log.SyncTo(ctx, s.Log.Last()); err != nil {
+		if err := s.cfg.Term.AwaitSafeAndSynced(ctx, s.Log.Last()); err != nil {
 			return err
 		}
 		picker.snapshot = s.Log.SnapshotLSN()
@@ -301,7 +301,7 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup) e
 		if n := live.missing(); n > 0 {
 			return fmt.Errorf("%d of %d: %w", n, live.entries, errMissing)
 		}
-		return s.Log.SyncTo(ctx, settled)
+		return s.cfg.Term.AwaitSafeAndSynced(ctx, settled)
 	})
 	if errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
 		r.suspect(files, v)

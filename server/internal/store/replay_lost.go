@@ -41,7 +41,7 @@ func itemsOf(past *state.State, l index.LostEntries) (items []index.Item, known 
 
 // replayInto replays the log into past, keeping only the lost entries.
 func (s *Store) replayInto(past *state.State, lost []index.LostEntries) error {
-	if err := s.Log.SyncTo(context.Background(), s.Log.Last()); err != nil { // a topology snapshot counts only once it is synced
+	if err := s.cfg.Term.AwaitSafeAndSynced(context.Background(), s.Log.Last()); err != nil { // a topology snapshot counts only once it is synced
 		return err
 	}
 	r := past.NewReplayer()

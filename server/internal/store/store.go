@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -56,6 +57,7 @@ type Config struct {
 	// LogOpened is called once the log can be read, before any record is replayed.
 	LogOpened func(*wal.Log)
 
+	Term     *group.Term // says when records are safe
 	Journal  Journal
 	Free     func(folder string) (uint64, error) // returns the free disk space in bytes
 	DiskFree func() uint64                       // returns the bytes that must stay free

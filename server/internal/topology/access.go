@@ -72,7 +72,7 @@ func (r *Registry) changeAccessLocked(author access.Author, changes []access.Cha
 		h.Topology.Lock()
 	}
 	var lsn segment.LSN
-	err = r.cfg.Log().Append(batch, func(first segment.LSN) {
+	err = r.cfg.Term.AppendIf(batch, nil, func(first segment.LSN) {
 		lsn = first + segment.LSN(len(changes)-1)
 		for _, c := range changes {
 			r.cfg.State.ApplyHost(c)

@@ -21,7 +21,7 @@ func (h *Host) commitIf(may func() error, changes ...*state.Change) (last segmen
 		return 0, Gone(h.Name)
 	}
 	events := h.of.cfg.Events.Changing(h.Host, changes)
-	if last, err = h.Commit(h.of.cfg.Log(), may, changes...); err == nil {
+	if last, err = h.Commit(h.of.cfg.Term, may, changes...); err == nil {
 		events.Done()
 		for _, c := range changes {
 			switch c.Op {

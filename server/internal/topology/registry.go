@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/events"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -18,6 +19,7 @@ import (
 type Config struct {
 	State *state.State
 	Log   func() *wal.Log // which may not be open when the registry is made
+	Term  *group.Term     // for all appends and waits
 	// Letters tells new bindings what their exchange remembers.
 	Letters *deadletter.Worker
 	// Alarms has what a full disk has put off done later.
@@ -132,5 +134,5 @@ func (r *Registry) settle(durable bool, lsn segment.LSN) error {
 	if !durable || lsn == 0 {
 		return nil
 	}
-	return r.cfg.Log().AwaitSafe(lsn)
+	return r.cfg.Term.AwaitSafe(lsn)
 }

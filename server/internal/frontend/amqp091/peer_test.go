@@ -19,6 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 )
 
 // eventTimeout is how long a test waits for what must come.
@@ -57,7 +58,7 @@ func newServerOn(t testing.TB, cfg broker.Config) *server {
 	if externalAddress(t) != "" {
 		t.Skip("needs a broker within the test")
 	}
-	cfg.Data = t.TempDir()
+	cfg.Data, cfg.Replicate = t.TempDir(), grouptest.Lag()
 	b, err := broker.Open(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,11 @@
+// Package grouptest makes a term's Safe lag behind the local sync, as it will in a cluster. Only tests import it.
+//
+// Fixtures set a broker's Replicate to [Lag], which has an effect under `make lagging`. A test that shows that a promise waits uses a
+// [Gate]:
+//
+//	var gate grouptest.Gate
+//	b, err := broker.Open(broker.Config{Replicate: gate.Replicate, …})
+//	release := gate.Hold(t)
+//
+// Each commit runs in a short goroutine of its own. One that comes after the term has ended does nothing.
+package grouptest
