@@ -19,7 +19,7 @@ func (s *Session) admit(p *message.Message, r *state.Route) *state.Route {
 		return r
 	}
 	if s.confirming {
-		s.singly = append(s.singly, singleConfirm{seq: s.published, awaits: s.awaits, refused: true})
+		s.singly = append(s.singly, singleConfirm{seq: s.published, awaits: s.awaits, refused: true, staged: c.batch.Messages()})
 	}
 	for _, q := range r.Queues {
 		if q.Rejects() && !open.Holds(q) {
@@ -30,4 +30,16 @@ func (s *Session) admit(p *message.Message, r *state.Route) *state.Route {
 		}
 	}
 	return open
+}
+
+// AcceptPartial has the last message, which was [Session.Refused], confirmed after all if anything of it is stored: for other queues,
+// as a dead letter or as client state. It reports whether that is so.
+func (s *Session) AcceptPartial() bool {
+	batch, last := &s.connection.batch, len(s.singly)-1
+	if batch.Messages() == s.singly[last].staged {
+		return false
+	}
+	s.singly = s.singly[:last]
+	s.awaits, batch.Durable = batch.Messages(), true
+	return true
 }

@@ -82,6 +82,17 @@ func (c *Connection) registerConfirms(first segment.LSN) {
 	}
 }
 
+// AwaitConfirms returns when the sink has been told the outcome of every publish that was flushed.
+func (c *Connection) AwaitConfirms() error {
+	b := c.vhost.broker
+	last := b.log.Last()
+	if err := b.term.AwaitSafe(last); err != nil {
+		return err
+	}
+	c.confirmTo(last, false)
+	return nil
+}
+
 // awaitWholeBatch has all confirms of the batch wait for its sync, whatever their messages seemed to need when they were staged.
 func (c *Connection) awaitWholeBatch() {
 	for _, s := range c.confirming {

@@ -197,7 +197,9 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 		session.will = newWill(p.Will, c.Client.User().Name)
 	}
 	changed, err := c.store()
-	if err == nil && changed { // the client relies on the session once it has CONNACK
+	// The client relies on the session once it has CONNACK. An earlier connection may have changed it without waiting for the sync, so
+	// this wait also justifies the packets that resume resends and the acks that resendAck repeats.
+	if err == nil && (changed || present || before != nil) {
 		err = c.server.broker.AwaitAllSafe()
 	}
 	if err != nil {

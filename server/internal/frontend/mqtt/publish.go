@@ -50,11 +50,27 @@ func (c *conn) dropPendingAck() {
 	c.out.mu.pendingAcks--
 }
 
-// resendAck resends an ack, unless the same ack is still waiting for a sync.
+// resendAck resends an ack, unless the same ack is still waiting for a sync. What the ack promises is safe: the first one was sent
+// by this connection after its sync, or was due on an earlier one, whose records CONNACK has waited for.
 func (c *conn) resendAck(a mqtt.Ack) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 	if !slices.ContainsFunc(c.out.mu.answers, func(w answer) bool { return w.ack.Type == a.Type && w.ack.ID == a.ID }) {
+		c.ackInTurnLocked(a)
+	}
+}
+
+// ackInTurn sends an ack that needs no sync of its own, behind those that wait for one (MQTT-4.6.0-2, MQTT-4.6.0-3).
+func (c *conn) ackInTurn(a mqtt.Ack) {
+	c.out.mu.Lock()
+	defer c.out.mu.Unlock()
+	c.ackInTurnLocked(a)
+}
+
+func (c *conn) ackInTurnLocked(a mqtt.Ack) {
+	if waiting := c.out.mu.answers; len(waiting) > 0 {
+		c.out.mu.answers = append(waiting, answer{seq: waiting[len(waiting)-1].seq, ack: a})
+	} else {
 		c.out.ackLocked(c, a)
 	}
 }
@@ -81,17 +97,18 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	if m.QoS == 0 {
 		return nil
 	}
-	if c.channel.Refused() {
-		if c.version == mqtt.V5 {
-			c.out.ack(c, c.reason(mqtt.Ack{Type: ackType(m), ID: m.ID, Code: mqtt.QuotaExceeded}, "a queue is full"))
-		} else {
-			c.dropPendingAck() // the client resends it after reconnecting
-		}
-		return nil
-	}
-	code := mqtt.Success
+	ack := mqtt.Ack{Type: ackType(m), ID: m.ID}
 	if !routed && c.version == mqtt.V5 {
-		code = mqtt.NoMatchingSubscribers
+		ack.Code = mqtt.NoMatchingSubscribers
+	}
+	if c.channel.Refused() {
+		// A refused message is sent again, and the queues that took it would get it twice. QoS 2 forbids that. Before 5.0 a refusal
+		// also ends the connection, so one full queue would have the others flooded with copies.
+		if m.QoS == 1 && c.version == mqtt.V5 || !c.channel.AcceptPartial() {
+			return c.refuseForFullQueue(ack)
+		}
+		c.drop("a queue is full: only the others get it", m.Topic)
+		ack = c.reason(ack, queueFull)
 	}
 	if m.QoS == 2 {
 		c.session.received = append(c.session.received, m.ID)
@@ -99,9 +116,29 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 			c.channel.Remember(packetKey(schema.MQTTReceived, c.session.key.name, m.ID), nil)
 		}
 	}
-	// The ack waits until the message and its identifier are synced; see Confirm.
-	c.out.await(answer{seq: c.channel.Numbered(), ack: mqtt.Ack{Type: ackType(m), ID: m.ID, Code: code}})
+	// The ack waits until the message and its identifier are safe; see Confirm. Nothing has flushed since the message was staged, so
+	// the two are one batch.
+	c.out.await(answer{seq: c.channel.Numbered(), ack: ack})
 	return nil
+}
+
+const queueFull = "a queue is full"
+
+// refuseForFullQueue reports that a queue has refused a message. Before 5.0 there is no code for that, and an ack would mean
+// success, so the connection ends. Earlier messages get their acks first, or the client would repeat them with every attempt.
+func (c *conn) refuseForFullQueue(a mqtt.Ack) error {
+	if c.version == mqtt.V5 {
+		a.Code = mqtt.QuotaExceeded
+		c.ackInTurn(c.reason(a, queueFull))
+		return nil
+	}
+	if err := c.flush(); err != nil {
+		return err
+	}
+	if err := c.Client.AwaitConfirms(); err != nil {
+		return err
+	}
+	return &ending{code: mqtt.QuotaExceeded, text: queueFull}
 }
 
 func ackType(m *mqtt.Publish) mqtt.Type {
@@ -211,7 +248,7 @@ func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
 	}
 	if !hasCode && rule == neverClose {
 		if c.drop(fault.Text, m.Topic); m.QoS > 0 {
-			c.out.ack(c, mqtt.Ack{Type: ackType(m), ID: m.ID})
+			c.ackInTurn(mqtt.Ack{Type: ackType(m), ID: m.ID})
 		}
 		return nil
 	}
@@ -219,7 +256,7 @@ func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
 		return fault
 	}
 	c.Logger().Warn("publish refused", "error", fault.Error())
-	c.out.ack(c, c.reason(mqtt.Ack{Type: ackType(m), ID: m.ID, Code: fault.Code}, fault.Text))
+	c.ackInTurn(c.reason(mqtt.Ack{Type: ackType(m), ID: m.ID, Code: fault.Code}, fault.Text))
 	return nil
 }
 

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -72,6 +73,7 @@ func (c *conn) resume() error {
 
 // keepUnfinished saves in the session the claimed and retained messages that the client has not received.
 func (c *conn) keepUnfinished() {
+	defer c.revertUnlogged()
 	o := &c.out
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -86,4 +88,37 @@ func (c *conn) keepUnfinished() {
 	}
 	slices.SortFunc(c.session.retained, func(a, b retained) int { return int(a.record) - int(b.record) })
 	c.session.retained = append(c.session.retained, o.mu.retained...)
+}
+
+// revertUnlogged takes the state of the unanswered packet identifiers from the log. The session changes when a packet is staged, but
+// a connection that ends on a full disk drops its batch. A resent message would then pass for a duplicate, and be lost.
+func (c *conn) revertUnlogged() {
+	s, vh := c.session, c.Client.VHost()
+	c.out.mu.Lock()
+	unanswered := slices.Clone(c.out.mu.answers)
+	c.out.mu.Unlock()
+	if s.expiry == 0 || len(unanswered) == 0 {
+		return
+	}
+	vh.Queues.Lock()
+	defer vh.Queues.Unlock()
+	revert := func(ids *[]uint16, kind schema.KeyPrefix, id uint16) {
+		logged := vh.StateRecord(packetKey(kind, s.key.name, id)) != 0
+		if at := slices.Index(*ids, id); logged && at < 0 {
+			*ids = append(*ids, id)
+		} else if !logged && at >= 0 {
+			*ids = slices.Delete(*ids, at, at+1)
+		}
+	}
+	for _, a := range unanswered {
+		switch {
+		case a.frees != 0:
+			revert(&s.released, schema.MQTTReleased, a.frees)
+		case a.ack.Type == mqtt.PUBREL:
+			revert(&s.released, schema.MQTTReleased, a.ack.ID)
+			revert(&s.claimed, schema.MQTTClaimed, a.ack.ID)
+		case a.ack.Type == mqtt.PUBREC, a.ack.Type == mqtt.PUBCOMP:
+			revert(&s.received, schema.MQTTReceived, a.ack.ID)
+		}
+	}
 }
