@@ -36,15 +36,26 @@ const FeatureContinues uint64 = 1 << 2
 // that does not know the bit would take the messages for those of unknown queues.
 const FeatureMessagesOnly uint64 = 1 << 3
 
-// The required feature bits that this build sets in every file: of a segment, and of an old-generation file. Beside
-// them it understands FeatureContinues, and of an old-generation file FeatureMessagesOnly.
+// FeatureWholeState is the required feature bit of a file, of either kind, whose records may hold state that earlier versions kept
+// outside the log or not at all, such as delivery counts and used ids: see docs/format.md. A reader that does not know the bit would
+// misread those records or lose that state.
+const FeatureWholeState uint64 = 1 << 4
+
+// The required feature bits that this build sets in every segment and in every old-generation file. It also understands
+// FeatureContinues, and in an old-generation file FeatureMessagesOnly.
+const (
+	RequiredInSegments = SegmentFeatures | FeatureWholeState
+	RequiredInOldFiles = OldFeatures | FeatureWholeState
+)
+
+// The required feature bits of files without FeatureWholeState.
 const (
 	SegmentFeatures = FeatureOld | FeatureSettleReferences
 	OldFeatures     = FeatureSettleReferences
 )
 
 // segmentHeader describes the header of a segment; constant after start.
-var segmentHeader = headerKind{magic: "MILLRACE", version: Version, required: SegmentFeatures | FeatureContinues, end: headerFileSize + 8}
+var segmentHeader = headerKind{magic: "MILLRACE", version: Version, required: RequiredInSegments | FeatureContinues, end: headerFileSize + 8}
 
 // Header is what the first page of a segment says.
 type Header struct {

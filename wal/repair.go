@@ -121,7 +121,7 @@ func (m *repairer) header(from, to segment.LSN, epoch uint64, next *segmentFile)
 	}
 	m.epoch = newEpoch(count)
 	return segment.OldHeader{
-		Shard: m.log.cfg.Shard, Required: segment.OldFeatures, Epoch: m.epoch, First: from, Last: to, Created: time.Now().UnixMilli(),
+		Shard: m.log.cfg.Shard, Required: segment.RequiredInOldFiles, Epoch: m.epoch, First: from, Last: to, Created: time.Now().UnixMilli(),
 	}
 }
 

@@ -114,7 +114,7 @@ func (l *Log) activateLocked(ready *spare, continues bool) error {
 	base := l.Last() + 1
 	l.mu.epoch = newEpoch(l.mu.epoch>>32 + 1)
 	l.mu.timeMs = max(l.mu.timeMs, l.cfg.Now())
-	required := segment.SegmentFeatures
+	required := segment.RequiredInSegments
 	if continues {
 		required |= segment.FeatureContinues
 	}

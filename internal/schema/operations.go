@@ -54,6 +54,9 @@ const (
 	NoteStream      = "stream.note"    // a stream's first offset and its consumers' positions
 	DeclareStream   = "stream.declare" // not DeclareQueue, so that versions without streams refuse it
 
+	// NoteUsed appears only in topology snapshots. It names the highest virtual host id ever used, and says whether there has been a user.
+	NoteUsed = "broker.used"
+
 	// These appear in start and consumer records, not in topology records.
 	StartBroker   = "broker.start"
 	StartConsumer = "consumer.start"

@@ -149,6 +149,7 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 		if lsn == 0 {
 			t.restored = max(t.restored, segment.LSN(f.Int("record")))
 		}
+	case schema.NoteUsed:
 	case schema.StartBroker:
 		t.started = t.at
 	case schema.StartConsumer:

@@ -229,3 +229,11 @@ func (vh *VHost) CountedExchanges() int {
 
 // EndTerm ends the broker's term, as the loss of leadership will.
 func (b *Broker) EndTerm() { b.term.End() }
+
+// CommitOnly logs and applies a change, and does nothing of what follows it, such as giving queues new rules.
+func (vh *VHost) CommitOnly(c *state.Change) error {
+	vh.Topology.Lock()
+	defer vh.Topology.Unlock()
+	_, err := vh.Commit(vh.broker.term, nil, c)
+	return err
+}

@@ -68,6 +68,9 @@ func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
 	if err != nil {
 		return err
 	}
+	if op == schema.NoteUsed {
+		return r.applyUsed(t)
+	}
 	if schema.Operations[op].Scope == schema.Broker {
 		c, err := access.Decode(t)
 		if err == nil {

@@ -18,6 +18,7 @@ func (h *Host) applyPolicy(c *Change, at int64) error {
 	} else if _, err := t.Policies.Put(c.Policy); err != nil {
 		return err
 	}
+	h.policyChanges++
 	if h.of.Replaying() {
 		h.ApplyRules(at, func() {})
 	}
@@ -60,6 +61,7 @@ const rulesBatch = 64
 // The caller holds the topology lock, and pause releases it briefly, since there may be many queues. Anything declared meanwhile starts
 // with the right rules. If the policies change meanwhile, the latest rules win.
 func (h *Host) ApplyRules(at int64, pause func()) {
+	changes := h.policyChanges
 	all := h.Inventory()
 	names := make([]string, 0, rulesBatch)
 	for x := range all.Exchanges() {
@@ -79,6 +81,7 @@ func (h *Host) ApplyRules(at int64, pause func()) {
 		}
 	}
 	h.applyToQueues(queues, at)
+	h.rulesApplied.Store(max(h.rulesApplied.Load(), changes))
 }
 
 // applyToQueues computes the rules before it takes the state lock.

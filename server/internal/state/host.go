@@ -45,6 +45,9 @@ type Host struct {
 
 	stateRoute atomic.Pointer[Route] // route to the queue of client state; nil until that is declared
 
+	policyChanges uint64        // counts applied policy records; guarded like Topology
+	rulesApplied  atomic.Uint64 // the value of policyChanges whose rules all queues have
+
 	Retimed atomic.Uint64 // counts queues that finished updating their deadlines; snapshots mark the unfinished ones
 
 	// The state lock. It guards the contents of the queues, and every queue.Session and queue.Consumer of this host.

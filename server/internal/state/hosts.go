@@ -6,12 +6,12 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// ApplyHost applies a logged change if it creates, updates or deletes a virtual host. Outside a replay the caller holds the append lock,
-// and the topology lock of a host being deleted.
+// ApplyHost applies what a logged change of access means for the virtual hosts and for [State.Used]. Outside a replay the caller holds
+// the append lock, and the topology lock of a host being deleted.
 func (s *State) ApplyHost(c access.Change) {
+	s.Used.note(c)
 	switch c := c.(type) {
 	case access.PutVHost:
-		s.LastHost = max(s.LastHost, c.VHost.ID)
 		if s.host(c.VHost.ID) == nil {
 			s.add(c.VHost.ID, c.VHost.Name)
 		}

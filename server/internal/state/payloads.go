@@ -27,6 +27,9 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			chunk = chunk[:0]
 		}
 	}
+	if v.used != (Used{}) {
+		chunk = appendEntry(chunk, v.used.appendTo)
+	}
 	for c := range v.access.Changes() { // the virtual hosts come first
 		chunk = appendEntry(chunk, func(dst []byte) []byte { return append(dst, access.Encode(c).Raw()...) })
 		end()
@@ -51,7 +54,8 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			put(&Change{Op: schema.DeclareHolding, VHost: h.ID, holds: key.Purpose, Queue: q.Declaration})
 		}
 		for _, q := range h.router.Queues() {
-			put(&Change{Op: schema.DeclareQueue, VHost: h.ID, Queue: q.Declaration, horizon: q.LoggedHorizon(), untimed: q.Untimed(), paused: q.Paused()})
+			untimed := h.staleRules || q.Untimed()
+			put(&Change{Op: schema.DeclareQueue, VHost: h.ID, Queue: q.Declaration, horizon: q.LoggedHorizon(), untimed: untimed, paused: q.Paused()})
 			if at := q.Restored(); at != 0 {
 				put(&Change{Op: schema.RestoreQueue, VHost: h.ID, Queue: q.Declaration, Restore: &Restore{At: at}})
 			}

@@ -31,6 +31,7 @@ type Replayer struct {
 	// hasTopology is false until the state has a topology. Until then a snapshot is applied in full. Later snapshots repeat what is
 	// known, except for horizons that a recovery took from its index, which have no record of their own.
 	hasTopology bool
+	knowsUsed   bool // a checkpoint or snapshot has stated [State.Used]
 	// horizons come from the snapshot being read. They count only once another record follows: horizons that moved after the
 	// snapshot was made come right after it, and a crash may have cut them off.
 	horizons []statedHorizon
@@ -81,7 +82,8 @@ func (r *Replayer) LoadIndex(found func(key index.ObjectKey, value []byte)) erro
 		entries, _ := StoredEntries(value)
 		return EachChange(entries, func(entry []byte) error { return r.applyEntry(entry, 0, 0) })
 	})
-	r.loaded, r.hasTopology = nil, len(r.state.Hosts()) > 0
+	// A checkpoint without virtual hosts is a topology too. A snapshot on top of it would bring back what was deleted in between.
+	r.loaded, r.hasTopology = nil, r.state.Index.Mark() > 0
 	return err
 }
 

@@ -18,12 +18,13 @@ import (
 //
 // The append lock guards it. Every change to the topology, the users or a queue's horizon must be noted here under that lock.
 type Snapshot struct {
-	batch   weak.Pointer[segment.Batch] // nil if the snapshot must be built
-	pinned  *segment.Batch              // keeps batch alive, unless it is huge
-	size    int                         // bytes in batch; 0 while it is being built, when the builder owns it
-	entries []byte                      // the changes since
-	moved   map[segment.QueueID]movedHorizon
-	streams map[*queue.Queue]uint32 // streams that changed, with their virtual hosts
+	batch      weak.Pointer[segment.Batch] // nil if the snapshot must be built
+	pinned     *segment.Batch              // keeps batch alive, unless it is huge
+	size       int                         // bytes in batch; 0 while it is being built, when the builder owns it
+	statesUsed bool                        // batch has the entry for Used, which the snapshot of an empty state lacks
+	entries    []byte                      // the changes since
+	moved      map[segment.QueueID]movedHorizon
+	streams    map[*queue.Queue]uint32 // streams that changed, with their virtual hosts
 
 	// since holds entries and moved as records. It uses few, so that record counts stay a rough measure of space. Horizons come last,
 	// because any other kind of record ends a snapshot: see Replayer.
@@ -51,12 +52,12 @@ func (s *State) TopologySnapshot() []*segment.Batch {
 	r := &s.Snapshot
 	batch := r.kept()
 	if batch == nil {
-		batch = r.begin()
+		batch = r.begin(s.Used)
 		v := s.viewLocked()
 		v.appendTo(batch, s.cfg.Now())
 		r.made(batch)
 	}
-	return []*segment.Batch{batch, r.changes(s.cfg.Now())}
+	return []*segment.Batch{batch, r.changes(s.Used, s.cfg.Now())}
 }
 
 // kept returns the batch, or nil if it is gone or incomplete.
@@ -68,9 +69,9 @@ func (r *Snapshot) kept() *segment.Batch {
 }
 
 // begin returns a new batch to be filled. Changes are noted from now on.
-func (r *Snapshot) begin() *segment.Batch {
+func (r *Snapshot) begin(used Used) *segment.Batch {
 	batch := new(segment.Batch)
-	*r = Snapshot{batch: weak.Make(batch)}
+	*r = Snapshot{batch: weak.Make(batch), statesUsed: used != Used{}}
 	return batch
 }
 
@@ -112,7 +113,7 @@ func (s *State) SnapshotAhead() (*segment.Batch, func() (*segment.Batch, bool)) 
 	s.cfg.Pause(func(segment.LSN) {
 		batch = r.kept()
 		if kept = batch != nil; !kept {
-			batch, v = r.begin(), s.viewLocked()
+			batch, v = r.begin(s.Used), s.viewLocked()
 		}
 	})
 	if !kept {
@@ -123,12 +124,12 @@ func (s *State) SnapshotAhead() (*segment.Batch, func() (*segment.Batch, bool)) 
 		if r.batch.Value() != batch {
 			return nil, false
 		}
-		return r.changes(s.cfg.Now()), true
+		return r.changes(s.Used, s.cfg.Now()), true
 	}
 }
 
 // changes returns what has changed since the batch was made.
-func (r *Snapshot) changes(now int64) *segment.Batch {
+func (r *Snapshot) changes(used Used, now int64) *segment.Batch {
 	if r.stale {
 		r.stale = false
 		r.since.Reset()
@@ -137,6 +138,9 @@ func (r *Snapshot) changes(now int64) *segment.Batch {
 			entries = appendStreamEntry(entries, vhost, q)
 		}
 		if len(entries) > 0 {
+			if !r.statesUsed {
+				entries = appendEntry(entries, used.appendTo)
+			}
 			r.since.Append(segment.KindTopologySnapshot, 0, 0, now, entries)
 		}
 		for id, h := range r.moved {

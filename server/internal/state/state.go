@@ -21,8 +21,8 @@ type State struct {
 	replay *Replayer
 
 	// Control holds users, permissions and virtual hosts. Writes hold the log's append lock; reads need no lock.
-	Control  *access.Control
-	LastHost uint32 // the highest virtual host id ever used; written under the same locks as Control
+	Control *access.Control
+	Used    Used // written under the same locks as Control
 	// all is copy-on-write, under the same locks as Control.
 	all atomic.Pointer[[]*Host]
 
@@ -117,6 +117,7 @@ func (s *State) Forget() {
 	s.all.Store(new([]*Host))
 	s.events.Store(nil)
 	s.Control.Publish(&access.State{})
+	s.Used = Used{}
 }
 
 // drop notes that a queue was deleted.

@@ -14,6 +14,7 @@ import (
 // horizon and deadline flag are read late, which is harmless because later records repeat them.
 type View struct {
 	access     *access.State
+	used       Used
 	Generation Generation
 	Hosts      []hostView
 }
@@ -26,13 +27,15 @@ type hostView struct {
 	policies policy.Set
 	holding  map[HoldingKey]*queue.Queue
 	router   router.Snapshot[*queue.Queue]
+	// staleRules is true if some queues may not have the rules of these policies yet. Their deadlines must then be computed again.
+	staleRules bool
 }
 
 // viewLocked takes a view. The append lock is held.
 func (s *State) viewLocked() View {
-	v := View{access: s.Control.State(), Generation: Generation{access: s.Control.Generation()}, Hosts: make([]hostView, 0, len(s.Hosts()))}
+	v := View{access: s.Control.State(), used: s.Used, Generation: Generation{access: s.Control.Generation()}, Hosts: make([]hostView, 0, len(s.Hosts()))}
 	for _, h := range s.Hosts() {
-		v.Generation.retimed += h.Retimed.Load()
+		v.Generation.retimed += h.Retimed.Load() + h.rulesApplied.Load() // read first: if it lags, the next view differs
 		v.Hosts = append(v.Hosts, h.viewLocked())
 	}
 	return v
@@ -43,6 +46,7 @@ func (h *Host) viewLocked() hostView {
 	t := &h.Topology
 	return hostView{
 		ID: h.ID, policies: t.Policies, holding: maps.Clone(t.Holding), router: t.Router.Snapshot(),
+		staleRules: h.rulesApplied.Load() != h.policyChanges,
 	}
 }
 

@@ -261,7 +261,7 @@ func (c *Checkpointer) copyTopology(ck *index.Checkpoint) segment.LSN {
 	v, mark, since, complete := c.store.TakeView()
 	c.store.cfg.Deleting.Unlock()
 	if c.store.stopping() && c.topology.changes+len(since) > 0 {
-		complete = false // store the whole topology at shutdown, so that older versions can open the folder
+		complete = false // store the whole topology at shutdown, so that the next start has less to apply
 	}
 	c.topology.update(ck, &v, since, complete)
 	return mark

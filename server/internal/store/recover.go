@@ -89,6 +89,7 @@ func (s *Store) replay() (err error) {
 			return err
 		}
 	}
+	r.ReserveHostIDs(s.Log.Last())
 	if err := s.replayTail(r); err != nil {
 		return err
 	}

@@ -108,7 +108,7 @@ func (r *Registry) planHosts(changes []access.Change) (doomed []*state.Host, err
 	for _, h := range r.cfg.State.Hosts() {
 		numbers[h.Name] = h.ID
 	}
-	last := r.cfg.State.LastHost
+	last := r.cfg.State.Used.LastHost
 	for i, c := range changes {
 		switch c := c.(type) {
 		case access.PutVHost:
@@ -133,10 +133,9 @@ func (r *Registry) planHosts(changes []access.Change) (doomed []*state.Host, err
 	return doomed, nil
 }
 
-// FirstStart gives a broker without users its first one (AUTH-06), be it that its folder was written before
-// there were any.
+// FirstStart creates the first user of a data folder that has never had one (AUTH-06). It is called before clients are served.
 func (r *Registry) FirstStart() error {
-	for range r.Access().Users() {
+	if r.cfg.State.Used.Users {
 		return nil
 	}
 	changes, err := r.cfg.FirstStart.Changes(rand.Reader)

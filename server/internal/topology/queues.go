@@ -234,18 +234,26 @@ func (c *Caller) Purge(name string) (int, error) {
 	h.Unlock()
 	h.Topology.RUnlock()
 	if n > 0 {
-		c.tellPurge(q, n, removal)
+		c.logPurge(q, n, removal)
 	}
-	return n, nil
+	if !q.Durable {
+		return n, nil
+	}
+	// The answer promises that the queue stays empty after a crash. That includes messages that left just before the purge, so even a
+	// purge of nothing waits for the journal's settle records, and for their sync.
+	if err := h.of.cfg.AwaitJournal(); err != nil {
+		return 0, err
+	}
+	return n, h.of.settle(true, h.of.cfg.Log().Last())
 }
 
-// tellPurge has the log tell who has purged a queue, and of what. Only people and an undo need that, so the purge does not fail with it.
-func (c *Caller) tellPurge(q *queue.Queue, n int, removal []byte) {
+// logPurge records who purged a queue, and of which messages. Only the audit trail and undo need that, so an error does not fail the purge.
+func (c *Caller) logPurge(q *queue.Queue, n int, removal []byte) {
 	h := c.Host
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
 	if _, err := h.commit(&state.Change{Op: schema.PurgeQueue, Queue: q.Declaration, Purged: n, Removal: removal, By: c.author()}); err != nil {
-		h.of.cfg.Logger.Warn("the log does not tell who has purged a queue", "queue", q.Name, "vhost", h.Name, "user", c.author().User, "error", err)
+		h.of.cfg.Logger.Warn("purge not recorded; it cannot be undone", "queue", q.Name, "vhost", h.Name, "user", c.author().User, "error", err)
 	}
 }
 
@@ -314,8 +322,12 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 	return n, h.of.settle(q.Durable, lsn)
 }
 
-// DeleteOrphans deletes the auto-delete queues whose last consumer has left (QUEUE-11).
+// DeleteOrphans deletes the auto-delete queues whose last consumer has left (QUEUE-11). Consumers that leave because the broker stops do
+// not count: a clean stop keeps what a crash keeps.
 func (h *Host) DeleteOrphans() {
+	if h.of.stopping() {
+		return
+	}
 	h.Queues.Lock()
 	orphans := h.Queues.Agenda.TakeOrphaned()
 	h.Queues.Unlock()

@@ -1,0 +1,50 @@
+package state
+
+import (
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+)
+
+// Used is what outlasts the deletion of virtual hosts and users. Snapshots and checkpoints hold it as an entry, because the
+// records that it follows from may be gone.
+type Used struct {
+	LastHost uint32 // the highest virtual host id ever used
+	Users    bool   // there has been a user
+}
+
+// note applies a logged change.
+func (u *Used) note(c access.Change) {
+	switch c := c.(type) {
+	case access.PutVHost:
+		u.LastHost = max(u.LastHost, c.VHost.ID)
+	case access.PutUser:
+		u.Users = true
+	}
+}
+
+func (u Used) appendTo(dst []byte) []byte {
+	dst = amqp.AppendUint32Field(dst, "last_vhost", u.LastHost)
+	dst = amqp.AppendTextField(dst, "op", schema.NoteUsed)
+	return amqp.AppendFlagField(dst, "users", u.Users)
+}
+
+// applyUsed applies the entry that Used.appendTo encodes.
+func (r *Replayer) applyUsed(t amqp.Table) error {
+	f := schema.Fields{Table: t}
+	u := &r.state.Used
+	u.LastHost = max(u.LastHost, uint32(f.Int("last_vhost")))
+	u.Users = f.Flag("users") || u.Users
+	r.knowsUsed = true
+	return f.Err
+}
+
+// ReserveHostIDs prevents the reuse of virtual host ids if the loaded topology does not say which were used, as in folders of released
+// versions. Each id took a record, so none is higher than last, the number of the log's last record.
+func (r *Replayer) ReserveHostIDs(last segment.LSN) {
+	const limit = 1 << 31 // leaves half of the ids; no broker has created that many virtual hosts
+	if r.hasTopology && !r.knowsUsed {
+		r.state.Used.LastHost = max(r.state.Used.LastHost, uint32(min(last, limit)))
+	}
+}
