@@ -49,6 +49,43 @@ func (q *Queue) Spread(ends []segment.LSN, shares []Share) {
 	}
 }
 
+// Measure is the exact form of Spread, for the entries from one LSN on; ends must not be empty. It reads the chunks that reach into
+// several ranges, as LiveIn does, and returns after each of them. next is the LSN to go on from, or 0 when all entries are counted.
+func (q *Queue) Measure(from segment.LSN, ends []segment.LSN, shares []Share) (next segment.LSN, err error) {
+	to := ends[len(ends)-1]
+	for i := q.firstReaching(from); i < len(q.chunks) && q.chunks[i].base <= to; i++ {
+		c := q.chunks[i]
+		if c.live == 0 || !c.loaded() && c.lowest > to {
+			continue
+		}
+		at := sort.Search(len(ends), func(i int) bool { return ends[i] >= c.base })
+		if from <= c.base && c.last <= ends[at] {
+			shares[at].Records += int64(c.live)
+			shares[at].Bytes += c.liveBytes
+			continue
+		}
+		if !c.loaded() {
+			if c, err = q.copied(c); err != nil {
+				return 0, err
+			}
+		}
+		for slot := c.search(from); slot < int(c.n) && c.lsn(slot) <= to; slot++ {
+			for ends[at] < c.lsn(slot) {
+				at++
+			}
+			if testBit(c.page.live, slot) {
+				shares[at].Records++
+				shares[at].Bytes += int64(c.page.entries[slot].size)
+			}
+		}
+		if c.last >= to {
+			break
+		}
+		return c.last + 1, nil
+	}
+	return 0, nil
+}
+
 // LiveIn appends the LSNs of live entries, ready or in flight, between from and to, both included: those of the first
 // chunk that has any. Nothing is appended when there are none. A chunk that is not resident is read into a temporary
 // page. So a walk through a backlog costs no memory and evicts no other chunk. An error is of this call alone.

@@ -46,6 +46,30 @@ func (m *machine) LiveIn(t *rapid.T) {
 	}
 }
 
+// Measure compares the share of each range.
+func (m *machine) Measure(t *rapid.T) {
+	_, q, model := m.pick(t)
+	lsn := rapid.Map(rapid.Uint64Range(1, uint64(m.last)+1), func(n uint64) segment.LSN { return segment.LSN(n) })
+	ends := slices.Compact(slices.Sorted(slices.Values(rapid.SliceOfN(lsn, 1, 5).Draw(t, "ends"))))
+	from := min(lsn.Draw(t, "from"), ends[0])
+	got, want := make([]Share, len(ends)), make([]Share, len(ends))
+	for _, e := range model.entries {
+		if i, _ := slices.BinarySearch(ends, e.lsn); e.lsn >= from && i < len(ends) {
+			want[i].Records++
+			want[i].Bytes += int64(e.size)
+		}
+	}
+	for from != 0 {
+		var err error
+		if from, err = q.Measure(from, ends, got); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("shares up to %v are %v, want %v", ends, got, want)
+	}
+}
+
 // Spread compares the sums, and with whole chunks apart nothing is lost.
 func (m *machine) Spread(t *rapid.T) {
 	_, q, model := m.pick(t)

@@ -552,6 +552,7 @@ func TestQueuesBehaveLikeTheModel(t *testing.T) {
 			"live":         m.Live,
 			"liveIn":       m.LiveIn,
 			"spread":       m.Spread,
+			"measure":      m.Measure,
 		})
 		for _, err := range m.store.Check() {
 			t.Error(err)

@@ -7,10 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -28,6 +25,7 @@ type Compactor struct {
 	pass sync.Mutex // held during a pass
 	// Guarded by pass, and keyed by a file's first record.
 	files    map[segment.LSN]compactedFile
+	measured map[segment.LSN]measurement
 	suspects map[segment.LSN]suspicion
 
 	mu struct {
@@ -36,10 +34,10 @@ type Compactor struct {
 	}
 }
 
-// compactedFile describes an old-generation file made since the start.
+// compactedFile describes an old-generation file that was made, or found to hold nothing dead, since the start.
 type compactedFile struct {
 	last, asOf segment.LSN // asOf as in cleanRange
-	needed     int64       // live bytes, as estimated when it was made
+	needed     int64       // live bytes at that time
 }
 
 // CompactionStats holds the compactor's totals since the start, and the current size of the log.
@@ -188,8 +186,12 @@ func (r *Compactor) Compact(ctx context.Context) error {
 		picker.snapshot = s.Log.SnapshotLSN()
 	}
 	picker.from = r.estimateNeeded(files, picker.snapshot)
+	groups, err := r.pickMeasured(&picker, files)
+	if err != nil {
+		return err
+	}
 	var faults []error
-	for _, v := range picker.pick(files) {
+	for _, v := range groups {
 		err := r.replace(ctx, files, v)
 		if ctx.Err() != nil {
 			break
@@ -241,48 +243,6 @@ func (s *Store) history(files []logFile) (floor segment.LSN, tight bool) {
 	return r.floor(files, time.UnixMilli(s.cfg.Now())), tight
 }
 
-// overhead is roughly the size of a record without its body.
-const overhead = 96
-
-// estimateNeeded estimates the live bytes of each file, and returns the lowest live record. In files before snapshot, the newest
-// topology snapshot, only messages are live.
-func (r *Compactor) estimateNeeded(files []logFile, snapshot segment.LSN) segment.LSN {
-	ends, shares := make([]segment.LSN, len(files)), make([]index.Share, len(files))
-	for i := range files {
-		ends[i] = files[i].last
-	}
-	floor := r.store.scanQueues(^segment.LSN(0), func(_ *state.Host, q *queue.Queue) {
-		for level := range q.Levels() {
-			level.Spread(ends, shares)
-		}
-	})
-	disk, all := int64(0), int64(0)
-	known := make(map[segment.LSN]compactedFile)
-	for i := range files {
-		f, needed := &files[i], shares[i].Bytes+overhead*shares[i].Records
-		f.suspicion = r.suspects[f.first]
-		disk += f.size
-		all += needed
-		was, ok := r.files[f.first]
-		switch {
-		case ok && was.last == f.last:
-			known[f.first] = was
-			if !f.messages && f.last < snapshot { // its topology records are dead
-				f.needed = min(needed, f.size)
-			} else if was.needed > 0 { // else it holds no message
-				f.needed = int64(float64(f.size) * min(1, float64(needed)/float64(was.needed)))
-			}
-		default:
-			f.needed = min(needed, f.size)
-		}
-	}
-	r.files = known
-	r.mu.Lock()
-	r.mu.stats.Disk, r.mu.stats.Needed = disk, all
-	r.mu.Unlock()
-	return floor
-}
-
 // replace compacts one group of files.
 func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup) error {
 	s := r.store
@@ -296,6 +256,9 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup) e
 	settled, err := s.AwaitSettlements()
 	if err != nil {
 		return err
+	}
+	if r.skipIfAllLive(files, live) {
+		return nil
 	}
 	got, err := s.Log.Compact(ctx, v.from, v.to, live.filter, func() error {
 		if n := live.missing(); n > 0 {

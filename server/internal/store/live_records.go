@@ -34,7 +34,7 @@ type liveRecords struct {
 	inLog    func(segment.Range) bool
 
 	found  int   // entries whose records were found
-	needed int64 // their size, computed as in estimateNeeded
+	needed int64 // their size, computed as in bytesOf
 	live   []segment.QueueID
 }
 
@@ -169,6 +169,16 @@ func (set *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]se
 	}
 	// Keep topology records after the newest snapshot. The log drops older ones without calling the filter: see wal.Log.SnapshotLSN.
 	return nil, true
+}
+
+// rewind prepares for another series of calls to filter.
+func (set *liveRecords) rewind() {
+	set.found, set.needed = 0, 0
+	for _, levels := range set.queues {
+		for _, live := range levels {
+			live.rest, live.at = live.deltas, 0
+		}
+	}
 }
 
 func (set *liveRecords) holds(id segment.QueueID, lsn segment.LSN) bool {

@@ -2,6 +2,7 @@ package store
 
 import (
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -13,11 +14,22 @@ import (
 type logFile struct {
 	first, last segment.LSN
 	size        int64 // on disk
-	needed      int64 // live bytes, estimated
+	estimate    int64 // live bytes before compression
+	needed      int64 // the part of size that is live
 	old         bool  // an old-generation file
 	messages    bool  // it has no topology records
 	newest      time.Time
 	suspicion   suspicion
+}
+
+// hasDeadTopology reports whether the file has topology records that the snapshot at this record makes unnecessary.
+func (f *logFile) hasDeadTopology(snapshot segment.LSN) bool { return !f.messages && f.last < snapshot }
+
+// within returns the part of files that holds the records from one to another.
+func within(files []logFile, from, to segment.LSN) []logFile {
+	first := sort.Search(len(files), func(i int) bool { return files[i].last >= from })
+	end := sort.Search(len(files), func(i int) bool { return files[i].first > to })
+	return files[first:end]
 }
 
 // suspicion is the result of earlier attempts to compact a file.
