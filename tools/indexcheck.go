@@ -107,9 +107,10 @@ type view struct {
 }
 
 type viewed struct {
-	last   segment.LSN // pushed
-	lsns   *roaring64.Bitmap
-	stored bool // the index has it; else it is what the log has of a queue since
+	last      segment.LSN // pushed
+	lsns      *roaring64.Bitmap
+	transient roaring64.Bitmap // the stored entries that a start drops
+	stored    bool             // the index has it; else it is what the log has of a queue since
 }
 
 func loadView(store *index.Store) (*view, error) {
@@ -134,8 +135,14 @@ func loadView(store *index.Store) (*view, error) {
 				if len(some) == 0 {
 					break
 				}
-				for _, lsn := range some {
-					q.lsns.Add(uint64(lsn))
+				items, err := level.Items(some[0], some[len(some)-1])
+				if err != nil {
+					return nil, err
+				}
+				for _, item := range items {
+					if q.lsns.Add(uint64(item.LSN)); item.Transient {
+						q.transient.Add(uint64(item.LSN))
+					}
 				}
 			}
 		}
@@ -240,28 +247,31 @@ func (report *indexReport) compare(c *cobra.Command, data, dir string, v *view) 
 		seen := v.queue(q.ID)
 		report.Queues++
 		report.Messages += seen.lsns.GetCardinality()
-		for _, reason := range differences(q, contents.Queue(q.ID), seen.lsns) {
+		for _, reason := range differences(q, contents.Queue(q.ID), seen) {
 			report.Faults = append(report.Faults, indexFault{Path: dir, Queue: q.ID, Name: q.String(), Reason: reason})
 		}
 	}
 	return nil
 }
 
-// differences tells in what the index differs from the log about a queue. Of what does not survive a start the log need
-// not tell how it left.
-func differences(q *history.Queue, held *history.Held, seen *roaring64.Bitmap) (reasons []string) {
+// differences compares the messages of a queue that survive a start. The others leave without a record: the log may still have them
+// after a checkpoint, and the index after a compaction.
+func differences(q *history.Queue, held *history.Held, seen *viewed) (reasons []string) {
+	if !q.Durable {
+		return nil
+	}
 	said := roaring64.New()
 	kept := roaring64.New()
 	for lsn := range held.LSNs() {
 		said.Add(uint64(lsn))
-		if q.Durable && (q.Quorum || q.Stream || !held.IsTransient(lsn)) {
+		if q.Quorum || q.Stream || !held.IsTransient(lsn) {
 			kept.Add(uint64(lsn))
 		}
 	}
-	if missing := roaring64.AndNot(kept, seen); !missing.IsEmpty() {
+	if missing := roaring64.AndNot(kept, seen.lsns); !missing.IsEmpty() {
 		reasons = append(reasons, fmt.Sprintf("%d messages of the log are not in the index: %s", missing.GetCardinality(), recordsOf(missing)))
 	}
-	if extra := roaring64.AndNot(seen, said); !extra.IsEmpty() {
+	if extra := roaring64.AndNot(seen.lsns, roaring64.Or(said, &seen.transient)); !extra.IsEmpty() {
 		reasons = append(reasons, fmt.Sprintf("%d messages of the index are not in the log: %s", extra.GetCardinality(), recordsOf(extra)))
 	}
 	return reasons

@@ -176,13 +176,9 @@ func (t *Topology) createHost(f *schema.Fields) {
 	if f.Err != nil {
 		return
 	}
-	host := t.hosts[id]
-	if host == nil {
-		host = newVHost(t, id, name)
-		t.hosts[id] = host
-		t.hostNames[id] = name
+	if t.hosts[id] == nil {
+		t.hosts[id], t.hostNames[id] = newVHost(t, id, name), name
 	}
-	host.defaultType, _ = f.Table["default_queue_type"].(string)
 }
 
 func (t *Topology) deleteHost(name string) {

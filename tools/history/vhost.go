@@ -12,13 +12,12 @@ import (
 
 // vhost is a virtual host that exists.
 type vhost struct {
-	topology    *Topology
-	id          uint32
-	name        string
-	defaultType string // of queues that do not say theirs
-	router      *router.Router[*Queue]
-	policies    policies
-	keepers     map[*Queue]struct{} // exchanges' own queues
+	topology *Topology
+	id       uint32
+	name     string
+	router   *router.Router[*Queue]
+	policies policies
+	keepers  map[*Queue]struct{} // exchanges' own queues
 }
 
 func newVHost(t *Topology, id uint32, name string) *vhost {
@@ -109,10 +108,7 @@ func (v *vhost) declareQueue(f *schema.Fields, lsn segment.LSN) error {
 	if q.Declared.LSN = segment.LSN(q.ID); lsn != 0 {
 		q.Declared = v.topology.at
 	}
-	kind, ok := q.Arguments["x-queue-type"].(string)
-	if !ok {
-		kind = v.defaultType
-	}
+	kind, _ := q.Arguments["x-queue-type"].(string) // the broker adds it if the host's default type applied
 	q.Quorum = strings.EqualFold(kind, "quorum") && q.Durable
 	q.Stream = f.Table["op"] == schema.DeclareStream
 	if before, ok := v.router.Queue(q.Name); ok {

@@ -152,7 +152,7 @@ func (m *relocationModel) end() {
 	case 0:
 		m.restart()
 	case 1:
-		m.crash()
+		m.crash(m.verifies())
 	default:
 		m.crash(loseIndex)
 	}

@@ -286,7 +286,7 @@ func (m *restoreModel) kill(*modelQueue) {
 	m.flush(nil)
 	m.must(m.broker.Relocate())
 	m.counts["compactions"] += m.broker.CompactionStats().Runs
-	m.crash([]func(string){loseIndex}[:m.IntN(2)]...)
+	m.crash([]func(string){m.verifies(), loseIndex}[:1+m.IntN(2)]...)
 	m.c, m.late = m.client(), m.client()
 	for _, q := range m.queues {
 		q.taken = nil
