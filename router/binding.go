@@ -32,6 +32,11 @@ type Binding struct {
 	Arguments       map[string]any
 }
 
+// Same reports whether two descriptions name one binding. Integers of equal value are equal, whatever their types.
+func (b *Binding) Same(other *Binding) bool {
+	return b.Source == other.Source && b.identity() == other.identity()
+}
+
 // touchesDefault tells whether either end is the default exchange, which has no bindings of anybody's (EXCH-03).
 func (b *Binding) touchesDefault() bool {
 	return b.Source == "" || b.DestinationKind == ToExchange && b.Destination == ""

@@ -7,7 +7,7 @@ type KeyPrefix byte
 // The registered prefixes. A new one takes an unused letter, and a row in owners.
 const (
 	MQTTRetained KeyPrefix = 0   // a retained message
-	MQTTSession  KeyPrefix = 's' // a CONNECT packet with expiry, user and will; its client identifier is empty unless there is a queue
+	MQTTSession  KeyPrefix = 's' // a CONNECT packet with expiry, user and will, and the time when the client left
 	MQTTGroups   KeyPrefix = 'g' // SUBSCRIBE packets with the shared subscriptions
 	MQTTReceived KeyPrefix = 'i' // a packet identifier that the client chose
 	MQTTReleased KeyPrefix = 'o' // a packet identifier that the broker chose

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -43,6 +45,45 @@ func (s *Session) stageState(add func(*state.Batch, int64)) {
 	add(&c.batch, c.vhost.broker.Now())
 	c.batch.Durable = true
 	s.awaits = c.batch.Messages()
+}
+
+// StateChange stores a value under a key, or removes the key if Value is nil.
+type StateChange struct {
+	Key   string
+	Value []byte
+}
+
+// StoreState logs changes of client state as one batch that belongs to no connection. It starts a sync and does not wait for it. The
+// caller must be the only one that changes these keys. A deleted virtual host stores nothing.
+func (vh *VHost) StoreState(changes ...StateChange) error {
+	vh.Queues.Lock()
+	changes = slices.DeleteFunc(slices.Clone(changes), func(c StateChange) bool { return c.Value == nil && vh.StateRecord(c.Key) == 0 })
+	vh.Queues.Unlock()
+	if len(changes) == 0 {
+		return nil
+	}
+	err := vh.HoldClientState()
+	if vh.broker.VHost(vh.Name) != vh {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	var batch state.Batch
+	h, now := vh.Host.Host, vh.broker.Now()
+	batch.Begin(h)
+	for _, c := range changes {
+		if c.Value == nil {
+			batch.Forget(h, c.Key, now)
+		} else {
+			batch.Remember(h, c.Key, c.Value, now)
+		}
+	}
+	batch.Durable, batch.Vital = true, true // a consumer must be able to connect while the disk is full
+	if _, err := batch.Commit(vh.broker.term, h); err != nil {
+		return err
+	}
+	vh.unlockState()
+	return nil
 }
 
 // safeSettle is a settlement staged by SettleSafely.

@@ -180,6 +180,7 @@ const NodeName = events.Node
 // closeGone asks the connections to end whose virtual host or user has been deleted (chapter 4.5).
 func (b *Broker) closeGone(users map[string]bool, hosts []*state.Host) {
 	b.counted.leave(hosts)
+	b.hostsDeleted(hosts)
 	b.connected.Lock()
 	defer b.connected.Unlock()
 	for c := range b.connected.connections {

@@ -229,7 +229,7 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged bool) {
 			return
 		}
 	case o == Returned || o == Failed:
-		q.requeue(u.entry, o == Failed || q.rules.EveryReturnFails, by)
+		q.requeue(u.entry, (o == Failed || q.rules.EveryReturnFails) && (c == nil || !c.NeverFails), by)
 	case o == Unread:
 		q.postpone(u.entry)
 	case o == Rejected && q.rules.DeadLetters:

@@ -70,6 +70,9 @@ func (b *Batch) stateRecord(h *Host, key string, body [2][]byte, now int64) {
 
 // applyState applies a change of client state that record lsn holds. The state lock is held.
 func (h *Host) applyState(c *stateChange, lsn segment.LSN) {
+	if h.Queues.clients.queue == nil {
+		return // the host was deleted after the batch was staged
+	}
 	if !c.forgotten {
 		h.setState(c.key, lsn)
 		return

@@ -27,8 +27,10 @@ func (h *Host) commitIf(may func() error, changes ...*state.Change) (last segmen
 			switch c.Op {
 			case schema.DeclareQueue:
 				h.of.QueuesCreated.Add(1)
+				h.of.cfg.QueueChanged(h.Host, &c.Queue)
 			case schema.DeleteQueue:
 				h.of.QueuesDeleted.Add(1)
+				h.of.cfg.QueueChanged(h.Host, &c.Queue)
 			case schema.RestoreQueue:
 				h.of.Restored[c.Restore.Cause].Add(uint64(c.Restore.Messages.Count))
 			}

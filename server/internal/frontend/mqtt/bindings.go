@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/millrace-mq/millrace/router"
@@ -17,6 +18,9 @@ const (
 	groupPrefix  = "mqtt-shared-"
 )
 
+// queueSuffixes lists the queues that a session may have, the preferred one first. Only a session imported from RabbitMQ has both.
+var queueSuffixes = [...]string{storedSuffix, simpleSuffix}
+
 func queueName(id, suffix string) string { return queuePrefix + id + suffix }
 
 // clientOf returns the client identifier in the name of a session queue, or "" for any other name.
@@ -28,9 +32,8 @@ func clientOf(queue string) string {
 	return id[:len(id)-len(storedSuffix)]
 }
 
-func groupKey(vhost string, s *subscription) sessionKey {
-	return sessionKey{vhost, groupPrefix + s.group + "/" + s.filter}
-}
+// groupQueue returns the name of a shared subscription's queue.
+func (s *subscription) groupQueue() string { return groupPrefix + s.group + "/" + s.filter }
 
 // The binding arguments that mark a binding as a subscription.
 const (
@@ -80,20 +83,64 @@ func filterOf(key string) string {
 	return strings.Join(levels, "/")
 }
 
-// subscriptionOf converts a binding to a subscription; ok is false if the binding is not one.
+// subscriptionOf converts a binding of a session's queue to a subscription; ok is false if no filter has the binding's key. A binding
+// without options has the QoS in its queue's name. RabbitMQ makes such bindings for clients of MQTT 3.
 func subscriptionOf(b *router.Binding) (s *subscription, ok bool) {
-	options, ok := b.Arguments[argumentOptions].(amqp.Table)
-	if !ok {
-		return nil, false
-	}
 	s = &subscription{filter: filterOf(b.Key)}
 	if filter, ok := b.Arguments[argumentFilter].(string); ok {
 		s.filter = filter
 	}
-	qos, _ := amqp.Int(options["qos"])
-	id, _ := amqp.Int(options["id"])
-	s.QoS, s.id = min(uint8(qos), 2), uint32(id)
-	s.NoLocal, _ = options["no-local"].(bool)
-	s.RetainAsPublished, _ = options["retain-as-published"].(bool)
-	return s, validFilter(s.filter)
+	if options, ok := b.Arguments[argumentOptions].(amqp.Table); ok {
+		qos, _ := amqp.Int(options["qos"])
+		id, _ := amqp.Int(options["id"])
+		s.QoS, s.id = min(uint8(qos), 2), uint32(id)
+		s.NoLocal, _ = options["no-local"].(bool)
+		s.RetainAsPublished, _ = options["retain-as-published"].(bool)
+	} else if strings.HasSuffix(b.Destination, storedSuffix) {
+		s.QoS = 1
+	}
+	_, isShared, _ := parseShared(s.filter)
+	return s, validFilter(s.filter) && !isShared && s.key() == b.Key
+}
+
+// subscriptionsOf converts the bindings of a session's queues to one subscription for each filter. Several bindings can have one filter:
+// an import adds its own, and a crash can leave the old binding beside the one that replaces it. A binding that the session has made
+// then gives the options. own is the queue that the session binds.
+func subscriptionsOf(bindings []router.Binding, own string) []*subscription {
+	var all []*subscription
+	byFilter := make(map[string]*subscription)
+	for _, b := range bindings {
+		sub, ok := subscriptionOf(&b)
+		if !ok {
+			continue
+		}
+		usual := sub.binding(b.Source, own)
+		first := byFilter[sub.filter]
+		switch {
+		case first == nil:
+			first = sub
+			all, byFilter[sub.filter] = append(all, sub), sub
+		case usual.Same(&b):
+			first.Options, first.id, first.others = sub.Options, sub.id, new(first.bindings(b.Source, own))
+		}
+		if !usual.Same(&b) {
+			first.others = cmp.Or(first.others, new([]router.Binding))
+			*first.others = append(*first.others, b)
+		}
+	}
+	return all
+}
+
+// binding returns the binding that the session makes for the subscription.
+func (s *subscription) binding(exchange, queue string) router.Binding {
+	return router.Binding{Source: exchange, Destination: queue, DestinationKind: router.ToQueue, Key: s.key(), Arguments: s.arguments()}
+}
+
+// bindings returns all bindings that the subscription may have.
+func (s *subscription) bindings(exchange, queue string) []router.Binding {
+	all := []router.Binding{s.binding(exchange, queue)}
+	if s.others != nil {
+		all = append(all, *s.others...)
+	}
+	return all
 }

@@ -17,7 +17,7 @@ import (
 func (w *writer) claim(m *mqtt.Publish, body []byte, d *queue.Delivery) error {
 	c := w.conn
 	group, _, _ := parseShared(d.Consumer.Tag)
-	q := c.Client.VHost().QueueNamed(groupKey("", &subscription{group: group.group, filter: group.filter}).name)
+	q := c.Client.VHost().QueueNamed((&subscription{group: group.group, filter: group.filter}).groupQueue())
 	if q == nil {
 		return nil // no other member can get it
 	}

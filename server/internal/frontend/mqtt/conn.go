@@ -16,7 +16,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/mqtt"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // conn is one connection. Its reader, which runs [Server.Serve], owns all fields unless noted otherwise. There may be
@@ -43,7 +42,7 @@ type conn struct {
 	deferred       []byte        // publishes that wait for an alarm to clear
 	published      *published
 	consumer       *queue.Consumer   // consumes from the session's queue
-	members        []*queue.Consumer // consumers of shared subscriptions
+	members        []*queue.Consumer // consumers of shared subscriptions, and of an imported session's second queue
 
 	maxPacketSize uint32 // the client's maximum packet size, in bytes; 0 means no limit
 
@@ -300,13 +299,7 @@ func (c *conn) flush() error {
 	if c.Client == nil {
 		return nil
 	}
-	err := c.Client.Flush()
-	if errors.Is(err, wal.ErrFull) {
-		if err = c.AwaitRoom(c.Client.Flush); len(c.deferred) == 0 {
-			c.SetBlocked(0)
-		}
-		c.lastInput = c.server.broker.Now()
-	}
+	err := c.withRoom(c.Client.Flush)
 	c.Client.Handled()
 	return err
 }

@@ -1,7 +1,6 @@
 package mqtt
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"strings"
@@ -9,11 +8,13 @@ import (
 	"unique"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // maxClientID is the length of the longest client identifier that fits in queue names and client state keys.
@@ -174,35 +175,29 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 		return c.refuseRegistered(mqtt.NotAuthorized, err.Error())
 	}
 	asked, expiry := c.expiry(p)
-	if c.stored = expiry > 0; c.stored {
-		if err := vh.HoldClientState(); err != nil {
-			return c.refuseRegistered(mqtt.ServerUnavailable, err.Error())
-		}
-	}
-	session, before, present, err := c.server.enter(c, id, p.Clean)
+	c.stored = expiry > 0
+	one, err := c.server.enter(c, id, p.Clean)
 	if err != nil {
 		return c.refuseRegistered(mqtt.ServerUnavailable, "the server shuts down")
 	}
-	if c.session = session; present && !c.restore() {
-		session, before, present = c.server.renew(session), session, false
-		c.session = session
+	wasStored := one.stored
+	present, err := c.takeSession(one, p.Clean)
+	if err != nil {
+		c.server.release(one, err)
+		c.session = nil
+		return c.refuseRegistered(mqtt.ServerUnavailable, err.Error())
 	}
-	if before != nil {
-		if err := c.endPrevious(before); err != nil {
-			return err
-		}
-	}
-	session.expiry, session.will = expiry, nil
-	if p.Will != nil {
-		session.will = newWill(p.Will, c.Client.User().Name)
-	}
-	changed, err := c.store()
-	// The client relies on the session once it has CONNACK. An earlier connection may have changed it without waiting for the sync, so
-	// this wait also justifies the packets that resume resends and the acks that resendAck repeats.
-	if err == nil && (changed || present || before != nil) {
+	err = c.storeConnect(p, expiry)
+	// CONNACK promises the will, the session, and the end of the one before. An earlier connection may have changed the session without
+	// waiting for the sync, so this wait also justifies the packets that resume resends and the acks that resendAck repeats.
+	if err == nil && (wasStored || present || one.stored) {
 		err = c.server.broker.AwaitAllSafe()
 	}
+	if err == nil {
+		err = c.repairGroups()
+	}
 	if err != nil {
+		one.will = nil // the client gets no CONNACK
 		return err
 	}
 	c.delayAfterTakeovers()
@@ -270,70 +265,81 @@ func (c *conn) negotiate(p *mqtt.Connect, answer *mqtt.Connack, id string, made 
 	}
 }
 
-// store writes the session to the log if it has changed.
-func (c *conn) store() (changed bool, err error) {
-	s := c.session
-	var record []byte
-	if s.expiry > 0 {
-		record = s.record()
+// takeSession gives the connection a session that it has just entered, and ends that first unless it can continue. present reports
+// whether it does.
+func (c *conn) takeSession(one *session, clean bool) (present bool, err error) {
+	review := func() error {
+		err := c.server.review(one)
+		if err != nil && one.will != nil { // a full disk must not keep a consumer out
+			c.Logger().Warn("will not published", "topic", string(one.will.Topic), "error", err)
+			one.will, one.dirty = nil, true
+			err = c.server.review(one)
+		}
+		return err
 	}
-	if bytes.Equal(record, s.stored) {
-		return false, c.flush()
-	}
-	if err := c.begin(); err != nil {
+	if err := review(); err != nil {
 		return false, err
 	}
-	key := schema.MQTTSession.Key(s.key.name)
-	if record != nil {
-		c.channel.Remember(key, record)
-	} else {
-		c.channel.Forget(key)
-	}
-	s.stored = record
-	return true, c.flush()
-}
-
-// endPrevious ends the session that the client's new session replaces.
-func (c *conn) endPrevious(before *session) error {
-	if before.will != nil {
-		c.server.publishWill(before)
-	}
-	if before.stored != nil {
-		if err := c.begin(); err != nil {
-			return err
-		}
-		for _, key := range before.stateKeys() {
-			c.channel.Forget(key)
+	if one.expiry > 0 && (clean || one.suspended) {
+		one.expiry = 0
+		if err := review(); err != nil {
+			return false, err
 		}
 	}
-	vh := c.Client.VHost()
-	c.server.dropQueue(vh, queueName(before.key.name, storedSuffix))
-	for sub := range before.subscriptions.groups {
-		c.server.leaveGroup(vh, sub)
+	c.session = one
+	c.loadSubscriptions()
+	if one.adopted && one.subscriptions.own() == 0 {
+		// The queue has no bindings, so the client must subscribe. It starts a new session, which adopts the queue in turn.
+		one.expiry, one.durable = 0, false
+		return false, review()
 	}
-	return nil
+	return one.expiry > 0, nil
 }
 
-// endSession releases the connection's resources.
+// storeConnect logs that the client is connected, with the expiry and the will that it asks for.
+func (c *conn) storeConnect(p *mqtt.Connect, expiry uint32) error {
+	s := c.session
+	s.expiry, s.leftAt, s.adopted, s.will, s.dirty = expiry, 0, false, nil, true
+	if p.Will != nil {
+		s.will = newWill(p.Will, c.Client.User().Name)
+	}
+	var unneeded []broker.StateChange
+	if expiry == 0 { // from now on its packet identifiers are freed only in memory
+		unneeded = append(s.forgetPackets(schema.MQTTReceived, s.received), s.forgetPackets(schema.MQTTReleased, s.released)...)
+	}
+	return c.withRoom(func() error { return s.store(unneeded...) })
+}
+
+// withRoom calls a function that writes to the log, and repeats it while the disk is full.
+func (c *conn) withRoom(write func() error) error {
+	err := write()
+	if errors.Is(err, wal.ErrFull) {
+		if err = c.AwaitRoom(write); len(c.deferred) == 0 {
+			c.SetBlocked(0)
+		}
+		c.lastInput = c.server.broker.Now()
+	}
+	return err
+}
+
+// endSession releases the connection's resources and its session.
 func (c *conn) endSession() {
-	s, vh := c.session, c.Client.VHost()
-	now := c.server.broker.Now()
+	s := c.session
+	s.leftAt, s.dirty = c.server.broker.Now(), true
 	c.out.wait() // the writer may still be sending the last packets
 	c.leaveSys()
 	c.keepUnfinished()
-	if s.will != nil && (s.will.delay == 0 || s.expiry == 0 || c.replacedByCleanStart()) {
+	if s.will != nil && (s.willAt() <= s.leftAt || c.replacedByCleanStart()) {
 		c.publishOwnWill()
-	}
-	if _, err := c.store(); err != nil {
-		c.Logger().Error("the end of the connection is not stored", "error", err)
 	}
 	c.endChannel()
 	c.Client.Close()
 	c.Client.Gone()
-	if s.expiry == 0 {
-		c.server.dropSession(vh, s)
+	s.subscriptions.keep(func(sub *subscription) bool { return sub.group != "" })
+	if !s.durable {
+		s.queue = "" // it went with the connection
 	}
-	c.server.leave(s, now)
+	c.server.release(s, c.server.review(s))
 }
 
 // replacedByCleanStart reports whether the client has reconnected and asked for a new session.

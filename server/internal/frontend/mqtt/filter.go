@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -93,6 +94,8 @@ type subscription struct {
 	group  string // empty unless the subscription is shared
 	mqtt.Options
 	id uint32 // subscription identifier, or 0
+
+	others *[]router.Binding // further bindings with its filter, which end with it; usually nil
 }
 
 // name returns the filter as the client sent it.

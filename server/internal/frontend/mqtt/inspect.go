@@ -42,10 +42,11 @@ func (v *SessionView) add(sub *subscription) {
 // SessionsIn lists the sessions of a virtual host, sorted by client identifier.
 func (s *Server) SessionsIn(h *state.Host) []SessionView {
 	var all []SessionView
+	s.tick() // the list must show the effect of an import or a deletion that has been answered
 	now := s.broker.Now()
 	s.mu.Lock()
 	for key, one := range s.mu.sessions {
-		if key.vhost == h.Name {
+		if key.vhost.ID == h.ID && one.listedLocked() {
 			all = append(all, one.viewLocked(now))
 		}
 	}
@@ -58,22 +59,27 @@ func (s *Server) SessionsIn(h *state.Host) []SessionView {
 		}
 		return &all[i]
 	}
+	bindings := make(map[*SessionView][]router.Binding)
 	for b := range s.ownSubscriptions(h) {
-		if sub, ok := subscriptionOf(&b); ok {
-			owner(b.Destination).add(sub)
+		v := owner(b.Destination)
+		bindings[v] = append(bindings[v], b)
+	}
+	for v, its := range bindings {
+		for _, sub := range subscriptionsOf(its, queueName(v.ClientID, storedSuffix)) {
+			v.add(sub)
 		}
 	}
 	for q := range h.QueuesInTurn {
 		v := owner(q.Name)
-		v.Queue, v.Messages = q.Name, q.Ready()+q.Unsettled()
+		v.Queue, v.Messages = max(v.Queue, q.Name), v.Messages+q.Ready()+q.Unsettled() // of two queues, qos1 is named
 	}
 	return all
 }
 
 // viewLocked returns the parts of the view that are available under the server's lock. It includes only shared subscriptions.
 func (s *session) viewLocked(now int64) SessionView {
-	v := SessionView{VHost: s.key.vhost, ClientID: s.key.name}
-	if s.conn != nil && s.conn != housekeeping {
+	v := SessionView{VHost: s.key.vhost.Name, ClientID: s.key.name}
+	if s.connectedLocked() {
 		v.Connection = s.conn.Facts().Name()
 	} else if s.expiresAt != never {
 		v.ExpiresIn = time.Duration(max(s.expiresAt-now, 1)) * time.Millisecond
@@ -91,7 +97,7 @@ func (s *Server) ownSubscriptions(h *state.Host) iter.Seq[router.Binding] {
 	return func(yield func(router.Binding) bool) {
 		inventory := h.Inventory()
 		for b := range inventory.Bindings() {
-			if b.Source == s.cfg.Exchange && b.Arguments[argumentOptions] != nil && clientOf(b.Destination) != "" && !yield(b) {
+			if b.Source == s.cfg.Exchange && b.DestinationKind == router.ToQueue && clientOf(b.Destination) != "" && !yield(b) {
 				return
 			}
 		}

@@ -66,9 +66,11 @@ func (c *conn) clientIDAllowed(id string) bool {
 
 // mayTakeOver refuses a client identifier if the user may not read its session's queue, since a takeover could end that session.
 func (c *conn) mayTakeOver(id string) error {
-	for _, suffix := range []string{storedSuffix, simpleSuffix} {
+	for _, suffix := range queueSuffixes {
 		if q := c.Client.VHost().QueueNamed(queueName(id, suffix)); q != nil {
-			return c.Client.MayUse(access.Read, access.Queue(q.Name))
+			if err := c.Client.MayUse(access.Read, access.Queue(q.Name)); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -4,42 +4,12 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
-
-// restore loads the subscriptions of a session that predates the last restart. It returns false if the session's queue
-// was deleted or expired by a policy, which ends the session.
-func (c *conn) restore() (present bool) {
-	s, vh := c.session, c.Client.VHost()
-	name := queueName(s.key.name, storedSuffix)
-	if vh.QueueNamed(name) == nil {
-		return s.queue == ""
-	}
-	if s.known {
-		return true
-	}
-	s.queue, s.known = name, true
-	vh.Topology.RLock()
-	bindings := slices.Collect(vh.Topology.Router.BindingsTo(router.ToQueue, name))
-	vh.Topology.RUnlock()
-	for _, b := range bindings {
-		sub, ok := subscriptionOf(&b)
-		if !ok || b.Source != c.server.cfg.Exchange {
-			continue
-		}
-		// A crash while a subscription was being replaced leaves two bindings. The client got no SUBACK, so either one may stay.
-		if twin := s.subscriptions.put(sub); twin != nil {
-			_ = c.unbind(twin) // on failure, it is found again after the next restart
-		}
-	}
-	return true
-}
 
 // resume resends the session's in-flight packets and starts delivering new messages.
 func (c *conn) resume() error {
 	s, o := c.session, &c.out
-	s.known = true
 	if s.queue != "" || len(s.subscriptions.list)+len(s.released)+len(s.retained)+len(s.claimed) > 0 {
 		if err := c.begin(); err != nil {
 			return err
@@ -55,10 +25,8 @@ func (c *conn) resume() error {
 		return err
 	}
 	c.listenToSys(nil)
-	for sub := range s.subscriptions.groups {
-		if err := c.consumeGroup(sub); err != nil {
-			return err
-		}
+	if err := c.consumeGroups(); err != nil {
+		return err
 	}
 	if s.queue != "" {
 		if err := c.consume(); err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,8 +14,6 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -26,7 +23,7 @@ type Server struct {
 	broker *broker.Broker
 	logger *slog.Logger
 
-	mu struct {
+	mu struct { // a leaf lock
 		sync.Mutex
 		sessions  map[sessionKey]*session
 		groups    map[sessionKey]int // member counts of shared subscriptions, by virtual host and queue
@@ -35,9 +32,9 @@ type Server struct {
 		stopped   bool
 		due       dueSessions
 		timer     *time.Timer // fires when the first session is due
-		working   sync.WaitGroup
 	}
-	retained sync.Map // *broker.VHost to *topics
+	ticking  sync.Mutex // held by tick; taken before the broker's locks
+	retained sync.Map   // *broker.VHost to *topics
 	writers  sync.Pool
 
 	parking parking
@@ -50,7 +47,11 @@ type Server struct {
 	dropLoggedAt                    atomic.Int64 // when a dropped message was last logged, in ms
 }
 
-type sessionKey struct{ vhost, name string }
+// sessionKey identifies a session or a shared subscription. A virtual host that takes the name of a deleted one has other keys.
+type sessionKey struct {
+	vhost *broker.VHost
+	name  string
+}
 
 // New returns a server with the stored client state loaded. It must be called before any client is served.
 func New(cfg Config, b *broker.Broker) (*Server, error) {
@@ -64,9 +65,8 @@ func New(cfg Config, b *broker.Broker) (*Server, error) {
 			return nil, fmt.Errorf("sessions of MQTT in virtual host %q: %w", host.Name, err)
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.setTimerLocked()
+	b.WatchTopology(broker.TopologyWatcher{QueueChanged: s.queueChanged, HostDeleted: s.hostDeleted})
+	s.tick() // before clients come: an overdue will must not replace what its device publishes next
 	return s, nil
 }
 
@@ -78,7 +78,7 @@ func (s *Server) topicsOf(vh *broker.VHost) *topics {
 	return found.(*topics)
 }
 
-// restore loads the stored client state of a virtual host.
+// restore loads the sessions and retained messages of a virtual host. It changes nothing, and makes every session due for a review.
 func (s *Server) restore(vh *broker.VHost) error {
 	type kept struct {
 		key    string
@@ -95,11 +95,11 @@ func (s *Server) restore(vh *broker.VHost) error {
 	slices.SortFunc(all, func(a, b kept) int { return cmp.Compare(a.record, b.record) }) // read the log sequentially
 	view := s.broker.NewView()
 	defer view.Release()
-	now := s.broker.Now()
 	known := func(id string) *session { // packet identifiers may precede their session
-		key := sessionKey{vh.Name, id}
+		key := sessionKey{vh, id}
 		if s.mu.sessions[key] == nil {
 			s.mu.sessions[key] = &session{key: key}
+			heap.Push(&s.mu.due, s.mu.sessions[key])
 		}
 		return s.mu.sessions[key]
 	}
@@ -131,45 +131,27 @@ func (s *Server) restore(vh *broker.VHost) error {
 			}
 		}
 	}
-	for key, one := range s.mu.sessions {
-		if key.vhost != vh.Name {
-			continue
-		}
-		one.away(now)
-		heap.Push(&s.mu.due, one)
-		for sub := range one.subscriptions.groups {
-			s.mu.groups[groupKey(vh.Name, sub)]++
-		}
-	}
-	s.dropOrphanedQueues(vh)
-	return nil
-}
-
-// dropOrphanedQueues deletes the session and group queues that a crash has orphaned.
-func (s *Server) dropOrphanedQueues(vh *broker.VHost) {
 	vh.Topology.RLock()
-	var left []*queue.Queue
 	for name, q := range vh.Topology.Router.Queues() {
-		owned := s.mu.groups[sessionKey{vh.Name, name}] > 0
-		if id := clientOf(name); id != "" {
-			owned = s.mu.sessions[sessionKey{vh.Name, id}] != nil
-		} else if !strings.HasPrefix(name, groupPrefix) {
-			continue
-		}
-		if owned {
-			continue
-		}
-		for b := range vh.Topology.Router.BindingsTo(router.ToQueue, name) {
-			if _, ours := b.Arguments[argumentOptions]; ours {
-				left = append(left, q)
-				break
-			}
+		if id := clientOf(name); id != "" && adoptable(&q.Declaration) {
+			known(id)
 		}
 	}
 	vh.Topology.RUnlock()
-	for _, q := range left {
-		vh.DeleteIf(q, func() bool { return q.Consumers() == 0 })
+	now := s.broker.Now()
+	for key, one := range s.mu.sessions {
+		if key.vhost != vh {
+			continue
+		}
+		if one.leftAt == 0 && one.expiry > 0 {
+			// The client was connected when the broker crashed. That time is not known, and no session may end early.
+			one.leftAt, one.dirty = now, true
+		}
+		if one.suspended = one.durable && storedQueue(vh, one.queue) == nil; !one.suspended {
+			s.joinGroups(one)
+		}
 	}
+	return nil
 }
 
 // countConnection adjusts the number of open connections.
@@ -192,7 +174,7 @@ func (s *Server) Stop() {
 
 // Wait waits for the work that the timer has begun. The caller must have waited for the connections to close.
 func (s *Server) Wait() {
-	s.mu.working.Wait()
+	s.tick() // once stopped, it only waits for the one that is running
 	s.parking.close()
 }
 
@@ -201,11 +183,14 @@ func (s *Server) Sessions() (all, connected int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, one := range s.mu.sessions {
-		if one.conn != nil && one.conn != housekeeping {
+		if one.connectedLocked() {
 			connected++
 		}
+		if one.listedLocked() {
+			all++
+		}
 	}
-	return len(s.mu.sessions), connected
+	return all, connected
 }
 
 // Takeovers returns how many connections were replaced by another with the same client identifier.
@@ -214,7 +199,7 @@ func (s *Server) Takeovers() uint64 { return s.takeovers.Load() }
 // Retained returns the number of retained messages.
 func (s *Server) Retained() (n int) {
 	s.retained.Range(func(of, found any) bool {
-		if vh := of.(*broker.VHost); s.broker.VHost(vh.Name) == vh {
+		if vh := of.(*broker.VHost); !s.deleted(vh) {
 			n += found.(*topics).len()
 		} else {
 			s.retained.Delete(vh)
@@ -224,75 +209,8 @@ func (s *Server) Retained() (n int) {
 	return n
 }
 
-// enter attaches a connection to its client's session. It first closes the session's current connection and waits for it.
-// present reports that an existing session continues. If fresh is set, the session is new and before is the one it replaces.
-func (s *Server) enter(c *conn, id string, fresh bool) (one *session, before *session, present bool, err error) {
-	key := sessionKey{c.Client.VHost().Name, id}
-	for {
-		s.mu.Lock()
-		if s.mu.stopped {
-			s.mu.Unlock()
-			return nil, nil, false, frontend.ErrEnd
-		}
-		found := s.mu.sessions[key]
-		if found == nil || found.conn == nil {
-			if found != nil {
-				s.mu.due.remove(found)
-				s.setTimerLocked()
-			}
-			if one = found; found == nil || fresh {
-				one, before = &session{key: key}, found
-			}
-			one.conn = c
-			s.mu.sessions[key] = one
-			s.mu.Unlock()
-			return one, before, found != nil && !fresh, nil
-		}
-		if found.left == nil {
-			found.left = make(chan struct{})
-		}
-		left, other := found.left, found.conn
-		s.mu.Unlock()
-		if other != housekeeping {
-			c.takeOver(other, id, fresh)
-		}
-		<-left
-	}
-}
-
-// renew replaces a connection's session with an empty one.
-func (s *Server) renew(ended *session) *session {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	one := &session{key: ended.key, conn: ended.conn, left: ended.left}
-	s.mu.sessions[one.key] = one
-	return one
-}
-
-// leave detaches a session from a connection that ended at time now.
-func (s *Server) leave(one *session, now int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	one.away(now)
-	s.leaveLocked(one, one.expiry == 0)
-}
-
-// leaveLocked makes the session available to other connections, or deletes it if it has ended.
-func (s *Server) leaveLocked(one *session, ended bool) {
-	if one.left != nil {
-		close(one.left)
-		one.left = nil
-	}
-	if one.conn = nil; ended {
-		delete(s.mu.sessions, one.key)
-		return
-	}
-	heap.Push(&s.mu.due, one)
-	s.setTimerLocked()
-}
-
-// housekeeping is a placeholder connection that owns a session while the server itself works on it.
-var housekeeping = &conn{}
+// deleted reports whether a virtual host has been deleted. It takes no lock.
+func (s *Server) deleted(vh *broker.VHost) bool { return s.broker.VHost(vh.Name) != vh }
 
 // setTimerLocked sets the timer to fire when the first session is due.
 func (s *Server) setTimerLocked() {
@@ -310,64 +228,41 @@ func (s *Server) setTimerLocked() {
 // longestWait caps the timer, in ms, so that it fits in a time.Duration.
 const longestWait = 24 * 60 * 60 * 1000
 
-// tick publishes the wills that are due and ends the sessions that have expired.
+// tick reviews the sessions that are due. When it returns, those that were due before the call have been reviewed.
 func (s *Server) tick() {
+	s.ticking.Lock()
+	defer s.ticking.Unlock()
 	for {
 		s.mu.Lock()
-		now := s.broker.Now()
-		if s.mu.stopped || len(s.mu.due) == 0 || s.mu.due[0].due > now {
+		if s.mu.stopped || len(s.mu.due) == 0 || s.mu.due[0].due > s.broker.Now() {
 			s.setTimerLocked()
 			s.mu.Unlock()
 			return
 		}
 		one := heap.Pop(&s.mu.due).(*session)
-		one.conn = housekeeping // a client that connects now must wait
-		s.mu.working.Add(1)
+		one.conn, one.stale = housekeeping, false // a client that connects now must wait
 		s.mu.Unlock()
-		expired := one.expiresAt <= now
-		if vh := s.broker.VHost(one.key.vhost); vh != nil {
-			if one.will != nil {
-				s.publishWill(one)
-			}
-			if expired {
-				s.dropSession(vh, one)
-			}
-		}
-		s.mu.Lock()
-		one.due = one.expiresAt
-		s.leaveLocked(one, expired)
-		s.mu.Unlock()
-		s.mu.working.Done()
+		s.release(one, s.review(one))
 	}
 }
 
-// dropSession deletes the state and queues of an ended session. If a crash undoes part of this, the next start finds the rest.
-func (s *Server) dropSession(vh *broker.VHost, one *session) {
-	for _, key := range one.stateKeys() {
-		vh.DropState(key, 0)
-	}
-	s.dropQueue(vh, queueName(one.key.name, storedSuffix))
+// joinGroups counts a session as a member of all its shared subscriptions.
+func (s *Server) joinGroups(one *session) {
 	for sub := range one.subscriptions.groups {
-		s.leaveGroup(vh, sub)
-	}
-}
-
-func (s *Server) dropQueue(vh *broker.VHost, name string) {
-	if q := vh.QueueNamed(name); q != nil {
-		vh.DeleteIf(q, func() bool { return true })
+		s.joinGroup(one.key.vhost, sub)
 	}
 }
 
 // joinGroup counts another member of a shared subscription.
-func (s *Server) joinGroup(vhost string, sub *subscription) {
+func (s *Server) joinGroup(vh *broker.VHost, sub *subscription) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.groups[groupKey(vhost, sub)]++
+	s.mu.groups[sessionKey{vh, sub.groupQueue()}]++
 }
 
 // leaveGroup removes a member from a shared subscription, and deletes the queue when the last member leaves.
 func (s *Server) leaveGroup(vh *broker.VHost, sub *subscription) {
-	key := groupKey(vh.Name, sub)
+	key := sessionKey{vh, sub.groupQueue()}
 	s.mu.Lock()
 	s.mu.groups[key]--
 	last := s.mu.groups[key] <= 0

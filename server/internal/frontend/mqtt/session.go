@@ -8,29 +8,39 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// session is the broker's state for one client identifier. Unless noted otherwise, its fields are owned by its
-// connection, or guarded by the server's lock while it has none.
+// session is the broker's state for one client identifier. Unless noted otherwise, its fields belong to its owner: see lifecycle.go.
 type session struct {
-	key  sessionKey
-	conn *conn         // guarded by the server's lock
-	left chan struct{} // closed when conn detaches; nil if there is no waiter; guarded by the server's lock
+	key sessionKey // immutable
 
-	expiry        uint32        // how long it outlives its connection, in seconds
-	subscriptions subscriptions // also read by the writer and by operators
-	queue         string        // the session's own queue; empty before the first subscription
-	known         bool          // subscriptions is loaded; after a restart they are only in the topology
+	// Guarded by the server's lock.
+	conn      *conn         // the owner; nil while the session waits in dueSessions
+	left      chan struct{} // closed when conn releases the session; nil if there is no waiter
+	due       int64         // time of the next review, in ms
+	expiresAt int64         // as operators see it, in ms; 0 if the session is hidden from them
+	place     int           // index in dueSessions, plus one
+	stale     bool          // a queue with the session's name was declared or deleted since the owner took the session
+
+	// The session's record holds these.
+	durable bool   // queue outlives the connection
+	adopted bool   // made for a queue that was found, and no client has connected since
+	expiry  uint32 // how long it outlives its connection, in seconds
+	leftAt  int64  // when the client left, in ms; 0 while it is connected
+	queue   string // the session's own queue; empty before the first subscription
+	will    *will
+
+	subscriptions subscriptions // also read by the writer and by operators; only the shared ones while the client is away
 	received      []uint16      // identifiers of QoS 2 messages that the client has not released
 	released      []uint16      // our packet identifiers that wait for PUBCOMP
 	claimed       []uint16      // our packet identifiers with a stored message, while offline; see claim.go
 	retained      []retained    // retained messages still to be sent
-	will          *will
-	stored        []byte // the session's record as last written to the log
 
-	expiresAt, due int64 // in ms, while the client is offline
-	place          int   // index in dueSessions, plus one
+	stored    bool // the log has a record of the session
+	dirty     bool // that record is out of date
+	suspended bool // its queue is gone, and it counts as a member of no group
 }
 
 // will is a client's Will Message.
@@ -50,17 +60,32 @@ type retained struct {
 // never is the due time of a session with nothing scheduled.
 const never = math.MaxInt64
 
-// away schedules the expiry and the will of a session whose client has disconnected.
-func (s *session) away(now int64) {
-	s.expiresAt = never
-	if s.expiry != NeverExpires {
-		s.expiresAt = now + int64(s.expiry)*1000
+// endsAt returns when the session of an absent client ends, in ms.
+func (s *session) endsAt() int64 {
+	switch s.expiry {
+	case 0:
+		return 0
+	case NeverExpires:
+		return never
 	}
-	s.due = s.expiresAt
-	if s.will != nil {
-		s.due = min(s.due, now+int64(s.will.delay)*1000)
-	}
+	return s.leftAt + int64(s.expiry)*1000
 }
+
+// willAt returns when the will of an absent client is due, in ms. A will does not outlast its session.
+func (s *session) willAt() int64 {
+	switch {
+	case s.will == nil:
+		return never
+	case s.suspended:
+		return 0
+	}
+	return min(s.endsAt(), s.leftAt+int64(s.will.delay)*1000)
+}
+
+func (s *session) connectedLocked() bool { return s.conn != nil && s.conn != housekeeping }
+
+// listedLocked reports whether operators see the session.
+func (s *session) listedLocked() bool { return s.connectedLocked() || s.expiresAt != 0 }
 
 func packetKey(kind schema.KeyPrefix, id string, packet uint16) string {
 	return string([]byte{0, byte(kind), byte(packet >> 8), byte(packet)}) + id
@@ -74,32 +99,50 @@ func parseStateKey(key string) (kind schema.KeyPrefix, id string, packet uint16)
 	return kind, id, 0
 }
 
-// stateKeys returns all keys under which the session may have stored state.
-func (s *session) stateKeys() []string {
-	keys := []string{schema.MQTTSession.Key(s.key.name), schema.MQTTGroups.Key(s.key.name)}
-	for kind, packets := range map[schema.KeyPrefix][]uint16{schema.MQTTReceived: s.received, schema.MQTTReleased: s.released, schema.MQTTClaimed: s.claimed} {
-		for _, packet := range packets {
-			keys = append(keys, packetKey(kind, s.key.name, packet))
-		}
+// forgetPackets returns the changes that remove stored packet identifiers of one kind.
+func (s *session) forgetPackets(kind schema.KeyPrefix, packets []uint16) (changes []broker.StateChange) {
+	for _, packet := range packets {
+		changes = append(changes, broker.StateChange{Key: packetKey(kind, s.key.name, packet)})
 	}
-	return keys
+	return changes
 }
 
-// record encodes the session for the log.
-func (s *session) record() []byte {
-	c := mqtt.Connect{Version: mqtt.V5, Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, s.expiry)}
-	if s.queue != "" {
-		c.ClientID = []byte(storedSuffix)
+// record returns the change that brings the session's record up to date. A session needs none if a crash would leave nothing of it to
+// keep, publish or delete. docs/format.md has the layout.
+func (s *session) record() broker.StateChange {
+	change := broker.StateChange{Key: schema.MQTTSession.Key(s.key.name)}
+	if s.expiry == 0 && s.will == nil && !s.durable {
+		return change
+	}
+	c := mqtt.Connect{Version: mqtt.V5, Clean: s.adopted, Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, s.expiry)}
+	if s.durable {
+		c.ClientID = []byte(s.queue[len(queuePrefix)+len(s.key.name):])
 	}
 	if s.will != nil {
 		c.Will, c.HasUser, c.User = &s.will.Will, true, []byte(s.will.user)
 	}
-	return mqtt.AppendConnect(nil, &c)
+	change.Value = binary.BigEndian.AppendUint64(mqtt.AppendConnect(nil, &c), uint64(s.leftAt))
+	return change
+}
+
+// store logs the session's record, and other changes in the same batch, if the record is out of date. It does not wait for the sync.
+func (s *session) store(others ...broker.StateChange) error {
+	if !s.dirty {
+		return nil
+	}
+	change := s.record()
+	if change.Value != nil || s.stored {
+		if err := s.key.vhost.StoreState(append(others, change)...); err != nil {
+			return err
+		}
+	}
+	s.stored, s.dirty = change.Value != nil, false
+	return nil
 }
 
 // read restores the session from its log record.
 func (s *session) read(value []byte) error {
-	p, _, err := mqtt.ParsePacket(slices.Clone(value), mqtt.V5, mqtt.MaxPacket)
+	p, n, err := mqtt.ParsePacket(value, mqtt.V5, mqtt.MaxPacket)
 	if err != nil {
 		return err
 	}
@@ -107,9 +150,13 @@ func (s *session) read(value []byte) error {
 	if err != nil {
 		return err
 	}
+	s.stored, s.adopted = true, c.Clean
 	s.expiry, _ = c.Properties.Number(mqtt.SessionExpiry)
-	if s.stored = slices.Clone(value); len(c.ClientID) > 0 {
-		s.queue = queueName(s.key.name, storedSuffix)
+	if rest := value[n:]; len(rest) >= 8 { // older versions wrote only the packet
+		s.leftAt = int64(binary.BigEndian.Uint64(rest))
+	}
+	if s.durable = len(c.ClientID) > 0; s.durable {
+		s.queue = queueName(s.key.name, string(c.ClientID))
 	}
 	if c.Will != nil {
 		s.will = newWill(c.Will, string(c.User))

@@ -1,13 +1,17 @@
 package mqtt
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -52,8 +56,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 		}
 		answer.Codes = append(answer.Codes, code)
 	}
-	_, err = c.store()                                                                // the session may now have a queue
-	if err := cmp.Or(err, c.storeGroups(groups), c.Client.AwaitSyncs()); err != nil { // the reply waits for these syncs
+	if err := c.storeSubscriptions(groups); err != nil {
 		return err
 	}
 	if c.version == mqtt.V5 && c.wantsReasons && len(reasons) > 0 {
@@ -65,22 +68,23 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 	return nil
 }
 
-// storeGroups writes the shared subscriptions of a stored session to the log if they have changed.
-func (c *conn) storeGroups(before []byte) error {
-	now := c.session.groups()
-	if c.session.expiry == 0 || string(now) == string(before) {
-		return nil
+// storeSubscriptions logs what a SUBSCRIBE or UNSUBSCRIBE has changed besides bindings, and waits for the syncs that its reply stands on.
+// before is the earlier result of [session.groups]. A session that ends with its connection stores its groups too, so that the start
+// after a crash can tell a group that has lost its last member from an imported one.
+func (c *conn) storeSubscriptions(before []byte) error {
+	s := c.session
+	now := s.groups()
+	regrouped := !bytes.Equal(now, before)
+	if !regrouped && !s.dirty {
+		return c.Client.AwaitSyncs()
 	}
-	key := schema.MQTTGroups.Key(c.session.key.name)
-	if now != nil {
-		c.channel.Remember(key, now)
-	} else {
-		c.channel.Forget(key)
-	}
-	if err := c.flush(); err != nil {
-		return err
-	}
-	return c.server.broker.AwaitAllSafe()
+	err := c.withRoom(func() error {
+		if err := s.store(); err != nil || !regrouped {
+			return err
+		}
+		return s.key.vhost.StoreState(broker.StateChange{Key: schema.MQTTGroups.Key(s.key.name), Value: now})
+	})
+	return cmp.Or(err, c.server.broker.AwaitAllSafe(), c.Client.AwaitSyncs())
 }
 
 // add creates a subscription, or atomically replaces the one with the same name. An *mqtt.Error applies only to this
@@ -101,8 +105,14 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 		return 0, false, mqtt.Errorf(mqtt.NotAuthorized, "the $SYS topics need the tag monitoring or administrator")
 	}
 	s := c.session
-	if same := s.subscriptions.named(sub.name()); same != nil && *same == *sub {
+	if same := s.subscriptions.named(sub.name()); same != nil && *same == *sub && c.subscribed(sub) {
 		return mqtt.ReasonCode(sub.QoS), false, nil
+	}
+	if !isShared && s.queue == "" {
+		if name := findQueue(s.key); name != "" { // it was imported or restored during this connection
+			s.queue, s.durable, s.dirty = name, true, true
+			c.loadSubscriptions()
+		}
 	}
 	before := s.subscriptions.put(sub) // the writer needs it before its first message arrives
 	if isShared {
@@ -132,6 +142,54 @@ func (c *conn) filterError(err error) error {
 	return err
 }
 
+// subscribed reports whether a subscription of the session is in effect. An operator may have removed its binding.
+func (c *conn) subscribed(sub *subscription) bool {
+	if sub.group != "" {
+		return c.memberIndex(sub) >= 0 && c.bound(c.groupBinding(sub))
+	}
+	return c.consumer != nil && c.bound(sub.binding(c.server.cfg.Exchange, c.session.queue))
+}
+
+func (c *conn) bound(b router.Binding) bool {
+	t := &c.Client.VHost().Topology
+	t.RLock()
+	defer t.RUnlock()
+	return t.Router.HasBinding(b)
+}
+
+// loadSubscriptions reads the session's own subscriptions from the bindings of its queues. The session must not have any yet.
+func (c *conn) loadSubscriptions() {
+	s, t := c.session, &c.Client.VHost().Topology
+	if !s.durable {
+		return
+	}
+	var bindings []router.Binding
+	t.RLock()
+	for _, suffix := range queueSuffixes {
+		if q, ok := t.Router.Queue(queueName(s.key.name, suffix)); ok && adoptable(&q.Declaration) {
+			bindings = slices.AppendSeq(bindings, t.Router.BindingsTo(router.ToQueue, q.Name))
+		}
+	}
+	t.RUnlock()
+	bindings = slices.DeleteFunc(bindings, func(b router.Binding) bool { return b.Source != c.server.cfg.Exchange })
+	for _, sub := range subscriptionsOf(bindings, s.queue) {
+		s.subscriptions.put(sub)
+	}
+}
+
+// classicQueue holds the arguments that ask for a classic queue.
+var classicQueue = amqp.Table{"x-queue-type": "classic"}
+
+// declare declares a classic queue, whatever the virtual host's default type. A quorum queue would reorder messages by priority, and a
+// stream would not remove them. Arguments take memory in each queue, so they name the type only if they have to.
+func (c *conn) declare(d topology.QueueDeclaration) error {
+	if v, _ := c.server.broker.Access().VHost(c.Client.VHost().Name); cmp.Or(v.DefaultQueueType, "classic") != "classic" {
+		d.Arguments = classicQueue
+	}
+	_, err := c.Client.DeclareQueue(d)
+	return err
+}
+
 // bind binds the session's queue, and declares it first if necessary. before is the subscription being replaced, or nil.
 func (c *conn) bind(sub, before *subscription) error {
 	s := c.session
@@ -140,44 +198,58 @@ func (c *conn) bind(sub, before *subscription) error {
 		if s.expiry == 0 && sub.QoS == 0 {
 			d.Name = queueName(s.key.name, simpleSuffix)
 		}
-		if _, err := c.Client.DeclareQueue(d); err != nil {
+		if err := c.declare(d); err != nil {
 			return err
 		}
-		s.queue = d.Name
+		s.queue, s.durable, s.dirty = d.Name, d.Durable, d.Durable
 	}
-	if err := c.Client.BindQueue(c.server.cfg.Exchange, s.queue, sub.key(), sub.arguments()); err != nil {
+	b := sub.binding(c.server.cfg.Exchange, s.queue)
+	if err := c.Client.BindQueue(b.Source, b.Destination, b.Key, b.Arguments); err != nil || before == nil {
 		return err
 	}
-	if before == nil {
-		return nil
+	// All have the same key, so no message is missed in between.
+	return c.unbind(slices.DeleteFunc(before.bindings(b.Source, s.queue), func(old router.Binding) bool { return old.Same(&b) }))
+}
+
+func (c *conn) unbind(bindings []router.Binding) error {
+	for _, b := range bindings {
+		if err := c.Client.UnbindQueue(b.Source, b.Destination, b.Key, b.Arguments); err != nil {
+			return err
+		}
 	}
-	return c.unbind(before) // both have the same key, so no message is missed in between
+	return nil
 }
 
-func (c *conn) unbind(sub *subscription) error {
-	return c.Client.UnbindQueue(c.server.cfg.Exchange, c.session.queue, sub.key(), sub.arguments())
-}
-
-// consume starts consuming from the session's queue. The consumer is no-ack if all subscriptions are QoS 0.
+// consume starts consuming from the session's queues. The consumer is no-ack if there are subscriptions, and all are QoS 0.
 func (c *conn) consume() error {
-	noAck := c.session.subscriptions.acked == 0
-	if c.consumer != nil && c.consumer.NoAck == noAck {
+	s, before := c.session, c.consumer
+	noAck := s.subscriptions.acked == 0 && s.subscriptions.own() > 0
+	if before != nil && before.NoAck == noAck {
 		return nil
 	}
-	if err := c.Client.MayUse(access.Read, access.Queue(c.session.queue)); err != nil {
+	consumer, err := c.consumeFrom(s.queue, "", noAck)
+	if err != nil {
 		return c.filterError(err)
 	}
-	if c.consumer != nil {
-		c.Client.CancelConsumer(c.consumer)
+	if c.consumer = consumer; before != nil {
+		c.Client.CancelConsumer(before) // only now, or an imported auto-delete queue would be deleted
+		return nil
 	}
-	consumer, err := c.consumeFrom(c.session.queue, "", noAck)
-	c.consumer = consumer
+	if second := queueName(s.key.name, simpleSuffix); s.durable && second != s.queue && storedQueue(s.key.vhost, second) != nil {
+		if consumer, err = c.consumeFrom(second, "", false); err == nil {
+			c.members = append(c.members, consumer)
+		}
+	}
 	return c.filterError(err)
 }
 
 // consumeFrom starts a consumer. tag is the name of a shared subscription, or empty.
 func (c *conn) consumeFrom(name, tag string, noAck bool) (*queue.Consumer, error) {
-	consumer := &queue.Consumer{Tag: tag, Session: c.channel.Session, NoAck: noAck}
+	if err := c.Client.MayUse(access.Read, access.Queue(name)); err != nil {
+		return nil, err
+	}
+	// The queue may be a quorum queue that was imported. MQTT repeats a message however often the connection is lost.
+	consumer := &queue.Consumer{Tag: tag, Session: c.channel.Session, NoAck: noAck, NeverFails: true}
 	consumer.Patience = -1 // no ack timeout: only a reconnect redelivers a message
 	if !noAck {
 		consumer.Limit = c.out.mu.quota
@@ -185,37 +257,88 @@ func (c *conn) consumeFrom(name, tag string, noAck bool) (*queue.Consumer, error
 	return consumer, c.Client.Consume(name, consumer, func() {})
 }
 
-// joinGroup makes the client a member of a shared subscription.
+// joinGroup makes the client a member of a shared subscription. Options are per member, so a change of them changes no binding.
 func (c *conn) joinGroup(sub *subscription, isNew bool) (err error) {
-	if !isNew {
-		return nil // only the options changed, and they are per member
-	}
-	name := groupKey("", sub).name
+	name := sub.groupQueue()
 	if err := cmp.Or(c.Client.MayUse(access.Read, access.Queue(name)), c.Client.MayUse(access.Configure, access.Queue(name))); err != nil {
 		return err
 	}
-	c.server.joinGroup(c.session.key.vhost, sub) // first, so that a departing last member does not delete the queue
-	defer func() {
-		if err != nil {
-			c.server.leaveGroup(c.Client.VHost(), sub)
-		}
-	}()
-	if _, err := c.Client.DeclareQueue(topology.QueueDeclaration{Name: name, Durable: true}); err != nil {
-		return err
+	if isNew {
+		c.server.joinGroup(c.Client.VHost(), sub) // first, so that a departing last member does not delete the queue
+		defer func() {
+			if err != nil {
+				c.server.leaveGroup(c.Client.VHost(), sub)
+			}
+		}()
 	}
-	whole := subscription{filter: sub.filter, Options: mqtt.Options{QoS: 1}} // the same for all members
-	if err := c.Client.BindQueue(c.server.cfg.Exchange, name, whole.key(), whole.arguments()); err != nil {
+	if err := c.bindGroup(sub); err != nil || c.memberIndex(sub) >= 0 {
 		return err
 	}
 	return c.consumeGroup(sub)
 }
 
+// groupBinding returns the binding of a shared subscription's queue. It is the same for all members.
+func (c *conn) groupBinding(sub *subscription) router.Binding {
+	whole := subscription{filter: sub.filter, Options: mqtt.Options{QoS: 1}}
+	return whole.binding(c.server.cfg.Exchange, sub.groupQueue())
+}
+
+// bindGroup binds the queue of a shared subscription, and declares it if it is missing. An existing queue keeps its type and arguments.
+func (c *conn) bindGroup(sub *subscription) error {
+	b := c.groupBinding(sub)
+	if storedQueue(c.Client.VHost(), b.Destination) == nil {
+		if err := c.declare(topology.QueueDeclaration{Name: b.Destination, Durable: true}); err != nil {
+			return err
+		}
+	}
+	return c.Client.BindQueue(b.Source, b.Destination, b.Key, b.Arguments)
+}
+
+// repairGroups brings back the queues and bindings that the session's groups lost while the client was away.
+func (c *conn) repairGroups() error {
+	c.Client.PutOffSyncs()
+	for sub := range c.session.subscriptions.groups {
+		if !c.bound(c.groupBinding(sub)) {
+			if err := c.skipRefused(sub, c.bindGroup(sub)); err != nil {
+				return err
+			}
+		}
+	}
+	return c.Client.AwaitSyncs()
+}
+
+// consumeGroups starts the consumers of a resumed session's shared subscriptions.
+func (c *conn) consumeGroups() error {
+	for sub := range c.session.subscriptions.groups {
+		if err := c.skipRefused(sub, c.consumeGroup(sub)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// skipRefused logs a refusal to resume a shared subscription, and returns any other error. The client must still get its other
+// messages. Its next CONNECT or SUBSCRIBE tries again.
+func (c *conn) skipRefused(sub *subscription, err error) error {
+	if _, refused := errors.AsType[*refusal.Error](err); !refused {
+		return err
+	}
+	c.Logger().Warn("shared subscription not resumed", "filter", sub.name(), "error", err)
+	return nil
+}
+
 func (c *conn) consumeGroup(sub *subscription) error {
-	consumer, err := c.consumeFrom(groupKey("", sub).name, sub.name(), false)
+	consumer, err := c.consumeFrom(sub.groupQueue(), sub.name(), false)
 	if err == nil {
 		c.members = append(c.members, consumer)
 	}
 	return err
+}
+
+// memberIndex returns the index of a shared subscription's consumer in c.members, or -1.
+func (c *conn) memberIndex(sub *subscription) int {
+	name := sub.name()
+	return slices.IndexFunc(c.members, func(m *queue.Consumer) bool { return m.Tag == name })
 }
 
 // unsubscribe handles an UNSUBSCRIBE.
@@ -243,7 +366,7 @@ func (c *conn) unsubscribe(p mqtt.Packet) error {
 		}
 		answer.Codes = append(answer.Codes, code)
 	}
-	if err := cmp.Or(c.storeGroups(groups), c.Client.AwaitSyncs()); err != nil { // the reply waits for these syncs
+	if err := c.storeSubscriptions(groups); err != nil {
 		return err
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendSuback(dst, c.version, mqtt.UNSUBACK, &answer) })
@@ -253,12 +376,12 @@ func (c *conn) unsubscribe(p mqtt.Packet) error {
 // remove ends a subscription. Messages already in the queue are still delivered.
 func (c *conn) remove(sub *subscription) error {
 	if sub.group != "" {
-		if i := slices.IndexFunc(c.members, func(m *queue.Consumer) bool { return m.Tag == sub.name() }); i >= 0 {
+		if i := c.memberIndex(sub); i >= 0 {
 			c.Client.CancelConsumer(c.members[i])
 			c.members = slices.Delete(c.members, i, i+1)
 		}
 		c.server.leaveGroup(c.Client.VHost(), sub)
-	} else if err := c.unbind(sub); err != nil {
+	} else if err := c.unbind(sub.bindings(c.server.cfg.Exchange, c.session.queue)); err != nil {
 		return c.filterError(err)
 	}
 	c.session.subscriptions.remove(sub.name())

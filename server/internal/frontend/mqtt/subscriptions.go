@@ -39,6 +39,11 @@ func (s *subscriptions) put(sub *subscription) (before *subscription) {
 	s.Lock()
 	defer s.Unlock()
 	before = s.removeLocked(sub.name())
+	s.addLocked(sub)
+	return before
+}
+
+func (s *subscriptions) addLocked(sub *subscription) {
 	s.list = append(s.list, sub)
 	s.count(sub, 1)
 	if s.index != nil {
@@ -49,7 +54,19 @@ func (s *subscriptions) put(sub *subscription) (before *subscription) {
 			s.index.add(one, place)
 		}
 	}
-	return before
+}
+
+// keep removes the subscriptions that wanted rejects, and frees their memory.
+func (s *subscriptions) keep(wanted func(*subscription) bool) {
+	s.Lock()
+	defer s.Unlock()
+	all := s.list
+	s.list, s.index = nil, nil
+	for _, sub := range all {
+		if s.count(sub, -1); wanted(sub) {
+			s.addLocked(sub)
+		}
+	}
 }
 
 // remove removes the named subscription, if it exists.
@@ -90,6 +107,9 @@ func (s *subscriptions) count(sub *subscription, by int32) {
 		s.sys += by
 	}
 }
+
+// own returns the number of non-shared subscriptions.
+func (s *subscriptions) own() int { return len(s.list) - int(s.shared) }
 
 // named returns the named subscription, or nil if there is none.
 func (s *subscriptions) named(name string) *subscription {

@@ -23,7 +23,13 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 		add(of)
 		return qos, true, true
 	}
-	own := false
+	own, member := false, d.Consumer.Tag != ""
+	if member {
+		// The exchange also routes topics that the filter does not match, such as a.b for a/b.
+		if group, _, _ := parseShared(d.Consumer.Tag); !matches(group.filter, m.Topic) {
+			return 1, false, onlyByBinding(m)
+		}
+	}
 	w.matched = c.appendSubscribed(w.matched[:0], d.Consumer.Tag, m.Topic)
 	for _, s := range w.matched {
 		if s.NoLocal && m.Origin != 0 && m.Origin == originOf(c.session.key.name) {
@@ -35,9 +41,12 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 	if wanted || own {
 		return qos, retain, wanted
 	}
-	// No subscription matches. The message may have come through a binding made by an AMQP client, or one that has since been removed.
-	return 1, false, !m.Exact && m.Topic[0] != '$'
+	return 1, false, member || onlyByBinding(m) // a member that has just unsubscribed must not drop the group's message
 }
+
+// onlyByBinding reports whether a message that matches no filter is sent all the same. It may have come through a binding made by an
+// AMQP client, or one that has since been removed.
+func onlyByBinding(m *message.MQTT) bool { return !m.Exact && m.Topic[0] != '$' }
 
 // appendSubscribed appends the subscriptions that a message was delivered for: the named shared subscription or, if
 // shared is empty, all non-shared ones that match the topic. Any goroutine may call it.

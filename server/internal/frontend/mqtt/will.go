@@ -1,11 +1,11 @@
 package mqtt
 
 import (
-	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -20,57 +20,61 @@ func (w *will) message() mqtt.Publish {
 	return m
 }
 
-// publishOwnWill publishes the will of a connection that is closing.
+// publishOwnWill publishes the will of a connection that is closing, with the permissions of its login. If that fails, the will stays
+// in the session, and the next review publishes it.
 func (c *conn) publishOwnWill() {
-	m := c.session.will.message()
-	c.session.will = nil
-	c.lastInput = c.server.broker.Now() // the message expiry starts now
-	err := c.begin()
-	if err == nil {
-		_, err = c.stage(&m)
-	}
-	if err != nil {
-		c.Logger().Warn("will not published", "topic", string(m.Topic), "error", err)
-		return
-	}
-	if err := c.flush(); err != nil {
-		c.Logger().Warn("will not published", "topic", string(m.Topic), "error", err)
+	if !c.server.deleted(c.Client.VHost()) && c.begin() == nil {
+		_ = c.sendWill(c.session, c.flush)
 	}
 }
 
-// publishWill publishes the will of an offline session, as the user who set it.
-func (s *Server) publishWill(one *session) {
-	w := one.will
-	one.will = nil
-	c := &conn{server: s, lastInput: s.broker.Now(), version: mqtt.V5}
+// publishWill publishes the will of an absent client, as the user who set it. After an error the session still has it.
+func (s *Server) publishWill(one *session) (err error) {
+	c := &conn{server: s, version: mqtt.V5}
 	c.Config = &frontend.Config{Logger: s.logger} // it has no socket, and only logs
-	refused := func(err error) {
-		s.logger.Warn("will not published", "client", one.key.name, "vhost", one.key.vhost, "user", w.user, "topic", string(w.Topic), "error", err)
-	}
-	user := broker.UserOf(access.Login{User: access.User{Name: w.user}, ClientID: one.key.name})
-	var err error
-	if c.Client, err = s.broker.Connect(user, one.key.vhost, silent{c}); err != nil {
-		refused(err)
-		return
+	vh, login := one.key.vhost, access.Login{User: access.User{Name: one.will.user}, ClientID: one.key.name}
+	// A will is no client, so connection limits do not apply. The user's permissions do.
+	if c.Client, err = s.broker.ConnectOperator(broker.UserOf(login), vh.Name, silent{c}); err != nil {
+		return err
 	}
 	defer c.Client.Gone()
 	defer c.Client.Close()
+	if c.Client.VHost() != vh {
+		return topology.Gone(vh.Name)
+	}
+	c.Client.Permits = access.NewCache(s.broker.Control(), login.In(vh.Name))
 	if c.channel, err = c.Client.OpenSession(1); err != nil {
-		refused(err)
-		return
+		return err
 	}
 	defer c.channel.Close()
+	return c.sendWill(one, c.Client.Flush)
+}
+
+// sendWill logs a will and its removal from the session's record as one batch, so a crash neither loses nor repeats it. A will that the
+// broker refuses is dropped. After an error the session still has its will.
+func (c *conn) sendWill(one *session, flush func() error) error {
+	w := one.will
+	one.will, one.dirty = nil, true
 	m := w.message()
-	if _, err = c.stage(&m); err == nil {
-		if one.expiry > 0 && one.stored != nil { // stored atomically with the will's publish
-			one.stored = one.record()
-			c.channel.Remember(schema.MQTTSession.Key(one.key.name), one.stored)
-		}
-		err = c.Client.Flush()
+	c.lastInput = c.server.broker.Now() // the message expiry starts now
+	if _, err := c.stage(&m); err != nil {
+		c.server.logger.Warn("will not published",
+			"client", one.key.name, "vhost", one.key.vhost.Name, "user", w.user, "topic", string(w.Topic), "error", err)
+		return nil
 	}
-	if err != nil {
-		refused(err)
+	change := one.record()
+	if change.Value != nil {
+		c.channel.Remember(change.Key, change.Value)
+	} else {
+		c.channel.Forget(change.Key)
 	}
+	if err := flush(); err != nil {
+		c.Client.Drop()
+		one.will = w
+		return err
+	}
+	one.stored, one.dirty = change.Value != nil, false
+	return nil
 }
 
 // silent is the sink of a connection that only publishes a will. It is hidden from operators.

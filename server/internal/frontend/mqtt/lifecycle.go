@@ -1,0 +1,260 @@
+package mqtt
+
+import (
+	"container/heap"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// The log has a session in two parts: its client state, and its queue with the bindings. Clients, operators, imports and policies can
+// declare or delete the queue at any time. Only the session's owner reacts to that, and only in [Server.review]. The owner is a connection
+// or the timer. Each reviews the session when it takes it, and a connection does so again before it releases it. A start reviews all.
+//
+//	the review finds                 and so
+//	a queue without a session        adopts the queue, as if a client had just left
+//	a session whose queue is gone    suspends the session
+//	a suspended session's queue      adopts the queue again, with what the session has kept
+//	a will that is due               publishes it
+//	an expired session               deletes its queues, then its client state
+//
+// To clients and operators a suspended session has ended: its will is published, it has left its groups, and it cannot be resumed. It only
+// keeps its shared subscriptions and packet identifiers for a while, because an undo brings back nothing but the queue.
+//
+// An empty session, with an expiry of 0 and nothing stored, stands for no session. It lets an owner hold a client identifier.
+
+const (
+	suspendedFor = 24 * 60 * 60 // the longest time that a suspended session is kept, in seconds
+	reviewRetry  = 5000         // ms until a review that could not write to the log is repeated
+)
+
+// housekeeping is a placeholder connection that owns a session while the timer reviews it.
+var housekeeping = &conn{}
+
+// enter makes a connection the owner of its client's session, which may be empty. It first closes the session's current connection and
+// waits for it. fresh tells that connection that the client wants a new session.
+func (s *Server) enter(c *conn, id string, fresh bool) (*session, error) {
+	key := sessionKey{c.Client.VHost(), id}
+	for {
+		s.mu.Lock()
+		if s.mu.stopped {
+			s.mu.Unlock()
+			return nil, frontend.ErrEnd
+		}
+		one := s.sessionLocked(key)
+		if one.conn == nil {
+			s.mu.due.remove(one)
+			s.setTimerLocked()
+			one.conn, one.stale = c, false
+			s.mu.Unlock()
+			return one, nil
+		}
+		if one.left == nil {
+			one.left = make(chan struct{})
+		}
+		left, other := one.left, one.conn
+		s.mu.Unlock()
+		if other != housekeeping {
+			c.takeOver(other, id, fresh)
+		}
+		<-left
+	}
+}
+
+// sessionLocked returns a client's session, and adds an empty one if there is none.
+func (s *Server) sessionLocked(key sessionKey) *session {
+	one := s.mu.sessions[key]
+	if one == nil {
+		one = &session{key: key}
+		s.mu.sessions[key] = one
+	}
+	return one
+}
+
+// release ends the ownership of a session and schedules the next review. failed is the error of the last one.
+func (s *Server) release(one *session, failed error) {
+	if failed != nil && !s.deleted(one.key.vhost) {
+		s.logger.Error("session not stored; trying again", "client", one.key.name, "vhost", one.key.vhost.Name, "error", failed)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if one.conn = nil; one.left != nil {
+		close(one.left)
+		one.left = nil
+	}
+	if one.expiresAt = one.endsAt(); one.expiry == 0 || one.suspended {
+		one.expiresAt = 0
+	}
+	switch {
+	case s.deleted(one.key.vhost), failed == nil && !one.stale && one.expiry == 0:
+		delete(s.mu.sessions, one.key)
+		return
+	case failed != nil:
+		one.due = s.broker.Now() + reviewRetry
+	case one.stale:
+		one.due = 0
+	default:
+		one.due = min(one.endsAt(), one.willAt())
+	}
+	heap.Push(&s.mu.due, one)
+	s.setTimerLocked()
+}
+
+// queueChanged has a session reviewed whose queue was declared or deleted.
+func (s *Server) queueChanged(vh *broker.VHost, d *queue.Declaration) {
+	id := clientOf(d.Name)
+	if id == "" || !adoptable(d) {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	one := s.sessionLocked(sessionKey{vh, id})
+	if one.stale = true; one.conn == nil {
+		s.mu.due.remove(one)
+		one.due = 0
+		heap.Push(&s.mu.due, one)
+		s.setTimerLocked()
+	}
+}
+
+// hostDeleted forgets all that a virtual host had. A session that has an owner is forgotten by release.
+func (s *Server) hostDeleted(vh *broker.VHost) {
+	s.retained.Delete(vh)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, one := range s.mu.sessions {
+		if key.vhost == vh && one.conn == nil {
+			s.mu.due.remove(one)
+			delete(s.mu.sessions, key)
+		}
+	}
+	maps.DeleteFunc(s.mu.groups, func(key sessionKey, _ int) bool { return key.vhost == vh })
+}
+
+// review brings the session of an absent client up to date with its queue and the time. Afterwards the session is empty, or has not
+// expired. After an error it can be reviewed again. The caller owns the session.
+func (s *Server) review(one *session) error {
+	if s.deleted(one.key.vhost) {
+		return nil
+	}
+	now := s.broker.Now()
+	s.followQueue(one, now)
+	if one.willAt() <= now {
+		if err := s.publishWill(one); err != nil {
+			return fmt.Errorf("will: %w", err)
+		}
+	}
+	if one.endsAt() <= now {
+		if err := s.end(one); err != nil {
+			return err
+		}
+		if name := findQueue(one.key); name != "" {
+			s.adopt(one, name, now)
+		}
+	}
+	return one.store()
+}
+
+// followQueue changes a session whose queue has come or gone. An expired session takes no queue, because it would delete it.
+func (s *Server) followQueue(one *session, now int64) {
+	lost := one.durable && storedQueue(one.key.vhost, one.queue) == nil
+	switch {
+	case lost:
+		s.suspend(one, now)
+	case one.durable && one.suspended:
+		one.suspended = false
+		s.joinGroups(one)
+		s.adopt(one, one.queue, now)
+	case one.endsAt() > now:
+		if name := findQueue(one.key); name != "" && name != one.queue {
+			one.queue, one.durable, one.dirty = name, true, true
+		}
+	}
+}
+
+// adopt gives a queue to a session, which then lasts as long as any may.
+func (s *Server) adopt(one *session, name string, now int64) {
+	one.queue, one.durable, one.adopted, one.dirty = name, true, true, true
+	one.leftAt, one.expiry = now, s.cfg.MaxSessionExpiry
+}
+
+// suspend handles the loss of a session's queue. A session that has nothing else expires at once.
+func (s *Server) suspend(one *session, now int64) {
+	s.leaveGroups(one)
+	if int(one.subscriptions.shared)+len(one.received)+len(one.released)+len(one.claimed) == 0 {
+		one.expiry = 0
+	} else if one.endsAt() > now+suspendedFor*1000 {
+		one.leftAt, one.expiry, one.dirty = now, suspendedFor, true
+	}
+}
+
+// leaveGroups takes a session out of its groups, unless it has left them already.
+func (s *Server) leaveGroups(one *session) {
+	if !one.suspended {
+		for sub := range one.subscriptions.groups {
+			s.leaveGroup(one.key.vhost, sub)
+		}
+	}
+	one.suspended = true
+}
+
+// end makes a session empty. The queues go first: after a crash, a queue without client state would be adopted.
+func (s *Server) end(one *session) error {
+	vh, id := one.key.vhost, one.key.name
+	if one.expiry = 0; one.durable {
+		for _, suffix := range queueSuffixes {
+			q := storedQueue(vh, queueName(id, suffix))
+			if q == nil {
+				continue
+			}
+			if vh.DeleteIf(q, func() bool { return true }); storedQueue(vh, q.Name) == q {
+				return fmt.Errorf("queue %q is not deleted yet", q.Name)
+			}
+		}
+	}
+	one.queue, one.durable, one.adopted = "", false, false
+	s.leaveGroups(one)
+	changes := slices.Concat(
+		one.forgetPackets(schema.MQTTReceived, one.received),
+		one.forgetPackets(schema.MQTTReleased, one.released),
+		one.forgetPackets(schema.MQTTClaimed, one.claimed),
+	)
+	if one.stored || one.subscriptions.shared > 0 {
+		changes = append(changes, one.record(), broker.StateChange{Key: schema.MQTTGroups.Key(id)})
+	}
+	if len(changes) > 0 {
+		if err := vh.StoreState(changes...); err != nil {
+			return err
+		}
+	}
+	one.subscriptions.keep(func(*subscription) bool { return false })
+	one.received, one.released, one.claimed, one.retained = nil, nil, nil, nil
+	one.leftAt, one.stored, one.dirty, one.suspended = 0, false, false, false
+	return nil
+}
+
+// adoptable reports whether a queue can be that of a session that outlives its connection.
+func adoptable(d *queue.Declaration) bool { return !d.Exclusive && !d.Stream }
+
+// storedQueue returns the named queue if it exists and is adoptable, or nil.
+func storedQueue(vh *broker.VHost, name string) *queue.Queue {
+	if q := vh.QueueNamed(name); q != nil && adoptable(&q.Declaration) {
+		return q
+	}
+	return nil
+}
+
+// findQueue returns the name of the adoptable queue that a session should use, or "" if there is none.
+func findQueue(key sessionKey) string {
+	for _, suffix := range queueSuffixes {
+		if q := storedQueue(key.vhost, queueName(key.name, suffix)); q != nil {
+			return q.Name
+		}
+	}
+	return ""
+}
