@@ -90,9 +90,18 @@ func (q *Queue) Measure(from segment.LSN, ends []segment.LSN, shares []Share) (n
 // chunk that has any. Nothing is appended when there are none. A chunk that is not resident is read into a temporary
 // page. So a walk through a backlog costs no memory and evicts no other chunk. An error is of this call alone.
 func (q *Queue) LiveIn(dst []segment.LSN, from, to segment.LSN) ([]segment.LSN, error) {
+	return q.liveIn(dst, from, to, true)
+}
+
+// PersistentIn is LiveIn without the transient entries.
+func (q *Queue) PersistentIn(dst []segment.LSN, from, to segment.LSN) ([]segment.LSN, error) {
+	return q.liveIn(dst, from, to, false)
+}
+
+func (q *Queue) liveIn(dst []segment.LSN, from, to segment.LSN, withTransient bool) ([]segment.LSN, error) {
 	for i := q.firstReaching(from); i < len(q.chunks) && q.chunks[i].base <= to; i++ {
 		c, before := q.chunks[i], len(dst)
-		if c.live == 0 || !c.loaded() && c.lowest > to {
+		if c.live == 0 || !c.loaded() && c.lowest > to || !withTransient && c.transient == c.live {
 			continue
 		}
 		if !c.loaded() {
@@ -106,7 +115,11 @@ func (q *Queue) LiveIn(dst []segment.LSN, from, to segment.LSN) ([]segment.LSN, 
 			end = c.search(to + 1)
 		}
 		for w := begin >> 6; w<<6 < end; w++ {
-			for rest := c.page.live[w] & rangeMask(w, begin, end); rest != 0; rest &= rest - 1 {
+			rest := c.page.live[w] & rangeMask(w, begin, end)
+			if !withTransient && c.page.transient != nil {
+				rest &^= c.page.transient[w]
+			}
+			for ; rest != 0; rest &= rest - 1 {
 				dst = append(dst, c.lsn(w<<6+bits.TrailingZeros64(rest)))
 			}
 		}

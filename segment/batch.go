@@ -247,6 +247,15 @@ func (b *Batch) Append(kind Kind, flags Flags, vhost uint32, time int64, payload
 	b.end()
 }
 
+// CopyFrom replaces the batch's records by those of a batch that was read. Sealed with the same first number, they have the same bytes.
+func (b *Batch) CopyFrom(v *BatchView) {
+	b.Reset()
+	b.buf = append(b.buf, v.data[v.Offset:]...)
+	for at, record := range v.Records() {
+		b.records = append(b.records, builtPlace{uint32(at - v.Offset), checksum(record[recordTime:])})
+	}
+}
+
 // SetTime gives all records a new time. It hashes them again, so it is only for batches that are collected over some time and take effect
 // at one moment, like a transaction.
 func (b *Batch) SetTime(time int64) {

@@ -22,6 +22,9 @@ func (l *Log) Append(b *segment.Batch, applied func(first segment.LSN)) error {
 // AppendIf is Append, but first calls may under the lock: no record comes between that check and the batch. If may returns an error,
 // AppendIf returns it and writes nothing. may must be quick and must not call Append. A nil may allows every batch.
 func (l *Log) AppendIf(b *segment.Batch, may func() error, applied func(first segment.LSN)) error {
+	if l.cfg.Follows {
+		return errFollows
+	}
 	if err := b.Err(); err != nil {
 		return fmt.Errorf("append: %w", err)
 	}
@@ -181,7 +184,7 @@ func (l *Log) defineLocked(sets []*segment.RouteSet, first segment.LSN) {
 // the reserve.
 func (l *Log) writeLocked(b *segment.Batch, vital bool) (segment.LSN, error) {
 	active, first := l.mu.active, l.Last()+1
-	l.mu.timeMs = max(l.mu.timeMs, l.cfg.Now())
+	l.tickLocked()
 	at := active.end.Load()
 	bytes := b.Seal(first, active.epoch, l.mu.timeMs, segment.LSN(l.durable.Load()))
 	end := at + int64(len(bytes))
@@ -216,6 +219,13 @@ func (l *Log) writeLocked(b *segment.Batch, vital bool) (segment.LSN, error) {
 		l.synced.Store(last)
 	}
 	return first, nil
+}
+
+// tickLocked sets the time for the next batch or file. A follower keeps its leader's times.
+func (l *Log) tickLocked() {
+	if !l.cfg.Follows {
+		l.mu.timeMs = max(l.mu.timeMs, l.cfg.Now())
+	}
 }
 
 // stopLocked makes the log refuse all further appends; the caller calls fail without the lock.

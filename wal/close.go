@@ -67,10 +67,13 @@ func (l *Log) sealAll() error {
 	if err := l.disk.sync(l.dir); err != nil {
 		return err
 	}
-	if len(l.mu.unwrittenSnapshot) > 0 {
+	active := l.mu.active
+	if active == nil { // a follower that has taken no entry
+		return nil
+	}
+	if active.snapshotEnd == snapshotIncomplete {
 		return nil // a footer would declare an incomplete topology snapshot complete
 	}
-	active := l.mu.active
 	end := active.end.Load()
 	// Cut first: a footer that stands alone at the end of the file is found, and without one recovery
 	// reads the segment. Readers never look beyond the last batch. The footer's blocks stay the file's: the disk may be full.

@@ -52,6 +52,10 @@ type Config struct {
 	// rest, which are rewritten. Without it Open fails.
 	Repair bool
 
+	// Follows makes it a follower's log, which takes its leader's batches through Adopt and refuses Append. It writes no record of its
+	// own, so Catalogue only tells that the log has topology snapshots, and SnapshotAhead is ignored.
+	Follows bool
+
 	// Catalogue returns a topology snapshot: records that let a segment be read without the older ones. It is called under the
 	// append lock when a segment starts, and must not call the log. The caller may change the batches under that lock only, and
 	// may return the same ones each time. May be nil.
@@ -114,6 +118,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Now == nil {
 		c.Now = func() int64 { return time.Now().UnixMilli() }
+	}
+	if c.Follows {
+		c.SnapshotAhead = SnapshotAhead{}
 	}
 	c.Disk = c.Disk.withDefaults()
 	return c

@@ -61,6 +61,12 @@
 //   - The log ends after the last complete batch; a later Refresh picks up a batch that is still being written. Unsynced
 //     batches are visible too, although a power cut may undo them.
 //
+// # Following
+//
+// A follower's log (Config.Follows) holds the same records in the same segments as its leader's, topology snapshots and
+// route sets included. [Reader.Entries] reads the leader's batches, and [Log.Adopt] writes them. Retirement and
+// compaction are the follower's own. After a restart it continues its newest segment in a copy: see resume.go.
+//
 // # A full disk
 //
 // If there is no room for the next segment, Append writes nothing and returns ErrFull. The caller may retry the same

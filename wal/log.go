@@ -96,8 +96,9 @@ type Log struct {
 	background        sync.WaitGroup
 	syncer            sync.WaitGroup
 
-	syncerState syncerState // owned by the syncer's goroutine
-	stats       stats       // immutable but for its atomics
+	adopted     segment.Batch // scratch, owned by the caller of Adopt
+	syncerState syncerState   // owned by the syncer's goroutine
+	stats       stats         // immutable but for its atomics
 
 	// Owned by the preallocator's goroutine.
 	allocated            int // files since Start

@@ -113,7 +113,7 @@ func (l *Log) snapshotDueLocked(written int64) bool {
 func (l *Log) activateLocked(ready *spare, continues bool) error {
 	base := l.Last() + 1
 	l.mu.epoch = newEpoch(l.mu.epoch>>32 + 1)
-	l.mu.timeMs = max(l.mu.timeMs, l.cfg.Now())
+	l.tickLocked()
 	required := segment.RequiredInSegments
 	if continues {
 		required |= segment.FeatureContinues

@@ -80,8 +80,11 @@ func (l *Log) Start() error {
 	return nil
 }
 
-// beginFirst begins the first segment of the run.
+// beginFirst begins the first segment of the run. A follower does that with its first entry.
 func (l *Log) beginFirst() (err error) {
+	if l.cfg.Follows {
+		return nil
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for l.mu.active == nil && err == nil {

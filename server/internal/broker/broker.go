@@ -127,7 +127,6 @@ type Broker struct {
 	journal          *journalWriter
 	letters          *deadletter.Worker
 	events           *events.Publisher
-	ttlUpdater       *ttlUpdater
 	clock            *clock
 	syncedDispatcher *syncedDispatcher
 	streamReader     *streamReader
@@ -175,7 +174,7 @@ func Open(cfg Config) (*Broker, error) {
 	b.recovery.Duration = time.Since(start)
 	for _, run := range []func(stop <-chan struct{}){
 		b.journal.run, b.store.Checkpoints.Run, b.store.Compactor.Run, b.letters.Run, b.events.Run,
-		b.ttlUpdater.run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
+		b.store.TTLUpdater.Run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
 	} {
 		b.workers.Go(func() { run(b.stop) })
 	}
@@ -216,7 +215,6 @@ func newBroker(cfg Config) *Broker {
 	})
 	b.connected.init()
 	b.failures.Longest = cfg.LoginWait
-	b.ttlUpdater = newTTLUpdater(b)
 	b.clock = newClock(b)
 	b.syncedDispatcher = newSyncedDispatcher(b)
 	b.streamReader = newStreamReader(b)

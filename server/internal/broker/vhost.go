@@ -128,7 +128,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 		vh.broker.streamReader.wake()
 	}
 	if untimed {
-		vh.broker.ttlUpdater.wake()
+		vh.broker.store.TTLUpdater.Wake()
 	}
 	if timed {
 		vh.broker.clock.before(next)

@@ -182,8 +182,7 @@ func (q *Queue) Push(m Message) {
 	if q.deleted {
 		return
 	}
-	transient := m.Transient && !q.replicated && q.rules.Holds != ForLater && q.rules.Holds != ForClientState
-	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: transient, Deadline: q.deadline(&m)}
+	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: q.takesAsTransient(m.Transient), Deadline: q.deadline(&m)}
 	q.lane(&m).Push(item)
 	q.counts.Published++
 	if item.Deadline != 0 || q.rules.limited() || q.consumers > 0 && !q.stalled || len(q.observers) > 0 {

@@ -88,7 +88,7 @@ func (h *Host) applyPause(d *queue.Declaration, paused bool) {
 }
 
 func (h *Host) applyDeleteQueue(d *queue.Declaration) {
-	if r := h.of.replay; r != nil {
+	if r := h.of.recovery(); r != nil {
 		r.deleted[d.ID] = struct{}{} // even if the index no longer has the queue
 	}
 	q, ok := h.Topology.Router.Queue(d.Name)
@@ -106,12 +106,12 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	h.of.drop(q.ID)
 }
 
-// newQueue creates a queue. In a replay it loads the queue's entries, of all priority levels, from the index. horizon comes from a topology
+// newQueue creates a queue. In a recovery it loads the queue's entries, of all priority levels, from the index. horizon comes from a topology
 // snapshot and may be stale, so it counts only if the index has nothing.
 func (s *State) newQueue(d queue.Declaration, horizon segment.LSN, agenda *queue.Agenda) (*queue.Queue, error) {
 	var levels map[byte]*index.Queue
-	if s.replay != nil {
-		if base := s.replay.loaded[d.ID]; base != nil {
+	if r := s.recovery(); r != nil {
+		if base := r.loaded[d.ID]; base != nil {
 			return queue.New(d, base, agenda), nil
 		}
 		var err error

@@ -30,6 +30,19 @@ func (r *Replayer) Apply(record segment.Record, queues []segment.QueueID) error 
 		if err := r.applyEntry(record.Payload(), record.LSN(), record.Time()); !schema.Superseded(err) {
 			return err
 		}
+		return nil
+	case segment.KindStart:
+		return r.applyStart(record.LSN())
+	}
+	if r.following {
+		return r.applyBeside(record, queues)
+	}
+	return r.applyToQueues(record, queues)
+}
+
+// applyToQueues applies a record that changes the contents of queues. On a follower the state lock is held.
+func (r *Replayer) applyToQueues(record segment.Record, queues []segment.QueueID) error {
+	switch record.Kind() {
 	case segment.KindPublish:
 		return r.applyPublish(record, queues)
 	case segment.KindSettle:
@@ -56,7 +69,8 @@ func (r *Replayer) Apply(record segment.Record, queues []segment.QueueID) error 
 // queue returns nil if the virtual host or the queue does not exist.
 func (r *Replayer) queue(vhost uint32, id segment.QueueID) *queue.Queue {
 	if h := r.state.host(vhost); h != nil {
-		return h.Queues.ByID[id]
+		r.changed = h.Queues.ByID[id]
+		return r.changed
 	}
 	return nil
 }
@@ -84,7 +98,7 @@ func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
 		return err
 	}
 	if h := r.state.host(c.VHost); h != nil {
-		return h.apply(&c, lsn, at)
+		return r.applyChange(h, &c, lsn, at)
 	}
 	if c.Op == schema.NoteStream {
 		return nil // written while the virtual host was being deleted
@@ -94,6 +108,7 @@ func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
 
 // statedHorizon is a queue's delivery horizon according to a topology snapshot.
 type statedHorizon struct {
+	host  *Host
 	queue *queue.Queue
 	at    segment.LSN
 }
@@ -101,12 +116,15 @@ type statedHorizon struct {
 // noteHorizon collects the horizon from a snapshot entry that declares a queue.
 func (r *Replayer) noteHorizon(entry []byte) error {
 	t, op, err := DecodeRecord(entry)
+	if err == nil && op == schema.NoteUsed && r.state.cfg.Follows {
+		return r.followUsed(t)
+	}
 	if err != nil || op != schema.DeclareQueue {
 		return err
 	}
 	c, err := DecodeChange(t)
 	if q := r.queue(c.VHost, c.Queue.ID); err == nil && q != nil && c.horizon != 0 {
-		r.horizons = append(r.horizons, statedHorizon{q, c.horizon})
+		r.horizons = append(r.horizons, statedHorizon{r.state.host(c.VHost), q, c.horizon})
 	}
 	return err
 }
@@ -114,8 +132,11 @@ func (r *Replayer) noteHorizon(entry []byte) error {
 // endSnapshot is called for each record that is not part of a topology snapshot.
 func (r *Replayer) endSnapshot() {
 	for _, h := range r.horizons {
+		h.host.Queues.Lock()
 		h.queue.ReplayHorizon(h.at)
+		h.host.Queues.Unlock()
 	}
+	clear(r.horizons)
 	r.horizons, r.hasTopology = r.horizons[:0], true
 }
 
@@ -139,7 +160,9 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 			if q.Rules().Holds == queue.ForLater {
 				m.Delay = message.DelayOf(&stored.Header)
 			}
-			q.Push(m)
+			if r.takes(q, m.Transient) {
+				q.Push(m)
+			}
 		} else if !r.wasDeleted(id) {
 			r.WithoutQueue++
 		}
@@ -154,7 +177,7 @@ func (r *Replayer) wasDeleted(id segment.QueueID) bool {
 }
 
 // applyRestore puts the listed messages back into their queue. It skips those that the log no longer has: they have left the queue
-// since, and the record that says so may be gone too.
+// since, and the record that says so may be gone too. That cannot be so for a follower, which is at the end of the log: it has diverged.
 func (r *Replayer) applyRestore(record segment.Record) error {
 	restore, err := record.Restore()
 	q := r.queue(record.VHost(), restore.Queue)
@@ -163,8 +186,12 @@ func (r *Replayer) applyRestore(record segment.Record) error {
 	}
 	var kept segment.RestoreList
 	for m := range restore.Messages.All {
-		if r.state.cfg.InLog(segment.Range{From: m.LSN, To: m.LSN}) {
+		switch {
+		case !r.takes(q, m.Transient):
+		case r.state.cfg.InLog(segment.Range{From: m.LSN, To: m.LSN}):
 			kept.Add(m)
+		case r.following:
+			return fmt.Errorf("queue %q gets record %d back, which this log no longer has", q.Name, m.LSN)
 		}
 	}
 	q.Restore(&kept)

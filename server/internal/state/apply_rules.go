@@ -9,7 +9,8 @@ import (
 )
 
 // applyPolicy applies a policy change. A leader holds the append lock here and may have many queues, so package topology calls ApplyRules
-// afterwards, before it replies. A replay calls it at once: no client waits, and the next messages need the new rules for their deadlines.
+// afterwards, before it replies. So does a follower, after the batch. A recovery calls it at once: no client waits, and the next messages
+// need the new rules for their deadlines.
 func (h *Host) applyPolicy(c *Change, at int64) error {
 	t := &h.Topology
 	c.Policy.VHost = h.Name
@@ -19,7 +20,7 @@ func (h *Host) applyPolicy(c *Change, at int64) error {
 		return err
 	}
 	h.policyChanges++
-	if h.of.Replaying() {
+	if h.of.recovery() != nil {
 		h.ApplyRules(at, func() {})
 	}
 	return nil

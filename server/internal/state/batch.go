@@ -66,6 +66,16 @@ func QueueMessage(m *message.Message, size int, transient bool) queue.Message {
 	}
 }
 
+// Entered reads from a message's record what its deadline depends on.
+func Entered(record segment.Record) (queue.Entered, error) {
+	p, err := record.Publish()
+	if err != nil {
+		return queue.Entered{}, err
+	}
+	header, err := amqp.ParseHeader(p.Header)
+	return queue.Entered{LSN: record.LSN(), Time: record.Time(), Expiration: message.ExpirationOf(&header)}, err
+}
+
 // write adds the record of a message, and returns the size of its body.
 func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (size int) {
 	head := segment.PublishHead{

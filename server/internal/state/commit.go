@@ -50,13 +50,19 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 func (h *Host) ApplyCommitted(first segment.LSN, at int64, changes ...*Change) (last segment.LSN) {
 	for i, c := range changes {
 		last = first + segment.LSN(i)
-		_ = h.apply(c, last, at) // checked before the append
-		if schema.Operations[c.Op].InSnapshots {
-			entry := c.asEntry(last)
-			h.of.Snapshot.entry(entry.AppendTo)
-			h.of.changes.note(&entry)
-		}
+		_ = h.applyLogged(c, last, at) // checked before the append
 	}
 	h.Count()
 	return last
+}
+
+// applyLogged applies the change in record lsn and notes it. Leaders and followers share it.
+func (h *Host) applyLogged(c *Change, lsn segment.LSN, at int64) error {
+	err := h.apply(c, lsn, at)
+	if schema.Operations[c.Op].InSnapshots {
+		entry := c.asEntry(lsn)
+		h.of.Snapshot.entry(entry.AppendTo)
+		h.of.changes.note(&entry)
+	}
+	return err
 }

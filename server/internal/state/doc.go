@@ -10,6 +10,9 @@
 //	_, err := r.Run(cursor, state.Filter{}) // or r.Apply for each record
 //	err = r.Flush()
 //
+// A follower recovers likewise, and then applies its leader's batches with the Replayer of [State.Follow]. A [Digest] shows whether two
+// states agree.
+//
 // A virtual host has one state lock rather than one per queue. A publish to many queues takes it once, and a channel's consumers share a
 // prefetch limit across queues.
 //

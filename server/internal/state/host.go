@@ -78,7 +78,11 @@ func (h *Host) Leader() Leader { return h.leader }
 // noLeader is the Leader of a host that serves no clients.
 type noLeader struct{ host *Host }
 
-func (n noLeader) Unlock()                                 { n.host.Queues.Unlock() }
+func (n noLeader) Unlock() {
+	n.host.Queues.Agenda.Dismiss()
+	n.host.Queues.Unlock()
+}
+
 func (noLeader) Cancelled(*queue.Queue, []*queue.Consumer) {}
 func (noLeader) ClientState(string, segment.LSN)           {}
 func (noLeader) SendingFloor() segment.LSN                 { return ^segment.LSN(0) }

@@ -8,12 +8,13 @@ import (
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // Replayer applies the records of a log to a State. Recovery and index rebuilds both use it. Applying a record that the state
 // already reflects changes nothing, so a replay may begin before the point that the state has reached.
 //
-// A Replayer is not safe for concurrent use, and nothing else may use the state while it is open.
+// A Replayer is not safe for concurrent use. Nothing else may use the state while it is open, unless it comes from [State.Follow].
 type Replayer struct {
 	// Entries counts the topology changes applied, including those from the index and from snapshots.
 	Entries int
@@ -27,6 +28,11 @@ type Replayer struct {
 	loaded  map[segment.QueueID]*index.Queue // read from the index ahead of their declarations
 	deleted map[segment.QueueID]struct{}
 	pending []access.Change // published together by Flush
+
+	// See following.go.
+	following bool
+	stale     map[*Host]int64 // hosts whose policies the batch has changed, and when
+	changed   *queue.Queue    // the queue that the record names
 
 	// hasTopology is false until the state has a topology. Until then a snapshot is applied in full. Later snapshots repeat what is
 	// known, except for horizons that a recovery took from its index, which have no record of their own.
@@ -65,7 +71,7 @@ func (s *State) NewReplayer() *Replayer {
 	return s.replay
 }
 
-// Replaying reports whether a Replayer is open.
+// Replaying reports whether a Replayer is open, in a recovery or on a follower. Records are all that changes the state then.
 func (s *State) Replaying() bool { return s.replay != nil }
 
 // Close ends the replay. It does not call Flush.

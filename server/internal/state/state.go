@@ -46,6 +46,9 @@ type State struct {
 
 // Config holds the settings that are not in the log.
 type Config struct {
+	// Follows makes it a follower's state: see following.go.
+	Follows bool
+
 	LoopbackUsers    []string
 	Logins           []access.Step
 	ConsumerTimeout  time.Duration // default for queues that set none
@@ -76,6 +79,12 @@ func (s *State) Beside(store *index.Store) *State {
 	other := New(cfg)
 	other.Index = store
 	return other
+}
+
+// Applied returns the last record whose changes a caller finds once it has the state lock.
+func (s *State) Applied() (lsn segment.LSN) {
+	s.cfg.Pause(func(last segment.LSN) { lsn = last })
+	return lsn
 }
 
 // Hosts returns the virtual hosts. The slice is immutable.
@@ -122,8 +131,8 @@ func (s *State) Forget() {
 
 // drop notes that a queue was deleted.
 func (s *State) drop(id segment.QueueID) {
-	if s.replay != nil {
-		s.replay.deleted[id] = struct{}{}
+	if r := s.recovery(); r != nil {
+		r.deleted[id] = struct{}{}
 	}
 	s.dropped.Lock()
 	s.dropped.queues = append(s.dropped.queues, id)

@@ -5,8 +5,9 @@
 //	err := s.Open()
 //	go s.Checkpoints.Run(stop)
 //	go s.Compactor.Run(stop)
+//	go s.TTLUpdater.Run(stop)
 //
-// Those are its two goroutines. The comments on [Checkpointer] and [Compactor] explain why a crash in either loses nothing.
+// Those are its goroutines. The comments on [Checkpointer] and [Compactor] explain why a crash in either loses nothing.
 //
 // # Recovery
 //
@@ -15,6 +16,8 @@
 //  3. Load the topology from the last checkpoint, or without one from the log's newest topology snapshot.
 //  4. Replay the records after the checkpoint. Drop transient messages, and requeue those that were in flight.
 //  5. Begin a new segment with a topology snapshot. The log now accepts appends.
+//
+// A follower's store requeues nothing and begins no segment: see package follower.
 //
 // # Design notes
 //

@@ -76,7 +76,7 @@ func (l *liveRange) has(lsn segment.LSN) bool {
 func (s *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
 	set := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}
 	set.restored, set.inLog = make(map[segment.QueueID]segment.LSN), s.Log.HasAny
-	set.asOf = s.Log.Barrier() // all records up to it are applied once their state lock is free
+	set.asOf = s.Applied()
 	hosts := s.Hosts()
 	for _, h := range hosts {
 		if err := set.gatherQueues(h); err != nil {

@@ -89,19 +89,22 @@ func (s *Store) replay() (err error) {
 			return err
 		}
 	}
-	r.ReserveHostIDs(s.Log.Last())
+	// A follower reserves ids only if no snapshot tells what its leader has reserved, so it looks at the whole log first.
+	reservesLater := s.Follows() && s.Used != state.Used{}
+	if !s.Follows() {
+		r.ReserveHostIDs(s.Log.Last())
+	}
 	if err := s.replayTail(r); err != nil {
 		return err
+	}
+	if reservesLater {
+		r.ReserveHostIDs(s.Log.Last())
 	}
 	if err := r.Flush(); err != nil {
 		return err
 	}
-	for _, h := range s.Hosts() {
-		for _, q := range h.Queues.ByID {
-			if err := q.Recovered(); err != nil {
-				return fmt.Errorf("queue %q: %w", q.Name, err)
-			}
-		}
+	if err := s.Recovered(); err != nil {
+		return err
 	}
 	if stored > 0 && r.Entries == stored { // the topology is unchanged, so the next checkpoint need not store it
 		s.Checkpoints.topology.current, s.Checkpoints.topology.generation = true, s.View().Generation
@@ -151,6 +154,9 @@ func (s *Store) replayTail(r *state.Replayer) (err error) {
 	defer cursor.Close()
 	if s.Recovery.Replayed, err = r.Run(cursor, filter); err != nil {
 		return err
+	}
+	if n := cursor.Skipped(); n > 0 && s.Follows() {
+		return fmt.Errorf("%s: %d records are damaged; replace the follower's folder by a backup of its leader", s.cfg.logDir(), n)
 	}
 	if skipped > 0 {
 		s.cfg.Logger.Warn("records skipped: no topology snapshot tells their queues", "records", skipped)

@@ -63,17 +63,6 @@ func (s *Store) replayInto(past *state.State, lost []index.LostEntries) error {
 				return false, ErrStopped
 			}
 			kind := record.Kind()
-			if kind == segment.KindStart { // transient messages do not survive a restart
-				for _, h := range past.Hosts() {
-					for id := range wanted {
-						if q := h.Queues.ByID[id]; q != nil {
-							for level := range q.Levels() {
-								level.Recover(true)
-							}
-						}
-					}
-				}
-			}
 			return kind != segment.KindTopologySnapshot && kind != segment.KindHorizon, nil
 		},
 		Queue: func(id segment.QueueID, lsn segment.LSN) bool {

@@ -31,6 +31,7 @@ type Store struct {
 	Recovery    Recovery
 	Checkpoints *Checkpointer
 	Compactor   *Compactor
+	TTLUpdater  *TTLUpdater
 
 	indexDamaged atomic.Bool // see MarkIndexDamaged
 	backup       sync.Mutex  // allows one Backup at a time
@@ -84,7 +85,7 @@ type Journal interface {
 // New returns a store for an empty state. It does not touch the disk until Open.
 func New(st *state.State, cfg Config) *Store {
 	s := &Store{State: st, cfg: cfg}
-	s.Checkpoints, s.Compactor = newCheckpointer(s), newCompactor(s)
+	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
 	return s
 }
 
@@ -110,6 +111,7 @@ func (s *Store) openLog() (err error) {
 	cfg := s.cfg.Log
 	cfg.Dir, cfg.SegmentSize, cfg.Repair, cfg.Now, cfg.Logger = s.cfg.logDir(), s.cfg.SegmentSize, s.cfg.Repair, s.cfg.Now, s.cfg.Logger
 	cfg.Catalogue, cfg.SnapshotAhead = s.TopologySnapshot, wal.SnapshotAhead{Long: s.SnapshotIsLong, Make: s.SnapshotAhead}
+	cfg.Follows = s.Follows()
 	cfg.NeededFrom, cfg.GiveRoom = s.neededFrom, func() bool { return s.Index.GiveRoom() }
 	cfg.OnSegment = func() {
 		s.Segments.Add(1)
@@ -123,6 +125,9 @@ func (s *Store) openLog() (err error) {
 		return err
 	}
 	s.Recovery.Log = s.Log.Recovery()
+	if lost := s.Recovery.Log.Lost(); lost > 0 && s.Follows() { // a follower that skipped them would differ from its leader
+		return fmt.Errorf("%s: %d records are damaged; replace the follower's folder by a backup of its leader", cfg.Dir, lost)
+	}
 	s.cfg.LogOpened(s.Log)
 	return syncFolders(s.cfg.Data)
 }

@@ -1,19 +1,19 @@
-package broker
+package store
 
 import (
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// ttlUpdater tells queues whose TTL a policy has changed when their messages entered (POL-04). That stands in the
+// TTLUpdater tells queues whose TTL a policy has changed when their messages entered (POL-04). That stands in the
 // log, which is read without a lock, a chunk of the index at a time. What it has done is in the next checkpoint,
 // and what it has not done is known by the topology snapshot (see queue.Queue.Untimed): a crash loses none of it.
-type ttlUpdater struct {
-	broker *Broker
-	kick   chan struct{} // capacity 1
+// It writes no record, so leaders and followers each run their own.
+type TTLUpdater struct {
+	store *Store
+	kick  chan struct{} // capacity 1
 
 	// Owned by the goroutine.
 	lsns    []segment.LSN
@@ -21,14 +21,16 @@ type ttlUpdater struct {
 	view    *wal.View
 }
 
-func newTTLUpdater(b *Broker) *ttlUpdater {
-	return &ttlUpdater{broker: b, kick: make(chan struct{}, 1)}
+func newTTLUpdater(s *Store) *TTLUpdater {
+	return &TTLUpdater{store: s, kick: make(chan struct{}, 1)}
 }
 
-func (r *ttlUpdater) wake() { signal(r.kick) }
+// Wake tells the updater that a host has queues with outdated deadlines.
+func (r *TTLUpdater) Wake() { signal(r.kick) }
 
-func (r *ttlUpdater) run(stop <-chan struct{}) {
-	r.view = r.broker.log.NewView()
+// Run updates deadlines whenever it is woken, until stop is closed.
+func (r *TTLUpdater) Run(stop <-chan struct{}) {
+	r.view = r.store.Log.NewView()
 	defer r.view.Release()
 	for {
 		select {
@@ -36,8 +38,8 @@ func (r *ttlUpdater) run(stop <-chan struct{}) {
 			return
 		case <-r.kick:
 		}
-		for vh := range r.broker.hosts {
-			for r.step(vh) {
+		for _, h := range r.store.Hosts() {
+			for r.step(h) {
 				select {
 				case <-stop:
 					return
@@ -50,20 +52,20 @@ func (r *ttlUpdater) run(stop <-chan struct{}) {
 
 // step gives some messages of one queue of the host their deadlines. It returns false when there is nothing
 // more to do.
-func (r *ttlUpdater) step(vh *VHost) bool {
-	vh.Queues.Lock()
-	q := vh.Queues.Agenda.TakeUntimed()
+func (r *TTLUpdater) step(h *state.Host) bool {
+	h.Queues.Lock()
+	q := h.Queues.Agenda.TakeUntimed()
 	if q == nil {
-		vh.unlockState()
+		h.Unlock()
 		return false
 	}
 	r.lsns = q.NextUntimed(r.lsns[:0])
 	if len(r.lsns) == 0 {
-		vh.Retimed.Add(1)
-		vh.unlockState() // what is over expires
+		h.Retimed.Add(1)
+		h.Unlock() // on a leader, what is over expires
 		return true
 	}
-	vh.Queues.Unlock()
+	h.Queues.Unlock()
 	r.entered = r.entered[:0]
 	for _, lsn := range r.lsns {
 		if e, ok := r.read(lsn); ok {
@@ -71,22 +73,17 @@ func (r *ttlUpdater) step(vh *VHost) bool {
 		}
 	}
 	r.view.Release()
-	vh.Queues.Lock()
+	h.Queues.Lock()
 	q.Enter(r.entered)
-	vh.unlockState()
+	h.Unlock()
 	return true
 }
 
 // read finds out when a message entered. One that has left its queue meanwhile may be gone; one that cannot be
 // read keeps its deadline, and whoever wants to deliver it will tell of the damage.
-func (r *ttlUpdater) read(lsn segment.LSN) (e queue.Entered, ok bool) {
-	err := r.view.Read(lsn, func(record segment.Record) error {
-		p, err := record.Publish()
-		if err != nil {
-			return err
-		}
-		header, err := amqp.ParseHeader(p.Header)
-		e = queue.Entered{LSN: lsn, Time: record.Time(), Expiration: message.ExpirationOf(&header)}
+func (r *TTLUpdater) read(lsn segment.LSN) (e queue.Entered, ok bool) {
+	err := r.view.Read(lsn, func(record segment.Record) (err error) {
+		e, err = state.Entered(record)
 		return err
 	})
 	return e, err == nil

@@ -1,0 +1,126 @@
+package broker_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/follower"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// replica is a follower of a fixture's broker. It takes batches when the test says so, while its checkpoints and compactions run freely.
+type replica struct {
+	*follower.Follower
+	leader *fixture
+	cfg    follower.Config
+	feed   *follower.Feed
+	dead   atomic.Bool // writes are torn and fail
+}
+
+// follow starts a follower in an empty folder.
+func (f *fixture) follow() *replica { return f.followIn(f.TempDir()) }
+
+func (f *fixture) followIn(folder string) *replica {
+	f.Helper()
+	quick := withoutSyncs(broker.Config{})
+	r := &replica{leader: f, cfg: follower.Config{
+		Data: folder, SegmentSize: f.cfg.SegmentSize, RetainBytes: 2 * f.cfg.RetainBytes, CheckpointEvery: 5 * time.Millisecond,
+		Disk: quick.Disk, IndexFS: quick.IndexFS,
+	}}
+	r.cfg.Disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
+		if r.dead.Load() {
+			n, _ := file.WriteAt(p[:min(len(p), 80)], at)
+			return n, unix.EIO
+		}
+		return file.WriteAt(p, at)
+	}
+	r.start()
+	f.Cleanup(r.stop)
+	return r
+}
+
+func (r *replica) must(err error) {
+	if r.leader.Helper(); err != nil {
+		r.leader.Fatal(err)
+	}
+}
+
+func (r *replica) start() {
+	r.leader.Helper()
+	var err error
+	r.Follower, err = follower.Open(r.cfg)
+	r.must(err)
+	r.connect()
+}
+
+// connect reads from the leader's present folder.
+func (r *replica) connect() {
+	r.leader.Helper()
+	if r.feed != nil {
+		r.must(r.feed.Close())
+	}
+	var err error
+	r.feed, err = follower.NewFeed(r.Follower, r.leader.cfg.Data)
+	r.must(err)
+}
+
+func (r *replica) stop() {
+	r.leader.Helper()
+	if r.Follower == nil {
+		return
+	}
+	r.must(r.Close())
+	if r.feed != nil {
+		r.must(r.feed.Close())
+	}
+	r.Follower = nil
+	report, err := wal.Verify(filepath.Join(r.cfg.Data, "log"))
+	r.must(errors.Join(err, report.Err()))
+}
+
+// crash ends the follower in the middle of a write, without a checkpoint or a footer. The leader must have a batch that it lacks.
+func (r *replica) crash() {
+	r.leader.Helper()
+	r.dead.Store(true)
+	if err := r.feed.CatchUp(); !errors.Is(err, wal.ErrStopped) {
+		r.leader.Fatalf("a failed write: %v", err)
+	}
+	_ = r.Close() // reports the failure again
+	r.Follower = nil
+	r.dead.Store(false)
+}
+
+func (r *replica) catchUp() {
+	r.leader.Helper()
+	r.must(r.feed.CatchUp())
+}
+
+// differences waits for a quiet moment of the leader, and compares the digests.
+func (r *replica) differences() (err error) {
+	r.leader.Helper()
+	r.leader.eventually("a digest", func() bool {
+		err = r.feed.Compare(r.leader.broker.Digest)
+		return !errors.Is(err, broker.ErrBusy)
+	})
+	return err
+}
+
+func (r *replica) compare() {
+	r.leader.Helper()
+	r.must(r.differences())
+}
+
+// promote stops the follower and opens its folder with a broker.
+func (r *replica) promote(clock broker.Clock) *fixture {
+	r.leader.Helper()
+	r.stop()
+	cfg := r.leader.cfg
+	cfg.Clock = clock
+	return openAt(r.leader.TB, r.cfg.Data, cfg)
+}

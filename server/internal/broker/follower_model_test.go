@@ -1,0 +1,241 @@
+package broker_test
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/policy"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/topology"
+)
+
+var followerSeeds = flag.Int("follower.seeds", 0, "how many runs TestFollowerHasEqualDigestsUnderRandomLoad makes; 0 follows the size of the test run")
+
+// mixedLoad does at random what clients and operators can. The broker refuses much of it, which is part of the load.
+type mixedLoad struct {
+	*fixture
+	*rand.Rand
+	replica *replica
+	c       *client
+}
+
+func oneOf[T any](m *mixedLoad, choices ...T) T { return choices[m.IntN(len(choices))] }
+
+func (m *mixedLoad) name() string { return fmt.Sprint("q", m.IntN(6)) }
+func (m *mixedLoad) key() string  { return fmt.Sprint("k", m.IntN(4)) }
+
+func (m *mixedLoad) connect() {
+	m.c = m.holdState()
+	m.c.durableExchange("dead", "fanout")
+	m.c.durableBound("dead", "letters", "")
+	m.c.exchange(topology.ExchangeDeclaration{Name: "later", Type: "x-delayed-message", Durable: true, Arguments: amqp.Table{"x-delayed-type": "direct"}})
+	m.c.exchange(topology.ExchangeDeclaration{Name: "recent", Type: "x-recent-history", Durable: true})
+	m.c.queue(topology.QueueDeclaration{Name: "stream", Durable: true, Arguments: amqp.Table{
+		"x-queue-type": "stream", "x-max-length-bytes": 8000, "x-stream-max-segment-size-bytes": 2000,
+	}})
+	m.c.bind("amq.direct", "stream", "k0")
+	for i := range 18 { // enough for a route set
+		m.c.bind("amq.fanout", m.c.queue(topology.QueueDeclaration{Name: fmt.Sprint("wide", i), Durable: i%2 == 0, Arguments: amqp.Table{"x-max-length": 3}}), "")
+	}
+}
+
+func (m *mixedLoad) declare() {
+	d := topology.QueueDeclaration{Name: m.name(), Durable: m.IntN(5) > 0, Arguments: oneOf(m,
+		amqp.Table{},
+		amqp.Table{"x-max-priority": 3, "x-dead-letter-exchange": "dead"},
+		amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 1, "x-dead-letter-exchange": "dead"},
+		amqp.Table{"x-message-ttl": 2, "x-dead-letter-exchange": "dead"},
+	)}
+	_, _ = m.c.DeclareQueue(d)
+	m.bind()
+}
+
+func (m *mixedLoad) bind() {
+	exchange := oneOf(m, "amq.direct", "amq.direct", "later", "recent")
+	switch m.IntN(5) {
+	case 0:
+		_ = m.c.UnbindQueue(exchange, m.name(), m.key(), nil)
+	case 1:
+		_ = m.c.BindQueue("amq.direct", m.name(), m.key(), amqp.Table{"x-backfill-from": max(int64(m.broker.LastInLog())-m.Int64N(80), 1)})
+	default:
+		_ = m.c.BindQueue(exchange, m.name(), m.key(), nil)
+	}
+}
+
+func (m *mixedLoad) publish() {
+	for range 1 + m.IntN(8) {
+		p := amqp.Properties{DeliveryMode: oneOf[uint8](m, 0, amqp.Persistent, amqp.Persistent), Priority: uint8(m.IntN(4))}
+		exchange, key := oneOf(m, "", "amq.direct", "amq.direct", "amq.fanout", "later", "recent"), m.key()
+		if exchange == "" {
+			key = m.name()
+		}
+		m.c.stage(m.c.ch, exchange, key, p, strings.Repeat("m", m.IntN(900)))
+	}
+	m.c.flush()
+}
+
+// consume settles most of what it gets. The rest stays unacked.
+func (m *mixedLoad) consume() {
+	name := oneOf(m, m.name(), m.name(), "letters")
+	for range m.IntN(12) {
+		_, _ = m.c.Take(name, m.c.ch, false)
+	}
+	for _, d := range m.c.sink.take() {
+		if m.c.Sent(1, int64(d.Size)); m.IntN(6) > 0 {
+			m.c.ch.Settle(0, d.Tag, false, oneOf(m, queue.Acked, queue.Acked, queue.Rejected, queue.Returned, queue.Failed))
+		}
+	}
+	m.c.flush()
+}
+
+func (m *mixedLoad) readStream() {
+	c := m.client()
+	defer c.close()
+	c.consume("stream", queue.Consumer{Tag: m.key(), Limit: 3})
+	for _, d := range c.sink.take() {
+		c.Sent(1, int64(d.Size))
+		c.ack(d.Tag, false)
+	}
+}
+
+func (m *mixedLoad) lose() {
+	name, kind := m.name(), oneOf(m, past.Purge, past.Deletion, past.Rejection)
+	switch kind {
+	case past.Purge:
+		_, _ = m.c.Purge(name)
+	case past.Deletion:
+		_, _ = m.c.DeleteQueue(name, false, false)
+	}
+	if m.IntN(3) > 0 {
+		_, _ = m.c.Undo(past.Query{Queue: name, Kind: kind}, false)
+	}
+}
+
+func (m *mixedLoad) operate() {
+	switch m.IntN(5) {
+	case 0:
+		_ = m.c.DeletePolicy(m.key(), false)
+	case 1:
+		_ = m.c.PauseQueue(m.name(), m.IntN(2) == 0)
+	case 2:
+		_, _ = m.c.Rescue(func(_, _ []byte) bool { return true }, false)
+	default:
+		m.replica.must(m.c.SetPolicy(policy.Policy{Name: m.key(), Pattern: "^" + m.name(), Definition: oneOf(m,
+			map[string]any{"max-length": int64(1 + m.IntN(9))}, map[string]any{"message-ttl": oneOf[int64](m, 1, 3_600_000)},
+		)}))
+	}
+}
+
+func (m *mixedLoad) changeAccess() {
+	name := m.key()
+	_ = m.broker.ChangeAccess(oneOf[access.Change](m,
+		access.PutUser{User: access.User{Name: name, Tags: []string{m.key()}}}, access.DeleteUser{Name: name},
+		access.PutVHost{VHost: access.VHost{Name: name}}, access.DeleteVHost{Name: name},
+	))
+	if m.broker.ChangeAccess(access.SetPermission{Permission: access.Permission{User: "guest", VHost: name, Configure: ".*", Write: ".*", Read: ".*"}}) == nil {
+		c := m.clientOf(m.user("guest", "guest"), name)
+		c.send(c.durable("q"), "elsewhere")
+		c.close()
+	}
+}
+
+func (m *mixedLoad) keepState() {
+	if key := m.key(); m.IntN(3) == 0 {
+		m.c.ch.Forget(key)
+	} else {
+		m.c.ch.Remember(key, []byte(m.name()))
+	}
+	m.c.flush()
+}
+
+func (m *mixedLoad) tidy() {
+	m.replica.must(m.broker.Checkpoint())
+	m.replica.must(m.broker.Relocate())
+}
+
+func (m *mixedLoad) restartLeader() {
+	if m.IntN(2) == 0 {
+		m.restart()
+	} else {
+		m.replica.must(m.broker.Relocate())
+		m.crash()
+		m.replica.connect()
+	}
+	m.connect()
+}
+
+func (m *mixedLoad) restartFollower() {
+	if m.IntN(2) == 0 {
+		m.replica.stop()
+	} else {
+		m.keepState()
+		m.replica.crash()
+	}
+	if m.IntN(3) == 0 {
+		loseIndex(m.replica.cfg.Data)
+	}
+	m.replica.start()
+}
+
+func (m *mixedLoad) run() {
+	m.replica = m.follow()
+	m.replica.stop()
+	m.replica.cfg.RetainBytes = 1 << 30 // a restore may name any record that the leader has not removed yet
+	m.replica.start()
+	m.connect()
+	steps := slices.Concat(
+		slices.Repeat([]func(){m.publish, m.publish, m.consume, m.declare}, 2),
+		[]func(){m.bind, m.readStream, m.lose, m.lose, m.operate, m.changeAccess, m.keepState, m.tidy},
+	)
+	for i := 1; i <= 400; i++ {
+		m.replica.catchUp()
+		switch {
+		case i%130 == 0:
+			m.restartLeader()
+		case i%45 == 0:
+			m.restartFollower()
+		default:
+			oneOf(m, steps...)()
+		}
+		if i%5 == 0 {
+			m.replica.compare()
+		}
+	}
+}
+
+func TestFollowerHasEqualDigestsUnderRandomLoad(t *testing.T) {
+	t.Parallel()
+	for seed := range cmp.Or(*followerSeeds, testsize.Pick(1, 6, 100)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			m := &mixedLoad{
+				fixture: openWith(t, broker.Config{SegmentSize: 16 << 10, RetainBytes: 64 << 10, KeepUnroutable: true}),
+				Rand:    rand.New(rand.NewPCG(uint64(seed), 3)),
+			}
+			m.run()
+
+			// A broker serves from the follower's folder what the leader would after a restart. Queues that move on by themselves are left out.
+			m.stop()
+			m.replica.catchUp()
+			promoted := m.replica.promote(broker.Clock{})
+			m.start()
+			want(t, "client state", promoted.clientState(), m.clientState())
+			theirs, ours := m.client(), promoted.client()
+			for i := 0; i < 18; i += 2 {
+				name := fmt.Sprint("wide", i)
+				want(t, name, ours.drain(name), theirs.drain(name))
+			}
+			want(t, "topology", promoted.broker.Topology(), m.broker.Topology())
+		})
+	}
+}

@@ -1,0 +1,271 @@
+package broker_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/follower"
+	"github.com/millrace-mq/millrace/server/internal/policy"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/topology"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Each control changes the leader's state without a record.
+func TestDigestsCatchAChangeWithoutARecord(t *testing.T) {
+	t.Parallel()
+	empty := func(vh *broker.VHost, q *queue.Queue) {
+		vh.Queues.Lock()
+		defer vh.Queues.Unlock()
+		q.Settled(1, 1<<40)
+	}
+	for reported, breakRule := range map[string]func(*fixture, *broker.VHost){
+		"Name:q Purpose:consumers": func(_ *fixture, vh *broker.VHost) { empty(vh, vh.QueueNamed("q")) },
+		"Purpose:client-state": func(_ *fixture, vh *broker.VHost) {
+			empty(vh, vh.Topology.Holding[state.HoldingKey{Purpose: queue.ForClientState}])
+		},
+		"topology:": func(_ *fixture, vh *broker.VHost) { vh.QueueNamed("q").Pause(true) },
+		"streams:": func(_ *fixture, vh *broker.VHost) {
+			vh.QueueNamed("s").ChangeStream(&queue.StreamState{Places: map[string]uint64{"tag": 1}})
+		},
+		"access:": func(f *fixture, _ *broker.VHost) {
+			_ = f.broker.Control().Apply(access.PutUser{User: access.User{Name: "unlogged"}})
+		},
+	} {
+		t.Run(reported, func(t *testing.T) {
+			t.Parallel()
+			f := open(t)
+			r, c := f.follow(), f.holdState()
+			c.queue(topology.QueueDeclaration{Name: "s", Durable: true, Arguments: amqp.Table{"x-queue-type": "stream"}})
+			c.ch.Remember("key", []byte("value"))
+			c.send(c.durable("q"), "m")
+			r.compare()
+			breakRule(f, c.VHost())
+			err := r.differences()
+			if !errors.Is(err, follower.ErrDigestsDiffer) || !strings.Contains(err.Error(), reported) || strings.Count(err.Error(), "\n") != 1 {
+				t.Errorf("got %v", err)
+			}
+		})
+	}
+}
+
+// The leader's log says once that a consumer may get all that comes. That must outlast the follower's restart, and end with the leader's.
+func TestFollowerKnowsWhatMayHaveBeenDelivered(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	r, c := f.follow(), f.client()
+	c.send(c.durable("q"), "a")
+	c.consume("q", queue.Consumer{Tag: "c"})
+	want(t, "delivered", c.received(1), "a")
+	r.compare()
+	r.stop()
+	r.start()
+	c.send("q", "b")
+	c.sendTransient("q", "transient")
+	want(t, "delivered", c.received(2), "b transient")
+	f.crash()
+	f.client().send("q", "c")
+	r.connect()
+	r.compare()
+	want(t, "on the follower", r.promote(broker.Clock{}).client().drain("q"), "a+ b+ c")
+}
+
+// The leader lowers the horizon of an empty queue to 0 at its start, and no snapshot states that.
+func TestStartRecordEndsAnOpenHorizon(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	r, c := f.follow(), f.client()
+	c.consume(c.durable("q"), queue.Consumer{Tag: "c"})
+	f.crash()
+	f.client().send("q", "new")
+	r.connect()
+	r.compare()
+	want(t, "on the follower", r.promote(broker.Clock{}).client().drain("q"), "new")
+}
+
+func TestFollowerUpdatesDeadlinesAndExpiresNothing(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	r, c := f.follow(), f.client()
+	ttl := func(name string) {
+		r.must(c.SetPolicy(policy.Policy{Name: name, Pattern: name, Definition: map[string]any{"message-ttl": time.Hour.Milliseconds()}}))
+	}
+	ttl("freed")
+	c.send(c.durable("freed"), "stays")
+	c.send(c.durable("limited"), "goes")
+	ttl("limited")
+	r.must(c.DeletePolicy("freed", false))
+	r.compare()
+	promoted := r.promote(broker.Clock{Wall: func() time.Time { return time.Now().Add(2 * time.Hour) }}).client()
+	f.eventually("expiry", func() bool { return promoted.ready("limited") == 0 })
+	want(t, "without a TTL", promoted.drain("freed"), "stays")
+}
+
+func TestFollowerThatIsTooFarBehindStartsFromABackup(t *testing.T) {
+	t.Parallel()
+	f := openWith(t, broker.Config{SegmentSize: 16 << 10})
+	late, c := f.follow(), f.client()
+	c.durable("q")
+	f.eventually("a retired file", func() bool {
+		c.send("q", strings.Repeat("x", 8<<10))
+		_, err := c.Take("q", c.ch, true)
+		c.received(1)
+		late.must(errors.Join(err, f.broker.Checkpoint()))
+		return f.broker.FirstInLog() > 1
+	})
+	if err := late.feed.CatchUp(); !errors.Is(err, wal.ErrGone) || late.Applied() != 0 {
+		t.Errorf("an empty follower came to record %d: %v", late.Applied(), err)
+	}
+
+	c.send("q", "before")
+	c.sendTransient("q", "transient")
+	late.must(f.broker.Checkpoint())
+	folder := filepath.Join(t.TempDir(), "backup")
+	_, err := f.broker.Backup(t.Context(), folder)
+	late.must(err)
+	r := f.followIn(folder)
+	c.send("q", "after")
+	r.compare()
+
+	// Once a broker has written to the folder, it is no longer a follower's.
+	promoted := r.promote(broker.Clock{})
+	want(t, "on the follower", strings.ReplaceAll(promoted.client().drain("q"), "+", ""), "before after")
+	promoted.stop()
+	c.send("q", strings.Split(strings.Repeat("m", 50), "")...)
+	diverged, err := follower.Open(r.cfg)
+	r.must(err)
+	defer diverged.Close()
+	if _, err := follower.NewFeed(diverged, f.cfg.Data); !errors.Is(err, wal.ErrDiverged) {
+		t.Errorf("following again: %v", err)
+	}
+}
+
+func TestFollowerSkipsNoDamagedRecord(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	r, c := f.follow(), f.client()
+	c.send(c.durable("q"), "to be damaged", "next")
+	r.compare()
+	r.stop()
+	path := filepath.Join(r.cfg.Data, "log", filepath.Base(f.broker.LogFiles()[0].Path))
+	data, err := os.ReadFile(path)
+	r.must(err)
+	r.must(os.WriteFile(path, []byte(strings.Replace(string(data), "to be", "it is", 1)), 0o600))
+	loseIndex(r.cfg.Data)
+	if opened, err := follower.Open(r.cfg); err == nil {
+		opened.Close()
+		t.Error("the follower has opened a damaged log")
+	} else if !strings.Contains(err.Error(), "backup of its leader") {
+		t.Error(err)
+	}
+}
+
+func TestFeedRunsBesideTheLeader(t *testing.T) {
+	t.Parallel()
+	f := openWith(t, broker.Config{SegmentSize: 16 << 10})
+	r, c := f.follow(), f.client()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	ended := make(chan error, 1)
+	go func() { ended <- r.feed.Run(ctx, time.Millisecond) }()
+	c.durable("q")
+	for i := range 300 {
+		if c.send("q", strings.Repeat("x", 1000)); i%100 == 0 {
+			r.compare()
+		}
+	}
+	f.eventually("the last record", func() bool { return r.Applied() == f.broker.LastInLog() })
+	cancel()
+	r.must(<-ended)
+	r.compare()
+}
+
+// churn leaves nothing behind but one small message.
+func churn(r *replica, c *client, round int) {
+	f, name := r.leader, fmt.Sprint("round", round)
+	r.must(f.broker.ChangeAccess(
+		access.PutVHost{VHost: access.VHost{Name: name}}, access.PutUser{User: access.User{Name: name}},
+		access.SetPermission{Permission: access.Permission{User: "guest", VHost: name, Configure: ".*", Write: ".*", Read: ".*"}},
+	))
+	guest := f.clientOf(f.user("guest", "guest"), name)
+	guest.send(guest.durable("q"), "goes with its host")
+	guest.close()
+	r.must(f.broker.ChangeAccess(access.DeleteVHost{Name: name}, access.DeleteUser{Name: name}))
+	for i := range 10 {
+		q := c.queue(topology.QueueDeclaration{Name: fmt.Sprint(name, i), Durable: i%2 == 0, Arguments: amqp.Table{"x-expires": 3_600_000}})
+		c.send(q, "goes with its queue")
+		_, err := c.DeleteQueue(q, false, false)
+		r.must(err)
+	}
+	body := strings.Repeat("x", 2<<10)
+	c.sendTransient("durable", body, body)
+	c.send("not durable", body, body)
+	c.ch.Remember("key", []byte(name))
+	c.send("slow", "stays")
+	r.catchUp()
+}
+
+// It is not parallel, because it measures the heap.
+func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
+	const segmentSize = 16 << 10
+	f := openWith(t, broker.Config{SegmentSize: segmentSize, RetainBytes: 2 * segmentSize})
+	r, c := f.follow(), f.holdState()
+	declare := func() {
+		c.durable("slow")
+		c.queue(topology.QueueDeclaration{Name: "durable", Durable: true, Arguments: amqp.Table{"x-max-length": 1}})
+		c.queue(topology.QueueDeclaration{Name: "not durable", Arguments: amqp.Table{"x-max-length": 1}})
+	}
+	declare()
+	logBytes := func() (bytes int64) {
+		reader, err := wal.OpenReader(filepath.Join(r.cfg.Data, "log"))
+		r.must(err)
+		defer reader.Close()
+		for _, file := range reader.Files() {
+			bytes += max(file.Size, segment.HeaderSize)
+		}
+		return bytes
+	}
+	round, rounds := 0, testsize.Pick(100, 300, 3000)
+	objectsAfterLoad := func() int64 {
+		for range rounds {
+			if round++; round%20 == 0 {
+				r.must(f.broker.Checkpoint())
+			}
+			churn(r, c, round)
+		}
+		f.eventually("a small log", func() bool {
+			c.sendTransient("durable", "an idle follower writes no checkpoint")
+			r.must(errors.Join(f.broker.Checkpoint(), f.broker.Relocate()))
+			r.compare()
+			return logBytes() < 20*segmentSize+int64(round)*64
+		})
+		written := f.broker.Log().Written()
+		f.stop() // so that only the follower is measured
+		c = nil
+		defer func() { f.start(); c = f.holdState(); declare() }()
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		t.Logf("round %d: %d bytes written, %d in the log, %d objects of %d bytes", round, written, logBytes(), stats.HeapObjects, stats.HeapAlloc)
+		return int64(stats.HeapObjects)
+	}
+	// One object that stays for each deleted queue would be eleven a round.
+	before := objectsAfterLoad()
+	if grown := objectsAfterLoad() - before; grown > int64(1000+5*rounds) {
+		t.Errorf("%d more objects on the heap after %d more rounds", grown, rounds)
+	}
+}

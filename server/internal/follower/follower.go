@@ -1,0 +1,243 @@
+package follower
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/store"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Config says where a follower keeps its data. Zero values mean a broker's defaults.
+type Config struct {
+	// Data is the folder for the log, the index and the lock file.
+	Data string
+	// SegmentSize is the least size of the log's files in bytes. Each holds one segment of the leader, so the leader's size wastes least.
+	SegmentSize int64
+	// RetainBytes and RetainTime keep recent history. They must cover the leader's, whose restores may name any record of it.
+	RetainBytes int64
+	RetainTime  time.Duration
+	// CheckpointEvery and CheckpointBytes limit what a restart replays.
+	CheckpointEvery time.Duration
+	CheckpointBytes int64
+	// DiskFree is how many bytes stay free on the disk. Below that, Take returns wal.ErrFull.
+	DiskFree uint64
+	Logger   *slog.Logger
+	// Disk and IndexFS replace the operating system's, for tests.
+	Disk    wal.Disk
+	IndexFS vfs.FS
+}
+
+func (c Config) withDefaults() Config {
+	c.SegmentSize = cmp.Or(c.SegmentSize, 64<<20)
+	c.CheckpointEvery = cmp.Or(c.CheckpointEvery, 5*time.Second)
+	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, 256<<20)
+	if c.Disk.Free == nil {
+		c.Disk.Free = wal.Free
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	return c
+}
+
+// Follower is an open follower. It is safe for concurrent use.
+type Follower struct {
+	// Immutable after Open.
+	store   *store.Store
+	term    *group.Term // all that a follower is given counts as committed, so this only waits for the disk
+	logger  *slog.Logger
+	stop    chan struct{}
+	workers sync.WaitGroup
+
+	// taking is held for the whole of Take, Digest and Close.
+	taking struct {
+		sync.Mutex
+		replayer *state.Replayer
+		cursor   *wal.Cursor // on the follower's own log, behind the last record applied
+		closed   bool
+	}
+	// applied is held while a batch is applied. The log's goroutines may wait for it, so it is never held while a batch is written.
+	applied struct {
+		sync.Mutex
+		last segment.LSN
+	}
+
+	failure atomic.Pointer[error] // matches wal.ErrStopped
+	full    atomic.Bool           // the last entry found no room
+}
+
+// Open opens or creates a follower's data folder and recovers what it holds.
+func Open(cfg Config) (*Follower, error) {
+	f := newFollower(cfg.withDefaults())
+	if err := f.store.Open(); err != nil {
+		return nil, err
+	}
+	last := f.store.Log.Last()
+	f.taking.replayer, f.taking.cursor = f.store.Follow(last), f.store.Log.Cursor(last+1)
+	for _, run := range []func(stop <-chan struct{}){f.store.Checkpoints.Run, f.store.Compactor.Run, f.store.TTLUpdater.Run} {
+		f.workers.Go(func() { run(f.stop) })
+	}
+	return f, nil
+}
+
+func newFollower(cfg Config) *Follower {
+	f := &Follower{logger: cfg.Logger, stop: make(chan struct{})}
+	now := func() int64 { return time.Now().UnixMilli() }
+	st := state.New(state.Config{
+		Follows: true, SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: now, Pause: f.pause,
+		InLog:     func(r segment.Range) bool { return f.store.Log.HasAny(r) },
+		NewLeader: func(h *state.Host) state.Leader { return passive{h.Leader(), h, f.store.TTLUpdater} },
+	})
+	f.term = group.NewTerm(group.Config{OnSafe: func(segment.LSN) { f.store.Checkpoints.Notice() }})
+	f.store = store.New(st, store.Config{
+		Data: cfg.Data, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes, RetainTime: cfg.RetainTime,
+		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, IndexFS: cfg.IndexFS,
+		Free: cfg.Disk.Free, DiskFree: func() uint64 { return cfg.DiskFree },
+		Term: f.term, Journal: noJournal{f}, Logger: cfg.Logger, Now: now, Stop: f.stop, Failed: f.Err,
+		Deleting: new(sync.Mutex), // a virtual host is emptied within its batch
+		LogOpened: func(log *wal.Log) {
+			f.term.Begin(log)
+			f.applied.last = log.Last()
+		},
+		Log: wal.Config{
+			KeepFree: cfg.DiskFree, Disk: cfg.Disk, OnSegment: func() {}, OnSynced: func(segment.LSN) { f.term.Synced() }, OnFailure: f.fail,
+		},
+	})
+	return f
+}
+
+// pause calls fn between two batches, with the last record applied.
+func (f *Follower) pause(fn func(last segment.LSN)) {
+	f.applied.Lock()
+	defer f.applied.Unlock()
+	fn(f.applied.last)
+}
+
+// Applied returns the last record applied. The next entry must begin with the record after it.
+func (f *Follower) Applied() segment.LSN { return f.store.Applied() }
+
+// Take stores and applies the leader's next batch. It does not wait for the sync. See [wal.Log.Adopt] for the errors that refuse an entry;
+// one that matches wal.ErrStopped is final.
+func (f *Follower) Take(e wal.Entry) error {
+	f.taking.Lock()
+	defer f.taking.Unlock()
+	if err := f.usable(); err != nil {
+		return err
+	}
+	err := f.store.Log.Adopt(e)
+	if errors.Is(err, wal.ErrStopped) {
+		f.fail(err) // the log reports it later
+	}
+	if f.full.Store(errors.Is(err, wal.ErrFull)); err != nil {
+		f.store.Checkpoints.Notice() // on a full disk a checkpoint may make room
+		return err
+	}
+	if err := f.apply(); err != nil {
+		f.store.MarkIndexDamaged(err)
+		return f.Err()
+	}
+	f.taking.replayer.ApplyPolicies()
+	return nil
+}
+
+// apply applies the batch that the log has just taken. A failure is noted before a checkpoint can see the half-applied batch.
+func (f *Follower) apply() error {
+	f.applied.Lock()
+	defer f.applied.Unlock()
+	if err := f.taking.replayer.ApplyBatch(f.taking.cursor); err != nil {
+		f.fail(err)
+		return err
+	}
+	f.applied.last = f.store.Log.Last()
+	return nil
+}
+
+// Digest returns the digest of the state as of the last record applied. Take waits meanwhile.
+func (f *Follower) Digest() (state.Digest, error) {
+	f.taking.Lock()
+	defer f.taking.Unlock()
+	if err := f.usable(); err != nil {
+		return state.Digest{}, err
+	}
+	d, err := f.store.Digest()
+	if err != nil {
+		f.store.MarkIndexDamaged(err)
+		f.store.Checkpoints.Notice()
+	}
+	return d, err
+}
+
+func (f *Follower) usable() error {
+	if f.taking.closed {
+		return wal.ErrClosed
+	}
+	return f.Err()
+}
+
+// Err returns the failure that has stopped the follower, or nil.
+func (f *Follower) Err() error {
+	if err := f.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+func (f *Follower) fail(err error) {
+	if !errors.Is(err, wal.ErrStopped) {
+		err = fmt.Errorf("%w: %w", wal.ErrStopped, err)
+	}
+	if f.failure.CompareAndSwap(nil, &err) {
+		f.logger.Error("the follower has stopped", "error", err)
+	}
+}
+
+// Close writes a checkpoint, unless the follower has failed, and closes the data folder. Later calls do nothing.
+func (f *Follower) Close() error {
+	f.taking.Lock()
+	defer f.taking.Unlock()
+	if f.taking.closed {
+		return nil
+	}
+	f.taking.closed = true
+	close(f.stop)
+	f.workers.Wait()
+	f.taking.cursor.Close()
+	var err error
+	if f.Err() == nil {
+		err = f.store.Checkpoints.WriteLast()
+	}
+	return errors.Join(err, f.store.Close())
+}
+
+// noJournal is the [store.Journal] of a follower, whose queues change only after the log has.
+type noJournal struct{ follower *Follower }
+
+func (noJournal) Await(time.Duration) bool { return true }
+func (j noJournal) Err() error             { return j.follower.Err() }
+func (j noJournal) Blocked() bool          { return j.follower.full.Load() }
+
+// passive is the [state.Leader] of a follower's virtual host. It delivers nothing, and only keeps deadlines up to date.
+type passive struct {
+	state.Leader
+	host    *state.Host
+	updater *store.TTLUpdater
+}
+
+func (p passive) Unlock() {
+	untimed := p.host.Queues.Agenda.HasUntimed()
+	p.Leader.Unlock()
+	if untimed {
+		p.updater.Wake()
+	}
+}

@@ -1,0 +1,47 @@
+package queue
+
+import "github.com/millrace-mq/millrace/segment"
+
+// What a queue needs when the log alone changes it, in a replay or on a follower.
+
+// Keeps reports whether a message with this delivery mode outlasts a restart in the queue.
+func (q *Queue) Keeps(transient bool) bool { return q.Durable && !q.takesAsTransient(transient) }
+
+// takesAsTransient reports whether a message makes a transient entry. Some queues keep every message, whatever its publisher says.
+func (q *Queue) takesAsTransient(transient bool) bool {
+	return transient && !q.replicated && q.rules.Holds != ForLater && q.rules.Holds != ForClientState
+}
+
+// DropTransient removes the messages that do not outlast a restart. None may be in flight.
+func (q *Queue) DropTransient() {
+	if !q.Durable {
+		q.Settled(1, ^segment.LSN(0)-1)
+	}
+	for l := range q.lanes.each {
+		l.Recover(true)
+	}
+}
+
+// Restarted applies the start record lsn: transient messages are gone, those up to the horizon are marked as redelivered, and the horizon
+// covers no later message until the log raises it.
+func (q *Queue) Restarted(lsn segment.LSN) {
+	q.DropTransient()
+	if !q.Durable || q.stream != nil {
+		return
+	}
+	h := &q.horizon
+	h.at, h.stored = min(h.at, lsn), min(h.stored, lsn)
+	for l := range q.lanes.each {
+		l.SetHorizon(min(l.Horizon(), lsn))
+		l.Recover(false)
+	}
+}
+
+// Dismiss is Dispatch where nothing is delivered, expires or is dropped. It only clears the list, which would else keep deleted queues.
+func (a *Agenda) Dismiss() {
+	for _, q := range a.dispatch {
+		q.scheduled = false
+	}
+	clear(a.dispatch)
+	a.dispatch, a.woken = a.dispatch[:0], 0
+}

@@ -1,0 +1,203 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// errFollows refuses an append to a follower's log.
+var errFollows = errors.New("append: a follower writes no record of its own")
+
+// Adopt is a follower's append: it writes the next batch of its leader's log, and asks for a sync. Records, their numbers and the batch's
+// time stay the leader's; the epoch and the sync watermark are this log's. The log must have Config.Follows.
+//
+// The error matches segment.ErrCorrupt for a damaged entry, ErrDiverged for one that does not continue this log, and ErrFull if there is
+// no room. Nothing was written then, and the log goes on. Only one goroutine may call Adopt at a time, and not while Close runs.
+func (l *Log) Adopt(e Entry) error {
+	if !l.cfg.Follows {
+		return errors.New("adopt: the log is not a follower's")
+	}
+	batch, err := e.parse()
+	if err != nil {
+		return fmt.Errorf("adopt: %w", err)
+	}
+	if last := l.Last(); batch.First != last+1 {
+		return fmt.Errorf("adopt: %w: the batch begins with record %d, and the log ends with %d", ErrDiverged, batch.First, last)
+	}
+	if e.FileSize < segment.HeaderSize+int64(batch.Length) || e.FileSize > 2*maxSegmentSize {
+		return fmt.Errorf("adopt: %w: a batch of %d bytes in a segment of %d", segment.ErrCorrupt, batch.Length, e.FileSize)
+	}
+	if err = l.enterSegment(&e, &batch); err == nil {
+		err = l.writeAdopted(&batch)
+	}
+	if errors.Is(err, ErrStopped) {
+		l.fail(err)
+	}
+	if err != nil {
+		return fmt.Errorf("adopt record %d: %w", batch.First, err)
+	}
+	wake(l.wakeSyncer)
+	return nil
+}
+
+// enterSegment makes the entry's segment the active one.
+func (l *Log) enterSegment(e *Entry, batch *segment.BatchView) error {
+	l.mu.Lock()
+	active, err := l.mu.active, l.adoptingLocked()
+	inDoubt := active != nil && active.snapshotEnd == snapshotIncomplete
+	l.mu.Unlock()
+	size := max(l.cfg.SegmentSize, (e.FileSize+segment.HeaderSize-1)&^(segment.HeaderSize-1))
+	switch {
+	case err != nil:
+		return err
+	case !e.Begins && active == nil:
+		return l.resume(size)
+	case !e.Begins, active != nil && active.base == batch.First: // a full disk has refused the batch before
+		return nil
+	case inDoubt && !e.Continues:
+		if err := l.distrustSnapshot(active); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.beginAdoptedLocked(size, e.Continues, batch.Time)
+}
+
+// adoptingLocked returns why the log takes no entry, or nil.
+func (l *Log) adoptingLocked() error {
+	if l.mu.stopped == nil && (l.mu.closed || !l.mu.started) {
+		return ErrClosed
+	}
+	return l.mu.stopped
+}
+
+// spareToAdoptLocked takes a spare, and waits for one if necessary. It leaves the reserve, for the day when the folder's owner leads.
+func (l *Log) spareToAdoptLocked(size int64) (*spare, error) {
+	for {
+		if ready := l.takeSpareLocked(size, readyReserve); ready != nil {
+			return ready, nil
+		}
+		if err := l.awaitSpareLocked(size, readyReserve); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// beginAdoptedLocked begins a segment where the leader did.
+func (l *Log) beginAdoptedLocked(size int64, continues bool, timeMs int64) error {
+	ready, err := l.spareToAdoptLocked(size)
+	if err != nil {
+		return err
+	}
+	before := l.mu.active
+	l.mu.timeMs = max(l.mu.timeMs, timeMs)
+	if err := l.activateLocked(ready, continues); noRoom(err) {
+		l.mu.spares = append(l.mu.spares, ready)
+		return full(err)
+	} else if err != nil {
+		ready.discard()
+		return l.stopLocked(err)
+	}
+	if before != nil && before.snapshotEnd == snapshotIncomplete {
+		before.snapshotEnd = before.lastLSN() // the leader relies on it
+	}
+	if !continues {
+		l.mu.active.snapshotEnd = snapshotIncomplete // until another record follows
+	}
+	if l.cfg.OnSegment != nil {
+		l.cfg.OnSegment()
+	}
+	return nil
+}
+
+// distrustSnapshot marks the active segment as one without a topology snapshot. It holds nothing but a snapshot, and the next segment
+// has another: so the leader may have crashed before the first was complete. Open does the same on the leader.
+func (l *Log) distrustSnapshot(s *segmentFile) error {
+	marked := &segmentFile{
+		path: s.path, base: s.base, epoch: s.epoch, size: s.size, continues: true, mapping: s.mapping, logger: l.logger, file: s.file,
+	}
+	marked.places.Store(s.places.Load())
+	marked.end.Store(s.end.Load())
+	marked.last.Store(s.last.Load())
+	marked.minTime.Store(s.minTime.Load())
+	marked.maxTime.Store(s.maxTime.Load())
+	err := l.disk.writeFull(s.file, l.headerOf(marked), 0)
+	if noRoom(err) {
+		return full(err)
+	}
+	if err == nil {
+		err = l.disk.sync(s.file)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err != nil {
+		return l.stopLocked(err)
+	}
+	l.replaceNewestLocked(marked)
+	return nil
+}
+
+func (l *Log) headerOf(s *segmentFile) []byte {
+	h := segment.Header{
+		Shard: l.cfg.Shard, Required: segment.RequiredInSegments, Epoch: s.epoch, Base: s.base, Created: s.minTime.Load(), FileSize: s.size,
+	}
+	if s.continues {
+		h.Required |= segment.FeatureContinues
+	}
+	return segment.AppendHeader(nil, h)
+}
+
+// replaceNewestLocked makes s the active segment, in place of the newest file.
+func (l *Log) replaceNewestLocked(s *segmentFile) {
+	list := slices.Clone(l.list())
+	list[len(list)-1], l.mu.active = s, s
+	l.segments.Store(&list)
+}
+
+// writeAdopted writes a batch to the active segment.
+func (l *Log) writeAdopted(batch *segment.BatchView) error {
+	b := &l.adopted
+	b.CopyFrom(batch)
+	defer b.Reset()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	active := l.mu.active
+	sets := appendSets(active, batch)
+	if active.end.Load()+int64(b.Len())+segment.FooterSize(active.places.Load().offsets.Len()+b.Count(), len(sets)) > active.size {
+		return fmt.Errorf("%w: the batch does not fit into %s", ErrDiverged, active.path)
+	}
+	l.mu.timeMs = max(l.mu.timeMs, batch.Time)
+	if _, err := l.writeLocked(b, false); err != nil {
+		return err
+	}
+	l.mu.appended.add(uint64(b.Count()))
+	active.sets.Store(&sets)
+	if active.snapshotEnd != snapshotIncomplete {
+		return nil
+	}
+	for _, record := range batch.Records() {
+		if kind := record.Kind(); kind != segment.KindTopologySnapshot && kind != segment.KindHorizon {
+			active.snapshotEnd = record.LSN() - 1
+			break
+		}
+	}
+	return nil
+}
+
+// appendSets returns the places of a segment's route sets, followed by those of its next batch. Readers of the old slice do not look
+// beyond its length, so its memory may be shared.
+func appendSets(s *segmentFile, batch *segment.BatchView) (sets []uint32) {
+	if known := s.sets.Load(); known != nil {
+		sets = *known
+	}
+	for _, record := range batch.Records() {
+		if record.Kind() == segment.KindRouteSet {
+			sets = append(sets, uint32(record.LSN()-s.base))
+		}
+	}
+	return sets
+}
