@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"runtime/debug"
 	"strings"
@@ -65,6 +66,7 @@ type request struct {
 	*http.Request
 	api    *API
 	user   access.Login
+	client broker.Identity          // the zero value for the socket in the data folder
 	local  bool                     // who asks is trusted as the operator of the machine
 	names  map[string]string        // what stands for the braces in the endpoint's path
 	path   string                   // the endpoint's, for the log: a password may stand for the braces
@@ -96,47 +98,49 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		reply(w, &failure{http.StatusUnauthorized, "not_authorized", "Login failed"})
 		return
 	}
-	a.serve(w, &request{Request: r, api: a, user: user})
+	a.serve(w, &request{Request: r, api: a, user: user, client: clientOf(r)})
 }
 
 // logIn finds the user who asks. Who has a session has logged in before, and guesses no password.
 func (a *API) logIn(r *http.Request, with access.Credentials, inSession bool) (access.Login, error) {
-	if !inSession && !a.awaitLogin(r) {
+	client := clientOf(r)
+	if !inSession && !a.awaitLogin(r.Context(), client.Peer) {
 		return access.Login{}, r.Context().Err()
 	}
-	user, err := a.Broker.Login(with, fromLoopback(r.RemoteAddr))
+	user, err := a.Broker.Login(with, client.Loopback)
 	if !inSession {
-		a.Broker.LoginEnded(r.RemoteAddr, err == nil)
+		a.Broker.LoginEnded(client.Peer, err == nil)
 	}
 	if err != nil {
-		a.Logger.Warn("HTTP login refused", "peer", r.RemoteAddr, "error", err)
+		a.Logger.Warn("HTTP login refused", "peer", client.Peer, "error", err)
 	}
 	return user, err
 }
 
 // awaitLogin waits before a login is looked at, if others from its address have failed; false says that the client has gone.
-func (a *API) awaitLogin(r *http.Request) bool {
-	wait := a.Broker.LoginWait(r.RemoteAddr)
+func (a *API) awaitLogin(ctx context.Context, peer string) bool {
+	wait := a.Broker.LoginWait(peer)
 	if wait == 0 {
 		return true
 	}
-	a.Logger.Info("HTTP login waits, for others from its address have failed", "peer", r.RemoteAddr, "wait", wait)
+	a.Logger.Info("HTTP login waits, for others from its address have failed", "peer", peer, "wait", wait)
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 		return true
-	case <-r.Context().Done():
+	case <-ctx.Done():
 		return false
 	}
 }
 
 const challenge = `Basic realm="RabbitMQ Management"`
 
-func fromLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	ip := net.ParseIP(host)
-	return err == nil && ip != nil && ip.IsLoopback()
+// clientOf returns what the transport knows about a request's client. Nothing else in this package looks at the connection, because
+// that of a relayed request will be another node's.
+func clientOf(r *http.Request) broker.Identity {
+	address, err := netip.ParseAddrPort(r.RemoteAddr)
+	return broker.Identity{Peer: r.RemoteAddr, TLS: r.TLS, Loopback: err == nil && address.Addr().IsLoopback()}
 }
 
 // Operator returns the API for who need not log in, and may do everything: the owner of the data folder.

@@ -103,9 +103,9 @@ func (s stream) write(w http.ResponseWriter, r *request) error {
 
 // evaluate answers a GET request as if the user had sent it.
 func (r *request) evaluate(ctx context.Context, u *url.URL) event {
-	inner := (&http.Request{Method: get, URL: u, Header: http.Header{}, Body: http.NoBody, Host: r.Host, RemoteAddr: r.RemoteAddr}).WithContext(ctx)
+	inner := (&http.Request{Method: get, URL: u, Header: http.Header{}, Body: http.NoBody, Host: r.Host}).WithContext(ctx)
 	answer := kept{header: http.Header{}, status: http.StatusOK}
-	r.api.serve(&answer, &request{Request: inner, api: r.api, user: r.user, local: r.local})
+	r.api.serve(&answer, &request{Request: inner, api: r.api, user: r.user, client: r.client, local: r.local})
 	e := event{Status: answer.status, Body: bytes.TrimSpace(answer.body.Bytes())}
 	if !json.Valid(e.Body) { // empty, a page for people, or cut off
 		e.Status, e.Body = http.StatusNotAcceptable, json.RawMessage(`{"error":"not_acceptable","reason":"the answer is no JSON, or too long"}`)

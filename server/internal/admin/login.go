@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"net"
 	"net/http"
 	"strings"
 
@@ -17,10 +16,8 @@ const maxForm = 64 << 10
 
 // credentials reads who asks: a name and a password, or a token (API-02).
 func credentials(r *http.Request) (with access.Credentials, ok bool) {
-	with.Protocol, with.Peer = "http", r.RemoteAddr
-	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
-		with.Peer = host
-	}
+	client := clientOf(r)
+	with.Protocol, with.Peer = "http", client.PeerHost()
 	if with.Name, with.Password, ok = r.BasicAuth(); ok {
 		return with, true
 	}

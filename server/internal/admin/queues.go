@@ -173,12 +173,7 @@ func (r *request) caller(vhost string) (*topology.Caller, error) {
 }
 
 // peer is the address that the request comes from, empty for the socket in the data folder.
-func (r *request) peer() string {
-	if r.local {
-		return ""
-	}
-	return r.RemoteAddr
-}
+func (r *request) peer() string { return r.client.Peer }
 
 func (r *request) permits(vhost string) *access.Cache {
 	who := r.user.In(vhost)

@@ -81,7 +81,7 @@ func (s sessions) read(r *http.Request, into *access.Credentials) bool {
 
 // cookie makes the one that holds a session; an empty session ends the one that there is.
 func (s sessions) cookie(r *http.Request, of session) *http.Cookie {
-	c := &http.Cookie{Name: cookieName(r), Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: r.TLS != nil, MaxAge: -1}
+	c := &http.Cookie{Name: cookieName(r), Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: clientOf(r).TLS != nil, MaxAge: -1}
 	if of != (session{}) {
 		text, _ := json.Marshal(of) // strings and a time
 		c.Value, c.MaxAge = base64.RawURLEncoding.EncodeToString(s.seal.Seal(nil, nil, text, nil)), int(sessionLasts/time.Second)
