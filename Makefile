@@ -81,6 +81,11 @@ race: ## the tests of every package with the race detector, except internal/e2e 
 	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -vx "$$(go list -m)")
 	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
 
+# The fixtures of these packages take their group from grouptest.Lag.
+.PHONY: lagging
+lagging: ## the quick tests of the broker, AMQP and the API, with records that become safe a random time after their sync
+	MILLRACE_LAG=1 RAPID_CHECKS=50 go test $(OVERLAP) -short $(addprefix ./server/internal/,broker frontend/amqp091 admin)
+
 # Many of these tests wait for the broker, so more of them run at once than a small machine has CPUs.
 .PHONY: e2e
 e2e: ## all black-box tests, with the race detector; ARGS are more flags of go test
@@ -97,7 +102,7 @@ soak: ## the tests at their largest sizes: more seeds, rounds and cut points
 	go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
 
 .PHONY: check
-check: lint test race e2e packaging bench-once fuzz ## the whole gate: lint, all tests, the race detector, benchmarks once, short fuzzes
+check: lint test lagging race e2e packaging bench-once fuzz ## the whole gate: lint, all tests, the race detector, benchmarks once, short fuzzes
 
 # 'make test' runs these tests, too; alone they take a minute less than all.
 .PHONY: released

@@ -160,6 +160,8 @@ func TestGetWaitsForTheSync(t *testing.T) {
 func TestDeliveryWaitsForNothingAtLevelOS(t *testing.T) {
 	t.Parallel()
 	f, disk := openSlow(t, wal.SyncOS)
+	f.cfg.Replicate = nil // only a single node has nobody else to wait for
+	f.restart()
 	c := f.client()
 	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: afterSync})
 	c.opened("q", c.ch)

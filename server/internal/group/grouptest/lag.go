@@ -14,10 +14,13 @@ func Lag() group.Replicate {
 		return nil
 	}
 	return func(committed func()) {
-		longest := 300 * time.Microsecond
-		if rand.N(50) == 0 { // now and then for longer than the journal pauses
-			longest = 20 * time.Millisecond
+		switch n := rand.N(200); {
+		case n == 0: // now and then for longer than the journal pauses
+			time.AfterFunc(rand.N(20*time.Millisecond), committed)
+		case n < 40:
+			time.AfterFunc(rand.N(time.Millisecond), committed)
+		default: // a timer takes a millisecond on an idle machine, too long for every sync
+			go committed()
 		}
-		time.AfterFunc(rand.N(longest), committed)
 	}
 }
