@@ -5,6 +5,7 @@
 //	...
 //	err = s.Shutdown()
 //
-// Each listener has a goroutine that accepts connections; Serve waits for these. Each accepted connection gets a
+// Each listener has a goroutine that accepts connections; Serve waits for these. Those of the API and the
+// metrics run from Open to the end of Shutdown, to answer probes. Each accepted connection gets a
 // goroutine that becomes its reader. Shutdown waits for the connections and for HTTP requests in progress.
 package server

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/admin"
@@ -16,41 +17,120 @@ import (
 // headerTimeout is the time that an HTTP client has to send its request header, and a proxy its PROXY header before that.
 const headerTimeout = 10 * time.Second
 
-// answerHTTP creates the management API and the metrics, and assigns them to their listeners. It must run before Serve and Shutdown.
+// requestGrace is the time that HTTP requests in progress have to finish when the server stops.
+const requestGrace = 2 * time.Second
+
+// web is the state of the ports for the API and the metrics. They answer probes from before the recovery until the data folder is
+// closed, and all other requests from Serve until Shutdown.
+type web struct {
+	// Set by answerHTTP, before serving is closed.
+	api      *admin.API
+	handlers map[service]http.Handler
+
+	serving   chan struct{}   // closed by Serve
+	stopping  chan struct{}   // closed by refuseRequests, with the server's lock held
+	cutOff    context.Context // once it has ended, requests in progress lose their connections
+	cut       context.CancelFunc
+	requests  sync.WaitGroup // those in progress, except probes
+	accepting sync.WaitGroup
+}
+
+// connKey is the context key for the connection that carries an HTTP request.
+type connKey struct{}
+
+// openHTTP starts to accept on the ports for the API and the metrics.
+func (s *Server) openHTTP() {
+	s.web.serving, s.web.stopping = make(chan struct{}), make(chan struct{})
+	s.web.cutOff, s.web.cut = context.WithCancel(context.Background())
+	for _, l := range s.listeners {
+		if l.answersProbes() {
+			l.http = s.httpServer(func(w http.ResponseWriter, r *http.Request) { s.serveHTTP(l.service, w, r) })
+			s.web.accepting.Go(func() { s.accept(l) })
+		}
+	}
+}
+
+// answerHTTP creates the management API and the metrics. It must run before Serve and Shutdown.
 func (s *Server) answerHTTP(cfg *Config) *admin.API {
 	m := monitor.New(s.broker)
 	numbers := metrics.New(metrics.Config{Broker: s.broker, Monitor: m, Version: cfg.Version, MQTT: s.countMQTT})
 	api := admin.New(admin.Config{
 		Broker: s.broker, Monitor: m, Metrics: numbers, MQTT: s.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool, Version: cfg.Version, Logger: cfg.Logger,
 	})
-	for _, l := range s.listeners {
-		if l.service == serviceMetrics {
-			l.http = s.httpServer(numbers)
-		} else if l.service == serviceAPI {
-			l.http = s.httpServer(console.Handler(api))
-			l.http.RegisterOnShutdown(api.EndStreams)
-		}
-	}
+	s.web.api, s.web.handlers = api, map[service]http.Handler{serviceMetrics: numbers, serviceAPI: console.Handler(api)}
 	return api
 }
 
-// httpServer returns a server whose requests Shutdown waits for. The timeouts keep a stalled client from holding a connection forever,
-// but leave time to transfer large definitions.
-func (s *Server) httpServer(handler http.Handler) *http.Server {
+// httpServer returns the server of one port. The timeouts keep a stalled client from holding a connection forever, but leave time to
+// transfer large definitions.
+func (s *Server) httpServer(handler http.HandlerFunc) *http.Server {
 	return &http.Server{
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if !s.enter() {
-				w.WriteHeader(http.StatusServiceUnavailable)
-				return
-			}
-			defer s.mu.clients.Done()
-			handler.ServeHTTP(w, r)
-		}),
+		Handler:           handler,
 		ReadHeaderTimeout: headerTimeout, ReadTimeout: 5 * time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		WriteTimeout: 10 * time.Minute, // for a client that stops reading
 		BaseContext:  func(net.Listener) context.Context { return s.underWay },
+		ConnContext:  func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		ErrorLog:     slog.NewLogLogger(s.logger.Handler(), slog.LevelDebug),
 	}
+}
+
+// serveHTTP answers a request. During the recovery all but probes wait, like the clients of other protocols.
+func (s *Server) serveHTTP(of service, w http.ResponseWriter, r *http.Request) {
+	if s.answerProbe(w, r) {
+		return
+	}
+	select {
+	case <-s.web.serving:
+	case <-s.web.stopping:
+	case <-r.Context().Done():
+	}
+	if !s.enterRequest() {
+		w.Header().Set("Connection", "close")
+		http.Error(w, "the broker is not serving", http.StatusServiceUnavailable)
+		return
+	}
+	defer s.web.requests.Done()
+	defer context.AfterFunc(s.web.cutOff, func() { r.Context().Value(connKey{}).(net.Conn).Close() })()
+	s.web.handlers[of].ServeHTTP(w, r)
+}
+
+// enterRequest registers a request, or returns false if the server is not serving. After true, the caller must call s.web.requests.Done.
+func (s *Server) enterRequest() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !isClosed(s.web.serving) || isClosed(s.web.stopping) {
+		return false
+	}
+	s.web.requests.Add(1)
+	return true
+}
+
+// refuseRequests makes the server unready, and refuses new requests other than probes.
+func (s *Server) refuseRequests() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !isClosed(s.web.stopping) {
+		close(s.web.stopping)
+	}
+}
+
+// endRequests waits for the requests in progress, and closes the connections of those that take longer than requestGrace. Their
+// handlers may still be running when it returns; they count among the server's clients.
+func (s *Server) endRequests() {
+	s.web.api.EndStreams()
+	defer time.AfterFunc(requestGrace, s.web.cut).Stop()
+	s.mu.clients.Go(func() {
+		s.web.requests.Wait()
+		s.web.cut()
+	})
+	<-s.web.cutOff.Done()
+}
+
+// closeHTTP closes the ports for the API and the metrics.
+func (s *Server) closeHTTP() {
+	s.refuseRequests()
+	s.stopListeners(true)
+	s.web.accepting.Wait()
 }
 
 // HTTPAddr returns the address of the management API, or nil if there is none.

@@ -41,6 +41,11 @@ type listener struct {
 	http    *http.Server // nil unless the port serves WebSocket, the API or metrics
 }
 
+// answersProbes reports whether the port is one for the API or the metrics: see [web].
+func (l *listener) answersProbes() bool {
+	return l.service == serviceAPI || l.service == serviceMetrics
+}
+
 // listeners is the table of configured ports, in the order in which they are bound.
 func (c *Config) listeners() []listener {
 	m := &c.MQTT
@@ -131,10 +136,10 @@ func (s *Server) accept(l *listener) {
 	}
 }
 
-// stop closes the port and gives HTTP requests in progress two seconds to finish. AMQP and MQTT connections stay open.
+// stop closes the port and gives HTTP requests in progress time to finish. AMQP and MQTT connections stay open.
 func (l *listener) stop() {
 	if l.http != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), requestGrace)
 		defer cancel()
 		if l.webSocket || errors.Is(l.http.Shutdown(ctx), context.DeadlineExceeded) {
 			l.http.Close()

@@ -29,6 +29,7 @@ type Server struct {
 	conns        frontend.Group
 	definitions  *definitionsFile
 	control      *control.Server // nil if the socket could not be created
+	web          web
 
 	underWay context.Context // for HTTP requests and calls to login services; Shutdown cancels it after loginGrace
 	giveUp   context.CancelFunc
@@ -38,11 +39,12 @@ type Server struct {
 		front   *frontend.Config // for new connections
 		amqp    amqp091.Config   // for new AMQP connections
 		closed  bool             // new clients are refused
-		clients sync.WaitGroup   // connection readers and HTTP requests that use the broker
+		clients sync.WaitGroup   // connection readers, and the goroutine that waits for HTTP requests
 	}
 }
 
 // Open binds the ports, opens the data folder and recovers its contents. Clients can connect at once, and are served when Serve runs.
+// Probes are answered from the beginning.
 // The ports come first so that a server that cannot listen fails before it spends minutes on recovery.
 func Open(cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
@@ -66,7 +68,8 @@ func Open(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.mu.amqp = cfg.amqp()
-	if err = s.listen(&cfg); err == nil {
+	err = s.listen(&cfg)
+	if s.openHTTP(); err == nil {
 		err = s.openBroker(&cfg, logins, defined)
 	}
 	if err == nil {
@@ -75,7 +78,8 @@ func Open(cfg Config) (*Server, error) {
 		}
 	}
 	if err != nil {
-		s.stopListeners()
+		s.stopListeners(false)
+		s.closeHTTP()
 		return nil, err
 	}
 	s.mu.front = s.frontConfig(&cfg)
@@ -141,11 +145,14 @@ func first(all []net.Addr) net.Addr {
 // Recovery reports what was recovered from the data folder.
 func (s *Server) Recovery() broker.Recovery { return s.broker.Recovery() }
 
-// Serve accepts connections until Shutdown is called.
+// Serve accepts connections until Shutdown is called. It may be called once.
 func (s *Server) Serve() error {
+	close(s.web.serving)
 	var accepting sync.WaitGroup
 	for _, l := range s.listeners {
-		accepting.Go(func() { s.accept(l) })
+		if !l.answersProbes() {
+			accepting.Go(func() { s.accept(l) })
+		}
 	}
 	if s.control != nil {
 		accepting.Go(s.control.Serve)
@@ -194,11 +201,13 @@ func (s *Server) serveAMQP(front *frontend.Config, l *listener, conn net.Conn) {
 	amqp091.Serve(front, cfg, conn)
 }
 
-// stopListeners stops all listeners in parallel and waits for them.
-func (s *Server) stopListeners() {
+// stopListeners stops the listeners that answer probes, or all the others, in parallel and waits for them.
+func (s *Server) stopListeners(web bool) {
 	var stopping sync.WaitGroup
 	for _, l := range s.listeners {
-		stopping.Go(l.stop)
+		if l.answersProbes() == web {
+			stopping.Go(l.stop)
+		}
 	}
 	stopping.Wait()
 }
@@ -227,7 +236,10 @@ const loginGrace = time.Second
 
 // Shutdown notifies the clients, waits for their connections and requests to end, writes a checkpoint and closes the data folder.
 func (s *Server) Shutdown() error {
-	s.stopListeners()
+	s.refuseRequests()
+	defer s.closeHTTP() // last, or a supervisor would take a long checkpoint for a dead process
+	s.stopListeners(false)
+	s.endRequests()
 	if s.control != nil {
 		if err := s.control.Close(); err != nil {
 			s.logger.Warn("control socket not closed", "error", err)

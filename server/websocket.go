@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net"
@@ -13,9 +12,6 @@ import (
 	"github.com/coder/websocket"
 )
 
-// connKey is the context key for the connection that carries an HTTP request.
-type connKey struct{}
-
 // webSocketServer serves AMQP or MQTT over WebSocket, at any path. Without a list of origins any page may connect: permissions depend on
 // the login inside the protocol, not on cookies. A client certificate is the exception, because a browser may send one on its own.
 func (s *Server) webSocketServer(l *listener) *http.Server {
@@ -26,11 +22,15 @@ func (s *Server) webSocketServer(l *listener) *http.Server {
 	if l.service == serviceMQTT {
 		options.Subprotocols = []string{"mqtt", "mqttv3.1"}
 	}
-	server := s.httpServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.upgrade(l, w, r, options) }))
+	server := s.httpServer(func(w http.ResponseWriter, r *http.Request) {
+		if !s.enter() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		defer s.mu.clients.Done()
+		s.upgrade(l, w, r, options)
+	})
 	server.ReadTimeout, server.WriteTimeout, server.IdleTimeout = 0, 0, headerTimeout
-	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
-		return context.WithValue(ctx, connKey{}, conn)
-	}
 	return server
 }
 

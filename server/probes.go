@@ -1,0 +1,61 @@
+package server
+
+import (
+	"io"
+	"net/http"
+)
+
+// probes maps the path of each probe to the check that it makes. A check returns why it fails, or "". Probes need no login, so they
+// tell nothing but the server's phase.
+var probes = map[string]func(*Server) string{
+	"/health/live":  func(*Server) string { return "" },
+	"/health/ready": (*Server).whyNotReady,
+	"/health/leader": func(s *Server) string {
+		why := s.whyNotReady()
+		if why == "" && !s.broker.Leads() {
+			return "not the leader"
+		}
+		return why
+	},
+	"/health/may-stop": func(*Server) string { return "" }, // no other node depends on a single one
+}
+
+// whyNotReady ignores alarms: consumers must still reach a broker that blocks publishers, since they make room.
+func (s *Server) whyNotReady() string {
+	switch {
+	case isClosed(s.web.stopping):
+		return "stopping"
+	case !isClosed(s.web.serving): // s.broker may not be set yet
+		return "starting"
+	case isClosed(s.broker.Failed()):
+		return "the log has failed"
+	}
+	return ""
+}
+
+// answerProbe answers a request for a probe, and reports whether it was one.
+func (s *Server) answerProbe(w http.ResponseWriter, r *http.Request) bool {
+	check := probes[r.URL.Path]
+	if check == nil {
+		return false
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions { // HAProxy's default is OPTIONS
+		w.Header().Set("Allow", "GET, HEAD, OPTIONS")
+		w.WriteHeader(http.StatusMethodNotAllowed)
+	} else if why := check(s); why != "" {
+		http.Error(w, why, http.StatusServiceUnavailable)
+	} else {
+		_, _ = io.WriteString(w, "ok\n") // the client may have gone
+	}
+	return true
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,125 @@
+package server_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/server"
+)
+
+// pausingLog holds up the goroutine that logs a text.
+type pausingLog struct {
+	text    string
+	reached chan struct{}
+	resumed chan struct{}
+	resume  func()
+}
+
+func pauseAt(t *testing.T, text string) (*pausingLog, *slog.Logger) {
+	p := &pausingLog{text: text, reached: make(chan struct{}), resumed: make(chan struct{})}
+	p.resume = sync.OnceFunc(func() { close(p.resumed) })
+	t.Cleanup(p.resume)
+	return p, slog.New(slog.NewTextHandler(p, nil))
+}
+
+func (p *pausingLog) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte(p.text)) {
+		close(p.reached)
+		<-p.resumed
+	}
+	return len(line), nil
+}
+
+// answerOf returns the status and the body, or the error.
+func answerOf(url string) string {
+	client := http.Client{Timeout: eventTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	response, err := client.Get(url)
+	if err != nil {
+		return err.Error()
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(response.Body)
+	return fmt.Sprint(response.StatusCode, " ", strings.TrimSpace(string(body)))
+}
+
+func wantProbes(t *testing.T, address any, ready string) {
+	t.Helper()
+	for probe, want := range map[string]string{"live": "200 ok", "ready": ready, "leader": ready, "may-stop": "200 ok"} {
+		if got := answerOf(fmt.Sprintf("http://%s/health/%s", address, probe)); got != want {
+			t.Errorf("%s: got %q, want %q", probe, got, want)
+		}
+	}
+}
+
+func TestProbesAreAnsweredDuringRecovery(t *testing.T) {
+	// Not parallel, so that no other test takes the port.
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := l.Addr().String()
+	l.Close()
+	recovery, logger := pauseAt(t, "log opened")
+	cfg := server.Config{Data: t.TempDir(), SegmentSize: 1 << 20, Listen: "127.0.0.1:0", HTTPListen: address, MetricsListen: "127.0.0.1:0", Logger: logger}
+	var s *server.Server
+	opened := make(chan error, 1)
+	go func() {
+		var err error
+		s, err = server.Open(cfg)
+		opened <- err
+	}()
+	select {
+	case <-recovery.reached:
+	case err := <-opened:
+		t.Fatalf("no recovery: %v", err)
+	}
+	early := make(chan string, 1)
+	go func() { early <- answerOf("http://guest:guest@" + address + "/api/whoami") }()
+	wantProbes(t, address, "503 starting")
+	recovery.resume()
+	if err := <-opened; err != nil {
+		t.Fatal(err)
+	}
+	wantProbes(t, s.MetricsAddr(), "503 starting")
+
+	r := &running{Server: s, t: t, done: make(chan error, 1)}
+	go func() { r.done <- s.Serve() }()
+	defer r.stop()
+	if got := <-early; !strings.HasPrefix(got, "200 ") {
+		t.Errorf("a request during the recovery: %s", got)
+	}
+	wantProbes(t, address, "200 ok")
+	wantProbes(t, s.MetricsAddr(), "200 ok")
+}
+
+func TestProbesAreAnsweredWhileTheServerStops(t *testing.T) {
+	t.Parallel()
+	request, logger := pauseAt(t, "HTTP login refused")
+	s := start(t, server.Config{HTTPListen: "127.0.0.1:0", Logger: logger})
+	defer request.resume()
+	address := s.HTTPAddr().String()
+	slow := make(chan string, 1)
+	go func() { slow <- answerOf("http://guest:wrong@" + address + "/api/whoami") }()
+	<-request.reached // Shutdown cannot end before this request
+	go s.stop()
+	select {
+	case got := <-slow:
+		if strings.HasPrefix(got, "401") {
+			t.Errorf("the request was answered: %s", got)
+		}
+	case <-time.After(eventTimeout / 2):
+		t.Error("a request that does not end keeps its connection")
+	}
+	wantProbes(t, address, "503 stopping")
+	if got := answerOf("http://guest:guest@" + address + "/api/whoami"); !strings.HasPrefix(got, "503 ") {
+		t.Errorf("a new request: %s", got)
+	}
+}
