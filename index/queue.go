@@ -328,7 +328,12 @@ func (q *Queue) Settle(p Position) bool {
 
 // Requeue makes an entry in flight ready again, at its place and redelivered from
 // now on. Any other position is ignored. One that cannot be read from the disk follows when it can.
-func (q *Queue) Requeue(p Position) {
+func (q *Queue) Requeue(p Position) { q.requeue(p, true) }
+
+// PutBack is Requeue for an entry that was not delivered: its redelivered flag stays as it was.
+func (q *Queue) PutBack(p Position) { q.requeue(p, false) }
+
+func (q *Queue) requeue(p Position, redelivered bool) {
 	c, slot := q.locate(p)
 	if c == nil {
 		q.postpone(p, true)
@@ -339,7 +344,9 @@ func (q *Queue) Requeue(p Position) {
 	}
 	size := int64(c.page.entries[slot].size)
 	c.page.ready[slot>>6] |= 1 << (slot & 63)
-	setBit(&c.page.redelivered, c.page.live, slot)
+	if redelivered {
+		setBit(&c.page.redelivered, c.page.live, slot)
+	}
 	c.ready++
 	c.readyBytes += size
 	c.bitsDirty = true
@@ -382,6 +389,20 @@ func (q *Queue) Find(lsn segment.LSN) (Position, bool) {
 		return 0, false
 	}
 	return c.position(slot), true
+}
+
+// FindReady returns the entry with the given LSN if it is ready, and leaves it so.
+func (q *Queue) FindReady(lsn segment.LSN) (e Entry, ok bool) {
+	p, ok := q.Find(lsn)
+	if !ok {
+		return e, false
+	}
+	c, slot := q.locate(p)
+	if c == nil || !testBit(c.page.ready, slot) {
+		return e, false
+	}
+	q.read(&e, c, slot)
+	return e, true
 }
 
 // locate returns the loaded chunk and the slot of a position, or nil.

@@ -69,6 +69,9 @@ const (
 	FlagBlindCopies Flags = 4
 	// FlagConsumer marks a settle that names the consumer that had the entries.
 	FlagConsumer Flags = 8
+	// FlagMoved marks a publish made by a move or a replay. Its CC and BCC headers were not followed, and with the default exchange its
+	// routing key need not name its queue. In a settle the same bit is FlagConsumer.
+	FlagMoved Flags = 8
 	// FlagSuccessor marks a settle that names the publish that its entry went on as.
 	FlagSuccessor Flags = 16
 	// FlagNative marks a message with a header that holds what it says in its own protocol. Clients of AMQP 0-9-1 must not see it.

@@ -55,6 +55,7 @@ func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	f.IntVar(&d.config.Window, "window", 1000, "maximum number of unconfirmed messages")
 	f.BoolVar(&d.config.DeadLetters, "dead-letters", false, "with --as-published, send dead letters too; by default they are left out, because the broker dead-letters messages itself")
 	f.BoolVar(&d.config.WithoutUserID, "without-user-id", false, "remove the user-id property, which would have to be the user who logs in")
+	f.BoolVar(&d.config.Force, "force", false, "go on where a broker would count deliveries, change routing keys or follow CC headers again")
 	f.BoolVar(&d.unrouted, "allow-unrouted", false, "succeed even if messages reach no queue")
 	f.BoolVar(&d.asJSON, "json", false, "print JSON, one object per line")
 	return d

@@ -153,6 +153,9 @@ func (e *explanation) way(b *strings.Builder, out terminal.Terminal) {
 	if e.fault != nil {
 		fmt.Fprintf(b, "  unknown: %s\n", terminal.Safe(e.fault.Error()))
 	}
+	if history.MovedDirectly(e.record) {
+		b.WriteString("  none: it was moved or replayed directly to its queue\n")
+	}
 	for i := range e.route.Steps {
 		s := &e.route.Steps[i]
 		fmt.Fprintf(b, "  %s\n", e.stepLine(s, out))

@@ -14,7 +14,9 @@ import (
 type incoming struct {
 	conn      *client.Conn
 	vhost     string
-	cancelled int // consumers that get nothing any more
+	cancelled int  // consumers that get nothing any more
+	ended     int  // consumers that the broker has cancelled
+	closed    bool // the broker has closed the channel, and answers nothing on it
 }
 
 // next returns the next message with its delivery tag, or nil when the broker says something else: that a queue is empty, or
@@ -90,8 +92,11 @@ func (in *incoming) begin(f amqp.Frame) (*archive.Message, uint64, error) {
 		}, got.DeliveryTag, nil
 	case amqp.BasicCancelOkID:
 		in.cancelled++
-	case amqp.BasicCancelID: // a queue was deleted; the others go on
+	case amqp.BasicCancelID: // a queue was deleted, or browsed to its end; the others go on
+		in.ended++
 		return nil, 0, nil
 	}
-	return nil, 0, client.CloseOf(f)
+	err := client.CloseOf(f)
+	in.closed = in.closed || err != nil
+	return nil, 0, err
 }

@@ -32,6 +32,7 @@ type move struct {
 	follow        bool
 	declare       bool
 	withoutUserID bool
+	force         bool
 }
 
 // MoveCommand is 'millrace move'.
@@ -42,10 +43,13 @@ func MoveCommand() *cobra.Command {
 		Short:   "move the messages of queues to another broker",
 		GroupID: command.GroupHistory,
 		Long: `Move the messages of queues to the queues of the same names at another broker, Millrace or RabbitMQ. Each queue
-keeps its order, and each message its properties, byte for byte.
+keeps its order, and each message its routing key and properties. CC and BCC headers are not followed again.
 
 A message is acked at the old broker only when the new one has confirmed it. So none is lost, whenever the command or
 a broker stops; start it again, and it goes on. A few messages may then arrive twice.
+
+Millrace takes back what was not moved as it was. Other brokers count a delivery, and a quorum queue drops messages at
+its delivery limit. So nothing is taken from them unless the new broker is certain to accept it, or --force is given.
 
 Name the queues, or give a definitions file of the old broker with --definitions: then all its queues are moved, of
 all virtual hosts. A virtual host in --from-url chooses one of them.
@@ -67,6 +71,7 @@ impersonator. The time to live of messages starts again.`,
 	f.BoolVar(&m.follow, "follow", false, "go on when the queues are empty, until interrupted")
 	f.BoolVar(&m.declare, "declare", false, "create missing queues, durable and without arguments")
 	f.BoolVar(&m.withoutUserID, "without-user-id", false, "remove the user-id property, which would have to be the user who logs in")
+	f.BoolVar(&m.force, "force", false, "go on where a broker would count deliveries or change routing keys")
 	tlsFlags(c, &m.trust)
 	c.RunE = func(c *cobra.Command, queues []string) error {
 		all, err := m.plan(queues)
@@ -167,7 +172,7 @@ func (m *move) queuesOf(path, vhost string) (map[string][]string, error) {
 // lastBatch is how long an interrupted move waits for the confirms of what is under way.
 const lastBatch = 10 * time.Second
 
-// run moves the queues of all virtual hosts at the same time. An error in one ends all.
+// run moves the queues of all virtual hosts at the same time, once all of them have been checked. An error in one ends all.
 func (m *move) run(ctx context.Context, all []vhostMove) error {
 	progress := terminal.NewProgress(m.command.ErrOrStderr(), "move", -1, terminal.Messages)
 	defer progress.Close()
@@ -175,11 +180,26 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	moved, errs := make([]int64, len(all)), make([]error, len(all))
-	var running sync.WaitGroup
+	// What is under way when the context ends is finished: else it would be at both brokers.
+	work, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer end(nil)
+	defer context.AfterFunc(ctx, func() {
+		time.AfterFunc(lastBatch, func() { end(context.Cause(ctx)) })
+	})()
+	var running, checking sync.WaitGroup
+	checking.Add(len(all))
 	for i, b := range all {
 		running.Go(func() {
-			moved[i], errs[i] = m.move(ctx, b, progress)
-			if errs[i] != nil {
+			mover := mover{vhostMove: b, follow: m.follow, force: m.force}
+			err := mover.open(work, m.senderConfig(b, progress))
+			if err != nil {
+				stop(err)
+			}
+			checking.Done()
+			if checking.Wait(); ctx.Err() == nil {
+				err = mover.run(ctx, work)
+			}
+			if moved[i], errs[i] = mover.moved, mover.close(work, err); errs[i] != nil {
 				stop(errs[i])
 			}
 		})
@@ -198,28 +218,13 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	return context.Cause(ctx)
 }
 
-func (m *move) move(ctx context.Context, b vhostMove, progress *terminal.Progress) (int64, error) {
-	// What is under way when the context ends is finished: else it would be at both brokers.
-	work, end := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer end(nil)
-	defer context.AfterFunc(ctx, func() {
-		time.AfterFunc(lastBatch, func() { end(context.Cause(ctx)) })
-	})()
-	sender, err := republish.Open(work, republish.Config{
-		Address: b.to, Product: product, Route: republish.Route{Queues: true}, Declare: m.declare, Window: batchSize,
+func (m *move) senderConfig(b vhostMove, progress *terminal.Progress) republish.Config {
+	return republish.Config{
+		Address: b.to, Product: product, Route: republish.Route{Queues: true}, Declare: m.declare, Window: batchSize, Force: m.force,
 		WithoutUserID: m.withoutUserID, Confirmed: progress.Add, Blocked: func(reason string) {
 			if reason != "" {
 				tell(m.command, "%s blocks publishers (%s); waiting", b.to, reason)
 			}
 		},
-	})
-	if err != nil {
-		return 0, err
 	}
-	mover := mover{from: b.from, queues: b.queues, follow: m.follow, sender: sender}
-	err = mover.run(ctx, work)
-	if _, finished := sender.Finish(work); err == nil {
-		err = finished
-	}
-	return mover.moved, err
 }

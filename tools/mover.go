@@ -1,10 +1,12 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -18,19 +20,27 @@ import (
 //
 // One goroutine does it all. It publishes what has come, waits for the confirms of that, and acks it with one method; meanwhile
 // the broker sends the next, as prefetch is twice a batch.
+//
+// Millrace takes back unacked messages as they were. A broker without its transfer extension counts a delivery, so a mover takes
+// nothing from it that is not likely to move: see check.
 type mover struct {
-	from   client.Address
-	queues []string
+	vhostMove
 	follow bool // goes on when all queues are empty
-	sender *republish.Sender
+	force  bool // does not check the destination
 
-	conn *client.Conn // on which messages come
-	asks *client.Conn // of the same broker, on which it is asked what is left
-	in   incoming
+	sender *republish.Sender
+	conn   *client.Conn // on which messages come
+	asks   *client.Conn // of the same broker, on which it is asked what is left
+	in     incoming
 	// consumed are the queues with a consumer, unless they have been deleted since.
-	consumed []string
+	consumed []*amqp.QueueDeclareOk
+	cancels  int // basic.cancel methods sent
+	batch    []unacked
 	moved    int64
 }
+
+// unacked is a message that was sent to the new broker and is not acked at the old one.
+type unacked struct{ delivery, publish uint64 }
 
 const (
 	batchSize = 500 // messages
@@ -38,28 +48,77 @@ const (
 	idleAfter = 200 * time.Millisecond
 )
 
-// run returns when all queues are empty or, if it follows them, when ctx ends. What it has begun it does while work lasts.
-func (m *mover) run(ctx, work context.Context) error {
-	for _, queue := range m.queues {
-		if err := m.sender.Require(queue); err != nil {
-			return err
-		}
+// open connects to both brokers and checks them. It takes no message. close must follow, after an error too.
+func (m *mover) open(ctx context.Context, to republish.Config) (err error) {
+	if m.sender, err = republish.Open(ctx, to); err != nil {
+		return err
 	}
 	config := client.Config{Product: product, Name: product + " move"}
-	var err error
-	if m.asks, err = client.Dial(work, m.from, config); err != nil {
+	if m.asks, err = client.Dial(ctx, m.from, config); err != nil {
 		return err
 	}
-	defer m.asks.HangUp()
-	if m.conn, err = client.Dial(work, m.from, config); err != nil {
+	if m.conn, err = client.Dial(ctx, m.from, config); err != nil {
 		return err
 	}
-	defer m.conn.HangUp()
 	m.in = incoming{conn: m.conn, vhost: m.from.VHost}
-	if err := m.moveAll(ctx, work); err != nil {
+	return m.check(ctx, config)
+}
+
+// close ends all connections, and returns the move's error if it has one.
+func (m *mover) close(ctx context.Context, err error) error {
+	for _, conn := range []*client.Conn{m.conn, m.asks} {
+		if conn != nil {
+			err = cmp.Or(err, conn.Close()) // the broker has then handled all acks; what has come since goes back to its queue
+		}
+	}
+	if m.sender != nil {
+		_, finished := m.sender.Finish(ctx)
+		err = cmp.Or(err, finished)
+	}
+	return err
+}
+
+// run returns when all queues are empty or, if it follows them, when ctx ends. What it has begun it does while work lasts.
+func (m *mover) run(ctx, work context.Context) error {
+	err := m.moveAll(ctx, work)
+	if err == nil {
+		return nil
+	}
+	m.ackStored(work)
+	if m.conn.Transfers() || errors.Is(err, context.Cause(ctx)) {
 		return fmt.Errorf("%s: %w", m.from, err)
 	}
-	return errors.Join(m.conn.Close(), m.asks.Close()) // what has come since goes back to its queue
+	if !m.in.closed {
+		m.requeue()
+	}
+	return fmt.Errorf("%s: %w; remove the cause before you try again: each attempt may count towards the delivery limit of quorum queues", m.from, err)
+}
+
+// ackStored acks the messages of a failed batch that the new broker has. Otherwise each attempt would send them again.
+func (m *mover) ackStored(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, lastBatch)
+	defer cancel()
+	stored := m.sender.Stored(ctx)
+	var out []byte
+	n := int64(0)
+	for _, u := range m.batch {
+		if stored(u.publish) {
+			out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicAck{DeliveryTag: u.delivery})
+			n++
+		}
+	}
+	m.conn.SetTimeout(client.CallTimeout)
+	if m.conn.Write(out) == nil {
+		m.moved += n
+	}
+}
+
+// requeue gives back all unacked messages, as far as the connection still works. Where brokers make a difference, a nack is not a failed
+// delivery, but the end of the connection is.
+func (m *mover) requeue() {
+	if m.cancel(func(*archive.Message, uint64) error { return nil }) == nil {
+		_ = m.conn.Send(client.FirstChannel, &amqp.BasicNack{Multiple: true, Requeue: true})
+	}
 }
 
 func (m *mover) moveAll(ctx, work context.Context) error {
@@ -88,17 +147,30 @@ func (m *mover) moveAll(ctx, work context.Context) error {
 			return err
 		}
 	}
+	if !m.conn.Transfers() { // leave nothing for the broker to take back
+		if err := m.drain(work); err != nil {
+			return err
+		}
+	}
 	if m.follow {
 		return nil
 	}
 	return context.Cause(ctx)
 }
 
-// consume subscribes to queues.
-func (m *mover) consume(queues []string) error {
+// consume subscribes to queues. A refusal closes the channel and returns all its messages, so queues that may have an exclusive
+// consumer come first.
+func (m *mover) consume(queues []*amqp.QueueDeclareOk) error {
+	slices.SortStableFunc(queues, func(a, b *amqp.QueueDeclareOk) int {
+		return cmp.Compare(min(b.ConsumerCount, 1), min(a.ConsumerCount, 1))
+	})
+	var arguments amqp.Table
+	if m.conn.Transfers() {
+		arguments = amqp.Table{amqp.TransferArgument: true}
+	}
 	out := amqp.AppendMethod(nil, client.FirstChannel, &amqp.BasicQos{PrefetchCount: 2 * batchSize})
-	for _, queue := range queues { // a refusal closes the channel, which tells enough
-		out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicConsume{Queue: queue, ConsumerTag: queue, NoWait: true})
+	for _, q := range queues {
+		out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicConsume{Queue: q.Queue, ConsumerTag: q.Queue, NoWait: true, Arguments: arguments})
 	}
 	m.consumed = queues
 	m.conn.SetTimeout(client.CallTimeout)
@@ -107,13 +179,11 @@ func (m *mover) consume(queues []string) error {
 
 // moveBatch moves a message, and those behind it that have come already.
 func (m *mover) moveBatch(ctx context.Context, message *archive.Message, tag uint64) error {
-	last, n := tag, int64(0)
 	for message != nil {
 		if err := m.sender.Send(ctx, message); err != nil {
 			return err
 		}
-		last = tag
-		if n++; n == batchSize {
+		if m.batch = append(m.batch, unacked{tag, m.sender.Published()}); len(m.batch) == batchSize {
 			break
 		}
 		var err error
@@ -125,6 +195,8 @@ func (m *mover) moveBatch(ctx context.Context, message *archive.Message, tag uin
 		return err
 	}
 	// The other broker has confirmed all up to here, so this one may forget them.
+	last, n := m.batch[len(m.batch)-1].delivery, int64(len(m.batch))
+	m.batch = m.batch[:0]
 	m.conn.SetTimeout(client.CallTimeout)
 	if err := m.conn.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: last, Multiple: true}); err != nil {
 		return err
@@ -139,22 +211,8 @@ func (m *mover) allEmpty(ctx context.Context) (bool, error) {
 	if _, left, err := m.left(); left > 0 || err != nil {
 		return false, err
 	}
-	var out []byte
-	for _, queue := range m.consumed {
-		out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicCancel{ConsumerTag: queue})
-	}
-	m.conn.SetTimeout(client.CallTimeout)
-	if err := m.conn.Write(out); err != nil {
+	if err := m.drain(ctx); err != nil {
 		return false, err
-	}
-	for m.in.cancelled = 0; m.in.cancelled < len(m.consumed); {
-		message, tag, err := m.in.next(true)
-		if err == nil && message != nil {
-			err = m.moveBatch(ctx, message, tag)
-		}
-		if err != nil {
-			return false, err
-		}
 	}
 	there, left, err := m.left()
 	if left == 0 || err != nil {
@@ -163,25 +221,48 @@ func (m *mover) allEmpty(ctx context.Context) (bool, error) {
 	return false, m.consume(there)
 }
 
+// drain cancels the consumers, and moves the messages that are on their way.
+func (m *mover) drain(ctx context.Context) error {
+	return m.cancel(func(message *archive.Message, tag uint64) error { return m.moveBatch(ctx, message, tag) })
+}
+
+// cancel ends the consumers, and passes on the messages that come until then.
+func (m *mover) cancel(late func(*archive.Message, uint64) error) error {
+	var out []byte
+	for _, q := range m.consumed {
+		out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicCancel{ConsumerTag: q.Queue})
+	}
+	m.cancels += len(m.consumed)
+	m.consumed = nil
+	m.conn.SetTimeout(client.CallTimeout)
+	if err := m.conn.Write(out); err != nil {
+		return err
+	}
+	for m.in.cancelled < m.cancels {
+		message, tag, err := m.in.next(true)
+		if err == nil && message != nil {
+			err = late(message, tag)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // left returns which of the queues are there, and how many messages they can deliver together.
-func (m *mover) left() (there []string, messages uint64, err error) {
+func (m *mover) left() (there []*amqp.QueueDeclareOk, messages uint64, err error) {
 	for _, queue := range m.queues {
 		m.asks.SetTimeout(client.CallTimeout)
-		answer, err := m.asks.Call(client.FirstChannel, &amqp.QueueDeclare{Queue: queue, Passive: true}, amqp.QueueDeclareOkID)
-		var closed *client.Closed
+		answer, err := m.asks.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true}, amqp.QueueDeclareOkID)
 		switch {
-		case errors.As(err, &closed) && closed.Code == amqp.NotFound: // deleted since the list was made
-			if err := m.asks.Send(client.FirstChannel, &amqp.ChannelCloseOk{}); err != nil {
-				return nil, 0, err
-			}
-			if _, err := m.asks.Call(client.FirstChannel, &amqp.ChannelOpen{}, amqp.ChannelOpenOkID); err != nil {
-				return nil, 0, err
-			}
+		case client.ClosedWith(err, amqp.NotFound): // deleted since the list was made
 		case err != nil:
 			return nil, 0, fmt.Errorf("queue %q: %w", queue, err)
 		default:
-			there = append(there, queue)
-			messages += uint64(answer.(*amqp.QueueDeclareOk).MessageCount)
+			q := answer.(*amqp.QueueDeclareOk)
+			there = append(there, q)
+			messages += uint64(q.MessageCount)
 		}
 	}
 	return there, messages, nil

@@ -54,8 +54,10 @@ because the broker dead-letters them again.
 may send some messages twice, but leaves none out. Ctrl-C waits for confirms, saves the file and ends with exit code
 130. --dry-run only counts messages.
 
-Copying from a queue fetches messages without acking them and requeues them at the end. They are then marked as
-redelivered, and a quorum queue counts a delivery.`,
+Messages keep their routing keys. CC and BCC headers are followed only if messages go to their original exchanges.
+
+A queue of Millrace is copied without any change to it. Other brokers can only deliver the messages and take them
+back, and a quorum queue counts that towards its delivery limit. So that needs --force, with --dry-run too.`,
 		Example: `
   millrace replay --since 1h --exchange orders --to-queue orders.again --declare --flat-out
   millrace replay --from 2026-01-02T15:00:00Z --to 2026-01-02T16:00:00Z --speed 10x --to-url amqp://test-broker/
@@ -192,6 +194,12 @@ func (r *replay) run(c *cobra.Command) error {
 		}
 		r.archive.now, r.archive.ordered = r.log.now, true
 		d.source.skip(d.config.Begin.LSN, d.config.Begin.Messages)
+	}
+	if d.source == source(&r.broker) {
+		if err := r.broker.open(ctx, d.config.Force); err != nil {
+			return err
+		}
+		defer r.broker.conn.HangUp()
 	}
 	plan := newPlan(&d.config)
 	once := d.source == source(&r.broker) || r.archive.path == "-" // it cannot be read twice

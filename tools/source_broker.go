@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -11,12 +12,14 @@ import (
 	"github.com/millrace-mq/millrace/tools/republish"
 )
 
-// brokerSource is the messages of a queue of a running broker, which stay there: they are fetched and not acknowledged,
-// and given back when all have been seen. The broker marks them as redelivered.
+// brokerSource is the messages of a queue of a running broker, which stay there. A queue of Millrace is browsed. At other brokers the
+// messages are fetched without acks and requeued at the end, which marks them as redelivered and may count as a delivery.
 type brokerSource struct {
 	address client.Address
 	queue   string
 	conn    *client.Conn
+	in      incoming
+	ready   int // messages in the queue at the start; later ones may be the copies
 }
 
 // fetched is how many messages are asked for at the same time.
@@ -27,31 +30,95 @@ func (s *brokerSource) String() string { return s.address.String() + ", queue " 
 
 func (s *brokerSource) skip(segment.LSN, uint64) {}
 
-func (s *brokerSource) each(ctx context.Context, fn func(*archive.Message) error) error {
-	conn, err := client.Dial(ctx, s.address, client.Config{Product: product, Name: product})
-	if err != nil {
+// open connects. Unless forced, it refuses a queue that the copy may harm. AMQP does not tell whether a queue has a delivery limit.
+func (s *brokerSource) open(ctx context.Context, force bool) (err error) {
+	if s.conn, err = client.Dial(ctx, s.address, client.Config{Product: product, Name: product}); err != nil {
 		return err
 	}
-	s.conn = conn
-	defer conn.HangUp()
-	// What comes to the queue from now on is not asked for: it may be what is sent.
-	m, err := conn.Call(client.FirstChannel, &amqp.QueueDeclare{Queue: s.queue, Passive: true}, amqp.QueueDeclareOkID)
+	s.in = incoming{conn: s.conn, vhost: s.address.VHost}
+	if err = s.count(); err == nil && s.ready > 0 && !s.conn.Transfers() && !force {
+		err = fmt.Errorf("%s: this broker cannot show its %s without delivering them, and a quorum queue drops messages at its delivery limit; "+
+			"use --force if the queue has no such limit, or its messages are far from it", s, counted(uint64(s.ready), "message"))
+	}
+	if err != nil {
+		s.conn.HangUp()
+	}
+	return err
+}
+
+func (s *brokerSource) count() error {
+	s.conn.SetTimeout(client.CallTimeout)
+	m, err := s.conn.Call(client.FirstChannel, &amqp.QueueDeclare{Queue: s.queue, Passive: true}, amqp.QueueDeclareOkID)
 	if err != nil {
 		return fmt.Errorf("queue %s: %w", s.queue, err)
 	}
-	for left := int(m.(*amqp.QueueDeclareOk).MessageCount); left > 0; left -= fetched {
-		empty, err := s.fetch(min(left, fetched), fn)
-		if err == nil {
-			err = context.Cause(ctx)
+	s.ready = int(m.(*amqp.QueueDeclareOk).MessageCount)
+	return nil
+}
+
+// each can be called only once, after open.
+func (s *brokerSource) each(ctx context.Context, fn func(*archive.Message) error) (err error) {
+	pass := func(m *archive.Message) error {
+		if m.Queues = []string{s.queue}; m.Exchange == "" {
+			m.Flags = segment.FlagMoved // it may have been, and then its key does not name the queue
+		}
+		return fn(m)
+	}
+	if s.conn.Transfers() {
+		err = s.browse(pass)
+	} else {
+		err = s.fetchAll(pass)
+	}
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return s.conn.Close()
+}
+
+// browse reads copies of the messages, until the broker says that they are all.
+func (s *brokerSource) browse(fn func(*archive.Message) error) error {
+	out := amqp.AppendMethod(nil, client.FirstChannel, &amqp.BasicQos{PrefetchCount: 2 * fetched})
+	out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicConsume{
+		Queue: s.queue, ConsumerTag: s.queue, NoWait: true, Arguments: amqp.Table{"x-browse": true, amqp.TransferArgument: true},
+	})
+	s.conn.SetTimeout(client.CallTimeout)
+	if err := s.conn.Write(out); err != nil {
+		return err
+	}
+	for s.in.ended == 0 {
+		s.conn.SetTimeout(client.CallTimeout)
+		m, tag, err := s.in.next(true)
+		if err == nil && m != nil && tag%fetched == 0 {
+			err = s.conn.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: tag, Multiple: true}) // only makes room for more
 		}
 		if err != nil {
+			return fmt.Errorf("queue %s: %w", s.queue, err)
+		}
+		if m == nil {
+			continue
+		}
+		if err := fn(m); err != nil {
 			return err
 		}
-		if empty {
-			break
-		}
 	}
-	return conn.Close() // all goes back to the queue, where it was
+	return s.count() // fails if the consumer has ended because the queue was deleted
+}
+
+// fetchAll takes the messages and requeues them. Where brokers make a difference, a nack is not a failed delivery, but the end of the
+// connection is.
+func (s *brokerSource) fetchAll(fn func(*archive.Message) error) (err error) {
+	for left, empty := s.ready, false; left > 0 && !empty && err == nil; left -= fetched {
+		empty, err = s.fetch(min(left, fetched), fn)
+	}
+	if s.ready == 0 {
+		return nil
+	}
+	s.conn.SetTimeout(client.CallTimeout)
+	requeued := s.conn.Send(client.FirstChannel, &amqp.BasicNack{Multiple: true, Requeue: true})
+	if err != nil && requeued == nil {
+		_ = s.conn.Close() // so that the broker has handled the nack; err is the one to report
+	}
+	return cmp.Or(err, requeued)
 }
 
 // fetch asks for n messages, and takes the answers. empty says that the queue had fewer.
@@ -60,12 +127,13 @@ func (s *brokerSource) fetch(n int, fn func(*archive.Message) error) (empty bool
 	for range n {
 		out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicGet{Queue: []byte(s.queue)})
 	}
+	s.conn.SetTimeout(client.CallTimeout)
 	if err := s.conn.Write(out); err != nil {
 		return false, err
 	}
-	in := incoming{conn: s.conn, vhost: s.address.VHost}
 	for answers := 0; answers < n; answers++ {
-		m, _, err := in.next(true)
+		s.conn.SetTimeout(client.CallTimeout)
+		m, _, err := s.in.next(true)
 		if err != nil {
 			return false, fmt.Errorf("queue %s: %w", s.queue, err)
 		}
@@ -73,7 +141,6 @@ func (s *brokerSource) fetch(n int, fn func(*archive.Message) error) (empty bool
 			empty = true
 			continue
 		}
-		m.Queues = []string{s.queue}
 		if err := fn(m); err != nil {
 			return false, err
 		}

@@ -78,8 +78,8 @@ func TestAMoveThatCannotGoOnLeavesMessagesWhereTheyAre(t *testing.T) {
 	if got := move(); got.Code != 1 || !strings.Contains(got.Stderr, "a queue is full") {
 		t.Errorf("code %d, stderr %q", got.Code, got.Stderr)
 	}
-	old.WantReady("q", 3)
-	now.WantReady("q", 2) // these are now on both brokers
+	old.WantBodies("q", "3")
+	now.WantBodies("q", "1", "2")
 }
 
 func TestAMoveFollowsProducersUntilItIsInterrupted(t *testing.T) {

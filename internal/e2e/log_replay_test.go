@@ -119,14 +119,14 @@ func TestCopiesOfAQueueLeaveItAsItIs(t *testing.T) {
 		_, _ = ch.QueueDelete(source, false, false, false)
 		_, _ = ch.QueueDelete(target, false, false, false)
 	})
-	out := run(t, "replay", "--from-url", b.URL, "--from-queue", source, "--to-url", b.URL, "--to-queue", target, "--declare")
+	out := run(t, "replay", "--from-url", b.URL, "--from-queue", source, "--to-url", b.URL, "--to-queue", target, "--declare", "--force")
 	if !strings.HasPrefix(out, "150 messages, 300 bytes of bodies: confirmed by ") {
 		t.Errorf("%s", out)
 	}
 	for _, queue := range []string{target, source} {
 		c.WantReady(queue, 150)
 		for i, d := range taken(c, queue) {
-			if number(d) != i || d.Redelivered != (queue == source) || len(d.Headers) != 1 {
+			if number(d) != i || d.Redelivered != (queue == source && b.External()) || len(d.Headers) != 1 {
 				t.Fatalf("%s: message %d is %v, redelivered %v, headers %v", queue, i, d.Body, d.Redelivered, d.Headers)
 			}
 		}

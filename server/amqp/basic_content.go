@@ -7,6 +7,7 @@ type BasicPublish struct {
 	Keys      Keys
 	Mandatory bool // return what reaches no queue
 	Immediate bool // refused, as by RabbitMQ
+	Ticket    Ticket
 }
 
 // ID returns BasicPublishID.
@@ -15,7 +16,7 @@ func (*BasicPublish) ID() MethodID { return BasicPublishID }
 // Append appends the payload of the METHOD frame.
 func (m *BasicPublish) Append(dst []byte) []byte {
 	dst = appendMethodID(dst, m.ID())
-	dst = appendTicket(dst)
+	dst = binary.BigEndian.AppendUint16(dst, uint16(m.Ticket))
 	dst = m.Keys.append(dst)
 	return appendBits(dst, m.Mandatory, m.Immediate)
 }
@@ -28,7 +29,7 @@ func (m *BasicPublish) Decode(payload []byte) error {
 }
 
 func (m *BasicPublish) decode(d *decoder) {
-	d.ticket()
+	m.Ticket = Ticket(d.uint16())
 	m.Keys = d.keys()
 	bits := d.uint8()
 	m.Mandatory = bits&1 != 0

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -19,6 +20,12 @@ func (c *Closed) Error() string {
 		return c.What + " closed by the broker"
 	}
 	return fmt.Sprintf("%s closed by the broker: %d %s", c.What, c.Code, c.Text)
+}
+
+// ClosedWith reports whether an error says that the broker closed a channel with a reply code.
+func ClosedWith(err error, code amqp.ReplyCode) bool {
+	closed, ok := errors.AsType[*Closed](err)
+	return ok && closed.What == "channel" && closed.Code == code
 }
 
 // CloseOf returns an error, of type [*Closed], if the broker closes the channel or the connection with this frame, or ends

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -48,6 +49,9 @@ func (c *Conn) FrameMax() uint32 { return c.frameMax }
 // Server is what the broker says of itself; it is not to be changed.
 func (c *Conn) Server() amqp.Table { return c.server }
 
+// Transfers reports whether the broker has Millrace's transfer extension: see [amqp.TransferProperty].
+func (c *Conn) Transfers() bool { return c.server[amqp.TransferProperty] == true }
+
 // SetTimeout limits how long reads and writes may take from now on; 0 is no limit.
 func (c *Conn) SetTimeout(d time.Duration) {
 	deadline := time.Time{}
@@ -78,6 +82,21 @@ func (c *Conn) Call(channel uint16, m amqp.Method, answer amqp.MethodID) (amqp.M
 		return nil, fmt.Errorf("%v: %w", m.ID(), err)
 	}
 	return got, nil
+}
+
+// Ask is Call on [FirstChannel] for a method that the broker may refuse. The error then wraps a [*Closed], and the channel is open again.
+func (c *Conn) Ask(m amqp.Method, answer amqp.MethodID) (amqp.Method, error) {
+	got, err := c.Call(FirstChannel, m, answer)
+	if closed, ok := errors.AsType[*Closed](err); !ok || closed.What != "channel" {
+		return got, err
+	}
+	if err := c.Send(FirstChannel, &amqp.ChannelCloseOk{}); err != nil {
+		return nil, err
+	}
+	if _, err := c.Call(FirstChannel, &amqp.ChannelOpen{}, amqp.ChannelOpenOkID); err != nil {
+		return nil, err
+	}
+	return nil, err
 }
 
 // Await reads up to the method it is told. Frames before it go to other, which may be nil.

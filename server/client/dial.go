@@ -111,7 +111,7 @@ func (c *Conn) logIn(a Address, config Config) error {
 
 func startOk(a Address, config Config) *amqp.ConnectionStartOk {
 	properties := amqp.Table{
-		"product": config.Product,
+		"product": config.Product, amqp.TransferProperty: true,
 		"capabilities": amqp.Table{
 			"basic.nack": true, "publisher_confirms": true, "consumer_cancel_notify": true,
 			"connection.blocked": true, "authentication_failure_close": true,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -24,10 +25,11 @@ type PublisherConfig struct {
 
 // Publishing is a message to be published: octets as they are.
 type Publishing struct {
-	Keys      amqp.Keys // exchange and routing key
-	Header    []byte    // payload of the content header's frame
-	Body      []byte    // as long as the header says
-	Mandatory bool      // it comes back when it reaches no queue
+	Keys      amqp.Keys   // exchange and routing key
+	Header    []byte      // payload of the content header's frame
+	Body      []byte      // as long as the header says
+	Mandatory bool        // it comes back when it reaches no queue
+	Ticket    amqp.Ticket // only if the broker [Conn.Transfers]
 }
 
 // Publisher publishes on a connection of its own, with confirms. One goroutine calls its methods.
@@ -47,7 +49,8 @@ type Publisher struct {
 		sync.Mutex
 		sent     uint64 // publishes that are written, or being written
 		confirms Confirms
-		refused  uint64 // the first publish that the broker refused; MaxUint64: none
+		refused  uint64   // the first publish that the broker refused; MaxUint64: none
+		nacked   []uint64 // all that it refused
 		blocked  bool
 		closing  bool
 		err      error // why nothing can be published any more
@@ -87,7 +90,7 @@ func (p *Publisher) Publish(ctx context.Context, m Publishing) (uint64, error) {
 	}
 	start := len(p.out)
 	p.out = amqp.BeginFrame(p.out, amqp.FrameMethod, FirstChannel)
-	p.out = (&amqp.BasicPublish{Keys: m.Keys, Mandatory: m.Mandatory}).Append(p.out)
+	p.out = (&amqp.BasicPublish{Keys: m.Keys, Mandatory: m.Mandatory, Ticket: m.Ticket}).Append(p.out)
 	p.out = amqp.EndFrame(p.out, start)
 	p.out = amqp.AppendContent(p.out, FirstChannel, m.Header, m.Body, p.conn.FrameMax())
 	p.staged++
@@ -131,6 +134,30 @@ func (p *Publisher) Confirmed() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return min(p.mu.confirms.Floor(), p.mu.refused-1)
+}
+
+// Outcomes waits for the answers to all publishes, also after a refusal, until the connection or the context ends. It returns a function
+// that reports whether a publish was confirmed.
+func (p *Publisher) Outcomes(ctx context.Context) (confirmed func(publish uint64) bool) {
+	for waits := p.Flush() == nil; waits; {
+		p.mu.Lock()
+		waits = p.mu.confirms.Floor() < p.mu.sent
+		p.mu.Unlock()
+		if !waits {
+			break
+		}
+		select {
+		case <-p.moved:
+		case <-p.ended:
+			waits = false
+		case <-ctx.Done():
+			waits = false
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	floor, nacked := p.mu.confirms.Floor(), slices.Clone(p.mu.nacked)
+	return func(publish uint64) bool { return publish <= floor && !slices.Contains(nacked, publish) }
 }
 
 // Close ends the connection in good order. What was not confirmed before may be lost; see Wait.

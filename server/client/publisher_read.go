@@ -108,6 +108,8 @@ func (p *Publisher) refuse(nack amqp.BasicNack) error {
 	if p.mu.err == nil {
 		p.mu.err = &Refused{first}
 	}
+	p.mu.confirms.Each = func(publish uint64) { p.mu.nacked = append(p.mu.nacked, publish) }
+	defer func() { p.mu.confirms.Each = nil }()
 	return p.mu.confirms.Settle(nack.DeliveryTag, nack.Multiple, p.mu.sent)
 }
 

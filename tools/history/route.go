@@ -14,13 +14,18 @@ import (
 // were full, and where a dead letter would have gone round in a circle. An error is router.NoExchange, or says what of
 // the header cannot be decoded.
 func (t *Topology) Route(host uint32, exchange, key []byte, header *amqp.Header) (router.Explanation[*Queue], error) {
+	return t.route(host, exchange, key, header, "CC", "BCC") // CC-01
+}
+
+// route is Route with the names of the headers that have further routing keys.
+func (t *Topology) route(host uint32, exchange, key []byte, header *amqp.Header, copies ...string) (router.Explanation[*Queue], error) {
 	v := t.hosts[host]
 	if v == nil {
 		return router.Explanation[*Queue]{}, fmt.Errorf("no virtual host of number %d", host)
 	}
 	table, _ := header.Headers()
 	m := router.Message{Exchange: exchange, Key: key}
-	for _, name := range []string{"CC", "BCC"} { // CC-01
+	for _, name := range copies {
 		value, _, err := table.Lookup(name)
 		if err != nil {
 			return router.Explanation[*Queue]{}, err
@@ -53,7 +58,7 @@ func (t *Topology) Route(host uint32, exchange, key []byte, header *amqp.Header)
 	return v.router.Explain(&m)
 }
 
-// Explain is Route for a record of the log.
+// Explain is Route for a record of the log. The explanation is empty if the message was [MovedDirectly].
 func (t *Topology) Explain(r segment.Record) (router.Explanation[*Queue], error) {
 	p, err := r.Publish()
 	if err != nil {
@@ -64,7 +69,19 @@ func (t *Topology) Explain(r segment.Record) (router.Explanation[*Queue], error)
 		return router.Explanation[*Queue]{}, err
 	}
 	exchange, key := amqp.Keys(p.Keys).Split()
+	switch {
+	case MovedDirectly(r):
+		return router.Explanation[*Queue]{}, nil
+	case r.Flags()&segment.FlagMoved != 0:
+		return t.route(r.VHost(), exchange, key, &header)
+	}
 	return t.Route(r.VHost(), exchange, key, &header)
+}
+
+// MovedDirectly reports whether a record is of a message that a move or a replay put into a queue without routing it.
+func MovedDirectly(r segment.Record) bool {
+	p, err := r.Publish()
+	return err == nil && r.Flags()&segment.FlagMoved != 0 && len(amqp.Keys(p.Keys).Exchange()) == 0
 }
 
 // property finds one for an exchange that hashes it.

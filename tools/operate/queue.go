@@ -181,7 +181,8 @@ func queuePause(verb, about string) *cobra.Command {
 func queueGet() *cobra.Command {
 	c := &cobra.Command{
 		Use: "get NAME", Short: "show the next messages of a queue, and leave them there", Args: command.Args("NAME"),
-		Long:    "Show the next messages of a queue. They go back to it, marked as redelivered, unless --remove takes them out.",
+		Long: "Show the next messages of a queue. They go back to it, marked as redelivered, unless --remove takes them out.\n" +
+			"That does not count towards the delivery limit of a quorum queue.",
 		Example: "\n  millrace queue get billing -n 5",
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
@@ -288,13 +289,14 @@ func queueMove() *cobra.Command {
 	c := &cobra.Command{
 		Use: "move NAME [QUEUE]", Short: "move messages to another queue, to an exchange, or back to where they died", Args: command.Args("NAME", "[QUEUE]"),
 		Long: "Move the messages that are ready now. Each leaves the queue and comes to the other in one step, whatever happens meanwhile.\n" +
-			"What no queue takes stays.",
+			"A message keeps its routing key, and its CC and BCC headers are not followed again. If no other queue takes it, or one\n" +
+			"of its queues is full and refuses it, it stays as it was. The exit code is then 1.",
 		Example: "\n  millrace queue move dead --to-origin\n  millrace queue move billing billing.old -n 1000\n  millrace queue move billing --to-exchange shop",
 	}
 	vhost := vhostFlag(c)
 	origin := c.Flags().Bool("to-origin", false, "dead letters go back to the queue in which they died")
 	exchange := c.Flags().String("to-exchange", "", "publish to this `exchange`")
-	key := c.Flags().String("key", "", "with this routing `key`; by default with their own")
+	key := c.Flags().String("key", "", "with --to-exchange: use this routing `key`; by default messages keep their own")
 	count := c.Flags().IntP("limit", "n", 0, "at most so many; 0 is all")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		ask := object{}
@@ -316,13 +318,19 @@ func queueMove() *cobra.Command {
 		if len(args) < 2 && !*origin && !c.Flags().Changed("to-exchange") {
 			return command.Usagef("say where to: another QUEUE, --to-exchange or --to-origin")
 		}
-		var done struct{ Moved, Left int }
+		var done struct {
+			Moved, Left int
+			Full        []string
+		}
 		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "move"), ask, &done); err != nil {
 			return err
 		}
 		fmt.Fprintf(c.OutOrStdout(), "%s moved\n", messages(done.Moved))
 		if done.Left > 0 {
 			fmt.Fprintf(c.ErrOrStderr(), "%s not moved: no queue takes them\n", messages(done.Left))
+			for _, name := range done.Full {
+				fmt.Fprintf(c.ErrOrStderr(), "queue %s is full\n", terminal.Safe(name))
+			}
 			return command.ErrFaults
 		}
 		return nil

@@ -10,6 +10,9 @@
 //	}
 //	result, err := s.Finish(ctx)
 //
+// A message that goes directly to a queue keeps its routing key, and its CC and BCC headers are not followed. Millrace has an extension
+// for that; other brokers get a temporary fanout exchange for each queue.
+//
 // A Sender is not safe for concurrent use. It publishes on one connection, which has a reader goroutine (package client).
 // On a second connection it checks that each exchange or queue exists before first use, because publishing to a missing
 // exchange would close the channel with all messages in flight.

@@ -28,7 +28,7 @@ func (t *target) make(name string) error {
 			}
 		}
 	}
-	if _, err := t.conn.Call(client.FirstChannel, declare, amqp.QueueDeclareOkID); err != nil {
+	if _, err := t.conn.Ask(declare, amqp.QueueDeclareOkID); err != nil {
 		return err
 	}
 	t.made[name] = map[string]bool{}
@@ -62,11 +62,11 @@ func (t *target) bind(name string) error {
 			return err
 		}
 		bind := &amqp.QueueBind{Queue: name, Exchange: b.Exchange, RoutingKey: b.Key, Arguments: arguments}
-		_, err = t.conn.Call(client.FirstChannel, bind, amqp.QueueBindOkID)
+		_, err = t.conn.Ask(bind, amqp.QueueBindOkID)
 		var closed *client.Closed
 		if errors.As(err, &closed) && closed.What == "channel" {
 			t.unbound = append(t.unbound, Unbound{name, b, closed.Text})
-			err = t.reopen()
+			err = nil
 		}
 		if err != nil {
 			return err

@@ -31,6 +31,8 @@ type Config struct {
 	// DeadLetters sends also what the broker itself had published again when it dead-lettered a message; only where
 	// messages go as they were published, see Route.
 	DeadLetters bool
+	// Force sends messages also where they lose their routing keys, or where the broker follows their CC and BCC headers again.
+	Force bool
 	// Progress is the file that is kept true; "" is none. Begin is what it said before.
 	Progress string
 	Begin    Progress
@@ -133,7 +135,7 @@ func (s *Sender) connect() (*client.Conn, error) {
 	if s.target, err = newTarget(s.ctx, s.config.Address, config, s.config.Declare); err != nil {
 		return nil, err
 	}
-	s.target.declared = s.config.Known
+	s.target.declared, s.target.force = s.config.Known, s.config.Force
 	route := &s.config.Route
 	switch { // what is known already is looked for before any message is read
 	case route.Queue != "" && s.config.Declare && s.config.Known != nil: // how it was declared is known later
@@ -230,24 +232,20 @@ func (s *Sender) publish(ctx context.Context, m *archive.Message, header *amqp.H
 	switch {
 	case r.Queues:
 		for _, name := range m.Queues {
-			if tag, err = s.toQueue(ctx, name, header, p); err != nil {
+			if tag, err = s.toQueue(ctx, name, m.Key, header, p); err != nil {
 				return err
 			}
 		}
 	case r.Queue != "":
-		tag, err = s.toQueue(ctx, r.Queue, header, p)
+		tag, err = s.toQueue(ctx, r.Queue, m.Key, header, p)
+	case r.Exchange == nil && r.Key == nil && m.Exchange == "" && m.Flags&segment.FlagMoved != 0 && len(m.Queues) == 1:
+		// It was moved directly to its queue, which its key need not name.
+		if tag, err = s.toQueue(ctx, m.Queues[0], m.Key, header, p); errors.Is(err, errNoQueue) && !copies(header) {
+			p.Keys = amqp.MakeKeys("", m.Queues[0]) // the broker returns it, like any other that reaches no queue
+			tag, err = s.send(ctx, p)
+		}
 	default:
-		exchange, key := m.Exchange, m.Key
-		if r.Exchange != nil {
-			exchange = *r.Exchange
-		}
-		if r.Key != nil {
-			key = *r.Key
-		}
-		if err := s.target.exchange(exchange); err != nil {
-			return err
-		}
-		tag, err = s.send(ctx, exchange, key, p)
+		tag, err = s.toExchange(ctx, m, header, p)
 	}
 	if err != nil {
 		return err
@@ -264,22 +262,40 @@ func (s *Sender) publish(ctx context.Context, m *archive.Message, header *amqp.H
 	return s.note(false)
 }
 
-func (s *Sender) toQueue(ctx context.Context, name string, header *amqp.Header, p client.Publishing) (uint64, error) {
+func (s *Sender) toQueue(ctx context.Context, name, key string, header *amqp.Header, p client.Publishing) (_ uint64, err error) {
 	if err := s.target.queue(name); err != nil {
 		return 0, err
 	}
-	if !copies(header) {
-		return s.send(ctx, "", name, p)
-	}
-	exchange, key, err := s.target.privateKeys(name)
-	if err != nil {
+	if p.Keys, p.Ticket, err = s.target.keys(name, key, copies(header)); err != nil {
 		return 0, err
 	}
-	return s.send(ctx, exchange, key, p)
+	return s.send(ctx, p)
 }
 
-func (s *Sender) send(ctx context.Context, exchange, key string, p client.Publishing) (uint64, error) {
+func (s *Sender) toExchange(ctx context.Context, m *archive.Message, header *amqp.Header, p client.Publishing) (uint64, error) {
+	r, exchange, key := &s.config.Route, m.Exchange, m.Key
+	if r.Exchange != nil {
+		exchange = *r.Exchange
+	}
+	if r.Key != nil {
+		key = *r.Key
+	}
+	if err := s.target.exchange(exchange); err != nil {
+		return 0, err
+	}
+	switch {
+	case r.Exchange == nil && r.Key == nil && m.Flags&segment.FlagMoved == 0: // the publish is repeated, with its copies
+	case s.target.conn.Transfers():
+		p.Ticket = amqp.TicketToExchange
+	case copies(header) && !s.config.Force:
+		return 0, fmt.Errorf("a message has a CC or BCC header, and %s would send copies to those keys again: use --to-queue, or --force to allow that",
+			s.config.Address.Host)
+	}
 	p.Keys = amqp.MakeKeys(exchange, key)
+	return s.send(ctx, p)
+}
+
+func (s *Sender) send(ctx context.Context, p client.Publishing) (uint64, error) {
 	tag, err := s.publisher.Publish(ctx, p)
 	if err != nil {
 		return 0, s.explain(err)
@@ -290,6 +306,32 @@ func (s *Sender) send(ctx context.Context, exchange, key string, p client.Publis
 
 // Require makes sure that a queue is there to which messages will go.
 func (s *Sender) Require(queue string) error { return s.target.queue(queue) }
+
+// Check returns an error unless a queue is certain to take that many messages now. Only Millrace can tell.
+func (s *Sender) Check(queue string, messages uint32) error {
+	if !s.target.conn.Transfers() {
+		return errors.New("the broker cannot tell beforehand whether it takes the messages")
+	}
+	err := s.target.check(queue, messages)
+	if closed, ok := errors.AsType[*client.Closed](err); ok {
+		return errors.New(closed.Text)
+	}
+	return err
+}
+
+// Published is the number of the last publish.
+func (s *Sender) Published() uint64 { return s.result.Publishes }
+
+// Stored waits for outstanding confirms after an error. It returns a function that reports whether a publish is certain to be in a queue.
+func (s *Sender) Stored(ctx context.Context) func(publish uint64) bool {
+	confirmed := s.publisher.Outcomes(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.mu.unrouted) > 0 { // a returned message is confirmed too, and does not say which publish it was
+		return func(uint64) bool { return false }
+	}
+	return confirmed
+}
 
 // Confirm waits until all that was sent is confirmed. It is an error if anything has reached no queue: whoever deletes a
 // message for which Confirm returned nil loses nothing.

@@ -11,10 +11,10 @@ import (
 	"github.com/millrace-mq/millrace/tools/archive"
 )
 
-// Route says where messages go. The zero value is where they were published: to their exchange with their key.
+// Route says where messages go. The zero value is where they were published: to their exchange with their key. Only then
+// are CC and BCC headers followed. Messages keep their routing keys unless Key is set.
 type Route struct {
-	// Queues sends each message straight to the queues that it went to, by their names: through the default exchange, once
-	// for each.
+	// Queues sends each message straight to the queues that it went to, by their names, once for each.
 	Queues bool
 	// Queue sends all messages straight to one queue.
 	Queue string
@@ -38,25 +38,36 @@ type target struct {
 	declared func(queue string) (archive.Declaration, bool)
 	made     map[string]map[string]bool // such queues, with the bindings that were tried
 	unbound  []Unbound
-	// Messages whose headers name further routing keys would go there too. So they go to queues through an exchange of
-	// our own, by keys that nobody names.
-	private string
-	keys    map[string]string // of the private exchange, by queue
+	force    bool           // see Config
+	ways     map[string]way // by queue: see wayTo
 }
 
+// way is how messages get to one queue and no other.
+type way struct {
+	exchange string // or, with [amqp.TicketToQueue], the queue
+	ticket   amqp.Ticket
+	denied   error // the user may not use the way
+}
+
+// temporary reports whether the way's exchange is ours.
+func (w way) temporary() bool { return w.ticket == 0 && w.exchange != "" }
+
 func newTarget(ctx context.Context, a client.Address, config client.Config, declare bool) (*target, error) {
-	t := &target{address: a, config: config, declare: declare, known: map[string]bool{"": true}, keys: map[string]string{}, made: map[string]map[string]bool{}}
+	t := &target{address: a, config: config, declare: declare, known: map[string]bool{"": true}, ways: map[string]way{}, made: map[string]map[string]bool{}}
 	var err error
 	t.conn, err = client.Dial(ctx, a, config)
 	return t, err
 }
 
-// close takes away what was made for the time being.
+// close deletes the temporary exchanges.
 func (t *target) close() error {
-	if t.private != "" {
-		if _, err := t.conn.Call(client.FirstChannel, &amqp.ExchangeDelete{Exchange: t.private}, amqp.ExchangeDeleteOkID); err != nil {
+	for _, w := range t.ways {
+		if !w.temporary() {
+			continue
+		}
+		if _, err := t.conn.Ask(&amqp.ExchangeDelete{Exchange: w.exchange}, amqp.ExchangeDeleteOkID); err != nil {
 			t.conn.HangUp()
-			return fmt.Errorf("temporary exchange %s could not be deleted: %w", t.private, err)
+			return fmt.Errorf("temporary exchange %s could not be deleted: %w", w.exchange, err)
 		}
 	}
 	return t.conn.Close()
@@ -67,9 +78,8 @@ func (t *target) exchange(name string) error {
 	if t.known[name] {
 		return nil
 	}
-	_, err := t.conn.Call(client.FirstChannel, &amqp.ExchangeDeclare{Exchange: name, Passive: true}, amqp.ExchangeDeclareOkID)
-	var closed *client.Closed
-	if errors.As(err, &closed) && closed.Code == amqp.NotFound {
+	_, err := t.conn.Ask(&amqp.ExchangeDeclare{Exchange: name, Passive: true}, amqp.ExchangeDeclareOkID)
+	if client.ClosedWith(err, amqp.NotFound) {
 		return fmt.Errorf("no exchange %q in virtual host %q of %s: declare it there, or choose another target with --to-exchange or --to-queue",
 			name, t.address.VHost, t.address.Host)
 	}
@@ -77,20 +87,19 @@ func (t *target) exchange(name string) error {
 	return err
 }
 
+var errNoQueue = errors.New("no queue")
+
 // queue makes sure that a queue is there.
 func (t *target) queue(name string) error {
 	if t.known["\x00"+name] {
 		return nil
 	}
-	_, err := t.conn.Call(client.FirstChannel, &amqp.QueueDeclare{Queue: name, Passive: true}, amqp.QueueDeclareOkID)
-	var closed *client.Closed
-	if errors.As(err, &closed) && closed.Code == amqp.NotFound {
+	_, err := t.conn.Ask(&amqp.QueueDeclare{Queue: name, Passive: true}, amqp.QueueDeclareOkID)
+	if client.ClosedWith(err, amqp.NotFound) {
 		if !t.declare {
-			return fmt.Errorf("no queue %q in virtual host %q of %s: declare it there, or use --declare", name, t.address.VHost, t.address.Host)
+			return fmt.Errorf("%w %q in virtual host %q of %s: declare it there, or use --declare", errNoQueue, name, t.address.VHost, t.address.Host)
 		}
-		if err = t.reopen(); err == nil {
-			err = t.make(name)
-		}
+		err = t.make(name)
 	}
 	if err != nil {
 		return fmt.Errorf("queue %q: %w", name, err)
@@ -99,33 +108,55 @@ func (t *target) queue(name string) error {
 	return nil
 }
 
-// reopen opens the channel again that the broker has closed.
-func (t *target) reopen() error {
-	if err := t.conn.Send(client.FirstChannel, &amqp.ChannelCloseOk{}); err != nil {
-		return err
-	}
-	_, err := t.conn.Call(client.FirstChannel, &amqp.ChannelOpen{}, amqp.ChannelOpenOkID)
+// check asks a broker with the transfer extension whether the user may move messages to a queue, and whether it takes that many now.
+func (t *target) check(queue string, messages uint32) error {
+	arguments := amqp.Table{amqp.TransferArgument: int64(messages)}
+	_, err := t.conn.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true, Arguments: arguments}, amqp.QueueDeclareOkID)
 	return err
 }
 
-// privateKeys are exchange and key that lead to one queue and no other, whatever headers say.
-func (t *target) privateKeys(queue string) (exchange, key string, err error) {
-	if t.private == "" {
+// keys returns the keys and the ticket that bring a message to one queue with its routing key. copies says that its headers name
+// further keys.
+func (t *target) keys(queue, key string, copies bool) (amqp.Keys, amqp.Ticket, error) {
+	switch {
+	case key == queue && t.conn.Transfers():
+		return amqp.MakeKeys(queue, key), amqp.TicketToQueue, nil
+	case key == queue && !copies:
+		return amqp.MakeKeys("", queue), 0, nil
+	}
+	w, err := t.wayTo(queue)
+	switch {
+	case err != nil:
+		return nil, 0, fmt.Errorf("queue %q: %w", queue, err)
+	case w.denied == nil:
+		return amqp.MakeKeys(w.exchange, key), w.ticket, nil
+	case copies && !t.conn.Transfers():
+		return nil, 0, fmt.Errorf("queue %q: messages with CC or BCC headers need a temporary exchange: %w", queue, w.denied)
+	case !t.force:
+		return nil, 0, fmt.Errorf("queue %q: messages cannot keep their routing keys: %w; --force gives them the queue's name as their key", queue, w.denied)
+	}
+	return t.keys(queue, queue, copies)
+}
+
+// wayTo finds the way to a queue. Without the transfer extension that is a temporary fanout exchange, which ignores routing keys, those
+// of CC and BCC too.
+func (t *target) wayTo(queue string) (w way, err error) {
+	if w, ok := t.ways[queue]; ok {
+		return w, nil
+	}
+	if t.conn.Transfers() {
+		w, err = way{exchange: queue, ticket: amqp.TicketToQueue}, t.check(queue, 0)
+	} else {
 		name := "millrace-replay-" + rand.Text()
-		declare := &amqp.ExchangeDeclare{Exchange: name, Type: "direct", AutoDelete: true}
-		if _, err := t.conn.Call(client.FirstChannel, declare, amqp.ExchangeDeclareOkID); err != nil {
-			return "", "", fmt.Errorf("an exchange for messages with CC or BCC headers: %w", err)
+		if _, err = t.conn.Ask(&amqp.ExchangeDeclare{Exchange: name, Type: "fanout", AutoDelete: true}, amqp.ExchangeDeclareOkID); err == nil {
+			w.exchange = name
+			_, err = t.conn.Ask(&amqp.QueueBind{Queue: queue, Exchange: name}, amqp.QueueBindOkID)
 		}
-		t.private = name
 	}
-	if key, ok := t.keys[queue]; ok {
-		return t.private, key, nil
+	w.denied = err
+	t.ways[queue] = w // also after an error, so that close deletes the exchange
+	if client.ClosedWith(err, amqp.AccessRefused) {
+		err = nil
 	}
-	key = rand.Text()
-	bind := &amqp.QueueBind{Queue: queue, Exchange: t.private, RoutingKey: key}
-	if _, err := t.conn.Call(client.FirstChannel, bind, amqp.QueueBindOkID); err != nil {
-		return "", "", fmt.Errorf("queue %q, for messages with CC or BCC headers: %w", queue, err)
-	}
-	t.keys[queue] = key
-	return t.private, key, nil
+	return w, err
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
@@ -57,10 +59,15 @@ func (r *request) connected(use func(*connection) error) error {
 	return use(c)
 }
 
+// blocked refuses a request that would publish during an alarm.
+func blocked(active alarm.Set) *failure {
+	return &failure{http.StatusServiceUnavailable, "blocked", "publishers are blocked: " + active.String()}
+}
+
 // publish sends a message and waits until it is as safe as a confirm promises (chapter 3.8).
 func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties, body []byte) (routed bool, err error) {
 	if active := api.Broker.Alarms().Active(); active != 0 {
-		return false, &failure{http.StatusServiceUnavailable, "blocked", "publishers are blocked: " + active.String()}
+		return false, blocked(active)
 	}
 	if err := c.session.SelectConfirms(); err != nil {
 		return false, err
@@ -219,7 +226,7 @@ var ackModes = map[string]struct {
 	browse  bool // they are not taken at all; ours
 }{
 	"browse":           {browse: true},
-	"ack_requeue_true": {outcome: queue.Returned}, "reject_requeue_true": {outcome: queue.Returned},
+	"ack_requeue_true": {outcome: queue.Shown}, "reject_requeue_true": {outcome: queue.Returned},
 	"ack_requeue_false": {noAck: true}, "reject_requeue_false": {outcome: queue.Rejected},
 }
 
@@ -267,11 +274,12 @@ func getMessages(r *request) (any, error) {
 		}
 		taken, err := c.take(r, int(count), mode.noAck, encoding, truncate)
 		all = append(all, taken...)
-		if err == nil && !mode.noAck && len(taken) > 0 {
+		if err != nil { // the client gets none of them, so the end of the session must not count a failed delivery
+			c.session.Settle(0, 0, true, queue.Shown)
+		} else {
 			c.session.Settle(0, 0, true, mode.outcome)
-			err = c.Flush()
 		}
-		return err
+		return cmp.Or(err, c.Flush())
 	})
 }
 

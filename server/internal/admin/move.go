@@ -2,11 +2,12 @@ package admin
 
 import (
 	"fmt"
+	"math"
 
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/message"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 func pauseQueue(r *request) (any, error)  { return r.pause(true) }
@@ -23,39 +24,40 @@ func (r *request) pause(paused bool) (any, error) {
 	return done{}, c.PauseQueue(r.names["queue"], paused)
 }
 
-// destination is where a message is moved to.
+// destination is where messages are moved or replayed to.
 type destination struct {
-	exchange, key string
-	keepKey       bool
-	origin        bool // the queue in which it died
+	broker.Address
+	keepKey bool // each message keeps its routing key
+	origin  bool // each goes to the queue in which it died
 }
 
 // destination reads where messages are to go.
 func (r *request) destination(b *body) (to destination, err error) {
-	to = destination{exchange: b.text("to_exchange"), key: b.text("routing_key"), keepKey: !b.has("routing_key"), origin: b.flag("to_origin", false)}
+	to = destination{
+		Address: broker.Address{Queue: b.text("to_queue"), Exchange: b.text("to_exchange"), Key: b.text("routing_key")},
+		keepKey: !b.has("routing_key") || b.has("to_queue"), origin: b.flag("to_origin", false),
+	}
 	ways := 0
 	for _, given := range []bool{b.has("to_queue"), b.has("to_exchange"), to.origin} {
 		if given {
 			ways++
 		}
 	}
-	if b.has("to_queue") {
-		to.key, to.keepKey = b.text("to_queue"), false
-		if _, ok := r.api.Monitor.Queue(r.names["vhost"], to.key); b.fault == nil && !ok {
-			return to, badRequest(fmt.Sprintf("to_queue is %q, which is no queue", to.key))
-		}
-	}
-	if b.fault == nil && ways != 1 {
+	_, isQueue := r.api.Monitor.Queue(r.names["vhost"], to.Queue)
+	switch {
+	case b.fault != nil:
+		return to, b.fault
+	case b.has("to_queue") && !isQueue:
+		return to, badRequest(fmt.Sprintf("to_queue is %q, which is no queue", to.Queue))
+	case ways != 1:
 		return to, badRequest("give one of to_queue, to_exchange and to_origin")
+	case len(to.Exchange) > math.MaxUint8 || len(to.Key) > math.MaxUint8:
+		return to, badRequest("to_exchange or routing_key is longer than 255 bytes")
 	}
-	return to, b.fault
+	return to, nil
 }
 
-// movedAtOnce is how many messages move in one batch of the log.
-const movedAtOnce = 100
-
-// moveMessages moves what is in the queue when it is called, or count messages of that. In the log a message leaves the queue and
-// comes to the other in one batch: it is in one of them, whatever happens. What cannot be routed stays.
+// moveMessages moves the messages that are ready when it is called, or count of them: see [broker.Session.Move].
 func moveMessages(r *request) (any, error) {
 	q, err := r.queue()
 	if err != nil {
@@ -69,104 +71,66 @@ func moveMessages(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	count := min(b.number("count", int64(q.Ready)), int64(q.Ready))
+	count := min(b.number("count", math.MaxInt), math.MaxInt)
 	switch {
 	case b.fault != nil:
 		return nil, b.fault
-	case b.has("to_queue") && to.key == q.Name:
-		return nil, badRequest(fmt.Sprintf("to_queue is %q, which is no other queue", to.key))
+	case to.Queue == q.Name:
+		return nil, badRequest(fmt.Sprintf("to_queue is %q, which is no other queue", to.Queue))
 	case count < 0:
 		return nil, badRequest("count is negative")
 	}
-	moved, left := 0, 0
-	err = r.connected(func(c *connection) error {
-		c.Republishes()
-		if err := c.session.SelectTx(); err != nil {
-			return err
-		}
-		for taken := 0; taken < int(count) && r.Context().Err() == nil; {
-			n, kept, err := c.moveSome(r, to, min(movedAtOnce, int(count)-taken))
-			moved, left = moved+n-kept, left+kept
-			if taken += n; err != nil || n == 0 {
-				return err
+	var result broker.MoveResult
+	err = r.connected(func(c *connection) (err error) {
+		result, err = c.session.Move(q.Name, int(count), to.address, func() error {
+			if active := r.api.Broker.Alarms().Active(); active&alarm.Disk != 0 { // a move writes each message again
+				return blocked(active)
 			}
-		}
-		return nil
+			return r.Context().Err()
+		})
+		return err
 	})
-	if err != nil && moved > 0 {
+	if err != nil && r.Context().Err() == nil {
 		f := *r.api.failureOf(r, err)
-		f.reason = fmt.Sprintf("%v; %d messages were moved before that", f.reason, moved)
+		if result.Moved > 0 {
+			f.reason = fmt.Sprintf("%v; %d messages were moved before that", f.reason, result.Moved)
+		}
 		return nil, &f
 	}
-	return object{"moved": moved, "left": left}, err
+	answer := object{"moved": result.Moved, "left": result.Unrouted + result.Refused}
+	if len(result.Full) > 0 {
+		answer["full"] = result.Full
+	}
+	return answer, nil
 }
 
-// moveSome moves so many messages in one transaction, and returns how many it has looked at and how many of them must stay. Those
-// are held until the request ends, so that they are not taken again.
-func (c *connection) moveSome(r *request, to destination, most int) (taken, left int, err error) {
-	view := r.api.Broker.NewView()
-	defer view.Release()
-	for ; taken < most; taken++ {
-		found, err := c.Take(r.names["queue"], c.session, false)
-		if err != nil || !found || len(c.deliveries) == 0 {
-			if err != nil {
-				return taken, left, err
-			}
-			break
-		}
-		d := c.deliveries[0]
-		c.deliveries = c.deliveries[:0]
-		routed := false
-		err = view.Read(d.LSN, func(record segment.Record) error {
-			m, err := message.Stored(record)
-			if err != nil {
-				return err
-			}
-			if !to.address(&m) {
-				return nil
-			}
-			m.Time = r.api.Broker.Now()
-			routed, err = c.session.Publish(&m)
-			return err
-		})
-		c.Sent(1, int64(d.Size))
-		if err != nil {
-			c.session.Rollback()
-			return 0, 0, err
-		}
-		if routed {
-			c.session.Settle(0, d.Tag, false, queue.Acked)
-		} else {
-			left++
-		}
-	}
-	if err := c.Flush(); err != nil {
-		return 0, 0, err
-	}
-	return taken, left, c.session.Commit()
-}
-
-// address gives a message the keys with which it goes on; false if nobody knows them.
-func (to *destination) address(m *message.Message) bool {
-	exchange, key := to.exchange, to.key
-	if to.keepKey {
-		key = string(m.Keys.RoutingKey())
-	}
+// address is a [broker.Addresser].
+func (to *destination) address(m *message.Message) (broker.Address, bool) {
 	if to.origin {
-		p, err := m.Header.Properties()
-		if err != nil {
-			return false
-		}
-		deaths, _ := p.Headers["x-death"].([]any)
-		if len(deaths) == 0 {
-			return false
-		}
-		last, _ := deaths[0].(amqp.Table)
-		if key, _ = last["queue"].(string); key == "" {
-			return false
-		}
-		exchange = ""
+		return origin(m)
 	}
-	m.Keys = amqp.MakeKeys(exchange, key)
-	return true
+	address := to.Address
+	if to.keepKey {
+		address.Key = string(m.Keys.RoutingKey())
+	}
+	return address, true
+}
+
+// origin returns the queue in which a dead letter last died, and the routing key that it had there. Its present key may be the
+// queue's x-dead-letter-routing-key. A publisher can write x-death too, so nothing in it is taken for granted.
+func origin(m *message.Message) (broker.Address, bool) {
+	p, err := m.Header.Properties()
+	deaths, _ := p.Headers["x-death"].([]any)
+	if err != nil || len(deaths) == 0 {
+		return broker.Address{}, false
+	}
+	last, _ := deaths[0].(amqp.Table)
+	to := broker.Address{Key: string(m.Keys.RoutingKey())}
+	to.Queue, _ = last["queue"].(string)
+	if keys, _ := last["routing-keys"].([]any); len(keys) > 0 {
+		if key, ok := keys[0].(string); ok && len(key) <= math.MaxUint8 {
+			to.Key = key
+		}
+	}
+	return to, to.Queue != "" && len(to.Queue) <= math.MaxUint8
 }

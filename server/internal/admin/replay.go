@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,8 +12,6 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/message"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // replay publishes messages of the log again, in its order: those that a search finds, or what a queue held at a moment. It
@@ -30,6 +27,8 @@ type replay struct {
 const (
 	// shownFirst is how many of the messages a dry run shows.
 	shownFirst = 5
+	// replayedAtOnce is how many messages are published between two checks of the pace and the alarms.
+	replayedAtOnce = 100
 	// toldEvery is how often a replay says how far it is, and looks again whether publishers are still blocked.
 	toldEvery = time.Second
 )
@@ -56,7 +55,7 @@ func replayMessages(r *request) (any, error) {
 		p.find = append([]string{"cat", host, "--kind=publish"}, b.selection("select")...)
 	}
 	if b.flag("missing", false) {
-		p.without = []string{"queue", host, "--limit=0", "--", p.to.key}
+		p.without = []string{"queue", host, "--limit=0", "--", p.to.Queue}
 	}
 	switch {
 	case b.fault != nil:
@@ -214,15 +213,11 @@ type replayed struct {
 
 // publish sends the messages to where they are to go, so many a second. While publishers are blocked it waits as they do.
 func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitmap, out *lines) error {
-	atOnce := movedAtOnce
+	atOnce := replayedAtOnce
 	if p.rate > 0 {
 		atOnce = max(1, min(atOnce, int(p.rate/10)))
 	}
 	return r.connected(func(c *connection) error {
-		c.Republishes()
-		if err := c.session.SelectTx(); err != nil {
-			return err
-		}
 		n := replayed{Kind: "replayed"}
 		batch := make([]uint64, atOnce)
 		due := time.Now()
@@ -242,7 +237,8 @@ func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitma
 				}
 				out.tell(n) // else the page would be taken for gone
 			}
-			if err := c.republish(r, p.to, batch[:taken], &n); err != nil {
+			if err := c.republish(&p.to, batch[:taken], &n); err != nil {
+				out.tell(n)
 				return err
 			}
 			if p.rate == 0 {
@@ -270,40 +266,18 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// republish sends messages of the log, all or none.
-func (c *connection) republish(r *request, to destination, of []uint64, n *replayed) error {
-	view := r.api.Broker.NewView()
-	defer view.Release()
-	sum := *n
-	for _, lsn := range of {
-		err := view.Read(segment.LSN(lsn), func(record segment.Record) error {
-			m, err := message.Stored(record)
-			if err != nil {
-				return err
-			}
-			routed := false
-			if to.address(&m) {
-				m.Time = r.api.Broker.Now()
-				routed, err = c.session.Publish(&m)
-			}
-			if sum.Messages++; !routed {
-				sum.Unrouted++
-			}
-			return err
-		})
-		if errors.Is(err, wal.ErrGone) {
-			sum.Gone++
-		} else if err != nil {
-			c.session.Rollback()
-			return err
-		}
+// republish sends messages of the log and counts them in n. A full queue is an error.
+func (c *connection) republish(to *destination, of []uint64, n *replayed) error {
+	lsns := make([]segment.LSN, len(of))
+	for i, lsn := range of {
+		lsns[i] = segment.LSN(lsn)
 	}
-	if err := c.Flush(); err != nil {
-		return err
-	}
-	err := c.session.Commit()
-	if err == nil {
-		*n = sum
+	result, err := c.session.Replay(lsns, to.address)
+	n.Messages += result.Moved + result.Unrouted
+	n.Unrouted += result.Unrouted
+	n.Gone += result.Gone
+	if err == nil && len(result.Full) > 0 {
+		return badRequest(fmt.Sprintf("queue %q is full and refuses messages", result.Full[0]))
 	}
 	return err
 }

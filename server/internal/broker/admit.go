@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -20,6 +21,9 @@ func (s *Session) admit(p *message.Message, r *state.Route) *state.Route {
 	}
 	if s.confirming {
 		s.singly = append(s.singly, singleConfirm{seq: s.published, awaits: s.awaits, refused: true, staged: c.batch.Messages()})
+	}
+	if p.Flags&segment.FlagMoved != 0 { // it stays at its source, so each attempt would add a dead letter
+		return open
 	}
 	for _, q := range r.Queues {
 		if q.Rejects() && !open.Holds(q) {

@@ -118,20 +118,19 @@ type Connection struct {
 
 // reader holds the state that a connection's reader needs only while it is active.
 type reader struct {
-	batch       state.Batch // staged publishes
-	settles     []stagedSettle
-	safely      []safeSettle
-	reserving   []*Session // sessions with settlements that take effect with the batch
-	confirming  []*Session // sessions with staged publishes to confirm
-	routes      routes
-	copies      [][]byte              // scratch
-	forward     *deadletter.Forwarder // for dead letters that were never in a queue; created on first use
-	republishes bool                  // see Republishes
-	waited      bool                  // the batch was already refused once because the disk was full
-	flow        flow                  // detects a heavy publisher
-	stride      stride                // detects a publisher that waits for its confirms
-	rationed    []*queue.Consumer     // consumers added since the last call to Handled
-	toSame      runToSame
+	batch      state.Batch // staged publishes
+	settles    []stagedSettle
+	safely     []safeSettle
+	reserving  []*Session // sessions with settlements that take effect with the batch
+	confirming []*Session // sessions with staged publishes to confirm
+	routes     routes
+	copies     [][]byte              // scratch
+	forward    *deadletter.Forwarder // for dead letters that were never in a queue; created on first use
+	waited     bool                  // the batch was already refused once because the disk was full
+	flow       flow                  // detects a heavy publisher
+	stride     stride                // detects a publisher that waits for its confirms
+	rationed   []*queue.Consumer     // consumers added since the last call to Handled
+	toSame     runToSame
 }
 
 // nothingPublished is the zero count shared by idle connections that have never published.

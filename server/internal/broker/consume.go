@@ -62,6 +62,9 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 	if said.Timeout.OK {
 		c.Patience = cmp.Or(said.Timeout.Value.Milliseconds(), -1)
 	}
+	if c.Transfers = said.Transfer; c.Transfers {
+		c.Patience = -1 // it waits as long as its destination blocks publishers
+	}
 	if q.Stream {
 		c.Reading, err = vh.reading(q, c, &said)
 	} else {

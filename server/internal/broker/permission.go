@@ -81,13 +81,10 @@ func (c *Connection) mayWriteTopics(p *message.Message, copies [][]byte) error {
 	return nil
 }
 
-// Republishes says that the connection publishes what others have published before, with their user-ids.
-func (c *Connection) Republishes() { c.republishes = true }
-
 // checkUser refuses another user's id (PUB-06). Errors are *refusal.Error.
 func (c *Connection) checkUser(p *message.Message) error {
 	h := &p.Header
-	if c.republishes || !h.Has(amqp.PropertyUserID) || string(h.UserID()) == c.user.Name {
+	if !h.Has(amqp.PropertyUserID) || string(h.UserID()) == c.user.Name {
 		return nil
 	}
 	if c.mayImpersonate() {

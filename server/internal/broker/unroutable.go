@@ -26,7 +26,7 @@ type unroutableShare struct {
 // keepsUnroutable reports whether a message that reaches no queue is to be written to the log.
 func (c *Connection) keepsUnroutable(p *message.Message) bool {
 	b, exchange := c.vhost.broker, c.routes.exchange
-	if !b.cfg.KeepUnroutable || c.republishes { // what is moved or replayed is in the log already
+	if !b.cfg.KeepUnroutable {
 		return false
 	}
 	size := int64(segment.BatchHeaderSize + segment.RecordHeaderSize + len(p.Keys) + len(p.Header.Raw) + p.Size())

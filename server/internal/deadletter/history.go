@@ -55,7 +55,7 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 
 // again finds the way of a message that an exchange remembers from another exchange on.
 func (f *Forwarder) again(h *state.Host, exchange string, p *message.Message) (*state.Route, error) {
-	copies, _, err := message.Copies(&p.Header)
+	copies, err := p.RoutedCopies()
 	if err != nil {
 		return nil, err
 	}

@@ -198,7 +198,7 @@ func (w *Worker) letter(h *state.Host, d *queue.Death, dead *message.Message, ru
 
 // release turns a message that an exchange held into one that goes on from there, and finds its way.
 func (w *Worker) release(h *state.Host, d *queue.Death, held *message.Message, now time.Time) (*state.Route, error) {
-	copies, _, err := message.Copies(&held.Header)
+	copies, err := held.RoutedCopies()
 	if err != nil {
 		return nil, err
 	}

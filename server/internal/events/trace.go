@@ -101,7 +101,7 @@ func (t *Tracer) trace(batch *state.Batch, key string, p *message.Message, chann
 // routingKeys are all keys with which a message was published, those of blind copies too.
 func routingKeys(p *message.Message) []any {
 	keys := []any{string(p.Keys.RoutingKey())}
-	copies, _, _ := message.Copies(&p.Header) // a header that cannot be read names none
+	copies, _ := p.RoutedCopies() // a header that cannot be read names none
 	for _, key := range copies {
 		keys = append(keys, string(key))
 	}

@@ -66,6 +66,16 @@ func Copies(h *amqp.Header) (keys [][]byte, visible int, err error) {
 	return keys, visible, err
 }
 
+// RoutedCopies returns the further routing keys by which a stored message is routed. A moved message has none, and in other protocols
+// headers of these names mean nothing.
+func (m *Message) RoutedCopies() ([][]byte, error) {
+	if m.Flags&(segment.FlagMoved|segment.FlagNative) != 0 {
+		return nil, nil
+	}
+	keys, _, err := Copies(&m.Header)
+	return keys, err
+}
+
 // AppendCopies appends the keys that a header names, borrowed from the table. found says that it is there.
 func AppendCopies(keys [][]byte, table amqp.RawTable, name string) (_ [][]byte, found bool, err error) {
 	value, found, err := table.Lookup(name)

@@ -58,6 +58,6 @@ func Stored(record segment.Record) (Message, error) {
 	}
 	return Message{
 		Keys: amqp.Keys(stored.Keys), Header: header, Body: [][]byte{stored.Body}, Time: record.Time(),
-		Expiration: ExpirationOf(&header), Flags: record.Flags() & (segment.FlagDeadLettered | hidden),
+		Expiration: ExpirationOf(&header), Flags: record.Flags() & (segment.FlagDeadLettered | segment.FlagMoved | hidden),
 	}, nil
 }

@@ -43,6 +43,8 @@ type Consumer struct {
 	ReplayFrom Optional[StreamOffset]
 	ReplayEnds bool
 	Browse     bool
+	// Transfer is x-transfer, also ours: the consumer moves or copies messages to another broker.
+	Transfer bool
 }
 
 // consumerArgument is an argument of basic.consume that means something. set returns the reason to refuse a
@@ -58,9 +60,10 @@ var consumerArguments = []consumerArgument{
 	{"x-priority", everywhere, setPriority},
 	{"x-cancel-on-ha-failover", everywhere, checkBool},
 	{"x-consumer-timeout", onClassic | onQuorum, setTimeout},
-	{"x-replay-from", onClassic | onQuorum, setReplayFrom}, // ours, as the next two
+	{"x-replay-from", onClassic | onQuorum, setReplayFrom}, // ours, as the next three
 	{"x-replay-ends", onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.ReplayEnds })},
 	{"x-browse", onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.Browse })},
+	{amqp.TransferArgument, onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.Transfer })},
 	{"x-stream-offset", onStream, setOffset},
 	{"x-stream-filter", onStream, setFilter},
 	{"x-stream-match-unfiltered", onStream, setMatchUnfiltered},

@@ -62,6 +62,9 @@ type ConsumerRules struct {
 	// Patience is how long a delivery may be unsettled, in milliseconds, instead of what the queue's rules say;
 	// negative is for ever, 0 what they say (CONS-12).
 	Patience int64
+	// Transfers: the consumer moves messages to another broker. It gets them as they are stored, and those that it does not ack
+	// return as they were (see move.go). An auto-delete queue outlives it.
+	Transfers bool
 }
 
 // Queue is the queue consumed from, nil once the subscription has ended.
@@ -182,7 +185,7 @@ func (c *Consumer) Cancel() {
 	}
 	q.left = true
 	q.agenda.schedule(q)
-	if q.AutoDelete { // QUEUE-11
+	if q.AutoDelete && !c.Transfers { // QUEUE-11
 		q.agenda.orphaned = append(q.agenda.orphaned, q)
 	}
 	q.Rest()

@@ -452,7 +452,11 @@ func delivery(s *Session, c *Consumer, tag Tag, e *index.Entry) Delivery {
 // hand gives the entry to a channel: a tag, and unless it is settled by being sent, a place among the
 // channel's unsettled deliveries.
 func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck bool, now int64) Tag {
-	l.reached = max(l.reached, e.LSN)
+	if c != nil && c.Transfers && !noAck {
+		e.Returns = 0 // the counts would become headers of the moved message
+	} else {
+		l.reached = max(l.reached, e.LSN)
+	}
 	tag := s.NextTag()
 	q.countHanded(s, c == nil, noAck, e.Redelivered)
 	if c == nil {

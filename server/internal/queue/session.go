@@ -43,6 +43,7 @@ const (
 	Failed                  // back to the queue too, but counts as a failure (QQ-04)
 	Lost                    // it is damaged in the log, so nobody will ever get it
 	Unread                  // the disk did not give it: back to the queue, to be tried again later
+	Shown                   // an operator only looked at it: back to the queue as redelivered, but no delivery is counted
 )
 
 // reason is what the log says of an entry that left its queue so.
@@ -228,8 +229,12 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged bool) {
 			q.concludeRead(s, u, o)
 			return
 		}
+	case (o == Returned || o == Failed) && c != nil && c.Transfers:
+		q.putBack(u.entry, false)
 	case o == Returned || o == Failed:
 		q.requeue(u.entry, (o == Failed || q.rules.EveryReturnFails) && (c == nil || !c.NeverFails), by)
+	case o == Shown:
+		q.putBack(u.entry, true)
 	case o == Unread:
 		q.postpone(u.entry)
 	case o == Rejected && q.rules.DeadLetters:

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
 )
@@ -32,14 +31,12 @@ func (i *Inquiry) Init() {
 // About returns the question about a message that was routed before. It borrows from m, and needs no Init.
 func (i *Inquiry) About(m *message.Message) *router.Message {
 	i.Message.Exchange, i.Message.Key = m.Keys.Split()
-	i.Header, i.Message.ExtraKeys = &m.Header, nil
+	i.Header = &m.Header
 	if i.Message.Delayed == nil {
 		i.Init()
 		i.Message.Delayed = i.Delayed
 	}
-	if m.Flags&segment.FlagNative == 0 {
-		i.Message.ExtraKeys, _, _ = message.Copies(&m.Header) // they were checked then
-	}
+	i.Message.ExtraKeys, _ = m.RoutedCopies() // they were checked then
 	return &i.Message
 }
 

@@ -223,7 +223,7 @@ func (ch *channel) contentFrame(f amqp.Frame) error {
 	return err
 }
 
-func (ch *channel) publishContent() error {
+func (ch *channel) publishContent() (err error) {
 	if ch.HasSettles() {
 		if err := ch.conn.handleSettleErrors(ch.conn.Client.FlushSettles()); err != nil || ch.closing {
 			return err
@@ -231,11 +231,28 @@ func (ch *channel) publishContent() error {
 	}
 	p := &ch.conn.ready
 	ch.content.publication(p, ch.conn.now)
-	routed, err := ch.Publish(p)
+	var routed bool
+	if ch.conn.features.tickets && ch.content.method.Ticket != 0 {
+		routed, err = ch.publishMoved(p, ch.content.method.Ticket)
+	} else {
+		routed, err = ch.Publish(p)
+	}
 	if err == nil && !routed && ch.content.method.Mandatory {
 		ch.returnUnroutable(p)
 	}
 	return err
+}
+
+// publishMoved publishes a message of the transfer extension.
+func (ch *channel) publishMoved(p *message.Message, ticket amqp.Ticket) (routed bool, err error) {
+	name, key := p.Keys.Split()
+	switch ticket {
+	case amqp.TicketToQueue:
+		return ch.PublishMoved(p, broker.Address{Queue: string(name), Key: string(key)})
+	case amqp.TicketToExchange:
+		return ch.PublishMoved(p, broker.Address{Exchange: string(name), Key: string(key)})
+	}
+	return false, amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "ticket=%d", ticket)
 }
 
 // returnUnroutable returns an unroutable message to its publisher (PUB-04): with its confirm (PUB-05), when the transaction

@@ -79,6 +79,7 @@ type features struct {
 	cancelNotify bool // consumer_cancel_notify
 	authClose    bool // authentication_failure_close
 	blocked      bool // connection.blocked
+	tickets      bool // see [amqp.TransferProperty]
 }
 
 // Serve speaks AMQP 0-9-1 on nc until the connection ends, and closes it. It returns when both of the connection's

@@ -60,6 +60,8 @@ func (c *conn) serverProperties() amqp.Table {
 		"broker":         "Millrace",
 		"broker_version": c.cfg.Version,
 		"sync":           c.Config.Broker.SyncLevel(), // the durability that a confirm guarantees
+
+		amqp.TransferProperty: true,
 	}
 }
 
@@ -110,6 +112,7 @@ func (c *conn) startOk(m *amqp.ConnectionStartOk) error {
 		c.features.authClose, _ = capabilities["authentication_failure_close"].(bool)
 		c.features.blocked, _ = capabilities["connection.blocked"].(bool)
 	}
+	c.features.tickets, _ = m.ClientProperties[amqp.TransferProperty].(bool)
 	c.Facts().Mechanism, c.Facts().Properties = m.Mechanism, m.ClientProperties
 	credentials, err := c.cfg.SASL.Credentials(c.cfg.Listener, m.Mechanism, m.Response, c.Facts().VerifiedCertificate())
 	credentials.Protocol = "amqp091"

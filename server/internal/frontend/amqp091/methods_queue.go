@@ -13,6 +13,11 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 	if err != nil {
 		return err
 	}
+	if messages, ok := amqp.Int(m.Arguments[amqp.TransferArgument]); ok && m.Passive {
+		if err := ch.conn.Client.CheckTransfer(found.Name, int(messages)); err != nil {
+			return err
+		}
+	}
 	ch.lastQueue = found.Name
 	ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{
 		Queue: found.Name, MessageCount: uint32(found.Ready), ConsumerCount: uint32(found.Consumers),

@@ -74,6 +74,9 @@ func (c *conn) withReturns(d *queue.Delivery, header []byte) []byte {
 	if !ok {
 		return message.WithReturns(header, d.Returns.Acquisitions(), d.Returns.Failures())
 	}
+	if d.Consumer.Transfers {
+		return header
+	}
 	if r := d.Consumer.Reading; r.Finder != nil {
 		header, c.scratch = message.WithRecord(c.scratch, header, d.LSN, d.LSN < r.Record)
 	} else {

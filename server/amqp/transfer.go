@@ -1,0 +1,19 @@
+package amqp
+
+// The transfer extension lets Millrace's tools move messages between brokers without changing them. AMQP itself cannot publish to one
+// queue under another routing key, nor take a message without counting a delivery. docs/moving.md describes the extension.
+const (
+	// TransferProperty is true in the server's properties if it has the extension, and in the client's if it uses tickets.
+	TransferProperty = "millrace_transfer"
+	// TransferArgument is an argument of basic.consume, and of a passive queue.declare.
+	TransferArgument = "x-transfer"
+)
+
+// Ticket is the reserved first field of basic.publish. Brokers ignore it, unless both sides have [TransferProperty].
+type Ticket uint16
+
+// The tickets of moved messages, whose CC and BCC headers are not followed.
+const (
+	TicketToQueue    Ticket = 1 // the exchange field names a queue
+	TicketToExchange Ticket = 2
+)

@@ -1,0 +1,365 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Address is where a moved message goes: directly to Queue if that is not empty, otherwise to Exchange. Key is its routing key in
+// both cases. Its CC and BCC headers stay, but are not followed: those queues got their copies when it was first published.
+type Address struct {
+	Queue, Exchange, Key string
+}
+
+// Addresser returns the address of a message, or false if it has none.
+type Addresser func(*message.Message) (Address, bool)
+
+// routeMoved checks the client's permissions, finds the queues at an address, and sets the message's keys. Errors are *refusal.Error.
+func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, error) {
+	p.Flags |= segment.FlagMoved
+	if to.Queue != "" {
+		p.Keys = amqp.MakeKeys("", to.Queue)
+	} else {
+		p.Keys = amqp.MakeKeys(to.Exchange, to.Key)
+	}
+	if err := c.mayWrite(p); err != nil {
+		return nil, err
+	}
+	route, err := c.route(p, nil)
+	if err != nil {
+		return nil, err
+	}
+	if to.Queue != "" && route.Reached() {
+		p.Keys = amqp.MakeKeys("", to.Key)
+	}
+	return route, c.mayWriteTopics(p, nil)
+}
+
+// MoveResult counts the messages of a move or a replay.
+type MoveResult struct {
+	Moved    int
+	Unrouted int      // had no address, or no queue at it
+	Refused  int      // were for one of the queues in Full
+	Gone     int      // had left their queue, or the log
+	Full     []string // queues that refused a message
+}
+
+// mover copies messages of the log to other queues, and removes them from their source in the same batch. The connection's reader
+// owns it.
+type mover struct {
+	session *Session
+	source  *queue.Queue // nil in a replay
+	address Addresser
+	result  MoveResult
+	// full are the queues that have refused a message. They get no later ones, which would overtake it.
+	full []*queue.Queue
+
+	batch  state.Batch
+	claims []queue.Claim // of the batch's messages, if there is a source
+	record []byte        // the message being staged
+}
+
+// movedAtOnce is the most messages in one batch of a move.
+const movedAtOnce = 256
+
+// errDestinationChanged refuses a batch: one of its queues has filled up or been deleted since the batch was staged.
+var errDestinationChanged = errors.New("destination has changed")
+
+// Move moves the messages that are ready in a queue, in their order, until it has tried most of them. A message leaves the queue and
+// enters all queues at its address in one batch of the log. If any of them refuses, or there is none but the source, the message stays
+// untouched. proceed is called before each batch and ends the move with an error. The result is valid with an error too.
+func (s *Session) Move(name string, most int, to Addresser, proceed func() error) (MoveResult, error) {
+	vh := s.connection.vhost
+	source, err := s.connection.moveSource(router.CleanName(name))
+	if err != nil {
+		return MoveResult{}, err
+	}
+	m := mover{session: s, source: source, address: to}
+	var browsing queue.Browsing
+	var found, rest []segment.LSN
+	for r := &m.result; r.Moved+r.Unrouted+r.Refused < most; {
+		if len(rest) == 0 {
+			vh.Queues.Lock()
+			if err = vh.NoQueue(source.Name); !source.Deleted() {
+				found, err = source.Browse(found[:0], &browsing)
+			}
+			vh.Queues.Unlock()
+			if rest = found; err != nil || len(rest) == 0 {
+				return m.result, err
+			}
+		}
+		if err := proceed(); err != nil {
+			return m.result, err
+		}
+		if err := s.connection.MayUse(access.Read, access.Queue(source.Name)); err != nil {
+			return m.result, err
+		}
+		done, err := m.step(rest[:min(len(rest), most-r.Moved-r.Unrouted-r.Refused)])
+		if err != nil {
+			return m.result, err
+		}
+		rest = rest[done:]
+	}
+	return m.result, nil
+}
+
+// moveSource finds a queue from which the client may move messages. Errors are *refusal.Error.
+func (c *Connection) moveSource(name string) (*queue.Queue, error) {
+	if err := c.MayUse(access.Read, access.Queue(name)); err != nil {
+		return nil, err
+	}
+	c.vhost.Topology.RLock()
+	defer c.vhost.Topology.RUnlock()
+	q, err := c.FindLocked(name)
+	if err == nil && q.Stream {
+		return nil, refusal.Errorf(refusal.NotImplemented,
+			"queue '%s' in vhost '%s' is a stream, whose messages cannot be removed; replay them instead", name, c.vhost.Name)
+	}
+	return q, err
+}
+
+// Replay publishes messages of the log again, as [Session.Move] does, but removes them from no queue.
+func (s *Session) Replay(lsns []segment.LSN, to Addresser) (MoveResult, error) {
+	m := mover{session: s, address: to}
+	for len(lsns) > 0 {
+		done, err := m.step(lsns)
+		if err != nil {
+			return m.result, err
+		}
+		lsns = lsns[done:]
+	}
+	return m.result, nil
+}
+
+// step moves one batch of messages, and returns how many of lsns are done. That is none if the batch must be staged again.
+func (m *mover) step(lsns []segment.LSN) (done int, err error) {
+	c := m.session.connection
+	defer m.reset()
+	view := c.vhost.broker.NewView()
+	defer view.Release()
+	m.batch.Begin(c.host)
+	staged := m.result
+	for ; done < min(len(lsns), movedAtOnce) && m.batch.Len() < maxBatchBytes; done++ {
+		if err := m.stage(view, lsns[done], &staged); err != nil {
+			return 0, err
+		}
+	}
+	last, err := m.commit()
+	if errors.Is(err, errDestinationChanged) {
+		m.result.Full = staged.Full
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	if m.result = staged; last == 0 {
+		return done, nil
+	}
+	// The count of moved messages is a promise like a confirm: it stands on the sync of the batch.
+	return done, c.vhost.broker.term.AwaitSafe(last)
+}
+
+// stage adds a message to the batch if it can move, and counts it in r.
+func (m *mover) stage(view *wal.View, lsn segment.LSN, r *MoveResult) error {
+	c := m.session.connection
+	p, found, err := m.read(view, lsn)
+	if err != nil {
+		return err
+	}
+	if !found {
+		r.Gone++
+		return nil
+	}
+	to, known := m.address(&p)
+	if !known {
+		r.Unrouted++
+		return nil
+	}
+	p.Time = c.vhost.broker.Now()
+	route, err := c.routeMoved(&p, to)
+	switch {
+	case err != nil:
+		return err
+	case !route.Without(c.host, func(q *queue.Queue) bool { return q == m.source }).Reached():
+		r.Unrouted++
+	case !m.admits(&p, route, r):
+		r.Refused++
+	case !m.claim(lsn, p.Time):
+		r.Gone++
+	default:
+		m.session.account(&p, route)
+		m.batch.Publish(c.host, &p, route)
+		r.Moved++
+	}
+	return nil
+}
+
+// read copies a message out of the log, so that a disk fault cannot happen under a lock. found is false if the message is not ready in
+// the source any more, or not in the log.
+func (m *mover) read(view *wal.View, lsn segment.LSN) (p message.Message, found bool, err error) {
+	if vh := m.session.connection.vhost; m.source != nil {
+		now := vh.broker.Now()
+		vh.Queues.Lock()
+		movable, err := m.source.Movable(lsn, now), m.source.Err()
+		vh.Queues.Unlock()
+		if !movable {
+			return p, false, err
+		}
+	}
+	err = view.Read(lsn, func(record segment.Record) error {
+		m.record = append(m.record[:0], record...)
+		return nil
+	})
+	if errors.Is(err, wal.ErrGone) {
+		return p, false, nil
+	}
+	if err == nil {
+		p, err = message.Stored(m.record)
+	}
+	if err != nil {
+		return p, false, fmt.Errorf("read record %d: %w", lsn, err)
+	}
+	return p, true, nil
+}
+
+// admits reports whether all queues on a route take a message, and notes those that are full.
+func (m *mover) admits(p *message.Message, route *state.Route, r *MoveResult) bool {
+	if slices.ContainsFunc(m.full, route.Holds) {
+		return false
+	}
+	open, complete := m.batch.Admitted(m.session.connection.host, route, p)
+	if complete {
+		return true
+	}
+	for _, q := range route.Clients() {
+		if !open.Holds(q) {
+			m.full, r.Full = append(m.full, q), append(r.Full, q.Name)
+		}
+	}
+	return false
+}
+
+// claim takes a message from the source, unless a consumer was faster.
+func (m *mover) claim(lsn segment.LSN, now int64) bool {
+	if m.source == nil {
+		return true
+	}
+	vh := m.session.connection.vhost
+	vh.Queues.Lock()
+	defer vh.unlockState()
+	claim, ok := m.source.Claim(m.session.Session, lsn, now)
+	if ok {
+		m.claims = append(m.claims, claim)
+	}
+	return ok
+}
+
+// commit appends the batch and returns its last record, or 0 if it is empty.
+func (m *mover) commit() (last segment.LSN, err error) {
+	c := m.session.connection
+	if err := c.Flush(); err != nil || m.batch.Messages() == 0 { // counts and traces
+		return 0, err
+	}
+	now := c.vhost.broker.Now()
+	m.batch.Stamp(now)
+	m.logClaims(now)
+	stored, err := m.batch.Commit(m, c.host)
+	if err != nil {
+		return 0, err
+	}
+	for i := range m.claims {
+		m.claims[i].Finish()
+	}
+	m.claims = m.claims[:0]
+	c.vhost.unlockStateAt(now) // at which all of them can still be delivered (TTL-04)
+	c.brought(m.batch.Len(), true, now)
+	return stored.Last, nil
+}
+
+// logClaims adds the record that the claimed messages leave the source.
+func (m *mover) logClaims(now int64) {
+	var left []segment.Range
+	for i := range m.claims {
+		switch claim := &m.claims[i]; {
+		case !claim.Durable():
+		case len(left) > 0 && left[len(left)-1].To+1 == claim.LSN:
+			left[len(left)-1].To++
+		default:
+			left = append(left, segment.Range{From: claim.LSN, To: claim.LSN})
+		}
+	}
+	if len(left) == 0 {
+		return
+	}
+	h := m.session.connection.host
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
+	m.batch.Settled(h, segment.SettleHead{Time: now, Queue: m.source.ID, Reason: segment.SettleAck}, m.claims[0].By(), left)
+}
+
+// AppendIf implements [state.Log]. It checks the queues once more under the append lock, which publishes and deletions need too:
+// a deleted queue would drop the messages after they have left the source.
+func (m *mover) AppendIf(batch *segment.Batch, may func() error, applied func(first segment.LSN)) error {
+	return m.session.connection.vhost.broker.term.AppendIf(batch, func() error {
+		if err := may(); err != nil {
+			return err
+		}
+		return m.checkQueues()
+	}, applied)
+}
+
+func (m *mover) checkQueues() error {
+	c := m.session.connection
+	if m.batch.Refused(c.host) {
+		return errDestinationChanged
+	}
+	c.vhost.Queues.Lock()
+	defer c.vhost.Queues.Unlock()
+	if m.source != nil && m.source.Deleted() {
+		return c.vhost.NoQueue(m.source.Name)
+	}
+	for q := range m.batch.Queues {
+		if q.Deleted() {
+			return errDestinationChanged
+		}
+	}
+	return nil
+}
+
+// reset empties the batch, and returns messages that were claimed but not moved.
+func (m *mover) reset() {
+	m.batch.Reset()
+	if len(m.claims) == 0 {
+		return
+	}
+	vh := m.session.connection.vhost
+	vh.Queues.Lock()
+	defer vh.unlockState()
+	for i := range m.claims {
+		m.claims[i].Release()
+	}
+	m.claims = m.claims[:0]
+}
+
+// account counts and traces a moved message like any other publish.
+func (s *Session) account(p *message.Message, route *state.Route) {
+	c := s.connection
+	c.publishing.Load().count(s, c.routes.exchange, p.Header.BodySize, len(route.Queues))
+	if c.host.Traced() {
+		c.tracePublish(s, p, route)
+	}
+	if p.Time < c.vhost.destinations.until.Load() {
+		c.countDestinations(route)
+	}
+}

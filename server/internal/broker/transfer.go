@@ -1,0 +1,76 @@
+package broker
+
+import (
+	"cmp"
+
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+)
+
+// PublishMoved is [Session.Publish] for a message that a client brings from another broker or from an archive.
+func (s *Session) PublishMoved(p *message.Message, to Address) (routed bool, err error) {
+	c := s.connection
+	if to.Queue != "" && to.Key != to.Queue {
+		if err := c.mayChooseKeys(router.CleanName(to.Queue)); err != nil {
+			return false, err
+		}
+	}
+	_, copiesErr := c.carbonCopies(p) // they are not followed, but BCC must stay hidden
+	route, err := c.routeMoved(p, to)
+	if err == nil {
+		err = cmp.Or(p.CheckExpiration(), copiesErr, c.checkUser(p))
+	}
+	if err != nil {
+		return false, err
+	}
+	s.number()
+	s.account(p, route)
+	if !route.Reached() {
+		c.wentNowhere(p)
+		return false, nil
+	}
+	if route = s.admit(p, route); len(route.Queues) > 0 {
+		s.stage(p, route)
+	}
+	return true, nil
+}
+
+// mayChooseKeys refuses to give a queue messages with any routing key. A client could do that with a binding, so it needs the same
+// permission. Otherwise it could forge topics that it may not publish.
+func (c *Connection) mayChooseKeys(queue string) error {
+	return c.MayUse(access.Write, access.Queue(queue))
+}
+
+// CheckTransfer refuses unless the client may move messages to a queue. If messages is positive, the queue must also be certain to take
+// that many now. Errors are *refusal.Error.
+func (c *Connection) CheckTransfer(name string, messages int) error {
+	vh := c.vhost
+	name = router.CleanName(name)
+	if err := cmp.Or(c.mayWrite(&message.Message{Keys: amqp.MakeKeys("", name)}), c.mayChooseKeys(name)); err != nil || messages <= 0 {
+		return err
+	}
+	if active := vh.broker.Alarms().Active(); active != 0 {
+		return refusal.Errorf(refusal.Precondition, "publishers are blocked: %s", active)
+	}
+	vh.Topology.RLock()
+	defer vh.Topology.RUnlock()
+	q, err := c.FindLocked(name)
+	if err != nil {
+		return err
+	}
+	vh.Queues.Lock()
+	defer vh.Queues.Unlock()
+	switch rules := q.Rules(); {
+	case !rules.Rejects:
+	case rules.MaxLength >= 0 && int64(messages) > rules.MaxLength-int64(q.Ready()):
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has room for %d of %d messages, and refuses more",
+			name, vh.Name, max(rules.MaxLength-int64(q.Ready()), 0), messages)
+	case rules.MaxBytes >= 0:
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' refuses messages beyond %d bytes, and their sizes are not known",
+			name, vh.Name, rules.MaxBytes)
+	}
+	return nil
+}

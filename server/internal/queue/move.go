@@ -1,0 +1,80 @@
+package queue
+
+import (
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// A move is not a delivery. If it fails, its messages must be as they were: in their places, with their delivery counts and
+// deadlines, and without the redelivered flag. So a move claims a message only when its destination has accepted it, and needs no
+// delivery horizon, because no client sees the message.
+
+// Claim is a message that a move is about to take out of its queue. It is in flight until [Claim.Finish] or [Claim.Release].
+type Claim struct {
+	LSN segment.LSN
+
+	queue       *Queue
+	session     *Session
+	entry       entry
+	redelivered bool
+}
+
+// Movable reports whether a message is ready and has not expired.
+func (q *Queue) Movable(lsn segment.LSN, now int64) bool {
+	_, ok := q.findMovable(lsn, now)
+	return ok
+}
+
+func (q *Queue) findMovable(lsn segment.LSN, now int64) (Claim, bool) {
+	if q.deleted {
+		return Claim{}, false
+	}
+	for l := range q.lanes.each {
+		if e, ok := l.FindReady(lsn); ok {
+			expired := e.Deadline != 0 && e.Deadline < now && !q.holdsExpiry()
+			return Claim{LSN: lsn, queue: q, entry: l.entry(&e), redelivered: e.Redelivered}, !expired
+		}
+	}
+	return Claim{}, false
+}
+
+// Claim takes a message for a move by a session. It fails if the message is not [Queue.Movable].
+func (q *Queue) Claim(s *Session, lsn segment.LSN, now int64) (Claim, bool) {
+	c, ok := q.findMovable(lsn, now)
+	if !ok || !q.lanes.of(c.entry.level).Take(c.entry.position) {
+		return Claim{}, false
+	}
+	q.Use(now)
+	s.beginGetting(q)
+	c.session = s
+	return c, true
+}
+
+// Durable reports whether the log must record that the message leaves.
+func (c *Claim) Durable() bool { return c.queue.Durable && !c.entry.transient }
+
+// By is the consumer that the log names for the move.
+func (c *Claim) By() *ConsumerRef { return c.session.refOf(c.queue, nil) }
+
+// Finish removes the message, after the log has taken the move. It counts as a basic.get and an ack.
+func (c *Claim) Finish() {
+	c.queue.countHanded(c.session, true, false, c.redelivered)
+	c.queue.countAcked(c.session)
+	c.queue.forget(c.entry)
+}
+
+// Release returns the message as it was.
+func (c *Claim) Release() { c.queue.putBack(c.entry, false) }
+
+// putBack returns an entry to its place without counting a delivery. seen sets its redelivered flag.
+func (q *Queue) putBack(e entry, seen bool) {
+	if q.deleted {
+		return
+	}
+	if lane := q.lanes.of(e.level); seen {
+		lane.Requeue(e.position)
+	} else {
+		lane.PutBack(e.position)
+	}
+	q.agenda.schedule(q) // it may have expired meanwhile
+	q.wake()
+}
