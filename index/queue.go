@@ -362,8 +362,7 @@ func (q *Queue) requeue(p Position, redelivered bool) {
 }
 
 // CountReturn changes the count in Entry.Returns of an entry in flight and returns the new one, 0 for any other
-// position. The caller decides what it counts; the count must not become 0. Checkpoints store the count: a crash loses
-// what came after the last one.
+// position. The caller decides what it counts; the count must not become 0. Checkpoints store the count.
 func (q *Queue) CountReturn(p Position, change func(returns uint32) uint32) uint32 {
 	c, slot := q.locate(p)
 	if c == nil || !testBit(c.page.live, slot) || testBit(c.page.ready, slot) {

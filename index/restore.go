@@ -41,7 +41,7 @@ func (q *Queue) Postponed() int {
 // the value of postponed before the replay, and the log then had all settlements of the queue. Restore returns false if more were
 // postponed since: then the log has to be replayed once more.
 //
-// Positions of entries in flight stay valid. Entries that are ready may have been delivered before. Counts of returns are lost.
+// Positions of entries in flight stay valid. Entries that are ready may have been delivered before. The caller restores counts of returns: see MergeReturns.
 func (q *Queue) Restore(l LostEntries, items []Item, postponed int) bool {
 	i := q.indexOf(l.chunk)
 	if i == len(q.chunks) || q.chunks[i].number != l.chunk || q.chunks[i].loaded() {

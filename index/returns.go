@@ -2,9 +2,51 @@ package index
 
 import (
 	"encoding/binary"
+	"iter"
 	"math"
 	"math/bits"
+
+	"github.com/millrace-mq/millrace/segment"
 )
+
+// MergeReturns replaces the count in Entry.Returns of each live entry within [from, to] by what merge makes of it, which must not be 0.
+func (q *Queue) MergeReturns(from, to segment.LSN, merge func(returns uint32) uint32) {
+	for i := q.firstReaching(from); i < len(q.chunks) && q.chunks[i].base <= to; i++ {
+		c := q.chunks[i]
+		if c.live == 0 || !q.touch(c) {
+			continue
+		}
+		for slot := c.search(from); slot < int(c.n) && c.lsn(slot) <= to; slot++ {
+			if testBit(c.page.live, slot) {
+				c.page.countReturn(slot, merge)
+				c.bitsDirty, q.dirty = true, true
+			}
+		}
+	}
+}
+
+// Returned yields the live entries within [from, to] whose Entry.Returns is not 0. It pages in only chunks that are stored with bitmaps,
+// and skips those that it cannot read: see Err. The caller may take the entries, but must not settle them.
+func (q *Queue) Returned(from, to segment.LSN) iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
+		for i := q.firstReaching(from); i < len(q.chunks) && q.chunks[i].base <= to; i++ {
+			c := q.chunks[i]
+			if c.page == nil && !c.hasBitmaps || c.page != nil && c.page.returns() == nil || !q.touch(c) {
+				continue
+			}
+			returns := c.page.returns()
+			for slot := c.search(from); returns != nil && slot < int(c.n) && c.lsn(slot) <= to; slot++ {
+				if returns[slot] == 0 || !testBit(c.page.live, slot) {
+					continue
+				}
+				var e Entry
+				if q.read(&e, c, slot); !yield(e) {
+					return
+				}
+			}
+		}
+	}
+}
 
 // returned is a slot with the number of times that its entry was returned.
 type returned struct {

@@ -178,6 +178,7 @@ type SettleHead struct {
 	Queue               QueueID
 	Reason              SettleReason
 	Consumer, Successor Reference // what Settle's fields of these names will say
+	Mark                uint32
 }
 
 // AppendSettled is AppendSettle with all that a settle can tell. References by place are to records that are in the
@@ -201,7 +202,10 @@ func (b *Batch) AppendSettled(h SettleHead, ranges []Range) {
 	if !h.Successor.isNone() {
 		flags |= FlagSuccessor
 	}
-	if !b.begin(KindSettle, flags, h.VHost, h.Time, settleRest+30+20*len(ranges)) {
+	if h.Mark != 0 {
+		flags |= FlagMark
+	}
+	if !b.begin(KindSettle, flags, h.VHost, h.Time, settleRest+35+20*len(ranges)) {
 		return
 	}
 	b.buf = binary.LittleEndian.AppendUint64(b.buf, uint64(h.Queue))
@@ -211,6 +215,9 @@ func (b *Batch) AppendSettled(h SettleHead, ranges []Range) {
 	}
 	if !h.Successor.isNone() {
 		b.buf = h.Successor.append(b.buf, place)
+	}
+	if h.Mark != 0 {
+		b.buf = binary.AppendUvarint(b.buf, uint64(h.Mark))
 	}
 	b.buf = appendRanges(b.buf, ranges)
 	b.end()

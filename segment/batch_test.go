@@ -2,6 +2,7 @@ package segment
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"slices"
 	"strings"
@@ -251,5 +252,20 @@ func TestBuildingAndDecodingAllocateNothing(t *testing.T) {
 	}
 	if n := testing.AllocsPerRun(100, decode); n != 0 {
 		t.Errorf("decoding allocates %v times", n)
+	}
+}
+
+func TestSettleMarkIsChecked(t *testing.T) {
+	for mark, valid := range map[uint64]bool{0: false, 1: true, 1<<32 - 1: true, 1 << 32: false} {
+		var b Batch
+		b.Append(KindSettle, FlagMark, 0, 0, append(binary.AppendUvarint(make([]byte, settleRest), mark), 1, 2, 0))
+		r, err := RecordAt(b.Seal(5, testEpoch, 0, 0), BatchHeaderSize)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, err := r.Settle()
+		if valid && (err != nil || uint64(s.Mark) != mark || s.Count() != 1) || !valid && !errors.Is(err, ErrCorrupt) {
+			t.Errorf("mark %d: got %+v, error %v", mark, s, err)
+		}
 	}
 }

@@ -70,7 +70,7 @@ func TestDocumentedOffsetsAreTheCodes(t *testing.T) {
 		{"Publish", publishFixed, "| route |"},
 		{"Settle", settleQueue, "u64 | settled queue |"},
 		{"Settle", settleReason, "u8 | reason"},
-		{"Settle", settleRest, "| references, and ranges"},
+		{"Settle", settleRest, "| references, mark, and ranges"},
 		{"Route set", routeSetFixed, "uvarint | count of queues"},
 		{"Footer", footerEpoch, "u64 | footer's epoch |"},
 		{"Footer", footerFirst, "u64 | first record's number"},

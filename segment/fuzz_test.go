@@ -94,7 +94,7 @@ func FuzzSettle(f *testing.F) {
 	for _, references := range map[string][]byte{
 		"by number": {2, 4}, "by place": {3, 5}, "to itself": {1, 1}, "to one behind": {200, 2}, "far back": {255, 127}, "endless": huge, "none": {},
 	} {
-		for _, flags := range []Flags{0, FlagConsumer, FlagSuccessor, FlagConsumer | FlagSuccessor} {
+		for _, flags := range []Flags{0, FlagConsumer, FlagSuccessor, FlagConsumer | FlagSuccessor, FlagConsumer | FlagMark} {
 			f.Add(uint8(flags), append(append(make([]byte, 9), references...), 1, 2, 0))
 		}
 	}

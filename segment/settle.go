@@ -3,9 +3,10 @@ package segment
 import (
 	"encoding/binary"
 	"iter"
+	"math"
 )
 
-// Layout of a settle payload. Behind the reason follow the references that the record's flags announce, each a uvarint.
+// Layout of a settle payload. Behind the reason follow the references and the mark that the record's flags announce, each a uvarint.
 // Then come the count of ranges and the ranges. A range is the zigzag varint difference of its From to the one before,
 // and the uvarint To-From. Without references the count is at settleRest.
 const (
@@ -14,8 +15,8 @@ const (
 	settleRest   = 9
 )
 
-// Settle says that every entry of Queue whose record is within a range has left it, or with SettleReturn has come
-// back to it.
+// Settle says that every entry of Queue whose record is within a range has left it, or what else has happened to it:
+// see [SettleReason.Removes].
 type Settle struct {
 	Queue  QueueID
 	Reason SettleReason
@@ -23,6 +24,9 @@ type Settle struct {
 	Consumer LSN
 	// Successor is the publish that the entry went on as, 0 if it did not.
 	Successor LSN
+	// Mark is what the queue keeps with entries that stay in it, or 0. For SettleReturn it is their new delivery counts, and for
+	// SettleDead the cause of their death: see docs/format.md.
+	Mark uint32
 
 	ranges []byte // n ranges, checked by Record.Settle
 	n      int
@@ -49,6 +53,13 @@ func (r Record) Settle() (Settle, error) {
 		if s.Successor, p, ok = nextReference(p, r.LSN()); !ok {
 			return Settle{}, corrupt(RecordHeaderSize, r.LSN(), "bad successor")
 		}
+	}
+	if r.Flags()&FlagMark != 0 {
+		mark, used := binary.Uvarint(p)
+		if used <= 0 || mark == 0 || mark > math.MaxUint32 {
+			return Settle{}, corrupt(RecordHeaderSize, r.LSN(), "bad mark")
+		}
+		s.Mark, p = uint32(mark), p[used:]
 	}
 	n, used := binary.Uvarint(p)
 	if used <= 0 || n > uint64(len(p))/2 {

@@ -78,9 +78,11 @@ const (
 	FlagNative Flags = 32
 	// FlagUnroutable marks a message that no binding matched.
 	FlagUnroutable Flags = 64
+	// FlagMark marks a settle that has a value for [Settle.Mark].
+	FlagMark Flags = 128
 )
 
-// SettleReason says what happened to entries of a queue: they left it, or with SettleReturn they came back.
+// SettleReason says what happened to entries of a queue: most often they left it.
 type SettleReason uint8
 
 // The reasons of a settle record.
@@ -94,7 +96,12 @@ const (
 	SettleTransfer SettleReason = 7
 	// SettleReturn: the entries came back from a consumer and are still in the queue.
 	SettleReturn SettleReason = 8
+	// SettleDead: the entries are never delivered again, but stay in the queue until they are dead-lettered.
+	SettleDead SettleReason = 9
 )
+
+// Removes reports whether the entries have left their queue.
+func (r SettleReason) Removes() bool { return r != SettleReturn && r != SettleDead }
 
 // String returns the reason's name as the tools print it.
 func (r SettleReason) String() string {
@@ -115,6 +122,8 @@ func (r SettleReason) String() string {
 		return "transfer"
 	case SettleReturn:
 		return "return"
+	case SettleDead:
+		return "dead"
 	}
 	return "unknown"
 }

@@ -172,7 +172,7 @@ func (v *view) apply(r segment.Record, queues []segment.QueueID, t *history.Topo
 		}
 	case segment.KindSettle:
 		s, err := r.Settle()
-		if err != nil || s.Reason == segment.SettleReturn || v.queues[s.Queue] == nil {
+		if err != nil || !s.Reason.Removes() || v.queues[s.Queue] == nil {
 			return
 		}
 		for at := range s.Ranges() {

@@ -147,11 +147,8 @@ func (c *Contents) Hold(id segment.QueueID, lsn segment.LSN, size int, isTransie
 	c.held(id).lsns.Add(uint64(lsn))
 }
 
-// leaves reports whether what is settled for a reason has left its queue, which a message that came back has not.
-func leaves(r segment.SettleReason) bool { return r != segment.SettleReturn }
-
 func (h *Held) settle(s *segment.Settle) {
-	if !leaves(s.Reason) {
+	if !s.Reason.Removes() {
 		return
 	}
 	left := uint64(0)

@@ -24,6 +24,7 @@ var Kinds = []Kind{
 	{"expire", segment.KindSettle, []segment.SettleReason{segment.SettleExpire}},
 	{"purge", segment.KindSettle, []segment.SettleReason{segment.SettlePurge}},
 	{"drop", segment.KindSettle, []segment.SettleReason{segment.SettleDrop}},
+	{"dead", segment.KindSettle, []segment.SettleReason{segment.SettleDead}},
 	{"dead-letter", segment.KindSettle, []segment.SettleReason{segment.SettleTransfer}},
 	{"restore", segment.KindRestore, nil},
 	{"topology", segment.KindTopology, nil},

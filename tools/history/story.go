@@ -180,12 +180,12 @@ func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *To
 	if settled.Reason == segment.SettleTransfer && successor == 0 { // of before settles named it
 		successor = s.successor(r.VHost(), settled.Queue, t)
 	}
-	if !s.holds(settled.Queue) {
+	if !s.holds(settled.Queue) || settled.Reason == segment.SettleDead { // its transfer follows
 		return
 	}
 	for at := range settled.Ranges() {
 		if at.From <= s.lsn && s.lsn <= at.To {
-			if !leaves(settled.Reason) {
+			if !settled.Reason.Removes() {
 				s.tell(e, Returned, settled.Queue)
 				return
 			}

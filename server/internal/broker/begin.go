@@ -48,12 +48,13 @@ func (vh *VHost) recoverClientState() error {
 	return vh.RecoverClientState(view.Read)
 }
 
-// restartTimers starts the queues' timers after a recovery. Messages that expired meanwhile are removed, but downtime does not count as
+// restartTimers starts the queues' timers and dead-lettering after a recovery. Messages that expired meanwhile are removed, but downtime does not count as
 // disuse (TTL-06). The replay has already given each queue its current rules.
 func (vh *VHost) restartTimers(now int64) {
 	vh.Queues.Lock()
 	defer vh.unlockStateAt(now)
 	for _, q := range vh.Queues.ByID {
+		q.ResumeDeaths()
 		q.SetRules(q.Rules(), now)
 	}
 }

@@ -267,6 +267,7 @@ func (b *Broker) Close() error {
 		vh.Queues.Lock()
 		for _, q := range vh.Queues.ByID {
 			q.Rest()
+			q.SuspendDeaths()
 		}
 		vh.unlockState()
 	}

@@ -24,6 +24,12 @@ func (b *Broker) Checkpoint() error { return b.store.Checkpoints.Write() }
 // FlushJournal returns when all that has left the queues so far is in the log.
 func (b *Broker) FlushJournal() { b.journal.Await(time.Minute) }
 
+// StopWorkers stops the broker's goroutines and waits for them.
+func (b *Broker) StopWorkers() {
+	b.Stop()
+	b.workers.Wait()
+}
+
 // StopLog makes the log refuse everything, as a failed disk does.
 func (b *Broker) StopLog() error { return b.log.Close() }
 

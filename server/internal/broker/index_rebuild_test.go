@@ -3,6 +3,7 @@ package broker_test
 import (
 	"errors"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -73,6 +74,59 @@ func TestDamagedIndexIsMadeAnewWhileConsumersAreServed(t *testing.T) {
 		t.Errorf("the damaged index is not kept: %v, %v", aside, err)
 	}
 	t.Logf("crash: 1 rounds, 0 cut points, 1 faults, %d looked for, 0 lost", 2*sent)
+}
+
+// Entries that are restored from the log keep their delivery counts.
+func TestRebuiltIndexKeepsDeliveryCounts(t *testing.T) {
+	t.Parallel()
+	f := openWith(t, broker.Config{SegmentSize: 4 << 20, Alarms: alarm.Config{Every: 10 * time.Millisecond}})
+	c := f.client()
+	const sent = 60_000
+	random := rand.New(rand.NewPCG(1, 2))
+	c.durableWith("q", amqp.Table{"x-queue-type": "quorum"})
+	for n := range sent {
+		c.stage(c.ch, "", "q", persistent, strings.Repeat("x", 1+random.IntN(30))) // sizes that do not compress
+		if n%1000 == 999 {
+			c.flush()
+		}
+	}
+	c.consume("q", queue.Consumer{Tag: "c"})
+	for got := 0; got < sent; {
+		got += len(strings.Fields(c.received(1)))
+	}
+	c.close() // each delivery fails
+	f.restart()
+	f.restart()
+	f.stop()
+	tables, err := filepath.Glob(filepath.Join(f.cfg.Data, "index", "*.sst"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, table := range tables { // most of a large table is entries
+		if data, err := os.ReadFile(table); err == nil && len(data) > 8<<10 {
+			data[len(data)/2] ^= 1
+			if err := os.WriteFile(table, data, 0o640); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	f.start()
+	want(t, "rebuilt by the start", f.broker.Recovery().Rebuilt, false)
+	c = f.client()
+	c.consume("q", queue.Consumer{Tag: "c"})
+	for got := 0; got < sent; {
+		c.sink.await(t, "deliveries", func() bool { return len(c.sink.mu.deliveries) > 0 })
+		for _, d := range c.sink.take() {
+			if got++; d.Returns.Failures() != 1 {
+				t.Fatalf("message %d has failed %d times", got, d.Returns.Failures())
+			}
+			c.Sent(1, int64(d.Size))
+		}
+	}
+	f.eventually("a whole index", f.indexIsWhole)
+	if aside, err := filepath.Glob(filepath.Join(f.cfg.Data, "index.damaged-*")); err != nil || len(aside) != 1 {
+		t.Errorf("the damage was not found: %v, %v", aside, err)
+	}
 }
 
 // An index that somebody has removed is made anew as well.

@@ -204,9 +204,9 @@ func (w *journalWriter) gather(vh *VHost) {
 	some := w.queues[w.asked:min(w.asked+journalMost, len(w.queues))]
 	w.asked += len(some)
 	for _, q := range some {
-		w.ranges = q.TakeJournal(w.ranges, func(by *queue.ConsumerRef, reason segment.SettleReason, ranges []segment.Range) {
+		w.ranges = q.TakeJournal(w.ranges, func(by *queue.ConsumerRef, what queue.Settlement, ranges []segment.Range) {
 			w.batch.AppendSettled(segment.SettleHead{
-				Time: now, VHost: vh.ID, Queue: q.ID, Reason: reason, Consumer: w.names.Name(&w.batch, vh.ID, by, now),
+				Time: now, VHost: vh.ID, Queue: q.ID, Reason: what.Reason, Mark: what.Mark, Consumer: w.names.Name(&w.batch, vh.ID, by, now),
 			}, ranges)
 		})
 		if to, ok := q.NextHorizon(); ok {

@@ -104,7 +104,7 @@ func (l *fold) settle(r segment.Record) {
 		if s.Successor != 0 && (span.From != span.To || l.bodies[s.Successor] != l.bodies[span.From]) {
 			l.Errorf("record %d: %v went on as %d, another message", r.LSN(), span, s.Successor)
 		}
-		if q := l.queues[s.Queue]; q != nil && s.Reason != segment.SettleReturn {
+		if q := l.queues[s.Queue]; q != nil && s.Reason.Removes() {
 			for lsn := span.From; lsn <= span.To; lsn++ {
 				delete(q.holds, lsn)
 			}

@@ -105,9 +105,13 @@ func (s *Session) Close() {
 	s.confirms.open = nil
 	c.confirms.Unlock()
 
+	outcome := queue.Failed
+	if c.vhost.broker.stopping.Load() {
+		outcome = queue.Interrupted
+	}
 	c.vhost.Queues.Lock()
 	c.vhost.tellCancelled(nil, s.Consumers())
-	for s.Session.CloseSome(settlesAtOnce) {
+	for s.Session.CloseSome(outcome, settlesAtOnce) {
 		c.vhost.unlockState()
 		c.vhost.Queues.Lock()
 	}

@@ -76,6 +76,10 @@ var promises = map[string]promise{
 			return err
 		},
 	},
+	"purge": {
+		prepare: func(c *client) { c.durable("q"); c.send("q", "m") },
+		request: func(c *client) error { _, err := c.Purge("q"); return err },
+	},
 	"stream": {consumeQ(amqp.Table{"x-queue-type": "stream"}, nil), publishToQ, deliverySent},
 	"replay": {consumeQ(nil, amqp.Table{"x-replay-from": "first"}), publishToQ, deliverySent},
 	"checkpoint": {

@@ -122,9 +122,9 @@ func (s *Session) commit() error {
 // them.
 func (s *Session) logReserved(batch *state.Batch) {
 	type left struct {
-		queue  *queue.Queue
-		by     *queue.ConsumerRef
-		reason segment.SettleReason
+		queue *queue.Queue
+		by    *queue.ConsumerRef
+		what  queue.Settlement
 	}
 	ranges := make(map[left][]segment.Range)
 	var order []left
@@ -132,15 +132,15 @@ func (s *Session) logReserved(batch *state.Batch) {
 	now := vh.broker.Now()
 	vh.Queues.Lock()
 	defer vh.Queues.Unlock()
-	s.Session.Reserved(func(q *queue.Queue, by *queue.ConsumerRef, reason segment.SettleReason, lsn segment.LSN) {
-		l := left{q, by, reason}
+	s.Session.Reserved(func(q *queue.Queue, by *queue.ConsumerRef, what queue.Settlement, lsn segment.LSN) {
+		l := left{q, by, what}
 		if ranges[l] == nil {
 			order = append(order, l)
 		}
 		ranges[l] = append(ranges[l], segment.Range{From: lsn, To: lsn})
 	})
 	for _, l := range order {
-		batch.Settled(s.connection.host, segment.SettleHead{Time: now, Queue: l.queue.ID, Reason: l.reason}, l.by, ranges[l])
+		batch.Settled(s.connection.host, segment.SettleHead{Time: now, Queue: l.queue.ID, Reason: l.what.Reason, Mark: l.what.Mark}, l.by, ranges[l])
 	}
 }
 

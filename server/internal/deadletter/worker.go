@@ -111,6 +111,7 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 			if err := w.carry(h, now); err != nil {
 				w.cfg.Logger.Error("dead messages not carried to their exchange; they are dead-lettered after the next start",
 					"vhost", h.Name, "error", err)
+				w.markDeaths(h)
 				return false
 			}
 			clear(w.deaths)
@@ -124,6 +125,15 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 		w.deaths = nil
 	}
 	return refused
+}
+
+// markDeaths records the deaths in hand, so that the next start dead-letters them.
+func (w *Worker) markDeaths(h *state.Host) {
+	h.Queues.Lock()
+	defer h.Unlock()
+	for i := range w.deaths {
+		w.deaths[i].Mark()
+	}
 }
 
 // carry brings the dead messages of one host on their way, in the order in which they died (DLX-12).
@@ -217,7 +227,7 @@ func (w *Worker) release(h *state.Host, d *queue.Death, held *message.Message, n
 func refuse(h *state.Host, d *queue.Death) {
 	h.Queues.Lock()
 	d.Refuse()
-	h.Queues.Unlock()
+	h.Unlock()
 }
 
 func drop(h *state.Host, d *queue.Death) {

@@ -19,7 +19,7 @@ func TestMessageInSteadyStateCostsNoAllocation(t *testing.T) {
 	s := queue.NewSession(1, out)
 	f.consume(q, queue.Consumer{Tag: "c", Session: s, Limit: 10})
 	var queues []*queue.Queue
-	ignore := func(*queue.ConsumerRef, segment.SettleReason, []segment.Range) {}
+	ignore := func(*queue.ConsumerRef, queue.Settlement, []segment.Range) {}
 	message := func() {
 		f.last++
 		f.add(q, f.last, 100, false)

@@ -23,7 +23,7 @@ func benchmarkMessage(b *testing.B, held, multiple int) {
 	s := queue.NewSession(1, &sink{})
 	f.consume(q, queue.Consumer{Tag: "c", Session: s})
 	var queues []*queue.Queue
-	ignore := func(*queue.ConsumerRef, segment.SettleReason, []segment.Range) {}
+	ignore := func(*queue.ConsumerRef, queue.Settlement, []segment.Range) {}
 	acked := queue.Tag(0)
 	step := func() {
 		for range multiple {

@@ -137,8 +137,40 @@ func TestJournalIsBoundedByWhatIsInTheQueue(t *testing.T) {
 	}
 	f.settle(s, 0, true, queue.Acked)
 	ranges := 0
-	q.TakeJournal(nil, func(_ *queue.ConsumerRef, reason segment.SettleReason, r []segment.Range) { ranges += len(r) })
+	q.TakeJournal(nil, func(_ *queue.ConsumerRef, _ queue.Settlement, r []segment.Range) { ranges += len(r) })
 	if ranges > 1<<16+2 {
 		t.Errorf("%d ranges", ranges)
+	}
+}
+
+func TestBoundedJournalKeepsTheLatestDeliveryCounts(t *testing.T) {
+	f := newFixture(t)
+	q, s := f.durable(), queue.NewSession(1, newOutlet())
+	rules := queue.NoRules
+	rules.CountsReturns = true
+	q.SetRules(rules, f.now)
+	f.push(q, 2)
+	f.consume(q, queue.Consumer{Tag: "c", Session: s})
+	f.dispatch()
+	const returns = 50_000 // of each message
+	for tag := range queue.Tag(2 * returns) {
+		f.settle(s, tag+1, false, queue.Failed)
+	}
+	ranges, latest := 0, map[segment.LSN]uint32{}
+	q.TakeJournal(nil, func(_ *queue.ConsumerRef, what queue.Settlement, some []segment.Range) {
+		ranges += len(some)
+		for _, r := range some {
+			for lsn := r.From; lsn <= r.To; lsn++ {
+				latest[lsn] = max(latest[lsn], what.Mark)
+			}
+		}
+	})
+	if len(latest) != 2 || ranges > 1<<16+2 {
+		t.Errorf("%d ranges for %d messages", ranges, len(latest))
+	}
+	for lsn, mark := range latest {
+		if mark != returns {
+			t.Errorf("message %d has the count %d", lsn, mark)
+		}
 	}
 }

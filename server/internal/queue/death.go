@@ -35,10 +35,48 @@ func (d *Death) Refuse() {
 		return
 	}
 	q.lanes.of(d.entry.level).Take(d.entry.position) // a delayed message that is due was still ready
+	d.Mark()
 	l := q.deadLetters()
 	l.refused.add(deathKind{d.By, d.entry.level, d.Cause}, d.entry.position)
 	l.refusals++
 	q.refuses()
+}
+
+// Mark records the death in the log, so that the message is not delivered again after a restart. It has no effect on a message that has
+// left its queue.
+func (d *Death) Mark() {
+	if q := d.Queue; d.Cause != CauseDue && q.markDead(d.entry, d.Cause) {
+		q.log(d.entry, deadOf(d.Cause), d.By)
+	}
+}
+
+// markDead marks an entry in flight as dead in the index, and reports whether that changed anything.
+//
+// Most dead messages are dead-lettered within milliseconds, and the log has only their transfer. An entry is marked only if its death
+// must outlast the process before that: when it is refused, when a transaction promises it, and when the broker stops.
+func (q *Queue) markDead(e entry, cause Cause) (changed bool) {
+	if q.deleted || !q.Durable {
+		return false
+	}
+	lane := q.lanes.of(e.level)
+	current, ok := lane.Entry(e.position)
+	if _, dead := Returns(current.Returns).death(); !ok || dead {
+		return false
+	}
+	return lane.CountReturn(e.position, deadOf(cause).returns().Merge) != 0
+}
+
+// giveUp is die for an outcome of which a transaction may have logged the settlement already. The rules may have changed since.
+func (q *Queue) giveUp(e entry, cause Cause, by *ConsumerRef, logged segment.SettleReason) {
+	switch {
+	case logged == segment.SettleDead:
+		q.markDead(e, cause)
+	case logged != 0 && !q.rules.DeadLetters:
+		q.forget(e)
+		q.countDead(cause)
+		return
+	}
+	q.die(e, cause, by)
 }
 
 // reason is what the log says of an entry that left its queue so.

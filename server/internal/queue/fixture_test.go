@@ -110,10 +110,11 @@ func (f *fixture) write() {
 		f.started = append(f.started, takerName(t))
 	}
 	for _, q := range f.agenda.TakeJournal(nil) {
-		f.scratch = q.TakeJournal(f.scratch, func(by *queue.ConsumerRef, reason segment.SettleReason, ranges []segment.Range) {
+		f.scratch = q.TakeJournal(f.scratch, func(by *queue.ConsumerRef, what queue.Settlement, ranges []segment.Range) {
+			reason := what.Reason
 			for _, r := range ranges {
 				f.told[q.ID] = append(f.told[q.ID], fmt.Sprintf("%s: %s %d-%d", takerName(by), reasons[reason], r.From, r.To))
-				if reason == segment.SettleReturn {
+				if !reason.Removes() {
 					continue
 				}
 				f.journal[q.ID] = append(f.journal[q.ID], fmt.Sprintf("%s %d-%d", reasons[reason], r.From, r.To))
@@ -148,7 +149,7 @@ func (f *fixture) settleDown() {
 
 var reasons = map[segment.SettleReason]string{
 	segment.SettleAck: "ack", segment.SettleNoAck: "noack", segment.SettleReject: "reject", segment.SettlePurge: "purge",
-	segment.SettleReturn: "return", segment.SettleExpire: "expire", segment.SettleDrop: "drop",
+	segment.SettleReturn: "return", segment.SettleExpire: "expire", segment.SettleDrop: "drop", segment.SettleDead: "dead",
 }
 
 // takerName is a subscription's tag, "get" for basic.get and "nobody" for nobody.

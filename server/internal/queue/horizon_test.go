@@ -64,7 +64,8 @@ func TestQueuesThatEndWithTheBrokerHaveNoHorizon(t *testing.T) {
 	if to, ok := q.NextHorizon(); ok {
 		t.Errorf("horizon %d", to)
 	}
-	q.TakeJournal(nil, func(_ *queue.ConsumerRef, reason segment.SettleReason, ranges []segment.Range) {
+	q.TakeJournal(nil, func(_ *queue.ConsumerRef, what queue.Settlement, ranges []segment.Range) {
+		reason := what.Reason
 		t.Errorf("the queue gathers a journal that nobody takes: %d %v", reason, ranges)
 	})
 }

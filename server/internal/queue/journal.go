@@ -1,6 +1,10 @@
 package queue
 
 import (
+	"cmp"
+	"maps"
+	"slices"
+
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -12,6 +16,8 @@ type journal struct {
 	runs   []run
 	groups []group
 	other  int32 // the last group without a consumer, a hint
+	// counts holds the latest delivery counts of entries whose returns found no room in runs.
+	counts map[segment.LSN]uint32
 }
 
 // run is a range of a group.
@@ -24,11 +30,12 @@ type group struct {
 	by          *ConsumerRef // nil: nobody had the entries, or there is no telling
 	first, last int32        // its runs
 	next        index.Position
-	reason      segment.SettleReason
+	what        Settlement
 }
 
 // maxReturns is how many ranges a journal may have for returns to be added. What leaves a queue was in it, which bounds
-// the rest; but the same message can come back for ever, and while the disk is full nobody takes the journal.
+// the rest; but the same message can come back for ever, and while the disk is full nobody takes the journal. Beyond the limit,
+// only each entry's latest counts are kept.
 const maxReturns = 1 << 16
 
 // add notes a settled or returned entry and reports whether there is something to write. Transient entries need no
@@ -37,8 +44,8 @@ const maxReturns = 1 << 16
 //
 // Neighbours in the queue make a range, whatever records of other queues lie between. Up to the record exactTo only neighbours in the
 // log do.
-func (j *journal) add(e entry, reason segment.SettleReason, by *ConsumerRef, exactTo segment.LSN) bool {
-	if g := j.find(reason, by); g != nil {
+func (j *journal) add(e entry, what Settlement, by *ConsumerRef, exactTo segment.LSN) bool {
+	if g := j.find(what, by); g != nil {
 		r := &j.runs[g.last]
 		follows := e.position == g.next
 		if r.To <= exactTo {
@@ -50,70 +57,100 @@ func (j *journal) add(e entry, reason segment.SettleReason, by *ConsumerRef, exa
 			return true
 		}
 	}
-	if e.transient && reason != segment.SettleReject || reason == segment.SettleReturn && len(j.runs) >= maxReturns {
+	if e.transient && what.Reason != segment.SettleReject {
 		return len(j.runs) > 0
 	}
-	j.append(segment.Range{From: e.lsn, To: e.lsn}, reason, by, e.position+1)
+	if what.Reason == segment.SettleReturn && len(j.runs) >= maxReturns {
+		if what.Mark != 0 {
+			if j.counts == nil {
+				j.counts = make(map[segment.LSN]uint32)
+			}
+			j.counts[e.lsn] = what.Mark
+		}
+		return true
+	}
+	j.append(segment.Range{From: e.lsn, To: e.lsn}, what, by, e.position+1)
 	return true
 }
 
 // addRange notes a range that the index has settled as a whole.
 func (j *journal) addRange(from, to segment.LSN, reason segment.SettleReason) {
-	j.append(segment.Range{From: from, To: to}, reason, nil, 0)
+	j.append(segment.Range{From: from, To: to}, Settlement{Reason: reason}, nil, 0)
 }
 
-// find returns the group of a consumer and a reason. One that it does not find may be there: it then has another.
-func (j *journal) find(reason segment.SettleReason, by *ConsumerRef) *group {
+// find returns the group of a consumer and a settlement. It may miss one, which only costs a second group.
+func (j *journal) find(what Settlement, by *ConsumerRef) *group {
 	at := j.other
 	if by != nil {
-		at = by.groups[reason]
+		at = by.groups[what.Reason]
 	}
-	if int(at) < len(j.groups) && j.groups[at].by == by && j.groups[at].reason == reason {
+	if int(at) < len(j.groups) && j.groups[at].by == by && j.groups[at].what == what {
 		return &j.groups[at]
 	}
 	return nil
 }
 
 // append adds a range, which an entry at the position next would extend.
-func (j *journal) append(r segment.Range, reason segment.SettleReason, by *ConsumerRef, next index.Position) {
+func (j *journal) append(r segment.Range, what Settlement, by *ConsumerRef, next index.Position) {
 	at := int32(len(j.runs))
 	j.runs = append(j.runs, run{Range: r})
-	g := j.find(reason, by)
+	g := j.find(what, by)
 	if g != nil {
 		j.runs[g.last].next = at
 		g.last, g.next = at, next
 		return
 	}
 	if by != nil {
-		by.groups[reason] = int32(len(j.groups))
+		by.groups[what.Reason] = int32(len(j.groups))
 	} else {
 		j.other = int32(len(j.groups))
 	}
-	j.groups = append(j.groups, group{by: by, reason: reason, first: at, last: at, next: next})
+	j.groups = append(j.groups, group{by: by, what: what, first: at, last: at, next: next})
 }
 
 // Journal is told what happened to entries of a queue since the last call: for each consumer, nil if nobody had them, and
-// each reason the ranges of their LSNs, which are borrowed.
-type Journal func(by *ConsumerRef, reason segment.SettleReason, ranges []segment.Range)
+// each settlement the ranges of their LSNs, which are borrowed.
+type Journal func(by *ConsumerRef, what Settlement, ranges []segment.Range)
 
 // TakeJournal tells the journal of the queue what happened to its entries since the last call. What came back is told
 // first: what was settled since had come back before.
 func (q *Queue) TakeJournal(scratch []segment.Range, tell Journal) []segment.Range {
 	j := &q.journal
-	for _, returns := range []bool{true, false} {
+	scratch = j.takeCounts(scratch, tell)
+	for _, removes := range []bool{false, true} {
 		for i := range j.groups {
 			g := &j.groups[i]
-			if (g.reason == segment.SettleReturn) != returns {
+			if g.what.Reason.Removes() != removes {
 				continue
 			}
 			scratch = append(scratch[:0], j.runs[g.first].Range)
 			for at := j.runs[g.first].next; at != 0; at = j.runs[at].next {
 				scratch = append(scratch, j.runs[at].Range)
 			}
-			tell(g.by, g.reason, scratch)
+			tell(g.by, g.what, scratch)
 		}
 	}
 	clear(j.groups)
 	j.runs, j.groups = j.runs[:0], j.groups[:0]
+	return scratch
+}
+
+// takeCounts reports the counts that found no room in the runs, once for each value.
+func (j *journal) takeCounts(scratch []segment.Range, tell Journal) []segment.Range {
+	if j.counts == nil {
+		return scratch
+	}
+	lsns := slices.SortedFunc(maps.Keys(j.counts), func(a, b segment.LSN) int {
+		return cmp.Or(cmp.Compare(j.counts[a], j.counts[b]), cmp.Compare(a, b))
+	})
+	scratch = scratch[:0]
+	for i, lsn := range lsns {
+		scratch = append(scratch, segment.Range{From: lsn, To: lsn})
+		if i+1 == len(lsns) || j.counts[lsns[i+1]] != j.counts[lsn] {
+			tell(nil, Settlement{segment.SettleReturn, j.counts[lsn]}, scratch)
+			scratch = scratch[:0]
+		}
+	}
+	j.counts = nil
 	return scratch
 }

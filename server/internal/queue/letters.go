@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/millrace-mq/millrace/index"
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
 
 // What dies in a queue and is wanted elsewhere waits for the dead-letter worker, which takes some at a time. However
 // many die at once, they need next to no memory: see type deathList. What an exchange holds is looked up when it is
@@ -182,4 +185,29 @@ func (a *Agenda) RetryDeaths() {
 		}
 	}
 	a.refusing = nil
+}
+
+// SuspendDeaths records the deaths that still wait for the worker, which has stopped.
+func (q *Queue) SuspendDeaths() {
+	for l := q.letters; l != nil && l.waiting.count > 0; l.waiting.drop() {
+		kind, at := l.waiting.front()
+		lane := q.lanes.of(kind.level)
+		if e, ok := lane.Entry(at); ok {
+			d := Death{Queue: q, Cause: kind.cause, By: kind.by, entry: lane.entry(&e)}
+			d.Mark()
+		}
+	}
+}
+
+// ResumeDeaths hands the entries that are marked as dead to the worker. It is called once after Recovered, before anything is delivered.
+// Entries that the index cannot read now are found when it is their turn to be delivered.
+func (q *Queue) ResumeDeaths() {
+	for lane := range q.lanes.each {
+		for e := range lane.Returned(1, ^segment.LSN(0)) {
+			if cause, dead := Returns(e.Returns).death(); dead && lane.Take(e.Position) {
+				q.deadLetters().waiting.add(deathKind{level: lane.Level(), cause: cause}, e.Position)
+				q.agenda.hasDeaths(q)
+			}
+		}
+	}
 }

@@ -410,9 +410,11 @@ func (q *Queue) handOut(now int64) (waits bool) {
 func (q *Queue) next(l *lane, now int64) (*lane, index.Entry, error) {
 	for {
 		e, ok := l.Next()
-		switch {
+		switch cause, dead := Returns(e.Returns).death(); {
 		case !ok:
 			return nil, e, l.Err()
+		case dead:
+			q.die(l.entry(&e), cause, nil)
 		case e.Deadline != 0 && e.Deadline < now && !q.holdsExpiry():
 			q.die(l.entry(&e), CauseExpired, nil)
 		case q.rules.DeliveryLimit >= 0 && failures(e.Returns) > q.rules.DeliveryLimit:
@@ -472,10 +474,14 @@ func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck boo
 
 // settle removes an entry for good and notes it for the log, with who had it.
 func (q *Queue) settle(e entry, reason segment.SettleReason, by *ConsumerRef) {
-	if q.deleted || !q.lanes.of(e.level).Settle(e.position) || !q.Durable {
-		return
+	if !q.deleted && q.lanes.of(e.level).Settle(e.position) {
+		q.log(e, Settlement{Reason: reason}, by)
 	}
-	if q.journal.add(e, reason, by, q.exactTo()) {
+}
+
+// log notes a settlement for the log, if the queue is durable.
+func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
+	if q.Durable && q.journal.add(e, what, by, q.exactTo()) {
 		q.agenda.note(q)
 	}
 }
@@ -497,24 +503,32 @@ func (q *Queue) forget(e entry) {
 	}
 }
 
-// requeue returns an entry to its original position (ACK-04), from who had it.
-func (q *Queue) requeue(e entry, failed bool, by *ConsumerRef) {
+// exhausted reports whether a return that leaves these counts exceeds the delivery limit (QQ-03).
+func (q *Queue) exhausted(returns uint32, failed bool) bool {
+	return failed && q.rules.DeliveryLimit >= 0 && failures(returns) > q.rules.DeliveryLimit
+}
+
+// requeue returns a delivery to its original position (ACK-04). by is the consumer that had it, and logged is what a transaction has
+// already put in the log.
+func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged segment.SettleReason) {
 	if q.deleted {
 		return
 	}
-	lane := q.lanes.of(e.level)
-	returns := uint32(0)
-	if q.rules.CountsReturns {
+	e := u.entry
+	lane, failed, returns := q.lanes.of(e.level), u.fails(o), uint32(0)
+	counts := q.rules.CountsReturns && o != Interrupted
+	if counts {
 		returns = lane.CountReturn(e.position, countReturn(failed))
-		if limit := q.rules.DeliveryLimit; failed && limit >= 0 && failures(returns) > limit { // QQ-03
-			q.die(e, CauseDeliveryLimit, by)
-			return
-		}
 	}
-	if q.Durable && q.journal.add(e, segment.SettleReturn, by, q.exactTo()) {
-		q.agenda.note(q)
+	switch {
+	case logged == segment.SettleReturn:
+	case logged != 0 || counts && q.exhausted(returns, failed):
+		q.giveUp(e, CauseDeliveryLimit, by, logged)
+		return
+	default:
+		q.log(e, Settlement{segment.SettleReturn, returns}, by)
 	}
-	if q.rules.CountsReturns {
+	if counts {
 		if wait := q.rules.retryWait(Returns(returns), failed); wait > 0 {
 			q.returned = append(q.returned, retry{wait, e})
 			q.agenda.schedule(q)

@@ -23,7 +23,7 @@ func TestMessagesThatWaitForTheirNextDeliveryTakeNoMemoryEach(t *testing.T) {
 	f.push(q, messages)
 	out.take()
 	before := heap()
-	for s.CloseSome(100) {
+	for s.CloseSome(queue.Failed, 100) {
 		f.now++
 		f.dispatch()
 		f.write()
@@ -50,7 +50,7 @@ func TestPurgeOfPrioritiesTakesNoMemoryForEachMessage(t *testing.T) {
 	f.get(q, queue.NewSession(1, out), false)
 	want(t, "purged", q.Purge(), messages-1)
 	ranges := 0
-	q.TakeJournal(nil, func(_ *queue.ConsumerRef, _ segment.SettleReason, some []segment.Range) { ranges += len(some) })
+	q.TakeJournal(nil, func(_ *queue.ConsumerRef, _ queue.Settlement, some []segment.Range) { ranges += len(some) })
 	if ranges > 10 {
 		t.Errorf("%d ranges", ranges)
 	}

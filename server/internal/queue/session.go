@@ -37,13 +37,14 @@ type Outcome uint8
 
 // The outcomes of a delivery.
 const (
-	Acked    Outcome = iota // done with it
-	Rejected                // not wanted, not to be tried again (ACK-05)
-	Returned                // back to the queue (ACK-04)
-	Failed                  // back to the queue too, but counts as a failure (QQ-04)
-	Lost                    // it is damaged in the log, so nobody will ever get it
-	Unread                  // the disk did not give it: back to the queue, to be tried again later
-	Shown                   // an operator only looked at it: back to the queue as redelivered, but no delivery is counted
+	Acked       Outcome = iota // done with it
+	Rejected                   // not wanted, not to be tried again (ACK-05)
+	Returned                   // back to the queue (ACK-04)
+	Failed                     // back to the queue too, but counts as a failure (QQ-04)
+	Lost                       // it is damaged in the log, so nobody will ever get it
+	Unread                     // the disk did not give it: back to the queue, to be tried again later
+	Shown                      // an operator only looked at it: back to the queue as redelivered, but no delivery is counted
+	Interrupted                // the broker stops: back to the queue without being counted, as after a crash
 )
 
 // reason is what the log says of an entry that left its queue so.
@@ -112,6 +113,11 @@ type unsettled struct {
 // outstanding reports whether the delivery can be settled.
 func (u *unsettled) outstanding() bool { return u.queue != nil && !u.reserved }
 
+// fails reports whether a return with this outcome counts towards the delivery limit.
+func (u *unsettled) fails(o Outcome) bool {
+	return (o == Failed || u.queue.rules.EveryReturnFails) && (u.consumer == nil || !u.consumer.NeverFails)
+}
+
 // SetLimit sets the limit that all consumers of the channel share; 0 is none. It takes effect at once
 // (QOS-05).
 func (s *Session) SetLimit(limit int) {
@@ -150,12 +156,12 @@ func (s *Session) Settle(tag Tag, multiple bool, o Outcome) error {
 		if u == nil {
 			return ErrUnknownTag
 		}
-		s.conclude(u, o, false)
+		s.conclude(u, o, 0)
 		s.held.recent.live--
 		s.held.recent.trim()
 		return nil
 	}
-	if !s.held.one(tag, false, func(u *unsettled) { s.conclude(u, o, false) }) {
+	if !s.held.one(tag, false, func(u *unsettled) { s.conclude(u, o, 0) }) {
 		return ErrUnknownTag
 	}
 	s.held.trim()
@@ -179,7 +185,7 @@ func (s *Session) Last() Tag { return s.last }
 // SettleUpTo gives the outcome of at most so many deliveries up to one, the oldest first. It reports whether there are
 // more: others can be let at the queues before it is called again.
 func (s *Session) SettleUpTo(upTo Tag, o Outcome, most int) (more bool) {
-	more = s.held.upTo(upTo, most, func(u *unsettled) { s.conclude(u, o, false) })
+	more = s.held.upTo(upTo, most, func(u *unsettled) { s.conclude(u, o, 0) })
 	s.held.trim()
 	return more
 }
@@ -199,10 +205,10 @@ func (s *Session) RecoverUpTo(upTo Tag, most int) (more bool) {
 
 // Close ends the channel: its consumers are cancelled and what it holds returns to the queues (ERR-05),
 // also what an open transaction had settled (TX-03).
-func (s *Session) Close() { s.CloseSome(math.MaxInt) }
+func (s *Session) Close() { s.CloseSome(Failed, math.MaxInt) }
 
-// CloseSome is Close, but returns at most so much of what the channel holds. It reports whether there is more.
-func (s *Session) CloseSome(most int) (more bool) {
+// CloseSome is Close, but returns at most so many deliveries, with the outcome Failed or Interrupted. It reports whether there are more.
+func (s *Session) CloseSome(o Outcome, most int) (more bool) {
 	if !s.closed {
 		s.closed, s.doomed = true, true
 		s.Rollback()
@@ -210,11 +216,11 @@ func (s *Session) CloseSome(most int) (more bool) {
 			s.consumers[0].Cancel()
 		}
 	}
-	return s.SettleUpTo(s.last, Failed, most)
+	return s.SettleUpTo(s.last, o, most)
 }
 
-// conclude applies the outcome and gives the credit back. logged says that the log knows already.
-func (s *Session) conclude(u *unsettled, o Outcome, logged bool) {
+// conclude applies the outcome and gives the credit back. logged is what a transaction has already put in the log, or 0.
+func (s *Session) conclude(u *unsettled, o Outcome, logged segment.SettleReason) {
 	q, c := u.queue, u.consumer
 	by := s.refOf(q, c)
 	switch {
@@ -229,17 +235,17 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged bool) {
 			q.concludeRead(s, u, o)
 			return
 		}
-	case (o == Returned || o == Failed) && c != nil && c.Transfers:
+	case (o == Returned || o == Failed || o == Interrupted) && c != nil && c.Transfers:
 		q.putBack(u.entry, false)
-	case o == Returned || o == Failed:
-		q.requeue(u.entry, (o == Failed || q.rules.EveryReturnFails) && (c == nil || !c.NeverFails), by)
+	case o == Returned || o == Failed || o == Interrupted:
+		q.requeue(u, o, by, logged)
 	case o == Shown:
 		q.putBack(u.entry, true)
 	case o == Unread:
 		q.postpone(u.entry)
 	case o == Rejected && q.rules.DeadLetters:
-		q.die(u.entry, CauseRejected, by)
-	case logged:
+		q.giveUp(u.entry, CauseRejected, by, logged)
+	case logged != 0 && logged.Removes():
 		q.forget(u.entry)
 	default:
 		q.settle(u.entry, o.reason(), by)

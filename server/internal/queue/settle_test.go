@@ -240,10 +240,10 @@ func TestTransactionSettlesWhatTheLogWasNotTold(t *testing.T) {
 		t.Fatal(err)
 	}
 	told := ""
-	s.Reserved(func(_ *queue.Queue, _ *queue.ConsumerRef, reason segment.SettleReason, lsn segment.LSN) {
-		told += reasons[reason]
+	s.Reserved(func(_ *queue.Queue, _ *queue.ConsumerRef, what queue.Settlement, lsn segment.LSN) {
+		told += reasons[what.Reason] + " "
 	})
-	want(t, "told to the log", told, "ack")
+	want(t, "told to the log", told, "dead ack ")
 	q.SetRules(queue.NoRules, f.now) // a policy takes the exchange away
 	s.Commit()
 	f.dispatch()

@@ -11,13 +11,13 @@ import (
 type reservation struct {
 	from, to Tag
 	outcome  Outcome
-	logged   bool // the log has them
+	logged   segment.SettleReason // what the log says of them; 0 if nothing
 }
 
 // reservations are in the order in which they were made.
 type reservations []reservation
 
-func (r *reservations) add(tag Tag, o Outcome, logged bool) {
+func (r *reservations) add(tag Tag, o Outcome, logged segment.SettleReason) {
 	if last := len(*r) - 1; last >= 0 {
 		if l := &(*r)[last]; tag == l.to+1 && o == l.outcome && logged == l.logged {
 			l.to = tag
@@ -49,7 +49,7 @@ func (s *Session) eachReserved(do func(r *reservation, u *unsettled)) {
 func (s *Session) Reserve(tag Tag, multiple bool, o Outcome) error {
 	reserve := func(u *unsettled) {
 		u.reserved = true
-		s.reserved.add(u.tag, o, false)
+		s.reserved.add(u.tag, o, 0)
 	}
 	if !multiple {
 		if !s.held.one(tag, false, reserve) {
@@ -64,19 +64,45 @@ func (s *Session) Reserve(tag Tag, multiple bool, o Outcome) error {
 	return err
 }
 
-// Reserved calls yield, with who had the message, for each reserved settlement that the log must know about. It is called once, and what
-// it yields must be in the log before Commit.
-func (s *Session) Reserved(yield func(q *Queue, by *ConsumerRef, reason segment.SettleReason, lsn segment.LSN)) {
+// Reserved calls yield for each reserved settlement that the log must know about, with the consumer that had the message. It is called
+// once, and what it yields must be in the log before Commit.
+func (s *Session) Reserved(yield func(q *Queue, by *ConsumerRef, what Settlement, lsn segment.LSN)) {
 	var known reservations
 	s.eachReserved(func(r *reservation, u *unsettled) {
-		logged := !u.returned && r.outcome != Returned && r.outcome != Failed && !u.entry.transient && u.queue.Durable && !u.queue.deleted &&
-			(r.outcome != Rejected || !u.queue.rules.DeadLetters) // a dead letter leaves with its transfer
-		if logged {
-			yield(u.queue, s.refOf(u.queue, u.consumer), r.outcome.reason(), u.entry.lsn)
+		var what Settlement
+		if q := u.queue; !u.returned && !u.entry.transient && q.Durable && !q.deleted {
+			if what = q.settlementOf(u, r.outcome); what.Reason != 0 {
+				yield(q, s.refOf(q, u.consumer), what, u.entry.lsn)
+			}
 		}
-		known.add(u.tag, r.outcome, logged)
+		known.add(u.tag, r.outcome, what.Reason)
 	})
 	s.reserved = known
+}
+
+// settlementOf returns what the log must say of an entry with this outcome so that a crash cannot undo it. That is nothing for a return that is
+// not counted.
+func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
+	cause := CauseRejected
+	switch o {
+	case Rejected:
+	case Returned, Failed:
+		current, ok := q.lanes.of(u.entry.level).Entry(u.entry.position)
+		if !ok || !q.rules.CountsReturns {
+			return Settlement{}
+		}
+		returns := countReturn(u.fails(o))(current.Returns)
+		if !q.exhausted(returns, u.fails(o)) {
+			return Settlement{segment.SettleReturn, returns}
+		}
+		cause = CauseDeliveryLimit
+	default:
+		return Settlement{Reason: o.reason()}
+	}
+	if q.rules.DeadLetters {
+		return deadOf(cause) // the entry leaves later, in one batch with its dead letter
+	}
+	return Settlement{Reason: cause.reason()}
 }
 
 // Commit makes the reserved settlements take effect.

@@ -46,14 +46,7 @@ func (r *Replayer) applyToQueues(record segment.Record, queues []segment.QueueID
 	case segment.KindPublish:
 		return r.applyPublish(record, queues)
 	case segment.KindSettle:
-		settled, err := record.Settle()
-		// A return is not counted again: the index may have counted it already.
-		if q := r.queue(record.VHost(), settled.Queue); err == nil && q != nil && settled.Reason != segment.SettleReturn {
-			for span := range settled.Ranges() {
-				q.Settled(span.From, span.To)
-			}
-		}
-		return err
+		return r.applySettle(record)
 	case segment.KindRestore:
 		return r.applyRestore(record)
 	case segment.KindHorizon:
@@ -174,6 +167,23 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 func (r *Replayer) wasDeleted(id segment.QueueID) bool {
 	_, deleted := r.deleted[id]
 	return deleted || r.snapshotIntact && segment.LSN(id) < r.snapshotLSN
+}
+
+// applySettle removes entries from their queue, or marks those that stay in it.
+func (r *Replayer) applySettle(record segment.Record) error {
+	settled, err := record.Settle()
+	q := r.queue(record.VHost(), settled.Queue)
+	if err != nil || q == nil {
+		return err
+	}
+	for span := range settled.Ranges() {
+		if settled.Reason.Removes() {
+			q.Settled(span.From, span.To)
+		} else {
+			q.Marked(span.From, span.To, queue.Settlement{Reason: settled.Reason, Mark: settled.Mark})
+		}
+	}
+	return nil
 }
 
 // applyRestore puts the listed messages back into their queue. It skips those that the log no longer has: they have left the queue

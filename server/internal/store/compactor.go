@@ -264,6 +264,11 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup) e
 		if n := live.missing(); n > 0 {
 			return fmt.Errorf("%d of %d: %w", n, live.entries, errMissing)
 		}
+		if live.droppedMarks {
+			if settled, err = s.AwaitSettlements(); err != nil {
+				return err
+			}
+		}
 		return s.cfg.Term.AwaitSafeAndSynced(ctx, settled)
 	})
 	if errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {

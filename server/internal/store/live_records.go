@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -32,6 +33,11 @@ type liveRecords struct {
 	restored map[segment.QueueID]segment.LSN // each queue's last restore, if it had one
 	unnamed  []segment.QueueID               // those queues that may have restored entries in the range
 	inLog    func(segment.Range) bool
+
+	// Marks are looked up in the queues as their records are read, which is later than asOf. If one is dropped, the record that replaces
+	// it must be synced first.
+	hosts        []*state.Host
+	droppedMarks bool
 
 	found  int   // entries whose records were found
 	needed int64 // their size, computed as in bytesOf
@@ -77,15 +83,15 @@ func (s *Store) FindLive(from, to segment.LSN) (*liveRecords, error) {
 	set := &liveRecords{from: from, to: to, queues: make(map[segment.QueueID][]*liveRange)}
 	set.restored, set.inLog = make(map[segment.QueueID]segment.LSN), s.Log.HasAny
 	set.asOf = s.Applied()
-	hosts := s.Hosts()
-	for _, h := range hosts {
+	set.hosts = s.Hosts()
+	for _, h := range set.hosts {
 		if err := set.gatherQueues(h); err != nil {
 			s.MarkIndexDamaged(err)
 			return nil, fmt.Errorf("virtual host %q: %w", h.Name, err)
 		}
 	}
 	// This follows the queues, so a message delivered meanwhile was either live in its queue or is found here.
-	for _, h := range hosts {
+	for _, h := range set.hosts {
 		set.sent = h.Leader().AppendSending(set.sent, from, to)
 	}
 	slices.SortFunc(set.sent, func(a, b segment.Range) int { return cmp.Compare(a.From, b.From) })
@@ -200,14 +206,36 @@ func (set *liveRecords) needsSettle(r segment.Record) bool {
 	if err != nil {
 		return true
 	}
-	if _, exists := set.queues[settle.Queue]; !exists || settle.Reason == segment.SettleReturn {
-		return false // a return removes nothing: it is only history
+	if _, exists := set.queues[settle.Queue]; !exists {
+		return false
+	}
+	if !settle.Reason.Removes() {
+		return settle.Mark != 0 && set.needsMark(r.VHost(), &settle) // without a mark it is only history
 	}
 	for span := range settle.Ranges() {
 		if !set.covers(span, r.LSN()) || span.From < set.restored[settle.Queue] && set.inLog(span) {
 			return true
 		}
 	}
+	return false
+}
+
+// needsMark reports whether an entry still has the delivery counts, or the cause of death, that a settle record gave it.
+func (set *liveRecords) needsMark(vhost uint32, settle *segment.Settle) bool {
+	i := slices.IndexFunc(set.hosts, func(h *state.Host) bool { return h.ID == vhost })
+	if i < 0 {
+		return false
+	}
+	h := set.hosts[i]
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
+	q := h.Queues.ByID[settle.Queue]
+	for span := range settle.Ranges() {
+		if q != nil && q.NeedsMark(span.From, span.To, queue.Settlement{Reason: settle.Reason, Mark: settle.Mark}) {
+			return true
+		}
+	}
+	set.droppedMarks = true
 	return false
 }
 

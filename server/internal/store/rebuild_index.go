@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -135,9 +136,15 @@ func (s *Store) restoreLost(lost []index.LostEntries) ([]index.LostEntries, erro
 		var again []index.LostEntries
 		for i, l := range lost {
 			items, known := itemsOf(past, l)
+			var returned []index.Entry
+			withLevel(past, l, func(level *index.Queue) { returned = slices.Collect(level.Returned(l.From, l.To)) })
 			withLevel(s.State, l, func(level *index.Queue) {
 				if !known || !level.Restore(l, items, waiting[i]) {
 					again = append(again, l)
+					return
+				}
+				for _, e := range returned {
+					level.MergeReturns(e.LSN, e.LSN, queue.Returns(e.Returns).Merge)
 				}
 			})
 		}
