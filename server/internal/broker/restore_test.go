@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 func TestUnroutableMessagesKeepToTheirShare(t *testing.T) {
@@ -56,6 +57,19 @@ func TestConfirmWaitsForAQueueThatWasBackfilledAfterRouting(t *testing.T) {
 	want(t, "synced at the confirm", publisher.sink.confirms()[0].synced, f.broker.LastInLog())
 	f.crash(loseIndex)
 	want(t, "messages", f.client().drain("q"), "m")
+}
+
+// The first dead letters after a backfill are routed twice, and the second time must cut cycles too (DLX-08).
+func TestBackfillLetsNoDeadLetterBackIntoItsQueue(t *testing.T) {
+	t.Parallel()
+	c := open(t).client()
+	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-max-length": int32(1), "x-dead-letter-exchange": "amq.fanout"}})
+	c.bind("amq.fanout", c.durable("dead"), "")
+	want(t, "bind", c.BindQueue("amq.fanout", "q", "", amqp.Table{"x-backfill-from": "first"}), nil)
+	c.consume("dead", queue.Consumer{NoAck: true})
+	c.send("q", "old", "new")
+	want(t, "dead letter", c.received(1), "old")
+	want(t, "messages", c.drain("q"), "new")
 }
 
 // This broker writes no checkpoint, whose sync would bring them too.

@@ -141,6 +141,17 @@ func (l *DeadLetter) InCircle(queue string) bool {
 	return circle(deaths, queue)
 }
 
+// InCircle is [DeadLetter.InCircle] for a message as it is stored. It is false for all but dead letters.
+func (m *Message) InCircle(queue string) bool {
+	if m.Flags&segment.FlagDeadLettered == 0 {
+		return false
+	}
+	raw, _ := m.Header.Headers()
+	headers, _ := raw.Decode() // the broker has encoded them
+	deaths, _ := headers[headerDeaths].([]any)
+	return circle(deaths, queue)
+}
+
 func circle(deaths []any, queueName string) bool {
 	for _, one := range deaths {
 		death, _ := one.(amqp.Table)
