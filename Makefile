@@ -16,7 +16,7 @@ SUITE     = compare
 ARGS      =
 
 # Packages whose tests build a binary. Go's test cache cannot see that binary, so they run with -count=1.
-BLACK_BOX  = ./cmd/millrace ./internal/e2e ./tools/packaging
+BLACK_BOX  = ./cmd/millrace ./internal/e2e ./server/internal/modeltest ./tools/packaging
 # Go tests packages in the order given. These take longest, so they start first.
 SLOWEST    = ./server/internal/frontend/... ./server/internal/broker ./benchmarks/load
 IN_PROCESS = $$(go list $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(BLACK_BOX)))
@@ -65,7 +65,7 @@ quick: ## the tests that start no process or load generator, at their smallest s
 test: ## the tests of every package, and one end-to-end path for each protocol; needs only Go
 	go build ./...
 	{
-		go test $(OVERLAP) -count=1 ./cmd/millrace
+		go test $(OVERLAP) -count=1 ./cmd/millrace ./server/internal/modeltest
 		go test $(OVERLAP) -count=1 -run '^TestSmoke' ./internal/e2e
 	} &
 	status=0
@@ -76,7 +76,7 @@ test: ## the tests of every package, and one end-to-end path for each protocol; 
 # The root package only checks source files, so the race detector has nothing to find in it.
 # It slows models down tenfold, so they run at their smallest sizes here; 'make test' runs their normal sizes.
 .PHONY: race
-race: ## the tests of every package with the race detector, except internal/e2e and tools/packaging
+race: ## the tests of every package with the race detector, except internal/e2e, the model test and tools/packaging
 	export MILLRACE_QUICK=1 RAPID_CHECKS=20
 	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -vx "$$(go list -m)")
 	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
@@ -98,7 +98,7 @@ packaging: ## build the packages and the image, install them and use them
 .PHONY: soak
 soak: ## the tests at their largest sizes: more seeds, rounds and cut points
 	export MILLRACE_SOAK=1
-	go test -count=1 -timeout 4h $(IN_PROCESS)
+	go test -count=1 -timeout 4h $(IN_PROCESS) ./server/internal/modeltest
 	go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
 
 .PHONY: check

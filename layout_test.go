@@ -82,6 +82,7 @@ var importTable = map[string]struct {
 	"internal/trim":                    {forbidden: []string{"os", "net"}},
 	"internal/smalldisk":               {forbidden: []string{"net"}},
 	"internal/brokertest":              {},
+	"server/internal/modeltest":        {forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/e2e":                     {},
 	"internal/testsize":                {forbidden: []string{"net", "time"}},
 	"cmd/millrace/settings":            {ours: []string{"internal/textfile", "tools/command", "tools/terminal"}, forbidden: []string{"os", "time", "sync", "context"}},

@@ -1,0 +1,148 @@
+package modeltest
+
+import (
+	"cmp"
+	"slices"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
+)
+
+// reader is the real side of a model.Channel.
+type reader struct {
+	*amqp.Channel
+	host       string
+	deliveries <-chan amqp.Delivery // nil without a consumer
+	tags       map[model.Seq]uint64 // of the latest delivery of each message
+}
+
+func (r *run) reader(h *model.Host, c *model.Channel) *reader {
+	if r.readers[c.ID] == nil {
+		r.readers[c.ID] = &reader{Channel: r.newChannel(r.connection(h)), host: h.Name, tags: map[model.Seq]uint64{}}
+	}
+	return r.readers[c.ID]
+}
+
+func (r *run) expectDelivery(got amqp.Delivery, want model.Entry) {
+	m := received(got.Exchange, got.RoutingKey, string(got.Body), int(got.DeliveryMode), int(got.Priority), r.headersOf(got.Headers))
+	r.expect("delivery", describe(m), describe(want.Message))
+	if want.Delivered || !want.MayBeFlagged {
+		r.expect("redelivered flag of "+label(want.Body), got.Redelivered, want.Delivered)
+	}
+	r.expect("x-delivery-count of "+label(want.Body), cmp.Or(got.Headers["x-delivery-count"], any(0)), want.Failures)
+}
+
+// receiveAMQP waits for the deliveries to consumers. The queues' counts show any others.
+func (r *run) receiveAMQP(deliveries []model.Delivery) {
+	for _, want := range deliveries {
+		if rd := r.readers[want.Channel]; rd != nil {
+			got := await(r, "the delivery of "+describe(want.Message), rd.deliveries)
+			r.expectDelivery(got, want.Entry)
+			rd.tags[want.Seq] = got.DeliveryTag
+		}
+	}
+}
+
+// getOne calls basic.get and returns the delivery tag.
+func (r *run) getOne(ch *amqp.Channel, queue string, noAck bool, want model.Entry, found bool) uint64 {
+	got, ok, err := ch.Get(queue, noAck)
+	r.must(err)
+	if r.expect("a message for basic.get", ok, found); found {
+		r.expectDelivery(got, want)
+	}
+	return got.DeliveryTag
+}
+
+func take(r *run) {
+	h, q := r.queue(readable)
+	want, found := q.Take()
+	r.plan("%s: get from %s without an ack", h.Name, q.Name)
+	r.getOne(r.channel(h), q.Name, true, want, found)
+}
+
+func get(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return readable(q) && len(q.Ready()) > 0 })
+	channels := model.Sorted(h.Channels)
+	at := slices.IndexFunc(channels, func(c *model.Channel) bool { return c.Queue == q && c.Prefetch == 0 })
+	if at < 0 {
+		at, channels = 0, []*model.Channel{q.OpenChannel(0)}
+	}
+	c := channels[at]
+	want, _ := c.Get()
+	r.plan("%s: get %s from %s on channel %d", h.Name, label(want.Body), q.Name, c.ID)
+	rd := r.reader(h, c)
+	rd.tags[want.Seq] = r.getOne(rd.Channel, q.Name, false, want, true)
+}
+
+func consume(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return readable(q) && q.Consumers() == 0 })
+	c := q.OpenChannel(pick(r, 1, 2, 5))
+	r.plan("%s: consume from %s on channel %d with prefetch %d", h.Name, q.Name, c.ID, c.Prefetch)
+	rd := r.reader(h, c)
+	r.must(rd.Qos(c.Prefetch, 0, false))
+	var err error
+	rd.deliveries, err = rd.Consume(q.Name, "", false, false, false, false, nil)
+	r.must(err)
+}
+
+func settle(r *run) {
+	h := r.host()
+	c := pickIf(r, model.Sorted(h.Channels), func(c *model.Channel) bool { return len(c.Held) > 0 })
+	verdict, last := pick(r, model.Ack, model.Reject, model.Reject, model.Requeue, model.Fail, model.Fail), r.rand.IntN(len(c.Held))
+	messages, multiple := c.Held[last:last+1], verdict != model.Fail && r.oneIn(3)
+	if multiple {
+		messages = c.Held[:last+1]
+	}
+	rd, tag := r.readers[c.ID], r.readers[c.ID].tags[c.Held[last]]
+	c.Settle(messages, verdict)
+	r.plan("%s: %s tag %d, multiple %v, of %s on channel %d", h.Name, verdict, tag, multiple, c.Queue.Name, c.ID)
+	switch {
+	case verdict == model.Ack:
+		r.must(rd.Ack(tag, multiple))
+	case verdict == model.Requeue || multiple:
+		r.must(rd.Nack(tag, multiple, verdict == model.Requeue))
+	default:
+		r.must(rd.Reject(tag, verdict == model.Fail))
+	}
+	r.must(roundTrip(rd.Channel))
+}
+
+func closeChannel(r *run) {
+	h := r.host()
+	r.closeChannel(h, pick(r, model.Sorted(h.Channels)...))
+}
+
+func (r *run) closeChannel(h *model.Host, c *model.Channel) {
+	c.Close()
+	r.plan("%s: close channel %d of %s", h.Name, c.ID, c.Queue.Name)
+	r.must(r.readers[c.ID].Close())
+	delete(r.readers, c.ID)
+}
+
+// reconnect closes the administrator's connection, which deletes its exclusive queues.
+func reconnect(r *run) {
+	h := r.host()
+	for _, c := range model.Sorted(h.Channels) { // one at a time: a connection closes them in any order
+		r.closeChannel(h, c)
+		r.check()
+	}
+	for _, q := range model.Sorted(h.Queues) {
+		if q.Exclusive && ofAMQP(q) {
+			q.Delete()
+		}
+	}
+	r.plan("%s: close the connection", h.Name)
+	r.must(r.connection(h).Close())
+	delete(r.connections, h.Name)
+}
+
+func pause(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return readable(q) && !q.Exclusive && (q.Paused || q.Consumers() > 0) })
+	action := "resume"
+	if q.Paused = !q.Paused; q.Paused {
+		action = "pause"
+	}
+	r.plan("%s: %s %s", h.Name, action, q.Name)
+	r.call("POST", path("queues", h.Name, q.Name, action), object{}, nil)
+}

@@ -1,0 +1,128 @@
+package modeltest
+
+import (
+	"slices"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
+)
+
+// shared reports whether any client may take messages from a queue.
+func shared(q *model.Queue) bool { return !q.Exclusive && q.Type != model.Stream }
+
+func purge(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return shared(q) && len(q.Entries) > 0 })
+	want, byAPI := q.Purge(), r.oneIn(3)
+	r.plan("%s: purge %s", h.Name, q.Name)
+	if byAPI {
+		r.call("DELETE", path("queues", h.Name, q.Name, "contents"), nil, nil)
+		return
+	}
+	n, err := r.channel(h).QueuePurge(q.Name, false)
+	r.must(err)
+	r.expect("purged messages", n, want)
+}
+
+func undo(r *run) {
+	h := r.host()
+	name, kind := pick(r, queueNames...), pick(r, model.Purge, model.Deletion, model.Rejection)
+	if !r.oneIn(20) { // else there is probably nothing to undo, or only in a former virtual host
+		loss := pickIf(r, h.Losses(), func(l *model.Loss) bool { return !l.Final || r.oneIn(10) })
+		name, kind = loss.Queue.Name, loss.Kind
+	}
+	r.skipUnless(h.Queues[name] == nil || !h.Queues[name].Exclusive)
+	want, accepted := h.Undo(name, kind)
+	r.plan("%s: undo the last %s of %s", h.Name, kind, name)
+	var reply struct{ Messages int }
+	r.expectAccepted(r.request("POST", path("undo", h.Name), object{"queue": name, "kind": kind}, &reply), accepted)
+	r.expect("messages of the undo", reply.Messages, want)
+}
+
+// backfill makes a binding that asks for older messages: from the start, from the record of a message, or only unroutable ones.
+func backfill(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return ofAMQP(q) && (q.Type != model.Stream || r.oneIn(5)) })
+	b := r.binding(h, q.Name)
+	arguments := bindingArguments(b)
+	switch pick(r, "first", "record", "record", "unroutable") {
+	case "first":
+		b.Marker, arguments[model.Backfill] = model.Backfill, "first"
+	case "unroutable":
+		b.Marker, arguments[model.Rescue] = model.Rescue, true
+	default:
+		r.backfillFromRecord(h, b)
+		return
+	}
+	accepted := h.Bind(b, 0)
+	r.plan("%s: bind %+v", h.Name, b)
+	r.sendBind(h, b, arguments, accepted)
+}
+
+func (r *run) backfillFromRecord(h *model.Host, b model.Binding) {
+	q := pickIf(r, model.Sorted(h.Queues), func(q *model.Queue) bool { return !q.Exclusive })
+	at := slices.IndexFunc(q.Entries, func(e model.Entry) bool { return r.m.Remembers(e.Seq) && len(e.Deaths) == 0 })
+	r.skipUnless(at >= 0)
+	from := q.Entries[at]
+	b.Marker = model.Backfill
+	accepted := h.Bind(b, from.Seq)
+	r.plan("%s: bind %+v from the record of %s in %s", h.Name, b, label(from.Body), q.Name)
+	messages, refusal := r.browse(model.QueueName{Host: h.Name, Queue: q.Name})
+	r.expectAccepted(refusal, true)
+	arguments := bindingArguments(b)
+	arguments[model.Backfill] = messages[at].Record
+	r.sendBind(h, b, arguments, accepted)
+}
+
+// rescue picks an unroutable message, mostly makes a binding for it, and rescues all like it.
+func rescue(r *run) {
+	h := r.host()
+	m := pick(r, h.Unroutable()...)
+	if _, exists := h.Exchanges[m.Exchange]; exists && !r.oneIn(4) {
+		r.bind(h, model.Binding{Source: m.Exchange, Destination: pickIf(r, model.Sorted(h.Queues), ofAMQP).Name, Key: m.Key})
+		r.check()
+	}
+	want, accepted := h.Rescue(m.Exchange, m.Key)
+	r.plan("%s: rescue the messages to %q %q", h.Name, m.Exchange, m.Key)
+	var reply struct{ Queues map[string]int }
+	r.expectAccepted(r.request("POST", path("rescue", h.Name), object{"exchange": m.Exchange, "routing_key": m.Key}, &reply), accepted)
+	r.expect("rescued messages", reply.Queues, want)
+}
+
+func move(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return shared(q) && len(q.Ready()) > 0 })
+	var to model.Destination
+	request := object{"count": pick(r, 1, 3, 50)}
+	switch way := pick(r, "to_queue", "to_queue", "to_exchange", "to_origin"); way {
+	case "to_queue":
+		to.Queue = pickIf(r, model.Sorted(h.Queues), func(other *model.Queue) bool { return other != q && ofAMQP(other) }).Name
+		request[way] = to.Queue
+	case "to_exchange":
+		to.Exchange = r.ownExchange(h)
+		request[way] = to.Exchange
+	default:
+		to.Origin, request[way] = true, true
+	}
+	moved, left := q.Move(to, request["count"].(int))
+	r.plan("%s: move from %s %v", h.Name, q.Name, request)
+	var reply struct{ Moved, Left int }
+	r.call("POST", path("queues", h.Name, q.Name, "move"), request, &reply)
+	r.expect("moved and left", []int{reply.Moved, reply.Left}, []int{moved, left})
+}
+
+// fillHistory writes more than the history holds, so that the broker compacts and deletes the older files.
+func fillHistory(r *run) {
+	const queue, size = "traffic", 15 << 10
+	h := r.host()
+	r.m.Forget(r.m.Now())
+	r.plan("%s: fill the history", h.Name)
+	ch := r.channel(h)
+	_, err := ch.QueueDeclare(queue, false, false, true, false, amqp.Table{"x-max-length": 0})
+	r.must(err)
+	for range historyBytes/size + 4 {
+		r.publishConfirmed(r.connection(h), &model.Message{Key: queue, Body: strings.Repeat(".", size)}, model.Outcome{Routed: true})
+		r.feedFollower()
+	}
+	_, err = ch.QueueDelete(queue, false, false, false)
+	r.must(err)
+}

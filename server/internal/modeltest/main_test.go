@@ -1,0 +1,80 @@
+package modeltest
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/testsize"
+)
+
+const defaultSteps = 200
+
+var (
+	firstSeed = flag.Uint64("model.first", 1, "first seed")
+	seedCount = flag.Uint64("model.seeds", 0, "number of seeds; 0 chooses by the size of the test run")
+	stepCount = flag.Int("model.steps", defaultSteps, "steps for each seed")
+	prebuilt  = flag.String("model.binary", "", "absolute path of the millrace binary to test; if empty, it is built")
+	timeout   = flag.Duration("model.timeout", brokertest.Timeout, "how long the broker may take to reach the model's state")
+	keep      = flag.String("model.keep", "", "existing folder that receives the data folders of failed seeds")
+)
+
+func TestMain(m *testing.M) { os.Exit(brokertest.Main(m)) }
+
+func binary(t *testing.T) string {
+	t.Helper()
+	brokertest.NeedsProcess(t)
+	if *prebuilt != "" {
+		return *prebuilt
+	}
+	return brokertest.Binary(t)
+}
+
+func TestModel(t *testing.T) {
+	path, seeds := binary(t), *seedCount
+	if seeds == 0 {
+		seeds = testsize.Pick[uint64](2, 12, 1000)
+	}
+	var mu sync.Mutex
+	played := map[string]int{}
+	t.Cleanup(func() {
+		for _, op := range operations() {
+			t.Logf("%7d %s: %s", played[op.name], op.subject, op.name)
+			if played[op.name] == 0 && seeds*uint64(*stepCount) >= 50*defaultSteps && !t.Failed() {
+				t.Errorf("no seed has played %q", op.name)
+			}
+		}
+	})
+	for seed := *firstSeed; seed < *firstSeed+seeds; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			r := newRun(config{binary: path, root: t.TempDir(), seed: seed, steps: *stepCount, timeout: *timeout})
+			if err := r.play(); err != nil {
+				t.Errorf("%s\nThe broker's last output:\n%s\nSeed %d, step %s\n%v\n\nRepeat it with\n"+
+					"go test -count=1 ./server/internal/modeltest -run 'TestModel$' -model.first %d -model.seeds 1 -model.steps %d",
+					strings.Join(r.log, "\n"), r.output(), seed, r.log[len(r.log)-1], err, seed, *stepCount)
+				keepFolder(t, r)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for name, n := range r.played {
+				played[name] += n
+			}
+		})
+	}
+}
+
+func keepFolder(t *testing.T, r *run) {
+	t.Helper()
+	if *keep == "" {
+		return
+	}
+	if err := os.Rename(r.root, filepath.Join(*keep, fmt.Sprint(r.seed))); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,147 @@
+package model
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+)
+
+// Broker is the state of a broker.
+type Broker struct {
+	Hosts map[string]*Host
+	Users map[string]User
+
+	now       Seq
+	forgotten Seq // events up to here may have left the history
+	effects   Effects
+}
+
+// Seq numbers events in the order of the log.
+type Seq int
+
+// User is a user's login.
+type User struct {
+	Password, Tag string
+}
+
+// Permission is what a user may do in a virtual host, as regular expressions.
+type Permission struct {
+	Configure, Write, Read string
+}
+
+// Host is a virtual host.
+type Host struct {
+	Name             string
+	DefaultType      Type
+	Permissions      map[string]Permission
+	Exchanges        map[string]Exchange
+	Bindings         []Binding
+	Queues           map[string]*Queue
+	Policies         map[string]Policy
+	OperatorPolicies map[string]Policy
+	Channels         map[Seq]*Channel
+	Sessions         map[string]*Session
+	Retained         map[string]*Message
+
+	broker     *Broker
+	log        []*Message
+	declared   map[string]Seq // of exchanges
+	unroutable map[Seq]bool   // messages that wait for a rescue
+	losses     []*Loss
+	deaths     []death // wait for Settle
+}
+
+// Effects are the results of a change that the state does not show.
+type Effects struct {
+	// Deliveries are what consumers and MQTT clients receive.
+	Deliveries []Delivery
+	// Touched are the queues whose messages have changed, in the order of the changes.
+	Touched []QueueName
+	// Unsynced reports that a crash may undo a part of the change, although the broker has answered.
+	Unsynced bool
+	// Unspecified is the reason why the change has more than one correct result, or empty. If it is set, the model is invalid.
+	Unspecified string
+}
+
+// QueueName names a queue in a broker.
+type QueueName struct {
+	Host, Queue string
+}
+
+// Admin is the user whom a new broker has. The model assumes that nobody changes it.
+const Admin = "guest"
+
+// New returns a broker on a new data folder.
+func New() *Broker {
+	b := &Broker{Hosts: map[string]*Host{}, Users: map[string]User{Admin: {Password: Admin, Tag: "administrator"}}}
+	b.PutHost("/", Classic)
+	return b
+}
+
+// PutHost creates a virtual host in which Admin may do everything, or changes its default queue type.
+func (b *Broker) PutHost(name string, defaultType Type) {
+	if b.Hosts[name] == nil {
+		b.Hosts[name] = &Host{
+			Name: name, broker: b, Permissions: map[string]Permission{Admin: {".*", ".*", ".*"}},
+			Exchanges: map[string]Exchange{"amq.direct": {Type: "direct", Durable: true}, TopicExchange: {Type: "topic", Durable: true}},
+			Queues:    map[string]*Queue{}, Policies: map[string]Policy{}, OperatorPolicies: map[string]Policy{},
+			Channels: map[Seq]*Channel{}, Sessions: map[string]*Session{}, Retained: map[string]*Message{},
+			declared: map[string]Seq{}, unroutable: map[Seq]bool{},
+		}
+	}
+	b.Hosts[name].DefaultType = defaultType
+}
+
+// DeleteHost deletes a virtual host with its history. A later one of the same name inherits nothing.
+func (b *Broker) DeleteHost(name string) { delete(b.Hosts, name) }
+
+// DeleteUser deletes a user with all permissions.
+func (b *Broker) DeleteUser(name string) {
+	delete(b.Users, name)
+	for _, h := range b.Hosts {
+		delete(h.Permissions, name)
+	}
+}
+
+// Permits reports whether an expression of a permission covers a name. The empty name is the default exchange.
+func Permits(expression, name string) bool {
+	if name == "" {
+		name = "amq.default"
+	}
+	return expression != "" && regexp.MustCompile(expression).MatchString(name)
+}
+
+// Settle does what a broker does by itself after a change: it delivers, expires, drops and dead-letters until nothing is left to do.
+// It returns the effects of all changes since the last call.
+func (b *Broker) Settle() Effects {
+	for _, h := range Sorted(b.Hosts) {
+		h.settle()
+	}
+	effects := b.effects
+	b.effects = Effects{}
+	return effects
+}
+
+// Now returns the number of the latest event.
+func (b *Broker) Now() Seq { return b.now }
+
+func (b *Broker) next() Seq {
+	b.now++
+	return b.now
+}
+
+// unspecifiedIf notes that the current change has more than one correct result.
+func (h *Host) unspecifiedIf(condition bool, reason string) {
+	if condition {
+		h.broker.effects.Unspecified = reason
+	}
+}
+
+// Sorted returns the values of a map in the order of their keys, so that no result depends on Go's order of iteration.
+func Sorted[K ~string | ~int, V any](m map[K]V) []V {
+	values := make([]V, 0, len(m))
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		values = append(values, m[key])
+	}
+	return values
+}

@@ -1,0 +1,152 @@
+package model
+
+import "slices"
+
+// Channel is an AMQP channel that reads one queue. A queue has at most one consumer.
+type Channel struct {
+	ID       Seq
+	Queue    *Queue
+	Prefetch int   // of its consumer; 0 if it has none
+	Held     []Seq // its unacked messages, in the order of their tags
+}
+
+// Delivery is a message that somebody receives.
+type Delivery struct {
+	Entry
+	Host    string
+	Channel Seq // 0 for MQTT
+
+	Clients []string // the MQTT clients, one of which gets it
+	QoS     int      // -1 if it depends on the client
+	Retain  bool
+}
+
+// Verdict is how a consumer settles a message.
+type Verdict string
+
+// The verdicts. Only Fail counts towards a delivery limit (QQ-04).
+const (
+	Ack     Verdict = "ack"
+	Reject  Verdict = "reject"
+	Requeue Verdict = "nack with requeue"
+	Fail    Verdict = "reject with requeue"
+)
+
+// OpenChannel opens a channel, with a consumer if prefetch is not 0.
+func (q *Queue) OpenChannel(prefetch int) *Channel {
+	c := &Channel{ID: q.host.broker.next(), Queue: q, Prefetch: prefetch}
+	q.host.Channels[c.ID] = c
+	return c
+}
+
+// Take removes the next message, as basic.get does without an acknowledgement.
+func (q *Queue) Take() (e Entry, ok bool) {
+	ready := q.Ready()
+	if len(ready) == 0 {
+		return e, false
+	}
+	q.remove(ready[0].Seq)
+	return ready[0], true
+}
+
+// Get gives the channel the next message, as basic.get does.
+func (c *Channel) Get() (e Entry, ok bool) {
+	ready := c.Queue.Ready()
+	if len(ready) == 0 {
+		return e, false
+	}
+	c.Held = append(c.Held, ready[0].Seq)
+	return c.Queue.hold(ready[0].Seq), true
+}
+
+// hold makes a message unacked, and returns it as it is delivered.
+func (q *Queue) hold(seq Seq) Entry {
+	e := q.entry(seq)
+	before := *e
+	e.held, e.Delivered = true, true
+	return before
+}
+
+// Settle settles some of the messages that the channel holds.
+func (c *Channel) Settle(messages []Seq, v Verdict) {
+	for _, seq := range slices.Clone(messages) {
+		c.Held = slices.DeleteFunc(c.Held, func(held Seq) bool { return held == seq })
+		c.Queue.settle(seq, v)
+	}
+}
+
+func (q *Queue) settle(seq Seq, v Verdict) {
+	q.host.broker.effects.Unsynced = true
+	e := q.entry(seq)
+	e.held = false
+	if v == Fail && q.Type == Quorum {
+		e.Failures++
+	}
+	switch {
+	case v == Ack:
+		q.remove(seq)
+	case v == Reject:
+		q.die(*e, "rejected")
+	case e.Failures > q.deliveryLimit():
+		q.host.unspecifiedIf(v != Fail, "a lowered delivery limit applies at some later time")
+		q.die(*e, "delivery_limit")
+	}
+}
+
+func (q *Queue) deliveryLimit() int {
+	if limit, ok := q.number("delivery-limit"); ok {
+		return limit
+	}
+	return 20 // QQ-03
+}
+
+// Close closes the channel. Its messages return, and an auto-delete queue goes with its consumer.
+func (c *Channel) Close() {
+	q := c.Queue
+	deletes := q.AutoDelete && c.Prefetch > 0
+	q.host.unspecifiedIf(deletes && len(c.Held) > 0 && q.Drops(), "a deletion races with a drop")
+	c.Settle(c.Held, Fail)
+	delete(q.host.Channels, c.ID)
+	if deletes {
+		q.host.broker.effects.Unsynced = true
+		q.Delete()
+	}
+}
+
+// Consumers returns the number of the queue's consumers.
+func (q *Queue) Consumers() int {
+	if q.consumer() != nil {
+		return 1
+	}
+	return len(q.subscribers())
+}
+
+func (q *Queue) consumer() *Channel {
+	for _, c := range q.host.Channels {
+		if c.Queue == q && c.Prefetch > 0 {
+			return c
+		}
+	}
+	return nil
+}
+
+// receiver returns a function that delivers a message, or nil if nobody can take one now.
+func (q *Queue) receiver() func(Seq) {
+	h, c := q.host, q.consumer()
+	switch {
+	case q.Paused:
+	case c != nil && len(c.Held) < c.Prefetch:
+		return func(seq Seq) {
+			c.Held = append(c.Held, seq)
+			h.deliver(Delivery{Entry: q.hold(seq), Channel: c.ID})
+		}
+	case len(q.subscribers()) > 0:
+		return q.sendToSubscriber
+	}
+	return nil
+}
+
+func (h *Host) deliver(d Delivery) {
+	d.Host = h.Name
+	h.broker.effects.Deliveries = append(h.broker.effects.Deliveries, d)
+}

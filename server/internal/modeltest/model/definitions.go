@@ -1,0 +1,48 @@
+package model
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+)
+
+// Import loads the exported definitions of a virtual host, which may be another one. It adds what is missing and replaces policies.
+// It backfills nothing.
+func (h *Host) Import(from *Host) {
+	merge := func(to, from map[string]Policy) {
+		for name, p := range from {
+			// The broker sets one policy after the other, and each takes effect at once.
+			h.unspecifiedIf(!reflect.DeepEqual(to[name], p) && len(from) > 1, "the order of imported policies matters")
+			to[name] = p
+		}
+	}
+	merge(h.Policies, from.Policies)
+	merge(h.OperatorPolicies, from.OperatorPolicies)
+	for _, q := range Sorted(h.Queues) {
+		q.dispatch()
+	}
+	h.unspecifiedIf(len(h.deaths) > 0, "dead letters race with imported bindings")
+	for _, name := range slices.Sorted(maps.Keys(from.Exchanges)) {
+		if _, exists := h.Exchanges[name]; !exists {
+			h.DeclareExchange(name, from.Exchanges[name])
+		}
+	}
+	for _, q := range Sorted(from.Queues) {
+		switch present := h.Queues[q.Name]; {
+		case q.Exclusive: // DEF-03
+		case present == nil:
+			h.unspecifiedIf(q.Type == Classic && h.DefaultType != Classic, "an export does not say that a queue must be classic")
+			if declared := h.DeclareQueue(q.Declaration); q.OfMQTT() {
+				h.adopt(declared, q.session)
+			}
+		case q.session != nil:
+			h.unspecifiedIf(!maps.Equal(q.session.Subscriptions, present.session.Subscriptions), "a filter may get two bindings")
+		}
+	}
+	for _, b := range from.Bindings {
+		if b.ToExchange || !from.Queues[b.Destination].Exclusive {
+			h.unspecifiedIf(!b.ToExchange && h.Queues[b.Destination].Exclusive && !slices.Contains(h.Bindings, b), "the queue is exclusive now")
+			h.addBinding(b)
+		}
+	}
+}

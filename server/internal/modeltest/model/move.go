@@ -1,0 +1,43 @@
+package model
+
+import (
+	"slices"
+	"strings"
+)
+
+// Destination says where a move sends messages: to a queue, to an exchange with their own keys, or to the queue in which each died.
+type Destination struct {
+	Queue, Exchange string
+	Origin          bool
+}
+
+// Move moves up to count ready messages. It returns how many have moved, and how many stay untouched because they reach no other queue, or a full one.
+func (q *Queue) Move(to Destination, count int) (moved, left int) {
+	h, ready := q.host, q.Ready()
+	h.unspecifiedIf(true, "PENDING-move")
+	for _, e := range ready[:min(count, len(ready))] {
+		m := *e.Message
+		m.Exchange, m.Topic, m.original, m.moved, m.uncertain = to.Exchange, "", e.Message, true, m.CC != ""
+		name := to.Queue
+		if to.Origin && len(m.Deaths) > 0 {
+			name, m.Key = m.Deaths[0].Queue, m.Deaths[0].Keys[0]
+		}
+		var queues []*Queue
+		if to.Exchange != "" {
+			h.unspecifiedIf(strings.Contains(e.Topic, "."), "a moved message may be routed by more keys")
+			queues = h.route(&m)
+		} else if h.Queues[name] != nil {
+			queues = append(queues, h.Queues[name])
+		}
+		h.unspecifiedIf(len(queues) > 1 && slices.Contains(queues, q), "the source is one of several destinations")
+		if len(queues) == 0 || queues[0] == q || slices.ContainsFunc(queues, func(other *Queue) bool { return !other.admits(1) }) {
+			left++
+			continue
+		}
+		h.store(m, queues)
+		q.Entries = slices.DeleteFunc(q.Entries, func(other Entry) bool { return other.Seq == e.Seq }) // synced with the copy
+		q.touch()
+		moved++
+	}
+	return moved, left
+}

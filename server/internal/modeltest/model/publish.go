@@ -1,0 +1,80 @@
+package model
+
+import (
+	"slices"
+	"strings"
+)
+
+// Message is a published message. It is immutable once the model has it.
+type Message struct {
+	Exchange, Key string
+	CC            string // a second routing key; empty for none
+	Body          string
+	Persistent    bool
+	Priority      int    // 0 for none
+	Color         string // a header; empty for none
+	Expires       bool   // at once
+	Topic         string // as an MQTT client wrote it; empty if the message came another way
+	QoS           int    // with Topic
+	Deaths        []Death
+
+	Seq       Seq
+	original  *Message // of a dead letter or a moved message
+	moved     bool     // its CC header is not followed
+	uncertain bool     // whether a backfill or rescue finds it is unspecified
+}
+
+func (m *Message) keys() []string {
+	if m.CC != "" && !m.moved {
+		return []string{m.Key, m.CC}
+	}
+	return []string{m.Key}
+}
+
+// hasHiddenKey reports whether a message has a key that the documentation neither promises nor rules out for its copies.
+func (m *Message) hasHiddenKey() bool { return m.moved && m.CC != "" || strings.Contains(m.Topic, ".") }
+
+// Outcome is what a publisher learns.
+type Outcome struct {
+	Routed  bool // the message has reached a queue
+	Refused bool // a queue was full and rejects publishes
+	Stored  bool // a queue has taken it; only MQTT tells
+}
+
+// Publish publishes a message. Queues that have room take it even if others refuse.
+func (h *Host) Publish(m Message) Outcome {
+	queues := h.route(&m)
+	open := slices.DeleteFunc(slices.Clone(queues), func(q *Queue) bool { return !q.admits(1) })
+	m.uncertain = m.uncertain || len(open) < len(queues)
+	stored := h.store(m, open)
+	if len(queues) == 0 {
+		h.keepUnroutable(stored)
+	}
+	return Outcome{Routed: len(queues) > 0, Refused: len(open) < len(queues), Stored: len(open) > 0}
+}
+
+// Commit publishes the messages of a transaction. If a queue refuses one, it publishes none and returns false (TX-04).
+func (h *Host) Commit(messages []Message) bool {
+	added := map[*Queue]int{}
+	for i := range messages {
+		for _, q := range h.route(&messages[i]) {
+			if added[q]++; !q.admits(added[q]) {
+				return false
+			}
+		}
+	}
+	for _, m := range messages {
+		h.Publish(m)
+	}
+	return true
+}
+
+// store appends a message to the log and to queues.
+func (h *Host) store(m Message, queues []*Queue) *Message {
+	m.Seq = h.broker.next()
+	h.log = append(h.log, &m)
+	for _, q := range queues {
+		q.insert(Entry{Message: &m})
+	}
+	return &m
+}

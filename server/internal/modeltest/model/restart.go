@@ -1,0 +1,87 @@
+package model
+
+import (
+	"maps"
+	"slices"
+)
+
+// Restart stops the broker, cleanly or by a crash, and starts it again. The log must have all earlier changes.
+func (b *Broker) Restart(crash bool) {
+	for _, h := range Sorted(b.Hosts) {
+		h.restart(crash)
+	}
+}
+
+func (h *Host) restart(crash bool) {
+	for _, c := range h.Channels {
+		h.unspecifiedIf(!crash && len(c.Held) > 0 && c.Queue.Drops(), "a clean stop may requeue messages before it ends")
+	}
+	clear(h.Channels)
+	for _, name := range slices.Sorted(maps.Keys(h.Exchanges)) {
+		if !h.Exchanges[name].Durable {
+			h.DeleteExchange(name) // guarantee 11
+		}
+	}
+	var wills []*Connection
+	for _, s := range Sorted(h.Sessions) {
+		if c := s.Connection; c != nil {
+			h.unspecifiedIf(!crash && s.queue != nil && s.queue.Drops(), "a clean stop may requeue messages before it ends")
+			s.Connection = nil
+			if c.Will != nil {
+				wills = append(wills, c)
+			}
+		}
+		if !s.Stored {
+			s.end()
+		}
+	}
+	for _, q := range Sorted(h.Queues) {
+		q.restart(crash)
+	}
+	for _, c := range wills {
+		h.publishLateWill(c, len(wills) == 1 && crash)
+	}
+}
+
+// publishLateWill publishes the will of a client that was connected when the broker ended.
+func (h *Host) publishLateWill(c *Connection, alone bool) {
+	h.unspecifiedIf(!alone, "a will races with the end of other connections")
+	will := *c.Will
+	will.uncertain = true
+	for _, q := range h.route(&will) {
+		h.unspecifiedIf(q.exceeds(0), "a will races with a length limit")
+	}
+	for _, q := range h.Queues {
+		_, letters := q.text("dead-letter-exchange")
+		h.unspecifiedIf(letters && q.Drops(), "a will races with dead letters")
+	}
+	h.PublishMQTT(will, c.RetainWill)
+}
+
+func (q *Queue) restart(crash bool) {
+	if !q.Durable {
+		q.Delete().Final = true
+		return
+	}
+	q.Entries = slices.DeleteFunc(q.Entries, func(e Entry) bool { return !q.keeps(e.Message) })
+	q.release()
+	for i := range q.Entries {
+		q.Entries[i].MayBeFlagged = true
+		q.host.unspecifiedIf(q.Entries[i].Failures > 0, "PENDING-lead")
+	}
+	if crash {
+		q.doubtPlaces()
+	} else {
+		q.securePlaces()
+	}
+}
+
+// keeps reports whether a message in this durable queue survives a restart (PUB-10).
+func (q *Queue) keeps(m *Message) bool { return m.Persistent || q.Type != Classic }
+
+// release makes all unacked messages ready, without counting a failure.
+func (q *Queue) release() {
+	for i := range q.Entries {
+		q.Entries[i].held = false
+	}
+}

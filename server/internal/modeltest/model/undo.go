@@ -1,0 +1,134 @@
+package model
+
+import (
+	"maps"
+	"slices"
+)
+
+// LossKind is how a queue has lost messages.
+type LossKind string
+
+// The kinds of losses, as the API names them.
+const (
+	Purge     LossKind = "purge"
+	Deletion  LossKind = "delete"
+	Rejection LossKind = "reject"
+)
+
+// Loss is a purge, a deletion or a series of rejections.
+type Loss struct {
+	Kind  LossKind
+	Queue *Queue
+
+	seq       Seq
+	entries   []Entry
+	bindings  []Binding  // of a deleted queue
+	letters   []*Message // of rejected messages
+	Final     bool       // it has been undone, or cannot be
+	uncertain bool
+}
+
+func (h *Host) addLoss(kind LossKind, q *Queue, entries []Entry) *Loss {
+	l := &Loss{Kind: kind, Queue: q, seq: h.broker.next(), entries: slices.Clone(entries)}
+	h.losses = append(h.losses, l)
+	return l
+}
+
+// noteRejection adds a message to the queue's series of rejections, and returns the series. Only durable queues have one.
+func (q *Queue) noteRejection(e Entry) *Loss {
+	if !q.Durable {
+		return nil
+	}
+	if q.rejections == nil {
+		q.rejections = q.host.addLoss(Rejection, q, nil)
+	}
+	l := q.rejections
+	l.entries = append(l.entries, e)
+	l.uncertain = l.uncertain || !q.keeps(e.Message) // the log need not record what becomes of a transient message
+	return l
+}
+
+// Losses returns the losses that are certainly in the history.
+func (h *Host) Losses() []*Loss {
+	return slices.DeleteFunc(slices.Clone(h.losses), func(l *Loss) bool { return !h.broker.Remembers(l.seq) })
+}
+
+// Undo reverses the last loss of a kind that a queue of that name had. It returns the number of messages, or false if the broker refuses.
+func (h *Host) Undo(name string, kind LossKind) (messages int, ok bool) {
+	var l *Loss
+	for _, other := range h.losses {
+		if other.Queue.Name == name && other.Kind == kind {
+			l = other
+		}
+	}
+	if l == nil {
+		return 0, false
+	}
+	h.unspecifiedIf(l.uncertain || !h.broker.Remembers(l.seq), "the history may not have the loss")
+	for _, e := range l.entries {
+		h.unspecifiedIf(!h.broker.Remembers(e.Seq), "PENDING-history")
+	}
+	q := h.Queues[name]
+	continues := q != nil && slices.Contains(q.lineage, l.Queue.declared)
+	h.unspecifiedIf(q != nil && q != l.Queue && kind != Deletion, "PENDING-backfill")
+	if l.Final || kind != Deletion && !continues || q != nil && q.Type == Stream {
+		return 0, false
+	}
+	isNew := q == nil
+	if isNew {
+		q = h.declareAgain(l.Queue)
+	}
+	lost := slices.DeleteFunc(slices.Clone(l.entries), func(e Entry) bool { return l.cameBack(e.Message, q) })
+	h.unspecifiedIf(len(lost) < len(l.entries) || kind == Deletion && len(l.Queue.had) > len(lost), "PENDING-backfill")
+	if !q.admits(len(lost)) {
+		h.unspecifiedIf(isNew, "the queue may stay although its messages are refused")
+		return 0, false
+	}
+	if kind == Deletion {
+		q.lineage, q.had = slices.Concat(q.lineage, l.Queue.lineage), slices.Concat(q.had, l.Queue.had)
+	}
+	for _, b := range l.bindings {
+		h.addBinding(b)
+	}
+	for _, letter := range l.letters {
+		if slices.ContainsFunc(lost, func(e Entry) bool { return e.Message == letter.original }) {
+			h.withdraw(letter)
+		}
+	}
+	q.restore(lost)
+	l.Final = true
+	return len(lost), true
+}
+
+// cameBack reports whether a queue has received a lost message again, or a copy of it.
+func (l *Loss) cameBack(m *Message, q *Queue) bool {
+	return q.host.hasArrived(q.had, func(a arrival) bool {
+		if l.Kind == Rejection && !a.restored { // the message itself may have arrived during the series
+			return a.seq > l.seq && a.message.isCopyOf(m)
+		}
+		return a.seq > l.seq && a.message.related(m)
+	}, m)
+}
+
+// declareAgain brings back a deleted queue, without its messages and bindings.
+func (h *Host) declareAgain(deleted *Queue) *Queue {
+	q := h.DeclareQueue(deleted.Declaration)
+	h.unspecifiedIf(deleted.Paused, "a deleted queue may come back paused")
+	q.First, q.Places = deleted.First, maps.Clone(deleted.Places)
+	q.doubtPlaces()
+	if q.OfMQTT() {
+		h.adopt(q, deleted.session)
+	}
+	return q
+}
+
+// withdraw removes a dead letter from the queues that still have it. Streams keep theirs.
+func (h *Host) withdraw(letter *Message) {
+	for _, q := range Sorted(h.Queues) {
+		if e := q.entry(letter.Seq); e != nil && q.Type != Stream {
+			h.unspecifiedIf(e.held, "a dead letter is unacked")
+			h.unspecifiedIf(e.restored, "PENDING-backfill")
+			q.remove(letter.Seq)
+		}
+	}
+}

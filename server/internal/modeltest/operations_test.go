@@ -1,0 +1,75 @@
+package modeltest
+
+// operation is something that a client or an operator can do.
+//
+// Its function chooses what to do, changes the model, calls run.plan, does the same to the broker and compares the answers. It must not
+// touch the broker before plan, and must not skip between plan and the broker's part. The run then compares the state.
+type operation struct {
+	subject, name string
+	weight        int
+	play          func(*run)
+}
+
+func operations() []operation {
+	return []operation{
+		{"access", "create or change a virtual host", 4, putHost},
+		{"access", "delete a virtual host", 1, deleteHost},
+		{"access", "create or change a user", 4, putUser},
+		{"access", "delete a user", 2, deleteUser},
+		{"access", "set or clear a permission", 8, setPermission},
+		{"access", "publish or get as a user", 10, actAsUser},
+
+		{"topology", "declare a queue", 30, declareQueue},
+		{"topology", "delete a queue", 7, deleteQueue},
+		{"topology", "declare an exchange", 8, declareExchange},
+		{"topology", "delete an exchange", 2, deleteExchange},
+		{"topology", "bind a queue", 24, bindQueue},
+		{"topology", "bind an exchange", 5, bindExchange},
+		{"topology", "unbind", 4, unbind},
+
+		{"policies", "set a policy", 10, setPolicy},
+		{"policies", "delete a policy", 8, deletePolicy},
+		{"policies", "export definitions", 3, exportDefinitions},
+		{"policies", "import definitions", 6, importDefinitions},
+
+		{"publishing", "publish with a confirm", 70, publish},
+		{"publishing", "publish in a transaction", 25, transact},
+
+		{"consuming", "get without an ack", 8, take},
+		{"consuming", "get", 36, get},
+		{"consuming", "consume", 10, consume},
+		{"consuming", "ack, reject or requeue", 60, settle},
+		{"consuming", "close a channel", 12, closeChannel},
+		{"consuming", "reconnect", 2, reconnect},
+		{"consuming", "pause or resume", 3, pause},
+
+		{"history", "purge", 12, purge},
+		{"history", "undo", 30, undo},
+		{"history", "backfill", 14, backfill},
+		{"history", "rescue", 14, rescue},
+		{"history", "move", 16, move},
+		{"history", "fill the history", 2, fillHistory},
+
+		{"streams", "read from an offset", 12, readStream},
+		{"streams", "read from a stored position", 24, resumeStream},
+
+		{"MQTT", "connect", 18, connectDevice},
+		{"MQTT", "disconnect", 12, disconnectDevice},
+		{"MQTT", "subscribe", 26, subscribe},
+		{"MQTT", "unsubscribe", 5, unsubscribe},
+		{"MQTT", "publish over MQTT", 36, publishMQTT},
+		{"MQTT", "repeat and release a message of QoS 2", 12, releaseQoS2},
+
+		{"restarts", "stop and start", 2, restart},
+		{"restarts", "kill right after an answer", 4, killAfterAnswer},
+		{"restarts", "kill before an answer", 2, killBeforeAnswer},
+		{"restarts", "start without the index", 3, startWithoutIndex},
+		{"restarts", "back up and restore", 1, backUpAndRestore},
+		{"restarts", "compact the log", 2, compact},
+
+		{"follower", "start a follower from a backup", 2, startFollower},
+		{"follower", "compare digests", 10, checkFollower},
+		{"follower", "restart the follower", 2, restartFollower},
+		{"follower", "fail over to the follower", 3, failOver},
+	}
+}

@@ -1,0 +1,191 @@
+package modeltest
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
+)
+
+// process is the broker under test.
+type process struct {
+	broker                        *brokertest.Broker
+	running                       atomic.Pointer[brokertest.Broker] // the same, for the watchdog
+	dir                           string
+	folders                       int
+	settings                      []string
+	amqpAddress, api, mqttAddress string
+	client                        *http.Client
+}
+
+var announcements = regexp.MustCompile(`(?s)listening on (127[\d.:]+).*management API on (http://[\d.:]+).*MQTT on ([\d.:]+)\n`)
+
+func (r *run) startFirst() {
+	r.settings = []string{
+		"--segment-size", fmt.Sprint(segmentBytes), "--retain-bytes", fmt.Sprint(historyBytes), "--sync", pick(r, "disk", "os"),
+		"--checkpoint-every", pick(r, "20ms", "100ms", brokertest.Never),
+	}
+	r.client = &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: brokertest.Timeout}
+	r.plan("serve %s", strings.Join(r.settings, " "))
+	r.start(r.newFolder())
+	if r.oneIn(2) && r.beforeStart == nil {
+		r.plan("start a follower on an empty folder")
+		r.follow(r.newFolder())
+	}
+}
+
+func (r *run) newFolder() string {
+	r.folders++
+	return filepath.Join(r.root, fmt.Sprint(r.folders))
+}
+
+// start starts a broker on a data folder. The previous one must have ended.
+func (r *run) start(dir string) {
+	if r.beforeStart != nil {
+		r.must(r.beforeStart(dir))
+	}
+	// The alarms are off because they depend on the machine.
+	fixed := []string{"--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0", "--login-wait", "0", "--memory-limit", "0", "--disk-free-limit", "0"}
+	var err error
+	r.dir = dir
+	r.broker, err = brokertest.Launch(r.binary, dir, slices.Concat(fixed, r.settings, r.flags)...)
+	r.must(err)
+	r.running.Store(r.broker)
+	r.eventually(func() string {
+		found := announcements.FindStringSubmatch(r.broker.Stdout.String())
+		if found == nil {
+			return "the broker has not announced its ports"
+		}
+		r.amqpAddress, r.api, r.mqttAddress = found[1], found[2], found[3]
+		return ""
+	})
+}
+
+// stop stops the broker cleanly, while its clients are connected.
+func (r *run) stop() {
+	r.client.CloseIdleConnections()
+	for _, d := range r.devices {
+		go d.closeWithBroker()
+	}
+	r.expect("exit code of a clean stop", r.broker.Stop(), 0)
+	r.ended()
+}
+
+func (r *run) kill() {
+	r.broker.Kill()
+	r.ended()
+}
+
+func (r *run) ended() {
+	r.abandon()
+	stderr := r.broker.Stderr.String()
+	if fault := brokertest.ProcessFault(stderr); fault != "" || strings.Contains(stderr, "level=ERROR") {
+		r.failf("the broker has reported an error")
+	}
+}
+
+// abandon kills the broker if it runs, and closes all connections to it.
+func (r *run) abandon() {
+	if r.broker != nil {
+		r.broker.Kill()
+	}
+	r.client.CloseIdleConnections()
+	for _, c := range r.connections {
+		_ = c.socket.Close()
+	}
+	for _, d := range r.devices {
+		_ = d.socket.Close()
+	}
+	clear(r.connections)
+	clear(r.readers)
+	clear(r.devices)
+}
+
+// output returns the end of the broker's log.
+func (r *run) output() string {
+	if r.broker == nil {
+		return ""
+	}
+	lines := strings.SplitAfter(r.broker.Stderr.String(), "\n")
+	return strings.Join(lines[max(0, len(lines)-20):], "")
+}
+
+// command runs a command of millrace that must succeed.
+func (r *run) command(args ...string) {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*brokertest.Timeout)
+	defer cancel()
+	if out, err := exec.CommandContext(ctx, r.binary, args...).CombinedOutput(); err != nil {
+		r.failf("millrace %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+}
+
+// verify checks the log of the stopped broker, and the index against it.
+func (r *run) verify() { r.command("log", "verify", "--data", r.dir) }
+
+// object is a JSON object.
+type object = map[string]any
+
+// path joins the parts of a path of the API.
+func path(parts ...string) string {
+	escaped := make([]string, len(parts))
+	for i, part := range parts {
+		escaped[i] = url.PathEscape(part)
+	}
+	return strings.Join(escaped, "/")
+}
+
+// request asks the API, and decodes the answer into reply unless that is nil. It returns the broker's refusal, or "" on success.
+func (r *run) request(method, path string, body, reply any) (refusal string) {
+	var content io.Reader
+	if body != nil {
+		encoded, err := json.Marshal(body)
+		r.must(err)
+		content = bytes.NewReader(encoded)
+	}
+	request, err := http.NewRequest(method, r.api+"/api/"+path, content)
+	r.must(err)
+	request.SetBasicAuth(model.Admin, model.Admin)
+	request.Header.Set("Content-Type", "application/json")
+	response, err := r.client.Do(request)
+	r.must(err)
+	defer response.Body.Close()
+	answer, err := io.ReadAll(response.Body)
+	r.must(err)
+	switch {
+	case response.StatusCode >= http.StatusInternalServerError:
+		r.failf("%s %s: %s %s", method, path, response.Status, answer)
+	case response.StatusCode >= http.StatusBadRequest:
+		return fmt.Sprintf("%s %s: %s %s", method, path, response.Status, answer)
+	case reply != nil:
+		decoder := json.NewDecoder(bytes.NewReader(answer))
+		decoder.UseNumber()
+		r.must(decoder.Decode(reply))
+	}
+	return ""
+}
+
+// call makes a request that must succeed.
+func (r *run) call(method, path string, body, reply any) {
+	r.expectAccepted(r.request(method, path, body, reply), true)
+}
+
+// expectAccepted compares the result of a request with the model's.
+func (r *run) expectAccepted(refusal string, want bool) {
+	if want && refusal != "" {
+		r.failf("the model accepts what the broker refuses: %s", refusal)
+	} else if !want && refusal == "" {
+		r.failf("the model refuses what the broker accepts")
+	}
+}

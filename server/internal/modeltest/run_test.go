@@ -1,0 +1,235 @@
+package modeltest
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
+)
+
+// config says what a run plays.
+type config struct {
+	binary  string
+	root    string // an empty folder
+	seed    uint64
+	steps   int
+	timeout time.Duration
+
+	// Control tests break a rule with these.
+	flags       []string
+	beforeStart func(dir string) error
+}
+
+// run is one seed: a model, a broker and its clients.
+type run struct {
+	config
+	rand     *rand.Rand
+	table    []operation // with this seed's weights
+	log      []string    // the steps so far
+	played   map[string]int
+	watchdog *time.Timer
+
+	m         *model.Broker
+	saved     *model.Broker // as of the last plan
+	marks     []model.Seq   // the model's time at each step
+	pending   model.Effects // planned and not checked yet
+	unchecked bool
+	checked   map[string][]string // the facts that each view had at its last check
+	messages  int                 // how many bodies have been made
+	exported  *export
+
+	process
+	replica     *replica               // nil without a follower
+	connections map[string]*connection // by virtual host
+	readers     map[model.Seq]*reader  // by the model's channel
+	devices     map[deviceName]*device
+}
+
+// The history is short, but always covers the last steps unless an operation says otherwise.
+const (
+	segmentBytes = 16 << 10
+	historyBytes = 192 << 10
+	historySteps = 60
+)
+
+const stepTimeout = 3 * time.Minute
+
+// failure and skipped are the panics that end a run and an operation.
+type (
+	failure struct{ error }
+	skipped struct{}
+)
+
+func newRun(c config) *run {
+	r := &run{
+		config: c, rand: rand.New(rand.NewPCG(c.seed, 0)), played: map[string]int{}, m: model.New(), saved: model.New(),
+		checked: map[string][]string{}, connections: map[string]*connection{}, readers: map[model.Seq]*reader{}, devices: map[deviceName]*device{},
+	}
+	// Each seed favours some subjects. An even mix would rarely get deep into any.
+	factors := map[string]int{}
+	for _, op := range operations() {
+		if factors[op.subject] == 0 {
+			factors[op.subject] = pick(r, 1, 3, 3, 9)
+		}
+		op.weight *= factors[op.subject]
+		r.table = append(r.table, op)
+	}
+	return r
+}
+
+// play plays the seed, and returns the first difference between broker and model.
+func (r *run) play() (err error) {
+	defer func() {
+		r.abandon()
+		err = r.unfollow()
+		if cause := recover(); cause != nil {
+			failed, ok := cause.(failure)
+			if !ok {
+				panic(fmt.Sprintf("seed %d: %v", r.seed, cause))
+			}
+			err = failed.error
+		}
+	}()
+	// The AMQP client waits for answers without a timeout. Killing a broker that hangs ends the wait.
+	r.watchdog = time.AfterFunc(stepTimeout, func() {
+		if b := r.running.Load(); b != nil {
+			b.Kill()
+		}
+	})
+	defer r.watchdog.Stop()
+	r.startFirst()
+	for range 4 {
+		r.attempt(declareQueue)
+		r.attempt(bindQueue)
+	}
+	for len(r.log) < r.steps {
+		if op := r.choose(r.table); r.attempt(op.play) {
+			r.played[op.name]++
+		}
+	}
+	r.checkAll()
+	r.stop()
+	r.verify()
+	return nil
+}
+
+func (r *run) choose(table []operation) operation {
+	total := 0
+	for _, op := range table {
+		total += op.weight
+	}
+	at := r.rand.IntN(total)
+	return table[slices.IndexFunc(table, func(op operation) bool {
+		at -= op.weight
+		return at < 0
+	})]
+}
+
+// attempt plays an operation and checks its effects. It returns false if the operation was skipped.
+func (r *run) attempt(play func(*run)) bool {
+	done := r.try(play)
+	r.check()
+	return done
+}
+
+func (r *run) try(play func(*run)) (done bool) {
+	defer func() {
+		switch cause := recover().(type) {
+		case nil:
+		case skipped:
+			r.m = r.saved.Clone()
+		default:
+			panic(cause)
+		}
+	}()
+	play(r)
+	return true
+}
+
+// skipUnless gives up the operation if it makes no sense now. The model goes back to the last plan.
+func (r *run) skipUnless(possible bool) {
+	if !possible {
+		panic(skipped{})
+	}
+}
+
+// plan ends the model's part of a step, and logs the step. The operation must then do the same to the broker. If the model cannot
+// predict the result, plan skips the operation.
+func (r *run) plan(format string, args ...any) {
+	effects := r.m.Settle()
+	r.skipUnless(effects.Unspecified == "")
+	r.log = append(r.log, fmt.Sprintf("%d: ", len(r.log))+fmt.Sprintf(format, args...))
+	if r.marks = append(r.marks, r.m.Now()); len(r.marks) > historySteps {
+		r.m.Forget(r.marks[len(r.marks)-historySteps-1])
+	}
+	r.saved, r.unchecked = r.m.Clone(), true
+	r.watchdog.Reset(stepTimeout)
+	r.pending.Deliveries = append(r.pending.Deliveries, effects.Deliveries...)
+	r.pending.Touched = append(r.pending.Touched, effects.Touched...)
+	r.pending.Unsynced = r.pending.Unsynced || effects.Unsynced
+}
+
+func (r *run) failf(format string, args ...any) { panic(failure{fmt.Errorf(format, args...)}) }
+
+func (r *run) must(err error) {
+	if err != nil {
+		r.failf("%w", err)
+	}
+}
+
+// expect compares one of the broker's answers with the model's. Values are equal if they print alike.
+func (r *run) expect(what string, got, want any) {
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		r.failf("%s: the broker has %v, the model %v", what, got, want)
+	}
+}
+
+// eventually polls until difference returns "". The broker does some work after it has answered, and announces none of it.
+func (r *run) eventually(difference func() string) {
+	deadline := time.Now().Add(r.timeout)
+	for pause := 200 * time.Microsecond; ; pause = min(2*pause, 100*time.Millisecond) {
+		late := time.Now().After(deadline) // one more poll follows, in case this process was not running
+		text := difference()
+		if text == "" {
+			return
+		}
+		if late {
+			r.failf("%s", text)
+		}
+		time.Sleep(pause) // pause: between two polls
+	}
+}
+
+// pick returns one of the choices, and skips the operation if there is none.
+func pick[T any](r *run, choices ...T) T {
+	r.skipUnless(len(choices) > 0)
+	return choices[r.rand.IntN(len(choices))]
+}
+
+// pickIf is pick among the choices that are wanted.
+func pickIf[T any](r *run, choices []T, wanted func(T) bool) T {
+	return pick(r, slices.DeleteFunc(slices.Clone(choices), func(choice T) bool { return !wanted(choice) })...)
+}
+
+func (r *run) oneIn(n int) bool { return r.rand.IntN(n) == 0 }
+
+func keys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+
+// host picks a virtual host, mostly the one with the most queues.
+func (r *run) host() *model.Host {
+	hosts := model.Sorted(r.m.Hosts)
+	if h := pick(r, hosts...); r.oneIn(3) {
+		return h
+	}
+	return slices.MaxFunc(hosts, func(a, b *model.Host) int { return len(a.Queues) - len(b.Queues) })
+}
+
+// queue picks a queue that is wanted.
+func (r *run) queue(wanted func(*model.Queue) bool) (*model.Host, *model.Queue) {
+	h := r.host()
+	return h, pickIf(r, model.Sorted(h.Queues), wanted)
+}
