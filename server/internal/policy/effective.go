@@ -41,9 +41,13 @@ func merge(arguments, granted Settings) Settings {
 	m.DelayedRetryMin = either(granted.DelayedRetryMin, arguments.DelayedRetryMin)
 	m.DelayedRetryMax = either(granted.DelayedRetryMax, arguments.DelayedRetryMax)
 	m.DeliverAfterSync = arguments.DeliverAfterSync || granted.DeliverAfterSync // nobody can take it away
-	m.MaxAge = least(arguments.MaxAge, granted.MaxAge)
-	m.MaxSegmentBytes = least(arguments.MaxSegmentBytes, granted.MaxSegmentBytes)
-	m.FilterBytes = least(arguments.FilterBytes, granted.FilterBytes)
+	// A stream's policy wins, as on RabbitMQ. Arguments never change, so nothing else could make a stream keep more.
+	if m.Type == Stream && granted.MaxLengthBytes >= 0 {
+		m.MaxLengthBytes = granted.MaxLengthBytes
+	}
+	m.MaxAge = either(granted.MaxAge, arguments.MaxAge)
+	m.MaxSegmentBytes = either(granted.MaxSegmentBytes, arguments.MaxSegmentBytes)
+	m.FilterBytes = either(granted.FilterBytes, arguments.FilterBytes)
 	return m
 }
 

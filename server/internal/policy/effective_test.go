@@ -229,6 +229,29 @@ func TestSettingsOfAQueueAreMerged(t *testing.T) {
 			},
 		},
 		{
+			"a policy extends a stream's retention",
+			amqp.Table{"x-queue-type": "stream", "x-max-age": "5m", "x-max-length-bytes": int64(9), "x-stream-max-segment-size-bytes": int64(8)},
+			amqp.Table{"max-age": "1h", "max-length-bytes": int64(90), "stream-max-segment-size-bytes": int64(80)},
+			nil,
+			func(s *policy.Settings) {
+				s.MaxAge, s.MaxLengthBytes, s.MaxSegmentBytes = seconds(3600), 90, limit(80)
+			},
+		},
+		{
+			"an operator policy limits a stream's policy",
+			amqp.Table{"x-queue-type": "stream", "x-max-age": "5m", "x-max-length-bytes": int64(9)},
+			amqp.Table{"max-length-bytes": int64(90)},
+			amqp.Table{"max-length-bytes": int64(50)},
+			func(s *policy.Settings) { s.MaxAge, s.MaxLengthBytes = seconds(300), 50 },
+		},
+		{
+			"an operator policy alone replaces a stream's argument",
+			amqp.Table{"x-queue-type": "stream", "x-max-length-bytes": int64(9)},
+			nil,
+			amqp.Table{"max-length-bytes": int64(50)},
+			func(s *policy.Settings) { s.MaxLengthBytes = 50 },
+		},
+		{
 			"what only arguments say",
 			amqp.Table{"x-max-priority": int64(9), "x-single-active-consumer": true},
 			amqp.Table{"max-length": int64(1)},
