@@ -253,7 +253,9 @@ func (c *Cursor) resolve(id uint64) ([]segment.QueueID, error) {
 		if lsn > c.record.LSN() {
 			break
 		}
-		if err := c.define(s, lsn); err != nil {
+		if err := c.define(s, lsn); errors.Is(err, ErrUnreadable) && !c.skipsUnreadable() {
+			return nil, err // the set may be sound, so its messages must not count as damaged
+		} else if err != nil {
 			c.files.logger.Error("damaged route set skipped", "cause", err)
 		}
 	}

@@ -10,7 +10,16 @@ import (
 
 // Find returns the first record that the log took in at or after t; Last+1 when there is none. The
 // time that counts is the batch's, which the log gave and which never decreases.
+// A file that cannot be read is skipped.
 func (f *fileList) Find(t time.Time) segment.LSN {
+	lsn, _ := f.search(t, true)
+	return lsn
+}
+
+// FindExactly is Find for callers that must not miss a record. It fails with ErrUnreadable instead of skipping a file.
+func (l *Log) FindExactly(t time.Time) (segment.LSN, error) { return l.search(t, false) }
+
+func (f *fileList) search(t time.Time, skipUnreadable bool) (segment.LSN, error) {
 	ms := t.UnixMilli()
 	if time.UnixMilli(ms).Before(t) {
 		ms++
@@ -29,16 +38,19 @@ func (f *fileList) Find(t time.Time) segment.LSN {
 		f.markRead(s)
 		s.mapping.Release()
 		if errors.Is(err, ErrGone) && f.refreshFor(s) {
-			return f.Find(t)
+			return f.search(t, skipUnreadable)
+		}
+		if errors.Is(err, ErrUnreadable) && !skipUnreadable {
+			return 0, err
 		}
 		if err != nil {
 			f.logger.Error("segment skipped in a search by time", "cause", err)
 		}
 		if ok {
-			return lsn
+			return lsn, nil
 		}
 	}
-	return last + 1
+	return last + 1, nil
 }
 
 // HasAny reports whether retirement and compaction have left a record of a range. One that cannot be read counts.

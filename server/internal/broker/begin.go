@@ -1,10 +1,13 @@
 package broker
 
 import (
+	"errors"
+
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // begin prepares a recovered broker for clients. It logs the start and drops whatever does not survive a restart.
@@ -45,7 +48,8 @@ func (b *Broker) begin() error {
 func (vh *VHost) recoverClientState() error {
 	view := vh.broker.NewView()
 	defer view.Release()
-	return vh.RecoverClientState(view.Read)
+	// The disk may deliver at the next start what it fails to read now.
+	return vh.RecoverClientState(view.Read, func(err error) bool { return vh.broker.cfg.Repair || !errors.Is(err, wal.ErrUnreadable) })
 }
 
 // restartTimers starts the queues' timers and dead-lettering after a recovery. Messages that expired meanwhile are removed, but downtime does not count as

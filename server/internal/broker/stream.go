@@ -18,7 +18,7 @@ import (
 // generatedTag begins the consumer tags that the broker makes (CONS-01).
 const generatedTag = "amq.ctag-"
 
-// reading is what a consumer of a stream asks for. Errors are *refusal.Error.
+// reading is what a consumer of a stream asks for. Errors are *refusal.Error unless the log cannot be read.
 func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consumer) (*queue.Reading, error) {
 	switch {
 	case c.NoAck: // STR-02
@@ -29,6 +29,7 @@ func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consume
 	r := &queue.Reading{Filter: said.Filter, Unfiltered: said.MatchUnfiltered}
 	_, asked := c.Arguments["x-stream-offset"]
 	r.Remembered = !asked && !strings.HasPrefix(c.Tag, generatedTag)
+	var err error
 	switch offset := &said.Offset; offset.Kind {
 	case policy.FromFirst:
 		r.Start = queue.StartFirst
@@ -37,12 +38,13 @@ func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consume
 	case policy.FromNumber:
 		r.Start, r.Offset = queue.StartOffset, offset.Number
 	case policy.FromTime:
-		r.Start, r.Record = queue.StartRecord, vh.broker.log.Find(offset.Time)
+		r.Start = queue.StartRecord
+		r.Record, err = vh.broker.log.FindExactly(offset.Time)
 	case policy.FromAge:
-		now := time.UnixMilli(vh.broker.Now())
-		r.Start, r.Record = queue.StartRecord, vh.broker.log.Find(now.Add(-offset.Age))
+		r.Start = queue.StartRecord
+		r.Record, err = vh.broker.log.FindExactly(time.UnixMilli(vh.broker.Now()).Add(-offset.Age))
 	}
-	return r, nil
+	return r, err
 }
 
 // streamReader reads for streams what stands in the log and not in the index: which messages a consumer wants that has given a
@@ -169,12 +171,16 @@ func (r *streamReader) shed(vh *VHost) bool {
 	return true
 }
 
-// agesAt is when the last message of a segment is too old. One that cannot be read is: nobody gets it any more.
-func (r *streamReader) agesAt(shed *queue.Shed) (at int64) {
+// agesAt returns when the last message of a segment is too old. If that message cannot be read, the result may be late but is never
+// early: the other messages of the segment depend on it.
+func (r *streamReader) agesAt(shed *queue.Shed) int64 {
 	defer r.view.Release()
-	_ = r.view.Read(shed.To, func(record segment.Record) error {
-		at = record.Time() + shed.MaxAge
+	var published int64
+	if err := r.view.Read(shed.To, func(record segment.Record) error {
+		published = record.Time()
 		return nil
-	})
-	return at
+	}); err != nil {
+		published = r.broker.store.LatestTimeOf(shed.To)
+	}
+	return published + shed.MaxAge
 }

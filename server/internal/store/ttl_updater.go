@@ -1,6 +1,8 @@
 package store
 
 import (
+	"errors"
+
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -79,12 +81,27 @@ func (r *TTLUpdater) step(h *state.Host) bool {
 	return true
 }
 
-// read finds out when a message entered. One that has left its queue meanwhile may be gone; one that cannot be
-// read keeps its deadline, and whoever wants to deliver it will tell of the damage.
+// read finds out when a message entered. One that has left its queue meanwhile may be gone. A damaged one keeps its deadline, and its
+// delivery reports the damage. A message that the disk fails to read may be sound and must not expire by the old TTL, so it gets the
+// latest deadline that it can have.
 func (r *TTLUpdater) read(lsn segment.LSN) (e queue.Entered, ok bool) {
 	err := r.view.Read(lsn, func(record segment.Record) (err error) {
 		e, err = state.Entered(record)
 		return err
 	})
+	if errors.Is(err, wal.ErrUnreadable) {
+		return queue.Entered{LSN: lsn, Time: r.store.LatestTimeOf(lsn), Expiration: -1}, true
+	}
 	return e, err == nil
+}
+
+// LatestTimeOf returns an upper bound for the time of a record, in ms, without reading it. Times never decrease in the log, so a
+// later file serves if the record's own file is missing.
+func (s *Store) LatestTimeOf(lsn segment.LSN) int64 {
+	for _, file := range s.Log.Segments() {
+		if file.Last >= lsn {
+			return file.MaxTime.UnixMilli()
+		}
+	}
+	return s.cfg.Now()
 }
