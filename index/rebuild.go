@@ -43,6 +43,7 @@ type LostEntries struct {
 	Queue    segment.QueueID
 	Level    byte
 	From, To segment.LSN // no other entries of the level lie in between
+	Live     int         // how many of them were not settled
 
 	chunk uint64
 }
@@ -170,7 +171,7 @@ func (r *Rebuild) copyChunk(batch *pebble.Batch, c *storedChunk) error {
 			return err
 		}
 		if err != nil {
-			r.lost = append(r.lost, LostEntries{c.id.queue, c.id.level, c.image.base, c.image.last, c.image.number})
+			r.lost = append(r.lost, LostEntries{c.id.queue, c.id.level, c.image.base, c.image.last, int(c.image.live), c.image.number})
 			return nil
 		}
 		keys, values = append(keys, key), append(values, value)

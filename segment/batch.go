@@ -56,6 +56,7 @@ type PublishHead struct {
 	VHost    uint32
 	Queues   []QueueID // where it goes; not kept
 	Set      *RouteSet // when not nil, replaces Queues; kept until Reset
+	Streams  []QueueID // those of its queues that are streams, in the same order; see Batch.SetStreamOffsets
 	Keys     []byte    // exchange and routing key, two short strings as on the wire
 	Header   []byte    // content-header payload as on the wire
 	BodySize int       // what AppendBody will add in all
@@ -101,7 +102,7 @@ func (b *Batch) BeginPublish(h PublishHead) {
 		return
 	}
 	// Ten bytes bound a varint; the body is bounded before anything is reserved for it.
-	size := publishFixed + 20 + 10*len(h.Queues) + len(h.Keys) + len(h.Header)
+	size := publishFixed + 30 + 10*len(h.Queues) + (10+offsetSize)*len(h.Streams) + len(h.Keys) + len(h.Header)
 	if h.BodySize < 0 || h.BodySize > MaxRecord-size {
 		b.fault(fmt.Errorf("%w: body of %d bytes", ErrTooLarge, h.BodySize))
 		return
@@ -112,6 +113,7 @@ func (b *Batch) BeginPublish(h PublishHead) {
 	binary.LittleEndian.PutUint16(b.buf[b.open+recordKeys:], uint16(len(h.Keys)))
 	fixed := len(b.buf)
 	b.buf = append(b.buf, 0, 0, 0, 0, 0, 0, 0, 0)
+	b.buf = appendOffsets(b.buf, h.Streams)
 	if h.Set != nil {
 		b.buf = appendRouteSetRef(b.buf, h.Set.ID)
 		b.need(h.Set)

@@ -39,7 +39,9 @@ func FuzzRecord(f *testing.F) {
 		"publish keys overrun":     {KindPublish, 9, u32(0, 0)},
 		"publish, 2^63 queues":     {KindPublish, 0, append(u32(10, 0), huge...)},
 		"publish, set and rest":    {KindPublish, 0, append(u32(3, 0), 1, 5, 5)},
-		"publish, odd head":        {KindPublish, 0, append(u32(2, 0), 3, 5)},
+		"publish, odd head":        {KindPublish, 0, append(u32(2, 0), 5, 5)},
+		"publish, offsets overrun": {KindPublish, 0, append(u32(2, 0), 3, 5)},
+		"publish, offset is cut":   {KindPublish, 0, append(u32(5, 0), 3, 2, 1, 1, 0)},
 		"publish, names overrun":   {KindPublish, 2, append(u32(0, 0), 200, 1)},
 		"settle, no count":         {KindSettle, 0, make([]byte, 9)},
 		"settle, 2^63 ranges":      {KindSettle, 0, append(make([]byte, 9), huge...)},
@@ -68,6 +70,8 @@ func FuzzRecord(f *testing.F) {
 				t.Fatal("more queues than bytes")
 			}
 			_, _ = p.Set()
+			offsets := p.StreamOffsets()
+			_, _ = offsets.Seek(1)
 			_, _, _ = p.Names()
 		}
 		if s, err := r.Settle(); err == nil {

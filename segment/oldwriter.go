@@ -76,6 +76,8 @@ func appendRerouted(dst []byte, r Record, p Publish, queues []QueueID) []byte {
 	start := len(dst)
 	dst = append(dst, r[:RecordHeaderSize+publishFixed]...)
 	route := len(dst)
+	_, old, _ := cutOffsets(p.Route)
+	dst = append(dst, p.Route[:len(p.Route)-len(old)]...) // the offsets in streams stay
 	dst = appendRoute(dst, queues)
 	binary.LittleEndian.PutUint32(dst[start+RecordHeaderSize+publishRoute:], uint32(len(dst)-route))
 	dst = append(dst, p.Keys...)

@@ -313,7 +313,7 @@ func TestStreamRemembersItsConsumers(t *testing.T) {
 	c.ConfirmMode()
 	_, reader = subscribe(c, "worker")
 	wantStream(reader, 70, 100)
-	_, other := subscribe(c, "other") // this tag has no stored position
+	_, other := subscribe(c, "other") // its position is the end of the stream
 	fillQueue(c.Chan, q, 100, 101)
 	wantStream(other, 100, 101)
 	wantStream(reader, 100, 101)

@@ -15,19 +15,36 @@ import (
 )
 
 // Consume starts a subscription. started is called when it is certain, before the first delivery is
-// made. The consumer gets a few messages at once, and more when [Connection.Handled] is called. Errors are *refusal.Error.
+// made. The consumer gets a few messages at once, and more when [Connection.Handled] is called. Errors are *refusal.Error
+// unless the log fails.
 func (c *Connection) Consume(name string, consumer *queue.Consumer, started func()) error {
 	vh := c.vhost
 	name = router.CleanName(name)
-	vh.Topology.RLock() // so that the queue is not deleted meanwhile
-	defer vh.Topology.RUnlock()
-	q, err := c.FindLocked(name)
-	if err != nil {
-		return err
+	var enrolled *queue.Queue // the stream whose log has the consumer's place
+	for {
+		vh.Topology.RLock() // so that the queue is not deleted meanwhile
+		q, err := c.FindLocked(name)
+		if err == nil {
+			err = vh.readArguments(q, consumer)
+		}
+		enrols := err == nil && q.Stream && consumer.Reading.Remembered && q != enrolled
+		if err == nil && !enrols {
+			err = c.consumeLocked(q, consumer, started)
+		}
+		vh.Topology.RUnlock()
+		if !enrols {
+			return err
+		}
+		if err := vh.enrol(q, consumer); err != nil {
+			return err
+		}
+		enrolled = q
 	}
-	if err := vh.readArguments(q, consumer); err != nil {
-		return err
-	}
+}
+
+// consumeLocked starts a subscription whose arguments have been read. The topology lock is held for reading.
+func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, started func()) error {
+	vh, name := c.vhost, q.Name
 	vh.Queues.Lock()
 	defer vh.unlockState()
 	switch err := q.Consume(consumer); {

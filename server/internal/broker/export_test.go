@@ -202,6 +202,8 @@ func (b *Broker) Topology() (entries []string) {
 			t, _, err := state.DecodeRecord(entry)
 			delete(t, "horizon")
 			delete(t, "untimed")
+			delete(t, "end_after") // the end of a stream is logged with a delay
+			delete(t, "end_offset")
 			entries = append(entries, string(t.Raw()))
 			return err
 		})

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -25,7 +26,8 @@ type journalWriter struct {
 	urge   chan struct{} // capacity 1; cuts the pause short
 	done   chan struct{}
 
-	blocked atomic.Bool // by a full disk
+	blocked atomic.Bool // in an append, which a full disk may hold up
+	full    atomic.Bool // that append was refused for lack of space, and is being repeated
 
 	mu struct {
 		sync.Mutex
@@ -101,6 +103,30 @@ func (w *journalWriter) Await(patience time.Duration) bool {
 		}
 	}
 	return true
+}
+
+// awaitUnlessFull is Await without a timeout. It returns false and no error if the journal waits for disk space.
+func (w *journalWriter) awaitUnlessFull() (ok bool, err error) {
+	check := time.NewTicker(journalPause)
+	defer check.Stop()
+	for range 2 { // a write that is under way may have begun before
+		written := w.nextWrite()
+		w.hurry()
+		for written != nil {
+			select {
+			case <-written:
+				written = nil
+			case <-w.done:
+				return false, store.ErrStopped
+			case <-check.C:
+				if w.full.Load() {
+					return false, nil
+				}
+			}
+		}
+	}
+	err = w.Err()
+	return err == nil, err
 }
 
 // Err is why the last write did not work, nil if it did.
@@ -268,7 +294,7 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 	w.batch.Vital = true // settlements make room
 	w.blocked.Store(true)
 	defer w.blocked.Store(false)
-	err = w.broker.patient.AppendIf(&w.batch, nil, func(lsn segment.LSN) {
+	applied := func(lsn segment.LSN) {
 		first = lsn
 		for _, r := range w.raises {
 			r.queue.HorizonLogged(r.to)
@@ -277,6 +303,11 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 		for _, p := range w.places {
 			w.host.ChangeStream(p.stream, p.change)
 		}
-	})
+	}
+	if err = w.broker.term.AppendIf(&w.batch, nil, applied); errors.Is(err, wal.ErrFull) {
+		w.full.Store(true)
+		defer w.full.Store(false)
+		err = w.broker.patient.AppendIf(&w.batch, nil, applied)
+	}
 	return first, err
 }

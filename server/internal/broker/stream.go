@@ -47,6 +47,21 @@ func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consume
 	return r, err
 }
 
+// enrol returns when a place for the consumer's tag is safe in the log. The consume-ok promises that the tag misses no later message, and
+// this sync justifies that. On a full disk the consumer starts without it, and the place is logged once there is room.
+func (vh *VHost) enrol(q *queue.Queue, c *queue.Consumer) error {
+	b := vh.broker
+	vh.Queues.Lock()
+	unlogged := q.Enrol(c)
+	vh.unlockState()
+	if unlogged {
+		if written, err := b.journal.awaitUnlessFull(); !written {
+			return err
+		}
+	}
+	return b.term.AwaitSafe(b.log.Last()) // also if another consumer of the tag has just logged the place
+}
+
 // streamReader reads for streams what stands in the log and not in the index: which messages a consumer wants that has given a
 // filter, and how old the oldest are. It is a goroutine of its own, for the log is not read with a state lock held.
 type streamReader struct {

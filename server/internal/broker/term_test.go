@@ -81,6 +81,12 @@ var promises = map[string]promise{
 		request: func(c *client) error { _, err := c.Purge("q"); return err },
 	},
 	"stream": {consumeQ(amqp.Table{"x-queue-type": "stream"}, nil), publishToQ, deliverySent},
+	"first place in a stream": {
+		prepare: declareQ(amqp.Table{"x-queue-type": "stream"}),
+		request: func(c *client) error {
+			return c.Consume("q", &queue.Consumer{Tag: "c", Session: c.ch.Session, Limit: 1}, func() {})
+		},
+	},
 	"replay": {consumeQ(nil, amqp.Table{"x-replay-from": "first"}), publishToQ, deliverySent},
 	"checkpoint": {
 		prepare: declareQ(nil),

@@ -146,8 +146,11 @@ func (q *Queue) HorizonLogged(h segment.LSN) { q.horizon.logged.Store(uint64(h))
 // LoggedHorizon is the horizon that the log holds. It may be asked under the append lock alone.
 func (q *Queue) LoggedHorizon() segment.LSN { return segment.LSN(q.horizon.logged.Load()) }
 
-// Rest lets the horizon fall to what has been handed out: nobody is left to deliver to.
+// Rest lets the horizon fall to what has been handed out: nobody is left to deliver to. A stream has its end logged.
 func (q *Queue) Rest() {
+	if q.stream != nil && q.stream.endMoved() {
+		q.agenda.note(q)
+	}
 	if q.Durable && q.horizon.at > q.reached() {
 		q.horizon.falls = true
 		q.agenda.note(q)

@@ -204,6 +204,9 @@ func (q *Queue) Levels() iter.Seq[*index.Queue] {
 
 // Settled makes a range of records leave the queue that the log knows to have left it.
 func (q *Queue) Settled(from, to segment.LSN) {
+	if q.stream != nil {
+		q.keepOffsets(to)
+	}
 	for lane := range q.lanes.each {
 		lane.SettleRange(from, to)
 	}

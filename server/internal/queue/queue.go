@@ -141,7 +141,11 @@ func (q *Queue) Recovered() error {
 	for lane := range q.lanes.each {
 		lane.Recover(false)
 	}
-	if q.Durable && q.stream == nil {
+	if q.stream != nil {
+		if err := q.findTail(); err != nil {
+			return err
+		}
+	} else if q.Durable {
 		q.horizonRecovered()
 	}
 	return q.lanes.err()

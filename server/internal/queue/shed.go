@@ -31,6 +31,7 @@ func (a *Agenda) TakeShedding() *Queue {
 
 // Shed is the oldest segment of a stream.
 type Shed struct {
+	From   segment.LSN  // no message lies before it
 	To     segment.LSN  // its last message
 	After  *StreamState // what the log is to say when it is gone
 	Over   bool         // the stream is too long
@@ -50,8 +51,10 @@ func (q *Queue) OldestSegment() (shed Shed, ok bool) {
 		return shed, false
 	}
 	s := q.StreamState()
-	n, err := entries.Count(s.After+1, to)
-	shed.To, shed.After = to, &StreamState{After: to, First: s.First + uint64(n)}
+	head, _ := entries.Head() // not behind s.After if the record of an earlier removal was lost
+	after := max(to, s.After)
+	first, err := q.offsetAt(after + 1)
+	shed.From, shed.To, shed.After = min(head, s.After+1), to, &StreamState{After: after, First: first}
 	return shed, err == nil
 }
 

@@ -13,14 +13,17 @@ import (
 // A stream (chapter 22) is a queue whose messages stay when they are delivered. Each consumer has a place of its own in the
 // queue's index, and nothing of what it does with a message changes the queue. An unsettled delivery only uses up credit.
 //
-// Offsets count the messages from 0. They are not stored with the messages: the log says which offset the first message behind a
-// record has, whenever the oldest messages are given up, and the index tells how many lie between.
+// Offsets count the messages from 0: see stream_offsets.go.
 //
 // A stream hands out only what is synced: else a power cut could give an offset that a client has seen to another message.
 
 // stream is what only streams have.
 type stream struct {
 	state atomic.Pointer[StreamState]
+
+	// tail is the last message's record and the next offset. It changes under both the append lock and the state lock.
+	tail    Mark
+	claimed uint64 // the next offset in the batch that is being appended; owned by the append lock
 
 	able  []*Consumer // are asked with the next dispatch
 	spare []*Consumer // storage of able
@@ -29,7 +32,8 @@ type stream struct {
 
 	moved   []*Consumer       // have places that the log does not know
 	told    map[string]uint64 // the last of them that were taken for the log: it may not have them yet
-	storeAt int64             // when it is told of them, in ms; 0 if there are none, toldSoon if it will be at once
+	fresh   map[string]uint64 // first places that the log does not know
+	storeAt int64             // when it is told of them and of the end, in ms; 0 if it knows all, toldSoon if it will be at once
 
 	examined segment.LSN // the last record when the oldest messages were last looked at: see shed.go
 	agesAt   int64       // when they are too old, in ms; 0 if that is not known
@@ -41,6 +45,10 @@ type StreamState struct {
 	// After is a record, and First the offset of the first message behind it. All messages up to it are gone.
 	After segment.LSN
 	First uint64
+	// Marks are further records from which offsets are counted, in order. None lies before After.
+	Marks []Mark
+	// End is where the stream ended when the log was last told: offsets before it are never given again.
+	End Mark
 	// Places are the offsets at which consumers go on that have the broker remember them, by their tags.
 	Places map[string]uint64
 }
@@ -51,8 +59,15 @@ const ForgottenPlace = ^uint64(0)
 // With is the state after a change.
 func (s *StreamState) With(c *StreamState) *StreamState {
 	next := *s
-	if c.After > s.After {
+	if c.After >= max(s.After, 1) {
 		next.After, next.First = c.After, c.First
+	}
+	if len(c.Marks) > 0 {
+		next.Marks = mergeMarks(s.Marks, c.Marks)
+	}
+	next.Marks = next.Marks[marksBefore(next.Marks, next.After):]
+	if c.End.After > s.End.After {
+		next.End = c.End
 	}
 	if len(c.Places) > 0 {
 		next.Places = maps.Clone(s.Places)
@@ -137,10 +152,7 @@ func (q *Queue) begin(c *Consumer) error {
 			from = entries.Last()
 		}
 	case StartOffset:
-		from = s.After + 1
-		if r.Offset > s.First {
-			from, err = entries.Skip(from, r.Offset-s.First)
-		}
+		from, err = q.recordAt(r.Offset)
 	case StartRecord:
 		from = min(max(r.Record, s.After+1), from)
 	}
@@ -148,6 +160,25 @@ func (q *Queue) begin(c *Consumer) error {
 		err = q.moveTo(r, from)
 	}
 	return err
+}
+
+// Enrol gives a new consumer's tag a place at the end of the stream, unless the tag has one or the stream will refuse the consumer. It
+// reports whether the log lacks the tag's place; the journal then writes it next.
+func (q *Queue) Enrol(c *Consumer) (unlogged bool) {
+	s := q.stream
+	if c.Session.limit > 0 {
+		return false
+	}
+	if _, ok := q.placeOf(c.Tag); !ok {
+		if s.fresh == nil {
+			s.fresh = make(map[string]uint64)
+		}
+		s.fresh[c.Tag] = s.tail.First
+	} else if _, logged := q.StreamState().Places[c.Tag]; logged {
+		return false
+	}
+	q.agenda.note(q)
+	return true
 }
 
 // placeOf is where the next consumer of a tag goes on. The log may not know it yet.
@@ -160,6 +191,9 @@ func (q *Queue) placeOf(tag string) (at uint64, ok bool) {
 			return c.nextPlace(), true
 		}
 	}
+	if at, ok = q.stream.fresh[tag]; ok {
+		return at, true
+	}
 	if at, ok = q.stream.told[tag]; !ok {
 		at, ok = q.StreamState().Places[tag]
 	}
@@ -168,10 +202,9 @@ func (q *Queue) placeOf(tag string) (at uint64, ok bool) {
 
 // moveTo lets a consumer go on with the first message from a record on.
 func (q *Queue) moveTo(r *Reading, from segment.LSN) error {
-	s := q.StreamState()
-	n, err := q.lanes.base.Count(s.After+1, from-1)
+	offset, err := q.offsetAt(from)
 	if err == nil {
-		r.place, r.offset = index.ReadFrom(from), s.First+uint64(n)
+		r.place, r.offset = index.ReadFrom(from), offset
 	}
 	return err
 }
@@ -225,7 +258,7 @@ func (q *Queue) deliverStream(now int64) {
 	}
 	// Who is not at the end finds what comes without being told.
 	q.stalled = len(s.ended) == 0
-	if len(s.moved) > 0 && s.storeAt == 0 {
+	if s.storeAt == 0 && (len(s.moved) > 0 || s.endMoved()) {
 		s.storeAt = now + placesEvery
 	}
 	q.examine(now)
@@ -284,8 +317,7 @@ func (q *Queue) handCopy(c *Consumer, m *Message, offset uint64, now int64) {
 func (q *Queue) nextOf(r *Reading, end segment.LSN) (m Message, offset uint64, ok bool) {
 	if r.Filter == nil {
 		if m.LSN, m.Size, ok = q.lanes.base.Read(&r.place, end); ok {
-			offset = r.offset
-			r.offset++
+			offset = r.pass(q.StreamState(), m.LSN)
 		}
 		return m, offset, ok
 	}
@@ -317,7 +349,7 @@ type Choice struct {
 	Consumer *Consumer
 	Messages []Message // their LSNs and sizes
 
-	first uint64 // offset of the first
+	offsets []uint64 // of the messages
 }
 
 // chosenAtOnce is how many messages are looked through before others get the state lock.
@@ -336,7 +368,7 @@ func (a *Agenda) TakeChoosing(choice *Choice) bool {
 			continue
 		}
 		r := c.Reading
-		*choice = Choice{Consumer: c, Messages: choice.Messages[:0], first: r.offset}
+		*choice = Choice{Consumer: c, Messages: choice.Messages[:0], offsets: choice.offsets[:0]}
 		if c.queue.stream == nil {
 			return true
 		}
@@ -349,7 +381,7 @@ func (a *Agenda) TakeChoosing(choice *Choice) bool {
 				break
 			}
 			choice.Messages = append(choice.Messages, Message{LSN: lsn, Size: size})
-			r.offset++
+			choice.offsets = append(choice.offsets, r.pass(c.queue.StreamState(), lsn))
 		}
 		return true
 	}
@@ -362,7 +394,7 @@ func (c *Choice) Choose(wants func(i int) bool) {
 	r.chosen, r.offsets = nil, nil
 	for i, m := range c.Messages {
 		if wants(i) {
-			r.chosen, r.offsets = append(r.chosen, m), append(r.offsets, c.first+uint64(i))
+			r.chosen, r.offsets = append(r.chosen, m), append(r.offsets, c.offsets[i])
 		}
 	}
 	r.choosing = false
@@ -379,7 +411,7 @@ const placesEvery = 1000
 const toldSoon = -1
 
 // mostPlaces is how many consumers' places a stream remembers. Beyond it those go that are furthest behind: many clients make a new tag for
-// each subscription.
+// each subscription. The places of subscribed consumers always stay.
 const mostPlaces = 1000
 
 // nextPlace is the offset from which on a consumer has not settled all: where the next of its tag goes on.
@@ -444,15 +476,16 @@ func (q *Queue) notePlace(c *Consumer) {
 	}
 }
 
-// TakePlaces returns the places that consumers have reached since the last call, for the log; nil if there are none. When the log has
-// them ChangeStream follows.
+// TakePlaces returns the places that consumers have reached since the last call, and the stream's end, for the log; nil if there is
+// nothing new. When the log has them ChangeStream follows.
 func (q *Queue) TakePlaces() *StreamState {
-	if q.stream == nil || len(q.stream.moved) == 0 || q.deleted {
+	if q.stream == nil || q.deleted {
 		return nil
 	}
 	s := q.stream
 	s.told = nil
 	known, places := s.state.Load().Places, make(map[string]uint64, len(s.moved))
+	maps.Copy(places, s.fresh)
 	for _, c := range s.moved {
 		r := c.Reading
 		at := r.resumes
@@ -467,24 +500,35 @@ func (q *Queue) TakePlaces() *StreamState {
 	clear(s.moved)
 	s.moved, s.storeAt = s.moved[:0], 0
 	q.agenda.setTimer(q)
-	if len(places) == 0 {
+	if len(places) == 0 && !s.endMoved() {
 		return nil
 	}
-	dropPlaces(known, places)
-	s.told = places
-	return &StreamState{Places: places}
+	q.dropPlaces(known, places)
+	s.told, s.fresh = places, nil
+	return &StreamState{End: s.tail, Places: places}
 }
 
 // dropPlaces adds to changed places which others are to be forgotten for them.
-func dropPlaces(known, changed map[string]uint64) {
+func (q *Queue) dropPlaces(known, changed map[string]uint64) {
 	if len(known)+len(changed) <= mostPlaces {
 		return
 	}
 	all := make(map[string]uint64, len(known)+len(changed))
 	maps.Copy(all, known)
 	maps.Copy(all, changed)
+	excess := max(0, len(all)-mostPlaces)
+	for tag := range q.stream.fresh { // about to subscribe
+		delete(all, tag)
+	}
+	for _, l := range q.levels {
+		for _, c := range l.consumers {
+			if c.Reading.Remembered {
+				delete(all, c.Tag)
+			}
+		}
+	}
 	tags := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return cmp.Or(cmp.Compare(all[a], all[b]), cmp.Compare(a, b)) })
-	for _, tag := range tags[:max(0, len(all)-mostPlaces)] {
+	for _, tag := range tags[:min(excess, len(tags))] {
 		changed[tag] = ForgottenPlace
 	}
 }

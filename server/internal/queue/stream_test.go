@@ -2,6 +2,7 @@ package queue_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -189,4 +190,48 @@ func TestConsumersOfAStreamTakeTurns(t *testing.T) {
 		got[d.Consumer.Tag]++
 	}
 	want(t, "shares", got, map[string]int{"a": 64, "b": 64})
+}
+
+// Older versions stored no offsets in records.
+func TestReplayedMessageWithoutAnOffsetGetsTheNext(t *testing.T) {
+	f := newFixture(t)
+	q, out := f.stream(queue.NoRules), newOutlet()
+	for _, err := range []error{
+		q.ReplayMessage(queue.Message{LSN: 2}, 0, false),
+		q.ReplayMessage(queue.Message{LSN: 3}, 0, false),
+		q.ReplayLoss(4),
+		q.ReplayLoss(5),
+		q.ReplayMessage(queue.Message{LSN: 6}, 0, false),
+		q.ReplayMessage(queue.Message{LSN: 3}, 0, false), // the index was ahead
+		q.ReplayMessage(queue.Message{LSN: 8}, 7, true),
+		q.ReplayMessage(queue.Message{LSN: 9}, 8, true),
+		q.Recovered(),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	want(t, "marks", q.StreamState().Marks, []queue.Mark{{After: 5, First: 4}, {After: 7, First: 7}})
+	all := []string{" c:2=0", " c:3=1", " c:6=4", " c:8=7", " c:9=8"}
+	for offset, first := range []int{0, 1, 2, 2, 2, 3, 3, 3, 4, 5, 5} {
+		f.read(q, queue.NewSession(1, out), "c", 10, queue.Reading{Start: queue.StartOffset, Offset: uint64(offset)})
+		want(t, fmt.Sprint("from ", offset), out.offsets(), strings.Join(all[first:], ""))
+	}
+}
+
+func TestNewTagsDoNotDisplaceASubscribedConsumer(t *testing.T) {
+	f := newFixture(t)
+	q, s := f.stream(queue.NoRules), queue.NewSession(1, newOutlet())
+	q.Enrol(&queue.Consumer{Tag: "a", Session: s})
+	f.read(q, s, "a", 1, queue.Reading{Remembered: true})
+	for i := range 1010 {
+		q.Enrol(&queue.Consumer{Tag: fmt.Sprint("b", i), Session: s})
+		if i%100 == 9 {
+			f.places(q)
+		}
+	}
+	places := q.StreamState().Places
+	if _, ok := places["a"]; !ok || len(places) != 1000 {
+		t.Errorf("%d places, that of the subscribed consumer among them: %v", len(places), ok)
+	}
 }

@@ -148,8 +148,14 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 	}
 	m := QueueMessage(&stored, len(p.Body), record.Flags()&segment.FlagTransient != 0)
 	m.LSN = record.LSN()
+	offsets := p.StreamOffsets()
 	for _, id := range queues {
-		if q := byID[id]; q != nil {
+		if q := byID[id]; q != nil && q.Stream {
+			offset, stated := offsets.Seek(id)
+			if err := q.ReplayMessage(m, offset, stated); err != nil {
+				return err
+			}
+		} else if q != nil {
 			if q.Rules().Holds == queue.ForLater {
 				m.Delay = message.DelayOf(&stored.Header)
 			}
@@ -194,6 +200,9 @@ func (r *Replayer) applyRestore(record segment.Record) error {
 	if err != nil || q == nil {
 		return err
 	}
+	if q.Stream {
+		return r.restoreStream(q, &restore.Messages)
+	}
 	var kept segment.RestoreList
 	for m := range restore.Messages.All {
 		switch {
@@ -201,9 +210,13 @@ func (r *Replayer) applyRestore(record segment.Record) error {
 		case r.state.cfg.InLog(segment.Range{From: m.LSN, To: m.LSN}):
 			kept.Add(m)
 		case r.following:
-			return fmt.Errorf("queue %q gets record %d back, which this log no longer has", q.Name, m.LSN)
+			return errNotInLog(q, m.LSN)
 		}
 	}
 	q.Restore(&kept)
 	return nil
+}
+
+func errNotInLog(q *queue.Queue, lsn segment.LSN) error {
+	return fmt.Errorf("queue %q gets record %d back, which this log no longer has", q.Name, lsn)
 }

@@ -22,6 +22,7 @@ type Batch struct {
 	publishes []publish // one for each of the first records
 	names     ConsumerNames
 	states    []stateChange
+	streamed  []streamed
 
 	loads   loads // queue loads from the first publishes, computed on demand: see waiting
 	counted int   // publishes already included in loads
@@ -36,6 +37,7 @@ type Batch struct {
 	host    *Host
 	first   segment.LSN
 	applied func(segment.LSN)
+	offsets []uint64
 }
 
 // publish is a message to push to its queues once the log has it.
@@ -79,13 +81,16 @@ func Entered(record segment.Record) (queue.Entered, error) {
 // write adds the record of a message, and returns the size of its body.
 func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (size int) {
 	head := segment.PublishHead{
-		Flags: p.Flags, Time: p.Time, VHost: h.ID, Queues: r.ids, Set: r.set,
+		Flags: p.Flags, Time: p.Time, VHost: h.ID, Queues: r.ids, Set: r.set, Streams: r.streamIDs,
 		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(),
 	}
 	if len(r.Queues) == 0 {
 		head.Flags |= segment.FlagUnroutable
 	} else if transient {
 		head.Flags |= segment.FlagTransient
+	}
+	if len(r.streams) > 0 {
+		b.streamed = append(b.streamed, streamed{b.Count(), r.streams})
 	}
 	b.BeginPublish(head)
 	for _, piece := range p.Body {
@@ -143,11 +148,13 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 			if h.rebinds.Load() != b.rebinds {
 				return errRebound
 			}
+			b.stampOffsets()
 			return nil
 		}
 		b.applied = func(first segment.LSN) {
 			b.first = first
 			h.Queues.Lock()
+			b.useOffsets(first)
 		}
 	}
 	for err = log.AppendIf(&b.Batch, b.may, b.applied); errors.Is(err, errRebound); {
@@ -184,9 +191,11 @@ func (b *Batch) Reset() {
 	b.publishes = b.publishes[:0]
 	clear(b.states)
 	b.states = b.states[:0]
+	clear(b.streamed)
+	b.streamed = b.streamed[:0]
 	clear(b.loads)
 	b.counted, b.Rerouted, b.refused = 0, false, false
 	if cap(b.publishes) > keepPublishes {
-		b.publishes = nil // left by a large transaction
+		b.publishes, b.streamed = nil, nil // left by a large transaction
 	}
 }

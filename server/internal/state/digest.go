@@ -72,6 +72,7 @@ func (d *Digest) hashView(v *View) (err error) {
 		}
 		delete(t, "horizon")
 		delete(t, "untimed")
+		delete(t, "marks") // a replay adds one wherever this node's files begin
 		hash := sha256.Sum256(t.Raw())
 		sum := &topology
 		if op == schema.NoteStream {

@@ -64,6 +64,7 @@ func (b *Batch) reroute(h *Host) {
 // rewrite rebuilds the records in the same order, with each message's current queues.
 func (b *Batch) rewrite(h *Host) {
 	old := b.Batch
+	b.streamed = nil
 	b.Batch, b.Rerouted = segment.Batch{Durable: true, Vital: old.Vital}, true
 	for i := range old.Count() {
 		r := old.Record(i)

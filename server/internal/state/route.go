@@ -19,6 +19,9 @@ type Route struct {
 	durable    bool              // one of the queues survives a restart
 	replicated bool              // one of them is a quorum queue or a stream, which keep transient messages
 
+	streams   []*queue.Queue // those of the queues that are streams
+	streamIDs []segment.QueueID
+
 	// The last of the queues are exchanges' own: those that hold the message until it is due, then those that
 	// remember it, then the one of client state.
 	delaying, remembering, keeping int
@@ -82,6 +85,9 @@ func (h *Host) newRoute(queues []*queue.Queue, delaying, remembering int) *Route
 		r.ids = append(r.ids, q.ID)
 		r.durable = r.durable || q.Durable
 		r.replicated = r.replicated || q.Quorum || q.Stream
+		if q.Stream {
+			r.streams, r.streamIDs = append(r.streams, q), append(r.streamIDs, q.ID)
+		}
 	}
 	if len(queues) > internFrom {
 		r.set = h.of.RouteSet(r.ids)

@@ -34,14 +34,14 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 		reason = segment.SettleDrop
 	}
 	batch := segment.Batch{Vital: true} // it frees disk space
-	gone := segment.Range{From: q.StreamState().After + 1, To: shed.To}
+	gone := segment.Range{From: shed.From, To: shed.To}
 	batch.AppendSettled(segment.SettleHead{Time: now, VHost: h.ID, Queue: q.ID, Reason: reason}, []segment.Range{gone})
 	h.AppendStream(&batch, q, shed.After, now)
 	return log.AppendIf(&batch, nil, func(segment.LSN) {
 		h.Queues.Lock()
 		defer h.Queues.Unlock()
-		q.Settled(gone.From, gone.To)
 		h.ChangeStream(q, shed.After)
+		q.Settled(gone.From, gone.To)
 	})
 }
 
@@ -50,8 +50,57 @@ func (h *Host) applyStream(c *Change) {
 	h.Queues.Lock()
 	defer h.Unlock()
 	if q := h.Queues.ByID[c.Queue.ID]; q != nil && q.Stream {
-		q.ChangeStream(c.Stream)
+		q.ApplyStream(c.Stream)
 	}
+}
+
+// stampOffsets writes into the batch's records the offsets that its messages get in streams. The append lock is held, so no other
+// message can take them first.
+func (b *Batch) stampOffsets() {
+	for _, m := range b.streamed {
+		for _, q := range m.streams {
+			q.BeginOffsets()
+		}
+	}
+	for _, m := range b.streamed {
+		b.offsets = b.offsets[:0]
+		for _, q := range m.streams {
+			b.offsets = append(b.offsets, q.ClaimOffset())
+		}
+		b.SetStreamOffsets(m.place, b.offsets)
+	}
+}
+
+// useOffsets tells the streams that the log has the batch. The append lock and the state lock are held.
+func (b *Batch) useOffsets(first segment.LSN) {
+	for _, m := range b.streamed {
+		for _, q := range m.streams {
+			q.Appended(first + segment.LSN(m.place))
+		}
+	}
+}
+
+// streamed is a message of a batch that goes to streams.
+type streamed struct {
+	place   int            // of its record
+	streams []*queue.Queue // immutable
+}
+
+// restoreStream replays the restore of a deleted stream. The stream is new, so the messages arrive in order.
+func (r *Replayer) restoreStream(q *queue.Queue, messages *segment.RestoreList) (err error) {
+	for m := range messages.All {
+		if r.state.cfg.InLog(segment.Range{From: m.LSN, To: m.LSN}) {
+			err = q.ReplayMessage(queue.Message{LSN: m.LSN, Size: m.Size}, 0, false)
+		} else if r.following {
+			err = errNotInLog(q, m.LSN)
+		} else {
+			err = q.ReplayLoss(m.LSN)
+		}
+		if err != nil {
+			break
+		}
+	}
+	return err
 }
 
 // StreamPayload returns a stream's state for a checkpoint, encoded as a snapshot entry.
@@ -65,9 +114,22 @@ func appendStreamEntry(dst []byte, vhost uint32, q *queue.Queue) []byte {
 func (c *Change) appendStream(dst []byte) []byte {
 	if c.Stream.After != 0 {
 		dst = amqp.AppendInt64Field(dst, "after", int64(c.Stream.After))
+	}
+	if end := c.Stream.End; end.After != 0 {
+		dst = amqp.AppendInt64Field(dst, "end_after", int64(end.After))
+		dst = amqp.AppendInt64Field(dst, "end_offset", int64(end.First))
+	}
+	if c.Stream.After != 0 {
 		dst = amqp.AppendInt64Field(dst, "first", int64(c.Stream.First))
 	}
 	dst = c.appendID(dst)
+	if len(c.Stream.Marks) > 0 {
+		marks := make([]any, 0, 2*len(c.Stream.Marks))
+		for _, m := range c.Stream.Marks {
+			marks = append(marks, int64(m.After), int64(m.First))
+		}
+		dst = append(dst, amqp.Table{"marks": marks}.Raw()...)
+	}
 	dst = c.appendOperation(dst)
 	if len(c.Stream.Places) > 0 {
 		places := make(map[string]any, len(c.Stream.Places))
@@ -84,6 +146,15 @@ func readStream(f *schema.Fields) *queue.StreamState {
 	if f.Has("after") {
 		s.After, s.First = segment.LSN(f.Int("after")), uint64(f.Int("first"))
 	}
+	s.End = queue.Mark{After: segment.LSN(f.OptionalInt("end_after")), First: uint64(f.OptionalInt("end_offset"))}
+	marks, before := schema.Optional[[]any](f, "marks"), int64(-1)
+	for ; len(marks) >= 2; marks = marks[2:] {
+		after, isRecord := amqp.Int(marks[0])
+		first, isOffset := amqp.Int(marks[1])
+		f.Require(isRecord && isOffset && after > before, "marks")
+		s.Marks, before = append(s.Marks, queue.Mark{After: segment.LSN(after), First: uint64(first)}), after
+	}
+	f.Require(len(marks) == 0, "marks")
 	if places := schema.Optional[amqp.Table](f, "places"); places != nil {
 		s.Places = make(map[string]uint64, len(places))
 		for tag, value := range places {

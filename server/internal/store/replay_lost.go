@@ -26,15 +26,21 @@ func (s *Store) replayLost(lost []index.LostEntries) (*state.State, error) {
 	return past, nil
 }
 
-// itemsOf returns the entries of a lost part from the replayed state. known is false if the log does not have the queue.
+// itemsOf returns the entries of a lost part from the replayed state. known is false if the log does not have the queue. It is also false
+// if the log lacks messages of a stream, because later offsets would shift. The next start then rebuilds the whole index and leaves gaps.
 func itemsOf(past *state.State, l index.LostEntries) (items []index.Item, known bool) {
+	least := 0
 	for _, h := range past.Hosts() {
-		known = known || h.Queues.ByID[l.Queue] != nil
+		if q := h.Queues.ByID[l.Queue]; q != nil {
+			if known = true; q.Stream && l.To > q.StreamState().After {
+				least = l.Live
+			}
+		}
 	}
 	withLevel(past, l, func(level *index.Queue) {
 		var err error
 		items, err = level.Items(l.From, l.To)
-		known = known && err == nil // reads from memory do not fail
+		known = known && err == nil && len(items) >= least // reads from memory do not fail
 	})
 	return items, known
 }

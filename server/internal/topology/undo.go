@@ -39,6 +39,11 @@ func (c *Caller) Undo(query past.Query, dryRun bool) (u Undone, err error) {
 	if err := c.mayUndo(&u, q); err != nil {
 		return u, err
 	}
+	if q == nil && u.Queue.Stream {
+		if u.Stream, err = h.history().StreamState(u.Loss, &u.Messages); err != nil {
+			return u, err
+		}
+	}
 	if u.Declares = q == nil; !u.Declares {
 		end, err := h.announce(q)
 		defer end()

@@ -1,0 +1,67 @@
+package past
+
+import (
+	"fmt"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// maxMarks bounds the gaps of a restored stream, because every topology snapshot repeats them.
+const maxMarks = 1 << 16
+
+// StreamState returns the state with which a deleted stream gets its messages back, each at its old offset. Messages that are gone leave
+// gaps. Errors are *refusal.Error unless the log fails.
+func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamState, error) {
+	s := l.Stream
+	removal, err := queue.DecodeRemoval(l.removal)
+	if err != nil {
+		return s, err
+	}
+	missing := removal.Messages
+	for i := range messages.Lists {
+		for m := range messages.Lists[i].All {
+			if m.LSN <= removal.AsOf {
+				missing--
+			}
+		}
+	}
+	view := h.Log.NewView()
+	defer view.Release()
+	s.Marks = nil
+	next := s.First
+	for i := range messages.Lists {
+		list := &messages.Lists[i]
+		for m := range list.All {
+			if m.LSN <= s.After {
+				continue
+			}
+			offset, known := max(next, l.Stream.MarkBefore(m.LSN).First), missing == 0
+			if !known { // only the record can tell
+				if err := view.Read(m.LSN, func(r segment.Record) error {
+					p, err := r.Publish()
+					offsets := p.StreamOffsets()
+					offset, known = offsets.Seek(l.Queue.ID)
+					return err
+				}); err != nil {
+					return s, fmt.Errorf("offset of record %d: %w", m.LSN, err)
+				}
+			}
+			if !known || len(s.Marks) == maxMarks {
+				return s, refusal.Errorf(refusal.Precondition, "%s cannot be undone: %d of its %d messages are gone, and the others could not keep their offsets. %s",
+					l, missing, removal.Messages, reach(h.Log))
+			}
+			if offset != next || m.LSN == list.Span().From { // each list is a record, which may be lost alone
+				s.Marks = append(s.Marks, queue.Mark{After: m.LSN - 1, First: offset})
+			}
+			next = offset + 1
+		}
+		view.Release()
+	}
+	next = max(next, s.End.First, s.First+uint64(removal.Messages), l.Stream.MarkBefore(l.Records.To).First)
+	s.End = queue.Mark{After: l.Records.To, First: next}
+	s.Marks = append(s.Marks, s.End)
+	return s, nil
+}
