@@ -30,3 +30,9 @@ func RebuildIndex(data string, repair bool, logger *slog.Logger) (Rebuilt, error
 	r, aside, err := broker.RebuildIndex(broker.Config{Data: data, Repair: repair, Logger: logger})
 	return Rebuilt{Aside: aside, Replayed: r.Replayed, Queues: r.Queues, Messages: r.Messages}, err
 }
+
+// RestateIndex writes the topology and the streams' offsets from a data folder's index into its log. Call it after a repair has removed
+// records and before RebuildIndex, so that no sound message is lost with them. No broker may run on the folder.
+func RestateIndex(data string, logger *slog.Logger) error {
+	return broker.RestateIndex(broker.Config{Data: data, Logger: logger})
+}

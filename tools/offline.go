@@ -19,6 +19,8 @@ type Offline struct {
 	// RebuildIndex sets the index aside and makes it anew from the log. If repair is set it goes on without messages
 	// whose queues damaged records have told of.
 	RebuildIndex func(data string, repair bool, logger *slog.Logger) (Rebuilt, error)
+	// RestateIndex writes into the log what only the index may still know after a repair has removed records. It may be nil.
+	RestateIndex func(data string, logger *slog.Logger) error
 }
 
 // Compacted tells what was done to a log.

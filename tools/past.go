@@ -23,6 +23,7 @@ type past struct {
 	reader   *wal.Reader
 	topology *history.Topology
 	cursor   *wal.Cursor
+	last     segment.LSN        // the record read last
 	progress *terminal.Progress // nil: none is shown
 	ctx      context.Context
 	until    moment  // records behind it are not looked at
@@ -73,7 +74,7 @@ func (p *past) begin(at segment.LSN) {
 		p.cursor.Close()
 	}
 	p.topology, p.lost, p.silent, p.stated = history.NewTopology(), 0, 0, 0
-	p.cursor = p.reader.Cursor(p.base(at))
+	p.cursor, p.last = p.reader.Cursor(p.base(at)), 0
 }
 
 // base is the first record of the file that a record is in; of one before it, if that file does not begin with a
@@ -118,6 +119,10 @@ func (p *past) next() bool {
 		p.lost = lost
 		p.topology.Missed()
 	}
+	if p.last != 0 && r.LSN() != p.last+1 { // compacted away, or removed by a repair
+		p.topology.Missed()
+	}
+	p.last = r.LSN()
 	if silent := p.cursor.FilesWithoutTopology(); silent != p.silent {
 		p.silent = silent
 		p.foresee()

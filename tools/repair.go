@@ -56,6 +56,12 @@ func (v *verification) repair() error {
 		return err
 	}
 	if len(checked.Faults) > 0 {
+		// Only an index that is sound in itself has a mark. It may differ from the log just by the records that were lost.
+		if len(before.Faults) > 0 && checked.Mark > 0 && v.offline.RestateIndex != nil {
+			if err := v.offline.RestateIndex(v.data, warnings(v.command)); err != nil {
+				return err
+			}
+		}
 		if err := v.rebuild(aside, checked); err != nil {
 			return err
 		}

@@ -23,5 +23,6 @@ func offline() tools.Offline {
 			done, err := server.RebuildIndex(data, repair, logger)
 			return tools.Rebuilt(done), err
 		},
+		RestateIndex: server.RestateIndex,
 	}
 }

@@ -58,6 +58,7 @@ func TestScaleOfAStream(t *testing.T) {
 	s.start()
 	s.bench("--publish-only --queue-name s --queue-arg x-queue-type=stream --persistent --window 1000 --messages %d", n)
 	records := func() string { return brokertest.Run(t, "log", "tail", "-n", "1", "--json", "--data", s.dir).Stdout }
+	brokertest.Eventually(t, "the end of the stream is logged", func() bool { return containsAll(records(), fmt.Sprintf(`"end_offset":%d,`, n)) })
 	before := records()
 	for _, consumers := range []int{1, 50, 100} {
 		s.deliveries(fmt.Sprintf("stream of 1 KiB, consumers: %d", consumers), min(consumers, 25)*n,

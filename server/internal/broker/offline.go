@@ -88,6 +88,22 @@ func RebuildIndex(cfg Config) (r Recovery, aside string, err error) {
 	return b.Recovery(), aside, b.Close()
 }
 
+// RestateIndex writes into the log what only the index may still know after records were lost: see [store.Store.OpenToRestate]. It does
+// nothing if the index is of no use. It uses only cfg.Data and cfg.Logger.
+func RestateIndex(cfg Config) error {
+	b := newBroker(Config{Data: cfg.Data, Logger: cfg.Logger, Repair: true, SegmentSize: segmentSize(cfg.Data), offline: true}.withDefaults())
+	if err := b.store.OpenToRestate(); errors.Is(err, store.ErrNothingToRestate) {
+		b.logger.Info("the index is rebuilt from the log alone", "why", err)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	b.recovery.Recovery = b.store.Recovery
+	err := b.logStart(b.Now())
+	b.term.End()
+	return errors.Join(err, b.store.Close())
+}
+
 // openOffline opens a broker that has no clients and writes checkpoints only on request.
 func openOffline(cfg Config) (*Broker, error) {
 	return Open(Config{

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -188,4 +189,27 @@ func (q *Queue) findTail() error {
 	next, err := q.nextOffset(endOfLog)
 	q.stream.tail = Mark{max(last, q.StreamState().MarkBefore(endOfLog).After), next}
 	return err
+}
+
+// MarkLosses adds a mark behind each run of messages that the index has and the log has lost. An index made from the log then gives the
+// same offsets, even to messages whose records state none.
+func (q *Queue) MarkLosses(inLog func(segment.LSN) bool) error {
+	s, entries := q.StreamState(), q.lanes.base.Queue
+	r := Reading{place: index.ReadFrom(s.After + 1), offset: s.First}
+	var marks []Mark
+	for inRun := false; ; {
+		lsn, _, ok := entries.Read(&r.place, endOfLog)
+		if !ok {
+			break
+		}
+		offset, lost := r.pass(s, lsn), !inLog(lsn)
+		if lost && inRun {
+			marks = marks[:len(marks)-1]
+		}
+		if inRun = lost; lost {
+			marks = append(marks, Mark{lsn, offset + 1})
+		}
+	}
+	q.ChangeStream(&StreamState{Marks: marks})
+	return entries.Err()
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -234,4 +235,12 @@ func TestNewTagsDoNotDisplaceASubscribedConsumer(t *testing.T) {
 	if _, ok := places["a"]; !ok || len(places) != 1000 {
 		t.Errorf("%d places, that of the subscribed consumer among them: %v", len(places), ok)
 	}
+}
+
+func TestIndexTellsWhereMessagesWereLost(t *testing.T) {
+	f := newFixture(t)
+	q := f.stream(queue.NoRules)
+	f.push(q, 6)
+	want(t, "error", q.MarkLosses(func(lsn segment.LSN) bool { return lsn == 1 || lsn == 4 || lsn == 5 }), nil)
+	want(t, "marks", q.StreamState().Marks, []queue.Mark{{After: 3, First: 3}, {After: 6, First: 6}})
 }
