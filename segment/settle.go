@@ -81,6 +81,14 @@ func (r Record) Settle() (Settle, error) {
 	return s, nil
 }
 
+// SettleReason returns the reason of a settle record without decoding its ranges, or 0 if the record is too short.
+func (r Record) SettleReason() SettleReason {
+	if p := r.Payload(); len(p) > settleReason {
+		return SettleReason(p[settleReason])
+	}
+	return 0
+}
+
 // Count is the number of ranges.
 func (s Settle) Count() int { return s.n }
 

@@ -13,6 +13,7 @@ type Scope uint8
 const (
 	Broker Scope = 1 + iota // users, permissions, parameters or the set of virtual hosts; package access encodes these
 	VHost                   // the virtual host in the "vhost" field; package state encodes these
+	Log                     // what the log keeps; package state encodes these
 )
 
 // Operation describes an operation of a topology record. The zero value is an unknown operation.
@@ -54,6 +55,8 @@ const (
 	NoteStream      = "stream.note"    // a stream's first offset and its consumers' positions
 	DeclareStream   = "stream.declare" // not DeclareQueue, so that versions without streams refuse it
 
+	RaiseFloor = "history.floor" // the record from which on the log is kept whole
+
 	// NoteUsed appears only in topology snapshots. It names the highest virtual host id ever used, and says whether there has been a user.
 	NoteUsed = "broker.used"
 
@@ -93,6 +96,8 @@ var Operations = map[string]Operation{
 	DeclareHolding:  {VHost, true},
 	NoteStream:      {VHost, true},
 	DeclareStream:   {VHost, true},
+
+	RaiseFloor: {Log, true},
 }
 
 // Superseded reports whether an operation failed only because its exchange or queue is gone or has been declared differently. A replay

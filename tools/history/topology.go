@@ -156,7 +156,7 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 		t.consumers[lsn] = readConsumer(f, t.at)
 	default:
 		known, ok := schema.Operations[op]
-		if known.Scope == schema.Broker {
+		if ok && known.Scope != schema.VHost {
 			return nil
 		}
 		host := t.hosts[uint32(f.Int("vhost"))]

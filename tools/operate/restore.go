@@ -48,6 +48,12 @@ func describeUndo(u object) []string {
 		fmt.Sprintf("%s queue %s, record %.0f, %s", what, u.text("queue"), u.number("record"), u.text("time")),
 		fmt.Sprintf("  back to the queue: %s, %s", messages(int(u.number("messages"))), size(u.number("bytes"))),
 	}
+	switch missing := messages(int(u.number("messages_missing"))); {
+	case u.flag("partial") && u.text("kind") == "reject":
+		lines = append(lines, "  only a part returns; no longer in the history: at least "+missing)
+	case u.flag("partial"):
+		lines = append(lines, "  only a part returns; no longer in the history: "+missing)
+	}
 	if u.flag("declares_queue") {
 		lines = append(lines, "  declared again: the queue, with its arguments")
 	}

@@ -3,6 +3,7 @@ package broker_test
 import (
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -23,7 +24,9 @@ func TestFailedRelocationsPause(t *testing.T) {
 		SegmentSize: 64 << 10, CheckpointEvery: 10 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(told, nil)),
 		Disk: wal.Disk{WriteAt: func(file *os.File, p []byte, at int64) (int, error) {
 			if strings.HasSuffix(file.Name(), ".old.tmp") {
-				tries.Add(1)
+				if strings.HasPrefix(filepath.Base(file.Name()), "00000000000000000001-") { // a pass may try several groups
+					tries.Add(1)
+				}
 				return 0, unix.EIO
 			}
 			return file.WriteAt(p, at)

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
@@ -17,6 +18,9 @@ import (
 
 // Store returns the data folder.
 func (b *Broker) Store() *store.Store { return b.store }
+
+// RaiseFloor logs a history floor.
+func (b *Broker) RaiseFloor(f state.Floor) error { return b.state.CommitFloor(b.term, f) }
 
 // Checkpoint writes one now. Only for a broker whose configuration never asks for one.
 func (b *Broker) Checkpoint() error { return b.store.Checkpoints.Write() }
@@ -194,12 +198,15 @@ func (b *Broker) Restate(anew bool) (batches []*segment.Batch) {
 	return batches
 }
 
-// Topology states all that there is but horizons, an entry of a topology snapshot each, sorted.
+// Topology states all that there is but horizons and holds, an entry of a topology snapshot each, sorted.
 func (b *Broker) Topology() (entries []string) {
 	v := b.state.View()
 	v.Payloads(func(payload []byte) {
 		err := state.EachChange(payload, func(entry []byte) error {
 			t, _, err := state.DecodeRecord(entry)
+			if delete(t, "holds"); t["op"] == schema.RaiseFloor && t["record"] == int64(0) {
+				return err
+			}
 			delete(t, "horizon")
 			delete(t, "untimed")
 			delete(t, "end_after") // the end of a stream is logged with a delay

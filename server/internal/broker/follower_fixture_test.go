@@ -30,7 +30,7 @@ func (f *fixture) followIn(folder string) *replica {
 	f.Helper()
 	quick := withoutSyncs(broker.Config{})
 	r := &replica{leader: f, cfg: follower.Config{
-		Data: folder, SegmentSize: f.cfg.SegmentSize, RetainBytes: 2 * f.cfg.RetainBytes, CheckpointEvery: 5 * time.Millisecond,
+		Data: folder, SegmentSize: f.cfg.SegmentSize, CheckpointEvery: 5 * time.Millisecond,
 		Disk: quick.Disk, IndexFS: quick.IndexFS,
 	}}
 	r.cfg.Disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {

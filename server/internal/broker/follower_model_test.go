@@ -189,9 +189,6 @@ func (m *mixedLoad) restartFollower() {
 
 func (m *mixedLoad) run() {
 	m.replica = m.follow()
-	m.replica.stop()
-	m.replica.cfg.RetainBytes = 1 << 30 // a restore may name any record that the leader has not removed yet
-	m.replica.start()
 	m.connect()
 	steps := slices.Concat(
 		slices.Repeat([]func(){m.publish, m.publish, m.consume, m.declare}, 2),

@@ -25,6 +25,9 @@ func (b *Broker) watchAlarms() {
 		b.alarms.WorkOff()
 		b.store.Reread()
 		b.clock.look()
+		if b.alarms.Active()&alarm.Disk != 0 {
+			b.store.DiskIsLow()
+		}
 		b.store.Checkpoints.Notice()
 		before := written
 		written = b.log.Written()

@@ -296,6 +296,7 @@ func (w *journalWriter) append() (first segment.LSN, err error) {
 	defer w.blocked.Store(false)
 	applied := func(lsn segment.LSN) {
 		first = lsn
+		w.host.HoldSettled(&w.batch)
 		for _, r := range w.raises {
 			r.queue.HorizonLogged(r.to)
 			w.broker.state.Snapshot.Horizon(w.host.ID, r.queue.ID, r.to)

@@ -42,7 +42,7 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 		return nil, nil
 	}
 	// Nothing was routed to the queue before its declaration.
-	from, err := past.Begin(vh.broker.log, said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now()), segment.LSN(q.ID),
+	from, err := past.Begin(vh.broker.log, 0, said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now()), segment.LSN(q.ID),
 		fmt.Sprintf("x-replay-from for queue '%s' in vhost '%s'", q.Name, vh.Name))
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Messa
 	defer p.cursor.Close() // it goes on later; until then it keeps no file
 	found, waits, p.failed = p.walk(dst, r)
 	if p.anywhere && len(found) == 0 && errors.Is(p.failed, wal.ErrGone) {
-		whole, _ := past.Complete(r.broker.log)
+		whole, _ := past.Complete(r.broker.log, 0)
 		p.next, p.cursor, p.failed = max(whole, p.next), r.broker.log.Cursor(max(whole, p.next)), nil
 	}
 	p.anywhere = p.anywhere && len(found) == 0

@@ -80,7 +80,7 @@ func RebuildIndex(cfg Config) (r Recovery, aside string, err error) {
 	if _, err := os.Stat(dir); err == nil {
 		aside = store.AsideName(dir, "before")
 	}
-	cfg.indexAside = aside
+	cfg.indexAside, cfg.keepsFloor = aside, true // the settings for history are not known here
 	b, err := openOffline(cfg)
 	if err != nil {
 		return r, aside, err
@@ -109,7 +109,7 @@ func openOffline(cfg Config) (*Broker, error) {
 	return Open(Config{
 		Data: cfg.Data, Logger: cfg.Logger, Repair: cfg.Repair, SegmentSize: segmentSize(cfg.Data),
 		CheckpointEvery: math.MaxInt64, CheckpointBytes: math.MaxInt64,
-		NoFirstStart: true, offline: true, indexAside: cfg.indexAside,
+		NoFirstStart: true, offline: true, indexAside: cfg.indexAside, keepsFloor: cfg.keepsFloor,
 	})
 }
 

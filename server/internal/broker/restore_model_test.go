@@ -65,7 +65,7 @@ func (m *restoreModel) must(err error) {
 }
 
 func (m *restoreModel) complete() segment.LSN {
-	from, _ := past.Complete(m.broker.Log())
+	from, _ := past.Complete(m.broker.Log(), m.broker.Store().History().Floor)
 	return from
 }
 
@@ -231,9 +231,24 @@ func (m *restoreModel) purge(q *modelQueue) {
 	}
 }
 
+// undo removes the messages from lost that did not return. Only those that are older than the history may be missing.
 func (m *restoreModel) undo(q *modelQueue, kind past.Kind, lost lsnSet, needs ...segment.LSN) bool {
-	_, err := m.c.Undo(past.Query{Queue: q.name, Kind: kind}, false)
-	return m.done("undo "+string(kind), err, append(lost.sorted(), needs...)...)
+	u, err := m.c.Undo(past.Query{Queue: q.name, Kind: kind}, false)
+	if !m.done("undo "+string(kind), err, append(lost.sorted(), needs...)...) {
+		return false
+	}
+	all, back := len(lost), lsnSet{}
+	for i := range u.Lists {
+		for restored := range u.Lists[i].All {
+			back[restored.LSN] = true
+		}
+	}
+	complete := m.complete()
+	maps.DeleteFunc(lost, func(lsn segment.LSN, _ bool) bool { return u.Partial && !back[lsn] && lsn < complete })
+	if kind != past.Rejection {
+		want(m, "missing messages", u.Missing, all-len(lost))
+	}
+	return true
 }
 
 func (m *restoreModel) undoPurge(q *modelQueue) {

@@ -41,7 +41,7 @@ func TestCheckpointStoresEachChangeOfTheTopology(t *testing.T) {
 
 func TestCheckpointsOfALargeTopologyStoreWhatHasChanged(t *testing.T) {
 	t.Parallel()
-	f, r := openWith(t, broker.Config{SegmentSize: 16 << 20}), rand.New(rand.NewPCG(1, 2))
+	f, r := openWith(t, broker.Config{SegmentSize: 16 << 20, RetainBytes: 1 << 30}), rand.New(rand.NewPCG(1, 2))
 	f.client().hugeTopology("huge-", 50)
 	f.wantStoredChanges(0, "at first")
 	for round := range testsize.Pick(1, 4, 12) {

@@ -21,6 +21,8 @@
 // never says when the others leave. Client state is a plain queue, whose keys a broker reads when it opens the folder. Delivery horizons
 // fall at the leader's start records and not at the follower's own starts, so the redelivered flag stays true to the leader's deliveries.
 //
+// It has no settings for history. It keeps what the leader's history floor and holds cover, as far as it has applied them: see state.History.
+//
 // # Goroutines and locks
 //
 // A follower runs the store's checkpointer, compactor and TTL updater, and those of its log. [Follower.Take] first writes a batch and

@@ -24,9 +24,6 @@ type Config struct {
 	Data string
 	// SegmentSize is the least size of the log's files in bytes. Each holds one segment of the leader, so the leader's size wastes least.
 	SegmentSize int64
-	// RetainBytes and RetainTime keep recent history. They must cover the leader's, whose restores may name any record of it.
-	RetainBytes int64
-	RetainTime  time.Duration
 	// CheckpointEvery and CheckpointBytes limit what a restart replays.
 	CheckpointEvery time.Duration
 	CheckpointBytes int64
@@ -101,7 +98,7 @@ func newFollower(cfg Config) *Follower {
 	})
 	f.term = group.NewTerm(group.Config{OnSafe: func(segment.LSN) { f.store.Checkpoints.Notice() }})
 	f.store = store.New(st, store.Config{
-		Data: cfg.Data, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes, RetainTime: cfg.RetainTime,
+		Data: cfg.Data, SegmentSize: cfg.SegmentSize,
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, IndexFS: cfg.IndexFS,
 		Free: cfg.Disk.Free, DiskFree: func() uint64 { return cfg.DiskFree },
 		Term: f.term, Journal: noJournal{f}, Logger: cfg.Logger, Now: now, Stop: f.stop, Failed: f.Err,

@@ -19,7 +19,7 @@ type replica struct {
 // follow opens a follower on a folder that is empty, is a backup of the broker's, or was a follower's.
 func (r *run) follow(dir string) {
 	f, err := follower.Open(follower.Config{
-		Data: dir, SegmentSize: segmentBytes, RetainBytes: historyBytes, CheckpointEvery: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
+		Data: dir, SegmentSize: segmentBytes, CheckpointEvery: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
 	})
 	r.must(err)
 	feed, err := follower.NewFeed(f, r.dir)

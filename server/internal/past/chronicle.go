@@ -36,7 +36,7 @@ func (h History) chronicle(name string, from segment.LSN) (*chronicle, error) {
 	if q := h.Host.QueueNamed(name); q != nil { // the history may begin without a topology snapshot
 		c.queue.ID = q.ID
 	}
-	complete, _ := Complete(h.Log) // before that, compaction has left some rejections and not others
+	complete := h.complete() // before that, compaction has left some rejections and not others
 	view := h.Log.NewView()
 	defer view.Release()
 	return c, h.walk(from, h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {

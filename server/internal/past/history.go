@@ -28,12 +28,13 @@ type History struct {
 	Stop <-chan struct{} // ends a search
 }
 
-// Complete returns the record from which on the log has all that was written, and when that was.
-func Complete(log *wal.Log) (from segment.LSN, since time.Time) {
-	from = log.First()
+// Complete returns the record from which on the log has all that was written, and when that was. It is not below floor. A restore
+// passes the history floor, because other nodes may lack older records; a reader that changes nothing may pass 0.
+func Complete(log *wal.Log, floor segment.LSN) (from segment.LSN, since time.Time) {
+	from = max(log.First(), floor)
 	for _, f := range log.Segments() {
 		if f.Old { // only what was needed is left of it
-			from = f.Last + 1
+			from = max(from, f.Last+1)
 		} else if f.Base <= from {
 			since = f.MinTime
 		}
@@ -41,10 +42,16 @@ func Complete(log *wal.Log) (from segment.LSN, since time.Time) {
 	return from, since
 }
 
+// complete is Complete for a restore.
+func (h History) complete() segment.LSN {
+	from, _ := Complete(h.Log, h.Host.History().Floor)
+	return from
+}
+
 // Begin is the record that a client means by a place in the log; an age counts back from now. Records before needed are of no
-// interest. If others are gone, it is refused with a text that begins with what.
-func Begin(log *wal.Log, asked policy.StreamOffset, now time.Time, needed segment.LSN, what string) (segment.LSN, error) {
-	complete, since := Complete(log)
+// interest. If others are gone, it is refused with a text that begins with what. floor is as for Complete.
+func Begin(log *wal.Log, floor segment.LSN, asked policy.StreamOffset, now time.Time, needed segment.LSN, what string) (segment.LSN, error) {
+	complete, since := Complete(log, floor)
 	from, at := complete, asked.Time
 	var missing string
 	switch asked.Kind {
@@ -64,16 +71,18 @@ func Begin(log *wal.Log, asked policy.StreamOffset, now time.Time, needed segmen
 		}
 	}
 	if missing != "" && complete > needed {
-		return 0, refusal.Errorf(refusal.Precondition, "%s: %s are gone. %s; 'first' begins there", what, missing, reach(log))
+		return 0, refusal.Errorf(refusal.Precondition, "%s: %s are gone. %s; 'first' begins there", what, missing, reach(log, floor))
 	}
 	return max(from, needed), nil
 }
 
 // reach tells people how far back the history goes.
-func reach(log *wal.Log) string {
-	complete, since := Complete(log)
+func reach(log *wal.Log, floor segment.LSN) string {
+	complete, since := Complete(log, floor)
 	return fmt.Sprintf("The history is complete from record %d of %s on", complete, timeText(since))
 }
+
+func (h History) reach() string { return reach(h.Log, h.Host.History().Floor) }
 
 func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
@@ -153,7 +162,7 @@ func (h History) changes(r segment.Record, visit func(*state.Change), texts ...s
 			return nil
 		}
 		t, op, err := state.DecodeRecord(entry)
-		if err != nil || op == schema.NoteUsed || schema.Operations[op].Scope == schema.Broker {
+		if err != nil || op == schema.NoteUsed || op == schema.RaiseFloor || schema.Operations[op].Scope == schema.Broker {
 			return err
 		}
 		c, err := state.DecodeChange(t)

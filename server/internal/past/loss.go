@@ -92,7 +92,7 @@ func (h History) starts() []segment.LSN {
 // identify completes a query from its record.
 func (h History) identify(q *Query) error {
 	if !h.Log.HasAny(segment.Range{From: q.Record, To: q.Record}) {
-		return refusal.Errorf(refusal.Precondition, "record %d is not in the log. %s, up to record %d", q.Record, reach(h.Log), h.Log.Last())
+		return refusal.Errorf(refusal.Precondition, "record %d is not in the log. %s, up to record %d", q.Record, h.reach(), h.Log.Last())
 	}
 	var told Query
 	err := h.walk(q.Record, q.Record, func(r segment.Record, _ []segment.QueueID) error {
@@ -143,12 +143,12 @@ func (k Kind) noun() string {
 func (h History) check(q Query, l *Loss) error {
 	switch {
 	case l == nil:
-		return refusal.Errorf(refusal.Precondition, "the log has no %s of queue '%s' in vhost '%s'. %s", q.Kind.noun(), q.Queue, h.Host.Name, reach(h.Log))
+		return refusal.Errorf(refusal.Precondition, "the log has no %s of queue '%s' in vhost '%s'. %s", q.Kind.noun(), q.Queue, h.Host.Name, h.reach())
 	case l.undoneBy != 0:
 		return refusal.Errorf(refusal.Precondition, "%s has been undone already, in record %d", l, l.undoneBy)
 	case l.Kind != Rejection && l.removal == nil:
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the log does not tell exactly what was lost. "+
-			"'millrace log export --held --at %d' saves what it has. %s", l, l.Records.From-1, reach(h.Log))
+			"'millrace log export --held --at %d' saves what it has. %s", l, l.Records.From-1, h.reach())
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package past
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
@@ -18,9 +17,14 @@ type Lost struct {
 	// Letters are the dead letters of rejected messages that queues still have. LettersTaken is how many others there were.
 	Letters                    map[*queue.Queue][]segment.Range
 	LettersFound, LettersTaken int
+
+	// Partial is true if messages of the loss have left the history, or may have. Missing counts them; for rejections it is a lower
+	// bound, because their records name only the first and the last message of a run.
+	Partial bool
+	Missing int
 }
 
-// Lost finds the messages of a loss: all, or it is refused.
+// Lost finds the messages of a loss that the history still has. If there are none, only a deletion can be undone: it brings the queue back.
 func (h History) Lost(l *Loss) (*Lost, error) {
 	if l.Kind == Rejection {
 		return h.rejected(l)
@@ -29,8 +33,11 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, missing := &Lost{}, removal.Messages
+	found, missing, kept := &Lost{}, removal.Messages, h.Host.History()
 	err = h.messages(removal.First(), l.Records.To, func(p *published) error {
+		if !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) { // other nodes may lack it
+			return nil
+		}
 		routed := slices.Contains(p.queues, l.Queue.ID)
 		if has, delivered := removal.Has(&p.Restored, routed); has {
 			missing--
@@ -40,20 +47,23 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 		}
 		return p.addTo(&found.Messages)
 	})
-	if err == nil && missing != 0 {
-		err = h.gone(l, fmt.Sprintf("%d of its %d messages", missing, removal.Messages), removal.First())
+	found.Missing, found.Partial = missing, missing > 0
+	if err == nil && found.Partial && missing == removal.Messages && l.Kind != Deletion {
+		err = h.gone(l, removal.First())
 	}
 	return found, err
 }
 
-func (h History) gone(l *Loss, what string, oldest segment.LSN) error {
-	return refusal.Errorf(refusal.Precondition, "%s cannot be undone: %s are gone, the oldest was record %d. %s", l, what, oldest, reach(h.Log))
+func (h History) gone(l *Loss, oldest segment.LSN) error {
+	return refusal.Errorf(refusal.Precondition, "%s cannot be undone: its messages are gone, the oldest was record %d. %s", l, oldest, h.reach())
 }
 
 // rejected finds the messages of a series of rejections. Their ranges begin and end with a message, and may span records of other
 // queues: see package queue's journal.
 func (h History) rejected(l *Loss) (*Lost, error) {
 	var spanned, ends, letters roaring64.Bitmap
+	var originals []segment.LSN // of the letters, in their order
+	kept, covered := h.Host.History(), true
 	view := h.Log.NewView()
 	defer view.Release()
 	err := h.walk(l.Records.From, l.Records.To, func(r segment.Record, _ []segment.QueueID) error {
@@ -61,8 +71,11 @@ func (h History) rejected(l *Loss) (*Lost, error) {
 			for at := range s.Ranges() {
 				spanned.AddRange(uint64(at.From), uint64(at.To)+1)
 				ends.AddMany([]uint64{uint64(at.From), uint64(at.To)})
+				covered = covered && kept.CoversAll(at)
+				if s.Successor != 0 && letters.CheckedAdd(uint64(s.Successor)) {
+					originals = append(originals, at.From)
+				}
 			}
-			letters.Add(uint64(s.Successor))
 		}
 		return nil
 	})
@@ -72,18 +85,23 @@ func (h History) rejected(l *Loss) (*Lost, error) {
 	}
 	err = h.messages(segment.LSN(spanned.Minimum()), l.Records.To, func(p *published) error {
 		at := uint64(p.LSN)
-		if letters.Contains(at) {
+		// The letter of a message that is gone is all that is left of it, so it stays.
+		if letters.Contains(at) && !ends.Contains(uint64(originals[letters.Rank(at)-1])) {
 			h.findLetter(found, p)
 		}
 		if !spanned.Contains(at) || p.LSN > l.restored && !slices.Contains(p.queues, l.Queue.ID) {
+			return nil
+		}
+		if !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) {
 			return nil
 		}
 		ends.Remove(at)
 		p.Redelivered = true
 		return p.addTo(&found.Messages)
 	})
-	if err == nil && !ends.IsEmpty() {
-		err = h.gone(l, "some of its messages", segment.LSN(ends.Minimum()))
+	found.Missing, found.Partial = int(ends.GetCardinality()), !ends.IsEmpty() || !covered
+	if err == nil && found.Count == 0 && !ends.IsEmpty() {
+		err = h.gone(l, segment.LSN(ends.Minimum()))
 	}
 	return found, err
 }

@@ -149,7 +149,7 @@ type Unroutable struct {
 
 // Unroutable finds those of them whose exchange and routing key are wanted. A stream takes none: its offsets must not change.
 func (h History) Unroutable(wanted func(exchange, key []byte) bool) (*Unroutable, error) {
-	from, _ := Complete(h.Log)
+	from := h.complete()
 	earlier, err := h.restores(from)
 	if err != nil {
 		return nil, err

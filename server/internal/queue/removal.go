@@ -100,6 +100,16 @@ func (r *Removal) First() segment.LSN {
 	return first
 }
 
+// Last is the newest of the messages, or 0 if there are none.
+func (r *Removal) Last() (last segment.LSN) {
+	for _, l := range r.lanes {
+		if len(l.runs) > 0 {
+			last = max(last, l.runs[len(l.runs)-1].To)
+		}
+	}
+	return last
+}
+
 // Has reports whether a message is among them, and whether it may have been delivered. routed says that its record names the queue.
 func (r *Removal) Has(m *segment.Restored, routed bool) (has, delivered bool) {
 	message := messageOf(m)

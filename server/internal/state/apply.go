@@ -27,10 +27,12 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 	case schema.DeclareQueue:
 		return h.applyDeclareQueue(c, lsn, at)
 	case schema.DeleteQueue:
+		h.holdRemoval(c, lsn) // first, so that the messages are never unprotected
 		h.applyDeleteQueue(&c.Queue)
 	case schema.PauseQueue, schema.ResumeQueue:
 		h.applyPause(&c.Queue, c.Op == schema.PauseQueue)
 	case schema.PurgeQueue:
+		h.holdRemoval(c, lsn)
 	case schema.RestoreQueue:
 		h.applyRestoreQueue(c, lsn)
 	case schema.NoteStream:

@@ -78,6 +78,9 @@ func (r *Replayer) applyEntry(payload []byte, lsn segment.LSN, at int64) error {
 	if op == schema.NoteUsed {
 		return r.applyUsed(t)
 	}
+	if op == schema.RaiseFloor {
+		return r.state.applyFloor(t, lsn)
+	}
 	if schema.Operations[op].Scope == schema.Broker {
 		c, err := access.Decode(t)
 		if err == nil {
@@ -179,6 +182,9 @@ func (r *Replayer) wasDeleted(id segment.QueueID) bool {
 func (r *Replayer) applySettle(record segment.Record) error {
 	settled, err := record.Settle()
 	q := r.queue(record.VHost(), settled.Queue)
+	if err == nil && record.LSN() > r.snapshotLSN && r.state.host(record.VHost()) != nil { // the snapshot has the holds of older records
+		r.state.holdSettled(q, &settled, record.LSN())
+	}
 	if err != nil || q == nil {
 		return err
 	}

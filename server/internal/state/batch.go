@@ -155,6 +155,7 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 			b.first = first
 			h.Queues.Lock()
 			b.useOffsets(first)
+			h.holdSettledLocked(&b.Batch, len(b.publishes))
 		}
 	}
 	for err = log.AppendIf(&b.Batch, b.may, b.applied); errors.Is(err, errRebound); {

@@ -30,22 +30,30 @@ var changesMark = appendEntry(nil, func(dst []byte) []byte {
 // note adds a change that [Change.asEntry] returned.
 func (n *changes) note(c *Change) {
 	usual := c.Op == schema.DeclareQueue || c.Op == schema.DeleteQueue || c.Op == schema.Bind || c.Op == schema.Unbind
-	switch {
-	case n.incomplete:
-	case !usual || len(n.entries) > maxChangeBytes:
+	if !usual || len(n.entries) > maxChangeBytes {
 		*n = changes{incomplete: true}
-	default:
-		if n.entries == nil {
-			n.entries = bytes.Clone(changesMark)
-		}
-		n.entries = appendEntry(n.entries, c.AppendTo)
 	}
+	n.add(c.AppendTo)
+}
+
+func (n *changes) add(encode func(dst []byte) []byte) {
+	if n.incomplete {
+		return
+	}
+	if n.entries == nil {
+		n.entries = bytes.Clone(changesMark)
+	}
+	n.entries = appendEntry(n.entries, encode)
 }
 
 // TakeView is View for the checkpointer, its only caller. If complete is true, since holds all changes committed since the last call, or
 // nil if there were none.
 func (s *State) TakeView() (v View, mark segment.LSN, since []byte, complete bool) {
 	s.cfg.Pause(func(last segment.LSN) {
+		if s.history.unstored {
+			s.history.unstored = false
+			s.changes.add(s.history.appendTo)
+		}
 		v, mark, since, complete = s.viewLocked(), last, s.changes.entries, !s.changes.incomplete
 		s.changes = changes{}
 	})

@@ -30,6 +30,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 		last = h.ApplyCommitted(first, now, changes...)
 		if restores != nil {
 			h.Queues.Lock() // taken under the append lock, as in Batch.Commit
+			h.holdSettledLocked(&s.batch, len(changes))
 		}
 	})
 	if err != nil {

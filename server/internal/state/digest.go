@@ -21,7 +21,7 @@ type Digest struct {
 	LSN segment.LSN `json:"record"`
 	// These are hashes of the entries of a topology snapshot.
 	Access   string `json:"access"`   // users, permissions, limits, parameters and virtual hosts
-	Topology string `json:"topology"` // exchanges, queues, bindings and policies
+	Topology string `json:"topology"` // exchanges, queues, bindings, policies and the history floor
 	Streams  string `json:"streams"`  // first offsets and consumers' positions
 	// Queues are the durable queues in the order of their ids, with those that hold client state or an exchange's messages.
 	Queues []QueueDigest `json:"queues"`
@@ -69,6 +69,10 @@ func (d *Digest) hashView(v *View) (err error) {
 		t, op, err := DecodeRecord(entry)
 		if err != nil {
 			return err
+		}
+		// Holds differ if one node has read records of an older version that the other knows only from a checkpoint.
+		if delete(t, "holds"); op == schema.RaiseFloor && t["record"] == int64(0) {
+			return nil
 		}
 		delete(t, "horizon")
 		delete(t, "untimed")

@@ -68,6 +68,9 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			put(&Change{Op: schema.Bind, VHost: h.ID, Binding: b})
 		}
 	}
+	if v.history.Floor > 0 || len(v.history.Holds) > 0 {
+		chunk = appendEntry(chunk, v.history.appendTo)
+	}
 	if len(chunk) > 0 {
 		yield(chunk)
 	}

@@ -25,6 +25,7 @@ type Snapshot struct {
 	entries    []byte                      // the changes since
 	moved      map[segment.QueueID]movedHorizon
 	streams    map[*queue.Queue]uint32 // streams that changed, with their virtual hosts
+	history    *History                // the state's, if it changed
 
 	// since holds entries and moved as records. It uses few, so that record counts stay a rough measure of space. Horizons come last,
 	// because any other kind of record ends a snapshot: see Replayer.
@@ -136,6 +137,9 @@ func (r *Snapshot) changes(used Used, now int64) *segment.Batch {
 		entries := slices.Clip(r.entries)
 		for q, vhost := range r.streams {
 			entries = appendStreamEntry(entries, vhost, q)
+		}
+		if r.history != nil {
+			entries = appendEntry(entries, r.history.appendTo)
 		}
 		if len(entries) > 0 {
 			if !r.statesUsed {

@@ -37,6 +37,7 @@ type State struct {
 	Segments atomic.Uint64 // segments begun since the start: see ConsumerNames
 	Snapshot Snapshot      // guarded by the log's append lock
 	changes  changes       // likewise
+	history  history
 
 	dropped struct { // deleted queues that the index still has
 		sync.Mutex
@@ -125,6 +126,7 @@ func (s *State) setEventHost(h *Host, bound bool) {
 func (s *State) Forget() {
 	s.all.Store(new([]*Host))
 	s.events.Store(nil)
+	s.history.History = History{}
 	s.Control.Publish(&access.State{})
 	s.Used = Used{}
 }

@@ -15,6 +15,7 @@ import (
 type View struct {
 	access     *access.State
 	used       Used
+	history    History
 	Generation Generation
 	Hosts      []hostView
 }
@@ -34,6 +35,7 @@ type hostView struct {
 // viewLocked takes a view. The append lock is held.
 func (s *State) viewLocked() View {
 	v := View{access: s.Control.State(), used: s.Used, Generation: Generation{access: s.Control.Generation()}, Hosts: make([]hostView, 0, len(s.Hosts()))}
+	v.history = s.History()
 	for _, h := range s.Hosts() {
 		v.Generation.retimed += h.Retimed.Load() + h.rulesApplied.Load() // read first: if it lags, the next view differs
 		v.Hosts = append(v.Hosts, h.viewLocked())

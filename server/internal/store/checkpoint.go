@@ -85,7 +85,12 @@ func (c *Checkpointer) Notice() {
 // hasWork reports whether a checkpoint may become due.
 func (c *Checkpointer) hasWork() bool {
 	s := c.store
-	return uint64(s.Log.Last()) != c.last.Load() || s.indexDamaged.Load() || s.Index.Damage() != nil || s.cfg.Journal.Blocked()
+	return uint64(s.Log.Last()) != c.last.Load() || s.indexDamaged.Load() || s.Index.Damage() != nil || c.mayFreeSpace()
+}
+
+// mayFreeSpace reports whether a checkpoint is needed for a low disk, even if the log has not grown.
+func (c *Checkpointer) mayFreeSpace() bool {
+	return c.store.cfg.Journal.Blocked() || c.store.floorDue.Load()
 }
 
 // due reports whether to write a checkpoint, given the time since the last one and the bytes appended since.
@@ -98,7 +103,7 @@ func (c *Checkpointer) due(since time.Duration, volume int64) bool {
 	if s.indexDamaged.Load() {
 		return true
 	}
-	return (since >= s.cfg.CheckpointEvery || volume >= s.cfg.CheckpointBytes) && (uint64(s.Log.Last()) != c.last.Load() || s.cfg.Journal.Blocked())
+	return (since >= s.cfg.CheckpointEvery || volume >= s.cfg.CheckpointBytes) && (uint64(s.Log.Last()) != c.last.Load() || c.mayFreeSpace())
 }
 
 // try writes a checkpoint. It logs the first of a series of failures, and the recovery.
@@ -132,11 +137,12 @@ func (c *Checkpointer) Write() error {
 	if err := s.Index.Resume(); err != nil {
 		return err
 	}
+	unlogged := s.raiseFloor() // before the mark, so that its record does not call for another checkpoint
 	ck := s.Index.Checkpoint()
 	mark := c.copyTopology(ck)
 
 	dropped := s.TakeDropped()
-	floor := s.scanQueues(mark+1, func(h *state.Host, q *queue.Queue) { c.copyQueue(ck, h, q) })
+	needed := s.scanQueues(mark+1, func(h *state.Host, q *queue.Queue) { c.copyQueue(ck, h, q) })
 	for _, id := range dropped {
 		ck.DropQueue(id)
 		if _, ok := c.streams[id]; ok {
@@ -145,6 +151,7 @@ func (c *Checkpointer) Write() error {
 		}
 	}
 
+	before := s.protected(unlogged)
 	if err := c.awaitLog(); err != nil {
 		return err
 	}
@@ -152,8 +159,9 @@ func (c *Checkpointer) Write() error {
 		return err
 	}
 	c.last.Store(uint64(mark))
-	history, _ := s.history(s.logFiles())
-	if err := s.Log.Retire(min(floor, history)); err != nil && !errors.Is(err, wal.ErrStopped) {
+	// The holds for what the scan missed are applied only now. A floor that the compactor has logged meanwhile may not be synced.
+	after := s.protected(unlogged)
+	if err := s.Log.Retire(min(needed, before.Oldest(), after.Oldest())); err != nil && !errors.Is(err, wal.ErrStopped) {
 		s.cfg.Logger.Warn("log files could not be recycled", "error", err)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -162,11 +163,13 @@ func (r *Compactor) Compact(ctx context.Context) error {
 	r.pass.Lock()
 	defer r.pass.Unlock()
 	s := r.store
-	files := s.logFiles()
-	below, tight := s.history(files)
+	unlogged := s.raiseFloor()
+	files, kept := s.logFiles(), s.protected(unlogged)
+	markKept(files, &kept)
+	_, tight := s.retention()
 	// Files above the mark may still be replayed, so they stay.
 	picker := filePicker{
-		below: min(below, s.Index.Mark()+1), snapshot: s.Log.SnapshotLSN(),
+		below: min(kept.Floor, s.Index.Mark()+1), snapshot: s.Log.SnapshotLSN(),
 		maxLive: maxLivePercent, target: s.cfg.SegmentSize, minGain: s.cfg.SegmentSize / 2,
 	}
 	if tight {
@@ -185,14 +188,14 @@ func (r *Compactor) Compact(ctx context.Context) error {
 		}
 		picker.snapshot = s.Log.SnapshotLSN()
 	}
-	picker.from = r.estimateNeeded(files, picker.snapshot)
+	picker.from = min(r.estimateNeeded(files, picker.snapshot), kept.Oldest())
 	groups, err := r.pickMeasured(&picker, files)
 	if err != nil {
 		return err
 	}
 	var faults []error
 	for _, v := range groups {
-		err := r.replace(ctx, files, v)
+		err := r.replace(ctx, files, v, unlogged)
 		if ctx.Err() != nil {
 			break
 		}
@@ -224,6 +227,9 @@ func (s *Store) logFiles() []logFile {
 	var files []logFile
 	for _, info := range s.Log.Segments() {
 		f := logFile{first: info.Base, last: info.Last, size: info.Size, needed: info.Size, old: info.Old, messages: info.MessagesOnly, newest: info.MaxTime}
+		if f.raw = info.Size; info.Old {
+			f.raw = info.Bytes
+		}
 		if !info.Sealed {
 			f.last = ^segment.LSN(0)
 		}
@@ -232,19 +238,8 @@ func (s *Store) logFiles() []logFile {
 	return files
 }
 
-// history returns the first record of the history that is kept complete, and whether disk space is tight.
-func (s *Store) history(files []logFile) (floor segment.LSN, tight bool) {
-	const room = 8 // segments
-	r := retention{bytes: s.cfg.RetainBytes, time: s.cfg.RetainTime, most: 1<<63 - 1}
-	if free, err := s.cfg.Free(s.cfg.logDir()); err == nil {
-		r.most = historyAllowance(free, s.cfg.DiskFree())
-		tight = r.most < max(s.cfg.RetainBytes, room*s.cfg.SegmentSize)
-	}
-	return r.floor(files, time.UnixMilli(s.cfg.Now())), tight
-}
-
-// replace compacts one group of files.
-func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup) error {
+// replace compacts one group of files. unlogged is the result of raiseFloor.
+func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup, unlogged state.Floor) error {
 	s := r.store
 	s.compacting.Lock()
 	defer s.compacting.Unlock()
@@ -257,7 +252,8 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup) e
 	if err != nil {
 		return err
 	}
-	if r.skipIfAllLive(files, live) {
+	// Messages may have been removed since the group was picked. Those that live lacks have their holds by now.
+	if kept := s.protected(unlogged); kept.Covers(segment.Range{From: v.from, To: v.to}) || r.skipIfAllLive(files, live) {
 		return nil
 	}
 	got, err := s.Log.Compact(ctx, v.from, v.to, live.filter, func() error {

@@ -25,6 +25,8 @@
 //     one client connecting per second would cost 15% of a CPU and 9 MB/s of writes.
 //   - Compaction picks files by their live share alone. It does not need the age-and-benefit rule of log-structured file systems,
 //     because a file that is left alone empties as its queues are consumed.
+//   - Files with removed messages are held whole, not compacted down to those messages. A compacted file then still has no message that
+//     had left its queue, which the rules for dropping settlements rely on. Compaction had already bounded their size.
 //   - A settlement may outlive its message in compacted files, until no older file can bring the message back.
 //   - Backups use hard links for files that no longer change.
 package store

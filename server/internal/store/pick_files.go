@@ -14,16 +14,27 @@ import (
 type logFile struct {
 	first, last segment.LSN
 	size        int64 // on disk
+	raw         int64 // size before compression
 	estimate    int64 // live bytes before compression
 	needed      int64 // the part of size that is live
 	old         bool  // an old-generation file
 	messages    bool  // it has no topology records
+	kept        bool  // the history covers some of it
+	overdue     bool  // holds alone have kept it since before the floor
 	newest      time.Time
 	suspicion   suspicion
 }
 
 // hasDeadTopology reports whether the file has topology records that the snapshot at this record makes unnecessary.
 func (f *logFile) hasDeadTopology(snapshot segment.LSN) bool { return !f.messages && f.last < snapshot }
+
+// gain returns the space that compacting the file would free, or 0 if too much of it is live for that.
+func (f *logFile) gain() int64 {
+	if f.needed*100 > f.size*maxLivePercentTight {
+		return 0
+	}
+	return f.size - f.needed
+}
 
 // within returns the part of files that holds the records from one to another.
 func within(files []logFile, from, to segment.LSN) []logFile {
@@ -96,12 +107,12 @@ func (c *filePicker) pick(files []logFile) []fileGroup {
 }
 
 func (c *filePicker) mostlyDead(f *logFile) bool {
-	return f.needed*100 <= f.size*c.maxLive && f.suspicion != damaged
+	return f.needed*100 <= f.size*c.maxLive && f.suspicion != damaged && !f.kept
 }
 
 // joins reports whether a file joins a group of newer ones.
 func (c *filePicker) joins(f *logFile, size, needed int64) bool {
-	if needed+f.needed > c.target || f.suspicion != 0 {
+	if needed+f.needed > c.target || f.suspicion != 0 || f.kept {
 		return false
 	}
 	if c.mostlyDead(f) {
@@ -131,6 +142,49 @@ func (r *retention) floor(files []logFile, now time.Time) segment.LSN {
 		behind += f.size
 	}
 	return floor
+}
+
+// allowsHolds reports whether any file may be kept for the messages that were removed from it.
+func (r *retention) allowsHolds() bool { return r.most > 0 && (r.bytes > 0 || r.time > 0) }
+
+// release returns the ranges of the files below the floor whose holds must end early, oldest first. Two limits apply, and newer files
+// are served first:
+//
+//   - Held files and the files from the floor on share the disk's allowance.
+//   - Overdue files may take as much space as the files from the floor on. Without that limit a few removals of scattered messages, again
+//     and again, would stop compaction for good.
+//
+// With worstCase, all held files count as dead and overdue.
+func (r *retention) release(files []logFile, floor segment.LSN, worstCase bool) (released []segment.Range) {
+	room, overdueRoom := r.most, int64(0)
+	for _, f := range slices.Backward(files) {
+		if f.last >= floor {
+			room, overdueRoom = room-f.size, overdueRoom+f.size
+			continue
+		}
+		if !f.kept {
+			continue
+		}
+		cost, overdue := f.gain(), f.overdue
+		if worstCase || !r.allowsHolds() {
+			cost, overdue = f.size, true
+		}
+		if !overdue || cost <= overdueRoom {
+			if room -= cost; overdue {
+				overdueRoom -= cost
+			}
+			if cost == 0 || room >= 0 && r.allowsHolds() {
+				continue
+			}
+		}
+		if n := len(released); n > 0 && released[n-1].From == f.last+1 {
+			released[n-1].From = f.first
+		} else {
+			released = append(released, segment.Range{From: f.first, To: f.last})
+		}
+	}
+	slices.Reverse(released)
+	return released
 }
 
 // historyAllowance returns the bytes of history that a disk allows: half of the free space above the log's own limit. History therefore

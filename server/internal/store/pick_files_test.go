@@ -150,6 +150,33 @@ func TestHistoryIsKeptWhole(t *testing.T) {
 	}
 }
 
+func TestHeldFilesAreReleasedForSpace(t *testing.T) {
+	t.Parallel()
+	const all = 1<<63 - 1
+	for _, c := range []struct {
+		name string
+		retention
+		files   string // the last one is above the floor
+		overdue bool
+		want    string
+	}{
+		{"room for all", retention{bytes: 1, most: all}, "100/0 100/0 100/0", false, "[]"},
+		{"the oldest go first", retention{bytes: 1, most: 250}, "100/0 100/0 100/0 100/0", false, "[{1 20}]"},
+		{"live files cost nothing", retention{bytes: 1, most: 200}, "100/0 100/90 100/0 100/90 100/0", false, "[{1 10}]"},
+		{"no room", retention{bytes: 1}, "100/90 100/0 100/0", false, "[{1 20}]"},
+		{"no history", retention{most: all}, "100/90 100/0 100/0", false, "[{1 20}]"},
+		{"overdue files take no more than the history", retention{bytes: 1, most: all}, "o5/0 100/0 100/10 100/0", true, "[{11 20}]"},
+	} {
+		files := logOf(c.files)
+		for i := range files {
+			files[i].kept, files[i].overdue = true, c.overdue
+		}
+		if got := fmt.Sprint(c.release(files, files[len(files)-1].first, false)); got != c.want {
+			t.Errorf("%s: released %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
 func TestHistoryLeavesHalfOfTheFreeDisk(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

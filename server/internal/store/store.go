@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -38,6 +39,12 @@ type Store struct {
 
 	// Each is held from finding the needed records until the others are removed. See KeepHistory.
 	compacting, checkpointing sync.Mutex
+
+	deciding sync.Mutex // held while the history floor is decided and logged; taken after those two
+	// deadSince has the log's last record as of when a file was first found to be kept only by holds, by the file's first record.
+	// Guarded by deciding.
+	deadSince map[segment.LSN]segment.LSN
+	floorDue  atomic.Bool // see DiskIsLow
 }
 
 // Config says where the data folder is, how much history to keep, and how the store reaches its owner.
@@ -48,6 +55,7 @@ type Config struct {
 	RetainTime      time.Duration
 	CheckpointEvery time.Duration
 	CheckpointBytes int64
+	DecidesFloor    bool   // log history floors through Term, as a leader does; otherwise the store only obeys those that it has applied
 	Repair          bool   // open even if log files are lost
 	Offline         bool   // there are no clients, so compaction is not throttled
 	MoveIndexTo     string // if set, Open moves the index there and rebuilds it
@@ -144,12 +152,14 @@ func (s *Store) Close() error {
 	return errors.Join(append(errs, s.lock.Close())...)
 }
 
-// KeepHistory blocks checkpoints and compaction until release is called, so that the caller can restore records that no queue needs now. It
-// waits for a running compaction and for other callers, so the caller must hold no lock.
+// KeepHistory blocks checkpoints, compaction and the history floor until release is called, so that the caller can restore records that no
+// queue needs now. It waits for a running compaction and for other callers, so the caller must hold no lock.
 func (s *Store) KeepHistory() (release func()) {
 	s.compacting.Lock()
 	s.checkpointing.Lock()
+	s.deciding.Lock()
 	return func() {
+		s.deciding.Unlock()
 		s.checkpointing.Unlock()
 		s.compacting.Unlock()
 	}

@@ -31,7 +31,7 @@ func (h *Host) backfillFrom(q *queue.Declaration, value any, now int64) (segment
 	if q.Stream {
 		return 0, h.noOlderMessages(q)
 	}
-	return past.Begin(h.of.cfg.Log(), asked, time.UnixMilli(now), 1, what)
+	return past.Begin(h.of.cfg.Log(), h.History().Floor, asked, time.UnixMilli(now), 1, what)
 }
 
 func (h *Host) noOlderMessages(stream *queue.Declaration) error {
@@ -48,7 +48,7 @@ func reachesBack(b *router.Binding, q *queue.Queue) bool {
 // as long as the history has the queue's declaration, and an age counts from that.
 func (h *Host) olderMessages(b *router.Binding, q *queue.Queue) (cause state.Cause, from segment.LSN, err error) {
 	log := h.of.cfg.Log()
-	complete, _ := past.Complete(log)
+	complete, _ := past.Complete(log, h.History().Floor)
 	rescue, isFlag := b.Arguments[argRescue].(bool)
 	switch own := b.Arguments[argBackfill]; {
 	case b.Arguments[argRescue] != nil && !isFlag:

@@ -230,6 +230,7 @@ func (c *Caller) Purge(name string) (int, error) {
 	}
 	h.lockSettled(q)
 	removal := q.Removal(false, 0)
+	defer h.BeginPurge(removal)()
 	n := q.Purge()
 	h.Unlock()
 	h.Topology.RUnlock()

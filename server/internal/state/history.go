@@ -1,0 +1,188 @@
+package state
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// History says which records the log must keep although no queue needs them. It follows from the records alone, so all nodes agree on
+// it. No node removes a record that it covers, and a restore names no other.
+type History struct {
+	// Floor is the record from which on everything is kept. It is 0 until the first floor is logged.
+	Floor segment.LSN
+	// Holds cover the messages that records at or above the floor have removed from queues, so that an undo finds them however old they
+	// are. They are ascending and disjoint.
+	Holds []Hold
+}
+
+// Hold is a range of the log that is kept until the floor has passed a record.
+type Hold struct {
+	segment.Range
+	By segment.LSN // the last record that removed messages of the range
+}
+
+// Floor is the leader's decision to give history up.
+type Floor struct {
+	Record   segment.LSN     // the new floor
+	Released []segment.Range // holds end here early; ascending and disjoint
+}
+
+// maxHolds bounds the size of a History, which every topology snapshot repeats.
+const maxHolds = 64
+
+// Covers reports whether any record of a range must be kept.
+func (h *History) Covers(r segment.Range) bool {
+	return r.To >= h.Floor || slices.ContainsFunc(h.Holds, func(hold Hold) bool { return hold.From <= r.To && r.From <= hold.To })
+}
+
+// CoversAll reports whether all records of a range must be kept.
+func (h *History) CoversAll(r segment.Range) bool {
+	next := r.From
+	for _, hold := range h.Holds {
+		if hold.From <= next {
+			next = max(next, hold.To+1)
+		}
+	}
+	return next > r.To || next >= h.Floor
+}
+
+// Oldest returns the oldest record that must be kept.
+func (h *History) Oldest() segment.LSN {
+	if len(h.Holds) == 0 {
+		return h.Floor
+	}
+	return min(h.Floor, h.Holds[0].From)
+}
+
+// Raise applies a decision.
+func (h *History) Raise(f Floor) {
+	h.Floor = max(h.Floor, f.Record)
+	h.Holds = slices.DeleteFunc(h.Holds, func(hold Hold) bool { return hold.By < h.Floor })
+	for _, r := range f.Released {
+		h.cut(r)
+	}
+}
+
+// cut removes a range from the holds, and returns the index at which a hold of that range belongs.
+func (h *History) cut(r segment.Range) int {
+	first := len(h.Holds)
+	for first > 0 && h.Holds[first-1].To >= r.From { // most removals are of recent messages
+		first--
+	}
+	end := first
+	for end < len(h.Holds) && h.Holds[end].From <= r.To {
+		end++
+	}
+	if first == end {
+		return first
+	}
+	at, rest := first, make([]Hold, 0, 2)
+	if before := h.Holds[first]; before.From < r.From {
+		before.To = r.From - 1
+		at, rest = at+1, append(rest, before)
+	}
+	if after := h.Holds[end-1]; after.To > r.To {
+		after.From = r.To + 1
+		rest = append(rest, after)
+	}
+	h.Holds = slices.Replace(h.Holds, first, end, rest...)
+	return at
+}
+
+// hold adds a hold that is newer than all others. If there are too many, it merges the neighbours that together are shortest. The
+// merged hold keeps some records that need not be kept, and some for longer.
+func (h *History) hold(added Hold) {
+	at := h.cut(added.Range)
+	h.Holds = slices.Insert(h.Holds, at, added)
+	for len(h.Holds) > maxHolds {
+		best, shortest := 0, ^segment.LSN(0)
+		for i := range len(h.Holds) - 1 {
+			if length := h.Holds[i+1].To - h.Holds[i].From; length < shortest {
+				best, shortest = i, length
+			}
+		}
+		merged, next := &h.Holds[best], h.Holds[best+1]
+		merged.To, merged.By = next.To, max(merged.By, next.By)
+		h.Holds = slices.Delete(h.Holds, best+1, best+2)
+	}
+}
+
+// appendTo appends the payload of a topology record. docs/format.md has the layout.
+func (f *Floor) appendTo(dst []byte) []byte {
+	var released []byte
+	for _, r := range f.Released {
+		released = appendRange(released, r)
+	}
+	dst = amqp.AppendTextField(dst, "op", schema.RaiseFloor)
+	dst = amqp.AppendInt64Field(dst, "record", int64(f.Record))
+	if released != nil {
+		dst = amqp.AppendTextField(dst, "released", string(released))
+	}
+	return dst
+}
+
+// appendTo appends an entry of a topology snapshot, which replaces the whole History.
+func (h *History) appendTo(dst []byte) []byte {
+	var holds []byte
+	for _, hold := range h.Holds {
+		holds = binary.AppendUvarint(appendRange(holds, hold.Range), uint64(hold.By))
+	}
+	dst = amqp.AppendTextField(dst, "holds", string(holds))
+	return (&Floor{Record: h.Floor}).appendTo(dst)
+}
+
+func appendRange(dst []byte, r segment.Range) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(dst, uint64(r.From)), uint64(r.To-r.From))
+}
+
+// apply applies what either appendTo method has encoded. After an error nothing has changed.
+func (h *History) apply(t amqp.Table) error {
+	f := &schema.Fields{Table: t}
+	floor, whole := Floor{Record: segment.LSN(f.Int("record"))}, f.Has("holds")
+	holds, holdsSound := decodeHolds(schema.Optional[string](f, "holds"), true)
+	released, releasedSound := decodeHolds(schema.Optional[string](f, "released"), false)
+	if f.Err == nil && (!holdsSound || !releasedSound || floor.Record > math.MaxInt64) {
+		f.Err = segment.ErrCorrupt
+	}
+	if f.Err != nil {
+		return fmt.Errorf("history floor: %w", f.Err)
+	}
+	if whole {
+		*h = History{Holds: holds}
+	}
+	for _, r := range released {
+		floor.Released = append(floor.Released, r.Range)
+	}
+	h.Raise(floor)
+	return nil
+}
+
+// decodeHolds decodes ascending, disjoint ranges, each followed by a record if withBy is set.
+func decodeHolds(encoded string, withBy bool) (holds []Hold, sound bool) {
+	p, sound := []byte(encoded), true
+	next := func() segment.LSN {
+		v, used := binary.Uvarint(p)
+		if used <= 0 || v > math.MaxInt64 {
+			sound, p = false, nil
+			return 0
+		}
+		p = p[used:]
+		return segment.LSN(v)
+	}
+	for last := segment.LSN(0); sound && len(p) > 0; {
+		var hold Hold
+		hold.From = next()
+		if hold.To = hold.From + next(); withBy {
+			hold.By = next()
+		}
+		sound = sound && hold.From > last && hold.To <= math.MaxInt64
+		holds, last = append(holds, hold), hold.To
+	}
+	return holds, sound
+}

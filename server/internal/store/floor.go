@@ -1,0 +1,111 @@
+package store
+
+import (
+	"errors"
+	"math"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Every store obeys the applied [state.History]: it neither retires nor compacts a file of which that covers a record. Only a leader
+// decides to give history up, from its settings and its disk, and it logs the decision before anyone acts on it.
+
+// protected returns the history to obey. Call it after the journal has logged the removals that the caller has seen, and sync the log
+// before removing anything. unlogged is the result of raiseFloor.
+func (s *Store) protected(unlogged state.Floor) state.History {
+	kept := s.Protected()
+	kept.Raise(unlogged)
+	return kept
+}
+
+// raiseFloor gives up the history that is too old or too large, if this store decides that.
+//
+// If the disk has no room even for that record, the decision is returned, and the caller frees space by it all the same. That is safe
+// because a restore names only records that the log still has. The next call logs the decision.
+func (s *Store) raiseFloor() (unlogged state.Floor) {
+	if !s.cfg.DecidesFloor {
+		return unlogged
+	}
+	s.cfg.Journal.Await(journalTimeout) // settlements add holds
+	s.deciding.Lock()
+	defer s.deciding.Unlock()
+	s.floorDue.Store(false)
+	// Any other error means that the log or the term has ended, which the caller's next wait reports.
+	if f, due := s.decideFloor(); due && errors.Is(s.CommitFloor(s.cfg.Term, f), wal.ErrFull) {
+		return f
+	}
+	return unlogged
+}
+
+// DiskIsLow asks for a checkpoint if there is history to give up. Call it after each check that finds the disk alarm on: publishers are
+// blocked then, so nothing else may cause one.
+func (s *Store) DiskIsLow() {
+	if !s.cfg.DecidesFloor || !s.deciding.TryLock() { // a restore may take long
+		return
+	}
+	defer s.deciding.Unlock()
+	_, due := s.decideFloor()
+	s.floorDue.Store(due)
+}
+
+// decideFloor returns the floor that the settings and the disk call for, and whether it gives anything up. The floor is the first record
+// of a file, so logging one does not call for the next. s.deciding is held.
+func (s *Store) decideFloor() (f state.Floor, due bool) {
+	files, kept := s.logFiles(), s.History()
+	if len(files) == 0 { // the log is closed
+		return f, false
+	}
+	r, _ := s.retention()
+	f.Record = max(kept.Floor, r.floor(files, time.UnixMilli(s.cfg.Now())))
+	due = f.Record > max(kept.Floor, files[0].first)
+	kept.Raise(f)
+	markKept(files, &kept)
+	// As long as whole files fit, it does not matter how much of them is live.
+	if f.Released = r.release(files, f.Record, true); len(f.Released) > 0 && r.allowsHolds() {
+		s.estimateDead(files, f.Record)
+		f.Released = r.release(files, f.Record, false)
+	} else {
+		clear(s.deadSince)
+	}
+	return f, due || len(f.Released) > 0
+}
+
+// estimateDead estimates the space that each file would need without its holds, and marks those that are overdue.
+func (s *Store) estimateDead(files []logFile, floor segment.LSN) {
+	s.estimateLive(files)
+	since := make(map[segment.LSN]segment.LSN)
+	for i := range files {
+		f := &files[i]
+		f.needed = int64(float64(f.size) * min(1, float64(f.estimate)/float64(max(f.raw, 1))))
+		if !f.kept || f.last >= floor || f.gain() == 0 {
+			continue
+		}
+		at, ok := s.deadSince[f.first]
+		if !ok {
+			at = s.Log.Last()
+		}
+		since[f.first], f.overdue = at, at < floor
+	}
+	s.deadSince = since
+}
+
+// markKept marks the files that must stay as they are.
+func markKept(files []logFile, kept *state.History) {
+	for i := range files {
+		files[i].kept = kept.Covers(segment.Range{From: files[i].first, To: files[i].last})
+	}
+}
+
+// retention returns how much history the settings and the disk allow, and whether disk space is tight.
+func (s *Store) retention() (r retention, tight bool) {
+	const room = 8 // segments
+	r = retention{bytes: s.cfg.RetainBytes, time: s.cfg.RetainTime, most: math.MaxInt64}
+	if free, err := s.cfg.Free(s.cfg.logDir()); err == nil {
+		r.most = historyAllowance(free, s.cfg.DiskFree())
+		tight = r.most < max(s.cfg.RetainBytes, room*s.cfg.SegmentSize)
+	}
+	return r, tight
+}
