@@ -37,13 +37,17 @@ type mover struct {
 	cancels  int // basic.cancel methods sent
 	batch    []unacked
 	moved    int64
+
+	largest      int  // body sent so far, in bytes
+	impersonates bool // a message with another user's id has been sent
 }
 
 // unacked is a message that was sent to the new broker and is not acked at the old one.
 type unacked struct{ delivery, publish uint64 }
 
 const (
-	batchSize = 500 // messages
+	batchSize = 500      // messages
+	smallBody = 64 << 10 // bytes; brokers are expected to take a body of this size
 	// idleAfter is how long nothing must come before a mover asks whether anything is left.
 	idleAfter = 200 * time.Millisecond
 )
@@ -180,6 +184,11 @@ func (m *mover) consume(queues []*amqp.QueueDeclareOk) error {
 // moveBatch moves a message, and those behind it that have come already.
 func (m *mover) moveBatch(ctx context.Context, message *archive.Message, tag uint64) error {
 	for message != nil {
+		if m.untried(message) {
+			if err := m.ackBatch(ctx); err != nil {
+				return err
+			}
+		}
 		if err := m.sender.Send(ctx, message); err != nil {
 			return err
 		}
@@ -190,6 +199,27 @@ func (m *mover) moveBatch(ctx context.Context, message *archive.Message, tag uin
 		if message, tag, err = m.in.next(false); err != nil {
 			return err
 		}
+	}
+	return m.ackBatch(ctx)
+}
+
+// untried reports whether a message is the first with another user's id, or the largest so far. The new broker may close the channel
+// for it, and then stores the messages before it without confirming them. Each attempt would send those again.
+func (m *mover) untried(message *archive.Message) bool {
+	untried := len(message.Body) > max(m.largest, smallBody)
+	m.largest = max(m.largest, len(message.Body))
+	if m.impersonates {
+		return untried
+	}
+	header, err := amqp.ParseHeader(message.Header)
+	m.impersonates = err == nil && header.Has(amqp.PropertyUserID) && string(header.UserID()) != m.to.User
+	return untried || m.impersonates
+}
+
+// ackBatch waits for the confirms of the batch, and acks it.
+func (m *mover) ackBatch(ctx context.Context) error {
+	if len(m.batch) == 0 {
+		return nil
 	}
 	if err := m.sender.Confirm(ctx); err != nil {
 		return err

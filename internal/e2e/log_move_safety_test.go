@@ -101,6 +101,21 @@ func TestFailedMovesAndRehearsalsCountNoDeliveries(t *testing.T) {
 	wantUntouched(t, old)
 }
 
+func TestAMoveThatFailsAgainSendsNothingTwice(t *testing.T) {
+	from, to, old, now := twoBrokers(t)
+	now.Declare("q", brokertest.QueueSpec{Durable: true})
+	from.Operate(t, "user", "tags", "guest", "administrator", "impersonator")
+	old.SendMessage("", "q", amqp091.Publishing{UserId: "ann", Body: []byte("4")})
+	old.WantReady("q", 4)
+	for range 2 {
+		brokertest.Run(t, "move", "q", "--from-url", from.URL, "--to-url", to.URL).WantRefusal(t, 1, "--without-user-id")
+		old.WantReady("q", 1)
+		now.WantReady("q", 3)
+	}
+	old.Declare("stream", brokertest.QueueSpec{Durable: true, Args: amqp091.Table{"x-queue-type": "stream"}})
+	brokertest.Run(t, "move", "stream", "--from-url", from.URL, "--to-url", to.URL, "--declare").WantRefusal(t, 1, "is a stream")
+}
+
 func TestAKilledMoveCountsNoDeliveries(t *testing.T) {
 	from, _, old, _ := twoBrokers(t)
 	blocked := brokertest.Start(t, t.TempDir(), "--disk-free-limit", "1000TiB")

@@ -68,6 +68,8 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 	switch {
 	case q.Quorum:
 		settings.Type = policy.Quorum
+	case q.Stream && c.Arguments[amqp.TransferArgument] != nil:
+		return vh.streamStays(q)
 	case q.Stream:
 		settings.Type = policy.Stream
 	}

@@ -123,10 +123,14 @@ func (c *Connection) moveSource(name string) (*queue.Queue, error) {
 	defer c.vhost.Topology.RUnlock()
 	q, err := c.FindLocked(name)
 	if err == nil && q.Stream {
-		return nil, refusal.Errorf(refusal.NotImplemented,
-			"queue '%s' in vhost '%s' is a stream, whose messages cannot be removed; replay them instead", name, c.vhost.Name)
+		return nil, c.vhost.streamStays(q)
 	}
 	return q, err
+}
+
+// streamStays refuses a stream as the source of a move.
+func (vh *VHost) streamStays(q *queue.Queue) error {
+	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' is a stream; replay its messages from the log instead", q.Name, vh.Name)
 }
 
 // Replay publishes messages of the log again, as [Session.Move] does, but removes them from no queue.
