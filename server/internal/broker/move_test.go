@@ -154,3 +154,30 @@ func TestATransferringConsumerLeavesNoTrace(t *testing.T) {
 		want(t, name, c.drain(name), "a b")
 	}
 }
+
+func TestATransactionLogsNoReturnsOfATransferringConsumer(t *testing.T) {
+	f := open(t)
+	c := f.client()
+	c.withDeliveryLimit("limited")
+	c.send("limited", "a")
+	c.consume("limited", queue.Consumer{Tag: "c", Arguments: amqp.Table{amqp.TransferArgument: true}})
+	if err := c.ch.SelectTx(); err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		want(t, "delivery", c.received(1), "a")
+		c.ch.Settle(0, 0, true, queue.Failed)
+		c.flush()
+		if err := c.ch.Commit(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.crash(loseIndex)
+	c = f.client()
+	if _, err := c.Take("limited", c.ch, true); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.sink.take(); len(got) != 1 || got[0].Returns != 0 {
+		t.Errorf("after a crash the queue delivers %+v", got)
+	}
+}

@@ -18,7 +18,7 @@ type Claim struct {
 	redelivered bool
 }
 
-// Movable reports whether a message is ready and has not expired.
+// Movable reports whether a message is ready, and has neither expired nor died.
 func (q *Queue) Movable(lsn segment.LSN, now int64) bool {
 	_, ok := q.findMovable(lsn, now)
 	return ok
@@ -31,7 +31,8 @@ func (q *Queue) findMovable(lsn segment.LSN, now int64) (Claim, bool) {
 	for l := range q.lanes.each {
 		if e, ok := l.FindReady(lsn); ok {
 			expired := e.Deadline != 0 && e.Deadline < now && !q.holdsExpiry()
-			return Claim{LSN: lsn, queue: q, entry: l.entry(&e), redelivered: e.Redelivered}, !expired
+			_, dead := Returns(e.Returns).death()
+			return Claim{LSN: lsn, queue: q, entry: l.entry(&e), redelivered: e.Redelivered}, !expired && !dead
 		}
 	}
 	return Claim{}, false
