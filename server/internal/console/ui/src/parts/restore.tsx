@@ -11,6 +11,8 @@ interface Undone {
   time: string;
   messages: number;
   bytes: number;
+  partial: boolean;
+  messages_missing: number;
   declares_queue: boolean;
   bindings: number;
   bindings_left_out: number;
@@ -56,6 +58,7 @@ export function UndoDialog({ vhost, queue, kind, onClose }: { vhost: string; que
 function effects(plan: Undone): string[] {
   return [
     `${losses[plan.kind]} of ${timeOf(plan.time)} took ${counted(plan.messages, 'message')}, ${size(plan.bytes)}. They return to their places.`,
+    plan.partial && `It took more, but at least ${counted(plan.messages_missing, 'message')} left the history and cannot return.`,
     plan.declares_queue && 'The queue will be declared again, with its arguments.',
     plan.bindings && `${counted(plan.bindings, 'binding')} will be made again.`,
     plan.bindings_left_out && `${counted(plan.bindings_left_out, 'binding')} cannot be made: the exchange is gone.`,
