@@ -21,6 +21,7 @@ type replica struct {
 	cfg    follower.Config
 	feed   *follower.Feed
 	dead   atomic.Bool // writes are torn and fail
+	full   atomic.Bool // writes find no room
 }
 
 // follow starts a follower in an empty folder.
@@ -34,6 +35,9 @@ func (f *fixture) followIn(folder string) *replica {
 		Disk: quick.Disk, IndexFS: quick.IndexFS,
 	}}
 	r.cfg.Disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
+		if r.full.Load() {
+			return 0, unix.ENOSPC
+		}
 		if r.dead.Load() {
 			n, _ := file.WriteAt(p[:min(len(p), 80)], at)
 			return n, unix.EIO

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/follower"
+	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -171,6 +172,44 @@ func TestFollowerSkipsNoDamagedRecord(t *testing.T) {
 	} else if !strings.Contains(err.Error(), "backup of its leader") {
 		t.Error(err)
 	}
+}
+
+func TestFollowerWithAFullDiskFallsBehindUntilItHasRoom(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	r, c := f.follow(), f.client()
+	c.send(c.durable("q"), "before")
+	r.compare()
+	applied := r.Applied()
+	r.full.Store(true)
+	c.send("q", "meanwhile")
+	if err := r.feed.CatchUp(); !errors.Is(err, wal.ErrFull) || r.Applied() != applied {
+		t.Errorf("from record %d to %d on a full disk: %v", applied, r.Applied(), err)
+	}
+	r.full.Store(false)
+	r.compare()
+}
+
+// No queue needs the purged messages, and they lie below the history floor. The follower must keep them as long as the leader may undo.
+func TestFollowerKeepsWhatTheLeaderMayRestore(t *testing.T) {
+	t.Parallel()
+	f := openWith(t, broker.Config{SegmentSize: 16 << 10, RetainBytes: 64 << 10})
+	r, c := f.follow(), f.client()
+	c.durable("q")
+	for range 40 {
+		c.send("q", strings.Repeat("x", 6<<10))
+		r.catchUp()
+	}
+	r.must(f.broker.Checkpoint())
+	_, err := c.Purge("q")
+	r.must(err)
+	r.compare()
+	r.stop() // its last checkpoint retires all that it may
+	r.start()
+	_, err = c.Undo(past.Query{Queue: "q", Kind: past.Purge}, false)
+	r.must(err)
+	r.compare()
+	want(t, "on the follower", len(strings.Fields(r.promote(broker.Clock{}).client().drain("q"))), 40)
 }
 
 func TestFeedRunsBesideTheLeader(t *testing.T) {
