@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -257,17 +257,14 @@ func churn(r *replica, c *client, round int) {
 	r.catchUp()
 }
 
-// It is not parallel, because it measures the heap.
 func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
+	t.Parallel()
 	const segmentSize = 16 << 10
 	f := openWith(t, broker.Config{SegmentSize: segmentSize, RetainBytes: 2 * segmentSize})
 	r, c := f.follow(), f.holdState()
-	declare := func() {
-		c.durable("slow")
-		c.queue(topology.QueueDeclaration{Name: "durable", Durable: true, Arguments: amqp.Table{"x-max-length": 1}})
-		c.queue(topology.QueueDeclaration{Name: "not durable", Arguments: amqp.Table{"x-max-length": 1}})
-	}
-	declare()
+	c.durable("slow")
+	c.queue(topology.QueueDeclaration{Name: "durable", Durable: true, Arguments: amqp.Table{"x-max-length": 1}})
+	c.queue(topology.QueueDeclaration{Name: "not durable", Arguments: amqp.Table{"x-max-length": 1}})
 	logBytes := func() (bytes int64) {
 		reader, err := wal.OpenReader(filepath.Join(r.cfg.Data, "log"))
 		r.must(err)
@@ -277,8 +274,8 @@ func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
 		}
 		return bytes
 	}
-	round, rounds := 0, testsize.Pick(100, 300, 3000)
-	objectsAfterLoad := func() int64 {
+	round := 0
+	memoryAfter := func(rounds int) int {
 		for range rounds {
 			if round++; round%20 == 0 {
 				r.must(f.broker.Checkpoint())
@@ -286,25 +283,63 @@ func TestFollowerDiskAndMemoryStayBounded(t *testing.T) {
 			churn(r, c, round)
 		}
 		f.eventually("a small log", func() bool {
-			c.sendTransient("durable", "an idle follower writes no checkpoint")
+			c.sendTransient("durable", strings.Repeat("x", 1<<10)) // an idle follower writes no checkpoint
+			r.catchUp()
 			r.must(errors.Join(f.broker.Checkpoint(), f.broker.Relocate()))
 			r.compare()
 			return logBytes() < 20*segmentSize+int64(round)*64
 		})
-		written := f.broker.Log().Written()
-		f.stop() // so that only the follower is measured
-		c = nil
-		defer func() { f.start(); c = f.holdState(); declare() }()
-		var stats runtime.MemStats
-		runtime.GC()
-		runtime.GC()
-		runtime.ReadMemStats(&stats)
-		t.Logf("round %d: %d bytes written, %d in the log, %d objects of %d bytes", round, written, logBytes(), stats.HeapObjects, stats.HeapAlloc)
-		return int64(stats.HeapObjects)
+		closed := r.Follower
+		r.stop()
+		bytes := reachableBytes(reflect.ValueOf(closed), make(map[uintptr]bool))
+		t.Logf("round %d: %d bytes written, %d in the log, %d in memory", round, f.broker.Log().Written(), logBytes(), bytes)
+		r.start()
+		return bytes
 	}
-	// One object that stays for each deleted queue would be eleven a round.
-	before := objectsAfterLoad()
-	if grown := objectsAfterLoad() - before; grown > int64(1000+5*rounds) {
-		t.Errorf("%d more objects on the heap after %d more rounds", grown, rounds)
+	// The index of the slow queue grows by at most 16 bytes a round. Keeping only the id of each deleted queue would take 88.
+	rounds := testsize.Pick(200, 600, 4000)
+	if short, long := memoryAfter(40), memoryAfter(rounds); long-short > 8<<10+16*rounds {
+		t.Errorf("%d bytes of memory after 40 rounds, %d after %d", short, long, rounds)
 	}
+}
+
+// reachableBytes adds up the memory that a value refers to. The size of the heap would not do, because it varies with caches that have
+// their own bounds: Pebble's, and that of decompressed blocks. They are left out here.
+func reachableBytes(v reflect.Value, seen map[uintptr]bool) (bytes int) {
+	t := v.Type()
+	switch path := t.PkgPath(); {
+	case path == "sync/atomic" && strings.HasPrefix(t.Name(), "Pointer["):
+		return reachableBytes(reflect.NewAt(t.Field(0).Type.Elem().Elem(), v.FieldByName("v").UnsafePointer()), seen)
+	case path != "" && !strings.Contains(path, "millrace"), t.Name() == "blockCache":
+		return 0
+	}
+	switch v.Kind() {
+	case reflect.Pointer:
+		if !v.IsNil() && !seen[v.Pointer()] {
+			seen[v.Pointer()] = true
+			bytes = int(t.Elem().Size()) + reachableBytes(v.Elem(), seen)
+		}
+	case reflect.Interface:
+		if !v.IsNil() {
+			bytes = reachableBytes(v.Elem(), seen)
+		}
+	case reflect.Struct:
+		for i := range v.NumField() {
+			bytes += reachableBytes(v.Field(i), seen)
+		}
+	case reflect.Slice:
+		bytes = v.Len() * int(t.Elem().Size())
+		fallthrough
+	case reflect.Array:
+		for i := range v.Len() {
+			bytes += reachableBytes(v.Index(i), seen)
+		}
+	case reflect.Map:
+		for key, value := range v.Seq2() {
+			bytes += int(t.Key().Size()+t.Elem().Size()) + reachableBytes(key, seen) + reachableBytes(value, seen)
+		}
+	case reflect.String:
+		bytes = v.Len()
+	}
+	return bytes
 }
