@@ -60,6 +60,7 @@ type PublishHead struct {
 	Keys     []byte    // exchange and routing key, two short strings as on the wire
 	Header   []byte    // content-header payload as on the wire
 	BodySize int       // what AppendBody will add in all
+	Link     Link      // of a copy
 }
 
 // Reset empties the batch for reuse.
@@ -97,12 +98,15 @@ func (b *Batch) Err() error {
 
 // BeginPublish starts a publish record; AppendBody and EndPublish complete it.
 func (b *Batch) BeginPublish(h PublishHead) {
-	if len(h.Keys) > maxKeys {
-		b.fault(fmt.Errorf("%w: names of %d bytes", ErrTooLarge, len(h.Keys)))
+	if len(h.Keys) > maxKeys || len(h.Link.Exchange) > maxLinkExchange {
+		b.fault(fmt.Errorf("%w: names of %d bytes", ErrTooLarge, len(h.Keys)+len(h.Link.Exchange)))
 		return
 	}
 	// Ten bytes bound a varint; the body is bounded before anything is reserved for it.
 	size := publishFixed + 30 + 10*len(h.Queues) + (10+offsetSize)*len(h.Streams) + len(h.Keys) + len(h.Header)
+	if h.Link.Original != 0 {
+		size += 12 + len(h.Link.Exchange)
+	}
 	if h.BodySize < 0 || h.BodySize > MaxRecord-size {
 		b.fault(fmt.Errorf("%w: body of %d bytes", ErrTooLarge, h.BodySize))
 		return
@@ -114,6 +118,9 @@ func (b *Batch) BeginPublish(h PublishHead) {
 	fixed := len(b.buf)
 	b.buf = append(b.buf, 0, 0, 0, 0, 0, 0, 0, 0)
 	b.buf = appendOffsets(b.buf, h.Streams)
+	if h.Link.Original != 0 {
+		b.buf = appendLink(b.buf, h.Link)
+	}
 	if h.Set != nil {
 		b.buf = appendRouteSetRef(b.buf, h.Set.ID)
 		b.need(h.Set)

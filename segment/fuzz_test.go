@@ -72,6 +72,7 @@ func FuzzRecord(f *testing.F) {
 			_, _ = p.Set()
 			offsets := p.StreamOffsets()
 			_, _ = offsets.Seek(1)
+			_, _ = p.Link()
 			_, _, _ = p.Names()
 		}
 		if s, err := r.Settle(); err == nil {

@@ -77,7 +77,8 @@ func appendRerouted(dst []byte, r Record, p Publish, queues []QueueID) []byte {
 	dst = append(dst, r[:RecordHeaderSize+publishFixed]...)
 	route := len(dst)
 	_, old, _ := cutOffsets(p.Route)
-	dst = append(dst, p.Route[:len(p.Route)-len(old)]...) // the offsets in streams stay
+	_, _, old, _ = cutLink(old)                           // the caller has checked the route
+	dst = append(dst, p.Route[:len(p.Route)-len(old)]...) // the offsets in streams and the link stay
 	dst = appendRoute(dst, queues)
 	binary.LittleEndian.PutUint32(dst[start+RecordHeaderSize+publishRoute:], uint32(len(dst)-route))
 	dst = append(dst, p.Keys...)

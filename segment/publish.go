@@ -11,7 +11,7 @@ const (
 
 // Publish is a view of a publish record's parts; it holds as long as its record.
 type Publish struct {
-	Route  []byte // see AppendQueues and Set
+	Route  []byte // see AppendQueues, Set and Link
 	Keys   []byte // exchange and routing key, two short strings as on the wire
 	Header []byte // content-header payload exactly as on the wire
 	Body   []byte

@@ -80,6 +80,9 @@ const (
 	FlagUnroutable Flags = 64
 	// FlagMark marks a settle that has a value for [Settle.Mark].
 	FlagMark Flags = 128
+	// FlagForwarded marks a publish that an exchange had held or remembered. It has the keys of its original, but its routing began at
+	// the exchange of its [Link]. In a settle the same bit is FlagMark.
+	FlagForwarded Flags = 128
 )
 
 // SettleReason says what happened to entries of a queue: most often they left it.

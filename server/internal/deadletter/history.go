@@ -36,6 +36,7 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 		p.Time = w.cfg.Now()
 		var r *state.Route
 		if b.DestinationKind == router.ToQueue {
+			p.Forward("")
 			r = h.RouteTo(destination)
 		} else if r, err = f.again(h, b.Destination, &p); err != nil {
 			continue // the exchange has just been deleted
@@ -59,6 +60,7 @@ func (f *Forwarder) again(h *state.Host, exchange string, p *message.Message) (*
 	if err != nil {
 		return nil, err
 	}
+	p.Forward(exchange)
 	return f.route(h, []byte(exchange), copies, p, false)
 }
 

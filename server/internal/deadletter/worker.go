@@ -216,6 +216,7 @@ func (w *Worker) release(h *state.Host, d *queue.Death, held *message.Message, n
 		return nil, err
 	}
 	held.Time = now.UnixMilli() // its time to live begins now
+	held.Forward(d.Queue.Name)
 	to, err := w.forward.route(h, []byte(d.Queue.Name), copies, held, true)
 	if err != nil {
 		return nowhere(err)

@@ -65,7 +65,7 @@ func NewDeadLetter(dead *Message, name, cause string, to Destination, now time.T
 		}
 	}
 	letter.Message = Message{
-		Keys: amqp.MakeKeys(to.Exchange, key), Header: header, Body: dead.Body,
+		Keys: amqp.MakeKeys(to.Exchange, key), Header: header, Body: dead.Body, Link: segment.Link{Original: dead.Link.Original},
 		Time: now.UnixMilli(), Expiration: -1, Flags: segment.FlagDeadLettered | dead.Flags&hidden,
 	}
 	return letter, nil

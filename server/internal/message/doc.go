@@ -5,6 +5,6 @@
 // only one format (see native.go). The package keeps no state and knows no queues or clients. Results borrow from the
 // message.
 //
-//	m, err := message.Stored(record) // as it was published
+//	m, err := message.Stored(record) // ready to be published again
 //	keys, _, err := message.Copies(&m.Header)
 package message

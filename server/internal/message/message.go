@@ -23,6 +23,8 @@ type Message struct {
 	// StateKey is under which the virtual host keeps the message as state of a client, until another takes its place; empty is not at
 	// all. The native part of the header must have it too: see [Native].
 	StateKey string
+	// Link names the record that the message is a copy of; it is zero for a new message.
+	Link segment.Link
 
 	Expiration int64         // its own time to live in ms; negative for none
 	Delay      int64         // how long an exchange holds it, in ms
@@ -46,7 +48,35 @@ func (m *Message) Clone() *Message {
 	return &c
 }
 
-// Stored is a message that the log holds. It borrows from the record.
+// Forward notes that the routing of a copy begins at another exchange than that of its keys. The empty name means that it goes straight
+// to a queue.
+func (m *Message) Forward(exchange string) {
+	m.Flags |= segment.FlagForwarded
+	m.Link.Exchange = exchange
+}
+
+// RoutedFrom returns the exchange at which the message's routing began.
+func (m *Message) RoutedFrom() []byte {
+	if m.Flags&segment.FlagForwarded != 0 {
+		return []byte(m.Link.Exchange)
+	}
+	return m.Keys.Exchange()
+}
+
+// AsRouted is like [Stored], but returns the message as it was routed then, with the record's own link.
+func AsRouted(record segment.Record) (Message, error) {
+	m, err := Stored(record)
+	if err != nil {
+		return m, err
+	}
+	stored, _ := record.Publish()
+	m.Flags |= record.Flags() & segment.FlagForwarded
+	m.Link, err = stored.Link()
+	return m, err
+}
+
+// Stored is a message that the log holds. It borrows from the record. Its link names that record, so every caller that publishes it
+// again logs a copy.
 func Stored(record segment.Record) (Message, error) {
 	stored, err := record.Publish()
 	if err != nil {
@@ -57,6 +87,7 @@ func Stored(record segment.Record) (Message, error) {
 		return Message{}, err
 	}
 	return Message{
+		Link: segment.Link{Original: record.LSN()},
 		Keys: amqp.Keys(stored.Keys), Header: header, Body: [][]byte{stored.Body}, Time: record.Time(),
 		Expiration: ExpirationOf(&header), Flags: record.Flags() & (segment.FlagDeadLettered | segment.FlagMoved | hidden),
 	}, nil

@@ -82,7 +82,7 @@ func Entered(record segment.Record) (queue.Entered, error) {
 func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (size int) {
 	head := segment.PublishHead{
 		Flags: p.Flags, Time: p.Time, VHost: h.ID, Queues: r.ids, Set: r.set, Streams: r.streamIDs,
-		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(),
+		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(), Link: p.Link,
 	}
 	if len(r.Queues) == 0 {
 		head.Flags |= segment.FlagUnroutable

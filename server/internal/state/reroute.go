@@ -45,8 +45,8 @@ func (b *Batch) reroute(h *Host) {
 	added := false
 	for i := range b.publishes {
 		p := &b.publishes[i]
-		m, err := message.Stored(b.Record(i))
-		if err != nil || len(m.Keys.Exchange()) == 0 { // the default exchange has no bindings
+		m, err := message.AsRouted(b.Record(i))
+		if err != nil || len(m.RoutedFrom()) == 0 { // the default exchange has no bindings
 			continue
 		}
 		now, _, _ = h.Topology.Router.Route(now[:0], inquiry.About(&m), &scratch) // a failed routing adds no queues
@@ -68,7 +68,7 @@ func (b *Batch) rewrite(h *Host) {
 	b.Batch, b.Rerouted = segment.Batch{Durable: true, Vital: old.Vital}, true
 	for i := range old.Count() {
 		r := old.Record(i)
-		m, err := message.Stored(r)
+		m, err := message.AsRouted(r)
 		if err != nil { // not a publish
 			b.Append(r.Kind(), r.Flags(), r.VHost(), r.Time(), r.Payload())
 			continue
