@@ -47,8 +47,8 @@ and --flat-out sends as fast as the broker accepts them. Copies from a queue hav
 After a pause of more than a second the schedule is shifted; nothing is sent faster to catch up.
 
 Each message gets two headers: x-millrace-lsn, its record number, and x-millrace-time, when the log received it.
-Everything else stays the same, byte for byte. Dead letters are left out if messages go to their original exchanges,
-because the broker dead-letters them again.
+Everything else stays the same, byte for byte. If messages go to their original exchanges, dead letters are left out,
+and so are the copies that delayed and recent-history exchanges made: the broker makes them again.
 
 --progress-file saves up to which record all messages are confirmed. The same command then continues from there: it
 may send some messages twice, but leaves none out. Ctrl-C waits for confirms, saves the file and ends with exit code

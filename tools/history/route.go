@@ -1,9 +1,12 @@
 package history
 
 import (
+	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/routingkey"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -14,29 +17,16 @@ import (
 // were full, and where a dead letter would have gone round in a circle. An error is router.NoExchange, or says what of
 // the header cannot be decoded.
 func (t *Topology) Route(host uint32, exchange, key []byte, header *amqp.Header) (router.Explanation[*Queue], error) {
-	return t.route(host, exchange, key, header, "CC", "BCC") // CC-01
+	return t.route(host, exchange, key, header, 0)
 }
 
-// route is Route with the names of the headers that have further routing keys.
-func (t *Topology) route(host uint32, exchange, key []byte, header *amqp.Header, copies ...string) (router.Explanation[*Queue], error) {
+func (t *Topology) route(host uint32, exchange, key []byte, header *amqp.Header, flags segment.Flags) (router.Explanation[*Queue], error) {
 	v := t.hosts[host]
 	if v == nil {
 		return router.Explanation[*Queue]{}, fmt.Errorf("no virtual host of number %d", host)
 	}
 	table, _ := header.Headers()
-	m := router.Message{Exchange: exchange, Key: key}
-	for _, name := range copies {
-		value, _, err := table.Lookup(name)
-		if err != nil {
-			return router.Explanation[*Queue]{}, err
-		}
-		array, _ := value.Array()
-		for array.Next() {
-			if key, ok := array.Value().Longstr(); ok {
-				m.ExtraKeys = append(m.ExtraKeys, key)
-			}
-		}
-	}
+	m := router.Message{Exchange: exchange, Key: key, ExtraKeys: routingkey.Further(header, flags, key)}
 	m.Headers = func() (map[string]any, error) {
 		headers, err := table.Decode()
 		return headers.Normal(), err
@@ -58,6 +48,8 @@ func (t *Topology) route(host uint32, exchange, key []byte, header *amqp.Header,
 	return v.router.Explain(&m)
 }
 
+var errNotRouted = errors.New("an exchange replayed it from its history to a new binding")
+
 // Explain is Route for a record of the log. The explanation is empty if the message was [MovedDirectly].
 func (t *Topology) Explain(r segment.Record) (router.Explanation[*Queue], error) {
 	p, err := r.Publish()
@@ -69,13 +61,16 @@ func (t *Topology) Explain(r segment.Record) (router.Explanation[*Queue], error)
 		return router.Explanation[*Queue]{}, err
 	}
 	exchange, key := amqp.Keys(p.Keys).Split()
-	switch {
-	case MovedDirectly(r):
+	if r.Flags()&segment.FlagForwarded != 0 {
+		link, err := p.Link()
+		if err != nil || link.Exchange == "" { // it went straight to a queue
+			return router.Explanation[*Queue]{}, cmp.Or(err, errNotRouted)
+		}
+		exchange = []byte(link.Exchange)
+	} else if MovedDirectly(r) {
 		return router.Explanation[*Queue]{}, nil
-	case r.Flags()&segment.FlagMoved != 0:
-		return t.route(r.VHost(), exchange, key, &header)
 	}
-	return t.Route(r.VHost(), exchange, key, &header)
+	return t.route(r.VHost(), exchange, key, &header, r.Flags())
 }
 
 // MovedDirectly reports whether a record is of a message that a move or a replay put into a queue without routing it.

@@ -42,9 +42,10 @@ type Config struct {
 	Blocked   func(reason string)
 }
 
-// LeavesOut reports whether a message is not sent: a dead letter, where messages go as they were published.
+// LeavesOut reports whether a message is not sent: a dead letter or a message that an exchange forwarded, where messages go as
+// they were published. The broker makes these copies again.
 func (c *Config) LeavesOut(m *archive.Message) bool {
-	return m.Flags&segment.FlagDeadLettered != 0 && !c.DeadLetters && !c.Route.straight() && c.Route.Exchange == nil
+	return m.Flags&(segment.FlagDeadLettered|segment.FlagForwarded) != 0 && !c.DeadLetters && !c.Route.straight() && c.Route.Exchange == nil
 }
 
 // Result is what became of messages.

@@ -149,16 +149,24 @@ func (f *Filter) matchPublish(r segment.Record, when time.Time, queues []segment
 	if err != nil {
 		return false
 	}
-	exchange, key := amqp.Keys(p.Keys).Split()
 	switch {
-	case len(f.exchange) > 0 && !slices.Contains(f.exchange, string(exchange)),
-		f.keys != nil && !f.keys.match(key),
+	case len(f.exchange) > 0 && !f.matchExchange(&p),
+		f.keys != nil && !f.keys.match(&p, r.Flags()),
 		len(f.headers) > 0 && !f.matchHeaders(p.Header),
 		len(f.body) > 0 && !bytes.Contains(p.Body, f.body),
 		f.bodyLike != nil && !f.matchBody(r.LSN(), p.Body):
 		return false
 	}
 	return f.where == nil || f.where.message(f, r, &p, when, queues)
+}
+
+// matchExchange tests the exchange that a message was published to, and the one that forwarded it.
+func (f *Filter) matchExchange(p *segment.Publish) bool {
+	if slices.Contains(f.exchange, string(amqp.Keys(p.Keys).Exchange())) {
+		return true
+	}
+	link, _ := p.Link()
+	return link.Exchange != "" && slices.Contains(f.exchange, link.Exchange)
 }
 
 func (f *Filter) matchBody(lsn segment.LSN, body []byte) bool {

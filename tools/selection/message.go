@@ -5,7 +5,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/routingkey"
 	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
@@ -34,8 +36,12 @@ func newKeyMatcher(patterns []string) (*keyMatcher, error) {
 	return m, nil
 }
 
-func (m *keyMatcher) match(key []byte) bool {
-	m.message.Key = key
+// match reports whether one of the keys that a message was routed by matches.
+func (m *keyMatcher) match(p *segment.Publish, flags segment.Flags) bool {
+	m.message.Key, m.message.ExtraKeys = amqp.Keys(p.Keys).RoutingKey(), nil
+	if header, err := amqp.ParseHeader(p.Header); err == nil {
+		m.message.ExtraKeys = routingkey.Further(&header, flags, m.message.Key)
+	}
 	m.found, _, _ = m.router.Route(m.found[:0], &m.message, &m.scratch) // the exchange is there
 	return len(m.found) > 0
 }

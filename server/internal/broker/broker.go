@@ -196,7 +196,7 @@ func newBroker(cfg Config) *Broker {
 	b.term = group.NewTerm(group.Config{Sync: cfg.Sync, Replicate: cfg.Replicate, OnSafe: b.safeMoved})
 	b.alarms = b.newAlarms()
 	b.patient = alarm.Patient{Log: b.term, Watch: b.alarms, Stop: b.stop}
-	b.letters = deadletter.New(deadletter.Config{State: b.state, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger})
+	b.letters = deadletter.New(deadletter.Config{State: b.state, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger, KeepsUnroutable: b.keepsDue})
 	b.events = events.New(events.Config{State: b.state, Log: b.term, Now: b.Now, Logger: cfg.Logger})
 	b.registry = topology.New(topology.Config{
 		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart,

@@ -36,7 +36,7 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 	if err := c.mayWrite(p); err != nil {
 		return nil, err
 	}
-	route, err := c.route(p, nil)
+	route, err := c.route(p, p.FurtherKeys())
 	if err != nil {
 		return nil, err
 	}

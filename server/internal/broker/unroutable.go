@@ -29,6 +29,17 @@ func (c *Connection) keepsUnroutable(p *message.Message) bool {
 	if !b.cfg.KeepUnroutable {
 		return false
 	}
+	return b.earnUnroutable(exchange, p)
+}
+
+// keepsDue is keepsUnroutable for a message whose delay is over.
+func (b *Broker) keepsDue(h *state.Host, p *message.Message) bool {
+	vh, ok := h.Leader().(*VHost)
+	return ok && b.cfg.KeepUnroutable && b.earnUnroutable(vh.countsOf(string(p.Keys.Exchange())), p)
+}
+
+// earnUnroutable charges a message to the share, and reports whether it fits.
+func (b *Broker) earnUnroutable(exchange *exchangeCounts, p *message.Message) bool {
 	size := int64(segment.BatchHeaderSize + segment.RecordHeaderSize + len(p.Keys) + len(p.Header.Raw) + p.Size())
 	share, written := &b.unroutable, b.log.Written()
 	share.Lock()

@@ -16,13 +16,13 @@ type Forwarder struct {
 	scratch router.Scratch[*queue.Queue]
 }
 
-// route finds the queues of a message that goes on from an exchange, and notes how long it is held on the
+// route finds the queues of a message that goes on from [message.Message.RoutedFrom], and notes how long it is held on the
 // way. A message that is due is not held again. Errors are router.NoExchange, or of undecodable headers.
-func (f *Forwarder) route(h *state.Host, exchange []byte, copies [][]byte, p *message.Message, due bool) (r *state.Route, err error) {
+func (f *Forwarder) route(h *state.Host, p *message.Message, due bool) (r *state.Route, err error) {
 	if f.Message.Headers == nil {
 		f.Init()
 	}
-	f.Message.Exchange, f.Message.Key, f.Message.ExtraKeys = exchange, p.Keys.RoutingKey(), copies
+	f.Message.Exchange, f.Message.Key, f.Message.ExtraKeys = p.RoutedFrom(), p.Keys.RoutingKey(), p.FurtherKeys()
 	f.Header, f.Delay = &p.Header, 0
 	f.Message.Delayed = f.Delayed
 	if due {
@@ -41,7 +41,7 @@ func (f *Forwarder) route(h *state.Host, exchange []byte, copies [][]byte, p *me
 
 // Route finds the way of a message that the broker publishes: without queues if its exchange is not there.
 func (f *Forwarder) Route(h *state.Host, p *message.Message) (*state.Route, error) {
-	to, err := f.route(h, p.Keys.Exchange(), nil, p, false)
+	to, err := f.route(h, p, false)
 	if err != nil {
 		return nowhere(err)
 	}
@@ -50,7 +50,7 @@ func (f *Forwarder) Route(h *state.Host, p *message.Message) (*state.Route, erro
 
 // letter finds the way of a dead letter.
 func (f *Forwarder) letter(h *state.Host, l *message.DeadLetter) (*state.Route, error) {
-	to, err := f.route(h, l.Message.Keys.Exchange(), l.Copies, &l.Message, false)
+	to, err := f.route(h, &l.Message, false)
 	if err != nil {
 		return nowhere(err)
 	}

@@ -56,12 +56,8 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 
 // again finds the way of a message that an exchange remembers from another exchange on.
 func (f *Forwarder) again(h *state.Host, exchange string, p *message.Message) (*state.Route, error) {
-	copies, err := p.RoutedCopies()
-	if err != nil {
-		return nil, err
-	}
 	p.Forward(exchange)
-	return f.route(h, []byte(exchange), copies, p, false)
+	return f.route(h, p, false)
 }
 
 // publish brings messages to the log and to their queues, and empties the batch.

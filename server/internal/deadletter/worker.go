@@ -21,6 +21,8 @@ type Config struct {
 	// Now is the broker's time, in ms.
 	Now    func() int64
 	Logger *slog.Logger
+	// KeepsUnroutable reports whether a due message that no binding matches is written to the log, from where it can be rescued.
+	KeepsUnroutable func(*state.Host, *message.Message) bool
 }
 
 // Worker carries dead messages to their dead-letter exchanges, and those whose delay is over on from the exchange that held
@@ -188,7 +190,8 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 	switch insists := rules.LettersSurely && d.Cause != queue.CauseDue; {
 	case insists && (!complete || !open.Reached()):
 		refuse(h, d)
-	case len(open.Queues) == 0: // no such exchange, nobody bound, all full, or a circle (DLX-02, DLX-08)
+	case len(open.Queues) == 0 && (d.Cause != queue.CauseDue || !complete || !w.cfg.KeepsUnroutable(h, &dead)):
+		// no such exchange, nobody bound, all full, or a circle (DLX-02, DLX-08)
 		drop(h, d)
 	default:
 		w.batch.Publish(h, &dead, open)
@@ -208,16 +211,12 @@ func (w *Worker) letter(h *state.Host, d *queue.Death, dead *message.Message, ru
 
 // release turns a message that an exchange held into one that goes on from there, and finds its way.
 func (w *Worker) release(h *state.Host, d *queue.Death, held *message.Message, now time.Time) (*state.Route, error) {
-	copies, err := held.RoutedCopies()
-	if err != nil {
-		return nil, err
-	}
 	if err := message.NegateDelay(&held.Header); err != nil {
 		return nil, err
 	}
 	held.Time = now.UnixMilli() // its time to live begins now
 	held.Forward(d.Queue.Name)
-	to, err := w.forward.route(h, []byte(d.Queue.Name), copies, held, true)
+	to, err := w.forward.route(h, held, true)
 	if err != nil {
 		return nowhere(err)
 	}

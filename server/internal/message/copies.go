@@ -66,7 +66,7 @@ func Copies(h *amqp.Header) (keys [][]byte, visible int, err error) {
 	return keys, visible, err
 }
 
-// RoutedCopies returns the further routing keys by which a stored message is routed. A moved message has none, and in other protocols
+// RoutedCopies returns the keys of the CC and BCC headers by which a stored message is routed. A moved message has none, and in other protocols
 // headers of these names mean nothing.
 func (m *Message) RoutedCopies() ([][]byte, error) {
 	if m.Flags&(segment.FlagMoved|segment.FlagNative) != 0 {

@@ -3,6 +3,7 @@ package message
 import (
 	"slices"
 
+	"github.com/millrace-mq/millrace/internal/routingkey"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -61,6 +62,11 @@ func (m *Message) RoutedFrom() []byte {
 		return []byte(m.Link.Exchange)
 	}
 	return m.Keys.Exchange()
+}
+
+// FurtherKeys returns the keys besides its routing key by which a stored message, or a copy of one, is routed.
+func (m *Message) FurtherKeys() [][]byte {
+	return routingkey.Further(&m.Header, m.Flags, m.Keys.RoutingKey())
 }
 
 // AsRouted is like [Stored], but returns the message as it was routed then, with the record's own link.

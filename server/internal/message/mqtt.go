@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/routingkey"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -17,13 +18,6 @@ import (
 const (
 	headerReplyToTopic  = "x-reply-to-topic"
 	headerCorrelationID = "x-correlation-id"
-)
-
-// What stands in routing keys for a dot within a level of a topic, so that the level stays one word, and for a level that is an
-// asterisk, which would be a wildcard. No topic has them itself: control characters are refused.
-const (
-	levelDot  = "\x1f"
-	levelStar = "\x1e"
 )
 
 // MQTT is a message in the terms of MQTT. All slices are borrowed.
@@ -64,20 +58,7 @@ func RoutingKey(dst []byte, topic []byte) []byte {
 
 // BindingKey returns the key by which the exchange finds the messages of a topic filter. It differs from what RoutingKey makes of
 // a topic where a level has dots or is an asterisk: such topics are routed by this key too.
-func BindingKey(filter string) string {
-	levels := strings.Split(filter, "/")
-	for i, level := range levels {
-		switch level {
-		case "+":
-			levels[i] = "*"
-		case "*":
-			levels[i] = levelStar
-		default:
-			levels[i] = strings.ReplaceAll(level, ".", levelDot)
-		}
-	}
-	return strings.Join(levels, ".")
-}
+func BindingKey(filter string) string { return routingkey.OfFilter(filter) }
 
 // Message makes the message that is published to an exchange. What m has is borrowed by p until it is published.
 func (m *MQTT) Message(p *Message, exchange string, payload []byte, now int64, stateKey string) error {

@@ -30,13 +30,12 @@ func (i *Inquiry) Init() {
 
 // About returns the question about a message that was routed before. It borrows from m, and needs no Init.
 func (i *Inquiry) About(m *message.Message) *router.Message {
-	i.Message.Exchange, i.Message.Key = m.Keys.Split()
+	i.Message.Exchange, i.Message.Key, i.Message.ExtraKeys = m.RoutedFrom(), m.Keys.RoutingKey(), m.FurtherKeys()
 	i.Header = &m.Header
 	if i.Message.Delayed == nil {
 		i.Init()
 		i.Message.Delayed = i.Delayed
 	}
-	i.Message.ExtraKeys, _ = m.RoutedCopies() // they were checked then
 	return &i.Message
 }
 
