@@ -105,4 +105,9 @@ func (s *shown) show(r segment.Record, when time.Time, queues []segment.QueueID)
 func (p *past) QueueName(id segment.QueueID) (string, bool) { return p.topology.QueueName(id) }
 
 // VHostName is the name of a virtual host.
-func (p *past) VHostName(id uint32) (string, bool) { return p.topology.VHostName(id) }
+func (p *past) VHostName(id uint32) (string, bool) {
+	if p.mayPrecedeHost(id) {
+		return "", false
+	}
+	return p.topology.VHostName(id)
+}

@@ -17,6 +17,12 @@ import (
 // "gone" was there at the time.
 func compactedLog(t *testing.T) (data string, kept segment.LSN) {
 	t.Helper()
+	return compactedLogWith(t, nil)
+}
+
+// compactedLogWith is compactedLog whose later topology snapshots have these entries, unless they are nil.
+func compactedLogWith(t *testing.T, later []amqp.Table) (data string, kept segment.LSN) {
+	t.Helper()
 	data = t.TempDir()
 	queueOf := func(name string) amqp.Table {
 		return amqp.Table{
@@ -69,7 +75,9 @@ func compactedLog(t *testing.T) (data string, kept segment.LSN) {
 			change(amqp.Table{"op": "queue.delete", "vhost": uint32(1), "name": "gone", "id": int64(gone)})
 			c := queueOf("kept")
 			c["id"] = int64(id)
-			entries = append(entries, c)
+			if entries = append(entries, c); later != nil {
+				entries = later
+			}
 		}
 	}
 	if err := l.SyncTo(t.Context(), l.Last()); err != nil {

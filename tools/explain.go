@@ -147,6 +147,7 @@ func (p *past) findID(c *cobra.Command, id string) (found []segment.LSN, err err
 type explanation struct {
 	record segment.Record
 	when   time.Time
+	host   string            // as of the record, because older versions reused ids
 	names  *history.Topology // as of the end
 	queues []segment.QueueID // that the record names
 	old    bool              // its file was relocated
@@ -214,6 +215,7 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 // begin is called with the message.
 func (e *explanation) begin(p *past) {
 	e.record, e.when, e.queues = bytes.Clone(p.record()), p.when, slices.Clone(p.queues)
+	e.host, _ = p.VHostName(e.record.VHost())
 	e.route, e.fault = p.topology.Explain(e.record)
 	e.old, e.stated = p.isOld(p.lsn()), p.stated
 }

@@ -108,9 +108,8 @@ func (e *explanation) message() explainMessage {
 	exchange, key := amqp.Keys(p.Keys).Split()
 	m := explainMessage{
 		Kind: "message", What: "message", LSN: e.record.LSN(), Time: render.Time{Time: e.when}, Exchange: string(exchange), RoutingKey: string(key), Size: len(p.Body),
-		Queues: []string{}, FromLSN: e.origin.lsn,
+		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host,
 	}
-	m.VHost, _ = e.names.VHostName(e.record.VHost())
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.MessageID = string(header.Shortstr(amqp.PropertyMessageID))
 	}

@@ -29,14 +29,16 @@ type past struct {
 	until    moment  // records behind it are not looked at
 	depths   *depths // nil: nobody wants to know how many messages a queue held meanwhile
 
-	when    time.Time         // when the log took the present record in
-	queues  []segment.QueueID // of the present record, a publish
-	read    int64             // bytes of records since the progress was told
-	records int               // read
-	lost    uint64            // records that the cursor has passed over
-	silent  int               // files that it has come to that tell nothing of the topology
-	stated  segment.LSN       // the present record is in such a file: the catalogue that tells of it instead; 0 = it is not
-	faults  []string          // that records were found to have
+	when      time.Time         // when the log took the present record in
+	queues    []segment.QueueID // of the present record, a publish
+	read      int64             // bytes of records since the progress was told
+	records   int               // read
+	lost      uint64            // records that the cursor has passed over
+	silent    int               // files that it has come to that tell nothing of the topology
+	stated    segment.LSN       // the present record is in such a file: the catalogue that tells of it instead; 0 = it is not
+	reusedIDs bool              // the present record is in such a file, written by a version that reused the ids of virtual hosts
+	held      bool              // the reader looks only at messages that known queues hold
+	faults    []string          // that records were found to have
 }
 
 // between is how many records are read before a look at whether somebody has interrupted.
@@ -165,6 +167,15 @@ func (p *past) foresee() {
 	if !p.isSilent(p.lsn()) { // such a file has no record left, and this is behind it
 		p.stated = 0
 	}
+	p.reusedIDs = slices.ContainsFunc(p.reader.Files(), func(info wal.SegmentInfo) bool {
+		return info.ReusedIDs && info.Base <= p.lsn() && p.lsn() <= info.Last
+	})
+}
+
+// mayPrecedeHost reports whether the present record may belong to a deleted virtual host whose id a newer one has. Only an older queue
+// proves that the host of a later snapshot existed at the record.
+func (p *past) mayPrecedeHost(id uint32) bool {
+	return p.stated != 0 && p.reusedIDs && !p.held && !p.topology.HadQueue(id, p.lsn())
 }
 
 // isSilent reports whether the file of a record tells nothing of the topology.

@@ -144,6 +144,7 @@ func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*
 		s.p.show(s.command, s.shown, segment.LSN(all.Minimum()))
 	}
 	s.p.begin(segment.LSN(all.Minimum()))
+	s.p.held = true
 	last := segment.LSN(all.Maximum())
 	for !s.filter.Done() && s.p.next() && s.p.lsn() <= last {
 		lsn := s.p.lsn()

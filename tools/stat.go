@@ -112,7 +112,8 @@ func stat(c *cobra.Command, data string, asked *selection.Selection, f statFlags
 	t := newTotals(f)
 	for !filter.Done() && p.next() && !filter.Past(p.lsn(), p.when) {
 		if filter.Match(p.record(), p.when, p.queues) {
-			t.add(p.record(), p.when, p.queues)
+			host, _ := p.VHostName(p.record().VHost()) // now, because older versions reused ids
+			t.add(p.record(), host, p.when, p.queues)
 		}
 	}
 	if p.progress != nil {
@@ -166,16 +167,16 @@ const mostGroups = 1 << 18
 
 // groups counts by a virtual host and a name.
 type groups struct {
-	hosts  map[uint32]map[string]*count
+	hosts  map[string]map[string]*count
 	others count // beyond mostGroups
 	n      int
 
-	host    uint32
+	host    string
 	name    []byte
 	present *count // that of host and name; nil = none yet
 }
 
-func (g *groups) add(host uint32, name []byte, bytesOf int) {
+func (g *groups) add(host string, name []byte, bytesOf int) {
 	if g.present == nil || g.host != host || !bytes.Equal(g.name, name) {
 		g.present = g.find(host, name)
 		g.host, g.name = host, append(g.name[:0], name...)
@@ -183,7 +184,7 @@ func (g *groups) add(host uint32, name []byte, bytesOf int) {
 	g.present.add(bytesOf)
 }
 
-func (g *groups) find(host uint32, name []byte) *count {
+func (g *groups) find(host string, name []byte) *count {
 	names := g.hosts[host]
 	if names == nil {
 		names = make(map[string]*count)
@@ -204,13 +205,13 @@ func (g *groups) find(host uint32, name []byte) *count {
 func newTotals(f statFlags) *totals {
 	return &totals{
 		flags: f, kinds: make(map[string]*count), queues: make(map[segment.QueueID]*count),
-		exchanges: groups{hosts: make(map[uint32]map[string]*count)}, keys: groups{hosts: make(map[uint32]map[string]*count)},
+		exchanges: groups{hosts: make(map[string]map[string]*count)}, keys: groups{hosts: make(map[string]map[string]*count)},
 		times: newBuckets(f.bucket),
 	}
 }
 
 // add counts a record.
-func (t *totals) add(r segment.Record, when time.Time, queues []segment.QueueID) {
+func (t *totals) add(r segment.Record, host string, when time.Time, queues []segment.QueueID) {
 	kind := r.Kind()
 	t.records.add(len(r))
 	t.ofKind(r).add(len(r))
@@ -239,8 +240,8 @@ func (t *totals) add(r segment.Record, when time.Time, queues []segment.QueueID)
 		t.ofQueue.add(size)
 	}
 	exchange, key := amqp.Keys(p.Keys).Split()
-	t.exchanges.add(r.VHost(), exchange, size)
-	t.keys.add(r.VHost(), prefixOf(key, t.flags.words), size)
+	t.exchanges.add(host, exchange, size)
+	t.keys.add(host, prefixOf(key, t.flags.words), size)
 }
 
 func (t *totals) ofKind(r segment.Record) *count {
@@ -290,9 +291,8 @@ func (t *totals) name(names *history.Topology) {
 	}
 	for by, g := range map[string]*groups{"exchange": &t.exchanges, "key": &t.keys} {
 		for host, of := range g.hosts {
-			hostName, _ := names.VHostName(host)
 			for name, n := range of {
-				t.named[by] = append(t.named[by], line{host: hostName, name: name, count: *n})
+				t.named[by] = append(t.named[by], line{host: host, name: name, count: *n})
 			}
 		}
 		if g.others.Messages > 0 {

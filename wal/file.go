@@ -20,6 +20,7 @@ type segmentFile struct {
 	epoch        uint64
 	size         int64       // of the file
 	continues    bool        // it does not begin with a topology snapshot: see segment.FeatureContinues
+	reusedIDs    bool        // see SegmentInfo
 	messagesOnly bool        // it tells nothing of the topology: see segment.FeatureMessagesOnly
 	snapshotEnd  segment.LSN // where its topology snapshot ends, if this process wrote it; guarded by the log's mu
 	mapping      *segment.Mapping
@@ -196,6 +197,7 @@ type SegmentInfo struct {
 	Sealed       bool
 	Continues    bool  // it does not begin with a topology snapshot; an older file does
 	MessagesOnly bool  // it has no topology records; a newer topology snapshot has them
+	ReusedIDs    bool  // a version wrote it that could give a virtual host the id of a deleted one
 	Old          bool  // an old-generation file, which has only some records of its range
 	Records      int   // that an old-generation file holds
 	Bytes        int64 // of them, before compression
@@ -207,6 +209,7 @@ func (s *segmentFile) info() SegmentInfo {
 	info := SegmentInfo{
 		Path: s.path, Base: s.base, Last: s.lastLSN(), Epoch: s.epoch, Size: s.size, End: s.end.Load(),
 		MinTime: time.UnixMilli(s.minTime.Load()), MaxTime: time.UnixMilli(s.maxTime.Load()), Sealed: s.sealed(), Continues: s.continues, MessagesOnly: s.messagesOnly,
+		ReusedIDs: s.reusedIDs,
 	}
 	if s.old != nil {
 		info.Old, info.Records, info.Bytes = true, s.old.head.Records(), s.old.head.RawBytes

@@ -195,6 +195,9 @@ func (t *Topology) deleteHost(name string) {
 
 // learn makes a queue known, or finds it if it is.
 func (t *Topology) learn(q Queue) *Queue {
+	if host := t.hosts[q.VHost]; host != nil && (host.oldest == 0 || q.ID < host.oldest) {
+		host.oldest = q.ID
+	}
 	if known := t.queues[q.ID]; known != nil {
 		known.Deleted = Moment{}
 		delete(t.unclaimed, known)
@@ -285,6 +288,12 @@ func (t *Topology) QueueName(id segment.QueueID) (name string, ok bool) {
 func (t *Topology) VHostName(id uint32) (name string, ok bool) {
 	name, ok = t.hostNames[id]
 	return name, ok
+}
+
+// HadQueue reports whether a virtual host that exists is known to have declared a queue before a record.
+func (t *Topology) HadQueue(id uint32, before segment.LSN) bool {
+	host := t.hosts[id]
+	return host != nil && host.oldest != 0 && segment.LSN(host.oldest) < before
 }
 
 // Router is a virtual host's router, read only; nil if there is none of that number.

@@ -18,6 +18,7 @@ type vhost struct {
 	router   *router.Router[*Queue]
 	policies policies
 	keepers  map[*Queue]struct{} // exchanges' own queues
+	oldest   segment.QueueID     // of all its queues that were seen; 0 is none
 }
 
 func newVHost(t *Topology, id uint32, name string) *vhost {
