@@ -58,6 +58,7 @@ func describeUndo(u object) []string {
 		lines = append(lines, "  declared again: the queue, with its arguments")
 	}
 	for _, count := range [][2]string{
+		{"repeats_left_out", "messages left out because the queue has received them again"},
 		{"bindings", "bindings made again"},
 		{"bindings_left_out", "bindings whose exchange is gone"},
 		{"dead_letters", "dead letters removed from their queues"},

@@ -176,3 +176,25 @@ func (f *fixture) published() (all []segment.LSN) {
 		}
 	}
 }
+
+func TestReplayLeavesOutADeletedHostOfTheSameName(t *testing.T) {
+	f := newFixture(t)
+	for _, method := range []string{"PUT", "DELETE", "PUT"} {
+		f.ask(method, "/api/vhosts/tenant", "")
+		if method == "PUT" {
+			f.ask("PUT", "/api/queues/tenant/q", "")
+			f.want(http.StatusOK, "POST", "/api/exchanges/tenant/amq.default/publish", `{"properties":{},"routing_key":"q","payload":"m","payload_encoding":"string"}`)
+		}
+	}
+	all := f.published()
+	f.api.LogTool = func(_ context.Context, out io.Writer, _ ...string) error {
+		for _, lsn := range all {
+			fmt.Fprintf(out, "{\"lsn\":%d,\"kind\":\"publish\",\"size\":1}\n", lsn)
+		}
+		return nil
+	}
+	text := f.want(http.StatusOK, "POST", "/api/replay/tenant", `{"select":{},"to_queue":"q","dry_run":true}`)
+	if len(all) != 2 || !strings.Contains(text, fmt.Sprintf(`"first":%d`, all[1])) {
+		t.Errorf("of the messages %v the replay finds\n%s", all, text)
+	}
+}

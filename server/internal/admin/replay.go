@@ -12,6 +12,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/past"
 )
 
 // replay publishes messages of the log again, in its order: those that a search finds, or what a queue held at a moment. It
@@ -22,6 +23,8 @@ type replay struct {
 	to      destination
 	rate    int64 // messages a second; 0: as fast as they are taken
 	dryRun  bool
+	// The commands select a virtual host by name. Records before this one belong to a deleted host of that name.
+	created segment.LSN
 }
 
 const (
@@ -37,14 +40,19 @@ func replayMessages(r *request) (any, error) {
 	if r.api.LogTool == nil {
 		return nil, notFound
 	}
-	if _, err := r.host(); err != nil {
+	h, err := r.host()
+	if err != nil {
+		return nil, err
+	}
+	created, err := past.History{Log: r.api.Broker.Log(), Host: h, Stop: r.Context().Done()}.Created()
+	if err != nil {
 		return nil, err
 	}
 	b, err := r.body()
 	if err != nil {
 		return nil, err
 	}
-	p := replay{rate: b.number("rate", 0), dryRun: b.flag("dry_run", false)}
+	p := replay{created: created, rate: b.number("rate", 0), dryRun: b.flag("dry_run", false)}
 	if p.to, err = r.destination(b); err != nil {
 		return nil, err
 	}
@@ -108,7 +116,7 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 			return err
 		}
 	}
-	var found foundMessages
+	found := foundMessages{from: p.created}
 	if err := r.api.findMessages(ctx, &found, &without.lsns, p.find); err != nil {
 		return err
 	}
@@ -129,6 +137,7 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 
 // foundMessages are those that a command of 'millrace log' has named.
 type foundMessages struct {
+	from  segment.LSN // older ones are left out
 	lsns  roaring64.Bitmap
 	bytes int64    // of their bodies
 	first [][]byte // the first lines
@@ -161,7 +170,7 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 		if record.Kind == "queue" {
 			found.time = record.Time
 		}
-		if record.Kind != "publish" || without != nil && without.Contains(record.LSN) {
+		if record.Kind != "publish" || segment.LSN(record.LSN) < found.from || without != nil && without.Contains(record.LSN) {
 			return nil
 		}
 		found.lsns.Add(record.LSN)

@@ -34,6 +34,7 @@ func undo(r *request) (any, error) {
 		"kind": u.Kind, "queue": u.Queue.Name, "record": u.Records.From, "time": time.UnixMilli(u.Time).UTC().Format("2006-01-02T15:04:05.000Z"),
 		"messages": u.Count, "bytes": u.Bytes, "declares_queue": u.Declares, "bindings": u.Bound, "bindings_left_out": u.Unbound,
 		"dead_letters": u.LettersFound, "dead_letters_left_out": u.LettersTaken, "partial": u.Partial, "messages_missing": u.Missing, "dry_run": dryRun,
+		"repeats_left_out": u.Repeats,
 	}, nil
 }
 

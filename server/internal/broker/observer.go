@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/router"
@@ -41,15 +42,16 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 	case !said.ReplayFrom.OK:
 		return nil, nil
 	}
-	// Nothing was routed to the queue before its declaration.
-	from, err := past.Begin(vh.broker.log, 0, said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now()), segment.LSN(q.ID),
+	// Nothing was routed to the queue before its declaration, or that of its oldest predecessor.
+	lineage := append(slices.Clone(q.Predecessors()), q.ID)
+	from, err := past.Begin(vh.broker.log, 0, said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now()), segment.LSN(lineage[0]),
 		fmt.Sprintf("x-replay-from for queue '%s' in vhost '%s'", q.Name, vh.Name))
 	if err != nil {
 		return nil, err
 	}
 	last := vh.broker.log.Barrier() // what came up to here is replayed, what comes later is live
 	vh.broker.log.SyncSoon()        // only what is synced is replayed
-	r := &replay{queue: q.ID, next: from, cursor: vh.broker.log.Cursor(from), anywhere: said.ReplayFrom.Value.Kind == policy.FromFirst}
+	r := &replay{lineage: lineage, next: from, cursor: vh.broker.log.Cursor(from), anywhere: said.ReplayFrom.Value.Kind == policy.FromFirst}
 	if said.ReplayEnds {
 		r.until = last
 	}
@@ -58,12 +60,12 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 
 // replay finds what was routed to a queue, and then what is. It is one walk through the log, so there is no seam between the two.
 type replay struct {
-	queue  segment.QueueID
-	next   segment.LSN
-	until  segment.LSN // 0: it goes on
-	cursor *wal.Cursor
-	queues []segment.QueueID // scratch
-	failed error
+	lineage []segment.QueueID // the queue and its predecessors, ascending
+	next    segment.LSN
+	until   segment.LSN // 0: it goes on
+	cursor  *wal.Cursor
+	queues  []segment.QueueID // scratch
+	failed  error
 	// anywhere: the consumer has got nothing yet and asked for all there is. So it does not matter if the oldest goes meanwhile.
 	anywhere bool
 }
@@ -110,7 +112,7 @@ func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Messa
 				return err
 			}
 			for _, id := range p.queues {
-				if id == p.queue {
+				if slices.Contains(p.lineage, id) {
 					m, err := messageOf(record)
 					if err == nil {
 						dst = append(dst, m)

@@ -280,7 +280,7 @@ func (m *restoreModel) deleteAndUndo(q *modelQueue) {
 	}
 	undone := m.IntN(3) > 0 && m.undo(q, past.Deletion, before.holds, snapshot)
 	if m.declare(q); undone {
-		q.keys = before.keys
+		q.keys, q.had, q.routed = before.keys, before.had, before.routed
 		q.gets(before.holds)
 	}
 }

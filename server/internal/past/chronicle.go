@@ -25,6 +25,7 @@ type chronicle struct {
 	queue      queue.Declaration
 	declared   bool // all of it is known, with its bindings
 	restored   segment.LSN
+	continues  []segment.QueueID
 	stream     queue.StreamState
 	bindings   map[string]router.Binding
 	autoDelete map[string]router.Exchange
@@ -72,7 +73,7 @@ func rejection(view *wal.View, r segment.Record, of segment.QueueID) (s segment.
 }
 
 func (c *chronicle) add(kind Kind, r segment.Record) *Loss {
-	l := &Loss{Kind: kind, Records: segment.Range{From: r.LSN(), To: r.LSN()}, Time: r.Time(), Queue: c.queue, restored: c.restored}
+	l := &Loss{Kind: kind, Records: segment.Range{From: r.LSN(), To: r.LSN()}, Time: r.Time(), Queue: c.queue, restored: c.restored, predecessors: c.continues}
 	c.losses = append(c.losses, l)
 	return l
 }
@@ -127,8 +128,11 @@ func (c *chronicle) applyToQueue(change *state.Change, r segment.Record) {
 			c.series = nil
 		}
 		clear(c.bindings)
-		c.restored, c.stream = 0, queue.StreamState{}
+		c.restored, c.continues, c.stream = 0, nil, queue.StreamState{}
 	case schema.RestoreQueue:
+		if len(change.Restore.Predecessors) > 0 {
+			c.continues = change.Restore.Predecessors
+		}
 		if c.restored = change.Restore.At; happens {
 			c.restored, c.series = r.LSN(), nil
 			c.undo(change.Restore.Undoes, r.LSN())

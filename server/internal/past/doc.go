@@ -5,6 +5,9 @@
 // from dropping records during the search, and then writes one restore record that lists the messages. Publishing them
 // again instead would store them twice and put them behind newer messages.
 //
+// Two links in the log keep a restore from giving a queue a message twice. A copy that the broker published names its original, and a
+// queue that an undo brought back names its predecessors: see ledger.go and received.go.
+//
 //	history := past.History{Log: log, Host: host, Stop: stop}
 //	loss, err := history.Loss(past.Query{Queue: "billing"}) // the last purge, deletion or series of rejections
 //	found, err := history.Lost(loss)

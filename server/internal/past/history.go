@@ -87,7 +87,13 @@ func (h History) reach() string { return reach(h.Log, h.Host.History().Floor) }
 func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // walk calls visit with the records of a range that the log has of the host, and with topology snapshots. queues are those of a publish.
+// It leaves out the records of an earlier host with the same id.
 func (h History) walk(from, to segment.LSN, visit func(r segment.Record, queues []segment.QueueID) error) error {
+	absent, err := h.lastAbsence(from + 1)
+	if err != nil {
+		return err
+	}
+	from = max(from, absent)
 	cursor := h.Log.Cursor(from)
 	defer cursor.Close()
 	var queues []segment.QueueID
@@ -125,7 +131,7 @@ func (h History) messages(from, to segment.LSN, visit func(*published) error) er
 		if r.Kind() != segment.KindPublish {
 			return nil
 		}
-		m, err := message.Stored(r)
+		m, err := message.AsRouted(r)
 		if err != nil {
 			return fmt.Errorf("record %d: %w", r.LSN(), err)
 		}

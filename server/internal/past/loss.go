@@ -49,6 +49,8 @@ type Loss struct {
 	restored segment.LSN // the queue's last restore before it
 	until    int64       // the time of its last record
 	undoneBy segment.LSN
+
+	predecessors []segment.QueueID // of the queue
 }
 
 // Loss finds a loss that can be undone. Errors are *refusal.Error unless the log fails.

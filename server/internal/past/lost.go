@@ -22,6 +22,25 @@ type Lost struct {
 	// bound, because their records name only the first and the last message of a run.
 	Partial bool
 	Missing int
+
+	// Repeats counts the messages that are left out because the queue has received them again since.
+	Repeats int
+	// Into is the queue that has the name now, or nil. Continues is true if it is the queue of the loss, or an undo has made it continue
+	// that queue.
+	Into      *queue.Queue
+	Continues bool
+	// Predecessors are those that the queue has after the undo of a deletion.
+	Predecessors []segment.QueueID
+}
+
+// add adds a lost message unless it has come back.
+func (found *Lost) add(p *published, repeats *repeats) error {
+	if repeats.has(p) {
+		found.Repeats++
+		repeats.leftOut.Add(uint64(p.LSN))
+		return nil
+	}
+	return p.addTo(&found.Messages)
 }
 
 // Lost finds the messages of a loss that the history still has. If there are none, only a deletion can be undone: it brings the queue back.
@@ -34,6 +53,10 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 		return nil, err
 	}
 	found, missing, kept := &Lost{}, removal.Messages, h.Host.History()
+	repeats, err := h.repeats(l, removal.First(), found)
+	if err != nil {
+		return nil, err
+	}
 	err = h.messages(removal.First(), l.Records.To, func(p *published) error {
 		if !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) { // other nodes may lack it
 			return nil
@@ -45,7 +68,7 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 		} else if late := routed && p.LSN > removal.AsOf; !late || l.Kind != Deletion {
 			return nil
 		}
-		return p.addTo(&found.Messages)
+		return found.add(p, repeats)
 	})
 	found.Missing, found.Partial = missing, missing > 0
 	if err == nil && found.Partial && missing == removal.Messages && l.Kind != Deletion {
@@ -80,14 +103,24 @@ func (h History) rejected(l *Loss) (*Lost, error) {
 		return nil
 	})
 	found := &Lost{Letters: make(map[*queue.Queue][]segment.Range)}
-	if err != nil || spanned.IsEmpty() {
-		return found, err
+	if err != nil {
+		return nil, err
 	}
-	err = h.messages(segment.LSN(spanned.Minimum()), l.Records.To, func(p *published) error {
+	first := l.Records.From
+	if !spanned.IsEmpty() {
+		first = segment.LSN(spanned.Minimum())
+	}
+	repeats, err := h.repeats(l, first, found)
+	if err != nil {
+		return nil, err
+	}
+	err = h.messages(first, l.Records.To, func(p *published) error {
 		at := uint64(p.LSN)
-		// The letter of a message that is gone is all that is left of it, so it stays.
-		if letters.Contains(at) && !ends.Contains(uint64(originals[letters.Rank(at)-1])) {
-			h.findLetter(found, p)
+		// The letter of a message that is gone is all that is left of it, so it stays. So does that of a message that is left out.
+		if letters.Contains(at) {
+			if original := uint64(originals[letters.Rank(at)-1]); !ends.Contains(original) && !repeats.leftOut.Contains(original) {
+				h.findLetter(found, p, repeats.holders(p))
+			}
 		}
 		if !spanned.Contains(at) || p.LSN > l.restored && !slices.Contains(p.queues, l.Queue.ID) {
 			return nil
@@ -97,25 +130,26 @@ func (h History) rejected(l *Loss) (*Lost, error) {
 		}
 		ends.Remove(at)
 		p.Redelivered = true
-		return p.addTo(&found.Messages)
+		return found.add(p, repeats)
 	})
 	found.Missing, found.Partial = int(ends.GetCardinality()), !ends.IsEmpty() || !covered
-	if err == nil && found.Count == 0 && !ends.IsEmpty() {
+	if err == nil && found.Count+found.Repeats == 0 && !ends.IsEmpty() {
 		err = h.gone(l, segment.LSN(ends.Minimum()))
 	}
 	return found, err
 }
 
 // findLetter notes which queues still have a dead letter. Streams keep theirs.
-func (h History) findLetter(found *Lost, letter *published) {
+func (h History) findLetter(found *Lost, letter *published, holders []segment.QueueID) {
 	h.Host.Queues.Lock()
 	defer h.Host.Queues.Unlock()
-	for _, id := range letter.queues {
+	taken := len(letter.queues)
+	for _, id := range holders {
 		q := h.Host.Queues.ByID[id]
 		if q == nil || q.Stream || !q.Has(letter.LSN) {
-			found.LettersTaken++
 			continue
 		}
+		taken--
 		found.LettersFound++
 		if ranges := found.Letters[q]; ranges != nil && ranges[len(ranges)-1].To+1 == letter.LSN {
 			ranges[len(ranges)-1].To++
@@ -123,4 +157,5 @@ func (h History) findLetter(found *Lost, letter *published) {
 			found.Letters[q] = append(ranges, segment.Range{From: letter.LSN, To: letter.LSN})
 		}
 	}
+	found.LettersTaken += max(taken, 0)
 }

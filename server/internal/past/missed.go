@@ -1,69 +1,24 @@
 package past
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
-	"github.com/RoaringBitmap/roaring/v2/roaring64"
-
-	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// restores is what earlier restores have brought: no queue gets a message twice, and none is rescued twice.
-type restores struct {
-	byQueue map[segment.QueueID]*roaring64.Bitmap
-	rescued roaring64.Bitmap
-}
-
-func (h History) restores(from segment.LSN) (*restores, error) {
-	all := &restores{byQueue: make(map[segment.QueueID]*roaring64.Bitmap)}
-	var cause state.Cause // of the batch
-	return all, h.walk(from, h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
-		switch r.Kind() {
-		case segment.KindTopology:
-			return h.changes(r, func(c *state.Change) {
-				if c.Op == schema.RestoreQueue {
-					cause = c.Restore.Cause
-				}
-			}, string(schema.RestoreQueue))
-		case segment.KindRestore:
-			restore, err := r.Restore()
-			had := cmp.Or(all.byQueue[restore.Queue], roaring64.New())
-			all.byQueue[restore.Queue] = had
-			for m := range restore.Messages.All {
-				if had.Add(uint64(m.LSN)); cause == state.Rescue {
-					all.rescued.Add(uint64(m.LSN))
-				}
-			}
-			return err
-		}
-		return nil
-	})
-}
-
-// missed reports whether a queue has never had a message.
-func (r *restores) missed(q *queue.Queue, p *published) bool {
-	had := r.byQueue[q.ID]
-	return !slices.Contains(p.queues, q.ID) && (had == nil || !had.Contains(uint64(p.LSN)))
-}
-
-// waits reports whether a message can be rescued.
-func (r *restores) waits(p *published) bool {
-	return p.unroutable && !r.rescued.Contains(uint64(p.LSN))
-}
-
 // Missed is a search for the messages that a queue has missed for want of a binding.
 type Missed struct {
 	state.Messages
 	history History
 	cause   state.Cause
+	queue   *queue.Queue
 	router  *router.Router[*queue.Queue] // with that binding alone
-	earlier *restores
+	way     way
+	had     *received // nil before the first CatchUp
 	next    segment.LSN
 }
 
@@ -73,28 +28,29 @@ func Repeatable(x *router.Exchange) bool { return !x.Chooses() && x.History() ==
 
 // Missed begins a search at a record: for all messages that the binding matches, or with the cause Rescue for unroutable ones.
 func (h History) Missed(q *queue.Queue, b router.Binding, from segment.LSN, cause state.Cause) (m *Missed, err error) {
-	m = &Missed{history: h, cause: cause, next: from, earlier: &restores{}}
-	if m.router, err = routerTo(q, b, h.Host.Inventory()); err != nil {
-		return nil, err
+	m = &Missed{history: h, cause: cause, queue: q, next: from}
+	m.way.delaying = make(map[segment.QueueID]bool)
+	delays := make(map[string]bool)
+	h.Host.Topology.RLock()
+	for key, holding := range h.Host.Topology.Holding {
+		if key.Purpose == queue.ForLater {
+			m.way.delaying[holding.ID], delays[key.Exchange] = true, true
+		}
 	}
-	switch {
-	case cause == state.Rescue:
-		m.earlier, err = h.restores(from)
-	case q.Restored() != 0:
-		m.earlier, err = h.restores(max(from, segment.LSN(q.ID)))
-	}
+	h.Host.Topology.RUnlock()
+	m.router, err = routerTo(q, b, h.Host.Inventory(), delays)
 	return m, err
 }
 
 // routerTo makes a router with one binding to a queue, and the bindings between exchanges. It has no alternate exchanges: what went
-// there depended on the bindings of its time.
-func routerTo(q *queue.Queue, b router.Binding, now state.Inventory) (*router.Router[*queue.Queue], error) {
+// there depended on the bindings of its time. delays names the exchanges that may have held messages, be it under a former policy.
+func routerTo(q *queue.Queue, b router.Binding, now state.Inventory, delays map[string]bool) (*router.Router[*queue.Queue], error) {
 	r := router.New[*queue.Queue]()
 	for x := range now.Exchanges() {
 		if x.Name == "" || !Repeatable(&x) {
 			continue
 		}
-		x.Arguments, x.Alternate = maps.Clone(x.Arguments), ""
+		x.Arguments, x.Alternate, x.Delays = maps.Clone(x.Arguments), "", delays[x.Name]
 		delete(x.Arguments, "alternate-exchange")
 		if _, err := r.Declare(x); err != nil {
 			return nil, err
@@ -116,30 +72,68 @@ func routerTo(q *queue.Queue, b router.Binding, now state.Inventory) (*router.Ro
 func (m *Missed) CatchUp() (records int, err error) {
 	from, to := m.next, m.history.Log.Barrier()
 	m.next = to + 1
-	var way way
+	if err := m.learn(from, to); err != nil {
+		return 0, err
+	}
+	ledger := m.had.ledger
 	return int(m.next - from), m.history.messages(from, to, func(p *published) error {
-		if len(p.message.Keys.Exchange()) == 0 || m.cause == state.Rescue && !m.earlier.waits(p) {
+		if len(p.message.RoutedFrom()) == 0 || m.cause == state.Rescue && !ledger.waits(p) || ledger.orphaned(p) {
 			return nil
 		}
-		if reached := way.of(p, m.router); len(reached) == 0 || !m.earlier.missed(reached[0], p) {
+		if len(m.way.of(p, m.router)) == 0 || m.had.hasMessage(p) {
 			return nil
 		}
+		m.had.add(p.LSN)
 		return p.addTo(&m.Messages)
 	})
 }
 
-// way routes messages of the log again. The zero value is ready.
+// learn finds out what the queue has had of a range of records.
+func (m *Missed) learn(from, to segment.LSN) error {
+	if m.had != nil {
+		if err := m.had.ledger.read(from, to); err != nil {
+			return err
+		}
+		return m.had.ledger.addRouted(from, to, m.had)
+	}
+	q, ledger := m.queue, m.history.newLedger()
+	if err := ledger.read(from, to); err != nil {
+		return err
+	}
+	// The queue may have had the original of a copy before the range. Only then is the rest of the history read.
+	if complete := m.history.complete(); complete < from && (segment.LSN(q.ID) < from || q.Restored() != 0) && ledger.reachesBefore(from) {
+		from, ledger = complete, m.history.newLedger()
+		if err := ledger.read(from, to); err != nil {
+			return err
+		}
+	}
+	m.had = ledger.received(ledger.lineage(q.ID, q.Predecessors()))
+	return ledger.addRouted(from, to, m.had)
+}
+
+// way routes messages of the log again. The zero value is ready, and takes no message for held.
 type way struct {
+	delaying map[segment.QueueID]bool // the holding queues of delayed messages
+
 	inquiry state.Inquiry
 	scratch router.Scratch[*queue.Queue]
 	queues  []*queue.Queue
 }
 
 // of returns the queues that a message reaches, until the next call: none if its exchange is missing.
+//
+// The record says whether an exchange held the message, whatever the policies say today. If one did, a copy went on from there.
 func (w *way) of(p *published, r *router.Router[*queue.Queue]) []*queue.Queue {
-	w.queues, _, _ = r.Route(w.queues[:0], w.inquiry.About(&p.message), &w.scratch)
+	m := w.inquiry.About(&p.message)
+	if m.Delayed = notHeld; slices.ContainsFunc(p.queues, func(id segment.QueueID) bool { return w.delaying[id] }) {
+		m.Delayed = held
+	}
+	w.queues, _, _ = r.Route(w.queues[:0], m, &w.scratch)
 	return w.queues
 }
+
+func held() (bool, error)    { return true, nil }
+func notHeld() (bool, error) { return false, nil }
 
 // Unroutable is the messages that no binding matched and that have not been rescued.
 type Unroutable struct {
@@ -150,32 +144,68 @@ type Unroutable struct {
 // Unroutable finds those of them whose exchange and routing key are wanted. A stream takes none: its offsets must not change.
 func (h History) Unroutable(wanted func(exchange, key []byte) bool) (*Unroutable, error) {
 	from := h.complete()
-	earlier, err := h.restores(from)
-	if err != nil {
+	ledger, last := h.newLedger(), h.Log.Barrier()
+	if err := ledger.read(from, last); err != nil {
 		return nil, err
 	}
 	found, total := &Unroutable{ByQueue: make(map[*queue.Queue]*state.Messages)}, 0
+	had := make(map[*queue.Queue]*received)
 	var way way
-	return found, h.messages(from, h.Log.Last(), func(p *published) error {
-		if !earlier.waits(p) || !wanted(p.message.Keys.Split()) {
+	err := h.messages(from, last, func(p *published) error {
+		if !ledger.waits(p) || !p.isWanted(wanted) {
 			return nil
 		}
 		h.Host.Topology.RLock()
 		reached := slices.DeleteFunc(way.of(p, h.Host.Topology.Router), func(q *queue.Queue) bool { return q.Stream })
 		h.Host.Topology.RUnlock()
-		if total += len(reached); len(reached) == 0 || total > MaxMessages { // the next rescue takes the rest
+		if len(reached) == 0 || ledger.orphaned(p) || total+len(reached) > MaxMessages { // the next rescue takes the rest
 			found.Left++
 			return nil
 		}
 		for _, q := range reached {
-			if !earlier.missed(q, p) {
-				continue
+			if had[q] == nil {
+				had[q], found.ByQueue[q] = ledger.received(ledger.lineage(q.ID, q.Predecessors())), new(state.Messages)
 			}
-			if found.ByQueue[q] == nil {
-				found.ByQueue[q] = new(state.Messages)
+			if !had[q].hasMessage(p) {
+				had[q].add(p.LSN)
+				found.ByQueue[q].Add(p.Restored)
+				total++
 			}
-			found.ByQueue[q].Add(p.Restored)
 		}
 		return nil
+	})
+	if err == nil && len(ledger.links) > 0 {
+		err = found.dropRouted(ledger, from, last)
+	}
+	maps.DeleteFunc(found.ByQueue, func(_ *queue.Queue, m *state.Messages) bool { return m.Count == 0 })
+	return found, err
+}
+
+// dropRouted removes the messages of which a queue was routed a copy or the original. Which queues matter is known only after the search.
+func (u *Unroutable) dropRouted(ledger *ledger, from, to segment.LSN) error {
+	had := make(map[*queue.Queue]*received)
+	for q := range u.ByQueue {
+		had[q] = ledger.received(ledger.lineage(q.ID, q.Predecessors()))
+	}
+	err := ledger.addRouted(from, to, slices.Collect(maps.Values(had))...)
+	for q, all := range u.ByQueue {
+		rest := new(state.Messages)
+		for i := range all.Lists {
+			for m := range all.Lists[i].All {
+				if !had[q].has(m.LSN) {
+					rest.Add(m)
+				}
+			}
+		}
+		u.ByQueue[q] = rest
+	}
+	return err
+}
+
+// isWanted asks about each exchange and key that the message was routed by.
+func (p *published) isWanted(wanted func(exchange, key []byte) bool) bool {
+	m := &p.message
+	return slices.ContainsFunc(append(m.FurtherKeys(), m.Keys.RoutingKey()), func(key []byte) bool {
+		return wanted(m.Keys.Exchange(), key) || wanted(m.RoutedFrom(), key)
 	})
 }

@@ -88,8 +88,9 @@ type Queue struct {
 	served  uint64 // when it last delivered something, by Agenda.served
 	deleted bool
 
-	restoring bool          // see restore.go
-	restored  atomic.Uint64 // written under the append lock
+	restoring bool                              // see restore.go
+	restored  atomic.Uint64                     // written under the append lock
+	continues atomic.Pointer[[]segment.QueueID] // likewise; see Predecessors
 
 	journal journal
 	horizon horizon

@@ -17,6 +17,18 @@ func (q *Queue) Restored() segment.LSN { return segment.LSN(q.restored.Load()) }
 // RestoreLogged says, under the append lock, that the log has a restore.
 func (q *Queue) RestoreLogged(at segment.LSN) { q.restored.Store(uint64(max(at, q.Restored()))) }
 
+// Predecessors returns the deleted queues that this one continues because their deletion was undone, oldest first. The slice is
+// immutable. It may be asked without the state lock.
+func (q *Queue) Predecessors() []segment.QueueID {
+	if ids := q.continues.Load(); ids != nil {
+		return *ids
+	}
+	return nil
+}
+
+// Continue replaces the predecessors, under the append lock.
+func (q *Queue) Continue(predecessors []segment.QueueID) { q.continues.Store(&predecessors) }
+
 // BeginRestore announces a restore. The journal must be written between this call and the restore's record. EndRestore must follow.
 func (q *Queue) BeginRestore() { q.restoring = true }
 

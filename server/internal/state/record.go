@@ -41,6 +41,8 @@ type Change struct {
 	Removal []byte
 	// Restore is set for [schema.RestoreQueue].
 	Restore *Restore
+	// Undone marks the declaration of an exchange that an undo brings back. It continues the deleted exchange of that name.
+	Undone bool
 }
 
 // AppendTo appends the payload of a topology record: an AMQP table with its fields sorted by name. It repeats the virtual host's id,
@@ -55,6 +57,9 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = amqp.AppendTextField(dst, "name", c.Exchange.Name)
 		dst = c.appendOperation(dst)
 		dst = amqp.AppendTextField(dst, "type", c.Exchange.Type)
+		if c.Undone {
+			dst = amqp.AppendFlagField(dst, "undone", true)
+		}
 	case schema.DeleteExchange:
 		dst = c.By.AppendTo(dst)
 		dst = amqp.AppendTextField(dst, "name", c.Exchange.Name)
@@ -159,7 +164,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 	c := Change{Op: f.Text("op"), VHost: uint32(f.Int("vhost"))}
 	switch c.Op {
 	case schema.DeclareExchange:
-		c.Exchange = f.Exchange()
+		c.Exchange, c.Undone = f.Exchange(), schema.Optional[bool](f, "undone")
 	case schema.DeleteExchange:
 		c.Exchange.Name = f.Text("name")
 	case schema.DeclareQueue, schema.DeclareStream:

@@ -29,8 +29,10 @@ const (
 type Restore struct {
 	Cause  Cause
 	Undoes segment.Range // the records that an undo reverses
-	// At is the restore's record. In a snapshot it is the only field set; elsewhere it is 0.
+	// At is the restore's record. It is set only in a snapshot, which has neither Cause nor Undoes.
 	At segment.LSN
+	// Predecessors, unless empty, replaces the queue's: see [queue.Queue.Predecessors]. The undo of a deletion sets it.
+	Predecessors []segment.QueueID
 
 	// These are stored in their own records, so a decoded change lacks them.
 	Messages *Messages
@@ -84,6 +86,9 @@ func (r *Restore) applyLocked(q *queue.Queue) {
 func (h *Host) applyRestoreQueue(c *Change, lsn segment.LSN) {
 	if q, ok := h.Topology.Router.Queue(c.Queue.Name); ok && q.ID == c.Queue.ID {
 		q.RestoreLogged(cmp.Or(c.Restore.At, lsn))
+		if len(c.Restore.Predecessors) > 0 {
+			q.Continue(c.Restore.Predecessors)
+		}
 	}
 }
 
@@ -98,14 +103,28 @@ func (c *Change) appendRestore(dst []byte) []byte {
 	if r.Cause == Undo {
 		t["undoes"], t["undoes_to"] = int64(r.Undoes.From), int64(r.Undoes.To)
 	}
+	if len(r.Predecessors) > 0 {
+		ids := make([]any, len(r.Predecessors))
+		for i, id := range r.Predecessors {
+			ids[i] = int64(id)
+		}
+		t["continues"] = ids
+	}
 	return append(c.By.AppendTo(dst), t.Raw()...)
 }
 
 func readRestore(f *schema.Fields) *Restore {
-	if f.Has("record") {
-		return &Restore{At: segment.LSN(f.Int("record"))}
+	r := &Restore{}
+	for _, value := range schema.Optional[[]any](f, "continues") {
+		id, ok := amqp.Int(value)
+		f.Require(ok && id > 0, "continues")
+		r.Predecessors = append(r.Predecessors, segment.QueueID(id))
 	}
-	r := &Restore{Cause: Cause(f.Text("cause"))}
+	if f.Has("record") {
+		r.At = segment.LSN(f.Int("record"))
+		return r
+	}
+	r.Cause = Cause(f.Text("cause"))
 	if r.Cause == Undo {
 		r.Undoes = segment.Range{From: segment.LSN(f.Int("undoes")), To: segment.LSN(f.Int("undoes_to"))}
 	}

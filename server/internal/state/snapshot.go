@@ -157,9 +157,9 @@ func (r *Snapshot) changes(used Used, now int64) *segment.Batch {
 // asEntry returns the change as snapshots and checkpoints repeat it.
 func (c *Change) asEntry(lsn segment.LSN) Change {
 	entry := *c
-	entry.By, entry.Removal = access.Author{}, nil // only the original record has these
+	entry.By, entry.Removal, entry.Undone = access.Author{}, nil, false // only the original record has these
 	if entry.Op == schema.RestoreQueue {
-		entry.Restore = &Restore{At: lsn}
+		entry.Restore = &Restore{At: lsn, Predecessors: c.Restore.Predecessors}
 	}
 	if entry.Queue.ID == 0 && (entry.Op == schema.DeclareQueue || entry.Op == schema.DeclareHolding) {
 		entry.Queue.ID = segment.QueueID(lsn) // implicit in the original record

@@ -45,7 +45,8 @@ func reachesBack(b *router.Binding, q *queue.Queue) bool {
 }
 
 // olderMessages tells which older messages a new binding asks for; the cause is empty for none. The queue's own argument counts for
-// as long as the history has the queue's declaration, and an age counts from that.
+// as long as the history has the queue's declaration, and an age counts from that. A queue that an undo brought back goes by the oldest
+// declaration of its predecessors that the history has.
 func (h *Host) olderMessages(b *router.Binding, q *queue.Queue) (cause state.Cause, from segment.LSN, err error) {
 	log := h.of.cfg.Log()
 	complete, _ := past.Complete(log, h.History().Floor)
@@ -62,9 +63,15 @@ func (h *Host) olderMessages(b *router.Binding, q *queue.Queue) (cause state.Cau
 	case own != nil:
 		from, err = h.backfillFrom(&q.Declaration, own, h.of.cfg.Now())
 	case q.Arguments[argBackfill] != nil && segment.LSN(q.ID) >= complete:
+		id := q.ID
+		for _, earlier := range q.Predecessors() {
+			if segment.LSN(earlier) >= complete {
+				id = min(id, earlier)
+			}
+		}
 		view := log.NewView()
 		defer view.Release()
-		err = view.Read(segment.LSN(q.ID), func(declared segment.Record) (err error) {
+		err = view.Read(segment.LSN(id), func(declared segment.Record) (err error) {
 			from, err = h.backfillFrom(&q.Declaration, q.Arguments[argBackfill], declared.Time())
 			return err
 		})

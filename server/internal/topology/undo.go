@@ -35,7 +35,7 @@ func (c *Caller) Undo(query past.Query, dryRun bool) (u Undone, err error) {
 	if u.Lost, err = h.history().Lost(u.Loss); err != nil {
 		return u, err
 	}
-	q := h.QueueNamed(u.Queue.Name)
+	q := u.Into
 	if err := c.mayUndo(&u, q); err != nil {
 		return u, err
 	}
@@ -79,7 +79,7 @@ func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
 		return err
 	case q == nil && u.Kind == past.Deletion:
 		return cmp.Or(c.MayUse(access.Configure, access.Queue(u.Queue.Name)), c.checkQueueLimits(u.Queue.Name))
-	case q == nil:
+	case u.Kind != past.Deletion && !u.Continues:
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the queue has been deleted since; undo that first", u.Loss)
 	case q.Stream:
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: a stream has that name now, and its offsets must not change; delete it first", u.Loss)
@@ -97,7 +97,7 @@ func (c *Caller) bindAgainLocked(u *Undone) (changes []*state.Change) {
 		if _, ok := h.Topology.Router.Exchange(x.Name); !ok {
 			x = h.WithPolicies(x)
 			_, _ = trial.Declare(x)
-			changes = append(append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x, By: c.author()}), state.HoldingChanges(&x)...)
+			changes = append(append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x, Undone: true, By: c.author()}), state.HoldingChanges(&x)...)
 		}
 	}
 	for _, b := range u.Bindings {
@@ -131,7 +131,9 @@ func (c *Caller) undoLocked(u *Undone, q *queue.Queue, changes []*state.Change) 
 			changes = append(changes, &state.Change{Op: schema.NoteStream, Queue: q.Declaration, Stream: &u.Stream})
 		}
 	}
-	restore, err := c.restoreLocked(q, &state.Restore{Cause: state.Undo, Undoes: u.Records, Messages: &u.Messages, Leaving: u.Letters})
+	restore, err := c.restoreLocked(q, &state.Restore{
+		Cause: state.Undo, Undoes: u.Records, Predecessors: u.Predecessors, Messages: &u.Messages, Leaving: u.Letters,
+	})
 	if err == nil {
 		_, err = h.commit(append(changes, restore)...)
 	}

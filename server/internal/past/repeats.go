@@ -1,0 +1,70 @@
+package past
+
+import (
+	"slices"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// repeats knows the lost messages that have come back in another way, such as a backfill, a move or a retry through a dead-letter
+// exchange. An undo leaves them out.
+type repeats struct {
+	*ledger
+	kind Kind
+	// Since the loss began, the queue got these by restores, and these in any way.
+	byRestore, all *received
+	leftOut        roaring64.Bitmap
+}
+
+// repeats prepares the search for a loss whose oldest message is record first. It sets what found says about the queue.
+func (h History) repeats(l *Loss, first segment.LSN, found *Lost) (*repeats, error) {
+	r, last := &repeats{ledger: h.newLedger(), kind: l.Kind}, h.Log.Barrier()
+	r.restoresAfter = l.Records.From
+	if err := r.read(min(first, l.Records.From), last); err != nil {
+		return nil, err
+	}
+	lineage := r.lineage(l.Queue.ID, l.predecessors)
+	if q := h.Host.QueueNamed(l.Queue.Name); q != nil {
+		own := r.lineage(q.ID, q.Predecessors())
+		found.Into, found.Continues = q, slices.Contains(own, l.Queue.ID)
+		lineage = slices.Compact(slices.Sorted(slices.Values(append(lineage, own...))))
+	}
+	if l.Kind == Deletion {
+		found.Predecessors = h.predecessors(lineage, found.Into)
+	}
+	r.byRestore, r.all = r.received(lineage), r.received(lineage)
+	return r, r.addRouted(l.Records.From, last, r.all)
+}
+
+// predecessors returns a lineage without the queue itself, and without queues that the history cannot have messages of. That bounds
+// the list. Queues of one name do not overlap, so each was deleted before the next was declared.
+func (h History) predecessors(lineage []segment.QueueID, q *queue.Queue) []segment.QueueID {
+	ids := slices.DeleteFunc(slices.Clone(lineage), func(id segment.QueueID) bool { return q != nil && id == q.ID })
+	complete, _ := Complete(h.Log, 0)
+	for len(ids) > 1 && segment.LSN(ids[1]) < complete {
+		ids = ids[1:]
+	}
+	return ids
+}
+
+// has reports whether a lost message has come back.
+func (r *repeats) has(p *published) bool {
+	if r.kind == Rejection { // the message itself may have arrived during the series
+		return r.byRestore.has(p.LSN) || r.all.hasCopyOf(p.LSN)
+	}
+	return r.all.hasMessage(p)
+}
+
+// holders returns the queues that may have a dead letter: those that it was routed to, and those that got it by a restore.
+func (r *repeats) holders(letter *published) []segment.QueueID {
+	ids := slices.Clip(letter.queues)
+	for id, restored := range r.restored {
+		if restored.Contains(uint64(letter.LSN)) && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
