@@ -194,6 +194,24 @@ func TestBackfillBringsTheDeadLettersOfEachQueue(t *testing.T) {
 	want(t, "letters", c.drain("late"), "m m")
 }
 
+func TestRestoresCountAMovedMessageAsItsOriginal(t *testing.T) {
+	c := withHistory(t)
+	c.deadLettering("work", "amq.fanout", nil)
+	c.bind("amq.direct", "work", "k")
+	c.durableBound("amq.fanout", "dead", "")
+	c.post("amq.direct", "k", persistent, "m")
+	c.settleNext("work", queue.Rejected)
+	c.settleNext("dead", queue.Returned)
+	back := func(*message.Message) (broker.Address, bool) {
+		return broker.Address{Exchange: "amq.direct", Key: "k"}, true
+	}
+	result, err := c.ch.Move("dead", 1, back, func() error { return nil })
+	want(t, "moved", fmt.Sprint(result.Moved, err), fmt.Sprint(1, nil))
+	c.undoLast("work", past.Rejection)
+	c.backfill("amq.direct", "late", "k")
+	want(t, "messages", fmt.Sprint(c.ready("work"), c.ready("late")), "1 1")
+}
+
 func TestUndoneQueueContinuesItsPredecessors(t *testing.T) {
 	for name, interrupt := range map[string]func(*fixture){
 		"restart": (*fixture).restart,
