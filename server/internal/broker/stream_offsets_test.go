@@ -141,6 +141,28 @@ func TestMessageLostAfterAnUndoLeavesAGap(t *testing.T) {
 	want(t, "all", f.readStream("s", "c", "first").offsets(3), "0=a 2=c 4=e")
 }
 
+func TestPartialUndoOfAStreamKeepsItsOffsets(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	c := f.client()
+	c.stream("s", nil)
+	c.sendConfirmed("s", "a lost-first", "b")
+	c.deleteAndUndo("s")
+	c.sendConfirmed("s", "c lost-between", "d", "e lost-last")
+	if _, err := c.DeleteQueue("s", false, false); err != nil {
+		t.Fatal(err)
+	}
+	f.loseRecords("lost-first", "lost-between", "lost-last")
+	c = f.client()
+	if _, err := c.Undo(past.Query{Queue: "s"}, false); err != nil {
+		t.Fatal(err)
+	}
+	c.sendConfirmed("s", "f")
+	want(t, "restored", f.readStream("s", "c", "first").offsets(3), "1=b 3=d 5=f")
+	f.crash(loseIndex)
+	want(t, "replayed", f.readStream("s", "c", "first").offsets(3), "1=b 3=d 5=f")
+}
+
 func TestOffsetsOutlastALostRecordOfRetention(t *testing.T) {
 	t.Parallel()
 	f := open(t)

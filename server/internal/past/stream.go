@@ -30,6 +30,7 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 	}
 	view := h.Log.NewView()
 	defer view.Release()
+	ids := append([]segment.QueueID{l.Queue.ID}, l.predecessors...) // an earlier undo has kept the offsets too
 	s.Marks = nil
 	next := s.First
 	for i := range messages.Lists {
@@ -43,7 +44,9 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 				if err := view.Read(m.LSN, func(r segment.Record) error {
 					p, err := r.Publish()
 					offsets := p.StreamOffsets()
-					offset, known = offsets.Seek(l.Queue.ID)
+					for i := 0; i < len(ids) && !known; i++ {
+						offset, known = offsets.Seek(ids[i])
+					}
 					return err
 				}); err != nil {
 					return s, fmt.Errorf("offset of record %d: %w", m.LSN, err)
