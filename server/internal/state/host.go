@@ -38,7 +38,7 @@ type Host struct {
 	}
 
 	declarers declarers     // of the queues
-	rebinds   atomic.Uint64 // counts calls of Rebind; written with the topology lock held
+	rebinds   atomic.Uint64 // the number of the last Rebind; written with the topology lock held
 
 	// Counts after the last topology change, for the broker-wide limits.
 	ExchangeCount, QueueCount atomic.Int64

@@ -22,7 +22,8 @@ func (h *Host) Rebind(q *queue.Queue) {
 	if h.Topology.rebound == nil {
 		h.Topology.rebound = make(map[*queue.Queue]uint64)
 	}
-	h.Topology.rebound[q] = h.rebinds.Add(1)
+	h.Topology.rebound[q] = h.of.rebinds.Add(1)
+	h.rebinds.Store(h.Topology.rebound[q])
 }
 
 // Begin notes that nothing has been routed for the batch yet. It is only an optimisation, so it never waits for the lock.

@@ -33,6 +33,7 @@ type State struct {
 	longRoutings chan struct{}
 
 	Index    *index.Store
+	rebinds  atomic.Uint64 // numbers the calls of Host.Rebind; one series, because a Batch may serve one host after another
 	sets     atomic.Uint64 // number of the last route set
 	Segments atomic.Uint64 // segments begun since the start: see ConsumerNames
 	Snapshot Snapshot      // guarded by the log's append lock
