@@ -66,22 +66,26 @@ func TestDigestsCatchAChangeWithoutARecord(t *testing.T) {
 // The leader's log says once that a consumer may get all that comes. That must outlast the follower's restart, and end with the leader's.
 func TestFollowerKnowsWhatMayHaveBeenDelivered(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	r, c := f.follow(), f.client()
-	c.send(c.durable("q"), "a")
-	c.consume("q", queue.Consumer{Tag: "c"})
-	want(t, "delivered", c.received(1), "a")
-	r.compare()
-	r.stop()
-	r.start()
-	c.send("q", "b")
-	c.sendTransient("q", "transient")
-	want(t, "delivered", c.received(2), "b transient")
-	f.crash()
-	f.client().send("q", "c")
-	r.connect()
-	r.compare()
-	want(t, "on the follower", r.promote(broker.Clock{}).client().drain("q"), "a+ b+ c")
+	for leaderRestarts, left := range map[bool]string{false: "a+ b+", true: "a+ b+ c"} {
+		f := open(t)
+		r, c := f.follow(), f.client()
+		c.send(c.durable("q"), "a")
+		c.consume("q", queue.Consumer{Tag: "c"})
+		want(t, "delivered", c.received(1), "a")
+		r.compare()
+		r.stop()
+		r.start()
+		c.send("q", "b")
+		c.sendTransient("q", "transient")
+		want(t, "delivered", c.received(2), "b transient")
+		if leaderRestarts {
+			f.crash()
+			f.client().send("q", "c")
+			r.connect()
+		}
+		r.compare()
+		want(t, "on the follower", r.promote(broker.Clock{}).client().drain("q"), left)
+	}
 }
 
 // The leader lowers the horizon of an empty queue to 0 at its start, and no snapshot states that.
