@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -210,6 +212,18 @@ func (m *mixedLoad) run() {
 	}
 }
 
+// declaredOnlyIn returns the entries of one broker's topology that another's lacks. Each running broker raises its own history floor, and
+// a replay may add redundant marks to a stream, so those entries are left out. The digests have covered them.
+func declaredOnlyIn(f, other *fixture) (entries []string) {
+	others := other.broker.Topology()
+	for _, entry := range f.broker.Topology() {
+		if !slices.Contains(others, entry) && !strings.Contains(entry, schema.RaiseFloor) && !strings.Contains(entry, schema.NoteStream) {
+			entries = append(entries, strconv.Quote(entry))
+		}
+	}
+	return entries
+}
+
 func TestFollowerHasEqualDigestsUnderRandomLoad(t *testing.T) {
 	t.Parallel()
 	for seed := range cmp.Or(*followerSeeds, testsize.Pick(1, 6, 100)) {
@@ -232,7 +246,8 @@ func TestFollowerHasEqualDigestsUnderRandomLoad(t *testing.T) {
 				name := fmt.Sprint("wide", i)
 				want(t, name, ours.drain(name), theirs.drain(name))
 			}
-			want(t, "topology", promoted.broker.Topology(), m.broker.Topology())
+			want(t, "only the follower has", declaredOnlyIn(promoted, m.fixture), nil)
+			want(t, "only the leader has", declaredOnlyIn(m.fixture, promoted), nil)
 		})
 	}
 }
