@@ -97,15 +97,32 @@ func settle(r *run) {
 	rd, tag := r.readers[c.ID], r.readers[c.ID].tags[c.Held[last]]
 	c.Settle(messages, verdict)
 	r.plan("%s: %s tag %d, multiple %v, of %s on channel %d", h.Name, verdict, tag, multiple, c.Queue.Name, c.ID)
+	r.sendVerdict(rd.Channel, tag, multiple, verdict)
+	r.must(roundTrip(rd.Channel))
+}
+
+func (r *run) sendVerdict(ch *amqp.Channel, tag uint64, multiple bool, verdict model.Verdict) {
 	switch {
 	case verdict == model.Ack:
-		r.must(rd.Ack(tag, multiple))
+		r.must(ch.Ack(tag, multiple))
 	case verdict == model.Requeue || multiple:
-		r.must(rd.Nack(tag, multiple, verdict == model.Requeue))
+		r.must(ch.Nack(tag, multiple, verdict == model.Requeue))
 	default:
-		r.must(rd.Reject(tag, verdict == model.Fail))
+		r.must(ch.Reject(tag, verdict == model.Fail))
 	}
-	r.must(roundTrip(rd.Channel))
+}
+
+func settleInTransaction(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return readable(q) && len(q.Ready()) > 0 })
+	c, verdict := q.OpenChannel(0), pick(r, model.Ack, model.Reject, model.Fail, model.Fail)
+	want, _ := c.Get()
+	c.Commit(want.Seq, verdict)
+	c.Close()
+	r.plan("%s: get %s from %s, %s in a transaction", h.Name, label(want.Body), q.Name, verdict)
+	ch := r.beginTransaction(h, nil)
+	r.sendVerdict(ch, r.getOne(ch, q.Name, false, want, true), false, verdict)
+	r.must(ch.TxCommit())
+	r.must(ch.Close())
 }
 
 func closeChannel(r *run) {
@@ -123,8 +140,8 @@ func (r *run) closeChannel(h *model.Host, c *model.Channel) {
 // reconnect closes the administrator's connection, which deletes its exclusive queues.
 func reconnect(r *run) {
 	h := r.host()
-	for _, c := range model.Sorted(h.Channels) { // one at a time: a connection closes them in any order
-		r.closeChannel(h, c)
+	for len(h.Channels) > 0 { // one at a time: a connection closes them in any order
+		r.closeChannel(h, model.Sorted(h.Channels)[0])
 		r.check()
 	}
 	for _, q := range model.Sorted(h.Queues) {

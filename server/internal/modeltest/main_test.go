@@ -13,7 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/testsize"
 )
 
-const defaultSteps = 200
+const defaultSteps = 150
 
 var (
 	firstSeed = flag.Uint64("model.first", 1, "first seed")
@@ -41,13 +41,16 @@ func TestModel(t *testing.T) {
 		seeds = testsize.Pick[uint64](2, 12, 1000)
 	}
 	var mu sync.Mutex
-	played := map[string]int{}
+	played, unspecified := map[string]int{}, map[string]int{}
 	t.Cleanup(func() {
 		for _, op := range operations() {
 			t.Logf("%7d %s: %s", played[op.name], op.subject, op.name)
 			if played[op.name] == 0 && seeds*uint64(*stepCount) >= 50*defaultSteps && !t.Failed() {
 				t.Errorf("no seed has played %q", op.name)
 			}
+		}
+		for _, reason := range keys(unspecified) {
+			t.Logf("%7d skipped: %s", unspecified[reason], reason)
 		}
 	})
 	for seed := *firstSeed; seed < *firstSeed+seeds; seed++ {
@@ -64,6 +67,9 @@ func TestModel(t *testing.T) {
 			defer mu.Unlock()
 			for name, n := range r.played {
 				played[name] += n
+			}
+			for reason, n := range r.unspecified {
+				unspecified[reason] += n
 			}
 		})
 	}

@@ -37,7 +37,12 @@ func anySession(*model.Session) bool { return true }
 
 func connectDevice(r *run) {
 	h := r.host()
-	id := pickIf(r, clientIDs, func(id string) bool { return h.Sessions[id] == nil || h.Sessions[id].Connection == nil })
+	id := pick(r, clientIDs...)
+	previous := r.devices[deviceName{h.Name, id}] // is taken over
+	if previous != nil {
+		r.skipUnless(r.oneIn(3))
+		h.Sessions[id].TakeOver()
+	}
 	c := model.Connection{V5: r.oneIn(2), CleanStart: r.oneIn(5), Lazy: !isWorker(id) && r.oneIn(3)}
 	c.Stored = !c.CleanStart || c.V5 && r.oneIn(2)
 	will := "no will"
@@ -50,6 +55,9 @@ func connectDevice(r *run) {
 	present := h.Connect(id, c)
 	r.plan("%s: %s connects: 5.0 %v, clean %v, stored %v, lazy %v, %s", h.Name, id, c.V5, c.CleanStart, c.Stored, c.Lazy, will)
 	r.expect("session present", r.dialDevice(deviceName{h.Name, id}, c), present)
+	if previous != nil {
+		previous.awaitEnd()
+	}
 }
 
 func disconnectDevice(r *run) {
@@ -170,6 +178,8 @@ func releaseQoS2(r *run) {
 // receiveMQTT waits until the clients have received and acknowledged their deliveries, and checks that they have received no others.
 func (r *run) receiveMQTT(deliveries []model.Delivery) {
 	deliveries = slices.DeleteFunc(slices.Clone(deliveries), func(d model.Delivery) bool { return d.Channel != 0 })
+	// A copy counts first for a delivery that no other client can take.
+	slices.SortStableFunc(deliveries, func(a, b model.Delivery) int { return len(a.Clients) - len(b.Clients) })
 	r.eventually(func() string {
 		for name, d := range r.devices {
 			if slices.ContainsFunc(deliveries, func(want model.Delivery) bool { return isFor(want, name) }) || len(d.inbox)+d.awaiting > 0 {

@@ -67,3 +67,16 @@ func importDefinitions(r *run) {
 	r.plan("%s: import the definitions of %s", h.Name, r.exported.host.Name)
 	r.call("POST", path("definitions", h.Name), r.exported.file, nil)
 }
+
+// migrate exports all definitions, and continues on a new data folder that imports them.
+func migrate(r *run) {
+	r.m.Migrate()
+	r.plan("export all definitions, import them on a new folder")
+	var file json.RawMessage
+	r.call("GET", "definitions", nil, &file)
+	r.kill()
+	r.must(r.unfollow())
+	r.start(r.newFolder())
+	r.call("POST", "definitions", file, nil)
+	r.checkAll()
+}

@@ -21,7 +21,7 @@ func (r *run) awaitLog() {
 func (r *run) calm(crash bool) {
 	for _, h := range model.Sorted(r.m.Hosts) {
 		for _, c := range model.Sorted(h.Channels) {
-			if !crash && len(c.Held) > 0 && c.Queue.Drops() {
+			if !crash && h.Channels[c.ID] != nil && len(c.Held) > 0 && c.Queue.Drops() {
 				r.closeChannel(h, c)
 				r.check()
 			}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -27,11 +28,12 @@ type config struct {
 // run is one seed: a model, a broker and its clients.
 type run struct {
 	config
-	rand     *rand.Rand
-	table    []operation // with this seed's weights
-	log      []string    // the steps so far
-	played   map[string]int
-	watchdog *time.Timer
+	rand        *rand.Rand
+	table       []operation // with this seed's weights
+	log         []string    // the steps so far
+	played      map[string]int
+	unspecified map[string]int // skipped steps, by the model's reason
+	watchdog    *time.Timer
 
 	m         *model.Broker
 	saved     *model.Broker // as of the last plan
@@ -66,7 +68,8 @@ type (
 
 func newRun(c config) *run {
 	r := &run{
-		config: c, rand: rand.New(rand.NewPCG(c.seed, 0)), played: map[string]int{}, m: model.New(), saved: model.New(),
+		config: c, rand: rand.New(rand.NewPCG(c.seed, 0)), played: map[string]int{}, unspecified: map[string]int{},
+		m: model.New(), saved: model.New(),
 		checked: map[string][]string{}, connections: map[string]*connection{}, readers: map[model.Seq]*reader{}, devices: map[deviceName]*device{},
 	}
 	// Each seed favours some subjects. An even mix would rarely get deep into any.
@@ -86,12 +89,12 @@ func (r *run) play() (err error) {
 	defer func() {
 		r.abandon()
 		err = r.unfollow()
-		if cause := recover(); cause != nil {
-			failed, ok := cause.(failure)
-			if !ok {
-				panic(fmt.Sprintf("seed %d: %v", r.seed, cause))
-			}
-			err = failed.error
+		switch cause := recover().(type) {
+		case nil:
+		case failure:
+			err = cause.error
+		default: // the other seeds go on
+			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
 		}
 	}()
 	// The AMQP client waits for answers without a timeout. Killing a broker that hangs ends the wait.
@@ -161,7 +164,10 @@ func (r *run) skipUnless(possible bool) {
 // predict the result, plan skips the operation.
 func (r *run) plan(format string, args ...any) {
 	effects := r.m.Settle()
-	r.skipUnless(effects.Unspecified == "")
+	if effects.Unspecified != "" {
+		r.unspecified[effects.Unspecified]++
+		panic(skipped{})
+	}
 	r.log = append(r.log, fmt.Sprintf("%d: ", len(r.log))+fmt.Sprintf(format, args...))
 	if r.marks = append(r.marks, r.m.Now()); len(r.marks) > historySteps {
 		r.m.Forget(r.marks[len(r.marks)-historySteps-1])

@@ -75,6 +75,14 @@ func (c *Channel) Settle(messages []Seq, v Verdict) {
 	}
 }
 
+// Commit settles a message in a transaction. Unlike a plain settlement, that survives a crash (guarantee 5).
+func (c *Channel) Commit(seq Seq, v Verdict) {
+	h := c.Queue.host
+	before := h.broker.effects.Unsynced
+	c.Settle([]Seq{seq}, v)
+	h.broker.effects.Unsynced = before || len(h.deaths) > 0 // a dead letter is routed later
+}
+
 func (q *Queue) settle(seq Seq, v Verdict) {
 	q.host.broker.effects.Unsynced = true
 	e := q.entry(seq)

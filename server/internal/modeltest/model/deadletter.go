@@ -60,12 +60,11 @@ func (h *Host) deadLetter(d death) []*Queue {
 		return nil
 	}
 	letter := *d.message
-	letter.Exchange, letter.Expires, letter.Topic, letter.original, letter.uncertain = exchange, false, "", d.message, false
-	letter.uncertain = true // PENDING-backfill
+	letter.Exchange, letter.Expires, letter.original, letter.uncertain = exchange, false, d.message, false
 	if key, ok := d.queue.text("dead-letter-routing-key"); ok {
-		letter.Key, letter.CC = key, "" // DLX-03
+		letter.Key, letter.CC, letter.Topic = key, "", "" // DLX-03
 	} else {
-		h.unspecifiedIf(d.message.hasHiddenKey(), "a dead letter may be routed by more keys")
+		h.unspecifiedIf(letter.moved && letter.CC != "", "the dead letter of a moved message may follow its CC header")
 	}
 	latest := Death{Queue: d.queue.Name, Reason: d.reason, Count: 1, Keys: []string{d.message.Key}}
 	if d.message.CC != "" {

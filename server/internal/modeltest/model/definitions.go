@@ -9,13 +9,15 @@ import (
 // Import loads the exported definitions of a virtual host, which may be another one. It adds what is missing and replaces policies.
 // It backfills nothing.
 func (h *Host) Import(from *Host) {
+	empty := !slices.ContainsFunc(Sorted(h.Queues), func(q *Queue) bool { return len(q.Entries) > 0 })
 	merge := func(to, from map[string]Policy) {
 		for name, p := range from {
 			// The broker sets one policy after the other, and each takes effect at once.
-			h.unspecifiedIf(!reflect.DeepEqual(to[name], p) && len(from) > 1, "the order of imported policies matters")
+			h.unspecifiedIf(!empty && len(from) > 1 && !reflect.DeepEqual(to[name], p), "the order of imported policies matters")
 			to[name] = p
 		}
 	}
+	h.unspecifiedIf(!empty && len(from.Policies) > 0 && len(from.OperatorPolicies) > 0, "the order of imported policies matters")
 	merge(h.Policies, from.Policies)
 	merge(h.OperatorPolicies, from.OperatorPolicies)
 	for _, q := range Sorted(h.Queues) {
@@ -44,5 +46,17 @@ func (h *Host) Import(from *Host) {
 			h.unspecifiedIf(!b.ToExchange && h.Queues[b.Destination].Exclusive && !slices.Contains(h.Bindings, b), "the queue is exclusive now")
 			h.addBinding(b)
 		}
+	}
+}
+
+// Migrate replaces the broker by a new one that has loaded all its definitions, and none of its messages.
+func (b *Broker) Migrate() {
+	hosts := Sorted(b.Hosts)
+	b.Hosts = map[string]*Host{}
+	b.PutHost("/", Classic)
+	for _, from := range hosts {
+		b.PutHost(from.Name, from.DefaultType)
+		b.Hosts[from.Name].Permissions = from.Permissions
+		b.Hosts[from.Name].Import(from)
 	}
 }

@@ -77,7 +77,6 @@ func (h *Host) Rescue(exchange, key string) (counts map[string]int, ok bool) {
 		}
 		found[name] = q.missed(func(m *Message) bool {
 			wanted := h.unroutable[m.Seq] && m.Exchange == exchange && slices.Contains(m.keys(), key)
-			h.unspecifiedIf(wanted && m.Key != key, "PENDING-backfill")
 			return wanted && slices.Contains(h.route(m), q)
 		})
 		if len(found[name]) > 0 {
@@ -104,7 +103,6 @@ func (h *Host) Rescue(exchange, key string) (counts map[string]int, ok bool) {
 func (q *Queue) missed(wanted func(*Message) bool) (found []Entry) {
 	h := q.host
 	for _, m := range h.log {
-		h.unspecifiedIf(wanted(m) && m.Seq < h.declared[m.Exchange], "PENDING-backfill")
 		if m.Seq < h.declared[m.Exchange] || !wanted(m) { // a new exchange has none of its namesake's messages
 			continue
 		}
@@ -129,7 +127,6 @@ func (h *Host) hasArrived(arrivals []arrival, counts func(arrival) bool, m *Mess
 	found, certain := false, false
 	for _, a := range arrivals {
 		if counts(a) {
-			h.unspecifiedIf(a.message != m, "PENDING-backfill")
 			found, certain = true, certain || a.message == m || h.broker.Remembers(min(m.Seq, a.message.Seq))
 		}
 	}

@@ -14,7 +14,6 @@ type Destination struct {
 // Move moves up to count ready messages. It returns how many have moved, and how many stay untouched because they reach no other queue, or a full one.
 func (q *Queue) Move(to Destination, count int) (moved, left int) {
 	h, ready := q.host, q.Ready()
-	h.unspecifiedIf(true, "PENDING-move")
 	for _, e := range ready[:min(count, len(ready))] {
 		m := *e.Message
 		m.Exchange, m.Topic, m.original, m.moved, m.uncertain = to.Exchange, "", e.Message, true, m.CC != ""

@@ -53,7 +53,6 @@ func (m *Message) AsMQTT() (topic string, qos int) {
 // PublishMQTT publishes a message of FromTopic. A retained message without a body clears its topic.
 func (h *Host) PublishMQTT(m Message, retain bool) Outcome {
 	m.uncertain = m.uncertain || retain
-	m.uncertain = m.uncertain || strings.Contains(m.Topic, ".") // PENDING-backfill
 	outcome := h.Publish(m)
 	if retain {
 		h.unspecifiedIf(outcome.Refused, "a refused message may be retained")
@@ -101,6 +100,12 @@ func (s *Session) Disconnect(lost bool) {
 		will.uncertain = true
 		s.host.PublishMQTT(will, c.RetainWill)
 	}
+}
+
+// TakeOver ends the connection because its client connects again.
+func (s *Session) TakeOver() {
+	s.host.unspecifiedIf(s.Connection.Will != nil || s.holds() && s.queue.Drops(), "the end of a connection races with the next one")
+	s.Disconnect(true)
 }
 
 func (s *Session) end() {

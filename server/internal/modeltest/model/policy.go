@@ -66,7 +66,6 @@ func (q *Queue) sources(key string) (argument, policy, operator any) {
 func (q *Queue) number(key string) (least int, ok bool) {
 	argument, policy, operator := q.sources(key)
 	if q.Type == Stream && policy != nil {
-		q.host.unspecifiedIf(argument != nil, "PENDING-stream")
 		argument = nil
 	}
 	for _, value := range []any{argument, policy, operator} {

@@ -1,9 +1,6 @@
 package model
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Message is a published message. It is immutable once the model has it.
 type Message struct {
@@ -30,9 +27,6 @@ func (m *Message) keys() []string {
 	}
 	return []string{m.Key}
 }
-
-// hasHiddenKey reports whether a message has a key that the documentation neither promises nor rules out for its copies.
-func (m *Message) hasHiddenKey() bool { return m.moved && m.CC != "" || strings.Contains(m.Topic, ".") }
 
 // Outcome is what a publisher learns.
 type Outcome struct {

@@ -167,10 +167,10 @@ func (q *Queue) expires(m *Message) bool {
 	return q.Type != Stream && (m.Expires || ok && ttl <= 1)
 }
 
-// Drops reports whether the queue gives up messages by itself: by a length limit, a delivery limit or a TTL.
+// Drops reports whether the queue gives up messages by itself: by a length limit or a TTL.
 func (q *Queue) Drops() bool {
 	_, limited := q.number("max-length")
-	return limited || q.Type == Quorum || q.expires(&Message{})
+	return limited || q.expires(&Message{})
 }
 
 // dispatch delivers ready messages, and gives up those that may not wait.

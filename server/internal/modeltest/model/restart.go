@@ -67,7 +67,6 @@ func (q *Queue) restart(crash bool) {
 	q.release()
 	for i := range q.Entries {
 		q.Entries[i].MayBeFlagged = true
-		q.host.unspecifiedIf(q.Entries[i].Failures > 0, "PENDING-lead")
 	}
 	if crash {
 		q.doubtPlaces()

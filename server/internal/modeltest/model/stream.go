@@ -17,7 +17,6 @@ func (q *Queue) Resume(tag string) Place {
 	if !known {
 		p = Place{Earliest: q.End(), Latest: q.End(), safe: q.End()}
 		q.Places[tag] = p
-		q.host.unspecifiedIf(true, "PENDING-stream")
 	}
 	p.Earliest, p.Latest = max(p.Earliest, q.First), max(p.Latest, q.First)
 	q.host.unspecifiedIf(p.Earliest < p.Latest && p.Latest == q.End(), "a consumer cannot tell whether messages will come again")

@@ -65,21 +65,18 @@ func (h *Host) Undo(name string, kind LossKind) (messages int, ok bool) {
 		return 0, false
 	}
 	h.unspecifiedIf(l.uncertain || !h.broker.Remembers(l.seq), "the history may not have the loss")
-	for _, e := range l.entries {
-		h.unspecifiedIf(!h.broker.Remembers(e.Seq), "PENDING-history")
-	}
 	q := h.Queues[name]
 	continues := q != nil && slices.Contains(q.lineage, l.Queue.declared)
-	h.unspecifiedIf(q != nil && q != l.Queue && kind != Deletion, "PENDING-backfill")
 	if l.Final || kind != Deletion && !continues || q != nil && q.Type == Stream {
 		return 0, false
 	}
 	isNew := q == nil
 	if isNew {
 		q = h.declareAgain(l.Queue)
+	} else if kind == Deletion && q.session != nil {
+		h.unspecifiedIf(!maps.Equal(q.session.Subscriptions, l.Queue.session.Subscriptions), "a filter may get two bindings")
 	}
 	lost := slices.DeleteFunc(slices.Clone(l.entries), func(e Entry) bool { return l.cameBack(e.Message, q) })
-	h.unspecifiedIf(len(lost) < len(l.entries) || kind == Deletion && len(l.Queue.had) > len(lost), "PENDING-backfill")
 	if !q.admits(len(lost)) {
 		h.unspecifiedIf(isNew, "the queue may stay although its messages are refused")
 		return 0, false
@@ -127,7 +124,6 @@ func (h *Host) withdraw(letter *Message) {
 	for _, q := range Sorted(h.Queues) {
 		if e := q.entry(letter.Seq); e != nil && q.Type != Stream {
 			h.unspecifiedIf(e.held, "a dead letter is unacked")
-			h.unspecifiedIf(e.restored, "PENDING-backfill")
 			q.remove(letter.Seq)
 		}
 	}
