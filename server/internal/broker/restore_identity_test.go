@@ -178,6 +178,17 @@ func TestRestoresCountADeadLetterAsItsOriginal(t *testing.T) {
 	want(t, "undo", fmt.Sprint(u.Count, u.Repeats, u.LettersTaken), "1 1 1")
 }
 
+func TestUndoLeavesOutADeadLetterThatWentStraightBack(t *testing.T) {
+	c := withHistory(t)
+	c.deadLettering("work", "amq.fanout", nil)
+	c.bind("amq.fanout", "work", "")
+	c.send("work", "m")
+	c.settleNext("work", queue.Rejected)
+	c.settleNext("work", queue.Acked)
+	want(t, "repeats", c.undoLast("work", past.Rejection).Repeats, 1)
+	want(t, "messages", c.ready("work"), 0)
+}
+
 func TestBackfillBringsTheDeadLettersOfEachQueue(t *testing.T) {
 	c := withHistory(t)
 	c.durableBound("amq.fanout", "dead", "")

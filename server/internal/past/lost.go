@@ -53,7 +53,7 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 		return nil, err
 	}
 	found, missing, kept := &Lost{}, removal.Messages, h.Host.History()
-	repeats, err := h.repeats(l, removal.First(), found)
+	repeats, err := h.repeats(l, removal.First(), l.Records.From, found)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,11 @@ func (h History) rejected(l *Loss) (*Lost, error) {
 	if !spanned.IsEmpty() {
 		first = segment.LSN(spanned.Minimum())
 	}
-	repeats, err := h.repeats(l, first, found)
+	since := l.Records.From
+	if !letters.IsEmpty() { // a dead letter precedes the record of its rejection, and may have gone straight back to the queue
+		since = min(since, segment.LSN(letters.Minimum()))
+	}
+	repeats, err := h.repeats(l, first, since, found)
 	if err != nil {
 		return nil, err
 	}

@@ -19,8 +19,9 @@ type repeats struct {
 	leftOut        roaring64.Bitmap
 }
 
-// repeats prepares the search for a loss whose oldest message is record first. It sets what found says about the queue.
-func (h History) repeats(l *Loss, first segment.LSN, found *Lost) (*repeats, error) {
+// repeats prepares the search for a loss whose oldest message is record first. Messages routed from record since on have come back.
+// It sets what found says about the queue.
+func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repeats, error) {
 	r, last := &repeats{ledger: h.newLedger(), kind: l.Kind}, h.Log.Barrier()
 	r.restoresAfter = l.Records.From
 	if err := r.read(min(first, l.Records.From), last); err != nil {
@@ -36,7 +37,7 @@ func (h History) repeats(l *Loss, first segment.LSN, found *Lost) (*repeats, err
 		found.Predecessors = h.predecessors(lineage, found.Into)
 	}
 	r.byRestore, r.all = r.received(lineage), r.received(lineage)
-	return r, r.addRouted(l.Records.From, last, r.all)
+	return r, r.addRouted(since, last, r.all)
 }
 
 // predecessors returns a lineage without the queue itself, and without queues that the history cannot have messages of. That bounds
