@@ -55,7 +55,7 @@ type Config struct {
 	EveryReturnFails bool
 	// Repair starts even if part of the log is lost: see wal.Config.
 	Repair bool
-	// FirstStart is the user created in a data folder that has never had one. Without a name it is guest (AUTH-06).
+	// FirstStart is the user created in a data folder that has none. Without a name it is guest, who is created only once (AUTH-06).
 	FirstStart access.FirstStart
 	// NoFirstStart skips that user, because the caller is about to import users.
 	NoFirstStart bool

@@ -111,6 +111,16 @@ func TestDeletingEverythingSurvives(t *testing.T) {
 	}
 }
 
+func TestConfiguredFirstUserIsCreatedWhenAllUsersAreGone(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	f.change(access.DeleteUser{Name: "guest"})
+	f.cfg.FirstStart = access.DefaultFirstStart()
+	f.cfg.FirstStart.User = "admin"
+	f.restart()
+	f.clientOf(f.user("admin", "guest"), "/")
+}
+
 func TestCleanStopKeepsDurableAutoDeleteQueues(t *testing.T) {
 	t.Parallel()
 	f := open(t)

@@ -133,9 +133,14 @@ func (r *Registry) planHosts(changes []access.Change) (doomed []*state.Host, err
 	return doomed, nil
 }
 
-// FirstStart creates the first user of a data folder that has never had one (AUTH-06). It is called before clients are served.
+// FirstStart creates the configured first user if there is no user (AUTH-06). Guest, whom no operator has asked for, is created only in
+// a data folder that has never had a user. It is called before clients are served.
 func (r *Registry) FirstStart() error {
-	if r.cfg.State.Used.Users {
+	for range r.Access().Users() {
+		return nil
+	}
+	if first, guest := r.cfg.FirstStart, access.DefaultFirstStart(); r.cfg.State.Used.Users && first.User == guest.User && first.Password == guest.Password {
+		r.cfg.Logger.Warn("all users have been deleted; add one with 'millrace user add', or start with --default-user")
 		return nil
 	}
 	changes, err := r.cfg.FirstStart.Changes(rand.Reader)

@@ -31,7 +31,7 @@ type Config struct {
 	KeepHistory func() (release func())
 	// AwaitJournal returns when the log has all that has left the queues so far.
 	AwaitJournal func() error
-	// FirstStart is what a data folder gets that has never had a user.
+	// FirstStart is the first user: see [Registry.FirstStart].
 	FirstStart access.FirstStart
 	// Now is the broker's time, in ms.
 	Now func() int64

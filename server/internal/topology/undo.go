@@ -82,7 +82,8 @@ func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
 	case u.Kind != past.Deletion && !u.Continues:
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the queue has been deleted since; undo that first", u.Loss)
 	case q.Stream:
-		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: a stream has that name now, and its offsets must not change; delete it first", u.Loss)
+		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: a stream has that name now, and its offsets must not change; "+
+			"delete it, then undo record %d", u.Loss, u.Records.From)
 	}
 	return c.Host.admits(q, &u.Messages)
 }
