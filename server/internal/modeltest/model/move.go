@@ -29,6 +29,9 @@ func (q *Queue) Move(to Destination, count int) (moved, left int) {
 			queues = append(queues, h.Queues[name])
 		}
 		h.unspecifiedIf(len(queues) > 1 && slices.Contains(queues, q), "the source is one of several destinations")
+		for _, other := range queues {
+			h.unspecifiedIf(moved > 0 && other.noticesBatches(), "a move may take several batches")
+		}
 		if len(queues) == 0 || queues[0] == q || slices.ContainsFunc(queues, func(other *Queue) bool { return !other.admits(1) }) {
 			left++
 			continue
@@ -39,4 +42,14 @@ func (q *Queue) Move(to Destination, count int) (moved, left int) {
 		moved++
 	}
 	return moved, left
+}
+
+// noticesBatches reports whether it matters if the next message comes together with the previous ones, or after the queue has dispatched them.
+func (q *Queue) noticesBatches() bool {
+	_, letters := q.text("dead-letter-exchange")
+	prioritized := q.Type == Quorum || q.Arguments["x-max-priority"] != nil
+	if q.receiver() != nil {
+		return prioritized || q.exceeds(1)
+	}
+	return q.exceeds(1) && !q.rejects() && (prioritized || letters)
 }
