@@ -227,6 +227,7 @@ func (s *Store) logFiles() []logFile {
 	var files []logFile
 	for _, info := range s.Log.Segments() {
 		f := logFile{first: info.Base, last: info.Last, size: info.Size, needed: info.Size, old: info.Old, messages: info.MessagesOnly, newest: info.MaxTime}
+		f.continues = info.Continues
 		if f.raw = info.Size; info.Old {
 			f.raw = info.Bytes
 		}

@@ -19,6 +19,7 @@ type logFile struct {
 	needed      int64 // the part of size that is live
 	old         bool  // an old-generation file
 	messages    bool  // it has no topology records
+	continues   bool  // it does not begin with a topology snapshot
 	kept        bool  // the history covers some of it
 	overdue     bool  // holds alone have kept it since before the floor
 	newest      time.Time
@@ -131,17 +132,25 @@ type retention struct {
 }
 
 // floor returns the first record of the oldest file kept complete. The newest file is always kept.
+//
+// A history begins with a topology snapshot if the disk allows. Without one, the log could lose the declaration and bindings of a queue
+// whose deletion can still be undone.
 func (r *retention) floor(files []logFile, now time.Time) segment.LSN {
 	floor, behind := segment.LSN(0), int64(0)
 	for i, f := range slices.Backward(files) {
 		young := r.time > 0 && f.newest.After(now.Add(-r.time))
-		if i < len(files)-1 && (behind >= r.bytes && !young || behind >= r.most) {
+		if i < len(files)-1 && (behind >= r.bytes && !young && !r.needsTopology(&files[i+1], &f) || behind >= r.most) {
 			return floor
 		}
 		floor = f.first
 		behind += f.size
 	}
 	return floor
+}
+
+// needsTopology reports whether a history that begins with one file must include the previous one, for lack of a snapshot.
+func (r *retention) needsTopology(first, previous *logFile) bool {
+	return first.continues && !previous.old && r.allowsHolds()
 }
 
 // allowsHolds reports whether any file may be kept for the messages that were removed from it.

@@ -188,3 +188,22 @@ func TestHistoryLeavesHalfOfTheFreeDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestHistoryBeginsWithATopologySnapshot(t *testing.T) {
+	files := []logFile{
+		{first: 1, last: 9, size: 100},
+		{first: 10, last: 19, size: 100},
+		{first: 20, last: 29, size: 100, continues: true},
+		{first: 30, last: 39, size: 100, continues: true},
+		{first: 40, last: 49, size: 100},
+	}
+	for r, want := range map[retention]segment.LSN{
+		{bytes: 100, most: 1000}: 40,
+		{bytes: 200, most: 1000}: 10,
+		{bytes: 200, most: 300}:  20, // the disk allows no more
+	} {
+		if got := r.floor(files, time.Time{}); got != want {
+			t.Errorf("%+v: floor %d, want %d", r, got, want)
+		}
+	}
+}
