@@ -63,7 +63,7 @@ func (r *run) start(dir string) {
 	r.broker, err = brokertest.Launch(r.binary, dir, slices.Concat(fixed, r.settings, r.flags)...)
 	r.must(err)
 	r.running.Store(r.broker)
-	r.eventually(func() string {
+	r.within(brokertest.Timeout, func() string {
 		found := announcements.FindStringSubmatch(r.broker.Stdout.String())
 		if found == nil {
 			return "the broker has not announced its ports"

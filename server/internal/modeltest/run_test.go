@@ -195,8 +195,10 @@ func (r *run) expect(what string, got, want any) {
 }
 
 // eventually polls until difference returns "". The broker does some work after it has answered, and announces none of it.
-func (r *run) eventually(difference func() string) {
-	deadline := time.Now().Add(r.timeout)
+func (r *run) eventually(difference func() string) { r.within(r.timeout, difference) }
+
+func (r *run) within(timeout time.Duration, difference func() string) {
+	deadline := time.Now().Add(timeout)
 	for pause := 200 * time.Microsecond; ; pause = min(2*pause, 100*time.Millisecond) {
 		late := time.Now().After(deadline) // one more poll follows, in case this process was not running
 		text := difference()
