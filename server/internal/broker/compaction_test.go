@@ -82,6 +82,22 @@ func afterEachRelocation(t *testing.T, prepare, check func(*fixture, *client)) {
 	}
 }
 
+func TestTinyCompactedFilesAreMerged(t *testing.T) {
+	t.Parallel()
+	f := openWith(t, broker.Config{SegmentSize: 16 << 10})
+	c := f.client()
+	c.durable("slow")
+	for range 60 {
+		c.send("slow", "stays")
+		f.traffic(15)
+		f.pass()
+	}
+	f.relocated()
+	if files := f.broker.LogFiles(); len(files) > 20 {
+		t.Errorf("the log has %d files for 60 small messages", len(files))
+	}
+}
+
 func TestMessagesOfASlowQueueOutliveTheirFiles(t *testing.T) {
 	t.Parallel()
 	var sent []string

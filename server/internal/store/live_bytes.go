@@ -76,16 +76,18 @@ func (r *Compactor) estimateNeeded(files []logFile, snapshot segment.LSN) segmen
 	return lowest
 }
 
-// needed returns the disk space that a file needs for so many live bytes.
+// needed returns the disk space that a file needs for so many live bytes. The header does not count, because merged files share one.
+// Otherwise files with little more than a header would look fully live, and would pile up.
 func (r *Compactor) needed(f *logFile, live int64, snapshot segment.LSN) int64 {
 	was, ok := r.files[f.first]
+	records := f.size - segment.HeaderSize
 	switch {
 	case !ok || was.last != f.last || f.hasDeadTopology(snapshot):
 		return min(live, f.size)
 	case was.needed == 0: // it holds no message
-		return f.size
+		return records
 	}
-	return int64(float64(f.size) * min(1, float64(live)/float64(was.needed)))
+	return int64(float64(records) * min(1, float64(live)/float64(was.needed)))
 }
 
 // pickMeasured returns the groups that are worth compacting according to the measured live bytes of all their files.
