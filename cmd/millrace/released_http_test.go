@@ -20,7 +20,7 @@ import (
 var releasedQueries = map[string][]string{
 	"/api/live": {"/api/live?get=/api/whoami"},
 	"/api/log/{}": {
-		"/api/log/cat", "/api/log/tail", "/api/log/stat", "/api/log/ls", "/api/log/bindings",
+		"/api/log/cat", "/api/log/tail?lines=100", "/api/log/stat", "/api/log/ls", "/api/log/bindings",
 		"/api/log/explain?message-id=id-0", "/api/log/queue?name=classic",
 	},
 	"/api/overview":                             {"/api/overview", "/api/overview?lengths_age=60&lengths_incr=5&msg_rates_age=60&msg_rates_incr=5"},
