@@ -189,6 +189,17 @@ func TestUndoLeavesOutADeadLetterThatWentStraightBack(t *testing.T) {
 	want(t, "messages", c.ready("work"), 0)
 }
 
+func TestRedeliveredFlagSurvivesTwoUndos(t *testing.T) {
+	c := withHistory(t)
+	c.send(c.durable("q"), "m")
+	c.settleNext("q", queue.Returned)
+	for range 2 {
+		c.discardQueue("q")
+		c.undoLast("q", past.Deletion)
+	}
+	want(t, "messages", c.drain("q"), "m+")
+}
+
 func TestBackfillBringsTheDeadLettersOfEachQueue(t *testing.T) {
 	c := withHistory(t)
 	c.durableBound("amq.fanout", "dead", "")
