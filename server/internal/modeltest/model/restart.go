@@ -28,6 +28,8 @@ func (h *Host) restart(crash bool) {
 			h.unspecifiedIf(!crash && s.queue != nil && s.queue.Drops(), "a clean stop may requeue messages before it ends")
 			s.Connection = nil
 			if c.Will != nil {
+				reachesGroup := slices.ContainsFunc(h.route(c.Will), func(q *Queue) bool { return q.OfMQTT() && q.session == nil })
+				h.unspecifiedIf(!s.Stored && reachesGroup, "a will may reach a shared queue before that ends with its session")
 				wills = append(wills, c)
 			}
 		}
