@@ -52,8 +52,8 @@ func (vh *VHost) recoverClientState() error {
 	return vh.RecoverClientState(view.Read, func(err error) bool { return vh.broker.cfg.Repair || !errors.Is(err, wal.ErrUnreadable) })
 }
 
-// restartTimers starts the queues' timers and dead-lettering after a recovery. Messages that expired meanwhile are removed, but downtime does not count as
-// disuse (TTL-06). The replay has already given each queue its current rules.
+// restartTimers starts the queues' timers and dead-lettering after a recovery. Messages that expired meanwhile are removed, but downtime
+// does not count as disuse (TTL-06). The replay has already given each queue its current rules.
 func (vh *VHost) restartTimers(now int64) {
 	vh.Queues.Lock()
 	defer vh.unlockStateAt(now)
