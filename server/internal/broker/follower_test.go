@@ -101,6 +101,22 @@ func TestStartRecordEndsAnOpenHorizon(t *testing.T) {
 	want(t, "on the follower", r.promote(broker.Clock{}).client().drain("q"), "new")
 }
 
+func TestUndoOnAPromotedFollowerRestoresNoTransientMessage(t *testing.T) {
+	t.Parallel()
+	f := openWith(t, broker.Config{RetainBytes: 1 << 30})
+	r, c := f.follow(), f.client()
+	c.send(c.durable("q"), "first")
+	c.sendTransient("q", "transient")
+	c.send("q", "last")
+	r.compare()
+	c = r.promote(broker.Clock{}).client()
+	_, err := c.Purge("q")
+	r.must(err)
+	_, err = c.Undo(past.Query{Queue: "q"}, false)
+	r.must(err)
+	want(t, "restored", c.drain("q"), "first last")
+}
+
 func TestFollowerUpdatesDeadlinesAndExpiresNothing(t *testing.T) {
 	t.Parallel()
 	f := open(t)

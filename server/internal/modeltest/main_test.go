@@ -1,6 +1,7 @@
 package modeltest
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -80,7 +81,7 @@ func keepFolder(t *testing.T, r *run) {
 	if *keep == "" {
 		return
 	}
-	if err := os.Rename(r.root, filepath.Join(*keep, fmt.Sprint(r.seed))); err != nil {
+	if err := errors.Join(os.MkdirAll(*keep, 0o750), os.Rename(r.root, filepath.Join(*keep, fmt.Sprint(r.seed)))); err != nil {
 		t.Error(err)
 	}
 }

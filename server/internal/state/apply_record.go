@@ -164,6 +164,11 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 			}
 			if r.takes(q, m.Transient) {
 				q.Push(m)
+			} else if q.Durable {
+				// The entry leaves a gap, as on the leader after a start. Otherwise the entries around it would be neighbours, and the
+				// record of their purge or rejection would include it.
+				q.Push(m)
+				q.Settled(m.LSN, m.LSN)
 			}
 		} else if !r.wasDeleted(id) {
 			r.WithoutQueue++
