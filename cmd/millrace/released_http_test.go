@@ -20,7 +20,7 @@ import (
 var releasedQueries = map[string][]string{
 	"/api/live": {"/api/live?get=/api/whoami"},
 	"/api/log/{}": {
-		"/api/log/cat", "/api/log/tail?lines=100", "/api/log/stat", "/api/log/ls", "/api/log/bindings",
+		"/api/log/cat", "/api/log/tail", "/api/log/stat", "/api/log/ls", "/api/log/bindings",
 		"/api/log/explain?message-id=id-0", "/api/log/queue?name=classic",
 	},
 	"/api/overview":                             {"/api/overview", "/api/overview?lengths_age=60&lengths_incr=5&msg_rates_age=60&msg_rates_incr=5"},
@@ -179,7 +179,8 @@ func listResponses(b *releasedBroker, api releasedAPI, prefix string, requests [
 			names = append(names, "{connection}", url.PathEscape(c.Channel.Connection), "{channel}", url.PathEscape(c.Channel.Name))
 		}
 	}
-	fill := strings.NewReplacer(names...)
+	// Which kinds of records are the last ten of the log is no promise, so more are read.
+	fill := strings.NewReplacer(append(names, "/api/log/tail", "/api/log/tail?lines=100")...)
 	for _, request := range requests {
 		status, contentType, body := api.do(fill.Replace(request))
 		name := prefix + strings.Join(strings.Fields(request)[:2], " ")
