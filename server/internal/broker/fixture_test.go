@@ -134,10 +134,15 @@ func (f *fixture) crash(harm ...func(folder string)) {
 
 func (f *fixture) copyData() string {
 	f.Helper()
+	tables := func() []string {
+		names, _ := filepath.Glob(filepath.Join(f.cfg.Data, "index", "*.sst")) // the pattern is valid
+		return names
+	}
 	for {
-		to, first := filepath.Join(f.TempDir(), "copy"), f.broker.FirstInLog()
+		to, first, before := filepath.Join(f.TempDir(), "copy"), f.broker.FirstInLog(), tables()
 		err := os.CopyFS(to, os.DirFS(f.cfg.Data))
-		if err == nil && f.broker.FirstInLog() == first { // else the copied index needs what the copied log has recycled
+		// Otherwise the copied index needs what the copied log has recycled, or its manifest names a table that was not copied.
+		if err == nil && f.broker.FirstInLog() == first && slices.Equal(tables(), before) {
 			return to
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a file was renamed meanwhile
