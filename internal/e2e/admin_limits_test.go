@@ -291,7 +291,9 @@ func TestFullVirtualHostHoldsItsPublishersUntilConsumersMakeRoom(t *testing.T) {
 	brokertest.Eventually(t, "a publisher that is held back", func() bool {
 		return strings.Contains(b.Operate(t, "connection", "ls"), "flow: max-stored-bytes 100000 of vhost shop")
 	})
-	if n := consumer.Ready(queue); n < 10 || n > messages/2 {
+	// The limit counts a message before it is in its queue.
+	brokertest.Eventually(t, "as many messages as the limit allows", func() bool { return consumer.Ready(queue) >= 10 })
+	if n := consumer.Ready(queue); n > messages/2 {
 		t.Errorf("%d messages of 10 kB are stored", n)
 	}
 	publishFlood(elsewhere, elsewhere.Declare("mine", brokertest.QueueSpec{}), messages, strings.Repeat("m", 10_000))
