@@ -25,6 +25,7 @@ func (c *conn) protocolHeader() (done bool, err error) {
 		if c.old = protocol == amqp.ProtocolAMQP08; c.old {
 			start.VersionMajor, start.VersionMinor = 8, 0
 			start.ServerProperties["capabilities"] = amqp.Table{} // capabilities postdate 0-8 and use a type that its clients cannot read
+			delete(start.ServerProperties, amqp.TransferProperty) // a boolean too
 		}
 		c.send(0, start)
 		c.state = awaitStartOk
