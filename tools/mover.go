@@ -82,7 +82,7 @@ func (m *mover) close(ctx context.Context, err error) error {
 	return err
 }
 
-// run returns when all queues are empty or, if it follows them, when ctx ends. What it has begun it does while work lasts.
+// run returns when all queues are empty or, if it follows them, when ctx ends. A batch in progress continues until work ends.
 func (m *mover) run(ctx, work context.Context) error {
 	err := m.moveAll(ctx, work)
 	if err == nil {

@@ -191,7 +191,7 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 	case insists && (!complete || !open.Reached()):
 		refuse(h, d)
 	case len(open.Queues) == 0 && (d.Cause != queue.CauseDue || !complete || !w.cfg.KeepsUnroutable(h, &dead)):
-		// no such exchange, nobody bound, all full, or a circle (DLX-02, DLX-08)
+		// The exchange is missing, no binding matches, all queues are full, or there is a cycle (DLX-02, DLX-08)
 		drop(h, d)
 	default:
 		w.batch.Publish(h, &dead, open)

@@ -24,7 +24,7 @@ type Config struct {
 	// Replicate is nil on a single node, where a record is safe as soon as the log says so.
 	Replicate Replicate
 	// OnSafe is called after Safe has moved, one call at a time. On a single node the log's syncer calls it, so at wal.SyncOS it is
-	// called only if somebody has asked for a sync.
+	// called only after a requested sync.
 	OnSafe func(segment.LSN)
 }
 

@@ -76,7 +76,7 @@ func (r *Compactor) estimateNeeded(files []logFile, snapshot segment.LSN) segmen
 	return lowest
 }
 
-// needed returns the disk space that a file needs for so many live bytes. The header does not count, because merged files share one.
+// needed returns the disk space that a file needs for its live bytes. The header does not count, because merged files share one.
 // Otherwise files with little more than a header would look fully live, and would pile up.
 func (r *Compactor) needed(f *logFile, live int64, snapshot segment.LSN) int64 {
 	was, ok := r.files[f.first]

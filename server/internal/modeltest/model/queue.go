@@ -131,7 +131,7 @@ func (q *Queue) entry(seq Seq) *Entry {
 	return nil
 }
 
-// remove removes a message in a way for which nobody awaits a sync (guarantee 8).
+// remove removes a message without waiting for a sync, so a crash may bring it back (guarantee 8).
 func (q *Queue) remove(seq Seq) {
 	q.Entries = slices.DeleteFunc(q.Entries, func(e Entry) bool { return e.Seq == seq })
 	q.host.broker.effects.Unsynced = true
