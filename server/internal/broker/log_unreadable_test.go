@@ -1,6 +1,8 @@
 package broker_test
 
 import (
+	"bytes"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -13,7 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// cutLog takes the records away from the files of a log that is open, as a disk does that fails; mend brings them back.
+// cutLog makes the records of an open log unreadable, as a failing disk would. mend restores them.
 func (f *fixture) cutLog() (mend func()) {
 	f.Helper()
 	paths, err := filepath.Glob(filepath.Join(f.cfg.Data, "log", "*.seg"))
@@ -34,11 +36,22 @@ func (f *fixture) cutLog() (mend func()) {
 	return func() {
 		f.Helper()
 		for path, data := range whole {
-			if err := os.WriteFile(path, data, 0o640); err != nil {
+			if err := restoreSegment(path, data); err != nil {
 				f.Fatal(err)
 			}
 		}
 	}
+}
+
+// restoreSegment writes a segment's earlier contents back. It leaves the zeros at their end alone, because the broker may have appended
+// there in the meantime.
+func restoreSegment(path string, data []byte) error {
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteAt(bytes.TrimRight(data, "\x00"), 0)
+	return errors.Join(err, file.Truncate(int64(len(data))), file.Close())
 }
 
 // tellings are the lines of a log, as long as there is room.
@@ -70,6 +83,7 @@ func TestDeadLetterThatCannotBeReadWaitsForTheDisk(t *testing.T) {
 	for line := ""; !strings.Contains(line, "dead message cannot be read from the disk"); line = <-told {
 		t.Log(line)
 	}
+	f.broker.FlushJournal() // the rejection is logged while the file is cut
 	mend()
 	want(t, "dead letter", c.received(1), "1")
 }
