@@ -16,7 +16,7 @@ SUITE     = compare
 ARGS      =
 
 # Packages whose tests build a binary. Go's test cache cannot see that binary, so they run with -count=1.
-BLACK_BOX  = ./cmd/millrace ./internal/e2e ./server/internal/modeltest ./tools/packaging
+BLACK_BOX  = ./cmd/millrace ./internal/e2e ./internal/e2e/floods ./server/internal/modeltest ./tools/packaging
 # Go tests packages in the order given. These take longest, so they start first.
 SLOWEST    = ./server/internal/frontend/... ./server/internal/broker ./benchmarks/load
 IN_PROCESS = $$(go list $(SLOWEST) ./... | grep -v $(patsubst .%,-e '%$$',$(BLACK_BOX)))
@@ -91,6 +91,10 @@ lagging: ## the quick tests of the broker, AMQP and the API, with records that b
 e2e: ## all black-box tests, with the race detector; ARGS are more flags of go test
 	go test $(TESTFLAGS) -count=1 -parallel 4 ./internal/e2e $(ARGS)
 
+.PHONY: floods
+floods: ## flood a broker that has 256 MiB of memory, beside a client that must keep working; ARGS are more flags of go test
+	go test -count=1 -timeout 10m -parallel 2 ./internal/e2e/floods $(ARGS)
+
 .PHONY: packaging
 packaging: ## build the packages and the image, install them and use them
 	go test -count=1 -timeout 20m ./tools/packaging
@@ -102,7 +106,7 @@ soak: ## the tests at their largest sizes: more seeds, rounds and cut points
 	go test -count=1 -timeout 4h ./internal/e2e -args -release -torture.rounds 1000 -corpus.all
 
 .PHONY: check
-check: lint test lagging race e2e packaging bench-once fuzz ## the whole gate: lint, all tests, the race detector, benchmarks once, short fuzzes
+check: lint test lagging race e2e floods packaging bench-once fuzz ## the whole gate: lint, all tests, the race detector, benchmarks once, short fuzzes
 
 # 'make test' runs these tests, too; alone they take a minute less than all.
 .PHONY: released

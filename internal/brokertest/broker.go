@@ -3,6 +3,7 @@ package brokertest
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -30,6 +32,8 @@ type Broker struct {
 	Stdout LockedBuffer
 	Stderr LockedBuffer
 	Exited chan struct{} // closed when the process has ended
+
+	binary string // differs from Cmd.Path if a wrapper started the process
 }
 
 var listening = regexp.MustCompile(`listening (?:with TLS )?on (127\.0\.0\.1:\d+)`)
@@ -79,8 +83,14 @@ func Start(t testing.TB, dir string, flags ...string) *Broker {
 // Launch is like Start but needs no test, and runs any build of millrace, such as an older release. It returns the broker even on error,
 // so that the caller can read its stderr.
 func Launch(path, dir string, flags ...string) (*Broker, error) {
-	b := &Broker{Dir: dir, Exited: make(chan struct{})}
-	b.Cmd = exec.Command(path, ServeArgs(dir, flags...)...)
+	return launch(nil, path, dir, flags)
+}
+
+// launch runs the binary through wrapper, a command that ends by executing its arguments. The wrapper may be empty.
+func launch(wrapper []string, path, dir string, flags []string) (*Broker, error) {
+	b := &Broker{Dir: dir, Exited: make(chan struct{}), binary: path}
+	args := slices.Concat(wrapper, []string{path}, ServeArgs(dir, flags...))
+	b.Cmd = exec.Command(args[0], args[1:]...)
 	b.Cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	b.Cmd.Env = append(environment(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none")
 	b.Cmd.Stderr = &b.Stderr
@@ -188,7 +198,7 @@ func (b *Broker) VerifyLog(t testing.TB) {
 }
 
 func (b *Broker) verifyLog() error {
-	verify := exec.Command(b.Cmd.Path, "log", "verify", "--data", b.Dir)
+	verify := exec.Command(cmp.Or(b.binary, b.Cmd.Path), "log", "verify", "--data", b.Dir)
 	verify.Env = b.Cmd.Env
 	if out, err := verify.CombinedOutput(); err != nil {
 		return fmt.Errorf("log verify: %w\n%s", err, out)
