@@ -17,6 +17,8 @@ var limitNames = []struct{ name, about string }{
 	{"max-publish-rate", "messages published a second"},
 	{"max-publish-bytes", "bytes published a second"},
 	{"max-stored-bytes", "bytes in all queues; of virtual hosts only"},
+	{"max-object-memory", "bytes of memory for queues, exchanges, bindings and MQTT state; of virtual hosts only"},
+	{"max-client-memory", "bytes of memory for connections and their buffers; of virtual hosts only"},
 }
 
 func limitCommands() []*cobra.Command {

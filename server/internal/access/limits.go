@@ -23,11 +23,15 @@ const (
 	MaxPublishBytes Limit = "max-publish-bytes"
 	// MaxStoredBytes is how many bytes the bodies in all queues of a virtual host may have before nobody publishes there.
 	MaxStoredBytes Limit = "max-stored-bytes"
+	// MaxObjectMemory and MaxClientMemory replace a virtual host's default share of the broker's memory, in bytes. The first covers what
+	// outlasts a connection, and the second what ends with it.
+	MaxObjectMemory Limit = "max-object-memory"
+	MaxClientMemory Limit = "max-client-memory"
 )
 
 // VHostLimits and UserLimits are the limits that a virtual host and a user can have.
 var (
-	VHostLimits = []Limit{MaxConnections, MaxChannels, MaxQueues, MaxPublishRate, MaxPublishBytes, MaxStoredBytes}
+	VHostLimits = []Limit{MaxConnections, MaxChannels, MaxQueues, MaxPublishRate, MaxPublishBytes, MaxStoredBytes, MaxObjectMemory, MaxClientMemory}
 	UserLimits  = []Limit{MaxConnections, MaxChannels, MaxQueues, MaxPublishRate, MaxPublishBytes}
 )
 

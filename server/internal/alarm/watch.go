@@ -2,6 +2,7 @@ package alarm
 
 import (
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,6 +109,9 @@ func (w *Watch) SetLimits(memory Limit, diskFree uint64) {
 	w.limit.Store(memory.bytes())
 	w.diskFree.Store(diskFree)
 }
+
+// MemoryLimit returns the memory limit in bytes, or 0 if there is none.
+func (w *Watch) MemoryLimit() int64 { return int64(min(w.limit.Load(), math.MaxInt64)) }
 
 // DiskFree is how many bytes of the disk must be free.
 func (w *Watch) DiskFree() uint64 { return w.diskFree.Load() }

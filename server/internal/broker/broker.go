@@ -191,7 +191,7 @@ func newBroker(cfg Config) *Broker {
 	b.state = state.New(state.Config{
 		LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins, ConsumerTimeout: cfg.ConsumerTimeout, EveryReturnFails: cfg.EveryReturnFails,
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,
-		InLog: func(r segment.Range) bool { return b.log.HasAny(r) },
+		InLog: func(r segment.Range) bool { return b.log.HasAny(r) }, MemoryLimit: func() int64 { return b.alarms.MemoryLimit() },
 	})
 	b.term = group.NewTerm(group.Config{Sync: cfg.Sync, Replicate: cfg.Replicate, OnSafe: b.safeMoved})
 	b.alarms = b.newAlarms()

@@ -16,6 +16,7 @@ type Host struct {
 	// Immutable.
 	ID     uint32
 	Name   string
+	Memory Memory
 	of     *State
 	leader Leader
 
@@ -90,7 +91,7 @@ func (noLeader) SendingFloor() segment.LSN                 { return ^segment.LSN
 func (noLeader) AppendSending(dst []segment.Range, _, _ segment.LSN) []segment.Range { return dst }
 
 func newHost(of *State, id uint32, name string) *Host {
-	h := &Host{ID: id, Name: name, of: of}
+	h := &Host{ID: id, Name: name, Memory: of.openMemory(name), of: of}
 	h.leader = noLeader{h}
 	h.Topology.Router = NewRouter(name)
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)

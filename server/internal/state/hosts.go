@@ -25,6 +25,7 @@ func (s *State) ApplyHost(c access.Change) {
 		others := slices.Delete(slices.Clone(s.Hosts()), i, i+1)
 		s.all.Store(&others)
 		h.Topology.Deleted = true
+		h.Memory.close()
 		s.setEventHost(h, false)
 		if s.Replaying() {
 			h.Empty()

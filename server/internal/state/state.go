@@ -27,6 +27,7 @@ type State struct {
 	all atomic.Pointer[[]*Host]
 
 	events atomic.Pointer[Host] // see EventHost
+	pools  pools
 
 	// longRoutings is a semaphore for routings that continue after their first pause. It keeps half of the processors free, because Go
 	// polls the network only every 10 ms while all are busy.
@@ -57,6 +58,8 @@ type Config struct {
 	EveryReturnFails bool          // see queue.Rules
 	SegmentSize      int64         // of the log
 	Logger           *slog.Logger
+	// MemoryLimit returns the broker's current memory limit in bytes. Nil or 0 means no limit.
+	MemoryLimit func() int64
 	// Now timestamps new records. Applying a record never calls it.
 	Now func() int64
 	// Pause calls its argument between two appends, with the last record's LSN.
@@ -70,6 +73,7 @@ type Config struct {
 func New(cfg Config) *State {
 	s := &State{cfg: cfg, Control: access.New(access.Config{LoopbackUsers: cfg.LoopbackUsers, Steps: cfg.Logins})}
 	s.longRoutings = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
+	s.pools = newPools(cfg.MemoryLimit)
 	s.all.Store(new([]*Host))
 	return s
 }
@@ -125,6 +129,9 @@ func (s *State) setEventHost(h *Host, bound bool) {
 
 // Forget empties the state, so that a recovery can start over.
 func (s *State) Forget() {
+	for _, h := range s.Hosts() {
+		h.Memory.close()
+	}
 	s.all.Store(new([]*Host))
 	s.events.Store(nil)
 	s.history.History = History{}
