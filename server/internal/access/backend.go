@@ -10,7 +10,9 @@ import (
 type Login struct {
 	// User has the name and the tags. The tags of the broker's own users are those of the moment of the login.
 	User
-	// Authority decides what he may do; nil stands for the permissions in the State.
+	// Backend names the back end that provides Authority. It is empty for the broker's own users.
+	Backend string
+	// Authority decides what the user may do; nil stands for the permissions in the State.
 	Authority Authority
 	// Expires is when the login ends unless it is renewed; zero is never.
 	Expires time.Time
@@ -20,12 +22,13 @@ type Login struct {
 	Renew func(secret string) (Login, error)
 }
 
-// MayEnter reports whether he may use a virtual host at all.
+// MayEnter reports whether the user may use a virtual host at all.
 func (l *Login) MayEnter(s *State, vhost string) bool {
 	if l.Authority != nil {
 		return l.Authority.MayEnter(vhost)
 	}
-	return s.MayEnter(l.Name, vhost)
+	_, exists := s.UserOf(l.Identity())
+	return exists && s.MayEnter(l.Name, vhost)
 }
 
 // In returns whom a channel works for in a virtual host.
@@ -54,7 +57,7 @@ type Backend interface {
 
 // Step is a place to look for a user.
 type Step struct {
-	// Name is what the log calls it.
+	// Name identifies the step in the log and in [Identity.Backend].
 	Name string
 	// Backend is asked; nil stands for the users in the State.
 	Backend Backend
@@ -106,14 +109,32 @@ func (c *Control) try(s Step, with Credentials) (Login, error) {
 	if err := checkForeignName(login.Name); err != nil {
 		return Login{}, err
 	}
-	if !s.OwnPermissions {
-		return login, nil
+	return c.adopt(s, login)
+}
+
+// adopt completes a login that a step's back end has returned. A renewed login is completed in the same way.
+func (c *Control) adopt(s Step, login Login) (Login, error) {
+	if s.OwnPermissions {
+		user, ok := c.State().User(login.Name)
+		if !ok {
+			return Login{}, ErrNoUser
+		}
+		login.User, login.Authority = user, nil
+	} else {
+		login.Backend = s.Name
 	}
-	user, ok := c.State().User(login.Name)
-	if !ok {
-		return Login{}, ErrNoUser
+	if renew, id := login.Renew, login.Identity(); renew != nil {
+		login.Renew = func(secret string) (Login, error) {
+			next, err := renew(secret)
+			if err == nil {
+				next, err = c.adopt(s, next)
+			}
+			if err == nil && next.Identity() != id {
+				return Login{}, errors.New("the new secret is another user's")
+			}
+			return next, err
+		}
 	}
-	login.User, login.Authority = user, nil
 	return login, nil
 }
 

@@ -47,6 +47,9 @@ func (c SetVHostLimits) encode(t amqp.Table) {
 func (c PutUser) encode(t amqp.Table) {
 	t["name"], t["tags"] = c.User.Name, encodeTags(c.User.Tags)
 	t["password_hash"], t["hashing_algorithm"] = c.User.PasswordHash, string(c.User.Hashing)
+	if c.User.ID != 0 {
+		t["user_id"] = int64(c.User.ID)
+	}
 }
 
 func (c DeleteUser) encode(t amqp.Table) { t["name"] = c.Name }
@@ -116,6 +119,7 @@ func readChange(f *schema.Fields, op string) Change {
 	case schema.PutUser:
 		return PutUser{User{
 			Name: f.Text("name"), PasswordHash: f.Text("password_hash"), Hashing: Hashing(f.Text("hashing_algorithm")), Tags: readTags(f),
+			ID: uint64(schema.Optional[int64](f, "user_id")),
 		}}
 	case schema.DeleteUser:
 		return DeleteUser{f.Text("name")}

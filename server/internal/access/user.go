@@ -20,6 +20,9 @@ const (
 // User is somebody who may log in.
 type User struct {
 	Name string
+	// ID tells the user from earlier ones of the same name. The broker assigns it when it logs the user. It is 0 for the first user of a
+	// data folder and for users that older versions created.
+	ID uint64
 	// PasswordHash is base64 of a salt and the hash of salt and password (AUTH-07). If it is empty there is
 	// no password to log in with; certificates still do.
 	PasswordHash string

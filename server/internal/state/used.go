@@ -11,6 +11,7 @@ import (
 // records that it follows from may be gone.
 type Used struct {
 	LastHost uint32 // the highest virtual host id ever used
+	LastUser uint64 // the highest user id ever used
 	Users    bool   // there has been a user
 }
 
@@ -20,11 +21,14 @@ func (u *Used) note(c access.Change) {
 	case access.PutVHost:
 		u.LastHost = max(u.LastHost, c.VHost.ID)
 	case access.PutUser:
-		u.Users = true
+		u.LastUser, u.Users = max(u.LastUser, c.User.ID), true
 	}
 }
 
 func (u Used) appendTo(dst []byte) []byte {
+	if u.LastUser != 0 {
+		dst = amqp.AppendInt64Field(dst, "last_user", int64(u.LastUser))
+	}
 	dst = amqp.AppendUint32Field(dst, "last_vhost", u.LastHost)
 	dst = amqp.AppendTextField(dst, "op", schema.NoteUsed)
 	return amqp.AppendFlagField(dst, "users", u.Users)
@@ -35,6 +39,7 @@ func (r *Replayer) applyUsed(t amqp.Table) error {
 	f := schema.Fields{Table: t}
 	u := &r.state.Used
 	u.LastHost = max(u.LastHost, uint32(f.Int("last_vhost")))
+	u.LastUser = max(u.LastUser, uint64(schema.Optional[int64](&f, "last_user")))
 	u.Users = f.Flag("users") || u.Users
 	r.knowsUsed = true
 	return f.Err

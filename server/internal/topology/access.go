@@ -27,7 +27,7 @@ func (r *Registry) Access() *access.State { return r.cfg.State.Control.State() }
 
 // ChangeAccess makes changes that make sense one after the other, all or none, and returns when they are
 // safe. They count for open connections from now on (AUTH-04); those whose user or virtual host is deleted
-// are closed. A virtual host that is deleted takes its queues and exchanges along. Hosts get their numbers
+// are closed. A virtual host that is deleted takes its queues and exchanges along. Hosts and users get their ids
 // here, whatever the changes say. Errors match access.ErrNoUser or access.ErrNoVHost, or are for operators.
 func (r *Registry) ChangeAccess(changes ...access.Change) error {
 	return r.ChangeAccessBy(access.Author{}, changes...)
@@ -53,6 +53,7 @@ func (r *Registry) changeAccessLocked(author access.Author, changes []access.Cha
 	if err != nil {
 		return 0, err
 	}
+	r.planUsers(changes)
 	before := r.cfg.State.Control.State()
 	next, err := before.ValidWith(changes...)
 	if err != nil {
@@ -131,6 +132,33 @@ func (r *Registry) planHosts(changes []access.Change) (doomed []*state.Host, err
 		}
 	}
 	return doomed, nil
+}
+
+// planUsers gives the users among changes their ids. An existing user keeps its id, and a new one gets an id that was never used.
+func (r *Registry) planUsers(changes []access.Change) {
+	var next uint64
+	if used := r.cfg.State.Used; used.Users {
+		next = used.LastUser + 1
+	}
+	planned, deleted := make(map[string]uint64), make(map[string]bool)
+	for i, c := range changes {
+		switch c := c.(type) {
+		case access.PutUser:
+			name := c.User.Name
+			if id, ok := planned[name]; ok {
+				c.User.ID = id
+			} else if present, ok := r.Access().User(name); ok && !deleted[name] {
+				c.User.ID = present.ID
+			} else {
+				c.User.ID = next
+				next++
+			}
+			planned[name], changes[i] = c.User.ID, c
+		case access.DeleteUser:
+			delete(planned, c.Name)
+			deleted[c.Name] = true
+		}
+	}
 }
 
 // FirstStart creates the configured first user if there is no user (AUTH-06). Guest, whom no operator has asked for, is created only in

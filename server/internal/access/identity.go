@@ -1,0 +1,40 @@
+package access
+
+import "time"
+
+// Identity tells users apart; a name alone does not. Two logins are of the same user if their identities are equal.
+type Identity struct {
+	Name string
+	// Backend is the back end that knows the user. It is empty for the broker's own users, whichever back end checked the password.
+	Backend string
+	// ID is the [User.ID] of one of the broker's own users.
+	ID uint64
+}
+
+// Identity returns who has logged in.
+func (l *Login) Identity() Identity { return Identity{Name: l.Name, Backend: l.Backend, ID: l.ID} }
+
+// UserOf finds one of the broker's own users. It reports false for a user of another back end, and for a deleted user even if the name
+// is in use again.
+func (s *State) UserOf(id Identity) (User, bool) {
+	a := s.users[id.Name]
+	if a == nil || id.Backend != "" || a.user.ID != id.ID {
+		return User{}, false
+	}
+	return a.user.clone(), true
+}
+
+// Current returns the login with the tags that its user has in s. It reports false if the login has expired or the user was deleted.
+func (l *Login) Current(s *State, now time.Time) (Login, bool) {
+	if !l.Expires.IsZero() && !now.Before(l.Expires) {
+		return Login{}, false
+	}
+	current, ok := *l, true
+	if l.Authority == nil {
+		current.User, ok = s.UserOf(l.Identity())
+	}
+	if !ok {
+		return Login{}, false
+	}
+	return current, true
+}
