@@ -31,7 +31,10 @@ const (
 	optionsReserved         = 0xc0
 )
 
-// ParseSubscribe reads a SUBSCRIBE or an UNSUBSCRIBE.
+// maxFilters limits the filters in one packet. A parsed filter takes up to eight times its size on the wire.
+const maxFilters = 16_384
+
+// ParseSubscribe reads a SUBSCRIBE or an UNSUBSCRIBE. It refuses one with more than 16,384 filters.
 func ParseSubscribe(p Packet, v Version) (s Subscribe, err error) {
 	r := reader{rest: p.Body, of: p.Type}
 	s.ID = r.id()
@@ -42,6 +45,10 @@ func ParseSubscribe(p Packet, v Version) (s Subscribe, err error) {
 		r.fail(ProtocolError, "no topic filter")
 	}
 	for r.err == nil && len(r.rest) > 0 {
+		if len(s.Filters) == maxFilters {
+			r.fail(QuotaExceeded, "the limit of %d topic filters in one packet is exceeded", maxFilters)
+			break
+		}
 		f := Filter{Name: r.name("a topic filter")}
 		if p.Type == SUBSCRIBE {
 			f.Options = r.options(v)

@@ -30,6 +30,8 @@ type Config struct {
 	// MaxRetained limits the retained messages per virtual host, and MaxKeepAlive the keep alive in MQTT 5.0; 0 means no limit.
 	MaxRetained  int
 	MaxKeepAlive time.Duration
+	// MaxSubscriptions limits the subscriptions of a session.
+	MaxSubscriptions int
 	// ResponsePrefix is the prefix of the response topics offered to clients; empty offers none.
 	ResponsePrefix string
 	// SysInterval is the time between updates of the $SYS topics; negative disables them. Version is published there.
@@ -71,6 +73,7 @@ func (c Config) Validate() error {
 	check(0 < c.ReceiveMaximum && c.ReceiveMaximum <= math.MaxUint16, "the receive maximum %d is not from 1 to 65535", c.ReceiveMaximum)
 	check(c.TopicAliases <= math.MaxUint16, "%d topic aliases are more than 65535", c.TopicAliases)
 	check(c.MaxRetained >= 0, "the limit of %d retained messages is negative", c.MaxRetained)
+	check(c.MaxSubscriptions > 0, "the limit of %d subscriptions is negative", c.MaxSubscriptions)
 	check(c.LoginTimeout > 0, "the login timeout %v is negative", c.LoginTimeout)
 	check(c.MaxKeepAlive == 0 || time.Second <= c.MaxKeepAlive && c.MaxKeepAlive <= math.MaxUint16*time.Second, "the longest keep alive %v is not from 1 to 65535 seconds", c.MaxKeepAlive)
 	check(c.ResponsePrefix == "" || len(c.ResponsePrefix) < maxTopic && message.ValidTopic([]byte(c.ResponsePrefix)), "no topic can begin with %q", c.ResponsePrefix)
@@ -89,6 +92,7 @@ func (c Config) WithDefaults() Config {
 	c.Exchange = cmp.Or(c.Exchange, "amq.topic")
 	c.Unauthorized = cmp.Or(c.Unauthorized, codeOrClose)
 	c.SysInterval = cmp.Or(c.SysInterval, 10*time.Second)
+	c.MaxSubscriptions = cmp.Or(c.MaxSubscriptions, 100_000)
 	c.Prefetch = cmp.Or(c.Prefetch, 100)
 	c.ReceiveMaximum = cmp.Or(c.ReceiveMaximum, 1024)
 	c.TopicAliases = cmp.Or(c.TopicAliases, 16)

@@ -106,7 +106,9 @@ func (s *Server) ownSubscriptions(h *state.Host) iter.Seq[router.Binding] {
 
 // RetainedIn lists the retained messages of a virtual host, sorted by topic.
 func (s *Server) RetainedIn(h *state.Host) (all []RetainedView) {
-	s.topicsOf(h.Leader().(*broker.VHost)).each(func(topic string, record segment.LSN) { all = append(all, RetainedView{h.Name, topic, record}) })
-	slices.SortFunc(all, func(a, b RetainedView) int { return cmp.Compare(a.Topic, b.Topic) })
+	kept := s.topicsOf(h.Leader().(*broker.VHost))
+	for from, more := "", true; more; more = from != "" {
+		from = kept.scan("", from, func(topic string, record segment.LSN) { all = append(all, RetainedView{h.Name, topic, record}) })
+	}
 	return all
 }

@@ -233,7 +233,8 @@ func (s *Server) end(one *session) error {
 		}
 	}
 	one.subscriptions.keep(func(*subscription) bool { return false })
-	one.received, one.released, one.claimed, one.retained = nil, nil, nil, nil
+	one.backlog.discard()
+	one.received, one.released, one.claimed, one.backlog = nil, nil, nil, nil
 	one.leftAt, one.stored, one.dirty, one.suspended = 0, false, false, false
 	return nil
 }

@@ -18,7 +18,7 @@ type outbox struct {
 		sync.Mutex
 		frames     []byte // encoded packets, sent before any messages
 		deliveries []queue.Delivery
-		retained   []retained
+		backlog    *backlog // nil if no retained messages wait
 		answers    []answer // replies that wait for a sync, in sequence order
 
 		sent        map[uint16]sent // QoS 1 and 2 messages in flight, by packet identifier

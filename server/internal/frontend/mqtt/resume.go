@@ -10,7 +10,7 @@ import (
 // resume resends the session's in-flight packets and starts delivering new messages.
 func (c *conn) resume() error {
 	s, o := c.session, &c.out
-	if s.queue != "" || len(s.subscriptions.list)+len(s.released)+len(s.retained)+len(s.claimed) > 0 {
+	if s.queue != "" || len(s.subscriptions.list)+len(s.released)+len(s.claimed) > 0 || s.backlog != nil {
 		if err := c.begin(); err != nil {
 			return err
 		}
@@ -33,9 +33,7 @@ func (c *conn) resume() error {
 			return err
 		}
 	}
-	kept := s.retained
-	s.retained = nil
-	c.addRetained(kept)
+	c.resumeBacklog()
 	return nil
 }
 
@@ -49,13 +47,8 @@ func (c *conn) keepUnfinished() {
 		if one.claimed {
 			c.session.claimed = append(c.session.claimed, id)
 		}
-		if one.retained.record != 0 && !one.released {
-			one.retained.again = true
-			c.session.retained = append(c.session.retained, one.retained)
-		}
 	}
-	slices.SortFunc(c.session.retained, func(a, b retained) int { return int(a.record) - int(b.record) })
-	c.session.retained = append(c.session.retained, o.mu.retained...)
+	c.keepBacklogLocked()
 }
 
 // revertUnlogged takes the state of the unanswered packet identifiers from the log. The session changes when a packet is staged, but

@@ -47,12 +47,17 @@ func (c *conn) SendNow(syncer bool) {
 
 // hasOutputLocked reports whether any output is ready to send.
 func (o *outbox) hasOutputLocked() bool {
-	return len(o.mu.frames) > 0 || !o.mu.stuck && !o.mu.closed && len(o.mu.deliveries)+len(o.mu.retained) > 0
+	return len(o.mu.frames) > 0 || o.hasMessagesLocked()
+}
+
+// hasMessagesLocked reports whether there are messages that may be sent now.
+func (o *outbox) hasMessagesLocked() bool {
+	return !o.mu.stuck && !o.mu.closed && (len(o.mu.deliveries) > 0 || o.mu.backlog != nil)
 }
 
 // isSmallLocked reports whether the output is small enough to send directly. It may include deliveries only if messages is true.
 func (o *outbox) isSmallLocked(messages bool) bool {
-	if len(o.mu.frames) > frontend.SpliceFrom || len(o.mu.deliveries) > frontend.InlineItems || len(o.mu.retained) > 0 || o.mu.closed ||
+	if len(o.mu.frames) > frontend.SpliceFrom || len(o.mu.deliveries) > frontend.InlineItems || o.mu.backlog != nil || o.mu.closed ||
 		len(o.mu.deliveries) > 0 && !messages {
 		return false
 	}

@@ -74,7 +74,7 @@ func (s *Server) topicsOf(vh *broker.VHost) *topics {
 	if found, ok := s.retained.Load(vh); ok {
 		return found.(*topics)
 	}
-	found, _ := s.retained.LoadOrStore(vh, &topics{})
+	found, _ := s.retained.LoadOrStore(vh, newTopics())
 	return found.(*topics)
 }
 

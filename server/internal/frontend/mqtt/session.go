@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -36,7 +35,7 @@ type session struct {
 	received      []uint16      // identifiers of QoS 2 messages that the client has not released
 	released      []uint16      // our packet identifiers that wait for PUBCOMP
 	claimed       []uint16      // our packet identifiers with a stored message, while offline; see claim.go
-	retained      []retained    // retained messages still to be sent
+	backlog       *backlog      // retained messages still to be sent, while offline; usually nil
 
 	stored    bool // the log has a record of the session
 	dirty     bool // that record is out of date
@@ -48,13 +47,6 @@ type will struct {
 	mqtt.Will
 	delay uint32 // in seconds
 	user  string // the user it is published as
-}
-
-// retained is a retained message still to be sent to a subscription.
-type retained struct {
-	record segment.LSN
-	of     *subscription
-	again  bool // the client may have received it already
 }
 
 // never is the due time of a session with nothing scheduled.

@@ -18,6 +18,9 @@ import (
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
+// maxReasons is the number of refused filters in one SUBSCRIBE that are logged and explained to the client.
+const maxReasons = 8
+
 // subscribe handles a SUBSCRIBE. It processes the filters in order, as if each had its own packet.
 func (c *conn) subscribe(p mqtt.Packet) error {
 	packet, err := mqtt.ParseSubscribe(p, c.version)
@@ -29,10 +32,10 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 	}
 	id, _ := packet.Properties.Number(mqtt.SubscriptionID)
 	answer := mqtt.Suback{ID: packet.ID}
-	var kept []retained
+	var searches newSearches
 	var reasons []string
 	var fresh []*subscription // subscriptions that get retained messages
-	groups := c.session.groups()
+	groups, kept := c.session.groups(), c.server.topicsOf(c.Client.VHost())
 	c.Client.PutOffSyncs()
 	for _, f := range packet.Filters {
 		sub := &subscription{filter: string(f.Name), Options: f.Options, id: id}
@@ -40,18 +43,28 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 		if c.bridge {
 			sub.NoLocal, sub.RetainAsPublished = true, true
 		}
-		code, isNew, err := c.add(sub)
+		var code mqtt.ReasonCode
+		var isNew bool
+		var err error
+		if f.RetainHandling != 2 && kept.len() > 0 {
+			err = c.checkSearch(sub, &searches)
+		}
+		if err == nil {
+			code, isNew, err = c.add(sub)
+		}
 		if err != nil {
 			var fault *mqtt.Error
 			if !errors.As(err, &fault) || fault.Code == mqtt.ProtocolError || fault.Code == mqtt.NotAuthorized && c.server.cfg.Unauthorized == alwaysClose {
 				return err
 			}
-			c.Logger().Warn("subscription refused", "filter", string(f.Name), "error", fault.Error())
-			code, reasons = fault.Code, append(reasons, fault.Text)
+			if code = fault.Code; len(reasons) < maxReasons {
+				c.Logger().Warn("subscription refused", "filter", string(f.Name[:min(len(f.Name), 2*maxTopic)]), "error", fault.Error())
+				reasons = append(reasons, fault.Text)
+			}
 		} else if sub.group == "" && (f.RetainHandling == 0 || f.RetainHandling == 1 && isNew) {
 			fresh = append(fresh, sub)
-			for _, record := range c.server.topicsOf(c.Client.VHost()).find(sub.filter) {
-				kept = append(kept, retained{record: record, of: sub})
+			if newest := kept.newestRecord(); newest != 0 {
+				searches.add(search{of: sub, upTo: newest})
 			}
 		}
 		answer.Codes = append(answer.Codes, code)
@@ -64,7 +77,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendSuback(dst, c.version, mqtt.SUBACK, &answer) })
 	c.listenToSys(fresh)
-	c.addRetained(kept)
+	c.startSearches(&searches)
 	return nil
 }
 
@@ -386,17 +399,4 @@ func (c *conn) remove(sub *subscription) error {
 	}
 	c.session.subscriptions.remove(sub.name())
 	return nil
-}
-
-// addRetained queues retained messages for sending.
-func (c *conn) addRetained(kept []retained) {
-	if len(kept) == 0 {
-		return
-	}
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
-	c.out.mu.retained = append(c.out.mu.retained, kept...)
-	if !c.out.mu.stuck {
-		c.out.writeLocked(c)
-	}
 }

@@ -3,7 +3,6 @@ package mqtt
 import (
 	"bytes"
 	"slices"
-	"strings"
 	"sync"
 )
 
@@ -25,13 +24,7 @@ const fewSubscriptions = 32
 
 type filterIndex struct {
 	places map[string]int // list index by name
-	root   filterLevel    // trie of the non-shared filters
-}
-
-// filterLevel is a node in the trie of filters.
-type filterLevel struct {
-	ends  *subscription // the subscription whose filter ends here, or nil
-	below map[string]*filterLevel
+	root   filterNode     // trie of the non-shared filters
 }
 
 // put adds a subscription and returns the one with the same name that it replaces, if any.
@@ -149,8 +142,7 @@ func (s *subscriptions) appendMatching(dst []*subscription, topic []byte) []*sub
 	if !bytes.HasPrefix(topic, []byte("$")) {
 		return s.index.root.appendMatching(dst, topic, true)
 	}
-	level, rest, more := bytes.Cut(topic, []byte("/")) // a leading wildcard does not match '$' topics
-	return s.index.root.below[string(level)].appendMatching(dst, rest, more)
+	return s.index.root.literal(topic).follow(dst, topic, true) // a leading wildcard does not match '$' topics
 }
 
 // appendMatching appends the non-shared subscriptions in list that match a topic.
@@ -164,51 +156,7 @@ func appendMatching(dst, list []*subscription, topic []byte) []*subscription {
 }
 
 func (x *filterIndex) add(sub *subscription, place int) {
-	if x.places[sub.name()] = place; sub.group != "" {
-		return
+	if x.places[sub.name()] = place; sub.group == "" {
+		x.root.add(sub.filter, sub)
 	}
-	at := &x.root
-	for level := range strings.SplitSeq(sub.filter, "/") {
-		if at.below[level] == nil {
-			if at.below == nil {
-				at.below = make(map[string]*filterLevel)
-			}
-			at.below[level] = &filterLevel{}
-		}
-		at = at.below[level]
-	}
-	at.ends = sub
-}
-
-// remove removes a filter, which must exist, and prunes empty levels.
-func (l *filterLevel) remove(filter string) {
-	level, rest, more := strings.Cut(filter, "/")
-	next := l.below[level]
-	if more {
-		next.remove(rest)
-	} else {
-		next.ends = nil
-	}
-	if next.ends == nil && len(next.below) == 0 {
-		delete(l.below, level)
-	}
-}
-
-// appendMatching appends the subscriptions at or below l that match the rest of a topic. more is false at the topic's end. l may be nil.
-func (l *filterLevel) appendMatching(dst []*subscription, rest []byte, more bool) []*subscription {
-	if l == nil {
-		return dst
-	}
-	if all := l.below["#"]; all != nil {
-		dst = append(dst, all.ends)
-	}
-	if !more {
-		if l.ends != nil {
-			dst = append(dst, l.ends)
-		}
-		return dst
-	}
-	level, rest, more := bytes.Cut(rest, []byte("/"))
-	dst = l.below[string(level)].appendMatching(dst, rest, more) // a topic has no wildcards
-	return l.below["+"].appendMatching(dst, rest, more)
 }

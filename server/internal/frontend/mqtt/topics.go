@@ -1,24 +1,25 @@
 package mqtt
 
 import (
-	"slices"
 	"strings"
 	"sync"
+
+	"github.com/RaduBerinde/btreemap"
 
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// topics maps the topics of a virtual host to the records of their retained messages. Its lock is a leaf lock.
+// topics maps the topics of a virtual host to the records of their retained messages. It is sorted rather than a trie, so a topic takes
+// the same memory however many levels it has, and a search can stop and continue later. Its lock is a leaf lock.
 type topics struct {
 	sync.RWMutex
-	root  topicLevel
-	count int
+	records *btreemap.BTreeMap[string, segment.LSN]
+	newest  segment.LSN // the highest record that was ever set
 }
 
-// topicLevel is a node in the trie of topics.
-type topicLevel struct {
-	record segment.LSN // retained message of the topic that ends here, or 0
-	below  map[string]*topicLevel
+func newTopics() *topics {
+	const degree = 16
+	return &topics{records: btreemap.New[string, segment.LSN](degree, strings.Compare)}
 }
 
 // set sets the record of a topic's retained message; 0 removes the topic.
@@ -26,126 +27,105 @@ func (t *topics) set(topic string, record segment.LSN) {
 	t.Lock()
 	defer t.Unlock()
 	if record == 0 {
-		t.remove(&t.root, topic)
+		t.records.Delete(topic)
 		return
 	}
-	at := &t.root
-	for rest, more := topic, true; more; {
-		var level string
-		level, rest, more = strings.Cut(rest, "/")
-		next := at.below[level]
-		if next == nil {
-			next = &topicLevel{}
-			if at.below == nil {
-				at.below = make(map[string]*topicLevel)
-			}
-			at.below[strings.Clone(level)] = next
-		}
-		at = next
-	}
-	if at.record == 0 {
-		t.count++
-	}
-	at.record = record
-}
-
-// remove removes a topic and prunes empty levels. It reports whether at is now empty.
-func (t *topics) remove(at *topicLevel, topic string) bool {
-	level, rest, more := strings.Cut(topic, "/")
-	next := at.below[level]
-	if next == nil {
-		return false
-	}
-	if !more {
-		if next.record != 0 {
-			t.count--
-		}
-		next.record = 0
-	} else if !t.remove(next, rest) {
-		return false
-	}
-	if next.record == 0 && len(next.below) == 0 {
-		delete(at.below, level)
-	}
-	return at.record == 0 && len(at.below) == 0
+	t.records.ReplaceOrInsert(topic, record)
+	t.newest = max(t.newest, record)
 }
 
 // record returns the LSN of a topic's retained message, or 0 if there is none.
 func (t *topics) record(topic string) segment.LSN {
 	t.RLock()
 	defer t.RUnlock()
-	at := &t.root
-	for rest, more := topic, true; more && at != nil; {
-		var level string
-		level, rest, more = strings.Cut(rest, "/")
-		at = at.below[level]
-	}
-	if at == nil {
-		return 0
-	}
-	return at.record
-}
-
-// find returns the records of all topics that a filter matches, in log order.
-func (t *topics) find(filter string) []segment.LSN {
-	t.RLock()
-	defer t.RUnlock()
-	var found []segment.LSN
-	var walk func(at *topicLevel, filter string, first bool)
-	walk = func(at *topicLevel, filter string, first bool) {
-		level, rest, more := strings.Cut(filter, "/")
-		take := func(next *topicLevel) {
-			if more {
-				walk(next, rest, false)
-			} else if next.record != 0 {
-				found = append(found, next.record)
-			}
-		}
-		switch level {
-		case "#":
-			if at.record != 0 { // '#' also matches the parent level
-				found = append(found, at.record)
-			}
-			for name, next := range at.below {
-				if !first || !strings.HasPrefix(name, "$") {
-					walk(next, "#", false)
-				}
-			}
-		case "+":
-			for name, next := range at.below {
-				if !first || !strings.HasPrefix(name, "$") {
-					take(next)
-				}
-			}
-		default:
-			if next := at.below[level]; next != nil {
-				take(next)
-			}
-		}
-	}
-	walk(&t.root, filter, true)
-	slices.Sort(found)
-	return slices.Compact(found)
-}
-
-// each calls visit for every topic.
-func (t *topics) each(visit func(topic string, record segment.LSN)) {
-	t.RLock()
-	defer t.RUnlock()
-	var walk func(at *topicLevel, prefix string)
-	walk = func(at *topicLevel, prefix string) {
-		for name, next := range at.below {
-			if next.record != 0 {
-				visit(prefix+name, next.record)
-			}
-			walk(next, prefix+name+"/")
-		}
-	}
-	walk(&t.root, "")
+	_, record, _ := t.records.Get(topic)
+	return record
 }
 
 func (t *topics) len() int {
 	t.RLock()
 	defer t.RUnlock()
-	return t.count
+	return t.records.Len()
+}
+
+// newestRecord returns an LSN that no retained message exceeds, or 0 if there are none.
+func (t *topics) newestRecord() segment.LSN {
+	t.RLock()
+	defer t.RUnlock()
+	if t.records.Len() == 0 {
+		return 0
+	}
+	return t.newest
+}
+
+// scanStep is the number of topics that one scan examines. Publishers of retained messages wait meanwhile.
+const scanStep = 256
+
+// scan examines a few topics in order, beginning at from, and calls visit for those that the filter matches. The empty filter matches all.
+// scan returns the topic to continue at, or "" at the end. visit must not block.
+func (t *topics) scan(filter, from string, visit func(topic string, record segment.LSN)) (next string) {
+	t.RLock()
+	defer t.RUnlock()
+	for steps := 0; ; from = next {
+		next = ""
+		for topic, record := range t.records.Ascend(btreemap.GE(from), btreemap.Max[string]()) {
+			if steps++; steps > scanStep {
+				return topic
+			}
+			matched := true
+			if filter != "" {
+				next, matched = skip(filter, topic)
+			}
+			if !matched {
+				break
+			}
+			visit(topic, record)
+		}
+		if next == "" {
+			return ""
+		}
+	}
+}
+
+// skip reports whether a valid filter matches a topic. If not, next is a greater string such that the filter matches nothing in between,
+// or "" if it matches no greater topic.
+func skip(filter, topic string) (next string, matched bool) {
+	if strings.HasPrefix(topic, "$") && (filter[0] == '+' || filter[0] == '#') {
+		return string('$' + 1), false // a leading wildcard does not match '$' topics
+	}
+	for at := 0; ; {
+		want, rest, deeper := strings.Cut(filter, "/")
+		if want == "#" {
+			return "", true
+		}
+		if at > len(topic) { // the topic has ended
+			return topic + "\x00", false
+		}
+		level, _, more := strings.Cut(topic[at:], "/")
+		switch parent := topic[:at]; {
+		case want == "+" || want == level:
+		case topic[at:] < want:
+			return parent + want, false
+		case topic[at:] < want+"/": // as "a-b" lies between "a" and "a/b"
+			return parent + want + "/", false
+		default:
+			return after(parent), false
+		}
+		at += len(level) + 1
+		if !deeper && more {
+			return after(topic[:at]), false
+		}
+		if !deeper {
+			return "", true
+		}
+		filter = rest
+	}
+}
+
+// after returns the least string above all topics that begin with parent, which ends in a slash. For an empty parent it returns "".
+func after(parent string) string {
+	if parent == "" {
+		return ""
+	}
+	return parent[:len(parent)-1] + string('/'+1)
 }

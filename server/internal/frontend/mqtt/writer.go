@@ -94,7 +94,7 @@ func (w *writer) take() bool {
 
 func (w *writer) takeLocked() bool {
 	o := &w.conn.out
-	messages := !o.mu.stuck && !o.mu.closed && len(o.mu.deliveries)+len(o.mu.retained) > 0
+	messages := o.hasMessagesLocked()
 	if len(o.mu.frames) == 0 && !messages || w.Failed() {
 		// An idle connection keeps capacity for one reply and one message.
 		if o.mu.writing = false; cap(o.mu.frames) > 8 || w.Failed() {
@@ -233,39 +233,6 @@ func (w *writer) number(m *mqtt.Publish, lsn segment.LSN, d *queue.Delivery, kep
 	}
 	o.beginLocked(m.ID, one)
 	return true
-}
-
-// sendRetained appends retained messages, as far as the client's quota allows.
-func (w *writer) sendRetained() {
-	o := &w.conn.out
-	for {
-		o.mu.Lock()
-		if o.mu.stuck || o.mu.closed || len(o.mu.retained) == 0 {
-			o.mu.Unlock()
-			return
-		}
-		next := o.mu.retained[0]
-		o.mu.Unlock()
-		done := true
-		_ = w.View.Read(next.record, func(r segment.Record) error { // a missing record was replaced by a newer message, which was sent
-			p, err := r.Publish()
-			if err == nil && w.stillRetained(&p, r) {
-				done = w.message(&p, r, nil, next)
-			}
-			return err
-		})
-		if !done {
-			return
-		}
-		o.mu.Lock()
-		if o.mu.retained = o.mu.retained[1:]; len(o.mu.retained) == 0 {
-			o.mu.retained = nil
-		}
-		o.mu.Unlock()
-		if len(w.Buf) >= writeSize {
-			w.flush(w.Flush)
-		}
-	}
 }
 
 // flush writes the gathered bytes with write, once they may be sent.
