@@ -143,6 +143,8 @@ type Broker struct {
 	counted    counted
 	unroutable unroutableShare
 
+	stateReserve reserveShare // for [VHost.StoreState]
+
 	broken chan struct{} // closed when the log has stopped
 	failed struct {
 		sync.Mutex

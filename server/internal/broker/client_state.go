@@ -1,12 +1,14 @@
 package broker
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // Some front ends store client state, or promise that a settlement is final. Such changes join the connection's next batch and are atomic
@@ -54,7 +56,8 @@ type StateChange struct {
 }
 
 // StoreState logs changes of client state as one batch that belongs to no connection. It starts a sync and does not wait for it. The
-// caller must be the only one that changes these keys. A deleted virtual host stores nothing.
+// caller must be the only one that changes these keys. A deleted virtual host stores nothing. On a full disk it fails with
+// [wal.ErrFull] once client state has used its share of the log's reserve.
 func (vh *VHost) StoreState(changes ...StateChange) error {
 	vh.Queues.Lock()
 	changes = slices.DeleteFunc(slices.Clone(changes), func(c StateChange) bool { return c.Value == nil && vh.StateRecord(c.Key) == 0 })
@@ -78,8 +81,16 @@ func (vh *VHost) StoreState(changes ...StateChange) error {
 			batch.Remember(h, c.Key, c.Value, now)
 		}
 	}
-	batch.Durable, batch.Vital = true, true // a consumer must be able to connect while the disk is full
-	if _, err := batch.Commit(vh.broker.term, h); err != nil {
+	batch.Durable = true
+	if _, err = batch.Commit(vh.broker.term, h); err == nil {
+		vh.broker.stateReserve.reset()
+	} else if errors.Is(err, wal.ErrFull) {
+		removes := !slices.ContainsFunc(changes, func(c StateChange) bool { return c.Value != nil })
+		if batch.Vital = vh.broker.stateReserve.take(batch.Len(), removes, vh.broker.cfg.SegmentSize); batch.Vital {
+			_, err = batch.Commit(vh.broker.term, h)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	vh.unlockState()
