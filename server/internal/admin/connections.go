@@ -10,9 +10,14 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
-// seesConnection reports whether the user sees a connection: his own, or all in his virtual hosts if he monitors.
-func (r *request) seesConnection(user, vhost string) bool {
-	return r.user.MayMonitor() || r.user.Name == user && r.mayEnter(vhost)
+// seesConnection reports whether the user may see a connection. A user who monitors sees all, and others see their own.
+func (r *request) seesConnection(c *monitor.Connection) bool {
+	return r.user.MayMonitor() || r.ownsConnection(c) && r.mayEnter(c.VHost)
+}
+
+// ownsConnection reports whether a connection is the user's own, and not that of another user with the same name.
+func (r *request) ownsConnection(c *monitor.Connection) bool {
+	return c.Connection.User().Identity() == r.user.Identity()
 }
 
 // address takes host and port apart.
@@ -119,7 +124,7 @@ func (r *request) connections() []monitor.Connection {
 	vhost, inHost := r.names["vhost"]
 	user, ofUser := r.names["user"]
 	for _, c := range r.api.Monitor.Connections() {
-		if r.seesConnection(c.User, c.VHost) && (!inHost || c.VHost == vhost) && (!ofUser || c.User == user) {
+		if r.seesConnection(&c) && (!inHost || c.VHost == vhost) && (!ofUser || c.User == user) {
 			all = append(all, c)
 		}
 	}

@@ -99,7 +99,7 @@ func putHost(r *request) (any, error) {
 		return nil, b.fault
 	}
 	changes := []access.Change{access.PutVHost{VHost: v}}
-	if _, known := r.api.Broker.Access().User(r.user.Name); known && !existed { // as in RabbitMQ, who makes it may use it
+	if _, known := r.api.Broker.Access().UserOf(r.user.Identity()); known && !existed { // as in RabbitMQ, its creator may use it
 		changes = append(changes, access.SetPermission{Permission: access.Permission{User: r.user.Name, VHost: v.Name, Configure: ".*", Write: ".*", Read: ".*"}})
 	}
 	if _, err := r.api.Broker.Access().ValidWith(changes...); err != nil {

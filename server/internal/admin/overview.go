@@ -75,7 +75,7 @@ func overview(r *request) (any, error) {
 	if !r.user.MayMonitor() {
 		connections, channels = 0, 0
 		for _, c := range r.api.Monitor.Connections() {
-			if r.seesConnection(c.User, c.VHost) {
+			if r.seesConnection(&c) {
 				connections++
 				channels += c.Channels
 			}

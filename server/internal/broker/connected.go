@@ -107,6 +107,9 @@ func (b *Broker) connect(user *User, vhost string, sink Sink, operator bool) (*C
 		if err := state.CheckConnection(who, open, *b.limits.Load()); err != nil {
 			return nil, err
 		}
+		if user.deletedIn(state) { // since the login
+			return nil, mayNotEnter(user.Name, vhost)
+		}
 	}
 	if vh == nil {
 		return nil, refusal.Errorf(refusal.NotAllowed, "vhost %s not found", vhost) // just deleted
@@ -187,7 +190,7 @@ func (b *Broker) closeGone(users map[string]bool, hosts []*state.Host) {
 		switch {
 		case slices.Contains(hosts, c.host):
 			c.sink.CloseConnection(topology.Gone(c.vhost.Name))
-		case users[c.user.Name] && c.user.login.Authority == nil:
+		case users[c.user.Name] && c.user.deletedIn(b.Access()):
 			c.sink.CloseConnection(refusal.Errorf(refusal.Gone, "user '%s' is deleted", c.user.Name))
 		}
 	}

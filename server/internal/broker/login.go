@@ -20,6 +20,18 @@ func UserOf(login access.Login) *User {
 	return &User{User: queue.User{Name: login.Name}, login: login}
 }
 
+// Identity tells the user from others of the same name.
+func (u *User) Identity() access.Identity { return u.login.Identity() }
+
+// deletedIn reports whether the user was one of the broker's own and no longer is. Another user may have the name.
+func (u *User) deletedIn(s *access.State) bool {
+	if u.login.Authority != nil {
+		return false
+	}
+	_, exists := s.UserOf(u.Identity())
+	return !exists
+}
+
 // Login verifies credentials and counts the attempt (CONN-06). loopback is true if the client is on this machine.
 // Login may block on an external login service. The error is meant for the log.
 func (b *Broker) Login(with access.Credentials, loopback bool) (access.Login, error) {

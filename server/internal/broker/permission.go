@@ -98,6 +98,6 @@ func (c *Connection) mayImpersonate() bool {
 	if c.login.Authority != nil {
 		return c.login.MayImpersonate()
 	}
-	user, _ := c.vhost.broker.state.Control.State().User(c.user.Name) // as he is now
+	user, _ := c.vhost.broker.state.Control.State().UserOf(c.user.Identity()) // with the current tags
 	return user.MayImpersonate()
 }
