@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -31,10 +32,42 @@ var notFound = &failure{http.StatusNotFound, "Object Not Found", "Not Found"}
 func badRequest(reason string) error { return &failure{http.StatusBadRequest, "bad_request", reason} }
 
 func reply(w http.ResponseWriter, f *failure) {
+	if f.status == http.StatusTooManyRequests {
+		w.Header().Set("Retry-After", "1")
+	}
+	body, _ := json.Marshal(object{"error": f.kind, "reason": f.reason}) // texts only
 	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)+1))
 	w.WriteHeader(f.status)
-	_ = json.NewEncoder(w).Encode(object{"error": f.kind, "reason": f.reason})
+	_, _ = w.Write(append(body, '\n'))
 }
+
+// response records what has been written of an answer.
+type response struct {
+	http.ResponseWriter
+	rights *rights // if not nil, checked before each write
+	begun  bool
+	err    error // of the first write that failed
+}
+
+func (w *response) Write(p []byte) (n int, err error) {
+	if w.err == nil {
+		w.err = w.rights.check()
+	}
+	if w.err == nil {
+		w.begun = true
+		n, w.err = w.ResponseWriter.Write(p)
+	}
+	return n, w.err
+}
+
+func (w *response) WriteHeader(status int) {
+	w.begun = true
+	w.ResponseWriter.WriteHeader(status)
+}
+
+// Unwrap is for [http.ResponseController].
+func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // The answers without a body (API-06). Any other is encoded.
 type done struct {
@@ -47,7 +80,43 @@ type list interface {
 	write(w http.ResponseWriter, r *request) error
 }
 
-// answer writes what an endpoint has returned.
+// selection is an answer that has to be filtered, sorted and cut to a page before it is written.
+type selection interface {
+	selectFor(r *request) (list, error)
+}
+
+// encoded is an answer in JSON.
+type encoded []byte
+
+// run calls an endpoint and prepares its answer. A GET request does that in a turn, and then reserves the memory that its answer holds
+// until the client has read it.
+func (r *request) run(e *route) (v any, err error) {
+	prepare := func() error {
+		if v, err = e.serve(r); err != nil {
+			return err
+		}
+		switch answer := v.(type) {
+		case done, page, *failure, list:
+		case selection:
+			v, err = answer.selectFor(r)
+		default:
+			var body []byte
+			if body, err = json.Marshal(answer); err == nil && e.method == get {
+				err = r.memory.reserve(int64(len(body)))
+			}
+			v = encoded(body)
+		}
+		return err
+	}
+	if e.method == get {
+		err = r.memory.inTurn(prepare)
+	} else {
+		err = prepare()
+	}
+	return v, err
+}
+
+// answer writes what run has returned.
 func (a *API) answer(w http.ResponseWriter, r *request, v any, err error) {
 	if err != nil {
 		reply(w, a.failureOf(r, err))
@@ -63,31 +132,43 @@ func (a *API) answer(w http.ResponseWriter, r *request, v any, err error) {
 		} else {
 			w.WriteHeader(http.StatusNoContent)
 		}
-		return
 	case page:
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
 		_, _ = w.Write([]byte(v.HTML))
-		return
 	case *failure: // a health check's, for one
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(v.status)
 		_ = json.NewEncoder(w).Encode(v.reason)
-		return
+	case encoded:
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("Content-Length", strconv.Itoa(len(v)))
+		_, _ = w.Write(v)
 	case list:
-		if err := v.write(w, r); err != nil {
-			reply(w, a.failureOf(r, err))
-		}
-		return
+		a.writeList(w, r, v)
 	}
-	body, err := json.Marshal(v)
-	if err != nil {
-		reply(w, a.failureOf(r, err))
-		return
+}
+
+// writeList streams an answer for as long as its user has the right to it.
+func (a *API) writeList(out http.ResponseWriter, r *request, l list) {
+	w := &response{ResponseWriter: out}
+	if !r.live { // the event stream checks for itself
+		w.rights = r.rights
 	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	_, _ = w.Write(body)
+	err := l.write(w, r)
+	if errors.Is(context.Cause(r.Context()), errRevoked) {
+		err, w.err = errRevoked, nil
+	}
+	_, isEventStream := l.(stream)
+	switch {
+	case err == nil || w.err != nil: // the answer is complete, or the client has gone
+	case !w.begun:
+		out.Header().Del("Content-Encoding")
+		reply(out, a.failureOf(r, err))
+	case !isEventStream && !r.live:
+		a.Logger.Info("HTTP answer cut off", "path", r.path, "reason", a.failureOf(r, err).reason)
+		panic(http.ErrAbortHandler) // breaks the connection, or a part of the answer would pass for the whole
+	}
 }
 
 // failureOf says what RabbitMQ would of an error.
@@ -116,5 +197,8 @@ func (a *API) failureOf(r *request, err error) *failure {
 		return &failure{http.StatusServiceUnavailable, "disk_full", "the disk is full: nothing has been changed"}
 	}
 	a.Logger.Error("HTTP request failed", "method", r.Method, "path", r.path, "error", err)
+	if !r.user.MayMonitor() { // the text may name files or objects of other virtual hosts
+		return &failure{http.StatusInternalServerError, "internal_error", "the request failed; see the broker's log"}
+	}
 	return &failure{http.StatusInternalServerError, "internal_error", err.Error()}
 }

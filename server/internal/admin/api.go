@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"runtime/debug"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/millrace-mq/millrace/router"
@@ -26,7 +27,9 @@ type Config struct {
 	Broker  *broker.Broker
 	Monitor *monitor.Monitor
 	MQTT    *mqtt.Server // nil has no sessions
-	Metrics http.Handler // pages for Prometheus; nil is none
+	Metrics Metrics      // nil serves none
+	// Admitted, if not nil, is called when a request's user has logged in and its memory is counted. The result is called when that ends.
+	Admitted func(*http.Request) (ended func())
 	// Listeners and Certificates are those that clients come to.
 	Listeners    func() []Listener
 	Certificates func() []monitor.Certificate
@@ -48,7 +51,11 @@ type API struct {
 	routes   []route
 	origins  *http.CrossOriginProtection
 	sessions sessions
+	memory   *memory
+	logins   chan struct{} // one for each that is being checked
 	logTools chan struct{} // one for each that runs
+
+	settingGlobal sync.Mutex // makes checking the size of the global parameters and changing one a single step
 
 	streams    context.Context // ends with the server
 	endStreams context.CancelFunc
@@ -57,6 +64,7 @@ type API struct {
 // New makes an API.
 func New(cfg Config) *API {
 	a := &API{Config: cfg, routes: routes(), origins: http.NewCrossOriginProtection(), sessions: newSessions(), logTools: make(chan struct{}, mostLogTools)}
+	a.memory, a.logins = newMemory(cfg.Broker.Alarms().MemoryLimit), make(chan struct{}, maxLogins)
 	a.streams, a.endStreams = context.WithCancel(context.Background())
 	return a
 }
@@ -71,8 +79,13 @@ type request struct {
 	names  map[string]string        // what stands for the braces in the endpoint's path
 	path   string                   // the endpoint's, for the log: a password may stand for the braces
 	ranges map[string]monitor.Range // for which the request wants samples, by the group of numbers
-	// entered is what another authority has said of virtual hosts: a list may ask for each of 100,000 queues.
+	// entered caches mayEnter: a list may ask for each of 100,000 queues.
 	entered map[string]bool
+
+	rights   *rights // nil for the operator
+	memory   *claim  // nil for the operator
+	live     bool    // the answer goes into an event stream
+	bodyRead bool
 }
 
 // ServeHTTP lets in who has a name and a password, or a token (API-02).
@@ -92,19 +105,50 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 		return
 	}
+	before := a.Broker.Access()
 	user, err := a.logIn(r, with, inSession)
 	if err != nil {
 		askForLogin(w, r)
 		reply(w, &failure{http.StatusUnauthorized, "not_authorized", "Login failed"})
 		return
 	}
-	a.serve(w, &request{Request: r, api: a, user: user, client: clientOf(r)})
+	rights, ctx, stop := a.watchRights(r, with, user, before)
+	defer stop()
+	asked := &request{Request: r.WithContext(ctx), api: a, user: user, client: clientOf(r), rights: rights}
+	a.admit(w, asked)
+	if r.ContentLength != 0 && !asked.bodyRead {
+		discardBody(w, r)
+	}
 }
+
+// admit serves a request if its user has the memory for it.
+func (a *API) admit(w http.ResponseWriter, r *request) {
+	memory, end, err := a.memory.admit(w, r.Request, &r.user)
+	if err != nil {
+		reply(w, a.failureOf(r, err))
+		return
+	}
+	defer end()
+	if a.Admitted != nil {
+		defer a.Admitted(r.Request)()
+	}
+	r.memory = memory
+	a.serve(w, r)
+}
+
+// maxLogins is how many logins are checked at once; others wait. A check may be slow, and cannot be cancelled when its client leaves.
+const maxLogins = 64
 
 // logIn finds the user who asks. Who has a session has logged in before, and guesses no password.
 func (a *API) logIn(r *http.Request, with access.Credentials, inSession bool) (access.Login, error) {
 	client := clientOf(r)
 	if !inSession && !a.awaitLogin(r.Context(), client.Peer) {
+		return access.Login{}, r.Context().Err()
+	}
+	select {
+	case a.logins <- struct{}{}:
+		defer func() { <-a.logins }()
+	case <-r.Context().Done():
 		return access.Login{}, r.Context().Err()
 	}
 	user, err := a.Broker.Login(with, client.Loopback)
@@ -153,27 +197,8 @@ func (a *API) Operator() http.Handler {
 // operator stands for the owner of the data folder where a user is named.
 var operator = access.User{Name: "(operator)", Tags: []string{access.TagAdministrator}}
 
-// begunWriter knows whether the client has got a part of its answer.
-type begunWriter struct {
-	http.ResponseWriter
-	begun bool
-}
-
-func (w *begunWriter) Write(p []byte) (int, error) {
-	w.begun = true
-	return w.ResponseWriter.Write(p)
-}
-
-func (w *begunWriter) WriteHeader(status int) {
-	w.begun = true
-	w.ResponseWriter.WriteHeader(status)
-}
-
-// Unwrap is for [http.ResponseController].
-func (w *begunWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
 func (a *API) serve(out http.ResponseWriter, r *request) {
-	w := &begunWriter{ResponseWriter: out}
+	w := &response{ResponseWriter: out}
 	defer func() {
 		fault := recover()
 		if fault == nil {
@@ -227,7 +252,7 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 			a.answer(w, r, nil, err)
 			return
 		}
-		answer, err := e.serve(r)
+		answer, err := r.run(e)
 		a.answer(w, r, answer, err)
 		return
 	}
@@ -299,16 +324,18 @@ func (r *request) check(n need) *failure {
 	if !ok || n == administrator {
 		return nil
 	}
-	if _, exists := r.api.Broker.Access().VHost(vhost); !exists {
-		if r.Method == http.MethodPut || r.Method == http.MethodPost {
-			return &failure{http.StatusNotFound, "not_found", "vhost_not_found"}
-		}
-		return notFound
-	}
-	if reads := r.Method == http.MethodGet || r.Method == http.MethodHead; !r.mayEnter(vhost) && !(reads && u.MayMonitor()) {
+	// A user who may not list all virtual hosts gets the same refusal whether or not this one exists.
+	_, exists := r.api.Broker.Access().VHost(vhost)
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	switch {
+	case !(u.MayMonitor() && (reads || !exists)) && !r.mayEnter(vhost):
 		return refuse("User not authorised to access virtual host")
+	case exists:
+		return nil
+	case r.Method == http.MethodPut || r.Method == http.MethodPost:
+		return &failure{http.StatusNotFound, "not_found", "vhost_not_found"}
 	}
-	return nil
+	return notFound
 }
 
 // host is the virtual host in the path. It may have been deleted since check.
@@ -321,18 +348,25 @@ func (r *request) host() (*state.Host, error) {
 
 // mayEnter reports whether the user may see what is in a virtual host.
 func (r *request) mayEnter(vhost string) bool {
-	if r.local || r.user.Authority == nil {
-		return r.local || r.user.MayEnter(r.api.Broker.Access(), vhost)
+	if r.local {
+		return true
 	}
 	may, known := r.entered[vhost]
 	if !known {
 		if r.entered == nil {
 			r.entered = make(map[string]bool)
 		}
-		may = r.user.Authority.MayEnter(vhost)
-		r.entered[vhost] = may
+		may = r.user.MayEnter(r.api.Broker.Access(), vhost)
+		if r.entered[vhost] = may; may {
+			r.rights.dependOn(vhost)
+		}
 	}
 	return may
+}
+
+// mayUse checks a permission in the virtual host of the path. Endpoints call it before they read a body.
+func (r *request) mayUse(o access.Operation, resource access.Resource) error {
+	return r.permits(r.names["vhost"]).Check(o, resource)
 }
 
 // maySee is what of all virtual hosts lists show (API-12).

@@ -5,32 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"net/http"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
-	"github.com/millrace-mq/millrace/internal/textfile"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
-
-// maxBody is the largest body of a request (API-13).
-const maxBody = 20 << 20
-
-// raw reads the body, whatever Unicode it is saved in.
-func (r *request) raw() ([]byte, error) {
-	data, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxBody))
-	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
-		return nil, &failure{http.StatusRequestEntityTooLarge, "bad_request", fmt.Sprintf("the body is larger than %d MiB", maxBody>>20)}
-	}
-	if err != nil {
-		return nil, badRequest("the body ended early: " + err.Error())
-	}
-	return textfile.Decode(data), nil
-}
 
 // body is the object that a request sends. Its methods read fields, and remember the first that is wrong.
 type body struct {
@@ -51,18 +33,42 @@ func (r *request) body() (*body, error) {
 	if !utf8.Valid(data) {
 		return nil, badRequest("the body is not UTF-8")
 	}
-	decoder := json.NewDecoder(bytes.NewReader(data))
-	decoder.UseNumber()
-	if err := decoder.Decode(&b.fields); err != nil {
-		return nil, badRequest("not_json: " + err.Error())
+	if err := r.admitJSON(data); err != nil {
+		return nil, err
 	}
-	if _, err := decoder.Token(); err != io.EOF {
+	var fields map[string]field
+	err = json.Unmarshal(data, &fields)
+	switch _, refused := errors.AsType[*failure](err); {
+	case refused:
+		return nil, err
+	case err != nil && strings.HasSuffix(err.Error(), "after top-level value"):
 		return nil, badRequest("not_json: something follows the object")
-	}
-	if b.fields == nil {
+	case err != nil:
+		return nil, badRequest("not_json: " + err.Error())
+	case fields == nil:
 		return nil, badRequest("not_json: the body is null, not an object")
 	}
+	for name, f := range fields {
+		b.fields[name] = f.value
+	}
 	return b, nil
+}
+
+// field is a top-level value of a body. Only a [json.Decoder] keeps numbers exact, but it copies its input several times, so a string,
+// which may be a large payload, is decoded without one.
+type field struct{ value any }
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (f *field) UnmarshalJSON(data []byte) error {
+	if data[0] == '"' {
+		return json.Unmarshal(data, &f.value)
+	}
+	if len(data) > ordinaryBody {
+		return tooLarge("a field of the body that is not a string is larger than %s", sizeText(ordinaryBody))
+	}
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.UseNumber()
+	return decoder.Decode(&f.value)
 }
 
 func (b *body) wrong(name, want string) {
@@ -73,6 +79,9 @@ func (b *body) wrong(name, want string) {
 
 // shown is a value as an error text has it.
 func shown(v any) string {
+	if text, ok := v.(string); ok {
+		v = text[:min(len(text), 128)] // encoding could make a payload six times as large
+	}
 	text, err := json.Marshal(v)
 	if err != nil {
 		return "unknown"

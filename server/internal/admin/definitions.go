@@ -20,11 +20,11 @@ func exportAll(r *request) (any, error) {
 	o := object{
 		"rabbit_version": rabbitmqVersion, "rabbitmq_version": rabbitmqVersion, "product_name": "Millrace", "product_version": r.api.Version,
 		"users": []object{}, "vhosts": []object{}, "permissions": []object{}, "topic_permissions": []object{}, "parameters": []object{},
-		"global_parameters": globals(s),
+		"global_parameters": r.globals(s),
 	}
 	add := func(name string, one object) { o[name] = append(o[name].([]object), one) }
 	for u := range s.Users() {
-		add("users", userObject(s, u))
+		add("users", r.userObject(s, u))
 	}
 	for v := range s.VHosts() {
 		add("vhosts", object{
@@ -116,7 +116,7 @@ func (r *request) file() ([]byte, error) {
 	}
 	kind, parameters, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || kind != "multipart/form-data" {
-		return data, nil
+		return data, r.admitJSON(data)
 	}
 	form := multipart.NewReader(bytes.NewReader(data), parameters["boundary"])
 	for {
@@ -129,7 +129,11 @@ func (r *request) file() ([]byte, error) {
 		}
 		if part.FormName() == "file" {
 			content, err := io.ReadAll(part)
-			return textfile.Decode(content), err
+			if err != nil {
+				return nil, badRequest("the form cannot be read: " + err.Error())
+			}
+			content = textfile.Decode(content)
+			return content, r.admitJSON(content)
 		}
 	}
 }

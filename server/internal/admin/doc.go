@@ -2,7 +2,8 @@
 //
 // One table (endpoints.go) lists every endpoint and the access it requires. That table alone routes, authorizes and
 // documents requests. Reads go through package monitor. Changes go through package topology, with the user's own
-// permissions. Handlers run in the goroutines of net/http; the package has no locks or goroutines of its own.
+// permissions. Handlers run in the goroutines of net/http. A request ends when its user's rights do (revocation.go), and
+// its memory is counted for its user (memory.go). An endpoint checks its permissions before it reads a body (upload.go).
 //
 //	api := admin.New(admin.Config{Broker: b, Monitor: monitor.New(b), …})
 //	http.Serve(listener, api)          // requires a login

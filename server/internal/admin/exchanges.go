@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -107,6 +108,9 @@ func showExchange(r *request) (any, error) {
 }
 
 func declareExchange(r *request) (any, error) {
+	if err := r.mayUse(access.Configure, access.Exchange(r.exchangeName("exchange"))); err != nil {
+		return nil, err
+	}
 	b, err := r.body()
 	if err != nil {
 		return nil, err
@@ -242,11 +246,18 @@ func bindingsBetween(r *request) (any, error) {
 }
 
 func bind(r *request) (any, error) {
-	b, err := r.body()
+	ends, err := r.ends()
 	if err != nil {
 		return nil, err
 	}
-	ends, err := r.ends()
+	destination := access.Queue(ends.Destination)
+	if ends.DestinationKind == router.ToExchange {
+		destination = access.Exchange(ends.Destination)
+	}
+	if err := firstOf(r.mayUse(access.Write, destination), r.mayUse(access.Read, access.Exchange(ends.Source))); err != nil {
+		return nil, err
+	}
+	b, err := r.body()
 	if err != nil {
 		return nil, err
 	}

@@ -30,8 +30,14 @@ type fixture struct {
 
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
+	return newFixtureWith(t, broker.Config{})
+}
+
+func newFixtureWith(t testing.TB, cfg broker.Config) *fixture {
+	t.Helper()
+	cfg.Data, cfg.SegmentSize, cfg.Sync, cfg.Replicate = t.TempDir(), 1<<20, wal.SyncOS, grouptest.Lag()
 	f := &fixture{TB: t, user: "guest", peer: "127.0.0.1:1000"}
-	b, err := broker.Open(broker.Config{Data: t.TempDir(), SegmentSize: 1 << 20, Sync: wal.SyncOS, Replicate: grouptest.Lag()})
+	b, err := broker.Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

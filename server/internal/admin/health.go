@@ -109,8 +109,12 @@ func checkSingleNode(*request) (any, error) {
 
 func checkConnectionLimit(r *request) (any, error) {
 	open, limit := r.api.Broker.ConnectionLimit()
-	if limit > 0 && open >= limit {
-		return unhealthy("node connection limit is reached", object{"connections": open, "limit": limit})
+	if limit <= 0 || open < limit {
+		return checkFine(r)
 	}
-	return checkFine(r)
+	counts := object{}
+	if r.user.MayMonitor() {
+		counts["connections"], counts["limit"] = open, limit
+	}
+	return unhealthy("node connection limit is reached", counts)
 }

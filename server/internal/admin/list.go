@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"regexp"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 // columns are the fields of one kind of object: each is made only where somebody wants it. A field that is absent is not told
@@ -94,74 +96,106 @@ type listing[T any] struct {
 	name    func(*T) string
 }
 
-// mostOnPage is the largest page.
-const mostOnPage = 500
+const (
+	// mostOnPage is the largest page.
+	mostOnPage = 500
+	// maxColumns is how many columns a request may name.
+	maxColumns = 500
+	// maxSortKey is how much of a list or an object decides its place in the order.
+	maxSortKey = 256
+	// entryCost estimates what an entry of a list refers to, such as its names.
+	entryCost = 64
+)
 
-func (l listing[T]) write(w http.ResponseWriter, r *request) error {
+// listPage is the part of a listing that a request has selected.
+type listPage[T any] struct {
+	all     []T
+	columns columns[T]
+	wanted  []string // nil means all columns
+	page    object   // nil unless the request asks for a page
+}
+
+// selectFor implements selection.
+func (l listing[T]) selectFor(r *request) (list, error) {
 	query := r.URL.Query()
 	total := len(l.all)
 	all, err := l.named(query.Get("name"), query.Get("use_regex") == "true")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if by := query.Get("sort"); by != "" {
 		l.sort(r, all, by, query.Get("sort_reverse") == "true")
 	}
 	var wanted []string
 	if text := query.Get("columns"); text != "" {
-		wanted = strings.Split(text, ",")
+		if wanted = strings.SplitN(text, ",", maxColumns+1); len(wanted) > maxColumns {
+			return nil, badRequest(fmt.Sprintf("columns has more than %d names", maxColumns))
+		}
 	}
 	var page object
 	if query.Has("page") {
 		n, err := positive(query.Get("page"), "page")
 		if err != nil {
-			return err
+			return nil, err
 		}
 		size := 100
 		if query.Has("page_size") {
 			if size, err = positive(query.Get("page_size"), "page_size"); err != nil {
-				return err
+				return nil, err
 			}
 		}
 		if size > mostOnPage {
-			return badRequest(fmt.Sprintf("page_size is %d, and at most %d", size, mostOnPage))
+			return nil, badRequest(fmt.Sprintf("page_size is %d, and at most %d", size, mostOnPage))
 		}
 		pages := (len(all) + size - 1) / size
 		if n > max(pages, 1) {
-			return badRequest(fmt.Sprintf("page %d is behind the last, which is %d", n, max(pages, 1)))
+			return nil, badRequest(fmt.Sprintf("page %d is behind the last, which is %d", n, max(pages, 1)))
 		}
 		page = object{
 			"filtered_count": len(all), "item_count": min(size, len(all)-(n-1)*size), "page": n, "page_count": max(pages, 1), "page_size": size, "total_count": total,
 		}
-		all = all[(n-1)*size : min(n*size, len(all))]
+		all = slices.Clone(all[(n-1)*size : min(n*size, len(all))]) // frees the other pages
 	}
+	size := int64(cap(all)) * (int64(reflect.TypeFor[T]().Size()) + entryCost)
+	return listPage[T]{all, l.columns, wanted, page}, r.memory.reserve(streamCost + size)
+}
+
+// write implements list.
+func (l listPage[T]) write(w http.ResponseWriter, r *request) error {
 	w.Header().Set("Content-Type", "application/json")
-	out := bufio.NewWriterSize(w, 32<<10)
-	defer out.Flush()
-	if page != nil {
-		head, err := json.Marshal(page)
+	out := bufio.NewWriterSize(w, 32<<10) // keeps its first error
+	end := "]"
+	if l.page != nil {
+		head, err := json.Marshal(l.page)
 		if err != nil {
 			return err
 		}
 		_, _ = out.Write(head[:len(head)-1])
 		_, _ = out.WriteString(`,"items":`)
-		defer func() { _ = out.WriteByte('}') }()
+		end = "]}"
 	}
 	_ = out.WriteByte('[')
-	for i := range all {
+	largest := streamCost / 2
+	for i := range l.all {
 		if i > 0 {
 			_ = out.WriteByte(',')
 		}
-		one, err := json.Marshal(l.columns.object(r, &all[i], wanted))
+		var one []byte
+		err := r.memory.inTurn(func() (err error) {
+			if one, err = json.Marshal(l.columns.object(r, &l.all[i], l.wanted)); err == nil && len(one) > largest {
+				err, largest = r.memory.reserve(int64(len(one)-largest)), len(one)
+			}
+			return err
+		})
 		if err != nil {
-			panic(err) // too late for another answer; a field has a type that JSON lacks
+			return err
 		}
 		if _, err := out.Write(one); err != nil {
-			return nil // who asked has gone
+			return err
 		}
 	}
-	_ = out.WriteByte(']')
-	return nil
+	_, _ = out.WriteString(end)
+	return out.Flush()
 }
 
 // named returns the objects whose name has a text in it, or matches an expression.
@@ -169,15 +203,16 @@ func (l listing[T]) named(text string, expression bool) ([]T, error) {
 	if text == "" {
 		return l.all, nil
 	}
-	matches := func(name string) bool { return strings.Contains(strings.ToLower(name), strings.ToLower(text)) }
+	lower := strings.ToLower(text)
+	matches := func(name string) bool { return strings.Contains(strings.ToLower(name), lower) }
 	if expression {
-		e, err := regexp.Compile("(?i)" + text)
+		e, err := monitor.CompileFilter("(?i)" + text)
 		if err != nil {
 			return nil, badRequest("name is not a regular expression: " + err.Error())
 		}
 		matches = e.MatchString
 	}
-	return slices.DeleteFunc(slices.Clone(l.all), func(one T) bool { return !matches(l.name(&one)) }), nil
+	return slices.Clone(slices.DeleteFunc(l.all, func(one T) bool { return !matches(l.name(&one)) })), nil
 }
 
 // sort sorts by a field that is made once for each object. Samples are left to those that are shown: there may be 100,000 others.
@@ -191,7 +226,7 @@ func (l listing[T]) sort(r *request, all []T, by string, reverse bool) {
 	}
 	keys := make([]keyed, len(all))
 	for i := range all {
-		keys[i] = keyed{l.columns.at(r, &all[i], by), all[i]}
+		keys[i] = keyed{sortKey(l.columns.at(r, &all[i], by)), all[i]}
 	}
 	slices.SortStableFunc(keys, func(a, b keyed) int {
 		if reverse {
@@ -202,6 +237,15 @@ func (l listing[T]) sort(r *request, all []T, by string, reverse bool) {
 	for i := range keys {
 		all[i] = keys[i].of
 	}
+}
+
+// sortKey replaces a list or an object, which may be large, with the beginning of its text.
+func sortKey(v any) any {
+	switch v.(type) {
+	case object, []any:
+		return fmt.Sprintf("%.*s", maxSortKey, fmt.Sprint(v))
+	}
+	return v
 }
 
 // compare puts what is missing first, then numbers, then texts.

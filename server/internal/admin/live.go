@@ -18,8 +18,7 @@ const (
 	// is left open costs less than 1 % of a processor, up to liveSeldom: who looks at 100,000 queues still wants to see them move.
 	liveEvery  = 2 * time.Second
 	liveSeldom = 10 * time.Second
-	// liveLasts is how long a stream goes on. Then the page asks again, and logs in again with that: who is no user any more sees
-	// nothing more.
+	// liveLasts is how long a stream lasts, unless its user's rights end sooner. The page then opens another.
 	liveLasts = time.Minute
 	// mostLive is how many answers one stream may have, and mostLiveBytes how long each may be.
 	mostLive      = 16
@@ -46,7 +45,7 @@ func live(r *request) (any, error) {
 		if err != nil || !strings.HasPrefix(u.Path, "/api/") || u.Host != "" {
 			return nil, badRequest(fmt.Sprintf("get is %.100q, not a path below /api/", text))
 		}
-		if u.Path == "/api/live" || strings.HasPrefix(u.Path, "/api/log/") {
+		if strings.TrimRight(u.Path, "/") == "/api/live" || strings.HasPrefix(u.Path, "/api/log/") {
 			return nil, badRequest(fmt.Sprintf("%.100s ends only when it is told to, or costs too much to be repeated", u.Path))
 		}
 		s.asked = append(s.asked, u)
@@ -72,22 +71,16 @@ func (s stream) write(w http.ResponseWriter, r *request) error {
 	for first := true; ; first = false {
 		began := time.Now()
 		for i, u := range s.asked {
-			e := r.evaluate(ctx, u)
+			memory := r.memory.sub()
+			e := r.evaluate(ctx, u, memory)
 			e.Get = i
-			sum := maphash.Bytes(seed, e.Body) + uint64(e.Status)
-			if !first && sent[i] == sum {
-				continue
+			var err error
+			if sum := maphash.Bytes(seed, e.Body) + uint64(e.Status); first || sent[i] != sum {
+				sent[i], err = sum, e.send(w)
 			}
-			sent[i] = sum
-			data, err := json.Marshal(e)
-			if err != nil {
+			if memory.release(); err != nil {
 				return err
 			}
-			_ = out.SetWriteDeadline(time.Now().Add(liveWrites))
-			if _, err := fmt.Fprintf(w, "data: %s\n\n", data); err != nil {
-				return nil // the page has gone
-			}
-			_ = out.Flush()
 		}
 		wait := liveEvery
 		if !first { // the first look at what needs attention waits for a second one
@@ -101,14 +94,28 @@ func (s stream) write(w http.ResponseWriter, r *request) error {
 	}
 }
 
-// evaluate answers a GET request as if the user had sent it.
-func (r *request) evaluate(ctx context.Context, u *url.URL) event {
+func (e *event) send(w http.ResponseWriter) error {
+	data, err := json.Marshal(e)
+	if err != nil {
+		return err
+	}
+	out := http.NewResponseController(w)
+	_ = out.SetWriteDeadline(time.Now().Add(liveWrites))
+	if _, err := fmt.Fprintf(w, "data: %s\n\n", data); err != nil {
+		return err
+	}
+	_ = out.Flush() // the next write reports a failure
+	return nil
+}
+
+// evaluate answers a GET request as if the user had sent it. The caller releases memory when it has sent the event.
+func (r *request) evaluate(ctx context.Context, u *url.URL, memory *claim) event {
 	inner := (&http.Request{Method: get, URL: u, Header: http.Header{}, Body: http.NoBody, Host: r.Host}).WithContext(ctx)
-	answer := kept{header: http.Header{}, status: http.StatusOK}
-	r.api.serve(&answer, &request{Request: inner, api: r.api, user: r.user, client: r.client, local: r.local})
+	answer := kept{header: http.Header{}, status: http.StatusOK, memory: memory}
+	r.api.serve(&answer, &request{Request: inner, api: r.api, user: r.user, client: r.client, local: r.local, rights: r.rights, memory: memory, live: true})
 	e := event{Status: answer.status, Body: bytes.TrimSpace(answer.body.Bytes())}
 	if !json.Valid(e.Body) { // empty, a page for people, or cut off
-		e.Status, e.Body = http.StatusNotAcceptable, json.RawMessage(`{"error":"not_acceptable","reason":"the answer is no JSON, or too long"}`)
+		e.Status, e.Body = http.StatusNotAcceptable, json.RawMessage(`{"error":"not_acceptable","reason":"the answer is not JSON, or too long for an event or for the HTTP API memory limit"}`)
 	}
 	return e
 }
@@ -118,6 +125,7 @@ type kept struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
+	memory *claim
 }
 
 var errTooLong = errors.New("the answer is too long to be repeated")
@@ -127,6 +135,9 @@ func (k *kept) WriteHeader(status int) { k.status = status }
 func (k *kept) Write(p []byte) (int, error) {
 	if k.body.Len()+len(p) > mostLiveBytes {
 		return 0, errTooLong
+	}
+	if err := k.memory.reserve(byteCost * int64(len(p))); err != nil {
+		return 0, err
 	}
 	return k.body.Write(p)
 }

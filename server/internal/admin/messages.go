@@ -1,24 +1,20 @@
 package admin
 
 import (
-	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/http"
 	"strings"
-	"unicode/utf8"
 
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/topology"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // connection is a request's own: messages go through it as those of any client do. It implements [broker.Sink].
@@ -64,6 +60,9 @@ func blocked(active alarm.Set) *failure {
 	return &failure{http.StatusServiceUnavailable, "blocked", "publishers are blocked: " + active.String()}
 }
 
+// maxProperties is the size of the largest content header: a frame of 128 KiB without its own 8 bytes.
+const maxProperties = 128<<10 - 8
+
 // publish sends a message and waits until it is as safe as a confirm promises (chapter 3.8).
 func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties, body []byte) (routed bool, err error) {
 	if active := api.Broker.Alarms().Active(); active != 0 {
@@ -72,7 +71,11 @@ func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties,
 	if err := c.session.SelectConfirms(); err != nil {
 		return false, err
 	}
-	header, err := amqp.ParseHeader(amqp.AppendHeader(nil, uint64(len(body)), p))
+	raw := amqp.AppendHeader(nil, uint64(len(body)), p)
+	if len(raw) > maxProperties {
+		return false, tooLarge("the properties are larger than %d bytes, so they fit into no frame of AMQP", maxProperties)
+	}
+	header, err := amqp.ParseHeader(raw)
 	if err != nil {
 		return false, err
 	}
@@ -99,22 +102,27 @@ func publish(r *request) (any, error) {
 	if _, err := r.exchange(); err != nil {
 		return nil, err
 	}
+	if err := r.mayUse(access.Write, access.Exchange(r.exchangeName("exchange"))); err != nil {
+		return nil, err
+	}
 	b, err := r.body()
 	if err != nil {
 		return nil, err
 	}
 	b.need("properties", "routing_key", "payload", "payload_encoding")
 	p := b.properties()
-	content := []byte(b.text("payload"))
+	var content []byte
+	payload := b.text("payload")
 	switch encoding := b.text("payload_encoding"); encoding {
 	case "string":
+		content = []byte(payload)
 	case "base64":
-		if content, err = base64.StdEncoding.DecodeString(string(content)); err != nil && b.fault == nil {
+		if content, err = base64.StdEncoding.DecodeString(payload); err != nil && b.fault == nil {
 			b.fault = badRequest("payload is not base64: " + err.Error())
 		}
 	default:
 		if b.fault == nil {
-			b.fault = badRequest(fmt.Sprintf("payload_encoding is %q, not string or base64", encoding))
+			b.fault = badRequest(fmt.Sprintf("payload_encoding is %.100q, not string or base64", encoding))
 		}
 	}
 	key := b.text("routing_key")
@@ -163,7 +171,7 @@ func (b *body) properties() (p amqp.Properties) {
 			to := texts[name]
 			if to == nil {
 				if of.fault == nil {
-					of.fault = badRequest(fmt.Sprintf("%q is not a property of messages", name))
+					of.fault = badRequest(fmt.Sprintf("%.100q is not a property of messages", name))
 				}
 				continue
 			}
@@ -217,171 +225,6 @@ func propertiesObject(p *amqp.Properties) object {
 		o["timestamp"] = uint64(p.Timestamp)
 	}
 	return o
-}
-
-// ackModes are what becomes of messages that were taken: nil is that they return.
-var ackModes = map[string]struct {
-	outcome queue.Outcome
-	noAck   bool
-	browse  bool // they are not taken at all; ours
-}{
-	"browse":           {browse: true},
-	"ack_requeue_true": {outcome: queue.Shown}, "reject_requeue_true": {outcome: queue.Returned},
-	"ack_requeue_false": {noAck: true}, "reject_requeue_false": {outcome: queue.Rejected},
-}
-
-const (
-	// mostTaken is how many messages one request may take, and mostTakenBytes about how many bytes of them.
-	mostTaken      = 10_000
-	mostTakenBytes = 64 << 20
-)
-
-func getMessages(r *request) (any, error) {
-	if _, err := r.queue(); err != nil {
-		return nil, err
-	}
-	b, err := r.body()
-	if err != nil {
-		return nil, err
-	}
-	b.need("count", "encoding")
-	count, truncate := b.number("count", 1), b.number("truncate", -1)
-	name := b.text("ackmode")
-	if name == "" {
-		name = "ack_requeue_true"
-		if b.has("requeue") && !b.flag("requeue", true) { // before RabbitMQ 3.7
-			name = "ack_requeue_false"
-		}
-	}
-	mode, known := ackModes[name]
-	encoding := b.text("encoding")
-	switch {
-	case b.fault != nil:
-		return nil, b.fault
-	case !known:
-		return nil, badRequest(fmt.Sprintf("ackmode is %q, not ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false or browse", name))
-	case encoding != "auto" && encoding != "base64":
-		return nil, badRequest(fmt.Sprintf("encoding is %q, not auto or base64", encoding))
-	case count < 0 || count > mostTaken:
-		return nil, badRequest(fmt.Sprintf("count is %d, and must be from 0 to %d", count, mostTaken))
-	}
-	all := []object{}
-	return all, r.connected(func(c *connection) error {
-		if mode.browse {
-			var err error
-			all, err = c.browse(r, int(count), encoding, truncate)
-			return err
-		}
-		taken, err := c.take(r, int(count), mode.noAck, encoding, truncate)
-		all = append(all, taken...)
-		if err != nil { // the client gets none of them, so the end of the session must not count a failed delivery
-			c.session.Settle(0, 0, true, queue.Shown)
-		} else {
-			c.session.Settle(0, 0, true, mode.outcome)
-		}
-		return cmp.Or(err, c.Flush())
-	})
-}
-
-func (c *connection) take(r *request, count int, noAck bool, encoding string, truncate int64) (all []object, err error) {
-	var out frontend.Output // only for its accounting: the messages go out as JSON
-	out.Bind(&frontend.Conn{Config: &frontend.Config{Broker: r.api.Broker}, Client: c.Connection})
-	bytes := int64(0)
-	for range count {
-		found, err := c.Take(r.names["queue"], c.session, noAck)
-		if err != nil {
-			return all, err
-		}
-		if !found || len(c.deliveries) == 0 {
-			break
-		}
-		d := c.deliveries[0]
-		c.deliveries = c.deliveries[:0]
-		err = out.View.Read(d.LSN, func(record segment.Record) error {
-			out.Trace(&d, record)
-			one, err := taken(record, &d, encoding, truncate)
-			all = append(all, one)
-			return err
-		})
-		out.Count(&d)
-		out.Finish()
-		if err != nil {
-			return all, err
-		}
-		if bytes += int64(d.Size); bytes > mostTakenBytes {
-			break
-		}
-	}
-	return all, nil
-}
-
-// browse shows the first messages of a queue, which notices nothing.
-func (c *connection) browse(r *request, count int, encoding string, truncate int64) (all []object, err error) {
-	view := r.api.Broker.NewView()
-	defer view.Release()
-	next, err := c.Browse(r.names["queue"])
-	all = []object{}
-	var lsns []segment.LSN
-	for bytes := int64(0); err == nil && len(all) < count; {
-		if lsns, err = next(lsns[:0]); len(lsns) == 0 {
-			break
-		}
-		for _, lsn := range lsns[:min(len(lsns), count-len(all))] {
-			var one object
-			err := view.Read(lsn, func(record segment.Record) (err error) {
-				one, err = taken(record, &queue.Delivery{LSN: lsn}, encoding, truncate)
-				return err
-			})
-			if errors.Is(err, wal.ErrGone) { // it has been consumed meanwhile
-				continue
-			}
-			if err != nil {
-				return all, err
-			}
-			delete(one, "redelivered") // nobody asked the queue
-			delete(one, "message_count")
-			one["record"] = lsn
-			all = append(all, one)
-			if bytes += int64(one["payload_bytes"].(int)); bytes > mostTakenBytes {
-				return all, nil
-			}
-		}
-	}
-	return all, err
-}
-
-func taken(record segment.Record, d *queue.Delivery, encoding string, truncate int64) (object, error) {
-	m, err := message.Stored(record)
-	if err != nil {
-		return nil, err
-	}
-	raw := m.VisibleHeader()
-	if d.Returns > 0 {
-		raw = message.WithReturns(raw, d.Returns.Acquisitions(), d.Returns.Failures())
-	}
-	header, err := amqp.ParseHeader(raw)
-	if err != nil {
-		return nil, err
-	}
-	p, err := header.Properties()
-	if err != nil {
-		return nil, err
-	}
-	payload := m.Body[0]
-	if truncate >= 0 && int64(len(payload)) > truncate {
-		payload = payload[:truncate]
-	}
-	exchange, key := m.Keys.Split()
-	o := object{
-		"payload_bytes": m.Size(), "redelivered": d.Redelivered, "exchange": string(exchange), "routing_key": strings.ToValidUTF8(string(key), "�"),
-		"message_count": d.Remaining, "properties": propertiesObject(&p), "payload_encoding": "string",
-	}
-	if encoding == "auto" && utf8.Valid(payload) {
-		o["payload"] = string(payload)
-	} else {
-		o["payload"], o["payload_encoding"] = base64.StdEncoding.EncodeToString(payload), "base64"
-	}
-	return o, nil
 }
 
 // aliveness sends a message through a queue.

@@ -22,10 +22,15 @@ func openAPI(r *request) (any, error) {
 		operation := object{
 			"summary": e.about, "operationId": strings.ToLower(e.method) + strings.NewReplacer("/", "_", "{", "", "}", "", "-", "_", ".", "_").Replace(e.path),
 			"parameters": parameters, "x-needs": e.need.String(),
-			"responses": object{"default": object{"description": "The answer, or an object with error and reason"}},
+			"responses": object{
+				"default": object{"description": "The answer, or an object with error and reason"},
+				"429":     object{"description": "The user's requests in progress have reached the HTTP API memory limit"},
+			},
 		}
 		if e.method == put || e.method == post {
 			operation["requestBody"] = object{"content": object{"application/json": object{"schema": object{}}}}
+			operation["x-max-body-bytes"] = bodyLimitOf(e.path).bytes
+			operation["responses"].(object)["413"] = object{"description": "The body has too many bytes or JSON values"}
 		}
 		paths[e.path][strings.ToLower(e.method)] = operation
 	}

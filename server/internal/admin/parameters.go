@@ -3,6 +3,7 @@ package admin
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/policy"
@@ -127,26 +128,63 @@ func (r *request) mayChangeParameters() error {
 	return badRequest("Validation failed\n\ncomponent " + r.names["component"] + " not found\n")
 }
 
-// Global parameters are kept for whoever asks for them. The broker heeds the name of the cluster, and those of MQTT.
+// Global parameters are shared by all virtual hosts. The broker itself uses the cluster's name and the parameters of MQTT.
 
-// globals are all global parameters, the name of the cluster among them if nobody has set it.
-func globals(s *access.State) []object {
+const (
+	// mqttParameters begins the names of the parameters that assign MQTT clients to virtual hosts.
+	mqttParameters = "mqtt_"
+	// maxGlobalBytes is how large a user who is not an administrator may make all global parameters together. Each counts with its
+	// name, its value and globalOverhead.
+	maxGlobalBytes = 1 << 20
+	globalOverhead = 256
+)
+
+// globals returns the global parameters that the user may see, with the cluster's name even if nobody has set it.
+func (r *request) globals(s *access.State) []object {
 	all := []object{}
 	if _, ok := s.Parameter(access.ClusterName); !ok {
 		all = append(all, object{"name": access.ClusterName, "value": s.ClusterName()})
 	}
 	for p := range s.Parameters() {
-		all = append(all, object{"name": p.Name, "value": json.RawMessage(p.Value)})
+		if r.user.MayMonitor() || !strings.HasPrefix(p.Name, mqttParameters) {
+			all = append(all, object{"name": p.Name, "value": json.RawMessage(p.Value)})
+		}
 	}
 	return all
 }
 
+// mayChangeGlobal leaves the parameters that the broker uses to administrators.
+func (r *request) mayChangeGlobal(name string) error {
+	if name == access.ClusterName || strings.HasPrefix(name, mqttParameters) {
+		if failed := r.check(administrator); failed != nil {
+			return failed
+		}
+	}
+	return nil
+}
+
+// checkGlobalBytes refuses to grow the global parameters beyond maxGlobalBytes.
+func checkGlobalBytes(s *access.State, changed access.Parameter) error {
+	total := globalOverhead + len(changed.Name) + len(changed.Value)
+	for p := range s.Parameters() {
+		if p.Name != changed.Name {
+			total += globalOverhead + len(p.Name) + len(p.Value)
+		} else if len(changed.Value) <= len(p.Value) {
+			return nil
+		}
+	}
+	if total > maxGlobalBytes {
+		return badRequest(fmt.Sprintf("the limit of %s for all global parameters is reached; only an administrator may exceed it", sizeText(maxGlobalBytes)))
+	}
+	return nil
+}
+
 func listGlobalParameters(r *request) (any, error) {
-	return small(globals(r.api.Broker.Access()), "name", "name", "value"), nil
+	return small(r.globals(r.api.Broker.Access()), "name", "name", "value"), nil
 }
 
 func showGlobalParameter(r *request) (any, error) {
-	for _, p := range globals(r.api.Broker.Access()) {
+	for _, p := range r.globals(r.api.Broker.Access()) {
 		if p["name"] == r.names["parameter"] {
 			return p, nil
 		}
@@ -155,6 +193,9 @@ func showGlobalParameter(r *request) (any, error) {
 }
 
 func putGlobalParameter(r *request) (any, error) {
+	if err := r.mayChangeGlobal(r.names["parameter"]); err != nil {
+		return nil, err
+	}
 	b, err := r.body()
 	if err != nil {
 		return nil, err
@@ -171,10 +212,21 @@ func (r *request) setGlobal(name string, value any) error {
 	if err != nil {
 		return err
 	}
-	return r.changeChecked(access.SetParameter{Parameter: access.Parameter{Name: name, Value: string(text)}})
+	p := access.Parameter{Name: name, Value: string(text)}
+	if !r.user.MayAdminister() {
+		r.api.settingGlobal.Lock()
+		defer r.api.settingGlobal.Unlock()
+		if err := checkGlobalBytes(r.api.Broker.Access(), p); err != nil {
+			return err
+		}
+	}
+	return r.changeChecked(access.SetParameter{Parameter: p})
 }
 
 func clearGlobalParameter(r *request) (any, error) {
+	if err := r.mayChangeGlobal(r.names["parameter"]); err != nil {
+		return nil, err
+	}
 	if _, ok := r.api.Broker.Access().Parameter(r.names["parameter"]); !ok {
 		return nil, notFound
 	}

@@ -189,6 +189,9 @@ type nobody struct{}
 func (nobody) Own(*queue.Queue) {}
 
 func declareQueue(r *request) (any, error) {
+	if err := r.mayUse(access.Configure, access.Queue(r.names["queue"])); err != nil {
+		return nil, err
+	}
 	b, err := r.body()
 	if err != nil {
 		return nil, err

@@ -7,14 +7,17 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-func userObject(s *access.State, u access.User) object {
+// userObject describes a user. An event stream never carries the password hash.
+func (r *request) userObject(s *access.State, u access.User) object {
 	hashing := u.Hashing
 	if hashing == "" {
 		hashing = access.SHA256
 	}
-	return object{
-		"name": u.Name, "password_hash": u.PasswordHash, "hashing_algorithm": string(hashing), "tags": listOf(u.Tags), "limits": limitsObject(s.UserLimits(u.Name)),
+	o := object{"name": u.Name, "hashing_algorithm": string(hashing), "tags": listOf(u.Tags), "limits": limitsObject(s.UserLimits(u.Name))}
+	if !r.live {
+		o["password_hash"] = u.PasswordHash
 	}
+	return o
 }
 
 func limitsObject(l access.Limits) object {
@@ -53,7 +56,7 @@ func listUsers(r *request) (any, error) {
 	var all []object
 	for u := range s.Users() {
 		if !shutOut || !permitted[u.Name] {
-			all = append(all, userObject(s, u))
+			all = append(all, r.userObject(s, u))
 		}
 	}
 	return small(all, "name", "name", "password_hash", "hashing_algorithm", "tags", "limits"), nil
@@ -65,7 +68,7 @@ func showUser(r *request) (any, error) {
 	if !ok {
 		return nil, notFound
 	}
-	return userObject(s, u), nil
+	return r.userObject(s, u), nil
 }
 
 func putUser(r *request) (any, error) {
@@ -136,6 +139,9 @@ func deleteUser(r *request) (any, error) {
 
 func deleteUsers(r *request) (any, error) {
 	data, err := r.raw()
+	if err == nil {
+		err = r.admitJSON(data)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -49,8 +49,18 @@ func New(cfg Config) *Handler {
 	return &Handler{Config: cfg, process: r, turns: make(chan struct{}, atOnce)}
 }
 
-// ServeHTTP writes a page.
+// ServeHTTP writes a page about the whole broker.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h.serve(w, r, view{h, everything})
+}
+
+// ServeScope writes a page about a part of the broker. The caller limits how many are written at once, so that tenants cannot take the
+// turns of the operator's Prometheus.
+func (h *Handler) ServeScope(w http.ResponseWriter, r *http.Request, scope *monitor.Scope) {
+	h.serve(w, r, view{h, scope})
+}
+
+func (h *Handler) serve(w http.ResponseWriter, r *http.Request, v view) {
 	var write func(*page)
 	var err error
 	switch strings.TrimRight(r.URL.Path, "/") {
@@ -58,11 +68,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, "/metrics", http.StatusFound)
 		return
 	case "/metrics":
-		write = h.totals
+		write = v.totals
 	case "/metrics/per-object":
-		write = h.perObject
+		write = v.perObject
 	case "/metrics/detailed":
-		write, err = h.detailed(r.URL.Query())
+		write, err = v.detailed(r.URL.Query())
 	default:
 		http.Error(w, "there are /metrics, /metrics/per-object and /metrics/detailed", http.StatusNotFound)
 		return
@@ -76,12 +86,14 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	select {
-	case h.turns <- struct{}{}:
-		defer func() { <-h.turns }()
-	default:
-		http.Error(w, fmt.Sprintf("%d others are reading metrics now", atOnce), http.StatusServiceUnavailable)
-		return
+	if v.whole() {
+		select {
+		case h.turns <- struct{}{}:
+			defer func() { <-h.turns }()
+		default:
+			http.Error(w, fmt.Sprintf("%d others are reading metrics now", atOnce), http.StatusServiceUnavailable)
+			return
+		}
 	}
 	control := http.NewResponseController(w)
 	_ = control.SetWriteDeadline(time.Now().Add(mostTime)) // a recorder of tests has none

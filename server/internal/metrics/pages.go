@@ -3,50 +3,84 @@ package metrics
 import (
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
-func (h *Handler) look(endpoint string) *scrape {
-	s := &scrape{
-		endpoint: endpoint, version: h.Version, cluster: h.Broker.Access().ClusterName(), uptime: h.Monitor.Uptime(), queues: h.Monitor.Survey(notable),
-		node: h.Monitor.Node(), churn: h.Broker.Churn(), history: h.Broker.HistoryCounts(), logins: h.Broker.LoginCounts(), log: h.Monitor.Log(), mqtt: h.MQTT(),
+// view is what one client may see of the broker.
+type view struct {
+	*Handler
+	scope *monitor.Scope
+}
+
+var everything = &monitor.Scope{VHost: func(string) bool { return true }, Connection: func(*monitor.Connection) bool { return true }}
+
+func (v view) whole() bool { return v.scope == everything }
+
+// scopedMetrics are the brokerMetrics that can be computed for a scope. The others would reveal what happens in other virtual hosts.
+var scopedMetrics = []string{
+	"rabbitmq_identity_info", "rabbitmq_build_info", "rabbitmq_queues", "rabbitmq_consumers", "rabbitmq_connections", "rabbitmq_channels",
+	"rabbitmq_queue_messages_ready", "rabbitmq_queue_messages_unacked", "rabbitmq_queue_messages", "rabbitmq_queue_messages_bytes",
+	"rabbitmq_queue_consumers",
+}
+
+func (v view) look(endpoint string) *scrape {
+	s := &scrape{endpoint: endpoint, version: v.Version, cluster: v.Broker.Access().ClusterName(), queues: v.Monitor.Survey(v.scope.VHost, notable)}
+	if !v.whole() {
+		for _, c := range v.connections() {
+			s.node.Connections++
+			s.node.Channels += c.Channels
+		}
+		return s
 	}
-	s.counts, s.publishers = h.Broker.Counts()
+	s.uptime, s.node, s.log, s.mqtt = v.Monitor.Uptime(), v.Monitor.Node(), v.Monitor.Log(), v.MQTT()
+	s.churn, s.history, s.logins = v.Broker.Churn(), v.Broker.HistoryCounts(), v.Broker.LoginCounts()
+	s.counts, s.publishers = v.Broker.Counts()
 	return s
 }
 
+func (v view) connections() []monitor.Connection {
+	return slices.Clone(slices.DeleteFunc(v.Monitor.Connections(), func(c monitor.Connection) bool { return !v.scope.Connection(&c) }))
+}
+
+// sums writes the selected metrics that are not about single objects, as far as the view has them.
+func (v view) sums(p *page, all []metric, s *scrape, selected selection) {
+	p.metrics(all, s, func(m *heading) (string, bool) {
+		name, ok := selected(m)
+		return name, ok && (v.whole() || slices.Contains(scopedMetrics, m.name))
+	})
+}
+
 // totals is /metrics.
-func (h *Handler) totals(p *page) {
-	s := h.look("aggregated")
+func (v view) totals(p *page) {
+	s := v.look("aggregated")
 	all := func(m *heading) (string, bool) { return m.name, true }
-	p.metrics(brokerMetrics, s, all)
-	p.metrics(logMetrics, s, all)
-	p.metrics(mqttMetrics, s, all)
-	objects(p, queueColumns, isNotable, func() []observed { return h.observe(s.queues.Notable) }, queueLabels)
-	h.runtime(p)
+	v.sums(p, brokerMetrics, s, all)
+	v.sums(p, logMetrics, s, all)
+	v.sums(p, mqttMetrics, s, all)
+	objects(p, queueColumns, isNotable, func() []observed { return v.observe(s.queues.Notable) }, queueLabels)
+	v.runtime(p)
 }
 
 // perObject is /metrics/per-object: all that /metrics has, but of each object where there are numbers of its own.
-func (h *Handler) perObject(p *page) {
-	s := h.look("per-object")
+func (v view) perObject(p *page) {
+	s := v.look("per-object")
 	single := make(map[string]bool)
 	each := func(m *heading) (string, bool) {
 		single[m.name] = true
 		return m.name, true
 	}
-	h.objects(p, each, func(*monitor.Depth) bool { return true })
-	p.metrics(brokerMetrics, s, func(m *heading) (string, bool) { return m.name, !single[m.name] })
-	p.metrics(logMetrics, s, each)
-	p.metrics(mqttMetrics, s, each)
-	h.runtime(p)
+	v.objects(p, each, func(*monitor.Depth) bool { return true })
+	v.sums(p, brokerMetrics, s, func(m *heading) (string, bool) { return m.name, !single[m.name] })
+	v.sums(p, logMetrics, s, each)
+	v.sums(p, mqttMetrics, s, each)
+	v.runtime(p)
 }
 
 // detailed is /metrics/detailed, with the groups of metrics that are asked for. Groups that only RabbitMQ has are empty.
-func (h *Handler) detailed(query url.Values) (write func(*page), err error) {
+func (v view) detailed(query url.Values) (write func(*page), err error) {
 	wanted := make(map[string]bool)
 	for _, group := range query["family"] {
 		if !slices.Contains(groups(), group) && !slices.Contains(groupsOfRabbitMQ, group) {
@@ -54,16 +88,16 @@ func (h *Handler) detailed(query url.Values) (write func(*page), err error) {
 		}
 		wanted[group] = true
 	}
-	name, err := regexp.Compile(query.Get("queue"))
+	name, err := monitor.CompileFilter(query.Get("queue"))
 	if err != nil {
 		return nil, fmt.Errorf("queue is not a regular expression: %w", err)
 	}
 	selected, vhosts := byGroup(wanted), query["vhost"]
 	return func(p *page) {
-		s := h.look("detailed")
+		s := v.look("detailed")
 		p.metrics(brokerMetrics[:1], s, func(m *heading) (string, bool) { return m.name, true }) // who it is
-		p.metrics(brokerMetrics, s, selected)
-		h.objects(p, selected, func(q *monitor.Depth) bool {
+		v.sums(p, brokerMetrics, s, selected)
+		v.objects(p, selected, func(q *monitor.Depth) bool {
 			return (len(vhosts) == 0 || slices.Contains(vhosts, q.VHost)) && name.MatchString(q.Name)
 		})
 	}, nil
@@ -99,19 +133,22 @@ func groups() []string {
 }
 
 // objects writes what is selected of queues that pass, exchanges, connections and channels.
-func (h *Handler) objects(p *page, selected selection, pass func(*monitor.Depth) bool) {
+func (v view) objects(p *page, selected selection, pass func(*monitor.Depth) bool) {
 	objects(p, queueColumns, selected, func() []observed {
 		var all []monitor.Depth
-		for q := range h.Monitor.Depths(func(string) bool { return true }) {
+		for q := range v.Monitor.Depths(v.scope.VHost) {
 			if pass(q) {
 				all = append(all, *q)
 			}
 		}
-		return h.observe(all)
+		return v.observe(all)
 	}, queueLabels)
 	objects(p, exchangeColumns, selected, func() (all []exchange) {
-		for _, host := range h.Broker.Hosts() {
-			for name, x := range h.Monitor.Exchanges(host.Name) {
+		for _, host := range v.Broker.Hosts() {
+			if !v.scope.VHost(host.Name) {
+				continue
+			}
+			for name, x := range v.Monitor.Exchanges(host.Name) {
 				all = append(all, exchange{host.Name, name, x.Now})
 			}
 		}
@@ -120,7 +157,7 @@ func (h *Handler) objects(p *page, selected selection, pass func(*monitor.Depth)
 	var connections []monitor.Connection // those of the channels are the same
 	open := func() []monitor.Connection {
 		if connections == nil {
-			connections = h.Monitor.Connections()
+			connections = v.connections()
 		}
 		return connections
 	}
@@ -138,8 +175,11 @@ func (h *Handler) observe(queues []monitor.Depth) []observed {
 }
 
 // runtime writes what the Go runtime and the kernel say of the process.
-func (h *Handler) runtime(p *page) {
-	families, _ := h.process.Gather() // what cannot be read is left out: the rest of the page is worth having
+func (v view) runtime(p *page) {
+	if !v.whole() {
+		return
+	}
+	families, _ := v.process.Gather() // what cannot be read is left out: the rest of the page is worth having
 	for _, f := range families {
 		p.write(f)
 	}

@@ -54,13 +54,13 @@ type Survey struct {
 	Notable                             []Depth // by virtual host and name
 }
 
-// Survey looks at all queues. Those with the most messages are notable, and those with the oldest, which keep the log from being
-// shortened: at most so many of each, however many queues there are.
-func (m *Monitor) Survey(most int) Survey {
+// Survey looks at the queues of the virtual hosts that pass. Those with the most messages are notable, and so are those with the
+// oldest, which keep the log from being shortened. most bounds each of the two groups.
+func (m *Monitor) Survey(pass func(vhost string) bool, most int) Survey {
 	var s Survey
 	full := ranking{most: most, of: func(d *Depth) uint64 { return uint64(d.Messages()) }}
 	old := ranking{most: most, of: func(d *Depth) uint64 { return -uint64(d.Oldest) }} // 0 without a message
-	for d := range m.Depths(func(string) bool { return true }) {
+	for d := range m.Depths(pass) {
 		s.Queues++
 		s.Ready += d.Ready
 		s.Unsettled += d.Unsettled

@@ -1,0 +1,267 @@
+package admin
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// ackMode says what becomes of the messages that a request gets.
+type ackMode struct {
+	outcome queue.Outcome
+	noAck   bool
+	browse  bool // they are not taken at all; RabbitMQ has no such mode
+}
+
+var ackModes = map[string]ackMode{
+	"browse":           {browse: true},
+	"ack_requeue_true": {outcome: queue.Shown}, "reject_requeue_true": {outcome: queue.Returned},
+	"ack_requeue_false": {noAck: true}, "reject_requeue_false": {outcome: queue.Rejected},
+}
+
+const (
+	// maxGot is how many messages one request may get. It gets no further one after maxGotBytes.
+	maxGot      = 10_000
+	maxGotBytes = 64 << 20
+	// payloadChunk is how much of a payload is encoded at once. It is a multiple of 3, so base64 pads only the last chunk.
+	payloadChunk = 6 << 10
+)
+
+// fetch is an answer that gets messages from a queue. It encodes each payload straight from the log, so its memory depends neither on
+// the number of messages nor on the size of their payloads.
+type fetch struct {
+	ackMode
+	count    int
+	base64   bool  // for text too
+	truncate int64 // negative keeps whole payloads
+
+	r       *request
+	out     *bufio.Writer
+	written int   // messages
+	bytes   int64 // of their payloads, before truncation
+	held    int   // the size of the largest encoded properties so far
+}
+
+func getMessages(r *request) (any, error) {
+	if _, err := r.queue(); err != nil {
+		return nil, err
+	}
+	if err := r.mayUse(access.Read, access.Queue(r.names["queue"])); err != nil {
+		return nil, err
+	}
+	b, err := r.body()
+	if err != nil {
+		return nil, err
+	}
+	b.need("count", "encoding")
+	count, truncate := b.number("count", 1), b.number("truncate", -1)
+	name := b.text("ackmode")
+	if name == "" {
+		name = "ack_requeue_true"
+		if b.has("requeue") && !b.flag("requeue", true) { // before RabbitMQ 3.7
+			name = "ack_requeue_false"
+		}
+	}
+	mode, known := ackModes[name]
+	encoding := b.text("encoding")
+	switch {
+	case b.fault != nil:
+		return nil, b.fault
+	case !known:
+		return nil, badRequest(fmt.Sprintf("ackmode is %q, not ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false or browse", name))
+	case encoding != "auto" && encoding != "base64":
+		return nil, badRequest(fmt.Sprintf("encoding is %q, not auto or base64", encoding))
+	case count < 0 || count > maxGot:
+		return nil, badRequest(fmt.Sprintf("count is %d, and must be from 0 to %d", count, maxGot))
+	}
+	return &fetch{ackMode: mode, count: int(count), base64: encoding == "base64", truncate: truncate, r: r}, r.memory.reserve(streamCost)
+}
+
+// write implements list. The answer ends only after the messages are settled.
+func (f *fetch) write(w http.ResponseWriter, r *request) error {
+	w.Header().Set("Content-Type", "application/json")
+	f.out = bufio.NewWriterSize(w, 32<<10)
+	_ = f.out.WriteByte('[')
+	err := r.connected(func(c *connection) error {
+		if f.browse {
+			return f.browseQueue(c)
+		}
+		err, outcome := f.take(c), f.outcome
+		if err != nil { // the client gets no valid answer, so the end of the session must not count a failed delivery
+			outcome = queue.Shown
+		}
+		c.session.Settle(0, 0, true, outcome)
+		return cmp.Or(err, c.Flush())
+	})
+	if err != nil {
+		return err
+	}
+	_ = f.out.WriteByte(']')
+	return f.out.Flush()
+}
+
+// wantsMore reports whether to get another message. A user who is short of memory gets fewer messages, or a refusal instead of none.
+func (f *fetch) wantsMore() (bool, error) {
+	if f.written == f.count || f.bytes > maxGotBytes {
+		return false, nil
+	}
+	err := f.r.memory.checkRoom()
+	if err != nil && f.written > 0 {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (f *fetch) take(c *connection) error {
+	var out frontend.Output // only for its accounting: the messages go out as JSON
+	out.Bind(&frontend.Conn{Config: &frontend.Config{Broker: f.r.api.Broker}, Client: c.Connection})
+	for {
+		if more, err := f.wantsMore(); !more {
+			return err
+		}
+		found, err := c.Take(f.r.names["queue"], c.session, f.noAck)
+		if err != nil && f.noAck && f.written > 0 {
+			return nil // the messages so far have left the queue, so the client must get them
+		}
+		if err != nil || !found || len(c.deliveries) == 0 {
+			return err
+		}
+		d := c.deliveries[0]
+		c.deliveries = c.deliveries[:0]
+		err = out.View.Read(d.LSN, func(record segment.Record) error {
+			out.Trace(&d, record)
+			return f.writeMessage(record, d.Returns, object{"redelivered": d.Redelivered, "message_count": d.Remaining})
+		})
+		out.Count(&d)
+		out.Finish()
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// browseQueue writes the first messages of the queue without taking them.
+func (f *fetch) browseQueue(c *connection) error {
+	name := f.r.names["queue"]
+	next, err := c.Browse(name)
+	if err != nil {
+		return err
+	}
+	view := f.r.api.Broker.NewView()
+	var lsns []segment.LSN
+	for {
+		if lsns, err = next(lsns[:0]); len(lsns) == 0 {
+			return err
+		}
+		for _, lsn := range lsns {
+			if more, err := f.wantsMore(); !more {
+				return err
+			}
+			if err := c.MayUse(access.Read, access.Queue(name)); err != nil {
+				return err
+			}
+			err := view.Read(lsn, func(record segment.Record) error { return f.writeMessage(record, 0, object{"record": lsn}) })
+			view.Release()
+			if err != nil && !errors.Is(err, wal.ErrGone) { // unless it has been consumed meanwhile
+				return err
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// writeMessage writes a message, together with the fields in o.
+func (f *fetch) writeMessage(record segment.Record, returns queue.Returns, o object) error {
+	m, err := message.Stored(record)
+	if err != nil {
+		return err
+	}
+	payload := m.Body[0]
+	if f.truncate >= 0 && int64(len(payload)) > f.truncate {
+		payload = payload[:f.truncate]
+	}
+	isText := !f.base64 && utf8.Valid(payload)
+	if o["payload_encoding"] = "base64"; isText {
+		o["payload_encoding"] = "string"
+	}
+	var fields []byte
+	err = f.r.memory.inTurn(func() (err error) {
+		fields, err = encodeFields(&m, returns, o)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if len(fields) > f.held {
+		f.r.memory.hold(int64(len(fields) - f.held))
+		f.held = len(fields)
+	}
+	if f.written > 0 {
+		_ = f.out.WriteByte(',') // the writer keeps its first error
+	}
+	f.written++
+	f.bytes += int64(m.Size())
+	_, _ = f.out.Write(fields[:len(fields)-1])
+	_, _ = f.out.WriteString(`,"payload":"`)
+	writePayload(f.out, payload, isText)
+	_, err = f.out.WriteString(`"}`)
+	return err
+}
+
+// encodeFields adds everything about a message but its payload to o, and encodes it.
+func encodeFields(m *message.Message, returns queue.Returns, o object) ([]byte, error) {
+	raw := m.VisibleHeader()
+	if returns > 0 {
+		raw = message.WithReturns(raw, returns.Acquisitions(), returns.Failures())
+	}
+	header, err := amqp.ParseHeader(raw)
+	if err != nil {
+		return nil, err
+	}
+	p, err := header.Properties()
+	if err != nil {
+		return nil, err
+	}
+	exchange, key := m.Keys.Split()
+	o["payload_bytes"], o["exchange"], o["routing_key"] = m.Size(), string(exchange), strings.ToValidUTF8(string(key), "�")
+	o["properties"] = propertiesObject(&p)
+	defer clear(o) // decoded headers are much larger than encoded ones
+	return json.Marshal(o)
+}
+
+// writePayload writes the contents of a JSON string: valid UTF-8 as text, or anything in base64.
+func writePayload(out *bufio.Writer, payload []byte, isText bool) {
+	var encoded []byte
+	for len(payload) > 0 {
+		n := min(len(payload), payloadChunk)
+		if isText {
+			for n < len(payload) && !utf8.RuneStart(payload[n]) {
+				n++
+			}
+			quoted, _ := json.Marshal(string(payload[:n])) // a string always encodes
+			encoded = quoted[1 : len(quoted)-1]
+		} else {
+			encoded = base64.StdEncoding.AppendEncode(encoded[:0], payload[:n])
+		}
+		if _, err := out.Write(encoded); err != nil {
+			return
+		}
+		payload = payload[n:]
+	}
+}
