@@ -32,10 +32,11 @@ func (r *Router[Q]) Bind(b Binding) (added bool, err error) {
 	if id.arguments != r.lastArguments {
 		r.lastArguments = id.arguments
 	}
+	b.Source = x.declared.Name // share the string
 	made := &binding[Q]{declared: b, arguments: r.lastArguments, source: x, destination: destination}
 	x.bindings[made.identity()] = made
 	destination.attach(made)
-	x.matcher.add(made)
+	r.match(made)
 	x.live++
 	r.listed.bindings.ReplaceOrInsert(made, struct{}{})
 	r.changed()

@@ -93,7 +93,7 @@ func (v *vertex[Q]) detach(b *binding[Q]) {
 	v.incoming[b.incomingPos] = moved
 	moved.incomingPos = b.incomingPos
 	v.incoming[last] = nil
-	v.incoming = v.incoming[:last]
+	v.incoming = shrunk(v.incoming[:last])
 	if b.source.heedsUnlinked() {
 		v.heeded--
 	}
@@ -136,8 +136,8 @@ func (k *bucket[Q]) remove(b *binding[Q]) {
 	pos, last := b.bucketPos, len(k.bindings)-1
 	k.bindings[pos], k.targets[pos] = k.bindings[last], k.targets[last]
 	k.bindings[pos].bucketPos = pos
-	k.bindings = slices.Delete(k.bindings, last, last+1)
-	k.targets = slices.Delete(k.targets, last, last+1)
+	k.bindings = shrunk(slices.Delete(k.bindings, last, last+1))
+	k.targets = shrunk(slices.Delete(k.targets, last, last+1))
 }
 
 // compare orders bindings for listing: by source, kind, destination, key, arguments. One that waits

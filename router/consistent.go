@@ -38,6 +38,8 @@ type consistentMatcher[Q comparable] struct {
 
 	counting map[uint32]*binding[Q]   // by id of the destination
 	waiting  map[uint32][]*binding[Q] // likewise, each sorted
+
+	peakCounting, peakWaiting int // see without
 }
 
 // hashed is the part of a message that is hashed.
@@ -139,9 +141,9 @@ func (m *consistentMatcher[Q]) remove(b *binding[Q]) {
 	}
 	last := len(m.shares) - 1
 	m.shares[b.bucketPos] = m.shares[last] // as the bucket moves the binding
-	m.shares = m.shares[:last]
+	m.shares = shrunk(m.shares[:last])
 	m.bucket.remove(b)
-	delete(m.counting, id)
+	m.counting = without(m.counting, id, &m.peakCounting)
 	if waiting := m.waiting[id]; len(waiting) > 0 {
 		next := waiting[0]
 		m.stopWaiting(id, 0)
@@ -152,9 +154,9 @@ func (m *consistentMatcher[Q]) remove(b *binding[Q]) {
 // stopWaiting takes a binding out of those that wait.
 func (m *consistentMatcher[Q]) stopWaiting(id uint32, pos int) {
 	m.waiting[id][pos].waiting.Store(false)
-	m.waiting[id] = slices.Delete(m.waiting[id], pos, pos+1)
+	m.waiting[id] = shrunk(slices.Delete(m.waiting[id], pos, pos+1))
 	if len(m.waiting[id]) == 0 {
-		delete(m.waiting, id)
+		m.waiting = without(m.waiting, id, &m.peakWaiting)
 	}
 }
 

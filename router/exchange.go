@@ -82,6 +82,7 @@ type exchange[Q comparable] struct {
 	declared  Exchange
 	alternate string // in effect; empty for none
 	bindings  map[identity]*binding[Q]
+	peak      int // of bindings: see without
 	matcher   matcher[Q]
 	chooses   bool // among its bindings: see Exchange.Chooses
 	live      int  // bindings whose destination is there; right for auto-delete exchanges only

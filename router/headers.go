@@ -86,7 +86,7 @@ func (m *headersMatcher[Q]) remove(b *binding[Q]) {
 	m.rules[position] = m.rules[last] // as the bucket moves the binding
 	m.rules[position].position = position
 	m.rules[last] = nil
-	m.rules = m.rules[:last]
+	m.rules = shrunk(m.rules[:last])
 	m.bucket.remove(b)
 }
 

@@ -19,6 +19,8 @@ type headersIndex struct {
 	slots  []*headerName // the same, dense
 	// Conditions on values, by hash of name and value. Different ones with one hash share a list.
 	values map[uint64][]filed
+
+	peakNames, peakValues int // see without
 }
 
 // headerName is a header that conditions which are filed ask for.
@@ -145,7 +147,7 @@ func (x *headersIndex) remove(r *rule) {
 		x.always[r.always] = x.always[last]
 		x.always[r.always].always = r.always
 		x.always[last] = nil
-		x.always = x.always[:last]
+		x.always = shrunk(x.always[:last])
 		return
 	}
 	for i := range r.conditions {
@@ -165,7 +167,7 @@ func (x *headersIndex) unfile(c *condition) {
 		if list := removeFiled(x.values[hash], c.at); len(list) > 0 {
 			x.values[hash] = list
 		} else {
-			delete(x.values, hash)
+			x.values = without(x.values, hash, &x.peakValues)
 		}
 	}
 	if n.valued+len(n.present) == 0 {
@@ -174,12 +176,12 @@ func (x *headersIndex) unfile(c *condition) {
 }
 
 func (x *headersIndex) forget(n *headerName) {
-	delete(x.names, n.name)
+	x.names = without(x.names, n.name, &x.peakNames)
 	last := len(x.slots) - 1
 	x.slots[n.slot] = x.slots[last]
 	x.slots[n.slot].slot = n.slot
 	x.slots[last] = nil
-	x.slots = x.slots[:last]
+	x.slots = shrunk(x.slots[:last])
 }
 
 // removeFiled moves the last one into the gap.
@@ -189,5 +191,5 @@ func removeFiled(list []filed, at int) []filed {
 	list[at] = moved
 	moved.rule.conditions[moved.condition].at = at
 	list[last] = filed{}
-	return list[:last]
+	return shrunk(list[:last])
 }

@@ -28,6 +28,7 @@ func (m defaultMatcher[Q]) matchKey(s *Scratch[Q], key []byte) {
 // directMatcher matches binding keys that equal a routing key, octet by octet (7.2).
 type directMatcher[Q comparable] struct {
 	keys map[string]*bucket[Q]
+	peak int // of keys: see without
 }
 
 func (m *directMatcher[Q]) check(*Binding) error { return nil }
@@ -45,7 +46,7 @@ func (m *directMatcher[Q]) remove(b *binding[Q]) {
 	k := m.keys[b.declared.Key]
 	k.remove(b)
 	if k.empty() {
-		delete(m.keys, b.declared.Key)
+		m.keys = without(m.keys, b.declared.Key, &m.peak)
 	}
 }
 

@@ -48,8 +48,8 @@ func (m *modulusMatcher[Q]) remove(b *binding[Q]) {
 	pos, _ := m.find(b)
 	m.names[pos].users--
 	if m.names[pos].users == 0 {
-		m.names = slices.Delete(m.names, pos, pos+1)
-		m.targets = slices.Delete(m.targets, pos, pos+1)
+		m.names = shrunk(slices.Delete(m.names, pos, pos+1))
+		m.targets = shrunk(slices.Delete(m.targets, pos, pos+1))
 	}
 }
 

@@ -35,10 +35,14 @@ func (m *removal[Q]) report(asked int) Removed {
 // itself. A source that is being deleted already is off the map, and left to whoever deletes it.
 func (r *Router[Q]) removeBinding(b *binding[Q], out *removal[Q]) {
 	x := b.source
-	delete(x.bindings, b.identity())
+	if r.exchanges[x.declared.Name] == x {
+		x.bindings = without(x.bindings, b.identity(), &x.peak)
+	} else {
+		delete(x.bindings, b.identity()) // the caller may be ranging over the map
+	}
 	b.destination.detach(b)
 	r.listed.bindings.Delete(b)
-	x.matcher.remove(b)
+	r.unmatch(b)
 	if b.destination.linked(now) {
 		x.live--
 	}
@@ -56,6 +60,7 @@ func (r *Router[Q]) removeBinding(b *binding[Q], out *removal[Q]) {
 func (r *Router[Q]) deleteExchange(x *exchange[Q], out *removal[Q]) {
 	delete(r.exchanges, x.declared.Name)
 	r.listed.exchanges.Delete(x.declared.Name)
+	r.footprint = r.footprint.Minus(x.declared.Footprint())
 	out.exchanges = append(out.exchanges, x.declared)
 	for _, b := range x.bindings {
 		r.removeBinding(b, out)

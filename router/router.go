@@ -20,6 +20,8 @@ type Router[Q comparable] struct {
 	// lastArguments are those of the binding that was made last, in canonical form. The next one shares them if it has the same.
 	lastArguments string
 
+	footprint Footprint
+
 	generation atomic.Uint64 // written under the owner's write lock, read without
 
 	markings *spareMarkings // apart from the rest, which all routings read: these they write
@@ -61,6 +63,7 @@ func (r *Router[Q]) install(e Exchange, m matcher[Q]) {
 	x.self = target[Q]{id: r.ids.take(), exchange: x}
 	x.resolveAlternate()
 	r.exchanges[e.Name] = x
+	r.footprint = r.footprint.Plus(e.Footprint())
 	r.listed.exchanges.ReplaceOrInsert(e.Name, e)
 }
 

@@ -9,7 +9,9 @@ type topicMatcher[Q comparable] struct {
 	root topicNode[Q]
 	// words has every word of the patterns but '*' and '#'.
 	words map[string]*topicWord
+	peak  int // of words: see without
 	ids   *idPool
+	bytes int64 // the footprint of the nodes and words
 }
 
 // topicWord is a word of patterns. Its id is what a Scratch marks it by.
@@ -46,11 +48,13 @@ func (m *topicMatcher[Q]) child(at *topicNode[Q], word string) *topicNode[Q] {
 	case "*":
 		if at.star == nil {
 			at.star = &topicNode[Q]{}
+			m.bytes += nodeBytes
 		}
 		return at.star
 	case "#":
 		if at.hash == nil {
 			at.hash = &topicNode[Q]{}
+			m.bytes += nodeBytes
 		}
 		return at.hash
 	}
@@ -58,11 +62,13 @@ func (m *topicMatcher[Q]) child(at *topicNode[Q], word string) *topicNode[Q] {
 	if !ok {
 		w = &topicWord{id: m.ids.take()}
 		m.words[strings.Clone(word)] = w // cloned, or the map would hold the whole key for one word
+		m.bytes += wordBytes + int64(len(word))
 	}
 	if found := at.children.find(w.id); found != nil {
 		return found
 	}
 	w.uses++
+	m.bytes += nodeBytes
 	return at.children.add(w.id)
 }
 
@@ -85,6 +91,7 @@ func (m *topicMatcher[Q]) removeBelow(at *topicNode[Q], words []string, b *bindi
 	if !child.useless() {
 		return
 	}
+	m.bytes -= nodeBytes
 	switch words[0] {
 	case "*":
 		at.star = nil
@@ -94,7 +101,8 @@ func (m *topicMatcher[Q]) removeBelow(at *topicNode[Q], words []string, b *bindi
 		w := m.words[words[0]]
 		at.children.remove(w.id)
 		if w.uses--; w.uses == 0 {
-			delete(m.words, words[0])
+			m.words = without(m.words, words[0], &m.peak)
+			m.bytes -= wordBytes + int64(len(words[0]))
 			m.ids.give(w.id)
 		}
 	}
@@ -151,12 +159,20 @@ func (c *topicChildren[Q]) add(word uint32) *topicNode[Q] {
 	case c.index != nil:
 		c.index[word] = len(c.list) - 1
 	case len(c.list) == indexFrom:
-		c.index = make(map[uint32]int, 2*indexFrom)
-		for i := range c.list {
-			c.index[c.list[i].word] = i
-		}
+		c.reindex()
 	}
 	return node
+}
+
+// reindex builds the index, or drops it if the list is short.
+func (c *topicChildren[Q]) reindex() {
+	if c.index = nil; len(c.list) < indexFrom {
+		return
+	}
+	c.index = make(map[uint32]int, 2*len(c.list))
+	for i := range c.list {
+		c.index[c.list[i].word] = i
+	}
 }
 
 // remove moves the last child into the gap.
@@ -181,5 +197,8 @@ func (c *topicChildren[Q]) remove(word uint32) {
 	c.list = c.list[:last]
 	if last == 0 {
 		*c = topicChildren[Q]{}
+	} else if oversized(last, cap(c.list)) {
+		c.list = shrunk(c.list)
+		c.reindex()
 	}
 }

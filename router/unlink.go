@@ -29,6 +29,7 @@ func (r *Router[Q]) UnlinkExchange(name string, most int) error {
 func (r *Router[Q]) unlinkExchange(x *exchange[Q]) {
 	delete(r.exchanges, x.declared.Name)
 	r.listed.exchanges.Delete(x.declared.Name)
+	r.footprint = r.footprint.Minus(x.declared.Footprint())
 	r.unlink(&x.vertex)
 }
 

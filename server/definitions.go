@@ -52,6 +52,7 @@ func (f *definitionsFile) read(path string, strict bool) (*definitions.Definitio
 	if err != nil {
 		return nil, fmt.Errorf("definitions: %w", err)
 	}
+	d.Unlimited = true // a client that has filled its virtual host must not keep the broker from starting
 	if d.Strict = strict; strict && d.Skipped.Err() != nil {
 		return nil, fmt.Errorf("definitions: %w", d.Skipped.Err())
 	}

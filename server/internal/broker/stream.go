@@ -51,6 +51,9 @@ func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consume
 // this sync justifies that. On a full disk the consumer starts without it, and the place is logged once there is room.
 func (vh *VHost) enrol(q *queue.Queue, c *queue.Consumer) error {
 	b := vh.broker
+	if err := vh.CheckStoredOffset(q, c.Tag); err != nil {
+		return err
+	}
 	vh.Queues.Lock()
 	unlogged := q.Enrol(c)
 	vh.unlockState()

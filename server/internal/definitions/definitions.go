@@ -29,6 +29,8 @@ type Definitions struct {
 	Skipped Faults
 	// Strict is for the caller to set: what the broker would have to skip is a fault.
 	Strict bool
+	// Unlimited is for the caller to set: the objects are created even if they exceed a virtual host's memory limit.
+	Unlimited bool
 }
 
 // User is a user who should exist.

@@ -10,7 +10,7 @@ type Overrun struct {
 // Overruns returns what has happened since it was asked last: for each policy the last name.
 func (s *Set) Overruns() []Overrun {
 	var found []Overrun
-	for _, list := range [][]entry{s.user, s.operator} {
+	for _, list := range [][]Compiled{s.user, s.operator} {
 		for i := range list {
 			if name, ok := list[i].pattern.Overrun(); ok {
 				found = append(found, Overrun{Policy: list[i].Name, Operator: list[i].Operator, Name: name})

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/pattern"
 )
@@ -13,31 +14,46 @@ import (
 // Set holds the policies of one virtual host. The zero value is empty. Put and Delete need to be alone;
 // whatever only reads may be called concurrently. A copy of a Set stays as it is, whatever becomes of the Set.
 type Set struct {
-	user, operator []entry // in the order of precedence: the first that matches applies
+	user, operator []Compiled // in the order of precedence: the first that matches applies
 }
 
-type entry struct {
+// Compiled is a policy with its compiled pattern.
+type Compiled struct {
 	Policy
-	pattern *pattern.Pattern
+	pattern   *pattern.Pattern
+	footprint router.Footprint
 }
 
-// Put adds a policy, or replaces the one of the same name in its list. Whoever lets a new policy in calls
-// Validate before; here only a pattern that does not compile is an error, and then nothing has changed.
-func (s *Set) Put(p Policy) (replaced bool, err error) {
+// Compile compiles the policy's pattern.
+func (p Policy) Compile() (*Compiled, error) {
 	compiled, err := pattern.Compile(p.Pattern)
 	if err != nil {
-		return false, fmt.Errorf("policy %q: %w", p.Name, err)
+		return nil, fmt.Errorf("policy %q: %w", p.Name, err)
 	}
-	replaced = s.Delete(p.Name, p.Operator)
-	list := s.list(p.Operator)
-	e := entry{Policy: p, pattern: compiled}
-	at, _ := slices.BinarySearchFunc(*list, e, precedence)
-	*list = slices.Insert(slices.Clip(*list), at, e) // which makes another array
-	return replaced, nil
+	return &Compiled{p, compiled, p.Footprint()}, nil
+}
+
+// Put adds a policy, or replaces the one of the same name in its list. The caller validates a new policy first.
+// Put fails only if the pattern does not compile, and then changes nothing.
+func (s *Set) Put(p Policy) (replaced bool, err error) {
+	compiled, err := p.Compile()
+	if err != nil {
+		return false, err
+	}
+	return s.PutCompiled(compiled), nil
+}
+
+// PutCompiled is Put for a policy that is compiled already.
+func (s *Set) PutCompiled(c *Compiled) (replaced bool) {
+	replaced = s.Delete(c.Name, c.Operator)
+	list := s.list(c.Operator)
+	at, _ := slices.BinarySearchFunc(*list, *c, precedence)
+	*list = slices.Insert(slices.Clip(*list), at, *c) // which makes another array
+	return replaced
 }
 
 // precedence puts the highest priority first; of two alike the smallest name (POL-01).
-func precedence(a, b entry) int {
+func precedence(a, b Compiled) int {
 	return cmp.Or(-cmp.Compare(a.Priority, b.Priority), cmp.Compare(a.Name, b.Name))
 }
 
@@ -45,7 +61,7 @@ func precedence(a, b entry) int {
 func (s *Set) Delete(name string, operator bool) bool {
 	list := s.list(operator)
 	before := len(*list)
-	*list = slices.DeleteFunc(slices.Clone(*list), func(e entry) bool { return e.Name == name })
+	*list = slices.DeleteFunc(slices.Clone(*list), func(e Compiled) bool { return e.Name == name })
 	return len(*list) < before
 }
 
@@ -69,7 +85,7 @@ func (s *Set) List(operator bool) []Policy {
 	return policies
 }
 
-func (s *Set) list(operator bool) *[]entry {
+func (s *Set) list(operator bool) *[]Compiled {
 	if operator {
 		return &s.operator
 	}
@@ -101,7 +117,7 @@ func (s *Set) apply(name string, covers func(*Policy) bool) Applied {
 	}
 }
 
-func first(list []entry, name string, covers func(*Policy) bool) *Policy {
+func first(list []Compiled, name string, covers func(*Policy) bool) *Policy {
 	for i := range list {
 		if e := &list[i]; covers(&e.Policy) && e.pattern.Match(name) {
 			return &e.Policy

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -14,13 +15,18 @@ import (
 // apply applies a change that the log holds. Its error matters only in a replay, because a leader checks changes before appending them.
 func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 	r := h.Topology.Router
+	defer h.chargeRouter(r.Footprint())
+	exchanges := r.CountExchanges()
 	switch c.Op {
 	case schema.DeclareExchange:
-		_, err := r.Declare(h.WithPolicies(c.Exchange))
+		if c.prepared.exchange == nil {
+			h.prepare(c)
+		}
+		_, err := r.Declare(*c.prepared.exchange)
 		return err
 	case schema.DeleteExchange:
 		err := r.UnlinkExchange(c.Exchange.Name, h.unlinkLimit())
-		h.dropHolding()
+		h.dropHolding(exchanges)
 		return err
 	case schema.DeclareHolding:
 		return h.applyDeclareHolding(c, lsn)
@@ -29,6 +35,7 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 	case schema.DeleteQueue:
 		h.holdRemoval(c, lsn) // first, so that the messages are never unprotected
 		h.applyDeleteQueue(&c.Queue)
+		h.dropHolding(exchanges)
 	case schema.PauseQueue, schema.ResumeQueue:
 		h.applyPause(&c.Queue, c.Op == schema.PauseQueue)
 	case schema.PurgeQueue:
@@ -45,7 +52,7 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 		return err
 	case schema.Unbind:
 		_, err := r.Unbind(c.Binding)
-		h.dropHolding()
+		h.dropHolding(exchanges)
 		return err
 	case schema.PutPolicy, schema.DeletePolicy:
 		return h.applyPolicy(c, at)
@@ -69,10 +76,14 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 	if err != nil {
 		return err
 	}
+	if c.prepared.rules == nil {
+		h.prepare(c)
+	}
+	h.charge(router.Footprint{}, queueFootprint(&d))
 	h.Queues.Lock()
 	defer h.Unlock()
 	// The time only starts the queue's expiry timer, which restarts with the broker.
-	q.SetRules(h.rulesOf(&d), at)
+	q.SetRules(*c.prepared.rules, at)
 	q.Pause(c.paused)
 	if c.untimed {
 		q.Retime()
@@ -99,8 +110,8 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	}
 	h.Topology.Router.UnlinkQueue(d.Name, h.unlinkLimit())
 	h.declarers.remove(q.User)
+	h.releaseQueue(q)
 	delete(h.Topology.rebound, q)
-	h.dropHolding()
 	h.Queues.Lock()
 	defer h.Unlock()
 	delete(h.Queues.ByID, q.ID)

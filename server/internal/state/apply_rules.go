@@ -14,11 +14,15 @@ import (
 func (h *Host) applyPolicy(c *Change, at int64) error {
 	t := &h.Topology
 	c.Policy.VHost = h.Name
+	before := t.Policies.Footprint(c.Policy.Name, c.Policy.Operator)
 	if c.Op == schema.DeletePolicy {
 		t.Policies.Delete(c.Policy.Name, c.Policy.Operator)
+	} else if c.prepared.policy != nil {
+		t.Policies.PutCompiled(c.prepared.policy)
 	} else if _, err := t.Policies.Put(c.Policy); err != nil {
 		return err
 	}
+	h.charge(before, t.Policies.Footprint(c.Policy.Name, c.Policy.Operator))
 	h.policyChanges++
 	if h.of.recovery() != nil {
 		h.ApplyRules(at, func() {})

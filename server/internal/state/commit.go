@@ -16,6 +16,7 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	now := h.of.cfg.Now()
 	for _, c := range changes {
 		c.VHost = h.ID
+		h.prepare(c)
 		s.encoded = c.AppendTo(s.encoded[:0])
 		s.batch.Append(segment.KindTopology, 0, h.ID, now, s.encoded)
 	}

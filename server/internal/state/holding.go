@@ -70,6 +70,7 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	q.SetRules(rules, 0)
 	h.Queues.ByID[d.ID] = q
 	h.Topology.Holding[key] = q
+	h.charge(router.Footprint{}, holdingFootprint(key))
 	if key == clientStateKey {
 		h.Queues.clients = clientState{queue: q, byKey: make(map[string]segment.LSN)}
 		route := h.newRoute([]*queue.Queue{q}, 0, 0)
@@ -79,13 +80,18 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	return nil
 }
 
-// dropHolding deletes the holding queues of deleted exchanges. It must follow every operation that can delete an exchange.
-func (h *Host) dropHolding() {
+// dropHolding deletes the holding queues of deleted exchanges. It must follow every operation that can delete an exchange, and is
+// given the number of exchanges before that operation.
+func (h *Host) dropHolding(exchanges int) {
+	if h.Topology.Router.CountExchanges() == exchanges {
+		return
+	}
 	for key, q := range h.Topology.Holding {
 		if _, ok := h.Topology.Router.Exchange(key.Exchange); ok {
 			continue
 		}
 		delete(h.Topology.Holding, key)
+		h.charge(holdingFootprint(key), router.Footprint{})
 		h.Queues.Lock()
 		delete(h.Queues.ByID, q.ID)
 		q.Delete()

@@ -43,6 +43,8 @@ type Change struct {
 	Restore *Restore
 	// Undone marks the declaration of an exchange that an undo brings back. It continues the deleted exchange of that name.
 	Undone bool
+
+	prepared prepared
 }
 
 // AppendTo appends the payload of a topology record: an AMQP table with its fields sorted by name. It repeats the virtual host's id,

@@ -16,8 +16,13 @@ func (h *Host) AppendStream(b *segment.Batch, q *queue.Queue, change *queue.Stre
 	b.Append(segment.KindTopology, 0, h.ID, now, c.AppendTo(nil))
 }
 
-// ChangeStream applies a logged change with [queue.Queue.ChangeStream], and notes it for the next snapshot.
+// ChangeStream applies a logged change with [queue.Queue.ChangeStream], and notes it for the next snapshot. The append lock is held.
 func (h *Host) ChangeStream(q *queue.Queue, change *queue.StreamState) {
+	if !h.Topology.Deleted {
+		if known, _ := h.Topology.Router.Queue(q.Name); known == q { // a deleted stream has been released
+			h.chargeOffsets(q, change)
+		}
+	}
 	q.ChangeStream(change)
 	h.of.Snapshot.stream(h.ID, q)
 }
@@ -50,6 +55,7 @@ func (h *Host) applyStream(c *Change) {
 	h.Queues.Lock()
 	defer h.Unlock()
 	if q := h.Queues.ByID[c.Queue.ID]; q != nil && q.Stream {
+		h.chargeOffsets(q, c.Stream)
 		q.ApplyStream(c.Stream)
 	}
 }

@@ -26,6 +26,7 @@ func (h *Host) Sweep() (more bool) {
 	if !h.Topology.Router.Unswept() {
 		return false
 	}
+	defer h.chargeRouter(h.Topology.Router.Footprint())
 	h.of.cfg.Pause(func(segment.LSN) { more = h.Topology.Router.Sweep(unlinkBatch) })
 	return more
 }

@@ -20,7 +20,8 @@ import (
 // anything is changed: a *definitions.Faults has changed nothing. What is there already stays as it is, also
 // queues and exchanges that the file wants otherwise. Users, permissions, limits and policies that the previous
 // reading of the file had, which may be nil, and this one has not, are removed. What cannot be here, such as an exchange of
-// a plug-in, is skipped and named, or a fault if the definitions are strict. One call at a time.
+// a plug-in, is skipped and named, or a fault if the definitions are strict. The memory limits are checked batch by batch, so
+// a *refusal.Error may leave a part of the definitions applied. One call at a time.
 func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error {
 	var faults, skipped definitions.Faults
 	changes, next, err := r.planAccess(d, previous, &skipped)
@@ -48,7 +49,7 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	}
 	done := len(changes)
 	for _, said := range hosts {
-		n, err := r.define(said)
+		n, err := r.define(said, d.Unlimited)
 		if err != nil {
 			return err
 		}
@@ -231,12 +232,16 @@ func textOf(err error) string {
 
 // define brings about what was rehearsed, as far as it is not there, and returns how many changes that took.
 // Policies come first: what is declared then begins with the right rules.
-func (r *Registry) define(said *hostDefinitions) (int, error) {
+func (r *Registry) define(said *hostDefinitions, unlimited bool) (int, error) {
 	h := r.host(said.name)
 	if h == nil {
 		return 0, nil // only policies to drop, and they went with it
 	}
+	h.unlimited = unlimited
 	done, lsn, bound, err := h.defineAll(said)
+	if refused, ok := errors.AsType[*refusal.Error](err); ok && refused.Limit {
+		return 0, refusal.AtLimit(refused.Cause, "%s; the import is incomplete, and can be repeated", refused.Text)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -8,17 +8,21 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// commit brings changes to the log as one batch and applies them. The caller holds the topology lock and
-// has checked that they can be applied. It returns the number of the last one's record.
+// commit appends changes to the log as one batch and applies them, unless they exceed the virtual host's memory. The caller holds the
+// topology lock and has checked that they apply. commit returns the LSN of the last change.
 func (h *Host) commit(changes ...*state.Change) (last segment.LSN, err error) {
 	return h.commitIf(nil, changes...)
 }
 
-// commitIf is commit, unless may, asked when no message can come any more, returns an error, which
-// commitIf's matches then.
+// commitIf is commit with a last check. may is called with the append lock held, and commitIf wraps its error.
 func (h *Host) commitIf(may func() error, changes ...*state.Change) (last segment.LSN, err error) {
 	if h.Topology.Deleted {
 		return 0, Gone(h.Name)
+	}
+	if !h.unlimited {
+		if err := h.CheckGrowth(changes...); err != nil {
+			return 0, err
+		}
 	}
 	events := h.of.cfg.Events.Changing(h.Host, changes)
 	if last, err = h.Commit(h.of.cfg.Term, may, changes...); err == nil {

@@ -16,7 +16,7 @@ var ErrNoPolicy = errors.New("no such policy")
 
 // SetPolicy adds a policy to the virtual host, or replaces the one of the same name in its list. It holds for
 // what exists and for what comes (POL-04), and is on disk when SetPolicy returns. A policy that is not valid
-// is a *policy.Invalid; any other error is the log's.
+// is a *policy.Invalid, and one that is too large a *refusal.Error; any other error is the log's.
 func (h *Host) SetPolicy(p policy.Policy) error { return h.setPolicy(p, access.Author{}) }
 
 // SetPolicy is [Host.SetPolicy] with who asked for it.
@@ -24,6 +24,9 @@ func (c *Caller) SetPolicy(p policy.Policy) error { return c.Host.setPolicy(p, c
 
 func (h *Host) setPolicy(p policy.Policy, author access.Author) error {
 	p.VHost = h.Name
+	if err := p.CheckPatternSize(); err != nil {
+		return err
+	}
 	if err := p.Validate(); err != nil {
 		return err
 	}

@@ -60,11 +60,12 @@ func New(cfg Config) *Registry {
 // Host is a virtual host whose topology can be changed.
 type Host struct {
 	*state.Host
-	of *Registry
+	of        *Registry
+	unlimited bool // changes may exceed the memory limits
 }
 
 // In is the registry's part that is in a virtual host.
-func (r *Registry) In(h *state.Host) *Host { return &Host{h, r} }
+func (r *Registry) In(h *state.Host) *Host { return &Host{Host: h, of: r} }
 
 // host finds a virtual host; nil if there is none of the name.
 func (r *Registry) host(name string) *Host {

@@ -1,0 +1,134 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+)
+
+// The topology counts towards [Memory.Objects]. A leader calls CheckGrowth before it appends a change, and applying the record charges
+// the account. A replay therefore never refuses, and arrives at the same figure.
+
+const (
+	queueBytes  = 1200 // an empty queue with its index and its place in the router
+	offsetBytes = 50   // a stored offset of a stream, without its consumer tag
+
+	// dataCopies is how many encoded copies of an object are charged: one in the topology snapshot and one in a checkpoint.
+	dataCopies = 2
+
+	// maxObjectData limits the names, key and arguments of one object, which are encoded while all virtual hosts wait to append. It is
+	// the default size of an AMQP frame.
+	maxObjectData = 128 << 10
+)
+
+// cost returns the bytes that an account pays for a footprint.
+func cost(f router.Footprint) int64 { return f.Heap + dataCopies*f.Data }
+
+// charge records that objects have changed from one footprint to another.
+func (h *Host) charge(from, to router.Footprint) {
+	if from != to {
+		h.Memory.Objects.Add(cost(to.Minus(from)))
+	}
+}
+
+// chargeRouter records the changes of exchanges and bindings since the router had the given footprint.
+func (h *Host) chargeRouter(before router.Footprint) { h.charge(before, h.Topology.Router.Footprint()) }
+
+// CheckGrowth refuses changes that need more memory than the virtual host has left. The caller holds the topology lock. Refusals are
+// *refusal.Error.
+func (h *Host) CheckGrowth(changes ...*Change) error {
+	var declared, holding int64
+	for _, c := range changes {
+		var f router.Footprint
+		switch c.Op {
+		case schema.DeclareExchange:
+			f = c.Exchange.Footprint()
+		case schema.DeclareQueue:
+			f = queueFootprint(&c.Queue)
+		case schema.Bind:
+			f = h.Topology.Router.BindFootprint(&c.Binding)
+		case schema.PutPolicy:
+			if err := c.Policy.CheckPatternSize(); err != nil {
+				return err
+			}
+			f = c.Policy.Footprint()
+			declared -= cost(h.Topology.Policies.Footprint(c.Policy.Name, c.Policy.Operator))
+		case schema.NoteStream:
+			declared += cost(offsetsFootprint(c.Stream))
+		case schema.DeclareHolding:
+			holding += cost(holdingFootprint(HoldingKey{c.Queue.Name, c.holds}))
+		case schema.DeleteExchange, schema.DeleteQueue, schema.Unbind, schema.DeletePolicy,
+			schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.RestoreQueue:
+		default:
+			return fmt.Errorf("operation %q has no estimate of its memory", c.Op)
+		}
+		if f.Data > maxObjectData {
+			return refusal.AtLimit(refusal.Precondition, "names and arguments of %d bytes exceed the maximum size of an object (%d bytes)", f.Data, maxObjectData)
+		}
+		declared += cost(f)
+	}
+	if declared <= 0 {
+		return nil // an existing exchange must get its holding queue, or it would lose messages
+	}
+	return h.Memory.Objects.Check(declared + holding)
+}
+
+// CheckStoredOffset refuses a consumer tag that a stream has no offset for, if the virtual host has no memory left for one. Errors are
+// *refusal.Error.
+func (h *Host) CheckStoredOffset(stream *queue.Queue, tag string) error {
+	if _, ok := stream.StreamState().Places[tag]; ok {
+		return nil
+	}
+	return h.Memory.Objects.Check(cost(offsetFootprint(tag)))
+}
+
+func queueFootprint(d *queue.Declaration) router.Footprint {
+	name := int64(len(d.Name))
+	return router.Footprint{Heap: queueBytes + name, Data: name + int64(len(d.User))}.Plus(router.TableFootprint(d.Arguments))
+}
+
+// holdingFootprint is zero for the queue of client state, which belongs to the virtual host like a predeclared exchange.
+func holdingFootprint(key HoldingKey) router.Footprint {
+	if key == clientStateKey {
+		return router.Footprint{}
+	}
+	return queueFootprint(&queue.Declaration{Name: key.Exchange})
+}
+
+func offsetFootprint(tag string) router.Footprint {
+	return router.Footprint{Heap: offsetBytes + int64(len(tag)), Data: 10 + int64(len(tag))}
+}
+
+func offsetsFootprint(s *queue.StreamState) (f router.Footprint) {
+	for tag := range s.Places {
+		f = f.Plus(offsetFootprint(tag))
+	}
+	return f
+}
+
+// chargeOffsets records the effect that a change is about to have on a stream's stored offsets.
+func (h *Host) chargeOffsets(stream *queue.Queue, change *queue.StreamState) {
+	var removed, added router.Footprint
+	stored := stream.StreamState().Places
+	for tag, offset := range change.Places {
+		if _, ok := stored[tag]; ok {
+			removed = removed.Plus(offsetFootprint(tag))
+		}
+		if offset != queue.ForgottenPlace {
+			added = added.Plus(offsetFootprint(tag))
+		}
+	}
+	h.charge(removed, added)
+}
+
+// releaseQueue gives back what a deleted queue was charged.
+func (h *Host) releaseQueue(q *queue.Queue) {
+	f := queueFootprint(&q.Declaration)
+	if q.Stream {
+		f = f.Plus(offsetsFootprint(q.StreamState()))
+	}
+	h.charge(f, router.Footprint{})
+}
