@@ -6,12 +6,20 @@ import (
 	"crypto/subtle"
 	"encoding/base64"
 	"fmt"
+	"runtime"
 	"strconv"
 	"strings"
 )
 
 // mosquittoIterations bounds what a login costs: a tenth of a second. Mosquitto takes 101, or 1,000 in newer versions.
 const mosquittoIterations = 100_000
+
+// quickIterations take about a millisecond.
+const quickIterations = 1000
+
+// slowHashes is a semaphore that keeps half of the processors free of hashes with more iterations. Anybody who knows a user's name can
+// have the broker compute them.
+var slowHashes = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
 
 // mosquittoHash is an entry of Mosquitto's password file without the user.
 type mosquittoHash struct {
@@ -44,6 +52,10 @@ func (h *mosquittoHash) verify(password string) bool {
 	if h.iterations == 0 {
 		sum := sha512.Sum512(append([]byte(password), h.salt...))
 		return subtle.ConstantTimeCompare(sum[:], h.sum) == 1
+	}
+	if h.iterations > quickIterations {
+		slowHashes <- struct{}{}
+		defer func() { <-slowHashes }()
 	}
 	sum, err := pbkdf2.Key(sha512.New, password, h.salt, h.iterations, sha512.Size)
 	return err == nil && subtle.ConstantTimeCompare(sum, h.sum) == 1

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"net"
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -165,6 +166,9 @@ func closeConnection(r *request) (any, error) {
 	c, err := r.connection()
 	if err != nil {
 		return nil, err
+	}
+	if !r.user.MayAdminister() && !r.ownsConnection(&c) {
+		return nil, &failure{http.StatusUnauthorized, "not_authorised", "User not authorised to access object"}
 	}
 	c.End(r.closeText())
 	return done{}, nil

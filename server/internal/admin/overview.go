@@ -84,7 +84,15 @@ func overview(r *request) (any, error) {
 	o["object_totals"] = object{
 		"connections": connections, "channels": channels, "queues": t.Now.Queues, "exchanges": t.Now.Exchanges, "consumers": t.Now.Consumers,
 	}
-	churn := r.api.Broker.Churn()
+	if r.user.MayMonitor() {
+		o["churn_rates"] = churnRates(r.api.Broker.Churn())
+		o["listeners"], o["contexts"] = r.listeners()
+	}
+	return o, nil
+}
+
+// churnRates counts what has been opened and closed in all virtual hosts together.
+func churnRates(churn broker.Churn) object {
 	rates := object{}
 	for name, n := range map[string]uint64{
 		"connection_created": churn.ConnectionsOpened, "connection_closed": churn.ConnectionsClosed, "channel_created": churn.ChannelsOpened,
@@ -92,11 +100,7 @@ func overview(r *request) (any, error) {
 	} {
 		counted(rates, name, n, n, 0)
 	}
-	o["churn_rates"] = rates
-	if r.user.MayMonitor() {
-		o["listeners"], o["contexts"] = r.listeners()
-	}
-	return o, nil
+	return rates
 }
 
 func (r *request) listeners() (listeners, contexts []object) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -38,7 +39,8 @@ func (l *loginCounts) count(with access.Credentials, succeeded bool) {
 	if with.Protocol == "" {
 		return
 	}
-	from := LoginSource{with.Protocol, with.Peer, with.Name[:min(len(with.Name), 255)]}
+	// Without the copy, the name would keep the whole header or frame that it came in.
+	from := LoginSource{with.Protocol, with.Peer, strings.Clone(with.Name[:min(len(with.Name), 255)])}
 	l.Lock()
 	defer l.Unlock()
 	if l.protocols == nil {

@@ -55,7 +55,7 @@ func (p *Publisher) ofAccess(before *access.State, change access.Change, by acce
 	case access.ClearTopicPermissions:
 		return one("topic.permission.deleted", amqp.Table{"user": c.User, "vhost": c.VHost})
 	case access.SetParameter:
-		return one("parameter.set", amqp.Table{"component": "global", "name": c.Parameter.Name, "value": c.Parameter.Value})
+		return one("parameter.set", amqp.Table{"component": "global", "name": c.Parameter.Name, "value": withoutSecrets(c.Parameter.Name, c.Parameter.Value)})
 	case access.ClearParameter:
 		return one("parameter.cleared", amqp.Table{"component": "global", "name": c.Name})
 	}
