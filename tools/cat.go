@@ -98,7 +98,8 @@ func (s *shown) see() error {
 }
 
 func (s *shown) show(r segment.Record, when time.Time, queues []segment.QueueID) error {
-	return s.renderer.Write(render.Entry{Record: r, Time: when, Queues: queues})
+	host, _ := s.past.VHostName(r.VHost())
+	return s.renderer.Write(render.Entry{Record: r, Time: when, Queues: queues, VHostDeleted: s.past.former.count(r, host)})
 }
 
 // QueueName and VHostName know what things were called at the present record.

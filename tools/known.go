@@ -134,6 +134,7 @@ func (p *past) checkNames(c *cobra.Command, s *selection.Selection) error {
 	p.begin(p.reader.Last())
 	for p.next() {
 	}
+	p.former = newFormerHosts(p.topology, p.last, s.VHosts)
 	k.learn(p.topology)
 	if k.check(s) == nil {
 		return nil

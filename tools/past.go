@@ -39,6 +39,7 @@ type past struct {
 	reusedIDs bool              // the present record is in such a file, written by a version that reused the ids of virtual hosts
 	held      bool              // the reader looks only at messages that known queues hold
 	faults    []string          // that records were found to have
+	former    formerHosts
 }
 
 // between is how many records are read before a look at whether somebody has interrupted.
@@ -240,6 +241,7 @@ func (p *past) finish(c *cobra.Command) error {
 	if unknown := p.topology.Unknown(); len(unknown) > 0 {
 		tell(c, "the log has records of a newer millrace: %s", strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
 	}
+	p.former.tell(c)
 	faults := p.reader.Faults()
 	for _, fault := range faults {
 		tell(c, "%s", fault)

@@ -32,6 +32,8 @@ type logSource struct {
 	declared []archive.Declaration // the queues that held them
 	host     string                // of the last message
 
+	former formerHosts // as checkNames found them
+
 	p      *past
 	filter *selection.Filter
 	shown  string // what a progress line says; "" is none
@@ -96,8 +98,9 @@ func (s *logSource) open(ctx context.Context) (err error) {
 		if err := s.p.checkNames(s.command, &names); err != nil {
 			return err
 		}
-		s.checked = true
+		s.checked, s.former = true, s.p.former
 	}
+	s.p.former = s.former.anew()
 	if s.held {
 		s.found, err = s.contents()
 	}
@@ -124,7 +127,7 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 	}
 	s.p.begin(from)
 	for !s.filter.Done() && s.p.next() && !s.filter.Past(s.p.lsn(), s.p.when) {
-		if s.p.record().Kind() != segment.KindPublish || !s.filter.Match(s.p.record(), s.p.when, s.p.queues) {
+		if s.p.record().Kind() != segment.KindPublish || s.p.isClientState() || !s.filter.Match(s.p.record(), s.p.when, s.p.queues) {
 			continue
 		}
 		if err := s.give(fn, nil); err != nil {
@@ -132,6 +135,15 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 		}
 	}
 	return cmp.Or(s.filter.Err(), ctx.Err())
+}
+
+// isClientState reports whether the present record, a publish, stores an MQTT session or a will. A retained message is not one of them.
+func (p *past) isClientState() bool {
+	if len(p.queues) != 1 || p.record().Flags()&segment.FlagNative != 0 {
+		return false
+	}
+	q := p.topology.Queue(p.queues[0])
+	return q != nil && q.HoldsClientState()
 }
 
 // eachHeld reads what the queues hold.
@@ -224,6 +236,7 @@ func (s *logSource) give(fn func(*archive.Message) error, wanted func(segment.Qu
 	}
 	m.VHost, _ = s.p.VHostName(r.VHost())
 	s.host = m.VHost
+	s.p.former.count(r, m.VHost)
 	for _, id := range s.p.queues {
 		if wanted != nil && !wanted(id) {
 			continue

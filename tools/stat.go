@@ -113,6 +113,7 @@ func stat(c *cobra.Command, data string, asked *selection.Selection, f statFlags
 	for !filter.Done() && p.next() && !filter.Past(p.lsn(), p.when) {
 		if filter.Match(p.record(), p.when, p.queues) {
 			host, _ := p.VHostName(p.record().VHost()) // now, because older versions reused ids
+			p.former.count(p.record(), host)
 			t.add(p.record(), host, p.when, p.queues)
 		}
 	}

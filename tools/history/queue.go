@@ -43,9 +43,12 @@ type Queue struct {
 // Exists reports whether the queue is there.
 func (q *Queue) Exists() bool { return q.Deleted.LSN == 0 }
 
+// HoldsClientState reports whether the queue is the hidden one for MQTT sessions, wills and retained messages.
+func (q *Queue) HoldsClientState() bool { return q.Keeps == keepsState }
+
 // String returns what people call the queue.
 func (q *Queue) String() string {
-	if q.Keeps == keepsState {
+	if q.HoldsClientState() {
 		return "client state"
 	}
 	if q.Keeps != "" {

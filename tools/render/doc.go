@@ -11,7 +11,7 @@
 //	kind         publish, settle, horizon, restore, topology, consumer, start, catalogue (a topology snapshot), route-set
 //	vhost        the virtual host's name, or # and its id if the name is unknown; absent if the record has none
 //
-// The other fields depend on the kind:
+// vhost_deleted is present and true if [Entry.VHostDeleted] is set. The other fields depend on the kind:
 //
 //	publish      exchange, routing_key, queues (names, or # and an id), properties, size (of the body, in bytes);
 //	             transient, dead_lettered and unroutable, if true; one of body (text), body_base64 (not UTF-8) or

@@ -118,7 +118,11 @@ func (r *Renderer) humanPublish(e *Entry) error {
 // route prints from where a message came and where it went.
 func (r *Renderer) route(e *Entry, p *segment.Publish) {
 	exchange, key := amqp.Keys(p.Keys).Split()
-	r.printf("  vhost %s, exchange %s, key %s -> ", safe(r.vhostName(e.Record.VHost())), strconv.Quote(string(exchange)), strconv.Quote(string(key)))
+	host := safe(r.vhostName(e.Record.VHost()))
+	if e.VHostDeleted {
+		host += " (deleted)"
+	}
+	r.printf("  vhost %s, exchange %s, key %s -> ", host, strconv.Quote(string(exchange)), strconv.Quote(string(key)))
 	if len(e.Queues) == 0 {
 		r.print("nowhere")
 	}

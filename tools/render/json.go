@@ -209,6 +209,10 @@ func (r *Renderer) json(e *Entry) {
 	if id := record.VHost(); id != 0 {
 		o.text("vhost", r.vhostName(id))
 	}
+	if e.VHostDeleted {
+		o.key("vhost_deleted")
+		o.buffer = append(o.buffer, "true"...)
+	}
 	if err := r.fields(o, e); err != nil {
 		o.text("error", err.Error())
 		o.key("payload_base64")

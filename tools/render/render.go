@@ -72,8 +72,10 @@ const defaultMaxDecoded = 16 << 20
 // Entry is a record to be shown. It is borrowed for the call.
 type Entry struct {
 	Record segment.Record
-	Time   time.Time         // when the log took it in
-	Queues []segment.QueueID // of a publish: where it went
+	Time   time.Time // when the log took it in
+	// VHostDeleted says that the record's virtual host was deleted, and that another has its name now.
+	VHostDeleted bool
+	Queues       []segment.QueueID // of a publish: where it went
 }
 
 // Renderer writes records to a stream.

@@ -1,0 +1,59 @@
+package tools
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/tools/history"
+)
+
+// formerHosts finds the selected records of deleted virtual hosts whose names are in use again. --vhost selects them too, because that
+// is how an operator recovers a host, but they may be another tenant's. The zero value finds none.
+type formerHosts struct {
+	present map[string]uint32 // the ids of the selected names, as of record asOf
+	asOf    segment.LSN
+	found   map[string]formerRecords
+}
+
+type formerRecords struct {
+	count uint64
+	last  segment.LSN
+}
+
+// newFormerHosts is given the topology at the end of the log, and the names that were selected.
+func newFormerHosts(t *history.Topology, end segment.LSN, names []string) formerHosts {
+	f := formerHosts{present: make(map[string]uint32), asOf: end}
+	for id, name := range t.VHosts() {
+		if slices.Contains(names, name) {
+			f.present[name] = id
+		}
+	}
+	return f.anew()
+}
+
+// anew returns f with nothing counted.
+func (f *formerHosts) anew() formerHosts {
+	return formerHosts{present: f.present, asOf: f.asOf, found: make(map[string]formerRecords)}
+}
+
+// count reports whether a selected record is of a former host, and counts it if so. host is the name that its host had.
+func (f *formerHosts) count(r segment.Record, host string) bool {
+	id, exists := f.present[host]
+	if !exists || id == r.VHost() || r.LSN() > f.asOf {
+		return false
+	}
+	f.found[host] = formerRecords{count: f.found[host].count + 1, last: r.LSN()}
+	return true
+}
+
+// tell warns of the records that were counted.
+func (f *formerHosts) tell(c *cobra.Command) {
+	for _, host := range slices.Sorted(maps.Keys(f.found)) {
+		records := f.found[host]
+		tell(c, "this includes %s of a deleted virtual host that was also named %s; --from %d leaves them out",
+			counted(records.count, "record"), shownName(host), records.last+1)
+	}
+}
