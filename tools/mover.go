@@ -280,11 +280,15 @@ func (m *mover) cancel(late func(*archive.Message, uint64) error) error {
 	return nil
 }
 
-// left returns which of the queues are there, and how many messages they can deliver together.
+// left returns which of the queues are there, and how many messages they can deliver together. It fails if a paused queue has some.
 func (m *mover) left() (there []*amqp.QueueDeclareOk, messages uint64, err error) {
+	var arguments amqp.Table
+	if m.asks.Transfers() {
+		arguments = amqp.Table{amqp.TransferSourceArgument: true}
+	}
 	for _, queue := range m.queues {
 		m.asks.SetTimeout(client.CallTimeout)
-		answer, err := m.asks.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true}, amqp.QueueDeclareOkID)
+		answer, err := m.asks.Ask(&amqp.QueueDeclare{Queue: queue, Passive: true, Arguments: arguments}, amqp.QueueDeclareOkID)
 		switch {
 		case client.ClosedWith(err, amqp.NotFound): // deleted since the list was made
 		case err != nil:

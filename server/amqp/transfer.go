@@ -7,6 +7,8 @@ const (
 	TransferProperty = "millrace_transfer"
 	// TransferArgument is an argument of basic.consume, and of a passive queue.declare.
 	TransferArgument = "x-transfer"
+	// TransferSourceArgument is an argument of a passive queue.declare.
+	TransferSourceArgument = "x-transfer-source"
 )
 
 // Ticket is the reserved first field of basic.publish. Brokers ignore it, unless both sides have [TransferProperty].

@@ -74,3 +74,11 @@ func (c *Connection) CheckTransfer(name string, messages int) error {
 	}
 	return nil
 }
+
+// CheckTransferSource refuses a queue that would deliver nothing to a client that moves its messages. Errors are *refusal.Error.
+func (c *Connection) CheckTransferSource(name string) error {
+	if q := c.vhost.QueueNamed(name); q != nil && q.Paused() {
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' is paused; resume it with 'millrace queue resume'", name, c.vhost.Name)
+	}
+	return nil
+}
