@@ -61,6 +61,7 @@ func describeUndo(u object) []string {
 		{"repeats_left_out", "messages left out because the queue has received them again"},
 		{"bindings", "bindings made again"},
 		{"bindings_left_out", "bindings whose exchange is gone"},
+		{"bindings_withheld", "bindings left out because another user's exchange has the name now (--force makes them)"},
 		{"dead_letters", "dead letters removed from their queues"},
 		{"dead_letters_left_out", "dead letters that were consumed already, or stay in a stream"},
 	} {
@@ -97,19 +98,27 @@ func describeRescue(r object) (lines []string) {
 		n, _ := queues[name].(float64)
 		lines = append(lines, fmt.Sprintf("to queue %s: %s", name, messages(int(n))))
 	}
-	return append(lines, "still unroutable: "+messages(int(r.number("left"))))
+	lines = append(lines, "still unroutable: "+messages(int(r.number("left"))))
+	if n := r.number("forbidden"); n > 0 {
+		lines = append(lines, fmt.Sprintf("  you lack the read permission for their exchange or topic: %.0f", n))
+	}
+	if n := r.number("withheld"); n > 0 {
+		lines = append(lines, fmt.Sprintf("  meant for a deleted queue whose name another user has taken (--force delivers them): %.0f", n))
+	}
+	return lines
 }
 
 // restoring makes a command that brings older messages to queues, and is a dry run unless it is told otherwise.
 func restoring(c *cobra.Command, endpoint string, describe func(object) []string, request func(args []string) (object, error)) *cobra.Command {
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
 	yes := c.Flags().BoolP("yes", "y", false, "do it; without this flag nothing is changed")
+	force := c.Flags().Bool("force", false, "go by names, even if another user has declared a deleted queue or exchange again")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		ask, err := request(args)
 		if err != nil {
 			return err
 		}
-		ask["dry_run"] = !*yes
+		ask["dry_run"], ask["force"] = !*yes, *force
 		var answer object
 		if err := a.do(ctx, http.MethodPost, path(endpoint, *vhost), ask, &answer); err != nil {
 			return err

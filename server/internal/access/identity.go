@@ -14,6 +14,12 @@ type Identity struct {
 // Identity returns who has logged in.
 func (l *Login) Identity() Identity { return Identity{Name: l.Name, Backend: l.Backend, ID: l.ID} }
 
+// Identity returns the subject's user.
+func (s Subject) Identity() Identity { return Identity{Name: s.User, Backend: s.Backend, ID: s.ID} }
+
+// OperatorName stands for the owner of the data folder where a user is named.
+const OperatorName = "(operator)"
+
 // UserOf finds one of the broker's own users. It reports false for a user of another back end, and for a deleted user even if the name
 // is in use again.
 func (s *State) UserOf(id Identity) (User, bool) {

@@ -56,6 +56,9 @@ func (r Resource) shown() Resource {
 // Subject is whom a channel works for, and where.
 type Subject struct {
 	User, VHost string
+	// Backend and ID complete the user's [Identity].
+	Backend string
+	ID      uint64
 	// ClientID is the client's name in protocols that have one (MQTT).
 	ClientID string
 	// Authority decides about him; nil stands for the permissions in the State.

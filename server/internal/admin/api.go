@@ -195,7 +195,7 @@ func (a *API) Operator() http.Handler {
 }
 
 // operator stands for the owner of the data folder where a user is named.
-var operator = access.User{Name: "(operator)", Tags: []string{access.TagAdministrator}}
+var operator = access.User{Name: access.OperatorName, Tags: []string{access.TagAdministrator}}
 
 func (a *API) serve(out http.ResponseWriter, r *request) {
 	w := &response{ResponseWriter: out}

@@ -1,13 +1,18 @@
 package admin
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"math"
 
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 func pauseQueue(r *request) (any, error)  { return r.pause(true) }
@@ -82,15 +87,17 @@ func moveMessages(r *request) (any, error) {
 	}
 	var result broker.MoveResult
 	err = r.connected(func(c *connection) (err error) {
-		result, err = c.session.Move(q.Name, int(count), to.address, func() error {
+		address := c.addresser(&to)
+		defer address.close()
+		result, err = c.session.Move(q.Name, int(count), address.of, func() error {
 			if active := r.api.Broker.Alarms().Active(); active&alarm.Disk != 0 { // a move writes each message again
 				return blocked(active)
 			}
-			return r.Context().Err()
+			return cmp.Or(address.err, context.Cause(r.Context()))
 		})
-		return err
+		return cmp.Or(err, address.err)
 	})
-	if err != nil && r.Context().Err() == nil {
+	if err != nil && !errors.Is(err, context.Canceled) {
 		f := *r.api.failureOf(r, err)
 		if result.Moved > 0 {
 			f.reason = fmt.Sprintf("%v; %d messages were moved before that", f.reason, result.Moved)
@@ -104,16 +111,35 @@ func moveMessages(r *request) (any, error) {
 	return answer, nil
 }
 
-// address is a [broker.Addresser].
-func (to *destination) address(m *message.Message) (broker.Address, bool) {
-	if to.origin {
-		return origin(m)
+// addresser finds the addresses of the messages of one move or replay.
+type addresser struct {
+	to    *destination
+	host  *broker.VHost
+	heirs *topology.Heirs
+	err   error // why a message got no address; the operation must end
+}
+
+// addresser returns an addresser, which the caller must close.
+func (c *connection) addresser(to *destination) *addresser {
+	return &addresser{to: to, host: c.VHost(), heirs: c.Heirs()}
+}
+
+func (a *addresser) close() { a.heirs.Close() }
+
+// of is a [broker.Addresser]. A dead letter has no origin if another user's queue has taken that name.
+func (a *addresser) of(m *message.Message) (broker.Address, bool) {
+	if !a.to.origin {
+		address := a.to.Address
+		if a.to.keepKey {
+			address.Key = string(m.Keys.RoutingKey())
+		}
+		return address, true
 	}
-	address := to.Address
-	if to.keepKey {
-		address.Key = string(m.Keys.RoutingKey())
+	address, ok := origin(m)
+	if q := a.host.QueueNamed(router.CleanName(address.Queue)); ok && q != nil && a.err == nil {
+		ok, a.err = a.heirs.Inherits(q, m.Link.Original)
 	}
-	return address, true
+	return address, ok && a.err == nil
 }
 
 // origin returns the queue in which a dead letter last died, and the routing key that it had there. Its present key may be the

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/past"
 )
 
@@ -20,6 +22,7 @@ import (
 type replay struct {
 	find    []string // the command of 'millrace log' that names the messages
 	without []string // one that names those to leave out; nil: there are none
+	queue   string   // whose messages are replayed; empty for a search
 	to      destination
 	rate    int64 // messages a second; 0: as fast as they are taken
 	dryRun  bool
@@ -58,7 +61,8 @@ func replayMessages(r *request) (any, error) {
 	}
 	host := "--vhost=" + r.names["vhost"]
 	if b.has("queue") {
-		p.find = []string{"queue", host, "--limit=0", "--at=" + b.text("at"), "--", b.text("queue")}
+		p.queue = b.text("queue")
+		p.find = []string{"queue", host, "--limit=0", "--at=" + b.text("at"), "--", p.queue}
 	} else {
 		p.find = append([]string{"cat", host, "--kind=publish"}, b.selection("select")...)
 	}
@@ -75,7 +79,15 @@ func replayMessages(r *request) (any, error) {
 	case p.rate < 0:
 		return nil, badRequest("rate is negative")
 	}
-	return p, nil
+	return p, p.mayRead(r.permits(h.Name))
+}
+
+// mayRead refuses to replay a queue that the user may not read. A search needs only the tag, like the log views.
+func (p *replay) mayRead(permits *access.Cache) error {
+	if p.queue == "" {
+		return nil
+	}
+	return permits.Check(access.Read, access.Queue(p.queue))
 }
 
 // selection reads an object of flags that select records of the log.
@@ -155,6 +167,9 @@ func (f *foundMessages) told() object {
 	return o
 }
 
+// clientState is what 'millrace log' calls the hidden queue for MQTT sessions and wills. Their records are not messages.
+const clientState = "client state"
+
 // findMessages runs a command that prints a line for each message, and leaves out some.
 func (a *API) findMessages(ctx context.Context, found *foundMessages, without *roaring64.Bitmap, args []string) error {
 	out := lineReader{each: func(line []byte) error {
@@ -163,6 +178,10 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 			LSN  uint64
 			Size int64
 			Time string
+
+			Exchange any
+			Key      any `json:"routing_key"`
+			Queues   []any
 		}
 		if err := json.Unmarshal(line, &record); err != nil {
 			return err
@@ -171,6 +190,9 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 			found.time = record.Time
 		}
 		if record.Kind != "publish" || segment.LSN(record.LSN) < found.from || without != nil && without.Contains(record.LSN) {
+			return nil
+		}
+		if record.Exchange == "" && record.Key != clientState && len(record.Queues) == 1 && record.Queues[0] == clientState {
 			return nil
 		}
 		found.lsns.Add(record.LSN)
@@ -227,6 +249,8 @@ func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitma
 		atOnce = max(1, min(atOnce, int(p.rate/10)))
 	}
 	return r.connected(func(c *connection) error {
+		address := c.addresser(&p.to)
+		defer address.close()
 		n := replayed{Kind: "replayed"}
 		batch := make([]uint64, atOnce)
 		due := time.Now()
@@ -246,7 +270,10 @@ func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitma
 				}
 				out.tell(n) // else the page would be taken for gone
 			}
-			if err := c.republish(&p.to, batch[:taken], &n); err != nil {
+			if err := cmp.Or(p.mayRead(c.Permits), c.MayStay()); err != nil {
+				return err
+			}
+			if err := c.republish(address, batch[:taken], &n); err != nil {
 				out.tell(n)
 				return err
 			}
@@ -276,17 +303,17 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 // republish sends messages of the log and counts them in n. A full queue is an error.
-func (c *connection) republish(to *destination, of []uint64, n *replayed) error {
+func (c *connection) republish(to *addresser, of []uint64, n *replayed) error {
 	lsns := make([]segment.LSN, len(of))
 	for i, lsn := range of {
 		lsns[i] = segment.LSN(lsn)
 	}
-	result, err := c.session.Replay(lsns, to.address)
+	result, err := c.session.Replay(lsns, to.of)
 	n.Messages += result.Moved + result.Unrouted
 	n.Unrouted += result.Unrouted
 	n.Gone += result.Gone
 	if err == nil && len(result.Full) > 0 {
 		return badRequest(fmt.Sprintf("queue %q is full and refuses messages", result.Full[0]))
 	}
-	return err
+	return cmp.Or(err, to.err)
 }

@@ -16,7 +16,10 @@ func undo(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	record, dryRun := b.number("record", 0), b.flag("dry_run", false)
+	record, dryRun, undo := b.number("record", 0), b.flag("dry_run", false), c.Undo
+	if b.flag("force", false) {
+		undo = c.ForceUndo
+	}
 	query := past.Query{Record: segment.LSN(record), Queue: b.text("queue"), Kind: past.Kind(b.text("kind"))}
 	switch {
 	case b.fault != nil:
@@ -26,7 +29,7 @@ func undo(r *request) (any, error) {
 	case !slices.Contains([]past.Kind{"", past.Purge, past.Deletion, past.Rejection}, query.Kind):
 		return nil, badRequest(fmt.Sprintf("kind is %.100q, not purge, delete or reject", query.Kind))
 	}
-	u, err := c.Undo(query, dryRun)
+	u, err := undo(query, dryRun)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +37,7 @@ func undo(r *request) (any, error) {
 		"kind": u.Kind, "queue": u.Queue.Name, "record": u.Records.From, "time": time.UnixMilli(u.Time).UTC().Format("2006-01-02T15:04:05.000Z"),
 		"messages": u.Count, "bytes": u.Bytes, "declares_queue": u.Declares, "bindings": u.Bound, "bindings_left_out": u.Unbound,
 		"dead_letters": u.LettersFound, "dead_letters_left_out": u.LettersTaken, "partial": u.Partial, "messages_missing": u.Missing, "dry_run": dryRun,
-		"repeats_left_out": u.Repeats,
+		"repeats_left_out": u.Repeats, "bindings_withheld": u.Withheld,
 	}, nil
 }
 
@@ -49,10 +52,14 @@ func rescue(r *request) (any, error) {
 		return func(name []byte) bool { return !given || string(name) == wanted }
 	}
 	ofExchange, ofKey, dryRun := matcher("exchange"), matcher("routing_key"), b.flag("dry_run", false)
+	rescue := c.Rescue
+	if b.flag("force", false) {
+		rescue = c.ForceRescue
+	}
 	if b.fault != nil {
 		return nil, b.fault
 	}
-	found, err := c.Rescue(func(exchange, key []byte) bool { return ofExchange(exchange) && ofKey(key) }, dryRun)
+	found, err := rescue(func(exchange, key []byte) bool { return ofExchange(exchange) && ofKey(key) }, dryRun)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +67,7 @@ func rescue(r *request) (any, error) {
 	for q, messages := range found.ByQueue {
 		queues[q.Name] = messages.Count
 	}
-	return object{"queues": queues, "left": found.Left, "dry_run": dryRun}, nil
+	return object{"queues": queues, "left": found.Left, "forbidden": found.Forbidden, "withheld": found.Withheld, "dry_run": dryRun}, nil
 }
 
 // restoring returns who asks for a restore, and for what.

@@ -2,14 +2,12 @@ package past
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -99,7 +97,7 @@ func (c *chronicle) apply(change *state.Change, r segment.Record) {
 		if b.DestinationKind != router.ToQueue || b.Destination != c.queue.Name {
 			return
 		}
-		key := fmt.Sprintf("%q %q %v", b.Source, b.Key, amqp.Table(b.Arguments).Normal())
+		key := bindingKey(b)
 		if delete(c.bindings, key); change.Op == schema.Bind {
 			c.bindings[key] = *b
 		}

@@ -8,6 +8,9 @@
 // Two links in the log keep a restore from giving a queue a message twice. A copy that the broker published names its original, and a
 // queue that an undo brought back names its predecessors: see ledger.go and received.go.
 //
+// A search finds only messages that its user may read (reader.go), and none of a deleted exchange for a new one of the same name
+// (incarnations.go).
+//
 //	history := past.History{Log: log, Host: host, Stop: stop}
 //	loss, err := history.Loss(past.Query{Queue: "billing"}) // the last purge, deletion or series of rejections
 //	found, err := history.Lost(loss)

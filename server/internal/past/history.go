@@ -26,6 +26,8 @@ type History struct {
 	Log  *wal.Log
 	Host *state.Host
 	Stop <-chan struct{} // ends a search
+	// Meter limits the memory of a search; nil is no limit.
+	Meter *Meter
 }
 
 // Complete returns the record from which on the log has all that was written, and when that was. It is not below floor. A restore

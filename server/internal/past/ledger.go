@@ -2,12 +2,15 @@ package past
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -23,7 +26,12 @@ type ledger struct {
 	rescued   roaring64.Bitmap
 	deleted   map[segment.QueueID]segment.LSN
 	continues map[segment.QueueID][]segment.QueueID // the queues whose deletion was undone into a queue
-	declared  map[string]segment.LSN                // the newest exchange of each name
+
+	from      segment.LSN             // the first record read
+	exchanges map[string]incarnations // those declared in the records read
+	undone    []string                // exchanges that the current batch brings back
+	// bound has the record that last made a binding between exchanges, or 0. Only the bindings entered here are noted.
+	bound map[string]segment.LSN
 }
 
 type link struct{ copy, original segment.LSN }
@@ -31,12 +39,13 @@ type link struct{ copy, original segment.LSN }
 func (h History) newLedger() *ledger {
 	return &ledger{
 		history: h, restored: map[segment.QueueID]*roaring64.Bitmap{}, deleted: map[segment.QueueID]segment.LSN{},
-		continues: map[segment.QueueID][]segment.QueueID{}, declared: map[string]segment.LSN{},
+		continues: map[segment.QueueID][]segment.QueueID{}, exchanges: map[string]incarnations{},
 	}
 }
 
 // read adds a range of records, which follows those read before.
 func (l *ledger) read(from, to segment.LSN) error {
+	l.from = cmp.Or(l.from, from)
 	var cause state.Cause // of the batch
 	return l.history.walk(from, to, func(r segment.Record, _ []segment.QueueID) error {
 		switch r.Kind() {
@@ -46,20 +55,23 @@ func (l *ledger) read(from, to segment.LSN) error {
 				return err
 			}
 			link, err := p.Link()
-			l.link(r.LSN(), link.Original)
-			return err
+			return cmp.Or(err, l.link(r.LSN(), link.Original))
 		case segment.KindSettle: // older versions wrote no other link
 			if s, err := r.Settle(); err == nil && s.Successor != 0 {
 				for span := range s.Ranges() {
-					l.link(s.Successor, span.From)
+					if err := l.link(s.Successor, span.From); err != nil {
+						return err
+					}
 				}
 			}
 		case segment.KindTopology:
-			return l.history.changes(r, func(c *state.Change) {
-				if l.note(c, r.LSN()); c.Op == schema.RestoreQueue {
+			size := 0
+			err := l.history.changes(r, func(c *state.Change) {
+				if size = l.note(c, r.LSN()); c.Op == schema.RestoreQueue {
 					cause = c.Restore.Cause
 				}
-			}, schema.RestoreQueue, schema.DeleteQueue, schema.DeclareExchange)
+			}, schema.RestoreQueue, schema.DeleteQueue, schema.DeclareExchange, router.ToExchange.String())
+			return cmp.Or(err, l.history.Meter.add(size))
 		case segment.KindRestore:
 			return l.restore(r, cause)
 		}
@@ -68,30 +80,61 @@ func (l *ledger) read(from, to segment.LSN) error {
 }
 
 // link notes a copy, unless it is known. An original precedes its copy, so every chain of links ends.
-func (l *ledger) link(copied, original segment.LSN) {
-	if original != 0 && original < copied && (len(l.links) == 0 || l.links[len(l.links)-1].copy < copied) {
-		l.links = append(l.links, link{copied, original})
+func (l *ledger) link(copied, original segment.LSN) error {
+	if original == 0 || original >= copied || len(l.links) > 0 && l.links[len(l.links)-1].copy >= copied {
+		return nil
 	}
+	l.links = append(l.links, link{copied, original})
+	return l.history.Meter.add(linkBytes)
 }
 
-func (l *ledger) note(c *state.Change, at segment.LSN) {
+// note records a change, and returns about how many bytes that took.
+func (l *ledger) note(c *state.Change, at segment.LSN) (bytes int) {
 	switch c.Op {
 	case schema.DeclareExchange:
-		if !c.Undone {
-			l.declared[c.Exchange.Name] = at
+		name := c.Exchange.Name
+		l.exchanges[name] = append(l.exchanges[name], incarnation{declared: at, original: at, declarer: c.Declarer})
+		if c.Undone {
+			l.undone = append(l.undone, name)
+		}
+		return objectBytes + len(name) + len(c.Declarer.Name)
+	case schema.Bind:
+		if c.Binding.DestinationKind != router.ToExchange {
+			return 0
+		}
+		key := bindingKey(&c.Binding)
+		if _, wanted := l.bound[key]; wanted {
+			l.bound[key] = at
 		}
 	case schema.DeleteQueue:
 		l.deleted[c.Queue.ID] = at
+		return deletionBytes
 	case schema.RestoreQueue:
-		if c.Restore.Cause != state.Undo {
-			return
-		}
-		for id, deletion := range l.deleted { // older versions named only the deletion's record
-			if deletion == c.Restore.Undoes.To {
-				l.continues[c.Queue.ID] = append(l.continues[c.Queue.ID], id)
-			}
+		if c.Restore.Cause == state.Undo {
+			l.noteUndo(c.Queue.ID, c.Restore.Undoes.To)
 		}
 	}
+	return 0
+}
+
+// noteUndo links a queue, and the exchanges that came back with it, to those that existed at the undone record.
+func (l *ledger) noteUndo(into segment.QueueID, undone segment.LSN) {
+	for id, deletion := range l.deleted { // older versions named only the deletion's record
+		if deletion == undone {
+			l.continues[into] = append(l.continues[into], id)
+		}
+	}
+	for _, name := range l.undone {
+		if all := l.exchanges[name]; undone >= l.from { // otherwise the records read have no message of the deleted exchange
+			all[len(all)-1].original = all.at(undone).original
+		}
+	}
+	l.undone = nil
+}
+
+// bindingKey tells a binding from all others to the same kind of destination.
+func bindingKey(b *router.Binding) string {
+	return fmt.Sprintf("%q %q %q %v", b.Source, b.Destination, b.Key, amqp.Table(b.Arguments).Normal())
 }
 
 func (l *ledger) restore(r segment.Record, cause state.Cause) error {
@@ -102,13 +145,14 @@ func (l *ledger) restore(r segment.Record, cause state.Cause) error {
 	if l.restored[restore.Queue] == nil {
 		l.restored[restore.Queue] = roaring64.New()
 	}
-	restored := l.restored[restore.Queue]
+	restored, size := l.restored[restore.Queue], 2*objectBytes
 	for m := range restore.Messages.All {
+		size += 2 // in a bitmap
 		if restored.Add(uint64(m.LSN)); cause == state.Rescue {
 			l.rescued.Add(uint64(m.LSN))
 		}
 	}
-	return nil
+	return l.history.Meter.add(size)
 }
 
 // original returns the record that a record is a copy of, or 0.
@@ -146,5 +190,6 @@ func (l *ledger) waits(p *published) bool {
 
 // orphaned reports whether a message went to an exchange that has since been replaced by another of the same name.
 func (l *ledger) orphaned(p *published) bool {
-	return p.LSN < l.declared[string(p.message.RoutedFrom())]
+	all := l.exchanges[string(p.message.RoutedFrom())]
+	return all.at(p.LSN).original != all.last().original
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -31,6 +32,8 @@ type Lost struct {
 	Continues bool
 	// Predecessors are those that the queue has after the undo of a deletion.
 	Predecessors []segment.QueueID
+	// Replaced has the sources of the deleted queue's bindings whose names other exchanges have taken since, with the declarers of those.
+	Replaced map[string]access.Identity
 }
 
 // add adds a lost message unless it has come back.

@@ -1,12 +1,15 @@
 package past
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -16,19 +19,31 @@ type Missed struct {
 	history History
 	cause   state.Cause
 	queue   *queue.Queue
-	router  *router.Router[*queue.Queue] // with that binding alone
+	source  string                       // of the binding
+	router  *router.Router[*queue.Queue] // with that binding, and those between exchanges that lead to it
+	// pending are bindings between exchanges that the user could not have made. Each joins the router at the record that made it, so
+	// that it brings no older messages.
+	pending []pendingBinding
+	reader  *reader // nil in Finish
 	way     way
 	had     *received // nil before the first CatchUp
 	next    segment.LSN
+	began   segment.LSN // the log's last record when the search began
+}
+
+type pendingBinding struct {
+	router.Binding
+	made segment.LSN
 }
 
 // Repeatable reports whether the log tells which messages of an exchange a binding would have got. It does not if that depends on the
 // other bindings, or if the exchange publishes its messages again.
 func Repeatable(x *router.Exchange) bool { return !x.Chooses() && x.History() == 0 }
 
-// Missed begins a search at a record: for all messages that the binding matches, or with the cause Rescue for unroutable ones.
-func (h History) Missed(q *queue.Queue, b router.Binding, from segment.LSN, cause state.Cause) (m *Missed, err error) {
-	m = &Missed{history: h, cause: cause, queue: q, next: from}
+// Missed begins a search at a record: for all messages that the binding matches, or with the cause Rescue for unroutable ones. It finds
+// only those that permits allows its user to read.
+func (h History) Missed(q *queue.Queue, b router.Binding, from segment.LSN, cause state.Cause, permits *access.Cache) (*Missed, error) {
+	m := &Missed{history: h, cause: cause, queue: q, source: b.Source, reader: h.newReader(permits), next: from, began: h.Log.Barrier()}
 	m.way.delaying = make(map[segment.QueueID]bool)
 	delays := make(map[string]bool)
 	h.Host.Topology.RLock()
@@ -38,37 +53,74 @@ func (h History) Missed(q *queue.Queue, b router.Binding, from segment.LSN, caus
 		}
 	}
 	h.Host.Topology.RUnlock()
-	m.router, err = routerTo(q, b, h.Host.Inventory(), delays)
-	return m, err
+	return m, m.makeRouter(b, h.Host.Inventory(), delays)
 }
 
-// routerTo makes a router with one binding to a queue, and the bindings between exchanges. It has no alternate exchanges: what went
-// there depended on the bindings of its time. delays names the exchanges that may have held messages, be it under a former policy.
-func routerTo(q *queue.Queue, b router.Binding, now state.Inventory, delays map[string]bool) (*router.Router[*queue.Queue], error) {
-	r := router.New[*queue.Queue]()
-	for x := range now.Exchanges() {
-		if x.Name == "" || !Repeatable(&x) {
-			continue
-		}
+// makeRouter makes the router. It has no alternate exchanges: what went there depended on the bindings of its time. delays names the
+// exchanges that may have held messages, be it under a former policy.
+func (m *Missed) makeRouter(b router.Binding, now state.Inventory, delays map[string]bool) error {
+	exchanges, bindings, err := m.history.upstream(b.Source, now)
+	if err != nil {
+		return err
+	}
+	m.router = router.New[*queue.Queue]()
+	for _, x := range exchanges {
 		x.Arguments, x.Alternate, x.Delays = maps.Clone(x.Arguments), "", delays[x.Name]
 		delete(x.Arguments, "alternate-exchange")
-		if _, err := r.Declare(x); err != nil {
-			return nil, err
+		if _, err := m.router.Declare(x); err != nil {
+			return err
 		}
 	}
-	for other := range now.Bindings() {
-		if other.DestinationKind == router.ToExchange {
-			_, _ = r.Bind(other) // it fails where an end was left out
+	for _, other := range bindings {
+		if !m.reader.mayBind(&other) {
+			m.pending = append(m.pending, pendingBinding{Binding: other})
+		} else if _, err := m.router.Bind(other); err != nil {
+			return err
 		}
 	}
-	if err := r.AddQueue(q.Name, q); err != nil {
-		return nil, err
+	if err := m.router.AddQueue(m.queue.Name, m.queue); err != nil {
+		return err
 	}
-	_, err := r.Bind(b)
-	return r, err
+	_, err = m.router.Bind(b)
+	return err
 }
 
-// CatchUp searches on to the end of the log, and returns how many records that were.
+// upstream returns an exchange and all that lead to it, with the bindings between them. It stops at exchanges that are not repeatable.
+func (h History) upstream(name string, now state.Inventory) (exchanges []router.Exchange, bindings []router.Binding, err error) {
+	into, candidates := make(map[string][]router.Binding), map[string]router.Exchange{name: {}}
+	for b := range now.Bindings() {
+		if b.DestinationKind != router.ToExchange {
+			continue
+		}
+		if err := h.Meter.add(exchangeBytes + wordBytes*len(b.Key)); err != nil {
+			return nil, nil, err
+		}
+		into[b.Destination], candidates[b.Source] = append(into[b.Destination], b), router.Exchange{}
+	}
+	for x := range now.Exchanges() {
+		if _, ok := candidates[x.Name]; ok && Repeatable(&x) {
+			candidates[x.Name] = x
+		}
+	}
+	if candidates[name].Name == "" {
+		return nil, nil, router.NoExchange{Name: name}
+	}
+	exchanges = append(exchanges, candidates[name])
+	reached := map[string]bool{name: true}
+	for i := 0; i < len(exchanges); i++ {
+		for _, b := range into[exchanges[i].Name] {
+			if candidates[b.Source].Name == "" {
+				continue
+			}
+			if bindings = append(bindings, b); !reached[b.Source] {
+				reached[b.Source], exchanges = true, append(exchanges, candidates[b.Source])
+			}
+		}
+	}
+	return exchanges, bindings, nil
+}
+
+// CatchUp searches on to the end of the log, and returns how many records that were. No lock may be held.
 func (m *Missed) CatchUp() (records int, err error) {
 	from, to := m.next, m.history.Log.Barrier()
 	m.next = to + 1
@@ -76,16 +128,51 @@ func (m *Missed) CatchUp() (records int, err error) {
 		return 0, err
 	}
 	ledger := m.had.ledger
+	if ledger.exchanges[m.source].last().declared > m.began {
+		return 0, refusal.Errorf(refusal.Precondition, "exchange '%s' in vhost '%s' has just been deleted and declared again; try again",
+			m.source, m.history.Host.Name)
+	}
 	return int(m.next - from), m.history.messages(from, to, func(p *published) error {
 		if len(p.message.RoutedFrom()) == 0 || m.cause == state.Rescue && !ledger.waits(p) || ledger.orphaned(p) {
 			return nil
 		}
-		if len(m.way.of(p, m.router)) == 0 || m.had.hasMessage(p) {
+		if !m.matches(p) || m.had.hasMessage(p) {
 			return nil
 		}
 		m.had.add(p.LSN)
-		return p.addTo(&m.Messages)
+		return cmp.Or(m.history.Meter.add(messageBytes), p.addTo(&m.Messages))
 	})
+}
+
+// Finish is the last CatchUp, for a caller that holds the topology lock. It checks no permissions: its messages were published after
+// the binding was asked for, and any binding would have got them.
+func (m *Missed) Finish() error {
+	m.reader = nil
+	_, err := m.CatchUp()
+	return err
+}
+
+// matches reports whether a message reaches the queue by a key that the user may read. Calls come in log order.
+func (m *Missed) matches(p *published) bool {
+	for len(m.pending) > 0 && m.pending[0].made < p.LSN {
+		_, _ = m.router.Bind(m.pending[0].Binding) // the host's router has accepted it
+		m.pending = m.pending[1:]
+	}
+	question := m.way.question(p)
+	if len(m.way.route(question, m.router)) == 0 {
+		return false
+	}
+	if m.reader == nil {
+		return true
+	}
+	keys, origin := len(question.ExtraKeys), m.source
+	if string(question.Exchange) != origin {
+		origin = string(question.Exchange)
+	}
+	if !m.reader.narrow(question, p, m.source) || origin != m.source && !m.reader.narrow(question, p, origin) {
+		return false
+	}
+	return len(question.ExtraKeys) == keys || len(m.way.route(question, m.router)) > 0
 }
 
 // learn finds out what the queue has had of a range of records.
@@ -97,9 +184,17 @@ func (m *Missed) learn(from, to segment.LSN) error {
 		return m.had.ledger.addRouted(from, to, m.had)
 	}
 	q, ledger := m.queue, m.history.newLedger()
+	ledger.bound = make(map[string]segment.LSN, len(m.pending))
+	for i := range m.pending {
+		ledger.bound[bindingKey(&m.pending[i].Binding)] = 0
+	}
 	if err := ledger.read(from, to); err != nil {
 		return err
 	}
+	for i := range m.pending {
+		m.pending[i].made = ledger.bound[bindingKey(&m.pending[i].Binding)]
+	}
+	slices.SortFunc(m.pending, func(a, b pendingBinding) int { return cmp.Compare(a.made, b.made) })
 	// The queue may have had the original of a copy before the range. Only then is the rest of the history read.
 	if complete := m.history.complete(); complete < from && (segment.LSN(q.ID) < from || q.Restored() != 0) && ledger.reachesBefore(from) {
 		from, ledger = complete, m.history.newLedger()
@@ -120,92 +215,22 @@ type way struct {
 	queues  []*queue.Queue
 }
 
-// of returns the queues that a message reaches, until the next call: none if its exchange is missing.
+// question returns what the router is asked about a message, valid until the next call.
 //
 // The record says whether an exchange held the message, whatever the policies say today. If one did, a copy went on from there.
-func (w *way) of(p *published, r *router.Router[*queue.Queue]) []*queue.Queue {
+func (w *way) question(p *published) *router.Message {
 	m := w.inquiry.About(&p.message)
 	if m.Delayed = notHeld; slices.ContainsFunc(p.queues, func(id segment.QueueID) bool { return w.delaying[id] }) {
 		m.Delayed = held
 	}
+	return m
+}
+
+// route returns the queues that a message reaches, valid until the next call: none if its exchange is missing.
+func (w *way) route(m *router.Message, r *router.Router[*queue.Queue]) []*queue.Queue {
 	w.queues, _, _ = r.Route(w.queues[:0], m, &w.scratch)
 	return w.queues
 }
 
 func held() (bool, error)    { return true, nil }
 func notHeld() (bool, error) { return false, nil }
-
-// Unroutable is the messages that no binding matched and that have not been rescued.
-type Unroutable struct {
-	ByQueue map[*queue.Queue]*state.Messages // that the present bindings give them to
-	Left    int                              // still reach no queue
-}
-
-// Unroutable finds those of them whose exchange and routing key are wanted. A stream takes none: its offsets must not change.
-func (h History) Unroutable(wanted func(exchange, key []byte) bool) (*Unroutable, error) {
-	from := h.complete()
-	ledger, last := h.newLedger(), h.Log.Barrier()
-	if err := ledger.read(from, last); err != nil {
-		return nil, err
-	}
-	found, total := &Unroutable{ByQueue: make(map[*queue.Queue]*state.Messages)}, 0
-	had := make(map[*queue.Queue]*received)
-	var way way
-	err := h.messages(from, last, func(p *published) error {
-		if !ledger.waits(p) || !p.isWanted(wanted) {
-			return nil
-		}
-		h.Host.Topology.RLock()
-		reached := slices.DeleteFunc(way.of(p, h.Host.Topology.Router), func(q *queue.Queue) bool { return q.Stream })
-		h.Host.Topology.RUnlock()
-		if len(reached) == 0 || ledger.orphaned(p) || total+len(reached) > MaxMessages { // the next rescue takes the rest
-			found.Left++
-			return nil
-		}
-		for _, q := range reached {
-			if had[q] == nil {
-				had[q], found.ByQueue[q] = ledger.received(ledger.lineage(q.ID, q.Predecessors())), new(state.Messages)
-			}
-			if !had[q].hasMessage(p) {
-				had[q].add(p.LSN)
-				found.ByQueue[q].Add(p.Restored)
-				total++
-			}
-		}
-		return nil
-	})
-	if err == nil && len(ledger.links) > 0 {
-		err = found.dropRouted(ledger, from, last)
-	}
-	maps.DeleteFunc(found.ByQueue, func(_ *queue.Queue, m *state.Messages) bool { return m.Count == 0 })
-	return found, err
-}
-
-// dropRouted removes the messages of which a queue was routed a copy or the original. Which queues matter is known only after the search.
-func (u *Unroutable) dropRouted(ledger *ledger, from, to segment.LSN) error {
-	had := make(map[*queue.Queue]*received)
-	for q := range u.ByQueue {
-		had[q] = ledger.received(ledger.lineage(q.ID, q.Predecessors()))
-	}
-	err := ledger.addRouted(from, to, slices.Collect(maps.Values(had))...)
-	for q, all := range u.ByQueue {
-		rest := new(state.Messages)
-		for i := range all.Lists {
-			for m := range all.Lists[i].All {
-				if !had[q].has(m.LSN) {
-					rest.Add(m)
-				}
-			}
-		}
-		u.ByQueue[q] = rest
-	}
-	return err
-}
-
-// isWanted asks about each exchange and key that the message was routed by.
-func (p *published) isWanted(wanted func(exchange, key []byte) bool) bool {
-	m := &p.message
-	return slices.ContainsFunc(append(m.FurtherKeys(), m.Keys.RoutingKey()), func(key []byte) bool {
-		return wanted(m.Keys.Exchange(), key) || wanted(m.RoutedFrom(), key)
-	})
-}

@@ -44,15 +44,17 @@ func (l *ledger) addRouted(from, to segment.LSN, sets ...*received) error {
 		}
 	}
 	return l.history.walk(max(from, oldest), to, func(record segment.Record, queues []segment.QueueID) error {
+		added := 0
 		for _, id := range queues {
 			for _, r := range byQueue[id] {
 				// A message that was routed before a deletion and logged after it never entered the queue.
 				if deletion, deleted := l.deleted[id]; !deleted || record.LSN() < deletion {
 					r.add(record.LSN())
+					added++
 				}
 			}
 		}
-		return nil
+		return l.history.Meter.add(added) // about a byte each, in a bitmap
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -34,10 +35,21 @@ func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repea
 		lineage = slices.Compact(slices.Sorted(slices.Values(append(lineage, own...))))
 	}
 	if l.Kind == Deletion {
-		found.Predecessors = h.predecessors(lineage, found.Into)
+		found.Predecessors, found.Replaced = h.predecessors(lineage, found.Into), r.replaced(l)
 	}
 	r.byRestore, r.all = r.received(lineage), r.received(lineage)
 	return r, r.addRouted(since, last, r.all)
+}
+
+// replaced returns [Lost.Replaced].
+func (r *repeats) replaced(l *Loss) map[string]access.Identity {
+	declarers := make(map[string]access.Identity)
+	for _, b := range l.Bindings {
+		if all := r.exchanges[b.Source]; all.at(l.Records.To).original != all.last().original {
+			declarers[b.Source] = all.at(all.last().original + 1).declarer
+		}
+	}
+	return declarers
 }
 
 // predecessors returns a lineage without the queue itself, and without queues that the history cannot have messages of. That bounds

@@ -46,6 +46,9 @@ type Declaration struct {
 	Stream bool
 	// User is who declared it, and towards whose limit it counts. Empty: a definitions file, or a version that did not tell.
 	User string
+	// UserBackend and UserID tell that user from others of the same name.
+	UserBackend string
+	UserID      uint64
 	// Owner is the declaring connection of an exclusive queue, nil otherwise.
 	Owner Owner
 	// Arguments are the decoded x-arguments, with the types they had on the wire.

@@ -1,6 +1,38 @@
 package state
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// Declarer returns the user who declared a queue. The name is empty if no client did.
+func Declarer(d *queue.Declaration) access.Identity {
+	return access.Identity{Name: d.User, Backend: d.UserBackend, ID: d.UserID}
+}
+
+// appendDeclarer appends the fields that name the user who declared a queue or an exchange.
+func appendDeclarer(dst []byte, by access.Identity) []byte {
+	if by.Name != "" {
+		dst = amqp.AppendTextField(dst, "user", by.Name)
+	}
+	if by.Backend != "" {
+		dst = amqp.AppendTextField(dst, "user_backend", by.Backend)
+	}
+	if by.ID != 0 {
+		dst = amqp.AppendInt64Field(dst, "user_id", int64(by.ID))
+	}
+	return dst
+}
+
+func readDeclarer(f *schema.Fields) access.Identity {
+	return access.Identity{
+		Name: schema.Optional[string](f, "user"), Backend: schema.Optional[string](f, "user_backend"), ID: uint64(f.OptionalInt("user_id")),
+	}
+}
 
 // declarers counts each user's queues, for the per-user limit. Its lock is a leaf.
 type declarers struct {

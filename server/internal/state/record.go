@@ -43,6 +43,8 @@ type Change struct {
 	Restore *Restore
 	// Undone marks the declaration of an exchange that an undo brings back. It continues the deleted exchange of that name.
 	Undone bool
+	// Declarer is the user who declares an exchange, if a client does. Only the original record has it.
+	Declarer access.Identity
 
 	prepared prepared
 }
@@ -62,6 +64,7 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		if c.Undone {
 			dst = amqp.AppendFlagField(dst, "undone", true)
 		}
+		dst = appendDeclarer(dst, c.Declarer)
 	case schema.DeleteExchange:
 		dst = c.By.AppendTo(dst)
 		dst = amqp.AppendTextField(dst, "name", c.Exchange.Name)
@@ -128,10 +131,7 @@ func (c *Change) appendQueue(dst []byte) []byte {
 	if c.untimed {
 		dst = amqp.AppendFlagField(dst, "untimed", true)
 	}
-	if c.Queue.User != "" {
-		dst = amqp.AppendTextField(dst, "user", c.Queue.User)
-	}
-	return dst
+	return appendDeclarer(dst, Declarer(&c.Queue))
 }
 
 func (c *Change) appendID(dst []byte) []byte {
@@ -167,13 +167,15 @@ func DecodeChange(t amqp.Table) (Change, error) {
 	switch c.Op {
 	case schema.DeclareExchange:
 		c.Exchange, c.Undone = f.Exchange(), schema.Optional[bool](f, "undone")
+		c.Declarer = readDeclarer(f)
 	case schema.DeleteExchange:
 		c.Exchange.Name = f.Text("name")
 	case schema.DeclareQueue, schema.DeclareStream:
+		by := readDeclarer(f)
 		c.Queue = queue.Declaration{
 			Name: f.Text("name"), ID: segment.QueueID(f.OptionalInt("id")), Stream: c.Op == schema.DeclareStream,
 			Durable: f.Flag("durable"), Exclusive: f.Flag("exclusive"), AutoDelete: f.Flag("auto_delete"), Arguments: f.Arguments(),
-			ServerNamed: schema.Optional[bool](f, "server_named"), User: schema.Optional[string](f, "user"),
+			ServerNamed: schema.Optional[bool](f, "server_named"), User: by.Name, UserBackend: by.Backend, UserID: by.ID,
 		}
 		c.Op, c.horizon = schema.DeclareQueue, segment.LSN(f.OptionalInt("horizon"))
 		c.untimed, c.paused = schema.Optional[bool](f, "untimed"), schema.Optional[bool](f, "paused")

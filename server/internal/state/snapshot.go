@@ -157,7 +157,7 @@ func (r *Snapshot) changes(used Used, now int64) *segment.Batch {
 // asEntry returns the change as snapshots and checkpoints repeat it.
 func (c *Change) asEntry(lsn segment.LSN) Change {
 	entry := *c
-	entry.By, entry.Removal, entry.Undone = access.Author{}, nil, false // only the original record has these
+	entry.By, entry.Declarer, entry.Removal, entry.Undone = access.Author{}, access.Identity{}, nil, false // only the original record has these
 	if entry.Op == schema.RestoreQueue {
 		entry.Restore = &Restore{At: lsn, Predecessors: c.Restore.Predecessors}
 	}

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -84,6 +85,13 @@ func (h *Host) olderMessages(b *router.Binding, q *queue.Queue) (cause state.Cau
 // bindWithPast makes a new binding together with the restore that it asks for. If it asks for none it is left to the caller.
 func (c *Caller) bindWithPast(b *router.Binding, q *queue.Queue, source *router.Exchange) error {
 	h := c.Host
+	endTurn, err := h.awaitTurn()
+	if err != nil {
+		return err
+	}
+	defer endTurn()
+	meter := past.Meter{Account: h.Memory.Clients}
+	defer meter.Release()
 	defer h.of.cfg.KeepHistory()()
 	cause, from, err := h.olderMessages(b, q)
 	if err != nil || cause == "" {
@@ -93,17 +101,20 @@ func (c *Caller) bindWithPast(b *router.Binding, q *queue.Queue, source *router.
 		return refusal.Errorf(refusal.Precondition, "the log does not tell what exchange '%s' of type %s would have sent to queue '%s'; "+
 			"a %s needs a direct, fanout, topic or headers exchange", source.Name, source.Type, q.Name, cause)
 	}
-	missed, err := h.history().Missed(q, *b, from, cause)
+	missed, err := h.meteredHistory(&meter).Missed(q, *b, from, cause, c.Permits)
 	if err != nil {
-		return err
+		return tooMuch(cause, q, err)
 	}
 	// Publishers wait for the last part of the search. So it first comes as near to the end as it can.
 	const near = 10_000 // records
 	for behind, before := math.MaxInt-1, math.MaxInt; behind > near && behind < before; {
 		before = behind
 		if behind, err = missed.CatchUp(); err != nil {
-			return err
+			return tooMuch(cause, q, err)
 		}
+	}
+	if err := c.mayBind(b); err != nil { // the wait and the search may have been long
+		return err
 	}
 	end, err := h.announce(q)
 	defer end()
@@ -116,12 +127,25 @@ func (c *Caller) bindWithPast(b *router.Binding, q *queue.Queue, source *router.
 		return err
 	}
 	h.Rebind(q)
-	if _, err := missed.CatchUp(); err != nil {
-		return err
+	if err := missed.Finish(); err != nil {
+		return tooMuch(cause, q, err)
 	}
 	restore, err := c.restoreLocked(q, &state.Restore{Cause: cause, Messages: &missed.Messages})
 	if err == nil {
 		_, err = h.commit(&state.Change{Op: schema.Bind, Binding: *b, By: c.author()}, restore)
 	}
 	return err
+}
+
+// tooMuch says what to do if a search has reached a limit. It returns other errors as they are.
+func tooMuch(cause state.Cause, q *queue.Queue, err error) error {
+	limit, ok := errors.AsType[*refusal.Error](err)
+	if !ok || !limit.Limit {
+		return err
+	}
+	advice := "let the backfill begin later"
+	if cause == state.Rescue {
+		advice = "use 'millrace rescue'"
+	}
+	return refusal.AtLimit(refusal.Precondition, "%s; %s (queue '%s')", limit.Text, advice, q.Name)
 }

@@ -57,7 +57,8 @@ func (c *Caller) declareExchangeLocked(x router.Exchange, passive bool) (segment
 		return 0, err
 	}
 	x = h.WithPolicies(x)
-	return h.commit(append([]*state.Change{{Op: schema.DeclareExchange, Exchange: x, By: c.author()}}, state.HoldingChanges(&x)...)...)
+	declaration := &state.Change{Op: schema.DeclareExchange, Exchange: x, By: c.author(), Declarer: c.Permits.Subject().Identity()}
+	return h.commit(append([]*state.Change{declaration}, state.HoldingChanges(&x)...)...)
 }
 
 // DeleteExchange deletes an exchange with its bindings; a missing one is no error (EXCH-11).

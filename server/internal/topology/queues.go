@@ -96,9 +96,10 @@ func (c *Caller) createQueueLocked(d QueueDeclaration) (*queue.Queue, segment.LS
 	if err := c.mayCreateQueue(&d); err != nil {
 		return nil, 0, err
 	}
+	who := c.Permits.Subject()
 	declaration := queue.Declaration{
 		Name: d.Name, Durable: d.Durable, Exclusive: d.Exclusive, AutoDelete: d.AutoDelete, ServerNamed: d.generated,
-		Arguments: d.Arguments, User: c.Permits.Subject().User,
+		Arguments: d.Arguments, User: who.User, UserBackend: who.Backend, UserID: who.ID,
 	}
 	if d.Exclusive {
 		declaration.Owner = c.Owner

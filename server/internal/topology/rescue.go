@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -14,9 +15,20 @@ import (
 // Rescue gives messages that no binding matched to the queues that they reach now, each once. wanted chooses among them. With dryRun
 // it only tells what it would do. Errors are *refusal.Error unless the log fails.
 func (c *Caller) Rescue(wanted func(exchange, key []byte) bool, dryRun bool) (*past.Unroutable, error) {
+	heirs := Heirs{caller: c, find: c.Host.history().Namesakes}
+	return c.rescue(past.Rescue{Wanted: wanted, Permits: c.Permits, Inherits: heirs.Inherits}, dryRun)
+}
+
+// ForceRescue is Rescue, but gives a message that was sent to a queue's name to whichever queue has that name now.
+func (c *Caller) ForceRescue(wanted func(exchange, key []byte) bool, dryRun bool) (*past.Unroutable, error) {
+	always := func(*queue.Queue, segment.LSN) (bool, error) { return true, nil }
+	return c.rescue(past.Rescue{Wanted: wanted, Permits: c.Permits, Inherits: always}, dryRun)
+}
+
+func (c *Caller) rescue(r past.Rescue, dryRun bool) (*past.Unroutable, error) {
 	h := c.Host
 	defer h.of.cfg.KeepHistory()()
-	found, err := h.history().Unroutable(wanted)
+	found, err := h.history().Unroutable(r)
 	if err != nil {
 		return nil, err
 	}

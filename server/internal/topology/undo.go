@@ -2,6 +2,8 @@ package topology
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
@@ -18,12 +20,22 @@ type Undone struct {
 	*past.Lost
 	Declares bool // the queue is declared again
 	// Bound is how many bindings are made again, Unbound how many cannot be: their exchange is gone.
-	Bound, Unbound int
+	// Withheld is how many are not, because another user's exchange has that name now.
+	Bound, Unbound, Withheld int
 }
 
 // Undo reverses a purge, a queue's deletion or a series of rejections. With dryRun it only tells what it would do. Errors are
 // *refusal.Error unless the log fails.
-func (c *Caller) Undo(query past.Query, dryRun bool) (u Undone, err error) {
+func (c *Caller) Undo(query past.Query, dryRun bool) (Undone, error) {
+	return c.undo(query, dryRun, false)
+}
+
+// ForceUndo is Undo, but uses the queue and the exchanges that have the names now, whoever has declared them.
+func (c *Caller) ForceUndo(query past.Query, dryRun bool) (Undone, error) {
+	return c.undo(query, dryRun, true)
+}
+
+func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error) {
 	h := c.Host
 	defer h.of.cfg.KeepHistory()()
 	if err := h.of.cfg.AwaitJournal(); err != nil { // for the last rejections
@@ -38,6 +50,12 @@ func (c *Caller) Undo(query past.Query, dryRun bool) (u Undone, err error) {
 	q := u.Into
 	if err := c.mayUndo(&u, q); err != nil {
 		return u, err
+	}
+	if !force {
+		if err := c.checkHeir(&u); err != nil {
+			return u, err
+		}
+		c.withholdBindings(&u)
 	}
 	if q == nil && u.Queue.Stream {
 		if u.Stream, err = h.history().StreamState(u.Loss, &u.Messages); err != nil {
@@ -86,6 +104,44 @@ func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
 			"delete it, then undo record %d", u.Loss, u.Records.From)
 	}
 	return c.Host.admits(q, &u.Messages)
+}
+
+// checkHeir refuses to give a deleted queue's messages to another user's queue of that name.
+func (c *Caller) checkHeir(u *Undone) error {
+	q := u.Into
+	if q == nil || u.Continues {
+		return nil
+	}
+	var holder string
+	switch now := state.Declarer(&q.Declaration); {
+	case q.Exclusive:
+		holder = "an exclusive queue"
+	case !c.succeeds(now, state.Declarer(&u.Queue)):
+		holder = fmt.Sprintf("a queue of another user, '%s',", now.Name)
+	default:
+		return nil
+	}
+	return refusal.Errorf(refusal.Precondition, "%s cannot be undone: %s has that name now; "+
+		"delete it, then undo record %d, or use --force to give it the messages", u.Loss, holder, u.Records.From)
+}
+
+// withholdBindings leaves out the bindings that would give the queue messages of another user's exchange.
+func (c *Caller) withholdBindings(u *Undone) {
+	users, owner := c.Host.of.Access(), state.Declarer(&u.Queue)
+	_, isUser := users.UserOf(owner)
+	all := len(u.Bindings)
+	u.Bindings = slices.DeleteFunc(u.Bindings, func(b router.Binding) bool {
+		declarer, replaced := u.Replaced[b.Source]
+		c.Host.Topology.RLock()
+		_, exists := c.Host.Topology.Router.Exchange(b.Source)
+		c.Host.Topology.RUnlock()
+		if !replaced || !exists {
+			return false
+		}
+		return !c.succeeds(declarer, owner) ||
+			isUser && users.Check(access.Subject{User: owner.Name, VHost: c.Host.Name}, access.Read, access.Exchange(b.Source)) != nil
+	})
+	u.Withheld = all - len(u.Bindings)
 }
 
 // bindAgainLocked returns the changes that bring back the bindings of a deleted queue, and counts them.

@@ -1,0 +1,72 @@
+package admin_test
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+)
+
+// declareAs declares a durable queue as a user.
+func (f *fixture) declareAs(user, queue, arguments string) {
+	f.Helper()
+	f.user = user
+	f.want(201, "PUT", "/api/queues/%2F/"+queue, `{"durable":true,"arguments":{`+arguments+`}}`)
+	f.user = "guest"
+}
+
+func TestDeadLettersDoNotReturnToAnotherUsersQueue(t *testing.T) {
+	f := newFixture(t)
+	f.addUser("ann", []string{"management"}, "/")
+	f.addUser("bob", []string{"management"}, "/")
+	f.declareAs("guest", "dead", "")
+	letters := 0
+	for queue, heir := range map[string]string{"own": "ann", "taken": "bob"} {
+		f.declareAs("ann", queue, `"x-dead-letter-exchange":"","x-dead-letter-routing-key":"dead"`)
+		f.publish(queue, "m")
+		f.getMessages(queue, "reject_requeue_false")
+		letters++
+		f.eventually("the dead letter", func() bool { return f.messages("dead") == letters })
+		f.want(204, "DELETE", "/api/queues/%2F/"+queue, "")
+		f.declareAs(heir, queue, "")
+	}
+	f.wantMove("dead", `{"to_origin":true}`, 200, `{"left":1,"moved":1}`)
+	if got := f.getMessages("taken", "browse"); len(got) > 0 {
+		t.Errorf("the other user's queue has %v", got)
+	}
+	f.wantMove("dead", `{"to_queue":"taken"}`, 200, `"moved":1`)
+}
+
+func TestUndoIntoAnotherUsersQueueNeedsForce(t *testing.T) {
+	f := newFixture(t)
+	f.addUser("bob", []string{"management"}, "/")
+	f.declareAs("guest", "q", "")
+	f.publish("q", "m")
+	f.want(204, "DELETE", "/api/queues/%2F/q", "")
+	f.declareAs("bob", "q", "")
+	if text := f.want(400, "POST", "/api/undo/%2F", `{"queue":"q"}`); !strings.Contains(text, "--force") {
+		t.Errorf("the refusal does not say what to do: %s", text)
+	}
+	if text := f.want(200, "POST", "/api/undo/%2F", `{"queue":"q","force":true}`); !strings.Contains(text, `"messages":1`) {
+		t.Errorf("forced: %s", text)
+	}
+}
+
+func TestReplayLeavesOutClientStateAndUnreadableQueues(t *testing.T) {
+	f := newFixture(t)
+	f.declareAs("guest", "q", "")
+	f.api.LogTool = func(_ context.Context, out io.Writer, _ ...string) error {
+		_, err := io.WriteString(out, `{"kind":"publish","lsn":1,"exchange":"","routing_key":"wdevice","queues":["client state"]}`+"\n"+
+			`{"kind":"publish","lsn":2,"exchange":"amq.topic","routing_key":"retained","queues":["client state"]}`+"\n")
+		return err
+	}
+	if text := f.want(200, "POST", "/api/replay/%2F", `{"select":{},"to_queue":"q","dry_run":true}`); strings.Contains(text, "wdevice") || !strings.Contains(text, `"messages":1`) {
+		t.Errorf("found %s", text)
+	}
+	if err := f.broker.ChangeAccess(access.SetPermission{Permission: access.Permission{User: "guest", VHost: "/", Write: ".*", Read: "^q$"}}); err != nil {
+		t.Fatal(err)
+	}
+	f.want(401, "POST", "/api/replay/%2F", `{"queue":"secret","to_queue":"q"}`)
+}
