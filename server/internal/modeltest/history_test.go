@@ -32,11 +32,16 @@ func undo(r *run) {
 		loss := pickIf(r, h.Losses(), func(l *model.Loss) bool { return !l.Final || r.oneIn(10) })
 		name, kind = loss.Queue.Name, loss.Kind
 	}
+	r.undo(h, name, kind)
+}
+
+func (r *run) undo(h *model.Host, name string, kind model.LossKind) {
 	r.skipUnless(h.Queues[name] == nil || !h.Queues[name].Exclusive)
-	want, accepted := h.Undo(name, kind)
-	r.plan("%s: undo the last %s of %s", h.Name, kind, name)
+	force := r.oneIn(4)
+	want, accepted := h.Undo(name, kind, force)
+	r.plan("%s: undo the last %s of %s, force %t", h.Name, kind, name, force)
 	var reply struct{ Messages int }
-	r.expectAccepted(r.request("POST", path("undo", h.Name), object{"queue": name, "kind": kind}, &reply), accepted)
+	r.expectAccepted(r.request("POST", path("undo", h.Name), object{"queue": name, "kind": kind, "force": force}, &reply), accepted)
 	r.expect("messages of the undo", reply.Messages, want)
 }
 
@@ -82,10 +87,15 @@ func rescue(r *run) {
 		r.bind(h, model.Binding{Source: m.Exchange, Destination: pickIf(r, model.Sorted(h.Queues), ofAMQP).Name, Key: m.Key})
 		r.check()
 	}
-	want, accepted := h.Rescue(m.Exchange, m.Key)
-	r.plan("%s: rescue the messages to %q %q", h.Name, m.Exchange, m.Key)
+	r.rescue(h, m.Exchange, m.Key)
+}
+
+func (r *run) rescue(h *model.Host, exchange, key string) {
+	force := r.oneIn(4)
+	want, accepted := h.Rescue(exchange, key, force)
+	r.plan("%s: rescue the messages to %q %q, force %t", h.Name, exchange, key, force)
 	var reply struct{ Queues map[string]int }
-	r.expectAccepted(r.request("POST", path("rescue", h.Name), object{"exchange": m.Exchange, "routing_key": m.Key}, &reply), accepted)
+	r.expectAccepted(r.request("POST", path("rescue", h.Name), object{"exchange": exchange, "routing_key": key, "force": force}, &reply), accepted)
 	r.expect("rescued messages", reply.Queues, want)
 }
 

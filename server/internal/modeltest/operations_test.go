@@ -49,6 +49,8 @@ func operations() []operation {
 		{"history", "backfill", 14, backfill},
 		{"history", "rescue", 14, rescue},
 		{"history", "move", 16, move},
+		{"history", "take the name of a queue", 6, takeQueueName},
+		{"history", "take the name of an exchange", 6, takeExchangeName},
 		{"history", "fill the history", 3, fillHistory},
 
 		{"streams", "read from an offset", 12, readStream},

@@ -46,6 +46,7 @@ type Host struct {
 	broker     *Broker
 	log        []*Message
 	declared   map[string]Seq // of exchanges
+	tenants    map[string]Seq // who declared them; 0 is Admin
 	unroutable map[Seq]bool   // messages that wait for a rescue
 	losses     []*Loss
 	deaths     []death // wait for Settle
@@ -86,7 +87,7 @@ func (b *Broker) PutHost(name string, defaultType Type) {
 			Exchanges: map[string]Exchange{"amq.direct": {Type: "direct", Durable: true}, TopicExchange: {Type: "topic", Durable: true}},
 			Queues:    map[string]*Queue{}, Policies: map[string]Policy{}, OperatorPolicies: map[string]Policy{},
 			Channels: map[Seq]*Channel{}, Sessions: map[string]*Session{}, Retained: map[string]*Message{},
-			declared: map[string]Seq{}, unroutable: map[Seq]bool{},
+			declared: map[string]Seq{}, tenants: map[string]Seq{}, unroutable: map[Seq]bool{},
 		}
 	}
 	b.Hosts[name].DefaultType = defaultType

@@ -34,7 +34,9 @@ func (h *Host) Import(from *Host) {
 		case q.Exclusive: // DEF-03
 		case present == nil:
 			h.unspecifiedIf(q.Type == Classic && h.DefaultType != Classic, "an export does not say that a queue must be classic")
-			if declared := h.DeclareQueue(q.Declaration); q.OfMQTT() {
+			d := q.Declaration
+			d.Tenant = 0 // a file names no declarer
+			if declared := h.DeclareQueue(d); q.OfMQTT() {
 				h.adopt(declared, q.session)
 			}
 		case q.session != nil:

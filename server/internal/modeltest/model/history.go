@@ -69,7 +69,7 @@ func (h *Host) Unroutable() []*Message {
 
 // Rescue gives the unroutable messages of an exchange and a key to the queues that they reach now. It returns how many each queue
 // gets, or false if the broker refuses.
-func (h *Host) Rescue(exchange, key string) (counts map[string]int, ok bool) {
+func (h *Host) Rescue(exchange, key string, force bool) (counts map[string]int, ok bool) {
 	found, counts := map[string][]Entry{}, map[string]int{}
 	for name, q := range h.Queues {
 		if q.Type == Stream {
@@ -77,7 +77,7 @@ func (h *Host) Rescue(exchange, key string) (counts map[string]int, ok bool) {
 		}
 		found[name] = q.missed(func(m *Message) bool {
 			wanted := h.unroutable[m.Seq] && m.Exchange == exchange && slices.Contains(m.keys(), key)
-			return wanted && slices.Contains(h.route(m), q)
+			return wanted && slices.Contains(h.route(m), q) && (exchange != "" || force || q.inherits(m))
 		})
 		if len(found[name]) > 0 {
 			counts[name] = len(found[name])

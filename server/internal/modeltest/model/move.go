@@ -25,7 +25,7 @@ func (q *Queue) Move(to Destination, count int) (moved, left int) {
 		if to.Exchange != "" {
 			h.unspecifiedIf(strings.Contains(e.Topic, "."), "a moved message may be routed by more keys")
 			queues = h.route(&m)
-		} else if h.Queues[name] != nil {
+		} else if h.Queues[name] != nil && (!to.Origin || h.Queues[name].inherits(e.Message)) {
 			queues = append(queues, h.Queues[name])
 		}
 		h.unspecifiedIf(len(queues) > 1 && slices.Contains(queues, q), "the source is one of several destinations")

@@ -21,6 +21,7 @@ type Declaration struct {
 	Type                           Type // empty for the virtual host's default
 	Durable, AutoDelete, Exclusive bool
 	Arguments                      Table
+	Tenant                         Seq // who declares it: see [Broker.NewTenant]; 0 is Admin
 }
 
 // Queue is a queue or a stream.

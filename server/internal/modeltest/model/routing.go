@@ -23,7 +23,7 @@ type Binding struct {
 
 // DeclareExchange creates an exchange whose name is free.
 func (h *Host) DeclareExchange(name string, x Exchange) {
-	h.Exchanges[name], h.declared[name] = x, h.broker.next()
+	h.Exchanges[name], h.declared[name], h.tenants[name] = x, h.broker.next(), 0
 }
 
 // DeleteExchange deletes an exchange with the bindings from it and to it.

@@ -54,7 +54,7 @@ func (h *Host) Losses() []*Loss {
 }
 
 // Undo reverses the last loss of a kind that a queue of that name had. It returns the number of messages, or false if the broker refuses.
-func (h *Host) Undo(name string, kind LossKind) (messages int, ok bool) {
+func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bool) {
 	var l *Loss
 	for _, other := range h.losses {
 		if other.Queue.Name == name && other.Kind == kind {
@@ -68,6 +68,9 @@ func (h *Host) Undo(name string, kind LossKind) (messages int, ok bool) {
 	q := h.Queues[name]
 	continues := q != nil && slices.Contains(q.lineage, l.Queue.declared)
 	if l.Final || kind != Deletion && !continues || q != nil && q.Type == Stream {
+		return 0, false
+	}
+	if q != nil && !continues && !force && !succeeds(q.Tenant, l.Queue.Tenant) {
 		return 0, false
 	}
 	isNew := q == nil
@@ -85,7 +88,9 @@ func (h *Host) Undo(name string, kind LossKind) (messages int, ok bool) {
 		q.lineage, q.had = slices.Concat(q.lineage, l.Queue.lineage), slices.Concat(q.had, l.Queue.had)
 	}
 	for _, b := range l.bindings {
-		h.addBinding(b)
+		if force || l.bindsAgain(h, b) {
+			h.addBinding(b)
+		}
 	}
 	for _, letter := range l.letters {
 		if slices.ContainsFunc(lost, func(e Entry) bool { return e.Message == letter.original }) {
