@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -28,6 +29,8 @@ type Service struct {
 	salt   [16]byte
 	cache  cache
 	now    func() time.Time
+
+	resumeAfter atomic.Int64 // Resume asks nothing before this time, in ns since 1970
 }
 
 const (

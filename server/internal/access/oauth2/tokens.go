@@ -64,7 +64,7 @@ func (t *Tokens) Authenticate(with access.Credentials) (access.Login, error) {
 	grants := parseScopes(scopes, t.cfg.ScopePrefix, c.text)
 	login := access.Login{
 		User:      access.User{Name: c.user(t.cfg.UserClaims), Tags: grants.Tags},
-		Authority: grants, Expires: c.Expiry.Time(),
+		Authority: tokenRights{grants, saveWriteScopes(scopes, t.cfg.ScopePrefix, c.text)}, Expires: c.Expiry.Time(),
 	}
 	login.Renew = func(secret string) (access.Login, error) {
 		next, err := t.Authenticate(access.Credentials{Password: secret})

@@ -8,6 +8,7 @@ import (
 	"unique"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
@@ -116,7 +117,7 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	if err := c.Connect(login, id, vhost, c); err != nil {
 		return c.refuse(c.server.vhostErrorCode(vhost, err), err.Error())
 	}
-	return c.open(p, id, made)
+	return c.open(p, id, made, login.Save())
 }
 
 // begin opens the channel for publishing and subscribing on first use. Many clients never need it.
@@ -166,7 +167,7 @@ func (s *Server) vhostErrorCode(vhost string, err error) mqtt.ReasonCode {
 }
 
 // open attaches the client to its session and sends CONNACK.
-func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
+func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLogin) error {
 	cfg, vh := &c.server.cfg, c.Client.VHost()
 	if !c.server.hasTopicExchange(vh) {
 		return c.refuseRegistered(mqtt.ImplementationError, fmt.Sprintf("virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
@@ -187,7 +188,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool) error {
 		c.session = nil
 		return c.refuseRegistered(mqtt.ServerUnavailable, err.Error())
 	}
-	err = c.storeConnect(p, expiry)
+	err = c.storeConnect(p, expiry, login)
 	// CONNACK promises the will, the session, and the end of the one before. An earlier connection may have changed the session without
 	// waiting for the sync, so this wait also justifies the packets that resume resends and the acks that resendAck repeats.
 	if err == nil && (wasStored || present || one.stored) {
@@ -270,9 +271,8 @@ func (c *conn) negotiate(p *mqtt.Connect, answer *mqtt.Connack, id string, made 
 func (c *conn) takeSession(one *session, clean bool) (present bool, err error) {
 	review := func() error {
 		err := c.server.review(one)
-		if err != nil && one.will != nil { // a full disk must not keep a consumer out
-			c.Logger().Warn("will not published", "topic", string(one.will.Topic), "error", err)
-			one.will, one.dirty = nil, true
+		if err != nil && one.will != nil { // neither a full disk nor a silent login service may keep a consumer out
+			c.server.dropWill(one, err)
 			err = c.server.review(one)
 		}
 		return err
@@ -297,11 +297,11 @@ func (c *conn) takeSession(one *session, clean bool) (present bool, err error) {
 }
 
 // storeConnect logs that the client is connected, with the expiry and the will that it asks for.
-func (c *conn) storeConnect(p *mqtt.Connect, expiry uint32) error {
+func (c *conn) storeConnect(p *mqtt.Connect, expiry uint32, login access.SavedLogin) error {
 	s := c.session
 	s.expiry, s.leftAt, s.adopted, s.will, s.dirty = expiry, 0, false, nil, true
 	if p.Will != nil {
-		s.will = newWill(p.Will, c.Client.User().Name)
+		s.will = newWill(p.Will, login)
 	}
 	var unneeded []broker.StateChange
 	if expiry == 0 { // from now on its packet identifiers are freed only in memory

@@ -22,6 +22,7 @@ type timedSite struct {
 	*site
 	data   string
 	ahead  time.Duration
+	logins []access.Step // for the next start
 	broker *broker.Broker
 	mqtt   *frontmqtt.Server
 	close  func()
@@ -45,7 +46,9 @@ func (s *timedSite) open(downtime time.Duration) {
 	s.t.Helper()
 	s.ahead += downtime
 	ahead := s.ahead
-	b, err := broker.Open(broker.Config{Data: s.data, SegmentSize: 1 << 20, Clock: broker.Clock{Wall: func() time.Time { return time.Now().Add(ahead) }}})
+	b, err := broker.Open(broker.Config{
+		Data: s.data, SegmentSize: 1 << 20, Logins: s.logins, Clock: broker.Clock{Wall: func() time.Time { return time.Now().Add(ahead) }},
+	})
 	s.check(err)
 	m, err := frontmqtt.New(frontmqtt.Config{Anonymous: access.Credentials{Name: "guest", Password: "guest"}}, b)
 	s.check(err)

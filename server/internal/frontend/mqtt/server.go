@@ -232,6 +232,9 @@ const longestWait = 24 * 60 * 60 * 1000
 func (s *Server) tick() {
 	s.ticking.Lock()
 	defer s.ticking.Unlock()
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	slots := make(chan struct{}, maxAsking)
 	for {
 		s.mu.Lock()
 		if s.mu.stopped || len(s.mu.due) == 0 || s.mu.due[0].due > s.broker.Now() {
@@ -242,9 +245,20 @@ func (s *Server) tick() {
 		one := heap.Pop(&s.mu.due).(*session)
 		one.conn, one.stale = housekeeping, false // a client that connects now must wait
 		s.mu.Unlock()
-		s.release(one, s.review(one))
+		if one.will == nil || one.will.owner.Backend == "" {
+			s.release(one, s.review(one))
+			continue
+		}
+		slots <- struct{}{}
+		asking.Go(func() {
+			s.release(one, s.review(one))
+			<-slots
+		})
 	}
 }
+
+// maxAsking is how many sessions tick reviews at once if their wills may have to wait for a login service.
+const maxAsking = 32
 
 // joinGroups counts a session as a member of all its shared subscriptions.
 func (s *Server) joinGroups(one *session) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -45,8 +46,8 @@ type session struct {
 // will is a client's Will Message.
 type will struct {
 	mqtt.Will
-	delay uint32 // in seconds
-	user  string // the user it is published as
+	delay uint32            // in seconds
+	owner access.SavedLogin // the login that set the will
 }
 
 // never is the due time of a session with nothing scheduled.
@@ -111,9 +112,15 @@ func (s *session) record() broker.StateChange {
 		c.ClientID = []byte(s.queue[len(queuePrefix)+len(s.key.name):])
 	}
 	if s.will != nil {
-		c.Will, c.HasUser, c.User = &s.will.Will, true, []byte(s.will.user)
+		c.Will, c.HasUser = &s.will.Will, true
+		if s.will.owner.Backend == "" { // older versions take this name for one of the broker's own users
+			c.User = []byte(s.will.owner.Name)
+		}
 	}
 	change.Value = binary.BigEndian.AppendUint64(mqtt.AppendConnect(nil, &c), uint64(s.leftAt))
+	if s.will != nil {
+		change.Value = s.will.owner.AppendTo(change.Value)
+	}
 	return change
 }
 
@@ -144,20 +151,28 @@ func (s *session) read(value []byte) error {
 	}
 	s.stored, s.adopted = true, c.Clean
 	s.expiry, _ = c.Properties.Number(mqtt.SessionExpiry)
-	if rest := value[n:]; len(rest) >= 8 { // older versions wrote only the packet
-		s.leftAt = int64(binary.BigEndian.Uint64(rest))
+	rest := value[n:]
+	if len(rest) >= 8 { // older versions wrote only the packet
+		s.leftAt, rest = int64(binary.BigEndian.Uint64(rest)), rest[8:]
 	}
 	if s.durable = len(c.ClientID) > 0; s.durable {
 		s.queue = queueName(s.key.name, string(c.ClientID))
 	}
-	if c.Will != nil {
-		s.will = newWill(c.Will, string(c.User))
+	if c.Will == nil {
+		return nil
 	}
+	owner := access.SavedLogin{Identity: access.Identity{Name: string(c.User)}} // older versions wrote only the name
+	if len(rest) > 0 {
+		if owner, err = access.ParseSavedLogin(rest); err != nil {
+			return err
+		}
+	}
+	s.will = newWill(c.Will, owner)
 	return nil
 }
 
-func newWill(w *mqtt.Will, user string) *will {
-	made := &will{user: user, Will: mqtt.Will{
+func newWill(w *mqtt.Will, owner access.SavedLogin) *will {
+	made := &will{owner: owner, Will: mqtt.Will{
 		QoS: w.QoS, Retain: w.Retain, Topic: slices.Clone(w.Topic), Payload: slices.Clone(w.Payload), Properties: slices.Clone(w.Properties),
 	}}
 	made.delay, _ = w.Properties.Number(mqtt.WillDelay)

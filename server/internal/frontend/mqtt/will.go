@@ -1,6 +1,8 @@
 package mqtt
 
 import (
+	"errors"
+
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
@@ -28,11 +30,37 @@ func (c *conn) publishOwnWill() {
 	}
 }
 
-// publishWill publishes the will of an absent client, as the user who set it. After an error the session still has it.
-func (s *Server) publishWill(one *session) (err error) {
+// resumeOwner returns the login that the will of an absent client is published with. A will without a delay was due when its
+// connection ended, while its login was still valid, so only a delayed will expires with the login.
+func (s *Server) resumeOwner(one *session) (access.Login, error) {
+	if one.will.delay > 0 && one.will.owner.Expired(s.broker.Now()) {
+		return access.Login{}, broker.LoginExpired
+	}
+	login, err := s.broker.Control().Resume(one.will.owner, one.key.vhost.Name)
+	login.ClientID = one.key.name
+	return login, err
+}
+
+// dropWill removes a will that cannot be published.
+func (s *Server) dropWill(one *session, why error) {
+	s.logger.Warn("will not published",
+		"client", one.key.name, "vhost", one.key.vhost.Name, "user", one.will.owner.Name, "topic", string(one.will.Topic), "error", why)
+	one.will, one.dirty = nil, true
+}
+
+// publishWill publishes the will of an absent client, with the permissions that its owner has now. After an error the session still has
+// the will.
+func (s *Server) publishWill(one *session) error {
+	login, err := s.resumeOwner(one)
+	if errors.Is(err, access.ErrUnavailable) {
+		return err
+	} else if err != nil {
+		s.dropWill(one, err)
+		return nil
+	}
 	c := &conn{server: s, version: mqtt.V5}
 	c.Config = &frontend.Config{Logger: s.logger} // it has no socket, and only logs
-	vh, login := one.key.vhost, access.Login{User: access.User{Name: one.will.user}, ClientID: one.key.name}
+	vh := one.key.vhost
 	// A will is no client, so connection limits do not apply. The user's permissions do.
 	if c.Client, err = s.broker.ConnectOperator(broker.UserOf(login), vh.Name, silent{c}); err != nil {
 		return err
@@ -54,14 +82,13 @@ func (s *Server) publishWill(one *session) (err error) {
 // broker refuses is dropped. After an error the session still has its will.
 func (c *conn) sendWill(one *session, flush func() error) error {
 	w := one.will
-	one.will, one.dirty = nil, true
 	m := w.message()
 	c.lastInput = c.server.broker.Now() // the message expiry starts now
 	if _, err := c.stage(&m); err != nil {
-		c.server.logger.Warn("will not published",
-			"client", one.key.name, "vhost", one.key.vhost.Name, "user", w.user, "topic", string(w.Topic), "error", err)
+		c.server.dropWill(one, err)
 		return nil
 	}
+	one.will, one.dirty = nil, true
 	change := one.record()
 	if change.Value != nil {
 		c.channel.Remember(change.Key, change.Value)
