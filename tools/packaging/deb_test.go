@@ -132,6 +132,13 @@ func TestTheDebianPackageKeepsMessages(t *testing.T) {
 	m.wantMessage("before")
 	m.run("grep", "max-queues = 3", "/etc/millrace/millrace.conf")
 
+	m.run("systemctl", "kill", "--signal=SIGABRT", "millrace") // Go then exits with status 2, as after a fatal error
+	m.eventually("the restart after a crash", func() bool {
+		state := m.run("systemctl", "show", "--property=NRestarts,ActiveState", "millrace")
+		return strings.Contains(state, "NRestarts=1") && strings.Contains(state, "ActiveState=active")
+	})
+	m.wantMessage("before")
+
 	m.run("dpkg", "--remove", "millrace")
 	if state, _ := m.try("systemctl", "is-active", "millrace"); state == "active" {
 		t.Error("a removed broker still runs")
