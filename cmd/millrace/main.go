@@ -1,6 +1,6 @@
 // Command millrace is a storage-first message broker. Run it with --help.
 //
-// It keeps Go's runtime defaults. A GOMAXPROCS above the CPU count speeds up the slowest confirms but costs 4 to 8% more
+// It keeps Go's runtime defaults, apart from the memory limit. A GOMAXPROCS above the CPU count speeds up the slowest confirms but costs 4 to 8% more
 // CPU time per message. A higher GOGC takes more memory and saves almost nothing, because messages do not allocate.
 //
 // 'make build' uses the profile broker.pgo to inline the message path, which saves 2 to 11% of CPU time per message. The

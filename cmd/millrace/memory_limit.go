@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/trim"
 	"github.com/millrace-mq/millrace/server"
 )
 
@@ -37,3 +38,8 @@ func (m *memoryLimit) String() string {
 
 // Type implements pflag.Value.
 func (m *memoryLimit) Type() string { return "limit" }
+
+// limitGarbage keeps garbage from raising the memory alarm, or from exhausting a control group between two checks of the alarm.
+func limitGarbage(limit server.MemoryLimit) {
+	trim.SetLimit(limit.Bytes + uint64(limit.Share*float64(server.UsableMemory()))) // at most one of the two is set
+}

@@ -82,6 +82,7 @@ func (r *reloader) adopt(s *server.Server, next configuration) {
 		logger.Error("configuration not reloaded", "error", command.Line(err))
 		return
 	}
+	limitGarbage(next.MemoryLimit)
 	next.flags.VisitAll(func(f *pflag.Flag) {
 		switch value := f.Value.String(); {
 		case value == r.inUse[f.Name]:

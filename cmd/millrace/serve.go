@@ -82,6 +82,7 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	defer signal.Stop(hangup)
 	relaxTimers()
 	trim.Start()
+	limitGarbage(cfg.MemoryLimit)
 	s, err := server.Open(cfg)
 	if err != nil {
 		return err

@@ -42,9 +42,10 @@ func run(collected <-chan struct{}, allocated func() uint64, release func()) {
 	}
 }
 
-// tellCollections signals after each garbage collection.
+// tellCollections signals after each garbage collection, and adjusts the limit for the next.
 func tellCollections(collected chan<- struct{}) {
 	runtime.AddCleanup(new(*byte), func(struct{}) { // an object without a pointer could share its memory with a live one
+		adjustLimit()
 		select {
 		case collected <- struct{}{}:
 		default:

@@ -191,7 +191,7 @@ func (w *Watch) memoryLow() bool {
 	if limit == 0 || w.cfg.Sources.Held() <= limit {
 		return false
 	}
-	if now := time.Now(); w.collected.IsZero() || now.Sub(w.collected) >= collectEvery {
+	if now := time.Now(); w.Active()&Memory == 0 || now.Sub(w.collected) >= collectEvery {
 		w.collected = now
 		w.cfg.Sources.Collect()
 	}
