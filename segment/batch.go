@@ -76,6 +76,9 @@ func (b *Batch) Reset() {
 // Len is the batch's length in bytes, with its header.
 func (b *Batch) Len() int { return max(len(b.buf), BatchHeaderSize) }
 
+// Cap returns the bytes of memory that the batch keeps for its records.
+func (b *Batch) Cap() int { return cap(b.buf) }
+
 // Count is the number of finished records.
 func (b *Batch) Count() int { return len(b.records) }
 

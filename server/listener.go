@@ -100,6 +100,9 @@ func (s *Server) bind(l listener) (err error) {
 	if l.Listener, err = listenOn(l.address, s.logger); err != nil {
 		return err
 	}
+	if !l.answersProbes() {
+		l.Listener = admitting{l.Listener, s}
+	}
 	if l.proxy {
 		timeout := time.Duration(-1) // the front end's handshake deadline covers the header
 		if l.webSocket {
@@ -119,6 +122,21 @@ func (s *Server) bind(l listener) (err error) {
 	}
 	s.listeners = append(s.listeners, &l)
 	return nil
+}
+
+// admitting is a port for AMQP or MQTT. It bounds the number of connections that have not logged in.
+type admitting struct {
+	net.Listener
+	server *Server
+}
+
+// Accept implements net.Listener.
+func (a admitting) Accept() (net.Conn, error) {
+	conn, err := a.Listener.Accept()
+	if s := a.server; err == nil {
+		s.conns.Admit(conn, s.broker.Alarms().MemoryLimit(), s.logger)
+	}
+	return conn, err
 }
 
 // accept serves a port until it is closed.

@@ -31,6 +31,11 @@ func (s *Server) webSocketServer(l *listener) *http.Server {
 		s.upgrade(l, w, r, options)
 	})
 	server.ReadTimeout, server.WriteTimeout, server.IdleTimeout = 0, 0, headerTimeout
+	server.ConnState = func(conn net.Conn, state http.ConnState) {
+		if state == http.StateClosed { // without an upgrade
+			s.conns.Dismiss(conn)
+		}
+	}
 	return server
 }
 

@@ -109,6 +109,7 @@ type Connection struct {
 	listed bool // in the confirmer's wait list; guarded by the confirmer
 
 	traces     traces
+	charged    charged
 	memoryHold memoryHold
 	publishing atomic.Pointer[publishCounts] // &nothingPublished while idle, if it has never published
 	pace       pace
@@ -239,6 +240,7 @@ func (c *Connection) Close() {
 // Gone records that the connection will send nothing more.
 func (c *Connection) Gone() {
 	c.memoryHold.stop()
+	c.releaseAll()
 	if c.expiry != nil {
 		c.expiry.Stop()
 	}
@@ -309,7 +311,7 @@ func (c *Connection) appendHanded(dst []segment.Range, from, to segment.LSN) []s
 
 func (c *Connection) hasRoom() bool {
 	return c.outlet.bytes.Load()+c.pendingBytes < maxOutletBytes &&
-		c.outlet.messages.Load()+int64(len(c.pending)) < maxOutletMessages
+		c.outlet.messages.Load()+int64(len(c.pending)) < c.memoryHold.outletMessages()
 }
 
 // Deliver implements [queue.Outlet].
@@ -319,6 +321,7 @@ func (c *Connection) Deliver(d queue.Delivery) {
 	}
 	c.pending = append(c.pending, d)
 	c.pendingBytes += int64(d.Size)
+	c.memoryHold.untilCount--
 }
 
 // passOn hands the pending deliveries to the sink. The caller holds the state lock, which keeps a connection's

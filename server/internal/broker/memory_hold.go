@@ -3,72 +3,120 @@ package broker
 import (
 	"sync"
 	"time"
+	"unsafe"
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// A client may hold as many unsettled deliveries as it likes: they take few bytes each. Only while memory is low its
-// consumers get no more than heldFrom, for what they hold is what can be given back.
-const heldFrom = 100_000
+// A consumer without a prefetch limit may hold any number of unacked deliveries while there is memory for them. When memory is short,
+// its connection gets no more until it acks: a refusal would not help, because the client has asked for nothing.
+const (
+	// Deliveries stop at this many unacked ones per connection…
+	heldInAlarm = 100_000 // …during the memory alarm,
+	heldIfTight = 1024    // …if the virtual host has used three quarters of its client memory,
+	heldIfFull  = 64      // …and if it has used all of it.
 
-// memoryHold says that a client's consumers are passed over because memory is low. Its timer lets them go on: the alarm's end
-// is no event of their queues.
+	// The unacked deliveries are counted after this many deliveries, or after heldIfFull if memory is not to spare.
+	countEvery = 1024
+	// holdInterval is the time between checks of whether a held connection may go on.
+	holdInterval = time.Second
+)
+
+// memoryHold counts the memory of a connection's deliveries, and passes its consumers over while memory is short. Its timer resumes them,
+// because their queues do not learn when memory is free again.
 type memoryHold struct {
-	held  bool // guarded by the state lock
+	// Guarded by the state lock.
+	held       bool
+	spare      bool  // the virtual host had memory to spare at the last count
+	untilCount int32 // deliveries before the next count
+	counted    int   // bytes
+
 	mu    sync.Mutex
-	timer *time.Timer // guarded by mu; nil when nothing is held back, or the connection has gone
+	timer *time.Timer // guarded by mu; nil if the connection was never held
 	gone  bool        // guarded by mu
 }
 
-// memoryLook is the time between two looks whether the alarm is over.
-const memoryLook = time.Second
+// outletMessages is how many deliveries may wait to be sent. The state lock is held.
+func (h *memoryHold) outletMessages() int64 {
+	if h.spare {
+		return maxOutletMessages
+	}
+	return heldIfFull
+}
 
-// heldForMemory reports whether the client's consumers must settle before they get more. The state lock is held.
+// heldForMemory reports whether the client's consumers must ack before they get more. The state lock is held.
 func (c *Connection) heldForMemory() bool {
-	b := c.vhost.broker
-	if b.alarms.Active()&alarm.Memory == 0 {
+	h := &c.memoryHold
+	if h.untilCount > 0 {
 		return false
 	}
-	unsettled := 0
-	for _, s := range c.sessions {
-		unsettled += s.Unsettled()
-	}
-	if unsettled < heldFrom {
+	unacked := c.countUnackedLocked()
+	used, limit := c.host.Memory.Clients.Usage()
+	h.spare = used < limit/2
+	var reason string
+	switch {
+	case unacked >= heldInAlarm && c.vhost.broker.alarms.Active()&alarm.Memory != 0:
+		reason = "memory is low"
+	case unacked >= heldIfTight && used > limit/4*3, unacked >= heldIfFull && used > limit:
+		reason = "max-client-memory of the virtual host is nearly used up"
+	default:
+		if h.untilCount = heldIfFull; h.spare {
+			h.untilCount = countEvery
+		}
 		return false
 	}
-	if !c.memoryHold.held {
-		c.memoryHold.held = true
-		b.logger.Warn("consumers get no more messages: memory is low, and their connection has not settled those that it got",
-			"vhost", c.vhost.Name, "user", c.user.Name, "unsettled", unsettled)
-		c.lookAgain()
+	if !h.held {
+		h.held = true
+		c.vhost.broker.logger.Warn("consumers get no more messages until their connection acks: "+reason,
+			"vhost", c.vhost.Name, "user", c.user.Name, "unsettled", unacked)
+		c.scheduleResume()
 	}
 	return true
 }
 
-func (c *Connection) lookAgain() {
-	c.memoryHold.mu.Lock()
-	defer c.memoryHold.mu.Unlock()
-	if !c.memoryHold.gone {
-		c.memoryHold.timer = time.AfterFunc(memoryLook, c.endMemoryHold)
+// countUnackedLocked returns the number of unacked deliveries, and updates the count of their memory.
+func (c *Connection) countUnackedLocked() (unacked int) {
+	bytes := cap(c.pending) * int(unsafe.Sizeof(queue.Delivery{}))
+	for _, s := range c.sessions {
+		unacked += s.Unsettled()
+		bytes += s.UnsettledBytes()
+	}
+	c.Recount(&c.memoryHold.counted, bytes)
+	return unacked
+}
+
+// releaseAckedLocked gives back the memory of acked deliveries. Channels keep the memory of a few thousand, so it skips small counts.
+func (c *Connection) releaseAckedLocked() {
+	if c.memoryHold.counted > 512<<10 {
+		c.countUnackedLocked()
 	}
 }
 
-// endMemoryHold lets the consumers go on if memory is low no more.
+func (c *Connection) scheduleResume() {
+	c.memoryHold.mu.Lock()
+	defer c.memoryHold.mu.Unlock()
+	if !c.memoryHold.gone {
+		c.memoryHold.timer = time.AfterFunc(holdInterval, c.endMemoryHold)
+	}
+}
+
+// endMemoryHold resumes the consumers, unless they must still be held.
 func (c *Connection) endMemoryHold() {
 	vh := c.vhost
 	if vh.broker.stopping.Load() {
 		return
 	}
-	if vh.broker.alarms.Active()&alarm.Memory != 0 {
-		c.lookAgain()
+	vh.Queues.Lock()
+	defer vh.unlockState()
+	if c.heldForMemory() {
+		c.scheduleResume()
 		return
 	}
-	vh.Queues.Lock()
 	c.memoryHold.held = false
 	for _, s := range c.sessions {
 		s.Session.Resume()
 	}
-	vh.unlockState()
 }
 
 // stop ends the timer: the connection has gone.

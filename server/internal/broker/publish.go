@@ -285,6 +285,7 @@ func (c *Connection) settleLocked(now int64) error {
 	}
 	clear(c.settles)
 	c.settles = c.settles[:0]
+	c.releaseAckedLocked()
 	if failed != nil {
 		return failed
 	}

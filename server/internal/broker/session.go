@@ -119,6 +119,7 @@ func (s *Session) Close() {
 	i := slices.Index(c.sessions, s)
 	if i >= 0 {
 		c.sessions = slices.Delete(c.sessions, i, i+1)
+		c.countUnackedLocked()
 	}
 	c.vhost.unlockState()
 	if i >= 0 {

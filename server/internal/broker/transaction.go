@@ -29,7 +29,10 @@ func (tx *transaction) reply(p *message.Message) {
 }
 
 func (tx *transaction) reset() {
-	tx.batch.Reset()
+	const keepBytes = 8 << 10 // a connection may have thousands of idle channels
+	if tx.batch.Reset(); tx.batch.Memory() > keepBytes {
+		tx.batch = state.Batch{}
+	}
 	tx.replies, tx.replyBytes, tx.logged = nil, 0, false
 }
 

@@ -48,6 +48,17 @@ func (a *Account) Check(bytes int64) error {
 	return a.checkLocked(bytes)
 }
 
+// CheckMargin refuses if the account exceeds its limit by more than a quarter. It is for memory that can be counted only after it has been
+// allocated. Errors are *refusal.Error.
+func (a *Account) CheckMargin() error {
+	a.pool.mu.Lock()
+	defer a.pool.mu.Unlock()
+	if limit := a.limitLocked(); a.used-limit > limit/4 {
+		return a.reached(limit)
+	}
+	return nil
+}
+
 // Reserve is Check and Add in one step.
 func (a *Account) Reserve(bytes int64) error {
 	a.pool.mu.Lock()
@@ -86,9 +97,13 @@ func (a *Account) checkLocked(bytes int64) error {
 		return nil
 	}
 	if limit := a.limitLocked(); bytes > limit-a.used {
-		return refusal.AtLimit(refusal.Precondition, "%s of %s (%d bytes) is reached", a.pool.limitName, a.tenant, limit)
+		return a.reached(limit)
 	}
 	return nil
+}
+
+func (a *Account) reached(limit int64) error {
+	return refusal.AtLimit(refusal.Precondition, "%s of %s (%d bytes) is reached", a.pool.limitName, a.tenant, limit)
 }
 
 func (a *Account) addLocked(bytes int64) {

@@ -18,8 +18,9 @@ const (
 // Group holds the connections of a server, so that it can stop them. The zero Group is ready to use. It is safe for
 // concurrent use.
 type Group struct {
-	open sync.WaitGroup
-	mu   struct {
+	open  sync.WaitGroup
+	lobby lobby
+	mu    struct {
 		sync.Mutex
 		conns     map[*Conn]struct{}
 		lingering map[net.Conn]struct{}
@@ -63,6 +64,7 @@ func (g *Group) Handlers() (all []Handler) {
 
 func (g *Group) add(c *Conn) {
 	g.open.Add(1)
+	g.lobby.setConn(c.socket.tcp, c)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mu.conns == nil {
@@ -120,8 +122,10 @@ func (c *Conn) Reset() {
 // written, if not nil, and closes the connection. Closing a socket with unread input would reset it, and the client
 // could lose the last frame. Linger retains only the socket, so the Conn can be collected meanwhile.
 func (c *Conn) Linger(timeout time.Duration, written <-chan struct{}) {
-	g, nc := c.Config.Group, c.net
+	g, nc, tcp := c.Config.Group, c.net, c.socket.tcp
 	defer g.open.Done()
+	defer g.lobby.leave(tcp)
+	g.lobby.setConn(tcp, nil)
 	if check := c.stall.check.Swap(nil); check != nil {
 		check.timer.Stop()
 	}
@@ -134,6 +138,7 @@ func (c *Conn) Linger(timeout time.Duration, written <-chan struct{}) {
 		g.mu.lingering[nc] = struct{}{}
 		nc.SetReadDeadline(time.Now().Add(timeout))
 		g.mu.Unlock()
+		g.lobby.enter(tcp) // no virtual host counts it any more
 		discardInput(nc)
 		g.mu.Lock()
 		delete(g.mu.lingering, nc)

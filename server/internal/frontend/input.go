@@ -25,10 +25,20 @@ func (in *Input) Expect(size uint64) { in.need = int(size) }
 // Size returns the size of the buffer.
 func (in *Input) Size() int { return len(in.buf) }
 
-// Fill reads once from c. Before the client has logged in, the buffer grows only to hold one frame.
+// Shrink frees a large buffer, unless the frame at its start needs it.
+func (in *Input) Shrink() {
+	unread := in.Unread()
+	if size := max(len(unread)+1, in.need, firstInput); size <= len(in.buf)/2 {
+		in.buf = make([]byte, size)
+		in.start, in.end = 0, copy(in.buf, unread)
+	}
+}
+
+// Fill reads once from c. Before the client has logged in, or while its virtual host is short of memory, the buffer grows only to hold
+// one frame.
 func (in *Input) Fill(c *Conn) error {
 	size, unread := len(in.buf), in.Unread()
-	if in.end == size && size < maxInput && c.Client != nil {
+	if in.end == size && size < maxInput && c.Client != nil && c.Client.HasSpareMemory() {
 		size *= 2
 	}
 	if size = max(size, in.need, firstInput); size > len(in.buf) {

@@ -97,8 +97,15 @@ func (c *Conn) Connect(login access.Login, name, vhost string, sink broker.Sink)
 	user := broker.UserOf(login)
 	user.Peer, user.Connection, c.facts.Since = c.facts.Peer, name, time.Now()
 	client, err := c.Config.Broker.Connect(user, vhost, sink)
-	if err == nil {
-		c.Client, c.limited = client, client.RateLimited() // publishes may follow in the same read
+	if err != nil {
+		return err
 	}
-	return err
+	if err := client.Reserve(c.baseMemory()); err != nil {
+		client.Close()
+		client.Gone()
+		return err
+	}
+	c.Config.Group.lobby.leave(c.socket.tcp)
+	c.Client, c.limited = client, client.RateLimited() // publishes may follow in the same read
+	return nil
 }

@@ -21,7 +21,10 @@ type Outbox struct {
 		closed            bool
 		holding           bool
 		cancels, confirms sequence // held notices
+		taken             int      // bytes of the sequence that the writer has
+		counted           int      // bytes counted as the connection's memory
 	}
+	conn *Conn
 	// wake signals the writer. Deliveries and confirms do not: the broker decides when to send them, see [broker.Sender].
 	wake chan struct{}
 	// drained signals that the writer has taken the contents.
@@ -41,11 +44,20 @@ func (o *Outbox) update(change func()) {
 	wasEmpty := len(o.mu.items) == 0
 	if !o.mu.closed {
 		change()
+		o.recountLocked()
 	}
 	wake := wasEmpty && len(o.mu.items) > 0
 	o.mu.Unlock()
 	if wake {
 		signal(o.wake)
+	}
+}
+
+// recountLocked counts the outbox's memory in steps. An outbox stays below the first step until its client has logged in.
+func (o *Outbox) recountLocked() {
+	bytes := (o.mu.memory() + o.mu.cancels.memory() + o.mu.confirms.memory() + o.mu.taken) &^ (countStep - 1)
+	if bytes != o.mu.counted {
+		o.conn.recountOutput(&o.mu.counted, bytes)
 	}
 }
 
@@ -67,6 +79,7 @@ func (o *Outbox) AddConfirm(encode func(dst []byte) []byte) {
 	defer o.mu.Unlock()
 	if !o.mu.closed {
 		o.targetLocked(&o.mu.confirms).add(encode)
+		o.recountLocked()
 	}
 }
 
@@ -93,6 +106,7 @@ func (o *Outbox) Deliver(ds []queue.Delivery) {
 	for i := range ds {
 		o.mu.items = append(o.mu.items, item{delivery: ds[i]})
 	}
+	o.recountLocked()
 }
 
 // Hold makes notices wait.
@@ -147,6 +161,8 @@ func (o *Outbox) take(out *sequence) (open bool) {
 func (o *Outbox) takeLocked(out *sequence) {
 	out.reset()
 	*out, o.mu.sequence = o.mu.sequence, *out
+	o.mu.taken = out.memory()
+	o.recountLocked()
 }
 
 // takeFew is take for a few small items, which may include deliveries if the caller allows it. It takes nothing and

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"runtime/debug"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -20,6 +22,8 @@ const (
 	SpliceFrom = 4 << 10
 	// keepBuffer is the largest buffer that is kept after a burst.
 	keepBuffer = 256 << 10
+	// copyStep is the most of a body that is copied at once for TLS or WebSocket.
+	copyStep = 128 << 10
 )
 
 // Output gathers bytes for one write, and accounts for the deliveries among them. One goroutine at a time may use it.
@@ -33,6 +37,8 @@ type Output struct {
 	splices []splice
 	spliced int // bytes in splices
 	failed  bool
+	counted int  // bytes of Buf that are counted as the connection's memory
+	tight   bool // the virtual host had no memory to spare when Buf last grew
 
 	messages    int   // deliveries gathered
 	bytes       int64 // in their bodies
@@ -54,6 +60,7 @@ type splice struct {
 
 // Bind makes the output write to c. A pooled Output can be bound again, or to nil, once it is flushed.
 func (o *Output) Bind(c *Conn) {
+	o.uncount()
 	if o.conn, o.failed = c, false; o.View == nil {
 		o.View = c.Config.Broker.NewView()
 		o.send = func(fd uintptr) bool {
@@ -72,8 +79,13 @@ func (o *Output) Fail() {
 	o.conn.abort()
 }
 
-// Splice adds piece, a part of d's body, without copying it. Use it only on a [Conn.Direct] connection: TLS copies
-// anyway, and would make a record of each piece.
+// ShouldSplice reports whether a body of the given size should go to [Output.Splice] rather than to Buf. TLS and WebSocket copy anyway, and
+// make a record of each piece. They splice only large bodies, so that a client that does not read pins no copy of one.
+func (o *Output) ShouldSplice(size int) bool {
+	return size >= SpliceFrom && (size > copyStep || o.conn.Direct())
+}
+
+// Splice adds piece, a part of d's body, without copying it.
 func (o *Output) Splice(piece []byte, d *queue.Delivery) {
 	o.splices = append(o.splices, splice{len(o.Buf), piece, d})
 	o.spliced += len(piece)
@@ -119,8 +131,23 @@ func (o *Output) Idle() {
 	if o.unreadables > 1 {
 		o.conn.Logger().Error("more messages cannot be read from the disk", "messages", o.unreadables-1)
 	}
-	if o.unreadables = 0; cap(o.Buf) > keepBuffer {
+	if o.unreadables = 0; cap(o.Buf) > keepBuffer || o.tight {
 		o.Buf = nil
+		o.uncount()
+	}
+}
+
+// count counts a large Buf as the connection's memory, because the write may block for as long as the client likes.
+func (o *Output) count() {
+	if len(o.Buf) >= countStep && cap(o.Buf) != o.counted {
+		o.conn.recountOutput(&o.counted, cap(o.Buf))
+		o.tight = o.counted > 0 && !o.conn.Client.HasSpareMemory()
+	}
+}
+
+func (o *Output) uncount() {
+	if o.tight = false; o.counted > 0 {
+		o.conn.recountOutput(&o.counted, 0)
 	}
 }
 
@@ -182,6 +209,7 @@ func (o *Output) write() (n int, err error) {
 	c.stall.writing.Store(true)
 	defer c.stall.writing.Store(false)
 	c.watchStalls(0, false)
+	o.count()
 	if len(o.splices) == 0 {
 		n, err = c.net.Write(o.Buf)
 		o.countWrite(n)
@@ -193,16 +221,46 @@ func (o *Output) write() (n int, err error) {
 		from = s.at
 	}
 	o.vectors = append(o.vectors, o.Buf[from:])
-	to := c.net
-	if c.socket.direct {
-		to = c.socket.tcp // the PROXY layer has no vectored write
+	var written int64
+	if o.unsent = o.vectors; c.socket.direct { // writing consumes unsent
+		written, err = o.unsent.WriteTo(c.socket.tcp) // the PROXY layer has no vectored write
+	} else {
+		written, err = o.writeCopies()
 	}
-	o.unsent = o.vectors // WriteTo consumes its receiver
-	written, err := o.unsent.WriteTo(to)
 	clear(o.vectors)
 	o.vectors = o.vectors[:0]
 	o.countWrite(int(written))
 	return int(written), err
+}
+
+var copyBuffers = sync.Pool{New: func() any { return new([copyStep]byte) }}
+
+// writeCopies writes the vectors through a buffer. TLS must not read the log's mapping itself: a page fault would leave its lock held.
+func (o *Output) writeCopies() (written int64, err error) {
+	buf, counted := copyBuffers.Get().(*[copyStep]byte), 0
+	defer copyBuffers.Put(buf)
+	o.conn.recountOutput(&counted, copyStep)
+	defer o.conn.recountOutput(&counted, 0)
+	for len(o.unsent) > 0 && err == nil {
+		var n int
+		if n, err = o.copyNext(buf[:]); err == nil {
+			n, err = o.conn.net.Write(buf[:n])
+			written += int64(n)
+		}
+	}
+	return written, err
+}
+
+// copyNext moves the next unsent bytes to buf. It returns EFAULT, as a vectored write would, if the disk cannot read them.
+func (o *Output) copyNext(buf []byte) (n int, err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if r := recover(); r != nil {
+			err = errors.Join(syscall.EFAULT, o.View.Fault(r))
+		}
+	}()
+	n, _ = o.unsent.Read(buf) // fails only with io.EOF
+	return n, nil
 }
 
 func (o *Output) countWrite(n int) {

@@ -1,6 +1,10 @@
 package frontend
 
-import "github.com/millrace-mq/millrace/server/internal/queue"
+import (
+	"unsafe"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
 
 // sequence is a list of items to send. frames holds the bytes of encoded items, and blocks those too large to copy.
 type sequence struct {
@@ -55,8 +59,16 @@ func (s *sequence) moveFrom(other *sequence) {
 	other.reset()
 }
 
-// reset empties the sequence and keeps its memory.
+// memory returns the bytes that the sequence keeps.
+func (s *sequence) memory() int {
+	return cap(s.items)*int(unsafe.Sizeof(item{})) + cap(s.frames) + s.blockBytes
+}
+
+// reset empties the sequence and keeps its memory, unless a burst has made it large.
 func (s *sequence) reset() {
+	if cap(s.frames) > keepBuffer {
+		s.frames = nil
+	}
 	clear(s.items)
 	clear(s.blocks)
 	s.items, s.frames, s.blocks, s.blockBytes = s.items[:0], s.frames[:0], s.blocks[:0], 0

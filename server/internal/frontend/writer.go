@@ -47,6 +47,7 @@ type Writer struct {
 func (w *Writer) Init(c *Conn, encoder Encoder) {
 	w.encoder, w.heartbeat = encoder, make(chan time.Duration, 1)
 	w.wake, w.drained = make(chan struct{}, 1), make(chan struct{}, 1)
+	w.conn = c
 	w.out.Bind(c)
 }
 
@@ -91,9 +92,7 @@ func (w *Writer) drain() (open bool) {
 		w.encodeAll()
 		w.out.Flush()
 	}
-	if w.out.Idle(); cap(w.taken.frames) > keepBuffer {
-		w.taken.frames = nil
-	}
+	w.out.Idle()
 	return open
 }
 

@@ -1,6 +1,9 @@
 package queue
 
-import "sort"
+import (
+	"sort"
+	"unsafe"
+)
 
 // holding is the unsettled deliveries of a channel in the order of their tags. The latest are at hand, those that came
 // long before them are packed: a consumer without a limit may hold millions.
@@ -22,6 +25,11 @@ type holding struct {
 const packFrom = 16 << 10
 
 func (h *holding) len() int { return h.packed + h.recent.live }
+
+func (h *holding) bytes() int {
+	const perPacked = 12 * packedSize
+	return len(h.recent.ring)*int(unsafe.Sizeof(unsettled{})) + len(h.old)*perPacked
+}
 
 // makeRoom keeps the recent deliveries few; one more can be pushed to them then.
 func (h *holding) makeRoom() {

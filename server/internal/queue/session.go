@@ -141,6 +141,9 @@ func (s *Session) Limit() int { return s.limit }
 // Unsettled is the number of deliveries whose outcome is not known.
 func (s *Session) Unsettled() int { return s.held.len() }
 
+// UnsettledBytes estimates the memory that the channel keeps for its unsettled deliveries.
+func (s *Session) UnsettledBytes() int { return s.held.bytes() }
+
 // Settle gives the outcome of one delivery, or with multiple of all up to it; tag 0 with multiple
 // means all (ACK-02, ACK-03). A tag that is not outstanding changes nothing.
 func (s *Session) Settle(tag Tag, multiple bool, o Outcome) error {

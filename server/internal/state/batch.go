@@ -114,6 +114,12 @@ func (b *Batch) Settled(h *Host, head segment.SettleHead, by *queue.ConsumerRef,
 // Messages returns the number of messages in the batch.
 func (b *Batch) Messages() int { return len(b.publishes) }
 
+// Memory estimates the bytes that the batch keeps, also after a Reset.
+func (b *Batch) Memory() int {
+	const perMessage = 128
+	return b.Cap() + cap(b.publishes)*perMessage
+}
+
 // Queues yields each destination queue, once per message.
 func (b *Batch) Queues(yield func(*queue.Queue) bool) {
 	for i := range b.publishes {

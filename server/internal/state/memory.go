@@ -9,6 +9,9 @@ import (
 // API.
 const poolPercent = 40
 
+// minPoolBytes keeps a broker usable whose memory limit is set very low, as operators do to stop publishers.
+const minPoolBytes = 32 << 20
+
 // Memory counts what the clients of a virtual host make the broker allocate. There are two accounts, so that clients can still connect and
 // delete objects when there are too many of those.
 type Memory struct {
@@ -23,10 +26,10 @@ type pools struct{ objects, clients *budget.Pool }
 
 func newPools(memoryLimit func() int64) pools {
 	size := func() int64 {
-		if memoryLimit == nil {
+		if memoryLimit == nil || memoryLimit() == 0 {
 			return 0
 		}
-		return memoryLimit() / 100 * poolPercent
+		return max(memoryLimit()/100*poolPercent, minPoolBytes)
 	}
 	return pools{budget.NewPool(string(access.MaxObjectMemory), size), budget.NewPool(string(access.MaxClientMemory), size)}
 }

@@ -17,15 +17,17 @@ type channel struct {
 	conn    *conn
 	closing bool // channel.close was sent; everything but close-ok is discarded (ERR-04)
 
-	content   content
-	partial   bool   // in conn.partial
-	lastQueue string // the last queue declared (QUEUE-01)
-	confirms  bool   // publishes are confirmed
-	consumers map[string]*queue.Consumer
-	returns   []byte   // frames of the open transaction's unroutable messages
-	held      int      // this channel's share of conn.held, in bytes
-	checked   progress // at the last stall check
-	sweep     int      // number of consumers at which ended ones are pruned
+	content    content
+	partial    bool   // in conn.partial
+	lastQueue  string // the last queue declared (QUEUE-01)
+	confirms   bool   // publishes are confirmed
+	consumers  map[string]*queue.Consumer
+	returns    []byte   // frames of the open transaction's unroutable messages
+	held       int      // this channel's share of conn.held, in bytes
+	heldMemory int      // and of conn.heldMemory
+	reserved   int      // bytes of the virtual host's client memory; see reserve
+	checked    progress // at the last stall check
+	sweep      int      // number of consumers at which ended ones are pruned
 }
 
 // openChannel handles a frame on a channel that is not open.
@@ -45,8 +47,12 @@ func (c *conn) openChannel(f amqp.Frame) error {
 		return amqp.Errorf(amqp.NotAllowed, 0,
 			"number of channels opened (%d) has reached the negotiated channel_max (%d)", c.open, c.channelMax)
 	}
+	if err := c.Client.Reserve(channelBytes); err != nil {
+		return asReplyError(err, 0)
+	}
 	opened, err := c.Client.OpenSession(f.Channel)
 	if err != nil {
+		c.Client.Release(channelBytes)
 		return asReplyError(err, 0)
 	}
 	c.open++
@@ -67,6 +73,7 @@ func (c *conn) channel(number uint16) *channel {
 
 // dropChannel frees a channel number.
 func (c *conn) dropChannel(number uint16) {
+	c.Client.Release(channelBytes)
 	delete(c.channels, number)
 	c.recent = nil
 }
@@ -105,8 +112,9 @@ func (c *conn) frameWhileChannelCloses(ch *channel, f amqp.Frame) error {
 
 // release frees the channel's resources.
 func (ch *channel) release() {
-	ch.content.reset()
+	ch.endContent()
 	ch.returns, ch.consumers = nil, nil
+	ch.releaseMemory(ch.reserved)
 	ch.conn.releaseHeld(ch)
 	ch.Session.Close()
 }
@@ -202,15 +210,21 @@ func (ch *channel) markPartial() {
 
 func (ch *channel) contentFrame(f amqp.Frame) error {
 	done, err := ch.content.frame(f, ch.conn.cfg.MaxMessageSize)
+	ch.markPartial() // also when it is done, so that what it held is counted again
 	if err != nil || !done {
-		ch.markPartial()
+		if err == nil && f.Type == amqp.FrameHeader && ch.content.missing > largeBody {
+			err = ch.reserveBody()
+		}
 		return err
 	}
 	err = ch.publishContent()
 	if ch.conn.Spend(int(ch.content.header.BodySize)) {
 		ch.conn.mustPay = true
 	}
-	ch.content.reset()
+	if err == nil && ch.content.reserved > 0 && !ch.closing { // the reservation covers the copy in the batch too
+		err = ch.conn.flushStaged()
+	}
+	ch.endContent()
 	if ch.conn.Config.Alarms.Active() != 0 {
 		ch.conn.mustBlock = true // CONN-20: this message is accepted, later ones wait
 	}

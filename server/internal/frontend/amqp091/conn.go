@@ -54,11 +54,13 @@ type conn struct {
 	frameMax   uint32
 	heartbeat  time.Duration
 
-	deadline time.Time       // the read deadline last set by extendDeadline
-	partial  []*channel      // channels with a message that the current buffer did not complete
-	held     int             // bytes that channels hold for incomplete work; see hold
-	returned int             // bytes of returned messages that wait for their confirms; see sendReturns
-	ready    message.Message // reused for each publish
+	deadline   time.Time       // the read deadline last set by extendDeadline
+	partial    []*channel      // channels with a message that the current buffer did not complete
+	held       int             // bytes that channels hold for incomplete work; see hold
+	heldMemory int             // the memory that those bytes take
+	counted    int             // bytes of the reader's buffers that count as the connection's memory; see recount
+	returned   int             // bytes of returned messages that wait for their confirms; see sendReturns
+	ready      message.Message // reused for each publish
 }
 
 // state is a stage in the life of a connection.
@@ -231,6 +233,7 @@ func (c *conn) handleInput() error {
 		}
 	}
 	c.in.Expect(amqp.FrameSize(c.in.Unread()))
+	c.recount()
 	return nil
 }
 

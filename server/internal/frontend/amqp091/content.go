@@ -1,6 +1,9 @@
 package amqp091
 
 import (
+	"bytes"
+	"math/bits"
+
 	"github.com/valyala/bytebufferpool"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -18,7 +21,14 @@ type content struct {
 
 	kept *bytebufferpool.ByteBuffer // the body so far, once it spans read buffers
 	head []byte                     // copy of the keys and header, likewise
+
+	reserved int // memory reserved for a large body
 }
+
+// bodyPools has a pool for each power of two of the body size. With a single pool, a small message could hold a huge buffer.
+var bodyPools [bits.UintSize]bytebufferpool.Pool
+
+func (c *content) pool() *bytebufferpool.Pool { return &bodyPools[bits.Len64(c.header.BodySize)] }
 
 type contentStage uint8
 
@@ -95,7 +105,7 @@ func (c *content) keep() {
 		return // the header will be borrowed from the next buffer and copied at the end of that one
 	}
 	c.header.Raw = c.head[keys:]
-	c.kept = bytebufferpool.Get()
+	c.kept = c.pool().Get()
 	for _, piece := range c.pieces {
 		c.kept.Write(piece)
 	}
@@ -111,6 +121,14 @@ func (c *content) size() int {
 	return len(c.kept.B) + len(c.head)
 }
 
+// memory returns the bytes that the copies take beyond what is reserved for them.
+func (c *content) memory() int {
+	if c.kept == nil {
+		return 0
+	}
+	return max(cap(c.kept.B)-c.reserved, 0) + cap(c.head)
+}
+
 // publication fills in p from the complete content. p borrows the content's memory.
 func (c *content) publication(p *message.Message, now int64) {
 	*p = message.Message{
@@ -122,11 +140,16 @@ func (c *content) publication(p *message.Message, now int64) {
 	}
 }
 
+// keepHead is the largest copy of keys and header whose memory a channel keeps for its next message.
+const keepHead = 1 << 10
+
 // reset prepares the content for the next message.
 func (c *content) reset() {
 	if c.kept != nil {
-		bytebufferpool.Put(c.kept)
-		c.kept = nil
+		c.pool().Put(c.kept)
+		if c.kept = nil; cap(c.head) > keepHead {
+			c.method.Keys, c.head = bytes.Clone(c.method.Keys), nil
+		}
 	}
 	clear(c.pieces)
 	c.pieces = c.pieces[:0]

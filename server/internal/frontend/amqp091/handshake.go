@@ -148,7 +148,7 @@ func (c *conn) updateSecret(secret string) error {
 			if ch.closing || c.Client.MayStillRead(consumer) {
 				continue
 			}
-			delete(ch.consumers, tag)
+			ch.forgetConsumer(tag)
 			c.Client.CancelConsumer(consumer)
 			c.Cancel(ch.Number, tag)
 		}
@@ -199,6 +199,9 @@ func (c *conn) openOk(m *amqp.ConnectionOpen) error {
 	facts.ChannelMax, facts.FrameMax, facts.Heartbeat = c.channelMax, c.frameMax, c.heartbeat
 	name, _ := facts.Properties["connection_name"].(string)
 	if err := c.Connect(c.login, name, m.VirtualHost, c); err != nil {
+		return err
+	}
+	if err := c.Client.Reserve(connBytes + tableMemory(facts.Properties)); err != nil {
 		return err
 	}
 	c.Logger().Debug("connection open")

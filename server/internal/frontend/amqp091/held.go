@@ -7,12 +7,14 @@ import "github.com/millrace-mq/millrace/server/amqp"
 
 // hold updates the count of bytes that the channel holds. It returns an error if the connection is over its limit.
 func (c *conn) hold(ch *channel) error {
-	now := 0
+	now, memory := 0, 0
 	if c.channels[ch.Number] == ch && !ch.closing {
 		now = ch.content.size() + ch.Uncommitted() + len(ch.returns)
+		memory = ch.content.memory() + ch.Uncommitted()*5/4 + cap(ch.returns) // a growing slice has a quarter to spare
 	}
 	c.held += now - ch.held
-	ch.held = now
+	c.heldMemory += memory - ch.heldMemory
+	ch.held, ch.heldMemory = now, memory
 	if c.held <= c.cfg.MaxHeld || now == 0 {
 		return nil
 	}
@@ -24,5 +26,6 @@ func (c *conn) hold(ch *channel) error {
 // releaseHeld resets the count of a channel that no longer holds anything.
 func (c *conn) releaseHeld(ch *channel) {
 	c.held -= ch.held
-	ch.held = 0
+	c.heldMemory -= ch.heldMemory
+	ch.held, ch.heldMemory = 0, 0
 }

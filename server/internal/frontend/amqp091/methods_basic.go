@@ -1,8 +1,6 @@
 package amqp091
 
 import (
-	"maps"
-
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -53,9 +51,12 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 	if name == broker.ReplyTo {
 		return ch.ConsumeReplies(consumer, started)
 	}
-	err = ch.conn.Client.Consume(name, consumer, started)
-	if err != nil {
+	ch.forgetConsumer(tag)
+	if err := ch.reserveMemory(consumerMemory(consumer)); err != nil {
 		return err
+	}
+	if err := ch.conn.Client.Consume(name, consumer, started); err != nil {
+		return err // closing the channel releases its memory
 	}
 	ch.consumers[tag] = consumer
 	ch.pruneConsumers()
@@ -68,8 +69,20 @@ func (ch *channel) pruneConsumers() {
 	if len(ch.consumers) < max(ch.sweep, few) {
 		return
 	}
-	maps.DeleteFunc(ch.consumers, func(_ string, consumer *queue.Consumer) bool { return ch.conn.Client.Ended(consumer) })
+	for tag, consumer := range ch.consumers {
+		if ch.conn.Client.Ended(consumer) {
+			ch.forgetConsumer(tag)
+		}
+	}
 	ch.sweep = 2 * len(ch.consumers)
+}
+
+// forgetConsumer removes the consumer with the given tag from the channel, if there is one.
+func (ch *channel) forgetConsumer(tag string) {
+	if consumer := ch.consumers[tag]; consumer != nil {
+		delete(ch.consumers, tag)
+		ch.releaseMemory(consumerMemory(consumer))
+	}
 }
 
 // countConsumers counts the channel's consumers that have not ended.
@@ -85,7 +98,7 @@ func (ch *channel) countConsumers() int {
 
 func (ch *channel) basicCancel(m *amqp.BasicCancel) error {
 	if consumer := ch.consumers[m.ConsumerTag]; consumer != nil {
-		delete(ch.consumers, m.ConsumerTag)
+		ch.forgetConsumer(m.ConsumerTag)
 		ch.conn.Client.CancelConsumer(consumer)
 	}
 	ch.CancelReplies(m.ConsumerTag)

@@ -17,6 +17,11 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 }
 
 func (ch *channel) txSelect() error {
+	if !ch.Transactional() {
+		if err := ch.reserveMemory(transactionBytes); err != nil {
+			return err
+		}
+	}
 	if err := ch.SelectTx(); err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	if d.Returns > 0 {
 		header = c.withReturns(d, header)
 	}
-	if len(p.Body) < frontend.SpliceFrom || !c.Direct() {
+	if !out.ShouldSplice(len(p.Body)) {
 		out.Buf = amqp.AppendContent(buf, channel, header, p.Body, c.frameMax)
 		return nil
 	}
@@ -133,6 +133,9 @@ func (c *conn) Content(channel uint16, p *message.Message) []byte {
 
 // appendContent appends the content frames of a message that is not in the log.
 func (c *conn) appendContent(dst []byte, channel uint16, p *message.Message) []byte {
+	if len(p.Body) == 1 { // as every large body is
+		return amqp.AppendContent(dst, channel, p.VisibleHeader(), p.Body[0], c.frameMax)
+	}
 	return amqp.AppendContent(dst, channel, p.VisibleHeader(), bytes.Join(p.Body, nil), c.frameMax)
 }
 

@@ -1,0 +1,126 @@
+package amqp091
+
+import (
+	"time"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// Estimates of what a connection takes from its virtual host's max-client-memory. TestMemoryEstimates compares them with the heap.
+const (
+	connBytes        = 32 << 10 // two goroutines, and buffers up to the size from which they are counted by themselves
+	channelBytes     = 3 << 10  // with its first deliveries and confirms
+	transactionBytes = 8 << 10  // what a channel keeps between transactions
+	consumerBytes    = 512
+)
+
+const (
+	// largeBody is the size above which memory is reserved for a body before it is read.
+	largeBody = 256 << 10
+	// bodyWait is how long a large message waits for memory, and bodyRetry how often it checks.
+	bodyWait  = 30 * time.Second
+	bodyRetry = 10 * time.Millisecond
+	// readerStep is the step in which the reader's buffers are counted.
+	readerStep = 8 << 10
+)
+
+func consumerMemory(c *queue.Consumer) int {
+	return consumerBytes + len(c.Tag) + tableMemory(c.Arguments)
+}
+
+// reserveMemory takes memory for something that lasts until the channel closes, or until releaseMemory.
+func (ch *channel) reserveMemory(bytes int) error {
+	err := ch.conn.Client.Reserve(bytes)
+	if err == nil {
+		ch.reserved += bytes
+	}
+	return err
+}
+
+func (ch *channel) releaseMemory(bytes int) {
+	ch.conn.Client.Release(bytes)
+	ch.reserved -= bytes
+}
+
+// reserveBody reserves memory for a large body and its copy in the batch. Reserving all of it at once lets many publishers of large
+// messages take turns; if each took memory as it read, they would all run out halfway.
+func (ch *channel) reserveBody() error {
+	c, size, limit := ch.conn, int(ch.content.missing), ch.conn.Client.MemoryLimit()
+	bytes := max(size, int(min(int64(2*size), limit/2)))
+	err := ch.reserveMemory(bytes)
+	if err != nil && int64(bytes) <= limit {
+		c.Logger().Info("large message waits for memory", "size", size, "reason", err)
+		if err := c.flushStaged(); err != nil { // earlier messages are confirmed meanwhile
+			return err
+		}
+		for deadline := time.Now().Add(bodyWait); err != nil && time.Now().Before(deadline); err = ch.reserveMemory(bytes) {
+			if err := c.Wait(nil, bodyRetry); err != nil || ch.closing {
+				return err
+			}
+		}
+	}
+	if err == nil {
+		ch.content.reserved = bytes
+	}
+	return err
+}
+
+// endContent prepares the channel for its next message.
+func (ch *channel) endContent() {
+	if ch.content.reserved > 0 {
+		ch.releaseMemory(ch.content.reserved)
+		ch.content.reserved = 0
+	}
+	ch.content.reset()
+}
+
+// recount counts the reader's buffers after it has handled its input. While the virtual host is short of memory, the reader keeps only
+// the buffers that hold something.
+func (c *conn) recount() {
+	if c.state != running || c.readerMemory() == c.counted {
+		return
+	}
+	if !c.Client.HasSpareMemory() {
+		c.in.Shrink()
+		c.Client.FreeBatch()
+	}
+	c.Client.Recount(&c.counted, c.readerMemory())
+}
+
+func (c *conn) readerMemory() int {
+	return (c.in.Size() + c.Client.BatchMemory() + c.heldMemory) &^ (readerStep - 1)
+}
+
+// tableMemory estimates the memory of a decoded field table.
+func tableMemory(t amqp.Table) int {
+	if len(t) == 0 {
+		return valueBytes
+	}
+	const mapBytes, fieldBytes = 320, 64
+	bytes := mapBytes
+	for key, value := range t {
+		bytes += fieldBytes + len(key) + valueMemory(value)
+	}
+	return bytes
+}
+
+// valueBytes is the least that a value of a table takes.
+const valueBytes = 48
+
+func valueMemory(value any) int {
+	bytes := valueBytes
+	switch v := value.(type) {
+	case amqp.Table:
+		return tableMemory(v)
+	case []any:
+		for _, element := range v {
+			bytes += valueMemory(element)
+		}
+	case string:
+		bytes += len(v)
+	case []byte:
+		bytes += len(v)
+	}
+	return bytes
+}

@@ -1,0 +1,135 @@
+package frontend
+
+import (
+	"container/list"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+)
+
+const (
+	// lobbyConnBytes is the memory allowed for a connection that has not logged in: its goroutines, TLS and its first frames.
+	lobbyConnBytes = 64 << 10
+	// The lobby gets a tenth of the memory limit, but room for at least minLobby connections.
+	lobbyDivisor = 10
+	minLobby     = 256
+	// lobbyGrace is how long a connection may take to log in before a new one can displace it.
+	lobbyGrace = 500 * time.Millisecond
+	// lobbyWarnEvery is the least time between two warnings about a full lobby.
+	lobbyWarnEvery = time.Minute
+)
+
+// lobby holds the connections that no virtual host counts: those that have not logged in, and those that wait for their client to hang up.
+//
+// When it is full, a new connection displaces the oldest. Refusing the new one would let anybody lock all clients out with idle sockets.
+// Displacing at once would let a crowd of honest clients push each other out, so the new one first waits until the oldest has had its time.
+type lobby struct {
+	mu     sync.Mutex
+	order  list.List // of *waiting, oldest first
+	places map[*net.TCPConn]*list.Element
+	left   chan struct{} // capacity 1
+	warned time.Time
+}
+
+type waiting struct {
+	tcp   *net.TCPConn
+	since time.Time
+	conn  *Conn // nil before a protocol serves the connection, and after it has finished
+}
+
+func (w *waiting) close() {
+	if w.tcp.Close(); w.conn != nil {
+		w.conn.Interrupt(ErrEnd) // it may be waiting without reading
+	}
+}
+
+// Admit waits until there is room for another connection that has not logged in, for half a second at most, and then counts nc as one. It is
+// called right after Accept, so that further clients wait in the kernel. memoryLimit is the broker's; 0 means none.
+func (g *Group) Admit(nc net.Conn, memoryLimit int64, logger *slog.Logger) {
+	tcp, ok := layer[*net.TCPConn](nc)
+	if !ok || memoryLimit == 0 {
+		return
+	}
+	size := max(int(memoryLimit/lobbyDivisor/lobbyConnBytes), minLobby)
+	for wait, left := g.lobby.makeRoom(size, logger); wait > 0; wait, left = g.lobby.makeRoom(size, logger) {
+		select {
+		case <-left:
+		case <-time.After(wait):
+		}
+	}
+	g.lobby.enter(tcp)
+}
+
+// Dismiss stops counting an admitted connection that was closed before a protocol served it.
+func (g *Group) Dismiss(nc net.Conn) {
+	tcp, _ := layer[*net.TCPConn](nc)
+	g.lobby.leave(tcp)
+}
+
+// makeRoom closes connections until fewer than size are left. If the oldest is too young, it returns how long to wait, and a channel
+// that signals when a connection has left.
+func (l *lobby) makeRoom(size int, logger *slog.Logger) (wait time.Duration, left <-chan struct{}) {
+	var displaced []*waiting
+	l.mu.Lock()
+	for l.order.Len() >= size {
+		oldest := l.order.Front().Value.(*waiting)
+		if wait = lobbyGrace - time.Since(oldest.since); wait > 0 {
+			break
+		}
+		l.leaveLocked(oldest.tcp)
+		displaced = append(displaced, oldest)
+	}
+	warn := len(displaced) > 0 && time.Since(l.warned) > lobbyWarnEvery
+	if warn {
+		l.warned = time.Now()
+	}
+	left = l.left
+	l.mu.Unlock()
+	for _, w := range displaced {
+		w.close()
+	}
+	if warn {
+		logger.Warn("too many connections have not logged in; closing the oldest. The limit follows from --memory-limit", "limit", size)
+	}
+	return wait, left
+}
+
+// enter adds a connection, unless it is nil or there already.
+func (l *lobby) enter(tcp *net.TCPConn) {
+	if tcp == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.places == nil {
+		l.places, l.left = make(map[*net.TCPConn]*list.Element), make(chan struct{}, 1)
+	}
+	if l.places[tcp] == nil {
+		l.places[tcp] = l.order.PushBack(&waiting{tcp: tcp, since: time.Now()})
+	}
+}
+
+// setConn records which Conn serves a connection, if the connection is there. c may be nil.
+func (l *lobby) setConn(tcp *net.TCPConn, c *Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if place := l.places[tcp]; place != nil {
+		place.Value.(*waiting).conn = c
+	}
+}
+
+// leave removes a connection, if it is there.
+func (l *lobby) leave(tcp *net.TCPConn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.leaveLocked(tcp)
+}
+
+func (l *lobby) leaveLocked(tcp *net.TCPConn) {
+	if place := l.places[tcp]; place != nil {
+		l.order.Remove(place)
+		delete(l.places, tcp)
+		signal(l.left)
+	}
+}
