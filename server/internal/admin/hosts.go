@@ -41,6 +41,26 @@ var hostColumns = columns[virtualHost]{
 	"messages":                total("messages"), "messages_details": total("messages_details"),
 	"messages_ready": total("messages_ready"), "messages_ready_details": total("messages_ready_details"),
 	"messages_unacknowledged": total("messages_unacknowledged"), "messages_unacknowledged_details": total("messages_unacknowledged_details"),
+
+	"millrace_object_memory":       func(r *request, v *virtualHost) any { return v.memory(r).Objects.Used },
+	"millrace_object_memory_limit": func(r *request, v *virtualHost) any { return limitOrNull(v.memory(r).Objects) },
+	"millrace_client_memory":       func(r *request, v *virtualHost) any { return v.memory(r).Clients.Used },
+	"millrace_client_memory_limit": func(r *request, v *virtualHost) any { return limitOrNull(v.memory(r).Clients) },
+}
+
+// memory is zero if the virtual host has just been deleted.
+func (v *virtualHost) memory(r *request) monitor.HostMemory {
+	if h := r.api.Monitor.Host(v.Name); h != nil {
+		return monitor.MemoryOf(h)
+	}
+	return monitor.HostMemory{}
+}
+
+func limitOrNull(a monitor.Account) any {
+	if a.Limit == monitor.NoLimit {
+		return nil
+	}
+	return a.Limit
 }
 
 func defaultType(v access.VHost) string {

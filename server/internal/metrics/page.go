@@ -26,6 +26,7 @@ type scrape struct {
 	logins     []broker.LoginCount
 	log        monitor.Log
 	mqtt       MQTT
+	memory     []monitor.HostMemory
 }
 
 // page writes metrics, one after the other. After an error, which is that of a client who has gone, it does nothing.

@@ -28,6 +28,7 @@ var scopedMetrics = []string{
 
 func (v view) look(endpoint string) *scrape {
 	s := &scrape{endpoint: endpoint, version: v.Version, cluster: v.Broker.Access().ClusterName(), queues: v.Monitor.Survey(v.scope.VHost, notable)}
+	s.memory = v.Monitor.Memory(v.scope.VHost)
 	if !v.whole() {
 		for _, c := range v.connections() {
 			s.node.Connections++
@@ -60,6 +61,7 @@ func (v view) totals(p *page) {
 	v.sums(p, brokerMetrics, s, all)
 	v.sums(p, logMetrics, s, all)
 	v.sums(p, mqttMetrics, s, all)
+	p.metrics(memoryMetrics, s, all)
 	objects(p, queueColumns, isNotable, func() []observed { return v.observe(s.queues.Notable) }, queueLabels)
 	v.runtime(p)
 }
@@ -76,6 +78,7 @@ func (v view) perObject(p *page) {
 	v.sums(p, brokerMetrics, s, func(m *heading) (string, bool) { return m.name, !single[m.name] })
 	v.sums(p, logMetrics, s, each)
 	v.sums(p, mqttMetrics, s, each)
+	p.metrics(memoryMetrics, s, each)
 	v.runtime(p)
 }
 

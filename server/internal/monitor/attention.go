@@ -36,6 +36,7 @@ const (
 	BlockedPublisher = "blocked-publishers"
 	RateLimited      = "rate-limited"
 	LowMemory        = "low-memory"
+	VHostMemory      = "vhost-memory"
 	DiskFills        = "disk-fills"
 	DamagedRecords   = "damaged-records"
 	CertificateEnds  = "certificate-expires"
@@ -81,6 +82,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	all = append(all, growing(queues)...)
 	all = append(all, m.unroutable(pass)...)
 	all = append(all, m.held(pass)...)
+	all = append(all, m.fullAccounts(pass)...)
 	if machine {
 		all = append(all, m.machine(certificates)...)
 	}
