@@ -22,7 +22,7 @@ func Commands() []*cobra.Command {
 		noun("binding", "bindings: list, add, delete", bindingCommands()...),
 		noun("connection", "connections: list, close", connectionCommands()...),
 		noun("consumer", "consumers: list", lister("ls", "list consumers", "consumers", consumerTable...)),
-		noun("mqtt", "MQTT: list sessions, subscriptions, retained messages", mqttCommands()...),
+		noun("mqtt", "MQTT: list and delete sessions and retained messages, list subscriptions", mqttCommands()...),
 		noun("user", "users: list, add, delete, change password or tags", userCommands()...),
 		noun("permission", "permissions: list, set, clear", permissionCommands()...),
 		noun("vhost", "virtual hosts: list, add, delete", vhostCommands()...),

@@ -94,10 +94,12 @@ func endpoints() []endpoint {
 		{get, "/api/consumers/{vhost}", inside, "Consumers in a virtual host", listConsumers},
 		{get, "/api/mqtt-sessions", management, "Sessions of MQTT, with and without a connection", listMQTTSessions},
 		{get, "/api/mqtt-sessions/{vhost}", inside, "Sessions of MQTT in a virtual host", listMQTTSessions},
+		{remove, "/api/mqtt-sessions/{vhost}", inside, "Delete sessions of MQTT: client_id, or prefix; dry_run=true only counts", deleteMQTTSessions},
 		{get, "/api/mqtt-subscriptions", management, "Subscriptions of MQTT", listMQTTSubscriptions},
 		{get, "/api/mqtt-subscriptions/{vhost}", inside, "Subscriptions of MQTT in a virtual host", listMQTTSubscriptions},
 		{get, "/api/mqtt-retained", management, "Topics that have a retained message", listMQTTRetained},
 		{get, "/api/mqtt-retained/{vhost}", inside, "Topics in a virtual host that have a retained message", listMQTTRetained},
+		{remove, "/api/mqtt-retained/{vhost}", inside, "Delete retained messages: filter, which may be a topic, or prefix; dry_run=true only counts", deleteMQTTRetained},
 
 		{get, "/api/exchanges", management, "Exchanges", listExchanges},
 		{get, "/api/exchanges/{vhost}", inside, "Exchanges of a virtual host", listExchanges},

@@ -269,14 +269,7 @@ func (c *conn) negotiate(p *mqtt.Connect, answer *mqtt.Connack, id string, made 
 // takeSession gives the connection a session that it has just entered, and ends that first unless it can continue. present reports
 // whether it does.
 func (c *conn) takeSession(one *session, clean bool) (present bool, err error) {
-	review := func() error {
-		err := c.server.review(one)
-		if err != nil && one.will != nil { // neither a full disk nor a silent login service may keep a consumer out
-			c.server.dropWill(one, err)
-			err = c.server.review(one)
-		}
-		return err
-	}
+	review := func() error { return c.server.reviewOrDropWill(one) }
 	if err := review(); err != nil {
 		return false, err
 	}

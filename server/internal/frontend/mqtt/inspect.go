@@ -44,14 +44,13 @@ func (s *Server) SessionsIn(h *state.Host) []SessionView {
 	var all []SessionView
 	s.tick() // the list must show the effect of an import or a deletion that has been answered
 	now := s.broker.Now()
-	s.mu.Lock()
-	for key, one := range s.mu.sessions {
-		if key.vhost.ID == h.ID && one.listedLocked() {
+	s.eachSession(h.Leader().(*broker.VHost), func(one *session) {
+		if one.listedLocked() {
 			all = append(all, one.viewLocked(now))
 		}
-	}
-	s.mu.Unlock()
+	})
 	slices.SortFunc(all, func(a, b SessionView) int { return cmp.Compare(a.ClientID, b.ClientID) })
+	all = slices.CompactFunc(all, func(a, b SessionView) bool { return a.ClientID == b.ClientID })
 	owner := func(queue string) *SessionView {
 		i, ok := slices.BinarySearchFunc(all, clientOf(queue), func(v SessionView, id string) int { return cmp.Compare(v.ClientID, id) })
 		if !ok {
@@ -74,6 +73,24 @@ func (s *Server) SessionsIn(h *state.Host) []SessionView {
 		v.Queue, v.Messages = max(v.Queue, q.Name), v.Messages+q.Ready()+q.Unsettled() // of two queues, qos1 is named
 	}
 	return all
+}
+
+// eachSession calls visit for the sessions of a virtual host, with the server's lock held. It releases the lock now and then, because the
+// clients of all virtual hosts need it. A session that ends and begins again meanwhile may be visited twice.
+func (s *Server) eachSession(vh *broker.VHost, visit func(*session)) {
+	const atOnce = 256
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := 0
+	for key, one := range s.mu.sessions {
+		if key.vhost == vh {
+			visit(one)
+		}
+		if n++; n%atOnce == 0 {
+			s.mu.Unlock()
+			s.mu.Lock()
+		}
+	}
 }
 
 // viewLocked returns the parts of the view that are available under the server's lock. It includes only shared subscriptions.

@@ -33,13 +33,17 @@ const (
 	reviewRetry  = 5000         // ms until a review that could not write to the log is repeated
 )
 
-// housekeeping is a placeholder connection that owns a session while the timer reviews it.
+// housekeeping is a placeholder connection that owns a session while the timer reviews it or an operator deletes it.
 var housekeeping = &conn{}
 
 // enter makes a connection the owner of its client's session, which may be empty. It first closes the session's current connection and
 // waits for it. fresh tells that connection that the client wants a new session.
 func (s *Server) enter(c *conn, id string, fresh bool) (*session, error) {
-	key := sessionKey{c.Client.VHost(), id}
+	return s.acquire(sessionKey{c.Client.VHost(), id}, c, func(other *conn) { c.takeOver(other, id, fresh) })
+}
+
+// acquire gives a session, which may be empty, to a new owner. If a connection has it, acquire calls evict and waits for it to close.
+func (s *Server) acquire(key sessionKey, owner *conn, evict func(*conn)) (*session, error) {
 	for {
 		s.mu.Lock()
 		if s.mu.stopped {
@@ -50,7 +54,7 @@ func (s *Server) enter(c *conn, id string, fresh bool) (*session, error) {
 		if one.conn == nil {
 			s.mu.due.remove(one)
 			s.setTimerLocked()
-			one.conn, one.stale = c, false
+			one.conn, one.stale = owner, false
 			s.mu.Unlock()
 			return one, nil
 		}
@@ -60,7 +64,7 @@ func (s *Server) enter(c *conn, id string, fresh bool) (*session, error) {
 		left, other := one.left, one.conn
 		s.mu.Unlock()
 		if other != housekeeping {
-			c.takeOver(other, id, fresh)
+			evict(other)
 		}
 		<-left
 	}
@@ -158,6 +162,17 @@ func (s *Server) review(one *session) error {
 		}
 	}
 	return one.store()
+}
+
+// reviewOrDropWill is review for a caller that cannot wait. It drops a will that cannot be published now, so that neither a full disk nor
+// a silent login service keeps a consumer or an operator out.
+func (s *Server) reviewOrDropWill(one *session) error {
+	err := s.review(one)
+	if err != nil && one.will != nil {
+		s.dropWill(one, err)
+		err = s.review(one)
+	}
+	return err
 }
 
 // followQueue changes a session whose queue has come or gone. An expired session takes no queue, because it would delete it.

@@ -542,12 +542,33 @@ async function run() {
     const device = connect(port, '127.0.0.1').resume();
     device.write(packet(0x10, '\0\x04MQTT\x04\0\0\0\0\x07meter-7'));
     device.write(packet(0x82, '\0\x01\0\x07plant/#\x01'));
+    for (const topic of ['old/1', 'old/2']) device.write(packet(0x31, `\0\x05${topic}on`));
     device.end(packet(0x31, '\0\x08<b>stateon'));
     for (const [list, text] of Object.entries({ sessions: 'meter-7', subscriptions: 'plant/#', retained: '<b>state' })) {
       await open(`mqtt/${list}`);
       await seen(text);
       await accessible(list);
     }
+  });
+
+  await step('deletes retained messages and sessions of MQTT', async () => {
+    const dialog = page.getByRole('dialog');
+    const confirm = async (notice) => {
+      await button('Delete', dialog).click();
+      await seen(notice);
+      await dialog.waitFor({ state: 'detached' });
+    };
+    await open('mqtt/retained');
+    await button('Delete many…').click();
+    await dialog.getByLabel('Virtual host').selectOption('/');
+    await dialog.getByLabel('Text', { exact: true }).fill('old/+');
+    await confirm('Deleted 2 retained messages.');
+    await button('Delete <b>state').click();
+    await confirm('Deleted 1 retained message.');
+    await open('mqtt/sessions');
+    await button('Delete meter-7').click();
+    await confirm('Deleted 1 session.');
+    assert.deepEqual([await api('GET', '/api/mqtt-retained'), await api('GET', '/api/mqtt-sessions')], [[], []]);
   });
 
   await step('logs out', async () => {
