@@ -22,7 +22,7 @@ func TestRecordsOfADeletedHostOfTheSameNameAreMarked(t *testing.T) {
 	warning := fmt.Sprintf("1 record of a deleted virtual host that was also named /; --from %d leaves them out", old+1)
 	for command, mark := range map[string]string{
 		"cat --kind publish": "vhost / (deleted)", "tail --kind publish --json": `"vhost_deleted":true`, "stat --kind publish": "",
-		"export --out " + filepath.Join(t.TempDir(), "archive"): "",
+		"export --output " + filepath.Join(t.TempDir(), "archive"): "",
 	} {
 		code, out, errOut := log(t, append(strings.Fields(command), "--vhost", "/", "--data", data)...)
 		if code != 0 || !strings.Contains(out, mark) || !strings.Contains(errOut, warning) {
@@ -41,7 +41,7 @@ func TestClientStateIsNotExportedAsMessages(t *testing.T) {
 		w.publish("", "wdevice", "\x01a will", segment.QueueID(state))
 		w.publish("", "q", "m", w.queue("q"))
 	})
-	code, out, errOut := log(t, "export", "--out", filepath.Join(t.TempDir(), "archive"), "--data", data)
+	code, out, errOut := log(t, "export", "--output", filepath.Join(t.TempDir(), "archive"), "--data", data)
 	if code != 0 || !strings.Contains(out+errOut, "1 message") {
 		t.Errorf("exit code %d: %s%s", code, out, errOut)
 	}
