@@ -81,62 +81,56 @@ func (w *journalWriter) nextWrite() <-chan struct{} {
 
 func (w *journalWriter) wake() { signal(w.kick) }
 
-// hurry is wake for who waits for the write.
+// hurry is like wake, but skips the pause between two writes.
 func (w *journalWriter) hurry() {
 	signal(w.urge)
 	w.wake()
 }
 
-// Await returns when everything that was noted before has been written, or with false after the patience.
-func (w *journalWriter) Await(patience time.Duration) bool {
-	timeout := time.NewTimer(patience)
-	defer timeout.Stop()
-	for range 2 { // a write that is under way may have begun before
-		written := w.nextWrite()
-		w.hurry()
-		select {
-		case <-written:
-		case <-w.done:
-			return false
-		case <-timeout.C:
-			return false
-		}
-	}
-	return true
+// Await waits until the journal has been written as it is now. It returns false after the timeout, or if the writer has stopped.
+func (w *journalWriter) Await(timeout time.Duration) bool {
+	written, _ := w.await(timeout, func() bool { return true })
+	return written
 }
 
-// awaitUnlessFull is Await without a timeout. It returns false and no error if the journal waits for disk space.
+// awaitUnlessFull is like Await, but gives up only if the journal waits for disk space. It then returns false and no error.
 func (w *journalWriter) awaitUnlessFull() (ok bool, err error) {
-	check := time.NewTicker(journalPause)
+	if ok, err = w.await(journalPause, w.full.Load); ok {
+		err = w.Err()
+	}
+	return ok && err == nil, err
+}
+
+// await waits for the journal to be written, and asks giveUp after each interval.
+func (w *journalWriter) await(interval time.Duration, giveUp func() bool) (ok bool, err error) {
+	check := time.NewTicker(interval)
 	defer check.Stop()
 	for range 2 { // a write that is under way may have begun before
 		written := w.nextWrite()
-		w.hurry()
-		for written != nil {
+		for w.hurry(); written != nil; {
 			select {
 			case <-written:
 				written = nil
 			case <-w.done:
 				return false, store.ErrStopped
 			case <-check.C:
-				if w.full.Load() {
+				if giveUp() {
 					return false, nil
 				}
 			}
 		}
 	}
-	err = w.Err()
-	return err == nil, err
+	return true, nil
 }
 
-// Err is why the last write did not work, nil if it did.
+// Err returns the error of the last write.
 func (w *journalWriter) Err() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.mu.failed
 }
 
-// Blocked reports whether a full disk holds it up.
+// Blocked reports whether the writer is in an append, as it is for as long as the disk is full.
 func (w *journalWriter) Blocked() bool { return w.blocked.Load() }
 
 // run writes the journal whenever it is woken, until the broker's stop channel is closed.

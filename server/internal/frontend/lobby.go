@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// lobbyConnBytes is the memory allowed for a connection that has not logged in: its goroutines, TLS and its first frames.
-	lobbyConnBytes = 64 << 10
+	// lobbyConnBytes is the memory allowed for a connection that has not logged in: its goroutines, TLS and the largest MQTT CONNECT.
+	lobbyConnBytes = 128 << 10
 	// The lobby gets a tenth of the memory limit, but room for at least minLobby connections.
 	lobbyDivisor = 10
 	minLobby     = 256
