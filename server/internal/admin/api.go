@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"runtime/debug"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -99,7 +99,8 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	with, ok := credentials(r)
-	inSession := !ok && a.sessions.read(r, &with)
+	var owner access.Identity
+	inSession := !ok && a.sessions.read(r, &with, &owner)
 	if !ok && !inSession {
 		askForLogin(w, r)
 		w.WriteHeader(http.StatusUnauthorized)
@@ -107,7 +108,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	before := a.Broker.Access()
 	user, err := a.logIn(r, with, inSession)
-	if err != nil {
+	if err != nil || inSession && user.Identity() != owner {
 		askForLogin(w, r)
 		reply(w, &failure{http.StatusUnauthorized, "not_authorized", "Login failed"})
 		return
@@ -183,8 +184,7 @@ const challenge = `Basic realm="RabbitMQ Management"`
 // clientOf returns what the transport knows about a request's client. Nothing else in this package looks at the connection, because
 // that of a relayed request will be another node's.
 func clientOf(r *http.Request) broker.Identity {
-	address, err := netip.ParseAddrPort(r.RemoteAddr)
-	return broker.Identity{Peer: r.RemoteAddr, TLS: r.TLS, Loopback: err == nil && address.Addr().IsLoopback()}
+	return broker.Identity{Peer: r.RemoteAddr, TLS: r.TLS, Loopback: frontend.IsLocalRequest(r)}
 }
 
 // Operator returns the API for who need not log in, and may do everything: the owner of the data folder.

@@ -24,14 +24,16 @@ const (
 )
 
 // sessions are kept by the browsers, not here: a cookie holds name and password, encrypted with a key that only this process knows.
-// Each request is a login like any other, so a changed password or a deleted user ends a session at once, and so does a restart.
+// Each request is a login like any other, so a changed password or a deleted user ends a session at once, and so does a restart. A session
+// never passes to another user with the same name and password.
 type sessions struct{ seal cipher.AEAD }
 
 // session is what the cookie holds.
 type session struct {
-	Name     string    `json:"name"`
-	Password string    `json:"password"`
-	Ends     time.Time `json:"ends"`
+	Name     string          `json:"name"`
+	Password string          `json:"password"`
+	Ends     time.Time       `json:"ends"`
+	User     access.Identity `json:"user"`
 }
 
 func newSessions() sessions {
@@ -57,8 +59,8 @@ func cookieName(r *http.Request) string {
 	return "millrace-" + port
 }
 
-// read fills in name and password of the session that a request belongs to; false if there is none.
-func (s sessions) read(r *http.Request, into *access.Credentials) bool {
+// read fills in the credentials and the user of a request's session. It reports false if there is none.
+func (s sessions) read(r *http.Request, into *access.Credentials, user *access.Identity) bool {
 	cookie, err := r.Cookie(cookieName(r))
 	if err != nil {
 		return false
@@ -75,7 +77,7 @@ func (s sessions) read(r *http.Request, into *access.Credentials) bool {
 	if json.Unmarshal(text, &found) != nil || time.Now().After(found.Ends) {
 		return false
 	}
-	into.Name, into.Password = found.Name, found.Password
+	into.Name, into.Password, *user = found.Name, found.Password, found.User
 	return true
 }
 
@@ -83,7 +85,7 @@ func (s sessions) read(r *http.Request, into *access.Credentials) bool {
 func (s sessions) cookie(r *http.Request, of session) *http.Cookie {
 	c := &http.Cookie{Name: cookieName(r), Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: clientOf(r).TLS != nil, MaxAge: -1}
 	if of != (session{}) {
-		text, _ := json.Marshal(of) // strings and a time
+		text, _ := json.Marshal(of) // strings, a number and a time
 		c.Value, c.MaxAge = base64.RawURLEncoding.EncodeToString(s.seal.Seal(nil, nil, text, nil)), int(sessionLasts/time.Second)
 	}
 	return c
@@ -98,10 +100,12 @@ func (a *API) serveSession(w http.ResponseWriter, r *http.Request) {
 		asked := session{Name: r.PostFormValue("username"), Password: r.PostFormValue("password"), Ends: time.Now().Add(sessionLasts)}
 		with, _ := credentials(r) // who has sent the form
 		with.Name, with.Password, with.Bearer = asked.Name, asked.Password, false
-		if _, err := a.logIn(r, with, false); err != nil {
+		user, err := a.logIn(r, with, false)
+		if err != nil {
 			reply(w, &failure{http.StatusUnauthorized, "not_authorized", "Login failed"})
 			return
 		}
+		asked.User = user.Identity()
 		cookie := a.sessions.cookie(r, asked)
 		if len(cookie.String()) > maxCookie {
 			reply(w, &failure{http.StatusBadRequest, "bad_request", "name and password are too long for a browser's cookie"})

@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
 // logIn sends the console's form.
@@ -48,4 +50,17 @@ func TestOnlyThePageIsNotAskedForAPassword(t *testing.T) {
 	if w := f.ask("GET", "/api/whoami", ""); w.Header().Get("WWW-Authenticate") != "" {
 		t.Error("the browser asks in place of the page's form")
 	}
+}
+
+func TestASessionDoesNotPassToANewUserOfItsName(t *testing.T) {
+	f := newFixture(t)
+	f.addUser("ann", []string{"administrator"}, "/")
+	cookie, _, _ := strings.Cut(f.logIn("ann", "ann").Header().Get("Set-Cookie"), ";")
+	f.headers = map[string]string{"Cookie": cookie}
+	f.want(http.StatusOK, "GET", "/api/whoami", "")
+	if err := f.broker.ChangeAccess(access.DeleteUser{Name: "ann"}); err != nil {
+		t.Fatal(err)
+	}
+	f.addUser("ann", []string{"administrator"}, "/")
+	f.want(http.StatusUnauthorized, "GET", "/api/whoami", "")
 }
