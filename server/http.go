@@ -27,6 +27,8 @@ type web struct {
 	api      *admin.API
 	handlers map[service]http.Handler
 
+	anonymous *anonymousConns // of the WebSocket ports too; set before the ports are bound
+
 	serving   chan struct{}   // closed by Serve
 	stopping  chan struct{}   // closed by refuseRequests, with the server's lock held
 	cutOff    context.Context // once it has ended, requests in progress lose their connections
@@ -56,8 +58,13 @@ func (s *Server) answerHTTP(cfg *Config) *admin.API {
 	numbers := metrics.New(metrics.Config{Broker: s.broker, Monitor: m, Version: cfg.Version, MQTT: s.countMQTT})
 	api := admin.New(admin.Config{
 		Broker: s.broker, Monitor: m, Metrics: numbers, MQTT: s.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool, Version: cfg.Version, Logger: cfg.Logger,
+		Admitted: admitRequest,
 	})
-	s.web.api, s.web.handlers = api, map[service]http.Handler{serviceMetrics: numbers, serviceAPI: console.Handler(api)}
+	scrape := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer admitRequest(r)() // the handler refuses all but a few at once
+		numbers.ServeHTTP(w, r)
+	})
+	s.web.api, s.web.handlers = api, map[service]http.Handler{serviceMetrics: scrape, serviceAPI: console.Handler(api)}
 	return api
 }
 
@@ -66,16 +73,17 @@ func (s *Server) answerHTTP(cfg *Config) *admin.API {
 func (s *Server) httpServer(handler http.HandlerFunc) *http.Server {
 	return &http.Server{
 		Handler:           handler,
-		ReadHeaderTimeout: headerTimeout, ReadTimeout: 5 * time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		ReadHeaderTimeout: headerTimeout, ReadTimeout: 5 * time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: maxHeaderBytes,
 		WriteTimeout: 10 * time.Minute, // for a client that stops reading
 		BaseContext:  func(net.Listener) context.Context { return s.underWay },
-		ConnContext:  func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+		ConnContext:  withConn,
 		ErrorLog:     slog.NewLogLogger(s.logger.Handler(), slog.LevelDebug),
 	}
 }
 
 // serveHTTP answers a request. During the recovery all but probes wait, like the clients of other protocols.
 func (s *Server) serveHTTP(of service, w http.ResponseWriter, r *http.Request) {
+	defer httpConnOf(r).awaitRequest()
 	if s.answerProbe(w, r) {
 		return
 	}

@@ -78,6 +78,7 @@ func (s *Server) listen(cfg *Config) error {
 	names := map[service]struct{ name, flag string }{
 		serviceMQTT: {"MQTT", "--mqtt"}, serviceAPI: {"management API", "--http"}, serviceMetrics: {name: "metrics"},
 	}
+	s.web.anonymous = newAnonymousConns(cfg.MemoryLimit, s.logger)
 	for _, l := range cfg.listeners() {
 		for _, l.address = range addresses(l.address) {
 			switch err, of := s.bind(l), names[l.service]; {
@@ -99,6 +100,9 @@ func (s *Server) listen(cfg *Config) error {
 func (s *Server) bind(l listener) (err error) {
 	if l.Listener, err = listenOn(l.address, s.logger); err != nil {
 		return err
+	}
+	if l.answersProbes() || l.webSocket {
+		l.Listener = httpPort{l.Listener, s.web.anonymous, l.secure}
 	}
 	if !l.answersProbes() {
 		l.Listener = admitting{l.Listener, s}

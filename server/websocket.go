@@ -65,6 +65,10 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 		}
 		return
 	}
+	below := httpConnOf(r)
+	defer below.Close()
+	below.admit()           // the front end counts the connection from here on
+	r.Header = nil          // it may be large, and r lasts as long as the connection
 	socket.SetReadLimit(-1) // frames and packets have their own limits
 	in, out := net.Pipe()
 	c := webSocketConn{websocket.NetConn(s.underWay, socket, websocket.MessageBinary), out, r.Context().Value(connKey{}).(net.Conn)}

@@ -66,6 +66,15 @@ func (w *response) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
+// FlushError is for [http.ResponseController]. After a failed write it sends nothing, so that a refusal can still take the answer's place.
+func (w *response) FlushError() error {
+	if w.err != nil {
+		return w.err
+	}
+	w.begun = true
+	return http.NewResponseController(w.ResponseWriter).Flush()
+}
+
 // Unwrap is for [http.ResponseController].
 func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 

@@ -163,7 +163,11 @@ func (r *request) closeText() string {
 }
 
 func closeConnection(r *request) (any, error) {
-	c, err := r.connection()
+	var c monitor.Connection
+	err := r.memory.inTurn(func() (err error) { // finding one collects all
+		c, err = r.connection()
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -46,6 +46,7 @@ type Publisher struct {
 	waiting struct {
 		sync.Mutex
 		events  []Event
+		bytes   int    // the estimated size of events
 		dropped uint64 // since the start, traces too
 	}
 
@@ -57,8 +58,9 @@ type Publisher struct {
 }
 
 const (
-	// mostWaiting is how many events may wait to be published.
-	mostWaiting = 10_000
+	// mostWaiting is how many events may wait to be published, and maxWaitingBytes their size: clients choose arguments and properties.
+	mostWaiting     = 10_000
+	maxWaitingBytes = 12 << 20
 	// batchBytes is about how much is published at once.
 	batchBytes = 256 << 10
 	// reportEvery is the least time between two reports of dropped ones.
@@ -80,14 +82,43 @@ func (p *Publisher) Tell(events ...Event) {
 	}
 	now := p.cfg.Now()
 	p.waiting.Lock()
-	fit := min(len(events), mostWaiting-len(p.waiting.events))
-	for _, e := range events[:fit] {
+	for _, e := range events {
+		if len(p.waiting.events) == mostWaiting || p.waiting.bytes >= maxWaitingBytes && !e.Vital {
+			p.waiting.dropped++
+			continue
+		}
 		e.Time = now
 		p.waiting.events = append(p.waiting.events, e)
+		p.waiting.bytes += sizeOf(e.Headers)
 	}
-	p.waiting.dropped += uint64(len(events) - fit)
 	p.waiting.Unlock()
 	p.wake()
+}
+
+// sizeOf estimates the memory of a value in an event's headers.
+func sizeOf(v any) int {
+	const valueBytes, tableBytes = 48, 320
+	size := valueBytes
+	switch v := v.(type) {
+	case string:
+		size += len(v)
+	case []byte:
+		size += len(v)
+	case amqp.RawTable:
+		size += len(v)
+	case []any:
+		for _, element := range v {
+			size += sizeOf(element)
+		}
+	case map[string]any:
+		return sizeOf(amqp.Table(v))
+	case amqp.Table:
+		size = tableBytes
+		for name, field := range v {
+			size += len(name) + sizeOf(field)
+		}
+	}
+	return size
 }
 
 // Run publishes events until stop is closed.
@@ -106,7 +137,7 @@ func (p *Publisher) Run(stop <-chan struct{}) {
 func (p *Publisher) Publish() {
 	p.waiting.Lock()
 	events := p.waiting.events
-	p.waiting.events = nil
+	p.waiting.events, p.waiting.bytes = nil, 0
 	p.waiting.Unlock()
 	host := p.cfg.State.EventHost()
 	if host != nil {

@@ -56,6 +56,21 @@ func TestEventsThatDoNotFitAreDroppedAndCounted(t *testing.T) {
 	}
 }
 
+func TestWaitingEventsAreBoundedInBytes(t *testing.T) {
+	p, _, _ := newPublisher(t)
+	large := amqp.Table{"a": []any{strings.Repeat("x", 1<<20)}}
+	for round := range uint64(2) {
+		for range 15 {
+			p.Tell(events.Event{Key: "consumer.created", Headers: amqp.Table{"arguments": large}})
+		}
+		p.Tell(events.Event{Key: "alarm.set", Headers: amqp.Table{}, Vital: true})
+		if got, want := p.Dropped(), 3*(round+1); got != want {
+			t.Errorf("%d events dropped, want %d", got, want)
+		}
+		p.Publish()
+	}
+}
+
 func TestEventsAreMadeOnlyWhileSomebodyIsBound(t *testing.T) {
 	p, h, _ := newPublisher(t)
 	changes := []*state.Change{{Op: schema.DeclareExchange}}
