@@ -42,7 +42,7 @@ func (l *Login) In(vhost string) Subject {
 type Authority interface {
 	MayEnter(vhost string) bool
 	Allows(vhost string, o Operation, r Resource) bool
-	// AllowsTopic is asked for each routing key of a topic exchange, after Allows.
+	// AllowsTopic is asked for each routing key of a topic exchange, after Allows. The key is exact; see [PlainKey].
 	AllowsTopic(vhost string, o Operation, exchange, key string) bool
 	// Generation grows whenever earlier answers may not hold any more.
 	Generation() uint64

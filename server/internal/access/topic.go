@@ -1,48 +1,43 @@
 package access
 
 import (
+	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/refusal"
-	"github.com/millrace-mq/millrace/server/pattern"
 )
 
-// TopicPermission restricts the routing keys that a user may write or read in one topic exchange
-// (AUTH-03). Patterns may hold {username}, {vhost} and {client_id}, which stand for the subject's own.
+// TopicPermission restricts the routing keys that a user may write or read in one topic exchange (AUTH-03). Write and Read are regular
+// expressions, or lists of filters from a Mosquitto ACL. In an expression, {username}, {vhost} and {client_id} stand for the subject's
+// names, each as literal text within one level.
 type TopicPermission struct {
 	User, VHost, Exchange string
 	Write, Read           string
 }
 
-// topicPermission is a TopicPermission with its patterns made; without them, it permits nothing.
-// Immutable.
+// topicPermission is a compiled TopicPermission. It is immutable.
 type topicPermission struct {
 	TopicPermission
-	write, read *pattern.Pattern
-	levels      [3]bool // by Operation: see hasLevels
+	write, read topicMatcher
 }
 
-// clientID is the variable that is not known before somebody connects.
-const clientID = "{client_id}"
+// topicMatcher decides about the topics of one operation.
+type topicMatcher interface {
+	// matches reports whether an exact key is permitted. An error explains a refusal that the permission did not ask for.
+	matches(who Subject, o Operation, key string) (bool, error)
+}
+
+// noTopics permits nothing. Its reason may be nil.
+type noTopics struct{ reason error }
+
+func (n noTopics) matches(Subject, Operation, string) (bool, error) { return false, n.reason }
 
 func (p TopicPermission) compile() (*topicPermission, error) {
-	return p.compileFor(Subject{User: p.User, VHost: p.VHost})
-}
-
-// compileFor makes the patterns with the subject's names in them. A client that has no name leaves that
-// variable as it stands, as in RabbitMQ.
-func (p TopicPermission) compileFor(who Subject) (*topicPermission, error) {
-	names := []string{"{username}", regexp.QuoteMeta(who.User), "{vhost}", regexp.QuoteMeta(who.VHost)}
-	if who.ClientID != "" {
-		names = append(names, clientID, regexp.QuoteMeta(who.ClientID))
-	}
-	replacer := strings.NewReplacer(names...)
-	compiled := &topicPermission{TopicPermission: p, levels: [3]bool{Write: hasLevels(p.Write), Read: hasLevels(p.Read)}}
+	compiled, who := &topicPermission{TopicPermission: p}, Subject{User: p.User, VHost: p.VHost}
 	var err error
-	if compiled.write, err = compileAccess(replacer.Replace(p.Write)); err == nil {
-		compiled.read, err = compileAccess(replacer.Replace(p.Read))
+	if compiled.write, err = compileTopics(p.Write, who); err == nil {
+		compiled.read, err = compileTopics(p.Read, who)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("topics of user %q in exchange %q in virtual host %q: %w", p.User, p.Exchange, p.VHost, err)
@@ -50,58 +45,60 @@ func (p TopicPermission) compileFor(who Subject) (*topicPermission, error) {
 	return compiled, nil
 }
 
-// forSubject returns the permission with the client's name in it. A name that makes the pattern invalid,
-// as one may within a class, is permitted nothing.
-func (p *topicPermission) forSubject(who Subject) *topicPermission {
-	if p == nil || who.ClientID == "" || !strings.Contains(p.Write, clientID) && !strings.Contains(p.Read, clientID) {
-		return p
+func compileTopics(source string, who Subject) (topicMatcher, error) {
+	if list, ok := strings.CutPrefix(source, filtersPrefix); ok {
+		return parseFilters(list)
 	}
-	compiled, err := p.compileFor(who)
-	if err != nil {
-		return &topicPermission{TopicPermission: p.TopicPermission}
-	}
-	return compiled
+	return compileTopicExpression(source, who)
 }
 
-// CheckTopic refuses a routing key that the subject may not write or read in a topic exchange. Where no
-// topic permission is set, there is no restriction. Errors are *refusal.Error.
+// needsClient reports whether one side of a topic permission must be compiled for each client.
+func needsClient(source string) bool {
+	return !strings.HasPrefix(source, filtersPrefix) && strings.Contains(source, clientVariable)
+}
+
+// forSubject returns the permission with the client identifier in it. An identifier that makes an expression invalid, as it may within a
+// character class, gets nothing from that expression.
+func (p *topicPermission) forSubject(who Subject) *topicPermission {
+	if p == nil || who.ClientID == "" || !needsClient(p.Write) && !needsClient(p.Read) {
+		return p
+	}
+	compile := func(source string, shared topicMatcher) topicMatcher {
+		if !needsClient(source) {
+			return shared
+		}
+		m, err := compileTopicExpression(source, who)
+		if err != nil {
+			return noTopics{}
+		}
+		return m
+	}
+	own := &topicPermission{TopicPermission: p.TopicPermission, write: compile(p.Write, p.write)}
+	if own.read = own.write; p.Read != p.Write {
+		own.read = compile(p.Read, p.read)
+	}
+	return own
+}
+
+// CheckTopic refuses a key that the subject may not write or read in a topic exchange. For an MQTT topic or filter the caller passes the
+// exact key, not the [PlainKey]. Where no topic permission is set, there is no restriction. Errors are *refusal.Error.
 func (s *State) CheckTopic(who Subject, o Operation, exchange, key string) error {
 	return s.topicPermission(who.User, who.VHost, exchange).forSubject(who).check(who, o, exchange, key)
 }
 
-// allows reports whether a routing key is permitted; no topic permission permits everything.
-func (p *topicPermission) allows(o Operation, key string) (bool, error) {
-	if p == nil {
-		return true, nil
-	}
-	var topics *pattern.Pattern
-	switch o {
-	case Write:
-		topics = p.write
-	case Read:
-		topics = p.read
-	}
-	if topics == nil {
-		return false, nil
-	}
-	return topics.Test(key)
-}
-
-// allowsTo asks who decides about somebody.
+// allowsTo asks the subject's authority, or else the permission. A nil permission allows everything.
 func (p *topicPermission) allowsTo(who Subject, o Operation, exchange, key string) (bool, error) {
 	switch {
-	case who.ClientID == "":
-	case p == nil || !p.levels[o%3]:
-		key = asKey.Replace(key)
-	case !who.fitsLevels([3]string{Write: p.Write, Read: p.Read}[o%3]):
-		return false, nil
-	default:
-		key = asLevels(key)
-	}
-	if who.Authority != nil {
+	case who.Authority != nil:
 		return who.Authority.AllowsTopic(who.VHost, o, exchange, key), nil
+	case p == nil:
+		return true, nil
+	case o == Write:
+		return p.write.matches(who, o, key)
+	case o == Read:
+		return p.read.matches(who, o, key)
 	}
-	return p.allows(o, key)
+	return false, nil
 }
 
 func (p *topicPermission) check(who Subject, o Operation, exchange, key string) error {
@@ -109,6 +106,10 @@ func (p *topicPermission) check(who Subject, o Operation, exchange, key string) 
 	if allowed {
 		return nil
 	}
+	prefix := timeoutPrefix(err)
+	if errors.Is(err, errClientText) {
+		prefix = err.Error() + ": "
+	}
 	return refusal.Errorf(refusal.Forbidden, "%s%s access to topic '%s' in exchange '%s' in vhost '%s' refused for user '%s'",
-		timeoutPrefix(err), o, asKey.Replace(key), exchange, who.VHost, who.User)
+		prefix, o, PlainKey(key), exchange, who.VHost, who.User)
 }

@@ -51,7 +51,7 @@ func (u *user) resourceQuery(vhost, kind, name string, o access.Operation) *quer
 
 func (u *user) topicQuery(vhost, exchange, key string, o access.Operation) string {
 	q := u.resourceQuery(vhost, "topic", exchange, o)
-	q.add("routing_key", key)
+	q.add("routing_key", access.PlainKey(key))
 	q.add("variable_map.username", u.name)
 	q.add("variable_map.vhost", vhost)
 	return q.String()

@@ -98,7 +98,7 @@ func TestQuestionsAreRabbitMQs(t *testing.T) {
 			login.Authority.MayEnter("/")
 			login.Authority.Allows("/", access.Configure, access.Queue("my orders"))
 			login.Authority.Allows("/", access.Write, access.Exchange("amq.default"))
-			login.Authority.AllowsTopic("/", access.Write, "events", "eu.paid")
+			login.Authority.AllowsTopic("/", access.Write, "events", "eu\x1fpaid") // a dot within an MQTT level
 			if _, err := f.Authenticate(access.Credentials{Name: "CN=ann", CertificateVerified: true}); err != nil {
 				t.Error(err)
 			}

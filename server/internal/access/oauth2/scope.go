@@ -2,6 +2,7 @@ package oauth2
 
 import (
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,9 +18,9 @@ type grantSet struct {
 
 // grant is one scope.
 type grant struct {
-	operation        access.Operation
-	vhost, name, key names
-	topics           bool // the scope has a routing key pattern
+	operation   access.Operation
+	vhost, name names
+	keys        *routingKeys // nil if the scope has no routing key pattern
 }
 
 // parseScopes parses the scopes that have the prefix. A scope may use {vhost} for the virtual host being checked, or {name} for a claim
@@ -37,7 +38,7 @@ func parseScopes(scopes []string, prefix string, claim func(name string) (string
 			}
 			continue
 		}
-		if one, ok := parseGrant(expand(s, claim)); ok {
+		if one, ok := parseGrant(s, claim); ok {
 			g.grants = append(g.grants, one)
 		}
 	}
@@ -46,7 +47,8 @@ func parseScopes(scopes []string, prefix string, claim func(name string) (string
 	return g
 }
 
-func parseGrant(s string) (g grant, ok bool) {
+// parseGrant parses a scope. It rejects one that uses an empty claim, because "{team}*" would then match everything.
+func parseGrant(s string, claim func(string) (string, bool)) (g grant, ok bool) {
 	operation, names, _ := strings.Cut(s, ":")
 	switch operation {
 	case "configure":
@@ -58,23 +60,43 @@ func parseGrant(s string) (g grant, ok bool) {
 	default:
 		return grant{}, false
 	}
-	parts := strings.Split(names, "/")
-	switch len(parts) {
-	case 3:
-		g.key, g.topics = parseNames(parts[2]), true
-	case 2:
-	default:
+	parts := splitScope(names)
+	if len(parts) != 2 && len(parts) != 3 {
 		return grant{}, false
 	}
-	g.vhost, g.name = parseNames(parts[0]), parseNames(parts[1])
-	return g, true
+	ok = true
+	plain := func(value string) string {
+		ok = ok && value != ""
+		return value
+	}
+	g.vhost, g.name = parseNames(expand(parts[0], claim, plain)), parseNames(expand(parts[1], claim, plain))
+	if len(parts) == 3 {
+		g.keys = parseRoutingKeys(parts[2], claim)
+		ok = ok && !slices.Contains(g.keys.claims, "")
+	}
+	return g, ok
+}
+
+// scopeSeparator matches a slash between the parts of a scope, or a whole variable: the name of a claim may be a URL.
+var scopeSeparator = regexp.MustCompile(`/|\{[^}]*}`)
+
+// splitScope splits a scope at the slashes outside braces.
+func splitScope(s string) (parts []string) {
+	from := 0
+	for _, at := range scopeSeparator.FindAllStringIndex(s, -1) {
+		if s[at[0]] == '/' {
+			parts, from = append(parts, s[from:at[0]]), at[1]
+		}
+	}
+	return append(parts, s[from:])
 }
 
 // vhostVariable is replaced by the virtual host being checked.
 const vhostVariable = "{vhost}"
 
-// expand substitutes claims. It percent-encodes their values, so that a star or slash in a user's name has no special meaning.
-func expand(s string, claim func(string) (string, bool)) string {
+// expand substitutes claims, after passing each value through convert. It percent-encodes the values, so that a star or a brace in a
+// user's name has no special meaning.
+func expand(s string, claim func(string) (string, bool), convert func(string) string) string {
 	var b strings.Builder
 	for {
 		before, rest, opened := strings.Cut(s, "{")
@@ -89,7 +111,7 @@ func expand(s string, claim func(string) (string, bool)) string {
 			value, known = claim(name)
 		}
 		if known {
-			b.WriteString(url.QueryEscape(value))
+			b.WriteString(url.QueryEscape(convert(value)))
 		} else {
 			b.WriteString("{" + name + "}")
 		}
@@ -117,6 +139,36 @@ func (n *names) match(vhost, name string) bool {
 	return n.matches(name)
 }
 
+// routingKeys is a pattern of routing keys, in which each variable is literal text within one level. See [access.MarkKey].
+type routingKeys struct {
+	plain, marked names
+	claims        []string // the values of the claims that the pattern uses
+	spanLevels    bool     // the pattern has no dot, and so no levels
+}
+
+func parseRoutingKeys(text string, claim func(string) (string, bool)) *routingKeys {
+	k := &routingKeys{marked: parseNames(expand(text, claim, access.MarkName))}
+	k.plain = parseNames(expand(text, claim, func(value string) string {
+		k.claims = append(k.claims, value)
+		return value
+	}))
+	bare := strings.ToUpper(expand(text, claim, func(string) string { return "" }))
+	k.spanLevels = !strings.Contains(bare, ".") && !strings.Contains(bare, "%2E")
+	return k
+}
+
+// match reports whether the pattern matches an exact key.
+func (k *routingKeys) match(vhost string, o access.Operation, key string) bool {
+	if !k.plain.match(vhost, access.PlainKey(key)) {
+		return false
+	}
+	values := k.claims
+	if k.plain.perVHost != "" {
+		values = append(slices.Clip(values), vhost)
+	}
+	return len(values) == 0 || k.marked.match(access.MarkName(vhost), access.MarkKey(o, key, values, k.spanLevels))
+}
+
 func (g *grantSet) any(vhost string, permits func(*grant) bool) bool {
 	for i := range g.grants {
 		if one := &g.grants[i]; permits(one) && one.vhost.match(vhost, vhost) {
@@ -141,7 +193,7 @@ func (g *grantSet) Allows(vhost string, o access.Operation, r access.Resource) b
 // AllowsTopic implements [access.Authority]. A scope without a pattern of routing keys permits none, as in RabbitMQ.
 func (g *grantSet) AllowsTopic(vhost string, o access.Operation, exchange, key string) bool {
 	return g.any(vhost, func(one *grant) bool {
-		return one.topics && one.operation == o && one.name.match(vhost, exchange) && one.key.match(vhost, key)
+		return one.keys != nil && one.operation == o && one.name.match(vhost, exchange) && one.keys.match(vhost, o, key)
 	})
 }
 

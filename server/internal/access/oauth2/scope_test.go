@@ -106,3 +106,41 @@ func TestTagsComeFromScopes(t *testing.T) {
 		t.Errorf("tags %q, want %q", grants.Tags, want)
 	}
 }
+
+func TestClaimsAreLiteralTextWithinOneLevel(t *testing.T) {
+	for _, test := range []struct {
+		keys, claim, vhost, key string
+		want                    bool
+	}{
+		{"users.{sub}.*", "ann", "/", "users.ann.#", true},
+		{"users.{sub}.*", "ann", "/", "users.ann.v1\x1f5", true},
+		{"users.{sub}.*", "ann", "/", "users.ann\x1fsmith.#", false},
+		{"users.{sub}.*", "ann.smith", "/", "users.ann\x1fsmith.#", true},
+		{"users.{sub}.*", "ann.smith", "/", "users.ann.smith.#", false},
+		{"users%2e{sub}%2e*", "ann.smith", "/", "users.ann.smith.#", false},
+		{"users.{sub}.*", "a/b", "/", "users.a/b.x", false},
+		{"users.{sub}.*", "#", "/", "users.#.x", false},
+		{"users.{sub}.*", "*", "/", "users.*.x", false},
+		{"users.{sub}.*", "*", "/", "users.\x1e.x", true},
+		{"users.{sub}.*", "{vhost}", "shop", "users.shop.x", false},
+		{"users.{https://example.com/team}.*", "red", "/", "users.red.x", true},
+		{"u-{sub}-*", "ann@example.com", "/", "u-ann@example.com-1", true},
+		{"{sub}*", "", "/", "any", false},
+		{"{vhost}.*", "ann", "shop", "shop.x", true},
+		{"{vhost}.*", "ann", "/", "/.x", true},
+		{"{vhost}.*", "ann", "#", "#.x", false},
+		{"v1.5.*", "ann", "/", "v1\x1f5.x", true},
+	} {
+		grants := parseScopes([]string{"read:*/*/" + test.keys}, "", func(string) (string, bool) { return test.claim, true })
+		if got := grants.AllowsTopic(test.vhost, access.Read, "x", test.key); got != test.want {
+			t.Errorf("%s with %q in %q: %q is %v, want %v", test.keys, test.claim, test.vhost, test.key, got, test.want)
+		}
+	}
+}
+
+func TestAScopeWithAnEmptyClaimGrantsNothing(t *testing.T) {
+	grants := parseScopes([]string{"read:*/{team}*", "read:{team}*/*"}, "", func(string) (string, bool) { return "", true })
+	if grants.Allows("/", access.Read, access.Queue("orders")) || grants.MayEnter("/") {
+		t.Error("an empty claim left only the star")
+	}
+}
