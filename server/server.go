@@ -102,8 +102,14 @@ func (s *Server) openBroker(cfg *Config, logins []access.Step, defined *definiti
 		FirstStart:   cfg.First.access(), LoopbackUsers: cfg.LoopbackUsers, Logins: logins, Limits: access.NodeLimits(cfg.Limits),
 		LoginWait: cfg.LoginWait, Version: cfg.Version,
 	})
-	if err != nil || defined == nil {
+	if err != nil {
 		return err
+	}
+	if defined == nil { // otherwise the warnings follow the definitions, which may remove their cause
+		for _, w := range s.broker.Access().Warnings() {
+			cfg.Logger.Warn(w.Text, "vhost", w.VHost, "users", w.Users)
+		}
+		return nil
 	}
 	s.definitions.mu.Lock()
 	defer s.definitions.mu.Unlock()

@@ -42,10 +42,10 @@ func HashingOf(passwordHash string) Hashing {
 	return ""
 }
 
-// saltSize is the number of random octets before a hash.
+// saltSize is the number of random bytes before a hash.
 const saltSize = 4
 
-// HashPassword hashes a password with four octets from random.
+// HashPassword hashes a password with four bytes from random.
 func HashPassword(random io.Reader, h Hashing, password string) (string, error) {
 	var salt [saltSize]byte
 	if _, err := io.ReadFull(random, salt[:]); err != nil {
@@ -77,7 +77,10 @@ func (h Hashing) sum(salt []byte, password string) ([]byte, error) {
 
 // checkHash refuses a hash that no password can have.
 func (u User) checkHash() error {
-	if u.Hashing == Mosquitto && u.PasswordHash != "" {
+	if u.Hashing == Mosquitto {
+		if u.PasswordHash == "" { // the user is only in the ACL, and may have a certificate
+			return nil
+		}
 		_, err := parseMosquitto(u.PasswordHash)
 		return err
 	}

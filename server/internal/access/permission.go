@@ -130,6 +130,9 @@ func (p *permission) allowsTo(who Subject, o Operation, r Resource) (bool, error
 	if who.Authority != nil {
 		return who.Authority.Allows(who.VHost, o, r.shown()), nil
 	}
+	if p.exceedsACL(who, o, r) {
+		return false, nil
+	}
 	return p.allows(o, r)
 }
 

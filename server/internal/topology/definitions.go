@@ -47,6 +47,9 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	if err := r.ChangeAccess(changes...); err != nil {
 		return err
 	}
+	for _, w := range next.Warnings() {
+		r.cfg.Logger.Warn(w.Text, "vhost", w.VHost, "users", w.Users)
+	}
 	done := len(changes)
 	for _, said := range hosts {
 		n, err := r.define(said, d.Unlimited)

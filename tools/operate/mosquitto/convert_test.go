@@ -2,10 +2,10 @@ package mosquitto_test
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/millrace-mq/millrace/server/pattern"
 	"github.com/millrace-mq/millrace/tools/operate/mosquitto"
 )
 
@@ -16,14 +16,15 @@ pattern read devices/%u/#
 user ann
 topic read plant/+/temperature
 topic write $state/ann
-topic alarm 1.5
+topic readwrite alarm 1.5%
 
 user bob
 topic #
 user carl
 `
 
-func TestACLAllowsTheSame(t *testing.T) {
+// The tests of package access check what the permissions allow.
+func TestACLBecomesTopicPermissions(t *testing.T) {
 	data, err := mosquitto.Convert(mosquitto.Source{Passwords: []byte("ann:$7$a\ndora:$6$b\n"), ACL: []byte(acl), VHost: "/"})
 	if err != nil {
 		t.Fatal(err)
@@ -45,32 +46,15 @@ func TestACLAllowsTheSame(t *testing.T) {
 	if got := strings.Join(users, ","); got != "ann $7$a,bob ,carl ,dora $6$b" {
 		t.Errorf("users are %s", got)
 	}
-	for rule, want := range map[string]struct{ yes, no string }{
-		"ann write":  {"$state.ann|alarm 1.5|devices.id.up", "plant.7.temperature|devices.other.up|xalarm 1.5|alarm 115|devices.ann.x"},
-		"ann read":   {"plant.7.temperature|plant.*.temperature|alarm 1.5|devices.ann.#|devices.ann|devices.ann.x.y", "plant.#|#|plant.7.8.temperature|plant.#.temperature|$state.ann|devices.*.x|devices.annx"},
-		"bob write":  {"a|a.b", "$state.ann"},
-		"bob read":   {"#|*.b", "$state.#"},
-		"carl write": {"devices.id.up", "a"},
-		"dora read":  {"devices.dora.x", "a|devices.ann.x"},
-	} {
-		name, access, _ := strings.Cut(rule, " ")
-		for _, p := range all.Topics {
-			if p.User != name {
-				continue
-			}
-			text := map[string]string{"write": p.Write, "read": p.Read}[access]
-			expression, err := pattern.Compile(strings.NewReplacer("{username}", name, "{client_id}", "id").Replace(text))
-			if err != nil {
-				t.Fatalf("%s: %v", rule, err)
-			}
-			for keys, allowed := range map[string]bool{want.yes: true, want.no: false} {
-				for key := range strings.SplitSeq(keys, "|") {
-					if got, err := expression.Test(key); got != allowed || err != nil {
-						t.Errorf("%s %s: %v, %v, by %s", rule, key, got, err, text)
-					}
-				}
-			}
-		}
+	const up, down = " pattern:devices/%c/up", " pattern:devices/%u/#"
+	want := []struct{ User, Write, Read string }{
+		{"ann", "(?mosquitto) topic:$state/ann topic:alarm%201.5%25" + up, "(?mosquitto) topic:plant/+/temperature topic:alarm%201.5%25" + down},
+		{"bob", "(?mosquitto) topic:#" + up, "(?mosquitto) topic:#" + down},
+		{"carl", "(?mosquitto)" + up, "(?mosquitto)" + down},
+		{"dora", "(?mosquitto)" + up, "(?mosquitto)" + down},
+	}
+	if !slices.Equal(all.Topics, want) {
+		t.Errorf("got  %q\nwant %q", all.Topics, want)
 	}
 }
 
@@ -83,15 +67,17 @@ func TestWithoutACLEverythingIsAllowed(t *testing.T) {
 
 func TestLinesThatCannotBeConvertedAreNamed(t *testing.T) {
 	_, err := mosquitto.Convert(mosquitto.Source{
-		Passwords: []byte("ann:secret\n:$7$a\n"),
-		ACL:       []byte("topic read a\nuser ann\ntopic deny b\ntopic a#\npattern x%u\ntopics c\nuser\n"),
+		Passwords: []byte("ann:secret\n:$7$a\nbob:$7$a\nbob:$7$b\n\xff:$7$a\n"),
+		ACL:       []byte("topic read a\nuser ann\ntopic deny b\ntopic a#\npattern x%u\ntopics c\nuser\ntopic Deny b\ntopic a\xff\nuser a\x00b\n"),
 	})
 	if err == nil {
-		t.Fatal("all was taken")
+		t.Fatal("no error")
 	}
 	for _, want := range []string{
 		"passwords, line 1: the password of ann is not hashed", "passwords, line 2:", "ACL, line 1: clients without a user name", "ACL, line 3: nothing can be denied",
 		"ACL, line 4: a# is no topic filter", "ACL, line 5: x%u:", `ACL, line 6: "topics c"`, `ACL, line 7: "user"`,
+		"passwords, line 4: bob has a password already", `passwords, line 5: "\xff" has`,
+		`ACL, line 8: "Deny" is not read`, `ACL, line 9: "a\xff" has`, `ACL, line 10: "a\x00b" has`,
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in %v", want, err)
