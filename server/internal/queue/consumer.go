@@ -26,6 +26,8 @@ type Consumer struct {
 	ConsumerRules
 	// Reading is set for a consumer of a stream, and for an observer of another queue.
 	Reading *Reading
+	// Gate is asked before each delivery, unless it is nil.
+	Gate Gate
 
 	name      string       // of the queue that it was made for; immutable from then on
 	queue     *Queue       // nil once it is cancelled or its queue deleted
@@ -109,6 +111,7 @@ func (q *Queue) Consume(c *Consumer) error {
 		q.exclusive = c
 	}
 	c.queue, c.name = q, q.Name
+	q.OfferAgain()
 	q.agenda.watch(c.Patience)
 	i, found := slices.BinarySearchFunc(q.levels, c.Priority, func(l level, p int) int { return cmp.Compare(p, l.priority) })
 	if !found {
@@ -165,6 +168,7 @@ func (c *Consumer) Cancel() {
 	c.queue = nil
 	c.Session.forget(c)
 	q.drop(c)
+	q.OfferAgain()
 	if q.exclusive == c {
 		q.exclusive = nil
 	}
@@ -174,8 +178,8 @@ func (c *Consumer) Cancel() {
 			q.active = q.levels[0].consumers[0]
 		}
 	}
-	if q.rules.SingleActive {
-		q.wake() // also when the one that went had only kept the active one waiting
+	if q.rules.SingleActive || q.gated {
+		q.wake() // the consumer may have kept the others waiting
 	}
 	if q.consumers > 0 {
 		return

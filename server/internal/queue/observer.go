@@ -41,7 +41,7 @@ func (q *Queue) serveObservers(now int64) {
 func (q *Queue) show(c *Consumer, now int64) bool {
 	r := c.Reading
 	for messages, bytes := 0, 0; messages < handful && bytes < handfulBytes; messages++ {
-		if !c.canTake() {
+		if !c.canTake() || !c.admitted(now) {
 			r.waits = false
 			return false
 		}

@@ -88,6 +88,7 @@ type Queue struct {
 	// stalled: no consumer could take a message when last asked; whatever may change that clears it.
 	// It keeps a publish to a queue with many busy consumers from asking each of them.
 	stalled bool
+	gated   bool   // the next message waits for a consumer's gate
 	served  uint64 // when it last delivered something, by Agenda.served
 	deleted bool
 
@@ -112,6 +113,8 @@ type Queue struct {
 
 	retries  retries // wait before they are ready again
 	returned []retry // will wait from the next dispatch on, for as long as at says
+
+	declines *declines // nil unless a consumer has declined a message
 
 	scheduled, journaled, unsynced bool // on the agenda's lists
 
@@ -262,6 +265,7 @@ func (q *Queue) Paused() bool { return q.paused.Load() }
 
 // Purge settles every ready message and returns how many there were (QUEUE-14).
 func (q *Queue) Purge() int {
+	q.OfferAgain()
 	before := q.lanes.ready()
 	held, ok := q.heldByOthers()
 	for lane := range q.lanes.each {
@@ -335,7 +339,7 @@ func (q *Queue) Delete() []*Consumer {
 	}
 	q.levels, q.consumers, q.exclusive, q.active = nil, 0, nil, nil
 	q.journal = journal{}
-	q.retries, q.returned, q.letters = nil, nil, nil
+	q.retries, q.returned, q.letters, q.declines = nil, nil, nil, nil
 	if q.stream != nil {
 		q.stream.able, q.stream.ended, q.stream.moved = nil, nil, nil
 	}
@@ -375,6 +379,10 @@ func (q *Queue) deliver(now int64) {
 // handOut reports whether it waits for the horizon to rise, for a sync, or for its next turn: a consumer may then be able
 // to take more.
 func (q *Queue) handOut(now int64) (waits bool) {
+	expiry := now
+	if q.gated {
+		expiry, q.gated = 0, false // messages that waited for a gate do not expire before its consumer has had its turn
+	}
 	if q.paused.Load() {
 		return false
 	}
@@ -393,9 +401,17 @@ func (q *Queue) handOut(now int64) (waits bool) {
 			q.stalled = true
 			return false
 		}
-		l, e, err := q.next(l, now)
+		l, e, err := q.next(l, expiry)
 		if l == nil {
 			return err == ErrBusy || q.holdsBack(err)
+		}
+		if c.Gate != nil || q.declines != nil {
+			var unwanted bool
+			if c, unwanted = q.admit(c, l.entry(&e), now); unwanted {
+				continue
+			} else if c == nil {
+				return q.gated
+			}
 		}
 		tag := q.hand(c.Session, c, l, &e, c.NoAck, now)
 		c.Session.outlet.Deliver(delivery(c.Session, c, tag, &e))
@@ -482,6 +498,7 @@ func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck boo
 
 // settle removes an entry for good and notes it for the log, with who had it.
 func (q *Queue) settle(e entry, reason segment.SettleReason, by *ConsumerRef) {
+	q.forgetDeclines(e.lsn)
 	if !q.deleted && q.lanes.of(e.level).Settle(e.position) {
 		q.log(e, Settlement{Reason: reason}, by)
 	}
@@ -506,6 +523,7 @@ func (q *Queue) Discard(lsn segment.LSN) {
 
 // forget removes an entry for good that the log knows to be gone.
 func (q *Queue) forget(e entry) {
+	q.forgetDeclines(e.lsn)
 	if !q.deleted {
 		q.lanes.of(e.level).Settle(e.position)
 	}

@@ -62,8 +62,8 @@ func (q *Queue) Retime() { q.retime(true) }
 // alone.
 func (q *Queue) Untimed() bool { return q.untimed.Load() }
 
-// holdsExpiry reports whether deadlines are not to be relied on.
-func (q *Queue) holdsExpiry() bool { return q.retiming != nil && q.retiming.holds }
+// holdsExpiry reports whether no message may expire: deadlines are out of date, or the queue waits for a gate.
+func (q *Queue) holdsExpiry() bool { return q.gated || q.retiming != nil && q.retiming.holds }
 
 // NextUntimed appends messages whose times are to be told next; none if all is done.
 func (q *Queue) NextUntimed(dst []segment.LSN) []segment.LSN {

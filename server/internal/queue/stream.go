@@ -273,7 +273,7 @@ func (q *Queue) serve(c *Consumer, end segment.LSN, now int64) {
 		return
 	}
 	for messages, bytes := 0, 0; messages < handful && bytes < handfulBytes; messages++ {
-		if !c.canTake() {
+		if !c.canTake() || !c.admitted(now) {
 			r.waits = false
 			return
 		}

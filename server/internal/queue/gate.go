@@ -1,0 +1,57 @@
+package queue
+
+import "slices"
+
+// Gate holds back a consumer's deliveries while the broker checks that its user may still receive them. Most consumers have none.
+type Gate interface {
+	// Open reports whether deliveries may be made at now, in ms. It is called with the state lock held and must not block. After it has
+	// returned false, the broker either calls [Session.Resume] or cancels the consumer.
+	Open(now int64) bool
+}
+
+// admitted reports whether the consumer's gate is open.
+func (c *Consumer) admitted(now int64) bool { return c.Gate == nil || c.Gate.Open(now) }
+
+// awaitGate makes the queue wait for a consumer whose gate is closed. The consumer keeps its turn, and no message expires meanwhile.
+// Skipping it instead would starve a consumer whose check is out of date whenever a message arrives.
+func (q *Queue) awaitGate(c *Consumer) {
+	q.gated = true
+	for i := range q.levels {
+		if at := slices.Index(q.levels[i].consumers, c); at >= 0 {
+			q.levels[i].turn = at
+		}
+	}
+}
+
+// TakeBack requeues the unsettled deliveries of a cancelled consumer without counting a failure. The channel may still settle them, with no
+// effect. It examines up to most deliveries after the given tag, and returns the last one's tag and whether there are more.
+func (c *Consumer) TakeBack(after Tag, most int) (last Tag, more bool) {
+	s := c.Session
+	return s.held.behind(after, most, func(u *unsettled) {
+		if u.consumer == c && !u.returned {
+			u.returned = true
+			u.queue.requeue(u, Interrupted, s.refOf(u.queue, c), 0)
+		}
+	})
+}
+
+// admit returns the consumer for an entry that has left its lane when it is c's turn. Without one, the entry is set aside if unwanted is
+// true, and otherwise waits in its lane.
+func (q *Queue) admit(c *Consumer, e entry, now int64) (to *Consumer, unwanted bool) {
+	if q.declines != nil {
+		c, unwanted = q.redirect(c, e.lsn)
+	}
+	switch {
+	case unwanted:
+		q.setAside(e)
+		return nil, true
+	case c == nil:
+		q.stalled = true
+	case c.admitted(now):
+		return c, false
+	default:
+		q.awaitGate(c)
+	}
+	q.lanes.of(e.level).PutBack(e.position)
+	return nil, false
+}
