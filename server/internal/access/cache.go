@@ -135,6 +135,9 @@ func (c *Cache) Check(o Operation, r Resource) error {
 	if err := c.permission.check(c.who, o, r); err != nil {
 		return err
 	}
+	if err := c.checkTopicQueue(o, r); err != nil {
+		return err
+	}
 	c.allowed.add(want)
 	return nil
 }

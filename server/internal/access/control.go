@@ -20,6 +20,8 @@ type Control struct {
 	loopback map[string]bool
 	steps    []Step
 
+	topicQueues TopicQueues // immutable once clients are served
+
 	// The state is stored before the generation moves. So a reader that has seen a generation gets its state or a newer
 	// one.
 	state      atomic.Pointer[State]

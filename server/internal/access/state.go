@@ -100,6 +100,11 @@ func (s *State) Permission(user, vhost string) (Permission, bool) {
 // MayEnter reports whether a user may use a virtual host at all.
 func (s *State) MayEnter(user, vhost string) bool { return s.permission(user, vhost) != nil }
 
+// SameAccount reports whether a user, with all tags and permissions, is known to be the same in s and in other.
+func (s *State) SameAccount(other *State, user string) bool {
+	return s.users[user] == other.users[user]
+}
+
 // Permissions yields all permissions: user by user, host by host.
 func (s *State) Permissions() iter.Seq[Permission] {
 	return func(yield func(Permission) bool) {

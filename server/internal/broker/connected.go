@@ -116,7 +116,7 @@ func (b *Broker) connect(user *User, vhost string, sink Sink, operator bool) (*C
 	}
 	c := newConnection(vh, user, sink)
 	if operator {
-		c.Permits, c.pace.exempt = access.NewUnlimited(b.state.Control, who), true
+		c.Permits, c.pace.exempt, c.rights.operator = access.NewUnlimited(b.state.Control, who), true, true
 	}
 	p.churn.ConnectionsOpened++
 	p.connections[c] = struct{}{}
@@ -191,7 +191,7 @@ func (b *Broker) closeGone(users map[string]bool, hosts []*state.Host) {
 		case slices.Contains(hosts, c.host):
 			c.sink.CloseConnection(topology.Gone(c.vhost.Name))
 		case users[c.user.Name] && c.user.deletedIn(b.Access()):
-			c.sink.CloseConnection(refusal.Errorf(refusal.Gone, "user '%s' is deleted", c.user.Name))
+			c.sink.CloseConnection(userDeleted(c.user.Name))
 		}
 	}
 }

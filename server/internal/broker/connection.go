@@ -77,10 +77,12 @@ type Connection struct {
 	expiry          *time.Timer // closes the connection when the login expires, or nil; only the reader replaces it
 	topology.Caller             // for topology changes
 
+	login  atomic.Pointer[access.Login] // as last renewed; only the reader replaces it
+	rights rights
+
 	*reader // owned by the connection's reader; nil while idle, see [Connection.Rest]
 
 	// Also owned by the connection's reader.
-	login     *access.Login  // the user's login, as last renewed
 	exclusive []*queue.Queue // to be deleted with the connection (QUEUE-10)
 	sweep     int            // length of exclusive at which deleted queues are pruned
 
@@ -154,6 +156,7 @@ func (c *Connection) Rest() bool {
 		c.publishing.Store(&nothingPublished)
 	}
 	c.reader, c.Permits = nil, nil
+	c.rights.topics.Store(nil)
 	return true
 }
 
@@ -162,7 +165,7 @@ func (c *Connection) Wake() {
 	if c.reader != nil {
 		return
 	}
-	c.reader, c.Permits = &reader{}, access.NewCache(c.vhost.broker.state.Control, c.login.In(c.vhost.Name))
+	c.reader, c.Permits = &reader{}, access.NewCache(c.vhost.broker.state.Control, c.login.Load().In(c.vhost.Name))
 	c.routes.init(c.vhost.Topology.Router)
 	c.batch.Begin(c.host)
 	if c.publishing.Load() == &nothingPublished {
@@ -199,8 +202,10 @@ type handed struct {
 
 func newConnection(vh *VHost, user *User, sink Sink) *Connection {
 	c := &Connection{
-		vhost: vh, host: vh.Host.Host, sink: sink, user: user, login: &user.login, Caller: topology.Caller{Host: vh.Host},
+		vhost: vh, host: vh.Host.Host, sink: sink, user: user, Caller: topology.Caller{Host: vh.Host},
 	}
+	c.login.Store(&user.login)
+	c.rights.connection = c
 	c.publishing.Store(&nothingPublished)
 	c.Wake()
 	c.Owner, c.Peer = c, user.Peer

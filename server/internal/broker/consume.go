@@ -6,7 +6,6 @@ import (
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -21,7 +20,12 @@ func (c *Connection) Consume(name string, consumer *queue.Consumer, started func
 	vh := c.vhost
 	name = router.CleanName(name)
 	var enrolled *queue.Queue // the stream whose log has the consumer's place
+	consumer.Gate = c.gate()
 	for {
+		generation, err := c.mayRead(name)
+		if err != nil {
+			return err
+		}
 		vh.Topology.RLock() // so that the queue is not deleted meanwhile
 		q, err := c.FindLocked(name)
 		if err == nil {
@@ -29,9 +33,12 @@ func (c *Connection) Consume(name string, consumer *queue.Consumer, started func
 		}
 		enrols := err == nil && q.Stream && consumer.Reading.Remembered && q != enrolled
 		if err == nil && !enrols {
-			err = c.consumeLocked(q, consumer, started)
+			err = c.consumeLocked(q, consumer, generation, started)
 		}
 		vh.Topology.RUnlock()
+		if errors.Is(err, errAccessChanged) {
+			continue
+		}
 		if !enrols {
 			return err
 		}
@@ -42,11 +49,18 @@ func (c *Connection) Consume(name string, consumer *queue.Consumer, started func
 	}
 }
 
-// consumeLocked starts a subscription whose arguments have been read. The topology lock is held for reading.
-func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, started func()) error {
+// errAccessChanged makes Consume check the permission again.
+var errAccessChanged = errors.New("access has changed")
+
+// consumeLocked starts a subscription whose arguments have been read. generation is the result of mayRead. The topology lock is held for
+// reading.
+func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, generation uint64, started func()) error {
 	vh, name := c.vhost, q.Name
 	vh.Queues.Lock()
 	defer vh.unlockState()
+	if !c.accessIsAt(generation) { // the review of that change may have missed this consumer
+		return errAccessChanged
+	}
 	switch err := q.Consume(consumer); {
 	case errors.Is(err, queue.ErrSharedLimit): // QOS-03
 		return refusal.Errorf(refusal.NotImplemented, "queue '%s' in vhost '%s' does not support global qos", name, vh.Name)
@@ -112,10 +126,11 @@ func (c *Connection) Ended(consumer *queue.Consumer) bool {
 func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err error) {
 	vh := c.vhost
 	name = router.CleanName(name)
-	if err := c.MayUse(access.Read, access.Queue(name)); err != nil {
-		return false, err
-	}
 	for {
+		generation, err := c.mayRead(name)
+		if err != nil {
+			return false, err
+		}
 		vh.Topology.RLock()
 		q, err := c.FindLocked(name)
 		if err != nil {
@@ -128,6 +143,11 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 		}
 		written := vh.broker.journal.nextWrite()
 		vh.Queues.Lock()
+		if !c.accessIsAt(generation) {
+			vh.Queues.Unlock()
+			vh.Topology.RUnlock()
+			continue
+		}
 		vh.Queues.Agenda.SyncedTo(vh.broker.term.Safe())
 		found, err := q.Take(s.Session, noAck, vh.broker.Now())
 		if found && c.Traced() {

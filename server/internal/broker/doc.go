@@ -25,6 +25,17 @@
 // second. A view is cheap to take and is read without a lock, so checkpoints and snapshots block no one. Access is written under the access
 // lock and the append lock. It is an immutable value that is replaced as a whole, so reading it needs no lock.
 //
+// # Permissions
+//
+// The rights of the receiver decide, at the time of delivery. rights.go holds that decision for all protocols and the API:
+//
+//   - Consume, Take, Browse and Move check the permission themselves, so a front end cannot omit it.
+//   - A change of access reviews the consumers of the users it affects before it returns, so their deliveries need no check.
+//   - A token or a login service withdraws rights without such a change. Its consumers have a [queue.Gate], which closes when the last
+//     review is out of date. Their queue then waits while a short-lived goroutine asks again, without a lock.
+//   - A queue does not know the topics of its messages. A front end with subscriptions asks [Connection.MayReceive] before it sends one.
+//     Other clients can use its queues only if they may read all topics: see [access.TopicQueues].
+//
 // # Goroutines
 //
 // Each connection's reader and writer call into the broker. The broker runs ten goroutines, and Close waits for them:

@@ -69,9 +69,14 @@ func mayNotEnter(user, vhost string) error {
 
 // expireAt closes the connection when its login expires.
 func (c *Connection) expireAt(end time.Time) {
-	if !end.IsZero() {
-		c.expiry = time.AfterFunc(time.Until(end), func() { c.sink.CloseConnection(LoginExpired) })
+	if end.IsZero() {
+		c.rights.expiresAt.Store(0)
+		c.expiry = nil
+		return
 	}
+	left := time.Until(end)
+	c.rights.expiresAt.Store(max(1, c.vhost.broker.Now()+left.Milliseconds())) // deliveries stop even if the timer is late
+	c.expiry = time.AfterFunc(left, func() { c.sink.CloseConnection(LoginExpired) })
 }
 
 // LoginExpired is the reason for closing a connection whose login has expired. It must not be modified.
@@ -80,10 +85,11 @@ var LoginExpired = &refusal.Error{Cause: refusal.Gone, Text: "credential expired
 // Renew replaces the login's secret (CONN-10). If the login can expire, the new secret must be valid and belong to the
 // same user; it then determines the permissions and the expiry. Errors are *refusal.Error.
 func (c *Connection) Renew(secret string) error {
-	if c.login.Renew == nil {
+	renew := c.login.Load().Renew
+	if renew == nil {
 		return nil
 	}
-	next, err := c.login.Renew(secret)
+	next, err := renew(secret)
 	if err != nil {
 		c.vhost.broker.logger.Warn("new secret refused", "user", c.user.Name, "peer", c.user.Peer, "error", err)
 		return refusal.Errorf(refusal.NotAllowed, "New secret was refused by one of the backends")
@@ -91,9 +97,10 @@ func (c *Connection) Renew(secret string) error {
 	if c.expiry != nil && !c.expiry.Stop() {
 		return LoginExpired // the timer has already fired
 	}
-	c.login = &next
+	c.login.Store(&next)
 	c.Permits = access.NewCache(c.vhost.broker.state.Control, next.In(c.vhost.Name))
 	c.routes.permitted = 0
 	c.expireAt(next.Expires)
+	c.review()
 	return nil
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -102,7 +101,7 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 		if err := proceed(); err != nil {
 			return m.result, err
 		}
-		if err := s.connection.MayUse(access.Read, access.Queue(source.Name)); err != nil {
+		if _, err := s.connection.mayRead(source.Name); err != nil {
 			return m.result, err
 		}
 		done, err := m.step(rest[:min(len(rest), most-r.Moved-r.Unrouted-r.Refused)])
@@ -116,7 +115,7 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 
 // moveSource finds a queue from which the client may move messages. Errors are *refusal.Error.
 func (c *Connection) moveSource(name string) (*queue.Queue, error) {
-	if err := c.MayUse(access.Read, access.Queue(name)); err != nil {
+	if _, err := c.mayRead(name); err != nil {
 		return nil, err
 	}
 	c.vhost.Topology.RLock()

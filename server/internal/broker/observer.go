@@ -8,7 +8,6 @@ import (
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -178,7 +177,7 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 func (c *Connection) Browse(name string) (next func(dst []segment.LSN) ([]segment.LSN, error), err error) {
 	vh := c.vhost
 	name = router.CleanName(name)
-	if err := c.MayUse(access.Read, access.Queue(name)); err != nil {
+	if _, err := c.mayRead(name); err != nil {
 		return nil, err
 	}
 	vh.Topology.RLock()
@@ -190,8 +189,12 @@ func (c *Connection) Browse(name string) (next func(dst []segment.LSN) ([]segmen
 	far := &queue.Browsing{}
 	return func(dst []segment.LSN) ([]segment.LSN, error) {
 		vh.Queues.Lock()
-		defer vh.Queues.Unlock()
-		return q.Browse(dst, far)
+		found, err := q.Browse(dst, far)
+		vh.Queues.Unlock()
+		if _, refused := c.mayRead(name); refused != nil { // last, so that it covers all that was found
+			return dst, refused
+		}
+		return found, err
 	}, nil
 }
 

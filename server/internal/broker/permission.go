@@ -5,7 +5,6 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/message"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
@@ -23,17 +22,9 @@ func (c *Connection) MayConsume(queue string, count func() int) error {
 	return c.MayUse(access.Read, access.Queue(router.CleanName(queue)))
 }
 
-// MayStillRead reports whether the queue of a consumer may still be read.
-func (c *Connection) MayStillRead(consumer *queue.Consumer) bool {
-	c.vhost.Queues.Lock()
-	q := consumer.Queue()
-	c.vhost.Queues.Unlock()
-	return q == nil || c.MayUse(access.Read, access.Queue(q.Name)) == nil
-}
-
 // MayStay refuses a connection whose user may not enter its virtual host any more (CONN-10).
 func (c *Connection) MayStay() error {
-	if c.login.MayEnter(c.vhost.broker.state.Control.State(), c.vhost.Name) {
+	if c.login.Load().MayEnter(c.vhost.broker.state.Control.State(), c.vhost.Name) {
 		return nil
 	}
 	return mayNotEnter(c.user.Name, c.vhost.Name)
@@ -95,8 +86,8 @@ func (c *Connection) checkUser(p *message.Message) error {
 }
 
 func (c *Connection) mayImpersonate() bool {
-	if c.login.Authority != nil {
-		return c.login.MayImpersonate()
+	if login := c.login.Load(); login.Authority != nil {
+		return login.MayImpersonate()
 	}
 	user, _ := c.vhost.broker.state.Control.State().UserOf(c.user.Identity()) // with the current tags
 	return user.MayImpersonate()

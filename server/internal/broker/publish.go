@@ -56,6 +56,9 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if s.tx != nil {
+		s.tx.written.add(c.Permits, generation, p, copies)
+	}
 	s.number()
 	c.publishing.Load().count(s, c.routes.exchange, p.Header.BodySize, len(route.Queues))
 	if c.host.Traced() {

@@ -35,6 +35,9 @@ func (c *Connection) DeclareQueue(d topology.QueueDeclaration) (topology.QueueIn
 // ConsumeReplies starts the channel's consumer of the pseudo queue. started is called when it is
 // certain. Errors are *refusal.Error.
 func (s *Session) ConsumeReplies(consumer *queue.Consumer, started func()) error {
+	if err := s.connection.MayStay(); err != nil { // as in RabbitMQ, no read permission is needed
+		return err
+	}
 	vh := s.connection.vhost
 	vh.Queues.Lock()
 	defer vh.Queues.Unlock()
@@ -101,9 +104,13 @@ func (c *Connection) reply(p *message.Message) (routed bool) {
 	vh.Queues.Lock()
 	requester := vh.serving.replies[string(p.Keys.RoutingKey())]
 	room := requester != nil && requester.connection.Room()
+	current := room && requester.connection.rights.currentLocked(vh.broker.Now())
 	vh.Queues.Unlock()
 	if !room {
 		return requester != nil
+	}
+	if !current { // a reply has no queue to wait in, so its publisher waits
+		requester.connection.review()
 	}
 	// A large message takes its time, which others should not wait for.
 	content := requester.connection.sink.(Replier).Content(requester.Number, p)

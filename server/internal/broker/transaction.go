@@ -19,6 +19,7 @@ type transaction struct {
 	batch      state.Batch
 	replies    []*message.Message // answers that no queue and no log holds (REPLY-03)
 	replyBytes int
+	written    written
 	logged     bool // the batch has the reserved settlements: a commit has been refused by a full disk
 }
 
@@ -34,6 +35,7 @@ func (tx *transaction) reset() {
 		tx.batch = state.Batch{}
 	}
 	tx.replies, tx.replyBytes, tx.logged = nil, 0, false
+	tx.written.reset()
 }
 
 // Uncommitted is about how many bytes of memory the publishes of the open transaction take.
@@ -46,7 +48,7 @@ func (s *Session) Uncommitted() int {
 	if s.tx.batch.Messages() > 0 {
 		size += s.tx.batch.Len()
 	}
-	return size + s.tx.replyBytes
+	return size + len(s.tx.written.keys) + s.tx.replyBytes
 }
 
 func (s *Session) resetTx() {
@@ -75,6 +77,10 @@ func (s *Session) Transactional() bool { return s.tx != nil }
 // may be called again.
 func (s *Session) Commit() error {
 	c, tx := s.connection, s.tx
+	if err := c.mayCommit(&tx.written); err != nil {
+		s.Rollback()
+		return err
+	}
 	if !tx.logged && tx.batch.Refused(c.host) { // TX-04: nothing of it is applied
 		s.Rollback()
 		return refusal.Errorf(refusal.Precondition, "partial tx completion")

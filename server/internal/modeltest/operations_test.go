@@ -18,6 +18,8 @@ func operations() []operation {
 		{"access", "delete a user", 2, deleteUser},
 		{"access", "set or clear a permission", 8, setPermission},
 		{"access", "publish or get as a user", 10, actAsUser},
+		{"access", "withdraw a permission from a consumer", 6, withdrawFromConsumer},
+		{"access", "withdraw a permission from a subscriber", 2, withdrawFromSubscriber},
 
 		{"topology", "declare a queue", 30, declareQueue},
 		{"topology", "delete a queue", 7, deleteQueue},

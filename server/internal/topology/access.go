@@ -39,11 +39,14 @@ func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change
 		return nil
 	}
 	r.write.Lock()
+	before := r.Access()
 	lsn, err := r.changeAccessLocked(author, slices.Clone(changes))
+	after := r.Access()
 	r.write.Unlock()
 	if err != nil {
 		return err
 	}
+	r.cfg.AccessChanged(before, after)
 	// Whoever asked is told that it is done: that stands on this sync.
 	return r.settle(true, lsn)
 }

@@ -35,6 +35,8 @@ type Config struct {
 	FirstStart access.FirstStart
 	// Now is the broker's time, in ms.
 	Now func() int64
+	// AccessChanged is called without a lock after each change of access, before the change is reported as done.
+	AccessChanged func(before, after *access.State)
 	// QueueChanged is called after a queue was declared or deleted, with the topology lock held.
 	QueueChanged func(*state.Host, *queue.Declaration)
 	// Gone hears which users and virtual hosts have been deleted: their connections must end.

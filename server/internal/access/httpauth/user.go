@@ -1,16 +1,18 @@
 package httpauth
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// user is a user whom the service has accepted. It implements [access.Authority].
+// user is a user whom the service has accepted. It implements [access.Remote].
 type user struct {
 	service        *Service
 	name, ip, tags string
 	since          time.Time
+	unanswered     atomic.Uint64
 }
 
 // recheckEvery is how long a connection reuses its own answers before it consults the cache again.
@@ -18,6 +20,9 @@ const recheckEvery = time.Second
 
 // Generation implements [access.Authority].
 func (u *user) Generation() uint64 { return uint64(u.service.now().Sub(u.since) / recheckEvery) }
+
+// Unanswered implements [access.Remote].
+func (u *user) Unanswered() uint64 { return u.unanswered.Load() }
 
 // MayEnter implements [access.Authority].
 func (u *user) MayEnter(vhost string) bool {
@@ -37,6 +42,7 @@ func (u *user) AllowsTopic(vhost string, o access.Operation, exchange, key strin
 func (u *user) ask(address, query string) bool {
 	a, err := u.service.ask(address, query)
 	if err != nil {
+		u.unanswered.Add(1)
 		u.service.logger.Warn("permission refused: the login service gives no answer", "user", u.name, "error", err)
 	} else if a.reason != "" {
 		u.service.logger.Info("permission denied by the login service", "user", u.name, "reason", a.reason)

@@ -122,10 +122,11 @@ var accessTranscripts = []transcript{
 		p.expect(1, &amqp.QueueDeclareOk{Queue: "kept"}, &amqp.BasicConsumeOk{ConsumerTag: "one"},
 			&amqp.QueueDeclareOk{Queue: "lost"}, &amqp.BasicConsumeOk{ConsumerTag: "two"})
 		s.permit("ann", "", "", "kept")
+		p.expect(1, &amqp.BasicCancel{ConsumerTag: "two", NoWait: true})
 		p.send(0, &amqp.ConnectionUpdateSecret{NewSecret: "whatever", Reason: "time"})
 		p.expect(0, &amqp.ConnectionUpdateSecretOk{})
-		p.expect(1, &amqp.BasicCancel{ConsumerTag: "two", NoWait: true})
 		s.change(access.ClearPermission{User: "ann", VHost: "/"})
+		p.expect(1, &amqp.BasicCancel{ConsumerTag: "one", NoWait: true})
 		p.send(0, &amqp.ConnectionUpdateSecret{NewSecret: "whatever", Reason: "time"})
 		p.expectConnectionClose(closed{amqp.NotAllowed, amqp.ConnectionUpdateSecretID, "*"})
 	}},
@@ -142,4 +143,21 @@ func TestAnsweredCloseMakesRoomAtOnce(t *testing.T) { // LIM-02
 		p.send(0, &amqp.ConnectionClose{ReplyCode: amqp.ReplySuccess})
 		p.expect(0, &amqp.ConnectionCloseOk{})
 	}
+}
+
+func TestWithdrawnReadPermissionRequeuesUnackedMessages(t *testing.T) { // AUTH-04
+	s := newOwnServer(t)
+	s.account("ann")
+	s.permit("ann", ".*", ".*", ".*")
+	p := s.dial(t)
+	openAs(p, "ann")
+	p.send(1, &amqp.QueueDeclare{Queue: "q"}, &amqp.BasicConsume{ConsumerTag: "c"})
+	p.expect(1, &amqp.QueueDeclareOk{Queue: "q"}, &amqp.BasicConsumeOk{ConsumerTag: "c"})
+	p.publish(1, "", "q", "held")
+	p.expectDeliveries(1, "c:1:held")
+	s.permit("ann", ".*", ".*", "")
+	p.expect(1, &amqp.BasicCancel{ConsumerTag: "c", NoWait: true})
+	p.publish(1, "", "q", "later")
+	p.send(1, &amqp.BasicAck{DeliveryTag: 1}, &amqp.QueueDeclare{Queue: "q", Passive: true}) // the late ack has no effect
+	p.expect(1, &amqp.QueueDeclareOk{Queue: "q", MessageCount: 2})
 }

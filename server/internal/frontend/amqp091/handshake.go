@@ -131,7 +131,7 @@ func (c *conn) startOk(m *amqp.ConnectionStartOk) error {
 }
 
 // updateSecret verifies a new token; like RabbitMQ, it does not verify a new password. It then checks that the user
-// may still access the virtual host and read from each consumer's queue (CONN-10).
+// may still access the virtual host (CONN-10). The broker cancels the consumers that the new token does not permit.
 func (c *conn) updateSecret(secret string) error {
 	if err := c.flush(); err != nil {
 		return err
@@ -143,16 +143,6 @@ func (c *conn) updateSecret(secret string) error {
 		return err
 	}
 	c.send(0, &amqp.ConnectionUpdateSecretOk{})
-	for _, ch := range c.channels {
-		for tag, consumer := range ch.consumers {
-			if ch.closing || c.Client.MayStillRead(consumer) {
-				continue
-			}
-			ch.forgetConsumer(tag)
-			c.Client.CancelConsumer(consumer)
-			c.Cancel(ch.Number, tag)
-		}
-	}
 	return nil
 }
 

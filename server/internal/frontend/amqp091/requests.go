@@ -24,6 +24,12 @@ type closeRequest struct {
 // CloseConnection implements [broker.Sink].
 func (c *conn) CloseConnection(why *refusal.Error) { c.Interrupt(replyError(why, 0)) }
 
+// Revoke implements [broker.Revoker].
+func (c *conn) Revoke(channel uint16, consumer string) bool {
+	c.Cancel(channel, consumer)
+	return c.features.cancelNotify
+}
+
 // CloseSession implements [broker.Sink].
 func (c *conn) CloseSession(s *queue.Session, why *refusal.Error) {
 	c.requests.Lock()

@@ -1,0 +1,206 @@
+package broker
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+)
+
+// This file decides who receives messages: see "Permissions" in the package comment.
+
+// Revoker is a [Sink] whose protocol can end one consumer and keep its channel. The channels of other sinks are closed instead.
+type Revoker interface {
+	// Revoke tells the client that a consumer has ended. It returns false if the client would not understand that.
+	Revoke(channel uint16, consumer string) bool
+}
+
+// rights is what a connection knows about its user's right to receive. It implements [queue.Gate].
+type rights struct {
+	connection *Connection  // immutable
+	expiresAt  atomic.Int64 // when the login ends, in ms; 0 is never
+
+	allTopics atomic.Uint64                // 1 + the generation of access at which the user could read all topics
+	topics    atomic.Pointer[topicAnswers] // nil while it is in use, and after Rest
+
+	// Guarded by the state lock.
+	reviewed  uint64 // the authority's generation at the last review
+	reviewing bool
+
+	operator bool // immutable; no permissions apply
+}
+
+// mayRead refuses a queue that the user may not read. Every consumer, get, browse and move starts here. No lock may be held.
+//
+// A change of access may follow at once. A caller that takes messages therefore calls it again unless [Connection.accessIsAt] holds under
+// the state lock. Errors are *refusal.Error.
+func (c *Connection) mayRead(queue string) (generation uint64, err error) {
+	generation = c.vhost.broker.state.Control.Generation()
+	if c.expired() {
+		return 0, LoginExpired
+	}
+	if err := c.MayUse(access.Read, access.Queue(queue)); err != nil {
+		return 0, err
+	}
+	if c.login.Load().Authority != nil { // for the broker's own users the permission implies it
+		err = c.MayStay()
+	}
+	return generation, err
+}
+
+// accessIsAt reports whether access has not changed since mayRead.
+func (c *Connection) accessIsAt(generation uint64) bool {
+	return c.vhost.broker.state.Control.Generation() == generation
+}
+
+// expired reports whether the login has ended. The connection is then about to close.
+func (c *Connection) expired() bool {
+	end := c.rights.expiresAt.Load()
+	return end != 0 && c.vhost.broker.Now() >= end
+}
+
+// gate returns the gate for the connection's consumers, or nil if only a change of access can withdraw the user's rights.
+func (c *Connection) gate() queue.Gate {
+	if login := c.login.Load(); login.Authority == nil && login.Renew == nil && login.Expires.IsZero() {
+		return nil
+	}
+	return &c.rights
+}
+
+// Open implements [queue.Gate]. It starts a review if one is due, so a connection that gets no messages costs nothing.
+func (r *rights) Open(now int64) bool {
+	if r.currentLocked(now) {
+		return true
+	}
+	if c := r.connection; !r.reviewing {
+		r.reviewing = true
+		c.vhost.broker.workers.Go(func() {
+			c.review()
+			c.vhost.Queues.Lock()
+			r.reviewing = false
+			c.vhost.Queues.Unlock()
+			c.Resume()
+		})
+	}
+	return false
+}
+
+// currentLocked reports whether the last review still holds at now, in ms.
+func (r *rights) currentLocked(now int64) bool {
+	if end := r.expiresAt.Load(); end != 0 && now >= end {
+		return false
+	}
+	authority := r.connection.login.Load().Authority
+	return authority == nil || authority.Generation() == r.reviewed
+}
+
+// accessChanged reviews the connections of the users whose accounts have changed. The change is not reported as done until it returns.
+func (b *Broker) accessChanged(before, after *access.State) {
+	for _, c := range b.Connections() {
+		if !c.rights.operator && c.login.Load().Authority == nil && !after.SameAccount(before, c.user.Name) {
+			c.review()
+			c.offerAgain()
+		}
+	}
+}
+
+// review ends the consumers that the user may no longer have. Any goroutine may call it. It may wait for a login service, so no lock may
+// be held.
+func (c *Connection) review() {
+	vh, login := c.vhost, c.login.Load()
+	ended := c.loginEnded()
+	if ended != nil {
+		c.rights.expiresAt.Store(1)
+		c.sink.CloseConnection(ended)
+	}
+	if consumers, requesters := c.receivers(); len(consumers)+len(requesters) > 0 {
+		var barred *refusal.Error
+		if ended != nil || c.MayStay() != nil {
+			barred = refusal.Errorf(refusal.Forbidden, "access to vhost '%s' refused for user '%s'", vh.Name, c.user.Name)
+			c.revokeReplies(requesters, barred, ended == nil)
+		}
+		permits := access.NewCache(vh.broker.state.Control, login.In(vh.Name))
+		for _, consumer := range consumers {
+			why := barred
+			if why == nil {
+				why, _ = errors.AsType[*refusal.Error](permits.Check(access.Read, access.Queue(consumer.QueueName())))
+			}
+			if why != nil {
+				c.revoke(consumer, why, ended == nil)
+			}
+		}
+	}
+	if login.Authority != nil {
+		vh.Queues.Lock()
+		c.rights.reviewed = login.Authority.Generation() // read last, or a slow service would never open the gate
+		vh.Queues.Unlock()
+	}
+}
+
+// loginEnded returns why the login is no longer valid, or nil.
+func (c *Connection) loginEnded() *refusal.Error {
+	if c.user.deletedIn(c.vhost.broker.Access()) {
+		return userDeleted(c.user.Name)
+	}
+	if c.expired() {
+		return LoginExpired
+	}
+	return nil
+}
+
+func userDeleted(name string) *refusal.Error {
+	return refusal.Errorf(refusal.Gone, "user '%s' is deleted", name)
+}
+
+// receivers returns the connection's consumers, and its channels that consume direct replies.
+func (c *Connection) receivers() (consumers []*queue.Consumer, requesters []*Session) {
+	c.vhost.Queues.Lock()
+	defer c.vhost.Queues.Unlock()
+	for _, s := range c.sessions {
+		if consumers = append(consumers, s.Consumers()...); s.replies.name != "" {
+			requesters = append(requesters, s)
+		}
+	}
+	return consumers, requesters
+}
+
+// revoke ends a consumer and has its unacked messages requeued. tell is false if the connection is closing anyway.
+func (c *Connection) revoke(consumer *queue.Consumer, why *refusal.Error, tell bool) {
+	vh := c.vhost
+	vh.Queues.Lock()
+	defer vh.DeleteOrphans()
+	defer vh.unlockState()
+	if consumer.Queue() == nil {
+		return
+	}
+	vh.tellCancelled(nil, []*queue.Consumer{consumer})
+	if consumer.Cancel(); !tell {
+		return
+	}
+	vh.broker.logger.Warn("consumer cancelled", "vhost", vh.Name, "queue", consumer.QueueName(), "consumer", consumer.Tag, "error", why.Text)
+	if r, ok := c.sink.(Revoker); !ok || !r.Revoke(consumer.Session.Number, consumer.Tag) {
+		c.sink.CloseSession(consumer.Session, why)
+		return
+	}
+	for last, more := consumer.TakeBack(0, settlesAtOnce); more; last, more = consumer.TakeBack(last, settlesAtOnce) {
+		vh.unlockState()
+		vh.Queues.Lock()
+	}
+}
+
+// revokeReplies stops the direct replies to channels. Only the reader can remove such a consumer, so the channels are closed.
+func (c *Connection) revokeReplies(requesters []*Session, why *refusal.Error, tell bool) {
+	vh := c.vhost
+	vh.Queues.Lock()
+	defer vh.Queues.Unlock()
+	for _, s := range requesters {
+		if vh.serving.replies[s.replies.name] != s {
+			continue
+		}
+		if delete(vh.serving.replies, s.replies.name); tell {
+			c.sink.CloseSession(s.Session, why)
+		}
+	}
+}

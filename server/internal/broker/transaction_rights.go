@@ -1,0 +1,81 @@
+package broker
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/message"
+)
+
+// written lists where a transaction has published, so that its commit can check the permissions again.
+type written struct {
+	// The permissions at the first publish.
+	permits    *access.Cache
+	generation uint64
+
+	keys []byte // exchanges and routing keys in turn, each after its length as a uvarint
+	last int    // offset of the last exchange in keys
+}
+
+// add records a message that permits has allowed at a generation. copies are the keys of its CC and BCC headers.
+func (w *written) add(permits *access.Cache, generation uint64, p *message.Message, copies [][]byte) {
+	if w.permits == nil {
+		w.permits, w.generation = permits, generation
+	}
+	exchange, key := p.Keys.Split()
+	if len(p.ExtraKeys) > 0 { // as in mayWriteTopics
+		key = p.ExtraKeys[0]
+	}
+	w.addKey(exchange, key)
+	for _, key := range copies {
+		w.addKey(exchange, key)
+	}
+}
+
+func (w *written) addKey(exchange, key []byte) {
+	start := len(w.keys)
+	for _, name := range [...][]byte{exchange, key} {
+		w.keys = append(binary.AppendUvarint(w.keys, uint64(len(name))), name...)
+	}
+	if bytes.Equal(w.keys[w.last:start], w.keys[start:]) {
+		w.keys = w.keys[:start]
+	} else {
+		w.last = start
+	}
+}
+
+func (w *written) reset() {
+	const keepBytes = 1 << 10
+	if *w = (written{keys: w.keys[:0]}); cap(w.keys) > keepBytes {
+		w.keys = nil
+	}
+}
+
+// mayCommit refuses a transaction with a message that the user may no longer publish. Errors are *refusal.Error.
+func (c *Connection) mayCommit(w *written) error {
+	if c.expired() {
+		return LoginExpired
+	}
+	if w.permits == c.Permits && w.generation == c.Permits.Generation() {
+		return nil
+	}
+	rest := w.keys
+	next := func() string {
+		size, n := binary.Uvarint(rest)
+		name := rest[n:][:size]
+		rest = rest[n+len(name):]
+		return string(name)
+	}
+	for len(rest) > 0 {
+		exchange, key := next(), next()
+		err := c.MayUse(access.Write, access.Exchange(exchange))
+		if err == nil && c.RestrictsTopics(exchange) {
+			err = c.Permits.CheckTopic(access.Write, exchange, key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
