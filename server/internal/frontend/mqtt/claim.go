@@ -60,15 +60,16 @@ func (c *conn) resendClaimed() error {
 	}
 	view := c.server.broker.NewView()
 	defer view.Release()
+	s.claimed = nil // the outbox takes them
 	for _, record := range records {
 		if err := view.Read(record, c.repeat); err != nil {
 			c.Logger().Error("message cannot be read from the log", "lsn", record, "error", err)
 		}
 	}
-	s.claimed = nil // the outbox has them now
 	return nil
 }
 
+// repeat resends a claimed message, or drops it if the client may no longer read its topic.
 func (c *conn) repeat(r segment.Record) error {
 	_, value, _, err := state.StateValue(r)
 	if err != nil {
@@ -79,11 +80,21 @@ func (c *conn) repeat(r segment.Record) error {
 		return err
 	}
 	m, err := mqtt.ParsePublish(packet, mqtt.V5)
-	if m.Dup = true; err == nil {
+	if err != nil {
+		return err
+	}
+	m.Dup = true
+	switch allowed, err := c.mayReceive(nil, m.Topic); {
+	case err != nil:
+		c.session.claimed = append(c.session.claimed, m.ID)
+	case allowed:
 		c.out.add(c, func(dst []byte) []byte {
 			c.out.beginLocked(m.ID, sent{qos: 2, claimed: true})
 			return mqtt.AppendPublish(dst, c.version, &m)
 		})
+	default: // no other member may get it, because this client may have received it already
+		c.drop("the subscriber may not read its topic", m.Topic)
+		c.forgetClaim(m.ID, sent{claimed: true})
 	}
-	return err
+	return nil
 }

@@ -27,7 +27,7 @@ func (c *conn) SendNow(syncer bool) {
 		o.mu.Unlock()
 		return
 	}
-	if !c.Direct() || !o.isSmallLocked(!syncer) {
+	if !c.Direct() || !o.isSmallLocked(!syncer && !c.Client.AsksService()) {
 		o.writeLocked(c)
 		o.mu.Unlock()
 		return

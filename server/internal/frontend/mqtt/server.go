@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -60,6 +61,7 @@ func New(cfg Config, b *broker.Broker) (*Server, error) {
 	s.sys.listeners, s.sys.loads, s.sys.madeAt = make(map[*conn]struct{}), make(map[string]*load), s.started
 	s.mu.sessions, s.mu.groups = make(map[sessionKey]*session), make(map[sessionKey]int)
 	b.WatchClientState(schema.MQTTRetained, func(vh *broker.VHost, key string, record segment.LSN) { s.topicsOf(vh).set(key, record) })
+	b.Control().SetTopicQueues(access.TopicQueues{Exchange: cfg.Exchange, Prefixes: []string{queuePrefix, groupPrefix}})
 	for _, host := range b.Hosts() {
 		if err := s.restore(b.VHost(host.Name)); err != nil {
 			return nil, fmt.Errorf("sessions of MQTT in virtual host %q: %w", host.Name, err)

@@ -54,16 +54,17 @@ func isSys(filter string) bool {
 // listenToSys registers the connection for $SYS updates. The subscriptions in fresh get the current values.
 func (c *conn) listenToSys(fresh []*subscription) {
 	s := c.server
-	if !c.mayMonitor || s.cfg.SysInterval < 0 || c.session.subscriptions.sys == 0 {
+	if s.cfg.SysInterval < 0 || c.session.subscriptions.sys == 0 || !c.Client.MayMonitor() {
 		return
 	}
 	s.sys.Lock()
-	defer s.sys.Unlock()
 	if s.sys.timer == nil {
 		s.sys.values, s.sys.timer = s.sysValuesLocked(), time.AfterFunc(s.cfg.SysInterval, s.updateSys)
 	}
 	s.sys.listeners[c], c.inSysListeners = struct{}{}, true
-	c.sendSys(s.sys.values, true, func(topic []byte) []*subscription { return appendMatching(nil, fresh, topic) })
+	values := s.sys.values // never modified
+	s.sys.Unlock()
+	c.sendSys(values, true, func(topic []byte) []*subscription { return appendMatching(nil, fresh, topic) })
 }
 
 func (c *conn) leaveSys() {
@@ -81,23 +82,30 @@ func (c *conn) leaveSys() {
 
 func (s *Server) updateSys() {
 	s.sys.Lock()
-	defer s.sys.Unlock()
-	if s.sys.timer == nil {
+	timer := s.sys.timer
+	if timer == nil {
+		s.sys.Unlock()
 		return
 	}
 	now := s.sysValuesLocked()
 	changed := maps.Clone(now)
 	maps.DeleteFunc(changed, func(name, value string) bool { return s.sys.values[name] == value })
 	s.sys.values = now
-	for c := range s.sys.listeners {
-		if !c.out.backedUp(c) {
+	listeners := slices.Collect(maps.Keys(s.sys.listeners))
+	s.sys.Unlock()
+	for _, c := range listeners {
+		if !c.out.backedUp(c) && c.Client.MayMonitor() {
 			c.sendSys(changed, false, func(topic []byte) []*subscription { return c.appendSubscribed(nil, "", topic) })
 		}
 	}
-	s.sys.timer.Reset(s.cfg.SysInterval)
+	s.sys.Lock()
+	defer s.sys.Unlock()
+	if s.sys.timer == timer {
+		timer.Reset(s.cfg.SysInterval)
+	}
 }
 
-// sendSys sends the values that a subscription matches, with QoS 0.
+// sendSys sends the values that a subscription matches and the client may read, with QoS 0. No lock may be held.
 func (c *conn) sendSys(values map[string]string, retained bool, matching func(topic []byte) []*subscription) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		m, wanted := mqtt.Publish{Topic: []byte(sysPrefix + name), Payload: []byte(values[name]), Retain: retained}, false
@@ -106,7 +114,12 @@ func (c *conn) sendSys(values map[string]string, retained bool, matching func(to
 				m.Properties = m.Properties.AppendNumber(mqtt.SubscriptionID, sub.id)
 			}
 		}
-		if wanted && c.fits(&m, len(m.Payload)) {
+		if !wanted || !c.fits(&m, len(m.Payload)) {
+			continue
+		}
+		if allowed, err := c.mayReceive(nil, m.Topic); err != nil {
+			return
+		} else if allowed {
 			c.out.add(c, func(dst []byte) []byte { return mqtt.AppendPublish(dst, c.version, &m) })
 		}
 	}

@@ -148,7 +148,7 @@ func (w *writer) delivery(d *queue.Delivery) bool {
 }
 
 // message appends a message to the buffer if the client should receive it. d is nil for a retained message. It returns
-// false if an in-flight message must complete first.
+// false if an in-flight message must complete first, or the connection is closing.
 func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery, kept retained) bool {
 	c, m := w.conn, &w.publish
 	settle := func() bool { // no ack will come from the client
@@ -165,6 +165,13 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	qos, retain, wanted := w.subscribed(d, kept.of)
 	if !wanted {
 		return settle()
+	}
+	if allowed, err := c.mayReceive(d, w.terms.Topic); err != nil {
+		c.out.halt()
+		return false
+	} else if !allowed {
+		w.withhold(d)
+		return true
 	}
 	*m = mqtt.Publish{QoS: min(w.terms.QoS, qos), Retain: retain, Dup: kept.again, Topic: w.terms.Topic, Properties: w.terms.Properties}
 	if c.version == mqtt.V5 && len(w.ids) > 0 {

@@ -1,0 +1,43 @@
+package mqtt
+
+import (
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// mayReceive reports whether the client may be sent a message with this topic now. d is nil for a message that comes from no queue. After
+// an error the connection is closing, and the message must be kept. Any goroutine may call it, without a lock.
+func (c *conn) mayReceive(d *queue.Delivery, topic []byte) (bool, error) {
+	from := ""
+	if d != nil {
+		from = d.Consumer.QueueName()
+	}
+	allowed, err := c.Client.MayReceive(from, topic)
+	if err != nil {
+		c.Interrupt(&ending{code: mqtt.NotAuthorized, text: err.Error()})
+	}
+	return allowed, err
+}
+
+// withhold disposes of a message that the client may not read. A group's message stays for the other members. Any other is dropped, as in
+// Mosquitto, and is not dead-lettered.
+func (w *writer) withhold(d *queue.Delivery) {
+	if d == nil {
+		return
+	}
+	if d.Consumer.Tag != "" {
+		w.conn.Client.Decline(d)
+		return
+	}
+	if !d.Consumer.NoAck {
+		w.settled = append(w.settled, d.Tag)
+	}
+	w.conn.drop("the subscriber may not read its topic", w.terms.Topic)
+}
+
+// halt keeps the writer from sending further messages.
+func (o *outbox) halt() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.stuck = true
+}
