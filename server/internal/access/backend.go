@@ -33,7 +33,7 @@ func (l *Login) MayEnter(s *State, vhost string) bool {
 
 // In returns whom a channel works for in a virtual host.
 func (l *Login) In(vhost string) Subject {
-	return Subject{User: l.Name, VHost: vhost, Backend: l.Backend, ID: l.ID, ClientID: l.ClientID, Authority: l.Authority}
+	return Subject{User: l.Name, VHost: vhost, Backend: l.Backend, ID: l.ID, ClientID: l.ClientID, Monitors: l.MayMonitor(), Authority: l.Authority}
 }
 
 // Authority decides what somebody may do who is not to be looked for in the State. Its methods may wait for a server, so no

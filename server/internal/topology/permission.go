@@ -109,6 +109,11 @@ func (c *Caller) mayBind(b *router.Binding) error {
 	if err := c.MayUse(access.Read, access.Exchange(b.Source)); err != nil {
 		return err
 	}
+	if b.Source == router.EventExchange && c.Host.Name == router.EventVHost {
+		if err := c.Permits.CheckEvents(b.Source); err != nil {
+			return err
+		}
+	}
 	if !c.RestrictsTopics(b.Source) {
 		return nil
 	}
