@@ -32,7 +32,6 @@ type conn struct {
 	bridge         bool            // never gets its own messages back
 	wantsReasons   bool            // the client wants reason strings in replies
 	stored         bool            // CONNECT asked for a session that outlives the connection
-	mayMonitor     bool            // its user may see the $SYS topics
 	inSysListeners bool            // registered for $SYS updates
 	takeoverStreak *takeoverStreak // nil unless it took over another connection; immutable once it has the session
 	keepAlive      time.Duration
@@ -363,6 +362,8 @@ func (c *conn) CloseConnection(why *refusal.Error) {
 	code := mqtt.AdministrativeAction
 	if why == broker.LoginExpired {
 		code = mqtt.MaximumConnectTime
+	} else if why.Cause == refusal.Forbidden {
+		code = mqtt.NotAuthorized
 	}
 	c.Interrupt(&ending{code: code, text: why.Text})
 }

@@ -112,7 +112,6 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	} else if err != nil {
 		return c.refuse(mqtt.ServerUnavailable, err.Error())
 	}
-	c.mayMonitor = login.MayMonitor()
 	facts.Protocol, facts.ChannelMax = unique.Make("MQTT "+strings.ReplaceAll(c.version.String(), ".", "-")).Value(), 1
 	if err := c.Connect(login, id, vhost, c); err != nil {
 		return c.refuse(c.server.vhostErrorCode(vhost, err), err.Error())
@@ -172,12 +171,12 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	if !c.server.hasTopicExchange(vh) {
 		return c.refuseRegistered(mqtt.ImplementationError, fmt.Sprintf("virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
 	}
-	if err := c.mayTakeOver(id); err != nil {
-		return c.refuseRegistered(mqtt.NotAuthorized, err.Error())
-	}
 	asked, expiry := c.expiry(p)
 	c.stored = expiry > 0
-	one, err := c.server.enter(c, id, p.Clean)
+	one, refused, err := c.enterIfAllowed(id, p.Clean)
+	if refused != nil {
+		return c.refuseRegistered(mqtt.NotAuthorized, refused.Error())
+	}
 	if err != nil {
 		return c.refuseRegistered(mqtt.ServerUnavailable, "the server shuts down")
 	}

@@ -141,7 +141,7 @@ func (s *Server) disconnect(key sessionKey) {
 }
 
 func (s *Server) deleteSession(key sessionKey) error {
-	one, err := s.acquire(key, housekeeping, func(other *conn) { other.Interrupt(deletedByOperator) })
+	one, err := s.acquire(key, housekeeping, 0, func(other *conn) { other.Interrupt(deletedByOperator) })
 	if err != nil {
 		return err
 	}

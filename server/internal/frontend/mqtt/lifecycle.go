@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"cmp"
 	"container/heap"
 	"fmt"
 	"maps"
@@ -38,12 +39,18 @@ var housekeeping = &conn{}
 
 // enter makes a connection the owner of its client's session, which may be empty. It first closes the session's current connection and
 // waits for it. fresh tells that connection that the client wants a new session.
-func (s *Server) enter(c *conn, id string, fresh bool) (*session, error) {
-	return s.acquire(sessionKey{c.Client.VHost(), id}, c, func(other *conn) { c.takeOver(other, id, fresh) })
+// It returns errUserChanged if the session's user is no longer last.
+func (s *Server) enter(c *conn, id string, fresh bool, last userHash) (*session, error) {
+	return s.acquire(sessionKey{c.Client.VHost(), id}, c, last, func(other *conn) { c.takeOver(other, id, fresh) })
 }
 
 // acquire gives a session, which may be empty, to a new owner. If a connection has it, acquire calls evict and waits for it to close.
-func (s *Server) acquire(key sessionKey, owner *conn, evict func(*conn)) (*session, error) {
+// last is as for enter, and is ignored for housekeeping.
+func (s *Server) acquire(key sessionKey, owner *conn, last userHash, evict func(*conn)) (*session, error) {
+	var user userHash
+	if owner != housekeeping {
+		user = owner.user()
+	}
 	for {
 		s.mu.Lock()
 		if s.mu.stopped {
@@ -51,10 +58,14 @@ func (s *Server) acquire(key sessionKey, owner *conn, evict func(*conn)) (*sessi
 			return nil, frontend.ErrEnd
 		}
 		one := s.sessionLocked(key)
+		if user != 0 && one.user != 0 && one.user != last && one.user != user {
+			s.mu.Unlock()
+			return nil, errUserChanged
+		}
 		if one.conn == nil {
 			s.mu.due.remove(one)
 			s.setTimerLocked()
-			one.conn, one.stale = owner, false
+			one.conn, one.stale, one.user = owner, false, cmp.Or(user, one.user)
 			s.mu.Unlock()
 			return one, nil
 		}

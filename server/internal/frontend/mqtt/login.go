@@ -63,15 +63,3 @@ func (c *conn) clientIDAllowed(id string) bool {
 	name, err := access.CertificateName{From: from}.Of(certificate)
 	return err == nil && name == id
 }
-
-// mayTakeOver refuses a client identifier if the user may not read its session's queue, since a takeover could end that session.
-func (c *conn) mayTakeOver(id string) error {
-	for _, suffix := range queueSuffixes {
-		if q := c.Client.VHost().QueueNamed(queueName(id, suffix)); q != nil {
-			if err := c.Client.MayUse(access.Read, access.Queue(q.Name)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}

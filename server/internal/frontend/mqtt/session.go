@@ -22,6 +22,7 @@ type session struct {
 	due       int64         // time of the next review, in ms
 	expiresAt int64         // as operators see it, in ms; 0 if the session is hidden from them
 	place     int           // index in dueSessions, plus one
+	user      userHash      // of the last connection; the record holds it too, and the owner may read it without the lock
 	stale     bool          // a queue with the session's name was declared or deleted since the owner took the session
 
 	// The session's record holds these.
@@ -108,6 +109,9 @@ func (s *session) record() broker.StateChange {
 		return change
 	}
 	c := mqtt.Connect{Version: mqtt.V5, Clean: s.adopted, Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, s.expiry)}
+	if s.user != 0 {
+		c.HasPassword, c.Password = true, binary.BigEndian.AppendUint64(nil, uint64(s.user))
+	}
 	if s.durable {
 		c.ClientID = []byte(s.queue[len(queuePrefix)+len(s.key.name):])
 	}
@@ -150,6 +154,9 @@ func (s *session) read(value []byte) error {
 		return err
 	}
 	s.stored, s.adopted = true, c.Clean
+	if len(c.Password) == 8 {
+		s.user = userHash(binary.BigEndian.Uint64(c.Password))
+	}
 	s.expiry, _ = c.Properties.Number(mqtt.SessionExpiry)
 	rest := value[n:]
 	if len(rest) >= 8 { // older versions wrote only the packet

@@ -114,11 +114,11 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 		return 0, false, mqtt.Errorf(mqtt.ProtocolError, "no local with a shared subscription")
 	case isShared:
 		sub.group, sub.filter, sub.NoLocal = group.group, group.filter, false
-	case isSys(sub.filter) && !c.mayMonitor:
+	case isSys(sub.filter) && !c.Client.MayMonitor():
 		return 0, false, mqtt.Errorf(mqtt.NotAuthorized, "the $SYS topics need the tag monitoring or administrator")
 	}
 	s := c.session
-	if same := s.subscriptions.named(sub.name()); same != nil && *same == *sub && c.subscribed(sub) {
+	if same := s.subscriptions.named(sub.name()); same != nil && *same == *sub && c.subscribed(sub) && c.maySubscribe([]*subscription{sub}) == nil {
 		return mqtt.ReasonCode(sub.QoS), false, nil
 	}
 	if !isShared && s.queue == "" {
@@ -172,20 +172,17 @@ func (c *conn) bound(b router.Binding) bool {
 
 // loadSubscriptions reads the session's own subscriptions from the bindings of its queues. The session must not have any yet.
 func (c *conn) loadSubscriptions() {
-	s, t := c.session, &c.Client.VHost().Topology
+	s := c.session
 	if !s.durable {
 		return
 	}
-	var bindings []router.Binding
-	t.RLock()
+	var queues []string
 	for _, suffix := range queueSuffixes {
-		if q, ok := t.Router.Queue(queueName(s.key.name, suffix)); ok && adoptable(&q.Declaration) {
-			bindings = slices.AppendSeq(bindings, t.Router.BindingsTo(router.ToQueue, q.Name))
+		if q := storedQueue(s.key.vhost, queueName(s.key.name, suffix)); q != nil {
+			queues = append(queues, q.Name)
 		}
 	}
-	t.RUnlock()
-	bindings = slices.DeleteFunc(bindings, func(b router.Binding) bool { return b.Source != c.server.cfg.Exchange })
-	for _, sub := range subscriptionsOf(bindings, s.queue) {
+	for _, sub := range subscriptionsOf(c.bindingsOf(queues), s.queue) {
 		s.subscriptions.put(sub)
 	}
 }
