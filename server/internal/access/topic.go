@@ -80,6 +80,26 @@ func (p *topicPermission) forSubject(who Subject) *topicPermission {
 	return own
 }
 
+// ClientMemory estimates the memory of the expressions that a connection compiles for itself because they contain {client_id}.
+func (s *State) ClientMemory(who Subject) (bytes int) {
+	a := s.users[who.User]
+	if a == nil || who.ClientID == "" || who.Authority != nil {
+		return 0
+	}
+	for key, p := range a.topics {
+		if key.vhost != who.VHost {
+			continue
+		}
+		if needsClient(p.Write) {
+			bytes += expressionMemory(p.Write, who)
+		}
+		if needsClient(p.Read) && p.Read != p.Write {
+			bytes += expressionMemory(p.Read, who)
+		}
+	}
+	return bytes
+}
+
 // CheckTopic refuses a key that the subject may not write or read in a topic exchange. For an MQTT topic or filter the caller passes the
 // exact key, not the [PlainKey]. Where no topic permission is set, there is no restriction. Errors are *refusal.Error.
 func (s *State) CheckTopic(who Subject, o Operation, exchange, key string) error {

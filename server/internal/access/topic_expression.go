@@ -40,7 +40,7 @@ var (
 // compileTopicExpression returns an error only if the source is invalid with the names inserted as plain text. That keeps every stored
 // permission valid.
 func compileTopicExpression(source string, who Subject) (topicMatcher, error) {
-	if strings.Count(source, clientVariable)*len(who.ClientID) > maxClientText {
+	if exceedsClientText(source, who) {
 		return noTopics{errClientText}, nil
 	}
 	e := &topicExpression{
@@ -72,6 +72,26 @@ func compileTopicExpression(source string, who Subject) (topicMatcher, error) {
 	}
 	_, err = compileAccess(strings.NewReplacer(userVariable, regexp.QuoteMeta(who.User), vhostVariable, regexp.QuoteMeta(who.VHost)).Replace(source))
 	return noTopics{}, err
+}
+
+func exceedsClientText(source string, who Subject) bool {
+	return strings.Count(source, clientVariable)*len(who.ClientID) > maxClientText
+}
+
+// expressionMemory estimates the memory of the result of compileTopicExpression, without compiling.
+func expressionMemory(source string, who Subject) int {
+	const perPattern, perByte = 1024, 128
+	if exceedsClientText(source, who) {
+		return 0
+	}
+	size, patterns := len(source), 1
+	for variable, name := range who.variables {
+		n := strings.Count(source, variable)
+		if size += n * len(name); n > 0 && MarkName(name) != name {
+			patterns = 2
+		}
+	}
+	return patterns * (perPattern + perByte*size)
 }
 
 // variables yields each variable with its value.

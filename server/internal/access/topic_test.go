@@ -2,6 +2,7 @@ package access_test
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -98,6 +99,38 @@ func TestAClientIdentifierCannotInflateAnExpression(t *testing.T) {
 	}
 	if err := long.CheckTopic(access.Read, "x", "b"); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestClientMemoryCoversWhatAConnectionCompiles(t *testing.T) {
+	many := `^(none`
+	for i := range 30 {
+		many += fmt.Sprintf(`|line%d\.{client_id}(\..*)?`, i)
+	}
+	heap := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.GC() // empties the pools
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	for _, expression := range []string{`^d\.{client_id}(\..*)?$`, many + ")$"} {
+		control := build(t, vhost("/"), user("ann"), permitTopic("ann", "/", "x", expression, ""))
+		for _, id := range []string{"d7", strings.Repeat("a.", 100)} {
+			who := access.Subject{User: "ann", VHost: "/", ClientID: id}
+			caches := make([]*access.Cache, 20)
+			for i := range caches {
+				caches[i] = access.NewCache(control, who)
+			}
+			before := heap()
+			for _, c := range caches {
+				c.RestrictsTopics("x")
+			}
+			used, estimate := (heap()-before)/len(caches), control.State().ClientMemory(who)
+			if runtime.KeepAlive(caches); used > 2*estimate || estimate == 0 {
+				t.Errorf("%.30s for %.10s takes %d bytes, but the estimate is %d", expression, id, used, estimate)
+			}
+		}
 	}
 }
 

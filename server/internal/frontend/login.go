@@ -100,7 +100,7 @@ func (c *Conn) Connect(login access.Login, name, vhost string, sink broker.Sink)
 	if err != nil {
 		return err
 	}
-	if err := client.Reserve(c.baseMemory()); err != nil {
+	if err := client.Reserve(c.baseMemory() + c.permissionMemory(login.In(vhost))); err != nil {
 		client.Close()
 		client.Gone()
 		return err

@@ -1,5 +1,7 @@
 package frontend
 
+import "github.com/millrace-mq/millrace/server/internal/access"
+
 // Estimates of the memory that every connection takes, apart from what its protocol adds.
 const (
 	connBytes  = 5 << 10
@@ -14,6 +16,13 @@ func (c *Conn) baseMemory() int {
 		return connBytes
 	}
 	return connBytes + layerBytes
+}
+
+// permissionMemory estimates the memory of the topic permissions that the connection compiles for its client identifier. An ordinary
+// expression is not counted: it is small, and an idle connection drops it.
+func (c *Conn) permissionMemory(who access.Subject) int {
+	const ordinary = 8 << 10
+	return max(0, c.Config.Broker.Access().ClientMemory(who)-ordinary)
 }
 
 // recountOutput updates the count of a buffer that waits to be sent. If the virtual host has no memory for it, the connection is closed,
