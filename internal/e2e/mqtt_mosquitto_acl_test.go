@@ -27,8 +27,11 @@ var aclSeed = flag.Uint64("acl.seed", 0, "first seed of the comparison with Mosq
 // peerHash is Mosquitto's hash of peerPassword.
 const peerHash = "$7$101$dHdlbHZlIGJ5dGVz$v/lj6L3NtZzRH+EyeyPkX06ZV2hBBVZqta7rtt0tD+UEtFehuQLthWWy1s9ZSdmRV5IZqoUymx/Udzry8Wtupw=="
 
-func passwordFile(users ...string) string {
-	return strings.Join(users, ":"+peerHash+"\n") + ":" + peerHash + "\n"
+func passwordFile(users ...string) (text string) {
+	for _, user := range users {
+		text += " " + user + ":" + peerHash + "\n" // without the space, the user # would be a comment
+	}
+	return text
 }
 
 func writeTestFile(t *testing.T, name, text string) string {
@@ -173,9 +176,10 @@ func TestConvertedACLNeverAllowsMoreThanMosquitto(t *testing.T) {
 	}
 	address := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	b := brokertest.Start(t, t.TempDir(), "--mqtt", address, "--sync", "os", "--log-level", "error")
-	rounds, refused := testsize.Pick[uint64](8, 12, 1000), 0
+	rounds, played, refused := testsize.Pick[uint64](8, 12, 1000), 0, 0
 	original, converted := make(map[string]int), make(map[string]int)
 	for seed := *aclSeed; seed < *aclSeed+rounds && !t.Failed(); seed++ {
+		played++
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			c, vhost := acltest.New(seed), fmt.Sprint("v", seed)
 			passwords, acl := passwordFile(append(slices.Clone(c.Users), observer)...), withObserver(c)
@@ -206,7 +210,7 @@ func TestConvertedACLNeverAllowsMoreThanMosquitto(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("%d ACL files, of which the converter refused %d", rounds, refused)
+	t.Logf("%d ACL files, of which the converter refused %d", played, refused)
 	for _, kind := range aclEventKinds {
 		t.Logf("%s: %d in Mosquitto, %d fewer in Millrace", kind, original[kind], original[kind]-converted[kind])
 		// Millrace refuses a subscription that asks for more than is allowed, where Mosquitto delivers the allowed part.
@@ -281,7 +285,9 @@ func checkConvertedUsers(t *testing.T, b *brokertest.Broker, address, api string
 	} {
 		c := b.As(attempt.user, peerPassword, "/").Connect(t)
 		attempt.do(c.Chan)
-		c.WantClosed(amqp.AccessRefused, "refused for user")
+		if err := brokertest.ErrorOf(brokertest.Await(t, "the refusal", c.ChanClosed)); !strings.Contains(fmt.Sprint(err), "refused for user") {
+			t.Errorf("the channel was closed with %v", err)
+		}
 	}
 	ann := b.As("ann", peerPassword, "/").Connect(t)
 	ann.ConfirmMode()
