@@ -36,8 +36,8 @@ type Warning struct {
 const (
 	oldConversion = "topic permissions that an earlier version converted from a Mosquitto ACL can allow more than the ACL did, " +
 		"because they cannot tell a dot from a slash; run 'millrace definitions mosquitto' again and import the result"
-	nameSpansLevels = "topic permissions use {username} or {vhost}, but the name is not one word of a routing key, so AMQP clients " +
-		"get nothing through the variable; write the name into the expression if its topics overlap with no other user's"
+	nameSpansLevels = "topic permissions use {username} or {vhost}, but the name has a dot or a slash: its AMQP clients get " +
+		"nothing through the variable, and AMQP bindings for the name's first word can match its MQTT topics; rename it"
 )
 
 // maxWarningUsers keeps a warning short enough for one line of the log.

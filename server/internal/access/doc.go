@@ -7,6 +7,9 @@
 // Users may also come from elsewhere. A [Backend] authenticates a user and an [Authority] authorises one; packages httpauth and oauth2
 // implement both. [Control] tries the backends in the configured order. Only backends and authorities may wait for a server.
 //
+// A topic permission is a regular expression or a list of Mosquitto's filters. Its variables are literal text within one topic level; see
+// [MarkKey].
+//
 // A [State] is immutable. A [Change] is a value that can be logged as a field table, and State.With returns the state after it. Control
 // publishes the current state to all goroutines. The caller serialises changes with its own lock, and logs each before publishing it:
 //
