@@ -116,6 +116,23 @@ func TestAPILargestMessageAndSlowReaders(t *testing.T) {
 	s.checkAPI()
 }
 
+// A tenant's unread metrics count against its own memory, and leave the operator's scrapes their turns.
+func TestAPIUnreadMetrics(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	queues := make([]string, 4000)
+	for i := range queues {
+		queues[i] = fmt.Sprintf(`{"name":"%0250d","durable":true,"auto_delete":false,"arguments":{}}`, i)
+	}
+	s.mustAsk("POST", "/definitions/"+flooder, `{"queues":[`+strings.Join(queues, ",")+`]}`)
+	s.holdHTTP(strings.Replace(httpHead("GET", "/metrics/per-object", 0), "/api", "", 1))
+	s.checkAPI()
+	const scrape = "GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n\r\n" // as guest
+	if response, err := http.ReadResponse(bufio.NewReader(s.sendHTTP(scrape)), nil); err != nil || response.StatusCode != http.StatusOK {
+		t.Errorf("the operator's scrape: %v, %v", response, err)
+	}
+}
+
 func TestAPIEventStreams(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
