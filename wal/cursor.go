@@ -18,6 +18,7 @@ type Cursor struct {
 	sets                 map[uint64][]segment.QueueID // defined by the segment setsOf
 	setsOf               *segmentFile
 	setsLen              int // how many of its route-set records are in sets
+	setBytes             int // about how large sets is
 	numbers              []segment.LSN
 	skipped              int
 	missed               uint64
@@ -225,10 +226,16 @@ func (c *Cursor) FilesWithoutTopology() int { return c.filesWithoutTopology }
 // Err is the error that ended the cursor; nil while it can go on. It matches ErrGone if Retire has removed the next record.
 func (c *Cursor) Err() error { return c.err }
 
+// maxIdleSetBytes bounds the route sets that a closed cursor keeps. Each replaying consumer has such a cursor.
+const maxIdleSetBytes = 32 << 10
+
 // Close gives the cursor's lease back.
 func (c *Cursor) Close() {
 	c.view.Release()
 	c.record = nil
+	if c.setBytes > maxIdleSetBytes {
+		c.sets, c.setsOf, c.numbers, c.setBytes = nil, nil, nil, 0
+	}
 }
 
 // resolve finds a route set among those that the segment defined before the present record.
@@ -238,7 +245,7 @@ func (c *Cursor) resolve(id uint64) ([]segment.QueueID, error) {
 		return nil, fmt.Errorf("record %d: %w", c.LSN(), ErrGone)
 	}
 	if c.setsOf != s {
-		c.setsOf, c.setsLen = s, 0
+		c.setsOf, c.setsLen, c.setBytes = s, 0, 0
 		c.sets = map[uint64][]segment.QueueID{}
 	}
 	if queues, ok := c.sets[id]; ok {
@@ -280,5 +287,6 @@ func (c *Cursor) define(s *segmentFile, lsn segment.LSN) error {
 		return fmt.Errorf("%s: %w", s.path, err)
 	}
 	c.sets[id] = queues
+	c.setBytes += 64 + 8*len(queues)
 	return nil
 }

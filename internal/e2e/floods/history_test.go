@@ -81,3 +81,18 @@ func TestLargeBackfill(t *testing.T) {
 		t.Errorf("the backfill: %v", err)
 	}
 }
+
+func TestManyReplayingConsumers(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.fillHistory("source", 5000)
+	ch := s.floodChannel()
+	err := ch.Qos(1, 0, false)
+	for i := 0; i < 5000 && err == nil; i++ {
+		arguments := []amqp.Table{{"x-replay-from": "first"}, {"x-browse": true}}[i%2]
+		_, err = ch.Consume("source", "", false, false, false, false, arguments)
+	}
+	if err == nil || !strings.Contains(err.Error(), "max-client-memory") {
+		t.Errorf("the last consumer: %v", err)
+	}
+}

@@ -13,6 +13,8 @@ const (
 	channelBytes     = 3 << 10  // with its first deliveries and confirms
 	transactionBytes = 8 << 10  // what a channel keeps between transactions
 	consumerBytes    = 512
+	observerBytes    = 160 << 10 // what a consumer that replays or browses has found ahead
+	filterBytes      = 32 << 10  // the same for a consumer that filters a stream
 )
 
 const (
@@ -26,7 +28,14 @@ const (
 )
 
 func consumerMemory(c *queue.Consumer) int {
-	return consumerBytes + len(c.Tag) + tableMemory(c.Arguments)
+	bytes := consumerBytes + len(c.Tag) + tableMemory(c.Arguments)
+	switch {
+	case c.Arguments["x-replay-from"] != nil || c.Arguments["x-browse"] != nil:
+		bytes += observerBytes
+	case c.Arguments["x-stream-filter"] != nil:
+		bytes += filterBytes
+	}
+	return bytes
 }
 
 // reserveMemory takes memory for something that lasts until the channel closes, or until releaseMemory.
