@@ -43,7 +43,7 @@ type Change struct {
 	Restore *Restore
 	// Undone marks the declaration of an exchange that an undo brings back. It continues the deleted exchange of that name.
 	Undone bool
-	// Declarer is the user who declares an exchange, if a client does. Only the original record has it.
+	// Declarer is the user who declares an exchange, unless that is an administrator. Only the original record has it.
 	Declarer access.Identity
 
 	prepared prepared

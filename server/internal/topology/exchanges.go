@@ -57,7 +57,7 @@ func (c *Caller) declareExchangeLocked(x router.Exchange, passive bool) (segment
 		return 0, err
 	}
 	x = h.WithPolicies(x)
-	declaration := &state.Change{Op: schema.DeclareExchange, Exchange: x, By: c.author(), Declarer: c.Permits.Subject().Identity()}
+	declaration := &state.Change{Op: schema.DeclareExchange, Exchange: x, By: c.author(), Declarer: c.tenant()}
 	return h.commit(append([]*state.Change{declaration}, state.HoldingChanges(&x)...)...)
 }
 

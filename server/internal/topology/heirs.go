@@ -11,12 +11,24 @@ import (
 // succeeds reports whether an object may take the place of a deleted one of its name, given who declared each. It may if the same user
 // declared both, or if the caller or an administrator declared the new one.
 func (c *Caller) succeeds(now, before access.Identity) bool {
-	// No user is named for an object of a definitions file, which only an administrator can import.
-	if now == before || now == c.Permits.Subject().Identity() || now.Name == "" || now == (access.Identity{Name: access.OperatorName}) {
+	return now == before || now == c.Permits.Subject().Identity() || c.administers(now)
+}
+
+// administers reports whether a declarer is an administrator. An empty name stands for one, as in a definitions file.
+func (c *Caller) administers(id access.Identity) bool {
+	if id.Name == "" || id == (access.Identity{Name: access.OperatorName}) {
 		return true
 	}
-	user, exists := c.Host.of.Access().UserOf(now)
+	user, exists := c.Host.of.Access().UserOf(id)
 	return exists && user.MayAdminister()
+}
+
+// tenant returns the caller's identity, or the zero value for an administrator.
+func (c *Caller) tenant() access.Identity {
+	if id := c.Permits.Subject().Identity(); !c.administers(id) {
+		return id
+	}
+	return access.Identity{}
 }
 
 // Heirs decides, for one operation, whether queues may have messages that were meant for deleted queues of their names.
