@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 
@@ -41,5 +42,8 @@ func (m *memoryLimit) Type() string { return "limit" }
 
 // limitGarbage keeps garbage from raising the memory alarm, or from exhausting a control group between two checks of the alarm.
 func limitGarbage(limit server.MemoryLimit) {
+	if os.Getenv("GOMEMLIMIT") != "" {
+		return // the operator has chosen
+	}
 	trim.SetLimit(limit.Bytes + uint64(limit.Share*float64(server.UsableMemory()))) // at most one of the two is set
 }

@@ -2,7 +2,6 @@ package trim
 
 import (
 	"math"
-	"os"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
@@ -15,11 +14,8 @@ var limit struct {
 }
 
 // SetLimit makes the garbage collector run early enough that garbage does not take the process past bytes; 0 is no limit. By default the
-// collector lets the heap grow to twice the live data. SetLimit does nothing if GOMEMLIMIT is set.
+// collector lets the heap grow to twice the live data.
 func SetLimit(bytes uint64) {
-	if os.Getenv("GOMEMLIMIT") != "" {
-		return
-	}
 	limit.Lock()
 	limit.bytes = bytes
 	limit.Unlock()

@@ -20,7 +20,6 @@ func TestSoftLimitLeavesRoomForGarbage(t *testing.T) {
 }
 
 func TestSetLimitReachesTheRuntime(t *testing.T) {
-	t.Setenv("GOMEMLIMIT", "")
 	SetLimit(10 << 30)
 	if got := debug.SetMemoryLimit(-1); got != 9<<30 {
 		t.Errorf("the runtime's limit is %d, want 9 GiB", got)
