@@ -70,7 +70,8 @@ func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error
 		}
 	}
 	h.Topology.Lock()
-	if changes := c.bindAgainLocked(&u); !dryRun {
+	changes := c.bindAgainLocked(&u)
+	if err = h.checkUndoFitsLocked(&u, changes); err == nil && !dryRun {
 		err = c.undoLocked(&u, q, changes)
 	}
 	h.Topology.Unlock()
@@ -169,6 +170,15 @@ func (c *Caller) bindAgainLocked(u *Undone) (changes []*state.Change) {
 		}
 	}
 	return changes
+}
+
+// checkUndoFitsLocked checks the memory for both batches of an undo, so that a refusal leaves no empty queue behind.
+func (h *Host) checkUndoFitsLocked(u *Undone, changes []*state.Change) error {
+	all := slices.Clone(changes)
+	if u.Declares {
+		all = append(all, &state.Change{Op: schema.DeclareQueue, Queue: u.Queue}, &state.Change{Op: schema.NoteStream, Stream: &u.Stream})
+	}
+	return h.CheckGrowth(all...)
 }
 
 // undoLocked makes the restore, in one batch with other changes. A queue that is missing is declared before: its id is the number of
