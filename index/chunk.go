@@ -179,6 +179,14 @@ func (c *chunk) stored(committed uint64) bool {
 // pageOut drops the entries of a stored chunk from memory. It drops the bitmaps too if they are stored and no entry is
 // in flight.
 func (c *chunk) pageOut() {
+	c.dropEntries()
+	if c.ready == c.live && !c.bitsDirty {
+		c.page = nil
+	}
+}
+
+// dropEntries drops the entries of a stored chunk from memory, and keeps its bitmaps.
+func (c *chunk) dropEntries() {
 	if c.page.entries != nil {
 		c.lowest = c.lowestLive()
 		c.tightenDeadlines()
@@ -186,9 +194,6 @@ func (c *chunk) pageOut() {
 		if c.page.optional != nil {
 			c.page.optional.deadlines = nil
 		}
-	}
-	if c.ready == c.live && !c.bitsDirty {
-		c.page = nil
 	}
 }
 

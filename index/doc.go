@@ -71,7 +71,8 @@
 // Each chunk has a small directory entry (LSN range, counts, bytes) that is always in memory. Its page (entries and
 // bitmaps) stays in memory while it has changes that no checkpoint has stored. So do the pages of the open chunk, the
 // chunk under the cursor and a few recently used chunks. Other pages are read on demand. A backlog of 100 million entries
-// therefore costs a few MB, and counting, finding the head and recovery read no page.
+// therefore costs a few MB, and counting, finding the head and recovery read no page. A [Pager] bounds the pages that
+// many queues read at once, and [Queue.PageOut] frees those of a queue early.
 //
 // Deadlines are an optional column of the page, and the directory entry holds the earliest one. A search for expired
 // entries pages in only the chunks that have some, anywhere in the backlog. Deadlines are unordered, so the earliest one

@@ -19,11 +19,15 @@ func (s *Store) NewQueue(id segment.QueueID) *Queue { return s.NewLevel(id, 0) }
 // its own, also for checkpoints. Only Checkpoint.DropQueue treats them as one. Level 0 of a queue is what NewQueue makes
 // and LoadQueue loads.
 func (s *Store) NewLevel(id segment.QueueID, level byte) *Queue {
-	return &Queue{store: s, id: id, level: level, next: 1, dirty: true}
+	return &Queue{store: &s.source, id: id, level: level, next: 1, dirty: true}
 }
 
 // NewLevel returns another level of the same queue, empty.
-func (q *Queue) NewLevel(level byte) *Queue { return q.store.NewLevel(q.id, level) }
+func (q *Queue) NewLevel(level byte) *Queue {
+	made := q.store.NewLevel(q.id, level)
+	made.store = q.store // with the pager
+	return made
+}
 
 // LoadQueue returns a queue as of the last checkpoint, with everything ready, or
 // ErrNoQueue. It reads the directory of its chunks and no chunk.
@@ -87,7 +91,7 @@ func (s *Store) LoadEmptyQueues() map[segment.QueueID]*Queue {
 
 // queueOf makes a queue of its meta value, as yet without chunks.
 func (s *Store) queueOf(id levelID, m meta) *Queue {
-	return &Queue{store: s, id: id.queue, level: id.level, next: m.next, last: m.last, horizon: m.horizon, redeliveredTo: m.redeliveredTo}
+	return &Queue{store: &s.source, id: id.queue, level: id.level, next: m.next, last: m.last, horizon: m.horizon, redeliveredTo: m.redeliveredTo}
 }
 
 // levels returns the levels of which the view has keys, in order. It seeks from

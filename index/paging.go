@@ -43,6 +43,7 @@ func (q *Queue) load(c *chunk) bool {
 	q.clock++
 	c.touched = q.clock
 	q.trim()
+	q.store.pager.note(q, c)
 	return true
 }
 

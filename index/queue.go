@@ -40,7 +40,7 @@ type Entry struct {
 //     ready and no chunk is open
 //   - resident lists every chunk that has a page, once
 type Queue struct {
-	store *Store
+	store *source
 	id    segment.QueueID
 
 	chunks   []*chunk
@@ -179,7 +179,7 @@ func (q *Queue) makeRoom(lsn segment.LSN) *chunk {
 		q.restart(c, lsn)
 		return c
 	case lsn-c.base <= math.MaxUint32 && c.n < chunkSlots:
-		c.page.grow(min(4*len(c.page.entries), chunkSlots))
+		c.page.grow(min(2*len(c.page.entries), chunkSlots))
 		return c
 	default:
 		// A backlog will fill the next chunk too, a moving window will not.

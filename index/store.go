@@ -60,6 +60,7 @@ func (c Config) withDefaults() Config {
 // concurrent use.
 type Store struct {
 	cfg     Config
+	source  source       // of the queues that have no pager
 	lock    *pebble.Lock // of the folder; nil while that is replaced. Guarded by commit
 	reserve *reserve
 
@@ -110,6 +111,7 @@ func Open(cfg Config) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{cfg: cfg, lock: lock, reserve: newReserve(cfg.FS, cfg.Dir, cfg.Reserve && !cfg.ReadOnly)}
+	s.source.Store = s
 	s.reserve.adopt()
 	s.disk = newDisk(cfg.FS, cfg.Dir, s.reserve)
 	db, fresh, err := openPebble(cfg, s.disk)

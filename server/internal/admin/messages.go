@@ -68,6 +68,9 @@ func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties,
 	if active := api.Broker.Alarms().Active(); active != 0 {
 		return false, blocked(active)
 	}
+	if err := c.Host.AwaitIndex(); err != nil {
+		return false, err
+	}
 	if err := c.session.SelectConfirms(); err != nil {
 		return false, err
 	}

@@ -148,12 +148,15 @@ func (s *Session) Replay(lsns []segment.LSN, to Addresser) (MoveResult, error) {
 // step moves one batch of messages, and returns how many of lsns are done. That is none if the batch must be staged again.
 func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 	c := m.session.connection
+	if err := c.host.AwaitIndex(); err != nil {
+		return 0, err
+	}
 	defer m.reset()
 	view := c.vhost.broker.NewView()
 	defer view.Release()
 	m.batch.Begin(c.host)
 	staged := m.result
-	for ; done < min(len(lsns), movedAtOnce) && m.batch.Len() < maxBatchBytes; done++ {
+	for ; done < min(len(lsns), movedAtOnce) && m.batch.Len() < maxBatchBytes && !m.batch.Wide(); done++ {
 		if err := m.stage(view, lsns[done], &staged); err != nil {
 			return 0, err
 		}

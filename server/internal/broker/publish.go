@@ -135,7 +135,7 @@ func (s *Session) number() {
 }
 
 // Full reports whether so much is staged that it should be flushed now.
-func (c *Connection) Full() bool { return c.batch.Len() > maxBatchBytes }
+func (c *Connection) Full() bool { return c.batch.Len() > maxBatchBytes || c.batch.Wide() }
 
 // Settle stages the outcome of a delivery; it takes effect with the next Flush or FlushSettles. request is the caller's
 // own name for it, which a [SettleError] tells.
@@ -154,6 +154,7 @@ func (s *Session) HasSettles() bool { return s.settles > 0 }
 // up with [Connection.Drop]. Any other error means that the log did not take the batch: none of it is stored and
 // none will be confirmed.
 func (c *Connection) Flush() error {
+	c.routes.park()
 	c.publishing.Load().book()
 	if c.toSame.n > 0 {
 		c.tellDestinations()
@@ -191,6 +192,7 @@ func (c *Connection) Flush() error {
 		c.awaitWholeBatch()
 	}
 	c.registerConfirms(stored.First)
+	c.host.CheckIndex()
 	if many {
 		c.awaitLetters()
 	}

@@ -137,15 +137,19 @@ type pace struct {
 	heldAt atomic.Int64              // end of that pause, in ms
 }
 
-// RateLimited reports whether the connection has a publish rate limit. If so, the front end must report each publish
-// with [Connection.Spend]. A changed limit takes effect at the next call.
+// RateLimited reports whether the connection has a publish rate limit, or its virtual host's index is full. If so, the front end
+// must report each publish with [Connection.Spend]. A changed limit takes effect at the next call.
 func (c *Connection) RateLimited() bool {
 	p := &c.pace
 	if generation := c.Permits.Generation(); generation != p.generation {
 		p.look(c, generation)
 	}
-	return len(p.messages)+len(p.bytes) > 0 || p.stored != nil
+	return len(p.messages)+len(p.bytes) > 0 || p.stored != nil || c.IndexFull()
 }
+
+// IndexFull reports whether the connection must pause after its next publish, until the virtual host's index has room. Unlike the other
+// limits, that can change between two reads.
+func (c *Connection) IndexFull() bool { return c.host.IndexFull() && !c.pace.exempt }
 
 func (p *pace) look(c *Connection, generation uint64) {
 	p.generation, p.messages, p.bytes, p.stored = generation, nil, nil, nil
@@ -169,7 +173,7 @@ func (c *Connection) Spend(bytes int) bool {
 	p := &c.pace
 	p.unpaid.messages++
 	p.unpaid.bytes += int64(bytes)
-	return p.unpaid.messages >= p.portion.messages || p.unpaid.bytes >= p.portion.bytes
+	return p.unpaid.messages >= p.portion.messages || p.unpaid.bytes >= p.portion.bytes || c.IndexFull()
 }
 
 // Pay charges recent publishes to the limits and returns how long the connection must pause before it publishes more.
@@ -190,6 +194,11 @@ func (c *Connection) Pay() time.Duration {
 			wait = forever
 			p.heldBy.Store(p.stored)
 		}
+		if wait < forever && c.IndexFull() {
+			wait = forever
+			_, limit := c.host.Memory.Objects.Usage()
+			p.heldBy.Store(&rateLimit{name: access.MaxObjectMemory, of: "vhost " + c.host.Name, rate: limit})
+		}
 	}
 	p.unpaid.messages, p.unpaid.bytes = 0, 0
 	return wait
@@ -198,6 +207,9 @@ func (c *Connection) Pay() time.Duration {
 // StillHeld reports whether the limit that made the last call to Pay return a delay still applies unchanged.
 func (c *Connection) StillHeld() bool {
 	l := c.pace.heldBy.Load()
+	if l != nil && l.name == access.MaxObjectMemory {
+		return c.host.CheckIndex()
+	}
 	return c.RateLimited() && (l == c.pace.stored && c.vhost.full(l) || slices.Contains(c.pace.messages, l) || slices.Contains(c.pace.bytes, l))
 }
 

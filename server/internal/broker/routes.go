@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"weak"
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -15,7 +16,10 @@ import (
 // the connection's reader.
 type routes struct {
 	inquiry state.Inquiry // scratch
-	cache   *router.Cache[*queue.Queue]
+	// The cache can take megabytes and keep deleted queues alive, so only parked refers to it between batches. An idle connection
+	// loses it to the garbage collector.
+	cache  *router.Cache[*queue.Queue]
+	parked weak.Pointer[router.Cache[*queue.Queue]]
 
 	// The last route: most publishers use one key.
 	generation uint64
@@ -46,9 +50,28 @@ func (r *routes) permit(generation uint64, byTopic bool) {
 }
 
 func (r *routes) init(topology *router.Router[*queue.Queue]) {
-	r.cache, r.topology = router.NewCache(topology), topology
+	r.topology = topology
 	r.inquiry.Init()
 	r.inquiry.Message.Delayed = r.inquiry.Delayed
+}
+
+// maxKeptRoute is the number of queues above which the last route is not kept between batches.
+const maxKeptRoute = 64
+
+// park ends a batch.
+func (r *routes) park() {
+	r.cache = nil
+	if r.last != nil && len(r.last.Queues) > maxKeptRoute {
+		r.last, r.permitted = nil, 0
+	}
+}
+
+// unpark sets the cache, to a new one if the last one was collected.
+func (r *routes) unpark() {
+	if r.cache = r.parked.Value(); r.cache == nil {
+		r.cache = router.NewCache(r.topology)
+		r.parked = weak.Make(r.cache)
+	}
 }
 
 // route finds the queues of a message, by its routing key and its copies' keys. Errors are *refusal.Error.
@@ -63,6 +86,9 @@ func (c *Connection) route(p *message.Message, copies [][]byte) (*state.Route, e
 	i.Message.Exchange, i.Message.Key = p.Keys.Split()
 	i.Message.ExtraKeys = copies
 	i.Header, i.Delay = &p.Header, 0
+	if r.cache == nil {
+		r.unpark()
+	}
 	decision, cached := r.cache.Lookup(&i.Message)
 	if !cached {
 		if err := i.Ask(c.host, func() (err error) {

@@ -46,7 +46,7 @@ func (s *Session) Uncommitted() int {
 	const each = 128 // of a message, besides its record
 	size := each * (s.tx.batch.Messages() + len(s.tx.replies))
 	if s.tx.batch.Messages() > 0 {
-		size += s.tx.batch.Len()
+		size += s.tx.batch.Len() + s.tx.batch.IndexBytes()
 	}
 	return size + len(s.tx.written.keys) + s.tx.replyBytes
 }

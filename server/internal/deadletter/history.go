@@ -44,7 +44,7 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 		if r, _ = batch.Admitted(h, r, &p); len(r.Queues) > 0 {
 			batch.Publish(h, &p, r)
 		}
-		if batch.Len() >= batchBytes {
+		if batch.Len() >= batchBytes || batch.Wide() {
 			if err := w.publish(&batch, h); err != nil {
 				return err
 			}
@@ -64,6 +64,9 @@ func (f *Forwarder) again(h *state.Host, exchange string, p *message.Message) (*
 func (w *Worker) publish(batch *state.Batch, h *state.Host) error {
 	if batch.Messages() == 0 {
 		return nil
+	}
+	if err := h.AwaitIndex(); err != nil {
+		return err
 	}
 	if _, err := batch.Commit(w.cfg.Log, h); err != nil {
 		return err

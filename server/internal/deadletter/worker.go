@@ -3,6 +3,8 @@ package deadletter
 import (
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -32,7 +34,8 @@ type Worker struct {
 	kick chan struct{} // capacity 1
 
 	// Owned by Run.
-	deaths  []queue.Death // being carried
+	deaths  []queue.Death                 // being carried
+	held    map[*state.Host][]queue.Death // taken from their queues, and waiting for room in the host's index
 	batch   state.Batch
 	carried []queue.Death // of the batch, as the messages that it begins with
 	view    *wal.View
@@ -52,7 +55,7 @@ const (
 
 // New makes a worker that does nothing until Run is called.
 func New(cfg Config) *Worker {
-	return &Worker{cfg: cfg, kick: make(chan struct{}, 1)}
+	return &Worker{cfg: cfg, kick: make(chan struct{}, 1), held: make(map[*state.Host][]queue.Death)}
 }
 
 // Wake says that a queue has dead messages. It does not wait.
@@ -67,6 +70,11 @@ func (w *Worker) Wake() {
 func (w *Worker) Run(stop <-chan struct{}) {
 	w.view = w.cfg.NewView()
 	defer w.view.Release()
+	defer func() {
+		for h, deaths := range w.held {
+			markDeaths(h, deaths)
+		}
+	}()
 	retry := time.NewTimer(0)
 	retry.Stop()
 	defer retry.Stop()
@@ -98,6 +106,7 @@ func (w *Worker) Run(stop <-chan struct{}) {
 // its queue. It reports whether some was refused.
 func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 	w.unread = 0
+	maps.DeleteFunc(w.held, func(h *state.Host, _ []queue.Death) bool { return !slices.Contains(w.cfg.State.Hosts(), h) })
 	for more := true; more; {
 		more, refused = false, false
 		for _, h := range w.cfg.State.Hosts() {
@@ -107,18 +116,19 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 			default:
 			}
 			now := time.UnixMilli(w.cfg.Now())
-			h.Queues.Lock()
-			w.deaths = h.Queues.Agenda.TakeDeaths(w.deaths[:0], now.UnixMilli())
-			h.Unlock() // there may be room for more of them
+			if !w.take(h, now) {
+				refused = true
+				continue
+			}
 			if err := w.carry(h, now); err != nil {
 				w.cfg.Logger.Error("dead messages not carried to their exchange; they are dead-lettered after the next start",
 					"vhost", h.Name, "error", err)
-				w.markDeaths(h)
+				markDeaths(h, w.deaths)
 				return false
 			}
 			clear(w.deaths)
 			h.Queues.Lock()
-			more = more || h.Queues.Agenda.HasDeaths()
+			more = more || h.Queues.Agenda.HasDeaths() || w.held[h] != nil
 			refused = refused || h.Queues.Agenda.HasRefused()
 			h.Queues.Unlock()
 		}
@@ -129,12 +139,28 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 	return refused
 }
 
-// markDeaths records the deaths in hand, so that the next start dead-letters them.
-func (w *Worker) markDeaths(h *state.Host) {
+// take fetches the host's next deaths. It reports false if they must wait for room in its index.
+func (w *Worker) take(h *state.Host, now time.Time) bool {
+	if h.CheckIndex() {
+		return false
+	}
+	if held := w.held[h]; held != nil {
+		w.deaths = held
+		delete(w.held, h)
+		return true
+	}
+	h.Queues.Lock()
+	w.deaths = h.Queues.Agenda.TakeDeaths(w.deaths[:0], now.UnixMilli())
+	h.Unlock() // there may be room for more of them
+	return true
+}
+
+// markDeaths records deaths that were taken but not carried, so that the next start dead-letters them.
+func markDeaths(h *state.Host, deaths []queue.Death) {
 	h.Queues.Lock()
 	defer h.Unlock()
-	for i := range w.deaths {
-		w.deaths[i].Mark()
+	for i := range deaths {
+		deaths[i].Mark()
 	}
 }
 
@@ -142,10 +168,15 @@ func (w *Worker) markDeaths(h *state.Host) {
 func (w *Worker) carry(h *state.Host, now time.Time) error {
 	for i := range w.deaths {
 		w.stage(h, &w.deaths[i], now)
-		if w.batch.Len() >= batchBytes {
-			if err := w.flush(h, now); err != nil {
-				return err
-			}
+		if w.batch.Len() < batchBytes && !w.batch.Wide() {
+			continue
+		}
+		if err := w.flush(h, now); err != nil {
+			return err
+		}
+		if rest := w.deaths[i+1:]; len(rest) > 0 && h.CheckIndex() {
+			w.held[h] = slices.Clone(rest)
+			return nil
 		}
 	}
 	return w.flush(h, now)

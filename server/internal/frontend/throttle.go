@@ -39,7 +39,10 @@ func (c *Conn) Throttle(bytes int, now int64) bool {
 }
 
 // Spend counts a published message against the rate limits, and reports whether the caller must call KeepRate.
-func (c *Conn) Spend(bytes int) bool { return c.limited && c.Client.Spend(bytes) }
+func (c *Conn) Spend(bytes int) bool {
+	c.limited = c.limited || c.Client.IndexFull()
+	return c.limited && c.Client.Spend(bytes)
+}
 
 // KeepRate waits while the user or virtual host has published more than a limit allows. It calls flush first, so that
 // earlier messages are confirmed meanwhile. The client is not told.

@@ -88,8 +88,16 @@ func (h *Host) applyDeclareQueue(c *Change, lsn segment.LSN, at int64) error {
 	if c.untimed {
 		q.Retime()
 	}
-	h.Queues.ByID[d.ID] = q
+	h.addQueueLocked(q)
 	return h.Topology.Router.AddQueue(d.Name, q)
+}
+
+// addQueueLocked registers a new queue. The state lock is held.
+func (h *Host) addQueueLocked(q *queue.Queue) {
+	h.Queues.ByID[q.ID] = q
+	for level := range q.Levels() {
+		h.Queues.pager.Add(level)
+	}
 }
 
 func (h *Host) applyPause(d *queue.Declaration, paused bool) {

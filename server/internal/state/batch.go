@@ -24,6 +24,8 @@ type Batch struct {
 	states    []stateChange
 	streamed  []streamed
 
+	indexBytes int64 // estimated for the messages
+
 	loads   loads // queue loads from the first publishes, computed on demand: see waiting
 	counted int   // publishes already included in loads
 
@@ -52,6 +54,7 @@ func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) 
 	transient = r.loses(p)
 	size := b.write(h, p, r, transient)
 	b.publishes = append(b.publishes, publish{r.Queues, QueueMessage(p, size, transient)})
+	b.indexBytes += indexBytes(p, r)
 	if p.StateKey != "" {
 		b.states = append(b.states, stateChange{place: len(b.publishes) - 1, key: p.StateKey})
 	}
@@ -172,6 +175,7 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		return c, err
 	}
 	b.names.Appended(b.first)
+	h.index.estimate.Add(b.indexBytes)
 	c.First, c.Last = b.first, b.first+segment.LSN(b.Count()-1)
 	for i := range b.publishes {
 		p := &b.publishes[i]
@@ -201,7 +205,7 @@ func (b *Batch) Reset() {
 	clear(b.streamed)
 	b.streamed = b.streamed[:0]
 	clear(b.loads)
-	b.counted, b.Rerouted, b.refused = 0, false, false
+	b.counted, b.indexBytes, b.Rerouted, b.refused = 0, 0, false, false
 	if cap(b.publishes) > keepPublishes {
 		b.publishes, b.streamed = nil, nil // left by a large transaction
 	}

@@ -68,7 +68,7 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	h.Queues.Lock()
 	defer h.Unlock()
 	q.SetRules(rules, 0)
-	h.Queues.ByID[d.ID] = q
+	h.addQueueLocked(q)
 	h.Topology.Holding[key] = q
 	h.charge(router.Footprint{}, holdingFootprint(key))
 	if key == clientStateKey {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/policy"
@@ -38,6 +39,7 @@ type Host struct {
 		}
 	}
 
+	index     indexMemory
 	declarers declarers     // of the queues
 	rebinds   atomic.Uint64 // the number of the last Rebind; written with the topology lock held
 
@@ -57,6 +59,7 @@ type Host struct {
 		ByID    map[segment.QueueID]*queue.Queue
 		Agenda  *queue.Agenda
 		clients clientState
+		pager   index.Pager
 	}
 }
 
@@ -98,6 +101,7 @@ func newHost(of *State, id uint32, name string) *Host {
 	h.Count()
 	h.Queues.ByID = make(map[segment.QueueID]*queue.Queue)
 	h.Queues.Agenda = &queue.Agenda{}
+	h.Queues.pager.Limit = h.IndexLimit
 	return h
 }
 

@@ -26,6 +26,9 @@ type State struct {
 	// all is copy-on-write, under the same locks as Control.
 	all atomic.Pointer[[]*Host]
 
+	// CheckpointWanted asks for an early checkpoint, which lets queues free their entries. The checkpointer clears it.
+	CheckpointWanted atomic.Bool
+
 	events atomic.Pointer[Host] // see EventHost
 	pools  pools
 

@@ -103,7 +103,8 @@ func (c *Checkpointer) due(since time.Duration, volume int64) bool {
 	if s.indexDamaged.Load() {
 		return true
 	}
-	return (since >= s.cfg.CheckpointEvery || volume >= s.cfg.CheckpointBytes) && (uint64(s.Log.Last()) != c.last.Load() || c.mayFreeSpace())
+	wanted := s.CheckpointWanted.Swap(false)
+	return (wanted || since >= s.cfg.CheckpointEvery || volume >= s.cfg.CheckpointBytes) && (uint64(s.Log.Last()) != c.last.Load() || c.mayFreeSpace())
 }
 
 // try writes a checkpoint. It logs the first of a series of failures, and the recovery.

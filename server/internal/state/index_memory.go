@@ -1,0 +1,123 @@
+package state
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+)
+
+// A message takes a few bytes of the index in each queue that it reaches, until a checkpoint has stored them. With thousands of queues
+// behind one exchange, a megabyte of input would fill gigabytes. So batches are bounded by their index entries too, and a virtual host
+// whose entries exceed [Host.IndexLimit] takes no more messages until a checkpoint has made room.
+//
+// Measuring visits every queue. Batches therefore add to an estimate, and the host measures only when that reaches the limit.
+
+const (
+	entryBytes = 16  // an index entry with a deadline
+	laneBytes  = 700 // the first entry of a priority in a queue
+
+	// maxBatchIndex is the estimate at which a batch should be committed: some milliseconds under the state lock.
+	maxBatchIndex = 4 << 20
+
+	indexDivisor  = 3 // the index gets this fraction of the limit of Memory.Objects, in addition to it
+	minIndexLimit = 8 << 20
+)
+
+// indexMemory tracks the memory of a virtual host's index entries.
+type indexMemory struct {
+	estimate atomic.Int64 // the last measurement and the batches since
+	checkAt  atomic.Int64 // the estimate at which CheckIndex has work
+	full     atomic.Bool
+
+	checking   sync.Mutex // taken before the append lock
+	measuredAt int64      // in ms; guarded by checking
+}
+
+// indexBytes estimates what a message adds to the index.
+func indexBytes(p *message.Message, r *Route) int64 {
+	if p.Header.Priority > 0 {
+		return laneBytes * int64(len(r.Queues))
+	}
+	return entryBytes * int64(len(r.Queues))
+}
+
+// IndexBytes estimates the memory that the batch's messages will take in their queues.
+func (b *Batch) IndexBytes() int { return int(b.indexBytes) }
+
+// Wide reports whether the batch's messages reach so many queues that it should be committed now.
+func (b *Batch) Wide() bool { return b.indexBytes >= maxBatchIndex }
+
+// IndexLimit returns the bytes that the index entries of the host's queues may take, or 0 if there is no limit.
+func (h *Host) IndexLimit() int64 {
+	_, limit := h.Memory.Objects.Usage()
+	if limit == math.MaxInt64 {
+		return 0
+	}
+	return max(limit/indexDivisor, minIndexLimit)
+}
+
+// IndexFull returns the result of the last CheckIndex.
+func (h *Host) IndexFull() bool { return h.index.full.Load() }
+
+// CheckIndex reports whether the host must take no more messages for now. If so, it has asked for a checkpoint, and the caller checks
+// again later. Call it after committing a batch, with no lock held.
+func (h *Host) CheckIndex() (full bool) {
+	const (
+		limitEvery   = 1 << 20 // bytes of the estimate after which a changed limit is noticed
+		measureEvery = 100     // ms, while the index is full
+	)
+	m := &h.index
+	if m.estimate.Load() < m.checkAt.Load() {
+		return false
+	}
+	m.checking.Lock() // other publishers wait, or they would outrun the measurement
+	defer m.checking.Unlock()
+	limit := h.IndexLimit()
+	if limit > 0 && (m.full.Load() || m.estimate.Load() >= limit) {
+		if since := h.of.cfg.Now() - m.measuredAt; m.full.Load() && since >= 0 && since < measureEvery {
+			return true
+		}
+		room := limit / 8 * 7 // so that the next measurement is not due at once
+		full = h.measureIndex(false) > room && h.measureIndex(true) > room
+		m.measuredAt = h.of.cfg.Now()
+	}
+	m.checkAt.Store(m.estimate.Load() + limitEvery)
+	if m.full.Store(full); full {
+		m.checkAt.Store(0)
+		h.of.CheckpointWanted.Store(true)
+	}
+	return full
+}
+
+// AwaitIndex waits until CheckIndex finds room, and refuses if checkpoints make none. It is for requests that publish, which cannot be
+// held indefinitely like a connection. Errors are *refusal.Error.
+func (h *Host) AwaitIndex() error {
+	const timeout, interval = 10 * time.Second, 100 * time.Millisecond
+	for waited := time.Duration(0); h.CheckIndex(); waited += interval {
+		if waited >= timeout {
+			return refusal.AtLimit(refusal.Precondition,
+				"the messages in the queues of vhost '%s' have reached their share of max-object-memory (%d bytes)", h.Name, h.IndexLimit())
+		}
+		time.Sleep(interval)
+	}
+	return nil
+}
+
+// measureIndex returns the bytes that the entries of all queues take, and corrects the estimate. It can free stored entries first.
+func (h *Host) measureIndex(pageOut bool) (bytes int64) {
+	estimate := h.index.estimate.Load()
+	for q := range h.QueuesInTurn {
+		for level := range q.Levels() {
+			if pageOut {
+				level.PageOut()
+			}
+			bytes += level.Memory()
+		}
+	}
+	h.index.estimate.Add(bytes - estimate)
+	return bytes
+}
