@@ -140,6 +140,7 @@ func TestOversizedObjectsAreRefused(t *testing.T) {
 	t.Parallel()
 	c := open(t).client()
 	c.durable("q")
+	c.f.limitObjectMemory(1 << 30)
 	wantLimit(t, "arguments", c.BindQueue("amq.direct", "q", "", amqp.Table{"a": strings.Repeat("x", 200_000)}), "maximum size of an object")
 	wantLimit(t, "long pattern", c.SetPolicy(ttlPolicy("p", strings.Repeat("x", 20_000))), "maximum length")
 	for _, pattern := range []string{strings.Repeat("x{1000}", 200), strings.Repeat(`\pL`, 2000), "^" + strings.Repeat("(?=x{1000})", 200), `^\pL{900}$`} {
@@ -222,4 +223,23 @@ func TestObjectMemoryMatchesTheHeap(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestUndoThatDoesNotFitChangesNothing(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	c := f.client()
+	c.durableBound("amq.direct", "q", "key")
+	needed := f.objectMemory()
+	_, err := c.DeleteQueue("q", false, false)
+	f.succeeds(err)
+	f.limitObjectMemory(needed - 1)
+	for _, dryRun := range []bool{true, false} {
+		_, err = c.Undo(past.Query{Queue: "q"}, dryRun)
+		wantLimit(t, "undo", err, "max-object-memory")
+	}
+	want(t, "the queue exists", c.exists("q"), false)
+	f.limitObjectMemory(needed)
+	_, err = c.Undo(past.Query{Queue: "q"}, false)
+	f.succeeds(err)
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
@@ -20,7 +21,7 @@ const (
 	dataCopies = 2
 
 	// maxObjectData limits the names, key and arguments of one object, which are encoded while all virtual hosts wait to append. It is
-	// the default size of an AMQP frame.
+	// the default size of an AMQP frame, and does not apply to a virtual host without a memory limit.
 	maxObjectData = 128 << 10
 )
 
@@ -65,7 +66,7 @@ func (h *Host) CheckGrowth(changes ...*Change) error {
 		default:
 			return fmt.Errorf("operation %q has no estimate of its memory", c.Op)
 		}
-		if f.Data > maxObjectData {
+		if f.Data > maxObjectData && h.limited() {
 			return refusal.AtLimit(refusal.Precondition, "names and arguments of %d bytes exceed the maximum size of an object (%d bytes)", f.Data, maxObjectData)
 		}
 		declared += cost(f)
@@ -74,6 +75,12 @@ func (h *Host) CheckGrowth(changes ...*Change) error {
 		return nil // an existing exchange must get its holding queue, or it would lose messages
 	}
 	return h.Memory.Objects.Check(declared + holding)
+}
+
+// limited reports whether the objects of the virtual host have a memory limit.
+func (h *Host) limited() bool {
+	_, limit := h.Memory.Objects.Usage()
+	return limit < math.MaxInt64
 }
 
 // CheckStoredOffset refuses a consumer tag that a stream has no offset for, if the virtual host has no memory left for one. Errors are
