@@ -85,6 +85,7 @@ var importTable = map[string]struct {
 	"internal/smalldisk":               {forbidden: []string{"net"}},
 	"internal/brokertest":              {},
 	"server/internal/modeltest":        {forbidden: []string{"os", "net", "time", "sync", "context"}},
+	"server/internal/permtest":         {},
 	"internal/e2e":                     {},
 	"internal/testsize":                {forbidden: []string{"net", "time"}},
 	"cmd/millrace/settings":            {ours: []string{"internal/textfile", "tools/command", "tools/terminal"}, forbidden: []string{"os", "time", "sync", "context"}},

@@ -1,0 +1,119 @@
+package permtest
+
+import (
+	"fmt"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+const frameMax = 128 << 10
+
+// amqpClient is an AMQP 0-9-1 connection with one channel.
+type amqpClient struct {
+	socket
+	confirming bool
+	header     amqp.Header // of the last message received
+}
+
+// amqp connects as the cell's user.
+func (c *cell) amqp() *amqpClient { return c.amqpOver("amqp") }
+
+func (c *cell) amqpOver(listener string) *amqpClient {
+	conn := c.dialAMQP(&c.transcript, listener, c.name, c.password, amqp.Table{amqp.TransferProperty: true})
+	c.clients = append(c.clients, conn)
+	return conn
+}
+
+func (v *tenant) dialAMQP(log *transcript, listener, user, password string, properties amqp.Table) *amqpClient {
+	c := &amqpClient{socket: socket{transcript: log, tenant: v, conn: v.dial(v.t, listener)}}
+	properties["capabilities"] = amqp.Table{"consumer_cancel_notify": true, "authentication_failure_close": true}
+	c.write([]byte(amqp.ProtocolHeader))
+	c.answer()
+	c.call(&amqp.ConnectionStartOk{ClientProperties: properties, Mechanism: "PLAIN", Response: "\x00" + user + "\x00" + password, Locale: "en_US"})
+	c.send(&amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: frameMax})
+	c.call(&amqp.ConnectionOpen{VirtualHost: v.vhost})
+	c.call(&amqp.ChannelOpen{})
+	return c
+}
+
+func (c *amqpClient) send(m amqp.Method) {
+	channel := uint16(1)
+	if m.ID().Class() == amqp.ConnectionOpenID.Class() {
+		channel = 0
+	}
+	c.write(amqp.AppendMethod(nil, channel, m))
+}
+
+// call sends a method and waits for its answer.
+func (c *amqpClient) call(m amqp.Method) {
+	c.send(m)
+	if _, isMessage := c.answer().(*amqp.BasicGetOk); isMessage {
+		c.read() // the header
+		c.read() // the body
+	}
+	c.confirming = c.confirming || m.ID() == amqp.ConfirmSelectID
+}
+
+// answer returns the next method that is not part of a consumer's traffic, or nil after the end.
+func (c *amqpClient) answer() amqp.Method {
+	for !c.ended {
+		switch m := c.read().(type) {
+		case nil, *amqp.BasicDeliver, *amqp.BasicCancel:
+		default:
+			return m
+		}
+	}
+	return nil
+}
+
+// read reads one frame, and returns its method if it has one.
+func (c *amqpClient) read() amqp.Method {
+	var frame amqp.Frame
+	if c.next(func(buf []byte) (n int, err error) { frame, n, err = amqp.ParseFrame(buf, frameMax); return n, err }) == nil {
+		return nil
+	}
+	var m amqp.Method
+	var err error
+	switch frame.Type {
+	case amqp.FrameHeader:
+		c.header, err = amqp.ParseHeader(frame.Payload)
+	case amqp.FrameMethod:
+		m, err = amqp.DecodeMethod(frame.Payload)
+	}
+	check(c.tenant.t, err)
+	switch m := m.(type) {
+	case *amqp.ConnectionClose:
+		c.end(fmt.Sprint(m.ReplyCode, " ", m.ReplyText))
+	case *amqp.ChannelClose:
+		c.end(fmt.Sprint(m.ReplyCode, " ", m.ReplyText))
+	}
+	return m
+}
+
+func (c *amqpClient) roundTrip() { c.call(&amqp.ChannelFlow{Active: true}) }
+
+func (c *amqpClient) await(text string) {
+	for !c.ended && (text == "" || !c.saw(text)) {
+		c.read()
+	}
+}
+
+// publish sends a persistent message, and waits until the broker has handled it.
+func (c *amqpClient) publish(exchange, key, body string, p *amqp.Properties) {
+	c.publishWith(&amqp.BasicPublish{Keys: amqp.MakeKeys(exchange, key)}, body, p)
+}
+
+func (c *amqpClient) publishWith(m *amqp.BasicPublish, body string, p *amqp.Properties) {
+	properties := amqp.Properties{}
+	if p != nil {
+		properties = *p
+	}
+	properties.DeliveryMode = 2
+	header := amqp.AppendHeader(nil, uint64(len(body)), &properties)
+	c.write(amqp.AppendContent(amqp.AppendMethod(nil, 1, m), 1, header, []byte(body), frameMax))
+	if c.confirming {
+		c.answer()
+	} else {
+		c.roundTrip()
+	}
+}

@@ -1,0 +1,94 @@
+package permtest
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+)
+
+// fetch sends a request as the cell's user and records the answer. authorize adds the credentials.
+func (c *cell) fetch(listener, line, body string, authorize func(*http.Request)) *http.Response {
+	c.t.Helper()
+	r := c.request(c.t, listener, line, body)
+	authorize(r)
+	var response *http.Response
+	var answer []byte
+	if do := func() { response, answer = c.do(c.t, r) }; c.row.slow {
+		idle(do)
+	} else {
+		do()
+	}
+	c.sent = append(c.sent, line+body...)
+	c.received = fmt.Appendf(c.received, "%v\n%s", response.Header, answer)
+	if response.StatusCode >= 500 {
+		c.t.Errorf("%s: %s %s", line, response.Status, answer)
+	}
+	if response.StatusCode >= 400 {
+		c.refuse(fmt.Sprintf("%s %.200s", response.Status, answer))
+	}
+	return response
+}
+
+func (c *cell) basicAuth(r *http.Request) {
+	if c.password != "" {
+		r.SetBasicAuth(c.name, c.password)
+	}
+}
+
+// submit sends the user's name and password in a form.
+func (c *cell) submit(line string) *http.Response {
+	form := url.Values{"username": {c.name}, "password": {c.password}}
+	return c.fetch("http", line, form.Encode(), func(r *http.Request) { r.Header.Set("Content-Type", "application/x-www-form-urlencoded") })
+}
+
+// console returns how the user proves who it is. One that is going to lose rights uses a console session that it has opened before.
+func (c *cell) console() func(*http.Request) {
+	if c.kind.revoke == nil {
+		return c.basicAuth
+	}
+	if c.session == nil {
+		c.session = &http.Cookie{Name: "refused"}
+		for _, cookie := range c.submit("POST /api/session").Cookies() {
+			c.session = cookie
+		}
+		c.fetch("http", "GET /api/users", "", func(r *http.Request) { r.AddCookie(c.session) })
+	}
+	return func(r *http.Request) { r.AddCookie(c.session) }
+}
+
+// eventStream is an open request for /api/live.
+type eventStream struct {
+	*cell
+	body  io.Closer
+	lines *bufio.Reader
+}
+
+// stream asks for the answers to a GET request as events. The stream is not among the cell's clients, because it has no round trip.
+func (c *cell) stream(path string) *eventStream {
+	r := c.request(c.t, "http", "GET /api/live?get="+url.QueryEscape(c.expand(path)), "")
+	c.basicAuth(r)
+	response, err := c.client.Do(r)
+	check(c.t, err)
+	return &eventStream{cell: c, body: response.Body, lines: bufio.NewReader(response.Body)}
+}
+
+// next waits for an event, and returns false at the end of the stream.
+func (s *eventStream) next() bool {
+	for {
+		var line string
+		var err error
+		idle(func() { line, err = s.lines.ReadString('\n') })
+		s.received = append(s.received, line...)
+		if err == io.EOF {
+			s.refuse("the event stream has ended")
+			return false
+		}
+		check(s.t, err)
+		if strings.HasPrefix(line, "data:") {
+			return true
+		}
+	}
+}

@@ -1,0 +1,15 @@
+// Package permtest holds the permission matrix. It has only tests.
+//
+// A row is a way to read, write or change something: an AMQP method, an MQTT packet, a listener or an HTTP route. A column is a kind of
+// user. Each cell plays the row as that user against a tenant with planted secrets, on a server in the test's own process.
+//
+//	go test ./server/internal/permtest -run 'TestMatrix/narrow_patterns/basic.get'
+//
+// A row lists the rights that it needs, and a kind of user the rights that it has. If they suffice, the row must have its effect.
+// Otherwise the tenant must stay unchanged. In both cases no answer may contain a secret that the user may not see.
+//
+// users_test.go has the columns, and the rows_*_test.go files have the rows. coverage_test.go fails if the product has a route, listener,
+// method or packet without a row. CONTRIBUTING.md says how to add one.
+//
+// Each column has its own server and goroutine, and plays its rows in order. Rows that wait for real time run last, at the same time.
+package permtest

@@ -1,0 +1,327 @@
+package permtest
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+)
+
+// routeRows are the routes of the management API. See [route] for the notation.
+func routeRows() []row {
+	const (
+		use        = manage | enter // the virtual host; its patterns apply too
+		message    = `{"properties": {}, "routing_key": "plant.orders", "payload": "forged", "payload_encoding": "string"}`
+		policy     = `{"pattern": "orders", "definition": {"max-length": 1}}`
+		everyQueue = `{"queues": [{"vhost": "{vhost}", "name": "new", "durable": true}]}`
+	)
+	names, users, hashes, connections := shows(secretName), shows(secretUser), shows(secretHash), shows(secretConnection)
+	bodies, hostLimit := shows(secretBody), shows(`"max-queues":987`)
+	return []row{
+		route("GET /api", manage, answers),
+		route("GET /api/index.html", manage, answers),
+		route("GET /api/openapi.json", manage, answers),
+		route("GET /api/whoami", manage, answers),
+		route("GET /api/version", manage, answers),
+		route("GET /api/overview", manage, answers),
+		route("GET /api/attention", manage, answers).waiting(), // it takes two samples
+		route("GET /api/extensions", manage, answers),
+		route("GET /api/auth", manage, answers),
+		route("GET /api/auth/attempts/{node}", monitor, answers),
+		route("DELETE /api/auth/attempts/{node}", monitor, answers),
+		route("GET /api/auth/attempts/{node}/source", monitor, answers),
+		route("DELETE /api/auth/attempts/{node}/source", monitor, answers),
+		route("GET /api/feature-flags", administer, answers),
+		route("PUT /api/feature-flags/{name=quorum_queue}/enable", administer, answers),
+		route("GET /api/deprecated-features", administer, answers),
+		route("GET /api/deprecated-features/used", administer, answers),
+		route("GET /api/cluster-name", manage, answers),
+		route("PUT /api/cluster-name", administer, changes, `{"name": "{owner}"}`),
+		route("GET /api/nodes", monitor, answers),
+		route("GET /api/nodes/{node}", monitor, answers),
+		route("GET /api/nodes/{node}/memory", monitor, answers),
+		route("GET /metrics", seeHost, names),
+		route("GET /metrics/per-object", seeHost, names),
+		route("GET /metrics/detailed?family=queue_coarse_metrics&vhost={vhost}", seeHost, names),
+
+		route("GET /api/log/{command=cat}?vhost={vhost}&kind=publish", administer, bodies),
+		route("GET /api/log/{command=queue}?vhost={vhost}&name=orders", administer, bodies),
+		route("GET /api/digest", administer, names),
+		route("POST /api/replay/{vhost}", administer|read, bodies, `{"queue": "orders", "to_queue": "mine", "dry_run": true}`),
+		route("POST /api/replay/{vhost}", administer|read|write, changesSilently, `{"queue": "orders", "to_queue": "empty"}`),
+		route("POST /api/undo/{vhost}", administer|write, changes, `{"queue": "orders"}`).after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),
+		route("POST /api/rescue/{vhost}", administer|read|write|topics, changesSilently, `{}`).
+			after(asRoot("POST /api/bindings/{vhost}/e/events/q/empty", `{"routing_key": "plant.lost"}`)).after(sendUnroutable),
+
+		route("GET /api/definitions", administer, hashes),
+		route("POST /api/definitions", administer, changes, everyQueue),
+		route("GET /api/all-configuration", administer, hashes),
+		route("POST /api/all-configuration", administer, changes, everyQueue),
+		route("GET /api/definitions/{vhost}", administer, names),
+		route("POST /api/definitions/{vhost}", administer, changes, everyQueue),
+
+		route("GET /api/connections", seeConnections, connections),
+		route("GET /api/vhosts/{vhost}/connections", seeConnections, connections),
+		route("GET /api/connections/username/{user=owner}", seeConnections, connections),
+		route("DELETE /api/connections/username/{user=owner}", administer, changes),
+		route("GET /api/connections/{connection}", seeConnections, connections),
+		route("DELETE /api/connections/{connection}", closeConnections, changes),
+		route("GET /api/connections/{connection}/channels", seeConnections, answers),
+		route("GET /api/channels", seeConnections, shows(`"consumer_count":1`)),
+		route("GET /api/vhosts/{vhost}/channels", seeConnections, shows(`"consumer_count":1`)),
+		route("GET /api/channels/{channel}", seeConnections, names),
+		route("GET /api/consumers", seeHost, names),
+		route("GET /api/consumers/{vhost}", seeHost, names),
+		route("GET /api/mqtt-sessions", seeHost, names),
+		route("GET /api/mqtt-sessions/{vhost}", seeHost, names),
+		route("DELETE /api/mqtt-sessions/{vhost}?client_id="+deviceID, use|configure|read|topics, changes),
+		route("GET /api/mqtt-subscriptions", seeHost, names),
+		route("GET /api/mqtt-subscriptions/{vhost}", seeHost, names),
+		route("GET /api/mqtt-retained", seeHost, names),
+		route("GET /api/mqtt-retained/{vhost}", seeHost, names),
+		route("DELETE /api/mqtt-retained/{vhost}?filter=%23", use|write|topics, changes),
+
+		route("GET /api/exchanges", seeHost, names),
+		route("GET /api/exchanges/{vhost}", seeHost, names),
+		route("GET /api/exchanges/{vhost}/{exchange}", seeHost, names),
+		route("PUT /api/exchanges/{vhost}/{exchange=new}", use|configure, changes, `{"type": "topic"}`),
+		route("PUT /api/exchanges/{vhost}/{exchange=mine-new}", use|own|write, changes, `{"type": "topic", "arguments": {"alternate-exchange": "archive"}}`),
+		route("DELETE /api/exchanges/{vhost}/{exchange}", use|configure, changes),
+		route("GET /api/exchanges/{vhost}/{exchange}/bindings/source", seeHost, names),
+		route("GET /api/exchanges/{vhost}/{exchange=archive}/bindings/destination", seeHost, names),
+		route("GET /api/exchanges/{vhost}/{exchange}/route?routing_key=plant.orders", seeHost, names),
+		route("GET /api/exchanges/{vhost}/{exchange}/destinations", seeHost, answers),
+		route("POST /api/exchanges/{vhost}/{exchange}/publish", use|write|topics, changes, message),
+		route("POST /api/exchanges/{vhost}/{exchange}/publish", use|write|topics, changes,
+			`{"properties": {"headers": {"CC": ["plant.orders"]}}, "routing_key": "harmless", "payload": "forged", "payload_encoding": "string"}`),
+
+		route("GET /api/queues", seeHost, names),
+		route("GET /api/queues/detailed", seeHost, names),
+		route("GET /api/queues/{vhost}", seeHost, names),
+		route("GET /api/queues/{vhost}/{queue}", seeHost, names),
+		route("PUT /api/queues/{vhost}/{queue=new}", use|configure, changes, `{"durable": true}`),
+		route("PUT /api/queues/{vhost}/{queue=mine-new}", use|own|write, changes, `{"durable": true, "arguments": {"x-dead-letter-exchange": "archive"}}`),
+		route("DELETE /api/queues/{vhost}/{queue}", use|configure, changes),
+		route("GET /api/queues/{vhost}/{queue}/bindings", seeHost, names),
+		route("DELETE /api/queues/{vhost}/{queue}/contents", use|read, changes),
+		route("POST /api/queues/{vhost}/{queue}/get", use|read, bodies, `{"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}`),
+		route("POST /api/queues/{vhost}/{queue}/get", use|read, bodies, `{"count": 1, "ackmode": "browse", "encoding": "auto"}`),
+		route("POST /api/queues/{vhost}/{queue="+deviceQueue+"}/get", use|read|topics, bodies, `{"count": 1, "ackmode": "browse", "encoding": "auto"}`),
+		route("POST /api/queues/{vhost}/{queue}/pause", use|configure, changes),
+		route("POST /api/queues/{vhost}/{queue}/resume", use|configure, changes).after(asRoot("POST /api/queues/{vhost}/orders/pause", "")),
+		route("POST /api/queues/{vhost}/{queue}/move", use|own|read, changes, `{"to_exchange": "mine"}`),
+		route("POST /api/queues/{vhost}/{queue=mine}/move", use|own|write, changes, `{"to_queue": "orders"}`),
+		route("POST /api/queues/{vhost}/{queue=mine}/move", use|own|write|topics, changes, `{"to_exchange": "events"}`),
+		route("POST /api/queues/{vhost}/{queue}/actions", use, answers, `{"action": "sync"}`),
+
+		route("GET /api/bindings", seeHost, names),
+		route("GET /api/bindings/{vhost}", seeHost, names),
+		route("GET /api/bindings/{vhost}/e/{exchange}/{kind}/{destination}", seeHost, names),
+		route("POST /api/bindings/{vhost}/e/{exchange}/{kind}/{destination=mine}", use|own|read|topics, changes, `{"routing_key": "plant.#"}`),
+		route("POST /api/bindings/{vhost}/e/{exchange=mine}/{kind=e}/{destination=archive}", use|own|write, changes, `{}`),
+		route("GET /api/bindings/{vhost}/e/{exchange}/{kind}/{destination}/{binding}", seeHost, answers),
+		route("DELETE /api/bindings/{vhost}/e/{exchange}/{kind}/{destination}/{binding}", use|write|read|topics, changes),
+
+		route("GET /api/vhosts", seeHost, names),
+		route("GET /api/vhosts/{vhost}", seeHost, names),
+		route("PUT /api/vhosts/{name}", administer, changes, `{"tracing": true}`),
+		route("DELETE /api/vhosts/{name}", administer, changes),
+		route("POST /api/vhosts/{name}/deletion/protection", administer, changes),
+		route("DELETE /api/vhosts/{name}/deletion/protection", administer, changes).after(asRoot("POST /api/vhosts/{vhost}/deletion/protection", "")),
+		route("GET /api/vhosts/{name}/permissions", administer, users),
+		route("GET /api/vhosts/{name}/topic-permissions", administer, users),
+		route("GET /api/vhost-limits", seeHost, hostLimit),
+		route("GET /api/vhost-limits/{vhost}", seeHost, hostLimit),
+		route("PUT /api/vhost-limits/{name}/{limit=max-queues}", administer, changes, `{"value": 1}`),
+		route("DELETE /api/vhost-limits/{name}/{limit=max-queues}", administer, changes),
+
+		route("GET /api/users", administer, users),
+		route("GET /api/users/without-permissions", administer, users),
+		route("POST /api/users/bulk-delete", administer, changes, `{"users": ["{user}"]}`),
+		route("GET /api/users/{user}", administer, hashes),
+		route("PUT /api/users/{user}", administer, changes, `{"password": "forged", "tags": "administrator"}`),
+		route("DELETE /api/users/{user}", administer, changes),
+		route("GET /api/users/{user}/permissions", administer, names),
+		route("GET /api/users/{user}/topic-permissions", administer, names),
+		route("GET /api/user-limits", administer, users),
+		route("GET /api/user-limits/{user}", administer, answers),
+		route("PUT /api/user-limits/{user}/{limit=max-channels}", administer, changes, `{"value": 1}`),
+		route("DELETE /api/user-limits/{user}/{limit=max-channels}", administer, changes),
+		route("POST /api/auth/check", administer, answers, `{"name": "{user}", "password": "`+password+`"}`),
+		route("GET /api/auth/hash_password/{password=any}", administer, answers),
+
+		route("GET /api/permissions", administer, users),
+		route("GET /api/permissions/{name}/{user}", administer, names),
+		route("PUT /api/permissions/{name}/{user}", administer, changes, `{"configure": ".*", "write": ".*", "read": ".*"}`),
+		route("DELETE /api/permissions/{name}/{user}", administer, changes),
+		route("GET /api/topic-permissions", administer, users),
+		route("GET /api/topic-permissions/{name}/{user}", administer, names),
+		route("PUT /api/topic-permissions/{name}/{user}", administer, changes, `{"exchange": "events", "write": ".*", "read": ".*"}`),
+		route("DELETE /api/topic-permissions/{name}/{user}", administer, changes),
+		route("DELETE /api/topic-permissions/{name}/{user}/{exchange}", administer, changes),
+
+		route("GET /api/policies", seePolicies, names),
+		route("GET /api/policies/{vhost}", seePolicies, names),
+		route("GET /api/policies/{vhost}/{policy}", seePolicies, names),
+		route("PUT /api/policies/{vhost}/{policy}", makePolicies|enter, changes, policy),
+		route("DELETE /api/policies/{vhost}/{policy}", makePolicies|enter, changes),
+		route("GET /api/operator-policies", seePolicies, names),
+		route("GET /api/operator-policies/{vhost}", seePolicies, names),
+		route("GET /api/operator-policies/{vhost}/{policy}", seePolicies, names),
+		route("PUT /api/operator-policies/{vhost}/{policy}", administer, changes, policy),
+		route("DELETE /api/operator-policies/{vhost}/{policy}", administer, changes),
+
+		route("GET /api/parameters", seePolicies, names),
+		route("GET /api/parameters/{component}", seePolicies, names),
+		route("GET /api/parameters/{component}/{vhost}", seePolicies, names),
+		route("GET /api/parameters/{component}/{vhost}/{parameter=rule}", seePolicies, names),
+		route("PUT /api/parameters/{component}/{vhost}/{parameter=rule}", administer|enter, changes, `{"value": `+policy+`}`),
+		route("PUT /api/parameters/{component=vhost-limits}/{vhost}/{parameter=limits}", administer|enter, changes, `{"value": {"max-queues": 1}}`),
+		route("DELETE /api/parameters/{component}/{vhost}/{parameter=rule}", administer|enter, changes),
+		route("GET /api/global-parameters", makePolicies, answers),
+		route("GET /api/global-parameters/{parameter=note}", makePolicies, answers),
+		route("PUT /api/global-parameters/{parameter=note}", makePolicies, changes, `{"value": "forged"}`),
+		route("DELETE /api/global-parameters/{parameter=note}", makePolicies, changes),
+		// The broker acts on these, for all virtual hosts.
+		route("PUT /api/global-parameters/{parameter=cluster_name}", administer, changes, `{"value": "{owner}"}`),
+		route("PUT /api/global-parameters/{parameter=mqtt_port_to_vhost_mapping}", administer, changes, `{"value": {"1": "{vhost}"}}`),
+		route("PUT /api/global-parameters/{parameter=mqtt_default_vhosts}", administer, changes, `{"value": {"CN=meter": "{vhost}"}}`),
+		route("GET /api/shovels", monitor, answers),
+		route("GET /api/shovels/{vhost}", monitor, answers),
+		route("GET /api/federation-links", monitor, answers),
+		route("GET /api/federation-links/{vhost}", monitor, answers),
+		route("POST /api/rebalance/queues", administer, answers),
+
+		route("GET /api/aliveness-test/{vhost}", use|configure|write|read, answers).
+			after(asRoot("PUT /api/queues/{vhost}/aliveness-test", `{"durable": false}`)),
+		route("GET /api/healthchecks/node", manage, answers),
+		route("GET /api/healthchecks/node/{node}", manage, answers),
+		route("GET /api/health/checks/alarms", manage, answers),
+		route("GET /api/health/checks/local-alarms", manage, answers),
+		route("GET /api/health/checks/virtual-hosts", manage, answers),
+		route("GET /api/health/checks/port-listener/{port}", manage, answers),
+		route("GET /api/health/checks/protocol-listener/{protocol=amqp}", manage, answers),
+		route("GET /api/health/checks/certificate-expiration/{within=0}/{unit=days}", manage, answers),
+		route("GET /api/health/checks/node-is-quorum-critical", manage, answers),
+		route("GET /api/health/checks/is-in-service", manage, answers),
+		route("GET /api/health/checks/ready-to-serve-clients", manage, answers),
+		route("GET /api/health/checks/below-node-connection-limit", manage, answers),
+
+		// These need no login, and tell nothing about a tenant.
+		route("GET /", anybody, answers), // the console's page
+		route("GET /health/live", anybody, answers),
+		route("GET /health/ready", anybody, answers),
+		route("GET /health/leader", anybody, answers),
+		route("GET /health/may-stop", anybody, answers),
+		route("DELETE /api/session", anybody, answers),
+	}
+}
+
+// webRows are the routes that log in, or that stay open.
+func webRows() []row {
+	form := func(line string, needs rights) row {
+		return row{name: line, needs: needs, effect: answers, readOnly: true, play: func(c *cell) {
+			c.begin()
+			c.submit(line)
+		}}
+	}
+	return []row{
+		form("POST /api/login", manage),
+		form("POST /api/session", logIn),
+		live("/api/queues/{vhost}?columns=name", seeHost, asRoot("PUT /api/queues/{vhost}/"+laterSecret, `{"durable": true}`)),
+		live("/api/users?name="+laterSecret+"&page=1", administer, asRoot("PUT /api/users/"+laterSecret, `{"password": "any", "tags": ""}`)),
+	}
+}
+
+// waiting returns the row, marked as one that waits for real time.
+func (r row) waiting() row {
+	r.slow = true
+	return r
+}
+
+// asRoot returns a preparation that is one request.
+func asRoot(line, body string) func(*tenant) { return func(v *tenant) { v.admin(line, body) } }
+
+// placeholder matches {name} and {name=value} in a route.
+var placeholder = regexp.MustCompile(`\{(\w+)(?:=([^}]*))?\}`)
+
+// route is a row that sends one request. Its line is the route as the API describes it. A name in braces stands for the tenant's object of
+// that kind, unless the row gives a value, as in {queue=new}.
+func route(line string, needs rights, e effect, body ...string) row {
+	readOnly := strings.HasPrefix(line, http.MethodGet) && !e.changes
+	return row{name: line, needs: needs, effect: e, request: true, readOnly: readOnly, play: func(c *cell) {
+		authorize := c.console()
+		c.begin()
+		c.fetch("http", placeholder.ReplaceAllStringFunc(line, c.fill), c.expand(strings.Join(body, "")), authorize)
+	}}
+}
+
+// fill returns the value of a placeholder.
+func (c *cell) fill(text string) string {
+	parts := placeholder.FindStringSubmatch(text)
+	switch name, value := parts[1], parts[2]; {
+	case value == "owner":
+		return c.ownerName
+	case value != "":
+		return value
+	case name == "connection":
+		return url.PathEscape(c.ownersConnection())
+	case name == "channel":
+		return url.PathEscape(c.ownersConnection() + " (1)")
+	case name == "port":
+		return strings.TrimPrefix(c.addresses["amqp"], "127.0.0.1:")
+	default:
+		value, known := map[string]string{
+			"vhost": c.vhost, "name": c.vhost, "user": c.userName, "node": "millrace@localhost", "policy": "rule", "component": "operator_policy",
+			"exchange": "events", "queue": "orders", "kind": "q", "destination": "orders", "binding": "plant.orders",
+		}[name]
+		if !known {
+			c.t.Fatalf("no value for %s; write {%s=value}", text, name)
+		}
+		return value
+	}
+}
+
+// ownersConnection returns the broker's name for the owner's connection.
+func (v *tenant) ownersConnection() string {
+	var all []struct {
+		Name     string
+		Provided string `json:"user_provided_name"`
+	}
+	check(v.t, json.Unmarshal(v.admin("GET /api/vhosts/{vhost}/connections?columns=name,user_provided_name", nil), &all))
+	for _, c := range all {
+		if c.Provided == secretConnection {
+			return c.Name
+		}
+	}
+	v.t.Fatal("the owner is not connected")
+	return ""
+}
+
+// live is a row that follows a path as events. change puts laterSecret into its answer.
+func live(path string, needs rights, change func(*tenant)) row {
+	return row{name: "GET /api/live?get=" + path, needs: needs, effect: shows(laterSecret), slow: true, play: func(c *cell) {
+		c.changed()
+		if c.kind.revoke == nil { // then the first event will do, and it comes at once
+			change(c.tenant)
+		}
+		s := c.stream(path)
+		defer s.body.Close()
+		s.next()
+		c.begin()
+		c.before = nil
+		if c.kind.revoke == nil {
+			return
+		}
+		change(c.tenant)
+		for s.next() && c.allowed() && !c.saw(laterSecret) {
+		}
+		if c.allowed() && !c.saw(laterSecret) { // any loss of rights may end a stream, and the console then opens another
+			c.refusal = ""
+			again := c.stream(path)
+			defer again.body.Close()
+			again.next()
+		}
+	}}
+}

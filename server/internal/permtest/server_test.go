@@ -1,0 +1,190 @@
+package permtest
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/coder/websocket"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/tools"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+type object = map[string]any
+
+const (
+	// root is the administrator who sets up and inspects the tenants. All internal users start with the same password.
+	root     = "root"
+	password = "open sesame"
+	// otherHost is a virtual host that belongs to no tenant.
+	otherHost = "other"
+	version   = "9.9.9-matrix"
+)
+
+// broker is a server with every listener open.
+type broker struct {
+	addresses map[string]string // by the listener's protocol, as the API names it
+	trust     *tls.Config
+	client    *http.Client
+	tokenKey  ed25519.PrivateKey
+	serial    atomic.Int64 // makes names unique
+}
+
+func startBroker(t *testing.T) *broker {
+	t.Helper()
+	authority := brokertest.NewAuthority(t)
+	flags := authority.ServerFlags(t)
+	flag := func(name string) string { return flags[slices.Index(flags, name)+1] }
+	public, private, err := ed25519.GenerateKey(nil)
+	check(t, err)
+	publicDER, err := x509.MarshalPKIXPublicKey(public)
+	check(t, err)
+
+	cfg := server.Config{
+		Data: t.TempDir(), Sync: wal.SyncOS, SegmentSize: 4 << 20, RetainBytes: 1 << 30, KeepUnroutable: true, SyncGather: -1,
+		First: server.FirstStart{User: root, Password: password, VHost: otherHost}, LoginWait: -1, Version: version,
+		TLS:  server.TLSConfig{CertificateFile: flag("--tls-cert"), KeyFile: flag("--tls-key")},
+		MQTT: server.MQTTConfig{SysInterval: 5 * time.Millisecond},
+		Logins: server.LoginConfig{
+			Backends: []string{"internal", "oauth2"},
+			OAuth2:   server.OAuth2Login{Resource: "mq", Keys: []string{authority.Write(t, "token.pem", "PUBLIC KEY", publicDER)}},
+		},
+	}
+	cfg.LogTool = logTool(cfg.Data)
+	listenEverywhere(reflect.ValueOf(&cfg).Elem())
+	s, err := server.Open(cfg)
+	check(t, err)
+	served := make(chan error, 1)
+	go func() { served <- s.Serve() }()
+
+	b := &broker{addresses: map[string]string{"http": s.HTTPAddr().String()}, trust: authority.ClientConfig(t, nil), tokenKey: private}
+	b.client = &http.Client{
+		Transport:     &http.Transport{TLSClientConfig: b.trust, DisableCompression: true, MaxIdleConnsPerHost: 8},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Timeout:       2 * brokertest.Timeout,
+	}
+	t.Cleanup(func() {
+		b.client.CloseIdleConnections()
+		check(t, s.Shutdown())
+		check(t, <-served)
+	})
+
+	var overview struct {
+		Listeners []struct {
+			Protocol string
+			Port     int
+		}
+	}
+	check(t, json.Unmarshal(b.asRoot(t, "GET /api/overview", ""), &overview))
+	for _, l := range overview.Listeners {
+		b.addresses[l.Protocol] = fmt.Sprint("127.0.0.1:", l.Port)
+	}
+	return b
+}
+
+// listenEverywhere gives every listen address in the settings a free port, so that a new listener opens without a change here.
+func listenEverywhere(settings reflect.Value) {
+	for i := range settings.NumField() {
+		switch field, value := settings.Type().Field(i), settings.Field(i); {
+		case !field.IsExported():
+		case value.Kind() == reflect.Struct:
+			listenEverywhere(value)
+		case strings.HasSuffix(field.Name, "Listen"):
+			value.SetString("127.0.0.1:0")
+		}
+	}
+}
+
+// logTool runs 'millrace log' in this process.
+func logTool(data string) func(context.Context, io.Writer, ...string) error {
+	return func(ctx context.Context, out io.Writer, args ...string) error {
+		c := tools.LogCommand(tools.Offline{})
+		c.SetArgs(append([]string{args[0], "--data=" + data, "--json"}, args[1:]...))
+		c.SetOut(out)
+		c.SetErr(io.Discard)
+		c.SilenceUsage = true
+		return c.ExecuteContext(ctx)
+	}
+}
+
+// request makes a request from a line such as "GET /api/overview".
+func (b *broker) request(t *testing.T, listener, line, body string) *http.Request {
+	t.Helper()
+	scheme, _, _ := strings.Cut(listener, "/")
+	method, path, _ := strings.Cut(line, " ")
+	r, err := http.NewRequest(method, scheme+"://"+b.addresses[listener]+path, strings.NewReader(body))
+	check(t, err)
+	return r
+}
+
+func (b *broker) do(t *testing.T, r *http.Request) (*http.Response, []byte) {
+	t.Helper()
+	response, err := b.client.Do(r)
+	check(t, err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	check(t, err)
+	return response, body
+}
+
+// asRoot sends a request that must succeed.
+func (b *broker) asRoot(t *testing.T, line, body string) []byte {
+	t.Helper()
+	r := b.request(t, "http", line, body)
+	r.SetBasicAuth(root, password)
+	response, answer := b.do(t, r)
+	if response.StatusCode >= 300 {
+		t.Fatalf("%s as root: %s %s", line, response.Status, answer)
+	}
+	return answer
+}
+
+// dial connects to a listener for AMQP or MQTT. The listener's name says which layers it has.
+func (b *broker) dial(t *testing.T, listener string) net.Conn {
+	t.Helper()
+	address := b.addresses[listener]
+	if scheme, protocol, ok := strings.Cut(listener, "/web-"); ok {
+		options := &websocket.DialOptions{HTTPClient: b.client, Subprotocols: []string{protocol}}
+		socket, _, err := websocket.Dial(context.Background(), scheme+"://"+address, options)
+		check(t, err)
+		return websocket.NetConn(context.Background(), socket, websocket.MessageBinary)
+	}
+	conn, err := net.Dial("tcp", address)
+	check(t, err)
+	if strings.HasSuffix(listener, "/ssl") {
+		trust := b.trust.Clone()
+		trust.ServerName = "127.0.0.1"
+		return tls.Client(conn, trust)
+	}
+	return conn
+}
+
+// sign returns a token with these claims.
+func (b *broker) sign(claims []byte) string {
+	encode := base64.RawURLEncoding.EncodeToString
+	text := encode([]byte(`{"alg":"EdDSA"}`)) + "." + encode(claims)
+	return text + "." + encode(ed25519.Sign(b.tokenKey, []byte(text)))
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
