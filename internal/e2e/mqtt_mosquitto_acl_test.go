@@ -123,7 +123,9 @@ func playACL(t *testing.T, c *acltest.Case, address, login string) map[string]ac
 			}
 		}
 		filters := append([]string{aclMarker}, client.Filters...)
-		filters[1] = fmt.Sprintf("$share/g%d/%s", i, filters[1])
+		if filters[1][0] != '$' { // Mosquitto 2.0.11 delivers no such topic to a group, whatever the ACL says
+			filters[1] = fmt.Sprintf("$share/g%d/%s", i, filters[1])
+		}
 		if !p.subscribe(filters...) {
 			t.Fatalf("%q cannot subscribe to the marker", client.User)
 		}
