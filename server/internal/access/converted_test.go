@@ -59,9 +59,9 @@ func TestConvertedACLAgreesWithAModelOfMosquitto(t *testing.T) {
 			}
 			for _, topic := range c.Topics {
 				for o, want := range map[access.Operation]bool{access.Write: c.MayWrite(client, topic), access.Read: c.MayRead(client, topic)} {
-					// Mosquitto lets a name with a slash stand for several levels. Millrace allows less there, and only there.
+					// Millrace allows less only where a name with a slash would stand for several levels, and for one reserved topic.
 					got := check(client.ID, o, routingkey.OfFilter(topic))
-					if got && !want || !got && want && !strings.Contains(client.User+client.ID, "/") {
+					if got && !want || !got && want && !strings.Contains(client.User+client.ID, "/") && topic != "$CONTROL" {
 						fail("%s %q is %v, want %v", o, topic, got, want)
 					}
 					if asked++; got {
@@ -88,11 +88,13 @@ func TestConvertedACLAgreesWithAModelOfMosquitto(t *testing.T) {
 }
 
 func TestConvertedACLKeepsMosquittosReservedTopics(t *testing.T) {
-	control, err := convert(t, "user ann\ntopic $SYS/#\n")
+	control, err := convert(t, "user ann\ntopic $SYS/#\ntopic $CONTROL/#\n")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for topic, want := range map[string]bool{"$SYS/broker/connection/host.bridge/state": true, "$SYS/broker/uptime": false, "$SYS": false} {
+	for topic, want := range map[string]bool{
+		"$SYS/broker/connection/host.bridge/state": true, "$SYS/broker/uptime": false, "$SYS": false, "$CONTROL": false,
+	} {
 		err := control.State().CheckTopic(access.Subject{User: "ann", VHost: "/", ClientID: "c"}, access.Write, "amq.topic", routingkey.OfFilter(topic))
 		if (err == nil) != want {
 			t.Errorf("%s: %v", topic, err)

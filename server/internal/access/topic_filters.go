@@ -95,12 +95,13 @@ func isTopicKey(o Operation, key string) bool {
 // bridgeState is the only part of $SYS that Mosquitto lets a client write.
 var bridgeState = topicFilter{levels: []filterLevel{{text: "$SYS"}, {text: "broker"}, {text: "connection"}, {kind: anyLevel}, {text: "state"}}}
 
-// reservedByMosquitto reports whether Mosquitto refuses a topic whatever its ACL says. It compares prefixes, not levels.
+// reservedByMosquitto reports whether Mosquitto refuses a topic whatever its ACL says. It compares prefixes, not levels. It
+// passes on the bare topic $CONTROL but never retains it, so that is refused too.
 func reservedByMosquitto(o Operation, key string) bool {
 	if o == Write && strings.HasPrefix(key, "$SYS") {
 		return !bridgeState.covers(Subject{}, o, key)
 	}
-	return strings.HasPrefix(key, "$share") || o == Write && strings.HasPrefix(key, "$CONTROL.")
+	return strings.HasPrefix(key, "$share") || o == Write && strings.HasPrefix(key, "$CONTROL")
 }
 
 // covers reports whether the filter matches every topic that an exact key stands for.
