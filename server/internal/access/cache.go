@@ -117,7 +117,7 @@ func (c *Cache) forget(generation uint64) {
 	}
 	*c = Cache{
 		control: c.control, who: c.who, generation: generation,
-		permission: c.control.State().permission(c.who.User, c.who.VHost),
+		permission: c.control.State().permissionOf(c.who),
 		anyTopics:  c.control.State().anyTopics(c.who.User, c.who.VHost),
 	}
 }

@@ -30,6 +30,14 @@ func (s *State) UserOf(id Identity) (User, bool) {
 	return a.user.clone(), true
 }
 
+// permissionOf returns what a subject may do, or nil. A deleted user does not get the permission of a new user with the same name.
+func (s *State) permissionOf(who Subject) *permission {
+	if a := s.users[who.User]; a != nil && a.user.ID == who.ID {
+		return a.permissions[who.VHost]
+	}
+	return nil
+}
+
 // Current returns the login with the tags that its user has in s. It reports false if the login has expired or the user was deleted.
 func (l *Login) Current(s *State, now time.Time) (Login, bool) {
 	if !l.Expires.IsZero() && !now.Before(l.Expires) {

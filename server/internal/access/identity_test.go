@@ -76,3 +76,13 @@ func TestARenewedLoginKeepsItsSourceOfPermissions(t *testing.T) {
 		t.Error("the login passed to a new user of the same name")
 	}
 }
+
+// A deleted user's connection may still handle input, or publish its will, before it closes.
+func TestADeletedUserDoesNotGetThePermissionsOfItsSuccessor(t *testing.T) {
+	control, login := logInAnn(t, access.Step{Name: "internal"})
+	cache := access.NewCache(control, login.In("/"))
+	apply(t, control, access.DeleteUser{Name: "ann"}, access.PutUser{User: access.User{Name: "ann", ID: 2}}, permit("ann", "/", ".*", ".*", ".*"))
+	if cache.Check(access.Write, access.Exchange("x")) == nil {
+		t.Error("the deleted user has the new user's permissions")
+	}
+}
