@@ -31,6 +31,8 @@ type Config struct {
 	WebSocketOrigins []string
 	// ProxyProtocol requires a PROXY protocol header, version 1 or 2, on all AMQP ports.
 	ProxyProtocol bool
+	// TrustedProxies are the IP addresses and networks (CIDR) that may connect to a port with the PROXY protocol; empty allows all.
+	TrustedProxies []string
 	// HTTPListen is the host:port of the management API, and HTTPSListen the same over TLS; empty means none. With HTTPOptional, the
 	// server starts even if the port of HTTPListen is taken.
 	HTTPListen, HTTPSListen string
@@ -128,9 +130,10 @@ func (c Config) Validate() error {
 	return errors.Join(faults...)
 }
 
-// validateAddresses checks the form of every listen address, and that there is one for AMQP.
+// validateAddresses checks the form of every address, and that there is one for AMQP to listen on.
 func (c Config) validateAddresses() error {
-	var faults []error
+	_, err := parseProxies(c.TrustedProxies)
+	faults := []error{err}
 	all := c.listeners()
 	if !slices.ContainsFunc(all, func(l listener) bool { return l.service == serviceAMQP }) {
 		all = slices.Insert(all, 0, listener{service: serviceAMQP}) // reported as an empty address

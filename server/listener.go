@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/pires/go-proxyproto"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
@@ -37,8 +35,9 @@ type listener struct {
 
 	proxy, secure, webSocket bool
 
-	origins []string     // pages that may open a WebSocket; empty allows all
-	http    *http.Server // nil unless the port serves WebSocket, the API or metrics
+	proxies []netip.Prefix // the only peers that may connect to a PROXY port; empty allows all
+	origins origins        // pages that may open a WebSocket; empty allows all
+	http    *http.Server   // nil unless the port serves WebSocket, the API or metrics
 }
 
 // answersProbes reports whether the port is one for the API or the metrics: see [web].
@@ -52,15 +51,15 @@ func (c *Config) listeners() []listener {
 	return slices.DeleteFunc([]listener{
 		{address: c.Listen, protocol: "amqp", service: serviceAMQP, proxy: c.ProxyProtocol},
 		{address: c.TLSListen, protocol: "amqp/ssl", service: serviceAMQP, proxy: c.ProxyProtocol, secure: true},
-		{address: c.WebSocketListen, protocol: "http/web-amqp", service: serviceAMQP, proxy: c.ProxyProtocol, webSocket: true, origins: c.WebSocketOrigins},
-		{address: c.WebSocketTLSListen, protocol: "https/web-amqp", service: serviceAMQP, proxy: c.ProxyProtocol, secure: true, webSocket: true, origins: c.WebSocketOrigins},
+		{address: c.WebSocketListen, protocol: "http/web-amqp", service: serviceAMQP, proxy: c.ProxyProtocol, webSocket: true, origins: newOrigins(c.WebSocketOrigins)},
+		{address: c.WebSocketTLSListen, protocol: "https/web-amqp", service: serviceAMQP, proxy: c.ProxyProtocol, secure: true, webSocket: true, origins: newOrigins(c.WebSocketOrigins)},
 		{address: c.HTTPListen, protocol: "http", service: serviceAPI, optional: c.HTTPOptional},
 		{address: c.HTTPSListen, protocol: "https", service: serviceAPI, secure: true},
 		{address: c.MetricsListen, protocol: "http/prometheus", service: serviceMetrics},
 		{address: m.Listen, protocol: "mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, optional: m.Optional},
-		{address: m.WebSocketListen, protocol: "http/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, webSocket: true, origins: m.WebSocketOrigins},
+		{address: m.WebSocketListen, protocol: "http/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, webSocket: true, origins: newOrigins(m.WebSocketOrigins)},
 		{address: m.TLSListen, protocol: "mqtt/ssl", service: serviceMQTT, proxy: m.ProxyProtocol, secure: true},
-		{address: m.WebSocketTLSListen, protocol: "https/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, secure: true, webSocket: true, origins: m.WebSocketOrigins},
+		{address: m.WebSocketTLSListen, protocol: "https/web-mqtt", service: serviceMQTT, proxy: m.ProxyProtocol, secure: true, webSocket: true, origins: newOrigins(m.WebSocketOrigins)},
 	}, func(l listener) bool { return l.address == "" })
 }
 
@@ -79,7 +78,14 @@ func (s *Server) listen(cfg *Config) error {
 		serviceMQTT: {"MQTT", "--mqtt"}, serviceAPI: {"management API", "--http"}, serviceMetrics: {name: "metrics"},
 	}
 	s.web.anonymous = newAnonymousConns(cfg.MemoryLimit, s.logger)
+	proxies, err := parseProxies(cfg.TrustedProxies)
+	if err != nil {
+		return err
+	}
 	for _, l := range cfg.listeners() {
+		if l.proxy {
+			l.proxies = proxies
+		}
 		for _, l.address = range addresses(l.address) {
 			switch err, of := s.bind(l), names[l.service]; {
 			case err == nil:
@@ -101,6 +107,9 @@ func (s *Server) bind(l listener) (err error) {
 	if l.Listener, err = listenOn(l.address, s.logger); err != nil {
 		return err
 	}
+	if len(l.proxies) > 0 {
+		l.Listener = proxiesOnly{l.Listener, l.proxies, s.logger}
+	}
 	if l.answersProbes() || l.webSocket {
 		l.Listener = httpPort{l.Listener, s.web.anonymous, l.secure}
 	}
@@ -108,15 +117,7 @@ func (s *Server) bind(l listener) (err error) {
 		l.Listener = admitting{l.Listener, s}
 	}
 	if l.proxy {
-		timeout := time.Duration(-1) // the front end's handshake deadline covers the header
-		if l.webSocket {
-			timeout = headerTimeout
-		}
-		l.Listener = &proxyproto.Listener{
-			Listener: l.Listener, ReadHeaderTimeout: timeout,
-			ReadBufferSize: 256, // the front ends rely on this bound on the bytes read ahead
-			ConnPolicy:     func(proxyproto.ConnPolicyOptions) (proxyproto.Policy, error) { return proxyproto.REQUIRE, nil },
-		}
+		l.Listener = s.requireProxyHeader(&l)
 	}
 	if l.secure {
 		l.Listener = tls.NewListener(l.Listener, s.certificates.config(l.service != serviceAPI)) // API users log in with passwords

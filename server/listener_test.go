@@ -90,7 +90,7 @@ func (via transport) dial(t *testing.T, s *running) (net.Conn, error) {
 	conn.SetDeadline(time.Now().Add(eventTimeout))
 	if via.proxy != 0 {
 		if _, err := proxyproto.HeaderProxyFromAddrs(via.proxy, &net.TCPAddr{IP: via.source, Port: 4711}, address).WriteTo(conn); err != nil {
-			t.Fatal(err)
+			return nil, err
 		}
 	}
 	if via.tls != nil {
@@ -220,19 +220,17 @@ func TestProxyPortsRefuseClientsWithoutAHeader(t *testing.T) {
 	}
 }
 
-func TestLoopbackUsersAreCheckedAgainstTheProxyHeader(t *testing.T) {
+func TestAClientBehindAProxyIsNeverLocal(t *testing.T) {
 	t.Parallel()
-	s, _ := startAllPorts(t, server.Config{ProxyProtocol: true, LoopbackUsers: []string{"ann"}})
-	for _, webSocket := range []bool{false, true} {
-		for _, source := range []net.IP{net.IPv4(127, 0, 0, 1), remoteClient} {
-			conn, err := transport{proxy: 1, source: source, webSocket: webSocket}.open(t, s, annsPassword)
-			if (err == nil) != source.IsLoopback() {
-				t.Errorf("from %v, WebSocket %v: %v", source, webSocket, err)
+	s, client := startAllPorts(t, server.Config{ProxyProtocol: true, TrustedProxies: []string{"127.0.0.1"}, LoopbackUsers: []string{"ann"}})
+	for name, via := range map[string]transport{"tcp": {}, "tls": {tls: client}, "ws": {webSocket: true}, "wss": {tls: client, webSocket: true}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			via.proxy, via.source = 1, net.IPv4(127, 0, 0, 1)
+			if _, err := via.open(t, s, annsPassword); reason(err) != loginRefused {
+				t.Errorf("got %v", err)
 			}
-			if err == nil {
-				conn.Close()
-			}
-		}
+		})
 	}
 }
 

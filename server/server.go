@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -195,6 +196,7 @@ func (s *Server) serve(l *listener, conn net.Conn) {
 func (s *Server) frontConfig(cfg *Config) *frontend.Config {
 	front := frontend.NewConfig(s.broker, &s.conns, s.logger)
 	front.StallTimeout = cmp.Or(cfg.StallTimeout, front.StallTimeout)
+	front.ProxiesListed = slices.ContainsFunc(s.listeners, func(l *listener) bool { return len(l.proxies) > 0 })
 	return &front
 }
 

@@ -10,15 +10,14 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
 // webSocketServer serves AMQP or MQTT over WebSocket, at any path. Without a list of origins any page may connect: permissions depend on
 // the login inside the protocol, not on cookies. A client certificate is the exception, because a browser may send one on its own.
 func (s *Server) webSocketServer(l *listener) *http.Server {
-	options := &websocket.AcceptOptions{Subprotocols: []string{"amqp", "binary"}, InsecureSkipVerify: len(l.origins) == 0}
-	for _, origin := range l.origins {
-		options.OriginPatterns = append(options.OriginPatterns, originPattern(origin))
-	}
+	options := &websocket.AcceptOptions{Subprotocols: []string{"amqp", "binary"}, InsecureSkipVerify: true} // upgrade checks the origin
 	if l.service == serviceMQTT {
 		options.Subprotocols = []string{"mqtt", "mqttv3.1"}
 	}
@@ -39,24 +38,19 @@ func (s *Server) webSocketServer(l *listener) *http.Server {
 	return server
 }
 
-// originPattern returns a configured origin as browsers send it: without spaces, a final slash or the default port.
-func originPattern(origin string) string {
-	origin = strings.TrimSuffix(strings.TrimSpace(origin), "/")
-	switch scheme, _, _ := strings.Cut(origin, "://"); scheme {
-	case "http":
-		return strings.TrimSuffix(origin, ":80")
-	case "https":
-		return strings.TrimSuffix(origin, ":443")
-	}
-	return origin
-}
-
 // upgrade turns a request into a WebSocket and serves the client until it disconnects.
 func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, options *websocket.AcceptOptions) {
 	if l.service == serviceMQTT && !strings.Contains(strings.Join(r.Header.Values("Sec-WebSocket-Protocol"), ","), "mqtt") {
 		http.Error(w, "the sub-protocol mqtt must be offered", http.StatusBadRequest)
 		return
 	}
+	admitted, trusted := l.origins.check(r)
+	if !admitted {
+		s.logger.Warn("WebSocket refused", "peer", r.RemoteAddr, "origin", r.Header.Get("Origin"), "error", "the origin is not listed")
+		http.Error(w, "the origin is not listed", http.StatusForbidden)
+		return
+	}
+	relayed := !trusted || frontend.IsForwarded(r)
 	socket, err := websocket.Accept(w, r, options)
 	if err != nil {
 		// Accept has sent the response, but a browser hides it from the page. Health checks send no origin.
@@ -71,7 +65,10 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 	r.Header = nil          // it may be large, and r lasts as long as the connection
 	socket.SetReadLimit(-1) // frames and packets have their own limits
 	in, out := net.Pipe()
-	c := webSocketConn{websocket.NetConn(s.underWay, socket, websocket.MessageBinary), out, r.Context().Value(connKey{}).(net.Conn)}
+	c := webSocketConn{
+		Conn: websocket.NetConn(s.underWay, socket, websocket.MessageBinary), input: out, below: r.Context().Value(connKey{}).(net.Conn),
+		relayed: relayed,
+	}
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	reading.Go(func() {
@@ -87,7 +84,12 @@ type webSocketConn struct {
 	net.Conn
 	input net.Conn // the read end of the pipe
 	below net.Conn // the TCP, PROXY or TLS connection
+
+	relayed bool // opened by a reverse proxy, or by a browser for a foreign page
 }
+
+// Relayed implements [frontend.Relay].
+func (c webSocketConn) Relayed() bool { return c.relayed }
 
 // NetConn returns the connection that carries the WebSocket.
 func (c webSocketConn) NetConn() net.Conn { return c.below }

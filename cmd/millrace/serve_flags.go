@@ -69,6 +69,7 @@ func (f *serveFlags) listeners(flags *pflag.FlagSet) {
 	flags.StringVar(&f.cfg.WebSocketTLSListen, "amqp-wss", "", "`address` for AMQP over WebSocket with TLS")
 	flags.StringSliceVar(&f.cfg.WebSocketOrigins, "amqp-ws-origins", nil, "`origins` of web pages that may use AMQP over WebSocket, such as https://shop.example; without any, all may")
 	flags.BoolVar(&f.cfg.ProxyProtocol, "amqp-proxy-protocol", false, "require a PROXY protocol header, which names the real client, on all AMQP ports")
+	flags.StringSliceVar(&f.cfg.TrustedProxies, "trusted-proxies", nil, "`addresses` and networks, such as 10.0.0.0/24, that may connect to ports with the PROXY protocol; without any, all may")
 	flags.StringVar(&f.http, "http", defaultHTTP, "`address` of the management API, or none")
 	flags.StringVar(&f.cfg.HTTPSListen, "https", "", "`address` of the management API over TLS, usually port 15671")
 	f.declareMQTT(flags)

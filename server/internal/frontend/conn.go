@@ -25,6 +25,8 @@ type Config struct {
 	StallTimeout time.Duration
 	// AuthFailureDelay delays the reply to a failed login (ERR-10). A negative value disables it.
 	AuthFailureDelay time.Duration
+	// ProxiesListed says that only trusted proxies reach the ports that take a PROXY header.
+	ProxiesListed bool
 }
 
 // NewConfig returns the default configuration for connections to b.

@@ -29,7 +29,10 @@ func (c *Conn) Handshake(timeout time.Duration) error {
 		if proxy.ProxyHeader() == nil {
 			return errors.New("no valid PROXY header")
 		}
-		id.Loopback = id.Loopback && isLoopback(proxy.Raw().RemoteAddr()) // another machine can claim any address
+		id.Loopback = false // whatever the header says: its sender may be passing on what a client claims
+	}
+	if relay, ok := c.net.(Relay); ok && relay.Relayed() {
+		id.Loopback = false
 	}
 	secure, ok := layer[*tls.Conn](c.net)
 	if !ok {
@@ -49,6 +52,23 @@ func (c *Conn) Handshake(timeout time.Duration) error {
 	return nil
 }
 
+// Relay is a connection whose peer may be acting for a client elsewhere. Such a client is not local, whatever the peer's address.
+type Relay interface{ Relayed() bool }
+
+// loginSource returns the address that failed logins count for. That is the one in a PROXY header only if the proxy is listed or on this
+// machine. Otherwise a client could escape its delay, or impose one on another address.
+func (c *Conn) loginSource() string {
+	proxy, ok := layer[*proxyproto.Conn](c.net)
+	if !ok {
+		return c.facts.Peer
+	}
+	sender := proxy.Raw().RemoteAddr()
+	if _, named := proxy.RemoteAddr().(*net.TCPAddr); named && (c.Config.ProxiesListed || isLoopback(sender)) {
+		return c.facts.Peer
+	}
+	return sender.String()
+}
+
 // isLoopback reports whether a peer is on this machine. A connection that is not TCP is.
 func isLoopback(a net.Addr) bool {
 	tcp, ok := a.(*net.TCPAddr)
@@ -59,7 +79,7 @@ func isLoopback(a net.Addr) bool {
 // To slow down password guessing, Login waits first if logins from the same address have failed, and delays a refusal
 // (ERR-10). It returns [ErrLoginRefused], or the error of an interrupted wait.
 func (c *Conn) Login(with access.Credentials, invalid error) (access.Login, error) {
-	b, peer := c.Config.Broker, c.facts.Peer
+	b, peer := c.Config.Broker, c.loginSource()
 	if wait := b.LoginWait(peer); wait > 0 {
 		c.Logger().Info("login waits, for others from its address have failed", "wait", wait)
 		if err := c.Pause(wait); err != nil {

@@ -244,6 +244,7 @@ func start(t *testing.T, cfg server.Config, p protocol, tr transport) *fixture {
 	switch tr {
 	case overProxy:
 		cfg.ProxyProtocol, cfg.MQTT.ProxyProtocol = true, true
+		cfg.LoopbackUsers = []string{} // a client behind a proxy is not local
 	case overWebSocket:
 		cfg.WebSocketListen, cfg.MQTT.WebSocketListen = anyPort, anyPort
 	}

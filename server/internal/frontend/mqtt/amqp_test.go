@@ -181,15 +181,20 @@ func TestAProxySaysWhoConnects(t *testing.T) {
 	t.Parallel()
 	_, address := start(t, server.Config{MQTT: server.MQTTConfig{ProxyProtocol: true}, LoginWait: -1})
 	versions(t, func(t *testing.T, v mqtt.Version) {
-		for header, want := range map[string]mqtt.ReasonCode{
-			"PROXY TCP4 192.0.2.1 192.0.2.2 1000 1883\r\n": mqtt.BadUserNameOrPassword, // guest may only connect from localhost
-			"PROXY TCP4 127.0.0.1 127.0.0.1 1000 1883\r\n": mqtt.Success,
-			"PROXY UNKNOWN\r\n":                            mqtt.Success,
+		var clients []*peer
+		for _, header := range []string{
+			"PROXY TCP4 192.0.2.1 192.0.2.2 1000 1883\r\n",
+			"PROXY TCP4 127.0.0.1 127.0.0.1 1000 1883\r\n",
+			"PROXY UNKNOWN\r\n",
+			"\r\n\r\n\x00\r\nQUIT\n\x20\x00\x00\x00", // version 2, LOCAL
 		} {
 			c := dial(t, address, v)
 			c.send([]byte(header), hello(v, "proxied"))
-			if got := c.connack().Code; got != want {
-				t.Errorf("%q: %v, want %v", header, got, want)
+			clients = append(clients, c)
+		}
+		for i, c := range clients {
+			if got := c.connack().Code; got != mqtt.BadUserNameOrPassword { // guest may only connect from this machine
+				t.Errorf("header %d: %v", i, got)
 			}
 		}
 		c := dial(t, address, v)

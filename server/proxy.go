@@ -1,0 +1,71 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pires/go-proxyproto"
+)
+
+// parseProxies parses the addresses and networks of Config.TrustedProxies.
+func parseProxies(list []string) (networks []netip.Prefix, err error) {
+	for _, text := range list {
+		text = strings.TrimSpace(text)
+		if ip, failed := netip.ParseAddr(text); failed == nil {
+			networks = append(networks, netip.PrefixFrom(ip.Unmap(), ip.Unmap().BitLen()))
+		} else if network, failed := netip.ParsePrefix(text); failed == nil && !network.Addr().Is4In6() {
+			networks = append(networks, network)
+		} else {
+			err = errors.Join(err, fmt.Errorf("trusted proxy %q is neither an IP address nor a network such as 10.0.0.0/24", text))
+		}
+	}
+	return networks, err
+}
+
+// requireProxyHeader adds the PROXY layer to a port.
+func (s *Server) requireProxyHeader(l *listener) net.Listener {
+	if len(l.proxies) == 0 && !ipOf(l.Addr()).IsLoopback() {
+		s.logger.Warn("any machine that reaches this PROXY port can claim any client address; set --trusted-proxies", "address", l.Addr())
+	}
+	timeout := time.Duration(-1) // the front end's handshake deadline covers the header
+	if l.webSocket {
+		timeout = headerTimeout
+	}
+	return &proxyproto.Listener{
+		Listener: l.Listener, ReadHeaderTimeout: timeout,
+		ReadBufferSize: 256, // the front ends rely on this bound on the bytes read ahead
+		ConnPolicy:     func(proxyproto.ConnPolicyOptions) (proxyproto.Policy, error) { return proxyproto.REQUIRE, nil },
+	}
+}
+
+// proxiesOnly is a port that accepts connections only from trusted proxies.
+type proxiesOnly struct {
+	net.Listener
+	trusted []netip.Prefix
+	logger  *slog.Logger
+}
+
+// Accept implements net.Listener.
+func (p proxiesOnly) Accept() (net.Conn, error) {
+	for {
+		conn, err := p.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		peer := ipOf(conn.RemoteAddr())
+		if slices.ContainsFunc(p.trusted, func(network netip.Prefix) bool { return network.Contains(peer) }) {
+			return conn, nil
+		}
+		p.logger.Warn("connection refused: the peer is not a trusted proxy", "peer", conn.RemoteAddr(), "address", p.Addr())
+		conn.Close()
+	}
+}
+
+// ipOf returns the IP address of a TCP endpoint, without its zone.
+func ipOf(a net.Addr) netip.Addr { return a.(*net.TCPAddr).AddrPort().Addr().Unmap().WithZone("") }
