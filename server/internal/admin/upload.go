@@ -96,7 +96,7 @@ func (r *request) admitJSON(text []byte) error {
 	if bodyLimitOf(r.path).bulk {
 		limit, of = math.MaxInt64, "that follows from --memory-limit"
 		if memory := r.api.Broker.Alarms().MemoryLimit(); memory > 0 {
-			limit = max(memory/valueCost, minBulkValues)
+			limit = max(memory/2/valueCost, minBulkValues) // half of the limit
 		}
 	}
 	switch {

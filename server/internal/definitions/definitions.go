@@ -154,7 +154,7 @@ func Parse(file string, data []byte) (*Definitions, error) {
 	defs.readGlobalParameters(r)
 	r.reportNested()
 	r.reportUnknown()
-	defs.Notes = format(d.notes.list, maxFaultsShown)
+	defs.Notes = d.notes.format(maxFaultsShown)
 	defs.Skipped = d.skipped
 	if err := d.faults.Err(); err != nil {
 		return nil, err

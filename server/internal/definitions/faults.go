@@ -7,8 +7,14 @@ import (
 	"strings"
 )
 
-// Faults lists all faults of a file, in its order.
-type Faults struct{ list []fault }
+// Faults lists the faults of a file, in its order.
+type Faults struct {
+	list  []fault // the first maxFaultsKept that were found
+	count int
+}
+
+// maxFaultsKept bounds the memory of a file that is nothing but faults.
+const maxFaultsKept = 10_000
 
 type fault struct {
 	where Where
@@ -22,23 +28,26 @@ const maxFaultsShown, maxSkippedShown = 10, 100
 // Error returns a fault a line, as in
 //
 //	definitions.json:12:7: queues[3].arguments.x-message-ttl: expected integer, got longstr
-func (e *Faults) Error() string { return strings.Join(format(e.list, maxFaultsShown), "\n") }
+func (e *Faults) Error() string { return strings.Join(e.format(maxFaultsShown), "\n") }
 
 // Lines returns what Error does, line by line, and more of it.
-func (e *Faults) Lines() []string { return format(e.list, maxSkippedShown) }
+func (e *Faults) Lines() []string { return e.format(maxSkippedShown) }
 
 // Join adds the faults of another.
-func (e *Faults) Join(other *Faults) { e.list = append(e.list, other.list...) }
+func (e *Faults) Join(other *Faults) {
+	e.list = append(e.list, other.list...)
+	e.count += other.count
+}
 
 // format formats findings in the order of the file, and counts those beyond most. Finding line numbers searches the whole file for each
 // line, which may have many megabytes.
-func format(found []fault, most int) []string {
-	sorted := slices.SortedStableFunc(slices.Values(found), func(a, b fault) int { return cmp.Compare(a.where.at, b.where.at) })
+func (e *Faults) format(most int) []string {
+	sorted := slices.SortedStableFunc(slices.Values(e.list), func(a, b fault) int { return cmp.Compare(a.where.at, b.where.at) })
 	var lines []string
 	for _, f := range sorted[:min(len(sorted), most)] {
 		lines = append(lines, f.where.String()+": "+f.text)
 	}
-	if more := len(sorted) - most; more > 0 {
+	if more := e.count - most; more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more", more))
 	}
 	return lines
@@ -54,7 +63,9 @@ func (e *Faults) Err() error {
 
 // Add adds a fault of something that stands in a file.
 func (e *Faults) Add(where Where, format string, args ...any) {
-	e.list = append(e.list, fault{where, fmt.Sprintf(format, args...)})
+	if e.count++; len(e.list) < maxFaultsKept {
+		e.list = append(e.list, fault{where, fmt.Sprintf(format, args...)})
+	}
 }
 
 // Where is a place in a file. Line and column are computed when it is printed.

@@ -117,7 +117,7 @@ type record struct {
 
 // record reads an object; nil fields are as good as none.
 func (p place) record() *record {
-	r := &record{place: p, fields: make(map[string]place), before: len(p.document.faults.list)}
+	r := &record{place: p, fields: make(map[string]place), before: p.document.faults.count}
 	for name, m := range p.members {
 		if r.names = append(r.names, name); m.value.kind != null {
 			r.fields[name] = m
@@ -191,7 +191,7 @@ func (r *record) optionalText(name string) (string, bool) {
 }
 
 // hasNoFaults reports whether nothing is wrong with the record so far.
-func (r *record) hasNoFaults() bool { return len(r.document.faults.list) == r.before }
+func (r *record) hasNoFaults() bool { return r.document.faults.count == r.before }
 
 func (r *record) flag(name string, otherwise bool) bool {
 	if m, ok := r.field(name); ok && m.is(boolean) {

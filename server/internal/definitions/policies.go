@@ -130,11 +130,11 @@ func (d *Definitions) readParameters(r *record) {
 // readVHostLimits reads the limits of a virtual host. They may stand beside its name and among the parameters;
 // those that come later count.
 func (d *Definitions) readVHostLimits(value place, vhost string) {
-	faults := len(value.document.faults.list)
+	faults := value.document.faults.count
 	limits := VHostLimits{Where: value.where(), VHost: vhost, Limits: value.limits()}
 	var nobody access.State
 	_, err := nobody.With(access.SetVHostLimits{VHost: vhost, Limits: limits.Limits})
-	if err != nil && len(value.document.faults.list) == faults {
+	if err != nil && value.document.faults.count == faults {
 		value.fault("%s", errors.Unwrap(err))
 	}
 	d.VHostLimits = slices.DeleteFunc(d.VHostLimits, func(other VHostLimits) bool { return other.VHost == vhost })
