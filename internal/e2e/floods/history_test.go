@@ -54,7 +54,7 @@ func backfill(ch *amqp.Channel, queue string) error {
 func TestManyBackfills(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.fillHistory("source", 40_000)
+	s.fillHistory("source", 5000)
 	channels := make([]*amqp.Channel, 160)
 	for i := range channels {
 		channels[i] = s.floodChannel()

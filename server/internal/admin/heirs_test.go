@@ -70,3 +70,34 @@ func TestReplayLeavesOutClientStateAndUnreadableQueues(t *testing.T) {
 	}
 	f.want(401, "POST", "/api/replay/%2F", `{"queue":"secret","to_queue":"q"}`)
 }
+
+func TestMoveNeedsPermissionForItsQueueAndMemory(t *testing.T) {
+	f := newFixture(t)
+	f.addUser("ann", []string{"management"})
+	f.declareAs("guest", "source", "")
+	f.declareAs("guest", "victim", "")
+	f.publish("source", "m")
+	permit := func(write string, memory int64) {
+		if err := f.broker.ChangeAccess(
+			access.SetPermission{Permission: access.Permission{User: "ann", VHost: "/", Write: write, Read: ".*"}},
+			access.SetVHostLimits{VHost: "/", Limits: access.Limits{access.MaxClientMemory: memory}},
+		); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.user = "ann"
+	for _, c := range []struct {
+		write  string
+		memory int64
+		answer string
+	}{
+		{"^amq.default$", 1 << 30, "write access to queue 'victim'"},
+		{".*", 1 << 20, string(access.MaxClientMemory)},
+		{".*", 1 << 30, `"moved":1`},
+	} {
+		permit(c.write, c.memory)
+		if text := f.ask("POST", "/api/queues/%2F/source/move", `{"to_queue":"victim"}`).Body.String(); !strings.Contains(text, c.answer) {
+			t.Errorf("write %q, memory %d: %s, want %s", c.write, c.memory, text, c.answer)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/message"
@@ -87,7 +88,10 @@ func moveMessages(r *request) (any, error) {
 	}
 	var result broker.MoveResult
 	err = r.connected(func(c *connection) (err error) {
-		address := c.addresser(&to)
+		address, err := r.addresser(c, &to)
+		if err != nil {
+			return err
+		}
 		defer address.close()
 		result, err = c.session.Move(q.Name, int(count), address.of, func() error {
 			if active := r.api.Broker.Alarms().Active(); active&alarm.Disk != 0 { // a move writes each message again
@@ -111,35 +115,58 @@ func moveMessages(r *request) (any, error) {
 	return answer, nil
 }
 
-// addresser finds the addresses of the messages of one move or replay.
+// moveBytes is the memory that a move or a replay needs for its batch. It needs twice the size of its largest message as well.
+const moveBytes = 3 << 20
+
+// addresser decides, for one move or replay, whether each message may go and where to.
 type addresser struct {
-	to    *destination
-	host  *broker.VHost
-	heirs *topology.Heirs
-	err   error // why a message got no address; the operation must end
+	to      *destination
+	client  *connection
+	heirs   *topology.Heirs
+	reserve func(bytes int) error
+	largest int   // the size of the largest message so far
+	err     error // why a message got no address; the operation must end
 }
 
-// addresser returns an addresser, which the caller must close.
-func (c *connection) addresser(to *destination) *addresser {
-	return &addresser{to: to, host: c.VHost(), heirs: c.Heirs()}
+// addresser returns an addresser, which the caller must close. The connection gives its memory back.
+func (r *request) addresser(c *connection, to *destination) (*addresser, error) {
+	a := &addresser{to: to, client: c, heirs: c.Heirs(), reserve: c.Reserve}
+	if r.local { // the operator must be able to move messages when clients have used up the memory
+		a.reserve = func(int) error { return nil }
+	}
+	return a, a.reserve(moveBytes)
 }
 
 func (a *addresser) close() { a.heirs.Close() }
 
-// of is a [broker.Addresser]. A dead letter has no origin if another user's queue has taken that name.
-func (a *addresser) of(m *message.Message) (broker.Address, bool) {
+// of is a [broker.Addresser].
+func (a *addresser) of(m *message.Message) (to broker.Address, ok bool) {
+	if size := m.Size(); a.err == nil && size > a.largest {
+		a.err, a.largest = a.reserve(2*(size-a.largest)), size
+	}
+	if a.err == nil {
+		to, ok, a.err = a.find(m)
+	}
+	// Under another key than the queue's name a message could forge a topic, so it needs the permission that a binding would.
+	if ok && a.err == nil && to.Queue != "" && to.Key != to.Queue {
+		a.err = a.client.MayUse(access.Write, access.Queue(router.CleanName(to.Queue)))
+	}
+	return to, ok && a.err == nil
+}
+
+// find returns a message's address. A dead letter has no origin if another user's queue has taken that name.
+func (a *addresser) find(m *message.Message) (to broker.Address, ok bool, err error) {
 	if !a.to.origin {
-		address := a.to.Address
-		if a.to.keepKey {
-			address.Key = string(m.Keys.RoutingKey())
+		if to = a.to.Address; a.to.keepKey {
+			to.Key = string(m.Keys.RoutingKey())
 		}
-		return address, true
+		return to, true, nil
 	}
-	address, ok := origin(m)
-	if q := a.host.QueueNamed(router.CleanName(address.Queue)); ok && q != nil && a.err == nil {
-		ok, a.err = a.heirs.Inherits(q, m.Link.Original)
+	to, ok = origin(m)
+	if q := a.client.VHost().QueueNamed(router.CleanName(to.Queue)); ok && q != nil {
+		ok, err = a.heirs.Inherits(q, m.Link.Original)
 	}
-	return address, ok && a.err == nil
+	return to, ok, err
 }
 
 // origin returns the queue in which a dead letter last died, and the routing key that it had there. Its present key may be the

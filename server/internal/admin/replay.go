@@ -249,7 +249,10 @@ func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitma
 		atOnce = max(1, min(atOnce, int(p.rate/10)))
 	}
 	return r.connected(func(c *connection) error {
-		address := c.addresser(&p.to)
+		address, err := r.addresser(c, &p.to)
+		if err != nil {
+			return err
+		}
 		defer address.close()
 		n := replayed{Kind: "replayed"}
 		batch := make([]uint64, atOnce)
