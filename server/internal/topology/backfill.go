@@ -90,6 +90,9 @@ func (c *Caller) bindWithPast(b *router.Binding, q *queue.Queue, source *router.
 		return err
 	}
 	defer endTurn()
+	if err := h.AwaitIndex(); err != nil { // before KeepHistory, which holds up checkpoints
+		return err
+	}
 	meter := past.Meter{Account: h.Memory.Clients}
 	defer meter.Release()
 	defer h.of.cfg.KeepHistory()()
