@@ -191,7 +191,7 @@ func (b *Broker) closeGone(users map[string]bool, hosts []*state.Host) {
 		case slices.Contains(hosts, c.host):
 			c.sink.CloseConnection(topology.Gone(c.vhost.Name))
 		case users[c.user.Name] && c.user.deletedIn(b.Access()):
-			c.sink.CloseConnection(userDeleted(c.user.Name))
+			c.sink.CloseConnection(refusal.Errorf(refusal.Gone, "user '%s' is deleted", c.user.Name))
 		}
 	}
 }

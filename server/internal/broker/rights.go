@@ -110,16 +110,12 @@ func (b *Broker) accessChanged(before, after *access.State) {
 // be held.
 func (c *Connection) review() {
 	vh, login := c.vhost, c.login.Load()
-	ended := c.loginEnded()
-	if ended != nil {
-		c.rights.expiresAt.Store(1)
-		c.sink.CloseConnection(ended)
-	}
+	ended := c.endInvalidLogin()
 	if consumers, requesters := c.receivers(); len(consumers)+len(requesters) > 0 {
 		var barred *refusal.Error
-		if ended != nil || c.MayStay() != nil {
+		if ended || c.MayStay() != nil {
 			barred = refusal.Errorf(refusal.Forbidden, "access to vhost '%s' refused for user '%s'", vh.Name, c.user.Name)
-			c.revokeReplies(requesters, barred, ended == nil)
+			c.revokeReplies(requesters, barred, !ended)
 		}
 		permits := access.NewCache(vh.broker.state.Control, login.In(vh.Name))
 		for _, consumer := range consumers {
@@ -128,7 +124,7 @@ func (c *Connection) review() {
 				why, _ = errors.AsType[*refusal.Error](permits.Check(access.Read, access.Queue(consumer.QueueName())))
 			}
 			if why != nil {
-				c.revoke(consumer, why, ended == nil)
+				c.revoke(consumer, why, !ended)
 			}
 		}
 	}
@@ -139,19 +135,17 @@ func (c *Connection) review() {
 	}
 }
 
-// loginEnded returns why the login is no longer valid, or nil.
-func (c *Connection) loginEnded() *refusal.Error {
-	if c.user.deletedIn(c.vhost.broker.Access()) {
-		return userDeleted(c.user.Name)
+// endInvalidLogin reports whether the login has expired or its user was deleted. If so, the connection is closing and may read nothing more.
+func (c *Connection) endInvalidLogin() bool {
+	switch {
+	case c.user.deletedIn(c.vhost.broker.Access()): // closeGone closes the connection
+	case c.expired():
+		c.sink.CloseConnection(LoginExpired) // a renewal could still stop the timer
+	default:
+		return false
 	}
-	if c.expired() {
-		return LoginExpired
-	}
-	return nil
-}
-
-func userDeleted(name string) *refusal.Error {
-	return refusal.Errorf(refusal.Gone, "user '%s' is deleted", name)
+	c.rights.expiresAt.Store(1)
+	return true
 }
 
 // receivers returns the connection's consumers, and its channels that consume direct replies.
