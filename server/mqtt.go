@@ -43,6 +43,8 @@ type MQTTConfig struct {
 	// Prefetch and ReceiveMaximum limit the unacknowledged messages to and from a client; the defaults are 100 and 1,024. TopicAliases
 	// defaults to 16; negative allows none. MaxRetained limits the retained messages per virtual host; zero means no limit.
 	Prefetch, ReceiveMaximum, TopicAliases, MaxRetained int
+	// MaxSubscriptions limits the subscriptions of a session; the default is 100,000.
+	MaxSubscriptions int
 	// MaxKeepAlive limits the keep alive of 5.0 clients; zero means no limit. LoginTimeout is the time allowed for CONNECT. SysInterval is
 	// the time between updates of the $SYS topics; negative disables them. Both default to 10 s.
 	MaxKeepAlive, LoginTimeout, SysInterval time.Duration
@@ -55,7 +57,7 @@ func (c *Config) mqtt() mqtt.Config {
 		Certificate: access.CertificateName{From: access.CertificateSource(c.CertificateName)}, Logger: c.Logger, Version: c.Version,
 		ClientIDFrom: access.CertificateSource(c.MQTT.ClientIDFrom), PlainUserNames: c.MQTT.PlainUserNames, Unauthorized: mqtt.Unauthorized(c.MQTT.Unauthorized),
 		Exchange: c.MQTT.Exchange, ResponsePrefix: c.MQTT.ResponsePrefix, Prefetch: c.MQTT.Prefetch, ReceiveMaximum: c.MQTT.ReceiveMaximum,
-		TopicAliases: c.MQTT.TopicAliases, MaxRetained: c.MQTT.MaxRetained,
+		TopicAliases: c.MQTT.TopicAliases, MaxRetained: c.MQTT.MaxRetained, MaxSubscriptions: c.MQTT.MaxSubscriptions,
 		MaxKeepAlive: c.MQTT.MaxKeepAlive, LoginTimeout: c.MQTT.LoginTimeout, SysInterval: c.MQTT.SysInterval,
 	}
 	if c.MaxMessageSize > 0 {

@@ -32,6 +32,7 @@ func (f *serveFlags) declareMQTT(flags *pflag.FlagSet) {
 	flags.IntVar(&m.ReceiveMaximum, "mqtt-receive-maximum", 1024, "unacknowledged messages of QoS 1 and 2 that an MQTT client may send")
 	flags.IntVar(&m.TopicAliases, "mqtt-topic-aliases", 16, "topic aliases of an MQTT connection in each direction")
 	flags.IntVar(&m.MaxRetained, "mqtt-max-retained", 0, "retained messages in a virtual host; 0 means no limit")
+	flags.IntVar(&m.MaxSubscriptions, "mqtt-max-subscriptions", 100_000, "subscriptions of an MQTT session")
 	flags.DurationVar(&m.MaxKeepAlive, "mqtt-max-keep-alive", 0, "longest keep alive of clients of MQTT 5.0; 0 means no limit")
 	flags.DurationVar(&m.LoginTimeout, "mqtt-login-timeout", 10*time.Second, "time that an MQTT client has to send CONNECT")
 	flags.DurationVar(&m.SysInterval, "mqtt-sys-interval", 10*time.Second, "time between updates of the $SYS topics; 0 disables them")

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -26,6 +27,20 @@ var clientStateKey = HoldingKey{Exchange: "", Purpose: queue.ForClientState}
 type clientState struct {
 	queue *queue.Queue // nil until it is declared
 	byKey map[string]segment.LSN
+	peak  int // the most keys that byKey has had
+}
+
+// KeyBytes estimates the memory of a key with the given length, which counts towards [Memory.Objects]. It includes the entry that a front
+// end may keep in an index of its own. Values stay in the log.
+func KeyBytes(length int) int64 { return 112 + int64(length) }
+
+// remove removes a key. A map never shrinks, so remove replaces one that is mostly empty.
+func (s *clientState) remove(key string) {
+	const small = 1024
+	s.peak = max(s.peak, len(s.byKey))
+	if delete(s.byKey, key); s.peak > small && len(s.byKey) < s.peak/4 {
+		s.byKey, s.peak = maps.Collect(maps.All(s.byKey)), 0
+	}
 }
 
 // The first byte of a value's record.
@@ -84,13 +99,17 @@ func (h *Host) applyState(c *stateChange, lsn segment.LSN) {
 // setState discards the key's old value and points the key at record lsn, or removes it if lsn is 0.
 func (h *Host) setState(key string, lsn segment.LSN) {
 	s := &h.Queues.clients
-	if old, ok := s.byKey[key]; ok {
+	old, had := s.byKey[key]
+	if had {
 		s.queue.Discard(old)
 	}
-	if lsn == 0 {
-		delete(s.byKey, key)
-	} else {
-		s.byKey[key] = lsn
+	if lsn != 0 {
+		if s.byKey[key] = lsn; !had {
+			h.Memory.Objects.Add(KeyBytes(len(key)))
+		}
+	} else if had {
+		s.remove(key)
+		h.Memory.Objects.Add(-KeyBytes(len(key)))
 	}
 	h.leader.ClientState(key, lsn)
 }

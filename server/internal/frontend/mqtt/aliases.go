@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -12,6 +13,8 @@ type topicAliases struct {
 	topics []string // alias i+1 stands for topics[i]
 	used   []uint64 // clock at each alias's last use
 	clock  uint64
+
+	assigned atomic.Int32 // len(topics), for other goroutines
 }
 
 // name returns the topic and properties to send for a message. A new topic gets a free alias if there is one, and
@@ -27,6 +30,7 @@ func (n *topicAliases) name(topic []byte, p mqtt.Properties) ([]byte, mqtt.Prope
 	at := len(n.topics)
 	if at < n.most {
 		n.topics, n.used = append(n.topics, ""), append(n.used, 0)
+		n.assigned.Add(1)
 	} else {
 		at = slices.Index(n.used, slices.Min(n.used))
 	}
@@ -50,7 +54,7 @@ func (c *conn) resolveAlias(m *mqtt.Publish) error {
 		for len(c.aliases) < int(alias) {
 			c.aliases = append(c.aliases, "")
 		}
-		c.aliases[alias-1] = string(m.Topic)
+		c.aliases[alias-1] = string(m.Topic[:min(len(m.Topic), maxTopic+1)]) // a topic that is too long stays too long
 		return nil
 	}
 	if int(alias) > len(c.aliases) || c.aliases[alias-1] == "" {

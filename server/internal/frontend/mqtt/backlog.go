@@ -182,7 +182,7 @@ func (w *writer) advance(s *search) (found []retained) {
 			found = append(found, retained{record: record, of: s.of})
 		}
 	})
-	if len(found) == 0 && s.from != "" && len(w.Buf) > 0 {
+	if len(found) == 0 && s.from != "" && w.gathered() > 0 {
 		w.flush(w.Flush) // the search may take long
 	}
 	sortByRecord(found)
@@ -207,7 +207,7 @@ func (w *writer) sendRetained() {
 		o.mu.Lock()
 		o.mu.backlog.ready = o.mu.backlog.ready[1:]
 		o.mu.Unlock()
-		if len(w.Buf) >= writeSize {
+		if w.gathered() >= writeSize {
 			w.flush(w.Flush)
 		}
 	}

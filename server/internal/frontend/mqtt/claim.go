@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -23,6 +24,12 @@ func (w *writer) claim(m *mqtt.Publish, body []byte, d *queue.Delivery) error {
 	}
 	var key string
 	var packet []byte
+	if c.stored && len(body) > writeSize {
+		if err := c.Client.Reserve(2 * len(body)); err != nil { // the packet, and its copy in the batch
+			return err
+		}
+		defer c.Client.Release(2 * len(body))
+	}
 	if c.stored {
 		key, packet = packetKey(schema.MQTTClaimed, c.Facts().ClientID, m.ID), append(mqtt.AppendPublishHead(nil, mqtt.V5, m, len(body)), body...)
 	}
@@ -48,20 +55,26 @@ func (c *conn) resendClaimed() error {
 	if len(s.claimed) == 0 {
 		return nil
 	}
-	var records []segment.LSN
+	records := make(map[uint16]segment.LSN)
 	vh.Queues.Lock()
 	for _, id := range s.claimed {
-		records = append(records, vh.StateRecord(packetKey(schema.MQTTClaimed, s.key.name, id)))
+		records[id] = vh.StateRecord(packetKey(schema.MQTTClaimed, s.key.name, id))
 	}
 	vh.Queues.Unlock()
-	slices.Sort(records)
-	if err := c.server.broker.AwaitSafe(records[len(records)-1]); err != nil {
+	ids := s.claimed
+	slices.SortFunc(ids, func(a, b uint16) int { return cmp.Compare(records[a], records[b]) })
+	if err := c.server.broker.AwaitSafe(records[ids[len(ids)-1]]); err != nil {
 		return err
 	}
 	view := c.server.broker.NewView()
 	defer view.Release()
 	s.claimed = nil // the outbox takes them
-	for _, record := range records {
+	for i, id := range ids {
+		if err := c.awaitAnswers(); err != nil { // together they may be far too large for memory
+			s.claimed = append(s.claimed, ids[i:]...)
+			return err
+		}
+		record := records[id]
 		if err := view.Read(record, c.repeat); err != nil {
 			c.Logger().Error("message cannot be read from the log", "lsn", record, "error", err)
 		}

@@ -56,6 +56,7 @@ type conn struct {
 type published struct {
 	message message.Message
 	terms   message.MQTT
+	staged  int64 // object memory reserved for keys of client state that are not flushed yet
 }
 
 // ending is a reason to close a connection.
@@ -145,6 +146,12 @@ func (c *conn) read() error {
 		}
 		if err == nil || c.Client != nil {
 			err = cmp.Or(err, c.flush())
+		}
+		if err == nil && c.Client != nil {
+			if len(data) > 2*len(readBuffer{}) {
+				c.published = nil // it points into the input
+			}
+			err = c.countInput(len(rest) < len(data))
 		}
 		if err == nil {
 			err = c.awaitAnswers()
@@ -253,7 +260,10 @@ func (c *conn) packet(p mqtt.Packet, wire []byte) error {
 		}
 		return c.handleAck(ack)
 	case mqtt.SUBSCRIBE:
-		return c.subscribe(p)
+		if err := c.subscribe(p); err != nil {
+			return err
+		}
+		return c.awaitAnswers() // a few bytes can ask for all $SYS topics
 	case mqtt.UNSUBSCRIBE:
 		return c.unsubscribe(p)
 	case mqtt.PINGREQ:
@@ -300,6 +310,7 @@ func (c *conn) flush() error {
 	}
 	err := c.withRoom(c.Client.Flush)
 	c.Client.Handled()
+	c.releaseStaged()
 	return err
 }
 
@@ -362,6 +373,8 @@ func (c *conn) CloseConnection(why *refusal.Error) {
 	code := mqtt.AdministrativeAction
 	if why == broker.LoginExpired {
 		code = mqtt.MaximumConnectTime
+	} else if why.Limit {
+		code = mqtt.QuotaExceeded
 	} else if why.Cause == refusal.Forbidden {
 		code = mqtt.NotAuthorized
 	}

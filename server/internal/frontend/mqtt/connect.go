@@ -173,6 +173,13 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	}
 	asked, expiry := c.expiry(p)
 	c.stored = expiry > 0
+	var lastWill *will
+	if p.Will != nil {
+		lastWill = newWill(p.Will, login)
+	}
+	if err := c.checkSession(id, expiry, lastWill); err != nil {
+		return c.refuseRegistered(mqtt.QuotaExceeded, err.Error())
+	}
 	one, refused, err := c.enterIfAllowed(id, p.Clean)
 	if refused != nil {
 		return c.refuseRegistered(mqtt.NotAuthorized, refused.Error())
@@ -187,7 +194,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 		c.session = nil
 		return c.refuseRegistered(mqtt.ServerUnavailable, err.Error())
 	}
-	err = c.storeConnect(p, expiry, login)
+	err = c.storeConnect(expiry, lastWill)
 	// CONNACK promises the will, the session, and the end of the one before. An earlier connection may have changed the session without
 	// waiting for the sync, so this wait also justifies the packets that resume resends and the acks that resendAck repeats.
 	if err == nil && (wasStored || present || one.stored) {
@@ -289,12 +296,10 @@ func (c *conn) takeSession(one *session, clean bool) (present bool, err error) {
 }
 
 // storeConnect logs that the client is connected, with the expiry and the will that it asks for.
-func (c *conn) storeConnect(p *mqtt.Connect, expiry uint32, login access.SavedLogin) error {
+func (c *conn) storeConnect(expiry uint32, w *will) error {
 	s := c.session
-	s.expiry, s.leftAt, s.adopted, s.will, s.dirty = expiry, 0, false, nil, true
-	if p.Will != nil {
-		s.will = newWill(p.Will, login)
-	}
+	s.expiry, s.leftAt, s.adopted, s.will, s.dirty = expiry, 0, false, w, true
+	s.recount()
 	var unneeded []broker.StateChange
 	if expiry == 0 { // from now on its packet identifiers are freed only in memory
 		unneeded = append(s.forgetPackets(schema.MQTTReceived, s.received), s.forgetPackets(schema.MQTTReleased, s.released)...)
@@ -324,6 +329,7 @@ func (c *conn) endSession() {
 	if s.will != nil && (s.willAt() <= s.leftAt || c.replacedByCleanStart()) {
 		c.publishOwnWill()
 	}
+	c.releaseStaged()
 	c.endChannel()
 	c.Client.Close()
 	c.Client.Gone()

@@ -12,6 +12,11 @@
 // server timer publishes the delayed wills of offline sessions and expires them. lifecycle.go says how a session follows
 // the imports, deletions and undos of its queue.
 //
+// # Memory
+//
+// Whatever a client can make grow counts towards the memory of its virtual host: sessions and retained messages in limits.go, a
+// connection's buffers in buffers.go. Retained messages are found while they are sent; see backlog.go.
+//
 // # Goroutines
 //
 // Each connection has a reader, initially the caller of [Server.Serve], which owns its state unless noted otherwise. The

@@ -1,6 +1,10 @@
 package mqtt
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
 
 // input reads from a connection into a pooled buffer, so that an idle connection has none. It keeps only the start of
 // an incomplete packet. It implements [frontend.ReadBuffer].
@@ -9,6 +13,10 @@ type input struct {
 	buffer *readBuffer // borrowed while input is handled
 	probe  bool        // the next read goes to first
 	first  [1]byte
+
+	// Client memory in bytes; see buffers.go.
+	counted  int32 // for the reader's buffers
+	reserved int32 // for the large packet in kept
 }
 
 type readBuffer [32 << 10]byte
@@ -27,8 +35,18 @@ func (in *input) read(c *conn) ([]byte, error) {
 	if len(in.kept) == 0 {
 		return in.Room()[:n], nil
 	}
-	in.kept = append(in.kept, in.buffer[:n]...) // grows with the input, whatever length the packet claims
+	in.grow(n)
+	in.kept = append(in.kept, in.buffer[:n]...)
 	return in.kept, nil
+}
+
+// grow makes room for n more bytes of a large packet. The room grows with the input, whatever length the packet claims, and ends one read
+// behind the packet.
+func (in *input) grow(n int) {
+	if in.reserved > 0 && len(in.kept)+n > cap(in.kept) {
+		size, _ := mqtt.PacketSize(in.kept)
+		in.kept = append(make([]byte, 0, min(2*len(in.kept), size)+len(readBuffer{})), in.kept...)
+	}
 }
 
 func (in *input) Room() []byte {
@@ -50,10 +68,11 @@ func (in *input) Idle() {
 
 // keep saves the start of an incomplete packet, and returns the buffer to the pool.
 func (in *input) keep(rest []byte) {
-	switch {
+	switch next, _ := mqtt.PacketSize(rest); {
 	case len(rest) == 0:
 		in.kept = nil
-	case len(in.kept) > 0:
+	case len(rest) == len(in.kept): // the packet is still incomplete
+	case len(in.kept) > 0 && cap(in.kept) <= 2*max(next, len(readBuffer{})): // the next packet can use the buffer
 		in.kept = in.kept[:copy(in.kept, rest)]
 	default:
 		in.kept = append([]byte(nil), rest...)

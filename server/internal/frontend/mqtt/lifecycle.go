@@ -96,6 +96,7 @@ func (s *Server) release(one *session, failed error) {
 	if failed != nil && !s.deleted(one.key.vhost) {
 		s.logger.Error("session not stored; trying again", "client", one.key.name, "vhost", one.key.vhost.Name, "error", failed)
 	}
+	one.recount()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if one.conn = nil; one.left != nil {

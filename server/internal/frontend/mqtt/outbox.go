@@ -28,7 +28,8 @@ type outbox struct {
 		quota   int  // limit for unfinished
 		stuck   bool // the next message must wait until one in flight completes
 		writing bool
-		closed  bool // nothing more may be added
+		closed  bool  // nothing more may be added
+		counted int32 // client memory in bytes; see buffers.go
 		ended   chan struct{}
 	}
 }
@@ -64,6 +65,7 @@ func (o *outbox) add(c *conn, encode func(dst []byte) []byte) {
 func (o *outbox) backedUp(c *conn) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.recountLocked(c)
 	return len(o.mu.frames) > frontend.MaxReplyBytes || len(o.mu.answers) > c.server.cfg.ReceiveMaximum+o.mu.quota
 }
 
@@ -182,6 +184,7 @@ func (c *conn) Deliver(ds []queue.Delivery) {
 		return
 	}
 	o.mu.deliveries = append(o.mu.deliveries, ds...)
+	o.recountLocked(c)
 }
 
 // Refuse implements [broker.Sink]. The reader has already handled the refusal.

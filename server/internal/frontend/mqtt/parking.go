@@ -130,9 +130,11 @@ func (c *conn) serveWoken() {
 
 // rest parks the connection if possible. If it returns true, the calling goroutine must no longer use the connection.
 func (c *conn) rest() bool {
-	if len(c.in.kept) > 0 || !c.out.rest() {
+	if len(c.in.kept) > 0 || !c.out.rest(c) {
 		return false
 	}
+	c.Client.FreeBatch()
+	c.recount(&c.in.counted, c.inputBytes())
 	c.Shrink()
 	fd, ok := c.Descriptor()
 	if !ok || !c.Client.Rest() {
@@ -171,7 +173,7 @@ func (c *conn) rest() bool {
 }
 
 // rest frees the outbox's memory and reports whether it did. It fails if output is being written or waits for a sync.
-func (o *outbox) rest() bool {
+func (o *outbox) rest(c *conn) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.mu.writing || len(o.mu.answers) > 0 {
@@ -180,6 +182,7 @@ func (o *outbox) rest() bool {
 	if o.mu.answers = nil; len(o.mu.sent) == 0 {
 		o.mu.sent = nil
 	}
+	o.recountLocked(c)
 	return true
 }
 

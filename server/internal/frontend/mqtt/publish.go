@@ -80,8 +80,14 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 	if fault := c.checkTopic(m); fault != nil {
 		return c.refusePublish(m, fault)
 	}
-	if c.version == mqtt.V5 && m.QoS > 0 && c.exceedsRetainedLimit(m) {
-		return c.refusePublish(m, mqtt.Errorf(mqtt.QuotaExceeded, "there are %d retained messages already", c.server.cfg.MaxRetained))
+	if fault := c.admitRetained(m); fault != nil {
+		if c.version == mqtt.V5 && m.QoS > 0 {
+			return c.refusePublish(m, fault)
+		}
+		c.publishUnretained(m, fault)
+	}
+	if fault := c.admitPacketID(m); fault != nil {
+		return c.refusePublish(m, fault)
 	}
 	routed, err := c.stage(m)
 	var refused *refusal.Error
@@ -163,27 +169,9 @@ func (c *conn) checkTopic(m *mqtt.Publish) *mqtt.Error {
 	return nil
 }
 
-// exceedsRetainedLimit reports whether retaining m would exceed the limit on retained messages.
-func (c *conn) exceedsRetainedLimit(m *mqtt.Publish) bool {
-	most := c.server.cfg.MaxRetained
-	if most == 0 || !m.Retain || len(m.Payload) == 0 {
-		return false
-	}
-	_ = c.Client.Flush() // count earlier messages too; the next flush reports any error
-	kept := c.server.topicsOf(c.Client.VHost())
-	return kept.len() >= most && kept.record(string(m.Topic)) == 0
-}
-
 // stage stages a message.
 func (c *conn) stage(m *mqtt.Publish) (routed bool, err error) {
-	if c.published == nil {
-		c.published = &published{}
-	}
-	if c.exceedsRetainedLimit(m) {
-		m.Retain = false
-		c.drop("there are too many retained messages: only present subscribers get it", m.Topic)
-	}
-	terms, now := &c.published.terms, c.lastInput
+	terms, now := &c.publisher().terms, c.lastInput
 	terms.QoS, terms.Retain, terms.Topic, terms.Origin = m.QoS, m.Retain, m.Topic, 0
 	if c.session != nil && c.session.subscriptions.noLocal > 0 { // a delayed will has no session
 		terms.Origin = originOf(c.session.key.name)
@@ -214,6 +202,9 @@ func (c *conn) stage(m *mqtt.Publish) (routed bool, err error) {
 
 // checkProperties rejects properties that a client may not send, and removes the topic alias, which is local to the connection.
 func (c *conn) checkProperties(terms *message.MQTT) error {
+	if err := checkPropertyLimits(terms.Properties); err != nil {
+		return err
+	}
 	alias := false
 	for p := range terms.Properties.All() {
 		switch p.ID {
@@ -255,7 +246,11 @@ func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
 	if !hasCode || rule == alwaysClose || fault.Code == mqtt.ProtocolError || fault.Code == mqtt.TopicNameInvalid && len(m.Topic) <= maxTopic {
 		return fault
 	}
-	c.Logger().Warn("publish refused", "error", fault.Error())
+	if fault.Code == mqtt.QuotaExceeded {
+		c.drop(fault.Text, m.Topic) // a limit refuses messages by the thousand
+	} else {
+		c.Logger().Warn("publish refused", "error", fault.Error())
+	}
 	c.ackInTurn(c.reason(mqtt.Ack{Type: ackType(m), ID: m.ID, Code: fault.Code}, fault.Text))
 	return nil
 }
@@ -429,7 +424,7 @@ func (c *conn) deferPublish(wire []byte) error {
 		c.SetBlocked(c.Config.Alarms.Active())
 	}
 	c.deferred = append(c.deferred, wire...)
-	if len(c.deferred) > maxDeferred {
+	if len(c.deferred) > maxDeferred || len(c.deferred) > countStep && !c.Client.HasSpareMemory() {
 		return c.awaitAlarms()
 	}
 	c.SetReadDeadline(time.Now().Add(pollInterval))

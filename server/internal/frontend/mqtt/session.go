@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -38,6 +39,10 @@ type session struct {
 	released      []uint16      // our packet identifiers that wait for PUBCOMP
 	claimed       []uint16      // our packet identifiers with a stored message, while offline; see claim.go
 	backlog       *backlog      // retained messages still to be sent, while offline; usually nil
+
+	// The footprint in the accounts; see limits.go. Any goroutine may read countedObjects.
+	countedObjects atomic.Int32
+	countedClients int32
 
 	stored    bool // the log has a record of the session
 	dirty     bool // that record is out of date

@@ -86,6 +86,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 // after a crash can tell a group that has lost its last member from an imported one.
 func (c *conn) storeSubscriptions(before []byte) error {
 	s := c.session
+	s.recount()
 	now := s.groups()
 	regrouped := !bytes.Equal(now, before)
 	if !regrouped && !s.dirty {
@@ -125,6 +126,11 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 		if name := findQueue(s.key); name != "" { // it was imported or restored during this connection
 			s.queue, s.durable, s.dirty = name, true, true
 			c.loadSubscriptions()
+		}
+	}
+	if s.subscriptions.named(sub.name()) == nil {
+		if err := c.checkSubscription(sub); err != nil {
+			return 0, false, err
 		}
 	}
 	before := s.subscriptions.put(sub) // the writer needs it before its first message arrives

@@ -17,6 +17,8 @@ type subscriptions struct {
 
 	// Counts of subscriptions: shared; non-shared with QoS above 0; with No Local; to $SYS topics.
 	shared, acked, noLocal, sys int32
+	// The estimated memory of the non-shared and the shared subscriptions.
+	ownBytes, sharedBytes int32
 }
 
 // fewSubscriptions is the longest list without an index. Searching it takes about a microsecond.
@@ -90,7 +92,8 @@ func (s *subscriptions) removeLocked(name string) *subscription {
 func (s *subscriptions) count(sub *subscription, by int32) {
 	if sub.group != "" {
 		s.shared += by
-	} else if sub.QoS > 0 {
+		s.sharedBytes += by * int32(sub.size())
+	} else if s.ownBytes += by * int32(sub.size()); sub.QoS > 0 {
 		s.acked += by
 	}
 	if sub.NoLocal {

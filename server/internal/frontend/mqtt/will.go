@@ -75,6 +75,7 @@ func (s *Server) publishWill(one *session) error {
 		return err
 	}
 	defer c.channel.Close()
+	defer c.releaseStaged()
 	return c.sendWill(one, c.Client.Flush)
 }
 
@@ -84,6 +85,9 @@ func (c *conn) sendWill(one *session, flush func() error) error {
 	w := one.will
 	m := w.message()
 	c.lastInput = c.server.broker.Now() // the message expiry starts now
+	if fault := c.admitRetained(&m); fault != nil {
+		c.publishUnretained(&m, fault)
+	}
 	if _, err := c.stage(&m); err != nil {
 		c.server.dropWill(one, err)
 		return nil

@@ -25,6 +25,8 @@ type writer struct {
 
 	settled []queue.Tag // deliveries to ack: sent with QoS 0, or not deliverable to the client
 	needs   segment.LSN // the gathered bytes may be sent once this record is safe
+	spliced int         // gathered bytes that are not in Buf
+	counted int32       // client memory in bytes; see buffers.go
 }
 
 // writeSize is how much is gathered for one write, unless nothing more is waiting.
@@ -43,7 +45,10 @@ func (c *conn) borrowWriter() *writer {
 
 func (w *writer) returnToPool() {
 	s := w.conn.server
-	w.conn = nil
+	w.conn.recount(&w.counted, 0)
+	if w.conn = nil; cap(w.frames) > writeSize {
+		w.frames = nil
+	}
 	clear(w.deliveries)
 	clear(w.matched)
 	w.Idle()
@@ -72,17 +77,31 @@ func (w *writer) flushAll() {
 
 // encode encodes the output taken from the outbox, and writes whenever atOnce bytes are buffered.
 func (w *writer) encode(atOnce int) {
-	w.Buf = append(w.Buf, w.frames...)
+	w.gather(w.frames, nil)
 	for i := range w.deliveries {
 		if !w.delivery(&w.deliveries[i]) {
 			w.putBack(w.deliveries[i:])
 			break
 		}
-		if len(w.Buf) >= atOnce {
+		if w.gathered() >= atOnce {
 			w.flush(w.FlushFull)
 		}
 	}
 }
+
+// gather adds a body, or other bytes that stay valid until the next flush. It does not copy large ones, so a client that does not read
+// holds no copy of them. Output that [conn.SendNow] takes is always copied.
+func (w *writer) gather(piece []byte, d *queue.Delivery) {
+	if len(piece) > frontend.SpliceFrom && w.ShouldSplice(len(piece)) {
+		w.Splice(piece, d)
+		w.spliced += len(piece)
+	} else {
+		w.Buf = append(w.Buf, piece...)
+	}
+}
+
+// gathered returns the size of the next write.
+func (w *writer) gathered() int { return len(w.Buf) + w.spliced }
 
 // take moves the pending output from the outbox to the writer. If there is none, it clears writing and returns false.
 func (w *writer) take() bool {
@@ -103,7 +122,7 @@ func (w *writer) takeLocked() bool {
 		if len(o.mu.deliveries) == 0 && cap(o.mu.deliveries) > 1 {
 			o.mu.deliveries = nil
 		}
-		if o.mu.ended != nil {
+		if o.recountLocked(w.conn); o.mu.ended != nil {
 			close(o.mu.ended)
 			o.mu.ended = nil
 		}
@@ -198,7 +217,11 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	if m.QoS == 2 && d != nil && d.Consumer.Tag != "" {
 		if err := w.claim(m, p.Body, d); err != nil {
-			c.Interrupt(&ending{code: mqtt.ImplementationError, text: err.Error()})
+			why := &ending{code: mqtt.ImplementationError, text: err.Error()}
+			if fault := quotaError(err); fault != nil {
+				why.code = fault.Code
+			}
+			c.Interrupt(why)
 			return true
 		}
 	}
@@ -211,7 +234,8 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		w.properties = append(w.properties[:0], m.Properties...)
 		m.Topic, m.Properties = c.named.name(m.Topic, w.properties)
 	}
-	w.Buf = append(mqtt.AppendPublishHead(w.Buf, c.version, m, len(p.Body)), p.Body...)
+	w.Buf = mqtt.AppendPublishHead(w.Buf, c.version, m, len(p.Body))
+	w.gather(p.Body, d)
 	return true
 }
 
@@ -230,7 +254,7 @@ func (w *writer) number(m *mqtt.Publish, lsn segment.LSN, d *queue.Delivery, kep
 	m.ID = uint16(1 + lsn%(1<<16-1))
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if _, used := o.mu.sent[m.ID]; used || o.mu.unfinished >= o.mu.quota {
+	if _, used := o.mu.sent[m.ID]; used || o.mu.unfinished >= w.windowLocked(m.QoS) {
 		o.mu.stuck = true
 		return false
 	}
@@ -242,13 +266,24 @@ func (w *writer) number(m *mqtt.Publish, lsn segment.LSN, d *queue.Delivery, kep
 	return true
 }
 
+// windowLocked returns how many messages may be in flight. QoS 2 messages go one by one while there is no memory to store their packet
+// identifiers.
+func (w *writer) windowLocked(qos uint8) int {
+	if c := w.conn; qos == 2 && c.stored && c.Client.VHost().Memory.Objects.CheckMargin() != nil {
+		return 1
+	}
+	return w.conn.out.mu.quota
+}
+
 // flush writes the gathered bytes with write, once they may be sent.
 func (w *writer) flush(write func() int) {
 	c, b := w.conn, w.conn.server.broker
-	if len(w.Buf) > 0 && w.needs > b.Synced() && b.AwaitSafe(w.needs) != nil {
+	if w.gathered() > 0 && w.needs > b.Synced() && b.AwaitSafe(w.needs) != nil {
 		w.Fail()
 	}
+	w.recount()
 	c.server.sent.bytes.Add(uint64(write()))
+	w.spliced = 0
 	w.settle()
 }
 

@@ -1,0 +1,105 @@
+package mqtt
+
+import (
+	"slices"
+	"time"
+	"unsafe"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// The buffers of a connection count towards its virtual host's client memory. They are counted after they have grown, and the broker
+// closes a connection that grows far above the limit. Only a large packet is checked first.
+
+const (
+	// countStep is the step in which buffers are counted. Smaller ones are part of the connection's own estimate.
+	countStep = 4 << 10
+	// largePacket is the size above which memory is reserved for a packet before it is read.
+	largePacket = 256 << 10
+	// packetWait is how long a large packet waits for memory, and packetRetry how often it checks.
+	packetWait  = 30 * time.Second
+	packetRetry = 10 * time.Millisecond
+
+	// Estimates in bytes.
+	aliasBytes    = maxTopic + 24
+	inFlightBytes = 100
+	deliveryBytes = int(unsafe.Sizeof(queue.Delivery{}))
+	answerBytes   = int(unsafe.Sizeof(answer{}))
+)
+
+// recount updates the count of a buffer.
+func (c *conn) recount(counted *int32, bytes int) {
+	if was := int(*counted); bytes&^(countStep-1) != was && c.Client != nil {
+		c.Client.Recount(&was, bytes&^(countStep-1))
+		*counted = int32(was)
+	}
+}
+
+// countInput counts the reader's buffers after it has flushed its input. handled says whether that had a complete packet.
+func (c *conn) countInput(handled bool) error {
+	in := &c.in
+	if handled && in.reserved > 0 {
+		c.Client.Release(int(in.reserved))
+		in.reserved = 0
+	}
+	if size, _ := mqtt.PacketSize(in.kept); size > largePacket && in.reserved == 0 {
+		if err := c.reservePacket(size); err != nil {
+			return err
+		}
+	}
+	if c.inputBytes()&^(countStep-1) > int(in.counted) && !c.Client.HasSpareMemory() {
+		c.Client.FreeBatch()
+	}
+	c.recount(&in.counted, c.inputBytes())
+	return nil
+}
+
+func (c *conn) inputBytes() int {
+	return max(cap(c.in.kept)-int(c.in.reserved), 0) + cap(c.deferred) + c.Client.BatchMemory() +
+		len(c.aliases)*aliasBytes + 2*cap(c.session.received)
+}
+
+// reservePacket reserves memory for a large packet and its copy in the batch. Reserving all of it at once lets the publishers of large
+// messages take turns; if each took memory as it read, they would all run out halfway.
+func (c *conn) reservePacket(size int) error {
+	limit := c.Client.MemoryLimit()
+	bytes := max(size, int(min(int64(2*size), limit/2)))
+	err := c.Client.Reserve(bytes)
+	if err != nil && int64(bytes) <= limit {
+		c.Logger().Info("large message waits for memory", "size", size, "reason", err)
+		c.in.kept = slices.Clone(c.in.kept) // it may be in the buffer of an earlier packet
+		for deadline := time.Now().Add(packetWait); err != nil && time.Now().Before(deadline); err = c.Client.Reserve(bytes) {
+			if err := c.Pause(packetRetry); err != nil {
+				return err
+			}
+		}
+		c.lastInput = c.server.broker.Now()
+	}
+	if err != nil {
+		return quotaError(err)
+	}
+	c.in.reserved = int32(bytes)
+	return nil
+}
+
+// recountLocked counts the outbox. The count falls only when the outbox has halved, so that a steady flow does not change it.
+func (o *outbox) recountLocked(c *conn) {
+	each := inFlightBytes
+	if c.stored { // a packet identifier may become a key of client state
+		each += int(state.KeyBytes(len(c.Facts().ClientID)))
+	}
+	bytes := cap(o.mu.frames) + cap(o.mu.deliveries)*deliveryBytes + cap(o.mu.answers)*answerBytes + o.mu.unfinished*each
+	if c.named != nil {
+		bytes += int(c.named.assigned.Load()) * aliasBytes
+	}
+	if counted := int(o.mu.counted); bytes >= counted+countStep || bytes < counted/2 {
+		c.recount(&o.mu.counted, bytes)
+	}
+}
+
+// recount counts what the writer holds besides [frontend.Output], before a write that may block for as long as the client likes.
+func (w *writer) recount() {
+	w.conn.recount(&w.counted, cap(w.frames)+cap(w.deliveries)*deliveryBytes+cap(w.properties)+8*cap(w.matched)+4*cap(w.ids))
+}
