@@ -193,6 +193,7 @@ func TestPriorities(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.awaitLog("max-object-memory")
+	c.Close()
 	s.restart()
 }
 

@@ -10,7 +10,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
 // Parameter is a global parameter: something that operators and their tools keep in the broker. The broker itself heeds
@@ -26,10 +25,6 @@ const ClusterName = "cluster_name"
 const (
 	maxParameterName = 255
 	maxParameter     = 1 << 20
-
-	// A policymaker of any virtual host can set global parameters, so they are limited together too.
-	maxParameters     = 1000
-	maxParameterBytes = 4 << 20
 )
 
 func (p Parameter) check() error {
@@ -81,22 +76,7 @@ type SetParameter struct{ Parameter Parameter }
 // ClearParameter deletes a global parameter.
 type ClearParameter struct{ Name string }
 
-// validate refuses a change that takes the parameters above their limits, or further above.
-func (c SetParameter) validate(s *State) error {
-	old, exists := s.parameters[c.Parameter.Name]
-	if !exists && len(s.parameters) >= maxParameters {
-		return refusal.AtLimit(refusal.Precondition, "the maximum number of global parameters (%d) is reached", maxParameters)
-	}
-	growth, total := len(c.Parameter.Value)-len(old), 0
-	for _, value := range s.parameters {
-		total += len(value)
-	}
-	if growth > 0 && total+growth > maxParameterBytes {
-		return refusal.AtLimit(refusal.Precondition, "the maximum size of all global parameters (%d bytes) is reached", maxParameterBytes)
-	}
-	return nil
-}
-
+func (SetParameter) validate(*State) error   { return nil }
 func (ClearParameter) validate(*State) error { return nil }
 
 func (c SetParameter) apply(d *draft) error {

@@ -3,9 +3,11 @@ package broker_test
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -242,4 +244,38 @@ func TestUndoThatDoesNotFitChangesNothing(t *testing.T) {
 	f.limitObjectMemory(needed)
 	_, err = c.Undo(past.Query{Queue: "q"}, false)
 	f.succeeds(err)
+}
+
+// writerFunc is an io.Writer.
+type writerFunc func([]byte)
+
+func (f writerFunc) Write(p []byte) (int, error) {
+	f(p)
+	return len(p), nil
+}
+
+// The broker logs a pattern that took too long right after it has matched it. Other virtual hosts must be able to append at that moment.
+func TestSlowPatternIsMatchedWithoutTheAppendLock(t *testing.T) {
+	t.Parallel()
+	var f *fixture
+	couldAppend := false
+	f = openWith(t, broker.Config{Logger: slog.New(slog.NewTextHandler(writerFunc(func(line []byte) {
+		if !strings.Contains(string(line), "takes too long") {
+			return
+		}
+		done := make(chan struct{})
+		go func(b *broker.Broker) {
+			b.AwaitAppend()
+			close(done)
+		}(f.broker)
+		select {
+		case <-done:
+			couldAppend = true
+		case <-time.After(patience):
+		}
+	}), nil))})
+	c := f.client()
+	f.succeeds(c.SetPolicy(ttlPolicy("slow", `^(a+)+\1$`)))
+	c.durable(strings.Repeat("a", 60) + "b")
+	want(t, "the append lock was free", couldAppend, true)
 }
