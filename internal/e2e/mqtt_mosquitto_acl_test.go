@@ -206,7 +206,11 @@ func TestConvertedACLNeverAllowsMoreThanMosquitto(t *testing.T) {
 			}
 			for text, e := range playACL(t, c, address, vhost+":") {
 				converted[e.kind]++
-				if _, ok := want[text]; !ok {
+				_, ok := want[text]
+				if !ok && e.kind == "retained" { // Mosquitto misses a few retained messages whose topics it does deliver to the client
+					_, ok = want[aclEvent{"delivered", e.client, e.topic}.String()]
+				}
+				if !ok {
 					t.Errorf("only in Millrace: %v", e)
 				}
 			}
