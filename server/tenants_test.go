@@ -82,6 +82,9 @@ func TestEventsOfAllVirtualHostsNeedMoreThanAWildcard(t *testing.T) {
 	t.Parallel()
 	s := start(t, server.Config{HTTPListen: "127.0.0.1:0"})
 	s.askAs("guest", "PUT", "/queues/%2F/q", "", 201)
+	s.addTenant("alone", "management", ".*")
+	s.askAs("alone", "POST", "/bindings/%2F/e/amq.rabbitmq.event/e/amq.direct", `{"routing_key":"#"}`, 201) // no other virtual host exists yet
+	s.askAs("guest", "PUT", "/vhosts/other", `{}`, 201)
 	for _, row := range []struct {
 		user, tags, read string
 		status           int

@@ -7,13 +7,14 @@ import (
 )
 
 // CheckEvents refuses to read from an exchange that tells of all virtual hosts, after Check has allowed it. A pattern such as .* grants
-// only what is in its own virtual host. So the user must have the tag monitoring, or a read pattern that spells out the exchange's name.
-// Errors are *refusal.Error.
+// only what is in its own virtual host. So if there are others, the user must have the tag monitoring, or a read pattern that spells out
+// the exchange's name. Errors are *refusal.Error.
 func (c *Cache) CheckEvents(exchange string) error {
-	if c.all || c.who.Authority != nil && c.who.Monitors {
+	s := c.control.State()
+	if c.all || len(s.vhosts) == 1 || c.who.Authority != nil && c.who.Monitors {
 		return nil
 	}
-	if s := c.control.State(); c.who.Authority == nil {
+	if c.who.Authority == nil {
 		user, _ := s.User(c.who.User)
 		p, _ := s.Permission(c.who.User, c.who.VHost)
 		if user.MayMonitor() || strings.Contains(strings.ReplaceAll(p.Read, `\`, ""), exchange) {
