@@ -18,8 +18,10 @@ type amqpClient struct {
 // amqp connects as the cell's user.
 func (c *cell) amqp() *amqpClient { return c.amqpOver("amqp") }
 
-func (c *cell) amqpOver(listener string) *amqpClient {
-	conn := c.dialAMQP(&c.transcript, listener, c.name, c.password, amqp.Table{amqp.TransferProperty: true})
+func (c *cell) amqpOver(listener string) (conn *amqpClient) {
+	c.connect(func() {
+		conn = c.dialAMQP(&c.transcript, listener, c.name, c.password, amqp.Table{amqp.TransferProperty: true})
+	})
 	c.clients = append(c.clients, conn)
 	return conn
 }

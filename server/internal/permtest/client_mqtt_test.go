@@ -23,11 +23,11 @@ func (c *cell) ownClientID() []byte { return fmt.Append(nil, ownClientPrefix, c.
 // mqtt connects as the cell's user.
 func (c *cell) mqtt(p mqtt.Connect) *mqttClient { return c.mqttOver("mqtt", p) }
 
-func (c *cell) mqttOver(listener string, p mqtt.Connect) *mqttClient {
+func (c *cell) mqttOver(listener string, p mqtt.Connect) (conn *mqttClient) {
 	if p.ClientID == nil {
 		p.ClientID = c.ownClientID()
 	}
-	conn := c.dialMQTT(&c.transcript, listener, c.name, c.password, p)
+	c.connect(func() { conn = c.dialMQTT(&c.transcript, listener, c.name, c.password, p) })
 	c.clients = append(c.clients, conn)
 	return conn
 }

@@ -68,9 +68,10 @@ func playColumn(t *testing.T, k *kind, rows []row) {
 	busy(func() { b = startBroker(t) })
 	var waiting []*row
 	shared := &player{broker: b, kind: k}
+	defer shared.close()
 	for i := range rows {
 		r := &rows[i]
-		if k.revoke != nil && r.slow || k.expires && !r.request {
+		if k.revoke != nil && r.slow || !k.rights.has(logIn) && !r.request { // a token has to expire, or a login to fail
 			waiting = append(waiting, r)
 			continue
 		}
@@ -79,7 +80,10 @@ func playColumn(t *testing.T, k *kind, rows []row) {
 	var cells sync.WaitGroup
 	for _, r := range waiting {
 		alone := &player{broker: b, kind: k, concurrent: true}
-		cells.Go(func() { t.Run(r.name, func(t *testing.T) { busy(func() { alone.play(t, r) }) }) })
+		cells.Go(func() {
+			defer alone.close()
+			t.Run(r.name, func(t *testing.T) { busy(func() { alone.play(t, r) }) })
+		})
 	}
 	cells.Wait()
 }
@@ -120,6 +124,13 @@ func (p *player) play(t *testing.T, r *row) {
 	}
 }
 
+// close disconnects the tenant's owner. Otherwise the server would wait for it when it stops.
+func (p *player) close() {
+	if p.actor != nil {
+		p.actor.owner.hangUp()
+	}
+}
+
 func (p *player) nextActor(t *testing.T, r *row, lifetime time.Duration) *actor {
 	last := p.actor
 	p.actor = nil // in case the test fails here
@@ -128,6 +139,9 @@ func (p *player) nextActor(t *testing.T, r *row, lifetime time.Duration) *actor 
 	}
 	switch {
 	case last == nil || last.spent || r.vhost != "":
+		if last != nil {
+			last.owner.hangUp()
+		}
 		if last != nil && !p.concurrent {
 			last.remove()
 		}
@@ -208,6 +222,15 @@ func (c *cell) begin() {
 	c.received = nil
 	if c.kind.expires && c.row.atExpiry {
 		c.refusal = "" // the end of the connection was the attempt
+	}
+}
+
+// connect runs dial, which logs in. The broker delays the refusal of a login by a second.
+func (c *cell) connect(dial func()) {
+	if !c.kind.rights.has(logIn) && (c.kind.revoke == nil || c.revoked) {
+		idle(dial)
+	} else {
+		dial()
 	}
 }
 

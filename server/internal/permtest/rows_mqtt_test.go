@@ -115,6 +115,7 @@ func addWorker(v *tenant) {
 	worker := v.ownersMQTT(mqtt.Connect{ClientID: []byte(workerID)})
 	worker.subscribe(crewFilter)
 	worker.disconnect()
+	v.awaitNoConsumer(crewQueue)
 	v.sendLive(secretBody)
 }
 

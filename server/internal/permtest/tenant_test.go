@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -112,15 +113,24 @@ func (b *broker) newTenant(t *testing.T, vhost string) *tenant {
 	device := v.ownersMQTT(mqtt.Connect{ClientID: []byte(deviceID)})
 	device.subscribe(deviceTopic)
 	device.disconnect()
+	v.awaitNoConsumer(deviceQueue)
 	sensor := v.ownersMQTT(mqtt.Connect{Clean: true})
 	sensor.publish(mqtt.Publish{Topic: []byte(deviceTopic), Payload: []byte(secretBody), QoS: 1, Retain: true})
 	sensor.disconnect()
 	return v
 }
 
+// awaitNoConsumer waits until a client that has left can no longer take a message from its queue.
+func (v *tenant) awaitNoConsumer(queue string) {
+	brokertest.Eventually(v.t, "the end of the consumer of "+queue, func() bool {
+		v.owner.send(&amqp.QueueDeclare{Queue: queue, Passive: true})
+		found, ok := v.owner.answer().(*amqp.QueueDeclareOk)
+		return ok && found.ConsumerCount == 0
+	})
+}
+
 // remove deletes the tenant, which keeps the broker's lists short.
 func (v *tenant) remove() {
-	v.owner.hangUp()
 	var users []struct{ Name string }
 	check(v.t, json.Unmarshal(v.admin("GET /api/users?columns=name", nil), &users))
 	var names []string
