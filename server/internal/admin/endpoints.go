@@ -69,7 +69,7 @@ func endpoints() []endpoint {
 		{get, "/api/nodes/{node}", monitoring, "The broker's process", node},
 		{get, "/api/nodes/{node}/memory", monitoring, "Its memory", nodeMemory},
 
-		{get, "/metrics", management, "Metrics for Prometheus", metrics},
+		{get, "/metrics", management, "Metrics for Prometheus; without the tag monitoring, only those of the user's virtual hosts", metrics},
 		{get, "/metrics/per-object", management, "The same with a series for each queue, exchange, channel and connection", metrics},
 		{get, "/metrics/detailed", management, "Those of some groups: family, vhost, queue", metrics},
 
@@ -85,7 +85,7 @@ func endpoints() []endpoint {
 		{get, "/api/connections/username/{user}", management, "Connections of a user", listConnections},
 		{remove, "/api/connections/username/{user}", administrator, "Close the connections of a user", closeConnections},
 		{get, "/api/connections/{connection}", management, "A connection", showConnection},
-		{remove, "/api/connections/{connection}", management, "Close a connection; the header X-Reason is told to the client", closeConnection},
+		{remove, "/api/connections/{connection}", management, "Close a connection, as its user or an administrator; the client is told the header X-Reason", closeConnection},
 		{get, "/api/connections/{connection}/channels", management, "Channels of a connection", listChannels},
 		{get, "/api/channels", management, "Channels", listChannels},
 		{get, "/api/vhosts/{vhost}/channels", inside, "Channels in a virtual host", listChannels},
