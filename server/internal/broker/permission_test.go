@@ -134,27 +134,27 @@ func TestTopicPermissions(t *testing.T) { // AUTH-03, CC-03
 	owner.durable("q")
 	owner.exchange(topology.ExchangeDeclaration{Name: "t", Type: "topic"})
 	owner.exchange(topology.ExchangeDeclaration{Name: "d", Type: "direct"})
-	c := f.as("a.n", ".*", ".*", ".*")
+	c := f.as("a+n", ".*", ".*", ".*")
 	for _, exchange := range []string{"t", "d"} {
 		f.change(access.SetTopicPermission{Permission: access.TopicPermission{
-			User: "a.n", VHost: "/", Exchange: exchange, Write: "^{username}\\.", Read: "^r\\.",
+			User: "a+n", VHost: "/", Exchange: exchange, Write: "^{username}\\.", Read: "^r\\.",
 		}})
 	}
 	publish := func(exchange, key string, p amqp.Properties) error {
 		return second(c.ch.Publish(publication(exchange, key, p)))
 	}
-	copies := amqp.Properties{Headers: amqp.Table{"CC": []any{"a.n.x", "other"}}}
+	copies := amqp.Properties{Headers: amqp.Table{"CC": []any{"a+n.x", "other"}}}
 	refused := func(operation, key string) string {
-		return fmt.Sprintf("%s access to topic '%s' in exchange 't' in vhost '/' refused for user 'a.n'", operation, key)
+		return fmt.Sprintf("%s access to topic '%s' in exchange 't' in vhost '/' refused for user 'a+n'", operation, key)
 	}
 	for range 2 { // what was permitted once is looked at again
-		for _, err := range []error{publish("t", "a.n.1", persistent), publish("t", "a.n.1", persistent), publish("d", "b", persistent), publish("amq.topic", "b", persistent)} {
+		for _, err := range []error{publish("t", "a+n.1", persistent), publish("t", "a+n.1", persistent), publish("d", "b", persistent), publish("amq.topic", "b", persistent)} {
 			if err != nil {
 				t.Error(err)
 			}
 		}
-		wantError(t, publish("t", "axn.1", persistent), refusal.Forbidden, refused("write", "axn.1"))
-		wantError(t, publish("t", "a.n.1", copies), refusal.Forbidden, refused("write", "other"))
+		wantError(t, publish("t", "aan.1", persistent), refusal.Forbidden, refused("write", "aan.1"))
+		wantError(t, publish("t", "a+n.1", copies), refusal.Forbidden, refused("write", "other"))
 	}
 	if err := c.BindQueue("t", "q", "r.x", nil); err != nil {
 		t.Error(err)
@@ -165,8 +165,8 @@ func TestTopicPermissions(t *testing.T) { // AUTH-03, CC-03
 	if err := c.BindQueue("d", "q", "w.x", nil); err != nil {
 		t.Error(err)
 	}
-	f.change(access.ClearTopicPermissions{User: "a.n", VHost: "/"})
-	if err := publish("t", "axn.1", persistent); err != nil {
+	f.change(access.ClearTopicPermissions{User: "a+n", VHost: "/"})
+	if err := publish("t", "aan.1", persistent); err != nil {
 		t.Error(err)
 	}
 }
