@@ -85,13 +85,14 @@ func (c *conn) throttlePartial() error {
 }
 
 // keepToRate waits for the rate limits. No message is lost: a client that has hung up is read to the end at the allowed
-// rate, and after a shutdown or a broken socket the rest of the buffer is handled at once.
+// rate, and after a shutdown or a broken socket the rest of the buffer is handled at once. Only a full index cannot take that: the
+// connection then ends as it does during an alarm, and the rest is never confirmed.
 func (c *conn) keepToRate() error {
 	if c.mustPay = false; c.state != running || c.leaving {
 		return nil
 	}
 	err := c.KeepRate(c.flushStaged)
-	if errors.Is(err, frontend.ErrShutdown) || errors.Is(err, net.ErrClosed) {
+	if (errors.Is(err, frontend.ErrShutdown) || errors.Is(err, net.ErrClosed)) && !c.Client.IndexFull() {
 		return nil
 	}
 	return err
