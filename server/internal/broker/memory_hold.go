@@ -64,6 +64,9 @@ func (c *Connection) heldForMemory() bool {
 		if h.untilCount = heldIfFull; h.spare {
 			h.untilCount = countEvery
 		}
+		if unacked < heldInAlarm {
+			h.untilCount = min(h.untilCount, int32(heldInAlarm-unacked))
+		}
 		return false
 	}
 	if !h.held {
