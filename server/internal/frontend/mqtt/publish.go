@@ -77,6 +77,9 @@ func (c *conn) ackInTurnLocked(a mqtt.Ack) {
 
 // publishOnce passes a message that is not a duplicate to the broker.
 func (c *conn) publishOnce(m *mqtt.Publish) error {
+	if c.Client.IndexFull() && c.Interrupted() != nil { // keepToRate no longer waits, so the rest of the input is not taken
+		return c.Interrupted()
+	}
 	if fault := c.checkTopic(m); fault != nil {
 		return c.refusePublish(m, fault)
 	}
