@@ -3,6 +3,7 @@ package amqp091
 import (
 	"time"
 
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -102,34 +103,4 @@ func (c *conn) readerMemory() int {
 }
 
 // tableMemory estimates the memory of a decoded field table.
-func tableMemory(t amqp.Table) int {
-	if len(t) == 0 {
-		return valueBytes
-	}
-	const mapBytes, fieldBytes = 320, 64
-	bytes := mapBytes
-	for key, value := range t {
-		bytes += fieldBytes + len(key) + valueMemory(value)
-	}
-	return bytes
-}
-
-// valueBytes is the least that a value of a table takes.
-const valueBytes = 48
-
-func valueMemory(value any) int {
-	bytes := valueBytes
-	switch v := value.(type) {
-	case amqp.Table:
-		return tableMemory(v)
-	case []any:
-		for _, element := range v {
-			bytes += valueMemory(element)
-		}
-	case string:
-		bytes += len(v)
-	case []byte:
-		bytes += len(v)
-	}
-	return bytes
-}
+func tableMemory(t amqp.Table) int { return int(router.TableFootprint(t).Heap) }
