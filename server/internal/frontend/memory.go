@@ -1,5 +1,7 @@
 package frontend
 
+import "time"
+
 import "github.com/millrace-mq/millrace/server/internal/access"
 
 // Estimates of the memory that every connection takes, apart from what its protocol adds.
@@ -31,4 +33,35 @@ func (c *Conn) recountOutput(counted *int, bytes int) {
 	if c.Client != nil && !c.Client.Recount(counted, bytes) {
 		c.LimitWrites(LingerTimeout)
 	}
+}
+
+const (
+	// LargeMessage is the size above which a protocol calls [Conn.ReserveMessage] before it reads a message.
+	LargeMessage = 256 << 10
+	// messageWait is how long a large message waits for memory, and messageRetry how often it checks.
+	messageWait  = 30 * time.Second
+	messageRetry = 10 * time.Millisecond
+)
+
+// ReserveMessage reserves memory for a large message and its copy in the batch, and returns the bytes that the caller must release. If
+// it has to wait, it calls beforeWait first. It returns a *refusal.Error if no memory becomes free.
+//
+// Reserving all of it at once lets many publishers of large messages take turns. If each took memory as it read, they would all run out
+// halfway.
+func (c *Conn) ReserveMessage(size int, beforeWait func() error) (bytes int, err error) {
+	limit := c.Client.MemoryLimit()
+	bytes = max(size, int(min(int64(2*size), limit/2)))
+	if err = c.Client.Reserve(bytes); err == nil || int64(bytes) > limit {
+		return bytes, err
+	}
+	c.Logger().Info("large message waits for memory", "size", size, "reason", err)
+	if err := beforeWait(); err != nil {
+		return 0, err
+	}
+	for deadline := time.Now().Add(messageWait); err != nil && time.Now().Before(deadline); err = c.Client.Reserve(bytes) {
+		if err := c.Pause(messageRetry); err != nil {
+			return 0, err
+		}
+	}
+	return bytes, err
 }

@@ -212,7 +212,7 @@ func (ch *channel) contentFrame(f amqp.Frame) error {
 	done, err := ch.content.frame(f, ch.conn.cfg.MaxMessageSize)
 	ch.markPartial() // also when it is done, so that what it held is counted again
 	if err != nil || !done {
-		if err == nil && f.Type == amqp.FrameHeader && ch.content.missing > largeBody {
+		if err == nil && f.Type == amqp.FrameHeader && ch.content.missing > frontend.LargeMessage {
 			err = ch.reserveBody()
 		}
 		return err

@@ -1,8 +1,6 @@
 package amqp091
 
 import (
-	"time"
-
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -18,15 +16,8 @@ const (
 	filterBytes      = 32 << 10  // the same for a consumer that filters a stream
 )
 
-const (
-	// largeBody is the size above which memory is reserved for a body before it is read.
-	largeBody = 256 << 10
-	// bodyWait is how long a large message waits for memory, and bodyRetry how often it checks.
-	bodyWait  = 30 * time.Second
-	bodyRetry = 10 * time.Millisecond
-	// readerStep is the step in which the reader's buffers are counted.
-	readerStep = 8 << 10
-)
+// readerStep is the step in which the reader's buffers are counted.
+const readerStep = 8 << 10
 
 func consumerMemory(c *queue.Consumer) int {
 	bytes := consumerBytes + len(c.Tag) + tableMemory(c.Arguments)
@@ -53,27 +44,17 @@ func (ch *channel) releaseMemory(bytes int) {
 	ch.reserved -= bytes
 }
 
-// reserveBody reserves memory for a large body and its copy in the batch. Reserving all of it at once lets many publishers of large
-// messages take turns; if each took memory as it read, they would all run out halfway.
+// reserveBody reserves memory for a large body. Earlier messages are confirmed while it waits.
 func (ch *channel) reserveBody() error {
-	c, size, limit := ch.conn, int(ch.content.missing), ch.conn.Client.MemoryLimit()
-	bytes := max(size, int(min(int64(2*size), limit/2)))
-	err := ch.reserveMemory(bytes)
-	if err != nil && int64(bytes) <= limit {
-		c.Logger().Info("large message waits for memory", "size", size, "reason", err)
-		if err := c.flushStaged(); err != nil { // earlier messages are confirmed meanwhile
-			return err
-		}
-		for deadline := time.Now().Add(bodyWait); err != nil && time.Now().Before(deadline); err = ch.reserveMemory(bytes) {
-			if err := c.Wait(nil, bodyRetry); err != nil || ch.closing {
-				return err
-			}
-		}
+	bytes, err := ch.conn.ReserveMessage(int(ch.content.missing), ch.conn.flushStaged)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		ch.content.reserved = bytes
+	ch.reserved += bytes
+	if ch.content.reserved = bytes; ch.closing { // during the wait
+		ch.endContent()
 	}
-	return err
+	return nil
 }
 
 // endContent prepares the channel for its next message.

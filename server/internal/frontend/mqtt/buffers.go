@@ -2,9 +2,9 @@ package mqtt
 
 import (
 	"slices"
-	"time"
 	"unsafe"
 
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -16,11 +16,6 @@ import (
 const (
 	// countStep is the step in which buffers are counted. Smaller ones are part of the connection's own estimate.
 	countStep = 4 << 10
-	// largePacket is the size above which memory is reserved for a packet before it is read.
-	largePacket = 256 << 10
-	// packetWait is how long a large packet waits for memory, and packetRetry how often it checks.
-	packetWait  = 30 * time.Second
-	packetRetry = 10 * time.Millisecond
 
 	// Estimates in bytes.
 	aliasBytes    = maxTopic + 24
@@ -44,7 +39,7 @@ func (c *conn) countInput(handled bool) error {
 		c.Client.Release(int(in.reserved))
 		in.reserved = 0
 	}
-	if size, _ := mqtt.PacketSize(in.kept); size > largePacket && in.reserved == 0 {
+	if size, _ := mqtt.PacketSize(in.kept); size > frontend.LargeMessage && in.reserved == 0 {
 		if err := c.reservePacket(size); err != nil {
 			return err
 		}
@@ -61,27 +56,20 @@ func (c *conn) inputBytes() int {
 		len(c.aliases)*aliasBytes + 2*cap(c.session.received)
 }
 
-// reservePacket reserves memory for a large packet and its copy in the batch. Reserving all of it at once lets the publishers of large
-// messages take turns; if each took memory as it read, they would all run out halfway.
+// reservePacket reserves memory for a large packet.
 func (c *conn) reservePacket(size int) error {
-	limit := c.Client.MemoryLimit()
-	bytes := max(size, int(min(int64(2*size), limit/2)))
-	err := c.Client.Reserve(bytes)
-	if err != nil && int64(bytes) <= limit {
-		c.Logger().Info("large message waits for memory", "size", size, "reason", err)
+	bytes, err := c.ReserveMessage(size, func() error {
 		c.in.kept = slices.Clone(c.in.kept) // it may be in the buffer of an earlier packet
-		for deadline := time.Now().Add(packetWait); err != nil && time.Now().Before(deadline); err = c.Client.Reserve(bytes) {
-			if err := c.Pause(packetRetry); err != nil {
-				return err
-			}
-		}
-		c.lastInput = c.server.broker.Now()
+		return nil
+	})
+	c.lastInput = c.server.broker.Now() // a wait does not count against the keep alive
+	if refused := quotaError(err); refused != nil {
+		return refused
 	}
-	if err != nil {
-		return quotaError(err)
+	if err == nil {
+		c.in.reserved = int32(bytes)
 	}
-	c.in.reserved = int32(bytes)
-	return nil
+	return err
 }
 
 // recountLocked counts the outbox. The count falls only when the outbox has halved, so that a steady flow does not change it.
