@@ -84,6 +84,9 @@ func mqttDeleter(c *cobra.Command, list, parameter, item string) *cobra.Command 
 		if refused := int(answer.number("refused")); refused > 0 {
 			return fmt.Errorf("no permission to delete %d more", refused)
 		}
+		if deleted == 0 {
+			fmt.Fprintf(c.ErrOrStderr(), "nothing matches in virtual host %q; --vhost chooses another\n", *vhost)
+		}
 		return nil
 	})
 }
