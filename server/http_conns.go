@@ -49,7 +49,7 @@ type anonymousConns struct {
 
 func newAnonymousConns(memory MemoryLimit, logger *slog.Logger) *anonymousConns {
 	limit := maxAnonymous
-	if size := memory.Bytes + uint64(memory.Share*float64(UsableMemory())); size > 0 {
+	if size := memory.InBytes(); size > 0 {
 		limit = int(min(max(size>>20, minAnonymous), maxAnonymous))
 	}
 	return &anonymousConns{limit: limit, logger: logger}

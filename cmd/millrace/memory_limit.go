@@ -45,5 +45,5 @@ func limitGarbage(limit server.MemoryLimit) {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return // the operator has chosen
 	}
-	trim.SetLimit(limit.Bytes + uint64(limit.Share*float64(server.UsableMemory()))) // at most one of the two is set
+	trim.SetLimit(limit.InBytes())
 }

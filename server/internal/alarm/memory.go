@@ -34,7 +34,8 @@ func (l Limit) Validate() error {
 	return nil
 }
 
-func (l Limit) bytes() uint64 {
+// InBytes returns the limit in bytes, or 0 if there is none.
+func (l Limit) InBytes() uint64 {
 	if l.Share == 0 {
 		return l.Bytes
 	}

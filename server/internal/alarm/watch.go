@@ -106,7 +106,7 @@ func New(cfg Config) *Watch {
 
 // SetLimits changes what the next look goes by.
 func (w *Watch) SetLimits(memory Limit, diskFree uint64) {
-	w.limit.Store(memory.bytes())
+	w.limit.Store(memory.InBytes())
 	w.diskFree.Store(diskFree)
 }
 
