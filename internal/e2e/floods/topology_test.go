@@ -231,3 +231,23 @@ func TestRoutesOfIdleConnections(t *testing.T) {
 		}
 	}
 }
+
+// An unacked delivery refers to its queue, with all its arguments.
+func TestDeletedQueuesOfUnackedMessages(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	arguments := amqp.Table{"padding": strings.Repeat("x", 100_000)}
+	s.declareUntilRefused(100, func(ch *amqp.Channel, _ int) error {
+		if _, err := ch.QueueDeclare("q", false, false, false, false, arguments); err != nil {
+			return err
+		}
+		if err := ch.Publish("", "q", false, false, amqp.Publishing{}); err != nil {
+			return err
+		}
+		if _, _, err := ch.Get("q", false); err != nil {
+			return err
+		}
+		_, err := ch.QueueDelete("q", false, false, false)
+		return err
+	})
+}

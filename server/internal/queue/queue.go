@@ -167,6 +167,11 @@ func (q *Queue) Ready() int { return q.lanes.ready() }
 // Unsettled is the number of messages that consumers hold.
 func (q *Queue) Unsettled() int { return q.lanes.inFlight() }
 
+// MayBeHeld reports whether a channel may have unsettled deliveries of the queue. A stream knows only totals.
+func (q *Queue) MayBeHeld() bool {
+	return q.Unsettled() > 0 || q.Stream && q.counts.Delivered > q.counts.Acked
+}
+
 // Consumers is the number of subscriptions.
 func (q *Queue) Consumers() int { return q.consumers }
 

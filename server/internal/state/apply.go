@@ -123,6 +123,7 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	h.Queues.Lock()
 	defer h.Unlock()
 	delete(h.Queues.ByID, q.ID)
+	h.chargeWhileHeld(q)
 	h.leader.Cancelled(q, q.Delete())
 	h.of.drop(q.ID)
 }

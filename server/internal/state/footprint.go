@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"math"
+	"runtime"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
@@ -138,4 +139,19 @@ func (h *Host) releaseQueue(q *queue.Queue) {
 		f = f.Plus(offsetsFootprint(q.StreamState()))
 	}
 	h.charge(f, router.Footprint{})
+}
+
+// chargeWhileHeld counts a queue that is being deleted until it has been collected, if unacked deliveries may keep it in memory. Counting
+// those deliveries instead would cost every ack. The state lock is held.
+func (h *Host) chargeWhileHeld(q *queue.Queue) {
+	if h.of.Replaying() || !q.MayBeHeld() {
+		return
+	}
+	bytes := queueFootprint(&q.Declaration).Heap
+	for level := range q.Levels() {
+		bytes += level.Memory()
+	}
+	account := h.Memory.Objects
+	account.Add(bytes)
+	runtime.AddCleanup(q, account.Add, -bytes)
 }
