@@ -31,11 +31,11 @@ func newFormerHosts(t *history.Topology, end segment.LSN, names []string) former
 			f.present[name] = id
 		}
 	}
-	return f.anew()
+	return f.withoutCounts()
 }
 
-// anew returns f with nothing counted.
-func (f *formerHosts) anew() formerHosts {
+// withoutCounts returns a copy of f that has counted no records.
+func (f *formerHosts) withoutCounts() formerHosts {
 	return formerHosts{present: f.present, asOf: f.asOf, found: make(map[string]formerRecords)}
 }
 

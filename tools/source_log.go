@@ -100,7 +100,7 @@ func (s *logSource) open(ctx context.Context) (err error) {
 		}
 		s.checked, s.former = true, s.p.former
 	}
-	s.p.former = s.former.anew()
+	s.p.former = s.former.withoutCounts()
 	if s.held {
 		s.found, err = s.contents()
 	}

@@ -29,7 +29,7 @@ const (
 	// oversizeTimeout is how long a tenant's oversize request may take to send its body and to read its answer.
 	oversizeTimeout = 30 * time.Second
 
-	// maxTurns is how many requests of one user may collect objects at the same time. What they collect is counted only afterwards.
+	// maxTurns is how many requests of one user may collect objects at the same time. A list's memory is counted only once it is complete.
 	maxTurns = 4
 )
 

@@ -139,7 +139,7 @@ const (
 	globalOverhead = 256
 )
 
-// globals returns the global parameters that the user may see, with the cluster's name even if nobody has set it.
+// globals returns the global parameters that the user may see. The cluster's name is included even if it was never set.
 func (r *request) globals(s *access.State) []object {
 	all := []object{}
 	if _, ok := s.Parameter(access.ClusterName); !ok {

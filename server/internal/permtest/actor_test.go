@@ -83,7 +83,7 @@ func (a *actor) shutOut() {
 
 func (a *actor) delete() { a.admin("DELETE /api/users/"+a.name, nil) }
 
-// replace gives the name and all its rights to somebody else.
+// replace deletes the user and adds a new one with the same name and rights.
 func (a *actor) replace() {
 	a.delete()
 	a.create("another " + password)

@@ -206,7 +206,7 @@ func publishByAlias(c *cell) {
 	conn.publish(m)
 }
 
-// subscribeRow is a row that subscribes to something that is there already.
+// subscribeRow returns a row that subscribes to messages which were published before it.
 func subscribeRow(name string, connect mqtt.Connect, filter string, needs rights, secret string) row {
 	return row{name: name, needs: needs, effect: shows(secret), readOnly: true, play: func(c *cell) {
 		conn := c.mqtt(connect)

@@ -30,7 +30,7 @@ func (c *Caller) Undo(query past.Query, dryRun bool) (Undone, error) {
 	return c.undo(query, dryRun, false)
 }
 
-// ForceUndo is Undo, but uses the queue and the exchanges that have the names now, whoever has declared them.
+// ForceUndo is like Undo, but finds the queue and the exchanges by name, even if another user declared them.
 func (c *Caller) ForceUndo(query past.Query, dryRun bool) (Undone, error) {
 	return c.undo(query, dryRun, true)
 }
