@@ -14,7 +14,8 @@ import (
 )
 
 const limitText = `Measure what the machine allows without a broker: a relay between two TCP connections, the same with a file on the
-way, how long fdatasync takes, and how fast a file is written. CPU time is that of the relay's thread for each KiB.`
+way, how long fdatasync takes, how fast a file is written, and what AES-GCM costs alone. CPU time is that of the
+measured thread for each KiB.`
 
 // limitCommand is 'millrace bench limit'.
 func limitCommand() *cobra.Command {

@@ -68,6 +68,7 @@ func Measure(ctx context.Context, cfg Config) (results []Result, err error) {
 		func() (Result, error) { return paced(ctx, cfg.Time, &ring{file: file, size: cfg.Size}, 5000, 5) },
 		func() (Result, error) { return paced(ctx, cfg.Time, &ring{file: file, size: cfg.Size}, 1000, 5) },
 		func() (Result, error) { return paced(ctx, cfg.Time, &ring{file: file, size: cfg.Size}, 2000, 1) },
+		func() (Result, error) { return encryption(ctx, cfg.Time) },
 	} {
 		watch, before := processors.Begin(), processors.Own()
 		r, err := measure()

@@ -13,7 +13,7 @@ func TestLimitsAreMeasured(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(results) != 8 {
+	if len(results) != 9 {
 		t.Fatalf("%d results", len(results))
 	}
 	for i, r := range results {
