@@ -22,9 +22,9 @@ import (
 
 const suiteText = `Run a suite of workloads on several brokers in turns, and compare them.
 
-A broker is [NAME=]WHERE[,pid=N]. WHERE is the URL of one that runs, the word millrace for one that is started for each
+A broker is [NAME=]WHERE[,pid=N][,tls=HOST:PORT]. WHERE is the URL of one that runs, the word millrace for one that is started for each
 workload, or the path of another millrace to start. With its process id (children count too; may be repeated) its CPU
-time and memory are reported.`
+time and memory are reported. The TLS workloads need the TLS port of a running broker, and are not measured without it.`
 
 const suiteExample = `
   millrace bench run compare --against millrace --against rabbitmq=amqp://guest:guest@127.0.0.1:5672,pid=4711 --rounds 3 --out results
@@ -73,6 +73,7 @@ func declareSuite(flags *pflag.FlagSet) (resolve func(name string) (suiteOptions
 	against := flags.StringArray("against", nil, "a broker; may be repeated; the first one is what the others are compared with")
 	flags.IntVar(&o.cfg.Rounds, "rounds", 1, "how often each workload is run on each broker; medians count")
 	flags.Float64Var(&o.cfg.Scale, "scale", 1, "multiply numbers of messages")
+	flags.DurationVar(&o.cfg.RunTime, "run-time", 0, "give a broker fewer messages if a run of compare or ordinary would take longer than this; 0 is no limit")
 	flags.StringSliceVar(&o.cfg.Only, "only", nil, "only these workloads, by name or W number, or what is varied: bindings")
 	flags.StringVar(&o.out, "out", "", "folder for report.md, results.json and the charts")
 	flags.StringArrayVar(&o.notes, "note", nil, "a line for the report, such as a version; may be repeated")
@@ -157,7 +158,7 @@ func commandLine(args []string) string {
 	words := make([]string, 0, len(args))
 	for i := 0; i < len(args); i++ {
 		switch args[i] {
-		case "--note", "--data", "--out":
+		case "--note", "--data", "--out", "--tls-ca":
 			i++
 			continue
 		}

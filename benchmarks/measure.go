@@ -81,7 +81,9 @@ func measure(ctx context.Context, o options, out, errOut io.Writer) error {
 
 // measureOne runs one workload, against the broker that is named or one of its own.
 func measureOne(ctx context.Context, o *options, w load.Workload, ticks func(load.Tick)) (results []load.Result, err error) {
-	broker, err := o.broker.Start(ctx, o.settings)
+	settings := o.settings
+	settings.TLS = w.TLS
+	broker, err := o.broker.Start(ctx, settings)
 	if err != nil {
 		return nil, &load.Unreachable{Reason: err}
 	}

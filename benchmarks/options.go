@@ -3,6 +3,7 @@ package benchmarks
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -74,7 +75,7 @@ func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data
 
 	return func() (options, error) {
 		var err error
-		o.workloads, err = load.workloads(*names)
+		o.workloads, err = load.workloads(*names, *url == "")
 		faults := []error{err, o.protocol.validate(flags), o.locate(*url, *pids, trust)}
 		o.settings.MQTT = o.protocol.name == protocolMQTT
 		for i := range o.workloads {
@@ -108,6 +109,11 @@ func (o *options) validate(url string) error {
 		if url == "" && (w.Mode == load.ModePublish && w.QueueName != "" || w.Mode == load.ModeConsume) {
 			faults = append(faults, errors.New("--consume-only and --queue-name with --publish-only go with --url: a broker started here ends with the run"))
 			break
+		}
+	}
+	for _, w := range o.workloads {
+		if w.TLS && !o.broker.HasTLS() {
+			faults = append(faults, fmt.Errorf("%s runs over TLS, so --url must be amqps://", w.Name))
 		}
 	}
 	if o.patience < time.Second {
@@ -162,12 +168,13 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	return f
 }
 
-// workloads are those that are named, or one of the flags' own making, as the flags change them.
-func (f *loadFlags) workloads(names []string) ([]load.Workload, error) {
+// workloads are those that are named, or one of the flags' own making, as the flags change them. "all" includes
+// the TLS workloads only if allTLS is set: with --url, the scheme decides for every workload whether TLS is used.
+func (f *loadFlags) workloads(names []string, allTLS bool) ([]load.Workload, error) {
 	var chosen []load.Workload
 	for _, name := range names {
 		if name == "all" {
-			chosen = append(chosen, load.Catalogue()...)
+			chosen = append(chosen, slices.DeleteFunc(load.Catalogue(), func(w load.Workload) bool { return w.TLS && !allTLS })...)
 			continue
 		}
 		w, ok := load.Find(name)

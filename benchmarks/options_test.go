@@ -216,3 +216,11 @@ func TestCommandLineTellsNoPassword(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestAllLeavesOutTLSWorkloadsWithAURL(t *testing.T) {
+	t.Parallel()
+	workloads := parsed(t, "--workload", "all", "--url", "amqp://localhost").workloads
+	if len(workloads) != 11 || workloads[10].ID != "W12" {
+		t.Errorf("got %+v, want W1 to W12", workloads)
+	}
+}

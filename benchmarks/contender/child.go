@@ -58,6 +58,15 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 	}
 	c.cmd = exec.Command(executable, "serve", "--data", data, "--listen", "127.0.0.1:0",
 		"--sync", level, "--log-level", "warn")
+	scheme, trust := "amqp://", client.TLS{}
+	if s.TLS {
+		cert, key, err := writeCertificate(c.folder.Path)
+		if err != nil {
+			return fmt.Errorf("create a certificate: %w", err)
+		}
+		c.cmd.Args = append(c.cmd.Args, "--tls-listen", "127.0.0.1:0", "--tls-cert", cert, "--tls-key", key)
+		scheme, trust.CA = "amqps://", cert
+	}
 	c.cmd.ExtraFiles = []*os.File{c.folder.Lease}
 	c.cmd.Env = append(os.Environ(), "MILLRACE_HTTP=none", "MILLRACE_MQTT=none") // not flags: older executables would refuse them
 	if s.MQTT {
@@ -79,7 +88,7 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 	}
 	ready := make(chan []string, 1)
 	go func() {
-		readStart(stdout, s.MQTT, ready)
+		readStart(stdout, s, ready)
 		c.ended <- c.cmd.Wait()
 	}()
 	timeout := time.NewTimer(startTimeout)
@@ -87,7 +96,7 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 	select {
 	case found := <-ready:
 		c.version = found[1]
-		if c.address, err = client.ParseURL("amqp://"+found[2], client.TLS{}); err == nil {
+		if c.address, err = client.ParseURL(scheme+found[2], trust); err == nil {
 			if s.MQTT {
 				c.address.User, c.address.Password = "", ""
 			}
@@ -108,16 +117,21 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 
 var (
 	listening    = regexp.MustCompile(`^(.*) listening on ([^\s,]+)`)
+	listeningTLS = regexp.MustCompile(`^(.*) listening .*?with TLS on ([^\s,]+)`)
 	speakingMQTT = regexp.MustCompile(`^MQTT on ([^\s,]+)`)
 )
 
 // readStart sends what the start-up line says, version and address, and reads on until the broker ends, so that it never
 // finds its pipe full.
-func readStart(stdout io.Reader, mqtt bool, ready chan<- []string) {
+func readStart(stdout io.Reader, s Settings, ready chan<- []string) {
+	mqtt, startLine := s.MQTT, listening
+	if s.TLS {
+		startLine = listeningTLS
+	}
 	lines := bufio.NewScanner(stdout)
 	var start []string
 	for lines.Scan() {
-		if found := listening.FindStringSubmatch(lines.Text()); found != nil {
+		if found := startLine.FindStringSubmatch(lines.Text()); found != nil {
 			start = found
 		}
 		if found := speakingMQTT.FindStringSubmatch(lines.Text()); mqtt && found != nil && start != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -21,6 +22,7 @@ type Contender struct {
 	Name string
 
 	address    client.Address // of one that runs already
+	tlsAddress client.Address // its TLS port; TLS is nil if none is known
 	pids       []int          // its processes, if they are known
 	executable string         // of one that is started here; "" otherwise
 	sync       string         // its --sync, if it has one of its own
@@ -32,20 +34,24 @@ type Settings struct {
 	Sync string // what a confirm stands for: disk or os; "" is disk
 	CPUs int    // GOMAXPROCS; 0 leaves it to the runtime
 	MQTT bool   // the address is to be that for MQTT, without a user
+	TLS  bool   // the address is to be that for AMQP over TLS
 }
+
+// ErrNoTLS is returned by Start if TLS is asked for and the broker's TLS port is not known.
+var ErrNoTLS = errors.New("the broker's TLS port is not known")
 
 // Itself names the executable that is running.
 const Itself = "millrace"
 
 var (
 	namePrefix    = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9 ._-]*)=`)
-	optionsSuffix = regexp.MustCompile(`(?:,(?:pid|sync)=[^,=]*)+$`)
+	optionsSuffix = regexp.MustCompile(`(?:,(?:pid|sync|tls)=[^,=]*)+$`)
 )
 
 // Parse reads NAME=WHERE,pid=N. WHERE is the URL of a broker that runs, the word millrace for a broker of
 // this executable, or the path of another executable that is started as 'PATH serve --data …'. Each
 // ",pid=N" names a process of a running broker, whose children are measured too; ",sync=os" is for one
-// started here. Without NAME the contender is called after its host or file.
+// started here. ",tls=HOST:PORT" is the TLS port of a running broker. Without NAME the contender is called after its host or file.
 func Parse(text string, trust client.TLS) (Contender, error) {
 	var c Contender
 	where := text
@@ -58,7 +64,7 @@ func Parse(text string, trust client.TLS) (Contender, error) {
 		return c, err
 	}
 	for option := range strings.SplitSeq(strings.TrimPrefix(options, ","), ",") {
-		if err := c.option(option); err != nil {
+		if err := c.option(option, trust); err != nil {
 			return c, fmt.Errorf("%s: %w", text, err)
 		}
 	}
@@ -98,7 +104,7 @@ func (c *Contender) locate(where string, trust client.TLS) error {
 	return nil
 }
 
-func (c *Contender) option(option string) error {
+func (c *Contender) option(option string, trust client.TLS) error {
 	name, value, _ := strings.Cut(option, "=")
 	switch {
 	case option == "":
@@ -110,10 +116,30 @@ func (c *Contender) option(option string) error {
 	case name == "sync":
 		c.sync = value
 		return CheckSync(value)
+	case name == "tls" && c.Started():
+		return errors.New("a broker that is started here gets its own TLS port")
+	case name == "tls":
+		return c.setTLSPort(value, trust)
 	}
 	pids, err := ParsePIDs(value)
 	c.pids = append(c.pids, pids...)
 	return err
+}
+
+// setTLSPort records where a running broker serves TLS. User and virtual host are those of its URL.
+func (c *Contender) setTLSPort(hostPort string, trust client.TLS) error {
+	if _, _, err := net.SplitHostPort(hostPort); err != nil || strings.ContainsAny(hostPort, "/@") {
+		return fmt.Errorf("tls is %q, not HOST:PORT", hostPort)
+	}
+	a, err := client.ParseURL("amqps://"+hostPort, trust)
+	c.tlsAddress = c.address
+	c.tlsAddress.Host, c.tlsAddress.TLS = a.Host, a.TLS
+	return err
+}
+
+// HasTLS reports whether the broker can be measured over TLS.
+func (c *Contender) HasTLS() bool {
+	return c.Started() || c.address.TLS != nil || c.tlsAddress.TLS != nil
 }
 
 // CheckSync says whether a broker that is started here knows such a --sync.
@@ -158,8 +184,14 @@ type Running struct {
 
 // Start starts the broker if it is one to start.
 func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
+	if s.TLS && !c.HasTLS() {
+		return nil, ErrNoTLS
+	}
 	if !c.Started() {
 		r := &Running{Address: c.address}
+		if s.TLS && c.tlsAddress.TLS != nil {
+			r.Address = c.tlsAddress
+		}
 		if len(c.pids) > 0 {
 			r.Meter = NewMeter(c.pids...)
 		}

@@ -1,6 +1,7 @@
 package contender
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,18 +39,45 @@ func TestContendersAreReadFromTheirWords(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"rabbitmq":             "no broker",
-		"x=":                   "no broker",
-		"a=millrace,pid=1":     "no id",
-		"amqp://h,sync=os":     "started here",
-		"millrace,sync=never":  "never",
-		"amqp://h,pid=x":       "no process id",
-		"amqp://h,pid=0":       "no process id",
-		"./there/is/no/broker": "no such file",
-		"x=ftp://h":            "ftp",
+		"rabbitmq":               "no broker",
+		"x=":                     "no broker",
+		"a=millrace,pid=1":       "no id",
+		"amqp://h,sync=os":       "started here",
+		"millrace,sync=never":    "never",
+		"amqp://h,pid=x":         "no process id",
+		"amqp://h,pid=0":         "no process id",
+		"./there/is/no/broker":   "no such file",
+		"millrace,tls=h:1":       "its own TLS port",
+		"amqp://h,tls=5671":      "not HOST:PORT",
+		"amqp://h,tls=amqps://h": "not HOST:PORT",
+		"x=ftp://h":              "ftp",
 	} {
 		if _, err := Parse(text, client.TLS{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v", text, err)
+		}
+	}
+}
+
+func TestTLSUsesTheTLSPortAndNeverThePlainOne(t *testing.T) {
+	for text, want := range map[string]string{
+		"amqp://u:p@h:1/v,tls=secure:2,pid=7": "amqps://u:p@secure:2/v",
+		"amqps://u:p@h:1":                     "amqps://u:p@h:1",
+		"amqp://u:p@h:1":                      "",
+	} {
+		c, err := Parse(text, client.TLS{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, err := c.Start(t.Context(), Settings{TLS: true})
+		switch {
+		case want == "":
+			if !errors.Is(err, ErrNoTLS) {
+				t.Errorf("%s: error %v, want %v", text, err, ErrNoTLS)
+			}
+		case err != nil:
+			t.Errorf("%s: %v", text, err)
+		case r.Address.URL() != want:
+			t.Errorf("%s: connects to %s, want %s", text, r.Address.URL(), want)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func Catalogue() []Workload {
 		change(&w)
 		return w
 	}
-	return []Workload{
+	all := []Workload{
 		define("W1", "transient-16", "transient 16 B, no acknowledgements", func(w *Workload) {
 			w.Messages, w.Size, w.AutoAck = 3_000_000, Bytes(16), true
 		}),
@@ -61,6 +61,13 @@ func Catalogue() []Workload {
 			w.Producers, w.Queues, w.Consumers, w.Connections = 1000, 1000, 1000, 1000
 		}),
 	}
+	for _, w := range all {
+		if w.ID == "W3" || w.ID == "W8" || w.ID == "W9" {
+			w.ID, w.Name, w.Summary, w.TLS = w.ID+"T", w.Name+"-tls", w.Summary+", over TLS", true
+			all = append(all, w)
+		}
+	}
+	return all
 }
 
 // Find returns the workload of that name or id. Each of two ids finds one that has both.

@@ -52,6 +52,9 @@ func TestEveryWorkloadRunsWithoutFault(t *testing.T) {
 	t.Parallel()
 	address := startServer(t, smallSegment)
 	for _, w := range Catalogue() {
+		if w.TLS {
+			continue // differs from another workload only in the address
+		}
 		t.Run(w.Name, func(t *testing.T) {
 			m := Measurement{Workload: tiny(w), Address: address}
 			results, err := m.Run(t.Context())

@@ -45,6 +45,9 @@ func BenchmarkWholePath(b *testing.B) {
 		if w.Rate > 0 || w.Mode == ModeDeclare {
 			continue // takes as long as it is told to, or sends nothing
 		}
+		if w.TLS {
+			continue // this server has no TLS port
+		}
 		b.Run(w.Name, func(b *testing.B) {
 			b.StopTimer()
 			w.Messages = b.N

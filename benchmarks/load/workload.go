@@ -25,6 +25,9 @@ type Workload struct {
 	// WarmUp is how long the load runs before anything is measured. What is sent then is checked all the same.
 	WarmUp time.Duration
 
+	// TLS asks for the broker's TLS port. The caller of a measurement must choose the address accordingly.
+	TLS bool
+
 	Size       Sizes
 	Persistent bool
 	// Window is how many publishes of a producer may be unconfirmed; 0 asks for no confirms.

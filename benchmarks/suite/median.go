@@ -27,8 +27,14 @@ func (r *Row) rounds(broker int, of metric) (values []float64) {
 // median is the middle of what the rounds gave a broker, NaN if they gave nothing.
 func (r *Row) median(broker int, of metric) float64 { return median(r.rounds(broker, of)) }
 
+// notMeasured fills the cell of a broker whose TLS port is not known.
+const notMeasured = "not measured"
+
 // cell words the median, and of several rounds the least and the most behind it.
 func (r *Row) cell(broker int, of metric) string {
+	if slices.Contains(r.NoTLS, broker) {
+		return notMeasured
+	}
 	values := r.rounds(broker, of)
 	text := thousands(median(values))
 	if len(values) > 1 && !math.IsInf(median(values), 1) {

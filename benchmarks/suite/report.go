@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,6 +32,9 @@ func (r *Report) Markdown(charts bool) string {
 		fmt.Fprintf(&b, "- %s\n", broker)
 	}
 	fmt.Fprintf(&b, "- %s\n", r.medianNote())
+	for _, note := range append(r.noTLSNotes(), r.shortenedNotes()...) {
+		fmt.Fprintf(&b, "- %s\n", note)
+	}
 	if note := r.busyNote(); note != "" {
 		fmt.Fprintf(&b, "- %s\n", note)
 	}
@@ -64,6 +68,16 @@ func (r *Report) medianNote() string {
 		return "one run of each"
 	}
 	return fmt.Sprintf("medians of %d rounds, in each of which the brokers take turns; behind them, in brackets, the least and the most of the rounds", r.Rounds)
+}
+
+// noTLSNotes names the brokers that were left out of the TLS workloads.
+func (r *Report) noTLSNotes() (notes []string) {
+	for broker, name := range r.Brokers {
+		if slices.ContainsFunc(r.Rows, func(row *Row) bool { return slices.Contains(row.NoTLS, broker) }) {
+			notes = append(notes, name+" was not measured over TLS: add `,tls=HOST:PORT` to its `--against`")
+		}
+	}
+	return notes
 }
 
 // busyNote says in how many of the measurements others used the processors, and when most; "" when nobody knows.

@@ -18,9 +18,11 @@ type Config struct {
 	Rounds     int
 	Scale      float64  // of the numbers of messages; 1 is as they are
 	Only       []string // workloads by name or id, or axes; none is all
-	Settings   contender.Settings
-	Generator  string // executable whose 'bench' is the neighbours of a workload
-	Patience   time.Duration
+	// RunTime shortens a workload for a broker that would need longer; 0 is no limit. Suites that vary something ignore it.
+	RunTime   time.Duration
+	Settings  contender.Settings
+	Generator string // executable whose 'bench' is the neighbours of a workload
+	Patience  time.Duration
 	// Progress is told when a measurement begins, each second of it, and what it gave; each may be nil.
 	Begin func(c Case, broker string, round int)
 	Ticks func(load.Tick)
@@ -46,6 +48,9 @@ func (c *Config) Validate() error {
 	if !(c.Scale > 0 && c.Scale <= 1000) {
 		faults = append(faults, fmt.Errorf("scale %v is not more than 0 and at most 1000", c.Scale))
 	}
+	if c.RunTime < 0 {
+		faults = append(faults, fmt.Errorf("run time %v is negative", c.RunTime))
+	}
 	return errors.Join(faults...)
 }
 
@@ -64,6 +69,9 @@ type Row struct {
 	Phase   string
 	Results [][]load.Result
 	Errors  []error // of each broker, those of its rounds together
+
+	NoTLS     []int           // brokers that were not measured because their TLS port is not known
+	Shortened map[int]float64 // by broker: the share of the workload that it ran, if less than all
 }
 
 // Run runs the suite. What goes wrong with one measurement is in its row, and the others go on; an error is
@@ -89,13 +97,17 @@ func Run(ctx context.Context, cfg Config) (*Outcome, error) {
 			return o, errors.New("no broker is left to measure")
 		}
 		rows := o.rowsOf(c)
+		cases := cfg.prepare(ctx, c, gone, o, rows)
+		if ctx.Err() != nil {
+			return o, context.Cause(ctx)
+		}
 		for round := range cfg.Rounds {
 			for i := range cfg.Contenders {
-				if gone[i] || c.CPUs > 0 && !cfg.Contenders[i].Started() { // nobody can tell it how many to use
+				if gone[i] || cases[i] == nil {
 					continue
 				}
 				var unreachable *load.Unreachable
-				gone[i] = errors.As(cfg.take(ctx, c, i, round, o, rows), &unreachable)
+				gone[i] = errors.As(cfg.take(ctx, *cases[i], i, round, o, rows), &unreachable)
 				if ctx.Err() != nil {
 					return o, context.Cause(ctx)
 				}
@@ -103,6 +115,36 @@ func Run(ctx context.Context, cfg Config) (*Outcome, error) {
 		}
 	}
 	return o, nil
+}
+
+// prepare returns the case as each broker will run it, or nil for a broker that cannot run it. It records TLS ports
+// that are not known, shortened workloads and failed trial runs in rows.
+func (cfg *Config) prepare(ctx context.Context, c Case, gone []bool, o *Outcome, rows []*Row) []*Case {
+	cases := make([]*Case, len(cfg.Contenders))
+	for i, broker := range cfg.Contenders {
+		if gone[i] || c.CPUs > 0 && !broker.Started() { // a running broker's CPUs cannot be set
+			continue
+		}
+		if c.Workload.TLS && !broker.HasTLS() {
+			for _, row := range rows {
+				row.NoTLS = append(row.NoTLS, i)
+			}
+			continue
+		}
+		share, err := cfg.share(ctx, c, i, o)
+		if ctx.Err() != nil {
+			break
+		}
+		for _, row := range rows {
+			row.Errors[i] = err
+			if share < 1 {
+				row.Shortened[i] = share
+			}
+		}
+		cases[i] = new(c)
+		cases[i].Workload.Scale(share)
+	}
+	return cases
 }
 
 // identify asks the brokers that run already who they are.
@@ -117,6 +159,11 @@ func (cfg *Config) identify(ctx context.Context, o *Outcome) error {
 		running, err := c.Start(ctx, cfg.Settings)
 		if err == nil {
 			o.Versions[i], err = load.Reach(ctx, running.Address, cfg.Patience)
+		}
+		if err == nil && c.HasTLS() && slices.ContainsFunc(cfg.Suite.Cases, func(c Case) bool { return c.Workload.TLS }) {
+			if running, err = c.Start(ctx, contender.Settings{TLS: true}); err == nil {
+				_, err = load.Reach(ctx, running.Address, cfg.Patience)
+			}
 		}
 		if err != nil {
 			faults = append(faults, fmt.Errorf("%s: %w", c.Name, err))
@@ -135,6 +182,7 @@ func (o *Outcome) rowsOf(c Case) []*Row {
 	for _, phase := range phases {
 		rows = append(rows, &Row{
 			Case: c, Phase: phase, Results: make([][]load.Result, len(o.Brokers)), Errors: make([]error, len(o.Brokers)),
+			Shortened: map[int]float64{},
 		})
 	}
 	o.Rows = append(o.Rows, rows...)
@@ -169,7 +217,7 @@ func (cfg *Config) take(ctx context.Context, c Case, broker, round int, o *Outco
 
 func (cfg *Config) measure(ctx context.Context, c Case, broker *contender.Contender, version *string) (results []load.Result, err error) {
 	settings := cfg.Settings
-	settings.CPUs = c.CPUs
+	settings.CPUs, settings.TLS = c.CPUs, c.Workload.TLS
 	running, err := broker.Start(ctx, settings)
 	if err != nil {
 		return nil, &load.Unreachable{Reason: err}

@@ -156,6 +156,9 @@ func (r *Report) latencies(rows []*Row) *table {
 
 // latencies words some percentiles, or that there are none at the rate that was asked for.
 func (r *Row) latencies(broker int, of func(func(*load.Latency) time.Duration) metric, percentiles []func(*load.Latency) time.Duration) string {
+	if slices.Contains(r.NoTLS, broker) {
+		return notMeasured
+	}
 	var parts []string
 	for _, p := range percentiles {
 		if math.IsInf(r.median(broker, of(p)), 1) {

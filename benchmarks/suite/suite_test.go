@@ -98,7 +98,7 @@ func TestSuitesAreValid(t *testing.T) {
 	for _, c := range Compare().Cases {
 		ids += c.Workload.ID + " "
 	}
-	if ids != "W1 W2 W3 W4/W5 W6 W7 W8 W9 W10 W11 W12 " {
+	if ids != "W1 W2 W3 W4/W5 W6 W7 W8 W9 W10 W11 W12 W3T W8T W9T " {
 		t.Errorf("workloads %s", ids)
 	}
 }

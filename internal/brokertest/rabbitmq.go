@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -25,14 +26,31 @@ var rabbitMQPlugins = []string{
 	"rabbitmq_federation", "rabbitmq_management", "rabbitmq_event_exchange",
 }
 
-// RabbitMQHome returns the folder of Debian's RabbitMQ, or "" if it is not installed. Debian's wrappers on the PATH
-// require a dedicated user; the scripts in this folder do not.
+// RabbitMQHome returns the folder of the RabbitMQ to compare with, or "" if none is installed. It prefers the
+// installation that rabbitmq-server on the PATH belongs to, such as conda-forge's, to Debian's. Debian's wrappers on the
+// PATH require a dedicated user; the scripts in the returned folder do not.
 func RabbitMQHome() string {
+	if script, err := exec.LookPath("rabbitmq-server"); err == nil {
+		if script, err = filepath.EvalSymlinks(script); err == nil {
+			if home := filepath.Dir(filepath.Dir(script)); RabbitMQVersion(home) != "" {
+				return home
+			}
+		}
+	}
 	homes, _ := filepath.Glob("/usr/lib/rabbitmq/lib/rabbitmq_server-*")
 	if len(homes) == 0 {
 		return ""
 	}
 	return slices.Max(homes)
+}
+
+// RabbitMQVersion returns the version that is installed in home, such as "4.2.5", or "" if there is none.
+func RabbitMQVersion(home string) string {
+	found, _ := filepath.Glob(filepath.Join(home, "plugins", "rabbit-[0-9]*"))
+	if len(found) == 0 {
+		return ""
+	}
+	return strings.TrimSuffix(strings.TrimPrefix(filepath.Base(found[0]), "rabbit-"), ".ez")
 }
 
 // StartRabbitMQ starts a node in an empty folder and returns once it responds. The node is killed when the test ends.

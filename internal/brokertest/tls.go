@@ -41,7 +41,7 @@ func (a *Authority) issue(t *testing.T, template *x509.Certificate) (*x509.Certi
 		t.Fatal(err)
 	}
 	template.SerialNumber = big.NewInt(time.Now().UnixNano())
-	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(12*time.Hour) // outlasts `make bench-compare`
 	parent, by := a.Certificate, a.key
 	if parent == nil {
 		parent, by = template, key
@@ -70,6 +70,16 @@ func (*Authority) Write(t *testing.T, name, kind string, der []byte) (file strin
 // ServerFlags returns the flags that make a broker serve TLS with a certificate signed by a.
 func (a *Authority) ServerFlags(t *testing.T, more ...string) []string {
 	t.Helper()
+	cert, key := a.ServerFiles(t)
+	return append([]string{
+		"--tls-listen", "127.0.0.1:0", "--tls-cert", cert, "--tls-key", key,
+		"--tls-ca", a.Write(t, "ca.pem", "CERTIFICATE", a.Certificate.Raw),
+	}, more...)
+}
+
+// ServerFiles issues a certificate for 127.0.0.1, and returns its path and that of its key.
+func (a *Authority) ServerFiles(t *testing.T) (certFile, keyFile string) {
+	t.Helper()
 	certificate, key := a.issue(t, &x509.Certificate{
 		Subject: pkix.Name{CommonName: "broker"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 	})
@@ -77,11 +87,7 @@ func (a *Authority) ServerFlags(t *testing.T, more ...string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return append([]string{
-		"--tls-listen", "127.0.0.1:0", "--tls-cert", a.Write(t, "server.pem", "CERTIFICATE", certificate.Raw),
-		"--tls-key", a.Write(t, "server.key", "PRIVATE KEY", pkcs8),
-		"--tls-ca", a.Write(t, "ca.pem", "CERTIFICATE", a.Certificate.Raw),
-	}, more...)
+	return a.Write(t, "server.pem", "CERTIFICATE", certificate.Raw), a.Write(t, "server.key", "PRIVATE KEY", pkcs8)
 }
 
 // ClientConfig returns a TLS configuration that trusts a. If subject is not nil, it includes a client certificate.

@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"flag"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,15 +28,26 @@ func TestBrokersAreCompared(t *testing.T) {
 		t.Skip("a broker with the race detector is not to be measured")
 	}
 	args := []string{"bench", "run", *benchSuite, "--against", "millrace", "--data", t.TempDir()}
+	authority := brokertest.NewAuthority(t)
+	cert, key := authority.ServerFiles(t)
+	args = append(args, "--tls-ca", authority.Write(t, "ca.pem", "CERTIFICATE", authority.Certificate.Raw))
 	if home := brokertest.RabbitMQHome(); home == "" {
-		fmt.Fprintln(t.Output(), "rabbitmq-server is not installed (Debian has it), and is not measured")
+		fmt.Fprintln(t.Output(), "rabbitmq-server is not installed (see CONTRIBUTING.md), and is not measured")
 	} else {
-		args = append(args, againstFlags(&brokertest.StartRabbitMQ(t, home).OtherBroker, "rabbitmq")...)
+		tlsPort := brokertest.FreePort(t)
+		r := brokertest.StartRabbitMQWith(t, home, fmt.Sprintf(
+			"listeners.ssl.1 = 127.0.0.1:%d\nssl_options.certfile = %s\nssl_options.keyfile = %s\nssl_options.verify = verify_none\n",
+			tlsPort, cert, key))
+		awaitPort(t, tlsPort)
+		args = append(args, againstFlags(&r.OtherBroker, "rabbitmq", tlsPort)...)
 	}
 	if _, err := exec.LookPath("lavinmq"); err != nil {
 		fmt.Fprintln(t.Output(), "lavinmq is not on the PATH, and is not measured")
 	} else {
-		args = append(args, againstFlags(startLavinMQ(t), "lavinmq")...)
+		tlsPort := brokertest.FreePort(t)
+		r := startLavinMQ(t, fmt.Sprint("--amqps-port=", tlsPort), "--cert", cert, "--key", key, "--mqtts-port=-1")
+		awaitPort(t, tlsPort)
+		args = append(args, againstFlags(r, "lavinmq", tlsPort)...)
 	}
 	cmd := exec.Command(brokertest.Binary(t), append(args, flag.Args()...)...)
 	cmd.Dir = filepath.Join("..", "..")
@@ -46,10 +58,19 @@ func TestBrokersAreCompared(t *testing.T) {
 	}
 }
 
+// awaitPort waits until a port on loopback accepts connections.
+func awaitPort(t *testing.T, port int) {
+	t.Helper()
+	brokertest.Eventually(t, fmt.Sprint("a listener on port ", port), func() bool {
+		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
+		return err == nil && conn.Close() == nil
+	})
+}
+
 // againstFlags returns the flags that make `millrace bench run` measure this
 // broker.
-func againstFlags(r *brokertest.OtherBroker, name string) []string {
-	value := name + "=" + r.URL
+func againstFlags(r *brokertest.OtherBroker, name string, tlsPort int) []string {
+	value := fmt.Sprintf("%s=%s,tls=127.0.0.1:%d", name, r.URL, tlsPort)
 	for _, pid := range r.PIDs {
 		value += fmt.Sprintf(",pid=%d", pid)
 	}
@@ -58,14 +79,14 @@ func againstFlags(r *brokertest.OtherBroker, name string) []string {
 
 // startLavinMQ starts LavinMQ on loopback with its defaults and an empty
 // folder, and waits until it responds.
-func startLavinMQ(t testing.TB) *brokertest.OtherBroker {
+func startLavinMQ(t testing.TB, flags ...string) *brokertest.OtherBroker {
 	t.Helper()
 	port := brokertest.FreePort(t)
 	r := &brokertest.OtherBroker{Dir: t.TempDir(), URL: fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)}
 	r.Write(t, "empty.ini", "") // overrides the system configuration
-	r.Ended = r.Start(t, "lavinmq", "--config=empty.ini", "--data-dir=data", "--control-unix-path=control", "--log-level=warn", "--bind=127.0.0.1",
+	r.Ended = r.Start(t, "lavinmq", append(flags, "--config=empty.ini", "--data-dir=data", "--control-unix-path=control", "--log-level=warn", "--bind=127.0.0.1",
 		fmt.Sprint("--amqp-port=", port), fmt.Sprint("--http-port=", brokertest.FreePort(t)), fmt.Sprint("--mqtt-port=", brokertest.FreePort(t)),
-		fmt.Sprint("--metrics-http-port=", brokertest.FreePort(t)))
+		fmt.Sprint("--metrics-http-port=", brokertest.FreePort(t)))...)
 	if err := r.AwaitReady(port); err != nil {
 		t.Fatalf("LavinMQ: %v\n%s", err, &r.Output)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -134,7 +135,8 @@ func TestBenchTellsTheMachinesLimits(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
 	got := brokertest.Run(t, "bench", "limit", "--duration", "20ms", "--data", t.TempDir())
-	if got.Code != 0 || !strings.Contains(got.Stdout, "fdatasync") || !strings.Contains(got.Stdout, "relay with a file") {
+	if got.Code != 0 || !strings.Contains(got.Stdout, "fdatasync") || !strings.Contains(got.Stdout, "relay with a file") ||
+		!strings.Contains(got.Stdout, "AES-GCM") {
 		t.Errorf("%+v", got)
 	}
 }
@@ -150,6 +152,32 @@ func TestBenchReachesABrokerByTLS(t *testing.T) {
 	}
 	brokertest.Run(t, "bench", "--url", b.URL, "--messages", "1").WantRefusal(t, 1, "certificate")
 	benchJSON(t, "--url", b.URL, "--tls-insecure", "--messages", "10")
+}
+
+func TestBenchMeasuresTLSOnlyWhereThePortIsKnown(t *testing.T) {
+	t.Parallel()
+	brokertest.NeedsProcess(t)
+	a := brokertest.NewAuthority(t)
+	b := brokertest.Start(t, t.TempDir(), a.ServerFlags(t)...)
+	got := brokertest.Run(t, "bench", "run", "compare", "--only", "W3T", "--scale", "0.001", "--data", t.TempDir(),
+		"--against", "started=millrace", "--against", "secure="+b.URL+",tls="+b.TLSAddress(), "--against", "plain="+b.URL,
+		"--tls-ca", a.Write(t, "ca.pem", "CERTIFICATE", a.Certificate.Raw))
+	rates := regexp.MustCompile(`\| W3T \|[^|]*over TLS \| [\d,.]+ \| [\d,.]+ \| not measured \|`)
+	if got.Code != 0 || !rates.MatchString(got.Stdout) || !strings.Contains(got.Stdout, "plain was not measured over TLS") {
+		t.Errorf("%+v", got)
+	}
+	brokertest.Run(t, "bench", "--url", b.URL, "--workload", "W3T").WantRefusal(t, 2, "amqps://")
+}
+
+func TestBenchShortensRunsAndSaysSo(t *testing.T) {
+	t.Parallel()
+	brokertest.NeedsProcess(t)
+	got := brokertest.Run(t, "bench", "run", "compare", "--only", "W3,W9", "--scale", "0.01", "--run-time", "1us",
+		"--data", t.TempDir(), "--against", "millrace")
+	note := regexp.MustCompile(`millrace ran only a part of .*: confirm-1k [\d.]+ %, paced-1k 0.001 %`)
+	if got.Code != 0 || !note.MatchString(got.Stdout) {
+		t.Errorf("%+v", got)
+	}
 }
 
 func TestBenchMeasuresBesideANeighbour(t *testing.T) {
