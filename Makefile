@@ -181,7 +181,7 @@ figures: build ## measure all that docs/performance.md shows and write it there:
 
 # Both brokers and the load generator are built before anything is measured; the generator is that of this checkout.
 .PHONY: bench-workloads
-bench-workloads: build ## CPU a message of W1 to W10 beside commit BASE: what is slower by more than 2 %; ARGS="-only W3,W9 -time 5m"
+bench-workloads: build ## CPU a message of W1 to W10 beside commit BASE: what is slower by more than 2 %; ARGS="-only W3,W9 -time 5m" or "-in-turns"
 	@[ -n "$(BASE)" ] || { echo 'say what to compare with: make bench-workloads BASE=main'; exit 2; }
 	work=$$(mktemp -d)
 	trap 'git worktree remove --force "$$work/tree"; rm -rf "$$work"' EXIT
@@ -204,7 +204,7 @@ crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after r
 	go run ./tools/crash -rounds $(CRASH) $(ARGS)
 
 .PHONY: compat
-compat: ## the scenarios of the tests on Millrace and on Debian's RabbitMQ, and what differs
+compat: ## the scenarios of the tests on Millrace and on RabbitMQ, and what differs
 	go test $(TESTFLAGS) -count=1 ./internal/e2e ./server/internal/frontend/amqp091
 	$(MAKE) compat-rabbitmq
 

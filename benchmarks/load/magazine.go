@@ -31,7 +31,7 @@ func newMagazine(w *Workload, routes []route, channel uint16, first uint64, fram
 	most := min(max(allMagazines/w.Producers, leastMagazine), magazineSize)
 	count := len(routes)
 	const around = 80 // what method, header and frames take
-	for typical := w.Size.mean() + around; count*typical < most || !w.Size.fixed() && count < sizedSlots; {
+	for typical := w.Size.Mean() + around; count*typical < most || !w.Size.fixed() && count < sizedSlots; {
 		count += len(routes)
 	}
 	m := &magazine{stamped: w.stamped(), slots: make([]slot, 0, count), next: int(first % uint64(count))}

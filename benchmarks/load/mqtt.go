@@ -292,7 +292,7 @@ func (m *MQTT) conclude(r *Result, interrupted bool) {
 	if r.Published = counts.sent; m.QoS > 0 {
 		r.Published = counts.confirmed
 	}
-	r.PublishedBytes = r.Published * uint64(m.Workload.Size.mean())
+	r.PublishedBytes = r.Published * uint64(m.Workload.Size.Mean())
 	r.Confirm, r.ConfirmHistogram = summarise(m.confirm), m.confirm
 	r.EndToEnd, r.EndToEndHistogram = summarise(m.delivery), m.delivery
 	if m.Workload.stamped() {

@@ -117,7 +117,7 @@ func (m *Measurement) end(r *running, result *Result) error {
 		default:
 		}
 	}
-	result.PublishedBytes = result.Published * uint64(r.workload.Size.mean())
+	result.PublishedBytes = result.Published * uint64(r.workload.Size.Mean())
 	result.Delivered = counters.delivered - r.window.counters.delivered
 	if m.Meter == nil {
 		r.window.machine.End(processors.Own() - r.window.own)

@@ -99,8 +99,8 @@ func (s *Sizes) most() int {
 	return slices.MaxFunc(s.parts, func(a, b sizePart) int { return cmp.Compare(a.to, b.to) }).to
 }
 
-// mean is the average size.
-func (s *Sizes) mean() int {
+// Mean is the average size.
+func (s *Sizes) Mean() int {
 	sum := 0
 	for _, n := range s.sample(sizedSlots) {
 		sum += n

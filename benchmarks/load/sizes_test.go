@@ -28,8 +28,8 @@ func TestSizesAreReadFromTheirText(t *testing.T) {
 		if s.String() != test.said || s.least() != test.least || s.most() != test.most || s.fixed() != (test.least == test.most) {
 			t.Errorf("%s: %v, %d to %d", test.text, s.String(), s.least(), s.most())
 		}
-		if off := s.mean() - test.mean; off*20 > test.mean || off*20 < -test.mean {
-			t.Errorf("%s: mean %d, want about %d", test.text, s.mean(), test.mean)
+		if off := s.Mean() - test.mean; off*20 > test.mean || off*20 < -test.mean {
+			t.Errorf("%s: mean %d, want about %d", test.text, s.Mean(), test.mean)
 		}
 	}
 	for _, bad := range []string{"", "x", "-1", "5-3", "100:0", "100:-1", "100:x", "600MiB", "1,", "99999999999999999999", "100:NaN"} {

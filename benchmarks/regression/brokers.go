@@ -17,6 +17,10 @@ type brokers struct {
 	base, head contender.Contender
 	settings   contender.Settings
 	scale      float64 // of the numbers of messages
+
+	// Only for -in-turns.
+	pause time.Duration // before each run
+	touch bool          // touch free memory before each run
 }
 
 func newBrokers(base, head string) (b brokers, err error) {
@@ -33,6 +37,17 @@ func newBrokers(base, head string) (b brokers, err error) {
 	return b, err
 }
 
+// start starts a build on an empty folder, with a TLS port if the workload needs one.
+func (b *brokers) start(ctx context.Context, build *contender.Contender, w load.Workload) (*contender.Running, error) {
+	settings := b.settings
+	settings.TLS = w.TLS
+	running, err := build.Start(ctx, settings)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", build.Name, err)
+	}
+	return running, nil
+}
+
 // runs is how many there are in a round: starting and stopping the brokers takes about as long as one.
 const runs = 3
 
@@ -46,8 +61,8 @@ func (b *brokers) round(ctx context.Context, w load.Workload, headFirst bool) (b
 	builds := []*contender.Contender{&b.base, &b.head}
 	var running [2]*contender.Running
 	for _, i := range order {
-		if running[i], err = builds[i].Start(ctx, b.settings); err != nil {
-			return nil, nil, fmt.Errorf("%s: %w", builds[i].Name, err)
+		if running[i], err = b.start(ctx, builds[i], w); err != nil {
+			return nil, nil, err
 		}
 		defer func() { err = errors.Join(err, running[i].Stop()) }()
 	}
@@ -72,8 +87,7 @@ func (b *brokers) round(ctx context.Context, w load.Workload, headFirst bool) (b
 
 // measure gives a broker the load once, and adds what each phase cost to what the runs before it did.
 func measure(ctx context.Context, w load.Workload, broker *contender.Running, sum []cost) ([]cost, error) {
-	m := load.Measurement{Workload: w, Address: broker.Address, Meter: &meter{broker: broker}}
-	results, err := m.Run(ctx)
+	results, err := runChecked(ctx, w, broker)
 	if err != nil {
 		return nil, err
 	}
@@ -82,13 +96,25 @@ func measure(ctx context.Context, w load.Workload, broker *contender.Running, su
 	}
 	for i := range results {
 		r := &results[i]
-		if r.Failed() {
-			return nil, fmt.Errorf("messages are missing or wrong: %s", r.Trouble())
-		}
 		sum[i].phase = r.Phase
 		sum[i].perMessage += r.PerMessage(r.Broker.CPU) / runs
 	}
 	return sum, nil
+}
+
+// runChecked gives a broker the load once. Lost or wrong messages are an error.
+func runChecked(ctx context.Context, w load.Workload, broker *contender.Running) ([]load.Result, error) {
+	m := load.Measurement{Workload: w, Address: broker.Address, Meter: &meter{broker: broker}}
+	results, err := m.Run(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i := range results {
+		if results[i].Failed() {
+			return nil, fmt.Errorf("messages are missing or wrong: %s", results[i].Trouble())
+		}
+	}
+	return results, nil
 }
 
 // meter measures CPU time to the nanosecond: a run takes so little of it that ticks would be seen.

@@ -192,6 +192,8 @@ func TestWrongArgumentsAreNamed(t *testing.T) {
 		{"-base", "/no/such", "-head", "/bin/true"},
 		{"-base", "amqp://localhost", "-head", "/bin/true"},
 		{"-base", "/bin/true", "-head", "/bin/true", "-time", "-1s"},
+		{"-base", "/bin/true", "-head", "/bin/true", "-touch"},
+		{"-base", "/bin/true", "-head", "/bin/true", "-in-turns", "-rounds", "0"},
 	} {
 		var errOut strings.Builder
 		if code := run(t.Context(), args, io.Discard, &errOut); code != exitFailed || errOut.Len() == 0 {

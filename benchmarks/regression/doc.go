@@ -12,5 +12,15 @@
 //
 //	regression -base /tmp/base/millrace -head bin/millrace -only W3,W9 -time 10m
 //
-// A run starts one goroutine for each of the two loads and waits for both.
+// Two brokers that run at once share the kernel's threads and the disk, so that mode cannot judge a change to how the log
+// is written. With -in-turns each build runs alone, for a fixed number of rounds, and is charged for the kernel's threads
+// too. The report adds wall time, and a row for publishing and draining a backlog together.
+//
+//	regression -base /tmp/base/millrace -head bin/millrace -in-turns -only W4 -scale 8.39  # a backlog of 8 GiB
+//
+// Many virtual machines return memory to their host about two seconds after it was freed, and touching it again is
+// expensive. The pause before each run keeps a build from profiting from the pages that the previous run freed. -touch
+// measures the opposite case. The host may take those pages back too, so -touch is reliable only for runs of a few seconds.
+//
+// Without -in-turns, a run starts one goroutine for each of the two loads and waits for both.
 package main

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -14,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/benchmarks/limit"
 	"github.com/millrace-mq/millrace/benchmarks/load"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 )
@@ -24,50 +26,102 @@ const (
 	exitFailed = 2
 )
 
-// errTime ends a comparison whose time is up.
-var errTime = errors.New("the time is up")
-
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 
+// options are the parsed flags.
+type options struct {
+	brokers   brokers
+	workloads []load.Workload
+	time      time.Duration
+	inTurns   bool
+	rounds    int
+	limits    bool
+}
+
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
-	flags := flag.NewFlagSet("regression", flag.ContinueOnError)
-	flags.SetOutput(errOut)
-	base := flags.String("base", "", "executable of millrace that is compared with")
-	head := flags.String("head", "", "executable of millrace that may be slower")
-	only := flags.String("only", "W1,W2,W3,W4,W6,W7,W8,W9,W10", "workloads, by name or W number")
-	limit := flags.Duration("time", 20*time.Minute, "conclude after this time, whatever the noise leaves open")
-	scale := flags.Float64("scale", 0.2, "multiply numbers of messages; at 0.2 a run takes half a second of CPU")
-	data := flags.String("data", "", "folder in which the brokers keep their data for the time being")
-	if err := flags.Parse(args); err != nil {
+	o, ok := parse(args, errOut)
+	if !ok {
 		return exitFailed
 	}
-	workloads, err := find(*only)
-	b, brokersErr := newBrokers(*base, *head)
-	b.settings.Data, b.scale = *data, *scale
-	if err := errors.Join(err, brokersErr, positive("time", limit.Seconds()), positive("scale", *scale)); err != nil {
-		fmt.Fprintln(errOut, "regression:", err)
-		return exitFailed
+	scratch.Clear(o.brokers.settings.Data)
+	anySlower, err := o.measure(ctx, out, errOut)
+	if err == nil && o.limits && ctx.Err() == nil {
+		err = reportLimits(ctx, out, o.brokers.settings.Data)
 	}
-	scratch.Clear(*data)
-	ctx, cancel := context.WithTimeoutCause(ctx, *limit, errTime)
-	defer cancel()
-	rows, err := compare(ctx, workloads, b.round, func(_ load.Workload, rows []*row) { tell(errOut, rows) })
-	any := report(out, rows)
-	if err == nil && ctx.Err() != nil && !errors.Is(context.Cause(ctx), errTime) {
-		err = context.Cause(ctx)
-	}
-	switch {
+	switch err = cmp.Or(err, context.Cause(ctx)); {
 	case err != nil:
 		fmt.Fprintln(errOut, "regression:", err)
 		return exitFailed
-	case any:
+	case anySlower:
 		return exitSlower
 	}
 	return 0
+}
+
+// parse reads the flags, and reports what is wrong with them on errOut.
+func parse(args []string, errOut io.Writer) (o options, ok bool) {
+	flags := flag.NewFlagSet("regression", flag.ContinueOnError)
+	flags.SetOutput(errOut)
+	base := flags.String("base", "", "millrace executable to compare with")
+	head := flags.String("head", "", "millrace executable that may be slower")
+	only := flags.String("only", "W1,W2,W3,W4,W6,W7,W8,W9,W10", "workloads, by name or W number")
+	flags.DurationVar(&o.time, "time", 20*time.Minute, "stop after this time, even if the result is still open")
+	scale := flags.Float64("scale", 0.2, "multiply numbers of messages; at 0.2 a run takes half a second of CPU; with -in-turns the default is 1")
+	data := flags.String("data", "", "folder for the brokers' temporary data")
+	flags.BoolVar(&o.inTurns, "in-turns", false, "run the builds one after the other, count the kernel's threads too, and show wall time")
+	flags.IntVar(&o.rounds, "rounds", 6, "with -in-turns: number of rounds; an interval needs at least 6")
+	pause := flags.Duration("pause", 3*time.Second, "with -in-turns: wait this long before each run")
+	touch := flags.Bool("touch", false, "with -in-turns: just before each run, touch as much free memory as the run writes")
+	flags.BoolVar(&o.limits, "limits", false, "afterwards, measure the CPU time of the rows of 'millrace bench limit'")
+	if flags.Parse(args) != nil {
+		return o, false
+	}
+	given := map[string]bool{}
+	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
+	if o.inTurns && !given["scale"] {
+		*scale = 1
+	}
+	var findErr, brokersErr, modeErr error
+	o.workloads, findErr = find(*only)
+	o.brokers, brokersErr = newBrokers(*base, *head)
+	o.brokers.settings.Data, o.brokers.scale, o.brokers.pause, o.brokers.touch = *data, *scale, *pause, *touch
+	if !o.inTurns && (given["rounds"] || given["pause"] || given["touch"]) {
+		modeErr = errors.New("-rounds, -pause and -touch need -in-turns")
+	}
+	err := errors.Join(findErr, brokersErr, modeErr,
+		positive("time", o.time.Seconds()), positive("scale", *scale), positive("rounds", float64(o.rounds)))
+	if err != nil {
+		fmt.Fprintln(errOut, "regression:", err)
+	}
+	return o, err == nil
+}
+
+// measure compares the builds and writes the report, which after an error has the rounds that were complete.
+func (o *options) measure(ctx context.Context, out, errOut io.Writer) (anySlower bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, o.time)
+	defer cancel()
+	if o.inTurns {
+		rows, err := inTurns(ctx, o.workloads, o.rounds, o.brokers.turn, errOut)
+		return reportTurns(out, rows), err
+	}
+	rows, err := compare(ctx, o.workloads, o.brokers.round, func(_ load.Workload, rows []*row) { tell(errOut, rows) })
+	return report(out, rows), err
+}
+
+// reportLimits measures what the same bytes cost without a broker.
+func reportLimits(ctx context.Context, out io.Writer, data string) error {
+	results, err := limit.Measure(ctx, limit.Config{Data: data, Time: time.Second})
+	fmt.Fprint(out, "\nCPU time without a broker, µs per KiB\n\n")
+	for _, r := range results {
+		if r.KiBCPU > 0 {
+			fmt.Fprintf(out, "%-36s %7.3f\n", r.Name, r.KiBCPU)
+		}
+	}
+	return err
 }
 
 func positive(name string, value float64) error {
@@ -96,7 +150,7 @@ func find(names string) (found []load.Workload, err error) {
 func tell(out io.Writer, rows []*row) {
 	for _, r := range rows {
 		i := r.interval()
-		fmt.Fprintf(out, "%-4s %-20s round %-3d %8.3f µs  %8.3f µs  ratio %.3f  %s\n",
+		fmt.Fprintf(out, "%-5s %-20s round %-3d %8.3f µs  %8.3f µs  ratio %.3f  %s\n",
 			r.id, r.title, len(r.base), r.base[len(r.base)-1], r.head[len(r.head)-1], i.ratio, i)
 	}
 }
