@@ -20,7 +20,7 @@ import (
 // figures is one run.
 type figures struct {
 	millrace string  // executable
-	commit   string  // that it was built of
+	commit   string  // that it was built from
 	reports  string  // folder for the reports of suites, with all rounds
 	scale    float64 // of the numbers of messages
 }
@@ -50,7 +50,7 @@ var steps = []step{
 func main() {
 	f := &figures{}
 	flag.StringVar(&f.millrace, "millrace", "bin/millrace", "executable to measure")
-	flag.StringVar(&f.commit, "commit", "", "what it was built of, for the page")
+	flag.StringVar(&f.commit, "commit", "", "commit that it was built from, for the suites' reports")
 	flag.StringVar(&f.reports, "reports", "docs", "folder in which the suites' reports are written")
 	flag.Float64Var(&f.scale, "scale", 1, "multiply numbers of messages, to try it out")
 	page := flag.String("page", "docs/performance.md", "page to write the tables into")

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Rounds and scales make the whole take 40 minutes on two quiet processors. Half of that is for other brokers; scaling
-// needs most of its time to fill and stop brokers, whatever the scale.
+// These rounds and scales keep the whole run near 25 minutes on two quiet CPUs. The scaling suite spends most of its time
+// filling and stopping brokers, whatever the scale.
 const (
 	compareRounds, compareScale       = 3, 0.25
 	ordinaryScale                     = 0.6
@@ -20,13 +20,16 @@ const (
 	neighboursRounds, neighboursScale = 2, 0.5
 )
 
-// machine says when and where compare was measured.
+// runTime bounds each run of compare and ordinary. Without it, the slowest broker would take half of the total time.
+const runTime = 3 * time.Second
+
+// machine names the machine and the other brokers' versions, from the report of compare.
 func (f *figures) machine(context.Context) (string, error) {
 	r, err := readReport(filepath.Join(f.reports, "compare"))
 	if err != nil {
 		return "", err
 	}
-	return strings.Join(r.notes[:min(2, len(r.notes))], "; ") + "; commit " + f.commit, nil
+	return machineLine(r.notes), nil
 }
 
 // limit is what the machine allows without a broker.
@@ -77,7 +80,8 @@ func (f *figures) besideOthers(ctx context.Context, suite string, scale float64)
 	// The test starts the brokers.
 	if _, err := output(ctx, "go", "test", "-count", "1", "-timeout", "30m", "-run", "^TestBrokersAreCompared$", "./internal/e2e",
 		"-args", "-compare", "-compare.suite", suite, "--",
-		"--out", folder, "--note", "commit "+f.commit, "--rounds", fmt.Sprint(compareRounds), "--scale", fmt.Sprint(scale*f.scale)); err != nil {
+		"--out", folder, "--note", "commit "+f.commit, "--rounds", fmt.Sprint(compareRounds), "--scale", fmt.Sprint(scale*f.scale),
+		"--run-time", runTime.String()); err != nil {
 		return "", err
 	}
 	r, err := readReport(folder)
@@ -159,12 +163,7 @@ func (f *figures) scaleTests(ctx context.Context, tests string) (string, error) 
 func (f *figures) parts(ctx context.Context) (string, error) {
 	t := newTable("", "benchmark", "result")
 	for _, pkg := range partPackages {
-		var names []string
-		for _, p := range pkg.parts {
-			name, _, _ := strings.Cut(p.benchmark, "/")
-			names = append(names, name)
-		}
-		out, err := output(ctx, "go", "test", "./"+pkg.path, "-run", "^$", "-benchtime", pkg.time, "-bench", "^Benchmark("+strings.Join(names, "|")+")$")
+		out, err := output(ctx, "go", "test", "./"+pkg.path, "-run", "^$", "-benchtime", pkg.time, "-bench", benchPattern(pkg.parts))
 		if err != nil {
 			return "", err
 		}

@@ -43,6 +43,15 @@ var partPackages = []struct {
 	}},
 }
 
+// benchPattern selects these benchmarks for 'go test -bench', without the other sub-benchmarks of their functions.
+func benchPattern(parts []part) string {
+	var patterns []string
+	for _, p := range parts {
+		patterns = append(patterns, "^Benchmark"+strings.ReplaceAll(regexp.QuoteMeta(p.benchmark), "/", "$/^")+"$")
+	}
+	return strings.Join(patterns, "|")
+}
+
 // measured finds the number of a part in what 'go test -bench' printed.
 func measured(out string, p part) string {
 	line := regexp.MustCompile(`(?m)^Benchmark` + regexp.QuoteMeta(p.benchmark) + `(?:-\d+)?\s.*?\s([0-9.]+) ` + regexp.QuoteMeta(p.unit) + `(?:\s|$)`)

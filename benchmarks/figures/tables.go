@@ -98,6 +98,18 @@ func parseReport(text string) *report {
 	return r
 }
 
+// machineLine picks the machine and the other brokers' versions from a report's notes.
+func machineLine(notes []string) string {
+	wanted := regexp.MustCompile(`^(\d+ CPUs .*)|^(?:rabbitmq|lavinmq) is (.*)`)
+	var parts []string
+	for _, note := range notes {
+		if found := wanted.FindStringSubmatch(note); found != nil {
+			parts = append(parts, found[1]+found[2])
+		}
+	}
+	return strings.Join(parts, "; ") + "."
+}
+
 // comparison joins rates and costs of each workload. Each further broker brings a last column: how many times less the first
 // one costs.
 func comparison(rates, costs table) string {
