@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 )
 
 // RabbitMQ is a private RabbitMQ node with its own name, ports, folders and epmd. It is not reachable from other
@@ -37,6 +39,12 @@ func RabbitMQHome() string {
 			}
 		}
 	}
+	return DebianRabbitMQHome()
+}
+
+// DebianRabbitMQHome returns the folder of Debian's RabbitMQ 3.10, or "" if it is not installed. It is for tests whose
+// expected answers were recorded from that version.
+func DebianRabbitMQHome() string {
 	homes, _ := filepath.Glob("/usr/lib/rabbitmq/lib/rabbitmq_server-*")
 	if len(homes) == 0 {
 		return ""
@@ -51,6 +59,22 @@ func RabbitMQVersion(home string) string {
 		return ""
 	}
 	return strings.TrimSuffix(strings.TrimPrefix(filepath.Base(found[0]), "rabbit-"), ".ez")
+}
+
+// IsRabbitMQ4 reports whether b is RabbitMQ 4.0 or later, by the properties that it sends to clients.
+func (b *Broker) IsRabbitMQ4(t testing.TB) bool {
+	t.Helper()
+	if !b.External() {
+		return false
+	}
+	conn, err := amqp.Dial(b.URL)
+	if err != nil {
+		t.Errorf("ask for the broker's version: %v", err)
+		return false
+	}
+	defer conn.Close()
+	version, _ := conn.Properties["version"].(string)
+	return conn.Properties["product"] == "RabbitMQ" && !strings.HasPrefix(version, "3.")
 }
 
 // StartRabbitMQ starts a node in an empty folder and returns once it responds. The node is killed when the test ends.

@@ -220,9 +220,9 @@ func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
 			t.Errorf("%q is listed as a difference, and is none", d.theirs)
 		}
 	}
-	home := brokertest.RabbitMQHome()
+	home := brokertest.DebianRabbitMQHome()
 	if home == "" || testing.Short() {
-		t.Skip("the record is not compared: rabbitmq-server is not installed")
+		t.Skip("the record is not compared: Debian's rabbitmq-server is not installed")
 	}
 	r := brokertest.StartRabbitMQ(t, home)
 	if *update {

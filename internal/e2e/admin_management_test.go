@@ -273,9 +273,9 @@ func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
 			t.Errorf("%s: %s", s.name, seen[s.name])
 		}
 	}
-	home := brokertest.RabbitMQHome()
+	home := brokertest.DebianRabbitMQHome()
 	if home == "" {
-		t.Skip("not compared: rabbitmq-server is not installed")
+		t.Skip("not compared: Debian's rabbitmq-server is not installed")
 	}
 	r := brokertest.StartRabbitMQ(t, home)
 	theirs := newHole(t, r.API)

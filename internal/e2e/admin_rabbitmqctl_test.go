@@ -86,8 +86,11 @@ func seen(cmd *exec.Cmd) string {
 	return strings.TrimSpace(strings.Join(lines, "\n")) + "\nexit code " + string(rune('0'+code/10)) + string(rune('0'+code%10))
 }
 
-// ctlDifferences lists commands whose output differs from RabbitMQ's, and why.
-var ctlDifferences = map[string]string{}
+// ctlDifferences lists commands whose result differs from that of RabbitMQ 4, and why. None differs from 3.10.
+var ctlDifferences = map[string]string{
+	"list_exchanges":      "RabbitMQ 4 also has amq.rabbitmq.log",
+	"purge_queue nothing": "the exit code is 69; in RabbitMQ 4 it is 65",
+}
 
 func TestRabbitmqctlIsAsScriptsKnowIt(t *testing.T) {
 	b := brokertest.Start(t, t.TempDir())
@@ -115,7 +118,8 @@ func TestRabbitmqctlIsAsScriptsKnowIt(t *testing.T) {
 	r := brokertest.StartRabbitMQ(t, home)
 	for i, line := range lines {
 		want := seen(exec.Command(r.Ctl, strings.Fields(line)...)) // with -q
-		if _, known := ctlDifferences[line]; (ours[i] != want) != known {
+		known := ctlDifferences[line] != "" && !isRabbitMQ3(home)
+		if (ours[i] != want) != known {
 			t.Errorf("rabbitmqctl %s\nMillrace: %s\nRabbitMQ: %s\nknown as a difference: %t", line, ours[i], want, known)
 		}
 	}

@@ -121,7 +121,7 @@ func TestWhatAStreamRefuses(t *testing.T) {
 		q := declareStream(c.Chan, "q", nil)
 		_, err := c.Consume(q, "", false, false, false, false, nil)
 		text := "consumer prefetch count is not set for stream queue '%s' in vhost '/'"
-		if b.External() {
+		if b.External() && !b.IsRabbitMQ4(t) {
 			text = "consumer prefetch count is not set for 'queue '%s' in vhost '/''" // RabbitMQ 3.10's wording
 		}
 		brokertest.WantError(t, err, 406, "PRECONDITION_FAILED - "+fmt.Sprintf(text, q))

@@ -15,7 +15,7 @@ import (
 const (
 	whyHandshake = "RabbitMQ closes the socket on faults in the handshake; a close with a reason helps to find them (CONN-12)"
 	whyDecoding  = "RabbitMQ fails inside where it cannot decode a table or properties, and answers 541 or drops the socket (WIRE-14)"
-	whySurplus   = "RabbitMQ 3.10 waits for more; 4.x refuses what is too much"
+	whySurplus   = "RabbitMQ 3.10 and 4.2 wait for more"
 	whyUnknown   = "RabbitMQ drops the socket where it does not know a method (CHAN-07)"
 )
 
@@ -115,11 +115,11 @@ func torturesOfHandshake() []torture {
 		return inTurn(sendRaw(amqp.ProtocolHeader), sendMethods(0, methods...))
 	}
 	return []torture{
-		{name: "version that does not exist", bare: true, do: sendRaw("AMQP\x09\x09\x09\x09"), want: ending{kind: headerAndHangsUp}},
-		{name: "version 0-10", bare: true, do: sendRaw("AMQP\x01\x01\x00\x0a"), want: ending{kind: headerAndHangsUp}},
-		{name: "HTTP", bare: true, do: sendRaw("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"), want: ending{kind: headerAndHangsUp}},
-		{name: "TLS", bare: true, do: sendRaw("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), want: ending{kind: headerAndHangsUp}},
-		{name: "eight zeros", bare: true, do: sendRaw(strings.Repeat("\x00", 8)), want: ending{kind: headerAndHangsUp}},
+		{name: "version that does not exist", bare: true, do: sendRaw("AMQP\x09\x09\x09\x09"), want: ending{kind: headerAndHangsUp}, rabbit4: ending{kind: hangsUp}},
+		{name: "version 0-10", bare: true, do: sendRaw("AMQP\x01\x01\x00\x0a"), want: ending{kind: headerAndHangsUp}, rabbit4: ending{kind: hangsUp}},
+		{name: "HTTP", bare: true, do: sendRaw("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"), want: ending{kind: headerAndHangsUp}, rabbit4: ending{kind: hangsUp}},
+		{name: "TLS", bare: true, do: sendRaw("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), want: ending{kind: headerAndHangsUp}, rabbit4: ending{kind: hangsUp}},
+		{name: "eight zeros", bare: true, do: sendRaw(strings.Repeat("\x00", 8)), want: ending{kind: headerAndHangsUp}, rabbit4: ending{kind: hangsUp}},
 		{
 			name: "tune-ok with more channels", bare: true, do: tune(3000, 131072), rabbit: ending{kind: hangsUp}, why: whyHandshake,
 			want: connection(530, amqp.ConnectionTuneOkID, "negotiated channel_max = 3000 is higher than the maximum allowed value (2047)"),
@@ -204,10 +204,10 @@ func torturesOfContents() []torture {
 		{
 			name: "body of 2^64-1", do: withHeader(header(1<<64 - 1)),
 			want:   connection(501, amqp.BasicPublishID, "content body size 18446744073709551615 exceeds maximum allowed size 536870912"),
-			rabbit: connection(505, amqp.BasicPublishID, notBody), why: "3.10 looks at the size when the content is complete",
+			rabbit: connection(505, amqp.BasicPublishID, notBody), why: "RabbitMQ looks at the size when the content is complete",
 		},
 		{name: "empty bodies", do: withHeader(header(1), body(""), body(""), body("m")), want: ending{kind: goesOn}},
-		{name: "flags for more flags", do: withHeader(flagged(1)), want: connection(501, amqp.BasicPublishID, ""), rabbit: ending{kind: goesOn}, why: "3.10 does not look at the flags of a message that nobody gets"},
+		{name: "flags for more flags", do: withHeader(flagged(1)), want: connection(501, amqp.BasicPublishID, ""), rabbit: ending{kind: goesOn}, why: "RabbitMQ does not look at the flags of a message that nobody gets"},
 		{name: "property that is missing", do: withHeader(flagged(0x8000)), want: connection(501, amqp.BasicPublishID, ""), rabbit: connection(541, 0, ""), why: whyDecoding},
 		{name: "headers longer than the frame", do: withHeader(flagged(0x2000, 0xFF, 0xFF, 0xFF, 0xFF)), want: connection(501, amqp.BasicPublishID, ""), rabbit: connection(541, 0, ""), why: whyDecoding},
 		{name: "publish without content, then leave", do: sendPublish, want: ending{kind: weLeave}},
@@ -243,7 +243,7 @@ func torturesOfMethods() []torture {
 		{name: "name longer than the frame", do: sendArguments(1, amqp.QueueDeclareID, 0, 0, 200, 'q'), want: connection(501, amqp.QueueDeclareID, "")},
 		{name: "more than the arguments", do: sendArguments(1, amqp.ChannelFlowID, 1, 1), want: connection(501, amqp.ChannelFlowID, "")},
 		{name: "name that is not UTF-8", do: sendArguments(1, amqp.QueueDeclareID, declaration("\xff")...), want: connection(501, 0, "Malformed UTF-8 in shortstr")},
-		{name: "exchange that is not UTF-8", do: inTurn(sendArguments(1, amqp.BasicPublishID, 0, 0, 1, 0xff, 0, 0), sendFrames(plainFrame(amqp.FrameHeader, 1, header(0)...))), want: connection(501, 0, "Malformed UTF-8 in shortstr"), rabbit: ending{kind: unreadable}, why: "3.10 does not check the names of basic.publish, and repeats them in its answer"},
+		{name: "exchange that is not UTF-8", do: inTurn(sendArguments(1, amqp.BasicPublishID, 0, 0, 1, 0xff, 0, 0), sendFrames(plainFrame(amqp.FrameHeader, 1, header(0)...))), want: connection(501, 0, "Malformed UTF-8 in shortstr"), rabbit: ending{kind: unreadable}, rabbit4: ending{kind: channelCloses, code: 404, method: amqp.BasicPublishID}, why: "RabbitMQ does not check the names of basic.publish, and repeats them in its answer"},
 		{name: "table longer than the frame", do: sendArguments(1, amqp.QueueDeclareID, 0, 0, 1, 'q', 0, 0xFF, 0xFF, 0xFF, 0xFF), want: connection(501, amqp.QueueDeclareID, "")},
 		{name: "value of an unknown type", do: sendArguments(1, amqp.QueueDeclareID, declaration("q", 1, 'k', '?', 0)...), want: connection(502, amqp.QueueDeclareID, ""), rabbit: ending{kind: hangsUp}, why: whyDecoding},
 		{name: "value that is cut", do: sendArguments(1, amqp.QueueDeclareID, declaration("q", 1, 'k', 'I', 0)...), want: connection(502, amqp.QueueDeclareID, ""), rabbit: ending{kind: hangsUp}, why: whyDecoding},

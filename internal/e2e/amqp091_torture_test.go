@@ -34,10 +34,12 @@ type torture struct {
 	bare bool
 	do   func(p *rawPeer)
 	want ending
-	// rabbit is RabbitMQ 3.10's response, if it differs, and the reason for the difference.
+	// rabbit is RabbitMQ 3.10's response, if it differs, and why is the reason.
 	rabbit ending
-	why    string
-	once   bool // slow, so it runs only in the first round
+	// rabbit4 is RabbitMQ 4's response, if it differs from that of 3.10.
+	rabbit4 ending
+	why     string
+	once    bool // slow, so it runs only in the first round
 }
 
 // ending is the outcome of a torture for the connection.
@@ -158,6 +160,9 @@ func (c *torture) run(t *testing.T, b *brokertest.Broker) {
 	if b.External() && c.rabbit.kind != unsaid {
 		want = c.rabbit
 		t.Logf("%s: %s, in place of: %s; %s", c.name, c.rabbit, c.want, c.why)
+	}
+	if c.rabbit4.kind != unsaid && b.IsRabbitMQ4(t) {
+		want = c.rabbit4
 	}
 	got := ending{kind: weLeave}
 	if want.kind != weLeave {

@@ -18,8 +18,9 @@ import (
 )
 
 var (
-	compat    = flag.Bool("compat", false, "run the scenarios on Debian's RabbitMQ too, and tell what differs")
+	compat    = flag.Bool("compat", false, "run the scenarios on RabbitMQ too, and report the differences")
 	compatRun = flag.String("compat.run", "", "only those that match, as go test -run knows it")
+	compatWhy = flag.Bool("compat.why", false, "also print how each listed difference fails")
 )
 
 // scenarioPackages hold the scenarios that can run against MILLRACE_TEST_URL:
@@ -34,7 +35,7 @@ func TestScenariosOnRabbitMQ(t *testing.T) {
 	}
 	home := brokertest.RabbitMQHome()
 	if home == "" {
-		t.Skip("rabbitmq-server is not installed; Debian has it")
+		t.Skip("rabbitmq-server is not installed; see CONTRIBUTING.md")
 	}
 	r := brokertest.StartRabbitMQ(t, home)
 	args := append([]string{"test", "-json", "-count", "1", "-timeout", "15m", "-run", *compatRun}, scenarioPackages...)
@@ -50,12 +51,12 @@ func TestScenariosOnRabbitMQ(t *testing.T) {
 	for _, name := range results.broken {
 		t.Errorf("package %s did not end in good order on RabbitMQ", name)
 	}
-	compare(t, results)
+	compare(t, results, differencesFrom(home))
 	if *compatRun == "" {
 		t.Run("exchange federation", func(t *testing.T) { testFederation(t, r) })
 	}
-	t.Logf("%s: %d scenarios are the same, %d differ, %d are not for it",
-		path.Base(home), results.passed, len(results.failures), results.skipped)
+	t.Logf("RabbitMQ %s: %d scenarios are the same, %d differ, %d do not apply",
+		brokertest.RabbitMQVersion(home), results.passed, len(results.failures), results.skipped)
 	if t.Failed() {
 		t.Logf("output of RabbitMQ:\n%s", &r.Output)
 	}
@@ -63,7 +64,7 @@ func TestScenariosOnRabbitMQ(t *testing.T) {
 
 // compare prints one line per difference. It fails the test for unlisted
 // differences and for listed ones that did not occur.
-func compare(t *testing.T, results scenarioResults) {
+func compare(t *testing.T, results scenarioResults, differences []difference) {
 	t.Helper()
 	shown := make([]int, len(differences))
 	for _, scenario := range slices.Sorted(maps.Keys(results.failures)) {
@@ -74,9 +75,12 @@ func compare(t *testing.T, results scenarioResults) {
 		}
 		shown[i]++
 		fmt.Fprintf(t.Output(), "differs: %s: %s: %s\n", scenario, differences[i].clause, differences[i].reason)
+		if *compatWhy {
+			fmt.Fprintln(t.Output(), results.failures[scenario])
+		}
 	}
 	for i, d := range differences {
-		if shown[i] == 0 && *compatRun == "" {
+		if shown[i] == 0 && d.when&sometimes == 0 && *compatRun == "" {
 			t.Errorf("%s is listed as a difference (%s, %s), and is none", d.scenario, d.clause, d.reason)
 		}
 	}

@@ -249,7 +249,7 @@ func TestMessagesComeThroughAnArchiveAsTheyAre(t *testing.T) {
 	t.Run("replayed to RabbitMQ", func(t *testing.T) {
 		home := brokertest.RabbitMQHome()
 		if home == "" {
-			t.Skip("rabbitmq-server is not installed; Debian has it")
+			t.Skip("rabbitmq-server is not installed; see CONTRIBUTING.md")
 		}
 		r := brokertest.StartRabbitMQ(t, home)
 		run(t, "replay", "--archive", file, "--to-url", r.URL, "--declare", "--flat-out", "--no-headers")

@@ -21,11 +21,22 @@ start_millrace() {
 	[[ $lines =~ ws://[0-9.:]+/ws ]] && websocket=${BASH_REMATCH[0]}
 }
 
-# Debian's RabbitMQ with a name, ports, folders and an epmd of its own, as the black-box tests start it.
+# rabbitmq_home prints the folder of the RabbitMQ on the PATH, such as conda-forge's, or else that of Debian's.
+rabbitmq_home() {
+	local script home
+	if script=$(command -v rabbitmq-server); then
+		home=$(dirname "$(dirname "$(readlink -f "$script")")")
+		compgen -G "$home/plugins/rabbit-[0-9]*" >/dev/null && echo "$home" && return
+	fi
+	compgen -G '/usr/lib/rabbitmq/lib/rabbitmq_server-*' | sort -V | tail -1 | grep .
+}
+
+# RabbitMQ with a name, ports, folders and an epmd of its own, as the black-box tests start it.
 start_rabbitmq() {
 	local home port=${address##*:}
-	home=$(ls -d /usr/lib/rabbitmq/lib/rabbitmq_server-* | sort -V | tail -1) || exit 1
+	home=$(rabbitmq_home) || { echo "rabbitmq-server is not installed; see CONTRIBUTING.md" >&2; exit 1; }
 	if [ -z "$port" ]; then
+		echo "RabbitMQ $(basename "$home"/plugins/rabbit-[0-9]* .ez | cut -d- -f2-)"
 		port=$((20000 + RANDOM % 4000 * 3)) # and the two above it
 		while answers $port || answers $((port + 1)) || answers $((port + 2)); do port=$((port + 3)); done
 		mkdir "$work/rabbitmq"

@@ -60,7 +60,7 @@ java_closings() {
 }
 
 # Erlang's client comes with RabbitMQ; it is run where that is installed.
-ERL_LIBS=$(ls -d /usr/lib/rabbitmq/lib/rabbitmq_server-*/plugins 2>/dev/null | sort -V | tail -1)
+ERL_LIBS=$(home=$(rabbitmq_home) && echo "$home/plugins")
 export ERL_LIBS
 have_erlang_client() { command -v escript >/dev/null && [ -n "$ERL_LIBS" ]; }
 

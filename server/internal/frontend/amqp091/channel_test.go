@@ -8,7 +8,7 @@ import (
 
 func TestChannelNumbersAndLimit(t *testing.T) { // CHAN-01
 	p := newServer(t).dial(t)
-	p.handshakeWith(plain("guest", "guest"), amqp.ConnectionTuneOk{ChannelMax: 2, FrameMax: 4096})
+	p.handshakeWith(plain("guest", "guest"), amqp.ConnectionTuneOk{ChannelMax: 2, FrameMax: 8192})
 	p.openChannel(60000)
 	p.openChannel(65535)
 	p.send(65535, &amqp.ChannelClose{ReplyCode: amqp.ReplySuccess})
@@ -20,7 +20,7 @@ func TestChannelNumbersAndLimit(t *testing.T) { // CHAN-01
 
 func TestFailedChannelDoesNotCountAgainstTheLimit(t *testing.T) { // CHAN-01
 	p := newServer(t).dial(t)
-	p.handshakeWith(plain("guest", "guest"), amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 4096})
+	p.handshakeWith(plain("guest", "guest"), amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 8192})
 	for range 3 {
 		p.openChannel(1)
 		p.send(1, &amqp.QueueDeclare{Queue: "nope", Passive: true})

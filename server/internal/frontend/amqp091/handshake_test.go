@@ -130,7 +130,7 @@ func TestHandshakeInPieces(t *testing.T) {
 	}
 	p.method("connection.tune", 0)
 	// Send the rest in one write.
-	p.raw(append(encode(0, &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 4096}, &amqp.ConnectionOpen{VirtualHost: "/"}), encode(1, &amqp.ChannelOpen{})...))
+	p.raw(append(encode(0, &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 8192}, &amqp.ConnectionOpen{VirtualHost: "/"}), encode(1, &amqp.ChannelOpen{})...))
 	p.expect(0, &amqp.ConnectionOpenOk{})
 	p.expect(1, &amqp.ChannelOpenOk{})
 }
@@ -231,13 +231,13 @@ func TestUnknownVirtualHost(t *testing.T) { // CONN-13
 	p.header()
 	p.send(0, plain("guest", "guest"))
 	p.method("connection.tune", 0)
-	p.send(0, &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 4096}, &amqp.ConnectionOpen{VirtualHost: "nope"})
+	p.send(0, &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 8192}, &amqp.ConnectionOpen{VirtualHost: "nope"})
 	p.expectConnectionClose(closed{amqp.NotAllowed, amqp.ConnectionOpenID, "vhost nope not found"})
 }
 
 func TestMethodsOutOfOrderEndTheHandshake(t *testing.T) { // CONN-09
 	s := newServer(t)
-	tuneOk, open := &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 4096}, &amqp.ConnectionOpen{VirtualHost: "/"}
+	tuneOk, open := &amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 8192}, &amqp.ConnectionOpen{VirtualHost: "/"}
 	for _, test := range []struct {
 		name  string
 		steps int // handshake steps completed first

@@ -199,7 +199,7 @@ func TestConsumersAreToldWhenTheirQueueIsDeleted(t *testing.T) { // QUEUE-13, CO
 	told, untold, deleter := s.connect(t), s.dial(t), s.connect(t)
 	startOk := plain("guest", "guest")
 	startOk.ClientProperties = nil
-	untold.handshakeWith(startOk, amqp.ConnectionTuneOk{ChannelMax: 5, FrameMax: 4096})
+	untold.handshakeWith(startOk, amqp.ConnectionTuneOk{ChannelMax: 5, FrameMax: 8192})
 	untold.openChannel(1)
 	deleter.declare(1, "q")
 	for _, p := range []*peer{told, untold} {
