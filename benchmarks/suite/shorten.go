@@ -8,11 +8,13 @@ import (
 	"time"
 )
 
-// trialShare is the part of a workload that shows how long the whole would take.
-const trialShare = 0.02
+const (
+	firstTrial  = 0.02 // share of the workload
+	secondTrial = 0.2  // share of what the first trial says will fit
+)
 
 // share returns the part of a case that a broker finishes within RunTime; 1 is all of it. Unless the workload has a
-// fixed rate, a short trial run decides. The trial's results are not reported, unless it fails.
+// fixed rate, trial runs decide. Their results are not reported, unless they fail.
 func (cfg *Config) share(ctx context.Context, c Case, broker int, o *Outcome) (float64, error) {
 	w := c.Workload
 	if cfg.RunTime == 0 || c.Axis != "" {
@@ -21,7 +23,18 @@ func (cfg *Config) share(ctx context.Context, c Case, broker int, o *Outcome) (f
 	if w.Rate > 0 {
 		return min(1, cfg.RunTime.Seconds()*float64(w.Rate)/float64(w.Messages)), nil
 	}
-	c.Workload.Scale(trialShare)
+	share, err := cfg.trial(ctx, c, firstTrial, broker, o)
+	if err != nil || share == 1 || share*secondTrial <= firstTrial {
+		return share, err
+	}
+	// The first trial was so short that fixed delays distort it.
+	return cfg.trial(ctx, c, share*secondTrial, broker, o)
+}
+
+// trial runs a part of a case, and estimates from its duration which share fits in RunTime.
+func (cfg *Config) trial(ctx context.Context, c Case, part float64, broker int, o *Outcome) (float64, error) {
+	w := c.Workload
+	c.Workload.Scale(part)
 	results, err := cfg.measure(ctx, c, &cfg.Contenders[broker], &o.Versions[broker])
 	if err != nil {
 		return 1, fmt.Errorf("trial run: %w", err)
@@ -33,7 +46,7 @@ func (cfg *Config) share(ctx context.Context, c Case, broker int, o *Outcome) (f
 		}
 		took += results[i].Elapsed
 	}
-	// Scale has lower bounds, so the trial may be larger than trialShare. It changes either messages or queues.
+	// Scale has lower bounds, so the trial may be larger than part. It changes either messages or queues.
 	tried := float64(c.Workload.Queues) / float64(w.Queues)
 	if w.Messages > 0 {
 		tried = float64(c.Workload.Messages) / float64(w.Messages)
