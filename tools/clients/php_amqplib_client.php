@@ -51,7 +51,8 @@ $channel->set_return_listener(function ($code, $text, $exchange, $key, $message)
     $returned = [$code, $message->body];
 });
 $channel->confirm_select();
-$headers = ['text' => 'Grüße', 'number' => 7, 'yes' => true, 'list' => [1, 'two'], 'table' => ['k' => 'v']];
+// Sorted by name, because RabbitMQ 4 does not keep the order of headers.
+$headers = ['list' => [1, 'two'], 'number' => 7, 'table' => ['k' => 'v'], 'text' => 'Grüße', 'yes' => true];
 $bodies = ['', 'x', str_repeat('y', 200000)];
 for ($i = 0; $i < COUNT; $i++) {
     $bodies[] = "message $i";
