@@ -226,7 +226,7 @@ func (c *conn) handleInput() error {
 		overLimit = cmp.Or(overLimit, c.hold(ch))
 	}
 	clear(c.partial)
-	c.partial = c.partial[:0]
+	c.partial, c.ready = c.partial[:0], message.Message{} // ready points into the buffer
 	if overLimit != nil {
 		if err := c.fail(overLimit); err != nil {
 			return err

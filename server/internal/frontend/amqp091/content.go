@@ -1,7 +1,6 @@
 package amqp091
 
 import (
-	"bytes"
 	"math/bits"
 
 	"github.com/valyala/bytebufferpool"
@@ -14,6 +13,7 @@ import (
 // in the read buffer borrows its bytes from there. Bytes that must outlive the buffer are copied once, by keep.
 type content struct {
 	stage   contentStage
+	used    bool // the channel has begun a message at some time
 	method  amqp.BasicPublish
 	header  amqp.Header
 	missing uint64 // body bytes still to come
@@ -43,7 +43,7 @@ func (c *content) begin(payload []byte) error {
 	if err := c.method.Decode(payload); err != nil {
 		return err
 	}
-	c.stage = awaitContentHeader
+	c.stage, c.used = awaitContentHeader, true
 	return nil
 }
 
@@ -64,7 +64,7 @@ func (c *content) frame(f amqp.Frame, maxSize uint64) (done bool, err error) {
 	}
 	c.missing -= size
 	switch {
-	case c.kept != nil:
+	case c.kept != nil && size < c.header.BodySize: // a body in one frame needs no copy
 		c.kept.Write(f.Payload)
 	case size > 0:
 		c.pieces = append(c.pieces, f.Payload)
@@ -134,7 +134,7 @@ func (c *content) publication(p *message.Message, now int64) {
 	*p = message.Message{
 		Keys: c.method.Keys, Header: c.header, Body: c.pieces, Time: now,
 	}
-	if c.kept != nil {
+	if c.kept != nil && len(c.kept.B) > 0 {
 		c.pieces = append(c.pieces[:0], c.kept.B)
 		p.Body = c.pieces
 	}
@@ -143,15 +143,15 @@ func (c *content) publication(p *message.Message, now int64) {
 // keepHead is the largest copy of keys and header whose memory a channel keeps for its next message.
 const keepHead = 1 << 10
 
-// reset prepares the content for the next message.
+// reset prepares the content for the next message. It keeps no reference to the read buffer, which an idle connection gives up.
 func (c *content) reset() {
 	if c.kept != nil {
 		c.pool().Put(c.kept)
 		if c.kept = nil; cap(c.head) > keepHead {
-			c.method.Keys, c.head = bytes.Clone(c.method.Keys), nil
+			c.head = nil
 		}
 	}
 	clear(c.pieces)
 	c.pieces = c.pieces[:0]
-	c.header, c.stage = amqp.Header{}, noContent
+	c.method.Keys, c.header, c.stage = nil, amqp.Header{}, noContent
 }

@@ -22,7 +22,7 @@ func (c *conn) ignoresClose() bool { return time.Since(c.closedAt) > inFlightGra
 // from a failed write, so we must stop reading the socket once its messages would be discarded.
 func (c *conn) publishesWithoutConfirms() bool {
 	for _, ch := range c.channels {
-		if len(ch.content.method.Keys) > 0 && !ch.confirms && !ch.Transactional() {
+		if ch.content.used && !ch.confirms && !ch.Transactional() {
 			return true
 		}
 	}
