@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
 // service is what a listener offers, whatever the transport.
@@ -119,14 +120,33 @@ func (s *Server) bind(l listener) (err error) {
 	if l.proxy {
 		l.Listener = s.requireProxyHeader(&l)
 	}
-	if l.secure {
+	switch {
+	case !l.secure:
+	case l.answersProbes() || l.webSocket: // net/http needs a tls.Conn
 		l.Listener = tls.NewListener(l.Listener, s.certificates.config(l.service != serviceAPI)) // API users log in with passwords
+	default:
+		l.Listener = tlsPort{l.Listener, s.certificates.config(true)}
 	}
 	if l.webSocket {
 		l.http = s.webSocketServer(&l)
 	}
 	s.listeners = append(s.listeners, &l)
 	return nil
+}
+
+// tlsPort is a port for AMQP or MQTT directly over TLS.
+type tlsPort struct {
+	net.Listener
+	config *tls.Config
+}
+
+// Accept implements net.Listener.
+func (p tlsPort) Accept() (net.Conn, error) {
+	conn, err := p.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return frontend.AddTLS(conn, p.config), nil
 }
 
 // admitting is a port for AMQP or MQTT. It bounds the number of connections that have not logged in.

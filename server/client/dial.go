@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -66,10 +65,11 @@ func (c *Conn) Identity() string {
 }
 
 func connect(ctx context.Context, a Address) (net.Conn, error) {
-	if a.TLS != nil {
-		return (&tls.Dialer{Config: a.TLS}).DialContext(ctx, "tcp", a.Host)
+	nc, err := (&net.Dialer{}).DialContext(ctx, "tcp", a.Host)
+	if err != nil || a.TLS == nil {
+		return nc, err
 	}
-	return (&net.Dialer{}).DialContext(ctx, "tcp", a.Host)
+	return startTLS(ctx, nc.(*net.TCPConn), a)
 }
 
 func (c *Conn) logIn(a Address, config Config) error {

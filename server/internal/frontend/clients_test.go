@@ -3,6 +3,7 @@ package frontend_test
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -36,8 +37,8 @@ const (
 
 // A protocol encodes and decodes for a client. To run the scenarios for a new protocol, implement this and add it to protocols.
 type protocol interface {
-	// addresses returns the server's plain and WebSocket addresses for this protocol.
-	addresses(s *server.Server) (plain, web []net.Addr)
+	// addresses returns the server's plain, TLS and WebSocket addresses for this protocol.
+	addresses(s *server.Server) (plain, secure, web []net.Addr)
 	subprotocol() string
 
 	// login and subscribe return the requests to send. Each request has one reply.
@@ -65,13 +66,18 @@ type transport string
 const (
 	overTCP       transport = "TCP"
 	overProxy     transport = "PROXY"
+	overTLS       transport = "TLS"
+	overProxyTLS  transport = "PROXY and TLS"
 	overWebSocket transport = "WebSocket"
 )
 
 // dial connects to the server's port for a protocol. It returns the stream to use and the socket below it.
 func (tr transport) dial(s *server.Server, p protocol) (stream, socket net.Conn, err error) {
-	addresses, web := p.addresses(s)
-	if tr == overWebSocket {
+	addresses, secure, web := p.addresses(s)
+	switch tr {
+	case overTLS, overProxyTLS:
+		addresses = secure
+	case overWebSocket:
 		addresses = web
 	}
 	if socket, err = net.DialTimeout("tcp", addresses[0].String(), timeout); err != nil {
@@ -79,10 +85,13 @@ func (tr transport) dial(s *server.Server, p protocol) (stream, socket net.Conn,
 	}
 	stream = socket
 	switch tr {
-	case overProxy:
+	case overProxy, overProxyTLS:
 		_, err = proxyproto.HeaderProxyFromAddrs(2, socket.LocalAddr(), socket.RemoteAddr()).WriteTo(socket)
 	case overWebSocket:
 		stream, err = upgrade(socket, p.subprotocol())
+	}
+	if tr == overTLS || tr == overProxyTLS {
+		stream = tls.Client(socket, &tls.Config{InsecureSkipVerify: true})
 	}
 	if err != nil {
 		socket.Close()
@@ -120,7 +129,8 @@ type client struct {
 	paused     sync.Mutex // held while the client must not read
 	replies    chan struct{}
 	deliveries chan delivery
-	confirmed  atomic.Int64 // number of the last confirmed message
+	confirms   chan struct{} // has a value once a confirm has arrived
+	confirmed  atomic.Int64  // number of the last confirmed message
 
 	closed chan struct{} // closed when the connection has ended; reason and err may be read then
 	reason string
@@ -134,10 +144,11 @@ func (f *fixture) connect(id string) *client {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	const unread = 1000 // more than any scenario is sent, so the reader never waits for the test
+	const unread = 2000 // more than any scenario is sent, so the reader never waits for the test
 	c := &client{
 		t: f.t, protocol: f.protocol, conn: stream, in: bufio.NewReader(stream),
 		replies: make(chan struct{}, unread), deliveries: make(chan delivery, unread), closed: make(chan struct{}),
+		confirms: make(chan struct{}, 1),
 	}
 	go func() {
 		defer close(c.closed)
@@ -203,6 +214,15 @@ func (c *client) publish(bodies ...string) {
 	c.t.Helper()
 	c.send(bodies...)
 	c.awaitConfirms()
+}
+
+// confirm records that the first n messages are confirmed.
+func (c *client) confirm(n int64) {
+	c.confirmed.Store(n)
+	select {
+	case c.confirms <- struct{}{}:
+	default:
+	}
 }
 
 func (c *client) allConfirmed() bool { return c.confirmed.Load() == int64(c.published) }
@@ -274,8 +294,8 @@ type amqpProtocol struct{}
 
 const frameMax = 128 << 10
 
-func (amqpProtocol) addresses(s *server.Server) (plain, web []net.Addr) {
-	return s.Addrs(false), s.WebSocketAddrs(false)
+func (amqpProtocol) addresses(s *server.Server) (plain, secure, web []net.Addr) {
+	return s.Addrs(false), s.Addrs(true), s.WebSocketAddrs(false)
 }
 
 func (amqpProtocol) subprotocol() string { return "amqp" }
@@ -323,7 +343,7 @@ func (amqpProtocol) read(c *client) error {
 	}
 	switch m := m.(type) {
 	case *amqp.BasicAck:
-		c.confirmed.Store(int64(m.DeliveryTag))
+		c.confirm(int64(m.DeliveryTag))
 	case *amqp.BasicDeliver:
 		body, err := readContent(c.in)
 		if err != nil {
@@ -375,9 +395,8 @@ func readContent(in *bufio.Reader) (body []byte, err error) {
 // mqttProtocol is MQTT with QoS 1 and no keep alive. Only the subscriber's session outlives its connection.
 type mqttProtocol struct{ version mqtt.Version }
 
-func (mqttProtocol) addresses(s *server.Server) (plain, web []net.Addr) {
-	plain, _, web = s.MQTTAddrs()
-	return plain, web
+func (mqttProtocol) addresses(s *server.Server) (plain, secure, web []net.Addr) {
+	return s.MQTTAddrs()
 }
 
 func (mqttProtocol) subprotocol() string { return "mqtt" }
@@ -432,7 +451,7 @@ func (p mqttProtocol) read(c *client) error {
 		if err != nil || a.Code.Failed() {
 			return unexpected(a, err)
 		}
-		c.confirmed.Store(int64(a.ID))
+		c.confirm(int64(a.ID))
 	case mqtt.PUBLISH:
 		m, err := mqtt.ParsePublish(packet, p.version)
 		if err != nil || m.QoS != 1 {

@@ -6,11 +6,11 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/transport"
 )
 
 // Config holds what the connections of all protocols share. It must not change once a connection uses it.
@@ -81,8 +81,9 @@ type reading struct {
 	// The current read of the socket.
 	receive func(fd uintptr) bool // created once, because each method value is an allocation
 	into    ReadBuffer
+	decrypt *transport.TLS // nil without TLS
 	n       int
-	errno   syscall.Errno
+	err     error
 }
 
 var (

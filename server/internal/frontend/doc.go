@@ -15,6 +15,11 @@
 // an [Output]. [Writer] adds an outbox and a write loop to that. MQTT has its own outbox, because packet identifiers
 // decide its order and an idle device must not cost a goroutine.
 //
+// # TLS
+//
+// A connection from [AddTLS] works like a plain one: a read returns all the input that has arrived, a flush sends its
+// records together, and a publisher may send a small delivery itself. WebSocket, with or without TLS, does none of this.
+//
 // # Back-pressure
 //
 // The broker slows a publisher down by not reading, so the client waits in TCP. The reader waits while light

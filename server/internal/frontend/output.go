@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -8,11 +9,10 @@ import (
 	"sync"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/transport"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -22,7 +22,7 @@ const (
 	SpliceFrom = 4 << 10
 	// keepBuffer is the largest buffer that is kept after a burst.
 	keepBuffer = 256 << 10
-	// copyStep is the most of a body that is copied at once for TLS or WebSocket.
+	// copyStep is the most of a body that is copied at once for WebSocket.
 	copyStep = 128 << 10
 )
 
@@ -37,6 +37,7 @@ type Output struct {
 	splices []splice
 	spliced int // bytes in splices
 	failed  bool
+	sealed  int  // encrypted bytes that TryWrite has left in the TLS layer
 	counted int  // bytes of Buf that are counted as the connection's memory
 	tight   bool // the virtual host had no memory to spare when Buf last grew
 
@@ -61,10 +62,10 @@ type splice struct {
 // Bind makes the output write to c. A pooled Output can be bound again, or to nil, once it is flushed.
 func (o *Output) Bind(c *Conn) {
 	o.uncount()
-	if o.conn, o.failed = c, false; o.View == nil {
+	if o.conn, o.failed, o.sealed = c, false, 0; o.View == nil {
 		o.View = c.Config.Broker.NewView()
 		o.send = func(fd uintptr) bool {
-			o.sent, _ = transfer(unix.SYS_SENDTO, fd, o.Buf, unix.MSG_NOSIGNAL)
+			o.sent = transport.Send(fd, o.Buf)
 			return true
 		}
 	}
@@ -79,10 +80,10 @@ func (o *Output) Fail() {
 	o.conn.abort()
 }
 
-// ShouldSplice reports whether a body of the given size should go to [Output.Splice] rather than to Buf. TLS and WebSocket copy anyway, and
-// make a record of each piece. They splice only large bodies, so that a client that does not read pins no copy of one.
+// ShouldSplice reports whether a body of the given size should go to [Output.Splice] rather than to Buf. WebSocket copies anyway, and
+// makes a frame of each piece. It splices only large bodies, so that a client that does not read pins no copy of one.
 func (o *Output) ShouldSplice(size int) bool {
-	return size >= SpliceFrom && (size > copyStep || o.conn.Direct())
+	return size >= SpliceFrom && (size > copyStep || o.conn.NonBlocking())
 }
 
 // Splice adds piece, a part of d's body, without copying it.
@@ -157,7 +158,7 @@ func (o *Output) Flush() (n int) {
 	if o.View.Cold() && !o.failed {
 		defer c.Client.SentCold(len(o.Buf) + o.spliced)
 	}
-	if !o.failed && len(o.Buf)+o.spliced > 0 {
+	if !o.failed && len(o.Buf)+o.spliced+o.sealed > 0 {
 		var err error
 		if n, err = o.write(); err != nil {
 			if errors.Is(err, syscall.EFAULT) {
@@ -166,6 +167,7 @@ func (o *Output) Flush() (n int) {
 			o.Fail()
 		}
 	}
+	o.sealed = 0
 	o.Finish()
 	return n
 }
@@ -193,16 +195,23 @@ func (o *Output) FlushFull() int {
 	return n
 }
 
-// TryWrite writes as much of Buf as the socket takes at once, and leaves the rest in Buf. An error shows in the next
-// Flush. The connection must be [Conn.Direct], and nothing may be spliced.
+// TryWrite writes as much of Buf as the socket takes at once. If [Output.Pending] is true afterwards, the caller must have the rest
+// flushed. An error shows in that Flush. The connection must be [Conn.NonBlocking], and nothing may be spliced.
 func (o *Output) TryWrite() int {
-	o.sent = 0
-	_ = o.conn.socket.raw.Write(o.send)
+	if secure := o.conn.secure(); secure != nil {
+		o.sent, o.sealed = secure.TryWrite(o.Buf)
+	} else {
+		o.sent = 0
+		_ = o.conn.socket.raw.Write(o.send)
+	}
 	o.conn.watchStalls(0, false)
 	o.countWrite(o.sent)
 	o.Buf = o.Buf[:copy(o.Buf, o.Buf[o.sent:])]
 	return o.sent
 }
+
+// Pending reports whether TryWrite has left bytes to flush: in Buf, or encrypted in the TLS layer.
+func (o *Output) Pending() bool { return len(o.Buf)+o.sealed > 0 }
 
 func (o *Output) write() (n int, err error) {
 	c := o.conn
@@ -210,10 +219,35 @@ func (o *Output) write() (n int, err error) {
 	defer c.stall.writing.Store(false)
 	c.watchStalls(0, false)
 	o.count()
+	if secure := c.secure(); secure != nil {
+		n, err = o.writeRecords(secure)
+	} else {
+		n, err = o.writePieces()
+	}
+	o.countWrite(n)
+	return n, err
+}
+
+// writeRecords sends the TLS records of a write together, if there are several and the virtual host has memory for the buffer.
+func (o *Output) writeRecords(secure *transport.TLS) (n int, err error) {
+	c, held, counted := o.conn, o.sealed, 0
+	if len(o.Buf)+o.spliced > transport.RecordSize && c.Client != nil && c.Client.HasSpareMemory() {
+		secure.Gather()
+		held += transport.BufferSize
+	}
+	if held >= countStep {
+		c.recountOutput(&counted, held)
+		defer c.recountOutput(&counted, 0)
+	}
+	n, err = o.writePieces()
+	return n, cmp.Or(err, secure.Flush())
+}
+
+// writePieces writes Buf with the splices in their places.
+func (o *Output) writePieces() (n int, err error) {
+	c := o.conn
 	if len(o.splices) == 0 {
-		n, err = c.net.Write(o.Buf)
-		o.countWrite(n)
-		return n, err
+		return c.net.Write(o.Buf)
 	}
 	from := 0
 	for _, s := range o.splices {
@@ -222,29 +256,35 @@ func (o *Output) write() (n int, err error) {
 	}
 	o.vectors = append(o.vectors, o.Buf[from:])
 	var written int64
-	if o.unsent = o.vectors; c.socket.direct { // writing consumes unsent
+	switch o.unsent = o.vectors; { // writing consumes unsent
+	case c.socket.direct:
 		written, err = o.unsent.WriteTo(c.socket.tcp) // the PROXY layer has no vectored write
-	} else {
-		written, err = o.writeCopies()
+	case c.secure() != nil:
+		written, err = o.writeCopies(&recordBuffers)
+	default:
+		written, err = o.writeCopies(&frameBuffers)
 	}
 	clear(o.vectors)
 	o.vectors = o.vectors[:0]
-	o.countWrite(int(written))
 	return int(written), err
 }
 
-var copyBuffers = sync.Pool{New: func() any { return new([copyStep]byte) }}
+// The buffers for writeCopies. One TLS record at a time stays in the processor's cache until it is encrypted.
+var (
+	recordBuffers = sync.Pool{New: func() any { return new(make([]byte, transport.RecordSize)) }}
+	frameBuffers  = sync.Pool{New: func() any { return new(make([]byte, copyStep)) }}
+)
 
 // writeCopies writes the vectors through a buffer. TLS must not read the log's mapping itself: a page fault would leave its lock held.
-func (o *Output) writeCopies() (written int64, err error) {
-	buf, counted := copyBuffers.Get().(*[copyStep]byte), 0
-	defer copyBuffers.Put(buf)
-	o.conn.recountOutput(&counted, copyStep)
+func (o *Output) writeCopies(pool *sync.Pool) (written int64, err error) {
+	buf, counted := pool.Get().(*[]byte), 0
+	defer pool.Put(buf)
+	o.conn.recountOutput(&counted, len(*buf))
 	defer o.conn.recountOutput(&counted, 0)
 	for len(o.unsent) > 0 && err == nil {
 		var n int
-		if n, err = o.copyNext(buf[:]); err == nil {
-			n, err = o.conn.net.Write(buf[:n])
+		if n, err = o.copyNext(*buf); err == nil {
+			n, err = o.conn.net.Write((*buf)[:n])
 			written += int64(n)
 		}
 	}

@@ -43,6 +43,7 @@ func TestEveryProtocol(t *testing.T) {
 	}{
 		{"stalled publisher", server.Config{StallTimeout: stallTimeout}, stalledPublisher},
 		{"stalled consumer", server.Config{StallTimeout: stallTimeout}, stalledConsumer},
+		{"slow consumer", server.Config{MQTT: server.MQTTConfig{Prefetch: 2000}}, slowConsumer},
 		{"rate limit", server.Config{}, rateLimit},
 		{"disk alarm", server.Config{MQTT: server.MQTTConfig{Prefetch: 1}}, diskAlarm},
 		{"full log", server.Config{}, fullLog},
@@ -50,7 +51,7 @@ func TestEveryProtocol(t *testing.T) {
 		{"shutdown", server.Config{}, shutdown},
 		{"shutdown while blocked", server.Config{DiskFreeLimit: hugeDisk}, shutdownWhileBlocked},
 	}
-	transports := []transport{overTCP, overProxy, overWebSocket}
+	transports := []transport{overTCP, overProxy, overTLS, overProxyTLS, overWebSocket}
 	if testing.Short() {
 		transports = transports[:1]
 	}
@@ -100,6 +101,25 @@ func stalledConsumer(_ *testing.T, f *fixture) {
 	f.awaitQueue(messages)
 	resume()
 	consumer.awaitClose()
+}
+
+// A consumer that reads late gets everything in order. Small messages come one at a time, so their publisher sends them itself until
+// the socket is full.
+func slowConsumer(_ *testing.T, f *fixture) {
+	consumer, publisher := f.subscribe(), f.connect("publisher")
+	resume := consumer.stopReading()
+	defer resume()
+	bodies := numbered(1500) // 6 MB, more than the socket buffers of both sides hold
+	for i := range bodies {
+		bodies[i] += strings.Repeat("m", 4000)
+		publisher.send(bodies[i])
+		await(publisher, "confirm", publisher.confirms)
+	}
+	large := []string{strings.Repeat("a", 5000), strings.Repeat("b", 64<<10), strings.Repeat("c", 300<<10), "last"}
+	publisher.publish(large...)
+	resume()
+	consumer.receive(append(bodies, large...)...)
+	f.awaitQueue(0)
 }
 
 // A rate limit slows a publisher down, shows in the API and loses nothing.
@@ -241,8 +261,12 @@ func start(t *testing.T, cfg server.Config, p protocol, tr transport) *fixture {
 	const anyPort = "127.0.0.1:0"
 	cfg.Data, cfg.SegmentSize = t.TempDir(), segmentSize
 	cfg.Listen, cfg.MQTT.Listen, cfg.HTTPListen = anyPort, anyPort, anyPort
+	if tr == overTLS || tr == overProxyTLS {
+		cfg.TLSListen, cfg.MQTT.TLSListen = anyPort, anyPort
+		cfg.TLS.CertificateFile, cfg.TLS.KeyFile = brokertest.NewAuthority(t).ServerFiles(t)
+	}
 	switch tr {
-	case overProxy:
+	case overProxy, overProxyTLS:
 		cfg.ProxyProtocol, cfg.MQTT.ProxyProtocol = true, true
 		cfg.LoopbackUsers = []string{} // a client behind a proxy is not local
 	case overWebSocket:

@@ -1,15 +1,16 @@
 package frontend
 
 import (
+	"cmp"
+	"crypto/tls"
 	"errors"
-	"fmt"
-	"io"
 	"net"
 	"syscall"
-	"unsafe"
 
 	"github.com/pires/go-proxyproto"
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/server/internal/transport"
 )
 
 // socket is the TCP socket below a connection's layers.
@@ -40,6 +41,19 @@ func layer[T net.Conn](nc net.Conn) (found T, ok bool) {
 	}
 }
 
+// AddTLS puts the server's side of TLS on a TCP or PROXY connection. A [Conn] reads and writes the result in batches of records.
+func AddTLS(nc net.Conn, config *tls.Config) net.Conn {
+	var s socket
+	s.init(nc)
+	return transport.Server(nc, s.raw, config) // the handshake consumes any bytes that followed a PROXY header
+}
+
+// secure returns the connection's top layer if that comes from [AddTLS], or nil.
+func (c *Conn) secure() *transport.TLS {
+	secure, _ := c.net.(*transport.TLS)
+	return secure
+}
+
 func (s *socket) init(nc net.Conn) {
 	tcp, ok := layer[*net.TCPConn](nc)
 	if !ok {
@@ -68,13 +82,14 @@ const throttledRead = 64 << 10
 // Read waits for input and reads once. Besides I/O errors it returns [ErrWoken], the reason of an interrupt, or
 // [os.ErrDeadlineExceeded].
 func (c *Conn) Read(into ReadBuffer) (n int, err error) {
-	if s := &c.socket; s.direct && !s.buffered && !c.throttled {
-		n, err = c.reading.read(s.raw, into)
-	} else {
-		room := into.Room()
-		if c.throttled {
-			room = room[:min(len(room), throttledRead)]
+	if s, secure := &c.socket, c.secure(); secure != nil || s.direct && !s.buffered && !c.throttled {
+		c.into, c.decrypt = into, secure
+		err = s.raw.Read(c.receive)
+		if err = cmp.Or(err, c.err); err == nil {
+			n = c.n
 		}
+	} else {
+		room := c.room(into)
 		n, err = c.net.Read(room)
 		s.buffered = s.buffered && (err != nil || n == len(room))
 	}
@@ -86,43 +101,33 @@ func (c *Conn) Read(into ReadBuffer) (n int, err error) {
 	return n, nil
 }
 
-func (r *reading) read(raw syscall.RawConn, into ReadBuffer) (int, error) {
-	r.into = into
-	switch err := raw.Read(r.receive); {
-	case err != nil:
-		return 0, err
-	case r.errno != 0:
-		return 0, fmt.Errorf("read: %w", r.errno)
-	case r.n == 0:
-		return 0, io.EOF
+func (r *reading) room(into ReadBuffer) []byte {
+	room := into.Room()
+	if r.throttled {
+		return room[:min(len(room), throttledRead)]
 	}
-	return r.n, nil
+	return room
 }
 
 func (r *reading) receiveOnce(fd uintptr) (done bool) {
-	if r.n, r.errno = transfer(unix.SYS_RECVFROM, fd, r.into.Room(), 0); r.errno == unix.EAGAIN {
+	if r.decrypt != nil {
+		r.n, r.err = r.decrypt.ReadReady(fd, r.room(r.into))
+	} else {
+		r.n, r.err = transport.Receive(fd, r.room(r.into))
+	}
+	if r.err == transport.ErrWouldBlock {
 		r.into.Idle()
+		return false
 	}
-	return r.errno != unix.EAGAIN
-}
-
-// transfer makes a non-blocking recvfrom or sendto call without notifying Go's scheduler, which would wake a thread to
-// watch it every 20 µs. buf must not be a mapped file: a slow page fault would hold up the whole process.
-func transfer(call, fd uintptr, buf []byte, flags uintptr) (int, syscall.Errno) {
-	for {
-		n, _, errno := unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(buf))), uintptr(len(buf)), flags|unix.MSG_DONTWAIT, 0, 0)
-		switch errno {
-		case 0:
-			return int(n), 0
-		case unix.EINTR:
-		default:
-			return 0, errno
-		}
-	}
+	return true
 }
 
 // Direct reports whether the protocol's bytes go straight to a TCP socket, without TLS or WebSocket.
 func (c *Conn) Direct() bool { return c.socket.direct }
+
+// NonBlocking reports whether the connection supports [Output.TryWrite], and waits for input without a [ReadBuffer]'s memory.
+// WebSocket does neither.
+func (c *Conn) NonBlocking() bool { return c.socket.direct || c.secure() != nil }
 
 // Descriptor returns the socket's file descriptor if polling it shows all input that is ready.
 func (c *Conn) Descriptor() (fd int, ok bool) {

@@ -81,7 +81,7 @@ func (w *Writer) Run() {
 
 // drain writes until the outbox is empty, and reports whether it is still open.
 func (w *Writer) drain() (open bool) {
-	if len(w.out.Buf) > 0 { // left by SendNow
+	if w.out.Pending() { // left by SendNow
 		w.out.Flush()
 	}
 	if w.resume {
@@ -109,11 +109,11 @@ func (w *Writer) SendNow(syncer bool) {
 
 // sendInline returns false if it leaves work for Run.
 func (w *Writer) sendInline(deliveries bool) bool {
-	if !w.out.conn.Direct() || !w.mu.TryLock() {
+	if !w.out.conn.NonBlocking() || !w.mu.TryLock() {
 		return false
 	}
 	defer w.mu.Unlock()
-	if w.out.failed || len(w.out.Buf) > 0 || !w.takeFew(&w.taken, deliveries) {
+	if w.out.failed || w.out.Pending() || !w.takeFew(&w.taken, deliveries) {
 		return false
 	}
 	if len(w.taken.items) == 0 {
@@ -125,11 +125,11 @@ func (w *Writer) sendInline(deliveries bool) bool {
 	w.inline = false
 	debug.SetPanicOnFault(before)
 	w.out.View.Release()
-	if w.out.TryWrite(); len(w.out.Buf) == 0 && w.out.messages > 0 {
+	if w.out.TryWrite(); !w.out.Pending() && w.out.messages > 0 {
 		w.resume = w.out.conn.Client.SentSome(w.out.messages, w.out.bytes) || w.resume
 		w.out.messages, w.out.bytes, w.out.traceKnown = 0, 0, false
 	}
-	return len(w.out.Buf) == 0 && !w.resume && w.out.unreadables == 0
+	return !w.out.Pending() && !w.resume && w.out.unreadables == 0
 }
 
 // encodeAll encodes the items taken from the outbox, and writes whenever the buffer is full.

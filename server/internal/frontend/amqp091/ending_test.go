@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"net"
 	"net/http/httptest"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 )
 
@@ -94,10 +96,16 @@ var sockets = map[string]func(*server, testing.TB) *peer{"TCP": (*server).dialTC
 // dialTLS connects through a socket with TLS.
 func (s *server) dialTLS(t testing.TB) *peer {
 	t.Helper()
+	mine, theirs := socketPair(t)
+	return s.speakTLS(t, mine, theirs)
+}
+
+// speakTLS is speak with TLS on both sides.
+func (s *server) speakTLS(t testing.TB, mine, theirs net.Conn) *peer {
+	t.Helper()
 	certified := httptest.NewTLSServer(nil) // borrow its certificate
 	certified.Close()
-	mine, theirs := socketPair(t)
-	return s.speak(t, tls.Client(mine, &tls.Config{InsecureSkipVerify: true}), tls.Server(theirs, &tls.Config{Certificates: certified.TLS.Certificates}))
+	return s.speak(t, tls.Client(mine, &tls.Config{InsecureSkipVerify: true}), frontend.AddTLS(theirs, &tls.Config{Certificates: certified.TLS.Certificates}))
 }
 
 func TestInputBehindACloseIsDropped(t *testing.T) { // ERR-08: a socket closed with unread input would be reset

@@ -2,14 +2,17 @@ package amqp091_test
 
 import (
 	"fmt"
+	"net"
 	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/transport"
 )
 
 func (s *server) clientMemory() int64 {
@@ -82,6 +85,33 @@ func TestOpenConnectionGivesMemoryBack(t *testing.T) {
 	if after := s.clientMemory(); after != before {
 		t.Errorf("%d bytes are counted, want %d as before", after, before)
 	}
+}
+
+func TestRecordsThatATLSClientDoesNotReadAreCounted(t *testing.T) {
+	s := newOwnServer(t)
+	mine, theirs := socketPair(t)
+	lazy := &lazyConn{TCPConn: mine.(*net.TCPConn)}
+	theirs.(*net.TCPConn).SetWriteBuffer(64 << 10)
+	consumer, publisher, body := s.speakTLS(t, lazy, theirs), s.connect(t), bodyOf(2<<20)
+	consumer.handshake()
+	consumer.openChannel(1)
+	publisher.declare(1, "q")
+	publisher.publish(1, "", "q", body)
+	publisher.expectReady(1, "q", 1, 0)
+	publisher.nc.Close()
+	<-publisher.ended
+	before := s.clientMemory()
+
+	lazy.Lock()
+	consumer.send(1, &amqp.BasicConsume{Queue: "q", ConsumerTag: "c", NoAck: true, NoWait: true})
+	func() {
+		defer lazy.Unlock()
+		brokertest.Eventually(t, "the buffer is counted", func() bool { return s.clientMemory() >= before+transport.BufferSize })
+	}()
+	if got := consumer.delivery(1); got != "c:1:"+body {
+		t.Errorf("the delivery of %d bytes differs", len(got))
+	}
+	brokertest.Eventually(t, "the buffer is given back", func() bool { return s.clientMemory() < before+transport.RecordSize })
 }
 
 func TestLargeMessagesTakeTurnsForMemory(t *testing.T) {

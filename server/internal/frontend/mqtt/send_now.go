@@ -27,7 +27,7 @@ func (c *conn) SendNow(syncer bool) {
 		o.mu.Unlock()
 		return
 	}
-	if !c.Direct() || !o.isSmallLocked(!syncer && !c.Client.AsksService()) {
+	if !c.NonBlocking() || !o.isSmallLocked(!syncer && !c.Client.AsksService()) {
 		o.writeLocked(c)
 		o.mu.Unlock()
 		return
@@ -37,10 +37,15 @@ func (c *conn) SendNow(syncer bool) {
 	w.takeLocked()
 	o.mu.Unlock()
 	w.encode(math.MaxInt) // properties may be long
-	w.sendNow()
-	if w.take() {
+	switch w.sendNow(); {
+	case w.Pending(): // in the TLS layer
+		go func() {
+			w.flush(w.Flush)
+			w.run()
+		}()
+	case w.take():
 		go w.flushAll()
-	} else {
+	default:
 		w.returnToPool()
 	}
 }

@@ -57,8 +57,11 @@ func (w *writer) returnToPool() {
 }
 
 // write writes until no more output can be sent.
-func (c *conn) write() {
-	if w := c.borrowWriter(); w.take() {
+func (c *conn) write() { c.borrowWriter().run() }
+
+// run writes until no more output can be sent, and returns the writer to the pool.
+func (w *writer) run() {
+	if w.take() {
 		w.flushAll()
 	} else {
 		w.returnToPool()
