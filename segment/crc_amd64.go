@@ -2,8 +2,14 @@ package segment
 
 import "golang.org/x/sys/cpu"
 
-// canFold says that this machine has what foldChecksum needs; constant after start.
-var canFold = cpu.X86.HasAVX512F && cpu.X86.HasAVX512VL && cpu.X86.HasAVX512VPCLMULQDQ && cpu.X86.HasSSE42
+// canFold says that this machine has what foldChecksum needs, and canFold512 that it also has AVX-512. Both are constant after start.
+var (
+	canFold    = cpu.X86.HasAVX2 && cpu.X86.HasSSE42 && hasVPCLMULQDQ()
+	canFold512 = canFold && cpu.X86.HasAVX512F && cpu.X86.HasAVX512VL
+)
+
+// hasVPCLMULQDQ asks the processor, which must have AVX2. Package cpu reports the instruction only together with AVX-512.
+func hasVPCLMULQDQ() bool
 
 // folds are what the low and the high half of sixteen bytes are multiplied with to fold them forward over a
 // distance: the remainders of x^(distance+32) and x^(distance-32). The last four pairs are for the four quarters of a
@@ -19,9 +25,21 @@ var folds = [16]uint64{
 	0, 0,
 }
 
-// foldChecksum is the state of a checksum, which is its complement, after p, which has at least foldFrom bytes. It
-// folds 256 bytes at a time onto the next 256, by carry-less multiplication in registers of 64 bytes, then what that
-// leaves onto the last sixteen, and has the CRC instruction reduce those.
+// foldChecksum returns the state of a checksum, which is its complement, after p. p has at least foldFrom bytes.
+func foldChecksum(state uint32, p []byte) uint32 {
+	if canFold512 {
+		return fold512(state, p)
+	}
+	return fold256(state, p)
+}
+
+// fold512 folds four registers of 64 bytes at a time onto the following bytes, by carry-less multiplication. It folds the rest onto the
+// last sixteen bytes, and reduces those with the CRC instruction.
 //
 //go:noescape
-func foldChecksum(state uint32, p []byte) uint32
+func fold512(state uint32, p []byte) uint32
+
+// fold256 does the same in registers of 32 bytes.
+//
+//go:noescape
+func fold256(state uint32, p []byte) uint32

@@ -1,7 +1,7 @@
 #include "textflag.h"
 
-// func foldChecksum(state uint32, p []byte) uint32
-TEXT ·foldChecksum(SB), NOSPLIT, $0-36
+// func fold512(state uint32, p []byte) uint32
+TEXT ·fold512(SB), NOSPLIT, $0-36
 	MOVL state+0(FP), AX
 	MOVQ p_base+8(FP), SI
 	MOVQ p_len+16(FP), CX
@@ -114,4 +114,85 @@ bytes:
 
 done:
 	MOVL AX, ret+32(FP)
+	RET
+
+// FOLD moves the bytes in R forward by the distance of the constants in K, and adds them to NEXT. The sum is in R.
+#define FOLD(K, R, T, NEXT) \
+	VPCLMULQDQ $0x00, K, R, T; \
+	VPCLMULQDQ $0x11, K, R, R; \
+	VPXOR      NEXT, T, T;     \
+	VPXOR      T, R, R
+
+// func fold256(state uint32, p []byte) uint32
+TEXT ·fold256(SB), NOSPLIT, $0-36
+	MOVL state+0(FP), AX
+	MOVQ p_base+8(FP), SI
+	MOVQ p_len+16(FP), CX
+	LEAQ ·folds(SB), DI
+
+	// The first 128 bytes, with the state so far.
+	VMOVQ          AX, X4
+	VPXOR          0(SI), Y4, Y0
+	VMOVDQU        32(SI), Y1
+	VMOVDQU        64(SI), Y2
+	VMOVDQU        96(SI), Y3
+	ADDQ           $128, SI
+	SUBQ           $128, CX
+	VBROADCASTI128 32(DI), Y8
+
+wide:
+	FOLD(Y8, Y0, Y4, 0(SI))
+	FOLD(Y8, Y1, Y5, 32(SI))
+	FOLD(Y8, Y2, Y6, 64(SI))
+	FOLD(Y8, Y3, Y7, 96(SI))
+	ADDQ $128, SI
+	SUBQ $128, CX
+	CMPQ CX, $128
+	JAE  wide
+
+	// Four registers onto two, one, and half of one.
+	VBROADCASTI128 48(DI), Y8
+	VBROADCASTI128 80(DI), Y9
+	VMOVDQU        96(DI), X10
+	FOLD(Y8, Y0, Y4, Y2)
+	FOLD(Y8, Y1, Y5, Y3)
+	FOLD(Y9, Y0, Y4, Y1)
+	VEXTRACTI128   $1, Y0, X1
+	FOLD(X10, X0, X4, X1)
+
+	// These sixteen bytes stand for all before. The CRC instruction takes them, and the rest of up to 127 bytes.
+	VMOVQ   X0, R8
+	VPEXTRQ $1, X0, R9
+	VZEROUPPER
+	XORL    AX, AX
+	CRC32Q  R8, AX
+	CRC32Q  R9, AX
+
+words:
+	CMPQ   CX, $8
+	JB     bytes
+	CRC32Q 0(SI), AX
+	ADDQ   $8, SI
+	SUBQ   $8, CX
+	JMP    words
+
+bytes:
+	TESTQ  CX, CX
+	JEQ    done
+	CRC32B 0(SI), AX
+	INCQ   SI
+	DECQ   CX
+	JMP    bytes
+
+done:
+	MOVL AX, ret+32(FP)
+	RET
+
+// func hasVPCLMULQDQ() bool
+TEXT ·hasVPCLMULQDQ(SB), NOSPLIT, $0-1
+	MOVL  $7, AX
+	XORL  CX, CX
+	CPUID
+	BTL   $10, CX
+	SETCS ret+0(FP)
 	RET

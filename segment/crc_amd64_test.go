@@ -18,6 +18,22 @@ func TestFoldsFollowFromThePolynomial(t *testing.T) {
 	}
 }
 
+// Machines with AVX-512 do not use fold256 otherwise.
+func TestFoldingInRegistersOf32Bytes(t *testing.T) {
+	if !canFold {
+		t.Skip("this machine does not fold")
+	}
+	p := make([]byte, 1200)
+	for i := range p {
+		p[i] = byte(i * i >> 3)
+	}
+	for n := foldFrom; n <= len(p); n++ {
+		if got, want := ^fold256(^uint32(n), p[len(p)-n:]), crc32.Update(uint32(n), castagnoli, p[len(p)-n:]); got != want {
+			t.Fatalf("%d bytes: %08x, want %08x", n, got, want)
+		}
+	}
+}
+
 // remainder is x^n modulo the polynomial, with its bits reversed as in the checksum, and shifted by one, which the
 // product of two such numbers lacks.
 func remainder(n int) uint64 {
