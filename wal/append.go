@@ -13,7 +13,7 @@ import (
 // Append. When Append returns an error nothing was written as far as the log knows and applied was not called; b may be
 // reused either way.
 //
-// Little is done under the lock: hashing twelve bytes a record, one pwrite, and publishing the records' places. The Batch does the
+// Little is done under the lock: hashing twelve bytes a record, one pwrite or copy, and publishing the records' places. The Batch does the
 // rest before, the syncer and the preallocator later.
 func (l *Log) Append(b *segment.Batch, applied func(first segment.LSN)) error {
 	return l.AppendIf(b, nil, applied)
@@ -188,21 +188,7 @@ func (l *Log) writeLocked(b *segment.Batch, vital bool) (segment.LSN, error) {
 	at := active.end.Load()
 	bytes := b.Seal(first, active.epoch, l.mu.timeMs, segment.LSN(l.durable.Load()))
 	end := at + int64(len(bytes))
-	var err error
-	if b == l.mu.prewritten {
-		err = l.writeNumbersLocked(b, at, vital)
-	} else if err = l.zeroAheadLocked(at, end); err != nil {
-		return 0, err
-	} else if end <= l.mu.wholeBlocks {
-		err = l.writeBatchLocked(bytes, at, vital)
-	} else {
-		// Zeros complete the last block. Else the kernel would first read that from the disk, unless it has it in memory.
-		padding := -end & (blockSize - 1)
-		if err = l.writeBatchLocked(b.Padded(int(padding)), at, vital); err == nil {
-			l.mu.wholeBlocks = end + padding
-		}
-	}
-	if err != nil {
+	if err := l.storeLocked(b, bytes, at, vital); err != nil {
 		return 0, err
 	}
 	last := uint64(first) + uint64(b.Count()) - 1
@@ -219,6 +205,30 @@ func (l *Log) writeLocked(b *segment.Batch, vital bool) (segment.LSN, error) {
 		l.synced.Store(last)
 	}
 	return first, nil
+}
+
+// storeLocked puts the bytes of a sealed batch into the write buffer or the page cache.
+func (l *Log) storeLocked(b *segment.Batch, bytes []byte, at int64, vital bool) error {
+	if b == l.mu.prewritten {
+		return l.writeNumbersLocked(b, at, vital)
+	}
+	if buffered, err := l.bufferLocked(bytes); buffered || err != nil {
+		return err
+	}
+	end := at + int64(len(bytes))
+	if err := l.zeroAheadLocked(at, end); err != nil {
+		return err
+	}
+	if end <= l.mu.wholeBlocks {
+		return l.writeBatchLocked(bytes, at, vital)
+	}
+	// Zeros complete the last block. Otherwise the kernel would first read it from the disk, unless it is cached.
+	padding := -end & (blockSize - 1)
+	err := l.writeBatchLocked(b.Padded(int(padding)), at, vital)
+	if err == nil {
+		l.mu.wholeBlocks = end + padding
+	}
+	return err
 }
 
 // tickLocked sets the time for the next batch or file. A follower keeps its leader's times.

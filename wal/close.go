@@ -30,6 +30,10 @@ func (l *Log) Close() error {
 
 	l.mu.Lock()
 	err := l.mu.stopped
+	if err == nil {
+		err = l.removeWriteBufferLocked()
+	}
+	l.freeWriteBuffer()
 	l.mu.Unlock()
 	if started && err == nil {
 		l.retiring.Lock()

@@ -4,14 +4,19 @@ import (
 	"math/bits"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// A goroutine that waits for the disk in a page fault keeps its processor, and Go does not know. Two consumers of an old backlog could so
-// stop a broker on two CPUs. In a system call it loses the processor to others. So a part of a sealed file that the kernel does not
-// have is brought in by a call before it is read. To make that call for parts that it has would slow a drain by a tenth.
+// A goroutine that waits for the disk in a page fault keeps its processor, and Go does not know. Two consumers of an old backlog could
+// stop a broker on two CPUs that way. In a system call the goroutine gives up its processor. So a part of a file that is not cached
+// is brought in by a call before it is read. Making that call for cached parts too would slow a drain by a tenth.
 
 // warmParts has a bit for each part of a file that was found in memory, or brought there, since its pages were last released.
 type warmParts [4]atomic.Uint64
+
+func (w *warmParts) has(part int64) bool { return part >= 0 && w[part>>6].Load()&(1<<(part&63)) != 0 }
+func (w *warmParts) add(part int64)      { w[part>>6].Or(1 << (part & 63)) }
 
 // coldRounds make a second of reading. The kernel reads ahead, so most parts of a cold file are found in memory.
 const coldRounds = int32(time.Second / releaseEvery)
@@ -23,21 +28,46 @@ func (v *View) Cold() bool { return v.current != nil && v.current.coldFor.Load()
 func (s *segmentFile) warm(from, to int64) {
 	shift := max(bits.Len64(uint64(s.size-1)/uint64(64*len(s.warmed))), 18)
 	for part := max(from, 0) >> shift; part <= min(to, s.size-1)>>shift; part++ { // a damaged table may name any place
-		if word, bit := &s.warmed[part>>6], uint64(1)<<(part&63); word.Load()&bit == 0 {
-			// The gap before the footer was never written, so it tells nothing that it is missing.
-			if end := (part + 1) << shift; s.mapping.BringIn(part<<shift, end) && end <= s.end.Load() {
-				s.coldFor.Store(coldRounds)
-			}
-			word.Or(bit)
+		if !s.warmed.has(part) {
+			s.warmPart(part, shift)
 		}
 	}
 }
 
-// forgetWarm is called by the page releaser, when the file was read since its last round.
+func (s *segmentFile) warmPart(part int64, shift int) {
+	if s.coldFor.Load() > 0 {
+		s.readCold.Add(1 << shift)
+		if s.warmed.has(part-1) && s.warmed.has(part-2) {
+			s.readFarAhead(true)
+		}
+	}
+	// The gap before the footer was never written, so it means nothing that it is not cached.
+	if end := (part + 1) << shift; s.mapping.BringIn(part<<shift, end) && end <= s.end.Load() {
+		s.coldFor.Store(coldRounds)
+	}
+	s.warmed.add(part)
+}
+
+// readFarAhead asks the kernel for huge pages, or withdraws that. From Linux 5.18 on it then reads 4 MiB at a time, in the background
+// and whatever the device's read-ahead is set to. That suits a file that is read in order, and would waste the disk otherwise.
+// MADV_WILLNEED reads ahead too, but in small pages, which take six times the CPU time.
+func (s *segmentFile) readFarAhead(on bool) {
+	if s.farAhead.Load() == on || s.farAhead.Swap(on) == on {
+		return
+	}
+	advice := unix.MADV_NOHUGEPAGE
+	if on {
+		advice = unix.MADV_HUGEPAGE
+	}
+	_ = unix.Madvise(s.mapping.Bytes(), advice) // a kernel without huge pages reads ahead as usual
+}
+
+// forgetWarm is called by the page releaser, when the file was read since its last round. The caller holds a lease.
 func (s *segmentFile) forgetWarm() {
 	for i := range s.warmed {
 		s.warmed[i].Store(0)
 	}
+	s.readFarAhead(false)
 	if s.coldFor.Load() > 0 {
 		s.coldFor.Add(-1)
 	}

@@ -1,6 +1,13 @@
 package wal
 
-import "testing"
+import (
+	"errors"
+	"os"
+	"sync/atomic"
+	"testing"
+
+	"github.com/millrace-mq/millrace/segment"
+)
 
 func TestAViewTellsWhatComesFromDisk(t *testing.T) {
 	l := openLog(t, Config{Dir: t.TempDir(), Disk: realDisk(), SegmentSize: 1 << 20})
@@ -17,7 +24,7 @@ func TestAViewTellsWhatComesFromDisk(t *testing.T) {
 	if cold() {
 		t.Error("what was just written is cold")
 	}
-	if err := s.uncache(); err != nil {
+	if err := s.dropPages(s.size); err != nil {
 		t.Fatal(err)
 	}
 	if cachedPages(t, s) > 0 {
@@ -33,4 +40,43 @@ func TestAViewTellsWhatComesFromDisk(t *testing.T) {
 	if cold() {
 		t.Error("what has been in memory for a while is still cold")
 	}
+}
+
+func TestADrainFromDiskReadsAheadAndDropsWhatIsConsumed(t *testing.T) {
+	var needed atomic.Uint64
+	l := openLog(t, Config{
+		Dir: t.TempDir(), Disk: realDisk(), SegmentSize: 16 << 20, NeededFrom: func() segment.LSN { return segment.LSN(needed.Load()) },
+	})
+	for len(l.list()) < 3 {
+		appendSized(t, l, 1, 60_000)
+	}
+	awaitSealed(t, l, 2)
+	first, second := l.list()[0], l.list()[1]
+	if err := errors.Join(first.dropPages(first.size), second.dropPages(second.size)); err != nil {
+		t.Fatal(err)
+	}
+	if cachedPages(t, first) > 0 {
+		t.Skip("the temporary folder is in memory, from which nothing can be dropped")
+	}
+	l.releaseRead()
+	v, farAhead := l.NewView(), false
+	read := func(from, to segment.LSN, consume bool) {
+		for lsn := from; lsn <= to; lsn++ {
+			if _, err := v.Record(lsn); err != nil {
+				t.Fatal(err)
+			}
+			farAhead = farAhead || first.farAhead.Load()
+			if consume {
+				needed.Store(uint64(lsn + 1))
+			}
+			v.Release()
+		}
+	}
+	pages := int(first.end.Load()) / os.Getpagesize()
+	read(first.base, first.lastLSN(), false)
+	if n := cachedPages(t, first); n < pages || !farAhead {
+		t.Errorf("a file whose records are needed has %d of %d pages in memory; read far ahead: %v", n, pages, farAhead)
+	}
+	read(second.base, second.lastLSN(), true)
+	await(t, "the consumed file to leave memory", func() bool { return cachedPages(t, first) == 0 })
 }

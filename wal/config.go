@@ -40,6 +40,10 @@ type Config struct {
 	SegmentSize int64  // bytes, a multiple of 4096; 0 = 64 MiB
 	Sync        Level
 
+	// Direct says when appends bypass the page cache. WriteBuffer is how many bytes of memory the log uses meanwhile; 0 = 64 MiB.
+	Direct      DirectWrites
+	WriteBuffer int64
+
 	// KeepFree is how many bytes the log leaves free on its file system. With less free it creates no new file, and it is full
 	// when its spares are used up.
 	KeepFree uint64
@@ -100,6 +104,12 @@ func (c Config) Validate() error {
 	if c.Sync != SyncDisk && c.Sync != SyncOS {
 		faults = append(faults, fmt.Errorf("unknown sync level %d", int(c.Sync)))
 	}
+	if c.Direct < DirectNever || c.Direct > DirectAlways {
+		faults = append(faults, fmt.Errorf("unknown mode %d of direct writes", int(c.Direct)))
+	}
+	if c.WriteBuffer < 0 {
+		faults = append(faults, fmt.Errorf("WriteBuffer %d is negative", c.WriteBuffer))
+	}
 	if c.RelocationPace < 0 {
 		faults = append(faults, fmt.Errorf("RelocationPace %d is negative", c.RelocationPace))
 	}
@@ -112,6 +122,9 @@ func (c Config) Validate() error {
 func (c Config) withDefaults() Config {
 	if c.SegmentSize == 0 {
 		c.SegmentSize = defaultSegmentSize
+	}
+	if c.WriteBuffer == 0 {
+		c.WriteBuffer = DefaultWriteBuffer
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -52,6 +52,10 @@ func (l *Log) CopyTo(ctx context.Context, dir string) (Copied, error) {
 	done := Copied{First: l.First()}
 	parts, last := l.parts()
 	done.Last = last
+	if err := l.flush(l.deleteSpare); err != nil { // the copy is read from the files
+		l.fail(err)
+		return done, fmt.Errorf("copy of the log: %w", err)
+	}
 	for _, p := range parts {
 		linked, err := p.copyTo(ctx, filepath.Join(dir, filepath.Base(p.path)))
 		if err != nil {

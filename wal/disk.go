@@ -21,11 +21,13 @@ type Disk struct {
 	Allocate func(file *os.File, size int64, rest func(written int64) error) error
 	// Free is how many bytes the file system of a folder has room for.
 	Free func(folder string) (uint64, error)
+
+	vectored bool // WriteAt is the operating system's, so pwritev may stand in for it
 }
 
 func (d Disk) withDefaults() Disk {
 	if d.WriteAt == nil {
-		d.WriteAt = (*os.File).WriteAt
+		d.WriteAt, d.vectored = (*os.File).WriteAt, true
 	}
 	if d.Datasync == nil {
 		d.Datasync = datasync
@@ -57,6 +59,27 @@ func (d Disk) write(file *os.File, p []byte, offset int64) (int, error) {
 func (d Disk) writeFull(file *os.File, p []byte, offset int64) error {
 	_, err := d.write(file, p, offset)
 	return err
+}
+
+// writeVectors writes pieces one behind the other, in one system call if it can.
+func (d Disk) writeVectors(file *os.File, pieces [][]byte, offset int64) error {
+	written := 0
+	if d.vectored {
+		n, err := unix.Pwritev(int(file.Fd()), pieces, offset)
+		if err != nil && !errors.Is(err, unix.EINTR) {
+			return fmt.Errorf("write %s at %d: %w", file.Name(), offset, err)
+		}
+		written = max(n, 0)
+	}
+	for _, p := range pieces {
+		if written < len(p) {
+			if err := d.writeFull(file, p[written:], offset+int64(written)); err != nil {
+				return err
+			}
+		}
+		written, offset = max(written-len(p), 0), offset+int64(len(p))
+	}
+	return nil
 }
 
 func (d Disk) sync(file *os.File) error {

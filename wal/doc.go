@@ -11,28 +11,44 @@
 //
 // # Goroutines
 //
-// Start starts three goroutines and Close stops them.
+// Start starts up to four goroutines and Close stops them.
 //
 //   - The syncer does group commit: each fdatasync covers everything appended during the previous one. A lone append
 //     waits for one sync; under load one sync covers hundreds. Only [Log.SyncWithin] delays a sync. The syncer calls
 //     OnSynced and OnFailure.
 //   - The preallocator creates spare segments, writes long topology snapshots into them in advance (see [SnapshotAhead]),
 //     and seals full segments.
-//   - The page releaser unmaps pages that were read, so that they do not count as the process's memory.
+//   - The page releaser unmaps pages that were read, so that they do not count as the process's memory. It also drops
+//     the cached pages of a backlog behind its consumers.
+//   - The flusher creates and frees the write buffer, and writes batches from it that no sync waits for.
 //
 // A Log is safe for concurrent use; a View or Cursor is not. One mutex orders appends and is never held across a sync. An
-// append that needs a new segment when no spare is ready releases the mutex and waits for the preallocator.
+// append that needs a new segment when no spare is ready releases the mutex and waits for the preallocator. An append
+// that finds the write buffer or its segment full flushes the buffer with the mutex held.
 //
 // # Writing
 //
 // Appends use pwrite, not a writable mapping. A mapping saves a system call, but each sync write-protects its pages
 // again, which triples the cost of a synced write (go test ./wal -run '^$' -bench WriteWay). A mapping also reports a
-// full disk with a signal instead of an error. O_DIRECT or fresh pages for each sync would gain nothing, because pwrite
-// does not wait for a sync in progress.
+// full disk with a signal instead of an error.
 //
 // Unlike socket calls, pwrite and fdatasync go through Go's scheduler, although that wakes a thread. Otherwise a hung
 // disk would hold a processor, and the next garbage collection would stop the process. Kernel AIO only moves the cost to
 // kernel threads. Timer slack does reduce it: see cmd/millrace/timer_slack.go.
+//
+// # Direct writes
+//
+// At high rates, up to half of a broker's CPU time would go to the page cache: allocating, clearing, tracking and
+// dropping its pages. With Config.Direct, appends are then copied into a write buffer, which is written with O_DIRECT.
+// Readers that keep up are served from that buffer through the segment's own mapping: see writebuffer.go. Others read
+// from the disk. direct_rule.go says when this pays. Dropping cached pages close behind the writer was tried instead: it
+// avoids only the cost of unused memory, and gained less than a tenth with consumers that keep up.
+//
+// A batch is only in this process until it is flushed: before each sync, after 1 MiB, or after 10 ms. So a kill can lose
+// unsynced records as a power cut can, and a Reader sees them that much later. The files are still written in order.
+//
+// The log uses the page cache at SyncOS, as a follower, on file systems other than ext4 and XFS, and after the kernel has
+// refused a direct write.
 //
 // # Topology snapshots
 //
@@ -44,9 +60,9 @@
 // # Reading
 //
 // Reads go through read-only mappings. A failed read is not cached: when a file was skipped for a second after an error,
-// a brief fault cost thousands of messages. Checksums are skipped only for recent, unsynced records (see recent in
-// file.go), which saves 7% of CPU time with small messages. Synced records at the end of a file must be checked; without
-// that, damaged ones were delivered.
+// a brief fault cost thousands of messages. Checksums are skipped only for records in the write buffer and for recent,
+// unsynced ones (see recent in file.go), which saves 7% of CPU time with small messages. Synced records at the end of a
+// file must be checked; without that, damaged ones were delivered.
 //
 // A Reader takes no lock, starts no goroutine and writes nothing. It shares its code for files, tables, views and cursors
 // with Log, but must expect a writer to retire, compact or reuse any file at any time. These rules keep it from returning

@@ -35,7 +35,11 @@ type segmentFile struct {
 	wasRead  atomic.Bool // it was read since the page releaser ran last
 	warmed   warmParts
 	coldFor  atomic.Int32 // rounds of the page releaser for which it counts as read from disk
+	readCold atomic.Int64 // bytes read from the disk since uncacheDrained ran last
+	farAhead atomic.Bool  // see readFarAhead
 	uncached bool         // see uncacheConsumed; guarded by fileList.retiring
+	bypassed atomic.Bool  // a part of it was written past the page cache
+	buffered bufferedRange
 	places   atomic.Pointer[places]
 	sets     atomic.Pointer[[]uint32] // route-set records, number minus base; for segments without footer
 	end      atomic.Int64             // where the last batch ends
@@ -50,6 +54,14 @@ type places struct {
 	footer  *segment.Footer
 	checked bool     // the footer's tables were found sound; else a place may be wrong
 	rebuilt *rebuilt // nil = the tables are read from the file
+}
+
+// at returns the offset of the segment's i-th record, 0 if it is lost. Reading a footer may fault.
+func (p *places) at(i int) int64 {
+	if p.footer != nil {
+		return p.footer.At(i)
+	}
+	return p.offsets.At(i)
 }
 
 func (s *segmentFile) lastLSN() segment.LSN { return segment.LSN(s.last.Load()) }
@@ -79,24 +91,24 @@ func (s *segmentFile) record(lsn segment.LSN, v *View) (segment.Record, error) {
 // recordAt returns the record at the place that p gives, if number and checksum fit. An unreadable page, of the table or the
 // record, causes a fault (see fault.go).
 func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Record, error) {
-	var at int64
 	if p.footer != nil {
 		entry := p.footer.EntryOffset(int(lsn - s.base))
 		s.warm(entry, entry)
-		at = p.footer.At(int(lsn - s.base))
-		s.warm(at, at+blockSize)
-	} else {
-		at = p.offsets.At(int(lsn - s.base))
 	}
+	at := p.at(int(lsn - s.base))
 	if at == 0 {
 		return nil, s.damaged(lsn, at, "record was lost to corruption")
 	}
 	end := s.end.Load()
+	onDisk := (p.footer != nil || s.bypassed.Load()) && !s.buffered.has(at, at+1) // unless the kernel has cached it
+	if onDisk {
+		s.warm(at, at+blockSize)
+	}
 	record, err := segment.RecordAt(s.mapping.Bytes()[:end], int(at))
 	if err != nil {
 		return nil, fmt.Errorf("%s: record %d: %w", s.path, lsn, err)
 	}
-	if p.footer != nil && len(record) > blockSize {
+	if onDisk && len(record) > blockSize {
 		s.warm(at, at+int64(len(record)))
 	}
 	if v.log == nil {
@@ -107,7 +119,8 @@ func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Rec
 	if record.LSN() != lsn {
 		return nil, s.damaged(lsn, at, "place holds another record")
 	}
-	if (v.log == nil || end-at > recent || !v.log.dirty(lsn)) && !record.Valid() {
+	inMemory := s.buffered.has(at, at+int64(len(record))) || v.log != nil && end-at <= recent && v.log.dirty(lsn)
+	if !inMemory && !record.Valid() {
 		return nil, s.damaged(lsn, at, "record checksum mismatch")
 	}
 	return record, nil
@@ -142,7 +155,7 @@ func (s *segmentFile) faulted(at int64) {
 
 // recent bounds the records that are delivered without checking their checksum: those within this many bytes of the segment's end
 // that this process has appended and not synced yet, while no write and no sync has failed. Consumers that keep up read little
-// else. All other records are checked each time.
+// else. All other records are checked each time, unless they are in the write buffer.
 //
 // Such records are in memory as they were written, with one exception. The kernel may have written a page back by itself, failed,
 // dropped the page, and read the old bytes from the disk, all before the next fdatasync reports the failure. Then a wrong body may

@@ -20,6 +20,7 @@ type fileList struct {
 	last             atomic.Uint64                  // last record; moved by the owner
 	retiring         sync.Mutex                     // one Retire, release of pages or end of Compact at a time
 	wakePageReleaser chan struct{}                  // nil = there is none
+	wakeUncacher     chan struct{}                  // asks the page releaser for uncacheDrained
 }
 
 // Last is the number of the last record written.

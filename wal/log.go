@@ -34,7 +34,7 @@ type Log struct {
 	keepFree    atomic.Uint64 // Config.KeepFree, which may change
 	sealAfter   atomic.Uint64 // the preallocator waits for this record to be durable; 0 = for none
 
-	// mu orders appends. It is held across pwrite, header write and rename, never across a sync.
+	// mu orders appends. It is held across writes and renames, never across a sync.
 	mu struct {
 		sync.Mutex
 		active          *segmentFile
@@ -98,7 +98,9 @@ type Log struct {
 
 	adopted     segment.Batch // scratch, owned by the caller of Adopt
 	syncerState syncerState   // owned by the syncer's goroutine
-	stats       stats         // immutable but for its atomics
+	direct      direct
+	drainedTo   segment.LSN // see uncacheDrained; owned by the page releaser
+	stats       stats       // immutable but for its atomics
 
 	// Owned by the preallocator's goroutine.
 	allocated            int // files since Start
@@ -126,7 +128,7 @@ func Open(cfg Config) (*Log, error) {
 	l.syncTimer = time.NewTimer(time.Hour)
 	l.syncTimer.Stop()
 	l.stats.opened = time.Now()
-	l.logger, l.wakePageReleaser = cfg.Logger, make(chan struct{}, 1)
+	l.logger, l.wakePageReleaser, l.wakeUncacher = cfg.Logger, make(chan struct{}, 1), make(chan struct{}, 1)
 	l.compactionLimiter = rateLimiter{perSecond: cfg.RelocationPace, most: maxCredit, tick: limiterTick, at: time.Now()}
 	l.preallocationLimiter = rateLimiter{perSecond: preallocationRate, at: time.Now()}
 	l.mu.sets = map[uint64]struct{}{}

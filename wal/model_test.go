@@ -33,6 +33,9 @@ func TestLogBehavesAsItsModel(t *testing.T) {
 		}
 		m := machine{t: t, rt: rt, root: root, level: level}
 		m.cfg = Config{Dir: m.newDir(), SegmentSize: minSegmentSize, Sync: level, Disk: unsyncedDisk()}
+		if rapid.Bool().Draw(rt, "direct") {
+			m.cfg.Direct, m.cfg.WriteBuffer = DirectAlways, rapid.SampledFrom([]int64{1, 32 << 10, 256 << 10}).Draw(rt, "buffer")
+		}
 		m.model.gone = map[segment.LSN]bool{}
 		m.open()
 		defer func() { m.log.Close() }()
@@ -186,15 +189,25 @@ func (m *machine) reopen(rt *rapid.T) {
 	}
 }
 
+// inFiles returns how many records must be in the files. The others may be only in the write buffer.
+func (m *machine) inFiles() int {
+	if m.log.direct.buffer.Load() != nil {
+		return int(m.log.Durable())
+	}
+	return len(m.model.bodies)
+}
+
 // crash goes on with a copy of the files: the kernel still writes all it was given.
 func (m *machine) crash(rt *rapid.T) {
 	m.ensure()
-	dir := m.newDir()
+	dir, least := m.newDir(), m.inFiles()
 	cloneInto(m.t, m.cfg.Dir, dir)
 	m.goOnIn(dir)
-	if last := int(m.log.Recovery().Last); last != len(m.model.bodies) {
-		rt.Fatalf("a crash of the process lost records: %d of %d", last, len(m.model.bodies))
+	last := int(m.log.Recovery().Last)
+	if last < least || last > len(m.model.bodies) {
+		rt.Fatalf("a crash of the process left %d records of %d, want at least %d", last, len(m.model.bodies), least)
 	}
+	m.model.crash(last)
 }
 
 // losePower goes on with a copy in which what no sync covered is kept, lost or torn.
@@ -240,7 +253,8 @@ func (m *machine) check(rt *rapid.T) {
 	if m.level == SyncDisk && int(m.log.Synced()) < m.model.synced && m.log.mu.active != nil {
 		rt.Fatalf("synced is %d, was %d", m.log.Synced(), m.model.synced)
 	}
-	m.checkCursor(rt, m.log.Cursor(0), m.log.First())
+	m.checkCursor(rt, m.log.Cursor(0), m.log.First(), m.log.Last())
+	least := segment.LSN(m.inFiles())
 	if m.reader == nil || m.reader.dir != m.cfg.Dir {
 		var err error
 		if m.reader, err = OpenReader(m.cfg.Dir); err != nil {
@@ -250,13 +264,13 @@ func (m *machine) check(rt *rapid.T) {
 		rt.Fatal(err)
 	}
 	r := m.reader
-	m.checkCursor(rt, r.Cursor(0), r.First())
-	if r.First() != m.log.First() || r.Last() != m.log.Last() || len(r.Faults()) > 0 {
+	m.checkCursor(rt, r.Cursor(0), r.First(), r.Last())
+	if r.First() != m.log.First() || r.Last() < least || r.Last() > m.log.Last() || len(r.Faults()) > 0 {
 		rt.Fatalf("reader has %d to %d, faults %v; the log has %d to %d", r.First(), r.Last(), r.Faults(), m.log.First(), m.log.Last())
 	}
 }
 
-func (m *machine) checkCursor(rt *rapid.T, c *Cursor, next segment.LSN) {
+func (m *machine) checkCursor(rt *rapid.T, c *Cursor, next, last segment.LSN) {
 	defer c.Close()
 	skip := func() {
 		for m.model.gone[next] {
@@ -270,7 +284,7 @@ func (m *machine) checkCursor(rt *rapid.T, c *Cursor, next segment.LSN) {
 		}
 		next++
 	}
-	if c.Err() != nil || int(next) != len(m.model.bodies)+1 {
-		rt.Fatalf("cursor ended before %d of %d: %v", next, len(m.model.bodies), c.Err())
+	if c.Err() != nil || next != last+1 {
+		rt.Fatalf("cursor ended before %d of %d: %v", next, last, c.Err())
 	}
 }

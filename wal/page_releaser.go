@@ -15,22 +15,26 @@ func (f *fileList) markRead(s *segmentFile) {
 		s.wasRead.Store(true)
 		wake(f.wakePageReleaser)
 	}
+	if s.readCold.Load() >= uncacheStep {
+		wake(f.wakeUncacher)
+	}
 }
 
 // releasePages is the page releaser's goroutine. It sleeps while nobody reads.
 func (l *Log) releasePages() {
+	read, due := l.wakePageReleaser, (<-chan time.Time)(nil)
 	for {
 		select {
-		case <-l.wakePageReleaser:
+		case <-read:
+			read, due = nil, time.After(releaseEvery)
+		case <-due:
+			read, due = l.wakePageReleaser, nil
+			l.releaseRead()
+		case <-l.wakeUncacher:
+			l.uncacheDrained()
 		case <-l.backgroundCtx.Done():
 			return
 		}
-		select {
-		case <-time.After(releaseEvery):
-		case <-l.backgroundCtx.Done():
-			return
-		}
-		l.releaseRead()
 	}
 }
 

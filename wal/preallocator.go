@@ -278,8 +278,7 @@ func (l *Log) sealNext() bool {
 // seal writes the footer of a full segment to the end of its file, where appends left room for it. The syncer is done with the
 // file, so if this sync fails the preallocator is the one to see it.
 func (l *Log) seal(s *segmentFile) error {
-	at := s.size - segment.FooterSize(s.places.Load().offsets.Len(), s.setCount())
-	return l.writeFooter(s, s.mapping.Bytes(), at, false)
+	return l.writeFooter(s, s.mapping.Bytes(), s.footerAt(), false)
 }
 
 func (s *segmentFile) setCount() int {

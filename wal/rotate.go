@@ -40,6 +40,9 @@ func (l *Log) rotateLocked(b *segment.Batch) error {
 			return err
 		}
 	}
+	if err := l.finishRunLocked(); err != nil {
+		return err
+	}
 	ready := l.takeFileLocked(prepared, size, reserve)
 	if ready == nil {
 		// The lock is released while we wait. Appends made meanwhile are not in the topology snapshot made above, so the

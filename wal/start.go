@@ -58,6 +58,7 @@ func (l *Log) Start() error {
 	l.durable.Store(l.last.Load())
 	l.synced.Store(l.last.Load())
 	l.syncerState.named = l.mu.epoch // the new segment's name is not on disk
+	l.startDirect()
 	l.background.Go(l.preallocate)
 	l.syncer.Go(l.runSyncer)
 

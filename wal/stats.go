@@ -17,8 +17,8 @@ type Stats struct {
 	AppendTime, SyncTime Distribution
 	// AppendRecords is how many records an append had, and SyncRecords how many one round of syncs made durable.
 	AppendRecords, SyncRecords Distribution
-	// Appended is Written.
-	Appended int64
+	// Appended is Written, and Direct the part of it that bypassed the page cache.
+	Appended, Direct int64
 	// Spares are files that are ready to become segments, or wait to be wiped for it.
 	Spares     int
 	SpareBytes int64
@@ -82,7 +82,7 @@ func (s *stats) now() time.Duration { return time.Since(s.opened) }
 func (l *Log) Stats() Stats {
 	s := Stats{
 		AppendTime: l.stats.appendTime.read(), SyncTime: l.stats.syncTime.read(),
-		Appended: l.Written(),
+		Appended: l.Written(), Direct: l.direct.written.Load(),
 	}
 	l.syncing.Lock()
 	s.SyncRecords = l.syncing.synced
@@ -97,6 +97,9 @@ func (l *Log) Stats() Stats {
 	}
 	return s
 }
+
+// SyncTimes returns Stats.SyncTime without taking a lock.
+func (l *Log) SyncTimes() Distribution { return l.stats.syncTime.read() }
 
 // timedSync is an fdatasync that confirms wait for.
 func (l *Log) timedSync(file *os.File) error {
@@ -128,12 +131,7 @@ func (l *Log) RecordTime(lsn segment.LSN) (at time.Time, ok bool) {
 			}
 			return nil
 		}
-		p, place := s.places.Load(), int64(0)
-		if p.footer != nil {
-			place = p.footer.At(int(lsn - s.base))
-		} else {
-			place = p.offsets.At(int(lsn - s.base))
-		}
+		place := s.places.Load().at(int(lsn - s.base))
 		record, err := segment.RecordAt(s.mapping.Bytes()[:s.end.Load()], int(place))
 		if err == nil && record.LSN() == lsn {
 			ms = record.Time()

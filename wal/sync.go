@@ -159,9 +159,12 @@ func (l *Log) syncOnce(force bool) error {
 	return nil
 }
 
-// syncFiles syncs the segments with records above durable and up to target, in order, and the
+// syncFiles flushes the write buffer. Then it syncs the segments with records above durable and up to target, in order, and the
 // directory when one of them is new.
 func (l *Log) syncFiles(durable, target segment.LSN) error {
+	if err := l.flush(l.deleteSpare); err != nil {
+		return err
+	}
 	list := l.list()
 	if newest := list[len(list)-1].epoch; newest > l.syncerState.named {
 		if err := l.disk.sync(l.dir); err != nil {

@@ -9,36 +9,73 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// A log that grows takes memory from the kernel for each new file, and the kernel keeps what it has of the old ones until memory is
-// short. But consumed messages are history, which is hardly ever read. So a new file takes the place of a consumed one in memory. That
-// also saves time. Where a virtual machine gives free memory back to its host, a page that was not in use costs 6 µs, and one that was
-// 1 µs: go test ./wal -run '^$' -bench NewSegments.
+// The kernel keeps the pages of a file until memory is short, and takes unused ones for each new file and each read from the disk. But
+// consumed messages are history, which is hardly ever read. So the log drops their pages whenever it needs new ones. That also saves
+// time. Where a virtual machine gives free memory back to its host, a page that was not in use costs 6 µs, and one that was 1 µs:
+// go test ./wal -run '^$' -bench NewSegments.
 
-// uncacheConsumed has the kernel forget the oldest consumed segments, as many as have so many bytes.
-func (l *Log) uncacheConsumed(bytes int64) {
+// uncacheStep is how much of a file is read from the disk between two calls of uncacheDrained.
+const uncacheStep = 8 << 20
+
+// neededFrom returns the oldest record whose pages should stay cached. The kernel has to keep what is not on disk yet.
+func (l *Log) neededFrom() segment.LSN {
 	if l.cfg.NeededFrom == nil {
-		return
+		return 0
 	}
-	needed := min(l.cfg.NeededFrom(), segment.LSN(l.durable.Load())+1) // the kernel has to keep what is not on disk yet
+	return min(l.cfg.NeededFrom(), l.Durable()+1)
+}
+
+// uncacheConsumed makes room for a new file: it drops the pages of the oldest consumed segments, up to that many bytes.
+func (l *Log) uncacheConsumed(bytes int64) {
+	needed := l.neededFrom()
 	l.retiring.Lock()
 	defer l.retiring.Unlock()
 	for _, s := range l.list() {
 		if bytes <= 0 || s.lastLSN() >= needed {
 			return
 		}
-		if s.uncached || s.old != nil || !s.sealed() {
-			continue
+		if !s.uncached && s.old == nil && s.sealed() {
+			s.uncache(s.size)
+			bytes -= s.size
 		}
-		if err := s.uncache(); err != nil {
-			l.logger.Warn("the kernel keeps a consumed segment in memory", "file", s.path, "cause", err)
-		}
-		s.uncached = true
-		bytes -= s.size
 	}
 }
 
-func (s *segmentFile) uncache() error {
-	if err := s.mapping.ReleasePages(); err != nil { // mapped pages stay
+// uncacheDrained makes room for a backlog that is read from the disk: it drops the pages of the records that were consumed since its
+// last call. Readers of older history are not affected. Only the page releaser calls it.
+func (l *Log) uncacheDrained() {
+	needed := l.neededFrom()
+	l.retiring.Lock()
+	defer l.retiring.Unlock()
+	for _, s := range l.list() {
+		read := s.readCold.Swap(0) > 0
+		if s.old != nil || s.base >= needed || s.lastLSN() < l.drainedTo || !read && s.base >= l.drainedTo {
+			continue
+		}
+		if s.lastLSN() < needed && s.sealed() {
+			s.uncache(s.size)
+			continue
+		}
+		var at int64
+		_ = s.guarded(func() error { at = s.places.Load().at(int(min(needed, s.lastLSN()) - s.base)); return nil })
+		s.uncache(roundDown(min(at, s.size), hugePage))
+	}
+	l.drainedTo = needed
+}
+
+// uncache drops the cached pages of the segment before an offset. The caller holds retiring.
+func (s *segmentFile) uncache(to int64) {
+	if to == 0 {
+		return
+	}
+	if err := s.dropPages(to); err != nil {
+		s.logger.Warn("the kernel keeps a consumed segment in memory", "file", s.path, "cause", err)
+	}
+	s.uncached = to == s.size
+}
+
+func (s *segmentFile) dropPages(to int64) error {
+	if err := unix.Madvise(s.mapping.Bytes()[:to], unix.MADV_DONTNEED); err != nil { // mapped pages would stay
 		return fmt.Errorf("release pages: %w", err)
 	}
 	file, err := os.Open(s.path)
@@ -46,7 +83,7 @@ func (s *segmentFile) uncache() error {
 		return err
 	}
 	defer file.Close()
-	if err := unix.Fadvise(int(file.Fd()), 0, s.size, unix.FADV_DONTNEED); err != nil {
+	if err := unix.Fadvise(int(file.Fd()), 0, to, unix.FADV_DONTNEED); err != nil {
 		return fmt.Errorf("fadvise: %w", err)
 	}
 	return nil

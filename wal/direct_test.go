@@ -1,0 +1,326 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/internal/smalldisk"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// openDirect opens a log that may write directly, by default always and through a buffer of four chunks of 16 KiB.
+func openDirect(t *testing.T, cfg Config) *Log {
+	t.Helper()
+	if cfg.Dir == "" {
+		cfg.Dir = t.TempDir()
+	}
+	if cfg.Direct == DirectNever {
+		cfg.Direct = DirectAlways
+	}
+	if cfg.WriteBuffer == 0 {
+		cfg.WriteBuffer = 64 << 10
+	}
+	if cfg.SegmentSize == 0 {
+		cfg.SegmentSize = 1 << 20
+	}
+	l := openLog(t, cfg)
+	if !overwritesInPlace(l.dir) {
+		t.Skip("the temporary folder is on neither ext4 nor XFS")
+	}
+	return l
+}
+
+// onDirectWrites returns a disk that calls before for each direct write, and fails the write with its error.
+func onDirectWrites(before func() error) Disk {
+	disk := unsyncedDisk()
+	disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
+		if flags, _ := unix.FcntlInt(file.Fd(), unix.F_GETFL, 0); flags&unix.O_DIRECT != 0 {
+			if err := before(); err != nil {
+				return 0, err
+			}
+		}
+		return file.WriteAt(p, at)
+	}
+	return disk
+}
+
+// appendSized appends n batches of one record with a body of about that size, and returns the bodies.
+func appendSized(t *testing.T, l *Log, n, size int) (added []string) {
+	t.Helper()
+	for range n {
+		text := fmt.Sprintf("%d %s", l.Last()+1, strings.Repeat(string(rune('a'+l.Last()%26)), size))
+		appendBodies(t, l, text)
+		added = append(added, text)
+	}
+	return added
+}
+
+// wantBodies syncs the log, and compares it with want through the log, through a Reader, and after a restart.
+func wantBodies(t *testing.T, l *Log, want []string) {
+	t.Helper()
+	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
+		t.Fatal(err)
+	}
+	if got := bodies(t, l); !slices.Equal(got, want) {
+		t.Fatalf("the log has %d messages, want %d others", len(got), len(want))
+	}
+	closeLog(t, l)
+	if got := bodies(t, openOnly(t, Config{Dir: l.cfg.Dir, SegmentSize: l.cfg.SegmentSize})); !slices.Equal(got, want) {
+		t.Fatalf("after a restart the log has %d messages, want %d others", len(got), len(want))
+	}
+}
+
+func TestDirectWritesLeaveThePageCacheAlone(t *testing.T) {
+	t.Parallel()
+	l := openDirect(t, Config{Disk: realDisk(), SegmentSize: 8 << 20})
+	want := appendSized(t, l, 400, 10_000)
+	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
+		t.Fatal(err)
+	}
+	if s := l.Stats(); s.Direct != s.Appended {
+		t.Errorf("%d of %d bytes were written directly", s.Direct, s.Appended)
+	}
+	if cached := int64(cachedPages(t, l.list()[0]) * os.Getpagesize()); cached > l.Written()/4 {
+		t.Errorf("%d bytes are in memory after %d were appended", cached, l.Written())
+	}
+	wantBodies(t, l, want)
+}
+
+func TestARecordStaysValidWhileItsChunkIsUsedAgain(t *testing.T) {
+	t.Parallel()
+	l := openDirect(t, Config{})
+	want := appendSized(t, l, 1, 20_000)
+	v := l.NewView()
+	defer v.Release()
+	record, err := v.Record(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 200 { // several segments, and many turns of the ring
+		want = append(want, appendSized(t, l, 1, 20_000)...)
+		if got := body(t, record); got != want[0] {
+			t.Fatalf("after %d appends the held record is %.20q", l.Last(), got)
+		}
+	}
+	wantBodies(t, l, want)
+}
+
+func TestBatchesLargerThanTheWriteBufferOrASegment(t *testing.T) {
+	t.Parallel()
+	l := openDirect(t, Config{})
+	var want []string
+	for _, size := range []int{10, 300_000, 10, 3 << 20, 4000, 64 << 10} {
+		want = append(want, appendSized(t, l, 1, size)...)
+	}
+	wantBodies(t, l, want)
+}
+
+// The footer is written through the page cache, into a range that a window has covered.
+func TestWindowsDoNotHideFooters(t *testing.T) {
+	t.Parallel()
+	l := openDirect(t, Config{SegmentSize: minSegmentSize, WriteBuffer: 8 << 20})
+	want := appendSized(t, l, 1000, 10)
+	awaitSealed(t, l, len(l.Segments())-1)
+	wantBodies(t, l, want)
+}
+
+func TestReadersFollowDirectWrites(t *testing.T) {
+	t.Parallel()
+	const writers, each = 3, 300
+	l := openDirect(t, Config{})
+	var all sync.WaitGroup
+	for range writers {
+		all.Go(func() {
+			var b segment.Batch
+			for i := range each {
+				b.Reset()
+				addPublish(&b, strings.Repeat("x", i*37), 1)
+				b.Durable = i%10 == 0
+				if err := l.Append(&b, nil); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	follow := func(cursor *Cursor, refresh func() error) {
+		defer cursor.Close()
+		for seen := 0; seen < writers*each && !t.Failed(); {
+			if !cursor.Next() {
+				if err := errors.Join(cursor.Err(), refresh()); err != nil {
+					t.Error(err)
+				}
+			} else if seen++; !cursor.Record().Valid() || cursor.LSN() != segment.LSN(seen) {
+				t.Errorf("record %d is damaged or has the number %d", seen, cursor.LSN())
+			}
+		}
+	}
+	r := openReader(t, l.cfg.Dir)
+	defer r.Close()
+	all.Go(func() { follow(l.Cursor(1), func() error { return nil }) })
+	all.Go(func() { follow(r.Cursor(1), r.Refresh) }) // the last batches reach it without a sync
+	all.Wait()
+	closeLog(t, l)
+}
+
+func TestARefusedDirectWriteFallsBackToThePageCache(t *testing.T) {
+	t.Parallel()
+	l := openDirect(t, Config{Disk: onDirectWrites(func() error { return unix.EINVAL })})
+	want := appendSized(t, l, 50, 5000)
+	await(t, "the end of direct writes", func() bool { return l.direct.buffer.Load() == nil })
+	want = append(want, appendSized(t, l, 300, 5000)...)
+	if l.direct.buffer.Load() != nil {
+		t.Error("the log tries direct writes again")
+	}
+	wantBodies(t, l, want)
+}
+
+func TestAFailedWriteOfTheWriteBufferStopsTheLog(t *testing.T) {
+	t.Parallel()
+	var broken atomic.Bool
+	l := openDirect(t, Config{Disk: onDirectWrites(func() error {
+		if broken.Swap(false) { // only once: a second try would succeed
+			return unix.EIO
+		}
+		return nil
+	})})
+	want := appendSized(t, l, 5, 100)
+	if err := l.SyncTo(t.Context(), 5); err != nil {
+		t.Fatal(err)
+	}
+	broken.Store(true)
+	lost := appendSized(t, l, 1, 100)
+	if err := l.SyncTo(t.Context(), 6); !errors.Is(err, ErrStopped) || !errors.Is(err, unix.EIO) || l.Synced() != 5 {
+		t.Fatalf("sync: %v, and record %d counts as synced", err, l.Synced())
+	}
+	v := l.NewView()
+	defer v.Release()
+	record, err := v.Record(6)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Close(); !errors.Is(err, unix.EIO) {
+		t.Errorf("close: %v", err)
+	}
+	if got := body(t, record); got != lost[0] {
+		t.Errorf("a record that was held across the failure is %q", got)
+	}
+	if got := bodies(t, openOnly(t, Config{Dir: l.cfg.Dir})); !slices.Equal(got, want) {
+		t.Errorf("after a restart the log has %d messages, want %d", len(got), len(want))
+	}
+	t.Logf("crash: 1 rounds, 0 cut points, 1 faults, %d looked for, 0 lost", len(want))
+}
+
+func TestADirectWriteOnAFullDiskDeletesASpare(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	spares := func() int { found, _ := filepath.Glob(filepath.Join(dir, "spare-*")); return len(found) }
+	l := openDirect(t, Config{Dir: dir, Disk: onDirectWrites(func() error {
+		if spares() == readySpares {
+			return unix.ENOSPC
+		}
+		return nil
+	})})
+	await(t, "all spares", func() bool { return l.Stats().Spares == readySpares })
+	want := appendSized(t, l, 50, 5000)
+	if n := spares(); n != readySpares-1 {
+		t.Errorf("%d spares are left of %d", n, readySpares)
+	}
+	wantBodies(t, l, want)
+	t.Logf("crash: 1 rounds, 0 cut points, 1 faults, %d looked for, 0 lost", len(want))
+}
+
+func TestACopyHasTheRecordsInTheWriteBuffer(t *testing.T) {
+	t.Parallel()
+	l, to := openDirect(t, Config{}), t.TempDir()
+	want := appendSized(t, l, 3, 100)
+	defer l.Hold()()
+	if _, err := l.CopyTo(t.Context(), to); err != nil {
+		t.Fatal(err)
+	}
+	if got := bodies(t, openOnly(t, Config{Dir: to})); !slices.Equal(got, want) {
+		t.Errorf("the copy has %d messages, want %d", len(got), len(want))
+	}
+}
+
+func TestTheLogBypassesThePageCacheOnlyWhileItGrowsQuickly(t *testing.T) {
+	t.Parallel()
+	var now atomic.Int64
+	l := openDirect(t, Config{Direct: DirectAuto, SegmentSize: 4 << 20, WriteBuffer: 1 << 20, Now: now.Load})
+	const size, step = 100 << 10, bypassAfter/(100<<10) + 2
+	now.Add(1000)
+	want := appendSized(t, l, step, size)
+	if l.direct.buffer.Load() != nil {
+		t.Fatal("the log bypasses the page cache at 8 MiB a second")
+	}
+	for range 2 {
+		await(t, "direct writes", func() bool {
+			if len(want) < 8*step { // the clock stands still, so any amount is fast
+				want = append(want, appendSized(t, l, 1, size)...)
+			}
+			return l.direct.buffer.Load() != nil
+		})
+		before := l.Stats().Direct
+		if want = append(want, appendSized(t, l, 20, size)...); l.Stats().Direct == before {
+			t.Error("nothing was written directly")
+		}
+		now.Add(60_000)
+		await(t, "the return to the page cache", func() bool { return l.direct.buffer.Load() == nil })
+		want = append(want, appendSized(t, l, 1, 10)...) // into the block that the last direct write has padded
+	}
+	wantBodies(t, l, want)
+}
+
+func TestAtSyncOSTheKernelHasEachRecordAtOnce(t *testing.T) {
+	t.Parallel()
+	l := openDirect(t, Config{Sync: SyncOS})
+	want := appendSized(t, l, 3, 100)
+	if got := bodies(t, openOnly(t, Config{Dir: clone(t, l.cfg.Dir)})); !slices.Equal(got, want) || l.Stats().Direct != 0 {
+		t.Errorf("the files have %d messages of %d, and %d bytes were written directly", len(got), len(want), l.Stats().Direct)
+	}
+}
+
+func TestDirectWritesOnEachFileSystem(t *testing.T) {
+	smalldisk.Each(t, func(t *testing.T, disk *smalldisk.Disk) {
+		l := openLog(t, Config{Dir: filepath.Join(disk.Folder, "log"), Direct: DirectAlways, WriteBuffer: 256 << 10, SegmentSize: 1 << 20, Disk: realDisk()})
+		want := appendSized(t, l, 300, 10_000)
+		if direct := l.Stats().Direct > 0; direct != (disk.Name != smalldisk.Btrfs.Name) {
+			t.Errorf("direct writes: %v", direct)
+		}
+		wantBodies(t, l, want)
+	})
+}
+
+func TestDirectWritesLeaveNoDescriptorsOrMappingsBehind(t *testing.T) {
+	l := openDirect(t, Config{}) // not parallel: other tests have write buffers too
+	appendSized(t, l, 400, 10_000)
+	mappings := func(name string) int {
+		maps, err := os.ReadFile("/proc/self/maps")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.Count(string(maps), name)
+	}
+	if n := mappings(l.list()[0].path); n != 1 {
+		t.Errorf("the first segment has %d mappings", n)
+	}
+	closeLog(t, l)
+	descriptors, _ := filepath.Glob("/proc/self/fd/*")
+	for _, fd := range descriptors {
+		if path, _ := os.Readlink(fd); strings.HasPrefix(path, l.cfg.Dir) || strings.Contains(path, "write-buffer") {
+			t.Errorf("%s is still open", path)
+		}
+	}
+	if n := mappings("write-buffer"); n > 0 {
+		t.Errorf("%d mappings of the write buffer are left", n)
+	}
+}
