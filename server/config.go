@@ -57,6 +57,8 @@ type Config struct {
 	LoginWait, StallTimeout time.Duration
 	// Sync is how durable a message is when it is confirmed.
 	Sync wal.Level
+	// DirectWrites says when the log bypasses the page cache: "auto" at high rates, which is the default, "always" or "never".
+	DirectWrites string
 	// SegmentSize is the size of the log's files in bytes.
 	SegmentSize int64
 	// RetainBytes and RetainTime keep consumed history.
@@ -126,9 +128,15 @@ func (c Config) Validate() error {
 		faults = append(faults, fmt.Errorf("limit of free disk space %d is negative", c.DiskFreeLimit))
 	}
 	faults = append(faults, c.MemoryLimit.Validate())
+	if _, ok := directWrites[c.DirectWrites]; !ok {
+		faults = append(faults, fmt.Errorf("direct writes: %q is not auto, always or never", c.DirectWrites))
+	}
 	faults = append(faults, wal.Config{Dir: "-", SegmentSize: c.SegmentSize, Sync: c.Sync}.Validate())
 	return errors.Join(faults...)
 }
+
+// directWrites maps the values of Config.DirectWrites to the log's.
+var directWrites = map[string]wal.DirectWrites{"": wal.DirectAuto, "auto": wal.DirectAuto, "always": wal.DirectAlways, "never": wal.DirectNever}
 
 // validateAddresses checks the form of every address, and that there is one for AMQP to listen on.
 func (c Config) validateAddresses() error {

@@ -95,7 +95,7 @@ func Open(cfg Config) (*Server, error) {
 // openBroker opens the data folder and applies the definitions; defined is nil if there is no definitions file.
 func (s *Server) openBroker(cfg *Config, logins []access.Step, defined *definitions.Definitions) (err error) {
 	s.broker, err = broker.Open(broker.Config{
-		Data: cfg.Data, Sync: cfg.Sync, SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes,
+		Data: cfg.Data, Sync: cfg.Sync, Direct: directWrites[cfg.DirectWrites], SegmentSize: cfg.SegmentSize, RetainBytes: cfg.RetainBytes,
 		RetainTime: cfg.RetainTime, CheckpointEvery: cfg.CheckpointEvery, Repair: cfg.Repair, Logger: cfg.Logger,
 		ConsumerTimeout: cfg.ConsumerTimeout, HeavyRate: cfg.HeavyRate, KeepUnroutable: cfg.KeepUnroutable, SyncGather: cfg.SyncGather, EveryReturnFails: cfg.NackCounts,
 		NoFirstStart: defined != nil && len(defined.Users) > 0, // AUTH-06

@@ -112,6 +112,8 @@ func (f *serveFlags) limits(flags *pflag.FlagSet) {
 func (f *serveFlags) storage(flags *pflag.FlagSet) {
 	flags.StringVar(&f.sync, "sync", "disk",
 		"confirm a message once it is on disk (disk: fdatasync has returned) or once the kernel has it (os)")
+	flags.StringVar(&f.cfg.DirectWrites, "direct-writes", "auto",
+		"write the log past the page cache, which saves CPU time but leaves backlogs on disk only: auto (at high rates), always or never")
 	flags.Var(sizeVar(&f.cfg.SegmentSize, 64<<20), "segment-size", "size of the log's files, 16KiB to 4GiB")
 	flags.DurationVar(&f.cfg.SyncGather, "sync-gather", 5*time.Millisecond, "let steady publishers that do not wait for their confirms share a sync, for at most this long; 0 disables it")
 	flags.Var(sizeVar(&f.cfg.RetainBytes, 1<<30), "retain-bytes",
@@ -137,7 +139,7 @@ func (f *serveFlags) clients(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.cfg.NackCounts, "quorum-nack-counts", false,
 		"count requeues by basic.nack and basic.recover towards the delivery limit of quorum queues, as RabbitMQ 3.8 to 4.2 do")
 	flags.Var(sizeVar(&f.heavyRate, 16<<20), "heavy-rate",
-		"throttle heavy publishers to this many bytes per second and CPU, and reads from disk to twice that, while light publishers are active; 0 disables it")
+		"throttle heavy publishers to this many bytes per second and CPU while light publishers are active; reads from disk then get at least twice that; 0 disables it")
 	flags.DurationVar(&f.cfg.Heartbeat, "heartbeat", time.Minute, "heartbeat interval offered to clients")
 	flags.DurationVar(&f.loginWait, "login-wait", 5*time.Second,
 		"longest wait of a login after others from the same address have failed; 0 disables it")

@@ -31,6 +31,8 @@ type Config struct {
 	Sync wal.Level
 	// SyncGather is how long a sync may be delayed for publishers that do not wait for it: 5 ms by default; negative disables it.
 	SyncGather time.Duration
+	// Direct says when the log bypasses the page cache.
+	Direct wal.DirectWrites
 	// SegmentSize is the size of the log's files in bytes: 64 MiB by default.
 	SegmentSize int64
 	// RetainBytes and RetainTime keep recent history, including consumed messages, if disk space allows. 0 keeps none.
@@ -84,6 +86,10 @@ type Config struct {
 	keepsFloor bool   // no history is given up
 }
 
+// writeBufferShare bounds the log's write buffer by a fraction of the memory limit at the start. The buffer is not part of Go's heap, so it
+// comes out of the memory that the limit leaves to the kernel.
+const writeBufferShare = 12
+
 func (c Config) withDefaults() Config {
 	c.SegmentSize = cmp.Or(c.SegmentSize, 64<<20)
 	c.CheckpointEvery = cmp.Or(c.CheckpointEvery, 5*time.Second)
@@ -125,6 +131,7 @@ type Broker struct {
 
 	confirms         confirmer
 	turns            turns // throttles heavy publishers
+	drains           drainRate
 	journal          *journalWriter
 	letters          *deadletter.Worker
 	events           *events.Publisher
@@ -214,6 +221,7 @@ func newBroker(cfg Config) *Broker {
 		Term: b.term, Journal: b.journal, Logger: cfg.Logger, Now: b.Now, Stop: b.stop, Failed: b.Err, Deleting: b.registry.Deleting(),
 		Log: wal.Config{
 			Sync: cfg.Sync, KeepFree: cfg.Alarms.DiskFree, Disk: cfg.Disk, OnSegment: b.alarms.Notice, OnSynced: b.logSynced, OnFailure: b.logFailed,
+			Direct: cfg.Direct, WriteBuffer: min(b.alarms.MemoryLimit()/writeBufferShare, wal.DefaultWriteBuffer),
 		},
 	})
 	b.connected.init()

@@ -8,11 +8,12 @@ import (
 )
 
 // A consumer that drains a backlog hurts light publishers as a heavy publisher does (see flow.go). Its writer never
-// blocks, and if the backlog is on disk, its reads delay their syncs. So writers yield while a light publisher is active.
+// blocks, and if the backlog is on disk, its reads delay their syncs. So writers yield while a light publisher is active,
+// and deliveries from disk are paced: see drain_rate.go.
 
 const (
-	// coldShare limits deliveries from disk to this multiple of the heavy publishers' shared rate. The limit is per
-	// connection: if many connections shared it, they would never catch up.
+	// coldShare is the lowest rate of deliveries from disk, as a multiple of the heavy publishers' shared rate. The rate is
+	// per connection: if many connections shared it, they would never catch up.
 	coldShare = 2
 	// coldCredit is the most oversleeping that is compensated for.
 	coldCredit = time.Millisecond
@@ -24,16 +25,30 @@ const (
 // can keep Go from polling the network for 10 ms, and its thread holds the CPU for milliseconds.
 func (c *Connection) MakeWay() {
 	if b := c.vhost.broker; b.turns.lightAtWork(b.Now()) {
-		runtime.Gosched()
-		_, _ = unix.RawSyscallNoError(unix.SYS_SCHED_YIELD, 0, 0, 0)
+		yield()
 	}
+}
+
+func yield() {
+	runtime.Gosched()
+	_, _ = unix.RawSyscallNoError(unix.SYS_SCHED_YIELD, 0, 0, 0)
 }
 
 // SentCold is called by a connection's writer after it has sent bytes that were read from disk. It may sleep.
 func (c *Connection) SentCold(bytes int) {
-	if b := c.vhost.broker; b.cfg.HeavyRate > 0 && b.turns.lightAtWork(b.Now()) {
-		time.Sleep(c.drain.rest(int64(bytes), b.log.Written(), b.clock.time.elapsed(), coldShare*b.sharedRate()))
+	b := c.vhost.broker
+	if b.cfg.HeavyRate <= 0 || !b.turns.lightAtWork(b.Now()) {
+		return
 	}
+	now := b.clock.time.elapsed()
+	rate := b.drains.rate(now, coldShare*b.sharedRate(), b.log.SyncTimes)
+	rest := c.drain.rest(int64(bytes), b.log.Written(), now, rate)
+	if rest > 0 {
+		time.Sleep(rest)
+	} else {
+		yield()
+	}
+	b.drains.rested(rest, b.clock.time.elapsed()-now)
 }
 
 // drain paces a connection's deliveries from disk. It is owned by the connection's writer.

@@ -39,7 +39,10 @@ func TestNothingPromisedIsLostInPowerCuts(t *testing.T) {
 	var sum powerSum
 	for seed := *powerSeed; sum.cuts < cuts && !t.Failed(); seed++ {
 		run := &powerRun{t: t, chance: rand.New(rand.NewPCG(seed, 3)), sum: &sum}
-		run.run(min(each, cuts-sum.cuts))
+		if seed%2 == 0 {
+			run.direct = wal.DirectAlways
+		}
+		run.run(min(each, (cuts+1)/2, cuts-sum.cuts))
 		if t.Failed() {
 			t.Logf("seed %d", seed)
 		}
@@ -85,6 +88,7 @@ type powerRun struct {
 	t       testing.TB
 	f       *fixture
 	machine *machine
+	direct  wal.DirectWrites
 	chance  *rand.Rand // owned by who holds the machine's lock
 	sum     *powerSum
 
@@ -110,7 +114,7 @@ func (r *powerRun) run(cuts int) {
 	r.machine = newMachine(r.t, data)
 	r.mu.told = told{published: map[string]bool{}, acking: map[string]bool{}, delivered: map[string]map[segment.LSN]bool{}}
 	r.f = &fixture{TB: r.t, cfg: broker.Config{
-		Data: data, SegmentSize: 64 << 10, Sync: wal.SyncDisk, Disk: r.machine.disk(), IndexFS: r.machine.indexFS(),
+		Data: data, SegmentSize: 64 << 10, Sync: wal.SyncDisk, Direct: r.direct, Disk: r.machine.disk(), IndexFS: r.machine.indexFS(),
 		CheckpointEvery: 15 * time.Millisecond,
 	}}
 	r.f.start()

@@ -39,6 +39,7 @@ var logMetrics = []metric{
 	},
 	{heading{"", "millrace_log_fdatasync_records", "Records that became durable together.", histogram}, powers(func(l *monitor.Log) *wal.Distribution { return &l.SyncRecords }, 1, 1)},
 	{heading{"", "millrace_log_appended_bytes_total", "Bytes appended to the log.", counter}, number(func(s *scrape) float64 { return float64(s.log.Appended) })},
+	{heading{"", "millrace_log_direct_bytes_total", "Bytes written to the log past the page cache.", counter}, number(func(s *scrape) float64 { return float64(s.log.Direct) })},
 	{heading{"", "millrace_log_last_record", "Number of the last record.", gauge}, number(func(s *scrape) float64 { return float64(s.log.Last) })},
 	{heading{"", "millrace_log_unsynced_records", "Records that no fdatasync has covered yet.", gauge}, number(func(s *scrape) float64 { return float64(s.log.Unsynced.Records) })},
 	{heading{"", "millrace_log_unsynced_age_seconds", "Age of the oldest of them, 0 if there is none.", gauge}, number(func(s *scrape) float64 { return s.log.Unsynced.Age.Seconds() })},
