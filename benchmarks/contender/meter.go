@@ -64,7 +64,8 @@ func (m *Meter) Begin() error {
 // look takes notice of the memory that the processes have now.
 func (m *Meter) look(pids []int) {
 	if anon, err := m.memory(pids, "RssAnon"); err == nil {
-		m.peakAnon = max(m.peakAnon, anon)
+		shared, _ := m.memory(pids, "RssShmem") // such as Millrace's write buffer
+		m.peakAnon = max(m.peakAnon, anon+shared)
 	}
 }
 

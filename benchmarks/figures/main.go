@@ -43,6 +43,7 @@ var steps = []step{
 	{"restarts", (*figures).restarts},
 	{"history", figuresOf("^TestScaleOf(AStream|AReplay|Restores)$", "result")},
 	{"cold", figuresOf("^TestScaleOfAColdDrain$", "result")},
+	{"long", figuresOf("^TestScaleOfALongRunInLittleMemory$", "result")},
 	{"mqtt", figuresOf("^TestScaleOfMQTT", "Millrace", "Mosquitto")},
 	{"parts", (*figures).parts},
 }

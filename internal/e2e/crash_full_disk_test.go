@@ -138,13 +138,25 @@ func TestFullDiskHoldsPublishersUpUntilConsumersMakeRoom(t *testing.T) { // FLOW
 	f.drain(b.Connect(t), 100, func(int) {})
 }
 
+// eachDiskAndWritePath runs test on each file system, with each way to write the log there. path is the flag that chooses the way.
+func eachDiskAndWritePath(t *testing.T, test func(t *testing.T, disk *smalldisk.Disk, path string)) {
+	for mode, kinds := range map[string][]smalldisk.Kind{
+		"never":  {smalldisk.Ext4, smalldisk.XFS},
+		"always": {smalldisk.Ext4, smalldisk.XFS, smalldisk.Btrfs}, // btrfs falls back to the page cache
+	} {
+		t.Run("direct-"+mode, func(t *testing.T) {
+			smalldisk.EachOf(t, kinds, func(t *testing.T, disk *smalldisk.Disk) { test(t, disk, "--direct-writes="+mode) })
+		})
+	}
+}
+
 // Another process fills the disk completely during publishing. Publishers
 // block, consumers continue, and all recovers once space is freed. Covers
 // in-place and copy-on-write file systems.
 func TestFullDiskFilledByOthersHoldsPublishersUp(t *testing.T) { // FLOW-02
 	brokertest.NeedsProcess(t)
-	smalldisk.Each(t, func(t *testing.T, disk *smalldisk.Disk) {
-		b := brokertest.Start(t, filepath.Join(disk.Folder, "data"), "--segment-size", "4MiB", "--disk-free-limit", "0")
+	eachDiskAndWritePath(t, func(t *testing.T, disk *smalldisk.Disk, path string) {
+		b := brokertest.Start(t, filepath.Join(disk.Folder, "data"), "--segment-size", "4MiB", "--disk-free-limit", "0", path)
 		f, consumer := startFlood(t, b, 10_000, 5000), b.Connect(t)
 		f.awaitConfirm()
 		disk.Fill(0)
@@ -207,9 +219,9 @@ func TestFullDiskWithoutASpareSegmentDoesNotKeepABrokerFromStarting(t *testing.T
 // A shutdown on a full disk is clean and loses nothing.
 func TestFullDiskIsNoFaultOfAStop(t *testing.T) { // FLOW-02
 	brokertest.NeedsProcess(t)
-	smalldisk.Each(t, func(t *testing.T, disk *smalldisk.Disk) {
+	eachDiskAndWritePath(t, func(t *testing.T, disk *smalldisk.Disk, path string) {
 		data := filepath.Join(disk.Folder, "data")
-		flags := []string{"--segment-size", "4MiB", "--disk-free-limit", "0", "--checkpoint-every", "200ms"}
+		flags := []string{"--segment-size", "4MiB", "--disk-free-limit", "0", "--checkpoint-every", "200ms", path}
 		b := brokertest.Start(t, data, flags...)
 		const messages, acked = 2000, 1500
 		f, consumer := startFlood(t, b, messages, 1000), b.Connect(t)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/smalldisk"
 )
 
 var (
@@ -24,16 +25,29 @@ var (
 // folder.
 func TestNoConfirmedMessageIsLostInCrashes(t *testing.T) {
 	brokertest.NeedsProcess(t)
+	playCrashes(t, t.TempDir(), nil, *crashRounds)
+}
+
+// TestNoConfirmedMessageIsLostInCrashesOfFileSystems does the same on real file systems, which lose power in most rounds.
+func TestNoConfirmedMessageIsLostInCrashesOfFileSystems(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	smalldisk.Each(t, func(t *testing.T, disk *smalldisk.Disk) {
+		playCrashes(t, filepath.Join(disk.Folder, "data"), disk, max(*crashRounds/5, 2))
+	})
+}
+
+// playCrashes plays rounds on a data folder. disk may be nil.
+func playCrashes(t *testing.T, dir string, disk *smalldisk.Disk, rounds int) {
 	brokertest.Binary(t) // build now, so that restart times exclude it
 	seed := *crashSeed
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano())
 	}
 	run := &crashRun{
-		t: t, dir: t.TempDir(), ledger: newLedger(), random: rand.New(rand.NewPCG(seed, 0)), injected: map[string]int{},
+		t: t, dir: dir, disk: disk, ledger: newLedger(), random: rand.New(rand.NewPCG(seed, 0)), injected: map[string]int{},
 	}
 	defer func() { run.keep(); run.report(seed) }()
-	for range *crashRounds {
+	for range rounds {
 		run.round()
 		if t.Failed() {
 			return
@@ -46,6 +60,7 @@ func TestNoConfirmedMessageIsLostInCrashes(t *testing.T) {
 type crashRun struct {
 	t        *testing.T
 	dir      string
+	disk     *smalldisk.Disk // that dir is on, or nil
 	ledger   *ledger
 	random   *rand.Rand
 	rounds   int
@@ -90,8 +105,12 @@ func (r *crashRun) chooseFlags() []string {
 	pick := func(values ...string) string { return values[r.random.IntN(len(values))] }
 	interval := pick("20ms", "200ms", "2s", brokertest.Never)
 	r.checkpointing = interval != brokertest.Never
+	level := "disk"
+	if r.disk == nil { // os promises nothing for a power cut
+		level = pick("disk", "disk", "os")
+	}
 	return []string{
-		"--sync", pick("disk", "disk", "os"), "--segment-size", pick("64KiB", "256KiB", "1MiB", "4MiB"),
+		"--sync", level, "--direct-writes", pick("auto", "always", "always"), "--segment-size", pick("64KiB", "256KiB", "1MiB", "4MiB"),
 		"--checkpoint-every", interval, "--retain-bytes", pick("0", "0", "4MiB"), "--log-level", "info",
 	}
 }
@@ -122,6 +141,12 @@ func (r *crashRun) end(b *brokertest.Broker, load *crashLoad) {
 	r.t.Helper()
 	deleteIndex := r.random.IntN(4) == 0
 	switch ending := r.random.IntN(10); {
+	case ending >= 3 && r.disk != nil:
+		r.inject("power cut")
+		load.dying.Store(true)
+		b.Kill()
+		load.clients.Wait()
+		r.disk.CutPower()
 	case ending == 0:
 		r.inject("clean stop")
 		load.stop()
@@ -215,7 +240,7 @@ func (r *crashRun) report(seed uint64) {
 	sums, _ := r.ledger.result()
 	text := fmt.Sprintf("crash test: seed %d, %d rounds, slowest restart %v\nfaults injected:", seed, r.rounds, r.slowest.Round(time.Millisecond))
 	for _, name := range []string{
-		"kill", "stop under load", "clean stop", "index deleted", "log tail cut", "log tail zeroed", "log tail flipped",
+		"kill", "power cut", "stop under load", "clean stop", "index deleted", "log tail cut", "log tail zeroed", "log tail flipped",
 	} {
 		text += fmt.Sprintf(" %s %d;", name, r.injected[name])
 	}

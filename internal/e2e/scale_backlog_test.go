@@ -280,7 +280,7 @@ func goalFor(n int, small, large float64) float64 {
 
 // resident is the broker's resident memory as reported by the kernel.
 type resident struct {
-	anon  mebibytes // anonymous memory, which only the process can release
+	anon  mebibytes // anonymous and shared memory, which only the process can release
 	files mebibytes // mapped log pages, which the kernel can reclaim
 	peak  mebibytes // peak of their sum since the process started
 }
@@ -310,5 +310,5 @@ func (s *scale) memory() resident {
 		}
 		return mebibytes(float64(kib) / 1024)
 	}
-	return resident{read("RssAnon"), read("RssFile"), read("VmHWM")}
+	return resident{read("RssAnon") + read("RssShmem"), read("RssFile"), read("VmHWM")}
 }

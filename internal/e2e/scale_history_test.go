@@ -1,12 +1,18 @@
 package e2e_test
 
 import (
+	"bytes"
+	"encoding/csv"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -119,8 +125,39 @@ func TestScaleOfAColdDrain(t *testing.T) {
 	paced("2,000 persistent messages a second, alone", n/200)
 	var drain sync.WaitGroup
 	drain.Go(func() {
-		s.deliveries(fmt.Sprintf("drain of %d MB from disk", n<<10/1e6), n, "--consume-only --queue-name cold")
+		s.deliveries(fmt.Sprintf("drain of %d MB from disk beside them", n<<10/1e6), n, "--consume-only --queue-name cold")
 	})
-	paced("the same beside a drain from disk", n/(17*runtime.GOMAXPROCS(0))) // lasts about as long as the drain
+	paced("the same beside a drain from disk", n/(50*runtime.GOMAXPROCS(0))) // lasts about as long as the drain
 	drain.Wait()
+}
+
+// TestScaleOfALongRunInLittleMemory runs W3 for five minutes in a control group of 512 MiB. The rate must stay within 20% of its mean.
+func TestScaleOfALongRunInLittleMemory(t *testing.T) {
+	s, parts, part := newScale(t), 1, 1 // seconds
+	if *scaleFull {
+		parts, part = 10, 30
+	}
+	s.broker = brokertest.StartConfined(t, 512<<20, s.dir, "--segment-size", "64MiB")
+	lines := filepath.Join(t.TempDir(), "seconds.csv")
+	r := s.bench("--workload W3 --messages 0 --duration %ds --csv %s", parts*part, lines)
+	if r.Published == 0 || r.Delivered != r.Published {
+		t.Fatalf("%d messages delivered of %d", r.Delivered, r.Published)
+	}
+	text, err := os.ReadFile(lines)
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows, err := csv.NewReader(bytes.NewReader(text)).ReadAll()
+	if err != nil {
+		t.Fatal(err)
+	}
+	rates, column := make([]float64, parts), slices.Index(rows[0], "confirmed_per_s")
+	for i, row := range rows[1:min(len(rows), 1+parts*part)] {
+		rate, _ := strconv.ParseFloat(row[column], 64)
+		rates[i/part] += rate / float64(part)
+	}
+	mean, least, most := float64(r.Published)/r.PublishTime.Seconds(), slices.Min(rates), slices.Max(rates)
+	s.figure(fmt.Sprintf("W3 for %d s in 512 MiB", parts*part), "%.0f thousand a second; %.0f to %.0f thousand over %d s; %v",
+		mean/1e3, least/1e3, most/1e3, part, s.memory().anon)
+	s.goal("largest deviation from the mean rate, %", 100*max(mean-least, most-mean)/mean, 20)
 }

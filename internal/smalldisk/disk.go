@@ -149,6 +149,29 @@ func (d *Disk) Empty() {
 	d.settle()
 }
 
+// CutPower makes the file system lose what it has only in memory, and mounts it again. What it has sent to its device stays, whether or
+// not it was flushed. No file on it may be open. The test is skipped if the kernel cannot shut the file system down.
+func (d *Disk) CutPower() {
+	d.t.Helper()
+	const shutdown, withoutFlush = 0x8004587d, 2 // XFS_IOC_GOINGDOWN, which ext4 and newer btrfs have too
+	dir, err := os.Open(d.Folder)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	err = unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, withoutFlush)
+	if dir.Close(); errors.Is(err, unix.ENOTTY) {
+		d.t.Skipf("this kernel cannot shut %s down", d.Name)
+	} else if err != nil {
+		d.t.Fatalf("cut the power: %v", err)
+	}
+	// The open descriptor keeps the loop device attached to its file, which has no name any more.
+	const script = `device=$(findmnt -n -o SOURCE "$1") && exec 3<"$device" && umount "$1" && mount -o "$2" "$device" "$1"`
+	options := "rw" + strings.TrimPrefix(d.options, "loop")
+	if out, err := exec.Command("sh", "-c", script, "sh", d.Folder, options).CombinedOutput(); err != nil {
+		d.t.Fatalf("mount the small %s again: %v: %s", d.Name, err, out)
+	}
+}
+
 // Free is how many bytes are free.
 func (d *Disk) Free() int64 {
 	d.t.Helper()

@@ -37,3 +37,22 @@ func TestDiskIsFilledAndEmptied(t *testing.T) {
 		}
 	})
 }
+
+func TestAPowerCutLosesWhatWasNotSynced(t *testing.T) {
+	Each(t, func(t *testing.T, disk *Disk) {
+		synced, unsynced := filepath.Join(disk.Folder, "synced"), filepath.Join(disk.Folder, "unsynced")
+		if err := os.WriteFile(synced, []byte("text"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		disk.settle()
+		if err := os.WriteFile(unsynced, []byte("text"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		disk.CutPower()
+		for name, want := range map[string]string{synced: "text", unsynced: ""} {
+			if got, _ := os.ReadFile(name); string(got) != want {
+				t.Errorf("%s has %q, want %q", filepath.Base(name), got, want)
+			}
+		}
+	})
+}

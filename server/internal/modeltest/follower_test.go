@@ -65,6 +65,7 @@ func (r *run) compareDigests() {
 	}
 	r.must(r.replica.feed.Compare(func() (d state.Digest, _ error) {
 		r.eventually(func() string { return r.request("GET", "digest", nil, &d) })
+		r.awaitFlush() // the follower is fed from the files
 		return d, nil
 	}))
 }

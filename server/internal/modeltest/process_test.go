@@ -35,7 +35,7 @@ var announcements = regexp.MustCompile(`(?s)listening on (127[\d.:]+).*managemen
 func (r *run) startFirst() {
 	r.settings = []string{
 		"--segment-size", fmt.Sprint(segmentBytes), "--retain-bytes", fmt.Sprint(historyBytes), "--sync", pick(r, "disk", "os"),
-		"--checkpoint-every", pick(r, "20ms", "100ms", brokertest.Never),
+		"--checkpoint-every", pick(r, "20ms", "100ms", brokertest.Never), "--direct-writes", pick(r, "auto", "always"),
 	}
 	r.client = &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: brokertest.Timeout}
 	r.plan("serve %s", strings.Join(r.settings, " "))

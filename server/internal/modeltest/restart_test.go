@@ -1,8 +1,12 @@
 package modeltest
 
 import (
+	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
@@ -15,6 +19,34 @@ func (r *run) awaitLog() {
 	if hosts := keys(r.m.Hosts); len(hosts) > 0 {
 		r.expectAccepted(r.request("POST", path("undo", hosts[0]), object{"queue": "none", "dry_run": true}, nil), false)
 	}
+	r.awaitFlush()
+}
+
+// awaitFlush returns when the log's files have all that was appended.
+func (r *run) awaitFlush() {
+	if slices.Contains(r.settings, "always") {
+		r.eventually(r.unflushed)
+	}
+}
+
+var logBytes = regexp.MustCompile(`(?m)^millrace_log_(?:appended|direct)_bytes_total (\S+)$`)
+
+// unflushed describes the bytes that are only in the log's write buffer, which kill -9 loses.
+func (r *run) unflushed() string {
+	request, err := http.NewRequest("GET", r.api+"/metrics", nil)
+	r.must(err)
+	request.SetBasicAuth(model.Admin, model.Admin)
+	response, err := r.client.Do(request)
+	r.must(err)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	r.must(err)
+	found := logBytes.FindAllStringSubmatch(string(text), -1)
+	r.expect("metrics of the log's bytes", len(found), 2)
+	if appended, direct := found[0][1], found[1][1]; direct != "0" && direct != appended {
+		return fmt.Sprintf("the log has flushed %s of %s bytes", direct, appended)
+	}
+	return ""
 }
 
 // calm disconnects the clients that would make the result of a restart unspecified. The others stay connected until the broker ends.

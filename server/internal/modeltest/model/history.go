@@ -21,6 +21,7 @@ const unroutableBytes = 12_000
 
 func (h *Host) keepUnroutable(m *Message) {
 	h.unroutable[m.Seq] = true
+	h.broker.effects.Unsynced = true // its confirm waits for no sync (guarantee 2)
 	total := 0
 	for _, host := range h.broker.Hosts {
 		for _, other := range host.log {
