@@ -40,7 +40,7 @@ type Config struct {
 	SegmentSize int64  // bytes, a multiple of 4096; 0 = 64 MiB
 	Sync        Level
 
-	// Direct says when appends bypass the page cache. WriteBuffer is how many bytes of memory the log uses meanwhile; 0 = 64 MiB.
+	// Direct says when appends bypass the page cache. WriteBuffer is the most memory that the log uses for that; 0 = 64 MiB.
 	Direct      DirectWrites
 	WriteBuffer int64
 

@@ -24,8 +24,8 @@ const (
 )
 
 const (
-	// DefaultWriteBuffer is the default of Config.WriteBuffer. With half of it, a consumer that keeps up with a publisher at full speed
-	// often falls out of the buffer.
+	// DefaultWriteBuffer is the default of Config.WriteBuffer. With half of it, a consumer of a publisher at full speed often falls
+	// out of the buffer.
 	DefaultWriteBuffer = 64 << 20
 	// flushDelay is the longest that a batch stays only in the write buffer, if the disk is idle.
 	flushDelay = 10 * time.Millisecond
@@ -233,7 +233,10 @@ func (l *Log) flushLocked() error {
 }
 
 // bufferedRange is the part of a segment that is read from the write buffer. It is empty if to is 0.
-type bufferedRange struct{ from, to atomic.Int64 }
+type bufferedRange struct {
+	from, to atomic.Int64
+	missed   atomic.Bool // a reader wanted a record of the segment that had left the buffer
+}
 
 func (r *bufferedRange) has(from, to int64) bool { return to <= r.to.Load() && from >= r.from.Load() }
 

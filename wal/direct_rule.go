@@ -7,7 +7,7 @@ import "time"
 const (
 	// bypassRate is the rate from which appends bypass the page cache, in bytes per second. They return to it below half of that.
 	bypassRate = 64 << 20
-	// bypassAfter is how many bytes must be appended at that rate first. A shorter burst costs less than a new write buffer.
+	// bypassAfter is how many bytes must be appended at that rate first. A shorter burst is not worth a write buffer.
 	bypassAfter = 8 << 20
 	// slowDisk is the throughput below which the disk limits the log, and not the CPU, in bytes per second.
 	slowDisk = 150 << 20

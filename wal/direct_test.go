@@ -105,13 +105,39 @@ func TestARecordStaysValidWhileItsChunkIsUsedAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 200 { // several segments, and many turns of the ring
+	for range 200 { // several segments, and many turns of the buffer
 		want = append(want, appendSized(t, l, 1, 20_000)...)
 		if got := body(t, record); got != want[0] {
 			t.Fatalf("after %d appends the held record is %.20q", l.Last(), got)
 		}
 	}
 	wantBodies(t, l, want)
+}
+
+func TestTheWriteBufferGrowsOnlyForAReaderThatFallsBehind(t *testing.T) {
+	t.Parallel()
+	const most = 8 * hugePage
+	l := openDirect(t, Config{SegmentSize: 64 << 20, WriteBuffer: most})
+	v := l.NewView()
+	defer v.Release()
+	allocatedAfter := func(lag segment.LSN) int64 {
+		for range 24 {
+			appendSized(t, l, 1, 1<<20)
+			_, err := v.Record(max(l.Last(), lag+1) - lag)
+			if err = errors.Join(err, l.SyncTo(t.Context(), l.Last())); err != nil {
+				t.Fatal(err)
+			}
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.direct.buffer.Load().allocated
+	}
+	if got := allocatedAfter(2); got != minChunks*hugePage {
+		t.Errorf("with a reader 2 MiB behind, the buffer has %d bytes", got)
+	}
+	if got := allocatedAfter(12); got != most {
+		t.Errorf("with a reader 12 MiB behind, the buffer has %d bytes", got)
+	}
 }
 
 func TestBatchesLargerThanTheWriteBufferOrASegment(t *testing.T) {

@@ -13,24 +13,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writeBuffer is a ring of memory that holds the end of the log while appends bypass the page cache. An append copies its batch into
-// the ring, and flush writes the ring to the segment with O_DIRECT.
+// writeBuffer is memory that holds the end of the log while appends bypass the page cache. An append copies its batch into the buffer,
+// and flush writes the buffer to the segment with O_DIRECT.
 //
-// Readers do not know of it. The ring is cut into chunks, and a chunk in use is mapped over the part of the segment's mapping that
+// Readers do not know of it. The memory is cut into chunks, and a chunk in use is mapped over the part of the segment's mapping that
 // it stands for: a window. Before the chunk is used again, its bytes are flushed and the file is mapped back. A reader sees the same
 // bytes at the same address throughout, so it needs no lock, and a stalled one holds no chunk.
+//
+// New memory is as expensive here as in the page cache, so the buffer stays small until a reader or the disk falls behind.
 //
 // All methods but flush and throughput require the log's mu.
 type writeBuffer struct {
 	// Immutable.
 	disk      Disk
 	memory    *os.File // a memfd, because each chunk is mapped twice
-	addresses []byte   // the mapping that contains ring and lastPage
-	ring      []byte
-	chunk     int64
+	addresses []byte   // the mapping that contains chunks and lastPage
+	chunks    []byte
+	chunk     int64 // bytes in each
 
-	windows []window // oldest first; they use consecutive chunks
-	next    int64    // where the chunk of the next window begins in the ring
+	windows   []window // oldest first
+	allocated int64    // bytes of chunks that have memory; each such chunk has a window
+	wanted    int64    // bytes to allocate before a chunk is used again
 
 	// flushing is held across a write. It comes after the log's mu.
 	flushing struct {
@@ -50,10 +53,10 @@ type writeBuffer struct {
 type directRun struct {
 	segment *segmentFile // the run holds a lease on its mapping
 	file    *os.File     // opened with O_DIRECT
-	shift   int64        // added to an offset in the file, it gives the place in the ring, modulo the ring's size
-	mapped  int64        // where its last window ends; guarded by the log's mu
+	chunkAt []int64      // for each chunk-sized part of the file, where its chunk begins; set before end moves into the part
+	mapped  int64        // where the run's last window ends; guarded by the log's mu
 
-	end     atomic.Int64 // of the bytes in the ring
+	end     atomic.Int64 // of the bytes in the buffer
 	flushed atomic.Int64 // end of the bytes in the file
 }
 
@@ -75,19 +78,17 @@ var directPage = max(int64(os.Getpagesize()), blockSize)
 func roundDown(n, unit int64) int64 { return n / unit * unit }
 func roundUp(n, unit int64) int64   { return roundDown(n+unit-1, unit) }
 
-// newWriteBuffer allocates a buffer of about size bytes. That takes milliseconds, so the caller should hold no lock.
+// newWriteBuffer returns a buffer that may grow to about size bytes.
 func newWriteBuffer(size int64, disk Disk) (*writeBuffer, error) {
 	b := &writeBuffer{disk: disk, chunk: min(max(roundDown(size/minChunks, directPage), directPage), hugePage)}
-	size = max(size/b.chunk, minChunks) * b.chunk
+	b.wanted, size = minChunks*b.chunk, max(size/b.chunk, minChunks)*b.chunk
 	fd, err := unix.MemfdCreate("write-buffer", unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("write buffer: %w", err)
 	}
 	b.memory = os.NewFile(uintptr(fd), "write buffer")
 	if err = b.memory.Truncate(size); err == nil {
-		if err = b.mapRing(size); err == nil {
-			err = b.allocate()
-		}
+		err = b.mapChunks(size)
 	}
 	if err != nil {
 		b.free()
@@ -96,30 +97,20 @@ func newWriteBuffer(size int64, disk Disk) (*writeBuffer, error) {
 	return b, nil
 }
 
-// allocate gives the ring its pages, so that no append waits for one. Huge pages save most page faults of readers and most
-// descriptors of a write. MADV_COLLAPSE makes them from Linux 6.1 on, where at least one small page is present.
-func (b *writeBuffer) allocate() error {
-	size := int64(len(b.ring))
-	for at := int64(0); at < size; at += hugePage {
-		_ = unix.Fallocate(int(b.memory.Fd()), 0, at, directPage)
-	}
-	_ = unix.Madvise(b.ring, unix.MADV_COLLAPSE)
-	return reserveBlocks(b.memory, 0, size)
-}
-
-// mapRing maps the buffer's memory at an address that allows huge pages.
-func (b *writeBuffer) mapRing(size int64) (err error) {
-	b.addresses, err = unix.Mmap(-1, 0, int(size+directPage+hugePage), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+// mapChunks maps the buffer's memory at an address that allows huge pages.
+func (b *writeBuffer) mapChunks(size int64) (err error) {
+	const readWrite = unix.PROT_READ | unix.PROT_WRITE
+	b.addresses, err = unix.Mmap(-1, 0, int(size+directPage+hugePage), readWrite, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 	if err != nil {
 		return err
 	}
 	aligned := b.addresses[-uintptr(unsafe.Pointer(&b.addresses[0]))%hugePage:]
-	b.ring, b.flushing.lastPage = aligned[:size], aligned[size:size+directPage]
-	_, err = unix.MmapPtr(int(b.memory.Fd()), 0, unsafe.Pointer(&b.ring[0]), uintptr(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_FIXED)
+	b.chunks, b.flushing.lastPage = aligned[:size], aligned[size:size+directPage]
+	_, err = unix.MmapPtr(int(b.memory.Fd()), 0, unsafe.Pointer(&b.chunks[0]), uintptr(size), readWrite, unix.MAP_SHARED|unix.MAP_FIXED)
 	return err
 }
 
-// begin starts a run at the end of s. No run may be in progress. If it fails, the segment can be written as before.
+// begin starts a run at the end of s. No run may be in progress. If it fails, the caller must remove the buffer.
 func (b *writeBuffer) begin(s *segmentFile) error {
 	file, err := openDirectly(s)
 	if err != nil {
@@ -127,21 +118,18 @@ func (b *writeBuffer) begin(s *segmentFile) error {
 	}
 	end := s.end.Load()
 	from := roundDown(end, directPage)
-	r := &directRun{segment: s, file: file, shift: b.next + int64(len(b.ring)) - roundDown(from, b.chunk)%int64(len(b.ring)), mapped: from}
-	r.end.Store(end)
-	r.flushed.Store(end)
-	// Writes and windows begin at a page, so the ring needs the start of this one.
-	if err = b.freeChunk(); err == nil {
-		_, err = s.file.ReadAt(b.bytes(r, from, end), from)
-	}
-	if err != nil {
+	head := make([]byte, end-from) // writes and windows begin at a page, so the buffer needs the start of this one
+	if _, err := s.file.ReadAt(head, from); err != nil {
 		file.Close()
 		return err
 	}
+	r := &directRun{segment: s, file: file, chunkAt: make([]int64, s.size/b.chunk+1), mapped: from}
+	r.end.Store(end)
+	r.flushed.Store(end)
 	s.mapping.Acquire() // the active segment has the log's lease
 	s.bypassed.Store(true)
 	b.setRun(r)
-	return nil
+	return b.openWindow(head)
 }
 
 // openDirectly opens a segment a second time, for direct writes.
@@ -167,11 +155,10 @@ func (b *writeBuffer) setRun(r *directRun) {
 	b.run = r
 }
 
-// bytes returns the ring's memory for a range of r's file, or its first part if the ring wraps around.
+// bytes returns the buffer's memory for a range of r's file, up to the end of a chunk.
 func (b *writeBuffer) bytes(r *directRun, from, to int64) []byte {
-	size := int64(len(b.ring))
-	at := (from + r.shift) % size
-	return b.ring[at:min(at+to-from, size)]
+	at := from % b.chunk
+	return b.chunks[r.chunkAt[from/b.chunk]:][at:min(at+to-from, b.chunk)]
 }
 
 // errBufferFull means that no chunk is free until the buffer is flushed.
@@ -183,7 +170,7 @@ func (b *writeBuffer) append(p []byte) (n int, err error) {
 	for n < len(p) {
 		end := r.end.Load()
 		if end >= r.mapped {
-			if err := b.openWindow(); err != nil {
+			if err := b.openWindow(nil); err != nil {
 				return n, err
 			}
 		}
@@ -194,17 +181,20 @@ func (b *writeBuffer) append(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// unflushed returns the number of bytes that are only in the ring.
+// unflushed returns the number of bytes that are only in the buffer.
 func (b *writeBuffer) unflushed() int64 { return b.run.end.Load() - b.run.flushed.Load() }
 
-// openWindow maps the next chunk behind the run's last window.
-func (b *writeBuffer) openWindow() error {
-	if err := b.freeChunk(); err != nil {
+// openWindow maps a chunk behind the run's last window. head is what the file already has there.
+func (b *writeBuffer) openWindow(head []byte) error {
+	chunk, err := b.takeChunk()
+	if err != nil {
 		return err
 	}
 	r, s := b.run, b.run.segment
 	w := window{r, r.mapped, min(roundDown(r.mapped, b.chunk)+b.chunk, s.size)}
-	if err := mapOver(s, w.from, w.to, b.memory, b.next+w.from%b.chunk); err != nil {
+	r.chunkAt[w.from/b.chunk] = chunk
+	copy(b.bytes(r, w.from, w.to), head)
+	if err := mapOver(s, w.from, w.to, b.memory, chunk+w.from%b.chunk); err != nil {
 		return err
 	}
 	if n := len(b.windows); n == 0 || b.windows[n-1].run != r {
@@ -212,19 +202,46 @@ func (b *writeBuffer) openWindow() error {
 	}
 	s.buffered.to.Store(w.to)
 	b.windows, r.mapped = append(b.windows, w), w.to
-	b.next = (b.next + b.chunk) % int64(len(b.ring))
 	return nil
 }
 
-// freeChunk makes sure that no window uses the next chunk.
-func (b *writeBuffer) freeChunk() error {
-	if int64(len(b.windows))*b.chunk < int64(len(b.ring)) {
-		return nil
+// takeChunk returns where a chunk without a window begins: a new one, or that of the oldest window.
+func (b *writeBuffer) takeChunk() (int64, error) {
+	if len(b.windows) == 0 {
+		return b.allocate()
 	}
-	if w := b.windows[0]; w.run == b.run && w.run.flushed.Load() < w.to {
-		return errBufferFull
+	w := b.windows[0]
+	if w.run.segment.buffered.missed.Load() {
+		b.wanted = int64(len(b.chunks))
 	}
-	return b.closeWindow()
+	unflushed := w.run == b.run && w.run.flushed.Load() < w.to
+	if b.allocated < int64(len(b.chunks)) && (unflushed || b.allocated < b.wanted) {
+		if chunk, err := b.allocate(); err == nil { // otherwise the buffer makes do with what it has
+			return chunk, nil
+		}
+	}
+	if unflushed {
+		return 0, errBufferFull
+	}
+	return w.run.chunkAt[w.from/b.chunk], b.closeWindow()
+}
+
+// allocate gives memory to one more chunk. A huge page saves most page faults of readers and most descriptors of a write.
+// MADV_COLLAPSE makes one from Linux 6.1 on, where at least one small page is present.
+func (b *writeBuffer) allocate() (int64, error) {
+	chunk, fd := b.allocated, int(b.memory.Fd())
+	if b.chunk == hugePage && unix.Fallocate(fd, 0, chunk, directPage) == nil {
+		_ = unix.Madvise(b.chunks[chunk:chunk+b.chunk], unix.MADV_COLLAPSE)
+	}
+	err := error(unix.EINTR)
+	for errors.Is(err, unix.EINTR) {
+		err = unix.Fallocate(fd, 0, chunk, b.chunk)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("write buffer: %w", err)
+	}
+	b.allocated += b.chunk
+	return chunk, nil
 }
 
 // closeWindow maps the file back over the oldest window, whose bytes must be flushed.
@@ -349,7 +366,7 @@ func (b *writeBuffer) write(r *directRun, file *os.File, from, to int64) error {
 	}
 	if to > whole {
 		// Appends go on in the last page. RAID and checksumming devices need memory that does not change during a write, and the
-		// ring has older batches behind the end.
+		// chunk has older batches behind the end.
 		clear(f.lastPage[copy(f.lastPage, b.bytes(r, whole, to)):])
 		f.vectors = append(f.vectors, f.lastPage[:min(directPage, r.segment.size-whole)])
 	}
