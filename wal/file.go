@@ -103,13 +103,13 @@ func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Rec
 	onDisk := (p.footer != nil || s.bypassed.Load()) && !s.buffered.has(at, at+1) // unless the kernel has cached it
 	if onDisk {
 		s.warm(at, at+blockSize)
-		if !s.buffered.missed.Load() && at < s.buffered.from.Load() {
-			s.buffered.missed.Store(true)
-		}
 	}
 	record, err := segment.RecordAt(s.mapping.Bytes()[:end], int(at))
 	if err != nil {
 		return nil, fmt.Errorf("%s: record %d: %w", s.path, lsn, err)
+	}
+	if at < s.buffered.from.Load() && s.buffered.to.Load() > 0 {
+		s.buffered.missed.Add(int64(len(record)))
 	}
 	if onDisk && len(record) > blockSize {
 		s.warm(at, at+int64(len(record)))

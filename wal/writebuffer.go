@@ -211,7 +211,7 @@ func (b *writeBuffer) takeChunk() (int64, error) {
 		return b.allocate()
 	}
 	w := b.windows[0]
-	if w.run.segment.buffered.missed.Load() {
+	if w.run.segment.buffered.missed.Load() > b.chunk/2 { // more than a look at single messages
 		b.wanted = int64(len(b.chunks))
 	}
 	unflushed := w.run == b.run && w.run.flushed.Load() < w.to
