@@ -145,10 +145,26 @@ func (l *Log) removeWriteBufferLocked() error {
 	if err := l.finishRunLocked(); err != nil {
 		return err
 	}
-	if err := b.closeWindows(); err != nil {
+	if err := b.closeWindows(len(b.windows)); err != nil {
 		return l.stopLocked(err)
 	}
 	l.freeWriteBuffer()
+	return nil
+}
+
+// closeWindowsLocked makes the write buffer give up s, in which no run may be in progress, and all older segments.
+func (l *Log) closeWindowsLocked(s *segmentFile) error {
+	b := l.direct.buffer.Load()
+	if b == nil {
+		return nil
+	}
+	n := len(b.windows)
+	for n > 0 && b.windows[n-1].run.segment != s {
+		n--
+	}
+	if err := b.closeWindows(n); err != nil {
+		return l.stopLocked(err)
+	}
 	return nil
 }
 

@@ -350,3 +350,62 @@ func TestDirectWritesLeaveNoDescriptorsOrMappingsBehind(t *testing.T) {
 		t.Errorf("%d mappings of the write buffer are left", n)
 	}
 }
+
+// A batch that needs another segment is refused, and smaller ones go on in the active segment.
+func TestDirectWritesGoOnAfterARotationHasFailed(t *testing.T) {
+	t.Parallel()
+	for _, failing := range []string{"spare", "header"} {
+		var full atomic.Bool
+		var made atomic.Int32
+		disk := unsyncedDisk()
+		disk.Allocate = func(file *os.File, size int64, _ func(int64) error) error {
+			if failing == "spare" && size >= 1<<20 && made.Add(1) > 2 {
+				return unix.EMFILE
+			}
+			return file.Truncate(size)
+		}
+		disk.WriteAt = func(file *os.File, p []byte, at int64) (int, error) {
+			if at == 0 && full.Load() {
+				return 0, unix.EMFILE
+			}
+			return file.WriteAt(p, at)
+		}
+		l := openDirect(t, Config{Disk: disk, SegmentSize: 2 << 20})
+		want := appendSized(t, l, 100, 10_000)
+		full.Store(failing == "header")
+		if err := tryAppend(l, strings.Repeat("x", 1500_000)); !errors.Is(err, ErrFull) {
+			t.Fatalf("no %s: %v, want ErrFull", failing, err)
+		}
+		v := l.NewView()
+		for range 200 {
+			text := fmt.Sprint(l.Last()+1, strings.Repeat("s", 1000))
+			var b segment.Batch
+			addPublish(&b, text, 1)
+			b.Vital, want = true, append(want, text)
+			if err := l.Append(&b, nil); err != nil {
+				t.Fatal(err)
+			}
+			if record, err := v.Record(l.Last()); err != nil || body(t, record) != text {
+				t.Fatalf("no %s: record %d is not what was appended: %v", failing, l.Last(), err)
+			}
+		}
+		v.Release()
+		wantBodies(t, l, want)
+	}
+}
+
+func TestTheWriteBufferDoesNotKeepRetiredFiles(t *testing.T) {
+	t.Parallel()
+	l := openDirect(t, Config{SegmentSize: minSegmentSize, WriteBuffer: 8 << 20})
+	rotated(t, l, 3)
+	awaitSealed(t, l, 2)
+	first := l.list()[0]
+	if err := l.Retire(l.list()[1].base); err != nil {
+		t.Fatal(err)
+	}
+	if first.mapping.Acquire() {
+		t.Error("a retired file is still mapped, so its disk space is not free")
+	}
+	rotated(t, l, 8)
+	closeLog(t, l)
+}

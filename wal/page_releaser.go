@@ -23,6 +23,7 @@ func (f *fileList) markRead(s *segmentFile) {
 // releasePages is the page releaser's goroutine. It sleeps while nobody reads.
 func (l *Log) releasePages() {
 	read, due := l.wakePageReleaser, (<-chan time.Time)(nil)
+	drained, rested := l.wakeUncacher, (<-chan time.Time)(nil)
 	for {
 		select {
 		case <-read:
@@ -30,8 +31,13 @@ func (l *Log) releasePages() {
 		case <-due:
 			read, due = l.wakePageReleaser, nil
 			l.releaseRead()
-		case <-l.wakeUncacher:
-			l.uncacheDrained()
+		case <-drained:
+			start := time.Now()
+			needed := l.neededFrom()
+			drained, rested = nil, time.After(20*time.Since(start)) // the answer takes longer the more queues there are
+			l.uncacheDrained(needed)
+		case <-rested:
+			drained, rested = l.wakeUncacher, nil
 		case <-l.backgroundCtx.Done():
 			return
 		}

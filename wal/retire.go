@@ -131,6 +131,12 @@ func (l *Log) renameToSpare(s *segmentFile, from string) (path string, err error
 // recycle releases the log's lease on a file that has left the list. The file at path, if there is one, becomes a spare or is
 // deleted.
 func (l *Log) recycle(s *segmentFile, path string) error {
+	l.mu.Lock()
+	err := l.closeWindowsLocked(s) // they hold a lease too
+	l.mu.Unlock()
+	if err != nil {
+		l.fail(err)
+	}
 	// Only a file that no reader can see any more may be overwritten.
 	reuse := s.mapping.ReleaseLast()
 	if !reuse {

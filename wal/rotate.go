@@ -40,17 +40,21 @@ func (l *Log) rotateLocked(b *segment.Batch) error {
 			return err
 		}
 	}
-	if err := l.finishRunLocked(); err != nil {
-		return err
-	}
 	ready := l.takeFileLocked(prepared, size, reserve)
 	if ready == nil {
 		// The lock is released while we wait. Appends made meanwhile are not in the topology snapshot made above, so the
 		// caller starts over.
 		return l.awaitSpareLocked(size, reserve)
 	}
+	if err := l.finishRunLocked(); err != nil {
+		l.mu.spares = append(l.mu.spares, ready)
+		return err
+	}
 	if err := l.activateLocked(ready, l.cfg.Catalogue != nil && snapshot == nil); noRoom(err) {
 		l.mu.spares = append(l.mu.spares, ready)
+		if err := l.closeWindowsLocked(l.mu.active); err != nil { // they would overlap those of the segment's next run
+			return err
+		}
 		if !noSpace(err) || !l.deleteSpareLocked(reserve+1) {
 			return full(err)
 		}

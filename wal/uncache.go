@@ -43,8 +43,7 @@ func (l *Log) uncacheConsumed(bytes int64) {
 
 // uncacheDrained makes room for a backlog that is read from the disk: it drops the pages of the records that were consumed since its
 // last call. Readers of older history are not affected. Only the page releaser calls it.
-func (l *Log) uncacheDrained() {
-	needed := l.neededFrom()
+func (l *Log) uncacheDrained(needed segment.LSN) {
 	l.retiring.Lock()
 	defer l.retiring.Unlock()
 	for _, s := range l.list() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,7 +33,8 @@ type writeBuffer struct {
 	chunk     int64 // bytes in each
 
 	windows   []window // oldest first
-	allocated int64    // bytes of chunks that have memory; each such chunk has a window
+	idle      []int64  // where the chunks begin that have memory and no window
+	allocated int64    // bytes of chunks that have memory
 	wanted    int64    // bytes to allocate before a chunk is used again
 
 	// flushing is held across a write. It comes after the log's mu.
@@ -110,7 +112,7 @@ func (b *writeBuffer) mapChunks(size int64) (err error) {
 	return err
 }
 
-// begin starts a run at the end of s. No run may be in progress. If it fails, the caller must remove the buffer.
+// begin starts a run at the end of s. No run may be in progress, and s must have no windows. If it fails, the caller must remove the buffer.
 func (b *writeBuffer) begin(s *segmentFile) error {
 	file, err := openDirectly(s)
 	if err != nil {
@@ -186,10 +188,13 @@ func (b *writeBuffer) unflushed() int64 { return b.run.end.Load() - b.run.flushe
 
 // openWindow maps a chunk behind the run's last window. head is what the file already has there.
 func (b *writeBuffer) openWindow(head []byte) error {
-	chunk, err := b.takeChunk()
-	if err != nil {
-		return err
+	if len(b.idle) == 0 {
+		if err := b.addIdleChunk(); err != nil {
+			return err
+		}
 	}
+	chunk := b.idle[len(b.idle)-1]
+	b.idle = b.idle[:len(b.idle)-1]
 	r, s := b.run, b.run.segment
 	w := window{r, r.mapped, min(roundDown(r.mapped, b.chunk)+b.chunk, s.size)}
 	r.chunkAt[w.from/b.chunk] = chunk
@@ -205,8 +210,8 @@ func (b *writeBuffer) openWindow(head []byte) error {
 	return nil
 }
 
-// takeChunk returns where a chunk without a window begins: a new one, or that of the oldest window.
-func (b *writeBuffer) takeChunk() (int64, error) {
+// addIdleChunk allocates a chunk, or closes the oldest window.
+func (b *writeBuffer) addIdleChunk() error {
 	if len(b.windows) == 0 {
 		return b.allocate()
 	}
@@ -216,19 +221,19 @@ func (b *writeBuffer) takeChunk() (int64, error) {
 	}
 	unflushed := w.run == b.run && w.run.flushed.Load() < w.to
 	if b.allocated < int64(len(b.chunks)) && (unflushed || b.allocated < b.wanted) {
-		if chunk, err := b.allocate(); err == nil { // otherwise the buffer makes do with what it has
-			return chunk, nil
+		if b.allocate() == nil { // otherwise the buffer makes do with what it has
+			return nil
 		}
 	}
 	if unflushed {
-		return 0, errBufferFull
+		return errBufferFull
 	}
-	return w.run.chunkAt[w.from/b.chunk], b.closeWindow()
+	return b.closeWindow()
 }
 
 // allocate gives memory to one more chunk. A huge page saves most page faults of readers and most descriptors of a write.
 // MADV_COLLAPSE makes one from Linux 6.1 on, where at least one small page is present.
-func (b *writeBuffer) allocate() (int64, error) {
+func (b *writeBuffer) allocate() error {
 	chunk, fd := b.allocated, int(b.memory.Fd())
 	if b.chunk == hugePage && unix.Fallocate(fd, 0, chunk, directPage) == nil {
 		_ = unix.Madvise(b.chunks[chunk:chunk+b.chunk], unix.MADV_COLLAPSE)
@@ -238,16 +243,16 @@ func (b *writeBuffer) allocate() (int64, error) {
 		err = unix.Fallocate(fd, 0, chunk, b.chunk)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("write buffer: %w", err)
+		return fmt.Errorf("write buffer: %w", err)
 	}
-	b.allocated += b.chunk
-	return chunk, nil
+	b.idle, b.allocated = append(b.idle, chunk), chunk+b.chunk
+	return nil
 }
 
 // closeWindow maps the file back over the oldest window, whose bytes must be flushed.
 func (b *writeBuffer) closeWindow() error {
 	w := b.windows[0]
-	r, s := w.run, w.run.segment
+	r, s, chunk := w.run, w.run.segment, w.run.chunkAt[w.from/b.chunk]
 	last := r != b.run && (len(b.windows) == 1 || b.windows[1].run != r)
 	if last {
 		s.buffered.to.Store(0)
@@ -258,7 +263,7 @@ func (b *writeBuffer) closeWindow() error {
 	if err := mapOver(s, w.from, w.to, r.file, w.from); err != nil {
 		return err
 	}
-	b.windows = append(b.windows[:0], b.windows[1:]...)
+	b.windows, b.idle = slices.Delete(b.windows, 0, 1), append(b.idle, chunk)
 	if last {
 		r.release()
 	}
@@ -295,9 +300,9 @@ func (b *writeBuffer) finish(footerAt int64) error {
 	return mapOver(s, from, r.mapped, r.file, from)
 }
 
-// closeWindows closes all windows. No run may be in progress.
-func (b *writeBuffer) closeWindows() error {
-	for len(b.windows) > 0 {
+// closeWindows closes the n oldest windows, whose bytes must be flushed.
+func (b *writeBuffer) closeWindows(n int) error {
+	for range n {
 		if err := b.closeWindow(); err != nil {
 			return err
 		}
