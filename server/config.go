@@ -129,7 +129,7 @@ func (c Config) Validate() error {
 	}
 	faults = append(faults, c.MemoryLimit.Validate())
 	if _, ok := directWrites[c.DirectWrites]; !ok {
-		faults = append(faults, fmt.Errorf("direct writes: %q is not auto, always or never", c.DirectWrites))
+		faults = append(faults, fmt.Errorf("%q is not a mode of direct writes: auto, always or never", c.DirectWrites))
 	}
 	faults = append(faults, wal.Config{Dir: "-", SegmentSize: c.SegmentSize, Sync: c.Sync}.Validate())
 	return errors.Join(faults...)

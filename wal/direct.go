@@ -45,8 +45,13 @@ type direct struct {
 
 // startDirect starts the flusher if the log may write directly.
 func (l *Log) startDirect() {
-	// At SyncOS a confirm promises that the kernel has the record. A follower rewrites headers of its active segment.
-	if l.cfg.Direct == DirectNever || l.cfg.Sync == SyncOS || l.cfg.Follows || !overwritesInPlace(l.dir) {
+	if l.cfg.Direct == DirectNever || l.cfg.Follows { // a follower rewrites the header of its active segment
+		return
+	}
+	if l.cfg.Sync == SyncOS || !overwritesInPlace(l.dir) { // at SyncOS a confirm promises that the kernel has the record
+		if l.cfg.Direct == DirectAlways {
+			l.logger.Info("direct writes need sync level disk, and ext4 or XFS; the log uses the page cache")
+		}
 		return
 	}
 	l.direct.wake, l.direct.timer = make(chan struct{}, 1), time.NewTimer(flushDelay)
