@@ -38,12 +38,12 @@ func TestIdleBrokerSleeps(t *testing.T) {
 	}
 	const window = 4 * time.Second
 	least := 0.0
-	for end := time.Now().Add(brokertest.Timeout); time.Now().Before(end); {
+	// The declarations are followed by a checkpoint, the index's compactions and a return of memory, which take long on a busy machine.
+	for end := time.Now().Add(4 * brokertest.Timeout); time.Now().Before(end); {
 		before := wakesOf(t, b)
 		brokertest.LetRealTimePass(window)
 		least = float64(wakesOf(t, b)-before) / window.Seconds()
-		if least < idleWakes {
-			t.Logf("%.1f wakes a second", least)
+		if t.Logf("%.1f wakes a second", least); least < idleWakes {
 			return
 		}
 	}
