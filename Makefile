@@ -176,7 +176,7 @@ bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in t
 
 # What it takes is bounded in benchmarks/figures/measure.go. Data is below TMPDIR, which must not be a memory file system.
 .PHONY: figures
-figures: build ## measure all that docs/performance.md shows and write it there: 25 minutes on a quiet machine; ARGS="-only limit,parts"
+figures: build ## measure all that docs/performance.md shows and write it there: 35 minutes on a quiet machine; ARGS="-only limit,parts"
 	go run ./benchmarks/figures -commit "$$(git rev-parse --short HEAD)" $(ARGS)
 
 # Both brokers and the load generator are built before anything is measured; the generator is that of this checkout.

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// These rounds and scales keep the whole run near 25 minutes on two quiet CPUs. The scaling suite spends most of its time
+// These rounds and scales keep the whole run near 35 minutes on two quiet CPUs. The scaling suite spends most of its time
 // filling and stopping brokers, whatever the scale.
 const (
 	compareRounds, compareScale       = 3, 0.25
