@@ -48,7 +48,12 @@ type Config struct {
 	MaxPacket, MaxFirstPacket int
 	// LoginTimeout limits the time from the TCP connection to a complete CONNECT.
 	LoginTimeout time.Duration
-	Logger       *slog.Logger
+	// Clustered says that the broker leads a cluster, so clients outlive it and return to the next leader.
+	Clustered bool
+	// WillGrace is how long a client has to return after a change of leader before its will is published; negative means no time.
+	// It is ignored unless Clustered is set.
+	WillGrace time.Duration
+	Logger    *slog.Logger
 }
 
 // Unauthorized selects the response to a request that the client has no permission for.
@@ -100,6 +105,9 @@ func (c Config) WithDefaults() Config {
 	c.MaxPacket = cmp.Or(c.MaxPacket, 16<<20)
 	c.MaxFirstPacket = cmp.Or(c.MaxFirstPacket, 64<<10)
 	c.LoginTimeout = cmp.Or(c.LoginTimeout, 10*time.Second)
+	if c.Clustered {
+		c.WillGrace = cmp.Or(c.WillGrace, 30*time.Second)
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
