@@ -39,6 +39,8 @@ type Config struct {
 	HTTPOptional            bool
 	// MQTT holds the MQTT ports and settings.
 	MQTT MQTTConfig
+	// Cluster makes the server one node of several.
+	Cluster ClusterConfig
 	// MetricsListen is the host:port for Prometheus metrics without login; empty means none.
 	MetricsListen string
 	// CertificateName is the field of a client certificate that EXTERNAL uses as the user name: distinguished_name (the default),
@@ -108,7 +110,7 @@ func (c Config) Validate() error {
 	if c.Data == "" {
 		faults = append(faults, errors.New("no data folder is given"))
 	}
-	faults = append(faults, c.validateAddresses(), c.mqtt().Validate(), c.validateAccess())
+	faults = append(faults, c.validateAddresses(), c.mqtt().Validate(), c.validateAccess(), c.validateCluster())
 	if c.MaxMessageSize < 0 || c.MaxMessageSize > maxMessageSize {
 		faults = append(faults, fmt.Errorf("maximum message size %d is not between 0 and %d bytes", c.MaxMessageSize, maxMessageSize))
 	}

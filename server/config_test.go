@@ -11,6 +11,14 @@ import (
 
 func valid() server.Config { return server.Config{Data: "data", Listen: "127.0.0.1:5672"} }
 
+// member makes a configuration that of node a, and then changes it.
+func member(change func(*server.Config)) func(*server.Config) {
+	return func(c *server.Config) {
+		c.Cluster = server.ClusterConfig{Peers: "a:5680,b:5680,c=127.0.0.3:5680", NodeName: "a", SecretFile: "secret"}
+		change(c)
+	}
+}
+
 func TestConfigIsChecked(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
@@ -46,6 +54,15 @@ func TestConfigIsChecked(t *testing.T) {
 		{"loopback user behind a space", func(c *server.Config) { c.LoopbackUsers = []string{"guest", " ann"} }, `loopback user " ann"`},
 		{"loopback user without a name", func(c *server.Config) { c.LoopbackUsers = []string{"guest", ""} }, `loopback user ""`},
 		{"retained time", func(c *server.Config) { c.RetainTime = -time.Hour }, "retained time -1h0m0s"},
+		{"member", member(func(c *server.Config) { c.Cluster.NodeName = "c" }), ""},
+		{"member that is no peer", member(func(c *server.Config) { c.Cluster.NodeName = "d" }), "--node-name d is not among the peers a, b, c"},
+		{"member on another host", member(func(c *server.Config) { c.Cluster.Peers, c.Cluster.NodeName = "192.0.2.1:5680", "" }), "set --node-name"},
+		{"member without a secret", member(func(c *server.Config) { c.Cluster.SecretFile = "" }), "needs --cluster-secret-file"},
+		{"member without peers", member(func(c *server.Config) { c.Cluster.Peers = "" }), "need --cluster-peers"},
+		{"member without a port", member(func(c *server.Config) { c.Cluster.Listen = "a" }), `address "a" for the cluster`},
+		{"member that does not sync", member(func(c *server.Config) { c.Sync = wal.SyncOS }), "--sync os cannot be used in a cluster"},
+		{"member that repairs itself", member(func(c *server.Config) { c.Repair = true }), "--repair cannot be used in a cluster"},
+		{"election timeout", member(func(c *server.Config) { c.Cluster.ElectionTimeout = time.Millisecond }), "election timeout 1ms"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			cfg := valid()

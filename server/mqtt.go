@@ -48,6 +48,8 @@ type MQTTConfig struct {
 	// MaxKeepAlive limits the keep alive of 5.0 clients; zero means no limit. LoginTimeout is the time allowed for CONNECT. SysInterval is
 	// the time between updates of the $SYS topics; negative disables them. Both default to 10 s.
 	MaxKeepAlive, LoginTimeout, SysInterval time.Duration
+	// WillGrace is how long, at least, wills wait for their clients to return after a change of leader. The default is 30 s.
+	WillGrace time.Duration
 }
 
 // mqtt returns the settings of the MQTT front end.

@@ -1,0 +1,98 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// ClusterConfig makes the server a node of a cluster. Without Peers it is a single node.
+type ClusterConfig struct {
+	// Peers is the comma-separated list of all nodes, the same on each of them. An entry is HOST:PORT, where the host is also the node's
+	// name, or NAME=HOST:PORT.
+	Peers string
+	// NodeName says which of Peers this node is. The default is the machine's host name.
+	NodeName string
+	// SecretFile holds the secret that all nodes share.
+	SecretFile string
+	// Listen is the host:port for the other nodes to connect to. The default is this node's entry in Peers.
+	Listen string
+	// ElectionTimeout is how long a follower waits for its leader, at least, before it calls an election. The default is 300 ms.
+	ElectionTimeout time.Duration
+}
+
+// minElectionTimeout leaves time for several heartbeats.
+const minElectionTimeout = 50 * time.Millisecond
+
+// name returns which of the peers this node is. A host name also matches a peer that is the same name with or without its domain.
+func (c ClusterConfig) name(peers []string) (string, error) {
+	if c.NodeName != "" {
+		if !slices.Contains(peers, c.NodeName) {
+			return "", fmt.Errorf("--node-name %s is not among the peers %s", c.NodeName, strings.Join(peers, ", "))
+		}
+		return c.NodeName, nil
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		return "", fmt.Errorf("the host name is unknown, so set --node-name: %w", err)
+	}
+	if slices.Contains(peers, host) {
+		return host, nil
+	}
+	similar := slices.DeleteFunc(slices.Clone(peers), func(name string) bool {
+		return !strings.HasPrefix(name, host+".") && !strings.HasPrefix(host, name+".")
+	})
+	if len(similar) != 1 {
+		return "", fmt.Errorf("the host name %s does not identify one of the peers %s; set --node-name", host, strings.Join(peers, ", "))
+	}
+	return similar[0], nil
+}
+
+// names returns the names of all peers.
+func (c ClusterConfig) names() (all []string, err error) {
+	for _, entry := range addresses(c.Peers) {
+		name, _, named := strings.Cut(entry, "=")
+		if host, _, err := net.SplitHostPort(entry); err == nil && !named {
+			name = host
+		}
+		all = append(all, name)
+	}
+	return all, nil
+}
+
+// validateCluster checks the cluster's settings, and those that a member cannot have.
+func (c Config) validateCluster() error {
+	if c.Cluster.Peers == "" {
+		if c.Cluster.SecretFile != "" || c.Cluster.Listen != "" || c.Cluster.NodeName != "" {
+			return errors.New("--node-name, --cluster-secret-file and --cluster-listen need --cluster-peers")
+		}
+		return nil
+	}
+	names, err := c.Cluster.names()
+	if err == nil {
+		_, err = c.Cluster.name(names)
+	}
+	faults := []error{err}
+	if c.Cluster.SecretFile == "" {
+		faults = append(faults, errors.New("a cluster needs --cluster-secret-file; 'millrace cluster secret' makes a secret"))
+	}
+	if _, _, err := net.SplitHostPort(c.Cluster.Listen); c.Cluster.Listen != "" && err != nil {
+		faults = append(faults, fmt.Errorf("address %q for the cluster is not host:port: %w", c.Cluster.Listen, err))
+	}
+	if timeout := c.Cluster.ElectionTimeout; timeout != 0 && timeout < minElectionTimeout {
+		faults = append(faults, fmt.Errorf("election timeout %v is less than %v", timeout, minElectionTimeout))
+	}
+	if c.Sync == wal.SyncOS {
+		faults = append(faults, errors.New("--sync os cannot be used in a cluster: a confirm means that a majority has the message on disk"))
+	}
+	if c.Repair {
+		faults = append(faults, errors.New("--repair cannot be used in a cluster: a damaged node is repaired from the others"))
+	}
+	return errors.Join(faults...)
+}
