@@ -36,7 +36,7 @@ type Broker struct {
 	binary string // differs from Cmd.Path if a wrapper started the process
 }
 
-var listening = regexp.MustCompile(`listening (?:with TLS )?on (127\.0\.0\.1:\d+)`)
+var listening = regexp.MustCompile(`listening (?:with TLS )?on (127\.0\.0\.\d+:\d+)`)
 
 // New starts a broker for the test, or returns the one at MILLRACE_TEST_URL.
 func New(t testing.TB, flags ...string) *Broker {
@@ -88,6 +88,23 @@ func Launch(path, dir string, flags ...string) (*Broker, error) {
 
 // launch runs the binary through wrapper, a command that ends by executing its arguments. The wrapper may be empty.
 func launch(wrapper []string, path, dir string, flags []string) (*Broker, error) {
+	b, line, err := spawn(wrapper, path, dir, flags)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case b.StartLine = <-line:
+		b.URL = "amqp://guest:guest@" + listening.FindStringSubmatch(b.StartLine)[1] + "/"
+		return b, nil
+	case <-b.Exited:
+		return b, errors.New("broker ended before it was ready:\n" + b.Stderr.String())
+	case <-time.After(Timeout):
+		return b, errors.New("broker was not ready in time:\n" + b.Stderr.String())
+	}
+}
+
+// spawn starts the process and does not wait for it. The channel gets the line in which the broker says that it listens.
+func spawn(wrapper []string, path, dir string, flags []string) (*Broker, <-chan string, error) {
 	b := &Broker{Dir: dir, Exited: make(chan struct{}), binary: path}
 	args := slices.Concat(wrapper, []string{path}, ServeArgs(dir, flags...))
 	b.Cmd = exec.Command(args[0], args[1:]...)
@@ -96,10 +113,10 @@ func launch(wrapper []string, path, dir string, flags []string) (*Broker, error)
 	b.Cmd.Stderr = &b.Stderr
 	stdout, err := b.Cmd.StdoutPipe()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := b.Cmd.Start(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	line := make(chan string, 1)
 	go func() {
@@ -115,21 +132,13 @@ func launch(wrapper []string, path, dir string, flags []string) (*Broker, error)
 		_ = b.Cmd.Wait()
 		close(b.Exited)
 	}()
-	select {
-	case b.StartLine = <-line:
-		b.URL = "amqp://guest:guest@" + listening.FindStringSubmatch(b.StartLine)[1] + "/"
-		return b, nil
-	case <-b.Exited:
-		return b, errors.New("broker ended before it was ready:\n" + b.Stderr.String())
-	case <-time.After(Timeout):
-		return b, errors.New("broker was not ready in time:\n" + b.Stderr.String())
-	}
+	return b, line, nil
 }
 
 // Announced waits for the line of stdout that begins with prefix, such as "MQTT ", and returns the address in it.
 func (b *Broker) Announced(t testing.TB, prefix string) (address string) {
 	t.Helper()
-	line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(prefix) + `.*?(127\.0\.0\.1:\d+).*\n`)
+	line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(prefix) + `.*?(127\.0\.0\.\d+:\d+).*\n`)
 	Eventually(t, "the line "+prefix, func() bool { return line.MatchString(b.Stdout.String()) })
 	return line.FindStringSubmatch(b.Stdout.String())[1]
 }

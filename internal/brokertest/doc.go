@@ -12,6 +12,15 @@
 //
 // When a test ends, its brokers are stopped and their logs verified. An unclean stop, a panic or a data race fails the test.
 //
+// [StartCluster] starts three nodes, each of which is also a [Broker]:
+//
+//	cluster := brokertest.StartCluster(t)
+//	old := cluster.Leader(t)
+//	old.Kill()
+//	c := cluster.Follower(t).Connect(t)
+//	old.Start(t)
+//	cluster.AwaitReady(t)
+//
 // A test that needs no flags and no process of its own uses [Shared]. With -short, tests that start a process are skipped.
 //
 // If MILLRACE_TEST_URL is set, [New] and [Shared] return the broker at that URL, such as a RabbitMQ, and tests that

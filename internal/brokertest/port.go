@@ -32,3 +32,30 @@ func FreePort(t testing.TB) int {
 	t.Fatalf("no free port: %v", err)
 	return 0
 }
+
+// Reserved ports lie below those of FreePort, and below RabbitMQ's usual ones.
+const firstReservedPort, reservedPortCount = 12400, 3200
+
+// reserveAddress returns an address on host that no other test gets until this one ends, even while nothing listens on it. The
+// reservation is a socket in Linux's abstract namespace, so it holds for all test processes and ends with this one.
+func reserveAddress(t testing.TB, host string) string {
+	t.Helper()
+	var err error
+	for range 200 {
+		port := firstReservedPort + rand.IntN(reservedPortCount)
+		var reservation, listener net.Listener
+		if reservation, err = net.Listen("unix", fmt.Sprint("@millrace-test-port-", port)); err != nil {
+			continue
+		}
+		address := fmt.Sprint(host, ":", port)
+		if listener, err = net.Listen("tcp", address); err != nil {
+			_ = reservation.Close()
+			continue
+		}
+		_ = listener.Close()
+		t.Cleanup(func() { _ = reservation.Close() })
+		return address
+	}
+	t.Fatalf("no free port: %v", err)
+	return ""
+}

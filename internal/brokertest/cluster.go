@@ -1,0 +1,261 @@
+package brokertest
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// ClusterTimeout is how long a test waits for a cluster to form, elect a leader or catch up. That may take several elections.
+const ClusterTimeout = 90 * time.Second
+
+// Cluster is three broker processes on 127.0.0.1 to 127.0.0.3. Use it from one goroutine at a time.
+//
+// A busy machine can cause an election at any moment, so a node that was the leader may no longer be.
+type Cluster struct {
+	Nodes []*Node
+}
+
+// StartCluster starts three nodes with the given flags, and returns once all are voters and ready.
+func StartCluster(t testing.TB, flags ...string) *Cluster {
+	t.Helper()
+	c := NewCluster(t, flags...)
+	c.Start(t)
+	return c
+}
+
+// NewCluster configures three nodes and starts none. The test may change their fields first. When it ends, the running nodes are
+// stopped and their logs verified.
+func NewCluster(t testing.TB, flags ...string) *Cluster {
+	t.Helper()
+	NeedsProcess(t)
+	c, root, secret := &Cluster{}, t.TempDir(), NewSecretFile(t)
+	var peers []string
+	for i := 1; i <= 3; i++ {
+		n := &Node{
+			Name: fmt.Sprint("127.0.0.", i), Dir: filepath.Join(root, fmt.Sprint(i)), SecretFile: secret,
+			Flags: slices.Clone(flags),
+		}
+		n.AMQP, n.HTTP, n.MQTT, n.Peer = n.FreeAddress(t), n.FreeAddress(t), n.FreeAddress(t), n.FreeAddress(t)
+		n.URL, n.API = "amqp://guest:guest@"+n.AMQP+"/", "http://"+n.HTTP
+		c.Nodes, peers = append(c.Nodes, n), append(peers, n.Peer)
+	}
+	for _, n := range c.Nodes {
+		n.Peers = strings.Join(peers, ",")
+	}
+	t.Cleanup(func() { c.finish(t) })
+	return c
+}
+
+// NewSecretFile returns the path of a file with a new cluster secret.
+func NewSecretFile(t testing.TB) string {
+	t.Helper()
+	secret := make([]byte, 32)
+	_, _ = rand.Read(secret) // it never fails
+	path := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(path, []byte(hex.EncodeToString(secret)+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// Start starts the nodes that are not running, and waits until all are voters and ready.
+func (c *Cluster) Start(t testing.TB) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		if !n.Running() {
+			n.Launch(t)
+		}
+	}
+	c.AwaitReady(t)
+}
+
+// Active returns the nodes that the test has started, and has not ended or paused since.
+func (c *Cluster) Active() []*Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return !n.started || n.paused })
+}
+
+// Others returns all nodes but one, running or not.
+func (c *Cluster) Others(but *Node) []*Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return n == but })
+}
+
+// AwaitReady waits until the active nodes are ready voters that have caught up with the same leader, and returns that leader.
+func (c *Cluster) AwaitReady(t testing.TB) (leader *Node) {
+	t.Helper()
+	c.await(t, "a ready cluster", func() (err error) {
+		if leader, err = c.findLeader(); err != nil {
+			return err
+		}
+		view, err := leader.TryStatus()
+		if err != nil {
+			return err
+		}
+		for _, n := range c.Active() {
+			if err := errors.Join(n.checkFollows(view), view.checkVoter(n.Name)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return leader
+}
+
+// Leader waits until an active node leads and serves clients, and returns it.
+func (c *Cluster) Leader(t testing.TB) (leader *Node) {
+	t.Helper()
+	c.await(t, "a leader", func() (err error) {
+		leader, err = c.findLeader()
+		return err
+	})
+	return leader
+}
+
+// Follower is like AwaitReady, but returns an active node that does not lead.
+func (c *Cluster) Follower(t testing.TB) *Node {
+	t.Helper()
+	leader := c.AwaitReady(t)
+	for _, n := range c.Active() {
+		if n != leader {
+			return n
+		}
+	}
+	t.Fatal("only the leader is active")
+	return nil
+}
+
+// Transfer hands leadership over to a node, and returns it once the cluster is ready again. If to is nil, the leader chooses
+// another node. Transfer does nothing if to already leads.
+func (c *Cluster) Transfer(t testing.TB, to *Node) *Node {
+	t.Helper()
+	first, request := c.AwaitReady(t), map[string]string{}
+	if to != nil {
+		request["node"] = to.Name
+	}
+	leader := first
+	done := func() bool { return leader == to || to == nil && leader != first }
+	var err error
+	for attempt := 0; !done(); attempt++ {
+		if attempt == 5 { // on a busy machine a transfer can time out, or another node can win the election
+			t.Fatalf("%s still leads after %d transfers; the last error was: %v", leader.Name, attempt, err)
+		}
+		err = leader.Request(http.MethodPost, "/api/cluster/transfer", request, nil)
+		leader = c.AwaitReady(t)
+	}
+	return leader
+}
+
+// findLeader returns the active node that leads in the highest term that any active node knows.
+func (c *Cluster) findLeader() (*Node, error) {
+	var leader *Node
+	var term uint64
+	for _, n := range c.Active() {
+		status, err := n.TryStatus()
+		if err != nil {
+			continue // it may be starting
+		}
+		if status.Term > term {
+			leader, term = nil, status.Term
+		}
+		if status.Term == term && status.Role == "leader" {
+			leader = n
+		}
+	}
+	if leader == nil {
+		return nil, errors.New("no node leads")
+	}
+	return leader, leader.Probe("leader")
+}
+
+// await polls until check returns nil. It fails the test at once if a node has ended by itself.
+func (c *Cluster) await(t testing.TB, what string, check func() error) {
+	t.Helper()
+	for deadline := time.Now().Add(ClusterTimeout); ; time.Sleep(20 * time.Millisecond) {
+		late := time.Now().After(deadline) // one more check follows, in case this process was not running
+		err := check()
+		if err == nil {
+			return
+		}
+		for _, n := range c.Active() {
+			if !n.Running() {
+				t.Fatalf("waiting for %s: node %s has ended: %v", what, n.Name, n.Cmd.ProcessState)
+			}
+		}
+		if late {
+			t.Fatalf("waiting for %s: %v\n%s", what, err, c.describe())
+		}
+	}
+}
+
+// describe returns each active node's view of the cluster.
+func (c *Cluster) describe() string {
+	var text strings.Builder
+	for _, n := range c.Active() {
+		if status, err := n.TryStatus(); err != nil {
+			fmt.Fprintln(&text, err)
+		} else {
+			fmt.Fprintf(&text, "%+v\n", status)
+		}
+	}
+	return text.String()
+}
+
+// Stop stops all running nodes at the same time, and fails the test unless each stops cleanly.
+func (c *Cluster) Stop(t testing.TB) {
+	t.Helper()
+	running := c.running()
+	codes := make([]chan int, len(running))
+	for i, n := range running {
+		codes[i] = make(chan int, 1)
+		go func() { codes[i] <- n.Stop() }()
+	}
+	for i, n := range running {
+		if code := <-codes[i]; code != 0 {
+			t.Errorf("clean stop of node %s: exit code %d", n.Name, code)
+		}
+	}
+}
+
+// Kill kills all running nodes.
+func (c *Cluster) Kill() {
+	running := c.running()
+	for _, n := range running {
+		_ = n.Cmd.Process.Kill() // before any waiting, so that no election comes between
+	}
+	for _, n := range running {
+		n.Kill()
+	}
+}
+
+func (c *Cluster) running() []*Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return !n.Running() })
+}
+
+// finish stops the nodes after a test and reports an unclean stop, a damaged log, a panic or a data race.
+func (c *Cluster) finish(t testing.TB) {
+	running := c.running()
+	c.Stop(t)
+	for _, n := range running {
+		if logs, _ := filepath.Glob(filepath.Join(n.Dir, "log", "*.seg")); len(logs) > 0 { // a node that never joined has none
+			n.VerifyLog(t)
+		}
+	}
+	for _, n := range c.Nodes {
+		if fault := ProcessFault(n.Log()); fault != "" {
+			t.Errorf("node %s: %s", n.Name, fault)
+		}
+	}
+	if t.Failed() {
+		for _, n := range c.Nodes {
+			t.Logf("stderr of node %s:\n%s", n.Name, n.Log())
+		}
+	}
+}
