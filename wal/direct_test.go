@@ -250,8 +250,9 @@ func TestADirectWriteOnAFullDiskDeletesASpare(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	spares := func() int { found, _ := filepath.Glob(filepath.Join(dir, "spare-*")); return len(found) }
+	var refused atomic.Bool // only once: the flusher and an append may each meet a full disk, and each would delete a spare
 	l := openDirect(t, Config{Dir: dir, Disk: onDirectWrites(func() error {
-		if spares() == readySpares {
+		if spares() == readySpares && !refused.Swap(true) {
 			return unix.ENOSPC
 		}
 		return nil
