@@ -32,6 +32,8 @@ type Batch struct {
 	// Vital says that the batch may use the segment that the log reserves for a full disk. Such batches are small, and free space
 	// or cannot be refused.
 	Vital bool
+	// Term and Index go into the header. The log of a cluster member sets them.
+	Term, Index uint64
 
 	buf      []byte       // room for the batch header, then the records
 	records  []builtPlace // one a record
@@ -70,7 +72,7 @@ func (b *Batch) Reset() {
 	}
 	clear(b.sets)
 	b.buf, b.records, b.sets = b.buf[:0], b.records[:0], b.sets[:0]
-	b.Durable, b.Vital, b.open, b.err = false, false, 0, nil
+	b.Durable, b.Vital, b.Term, b.Index, b.open, b.err = false, false, 0, 0, 0, nil
 }
 
 // Len is the batch's length in bytes, with its header.
@@ -257,7 +259,7 @@ func (b *Batch) AppendRouteSet(time int64, set *RouteSet) {
 	b.end()
 }
 
-// Append adds a record whose payload this package does not know (topology, topology snapshot, consumer, start).
+// Append adds a record whose payload this package does not know (topology, topology snapshot, consumer, start, members).
 func (b *Batch) Append(kind Kind, flags Flags, vhost uint32, time int64, payload []byte) {
 	if !b.begin(kind, flags, vhost, time, len(payload)) {
 		return
@@ -269,7 +271,7 @@ func (b *Batch) Append(kind Kind, flags Flags, vhost uint32, time int64, payload
 // CopyFrom replaces the batch's records by those of a batch that was read. Sealed with the same first number, they have the same bytes.
 func (b *Batch) CopyFrom(v *BatchView) {
 	b.Reset()
-	b.buf = append(b.buf, v.data[v.Offset:]...)
+	b.buf, b.Term, b.Index = append(b.buf, v.data[v.Offset:]...), v.Term, v.Index
 	for at, record := range v.Records() {
 		b.records = append(b.records, builtPlace{uint32(at - v.Offset), checksum(record[recordTime:])})
 	}
@@ -302,7 +304,7 @@ func (b *Batch) Seal(first LSN, epoch uint64, timeMs int64, synced LSN) []byte {
 		b.prefixes = append(b.prefixes, record[:recordLSN]...)
 	}
 	putBatchHeader(b.buf, BatchHeader{
-		Length: len(b.buf), Count: len(b.records), Epoch: epoch, First: first, Time: timeMs, Synced: synced,
+		Length: len(b.buf), Count: len(b.records), Epoch: epoch, First: first, Time: timeMs, Term: b.Term, Index: b.Index, Synced: synced,
 	})
 	crc := extend(checksum(b.buf[batchLength:BatchHeaderSize]), b.prefixes)
 	binary.LittleEndian.PutUint32(b.buf[batchCRC:], crc)

@@ -14,8 +14,8 @@ const (
 	batchEpoch  = 16          // u64
 	batchFirst  = 24          // u64
 	batchTime   = 32          // i64 ms
-	batchTerm   = 40          // u64, zero today
-	batchIndex  = 48          // u64, zero today
+	batchTerm   = 40          // u64, zero on a single node
+	batchIndex  = 48          // u64, zero on a single node
 	batchSynced = 56          // u64
 	batchFlags  = 64          // u32, zero today
 	batchUnused = 68          // u32, zero today
@@ -31,8 +31,8 @@ type BatchHeader struct {
 	Epoch  uint64 // of the segment it was written to
 	First  LSN    // number of the first record
 	Time   int64  // ms, given by the log, never decreasing
-	Term   uint64 // of replication; zero today
-	Index  uint64 // of replication; zero today
+	Term   uint64 // raft's; zero on a single node
+	Index  uint64 // raft's; zero on a single node
 	Synced LSN    // everything up to here was synced when the batch was written
 }
 

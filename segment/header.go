@@ -41,8 +41,12 @@ const FeatureMessagesOnly uint64 = 1 << 3
 // misread those records or lose that state.
 const FeatureWholeState uint64 = 1 << 4
 
+// FeatureReplicated is the required feature bit of a segment that a cluster member wrote. Its batches have terms and indexes, and it may
+// have records of the kind KindMembers. A writer that does not know the bit would append records that the other members lack.
+const FeatureReplicated uint64 = 1 << 5
+
 // The required feature bits that this build sets in every segment and in every old-generation file. It also understands
-// FeatureContinues, and in an old-generation file FeatureMessagesOnly.
+// FeatureContinues, in a segment FeatureReplicated, and in an old-generation file FeatureMessagesOnly.
 const (
 	RequiredInSegments = SegmentFeatures | FeatureWholeState
 	RequiredInOldFiles = OldFeatures | FeatureWholeState
@@ -55,7 +59,7 @@ const (
 )
 
 // segmentHeader describes the header of a segment; constant after start.
-var segmentHeader = headerKind{magic: "MILLRACE", version: Version, required: RequiredInSegments | FeatureContinues, end: headerFileSize + 8}
+var segmentHeader = headerKind{magic: "MILLRACE", version: Version, required: RequiredInSegments | FeatureContinues | FeatureReplicated, end: headerFileSize + 8}
 
 // Header is what the first page of a segment says.
 type Header struct {

@@ -24,6 +24,7 @@ const (
 	KindConsumer         Kind = 7
 	KindStart            Kind = 8
 	KindRestore          Kind = 9
+	KindMembers          Kind = 10
 )
 
 // KindCatalogue is the kind of topology snapshots.
@@ -52,6 +53,8 @@ func (k Kind) String() string {
 		return "start"
 	case KindRestore:
 		return "restore"
+	case KindMembers:
+		return "members"
 	}
 	return "unknown"
 }

@@ -47,7 +47,7 @@ func (l *Log) Adopt(e Entry) error {
 func (l *Log) enterSegment(e *Entry, batch *segment.BatchView) error {
 	l.mu.Lock()
 	active, err := l.mu.active, l.adoptingLocked()
-	inDoubt := active != nil && active.snapshotEnd == snapshotIncomplete
+	inDoubt, newTerm := active != nil && active.snapshotEnd == snapshotIncomplete, batch.Term != l.mu.term
 	l.mu.Unlock()
 	size := max(l.cfg.SegmentSize, (e.FileSize+segment.HeaderSize-1)&^(segment.HeaderSize-1))
 	switch {
@@ -57,7 +57,7 @@ func (l *Log) enterSegment(e *Entry, batch *segment.BatchView) error {
 		return l.resume(size)
 	case !e.Begins, active != nil && active.base == batch.First: // a full disk has refused the batch before
 		return nil
-	case inDoubt && !e.Continues:
+	case inDoubt && (!e.Continues || newTerm):
 		if err := l.distrustSnapshot(active); err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (l *Log) beginAdoptedLocked(size int64, continues bool, timeMs int64) error
 }
 
 // distrustSnapshot marks the active segment as one without a topology snapshot. It holds nothing but a snapshot, and the next segment
-// has another: so the leader may have crashed before the first was complete. Open does the same on the leader.
+// has another, or belongs to another term: so the leader may have crashed before the first was complete. Open does the same on the leader.
 func (l *Log) distrustSnapshot(s *segmentFile) error {
 	marked := &segmentFile{
 		path: s.path, base: s.base, epoch: s.epoch, size: s.size, continues: true, mapping: s.mapping, logger: l.logger, file: s.file,
@@ -142,13 +142,9 @@ func (l *Log) distrustSnapshot(s *segmentFile) error {
 }
 
 func (l *Log) headerOf(s *segmentFile) []byte {
-	h := segment.Header{
-		Shard: l.cfg.Shard, Required: segment.RequiredInSegments, Epoch: s.epoch, Base: s.base, Created: s.minTime.Load(), FileSize: s.size,
-	}
-	if s.continues {
-		h.Required |= segment.FeatureContinues
-	}
-	return segment.AppendHeader(nil, h)
+	return segment.AppendHeader(nil, segment.Header{
+		Shard: l.cfg.Shard, Required: l.requiredFeatures(s.continues), Epoch: s.epoch, Base: s.base, Created: s.minTime.Load(), FileSize: s.size,
+	})
 }
 
 // replaceNewestLocked makes s the active segment, in place of the newest file.

@@ -185,6 +185,9 @@ func (l *Log) defineLocked(sets []*segment.RouteSet, first segment.LSN) {
 func (l *Log) writeLocked(b *segment.Batch, vital bool) (segment.LSN, error) {
 	active, first := l.mu.active, l.Last()+1
 	l.tickLocked()
+	if l.cfg.Member != nil {
+		l.numberLocked(b)
+	}
 	at := active.end.Load()
 	bytes := b.Seal(first, active.epoch, l.mu.timeMs, segment.LSN(l.durable.Load()))
 	end := at + int64(len(bytes))
@@ -203,6 +206,9 @@ func (l *Log) writeLocked(b *segment.Batch, vital bool) (segment.LSN, error) {
 	l.last.Store(last)
 	if l.cfg.Sync == SyncOS {
 		l.synced.Store(last)
+	}
+	if l.cfg.Member != nil {
+		l.announceLocked(bytes)
 	}
 	return first, nil
 }

@@ -57,6 +57,9 @@ func (l *Log) Compact(ctx context.Context, from, to segment.LSN, filter Compacti
 }
 
 func (l *Log) compact(ctx context.Context, from, to segment.LSN, filter CompactionFilter, ready func() error) (Compacted, error) {
+	if to >= l.KeptFrom() {
+		return Compacted{}, ErrKept
+	}
 	inputs, err := l.leaseInputs(from, to)
 	if err != nil {
 		return Compacted{}, err

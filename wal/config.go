@@ -59,6 +59,8 @@ type Config struct {
 	// Follows makes it a follower's log, which takes its leader's batches through Adopt and refuses Append. It writes no record of its
 	// own, so Catalogue only tells that the log has topology snapshots, and SnapshotAhead is ignored.
 	Follows bool
+	// Member is nil unless the log belongs to a cluster.
+	Member *Member
 
 	// Catalogue returns a topology snapshot: records that let a segment be read without the older ones. It is called under the
 	// append lock when a segment starts, and must not call the log. The caller may change the batches under that lock only, and

@@ -83,6 +83,9 @@
 // route sets included. [Reader.Entries] reads the leader's batches, and [Log.Adopt] writes them. Retirement and
 // compaction are the follower's own. After a restart it continues its newest segment in a copy: see resume.go.
 //
+// In a cluster (Config.Member) each batch also has a raft term and index. [Cut] removes an uncommitted suffix while the log is
+// closed, and no file is retired or compacted on the strength of a record that may still be cut.
+//
 // # A full disk
 //
 // If there is no room for the next segment, Append writes nothing and returns ErrFull. The caller may retry the same
@@ -118,7 +121,7 @@
 //   - Damage at or below the watermark is a media fault. Recovery quarantines and reports the record, and keeps all later
 //     ones.
 //
-// Synced data is never truncated. Start always begins a new segment, so torn bytes are never overwritten. A full disk can
+// Only Cut truncates synced data. Start always begins a new segment, so torn bytes are never overwritten. A full disk can
 // leave part of a batch behind. The next batch overwrites it and zeros cover the rest, so it is never read as a later
 // record.
 //

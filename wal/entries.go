@@ -90,14 +90,29 @@ func (r *Reader) Entries(from segment.LSN) *Entries {
 	return &Entries{view: View{files: &r.fileList}, next: from}
 }
 
+// Entries starts at the batch that begins with record from. It also reads batches that are still in the write buffer.
+func (l *Log) Entries(from segment.LSN) *Entries { return &Entries{view: *l.NewView(), next: from} }
+
 // Next returns the next entry, which is valid until the next call. The error matches ErrNotWritten at the end of the log: call
 // [Reader.Refresh] and try again. It matches ErrGone if the batch was retired or compacted, and ErrDiverged if no batch begins with the
 // next record.
 func (e *Entries) Next() (Entry, error) {
+	entry, batch, err := e.AppendNext(e.batch[:0])
+	e.batch = batch
+	return entry, err
+}
+
+// AppendNext is like Next, but appends the batch to dst and returns the result too.
+func (e *Entries) AppendNext(dst []byte) (Entry, []byte, error) {
+	entry, err := e.nextInto(&dst)
+	return entry, dst, err
+}
+
+func (e *Entries) nextInto(dst *[]byte) (Entry, error) {
 	defer e.view.Release()
 	for listed := false; ; listed = true {
 		s, err := e.view.at(e.next)
-		if errors.Is(err, segment.ErrCorrupt) && !listed && e.view.files.refreshFor(nil) {
+		if errors.Is(err, segment.ErrCorrupt) && !listed && e.view.log == nil && e.view.files.refreshFor(nil) {
 			continue // a file seems to be missing: it may have been replaced while the directory was listed
 		}
 		if err != nil {
@@ -106,7 +121,7 @@ func (e *Entries) Next() (Entry, error) {
 		if s.old != nil {
 			return Entry{}, fmt.Errorf("record %d: %w (%s is compacted)", e.next, ErrGone, s.path)
 		}
-		entry, err := e.read(s)
+		entry, err := e.read(s, dst)
 		if err == nil {
 			return entry, nil
 		}
@@ -118,8 +133,8 @@ func (e *Entries) Next() (Entry, error) {
 }
 
 // read copies the next batch and then checks the copy, because the writer may reuse the file at any time.
-func (e *Entries) read(s *segmentFile) (Entry, error) {
-	at := segment.HeaderSize
+func (e *Entries) read(s *segmentFile, dst *[]byte) (Entry, error) {
+	at, extended := segment.HeaderSize, *dst
 	if e.epoch == s.epoch {
 		at = e.at
 	}
@@ -131,7 +146,10 @@ func (e *Entries) read(s *segmentFile) (Entry, error) {
 			case !ok:
 				return &segment.CorruptError{Offset: int64(at), LSN: e.next, Reason: "no batch"}
 			case header.First == e.next:
-				e.batch = append(e.batch[:0], data[at:at+header.Length]...)
+				if from, to := int64(at), int64(at+header.Length); (s.sealed() || s.bypassed.Load()) && !s.buffered.has(from, from+1) {
+					s.warm(from, to)
+				}
+				extended = append(extended, data[at:at+header.Length]...)
 				return nil
 			case header.Last() >= e.next:
 				return fmt.Errorf("%w: no batch begins with record %d", ErrDiverged, e.next)
@@ -142,10 +160,11 @@ func (e *Entries) read(s *segmentFile) (Entry, error) {
 	if err != nil {
 		return Entry{}, err
 	}
-	batch, err := parseWhole(e.batch, 0, s.epoch)
+	copied := extended[len(*dst):]
+	batch, err := parseWhole(copied, 0, s.epoch)
 	if err != nil {
 		return Entry{}, err
 	}
-	e.next, e.epoch, e.at = batch.Last()+1, s.epoch, at+batch.Length
-	return Entry{Batch: e.batch, Begins: batch.First == s.base, Continues: s.continues, FileSize: s.size}, nil
+	e.next, e.epoch, e.at, *dst = batch.Last()+1, s.epoch, at+batch.Length, extended
+	return Entry{Batch: copied, Begins: batch.First == s.base, Continues: s.continues, FileSize: s.size}, nil
 }

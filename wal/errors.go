@@ -18,6 +18,8 @@ var (
 	ErrGone = errors.New("record is gone")
 	// ErrSnapshotInside marks a refused compaction: the newest topology snapshot lies inside its range, but must begin a file.
 	ErrSnapshotInside = errors.New("the newest topology snapshot is inside the range of files")
+	// ErrKept marks a refused compaction: the cluster still needs the batches. See [Log.KeptFrom].
+	ErrKept = errors.New("the cluster still needs these batches")
 	// ErrNotWritten marks a record number beyond the last.
 	ErrNotWritten = errors.New("record is not written yet")
 )

@@ -50,6 +50,8 @@ type Log struct {
 		epoch           uint64              // of the active segment; its high half counts
 		wholeBlocks     int64               // up to here all of the active segment's blocks were written whole
 		unwrittenFrom   int64               // where the active segment's file had its first block that was only reserved
+		entries         uint64              // batches that a member has written since Start
+		term            uint64              // of the last of them
 		started         bool
 		closed          bool
 		stopped         error // set once; what every later append returns

@@ -15,6 +15,9 @@ import (
 // The files become spares, or are deleted if a reader holds a lease. Readers keep what they hold. While the log is held (Hold)
 // nothing is removed.
 func (l *Log) Retire(floor segment.LSN) error {
+	if l.cfg.Member != nil { // a cut must leave a topology snapshot
+		floor = min(floor, l.KeptFrom(), l.SnapshotLSN())
+	}
 	l.retiring.Lock()
 	defer l.retiring.Unlock()
 	files := l.retirable(floor)

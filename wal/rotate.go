@@ -121,12 +121,8 @@ func (l *Log) activateLocked(ready *spare, continues bool) error {
 	base := l.Last() + 1
 	l.mu.epoch = newEpoch(l.mu.epoch>>32 + 1)
 	l.tickLocked()
-	required := segment.RequiredInSegments
-	if continues {
-		required |= segment.FeatureContinues
-	}
 	l.mu.header = segment.AppendHeader(l.mu.header[:0], segment.Header{
-		Shard: l.cfg.Shard, Required: required, Epoch: l.mu.epoch, Base: base, Created: l.mu.timeMs, FileSize: ready.size,
+		Shard: l.cfg.Shard, Required: l.requiredFeatures(continues), Epoch: l.mu.epoch, Base: base, Created: l.mu.timeMs, FileSize: ready.size,
 	})
 	s := &segmentFile{
 		path: l.file(segmentName(base)), base: base, epoch: l.mu.epoch, size: ready.size,

@@ -30,8 +30,12 @@ func (l *Log) SnapshotLSN() segment.LSN {
 	return 0
 }
 
-// onDisk reports whether a record is safe from a crash. Records that Open found count: Start syncs them before it writes.
+// onDisk reports whether a record is safe from a crash, and in a running member from a cut. Records that Open found count: Start syncs
+// them before it writes.
 func (l *Log) onDisk(lsn segment.LSN) bool {
+	if started := l.durable.Load() > 0; started && l.cfg.Member != nil && lsn > l.cfg.Member.Committed() {
+		return false
+	}
 	return lsn <= max(l.recovery.Last, segment.LSN(l.durable.Load()))
 }
 

@@ -102,9 +102,13 @@ func (l *Log) startFailed(err error) error {
 
 // setAside renames files that are unreadable or lie behind the end of the log. They are evidence, so they are not deleted. A file
 // without any data is deleted. But if the next segment needs its name, it stays until that segment's rename replaces it: so the
-// directory always has a file with the number at which the log continues.
+// directory always has a file with the number at which the log continues. A follower may continue its newest segment instead, which
+// such a file would end.
 func (l *Log) setAside() error {
 	next := l.Last() + 1
+	if l.cfg.Follows && len(l.list()) > 0 {
+		next = 0
+	}
 	files := append(l.found.unreadable, l.found.beyond...)
 	if l.found.empty != nil {
 		files = append([]*candidate{l.found.empty}, files...)

@@ -236,7 +236,7 @@ func checkRecord(r segment.Record, sets map[uint64]bool, queues []segment.QueueI
 		}
 		sets[id] = true
 		return r.AppendRouteSet(queues)
-	case segment.KindTopology, segment.KindTopologySnapshot, segment.KindConsumer, segment.KindStart:
+	case segment.KindTopology, segment.KindTopologySnapshot, segment.KindConsumer, segment.KindStart, segment.KindMembers:
 		return queues, nil
 	}
 	return queues, fmt.Errorf("unknown kind %d", r.Kind())

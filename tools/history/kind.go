@@ -32,6 +32,7 @@ var Kinds = []Kind{
 	{"queue-set", segment.KindRouteSet, nil},
 	{"consumer", segment.KindConsumer, nil},
 	{"start", segment.KindStart, nil},
+	{"members", segment.KindMembers, nil},
 }
 
 // KindOf returns the name of a record's kind. What is malformed, or of a newer version, has the log's own name for it.

@@ -57,7 +57,7 @@ func (r *Renderer) human(e *Entry) {
 		} else if err == nil {
 			r.printf("  %s: messages up to %d may have been delivered\n", safe(r.queueName(h.Queue)), h.LSN)
 		}
-	case segment.KindTopology, segment.KindConsumer, segment.KindStart:
+	case segment.KindTopology, segment.KindConsumer, segment.KindStart, segment.KindMembers:
 		var change amqp.Table
 		if change, err = decodeChange(e.Record.Payload()); err == nil {
 			r.print("  ")

@@ -270,7 +270,7 @@ func (r *Renderer) fields(o *object, e *Entry) error {
 		}
 		r.queueFields(o, h.Queue)
 		o.number("to", uint64(h.LSN))
-	case segment.KindTopology, segment.KindConsumer, segment.KindStart:
+	case segment.KindTopology, segment.KindConsumer, segment.KindStart, segment.KindMembers:
 		change, err := decodeChange(record.Payload())
 		if err != nil {
 			return err

@@ -1,0 +1,178 @@
+package wal
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Member makes a log that of a cluster member, in which each batch is a raft entry. A leader opens its log anew for each term, so all
+// batches of a segment have the same term.
+type Member struct {
+	// Term is the leader's term, and Next the index of its first batch. A follower's batches keep those that they arrive with.
+	Term, Next uint64
+	// Appended is called under the append lock after each batch is written, topology snapshots and route sets included. It must not call
+	// the log.
+	Appended func(Stored)
+	// Committed returns the last record that no later leader can replace. Nothing is deleted on the strength of a later one.
+	Committed func() segment.LSN
+	// Needed returns the oldest record that another member is about to be sent, or 0.
+	Needed func() segment.LSN
+}
+
+// Stored describes a batch in a member's log.
+type Stored struct {
+	Term, Index uint64
+	First, Last segment.LSN
+	Length      int // bytes
+	// Members is the payload of the batch's record if that is a segment.KindMembers, and otherwise nil. The receiver owns it.
+	Members []byte
+}
+
+// storedOf describes the batch at an offset, without checking checksums.
+func storedOf(data []byte, at int, h segment.BatchHeader) Stored {
+	s := Stored{Term: h.Term, Index: h.Index, First: h.First, Last: h.Last(), Length: h.Length}
+	if r, err := segment.RecordAt(data, at+segment.BatchHeaderSize); err == nil && r.Kind() == segment.KindMembers {
+		s.Members = slices.Clone(r.Payload())
+	}
+	return s
+}
+
+// Peek describes the entry from its header. It checks no checksum; Adopt does.
+func (e *Entry) Peek() (Stored, bool) {
+	h, ok := segment.PeekBatch(e.Batch, 0, segment.BatchEpoch(e.Batch, 0))
+	if !ok || h.Length != len(e.Batch) {
+		return Stored{}, false
+	}
+	return storedOf(e.Batch, 0, h), true
+}
+
+// numberLocked gives a leader's batch its term and index.
+func (l *Log) numberLocked(b *segment.Batch) {
+	if m := l.cfg.Member; !l.cfg.Follows {
+		b.Term, b.Index = m.Term, m.Next+l.mu.entries
+	}
+}
+
+// announceLocked tells the cluster of a batch that was written, and starts its sync: a member syncs every batch at once.
+func (l *Log) announceLocked(batch []byte) {
+	l.mu.entries++
+	stored, _ := (&Entry{Batch: batch}).Peek()
+	l.mu.term = stored.Term
+	l.cfg.Member.Appended(stored)
+	wake(l.wakeSyncer)
+}
+
+// requiredFeatures returns the feature bits of a new segment.
+func (l *Log) requiredFeatures(continues bool) uint64 {
+	required := segment.RequiredInSegments
+	if continues {
+		required |= segment.FeatureContinues
+	}
+	if l.cfg.Member != nil {
+		required |= segment.FeatureReplicated
+	}
+	return required
+}
+
+// KeptFrom returns the oldest record whose file must stay a segment for the sake of the cluster. On a single node it is above all records.
+// The last committed record is among those kept, because only a segment tells its term.
+func (l *Log) KeptFrom() segment.LSN {
+	m := l.cfg.Member
+	if m == nil {
+		return ^segment.LSN(0)
+	}
+	if needed := m.Needed(); needed != 0 {
+		return min(needed, m.Committed())
+	}
+	return m.Committed()
+}
+
+// Starts describes the first batch of each segment from record origin on, oldest first. It leaves out those before a compacted file.
+func (l *Log) Starts(origin segment.LSN) (starts []Stored, err error) {
+	for _, s := range slices.Backward(l.list()) {
+		if s.old != nil || s.base < origin || !s.mapping.Acquire() {
+			break
+		}
+		_, err = s.walk(func(first Stored) bool { starts = append(starts, first); return false })
+		if s.mapping.Release(); err != nil {
+			return nil, err
+		}
+	}
+	slices.Reverse(starts)
+	return starts, nil
+}
+
+// Walk calls fn for each batch, from the one that has record from, until fn returns false. It reads only headers. The error matches
+// ErrGone if a batch was retired or compacted.
+func (l *Log) Walk(from segment.LSN, fn func(Stored) bool) error {
+	v := l.NewView()
+	defer v.Release()
+	for more := true; more && from <= l.Last(); v.Release() {
+		s, err := v.at(from)
+		if err != nil {
+			return err
+		}
+		if s.old != nil {
+			return fmt.Errorf("record %d: %w (%s is compacted)", from, ErrGone, s.path)
+		}
+		more, err = s.walk(func(b Stored) bool {
+			if b.Last < from {
+				return true
+			}
+			from = b.Last + 1
+			return fn(b)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// walk calls fn for each batch of a segment, and reports whether fn wanted more. The caller holds a lease.
+func (s *segmentFile) walk(fn func(Stored) bool) (more bool, err error) {
+	last := s.lastLSN() // read before the end, which is stored first
+	err = s.guarded(func() error {
+		data := s.mapping.Bytes()[:s.end.Load()]
+		for at, next := segment.HeaderSize, s.base; next <= last; {
+			h, ok := segment.PeekBatch(data, at, s.epoch)
+			if !ok || h.First != next {
+				return s.damaged(next, int64(at), "no batch")
+			}
+			if !fn(storedOf(data, at, h)) {
+				return nil
+			}
+			at, next = at+h.Length, h.Last()+1
+		}
+		more = true
+		return nil
+	})
+	return more, err
+}
+
+// Locate returns the first record of the batch with an index. Batches before record origin are not entries. The error matches ErrGone or
+// ErrNotWritten if the log does not have it.
+func (l *Log) Locate(origin segment.LSN, index uint64) (first segment.LSN, err error) {
+	starts, err := l.Starts(origin)
+	if err != nil {
+		return 0, err
+	}
+	for _, start := range slices.Backward(starts) {
+		if start.Index > index {
+			continue
+		}
+		err = l.Walk(start.First, func(b Stored) bool {
+			if b.Index == index {
+				first = b.First
+			}
+			return first == 0
+		})
+		if err == nil && first == 0 {
+			err = fmt.Errorf("entry %d: %w", index, ErrNotWritten)
+		}
+		return first, err
+	}
+	return 0, fmt.Errorf("entry %d: %w", index, ErrGone)
+}
