@@ -78,7 +78,9 @@ type Config struct {
 	Disk wal.Disk
 	// IndexFS holds the index; nil is the operating system. Tests use it to simulate power cuts.
 	IndexFS vfs.FS
-	// Replicate makes records safe later than the log does; nil is a single node. Tests use it to hold promises back.
+	// Cluster connects a leader to the other nodes; nil is a single node.
+	Cluster group.Cluster
+	// Replicate makes records safe later than the log does. Tests use it to hold promises back.
 	Replicate group.Replicate
 
 	offline    bool   // no clients, so compaction is not throttled: see offline.go
@@ -202,7 +204,7 @@ func newBroker(cfg Config) *Broker {
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,
 		InLog: func(r segment.Range) bool { return b.log.HasAny(r) }, MemoryLimit: func() int64 { return b.alarms.MemoryLimit() },
 	})
-	b.term = group.NewTerm(group.Config{Sync: cfg.Sync, Replicate: cfg.Replicate, OnSafe: b.safeMoved})
+	b.term = group.NewTerm(group.Config{Sync: cfg.Sync, Cluster: cfg.Cluster, Replicate: cfg.Replicate, OnSafe: b.safeMoved})
 	b.alarms = b.newAlarms()
 	b.patient = alarm.Patient{Log: b.term, Watch: b.alarms, Stop: b.stop}
 	b.letters = deadletter.New(deadletter.Config{State: b.state, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger, KeepsUnroutable: b.keepsDue})

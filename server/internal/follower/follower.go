@@ -2,6 +2,7 @@ package follower
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
@@ -29,7 +31,12 @@ type Config struct {
 	CheckpointBytes int64
 	// DiskFree is how many bytes stay free on the disk. Below that, Take returns wal.ErrFull.
 	DiskFree uint64
-	Logger   *slog.Logger
+	// LoopbackUsers and Logins are those of broker.Config, for [Follower.Access].
+	LoopbackUsers []string
+	Logins        []access.Step
+	// Cluster says which records are committed. Without it all are.
+	Cluster group.Cluster
+	Logger  *slog.Logger
 	// Disk and IndexFS replace the operating system's, for tests.
 	Disk    wal.Disk
 	IndexFS vfs.FS
@@ -39,6 +46,9 @@ func (c Config) withDefaults() Config {
 	c.SegmentSize = cmp.Or(c.SegmentSize, 64<<20)
 	c.CheckpointEvery = cmp.Or(c.CheckpointEvery, 5*time.Second)
 	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, 256<<20)
+	if c.LoopbackUsers == nil {
+		c.LoopbackUsers = access.DefaultLoopbackUsers()
+	}
 	if c.Disk.Free == nil {
 		c.Disk.Free = wal.Free
 	}
@@ -52,7 +62,7 @@ func (c Config) withDefaults() Config {
 type Follower struct {
 	// Immutable after Open.
 	store   *store.Store
-	term    *group.Term // all that a follower is given counts as committed, so this only waits for the disk
+	term    *group.Term // checkpoints and compaction wait for its Safe
 	logger  *slog.Logger
 	stop    chan struct{}
 	workers sync.WaitGroup
@@ -71,6 +81,7 @@ type Follower struct {
 	}
 
 	failure atomic.Pointer[error] // matches wal.ErrStopped
+	failed  chan struct{}         // closed when failure is set
 	full    atomic.Bool           // the last entry found no room
 }
 
@@ -89,14 +100,14 @@ func Open(cfg Config) (*Follower, error) {
 }
 
 func newFollower(cfg Config) *Follower {
-	f := &Follower{logger: cfg.Logger, stop: make(chan struct{})}
+	f := &Follower{logger: cfg.Logger, stop: make(chan struct{}), failed: make(chan struct{})}
 	now := func() int64 { return time.Now().UnixMilli() }
 	st := state.New(state.Config{
-		Follows: true, SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: now, Pause: f.pause,
+		Follows: true, SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: now, Pause: f.pause, LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins,
 		InLog:     func(r segment.Range) bool { return f.store.Log.HasAny(r) },
 		NewLeader: func(h *state.Host) state.Leader { return passive{h.Leader(), h, f.store.TTLUpdater} },
 	})
-	f.term = group.NewTerm(group.Config{OnSafe: func(segment.LSN) { f.store.Checkpoints.Notice() }})
+	f.term = group.NewTerm(group.Config{Cluster: cfg.Cluster, OnSafe: func(segment.LSN) { f.store.Checkpoints.Notice() }})
 	f.store = store.New(st, store.Config{
 		Data: cfg.Data, SegmentSize: cfg.SegmentSize,
 		CheckpointEvery: cfg.CheckpointEvery, CheckpointBytes: cfg.CheckpointBytes, IndexFS: cfg.IndexFS,
@@ -153,7 +164,7 @@ func (f *Follower) apply() error {
 	f.applied.Lock()
 	defer f.applied.Unlock()
 	if err := f.taking.replayer.ApplyBatch(f.taking.cursor); err != nil {
-		f.fail(err)
+		f.fail(fmt.Errorf("%w: %w", wal.ErrDiverged, err))
 		return err
 	}
 	f.applied.last = f.store.Log.Last()
@@ -190,16 +201,34 @@ func (f *Follower) Err() error {
 	return nil
 }
 
+// Failed is closed when Err is no longer nil.
+func (f *Follower) Failed() <-chan struct{} { return f.failed }
+
 func (f *Follower) fail(err error) {
 	if !errors.Is(err, wal.ErrStopped) {
 		err = fmt.Errorf("%w: %w", wal.ErrStopped, err)
 	}
 	if f.failure.CompareAndSwap(nil, &err) {
+		close(f.failed)
 		f.logger.Error("the follower has stopped", "error", err)
 	}
 }
 
-// Close writes a checkpoint, unless the follower has failed, and closes the data folder. Later calls do nothing.
+// Access checks logins against the follower's copy of the users.
+func (f *Follower) Access() *access.Control { return f.store.Control }
+
+// Checkpointed returns the last record that the latest checkpoint covers.
+func (f *Follower) Checkpointed() segment.LSN { return f.store.Index.Mark() }
+
+// Backup calls [store.Store.Backup].
+func (f *Follower) Backup(ctx context.Context, to string) (store.Backup, error) {
+	return f.store.Backup(ctx, to)
+}
+
+// CopyIndex calls [store.Store.CopyIndex].
+func (f *Follower) CopyIndex(name string) error { return f.store.CopyIndex(name) }
+
+// Close writes a checkpoint, unless the follower has failed or its term has ended, and closes the data folder. Later calls do nothing.
 func (f *Follower) Close() error {
 	f.taking.Lock()
 	defer f.taking.Unlock()
@@ -211,7 +240,7 @@ func (f *Follower) Close() error {
 	f.workers.Wait()
 	f.taking.cursor.Close()
 	var err error
-	if f.Err() == nil {
+	if f.Err() == nil && !f.term.Ended() {
 		err = f.store.Checkpoints.WriteLast()
 	}
 	return errors.Join(err, f.store.Close())

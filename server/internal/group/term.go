@@ -21,17 +21,22 @@ type Replicate func(committed func())
 type Config struct {
 	// Sync is the level of the log.
 	Sync wal.Level
-	// Replicate is nil on a single node, where a record is safe as soon as the log says so.
+	// Cluster is nil on a single node, where a record is safe as soon as the log says so.
+	Cluster Cluster
+	// Replicate lets tests delay Safe on a single node.
 	Replicate Replicate
 	// OnSafe is called after Safe has moved, one call at a time. On a single node the log's syncer calls it, so at wal.SyncOS it is
 	// called only after a requested sync.
 	OnSafe func(segment.LSN)
+	// OnLease is called when Leased has become true again. It must not block, and may be nil.
+	OnLease func()
 }
 
 // Term is the handle through which a leader appends and waits. It implements state.Log, and is safe for concurrent use.
 type Term struct {
 	// Immutable after Begin.
 	cfg    Config
+	alone  bool // Safe is the log's own watermark
 	log    *wal.Log
 	ctx    context.Context // canceled by End
 	cancel context.CancelFunc
@@ -50,20 +55,25 @@ type Term struct {
 
 // NewTerm returns a term that cannot be used before Begin. The parts of a broker are wired up before its log is open.
 func NewTerm(cfg Config) *Term {
-	t := &Term{cfg: cfg}
+	t := &Term{cfg: cfg, alone: cfg.Cluster == nil && cfg.Replicate == nil}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	return t
 }
 
 // Begin gives the term its log, whose OnSynced must call [Term.Synced].
-func (t *Term) Begin(log *wal.Log) { t.log = log }
+func (t *Term) Begin(log *wal.Log) {
+	t.log = log
+	if t.cfg.Cluster != nil {
+		t.cfg.Cluster.Began(t, log)
+	}
+}
 
 // End ends the term. When it returns, Safe has stopped for good and nothing more is appended. The caller must hold no lock.
 func (t *Term) End() {
 	t.committing.Lock()
 	t.mu.Lock()
 	// The flag is set before the log is asked, so that no caller of Safe has seen a higher number.
-	if !t.ended.Swap(true) && t.cfg.Replicate == nil {
+	if !t.ended.Swap(true) && t.alone {
 		t.mu.safe = t.log.Synced()
 	}
 	t.mu.Unlock()
@@ -75,11 +85,19 @@ func (t *Term) End() {
 // Done is closed when the term has ended.
 func (t *Term) Done() <-chan struct{} { return t.ctx.Done() }
 
+// Ended reports whether End was called.
+func (t *Term) Ended() bool { return t.ended.Load() }
+
 // Leased reports whether no other node can be the leader now.
-func (t *Term) Leased() bool { return !t.ended.Load() }
+func (t *Term) Leased() bool {
+	return !t.ended.Load() && (t.cfg.Cluster == nil || t.cfg.Cluster.Leased())
+}
 
 // AppendIf is [wal.Log.AppendIf] while the term lasts.
 func (t *Term) AppendIf(b *segment.Batch, may func() error, applied func(first segment.LSN)) error {
+	if t.cfg.Cluster != nil && !b.Vital {
+		t.awaitBacklog()
+	}
 	if t.ended.Load() { // the log makes room before it asks, and callers retry on a full disk
 		return ErrNotLeader
 	}
@@ -100,7 +118,7 @@ func (t *Term) AppendIf(b *segment.Batch, may func() error, applied func(first s
 
 // Safe returns the last record for which a promise may be made. It never falls.
 func (t *Term) Safe() segment.LSN {
-	if synced := t.log.Synced(); t.cfg.Replicate == nil && !t.ended.Load() {
+	if synced := t.log.Synced(); t.alone && !t.ended.Load() {
 		return synced
 	}
 	t.mu.Lock()
@@ -110,7 +128,7 @@ func (t *Term) Safe() segment.LSN {
 
 // AwaitSafe waits until a record is safe, and asks for the sync that this needs.
 func (t *Term) AwaitSafe(lsn segment.LSN) error {
-	if t.cfg.Sync == wal.SyncOS {
+	if t.cfg.Sync == wal.SyncOS || t.cfg.Cluster != nil { // a majority need not include this disk
 		return t.awaitGroup(t.ctx, lsn)
 	}
 	return t.await(t.ctx, lsn)
@@ -135,10 +153,12 @@ func (t *Term) await(ctx context.Context, lsn segment.LSN) error {
 // awaitGroup waits until a record that this node has stored is safe. ctx must end with the term.
 func (t *Term) awaitGroup(ctx context.Context, lsn segment.LSN) error {
 	for !t.ended.Load() {
-		if t.cfg.Replicate == nil {
+		if t.alone {
 			return nil
 		}
-		t.offer() // the log appends some records by itself
+		if t.cfg.Replicate != nil {
+			t.offer() // the log appends some records by itself
+		}
 		moved := t.whenMoved(lsn)
 		if moved == nil {
 			return nil
@@ -169,10 +189,13 @@ func (t *Term) whenMoved(lsn segment.LSN) <-chan struct{} {
 
 // Synced tells the term that the log's watermark has moved. The log's syncer calls it.
 func (t *Term) Synced() {
-	if t.cfg.Replicate != nil {
-		t.offer()
-	} else {
+	switch {
+	case t.alone:
 		t.cfg.OnSafe(t.Safe())
+	case t.cfg.Cluster != nil:
+		t.cfg.Cluster.Synced()
+	default:
+		t.offer()
 	}
 }
 
@@ -184,25 +207,6 @@ func (t *Term) offer() {
 	t.mu.offered = max(t.mu.offered, lsn)
 	t.mu.Unlock()
 	if more {
-		t.cfg.Replicate(func() { t.commit(lsn) })
-	}
-}
-
-// commit moves Safe to a record that the group has stored.
-func (t *Term) commit(lsn segment.LSN) {
-	t.committing.Lock()
-	defer t.committing.Unlock()
-	t.mu.Lock()
-	moves := lsn > t.mu.safe && !t.ended.Load()
-	if moves {
-		t.mu.safe = lsn
-		if t.mu.moved != nil {
-			close(t.mu.moved)
-			t.mu.moved = nil
-		}
-	}
-	t.mu.Unlock()
-	if moves {
-		t.cfg.OnSafe(lsn)
+		t.cfg.Replicate(func() { t.Commit(lsn) })
 	}
 }

@@ -169,7 +169,7 @@ func (r *Compactor) Compact(ctx context.Context) error {
 	_, tight := s.retention()
 	// Files above the mark may still be replayed, so they stay.
 	picker := filePicker{
-		below: min(kept.Floor, s.Index.Mark()+1), snapshot: s.Log.SnapshotLSN(),
+		below: min(kept.Floor, s.Index.Mark()+1, s.Log.KeptFrom()), snapshot: s.Log.SnapshotLSN(),
 		maxLive: maxLivePercent, target: s.cfg.SegmentSize, minGain: s.cfg.SegmentSize / 2,
 	}
 	if tight {
@@ -202,8 +202,8 @@ func (r *Compactor) Compact(ctx context.Context) error {
 		if errors.Is(err, errJournalBlocked) { // the next group would fail too
 			return err
 		}
-		// Retired files and a newer topology snapshot are not faults: the next pass forms new groups.
-		if !errors.Is(err, wal.ErrGone) && !errors.Is(err, wal.ErrSnapshotInside) {
+		// Retired files, a newer topology snapshot and a follower that has returned are not faults: the next pass forms new groups.
+		if !errors.Is(err, wal.ErrGone) && !errors.Is(err, wal.ErrSnapshotInside) && !errors.Is(err, wal.ErrKept) {
 			faults = append(faults, err)
 		}
 	}

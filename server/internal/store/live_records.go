@@ -169,6 +169,9 @@ func (set *liveRecords) filter(r segment.Record, queues []segment.QueueID) ([]se
 	case segment.KindConsumer:
 		// Each segment names its consumers again, and this segment's settled messages are being dropped.
 		return nil, false
+	case segment.KindMembers:
+		// The file member has every committed change.
+		return nil, false
 	case segment.KindStart:
 		// A start drops all transient messages before it. The record is dead if compaction has removed them all.
 		return nil, r.LSN() > 1 && (len(set.restored) > 0 || !set.covers(segment.Range{From: 1, To: r.LSN() - 1}, r.LSN()))

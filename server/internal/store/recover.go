@@ -155,8 +155,8 @@ func (s *Store) replayTail(r *state.Replayer) (err error) {
 	if s.Recovery.Replayed, err = r.Run(cursor, filter); err != nil {
 		return err
 	}
-	if n := cursor.Skipped(); n > 0 && s.Follows() {
-		return fmt.Errorf("%s: %d records are damaged; replace the follower's folder by a backup of its leader", s.cfg.logDir(), n)
+	if n := cursor.Skipped(); n > 0 && s.needsEveryRecord() {
+		return errDamaged(s.cfg.logDir(), n)
 	}
 	if skipped > 0 {
 		s.cfg.Logger.Warn("records skipped: no topology snapshot tells their queues", "records", skipped)

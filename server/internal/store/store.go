@@ -120,6 +120,9 @@ func (s *Store) openLog() (err error) {
 	cfg.Dir, cfg.SegmentSize, cfg.Repair, cfg.Now, cfg.Logger = s.cfg.logDir(), s.cfg.SegmentSize, s.cfg.Repair, s.cfg.Now, s.cfg.Logger
 	cfg.Catalogue, cfg.SnapshotAhead = s.TopologySnapshot, wal.SnapshotAhead{Long: s.SnapshotIsLong, Make: s.SnapshotAhead}
 	cfg.Follows = s.Follows()
+	if c := s.cfg.Term.Cluster(); c != nil {
+		cfg.Member = c.Member()
+	}
 	cfg.NeededFrom, cfg.GiveRoom = s.neededFrom, func() bool { return s.Index.GiveRoom() }
 	cfg.OnSegment = func() {
 		s.Segments.Add(1)
@@ -133,11 +136,18 @@ func (s *Store) openLog() (err error) {
 		return err
 	}
 	s.Recovery.Log = s.Log.Recovery()
-	if lost := s.Recovery.Log.Lost(); lost > 0 && s.Follows() { // a follower that skipped them would differ from its leader
-		return fmt.Errorf("%s: %d records are damaged; replace the follower's folder by a backup of its leader", cfg.Dir, lost)
+	if lost := s.Recovery.Log.Lost(); lost > 0 && s.needsEveryRecord() {
+		return errDamaged(cfg.Dir, int(lost))
 	}
 	s.cfg.LogOpened(s.Log)
 	return syncFolders(s.cfg.Data)
+}
+
+// needsEveryRecord reports whether the store is one of several copies, which would differ from the others if it skipped a record.
+func (s *Store) needsEveryRecord() bool { return s.Follows() || s.cfg.Term.Cluster() != nil }
+
+func errDamaged(dir string, records int) error {
+	return fmt.Errorf("%s: %d records are damaged, and a replica must not skip any: %w", dir, records, segment.ErrCorrupt)
 }
 
 // Close closes the log and the index, and unlocks the folder. It writes no checkpoint. The goroutines must have ended.

@@ -1,0 +1,64 @@
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/follower"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/store"
+)
+
+// DefaultElectionTimeout is how long a follower waits for its leader, at least, before it calls an election.
+const DefaultElectionTimeout = 300 * time.Millisecond
+
+// Config describes one node of a cluster.
+type Config struct {
+	// Name is this node's name, and one of Peers.
+	Name string
+	// Peers has the names of all nodes. The first one founds the cluster, unless another has data.
+	Peers []string
+	// Dial connects to a peer and proves both nodes' names. The peer passes its end to [Node.Serve].
+	Dial func(ctx context.Context, peer string) (net.Conn, error)
+	// ElectionTimeout is DefaultElectionTimeout if zero.
+	ElectionTimeout time.Duration
+
+	// Follower names the data folder, and configures it for the time in which the node does not lead.
+	Follower follower.Config
+	// Lead opens the data folder as a broker, with Takeover.Cluster in its configuration. It returns when the broker can serve. If the
+	// term ends first, it fails with an error that matches group.ErrNotLeader.
+	Lead func(Takeover) (Leader, error)
+
+	// Version and Settings are shown to the other nodes. Settings holds those that should be equal on all nodes, by flag name. It may be nil.
+	Version  string
+	Settings func() map[string]string
+	// Wall returns the time of day; nil is the machine's clock.
+	Wall   func() time.Time
+	Logger *slog.Logger
+}
+
+// Takeover is what a node needs to open its data folder as the leader.
+type Takeover struct {
+	Cluster group.Cluster
+	// Now is the cluster's time, from which the broker's clock continues.
+	Now time.Time
+	// Founding is set while no other node has joined. Only then may the broker create its default user.
+	Founding bool
+}
+
+// Leader is a broker that serves for one term. The node calls Serve, Drain and Close from one goroutine, and only Close is always called.
+type Leader interface {
+	// Serve admits clients. The node calls it once the term's first records are committed. It must not block.
+	Serve()
+	// Drain prepares a planned handover. It stops deliveries, reads the acknowledgements that are under way, and waits until they are
+	// safe. It returns early if ctx or the term ends.
+	Drain(ctx context.Context)
+	// Close closes the clients' connections and the data folder. The term has ended, so it appends nothing and writes no checkpoint.
+	Close() error
+	// Backup is [store.Store.Backup].
+	Backup(ctx context.Context, to string) (store.Backup, error)
+	// Now returns the broker's time in milliseconds since 1970.
+	Now() int64
+}

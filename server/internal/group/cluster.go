@@ -1,0 +1,72 @@
+package group
+
+import (
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
+type Cluster interface {
+	// Member returns the value for the log's Config.Member.
+	Member() *wal.Member
+	// Began is called when the log is open, before it is replayed.
+	Began(*Term, *wal.Log)
+	// Synced is called by the log's syncer after this disk has synced more records.
+	Synced()
+	// Backlog returns nil unless too many bytes are uncommitted. Otherwise it returns a channel that is closed when some are committed.
+	Backlog() <-chan struct{}
+	// Leased reports whether a majority has answered so recently that no other node can be the leader. It takes no lock.
+	Leased() bool
+	// Room returns the least free disk space, in bytes, that another voter has reported. It takes no lock.
+	Room() uint64
+	// Full reports whether so many voters are short of disk space that the rest are no majority. It takes no lock.
+	Full() bool
+
+	// Damaged reports that this node's copy of a record is damaged. The node then hands over and is repaired from the others. The caller
+	// must not log the record's removal, which would delete the sound copies too. Damaged returns false if the cluster has no other
+	// member; the caller then acts like a single node. It does not block, and the caller may hold any lock.
+	Damaged(error) bool
+	// HandOver asks for another leader, because this node cannot serve well. It does nothing if no other voter has caught up and has
+	// room. It does not block, and the caller may hold any lock.
+	HandOver(why string)
+}
+
+// Cluster returns the term's cluster, or nil on a single node.
+func (t *Term) Cluster() Cluster { return t.cfg.Cluster }
+
+// Commit moves Safe to a record that a majority has synced.
+func (t *Term) Commit(lsn segment.LSN) {
+	t.committing.Lock()
+	defer t.committing.Unlock()
+	t.mu.Lock()
+	moves := lsn > t.mu.safe && !t.ended.Load()
+	if moves {
+		t.mu.safe = lsn
+		if t.mu.moved != nil {
+			close(t.mu.moved)
+			t.mu.moved = nil
+		}
+	}
+	t.mu.Unlock()
+	if moves {
+		t.cfg.OnSafe(lsn)
+	}
+}
+
+// LeaseRenewed tells the term that Leased is true again.
+func (t *Term) LeaseRenewed() {
+	if t.cfg.OnLease != nil {
+		t.cfg.OnLease()
+	}
+}
+
+// awaitBacklog waits until the other nodes have caught up enough for more appends, or the term has ended.
+func (t *Term) awaitBacklog() {
+	for committed := t.cfg.Cluster.Backlog(); committed != nil; committed = t.cfg.Cluster.Backlog() {
+		select {
+		case <-committed:
+		case <-t.Done():
+			return
+		}
+	}
+}
