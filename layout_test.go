@@ -57,6 +57,7 @@ var importTable = map[string]struct {
 	"server/internal/group":            {ours: []string{"wal", "segment"}, forbidden: []string{"net"}},
 	"server/internal/alarm":            {ours: []string{"wal", "segment"}, forbidden: []string{"net", "context"}},
 	"server/internal/transport":        {},
+	"server/internal/peer":             {ours: []string{"internal/textfile", "server/internal/transport"}},
 	"server/internal/frontend":         {ours: []string{"server/internal/transport", "server/internal/broker", "server/internal/alarm", "server/internal/queue", "server/internal/access", "wal", "segment"}},
 	"server/internal/frontend/amqp091": {ours: []string{"router", "server/internal/frontend", "server/internal/topology", "server/internal/message", "server/internal/refusal", "server/internal/broker", "server/internal/alarm", "server/internal/queue", "server/internal/access", "wal", "segment", "server/amqp"}, forbidden: []string{"os"}},
 	"server/internal/frontend/mqtt":    {ours: []string{"server/internal/budget", "internal/schema", "server/internal/frontend", "server/internal/topology", "server/internal/state", "server/internal/message", "server/internal/refusal", "server/internal/broker", "server/internal/alarm", "server/internal/queue", "server/internal/access", "router", "wal", "segment", "server/amqp", "server/mqtt"}},

@@ -1,0 +1,89 @@
+package peer
+
+import (
+	"errors"
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	checkEvery = time.Second
+	// maxSilence is how many checks or probes in a row may go unanswered.
+	maxSilence = 4
+	// idleSkips is how many checks a relayed connection without output sits out.
+	idleSkips = 3
+	// Keep-alive probes begin after this much idle time. Relayed connections are many, so they send fewer.
+	raftIdle    = time.Second
+	relayedIdle = 5 * time.Second
+	// raftStall ends a Raft connection whose peer answers but does not read. The kernel probes such a peer less and less often, so a
+	// partition that began then would be noticed only after minutes.
+	raftStall = 30 * time.Second
+)
+
+var errDead = errors.New("the other node's machine has stopped answering")
+
+// watchAs sets the timeouts that suit a service.
+func (c *conn) watchAs(service Service) error {
+	keepAlive := net.KeepAliveConfig{Enable: true, Idle: relayedIdle, Interval: checkEvery, Count: maxSilence}
+	if service == Raft {
+		keepAlive.Idle = raftIdle
+		c.isRaft.Store(true)
+		var setErr error
+		err := c.raw.Control(func(fd uintptr) {
+			setErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(raftStall.Milliseconds()))
+		})
+		if err := errors.Join(err, setErr); err != nil {
+			return err
+		}
+	}
+	return c.tcp.SetKeepAliveConfig(keepAlive)
+}
+
+// watch ends dead connections, until the network is closed.
+func (n *Network) watch() {
+	ticker := time.NewTicker(checkEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-n.closed.Done():
+			return
+		case <-ticker.C:
+		}
+		for _, c := range n.connections() {
+			if c.skipChecks > 0 {
+				c.skipChecks--
+			} else {
+				c.check()
+			}
+		}
+	}
+}
+
+// check shuts the connection down if it is dead, so that its owner reads and writes errors. It forgets one that its owner has closed.
+func (c *conn) check() {
+	var info *unix.TCPInfo
+	var infoErr error
+	err := c.raw.Control(func(fd uintptr) { info, infoErr = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
+	if err != nil {
+		c.network.forget(c)
+	}
+	if err != nil || infoErr != nil {
+		return
+	}
+	if info.Unacked == 0 && info.Notsent_bytes == 0 && !c.isRaft.Load() {
+		c.skipChecks = idleSkips
+	}
+	// Both times are ages: nothing has been acknowledged since the last retransmission.
+	if info.Retransmits > 0 && info.Last_ack_recv > info.Last_data_sent {
+		c.silentChecks++
+	} else {
+		c.silentChecks = 0
+	}
+	if c.silentChecks >= maxSilence || info.Probes >= maxSilence {
+		c.dead.Store(true)
+		_ = c.tcp.SetLinger(0) // Close then drops the unsent bytes, which would otherwise arrive long after the partition
+		_ = c.raw.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_RDWR) })
+	}
+}
