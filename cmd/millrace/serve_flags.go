@@ -36,6 +36,7 @@ func (f *serveFlags) declare(flags *pflag.FlagSet) {
 	f.logins(flags)
 	f.limits(flags)
 	f.storage(flags)
+	f.cluster(flags)
 	f.alarms(flags)
 	f.clients(flags)
 	flags.StringVar(&f.cfg.Definitions, "definitions", "",
@@ -169,6 +170,7 @@ func (f *serveFlags) config() (server.Config, error) {
 	}
 	cfg.HeavyRate = cmp.Or(f.heavyRate, -1)
 	cfg.SyncGather = cmp.Or(cfg.SyncGather, -1)
+	cfg.MQTT.WillGrace = cmp.Or(cfg.MQTT.WillGrace, -1)
 	cfg.MQTT.TopicAliases, cfg.MQTT.SysInterval = cmp.Or(cfg.MQTT.TopicAliases, -1), cmp.Or(cfg.MQTT.SysInterval, -1)
 	var faults []error
 	for _, d := range []struct {

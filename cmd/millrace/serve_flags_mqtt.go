@@ -36,5 +36,6 @@ func (f *serveFlags) declareMQTT(flags *pflag.FlagSet) {
 	flags.DurationVar(&m.MaxKeepAlive, "mqtt-max-keep-alive", 0, "longest keep alive of clients of MQTT 5.0; 0 means no limit")
 	flags.DurationVar(&m.LoginTimeout, "mqtt-login-timeout", 10*time.Second, "time that an MQTT client has to send CONNECT")
 	flags.DurationVar(&m.SysInterval, "mqtt-sys-interval", 10*time.Second, "time between updates of the $SYS topics; 0 disables them")
+	flags.DurationVar(&m.WillGrace, "mqtt-will-grace", 30*time.Second, "time that an MQTT client has to return after a cluster changes its leader, before its will is published; 0 disables it")
 	flags.StringVar(&m.ResponsePrefix, "mqtt-response-prefix", "", "`prefix` of the response topics that clients of MQTT 5.0 are told if they ask")
 }

@@ -25,7 +25,7 @@ var ignored = []unused{
 	{[]string{
 		"cluster_*", "mirroring_*", "net_ticktime", "distribution.*", "delegate_count", "queue_master_locator", "queue_leader_locator",
 		"mnesia_*", "khepri_*", "node_tags.*", "log.mirroring.*", "log.ra.*",
-	}, "Millrace is a single node"},
+	}, "a cluster is set up with cluster-peers"},
 	{[]string{
 		"stomp.*", "web_stomp.*", "stream.*", "amqp1_0.*", "session_max_per_connection", "link_max_per_session",
 	}, "Millrace speaks AMQP 0-9-1 and MQTT only"},

@@ -217,9 +217,9 @@ func TestFaultsAreNamedTogether(t *testing.T) {
 func TestWhatIsPassedOverIsTold(t *testing.T) {
 	for text, want := range map[string]string{
 		"\nmqtt.sparkplug = 10":                 "m.conf:2: mqtt.sparkplug is ignored: MQTT has no such setting here",
-		"cluster_name = rabbit":                 "m.conf:1: cluster_name is ignored: Millrace is a single node",
+		"cluster_name = rabbit":                 "m.conf:1: cluster_name is ignored: a cluster is set up with cluster-peers",
 		"credential_validator.regexp = ^[a#b]$": "is ignored",
-		"net_ticktime = 1\nmqtt.sparkplug = 1\ndelegate_count = 2\ncluster_name = b\nmqtt.sparkplug = 1": "m.conf:1: net_ticktime is ignored: Millrace is a single node; " +
+		"net_ticktime = 1\nmqtt.sparkplug = 1\ndelegate_count = 2\ncluster_name = b\nmqtt.sparkplug = 1": "m.conf:1: net_ticktime is ignored: a cluster is set up with cluster-peers; " +
 			"so are delegate_count (line 3), cluster_name (line 4)",
 		"max-queus = 1":                      `m.conf:1: max-queus is unknown and ignored; did you mean "max-queues"?`,
 		"ssl_options.certfil = 1":            `did you mean "certfile"`,
