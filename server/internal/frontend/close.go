@@ -15,16 +15,19 @@ const (
 	LastWriteTimeout = 5 * time.Second
 )
 
-// Group holds the connections of a server, so that it can stop them. The zero Group is ready to use. It is safe for
+// Group holds the connections of a broker, so that it can stop them. The zero Group is ready to use. It is safe for
 // concurrent use.
 type Group struct {
-	open  sync.WaitGroup
-	lobby lobby
-	mu    struct {
+	// Lobby counts the connections until they have logged in. It may be nil, and several groups may share one.
+	Lobby *Lobby
+
+	open sync.WaitGroup
+	mu   struct {
 		sync.Mutex
-		conns     map[*Conn]struct{}
-		lingering map[net.Conn]struct{}
-		stopped   bool
+		conns   map[*Conn]struct{}
+		closing map[net.Conn]struct{} // those in Linger
+		stopped bool
+		aborted bool
 	}
 }
 
@@ -37,16 +40,23 @@ func (g *Group) Stop() {
 	for c := range g.mu.conns {
 		c.stop()
 	}
-	for nc := range g.mu.lingering {
+	for nc := range g.mu.closing {
 		nc.SetReadDeadline(longAgo)
 	}
-	time.AfterFunc(LastWriteTimeout, func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		for c := range g.mu.conns {
-			c.abort()
-		}
-	})
+	time.AfterFunc(LastWriteTimeout, g.Abort)
+}
+
+// Abort closes the sockets of all connections, including later ones, so that no client can delay Wait. The caller must have called Stop.
+func (g *Group) Abort() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.aborted = true
+	for c := range g.mu.conns {
+		c.abort()
+	}
+	for nc := range g.mu.closing {
+		abort(nc)
+	}
 }
 
 // Wait waits until all connections are closed. The caller must not open any more.
@@ -64,14 +74,17 @@ func (g *Group) Handlers() (all []Handler) {
 
 func (g *Group) add(c *Conn) {
 	g.open.Add(1)
-	g.lobby.setConn(c.socket.tcp, c)
+	g.Lobby.onDisplace(c.socket.tcp, c)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mu.conns == nil {
-		g.mu.conns, g.mu.lingering = make(map[*Conn]struct{}), make(map[net.Conn]struct{})
+		g.mu.conns, g.mu.closing = make(map[*Conn]struct{}), make(map[net.Conn]struct{})
 	}
 	if g.mu.conns[c] = struct{}{}; g.mu.stopped {
 		c.stop()
+	}
+	if g.mu.aborted {
+		c.abort()
 	}
 }
 
@@ -83,11 +96,10 @@ func (c *Conn) stop() {
 // abort closes the socket below all layers, which ends every read and write. Any goroutine may call it.
 func (c *Conn) abort() {
 	c.broken.Store(true)
-	if c.socket.tcp != nil {
-		c.socket.tcp.Close()
-	} else {
-		c.net.Close()
+	if c.socket.relayed {
+		c.socket.resetOnClose() // the other node may not be reading, because its client does not
 	}
+	abort(c.net)
 	c.Wake()
 }
 
@@ -112,7 +124,7 @@ func (c *Conn) Close() { c.Linger(0, nil) }
 // Reset is Close for a client that has not noticed the end: its next write fails. It can still read what was sent.
 func (c *Conn) Reset() {
 	if c.socket.tcp != nil {
-		_ = c.socket.tcp.SetLinger(0)
+		c.socket.resetOnClose()
 		c.socket.tcp.Close()
 	}
 	c.Close()
@@ -124,30 +136,32 @@ func (c *Conn) Reset() {
 func (c *Conn) Linger(timeout time.Duration, written <-chan struct{}) {
 	g, nc, tcp := c.Config.Group, c.net, c.socket.tcp
 	defer g.open.Done()
-	defer g.lobby.leave(tcp)
-	g.lobby.setConn(tcp, nil)
+	defer g.Lobby.leave(tcp)
+	g.Lobby.onDisplace(tcp, nil)
 	if check := c.stall.check.Swap(nil); check != nil {
 		check.timer.Stop()
 	}
 	g.mu.Lock()
 	delete(g.mu.conns, c)
+	g.mu.closing[nc] = struct{}{}
 	if timeout > 0 {
 		if g.mu.stopped {
 			timeout = LingerTimeout
 		}
-		g.mu.lingering[nc] = struct{}{}
 		nc.SetReadDeadline(time.Now().Add(timeout))
-		g.mu.Unlock()
-		g.lobby.enter(tcp) // no virtual host counts it any more
-		discardInput(nc)
-		g.mu.Lock()
-		delete(g.mu.lingering, nc)
 	}
 	g.mu.Unlock()
+	if timeout > 0 {
+		g.Lobby.enter(tcp) // no virtual host counts it any more
+		discardInput(nc)
+	}
 	if written != nil {
 		<-written
 	}
 	nc.Close()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.mu.closing, nc)
 }
 
 // IsEnd reports whether err ends a connection for a reason that is neither a protocol error nor an internal one.

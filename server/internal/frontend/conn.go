@@ -73,6 +73,7 @@ type Conn struct {
 type reading struct {
 	deadline   time.Time // the read deadline that applies unless the reader is woken
 	stalledAt  uint64    // input offset of the incomplete frame at the last stall check, or 0
+	source     string    // [Origin.Source]
 	loggedRate string    // the rate limit that was logged last
 	limited    bool      // a rate limit applies, as of the last read
 	throttled  bool      // the last read was throttled
@@ -98,7 +99,12 @@ var (
 // Open starts to serve nc. The caller must finish with Close, Linger or Reset.
 func (c *Conn) Open(cfg *Config, nc net.Conn, h Handler) {
 	c.Config, c.net, c.handler = cfg, nc, h
-	c.socket.init(nc)
+	if relayed, ok := nc.(*Relayed); ok {
+		c.net, c.facts.Identity, c.socket.relayed = relayed.Conn, relayed.Origin.Identity, true
+		c.SetReadDeadline(time.Time{})
+		c.source = relayed.Origin.Source
+	}
+	c.socket.init(c.net)
 	cfg.Group.add(c)
 }
 

@@ -20,6 +20,11 @@
 // A connection from [AddTLS] works like a plain one: a read returns all the input that has arrived, a flush sends its
 // records together, and a publisher may send a small delivery itself. WebSocket, with or without TLS, does none of this.
 //
+// # Other nodes
+//
+// A node that does not lead learns a client's [Origin] with [Identify], and passes its bytes on through two [Stream]s. The
+// leader opens a Conn on a [Relayed] connection.
+//
 // # Back-pressure
 //
 // The broker slows a publisher down by not reading, so the client waits in TCP. The reader waits while light

@@ -20,11 +20,13 @@ const (
 	lobbyWarnEvery = time.Minute
 )
 
-// lobby holds the connections that no virtual host counts: those that have not logged in, and those that wait for their client to hang up.
+// Lobby holds the connections that no virtual host counts: those that have not logged in, and those that wait for their client to hang up.
 //
 // When it is full, a new connection displaces the oldest. Refusing the new one would let anybody lock all clients out with idle sockets.
 // Displacing at once would let a crowd of honest clients push each other out, so the new one first waits until the oldest has had its time.
-type lobby struct {
+//
+// The zero Lobby is ready to use, and a nil one counts nothing. It is safe for concurrent use.
+type Lobby struct {
 	mu     sync.Mutex
 	order  list.List // of *waiting, oldest first
 	places map[*net.TCPConn]*list.Element
@@ -35,41 +37,55 @@ type lobby struct {
 type waiting struct {
 	tcp   *net.TCPConn
 	since time.Time
-	conn  *Conn // nil before a protocol serves the connection, and after it has finished
+	owner interrupter // nil while nothing serves the connection
 }
 
+type interrupter interface{ Interrupt(reason error) }
+
+// interruptFunc makes a function an interrupter.
+type interruptFunc func()
+
+// Interrupt calls f.
+func (f interruptFunc) Interrupt(error) { f() }
+
 func (w *waiting) close() {
-	if w.tcp.Close(); w.conn != nil {
-		w.conn.Interrupt(ErrEnd) // it may be waiting without reading
+	if w.tcp.Close(); w.owner != nil {
+		w.owner.Interrupt(ErrEnd) // it may be waiting without reading
 	}
 }
 
 // Admit waits until there is room for another connection that has not logged in, for half a second at most, and then counts nc as one. It is
 // called right after Accept, so that further clients wait in the kernel. memoryLimit is the broker's; 0 means none.
-func (g *Group) Admit(nc net.Conn, memoryLimit int64, logger *slog.Logger) {
+func (l *Lobby) Admit(nc net.Conn, memoryLimit int64, logger *slog.Logger) {
 	tcp, ok := layer[*net.TCPConn](nc)
 	if !ok || memoryLimit == 0 {
 		return
 	}
 	size := max(int(memoryLimit/lobbyDivisor/lobbyConnBytes), minLobby)
-	for wait, left := g.lobby.makeRoom(size, logger); wait > 0; wait, left = g.lobby.makeRoom(size, logger) {
+	for wait, left := l.makeRoom(size, logger); wait > 0; wait, left = l.makeRoom(size, logger) {
 		select {
 		case <-left:
 		case <-time.After(wait):
 		}
 	}
-	g.lobby.enter(tcp)
+	l.enter(tcp)
 }
 
-// Dismiss stops counting an admitted connection that was closed before a protocol served it.
-func (g *Group) Dismiss(nc net.Conn) {
+// OnDisplace has f called if a new connection displaces nc, until a [Conn] serves nc.
+func (l *Lobby) OnDisplace(nc net.Conn, f func()) {
 	tcp, _ := layer[*net.TCPConn](nc)
-	g.lobby.leave(tcp)
+	l.onDisplace(tcp, interruptFunc(f))
+}
+
+// Dismiss stops counting an admitted connection that no [Conn] will serve.
+func (l *Lobby) Dismiss(nc net.Conn) {
+	tcp, _ := layer[*net.TCPConn](nc)
+	l.leave(tcp)
 }
 
 // makeRoom closes connections until fewer than size are left. If the oldest is too young, it returns how long to wait, and a channel
 // that signals when a connection has left.
-func (l *lobby) makeRoom(size int, logger *slog.Logger) (wait time.Duration, left <-chan struct{}) {
+func (l *Lobby) makeRoom(size int, logger *slog.Logger) (wait time.Duration, left <-chan struct{}) {
 	var displaced []*waiting
 	l.mu.Lock()
 	for l.order.Len() >= size {
@@ -96,8 +112,8 @@ func (l *lobby) makeRoom(size int, logger *slog.Logger) (wait time.Duration, lef
 }
 
 // enter adds a connection, unless it is nil or there already.
-func (l *lobby) enter(tcp *net.TCPConn) {
-	if tcp == nil {
+func (l *Lobby) enter(tcp *net.TCPConn) {
+	if l == nil || tcp == nil {
 		return
 	}
 	l.mu.Lock()
@@ -110,23 +126,29 @@ func (l *lobby) enter(tcp *net.TCPConn) {
 	}
 }
 
-// setConn records which Conn serves a connection, if the connection is there. c may be nil.
-func (l *lobby) setConn(tcp *net.TCPConn, c *Conn) {
+// onDisplace records what serves a connection, if the connection is there. owner may be nil.
+func (l *Lobby) onDisplace(tcp *net.TCPConn, owner interrupter) {
+	if l == nil {
+		return
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if place := l.places[tcp]; place != nil {
-		place.Value.(*waiting).conn = c
+		place.Value.(*waiting).owner = owner
 	}
 }
 
 // leave removes a connection, if it is there.
-func (l *lobby) leave(tcp *net.TCPConn) {
+func (l *Lobby) leave(tcp *net.TCPConn) {
+	if l == nil {
+		return
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leaveLocked(tcp)
 }
 
-func (l *lobby) leaveLocked(tcp *net.TCPConn) {
+func (l *Lobby) leaveLocked(tcp *net.TCPConn) {
 	if place := l.places[tcp]; place != nil {
 		l.order.Remove(place)
 		delete(l.places, tcp)

@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"context"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -18,8 +19,22 @@ import (
 // A page can have its own name resolve to a loopback address (DNS rebinding). The browser then sends no Origin, but the Host header has
 // that name. With TLS the certificate prevents this.
 func IsLocalRequest(r *http.Request) bool {
+	if local, relayed := r.Context().Value(localKey{}).(bool); relayed {
+		return local
+	}
 	peer, err := netip.ParseAddrPort(r.RemoteAddr)
 	return err == nil && peer.Addr().IsLoopback() && !IsForwarded(r) && (r.TLS != nil || IsLocalHost(r.Host))
+}
+
+// localKey is the context key for another node's verdict on whether the client of a request is local.
+type localKey struct{}
+
+// RelayedRequest returns a request from another node as that node has received it: with the client's address and TLS state, and local
+// only if the client is on that node's machine.
+func RelayedRequest(r *http.Request, from Origin) *http.Request {
+	r = r.WithContext(context.WithValue(r.Context(), localKey{}, from.Loopback))
+	r.RemoteAddr, r.TLS = from.Peer, from.TLS
+	return r
 }
 
 // forwardingHeaders are those that reverse proxies add.

@@ -36,9 +36,7 @@ func TestFailedLoginsCountForAClaimedAddressOnlyIfItsProxyIsTrusted(t *testing.T
 		{"127.0.0.1", unix, true, "127.0.0.1:9"},
 	} {
 		proxied := proxyproto.NewConn(sender{from: &net.TCPAddr{IP: net.ParseIP(test.from), Port: 9}, sent: strings.NewReader(test.header)})
-		c := &Conn{Config: &Config{ProxiesListed: test.listed}, net: proxied}
-		c.facts.Peer = proxied.RemoteAddr().String()
-		if got := c.loginSource(); got != test.want {
+		if got := loginSource(proxied, test.listed); got != test.want {
 			t.Errorf("%.30q from %s, listed %v: counted for %s, want %s", test.header, test.from, test.listed, got, test.want)
 		}
 	}

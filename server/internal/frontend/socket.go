@@ -16,9 +16,10 @@ import (
 // socket is the TCP socket below a connection's layers.
 type socket struct {
 	// Immutable.
-	tcp    *net.TCPConn // nil for a connection in memory
-	raw    syscall.RawConn
-	direct bool // the protocol's bytes are the socket's: there is no TLS and no WebSocket
+	tcp     *net.TCPConn // nil for a connection in memory
+	raw     syscall.RawConn
+	direct  bool // the protocol's bytes are the socket's: there is no TLS and no WebSocket
+	relayed bool // the peer is another node: see [Relayed]
 
 	// Owned by the reader.
 	buffered bool // the PROXY layer may hold bytes that followed its header
@@ -137,17 +138,36 @@ func (c *Conn) Descriptor() (fd int, ok bool) {
 
 // QuickAck makes the kernel acknowledge input now, instead of waiting up to 40 ms for a reply to carry the ack. A client
 // with Nagle's algorithm sends its next request only after that ack. It costs a system call.
-func (c *Conn) QuickAck() {
-	c.socket.control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) })
+func (c *Conn) QuickAck() { c.socket.quickAck() }
+
+func (s *socket) quickAck() {
+	s.control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) })
 }
 
 // HungUp reports whether the client has closed its side, without reading what it sent.
-func (c *Conn) HungUp() bool {
+func (c *Conn) HungUp() bool { return c.socket.hungUp() }
+
+func (s *socket) hungUp() bool {
 	events := 0
-	open := c.socket.control(func(fd uintptr) {
+	open := s.control(func(fd uintptr) {
 		events, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
 	})
-	return events > 0 || !open && c.socket.tcp != nil
+	return events > 0 || !open && s.tcp != nil
+}
+
+// resetOnClose makes Close drop unsent output and reset the connection.
+func (s *socket) resetOnClose() {
+	if s.tcp != nil {
+		_ = s.tcp.SetLinger(0)
+	}
+}
+
+// abort closes the socket below all layers of a connection, which ends every read and write.
+func abort(nc net.Conn) {
+	if tcp, ok := layer[*net.TCPConn](nc); ok {
+		nc = tcp
+	}
+	nc.Close()
 }
 
 // progress returns how many bytes the peer has acknowledged, and whether more are waiting for it.

@@ -1,0 +1,83 @@
+package frontend
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"unique"
+
+	"github.com/pires/go-proxyproto"
+
+	"github.com/millrace-mq/millrace/server/internal/broker"
+)
+
+// Origin is what the node that accepted a client knows about it.
+type Origin struct {
+	broker.Identity
+	// Source is the address that failed logins count for.
+	Source string
+}
+
+// Relayed is a connection from another node that carries the bytes of one of that node's clients. A [Conn] takes the client's
+// identity from Origin, and nothing from the connection.
+type Relayed struct {
+	net.Conn
+	Origin Origin
+}
+
+// Forwarder is a connection whose peer may be acting for a client elsewhere. Such a client is not local, whatever the peer's address.
+type Forwarder interface{ Forwarded() bool }
+
+// errNoTLS is the error of a TLS handshake with a client that speaks another protocol.
+var errNoTLS = errors.New("a client without TLS came to the TLS port")
+
+// Identify reads the PROXY header of a client's connection and completes its TLS handshake, unless that is done already. The caller
+// sets the deadline. The addresses are filled in after an error too. For proxiesListed see [Config].
+func Identify(nc net.Conn, proxiesListed bool) (o Origin, err error) {
+	o.Peer, o.Loopback = nc.RemoteAddr().String(), isLoopback(nc.RemoteAddr())
+	o.Local = unique.Make(nc.LocalAddr().String()).Value() // one copy for the connections of a port
+	o.Source = o.Peer
+	if proxy, ok := layer[*proxyproto.Conn](nc); ok {
+		o.Loopback = false // whatever the header says: its sender may be passing on what a client claims
+		if proxy.ProxyHeader() == nil {
+			return o, errors.New("no valid PROXY header")
+		}
+		o.Source = loginSource(proxy, proxiesListed)
+	}
+	if f, ok := nc.(Forwarder); ok && f.Forwarded() {
+		o.Loopback = false
+	}
+	secure, ok := layer[*tls.Conn](nc)
+	if !ok {
+		return o, nil
+	}
+	var plain tls.RecordHeaderError
+	switch err := secure.Handshake(); {
+	case errors.As(err, &plain) && plain.Conn != nil:
+		return o, errNoTLS
+	case errors.Is(err, io.EOF): // a health check
+		return o, err
+	case err != nil:
+		return o, fmt.Errorf("TLS handshake: %w", err)
+	}
+	o.TLS = new(secure.ConnectionState())
+	return o, nil
+}
+
+// loginSource returns the address that failed logins count for. That is the one in the PROXY header only if the proxy is listed or on this
+// machine. Otherwise a client could escape its delay, or impose one on another address.
+func loginSource(proxy *proxyproto.Conn, proxiesListed bool) string {
+	sender := proxy.Raw().RemoteAddr()
+	if client, named := proxy.RemoteAddr().(*net.TCPAddr); named && (proxiesListed || isLoopback(sender)) {
+		return client.String()
+	}
+	return sender.String()
+}
+
+// isLoopback reports whether a peer is on this machine. A connection that is not TCP is.
+func isLoopback(a net.Addr) bool {
+	tcp, ok := a.(*net.TCPAddr)
+	return !ok || tcp.IP.IsLoopback()
+}
