@@ -8,31 +8,56 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 )
 
 // definitionsFile is a file that says what should exist (see package definitions).
 type definitionsFile struct {
-	logger *slog.Logger
+	logger   *slog.Logger
+	hasUsers bool // the reading at the start names users
 
 	mu struct {
-		sync.Mutex                          // held from reading the file until what it says is there: a later reading must not be undone
-		path       string                   // empty for none
-		strict     bool                     // what would be skipped is a fault
-		applied    *definitions.Definitions // the last that was brought about; nil before the first
+		sync.Mutex          // held from reading the file until it is applied, so that an older reading never undoes a newer one
+		path       string   // empty for none
+		strict     bool     // anything that would be skipped is an error
+		first      *reading // from the start; nil once it, or a later one, has been applied
+		applied    *reading // the last that was applied; nil before the first
 	}
 }
 
-// readDefinitions reads the file of a configuration; there are no definitions if it has none.
-func readDefinitions(cfg Config) (*definitionsFile, *definitions.Definitions, error) {
-	f := &definitionsFile{logger: cfg.Logger}
-	f.name(cfg.Definitions, cfg.DefinitionsStrict)
-	if cfg.Definitions == "" {
-		return f, nil, nil
+// reading is the content of a definitions file at one moment. A member of a cluster sends it to the leader as JSON.
+type reading struct {
+	Name   string `json:"name"`
+	Text   []byte `json:"text"`
+	Strict bool   `json:"strict"`
+
+	parsed *definitions.Definitions
+}
+
+// parse sets r.parsed.
+func (r *reading) parse() error {
+	d, err := definitions.Parse(r.Name, r.Text)
+	if err != nil {
+		return err
 	}
-	d, err := f.read(cfg.Definitions, cfg.DefinitionsStrict)
-	return f, d, err
+	d.Unlimited = true // a client that has filled its virtual host must not keep the broker from starting
+	if d.Strict, r.parsed = r.Strict, d; r.Strict {
+		return d.Skipped.Err()
+	}
+	return nil
+}
+
+// readDefinitions reads the definitions file of a configuration, if it names one.
+func readDefinitions(cfg *Config) (f *definitionsFile, err error) {
+	f = &definitionsFile{logger: cfg.Logger}
+	if f.name(cfg.Definitions, cfg.DefinitionsStrict); cfg.Definitions == "" {
+		return f, nil
+	}
+	if f.mu.first, err = f.readLocked(); err != nil {
+		return nil, err
+	}
+	f.hasUsers = len(f.mu.first.parsed.Users) > 0
+	return f, nil
 }
 
 // name says which file is read from now on.
@@ -42,41 +67,54 @@ func (f *definitionsFile) name(path string, strict bool) {
 	f.mu.path, f.mu.strict = path, strict
 }
 
-// read reads the file, and tells what of it is passed over.
-func (f *definitionsFile) read(path string, strict bool) (*definitions.Definitions, error) {
-	data, err := os.ReadFile(path)
+// readLocked reads the file, and logs the parts that will be skipped.
+func (f *definitionsFile) readLocked() (r *reading, err error) {
+	r = &reading{Name: filepath.Base(f.mu.path), Strict: f.mu.strict}
+	if r.Text, err = os.ReadFile(f.mu.path); err == nil {
+		err = r.parse()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("definitions: %w", err)
 	}
-	d, err := definitions.Parse(filepath.Base(path), data)
-	if err != nil {
-		return nil, fmt.Errorf("definitions: %w", err)
-	}
-	d.Unlimited = true // a client that has filled its virtual host must not keep the broker from starting
-	if d.Strict = strict; strict && d.Skipped.Err() != nil {
-		return nil, fmt.Errorf("definitions: %w", d.Skipped.Err())
-	}
-	for _, line := range d.Skipped.Lines() {
+	for _, line := range r.parsed.Skipped.Lines() {
 		f.logger.Warn("definitions: skipped: " + line)
 	}
-	for _, note := range d.Notes {
+	for _, note := range r.parsed.Notes {
 		f.logger.Info("definitions: " + note)
 	}
-	return d, nil
+	return r, nil
 }
 
-// applyLocked brings definitions about. What the ones before said and these do not say ends, as far as
-// [broker.Broker.ApplyDefinitions] says.
-func (f *definitionsFile) applyLocked(b *broker.Broker, d *definitions.Definitions) error {
-	if err := b.ApplyDefinitions(d, f.mu.applied); err != nil {
+// applyFirst applies the reading from the start, unless there is none or a reading has been applied already.
+func (f *definitionsFile) applyFirst(define func(next, previous *reading) error) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.mu.first == nil {
+		return nil
+	}
+	return f.applyLocked(define, f.mu.first)
+}
+
+func (f *definitionsFile) applyLocked(define func(next, previous *reading) error, next *reading) error {
+	if err := define(next, f.mu.applied); err != nil {
 		return fmt.Errorf("definitions: %w", err)
 	}
-	f.mu.applied = d
+	f.mu.first, f.mu.applied = nil, next
 	return nil
 }
 
-// ReloadDefinitions reads the definitions file again and brings about what it says. A fault of the file is an
-// error and changes nothing.
+// define applies a reading of a definitions file. Some things that only the previous reading has are removed: see
+// [broker.Broker.ApplyDefinitions].
+func (t *term) define(next, previous *reading) error {
+	t.defining.Lock()
+	defer t.defining.Unlock()
+	if previous == nil {
+		return t.broker.ApplyDefinitions(next.parsed, nil)
+	}
+	return t.broker.ApplyDefinitions(next.parsed, previous.parsed)
+}
+
+// ReloadDefinitions reads the definitions file again and applies it; in a cluster, the leader does. An error in the file changes nothing.
 func (s *Server) ReloadDefinitions() error {
 	f := s.definitions
 	f.mu.Lock()
@@ -84,9 +122,9 @@ func (s *Server) ReloadDefinitions() error {
 	if f.mu.path == "" {
 		return errors.New("the server has no definitions file")
 	}
-	d, err := f.read(f.mu.path, f.mu.strict)
+	next, err := f.readLocked()
 	if err != nil {
 		return err
 	}
-	return f.applyLocked(s.broker, d)
+	return f.applyLocked(s.role.define, next)
 }

@@ -8,9 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/console"
-	"github.com/millrace-mq/millrace/server/internal/metrics"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
@@ -23,17 +22,10 @@ const requestGrace = 2 * time.Second
 // web is the state of the ports for the API and the metrics. They answer probes from before the recovery until the data folder is
 // closed, and all other requests from Serve until Shutdown.
 type web struct {
-	// Set by answerHTTP, before serving is closed.
-	api      *admin.API
-	handlers map[service]http.Handler
-
 	anonymous *anonymousConns // of the WebSocket ports too; set before the ports are bound
 
-	serving   chan struct{}   // closed by Serve
-	stopping  chan struct{}   // closed by refuseRequests, with the server's lock held
-	cutOff    context.Context // once it has ended, requests in progress lose their connections
-	cut       context.CancelFunc
-	requests  sync.WaitGroup // those in progress, except probes
+	serving   chan struct{} // closed by Serve
+	stopping  chan struct{} // closed by refuseRequests
 	accepting sync.WaitGroup
 }
 
@@ -43,29 +35,19 @@ type connKey struct{}
 // openHTTP starts to accept on the ports for the API and the metrics.
 func (s *Server) openHTTP() {
 	s.web.serving, s.web.stopping = make(chan struct{}), make(chan struct{})
-	s.web.cutOff, s.web.cut = context.WithCancel(context.Background())
+	handlers := map[service]http.Handler{
+		serviceAPI: console.Handler(http.HandlerFunc(s.role.serveAPI)),
+		serviceMetrics: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			defer admitRequest(r)() // the handler refuses all but a few at once
+			s.role.serveMetrics(w, r)
+		}),
+	}
 	for _, l := range s.listeners {
 		if l.answersProbes() {
-			l.http = s.httpServer(func(w http.ResponseWriter, r *http.Request) { s.serveHTTP(l.service, w, r) })
+			l.http = s.httpServer(func(w http.ResponseWriter, r *http.Request) { s.serveHTTP(handlers[l.service], w, r) })
 			s.web.accepting.Go(func() { s.accept(l) })
 		}
 	}
-}
-
-// answerHTTP creates the management API and the metrics. It must run before Serve and Shutdown.
-func (s *Server) answerHTTP(cfg *Config) *admin.API {
-	m := monitor.New(s.broker)
-	numbers := metrics.New(metrics.Config{Broker: s.broker, Monitor: m, Version: cfg.Version, MQTT: s.countMQTT})
-	api := admin.New(admin.Config{
-		Broker: s.broker, Monitor: m, Metrics: numbers, MQTT: s.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool, Version: cfg.Version, Logger: cfg.Logger,
-		Admitted: admitRequest,
-	})
-	scrape := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		defer admitRequest(r)() // the handler refuses all but a few at once
-		numbers.ServeHTTP(w, r)
-	})
-	s.web.api, s.web.handlers = api, map[service]http.Handler{serviceMetrics: scrape, serviceAPI: console.Handler(api)}
-	return api
 }
 
 // httpServer returns the server of one port. The timeouts keep a stalled client from holding a connection forever, but leave time to
@@ -82,7 +64,7 @@ func (s *Server) httpServer(handler http.HandlerFunc) *http.Server {
 }
 
 // serveHTTP answers a request. During the recovery all but probes wait, like the clients of other protocols.
-func (s *Server) serveHTTP(of service, w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveHTTP(handler http.Handler, w http.ResponseWriter, r *http.Request) {
 	defer httpConnOf(r).awaitRequest()
 	if s.answerProbe(w, r) {
 		return
@@ -92,25 +74,28 @@ func (s *Server) serveHTTP(of service, w http.ResponseWriter, r *http.Request) {
 	case <-s.web.stopping:
 	case <-r.Context().Done():
 	}
-	if !s.enterRequest() {
-		w.Header().Set("Connection", "close")
-		http.Error(w, "the broker is not serving", http.StatusServiceUnavailable)
+	if !isClosed(s.web.serving) || isClosed(s.web.stopping) {
+		notServing(w)
 		return
 	}
-	defer s.web.requests.Done()
-	defer context.AfterFunc(s.web.cutOff, func() { r.Context().Value(connKey{}).(net.Conn).Close() })()
-	s.web.handlers[of].ServeHTTP(w, r)
+	handler.ServeHTTP(w, r)
 }
 
-// enterRequest registers a request, or returns false if the server is not serving. After true, the caller must call s.web.requests.Done.
-func (s *Server) enterRequest() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !isClosed(s.web.serving) || isClosed(s.web.stopping) {
-		return false
+// notServing answers a request while the server starts or stops.
+func notServing(w http.ResponseWriter) {
+	w.Header().Set("Connection", "close")
+	http.Error(w, "the broker is not serving", http.StatusServiceUnavailable)
+}
+
+// breakConnection ends the reads and writes of a request. Any goroutine may call it.
+func breakConnection(w http.ResponseWriter, r *http.Request) {
+	if conn, ok := r.Context().Value(connKey{}).(net.Conn); ok {
+		frontend.NewStream(conn).Abort()
+		conn.Close()
+		return
 	}
-	s.web.requests.Add(1)
-	return true
+	control := http.NewResponseController(w) // of the control socket
+	_, _ = control.SetReadDeadline(time.Now()), control.SetWriteDeadline(time.Now())
 }
 
 // refuseRequests makes the server unready, and refuses new requests other than probes.
@@ -120,18 +105,6 @@ func (s *Server) refuseRequests() {
 	if !isClosed(s.web.stopping) {
 		close(s.web.stopping)
 	}
-}
-
-// endRequests waits for the requests in progress, and closes the connections of those that take longer than requestGrace. Their
-// handlers may still be running when it returns; they count among the server's clients.
-func (s *Server) endRequests() {
-	s.web.api.EndStreams()
-	defer time.AfterFunc(requestGrace, s.web.cut).Stop()
-	s.mu.clients.Go(func() {
-		s.web.requests.Wait()
-		s.web.cut()
-	})
-	<-s.web.cutOff.Done()
 }
 
 // closeHTTP closes the ports for the API and the metrics.

@@ -159,7 +159,7 @@ type admitting struct {
 func (a admitting) Accept() (net.Conn, error) {
 	conn, err := a.Listener.Accept()
 	if s := a.server; err == nil {
-		s.conns.Admit(conn, s.broker.Alarms().MemoryLimit(), s.logger)
+		s.lobby.Admit(conn, s.memoryLimit.Load(), s.logger)
 	}
 	return conn, err
 }
@@ -200,6 +200,11 @@ func (s *Server) accessKind(l *listener) (kind access.Listener) {
 		return access.ListenerTLS
 	}
 	return access.ListenerTLSClients
+}
+
+// proxiesListed reports whether only trusted proxies reach the ports that take a PROXY header.
+func (s *Server) proxiesListed() bool {
+	return slices.ContainsFunc(s.listeners, func(l *listener) bool { return len(l.proxies) > 0 })
 }
 
 // addrs returns the addresses of the ports that serve any of the protocols.

@@ -86,7 +86,7 @@ func (s *Server) MQTTAddrs() (plain, secure, web []net.Addr) {
 func (s *Server) MQTTSecureWebAddrs() []net.Addr { return s.addrs("https/web-mqtt") }
 
 // countMQTT returns the MQTT counts for the metrics.
-func (s *Server) countMQTT() metrics.MQTT {
-	away, connected := s.mqtt.Sessions()
-	return metrics.MQTT{Connected: connected, Away: away - connected, Retained: s.mqtt.Retained(), Takeovers: s.mqtt.Takeovers()}
+func (t *term) countMQTT() metrics.MQTT {
+	away, connected := t.mqtt.Sessions()
+	return metrics.MQTT{Connected: connected, Away: away - connected, Retained: t.mqtt.Retained(), Takeovers: t.mqtt.Takeovers()}
 }

@@ -7,26 +7,31 @@ import (
 	"net/http"
 
 	"github.com/millrace-mq/millrace/server/control"
-	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
-// operator does what is asked for at the control socket.
+// operator answers the requests to the control socket.
 type operator struct {
-	broker       *broker.Broker
+	folder       folder
 	version      string
 	http.Handler // of the management API, for the folder's owner
 }
 
+// folder is an open data folder: that of a broker, or of a cluster's node in any role.
+type folder interface {
+	Backup(ctx context.Context, to string) (store.Backup, error)
+	CopyIndex(name string) error
+}
+
 // Backup implements control.Operator.
 func (o operator) Backup(ctx context.Context, to string) (control.Backup, error) {
-	done, err := o.broker.Backup(ctx, to)
+	done, err := o.folder.Backup(ctx, to)
 	return told(done, o.version, err)
 }
 
 // CopyIndex implements control.IndexCopier.
 func (o operator) CopyIndex(name string) error {
-	err := o.broker.CopyIndex(name)
+	err := o.folder.CopyIndex(name)
 	if errors.Is(err, store.ErrNoBackup) {
 		err = control.Refused(err)
 	}

@@ -11,24 +11,28 @@ var probes = map[string]func(*Server) string{
 	"/health/live":  func(*Server) string { return "" },
 	"/health/ready": (*Server).whyNotReady,
 	"/health/leader": func(s *Server) string {
-		why := s.whyNotReady()
-		if why == "" && !s.broker.Leads() {
-			return "not the leader"
+		if why := s.whyNotServing(); why != "" {
+			return why
 		}
-		return why
+		return s.role.whyNotLeader()
 	},
-	"/health/may-stop": func(*Server) string { return "" }, // no other node depends on a single one
+	"/health/may-stop": func(s *Server) string { return s.role.whyNotStop() },
 }
 
 // whyNotReady ignores alarms: consumers must still reach a broker that blocks publishers, since they make room.
 func (s *Server) whyNotReady() string {
+	if why := s.whyNotServing(); why != "" {
+		return why
+	}
+	return s.role.whyNotReady()
+}
+
+func (s *Server) whyNotServing() string {
 	switch {
 	case isClosed(s.web.stopping):
 		return "stopping"
-	case !isClosed(s.web.serving): // s.broker may not be set yet
+	case !isClosed(s.web.serving): // the role may not be open yet
 		return "starting"
-	case isClosed(s.broker.Failed()):
-		return "the log has failed"
 	}
 	return ""
 }

@@ -1,8 +1,6 @@
 package server
 
-import (
-	"github.com/millrace-mq/millrace/server/internal/access"
-)
+import "math"
 
 // Reconfigure applies the settings that can change while the server runs: Limits, MemoryLimit and DiskFreeLimit; MaxMessageSize,
 // Heartbeat, StallTimeout and CertificateName for new connections; and the names of the files that ReloadCertificates and
@@ -12,15 +10,22 @@ func (s *Server) Reconfigure(cfg Config) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	s.broker.SetLimits(access.NodeLimits(cfg.Limits), cfg.MemoryLimit, uint64(cfg.DiskFreeLimit))
 	s.definitions.name(cfg.Definitions, cfg.DefinitionsStrict)
 	if s.certificates != nil {
 		s.certificates.name(cfg.TLS)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next := cfg.amqp()
-	next.Version = s.mu.amqp.Version
-	s.mu.front, s.mu.amqp = s.frontConfig(&cfg), next
+	next := *s.mu.cfg
+	next.Limits, next.MemoryLimit, next.DiskFreeLimit = cfg.Limits, cfg.MemoryLimit, cfg.DiskFreeLimit
+	next.MaxMessageSize, next.Heartbeat = cfg.MaxMessageSize, cfg.Heartbeat
+	next.StallTimeout, next.CertificateName = cfg.StallTimeout, cfg.CertificateName
+	s.setConfigLocked(&next)
+	s.role.reconfigure(&next)
 	return nil
+}
+
+func (s *Server) setConfigLocked(cfg *Config) {
+	s.mu.cfg = cfg
+	s.memoryLimit.Store(int64(min(cfg.MemoryLimit.InBytes(), math.MaxInt64)))
 }

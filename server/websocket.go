@@ -32,7 +32,7 @@ func (s *Server) webSocketServer(l *listener) *http.Server {
 	server.ReadTimeout, server.WriteTimeout, server.IdleTimeout = 0, 0, headerTimeout
 	server.ConnState = func(conn net.Conn, state http.ConnState) {
 		if state == http.StateClosed { // without an upgrade
-			s.conns.Dismiss(conn)
+			s.lobby.Dismiss(conn)
 		}
 	}
 	return server
@@ -50,7 +50,7 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 		http.Error(w, "the origin is not listed", http.StatusForbidden)
 		return
 	}
-	relayed := !trusted || frontend.IsForwarded(r)
+	forwarded := !trusted || frontend.IsForwarded(r)
 	socket, err := websocket.Accept(w, r, options)
 	if err != nil {
 		// Accept has sent the response, but a browser hides it from the page. Health checks send no origin.
@@ -67,7 +67,7 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 	in, out := net.Pipe()
 	c := webSocketConn{
 		Conn: websocket.NetConn(s.underWay, socket, websocket.MessageBinary), input: out, below: r.Context().Value(connKey{}).(net.Conn),
-		relayed: relayed,
+		forwarded: forwarded,
 	}
 	var reading sync.WaitGroup
 	defer reading.Wait()
@@ -75,7 +75,7 @@ func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, op
 		_, _ = io.CopyBuffer(in, c.Conn, make([]byte, 4<<10))
 		in.Close()
 	})
-	s.serve(l, c)
+	s.role.serve(l, c)
 }
 
 // webSocketConn is a WebSocket as a byte stream. Reads go through a pipe because a read timeout would close the WebSocket, and the front
@@ -85,11 +85,11 @@ type webSocketConn struct {
 	input net.Conn // the read end of the pipe
 	below net.Conn // the TCP, PROXY or TLS connection
 
-	relayed bool // opened by a reverse proxy, or by a browser for a foreign page
+	forwarded bool // opened by a reverse proxy, or by a browser for a foreign page
 }
 
-// Relayed implements [frontend.Relay].
-func (c webSocketConn) Relayed() bool { return c.relayed }
+// Forwarded implements [frontend.Forwarder].
+func (c webSocketConn) Forwarded() bool { return c.forwarded }
 
 // NetConn returns the connection that carries the WebSocket.
 func (c webSocketConn) NetConn() net.Conn { return c.below }

@@ -1,0 +1,92 @@
+package server
+
+import (
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+)
+
+// loginGrace is how long Shutdown waits for login services. A later answer counts as a refusal.
+const loginGrace = time.Second
+
+// single is the role of a server that is not part of a cluster. Its one term lasts from Open to Shutdown.
+type single struct {
+	server  *Server
+	term    *term
+	version string
+}
+
+func (n *single) open(cfg *Config) (err error) {
+	file, open := n.server.definitions, cfg.broker()
+	open.NoFirstStart, n.version = file.hasUsers, cfg.Version // AUTH-06
+	n.term, err = n.server.openTerm(cfg, open, func(t *term) error {
+		if cfg.Definitions == "" { // otherwise the warnings follow the definitions, which may remove their cause
+			t.logAccessWarnings()
+		}
+		return file.applyFirst(t.define)
+	})
+	return err
+}
+
+func (n *single) serve(l *listener, conn net.Conn) {
+	if !n.term.enter(&n.term.clients) {
+		n.server.turnAway(conn)
+		return
+	}
+	defer n.term.clients.Done()
+	n.term.serve(l.service, n.server.accessKind(l), conn)
+}
+
+func (n *single) serveAPI(w http.ResponseWriter, r *http.Request) {
+	if !n.term.answer(n.term.api, w, r) {
+		notServing(w)
+	}
+}
+
+func (n *single) serveMetrics(w http.ResponseWriter, r *http.Request) {
+	if !n.term.answer(n.term.metrics, w, r) {
+		notServing(w)
+	}
+}
+
+func (n *single) operator() control.Operator {
+	return operator{n.term.broker, n.version, n.term.api.Operator()}
+}
+
+func (n *single) whyNotReady() string {
+	if isClosed(n.failed()) {
+		return "the log has failed"
+	}
+	return ""
+}
+
+func (n *single) whyNotLeader() string {
+	why := n.whyNotReady()
+	if why == "" && !n.term.broker.Leads() {
+		return "not the leader"
+	}
+	return why
+}
+
+// whyNotStop finds no reason, because no other node depends on a single one.
+func (n *single) whyNotStop() string { return "" }
+
+func (n *single) reconfigure(cfg *Config)              { n.term.reconfigure(cfg) }
+func (n *single) define(next, previous *reading) error { return n.term.define(next, previous) }
+func (n *single) recovery() broker.Recovery            { return n.term.broker.Recovery() }
+func (n *single) failed() <-chan struct{}              { return n.term.broker.Failed() }
+func (n *single) endRequests()                         { n.term.endRequests() }
+
+func (n *single) close() error {
+	defer n.term.cancelLogins()
+	defer time.AfterFunc(loginGrace, func() {
+		n.term.cancelLogins()
+		n.server.giveUp()
+	}).Stop()
+	err := n.term.close()
+	n.server.mu.clients.Wait()
+	return err
+}

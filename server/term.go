@@ -1,0 +1,207 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/metrics"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
+)
+
+// term is a broker with everything that belongs to it. A single node has one for its whole life. A member of a cluster has a new one
+// each time that it leads, and none in between.
+type term struct {
+	// Immutable once the term is open.
+	server  *Server
+	broker  *broker.Broker
+	mqtt    *mqtt.Server
+	conns   *frontend.Group
+	api     *admin.API
+	metrics *metrics.Handler
+
+	cancelLogins context.CancelFunc // ends the calls to login services
+	cutOff       context.Context    // once it has ended, requests in progress lose their connections
+	cut          context.CancelFunc
+
+	clients  sync.WaitGroup // connection readers, and the goroutine that waits for requests
+	requests sync.WaitGroup // HTTP requests, and other short uses of the broker
+	defining sync.Mutex     // held while a definitions file is applied
+
+	mu struct {
+		sync.Mutex
+		front  *frontend.Config // for new connections
+		amqp   amqp091.Config   // for new AMQP connections
+		closed bool             // nothing enters any more
+	}
+}
+
+// broker returns the settings of the broker, except its login back ends.
+func (c *Config) broker() broker.Config {
+	return broker.Config{
+		Data: c.Data, Sync: c.Sync, Direct: directWrites[c.DirectWrites], SegmentSize: c.SegmentSize, RetainBytes: c.RetainBytes,
+		RetainTime: c.RetainTime, CheckpointEvery: c.CheckpointEvery, Repair: c.Repair, Logger: c.Logger,
+		ConsumerTimeout: c.ConsumerTimeout, HeavyRate: c.HeavyRate, KeepUnroutable: c.KeepUnroutable, SyncGather: c.SyncGather,
+		EveryReturnFails: c.NackCounts, Alarms: alarm.Config{Memory: c.MemoryLimit, DiskFree: uint64(c.DiskFreeLimit)},
+		FirstStart: c.First.access(), LoopbackUsers: c.LoopbackUsers, Limits: access.NodeLimits(c.Limits),
+		LoginWait: c.LoginWait, Version: c.Version,
+	}
+}
+
+// openTerm opens the data folder as a broker. prepare runs before the MQTT sessions are loaded.
+func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) error) (_ *term, err error) {
+	t := &term{server: s, conns: &frontend.Group{Lobby: &s.lobby}}
+	logins, cancel := context.WithCancel(context.Background())
+	t.cancelLogins = cancel
+	defer func() {
+		if err != nil {
+			cancel()
+		}
+	}()
+	if open.Logins, err = cfg.Logins.steps(logins, s.logger); err != nil {
+		return nil, err
+	}
+	if t.broker, err = broker.Open(open); err != nil {
+		return nil, err
+	}
+	if err = prepare(t); err == nil {
+		t.mqtt, err = mqtt.New(cfg.mqtt(), t.broker)
+	}
+	if err != nil {
+		return nil, errors.Join(err, t.broker.Close())
+	}
+	t.cutOff, t.cut = context.WithCancel(context.Background())
+	t.configureClients(cfg)
+	t.openAPI(cfg)
+	return t, nil
+}
+
+// openAPI creates the management API and the metrics.
+func (t *term) openAPI(cfg *Config) {
+	s, m := t.server, monitor.New(t.broker)
+	numbers := metrics.Config{Broker: t.broker, Monitor: m, Version: cfg.Version, MQTT: t.countMQTT}
+	api := admin.Config{
+		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool,
+		Version: cfg.Version, Logger: cfg.Logger, Admitted: admitRequest,
+	}
+	t.metrics = metrics.New(numbers)
+	api.Metrics = t.metrics
+	t.api = admin.New(api)
+}
+
+// logAccessWarnings logs what is unsafe about the users and their permissions.
+func (t *term) logAccessWarnings() {
+	for _, w := range t.broker.Access().Warnings() {
+		t.server.logger.Warn(w.Text, "vhost", w.VHost, "users", w.Users)
+	}
+}
+
+// configureClients sets the settings for new connections.
+func (t *term) configureClients(cfg *Config) {
+	front := frontend.NewConfig(t.broker, t.conns, t.server.logger)
+	front.StallTimeout, front.ProxiesListed = cmp.Or(cfg.StallTimeout, front.StallTimeout), t.server.proxiesListed()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mu.front, t.mu.amqp = &front, cfg.amqp()
+}
+
+// reconfigure applies the settings that can change, unless the term is closing.
+func (t *term) reconfigure(cfg *Config) {
+	if t.enter(&t.requests) {
+		defer t.requests.Done()
+		t.broker.SetLimits(access.NodeLimits(cfg.Limits), cfg.MemoryLimit, uint64(cfg.DiskFreeLimit))
+		t.configureClients(cfg)
+	}
+}
+
+// enter adds a user of the broker to t.clients or t.requests, or returns false if the term is closing. After true, the caller must call Done.
+func (t *term) enter(users *sync.WaitGroup) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.mu.closed {
+		users.Add(1)
+	}
+	return !t.mu.closed
+}
+
+// serve hands a connection to its front end. The caller must have entered t.clients.
+func (t *term) serve(of service, kind access.Listener, conn net.Conn) {
+	t.mu.Lock()
+	front := t.mu.front
+	t.mu.Unlock()
+	if of == serviceMQTT {
+		t.mqtt.Serve(front, conn)
+	} else {
+		t.serveAMQP(front, kind, conn)
+	}
+}
+
+// serveAMQP is a separate function so that its copy of the settings does not enlarge the stacks of MQTT connections.
+func (t *term) serveAMQP(front *frontend.Config, kind access.Listener, conn net.Conn) {
+	t.mu.Lock()
+	cfg := t.mu.amqp
+	t.mu.Unlock()
+	cfg.Listener = kind
+	amqp091.Serve(front, cfg, conn)
+}
+
+// answer has one of the term's handlers answer a request. It returns false, and does nothing, if the term is closing.
+func (t *term) answer(handler http.Handler, w http.ResponseWriter, r *http.Request) bool {
+	if !t.enter(&t.requests) {
+		return false
+	}
+	defer t.requests.Done()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer context.AfterFunc(t.cutOff, func() {
+		cancel()
+		breakConnection(w, r)
+	})()
+	handler.ServeHTTP(w, r.WithContext(ctx))
+	return true
+}
+
+// refuse lets nothing enter any more, and ends the event streams.
+func (t *term) refuse() {
+	t.mu.Lock()
+	t.mu.closed = true
+	t.mu.Unlock()
+	t.api.EndStreams()
+}
+
+// endRequests waits for the requests in progress, and closes the connections of those that take longer than requestGrace. Their
+// handlers may still be running when it returns; they count among the clients.
+func (t *term) endRequests() {
+	t.refuse()
+	defer time.AfterFunc(requestGrace, t.cut).Stop()
+	t.clients.Go(func() {
+		t.requests.Wait()
+		t.cut()
+	})
+	<-t.cutOff.Done()
+}
+
+// close notifies the clients, waits for their connections and requests to end, and closes the data folder. The caller must have called
+// refuse.
+func (t *term) close() error {
+	t.broker.Stop()
+	t.mqtt.Stop()
+	t.conns.Stop()
+	t.requests.Wait()
+	t.clients.Wait()
+	t.conns.Wait() // parked MQTT connections are not among the clients
+	t.mqtt.Wait()
+	t.cut()
+	return t.broker.Close()
+}
