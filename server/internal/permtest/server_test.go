@@ -102,7 +102,7 @@ func startBroker(t *testing.T) *broker {
 func listenEverywhere(settings reflect.Value) {
 	for i := range settings.NumField() {
 		switch field, value := settings.Type().Field(i), settings.Field(i); {
-		case !field.IsExported():
+		case !field.IsExported(), field.Name == "Cluster": // its port is not for clients
 		case value.Kind() == reflect.Struct:
 			listenEverywhere(value)
 		case strings.HasSuffix(field.Name, "Listen"):
