@@ -61,9 +61,12 @@ func (s *State) Parameter(name string) (Parameter, bool) {
 	return Parameter{name, value}, ok
 }
 
+// DefaultClusterName is the cluster's name until somebody sets one.
+const DefaultClusterName = "millrace"
+
 // ClusterName is what the cluster is called.
 func (s *State) ClusterName() string {
-	name := "millrace"
+	name := DefaultClusterName
 	if value, ok := s.parameters[ClusterName]; ok {
 		_ = json.Unmarshal([]byte(value), &name) // it was checked
 	}

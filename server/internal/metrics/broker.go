@@ -77,9 +77,9 @@ func died(cause queue.Cause) func(*scrape) []*dto.Metric {
 
 // brokerMetrics have RabbitMQ's names and labels: its dashboards work unchanged.
 var brokerMetrics = []metric{
-	{heading{"", "rabbitmq_identity_info", "The broker and its cluster of one; RabbitMQ's dashboards join everything with it.", gauge}, func(s *scrape) []*dto.Metric {
-		return []*dto.Metric{series(1, "rabbitmq_node", broker.NodeName, "rabbitmq_cluster", s.cluster,
-			"rabbitmq_cluster_permanent_id", s.cluster, "rabbitmq_endpoint", s.endpoint)}
+	{heading{"", "rabbitmq_identity_info", "The node and its cluster; RabbitMQ's dashboards join everything with it.", gauge}, func(s *scrape) []*dto.Metric {
+		return []*dto.Metric{series(1, "rabbitmq_node", s.nodeName, "rabbitmq_cluster", s.cluster,
+			"rabbitmq_cluster_permanent_id", s.clusterID, "rabbitmq_endpoint", s.endpoint)}
 	}},
 	{heading{"", "rabbitmq_build_info", "Versions. rabbitmq_version is whose behaviour tools may expect.", gauge}, func(s *scrape) []*dto.Metric {
 		return []*dto.Metric{series(1, "rabbitmq_version", monitor.RabbitMQVersion, "product_name", "Millrace", "product_version", s.version,
@@ -177,5 +177,5 @@ var brokerMetrics = []metric{
 	{heading{"", "rabbitmq_alarms_file_descriptor_limit", "1 while no file descriptor is left.", gauge}, number(func(s *scrape) float64 {
 		return truth(s.node.FileLimit > 0 && s.node.Files >= s.node.FileLimit)
 	})},
-	{heading{"", "rabbitmq_unreachable_cluster_peers_count", "0: there are no other nodes.", gauge}, number(func(*scrape) float64 { return 0 })},
+	{heading{"", "rabbitmq_unreachable_cluster_peers_count", "Other members of the cluster that do not answer.", gauge}, number(unreachablePeers)},
 }

@@ -8,7 +8,9 @@
 //
 // [Handler.ServeScope] serves the same pages to a tenant: they have only its objects and their sums.
 //
-// The tables in broker.go, log.go and objects.go define the metrics. A page is written one metric at a time, so memory
+// In a cluster, only the leader has a broker. [NewNode] serves the pages of the other nodes.
+//
+// The tables in broker.go, cluster.go, log.go and objects.go define the metrics. A page is written one metric at a time, so memory
 // use grows with the number of objects but not with the metrics per object. Counters are updated where events happen and
 // all other values are read during a scrape. The package has no goroutine and does no work between scrapes.
 //

@@ -21,6 +21,7 @@ import (
 type Config struct {
 	Broker  *broker.Broker
 	Monitor *monitor.Monitor
+	Cluster monitor.Cluster // nil on a single node
 	Version string
 	// MQTT looks at what is there for its clients.
 	MQTT func() MQTT
@@ -31,6 +32,8 @@ type Handler struct {
 	Config
 	process prometheus.Gatherer // of the Go runtime and the process
 	turns   chan struct{}       // as many as scrapes may run at once
+
+	clusterName func() string
 }
 
 const (
@@ -46,7 +49,8 @@ const (
 func New(cfg Config) *Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return &Handler{Config: cfg, process: r, turns: make(chan struct{}, atOnce)}
+	name := func() string { return cfg.Broker.Access().ClusterName() }
+	return &Handler{Config: cfg, process: r, turns: make(chan struct{}, atOnce), clusterName: name}
 }
 
 // ServeHTTP writes a page about the whole broker.

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
@@ -16,6 +17,9 @@ type scrape struct {
 	endpoint   string // as RabbitMQ names the page
 	version    string
 	cluster    string // its name
+	clusterID  string
+	nodeName   string
+	status     *cluster.Status // nil on a single node
 	uptime     time.Duration
 	queues     monitor.Survey
 	counts     broker.Counts

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
@@ -26,9 +27,20 @@ var scopedMetrics = []string{
 	"rabbitmq_queue_consumers",
 }
 
+// identify returns a scrape that has only the names of the node and its cluster, and the cluster's status.
+func (v view) identify(endpoint string) *scrape {
+	name := v.clusterName()
+	s := &scrape{endpoint: endpoint, version: v.Version, cluster: name, clusterID: name, nodeName: broker.NodeName}
+	if v.Cluster != nil {
+		s.status = new(v.Cluster.Status())
+		s.clusterID, s.nodeName = s.status.Cluster, monitor.NodePrefix+s.status.Node
+	}
+	return s
+}
+
 func (v view) look(endpoint string) *scrape {
-	s := &scrape{endpoint: endpoint, version: v.Version, cluster: v.Broker.Access().ClusterName(), queues: v.Monitor.Survey(v.scope.VHost, notable)}
-	s.memory = v.Monitor.Memory(v.scope.VHost)
+	s := v.identify(endpoint)
+	s.queues, s.memory = v.Monitor.Survey(v.scope.VHost, notable), v.Monitor.Memory(v.scope.VHost)
 	if !v.whole() {
 		for _, c := range v.connections() {
 			s.node.Connections++
@@ -39,6 +51,9 @@ func (v view) look(endpoint string) *scrape {
 	s.uptime, s.node, s.log, s.mqtt = v.Monitor.Uptime(), v.Monitor.Node(), v.Monitor.Log(), v.MQTT()
 	s.churn, s.history, s.logins = v.Broker.Churn(), v.Broker.HistoryCounts(), v.Broker.LoginCounts()
 	s.counts, s.publishers = v.Broker.Counts()
+	if v.Cluster != nil {
+		s.uptime = monitor.ProcessUptime()
+	}
 	return s
 }
 
@@ -56,6 +71,10 @@ func (v view) sums(p *page, all []metric, s *scrape, selected selection) {
 
 // totals is /metrics.
 func (v view) totals(p *page) {
+	if v.Broker == nil {
+		v.withoutBroker(p, "aggregated", nil)
+		return
+	}
 	s := v.look("aggregated")
 	all := func(m *heading) (string, bool) { return m.name, true }
 	v.sums(p, brokerMetrics, s, all)
@@ -63,11 +82,16 @@ func (v view) totals(p *page) {
 	v.sums(p, mqttMetrics, s, all)
 	p.metrics(memoryMetrics, s, all)
 	objects(p, queueColumns, isNotable, func() []observed { return v.observe(s.queues.Notable) }, queueLabels)
+	v.cluster(p, s)
 	v.runtime(p)
 }
 
 // perObject is /metrics/per-object: all that /metrics has, but of each object where there are numbers of its own.
 func (v view) perObject(p *page) {
+	if v.Broker == nil {
+		v.withoutBroker(p, "per-object", nil)
+		return
+	}
 	s := v.look("per-object")
 	single := make(map[string]bool)
 	each := func(m *heading) (string, bool) {
@@ -79,6 +103,7 @@ func (v view) perObject(p *page) {
 	v.sums(p, logMetrics, s, each)
 	v.sums(p, mqttMetrics, s, each)
 	p.metrics(memoryMetrics, s, each)
+	v.cluster(p, s)
 	v.runtime(p)
 }
 
@@ -97,6 +122,10 @@ func (v view) detailed(query url.Values) (write func(*page), err error) {
 	}
 	selected, vhosts := byGroup(wanted), query["vhost"]
 	return func(p *page) {
+		if v.Broker == nil {
+			v.withoutBroker(p, "detailed", selected)
+			return
+		}
 		s := v.look("detailed")
 		p.metrics(brokerMetrics[:1], s, func(m *heading) (string, bool) { return m.name, true }) // who it is
 		v.sums(p, brokerMetrics, s, selected)
@@ -175,6 +204,13 @@ func (h *Handler) observe(queues []monitor.Depth) []observed {
 		all[i] = observed{queues[i], h.Monitor.LagFrom(queues[i].Oldest)}
 	}
 	return all
+}
+
+// cluster writes the metrics of the cluster, if there is one.
+func (v view) cluster(p *page, s *scrape) {
+	if s.status != nil {
+		v.sums(p, clusterMetrics, s, func(m *heading) (string, bool) { return m.name, true })
+	}
 }
 
 // runtime writes what the Go runtime and the kernel say of the process.

@@ -19,6 +19,7 @@ type Finding struct {
 	Urgent bool   // clients are held up, or soon will be
 	VHost  string // where it is in one
 	Queue  string // where it is about one
+	Node   string // the node of a cluster that it is about
 	// Exchange and Key are those of messages that reached no queue, with UnroutableKeys. The default exchange has no name.
 	Exchange, Key string
 	Text          string // what is the matter
@@ -86,6 +87,11 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	if machine {
 		all = append(all, m.machine(certificates)...)
 	}
+	return UrgentFirst(all)
+}
+
+// UrgentFirst sorts findings in place and returns them.
+func UrgentFirst(all []Finding) []Finding {
 	slices.SortStableFunc(all, func(a, b Finding) int { return cmp.Compare(order(b), order(a)) })
 	return all
 }

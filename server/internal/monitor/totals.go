@@ -122,12 +122,18 @@ type Node struct {
 func (m *Monitor) Node() Node {
 	n := Node{Figures: m.broker.Alarms().Figures(), Alarms: m.broker.Alarms().Active(), DataFolder: m.broker.Folder()}
 	n.Connections, n.Channels = m.broker.CountConnected()
-	if entries, err := os.ReadDir("/proc/self/fd"); err == nil {
-		n.Files = len(entries)
-	}
-	var limit syscall.Rlimit
-	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil {
-		n.FileLimit = int(min(limit.Cur, 1<<31))
-	}
+	n.Files, n.FileLimit = OpenFiles()
 	return n
+}
+
+// OpenFiles returns how many file descriptors the process has open, and how many it may open. An unknown number is 0.
+func OpenFiles() (open, limit int) {
+	if entries, err := os.ReadDir("/proc/self/fd"); err == nil {
+		open = len(entries)
+	}
+	var l syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l) == nil {
+		limit = int(min(l.Cur, 1<<31))
+	}
+	return open, limit
 }

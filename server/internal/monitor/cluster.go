@@ -1,0 +1,115 @@
+package monitor
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/cluster"
+)
+
+// Cluster is the part of a [cluster.Node] that views read.
+type Cluster interface {
+	Status() cluster.Status
+}
+
+// NodePrefix turns the name of a cluster's node into the name that RabbitMQ's tools expect.
+const NodePrefix = "millrace@"
+
+// The kinds of findings about a cluster.
+const (
+	NoRedundancy   = "no-redundancy"
+	NodeDown       = "node-down"
+	NodeLagging    = "node-lagging"
+	NodeDiskFull   = "node-disk-full"
+	SettingsDiffer = "settings-differ"
+	VersionsDiffer = "versions-differ"
+)
+
+var processStart = time.Now()
+
+// ProcessUptime is how long the process has been running. A node of a cluster opens a new broker each time it becomes the leader.
+func ProcessUptime() time.Duration { return time.Since(processStart) }
+
+// Peers returns one entry for each name in a status. While an emptied node replaces its former self, it keeps the one that answers.
+func Peers(s *cluster.Status) []cluster.MemberStatus {
+	var all []cluster.MemberStatus
+	for _, m := range s.Members {
+		switch last := len(all) - 1; {
+		case last < 0 || all[last].Name != m.Name:
+			all = append(all, m)
+		case m.Up:
+			all[last] = m
+		}
+	}
+	return all
+}
+
+// Self returns the entry of the node that reported a status, or the zero value.
+func Self(s *cluster.Status) cluster.MemberStatus {
+	for _, m := range Peers(s) {
+		if m.Name == s.Node {
+			return m
+		}
+	}
+	return cluster.MemberStatus{}
+}
+
+// ClusterFindings returns what needs attention in a leader's status.
+func ClusterFindings(s *cluster.Status) []Finding {
+	var found []Finding
+	if s.MayFail == 0 {
+		found = append(found, Finding{
+			Kind: NoRedundancy, Urgent: true, Text: "no node may fail: the cluster stops if it loses one more",
+			Advice: "do not restart a node until three are up and have caught up; see 'millrace cluster status'",
+		})
+	}
+	version := Self(s).Version
+	for _, m := range Peers(s) {
+		if f, ok := memberFinding(&m); ok {
+			found = append(found, f)
+		}
+		if !m.Up {
+			continue // it may return with other settings
+		}
+		if len(m.Differs) > 0 {
+			found = append(found, Finding{
+				Kind: SettingsDiffer, Node: m.Name, Text: fmt.Sprintf("node %s differs from the leader in %s", m.Name, strings.Join(m.Differs, ", ")),
+				Advice: "give all nodes the same settings, or a change of leader changes how the broker behaves",
+			})
+		}
+		if m.Version != "" && version != "" && m.Version != version {
+			found = append(found, Finding{
+				Kind: VersionsDiffer, Node: m.Name, Text: fmt.Sprintf("node %s runs version %s, and the leader runs %s", m.Name, m.Version, version),
+				Advice: "finish the upgrade, one node at a time",
+			})
+		}
+	}
+	return found
+}
+
+// memberFinding says why a node does not keep up with the leader.
+func memberFinding(m *cluster.MemberStatus) (Finding, bool) {
+	const catchUp = "wait for it to catch up; if it does not, check its disk and network"
+	f := Finding{Node: m.Name}
+	switch {
+	case m.Role == cluster.RoleLeader: // its disk has a finding of its own
+		return f, false
+	case m.Role == cluster.RoleJoining:
+		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s has not joined the cluster", m.Name)
+		f.Advice = "start it with an empty data folder; if it runs, its log says why it cannot join"
+	case !m.Up:
+		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s does not answer", m.Name)
+		f.Advice = "start it, or check the network; if its disk is lost, start it with an empty data folder"
+	case m.DiskFull:
+		f.Kind, f.Text = NodeDiskFull, fmt.Sprintf("node %s has only %d MB free, and stores no more records", m.Name, m.DiskFree/1e6)
+		f.Advice = "make room on its disk, or start it with an empty data folder on a larger one"
+	case m.Receiving:
+		f.Kind, f.Text, f.Advice = NodeLagging, fmt.Sprintf("node %s is receiving a copy of the data folder", m.Name), catchUp
+	case !m.CaughtUp:
+		f.Kind, f.Text, f.Advice = NodeLagging, fmt.Sprintf("node %s is behind the leader by %d records", m.Name, m.Lag), catchUp
+	default:
+		return f, false
+	}
+	return f, true
+}
