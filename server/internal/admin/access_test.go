@@ -31,9 +31,9 @@ func needs(method, path string) string {
 		return "policymaker"
 	case strings.HasPrefix(path, "/api/log/"), strings.HasPrefix(path, "/api/replay/"), strings.HasPrefix(path, "/api/undo/"), strings.HasPrefix(path, "/api/rescue/"): // messages of all virtual hosts
 		return "administrator"
-	case path == "/api/digest":
+	case path == "/api/digest", strings.HasPrefix(path, "/api/cluster/"):
 		return "administrator"
-	case strings.HasPrefix(path, "/api/nodes"), strings.HasPrefix(path, "/api/auth/attempts"), strings.HasPrefix(path, "/api/shovels"), strings.HasPrefix(path, "/api/federation-links"):
+	case path == "/api/cluster", strings.HasPrefix(path, "/api/nodes"), strings.HasPrefix(path, "/api/auth/attempts"), strings.HasPrefix(path, "/api/shovels"), strings.HasPrefix(path, "/api/federation-links"):
 		return "monitoring"
 	case strings.HasPrefix(path, "/api/users"), strings.HasPrefix(path, "/api/permissions"), strings.HasPrefix(path, "/api/topic-permissions"),
 		strings.HasPrefix(path, "/api/user-limits"), strings.HasPrefix(path, "/api/definitions"), strings.HasPrefix(path, "/api/all-configuration"),

@@ -105,7 +105,7 @@ func (r *request) run(e *route) (v any, err error) {
 			return err
 		}
 		switch answer := v.(type) {
-		case done, page, *failure, list:
+		case done, page, *failure, list, transfer:
 		case selection:
 			v, err = answer.selectFor(r)
 		default:
@@ -153,6 +153,8 @@ func (a *API) answer(w http.ResponseWriter, r *request, v any, err error) {
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("Content-Length", strconv.Itoa(len(v)))
 		_, _ = w.Write(v)
+	case transfer:
+		v.start(w, r)
 	case list:
 		a.writeList(w, r, v)
 	}

@@ -28,6 +28,10 @@ type Config struct {
 	Monitor *monitor.Monitor
 	MQTT    *mqtt.Server // nil has no sessions
 	Metrics Metrics      // nil serves none
+	Cluster Cluster      // nil on a single node
+	// SessionKeys returns the secrets from which the keys of the console's cookies are derived, so that all nodes of a cluster accept
+	// them. The first secret makes new cookies. If it is nil, a random key is used, and sessions end with the API.
+	SessionKeys func() [][]byte
 	// Admitted, if not nil, is called when a request's user has logged in and its memory is counted. The result is called when that ends.
 	Admitted func(*http.Request) (ended func())
 	// Listeners and Certificates are those that clients come to.
@@ -48,6 +52,7 @@ type Listener struct {
 // API serves the management API. Safe for concurrent use.
 type API struct {
 	Config
+	users    users
 	routes   []route
 	origins  *http.CrossOriginProtection
 	sessions sessions
@@ -61,10 +66,20 @@ type API struct {
 	endStreams context.CancelFunc
 }
 
-// New makes an API.
-func New(cfg Config) *API {
-	a := &API{Config: cfg, routes: routes(), origins: http.NewCrossOriginProtection(), sessions: newSessions(), logTools: make(chan struct{}, mostLogTools)}
-	a.memory, a.logins = newMemory(cfg.Broker.Alarms().MemoryLimit), make(chan struct{}, maxLogins)
+// users checks logins, and delays them after failures. A broker does that, or a node that has none.
+type users interface {
+	Login(with access.Credentials, loopback bool) (access.Login, error)
+	LoginWait(peer string) time.Duration
+	LoginEnded(peer string, succeeded bool)
+}
+
+// New returns the API of a broker.
+func New(cfg Config) *API { return newAPI(cfg, cfg.Broker, cfg.Broker.Alarms().MemoryLimit) }
+
+// newAPI also serves [NodeAPI], whose Config has no Broker.
+func newAPI(cfg Config, u users, memoryLimit func() int64) *API {
+	a := &API{Config: cfg, users: u, routes: routes(), origins: http.NewCrossOriginProtection(), sessions: newSessions(cfg.SessionKeys)}
+	a.memory, a.logins, a.logTools = newMemory(memoryLimit), make(chan struct{}, maxLogins), make(chan struct{}, mostLogTools)
 	a.streams, a.endStreams = context.WithCancel(context.Background())
 	return a
 }
@@ -81,8 +96,9 @@ type request struct {
 	ranges map[string]monitor.Range // for which the request wants samples, by the group of numbers
 	// entered caches mayEnter: a list may ask for each of 100,000 queues.
 	entered map[string]bool
+	view    *clusterView // caches cluster
 
-	rights   *rights // nil for the operator
+	rights   *rights // nil for the operator, and without a broker
 	memory   *claim  // nil for the operator
 	live     bool    // the answer goes into an event stream
 	bodyRead bool
@@ -106,16 +122,26 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 		return
 	}
-	before := a.Broker.Access()
+	var before *access.State
+	if a.Broker != nil {
+		before = a.Broker.Access()
+	}
 	user, err := a.logIn(r, with, inSession)
+	if errors.Is(err, errNoUsers) {
+		reply(w, errNoUsers)
+		return
+	}
 	if err != nil || inSession && user.Identity() != owner {
 		askForLogin(w, r)
 		reply(w, &failure{http.StatusUnauthorized, "not_authorized", "Login failed"})
 		return
 	}
-	rights, ctx, stop := a.watchRights(r, with, user, before)
-	defer stop()
-	asked := &request{Request: r.WithContext(ctx), api: a, user: user, client: clientOf(r), rights: rights}
+	asked := &request{Request: r, api: a, user: user, client: clientOf(r)}
+	if a.Broker != nil { // without one, no request lasts
+		rights, ctx, stop := a.watchRights(r, with, user, before)
+		defer stop()
+		asked.Request, asked.rights = r.WithContext(ctx), rights
+	}
 	a.admit(w, asked)
 	if r.ContentLength != 0 && !asked.bodyRead {
 		discardBody(w, r)
@@ -152,9 +178,12 @@ func (a *API) logIn(r *http.Request, with access.Credentials, inSession bool) (a
 	case <-r.Context().Done():
 		return access.Login{}, r.Context().Err()
 	}
-	user, err := a.Broker.Login(with, client.Loopback)
+	user, err := a.users.Login(with, client.Loopback)
+	if errors.Is(err, errNoUsers) {
+		return user, err
+	}
 	if !inSession {
-		a.Broker.LoginEnded(client.Peer, err == nil)
+		a.users.LoginEnded(client.Peer, err == nil)
 	}
 	if err != nil {
 		a.Logger.Warn("HTTP login refused", "peer", client.Peer, "error", err)
@@ -164,7 +193,7 @@ func (a *API) logIn(r *http.Request, with access.Credentials, inSession bool) (a
 
 // awaitLogin waits before a login is looked at, if others from its address have failed; false says that the client has gone.
 func (a *API) awaitLogin(ctx context.Context, peer string) bool {
-	wait := a.Broker.LoginWait(peer)
+	wait := a.users.LoginWait(peer)
 	if wait == 0 {
 		return true
 	}
@@ -257,6 +286,8 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 		return
 	}
 	switch {
+	case allowed == nil && a.Broker == nil:
+		reply(w, r.noLeader())
 	case allowed == nil:
 		reply(w, notFound)
 	case method == http.MethodOptions:
@@ -317,8 +348,8 @@ func (r *request) check(n need) *failure {
 	case n == policymaker && !u.MaySetPolicies():
 		return refuse("Not policy maker user") // no words of RabbitMQ's are known
 	}
-	if node, ok := r.names["node"]; ok && node != nodeName {
-		return notFound
+	if node, ok := r.names["node"]; ok && r.path != nodePath && r.path != memberPath && node != r.nodeName() {
+		return notFound // only those two endpoints know other nodes
 	}
 	vhost, ok := r.names["vhost"]
 	if !ok || n == administrator {

@@ -69,7 +69,7 @@ var connectionColumns = columns[monitor.Connection]{
 		}
 		return absent{}
 	},
-	"node":                      func(*request, *monitor.Connection) any { return nodeName },
+	"node":                      func(r *request, _ *monitor.Connection) any { return r.nodeName() },
 	"vhost":                     func(_ *request, c *monitor.Connection) any { return c.VHost },
 	"user":                      func(_ *request, c *monitor.Connection) any { return c.User },
 	"user_who_performed_action": func(_ *request, c *monitor.Connection) any { return c.User },
@@ -188,7 +188,7 @@ func closeConnections(r *request) (any, error) {
 var channelColumns = columns[monitor.Channel]{
 	"name":               func(_ *request, c *monitor.Channel) any { return c.Name() },
 	"number":             func(_ *request, c *monitor.Channel) any { return c.Number },
-	"node":               func(*request, *monitor.Channel) any { return nodeName },
+	"node":               func(r *request, _ *monitor.Channel) any { return r.nodeName() },
 	"vhost":              func(_ *request, c *monitor.Channel) any { return c.Of.VHost },
 	"user":               func(_ *request, c *monitor.Channel) any { return c.Of.User },
 	"connection_details": func(_ *request, c *monitor.Channel) any { return connectionDetails(c.Of) },
@@ -256,10 +256,10 @@ func showChannel(r *request) (any, error) {
 var consumerColumns = columns[monitor.Consumer]{
 	"consumer_tag": func(_ *request, c *monitor.Consumer) any { return c.Tag },
 	"queue":        func(_ *request, c *monitor.Consumer) any { return object{"name": c.Queue, "vhost": c.Of.Of.VHost} },
-	"channel_details": func(_ *request, c *monitor.Consumer) any {
+	"channel_details": func(r *request, c *monitor.Consumer) any {
 		host, port := peerOf(c.Of.Of)
 		return object{
-			"name": c.Of.Name(), "number": c.Of.Number, "connection_name": c.Of.Of.Name, "node": nodeName,
+			"name": c.Of.Name(), "number": c.Of.Number, "connection_name": c.Of.Of.Name, "node": r.nodeName(),
 			"peer_host": host, "peer_port": port, "user": c.Of.Of.User,
 		}
 	},

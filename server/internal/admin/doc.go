@@ -9,6 +9,9 @@
 //	http.Serve(listener, api)          // requires a login
 //	http.Serve(socket, api.Operator()) // full access for anyone who can open the socket
 //
+// In a cluster only the leader has a broker, and so an [API]. The other nodes relay most requests to it, and answer the rest with a
+// [NodeAPI]. A transfer of leadership outlives the API that authorized it: see [Defer].
+//
 // For the web console, session.go handles logins, live.go streams updates and log.go reads the log.
 //
 // Objects are JSON with RabbitMQ's field names. A response without a body has status 201 if it created something,

@@ -22,6 +22,7 @@ type fixture struct {
 	testing.TB
 	broker  *broker.Broker
 	api     *admin.API
+	handler http.Handler // answers ask
 	log     strings.Builder
 	user    string // who asks; the password is the same
 	peer    string
@@ -53,6 +54,7 @@ func newFixtureWith(t testing.TB, cfg broker.Config) *fixture {
 		Listeners:    func() []admin.Listener { return []admin.Listener{{Protocol: "amqp", Address: port}} },
 		Certificates: func() []monitor.Certificate { return nil },
 	})
+	f.handler = f.api
 	return f
 }
 
@@ -84,7 +86,7 @@ func (f *fixture) ask(method, path, body string) *httptest.ResponseRecorder {
 		r.Header.Set(name, value)
 	}
 	w := httptest.NewRecorder()
-	f.api.ServeHTTP(w, r)
+	f.handler.ServeHTTP(w, r)
 	return w
 }
 

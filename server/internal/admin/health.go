@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 func checkFine(*request) (any, error) { return object{"status": "ok"}, nil }
@@ -17,21 +18,53 @@ func unhealthy(reason string, more object) (any, error) {
 	return &failure{http.StatusServiceUnavailable, "", more}, nil
 }
 
+// localAlarms lists the alarms of the node that answers. Without a broker, only its disk can raise one.
+func (r *request) localAlarms() (all []object) {
+	var active alarm.Set
+	if r.api.Broker != nil {
+		active = r.api.Broker.Alarms().Active()
+	} else if monitor.Self(&r.cluster().Status).DiskFull {
+		active = alarm.Disk
+	}
+	if active&alarm.Memory != 0 {
+		all = append(all, object{"node": r.nodeName(), "resource": "memory"})
+	}
+	if active&alarm.Disk != 0 {
+		all = append(all, object{"node": r.nodeName(), "resource": "disk"})
+	}
+	return all
+}
+
+func checkLocalAlarms(r *request) (any, error) { return reportAlarms(r, r.localAlarms()) }
+
 func checkAlarms(r *request) (any, error) {
-	active := r.api.Broker.Alarms().Active()
-	var all []object
-	for _, a := range []struct {
-		alarm alarm.Set
-		name  string
-	}{{alarm.Memory, "memory"}, {alarm.Disk, "disk"}} {
-		if active&a.alarm != 0 {
-			all = append(all, object{"node": nodeName, "resource": a.name})
+	all, s := r.localAlarms(), r.cluster()
+	for _, m := range s.joined {
+		if m.Name != s.Node && m.Up && m.DiskFull {
+			all = append(all, object{"node": monitor.NodePrefix + m.Name, "resource": "disk"})
 		}
 	}
+	return reportAlarms(r, all)
+}
+
+func reportAlarms(r *request, all []object) (any, error) {
 	if len(all) > 0 {
 		return unhealthy("There are alarms in effect in the cluster", object{"alarms": all})
 	}
 	return checkFine(r)
+}
+
+// checkReady agrees with the probe /health/ready.
+func checkReady(r *request) (any, error) {
+	s := r.cluster()
+	if s.Ready {
+		return checkFine(r)
+	}
+	reason := "this node is not ready"
+	if s.Waiting != "" && r.user.MayMonitor() {
+		reason += ": " + s.Waiting
+	}
+	return unhealthy(reason, object{})
 }
 
 func checkPort(r *request) (any, error) {
@@ -94,7 +127,7 @@ func checkCertificates(r *request) (any, error) {
 	var expired []object
 	for _, c := range r.api.Certificates() {
 		if c.Ends.Before(until) {
-			expired = append(expired, object{"node": nodeName, "subject": c.Subject, "certfile_expires_on": []string{c.Ends.UTC().Format("2006-01-02 15:04:05")}})
+			expired = append(expired, object{"node": r.nodeName(), "subject": c.Subject, "certfile_expires_on": []string{c.Ends.UTC().Format("2006-01-02 15:04:05")}})
 		}
 	}
 	if len(expired) > 0 {
@@ -103,11 +136,21 @@ func checkCertificates(r *request) (any, error) {
 	return checkFine(r)
 }
 
-func checkSingleNode(*request) (any, error) {
-	return object{"status": "ok", "reason": "single node cluster"}, nil
+// checkQuorumCritical agrees with the probe /health/may-stop. All queues share one majority, so it lists none.
+func checkQuorumCritical(r *request) (any, error) {
+	switch {
+	case r.api.Cluster == nil:
+		return object{"status": "ok", "reason": "single node cluster"}, nil
+	case r.cluster().MayStop:
+		return checkFine(r)
+	}
+	return unhealthy("The other nodes are not a majority that has caught up: all queues would lose their quorum if this node is shut down", object{"queues": []object{}})
 }
 
 func checkConnectionLimit(r *request) (any, error) {
+	if r.api.Broker == nil { // only a leader counts connections
+		return checkFine(r)
+	}
 	open, limit := r.api.Broker.ConnectionLimit()
 	if limit <= 0 || open < limit {
 		return checkFine(r)

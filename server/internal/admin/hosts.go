@@ -36,7 +36,7 @@ var hostColumns = columns[virtualHost]{
 	"metadata":                func(_ *request, v *virtualHost) any { return metadata(v.VHost) },
 	"tracing":                 func(_ *request, v *virtualHost) any { return v.Tracing },
 	"protected_from_deletion": func(_ *request, v *virtualHost) any { return v.Protected },
-	"cluster_state":           func(*request, *virtualHost) any { return object{nodeName: "running"} },
+	"cluster_state":           func(r *request, _ *virtualHost) any { return r.nodeStates() },
 	"message_stats":           func(r *request, v *virtualHost) any { return r.messageStats(v.totals(r)) },
 	"messages":                total("messages"), "messages_details": total("messages_details"),
 	"messages_ready": total("messages_ready"), "messages_ready_details": total("messages_ready_details"),

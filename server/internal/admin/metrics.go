@@ -39,6 +39,9 @@ func metrics(r *request) (any, error) {
 	if r.user.MayMonitor() {
 		return metricsPage{}, nil
 	}
+	if r.api.Broker == nil { // so there are no objects to select
+		return metricsPage{&monitor.Scope{}}, r.memory.reserve(pageCost)
+	}
 	var objects int64
 	for _, h := range r.api.Broker.Hosts() {
 		if r.mayEnter(h.Name) {

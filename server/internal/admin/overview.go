@@ -3,22 +3,17 @@ package admin
 import (
 	"fmt"
 	"net"
-	"os"
 	"runtime"
 	"strconv"
 	"strings"
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
-const (
-	nodeName        = broker.NodeName
-	rabbitmqVersion = monitor.RabbitMQVersion
-)
+const rabbitmqVersion = monitor.RabbitMQVersion
 
 func whoami(r *request) (any, error) {
 	return object{"name": r.user.Name, "tags": listOf(r.user.Tags)}, nil
@@ -68,7 +63,7 @@ func overview(r *request) (any, error) {
 		"cluster_name": r.api.Broker.Access().ClusterName(), "erlang_version": "0", "erlang_full_version": "none; " + runtime.Version(), "rates_mode": "basic",
 		"sample_retention_policies": object{"global": []int{}, "basic": []int{}, "detailed": []int{}},
 		"exchange_types":            exchangeTypes(), "message_stats": r.messageStats(&t), "queue_totals": r.queueTotals(lengths, &t),
-		"statistics_db_event_queue": 0, "node": nodeName, "disable_stats": false, "enable_queue_totals": false,
+		"statistics_db_event_queue": 0, "node": r.nodeName(), "disable_stats": false, "enable_queue_totals": false,
 		"is_op_policy_updating_enabled": true,
 	}
 	connections, channels := r.api.Broker.CountConnected()
@@ -87,6 +82,10 @@ func overview(r *request) (any, error) {
 	if r.user.MayMonitor() {
 		o["churn_rates"] = churnRates(r.api.Broker.Churn())
 		o["listeners"], o["contexts"] = r.listeners()
+		if r.api.Cluster != nil {
+			s := r.cluster()
+			o["millrace_cluster"] = object{"leader": s.Node, "nodes": len(s.members), "running": len(s.online), "may_fail": s.MayFail}
+		}
 	}
 	return o, nil
 }
@@ -110,58 +109,31 @@ func (r *request) listeners() (listeners, contexts []object) {
 		n, _ := strconv.Atoi(port)
 		secure := l.Protocol == "amqp/ssl" || l.Protocol == "https"
 		listeners = append(listeners, object{
-			"node": nodeName, "protocol": l.Protocol, "ip_address": host, "port": n, "tls": secure, "socket_opts": object{},
+			"node": r.nodeName(), "protocol": l.Protocol, "ip_address": host, "port": n, "tls": secure, "socket_opts": object{},
 		})
 		if l.Protocol == "http" || l.Protocol == "https" {
 			contexts = append(contexts, object{
-				"node": nodeName, "description": "RabbitMQ Management", "path": "/", "ip": host, "port": port, "protocol": l.Protocol, "ssl_opts": []object{},
+				"node": r.nodeName(), "description": "RabbitMQ Management", "path": "/", "ip": host, "port": port, "protocol": l.Protocol, "ssl_opts": []object{},
 			})
 		}
 	}
 	return listeners, contexts
 }
 
-func nodes(r *request) (any, error) { return []object{r.node()}, nil }
-
-func node(r *request) (any, error) { return r.node(), nil }
-
-func nodeMemory(r *request) (any, error) {
-	n := r.api.Monitor.Node()
-	return object{"memory": object{"total": object{"rss": n.Memory, "allocated": n.Memory, "erlang": 0}, "strategy": "allocated"}}, nil
-}
-
-func (r *request) node() object {
-	n := r.api.Monitor.Node()
-	state := r.api.Broker.Access()
-	users := 0
-	for range state.Users() {
-		users++
-	}
-	_, contexts := r.listeners()
-	o := object{
-		"name": nodeName, "type": "disc", "running": true, "being_drained": false, "os_pid": strconv.Itoa(os.Getpid()),
-		"mem_used": n.Memory, "mem_limit": n.MemoryLimit, "mem_alarm": n.Alarms&alarm.Memory != 0, "mem_calculation_strategy": "allocated",
-		"disk_free": n.DiskFree, "disk_free_limit": n.DiskFreeLimit, "disk_free_alarm": n.Alarms&alarm.Disk != 0,
-		"fd_used": n.Files, "fd_total": n.FileLimit, "sockets_used": n.Connections, "sockets_total": n.FileLimit,
-		"proc_used": runtime.NumGoroutine(), "proc_total": 1_048_576, "uptime": r.api.Monitor.Uptime().Milliseconds(), "run_queue": 0,
-		"processors": runtime.NumCPU(), "rates_mode": "basic", "partitions": []string{}, "exchange_types": exchangeTypes(),
-		"auth_mechanisms": []object{}, "applications": []object{{"name": "millrace", "description": "Millrace", "version": r.api.Version}},
-		"contexts": contexts, "log_files": []string{"<stderr>"}, "db_dir": n.DataFolder, "config_files": []string{}, "enabled_plugins": []string{"rabbitmq_management"},
-		"net_ticktime": 60, "cluster_links": []object{}, "metrics_gc_queue_length": object{}, "millrace_users": users,
-	}
-	if left, ok := r.api.Monitor.DiskLeft(n); ok {
-		o["millrace_disk_full_in_seconds"] = int(left.Seconds())
-	}
-	return o
-}
-
 // attention is Millrace's own: what an operator should look at.
 func attention(r *request) (any, error) {
+	found := r.api.Monitor.Attention(r.Context(), r.maySee, r.user.MayMonitor(), r.api.Certificates())
+	if r.api.Cluster != nil && r.user.MayMonitor() {
+		found = monitor.UrgentFirst(append(monitor.ClusterFindings(&r.cluster().Status), found...))
+	}
 	all := []object{}
-	for _, f := range r.api.Monitor.Attention(r.Context(), r.maySee, r.user.MayMonitor(), r.api.Certificates()) {
+	for _, f := range found {
 		o := object{"kind": f.Kind, "urgent": f.Urgent, "text": f.Text, "advice": f.Advice}
 		if f.VHost != "" {
 			o["vhost"] = f.VHost
+		}
+		if f.Node != "" {
+			o["node"] = f.Node
 		}
 		if f.Queue != "" {
 			o["queue"] = f.Queue

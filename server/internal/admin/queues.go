@@ -29,7 +29,7 @@ var queueColumns = columns[monitor.Queue]{
 	"auto_delete": func(_ *request, q *monitor.Queue) any { return q.AutoDelete },
 	"exclusive":   func(_ *request, q *monitor.Queue) any { return q.Exclusive },
 	"arguments":   func(_ *request, q *monitor.Queue) any { return plainTable(q.Arguments) },
-	"node":        func(*request, *monitor.Queue) any { return nodeName },
+	"node":        func(r *request, _ *monitor.Queue) any { return r.nodeName() },
 	"state": func(_ *request, q *monitor.Queue) any {
 		if q.Paused {
 			return "paused"
@@ -77,9 +77,9 @@ var queueColumns = columns[monitor.Queue]{
 	"backing_queue_status": func(*request, *monitor.Queue) any { return object{} },
 	"garbage_collection":   func(*request, *monitor.Queue) any { return object{} },
 	"reductions":           func(*request, *monitor.Queue) any { return 0 },
-	"leader":               func(_ *request, q *monitor.Queue) any { return ofQuorum(q, nodeName) },
-	"members":              func(_ *request, q *monitor.Queue) any { return ofQuorum(q, []string{nodeName}) },
-	"online":               func(_ *request, q *monitor.Queue) any { return ofQuorum(q, []string{nodeName}) },
+	"leader":               func(r *request, q *monitor.Queue) any { return ofQuorum(q, r.nodeName()) },
+	"members":              func(r *request, q *monitor.Queue) any { return ofQuorum(q, r.cluster().members) },
+	"online":               func(r *request, q *monitor.Queue) any { return ofQuorum(q, r.cluster().online) },
 	"owner_pid_details": func(_ *request, q *monitor.Queue) any {
 		c, ok := q.OwnedBy()
 		if !ok {

@@ -3,9 +3,12 @@ package admin
 import (
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/hkdf"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"time"
@@ -23,10 +26,10 @@ const (
 	maxCookie = 4000
 )
 
-// sessions are kept by the browsers, not here: a cookie holds name and password, encrypted with a key that only this process knows.
-// Each request is a login like any other, so a changed password or a deleted user ends a session at once, and so does a restart. A session
-// never passes to another user with the same name and password.
-type sessions struct{ seal cipher.AEAD }
+// sessions are kept by the browsers, not here: a cookie holds name and password, encrypted with a key that only this process knows, or
+// only the nodes of its cluster. Each request is a login like any other, so a changed password or a deleted user ends a session at once.
+// So does the restart of a single node. A session never passes to another user with the same name and password.
+type sessions struct{ secrets func() [][]byte }
 
 // session is what the cookie holds.
 type session struct {
@@ -36,18 +39,39 @@ type session struct {
 	User     access.Identity `json:"user"`
 }
 
-func newSessions() sessions {
-	key := make([]byte, 32)
-	_, _ = rand.Read(key) // never fails
+func newSessions(secrets func() [][]byte) sessions {
+	if secrets == nil {
+		own := [][]byte{[]byte(rand.Text())}
+		secrets = func() [][]byte { return own }
+	}
+	return sessions{secrets}
+}
+
+// sessionCipher derives the cipher for cookies from a secret that may have other uses too.
+func sessionCipher(secret []byte) cipher.AEAD {
+	key, err := hkdf.Key(sha256.New, secret, nil, "millrace console session", 32)
+	if err != nil {
+		panic(err) // the length is valid
+	}
 	block, err := aes.NewCipher(key)
 	if err != nil {
-		panic(err) // the key has the wrong length
+		panic(err)
 	}
 	seal, err := cipher.NewGCMWithRandomNonce(block)
 	if err != nil {
 		panic(err)
 	}
-	return sessions{seal}
+	return seal
+}
+
+// open decrypts a cookie. It tries each secret, because nodes list them in different orders during a rotation.
+func (s sessions) open(sealed []byte) (text []byte, ok bool) {
+	for _, secret := range s.secrets() {
+		if text, err := sessionCipher(secret).Open(nil, nil, sealed, nil); err == nil {
+			return text, true
+		}
+	}
+	return nil, false
 }
 
 // cookieName tells brokers on one machine apart: browsers send a cookie to all ports of a host.
@@ -69,12 +93,9 @@ func (s sessions) read(r *http.Request, into *access.Credentials, user *access.I
 	if err != nil {
 		return false
 	}
-	text, err := s.seal.Open(nil, nil, sealed, nil)
-	if err != nil {
-		return false
-	}
+	text, ok := s.open(sealed)
 	var found session
-	if json.Unmarshal(text, &found) != nil || time.Now().After(found.Ends) {
+	if !ok || json.Unmarshal(text, &found) != nil || time.Now().After(found.Ends) {
 		return false
 	}
 	into.Name, into.Password, *user = found.Name, found.Password, found.User
@@ -86,7 +107,8 @@ func (s sessions) cookie(r *http.Request, of session) *http.Cookie {
 	c := &http.Cookie{Name: cookieName(r), Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: clientOf(r).TLS != nil, MaxAge: -1}
 	if of != (session{}) {
 		text, _ := json.Marshal(of) // strings, a number and a time
-		c.Value, c.MaxAge = base64.RawURLEncoding.EncodeToString(s.seal.Seal(nil, nil, text, nil)), int(sessionLasts/time.Second)
+		sealed := sessionCipher(s.secrets()[0]).Seal(nil, nil, text, nil)
+		c.Value, c.MaxAge = base64.RawURLEncoding.EncodeToString(sealed), int(sessionLasts/time.Second)
 	}
 	return c
 }
@@ -101,6 +123,10 @@ func (a *API) serveSession(w http.ResponseWriter, r *http.Request) {
 		with, _ := credentials(r) // who has sent the form
 		with.Name, with.Password, with.Bearer = asked.Name, asked.Password, false
 		user, err := a.logIn(r, with, false)
+		if errors.Is(err, errNoUsers) {
+			reply(w, errNoUsers)
+			return
+		}
 		if err != nil {
 			reply(w, &failure{http.StatusUnauthorized, "not_authorized", "Login failed"})
 			return

@@ -26,7 +26,7 @@ func (c *cell) fetch(listener, line, body string, authorize func(*http.Request))
 	if response.StatusCode >= 500 {
 		c.t.Errorf("%s: %s %s", line, response.Status, answer)
 	}
-	if response.StatusCode >= 400 {
+	if response.StatusCode >= 400 && !(c.row.effect.conflicts && response.StatusCode == http.StatusConflict) {
 		c.refuse(fmt.Sprintf("%s %.200s", response.Status, answer))
 	}
 	return response

@@ -35,10 +35,13 @@ type effect struct {
 	shows   string // the user receives this text
 	changes bool   // the tenant changes
 	silent  bool   // a user who is refused need not be told
+	// conflicts says that a user who is allowed gets the status 409, because the test's server is a single node.
+	conflicts bool
 }
 
 var (
 	answers         = effect{}
+	needsCluster    = effect{conflicts: true}
 	changes         = effect{changes: true}
 	changesSilently = effect{changes: true, silent: true}
 )

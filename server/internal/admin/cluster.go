@@ -1,0 +1,113 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
+)
+
+// Cluster is the part of a [cluster.Node] that the API uses.
+type Cluster interface {
+	monitor.Cluster
+	Transfer(ctx context.Context, to string) error
+	Remove(ctx context.Context, name string) error
+}
+
+const (
+	nodePath   = "/api/nodes/{node}"
+	memberPath = "/api/cluster/members/{node}"
+
+	// changeTimeout limits the wait for a transfer or a removal.
+	changeTimeout = 15 * time.Second
+)
+
+var errSingleNode = &failure{http.StatusConflict, "single_node", "this broker is a single node: it was started without --cluster-peers"}
+
+// clusterView is a cluster's status with the lists that are derived from it.
+type clusterView struct {
+	cluster.Status
+	joined          []cluster.MemberStatus // one for each name, without the peers that have not joined
+	members, online []string               // their names in RabbitMQ's form
+}
+
+// cluster returns the status of the cluster, or of a single node as a cluster of one. It is read once for each request, since a list
+// may need it for each of 100,000 queues.
+func (r *request) cluster() *clusterView {
+	if r.view != nil {
+		return r.view
+	}
+	v := &clusterView{members: []string{}, online: []string{}}
+	if r.api.Cluster != nil {
+		v.Status = r.api.Cluster.Status()
+	} else {
+		v.Status = r.api.singleNodeStatus()
+	}
+	v.joined = slices.DeleteFunc(monitor.Peers(&v.Status), func(m cluster.MemberStatus) bool { return m.Role == cluster.RoleJoining })
+	for _, m := range v.joined {
+		v.members = append(v.members, monitor.NodePrefix+m.Name)
+		if m.Up {
+			v.online = append(v.online, monitor.NodePrefix+m.Name)
+		}
+	}
+	r.view = v
+	return v
+}
+
+// singleNodeStatus has no cluster id and no term. The node may stop, because no other node depends on it.
+func (a *API) singleNodeStatus() cluster.Status {
+	name, alarms := strings.TrimPrefix(broker.NodeName, monitor.NodePrefix), a.Broker.Alarms()
+	return cluster.Status{
+		Node: name, Role: cluster.RoleLeader, Leader: name, Committed: uint64(a.Broker.Synced()), Ready: true, MayStop: true,
+		Members: []cluster.MemberStatus{{
+			Name: name, Role: cluster.RoleLeader, Up: true, CaughtUp: true, Version: a.Version,
+			DiskFree: alarms.Figures().DiskFree, DiskFull: alarms.Active()&alarm.Disk != 0,
+		}},
+	}
+}
+
+// nodeName is the name of the node that answers, in RabbitMQ's form.
+func (r *request) nodeName() string {
+	if r.api.Cluster == nil {
+		return broker.NodeName
+	}
+	return monitor.NodePrefix + r.cluster().Node
+}
+
+// showCluster adds the process id to the status. The os_pid of /api/nodes is the leader's, and useless on another machine.
+func showCluster(r *request) (any, error) {
+	return struct {
+		cluster.Status
+		PID int `json:"pid"`
+	}{r.cluster().Status, os.Getpid()}, nil
+}
+
+func removeMember(r *request) (any, error) {
+	if r.api.Cluster == nil {
+		return nil, errSingleNode
+	}
+	name := strings.TrimPrefix(r.names["node"], monitor.NodePrefix)
+	r.api.Logger.Info("removal of a node requested", "member", name, "user", r.user.Name)
+	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
+	defer cancel()
+	if err := r.api.Cluster.Remove(ctx, name); err != nil {
+		return nil, changeFailure(err)
+	}
+	return done{}, nil
+}
+
+// changeFailure tells a refusal, which changed nothing, from a failure whose outcome is unknown.
+func changeFailure(err error) *failure {
+	if errors.Is(err, cluster.ErrRefused) {
+		return &failure{http.StatusConflict, "refused", err.Error()}
+	}
+	return &failure{http.StatusServiceUnavailable, "outcome_unknown", err.Error() + "; see the cluster's status before you try again"}
+}

@@ -1,0 +1,108 @@
+package admin
+
+import (
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/access/backoff"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
+)
+
+// NodeConfig describes a node of a cluster for the time in which it has no broker.
+type NodeConfig struct {
+	Cluster Cluster
+	// Access returns the node's own copy of the users. While it returns nil, logins get the status 503.
+	Access func() *access.Control
+	// LoginWait limits the delay after failed logins, like broker.Config.LoginWait.
+	LoginWait time.Duration
+
+	// The rest is as in [Config].
+	SessionKeys  func() [][]byte
+	Metrics      Metrics
+	Admitted     func(*http.Request) (ended func())
+	Listeners    func() []Listener
+	Certificates func() []monitor.Certificate
+	Version      string
+	Logger       *slog.Logger
+}
+
+// NodeAPI is the part of the API that needs no broker: the cluster's status, health checks, metrics and the console's login. It answers
+// other requests with the status 503. It is safe for concurrent use.
+type NodeAPI struct{ api *API }
+
+// NewNodeAPI returns the API of a node. One serves for the life of the process.
+func NewNodeAPI(cfg NodeConfig) *NodeAPI {
+	a := newAPI(Config{
+		Cluster: cfg.Cluster, SessionKeys: cfg.SessionKeys, Metrics: cfg.Metrics, Admitted: cfg.Admitted,
+		Listeners: cfg.Listeners, Certificates: cfg.Certificates, Version: cfg.Version, Logger: cfg.Logger,
+	}, &nodeUsers{control: cfg.Access, failures: backoff.Logins{Longest: cfg.LoginWait}}, func() int64 { return minPool * poolDivisor })
+	a.routes = slices.DeleteFunc(a.routes, func(e route) bool { return !isAboutNode(e.path) && !slices.Contains(leaderFirst, e.path) })
+	return &NodeAPI{a}
+}
+
+// leaderFirst are the endpoints that a node answers only if it has no leader. The leader has the newest users, and only it knows
+// whether publishers are blocked or connections refused.
+var leaderFirst = []string{"/api/whoami", "/api/health/checks/alarms", "/api/health/checks/below-node-connection-limit"}
+
+// isAboutNode reports whether an endpoint describes the node that is asked.
+func isAboutNode(path string) bool {
+	return path == "/api/cluster" || strings.HasPrefix(path, "/api/health") || strings.HasPrefix(path, "/metrics")
+}
+
+// Answers reports whether the node should answer a request itself even if it could relay it to a leader.
+func (n *NodeAPI) Answers(r *http.Request) bool {
+	segments, _ := split(r.URL.EscapedPath()) // a malformed path has none
+	for i := range n.api.routes {
+		if _, ok := n.api.routes[i].match(segments); ok {
+			return !slices.Contains(leaderFirst, n.api.routes[i].path)
+		}
+	}
+	return false
+}
+
+// ServeHTTP answers a request that has a login or a session.
+func (n *NodeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) { n.api.ServeHTTP(w, r) }
+
+// Operator returns the same API without a login, for the owner of the data folder.
+func (n *NodeAPI) Operator() http.Handler { return n.api.Operator() }
+
+// noLeader is the answer to a request that needs a broker.
+func (r *request) noLeader() *failure {
+	s := r.cluster()
+	reason := "this node knows no leader"
+	if s.Leader != "" {
+		reason = "the leader does not serve requests yet, or this node cannot reach it"
+	}
+	if s.Waiting != "" && r.user.MayMonitor() {
+		reason += ": " + s.Waiting
+	}
+	return &failure{http.StatusServiceUnavailable, "no_leader", reason}
+}
+
+var errNoUsers = &failure{http.StatusServiceUnavailable, "no_users", "this node cannot check logins now: it is starting, joining or changing its role"}
+
+// nodeUsers checks logins against a node's own copy of the users.
+type nodeUsers struct {
+	control  func() *access.Control
+	failures backoff.Logins
+}
+
+func (u *nodeUsers) Login(with access.Credentials, loopback bool) (access.Login, error) {
+	control := u.control()
+	if control == nil {
+		return access.Login{}, errNoUsers
+	}
+	return control.Authenticate(with, loopback)
+}
+
+func (u *nodeUsers) LoginWait(peer string) time.Duration {
+	return u.failures.Wait(backoff.AddressOf(peer), time.Now())
+}
+
+func (u *nodeUsers) LoginEnded(peer string, succeeded bool) {
+	u.failures.Ended(backoff.AddressOf(peer), succeeded, time.Now())
+}
