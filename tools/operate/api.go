@@ -150,7 +150,7 @@ func (a *api) do(ctx context.Context, method, path string, in, out any) error {
 	return json.Unmarshal(answer, out)
 }
 
-// node tells of the broker's process.
+// node describes the broker's process. In a cluster that is the leader's.
 func (a *api) node(ctx context.Context) (object, error) {
 	var all []object
 	if err := a.do(ctx, http.MethodGet, path("nodes"), nil, &all); err != nil {

@@ -33,6 +33,7 @@ const (
 	codeData        = 65
 	codeUnavailable = 69
 	codeSoftware    = 70
+	codeTimeout     = 75
 )
 
 // coded is an error with its exit code.
@@ -51,7 +52,7 @@ func failed(code int, format string, args ...any) error {
 type old struct {
 	name, args string // as its help has them
 	now        string // which command it became
-	says       string // before it does anything; %s stands for arguments
+	says       string // printed before it does anything; see banner
 	do         func(*ctl) error
 }
 
@@ -62,11 +63,14 @@ type ctl struct {
 	args  []string
 	flags struct {
 		vhost, formatter, user, applyTo, unit string
+		timeout                               string
 		priority, within                      int
 		quiet, silent, noHeaders              bool
 		ifEmpty, ifUnused, global, minimal    bool
 	}
 	streams command.Streams
+
+	own, leader string // cache nodeNames
 }
 
 // RabbitMQ runs a command of RabbitMQ's and returns its exit code.
@@ -133,7 +137,7 @@ func (c *ctl) declare(f *pflag.FlagSet) {
 		f.Bool(ignored, false, "")
 	}
 	f.StringP("node", "n", "", "")
-	f.StringP("timeout", "t", "", "")
+	f.StringVarP(&c.flags.timeout, "timeout", "t", "", "")
 }
 
 // oldsOf are the commands of a program.
@@ -144,8 +148,12 @@ func oldsOf(program string) []old {
 	return olds
 }
 
-// banner fills in arguments ($1, $2, …) and the virtual host ($p).
+// banner fills in arguments ($1, $2, …), the virtual host ($p), the node that is asked ($n) and its leader ($l).
 func (c *ctl) banner(text string) string {
+	if strings.Contains(text, "$n") || strings.Contains(text, "$l") {
+		own, leader := c.nodeNames()
+		text = strings.NewReplacer("$n", own, "$l", leader).Replace(text)
+	}
 	text = strings.ReplaceAll(text, "$p", c.flags.vhost)
 	for i, arg := range c.args {
 		text = strings.ReplaceAll(text, fmt.Sprint("$", i+1), arg)

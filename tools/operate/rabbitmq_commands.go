@@ -14,7 +14,7 @@ import (
 )
 
 // olds are in the order of the help.
-var olds = slices.Concat(oldAccess, oldObjects, oldSettings, oldNode)
+var olds = slices.Concat(oldAccess, oldObjects, oldSettings, oldNode, oldCluster)
 
 // listing makes a command that lists what the API has at a path; "$p" in it is the virtual host.
 func listing(at string, fields ...string) func(*ctl) error {
@@ -62,7 +62,7 @@ func checking(at, ok string) func(*ctl) error {
 		if ok == "" {
 			return nil
 		}
-		return saying(c.banner(ok))(c)
+		return saying(terminal.Safe(c.banner(ok)))(c)
 	}
 }
 

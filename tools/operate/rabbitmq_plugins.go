@@ -17,14 +17,14 @@ var builtIn = []string{
 
 var oldPlugins = []old{
 	{"list", "[pattern]", "(built in)", "Listing plugins with pattern \".*\" ...", listPlugins},
-	{"enable", "<plugin…>", "(built in)", "Enabling plugins on node millrace@localhost:", enablePlugins},
-	{"disable", "<plugin…>", "(built in)", "Disabling plugins on node millrace@localhost:", instead("what Millrace has of RabbitMQ's plug-ins is built in and stays on")},
+	{"enable", "<plugin…>", "(built in)", "Enabling plugins on node $n:", enablePlugins},
+	{"disable", "<plugin…>", "(built in)", "Disabling plugins on node $n:", instead("what Millrace has of RabbitMQ's plug-ins is built in and stays on")},
 	{"is_enabled", "<plugin…>", "(built in)", "", enablePlugins},
 }
 
 func listPlugins(c *ctl) error {
 	if !c.flags.minimal && !c.flags.quiet {
-		fmt.Fprint(c.streams.Out, " Configured: E = explicitly enabled; e = implicitly enabled\n | Status: * = running on millrace@localhost\n |/\n")
+		fmt.Fprint(c.streams.Out, safeLines(c.banner(" Configured: E = explicitly enabled; e = implicitly enabled\n | Status: * = running on $n\n |/\n")))
 	}
 	for _, name := range builtIn {
 		if len(c.args) > 0 && !strings.Contains(name, c.args[0]) {

@@ -2,7 +2,6 @@ package operate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -47,6 +46,9 @@ func statusText(o, n object) string {
 		fmt.Fprintf(&b, "  %-12s %s\n", name, fmt.Sprintf(format, args...))
 	}
 	fmt.Fprintf(&b, "Millrace %s, up %s\n", o.text("product_version"), duration(n.number("uptime")/1000))
+	if summary := clusterSummary(o); summary != "" {
+		line("cluster", "%s", summary)
+	}
 	line("messages", "%.0f ready, %.0f unacked", o.number("queue_totals.messages_ready"), o.number("queue_totals.messages_unacknowledged"))
 	line("rates", "%.0f published, %.0f delivered, %.0f acked a second", o.number("message_stats.publish_details.rate"),
 		o.number("message_stats.deliver_get_details.rate"), o.number("message_stats.ack_details.rate"))
@@ -65,6 +67,15 @@ func statusText(o, n object) string {
 	}
 	line("disk", "%s free, %s are kept free%s", size(n.number("disk_free")), size(n.number("disk_free_limit")), blocked)
 	return b.String()
+}
+
+// clusterSummary describes the cluster of an overview in one line. It is empty for a single node.
+func clusterSummary(overview object) string {
+	if overview.at("millrace_cluster") == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s leads, %.0f of %.0f nodes are up, %.0f may fail", terminal.Safe(overview.text("millrace_cluster.leader")),
+		overview.number("millrace_cluster.running"), overview.number("millrace_cluster.nodes"), overview.number("millrace_cluster.may_fail"))
 }
 
 func findingsText(findings []object, t terminal.Terminal) string {
@@ -123,15 +134,14 @@ func attentionCommand() *cobra.Command {
 func healthCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "health", Short: "check that the broker serves clients and no alarm is active",
-		Long: "Check that the broker serves clients and no alarm is active. The exit code is 0 if so, else 1: for probes and scripts.",
+		Long: "Check that the broker serves clients and no alarm is active. The exit code is 0 if so, else 1: for probes and scripts.\n" +
+			"In a cluster it checks only the node that is asked, which need not be the leader.",
 	}
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, _ []string) error {
-		err := a.do(ctx, http.MethodGet, path("health", "checks", "alarms"), nil, nil)
-		if failed, ok := errors.AsType[*refused](err); ok && failed.status == http.StatusServiceUnavailable {
-			return failed
-		}
-		if err != nil {
-			return err
+		for _, check := range []string{"is-in-service", "local-alarms"} {
+			if err := a.do(ctx, http.MethodGet, path("health", "checks", check), nil, nil); err != nil {
+				return err
+			}
 		}
 		fmt.Fprintln(c.OutOrStdout(), "ok")
 		return nil

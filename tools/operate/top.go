@@ -211,7 +211,7 @@ func (t *top) screen() string {
 	case t.filter != "":
 		b.WriteString("filter: " + terminal.Safe(t.filter) + "\n")
 	default:
-		b.WriteString("\n")
+		b.WriteString(clusterSummary(t.overview) + "\n")
 	}
 	if t.opened != "" {
 		b.WriteString(t.opened + "\nEsc back, q quit\n")

@@ -1,0 +1,235 @@
+package operate
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+const (
+	// nodePrefix turns the name of a cluster's node into the form that RabbitMQ's tools expect.
+	nodePrefix = "millrace@"
+	singleNode = nodePrefix + "localhost"
+
+	// awaitTimeout is how long the await commands wait without --timeout, and awaitEvery how often they ask.
+	awaitTimeout = 2 * time.Minute
+	awaitEvery   = 250 * time.Millisecond
+)
+
+var oldCluster = []old{
+	{"cluster_status", "", "cluster status", "Cluster status of node $n ...", clusterStatus},
+	{"quorum_status", "<queue>", "cluster status", "Status of quorum queue $1 on node $n ...", quorumStatus},
+	{"forget_cluster_node", "<node>", "cluster remove", "Removing node $1 from the cluster", changing(http.MethodDelete, "/api/cluster/members/$1", nil)},
+	{"await_startup", "", "health", "", awaitReady},
+	{"await_online_nodes", "<count>", "cluster status", "", awaitOnlineNodes},
+	{"await_online_quorum_plus_one", "", "cluster status", "", awaitMayStop},
+}
+
+// clusterView is what these commands read of /api/cluster.
+type clusterView struct {
+	Cluster, Node, Role, Leader string
+
+	Term    uint64
+	PID     int
+	MayFail int  `json:"may_fail"`
+	MayStop bool `json:"may_stop"`
+	Ready   bool
+	Members []memberView
+}
+
+type memberView struct {
+	Name, Role, Version string
+
+	Up       bool
+	Lag      uint64
+	DiskFull bool `json:"disk_full"`
+}
+
+// cluster returns the view of the node that is asked, or nil if that is a single node.
+func (c *ctl) cluster() (*clusterView, error) {
+	var v clusterView
+	err := c.get(&v, "cluster")
+	if _, ok := errors.AsType[*refused](err); ok { // a single node may be of an older version, and needs no tag monitoring
+		var overview object
+		if c.get(&overview, "overview") == nil && overview.text("node") == singleNode {
+			return nil, nil
+		}
+	}
+	if err != nil || v.Cluster == "" && v.Role == "leader" {
+		return nil, err
+	}
+	return &v, nil
+}
+
+// nodeNames returns the names of the node that is asked and of its leader, for banners. The command itself reports failures.
+func (c *ctl) nodeNames() (own, leader string) {
+	if c.own == "" {
+		c.own, c.leader = singleNode, singleNode
+		if v, _ := c.cluster(); v != nil {
+			c.own, c.leader = nodePrefix+v.Node, nodePrefix+cmp.Or(v.Leader, v.Node)
+		}
+	}
+	return c.own, c.leader
+}
+
+// names lists the members that pass, each name once. Peers that have not joined are no members.
+func (v *clusterView) names(pass func(memberView) bool) []string {
+	all := []string{}
+	for _, m := range v.Members {
+		if m.Role != "joining" && pass(m) {
+			all = append(all, nodePrefix+m.Name)
+		}
+	}
+	return slices.Compact(all)
+}
+
+func (v *clusterView) running() []string { return v.names(func(m memberView) bool { return m.Up }) }
+
+// clusterStatus also answers without a leader, but then lacks what only a broker knows: the cluster's name and RabbitMQ's version.
+func clusterStatus(c *ctl) error {
+	v, err := c.cluster()
+	if err != nil {
+		return err
+	}
+	var overview object
+	if v == nil || v.Leader != "" {
+		if err := c.get(&overview, "overview"); err != nil && v == nil {
+			return err
+		}
+	}
+	members, running, full := []string{singleNode}, []string{singleNode}, []string{}
+	versions := object{singleNode: object{"rabbitmq_version": overview.at("rabbitmq_version")}}
+	if v != nil {
+		members, running = v.names(func(memberView) bool { return true }), v.running()
+		full, versions = v.names(func(m memberView) bool { return m.Up && m.DiskFull }), object{}
+		for _, m := range v.Members {
+			if m.Up {
+				versions[nodePrefix+m.Name] = object{"rabbitmq_version": overview.at("rabbitmq_version"), "product_version": m.Version}
+			}
+		}
+	}
+	if c.flags.formatter == "json" {
+		alarms := []object{}
+		for _, name := range full {
+			alarms = append(alarms, object{"type": "resource_limit", "resource": "disk", "node": name})
+		}
+		return json.NewEncoder(c.streams.Out).Encode(object{
+			"cluster_name": overview.at("cluster_name"), "disk_nodes": members, "running_nodes": running, "ram_nodes": []string{}, "partitions": object{},
+			"alarms": alarms, "versions": versions,
+		})
+	}
+	basics := []string{"Cluster name: " + cmp.Or(overview.text("cluster_name"), "(unknown)")}
+	if v != nil && v.Leader == "" {
+		basics = append(basics, "Leader: (none)")
+	} else if v != nil {
+		basics = append(basics, "Leader: "+nodePrefix+v.Leader, fmt.Sprint("Nodes that may still fail: ", v.MayFail))
+	}
+	sections := []string{section("Basics", basics), section("Disk Nodes", members), section("Running Nodes", running)}
+	if v != nil {
+		var lines, alarms []string
+		for _, name := range running {
+			lines = append(lines, fmt.Sprint(name, ": Millrace ", versions[name].(object)["product_version"]))
+		}
+		for _, name := range full {
+			alarms = append(alarms, "Free disk space alarm on node "+name)
+		}
+		sections = append(sections, section("Versions", lines), section("Alarms", alarms))
+	}
+	_, err = io.WriteString(c.streams.Out, strings.Join(append(sections, section("Network Partitions", nil)), "\n"))
+	return err
+}
+
+func section(title string, lines []string) string {
+	if len(lines) == 0 {
+		lines = []string{"(none)"}
+	}
+	text := title + "\n\n"
+	for _, line := range lines {
+		text += terminal.Safe(line) + "\n"
+	}
+	return text
+}
+
+// quorumStatus has the same rows for every queue, because all queues share one log.
+func quorumStatus(c *ctl) error {
+	v, err := c.cluster()
+	if err != nil {
+		return err
+	}
+	if v == nil {
+		v = &clusterView{Leader: "localhost", Members: []memberView{{Name: "localhost", Role: "leader", Up: true}}}
+	}
+	if v.Leader != "" {
+		if err := c.get(nil, "queues", c.flags.vhost, c.args[0]); err != nil {
+			return err
+		}
+	}
+	var rows []object
+	for _, m := range v.Members {
+		if m.Role == "joining" {
+			continue
+		}
+		state, membership := m.Role, "voter"
+		if m.Role == "learner" {
+			state, membership = "follower", "promotable"
+		}
+		if !m.Up {
+			state = "noproc"
+		}
+		rows = append(rows, object{"Node Name": nodePrefix + m.Name, "Raft State": state, "Membership": membership, "Term": v.Term, "Lag": m.Lag})
+	}
+	c.args = nil // table would take them for columns
+	return c.table(rows, "Node Name", "Raft State", "Membership", "Term", "Lag")
+}
+
+func awaitReady(c *ctl) error {
+	return c.await("this node to be ready", func(v *clusterView) bool { return v.Ready })
+}
+
+func awaitMayStop(c *ctl) error {
+	return c.await("the other nodes to be a majority that has caught up", func(v *clusterView) bool { return v.MayStop })
+}
+
+func awaitOnlineNodes(c *ctl) error {
+	want, err := strconv.Atoi(c.args[0])
+	if err != nil {
+		return failed(codeUsage, "Error (argument validation): %s is not a number", c.args[0])
+	}
+	return c.await(fmt.Sprint(want, " nodes to be online"), func(v *clusterView) bool { return len(v.running()) >= want })
+}
+
+// await waits until a cluster meets a condition. A single node only has to answer.
+func (c *ctl) await(what string, met func(*clusterView) bool) error {
+	limit := awaitTimeout
+	if seconds, err := strconv.ParseInt(c.flags.timeout, 10, 32); err == nil {
+		limit = time.Duration(seconds) * time.Second
+	}
+	var timeout <-chan time.Time
+	if limit >= 0 && c.flags.timeout != "infinity" {
+		timeout = time.After(limit)
+	}
+	for {
+		v, err := c.cluster()
+		answer, ok := errors.AsType[*refused](err)
+		changesRole := ok && answer.status == http.StatusServiceUnavailable
+		if !changesRole && (v == nil || met(v)) {
+			return err
+		}
+		select {
+		case <-time.After(awaitEvery):
+		case <-timeout:
+			return failed(codeTimeout, "timed out after %v of waiting for %s", limit, what)
+		case <-c.Done():
+			return c.Err()
+		}
+	}
+}
