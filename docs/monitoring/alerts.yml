@@ -34,11 +34,14 @@ groups:
           description: Consume or purge what waits, lower --retain-bytes, or make room on the disk.
 
       - alert: MillraceDiskFills
-        expr: predict_linear(rabbitmq_disk_space_available_bytes{job="millrace"}[1h], 4 * 3600) < rabbitmq_disk_space_available_limit_bytes{job="millrace"}
+        # A follower reports no limit, so 0 stands in for it.
+        expr: >-
+          predict_linear(rabbitmq_disk_space_available_bytes{job="millrace"}[1h], 4 * 3600)
+          < (rabbitmq_disk_space_available_limit_bytes{job="millrace"} or 0 * rabbitmq_disk_space_available_bytes{job="millrace"})
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} will block publishers within 4 hours: its disk fills"
+          summary: "{{ $labels.instance }} will run out of disk space within 4 hours"
           description: The dashboard of the log shows which queues keep most of it.
 
       - alert: MillraceFileDescriptorsLow
@@ -127,3 +130,61 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} gets {{ $value | humanize }} new connections a second"
           description: A program connects for each message. It should keep its connection open.
+
+  # A single node has none of these metrics. Only the leader reports those of members.
+  - name: millrace-cluster
+    rules:
+      - alert: MillraceNoLeader
+        expr: millrace_cluster_has_leader{job="millrace"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader, and serves no clients"
+          description: Start the other nodes, or repair the network. 'millrace cluster status' on this node says what it waits for.
+
+      - alert: MillraceNoRedundancy
+        expr: millrace_cluster_may_fail{job="millrace"} == 0 and on (job, instance) millrace_cluster_role{job="millrace",role="leader"} == 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster that {{ $labels.instance }} leads stops if it loses one more node"
+          description: Restart no node until three are up and have caught up. See 'millrace cluster status'.
+
+      - alert: MillraceNodeDown
+        expr: millrace_cluster_member_up{job="millrace"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.member }} does not answer its leader"
+          description: Start it, or check the network. If its disk is lost, start it with an empty data folder.
+
+      - alert: MillraceNodeLagging
+        expr: millrace_cluster_member_caught_up{job="millrace"} == 0 and millrace_cluster_member_up{job="millrace"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.member }} does not catch up with its leader"
+          description: Check its disk and its network.
+
+      - alert: MillraceNodeDiskFull
+        expr: millrace_cluster_disk_full{job="millrace"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no room for more of the log"
+          description: Make room on its disk. Publishers are blocked unless the leader and a majority have room.
+
+      - alert: MillraceLeaderChanges
+        expr: increase(millrace_cluster_leader_changes_total{job="millrace"}[15m]) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has seen {{ $value | humanize }} changes of leader in 15 minutes"
+          description: Each one closes all connections. Look for a slow disk, throttled CPUs or a bad network, or raise --cluster-election-timeout.
+
+      - alert: MillraceSettingsDiffer
+        expr: millrace_cluster_member_differing_settings{job="millrace"} > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.member }} differs from its leader in {{ $value }} settings"
+          description: "'millrace attention' names them. A change of leader would change how the broker behaves."

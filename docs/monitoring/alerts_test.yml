@@ -108,3 +108,50 @@ tests:
           - {labels: '{alertname="MillraceUnroutable"}', value: 1}
           - {labels: '{alertname="MillraceLoginsRefused"}', value: 1}
           - {labels: '{alertname="MillraceConnectionChurn"}', value: 1}
+
+  - name: a rolling restart of a cluster
+    interval: 1m
+    input_series:
+      - {series: 'millrace_cluster_has_leader{job="millrace",instance="a"}', values: '1x9 0 1x50'}
+      - {series: 'millrace_cluster_role{job="millrace",instance="a",role="leader"}', values: '1x60'}
+      - {series: 'millrace_cluster_may_fail{job="millrace",instance="a"}', values: '1x9 0x5 1x45'}
+      - {series: 'millrace_cluster_leader_changes_total{job="millrace",instance="a"}', values: '0x9 1 2 3x48'}
+      - {series: 'millrace_cluster_disk_full{job="millrace",instance="a"}', values: '0x60'}
+      - {series: 'millrace_cluster_member_up{job="millrace",instance="a",member="b"}', values: '1x9 0 1x50'}
+      - {series: 'millrace_cluster_member_caught_up{job="millrace",instance="a",member="b"}', values: '1x9 0x5 1x45'}
+      - {series: 'millrace_cluster_member_differing_settings{job="millrace",instance="a",member="b"}', values: '0x9 1x10 0x40'}
+      - {series: 'rabbitmq_disk_space_available_bytes{job="millrace",instance="b"}', values: '50e9-1e6x60'}
+    promql_expr_test:
+      - expr: count(max_over_time(ALERTS{alertstate="firing"}[60m])) or vector(0)
+        eval_time: 60m
+        exp_samples: [{value: 0}]
+
+  # The leader is a. Node b falls behind while its disk fills, and c is cut off.
+  - name: a cluster in trouble
+    interval: 1m
+    input_series:
+      - {series: 'millrace_cluster_role{job="millrace",instance="a",role="leader"}', values: '1x60'}
+      - {series: 'millrace_cluster_role{job="millrace",instance="b",role="leader"}', values: '0x60'}
+      - {series: 'millrace_cluster_may_fail{job="millrace",instance="a"}', values: '0x60'}
+      - {series: 'millrace_cluster_may_fail{job="millrace",instance="b"}', values: '0x60'}
+      - {series: 'millrace_cluster_leader_changes_total{job="millrace",instance="a"}', values: '0+1x60'}
+      - {series: 'millrace_cluster_member_up{job="millrace",instance="a",member="b"}', values: '1x60'}
+      - {series: 'millrace_cluster_member_up{job="millrace",instance="a",member="c"}', values: '0x60'}
+      - {series: 'millrace_cluster_member_caught_up{job="millrace",instance="a",member="b"}', values: '0x60'}
+      - {series: 'millrace_cluster_member_caught_up{job="millrace",instance="a",member="c"}', values: '0x60'}
+      - {series: 'millrace_cluster_member_differing_settings{job="millrace",instance="a",member="b"}', values: '2x60'}
+      - {series: 'rabbitmq_disk_space_available_bytes{job="millrace",instance="b"}', values: '6e9-1e8x59'}
+      - {series: 'millrace_cluster_disk_full{job="millrace",instance="b"}', values: '0x50 1x10'}
+      - {series: 'millrace_cluster_has_leader{job="millrace",instance="c"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (alertname, instance, member) (ALERTS{alertstate="firing"})
+        eval_time: 55m
+        exp_samples:
+          - {labels: '{alertname="MillraceNoLeader",instance="c"}', value: 1}
+          - {labels: '{alertname="MillraceNoRedundancy",instance="a"}', value: 1}
+          - {labels: '{alertname="MillraceNodeDown",instance="a",member="c"}', value: 1}
+          - {labels: '{alertname="MillraceNodeLagging",instance="a",member="b"}', value: 1}
+          - {labels: '{alertname="MillraceDiskFills",instance="b"}', value: 1}
+          - {labels: '{alertname="MillraceNodeDiskFull",instance="b"}', value: 1}
+          - {labels: '{alertname="MillraceLeaderChanges",instance="a"}', value: 1}
+          - {labels: '{alertname="MillraceSettingsDiffer",instance="a",member="b"}', value: 1}
