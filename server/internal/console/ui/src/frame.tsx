@@ -81,9 +81,11 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
   const scope: Scope = { user, tags, vhost, hosts };
   if (overview) note('', overview);
   const place = placeOf(route);
+  const titleOf = (p: Place) => (p.name === 'nodes' && overview?.millrace_cluster ? 'Cluster' : p.title);
+  const title = place ? titleOf(place) : '';
   useEffect(() => {
-    document.title = [...route.parts.slice(1).reverse(), place?.title ?? '', 'Millrace'].filter(Boolean).join(' · ');
-  }, [route, place]);
+    document.title = [...route.parts.slice(1).reverse(), title, 'Millrace'].filter(Boolean).join(' · ');
+  }, [route, title]);
   const leave = async () => {
     try {
       await logOut();
@@ -105,14 +107,14 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
         </a>
         {places
           .filter(({ may }) => !may || may(scope))
-          .map(({ name, title, count, apart }) => (
+          .map((p) => (
             <a
-              key={name}
-              href={name ? href(name) : '#/'}
-              class={apart ? 'apart' : ''}
-              aria-current={place?.name === name ? 'page' : undefined}
+              key={p.name}
+              href={p.name ? href(p.name) : '#/'}
+              class={p.apart ? 'apart' : ''}
+              aria-current={place === p ? 'page' : undefined}
             >
-              {title} {count && overview && <span>{brief(count(overview))}</span>}
+              {titleOf(p)} {p.count && overview && <span>{brief(p.count(overview))}</span>}
             </a>
           ))}
       </nav>

@@ -26,6 +26,35 @@ export interface Overview {
   queue_totals: Totals;
   object_totals: { connections: number; channels: number; queues: number; exchanges: number; consumers: number };
   listeners?: { protocol: string; ip_address: string; port: number; tls: boolean }[];
+  millrace_cluster?: { leader: string; nodes: number; running: number; may_fail: number };
+}
+
+export type Role = 'leader' | 'follower' | 'learner' | 'joining';
+
+/** ClusterStatus is one node's view of its cluster. */
+export interface ClusterStatus {
+  cluster: string; // empty on a single node, and before the node has joined
+  node: string;
+  role: Role;
+  leader: string; // empty if the node knows none
+  term: number;
+  may_fail: number;
+  waiting?: string;
+  members: Member[];
+}
+
+export interface Member {
+  name: string;
+  id: string;
+  role: Role;
+  up: boolean;
+  caught_up: boolean;
+  lag: number;
+  receiving?: boolean;
+  version: string;
+  disk_free: number;
+  disk_full?: boolean;
+  differs?: string[];
 }
 
 export interface Finding {

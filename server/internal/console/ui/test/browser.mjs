@@ -571,6 +571,25 @@ async function run() {
     assert.deepEqual([await api('GET', '/api/mqtt-retained'), await api('GET', '/api/mqtt-sessions')], [[], []]);
   });
 
+  await step('shows the nodes of a cluster, and that it has lost its leader', async () => {
+    const single = await api('GET', '/api/cluster');
+    const member = (name, more) => ({ ...single.members[0], name, id: name, role: 'follower', ...more });
+    const members = [member('a'), member('b', { role: 'leader' }), member('c', { caught_up: false, lag: 12_345 })];
+    let status = { ...single, cluster: '0123', node: 'a', role: 'follower', leader: 'b', may_fail: 1, members };
+    await page.route('**/api/cluster', (route) => route.fulfill({ json: status }));
+    await open('nodes');
+    await seen('1 node may still fail');
+    await page.getByRole('row', { name: /^c follower catching up 12,345/ }).waitFor();
+    await accessible('the nodes of a cluster');
+    const alone = [member('a'), member('b', { up: false }), member('c', { up: false })];
+    status = { ...status, leader: '', may_fail: -1, waiting: 'b and c do not answer', members: alone };
+    await seen('no leader');
+    await seen(status.waiting);
+    await page.getByRole('row', { name: /^b follower down/ }).waitFor();
+    await open('queues');
+    await page.unroute('**/api/cluster');
+  });
+
   await step('logs out', async () => {
     await button('Log out').click();
     await button('Log in').waitFor();

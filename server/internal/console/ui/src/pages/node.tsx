@@ -2,6 +2,7 @@ import { useState } from 'preact/hooks';
 import { path, request, send } from '../api';
 import { count, counted, duration, size } from '../format';
 import { useLive } from '../live';
+import { ClusterPanel } from '../parts/cluster';
 import { DeleteDialog, Dialog, Field } from '../parts/dialog';
 import { act } from '../parts/notice';
 import { Chip, Facts, Head, Panel } from '../parts/panel';
@@ -11,57 +12,67 @@ import { mayAdminister, useScope } from '../scope';
 import type { Node, Overview, VHost } from '../types';
 
 export function NodePage() {
-  const scope = useScope();
   const { body: overview } = useLive<Overview>('/api/overview');
   const node = useLive<Node[]>('/api/nodes').body?.[0];
-  if (!node || !overview) return <p class="empty">Loading …</p>;
   return (
     <>
       <Head
-        title={<Name of={overview.cluster_name} />}
+        title={overview ? <Name of={overview.cluster_name} /> : 'Node'}
         chips={
           <>
-            {node.mem_alarm && <Chip kind="bad">memory is low</Chip>}
-            {node.disk_free_alarm && <Chip kind="bad">disk space is low</Chip>}
+            {node?.mem_alarm && <Chip kind="bad">memory is low</Chip>}
+            {node?.disk_free_alarm && <Chip kind="bad">disk space is low</Chip>}
           </>
         }
       />
-      <div class="grid two">
-        <div class="grid">
-          <Panel title="Process">
-            <Facts
-              of={[
-                ['Version', overview.product_version],
-                ['Up for', duration(node.uptime / 1000)],
-                ['Process id', node.os_pid],
-                ['Processors', node.processors],
-                ['Memory', `${size(node.mem_used)}, publishers are blocked from ${size(node.mem_limit)}`],
-                ['Files', `${count(node.fd_used)} of ${count(node.fd_total)}`],
-                ['Connections', count(node.sockets_used)],
-                ['Channels', count(overview.object_totals.channels)],
-              ]}
-            />
-          </Panel>
-          <VirtualHosts />
-        </div>
-        <div class="grid">
-          <Panel title="Disk">
-            <Facts
-              of={[
-                ['Data folder', visible(node.db_dir)],
-                ['Free', size(node.disk_free)],
-                ['Publishers are blocked below', size(node.disk_free_limit)],
-                ['Full in', node.millrace_disk_full_in_seconds && duration(node.millrace_disk_full_in_seconds)],
-              ]}
-            />
-          </Panel>
-          <Panel title="Listeners">
-            <Facts of={(overview.listeners ?? []).map((l): [string, string] => [l.protocol, `${l.ip_address}:${l.port}`])} />
-          </Panel>
-          {mayAdminister(scope) && <Definitions />}
-        </div>
+      <div class="grid">
+        <ClusterPanel />
+        {node && overview ? <Broker node={node} overview={overview} /> : <p class="empty">Loading …</p>}
       </div>
     </>
+  );
+}
+
+/** Broker describes the single node, or the leader of a cluster. */
+function Broker({ node, overview }: { node: Node; overview: Overview }) {
+  const scope = useScope();
+  return (
+    <div class="grid two">
+      <div class="grid">
+        <Panel title="Process">
+          <Facts
+            of={[
+              ['Leader', overview.millrace_cluster && visible(overview.millrace_cluster.leader)],
+              ['Version', overview.product_version],
+              ['Up for', duration(node.uptime / 1000)],
+              ['Process id', node.os_pid],
+              ['Processors', node.processors],
+              ['Memory', `${size(node.mem_used)}, publishers are blocked from ${size(node.mem_limit)}`],
+              ['Files', `${count(node.fd_used)} of ${count(node.fd_total)}`],
+              ['Connections', count(node.sockets_used)],
+              ['Channels', count(overview.object_totals.channels)],
+            ]}
+          />
+        </Panel>
+        <VirtualHosts />
+      </div>
+      <div class="grid">
+        <Panel title="Disk">
+          <Facts
+            of={[
+              ['Data folder', visible(node.db_dir)],
+              ['Free', size(node.disk_free)],
+              ['Publishers are blocked below', size(node.disk_free_limit)],
+              ['Full in', node.millrace_disk_full_in_seconds && duration(node.millrace_disk_full_in_seconds)],
+            ]}
+          />
+        </Panel>
+        <Panel title="Listeners">
+          <Facts of={(overview.listeners ?? []).map((l): [string, string] => [l.protocol, `${l.ip_address}:${l.port}`])} />
+        </Panel>
+        {mayAdminister(scope) && <Definitions />}
+      </div>
+    </div>
   );
 }
 

@@ -3,8 +3,9 @@ import { path } from '../api';
 import { note } from '../flow';
 import { brief, counted, duration, perSecond, size } from '../format';
 import { record } from '../history';
-import { useLive } from '../live';
+import { connection, useLive } from '../live';
 import { Chart } from '../parts/chart';
+import { MayFail } from '../parts/cluster';
 import { LogFiles } from '../parts/log_files';
 import { Empty, Head, Panel } from '../parts/panel';
 import { Spark } from '../parts/spark';
@@ -27,7 +28,10 @@ export function OverviewPage() {
   const objects = overview?.object_totals;
   return (
     <>
-      <Head title="Overview" />
+      <Head
+        title="Overview"
+        chips={!connection.fault && overview?.millrace_cluster && <MayFail nodes={overview.millrace_cluster.may_fail} />}
+      />
       <div class="grid tiles">
         <Tile label="Published" value={perSecond(stats?.publish_details?.rate)} unit="/s" track={`flow ${vhost}`}>
           {brief(stats?.publish ?? 0)} since the start
