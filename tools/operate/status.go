@@ -106,7 +106,7 @@ func findingsText(findings []object, t terminal.Terminal) string {
 func attentionCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "attention", Short: "list what needs attention, and what to do",
-		Long: "List what needs attention, and what to do. The exit code is 1 if clients are held up, or soon will be.",
+		Long: "List what needs attention, and what to do. The exit code is 1 if clients are held up or soon will be,\nand if no node of a cluster may fail.",
 	}
 	asJSON := jsonFlag(c)
 	command.OnlyLooks(c)

@@ -16,7 +16,7 @@ import (
 // Finding is something that an operator should look at.
 type Finding struct {
 	Kind   string // for programs; docs/operations.md explains each
-	Urgent bool   // clients are held up, or soon will be
+	Urgent bool   // clients are held up, soon will be, or would be by one more failure
 	VHost  string // where it is in one
 	Queue  string // where it is about one
 	Node   string // the node of a cluster that it is about
