@@ -19,6 +19,8 @@ type Member struct {
 	Committed func() segment.LSN
 	// Needed returns the oldest record that another member is about to be sent, or 0.
 	Needed func() segment.LSN
+	// Failed is called like Config.OnFailure.
+	Failed func(error)
 }
 
 // Stored describes a batch in a member's log.

@@ -122,6 +122,9 @@ func (l *Log) notifyFailure(err error) {
 	if l.cfg.OnFailure != nil {
 		l.cfg.OnFailure(err)
 	}
+	if l.cfg.Member != nil {
+		l.cfg.Member.Failed(err)
+	}
 }
 
 // syncOnce syncs everything written so far. force calls fdatasync whatever the level.

@@ -18,7 +18,7 @@ const DefaultElectionTimeout = 300 * time.Millisecond
 type Config struct {
 	// Name is this node's name, and one of Peers.
 	Name string
-	// Peers has the names of all nodes. The first one founds the cluster, unless another has data.
+	// Peers has the names of all nodes. The one whose name sorts first founds the cluster, unless another has data.
 	Peers []string
 	// Dial connects to a peer and proves both nodes' names. The peer passes its end to [Node.Serve].
 	Dial func(ctx context.Context, peer string) (net.Conn, error)
@@ -37,6 +37,8 @@ type Config struct {
 	// Wall returns the time of day; nil is the machine's clock.
 	Wall   func() time.Time
 	Logger *slog.Logger
+
+	level int // the highest feature level that the node knows; tests replace featureLevel
 }
 
 // Takeover is what a node needs to open its data folder as the leader.

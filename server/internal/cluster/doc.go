@@ -1,2 +1,49 @@
-// Package cluster keeps the same log on several nodes, and decides which of them leads.
+// Package cluster keeps the same log on several nodes, and decides which of them leads. Elections and commits are those of etcd's raft
+// library. The commit log is raft's storage: a batch is an entry, and there is no second log. The package knows no clients, and gets its
+// connections from the caller.
+//
+//	node, err := cluster.Start(cluster.Config{Name: "a", Peers: names, Dial: dial, Follower: folder, Lead: openBroker})
+//	go node.Serve(peer, conn) // for each connection that a peer has dialed
+//	err = node.Stop()
+//
+// # A change of role reopens the data folder
+//
+// A leader's folder is open as a broker, and any other node's as a follower. Raft keeps running while it is reopened. So to the broker
+// each term is a start, and to clients each change of leader is a restart. Each term begins a segment, which makes the first batch
+// headers of the segments a table of terms. An uncommitted suffix is cut while the folder is closed.
+//
+// Both roles apply a batch when they write it, and store a checkpoint only once all that it reflects is committed. A state with
+// uncommitted batches is simply dropped, and replayed from the last checkpoint. Applying only committed batches on followers was
+// rejected: it needs a second way to recover, and a cut in an open log.
+//
+// # An append
+//
+//  1. The leader's log gives a batch its term and index, and writes it. Still under the append lock, raft gets a proposal without data.
+//  2. A sender for each follower copies the batch from the log to a connection, while the leader syncs.
+//  3. The follower checks it, writes it, applies it, and answers after its fdatasync.
+//  4. Raft commits the entry, and the term's Safe moves to its last record.
+//
+// Raft appends one entry by itself, when a node is elected. Its batch is the first that the broker writes.
+//
+// # Members
+//
+// A name is only a seat. The raft id is random and belongs to the data folder, so a node that has lost data never votes under its old
+// id. It joins as a learner, gets a copy of the leader's folder, and replaces the old id once it has caught up. A damaged node sets its
+// files aside and does the same. form.go has the rules for founding, and members.go those for changes.
+//
+// # Files
+//
+//	member           ids, term, vote and members: see member_file.go
+//	log/incoming     a copy of the leader's log that is being received; index.incoming is its index
+//	outgoing         hard links to the files that are being sent
+//	damaged          the log and the index that were set aside last
+//
+// # Goroutines and locks
+//
+// A [Node] has one goroutine, which forms or joins the cluster and then runs a replica. A replica has a ticker, a writer that does all
+// of raft's disk work in order, and a goroutine for each connection. A leader adds one for its broker, one for the membership and a sender
+// for each follower. Raft has no goroutine: the caller that gives it a message also passes on what it produces.
+//
+// The replica's mutex ranks below the log's append lock. It is never held across disk or network I/O, so heartbeats and elections go on
+// while a disk hangs.
 package cluster

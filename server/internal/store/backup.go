@@ -23,6 +23,9 @@ type Backup struct {
 	Time        time.Time   // the backup holds everything confirmed before this time
 }
 
+// Outgoing is the only place within a data folder that may hold backups. A leader makes those there that it sends to other nodes.
+const Outgoing = "outgoing"
+
 // ErrNoBackup matches the error of a backup that did not start, and so changed nothing.
 var ErrNoBackup = errors.New("no backup was begun")
 
@@ -149,7 +152,8 @@ func makeEmpty(data, to string) (remove func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if within := filepath.Join(parent, filepath.Base(to)); within == own || strings.HasPrefix(within, own+string(filepath.Separator)) {
+	within := filepath.Join(parent, filepath.Base(to))
+	if parent != filepath.Join(own, Outgoing) && (within == own || strings.HasPrefix(within, own+string(filepath.Separator))) {
 		return nil, fmt.Errorf("%s lies in the data folder %s", to, data)
 	}
 	err = os.Mkdir(to, 0o750)

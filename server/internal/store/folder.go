@@ -11,6 +11,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// ErrInUse marks a data folder that another process has open.
+var ErrInUse = errors.New("in use by another millrace")
+
+// CheckUnused returns an error that matches ErrInUse if a process has the data folder open.
+func CheckUnused(dir string) error {
+	lock, err := lockFolder(dir)
+	if err != nil {
+		return err
+	}
+	return lock.Close()
+}
+
 // lockFolder locks the data folder against a second process and denies other users access to its files. The kernel releases the lock
 // however the process ends.
 func lockFolder(dir string) (*os.File, error) {
@@ -22,8 +34,7 @@ func lockFolder(dir string) (*os.File, error) {
 	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		f.Close()
-		return nil, fmt.Errorf(
-			"data folder %s is in use by another millrace (it holds %s); stop that one or choose another --data", dir, path)
+		return nil, fmt.Errorf("data folder %s is %w (it holds %s); stop that one or choose another --data", dir, ErrInUse, path)
 	}
 	if err != nil {
 		f.Close()

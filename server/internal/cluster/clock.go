@@ -1,0 +1,97 @@
+package cluster
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// clock is a reading of the cluster's time. Deadlines are in that time, so each leader continues its predecessor's, whatever its own
+// machine's clock says.
+type clock struct {
+	ms        int64 // since 1970
+	at        time.Time
+	inherited bool // it comes from a leader's broker
+}
+
+func (c clock) now() int64 { return c.ms + time.Since(c.at).Milliseconds() }
+
+// nowLocked returns the cluster's time if this node has heard it, and otherwise its own time of day.
+func (r *replica) nowLocked() (ms int64, inherited bool) {
+	if o := r.leading; o != nil && o.leader != nil {
+		r.clock = clock{o.leader.Now(), time.Now(), true}
+	}
+	if r.clock.inherited {
+		return r.clock.now(), true
+	}
+	return r.cfg.Wall().UnixMilli(), false
+}
+
+// startTimeLocked returns the time from which a new leader continues. After a restart of all nodes that is the median of their clocks, or
+// the earlier of two: one wrong clock must not make messages expire.
+func (r *replica) startTimeLocked() time.Time {
+	own, inherited := r.nowLocked()
+	readings := []int64{own}
+	for _, p := range r.peers {
+		switch {
+		case inherited || p.clock.at.IsZero():
+		case p.clock.inherited:
+			return time.UnixMilli(p.clock.now())
+		default:
+			readings = append(readings, p.clock.now())
+		}
+	}
+	slices.Sort(readings)
+	return time.UnixMilli(readings[(len(readings)-1)/2])
+}
+
+func (r *replica) tickLength() time.Duration { return r.cfg.ElectionTimeout / electionTicks }
+
+// renewLocked extends the lease. A follower that has answered a heartbeat votes for no other node during an election timeout, of which two
+// ticks may come at once.
+func (o *opening) renewLocked() {
+	r := o.replica
+	members, until := &r.state.Membership, int64(0)
+	if members.spare(func(m member) bool { return m.ID == r.id }) >= 0 {
+		until = math.MaxInt64
+	}
+	for _, p := range r.peers {
+		since := func(m member) bool {
+			return m.ID == r.id || r.peers[m.ID] != nil && r.peers[m.ID].answered >= p.answered
+		}
+		if p.answered > o.since.Sub(r.started) && members.spare(since) >= 0 {
+			until = max(until, int64(p.answered+r.cfg.ElectionTimeout-2*r.tickLength()))
+		}
+	}
+	had := o.Leased()
+	o.leasedUntil.Store(until)
+	r.notifyLeased = r.notifyLeased || !had && o.Leased()
+}
+
+// tickAll is the ticker's goroutine.
+func (r *replica) tickAll() {
+	ticker := time.NewTicker(r.tickLength())
+	defer ticker.Stop()
+	for reported := (time.Time{}); ; {
+		select {
+		case <-r.ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		r.mu.Lock()
+		r.driveLocked(input{}, func() { r.raft.Tick() })
+		if r.lead != 0 {
+			r.ledAt = time.Now()
+		}
+		if o := r.leading; o != nil {
+			o.renewLocked() // the voters may have changed
+		} else if r.damage != nil && r.lead != 0 {
+			r.cancel(&damageError{r.damage})
+		}
+		if time.Since(reported) >= reportEvery {
+			reported = time.Now()
+			r.reportLocked()
+		}
+		r.unlock()
+	}
+}

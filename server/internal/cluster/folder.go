@@ -1,0 +1,178 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/server/internal/store"
+)
+
+// Names within a data folder. A copy of the log is received inside the log's own directory, which may be another file system.
+const (
+	logDir        = "log"
+	indexDir      = "index"
+	incomingLog   = "log/incoming"
+	incomingIndex = "index.incoming"
+	damagedDir    = "damaged"
+)
+
+// lock keeps other nodes out of the folder, also while its store is closed for a change of role.
+func (f folder) lock() (*os.File, error) {
+	if err := os.MkdirAll(f.path, 0o750); err != nil {
+		return nil, fmt.Errorf("data folder %s: %w", f.path, err)
+	}
+	dir, err := os.Open(f.path)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		dir.Close()
+		return nil, fmt.Errorf("data folder %s is in use by another millrace; stop that one or choose another --data", f.path)
+	}
+	if err := store.CheckUnused(f.path); err != nil {
+		dir.Close()
+		return nil, err
+	}
+	return dir, nil
+}
+
+// logFiles returns the names of the files with records in a directory. Spares are not among them.
+func logFiles(dir string) (names []string, err error) {
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		if name := entry.Name(); name[0] >= '0' && name[0] <= '9' && entry.Type().IsRegular() {
+			names = append(names, name)
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return names, err
+}
+
+func (f folder) hasData() (bool, error) {
+	names, err := logFiles(f.join(logDir))
+	return len(names) > 0, err
+}
+
+// discardIncoming removes a copy that was not installed.
+func (f folder) discardIncoming() error {
+	return errors.Join(os.RemoveAll(f.join(incomingLog)), os.RemoveAll(f.join(incomingIndex)))
+}
+
+// install replaces the log and the index by the copy that was received. The member file must say Installing, so that a start after a
+// crash calls it again. The index moves last among the first steps, and so tells whether the old log is gone.
+func (f folder) install(s *memberState) error {
+	if _, err := os.Stat(f.join(incomingIndex)); err == nil {
+		if err := f.moveLog(""); err != nil {
+			return err
+		}
+		if err := errors.Join(os.RemoveAll(f.join(indexDir)), os.RemoveAll(index.RebuildMarker(f.join(indexDir)))); err != nil {
+			return err
+		}
+		if err := errors.Join(os.Rename(f.join(incomingIndex), f.join(indexDir)), syncDirs(f.path)); err != nil {
+			return err
+		}
+	}
+	names, err := logFiles(f.join(incomingLog))
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := os.Rename(f.join(incomingLog, name), f.join(logDir, name)); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(f.discardIncoming(), syncDirs(f.join(logDir))); err != nil {
+		return err
+	}
+	s.Installing = false
+	return f.save(s)
+}
+
+// moveLog moves the log's files to a directory. It deletes them if that is empty or on another file system.
+func (f folder) moveLog(to string) error {
+	names, err := logFiles(f.join(logDir))
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	for _, name := range names {
+		if to != "" {
+			err = os.Rename(f.join(logDir, name), filepath.Join(to, name))
+		}
+		if to == "" || errors.Is(err, unix.EXDEV) {
+			err = os.Remove(f.join(logDir, name))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return syncDirs(f.join(logDir))
+}
+
+// setAside empties a damaged member's folder, and keeps its files in place of those that were set aside before. The member file goes
+// last, so that the files that a crash leaves behind are never taken for a single node's data.
+func (f folder) setAside() error {
+	if err := errors.Join(os.RemoveAll(f.join(damagedDir)), os.MkdirAll(f.join(damagedDir, logDir), 0o750)); err != nil {
+		return err
+	}
+	if err := f.moveLog(f.join(damagedDir, logDir)); err != nil {
+		return err
+	}
+	if err := os.Rename(f.join(indexDir), f.join(damagedDir, indexDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return errors.Join(os.Remove(f.join(memberName)), syncDirs(f.path))
+}
+
+// Recover turns the folder of a stopped member into a plain one, which can run alone or found a new cluster. It keeps all records,
+// uncommitted ones too. Those that only other members had are lost.
+func Recover(data string) error {
+	f := folder{path: data}
+	if !IsMember(data) {
+		return fmt.Errorf("%s does not belong to a cluster", data)
+	}
+	lock, err := f.lock()
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	s, err := f.load()
+	if err == nil && s.Installing {
+		err = f.install(s)
+	}
+	if err != nil && !errors.Is(err, errMemberFile) {
+		return err
+	}
+	return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(store.Outgoing)), os.Remove(f.join(memberName)), syncDirs(data))
+}
+
+func syncDirs(paths ...string) error {
+	for _, path := range paths {
+		dir, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(dir.Sync(), dir.Close()); err != nil {
+			return fmt.Errorf("sync %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// incomingPath returns where a file of a copy is received. name is relative to the data folder.
+func (f folder) incomingPath(name string) (string, error) {
+	dir, base, _ := strings.Cut(name, "/")
+	to := map[string]string{logDir: incomingLog, indexDir: incomingIndex}[dir]
+	if to == "" || !filepath.IsLocal(base) || base != filepath.Base(base) {
+		return "", fmt.Errorf("%q is not a file of a data folder", name)
+	}
+	return f.join(to, base), nil
+}

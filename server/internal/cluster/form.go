@@ -1,0 +1,219 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// answer is a peer's reply to a probe.
+type answer struct {
+	name string
+	greeting
+	err error
+}
+
+// plan is what a node that is not a member does next. If it neither founds nor joins nor refuses, it waits.
+type plan struct {
+	found   bool
+	join    string // the cluster's id
+	refusal error
+	waiting string
+}
+
+// decide applies the rules for forming a cluster. No timeout ever founds one, because that is how one cluster becomes two.
+func decide(name string, own *greeting, answers []answer) plan {
+	var members, withData, obstacles []string
+	var leader *answer
+	if own.HasData {
+		withData = []string{name}
+	}
+	for i, a := range answers {
+		switch {
+		case a.err != nil:
+			obstacles = append(obstacles, fmt.Sprintf("%s does not answer (%v)", a.name, a.err))
+			continue
+		case a.Member:
+			members = append(members, a.name)
+		case a.HasData:
+			withData = append(withData, a.name)
+		}
+		if !slices.Equal(a.Peers, own.Peers) {
+			obstacles = append(obstacles, fmt.Sprintf("the peer lists differ: %s has %s, and this node has %s",
+				a.name, strings.Join(a.Peers, ","), strings.Join(own.Peers, ",")))
+		} else if a.Leads {
+			leader = &answers[i]
+		}
+	}
+	slices.Sort(withData)
+	switch {
+	case len(members) > 0 && own.HasData:
+		return plan{refusal: fmt.Errorf("the data folder has data of its own, and %s already belongs to a cluster; nothing was changed. "+
+			"To join that cluster, start this node with an empty folder", members[0])}
+	case leader != nil && leader.Level > own.Level:
+		return plan{refusal: errLevel(leader.Level, own.Level)}
+	case leader != nil:
+		return plan{join: leader.Cluster}
+	case len(members) > 0:
+		return plan{waiting: strings.Join(append([]string{"no leader of the cluster of " + members[0] + " admits this node yet"}, obstacles...), "; ")}
+	case len(withData) > 1 && own.HasData:
+		return plan{refusal: errTwoFolders(withData)}
+	case len(withData) > 1:
+		return plan{waiting: errTwoFolders(withData).Error()}
+	case len(obstacles) > 0:
+		return plan{waiting: "a new cluster needs all of its peers: " + strings.Join(obstacles, "; ")}
+	}
+	founder := append(withData, own.Peers[0])[0]
+	return plan{found: founder == name, waiting: founder + " is about to found the cluster"}
+}
+
+func errTwoFolders(names []string) error {
+	return fmt.Errorf("the data folders of %s both have data, and only one can begin a cluster; nothing was changed. "+
+		"Start the others with empty folders", strings.Join(names, " and "))
+}
+
+func errLevel(level, known int) error {
+	return fmt.Errorf("the cluster has feature level %d, and this version knows only %d; upgrade this node", level, known)
+}
+
+// probePause is the time between two rounds of probes.
+const probePause = 200 * time.Millisecond
+
+// form waits until this node may found a cluster or ask to join one, and returns the state that it begins with.
+func (n *Node) form() (*memberState, error) {
+	hasData, err := n.folder.hasData()
+	if err != nil {
+		return nil, err
+	}
+	n.mu.Lock()
+	n.mu.hasData = hasData
+	n.mu.Unlock()
+	for {
+		own := n.greeting(forProbe)
+		switch p := decide(n.cfg.Name, &own, n.probe()); {
+		case p.refusal != nil:
+			return nil, p.refusal
+		case p.join != "":
+			n.logger.Info("joining the cluster", "cluster", p.join)
+			return &memberState{Cluster: p.join, ID: newID(), Name: n.cfg.Name}, nil
+		case p.found:
+			s := &memberState{Cluster: newID().String(), ID: newID(), Name: n.cfg.Name, Term: baseTerm}
+			s.Membership = membership{Members: []member{{s.ID, s.Name, true}}, Level: 1, Unproven: !hasData && len(own.Peers) > 1}
+			n.logger.Info("founding a cluster", "cluster", s.Cluster, "with_data", hasData)
+			return s, nil
+		default:
+			n.setWaiting(p.waiting)
+		}
+		if !sleep(n.ctx, probePause) {
+			return nil, context.Cause(n.ctx)
+		}
+	}
+}
+
+// probe asks all peers what they are.
+func (n *Node) probe() []answer {
+	answers := make([]answer, 0, len(n.cfg.Peers))
+	var asking sync.WaitGroup
+	for _, name := range n.cfg.Peers {
+		if name == n.cfg.Name {
+			continue
+		}
+		answers = append(answers, answer{name: name})
+		a := &answers[len(answers)-1]
+		asking.Go(func() {
+			var c *conn
+			ctx, cancel := context.WithTimeout(n.ctx, time.Second) // a silent peer must not delay a join for long
+			defer cancel()
+			if c, a.greeting, a.err = n.dial(ctx, name, forProbe); a.err == nil {
+				c.close()
+			}
+		})
+	}
+	asking.Wait()
+	return answers
+}
+
+// awaitRepair waits until the other members work without this one, which is damaged. Then it empties the folder.
+func (n *Node) awaitRepair(cluster string, damage error) error {
+	n.logger.Error("this node's data is damaged; it will get a new copy from the others", "error", damage)
+	n.setWaiting("this node's data is damaged, and it waits until the others have a leader: " + damage.Error())
+	// A leader that counted on this node needs two election timeouts to notice.
+	for pause := 3 * n.cfg.ElectionTimeout; sleep(n.ctx, pause); pause = probePause {
+		if slices.ContainsFunc(n.probe(), func(a answer) bool { return a.Leads && (a.Cluster == cluster || cluster == "") }) {
+			n.logger.Warn("the damaged files are set aside; delete them when they are no longer of interest", "in", n.folder.join(damagedDir))
+			return n.folder.setAside()
+		}
+	}
+	return context.Cause(n.ctx)
+}
+
+// errStartOver ends a replica that has to begin again from what its folder holds.
+var errStartOver = errors.New("the replica starts over")
+
+// watch probes the peers while the replica has no leader or no data. The probes of a node without data ask the leader to add it.
+func (r *replica) watch() {
+	for leaderless := time.Now(); ; {
+		r.mu.Lock()
+		empty, led := r.state.Origin == 0, r.lead != 0
+		r.mu.Unlock()
+		switch patience := 4 * r.cfg.ElectionTimeout; {
+		case led:
+			leaderless = time.Now()
+		case empty && time.Since(leaderless) > 4*patience: // the cluster may be gone
+			r.cancel(errStartOver)
+		case empty || time.Since(leaderless) > patience:
+			r.explain(r.node.probe())
+		}
+		pause := time.Second
+		if empty {
+			pause = probePause
+		}
+		if !sleep(r.ctx, pause) {
+			return
+		}
+	}
+}
+
+// explain finds out from the peers' answers why this replica has no leader.
+func (r *replica) explain(answers []answer) {
+	reasons := []string{"there is no leader"}
+	for _, a := range answers {
+		switch {
+		case a.err != nil:
+			reasons = append(reasons, fmt.Sprintf("%s does not answer (%v)", a.name, a.err))
+		case !a.Member:
+			reasons = append(reasons, a.name+" is not a member")
+		case a.Cluster != r.cluster:
+			reasons = append(reasons, fmt.Sprintf("%s belongs to another cluster (%s, and this node to %s)", a.name, a.Cluster, r.cluster))
+		case slices.Contains(a.Removed, r.id):
+			r.cancel(errRemoved)
+		case a.Leads:
+			return // it will be heard soon
+		}
+	}
+	r.node.setWaiting(strings.Join(reasons, "; "))
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-timer.C:
+		return true
+	}
+}
+
+// signal sends on a channel of capacity 1, unless a signal is already pending.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

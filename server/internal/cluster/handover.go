@@ -1,0 +1,193 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+)
+
+const (
+	// drainTimeout bounds the first part of a handover, and transferTimeout the second.
+	drainTimeout    = 2 * time.Second
+	transferTimeout = 2 * time.Second
+	// stopTimeout is how long a stopping leader waits for its successor.
+	stopTimeout = 5 * time.Second
+
+	// slowDisk is how far the leader's disk may be behind the majority's.
+	slowDisk = 2 * time.Second
+	// shortestTerm keeps nodes that are all unfit from passing the lead around quickly.
+	shortestTerm = 3 * time.Second
+	// unfitFor is how long a call of HandOver counts.
+	unfitFor = 2 * shortestTerm
+)
+
+// Transfer hands the leadership to a node, or with "" to the one that is furthest. It must be called on the leader, and returns when
+// another node leads.
+func (n *Node) Transfer(ctx context.Context, to string) error {
+	o, err := n.leadership()
+	if err != nil || to == n.cfg.Name {
+		return err
+	}
+	r := o.replica
+	r.mu.Lock()
+	successor, ok := o.successorLocked(to)
+	switch {
+	case ok:
+		o.handOverLocked(successor, "an operator asked for it")
+	case to == "":
+		err = refuse("no other voter is up, has caught up and has disk space")
+	case slices.ContainsFunc(r.state.Membership.Members, func(m member) bool { return m.Name == to }):
+		err = refuse("%s cannot lead now: it must be a voter that is up, has caught up and has disk space", to)
+	default:
+		err = refuse("%s is not a member of the cluster", to)
+	}
+	r.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	leader, err := o.awaitSuccessor(ctx)
+	if err == nil && (leader == n.cfg.Name || to != "" && leader != to) {
+		err = errors.New("the handover did not finish in time, and " + leader + " was elected")
+	}
+	return err
+}
+
+// awaitSuccessor returns the leader of a later term.
+func (o *opening) awaitSuccessor(ctx context.Context) (string, error) {
+	n := o.replica.node
+	for {
+		n.mu.Lock()
+		leader, term, changed := n.mu.leader, n.mu.term, n.mu.changed
+		n.mu.Unlock()
+		if leader != "" && term > o.term {
+			return leader, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return "", ctx.Err()
+		case <-n.ctx.Done():
+			return "", context.Cause(n.ctx)
+		}
+	}
+}
+
+// leave prepares the node's stop. A leader drains its clients, and hands over if it can.
+func (r *replica) leave() {
+	ctx, cancel := context.WithTimeout(r.ctx, stopTimeout)
+	defer cancel()
+	r.mu.Lock()
+	r.leaving = true
+	o := r.leading
+	if o == nil {
+		r.mu.Unlock()
+		return
+	}
+	successor, ok := o.successorLocked("")
+	o.handOverLocked(successor, "the node is stopping")
+	r.mu.Unlock()
+	select {
+	case <-o.serving.Done():
+	case <-ctx.Done():
+	}
+	if ok { // the successor may need this node's vote
+		ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+		defer cancel()
+		_, _ = o.awaitSuccessor(ctx) // the others elect one in any case
+	}
+}
+
+// successorLocked returns the voter that is best suited to lead, among those with the name if it is not empty.
+func (o *opening) successorLocked(name string) (best member, ok bool) {
+	r, of := o.replica, o.conditionsLocked()
+	for _, m := range r.state.Membership.Members {
+		if m.ID == r.id || !m.Voter || name != "" && m.Name != name || !of(m.ID).caughtUp {
+			continue
+		}
+		if p := r.peers[m.ID]; !p.report.DiskFull && !p.report.Leaving && (!ok || p.synced > r.peers[best.ID].synced) {
+			best, ok = m, true
+		}
+	}
+	return best, ok
+}
+
+// handOverLocked begins a handover, unless one is under way. Without a successor it only drains the clients and ends the term.
+func (o *opening) handOverLocked(successor member, why string) {
+	r := o.replica
+	if o.handingOver {
+		return
+	}
+	o.handingOver = true
+	if successor.ID != 0 {
+		r.logger.Info("handing the leadership over", "to", successor.Name, "why", why)
+	}
+	close(o.drain)
+	r.spawnLocked(func() {
+		// A hung disk may block the broker, so nothing here waits for it without a limit.
+		select {
+		case <-o.drained:
+		case <-o.serving.Done():
+		case <-time.After(drainTimeout):
+		}
+		o.endTerm()
+		if successor.ID != 0 {
+			o.transfer(successor.ID)
+		}
+	})
+}
+
+// transfer asks raft for the transfer, which gives up after an election timeout. In the end the node resigns: it has no broker any more.
+func (o *opening) transfer(to memberID) {
+	r := o.replica
+	for start := time.Now(); ; {
+		r.mu.Lock()
+		switch {
+		case o != r.leading:
+		case time.Since(start) < transferTimeout:
+			r.driveLocked(input{}, func() { r.raft.TransferLeader(uint64(to)) })
+		default: // raft has no call for this, but any message of a later term deposes a leader
+			self := uint64(r.id)
+			r.stepLocked(&pb.Message{Type: pb.MsgHeartbeatResp.Enum(), From: &self, To: &self, Term: new(r.term + 1)}, input{})
+		}
+		r.unlock()
+		if !sleep(o.ctx, r.tickLength()) {
+			return
+		}
+	}
+}
+
+// checkFitLocked hands over if this node's disk is damaged, full, slow or hung, and another node can do better.
+func (o *opening) checkFitLocked() {
+	r := o.replica
+	if o.log != nil && o.barrierSince.IsZero() { // a write that hangs holds the append lock, and leaves nothing unsynced
+		o.barrierSince = time.Now()
+		r.spawnLocked(func() {
+			o.log.Barrier()
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			o.barrierSince = time.Time{}
+		})
+	}
+	why := ""
+	switch of := o.conditionsLocked(); {
+	case r.state.Membership.spare(func(m member) bool { return m.ID != r.id && of(m.ID).caughtUp }) < 0:
+		// The others are no majority, so the cluster depends on this disk whoever leads.
+	case r.damage != nil:
+		why = "a record is damaged"
+	case time.Since(o.since) < shortestTerm:
+	case r.own.DiskFull:
+		why = "its disk is full"
+	case len(r.unsynced) > 0 && r.unsynced[0].Index <= o.pastCommits[1] && time.Since(r.unsynced[0].at) > slowDisk:
+		why = "its disk is slow"
+	case o.log != nil && time.Since(o.barrierSince) > slowDisk:
+		why = "its disk does not answer"
+	case time.Since(o.unfitAt) < unfitFor:
+		why = o.unfit
+	}
+	if successor, ok := o.successorLocked(""); ok && why != "" {
+		o.handOverLocked(successor, why)
+	}
+}

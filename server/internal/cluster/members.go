@@ -1,0 +1,208 @@
+package cluster
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// featureLevel is the highest level that this build understands. A build that writes records which older ones would misread raises it,
+// and writes them only once the cluster has that level.
+const featureLevel = 1
+
+// memberID is a raft id.
+type memberID uint64
+
+func newID() memberID {
+	var random [8]byte
+	_, _ = rand.Read(random[:])                                   // never fails
+	return memberID(binary.LittleEndian.Uint64(random[:])>>1 | 1) // raft reserves 0 and the highest values
+}
+
+func (id memberID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
+
+type member struct {
+	ID    memberID `json:"id"`
+	Name  string   `json:"name"`
+	Voter bool     `json:"voter"`
+}
+
+// change is one change of the membership. Its entry is a batch with a single record of the kind segment.KindMembers.
+type change struct {
+	Index uint64   `json:"index"`
+	Op    string   `json:"op"`
+	ID    memberID `json:"id,omitempty"`
+	Name  string   `json:"name,omitempty"`
+	Level int      `json:"level,omitempty"`
+}
+
+const (
+	opAdd     = "cluster.add" // as a learner
+	opPromote = "cluster.promote"
+	opRemove  = "cluster.remove"
+	opLevel   = "cluster.level"
+)
+
+var confChangeTypes = map[string]pb.ConfChangeType{
+	opAdd: pb.ConfChangeAddLearnerNode, opPromote: pb.ConfChangeAddNode, opRemove: pb.ConfChangeRemoveNode, opLevel: pb.ConfChangeUpdateNode,
+}
+
+// payload encodes the change as a field table, which the log tools can print.
+func (c change) payload() []byte {
+	if c.Op == opLevel {
+		return amqp.Table{"op": c.Op, "level": int64(c.Level)}.Raw()
+	}
+	return amqp.Table{"op": c.Op, "node": c.Name, "id": c.ID.String()}.Raw()
+}
+
+func decodeChange(index uint64, payload []byte) (change, error) {
+	t, err := amqp.RawTable(payload).Decode()
+	if err != nil {
+		return change{}, fmt.Errorf("change of members in entry %d: %w", index, err)
+	}
+	c := change{Index: index}
+	c.Op, _ = t["op"].(string)
+	c.Name, _ = t["node"].(string)
+	hex, _ := t["id"].(string)
+	id, _ := strconv.ParseUint(hex, 16, 63)
+	level, _ := amqp.Int(t["level"])
+	c.ID, c.Level = memberID(id), int(level)
+	if _, known := confChangeTypes[c.Op]; !known || (c.ID == 0) != (c.Op == opLevel) {
+		return change{}, fmt.Errorf("change of members in entry %d: unknown operation %q on id %q", index, c.Op, hex)
+	}
+	return c, nil
+}
+
+func (c change) confChange() *pb.ConfChange {
+	return &pb.ConfChange{Type: confChangeTypes[c.Op].Enum(), NodeId: new(uint64(c.ID))}
+}
+
+// membership is the result of the committed changes. It is a value: with returns a new one.
+type membership struct {
+	Members []member `json:"members"`
+	Level   int      `json:"level"`
+	// Unproven is set in a cluster that was founded without data, until it has a second voter. It serves no clients before.
+	Unproven bool `json:"unproven,omitempty"`
+	// Recent has the latest changes, for followers that still need their entries. Forgotten is the index of the newest that it lacks.
+	Recent    []change `json:"recent"`
+	Forgotten uint64   `json:"forgotten,omitempty"`
+}
+
+// maxRecent keeps the membership within a slot of the member file.
+const maxRecent = 64
+
+// index returns the index of the last change, or 0.
+func (m *membership) index() uint64 {
+	if len(m.Recent) == 0 {
+		return 0
+	}
+	return m.Recent[len(m.Recent)-1].Index
+}
+
+func (m membership) with(c change) membership {
+	m.Members = slices.Clone(m.Members)
+	switch i := slices.IndexFunc(m.Members, func(x member) bool { return x.ID == c.ID }); {
+	case c.Op == opAdd:
+		m.Members = append(m.Members, member{ID: c.ID, Name: c.Name})
+	case c.Op == opPromote && i >= 0:
+		m.Members[i].Voter, m.Unproven = true, false
+	case c.Op == opRemove && i >= 0:
+		m.Members = slices.Delete(m.Members, i, i+1)
+	case c.Op == opLevel:
+		m.Level = c.Level
+	}
+	if m.Recent = append(slices.Clip(m.Recent), c); len(m.Recent) > maxRecent {
+		m.Forgotten, m.Recent = m.Recent[0].Index, m.Recent[1:]
+	}
+	return m
+}
+
+func (m *membership) find(id memberID) (member, bool) {
+	for _, x := range m.Members {
+		if x.ID == id {
+			return x, true
+		}
+	}
+	return member{}, false
+}
+
+// removed returns the ids that the recent changes have removed.
+func (m *membership) removed() (ids []memberID) {
+	for _, c := range m.Recent {
+		if c.Op == opRemove {
+			ids = append(ids, c.ID)
+		}
+	}
+	return ids
+}
+
+// spare returns by how many the voters for which ok is true exceed a majority. It is negative if they are none.
+func (m *membership) spare(ok func(member) bool) int {
+	voters, good := 0, 0
+	for _, x := range m.Members {
+		if x.Voter {
+			if voters++; ok(x) {
+				good++
+			}
+		}
+	}
+	return good - (voters/2 + 1)
+}
+
+func (m *membership) confState() *pb.ConfState {
+	state := new(pb.ConfState)
+	for _, x := range m.Members {
+		if x.Voter {
+			state.Voters = append(state.Voters, uint64(x.ID))
+		} else {
+			state.Learners = append(state.Learners, uint64(x.ID))
+		}
+	}
+	return state
+}
+
+// condition is what the leader knows of a member.
+type condition struct {
+	up, caughtUp bool
+	level        int // 0 until the member has reported it
+}
+
+// nextChange returns the change that the leader should make, if any. joining has the nodes that ask to be added.
+//
+// A seat's old id goes before the new one is promoted, so that one machine never has two votes. Nothing is removed that still answers.
+func (m *membership) nextChange(joining []member, of func(memberID) condition) (change, bool) {
+	for _, j := range joining {
+		if _, known := m.find(j.ID); known || slices.Contains(m.removed(), j.ID) {
+			continue
+		}
+		former := slices.IndexFunc(m.Members, func(x member) bool { return x.Name == j.Name && !x.Voter })
+		if former < 0 {
+			return change{Op: opAdd, ID: j.ID, Name: j.Name}, true
+		}
+		if id := m.Members[former].ID; !of(id).up {
+			return change{Op: opRemove, ID: id, Name: j.Name}, true
+		}
+	}
+	for _, learner := range m.Members {
+		if learner.Voter || !of(learner.ID).caughtUp {
+			continue
+		}
+		former := slices.IndexFunc(m.Members, func(x member) bool { return x.Name == learner.Name && x.Voter })
+		if former < 0 {
+			return change{Op: opPromote, ID: learner.ID, Name: learner.Name}, true
+		}
+		if id := m.Members[former].ID; !of(id).up {
+			return change{Op: opRemove, ID: id, Name: learner.Name}, true
+		}
+	}
+	oldest := slices.MinFunc(m.Members, func(a, b member) int { return cmp.Compare(of(a.ID).level, of(b.ID).level) })
+	level := of(oldest.ID).level
+	return change{Op: opLevel, Level: level}, level > m.Level
+}

@@ -1,0 +1,281 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/store"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Node is this process's part of a cluster. It is safe for concurrent use.
+type Node struct {
+	// Immutable after Start.
+	cfg    Config
+	logger *slog.Logger
+	folder folder
+	ctx    context.Context // its cause is why the node ends
+	cancel context.CancelCauseFunc
+	done   chan struct{} // closed when the folder is closed
+	failed chan struct{}
+	err    error // set before done is closed
+
+	// mu is a leaf lock.
+	mu struct {
+		sync.Mutex
+		replica *replica // nil while the node forms a cluster, recovers or waits for a repair
+		cluster string   // set while the folder is a member's
+		hasData bool
+
+		leader  string
+		term    uint64
+		changed chan struct{}
+		leaders uint64 // how many were seen
+
+		waiting   string
+		waitingAt time.Time // when waiting was logged
+	}
+}
+
+var (
+	errStopped = errors.New("the node is stopping")
+	errRemoved = errors.New("this node was removed from its cluster; to add it again, start it with an empty data folder")
+)
+
+// Start checks the data folder and returns. The node then forms or joins its cluster, recovers and follows or leads, until Stop.
+func Start(cfg Config) (*Node, error) {
+	n := &Node{cfg: cfg.withDefaults(), done: make(chan struct{}), failed: make(chan struct{})}
+	n.logger, n.folder = n.cfg.Logger, folder{cfg.Follower.Data, cfg.Follower.Disk}
+	n.mu.changed, n.mu.waiting = make(chan struct{}), "the data folder is being opened"
+	lock, err := n.folder.lock()
+	if err != nil {
+		return nil, err
+	}
+	s, err := n.load()
+	if err != nil && !errors.Is(err, errMemberFile) {
+		return nil, errors.Join(err, lock.Close())
+	}
+	n.ctx, n.cancel = context.WithCancelCause(context.Background())
+	go func() {
+		defer close(n.done)
+		defer lock.Close()
+		if err := n.run(s, err); !errors.Is(err, errStopped) {
+			n.err = err
+			n.cancel(err)
+			close(n.failed)
+		}
+	}()
+	return n, nil
+}
+
+func (c Config) withDefaults() Config {
+	c.Peers = slices.Sorted(slices.Values(c.Peers))
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, DefaultElectionTimeout)
+	c.level = cmp.Or(c.level, featureLevel)
+	c.Follower.SegmentSize = cmp.Or(c.Follower.SegmentSize, 64<<20)
+	c.Follower.CheckpointBytes = cmp.Or(c.Follower.CheckpointBytes, 32<<20) // a new leader replays this much before it serves
+	if c.Follower.Disk.Free == nil {
+		c.Follower.Disk.Free = wal.Free
+	}
+	if c.Settings == nil {
+		c.Settings = func() map[string]string { return nil }
+	}
+	if c.Wall == nil {
+		c.Wall = time.Now
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	return c
+}
+
+// load reads the member file, and finishes what a crash has interrupted. It returns nil if the folder is not a member's.
+func (n *Node) load() (*memberState, error) {
+	s, err := n.folder.load()
+	switch {
+	case err != nil:
+		return nil, err
+	case s == nil:
+		hasData, err := n.folder.hasData()
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.mu.cluster, n.mu.hasData = "", hasData
+		return nil, errors.Join(err, n.folder.discardIncoming())
+	case s.Removed:
+		return nil, errRemoved
+	case s.Name != n.cfg.Name:
+		return nil, fmt.Errorf("data folder %s belongs to node %s, and this node is %s; check --data and --node-name", n.folder.path, s.Name, n.cfg.Name)
+	case s.Membership.Level > n.cfg.level:
+		return nil, errLevel(s.Membership.Level, n.cfg.level)
+	case s.Installing:
+		if err := n.folder.install(s); err != nil {
+			return nil, err
+		}
+	}
+	n.setCluster(s.Cluster)
+	return s, errors.Join(n.folder.discardIncoming(), os.RemoveAll(n.folder.join(store.Outgoing)))
+}
+
+// run is the node's goroutine. s and err are the results of load.
+func (n *Node) run(s *memberState, err error) error {
+	for ; ; s, err = n.load() {
+		if s == nil && err == nil {
+			s, err = n.form()
+		}
+		if err == nil {
+			r := newReplica(n, s)
+			err, s = r.run(), &r.state
+		}
+		switch damage := (*damageError)(nil); {
+		case errors.Is(err, errStartOver), errors.Is(err, errRemoved) && s != nil && s.Origin == 0:
+			err = context.Cause(n.ctx)
+		case errors.Is(err, errRemoved) && s != nil:
+			s.Removed = true
+			err = errors.Join(err, n.folder.save(s))
+		case errors.Is(err, errMemberFile):
+			n.setCluster("unknown")
+			err = n.awaitRepair("", err)
+		case errors.As(err, &damage) && s.Membership.spare(func(m member) bool { return m.ID != s.ID }) >= 0:
+			err = n.awaitRepair(s.Cluster, damage)
+		case errors.As(err, &damage):
+			err = fmt.Errorf("%w; the other members are no majority, so this node cannot be repaired from them: see 'millrace cluster recover'", err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// Stop ends the node and closes its data folder. A leader hands over first, for at most five seconds. Stop returns the failure that has
+// ended the node, if any.
+func (n *Node) Stop() error {
+	if r := n.replica(); r != nil {
+		r.leave()
+	}
+	n.cancel(errStopped)
+	<-n.done
+	return n.err
+}
+
+// Failed is closed when the node has ended by itself. Stop then returns the cause.
+func (n *Node) Failed() <-chan struct{} { return n.failed }
+
+// Leader returns the leader's name, or "" if none is known. changed is closed when the leader or its term changes.
+func (n *Node) Leader() (name string, changed <-chan struct{}) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.mu.leader, n.mu.changed
+}
+
+func (n *Node) setLeader(name string, term uint64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if name == n.mu.leader && (name == "" || term == n.mu.term) {
+		return
+	}
+	if name != "" && term != n.mu.term {
+		n.mu.leaders++
+		n.mu.term, n.mu.waiting = term, ""
+	}
+	n.mu.leader = name
+	close(n.mu.changed)
+	n.mu.changed = make(chan struct{})
+}
+
+func (n *Node) setCluster(id string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mu.cluster = id
+}
+
+// setWaiting notes why the node is not ready. It logs a new reason at once, and the same one every half minute.
+func (n *Node) setWaiting(why string) {
+	n.mu.Lock()
+	due := why != n.mu.waiting && time.Since(n.mu.waitingAt) > time.Second || time.Since(n.mu.waitingAt) > 30*time.Second
+	if due {
+		n.mu.waiting, n.mu.waitingAt = why, time.Now()
+	}
+	n.mu.Unlock()
+	if due && n.ctx.Err() == nil {
+		n.logger.Warn("waiting: " + why)
+	}
+}
+
+func (n *Node) replica() *replica {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.mu.replica
+}
+
+func (n *Node) setReplica(r *replica) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mu.replica = r
+}
+
+// greeting returns what this node says of itself.
+func (n *Node) greeting(purpose string) greeting {
+	n.mu.Lock()
+	g := greeting{For: purpose, Peers: n.cfg.Peers, Cluster: n.mu.cluster, Member: n.mu.cluster != "", HasData: n.mu.hasData, Level: n.cfg.level}
+	r := n.mu.replica
+	n.mu.Unlock()
+	if r != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		g.Cluster, g.ID, g.Leads, g.Removed = r.cluster, r.id, r.leading != nil && r.leading.leader != nil, r.state.Membership.removed()
+		if g.Member {
+			g.Level = r.state.Membership.Level
+		}
+	}
+	return g
+}
+
+// dial connects to a peer and exchanges greetings. The connection is closed when ctx ends.
+func (n *Node) dial(ctx context.Context, peer, purpose string) (c *conn, theirs greeting, err error) {
+	dialing, cancel := context.WithTimeout(ctx, greetingTimeout)
+	defer cancel()
+	raw, err := n.cfg.Dial(dialing, peer)
+	if err != nil {
+		return nil, theirs, err
+	}
+	c = newConn(ctx, raw)
+	defer context.AfterFunc(dialing, func() { raw.Close() })()
+	if err = c.writeJSON(n.greeting(purpose)); err == nil {
+		err = c.readJSON(&theirs)
+	}
+	if err != nil {
+		c.close()
+		return nil, theirs, cmp.Or(dialing.Err(), err)
+	}
+	return c, theirs, nil
+}
+
+// Serve handles a connection that a peer has made with its Config.Dial, and closes it.
+func (n *Node) Serve(peer string, raw net.Conn) {
+	c := newConn(n.ctx, raw)
+	defer c.close()
+	late := time.AfterFunc(greetingTimeout, func() { raw.Close() })
+	var theirs greeting
+	r := n.replica() // before the greeting, so that a later replica gets nothing that was meant for this one
+	if err := c.readJSON(&theirs); err != nil || theirs.Group != 0 {
+		return
+	}
+	own := n.greeting("")
+	if err := c.writeJSON(own); !late.Stop() || err != nil {
+		return
+	}
+	switch {
+	case own.HasData && !own.Member && r == nil && theirs.HasData && !theirs.Member: // the peer ends, and so cannot be asked
+		n.cancel(errTwoFolders(slices.Sorted(slices.Values([]string{n.cfg.Name, peer}))))
+	case r != nil && theirs.Cluster == r.cluster && theirs.ID != 0:
+		r.serve(peer, &theirs, c)
+	}
+}

@@ -1,0 +1,225 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/follower"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// opening is the data folder while it is open in one role: as a follower, or as the leader of one term. It is the [group.Cluster] of that
+// follower or broker.
+type opening struct {
+	// Immutable once the folder is being opened.
+	replica *replica
+	term    uint64 // 0 for a follower
+	member  wal.Member
+	ctx     context.Context // ends when the node is deposed, or the folder is to be closed
+	cancel  context.CancelFunc
+	serving context.Context // ends with ctx, or earlier in a handover; the group.Term ends with it
+	endTerm context.CancelFunc
+
+	users sync.WaitGroup // backups under way: see use
+
+	// Set once, under the replica's mutex.
+	handle   *group.Term
+	log      *wal.Log
+	follower *follower.Follower
+
+	leadership
+}
+
+// maxBacklog is how many bytes may be uncommitted before appends wait.
+const maxBacklog = 64 << 20
+
+func (r *replica) newOpening(term uint64) *opening {
+	o := &opening{replica: r, term: term}
+	o.ctx, o.cancel = context.WithCancel(r.ctx)
+	o.serving, o.endTerm = context.WithCancel(o.ctx)
+	o.member = wal.Member{
+		Term: term, Appended: o.appended, Needed: o.needed, Failed: r.cancel,
+		Committed: func() segment.LSN { return segment.LSN(r.safe.Load()) },
+	}
+	if term != 0 {
+		o.leadership.init()
+	}
+	return o
+}
+
+// Member implements group.Cluster.
+func (o *opening) Member() *wal.Member { return &o.member }
+
+// Began implements group.Cluster.
+func (o *opening) Began(handle *group.Term, log *wal.Log) {
+	r := o.replica
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o.handle, o.log = handle, log
+	if o.term == 0 {
+		return
+	}
+	context.AfterFunc(o.serving, handle.End)
+	if last := log.Last(); last != r.written.Last {
+		r.cancel(&damageError{errors.New("the log has lost records since it was last open")})
+	}
+}
+
+// appended is called under the append lock, so batches are proposed in the order of their indexes.
+func (o *opening) appended(b wal.Stored) {
+	r := o.replica
+	r.mu.Lock()
+	defer r.unlock()
+	r.noteWrittenLocked(b)
+	switch {
+	case o != r.leading || r.ctx.Err() != nil:
+	case b.Index == o.member.Next: // raft has had this entry since the election
+		r.commitLocked(r.commit)
+		for _, s := range o.senders {
+			signal(s.wake)
+		}
+	case o.serving.Err() == nil: // otherwise raft may be handing over, and the batch is cut later
+		entry, err := entryOf(b)
+		r.driveLocked(input{}, func() {
+			if err == nil {
+				err = r.raft.Step(&pb.Message{Type: pb.MsgProp.Enum(), From: new(uint64(r.id)), Entries: []*pb.Entry{entry}})
+			}
+		})
+		if err != nil { // a later proposal would get this batch's index
+			r.logger.Error("a batch could not be proposed", "error", err)
+			r.cancel(errStartOver)
+		}
+	}
+	r.noteSyncedLocked(o.log.Synced()) // the syncer does not take the append lock, so it may be done already
+}
+
+// Synced implements group.Cluster.
+func (o *opening) Synced() {
+	r := o.replica
+	r.mu.Lock()
+	defer r.unlock()
+	r.noteSyncedLocked(o.log.Synced())
+}
+
+// Backlog implements group.Cluster.
+func (o *opening) Backlog() <-chan struct{} {
+	r := o.replica
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.backlog < maxBacklog {
+		return nil
+	}
+	if r.backlogFell == nil {
+		r.backlogFell = make(chan struct{})
+	}
+	return r.backlogFell
+}
+
+// Leased implements group.Cluster.
+func (o *opening) Leased() bool { return int64(time.Since(o.replica.started)) < o.leasedUntil.Load() }
+
+// Room implements group.Cluster.
+func (o *opening) Room() uint64 { return o.room.Load() }
+
+// Full implements group.Cluster.
+func (o *opening) Full() bool { return o.full.Load() }
+
+// Damaged implements group.Cluster.
+func (o *opening) Damaged(err error) bool {
+	r := o.replica
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.state.Membership.Members) < 2 {
+		return false
+	}
+	if r.damage == nil {
+		r.damage = err
+		r.logger.Error("a record is damaged; this node hands over and is repaired as soon as the others can do without it", "error", err)
+	}
+	return true
+}
+
+// HandOver implements group.Cluster.
+func (o *opening) HandOver(why string) {
+	o.replica.mu.Lock()
+	defer o.replica.mu.Unlock()
+	o.unfit, o.unfitAt = why, time.Now()
+}
+
+// keepFor is how long the leader keeps files for a follower that makes no progress.
+const keepFor = 10 * time.Second
+
+// needed returns the oldest record that a follower is waiting for. Without this a node that gets a copy under load might never catch
+// up, because the files after the copy would be gone by the time it has it.
+func (o *opening) needed() (oldest segment.LSN) {
+	r := o.replica
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if o != r.leading || r.own.DiskFull {
+		return 0
+	}
+	oldest = math.MaxUint64
+	for id, s := range o.senders {
+		if s.copying != 0 {
+			oldest = min(oldest, s.copying)
+		} else if p := r.peers[id]; p != nil && p.synced != 0 && time.Since(p.movedAt) < keepFor {
+			oldest = min(oldest, p.synced)
+		}
+	}
+	return oldest
+}
+
+// close ends the term and closes the folder.
+func (o *opening) close(checkpoint bool) error {
+	o.cancel()
+	if o.term != 0 {
+		<-o.closed
+		return o.closeErr
+	}
+	o.awaitUsers()
+	if !checkpoint || o.handle.Safe() < o.log.Last() {
+		o.handle.End()
+	}
+	return o.follower.Close()
+}
+
+// leadership is the part of an opening that only a leader has.
+type leadership struct {
+	leasedUntil atomic.Int64 // since the replica's start
+	room        atomic.Uint64
+	full        atomic.Bool
+
+	wakeManager chan struct{}
+	changing    chan struct{} // capacity 1; held from deciding on a change of the membership until it is applied
+	copying     chan struct{} // capacity 1; held while a copy is made for a follower
+	drain       chan struct{} // closed to ask for Leader.Drain
+	drained     chan struct{}
+	closed      chan struct{} // closed when the broker is
+	closeErr    error
+
+	// Guarded by the replica's mutex.
+	leader       Leader // nil until its first records are committed
+	since        time.Time
+	senders      map[memberID]*sender
+	joining      map[string]member
+	pastCommits  [2]uint64 // the commit index at the last two reports
+	handingOver  bool
+	unfit        string // why the node wants to hand over
+	unfitAt      time.Time
+	barrierSince time.Time // when the pending check of the append lock began
+}
+
+func (l *leadership) init() {
+	l.room.Store(math.MaxUint64)
+	l.wakeManager, l.drain, l.drained, l.closed = make(chan struct{}, 1), make(chan struct{}), make(chan struct{}), make(chan struct{})
+	l.changing, l.copying = make(chan struct{}, 1), make(chan struct{}, 1)
+	l.since, l.senders, l.joining = time.Now(), make(map[memberID]*sender), make(map[string]member)
+}

@@ -1,0 +1,195 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// peer is what a replica knows of another member, and its control connection to that member.
+type peer struct {
+	// Immutable.
+	id     memberID
+	name   string
+	ctx    context.Context
+	cancel context.CancelFunc
+	frames chan []byte // raft copes with the loss of those that do not fit
+
+	// Guarded by the replica's mutex.
+	connections int // control connections from the peer
+	heardAt     time.Time
+	answered    time.Duration // the stamp of the last heartbeat that it has answered
+	synced      segment.LSN
+	movedAt     time.Time // when it last synced more, or had all
+	clock       clock
+	report      report
+}
+
+// peerLocked returns a peer, and starts its goroutine if it is new.
+func (r *replica) peerLocked(id memberID, name string) *peer {
+	p := r.peers[id]
+	if p == nil {
+		p = &peer{id: id, name: name, frames: make(chan []byte, 256)}
+		p.ctx, p.cancel = context.WithCancel(r.ctx)
+		r.peers[id] = p
+		r.spawnLocked(func() { r.sendFrames(p) })
+	}
+	return p
+}
+
+// forgetLocked ends all traffic to a node that is no longer a member.
+func (r *replica) forgetLocked(id memberID) {
+	if p := r.peers[id]; p != nil {
+		p.cancel()
+		delete(r.peers, id)
+	}
+	if o := r.leading; o != nil && o.senders[id] != nil {
+		o.senders[id].cancel()
+		delete(o.senders, id)
+	}
+}
+
+// nameLocked returns the name for an id, or "". A node that is behind knows a new member only from its connection.
+func (r *replica) nameLocked(id memberID) string {
+	if m, ok := r.state.Membership.find(id); ok {
+		return m.Name
+	}
+	if p := r.peers[id]; p != nil {
+		return p.name
+	}
+	return ""
+}
+
+func (r *replica) sendLocked(m *pb.Message, stamp time.Duration) {
+	id := memberID(m.GetTo())
+	if name := r.nameLocked(id); name != "" {
+		now, inherited := r.nowLocked()
+		r.peerLocked(id, name).send(messageFrame(envelope{stamp: stamp, now: now, inherited: inherited, synced: r.synced.Last}, m))
+	}
+}
+
+func (p *peer) send(frame []byte) {
+	select {
+	case p.frames <- frame:
+	default:
+	}
+}
+
+// sendFrames is a peer's goroutine.
+func (r *replica) sendFrames(p *peer) {
+	l := link{replica: r, id: p.id, name: p.name, purpose: forControl}
+	defer l.close()
+	var out []byte
+	for {
+		select {
+		case <-p.ctx.Done():
+			return
+		case frame := <-p.frames:
+			out = append(out[:0], frame...)
+		}
+		for len(p.frames) > 0 && len(out) < frameTarget {
+			out = append(out, <-p.frames...)
+		}
+		_ = l.write(p.ctx, out) // raft repeats what matters
+	}
+}
+
+// link is a connection to a member that is made again when it breaks. One goroutine uses it.
+type link struct {
+	replica *replica
+	id      memberID
+	name    string
+	purpose string
+
+	conn     *conn
+	broken   chan struct{} // closed when the peer has closed conn
+	failedAt time.Time
+}
+
+var errPause = errors.New("the last dial has just failed")
+
+func (l *link) write(ctx context.Context, p []byte) error {
+	err := l.connect(ctx)
+	if err == nil {
+		if _, err = l.conn.Write(p); err != nil {
+			l.close()
+		}
+	}
+	return err
+}
+
+func (l *link) connect(ctx context.Context) error {
+	select {
+	case <-l.broken:
+		l.close()
+	default:
+	}
+	if l.conn != nil {
+		return nil
+	}
+	if time.Since(l.failedAt) < l.replica.tickLength() {
+		return errPause
+	}
+	c, err := l.replica.dial(ctx, l.id, l.name, l.purpose)
+	if err != nil {
+		l.failedAt = time.Now()
+		return err
+	}
+	broken := make(chan struct{})
+	l.conn, l.broken = c, broken
+	go func() { // the peer sends nothing; without this, the first write after its restart would be lost
+		defer close(broken)
+		_, _ = c.in.ReadByte()
+		c.close()
+	}()
+	return nil
+}
+
+func (l *link) close() {
+	if l.conn != nil {
+		l.conn.close()
+		<-l.broken
+		l.conn, l.broken = nil, nil
+	}
+}
+
+// dial connects to a member. It fails if the name now belongs to another id, so that an emptied node gets nothing meant for its old one.
+func (r *replica) dial(ctx context.Context, id memberID, name, purpose string) (*conn, error) {
+	c, theirs, err := r.node.dial(ctx, name, purpose)
+	switch {
+	case err != nil:
+		return nil, err
+	case theirs.Cluster == r.cluster && slices.Contains(theirs.Removed, r.id):
+		r.cancel(errRemoved)
+		err = errRemoved
+	case theirs.Cluster != r.cluster || theirs.ID != id:
+		err = fmt.Errorf("%s is not member %s of this cluster", name, id)
+		if theirs.Member && theirs.Cluster != r.cluster {
+			r.noteStranger(name, theirs.Cluster)
+		}
+	}
+	if err != nil {
+		c.close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// noteStranger logs, at most once a minute, that a peer belongs to another cluster.
+func (r *replica) noteStranger(name, cluster string) {
+	r.mu.Lock()
+	due := time.Since(r.strangerAt) > time.Minute
+	if due {
+		r.strangerAt = time.Now()
+	}
+	r.mu.Unlock()
+	if due {
+		r.logger.Warn("a peer belongs to another cluster, and is ignored; to add it, start it with an empty data folder", "node", name, "its_cluster", cluster)
+	}
+}

@@ -1,0 +1,160 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// serve reads a connection from a node of the same cluster.
+func (r *replica) serve(name string, theirs *greeting, c *conn) {
+	r.mu.Lock()
+	if o := r.leading; o != nil && theirs.For == forProbe && !theirs.Member && slices.Equal(theirs.Peers, r.cfg.Peers) {
+		o.joining[name] = member{ID: theirs.ID, Name: name}
+		signal(o.wakeManager)
+	}
+	if r.raft == nil || theirs.For == forProbe || theirs.ID == r.id || slices.Contains(r.state.Membership.removed(), theirs.ID) {
+		r.mu.Unlock()
+		return
+	}
+	p := r.peerLocked(theirs.ID, name)
+	r.workers.Add(1)
+	r.mu.Unlock()
+	defer r.workers.Done()
+	defer context.AfterFunc(p.ctx, c.close)()
+	var err error
+	switch theirs.For {
+	case forControl:
+		err = r.receiveControl(p, c)
+	case forEntries:
+		err = r.receiveEntries(p, c)
+	case forCopy:
+		err = r.receiveCopy(p, c)
+	}
+	r.logger.Debug("connection from a peer has ended", "node", name, "for", theirs.For, "error", err)
+}
+
+func (r *replica) receiveControl(p *peer, c *conn) (err error) {
+	count := func(n int) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		p.connections += n
+	}
+	count(1)
+	defer count(-1)
+	var kind byte
+	var payload []byte
+	for err == nil {
+		switch kind, payload, err = c.readFrame(payload); {
+		case err != nil:
+		case kind == frameMessage:
+			err = r.receiveMessage(p, payload)
+		case kind == frameReport:
+			var got report
+			if err = json.Unmarshal(payload, &got); err == nil {
+				r.receiveReport(p, &got)
+			}
+		}
+	}
+	return err
+}
+
+// controlTypes are the raft messages that a control connection carries.
+var controlTypes = []pb.MessageType{
+	pb.MsgAppResp, pb.MsgHeartbeat, pb.MsgHeartbeatResp, pb.MsgPreVote, pb.MsgPreVoteResp, pb.MsgVote, pb.MsgVoteResp, pb.MsgTimeoutNow,
+}
+
+func (r *replica) receiveMessage(p *peer, payload []byte) error {
+	env, m, err := decodeMessage(payload)
+	if err != nil || memberID(m.GetFrom()) != p.id || memberID(m.GetTo()) != r.id || !slices.Contains(controlTypes, m.GetType()) {
+		return errFrame
+	}
+	r.mu.Lock()
+	defer r.unlock()
+	p.heardAt = time.Now()
+	if env.synced != p.synced || env.synced >= r.written.Last {
+		p.synced, p.movedAt = env.synced, p.heardAt
+	}
+	p.clock = clock{env.now, p.heardAt, env.inherited}
+	switch kind := m.GetType(); {
+	case kind == pb.MsgHeartbeat && m.GetTerm() >= r.term:
+		// A heartbeat's commit index is at most what this node has said that it has.
+		if m.GetCommit() > r.storage.last && m.GetCommit() > r.commit {
+			r.cancel(&damageError{fmt.Errorf("the log ends with entry %d, but this node had synced entry %d", r.storage.last, m.GetCommit())})
+			return nil
+		}
+		if env.inherited {
+			r.clock = p.clock
+		}
+	case kind == pb.MsgHeartbeatResp && m.GetTerm() == r.term && r.leading != nil:
+		p.answered = max(p.answered, env.stamp)
+		r.leading.renewLocked()
+	case (kind == pb.MsgVote || kind == pb.MsgPreVote) && time.Since(r.started) < r.cfg.ElectionTimeout && len(m.Context) == 0:
+		return nil // before its restart this node may have renewed a lease
+	}
+	r.stepLocked(m, input{stamp: env.stamp, acked: accepts(m)})
+	return nil
+}
+
+// frame is a received frame of entries.
+type frame struct {
+	data    []byte
+	batches []wal.Entry
+	taken   bool // the writer has it
+}
+
+var frames = sync.Pool{New: func() any { return new(frame) }}
+
+func (f *frame) release() {
+	if cap(f.data) <= 4*frameTarget {
+		*f = frame{data: f.data}
+		frames.Put(f)
+	}
+}
+
+// maxQueued is how many received bytes may wait for the writer. Beyond that the connection is not read.
+const maxQueued = 16 << 20
+
+func (r *replica) receiveEntries(p *peer, c *conn) error {
+	for {
+		kind, length, err := c.readHeader()
+		if err != nil || kind != frameEntries {
+			return err
+		}
+		f := frames.Get().(*frame)
+		f.data = slices.Grow(f.data[:0], length)[:length]
+		if _, err := io.ReadFull(c.in, f.data); err != nil {
+			return err
+		}
+		var m *pb.Message
+		if m, f.batches, err = decodeEntries(f.data); err != nil {
+			return err
+		}
+		m.From, m.To = new(uint64(p.id)), new(uint64(r.id))
+		r.mu.Lock()
+		if r.stepLocked(m, input{frame: f}); !f.taken {
+			f.release()
+		}
+		for r.queuedBytes > maxQueued && p.ctx.Err() == nil {
+			if r.drained == nil {
+				r.drained = make(chan struct{})
+			}
+			drained := r.drained
+			r.unlock()
+			select {
+			case <-drained:
+			case <-p.ctx.Done():
+			}
+			r.mu.Lock()
+		}
+		r.unlock()
+	}
+}

@@ -1,0 +1,373 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Raft's clock. An election begins after one to two election timeouts without a heartbeat.
+const (
+	electionTicks  = 6
+	heartbeatTicks = 2
+)
+
+// replica is a node under one raft id, from its start until it stops, fails or has to start over.
+type replica struct {
+	// Immutable.
+	node    *Node
+	cfg     *Config
+	logger  *slog.Logger
+	id      memberID
+	cluster string
+	started time.Time
+	ctx     context.Context // its cause is why the replica ends
+	cancel  context.CancelCauseFunc
+	workers sync.WaitGroup // see spawnLocked
+
+	wakeWriter chan struct{}
+	receiving  sync.Mutex // held while a copy is received
+
+	safe atomic.Uint64 // the last record known to be committed; moves under mu
+
+	// mu guards the remaining fields. Release it with unlock after raft was given anything.
+	mu      sync.Mutex
+	raft    *raft.RawNode // nil before the folder is open, and after a panic
+	storage storage
+	state   memberState // changed by the writer only
+	term    uint64
+	lead    memberID
+	ledAt   time.Time // when a leader was last known
+	commit  uint64
+	clock   clock
+	peers   map[memberID]*peer
+	view    leaderView
+	own     report
+
+	caughtUp   bool      // as of the last leader's view
+	stalled    bool      // the writer waits for disk space
+	strangerAt time.Time // see noteStranger
+
+	opening *opening // how the folder is open; changed by the writer only, nil while it is closed
+	leading *opening // set while raft leads, also before the writer has opened it
+	leaving bool     // the node is stopping
+	damage  error    // a damaged record was found
+
+	writes      []write
+	queuedBytes int           // of the frames in writes
+	drained     chan struct{} // closed when queuedBytes falls; made on demand
+	applying    int           // how many of writes apply entries
+
+	written      wal.Stored // the last batch in the log
+	unsynced     []unsynced
+	synced       wal.Stored
+	responses    []responses  // that wait for a sync
+	uncommitted  []wal.Stored // see foundLog.tail
+	backlog      int          // bytes in uncommitted
+	backlogFell  chan struct{}
+	applied      uint64
+	notify       bool // Safe has moved, and unlock must tell the term
+	notifyLeased bool
+}
+
+type unsynced struct {
+	wal.Stored
+	at time.Time
+}
+
+// responses are raft's messages that may go out once the log is synced up to an index.
+type responses struct {
+	index    uint64
+	messages []*pb.Message
+}
+
+// damageError ends a replica whose data cannot be trusted. The node is repaired from the others.
+type damageError struct{ error }
+
+func (e *damageError) Unwrap() error { return e.error }
+
+func newReplica(n *Node, s *memberState) *replica {
+	r := &replica{
+		node: n, cfg: &n.cfg, logger: n.logger, id: s.ID, cluster: s.Cluster, state: *s, term: s.Term,
+		wakeWriter: make(chan struct{}, 1), peers: make(map[memberID]*peer),
+	}
+	r.ctx, r.cancel = context.WithCancelCause(n.ctx)
+	return r
+}
+
+// run opens the folder and takes part in the cluster. It returns why it has ended, with the folder closed.
+func (r *replica) run() (err error) {
+	defer func() {
+		r.cancel(err)
+		r.node.setReplica(nil)
+		r.mu.Lock()
+		r.raft, r.leading = nil, nil
+		r.mu.Unlock()
+		r.node.setLeader("", 0)
+		closed := r.closeFolder(true)
+		r.workers.Wait()
+		if err = context.Cause(r.ctx); closed != nil && (errors.Is(err, errStopped) || errors.Is(err, errStartOver)) {
+			err = closed
+		}
+	}()
+	if len(r.state.Membership.Members) > 0 {
+		if err := r.openFound(); err != nil {
+			return err
+		}
+	}
+	if err := r.startRaft(); err != nil {
+		return err
+	}
+	return r.writeAll()
+}
+
+func (r *replica) startRaft() (err error) {
+	r.mu.Lock()
+	defer r.unlock()
+	if r.storage.conf == nil {
+		r.storage.conf = new(pb.ConfState)
+	}
+	r.started = time.Now()
+	r.raft, err = raft.NewRawNode(&raft.Config{
+		ID: uint64(r.id), Storage: &r.storage, Applied: r.applied, Logger: raftLogger{r.logger},
+		ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks, MaxSizePerMsg: 1024 * entrySize, MaxInflightMsgs: 512,
+		AsyncStorageWrites: true, PreVote: true, CheckQuorum: true, StepDownOnRemoval: true, DisableProposalForwarding: true,
+		// The log has a change before raft sees it, so raft must not turn it into an empty entry. See opening.change.
+		DisableConfChangeValidation: true,
+	})
+	if err != nil {
+		return err
+	}
+	if r.state.Membership.spare(func(m member) bool { return m.ID == r.id }) >= 0 { // the only voter
+		r.driveLocked(input{}, func() { _ = r.raft.Campaign() })
+	}
+	r.node.setReplica(r)
+	r.spawnLocked(r.tickAll)
+	r.spawnLocked(r.watch)
+	r.spawnLocked(r.measure)
+	return nil
+}
+
+// spawnLocked starts a goroutine for which run waits, unless the replica has ended.
+func (r *replica) spawnLocked(fn func()) {
+	if r.raft != nil {
+		r.workers.Go(fn)
+	}
+}
+
+// input is what came with the message that raft is given.
+type input struct {
+	stamp   time.Duration // of a heartbeat
+	frame   *frame        // of a MsgApp
+	arrival *arrival      // of a MsgSnap
+	acked   bool          // it is a MsgAppResp that accepts entries
+}
+
+func (r *replica) stepLocked(m *pb.Message, in input) {
+	r.driveLocked(in, func() { _ = r.raft.Step(m) }) // an error only says that the sender is no member
+}
+
+// driveLocked calls fn, which gives raft some input, and passes on all that raft produces. Raft panics when it finds an invariant broken,
+// which ends the replica.
+func (r *replica) driveLocked(in input, fn func()) {
+	if r.raft == nil {
+		return
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			r.raft, r.leading = nil, nil
+			r.cancel(fmt.Errorf("internal error in replication: %v", p))
+		}
+	}()
+	for fn(); r.raft.HasReady(); {
+		ready := r.raft.Ready()
+		if ready.HardState != nil {
+			r.term, r.commit = ready.GetTerm(), ready.GetCommit()
+		}
+		if ready.SoftState != nil {
+			r.lead = memberID(ready.Lead)
+		}
+		if ready.SoftState != nil || ready.MustSync {
+			r.noteRoleLocked()
+		}
+		for _, m := range ready.Messages {
+			r.routeLocked(m, in)
+		}
+		if r.leading != nil { // a leader need not wait for its own disk
+			r.commitLocked(r.commit)
+		}
+	}
+}
+
+// noteRoleLocked begins and ends this node's terms as the leader.
+func (r *replica) noteRoleLocked() {
+	if o := r.leading; o != nil && (r.lead != r.id || o.term != r.term) {
+		o.cancel()
+		r.leading = nil
+		signal(r.wakeWriter)
+	}
+	if r.lead == r.id && r.leading == nil {
+		r.leading = r.newOpening(r.term)
+	}
+	r.node.setLeader(r.nameLocked(r.lead), r.term)
+}
+
+// routeLocked passes on one of raft's messages.
+func (r *replica) routeLocked(m *pb.Message, in input) {
+	switch m.GetType() {
+	case pb.MsgStorageAppend:
+		if len(m.Responses) > 0 || len(m.Entries) > 0 || m.GetTerm() > r.state.Term { // a commit index alone is not stored
+			r.enqueueLocked(m, in)
+		}
+	case pb.MsgStorageApply:
+		if r.applying > 0 || changesMembers(m.Entries) {
+			r.applying++
+			r.enqueueLocked(m, input{})
+		} else {
+			r.appliedLocked(m)
+		}
+	case pb.MsgApp, pb.MsgSnap:
+		// Raft tells followers of each commit. They need that only for checkpoints, so the next heartbeat is soon enough.
+		if r.leading != nil && !(in.acked && len(m.Entries) == 0 && m.GetType() == pb.MsgApp) {
+			r.leading.senderLocked(memberID(m.GetTo())).addLocked(m)
+		}
+	case pb.MsgHeartbeat:
+		r.sendLocked(m, time.Since(r.started))
+	default:
+		r.sendLocked(m, in.stamp)
+	}
+}
+
+func changesMembers(entries []*pb.Entry) bool {
+	for _, e := range entries {
+		if e.GetType() == pb.EntryConfChange {
+			return true
+		}
+	}
+	return false
+}
+
+// appliedLocked answers a MsgStorageApply. The state has had the batches since they were written, so only Safe is left to move.
+func (r *replica) appliedLocked(m *pb.Message) {
+	r.applied = max(r.applied, m.Entries[len(m.Entries)-1].GetIndex())
+	for _, response := range m.Responses {
+		_ = r.raft.Step(response)
+	}
+	r.commitLocked(r.applied)
+}
+
+// commitLocked moves Safe to the end of a committed entry. It stops before a change that the member file lacks: a checkpoint must not
+// pass that, because a start looks for changes only after the checkpoint.
+func (r *replica) commitLocked(index uint64) {
+	n := 0
+	for ; n < len(r.uncommitted); n++ {
+		b := &r.uncommitted[n]
+		if b.Index > index || b.Members != nil && b.Index > r.state.Membership.index() {
+			break
+		}
+		r.backlog -= b.Length
+	}
+	if n == 0 {
+		return
+	}
+	r.safe.Store(uint64(r.uncommitted[n-1].Last))
+	r.uncommitted, r.notify = r.uncommitted[n:], true
+	if r.backlogFell != nil {
+		close(r.backlogFell)
+		r.backlogFell = nil
+	}
+}
+
+// unlock releases mu, and then tells the term what has changed.
+func (r *replica) unlock() {
+	o, safe, moved, leased := r.opening, segment.LSN(r.safe.Load()), r.notify, r.notifyLeased
+	// A later leader may have replaced a deposed one's records, and committed others under the same numbers.
+	current := o != nil && o.handle != nil && (o.term == 0 || o == r.leading)
+	r.notify, r.notifyLeased = false, false
+	r.mu.Unlock()
+	if current && moved {
+		o.handle.Commit(safe) // a majority has answered after its fdatasync: see respondLocked
+	}
+	if current && leased {
+		o.handle.LeaseRenewed()
+	}
+}
+
+// noteWrittenLocked is called for each batch that the log has written.
+func (r *replica) noteWrittenLocked(b wal.Stored) {
+	r.written = b
+	r.unsynced = append(r.unsynced, unsynced{b, time.Now()})
+	r.uncommitted = append(r.uncommitted, b)
+	r.backlog += b.Length
+}
+
+// noteSyncedLocked is called when an fdatasync has covered a record.
+func (r *replica) noteSyncedLocked(lsn segment.LSN) {
+	for len(r.unsynced) > 0 && r.unsynced[0].Last <= lsn {
+		r.synced, r.unsynced = r.unsynced[0].Stored, r.unsynced[1:]
+	}
+	r.respondLocked()
+}
+
+// respondLocked releases the responses whose entries are synced. This is the only place where a node tells raft, its own or the leader's,
+// that it has an entry.
+func (r *replica) respondLocked() {
+	n := 0
+	for n < len(r.responses) && r.responses[n].index <= r.synced.Index {
+		n++
+	}
+	if n == 0 {
+		return
+	}
+	var due []*pb.Message
+	for _, waiting := range r.responses[:n] {
+		due = append(due, waiting.messages...)
+	}
+	clear(r.responses[:n])
+	r.responses = r.responses[n:]
+	last := -1
+	for i, m := range due {
+		if accepts(m) {
+			last = i
+		}
+	}
+	for i, m := range due {
+		switch {
+		case accepts(m) && i < last && m.GetTerm() == due[last].GetTerm() && m.GetIndex() <= due[last].GetIndex(): // the last one covers it
+		case memberID(m.GetTo()) == r.id:
+			r.stepLocked(m, input{acked: accepts(m)})
+		default:
+			r.sendLocked(m, 0)
+		}
+	}
+}
+
+func accepts(m *pb.Message) bool { return m.GetType() == pb.MsgAppResp && !m.GetReject() }
+
+// raftLogger passes raft's lines on. The replica logs changes of role itself, so most are for debugging.
+type raftLogger struct{ to *slog.Logger }
+
+func (l raftLogger) Debug(...any)                  {}
+func (l raftLogger) Debugf(string, ...any)         {}
+func (l raftLogger) Info(v ...any)                 { l.Infof("%s", fmt.Sprint(v...)) }
+func (l raftLogger) Infof(format string, v ...any) { l.to.Debug("raft: " + fmt.Sprintf(format, v...)) }
+func (l raftLogger) Warning(v ...any)              { l.Warningf("%s", fmt.Sprint(v...)) }
+func (l raftLogger) Warningf(format string, v ...any) {
+	l.to.Warn("raft: " + fmt.Sprintf(format, v...))
+}
+func (l raftLogger) Error(v ...any)                 { l.Warning(v...) }
+func (l raftLogger) Errorf(format string, v ...any) { l.Warningf(format, v...) }
+func (l raftLogger) Fatal(v ...any)                 { l.Panic(v...) }
+func (l raftLogger) Fatalf(format string, v ...any) { l.Panicf(format, v...) }
+func (l raftLogger) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }
+func (l raftLogger) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }
