@@ -37,6 +37,9 @@ func newFixture(t testing.TB) *fixture {
 func newFixtureWith(t testing.TB, cfg broker.Config) *fixture {
 	t.Helper()
 	cfg.Data, cfg.SegmentSize, cfg.Sync, cfg.Replicate = t.TempDir(), 1<<20, wal.SyncOS, grouptest.Lag()
+	if cfg.Cluster != nil {
+		cfg.Sync, cfg.Replicate = wal.SyncDisk, nil
+	}
 	f := &fixture{TB: t, user: "guest", peer: "127.0.0.1:1000"}
 	b, err := broker.Open(cfg)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -147,8 +148,10 @@ func (f *fetch) take(c *connection) error {
 			return f.writeMessage(record, d.Returns, object{"redelivered": d.Redelivered, "message_count": d.Remaining})
 		})
 		out.Count(&d)
-		out.Finish()
 		if err != nil {
+			err = f.readError(d.LSN, err)
+		}
+		if out.Finish(); err != nil {
 			return err
 		}
 	}
@@ -177,13 +180,22 @@ func (f *fetch) browseQueue(c *connection) error {
 			err := view.Read(lsn, func(record segment.Record) error { return f.writeMessage(record, 0, object{"record": lsn}) })
 			view.Release()
 			if err != nil && !errors.Is(err, wal.ErrGone) { // unless it has been consumed meanwhile
-				return err
+				return f.readError(lsn, err)
 			}
 		}
 		if err != nil {
 			return err
 		}
 	}
+}
+
+// readError returns the error for a message that could not be read or written. If only this node's copy is damaged, a retry will reach
+// another leader.
+func (f *fetch) readError(lsn segment.LSN, err error) error {
+	if f.r.api.Broker.AwaitsRepair(lsn) {
+		return broker.ErrNotLeader
+	}
+	return err
 }
 
 // writeMessage writes a message, together with the fields in o.

@@ -90,15 +90,21 @@ func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties,
 		c.Drop()
 		return false, err
 	}
+	var taken bool
 	select {
-	case taken := <-c.confirmed:
-		if !taken {
-			return false, badRequest("a queue is full and did not take the message")
-		}
-		return routed, nil
+	case taken = <-c.confirmed:
 	case <-api.Broker.Failed():
 		return false, api.Broker.Err()
+	case <-api.Broker.TermDone():
+		if len(c.confirmed) == 0 {
+			return false, broker.ErrNotLeader
+		}
+		taken = <-c.confirmed
 	}
+	if !taken {
+		return false, badRequest("a queue is full and did not take the message")
+	}
+	return routed, nil
 }
 
 func publish(r *request) (any, error) {

@@ -89,6 +89,7 @@ type Watch struct {
 		sync.Mutex
 		low       Set           // what the last look found
 		full      int           // how many wait for room in the log
+		peersFull bool          // see SetPeersFull
 		changed   chan struct{} // closed when active changes
 		postponed []postponed   // work that the log had no room for
 	}
@@ -131,6 +132,16 @@ func (w *Watch) Look() (Set, <-chan struct{}) {
 func (w *Watch) Full() (done func()) {
 	w.update(func() { w.mu.full++ })
 	return sync.OnceFunc(func() { w.update(func() { w.mu.full-- }) })
+}
+
+// SetPeersFull raises or clears the disk alarm for the other nodes of a cluster, which have too little room to form a majority.
+func (w *Watch) SetPeersFull(full bool) { w.update(func() { w.mu.peersFull = full }) }
+
+// OwnDiskFull reports whether this node's disk is a reason for the disk alarm.
+func (w *Watch) OwnDiskFull() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.low&Disk != 0 || w.mu.full > 0
 }
 
 // Run looks until stop is closed, and calls looked, if not nil, after each look. looked reports whether anything happens that could
@@ -229,7 +240,7 @@ func (w *Watch) update(change func()) {
 
 func (w *Watch) switchLocked() (raised, cleared Set) {
 	now := w.mu.low
-	if w.mu.full > 0 {
+	if w.mu.full > 0 || w.mu.peersFull {
 		now |= Disk
 	}
 	before := Set(w.active.Swap(uint32(now)))

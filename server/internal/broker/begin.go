@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
@@ -46,10 +47,18 @@ func (b *Broker) begin() error {
 
 // recoverClientState rebuilds the map of client state keys.
 func (vh *VHost) recoverClientState() error {
-	view := vh.broker.NewView()
+	b := vh.broker
+	view := b.NewView()
 	defer view.Release()
-	// The disk may deliver at the next start what it fails to read now.
-	return vh.RecoverClientState(view.Read, func(err error) bool { return vh.broker.cfg.Repair || !errors.Is(err, wal.ErrUnreadable) })
+	return vh.RecoverClientState(view.Read, func(lsn segment.LSN, err error) error {
+		switch {
+		case b.AwaitsRepair(lsn):
+			return fmt.Errorf("%w: %w", err, ErrNotLeader)
+		case errors.Is(err, wal.ErrUnreadable) && !b.cfg.Repair: // the disk may read it at the next start
+			return fmt.Errorf("%w; try again, or start once with --repair to go on without it", err)
+		}
+		return nil
+	})
 }
 
 // restartTimers starts the queues' timers and dead-lettering after a recovery. Messages that expired meanwhile are removed, but downtime

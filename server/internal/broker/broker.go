@@ -30,6 +30,7 @@ type Config struct {
 	// Sync is the durability that a confirm guarantees.
 	Sync wal.Level
 	// SyncGather is how long a sync may be delayed for publishers that do not wait for it: 5 ms by default; negative disables it.
+	// A cluster delays no sync.
 	SyncGather time.Duration
 	// Direct says when the log bypasses the page cache.
 	Direct wal.DirectWrites
@@ -80,6 +81,8 @@ type Config struct {
 	IndexFS vfs.FS
 	// Cluster connects a leader to the other nodes; nil is a single node.
 	Cluster group.Cluster
+	// Node is the node's name in its cluster. Clients see it as millrace@NAME; without one they see millrace@localhost.
+	Node string
 	// Replicate makes records safe later than the log does. Tests use it to hold promises back.
 	Replicate group.Replicate
 
@@ -102,7 +105,9 @@ func (c Config) withDefaults() Config {
 	if c.LoopbackUsers == nil {
 		c.LoopbackUsers = access.DefaultLoopbackUsers()
 	}
-	c.SyncGather = cmp.Or(c.SyncGather, 5*time.Millisecond)
+	if c.SyncGather = cmp.Or(c.SyncGather, 5*time.Millisecond); c.Cluster != nil {
+		c.SyncGather = -1
+	}
 	c.HeavyRate = cmp.Or(c.HeavyRate, turnRate)
 	c.ConsumerTimeout = cmp.Or(c.ConsumerTimeout, 30*time.Minute)
 	if c.Alarms.Sources.Free == nil {
@@ -125,6 +130,10 @@ type Broker struct {
 	term     *group.Term        // for all appends and waits
 	registry *topology.Registry // changes the topology and the users
 	recovery Recovery
+
+	publishLog  state.Log // for clients' publishes: the term, or in a cluster a publishGate
+	handover    handover
+	clusterNews chan struct{} // capacity 1; wakes watchCluster
 
 	limits  atomic.Pointer[access.NodeLimits] // replaced as a whole
 	alarms  *alarm.Watch
@@ -169,30 +178,59 @@ type Recovery struct {
 	Duration time.Duration
 }
 
-// Open opens or creates the data folder and recovers what it holds.
+// Open opens or creates the data folder and recovers what it holds. If a cluster ends the term first, the error matches [ErrNotLeader].
 func Open(cfg Config) (*Broker, error) {
 	cfg = cfg.withDefaults()
 	start := time.Now()
 	b := newBroker(cfg)
-	if err := b.store.Open(); err != nil {
-		return nil, err
+	if cfg.Cluster != nil {
+		b.workers.Go(b.watchCluster)
 	}
-	b.recovery.Recovery = b.store.Recovery
-	if err := b.begin(); err != nil {
-		b.term.End()
-		b.store.Close()
+	if err := b.open(); err != nil {
+		b.Stop()
+		b.workers.Wait()
 		return nil, err
 	}
 	b.recovery.Duration = time.Since(start)
 	for _, run := range []func(stop <-chan struct{}){
-		b.journal.run, b.store.Checkpoints.Run, b.store.Compactor.Run, b.letters.Run, b.events.Run,
+		b.journal.run, b.store.Checkpoints.Run, b.store.Compactor.Run, b.runLetters, b.events.Run,
 		b.store.TTLUpdater.Run, b.clock.run, b.syncedDispatcher.run, b.streamReader.run,
 	} {
 		b.workers.Go(func() { run(b.stop) })
 	}
 	b.alarms.Check() // alarms must apply to the first client
+	if cfg.Cluster != nil {
+		signal(b.clusterNews) // the other nodes may have been full before the term began
+	}
 	b.workers.Go(b.watchAlarms)
 	return b, nil
+}
+
+// open opens the store and begins the term. After an error the store is closed.
+func (b *Broker) open() error {
+	if err := b.store.Open(); err != nil {
+		return b.withTermError(err)
+	}
+	b.recovery.Recovery = b.store.Recovery
+	err := b.withTermError(b.begin())
+	if err != nil {
+		b.term.End()
+		b.store.Close()
+	}
+	return err
+}
+
+// withTermError adds ErrNotLeader to err, which may be nil, if the term has ended.
+func (b *Broker) withTermError(err error) error {
+	if b.term.Ended() && !errors.Is(err, ErrNotLeader) {
+		return errors.Join(ErrNotLeader, err)
+	}
+	return err
+}
+
+func (b *Broker) runLetters(stop <-chan struct{}) {
+	defer close(b.handover.lettersDone)
+	b.letters.Run(stop)
 }
 
 // newBroker wires up a broker without opening its store or starting goroutines.
@@ -203,12 +241,22 @@ func newBroker(cfg Config) *Broker {
 		LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins, ConsumerTimeout: cfg.ConsumerTimeout, EveryReturnFails: cfg.EveryReturnFails,
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,
 		InLog: func(r segment.Range) bool { return b.log.HasAny(r) }, MemoryLimit: func() int64 { return b.alarms.MemoryLimit() },
+		Clustered: cfg.Cluster != nil, Interrupted: func() error { return b.withTermError(nil) },
 	})
-	b.term = group.NewTerm(group.Config{Sync: cfg.Sync, Cluster: cfg.Cluster, Replicate: cfg.Replicate, OnSafe: b.safeMoved})
+	b.syncedDispatcher = newSyncedDispatcher(b)
+	b.term = group.NewTerm(group.Config{
+		Sync: cfg.Sync, Cluster: cfg.Cluster, Replicate: cfg.Replicate, OnSafe: b.safeMoved, OnLease: b.clusterChanged,
+	})
+	if b.publishLog = b.term; cfg.Cluster != nil {
+		b.publishLog = publishGate{b}
+	}
+	b.handover.lettersDone, b.clusterNews = make(chan struct{}), make(chan struct{}, 1)
 	b.alarms = b.newAlarms()
 	b.patient = alarm.Patient{Log: b.term, Watch: b.alarms, Stop: b.stop}
-	b.letters = deadletter.New(deadletter.Config{State: b.state, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger, KeepsUnroutable: b.keepsDue})
-	b.events = events.New(events.Config{State: b.state, Log: b.term, Now: b.Now, Logger: cfg.Logger})
+	b.letters = deadletter.New(deadletter.Config{
+		State: b.state, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger, KeepsUnroutable: b.keepsDue, AwaitsRepair: b.AwaitsRepair,
+	})
+	b.events = events.New(events.Config{Node: cfg.Node, State: b.state, Log: b.term, Now: b.Now, Logger: cfg.Logger})
 	b.registry = topology.New(topology.Config{
 		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart,
 		Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, QueueChanged: b.queueChanged, Stop: b.stop, Logger: cfg.Logger,
@@ -229,7 +277,6 @@ func newBroker(cfg Config) *Broker {
 	b.connected.init()
 	b.failures.Longest = cfg.LoginWait
 	b.clock = newClock(b)
-	b.syncedDispatcher = newSyncedDispatcher(b)
 	b.streamReader = newStreamReader(b)
 	return b
 }
@@ -271,8 +318,14 @@ func (b *Broker) Stop() {
 }
 
 // Close logs pending settlements, writes a checkpoint and closes the data folder. All connections must be closed.
+//
+// In a cluster it only closes the folder, and ends the term if that has not happened yet. [Broker.Drain] is what logs settlements there.
 func (b *Broker) Close() error {
-	b.Stop()
+	if b.Stop(); b.cfg.Cluster != nil {
+		b.term.End()
+		b.workers.Wait()
+		return b.store.Close()
+	}
 	b.workers.Wait()
 	b.events.Publish() // includes the events of the last disconnects
 	b.alarms.WorkOff()
@@ -303,7 +356,7 @@ func (b *Broker) logSynced(segment.LSN) {
 // safeMoved releases the promises that waited for records up to lsn. The term calls it, on a single node from the log's syncer.
 func (b *Broker) safeMoved(lsn segment.LSN) {
 	b.confirms.synced(lsn)
-	b.syncedDispatcher.synced()
+	b.syncedDispatcher.wake()
 	b.streamReader.logGrows()
 }
 

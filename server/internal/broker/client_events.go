@@ -46,7 +46,7 @@ func (c *Connection) tellOpened() {
 	}
 	f := c.Facts()
 	t := f.headers()
-	t["user"], t["node"], t["type"] = c.user.Name, NodeName, "network"
+	t["user"], t["node"], t["type"] = c.user.Name, c.vhost.broker.NodeName(), "network"
 	t["channel_max"], t["frame_max"] = int64(f.ChannelMax), int64(f.FrameMax)
 	t["timeout"], t["connected_at"] = int64(f.Heartbeat/time.Second), f.Since.UnixMilli()
 	e, certificate := f.Encryption(), f.Certificate()
@@ -60,7 +60,7 @@ func (c *Connection) tellClosed() {
 	if !c.heard() {
 		return
 	}
-	t := amqp.Table{"user": c.user.Name, "node": NodeName}
+	t := amqp.Table{"user": c.user.Name, "node": c.vhost.broker.NodeName()}
 	c.Facts().identify(t)
 	c.tell("connection.closed", t)
 }
@@ -163,6 +163,6 @@ func (b *Broker) tellAlarms(raised, cleared alarm.Set) {
 		default:
 			continue
 		}
-		b.events.Tell(events.Event{Key: key, Headers: amqp.Table{"source": a.source, "node": NodeName}, Vital: true})
+		b.events.Tell(events.Event{Key: key, Headers: amqp.Table{"source": a.source, "node": b.NodeName()}, Vital: true})
 	}
 }

@@ -156,7 +156,7 @@ func (b *Broker) enterSession(c *Connection) error {
 	if err := b.state.Control.State().CheckChannel(c.Permits.Subject(), open); err != nil {
 		return err
 	}
-	if err := b.limits.Load().CheckChannel(NodeName, p.sessions); err != nil {
+	if err := b.limits.Load().CheckChannel(b.NodeName(), p.sessions); err != nil {
 		return err
 	}
 	u.sessions++
@@ -177,7 +177,7 @@ func (p *connected) leaveSession(c *Connection) {
 	forgetIdle(p.inVHost, c.vhost)
 }
 
-// NodeName is what tools call the broker as a node of a cluster.
+// NodeName is the name of a single node: see [Broker.NodeName].
 const NodeName = events.Node
 
 // closeGone asks the connections to end whose virtual host or user has been deleted (chapter 4.5).

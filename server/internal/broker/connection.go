@@ -134,6 +134,7 @@ type reader struct {
 	stride     stride                // detects a publisher that waits for its confirms
 	rationed   []*queue.Consumer     // consumers added since the last call to Handled
 	toSame     runToSame
+	appended   segment.LSN // the last record of the last batch
 }
 
 // nothingPublished is the zero count shared by idle connections that have never published.
@@ -384,7 +385,8 @@ func (c *Connection) Resume() {
 
 // Unreadable handles a delivery that could not be read from the log. A damaged message is removed from its queue,
 // because it would fail for every consumer. After a disk error the message stays and is retried later, unless it was a
-// no-ack delivery and has already left its queue; then kept is false.
+// no-ack delivery and has already left its queue; then kept is false. A record that [Broker.AwaitsRepair] does not
+// count as damaged here.
 func (c *Connection) Unreadable(d *queue.Delivery, damaged bool) (kept bool) {
 	outcome := queue.Unread
 	if damaged {

@@ -148,6 +148,14 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 			vh.Topology.RUnlock()
 			continue
 		}
+		if wait := c.waitBeforeGetLocked(q); wait != nil {
+			vh.Queues.Unlock()
+			vh.Topology.RUnlock()
+			if err := wait(); err != nil {
+				return false, err
+			}
+			continue
+		}
 		vh.Queues.Agenda.SyncedTo(vh.broker.term.Safe())
 		found, err := q.Take(s.Session, noAck, vh.broker.Now())
 		if found && c.Traced() {
@@ -182,4 +190,16 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 			return false, store.ErrStopped
 		}
 	}
+}
+
+// waitBeforeGetLocked returns what a get in a cluster must wait for first, without a lock, or nil.
+func (c *Connection) waitBeforeGetLocked(q *queue.Queue) (wait func() error) {
+	switch b := c.vhost.broker; {
+	case b.cfg.Cluster == nil:
+	case !b.mayDeliver():
+		return b.awaitLease
+	case q.Durable && q.HasPriorities() && c.appended > b.term.Safe(): // the client's own last message may be the first to go
+		return func() error { return b.term.AwaitSafe(c.appended) }
+	}
+	return nil
 }

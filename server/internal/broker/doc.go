@@ -47,6 +47,17 @@
 //   - the TTL updater, which reads arrival times from the log when a queue's TTL changes, since queues store only deadlines;
 //   - the alarm watcher, which also retries work that a full disk postponed.
 //
+// A cluster's leader has one more, which passes disk alarms between the broker and the cluster, and stops the others when the term ends.
+//
+// # Leading a cluster
+//
+// With Config.Cluster set, a Broker lasts for one term, and differs from a single node in these ways (cluster.go, handover.go):
+//
+//   - Durable queues deliver only safe messages, and no queue delivers without the lease.
+//   - A damaged record is reported and stays in its queue: see [Broker.AwaitsRepair].
+//   - A checkpoint waits for the journal even on a full disk. The leader then asks to hand over.
+//   - [Broker.Drain] logs what a single node logs in Close, and Close writes nothing.
+//
 // # Design notes
 //
 //   - The journal writer logs acknowledgements later, because they are decided under the state lock, which ranks below the append lock.

@@ -57,7 +57,7 @@ func openAt(t testing.TB, data string, cfg broker.Config) *fixture {
 	if cfg.CheckpointEvery == 0 {
 		cfg.CheckpointEvery = time.Hour
 	}
-	if cfg.Replicate == nil {
+	if cfg.Replicate == nil && cfg.Cluster == nil {
 		cfg.Replicate = grouptest.Lag()
 	}
 	f := &fixture{TB: t, cfg: cfg}

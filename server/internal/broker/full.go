@@ -25,7 +25,8 @@ func (b *Broker) watchAlarms() {
 		b.alarms.WorkOff()
 		b.store.Reread()
 		b.clock.look()
-		if b.alarms.Active()&alarm.Disk != 0 {
+		b.handOverIfFull() // at every check, because no other node may have been ready before
+		if b.alarms.Active()&alarm.Disk != 0 || b.voterIsFull() {
 			b.store.DiskIsLow()
 		}
 		b.store.Checkpoints.Notice()

@@ -257,8 +257,8 @@ func (w *journalWriter) write() error {
 	w.batch.Reset()
 	clear(w.places)
 	w.places = w.places[:0]
-	if err == nil && len(w.raises) > 0 {
-		// What is handed out may survive a power cut that its horizon would not. Rises are rare.
+	if err == nil && len(w.raises) > 0 && !w.broker.handover.closed.Load() {
+		// A delivery may survive a power cut that its horizon would not. Rises are rare. A handover delivers nothing more, and waits once.
 		err = w.broker.term.AwaitSafe(last)
 	}
 	if err != nil {

@@ -94,8 +94,11 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 				found, err = source.Browse(found[:0], &browsing)
 			}
 			vh.Queues.Unlock()
-			if rest = found; err != nil || len(rest) == 0 {
+			if rest = found; err != nil {
 				return m.result, err
+			}
+			if len(rest) == 0 {
+				return m.result, vh.broker.awaitCommitted() // another move may have emptied the queue
 			}
 		}
 		if err := proceed(); err != nil {
@@ -232,6 +235,8 @@ func (m *mover) read(view *wal.View, lsn segment.LSN) (p message.Message, found 
 	}
 	if err == nil {
 		p, err = message.Stored(m.record)
+	} else if m.session.connection.vhost.broker.historyAwaitsRepair(lsn) {
+		err = ErrNotLeader
 	}
 	if err != nil {
 		return p, false, fmt.Errorf("read record %d: %w", lsn, err)
@@ -317,7 +322,7 @@ func (m *mover) logClaims(now int64) {
 // AppendIf implements [state.Log]. It checks the queues once more under the append lock, which publishes and deletions need too:
 // a deleted queue would drop the messages after they have left the source.
 func (m *mover) AppendIf(batch *segment.Batch, may func() error, applied func(first segment.LSN)) error {
-	return m.session.connection.vhost.broker.term.AppendIf(batch, func() error {
+	return m.session.connection.vhost.broker.publishLog.AppendIf(batch, func() error {
 		if err := may(); err != nil {
 			return err
 		}

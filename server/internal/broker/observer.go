@@ -43,7 +43,7 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 	}
 	// Nothing was routed to the queue before its declaration, or that of its oldest predecessor.
 	lineage := append(slices.Clone(q.Predecessors()), q.ID)
-	from, err := past.Begin(vh.broker.log, 0, said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now()), segment.LSN(lineage[0]),
+	from, err := past.Begin(vh.broker.log, vh.broker.replayFloor(), said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now()), segment.LSN(lineage[0]),
 		fmt.Sprintf("x-replay-from for queue '%s' in vhost '%s'", q.Name, vh.Name))
 	if err != nil {
 		return nil, err
@@ -74,9 +74,11 @@ func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Messa
 		return dst, false, p.failed
 	}
 	defer p.cursor.Close() // it goes on later; until then it keeps no file
-	found, waits, p.failed = p.walk(dst, r)
+	if found, waits, p.failed = p.walk(dst, r); p.failed != nil && !errors.Is(p.failed, errSeen) && r.broker.historyAwaitsRepair(p.next) {
+		p.failed = ErrNotLeader
+	}
 	if p.anywhere && len(found) == 0 && errors.Is(p.failed, wal.ErrGone) {
-		whole, _ := past.Complete(r.broker.log, 0)
+		whole, _ := past.Complete(r.broker.log, r.broker.replayFloor())
 		p.next, p.cursor, p.failed = max(whole, p.next), r.broker.log.Cursor(max(whole, p.next)), nil
 	}
 	p.anywhere = p.anywhere && len(found) == 0
@@ -157,6 +159,9 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 		}
 	}
 	some := b.rest[:min(foundAtOnce, len(b.rest))]
+	if some[len(some)-1] > r.broker.readableTo() { // they are ascending
+		return dst, true, nil
+	}
 	b.rest = b.rest[len(some):]
 	for _, lsn := range some {
 		err := r.view.Read(lsn, func(record segment.Record) error {
@@ -166,6 +171,9 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 			}
 			return err
 		})
+		if err != nil && r.broker.historyAwaitsRepair(lsn) {
+			return dst[:0], false, ErrNotLeader
+		}
 		if err != nil && !errors.Is(err, wal.ErrGone) && !errors.Is(err, segment.ErrCorrupt) { // it has left the queue meanwhile, or nobody will get it
 			return dst, false, fmt.Errorf("record %d: %w", lsn, err)
 		}
@@ -191,6 +199,11 @@ func (c *Connection) Browse(name string) (next func(dst []segment.LSN) ([]segmen
 		vh.Queues.Lock()
 		found, err := q.Browse(dst, far)
 		vh.Queues.Unlock()
+		if n := len(found); n > len(dst) && found[n-1] > vh.broker.readableTo() {
+			if err := vh.broker.term.AwaitSafe(found[n-1]); err != nil {
+				return dst, err
+			}
+		}
 		if _, refused := c.mayRead(name); refused != nil { // last, so that it covers all that was found
 			return dst, refused
 		}
@@ -255,6 +268,10 @@ func (vh *VHost) endObserver(c *queue.Consumer, why error) {
 		return
 	}
 	client := c.Session.Outlet().(*Connection)
+	if errors.Is(why, ErrNotLeader) {
+		client.End("this node's copy of a message is damaged; reconnect to read it from another")
+		return
+	}
 	if !errors.Is(why, errSeen) {
 		client.sink.CloseSession(c.Session, refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' cannot be replayed any further: %v", c.QueueName(), vh.Name, why))
 		return

@@ -7,12 +7,7 @@ import (
 
 // look finds the deliveries that were not settled in time, and returns when to look again (CONS-12).
 func (vh *VHost) look(now int64) int64 {
-	vh.connections.Lock()
-	clients := make([]*Connection, 0, len(vh.connections.open)) // who comes later holds nothing yet
-	for c := range vh.connections.open {
-		clients = append(clients, c)
-	}
-	vh.connections.Unlock()
+	clients := vh.openConnections() // later ones hold nothing yet
 	vh.Queues.Lock()
 	defer vh.unlockStateAt(now)
 	vh.Queues.Agenda.Look(now, func(yield func(*queue.Session) bool) {

@@ -161,13 +161,17 @@ func (c *Connection) Flush() error {
 	}
 	c.logSafeSettles()
 	if c.batch.Count() == 0 {
+		if len(c.confirming) > 0 && c.vhost.broker.term.Ended() { // the next leader may route or admit what this one did not
+			c.Drop()
+			return ErrNotLeader
+		}
 		err := c.FlushSettles()
 		c.registerConfirms(0)
 		return err
 	}
 	durable := c.batch.Durable
 	c.batch.Durable = false // the sync is asked for below, perhaps for later
-	stored, err := c.batch.Commit(c.vhost.broker.term, c.host)
+	stored, err := c.batch.Commit(c.vhost.broker.publishLog, c.host)
 	if err != nil {
 		c.batch.Durable = c.batch.Durable || durable
 		if c.waited = errors.Is(err, wal.ErrFull); !c.waited {
@@ -175,6 +179,7 @@ func (c *Connection) Flush() error {
 		}
 		return err
 	}
+	c.appended = stored.Last
 	if b := c.vhost.broker; durable && b.cfg.Sync == wal.SyncDisk {
 		b.log.SyncWithin(c.syncPatience())
 	}

@@ -106,7 +106,7 @@ func (s *Session) Close() {
 	c.confirms.Unlock()
 
 	outcome := queue.Failed
-	if c.vhost.broker.stopping.Load() {
+	if b := c.vhost.broker; b.stopping.Load() || b.HandingOver() {
 		outcome = queue.Interrupted
 	}
 	c.vhost.Queues.Lock()

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -178,7 +179,9 @@ func (r *streamReader) shed(vh *VHost) bool {
 		if now := r.broker.Now(); again <= now {
 			again = 0
 			if err := vh.ShedStream(r.broker.term, q, &shed); err != nil {
-				r.broker.logger.Warn("stream keeps messages that should go", "queue", q.Name, "vhost", vh.Name, "error", err)
+				if !errors.Is(err, ErrNotLeader) {
+					r.broker.logger.Warn("stream keeps messages that should go", "queue", q.Name, "vhost", vh.Name, "error", err)
+				}
 				again = now + shedRetry
 			}
 		}
@@ -198,6 +201,7 @@ func (r *streamReader) agesAt(shed *queue.Shed) int64 {
 		published = record.Time()
 		return nil
 	}); err != nil {
+		r.broker.historyAwaitsRepair(shed.To)
 		published = r.broker.store.LatestTimeOf(shed.To)
 	}
 	return published + shed.MaxAge

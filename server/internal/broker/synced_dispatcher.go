@@ -2,22 +2,21 @@ package broker
 
 import "sync/atomic"
 
-// syncedDispatcher hands out what queues hold back until the log is synced (Rules.AfterSync). It is a goroutine of its own
-// because the log's syncer, which says how far that is, must not wait for a state lock; and it is asked only while a
-// virtual host has a queue that waits.
+// syncedDispatcher delivers the messages that waited until they were safe (Rules.AfterSync), or for a leader's lease. It is a goroutine of
+// its own, because neither the log's syncer nor the cluster may wait for a state lock. It runs only while a virtual host is waiting.
 type syncedDispatcher struct {
 	broker *Broker
 	kick   chan struct{} // capacity 1
 
-	waits atomic.Bool // the same of a host has been set since the last round
+	waits atomic.Bool // a host's awaitsSync has been set since the last round
 }
 
 func newSyncedDispatcher(b *Broker) *syncedDispatcher {
 	return &syncedDispatcher{broker: b, kick: make(chan struct{}, 1)}
 }
 
-// synced says that the watermark has moved. The log's syncer calls it.
-func (f *syncedDispatcher) synced() {
+// wake is called after Safe has moved or the lease is back. It does not block.
+func (f *syncedDispatcher) wake() {
 	if f.waits.Load() {
 		signal(f.kick)
 	}
@@ -32,21 +31,35 @@ func (f *syncedDispatcher) run(stop <-chan struct{}) {
 		}
 		f.waits.Store(false)
 		for vh := range f.broker.hosts {
-			if vh.awaitsSync.Swap(false) {
+			if vh.awaitsSync.Load() && vh.awaitsSync.Swap(false) {
 				vh.Queues.Lock()
-				vh.unlockState() // looks how far the log is
+				// In a cluster every durable message passes here, so sending it inline saves a thread switch on each delivery.
+				vh.unlockAndSend(f.broker.Now(), f.broker.cfg.Cluster != nil)
 			}
 		}
 	}
 }
 
-// dispatchSyncedLocked makes the deliveries that the log's watermark allows by now, and sees to it that a sync comes for
-// those that wait for one, whoever published them and however.
-func (vh *VHost) dispatchSyncedLocked(now int64) {
-	log, agenda := vh.broker.log, vh.Queues.Agenda
-	// Said before the look: a watermark that the look misses is told to the dispatcher.
+// awaitDispatcher asks for a dispatch at the dispatcher's next wake-up. Call it before checking what the host waits for, so that a change
+// just after the check is not missed.
+func (vh *VHost) awaitDispatcher() {
 	vh.awaitsSync.Store(true)
 	vh.broker.syncedDispatcher.waits.Store(true)
+}
+
+// leasedLocked reports whether a cluster's leader may deliver. If not, the host's queues stay scheduled until the lease is back.
+func (vh *VHost) leasedLocked() bool {
+	if vh.broker.mayDeliver() {
+		return true
+	}
+	vh.awaitDispatcher()
+	return vh.broker.mayDeliver()
+}
+
+// dispatchSyncedLocked makes the deliveries that Safe allows, and asks for a sync for the others: their publishers may not have.
+func (vh *VHost) dispatchSyncedLocked(now int64) {
+	log, agenda := vh.broker.log, vh.Queues.Agenda
+	vh.awaitDispatcher()
 	agenda.SyncedTo(vh.broker.term.Safe())
 	agenda.Dispatch(now)
 	if lsn := agenda.AwaitsSync(); lsn > vh.serving.askedSync {

@@ -15,6 +15,8 @@ type Clock struct {
 	Wall func() time.Time
 	// Suspended is for how long the machine was suspended since it started.
 	Suspended func() time.Duration
+	// Start, unless zero, is the time from which the broker continues instead of the time of day. A new leader passes its cluster's time.
+	Start time.Time
 }
 
 func (c Clock) withDefaults() Clock {
@@ -53,7 +55,10 @@ type brokerTime struct {
 
 func newBrokerTime(c Clock) *brokerTime {
 	t := &brokerTime{clock: c.withDefaults(), started: time.Now()}
-	t.origin.Store(max(t.clock.Wall().UnixMilli(), 1)) // a deadline of 0 or less is none
+	if c.Start.IsZero() {
+		c.Start = t.clock.Wall()
+	}
+	t.origin.Store(max(c.Start.UnixMilli(), 1)) // a deadline of 0 or less is none
 	t.slept = t.clock.Suspended()
 	return t
 }

@@ -113,7 +113,7 @@ func (s *Session) commit() error {
 	}
 	now := c.vhost.broker.Now()
 	tx.batch.Stamp(now)
-	stored, err := tx.batch.Commit(c.vhost.broker.term, c.host)
+	stored, err := tx.batch.Commit(c.vhost.broker.publishLog, c.host)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -15,7 +17,7 @@ type VHost struct {
 	*topology.Host // its topology and queues
 	broker         *Broker
 
-	awaitsSync atomic.Bool // queues may wait for the log's watermark: set under the state lock, for the synced dispatcher
+	awaitsSync atomic.Bool // queues may wait for Safe or the lease: set under the state lock, for the synced dispatcher
 
 	connections struct {
 		sync.Mutex
@@ -63,6 +65,13 @@ func (b *Broker) newVHost(h *state.Host) state.Leader {
 	return vh
 }
 
+// openConnections returns the connections that may still send deliveries.
+func (vh *VHost) openConnections() []*Connection {
+	vh.connections.Lock()
+	defer vh.connections.Unlock()
+	return slices.AppendSeq(make([]*Connection, 0, len(vh.connections.open)), maps.Keys(vh.connections.open))
+}
+
 // Cancelled implements [state.Leader].
 func (vh *VHost) Cancelled(of *queue.Queue, consumers []*queue.Consumer) {
 	vh.tellCancelled(of, consumers)
@@ -86,7 +95,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	var sending [2]*Connection
 	first := sending[:0]
 	s := &vh.Queues
-	if !vh.broker.stopping.Load() && !vh.broker.state.Replaying() {
+	if b := vh.broker; !b.stopping.Load() && !b.state.Replaying() && (b.cfg.Cluster == nil || vh.leasedLocked()) {
 		// Nothing is delivered during a replay or a shutdown. In a shutdown, a message requeued by one connection must not go to another
 		// that is about to close, because its acknowledgement may be on the way.
 		s.Agenda.Dispatch(now)

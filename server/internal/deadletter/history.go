@@ -1,10 +1,13 @@
 package deadletter
 
 import (
+	"errors"
+
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // TellHistory publishes what the source of a new binding remembers to its destination, the oldest first
@@ -29,6 +32,9 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 	for _, lsn := range remembered {
 		p, err := storedMessage(view, lsn, &memory)
 		if err != nil {
+			if !errors.Is(err, wal.ErrGone) { // newer messages may have replaced it
+				w.cfg.AwaitsRepair(lsn)
+			}
 			w.cfg.Logger.Error("message of an exchange's history cannot be read from the log; see 'millrace log verify'",
 				"exchange", b.Source, "vhost", h.Name, "lsn", lsn, "error", err)
 			continue

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -25,6 +26,8 @@ type Config struct {
 	Logger *slog.Logger
 	// KeepsUnroutable reports whether a due message that no binding matches is written to the log, from where it can be rescued.
 	KeepsUnroutable func(*state.Host, *message.Message) bool
+	// AwaitsRepair reports whether a message that could not be read must stay, because other nodes have sound copies.
+	AwaitsRepair func(segment.LSN) bool
 }
 
 // Worker carries dead messages to their dead-letter exchanges, and those whose delay is over on from the exchange that held
@@ -120,7 +123,9 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 				refused = true
 				continue
 			}
-			if err := w.carry(h, now); err != nil {
+			if err := w.carry(h, now); errors.Is(err, group.ErrNotLeader) {
+				return false // the next leader decides again
+			} else if err != nil {
 				w.cfg.Logger.Error("dead messages not carried to their exchange; they are dead-lettered after the next start",
 					"vhost", h.Name, "error", err)
 				markDeaths(h, w.deaths)
@@ -204,7 +209,7 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 			to, err = w.letter(h, d, &dead, &rules, now)
 		}
 	}
-	if errors.Is(err, wal.ErrUnreadable) { // the disk may be mended
+	if err != nil && w.cfg.AwaitsRepair(d.LSN) || errors.Is(err, wal.ErrUnreadable) { // it may be readable later
 		if w.unread++; w.unread == 1 {
 			w.cfg.Logger.Error("dead message cannot be read from the disk; it stays and is tried again", "lsn", d.LSN, "error", err)
 		}

@@ -9,12 +9,13 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Node is the broker's name in events and traces, as in the management API.
+// Node is a single node's name in events and traces, as in the management API.
 const Node = "millrace@localhost"
 
 // Internal stands for the broker where a header names the user who did something.
@@ -31,6 +32,7 @@ type Event struct {
 
 // Config says whose events they are.
 type Config struct {
+	Node   string // the node's name in its cluster, or empty
 	State  *state.State
 	Log    state.Log
 	Now    func() int64 // in ms
@@ -40,6 +42,7 @@ type Config struct {
 // Publisher publishes events. Tell and Heard are safe for concurrent use.
 type Publisher struct {
 	cfg  Config
+	node string
 	kick chan struct{} // capacity 1
 
 	// Its lock is a leaf: events are told of with any other held.
@@ -69,8 +72,15 @@ const (
 
 // New makes a publisher that publishes nothing until Run is called.
 func New(cfg Config) *Publisher {
-	return &Publisher{cfg: cfg, kick: make(chan struct{}, 1)}
+	p := &Publisher{cfg: cfg, node: Node, kick: make(chan struct{}, 1)}
+	if cfg.Node != "" {
+		p.node = "millrace@" + cfg.Node
+	}
+	return p
 }
+
+// Node returns the name that events and traces give the node.
+func (p *Publisher) Node() string { return p.node }
 
 // Heard reports whether anybody is bound to hear of events: one atomic load.
 func (p *Publisher) Heard() bool { return p.cfg.State.EventHost() != nil }
@@ -180,6 +190,9 @@ func (p *Publisher) flush(h *state.Host) {
 		return
 	}
 	if _, err := p.batch.Commit(p.cfg.Log, h); err != nil {
+		if errors.Is(err, group.ErrNotLeader) { // waiting events end with the term
+			return
+		}
 		p.drop(p.batch.Messages())
 		if !errors.Is(err, wal.ErrFull) {
 			p.cfg.Logger.Warn("events cannot be published", "error", err)

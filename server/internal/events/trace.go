@@ -82,7 +82,7 @@ func (t *Tracer) trace(batch *state.Batch, key string, p *message.Message, chann
 	headers["exchange_name"] = string(p.Keys.Exchange())
 	headers["routing_keys"] = routingKeys(p)
 	headers["properties"] = properties
-	headers["node"], headers["vhost"] = Node, t.host.Name
+	headers["node"], headers["vhost"] = t.of.node, t.host.Name
 	headers["connection"], headers["channel"], headers["user"] = t.connection, int32(channel), t.user
 	if len(key) > math.MaxUint8 {
 		key = key[:math.MaxUint8]

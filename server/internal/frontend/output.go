@@ -109,16 +109,18 @@ func (o *Output) Trace(d *queue.Delivery, record segment.Record) {
 }
 
 // Undeliverable takes back a delivery whose record cannot be read. A damaged message is given up. A message that the
-// disk failed to read stays in its queue.
+// disk failed to read stays in its queue, and so does one of which other nodes have sound copies.
 func (o *Output) Undeliverable(d *queue.Delivery, err error) {
 	c := o.conn
 	_, hasOffset := d.Offset()
+	retired := hasOffset && errors.Is(err, wal.ErrGone)
+	stays := !retired && c.Config.Broker.AwaitsRepair(d.LSN) || errors.Is(err, wal.ErrUnreadable)
 	switch {
-	case hasOffset && (errors.Is(err, wal.ErrUnreadable) || errors.Is(err, wal.ErrGone)) && !o.failed:
+	case hasOffset && (stays || retired) && !o.failed:
 		// Later messages must not go out without this one: the client would resume after them.
 		c.Logger().Error("message of a stream or a replay cannot be read; its consumer's connection is closed", "lsn", d.LSN, "error", err)
 		o.Fail()
-	case !c.Client.Unreadable(d, !errors.Is(err, wal.ErrUnreadable)):
+	case !c.Client.Unreadable(d, !stays):
 		c.Logger().Error("message cannot be read from the log and is given up; see 'millrace log verify'", "lsn", d.LSN, "error", err)
 	default:
 		if o.unreadables++; o.unreadables == 1 { // there may be thousands

@@ -30,6 +30,7 @@ type horizon struct {
 	stored segment.LSN // what the index has been told: at, or what it is about to rise to
 	wanted bool        // deliveries wait for a rise
 	falls  bool        // nobody is left to deliver to
+	final  bool        // consumers that are still there get nothing more
 }
 
 // horizonLead is how far, in records of the log, the horizon runs ahead of a backlog's consumer: that
@@ -116,7 +117,7 @@ func (q *Queue) NextHorizon() (segment.LSN, bool) {
 		to := q.rise()
 		q.storeHorizon(to)
 		return to, true
-	case h.falls && q.consumers == 0:
+	case h.falls && (q.consumers == 0 || h.final):
 		h.falls = false
 		h.at = q.reached()
 		h.stored = h.at
@@ -153,6 +154,17 @@ func (q *Queue) Rest() {
 	}
 	if q.Durable && q.horizon.at > q.reached() {
 		q.horizon.falls = true
+		q.agenda.note(q)
+	}
+}
+
+// HandOver puts into the journal what the next leader needs: how far deliveries have come, the places of a stream's consumers, and the
+// deaths that still wait. Deliveries and the dead-letter worker have stopped for good, but consumers may still be subscribed.
+func (q *Queue) HandOver() {
+	q.horizon.wanted, q.horizon.final = false, true
+	q.Rest()
+	q.SuspendDeaths()
+	if q.stream != nil && len(q.stream.moved) > 0 {
 		q.agenda.note(q)
 	}
 }

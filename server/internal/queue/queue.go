@@ -89,6 +89,7 @@ type Queue struct {
 	// It keeps a publish to a queue with many busy consumers from asking each of them.
 	stalled bool
 	gated   bool   // the next message waits for a consumer's gate
+	syncing bool   // a consumer waits for the sync of the next message, so nothing expires: see Rules.SyncHoldsExpiry
 	served  uint64 // when it last delivered something, by Agenda.served
 	deleted bool
 
@@ -163,6 +164,9 @@ func (q *Queue) Err() error { return q.lanes.err() }
 
 // Ready is the number of messages that wait for a consumer.
 func (q *Queue) Ready() int { return q.lanes.ready() }
+
+// HasPriorities reports whether the queue has had messages of different priorities.
+func (q *Queue) HasPriorities() bool { return q.lanes.more != nil }
 
 // Unsettled is the number of messages that consumers hold.
 func (q *Queue) Unsettled() int { return q.lanes.inFlight() }
@@ -371,6 +375,7 @@ func (q *Queue) deliver(now int64) {
 	q.over = q.over && q.rules.limited() && !q.shorten()
 	if !q.over {
 		waits := q.handOut(now)
+		q.syncing = q.syncing && waits
 		q.expire(now)
 		// After the hand-out: what a consumer takes at once is not dropped (LEN-05).
 		q.over = q.rules.limited() && !waits && !q.shorten()
@@ -444,7 +449,7 @@ func (q *Queue) next(l *lane, now int64) (*lane, index.Entry, error) {
 			return nil, e, l.Err()
 		case dead:
 			q.die(l.entry(&e), cause, nil)
-		case e.Deadline != 0 && e.Deadline < now && !q.holdsExpiry():
+		case e.Deadline != 0 && e.Deadline < now && !q.holdsExpiryOf(&e):
 			q.die(l.entry(&e), CauseExpired, nil)
 		case q.rules.DeliveryLimit >= 0 && failures(e.Returns) > q.rules.DeliveryLimit:
 			q.die(l.entry(&e), CauseDeliveryLimit, nil)

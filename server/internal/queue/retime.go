@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/millrace-mq/millrace/segment"
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
 
 // A changed TTL holds for the messages that are in the queue already (POL-04): their deadlines are reckoned
 // again from the time when they entered, which only the log knows. The queue says whose times it needs, some at
@@ -62,8 +65,15 @@ func (q *Queue) Retime() { q.retime(true) }
 // alone.
 func (q *Queue) Untimed() bool { return q.untimed.Load() }
 
-// holdsExpiry reports whether no message may expire: deadlines are out of date, or the queue waits for a gate.
-func (q *Queue) holdsExpiry() bool { return q.gated || q.retiming != nil && q.retiming.holds }
+// holdsExpiry reports whether no message may expire: deadlines are out of date, or a consumer waits for a gate or a sync.
+func (q *Queue) holdsExpiry() bool { return q.syncing || q.holdsAllExpiry() }
+
+// holdsExpiryOf is holdsExpiry for a message whose turn has come. One that was delivered before has not waited for its sync.
+func (q *Queue) holdsExpiryOf(e *index.Entry) bool {
+	return q.syncing && !e.Redelivered || q.holdsAllExpiry()
+}
+
+func (q *Queue) holdsAllExpiry() bool { return q.gated || q.retiming != nil && q.retiming.holds }
 
 // NextUntimed appends messages whose times are to be told next; none if all is done.
 func (q *Queue) NextUntimed(dst []segment.LSN) []segment.LSN {

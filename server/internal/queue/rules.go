@@ -34,6 +34,9 @@ type Rules struct {
 	SingleActive bool
 	// AfterSync: a message is handed out only when the log is synced up to it.
 	AfterSync bool
+	// SyncHoldsExpiry: a message does not expire while a consumer that could take it waits for its sync. A TTL of 0 then works as it does
+	// without AfterSync (TTL-04).
+	SyncHoldsExpiry bool
 	// Patience is how long a delivery may be unsettled, in milliseconds; 0 is for ever (CONS-12).
 	Patience int64
 	// RetryFailed and RetryReturned: messages that come back after a failure, or else, wait before they are

@@ -76,6 +76,10 @@ func (q *Queue) awaitSync(lsn segment.LSN) {
 
 // holdsBack reports whether a consumer may be able to take more once what front gave as its reason is over.
 func (q *Queue) holdsBack(err error) bool {
-	// A sync is waited for all the time: who has just been found unable to take anything is not waited for too.
-	return err == ErrBehindHorizon || err == ErrNotSynced && !q.stalled
+	// Some message nearly always waits for a sync, so that does not count if no consumer could take anything when last asked.
+	if err == ErrNotSynced && !q.stalled {
+		q.syncing = q.rules.SyncHoldsExpiry
+		return true
+	}
+	return err == ErrBehindHorizon
 }

@@ -146,9 +146,9 @@ func StateValue(r segment.Record) (key, value []byte, forgotten bool, err error)
 	return key, p.Body[1:], p.Body[0] == stateForgotten, nil
 }
 
-// RecoverClientState rebuilds the map of keys, using read to fetch records. Call it once, before clients are served. A record
-// that cannot be read is discarded if lost says so of its error. Otherwise the recovery fails.
-func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) error) error, lost func(error) bool) error {
+// RecoverClientState rebuilds the map of keys, using read to fetch records. Call it once, before clients are served. If a record
+// cannot be read, unread returns the error with which the recovery fails, or nil to discard the record.
+func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
 	h.Queues.Lock()
 	defer h.Queues.Unlock()
 	s := &h.Queues.clients
@@ -176,8 +176,8 @@ func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) er
 			c.key, c.forgotten = string(key), forgotten
 			return err
 		}); err != nil {
-			if !lost(err) {
-				return fmt.Errorf("client state of virtual host %q: %w; try again, or start once with --repair to go on without it", h.Name, err)
+			if err := unread(lsn, err); err != nil {
+				return fmt.Errorf("client state of virtual host %q: %w", h.Name, err)
 			}
 			h.of.cfg.Logger.Error("state of a client cannot be read and is given up", "vhost", h.Name, "record", lsn, "error", err)
 			s.queue.Discard(lsn)

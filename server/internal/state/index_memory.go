@@ -94,10 +94,13 @@ func (h *Host) CheckIndex() (full bool) {
 }
 
 // AwaitIndex waits until CheckIndex finds room, and refuses if checkpoints make none. It is for requests that publish, which cannot be
-// held indefinitely like a connection. Errors are *refusal.Error.
+// held indefinitely like a connection. Errors are *refusal.Error, or from Config.Interrupted.
 func (h *Host) AwaitIndex() error {
 	const timeout, interval = 10 * time.Second, 100 * time.Millisecond
 	for waited := time.Duration(0); h.CheckIndex(); waited += interval {
+		if interrupted := h.of.cfg.Interrupted; interrupted != nil && interrupted() != nil {
+			return interrupted()
+		}
 		if waited >= timeout {
 			return refusal.AtLimit(refusal.Precondition,
 				"the messages in the queues of vhost '%s' have reached their share of max-object-memory (%d bytes)", h.Name, h.IndexLimit())

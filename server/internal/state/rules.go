@@ -61,6 +61,9 @@ func (h *Host) rulesOf(d *queue.Declaration) queue.Rules {
 	h.tellOverruns()
 	r := rules(&settings)
 	r.EveryReturnFails = r.CountsReturns && h.of.cfg.EveryReturnFails
+	if h.of.cfg.Clustered && d.Durable {
+		r.AfterSync, r.SyncHoldsExpiry = true, true
+	}
 	if !settings.ConsumerTimeout.OK && settings.Type != policy.Stream {
 		r.Patience = max(0, h.of.cfg.ConsumerTimeout.Milliseconds())
 	}

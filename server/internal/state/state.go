@@ -54,6 +54,10 @@ type State struct {
 type Config struct {
 	// Follows makes it a follower's state: see following.go.
 	Follows bool
+	// Clustered makes every durable queue deliver only safe messages.
+	Clustered bool
+	// Interrupted, if set, returns an error once requests should stop waiting for a checkpoint.
+	Interrupted func() error
 
 	LoopbackUsers    []string
 	Logins           []access.Step

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -114,6 +115,9 @@ func (c *Checkpointer) try() bool {
 	if err == nil {
 		err = c.Write()
 	}
+	if err != nil && s.handingOver() {
+		return false
+	}
 	if err != nil {
 		s.MarkIndexDamaged(err)
 		if c.pause == 0 {
@@ -171,6 +175,9 @@ func (c *Checkpointer) Write() error {
 // awaitLog waits until the log has all that the copied queues reflect. After an error the checkpoint must be given up.
 func (c *Checkpointer) awaitLog() error {
 	s, journal := c.store, c.store.cfg.Journal
+	if s.cfg.Term.Cluster() != nil {
+		return c.awaitCommittedJournal()
+	}
 	for done := false; !done; {
 		// The log must have every settlement that the index has, or an index rebuilt from the log would bring messages back. A journal
 		// that is only slow, because it waits for a horizon to be safe, is waited for again.
@@ -186,6 +193,27 @@ func (c *Checkpointer) awaitLog() error {
 		return err
 	}
 	return nil
+}
+
+// awaitCommittedJournal is awaitLog for a cluster's leader, which never goes on without the journal. Its index would lack messages that
+// the other nodes still have, and it would retire their records. It gives up only if no later checkpoint can follow, which would lack the
+// topology that this one has taken. A journal that waits for disk space makes the leader hand over.
+func (c *Checkpointer) awaitCommittedJournal() error {
+	s, journal := c.store, c.store.cfg.Journal
+	for !journal.Await(journalTimeout) || journal.Err() != nil {
+		if s.handingOver() {
+			return group.ErrNotLeader
+		}
+		if err := journal.Err(); errors.Is(err, wal.ErrStopped) || errors.Is(err, wal.ErrClosed) {
+			return err
+		}
+	}
+	return s.cfg.Term.AwaitSafeAndSynced(context.Background(), s.Log.Last())
+}
+
+// handingOver reports whether the store is a cluster's leader's, and about to close. Work that fails then is not worth a report.
+func (s *Store) handingOver() bool {
+	return s.cfg.Term.Cluster() != nil && (s.cfg.Term.Ended() || s.stopping())
 }
 
 // WriteLast writes the checkpoint at shutdown.

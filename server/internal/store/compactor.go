@@ -93,7 +93,7 @@ func (r *Compactor) Run(stop <-chan struct{}) {
 			}
 		}
 		err := r.Compact(ctx)
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || r.store.handingOver() {
 			continue
 		}
 		if pause = r.pauseAfter(err, pause); pause > 0 && !sleep(pause, stop) {

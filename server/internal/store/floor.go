@@ -24,7 +24,8 @@ func (s *Store) protected(unlogged state.Floor) state.History {
 // raiseFloor gives up the history that is too old or too large, if this store decides that.
 //
 // If the disk has no room even for that record, the decision is returned, and the caller frees space by it all the same. That is safe
-// because a restore names only records that the log still has. The next call logs the decision.
+// because a restore names only records that the log still has. The next call logs the decision. A cluster's leader hands over instead:
+// a later leader could restore records that this node has removed.
 func (s *Store) raiseFloor() (unlogged state.Floor) {
 	if !s.cfg.DecidesFloor {
 		return unlogged
@@ -35,7 +36,11 @@ func (s *Store) raiseFloor() (unlogged state.Floor) {
 	s.floorDue.Store(false)
 	// Any other error means that the log or the term has ended, which the caller's next wait reports.
 	if f, due := s.decideFloor(); due && errors.Is(s.CommitFloor(s.cfg.Term, f), wal.ErrFull) {
-		return f
+		cluster := s.cfg.Term.Cluster()
+		if cluster == nil {
+			return f
+		}
+		cluster.HandOver("its disk is full")
 	}
 	return unlogged
 }
@@ -59,6 +64,9 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 		return f, false
 	}
 	r, _ := s.retention()
+	if cluster := s.cfg.Term.Cluster(); cluster != nil { // every voter must keep what is above the floor
+		r.most = min(r.most, historyAllowance(cluster.Room(), s.cfg.DiskFree()))
+	}
 	f.Record = max(kept.Floor, r.floor(files, time.UnixMilli(s.cfg.Now())))
 	due = f.Record > max(kept.Floor, files[0].first)
 	kept.Raise(f)

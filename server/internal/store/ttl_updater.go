@@ -83,13 +83,13 @@ func (r *TTLUpdater) step(h *state.Host) bool {
 
 // read finds out when a message entered. One that has left its queue meanwhile may be gone. A damaged one keeps its deadline, and its
 // delivery reports the damage. A message that the disk fails to read may be sound and must not expire by the old TTL, so it gets the
-// latest deadline that it can have.
+// latest deadline that it can have. So does a damaged one in a cluster, where other nodes have sound copies.
 func (r *TTLUpdater) read(lsn segment.LSN) (e queue.Entered, ok bool) {
 	err := r.view.Read(lsn, func(record segment.Record) (err error) {
 		e, err = state.Entered(record)
 		return err
 	})
-	if errors.Is(err, wal.ErrUnreadable) {
+	if errors.Is(err, wal.ErrUnreadable) || errors.Is(err, segment.ErrCorrupt) && r.store.needsEveryRecord() {
 		return queue.Entered{LSN: lsn, Time: r.store.LatestTimeOf(lsn), Expiration: -1}, true
 	}
 	return e, err == nil

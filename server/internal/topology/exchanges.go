@@ -78,7 +78,7 @@ func (c *Caller) DeleteExchange(name string, ifUnused bool) error {
 	x, ok := h.Topology.Router.Exchange(name)
 	if !ok {
 		h.Topology.Unlock()
-		return nil
+		return h.of.settle(true, 0)
 	}
 	var lsn segment.LSN
 	var err error

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -256,7 +257,8 @@ func (c *Caller) logPurge(q *queue.Queue, n int, removal []byte) {
 	h := c.Host
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	if _, err := h.commit(&state.Change{Op: schema.PurgeQueue, Queue: q.Declaration, Purged: n, Removal: removal, By: c.author()}); err != nil {
+	_, err := h.commit(&state.Change{Op: schema.PurgeQueue, Queue: q.Declaration, Purged: n, Removal: removal, By: c.author()})
+	if err != nil && !errors.Is(err, group.ErrNotLeader) {
 		h.of.cfg.Logger.Warn("purge not recorded; it cannot be undone", "queue", q.Name, "vhost", h.Name, "user", c.author().User, "error", err)
 	}
 }
@@ -296,7 +298,7 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 	h.Topology.Lock()
 	if _, ok := h.Topology.Router.Queue(name); !ok {
 		h.Topology.Unlock()
-		return 0, nil
+		return 0, h.of.settle(true, 0)
 	}
 	q, err := c.FindLocked(name)
 	var n int
@@ -357,7 +359,7 @@ func (h *Host) DeleteIf(q *queue.Queue, condition func() bool) {
 		h.of.cfg.Alarms.Postpone(func() { h.DeleteIf(q, condition) })
 		return
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, group.ErrNotLeader) {
 		h.of.cfg.Logger.Error("queue not deleted", "queue", q.Name, "vhost", h.Name, "error", err)
 	}
 }

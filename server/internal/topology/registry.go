@@ -136,7 +136,12 @@ func (r *Registry) stopping() bool {
 
 // settle waits until a change of something durable is safe: its -ok is a promise like a confirm, and stands on the sync that
 // AwaitSafe waits for.
+//
+// lsn is 0 if there was nothing to change. In a cluster that answer waits too, because another client's change may not be committed yet.
 func (r *Registry) settle(durable bool, lsn segment.LSN) error {
+	if lsn == 0 && r.cfg.Term.Cluster() != nil {
+		lsn = r.cfg.Log().Last()
+	}
 	if !durable || lsn == 0 {
 		return nil
 	}

@@ -31,26 +31,31 @@ func (h *Host) HoldClientState() error {
 	return err
 }
 
-// dropTransient deletes what does not survive a restart (EXCH-13, DUR-01). That is said in the log:
-// names may be used again by what comes after.
+// dropTransient deletes what does not survive a restart (EXCH-13, DUR-01). It logs the deletions, because the names may be used again.
 func (h *Host) dropTransient() error {
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	var gone []state.Change
+	var gone, autoDelete []*state.Change
 	for _, q := range h.Topology.Router.Queues() {
 		if !q.Durable {
-			gone = append(gone, state.Change{Op: schema.DeleteQueue, Queue: q.Declaration})
+			gone = append(gone, &state.Change{Op: schema.DeleteQueue, Queue: q.Declaration})
 		}
 	}
 	for x := range h.Topology.Router.Exchanges() {
-		if !x.Durable {
-			gone = append(gone, state.Change{Op: schema.DeleteExchange, Exchange: x})
+		switch {
+		case x.Durable:
+		case x.AutoDelete:
+			autoDelete = append(autoDelete, &state.Change{Op: schema.DeleteExchange, Exchange: x})
+		default:
+			gone = append(gone, &state.Change{Op: schema.DeleteExchange, Exchange: x})
 		}
 	}
-	for i := range gone {
-		c := &gone[i]
-		if _, ok := h.Topology.Router.Exchange(c.Exchange.Name); c.Op == schema.DeleteExchange && !ok {
-			continue // an auto-delete exchange went with its last binding
+	if _, err := h.commitMany(gone); err != nil {
+		return err
+	}
+	for _, c := range autoDelete { // one by one, because each may go with the last binding to something else
+		if _, ok := h.Topology.Router.Exchange(c.Exchange.Name); !ok {
+			continue
 		}
 		if _, err := h.commit(c); err != nil {
 			return err

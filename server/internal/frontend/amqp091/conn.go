@@ -336,6 +336,8 @@ func (c *conn) fail(err error) error {
 	case errors.As(err, &protocol):
 	case frontend.IsEnd(err) || c.state == closing:
 		return err
+	case errors.Is(err, broker.ErrNotLeader) || c.Config.Broker.HandingOver(): // the next leader may succeed
+		protocol = shutdown
 	case errors.Is(err, wal.ErrFull):
 		protocol = amqp.Errorf(amqp.ResourceError, 0, "the broker's disk is full: nothing of this was stored")
 	default:
@@ -459,7 +461,7 @@ func (c *conn) closeChannels() {
 	if c.Client == nil {
 		return
 	}
-	if err := c.flush(); err != nil {
+	if err := c.flush(); err != nil && !errors.Is(err, broker.ErrNotLeader) {
 		c.Logger().Error("last work of the connection not stored", "error", err)
 	}
 	for number, ch := range c.channels {

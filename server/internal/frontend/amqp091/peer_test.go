@@ -58,7 +58,9 @@ func newServerOn(t testing.TB, cfg broker.Config) *server {
 	if externalAddress(t) != "" {
 		t.Skip("needs a broker within the test")
 	}
-	cfg.Data, cfg.Replicate = t.TempDir(), grouptest.Lag()
+	if cfg.Data = t.TempDir(); cfg.Cluster == nil {
+		cfg.Replicate = grouptest.Lag()
+	}
 	b, err := broker.Open(cfg)
 	if err != nil {
 		t.Fatal(err)
