@@ -319,12 +319,15 @@ const pollInterval = 250 * time.Millisecond
 
 // finish ends a connection: it sends the reason, publishes the will if one is due, and releases the session.
 func (c *conn) finish(why error) {
-	if errors.Is(why, frontend.ErrShutdown) {
+	// The end of a term shows as many errors. A DISCONNECT still counts, because it may have cancelled the will.
+	cutOff := c.server.termEnding() && !errors.Is(why, frontend.ErrEnd)
+	refused := errors.Is(why, errRefused)
+	if errors.Is(why, frontend.ErrShutdown) || cutOff && !refused {
 		why = shuttingDown
 	}
 	code, told := c.explain(why)
 	var last func(dst []byte) []byte
-	if told && c.Client != nil && c.version == mqtt.V5 {
+	if told && !refused && c.Client != nil && c.version == mqtt.V5 {
 		d := mqtt.Disconnect{Code: code, Properties: mqtt.Properties(nil).AppendText(mqtt.ReasonString, []byte(why.Error()))}
 		last = func(dst []byte) []byte { return mqtt.AppendDisconnect(dst, c.version, &d) }
 	}
@@ -332,7 +335,7 @@ func (c *conn) finish(why error) {
 		if err := c.Client.Flush(); err != nil { // publishes before the error still take effect
 			c.Client.Drop()
 		}
-		c.endSession()
+		c.endSession(cutOff)
 	}
 	c.out.wait()
 	c.server.countConnection(-1)

@@ -66,7 +66,12 @@ func (c *conn) refuseMalformed(err error) error {
 
 // refuse replies to a CONNECT with an error code and ends the connection.
 func (c *conn) refuse(code mqtt.ReasonCode, text string) error {
-	c.Logger().Warn("connection refused", "code", code.String(), "error", text)
+	if s := c.server; s.termEnding() || s.cfg.Clustered && !s.broker.Leads() {
+		// The next leader may decide otherwise, and many clients give up after any other code.
+		code, text = mqtt.ServerUnavailable, "the leader is changing"
+	} else {
+		c.Logger().Warn("connection refused", "code", code.String(), "error", text)
+	}
 	answer := mqtt.Connack{Code: code}
 	if c.version == mqtt.V5 && code != mqtt.UnsupportedVersion { // a client of an unknown version may misread properties
 		answer.Properties = answer.Properties.AppendText(mqtt.ReasonString, []byte(text))
@@ -168,6 +173,9 @@ func (s *Server) vhostErrorCode(vhost string, err error) mqtt.ReasonCode {
 // open attaches the client to its session and sends CONNACK.
 func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLogin) error {
 	cfg, vh := &c.server.cfg, c.Client.VHost()
+	if err := c.awaitLoad(); err != nil {
+		return c.refuseRegistered(mqtt.ServerUnavailable, "the sessions are not loaded")
+	}
 	if !c.server.hasTopicExchange(vh) {
 		return c.refuseRegistered(mqtt.ImplementationError, fmt.Sprintf("virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
 	}
@@ -187,6 +195,9 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	if err != nil {
 		return c.refuseRegistered(mqtt.ServerUnavailable, "the server shuts down")
 	}
+	if one.will != nil && one.will.owner.Identity != login.Identity {
+		one.releaseWill() // another user does not count as the client's return
+	}
 	wasStored := one.stored
 	present, err := c.takeSession(one, p.Clean)
 	if err != nil {
@@ -197,14 +208,18 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	err = c.storeConnect(expiry, lastWill)
 	// CONNACK promises the will, the session, and the end of the one before. An earlier connection may have changed the session without
 	// waiting for the sync, so this wait also justifies the packets that resume resends and the acks that resendAck repeats.
-	if err == nil && (wasStored || present || one.stored) {
+	// In a cluster every CONNACK waits: the next leader must not bring back a will or a session that an earlier connection has ended.
+	if err == nil && (wasStored || present || one.stored || cfg.Clustered) {
 		err = c.server.broker.AwaitAllSafe()
 	}
 	if err == nil {
 		err = c.repairGroups()
 	}
 	if err != nil {
-		one.will = nil // the client gets no CONNACK
+		one.will = nil // the connection is not accepted
+		if c.server.termEnding() {
+			return c.refuse(mqtt.ServerUnavailable, err.Error())
+		}
 		return err
 	}
 	c.delayAfterTakeovers()
@@ -295,7 +310,7 @@ func (c *conn) takeSession(one *session, clean bool) (present bool, err error) {
 	return one.expiry > 0, nil
 }
 
-// storeConnect logs that the client is connected, with the expiry and the will that it asks for.
+// storeConnect logs that the client is connected, with the expiry and the will that it asks for. That cancels any earlier will.
 func (c *conn) storeConnect(expiry uint32, w *will) error {
 	s := c.session
 	s.expiry, s.leftAt, s.adopted, s.will, s.dirty = expiry, 0, false, w, true
@@ -319,14 +334,15 @@ func (c *conn) withRoom(write func() error) error {
 	return err
 }
 
-// endSession releases the connection's resources and its session.
-func (c *conn) endSession() {
+// endSession releases the connection's resources and its session. cutOff says that the end of the term has closed the connection. The
+// session's record then stays as it is, and the next leader finds it as after a crash.
+func (c *conn) endSession(cutOff bool) {
 	s := c.session
 	s.leftAt, s.dirty = c.server.broker.Now(), true
 	c.out.wait() // the writer may still be sending the last packets
 	c.leaveSys()
 	c.keepUnfinished()
-	if s.will != nil && (s.willAt() <= s.leftAt || c.replacedByCleanStart()) {
+	if !cutOff && s.will != nil && (s.willAt() <= s.leftAt || c.replacedByCleanStart()) {
 		c.publishOwnWill()
 	}
 	c.releaseStaged()
@@ -337,7 +353,11 @@ func (c *conn) endSession() {
 	if !s.durable {
 		s.queue = "" // it went with the connection
 	}
-	c.server.release(s, c.server.review(s))
+	var failed error
+	if !cutOff {
+		failed = c.server.review(s)
+	}
+	c.server.release(s, failed)
 }
 
 // replacedByCleanStart reports whether the client has reconnected and asked for a new session.

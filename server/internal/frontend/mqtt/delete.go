@@ -43,6 +43,9 @@ func (d *Deleted) allowed(err error) bool {
 // DeleteRetained deletes retained messages, and returns when that is on disk. It needs the same permissions as a publish that clears
 // them, but subscribers get no message.
 func (s *Server) DeleteRetained(h *state.Host, d Deletion) (result Deleted, err error) {
+	if err := s.awaitLoad(); err != nil {
+		return result, err
+	}
 	vh, filter, from := h.Leader().(*broker.VHost), "", d.Name
 	if !d.Prefix && strings.ContainsAny(d.Name, "+#") {
 		if filter, from = d.Name, ""; !validFilter(filter) {
@@ -85,6 +88,9 @@ var deletedByOperator = &ending{code: mqtt.AdministrativeAction, text: "an opera
 // DeleteSessions ends sessions as if they had expired, and returns when that is on disk. It disconnects their clients and publishes their
 // wills. It needs the configure and read permissions on each session's queue.
 func (s *Server) DeleteSessions(h *state.Host, d Deletion) (result Deleted, err error) {
+	if err := s.awaitLoad(); err != nil {
+		return result, err
+	}
 	vh := h.Leader().(*broker.VHost)
 	s.tick() // adopt the queues that have been declared
 	var selected, ids []string
@@ -147,6 +153,7 @@ func (s *Server) deleteSession(key sessionKey) error {
 	}
 	if err = s.reviewOrDropWill(one); err == nil { // first, so that the session has its queue
 		one.expiry = 0
+		one.releaseWill()
 		err = s.reviewOrDropWill(one)
 	}
 	s.release(one, err)

@@ -12,6 +12,11 @@
 // server timer publishes the delayed wills of offline sessions and expires them. lifecycle.go says how a session follows
 // the imports, deletions and undos of its queue.
 //
+// # Clusters
+//
+// Each term has a Server of its own, which loads the sessions in a goroutine (load.go). term.go says what the end of a term does to
+// connections and wills.
+//
 // # Memory
 //
 // Whatever a client can make grow counts towards the memory of its virtual host: sessions and retained messages in limits.go, a

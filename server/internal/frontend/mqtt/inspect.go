@@ -42,6 +42,7 @@ func (v *SessionView) add(sub *subscription) {
 // SessionsIn lists the sessions of a virtual host, sorted by client identifier.
 func (s *Server) SessionsIn(h *state.Host) []SessionView {
 	var all []SessionView
+	<-s.loaded
 	s.tick() // the list must show the effect of an import or a deletion that has been answered
 	now := s.broker.Now()
 	s.eachSession(h.Leader().(*broker.VHost), func(one *session) {
@@ -123,6 +124,7 @@ func (s *Server) ownSubscriptions(h *state.Host) iter.Seq[router.Binding] {
 
 // RetainedIn lists the retained messages of a virtual host, sorted by topic.
 func (s *Server) RetainedIn(h *state.Host) (all []RetainedView) {
+	<-s.loaded
 	kept := s.topicsOf(h.Leader().(*broker.VHost))
 	for from, more := "", true; more; more = from != "" {
 		from = kept.scan("", from, func(topic string, record segment.LSN) { all = append(all, RetainedView{h.Name, topic, record}) })

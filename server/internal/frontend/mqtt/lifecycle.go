@@ -22,7 +22,7 @@ import (
 //	a session whose queue is gone    suspends the session
 //	a suspended session's queue      adopts the queue again, with what the session has kept
 //	a will that is due               publishes it
-//	an expired session               deletes its queues, then its client state
+//	an expired session               deletes its queues, then its client state, except for a will that is held (see term.go)
 //
 // To clients and operators a suspended session has ended: its will is published, it has left its groups, and it cannot be resumed. It only
 // keeps its shared subscriptions and packet identifiers for a while, because an undo brings back nothing but the queue.
@@ -53,7 +53,7 @@ func (s *Server) acquire(key sessionKey, owner *conn, last userHash, evict func(
 	}
 	for {
 		s.mu.Lock()
-		if s.mu.stopped {
+		if s.halted() {
 			s.mu.Unlock()
 			return nil, frontend.ErrEnd
 		}
@@ -93,7 +93,7 @@ func (s *Server) sessionLocked(key sessionKey) *session {
 
 // release ends the ownership of a session and schedules the next review. failed is the error of the last one.
 func (s *Server) release(one *session, failed error) {
-	if failed != nil && !s.deleted(one.key.vhost) {
+	if failed != nil && !s.deleted(one.key.vhost) && !s.termEnding() {
 		s.logger.Error("session not stored; trying again", "client", one.key.name, "vhost", one.key.vhost.Name, "error", failed)
 	}
 	one.recount()
@@ -107,13 +107,15 @@ func (s *Server) release(one *session, failed error) {
 		one.expiresAt = 0
 	}
 	switch {
-	case s.deleted(one.key.vhost), failed == nil && !one.stale && one.expiry == 0:
+	case s.deleted(one.key.vhost), failed == nil && !one.stale && one.expiry == 0 && one.will == nil:
 		delete(s.mu.sessions, one.key)
 		return
 	case failed != nil:
 		one.due = s.broker.Now() + reviewRetry
 	case one.stale:
 		one.due = 0
+	case one.expiry == 0:
+		one.due = one.willAt()
 	default:
 		one.due = min(one.endsAt(), one.willAt())
 	}
@@ -152,8 +154,8 @@ func (s *Server) hostDeleted(vh *broker.VHost) {
 	maps.DeleteFunc(s.mu.groups, func(key sessionKey, _ int) bool { return key.vhost == vh })
 }
 
-// review brings the session of an absent client up to date with its queue and the time. Afterwards the session is empty, or has not
-// expired. After an error it can be reviewed again. The caller owns the session.
+// review brings the session of an absent client up to date with its queue and the time. Afterwards the session has not expired,
+// or is empty but for a held will. After an error it can be reviewed again. The caller owns the session.
 func (s *Server) review(one *session) error {
 	if s.deleted(one.key.vhost) {
 		return nil
@@ -180,7 +182,7 @@ func (s *Server) review(one *session) error {
 // a silent login service keeps a consumer or an operator out.
 func (s *Server) reviewOrDropWill(one *session) error {
 	err := s.review(one)
-	if err != nil && one.will != nil {
+	if err != nil && one.will != nil && !s.termEnding() {
 		s.dropWill(one, err)
 		err = s.review(one)
 	}
@@ -213,7 +215,8 @@ func (s *Server) adopt(one *session, name string, now int64) {
 // suspend handles the loss of a session's queue. A session that has nothing else expires at once.
 func (s *Server) suspend(one *session, now int64) {
 	s.leaveGroups(one)
-	if int(one.subscriptions.shared)+len(one.received)+len(one.released)+len(one.claimed) == 0 {
+	one.releaseWill()
+	if !one.hasGroupsOrPackets() {
 		one.expiry = 0
 	} else if one.endsAt() > now+suspendedFor*1000 {
 		one.leftAt, one.expiry, one.dirty = now, suspendedFor, true
@@ -230,8 +233,12 @@ func (s *Server) leaveGroups(one *session) {
 	one.suspended = true
 }
 
-// end makes a session empty. The queues go first: after a crash, a queue without client state would be adopted.
+// end makes a session empty, but leaves a held will. The queues go first: after a crash, a queue without client state would be adopted.
 func (s *Server) end(one *session) error {
+	if one.will != nil && one.expiry == 0 && !one.durable && !one.hasGroupsOrPackets() {
+		one.suspended = false
+		return nil
+	}
 	vh, id := one.key.vhost, one.key.name
 	if one.expiry = 0; one.durable {
 		for _, suffix := range queueSuffixes {
@@ -262,7 +269,10 @@ func (s *Server) end(one *session) error {
 	one.subscriptions.keep(func(*subscription) bool { return false })
 	one.backlog.discard()
 	one.received, one.released, one.claimed, one.backlog = nil, nil, nil, nil
-	one.leftAt, one.stored, one.dirty, one.suspended = 0, false, false, false
+	one.dirty, one.suspended = false, false
+	if one.will == nil {
+		one.leftAt, one.stored = 0, false
+	}
 	return nil
 }
 

@@ -38,11 +38,11 @@ var errParked = errors.New("connection rests")
 // openLocked sets up epoll when the first connection is parked.
 func (r *parking) openLocked(s *Server) error {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
-	if err == nil {
-		err = unix.SetNonblock(fd, true) // so that Go polls it like a socket
-	}
 	if err != nil {
 		return fmt.Errorf("epoll: %w", err)
+	}
+	if err := unix.SetNonblock(fd, true); err != nil { // so that Go polls it like a socket
+		return errors.Join(fmt.Errorf("epoll: %w", err), unix.Close(fd))
 	}
 	file := os.NewFile(uintptr(fd), "epoll")
 	raw, err := file.SyscallConn()

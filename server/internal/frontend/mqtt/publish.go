@@ -136,6 +136,9 @@ const queueFull = "a queue is full"
 // refuseForFullQueue reports that a queue has refused a message. Before 5.0 there is no code for that, and an ack would mean
 // success, so the connection ends. Earlier messages get their acks first, or the client would repeat them with every attempt.
 func (c *conn) refuseForFullQueue(a mqtt.Ack) error {
+	if c.server.termEnding() {
+		return shuttingDown
+	}
 	if c.version == mqtt.V5 {
 		a.Code = mqtt.QuotaExceeded
 		c.ackInTurn(c.reason(a, queueFull))
@@ -236,6 +239,9 @@ func (c *conn) checkProperties(terms *message.MQTT) error {
 // refusePublish reports a rejected message to the client. If the protocol version has no reason code for that, the
 // connection ends, because an ack would mean success.
 func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
+	if c.server.termEnding() { // the client would not offer a refused message to the next leader
+		return shuttingDown
+	}
 	hasCode, rule := c.version == mqtt.V5 && m.QoS > 0, codeOrClose
 	if fault.Code == mqtt.NotAuthorized {
 		rule = c.server.cfg.Unauthorized

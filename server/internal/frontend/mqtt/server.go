@@ -1,11 +1,8 @@
 package mqtt
 
 import (
-	"cmp"
 	"container/heap"
-	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +12,6 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // Server holds the state that connections share: sessions, retained messages and timers. It is safe for concurrent use.
@@ -24,13 +20,16 @@ type Server struct {
 	broker *broker.Broker
 	logger *slog.Logger
 
+	loaded  chan struct{} // closed when load has returned
+	loadErr error         // set before that
+	stopped atomic.Bool   // set with mu held
+
 	mu struct { // a leaf lock
 		sync.Mutex
 		sessions  map[sessionKey]*session
 		groups    map[sessionKey]int // member counts of shared subscriptions, by virtual host and queue
 		conns     int
 		peakConns int // peak number of connections
-		stopped   bool
 		due       dueSessions
 		timer     *time.Timer // fires when the first session is due
 	}
@@ -54,21 +53,24 @@ type sessionKey struct {
 	name  string
 }
 
-// New returns a server with the stored client state loaded. It must be called before any client is served.
+// New returns a server, and loads the stored client state. It must be called before any client of any protocol is served.
+//
+// In a cluster it returns at once and loads in the background. Only MQTT clients and the methods that list or delete wait for that.
 func New(cfg Config, b *broker.Broker) (*Server, error) {
 	cfg = cfg.WithDefaults()
-	s := &Server{cfg: cfg, broker: b, logger: cfg.Logger, started: b.Now()}
+	s := &Server{cfg: cfg, broker: b, logger: cfg.Logger, started: b.Now(), loaded: make(chan struct{})}
 	s.sys.listeners, s.sys.loads, s.sys.madeAt = make(map[*conn]struct{}), make(map[string]*load), s.started
 	s.mu.sessions, s.mu.groups = make(map[sessionKey]*session), make(map[sessionKey]int)
 	b.WatchClientState(schema.MQTTRetained, func(vh *broker.VHost, key string, record segment.LSN) { s.topicsOf(vh).set(key, record) })
 	b.Control().SetTopicQueues(access.TopicQueues{Exchange: cfg.Exchange, Prefixes: []string{queuePrefix, groupPrefix}})
-	for _, host := range b.Hosts() {
-		if err := s.restore(b.VHost(host.Name)); err != nil {
-			return nil, fmt.Errorf("sessions of MQTT in virtual host %q: %w", host.Name, err)
-		}
+	if cfg.Clustered {
+		go s.loadInBackground()
+		return s, nil
 	}
-	b.WatchTopology(broker.TopologyWatcher{QueueChanged: s.queueChanged, HostDeleted: s.hostDeleted})
-	s.tick() // before clients come: an overdue will must not replace what its device publishes next
+	defer close(s.loaded)
+	if err := s.load(); err != nil {
+		return nil, err
+	}
 	return s, nil
 }
 
@@ -80,82 +82,6 @@ func (s *Server) topicsOf(vh *broker.VHost) *topics {
 	return found.(*topics)
 }
 
-// restore loads the sessions and retained messages of a virtual host. It changes nothing, and makes every session due for a review.
-func (s *Server) restore(vh *broker.VHost) error {
-	type kept struct {
-		key    string
-		record segment.LSN
-	}
-	var all []kept
-	vh.Queues.Lock()
-	for key, record := range vh.EachState {
-		if schema.PrefixOf(key).Owner() == schema.MQTT {
-			all = append(all, kept{key, record})
-		}
-	}
-	vh.Queues.Unlock()
-	slices.SortFunc(all, func(a, b kept) int { return cmp.Compare(a.record, b.record) }) // read the log sequentially
-	view := s.broker.NewView()
-	defer view.Release()
-	known := func(id string) *session { // packet identifiers may precede their session
-		key := sessionKey{vh, id}
-		if s.mu.sessions[key] == nil {
-			s.mu.sessions[key] = &session{key: key}
-			heap.Push(&s.mu.due, s.mu.sessions[key])
-		}
-		return s.mu.sessions[key]
-	}
-	for _, k := range all {
-		key, record := k.key, k.record
-		if schema.PrefixOf(key) == schema.MQTTRetained {
-			s.topicsOf(vh).set(key, record)
-			continue
-		}
-		kind, id, packet := parseStateKey(key)
-		switch one := known(id); kind {
-		case schema.MQTTReceived:
-			one.received = append(one.received, packet)
-		case schema.MQTTClaimed:
-			one.claimed = append(one.claimed, packet)
-		case schema.MQTTReleased:
-			one.released = append(one.released, packet)
-		default:
-			if err := view.Read(record, func(r segment.Record) error {
-				_, value, _, err := state.StateValue(r)
-				if err == nil && kind == schema.MQTTSession {
-					err = one.read(value)
-				} else if err == nil {
-					err = one.readGroups(value)
-				}
-				return err
-			}); err != nil {
-				return fmt.Errorf("session %q: %w", id, err)
-			}
-		}
-	}
-	vh.Topology.RLock()
-	for name, q := range vh.Topology.Router.Queues() {
-		if id := clientOf(name); id != "" && adoptable(&q.Declaration) {
-			known(id)
-		}
-	}
-	vh.Topology.RUnlock()
-	now := s.broker.Now()
-	for key, one := range s.mu.sessions {
-		if key.vhost != vh {
-			continue
-		}
-		if one.leftAt == 0 && one.expiry > 0 {
-			// The client was connected when the broker crashed. That time is not known, and no session may end early.
-			one.leftAt, one.dirty = now, true
-		}
-		if one.suspended = one.durable && storedQueue(vh, one.queue) == nil; !one.suspended {
-			s.joinGroups(one)
-		}
-	}
-	return nil
-}
-
 // countConnection adjusts the number of open connections.
 func (s *Server) countConnection(by int) {
 	s.mu.Lock()
@@ -164,18 +90,19 @@ func (s *Server) countConnection(by int) {
 	s.mu.peakConns = max(s.mu.peakConns, s.mu.conns)
 }
 
-// Stop refuses new sessions, and stops expiring sessions and publishing delayed wills. It does not wait.
+// Stop refuses new sessions, and stops loading and expiring sessions and publishing delayed wills. It does not wait.
 func (s *Server) Stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.stopped = true
+	s.stopped.Store(true)
 	if s.mu.timer != nil {
 		s.mu.timer.Stop()
 	}
 }
 
-// Wait waits for the work that the timer has begun. The caller must have waited for the connections to close.
+// Wait waits for the work that the timer or the load has begun. The caller must have called Stop, and waited for the connections to close.
 func (s *Server) Wait() {
+	<-s.loaded
 	s.tick() // once stopped, it only waits for the one that is running
 	s.parking.close()
 }
@@ -216,7 +143,7 @@ func (s *Server) deleted(vh *broker.VHost) bool { return s.broker.VHost(vh.Name)
 
 // setTimerLocked sets the timer to fire when the first session is due.
 func (s *Server) setTimerLocked() {
-	if len(s.mu.due) == 0 || s.mu.stopped || s.mu.due[0].due == never {
+	if len(s.mu.due) == 0 || s.halted() || s.mu.due[0].due == never {
 		return
 	}
 	wait := time.Duration(max(0, min(s.mu.due[0].due-s.broker.Now(), longestWait))) * time.Millisecond
@@ -239,7 +166,7 @@ func (s *Server) tick() {
 	slots := make(chan struct{}, maxAsking)
 	for {
 		s.mu.Lock()
-		if s.mu.stopped || len(s.mu.due) == 0 || s.mu.due[0].due > s.broker.Now() {
+		if s.halted() || len(s.mu.due) == 0 || s.mu.due[0].due > s.broker.Now() {
 			s.setTimerLocked()
 			s.mu.Unlock()
 			return

@@ -54,6 +54,10 @@ type will struct {
 	mqtt.Will
 	delay uint32            // in seconds
 	owner access.SavedLogin // the login that set the will
+
+	// See term.go.
+	graces    uint16 // how many leaders have given the client time to return
+	heldUntil int64  // when the will is due, in ms, whatever its delay and its session's expiry say; 0 if it is not held
 }
 
 // never is the due time of a session with nothing scheduled.
@@ -70,15 +74,22 @@ func (s *session) endsAt() int64 {
 	return s.leftAt + int64(s.expiry)*1000
 }
 
-// willAt returns when the will of an absent client is due, in ms. A will does not outlast its session.
+// willAt returns when the will of an absent client is due, in ms. Only a held will outlasts its session.
 func (s *session) willAt() int64 {
 	switch {
 	case s.will == nil:
 		return never
+	case s.will.heldUntil != 0:
+		return s.will.heldUntil
 	case s.suspended:
 		return 0
 	}
 	return min(s.endsAt(), s.leftAt+int64(s.will.delay)*1000)
+}
+
+// hasGroupsOrPackets reports whether the session has shared subscriptions or packet identifiers.
+func (s *session) hasGroupsOrPackets() bool {
+	return int(s.subscriptions.shared)+len(s.received)+len(s.released)+len(s.claimed) > 0
 }
 
 func (s *session) connectedLocked() bool { return s.conn != nil && s.conn != housekeeping }
@@ -121,7 +132,7 @@ func (s *session) record() broker.StateChange {
 		c.ClientID = []byte(s.queue[len(queuePrefix)+len(s.key.name):])
 	}
 	if s.will != nil {
-		c.Will, c.HasUser = &s.will.Will, true
+		c.Will, c.HasUser, c.KeepAlive = &s.will.Will, true, s.will.graces
 		if s.will.owner.Backend == "" { // older versions take this name for one of the broker's own users
 			c.User = []byte(s.will.owner.Name)
 		}
@@ -180,6 +191,7 @@ func (s *session) read(value []byte) error {
 		}
 	}
 	s.will = newWill(c.Will, owner)
+	s.will.graces = c.KeepAlive
 	return nil
 }
 

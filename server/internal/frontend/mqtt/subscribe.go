@@ -152,8 +152,12 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 	return 0, false, c.filterError(err)
 }
 
-// filterError converts a refusal to an error for a single filter.
+// filterError converts a refusal to an error for a single filter. At the end of a term it ends the connection instead, so that the client
+// asks the next leader.
 func (c *conn) filterError(err error) error {
+	if err != nil && c.server.termEnding() {
+		return shuttingDown
+	}
 	var refused *refusal.Error
 	if errors.As(err, &refused) {
 		return refusalError(refused)

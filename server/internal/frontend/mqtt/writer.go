@@ -215,8 +215,10 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	} else if !w.number(m, r.LSN(), d, kept) {
 		return false
 	}
-	if m.QoS == 2 && c.stored {
-		w.needs = max(w.needs, r.LSN()) // otherwise, after a power cut, the publisher's resend could become a second message
+	// If a power cut or a change of leader lost the record, the publisher's resend of a QoS 2 message would become a second message, and
+	// the client would know a retained message that the next leader does not have.
+	if m.QoS == 2 && c.stored || c.server.cfg.Clustered && (m.QoS == 2 || d == nil) {
+		w.needs = max(w.needs, r.LSN())
 	}
 	if m.QoS == 2 && d != nil && d.Consumer.Tag != "" {
 		if err := w.claim(m, p.Body, d); err != nil {

@@ -1,0 +1,207 @@
+package mqtt
+
+import (
+	"cmp"
+	"container/heap"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// errNotLoaded is the result of a load that the end of the term has interrupted.
+var errNotLoaded = errors.New("the leader is changing")
+
+// loadInBackground is load for a broker that already serves other protocols.
+func (s *Server) loadInBackground() {
+	defer close(s.loaded)
+	if s.loadErr = s.load(); s.loadErr != nil && !s.termEnding() {
+		s.logger.Error("MQTT clients are refused until another node leads", "error", s.loadErr)
+	}
+}
+
+// awaitLoad waits until the stored client state is loaded.
+func (s *Server) awaitLoad() error {
+	<-s.loaded
+	return s.loadErr
+}
+
+// awaitLoad is [Server.awaitLoad] for a connection, which may be interrupted.
+func (c *conn) awaitLoad() error {
+	for {
+		select {
+		case <-c.server.loaded:
+			return c.server.loadErr
+		default:
+		}
+		if err := c.Wait(c.server.loaded, time.Minute); err != nil {
+			return err
+		}
+	}
+}
+
+// load reads the stored client state and reviews every session. The topology may change meanwhile, but client state does not.
+func (s *Server) load() error {
+	var sessions []*session
+	for _, host := range s.broker.Hosts() {
+		vh := host.Leader().(*broker.VHost)
+		found, err := s.readState(vh)
+		if err != nil && !s.deleted(vh) {
+			return fmt.Errorf("sessions of MQTT in virtual host %q: %w", host.Name, err)
+		}
+		s.markAbsent(vh, found)
+		sessions = append(sessions, found...)
+	}
+	for _, one := range sessions {
+		if one.suspended = one.durable && storedQueue(one.key.vhost, one.queue) == nil; !one.suspended {
+			s.joinGroups(one)
+		}
+		s.mu.Lock()
+		s.mu.sessions[one.key] = one
+		heap.Push(&s.mu.due, one)
+		s.mu.Unlock()
+	}
+	// An earlier watcher would have the timer adopt the queues of sessions that are not read yet. The steps below find what it has missed.
+	s.broker.WatchTopology(broker.TopologyWatcher{QueueChanged: s.queueChanged, HostDeleted: s.hostDeleted})
+	for _, host := range s.broker.Hosts() {
+		s.findAdoptable(host.Leader().(*broker.VHost))
+	}
+	s.tick() // before clients come: an overdue will must not replace what its device publishes next
+	return nil
+}
+
+// storedKey is a key of client state, and the record that holds its value.
+type storedKey struct {
+	key    string
+	record segment.LSN
+}
+
+// storedKeys returns MQTT's keys in a virtual host, in log order. It releases the state lock now and then, because every publish needs it.
+func storedKeys(vh *broker.VHost) (all []storedKey) {
+	const atOnce = 1024
+	vh.Queues.Lock()
+	for key, record := range vh.EachState {
+		if schema.PrefixOf(key).Owner() != schema.MQTT {
+			continue
+		}
+		if all = append(all, storedKey{key, record}); len(all)%atOnce == 0 {
+			vh.Queues.Unlock()
+			vh.Queues.Lock()
+		}
+	}
+	vh.Queues.Unlock()
+	slices.SortFunc(all, func(a, b storedKey) int { return cmp.Compare(a.record, b.record) })
+	return all
+}
+
+// readState loads the retained messages of a virtual host, and returns its sessions.
+func (s *Server) readState(vh *broker.VHost) (sessions []*session, err error) {
+	view := s.broker.NewView()
+	defer view.Release()
+	byID := make(map[string]*session)
+	for _, k := range storedKeys(vh) {
+		if s.halted() {
+			return nil, errNotLoaded
+		}
+		if schema.PrefixOf(k.key) == schema.MQTTRetained {
+			s.topicsOf(vh).set(k.key, k.record)
+			continue
+		}
+		kind, id, packet := parseStateKey(k.key)
+		one := byID[id]
+		if one == nil { // packet identifiers may precede their session
+			one = &session{key: sessionKey{vh, id}}
+			byID[id], sessions = one, append(sessions, one)
+		}
+		switch kind {
+		case schema.MQTTReceived:
+			one.received = append(one.received, packet)
+		case schema.MQTTClaimed:
+			one.claimed = append(one.claimed, packet)
+		case schema.MQTTReleased:
+			one.released = append(one.released, packet)
+		default:
+			if err := view.Read(k.record, func(r segment.Record) error { return one.readRecord(kind, r) }); err != nil {
+				return nil, fmt.Errorf("session %q: %w", id, err)
+			}
+		}
+	}
+	return sessions, nil
+}
+
+// readRecord restores the session's record or its shared subscriptions.
+func (s *session) readRecord(kind schema.KeyPrefix, r segment.Record) error {
+	_, value, _, err := state.StateValue(r)
+	if err != nil {
+		return err
+	}
+	if kind == schema.MQTTSession {
+		return s.read(value)
+	}
+	return s.readGroups(value)
+}
+
+// markAbsent counts the clients that were connected at a crash or a change of leader as gone from now on. The real time is not known, and
+// no session may end early. In a cluster it also holds the wills.
+func (s *Server) markAbsent(vh *broker.VHost, sessions []*session) {
+	now := s.broker.Now()
+	for _, one := range sessions {
+		connected, holds := one.leftAt == 0, s.cfg.Clustered && one.will != nil
+		if connected && (one.expiry > 0 || holds) {
+			one.leftAt, one.dirty = now, true
+		}
+		if holds {
+			one.holdWill(connected, now, max(0, s.cfg.WillGrace.Milliseconds()))
+		}
+	}
+	if s.cfg.Clustered {
+		storeTogether(vh, sessions)
+	}
+}
+
+// storeTogether logs the records that are out of date in few batches, because each batch is a raft entry. After an error it leaves the
+// remaining ones to their reviews, which report it.
+func storeTogether(vh *broker.VHost, sessions []*session) {
+	const batchBytes = 32 << 10
+	for len(sessions) > 0 {
+		var changes []broker.StateChange
+		n := 0
+		for size := 0; n < len(sessions) && size < batchBytes; n++ {
+			if sessions[n].dirty {
+				change := sessions[n].record()
+				changes, size = append(changes, change), size+len(change.Key)+len(change.Value)
+			}
+		}
+		if vh.StoreState(changes...) != nil {
+			return
+		}
+		for _, one := range sessions[:n] {
+			one.dirty = false
+		}
+		sessions = sessions[n:]
+	}
+}
+
+// findAdoptable makes an empty session for each adoptable queue that has none. Its review adopts the queue.
+func (s *Server) findAdoptable(vh *broker.VHost) {
+	var ids []string
+	vh.Topology.RLock()
+	for name, q := range vh.Topology.Router.Queues() {
+		if id := clientOf(name); id != "" && adoptable(&q.Declaration) {
+			ids = append(ids, id)
+		}
+	}
+	vh.Topology.RUnlock()
+	for _, id := range ids {
+		s.mu.Lock()
+		if key := (sessionKey{vh, id}); s.mu.sessions[key] == nil {
+			heap.Push(&s.mu.due, s.sessionLocked(key))
+		}
+		s.mu.Unlock()
+	}
+}
