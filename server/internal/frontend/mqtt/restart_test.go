@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	frontmqtt "github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -23,6 +24,7 @@ type timedSite struct {
 	data   string
 	ahead  time.Duration
 	logins []access.Step // for the next start
+	grace  time.Duration // if it is not 0, the next start is that of a cluster's new leader
 	broker *broker.Broker
 	mqtt   *frontmqtt.Server
 	close  func()
@@ -47,10 +49,13 @@ func (s *timedSite) open(downtime time.Duration) {
 	s.ahead += downtime
 	ahead := s.ahead
 	b, err := broker.Open(broker.Config{
-		Data: s.data, SegmentSize: 1 << 20, Logins: s.logins, Clock: broker.Clock{Wall: func() time.Time { return time.Now().Add(ahead) }},
+		Data: s.data, SegmentSize: 1 << 20, Logins: s.logins, Replicate: grouptest.Lag(),
+		Clock: broker.Clock{Wall: func() time.Time { return time.Now().Add(ahead) }},
 	})
 	s.check(err)
-	m, err := frontmqtt.New(frontmqtt.Config{Anonymous: access.Credentials{Name: "guest", Password: "guest"}}, b)
+	m, err := frontmqtt.New(frontmqtt.Config{
+		Anonymous: access.Credentials{Name: "guest", Password: "guest"}, Clustered: s.grace != 0, WillGrace: s.grace,
+	}, b)
 	s.check(err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	s.check(err)

@@ -39,6 +39,10 @@ type unheard struct{ broker.Sink }
 func (unheard) Facts() *broker.Facts { return nil }
 
 func startGated(t *testing.T, cfg broker.Config) *gated {
+	return startGatedWith(t, cfg, front.Config{})
+}
+
+func startGatedWith(t *testing.T, cfg broker.Config, settings front.Config) *gated {
 	t.Parallel()
 	g := &gated{t: t}
 	cfg.Data, cfg.SegmentSize, cfg.CheckpointEvery, cfg.Replicate = t.TempDir(), 64<<10, time.Hour, g.Replicate
@@ -50,7 +54,8 @@ func startGated(t *testing.T, cfg broker.Config) *gated {
 	g.check(err)
 	g.admin, err = g.broker.Connect(broker.UserOf(login), "/", unheard{})
 	g.check(err)
-	s, err := front.New(front.Config{Anonymous: guest}, g.broker)
+	settings.Anonymous = guest
+	s, err := front.New(settings, g.broker)
 	g.check(err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	g.check(err)
