@@ -83,8 +83,9 @@ race: ## the tests of every package with the race detector, except internal/e2e,
 
 # The fixtures of these packages take their group from grouptest.Lag.
 .PHONY: lagging
-lagging: ## the quick tests of the broker, AMQP and the API, with records that become safe a random time after their sync
+lagging: ## the quick tests of the broker, AMQP, MQTT's wills and restarts, and the API, with records that become safe a random time after their sync
 	MILLRACE_LAG=1 RAPID_CHECKS=50 go test $(OVERLAP) -short $(addprefix ./server/internal/,broker frontend/amqp091 admin)
+	MILLRACE_LAG=1 go test -short -run 'Will|Crash|Leader' ./server/internal/frontend/mqtt
 
 # Many of these tests wait for the broker, so more of them run at once than a small machine has CPUs.
 .PHONY: e2e
