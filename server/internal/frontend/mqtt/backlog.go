@@ -2,11 +2,13 @@ package mqtt
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/budget"
 	"github.com/millrace-mq/millrace/server/mqtt"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // backlog holds the retained messages that a session has still to get. It keeps a search for each subscription and only the next few
@@ -193,13 +195,16 @@ func (w *writer) advance(s *search) (found []retained) {
 func (w *writer) sendRetained() {
 	for next, ok := w.nextRetained(); ok; next, ok = w.nextRetained() {
 		done := true
-		_ = w.View.Read(next.record, func(r segment.Record) error { // a missing record was replaced by a newer message, which was sent
+		err := w.View.Read(next.record, func(r segment.Record) error {
 			p, err := r.Publish()
 			if err == nil && w.stillRetained(&p, r) {
 				done = w.message(&p, r, nil, next)
 			}
 			return err
 		})
+		if err != nil && !errors.Is(err, wal.ErrGone) { // a missing record was replaced by a newer message, which was sent
+			w.conn.server.broker.AwaitsRepair(next.record)
+		}
 		if !done {
 			return
 		}

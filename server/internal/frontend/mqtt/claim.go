@@ -77,6 +77,10 @@ func (c *conn) resendClaimed() error {
 		record := records[id]
 		if err := view.Read(record, c.repeat); err != nil {
 			c.Logger().Error("message cannot be read from the log", "lsn", record, "error", err)
+			if record != 0 && c.server.broker.AwaitsRepair(record) { // the next leader sends it, and those behind it
+				s.claimed = append(s.claimed, ids[i:]...)
+				return shuttingDown
+			}
 		}
 	}
 	return nil

@@ -148,7 +148,9 @@ func (s *Server) disconnect(key sessionKey) {
 
 func (s *Server) deleteSession(key sessionKey) error {
 	one, err := s.acquire(key, housekeeping, 0, func(other *conn) { other.Interrupt(deletedByOperator) })
-	if err != nil {
+	if err != nil && s.termEnding() {
+		return broker.ErrNotLeader
+	} else if err != nil {
 		return err
 	}
 	if err = s.reviewOrDropWill(one); err == nil { // first, so that the session has its queue

@@ -3,7 +3,6 @@ package mqtt
 import (
 	"cmp"
 	"container/heap"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -13,9 +12,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
-
-// errNotLoaded is the result of a load that the end of the term has interrupted.
-var errNotLoaded = errors.New("the leader is changing")
 
 // loadInBackground is load for a broker that already serves other protocols.
 func (s *Server) loadInBackground() {
@@ -106,7 +102,7 @@ func (s *Server) readState(vh *broker.VHost) (sessions []*session, err error) {
 	byID := make(map[string]*session)
 	for _, k := range storedKeys(vh) {
 		if s.halted() {
-			return nil, errNotLoaded
+			return nil, broker.ErrNotLeader
 		}
 		if schema.PrefixOf(k.key) == schema.MQTTRetained {
 			s.topicsOf(vh).set(k.key, k.record)
@@ -127,6 +123,9 @@ func (s *Server) readState(vh *broker.VHost) (sessions []*session, err error) {
 			one.released = append(one.released, packet)
 		default:
 			if err := view.Read(k.record, func(r segment.Record) error { return one.readRecord(kind, r) }); err != nil {
+				if !s.deleted(vh) && s.broker.AwaitsRepair(k.record) {
+					err = fmt.Errorf("%w: %w", err, broker.ErrNotLeader)
+				}
 				return nil, fmt.Errorf("session %q: %w", id, err)
 			}
 		}

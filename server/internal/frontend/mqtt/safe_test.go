@@ -45,7 +45,10 @@ func startGated(t *testing.T, cfg broker.Config) *gated {
 func startGatedWith(t *testing.T, cfg broker.Config, settings front.Config) *gated {
 	t.Parallel()
 	g := &gated{t: t}
-	cfg.Data, cfg.SegmentSize, cfg.CheckpointEvery, cfg.Replicate = t.TempDir(), 64<<10, time.Hour, g.Replicate
+	cfg.Data, cfg.SegmentSize, cfg.CheckpointEvery = t.TempDir(), 64<<10, time.Hour
+	if cfg.Cluster == nil {
+		cfg.Replicate = g.Replicate
+	}
 	var err error
 	g.broker, err = broker.Open(cfg)
 	g.check(err)

@@ -2,11 +2,14 @@ package mqtt_test
 
 import (
 	"fmt"
+	"net"
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	front "github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -162,5 +165,74 @@ func TestLeaderSendsOnlySafeRetainedAndQoS2Messages(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// startLeader starts the leader of a fake cluster.
+func startLeader(t *testing.T) (*gated, *grouptest.Cluster) {
+	cluster := new(grouptest.Cluster)
+	return startGatedWith(t, broker.Config{Cluster: cluster}, front.Config{Clustered: true}), cluster
+}
+
+func TestFormerLeaderGivesNoFinalAnswer(t *testing.T) {
+	g, cluster := startLeader(t)
+	g.queue("full", refusesAll, "refused")
+	g.queue("q", nil, "a")
+	requests := make(map[*peer][]byte)
+	for i, m := range []mqtt.Publish{
+		{Topic: []byte("a"), QoS: 1},
+		{Topic: []byte("a"), QoS: 2},
+		{Topic: []byte("a"), QoS: 1, Retain: true, Payload: []byte("m")},
+		{Topic: []byte("refused"), QoS: 1},
+		{Topic: []byte("$SYS/broker/uptime"), QoS: 2},
+	} {
+		p := g.connect(mqtt.V5, fmt.Sprint(i))
+		m.ID = 1
+		requests[p] = p.publishing(m)
+	}
+	requests[g.connect(mqtt.V5, "subscriber")] = mqtt.AppendSubscribe(nil, mqtt.V5, mqtt.SUBSCRIBE, &mqtt.Subscribe{
+		ID: 1, Filters: []mqtt.Filter{{Name: []byte("a")}},
+	})
+
+	g.check(g.broker.AwaitAllSafe())
+	cluster.Hold(t)
+	waiting, last := dial(t, g.address, mqtt.V5), g.broker.Log().Last()
+	waiting.send(hello(mqtt.V5, "waiting", kept))
+	g.until("the session is logged", func() bool { return g.broker.Log().Last() > last })
+	cluster.EndTerm()
+	waiting.closed(mqtt.ServerUnavailable)
+
+	for p, request := range requests {
+		p.send(request)
+		if d, err := mqtt.ParseDisconnect(p.next(mqtt.DISCONNECT), p.v); err != nil || d.Code != mqtt.ServerShuttingDown {
+			t.Errorf("% x: DISCONNECT says %v, %v", request, d.Code, err)
+		}
+	}
+	for _, v := range []mqtt.Version{mqtt.V311, mqtt.V5} {
+		for _, connect := range [][]byte{hello(v, "late"), hello(v, "late", login("elsewhere:guest", "guest"))} {
+			p := dial(t, g.address, v)
+			if p.send(connect); p.connack().Code != mqtt.ServerUnavailable {
+				t.Errorf("% x is not answered with server unavailable", connect)
+			}
+		}
+	}
+}
+
+func TestLeaderThatHandsOverPublishesNoWillButHeedsDisconnect(t *testing.T) {
+	g, _ := startLeader(t)
+	g.queue("q", nil, "state")
+	lost, polite := client(t, g.address, mqtt.V5, "lost", retainedWill("state", 0)), client(t, g.address, mqtt.V5, "polite", retainedWill("state", 0))
+	g.broker.Drain(t.Context())
+	g.check(lost.conn.(*net.TCPConn).CloseWrite())
+	lost.closed()
+	polite.disconnect()
+	g.wantReady("q", 0)
+	vh := g.broker.VHost("/")
+	vh.Queues.Lock()
+	defer vh.Queues.Unlock()
+	for id, want := range map[string]bool{"lost": true, "polite": false} {
+		if stored := vh.StateRecord(schema.MQTTSession.Key(id)) != 0; stored != want {
+			t.Errorf("%s: a stored will is %v, want %v", id, stored, want)
+		}
 	}
 }
