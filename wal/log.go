@@ -84,7 +84,7 @@ type Log struct {
 		err     error
 	}
 
-	compacting        sync.Mutex  // one Compact or Hold at a time; before retiring
+	compacting        longLock    // one Compact or Hold at a time; before retiring
 	held              bool        // nothing is retired; guarded by retiring
 	compactionLimiter rateLimiter // guarded by compacting
 	failure           sync.Once   // one send to failed
@@ -125,6 +125,7 @@ func Open(cfg Config) (*Log, error) {
 		wakePreallocator: make(chan struct{}, 1),
 		stopSyncer:       make(chan struct{}),
 		failed:           make(chan error, 1),
+		compacting:       make(longLock, 1),
 	}
 	l.room.L = &l.mu
 	l.syncTimer = time.NewTimer(time.Hour)
@@ -196,6 +197,12 @@ func (l *Log) release() {
 	l.mu.spares = nil
 	l.dir.Close()
 }
+
+// longLock is a mutex that may be held across waits for timers. Fake time would stand still while a goroutine waits for a sync.Mutex.
+type longLock chan struct{}
+
+func (l longLock) Lock()   { l <- struct{}{} }
+func (l longLock) Unlock() { <-l }
 
 func wake(c chan struct{}) {
 	select {
