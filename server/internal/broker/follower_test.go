@@ -189,7 +189,7 @@ func TestFollowerSkipsNoDamagedRecord(t *testing.T) {
 	if opened, err := follower.Open(r.cfg); err == nil {
 		opened.Close()
 		t.Error("the follower has opened a damaged log")
-	} else if !strings.Contains(err.Error(), "backup of its leader") {
+	} else if !strings.Contains(err.Error(), "must not skip any") {
 		t.Error(err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/wal"
 )
 
 // lead opens the folder as a broker, and closes it when the node is deposed. The log must stay open during a handover, after the term
@@ -21,7 +22,7 @@ func (o *opening) lead() {
 	r.mu.Unlock()
 	leader, err := r.cfg.Lead(takeover)
 	if err != nil {
-		if !errors.Is(err, group.ErrNotLeader) {
+		if !errors.Is(err, group.ErrNotLeader) || errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
 			o.closeErr = asDamage(err)
 			r.cancel(o.closeErr)
 		}

@@ -186,7 +186,7 @@ func (s *sender) failed(err error) {
 	if o != r.leading {
 		return
 	}
-	if errors.Is(err, wal.ErrGone) { // only committed entries go, so the follower needs a copy
+	if errors.Is(err, wal.ErrGone) && o.serving.Err() == nil { // only committed entries go, so the follower needs a copy
 		r.storage.compacted = max(r.storage.compacted, min(missing, r.applied))
 	}
 	r.driveLocked(input{}, func() { r.raft.ReportUnreachable(uint64(s.link.id)) })
