@@ -1,0 +1,137 @@
+package relay
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+)
+
+// Protocol is what a client speaks.
+type Protocol string
+
+// The protocols that are relayed.
+const (
+	AMQP Protocol = "amqp"
+	MQTT Protocol = "mqtt"
+	API  Protocol = "api"
+	// Operator is the API for the owner of the data folder, who does not log in.
+	Operator Protocol = "operator"
+)
+
+// Client describes a client as the node that accepted it sees it. Of its TLS state, the version, the cipher suite, the client's own
+// certificate and whether that was verified reach the leader.
+type Client struct {
+	frontend.Origin
+	Protocol Protocol
+	// AskedForCertificate says that the client's port asks for client certificates.
+	AskedForCertificate bool
+}
+
+// maxDescription bounds an encoded Client, most of which is the certificate.
+const maxDescription = 96 << 10
+
+// description is a Client on the wire. Unknown fields are ignored, so nodes of different versions understand each other.
+type description struct {
+	Protocol Protocol        `json:"protocol"`
+	Peer     string          `json:"peer"`
+	Local    string          `json:"local"`
+	Source   string          `json:"source"`
+	Loopback bool            `json:"loopback,omitempty"`
+	Asked    bool            `json:"asked,omitempty"`
+	TLS      *tlsDescription `json:"tls,omitempty"`
+}
+
+type tlsDescription struct {
+	Version     uint16 `json:"version"`
+	CipherSuite uint16 `json:"cipher_suite"`
+	Certificate []byte `json:"certificate,omitempty"`
+	Verified    bool   `json:"verified,omitempty"`
+}
+
+func (c *Client) encode() []byte {
+	d := description{Protocol: c.Protocol, Peer: c.Peer, Local: c.Local, Source: c.Source, Loopback: c.Loopback, Asked: c.AskedForCertificate}
+	if c.TLS != nil {
+		d.TLS = &tlsDescription{Version: c.TLS.Version, CipherSuite: c.TLS.CipherSuite}
+		if len(c.TLS.PeerCertificates) > 0 {
+			d.TLS.Certificate, d.TLS.Verified = c.TLS.PeerCertificates[0].Raw, c.VerifiedCertificate() != nil
+		}
+	}
+	text, _ := json.Marshal(d) // strings, numbers and bytes
+	return text
+}
+
+func decode(text []byte) (c Client, err error) {
+	var d description
+	if err := json.Unmarshal(text, &d); err != nil {
+		return Client{}, fmt.Errorf("description of a client: %w", err)
+	}
+	c.Protocol, c.AskedForCertificate = d.Protocol, d.Asked
+	c.Peer, c.Local, c.Source, c.Loopback = d.Peer, d.Local, d.Source, d.Loopback
+	if d.TLS == nil {
+		return c, nil
+	}
+	c.TLS = &tls.ConnectionState{Version: d.TLS.Version, CipherSuite: d.TLS.CipherSuite, HandshakeComplete: true}
+	if len(d.TLS.Certificate) == 0 {
+		return c, nil
+	}
+	certificate, err := x509.ParseCertificate(d.TLS.Certificate)
+	if err != nil {
+		return Client{}, fmt.Errorf("certificate of a client: %w", err)
+	}
+	if c.TLS.PeerCertificates = []*x509.Certificate{certificate}; d.TLS.Verified {
+		c.TLS.VerifiedChains = [][]*x509.Certificate{c.TLS.PeerCertificates}
+	}
+	return c, nil
+}
+
+func (c *Client) preamble() []byte {
+	text := c.encode()
+	return append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...)
+}
+
+// ReadPreamble reads the description of an AMQP or MQTT client from the start of a connection, and nothing after it.
+func ReadPreamble(r io.Reader) (Client, error) {
+	var head [4]byte
+	if _, err := io.ReadFull(r, head[:]); err != nil {
+		return Client{}, err
+	}
+	size := binary.BigEndian.Uint32(head[:])
+	if size > maxDescription {
+		return Client{}, fmt.Errorf("the description of a client has %d bytes; the limit is %d", size, maxDescription)
+	}
+	text := make([]byte, size)
+	if _, err := io.ReadFull(r, text); err != nil {
+		return Client{}, err
+	}
+	c, err := decode(text)
+	if err == nil && c.Protocol != AMQP && c.Protocol != MQTT {
+		return Client{}, fmt.Errorf("a client speaks the unknown protocol %.20q", c.Protocol)
+	}
+	return c, err
+}
+
+// welcome is the leader's answer to a preamble.
+const welcome = 1
+
+// Welcome tells the relaying node that the broker takes the client. To refuse it, the leader closes the connection.
+func Welcome(w io.Writer) error {
+	_, err := w.Write([]byte{welcome})
+	return err
+}
+
+func awaitWelcome(r io.Reader) error {
+	var answer [1]byte
+	if _, err := io.ReadFull(r, answer[:]); err != nil {
+		return err
+	}
+	if answer[0] != welcome {
+		return errors.New("the leader's answer to the preamble is unknown")
+	}
+	return nil
+}

@@ -1,0 +1,17 @@
+// Package relay passes the clients of a node that does not lead on to the leader.
+//
+// The node that accepts a client ends TLS, WebSocket and the PROXY protocol, and describes the client in a [Client]. The leader believes
+// that description, so it reads one only from a connection that another node has authenticated, and it never relays such a connection
+// again.
+//
+// # AMQP and MQTT
+//
+// Each client has a connection of its own to the leader. [Relay.Connect] sends a preamble: the length of the description in four bytes,
+// and the description as JSON. The leader reads it with [ReadPreamble], and calls [Welcome] when its broker takes the client. Until
+// then no byte of the client is read, so after a failure the caller may try another leader. [Link.Copy] then copies bytes both ways. It
+// holds one read at most in each direction, so back-pressure reaches the sender.
+//
+// # HTTP
+//
+// Requests share connections, so [Relay.Forward] puts the description into a header of each request. The leader calls [Unwrap].
+package relay

@@ -1,0 +1,134 @@
+package relay
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+)
+
+// Link is a connection on which the leader has taken a client.
+type Link struct {
+	conn     net.Conn
+	protocol Protocol
+	leads    context.Context
+}
+
+// Connect offers a client to the leader, and waits until its broker takes the client, ctx ends or the leader changes. Unless it fails,
+// the caller must call [Link.Copy].
+func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error) {
+	leads := r.whileLeading(to)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(leads, cancel)()
+	conn, err := r.cfg.DialClient(ctx, to.Name)
+	if err != nil {
+		return nil, err
+	}
+	stop := context.AfterFunc(ctx, frontend.NewStream(conn).Abort)
+	if _, err = conn.Write(c.preamble()); err == nil {
+		err = awaitWelcome(conn)
+	}
+	if !stop() {
+		err = ctx.Err()
+	}
+	if err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return &Link{conn: conn, protocol: c.Protocol, leads: leads}, nil
+}
+
+// smallRead is the size below which a client may be waiting, by Nagle's algorithm, for the acknowledgement of what it has sent.
+const smallRead = 1 << 10
+
+// hangUpCheck is how often an AMQP client is checked while the leader takes none of its bytes.
+const hangUpCheck = time.Second
+
+// Copy copies bytes between a client and the leader until one of them closes or the leader changes. It closes both connections.
+func (l *Link) Copy(conn net.Conn) {
+	client, leader := frontend.NewStream(conn), frontend.NewStream(l.conn)
+	abort := func() {
+		client.Abort()
+		leader.Reset()
+	}
+	defer afterChange(l.leads, abort)()
+	defer l.conn.Close()
+	defer conn.Close()
+
+	up := pump{from: client, to: leader, quickAck: true}
+	if l.protocol == AMQP { // the last publishes of an MQTT client outlast its connection, as they do without a relay
+		up.checkEvery = hangUpCheck
+	}
+	uploaded := make(chan struct{})
+	go func() {
+		defer close(uploaded)
+		if up.run(abort) {
+			leader.CloseWrite()
+			return
+		}
+		// The leader has closed. Closing with unread input would reset the client's connection, and could cost it the last frame.
+		defer time.AfterFunc(frontend.LastWriteTimeout, abort).Stop()
+		for _, err := client.Next(); err == nil; {
+			_, err = client.Next()
+		}
+	}()
+
+	down := pump{from: leader, to: client, checkEvery: frontend.LastWriteTimeout}
+	sent := down.run(abort)
+	defer time.AfterFunc(frontend.LingerTimeout, abort).Stop()
+	if !sent {
+		abort()
+	} else if !client.CloseWrite() {
+		conn.Close()
+	}
+	<-uploaded
+}
+
+// pump copies one direction of a link.
+type pump struct {
+	from, to *frontend.Stream
+	// checkEvery is how often a blocked write checks whether the sender has hung up. Zero means never.
+	checkEvery time.Duration
+	quickAck   bool
+
+	writing atomic.Bool
+}
+
+// run copies until the sender has ended, and then returns true. It returns false if a write fails. It calls abort if the sender hangs up
+// during a write that stays blocked.
+func (p *pump) run(abort func()) (ended bool) {
+	defer p.from.Release()
+	var check *time.Timer
+	if p.checkEvery > 0 {
+		check = time.AfterFunc(p.checkEvery, func() {
+			switch {
+			case !p.writing.Load():
+			case p.from.HungUp():
+				abort()
+			default:
+				check.Reset(p.checkEvery)
+			}
+		})
+		defer check.Stop()
+	}
+	for {
+		data, err := p.from.Next()
+		if err != nil {
+			return true
+		}
+		if check != nil {
+			check.Reset(p.checkEvery)
+		}
+		p.writing.Store(true)
+		err = p.to.Write(data)
+		if p.writing.Store(false); err != nil {
+			return false
+		}
+		if p.quickAck && len(data) < smallRead {
+			p.from.QuickAck()
+		}
+	}
+}

@@ -1,0 +1,85 @@
+package relay
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// Config says how the other nodes are reached.
+type Config struct {
+	// DialClient connects to a node for one AMQP or MQTT client, and DialHTTP for requests.
+	DialClient, DialHTTP func(ctx context.Context, node string) (net.Conn, error)
+	Logger               *slog.Logger
+}
+
+// Leader is another node for as long as it leads.
+type Leader struct {
+	Name string
+	// Changed is closed when the leader or its term changes.
+	Changed <-chan struct{}
+}
+
+// changeGrace is how long the last words of a former leader may take to arrive and to reach their client.
+const changeGrace = 100 * time.Millisecond
+
+// Relay is the relaying side of a node. It is safe for concurrent use.
+type Relay struct {
+	cfg       Config
+	transport *http.Transport
+	open      context.Context // ends with Close
+	close     context.CancelFunc
+	watchers  sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		changed <-chan struct{} // of the leader that was used last
+		leads   context.Context // ends when changed is closed
+	}
+}
+
+// New returns a relay.
+func New(cfg Config) *Relay {
+	r := &Relay{cfg: cfg}
+	r.open, r.close = context.WithCancel(context.Background())
+	r.transport = r.newTransport()
+	return r
+}
+
+// Close ends all links and requests as a change of leader does. It does not wait for them.
+func (r *Relay) Close() {
+	r.mu.Lock()
+	r.close()
+	r.mu.Unlock()
+	r.watchers.Wait()
+}
+
+// whileLeading returns a context that ends when the leader changes or the relay is closed. All clients of a leader share one goroutine.
+func (r *Relay) whileLeading(to Leader) context.Context {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.open.Err() != nil {
+		return r.open
+	}
+	if r.mu.leads == nil || r.mu.changed != to.Changed {
+		leads, cancel := context.WithCancel(r.open)
+		r.mu.changed, r.mu.leads = to.Changed, leads
+		r.watchers.Go(func() {
+			select {
+			case <-to.Changed:
+			case <-r.open.Done():
+			}
+			cancel()
+			r.transport.CloseIdleConnections()
+		})
+	}
+	return r.mu.leads
+}
+
+// afterChange calls f once changeGrace has passed after leads has ended. f may still be called after stop.
+func afterChange(leads context.Context, f func()) (stop func() bool) {
+	return context.AfterFunc(leads, func() { time.AfterFunc(changeGrace, f) })
+}
