@@ -36,6 +36,14 @@ func (f FirstStart) access() access.FirstStart {
 	return first
 }
 
+// loopbackUsers returns the users that may connect only from this machine.
+func (c *Config) loopbackUsers() []string {
+	if c.LoopbackUsers == nil {
+		return access.DefaultLoopbackUsers()
+	}
+	return c.LoopbackUsers
+}
+
 // sasl lists the login mechanisms. EXTERNAL is offered only on ports that verify client certificates.
 func (c Config) sasl() access.SASL {
 	return access.SASL{

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/peer"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -54,16 +55,19 @@ func (c ClusterConfig) name(peers []string) (string, error) {
 	return similar[0], nil
 }
 
-// names returns the names of all peers.
-func (c ClusterConfig) names() (all []string, err error) {
-	for _, entry := range addresses(c.Peers) {
-		name, _, named := strings.Cut(entry, "=")
-		if host, _, err := net.SplitHostPort(entry); err == nil && !named {
-			name = host
-		}
-		all = append(all, name)
+// parse returns the peers and this node's name.
+func (c ClusterConfig) parse() (peers []peer.Address, name string, err error) {
+	if peers, err = peer.ParseList(c.Peers); err == nil {
+		name, err = c.name(namesOf(peers))
 	}
-	return all, nil
+	return peers, name, err
+}
+
+func namesOf(peers []peer.Address) (names []string) {
+	for _, p := range peers {
+		names = append(names, p.Name)
+	}
+	return names
 }
 
 // validateCluster checks the cluster's settings, and those that a member cannot have.
@@ -74,10 +78,7 @@ func (c Config) validateCluster() error {
 		}
 		return nil
 	}
-	names, err := c.Cluster.names()
-	if err == nil {
-		_, err = c.Cluster.name(names)
-	}
+	_, _, err := c.Cluster.parse()
 	faults := []error{err}
 	if c.Cluster.SecretFile == "" {
 		faults = append(faults, errors.New("a cluster needs --cluster-secret-file; 'millrace cluster secret' makes a secret"))
@@ -95,4 +96,30 @@ func (c Config) validateCluster() error {
 		faults = append(faults, errors.New("--repair cannot be used in a cluster: a damaged node is repaired from the others"))
 	}
 	return errors.Join(faults...)
+}
+
+// sharedSettings returns the settings that should be equal on all nodes, by flag name, because clients would otherwise notice which node
+// leads. It leaves out secrets, and the settings that depend on the machine.
+func (c *Config) sharedSettings() map[string]string {
+	m := &c.MQTT
+	shown := make(map[string]string)
+	for name, value := range map[string]any{
+		"max-connections": c.Limits.Connections, "max-channels": c.Limits.Channels, "max-consumers-per-channel": c.Limits.ConsumersPerChannel,
+		"max-queues": c.Limits.Queues, "max-exchanges": c.Limits.Exchanges, "max-message-size": c.MaxMessageSize,
+		"heartbeat": c.Heartbeat, "stall-timeout": c.StallTimeout, "consumer-timeout": c.ConsumerTimeout, "quorum-nack-counts": c.NackCounts,
+		"segment-size": c.SegmentSize, "retain-bytes": c.RetainBytes, "retain-time": c.RetainTime, "keep-unroutable": c.KeepUnroutable,
+		"cluster-election-timeout": c.Cluster.ElectionTimeout,
+
+		"auth": c.Logins.Backends, "loopback-users": c.loopbackUsers(), "login-wait": c.LoginWait,
+		"tls-cert-name": c.CertificateName,
+
+		"mqtt-vhost": m.VHost, "mqtt-no-anonymous": m.NoAnonymous, "mqtt-anonymous-user": m.AnonymousUser, "mqtt-cert-login": m.CertificateLogin,
+		"mqtt-cert-client-id": m.ClientIDFrom, "mqtt-plain-user-names": m.PlainUserNames, "mqtt-session-expiry": m.MaxSessionExpiry,
+		"mqtt-exchange": m.Exchange, "mqtt-response-prefix": m.ResponsePrefix, "mqtt-unauthorized": m.Unauthorized, "mqtt-prefetch": m.Prefetch,
+		"mqtt-receive-maximum": m.ReceiveMaximum, "mqtt-topic-aliases": m.TopicAliases, "mqtt-max-retained": m.MaxRetained,
+		"mqtt-max-subscriptions": m.MaxSubscriptions, "mqtt-max-keep-alive": m.MaxKeepAlive, "mqtt-will-grace": m.WillGrace,
+	} {
+		shown[name] = fmt.Sprint(value)
+	}
+	return shown
 }

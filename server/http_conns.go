@@ -222,6 +222,10 @@ func httpConnBelow(conn net.Conn) *httpConn {
 
 // admitRequest protects a request's connection until ended is called.
 func admitRequest(r *http.Request) (ended func()) {
+	switch r.Context().Value(connKey{}).(type) {
+	case nil, nodeConn: // the control socket has no limit, and a relaying node has its own
+		return func() {}
+	}
 	c := httpConnOf(r)
 	c.admit()
 	return c.awaitRequest

@@ -52,6 +52,13 @@ func TestServerListensOnSeveralAddresses(t *testing.T) {
 // startAllPorts starts a server with all four kinds of AMQP port and the user ann. It returns a TLS configuration with her certificate.
 func startAllPorts(t *testing.T, cfg server.Config) (*running, *tls.Config) {
 	t.Helper()
+	cfg, client := withAllPorts(t, cfg)
+	return start(t, cfg), client
+}
+
+// withAllPorts returns the configurations for startAllPorts.
+func withAllPorts(t *testing.T, cfg server.Config) (server.Config, *tls.Config) {
+	t.Helper()
 	trusted := newAuthority(t, "authority")
 	certificate, key := trusted.issue(t, "localhost")
 	cfg.TLSListen, cfg.WebSocketListen, cfg.WebSocketTLSListen, cfg.HTTPListen = freePort, freePort, freePort, freePort
@@ -63,7 +70,7 @@ func startAllPorts(t *testing.T, cfg server.Config) (*running, *tls.Config) {
 	own, ownKey := trusted.issue(t, "ann")
 	client := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost", Certificates: []tls.Certificate{{Certificate: [][]byte{own.Raw}, PrivateKey: ownKey}}}
 	client.RootCAs.AddCert(trusted.certificate)
-	return start(t, cfg), client
+	return cfg, client
 }
 
 // transport describes the layers of a client's connection.

@@ -61,6 +61,7 @@ func (c *Config) mqtt() mqtt.Config {
 		Exchange: c.MQTT.Exchange, ResponsePrefix: c.MQTT.ResponsePrefix, Prefetch: c.MQTT.Prefetch, ReceiveMaximum: c.MQTT.ReceiveMaximum,
 		TopicAliases: c.MQTT.TopicAliases, MaxRetained: c.MQTT.MaxRetained, MaxSubscriptions: c.MQTT.MaxSubscriptions,
 		MaxKeepAlive: c.MQTT.MaxKeepAlive, LoginTimeout: c.MQTT.LoginTimeout, SysInterval: c.MQTT.SysInterval,
+		Clustered: c.Cluster.Peers != "", WillGrace: c.MQTT.WillGrace,
 	}
 	if c.MaxMessageSize > 0 {
 		m.MaxPacket = int(c.MaxMessageSize)

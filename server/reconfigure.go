@@ -16,7 +16,7 @@ func (s *Server) Reconfigure(cfg Config) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next := *s.mu.cfg
+	next := *s.config.Load()
 	next.Limits, next.MemoryLimit, next.DiskFreeLimit = cfg.Limits, cfg.MemoryLimit, cfg.DiskFreeLimit
 	next.MaxMessageSize, next.Heartbeat = cfg.MaxMessageSize, cfg.Heartbeat
 	next.StallTimeout, next.CertificateName = cfg.StallTimeout, cfg.CertificateName
@@ -26,6 +26,6 @@ func (s *Server) Reconfigure(cfg Config) error {
 }
 
 func (s *Server) setConfigLocked(cfg *Config) {
-	s.mu.cfg = cfg
+	s.config.Store(cfg)
 	s.memoryLimit.Store(int64(min(cfg.MemoryLimit.InBytes(), math.MaxInt64)))
 }

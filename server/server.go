@@ -24,6 +24,7 @@ type Server struct {
 	control      *control.Server // nil if the socket could not be created
 	web          web
 
+	config      atomic.Pointer[Config] // the settings in use; replaced under the lock
 	lobby       frontend.Lobby
 	memoryLimit atomic.Int64 // in bytes; sets the size of the lobby
 
@@ -32,13 +33,12 @@ type Server struct {
 
 	mu struct {
 		sync.Mutex
-		cfg     *Config        // replaced as a whole
 		closed  bool           // new clients are refused
 		clients sync.WaitGroup // the goroutines that serve or relay a connection
 	}
 }
 
-// role is what differs between a [single] node and a member of a cluster.
+// role is what differs between a [single] node and a [member] of a cluster.
 type role interface {
 	// open opens the data folder. It is called once the ports are bound, and the other methods only after it has succeeded.
 	open(cfg *Config) error
@@ -71,6 +71,7 @@ type role interface {
 // Open binds the ports, opens the data folder and recovers its contents. Clients can connect at once, and are served when Serve runs.
 // Probes are answered from the beginning.
 // The ports come first so that a server that cannot listen fails before it spends minutes on recovery.
+// A member of a cluster does not wait for its recovery or for a leader.
 func Open(cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -92,6 +93,9 @@ func Open(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.role = &single{server: s}
+	if cfg.Cluster.Peers != "" {
+		s.role = newMember(s)
+	}
 	err = s.listen(&cfg)
 	if s.openHTTP(); err == nil {
 		err = s.role.open(&cfg)
@@ -137,7 +141,7 @@ func first(all []net.Addr) net.Addr {
 	return all[0]
 }
 
-// Recovery reports what was recovered from the data folder.
+// Recovery reports what was recovered from the data folder. A member of a cluster recovers in the background, and reports nothing.
 func (s *Server) Recovery() broker.Recovery { return s.role.recovery() }
 
 // Serve accepts connections until Shutdown is called. It may be called once.
@@ -195,10 +199,11 @@ func (s *Server) enter() bool {
 func (s *Server) ServeConn(conn net.Conn) { s.start(&listener{service: serviceAMQP}, conn) }
 
 // Failed is closed when a write or sync of the log has failed; neither is ever retried. From then on nothing is stored or confirmed,
-// and Shutdown returns the cause.
+// and Shutdown returns the cause. A member of a cluster also fails if it cannot join, is removed, or has definitions that cannot be applied.
 func (s *Server) Failed() <-chan struct{} { return s.role.failed() }
 
-// Shutdown notifies the clients, waits for their connections and requests to end, writes a checkpoint and closes the data folder.
+// Shutdown notifies the clients, waits for their connections and requests to end, writes a checkpoint and closes the data folder. The
+// leader of a cluster hands over first.
 func (s *Server) Shutdown() error {
 	s.refuseRequests()
 	defer s.closeHTTP() // last, or a supervisor would take a long checkpoint for a dead process
@@ -218,6 +223,7 @@ func (s *Server) Shutdown() error {
 
 // turnAway closes a connection that will not be served.
 func (s *Server) turnAway(conn net.Conn) {
+	frontend.NewStream(conn).Abort() // a WebSocket would wait for its client
 	conn.Close()
 	s.lobby.Dismiss(conn)
 }

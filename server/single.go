@@ -1,12 +1,14 @@
 package server
 
 import (
+	"fmt"
 	"net"
 	"net/http"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/cluster"
 )
 
 // loginGrace is how long Shutdown waits for login services. A later answer counts as a refusal.
@@ -20,6 +22,10 @@ type single struct {
 }
 
 func (n *single) open(cfg *Config) (err error) {
+	if cluster.IsMember(cfg.Data) {
+		return fmt.Errorf("%s belongs to a member of a cluster: start it with --cluster-peers and --cluster-secret-file. "+
+			"If the other nodes are lost, 'millrace cluster recover' makes it a folder that can run alone", cfg.Data)
+	}
 	file, open := n.server.definitions, cfg.broker()
 	open.NoFirstStart, n.version = file.hasUsers, cfg.Version // AUTH-06
 	n.term, err = n.server.openTerm(cfg, open, func(t *term) error {

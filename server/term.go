@@ -95,6 +95,9 @@ func (t *term) openAPI(cfg *Config) {
 		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool,
 		Version: cfg.Version, Logger: cfg.Logger, Admitted: admitRequest,
 	}
+	if in, ok := s.role.(*member); ok {
+		numbers.Cluster, api.Cluster, api.SessionKeys = in.node, in.node, in.sessionKeys
+	}
 	t.metrics = metrics.New(numbers)
 	api.Metrics = t.metrics
 	t.api = admin.New(api)
@@ -133,6 +136,12 @@ func (t *term) enter(users *sync.WaitGroup) bool {
 		users.Add(1)
 	}
 	return !t.mu.closed
+}
+
+func (t *term) closing() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.closed
 }
 
 // serve hands a connection to its front end. The caller must have entered t.clients.

@@ -42,7 +42,8 @@ func (r *reloader) setLevel(from configuration) {
 // files that they name are still reloaded.
 func (r *reloader) reload(s *server.Server) {
 	logger := r.started.Logger
-	if r.started.file == "" && r.inUse["definitions"] == "" && !r.secure() {
+	clustered := r.started.Cluster.Peers != ""
+	if r.started.file == "" && r.inUse["definitions"] == "" && !r.secure() && !clustered {
 		logger.Info("nothing to reload: there is no configuration file, no definitions file and no certificate")
 		return
 	}
@@ -57,6 +58,13 @@ func (r *reloader) reload(s *server.Server) {
 			logger.Error("TLS certificates not reloaded, the old ones stay in use", "error", command.Line(err))
 		} else {
 			logger.Info("TLS certificates reloaded")
+		}
+	}
+	if clustered {
+		if err := s.ReloadClusterSecret(); err != nil {
+			logger.Error("cluster secret not reloaded, the old one stays in use", "error", command.Line(err))
+		} else {
+			logger.Info("cluster secret reloaded")
 		}
 	}
 	if r.inUse["definitions"] != "" {

@@ -119,7 +119,11 @@ func untilStopped(ctx context.Context, s *server.Server, r *reloader, served <-c
 			return err
 		case <-s.Failed():
 			// There is only one log, so no guarantee can be kept any longer. A restart by the supervisor shows whether the disk works again.
-			cfg.Logger.Error("stopping: a write or sync of the message log has failed")
+			if cfg.Cluster.Peers == "" {
+				cfg.Logger.Error("stopping: a write or sync of the message log has failed")
+			} else {
+				cfg.Logger.Error("stopping: this node cannot go on in its cluster")
+			}
 			return nil // Shutdown returns the cause
 		case <-hangup:
 			notifyReload(cfg.Logger, func() { r.reload(s) })
@@ -127,7 +131,8 @@ func untilStopped(ctx context.Context, s *server.Server, r *reloader, served <-c
 	}
 }
 
-// startLine reports the AMQP addresses, the data folder and what was recovered.
+// startLine reports the AMQP addresses, the data folder and what was recovered. A member of a cluster recovers later, and
+// reports its name instead.
 func startLine(s *server.Server, cfg server.Config) string {
 	r := s.Recovery()
 	recovered := fmt.Sprintf("recovered %d queues, %d messages in %v (%d records replayed)",
@@ -137,6 +142,9 @@ func startLine(s *server.Server, cfg server.Config) string {
 	}
 	if n := r.Log.Lost(); n > 0 {
 		recovered += fmt.Sprintf(", %d damaged records set aside", n)
+	}
+	if name, address := s.ClusterNode(); address != nil {
+		recovered = fmt.Sprintf("cluster node %s on %s", name, listenAddress(address))
 	}
 	where := slices.Concat(
 		describe(s.Addrs(false), "on %s", "%s"), describe(s.Addrs(true), "with TLS on %s", "%s"),

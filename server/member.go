@@ -1,0 +1,234 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/control"
+	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/follower"
+	"github.com/millrace-mq/millrace/server/internal/metrics"
+	"github.com/millrace-mq/millrace/server/internal/peer"
+	"github.com/millrace-mq/millrace/server/internal/relay"
+)
+
+// member is the role of a server in a cluster. While it leads, it serves its own clients and those of the other nodes. Otherwise it
+// relays its clients to the leader.
+type member struct {
+	// Immutable once opened is closed.
+	server     *Server
+	name       string
+	version    string
+	secretFile string
+	network    *peer.Network
+	node       *cluster.Node
+	relay      *relay.Relay
+	api        *admin.NodeAPI   // answers without a broker
+	metrics    *metrics.Handler // likewise
+	requests   *connQueue       // connections on which other nodes relay requests
+	http       *http.Server     // serves those
+
+	secrets atomic.Pointer[[][]byte]
+	opened  chan struct{} // closed when open has succeeded
+	defined chan struct{} // closed when the definitions of the start have been applied, or if there are none
+	broken  chan struct{} // closed by fail
+
+	running context.Context // ends when close begins
+	stop    context.CancelFunc
+	workers sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		term    *term         // the one that serves, or nil
+		changed chan struct{} // closed and replaced when term changes
+		failure error
+		warned  time.Time // of clients that have found no leader
+	}
+}
+
+func newMember(s *Server) *member {
+	m := &member{server: s, opened: make(chan struct{}), defined: make(chan struct{}), broken: make(chan struct{}), requests: newConnQueue()}
+	m.running, m.stop = context.WithCancel(context.Background())
+	m.mu.changed = make(chan struct{})
+	return m
+}
+
+func (m *member) open(cfg *Config) error {
+	s := m.server
+	peers, name, err := cfg.Cluster.parse()
+	if err != nil {
+		return err
+	}
+	m.name, m.version, m.secretFile = name, cfg.Version, cfg.Cluster.SecretFile
+	secrets, err := peer.ReadSecrets(m.secretFile)
+	if err != nil {
+		return err
+	}
+	m.secrets.Store(&secrets)
+	logins, err := cfg.Logins.steps(s.underWay, s.logger)
+	if err != nil {
+		return err
+	}
+	if m.network, err = peer.Listen(peer.Config{Name: name, Peers: peers, Secrets: secrets, Listen: cfg.Cluster.Listen, Logger: s.logger}); err != nil {
+		return err
+	}
+	m.node, err = cluster.Start(cluster.Config{
+		Name: name, Peers: namesOf(peers), Dial: m.dialer(peer.Raft), ElectionTimeout: cfg.Cluster.ElectionTimeout,
+		Follower: follower.Config{
+			Data: cfg.Data, SegmentSize: cfg.SegmentSize, CheckpointEvery: cfg.CheckpointEvery, DiskFree: uint64(cfg.DiskFreeLimit),
+			LoopbackUsers: cfg.loopbackUsers(), Logins: logins, Logger: s.logger,
+		},
+		Lead: m.lead, Version: cfg.Version, Settings: func() map[string]string { return s.config.Load().sharedSettings() }, Logger: s.logger,
+	})
+	if err != nil {
+		return errors.Join(err, m.network.Close())
+	}
+	if len(peers) < 3 {
+		s.logger.Warn("no node may fail: a cluster of fewer than three nodes stops when one of them does; add nodes to --cluster-peers",
+			"nodes", len(peers))
+	}
+	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Client), DialHTTP: m.dialer(peer.HTTP), Logger: s.logger})
+	m.openAPI(cfg)
+	close(m.opened)
+	m.workers.Go(func() { m.network.Serve(m.servePeer) })
+	m.workers.Go(func() { _ = m.http.Serve(m.requests) }) // fails only once it is closed
+	m.workers.Go(m.watchNode)
+	if cfg.Definitions == "" {
+		close(m.defined)
+	} else {
+		m.workers.Go(m.defineFirst)
+	}
+	return nil
+}
+
+func (m *member) dialer(service peer.Service) func(context.Context, string) (net.Conn, error) {
+	return func(ctx context.Context, name string) (net.Conn, error) { return m.network.Dial(ctx, name, service) }
+}
+
+// servePeer takes a connection from another node.
+func (m *member) servePeer(from string, service peer.Service, conn net.Conn) {
+	switch service {
+	case peer.Raft:
+		m.node.Serve(from, conn)
+	case peer.Client:
+		m.serveRelayed(from, conn)
+	case peer.HTTP:
+		m.requests.add(conn)
+	default:
+		conn.Close()
+	}
+}
+
+// watchNode reports the failure of the node.
+func (m *member) watchNode() {
+	select {
+	case <-m.node.Failed():
+		m.fail(nil) // Stop returns the cause
+	case <-m.running.Done():
+	}
+}
+
+// fail ends the server. Only the first call counts.
+func (m *member) fail(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !isClosed(m.broken) {
+		m.mu.failure = err
+		close(m.broken)
+	}
+}
+
+func (m *member) failed() <-chan struct{} { return m.broken }
+
+// recovery has nothing to report, because a member recovers in the background.
+func (m *member) recovery() broker.Recovery { return broker.Recovery{} }
+
+func (m *member) operator() control.Operator {
+	return operator{memberFolder{m}, m.version, http.HandlerFunc(m.serveOperator)}
+}
+
+func (m *member) reconfigure(cfg *Config) {
+	if t, _ := m.serving(); t != nil {
+		t.reconfigure(cfg)
+	}
+}
+
+func (m *member) whyNotReady() string {
+	switch {
+	case isClosed(m.broken):
+		return "the node has failed"
+	case !m.node.Status().Ready:
+		return "waiting for the cluster; 'millrace cluster status' says why"
+	case !isClosed(m.defined):
+		return "applying the definitions"
+	}
+	return ""
+}
+
+func (m *member) whyNotLeader() string {
+	if t, _ := m.serving(); t == nil || !t.broker.Leads() {
+		return "not the leader"
+	}
+	return ""
+}
+
+func (m *member) whyNotStop() string {
+	if !isClosed(m.opened) || !m.node.Status().MayStop {
+		return "the other nodes are not known to be a majority that has caught up"
+	}
+	return ""
+}
+
+// endRequests does nothing, because a member's requests end with the term that answers them.
+func (m *member) endRequests() {}
+
+// close hands leadership over if this node leads, and closes the data folder and all connections.
+func (m *member) close() error {
+	m.stop()
+	err := m.node.Stop()
+	m.relay.Close()
+	m.http.Close()
+	m.requests.Close()
+	m.server.mu.clients.Wait()
+	err = errors.Join(err, m.network.Close())
+	m.workers.Wait()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return errors.Join(m.mu.failure, err)
+}
+
+// sessionKeys returns the secrets from which the key of the console's cookies is derived, so that all nodes accept them.
+func (m *member) sessionKeys() [][]byte { return *m.secrets.Load() }
+
+// ClusterNode returns the name of this node and the address of its cluster port, or "" and nil for a single node.
+func (s *Server) ClusterNode() (name string, address net.Addr) {
+	if m, ok := s.role.(*member); ok {
+		return m.name, m.network.Addr()
+	}
+	return "", nil
+}
+
+// ReloadClusterSecret reads the cluster's secret file again, for new connections. An error leaves the old secrets in use.
+func (s *Server) ReloadClusterSecret() error {
+	m, ok := s.role.(*member)
+	if !ok {
+		return errors.New("the server is not a member of a cluster")
+	}
+	secrets, err := peer.ReadSecrets(m.secretFile)
+	if err != nil {
+		return err
+	}
+	if err := m.network.SetSecrets(secrets); err != nil {
+		return fmt.Errorf("%s: %w", m.secretFile, err)
+	}
+	m.secrets.Store(&secrets)
+	return nil
+}

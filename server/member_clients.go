@@ -1,0 +1,186 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/relay"
+)
+
+const (
+	// holdClient is how long a new connection waits for a leader.
+	holdClient = 5 * time.Second
+	// retryLeader is the pause before a leader that has not taken a client is tried again. A change of leader ends it.
+	retryLeader = 50 * time.Millisecond
+)
+
+// reachLeader offers something to the leader until it is taken, and reports whether it was before ctx ended. It calls local while this
+// node serves, and remote while another one leads. Without remote it gives up as soon as this node does not lead.
+func (m *member) reachLeader(ctx context.Context, local func(*term) bool, remote func(relay.Leader) bool) bool {
+	for ctx.Err() == nil {
+		t, termChanged := m.serving()
+		if t != nil && local(t) {
+			return true
+		}
+		name, leaderChanged := m.node.Leader()
+		var retry <-chan time.Time
+		switch {
+		case name == m.name:
+		case remote == nil:
+			return false
+		case name == "":
+		case remote(relay.Leader{Name: name, Changed: leaderChanged}):
+			return true
+		default:
+			retry = time.After(retryLeader)
+		}
+		select {
+		case <-termChanged:
+		case <-leaderChanged:
+		case <-retry:
+		case <-ctx.Done():
+		case <-m.running.Done():
+			return false
+		}
+	}
+	return false
+}
+
+// admit is reachLeader for a client, which must not be served before this node's definitions are applied.
+func (m *member) admit(ctx context.Context, local func(*term) bool, remote func(relay.Leader) bool) bool {
+	select {
+	case <-m.defined:
+		return m.reachLeader(ctx, local, remote)
+	case <-ctx.Done():
+	case <-m.running.Done():
+	}
+	return false
+}
+
+func (m *member) serve(l *listener, conn net.Conn) {
+	kind := m.server.accessKind(l)
+	switch t, link := m.place(l.service, kind, conn); {
+	case t != nil:
+		defer t.clients.Done()
+		t.serve(l.service, kind, conn)
+	case link != nil:
+		m.server.lobby.Dismiss(conn) // the leader's lobby counts it until it has logged in
+		link.Copy(conn)
+	default:
+		m.server.turnAway(conn)
+	}
+}
+
+// place finds the broker for a new client: a term of this node, whose clients it has then entered, or a link to the leader. It returns
+// neither if the client must be turned away.
+func (m *member) place(of service, kind access.Listener, conn net.Conn) (own *term, link *relay.Link) {
+	if t, _ := m.serving(); t != nil && isClosed(m.defined) && t.enter(&t.clients) {
+		return t, nil
+	}
+	s := m.server
+	client := relay.Client{Protocol: relay.AMQP, AskedForCertificate: kind == access.ListenerTLSClients}
+	if of == serviceMQTT {
+		client.Protocol = relay.MQTT
+	}
+	var err error
+	if client.Origin, err = m.identify(conn); err != nil {
+		if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
+			s.logger.Info("connection lost", "peer", client.Peer, "error", err)
+		}
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(m.running, holdClient)
+	defer cancel()
+	s.lobby.OnDisplace(conn, cancel)
+	placed := m.admit(ctx, enterClients(&own), func(to relay.Leader) bool {
+		link, err = m.relay.Connect(ctx, to, client)
+		return err == nil
+	})
+	if !placed && ctx.Err() == context.DeadlineExceeded {
+		m.warnUnplaced(client.Peer, err)
+	}
+	return own, link
+}
+
+// enterClients returns a function for reachLeader that enters a term's clients, and then stores the term.
+func enterClients(entered **term) func(*term) bool {
+	return func(t *term) bool {
+		if !t.enter(&t.clients) {
+			return false
+		}
+		*entered = t
+		return true
+	}
+}
+
+// identify completes the handshakes below a client's protocol.
+func (m *member) identify(conn net.Conn) (frontend.Origin, error) {
+	abort := frontend.NewStream(conn).Abort
+	defer context.AfterFunc(m.running, abort)()
+	defer time.AfterFunc(headerTimeout, abort).Stop()
+	return frontend.Identify(conn, m.server.proxiesListed())
+}
+
+// unplacedWarnEvery is the least time between two warnings about clients that have found no leader.
+const unplacedWarnEvery = 10 * time.Second
+
+// warnUnplaced logs that a client has waited in vain. cause is the last error of the relay, or nil.
+func (m *member) warnUnplaced(peer string, cause error) {
+	m.mu.Lock()
+	warn := time.Since(m.mu.warned) > unplacedWarnEvery
+	if warn {
+		m.mu.warned = time.Now()
+	}
+	m.mu.Unlock()
+	if !warn {
+		return
+	}
+	attrs := []any{"peer", peer, "waited", holdClient}
+	if cause != nil {
+		attrs = append(attrs, "error", cause)
+	}
+	m.server.logger.Warn("closing new connections, because no leader takes them; see 'millrace cluster status'", attrs...)
+}
+
+// serveRelayed serves a client of another node, or closes the connection if this node does not lead.
+func (m *member) serveRelayed(from string, conn net.Conn) {
+	t, client := m.placeRelayed(from, conn)
+	if t == nil {
+		m.server.turnAway(conn)
+		return
+	}
+	defer t.clients.Done()
+	of, kind := serviceAMQP, access.ListenerTCP
+	if client.Protocol == relay.MQTT {
+		of = serviceMQTT
+	}
+	if client.AskedForCertificate {
+		kind = access.ListenerTLSClients
+	} else if client.TLS != nil {
+		kind = access.ListenerTLS
+	}
+	_ = relay.Welcome(conn) // the front end notices a broken connection
+	t.serve(of, kind, &frontend.Relayed{Conn: conn, Origin: client.Origin})
+}
+
+// placeRelayed reads the preamble and waits for this node's broker. Unless it returns nil, it has entered the term's clients.
+func (m *member) placeRelayed(from string, conn net.Conn) (t *term, client relay.Client) {
+	s := m.server
+	ctx, cancel := context.WithTimeout(m.running, holdClient)
+	defer cancel()
+	s.lobby.Admit(conn, s.memoryLimit.Load(), s.logger)
+	s.lobby.OnDisplace(conn, cancel)
+	conn.SetReadDeadline(time.Now().Add(holdClient))
+	client, err := relay.ReadPreamble(conn)
+	if err != nil {
+		s.logger.Debug("relayed connection refused", "node", from, "error", err)
+		return nil, client
+	}
+	m.admit(ctx, enterClients(&t), nil)
+	return t, client
+}

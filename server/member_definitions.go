@@ -1,0 +1,135 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/relay"
+)
+
+// definitionsPath is where a node posts a definitionsChange to the leader.
+const definitionsPath = "/cluster/definitions"
+
+// definitionsChange is a node's new reading of its definitions file, and the one before, if any.
+type definitionsChange struct {
+	Next     *reading `json:"next"`
+	Previous *reading `json:"previous"`
+}
+
+var errNoLeader = errors.New("no leader has taken them; see 'millrace cluster status'")
+
+// invalidDefinitions is the leader's finding that a file has faults, and has changed nothing.
+type invalidDefinitions struct{ error }
+
+// defineFirst has the leader apply the definitions of the start, however long it takes to find one. As on a single node, faults in the
+// file end the server.
+func (m *member) defineFirst() {
+	err := errNoLeader
+	for errors.Is(err, errNoLeader) {
+		if m.running.Err() != nil {
+			return
+		}
+		err = m.server.definitions.applyFirst(m.define)
+	}
+	if _, invalid := errors.AsType[invalidDefinitions](err); invalid {
+		m.fail(err)
+		return
+	}
+	if err != nil {
+		m.server.logger.Error("definitions not applied; SIGHUP tries again", "error", err)
+	}
+	close(m.defined)
+}
+
+// define repeats an attempt that a change of leader has interrupted, since applying definitions twice is harmless.
+func (m *member) define(next, previous *reading) (err error) {
+	ctx, cancel := context.WithTimeout(m.running, holdClient)
+	defer cancel()
+	local := func(t *term) bool {
+		if !t.enter(&t.requests) {
+			return false
+		}
+		defer t.requests.Done()
+		err = t.defineInCluster(next, previous)
+		return err != errNoLeader
+	}
+	remote := func(to relay.Leader) bool {
+		err = m.sendDefinitions(definitionsChange{next, previous}, to)
+		return err != errNoLeader
+	}
+	if !m.reachLeader(ctx, local, remote) {
+		return errNoLeader
+	}
+	return err
+}
+
+// defineInCluster is define with the errors that a member must tell apart: errNoLeader and invalidDefinitions.
+func (t *term) defineInCluster(next, previous *reading) error {
+	err := t.define(next, previous)
+	if _, faulty := errors.AsType[*definitions.Faults](err); faulty {
+		return invalidDefinitions{err}
+	}
+	if errors.Is(err, group.ErrNotLeader) || err != nil && t.closing() {
+		return errNoLeader
+	}
+	return err
+}
+
+// sendDefinitions has another node run defineInCluster.
+func (m *member) sendDefinitions(change definitionsChange, to relay.Leader) error {
+	body, _ := json.Marshal(change) // strings and bytes
+	r, err := http.NewRequestWithContext(m.running, http.MethodPost, "http://leader"+definitionsPath, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	status, answer, err := m.relay.Ask(relay.Request{Request: r, Client: relay.Client{Protocol: relay.Operator}}, to)
+	switch refusal := errors.New(strings.TrimSpace(string(answer))); {
+	case err != nil:
+		return errNoLeader
+	case status == http.StatusNoContent:
+		m.server.logger.Info("definitions applied", "leader", to.Name)
+		return nil
+	case status == http.StatusUnprocessableEntity:
+		return invalidDefinitions{refusal}
+	default:
+		return refusal
+	}
+}
+
+// serveDefinitions is the leader's side of sendDefinitions.
+func (t *term) serveDefinitions(w http.ResponseWriter, r *http.Request) {
+	var change definitionsChange
+	err := json.NewDecoder(r.Body).Decode(&change)
+	if err == nil {
+		err = change.parse()
+	}
+	if err == nil {
+		err = t.defineInCluster(change.Next, change.Previous)
+	}
+	switch _, invalid := errors.AsType[invalidDefinitions](err); {
+	case err == nil:
+		w.WriteHeader(http.StatusNoContent)
+	case err == errNoLeader:
+		relay.Refuse(w)
+	case invalid:
+		http.Error(w, err.Error(), http.StatusUnprocessableEntity)
+	default:
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	}
+}
+
+func (c definitionsChange) parse() error {
+	if c.Next == nil {
+		return errors.New("the request has no definitions")
+	}
+	if err := c.Next.parse(); err != nil || c.Previous == nil {
+		return err
+	}
+	return c.Previous.parse()
+}

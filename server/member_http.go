@@ -1,0 +1,159 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/metrics"
+	"github.com/millrace-mq/millrace/server/internal/relay"
+)
+
+// holdRequest is how long a request waits for a leader. It outlasts an election.
+const holdRequest = 2 * time.Second
+
+// openAPI creates the handlers that need no broker, and the server for the requests that other nodes relay.
+func (m *member) openAPI(cfg *Config) {
+	s := m.server
+	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.node, Access: m.node.Access, Version: cfg.Version})
+	m.api = admin.NewNodeAPI(admin.NodeConfig{
+		Cluster: m.node, Access: m.node.Access, LoginWait: cfg.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics, Admitted: admitRequest,
+		Listeners: s.openPorts, Certificates: s.shownCertificates, Version: cfg.Version, Logger: s.logger,
+	})
+	m.http = s.httpServer(m.serveRelayedRequest)
+	m.http.MaxHeaderBytes *= 2 // the other node has applied the limit, and added to the header
+	m.http.IdleTimeout = 2 * relay.IdleTimeout
+	m.http.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		return context.WithValue(ctx, connKey{}, conn)
+	}
+}
+
+func (m *member) serveMetrics(w http.ResponseWriter, r *http.Request) {
+	if t, _ := m.serving(); t == nil || !t.answer(t.metrics, w, r) {
+		m.metrics.ServeHTTP(w, r)
+	}
+}
+
+func (m *member) serveAPI(w http.ResponseWriter, r *http.Request) {
+	m.route(w, r, relay.ClientOf(r), m.api)
+}
+
+// serveOperator answers a request to the control socket.
+func (m *member) serveOperator(w http.ResponseWriter, r *http.Request) {
+	m.route(w, r, relay.Client{Protocol: relay.Operator}, m.api.Operator())
+}
+
+// route has the leader answer a request that this node has received. own answers those about the node, and all if there is no leader.
+func (m *member) route(w http.ResponseWriter, r *http.Request, client relay.Client, own http.Handler) {
+	local := func(t *term) bool { return t.answerAPI(client.Protocol, w, r) }
+	if m.api.Answers(r) {
+		if t, _ := m.serving(); t == nil || !local(t) {
+			own.ServeHTTP(w, r)
+		}
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), holdRequest)
+	defer cancel()
+	request := relay.Request{Request: r, Client: client, OutlastsLeader: admin.IsTransfer(r)}
+	request.Succeeded = func() { admitRequest(r) } // until serveHTTP returns
+	var err error
+	taken := m.admit(ctx, local, func(to relay.Leader) bool {
+		err = m.relay.Forward(w, request, to)
+		if errors.Is(err, relay.ErrRepeatable) {
+			err = nil
+			return false
+		}
+		return true
+	})
+	switch {
+	case !taken || errors.Is(err, relay.ErrNotLeading):
+		own.ServeHTTP(w, r)
+	case err != nil:
+		m.server.logger.Debug("relayed request failed", "peer", client.Peer, "error", err)
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		_ = json.NewEncoder(w).Encode(map[string]string{ // the client may have gone
+			"error": "leader_lost", "reason": "the leader was lost during the request, which may or may not have had its effect",
+		})
+	}
+}
+
+// answerAPI is answer for the management API of a cluster. A transfer of leadership goes on after the request has left the term.
+func (t *term) answerAPI(as relay.Protocol, w http.ResponseWriter, r *http.Request) bool {
+	handler := http.Handler(t.api)
+	if as == relay.Operator {
+		handler = t.api.Operator()
+	}
+	r, finish := admin.Defer(r)
+	answered := t.answer(handler, w, r)
+	finish()
+	return answered
+}
+
+// serveRelayedRequest answers a request from another node, or refuses it if this node does not lead.
+func (m *member) serveRelayedRequest(w http.ResponseWriter, r *http.Request) {
+	r, client, err := relay.Unwrap(r)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), holdRequest)
+	defer cancel()
+	local := func(t *term) bool { return t.answerAPI(client.Protocol, w, r) }
+	if client.Protocol == relay.Operator && r.URL.Path == definitionsPath {
+		local = func(t *term) bool { return t.answer(http.HandlerFunc(t.serveDefinitions), w, r) }
+	}
+	if !m.admit(ctx, local, nil) {
+		relay.Refuse(w)
+	}
+}
+
+// connQueue is a listener for the connections that another listener has accepted.
+type connQueue struct {
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func newConnQueue() *connQueue {
+	return &connQueue{conns: make(chan net.Conn), closed: make(chan struct{})}
+}
+
+// add passes a connection to Accept, or closes it if the queue is closed.
+func (q *connQueue) add(conn net.Conn) {
+	select {
+	case q.conns <- nodeConn{conn}:
+	case <-q.closed:
+		conn.Close()
+	}
+}
+
+// Accept implements net.Listener.
+func (q *connQueue) Accept() (net.Conn, error) {
+	select {
+	case conn := <-q.conns:
+		return conn, nil
+	case <-q.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener.
+func (q *connQueue) Close() error {
+	q.once.Do(func() { close(q.closed) })
+	return nil
+}
+
+// Addr implements net.Listener.
+func (q *connQueue) Addr() net.Addr { return &net.TCPAddr{} }
+
+// nodeConn is a connection from another node. It hides its TLS from net/http, because that is not the client's.
+type nodeConn struct{ net.Conn }
+
+// NetConn returns the connection below.
+func (c nodeConn) NetConn() net.Conn { return c.Conn }
