@@ -13,6 +13,9 @@ type Compacted = broker.Compacted
 // Compact takes out of a data folder's log what nobody needs, history too, and compresses the rest. No broker may run on
 // the folder. After the end of ctx everything is in its place.
 func Compact(ctx context.Context, data string, logger *slog.Logger) (Compacted, error) {
+	if err := RefuseClusterMember(data); err != nil {
+		return Compacted{}, err
+	}
 	return broker.Compact(ctx, broker.Config{Data: data, Logger: logger})
 }
 
@@ -27,6 +30,9 @@ type Rebuilt struct {
 // RebuildIndex sets a data folder's index aside and makes it anew from the log. No broker may run on the folder. If
 // repair is set it goes on without messages whose queues damaged records have told of.
 func RebuildIndex(data string, repair bool, logger *slog.Logger) (Rebuilt, error) {
+	if err := RefuseClusterMember(data); err != nil {
+		return Rebuilt{}, err
+	}
 	r, aside, err := broker.RebuildIndex(broker.Config{Data: data, Repair: repair, Logger: logger})
 	return Rebuilt{Aside: aside, Replayed: r.Replayed, Queues: r.Queues, Messages: r.Messages}, err
 }
@@ -34,5 +40,8 @@ func RebuildIndex(data string, repair bool, logger *slog.Logger) (Rebuilt, error
 // RestateIndex writes the topology and the streams' offsets from a data folder's index into its log. Call it after a repair has removed
 // records and before RebuildIndex, so that no sound message is lost with them. No broker may run on the folder.
 func RestateIndex(data string, logger *slog.Logger) error {
+	if err := RefuseClusterMember(data); err != nil {
+		return err
+	}
 	return broker.RestateIndex(broker.Config{Data: data, Logger: logger})
 }

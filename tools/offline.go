@@ -21,6 +21,8 @@ type Offline struct {
 	RebuildIndex func(data string, repair bool, logger *slog.Logger) (Rebuilt, error)
 	// RestateIndex writes into the log what only the index may still know after a repair has removed records. It may be nil.
 	RestateIndex func(data string, logger *slog.Logger) error
+	// CheckRepair returns an error if the folder must not be repaired. It may be nil.
+	CheckRepair func(data string) error
 }
 
 // Compacted tells what was done to a log.

@@ -28,6 +28,11 @@ type repaired struct {
 
 // repair replaces what is damaged, log first, then tells how things stand.
 func (v *verification) repair() error {
+	if check := v.offline.CheckRepair; check != nil {
+		if err := check(v.data); err != nil {
+			return err
+		}
+	}
 	release, err := ownFolder(v.data)
 	if err != nil {
 		return err

@@ -35,6 +35,6 @@ func main() {
 
 // rootCommand holds all commands.
 func rootCommand() *cobra.Command {
-	return command.Root(version, append(operate.Commands(), serveCommand(), benchmarks.Command(), tools.LogCommand(offline()),
+	return command.Root(version, append(operate.Commands(), clusterCommand(), serveCommand(), benchmarks.Command(), tools.LogCommand(offline()),
 		tools.BackupCommand(offline()), tools.RestoreCommand(), tools.ReplayCommand(), tools.MoveCommand(), tools.AuditCommand(), versionCommand())...)
 }

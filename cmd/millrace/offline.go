@@ -24,5 +24,6 @@ func offline() tools.Offline {
 			return tools.Rebuilt(done), err
 		},
 		RestateIndex: server.RestateIndex,
+		CheckRepair:  server.RefuseClusterMember,
 	}
 }

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/operate"
+)
+
+// clusterCommand is 'millrace cluster'.
+func clusterCommand() *cobra.Command {
+	return operate.ClusterCommand(recoverCommand(), secretCommand())
+}
+
+const recoverRisks = `This node may lack the newest messages, even confirmed ones; they are then lost. Consumed messages may be delivered again,
+and the last changes to queues and users may be undone. If any other node can be started with its data, do that instead.
+Make sure that the other nodes are stopped, or there will be two clusters.`
+
+func recoverCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "recover", Short: "after the loss of a majority, start again from this node's data",
+		Long: "Take a stopped node's data folder out of its cluster, after a majority of the nodes has lost its data. The folder can then\n" +
+			"found a new cluster, or run as a single node.\n\n" + recoverRisks,
+		Example: "\n  millrace cluster recover --data /var/lib/millrace --accept-data-loss",
+	}
+	data := command.DataFlag(c, "data `folder` of the stopped node")
+	accepted := c.Flags().Bool("accept-data-loss", false, "recover, although confirmed messages may be lost")
+	asJSON := c.Flags().Bool("json", false, "print JSON, one object per line")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if !server.IsClusterMember(*data) {
+			return fmt.Errorf("%s is not the data folder of a cluster's node", *data)
+		}
+		if !*accepted {
+			fmt.Fprintln(c.ErrOrStderr(), recoverRisks)
+			return errors.New("nothing was changed; add --accept-data-loss to recover")
+		}
+		if err := server.RecoverCluster(*data); err != nil {
+			return err
+		}
+		if *asJSON {
+			return json.NewEncoder(c.OutOrStdout()).Encode(map[string]string{"recovered": *data})
+		}
+		_, err := fmt.Fprintf(c.OutOrStdout(), "%s belongs to no cluster now. To found a new one, empty the other nodes' data folders and start all nodes.\n"+
+			"Without --cluster-peers it runs as a single node.\n", *data)
+		return err
+	}
+	return c
+}
+
+func secretCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "secret [FILE]", Short: "make a secret for --cluster-secret-file", Args: command.Args("[FILE]"),
+		Long: "Make a random secret for --cluster-secret-file, and print it or write it to FILE. Only its owner can read that file, and an\n" +
+			"existing one is never overwritten. All nodes need the same secret, and whoever has it can read and change all data.",
+		Example: "\n  millrace cluster secret /etc/millrace/cluster.secret\n  millrace cluster secret >>/etc/millrace/cluster.secret",
+	}
+	asJSON := c.Flags().Bool("json", false, "print JSON, one object per line")
+	c.RunE = func(c *cobra.Command, args []string) (err error) {
+		secret := server.NewClusterSecret()
+		result, text := map[string]string{"secret": secret}, secret
+		if len(args) == 1 {
+			if err := writeSecret(args[0], secret); err != nil {
+				return err
+			}
+			result, text = map[string]string{"file": args[0]}, fmt.Sprintf("Wrote a new secret to %s. Copy this file to every node.", args[0])
+		}
+		if *asJSON {
+			return json.NewEncoder(c.OutOrStdout()).Encode(result)
+		}
+		_, err = fmt.Fprintln(c.OutOrStdout(), text)
+		return err
+	}
+	return c
+}
+
+func writeSecret(path, secret string) error {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s exists and was not changed, since a cluster may be using it", path)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(file, secret)
+	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return nil
+}

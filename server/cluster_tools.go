@@ -1,0 +1,28 @@
+package server
+
+import (
+	"fmt"
+
+	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/peer"
+)
+
+// NewClusterSecret returns a random secret for [ClusterConfig.SecretFile].
+func NewClusterSecret() string { return peer.NewSecret() }
+
+// IsClusterMember reports whether a data folder belongs to a node of a cluster.
+func IsClusterMember(data string) bool { return cluster.IsMember(data) }
+
+// RecoverCluster takes a stopped node's data folder out of its cluster. The folder can then found a new cluster, or run alone. It may lack
+// messages that the old cluster had confirmed.
+func RecoverCluster(data string) error { return cluster.Recover(data) }
+
+// RefuseClusterMember returns an error for the data folder of a cluster's node. Tools call it before they append or remove records, which
+// would make that node's log differ from the others'.
+func RefuseClusterMember(data string) error {
+	if !cluster.IsMember(data) {
+		return nil
+	}
+	return fmt.Errorf("%s belongs to a node of a cluster, whose log must stay equal to the others'. To repair or compact it, stop the node, "+
+		"empty the folder and start the node: it gets a copy from the others. To rebuild only its index, delete the folder index in it", data)
+}
