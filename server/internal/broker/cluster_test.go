@@ -21,6 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/group/grouptest"
+	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/wal"
@@ -407,6 +408,23 @@ func TestReadersOfADamagedRecordAreSentToAnotherNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestUndoThatMeetsDamageIsLeftToAnotherNode(t *testing.T) {
+	t.Parallel()
+	f, cluster := lead(t, shortHistory)
+	c := f.client()
+	c.sendConfirmed(c.durable("q"), "payload", "later")
+	c.purge("q")
+	f.flipBitIn("payload")
+	_, err := c.Undo(past.Query{Queue: "q"}, false)
+	want(t, "undo", err, broker.ErrNotLeader)
+	want(t, "reported", len(cluster.Damage()), 1)
+	f.flipBitIn("qayload")
+	f.restart()
+	_, err = f.client().Undo(past.Query{Queue: "q"}, false)
+	want(t, "undo by the next leader", err, nil)
+	want(t, "restored", f.client().ready("q"), 2)
 }
 
 func TestLeaderKeepsDamagedClientState(t *testing.T) {

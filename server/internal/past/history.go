@@ -28,6 +28,8 @@ type History struct {
 	Stop <-chan struct{} // ends a search
 	// Meter limits the memory of a search; nil is no limit.
 	Meter *Meter
+	// Damaged, if set, is called when a search meets damaged records. If it returns an error, that replaces the refusal.
+	Damaged func(error) error
 }
 
 // Complete returns the record from which on the log has all that was written, and when that was. It is not below floor. A restore
@@ -121,6 +123,11 @@ func (h History) walk(from, to segment.LSN, visit func(r segment.Record, queues 
 		}
 	}
 	if n := cursor.Skipped(); n > 0 {
+		if h.Damaged != nil {
+			if err := h.Damaged(fmt.Errorf("%d of the records %d to %d: %w", n, from, to, segment.ErrCorrupt)); err != nil {
+				return err
+			}
+		}
 		return refusal.Errorf(refusal.Precondition, "%d of the records %d to %d are damaged; see 'millrace log verify'", n, from, to)
 	}
 	return cursor.Err()

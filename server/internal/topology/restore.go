@@ -3,6 +3,7 @@ package topology
 import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -17,7 +18,15 @@ import (
 //  4. with the topology lock held, one batch makes the restore and the bindings that belong to it (restoreLocked, commit).
 
 func (h *Host) history() past.History {
-	return past.History{Log: h.of.cfg.Log(), Host: h.Host, Stop: h.of.cfg.Stop}
+	return past.History{Log: h.of.cfg.Log(), Host: h.Host, Stop: h.of.cfg.Stop, Damaged: h.of.reportDamage}
+}
+
+// reportDamage tells the cluster that a search met damaged records. If other nodes have sound copies, the client should try there.
+func (r *Registry) reportDamage(err error) error {
+	if cluster := r.cfg.Term.Cluster(); cluster != nil && cluster.Damaged(err) {
+		return group.ErrNotLeader
+	}
+	return nil
 }
 
 // announce tells queues of a restore: see [queue.Queue.BeginRestore]. end must be called, after an error too.
