@@ -85,8 +85,6 @@ func (r *replica) tickAll() {
 		}
 		if o := r.leading; o != nil {
 			o.renewLocked() // the voters may have changed
-		} else if r.damage != nil && r.lead != 0 {
-			r.cancel(&damageError{r.damage})
 		}
 		if time.Since(reported) >= reportEvery {
 			reported = time.Now()

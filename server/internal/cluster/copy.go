@@ -262,7 +262,7 @@ func (r *replica) install(a *arrival) error {
 		return err
 	}
 	if r.written.Index != a.head.Index {
-		return &damageError{fmt.Errorf("the copy ends with entry %d instead of %d", r.written.Index, a.head.Index)}
+		return &damageError{error: fmt.Errorf("the copy ends with entry %d instead of %d", r.written.Index, a.head.Index)}
 	}
 	r.logger.Info("a copy of the leader's data folder is installed", "last", uint64(r.written.Last), "bytes", a.head.bytes())
 	close(a.installed)

@@ -137,15 +137,19 @@ func (n *Node) probe() []answer {
 	return answers
 }
 
-// awaitRepair waits until the other members work without this one, which is damaged. Then it empties the folder.
-func (n *Node) awaitRepair(cluster string, damage error) error {
+// awaitRepair waits until the other members work without this one, which is damaged. Then it empties the folder. If the damage
+// allows it, the node returns to the cluster instead when the others find no leader: one of them may be damaged too.
+func (n *Node) awaitRepair(cluster string, damage *damageError) error {
 	n.logger.Error("this node's data is damaged; it will get a new copy from the others", "error", damage)
 	n.setWaiting("this node's data is damaged, and it waits until the others have a leader: " + damage.Error())
 	// A leader that counted on this node needs two election timeouts to notice.
-	for pause := 3 * n.cfg.ElectionTimeout; sleep(n.ctx, pause); pause = probePause {
+	for pause, start := 3*n.cfg.ElectionTimeout, time.Now(); sleep(n.ctx, pause); pause = probePause {
 		if slices.ContainsFunc(n.probe(), func(a answer) bool { return a.Leads && (a.Cluster == cluster || cluster == "") }) {
 			n.logger.Warn("the damaged files are set aside; delete them when they are no longer of interest", "in", n.folder.join(damagedDir))
 			return n.folder.setAside()
+		}
+		if damage.usable && time.Since(start) > 10*n.cfg.ElectionTimeout {
+			return nil
 		}
 	}
 	return context.Cause(n.ctx)

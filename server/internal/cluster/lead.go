@@ -41,7 +41,8 @@ func (o *opening) lead() {
 func (o *opening) serve(leader Leader) {
 	r := o.replica
 	r.mu.Lock()
-	o.leader = leader
+	o.leader, r.caughtUp = leader, true
+	r.reportLocked() // the others need the new leader's view
 	r.spawnLocked(o.manage)
 	r.mu.Unlock()
 	for !r.proven() {

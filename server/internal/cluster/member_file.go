@@ -43,6 +43,8 @@ type memberState struct {
 	Copied uint64 `json:"copied,omitempty"`
 	// Installing is set while the received files replace the node's own.
 	Installing bool `json:"installing,omitempty"`
+	// Lost is set once the node knows that its log lacks entries that it has acknowledged. It must not vote again under this id.
+	Lost bool `json:"lost,omitempty"`
 	// Removed is set once the node knows that it was removed.
 	Removed bool `json:"removed,omitempty"`
 }

@@ -134,7 +134,14 @@ func (n *Node) run(s *memberState, err error) error {
 			r := newReplica(n, s)
 			err, s = r.run(), &r.state
 		}
-		switch damage := (*damageError)(nil); {
+		var damage *damageError
+		if errors.As(err, &damage) && damage.lost {
+			s.Lost = true
+			if err := n.folder.save(s); err != nil {
+				return err
+			}
+		}
+		switch {
 		case errors.Is(err, errStartOver), errors.Is(err, errRemoved) && s != nil && s.Origin == 0:
 			err = context.Cause(n.ctx)
 		case errors.Is(err, errRemoved) && s != nil:
@@ -142,10 +149,10 @@ func (n *Node) run(s *memberState, err error) error {
 			err = errors.Join(err, n.folder.save(s))
 		case errors.Is(err, errMemberFile):
 			n.setCluster("unknown")
-			err = n.awaitRepair("", err)
-		case errors.As(err, &damage) && s.Membership.spare(func(m member) bool { return m.ID != s.ID }) >= 0:
+			err = n.awaitRepair("", &damageError{error: err})
+		case damage != nil && s.Membership.spare(func(m member) bool { return m.ID != s.ID }) >= 0:
 			err = n.awaitRepair(s.Cluster, damage)
-		case errors.As(err, &damage):
+		case damage != nil:
 			err = fmt.Errorf("%w; the other members are no majority, so this node cannot be repaired from them: see 'millrace cluster recover'", err)
 		}
 		if err != nil {

@@ -69,7 +69,7 @@ func (o *opening) Began(handle *group.Term, log *wal.Log) {
 	}
 	context.AfterFunc(o.serving, handle.End)
 	if last := log.Last(); last != r.written.Last {
-		r.cancel(&damageError{errors.New("the log has lost records since it was last open")})
+		r.cancel(&damageError{lost: true, error: errors.New("the log has lost records since it was last open")})
 	}
 }
 

@@ -88,7 +88,7 @@ func (r *replica) receiveMessage(p *peer, payload []byte) error {
 	case kind == pb.MsgHeartbeat && m.GetTerm() >= r.term:
 		// A heartbeat's commit index is at most what this node has said that it has.
 		if m.GetCommit() > r.storage.last && m.GetCommit() > r.commit {
-			r.cancel(&damageError{fmt.Errorf("the log ends with entry %d, but this node had synced entry %d", r.storage.last, m.GetCommit())})
+			r.cancel(&damageError{lost: true, error: fmt.Errorf("the log ends with entry %d, but this node had synced entry %d", r.storage.last, m.GetCommit())})
 			return nil
 		}
 		if env.inherited {

@@ -92,7 +92,11 @@ type responses struct {
 }
 
 // damageError ends a replica whose data cannot be trusted. The node is repaired from the others.
-type damageError struct{ error }
+type damageError struct {
+	error
+	usable bool // only single records are unreadable, so the node may go on if the others cannot do without it
+	lost   bool // the log lacks entries that the node has acknowledged, which a restart would not notice
+}
 
 func (e *damageError) Unwrap() error { return e.error }
 
@@ -120,6 +124,9 @@ func (r *replica) run() (err error) {
 			err = closed
 		}
 	}()
+	if r.state.Lost {
+		return &damageError{error: errors.New("the log has lost records")}
+	}
 	if len(r.state.Membership.Members) > 0 {
 		if err := r.openFound(); err != nil {
 			return err

@@ -27,15 +27,10 @@ type report struct {
 // leaderView is the last report of a leader.
 type leaderView struct {
 	from    memberID
-	at      time.Time
 	members []MemberStatus
 }
 
-const (
-	reportEvery = 500 * time.Millisecond
-	// readyFor is how long a node stays ready without a leader, so that an election does not empty a load balancer.
-	readyFor = 5 * time.Second
-)
+const reportEvery = 500 * time.Millisecond
 
 // measure keeps r.own up to date. It has a goroutine of its own, because a hung disk may block the question for its free space.
 func (r *replica) measure() {
@@ -83,7 +78,11 @@ func (r *replica) receiveReport(p *peer, got *report) {
 	defer r.mu.Unlock()
 	p.heardAt, p.report = time.Now(), *got
 	if got.Members != nil && p.id == r.lead {
-		r.view = leaderView{p.id, p.heardAt, got.Members}
+		r.view = leaderView{p.id, got.Members}
+		r.caughtUp = slices.ContainsFunc(got.Members, func(m MemberStatus) bool { return m.ID == r.id.String() && m.votes() && m.CaughtUp })
+		if r.damage != nil && spareVoters(r.viewLocked(), r.id.String()) >= 0 {
+			r.cancel(&damageError{error: r.damage, usable: true})
+		}
 	}
 }
 
@@ -169,75 +168,4 @@ func (r *replica) roleLocked(id memberID) Role {
 		return RoleFollower
 	}
 	return RoleLearner
-}
-
-// Status returns this node's view of the cluster.
-func (n *Node) Status() Status {
-	n.mu.Lock()
-	s := Status{Cluster: n.mu.cluster, Node: n.cfg.Name, Role: RoleJoining, MayFail: -1, Waiting: n.mu.waiting, LeaderChanges: max(n.mu.leaders, 1) - 1}
-	r := n.mu.replica
-	n.mu.Unlock()
-	if r == nil {
-		s.MayStop = true // it takes no part
-	} else {
-		r.mu.Lock()
-		r.describeLocked(&s)
-		r.mu.Unlock()
-	}
-	for _, name := range n.cfg.Peers {
-		if !slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Name == name }) {
-			s.Members = append(s.Members, MemberStatus{Name: name, Role: RoleJoining, Up: name == n.cfg.Name})
-		}
-	}
-	slices.SortStableFunc(s.Members, func(a, b MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
-	return s
-}
-
-func (r *replica) describeLocked(s *Status) {
-	s.Role, s.Leader, s.Term = r.roleLocked(r.id), r.nameLocked(r.lead), r.term
-	s.Committed, s.FeatureLevel = r.safe.Load(), r.state.Membership.Level
-	switch {
-	case r.leading != nil:
-		s.Members = r.leading.membersLocked()
-	case r.lead != 0 && r.view.from == r.lead:
-		s.Members = slices.Clone(r.view.members)
-		for i := range s.Members { // this node may have seen a connection close since
-			m := &s.Members[i]
-			for _, p := range r.peers {
-				if p.id.String() == m.ID && p.connections == 0 && !p.heardAt.IsZero() {
-					m.Up, m.CaughtUp = false, false
-				}
-			}
-		}
-	default:
-		s.Members = r.heardLocked()
-	}
-	voters, good, others := 0, 0, 0
-	for _, m := range s.Members {
-		self := m.ID == r.id.String()
-		if self && (r.leading != nil || r.view.from == r.lead) && r.lead != 0 {
-			r.caughtUp = m.CaughtUp && m.Role != RoleLearner && (r.leading == nil || r.leading.leader != nil || r.caughtUp)
-		}
-		if m.Role == RoleLeader || m.Role == RoleFollower {
-			voters++
-			good += int(flag(m.CaughtUp, 1))
-			others += int(flag(m.CaughtUp && !self, 1))
-		}
-	}
-	if r.lead != 0 {
-		s.MayFail = max(good-(voters/2+1), 0)
-	}
-	s.MayStop = others > voters/2 || s.Role == RoleLearner || s.Role == RoleJoining
-	switch {
-	case r.lead == 0 && time.Since(r.ledAt) > readyFor:
-		s.Waiting = cmp.Or(s.Waiting, "there is no leader")
-	case r.state.Origin == 0:
-		s.Waiting = cmp.Or(s.Waiting, "a copy of the leader's data folder is on its way")
-	case r.state.Membership.Unproven:
-		s.Waiting = "the other nodes of the new cluster are joining"
-	case !r.caughtUp:
-		s.Waiting = "this node is catching up"
-	default:
-		s.Ready, s.Waiting = true, ""
-	}
 }

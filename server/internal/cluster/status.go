@@ -1,5 +1,11 @@
 package cluster
 
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
 // Role is what a node does in its cluster.
 type Role string
 
@@ -62,4 +68,84 @@ type MemberStatus struct {
 	DiskFull bool `json:"disk_full,omitempty"`
 	// Differs names the settings in which the node differs from the leader.
 	Differs []string `json:"differs,omitempty"`
+}
+
+// Status returns this node's view of the cluster.
+func (n *Node) Status() Status {
+	n.mu.Lock()
+	s := Status{Cluster: n.mu.cluster, Node: n.cfg.Name, Role: RoleJoining, MayFail: -1, Waiting: n.mu.waiting, LeaderChanges: max(n.mu.leaders, 1) - 1}
+	r := n.mu.replica
+	n.mu.Unlock()
+	if r == nil {
+		s.MayStop = true // it takes no part
+	} else {
+		r.mu.Lock()
+		r.describeLocked(&s)
+		r.mu.Unlock()
+	}
+	for _, name := range n.cfg.Peers {
+		if !slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Name == name }) {
+			s.Members = append(s.Members, MemberStatus{Name: name, Role: RoleJoining, Up: name == n.cfg.Name})
+		}
+	}
+	slices.SortStableFunc(s.Members, func(a, b MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
+	return s
+}
+
+// readyFor is how long a node stays ready without a leader, so that an election does not empty a load balancer.
+const readyFor = 5 * time.Second
+
+func (r *replica) describeLocked(s *Status) {
+	s.Role, s.Leader, s.Term = r.roleLocked(r.id), r.nameLocked(r.lead), r.term
+	s.Committed, s.FeatureLevel = r.safe.Load(), r.state.Membership.Level
+	s.Members = r.viewLocked()
+	if r.lead != 0 {
+		s.MayFail = max(spareVoters(s.Members, ""), 0)
+	}
+	s.MayStop = spareVoters(s.Members, r.id.String()) >= 0 || s.Role == RoleLearner || s.Role == RoleJoining
+	switch {
+	case r.lead == 0 && time.Since(r.ledAt) > readyFor:
+		s.Waiting = cmp.Or(s.Waiting, "there is no leader")
+	case r.state.Origin == 0:
+		s.Waiting = cmp.Or(s.Waiting, "a copy of the leader's data folder is on its way")
+	case r.state.Membership.Unproven:
+		s.Waiting = "the other nodes of the new cluster are joining"
+	case !r.caughtUp:
+		s.Waiting = "this node is catching up"
+	default:
+		s.Ready, s.Waiting = true, ""
+	}
+}
+
+// viewLocked returns the members as the leader sees them, or as this node does if it has not heard that.
+func (r *replica) viewLocked() []MemberStatus {
+	if r.leading != nil {
+		return r.leading.membersLocked()
+	}
+	if r.lead == 0 || r.view.from != r.lead {
+		return r.heardLocked()
+	}
+	members := slices.Clone(r.view.members)
+	for _, p := range r.peers { // this node may have seen a connection close since
+		i := slices.IndexFunc(members, func(m MemberStatus) bool { return m.ID == p.id.String() })
+		if i >= 0 && p.connections == 0 && !p.heardAt.IsZero() {
+			members[i].Up, members[i].CaughtUp = false, false
+		}
+	}
+	return members
+}
+
+func (m *MemberStatus) votes() bool { return m.Role == RoleLeader || m.Role == RoleFollower }
+
+// spareVoters returns by how many the voters that have caught up and have room exceed a majority, if the one with an id is not counted.
+func spareVoters(members []MemberStatus, without string) int {
+	voters, good := 0, 0
+	for _, m := range members {
+		if m.votes() {
+			if voters++; m.CaughtUp && !m.DiskFull && m.ID != without {
+				good++
+			}
+		}
+	}
+	return good - (voters/2 + 1)
 }

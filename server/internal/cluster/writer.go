@@ -163,7 +163,7 @@ func (r *replica) take(first uint64, batches []wal.Entry) error {
 			err = r.takeWhenRoom(batch, err)
 		}
 		if errors.Is(err, wal.ErrDiverged) || errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
-			return &damageError{err}
+			return &damageError{error: err}
 		} else if err != nil {
 			return err
 		}
@@ -246,7 +246,7 @@ func (r *replica) reopen(o *opening, keep uint64) error {
 		return err
 	}
 	if last := o.log.Last(); last != r.written.Last {
-		return &damageError{fmt.Errorf("the log ends with record %d, and had %d before it was reopened", last, r.written.Last)}
+		return &damageError{lost: true, error: fmt.Errorf("the log ends with record %d, and had %d before it was reopened", last, r.written.Last)}
 	}
 	return nil
 }
@@ -313,7 +313,7 @@ func (r *replica) openFound() error {
 	}
 	found, err := readLog(o.log, &r.state, o.follower.Checkpointed())
 	if err != nil {
-		return &damageError{err}
+		return &damageError{error: err}
 	}
 	r.mu.Lock()
 	defer r.unlock()
@@ -348,5 +348,5 @@ func asDamage(err error) error {
 		func(cause error) bool { return errors.Is(err, cause) }) {
 		return err
 	}
-	return &damageError{err}
+	return &damageError{error: err}
 }

@@ -2,7 +2,8 @@
 // clients, writes no record and decides nothing: messages expire, die or are dropped only when the leader's log says so. After Close, or
 // after a crash, a broker can open the folder and serve it.
 //
-// There is no network and no election yet. A [Feed] reads the log of a broker on the same machine, in this process or another:
+// Package cluster gives it batches from the network, and says which are committed. Tests use a [Feed], which reads the log of a broker on
+// the same machine, in this process or another:
 //
 //	f, err := follower.Open(follower.Config{Data: folder, SegmentSize: leadersSegmentSize})
 //	feed, err := follower.NewFeed(f, leadersFolder)
@@ -27,7 +28,8 @@
 //
 // A follower runs the store's checkpointer, compactor and TTL updater, and those of its log. [Follower.Take] first writes a batch and
 // then applies it. It holds the lock behind state.Config.Pause only for the second step, so checkpoints and compaction see the state
-// between two batches, as of the last one applied. The state locks rank below that lock.
+// between two batches, as of the last one applied. The state locks rank below that lock. In a cluster a batch is applied before it is
+// committed, so a checkpoint waits for the commit, as on a leader.
 //
 // # Failures
 //

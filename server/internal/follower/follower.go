@@ -81,7 +81,6 @@ type Follower struct {
 	}
 
 	failure atomic.Pointer[error] // matches wal.ErrStopped
-	failed  chan struct{}         // closed when failure is set
 	full    atomic.Bool           // the last entry found no room
 }
 
@@ -100,7 +99,7 @@ func Open(cfg Config) (*Follower, error) {
 }
 
 func newFollower(cfg Config) *Follower {
-	f := &Follower{logger: cfg.Logger, stop: make(chan struct{}), failed: make(chan struct{})}
+	f := &Follower{logger: cfg.Logger, stop: make(chan struct{})}
 	now := func() int64 { return time.Now().UnixMilli() }
 	st := state.New(state.Config{
 		Follows: true, SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: now, Pause: f.pause, LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins,
@@ -201,15 +200,11 @@ func (f *Follower) Err() error {
 	return nil
 }
 
-// Failed is closed when Err is no longer nil.
-func (f *Follower) Failed() <-chan struct{} { return f.failed }
-
 func (f *Follower) fail(err error) {
 	if !errors.Is(err, wal.ErrStopped) {
 		err = fmt.Errorf("%w: %w", wal.ErrStopped, err)
 	}
 	if f.failure.CompareAndSwap(nil, &err) {
-		close(f.failed)
 		f.logger.Error("the follower has stopped", "error", err)
 	}
 }

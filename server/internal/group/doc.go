@@ -1,5 +1,5 @@
-// Package group decides when a record is safe, and for how long this node may append. It does not replicate yet: a single node is a
-// group of one, whose term lasts until the broker closes.
+// Package group decides when a record is safe, and for how long this node may append. A single node is a group of one, whose term
+// lasts until the broker closes. In a cluster, package cluster moves Safe and ends the term: see [Cluster].
 //
 //	term := group.NewTerm(group.Config{OnSafe: confirm})
 //	term.Begin(log) // whose OnSynced calls term.Synced

@@ -270,6 +270,9 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup, u
 	})
 	if errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
 		r.suspect(files, v)
+		if c := s.cfg.Term.Cluster(); c != nil {
+			c.Damaged(err)
+		}
 	}
 	if err != nil {
 		return err
