@@ -20,7 +20,7 @@ type connection struct {
 }
 
 func (r *run) dial(host, user, password string) (*connection, error) {
-	socket, err := net.DialTimeout("tcp", r.amqpAddress, brokertest.Timeout)
+	socket, err := net.DialTimeout("tcp", r.entry().amqp, brokertest.Timeout)
 	r.must(err)
 	c, err := amqp.Open(socket, amqp.Config{Vhost: host, Locale: "en_US", SASL: []amqp.Authentication{&amqp.PlainAuth{Username: user, Password: password}}})
 	if err != nil {

@@ -28,7 +28,7 @@ type device struct {
 
 // dialDevice connects a client and reports whether its session was present.
 func (r *run) dialDevice(name deviceName, c model.Connection) (present bool) {
-	socket, err := net.DialTimeout("tcp", r.mqttAddress, brokertest.Timeout)
+	socket, err := net.DialTimeout("tcp", r.entry().mqtt, brokertest.Timeout)
 	r.must(err)
 	d := &device{run: r, socket: socket, version: mqtt.V311, lazy: c.Lazy}
 	r.devices[name] = d

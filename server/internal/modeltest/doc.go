@@ -6,6 +6,8 @@
 //
 //	go test -count=1 ./server/internal/modeltest -run 'TestModel$' -model.first 1 -model.seeds 1000
 //
+// TestModelOnACluster plays the same operations on three nodes. To the model, a change of leader is a restart.
+//
 // operations_test.go has the table of operations, and each subject has a file. CONTRIBUTING.md says how to add one.
 //
 // A seed runs in one goroutine and does one thing at a time. Its random choices depend only on the model, never on the broker's

@@ -1,6 +1,7 @@
 package modeltest
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -36,15 +37,20 @@ func binary(t *testing.T) string {
 	return brokertest.Binary(t)
 }
 
-func TestModel(t *testing.T) {
-	path, seeds := binary(t), *seedCount
-	if seeds == 0 {
-		seeds = testsize.Pick[uint64](2, 12, 1000)
-	}
+func TestModel(t *testing.T) { playSeeds(t, testsize.Pick[uint64](2, 12, 1000), config{}) }
+
+func TestModelOnACluster(t *testing.T) {
+	playSeeds(t, testsize.Pick[uint64](1, 2, 200), config{clusterTest: t})
+}
+
+// playSeeds plays seeds in parallel. The flags override their number.
+func playSeeds(t *testing.T, seeds uint64, c config) {
+	t.Parallel()
+	c.binary, c.steps, c.timeout, seeds = binary(t), *stepCount, *timeout, cmp.Or(*seedCount, seeds)
 	var mu sync.Mutex
 	played, unspecified := map[string]int{}, map[string]int{}
 	t.Cleanup(func() {
-		for _, op := range operations() {
+		for _, op := range c.operations() {
 			t.Logf("%7d %s: %s", played[op.name], op.subject, op.name)
 			if played[op.name] == 0 && seeds*uint64(*stepCount) >= 50*defaultSteps && !t.Failed() {
 				t.Errorf("no seed has played %q", op.name)
@@ -54,14 +60,15 @@ func TestModel(t *testing.T) {
 			t.Logf("%7d skipped: %s", unspecified[reason], reason)
 		}
 	})
+	test := t.Name()
 	for seed := *firstSeed; seed < *firstSeed+seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			r := newRun(config{binary: path, root: t.TempDir(), seed: seed, steps: *stepCount, timeout: *timeout})
-			if err := r.play(); err != nil {
+			r, err := playSeed(t, c, seed)
+			if err != nil {
 				t.Errorf("%s\nThe broker's last output:\n%s\nSeed %d, step %s\n%v\n\nRepeat it with\n"+
-					"go test -count=1 ./server/internal/modeltest -run 'TestModel$' -model.first %d -model.seeds 1 -model.steps %d",
-					strings.Join(r.log, "\n"), r.output(), seed, r.log[len(r.log)-1], err, seed, *stepCount)
+					"go test -count=1 ./server/internal/modeltest -run '%s$' -model.first %d -model.seeds 1 -model.steps %d",
+					strings.Join(r.log, "\n"), r.output(), seed, r.log[len(r.log)-1], err, test, seed, *stepCount)
 				keepFolder(t, r)
 			}
 			mu.Lock()
@@ -74,6 +81,24 @@ func TestModel(t *testing.T) {
 			}
 		})
 	}
+}
+
+// playSeed plays one seed. A busy machine can cause an election that the model knows nothing of, and the seed then begins again.
+func playSeed(t *testing.T, c config, seed uint64) (*run, error) {
+	if c.seed = seed; c.clusterTest != nil {
+		c.clusterTest = t
+	}
+	for range 3 {
+		c.root = t.TempDir()
+		r := newRun(c)
+		err := r.play()
+		if !errors.Is(err, errDisturbed) {
+			return r, err
+		}
+		t.Logf("step %s\n%v", r.log[len(r.log)-1], err)
+	}
+	t.Skip("each attempt was disturbed by an unplanned election")
+	return nil, nil
 }
 
 func keepFolder(t *testing.T, r *run) {

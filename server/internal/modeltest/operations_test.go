@@ -1,5 +1,7 @@
 package modeltest
 
+import "slices"
+
 // operation is something that a client or an operator can do.
 //
 // Its function chooses what to do, changes the model, calls run.plan, does the same to the broker and compares the answers. It must not
@@ -10,6 +12,32 @@ type operation struct {
 	play          func(*run)
 }
 
+// operations returns the table for a run.
+func (c config) operations() []operation {
+	if c.clusterTest == nil {
+		return operations()
+	}
+	ofSingleNode := func(op operation) bool { return op.subject == "restarts" || op.subject == "follower" }
+	return append(slices.DeleteFunc(operations(), ofSingleNode), clusterOperations()...)
+}
+
+// clusterOperations replace the restarts and the follower of a single node.
+func clusterOperations() []operation {
+	return []operation{
+		{"restarts", "transfer leadership", 5, transfer},
+		{"restarts", "stop the leader", 2, withAllNodes(restart)},
+		{"restarts", "kill the leader right after an answer", 4, withAllNodes(killAfterAnswer)},
+		{"restarts", "kill the leader before an answer", 3, withAllNodes(killBeforeAnswer)},
+		{"restarts", "kill all nodes", 1, killAllNodes},
+		{"restarts", "back up and restore the cluster", 1, restoreCluster},
+
+		{"follower", "stop or kill a follower", 4, endFollower},
+		{"follower", "empty a follower", 3, emptyFollower},
+		{"follower", "start the missing node", 12, startMissingNode},
+	}
+}
+
+// operations returns the table for a single node.
 func operations() []operation {
 	return []operation{
 		{"access", "create or change a virtual host", 4, putHost},

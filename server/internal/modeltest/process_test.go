@@ -19,25 +19,42 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 
-// process is the broker under test.
+// process is the broker under test. In a cluster it is the leader.
 type process struct {
-	broker                        *brokertest.Broker
-	running                       atomic.Pointer[brokertest.Broker] // the same, for the watchdog
-	dir                           string
-	folders                       int
-	settings                      []string
-	amqpAddress, api, mqttAddress string
-	client                        *http.Client
+	broker   *brokertest.Broker
+	running  atomic.Pointer[brokertest.Broker] // the same, for the watchdog
+	dir      string
+	folders  int
+	settings []string
+	entries  []entry
+	turn     int // counts the uses of entries
+	client   *http.Client
 }
+
+// entry has the addresses at which clients reach one node.
+type entry struct{ amqp, api, mqtt string }
+
+// entry returns the node for the next connection or request. The nodes of a cluster take turns.
+func (r *run) entry() entry {
+	r.turn++
+	return r.entries[r.turn%len(r.entries)]
+}
+
+// fixedFlags turn off the login back-off, and the alarms, which depend on the machine.
+var fixedFlags = []string{"--login-wait", "0", "--memory-limit", "0", "--disk-free-limit", "0"}
 
 var announcements = regexp.MustCompile(`(?s)listening on (127[\d.:]+).*management API on (http://[\d.:]+).*MQTT on ([\d.:]+)\n`)
 
 func (r *run) startFirst() {
+	r.client = &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: brokertest.Timeout}
+	if r.clusterTest != nil {
+		r.startCluster()
+		return
+	}
 	r.settings = []string{
 		"--segment-size", fmt.Sprint(segmentBytes), "--retain-bytes", fmt.Sprint(historyBytes), "--sync", pick(r, "disk", "os"),
 		"--checkpoint-every", pick(r, "20ms", "100ms", brokertest.Never), "--direct-writes", pick(r, "auto", "always"),
 	}
-	r.client = &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: brokertest.Timeout}
 	r.plan("serve %s", strings.Join(r.settings, " "))
 	r.start(r.newFolder())
 	if r.oneIn(2) && r.beforeStart == nil {
@@ -51,16 +68,19 @@ func (r *run) newFolder() string {
 	return filepath.Join(r.root, fmt.Sprint(r.folders))
 }
 
-// start starts a broker on a data folder. The previous one must have ended.
+// start starts a broker on a data folder. The previous one must have ended. In a cluster, another node takes over instead.
 func (r *run) start(dir string) {
+	if r.cluster != nil {
+		r.findLeader()
+		return
+	}
 	if r.beforeStart != nil {
 		r.must(r.beforeStart(dir))
 	}
-	// The alarms are off because they depend on the machine.
-	fixed := []string{"--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0", "--login-wait", "0", "--memory-limit", "0", "--disk-free-limit", "0"}
+	ports := []string{"--http", "127.0.0.1:0", "--mqtt", "127.0.0.1:0"}
 	var err error
 	r.dir = dir
-	r.broker, err = brokertest.Launch(r.binary, dir, slices.Concat(fixed, r.settings, r.flags)...)
+	r.broker, err = brokertest.Launch(r.binary, dir, slices.Concat(ports, fixedFlags, r.settings, r.flags)...)
 	r.must(err)
 	r.running.Store(r.broker)
 	r.within(brokertest.Timeout, func() string {
@@ -68,39 +88,75 @@ func (r *run) start(dir string) {
 		if found == nil {
 			return "the broker has not announced its ports"
 		}
-		r.amqpAddress, r.api, r.mqttAddress = found[1], found[2], found[3]
+		r.entries = []entry{{amqp: found[1], api: found[2], mqtt: found[3]}}
 		return ""
 	})
 }
 
 // stop stops the broker cleanly, while its clients are connected.
 func (r *run) stop() {
+	r.expectClosing()
+	stop := r.broker.Stop
+	if r.cluster != nil {
+		stop = r.giveUpLeader().Stop
+	}
+	r.expect("exit code of a clean stop", stop(), 0)
+	r.ended()
+}
+
+// expectClosing lets the clients close their sockets as soon as the broker closes its own.
+func (r *run) expectClosing() {
 	r.client.CloseIdleConnections()
 	for _, d := range r.devices {
 		go d.closeWithBroker()
 	}
-	r.expect("exit code of a clean stop", r.broker.Stop(), 0)
-	r.ended()
 }
 
 func (r *run) kill() {
-	r.broker.Kill()
+	if r.cluster != nil {
+		r.giveUpLeader().Kill()
+	} else {
+		r.broker.Kill()
+	}
 	r.ended()
 }
 
 func (r *run) ended() {
-	r.abandon()
-	stderr := r.broker.Stderr.String()
-	if fault := brokertest.ProcessFault(stderr); fault != "" || strings.Contains(stderr, "level=ERROR") {
+	r.closeClients()
+	if r.reportedError() {
 		r.failf("the broker has reported an error")
 	}
 }
 
+// logs returns the stderr of the broker, or of each node.
+func (r *run) logs() (all []string) {
+	if r.cluster != nil {
+		for _, n := range r.cluster.Nodes {
+			all = append(all, n.Log())
+		}
+	} else if r.broker != nil {
+		all = append(all, r.broker.Stderr.String())
+	}
+	return all
+}
+
+func (r *run) reportedError() bool {
+	return slices.ContainsFunc(r.logs(), func(log string) bool {
+		return brokertest.ProcessFault(log) != "" || strings.Contains(log, "level=ERROR")
+	})
+}
+
 // abandon kills the broker if it runs, and closes all connections to it.
 func (r *run) abandon() {
-	if r.broker != nil {
+	if r.cluster != nil {
+		r.cluster.Kill()
+	} else if r.broker != nil {
 		r.broker.Kill()
 	}
+	r.closeClients()
+}
+
+func (r *run) closeClients() {
 	r.client.CloseIdleConnections()
 	for _, c := range r.connections {
 		_ = c.socket.Close()
@@ -113,13 +169,14 @@ func (r *run) abandon() {
 	clear(r.devices)
 }
 
-// output returns the end of the broker's log.
+// output returns the end of each log.
 func (r *run) output() string {
-	if r.broker == nil {
-		return ""
+	var ends []string
+	for _, log := range r.logs() {
+		lines := strings.SplitAfter(log, "\n")
+		ends = append(ends, strings.Join(lines[max(0, len(lines)-20):], ""))
 	}
-	lines := strings.SplitAfter(r.broker.Stderr.String(), "\n")
-	return strings.Join(lines[max(0, len(lines)-20):], "")
+	return strings.Join(ends, "\n")
 }
 
 // command runs a command of millrace that must succeed.
@@ -154,7 +211,7 @@ func (r *run) request(method, path string, body, reply any) (refusal string) {
 		r.must(err)
 		content = bytes.NewReader(encoded)
 	}
-	request, err := http.NewRequest(method, r.api+"/api/"+path, content)
+	request, err := http.NewRequest(method, r.entry().api+"/api/"+path, content)
 	r.must(err)
 	request.SetBasicAuth(model.Admin, model.Admin)
 	request.Header.Set("Content-Type", "application/json")

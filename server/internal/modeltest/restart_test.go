@@ -22,9 +22,11 @@ func (r *run) awaitLog() {
 	r.awaitFlush()
 }
 
-// awaitFlush returns when the log's files have all that was appended.
+// awaitFlush returns when the log's files have all that was appended. In a cluster, those of all running nodes have it.
 func (r *run) awaitFlush() {
-	if slices.Contains(r.settings, "always") {
+	if r.cluster != nil {
+		r.eventually(r.unreplicated)
+	} else if slices.Contains(r.settings, "always") {
 		r.eventually(r.unflushed)
 	}
 }
@@ -33,7 +35,7 @@ var logBytes = regexp.MustCompile(`(?m)^millrace_log_(?:appended|direct)_bytes_t
 
 // unflushed describes the bytes that are only in the log's write buffer, which kill -9 loses.
 func (r *run) unflushed() string {
-	request, err := http.NewRequest("GET", r.api+"/metrics", nil)
+	request, err := http.NewRequest("GET", r.entry().api+"/metrics", nil)
 	r.must(err)
 	request.SetBasicAuth(model.Admin, model.Admin)
 	response, err := r.client.Do(request)

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
+	"testing"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
@@ -19,6 +20,8 @@ type config struct {
 	seed    uint64
 	steps   int
 	timeout time.Duration
+
+	clusterTest testing.TB // the test that owns the cluster; nil plays on a single node
 
 	// Control tests break a rule with these.
 	flags       []string
@@ -45,6 +48,7 @@ type run struct {
 	exported  *export
 
 	process
+	cluster     *cluster               // nil on a single node
 	replica     *replica               // nil without a follower
 	connections map[string]*connection // by virtual host
 	readers     map[model.Seq]*reader  // by the model's channel
@@ -74,7 +78,7 @@ func newRun(c config) *run {
 	}
 	// Each seed favours some subjects. An even mix would rarely get deep into any.
 	factors := map[string]int{}
-	for _, op := range operations() {
+	for _, op := range c.operations() {
 		if factors[op.subject] == 0 {
 			factors[op.subject] = pick(r, 1, 3, 3, 9)
 		}
@@ -87,12 +91,16 @@ func newRun(c config) *run {
 // play plays the seed, and returns the first difference between broker and model.
 func (r *run) play() (err error) {
 	defer func() {
+		cause := recover()
+		disturbed := cause != nil && r.cluster != nil && r.disturbed()
 		r.abandon()
 		err = r.unfollow()
-		switch cause := recover().(type) {
+		switch cause := cause.(type) {
 		case nil:
 		case failure:
-			err = cause.error
+			if err = cause.error; disturbed {
+				err = fmt.Errorf("%w: %w", errDisturbed, err)
+			}
 		default: // the other seeds go on
 			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
 		}
@@ -115,6 +123,10 @@ func (r *run) play() (err error) {
 		}
 	}
 	r.checkAll()
+	if r.cluster != nil {
+		r.finishCluster()
+		return nil
+	}
 	r.stop()
 	r.verify()
 	return nil

@@ -60,7 +60,7 @@ func withdrawFromSubscriber(r *run) {
 	r.plan("%s: %s subscribes and loses the permission", h.Name, user)
 
 	r.putPermission(h.Name, user, allRights)
-	socket, err := net.DialTimeout("tcp", r.mqttAddress, brokertest.Timeout)
+	socket, err := net.DialTimeout("tcp", r.entry().mqtt, brokertest.Timeout)
 	r.must(err)
 	d := &device{run: r, socket: socket, version: mqtt.V311}
 	d.send(mqtt.AppendConnect(nil, &mqtt.Connect{

@@ -1,0 +1,209 @@
+package modeltest
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// cluster is the three nodes of a run. Who wins an election depends on timing, so steps name nodes by their roles.
+type cluster struct {
+	*brokertest.Cluster
+	t      testing.TB       // its Fatal ends the run, not the test
+	leader *brokertest.Node // nil during a planned change
+	term   uint64           // the leader's
+	// spare is the follower that clients do not use, so that they notice nothing when it ends. Only this node is ever missing.
+	spare *brokertest.Node
+}
+
+// errDisturbed marks a failure that an unplanned change of leader explains.
+var errDisturbed = errors.New("the leader has changed by itself")
+
+// runTest turns the fatal errors of package brokertest into failures of the run.
+type runTest struct {
+	testing.TB
+	run *run
+}
+
+func (t runTest) Fatal(args ...any)                 { t.run.failf("%s", fmt.Sprint(args...)) }
+func (t runTest) Fatalf(format string, args ...any) { t.run.failf(format, args...) }
+
+func (r *run) startCluster() {
+	var settings [3][]string
+	for i := range settings {
+		settings[i] = []string{"--checkpoint-every", pick(r, "20ms", "100ms", brokertest.Never), "--direct-writes", pick(r, "auto", "always")}
+	}
+	r.plan("serve on three nodes: %v", settings)
+	t := runTest{r.clusterTest, r}
+	// The model has no clock, so a new leader must publish wills at once.
+	common := []string{"--segment-size", fmt.Sprint(segmentBytes), "--retain-bytes", fmt.Sprint(historyBytes), "--mqtt-will-grace", "0"}
+	r.cluster = &cluster{Cluster: brokertest.NewCluster(t), t: t}
+	for i, n := range r.cluster.Nodes {
+		n.Binary, n.Dir, n.Flags = r.binary, r.newFolder(), slices.Concat(fixedFlags, common, settings[i], r.flags)
+	}
+	r.cluster.Start(t)
+	r.findLeader()
+}
+
+// findLeader waits for the end of a planned change, and chooses the nodes that clients use.
+func (r *run) findLeader() {
+	c := r.cluster
+	leader := c.AwaitReady(c.t)
+	followers := c.Others(leader)
+	if second := r.oneIn(2); !followers[1].Running() || second && followers[0].Running() {
+		slices.Reverse(followers)
+	}
+	c.leader, c.term, c.spare = leader, leader.Status(c.t).Term, followers[0]
+	r.broker, r.dir, r.entries = leader.Broker, leader.Dir, nil
+	r.running.Store(r.broker)
+	for _, n := range []*brokertest.Node{leader, followers[1]} {
+		r.entries = append(r.entries, entry{amqp: n.AMQP, api: n.API, mqtt: n.MQTT})
+	}
+}
+
+// giveUpLeader begins a planned change, and returns the node that has led until now.
+func (r *run) giveUpLeader() *brokertest.Node {
+	c := r.cluster
+	if !c.undisturbed() {
+		r.failf("node %s no longer leads in term %d", c.leader.Name, c.term)
+	}
+	leader := c.leader
+	c.leader = nil
+	return leader
+}
+
+// undisturbed reports whether the leader is still in the term that the last planned change began.
+func (c *cluster) undisturbed() bool {
+	status, err := c.leader.TryStatus()
+	return err == nil && status.Role == "leader" && status.Term == c.term
+}
+
+// disturbed reports whether a healthy cluster has changed its leader outside the plan.
+func (r *run) disturbed() bool {
+	c := r.cluster
+	ended := func(n *brokertest.Node) bool { return !n.Running() }
+	return c.leader != nil && !slices.ContainsFunc(c.Active(), ended) && !r.reportedError() && !c.undisturbed()
+}
+
+// unreplicated describes the records that a running node lacks.
+func (r *run) unreplicated() string {
+	c := r.cluster
+	for _, m := range c.leader.Status(c.t).Members {
+		if m.Lag > 0 && (m.Name != c.spare.Name || c.spare.Running()) {
+			return fmt.Sprintf("node %s lacks %d records", m.Name, m.Lag)
+		}
+	}
+	return ""
+}
+
+// finishCluster makes sure that even a short run has lost a disk and a leader, and then checks all data folders.
+func (r *run) finishCluster() {
+	for _, op := range clusterOperations() {
+		essential := slices.Contains([]string{"transfer leadership", "kill the leader right after an answer", "empty a follower"}, op.name)
+		if essential && r.played[op.name] == 0 && r.attempt(op.play) {
+			r.played[op.name]++
+		}
+	}
+	r.attempt(startMissingNode)
+	r.expectClosing()
+	r.giveUpLeader()
+	r.cluster.Stop(r.cluster.t)
+	r.ended()
+	for _, n := range r.cluster.Nodes {
+		r.dir = n.Dir
+		r.verify()
+	}
+}
+
+// withAllNodes starts the missing node before an operation that ends the leader, so that a majority remains.
+func withAllNodes(play func(*run)) func(*run) {
+	return func(r *run) {
+		r.attempt(startMissingNode)
+		play(r)
+	}
+}
+
+func startMissingNode(r *run) {
+	c := r.cluster
+	r.skipUnless(!c.spare.Running())
+	r.plan("start the missing node")
+	c.Start(c.t)
+}
+
+func endFollower(r *run) {
+	c := r.cluster
+	r.skipUnless(c.spare.Running())
+	crash, withoutIndex := r.oneIn(2), r.oneIn(4)
+	r.plan("end a follower: kill -9 %v, delete its index %v", crash, withoutIndex)
+	if crash {
+		c.spare.Kill()
+	} else {
+		r.expect("exit code of a clean stop", c.spare.Stop(), 0)
+	}
+	if withoutIndex {
+		r.must(os.RemoveAll(filepath.Join(c.spare.Dir, "index")))
+	}
+}
+
+func emptyFollower(r *run) {
+	r.plan("kill a follower and delete its folder")
+	r.cluster.spare.Empty(r.cluster.t)
+}
+
+// transfer hands over to the node that clients do not use if it runs, since that one has the most eventful past.
+func transfer(r *run) {
+	c := r.cluster
+	var to *brokertest.Node
+	if !r.oneIn(3) && c.spare.Running() {
+		to = c.spare
+	}
+	r.calm(false)
+	r.checkAll()
+	r.m.Restart(false)
+	r.plan("transfer leadership, to a named node %v", to != nil)
+	r.expectClosing()
+	r.giveUpLeader()
+	c.Transfer(c.t, to)
+	r.ended()
+	r.resume(r.dir)
+}
+
+func killAllNodes(r *run) {
+	c := r.cluster
+	r.attempt(startMissingNode)
+	r.calm(true)
+	r.awaitLog()
+	r.m.Restart(true)
+	r.plan("kill -9 all nodes, start them")
+	r.giveUpLeader()
+	c.Kill()
+	r.ended()
+	c.Start(c.t)
+	r.resume(r.dir)
+}
+
+// restoreCluster founds a new cluster from a backup of the leader and two empty folders. That is like a crash.
+func restoreCluster(r *run) {
+	c := r.cluster
+	r.calm(true)
+	r.awaitLog()
+	r.m.Restart(true)
+	founder := pick(r, c.Nodes...)
+	r.plan("backup, empty all nodes, restore on %s, start them", founder.Name)
+	backup := r.newFolder()
+	r.command("backup", backup, "--data", r.dir)
+	r.giveUpLeader()
+	c.Kill()
+	r.ended()
+	for _, n := range c.Nodes {
+		n.Empty(c.t)
+	}
+	r.command("restore", backup, "--data", founder.Dir)
+	c.Start(c.t)
+	r.resume(r.dir)
+}
