@@ -192,6 +192,11 @@ bench-workloads: build ## CPU a message of W1 to W10 beside commit BASE: what is
 	go build -o "$$work/regression" ./benchmarks/regression
 	"$$work/regression" -base "$$work/base" -head bin/millrace $(ARGS)
 
+# Data is below TMPDIR, which must not be a memory file system and needs 12 GiB.
+.PHONY: bench-cluster
+bench-cluster: build ## three nodes on this machine: throughput beside RabbitMQ, fail-over, catching up, elections, idle CPU; ARGS="-only failover"
+	go run ./benchmarks/cluster $(ARGS)
+
 .PHONY: operators
 operators: ## what an operator who looks at a busy broker costs it, beside 10,000 queues and 1,000 connections: 3 minutes
 	go test -count 1 -timeout 20m -v -run '^TestOperatorsWhoLookCostLittle$$' ./internal/e2e -args -operators $(ARGS)
