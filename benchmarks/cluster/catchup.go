@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// catchUpResult covers the time from the follower's start until it has caught up.
+type catchUpResult struct {
+	took            time.Duration
+	copied, arrived uint64 // records that the follower has stored, and that the leader has committed meanwhile
+}
+
+// megabytesPerSecond counts 1 KiB for each record. Nearly all records are messages, and each also has headers.
+func (r catchUpResult) megabytesPerSecond() float64 {
+	return float64(r.copied<<10) / 1e6 / r.took.Seconds()
+}
+
+func (b *bench) catchUp(ctx context.Context) error {
+	var results []catchUpResult
+	// The history covers the follower's absence, so that it gets the log and not a copy of the folder.
+	flags := []string{"--retain-bytes", fmt.Sprint(2*b.behind+1<<20, "KiB")}
+	for _, rate := range []int{b.catchUpRate, 0} {
+		if err := b.withCluster(ctx, flags, func(c *cluster, leader *node) error {
+			result, err := b.catchUpAt(ctx, c, leader, rate)
+			results = append(results, result)
+			return err
+		}); err != nil {
+			return err
+		}
+	}
+	b.table(fmt.Sprintf("A follower returns after missing %d messages of 1 KiB", b.behind), "load", "messages/s meanwhile", "seconds", "MB/s")
+	for i, name := range []string{"paced", "full"} {
+		r := results[i]
+		b.row(name, fmt.Sprintf("%.0f", float64(r.arrived)/r.took.Seconds()), fmt.Sprintf("%.1f", r.took.Seconds()), fmt.Sprintf("%.0f", r.megabytesPerSecond()))
+	}
+	slower := min(results[0].megabytesPerSecond(), results[1].megabytesPerSecond())
+	b.target(slower >= 200, "%.0f MB/s under the load that slows it more; the target is 200", slower)
+	return nil
+}
+
+// catchUpAt measures one return beside a load of rate messages per second, or a full load if rate is 0.
+func (b *bench) catchUpAt(ctx context.Context, c *cluster, leader *node, rate int) (result catchUpResult, err error) {
+	follower := c.leaderFirst(leader)[1]
+	left, err := follower.status()
+	if err != nil {
+		return result, err
+	}
+	follower.kill()
+	missed, beside := confirmed(), confirmed()
+	missed.Messages = b.behind
+	if _, err := runLoad(ctx, missed, leader.amqp, nil); err != nil {
+		return result, err
+	}
+	beside.Duration, beside.Rate = 2*awaitTimeout, rate
+	ctx, stop := context.WithCancelCause(ctx)
+	loadEnded := make(chan struct{})
+	go func() {
+		defer close(loadEnded)
+		_, err := runLoad(ctx, beside, leader.amqp, nil)
+		stop(errors.Join(errors.New("the load has ended"), err))
+	}()
+	defer func() {
+		stop(nil)
+		<-loadEnded
+	}()
+	if err := sleep(ctx, 500*time.Millisecond); err != nil { // for the load to begin
+		return result, err
+	}
+	return c.timeReturn(ctx, leader, follower, left.Committed)
+}
+
+// timeReturn starts a follower that has the log up to record had, and waits until it has caught up.
+func (c *cluster) timeReturn(ctx context.Context, leader, follower *node, had uint64) (result catchUpResult, err error) {
+	before, err := leader.status()
+	if err != nil {
+		return result, err
+	}
+	began := time.Now()
+	if err := c.start(follower); err != nil {
+		return result, err
+	}
+	err = await(ctx, c.processes(), func() error {
+		view, err := leader.status()
+		if err != nil {
+			return err
+		}
+		if !view.caughtUp(follower) {
+			return errors.New("the follower has not caught up")
+		}
+		own, err := follower.status()
+		if err != nil {
+			return err
+		}
+		if own.Committed < before.Committed {
+			return fmt.Errorf("the follower has record %d of %d", own.Committed, view.Committed)
+		}
+		result = catchUpResult{took: time.Since(began), copied: own.Committed - had, arrived: view.Committed - before.Committed}
+		return nil
+	})
+	return result, err
+}

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"time"
+)
+
+// spinVariable holds a duration, for which this program then only keeps a CPU busy.
+const spinVariable = "MILLRACE_BENCH_SPIN"
+
+func spin(d time.Duration) {
+	for began := time.Now(); time.Since(began) < d; {
+	}
+}
+
+// elections counts the terms that begin under full load, while one other process for each CPU computes.
+func (b *bench) elections(ctx context.Context) error {
+	return b.withCluster(ctx, nil, func(c *cluster, leader *node) error {
+		first, err := leader.status()
+		if err != nil {
+			return err
+		}
+		self, err := os.Executable()
+		if err != nil {
+			return err
+		}
+		for range runtime.NumCPU() {
+			cmd := exec.Command(self)
+			cmd.Env = append(os.Environ(), spinVariable+"="+b.loadTime.String())
+			p, err := startProcess(cmd, c.folder, filepath.Join(c.folder.Path, "spin.log"))
+			if err != nil {
+				return err
+			}
+			defer p.kill()
+		}
+		began := time.Now()
+		messages, last, err := b.loadUntil(ctx, c, leader, began.Add(b.loadTime))
+		if err != nil {
+			return err
+		}
+		took, elections := time.Since(began), last-first.Term
+		b.table(fmt.Sprintf("Full load beside %d processes that only compute", runtime.NumCPU()), "duration", "messages/s", "elections")
+		b.row(took.Round(time.Second).String(), fmt.Sprintf("%.0f", float64(messages)/took.Seconds()), fmt.Sprint(elections))
+		b.target(elections == 0, "%d elections; the target is none", elections)
+		return nil
+	})
+}
+
+// loadUntil runs the full load until end, and returns the number of confirmed messages and the last term. It works in short runs, each
+// of which ends with an empty queue. That bounds the disk space even if the consumer is slower than the publisher.
+func (b *bench) loadUntil(ctx context.Context, c *cluster, leader *node, end time.Time) (messages, term uint64, err error) {
+	view, err := leader.status()
+	for err == nil && time.Now().Before(end) {
+		w, before := confirmed(), view.Term
+		w.Duration = max(min(10*time.Second, time.Until(end)), time.Millisecond)
+		result, loadErr := runLoad(ctx, w, leader.amqp, nil)
+		messages += result.Published
+		if leader, err = c.awaitReady(ctx); err == nil {
+			view, err = leader.status()
+		}
+		if err != nil || view.Term == before { // only an election excuses a failed run
+			err = errors.Join(err, loadErr)
+		}
+		fmt.Fprintf(b.progress, "%v left: %.0f messages/s, term %d\n", max(0, time.Until(end).Round(time.Second)), result.PublishRate(), view.Term)
+	}
+	return messages, view.Term, err
+}
+
+// idle measures the CPU time of a cluster without clients.
+func (b *bench) idle(ctx context.Context) error {
+	return b.withCluster(ctx, nil, func(c *cluster, leader *node) error {
+		if err := sleep(ctx, 2*time.Second); err != nil { // for the work that follows a start
+			return err
+		}
+		m := newMeters(processesOf(c.leaderFirst(leader)))
+		if err := m.Begin(); err != nil {
+			return err
+		}
+		interrupted := sleep(ctx, b.idleTime)
+		if _, err := m.End(); err != nil || interrupted != nil {
+			return errors.Join(interrupted, err)
+		}
+		cells, most := []string{b.idleTime.String()}, 0.0
+		for _, used := range m.cpu {
+			percent := 100 * used.Seconds() / b.idleTime.Seconds()
+			cells, most = append(cells, fmt.Sprintf("%.2f %%", percent)), max(most, percent)
+		}
+		b.table("Share of one CPU that an idle node uses", "duration", "leader", "follower 1", "follower 2")
+		b.row(cells...)
+		b.target(most < 1, "the busiest node uses %.2f %%; the target is under 1 %%", most)
+		return nil
+	})
+}

@@ -1,0 +1,165 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/benchmarks/contender"
+	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+)
+
+// confirmed returns W3 on a quorum queue, without a size: persistent messages of 1 KiB, confirmed, consumed and acknowledged.
+func confirmed() load.Workload {
+	w, _ := load.Find("W3")
+	w.Messages, w.Arguments = 0, amqp.Table{"x-queue-type": "quorum"}
+	return w
+}
+
+// runLoad runs a workload that has one phase. Lost, duplicated or reordered messages are an error.
+func runLoad(ctx context.Context, w load.Workload, address client.Address, meter load.Meter) (load.Result, error) {
+	m := load.Measurement{Workload: w, Address: address, Meter: meter}
+	results, err := m.Run(ctx)
+	if len(results) == 0 {
+		return load.Result{}, err
+	}
+	if err == nil && results[0].Failed() {
+		err = fmt.Errorf("%w: %s", errMessages, results[0].Trouble())
+	}
+	return results[0], err
+}
+
+var errMessages = errors.New("messages are missing or wrong")
+
+// sample is one broker's turn in one round.
+type sample struct {
+	full, lone load.Result
+	cpu        []time.Duration // of each process under the full load, the leader's first
+}
+
+// setup is a row of the table.
+type setup struct {
+	name    string
+	measure func() (sample, error)
+	samples []sample
+}
+
+// median returns the sample with the median rate.
+func (s *setup) median() *sample {
+	slices.SortFunc(s.samples, func(a, b sample) int { return cmp.Compare(a.full.DeliverRate(), b.full.DeliverRate()) })
+	return &s.samples[(len(s.samples)-1)/2]
+}
+
+func (s *setup) rate() float64 { return s.median().full.DeliverRate() }
+
+func (b *bench) throughput(ctx context.Context) (err error) {
+	single := &setup{name: "Millrace, single node", measure: func() (sample, error) { return b.sampleSingle(ctx) }}
+	leader := &setup{name: "Millrace, clients at the leader", measure: func() (sample, error) { return b.sampleCluster(ctx, 0) }}
+	relay := &setup{name: "Millrace, clients at follower 1", measure: func() (sample, error) { return b.sampleCluster(ctx, 1) }}
+	setups := []*setup{single, leader, relay}
+	var rabbit *setup
+	if b.withRabbitMQ {
+		r, startErr := startRabbitMQ(ctx, b.data)
+		switch {
+		case errors.Is(startErr, exec.ErrNotFound):
+			fmt.Fprintln(b.progress, "RabbitMQ is skipped:", startErr)
+		case startErr != nil:
+			return startErr
+		default:
+			defer func() { err = errors.Join(err, r.stop()) }()
+			// A quorum queue's leader is the node at which it was declared.
+			rabbit = &setup{name: r.version + ", clients at the leader", measure: func() (sample, error) { return b.sampleNodes(ctx, r.amqp[0], r.nodes) }}
+			setups = append(setups, rabbit)
+		}
+	}
+	for round := range b.rounds {
+		for _, s := range setups {
+			got, err := s.measure()
+			if err != nil {
+				return fmt.Errorf("%s: %w", s.name, err)
+			}
+			fmt.Fprintf(b.progress, "round %d: %s: %.0f messages/s; %v\n", round+1, s.name, got.full.DeliverRate(), got.full.Machine)
+			s.samples = append(s.samples, got)
+		}
+	}
+	b.reportThroughput(setups)
+	fmt.Fprintf(b.out, "\nThrough a follower: %.0f %% of the rate at the leader\n", 100*relay.rate()/leader.rate())
+	b.target(leader.rate() >= single.rate()/4, "%.0f %% of a single node's rate; the target is 25 %%", 100*leader.rate()/single.rate())
+	if rabbit != nil {
+		b.target(leader.rate() >= 15*rabbit.rate(), "%.1f times RabbitMQ's rate; the target is 15", leader.rate()/rabbit.rate())
+	}
+	return nil
+}
+
+func (b *bench) reportThroughput(setups []*setup) {
+	b.table(fmt.Sprintf("Confirmed and consumed messages of 1 KiB: the median of %d runs of %v", b.rounds, b.runTime),
+		"", "messages/s", "slowest to fastest run", "CPU µs per message: leader + followers", "lone confirm in ms, p50 / p99")
+	for _, s := range setups {
+		middle := s.median()
+		var cpu []string
+		for _, used := range middle.cpu {
+			cpu = append(cpu, fmt.Sprintf("%.1f", middle.full.PerMessage(used)))
+		}
+		var p50, p99 []float64
+		for _, one := range s.samples {
+			p50, p99 = append(p50, one.lone.Confirm.P50.Seconds()*1000), append(p99, one.lone.Confirm.P99.Seconds()*1000)
+		}
+		b.row(s.name, fmt.Sprintf("%.0f", s.rate()),
+			fmt.Sprintf("%.0f to %.0f", s.samples[0].full.DeliverRate(), s.samples[len(s.samples)-1].full.DeliverRate()),
+			strings.Join(cpu, " + "), fmt.Sprintf("%.2f / %.2f", percentile(p50, 50), percentile(p99, 50)))
+	}
+}
+
+func (b *bench) sampleSingle(ctx context.Context) (s sample, err error) {
+	path, err := exec.LookPath(b.millrace)
+	if err != nil {
+		return s, err
+	}
+	broker, err := contender.Parse(path, client.TLS{})
+	if err != nil {
+		return s, err
+	}
+	running, err := broker.Start(ctx, contender.Settings{Data: b.data})
+	if err != nil {
+		return s, err
+	}
+	s, err = b.sample(ctx, running.Address, &meters{each: []*contender.Meter{running.Meter}, cpu: make([]time.Duration, 1)})
+	return s, errors.Join(err, running.Stop())
+}
+
+// sampleCluster measures a new cluster. The clients connect to the leader if entry is 0, and to a follower if it is 1.
+func (b *bench) sampleCluster(ctx context.Context, entry int) (s sample, err error) {
+	err = b.withCluster(ctx, nil, func(c *cluster, leader *node) (err error) {
+		nodes := c.leaderFirst(leader)
+		s, err = b.sampleNodes(ctx, nodes[entry].amqp, processesOf(nodes))
+		return err
+	})
+	return s, err
+}
+
+func (b *bench) sampleNodes(ctx context.Context, address client.Address, nodes []*process) (sample, error) {
+	return b.sample(ctx, address, newMeters(nodes))
+}
+
+// sample measures a publisher that waits for each confirm, and then one with a full window.
+func (b *bench) sample(ctx context.Context, address client.Address, m *meters) (s sample, err error) {
+	lone, full := confirmed(), confirmed()
+	lone.Duration, lone.Window, lone.Latency = b.runTime/5, 1, true
+	full.Duration, full.WarmUp = b.runTime, b.runTime/5
+	if s.lone, err = runLoad(ctx, lone, address, nil); err != nil {
+		return s, err
+	}
+	if s.lone.Confirm == nil {
+		return s, errors.New("no message was confirmed; -run-time is too short")
+	}
+	s.full, err = runLoad(ctx, full, address, m)
+	s.cpu = m.cpu
+	return s, err
+}
