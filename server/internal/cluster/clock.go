@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"math"
 	"slices"
 	"time"
 )
@@ -46,27 +45,6 @@ func (r *replica) startTimeLocked() time.Time {
 }
 
 func (r *replica) tickLength() time.Duration { return r.cfg.ElectionTimeout / electionTicks }
-
-// renewLocked extends the lease. A follower that has answered a heartbeat votes for no other node during an election timeout, of which two
-// ticks may come at once.
-func (o *opening) renewLocked() {
-	r := o.replica
-	members, until := &r.state.Membership, int64(0)
-	if members.spare(func(m member) bool { return m.ID == r.id }) >= 0 {
-		until = math.MaxInt64
-	}
-	for _, p := range r.peers {
-		since := func(m member) bool {
-			return m.ID == r.id || r.peers[m.ID] != nil && r.peers[m.ID].answered >= p.answered
-		}
-		if p.answered > o.since.Sub(r.started) && members.spare(since) >= 0 {
-			until = max(until, int64(p.answered+r.cfg.ElectionTimeout-2*r.tickLength()))
-		}
-	}
-	had := o.Leased()
-	o.leasedUntil.Store(until)
-	r.notifyLeased = r.notifyLeased || !had && o.Leased()
-}
 
 // tickAll is the ticker's goroutine.
 func (r *replica) tickAll() {

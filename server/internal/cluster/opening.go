@@ -123,9 +123,6 @@ func (o *opening) Backlog() <-chan struct{} {
 	return r.backlogFell
 }
 
-// Leased implements group.Cluster.
-func (o *opening) Leased() bool { return int64(time.Since(o.replica.started)) < o.leasedUntil.Load() }
-
 // Room implements group.Cluster.
 func (o *opening) Room() uint64 { return o.room.Load() }
 
