@@ -44,7 +44,7 @@ func TestAPowerCutLosesWhatWasNotSynced(t *testing.T) {
 		if err := os.WriteFile(synced, []byte("text"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		disk.settle()
+		disk.check(disk.volume.sync())
 		if err := os.WriteFile(unsynced, []byte("text"), 0o600); err != nil {
 			t.Fatal(err)
 		}

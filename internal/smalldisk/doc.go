@@ -1,5 +1,6 @@
 // Package smalldisk gives tests real ext4, XFS and btrfs file systems of a few hundred megabytes, mounted from files. A
-// test can fill one to the last block and empty it again, or cut its power.
+// test can fill one to the last block and empty it again, or cut its power. Programs that are not tests use a Volume,
+// which returns errors and can also hang.
 //
 // It needs root and the file system's mkfs. If either is missing or the mount fails, the test is skipped with the reason.
 // Put FullDisk in the test's name: that places it in a part of `make crash` that also has tests which always run.

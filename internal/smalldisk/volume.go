@@ -1,0 +1,219 @@
+package smalldisk
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// ErrUnavailable is matched by errors that come from what this machine or user cannot do.
+var ErrUnavailable = errors.New("not possible here")
+
+// Kind is a file system, as it is made and mounted.
+type Kind struct {
+	Name    string
+	mkfs    []string
+	options string
+	size    int64 // of the disk; its file is sparse
+}
+
+// The first three are what Each takes. The others differ from them in what a log must not rely on.
+var (
+	Ext4  = Kind{"ext4", []string{"mkfs.ext4", "-q", "-F", "-m", "0"}, "loop", 320 << 20}
+	XFS   = Kind{"xfs", []string{"mkfs.xfs", "-q", "-f"}, "loop", 320 << 20}
+	Btrfs = Kind{"btrfs", []string{"mkfs.btrfs", "-q", "-f"}, "loop", 320 << 20}
+
+	// Compressed stores zeros in next to no room, so written zeros reserve none.
+	Compressed = Kind{"btrfs-compressed", Btrfs.mkfs, "loop,compress-force=zstd", 320 << 20}
+	// Blocks knows no fallocate.
+	Blocks = Kind{"ext4-without-extents", append(Ext4.mkfs[:len(Ext4.mkfs):len(Ext4.mkfs)], "-O", "^extent,^64bit"), "loop", 128 << 20}
+)
+
+// Sized is a kind on a disk of another size.
+func (k Kind) Sized(megabytes int64) Kind {
+	k.Name, k.size = fmt.Sprintf("%s-of-%d-MiB", k.Name, megabytes), megabytes<<20
+	return k
+}
+
+// Volume is a small mounted file system. Tests use it through [Disk].
+type Volume struct {
+	Kind
+	Folder string // where it is mounted, empty but for what mkfs makes
+
+	keeper *exec.Cmd // runs the script mounting
+	input  io.Closer
+	stderr strings.Builder
+}
+
+// mounting gets the disk's file, its folder and the mount options. It says "mounted", and unmounts when its input ends: at Close, or when
+// the process ends in any way. The file needs no name once it is mounted. A frozen file system would outlive its mount, so it is thawed.
+const mounting = `trap '' INT TERM HUP PIPE
+mount -o "$3" "$1" "$2" && rm "$1" && echo mounted && cat >/dev/null
+mountpoint -q "$2" && fsfreeze -u "$2" 2>/dev/null
+umount "$2" 2>/dev/null || umount -l "$2"`
+
+// Mount makes a file system and mounts it below dir, an empty folder.
+func Mount(dir string, kind Kind) (*Volume, error) {
+	if os.Geteuid() != 0 {
+		return nil, fmt.Errorf("%w: only root can mount a small %s", ErrUnavailable, kind.Name)
+	}
+	image, folder := filepath.Join(dir, "image"), filepath.Join(dir, "disk")
+	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, kind.size), os.Mkdir(folder, 0o700)); err != nil {
+		return nil, err
+	}
+	if out, err := exec.Command(kind.mkfs[0], append(kind.mkfs[1:], image)...).CombinedOutput(); errors.Is(err, exec.ErrNotFound) {
+		return nil, fmt.Errorf("%w: make a small %s: %w", ErrUnavailable, kind.Name, err)
+	} else if err != nil {
+		return nil, fmt.Errorf("%v: %w: %s", kind.mkfs, err, out)
+	}
+
+	v := &Volume{Kind: kind, Folder: folder, keeper: exec.Command("sh", "-c", mounting, "sh", image, folder, kind.options)}
+	v.keeper.Stderr = &v.stderr
+	var err error
+	if v.input, err = v.keeper.StdinPipe(); err != nil {
+		return nil, err
+	}
+	output, err := v.keeper.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := v.keeper.Start(); err != nil {
+		return nil, err
+	}
+	if _, err := bufio.NewReader(output).ReadString('\n'); err != nil {
+		_ = v.keeper.Wait() // its output says more than its exit code
+		return nil, fmt.Errorf("%w: mount a small %s: %s", ErrUnavailable, kind.Name, strings.TrimSpace(v.stderr.String()))
+	}
+	return v, nil
+}
+
+// Close unmounts the file system. Its contents are gone.
+func (v *Volume) Close() error {
+	v.input.Close()
+	if err := v.keeper.Wait(); err != nil {
+		return fmt.Errorf("unmount the small %s: %w: %s", v.Name, err, v.stderr.String())
+	}
+	return nil
+}
+
+// Fill takes room until leave bytes are free for files. With 0 not one more block can be had.
+func (v *Volume) Fill(leave int64) error {
+	file, err := os.OpenFile(v.filler(), os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o600)
+	if err != nil {
+		return fmt.Errorf("fill the disk: %w", err)
+	}
+	defer file.Close()
+	for step := int64(64 << 20); step >= 4096; {
+		if err := grow(file, step); errors.Is(err, unix.ENOSPC) {
+			step /= 2
+		} else if err != nil {
+			return fmt.Errorf("fill the disk: %w", err)
+		}
+	}
+	// Blocks that are given back are really free. Those that the file system reports as free may be for its own use.
+	info, err := file.Stat()
+	if err == nil && leave > 0 {
+		err = file.Truncate(max(info.Size()-leave, 0))
+	}
+	if err != nil {
+		return fmt.Errorf("fill the disk: %w", err)
+	}
+	return v.sync()
+}
+
+// Empty gives back all that Fill took.
+func (v *Volume) Empty() error {
+	if err := os.Remove(v.filler()); err != nil {
+		return fmt.Errorf("empty the disk: %w", err)
+	}
+	return v.sync()
+}
+
+// Shutdown makes the file system lose what it has only in memory, as in a power cut. What it has sent to its device stays, whether or not
+// it was flushed. All I/O fails until Remount.
+func (v *Volume) Shutdown() error {
+	const shutdown, withoutFlush = 0x8004587d, 2 // XFS_IOC_GOINGDOWN, which ext4 and newer btrfs have too
+	err := v.control("shut down", func(fd int) error { return unix.IoctlSetPointerInt(fd, shutdown, withoutFlush) })
+	if errors.Is(err, unix.ENOTTY) {
+		return fmt.Errorf("%w: this kernel cannot shut %s down", ErrUnavailable, v.Name)
+	}
+	return err
+}
+
+// Remount unmounts the file system and mounts it again. No file on it may be open.
+func (v *Volume) Remount() error {
+	// The open descriptor keeps the loop device attached to its file, which has no name any more.
+	const script = `trap '' INT TERM HUP
+device=$(findmnt -n -o SOURCE "$1") && exec 3<"$device" && umount "$1" && mount -o "$2" "$device" "$1"`
+	options := "rw" + strings.TrimPrefix(v.options, "loop")
+	if out, err := exec.Command("sh", "-c", script, "sh", v.Folder, options).CombinedOutput(); err != nil {
+		return fmt.Errorf("mount the small %s again: %w: %s", v.Name, err, out)
+	}
+	return nil
+}
+
+// Freeze makes all writes wait until Thaw, like a disk that hangs. A process that waits so cannot be killed.
+func (v *Volume) Freeze() error {
+	const freeze = 0xc0045877 // FIFREEZE
+	return v.control("freeze", func(fd int) error { return unix.IoctlSetInt(fd, freeze, 0) })
+}
+
+// Thaw ends a Freeze.
+func (v *Volume) Thaw() error {
+	const thaw = 0xc0045878 // FITHAW
+	return v.control("thaw", func(fd int) error { return unix.IoctlSetInt(fd, thaw, 0) })
+}
+
+// Free is how many bytes are free.
+func (v *Volume) Free() (int64, error) {
+	var stat unix.Statfs_t
+	err := v.control("measure", func(fd int) error { return unix.Fstatfs(fd, &stat) })
+	return int64(stat.Bavail) * stat.Frsize, err
+}
+
+func (v *Volume) filler() string { return filepath.Join(v.Folder, "filler") }
+
+// grow makes file size bytes longer, with bytes that no file system stores in less room.
+func grow(file *os.File, size int64) error {
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	if err = unix.Fallocate(int(file.Fd()), 0, info.Size(), size); !errors.Is(err, unix.EOPNOTSUPP) {
+		return err
+	}
+	_, err = io.CopyN(file, rand.NewChaCha8([32]byte{}), size)
+	return err
+}
+
+// sync waits until the file system counts what has been taken and given back: some do so when they write it.
+func (v *Volume) sync() error { return v.control("sync", unix.Syncfs) }
+
+// control calls do with a descriptor of the file system's root. It never acts on the file system around it, which the folder belongs to
+// after a failed Remount.
+func (v *Volume) control(verb string, do func(fd int) error) error {
+	dir, err := os.Open(v.Folder)
+	if err != nil {
+		return fmt.Errorf("%s the small %s: %w", verb, v.Name, err)
+	}
+	defer dir.Close()
+	var own, outer unix.Stat_t
+	if err = errors.Join(unix.Fstat(int(dir.Fd()), &own), unix.Stat(filepath.Dir(v.Folder), &outer)); err == nil && own.Dev == outer.Dev {
+		err = errors.New("it is not mounted")
+	}
+	if err == nil {
+		err = do(int(dir.Fd()))
+	}
+	if err != nil {
+		return fmt.Errorf("%s the small %s: %w", verb, v.Name, err)
+	}
+	return nil
+}
