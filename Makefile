@@ -12,6 +12,7 @@ ROUNDS    = 10
 BENCH     = .
 PKG       = ./...
 CRASH     = 200
+CHAOS     = 5m
 SUITE     = compare
 ARGS      =
 
@@ -208,6 +209,14 @@ scrapes: ## what Prometheus costs a busy broker with 10,000 queues, and an idle 
 .PHONY: crash
 crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after release: what was promised must hold; CRASH rounds
 	go run ./tools/crash -rounds $(CRASH) $(ARGS)
+
+.PHONY: chaos
+chaos: ## three nodes under load, with kills, partitions, disk faults and clock jumps for CHAOS; ARGS are more flags, such as -seed
+	go run ./tools/chaos -duration $(CHAOS) $(ARGS)
+
+.PHONY: chaos-control
+chaos-control: ## the same with a broker that confirms before a majority has synced, which must be caught
+	go run ./tools/chaos -control -duration $(CHAOS) $(ARGS)
 
 .PHONY: compat
 compat: ## the scenarios of the tests on Millrace and on RabbitMQ, and what differs

@@ -77,6 +77,7 @@ var importTable = map[string]struct {
 	"tools/republish":                  {ours: []string{"server/client", "server/amqp", "segment", "tools/archive", "tools/wholefile"}},
 	"tools/operate":                    {ours: []string{"server/control", "tools/command", "tools/terminal", "tools/wholefile"}},
 	"tools/command":                    {ours: []string{"internal/spelling", "tools/terminal"}},
+	"tools/chaos":                      {ours: []string{"internal/smalldisk", "server/control", "server/mqtt", "wal", "segment"}},
 	"tools/terminal":                   {},
 	"tools/wholefile":                  {forbidden: []string{"net", "time"}},
 	"benchmarks":                       {ours: []string{"tools/command", "tools/terminal", "server/client", "server/amqp", "server/mqtt"}},

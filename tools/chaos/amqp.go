@@ -1,0 +1,247 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// Queues that clients treat specially.
+const (
+	streamQueue  = "stream"
+	backlogQueue = "backlog" // drained only now and then
+	scratchQueue = "scratch" // not durable, so its clients declare it on each connection
+)
+
+// longTTL outlasts any wait in a queue, and is shorter than a clock jump.
+const longTTL = 6 * time.Hour
+
+// durableQueues are declared only once, so a lost declaration is noticed. With a single active consumer, a client that reconnects gets
+// nothing until its former connection has returned its messages. That makes the order of first deliveries exact.
+var durableQueues = map[string]amqp.Table{
+	"classic":      {"x-single-active-consumer": true},
+	"quorum":       {"x-single-active-consumer": true, "x-queue-type": "quorum", "x-delivery-limit": 1_000_000},
+	"tx-left":      {"x-single-active-consumer": true},
+	"tx-right":     {"x-single-active-consumer": true, "x-queue-type": "quorum", "x-delivery-limit": 1_000_000},
+	"expiring":     {"x-message-ttl": 200, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead-letters"},
+	"dead-letters": {"x-single-active-consumer": true},
+	backlogQueue:   {"x-single-active-consumer": true, "x-message-ttl": longTTL.Milliseconds()},
+	streamQueue:    {"x-queue-type": "stream", "x-max-length-bytes": 4 << 20, "x-stream-max-segment-size-bytes": 128 << 10},
+}
+
+// openChannel logs in and opens a channel. Closing conn ends the library's goroutines.
+func openChannel(conn net.Conn, queue string) (*amqp.Channel, error) {
+	timeout := time.AfterFunc(loginTimeout, func() { conn.Close() })
+	defer timeout.Stop()
+	c, err := amqp.Open(conn, amqp.Config{
+		SASL:  []amqp.Authentication{&amqp.PlainAuth{Username: user, Password: password}},
+		Vhost: "/", Locale: "en_US", Heartbeat: 2 * time.Second,
+	})
+	if err != nil {
+		return nil, err
+	}
+	ch, err := c.Channel()
+	if err == nil && queue == scratchQueue {
+		_, err = ch.QueueDeclare(queue, false, false, false, false, amqp.Table{"x-single-active-consumer": true, "x-max-length": maxAhead})
+	}
+	return ch, err
+}
+
+// declareQueues declares the durable queues through a node.
+func declareQueues(via *node) error {
+	conn, err := net.DialTimeout("tcp", via.amqp, loginTimeout)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ch, err := openChannel(conn, "")
+	if err != nil {
+		return err
+	}
+	for name, arguments := range durableQueues {
+		if _, err := ch.QueueDeclare(name, true, false, false, false, arguments); err != nil {
+			return fmt.Errorf("declare queue %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func publishing(f *flow, s sending) amqp.Publishing {
+	p := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: s.body()}
+	if f.transient {
+		p.DeliveryMode = amqp.Transient
+	}
+	if s.number%2 == 0 {
+		p.Expiration = fmt.Sprint(longTTL.Milliseconds())
+	}
+	return p
+}
+
+// publisher sends a flow to a queue, with confirms.
+func (l *load) publisher(f *flow, queue string) session {
+	type unconfirmed struct {
+		sending
+		*amqp.DeferredConfirmation
+	}
+	return func(ctx context.Context, conn net.Conn, via *node, count uint32) error {
+		ch, err := openChannel(conn, queue)
+		if err != nil {
+			return err
+		}
+		if err := ch.Confirm(false); err != nil {
+			return err
+		}
+		closed := ch.NotifyClose(make(chan *amqp.Error, 1))
+		var pending []unconfirmed
+		defer func() { // the last confirms before a failure are the most likely to be wrong
+			for _, u := range pending {
+				if u.Acked() {
+					l.check(f.confirm(u.sending))
+				}
+			}
+		}()
+		for ticks := time.Tick(tick); ; {
+			var answered <-chan struct{}
+			if len(pending) > 0 {
+				answered = pending[0].Done()
+			}
+			select {
+			case err := <-closed:
+				return fmt.Errorf("closed: %v", err)
+			case <-answered:
+				if pending[0].Acked() {
+					l.check(f.confirm(pending[0].sending))
+				}
+				pending = pending[1:]
+			case <-ticks:
+				for n := l.burst(); n > 0 && len(pending) < window && !f.full(); n-- {
+					s := f.send(via, count)
+					confirmation, err := ch.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false, publishing(f, s))
+					if err != nil {
+						return err
+					}
+					pending = append(pending, unconfirmed{s, confirmation})
+				}
+			}
+		}
+	}
+}
+
+// transactor sends two flows to the queues of their names, in transactions. It rolls some back.
+func (l *load) transactor(left, right *flow) session {
+	return func(ctx context.Context, conn net.Conn, via *node, count uint32) error {
+		ch, err := openChannel(conn, "")
+		if err != nil {
+			return err
+		}
+		if err := ch.Tx(); err != nil {
+			return err
+		}
+		flows := []*flow{left, right}
+		for sleep(ctx, tick) {
+			if left.full() || right.full() {
+				continue
+			}
+			// Both flows take their numbers before anything can fail, so the numbers stay equal.
+			var messages []sending
+			for range l.burst() {
+				messages = append(messages, left.send(via, count), right.send(via, count))
+			}
+			commit, end := rand.N(10) > 0, ch.TxCommit
+			if !commit {
+				end = ch.TxRollback
+			}
+			for i, s := range messages {
+				if !commit {
+					flows[i%2].rollBack(s)
+				}
+				if err := ch.PublishWithContext(ctx, "", s.flow, false, false, publishing(flows[i%2], s)); err != nil {
+					return err
+				}
+			}
+			if err := end(); err != nil {
+				return err
+			}
+			for i, s := range messages {
+				if commit {
+					l.check(flows[i%2].confirm(s))
+				}
+			}
+		}
+		return ctx.Err()
+	}
+}
+
+// consumer reads a queue. It acknowledges once a tick, so most faults meet unacknowledged messages.
+func (l *load) consumer(queue string) session {
+	var stream streamLedger
+	return func(ctx context.Context, conn net.Conn, _ *node, _ uint32) error {
+		ch, err := openChannel(conn, queue)
+		if err != nil {
+			return err
+		}
+		wanted := func() bool { return queue != backlogQueue || l.drain.Load() }
+		for !wanted() {
+			if !sleep(ctx, tick) || ch.IsClosed() {
+				return amqp.ErrClosed
+			}
+		}
+		var arguments amqp.Table
+		if queue == streamQueue {
+			arguments = amqp.Table{"x-stream-offset": stream.resumeAt()}
+		}
+		if err := ch.Qos(500, 0, false); err != nil {
+			return err
+		}
+		deliveries, err := ch.Consume(queue, "", false, false, false, false, arguments)
+		if refusal := new(amqp.Error); errors.As(err, &refusal) && refusal.Code == amqp.NotFound && queue != scratchQueue {
+			l.fail(fmt.Errorf("%w: queue %s is gone: %w", errLost, queue, err))
+		}
+		if err != nil {
+			return err
+		}
+		// The loop ends only when the library has passed on all that it has read, so no delivery escapes the checks.
+		var unacked uint64
+		for ticks := time.Tick(tick); ; {
+			select {
+			case d, ok := <-deliveries:
+				if !ok {
+					return amqp.ErrClosed
+				}
+				l.check(l.record(d, queue, &stream))
+				unacked = d.DeliveryTag
+			case <-ticks:
+				if unacked != 0 && ch.Ack(unacked, true) != nil || !wanted() {
+					conn.Close()
+				}
+				unacked = 0
+			}
+		}
+	}
+}
+
+// record enters an AMQP delivery in the ledgers.
+func (l *load) record(d amqp.Delivery, queue string, stream *streamLedger) error {
+	m, err := parseMessage(d.Body)
+	if err != nil {
+		return err
+	}
+	if queue != streamQueue {
+		l.deliver(m, d.Redelivered)
+		return nil
+	}
+	offset, ok := d.Headers["x-stream-offset"].(int64)
+	if !ok {
+		return fmt.Errorf("%v has no stream offset", m)
+	}
+	isNew, err := stream.deliver(offset, m)
+	if isNew {
+		l.deliver(m, false)
+	}
+	return err
+}

@@ -1,0 +1,159 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/smalldisk"
+)
+
+// cluster is the three nodes with their network and disks.
+type cluster struct {
+	work, program string
+	nodes         []*node
+	network       *network // nil on loopback
+	has           feature
+}
+
+// feature is a set of things that some faults need.
+type feature int
+
+const (
+	namespaces feature = 1 << iota
+	disks
+	clocks
+)
+
+// setUp prepares the nodes, and starts none. isolated says that the process has new namespaces. The caller calls close, also after an error.
+func (c *cluster) setUp(o options, isolated bool) (err error) {
+	if c.program = o.binary; c.program == "" {
+		c.program = filepath.Join(c.work, "millrace")
+		c.has |= clocks
+	}
+	if isolated {
+		if c.network, err = newNetwork(); err != nil {
+			return err
+		}
+		// Our mounts must not appear elsewhere: a copy in another namespace would keep a disk from being mounted afresh.
+		if err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_SLAVE, ""); err != nil && !errors.Is(err, syscall.EINVAL) {
+			return fmt.Errorf("separate the mounts: %w", err)
+		}
+		c.has |= namespaces
+	}
+	if !o.loopback {
+		c.has |= disks
+	}
+	var peers []string
+	for i, p := range profiles {
+		base := filepath.Join(c.work, p.name)
+		n := &node{name: p.name, host: fmt.Sprintf("127.0.77.%d", i+1), data: base + ".data", clock: base + ".clock", log: &logFile{path: base + ".log"}}
+		c.nodes = append(c.nodes, n)
+		if err := errors.Join(c.connect(n), c.mount(n, p.disk)); err != nil {
+			return err
+		}
+		peers = append(peers, n.name+"="+n.peer)
+	}
+	secret := filepath.Join(c.work, "secret")
+	for i, n := range c.nodes {
+		n.command = append([]string{
+			c.program, "serve", "--data", n.data, "--listen", n.amqp, "--mqtt", n.mqtt, "--http", "none",
+			"--cluster-peers", strings.Join(peers, ","), "--node-name", n.name, "--cluster-secret-file", secret,
+			"--default-user", user, "--default-pass", password,
+		}, strings.Fields(profiles[i].flags)...)
+	}
+	return os.WriteFile(secret, []byte(rand.Text()+rand.Text()+"\n"), 0o600)
+}
+
+// connect gives a node its addresses.
+func (c *cluster) connect(n *node) error {
+	if c.network != nil {
+		err := c.network.attach(n)
+		n.amqp, n.mqtt, n.peer = n.host+":5672", n.host+":1883", n.host+":5680"
+		return err
+	}
+	for _, address := range []*string{&n.amqp, &n.mqtt, &n.peer} {
+		free, err := net.Listen("tcp", n.host+":0")
+		if err != nil {
+			return err
+		}
+		defer free.Close()
+		*address = free.Addr().String()
+	}
+	return nil
+}
+
+// mount gives a node a disk of the kind, or else of ext4. If the machine can do neither, the run goes on without disk faults.
+func (c *cluster) mount(n *node, kind smalldisk.Kind) error {
+	if c.has&disks == 0 {
+		return nil
+	}
+	dir, err := os.MkdirTemp(c.work, n.name+".disk-")
+	if err != nil {
+		return err
+	}
+	if n.disk, err = smalldisk.Mount(dir, kind); err == nil {
+		n.data = filepath.Join(n.disk.Folder, "data")
+		return nil
+	}
+	if !errors.Is(err, smalldisk.ErrUnavailable) {
+		return err
+	}
+	if kind.Name != smalldisk.Ext4.Name {
+		return errors.Join(os.RemoveAll(dir), c.mount(n, smalldisk.Ext4))
+	}
+	fmt.Println("no small disks:", err)
+	c.has &^= disks
+	return os.RemoveAll(dir)
+}
+
+// halt ends all brokers with a signal, and kills those that are still there after a while.
+func (c *cluster) halt(s syscall.Signal) (err error) {
+	for _, n := range c.nodes {
+		n.signal(s)
+		n.signal(syscall.SIGCONT)
+		if n.frozen {
+			n.frozen = false
+			err = errors.Join(err, n.disk.Thaw())
+		}
+	}
+	for _, n := range c.nodes {
+		if p := n.process; p != nil {
+			kill := time.AfterFunc(10*time.Second, func() { _ = p.cmd.Process.Kill() })
+			_, _ = n.wait(context.Background()) // it fails only with its context
+			kill.Stop()
+		}
+	}
+	return err
+}
+
+func (c *cluster) close() error {
+	err := c.halt(syscall.SIGKILL)
+	for _, n := range c.nodes {
+		if n.disk != nil {
+			err = errors.Join(err, n.disk.Close(), os.RemoveAll(filepath.Dir(n.disk.Folder)))
+		}
+	}
+	if c.network != nil {
+		c.network.close()
+	}
+	return err
+}
+
+// others returns all nodes but one.
+func (c *cluster) others(but *node) []*node {
+	var others []*node
+	for _, n := range c.nodes {
+		if n != but {
+			others = append(others, n)
+		}
+	}
+	return others
+}

@@ -1,0 +1,227 @@
+package main
+
+import (
+	"os"
+	"syscall"
+	"time"
+)
+
+// fault is one kind of round. inject finds a healthy cluster, and may leave to run.heal whatever that undoes. It never destroys data on
+// more than one node.
+type fault struct {
+	name    string
+	needs   feature
+	control bool // it exposes a leader that confirms too early
+	inject  func(*run, roles)
+}
+
+// roles are the nodes at the beginning of a round. The two followers are in random order.
+type roles struct{ leader, follower, other *node }
+
+var faults = []fault{
+	{name: "kill -9 of the leader", inject: func(r *run, n roles) {
+		r.kill(n.leader)
+		r.outlast()
+	}},
+	{name: "kill -9 of a follower, for long", inject: func(r *run, n roles) {
+		r.kill(n.follower)
+		r.awaitService()
+		r.pause(4*time.Second, 10*time.Second) // often longer than the history, so the node needs a snapshot
+	}},
+	{name: "kill -9 of two nodes", inject: func(r *run, n roles) {
+		r.kill(r.anyOf(n.leader, n.other), n.follower)
+		r.withoutMajority()
+	}},
+	{name: "kill -9 during a start", inject: func(r *run, n roles) {
+		for range 4 {
+			r.kill(n.leader)
+			r.start(n.leader)
+			r.pause(0, 600*time.Millisecond)
+		}
+	}},
+	{name: "SIGTERM of each node in turn", inject: func(r *run, n roles) {
+		for _, next := range []*node{n.follower, n.leader, n.other} {
+			r.terminate(next)
+			r.awaitService()
+			r.heal()
+			r.awaitHealthy()
+		}
+	}},
+	{name: "SIGSTOP of one node", inject: func(r *run, n roles) {
+		r.signal(syscall.SIGSTOP, r.victim(n))
+		r.outlast()
+	}},
+	{name: "SIGSTOP of both followers", control: true, inject: func(r *run, n roles) {
+		r.suspend(n.follower, n.other)
+		r.withoutMajority()
+	}},
+	{name: "planned transfer", inject: func(r *run, n roles) {
+		r.transfer(n.follower)
+		r.awaitService()
+	}},
+
+	{name: "partition: leader alone", needs: namespaces, control: true, inject: func(r *run, n roles) {
+		r.isolate(n.leader)
+		r.outlast()
+	}},
+	{name: "partition: follower alone", needs: namespaces, inject: func(r *run, n roles) {
+		r.isolate(n.follower)
+		r.outlast()
+	}},
+	{name: "partition: one-way", needs: namespaces, inject: func(r *run, n roles) {
+		victim, outgoing := r.victim(n), r.rand.IntN(2) == 0
+		for _, other := range r.others(victim) {
+			if outgoing {
+				r.cut(link{victim, other})
+			} else {
+				r.cut(link{other, victim})
+			}
+		}
+		r.expectNoConfirms(victim)
+		r.outlast()
+	}},
+	{name: "partition: two nodes apart", needs: namespaces, inject: func(r *run, n roles) {
+		r.cut(between(r.victim(n), n.other)...)
+		r.outlast()
+	}},
+	{name: "partition: flapping", needs: namespaces, inject: func(r *run, n roles) {
+		for range 6 {
+			r.isolate(r.anyOf(n.leader, n.leader, n.follower, n.other))
+			r.pause(100*time.Millisecond, 900*time.Millisecond)
+			r.heal()
+			r.pause(0, 500*time.Millisecond)
+		}
+	}},
+	{name: "partition: all apart", needs: namespaces, control: true, inject: func(r *run, n roles) {
+		r.isolate(n.leader)
+		r.isolate(n.follower)
+		r.withoutMajority()
+	}},
+
+	{name: "power cut of one node", needs: disks, inject: func(r *run, n roles) {
+		r.cutPower(r.victim(n))
+		r.outlast()
+	}},
+	{name: "power cut of all nodes", needs: disks, inject: func(r *run, n roles) {
+		r.cutPower(r.nodes...)
+	}},
+	{name: "power cut of all, leader stays off", needs: disks, inject: func(r *run, n roles) {
+		r.cutPower(r.nodes...)
+		if r.network != nil {
+			r.do(r.network.heal)
+		}
+		r.start(n.follower, n.other) // these two alone must have all that was confirmed
+		r.outlast()
+	}},
+	{name: "full disk", needs: disks, inject: func(r *run, n roles) {
+		victim := []*node{r.victim(n)}
+		r.each("fill the disk", victim, func(n *node) error { return n.disk.Fill(0) })
+		r.pause(3*time.Second, 6*time.Second) // the log has room in the files that it has prepared
+		r.awaitService()
+		r.each("make room", victim, func(n *node) error { return n.disk.Empty() })
+	}},
+	{name: "hanging disk", needs: disks, inject: func(r *run, n roles) {
+		r.freeze(r.victim(n))
+		r.outlast()
+	}},
+	{name: "two hanging disks", needs: disks, control: true, inject: func(r *run, n roles) {
+		r.freeze(n.follower, r.anyOf(n.leader, n.other, n.other))
+		r.withoutMajority()
+	}},
+	{name: "failing disk", needs: disks, inject: failDisk},
+	{name: "flipped bits", inject: damageLog},
+	{name: "emptied disk", inject: func(r *run, n roles) {
+		victim := r.victim(n)
+		r.kill(victim)
+		r.remove(victim, "")
+		if r.rand.IntN(2) == 0 { // interrupt its joining
+			r.start(victim)
+			r.pause(0, time.Second)
+			r.kill(victim)
+		}
+		r.heal()
+		r.readBacklogFrom(victim)
+	}},
+	{name: "deleted index", inject: func(r *run, n roles) {
+		victim := r.victim(n)
+		r.kill(victim)
+		r.remove(victim, "index")
+		r.heal()
+		r.readBacklogFrom(victim)
+	}},
+
+	{name: "clock jump on all nodes", needs: clocks, inject: func(r *run, n roles) {
+		r.setClocks(r.dayEitherWay(), r.nodes...)
+		r.pause(500*time.Millisecond, 1500*time.Millisecond)
+		r.readBacklogFrom(n.follower)
+		r.setClocks(0, r.nodes...)
+	}},
+	{name: "clock jump on one node, restarts", needs: clocks, inject: func(r *run, n roles) {
+		victim := r.victim(n)
+		r.setClocks(r.dayEitherWay(), victim)
+		if r.rand.IntN(2) == 0 {
+			r.kill(victim)
+		} else {
+			r.kill(r.nodes...)
+		}
+		r.heal()
+		r.readBacklogFrom(victim)
+		r.setClocks(0, victim)
+	}},
+}
+
+// failDisk makes all I/O of a running node fail. The node must end by itself, with exit code 1.
+func failDisk(r *run, n roles) {
+	victim := r.victim(n)
+	r.each("fail the disk", []*node{victim}, func(n *node) error {
+		n.process.expected.Store(true)
+		return n.disk.Shutdown()
+	})
+	r.awaitService()
+	r.awaitExit(victim, 1)
+	r.do(victim.disk.Remount)
+}
+
+// damageLog flips bits in the log of a running or stopped node, and then has that node deliver the backlog.
+func damageLog(r *run, n roles) {
+	victim := r.victim(n)
+	if r.rand.IntN(2) == 0 {
+		r.kill(victim)
+	}
+	r.flipBits(victim)
+	r.heal()
+	r.readBacklogFrom(victim)
+	r.awaitHealthy()
+
+	// Damage that nobody has read may still be there. With the next fault it would make two lost disks, so do what an operator does.
+	r.terminate(victim)
+	if r.ok() && r.verify(victim) != nil {
+		r.remove(victim, "")
+	}
+	r.do(func() error { return os.RemoveAll(damagedFolder(victim)) })
+}
+
+// victim picks the leader two times in three, and otherwise the first follower.
+func (r *run) victim(n roles) *node { return r.anyOf(n.leader, n.leader, n.follower) }
+
+func (r *run) anyOf(nodes ...*node) *node { return nodes[r.rand.IntN(len(nodes))] }
+
+func (r *run) dayEitherWay() time.Duration { return time.Duration(r.rand.IntN(2)*48-24) * time.Hour }
+
+// outlast checks that the majority serves while a fault lasts, and lets the fault last a little longer.
+func (r *run) outlast() {
+	r.awaitService()
+	r.pause(0, 3*time.Second)
+}
+
+// withoutMajority checks for a while that no node confirms anything.
+func (r *run) withoutMajority() {
+	r.expectNoConfirms(r.nodes...)
+	r.pause(time.Second, 3*time.Second)
+}
+
+// readBacklogFrom makes a node the leader and drains the backlog, so the oldest messages come from that node's files and by its clock.
+func (r *run) readBacklogFrom(n *node) {
+	r.transfer(n)
+	r.checkFlows(true)
+}

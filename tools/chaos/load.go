@@ -1,0 +1,121 @@
+package main
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// tick is the time between a client's bursts of messages or acknowledgements.
+	tick = 100 * time.Millisecond
+	// window is how many messages a publisher leaves unconfirmed.
+	window = 200
+	// loginTimeout is longer than the time for which a node without a leader holds a connection.
+	loginTimeout = 10 * time.Second
+)
+
+// load is the clients. They reconnect until their context ends.
+type load struct {
+	nodes   []*node
+	log     *logFile
+	fail    func(error)
+	perTick float64 // messages of one flow
+
+	flows   []*flow
+	backlog *flow
+	drain   atomic.Bool // the backlog's consumer is to run
+	clients sync.WaitGroup
+}
+
+// session is what a client does with one connection. It returns when the connection has failed. count numbers the client's connections.
+type session func(ctx context.Context, conn net.Conn, via *node, count uint32) error
+
+// start starts the clients. The queues have been declared.
+func (l *load) start(ctx context.Context, rate int) {
+	add := func(name string, transient bool) *flow {
+		l.flows = append(l.flows, &flow{name: name, transient: transient})
+		return l.flows[len(l.flows)-1]
+	}
+	var clients []func()
+	client := func(name string, address func(*node) string, nodes []*node, s session) {
+		clients = append(clients, func() { l.reconnect(ctx, name, address, nodes, s) })
+	}
+	amqp, mqtt := func(n *node) string { return n.amqp }, func(n *node) string { return n.mqtt }
+
+	// These publishers stay with their nodes, so the leader and each relay always have one.
+	for _, n := range l.nodes {
+		f := add("classic-via-"+n.name, false)
+		client(f.name, amqp, []*node{n}, l.publisher(f, "classic"))
+	}
+	client("transient", amqp, l.nodes, l.publisher(add("transient", true), "classic"))
+	client(scratchQueue, amqp, l.nodes, l.publisher(add(scratchQueue, true), scratchQueue))
+	for _, queue := range []string{"quorum", streamQueue, "expiring", backlogQueue} {
+		client(queue, amqp, l.nodes, l.publisher(add(queue, false), queue))
+	}
+	l.backlog = l.flows[len(l.flows)-1]
+	left, right := add("tx-left", false), add("tx-right", false)
+	left.twin, right.twin = right, left
+	client("transactions", amqp, l.nodes, l.transactor(left, right))
+	for _, queue := range []string{"classic", scratchQueue, "quorum", streamQueue, "dead-letters", backlogQueue, left.name, right.name} {
+		client("consumer of "+queue, amqp, l.nodes, l.consumer(queue))
+	}
+
+	subscribed := new(atomic.Bool)
+	client("mqtt", mqtt, l.nodes, l.mqttPublisher(add("mqtt", false), subscribed))
+	client("mqtt subscriber", mqtt, l.nodes, l.mqttSubscriber(subscribed))
+
+	l.perTick = float64(rate) * tick.Seconds() / float64(len(l.flows))
+	for _, run := range clients {
+		l.clients.Go(run)
+	}
+}
+
+// reconnect runs one session after the other, each with a random one of the nodes.
+func (l *load) reconnect(ctx context.Context, name string, address func(*node) string, nodes []*node, s session) {
+	dialer := net.Dialer{Timeout: loginTimeout}
+	for count := uint32(1); sleep(ctx, tick+rand.N(tick)); count++ {
+		via := nodes[rand.N(len(nodes))]
+		conn, err := dialer.DialContext(ctx, "tcp", address(via))
+		if err != nil {
+			continue
+		}
+		l.log.note("%s: connection %d to node %s begins", name, count, via)
+		stop := context.AfterFunc(ctx, func() { conn.Close() })
+		err = s(ctx, conn, via, count)
+		stop()
+		conn.Close()
+		l.log.note("%s: connection %d to node %s ends: %v", name, count, via, err)
+	}
+}
+
+// burst returns how many messages a publisher sends in this tick.
+func (l *load) burst() int { return int(l.perTick + rand.Float64()) }
+
+// check ends the run if err is a violation.
+func (l *load) check(err error) {
+	if err != nil {
+		l.fail(err)
+	}
+}
+
+// deliver records a delivery in the ledger of its flow.
+func (l *load) deliver(m message, redelivered bool) {
+	for _, f := range l.flows {
+		if f.name == m.flow {
+			l.check(f.deliver(m, redelivered))
+		}
+	}
+}
+
+// sleep waits, and reports whether ctx is still alive.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,200 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// The steps of which faults are made.
+
+// each runs a step for each node.
+func (r *run) each(what string, nodes []*node, step func(*node) error) {
+	for _, n := range nodes {
+		r.note("%s: node %s", what, n)
+		r.do(func() error { return step(n) })
+	}
+}
+
+func (r *run) start(nodes ...*node) {
+	r.each("start", nodes, func(n *node) error { return n.start(r.fail) })
+}
+
+func (r *run) signal(s syscall.Signal, nodes ...*node) {
+	r.each(fmt.Sprintf("signal %q", s), nodes, func(n *node) error {
+		n.signal(s)
+		return nil
+	})
+}
+
+// awaitExit waits for a node's process to end, and checks its exit code.
+func (r *run) awaitExit(n *node, want int) {
+	r.do(func() error {
+		ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
+		defer cancel()
+		code, err := n.wait(ctx)
+		if err == nil && code != want {
+			err = fmt.Errorf("node %s ended with exit code %d, want %d", n, code, want)
+		}
+		return err
+	})
+}
+
+func (r *run) kill(nodes ...*node) {
+	r.signal(syscall.SIGKILL, nodes...)
+	for _, n := range nodes {
+		r.awaitExit(n, -1)
+	}
+}
+
+// suspend sends SIGSTOP, and waits until all threads have stopped. On a busy machine that takes a while.
+func (r *run) suspend(nodes ...*node) {
+	r.signal(syscall.SIGSTOP, nodes...)
+	r.each("wait until it has stopped", nodes, func(n *node) error {
+		var info unix.Siginfo
+		return unix.Waitid(unix.P_PID, n.process.cmd.Process.Pid, &info, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
+	})
+}
+
+// terminate stops nodes in good order, one after the other.
+func (r *run) terminate(nodes ...*node) {
+	for _, n := range nodes {
+		r.signal(syscall.SIGTERM, n)
+		r.awaitExit(n, 0)
+	}
+}
+
+// transfer makes a node the leader.
+func (r *run) transfer(to *node) {
+	r.note("transfer to node %s", to)
+	r.await("node "+to.name+" to take over", func(ctx context.Context) error {
+		if r.awaitHealthy(); r.leader == to {
+			return nil
+		}
+		_, err := r.leader.request(ctx, http.MethodPost, "/api/cluster/transfer", fmt.Sprintf(`{"node": %q}`, to))
+		return err
+	})
+}
+
+func (r *run) cut(links ...link) {
+	r.note("cut %v", links)
+	r.do(func() error { return r.network.cut(links...) })
+}
+
+func (l link) String() string { return l.from.name + ">" + l.to.name }
+
+// isolate cuts a node off from both others.
+func (r *run) isolate(n *node) {
+	r.cut(between(n, r.others(n)...)...)
+	r.expectNoConfirms(n)
+}
+
+// expectNoConfirms declares that the nodes have no majority until the next heal.
+func (r *run) expectNoConfirms(nodes ...*node) {
+	r.periods++
+	for _, n := range nodes {
+		n.minority.Store(r.periods)
+	}
+}
+
+// cutPower kills nodes and drops what their disks have not synced. The other nodes get no word of it, not even a TCP reset.
+func (r *run) cutPower(nodes ...*node) {
+	r.signal(syscall.SIGSTOP, nodes...)
+	for _, n := range nodes {
+		if r.network != nil {
+			r.cut(between(n, r.others(n)...)...)
+		}
+	}
+	r.signal(syscall.SIGKILL, nodes...)
+	r.each("cut the power", nodes, func(n *node) error { return n.disk.Shutdown() })
+	for _, n := range nodes {
+		r.awaitExit(n, -1)
+	}
+	r.each("mount", nodes, func(n *node) error { return n.disk.Remount() })
+}
+
+func (r *run) freeze(nodes ...*node) {
+	r.each("freeze the disk", nodes, func(n *node) error {
+		err := n.disk.Freeze()
+		n.frozen = err == nil
+		return err
+	})
+}
+
+// remove deletes a part of a stopped node's data folder, or with "" all of it.
+func (r *run) remove(n *node, part string) {
+	r.each("delete data/"+part, []*node{n}, func(n *node) error { return os.RemoveAll(filepath.Join(n.data, part)) })
+}
+
+func (r *run) setClocks(offset time.Duration, nodes ...*node) {
+	r.each("set the clock's offset to "+offset.String(), nodes, func(n *node) error { return n.setClock(offset) })
+}
+
+// flipBits flips a few bits in one of a node's segments.
+func (r *run) flipBits(n *node) {
+	random := rand.New(rand.NewPCG(r.rand.Uint64(), 0)) // the number of attempts must not change the round's later choices
+	r.await("a segment with messages", func(context.Context) error {
+		names, _ := filepath.Glob(filepath.Join(n.logFolder(), "[0-9]*.seg"))
+		if len(names) == 0 {
+			return errors.New("there is none")
+		}
+		name := names[random.IntN(len(names))]
+		text, err := os.ReadFile(name)
+		if err != nil {
+			return err
+		}
+		used := bytes.LastIndex(text, []byte(bodyPrefix))
+		if used <= segment.HeaderSize {
+			return errors.New(name + " has none")
+		}
+		// The first flip hits a message that is likely to be read again.
+		places := []int{random.IntN(used), random.IntN(used)}
+		if at := bytes.LastIndex(text, []byte(bodyPrefix+backlogQueue)); at >= 0 {
+			places[0] = at
+		}
+		file, err := os.OpenFile(name, os.O_WRONLY, 0)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		r.note("flip bits in %s at %v", name, places)
+		for _, at := range places {
+			if _, err := file.WriteAt([]byte{text[at] ^ 1<<random.IntN(8)}, int64(at)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// heal ends partitions, pauses and hanging disks, and starts the nodes that are down.
+func (r *run) heal() {
+	r.note("heal")
+	for _, n := range r.nodes {
+		n.minority.Store(0)
+	}
+	if r.network != nil {
+		r.do(r.network.heal)
+	}
+	for _, n := range r.nodes {
+		if n.frozen && r.ok() {
+			n.frozen = false
+			r.do(n.disk.Thaw)
+		}
+		if n.process == nil {
+			r.start(n)
+		}
+		n.signal(syscall.SIGCONT)
+	}
+}
