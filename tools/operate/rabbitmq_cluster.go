@@ -100,52 +100,84 @@ func clusterStatus(c *ctl) error {
 	if err != nil {
 		return err
 	}
-	var overview object
-	if v == nil || v.Leader != "" {
-		if err := c.get(&overview, "overview"); err != nil && v == nil {
-			return err
+	var overview, leader object
+	switch {
+	case v == nil:
+		err = c.get(&overview, "overview")
+	case v.Leader != "":
+		if err = c.get(&overview, "overview"); err == nil {
+			leader, err = c.node(c)
 		}
 	}
-	members, running, full := []string{singleNode}, []string{singleNode}, []string{}
-	versions := object{singleNode: object{"rabbitmq_version": overview.at("rabbitmq_version")}}
-	if v != nil {
-		members, running = v.names(func(memberView) bool { return true }), v.running()
-		full, versions = v.names(func(m memberView) bool { return m.Up && m.DiskFull }), object{}
-		for _, m := range v.Members {
-			if m.Up {
-				versions[nodePrefix+m.Name] = object{"rabbitmq_version": overview.at("rabbitmq_version"), "product_version": m.Version}
-			}
-		}
+	if err != nil {
+		return err
 	}
+	r := newClusterReport(v, overview, leader)
 	if c.flags.formatter == "json" {
-		alarms := []object{}
-		for _, name := range full {
-			alarms = append(alarms, object{"type": "resource_limit", "resource": "disk", "node": name})
-		}
-		return json.NewEncoder(c.streams.Out).Encode(object{
-			"cluster_name": overview.at("cluster_name"), "disk_nodes": members, "running_nodes": running, "ram_nodes": []string{}, "partitions": object{},
-			"alarms": alarms, "versions": versions,
-		})
+		return json.NewEncoder(c.streams.Out).Encode(r)
 	}
-	basics := []string{"Cluster name: " + cmp.Or(overview.text("cluster_name"), "(unknown)")}
+	_, err = io.WriteString(c.streams.Out, r.text(v))
+	return err
+}
+
+// clusterReport is the result of cluster_status, with RabbitMQ's field names.
+type clusterReport struct {
+	Alarms     []object          `json:"alarms"`
+	Name       string            `json:"cluster_name"`
+	Members    []string          `json:"disk_nodes"`
+	Partitions struct{}          `json:"partitions"`
+	RAMNodes   [0]string         `json:"ram_nodes"`
+	Running    []string          `json:"running_nodes"`
+	Versions   map[string]object `json:"versions"`
+}
+
+// newClusterReport takes a nil view for a single node.
+func newClusterReport(v *clusterView, overview, leader object) *clusterReport {
+	r := &clusterReport{Name: overview.text("cluster_name"), Alarms: []object{}, Versions: map[string]object{}}
+	if v == nil {
+		r.Members, r.Running = []string{singleNode}, []string{singleNode}
+		r.Versions[singleNode] = object{"rabbitmq_version": overview.at("rabbitmq_version")}
+		return r
+	}
+	r.Members, r.Running = v.names(func(memberView) bool { return true }), v.running()
+	alarm := func(resource, node string) {
+		r.Alarms = append(r.Alarms, object{"type": "resource_limit", "resource": resource, "node": node})
+	}
+	for _, m := range v.Members {
+		if !m.Up || m.Role == "joining" {
+			continue
+		}
+		r.Versions[nodePrefix+m.Name] = object{"rabbitmq_version": overview.at("rabbitmq_version"), "product_version": m.Version}
+		if m.DiskFull {
+			alarm("disk", nodePrefix+m.Name)
+		}
+	}
+	if leader.flag("mem_alarm") {
+		alarm("memory", leader.text("name"))
+	}
+	return r
+}
+
+func (r *clusterReport) text(v *clusterView) string {
+	basics := []string{"Cluster name: " + cmp.Or(r.Name, "(unknown)")}
 	if v != nil && v.Leader == "" {
 		basics = append(basics, "Leader: (none)")
 	} else if v != nil {
 		basics = append(basics, "Leader: "+nodePrefix+v.Leader, fmt.Sprint("Nodes that may still fail: ", v.MayFail))
 	}
-	sections := []string{section("Basics", basics), section("Disk Nodes", members), section("Running Nodes", running)}
+	sections := []string{section("Basics", basics), section("Disk Nodes", r.Members), section("Running Nodes", r.Running)}
 	if v != nil {
-		var lines, alarms []string
-		for _, name := range running {
-			lines = append(lines, fmt.Sprint(name, ": Millrace ", versions[name].(object)["product_version"]))
+		var versions, alarms []string
+		for _, name := range r.Running {
+			versions = append(versions, name+": Millrace "+r.Versions[name].text("product_version"))
 		}
-		for _, name := range full {
-			alarms = append(alarms, "Free disk space alarm on node "+name)
+		titles := map[string]string{"disk": "Free disk space", "memory": "Memory"}
+		for _, a := range r.Alarms {
+			alarms = append(alarms, titles[a.text("resource")]+" alarm on node "+a.text("node"))
 		}
-		sections = append(sections, section("Versions", lines), section("Alarms", alarms))
+		sections = append(sections, section("Versions", versions), section("Alarms", alarms))
 	}
-	_, err = io.WriteString(c.streams.Out, strings.Join(append(sections, section("Network Partitions", nil)), "\n"))
-	return err
+	return strings.Join(append(sections, section("Network Partitions", nil)), "\n")
 }
 
 func section(title string, lines []string) string {
