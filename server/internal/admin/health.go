@@ -56,15 +56,19 @@ func reportAlarms(r *request, all []object) (any, error) {
 
 // checkReady agrees with the probe /health/ready.
 func checkReady(r *request) (any, error) {
-	s := r.cluster()
-	if s.Ready {
+	if r.cluster().Ready {
 		return checkFine(r)
 	}
+	return unhealthy(r.whyNotReady(), object{})
+}
+
+// whyNotReady gives the cause only to users with the tag monitoring, because it may have the addresses of other nodes.
+func (r *request) whyNotReady() string {
 	reason := "this node is not ready"
-	if s.Waiting != "" && r.user.MayMonitor() {
-		reason += ": " + s.Waiting
+	if waiting := r.cluster().Waiting; waiting != "" && r.user.MayMonitor() {
+		reason += ": " + waiting
 	}
-	return unhealthy(reason, object{})
+	return reason
 }
 
 func checkPort(r *request) (any, error) {

@@ -77,8 +77,8 @@ func (r *request) noLeader() *failure {
 	if s.Leader != "" {
 		reason = "the leader does not serve requests yet, or this node cannot reach it"
 	}
-	if s.Waiting != "" && r.user.MayMonitor() {
-		reason += ": " + s.Waiting
+	if s.Waiting != "" && r.user.MayMonitor() && r.URL.Path != "/api/live" { // the console shows that one's reason in its header
+		reason = r.whyNotReady()
 	}
 	return &failure{http.StatusServiceUnavailable, "no_leader", reason}
 }

@@ -102,7 +102,7 @@ func memberFinding(m *cluster.MemberStatus) (Finding, bool) {
 		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s does not answer", m.Name)
 		f.Advice = "start it, or check the network; if its disk is lost, start it with an empty data folder"
 	case m.DiskFull:
-		f.Kind, f.Text = NodeDiskFull, fmt.Sprintf("node %s has only %d MB free, and stores no more records", m.Name, m.DiskFree/1e6)
+		f.Kind, f.Text = NodeDiskFull, fmt.Sprintf("node %s has no room for more of the log: only %d MB are free", m.Name, m.DiskFree/1e6)
 		f.Advice = "make room on its disk, or start it with an empty data folder on a larger one"
 	case m.Receiving:
 		f.Kind, f.Text, f.Advice = NodeLagging, fmt.Sprintf("node %s is receiving a copy of the data folder", m.Name), catchUp
