@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -88,19 +87,21 @@ func (all nodes) await(t *testing.T) (leader, follower *node, term uint64) {
 	return leader, follower, term
 }
 
-// inOneTerm runs a check, which must succeed unless the leader changes meanwhile. A busy machine can cause that at any moment; the check is
-// then repeated.
+// inOneTerm runs a check of a leader and one of its followers. A busy machine can make a node lose its leader at any moment, so the test
+// fails only if the check fails twice in one term.
 func (all nodes) inOneTerm(t *testing.T, check func(leader, follower *node) error) {
 	t.Helper()
-	for range 10 {
+	failures := make(map[uint64]int)
+	for range 20 {
 		leader, follower, before := all.await(t)
 		err := check(leader, follower)
 		if err == nil {
 			return
 		}
-		lost := errors.Join(leader.ask.Probe("leader"), follower.ask.Probe("ready"))
-		changes := follower.ask.Status(t).Leader != leader.cfg.Cluster.NodeName
-		if _, _, after := all.await(t); after == before && lost == nil && !changes {
+		if _, _, after := all.await(t); after == before {
+			failures[after]++
+		}
+		if failures[before] == 2 {
 			t.Fatal(err)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/pires/go-proxyproto"
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -249,6 +250,20 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 			}
 			return want("the session under the new leader", status(browser.Get(api+"users")), http.StatusOK)
 		})
+	})
+
+	t.Run("a new secret", func(t *testing.T) {
+		if err := os.Rename(brokertest.NewSecretFile(t), all[0].cfg.Cluster.SecretFile); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range all[1:] {
+			if err := n.ReloadClusterSecret(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		all[0].stop()
+		all[0].start(t) // it knows only the new secret
+		all.await(t)
 	})
 }
 

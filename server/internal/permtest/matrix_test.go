@@ -55,6 +55,9 @@ func allRows() []row {
 
 func TestMatrix(t *testing.T) {
 	rows := allRows()
+	if *throughRelay {
+		rows = slices.DeleteFunc(rows, staysOnItsNode)
+	}
 	var columns sync.WaitGroup
 	for i := range kinds {
 		if testsize.Pick(true, false, false) && !slices.Contains(quickKinds, kinds[i].name) {

@@ -68,10 +68,12 @@ func startBroker(t *testing.T) *broker {
 	}
 	cfg.LogTool = logTool(cfg.Data)
 	listenEverywhere(reflect.ValueOf(&cfg).Elem())
-	s, err := server.Open(cfg)
-	check(t, err)
-	served := make(chan error, 1)
-	go func() { served <- s.Serve() }()
+	var s *server.Server
+	if *throughRelay {
+		s = startFollower(t, cfg)
+	} else {
+		s = serve(t, cfg)
+	}
 
 	b := &broker{addresses: map[string]string{"http": s.HTTPAddr().String()}, trust: authority.ClientConfig(t, nil), tokenKey: private}
 	b.client = &http.Client{
@@ -79,11 +81,7 @@ func startBroker(t *testing.T) *broker {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Timeout:       2 * brokertest.Timeout,
 	}
-	t.Cleanup(func() {
-		b.client.CloseIdleConnections()
-		check(t, s.Shutdown())
-		check(t, <-served)
-	})
+	t.Cleanup(b.client.CloseIdleConnections)
 
 	var overview struct {
 		Listeners []struct {
@@ -95,7 +93,24 @@ func startBroker(t *testing.T) *broker {
 	for _, l := range overview.Listeners {
 		b.addresses[l.Protocol] = fmt.Sprint("127.0.0.1:", l.Port)
 	}
+	if *throughRelay {
+		b.useAddressesOf(s)
+	}
 	return b
+}
+
+// serve runs a server until the test ends.
+func serve(t *testing.T, cfg server.Config) *server.Server {
+	t.Helper()
+	s, err := server.Open(cfg)
+	check(t, err)
+	served := make(chan error, 1)
+	go func() { served <- s.Serve() }()
+	t.Cleanup(func() {
+		check(t, s.Shutdown())
+		check(t, <-served)
+	})
+	return s
 }
 
 // listenEverywhere gives every listen address in the settings a free port, so that a new listener opens without a change here.

@@ -1,0 +1,61 @@
+package permtest
+
+import (
+	"flag"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+var throughRelay = flag.Bool("matrix.relay", false, "play the matrix through a follower of a cluster")
+
+// staysOnItsNode reports whether a row is about one node, or would change the cluster.
+func staysOnItsNode(r row) bool {
+	names := func(part string) bool { return strings.Contains(r.name, part) }
+	return r.effect.conflicts || names("/metrics") || names("/health/") || names("{node}")
+}
+
+// startFollower starts a cluster of two nodes, and returns the one that does not lead.
+func startFollower(t *testing.T, cfg server.Config) *server.Server {
+	t.Helper()
+	host := &brokertest.Node{Name: "127.0.0.1"}
+	cfg.Sync, cfg.Cluster = wal.SyncDisk, server.ClusterConfig{
+		Peers: fmt.Sprintf("a=%s,b=%s", host.FreeAddress(t), host.FreeAddress(t)), SecretFile: brokertest.NewSecretFile(t), ElectionTimeout: 3 * time.Second,
+	}
+	var nodes []*server.Server
+	var probes []*brokertest.Node
+	for _, cfg.Cluster.NodeName = range []string{"a", "b"} {
+		cfg.Data = t.TempDir()
+		cfg.LogTool = logTool(cfg.Data)
+		s := serve(t, cfg)
+		nodes, probes = append(nodes, s), append(probes, &brokertest.Node{API: "http://" + s.HTTPAddr().String()})
+	}
+	var follower *server.Server
+	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "a ready cluster", func() bool {
+		for i := range probes {
+			if probes[i].Probe("ready") == nil && probes[1-i].Probe("leader") == nil {
+				follower = nodes[i]
+			}
+		}
+		return follower != nil
+	})
+	return follower
+}
+
+// useAddressesOf directs the clients to a follower, because the API lists the listeners of the leader. The leader's port for HTTPS stays,
+// since a server does not report its own.
+func (b *broker) useAddressesOf(s *server.Server) {
+	plain, secure, web := s.MQTTAddrs()
+	for protocol, addresses := range map[string][]net.Addr{
+		"amqp": s.Addrs(false), "amqp/ssl": s.Addrs(true), "http/web-amqp": s.WebSocketAddrs(false), "https/web-amqp": s.WebSocketAddrs(true),
+		"mqtt": plain, "mqtt/ssl": secure, "http/web-mqtt": web, "https/web-mqtt": s.MQTTSecureWebAddrs(), "http": {s.HTTPAddr()},
+	} {
+		b.addresses[protocol] = addresses[0].String()
+	}
+}
