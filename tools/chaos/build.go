@@ -38,11 +38,12 @@ var (
 	packageClause = regexp.MustCompile(`(?m)^package \w+`)
 )
 
-// The control replaces one piece of the source, so that the leader takes its own sync for that of a majority.
+// The control adds one statement, with which a leader takes its own sync for that of a majority. It waits for three voters, so that the
+// cluster forms as usual.
 const (
-	controlFile = "server/internal/group/term.go"
-	controlOld  = "t.cfg.Cluster.Synced()"
-	controlNew  = "t.cfg.Cluster.Synced(); t.Commit(t.log.Synced())"
+	controlFile      = "server/internal/cluster/replica.go"
+	controlPlace     = "func (r *replica) respondLocked() {"
+	controlStatement = "if r.leading != nil && r.state.Membership.spare(func(member) bool { return true }) > 0 { r.commitLocked(r.synced.Index) }"
 )
 
 // build builds this checkout's broker into the work folder.
@@ -116,9 +117,9 @@ func changedSources(root string, control bool) (map[string]string, error) {
 		}
 		text = string(source)
 	}
-	if strings.Count(text, controlOld) != 1 {
-		return nil, fmt.Errorf("the control needs %q exactly once in %s; update tools/chaos/build.go", controlOld, controlFile)
+	if strings.Count(text, controlPlace) != 1 {
+		return nil, fmt.Errorf("the control needs %q exactly once in %s; update tools/chaos/build.go", controlPlace, controlFile)
 	}
-	files[name] = strings.Replace(text, controlOld, controlNew, 1)
+	files[name] = strings.Replace(text, controlPlace, controlPlace+controlStatement, 1)
 	return files, nil
 }

@@ -9,11 +9,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2"
 )
 
-// The violations that the control must cause.
-var (
-	errLost       = errors.New("confirmed messages are lost")
-	errNoMajority = errors.New("confirm without a majority")
-)
+var errLost = errors.New("confirmed messages are lost")
 
 // maxAhead is how many confirmed messages of a flow may wait for their delivery. It bounds the queues, and keeps a stream's retention from
 // removing messages that were not read yet.
@@ -92,7 +88,7 @@ func (f *flow) confirm(s sending) error {
 	defer f.mu.Unlock()
 	f.confirmed.Add(s.number)
 	if !f.transient && s.minority != 0 && s.minority == s.via.minority.Load() {
-		return fmt.Errorf("%w: %v was sent to node %s and confirmed while that node had none", errNoMajority, s.message, s.via)
+		return fmt.Errorf("confirm without a majority: %v was sent to node %s and confirmed while that node had none", s.message, s.via)
 	}
 	return nil
 }

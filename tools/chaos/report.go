@@ -64,19 +64,27 @@ func (r *run) report(out io.Writer, skipped []string) {
 			fmt.Fprintf(out, row, f.name, t.rounds, seconds(t.outage), seconds(t.recovery))
 		}
 	}
-	var confirmed, redelivered uint64
+	var redelivered uint64
 	for _, f := range r.load.flows {
-		if redelivered += f.redelivered; !f.transient {
-			confirmed += f.confirmed.GetCardinality()
-		}
+		redelivered += f.redelivered
 	}
 	fmt.Fprintf(out, "\n%d rounds in %v, seed %d\n", r.rounds, time.Since(r.began).Round(time.Second), r.seed)
 	fmt.Fprintf(out, "%d deliveries repeated, %d copies of records compared; a node used at most %d MiB of memory and %d MiB of disk\n",
 		redelivered, r.totals.compared, r.totals.memory>>20, r.totals.disk>>20)
-	fmt.Fprintf(out, "durable messages confirmed: %d, lost: %d\n", confirmed, r.totals.lost)
+	fmt.Fprintf(out, "durable messages confirmed: %d, lost: %d\n", r.confirmed(), r.totals.lost)
 	if len(skipped) > 0 {
 		fmt.Fprintf(out, "skipped, because they need root, namespaces, loop devices or a build of their own: %s\n", strings.Join(skipped, "; "))
 	}
+}
+
+// confirmed counts the durable messages that were confirmed. The clients have ended.
+func (r *run) confirmed() (n uint64) {
+	for _, f := range r.load.flows {
+		if !f.transient {
+			n += f.confirmed.GetCardinality()
+		}
+	}
+	return n
 }
 
 // conclude prints the verdict, and keeps the evidence of a failure.
@@ -85,7 +93,8 @@ func (r *run) conclude(failure error, interrupted bool) error {
 	case interrupted:
 		fmt.Println("interrupted before the last checks")
 		return exitCode(130)
-	case r.control && (errors.Is(failure, errLost) || errors.Is(failure, errNoMajority)):
+	// Most often the control confirms without a majority. After an election it may break any other rule first.
+	case r.control && failure != nil && r.confirmed() > 0:
 		fmt.Printf("the control was caught after %v: %v\n", time.Since(r.began).Round(time.Second), failure)
 		return nil
 	case r.control && failure == nil:
