@@ -258,8 +258,11 @@ func TestAChangeIsNeverRepeated(t *testing.T) {
 		method, path, body string
 		repeatable         bool
 	}{
-		{"GET", "/break", "", true}, {"DELETE", "/break", "", false}, {"POST", "/break", "{}", false},
-		{"DELETE", "/refuse", "", true}, {"POST", "/refuse", "{}", false},
+		{"GET", "/break", "", true},
+		{"DELETE", "/break", "", false},
+		{"POST", "/break", "{}", false},
+		{"DELETE", "/refuse", "", true},
+		{"POST", "/refuse", "{}", false},
 	} {
 		forward := func(in *http.Request) error {
 			in.Header.Set("Idempotency-Key", "1")
