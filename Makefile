@@ -45,6 +45,10 @@ profile: ## find out anew where the broker spends its time, which the compiler g
 run: build ## build and start the broker on ./millrace-data; ARGS are more flags of millrace serve
 	@exec ./bin/millrace serve --data ./millrace-data $(ARGS)
 
+.PHONY: cluster
+cluster: build ## build and start three nodes on 127.0.0.1 to 127.0.0.3, with data in ./millrace-cluster; ARGS are more flags of millrace serve
+	@exec tools/packaging/local-cluster bin/millrace millrace-cluster $(ARGS)
+
 .PHONY: man
 man: build ## write the manual pages to ./bin/man
 	./bin/millrace man --dir bin/man

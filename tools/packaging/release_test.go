@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 			return 1
 		}
 		defer os.RemoveAll(folder)
-		return m.Run()
+		return brokertest.Main(m)
 	}())
 }
 
