@@ -20,7 +20,7 @@ func clusterCommand() *cobra.Command {
 }
 
 const recoverRisks = `This node may lack the newest messages, even confirmed ones; they are then lost. Consumed messages may be delivered again,
-and the last changes to queues and users may be undone. If any other node can be started with its data, do that instead.
+and the last changes to queues and users may be undone. If a majority can be started with its data, do that instead.
 Make sure that the other nodes are stopped, or there will be two clusters.`
 
 func recoverCommand() *cobra.Command {
