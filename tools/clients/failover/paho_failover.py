@@ -1,6 +1,6 @@
 """Publishes and subscribes with QoS 2 and stored sessions: paho_failover.py 3.1.1|5.0 HOST:PORT...
 
-Paho repeats unfinished exchanges by itself; this program only chooses the next node. doc.go describes the output.
+Paho repeats unfinished exchanges by itself; this program chooses the next node. doc.go describes the output.
 """
 
 import itertools
@@ -39,10 +39,18 @@ class Client:
             say("the session is lost")
         self.connected = self.has_session = True
 
+    def keep_pubrels(self):
+        """Works around a fault of Paho 1.6: after a failed attempt to connect, it resends PUBLISH where it must resend PUBREL
+        (MQTT-4.3.3-1). Any broker takes that for a new message."""
+        for message in self.paho._out_messages.values():
+            if message.state == mqtt.mqtt_ms_resend_pubrel:
+                message.state = mqtt.mqtt_ms_wait_for_pubcomp
+
     def run(self, step):
         """Calls step again and again while connected. A publish before CONNACK would overtake those that Paho repeats."""
         for node in itertools.cycle(nodes):
             host, port = node.rsplit(":", 1)
+            self.keep_pubrels()
             try:
                 self.paho.connect(host, int(port), **self.options)
                 while self.paho.loop(0.005) == mqtt.MQTT_ERR_SUCCESS and self.paho.socket():
