@@ -231,7 +231,9 @@ func (d *mqttDevice) handleLocked(packet mqtt.Packet) error {
 		d.filter = ""
 		return nil
 	case mqtt.DISCONNECT:
-		if why, err := mqtt.ParseDisconnect(packet, mqtt.V5); err != nil || why.Code != mqtt.ServerShuttingDown {
+		why, err := mqtt.ParseDisconnect(packet, mqtt.V5)
+		// The CONNECT of an attempt that the device has given up may arrive late, and take the session over.
+		if err != nil || why.Code != mqtt.ServerShuttingDown && why.Code != mqtt.SessionTakenOver {
 			return fmt.Errorf("%w: DISCONNECT says %v: %v", errMQTTRefused, why.Code, err)
 		}
 		return net.ErrClosed

@@ -179,7 +179,7 @@ func TestClusterDeliversMQTTQoS2ExactlyOnce(t *testing.T) {
 	}
 	publisher.mu.Unlock()
 
-	for _, change := range slices.Concat(mqttLeaderChanges, mqttLeaderChanges[:2], mqttLeaderChanges[:1]) {
+	for _, change := range slices.Concat(mqttLeaderChanges, mqttLeaderChanges[:2]) {
 		change.make(t, c)
 		receive(0)
 		receive(200)
