@@ -83,10 +83,11 @@ func (m *member) open(cfg *Config) error {
 	m.node, err = cluster.Start(cluster.Config{
 		Name: name, Peers: namesOf(peers), Dial: m.dialer(peer.Raft), ElectionTimeout: cfg.Cluster.ElectionTimeout,
 		Follower: follower.Config{
-			Data: cfg.Data, SegmentSize: cfg.SegmentSize, CheckpointEvery: cfg.CheckpointEvery, DiskFree: uint64(cfg.DiskFreeLimit),
+			Data: cfg.Data, SegmentSize: cfg.SegmentSize, CheckpointEvery: cfg.CheckpointEvery,
 			LoopbackUsers: cfg.loopbackUsers(), Logins: logins, Logger: s.logger,
 		},
-		Lead: m.lead, Version: cfg.Version, Settings: func() map[string]string { return s.config.Load().sharedSettings() }, Logger: s.logger,
+		DiskFree: func() uint64 { return uint64(s.config.Load().DiskFreeLimit) },
+		Lead:     m.lead, Version: cfg.Version, Settings: func() map[string]string { return s.config.Load().sharedSettings() }, Logger: s.logger,
 	})
 	if err != nil {
 		return errors.Join(err, m.network.Close())

@@ -27,6 +27,8 @@ type Config struct {
 
 	// Follower names the data folder, and configures it for the time in which the node does not lead.
 	Follower follower.Config
+	// DiskFree returns the bytes that should stay free on the disk, in place of Follower.DiskFree. It may be nil.
+	DiskFree func() uint64
 	// Lead opens the data folder as a broker, with Takeover.Cluster in its configuration. It returns when the broker can serve. If the
 	// term ends first, it fails with an error that matches group.ErrNotLeader.
 	Lead func(Takeover) (Leader, error)

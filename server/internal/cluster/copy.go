@@ -225,7 +225,7 @@ func (r *replica) makeRoom(bytes uint64) error {
 	f := r.node.folder
 	for first := true; ; first = false {
 		free, err := r.cfg.Follower.Disk.Free(f.join(logDir))
-		if err != nil || free >= bytes+r.cfg.Follower.DiskFree/2 {
+		if err != nil || free >= bytes+r.keepFree() {
 			return err
 		}
 		if !first {

@@ -85,6 +85,9 @@ func (c Config) withDefaults() Config {
 	if c.Follower.Disk.Free == nil {
 		c.Follower.Disk.Free = wal.Free
 	}
+	if c.DiskFree == nil {
+		c.DiskFree = func() uint64 { return 0 }
+	}
 	if c.Settings == nil {
 		c.Settings = func() map[string]string { return nil }
 	}

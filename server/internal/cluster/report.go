@@ -41,9 +41,13 @@ func (r *replica) measure() {
 		if err != nil { // a node without data has no log yet
 			free, err = r.cfg.Follower.Disk.Free(r.node.folder.path)
 		}
-		own.DiskFree, own.DiskFull = free, err == nil && free < r.cfg.Follower.DiskFree
+		own.DiskFree, own.DiskFull = free, err == nil && free < r.cfg.DiskFree()
+		keep := r.keepFree()
 		r.mu.Lock()
 		r.own = own
+		if o := r.opening; o != nil && o.follower != nil {
+			o.log.SetKeepFree(keep) // the limit may have been reloaded
+		}
 		r.mu.Unlock()
 	}
 }

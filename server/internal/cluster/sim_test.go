@@ -261,9 +261,9 @@ func (m *machine) brokerConfig() broker.Config {
 func (m *machine) launch() error {
 	cfg := m.brokerConfig()
 	node, err := cluster.Start(cluster.Config{
-		Name: m.name, Peers: m.peers, Dial: m.dial, Wall: m.wall, Logger: cfg.Logger,
+		Name: m.name, Peers: m.peers, Dial: m.dial, Wall: m.wall, Logger: cfg.Logger, DiskFree: func() uint64 { return cfg.Alarms.DiskFree },
 		Follower: follower.Config{
-			Data: m.data, SegmentSize: m.segmentSize, CheckpointEvery: time.Second, DiskFree: cfg.Alarms.DiskFree,
+			Data: m.data, SegmentSize: m.segmentSize, CheckpointEvery: time.Second,
 			Logger: cfg.Logger, Disk: cfg.Disk, IndexFS: cfg.IndexFS,
 		},
 		Lead: func(t cluster.Takeover) (cluster.Leader, error) {

@@ -38,8 +38,9 @@ type storage struct {
 type termStart struct{ index, term uint64 }
 
 func (s *storage) InitialState() (*pb.HardState, *pb.ConfState, error) { return s.hard, s.conf, nil }
-func (s *storage) FirstIndex() (uint64, error)                         { return s.compacted + 1, nil }
-func (s *storage) LastIndex() (uint64, error)                          { return s.last, nil }
+
+func (s *storage) FirstIndex() (uint64, error) { return s.compacted + 1, nil }
+func (s *storage) LastIndex() (uint64, error)  { return s.last, nil }
 
 func (s *storage) Term(index uint64) (uint64, error) {
 	switch {

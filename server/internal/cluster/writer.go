@@ -283,10 +283,13 @@ func (r *replica) setOpening(o *opening) {
 	r.opening = o
 }
 
+// keepFree returns the bytes that a follower leaves free. Publishers are blocked when a majority is below the limit. Acknowledgements
+// must still fit then, since they free space.
+func (r *replica) keepFree() uint64 { return r.cfg.DiskFree() / 2 }
+
 func (r *replica) openFollower(o *opening) error {
 	cfg := r.cfg.Follower
-	// Publishers are blocked when a majority is below the limit. Acknowledgements must still fit then, since they free space.
-	cfg.Cluster, cfg.DiskFree = o, cfg.DiskFree/2
+	cfg.Cluster, cfg.DiskFree = o, r.keepFree()
 	f, err := follower.Open(cfg)
 	if err != nil {
 		o.cancel()
