@@ -195,6 +195,9 @@ func (n *Node) setLeader(name string, term uint64) {
 		n.mu.leaders++
 		n.mu.term, n.mu.waiting = term, ""
 	}
+	if name == "" && term != 0 && n.mu.leader != n.cfg.Name {
+		n.logger.Info("this node has lost its leader", "leader", n.mu.leader, "term", n.mu.term)
+	}
 	n.mu.leader = name
 	close(n.mu.changed)
 	n.mu.changed = make(chan struct{})

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
@@ -17,12 +18,13 @@ type cluster struct {
 	t      testing.TB       // its Fatal ends the run, not the test
 	leader *brokertest.Node // nil during a planned change
 	term   uint64           // the leader's
+	lost   int              // how often the nodes had lost a leader when it took over
 	// spare is the follower that clients do not use, so that they notice nothing when it ends. Only this node is ever missing.
 	spare *brokertest.Node
 }
 
-// errDisturbed marks a failure that an unplanned change of leader explains.
-var errDisturbed = errors.New("the leader has changed by itself")
+// errDisturbed marks a failure that an unplanned election may explain.
+var errDisturbed = errors.New("an unplanned election")
 
 // runTest turns the fatal errors of package brokertest into failures of the run.
 type runTest struct {
@@ -59,6 +61,7 @@ func (r *run) findLeader() {
 		slices.Reverse(followers)
 	}
 	c.leader, c.term, c.spare = leader, leader.Status(c.t).Term, followers[0]
+	c.lost = c.lostLeaders()
 	r.broker, r.dir, r.entries = leader.Broker, leader.Dir, nil
 	r.running.Store(r.broker)
 	for _, n := range []*brokertest.Node{leader, followers[1]} {
@@ -83,11 +86,22 @@ func (c *cluster) undisturbed() bool {
 	return err == nil && status.Role == "leader" && status.Term == c.term
 }
 
-// disturbed reports whether a healthy cluster has changed its leader outside the plan.
+// lostLeaders counts how often a follower has given its leader up. It then closes its clients, even if the leader stays.
+func (c *cluster) lostLeaders() (count int) {
+	for _, n := range c.Nodes {
+		count += strings.Count(n.Log(), "this node has lost its leader")
+	}
+	return count
+}
+
+// disturbed reports whether a healthy cluster has had an election, or the beginning of one, outside the plan.
 func (r *run) disturbed() bool {
 	c := r.cluster
 	ended := func(n *brokertest.Node) bool { return !n.Running() }
-	return c.leader != nil && !slices.ContainsFunc(c.Active(), ended) && !r.reportedError() && !c.undisturbed()
+	if c.leader == nil || slices.ContainsFunc(c.Active(), ended) || r.reportedError() {
+		return false
+	}
+	return !c.undisturbed() || c.lostLeaders() > c.lost
 }
 
 // unreplicated describes the records that a running node lacks.
