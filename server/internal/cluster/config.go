@@ -20,7 +20,7 @@ type Config struct {
 	Name string
 	// Peers has the names of all nodes. The one whose name sorts first founds the cluster, unless another has data.
 	Peers []string
-	// Dial connects to a peer and proves both nodes' names. The peer passes its end to [Node.Serve].
+	// Dial connects to a peer and proves both nodes' names, within a time limit of its own. The peer passes its end to [Node.Serve].
 	Dial func(ctx context.Context, peer string) (net.Conn, error)
 	// ElectionTimeout is DefaultElectionTimeout if zero.
 	ElectionTimeout time.Duration

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func (n *Node) form() (*memberState, error) {
 	n.mu.Unlock()
 	for {
 		own := n.greeting(forProbe)
-		switch p := decide(n.cfg.Name, &own, n.probe()); {
+		switch p := decide(n.cfg.Name, &own, n.probe("")); {
 		case p.refusal != nil:
 			return nil, p.refusal
 		case p.join != "":
@@ -114,8 +115,11 @@ func (n *Node) form() (*memberState, error) {
 	}
 }
 
-// probe asks all peers what they are.
-func (n *Node) probe() []answer {
+// probe asks all peers what they are. The answer of the cluster's leader, or with "" of any, ends the wait for the others: a silent peer must
+// not delay a join.
+func (n *Node) probe(cluster string) []answer {
+	ctx, cancel := context.WithCancel(n.ctx)
+	defer cancel()
 	answers := make([]answer, 0, len(n.cfg.Peers))
 	var asking sync.WaitGroup
 	for _, name := range n.cfg.Peers {
@@ -126,10 +130,11 @@ func (n *Node) probe() []answer {
 		a := &answers[len(answers)-1]
 		asking.Go(func() {
 			var c *conn
-			ctx, cancel := context.WithTimeout(n.ctx, time.Second) // a silent peer must not delay a join for long
-			defer cancel()
 			if c, a.greeting, a.err = n.dial(ctx, name, forProbe); a.err == nil {
 				c.close()
+			}
+			if a.Leads && a.Cluster == cmp.Or(cluster, a.Cluster) && slices.Equal(a.Peers, n.cfg.Peers) {
+				cancel()
 			}
 		})
 	}
@@ -144,7 +149,7 @@ func (n *Node) awaitRepair(cluster string, damage *damageError) error {
 	n.setWaiting("this node's data is damaged, and it waits until the others have a leader: " + damage.Error())
 	// A leader that counted on this node needs two election timeouts to notice.
 	for pause, start := 3*n.cfg.ElectionTimeout, time.Now(); sleep(n.ctx, pause); pause = probePause {
-		if slices.ContainsFunc(n.probe(), func(a answer) bool { return a.Leads && (a.Cluster == cluster || cluster == "") }) {
+		if slices.ContainsFunc(n.probe(cluster), func(a answer) bool { return a.Leads && (a.Cluster == cluster || cluster == "") }) {
 			n.logger.Warn("the damaged files are set aside; delete them when they are no longer of interest", "in", n.folder.join(damagedDir))
 			return n.folder.setAside()
 		}
@@ -170,7 +175,7 @@ func (r *replica) watch() {
 		case empty && time.Since(leaderless) > 4*patience: // the cluster may be gone
 			r.cancel(errStartOver)
 		case empty || time.Since(leaderless) > patience:
-			r.explain(r.node.probe())
+			r.explain(r.node.probe(r.cluster))
 		}
 		pause := time.Second
 		if empty {

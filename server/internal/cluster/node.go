@@ -253,20 +253,18 @@ func (n *Node) greeting(purpose string) greeting {
 
 // dial connects to a peer and exchanges greetings. The connection is closed when ctx ends.
 func (n *Node) dial(ctx context.Context, peer, purpose string) (c *conn, theirs greeting, err error) {
-	dialing, cancel := context.WithTimeout(ctx, greetingTimeout)
-	defer cancel()
-	raw, err := n.cfg.Dial(dialing, peer)
+	raw, err := n.cfg.Dial(ctx, peer)
 	if err != nil {
 		return nil, theirs, err
 	}
 	c = newConn(ctx, raw)
-	defer context.AfterFunc(dialing, func() { raw.Close() })()
+	defer time.AfterFunc(greetingTimeout, func() { raw.Close() }).Stop()
 	if err = c.writeJSON(n.greeting(purpose)); err == nil {
 		err = c.readJSON(&theirs)
 	}
 	if err != nil {
 		c.close()
-		return nil, theirs, cmp.Or(dialing.Err(), err)
+		return nil, theirs, fmt.Errorf("no greeting: %w", err)
 	}
 	return c, theirs, nil
 }
