@@ -23,7 +23,8 @@ func (n *Node) open() (o *opening, f *follower.Follower) {
 	return o, f
 }
 
-// Backup copies this node's data folder, up to a committed record. A change of role makes it fail.
+// Backup copies this node's data folder. It needs no majority, so the copy may end with records that were never confirmed. A change of role
+// makes it fail.
 func (n *Node) Backup(ctx context.Context, to string) (store.Backup, error) {
 	o, _ := n.open()
 	if o == nil {
@@ -52,11 +53,11 @@ func (o *opening) backup(ctx context.Context, to string) (store.Backup, error) {
 func (o *opening) use() (*follower.Follower, Leader) {
 	o.replica.mu.Lock()
 	defer o.replica.mu.Unlock()
-	if o.ctx.Err() != nil || o.follower == nil && o.leader == nil {
+	if o.ctx.Err() != nil || o.follower == nil && o.opened == nil {
 		return nil, nil
 	}
 	o.users.Add(1)
-	return o.follower, o.leader
+	return o.follower, o.opened
 }
 
 // awaitUsers waits for the callers of use. o.ctx must have ended.

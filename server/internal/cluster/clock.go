@@ -60,6 +60,8 @@ func (r *replica) tickAll() {
 		r.driveLocked(input{}, func() { r.raft.Tick() })
 		if r.lead != 0 {
 			r.ledAt = time.Now()
+		} else if time.Since(r.ledAt) > 2*r.cfg.ElectionTimeout { // not at once: a few late heartbeats must not close the relayed clients
+			r.node.setLeader("", r.term)
 		}
 		if o := r.leading; o != nil {
 			o.renewLocked() // the voters may have changed

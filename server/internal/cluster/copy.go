@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
@@ -17,7 +18,8 @@ import (
 )
 
 // A follower that needs entries which the leader no longer has as segments gets a copy of the leader's folder. Raft calls that a snapshot.
-// The copy is a backup, made of hard links, that ends with a committed entry. It is sent as a copyHead and the bytes of each file.
+// The copy is a backup, made of hard links, that is cut after the last committed entry. It must not wait for a commit, which may need that
+// very follower. It is sent as a copyHead and the bytes of each file.
 
 type copyHead struct {
 	Term       uint64      `json:"term"`
@@ -36,7 +38,7 @@ type copyFile struct {
 // copyResult answers the head, and again the files.
 type copyResult struct {
 	Error   string `json:"error,omitempty"`
-	Damaged bool   `json:"damaged,omitempty"` // the leader's files are
+	Damaged bool   `json:"damaged,omitempty"` // the files did not pass the check
 }
 
 func (h *copyHead) bytes() (n int64) {
@@ -45,6 +47,9 @@ func (h *copyHead) bytes() (n int64) {
 	}
 	return n
 }
+
+// slowestCopy is the least rate at which a follower must store a copy and check it, in bytes per second.
+const slowestCopy = 5 << 20
 
 // sendCopy makes a copy, sends it, and waits until the follower has installed it.
 func (s *sender) sendCopy() (head copyHead, err error) {
@@ -67,17 +72,24 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 		if err := c.readJSON(&result); err != nil || result.Error == "" {
 			return err
 		}
-		err := errors.New(result.Error)
-		if result.Damaged {
-			s.opening.Damaged(err)
+		if result.Damaged { // on either node's disk
+			if report, err := wal.Verify(filepath.Join(dir, logDir)); err == nil && len(report.Faults) > 0 {
+				s.opening.Damaged(report.Faults[0])
+			}
 		}
-		return err
+		return errors.New(result.Error)
 	}
+	// The log keeps its files meanwhile, so a follower that hangs must not hold them for ever.
+	allow := func(bytes int64) {
+		c.SetDeadline(time.Now().Add(time.Minute + time.Duration(bytes/slowestCopy)*time.Second))
+	}
+	allow(0)
 	if err := errors.Join(c.writeJSON(&head), answered()); err != nil {
 		return head, err
 	}
 	buf := make([]byte, frameTarget)
 	for _, f := range head.Files {
+		allow(f.Size)
 		file, err := os.Open(filepath.Join(dir, f.Name))
 		if err != nil {
 			return head, err
@@ -86,6 +98,7 @@ func (s *sender) sendCopy() (head copyHead, err error) {
 			return head, err
 		}
 	}
+	allow(head.bytes())
 	return head, answered()
 }
 
@@ -112,13 +125,17 @@ func (s *sender) makeCopy(dir string) (head copyHead, err error) {
 		return head, err
 	}
 	r.mu.Lock()
-	s.copying = r.written.Last
+	s.copying = segment.LSN(r.safe.Load())
 	r.mu.Unlock()
 	done, err := o.backup(s.ctx, dir)
 	if err != nil {
 		return head, err
 	}
-	if err := o.log.Walk(done.Last, func(b wal.Stored) bool { head.Index, head.LogTerm = b.Index, b.Term; return false }); err != nil {
+	last := min(done.Last, segment.LSN(r.safe.Load())) // the copied checkpoint is not later
+	if err := wal.Cut(filepath.Join(dir, logDir), last+1); err != nil {
+		return head, err
+	}
+	if err := o.log.Walk(last, func(b wal.Stored) bool { head.Index, head.LogTerm = b.Index, b.Term; return false }); err != nil {
 		return head, err
 	}
 	r.mu.Lock()
@@ -215,7 +232,7 @@ func (r *replica) receiveFiles(head *copyHead, c *conn) (damaged bool, err error
 		return false, err
 	}
 	if len(report.Faults) > 0 {
-		return true, fmt.Errorf("the leader's log is damaged: %w", report.Faults[0])
+		return true, fmt.Errorf("the copy is damaged: %w", report.Faults[0])
 	}
 	return false, syncDirs(f.join(incomingLog), f.join(incomingIndex), f.join(logDir), f.path)
 }

@@ -130,10 +130,7 @@ func TestFollowerBeyondTheHistoryGetsACopy(t *testing.T) {
 		id := late.id()
 		late.kill()
 		leader.send("m")
-		for range 15 {
-			s.must(leader.churn(1))
-			pass(time.Second)
-		}
+		leader.outrun()
 		before := strings.Count(s.logged(), "is installed")
 		late.start()
 		s.awaitEqual()
@@ -240,7 +237,7 @@ func TestDamagedNodeIsRepairedFromTheOthers(t *testing.T) {
 				s.leader().send("precious", "later")
 				s.awaitEqual()
 				m := damage(s)
-				s.await("the files to be set aside", func() bool { _, err := os.Stat(filepath.Join(m.data, "damaged")); return err == nil })
+				m.awaitSetAside()
 				s.awaitEqual()
 				m.verify()
 				s.must(s.leader().node.Load().Transfer(s.Context(), m.name))
@@ -310,4 +307,80 @@ func TestBackupOfAFollowerIsAPlainFolder(t *testing.T) {
 		s.wantContents("m")
 		s.awaitEqual()
 	})
+}
+
+func TestCopyNeedsNoCommit(t *testing.T) {
+	running(t, func(s *sim) {
+		leader := s.leader()
+		late, lost := s.others(leader)[0], s.others(leader)[1]
+		late.kill()
+		leader.send("m")
+		leader.outrun()
+		lost.kill()
+		leader.try("uncommitted", time.Second)
+		leader.kill()
+		leader.start()
+		late.start()
+		s.leader().send("n")
+		s.wantContents("m", "uncommitted", "n")
+	})
+}
+
+func TestNodeWithAHungDiskIsNotElected(t *testing.T) {
+	running(t, func(s *sim) {
+		leader := s.leader()
+		hung := s.others(leader)[0]
+		hung.hang()
+		s.wantError(leader.node.Load().Transfer(s.Context(), hung.name), "was elected")
+		s.leader().send("m")
+	})
+}
+
+func TestDamagedLeaderLetsAnotherNodeSendTheCopy(t *testing.T) {
+	running(t, func(s *sim) {
+		leader := s.leader()
+		leader.send("precious", strings.Repeat("x", int(leader.segmentSize)), "later")
+		pass(2 * time.Second) // a checkpoint, so that the leader can reopen its folder and vote
+		want := s.contents()
+		emptied := s.others(leader)[0]
+		emptied.kill()
+		emptied.empty()
+		leader.flip("precious")
+		emptied.start()
+		leader.awaitSetAside()
+		s.awaitEqual()
+		s.wantContents(want...)
+	})
+}
+
+func TestFollowerWithAFullDiskFallsBehindAndReturns(t *testing.T) {
+	running(t, func(s *sim) {
+		leader := s.leader()
+		full := s.others(leader)[0]
+		full.full.Store(true)
+		leader.send("m")
+		s.await("the follower to fall behind", func() bool {
+			s.must(leader.connect(func(c *client) error { return c.publish("kept", strings.Repeat("x", 9<<10), time.Second) }))
+			return strings.Contains(s.logged(), "falls behind")
+		})
+		pass(2 * time.Second)
+		if st := leader.status(); st.MayFail != 0 || st.MayStop {
+			t.Errorf("with a full follower: %+v", st)
+		}
+		full.full.Store(false)
+		s.awaitEqual()
+	})
+}
+
+// outrun writes until the leader has deleted what an absent follower needs.
+func (m *machine) outrun() {
+	for range 15 {
+		m.sim.must(m.churn(1))
+		pass(time.Second)
+	}
+}
+
+func (m *machine) awaitSetAside() {
+	m.sim.Helper()
+	m.sim.await("the files to be set aside", func() bool { _, err := os.Stat(filepath.Join(m.data, "damaged")); return err == nil })
 }

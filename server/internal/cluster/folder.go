@@ -117,9 +117,15 @@ func (f folder) moveLog(to string) error {
 	return syncDirs(f.join(logDir))
 }
 
-// setAside empties a damaged member's folder, and keeps its files in place of those that were set aside before. The member file goes
-// last, so that the files that a crash leaves behind are never taken for a single node's data.
+// setAside empties a damaged member's folder, and keeps its files in place of those that were set aside before. The member file is
+// marked first and goes last, so that the files that a crash leaves behind are taken neither for a member's nor for a single node's.
 func (f folder) setAside() error {
+	if s, err := f.load(); err == nil {
+		s.Lost = true
+		if err := f.save(s); err != nil {
+			return err
+		}
+	}
 	if err := errors.Join(os.RemoveAll(f.join(damagedDir)), os.MkdirAll(f.join(damagedDir, logDir), 0o750)); err != nil {
 		return err
 	}

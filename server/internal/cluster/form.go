@@ -167,8 +167,11 @@ var errStartOver = errors.New("the replica starts over")
 func (r *replica) watch() {
 	for leaderless := time.Now(); ; {
 		r.mu.Lock()
+		if self, _ := r.state.Membership.find(r.id); !self.Voter && r.lead != 0 && !r.upLocked(r.peers[r.lead]) {
+			r.driveLocked(input{}, func() { _ = r.raft.ForgetLeader() }) // only a voter does that by itself
+		}
 		empty, led := r.state.Origin == 0, r.lead != 0
-		r.mu.Unlock()
+		r.unlock()
 		switch patience := 4 * r.cfg.ElectionTimeout; {
 		case led:
 			leaderless = time.Now()

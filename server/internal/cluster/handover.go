@@ -18,6 +18,8 @@ const (
 
 	// slowDisk is how far the leader's disk may be behind the majority's.
 	slowDisk = 2 * time.Second
+	// slowOpen is how long a new leader may take to open its folder.
+	slowOpen = time.Minute
 	// shortestTerm keeps nodes that are all unfit from passing the lead around quickly.
 	shortestTerm = 3 * time.Second
 	// unfitFor is how long a call of HandOver counts.
@@ -107,7 +109,7 @@ func (o *opening) successorLocked(name string) (best member, ok bool) {
 		if m.ID == r.id || !m.Voter || name != "" && m.Name != name || !of(m.ID).caughtUp {
 			continue
 		}
-		if p := r.peers[m.ID]; !p.report.DiskFull && !p.report.Leaving && (!ok || p.synced > r.peers[best.ID].synced) {
+		if p := r.peers[m.ID]; !p.report.DiskFull && !p.report.Unfit && (!ok || p.synced > r.peers[best.ID].synced) {
 			best, ok = m, true
 		}
 	}
@@ -171,23 +173,27 @@ func (o *opening) checkFitLocked() {
 			o.barrierSince = time.Time{}
 		})
 	}
-	why := ""
+	why, hung := "", false
 	switch of := o.conditionsLocked(); {
-	case r.state.Membership.spare(func(m member) bool { return m.ID != r.id && of(m.ID).caughtUp }) < 0:
-		// The others are no majority, so the cluster depends on this disk whoever leads.
-	case r.damage != nil:
+	case r.damage != nil: // a follower may need that record
 		why = "a record is damaged"
 	case time.Since(o.since) < shortestTerm:
+	case time.Since(o.unfitAt) < unfitFor:
+		why = o.unfit
+	case r.state.Membership.spare(func(m member) bool { return m.ID != r.id && of(m.ID).caughtUp }) < 0:
+		// The others are no majority, so the cluster depends on this disk whoever leads.
+	case o.opened == nil && time.Since(o.since) > slowOpen:
+		why = "its data folder does not open"
 	case r.own.DiskFull:
 		why = "its disk is full"
 	case len(r.unsynced) > 0 && r.unsynced[0].Index <= o.pastCommits[1] && time.Since(r.unsynced[0].at) > slowDisk:
 		why = "its disk is slow"
 	case o.log != nil && time.Since(o.barrierSince) > slowDisk:
-		why = "its disk does not answer"
-	case time.Since(o.unfitAt) < unfitFor:
-		why = o.unfit
+		why, hung = "its disk does not answer", true
 	}
 	if successor, ok := o.successorLocked(""); ok && why != "" {
-		o.handOverLocked(successor, why)
+		if o.handOverLocked(successor, why); hung { // the journal cannot be written, so there is nothing to drain
+			o.endTerm()
+		}
 	}
 }

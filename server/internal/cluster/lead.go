@@ -28,6 +28,9 @@ func (o *opening) lead() {
 		}
 		return
 	}
+	r.mu.Lock()
+	o.opened = leader
+	r.mu.Unlock()
 	if o.handle.AwaitSafe(o.log.Last()) == nil {
 		o.serve(leader)
 	}

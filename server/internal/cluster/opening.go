@@ -203,7 +203,8 @@ type leadership struct {
 	closeErr    error
 
 	// Guarded by the replica's mutex.
-	leader       Leader // nil until its first records are committed
+	opened       Leader // nil until the folder is open
+	leader       Leader // the same, but nil until its first records are committed
 	since        time.Time
 	senders      map[memberID]*sender
 	joining      map[string]member

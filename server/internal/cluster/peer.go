@@ -22,7 +22,8 @@ type peer struct {
 	frames chan []byte // raft copes with the loss of those that do not fit
 
 	// Guarded by the replica's mutex.
-	connections int // control connections from the peer
+	connections int                // control connections from the peer
+	endEntries  context.CancelFunc // ends its newest connection for entries
 	heardAt     time.Time
 	answered    time.Duration // the stamp of the last heartbeat that it has answered
 	synced      segment.LSN

@@ -124,9 +124,20 @@ func (f *frame) release() {
 const maxQueued = 16 << 20
 
 func (r *replica) receiveEntries(p *peer, c *conn) error {
+	// A connection that waits for the writer does not notice its end, so the next one ends it.
+	ctx, cancel := context.WithCancel(p.ctx)
+	defer cancel()
+	defer context.AfterFunc(ctx, c.close)()
+	r.mu.Lock()
+	if p.endEntries != nil {
+		p.endEntries()
+	}
+	p.endEntries = cancel
+	r.mu.Unlock()
 	for {
+		r.awaitWriter(ctx)
 		kind, length, err := c.readHeader()
-		if err != nil || kind != frameEntries {
+		if err != nil || kind != frameEntries || ctx.Err() != nil {
 			return err
 		}
 		f := frames.Get().(*frame)
@@ -143,18 +154,24 @@ func (r *replica) receiveEntries(p *peer, c *conn) error {
 		if r.stepLocked(m, input{frame: f}); !f.taken {
 			f.release()
 		}
-		for r.queuedBytes > maxQueued && p.ctx.Err() == nil {
-			if r.drained == nil {
-				r.drained = make(chan struct{})
-			}
-			drained := r.drained
-			r.unlock()
-			select {
-			case <-drained:
-			case <-p.ctx.Done():
-			}
-			r.mu.Lock()
-		}
 		r.unlock()
+	}
+}
+
+// awaitWriter waits until no more than maxQueued bytes are queued, or ctx ends.
+func (r *replica) awaitWriter(ctx context.Context) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for r.queuedBytes > maxQueued && ctx.Err() == nil {
+		if r.drained == nil {
+			r.drained = make(chan struct{})
+		}
+		drained := r.drained
+		r.mu.Unlock()
+		select {
+		case <-drained:
+		case <-ctx.Done():
+		}
+		r.mu.Lock()
 	}
 }

@@ -207,10 +207,18 @@ func (r *replica) driveLocked(in input, fn func()) {
 		if ready.SoftState != nil || ready.MustSync {
 			r.noteRoleLocked()
 		}
+		var requests []*pb.Message
 		for _, m := range ready.Messages {
+			switch m.GetType() {
+			case pb.MsgVote: // these wait for the node's own vote, so that a node whose disk hangs is never elected
+				requests = append(requests, m)
+				continue
+			case pb.MsgStorageAppend:
+				m.Responses = append(m.Responses, requests...)
+			}
 			r.routeLocked(m, in)
 		}
-		if r.leading != nil { // a leader need not wait for its own disk
+		if r.leading != nil && r.leading == r.opening { // a leader need not wait for its own disk
 			r.commitLocked(r.commit)
 		}
 	}
@@ -218,15 +226,18 @@ func (r *replica) driveLocked(in input, fn func()) {
 
 // noteRoleLocked begins and ends this node's terms as the leader.
 func (r *replica) noteRoleLocked() {
-	if o := r.leading; o != nil && (r.lead != r.id || o.term != r.term) {
-		o.cancel()
+	deposed := r.leading != nil && (r.lead != r.id || r.leading.term != r.term)
+	if deposed {
+		r.leading.cancel()
 		r.leading = nil
 		signal(r.wakeWriter)
 	}
 	if r.lead == r.id && r.leading == nil {
 		r.leading = r.newOpening(r.term)
 	}
-	r.node.setLeader(r.nameLocked(r.lead), r.term)
+	if r.lead != 0 || deposed { // see tickAll for a follower that has lost its leader
+		r.node.setLeader(r.nameLocked(r.lead), r.term)
+	}
 }
 
 // routeLocked passes on one of raft's messages.

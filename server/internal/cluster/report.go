@@ -18,7 +18,7 @@ type report struct {
 	Level    int               `json:"level"`
 	DiskFree uint64            `json:"disk_free"`
 	DiskFull bool              `json:"disk_full,omitempty"`
-	Leaving  bool              `json:"leaving,omitempty"`
+	Unfit    bool              `json:"unfit,omitempty"` // to lead, because it is stopping or damaged
 	Settings map[string]string `json:"settings,omitempty"`
 	// Members is the leader's view. The others send none.
 	Members []MemberStatus `json:"members,omitempty"`
@@ -55,7 +55,7 @@ func (r *replica) measure() {
 // ownLocked returns this node's report, without the members.
 func (r *replica) ownLocked() report {
 	own := r.own
-	own.DiskFull, own.Leaving = own.DiskFull || r.stalled, r.leaving
+	own.DiskFull, own.Unfit = own.DiskFull || r.stalled, r.leaving || r.damage != nil
 	return own
 }
 

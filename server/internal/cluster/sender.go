@@ -178,8 +178,10 @@ func (s *sender) failed(err error) {
 	if s.ctx.Err() != nil { // the log may be closed
 		return
 	}
-	if errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
+	if errors.Is(err, segment.ErrCorrupt) {
 		o.Damaged(err)
+	} else if errors.Is(err, wal.ErrUnreadable) {
+		o.HandOver("its disk fails to read")
 	}
 	r.mu.Lock()
 	defer r.unlock()

@@ -175,16 +175,26 @@ func (r *replica) take(first uint64, batches []wal.Entry) error {
 func (r *replica) takeWhenRoom(batch wal.Entry, err error) error {
 	stall := func(on bool) {
 		r.mu.Lock()
-		defer r.mu.Unlock()
+		defer r.unlock()
 		r.stalled = on
+		// The checkpoint that makes room waits until the whole log is safe, and raft has not heard of this write's first batches.
+		if !slices.ContainsFunc(r.writes[1:], r.replacesLocked) {
+			r.commitLocked(r.commit)
+		}
 	}
-	stall(true)
 	defer stall(false)
 	r.logger.Warn("the disk is full; this node falls behind until it has room, or is started with an empty folder", "error", err)
-	for errors.Is(err, wal.ErrFull) && sleep(r.ctx, fullPause) {
+	for errors.Is(err, wal.ErrFull) && r.ctx.Err() == nil {
+		stall(true)
+		sleep(r.ctx, fullPause)
 		err = r.opening.follower.Take(batch)
 	}
 	return err
+}
+
+// replacesLocked reports whether a write removes batches that the log has.
+func (r *replica) replacesLocked(w write) bool {
+	return w.arrival != nil || w.frame != nil && w.Entries[0].GetIndex() <= r.written.Index
 }
 
 // apply handles a MsgStorageApply that changes the membership, or has waited behind one.
@@ -270,6 +280,9 @@ func (r *replica) cut(keep uint64) error {
 	defer r.mu.Unlock()
 	r.written = wal.Stored{Index: keep, Last: from - 1}
 	r.synced = r.written
+	for i := range r.responses { // those for an own entry that was never written must not hold up later ones
+		r.responses[i].index = min(r.responses[i].index, keep)
+	}
 	r.uncommitted, r.backlog = slices.DeleteFunc(r.uncommitted, func(b wal.Stored) bool { return b.Index > keep }), 0
 	for _, b := range r.uncommitted {
 		r.backlog += b.Length

@@ -53,11 +53,7 @@ func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
 	ctx, cancel := contextUntil(ctx, s.cfg.Stop)
 	defer cancel()
 	s.cfg.Journal.Await(journalTimeout) // so that fewer messages are redelivered from the copy
-	var committed func(segment.LSN) error
-	if s.cfg.Term.Cluster() != nil {
-		committed = func(last segment.LSN) error { return s.cfg.Term.AwaitSafeAndSynced(ctx, last) }
-	}
-	done, err := backup(ctx, s.cfg.Data, s.Log, ix, to, committed)
+	done, err := backup(ctx, s.cfg.Data, s.Log, ix, to)
 	if err == nil {
 		s.cfg.Logger.Info("backup made", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
 	}
@@ -83,22 +79,21 @@ func BackupFolder(ctx context.Context, data, to string, logger *slog.Logger) (do
 	_, markerErr := os.Stat(index.RebuildMarker(dir))
 	_, missing := os.Stat(dir)
 	if markerErr == nil || errors.Is(missing, fs.ErrNotExist) {
-		return backup(ctx, data, log, nil, to, nil)
+		return backup(ctx, data, log, nil, to)
 	}
 	ix, err := index.Open(index.Config{Dir: dir, Logger: logger})
 	if errors.Is(err, index.ErrCorrupt) {
 		logger.Warn("the index cannot be used and is left out of the backup; a start rebuilds it from the log", "why", err)
-		return backup(ctx, data, log, nil, to, nil)
+		return backup(ctx, data, log, nil, to)
 	}
 	if err != nil {
 		return Backup{}, notStarted{err}
 	}
 	defer func() { err = errors.Join(err, ix.Close()) }()
-	return backup(ctx, data, log, ix, to, nil)
+	return backup(ctx, data, log, ix, to)
 }
 
-// backup makes the copy. committed, unless nil, waits until the copy's last record can no longer be replaced.
-func backup(ctx context.Context, data string, log *wal.Log, ix *index.Store, to string, committed func(segment.LSN) error) (done Backup, err error) {
+func backup(ctx context.Context, data string, log *wal.Log, ix *index.Store, to string) (done Backup, err error) {
 	remove, err := makeEmpty(data, to)
 	if err != nil {
 		return Backup{}, notStarted{err}
@@ -125,11 +120,6 @@ func backup(ctx context.Context, data string, log *wal.Log, ix *index.Store, to 
 		return done, err
 	}
 	done.First, done.Last = copied.First, copied.Last
-	if committed != nil {
-		if err := committed(done.Last); err != nil {
-			return done, err
-		}
-	}
 	if err := restrictAccess(to); err != nil { // hard links have the mode of the original
 		return done, err
 	}
