@@ -17,6 +17,7 @@ import (
 
 // awaitHealthy waits until all nodes agree on a leader, are voters, and have committed what the leader had when it was first asked.
 func (r *run) awaitHealthy() {
+	began := time.Now()
 	var term, target uint64
 	r.await("three voters that have caught up", func(ctx context.Context) error {
 		views := make([]status, len(r.nodes))
@@ -52,6 +53,7 @@ func (r *run) awaitHealthy() {
 			}
 		}
 		r.leader, r.committed = r.nodes[leader], committed
+		r.totals.current.recovery = max(r.totals.current.recovery, time.Since(began))
 		return nil
 	})
 }
@@ -94,14 +96,20 @@ func (r *run) checkFlows(withBacklog bool) {
 		}
 		return err
 	})
-	r.do(func() (all error) {
+	check := func() (all error) {
+		r.totals.lost = 0
 		for _, b := range barriers {
 			lost, err := b.check()
 			r.totals.lost += lost
 			all = errors.Join(all, err)
 		}
 		return all
-	})
+	}
+	if r.load.backlog.unordered.Load() {
+		r.await("the messages that were overtaken", func(context.Context) error { return check() })
+	} else {
+		r.do(check)
+	}
 }
 
 // damagedFolder is where a node moves its log when it is damaged or has diverged.

@@ -188,6 +188,10 @@ func damageLog(r *run, n roles) {
 	if r.rand.IntN(2) == 0 {
 		r.kill(victim)
 	}
+	for _, f := range r.load.flows {
+		f.unordered.Store(true)
+		defer f.unordered.Store(false)
+	}
 	r.flipBits(victim)
 	r.heal()
 	r.readBacklogFrom(victim)
@@ -199,6 +203,8 @@ func damageLog(r *run, n roles) {
 		r.remove(victim, "")
 	}
 	r.do(func() error { return os.RemoveAll(damagedFolder(victim)) })
+	r.heal()
+	r.checkFlows(true)
 }
 
 // victim picks the leader two times in three, and otherwise the first follower.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/RoaringBitmap/roaring/v2"
 )
@@ -21,6 +22,9 @@ type flow struct {
 	name      string
 	transient bool  // its messages may be lost, and their confirms need no majority
 	twin      *flow // gets a message of the same number in each transaction
+
+	// unordered is set while a node may have a damaged record. That message waits for the next leader, and later ones overtake it.
+	unordered atomic.Bool
 
 	mu                    sync.Mutex
 	sent                  uint32
@@ -115,6 +119,7 @@ func (f *flow) deliver(m message, redelivered bool) error {
 		f.redelivered++
 	case m.number > f.newest.number:
 		f.newest = m
+	case f.unordered.Load():
 	// An unconfirmed message on an abandoned connection may reach the leader after those of the next connection.
 	case m.connection == f.newest.connection || f.confirmed.Contains(m.number):
 		return fmt.Errorf("wrong order: %v was first delivered after message %d", m, f.newest.number)

@@ -34,7 +34,7 @@ type run struct {
 
 // runIn plays the rounds in the work folder and prints the result. isolated says that the process has new namespaces.
 func runIn(interrupted context.Context, o options, work string, isolated bool) (err error) {
-	r := &run{options: o, cluster: cluster{work: work}, totals: totals{byFault: map[string]*faultTotals{}}}
+	r := &run{options: o, cluster: cluster{work: work}, totals: totals{byFault: map[string]*faultTotals{}, current: new(faultTotals)}}
 	r.ctx, r.fail = context.WithCancelCause(interrupted)
 	defer r.fail(nil)
 	defer func() { err = errors.Join(err, r.close()) }()
@@ -127,11 +127,7 @@ func (r *run) round(f fault) {
 	}
 	f.inject(r, roles{leader: r.leader, follower: followers[0], other: followers[1]})
 	r.heal()
-	healed := time.Now()
 	r.awaitHealthy()
-	if r.ok() {
-		r.totals.current.recovery = max(r.totals.current.recovery, time.Since(healed))
-	}
 	r.checkFlows(r.rand.IntN(10) == 0)
 	r.awaitHealthy()
 	r.do(func() error { return r.compareLogs(false) })
