@@ -77,6 +77,7 @@ func Mount(dir string, kind Kind) (*Volume, error) {
 
 	v := &Volume{Kind: kind, Folder: folder, keeper: exec.Command("sh", "-c", mounting, "sh", image, folder, kind.options)}
 	v.keeper.Stderr = &v.stderr
+	v.keeper.SysProcAttr = &unix.SysProcAttr{Setpgid: true} // it must outlive a kill of our process group
 	var err error
 	if v.input, err = v.keeper.StdinPipe(); err != nil {
 		return nil, err
