@@ -54,6 +54,9 @@ type member struct {
 	}
 }
 
+// followerWriteBuffer is small, because a follower reads each batch only once, right after it has written it.
+const followerWriteBuffer = 8 << 20
+
 func newMember(s *Server) *member {
 	m := &member{server: s, opened: make(chan struct{}), defined: make(chan struct{}), broken: make(chan struct{}), requests: newConnQueue()}
 	m.running, m.stop = context.WithCancel(context.Background())
@@ -84,6 +87,7 @@ func (m *member) open(cfg *Config) error {
 		Name: name, Peers: namesOf(peers), Dial: m.dialer(peer.Raft), ElectionTimeout: cfg.Cluster.ElectionTimeout,
 		Follower: follower.Config{
 			Data: cfg.Data, SegmentSize: cfg.SegmentSize, CheckpointEvery: cfg.CheckpointEvery,
+			Direct: directWrites[cfg.DirectWrites], WriteBuffer: followerWriteBuffer,
 			LoopbackUsers: cfg.loopbackUsers(), Logins: logins, Logger: s.logger,
 		},
 		DiskFree: func() uint64 { return uint64(s.config.Load().DiskFreeLimit) },

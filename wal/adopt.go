@@ -93,11 +93,15 @@ func (l *Log) beginAdoptedLocked(size int64, continues bool, timeMs int64) error
 	if err != nil {
 		return err
 	}
+	if err := l.finishRunLocked(); err != nil {
+		l.mu.spares = append(l.mu.spares, ready)
+		return err
+	}
 	before := l.mu.active
 	l.mu.timeMs = max(l.mu.timeMs, timeMs)
 	if err := l.activateLocked(ready, continues); noRoom(err) {
 		l.mu.spares = append(l.mu.spares, ready)
-		return full(err)
+		return errors.Join(full(err), l.closeWindowsLocked(before)) // they would overlap those of the segment's next run
 	} else if err != nil {
 		ready.discard()
 		return l.stopLocked(err)
@@ -117,6 +121,15 @@ func (l *Log) beginAdoptedLocked(size int64, continues bool, timeMs int64) error
 // distrustSnapshot marks the active segment as one without a topology snapshot. It holds nothing but a snapshot, and the next segment
 // has another, or belongs to another term: so the leader may have crashed before the first was complete. Open does the same on the leader.
 func (l *Log) distrustSnapshot(s *segmentFile) error {
+	l.mu.Lock()
+	err := l.finishRunLocked()
+	if err == nil {
+		err = l.closeWindowsLocked(s) // the write buffer must not refer to a file that leaves the list
+	}
+	l.mu.Unlock()
+	if err != nil {
+		return err
+	}
 	marked := &segmentFile{
 		path: s.path, base: s.base, epoch: s.epoch, size: s.size, continues: true, mapping: s.mapping, logger: l.logger, file: s.file,
 	}
@@ -125,7 +138,7 @@ func (l *Log) distrustSnapshot(s *segmentFile) error {
 	marked.last.Store(s.last.Load())
 	marked.minTime.Store(s.minTime.Load())
 	marked.maxTime.Store(s.maxTime.Load())
-	err := l.disk.writeFull(s.file, l.headerOf(marked), 0)
+	err = l.disk.writeFull(s.file, l.headerOf(marked), 0)
 	if noRoom(err) {
 		return full(err)
 	}

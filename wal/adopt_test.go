@@ -111,15 +111,28 @@ func TestFollowerHasTheLeadersRecordsAndSegments(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			leader, follower := leaderWithSets(t), openLog(t, followerConfig(t))
-			for _, e := range entriesOf(t, leader.cfg.Dir) {
-				adopt(t, follower, e)
-				follower = between(t, follower)
+			leader := leaderWithSets(t)
+			for _, cfg := range bothFollowerConfigs(t) {
+				follower := openLog(t, cfg)
+				for _, e := range entriesOf(t, leader.cfg.Dir) {
+					adopt(t, follower, e)
+					if err := follower.SyncTo(t.Context(), follower.Last()); err != nil { // a crash loses the write buffer
+						t.Fatal(err)
+					}
+					follower = between(t, follower)
+				}
+				wantSameLog(t, follower, leader)
+				closeLog(t, follower)
 			}
-			wantSameLog(t, follower, leader)
-			closeLog(t, follower)
 		})
 	}
+}
+
+// bothFollowerConfigs returns a follower that uses the page cache, and one that writes directly.
+func bothFollowerConfigs(t testing.TB) []Config {
+	direct := followerConfig(t)
+	direct.Direct, direct.WriteBuffer = DirectAlways, 64<<10
+	return []Config{followerConfig(t), direct}
 }
 
 func TestAdoptRefusesWhatDoesNotContinueTheLog(t *testing.T) {
@@ -202,20 +215,22 @@ func TestFollowerDoesNotTrustASnapshotThatACrashMayHaveCut(t *testing.T) {
 	appendBodies(t, openLog(t, cfg), "two")
 	entries := entriesOf(t, cfg.Dir)
 
-	follower := openLog(t, followerConfig(t))
-	for _, e := range entries[:len(entries)-1] {
-		adopt(t, follower, e)
-		if err := errors.Join(follower.SyncTo(t.Context(), follower.Last()), follower.Retire(follower.Last()+1)); err != nil {
-			t.Fatal(err)
+	for _, cfg := range bothFollowerConfigs(t) {
+		follower := openLog(t, cfg)
+		for _, e := range entries[:len(entries)-1] {
+			adopt(t, follower, e)
+			if err := errors.Join(follower.SyncTo(t.Context(), follower.Last()), follower.Retire(follower.Last()+1)); err != nil {
+				t.Fatal(err)
+			}
+			if follower.First() != 1 || follower.SnapshotLSN() > 1 {
+				t.Fatalf("at record %d the log begins with %d and trusts the snapshot at %d", follower.Last(), follower.First(), follower.SnapshotLSN())
+			}
 		}
-		if follower.First() != 1 || follower.SnapshotLSN() > 1 {
-			t.Fatalf("at record %d the log begins with %d and trusts the snapshot at %d", follower.Last(), follower.First(), follower.SnapshotLSN())
+		adopt(t, follower, entries[len(entries)-1])
+		closeLog(t, follower)
+		if files := openLog(t, follower.cfg).Segments(); files[0].Continues || !files[1].Continues || files[2].Continues {
+			t.Errorf("files: %+v", files)
 		}
-	}
-	adopt(t, follower, entries[len(entries)-1])
-	closeLog(t, follower)
-	if files := openLog(t, follower.cfg).Segments(); files[0].Continues || !files[1].Continues || files[2].Continues {
-		t.Errorf("files: %+v", files)
 	}
 }
 

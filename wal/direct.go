@@ -45,7 +45,7 @@ type direct struct {
 
 // startDirect starts the flusher if the log may write directly.
 func (l *Log) startDirect() {
-	if l.cfg.Direct == DirectNever || l.cfg.Follows { // a follower rewrites the header of its active segment
+	if l.cfg.Direct == DirectNever {
 		return
 	}
 	if l.cfg.Sync == SyncOS || !overwritesInPlace(l.dir) { // at SyncOS a confirm promises that the kernel has the record

@@ -47,8 +47,8 @@
 // A batch is only in this process until it is flushed: before each sync, after 1 MiB, or after 10 ms. So a kill can lose
 // unsynced records as a power cut can, and a Reader sees them that much later. The files are still written in order.
 //
-// The log uses the page cache at SyncOS, as a follower, on file systems other than ext4 and XFS, and after the kernel has
-// refused a direct write.
+// The log uses the page cache at SyncOS, on file systems other than ext4 and XFS, and after the kernel has refused
+// a direct write.
 //
 // # Topology snapshots
 //

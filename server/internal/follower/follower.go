@@ -31,6 +31,9 @@ type Config struct {
 	CheckpointBytes int64
 	// DiskFree is how many bytes stay free on the disk. Below that, Take returns wal.ErrFull.
 	DiskFree uint64
+	// Direct and WriteBuffer are those of wal.Config.
+	Direct      wal.DirectWrites
+	WriteBuffer int64
 	// LoopbackUsers and Logins are those of broker.Config, for [Follower.Access].
 	LoopbackUsers []string
 	Logins        []access.Step
@@ -119,6 +122,7 @@ func newFollower(cfg Config) *Follower {
 		},
 		Log: wal.Config{
 			KeepFree: cfg.DiskFree, Disk: cfg.Disk, OnSegment: func() {}, OnSynced: func(segment.LSN) { f.term.Synced() }, OnFailure: f.fail,
+			Direct: cfg.Direct, WriteBuffer: cfg.WriteBuffer,
 		},
 	})
 	return f
