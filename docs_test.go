@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -104,6 +105,33 @@ func TestPagesNameWhatIsThere(t *testing.T) {
 					t.Errorf("%s looks for %s in %s, which does not declare it", page, one, found[1])
 				}
 			}
+		}
+	}
+}
+
+func TestGuaranteesNameTestsThatExist(t *testing.T) {
+	var sources strings.Builder
+	for _, root := range []string{"internal", "server", "tools"} {
+		err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.Name() == "node_modules" {
+				return fs.SkipDir
+			}
+			if strings.HasSuffix(name, "_test.go") {
+				sources.WriteString(read(t, name))
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	named := regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(read(t, "docs/guarantees.md"), -1)
+	if len(named) == 0 {
+		t.Error("the page names no test")
+	}
+	for _, name := range named {
+		if !strings.Contains(sources.String(), "func "+name+"(") {
+			t.Errorf("there is no %s", name)
 		}
 	}
 }
