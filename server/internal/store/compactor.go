@@ -270,7 +270,7 @@ func (r *Compactor) replace(ctx context.Context, files []logFile, v fileGroup, u
 	})
 	if errors.Is(err, segment.ErrCorrupt) || errors.Is(err, wal.ErrUnreadable) {
 		r.suspect(files, v)
-		if c := s.cfg.Term.Cluster(); c != nil {
+		if c := s.cfg.Term.Cluster(); c != nil && errors.Is(err, segment.ErrCorrupt) { // a read error may pass
 			c.Damaged(err)
 		}
 	}
