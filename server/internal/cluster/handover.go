@@ -173,7 +173,10 @@ func (o *opening) checkFitLocked() {
 			o.barrierSince = time.Time{}
 		})
 	}
-	why, hung := "", false
+	why, blocked := "", time.Duration(0)
+	if !o.barrierSince.IsZero() {
+		blocked = time.Since(o.barrierSince)
+	}
 	switch of := o.conditionsLocked(); {
 	case r.damage != nil: // a follower may need that record
 		why = "a record is damaged"
@@ -188,11 +191,11 @@ func (o *opening) checkFitLocked() {
 		why = "its disk is full"
 	case len(r.unsynced) > 0 && r.unsynced[0].Index <= o.pastCommits[1] && time.Since(r.unsynced[0].at) > slowDisk:
 		why = "its disk is slow"
-	case o.log != nil && time.Since(o.barrierSince) > slowDisk:
-		why, hung = "its disk does not answer", true
+	case blocked > slowDisk:
+		why = "its disk does not answer"
 	}
 	if successor, ok := o.successorLocked(""); ok && why != "" {
-		if o.handOverLocked(successor, why); hung { // the journal cannot be written, so there is nothing to drain
+		if o.handOverLocked(successor, why); blocked > slowDisk/4 { // the journal cannot be written, so there is nothing to drain
 			o.endTerm()
 		}
 	}
