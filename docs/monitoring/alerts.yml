@@ -148,7 +148,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The cluster that {{ $labels.instance }} leads stops if it loses one more node"
-          description: Restart no node until three are up and have caught up. See 'millrace cluster status'.
+          description: Restart no node until another is up and has caught up. See 'millrace cluster status'.
 
       - alert: MillraceNodeDown
         expr: millrace_cluster_member_up{job="millrace"} == 0

@@ -71,6 +71,8 @@ func memberState(m object) string {
 	switch {
 	case m.text("id") == "":
 		return "not a member"
+	case m.text("unreachable") != "":
+		return "unreachable"
 	case !m.flag("up"):
 		return "down"
 	case m.flag("disk_full"):
@@ -92,6 +94,9 @@ func printCluster(out io.Writer, status object) error {
 	list, _ := status["members"].([]any)
 	for _, item := range list {
 		m, _ := item.(map[string]any)
+		if m != nil && status.number("may_fail") < 0 { // without a leader, nothing is ahead
+			m["caught_up"] = true
+		}
 		members = append(members, m)
 	}
 	if id := status.text("cluster"); id != "" {
@@ -102,6 +107,9 @@ func printCluster(out io.Writer, status object) error {
 	}
 	t, notes := terminal.Of(out), ""
 	for _, m := range members {
+		if why := m.text("unreachable"); why != "" {
+			notes += terminal.Safe(fmt.Sprintf("Node %s runs, but %s.", m.text("name"), why)) + "\n"
+		}
 		if differs := text("", "differs").of(m); differs != "" {
 			notes += terminal.Safe(fmt.Sprintf("Node %s has other settings than the leader: %s.", m.text("name"), differs)) + "\n"
 		}
@@ -119,7 +127,7 @@ func redundancy(mayFail int, t terminal.Terminal) string {
 	case mayFail < 0:
 		return t.Paint(terminal.Red, "This node knows no leader, so it serves no clients.")
 	case mayFail == 0:
-		return t.Paint(terminal.Red, "No node may fail: the cluster needs three nodes that are up and have caught up to survive that.")
+		return t.Paint(terminal.Red, "No node may fail: only a bare majority is up and has caught up.")
 	case mayFail == 1:
 		return "1 node may fail."
 	}

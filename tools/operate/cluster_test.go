@@ -33,7 +33,8 @@ func TestClusterStatusNamesTheStateOfEachNode(t *testing.T) {
 		{"name": "b", "id": "3", "role": "learner", "up": true, "receiving": true, "lag": 900, "version": "1.1", "disk_free": 7e9},
 		{"name": "c", "id": "4", "role": "follower", "up": true, "disk_full": true, "lag": 40, "version": "1.0", "differs": ["heartbeat", "auth"]},
 		{"name": "d", "id": "5", "role": "follower", "up": true, "lag": 12000000, "version": "1.0", "disk_free": 1e9},
-		{"name": "e", "role": "joining"}]}`, "status")
+		{"name": "e", "role": "joining"},
+		{"name": "f", "id": "6", "role": "follower", "unreachable": "a cannot connect to it: refused"}]}`, "status")
 	want := `Cluster c1 in term 7, as node b sees it
 NODE  ROLE      STATE                LAG  DISK FREE  VERSION  ID
 a     leader    up                     0     5.0 GB  1.0      1
@@ -42,9 +43,11 @@ b     learner   getting a copy       900     7.0 GB  1.1      3
 c     follower  disk full             40        0 B  1.0      4
 d     follower  behind          12000000     1.0 GB  1.0      5
 e     joining   not a member
+f     follower  unreachable                                   6
 Node c has other settings than the leader: heartbeat, auth.
+Node f runs, but a cannot connect to it: refused.
 Node b is not ready: it is catching up.
-No node may fail: the cluster needs three nodes that are up and have caught up to survive that.
+No node may fail: only a bare majority is up and has caught up.
 `
 	if printed != want || code != 1 {
 		t.Errorf("exit code %d, printed\n%s\nwant\n%s", code, printed, want)

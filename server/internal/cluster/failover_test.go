@@ -110,6 +110,25 @@ func TestTransferRefusesANodeThatCannotLead(t *testing.T) {
 	})
 }
 
+func TestNodeThatCannotBeReachedIsNoReserve(t *testing.T) {
+	running(t, func(s *sim) {
+		leader := s.leader()
+		deaf, other := s.others(leader)[0], s.others(leader)[1]
+		for _, from := range []*machine{leader, other} {
+			s.block(from, deaf)
+			s.await("no reserve", func() bool { return other.status().MayFail == 0 && !other.status().MayStop })
+			names := func(m cluster.MemberStatus) bool {
+				return m.Name == deaf.name && strings.HasPrefix(m.Unreachable, from.name+" cannot connect")
+			}
+			if st := leader.status(); !slices.ContainsFunc(st.Members, names) {
+				t.Errorf("%+v", st)
+			}
+			s.heal()
+			s.awaitHealthy()
+		}
+	})
+}
+
 func TestAllNodesRestart(t *testing.T) {
 	running(t, func(s *sim) {
 		s.leader().send("m")

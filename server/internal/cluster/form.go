@@ -178,7 +178,7 @@ func (r *replica) watch() {
 		case empty && time.Since(leaderless) > 4*patience: // the cluster may be gone
 			r.cancel(errStartOver)
 		case empty || time.Since(leaderless) > patience:
-			r.explain(r.node.probe(r.cluster))
+			r.explain(r.node.probe(r.cluster), empty)
 		}
 		pause := time.Second
 		if empty {
@@ -191,21 +191,28 @@ func (r *replica) watch() {
 }
 
 // explain finds out from the peers' answers why this replica has no leader.
-func (r *replica) explain(answers []answer) {
-	reasons := []string{"there is no leader"}
+func (r *replica) explain(answers []answer, empty bool) {
+	reasons, emptied := []string{"there is no leader"}, 0
 	for _, a := range answers {
 		switch {
 		case a.err != nil:
 			reasons = append(reasons, fmt.Sprintf("%s does not answer (%v)", a.name, a.err))
 		case !a.Member:
 			reasons = append(reasons, a.name+" is not a member")
+			emptied++
 		case a.Cluster != r.cluster:
 			reasons = append(reasons, fmt.Sprintf("%s belongs to another cluster (%s, and this node to %s)", a.name, a.Cluster, r.cluster))
 		case slices.Contains(a.Removed, r.id):
 			r.cancel(errRemoved)
+		case a.Leads && empty:
+			return // the probe has asked it to add this node
 		case a.Leads:
-			return // it will be heard soon
+			r.node.setWaiting(a.name + " leads, but does not reach this node; check --cluster-peers, --cluster-listen and the firewall")
+			return
 		}
+	}
+	if 2*emptied >= len(r.cfg.Peers) {
+		reasons = append(reasons, "if the data of the others is lost for good, see 'millrace cluster recover'")
 	}
 	r.node.setWaiting(strings.Join(reasons, "; "))
 }

@@ -176,30 +176,29 @@ type condition struct {
 
 // nextChange returns the change that the leader should make, if any. joining has the nodes that ask to be added.
 //
-// A seat's old id goes before the new one is promoted, so that one machine never has two votes. Nothing is removed that still answers.
+// A seat's old id goes before the new one is promoted, so that one machine never has two votes. A voter that answers keeps its seat.
 func (m *membership) nextChange(joining []member, of func(memberID) condition) (change, bool) {
 	for _, j := range joining {
-		if _, known := m.find(j.ID); known || slices.Contains(m.removed(), j.ID) {
+		taken := slices.ContainsFunc(m.Members, func(x member) bool { return x.ID == j.ID || x.Name == j.Name && of(x.ID).up })
+		if taken || slices.Contains(m.removed(), j.ID) {
 			continue
 		}
-		former := slices.IndexFunc(m.Members, func(x member) bool { return x.Name == j.Name && !x.Voter })
-		if former < 0 {
-			return change{Op: opAdd, ID: j.ID, Name: j.Name}, true
+		if former := slices.IndexFunc(m.Members, func(x member) bool { return x.Name == j.Name && !x.Voter }); former >= 0 {
+			return change{Op: opRemove, ID: m.Members[former].ID, Name: j.Name}, true
 		}
-		if id := m.Members[former].ID; !of(id).up {
-			return change{Op: opRemove, ID: id, Name: j.Name}, true
-		}
+		return change{Op: opAdd, ID: j.ID, Name: j.Name}, true
 	}
 	for _, learner := range m.Members {
-		if learner.Voter || !of(learner.ID).caughtUp {
-			continue
-		}
 		former := slices.IndexFunc(m.Members, func(x member) bool { return x.Name == learner.Name && x.Voter })
-		if former < 0 {
+		switch {
+		case learner.Voter:
+		case former >= 0 && of(m.Members[former].ID).up: // it has returned with its data
+			return change{Op: opRemove, ID: learner.ID, Name: learner.Name}, true
+		case !of(learner.ID).caughtUp:
+		case former >= 0:
+			return change{Op: opRemove, ID: m.Members[former].ID, Name: learner.Name}, true
+		default:
 			return change{Op: opPromote, ID: learner.ID, Name: learner.Name}, true
-		}
-		if id := m.Members[former].ID; !of(id).up {
-			return change{Op: opRemove, ID: id, Name: learner.Name}, true
 		}
 	}
 	oldest := slices.MinFunc(m.Members, func(a, b member) int { return cmp.Compare(of(a.ID).level, of(b.ID).level) })

@@ -11,7 +11,7 @@ import (
 func TestSeatIsReplacedOneChangeAtATime(t *testing.T) {
 	m := membership{Level: 1, Members: []member{{1, "a", true}, {2, "b", true}, {3, "c", true}, {4, "c", false}}}
 	fine := condition{up: true, caughtUp: true, level: 1}
-	conditions := map[memberID]condition{1: fine, 2: fine, 3: fine, 4: {up: true}}
+	conditions := map[memberID]condition{1: fine, 2: fine, 4: {up: true}}
 	play := func(want ...change) {
 		t.Helper()
 		var got []change
@@ -27,9 +27,10 @@ func TestSeatIsReplacedOneChangeAtATime(t *testing.T) {
 	play() // the seat's learner still answers
 	delete(conditions, 4)
 	play(change{Op: opRemove, ID: 4, Name: "c"}, change{Op: opAdd, ID: 5, Name: "c"})
-	conditions[5] = fine
-	play() // the seat's voter still answers
-	delete(conditions, 3)
+	added := m
+	conditions[3] = fine
+	play(change{Op: opRemove, ID: 5, Name: "c"}) // the seat's voter is back
+	m, conditions[3], conditions[5] = added, condition{}, fine
 	play(change{Op: opRemove, ID: 3, Name: "c"}, change{Op: opPromote, ID: 5, Name: "c"})
 }
 

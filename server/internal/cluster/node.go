@@ -193,10 +193,19 @@ func (n *Node) setLeader(name string, term uint64) {
 	}
 	if name != "" && term != n.mu.term {
 		n.mu.leaders++
-		n.mu.term, n.mu.waiting = term, ""
+		n.mu.term = term
 	}
-	if name == "" && term != 0 && n.mu.leader != n.cfg.Name {
+	if n.mu.leader == n.cfg.Name && term != 0 {
+		n.logger.Info("this node no longer leads the cluster", "term", term)
+	}
+	switch {
+	case name == "" && term != 0 && n.mu.leader != n.cfg.Name:
 		n.logger.Info("this node has lost its leader", "leader", n.mu.leader, "term", n.mu.term)
+	case name != "" && name != n.cfg.Name:
+		n.logger.Info("this node follows a leader", "leader", name, "term", term)
+	}
+	if name != "" {
+		n.mu.waiting = ""
 	}
 	n.mu.leader = name
 	close(n.mu.changed)
@@ -231,7 +240,9 @@ func (n *Node) replica() *replica {
 func (n *Node) setReplica(r *replica) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.mu.replica = r
+	if n.mu.replica = r; r != nil {
+		n.mu.waiting = ""
+	}
 }
 
 // greeting returns what this node says of itself.

@@ -25,6 +25,9 @@ type peer struct {
 	connections int                // control connections from the peer
 	endEntries  context.CancelFunc // ends its newest connection for entries
 	heardAt     time.Time
+	unreachable error         // why the control connection to the peer has failed, or nil
+	up          bool          // as of this node's last report
+	since       time.Time     // when up changed
 	answered    time.Duration // the stamp of the last heartbeat that it has answered
 	synced      segment.LSN
 	movedAt     time.Time // when it last synced more, or had all
@@ -87,7 +90,7 @@ func (r *replica) sendFrames(p *peer) {
 	l := link{replica: r, id: p.id, name: p.name, purpose: forControl}
 	defer l.close()
 	var out []byte
-	for {
+	for failed := false; ; {
 		select {
 		case <-p.ctx.Done():
 			return
@@ -97,7 +100,12 @@ func (r *replica) sendFrames(p *peer) {
 		for len(p.frames) > 0 && len(out) < frameTarget {
 			out = append(out, <-p.frames...)
 		}
-		_ = l.write(p.ctx, out) // raft repeats what matters
+		if err := l.write(p.ctx, out); err != errPause && (err != nil || failed) { // raft repeats what matters
+			failed = err != nil
+			r.mu.Lock()
+			p.unreachable = err
+			r.mu.Unlock()
+		}
 	}
 }
 

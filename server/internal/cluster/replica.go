@@ -381,10 +381,10 @@ func (l raftLogger) Info(v ...any)                 { l.Infof("%s", fmt.Sprint(v.
 func (l raftLogger) Infof(format string, v ...any) { l.to.Debug("raft: " + fmt.Sprintf(format, v...)) }
 func (l raftLogger) Warning(v ...any)              { l.Warningf("%s", fmt.Sprint(v...)) }
 func (l raftLogger) Warningf(format string, v ...any) {
-	l.to.Warn("raft: " + fmt.Sprintf(format, v...))
+	l.Infof(format, v...)
 }
-func (l raftLogger) Error(v ...any)                 { l.Warning(v...) }
-func (l raftLogger) Errorf(format string, v ...any) { l.Warningf(format, v...) }
+func (l raftLogger) Error(v ...any)                 { l.Errorf("%s", fmt.Sprint(v...)) }
+func (l raftLogger) Errorf(format string, v ...any) { l.to.Warn("raft: " + fmt.Sprintf(format, v...)) }
 func (l raftLogger) Fatal(v ...any)                 { l.Panic(v...) }
 func (l raftLogger) Fatalf(format string, v ...any) { l.Panicf(format, v...) }
 func (l raftLogger) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -20,6 +21,8 @@ type report struct {
 	DiskFull bool              `json:"disk_full,omitempty"`
 	Unfit    bool              `json:"unfit,omitempty"` // to lead, because it is stopping or damaged
 	Settings map[string]string `json:"settings,omitempty"`
+	// Unreachable says why the sender cannot connect to some members.
+	Unreachable map[memberID]string `json:"unreachable,omitempty"`
 	// Members is the leader's view. The others send none.
 	Members []MemberStatus `json:"members,omitempty"`
 }
@@ -30,7 +33,11 @@ type leaderView struct {
 	members []MemberStatus
 }
 
-const reportEvery = 500 * time.Millisecond
+const (
+	reportEvery = 500 * time.Millisecond
+	// settleTime is how long the nodes may take to connect to one that has started.
+	settleTime = 3 * time.Second
+)
 
 // measure keeps r.own up to date. It has a goroutine of its own, because a hung disk may block the question for its free space.
 func (r *replica) measure() {
@@ -62,6 +69,7 @@ func (r *replica) ownLocked() report {
 // reportLocked sends this node's report. A leader also acts on those that it has.
 func (r *replica) reportLocked() {
 	own := r.ownLocked()
+	own.Unreachable = r.notePeersLocked()
 	if o := r.leading; o != nil {
 		o.pastCommits = [2]uint64{r.commit, o.pastCommits[0]}
 		own.Members = o.membersLocked()
@@ -75,6 +83,40 @@ func (r *replica) reportLocked() {
 			r.peerLocked(m.ID, m.Name).send(frame)
 		}
 	}
+}
+
+// notePeersLocked logs the members that have come up or gone down, and returns why some cannot be reached.
+func (r *replica) notePeersLocked() (unreachable map[memberID]string) {
+	unreachable = make(map[memberID]string)
+	for id, p := range r.peers {
+		if p.unreachable != nil {
+			unreachable[id] = p.unreachable.Error()
+		}
+		up := r.upLocked(p)
+		if up == p.up && (!p.since.IsZero() || time.Since(r.started) < settleTime) {
+			continue
+		}
+		if p.up, p.since = up, time.Now(); up {
+			r.logger.Info("a node is up", "node", p.name)
+		} else {
+			r.logger.Warn("a node is down", "node", p.name, "why", cmp.Or(unreachable[id], "nothing arrives from it"))
+		}
+	}
+	return unreachable
+}
+
+// whyUnreachableLocked explains why a node that runs cannot be reached by the leader or by another member, or returns "". An election may
+// need every connection between the voters.
+func (r *replica) whyUnreachableLocked(p *peer) string {
+	if p.unreachable != nil && p.connections > 0 {
+		return fmt.Sprintf("%s cannot connect to it: %v", r.cfg.Name, p.unreachable)
+	}
+	for _, m := range r.state.Membership.Members {
+		if other := r.peers[m.ID]; p.up && time.Since(p.since) > settleTime && r.upLocked(other) && other.report.Unreachable[p.id] != "" {
+			return fmt.Sprintf("%s cannot connect to it: %s", m.Name, other.report.Unreachable[p.id])
+		}
+	}
+	return ""
 }
 
 func (r *replica) receiveReport(p *peer, got *report) {
@@ -110,7 +152,7 @@ func (o *opening) noteRoomLocked() {
 }
 
 func (r *replica) upLocked(p *peer) bool {
-	return p != nil && p.connections > 0 && time.Since(p.heardAt) < 2*reportEvery+2*r.cfg.ElectionTimeout
+	return p != nil && p.connections > 0 && p.unreachable == nil && time.Since(p.heardAt) < 2*reportEvery+2*r.cfg.ElectionTimeout
 }
 
 // conditionsLocked returns the members' conditions as of now. A member has caught up if it has what was committed about a second ago.
@@ -136,6 +178,7 @@ func (o *opening) membersLocked() []MemberStatus {
 		all[i].CaughtUp = of(m.ID).caughtUp
 		all[i].Receiving = o.senders[m.ID] != nil && o.senders[m.ID].copying != 0
 		if p := r.peers[m.ID]; p != nil {
+			all[i].Unreachable = r.whyUnreachableLocked(p)
 			all[i].Lag = uint64(r.written.Last - min(p.synced, r.written.Last))
 			for name, value := range p.report.Settings {
 				if own, ok := r.own.Settings[name]; ok && own != value {

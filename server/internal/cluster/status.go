@@ -58,6 +58,8 @@ type MemberStatus struct {
 	CaughtUp bool `json:"caught_up"`
 	// Lag is how many of the leader's records the node has not synced.
 	Lag uint64 `json:"lag"`
+	// Unreachable says which node cannot connect to it although it runs, and why.
+	Unreachable string `json:"unreachable,omitempty"`
 	// Receiving says that the node is being sent a copy of the data folder.
 	Receiving bool `json:"receiving,omitempty"`
 
@@ -137,12 +139,13 @@ func (r *replica) viewLocked() []MemberStatus {
 
 func (m *MemberStatus) votes() bool { return m.Role == RoleLeader || m.Role == RoleFollower }
 
-// spareVoters returns by how many the voters that have caught up and have room exceed a majority, if the one with an id is not counted.
+// spareVoters returns by how many the voters that have caught up, have room and can be reached exceed a majority. It does not count
+// the one with the id without.
 func spareVoters(members []MemberStatus, without string) int {
 	voters, good := 0, 0
 	for _, m := range members {
 		if m.votes() {
-			if voters++; m.CaughtUp && !m.DiskFull && m.ID != without {
+			if voters++; m.CaughtUp && !m.DiskFull && m.Unreachable == "" && m.ID != without {
 				good++
 			}
 		}

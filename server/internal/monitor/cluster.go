@@ -61,7 +61,7 @@ func ClusterFindings(s *cluster.Status) []Finding {
 	if s.MayFail == 0 {
 		found = append(found, Finding{
 			Kind: NoRedundancy, Urgent: true, Text: "no node may fail: the cluster stops if it loses one more",
-			Advice: "do not restart a node until three are up and have caught up; see 'millrace cluster status'",
+			Advice: "do not restart a node until another is up and has caught up; see 'millrace cluster status'",
 		})
 	}
 	version := Self(s).Version
@@ -93,6 +93,9 @@ func memberFinding(m *cluster.MemberStatus) (Finding, bool) {
 	const catchUp = "wait for it to catch up; if it does not, check its disk and network"
 	f := Finding{Node: m.Name}
 	switch {
+	case m.Unreachable != "":
+		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s runs, but %s", m.Name, m.Unreachable)
+		f.Advice = "check --cluster-peers, --cluster-listen and the firewall"
 	case m.Role == cluster.RoleLeader: // its disk has a finding of its own
 		return f, false
 	case m.Role == cluster.RoleJoining:

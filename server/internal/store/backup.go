@@ -54,7 +54,7 @@ func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
 	defer cancel()
 	s.cfg.Journal.Await(journalTimeout) // so that fewer messages are redelivered from the copy
 	done, err := backup(ctx, s.cfg.Data, s.Log, ix, to)
-	if err == nil {
+	if err == nil && filepath.Base(filepath.Dir(to)) != Outgoing {
 		s.cfg.Logger.Info("backup made", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
 	}
 	return done, err
