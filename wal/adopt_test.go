@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -231,6 +232,24 @@ func TestFollowerDoesNotTrustASnapshotThatACrashMayHaveCut(t *testing.T) {
 		if files := openLog(t, follower.cfg).Segments(); files[0].Continues || !files[1].Continues || files[2].Continues {
 			t.Errorf("files: %+v", files)
 		}
+	}
+}
+
+func TestFollowerOpensALeadersLogThatEndsWithAnEmptySegment(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Dir: t.TempDir(), SegmentSize: minSegmentSize}
+	leader := openLog(t, cfg)
+	want := appendSized(t, leader, 1, minSegmentSize/2)
+	var b segment.Batch
+	b.Append(segment.KindTopology, 0, 0, 1, make([]byte, minSegmentSize/2))
+	if err := leader.AppendIf(&b, func() error { return os.ErrClosed }, nil); err == nil || len(leader.Segments()) != 2 {
+		t.Fatalf("the refused batch has left %d segments: %v", len(leader.Segments()), err)
+	}
+	closeLog(t, leader)
+	cfg.Follows = true
+	wantBodies(t, openLog(t, cfg), want)
+	if left, _ := filepath.Glob(filepath.Join(cfg.Dir, "0*")); len(left) != 1 { // the pattern is valid
+		t.Errorf("files: %q", left)
 	}
 }
 

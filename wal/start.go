@@ -40,7 +40,7 @@ func (l *Log) Start() error {
 			return l.startFailed(err)
 		}
 	}
-	if c := l.found.newest; c != nil && c.torn == nil {
+	if c := l.found.newest; c != nil && c.torn == nil && c != l.found.empty {
 		// An earlier process may not have synced this footer, and only one footer may be unsynced at a time.
 		if err := l.syncFound(c); err != nil {
 			return l.startFailed(err)
@@ -119,7 +119,7 @@ func (l *Log) setAside() error {
 		switch {
 		case c.blank() && c.base == next:
 			continue
-		case c.blank():
+		case c.blank(), next == 0 && c.footer != nil && c.empty():
 			err = os.Remove(c.path)
 		case c.base == next:
 			err = os.Link(c.path, aside)
