@@ -119,7 +119,7 @@ func (l *Log) setAside() error {
 		switch {
 		case c.blank() && c.base == next:
 			continue
-		case c.blank(), next == 0 && c.footer != nil && c.empty():
+		case c.blank():
 			err = os.Remove(c.path)
 		case c.base == next:
 			err = os.Link(c.path, aside)
@@ -132,7 +132,9 @@ func (l *Log) setAside() error {
 		if err != nil {
 			return fmt.Errorf("set segment aside: %w", err)
 		}
-		l.logger.Warn("segment that is not part of the log set aside", "file", c.path, "as", aside)
+		if !c.blank() {
+			l.logger.Warn("segment that is not part of the log set aside", "file", c.path, "as", aside)
+		}
 	}
 	if len(files) == 0 {
 		return nil
