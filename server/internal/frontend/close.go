@@ -43,7 +43,11 @@ func (g *Group) Stop() {
 	for nc := range g.mu.closing {
 		nc.SetReadDeadline(longAgo)
 	}
-	time.AfterFunc(LastWriteTimeout, g.Abort)
+	time.AfterFunc(LastWriteTimeout, func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.abortLocked()
+	})
 }
 
 // Abort closes the sockets of all connections, including later ones, so that no client can delay Wait. The caller must have called Stop.
@@ -51,6 +55,10 @@ func (g *Group) Abort() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.mu.aborted = true
+	g.abortLocked()
+}
+
+func (g *Group) abortLocked() {
 	for c := range g.mu.conns {
 		c.abort()
 	}
