@@ -266,10 +266,11 @@ var cases = []struct {
 		w.quiet(silence)
 	}},
 	{"T-23", "345", "a client that is silent for too long is lost", func(r *run) {
+		dialed := time.Now() // the broker's clock starts between this and the CONNACK
 		p := r.client(func(c *mqtt.Connect) { c.KeepAlive = 2 })
 		began := time.Now()
 		p.closed(mqtt.KeepAliveTimeout)
-		if took := time.Since(began); took < 2900*time.Millisecond || took > 4200*time.Millisecond {
+		if took := time.Since(began); time.Since(dialed) < 2900*time.Millisecond || took > 4200*time.Millisecond {
 			r.Errorf("closed after %v", took)
 		}
 	}},
