@@ -34,7 +34,7 @@ const (
 	frameTarget = 512 << 10
 )
 
-// What a connection is for. Heartbeats and votes have their own, because one batch can take long to send.
+// The purposes of a connection. Heartbeats and votes have a separate connection, because one batch can take long to send.
 const (
 	forProbe   = "probe"
 	forControl = "control"

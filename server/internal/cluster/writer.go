@@ -283,11 +283,16 @@ func (r *replica) cut(keep uint64) error {
 	for i := range r.responses { // those for an own entry that was never written must not hold up later ones
 		r.responses[i].index = min(r.responses[i].index, keep)
 	}
-	r.uncommitted, r.backlog = slices.DeleteFunc(r.uncommitted, func(b wal.Stored) bool { return b.Index > keep }), 0
-	for _, b := range r.uncommitted {
+	r.setUncommittedLocked(slices.DeleteFunc(r.uncommitted, func(b wal.Stored) bool { return b.Index > keep }))
+	return nil
+}
+
+// setUncommittedLocked replaces the uncommitted batches, and counts their bytes again.
+func (r *replica) setUncommittedLocked(batches []wal.Stored) {
+	r.uncommitted, r.backlog = batches, 0
+	for _, b := range batches {
 		r.backlog += b.Length
 	}
-	return nil
 }
 
 func (r *replica) setOpening(o *opening) {
@@ -334,10 +339,8 @@ func (r *replica) openFound() error {
 	r.mu.Lock()
 	defer r.unlock()
 	r.storage, r.written, r.synced, r.applied = found.storage, found.last, found.last, found.committed.Index
-	r.uncommitted, r.backlog, r.notify = found.tail, 0, true
-	for _, b := range r.uncommitted {
-		r.backlog += b.Length
-	}
+	r.setUncommittedLocked(found.tail)
+	r.notify = true
 	r.safe.Store(uint64(found.committed.Last))
 	return nil
 }

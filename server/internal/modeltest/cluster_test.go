@@ -12,7 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
-// cluster is the three nodes of a run. Who wins an election depends on timing, so steps name nodes by their roles.
+// cluster is the three nodes of a run. The winner of an election depends on timing, so steps name nodes by their roles.
 type cluster struct {
 	*brokertest.Cluster
 	t      testing.TB       // its Fatal ends the run, not the test
