@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"net"
 	"net/http"
 	"strconv"
@@ -39,7 +40,17 @@ func (r *request) heldBackBy(c *monitor.Connection) string { return c.HeldBackBy
 
 func connectionDetails(c *monitor.Connection) object {
 	host, port := peerOf(c)
-	return object{"name": c.Name, "peer_host": host, "peer_port": port}
+	o := object{"name": c.Name, "peer_host": host, "peer_port": port}
+	addClientName(o, c)
+	return o
+}
+
+// addClientName adds the name that the client gave its connection, or its MQTT client id.
+func addClientName(o object, c *monitor.Connection) {
+	name, _ := c.Properties["connection_name"].(string)
+	if name = cmp.Or(name, c.ClientID); name != "" {
+		o["user_provided_name"] = strings.ToValidUTF8(name, "�")
+	}
 }
 
 // encrypted makes a column that only connections over TLS have, certified one that needs a certificate of the client.
@@ -258,10 +269,12 @@ var consumerColumns = columns[monitor.Consumer]{
 	"queue":        func(_ *request, c *monitor.Consumer) any { return object{"name": c.Queue, "vhost": c.Of.Of.VHost} },
 	"channel_details": func(r *request, c *monitor.Consumer) any {
 		host, port := peerOf(c.Of.Of)
-		return object{
+		o := object{
 			"name": c.Of.Name(), "number": c.Of.Number, "connection_name": c.Of.Of.Name, "node": r.nodeName(),
 			"peer_host": host, "peer_port": port, "user": c.Of.Of.User,
 		}
+		addClientName(o, c.Of.Of)
+		return o
 	},
 	"ack_required":   func(_ *request, c *monitor.Consumer) any { return !c.NoAck },
 	"exclusive":      func(_ *request, c *monitor.Consumer) any { return c.Exclusive },
