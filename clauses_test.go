@@ -3,12 +3,13 @@ package millrace_test
 import (
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 )
 
-// What docs/compatibility.md calls held, a test names: otherwise nobody would notice that it no longer is.
-func TestEveryClauseThatIsHeldIsTested(t *testing.T) {
-	const page = "docs/compatibility.md"
+// A test must cite every supported clause of docs/conformance.md. Otherwise nobody would notice a regression.
+func TestEverySupportedClauseIsTested(t *testing.T) {
+	const page = "docs/conformance.md"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
@@ -16,19 +17,19 @@ func TestEveryClauseThatIsHeldIsTested(t *testing.T) {
 	cited := map[string]bool{}
 	clause := regexp.MustCompile(`\b[A-Z]+-[0-9]{2}\b`)
 	for _, f := range goFiles(t) {
-		if f.test && f.path != "internal/e2e/compat_differences_test.go" { // which tells what is not held
+		if f.test && f.path != "internal/e2e/compat_differences_test.go" { // which lists differences and tests no clause
 			for _, id := range clause.FindAllString(string(f.text), -1) {
 				cited[id] = true
 			}
 		}
 	}
-	held := regexp.MustCompile(`(?m)^\| ([A-Z]+-[0-9]{2}) \|.*\| yes[^|]*\|$`).FindAllStringSubmatch(string(text), -1)
-	if len(held) == 0 {
-		t.Fatalf("%s holds nothing: this test looks for the wrong thing", page)
+	rows := regexp.MustCompile(`(?m)^\| ([A-Z]+-[0-9]{2}) \| ([^|]*) \|$`).FindAllStringSubmatch(string(text), -1)
+	if len(rows) == 0 {
+		t.Fatalf("%s has no clauses: this test looks for the wrong thing", page)
 	}
-	for _, row := range held {
-		if !cited[row[1]] {
-			t.Errorf("%s says that %s is held, and no test names it", page, row[1])
+	for _, row := range rows {
+		if !cited[row[1]] && !strings.HasPrefix(row[2], "Not supported") {
+			t.Errorf("%s says that %s is supported, but no test cites it", page, row[1])
 		}
 	}
 }

@@ -204,9 +204,9 @@ func TestNothingNamesAFolderBesideTheRepository(t *testing.T) {
 	}
 }
 
-// The code names the clause that a line obeys; docs/compatibility.md is where a clause is explained.
+// The code names the clause that a line obeys; docs/conformance.md is where a clause is explained.
 func TestEveryClauseCitedIsExplained(t *testing.T) {
-	const page = "docs/compatibility.md"
+	const page = "docs/conformance.md"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
