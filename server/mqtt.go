@@ -70,8 +70,10 @@ func (c *Config) mqtt() mqtt.Config {
 		m.Anonymous = access.Credentials{Name: cmp.Or(c.MQTT.AnonymousUser, "guest"), Password: cmp.Or(c.MQTT.AnonymousPassword, "guest")}
 	}
 	switch expiry := c.MQTT.MaxSessionExpiry / time.Second; {
-	case expiry < 0 || expiry >= mqtt.NeverExpires:
+	case c.MQTT.MaxSessionExpiry < 0 || expiry >= mqtt.NeverExpires:
 		m.MaxSessionExpiry = mqtt.NeverExpires
+	case c.MQTT.MaxSessionExpiry > 0 && expiry == 0: // zero would select the default
+		m.MaxSessionExpiry = 1
 	default:
 		m.MaxSessionExpiry = uint32(expiry)
 	}

@@ -328,7 +328,7 @@ func (c *conn) finish(why error) {
 	code, told := c.explain(why)
 	var last func(dst []byte) []byte
 	if told && !refused && c.Client != nil && c.version == mqtt.V5 {
-		d := mqtt.Disconnect{Code: code, Properties: mqtt.Properties(nil).AppendText(mqtt.ReasonString, []byte(why.Error()))}
+		d := mqtt.Disconnect{Code: code, Properties: c.reasonString(why.Error(), 0)}
 		last = func(dst []byte) []byte { return mqtt.AppendDisconnect(dst, c.version, &d) }
 	}
 	if c.out.addLast(c, last); c.Client != nil {

@@ -21,6 +21,9 @@ import (
 // maxClientID is the length of the longest client identifier that fits in queue names and client state keys.
 const maxClientID = 233
 
+// maxAnnouncedPacket is the largest Maximum Packet Size that all clients accept. Paho for Python rejects a CONNACK with more.
+const maxAnnouncedPacket = 1<<28 - 1
+
 // first handles the first packet, which must be a CONNECT; n is 0 if the packet is incomplete.
 func (c *conn) first(data []byte) (n int, err error) {
 	c.version = mqtt.V311 // until it is known
@@ -74,7 +77,7 @@ func (c *conn) refuse(code mqtt.ReasonCode, text string) error {
 	}
 	answer := mqtt.Connack{Code: code}
 	if c.version == mqtt.V5 && code != mqtt.UnsupportedVersion { // a client of an unknown version may misread properties
-		answer.Properties = answer.Properties.AppendText(mqtt.ReasonString, []byte(text))
+		answer.Properties = c.reasonString(text, 0)
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendConnack(dst, c.version, &answer) })
 	return errRefused
@@ -84,6 +87,9 @@ func (c *conn) refuse(code mqtt.ReasonCode, text string) error {
 // all checks have passed.
 func (c *conn) connect(p *mqtt.Connect) error {
 	c.bridge = p.Bridge
+	if size, ok := p.Properties.Number(mqtt.MaximumPacketSize); ok {
+		c.maxPacketSize = min(size, mqtt.MaxPacket)
+	}
 	if _, ok := p.Properties.Text(mqtt.AuthenticationMethod); ok {
 		return c.refuse(mqtt.BadAuthenticationMethod, "enhanced authentication is not offered")
 	}
@@ -100,7 +106,7 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	if !c.clientIDAllowed(id) {
 		return c.refuse(mqtt.ClientIDNotValid, "the client identifier is not that of the certificate")
 	}
-	if p.Will != nil && (!message.ValidTopic(p.Will.Topic) || len(p.Will.Topic) > maxTopic || c.reserved(p.Will.Topic)) {
+	if p.Will != nil && (!message.ValidTopic(p.Will.Topic) || len(p.Will.Topic) > maxTopic || reserved(p.Will.Topic)) {
 		if c.version != mqtt.V5 {
 			c.Logger().Warn("the will has no legal topic", "topic", string(p.Will.Topic))
 			return frontend.ErrEnd
@@ -108,7 +114,7 @@ func (c *conn) connect(p *mqtt.Connect) error {
 		return c.refuse(mqtt.TopicNameInvalid, "the will has no legal topic")
 	}
 	facts := c.Facts()
-	facts.ClientID = id
+	facts.ClientID, facts.Heartbeat = id, time.Duration(c.grantedKeepAlive(p))*time.Second
 	with, vhost, err := c.credentials(p)
 	with.Protocol = "mqtt"
 	login, err := c.Login(with, err)
@@ -230,7 +236,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 	} else {
 		c.out.mu.quota = cfg.Prefetch
 	}
-	c.keepAlive = time.Duration(p.KeepAlive) * time.Second * 3 / 2
+	c.keepAlive = c.Facts().Heartbeat * 3 / 2
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendConnack(dst, c.version, &answer) })
 	c.lastInput = c.server.broker.Now() // the login may have taken a while
 	c.SetReadDeadline(c.nextCheck())
@@ -248,6 +254,14 @@ func (c *conn) expiry(p *mqtt.Connect) (asked, granted uint32) {
 	return asked, min(asked, c.server.cfg.MaxSessionExpiry)
 }
 
+// grantedKeepAlive returns the keep-alive in seconds. Only MQTT 5.0 lets the server lower it.
+func (c *conn) grantedKeepAlive(p *mqtt.Connect) uint16 {
+	if most := uint16(c.server.cfg.MaxKeepAlive / time.Second); c.version == mqtt.V5 && most > 0 && (p.KeepAlive == 0 || p.KeepAlive > most) {
+		return most
+	}
+	return p.KeepAlive
+}
+
 // negotiate reads the limits of an MQTT 5.0 client and adds the server's limits to the CONNACK.
 func (c *conn) negotiate(p *mqtt.Connect, answer *mqtt.Connack, id string, made bool, asked uint32) {
 	cfg := &c.server.cfg
@@ -256,15 +270,9 @@ func (c *conn) negotiate(p *mqtt.Connect, answer *mqtt.Connack, id string, made 
 		switch one.ID {
 		case mqtt.ReceiveMaximum:
 			quota = min(quota, int(one.Number))
-		case mqtt.MaximumPacketSize:
-			c.maxPacketSize = min(one.Number, mqtt.MaxPacket)
 		case mqtt.TopicAliasMaximum:
 			if most := min(int(one.Number), cfg.TopicAliases); most > 0 {
 				c.named = &topicAliases{most: most}
-			}
-		case mqtt.RequestResponseInfo:
-			if one.Number == 1 && cfg.ResponsePrefix != "" {
-				answer.Properties = answer.Properties.AppendText(mqtt.ResponseInfo, []byte(cfg.ResponsePrefix+id+"/"))
 			}
 		case mqtt.RequestProblemInfo:
 			c.wantsReasons = one.Number == 1
@@ -275,15 +283,21 @@ func (c *conn) negotiate(p *mqtt.Connect, answer *mqtt.Connack, id string, made 
 	if c.session.expiry != asked {
 		*a = a.AppendNumber(mqtt.SessionExpiry, c.session.expiry)
 	}
-	*a = a.AppendNumber(mqtt.ReceiveMaximum, uint32(cfg.ReceiveMaximum)).AppendNumber(mqtt.MaximumPacketSize, uint32(cfg.MaxPacket))
+	*a = a.AppendNumber(mqtt.ReceiveMaximum, uint32(cfg.ReceiveMaximum)).AppendNumber(mqtt.MaximumPacketSize, uint32(min(cfg.MaxPacket, maxAnnouncedPacket)))
 	if cfg.TopicAliases > 0 {
 		*a = a.AppendNumber(mqtt.TopicAliasMaximum, uint32(cfg.TopicAliases))
 	}
-	if most := uint16(cfg.MaxKeepAlive / time.Second); most > 0 && (p.KeepAlive == 0 || p.KeepAlive > most) {
-		*a, p.KeepAlive = a.AppendNumber(mqtt.ServerKeepAlive, uint32(most)), most
+	if granted := c.grantedKeepAlive(p); granted != p.KeepAlive {
+		*a = a.AppendNumber(mqtt.ServerKeepAlive, uint32(granted))
 	}
 	if made {
 		*a = a.AppendText(mqtt.AssignedClientID, []byte(id))
+	}
+	if wanted, _ := p.Properties.Number(mqtt.RequestResponseInfo); wanted == 1 && cfg.ResponsePrefix != "" {
+		// A client identifier may contain wildcards, or be too long for a topic.
+		if prefix := []byte(cfg.ResponsePrefix + id + "/"); len(prefix) < maxTopic && message.ValidTopic(prefix) && c.hasRoom(len(*a)+len(prefix)) {
+			*a = a.AppendText(mqtt.ResponseInfo, prefix)
+		}
 	}
 }
 

@@ -79,10 +79,16 @@ func parseShared(name string) (s shared, is, valid bool) {
 // maxGroup limits the combined length of group and filter, so that they fit in a queue name.
 const maxGroup = 242
 
-// reserved reports whether only the broker may publish to a topic. Bridges may publish their connection state, also as
-// a will, because they do not connect otherwise.
-func (c *conn) reserved(topic []byte) bool {
-	if c.bridge && matches("$SYS/broker/connection/+/state", topic) {
+// isBridgeState reports whether a topic is where a Mosquitto bridge publishes its connection state: $SYS/broker/connection/ID/state. The
+// client identifier may contain slashes. Any client may be a bridge, because only some versions and settings say so in CONNECT.
+func isBridgeState(topic []byte) bool {
+	rest, ok := bytes.CutPrefix(topic, []byte("$SYS/broker/connection/"))
+	return ok && bytes.HasSuffix(rest, []byte("/state"))
+}
+
+// reserved reports whether only the broker may publish to a topic.
+func reserved(topic []byte) bool {
+	if len(topic) == 0 || topic[0] != '$' || isBridgeState(topic) {
 		return false
 	}
 	return bytes.HasPrefix(topic, []byte("$SYS/")) || bytes.HasPrefix(topic, []byte(sharedPrefix)) || bytes.HasPrefix(topic, []byte("$queue/"))

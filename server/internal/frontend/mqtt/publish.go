@@ -169,7 +169,7 @@ func (c *conn) checkTopic(m *mqtt.Publish) *mqtt.Error {
 		return mqtt.Errorf(mqtt.TopicNameInvalid, "topic %.64q", m.Topic)
 	case len(m.Topic) > maxTopic:
 		return mqtt.Errorf(mqtt.TopicNameInvalid, "topic of %d bytes; the longest has %d", len(m.Topic), maxTopic)
-	case c.reserved(m.Topic):
+	case reserved(m.Topic):
 		return mqtt.Errorf(mqtt.NotAuthorized, "only the broker publishes to topic %.64q", m.Topic)
 	}
 	return nil
@@ -245,6 +245,9 @@ func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
 	hasCode, rule := c.version == mqtt.V5 && m.QoS > 0, codeOrClose
 	if fault.Code == mqtt.NotAuthorized {
 		rule = c.server.cfg.Unauthorized
+		if isBridgeState(m.Topic) { // a bridge publishes it after every CONNECT, so it could never stay connected
+			rule = neverClose
+		}
 	}
 	if !hasCode && rule == neverClose {
 		if c.drop(fault.Text, m.Topic); m.QoS > 0 {
@@ -267,7 +270,7 @@ func (c *conn) refusePublish(m *mqtt.Publish, fault *mqtt.Error) error {
 // reason adds a reason string to an ack if the client asked for problem information.
 func (c *conn) reason(a mqtt.Ack, text string) mqtt.Ack {
 	if c.wantsReasons && c.version == mqtt.V5 {
-		a.Properties = mqtt.Properties(nil).AppendText(mqtt.ReasonString, []byte(text))
+		a.Properties = c.reasonString(text, 0)
 	}
 	return a
 }

@@ -73,7 +73,7 @@ func (c *conn) subscribe(p mqtt.Packet) error {
 		return err
 	}
 	if c.version == mqtt.V5 && c.wantsReasons && len(reasons) > 0 {
-		answer.Properties = answer.Properties.AppendText(mqtt.ReasonString, []byte(strings.Join(slices.Compact(reasons), "; ")))
+		answer.Properties = c.reasonString(strings.Join(slices.Compact(reasons), "; "), len(answer.Codes))
 	}
 	c.out.add(c, func(dst []byte) []byte { return mqtt.AppendSuback(dst, c.version, mqtt.SUBACK, &answer) })
 	c.listenToSys(fresh)
