@@ -22,8 +22,11 @@ func Further(h *amqp.Header, flags segment.Flags, key []byte) (keys [][]byte) {
 		}
 		return nil
 	}
+	if topic := HeaderTopic(h, key); topic != nil {
+		keys = append(keys, []byte(OfFilter(string(topic))))
+	}
 	if flags&segment.FlagMoved != 0 { // those queues got their copies when it was first published
-		return nil
+		return keys
 	}
 	for _, name := range [...]string{"CC", "BCC"} { // CC-01
 		value, _, _ := table.Lookup(name)

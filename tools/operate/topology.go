@@ -115,7 +115,7 @@ func connectionCommands() []*cobra.Command {
 	})
 	return []*cobra.Command{
 		lister("ls", "list connections", "connections", text("NAME", "name"), text("VHOST", "vhost"), text("USER", "user"), connectionState,
-			number("CHANNELS", "channels"), rate("B/S IN", "recv_oct_details.rate"), rate("B/S OUT", "send_oct_details.rate"),
+			mqttClientID, protocolColumn, keepAliveColumn, number("CHANNELS", "channels"), rate("B/S IN", "recv_oct_details.rate"), rate("B/S OUT", "send_oct_details.rate"),
 			wide(text("CLIENT", "user_provided_name")), wide(text("PRODUCT", "client_properties.product"))),
 		closing,
 	}

@@ -2,6 +2,7 @@ package selection
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,6 +28,12 @@ func newKeyMatcher(patterns []string) (*keyMatcher, error) {
 	}
 	if err := m.router.AddQueue(name, 1); err != nil {
 		return nil, err
+	}
+	patterns = slices.Clip(patterns)
+	for _, pattern := range patterns {
+		if routingkey.IsFilter(pattern) { // an MQTT topic filter, such as plant/+/temperature
+			patterns = append(patterns, routingkey.OfFilter(pattern))
+		}
 	}
 	for _, pattern := range patterns {
 		if _, err := m.router.Bind(router.Binding{Source: name, Destination: name, Key: pattern}); err != nil {

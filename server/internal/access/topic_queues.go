@@ -21,11 +21,18 @@ func (c *Control) SetTopicQueues(t TopicQueues) { c.topicQueues = t }
 // TopicExchange returns the exchange that was given to SetTopicQueues.
 func (c *Control) TopicExchange() string { return c.topicQueues.Exchange }
 
+// IsTopicQueue reports whether a queue is one of the [TopicQueues].
+func (c *Control) IsTopicQueue(name string) bool {
+	return slices.ContainsFunc(c.topicQueues.Prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
+
+// NoClientID is a client identifier that no topic can contain. With it, topic permissions apply to a subject as to an MQTT client.
+const NoClientID = "\x00"
+
 // checkTopicQueue refuses an operation on one of the [TopicQueues] that would bypass the subject's topic permissions.
 func (c *Cache) checkTopicQueue(o Operation, r Resource) error {
 	t := &c.control.topicQueues
-	hasPrefix := func(prefix string) bool { return strings.HasPrefix(r.Name, prefix) }
-	if c.all || c.who.ClientID != "" || r.Kind != KindQueue || !slices.ContainsFunc(t.Prefixes, hasPrefix) {
+	if c.all || c.who.ClientID != "" || r.Kind != KindQueue || !c.control.IsTopicQueue(r.Name) {
 		return nil
 	}
 	allowed := c.allowsAllTopics(Read, t.Exchange)

@@ -266,11 +266,7 @@ func bind(r *request) (any, error) {
 	if err != nil || b.fault != nil {
 		return nil, firstOf(b.fault, err)
 	}
-	if ends.DestinationKind == router.ToExchange {
-		err = c.BindExchange(ends.Source, ends.Destination, ends.Key, ends.Arguments)
-	} else {
-		err = c.BindQueue(ends.Source, ends.Destination, ends.Key, ends.Arguments)
-	}
+	err = r.addBinding(c, ends)
 	at := url.PathEscape(r.names["destination"]) + "/" + url.PathEscape(propertiesKey(&ends))
 	return done{created: true, at: at}, err
 }
@@ -309,8 +305,5 @@ func unbind(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if b.DestinationKind == router.ToExchange {
-		return done{}, c.UnbindExchange(b.Source, b.Destination, b.Key, b.Arguments)
-	}
-	return done{}, c.UnbindQueue(b.Source, b.Destination, b.Key, b.Arguments)
+	return done{}, r.removeBinding(c, b.Binding)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -45,6 +46,10 @@ func explainRoute(r *request) (any, error) {
 	inquiry := state.Inquiry{Header: &header}
 	inquiry.Init()
 	inquiry.Message.Exchange, inquiry.Message.Key, inquiry.Message.Delayed = []byte(x.Name), []byte(key), inquiry.Delayed
+	inquiry.Message.ExtraKeys = r.topicKeys(x.Name, key)
+	if topic := (&message.Message{Keys: amqp.MakeKeys(x.Name, key), Header: header}).HeaderTopic(); topic != nil && r.isMQTTExchange(x.Name) {
+		inquiry.Message.ExtraKeys = [][]byte{[]byte(message.BindingKey(string(topic)))}
+	}
 	var found router.Explanation[*queue.Queue]
 	err = inquiry.Ask(host, func() (err error) {
 		found, err = host.Topology.Router.Explain(&inquiry.Message)

@@ -82,7 +82,7 @@ func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties,
 	if err != nil {
 		return false, err
 	}
-	m := message.Message{Keys: amqp.MakeKeys(exchange, key), Header: header, Body: [][]byte{body}, Time: api.Broker.Now()}
+	m := message.Message{Keys: amqp.MakeKeys(exchange, key), Header: header, Body: [][]byte{body}, Time: api.Broker.Now(), KeyMayBeTopic: true}
 	if routed, err = c.session.Publish(&m); err != nil {
 		return false, err
 	}

@@ -1,12 +1,11 @@
 package admin
 
 import (
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// ofMQTT gathers what the virtual hosts have that the request may see.
+// ofMQTT collects a list from each virtual host that the user may see.
 func ofMQTT[T any](r *request, in func(*mqtt.Server, *state.Host) []T) (all []T) {
 	for _, h := range r.api.Broker.Hosts() {
 		if r.api.MQTT != nil && r.seesVHost(h.Name) {
@@ -54,24 +53,4 @@ func listMQTTSubscriptions(r *request) (any, error) {
 		all = append(all, s.Subscriptions...)
 	}
 	return listing[mqtt.SubscriptionView]{all, mqttSubscriptionColumns, func(s *mqtt.SubscriptionView) string { return s.ClientID + " " + s.Filter }}, nil
-}
-
-var mqttRetainedColumns = columns[mqtt.RetainedView]{
-	"vhost":  func(_ *request, m *mqtt.RetainedView) any { return m.VHost },
-	"topic":  func(_ *request, m *mqtt.RetainedView) any { return m.Topic },
-	"record": func(_ *request, m *mqtt.RetainedView) any { return int64(m.Record) },
-	"bytes": func(r *request, m *mqtt.RetainedView) any {
-		view, size := r.api.Broker.NewView(), 0
-		defer view.Release()
-		_ = view.Read(m.Record, func(record segment.Record) error { // it may have been replaced meanwhile
-			p, err := record.Publish()
-			size = len(p.Body)
-			return err
-		})
-		return size
-	},
-}
-
-func listMQTTRetained(r *request) (any, error) {
-	return listing[mqtt.RetainedView]{ofMQTT(r, (*mqtt.Server).RetainedIn), mqttRetainedColumns, func(m *mqtt.RetainedView) string { return m.Topic }}, nil
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -10,7 +11,7 @@ func deleteMQTTSessions(r *request) (any, error) {
 }
 
 func deleteMQTTRetained(r *request) (any, error) {
-	r.user.ClientID = "\x00" // topic permissions apply as to an MQTT client, and no topic has this identifier
+	r.user.ClientID = access.NoClientID
 	return deleteFromMQTT(r, "filter", "retained messages", (*mqtt.Server).DeleteRetained)
 }
 
@@ -22,7 +23,7 @@ func deleteFromMQTT(r *request, parameter, what string, remove func(*mqtt.Server
 	}
 	query := r.URL.Query()
 	if query.Has(parameter) == query.Has("prefix") {
-		return nil, badRequest("give either " + parameter + " or prefix")
+		return nil, badRequest("specify either " + parameter + " or prefix")
 	}
 	d := mqtt.Deletion{
 		Name: query.Get(parameter) + query.Get("prefix"), Prefix: query.Has("prefix"), Permits: r.permits(h.Name), DryRun: isTrue(query, "dry_run"),

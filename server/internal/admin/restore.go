@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -47,9 +48,12 @@ func rescue(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	matcher := func(field string) func([]byte) bool {
+	matcher := func(field string) func([]byte, bool) bool {
 		given, wanted := b.has(field), b.text(field)
-		return func(name []byte) bool { return !given || string(name) == wanted }
+		asTopic := strings.ReplaceAll(wanted, "/", ".")
+		return func(name []byte, mayBeTopic bool) bool {
+			return !given || string(name) == wanted || mayBeTopic && string(name) == asTopic
+		}
 	}
 	ofExchange, ofKey, dryRun := matcher("exchange"), matcher("routing_key"), b.flag("dry_run", false)
 	rescue := c.Rescue
@@ -59,7 +63,9 @@ func rescue(r *request) (any, error) {
 	if b.fault != nil {
 		return nil, b.fault
 	}
-	found, err := rescue(func(exchange, key []byte) bool { return ofExchange(exchange) && ofKey(key) }, dryRun)
+	found, err := rescue(func(exchange, key []byte) bool {
+		return ofExchange(exchange, false) && ofKey(key, r.isMQTTExchange(string(exchange)))
+	}, dryRun)
 	if err != nil {
 		return nil, err
 	}

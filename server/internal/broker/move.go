@@ -39,6 +39,12 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 	if err != nil {
 		return nil, err
 	}
+	if c.mayNameTopic(p) {
+		useTopicHeader(p)
+		if route, err = c.addTopicRoute(p, route); err != nil {
+			return nil, err
+		}
+	}
 	if to.Queue != "" && route.Reached() {
 		p.Keys = amqp.MakeKeys("", to.Key)
 	}

@@ -39,7 +39,9 @@ func (c *Connection) mayWrite(p *message.Message) error {
 	}
 	name := router.CleanName(string(exchange))
 	if len(name) < len(exchange) {
-		p.Keys = amqp.MakeKeys(name, string(key))
+		if p.Keys = amqp.MakeKeys(name, string(key)); c.mayNameTopic(p) {
+			useTopicHeader(p)
+		}
 	}
 	return c.MayUse(access.Write, access.Exchange(name))
 }

@@ -30,6 +30,10 @@ const maxBatchBytes = 1 << 20
 func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	c := s.connection
 	copies, copiesErr := c.carbonCopies(p)
+	toMQTT := c.mayNameTopic(p)
+	if toMQTT {
+		useTopicHeader(p)
+	}
 	generation := c.Permits.Generation()
 	permitted := len(copies)+len(p.ExtraKeys) == 0 && c.routes.permits(p.Keys, generation)
 	if !permitted {
@@ -52,6 +56,9 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	}
 	if err == nil {
 		err = c.checkUser(p)
+	}
+	if err == nil && toMQTT {
+		route, err = c.addTopicRoute(p, route)
 	}
 	if err != nil {
 		return false, err

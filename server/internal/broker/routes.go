@@ -82,22 +82,11 @@ func (c *Connection) route(p *message.Message, copies [][]byte) (*state.Route, e
 	if len(copies) == 0 && r.last != nil && generation == r.generation && string(r.lastKeys) == string(p.Keys) {
 		return r.last, nil
 	}
+	decision, cached, err := c.decide(p, p.Keys.RoutingKey(), copies)
+	if err != nil {
+		return nil, err
+	}
 	i := &r.inquiry
-	i.Message.Exchange, i.Message.Key = p.Keys.Split()
-	i.Message.ExtraKeys = copies
-	i.Header, i.Delay = &p.Header, 0
-	if r.cache == nil {
-		r.unpark()
-	}
-	decision, cached := r.cache.Lookup(&i.Message)
-	if !cached {
-		if err := i.Ask(c.host, func() (err error) {
-			decision, err = r.cache.Route(&i.Message)
-			return err
-		}); err != nil {
-			return nil, c.routeError(err)
-		}
-	}
 	if decision.Internal { // EXCH-09
 		return nil, refusal.Errorf(refusal.Forbidden,
 			"cannot publish to internal exchange '%s' in vhost '%s'", i.Message.Exchange, c.vhost.Name)
@@ -119,6 +108,27 @@ func (c *Connection) route(p *message.Message, copies [][]byte) (*state.Route, e
 		r.lastKeys = append(r.lastKeys[:0], p.Keys...)
 	}
 	return found.ForMessage(c.host, &p.Header), nil
+}
+
+// decide asks the route cache, and the router if necessary, where a message goes with the given keys. Errors are *refusal.Error.
+func (c *Connection) decide(p *message.Message, key []byte, copies [][]byte) (decision router.Decision[*queue.Queue], cached bool, err error) {
+	r := &c.routes
+	i := &r.inquiry
+	i.Message.Exchange, i.Message.Key, i.Message.ExtraKeys = p.Keys.Exchange(), key, copies
+	i.Header, i.Delay = &p.Header, 0
+	if r.cache == nil {
+		r.unpark()
+	}
+	if decision, cached = r.cache.Lookup(&i.Message); cached {
+		return decision, true, nil
+	}
+	if err := i.Ask(c.host, func() (err error) {
+		decision, err = r.cache.Route(&i.Message)
+		return err
+	}); err != nil {
+		return decision, false, c.routeError(err)
+	}
+	return decision, false, nil
 }
 
 func (c *Connection) routeError(err error) error {

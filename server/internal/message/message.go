@@ -30,6 +30,10 @@ type Message struct {
 	Expiration int64         // its own time to live in ms; negative for none
 	Delay      int64         // how long an exchange holds it, in ms
 	Flags      segment.Flags // for the log
+
+	// KeyMayBeTopic says that a person typed the routing key. On the MQTT exchange, a key with slashes then reaches all queues that the
+	// MQTT topic would reach, not only those of MQTT subscribers.
+	KeyMayBeTopic bool
 }
 
 // Size is that of the body, in bytes.

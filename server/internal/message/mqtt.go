@@ -27,6 +27,9 @@ type MQTT struct {
 	Topic  []byte
 	// Exact says that the routing key does not tell the topic.
 	Exact bool
+	// Verbatim is the routing key of a message from AMQP, if that has dots and slashes. Subscribers whose filter matches it get it as the
+	// topic, and others get Topic.
+	Verbatim []byte
 	// Origin tells whose message it is to those who do not want their own back; 0 is nobody's.
 	Origin uint64
 	// Properties are those of MQTT 5.0, without topic aliases and subscription identifiers.
@@ -59,6 +62,31 @@ func RoutingKey(dst []byte, topic []byte) []byte {
 // BindingKey returns the key by which the exchange finds the messages of a topic filter. It differs from what RoutingKey makes of
 // a topic where a level has dots or is an asterisk: such topics are routed by this key too.
 func BindingKey(filter string) string { return routingkey.OfFilter(filter) }
+
+// FilterArgument is the binding argument that holds the topic filter for which a binding was made.
+const FilterArgument = "x-mqtt-filter"
+
+// IsFilter reports whether a binding key is an MQTT topic filter written with slashes.
+func IsFilter(key string) bool { return routingkey.IsFilter(key) && mqtt.ValidName(key) }
+
+// HeaderTopic returns the exact topic that an AMQP publisher has given in a header, or nil.
+func (m *Message) HeaderTopic() []byte { return routingkey.HeaderTopic(&m.Header, m.Keys.RoutingKey()) }
+
+// replyKey returns the routing key that leads to a response topic. A topic with a dot keeps its slashes.
+func replyKey(topic []byte) []byte {
+	if bytes.IndexByte(topic, '.') >= 0 {
+		return topic
+	}
+	return RoutingKey(nil, topic)
+}
+
+// replyTopic is the reverse of replyKey.
+func replyTopic(key []byte) []byte {
+	if bytes.IndexByte(key, '/') >= 0 {
+		return key
+	}
+	return bytes.ReplaceAll(key, []byte("."), []byte("/"))
+}
 
 // Message makes the message that is published to an exchange. What m has is borrowed by p until it is published.
 func (m *MQTT) Message(p *Message, exchange string, payload []byte, now int64, stateKey string) error {
@@ -128,7 +156,7 @@ func (m *MQTT) headers(to *amqp.Properties) (table amqp.RawTable) {
 				to.ContentType = string(p.Text)
 			}
 		case mqtt.ResponseTopic:
-			add(headerReplyToTopic, RoutingKey(nil, p.Text))
+			add(headerReplyToTopic, replyKey(p.Text))
 		case mqtt.CorrelationData:
 			if len(p.Text) <= 255 && utf8.Valid(p.Text) {
 				to.CorrelationID = string(p.Text)
@@ -154,7 +182,7 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 	if err != nil {
 		return false
 	}
-	m.QoS, m.Retain, m.Exact, m.Origin, m.Properties = 0, false, false, 0, nil
+	m.QoS, m.Retain, m.Exact, m.Origin, m.Properties, m.Verbatim = 0, false, false, 0, nil, nil
 	if header.DeliveryMode == amqp.Persistent {
 		m.QoS = 1
 	}
@@ -165,6 +193,12 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 	}
 	if !m.readTopic(p) || !ValidTopic(m.Topic) {
 		return false
+	}
+	key := amqp.Keys(p.Keys).RoutingKey()
+	if topic := routingkey.HeaderTopic(&header, key); topic != nil {
+		m.Topic, m.Exact = topic, true
+	} else if bytes.IndexByte(key, '/') >= 0 && bytes.IndexByte(key, '.') >= 0 {
+		m.Verbatim = key
 	}
 	if properties && header.Flags&^(amqp.PropertyDeliveryMode|amqp.PropertyPriority) != 0 {
 		m.convert(&header, waited)
@@ -250,8 +284,9 @@ func (m *MQTT) convert(h *amqp.Header, waited int64) {
 		name := string(s.Key())
 		switch {
 		case !ok || len(value) > 1<<16-1 || strings.HasPrefix(name, "x-first-death-") || strings.HasPrefix(name, "x-last-death-"):
+		case name == routingkey.TopicHeader && m.Exact:
 		case name == headerReplyToTopic:
-			if topic := bytes.ReplaceAll(value, []byte("."), []byte("/")); !answered && ValidTopic(topic) {
+			if topic := replyTopic(value); !answered && ValidTopic(topic) {
 				p, answered = p.AppendText(mqtt.ResponseTopic, topic), true
 			}
 		case name == headerCorrelationID:

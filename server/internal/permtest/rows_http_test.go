@@ -81,8 +81,10 @@ func routeRows() []row {
 		route("DELETE /api/mqtt-sessions/{vhost}?client_id="+deviceID, use|configure|read|topics, changes),
 		route("GET /api/mqtt-subscriptions", seeHost, names),
 		route("GET /api/mqtt-subscriptions/{vhost}", seeHost, names),
-		route("GET /api/mqtt-retained", seeHost, names),
-		route("GET /api/mqtt-retained/{vhost}", seeHost, names),
+		route("GET /api/mqtt-retained?columns=topic,vhost", seeHost, names),
+		route("GET /api/mqtt-retained/{vhost}?columns=topic,vhost", seeHost, names),
+		route("GET /api/mqtt-retained?columns=payload", use|read|topics, bodies),
+		route("GET /api/mqtt-retained/{vhost}?columns=payload", use|read|topics, bodies),
 		route("DELETE /api/mqtt-retained/{vhost}?filter=%23", use|write|topics, changes),
 
 		route("GET /api/exchanges", seeHost, names),

@@ -122,6 +122,24 @@ func (r *Route) ForMessage(host *Host, h *amqp.Header) *Route {
 	return host.newRoute(r.Queues[:len(r.Queues)-r.remembering], r.delaying, 0)
 }
 
+// With is the route with further queues. Those that it already has are not repeated.
+func (r *Route) With(h *Host, more []*queue.Queue) *Route {
+	if len(more) == 0 {
+		return r
+	}
+	queues := slices.Clone(r.Clients())
+	seen := make(map[*queue.Queue]bool, len(queues)+len(more))
+	for _, q := range queues {
+		seen[q] = true
+	}
+	for _, q := range more {
+		if !seen[q] {
+			queues, seen[q] = append(queues, q), true
+		}
+	}
+	return h.newRoute(append(queues, r.Queues[len(r.Clients()):]...), r.delaying, r.remembering)
+}
+
 // Without is the route without some of its queues. Exchanges' own are not asked about.
 func (r *Route) Without(h *Host, left func(*queue.Queue) bool) *Route {
 	visible := len(r.Clients())

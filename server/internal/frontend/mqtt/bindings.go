@@ -38,7 +38,7 @@ func (s *subscription) groupQueue() string { return groupPrefix + s.group + "/" 
 // The binding arguments that mark a binding as a subscription.
 const (
 	argumentOptions = "x-mqtt-subscription-opts"
-	argumentFilter  = "x-mqtt-filter" // set if the filter cannot be derived from the binding key
+	argumentFilter  = message.FilterArgument // set if the filter cannot be derived from the binding key
 )
 
 // plainArguments holds the arguments of most bindings, by QoS. They are shared because a table takes more memory than a binding.

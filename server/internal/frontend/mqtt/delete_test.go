@@ -136,3 +136,23 @@ func TestDeletionsSurviveACrash(t *testing.T) {
 	s.has("[kept]", "[kept]")
 	s.hasQueues(0)
 }
+
+func TestRetainedMessagesAreListedWithTheirPayload(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	c := client(t, s.address, mqtt.V5, "device")
+	for topic, payload := range map[string]string{"binary": "\xff\x00", "long": strings.Repeat("x", 2000), "text": "20 \u00b0C"} {
+		c.publish(mqtt.Publish{Topic: []byte(topic), Payload: []byte(payload), QoS: 2, Retain: true})
+	}
+	s.restart()
+	for query, want := range map[string]string{
+		"topic=binary":          `[{"bytes":2,"payload":"/wA=","payload_encoding":"base64","qos":2}]`,
+		"topic=long":            `[{"bytes":2000,"payload":"` + strings.Repeat("x", 1024) + `","payload_encoding":"string","qos":2}]`,
+		"topic=text&truncate=4": `[{"bytes":6,"payload":"20 ","payload_encoding":"string","qos":2}]`,
+		"topic=tex":             `[]`,
+	} {
+		if got := s.api("GET", "mqtt-retained?columns=bytes,payload,payload_encoding,qos&"+query, ""); got != want {
+			t.Errorf("%s: got %s, want %s", query, got, want)
+		}
+	}
+}

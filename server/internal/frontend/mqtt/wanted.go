@@ -23,6 +23,9 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 		add(of)
 		return qos, true, true
 	}
+	if m.Verbatim != nil && w.filtersMatch(d.Consumer.Tag, m.Verbatim) {
+		m.Topic, m.Exact = m.Verbatim, true
+	}
 	own, member := false, d.Consumer.Tag != ""
 	if member {
 		// The exchange also routes topics that the filter does not match, such as a.b for a/b.
@@ -42,6 +45,16 @@ func (w *writer) subscribed(d *queue.Delivery, of *subscription) (qos uint8, ret
 		return qos, retain, wanted
 	}
 	return 1, false, member || onlyByBinding(m) // a member that has just unsubscribed must not drop the group's message
+}
+
+// filtersMatch reports whether a topic matches the named shared subscription or, if shared is empty, one of the client's own.
+func (w *writer) filtersMatch(shared string, topic []byte) bool {
+	if shared != "" {
+		group, _, _ := parseShared(shared)
+		return matches(group.filter, topic)
+	}
+	w.matched = w.conn.appendSubscribed(w.matched[:0], "", topic)
+	return len(w.matched) > 0
 }
 
 // onlyByBinding reports whether a message that matches no filter is sent all the same. It may have come through a binding made by an

@@ -1,0 +1,45 @@
+package routingkey
+
+import (
+	"bytes"
+	"strings"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// TopicHeader lets an AMQP publisher give the exact MQTT topic of a message. The routing key alone cannot say which of its dots are slashes.
+const TopicHeader = "x-mqtt-topic"
+
+// HeaderTopic returns the topic in a message's [TopicHeader], or nil. The header counts only if key is that topic with dots for slashes,
+// so a header that was copied to a message with another key has no effect.
+func HeaderTopic(h *amqp.Header, key []byte) []byte {
+	table, ok := h.Headers()
+	if !ok {
+		return nil
+	}
+	value, _, _ := table.Lookup(TopicHeader)
+	topic, _ := value.Longstr()
+	if len(topic) == 0 || len(topic) != len(key) || bytes.ContainsAny(topic, "+#"+levelDot+levelStar) {
+		return nil
+	}
+	for i, c := range topic {
+		if c == '/' {
+			c = '.'
+		}
+		if c != key[i] {
+			return nil
+		}
+	}
+	return topic
+}
+
+// IsFilter reports whether a binding key or a search pattern is an MQTT topic filter written with slashes.
+func IsFilter(key string) bool {
+	levels := strings.Split(key, "/")
+	for i, level := range levels {
+		if strings.ContainsAny(level, "+#") && level != "+" && (level != "#" || i < len(levels)-1) {
+			return false
+		}
+	}
+	return len(levels) > 1
+}
