@@ -86,10 +86,10 @@ func seen(cmd *exec.Cmd) string {
 	return strings.TrimSpace(strings.Join(lines, "\n")) + "\nexit code " + string(rune('0'+code/10)) + string(rune('0'+code%10))
 }
 
-// ctlDifferences lists commands whose result differs from that of RabbitMQ 4, and why. None differs from 3.10.
-var ctlDifferences = map[string]string{
-	"list_exchanges":      "RabbitMQ 4 also has amq.rabbitmq.log",
-	"purge_queue nothing": "the exit code is 69; in RabbitMQ 4 it is 65",
+// ctlDifferences lists the commands whose result differs from RabbitMQ's, by major version, and why.
+var ctlDifferences = map[int]map[string]string{
+	3: {"purge_queue nothing": "the exit code is 65, as in RabbitMQ 4; in 3.10 it is 69"},
+	4: {"list_exchanges": "RabbitMQ 4 also has amq.rabbitmq.log"},
 }
 
 func TestRabbitmqctlIsAsScriptsKnowIt(t *testing.T) {
@@ -115,10 +115,13 @@ func TestRabbitmqctlIsAsScriptsKnowIt(t *testing.T) {
 	if home == "" || testing.Short() {
 		t.Skip("not compared: rabbitmq-server is not installed")
 	}
-	r := brokertest.StartRabbitMQ(t, home)
+	r, differences := brokertest.StartRabbitMQ(t, home), ctlDifferences[4]
+	if isRabbitMQ3(home) {
+		differences = ctlDifferences[3]
+	}
 	for i, line := range lines {
 		want := seen(exec.Command(r.Ctl, strings.Fields(line)...)) // with -q
-		known := ctlDifferences[line] != "" && !isRabbitMQ3(home)
+		known := differences[line] != ""
 		if (ours[i] != want) != known {
 			t.Errorf("rabbitmqctl %s\nMillrace: %s\nRabbitMQ: %s\nknown as a difference: %t", line, ours[i], want, known)
 		}

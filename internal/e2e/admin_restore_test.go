@@ -64,7 +64,7 @@ func TestAfterAnUndonePurgeComesWhatWouldHaveCome(t *testing.T) {
 	brokertest.Eventually(t, "the consumer holds the next thousand", func() bool { return c.Ready(q) == purged })
 	wantDone(t, b, "queue purge q", fmt.Sprint(purged))
 	fillQueue(c.Chan, q, filled, filled+100)
-	wantDone(t, b, "undo --queue q", counted, "Nothing was changed")
+	wantDone(t, b, "undo --queue q", counted, "nothing was changed")
 	c.WantReady(q, 100)
 	wantDone(t, b, "undo --queue q --yes", counted, "Done")
 	wantNumbered(reader, 1000, filled+100)
@@ -81,7 +81,7 @@ func TestUndoneDeletionSurvivesACrashWithBindingsAndArguments(t *testing.T) {
 	c.SendConfirmed(x, "order.high", amqp.Publishing{Body: []byte("high"), DeliveryMode: 2, Priority: 3, Expiration: "600000", Headers: amqp.Table{"a": "b"}})
 	before := c.Fetch(q)
 	wantDone(t, b, "queue delete q")
-	wantDone(t, b, "undo --queue q --yes", "2 messages", "bindings made again: 1")
+	wantDone(t, b, "undo --queue q --yes", "2 messages", "bindings to restore: 1")
 	b.Kill()
 	b = brokertest.Start(t, b.Dir)
 	c = b.Connect(t)
@@ -112,7 +112,7 @@ func TestUndoneRejectionsTakeTheirDeadLettersBack(t *testing.T) {
 	fillQueue(c.Chan, q, 0, 4)
 	c.Must(c.WantBodies(q, "m0", "m1", "m2")[2].Nack(true, false))
 	brokertest.Eventually(t, "dead letters", func() bool { return c.Ready(dead) == 4 })
-	wantDone(t, b, "undo --queue q --yes", "3 messages", "dead letters removed from their queues: 3")
+	wantDone(t, b, "undo --queue q --yes", "3 messages", "dead letters to remove from their queues: 3")
 	if m := c.WantBodies(q, "m0", "m1", "m2", "m3")[0]; !m.Redelivered || m.Headers != nil {
 		t.Errorf("came back as %+v", m)
 	}

@@ -287,7 +287,7 @@ func TestClusterRotatesItsSecretAndRemovesANode(t *testing.T) {
 	wantNodeRefused(t, c, "removed")
 	c.Launch(t)
 	wantNodeRefused(t, c, "removed")
-	untilPrinted(t, a, "cluster status", 1, "No node may fail")
+	untilPrinted(t, a, "cluster status", 1, "No redundancy")
 	storeThrough(t, a, "two nodes")
 
 	c.Empty(t)

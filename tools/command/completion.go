@@ -9,8 +9,8 @@ import (
 )
 
 const completionExample = `
-  source <(millrace completion bash)                                        this shell, bash
-  millrace completion bash > /etc/bash_completion.d/millrace                each new one, bash (needs bash-completion)
+  source <(millrace completion bash)                                        bash, current shell
+  millrace completion bash > /etc/bash_completion.d/millrace                bash, new shells (needs bash-completion)
   millrace completion zsh > "${fpath[1]}/_millrace"                         zsh
   millrace completion fish > ~/.config/fish/completions/millrace.fish       fish`
 
@@ -35,18 +35,18 @@ func completionCommand() *cobra.Command {
 			case "fish":
 				return c.Root().GenFishCompletion(out, true)
 			}
-			return Usagef("no completion script for %q; choose %s", args[0], strings.Join(shells, ", "))
+			return Usagef("unsupported shell %q; choose from %s", args[0], strings.Join(shells, ", "))
 		},
 	}
 }
 
-// Choices lets shells complete a flag with one of a few words, each of which may have a description behind a tab.
+// Choices lets shells complete a flag with one of a few words, each optionally followed by a tab and a description.
 // The flag must exist.
 func Choices(c *cobra.Command, flag string, words ...string) {
 	complete(c, flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// List lets shells complete a flag that takes words with commas between.
+// List lets shells complete a flag that takes a comma-separated list.
 func List(c *cobra.Command, flag string, words ...string) {
 	complete(c, flag, func(_ *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
 		before := begun[:strings.LastIndexByte(begun, ',')+1]
@@ -58,10 +58,10 @@ func List(c *cobra.Command, flag string, words ...string) {
 	})
 }
 
-// DataFlag gives a command --data, the folder of a broker, and returns where its value will be.
+// DataFlag gives a command --data, the folder of a broker, and returns a pointer to its value.
 func DataFlag(c *cobra.Command, about string) *string {
 	data := new(string)
-	c.Flags().StringVar(data, "data", DataFolder(), about+"; also set by the environment variable MILLRACE_DATA")
+	c.Flags().StringVar(data, "data", DataFolder(), about+"; can also be set with MILLRACE_DATA")
 	c.Flags().Lookup("data").DefValue = defaultData
 	Folder(c, "data")
 	return data
@@ -69,7 +69,7 @@ func DataFlag(c *cobra.Command, about string) *string {
 
 const defaultData = "millrace-data"
 
-// DataFolder is where commands look for a broker's data unless they are told otherwise.
+// DataFolder returns the default data folder.
 func DataFolder() string { return cmp.Or(os.Getenv("MILLRACE_DATA"), defaultData) }
 
 // Folder lets shells complete a flag with folders.
@@ -81,11 +81,11 @@ func Folder(c *cobra.Command, flag string) {
 
 func complete(c *cobra.Command, flag string, with cobra.CompletionFunc) {
 	if err := c.RegisterFlagCompletionFunc(flag, with); err != nil {
-		panic(err) // the flag is not there: our own mistake, and every start would show it
+		panic(err) // a programming error: the flag does not exist
 	}
 }
 
-// Values lets shells complete a flag with words that are found when they are asked for.
+// Values lets shells complete a flag with the words that find returns at that moment.
 func Values(c *cobra.Command, flag string, find func() []string) {
 	complete(c, flag, func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		return find(), cobra.ShellCompDirectiveNoFileComp

@@ -13,20 +13,20 @@ import (
 // Exit codes.
 const (
 	ExitOK          = 0
-	ExitFailed      = 1   // what was asked for failed, or faults were found
-	ExitUsage       = 2   // what was asked for is not clear
-	ExitInterrupted = 130 // a signal ended it before it was done
+	ExitFailed      = 1   // the command failed, or found faults
+	ExitUsage       = 2   // invalid command line
+	ExitInterrupted = 130 // interrupted by a signal
 )
 
-// ErrFaults is returned by a command that did what it was asked for, found faults and has told them.
+// ErrFaults is returned by a command that has found faults and already reported them.
 var ErrFaults = errors.New("faults found")
 
-// usageError is a fault of the command line.
+// usageError is a mistake in the command line.
 type usageError struct{ error }
 
 func (e usageError) Unwrap() error { return e.error }
 
-// Usage marks an error as one of the command line; nil stays nil.
+// Usage marks an error as a usage error; nil stays nil.
 func Usage(err error) error {
 	if err == nil {
 		return nil
@@ -34,20 +34,20 @@ func Usage(err error) error {
 	return usageError{err}
 }
 
-// Usagef words an error of the command line.
+// Usagef formats a usage error.
 func Usagef(format string, args ...any) error { return Usage(fmt.Errorf(format, args...)) }
 
-// Line words an error in one line; joined errors stand behind each other.
+// Line formats an error as one line, with semicolons between joined errors.
 func Line(err error) string {
 	text := terminal.Safe(strings.ReplaceAll(err.Error(), "\n", "; "))
 	var path *os.PathError
 	if errors.As(err, &path) && errors.Is(err, os.ErrPermission) {
-		text += " (check the owner and mode of the folder)"
+		text += " (check the folder's owner and permissions)"
 	}
 	return text
 }
 
-// outcome returns the exit code of what a command returned, and the line that tells it; "" is none.
+// outcome returns the exit code for a command's error, and the message to print, if any.
 func outcome(path string, err error) (code int, line string) {
 	var usage usageError
 	switch {

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// help words what a command does: its long text, how it is called, its children, its examples and its flags. On a
+// help formats a command's description, usage line, subcommands, examples and flags. On a
 // terminal the flags are wrapped to its width.
 func help(c *cobra.Command) string {
 	var b strings.Builder
@@ -27,12 +27,12 @@ func help(c *cobra.Command) string {
 		fmt.Fprintf(&b, "\nFlags:\n%s", flags.FlagUsagesWrapped(width))
 	}
 	if c.HasAvailableSubCommands() {
-		fmt.Fprintf(&b, "\nRun '%s COMMAND --help' for details of a command.\n", c.CommandPath())
+		fmt.Fprintf(&b, "\nRun '%s COMMAND --help' for more about a command.\n", c.CommandPath())
 	}
 	return b.String()
 }
 
-// filled is text whose paragraphs have been cut into lines for a wide page, in lines for this width.
+// filled rewraps the paragraphs of text to width.
 func filled(text string, width int) string {
 	if width <= 0 {
 		return text
@@ -55,7 +55,7 @@ func filled(text string, width int) string {
 	return strings.Join(paragraphs, "\n")
 }
 
-// continued is examples in lines for a width: they go on behind a backslash, before a flag or a pipe, as a shell reads them.
+// continued wraps examples to width with backslashes, breaking before a flag or a pipe.
 func continued(examples string, width int) string {
 	if width <= 0 {
 		return examples
@@ -78,7 +78,7 @@ func continued(examples string, width int) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// sentence makes one of a line in a list.
+// sentence capitalizes a short description and adds a full stop.
 func sentence(short string) string {
 	if short == "" {
 		return short
@@ -93,13 +93,13 @@ func usageLine(c *cobra.Command) string {
 		return line
 	}
 	with := c.CommandPath() + " COMMAND [flags]"
-	if c.Annotations[onlyHolds] != "" {
+	if c.Annotations[isGroup] != "" {
 		return with
 	}
 	return line + "\n       " + with
 }
 
-// children lists the commands below one, group by group.
+// children lists the subcommands by group.
 func children(b *strings.Builder, c *cobra.Command, width int) {
 	list := func(title, group string) {
 		for _, child := range c.Commands() {
@@ -119,7 +119,7 @@ func children(b *strings.Builder, c *cobra.Command, width int) {
 	}
 	title := "Commands:"
 	if len(c.Groups()) > 0 {
-		title = "Also:"
+		title = "Other commands:"
 	}
 	list(title, "")
 }

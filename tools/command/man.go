@@ -17,17 +17,17 @@ func manCommand() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use:   "man [COMMAND…]",
-		Short: "print a manual page, or write all of them",
-		Long:  "Print the manual page of a command, or write the pages of all commands to a folder.",
+		Short: "print or install the man pages",
+		Long:  "Print a command's man page, or write all man pages to a folder.",
 		Example: `
-  millrace man log ls | man -l -                     read one
-  millrace man --dir /usr/local/share/man/man1       write all of them, millrace.1, millrace-log-ls.1 and so on`,
+  millrace man log ls | man -l -                     read one page
+  millrace man --dir /usr/local/share/man/man1       install all pages`,
 		Args:              Args("[COMMAND…]"),
 		ValidArgsFunction: commandNames,
 	}
 	c.Flags().StringVar(&dir, "dir", "", "write all pages to this `folder`; it is created if missing")
 	Folder(c, "dir")
-	c.Flags().BoolVarP(&force, "force", "f", false, "overwrite files in the folder that are not manual pages of millrace")
+	c.Flags().BoolVarP(&force, "force", "f", false, "overwrite existing files that are not millrace man pages")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		header := &doc.GenManHeader{Section: "1", Source: c.Root().Name() + " " + c.Root().Version, Manual: "Millrace"}
 		described, err := find(c, args)
@@ -39,20 +39,20 @@ func manCommand() *cobra.Command {
 			return doc.GenMan(described, header, c.OutOrStdout())
 		}
 		if len(args) > 0 {
-			return Usagef("--dir writes all pages; leave out %q", args[0])
+			return Usagef("--dir writes all pages; remove the argument %q", args[0])
 		}
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return err
 		}
 		if other := notOurs(c.Root(), dir); other != "" && !force {
-			return fmt.Errorf("%s exists and is not a manual page of millrace; --force overwrites it", other)
+			return fmt.Errorf("%s already exists and is not a millrace man page; use --force to overwrite it", other)
 		}
 		return doc.GenManTree(c.Root(), header, dir)
 	}
 	return c
 }
 
-// notOurs finds a file that a page would overwrite and that is none, of this or another version.
+// notOurs returns a file that would be overwritten and is not a man page of any millrace version, or "".
 func notOurs(c *cobra.Command, dir string) string {
 	path := filepath.Join(dir, strings.ReplaceAll(c.CommandPath(), " ", "-")+".1")
 	if text, err := os.ReadFile(path); err == nil && len(text) > 0 && !bytes.Contains(text, []byte(`.TH "MILLRACE`)) {
@@ -66,11 +66,11 @@ func notOurs(c *cobra.Command, dir string) string {
 	return ""
 }
 
-// helpCommand is 'millrace help', the same as --help behind the command.
+// helpCommand is 'millrace help', which is equivalent to --help.
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:               "help [COMMAND…]",
-		Short:             "show the help of a command",
+		Short:             "show help for a command",
 		Example:           "  millrace help log ls",
 		Args:              Args("[COMMAND…]"),
 		ValidArgsFunction: commandNames,
@@ -89,7 +89,7 @@ func helpCommand() *cobra.Command {
 func find(c *cobra.Command, words []string) (*cobra.Command, error) {
 	found, rest, err := c.Root().Find(words)
 	if err == nil && len(rest) > 0 {
-		err = Usagef("there is no command %q", rest[0])
+		err = Usagef("unknown command %q", rest[0])
 	}
 	return found, err
 }

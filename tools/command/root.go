@@ -12,29 +12,29 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// name is that of the program.
+// name is the program's name.
 const name = "millrace"
 
-// Groups of the root's commands, for cobra.Command.GroupID; one without stands behind them.
+// Groups of the root's commands, for cobra.Command.GroupID. Commands without a group are listed last.
 const (
 	GroupBroker  = "broker"
 	GroupOperate = "operate"
 	GroupHistory = "history"
 )
 
-// Root returns the command that holds the others. version is what 'millrace --version' prints behind the name.
+// Root returns the root command. 'millrace --version' prints version after the name.
 func Root(version string, children ...*cobra.Command) *cobra.Command {
 	root := &cobra.Command{
 		Use:     name,
 		Short:   "a storage-first message broker",
-		Long:    "Millrace is a storage-first message broker that RabbitMQ's clients connect to unchanged.",
+		Long:    "Millrace is a storage-first message broker. RabbitMQ (AMQP 0-9-1) and MQTT clients work with it unchanged.",
 		Version: version,
-		// What cobra has to say is said by Run and in help.go.
+		// Run and help.go replace cobra's own output.
 		SilenceErrors: true, SilenceUsage: true,
 	}
 	root.AddGroup(
-		&cobra.Group{ID: GroupBroker, Title: "The broker:"},
-		&cobra.Group{ID: GroupOperate, Title: "A running broker:"},
+		&cobra.Group{ID: GroupBroker, Title: "Run a broker:"},
+		&cobra.Group{ID: GroupOperate, Title: "Manage a running broker:"},
 		&cobra.Group{ID: GroupHistory, Title: "History, backup and restore:"},
 	)
 	root.SetHelpCommand(helpCommand())
@@ -48,20 +48,20 @@ func Root(version string, children ...*cobra.Command) *cobra.Command {
 	return root
 }
 
-// Streams are what a command reads and writes.
+// Streams are a command's stdin, stdout and stderr.
 type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
 }
 
-// Run runs the command that the arguments name, tells its error and returns the exit code.
+// Run runs the command that the arguments name, prints its error and returns the exit code.
 func Run(ctx context.Context, root *cobra.Command, streams Streams, args []string) int {
 	root.SetIn(streams.In)
 	root.SetOut(streams.Out)
 	root.SetErr(streams.Err)
-	root.SetArgs(append([]string{}, args...)) // cobra takes nil for those of the process
+	root.SetArgs(append([]string{}, args...)) // cobra would replace nil with os.Args
 	root.InitDefaultHelpCmd()
-	furnish(root)
+	applyDefaults(root)
 	if len(args) == 0 {
 		io.WriteString(streams.Err, help(root))
 		return ExitUsage
@@ -74,17 +74,17 @@ func Run(ctx context.Context, root *cobra.Command, streams Streams, args []strin
 	return code
 }
 
-// grace is how long a command that only looks may go on after an interruption.
+// grace is how long a read-only command may continue after an interrupt.
 const grace = time.Second
 
-// execute runs a command. After an interruption it waits until the command has tidied up; one that only looks has nothing to
-// tidy up, and is left when it does not end: it may be waiting for whoever reads what it prints.
+// execute runs a command. After an interrupt it waits for the command to clean up. A read-only command is abandoned
+// after the grace period, because it may be blocked on its output.
 func execute(ctx context.Context, root *cobra.Command, args []string) (*cobra.Command, error) {
 	type end struct {
 		command *cobra.Command
 		err     error
 	}
-	found, _, _ := root.Find(args) // an error is told by the command's own search
+	found, _, _ := root.Find(args) // ExecuteContextC reports the same error
 	ended := make(chan end, 1)
 	go func() {
 		c, err := root.ExecuteContextC(ctx)
@@ -96,7 +96,7 @@ func execute(ctx context.Context, root *cobra.Command, args []string) (*cobra.Co
 		return e.command, e.err
 	case <-ctx.Done():
 	}
-	if found != nil && found.Annotations[onlyLooks] != "" {
+	if found != nil && found.Annotations[readOnly] != "" {
 		left = time.After(grace)
 	}
 	select {
@@ -107,14 +107,14 @@ func execute(ctx context.Context, root *cobra.Command, args []string) (*cobra.Co
 	}
 }
 
-// onlyLooks is an annotation of commands that change nothing.
-const onlyLooks = "only looks"
+// readOnly annotates commands that change nothing.
+const readOnly = "read-only"
 
-// OnlyLooks says that a command changes nothing, so that an interruption may end it at any time.
-func OnlyLooks(c *cobra.Command) { c.Annotations = map[string]string{onlyLooks: "yes"} }
+// OnlyLooks marks a command as read-only, so that an interrupt may end it at any time.
+func OnlyLooks(c *cobra.Command) { c.Annotations = map[string]string{readOnly: "yes"} }
 
-// furnish gives the command and those below it what all commands of ours have.
-func furnish(c *cobra.Command) {
+// applyDefaults adds --help and argument checks to a command and its subcommands.
+func applyDefaults(c *cobra.Command) {
 	c.Flags().SortFlags = false
 	c.PersistentFlags().SortFlags = false
 	if c.Flags().Lookup("help") == nil {
@@ -122,20 +122,20 @@ func furnish(c *cobra.Command) {
 	}
 	if !c.Runnable() && c.HasSubCommands() {
 		c.Args, c.RunE = cobra.ArbitraryArgs, needsChild
-		c.Annotations = map[string]string{onlyHolds: "yes"}
+		c.Annotations = map[string]string{isGroup: "yes"}
 	}
 	if c.Args == nil {
 		c.Args, c.ValidArgsFunction = Args(), cobra.NoFileCompletions
 	}
 	for _, child := range c.Commands() {
-		furnish(child)
+		applyDefaults(child)
 	}
 }
 
-// onlyHolds is an annotation of commands that do nothing but hold others.
-const onlyHolds = "only holds commands"
+// isGroup annotates commands that only have subcommands.
+const isGroup = "group"
 
-// needsChild is run when a command that only holds others is given none of them.
+// needsChild runs when a group is called without a valid subcommand.
 func needsChild(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return Usagef("choose a command: %s", childNames(c))
@@ -160,8 +160,8 @@ func childNames(c *cobra.Command) string {
 	return strings.Join(names, "")
 }
 
-// Args checks that there are as many arguments beside flags as names. A name in brackets may be missing, one with …
-// at its end may stand for several.
+// Args checks the positional arguments against names. A name in brackets is optional, and one that ends
+// with … can be repeated.
 func Args(names ...string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		most := len(names)

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/spelling"
 )
 
-// Suggestion asks whether one of some names was meant, those that are most like the one that was typed. It is empty if none
-// is.
+// Suggestion returns "; did you mean …?" with the names closest to the typed one. It returns "" if none
+// is close.
 func Suggestion(typed string, names []string) string {
 	const most = 3
 	type near struct {

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,31 +18,31 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// target says which broker is meant. Its flags stand at each command that talks to one.
+// target holds the flags that select a broker.
 type target struct {
 	data    *string
 	url     string
 	isLocal func() bool // --data was given
 }
 
-// targetFlags gives a command the flags of a target.
+// targetFlags adds --data and --url to a command.
 func targetFlags(c *cobra.Command) *target {
 	t := &target{isLocal: func() bool { return c.Flags().Changed("data") }}
-	t.data = command.DataFlag(c, "data `folder` of a broker on this machine")
+	t.data = command.DataFlag(c, "data `folder` of a local broker")
 	c.Flags().StringVar(&t.url, "url", os.Getenv("MILLRACE_URL"),
-		"management API of a broker elsewhere, http://user:password@host:15672; the environment variable MILLRACE_URL keeps the password out of process lists")
+		"URL of a remote broker, as in http://user:password@host:15672; set MILLRACE_URL instead to keep the password out of process lists")
 	c.Flags().Lookup("url").DefValue = ""
 	return t
 }
 
-// api talks to a broker.
+// api is a client of the management API.
 type api struct {
 	base string
 	user *url.Userinfo
 	http http.Client
 }
 
-// open finds the broker: that of --url, else of --data if it is given, else of the context in use.
+// open selects the broker by --url, an explicit --data, the current context or the default data folder, in that order.
 func (t *target) open() (*api, error) {
 	if t.url == "" && !t.isLocal() {
 		all, err := readContexts()
@@ -55,7 +54,7 @@ func (t *target) open() (*api, error) {
 	if t.url == "" {
 		c, err := control.Dial(*t.data)
 		if errors.Is(err, control.ErrNoBroker) {
-			return nil, fmt.Errorf("no broker runs in %s; name its folder with --data, or its address with --url", *t.data)
+			return nil, fmt.Errorf("no broker is running in %s; specify its data folder with --data, or its address with --url", *t.data)
 		}
 		if err != nil {
 			return nil, err
@@ -65,11 +64,11 @@ func (t *target) open() (*api, error) {
 	return apiAt(t.url)
 }
 
-// apiAt is the API at an address.
+// apiAt returns a client for a remote broker.
 func apiAt(address string) (*api, error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return nil, command.Usagef("a broker's URL is http://user:password@host:port, with https if it has TLS")
+		return nil, command.Usagef("invalid broker URL; expected http://user:password@host:port, or https:// for TLS")
 	}
 	a := &api{user: u.User, base: u.Scheme + "://" + u.Host + strings.TrimRight(u.EscapedPath(), "/")}
 	if a.user == nil {
@@ -78,7 +77,7 @@ func apiAt(address string) (*api, error) {
 	return a, nil
 }
 
-// path makes one of names that may hold any character.
+// path escapes names and joins them to an API path.
 func path(names ...string) string {
 	var b strings.Builder
 	b.WriteString("/api")
@@ -88,21 +87,7 @@ func path(names ...string) string {
 	return b.String()
 }
 
-// refused is an answer that says why not.
-type refused struct {
-	status int
-	reason string
-}
-
-func (e *refused) Error() string { return e.reason }
-
-// isMissing reports whether what was asked about is not there.
-func isMissing(err error) bool {
-	answer, ok := errors.AsType[*refused](err)
-	return ok && answer.status == http.StatusNotFound
-}
-
-// do asks for something. in is sent as JSON, or as it is if it is bytes; out gets the answer, as it is if it is a *[]byte.
+// do sends a request. in and out are encoded as JSON, except that a []byte and a *[]byte are passed unchanged.
 func (a *api) do(ctx context.Context, method, path string, in, out any) error {
 	var body io.Reader
 	switch in := in.(type) {
@@ -157,54 +142,24 @@ func (a *api) node(ctx context.Context) (object, error) {
 		return nil, err
 	}
 	if len(all) == 0 {
-		return nil, errors.New("no broker runs there")
+		return nil, errors.New("the broker reports no running node")
 	}
 	return all[0], nil
 }
 
-func refusalOf(response *http.Response, path string, answer []byte) error {
-	var told struct{ Reason any }
-	reason := response.Status
-	if json.Unmarshal(answer, &told) == nil && told.Reason != nil {
-		reason = strings.TrimSpace(fmt.Sprint(told.Reason))
+// find returns the object at a path, or nil if it does not exist.
+func (a *api) find(ctx context.Context, path string) (object, error) {
+	var o object
+	if err := a.do(ctx, http.MethodGet, path, nil, &o); err != nil && !isMissing(err) {
+		return nil, err
 	}
-	if response.StatusCode == http.StatusNotFound && reason == "Not Found" || reason == "vhost_or_user_not_found" {
-		reason = missingAt(path)
-	}
-	reason = strings.TrimSpace(strings.TrimPrefix(reason, "Validation failed"))
-	return &refused{response.StatusCode, erlangPair.ReplaceAllString(reason, "$1")}
+	return o, nil
 }
 
-// erlangPair is a setting with its value, as RabbitMQ's texts have it.
-var erlangPair = regexp.MustCompile(`\{<<"([^"]*)">>,[^}]*\}`)
-
-// nouns are what paths are about.
-var nouns = map[string]string{
-	"queues": "queue", "exchanges": "exchange", "connections": "connection", "users": "user", "vhosts": "virtual host", "policies": "policy",
-	"operator-policies": "operator policy", "permissions": "user",
-}
-
-// missingAt says what is not there. Of a thing in a virtual host it may be the host.
-func missingAt(path string) string {
-	path, _, _ = strings.Cut(path, "?")
-	names := strings.Split(strings.TrimPrefix(path, "/api/"), "/")
-	for i := range names {
-		names[i], _ = url.PathUnescape(names[i]) // path has escaped it
-	}
-	noun := nouns[names[0]]
-	switch {
-	case noun == "" || len(names) < 2:
-		return "there is none of that name"
-	case len(names) == 2 || names[0] == "users" || names[0] == "vhosts" || names[0] == "connections":
-		return fmt.Sprintf("there is no %s %q", noun, names[1])
-	}
-	return fmt.Sprintf("there is no %s %q, or no virtual host %q", noun, names[2], names[1])
-}
-
-// object is what the API tells of one thing.
+// object is a JSON object from the API.
 type object map[string]any
 
-// at returns what stands at a path with dots.
+// at returns the value at a dotted path, or nil.
 func (o object) at(path string) any {
 	name, rest, nested := strings.Cut(path, ".")
 	if !nested {
@@ -217,3 +172,17 @@ func (o object) at(path string) any {
 func (o object) number(path string) float64 { n, _ := o.at(path).(float64); return n }
 func (o object) text(path string) string    { t, _ := o.at(path).(string); return t }
 func (o object) flag(path string) bool      { f, _ := o.at(path).(bool); return f }
+
+// rate formats the rate that belongs to the counter at a path.
+func (o object) rate(path string) string { return rateText(o.number(path + "_details.rate")) }
+
+// objects returns the list of objects at a path.
+func (o object) objects(path string) (all []object) {
+	list, _ := o.at(path).([]any)
+	for _, item := range list {
+		if m, ok := item.(map[string]any); ok {
+			all = append(all, m)
+		}
+	}
+	return all
+}

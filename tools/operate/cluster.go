@@ -15,7 +15,7 @@ import (
 
 // ClusterCommand is 'millrace cluster', with the subcommands that ask a running node. The caller adds those that work on files.
 func ClusterCommand(offline ...*cobra.Command) *cobra.Command {
-	c := noun("cluster", "nodes of a cluster: status, transfer, remove, recover, secret",
+	c := noun("cluster", "manage the nodes of a cluster",
 		append([]*cobra.Command{clusterStatusCommand(), transferCommand(), removeNodeCommand()}, offline...)...)
 	c.GroupID = command.GroupOperate
 	return c
@@ -24,8 +24,8 @@ func ClusterCommand(offline ...*cobra.Command) *cobra.Command {
 func clusterStatusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "show the nodes, their roles and their lag",
-		Long: "Show the nodes, their roles and their lag in records. Any node answers, also without a leader.\n" +
-			"The exit code is 0 if a node may fail without stopping the cluster, and otherwise 1.",
+		Long: "Show the nodes, their roles and their lag in records. Any node can answer, even without a leader.\n" +
+			"The exit code is 0 if the cluster can survive the failure of a node, and 1 otherwise.",
 		Example: "\n  millrace cluster status\n  millrace cluster status --url http://ann:secret@mq-1:15672",
 	}
 	asJSON := jsonFlag(c)
@@ -78,7 +78,7 @@ func memberState(m object) string {
 	case m.flag("disk_full"):
 		return "disk full"
 	case m.flag("receiving"):
-		return "getting a copy"
+		return "receiving copy"
 	case !m.flag("caught_up"):
 		return "behind"
 	}
@@ -87,20 +87,17 @@ func memberState(m object) string {
 
 func printCluster(out io.Writer, status object) error {
 	if status.text("cluster") == "" && status.text("role") == "leader" {
-		_, err := io.WriteString(out, "This broker is a single node, so nothing is replicated. --cluster-peers makes it a node of a cluster.\n")
+		_, err := io.WriteString(out, "This broker is a single node, so nothing is replicated. Use --cluster-peers to form a cluster.\n")
 		return err
 	}
-	var members []object
-	list, _ := status["members"].([]any)
-	for _, item := range list {
-		m, _ := item.(map[string]any)
-		if m != nil && status.number("may_fail") < 0 { // without a leader, nothing is ahead
+	members := status.objects("members")
+	for _, m := range members {
+		if status.number("may_fail") < 0 { // without a leader, no node is behind
 			m["caught_up"] = true
 		}
-		members = append(members, m)
 	}
 	if id := status.text("cluster"); id != "" {
-		fmt.Fprintln(out, terminal.Safe(fmt.Sprintf("Cluster %s in term %.0f, as node %s sees it", id, status.number("term"), status.text("node"))))
+		fmt.Fprintln(out, terminal.Safe(fmt.Sprintf("Cluster %s, term %.0f, as seen by node %s", id, status.number("term"), status.text("node"))))
 	}
 	if err := print(out, false, members, memberTable...); err != nil {
 		return err
@@ -108,10 +105,10 @@ func printCluster(out io.Writer, status object) error {
 	t, notes := terminal.Of(out), ""
 	for _, m := range members {
 		if why := m.text("unreachable"); why != "" {
-			notes += terminal.Safe(fmt.Sprintf("Node %s runs, but %s.", m.text("name"), why)) + "\n"
+			notes += terminal.Safe(fmt.Sprintf("Node %s is running, but %s.", m.text("name"), why)) + "\n"
 		}
 		if differs := text("", "differs").of(m); differs != "" {
-			notes += terminal.Safe(fmt.Sprintf("Node %s has other settings than the leader: %s.", m.text("name"), differs)) + "\n"
+			notes += terminal.Safe(fmt.Sprintf("Node %s differs from the leader in these settings: %s.", m.text("name"), differs)) + "\n"
 		}
 	}
 	if waiting := status.text("waiting"); waiting != "" {
@@ -125,9 +122,9 @@ func printCluster(out io.Writer, status object) error {
 func redundancy(mayFail int, t terminal.Terminal) string {
 	switch {
 	case mayFail < 0:
-		return t.Paint(terminal.Red, "This node knows no leader, so it serves no clients.")
+		return t.Paint(terminal.Red, "This node has no leader, so it cannot serve clients.")
 	case mayFail == 0:
-		return t.Paint(terminal.Red, "No node may fail: only a bare majority is up and has caught up.")
+		return t.Paint(terminal.Red, "No redundancy: one more node failure will stop the cluster.")
 	case mayFail == 1:
 		return "1 node may fail."
 	}
@@ -136,9 +133,9 @@ func redundancy(mayFail int, t terminal.Terminal) string {
 
 func transferCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "transfer [NODE]", Short: "make another node the leader", Args: command.Args("[NODE]"),
-		Long: "Make another node the leader. Without NODE the leader chooses one. All clients are disconnected, and no confirmed message\n" +
-			"or acknowledgement is lost. A leader that is stopped with SIGTERM does this by itself.",
+		Use: "transfer [NODE]", Short: "transfer leadership to another node", Args: command.Args("[NODE]"),
+		Long: "Transfer leadership to NODE, or to a node that the leader picks. All clients are disconnected, but no confirmed message\n" +
+			"or acknowledgement is lost. A leader does this automatically when it receives SIGTERM.",
 		Example: "\n  millrace cluster transfer\n  millrace cluster transfer mq-2",
 	}
 	asJSON := jsonFlag(c)
@@ -160,10 +157,10 @@ func transferCommand() *cobra.Command {
 
 func removeNodeCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "remove NODE", Short: "remove a node from the cluster for good", Args: command.Args("NODE"),
-		Long: "Remove a node from the cluster for good. The node stops, and can only return with an empty data folder. The leader cannot be\n" +
-			"removed, and neither can a node that the majority needs.\n\n" +
-			"To replace a machine or a disk, remove nothing: start an empty node under the same name.",
+		Use: "remove NODE", Short: "permanently remove a node from the cluster", Args: command.Args("NODE"),
+		Long: "Permanently remove a node from the cluster. The node stops, and can rejoin only with an empty data folder. You cannot\n" +
+			"remove the leader, or a node that is needed for a majority.\n\n" +
+			"To replace a machine or a disk, do not remove the node: start an empty node with the same name.",
 		Example: "\n  millrace cluster remove mq-2",
 	}
 	asJSON := jsonFlag(c)
@@ -174,7 +171,7 @@ func removeNodeCommand() *cobra.Command {
 		if *asJSON {
 			return print(c.OutOrStdout(), true, []object{{"removed": args[0]}})
 		}
-		_, err := fmt.Fprintf(c.OutOrStdout(), "Node %s is removed. Take it out of --cluster-peers on the other nodes.\n", terminal.Safe(args[0]))
+		_, err := fmt.Fprintf(c.OutOrStdout(), "Node %s was removed. Remove it from --cluster-peers on the other nodes.\n", terminal.Safe(args[0]))
 		return err
 	})
 }

@@ -35,19 +35,19 @@ func TestClusterStatusNamesTheStateOfEachNode(t *testing.T) {
 		{"name": "d", "id": "5", "role": "follower", "up": true, "lag": 12000000, "version": "1.0", "disk_free": 1e9},
 		{"name": "e", "role": "joining"},
 		{"name": "f", "id": "6", "role": "follower", "unreachable": "a cannot connect to it: refused"}]}`, "status")
-	want := `Cluster c1 in term 7, as node b sees it
+	want := `Cluster c1, term 7, as seen by node b
 NODE  ROLE      STATE                LAG  DISK FREE  VERSION  ID
 a     leader    up                     0     5.0 GB  1.0      1
 b     follower  down                                 1.0      2
-b     learner   getting a copy       900     7.0 GB  1.1      3
+b     learner   receiving copy       900     7.0 GB  1.1      3
 c     follower  disk full             40        0 B  1.0      4
 d     follower  behind          12000000     1.0 GB  1.0      5
 e     joining   not a member
 f     follower  unreachable                                   6
-Node c has other settings than the leader: heartbeat, auth.
-Node f runs, but a cannot connect to it: refused.
+Node c differs from the leader in these settings: heartbeat, auth.
+Node f is running, but a cannot connect to it: refused.
 Node b is not ready: it is catching up.
-No node may fail: only a bare majority is up and has caught up.
+No redundancy: one more node failure will stop the cluster.
 `
 	if printed != want || code != 1 {
 		t.Errorf("exit code %d, printed\n%s\nwant\n%s", code, printed, want)
@@ -61,12 +61,12 @@ func TestClusterCommands(t *testing.T) {
 	}{
 		{"status", `{"cluster":"c1","may_fail":1}`, "GET /api/cluster", "1 node may fail.", 0},
 		{"status", `{"cluster":"c1","may_fail":2}`, "GET /api/cluster", "2 nodes may fail.", 0},
-		{"status", `{"role":"joining","may_fail":-1}`, "GET /api/cluster", "knows no leader", 1},
+		{"status", `{"role":"joining","may_fail":-1}`, "GET /api/cluster", "has no leader", 1},
 		{"status", `{"role":"leader","may_fail":0}`, "GET /api/cluster", "single node", 1},
 		{"status --json", `{"may_fail":0}`, "GET /api/cluster", `{"may_fail":0}`, 1},
 		{"transfer", `{"leader":"b"}`, "POST /api/cluster/transfer {}", "Node b is the leader.", 0},
 		{"transfer c --json", `{"leader":"c"}`, `POST /api/cluster/transfer {"node":"c"}`, `{"leader":"c"}`, 0},
-		{"remove c", "", "DELETE /api/cluster/members/c", "Node c is removed.", 0},
+		{"remove c", "", "DELETE /api/cluster/members/c", "Node c was removed.", 0},
 		{"remove c --json", "", "DELETE /api/cluster/members/c", `{"removed":"c"}`, 0},
 		{"remove", "", "", "NODE", 2},
 	} {

@@ -17,9 +17,9 @@ import (
 	"github.com/millrace-mq/millrace/tools/wholefile"
 )
 
-// contexts are the brokers that a user has given names. They have passwords, so only he may read the file.
+// contexts are the saved URLs of brokers. They contain passwords, so only the file's owner may read it.
 type contexts struct {
-	Current string            `json:"current,omitempty"` // which is meant without --url; empty is the one on this machine
+	Current string            `json:"current,omitempty"` // used without --url; empty selects the local broker
 	URLs    map[string]string `json:"urls"`
 }
 
@@ -31,7 +31,7 @@ func contextsFile() (string, error) {
 func readContexts() (c contexts, err error) {
 	file, err := contextsFile()
 	if err != nil {
-		return contexts{URLs: map[string]string{}}, nil // without a home there are none
+		return contexts{URLs: map[string]string{}}, nil // no home directory, so no contexts
 	}
 	data, err := os.ReadFile(file)
 	if err == nil {
@@ -71,9 +71,12 @@ func contextCommands() []*cobra.Command {
 			return do(c, &all, args)
 		}}
 	}
-	add := local("add NAME URL", "remember a broker, and use it from now on", []string{"NAME", "URL"}, func(_ *cobra.Command, all *contexts, args []string) error {
+	add := local("add NAME URL", "save a broker's URL and switch to it", []string{"NAME", "URL"}, func(c *cobra.Command, all *contexts, args []string) error {
 		if _, err := apiAt(args[1]); err != nil {
 			return err
+		}
+		if previous, ok := all.URLs[args[0]]; ok && previous != args[1] {
+			note(c, "Replaced the URL of context %q.", args[0])
 		}
 		all.URLs[args[0]], all.Current = args[1], args[0]
 		return all.write()
@@ -81,27 +84,27 @@ func contextCommands() []*cobra.Command {
 	add.Example = "\n  millrace context add production http://ann:secret@10.0.0.1:15672"
 	return []*cobra.Command{
 		add,
-		local("use [NAME]", "use a broker from now on, by default the one on this machine", []string{"[NAME]"}, func(_ *cobra.Command, all *contexts, args []string) error {
+		local("use [NAME]", "switch to a saved broker, or without NAME to the local one", []string{"[NAME]"}, func(_ *cobra.Command, all *contexts, args []string) error {
 			if all.Current = ""; len(args) == 1 {
 				if _, ok := all.URLs[args[0]]; !ok {
-					return fmt.Errorf("there is no context %q", args[0])
+					return fmt.Errorf("context %q not found", args[0])
 				}
 				all.Current = args[0]
 			}
 			return all.write()
 		}),
-		local("ls", "list them, without passwords", nil, func(c *cobra.Command, all *contexts, _ []string) error {
+		local("ls", "list saved brokers, with passwords hidden", nil, func(c *cobra.Command, all *contexts, _ []string) error {
 			var shown []object
 			for _, name := range slices.Sorted(maps.Keys(all.URLs)) {
-				o := object{"name": name, "used": name == all.Current}
+				o := object{"name": name, "current": name == all.Current}
 				if u, err := url.Parse(all.URLs[name]); err == nil {
 					o["url"] = u.Redacted()
 				}
 				shown = append(shown, o)
 			}
-			return print(c.OutOrStdout(), false, shown, text("NAME", "name"), text("USED", "used"), text("URL", "url"))
+			return print(c.OutOrStdout(), false, shown, text("NAME", "name"), text("CURRENT", "current"), text("URL", "url"))
 		}),
-		local("delete NAME", "forget a broker", []string{"NAME"}, func(_ *cobra.Command, all *contexts, args []string) error {
+		local("delete NAME", "delete a saved broker URL", []string{"NAME"}, func(_ *cobra.Command, all *contexts, args []string) error {
 			delete(all.URLs, args[0])
 			if all.Current == args[0] {
 				all.Current = ""

@@ -9,16 +9,16 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// limitNames are the limits that there are, each with what it counts.
+// limitNames lists all limits and what they count.
 var limitNames = []struct{ name, about string }{
 	{"max-connections", "open connections"},
-	{"max-channels", "open channels, of all connections"},
+	{"max-channels", "open channels across all connections"},
 	{"max-queues", "declared queues"},
-	{"max-publish-rate", "messages published a second"},
-	{"max-publish-bytes", "bytes published a second"},
-	{"max-stored-bytes", "bytes in all queues; of virtual hosts only"},
-	{"max-object-memory", "bytes of memory for queues, exchanges, bindings and MQTT state; of virtual hosts only"},
-	{"max-client-memory", "bytes of memory for connections and their buffers; of virtual hosts only"},
+	{"max-publish-rate", "messages published per second"},
+	{"max-publish-bytes", "bytes published per second"},
+	{"max-stored-bytes", "bytes in all queues (virtual hosts only)"},
+	{"max-object-memory", "bytes of memory for queues, exchanges, bindings and MQTT state (virtual hosts only)"},
+	{"max-client-memory", "bytes of memory for connections and their buffers (virtual hosts only)"},
 }
 
 func limitCommands() []*cobra.Command {
@@ -35,23 +35,23 @@ func limitCommands() []*cobra.Command {
 		}
 		return print(c.OutOrStdout(), *asJSON, append(hosts, users...), text("VHOST", "vhost"), text("USER", "user"), text("LIMITS", "value"))
 	})
-	set := limitChange("set LIMIT NUMBER", "set a limit of a virtual host or a user", "LIMIT", "NUMBER")
-	set.Long = "Set a limit of a virtual host or a user. It counts at once, for open connections too. 0 allows none; a negative number is no limit.\n"
+	set := limitChange("set LIMIT NUMBER", "set a limit for a virtual host or a user", "LIMIT", "NUMBER")
+	set.Long = "Set a limit for a virtual host or a user. It takes effect immediately, including for open connections. 0 allows nothing,\nand a negative number means unlimited.\n"
 	for _, l := range limitNames {
 		set.Long += "\n  " + l.name + ": " + l.about
 	}
 	set.Example = "\n  millrace limits set max-queues 100 --vhost shop\n  millrace limits set max-publish-rate 500 --user ann"
-	return []*cobra.Command{ls, set, limitChange("clear LIMIT", "take a limit away", "LIMIT")}
+	return []*cobra.Command{ls, set, limitChange("clear LIMIT", "remove a limit", "LIMIT")}
 }
 
-// limitChange makes a command that changes one limit: with a number it sets it, else it takes it away.
+// limitChange returns a command that sets a limit if it is given a number, and otherwise removes the limit.
 func limitChange(use, about string, names ...string) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: about, Args: command.Args(names...), ValidArgsFunction: completeLimit}
-	vhost := c.Flags().StringP("vhost", "p", "", "limit of this virtual `host`")
-	user := c.Flags().String("user", "", "limit of this `user`")
+	vhost := c.Flags().StringP("vhost", "p", "", "the virtual `host` that the limit applies to")
+	user := c.Flags().String("user", "", "the `user` that the limit applies to")
 	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
 		if (*vhost == "") == (*user == "") {
-			return command.Usagef("give --vhost or --user")
+			return command.Usagef("specify either --vhost or --user")
 		}
 		at := path("vhost-limits", *vhost, args[0])
 		if *user != "" {
@@ -60,7 +60,7 @@ func limitChange(use, about string, names ...string) *cobra.Command {
 		if len(args) == 1 {
 			return a.do(ctx, http.MethodDelete, at, nil, nil)
 		}
-		return a.do(ctx, http.MethodPut, at, object{"value": guess(args[1])}, nil)
+		return a.do(ctx, http.MethodPut, at, object{"value": parseValue(args[1])}, nil)
 	})
 }
 

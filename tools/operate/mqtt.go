@@ -17,7 +17,6 @@ import (
 
 // The columns of 'connection ls' that tell MQTT clients apart.
 var (
-	mqttClientID   = text("CLIENT ID", "client_properties.client_id")
 	protocolColumn = column{title: "PROTOCOL", of: func(o object) string {
 		if version, ok := strings.CutPrefix(o.text("protocol"), "MQTT "); ok {
 			return "MQTT " + strings.ReplaceAll(version, "-", ".")

@@ -47,7 +47,7 @@ func letter(c rune) tea.KeyPressMsg { return tea.KeyPressMsg{Code: c, Text: stri
 func TestTop(t *testing.T) {
 	s := &top{order: "growth"}
 	s.Update(tea.WindowSizeMsg{Width: 80, Height: 12})
-	s.Update(looked{rows: queues(), overview: object{"queue_totals": map[string]any{"messages_ready": 32.0}}})
+	s.Update(snapshot{rows: queues(), overview: object{"queue_totals": map[string]any{"messages_ready": 32.0}}})
 	first := func(screen string) string { return strings.Fields(strings.Split(screen, "\n")[3])[0] }
 	if got := press(s, letter('d')); !strings.Contains(first(got), "billing") || !strings.HasPrefix(got, "32 ready") {
 		t.Errorf("by depth:\n%s", got)
@@ -105,7 +105,7 @@ func TestRabbitMQsCommandsTellWhatFailed(t *testing.T) {
 		"change_password eve secret": `User "eve" does not exist`,
 		"list_user_permissions eve":  `{:no_such_user, "eve"}`,
 		"list_queues":                `evil\x1b[2J`,
-		"memory_breakdown":           "no broker runs there",
+		"memory_breakdown":           "the broker reports no running node",
 		"close_all_connections":      "",
 	} {
 		var out, told strings.Builder

@@ -2,7 +2,7 @@ package operate
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,110 +16,47 @@ import (
 )
 
 var queueTable = []column{
-	text("NAME", "name"), text("VHOST", "vhost"), number("READY", "messages_ready"), number("UNACKED", "messages_unacknowledged"),
+	text("NAME", "name"), text("VHOST", "vhost"), text("TYPE", "type"), number("READY", "messages_ready"), number("UNACKED", "messages_unacknowledged"),
 	number("CONSUMERS", "consumers"), rate("IN/S", "message_stats.publish_details.rate"), rate("OUT/S", "message_stats.deliver_get_details.rate"),
-	wide(text("TYPE", "type")), wide(text("STATE", "state")), wide(text("POLICY", "policy")),
+	wide(text("STATE", "state")), wide(column{title: "FEATURES", of: featuresOf}), wide(column{title: "POLICY", of: policiesOf}),
 }
 
-// guess makes a value of a text: JSON where it is that, else the text.
-func guess(text string) any {
-	var v any
-	if json.Unmarshal([]byte(text), &v) == nil && v != nil {
-		if n, ok := v.(float64); ok && n == float64(int64(n)) && !strings.ContainsAny(text, ".eE") {
-			return json.Number(text)
+// featuresOf lists a queue's flags and arguments with the abbreviations of RabbitMQ's management UI.
+func featuresOf(q object) string {
+	var found []string
+	for _, f := range [][2]string{
+		{"D", "durable"}, {"AD", "auto_delete"}, {"Excl", "exclusive"}, {"TTL", "arguments.x-message-ttl"}, {"Exp", "arguments.x-expires"},
+		{"Lim", "arguments.x-max-length"}, {"LimB", "arguments.x-max-length-bytes"}, {"DLX", "arguments.x-dead-letter-exchange"},
+		{"Pri", "arguments.x-max-priority"}, {"SAC", "arguments.x-single-active-consumer"},
+	} {
+		if v := q.at(f[1]); v != nil && v != false {
+			found = append(found, f[0])
 		}
-		return v
 	}
-	return text
+	return strings.Join(found, ",")
+}
+
+// policiesOf names the policy and the operator policy that apply to a queue.
+func policiesOf(q object) string {
+	policy, operator := q.text("policy"), q.text("operator_policy")
+	switch {
+	case operator == "":
+		return policy
+	case policy == "":
+		return operator + " (operator)"
+	}
+	return policy + ", " + operator + " (operator)"
 }
 
 func queueCommands() []*cobra.Command {
+	ls := lister("ls", "list queues", "queues", queueTable...)
+	ls.Long = "List queues. The features are D durable, AD auto-delete, Excl exclusive, TTL message TTL, Exp expiry, Lim and LimB length\n" +
+		"limits, DLX dead-letter exchange, Pri priorities and SAC single active consumer."
+	ls.Example = "\n  millrace queue ls\n  millrace queue ls --sort messages -n 10"
 	return []*cobra.Command{
-		lister("ls", "list queues", "queues", queueTable...), queueShow(), queueDeclare(), queueDelete(), queuePurge(), queueGet(), queuePublish(),
-		queueBrowse(), queueMove(), queuePause("pause", "have consumers get nothing until the queue is resumed"), queuePause("resume", "have consumers get messages again"),
+		ls, queueShow(), queueDeclare(), queueDelete(), queuePurge(), queueGet(), queuePublish(), queueBrowse(), queueMove(),
+		queuePause("pause", "pause deliveries until the queue is resumed"), queuePause("resume", "resume deliveries from a paused queue"),
 	}
-}
-
-func queueShow() *cobra.Command {
-	c := &cobra.Command{
-		Use: "show NAME", Short: "tell what a queue holds, who has it and where it goes", Args: command.Args("NAME"),
-		Example: "\n  millrace queue show billing",
-	}
-	vhost, asJSON := vhostFlag(c), jsonFlag(c)
-	command.OnlyLooks(c)
-	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
-		var q object
-		if err := a.do(ctx, http.MethodGet, path("queues", *vhost, args[0]), nil, &q); err != nil {
-			return err
-		}
-		if *asJSON {
-			return print(c.OutOrStdout(), true, []object{q})
-		}
-		_, err := io.WriteString(c.OutOrStdout(), describe(q))
-		return err
-	})
-}
-
-// describe tells of a queue what an operator needs at night.
-func describe(q object) string {
-	var b strings.Builder
-	line := func(name, format string, args ...any) {
-		fmt.Fprintf(&b, "  %-13s %s\n", name, terminal.Safe(fmt.Sprintf(format, args...)))
-	}
-	fmt.Fprintf(&b, "Queue %s in vhost %s, %s", terminal.Safe(q.text("name")), terminal.Safe(q.text("vhost")), q.text("type"))
-	if q.text("state") == "paused" {
-		b.WriteString(", paused")
-	}
-	b.WriteString("\n")
-	line("ready", "%s, %s", messages(int(q.number("messages_ready"))), size(q.number("message_bytes_ready")))
-	line("unacked", "%s", messages(int(q.number("messages_unacknowledged"))))
-	if q.at("message_stats") != nil {
-		line("rates", "%.0f in, %.0f out, %.0f acked a second", q.number("message_stats.publish_details.rate"),
-			q.number("message_stats.deliver_get_details.rate"), q.number("message_stats.ack_details.rate"))
-	}
-	if q.at("millrace.oldest_message_age") != nil {
-		line("oldest", "%s ago", duration(q.number("millrace.oldest_message_age")))
-	}
-	if n := q.number("millrace.head_message_returns"); n > 0 {
-		line("next message", "has come back %.0f times", n)
-	}
-	if q.at("millrace.empty_in_seconds") != nil {
-		line("empty in", "%s, at this rate", duration(q.number("millrace.empty_in_seconds")))
-	}
-	if to, ok := q.at("millrace.dead_letter_exchange").(string); ok {
-		if to == "" {
-			to = "(the default exchange)"
-		}
-		line("dead letters", "to exchange %s%s", to, keyText(q.text("millrace.dead_letter_routing_key")))
-	}
-	if p := q.text("policy"); p != "" {
-		line("policy", "%s: %s", p, compact(q.at("effective_policy_definition")))
-	}
-	if arguments := compact(q.at("arguments")); arguments != "" {
-		line("arguments", "%s", arguments)
-	}
-	consumers, _ := q.at("consumer_details").([]any)
-	if len(consumers) == 0 {
-		line("consumers", "none")
-	}
-	for i, one := range consumers {
-		name := ""
-		if i == 0 {
-			name = "consumers"
-		}
-		c, _ := one.(map[string]any)
-		o := object(c)
-		line(name, "%s holds %.0f unacked; prefetch %.0f, user %s, connection %s", o.text("consumer_tag"), o.number("messages_unacknowledged"),
-			o.number("prefetch_count"), o.text("channel_details.user"), o.text("channel_details.connection_name"))
-	}
-	return b.String()
-}
-
-func keyText(key string) string {
-	if key == "" {
-		return ", with the messages' keys"
-	}
-	return ", with key " + key
 }
 
 func queueDeclare() *cobra.Command {
@@ -128,10 +65,10 @@ func queueDeclare() *cobra.Command {
 		Example: "\n  millrace queue declare billing\n  millrace queue declare billing --type quorum --argument x-max-length=1000",
 	}
 	vhost := vhostFlag(c)
-	given := c.Flags().StringArray("argument", nil, "`KEY=VALUE`, as clients give them; may be repeated")
-	kind := c.Flags().String("type", "", "classic, quorum or stream")
-	transient := c.Flags().Bool("transient", false, "gone when the broker restarts")
-	autoDelete := c.Flags().Bool("auto-delete", false, "deleted with its last consumer")
+	given := argumentFlag(c)
+	kind := c.Flags().String("type", "", "queue type: classic, quorum or stream")
+	transient := c.Flags().Bool("transient", false, "do not keep the queue across broker restarts")
+	autoDelete := c.Flags().Bool("auto-delete", false, "delete the queue when its last consumer leaves")
 	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
 		with, err := arguments(*given)
 		if err != nil {
@@ -144,18 +81,8 @@ func queueDeclare() *cobra.Command {
 	})
 }
 
-func queueDelete() *cobra.Command {
-	c := &cobra.Command{Use: "delete NAME", Short: "delete a queue with its messages", Args: command.Args("NAME")}
-	vhost := vhostFlag(c)
-	empty := c.Flags().Bool("if-empty", false, "only without messages")
-	unused := c.Flags().Bool("if-unused", false, "only without consumers")
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
-		return a.do(ctx, http.MethodDelete, fmt.Sprintf("%s?if-empty=%t&if-unused=%t", path("queues", *vhost, args[0]), *empty, *unused), nil, nil)
-	})
-}
-
 func queuePurge() *cobra.Command {
-	c := &cobra.Command{Use: "purge NAME", Short: "remove all messages that are ready; 'millrace undo' brings them back", Args: command.Args("NAME")}
+	c := &cobra.Command{Use: "purge NAME", Short: "delete all ready messages; 'millrace undo' restores them", Args: command.Args("NAME")}
 	vhost := vhostFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		var q object
@@ -180,21 +107,21 @@ func queuePause(verb, about string) *cobra.Command {
 
 func queueGet() *cobra.Command {
 	c := &cobra.Command{
-		Use: "get NAME", Short: "show the next messages of a queue, and leave them there", Args: command.Args("NAME"),
-		Long: "Show the next messages of a queue. They go back to it, marked as redelivered, unless --remove takes them out.\n" +
-			"That does not count towards the delivery limit of a quorum queue.",
+		Use: "get NAME", Short: "fetch messages from a queue and requeue them", Args: command.Args("NAME"),
+		Long: "Fetch and print the next messages of a queue. They are requeued and marked as redelivered, unless you use --remove.\n" +
+			"This does not count towards a quorum queue's delivery limit. 'millrace queue browse' does not mark messages.",
 		Example: "\n  millrace queue get billing -n 5",
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
-	count := c.Flags().IntP("limit", "n", 1, "at most so many")
-	remove := c.Flags().Bool("remove", false, "take them out of the queue")
+	limit := c.Flags().IntP("limit", "n", 1, "maximum number of messages")
+	remove := c.Flags().Bool("remove", false, "remove the messages from the queue")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		mode := "ack_requeue_true"
 		if *remove {
 			mode = "ack_requeue_false"
 		}
 		var all []object
-		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "get"), object{"count": *count, "ackmode": mode, "encoding": "auto"}, &all); err != nil {
+		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "get"), object{"count": *limit, "ackmode": mode, "encoding": "auto"}, &all); err != nil {
 			return err
 		}
 		return printMessages(c, *asJSON, all)
@@ -203,15 +130,15 @@ func queueGet() *cobra.Command {
 
 func queueBrowse() *cobra.Command {
 	c := &cobra.Command{
-		Use: "browse NAME", Short: "show the messages of a queue in their order, without taking them", Args: command.Args("NAME"),
-		Long:    "Show the messages of a queue in their order, unacked ones too. The queue and its consumers do not notice. It works for streams too.",
+		Use: "browse NAME", Short: "show a queue's messages without consuming them", Args: command.Args("NAME"),
+		Long:    "Show the messages of a queue or stream in order, including unacked ones. Browsing does not consume messages.",
 		Example: "\n  millrace queue browse billing -n 5",
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
-	count := c.Flags().IntP("limit", "n", 10, "at most so many")
+	limit := c.Flags().IntP("limit", "n", 10, "maximum number of messages")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		var all []object
-		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "get"), object{"count": *count, "ackmode": "browse", "encoding": "auto"}, &all); err != nil {
+		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "get"), object{"count": *limit, "ackmode": "browse", "encoding": "auto"}, &all); err != nil {
 			return err
 		}
 		return printMessages(c, *asJSON, all)
@@ -223,10 +150,10 @@ func printMessages(c *cobra.Command, asJSON bool, all []object) error {
 		return print(c.OutOrStdout(), true, all)
 	}
 	if len(all) == 0 {
-		fmt.Fprintln(c.ErrOrStderr(), "no message is ready")
+		fmt.Fprintln(c.ErrOrStderr(), "The queue has no ready messages.")
 	}
 	for _, m := range all {
-		fmt.Fprintf(c.OutOrStdout(), "exchange %q, key %q, %.0f bytes%s\n", m.text("exchange"), m.text("routing_key"), m.number("payload_bytes"), again(m))
+		fmt.Fprintf(c.OutOrStdout(), "exchange %q, routing key %q, %.0f bytes%s\n", m.text("exchange"), m.text("routing_key"), m.number("payload_bytes"), redeliveredText(m))
 		if p := compact(m.at("properties")); p != "" {
 			fmt.Fprintf(c.OutOrStdout(), "  %s\n", terminal.Safe(p))
 		}
@@ -235,7 +162,7 @@ func printMessages(c *cobra.Command, asJSON bool, all []object) error {
 	return nil
 }
 
-func again(m object) string {
+func redeliveredText(m object) string {
 	if m.flag("redelivered") {
 		return ", redelivered"
 	}
@@ -244,7 +171,8 @@ func again(m object) string {
 
 func queuePublish() *cobra.Command {
 	c := &cobra.Command{
-		Use: "publish NAME [BODY]", Short: "publish a persistent message to a queue, by default from standard input", Args: command.Args("NAME", "[BODY]"),
+		Use: "publish NAME [BODY]", Short: "publish a persistent message to a queue", Args: command.Args("NAME", "[BODY]"),
+		Long:    "Publish a persistent message to a queue. Without BODY, the body is read from stdin.",
 		Example: "\n  millrace queue publish billing '{\"order\":1}'\n  millrace queue publish billing < order.json",
 	}
 	vhost := vhostFlag(c)
@@ -272,32 +200,25 @@ func queuePublish() *cobra.Command {
 			return err
 		}
 		if !answer.Routed {
-			return fmt.Errorf("no queue takes the message")
+			return errors.New("the message was not routed to any queue")
 		}
 		return nil
 	})
 }
 
-func messages(n int) string {
-	if n == 1 {
-		return "1 message"
-	}
-	return fmt.Sprint(n, " messages")
-}
-
 func queueMove() *cobra.Command {
 	c := &cobra.Command{
-		Use: "move NAME [QUEUE]", Short: "move messages to another queue, to an exchange, or back to where they died", Args: command.Args("NAME", "[QUEUE]"),
-		Long: "Move the messages that are ready now. Each leaves the queue and comes to the other in one step, whatever happens meanwhile.\n" +
-			"A message keeps its routing key, and its CC and BCC headers are not followed again. If no other queue takes it, or one\n" +
-			"of its queues is full and refuses it, it stays as it was. The exit code is then 1.",
+		Use: "move NAME [QUEUE]", Short: "move messages to another queue or an exchange, or retry dead letters", Args: command.Args("NAME", "[QUEUE]"),
+		Long: "Move the messages that are currently ready. Each move is atomic, so a crash cannot lose or duplicate a message.\n" +
+			"Messages keep their routing key, and their CC and BCC headers are ignored. A message that is unroutable, or that a full\n" +
+			"queue rejects, stays where it is, and the exit code is 1.",
 		Example: "\n  millrace queue move dead --to-origin\n  millrace queue move billing billing.old -n 1000\n  millrace queue move billing --to-exchange shop",
 	}
 	vhost := vhostFlag(c)
-	origin := c.Flags().Bool("to-origin", false, "dead letters go back to the queue in which they died")
+	origin := c.Flags().Bool("to-origin", false, "return dead letters to the queue that dead-lettered them")
 	exchange := c.Flags().String("to-exchange", "", "publish to this `exchange`")
 	key := c.Flags().String("key", "", "with --to-exchange: use this routing `key`; by default messages keep their own")
-	count := c.Flags().IntP("limit", "n", 0, "at most so many; 0 is all")
+	limit := c.Flags().IntP("limit", "n", 0, "maximum number of messages; 0 moves all")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		ask := object{}
 		if len(args) == 2 {
@@ -312,11 +233,11 @@ func queueMove() *cobra.Command {
 		if c.Flags().Changed("key") {
 			ask["routing_key"] = *key
 		}
-		if *count > 0 {
-			ask["count"] = *count
+		if *limit > 0 {
+			ask["count"] = *limit
 		}
 		if len(args) < 2 && !*origin && !c.Flags().Changed("to-exchange") {
-			return command.Usagef("say where to: another QUEUE, --to-exchange or --to-origin")
+			return command.Usagef("specify a destination: QUEUE, --to-exchange or --to-origin")
 		}
 		var done struct {
 			Moved, Left int
@@ -327,7 +248,7 @@ func queueMove() *cobra.Command {
 		}
 		fmt.Fprintf(c.OutOrStdout(), "%s moved\n", messages(done.Moved))
 		if done.Left > 0 {
-			fmt.Fprintf(c.ErrOrStderr(), "%s not moved: no queue takes them\n", messages(done.Left))
+			fmt.Fprintf(c.ErrOrStderr(), "%s not moved: not accepted by any queue\n", messages(done.Left))
 			for _, name := range done.Full {
 				fmt.Fprintf(c.ErrOrStderr(), "queue %s is full\n", terminal.Safe(name))
 			}

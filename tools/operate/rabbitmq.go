@@ -18,10 +18,10 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// Scripts and probes know RabbitMQ's commands. They work as names of the executable, and behind its own, with the output and the exit
-// codes that such scripts read: taken from RabbitMQ 3.10.
+// RabbitMQ's tools are emulated for existing scripts and probes, with RabbitMQ's output and exit codes. The tool's name is either
+// the name of a link to the executable or its first argument.
 
-// rabbitMQNames are the programs that RabbitMQ has.
+// rabbitMQNames are the emulated tools.
 var rabbitMQNames = []string{"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues", "rabbitmq-upgrade", pluginsProgram}
 
 // IsRabbitMQ reports whether a program, named by its path, is one of RabbitMQ's.
@@ -48,15 +48,15 @@ func failed(code int, format string, args ...any) error {
 	return &coded{code, fmt.Sprintf(format, args...)}
 }
 
-// old is a command of RabbitMQ's.
-type old struct {
-	name, args string // as its help has them
-	now        string // which command it became
-	says       string // printed before it does anything; see banner
+// ctlCommand is an emulated command.
+type ctlCommand struct {
+	name, args string // as in the usage line; each <argument> is required
+	equivalent string // the millrace command, or a hint in parentheses
+	banner     string // printed first; see [ctl.expand]
 	do         func(*ctl) error
 }
 
-// ctl is a call of one.
+// ctl is one invocation of a command.
 type ctl struct {
 	context.Context
 	*api
@@ -73,7 +73,7 @@ type ctl struct {
 	own, leader string // cache nodeNames
 }
 
-// RabbitMQ runs a command of RabbitMQ's and returns its exit code.
+// RabbitMQ runs a command of one of RabbitMQ's tools and returns its exit code.
 func RabbitMQ(ctx context.Context, program string, streams command.Streams, args []string) int {
 	c := &ctl{Context: ctx, streams: streams}
 	f := pflag.NewFlagSet(program, pflag.ContinueOnError)
@@ -86,36 +86,39 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	err := f.Parse(args)
 	c.args = f.Args()
 	if err != nil {
-		return c.tell(&coded{codeUsage, err.Error()})
+		return c.exit(&coded{codeUsage, err.Error()})
 	}
 	if *help || len(c.args) == 0 || c.args[0] == "help" {
-		fmt.Fprint(streams.Out, oldHelp(program))
+		fmt.Fprint(streams.Out, ctlHelp(program))
 		if len(c.args) == 0 && !*help {
 			return codeUsage
 		}
 		return 0
 	}
 	name := c.args[0]
-	olds := oldsOf(program)
-	i := slices.IndexFunc(olds, func(o old) bool { return o.name == name })
+	commands := commandsOf(program)
+	i := slices.IndexFunc(commands, func(o ctlCommand) bool { return o.name == name })
 	if i < 0 {
-		return c.tell(failed(codeUsage, "Command '%s' not found. \n'%s help' lists those that there are", name, program))
+		return c.exit(failed(codeUsage, "Command '%s' not found. \nRun '%s help' to list the supported commands.", name, program))
 	}
-	o := &olds[i]
+	o := &commands[i]
 	c.args = c.args[1:]
 	if least := strings.Count(o.args, "<"); len(c.args) < least {
-		return c.tell(failed(codeUsage, "Error (argument validation): not enough arguments.\nUsage: %s %s %s", program, o.name, o.args))
+		return c.exit(failed(codeUsage, "Error (argument validation): not enough arguments.\nUsage: %s %s %s", program, o.name, o.args))
+	}
+	if slices.ContainsFunc(ctlUnsupported, func(u ctlCommand) bool { return u.name == name }) { // these need no broker
+		return c.exit(o.do(c))
 	}
 	if c.api, err = where.open(); err != nil {
-		return c.tell(failed(codeUnavailable, "%s", err))
+		return c.exit(failed(codeUnavailable, "%s", err))
 	}
-	if o.says != "" && !c.flags.quiet && !c.flags.silent && c.flags.formatter != "json" {
-		fmt.Fprintln(streams.Out, safeLines(c.banner(o.says)))
+	if o.banner != "" && !c.flags.quiet && !c.flags.silent && c.flags.formatter != "json" {
+		fmt.Fprintln(streams.Out, safeLines(c.expand(o.banner)))
 	}
-	return c.tell(o.do(c))
+	return c.exit(o.do(c))
 }
 
-// declare adds the flags of all commands, and those of RabbitMQ's that mean nothing here.
+// declare adds the flags of all commands, including those that are accepted and ignored.
 func (c *ctl) declare(f *pflag.FlagSet) {
 	f.StringVarP(&c.flags.vhost, "vhost", "p", "/", "")
 	f.StringVar(&c.flags.formatter, "formatter", "table", "")
@@ -133,23 +136,26 @@ func (c *ctl) declare(f *pflag.FlagSet) {
 	f.BoolVarP(&c.flags.minimal, "minimal", "m", false, "")
 	f.BoolP("enabled", "E", false, "")
 	f.BoolP("verbose", "v", false, "")
-	for _, ignored := range []string{"longnames", "local", "online", "offline", "dry-run", "implicitly-enabled", "all"} {
+	for _, ignored := range []string{"longnames", "local", "online", "offline", "dry-run", "implicitly-enabled", "all", "ram", "disc", "errors-only"} {
 		f.Bool(ignored, false, "")
+	}
+	for _, ignored := range []string{"vhost-pattern", "queue-pattern", "membership"} {
+		f.String(ignored, "", "")
 	}
 	f.StringP("node", "n", "", "")
 	f.StringVarP(&c.flags.timeout, "timeout", "t", "", "")
 }
 
-// oldsOf are the commands of a program.
-func oldsOf(program string) []old {
+// commandsOf returns the commands of a tool.
+func commandsOf(program string) []ctlCommand {
 	if filepath.Base(program) == pluginsProgram {
-		return oldPlugins
+		return ctlPlugins
 	}
-	return olds
+	return ctlCommands
 }
 
-// banner fills in arguments ($1, $2, …), the virtual host ($p), the node that is asked ($n) and its leader ($l).
-func (c *ctl) banner(text string) string {
+// expand fills in arguments ($1, $2, …), the virtual host ($p), the node that is asked ($n) and its leader ($l).
+func (c *ctl) expand(text string) string {
 	if strings.Contains(text, "$n") || strings.Contains(text, "$l") {
 		own, leader := c.nodeNames()
 		text = strings.NewReplacer("$n", own, "$l", leader).Replace(text)
@@ -161,8 +167,8 @@ func (c *ctl) banner(text string) string {
 	return text
 }
 
-// tell says what went wrong, and returns the exit code.
-func (c *ctl) tell(err error) int {
+// exit prints an error, if there is one, and returns the exit code.
+func (c *ctl) exit(err error) int {
 	if err == nil {
 		return 0
 	}
@@ -185,24 +191,28 @@ func safeLines(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// oldHelp lists the commands, and which of Millrace's each became.
-func oldHelp(program string) string {
+// ctlHelp lists a tool's commands and their equivalents.
+func ctlHelp(program string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Usage: %s [--vhost NAME] [--quiet] [--formatter json] COMMAND\n\nRabbitMQ's commands work here, and each has become one of millrace:\n\n", program)
-	for _, o := range oldsOf(program) {
-		fmt.Fprintf(&b, "  %-34s millrace %s\n", o.name, o.now)
+	fmt.Fprintf(&b, "Usage: %s [--vhost NAME] [--quiet] [--formatter json] COMMAND\n\nRabbitMQ's commands and their Millrace equivalents:\n\n", program)
+	for _, o := range commandsOf(program) {
+		equivalent := o.equivalent
+		if !strings.HasPrefix(equivalent, "(") {
+			equivalent = "millrace " + equivalent
+		}
+		fmt.Fprintf(&b, "  %-34s %s\n", o.name, equivalent)
 	}
 	return b.String()
 }
 
-// ask is do for c's broker.
+// ask sends a request with c's context.
 func (c *ctl) ask(method, path string, in, out any) error { return c.do(c, method, path, in, out) }
 
 func (c *ctl) get(out any, names ...string) error {
 	return c.ask(http.MethodGet, path(names...), nil, out)
 }
 
-// table prints a list as RabbitMQ does: of the fields that are asked for, with tabs between. A list without anything has no heading.
+// table prints the requested fields, separated by tabs, as RabbitMQ does. An empty list has no heading.
 func (c *ctl) table(all []object, standard ...string) error {
 	fields := standard
 	if len(c.args) > 0 {
@@ -243,12 +253,12 @@ func (c *ctl) table(all []object, standard ...string) error {
 	return nil
 }
 
-// otherFields are what RabbitMQ's lists have and Millrace's lack: their cells are empty.
+// otherFields are valid in RabbitMQ but may be missing here. Their cells are empty.
 var otherFields = strings.Fields(`owner_pid exclusive_consumer_pid slave_pids synchronised_slave_pids mirror_pids synchronised_mirror_pids disk_reads disk_writes
 	messages_ready_ram messages_unacknowledged_ram messages_persistent message_bytes_persistent open_files policy operator_policy leader members online
 	idle_since message_stats owner_pid_details user_provided_name client_properties connected_at last_blocked_by last_blocked_age`)
 
-// unknownFields are those of a list that no object has. A misspelt one would look like an empty column.
+// unknownFields returns the fields that no object has. A misspelt one would look like an empty column.
 func unknownFields(all []object, fields []string) (unknown []string) {
 	for _, f := range fields {
 		known := len(all) == 0 || slices.Contains(otherFields, f) || f == "source_kind" || f == "user" || aliases[f] != ""
@@ -262,7 +272,7 @@ func unknownFields(all []object, fields []string) (unknown []string) {
 	return unknown
 }
 
-// aliases are fields that RabbitMQ's commands call otherwise than its API.
+// aliases maps the field names of RabbitMQ's tools to those of its API.
 var aliases = map[string]string{
 	"source_name": "source", "destination_name": "destination", "destination_kind": "destination_type", "pid": "name", "tag_name": "consumer_tag",
 	"queue_name": "queue.name", "channel_pid": "channel_details.name",

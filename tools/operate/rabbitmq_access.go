@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-var oldAccess = []old{
+var ctlAccess = []ctlCommand{
 	{"add_user", "<username> [password]", "user add", `Adding user "$1" ...`, addUser},
 	{"delete_user", "<username>", "user delete", `Deleting user "$1" ...`, missing(changing(http.MethodDelete, "/api/users/$1", nil), codeSoftware, `User "$1" does not exist`)},
 	{"change_password", "<username> [password]", "user password", `Changing password for user "$1" ...`, changeUser(func(c *ctl, u object) (err error) {
@@ -28,13 +28,13 @@ var oldAccess = []old{
 	{"list_permissions", "", "permission ls", `Listing permissions for vhost "$p" ...`, listing("/api/vhosts/$p/permissions", "user", "configure", "write", "read")},
 	{"list_user_permissions", "<username>", "permission ls", `Listing permissions for user "$1" ...`, permissionsOf},
 	{
-		"set_topic_permissions", "<username> <exchange> <write> <read>", "definitions import", `Setting topic permissions on "$2" for user "$1" in vhost "$p" ...`,
+		"set_topic_permissions", "<username> <exchange> <write> <read>", "topic-permission set", `Setting topic permissions on "$2" for user "$1" in vhost "$p" ...`,
 		changing(http.MethodPut, "/api/topic-permissions/$p/$1", func(c *ctl) (any, error) {
 			return object{"exchange": c.args[1], "write": c.args[2], "read": c.args[3]}, nil
 		}),
 	},
-	{"clear_topic_permissions", "<username>", "definitions import", `Clearing topic permissions for user "$1" in vhost "$p" ...`, changing(http.MethodDelete, "/api/topic-permissions/$p/$1", nil)},
-	{"list_topic_permissions", "", "definitions export", `Listing topic permissions for vhost "$p" ...`, listTopicPermissions},
+	{"clear_topic_permissions", "<username>", "topic-permission clear", `Clearing topic permissions for user "$1" in vhost "$p" ...`, changing(http.MethodDelete, "/api/topic-permissions/$p/$1", nil)},
+	{"list_topic_permissions", "", "topic-permission ls", `Listing topic permissions for vhost "$p" ...`, listTopicPermissions},
 	{"add_vhost", "<vhost>", "vhost add", `Adding vhost "$1" ...`, changing(http.MethodPut, "/api/vhosts/$1", nil)},
 	{"delete_vhost", "<vhost>", "vhost delete", `Deleting vhost "$1" ...`, missing(changing(http.MethodDelete, "/api/vhosts/$1", nil), codeData, "Virtual host '$1' does not exist")},
 	{"list_vhosts", "[column…]", "vhost ls", "Listing vhosts ...", listing("/api/vhosts", "name")},
@@ -63,7 +63,7 @@ func addUser(c *ctl) error {
 	return saying("Done. Don't forget to grant the user permissions to some virtual hosts! See 'rabbitmqctl help set_permissions' to learn more.")(c)
 }
 
-// changeUser changes one thing of a user who exists.
+// changeUser makes a command that updates an existing user.
 func changeUser(change func(*ctl, object) error) func(*ctl) error {
 	return func(c *ctl) error {
 		var u object
@@ -107,7 +107,7 @@ func hashOf(c *ctl) error {
 	return saying(answer.OK)(c)
 }
 
-// ofUser reads what the API has of a user, whom the first argument names.
+// ofUser fetches a list that belongs to the user in the first argument.
 func (c *ctl) ofUser(out any, what string) error {
 	err := c.get(out, "users", c.args[0], what)
 	if isMissing(err) {

@@ -25,7 +25,7 @@ const (
 	awaitEvery   = 250 * time.Millisecond
 )
 
-var oldCluster = []old{
+var ctlCluster = []ctlCommand{
 	{"cluster_status", "", "cluster status", "Cluster status of node $n ...", clusterStatus},
 	{"quorum_status", "<queue>", "cluster status", "Status of quorum queue $1 on node $n ...", quorumStatus},
 	{"forget_cluster_node", "<node>", "cluster remove", "Removing node $1 from the cluster", changing(http.MethodDelete, "/api/cluster/members/$1", nil)},
@@ -228,7 +228,7 @@ func awaitReady(c *ctl) error {
 }
 
 func awaitMayStop(c *ctl) error {
-	return c.await("the other nodes to be a majority that has caught up", func(v *clusterView) bool { return v.MayStop })
+	return c.await("enough other nodes to catch up and form a majority", func(v *clusterView) bool { return v.MayStop })
 }
 
 func awaitOnlineNodes(c *ctl) error {
@@ -259,7 +259,7 @@ func (c *ctl) await(what string, met func(*clusterView) bool) error {
 		select {
 		case <-time.After(awaitEvery):
 		case <-timeout:
-			return failed(codeTimeout, "timed out after %v of waiting for %s", limit, what)
+			return failed(codeTimeout, "timed out after %v waiting for %s", limit, what)
 		case <-c.Done():
 			return c.Err()
 		}

@@ -69,7 +69,7 @@ func TestRabbitMQsCommandsDescribeTheCluster(t *testing.T) {
 }
 
 func TestStatusAndTopSummarizeTheCluster(t *testing.T) {
-	const want = "b leads, 2 of 3 nodes are up, 0 may fail\n"
+	const want = "leader b; 2 of 3 nodes are up, 0 may fail\n"
 	overview := object{"millrace_cluster": map[string]any{"leader": "b", "nodes": 3.0, "running": 2.0, "may_fail": 0.0}}
 	s := &top{overview: overview}
 	s.Update(tea.WindowSizeMsg{Width: 80, Height: 12})

@@ -13,8 +13,8 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// olds are in the order of the help.
-var olds = slices.Concat(oldAccess, oldObjects, oldSettings, oldNode, oldCluster)
+// ctlCommands are in the order of the help.
+var ctlCommands = slices.Concat(ctlAccess, ctlObjects, ctlSettings, ctlNode, ctlCluster, ctlUnsupported)
 
 // listing makes a command that lists what the API has at a path; "$p" in it is the virtual host.
 func listing(at string, fields ...string) func(*ctl) error {
@@ -45,12 +45,12 @@ func changing(method, at string, body func(*ctl) (any, error)) func(*ctl) error 
 	}
 }
 
-// saying makes a command that has nothing to do but say something.
+// saying makes a command that only prints text.
 func saying(text string) func(*ctl) error {
 	return func(c *ctl) error { _, err := fmt.Fprintln(c.streams.Out, text); return err }
 }
 
-// checking makes a health check; ok is what it says if all is well.
+// checking makes a health check; it prints ok on success.
 func checking(at, ok string) func(*ctl) error {
 	return func(c *ctl) error {
 		if err := changing(http.MethodGet, at, nil)(c); err != nil {
@@ -62,27 +62,27 @@ func checking(at, ok string) func(*ctl) error {
 		if ok == "" {
 			return nil
 		}
-		return saying(terminal.Safe(c.banner(ok)))(c)
+		return saying(terminal.Safe(c.expand(ok)))(c)
 	}
 }
 
-// missing words the answer that there is none as RabbitMQ does for a command.
+// missing replaces a command's "not found" error with RabbitMQ's text and exit code.
 func missing(do func(*ctl) error, code int, text string) func(*ctl) error {
 	return func(c *ctl) error {
 		err := do(c)
 		if isMissing(err) {
-			return failed(code, "%s", c.banner(text))
+			return failed(code, "%s", c.expand(text))
 		}
 		return err
 	}
 }
 
-// instead makes a command that cannot be done, and says what can.
+// instead makes a command that always fails, with a text that names the alternative.
 func instead(text string) func(*ctl) error {
 	return func(*ctl) error { return failed(codeUnavailable, "%s", text) }
 }
 
-// inWords has a command fail with the words of the API and the exit code of a broker that refuses.
+// inWords makes a command fail with the API's text and exit code 69, whatever the HTTP status.
 func inWords(do func(*ctl) error) func(*ctl) error {
 	return func(c *ctl) error {
 		err := do(c)
@@ -106,7 +106,7 @@ func field(at string, names ...string) func(*ctl) error {
 // jsonArgument reads an argument that is JSON.
 func jsonArgument(c *ctl, i int) (v map[string]any, err error) {
 	if err := json.Unmarshal([]byte(c.args[i]), &v); err != nil {
-		return nil, failed(codeData, "%s is not JSON: %s", c.args[i], err)
+		return nil, failed(codeData, "%s is not valid JSON: %s", c.args[i], err)
 	}
 	return v, nil
 }

@@ -17,7 +17,7 @@ const (
 	noAlarms = "Node $n reported no local alarms"
 )
 
-var oldNode = []old{
+var ctlNode = []ctlCommand{
 	{"status", "", "status", "Status of node $l ...", status},
 	{"ping", "", "health", "Will ping $n. Timeout: 60000 ms.", checking("/api/whoami", "Ping succeeded")},
 	{"stop", "", "(SIGTERM)", "Stopping and halting node $n ...", stop},
@@ -25,11 +25,11 @@ var oldNode = []old{
 	{"wait", "[pid file]", "health", "", awaitReady},
 	{"hash_password", "[password]", "user password", "Will hash password ...", hashOf},
 	{"enable_feature_flag", "<name>", "status", "Enabling feature flag \"$1\" ...", changing(http.MethodPut, "/api/feature-flags/$1/enable", nil)},
-	{"rotate_logs", "", "(the log goes to standard error)", "Rotating logs for node $n ...", func(*ctl) error { return nil }},
+	{"rotate_logs", "", "(not needed: the broker logs to stderr)", "Rotating logs for node $n ...", func(*ctl) error { return nil }},
 	{"trace_on", "", "vhost trace", `Starting tracing for vhost "$p" ...`, trace(true, "Trace enabled for vhost $p")},
 	{"trace_off", "", "vhost trace --off", `Stopping tracing for vhost "$p" ...`, trace(false, "Trace disabled for vhost $p")},
-	{"set_vm_memory_high_watermark", "<fraction>", "serve --memory-limit", "", instead("the limit is set when the broker starts, with --memory-limit")},
-	{"set_disk_free_limit", "<limit>", "serve --disk-free-limit", "", instead("the limit is set when the broker starts, with --disk-free-limit")},
+	{"set_vm_memory_high_watermark", "<fraction>", "serve --memory-limit", "", instead("this limit cannot be changed at runtime; restart the broker with --memory-limit")},
+	{"set_disk_free_limit", "<limit>", "serve --disk-free-limit", "", instead("this limit cannot be changed at runtime; restart the broker with --disk-free-limit")},
 	{"version", "", "version", "", field("rabbitmq_version", "overview")},
 	{"server_version", "", "version", "", field("rabbitmq_version", "overview")},
 	{"list_feature_flags", "[column…]", "status", "Listing feature flags ...", listing("/api/feature-flags", "name", "state")},
@@ -90,10 +90,10 @@ func status(c *ctl) error {
 	return err
 }
 
-// stop ends a broker on this machine in good order.
+// stop shuts a local broker down gracefully.
 func stop(c *ctl) error {
 	if c.user != nil {
-		return failed(codeUnavailable, "a broker elsewhere is stopped by its supervisor, with SIGTERM")
+		return failed(codeUnavailable, "cannot stop a remote broker; use its service manager, or send it SIGTERM")
 	}
 	v, err := c.cluster()
 	if err != nil {
@@ -116,13 +116,13 @@ func stop(c *ctl) error {
 	return syscall.Kill(pid, syscall.SIGTERM)
 }
 
-// trace makes a command that switches the tracing of a virtual host, and says that it did.
+// trace makes a command that turns tracing on or off for a virtual host.
 func trace(on bool, said string) func(*ctl) error {
 	return missing(func(c *ctl) error {
 		if err := traceHost(c, c.api, c.flags.vhost, on); err != nil {
 			return err
 		}
-		return saying(terminal.Safe(c.banner(said)))(c)
+		return saying(terminal.Safe(c.expand(said)))(c)
 	}, codeData, "Virtual host '$p' does not exist")
 }
 

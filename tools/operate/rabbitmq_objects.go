@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/wholefile"
 )
 
-var oldObjects = []old{
+var ctlObjects = []ctlCommand{
 	{"list_queues", "[column…]", "queue ls", "Timeout: 60.0 seconds ...\nListing queues for vhost $p ...", listing("/api/queues/$p", "name", "messages")},
 	{"list_exchanges", "[column…]", "exchange ls", "Listing exchanges for vhost $p ...", listing("/api/exchanges/$p", "name", "type")},
 	{"list_bindings", "[column…]", "binding ls", "Listing bindings for vhost $p ...", listing("/api/bindings/$p", "source_name", "source_kind", "destination_name", "destination_kind", "routing_key", "arguments")},
@@ -19,12 +19,13 @@ var oldObjects = []old{
 		"list_consumers", "[column…]", "consumer ls", "Listing consumers in vhost $p ...",
 		listing("/api/consumers/$p", "queue_name", "channel_pid", "consumer_tag", "ack_required", "prefetch_count", "active", "arguments"),
 	},
-	{"purge_queue", "<queue>", "queue purge", "Purging queue '$1' in vhost '$p' ...", missing(changing(http.MethodDelete, "/api/queues/$p/$1/contents", nil), codeUnavailable, "not_found")},
+	{"purge_queue", "<queue>", "queue purge", "Purging queue '$1' in vhost '$p' ...", missing(changing(http.MethodDelete, "/api/queues/$p/$1/contents", nil), codeData, "not_found")},
 	{"delete_queue", "<queue>", "queue delete", "Deleting queue '$1' on vhost '$p' ...", missing(func(c *ctl) error {
 		return changing(http.MethodDelete, fmt.Sprintf("/api/queues/$p/$1?if-empty=%t&if-unused=%t", c.flags.ifEmpty, c.flags.ifUnused), nil)(c)
 	}, codeUsage, "Queue not found")},
 	{"close_connection", "<name> [explanation]", "connection close", "Closing connection $1 ...", missing(changing(http.MethodDelete, "/api/connections/$1", nil), codeUnavailable, "not_found")},
 	{"close_all_connections", "[explanation]", "connection close", "Closing all connections in vhost $p ...", closeAll},
+	{"close_all_user_connections", "<username> [explanation]", "connection close --user", "Closing connections of user $1 ...", changing(http.MethodDelete, "/api/connections/username/$1", nil)},
 	{"set_policy", "<name> <pattern> <definition>", "policy set", `Setting policy "$1" for pattern "$2" to "$3" for vhost "$p" ...`, setPolicy("policies")},
 	{"clear_policy", "<name>", "policy delete", `Clearing policy "$1" on vhost "$p" ...`, missing(changing(http.MethodDelete, "/api/policies/$p/$1", nil), codeUnavailable, "Parameter does not exist")},
 	{"list_policies", "", "policy ls", `Listing policies for vhost "$p" ...`, listing("/api/policies/$p", "vhost", "name", "pattern", "apply-to", "definition", "priority")},
@@ -33,7 +34,7 @@ var oldObjects = []old{
 		"clear_operator_policy", "<name>", "policy delete --operator", `Clearing operator policy "$1" on vhost "$p" ...`,
 		missing(changing(http.MethodDelete, "/api/operator-policies/$p/$1", nil), codeUnavailable, "Parameter does not exist"),
 	},
-	{"list_operator_policies", "", "policy ls", `Listing operator policy overrides for vhost "$p" ...`, listing("/api/operator-policies/$p", "vhost", "name", "pattern", "apply-to", "definition", "priority")},
+	{"list_operator_policies", "", "policy ls --operator", `Listing operator policy overrides for vhost "$p" ...`, listing("/api/operator-policies/$p", "vhost", "name", "pattern", "apply-to", "definition", "priority")},
 	{"export_definitions", "[file]", "definitions export", "", exportDefinitions},
 	{"import_definitions", "[file]", "definitions import", "Importing definitions ...", importDefinitions},
 }
@@ -55,7 +56,7 @@ func closeAll(c *ctl) error {
 		return err
 	}
 	for _, o := range all {
-		if err := c.ask(http.MethodDelete, path("connections", o.text("name")), nil, nil); err != nil && !isMissing(err) { // it may have ended by itself
+		if err := c.ask(http.MethodDelete, path("connections", o.text("name")), nil, nil); err != nil && !isMissing(err) { // it may have closed meanwhile
 			return err
 		}
 	}

@@ -6,25 +6,25 @@ import (
 	"strings"
 )
 
-// pluginsProgram turns RabbitMQ's plug-ins on and off. What Millrace has of them is always on.
+// pluginsProgram enables and disables RabbitMQ's plugins. Millrace's equivalents are always enabled.
 const pluginsProgram = "rabbitmq-plugins"
 
-// builtIn are the plug-ins whose work Millrace does by itself.
+// builtIn are the plugins whose features Millrace includes.
 var builtIn = []string{
 	"rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange", "rabbitmq_management", "rabbitmq_management_agent",
 	"rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_recent_history_exchange", "rabbitmq_sharding", "rabbitmq_web_dispatch",
 }
 
-var oldPlugins = []old{
+var ctlPlugins = []ctlCommand{
 	{"list", "[pattern]", "(built in)", "Listing plugins with pattern \".*\" ...", listPlugins},
 	{"enable", "<plugin…>", "(built in)", "Enabling plugins on node $n:", enablePlugins},
-	{"disable", "<plugin…>", "(built in)", "Disabling plugins on node $n:", instead("what Millrace has of RabbitMQ's plug-ins is built in and stays on")},
+	{"disable", "<plugin…>", "(built in)", "Disabling plugins on node $n:", instead("Millrace's plugin features are built in and cannot be disabled")},
 	{"is_enabled", "<plugin…>", "(built in)", "", enablePlugins},
 }
 
 func listPlugins(c *ctl) error {
 	if !c.flags.minimal && !c.flags.quiet {
-		fmt.Fprint(c.streams.Out, safeLines(c.banner(" Configured: E = explicitly enabled; e = implicitly enabled\n | Status: * = running on $n\n |/\n")))
+		fmt.Fprint(c.streams.Out, safeLines(c.expand(" Configured: E = explicitly enabled; e = implicitly enabled\n | Status: * = running on $n\n |/\n")))
 	}
 	for _, name := range builtIn {
 		if len(c.args) > 0 && !strings.Contains(name, c.args[0]) {
@@ -38,7 +38,7 @@ func listPlugins(c *ctl) error {
 	return nil
 }
 
-// enablePlugins succeeds for what is built in: scripts that prepare a broker go on.
+// enablePlugins succeeds for built-in plugins, so that setup scripts continue.
 func enablePlugins(c *ctl) error {
 	var unknown []string
 	for _, name := range c.args {

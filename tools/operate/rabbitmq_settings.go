@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// Settings of a running broker, as RabbitMQ's programs have them, and what they tell of its process.
-var oldSettings = []old{
+// ctlSettings are the commands for runtime settings and diagnostics.
+var ctlSettings = []ctlCommand{
 	{
 		"set_parameter", "<component> <name> <value>", "limits set, policy set --operator", `Setting runtime parameter "$2" for component "$1" to "$3" in vhost "$p" ...`,
 		inWords(changing(http.MethodPut, "/api/parameters/$1/$p/$2", valueAt(2))),
@@ -30,18 +30,18 @@ var oldSettings = []old{
 		"set_vhost_tags", "<vhost> <tag…>", "vhost add", `Setting tags for virtual host "$1" to [$2] ...`,
 		changing(http.MethodPut, "/api/vhosts/$1", func(c *ctl) (any, error) { return object{"tags": c.args[1:]}, nil }),
 	},
-	{"list_user_topic_permissions", "<username>", "definitions export", `Listing topic permissions for user "$1" ...`, topicPermissionsOf},
+	{"list_user_topic_permissions", "<username>", "topic-permission ls", `Listing topic permissions for user "$1" ...`, topicPermissionsOf},
 	{"restart_vhost", "", "health", `Trying to restart vhost '$p' on node '$n' ...`, checking("/api/vhosts/$p", "")},
 	{"list_hashes", "", "user password", "Listing supported hash algorithms ...", saying("[sha512,sha256,md5]")},
 	{"erlang_version", "", "version", "Asking node $n for its Erlang/OTP version...", field("erlang_full_version", "overview")},
-	{"log_location", "", "(standard error)", "Log file location(s) on node $n ...", saying("<stderr>")},
+	{"log_location", "", "(stderr)", "Log file location(s) on node $n ...", saying("<stderr>")},
 	{"list_unresponsive_queues", "", "queue ls", "Listing unresponsive queues for vhost $p ...", checking("/api/whoami", "")},
 	{"memory_breakdown", "", "status", "Reporting memory breakdown on node $l...", memoryOf},
 	{"report", "", "status, attention, queue ls", "Reporting server status of node $l ...\n", report},
 	{"start_app", "", "serve", "Starting node $n ...", checking("/api/whoami", "")},
-	{"stop_app", "", "(SIGTERM)", "", instead("the broker is its process: stop it with its supervisor, or with 'rabbitmqctl stop'")},
-	{"reset", "", "(delete the data folder)", "", instead("stop the broker and delete its data folder to begin anew")},
-	{"force_reset", "", "(delete the data folder)", "", instead("stop the broker and delete its data folder to begin anew")},
+	{"stop_app", "", "(SIGTERM)", "", instead("Millrace has no separate application to stop; use its service manager or 'rabbitmqctl stop'")},
+	{"reset", "", "(delete the data folder)", "", instead("to reset a broker, stop it and delete its data folder")},
+	{"force_reset", "", "(delete the data folder)", "", instead("to reset a broker, stop it and delete its data folder")},
 }
 
 func listParametersOfHost(c *ctl) error {
@@ -66,7 +66,7 @@ func memoryOf(c *ctl) error {
 	return err
 }
 
-// report is for whoever asks for help: the state, what needs attention, and lists of what there is.
+// report prints the status, the main lists and current problems, for support requests.
 func report(c *ctl) error {
 	for _, part := range []struct {
 		says string
@@ -81,7 +81,7 @@ func report(c *ctl) error {
 		{"Limits", listing("/api/vhost-limits", "vhost", "value")},
 		{"Needs attention", listing("/api/attention", "kind", "vhost", "queue", "text", "advice")},
 	} {
-		fmt.Fprintln(c.streams.Out, c.banner(part.says))
+		fmt.Fprintln(c.streams.Out, c.expand(part.says))
 		if err := part.do(c); err != nil {
 			return err
 		}

@@ -16,26 +16,26 @@ import (
 
 func undoCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "undo [RECORD]", Short: "reverse a purge, a queue's deletion or a series of rejections", Args: command.Args("[RECORD]"),
-		Long: "Reverse a purge, a queue's deletion or a series of rejections: the one in a record of the log, or the last one of a queue.\n" +
-			"The same messages come back, at their places. Without --yes it only tells what it would do.",
+		Use: "undo [RECORD]", Short: "undo a purge, a queue deletion or a series of rejections", Args: command.Args("[RECORD]"),
+		Long: "Undo a purge, a queue deletion or a series of rejections. Specify its log record, or use --queue for a queue's latest one.\n" +
+			"The messages return to their original positions. Without --yes, this is a dry run.",
 		Example: "\n  millrace undo --queue billing\n  millrace undo --queue billing --kind purge --yes\n  millrace undo 1234 --yes",
 	}
-	queue := c.Flags().String("queue", "", "the last one of the queue of this `name`")
-	kind := c.Flags().String("kind", "", "only this `kind`: purge, delete or reject")
+	queue := c.Flags().String("queue", "", "undo the latest operation on the queue with this `name`")
+	kind := c.Flags().String("kind", "", "undo only this `kind` of operation: purge, delete or reject")
 	return restoring(c, "undo", describeUndo, func(args []string) (object, error) {
 		ask := object{"queue": *queue, "kind": *kind}
 		switch {
 		case !slices.Contains([]string{"", "purge", "delete", "reject"}, *kind):
-			return nil, command.Usagef("--kind is %q, not purge, delete or reject", *kind)
+			return nil, command.Usagef("--kind must be purge, delete or reject, not %q", *kind)
 		case len(args) == 0 && *queue == "":
-			return nil, command.Usagef("say what to undo: a RECORD, or --queue")
+			return nil, command.Usagef("specify what to undo: a RECORD or --queue")
 		case len(args) == 0:
 			return ask, nil
 		}
 		record, err := strconv.ParseInt(args[0], 10, 64)
 		if err != nil || record < 1 {
-			return nil, command.Usagef("%q is not the number of a record; a queue is named with --queue", args[0])
+			return nil, command.Usagef("%q is not a record number; use --queue to specify a queue", args[0])
 		}
 		ask["record"] = record
 		return ask, nil
@@ -46,24 +46,24 @@ func describeUndo(u object) []string {
 	what := map[string]string{"purge": "Purge of", "delete": "Deletion of", "reject": "Rejections in"}[u.text("kind")]
 	lines := []string{
 		fmt.Sprintf("%s queue %s, record %.0f, %s", what, u.text("queue"), u.number("record"), u.text("time")),
-		fmt.Sprintf("  back to the queue: %s, %s", messages(int(u.number("messages"))), size(u.number("bytes"))),
+		fmt.Sprintf("  to restore: %s, %s", messages(int(u.number("messages"))), size(u.number("bytes"))),
 	}
 	switch missing := messages(int(u.number("messages_missing"))); {
 	case u.flag("partial") && u.text("kind") == "reject":
-		lines = append(lines, "  only a part returns; no longer in the history: at least "+missing)
+		lines = append(lines, "  partial undo; no longer in the history: at least "+missing)
 	case u.flag("partial"):
-		lines = append(lines, "  only a part returns; no longer in the history: "+missing)
+		lines = append(lines, "  partial undo; no longer in the history: "+missing)
 	}
 	if u.flag("declares_queue") {
-		lines = append(lines, "  declared again: the queue, with its arguments")
+		lines = append(lines, "  to redeclare: the queue, with its arguments")
 	}
 	for _, count := range [][2]string{
-		{"repeats_left_out", "messages left out because the queue has received them again"},
-		{"bindings", "bindings made again"},
-		{"bindings_left_out", "bindings whose exchange is gone"},
-		{"bindings_withheld", "bindings left out because another user's exchange has the name now (--force makes them)"},
-		{"dead_letters", "dead letters removed from their queues"},
-		{"dead_letters_left_out", "dead letters that were consumed already, or stay in a stream"},
+		{"repeats_left_out", "messages skipped because the queue has received them again"},
+		{"bindings", "bindings to restore"},
+		{"bindings_left_out", "bindings skipped because their exchange no longer exists"},
+		{"bindings_withheld", "bindings skipped because another user has redeclared their exchange (--force restores them)"},
+		{"dead_letters", "dead letters to remove from their queues"},
+		{"dead_letters_left_out", "dead letters that were already consumed or remain in a stream"},
 	} {
 		if n := u.number(count[0]); n > 0 {
 			lines = append(lines, fmt.Sprintf("  %s: %.0f", count[1], n))
@@ -74,12 +74,12 @@ func describeUndo(u object) []string {
 
 func rescueCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "rescue", Short: "deliver messages that no binding matched, now that there is one",
-		Long: "Give messages that no binding matched to the queues that they reach now: each once, in the order of publishing.\n" +
-			"'millrace log cat --unroutable' shows them. Without --yes it only tells what it would do.",
+		Use: "rescue", Short: "route unroutable messages again after you have added a binding",
+		Long: "Route unroutable messages again with the current bindings. Each message is routed once, in publishing order.\n" +
+			"'millrace log cat --unroutable' lists them. Without --yes, this is a dry run.",
 		Example: "\n  millrace rescue\n  millrace rescue --exchange shop --key order.created --yes",
 	}
-	c.Flags().String("exchange", "", "only messages published to the exchange of this `name`")
+	c.Flags().String("exchange", "", "only messages published to the exchange with this `name`")
 	c.Flags().String("key", "", "only messages with this routing `key`")
 	return restoring(c, "rescue", describeRescue, func([]string) (object, error) {
 		ask := object{}
@@ -100,19 +100,19 @@ func describeRescue(r object) (lines []string) {
 	}
 	lines = append(lines, "still unroutable: "+messages(int(r.number("left"))))
 	if n := r.number("forbidden"); n > 0 {
-		lines = append(lines, fmt.Sprintf("  you lack the read permission for their exchange or topic: %.0f", n))
+		lines = append(lines, fmt.Sprintf("  skipped because you have no read permission for their exchange or topic: %.0f", n))
 	}
 	if n := r.number("withheld"); n > 0 {
-		lines = append(lines, fmt.Sprintf("  meant for a deleted queue whose name another user has taken (--force delivers them): %.0f", n))
+		lines = append(lines, fmt.Sprintf("  skipped because another user has redeclared their deleted queue (--force delivers them): %.0f", n))
 	}
 	return lines
 }
 
-// restoring makes a command that brings older messages to queues, and is a dry run unless it is told otherwise.
+// restoring makes c put messages from the history into queues. Without --yes it is a dry run.
 func restoring(c *cobra.Command, endpoint string, describe func(object) []string, request func(args []string) (object, error)) *cobra.Command {
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
-	yes := c.Flags().BoolP("yes", "y", false, "do it; without this flag nothing is changed")
-	force := c.Flags().Bool("force", false, "go by names, even if another user has declared a deleted queue or exchange again")
+	yes := c.Flags().BoolP("yes", "y", false, "apply the changes instead of doing a dry run")
+	force := c.Flags().Bool("force", false, "proceed even if another user has redeclared a deleted queue or exchange")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		ask, err := request(args)
 		if err != nil {
@@ -126,7 +126,7 @@ func restoring(c *cobra.Command, endpoint string, describe func(object) []string
 		if *asJSON {
 			return print(c.OutOrStdout(), true, []object{answer})
 		}
-		end := "Nothing was changed. Add --yes to do it."
+		end := "Dry run: nothing was changed. Add --yes to apply."
 		if *yes {
 			end = "Done."
 		}

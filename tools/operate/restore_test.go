@@ -8,8 +8,8 @@ import (
 func TestUndoSaysThatItIsPartial(t *testing.T) {
 	t.Parallel()
 	for kind, want := range map[string]string{
-		"purge":  "only a part returns; no longer in the history: 3 messages",
-		"reject": "only a part returns; no longer in the history: at least 3 messages",
+		"purge":  "partial undo; no longer in the history: 3 messages",
+		"reject": "partial undo; no longer in the history: at least 3 messages",
 	} {
 		lines := describeUndo(object{"kind": kind, "messages": 2.0, "partial": true, "messages_missing": 3.0})
 		if got := strings.Join(lines, "\n"); !strings.Contains(got, want) {

@@ -14,7 +14,7 @@ import (
 )
 
 func statusCommand() *cobra.Command {
-	c := &cobra.Command{Use: "status", Short: "tell how a running broker is", Example: "\n  millrace status\n  millrace status --url http://guest@10.0.0.1:15672"}
+	c := &cobra.Command{Use: "status", Short: "show the status of a running broker", Example: "\n  millrace status\n  millrace status --url http://ann:secret@10.0.0.1:15672"}
 	asJSON := jsonFlag(c)
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, _ []string) error {
@@ -50,22 +50,21 @@ func statusText(o, n object) string {
 		line("cluster", "%s", summary)
 	}
 	line("messages", "%.0f ready, %.0f unacked", o.number("queue_totals.messages_ready"), o.number("queue_totals.messages_unacknowledged"))
-	line("rates", "%.0f published, %.0f delivered, %.0f acked a second", o.number("message_stats.publish_details.rate"),
-		o.number("message_stats.deliver_get_details.rate"), o.number("message_stats.ack_details.rate"))
-	line("there are", "%.0f queues, %.0f exchanges, %.0f connections, %.0f channels, %.0f consumers", o.number("object_totals.queues"), o.number("object_totals.exchanges"),
-		o.number("object_totals.connections"), o.number("object_totals.channels"), o.number("object_totals.consumers"))
-	alarm := func(flag string) string {
-		if n.flag(flag) {
-			return ": PUBLISHERS ARE BLOCKED"
-		}
-		return ""
+	line("rates", "%s published, %s delivered, %s acked per second", o.rate("message_stats.publish"), o.rate("message_stats.deliver_get"), o.rate("message_stats.ack"))
+	var totals []string
+	for _, kind := range []string{"queue", "exchange", "connection", "channel", "consumer"} {
+		totals = append(totals, count(int(o.number("object_totals."+kind+"s")), kind))
 	}
-	line("memory", "%s of %s%s", size(n.number("mem_used")), size(n.number("mem_limit")), alarm("mem_alarm"))
-	blocked := alarm("disk_free_alarm")
-	if blocked != "" {
-		blocked += " until more is free in " + terminal.Safe(n.text("db_dir"))
+	line("totals", "%s", strings.Join(totals, ", "))
+	var memoryAlarm, diskAlarm string
+	if n.flag("mem_alarm") {
+		memoryAlarm = "; ALARM: publishers are blocked"
 	}
-	line("disk", "%s free, %s are kept free%s", size(n.number("disk_free")), size(n.number("disk_free_limit")), blocked)
+	if n.flag("disk_free_alarm") {
+		diskAlarm = "; ALARM: publishers are blocked until you free up space in " + terminal.Safe(n.text("db_dir"))
+	}
+	line("memory", "%s used; limit %s%s", size(n.number("mem_used")), size(n.number("mem_limit")), memoryAlarm)
+	line("disk", "%s free; minimum %s%s", size(n.number("disk_free")), size(n.number("disk_free_limit")), diskAlarm)
 	return b.String()
 }
 
@@ -74,7 +73,7 @@ func clusterSummary(overview object) string {
 	if overview.at("millrace_cluster") == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s leads, %.0f of %.0f nodes are up, %.0f may fail", terminal.Safe(overview.text("millrace_cluster.leader")),
+	return fmt.Sprintf("leader %s; %.0f of %.0f nodes are up, %.0f may fail", terminal.Safe(overview.text("millrace_cluster.leader")),
 		overview.number("millrace_cluster.running"), overview.number("millrace_cluster.nodes"), overview.number("millrace_cluster.may_fail"))
 }
 
@@ -96,7 +95,7 @@ func findingsText(findings []object, t terminal.Terminal) string {
 			text = t.Paint(terminal.Red, text)
 		}
 		fmt.Fprintf(&b, "  %s\n", text)
-		if i == len(findings)-1 || findings[i+1].text("advice") != f.text("advice") { // once for several of a kind
+		if i == len(findings)-1 || findings[i+1].text("advice") != f.text("advice") { // shared advice is printed once
 			fmt.Fprintf(&b, "    %s\n", terminal.Safe(f.text("advice")))
 		}
 	}
@@ -105,8 +104,8 @@ func findingsText(findings []object, t terminal.Terminal) string {
 
 func attentionCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "attention", Short: "list what needs attention, and what to do",
-		Long: "List what needs attention, and what to do. The exit code is 1 if clients are held up or soon will be,\nand if no node of a cluster may fail.",
+		Use: "attention", Short: "list current problems and how to fix them",
+		Long: "List current problems and how to fix them. The exit code is 1 if a problem is urgent: clients are blocked or soon will be,\nor one more node failure would stop the cluster.",
 	}
 	asJSON := jsonFlag(c)
 	command.OnlyLooks(c)
@@ -133,9 +132,9 @@ func attentionCommand() *cobra.Command {
 
 func healthCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "health", Short: "check that the broker serves clients and no alarm is active",
-		Long: "Check that the broker serves clients and no alarm is active. The exit code is 0 if so, else 1: for probes and scripts.\n" +
-			"In a cluster it checks only the node that is asked, which need not be the leader.",
+		Use: "health", Short: "check that the broker is serving clients and has no alarms",
+		Long: "Check that the broker is serving clients and has no alarms. The exit code is 0 if it is healthy, and 1 otherwise.\n" +
+			"In a cluster, this checks only the node that you connect to, whether or not it is the leader.",
 	}
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, _ []string) error {
 		for _, check := range []string{"is-in-service", "local-alarms"} {

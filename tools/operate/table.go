@@ -14,12 +14,12 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// column is one of a table.
+// column describes a column of a table.
 type column struct {
 	title string
 	of    func(object) string
-	right bool // numbers
-	extra bool // left out where there is no room
+	right bool // right-aligned, and never truncated
+	extra bool // omitted if the terminal is too narrow
 }
 
 func text(title, path string) column {
@@ -46,7 +46,7 @@ func text(title, path string) column {
 	}}
 }
 
-// compact is a value in JSON.
+// compact formats a value as JSON. An empty object or list becomes "".
 func compact(v any) string {
 	if text, err := json.Marshal(v); err == nil && string(text) != "{}" && string(text) != "[]" {
 		return string(text)
@@ -63,13 +63,31 @@ func rate(title, path string) column {
 		if o.at(path) == nil {
 			return ""
 		}
-		return strconv.FormatFloat(o.number(path), 'f', 0, 64)
+		return rateText(o.number(path))
 	}}
 }
 
+// rateText keeps one decimal of a low rate, so that slow traffic does not look like none.
+func rateText(perSecond float64) string {
+	if perSecond >= 10 {
+		return strconv.FormatFloat(perSecond, 'f', 0, 64)
+	}
+	return strings.TrimSuffix(strconv.FormatFloat(perSecond, 'f', 1, 64), ".0")
+}
+
+// count puts a number before a noun with a regular plural.
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+func messages(n int) string { return count(n, "message") }
+
 func wide(c column) column { c.extra = true; return c }
 
-// gap stands between two columns.
+// gap separates columns.
 const gap = "  "
 
 // print prints objects: a line of JSON for each, or a table that fits the terminal.
@@ -90,7 +108,7 @@ func print(out io.Writer, asJSON bool, all []object, columns ...column) error {
 	return err
 }
 
-// tabulate makes a table that is no wider than width, 0 for any. Columns that can be spared go first, then the longest texts are cut.
+// tabulate fits a table into width, which is unlimited if 0. It first omits optional columns, then truncates the widest texts.
 func tabulate(all []object, columns []column, width int) string {
 	rows := make([][]string, len(all)+1)
 	for _, c := range columns {
@@ -108,7 +126,7 @@ func tabulate(all []object, columns []column, width int) string {
 	for over := sum(widths) - width; width > 0 && over > 0; over-- {
 		longest := -1
 		for i := range widths {
-			if !columns[i].right && widths[i] > 8 && (longest < 0 || widths[i] > widths[longest]) {
+			if !columns[i].right && widths[i] > 6 && (longest < 0 || widths[i] > widths[longest]) {
 				longest = i
 			}
 		}
@@ -155,7 +173,7 @@ func sum(widths []int) (n int) {
 	return n - len(gap)
 }
 
-// shortened cuts a text that is too wide, and says so.
+// shortened truncates text to width, with an ellipsis.
 func shortened(text string, width int) string {
 	if uniseg.StringWidth(text) <= width {
 		return text
@@ -167,7 +185,7 @@ func shortened(text string, width int) string {
 	return text + "…"
 }
 
-// duration is a time that people read.
+// duration formats seconds for people.
 func duration(seconds float64) string {
 	d := time.Duration(seconds * float64(time.Second))
 	switch {
@@ -179,7 +197,7 @@ func duration(seconds float64) string {
 	return fmt.Sprintf("%d days", int(d.Hours()/24))
 }
 
-// size is a number of bytes that people read.
+// size formats a number of bytes for people.
 func size(n float64) string {
 	const unit = 1000
 	for _, name := range []string{"B", "kB", "MB", "GB", "TB"} {

@@ -19,25 +19,25 @@ import (
 
 func topCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "top", Short: "watch queues and connections in the terminal",
-		Long: "Watch queues and connections in the terminal: g sorts by growth, d by depth, a by messages that are not acknowledged, n by name;\n" +
-			"/ filters by name, Tab changes between queues and connections, Enter opens a line, Escape closes it, q ends.",
+		Use: "top", Short: "show queues and connections live",
+		Long: "Show queues and connections live. Press g to sort by growth, d by depth, a by unacked messages and n by name.\n" +
+			"/ filters by name, Tab switches between queues and connections, Enter opens a queue, Esc goes back, and q quits.",
 	}
-	every := c.Flags().Duration("every", 2*time.Second, "time between two looks")
+	every := c.Flags().Duration("every", 2*time.Second, "refresh interval")
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, _ []string) error {
 		if !terminal.Of(c.OutOrStdout()).IsTerminal() {
-			return command.Usagef("top needs a terminal; 'millrace queue ls' prints once")
+			return command.Usagef("top needs a terminal; in scripts, use 'millrace queue ls'")
 		}
 		if *every < 100*time.Millisecond {
-			return command.Usagef("--every is %v, and at least 100ms", *every)
+			return command.Usagef("--every must be at least 100ms, not %v", *every)
 		}
 		_, err := tea.NewProgram(&top{ctx: ctx, api: a, every: *every, order: "growth"}, tea.WithContext(ctx), tea.WithOutput(c.OutOrStdout())).Run()
 		return err
 	})
 }
 
-// top is what the screen shows. Bubble Tea's loop owns it.
+// top is the state of the screen. Bubble Tea's loop owns it.
 type top struct {
 	ctx   context.Context
 	api   *api
@@ -57,8 +57,8 @@ type top struct {
 	failed   error
 }
 
-// looked is what a look has found.
-type looked struct {
+// snapshot is the result of a refresh.
+type snapshot struct {
 	overview object
 	rows     []object
 	queue    object
@@ -68,19 +68,19 @@ type looked struct {
 type tick struct{}
 
 // Init implements [tea.Model].
-func (t *top) Init() tea.Cmd { return t.look() }
+func (t *top) Init() tea.Cmd { return t.refresh() }
 
-// mostRows is how many lines are asked for: more than a screen has.
-const mostRows = 200
+// maxRows is the number of rows to fetch, which is more than a screen shows.
+const maxRows = 200
 
 // orders are the fields that the broker sorts by.
 var orders = map[string]string{"growth": "messages_details.rate", "depth": "messages", "unacked": "messages_unacknowledged", "name": "name"}
 
-// look asks the broker, in a goroutine of Bubble Tea's.
-func (t *top) look() tea.Cmd {
+// refresh queries the broker. Bubble Tea runs the result in its own goroutine.
+func (t *top) refresh() tea.Cmd {
 	connections, filter, order, opened := t.connections, t.filter, t.order, t.openedQueue
 	return func() tea.Msg {
-		var l looked
+		var l snapshot
 		if l.failed = t.api.do(t.ctx, http.MethodGet, path("overview"), nil, &l.overview); l.failed != nil {
 			return l
 		}
@@ -88,7 +88,7 @@ func (t *top) look() tea.Cmd {
 			l.failed = t.api.do(t.ctx, http.MethodGet, path("queues", opened.text("vhost"), opened.text("name")), nil, &l.queue)
 			return l
 		}
-		query := url.Values{"page": {"1"}, "page_size": {fmt.Sprint(mostRows)}, "name": {filter}, "sort": {orders[order]}, "sort_reverse": {fmt.Sprint(order != "name")}}
+		query := url.Values{"page": {"1"}, "page_size": {fmt.Sprint(maxRows)}, "name": {filter}, "sort": {orders[order]}, "sort_reverse": {fmt.Sprint(order != "name")}}
 		what := "queues"
 		if connections {
 			what = "connections"
@@ -107,8 +107,8 @@ func (t *top) Update(m tea.Msg) (tea.Model, tea.Cmd) {
 	case tea.WindowSizeMsg:
 		t.width, t.height = m.Width, m.Height
 	case tick:
-		return t, t.look()
-	case looked:
+		return t, t.refresh()
+	case snapshot:
 		t.failed = m.failed
 		if m.failed == nil {
 			t.overview = m.overview
@@ -142,7 +142,7 @@ func (t *top) key(m tea.KeyPressMsg) (tea.Model, tea.Cmd) {
 		default:
 			t.filter += m.Key().Text
 		}
-		return t, nil // the next look has it
+		return t, nil // the next refresh applies the filter
 	}
 	switch name {
 	case "q":
@@ -174,7 +174,7 @@ func (t *top) key(m tea.KeyPressMsg) (tea.Model, tea.Cmd) {
 	return t, nil
 }
 
-// sort sorts what is there, until the next look brings what the broker has sorted.
+// sort reorders the current rows. From the next refresh on, the broker sorts them.
 func (t *top) sort(order string) {
 	t.order = order
 	slices.SortStableFunc(t.rows, func(a, b object) int {
@@ -194,15 +194,14 @@ func (t *top) View() tea.View {
 
 var connectionTable = []column{
 	text("CONNECTION", "name"), text("USER", "user"), connectionState, number("CHANNELS", "channels"), rate("B/S IN", "recv_oct_details.rate"),
-	rate("B/S OUT", "send_oct_details.rate"),
+	rate("B/S OUT", "send_oct_details.rate"), wide(connectionClient),
 }
 
 // screen is the text of the whole screen.
 func (t *top) screen() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%.0f ready, %.0f unacked; %.0f in and %.0f out a second\n", t.overview.number("queue_totals.messages_ready"),
-		t.overview.number("queue_totals.messages_unacknowledged"), t.overview.number("message_stats.publish_details.rate"),
-		t.overview.number("message_stats.deliver_get_details.rate"))
+	fmt.Fprintf(&b, "%.0f ready, %.0f unacked; %s/s in, %s/s out\n", t.overview.number("queue_totals.messages_ready"),
+		t.overview.number("queue_totals.messages_unacknowledged"), t.overview.rate("message_stats.publish"), t.overview.rate("message_stats.deliver_get"))
 	switch {
 	case t.failed != nil:
 		b.WriteString(terminal.Safe(t.failed.Error()) + "\n")
@@ -234,7 +233,7 @@ func (t *top) screen() string {
 	return cut(b.String(), 0, t.height)
 }
 
-// cut leaves out the lines behind the screen's end.
+// cut wraps text and drops the lines below the screen.
 func cut(text string, width, height int) string {
 	lines := strings.Split(terminal.Fold(text, width), "\n")
 	return strings.Join(lines[:min(len(lines), max(height, 1))], "\n")

@@ -16,11 +16,11 @@ func exchangeCommands() []*cobra.Command {
 		Use: "declare NAME", Short: "declare an exchange", Args: command.Args("NAME"), Example: "\n  millrace exchange declare shop --type topic",
 	}
 	vhost := vhostFlag(declare)
-	kind := declare.Flags().String("type", "direct", "direct, fanout, topic, headers or another `type`")
-	transient := declare.Flags().Bool("transient", false, "gone when the broker restarts")
-	autoDelete := declare.Flags().Bool("auto-delete", false, "deleted with its last binding")
-	internal := declare.Flags().Bool("internal", false, "only other exchanges may publish to it")
-	given := declare.Flags().StringArray("argument", nil, "`KEY=VALUE`, as clients give them; may be repeated")
+	kind := declare.Flags().String("type", "direct", "exchange `type`, such as direct, fanout, topic or headers")
+	transient := declare.Flags().Bool("transient", false, "do not keep the exchange across broker restarts")
+	autoDelete := declare.Flags().Bool("auto-delete", false, "delete the exchange when its last binding is removed")
+	internal := declare.Flags().Bool("internal", false, "accept messages only from other exchanges, not from clients")
+	given := argumentFlag(declare)
 	run(declare, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
 		with, err := arguments(*given)
 		if err != nil {
@@ -30,9 +30,9 @@ func exchangeCommands() []*cobra.Command {
 			"type": *kind, "durable": !*transient, "auto_delete": *autoDelete, "internal": *internal, "arguments": with,
 		}, nil)
 	})
-	remove := &cobra.Command{Use: "delete NAME", Short: "delete an exchange with its bindings", Args: command.Args("NAME")}
+	remove := &cobra.Command{Use: "delete NAME", Short: "delete an exchange and its bindings", Args: command.Args("NAME")}
 	removeHost := vhostFlag(remove)
-	unused := remove.Flags().Bool("if-unused", false, "only without bindings")
+	unused := remove.Flags().Bool("if-unused", false, "delete the exchange only if it has no bindings")
 	run(remove, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
 		return a.do(ctx, http.MethodDelete, fmt.Sprintf("%s?if-unused=%t", path("exchanges", *removeHost, args[0]), *unused), nil, nil)
 	})
@@ -50,8 +50,8 @@ func bindingCommands() []*cobra.Command {
 			Example: "\n  millrace binding " + use + " shop billing 'order.#'",
 		}
 		vhost := vhostFlag(c)
-		given := c.Flags().StringArray("argument", nil, "`KEY=VALUE`, as clients give them; may be repeated")
-		toExchange := c.Flags().Bool("to-exchange", false, "QUEUE is the name of an exchange")
+		given := argumentFlag(c)
+		toExchange := c.Flags().Bool("to-exchange", false, "the destination is an exchange, not a queue")
 		return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
 			with, err := arguments(*given)
 			if err != nil {
@@ -77,46 +77,12 @@ func bindingCommands() []*cobra.Command {
 					return a.do(ctx, method, at+"/"+url.PathEscape(b.text("properties_key")), nil, nil)
 				}
 			}
-			return fmt.Errorf("there is no such binding")
+			return fmt.Errorf("binding from %q to %q with routing key %q not found", args[0], args[1], key)
 		})
 	}
 	return []*cobra.Command{
-		lister("ls", "list bindings", "bindings", text("EXCHANGE", "source"), text("VHOST", "vhost"), text("TO", "destination"),
-			text("KIND", "destination_type"), text("KEY", "routing_key"), wide(text("ARGUMENTS", "arguments"))),
-		verb("add", "bind a queue to an exchange", http.MethodPost), verb("delete", "take a binding away", http.MethodDelete),
-	}
-}
-
-var consumerTable = []column{
-	text("QUEUE", "queue.name"), text("TAG", "consumer_tag"), number("UNACKED", "messages_unacknowledged"), number("PREFETCH", "prefetch_count"),
-	text("STATUS", "activity_status"), text("USER", "channel_details.user"), wide(text("CHANNEL", "channel_details.name")),
-}
-
-// connectionState is what a connection does, with the limit that slows it down.
-var connectionState = column{title: "STATE", of: func(o object) string {
-	if by := o.text("millrace_held_back_by"); by != "" {
-		return o.text("state") + ": " + by
-	}
-	return o.text("state")
-}}
-
-func connectionCommands() []*cobra.Command {
-	closing := &cobra.Command{
-		Use: "close NAME…", Short: "close connections, by the names that 'connection ls' shows", Args: command.Args("NAME…"),
-		Example: "\n  millrace connection close '10.0.0.7:52114 -> 10.0.0.1:5672'",
-	}
-	run(closing, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
-		for _, name := range args {
-			if err := a.do(ctx, http.MethodDelete, path("connections", name), nil, nil); err != nil {
-				return fmt.Errorf("%s: %w", name, err)
-			}
-		}
-		return nil
-	})
-	return []*cobra.Command{
-		lister("ls", "list connections", "connections", text("NAME", "name"), text("VHOST", "vhost"), text("USER", "user"), connectionState,
-			mqttClientID, protocolColumn, keepAliveColumn, number("CHANNELS", "channels"), rate("B/S IN", "recv_oct_details.rate"), rate("B/S OUT", "send_oct_details.rate"),
-			wide(text("CLIENT", "user_provided_name")), wide(text("PRODUCT", "client_properties.product"))),
-		closing,
+		lister("ls", "list bindings", "bindings", text("SOURCE", "source"), text("VHOST", "vhost"), text("DESTINATION", "destination"),
+			text("TYPE", "destination_type"), text("ROUTING KEY", "routing_key"), wide(text("ARGUMENTS", "arguments"))),
+		verb("add", "bind a queue to an exchange", http.MethodPost), verb("delete", "delete a binding", http.MethodDelete),
 	}
 }

@@ -16,13 +16,13 @@ import (
 // Finding is something that an operator should look at.
 type Finding struct {
 	Kind   string // for programs; docs/operations.md explains each
-	Urgent bool   // clients are held up, soon will be, or would be by one more failure
-	VHost  string // where it is in one
-	Queue  string // where it is about one
+	Urgent bool   // clients are blocked, soon will be, or would be after one more failure
+	VHost  string // empty if it concerns no virtual host
+	Queue  string // empty if it concerns no queue
 	Node   string // the node of a cluster that it is about
 	// Exchange and Key are those of messages that reached no queue, with UnroutableKeys. The default exchange has no name.
 	Exchange, Key string
-	Text          string // what is the matter
+	Text          string // the problem
 	Advice        string // what to do
 }
 
@@ -44,30 +44,30 @@ const (
 )
 
 const (
-	// growthLeast is how many messages a queue has to be of note, or to grow by in a minute.
-	growthLeast = 100
-	// poisonReturns is how often a message has come back lately when it holds up others.
+	// minBacklog is the smallest depth, and the smallest growth per minute, that is reported.
+	minBacklog = 100
+	// poisonReturns is the number of recent redeliveries that marks a poison message.
 	poisonReturns = 3
-	// unroutableFor is for how long a message that went nowhere is of note.
+	// unroutableFor is how long an unroutable message is reported.
 	unroutableFor = 10 * time.Minute
-	// fillsWithin is how near the end of the disk space must be.
+	// fillsWithin is how soon the disk must be full to be reported.
 	fillsWithin = 72 * time.Hour
-	// certificateWithin is how near a certificate's end must be.
+	// certificateWithin is how soon a certificate must expire to be reported.
 	certificateWithin = 30 * 24 * time.Hour
 	// firstLook is how long a queue is watched of which nothing is known.
 	firstLook = time.Second
-	// findingsOfKind is how many of one kind are told singly.
+	// findingsOfKind is how many findings of one kind are listed individually.
 	findingsOfKind = 20
 )
 
-// Certificate is one that a listener shows.
+// Certificate is a listener's TLS certificate.
 type Certificate struct {
 	Subject string
 	Ends    time.Time
 }
 
-// Attention returns what needs attention in the virtual hosts that pass, urgent things first. What concerns the machine is told
-// to those who may see all of it.
+// Attention returns what needs attention in the virtual hosts that pass, urgent findings first. Findings about the machine
+// are included only if machine is set.
 func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, machine bool, certificates []Certificate) []Finding {
 	var all []Finding
 	queues := m.Queues(pass)
@@ -103,6 +103,13 @@ func counted(messages uint64) string {
 	return fmt.Sprint(messages, " messages")
 }
 
+func connections(n int) string {
+	if n == 1 {
+		return "1 connection"
+	}
+	return fmt.Sprint(n, " connections")
+}
+
 func order(f Finding) int {
 	if f.Urgent {
 		return 1
@@ -120,7 +127,7 @@ func some(found []Finding) []Finding {
 	return append(found, Finding{Kind: found[0].Kind, Text: fmt.Sprintf("and %d more of this kind", more), Advice: found[0].Advice})
 }
 
-// growing finds queues that get more than leaves them, and says why.
+// growing finds queues with a growing or stuck backlog.
 func growing(all []Queue) []Finding {
 	byKind := make(map[string][]Finding)
 	slices.SortStableFunc(all, func(a, b Queue) int { return cmp.Compare(b.Ready+b.Unsettled, a.Ready+a.Unsettled) })
@@ -148,42 +155,48 @@ func (q *Queue) Rates() (in, out float64, ok bool) {
 
 func (q *Queue) finding() (Finding, bool) {
 	in, out, known := q.Rates()
-	grows := known && (in-out)*60 >= growthLeast
+	grows := known && (in-out)*60 >= minBacklog
 	switch {
 	case q.poisoned():
 		return Finding{
 			Kind: PoisonMessage, Urgent: true,
-			Text:   "a message comes back again and again, and nothing else goes on",
-			Advice: "look at it with 'millrace queue get', and mend the consumer; or set a delivery limit and a dead-letter exchange",
+			Text:   "a message keeps being redelivered, and no messages are acked",
+			Advice: "inspect it with 'millrace queue browse' and fix the consumer, or set a delivery limit and a dead-letter exchange",
 		}, true
-	case q.Stream: // it keeps what was consumed
+	case q.Stream: // growth is normal: consuming does not remove messages
 		return Finding{}, false
-	case q.Ready == 0 || q.Ready+q.Unsettled < growthLeast:
+	case q.Ready == 0 || q.Ready+q.Unsettled < minBacklog:
 		return Finding{}, false
 	case q.Consumers == 0 && grows:
 		return Finding{
 			Kind:   NoConsumer,
-			Text:   fmt.Sprintf("%d messages wait, %.0f more come each second, and nobody consumes", q.Ready, in),
-			Advice: "start a consumer; if nobody needs the messages, unbind the queue or give it a time to live",
+			Text:   fmt.Sprintf("%d ready; %.0f/s in, no consumers", q.Ready, in),
+			Advice: "start a consumer; if the messages are not needed, unbind the queue or set a message TTL",
+		}, true
+	case q.Paused && grows:
+		return Finding{
+			Kind:   SlowConsumers,
+			Text:   fmt.Sprintf("%d ready; %.0f/s in, and deliveries are paused", q.Ready, in),
+			Advice: "resume deliveries with 'millrace queue resume'",
 		}, true
 	case q.Consumers > 0 && q.Unsettled > 0 && known && out == 0 && q.Activity.Lately.Delivered == 0:
 		return Finding{
 			Kind: NothingAcked, Urgent: true,
-			Text:   fmt.Sprintf("consumers hold %d messages and acknowledge none, and %d wait", q.Unsettled, q.Ready),
-			Advice: "see with 'millrace consumer ls' who holds them, and why that program stands still",
+			Text:   fmt.Sprintf("%d ready, %d unacked; the consumers have stopped acking", q.Ready, q.Unsettled),
+			Advice: "find the stuck consumers with 'millrace consumer ls', then fix or restart them",
 		}, true
 	case q.Consumers > 0 && grows:
 		return Finding{
 			Kind:   SlowConsumers,
-			Text:   fmt.Sprintf("%d messages wait; %.0f come each second and %.0f go", q.Ready, in, out),
-			Advice: "start more consumers, or raise their prefetch",
+			Text:   fmt.Sprintf("%d ready; %.0f/s in, %.0f/s out", q.Ready, in, out),
+			Advice: "add consumers, or raise their prefetch count",
 		}, true
 	}
 	return Finding{}, false
 }
 
-// poisoned reports whether one message comes back again and again, and nothing else goes on. After the end of a consumer all that it
-// held comes again too, but once, and is held then.
+// poisoned reports whether a message keeps being redelivered while nothing is acked. The messages of a consumer that has left
+// are redelivered too, but only once.
 func (q *Queue) poisoned() bool {
 	l := &q.Activity.Lately
 	return l.Acked == 0 && l.Redelivered >= poisonReturns*uint64(q.Unsettled+1)
@@ -204,15 +217,15 @@ func (m *Monitor) unroutable(pass func(string) bool) []Finding {
 			exchange := cmp.Or(u.Exchange, "(the default exchange)")
 			found = append(found, Finding{
 				Kind: UnroutableKeys, VHost: h.Name, Exchange: u.Exchange, Key: u.Key,
-				Text:   fmt.Sprintf("%s for exchange %q with the key %q reached no queue", counted(u.Messages), exchange, u.Key),
-				Advice: "bind a queue for this key, or give the exchange an alternate exchange; then 'millrace rescue' delivers those that the log has kept",
+				Text:   fmt.Sprintf("%s unroutable: exchange %q, routing key %q", counted(u.Messages), exchange, u.Key),
+				Advice: "bind a queue with this key, or set an alternate exchange; then run 'millrace rescue' to route the messages that are still in the log",
 			})
 		}
 	}
 	return some(found)
 }
 
-// held finds deliveries that will soon cost their consumer the channel, and publishers that alarms or limits hold up.
+// held finds deliveries that are close to the consumer timeout, and publishers that an alarm blocks or a limit throttles.
 func (m *Monitor) held(pass func(string) bool) []Finding {
 	var late, blocked, limited []Finding
 	now, held, byLimit := m.broker.Now(), 0, make(map[string]int)
@@ -231,9 +244,9 @@ func (m *Monitor) held(pass func(string) bool) []Finding {
 			if waited := now - o.Since; o.Queue != nil && o.Patience > 0 && waited > o.Patience*8/10 {
 				late = append(late, Finding{
 					Kind: ConsumerTimeout, Urgent: true, VHost: c.VHost, Queue: o.Queue.Name,
-					Text: fmt.Sprintf("channel %d of %s has held a message for %v, and is closed after %v", s.Number, c.Name,
+					Text: fmt.Sprintf("channel %d of %s has had an unacked message for %v; the consumer timeout closes it after %v", s.Number, c.Name,
 						(time.Duration(waited) * time.Millisecond).Round(time.Second), time.Duration(o.Patience)*time.Millisecond),
-					Advice: "have the consumer acknowledge sooner, or allow more with the queue's x-consumer-timeout",
+					Advice: "ack sooner, or raise the queue's x-consumer-timeout",
 				})
 			}
 		}
@@ -241,21 +254,21 @@ func (m *Monitor) held(pass func(string) bool) []Finding {
 	if held > 0 {
 		blocked = append(blocked, Finding{
 			Kind: BlockedPublisher, Urgent: true, Text: blockedText(held, m.broker.Alarms().Active()),
-			Advice: "see which alarm is active with 'millrace status': memory or disk space is low",
+			Advice: "memory or disk space is low; 'millrace status' shows which alarm is active",
 		})
 	}
 	for _, by := range slices.Sorted(maps.Keys(byLimit)) {
 		limited = append(limited, Finding{
-			Kind: RateLimited, Text: fmt.Sprintf("%s holds back connections: %d", by, byLimit[by]),
-			Advice: "'millrace connection ls' names them; if they may publish more, raise the limit with 'millrace limits set'",
+			Kind: RateLimited, Text: fmt.Sprintf("%s throttled by %s", connections(byLimit[by]), by),
+			Advice: "'millrace connection ls' lists them; to allow more, raise the limit with 'millrace limits set'",
 		})
 	}
 	return slices.Concat(blocked, some(late), some(limited))
 }
 
 // blockedText says how many publishers are blocked, and why; an alarm may have ended just now.
-func blockedText(connections int, active alarm.Set) string {
-	text := fmt.Sprintf("%d connections that publish are blocked", connections)
+func blockedText(blocked int, active alarm.Set) string {
+	text := connections(blocked) + " blocked from publishing"
 	if active != 0 {
 		text += ": the broker is " + active.String()
 	}
@@ -267,8 +280,8 @@ func (m *Monitor) machine(certificates []Certificate) []Finding {
 	n := m.Node()
 	if n.Alarms&alarm.Memory != 0 {
 		found = append(found, Finding{
-			Kind: LowMemory, Urgent: true, Text: fmt.Sprintf("the broker uses %d MB of memory, and %d are allowed: publishers are blocked", n.Memory/1e6, n.MemoryLimit/1e6),
-			Advice: "have consumers acknowledge what they hold, or raise --memory-limit",
+			Kind: LowMemory, Urgent: true, Text: fmt.Sprintf("memory alarm: %d MB used, limit %d MB; publishers are blocked", n.Memory/1e6, n.MemoryLimit/1e6),
+			Advice: "check for consumers with many unacked messages, or raise --memory-limit",
 		})
 	}
 	if f, ok := m.diskFills(n); ok {
@@ -280,15 +293,15 @@ func (m *Monitor) machine(certificates []Certificate) []Finding {
 			files = append(files, q.Path)
 		}
 		found = append(found, Finding{
-			Kind: DamagedRecords, Text: fmt.Sprintf("%d records were damaged when the broker started: %s", r.Lost(), strings.Join(slices.Compact(files), ", ")),
-			Advice: "see 'millrace log verify', and check the disk",
+			Kind: DamagedRecords, Text: fmt.Sprintf("damaged records found at startup: %d, in %s", r.Lost(), strings.Join(slices.Compact(files), ", ")),
+			Advice: "run 'millrace log verify' and check the disk",
 		})
 	}
 	for _, c := range certificates {
 		if left := time.Until(c.Ends); left < certificateWithin {
 			found = append(found, Finding{
-				Kind: CertificateEnds, Urgent: left < 0, Text: fmt.Sprintf("the certificate of %s expires on %s", c.Subject, c.Ends.UTC().Format(time.DateOnly)),
-				Advice: "replace the file and send SIGHUP",
+				Kind: CertificateEnds, Urgent: left < 0, Text: fmt.Sprintf("the certificate for %s expires on %s", c.Subject, c.Ends.UTC().Format(time.DateOnly)),
+				Advice: "replace the certificate file, then send SIGHUP to reload it",
 			})
 		}
 	}

@@ -1,0 +1,108 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/operate/mosquitto"
+	"github.com/millrace-mq/millrace/tools/wholefile"
+)
+
+func definitionsCommands() []*cobra.Command {
+	export := &cobra.Command{
+		Use: "export [FILE]", Short: "export definitions to a file or to stdout", Args: command.Args("[FILE]"),
+		Long:    "Export users, virtual hosts, policies, exchanges, queues and bindings in RabbitMQ's format. Both brokers can import the file.",
+		Example: "\n  millrace definitions export definitions.json",
+	}
+	vhost := export.Flags().StringP("vhost", "p", "", "export only this virtual `host`")
+	force := export.Flags().BoolP("force", "f", false, "overwrite an existing file")
+	run(export, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+		at := path("definitions")
+		if *vhost != "" {
+			at = path("definitions", *vhost)
+		}
+		var data []byte
+		if err := a.do(ctx, http.MethodGet, at, nil, &data); err != nil {
+			return err
+		}
+		return writeDefinitions(c, args, data, *force)
+	})
+	load := &cobra.Command{
+		Use: "import [FILE]", Short: "import definitions from a file or from stdin", Args: command.Args("[FILE]"),
+		Example: "\n  millrace definitions import definitions.json",
+	}
+	into := load.Flags().StringP("vhost", "p", "", "import into this virtual `host`")
+	run(load, func(ctx context.Context, c *cobra.Command, a *api, args []string) (err error) {
+		var data []byte
+		if len(args) == 1 && args[0] != "-" {
+			data, err = os.ReadFile(args[0])
+		} else {
+			data, err = io.ReadAll(c.InOrStdin())
+		}
+		if err != nil {
+			return err
+		}
+		at := path("definitions")
+		if *into != "" {
+			at = path("definitions", *into)
+		}
+		return a.do(ctx, http.MethodPost, at, data, nil)
+	})
+	return []*cobra.Command{export, load, mosquittoCommand()}
+}
+
+// writeDefinitions writes to the file that the arguments name, or to standard output.
+func writeDefinitions(c *cobra.Command, args []string, data []byte, force bool) error {
+	if len(args) == 1 && args[0] != "-" {
+		if info, err := os.Stat(args[0]); err == nil && info.Size() > 0 && !force {
+			return fmt.Errorf("%s already exists; use --force to overwrite it", args[0])
+		}
+		return wholefile.WriteSecret(args[0], append(data, '\n'))
+	}
+	_, err := fmt.Fprintln(c.OutOrStdout(), string(data))
+	return err
+}
+
+// mosquittoCommand needs no broker.
+func mosquittoCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "mosquitto [FILE]", Short: "convert Mosquitto's password and ACL files to definitions", Args: command.Args("[FILE]"),
+		Long: "Convert Mosquitto's users, passwords and ACL rules to definitions, and write them to a file or to stdout.\n" +
+			"Load the result with 'millrace definitions import'.",
+		Example: "\n  millrace definitions mosquitto --passwords passwd --acl acl users.json",
+	}
+	passwords := c.Flags().String("passwords", "", "Mosquitto's password `file`")
+	acl := c.Flags().String("acl", "", "Mosquitto's ACL `file`; without one, users may publish and subscribe to all topics")
+	vhost := vhostFlag(c)
+	force := c.Flags().BoolP("force", "f", false, "overwrite an existing file")
+	c.RunE = func(c *cobra.Command, args []string) (err error) {
+		if *passwords == "" && *acl == "" {
+			return command.Usage(errors.New("specify --passwords, --acl or both"))
+		}
+		source := mosquitto.Source{VHost: *vhost}
+		if *passwords != "" {
+			if source.Passwords, err = os.ReadFile(*passwords); err != nil {
+				return err
+			}
+		}
+		if *acl != "" {
+			if source.ACL, err = os.ReadFile(*acl); err != nil {
+				return err
+			}
+			source.ACL = append(source.ACL, '\n') // an empty ACL file allows nothing
+		}
+		data, err := mosquitto.Convert(source)
+		if err != nil {
+			return err
+		}
+		return writeDefinitions(c, args, data, *force)
+	}
+	return c
+}

@@ -1,0 +1,126 @@
+package operate
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// refused is an error response of the API.
+type refused struct {
+	status int
+	reason string
+	names  []string // the segments of the request's path after /api
+}
+
+func (e *refused) Error() string { return e.reason }
+
+func isMissing(err error) bool {
+	answer, ok := errors.AsType[*refused](err)
+	return ok && answer.status == http.StatusNotFound
+}
+
+func refusalOf(response *http.Response, path string, body []byte) error {
+	path, _, _ = strings.Cut(path, "?")
+	e := &refused{status: response.StatusCode, reason: response.Status, names: strings.Split(strings.TrimPrefix(path, "/api/"), "/")}
+	for i, name := range e.names {
+		e.names[i], _ = url.PathUnescape(name) // path has escaped it
+	}
+	var answer struct{ Reason any }
+	if json.Unmarshal(body, &answer) == nil && answer.Reason != nil {
+		e.reason = strings.TrimSpace(fmt.Sprint(answer.Reason))
+	}
+	if e.status == http.StatusNotFound && e.reason == "Not Found" || e.reason == "vhost_or_user_not_found" {
+		e.reason = notFound(e.names)
+	}
+	e.reason = erlangPair.ReplaceAllString(strings.TrimSpace(strings.TrimPrefix(e.reason, "Validation failed")), "$1")
+	return e
+}
+
+// nouns maps the first segment of a path to the kind of object that it addresses.
+var nouns = map[string]string{
+	"queues": "queue", "exchanges": "exchange", "connections": "connection", "users": "user", "vhosts": "virtual host", "policies": "policy",
+	"operator-policies": "operator policy", "permissions": "user", "topic-permissions": "user", "user-limits": "user",
+}
+
+// vhostIn returns the virtual host that a path refers to, if any.
+func vhostIn(names []string) (string, bool) {
+	switch names[0] {
+	case "users", "user-limits", "connections", "cluster", "health":
+		return "", false
+	}
+	if len(names) < 2 {
+		return "", false
+	}
+	return names[1], true
+}
+
+// notFound names the object that a path addresses.
+func notFound(names []string) string {
+	noun := nouns[names[0]]
+	vhost, inVHost := vhostIn(names)
+	switch {
+	case inVHost && (len(names) == 2 || names[0] == "vhosts" || names[0] == "vhost-limits"):
+		return fmt.Sprintf("virtual host %q not found", vhost)
+	case names[0] == "bindings" && len(names) >= 6:
+		return fmt.Sprintf("exchange %q or destination %q not found in vhost %q", names[3], names[5], vhost)
+	case noun == "" || len(names) < 2:
+		return "not found"
+	case !inVHost:
+		return fmt.Sprintf("%s %q not found", noun, names[1])
+	case noun == "user":
+		return fmt.Sprintf("user %q not found", names[2])
+	}
+	return fmt.Sprintf("%s %q not found in vhost %q", noun, names[2], vhost)
+}
+
+// explain rewords an error response for people. The API keeps RabbitMQ's texts, because programs match them.
+func (a *api) explain(ctx context.Context, err error) error {
+	e, ok := errors.AsType[*refused](err)
+	if !ok || error(e) != err {
+		return err
+	}
+	if vhost, ok := vhostIn(e.names); ok && (e.status == http.StatusNotFound || e.reason == notFound(e.names)) {
+		if missing := a.do(ctx, http.MethodGet, path("vhosts", vhost), nil, nil); isMissing(missing) {
+			return missing
+		}
+	}
+	reason := plainReason(e.reason, nouns[e.names[0]])
+	if e.status == http.StatusUnauthorized && a.user != nil {
+		reason = fmt.Sprintf("access refused for user %q: %s", a.user.Username(), reason)
+	}
+	return &refused{e.status, reason, e.names}
+}
+
+var (
+	erlangPair   = regexp.MustCompile(`\{<<"([^"]*)">>,[^}]*\}`)
+	erlangString = regexp.MustCompile(`<<("(?:[^"\\]|\\.)*")(?:/utf8)?>>`)
+	erlangBytes  = regexp.MustCompile(`<<[0-9,]*>>`)
+	unknownKeys  = regexp.MustCompile(`\[(.*)\] are not recognised policy settings`)
+	unknownLimit = regexp.MustCompile(`Unrecognised terms \[(.*)\] in limits`)
+	badDuration  = regexp.MustCompile(`is not a valid (message TTL|queue expiry|consumer timeout|delayed retry m\w+)`)
+)
+
+// plainReason replaces the Erlang syntax in RabbitMQ's texts. noun is the kind of object that the request addressed.
+func plainReason(reason, noun string) string {
+	reason = erlangString.ReplaceAllString(reason, "$1")
+	reason = erlangBytes.ReplaceAllStringFunc(reason, func(term string) string {
+		var text []byte
+		for number := range strings.SplitSeq(strings.Trim(term, "<>"), ",") {
+			if b, err := strconv.ParseUint(number, 10, 8); err == nil {
+				text = append(text, byte(b))
+			}
+		}
+		return strconv.Quote(string(text))
+	})
+	reason = unknownKeys.ReplaceAllString(reason, "unknown "+noun+" setting: $1")
+	reason = unknownLimit.ReplaceAllString(reason, "unknown limit: $1; 'millrace limits set --help' lists the limits")
+	reason = badDuration.ReplaceAllString(reason, "$0; use a number of milliseconds")
+	return strings.NewReplacer("#{", "{", `" => `, `": `, "',  '", "', '").Replace(reason)
+}

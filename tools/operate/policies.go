@@ -1,0 +1,100 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/tools/command"
+)
+
+func policyCommands() []*cobra.Command {
+	return []*cobra.Command{policyList(), policySet(), policyDelete()}
+}
+
+// policyKind returns the API's name for policies or operator policies.
+func policyKind(operator bool) string {
+	if operator {
+		return "operator-policies"
+	}
+	return "policies"
+}
+
+func policyList() *cobra.Command {
+	var onlyOperator bool
+	c := listerOf("ls", "list policies and operator policies", func(ctx context.Context, a *api, l list) (all []object, _ error) {
+		for _, operator := range []bool{false, true} {
+			if onlyOperator && !operator {
+				continue
+			}
+			found, err := l.get(ctx, a, policyKind(operator))
+			if err != nil {
+				return nil, err
+			}
+			for _, p := range found {
+				p["operator"] = operator
+			}
+			all = append(all, found...)
+		}
+		if l.sort != "" {
+			slices.SortStableFunc(all, func(p, q object) int {
+				if !l.reverse {
+					p, q = q, p
+				}
+				return cmp.Or(cmp.Compare(p.number(l.sort), q.number(l.sort)), cmp.Compare(p.text(l.sort), q.text(l.sort)))
+			})
+		}
+		return all, nil
+	}, text("NAME", "name"), text("VHOST", "vhost"), text("OPERATOR", "operator"), text("PATTERN", "pattern"), text("APPLY TO", "apply-to"),
+		number("PRIORITY", "priority"), text("DEFINITION", "definition"))
+	c.Flags().BoolVar(&onlyOperator, "operator", false, "list only operator policies")
+	return c
+}
+
+func policySet() *cobra.Command {
+	c := &cobra.Command{
+		Use: "set NAME PATTERN KEY=VALUE…", Short: "create or replace a policy", Args: command.Args("NAME", "PATTERN", "KEY=VALUE…"),
+		Long: "Create or replace a policy for the queues or exchanges whose names match PATTERN, a regular expression. If this replaces a\n" +
+			"policy, its old settings are printed; they are not merged with the new ones.\n\n" +
+			"Common keys are message-ttl and expires (in milliseconds), max-length, max-length-bytes, overflow, dead-letter-exchange,\n" +
+			"dead-letter-routing-key, delivery-limit and alternate-exchange.",
+		Example: "\n  millrace policy set short '^log\\.' max-length=1000 message-ttl=60000 --apply-to queues",
+	}
+	vhost := vhostFlag(c)
+	applyTo := c.Flags().String("apply-to", "all", "all, queues, exchanges, classic_queues, quorum_queues or streams")
+	priority := c.Flags().Int("priority", 0, "if several policies match, the one with the highest priority applies")
+	operator := c.Flags().Bool("operator", false, "set an operator policy, which caps the values of arguments and other policies")
+	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+		definition, err := arguments(args[2:])
+		if err != nil {
+			return err
+		}
+		kind := policyKind(*operator)
+		at, next := path(kind, *vhost, args[0]), object{"pattern": args[1], "definition": definition, "apply-to": *applyTo, "priority": *priority}
+		previous, err := a.find(ctx, at)
+		if err == nil {
+			err = a.do(ctx, http.MethodPut, at, next, nil)
+		}
+		if err == nil {
+			reportReplaced(c, fmt.Sprintf("%s %q", nouns[kind], args[0]), previous, next, "pattern", "apply-to", "priority", "definition")
+		}
+		return err
+	})
+}
+
+func policyDelete() *cobra.Command {
+	c := &cobra.Command{Use: "delete NAME", Short: "delete a policy", Args: command.Args("NAME")}
+	vhost := vhostFlag(c)
+	operator := c.Flags().Bool("operator", false, "delete an operator policy")
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+		err := a.do(ctx, http.MethodDelete, path(policyKind(*operator), *vhost, args[0]), nil, nil)
+		if isMissing(err) && !*operator && a.do(ctx, http.MethodGet, path(policyKind(true), *vhost, args[0]), nil, nil) == nil {
+			return fmt.Errorf("%q is an operator policy; add --operator to delete it", args[0])
+		}
+		return err
+	})
+}

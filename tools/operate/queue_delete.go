@@ -1,0 +1,103 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/tools/command"
+)
+
+// queueDeletion holds the flags of 'queue delete'.
+type queueDeletion struct {
+	vhost                  *string
+	match                  string
+	ifEmpty, ifUnused, yes bool
+}
+
+func queueDelete() *cobra.Command {
+	c := &cobra.Command{
+		Use: "delete [NAME…]", Short: "delete queues and their messages", Args: command.Args("[NAME…]"),
+		Long: "Delete queues and their messages, by name or by pattern. With --match, the queues are only listed until you add --yes.\n" +
+			"'millrace undo' restores a deleted queue.",
+		Example: "\n  millrace queue delete billing.old\n  millrace queue delete --match '^test\\.' --if-unused --yes",
+	}
+	d := &queueDeletion{vhost: vhostFlag(c)}
+	c.Flags().StringVar(&d.match, "match", "", "select all queues whose name matches this regular `expression`")
+	c.Flags().BoolVarP(&d.yes, "yes", "y", false, "delete the queues that --match selects")
+	c.Flags().BoolVar(&d.ifEmpty, "if-empty", false, "delete a queue only if it has no messages")
+	c.Flags().BoolVar(&d.ifUnused, "if-unused", false, "delete a queue only if it has no consumers")
+	return run(c, d.run)
+}
+
+func (d *queueDeletion) run(ctx context.Context, c *cobra.Command, a *api, names []string) error {
+	switch {
+	case (len(names) == 0) == (d.match == ""):
+		return command.Usagef("specify either queue names or --match")
+	case len(names) == 1:
+		return d.deleteOne(ctx, a, names[0])
+	case len(names) > 1:
+		return d.deleteAll(ctx, c, a, names)
+	}
+	queues, err := d.matching(ctx, a)
+	if err != nil {
+		return err
+	}
+	if d.yes {
+		for _, q := range queues {
+			names = append(names, q.text("name"))
+		}
+		return d.deleteAll(ctx, c, a, names)
+	}
+	if len(queues) == 0 {
+		note(c, "No queue in vhost %q matches.", *d.vhost)
+		return nil
+	}
+	if err := print(c.OutOrStdout(), false, queues, text("NAME", "name"), number("MESSAGES", "messages"), number("CONSUMERS", "consumers")); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(c.OutOrStdout(), "Dry run: nothing was changed. Add --yes to delete %s.\n", count(len(queues), "queue"))
+	return err
+}
+
+// matching returns the queues that the flags select.
+func (d *queueDeletion) matching(ctx context.Context, a *api) ([]object, error) {
+	pattern, err := regexp.Compile(d.match)
+	if err != nil {
+		return nil, command.Usagef("invalid --match: %v", err)
+	}
+	var all []object
+	err = a.do(ctx, http.MethodGet, path("queues", *d.vhost)+"?columns=name,messages,consumers&sort=name", nil, &all)
+	return slices.DeleteFunc(all, func(q object) bool {
+		return !pattern.MatchString(q.text("name")) || d.ifEmpty && q.number("messages") > 0 || d.ifUnused && q.number("consumers") > 0
+	}), err
+}
+
+func (d *queueDeletion) deleteOne(ctx context.Context, a *api, name string) error {
+	return a.do(ctx, http.MethodDelete, fmt.Sprintf("%s?if-empty=%t&if-unused=%t", path("queues", *d.vhost, name), d.ifEmpty, d.ifUnused), nil, nil)
+}
+
+// deleteAll continues after a queue that the broker refuses to delete, and stops if the broker cannot be reached.
+func (d *queueDeletion) deleteAll(ctx context.Context, c *cobra.Command, a *api, names []string) (result error) {
+	deleted := 0
+	for _, name := range names {
+		err := d.deleteOne(ctx, a, name)
+		if _, isRefusal := errors.AsType[*refused](err); isRefusal {
+			note(c, "Queue %q was not deleted: %v", name, a.explain(ctx, err))
+			result = command.ErrFaults
+			continue
+		}
+		if err != nil {
+			result = err
+			break
+		}
+		deleted++
+	}
+	fmt.Fprintf(c.OutOrStdout(), "%s deleted\n", count(deleted, "queue"))
+	return result
+}

@@ -1,0 +1,99 @@
+package operate
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+func queueShow() *cobra.Command {
+	c := &cobra.Command{
+		Use: "show NAME", Short: "show a queue's depth, rates, settings and consumers", Args: command.Args("NAME"),
+		Example: "\n  millrace queue show billing",
+	}
+	vhost, asJSON := vhostFlag(c), jsonFlag(c)
+	command.OnlyLooks(c)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+		var q object
+		if err := a.do(ctx, http.MethodGet, path("queues", *vhost, args[0]), nil, &q); err != nil {
+			return err
+		}
+		if *asJSON {
+			return print(c.OutOrStdout(), true, []object{q})
+		}
+		_, err := io.WriteString(c.OutOrStdout(), describe(q))
+		return err
+	})
+}
+
+// describe formats the details of a queue.
+func describe(q object) string {
+	var b strings.Builder
+	line := func(name, format string, args ...any) {
+		fmt.Fprintf(&b, "  %-13s %s\n", name, terminal.Safe(fmt.Sprintf(format, args...)))
+	}
+	fmt.Fprintf(&b, "Queue %s in vhost %s, %s", terminal.Safe(q.text("name")), terminal.Safe(q.text("vhost")), q.text("type"))
+	if q.text("state") == "paused" {
+		b.WriteString(", paused")
+	}
+	b.WriteString("\n")
+	isStream, depth := q.text("type") == "stream", "ready"
+	if isStream { // consuming does not remove its messages
+		depth = "stored"
+	}
+	line(depth, "%s, %s", messages(int(q.number("messages_ready"))), size(q.number("message_bytes_ready")))
+	line("unacked", "%s", messages(int(q.number("messages_unacknowledged"))))
+	if q.at("message_stats") != nil {
+		line("rates", "%s/s in, %s/s out, %s/s acked", q.rate("message_stats.publish"), q.rate("message_stats.deliver_get"), q.rate("message_stats.ack"))
+	}
+	if q.at("millrace.oldest_message_age") != nil {
+		line("oldest", "%s ago", duration(q.number("millrace.oldest_message_age")))
+	}
+	if n := q.number("millrace.head_message_returns"); n > 0 {
+		line("next message", "requeued %s", count(int(n), "time"))
+	}
+	if q.at("millrace.empty_in_seconds") != nil && !isStream {
+		line("empty in", "%s at this rate", duration(q.number("millrace.empty_in_seconds")))
+	}
+	if exchange, ok := q.at("millrace.dead_letter_exchange").(string); ok {
+		line("dead letters", "%s", deadLetterText(exchange, q.text("millrace.dead_letter_routing_key")))
+	}
+	if policies := policiesOf(q); policies != "" {
+		line("policy", "%s: %s", policies, compact(q.at("effective_policy_definition")))
+	}
+	if arguments := compact(q.at("arguments")); arguments != "" {
+		line("arguments", "%s", arguments)
+	}
+	consumers, title := q.objects("consumer_details"), "consumers"
+	if len(consumers) == 0 {
+		line(title, "none")
+	}
+	for _, c := range consumers {
+		name := c.text("consumer_tag")
+		if client := c.text("channel_details.user_provided_name"); client != "" {
+			name = client + " (" + name + ")"
+		}
+		line(title, "%s: %.0f unacked, prefetch %.0f, user %s, %s", name, c.number("messages_unacknowledged"),
+			c.number("prefetch_count"), c.text("channel_details.user"), c.text("channel_details.connection_name"))
+		title = ""
+	}
+	return b.String()
+}
+
+func deadLetterText(exchange, key string) string {
+	to := "to exchange " + exchange
+	if exchange == "" {
+		to = "to the default exchange"
+	}
+	if key == "" {
+		return to + ", with their original routing key"
+	}
+	return to + ", with routing key " + key
+}
