@@ -109,7 +109,7 @@ func TestSuiteIsRunOnBrokersInTurns(t *testing.T) {
 	if code := bench(t.Context(), args, &out, &errOut); code != command.ExitOK {
 		t.Fatalf("exit code %d: %s", code, &errOut)
 	}
-	for _, want := range []string{"a note", "| a : b |", "| W1 |", "| W4 |", "| W5 |", "| W6 |", "No message was lost", "medians of 2 rounds"} {
+	for _, want := range []string{"a note", "| a : b |", "| W1 |", "| W4 |", "| W5 |", "| W6 |", "No message was lost", "medians of 2 interleaved rounds"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
 		}

@@ -17,7 +17,7 @@ import (
 
 func sampleDots() *Dots {
 	return &Dots{
-		Title: "Messages a second", Subtitle: "more is better", Series: []string{"millrace", "rabbitmq"},
+		Title: "Messages per second", Subtitle: "more is better", Series: []string{"millrace", "rabbitmq"},
 		Format:  func(v float64) string { return strconv.FormatFloat(v, 'g', 3, 64) },
 		Remarks: "millrace : rabbitmq",
 		Rows: []Row{

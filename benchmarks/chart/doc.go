@@ -2,6 +2,6 @@
 // grows. Axes are logarithmic, because brokers differ by large factors. The package takes only names and numbers, and has
 // no goroutines or state.
 //
-//	d := chart.Dots{Title: "Messages a second", Series: []string{"a", "b"}, Rows: rows, Format: format}
+//	d := chart.Dots{Title: "Messages per second", Series: []string{"a", "b"}, Rows: rows, Format: format}
 //	err := d.Write(file, chart.SVG)
 package chart

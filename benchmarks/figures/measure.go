@@ -88,7 +88,7 @@ func (f *figures) besideOthers(ctx context.Context, suite string, scale float64)
 	if err != nil {
 		return "", err
 	}
-	return comparison(r.tables["Rate"], r.tables["CPU time of the broker"]), nil
+	return comparison(r.tables["Rate"], r.tables["Broker CPU time"]), nil
 }
 
 // latency is of the runs of compare.
@@ -115,7 +115,7 @@ func (f *figures) neighbours(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return r.tables["Beside bad neighbours"].without("broker").String(), nil
+	return r.tables["Noisy neighbours"].without("broker").String(), nil
 }
 
 // suite runs one on Millrace alone.

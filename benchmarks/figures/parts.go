@@ -16,30 +16,30 @@ var partPackages = []struct {
 }{
 	{"wal", "1s", []part{
 		{"append of 64 records of 1 KiB, not synced", "Append/os/64x1024/wait=false", "ns/op"},
-		{"the same, synced before the next", "Append/disk/64x1024/wait=true", "ns/op"},
+		{"the same, with a sync after each append", "Append/disk/64x1024/wait=true", "ns/op"},
 		{"one publisher that waits for each sync", "GroupCommit/publishers=1", "records/s"},
 		{"256 such publishers", "GroupCommit/publishers=256", "records/s"},
-		{"read of a record that is in memory", "View", "ns/op"},
-		{"read of a record of 1 KiB in order, from disk", "ColdRead/in_order/disk", "ns/record"},
-		{"read of a record anywhere, from disk", "ColdRead/anywhere/disk", "ns/record"},
+		{"read of a cached record", "View", "ns/op"},
+		{"sequential read of a 1 KiB record from disk", "ColdRead/in_order/disk", "ns/record"},
+		{"random read of a record from disk", "ColdRead/anywhere/disk", "ns/record"},
 	}},
 	{"wal", "3x", []part{
-		{"compaction, of what it reads", "Relocate", "MB/s"},
+		{"compaction, input rate", "Relocate", "MB/s"},
 	}},
 	{"index", "200x", []part{
-		{"checkpoint of 10,000 queues that have not changed", "Checkpoint/queues=10000/pushes=0", "ns/op"},
-		{"the same with a message more in each", "Checkpoint/queues=10000/pushes=1", "ns/op"},
+		{"checkpoint of 10,000 unchanged queues", "Checkpoint/queues=10000/pushes=0", "ns/op"},
+		{"the same with one new message in each", "Checkpoint/queues=10000/pushes=1", "ns/op"},
 	}},
 	{"index", "1s", []part{
-		{"message that enters a queue, is delivered and acknowledged", "PushNextSettle/window=100", "ns/op"},
+		{"enqueue, deliver and ack of one message", "PushNextSettle/window=100", "ns/op"},
 	}},
 	{"router", "100ms", []part{
-		{"route of a message, 1,000 direct bindings", "Route/direct/1000", "ns/op"},
+		{"routing with 1,000 direct bindings", "Route/direct/1000", "ns/op"},
 		{"10,000 topic bindings that do not match", "Route/topic-idle/10000", "ns/op"},
 		{"10,000 headers bindings that do not match", "Route/headers-idle/10000", "ns/op"},
 	}},
 	{"benchmarks/load", "300000x", []part{
-		{"allocations for each persistent message, of the whole broker", "WholePath/confirm-1k", "allocs/msg"},
+		{"allocations per persistent message, whole broker", "WholePath/confirm-1k", "allocs/msg"},
 	}},
 }
 

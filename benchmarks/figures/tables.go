@@ -169,7 +169,7 @@ func costs(tables map[string]table) string {
 
 // restartTable reads what the tests of scale log.
 func restartTable(log string) string {
-	t := newTable("", "peak MiB", "serves after kill -9", "after a clean stop", "the same, nothing cached")
+	t := newTable("", "peak MiB", "startup after kill -9", "after a clean stop", "the same, cold cache")
 	for _, section := range regexp.MustCompile(`(?m)^=== RUN +`).Split(log, -1)[1:] {
 		name, text, _ := strings.Cut(section, "\n")
 		what := ""

@@ -18,7 +18,7 @@ import (
 // a file, passes it on and reads its acknowledgement. After every so many it syncs and confirms.
 func paced(ctx context.Context, d time.Duration, to *ring, rate, shared int) (Result, error) {
 	r := Result{
-		Name: fmt.Sprintf("%d messages a second, %d to a sync", rate, shared),
+		Name: fmt.Sprintf("%d messages a second, %d per sync", rate, shared),
 		Note: "one thread reads 1 KiB, writes it to a file, passes it on, reads an ack, syncs and confirms",
 	}
 	from, into, ends, err := connections()

@@ -23,10 +23,10 @@ func Catalogue() []Workload {
 		return w
 	}
 	all := []Workload{
-		define("W1", "transient-16", "transient 16 B, no acknowledgements", func(w *Workload) {
+		define("W1", "transient-16", "transient 16 B, auto-ack", func(w *Workload) {
 			w.Messages, w.Size, w.AutoAck = 3_000_000, Bytes(16), true
 		}),
-		define("W2", "transient-1k", "transient 1 KiB, each hundred acknowledged", func(w *Workload) {
+		define("W2", "transient-1k", "transient 1 KiB, acked in batches of 100", func(w *Workload) {
 			w.Messages = 1_000_000
 		}),
 		define("W3", "confirm-1k", "persistent 1 KiB, confirmed, window 1,000", func(w *Workload) {
@@ -35,7 +35,7 @@ func Catalogue() []Workload {
 		define("W4/W5", "backlog-1k", "persistent 1 KiB, confirmed: all published, then all consumed", func(w *Workload) {
 			w.Messages, w.Persistent, w.Window, w.Mode = 1_000_000, true, 1000, ModeBacklog
 		}),
-		define("W6", "fanout-10", "transient 1 KiB to ten queues, by delivery", func(w *Workload) {
+		define("W6", "fanout-10", "transient 1 KiB to ten queues, per delivery", func(w *Workload) {
 			w.Messages, w.PerDelivery = 100_000, true
 			w.Exchange, w.Queues, w.Consumers = ExchangeFanout, 10, 10
 		}),

@@ -50,7 +50,7 @@ func (s *Shared) String() string {
 		text += ", the broker among them if it runs here"
 	}
 	if s.Stolen >= busyLeast {
-		text += fmt.Sprintf("; the host of this machine took %.1f", used(s.Stolen))
+		text += fmt.Sprintf("; the hypervisor took %.1f", used(s.Stolen))
 	}
 	return text
 }

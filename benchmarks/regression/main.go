@@ -165,7 +165,7 @@ func (i interval) String() string {
 
 // report writes the table and the verdicts, and returns whether anything is slower.
 func report(out io.Writer, rows []*row) (any bool) {
-	fmt.Fprintf(out, "\nCPU time of the broker for each message; ratio of head to base, medians\n\n")
+	fmt.Fprintf(out, "\nBroker CPU time per message; ratio of head to base, medians\n\n")
 	fmt.Fprintf(out, "%-4s %-20s %9s %9s  %-6s %-16s %-6s\n", "", "workload", "base µs", "head µs", "ratio", "95 % interval", "rounds")
 	words, product := map[verdict][]string{}, 1.0
 	for _, r := range rows {

@@ -30,13 +30,13 @@ func Neighbours() Suite {
 		s.Cases = append(s.Cases, c)
 	}
 	add("nobody", "alone")
-	add("slow", "a queue gets 2,000 messages of 4 KiB a second, and its two consumers take 200",
+	add("slow", "a queue gets 2,000 messages of 4 KiB per second, and its two consumers take 200",
 		"--size", "4096", "--rate", "2000", "--consumers", "2", "--consumer-rate", "200", "--prefetch", "100", "--ack-every", "10")
-	add("deaf", "four consumers without a prefetch limit stop reading; their queues get 400 transient messages of 64 KiB a second",
+	add("deaf", "four consumers without a prefetch limit stop reading; their queues get 400 transient messages of 64 KiB per second",
 		"--size", "65536", "--rate", "400", "--producers", "4", "--queues", "4", "--consumers", "4", "--prefetch", "0", "--stop-reading")
-	add("flood", "four connections publish transient messages of 1 KiB as fast as they can; nobody reads their queues",
+	add("flood", "four connections publish transient messages of 1 KiB as fast as they can; their queues have no consumers",
 		"--producers", "4", "--queues", "4", "--backlog")
-	add("flood-persistent", "the same with persistent messages, and no confirms either",
+	add("flood-persistent", "the same with persistent messages, without confirms",
 		"--producers", "4", "--queues", "4", "--backlog", "--persistent")
 	return s
 }

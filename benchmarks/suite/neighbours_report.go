@@ -17,17 +17,15 @@ const (
 	chartNeighbours = "neighbours"
 )
 
-const neighboursText = `2,000 persistent messages of 1 KiB a second, confirmed and acknowledged each, with connections and a queue of their own. Milliseconds
-from when a message was due, p50 / p99, and behind them how many times those of the same workload alone; the goal is 2. The neighbour is
-a process of its own with the lowest priority (nice 19): it gets the processor time that nobody else wants, so what the measured workload
-feels of it is what the broker does for it. Processors are shares of one CPU of the broker / of the measuring generator / of the neighbour
-while it was measured%s. With the machine's CPUs all busy some of the latency is the wait for one: shares that add up to
-all CPUs say so. Memory is the broker's peak in MiB without mapped files / with them.`
+const neighboursText = `The measured load is 2,000 persistent 1 KiB messages per second, each confirmed and acked, with its own connections and queue.
+Latencies are in ms from the scheduled send time, p50 / p99, followed by their ratio to the run alone; the goal is at most 2×. The neighbour
+is a separate process at nice 19, so it affects the measured load only through the broker. CPUs is the usage of broker / generator /
+neighbour, out of %d. If these add up to all CPUs, some of the latency is scheduling delay. MiB is the broker's peak memory without / with mapped files.`
 
 // neighbours is the table of a workload beside others.
 func (r *Report) neighbours() []section {
 	rows := r.rowsOn(axisNeighbours)
-	t := newTable(2, "neighbour", "broker", "end to end", "confirm", "MiB", "CPUs", "neighbour publishes/s", "takes/s")
+	t := newTable(2, "neighbour", "broker", "end to end", "confirm", "MiB", "CPUs", "neighbour publishes/s", "consumes/s")
 	for _, row := range rows {
 		for broker, name := range r.Brokers {
 			t.row(row.Case.Place, name, besideAlone(row, rows[0], broker, delivered), besideAlone(row, rows[0], broker, confirmed),
@@ -36,15 +34,15 @@ func (r *Report) neighbours() []section {
 				row.cell(broker, ofNeighbour(func(n *load.Neighbour) float64 { return n.DeliverRate })))
 		}
 	}
-	text := fmt.Sprintf(neighboursText, fmt.Sprintf(", of %d", runtime.NumCPU()))
-	kinds := newTable(3, "neighbour", "is", "millrace bench")
+	text := fmt.Sprintf(neighboursText, runtime.NumCPU())
+	kinds := newTable(3, "neighbour", "load", "millrace bench")
 	for _, row := range rows {
 		if n := row.Case.Beside; n != nil {
 			kinds.row(row.Case.Place, n.Summary, "`"+strings.Join(n.Flags, " ")+"`")
 		}
 	}
 	return []section{
-		{title: "Beside bad neighbours", text: strings.ReplaceAll(text, "\n", " "), table: t, chart: chartNeighbours},
+		{title: "Noisy neighbours", text: strings.ReplaceAll(text, "\n", " "), table: t, chart: chartNeighbours},
 		{title: "The neighbours", table: kinds},
 	}
 }

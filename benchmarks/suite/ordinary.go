@@ -15,8 +15,8 @@ func Ordinary() Suite {
 	}
 	add("rate-1000", "1,000 a second", 1000, 0, 5000)
 	add("rate-5000", "5,000 a second", 5000, 0, 25_000)
-	add("batch-1", "each confirm awaited", 0, 1, 8000)
-	add("batch-10", "batches of 10 awaited", 0, 10, 50_000)
-	add("batch-100", "batches of 100 awaited", 0, 100, 200_000)
+	add("batch-1", "waiting for each confirm", 0, 1, 8000)
+	add("batch-10", "waiting for batches of 10", 0, 10, 50_000)
+	add("batch-100", "waiting for batches of 100", 0, 100, 200_000)
 	return s
 }

@@ -47,19 +47,19 @@ func (r *Report) charts() map[string]picture {
 	}
 	plain := r.rowsOn("")
 	add(chartRate, more, &chart.Dots{
-		Title: "Messages a second", Subtitle: "delivered, or published where nothing is consumed, or queues declared; logarithmic, further right is better",
+		Title: "Messages per second", Subtitle: "delivered, or published if there is no consumer, or queues declared; logarithmic, further right is better",
 		Rows: r.dots(plain, more, func(row *Row) metric { return row.speed }), Format: compact,
 	})
 	add(chartCost, less, &chart.Dots{
-		Title: "CPU time of the broker for each message", Subtitle: "microseconds, of all its processes and the kernel's threads; logarithmic, further left is better",
+		Title: "Broker CPU time per message", Subtitle: "microseconds, including all its processes and kernel threads; logarithmic, further left is better",
 		Rows: r.dots(plain, less, func(*Row) metric { return cost }), Format: micro,
 	})
 	add(chartLatency, less, &chart.Dots{
-		Title: "Latency at a fixed rate", Subtitle: "milliseconds from when a message was due, open loop; logarithmic, further left is better",
+		Title: "Latency at a fixed rate", Subtitle: "milliseconds from the scheduled send time, open loop; logarithmic, further left is better",
 		Rows: r.latencyDots(plain), Format: milli,
 	})
 	add(chartNeighbours, less, &chart.Dots{
-		Title: "Latency beside bad neighbours", Subtitle: "milliseconds from when a message was due, 2,000 a second; logarithmic, further left is better",
+		Title: "Latency with noisy neighbours", Subtitle: "milliseconds from the scheduled send time, 2,000 a second; logarithmic, further left is better",
 		Rows: r.neighbourDots(), Format: milli,
 	})
 	for _, axis := range r.axes() {
@@ -78,7 +78,7 @@ func (r *Report) spreadNote() string {
 	if r.Rounds == 1 {
 		return ""
 	}
-	return fmt.Sprintf("; bars reach from the least to the most of %d rounds", r.Rounds)
+	return fmt.Sprintf("; bars show the range of %d rounds", r.Rounds)
 }
 
 // micro words microseconds, milli milliseconds: in the unit above where there are a thousand.
@@ -132,7 +132,7 @@ func (r *Report) latencyDots(rows []*Row) (dots []chart.Row) {
 // lines is the chart of one axis; nil when no broker's cost is known.
 func (r *Report) lines(axis string) picture {
 	l := &chart.Lines{
-		Title: "CPU time by " + axis, Subtitle: "microseconds of the broker for each message; logarithmic, lower is better" + r.spreadNote(),
+		Title: "CPU time by " + axis, Subtitle: "broker microseconds per message; logarithmic, lower is better" + r.spreadNote(),
 		Across: axis, Series: r.Brokers, Format: micro, Values: make([][]float64, len(r.Brokers)), Spans: make([][]chart.Span, len(r.Brokers)),
 	}
 	known := false

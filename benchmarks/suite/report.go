@@ -67,7 +67,7 @@ func (r *Report) medianNote() string {
 	if r.Rounds == 1 {
 		return "one run of each"
 	}
-	return fmt.Sprintf("medians of %d rounds, in each of which the brokers take turns; behind them, in brackets, the least and the most of the rounds", r.Rounds)
+	return fmt.Sprintf("medians of %d interleaved rounds, with the minimum and maximum in brackets", r.Rounds)
 }
 
 // noTLSNotes names the brokers that were left out of the TLS workloads.
@@ -104,9 +104,9 @@ func (r *Report) busyNote() string {
 	case known == 0:
 		return ""
 	case busy == 0:
-		return "a quiet machine: nobody else used its processors to speak of"
+		return "a quiet machine: no significant CPU use by other processes"
 	}
-	return fmt.Sprintf("a busy machine: others used its processors in %d of %d measurements; at worst (%s) %s", busy, known, where, worst)
+	return fmt.Sprintf("a busy machine: other processes used CPU time in %d of %d measurements; at worst (%s) %s", busy, known, where, worst)
 }
 
 func (r *Report) versions() (lines []string) {

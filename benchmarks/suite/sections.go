@@ -55,35 +55,35 @@ func (r *Report) rowsOn(axis string) (rows []*Row) {
 func (r *Report) compared(rows []*Row) []section {
 	return []section{
 		{
-			title: "Rate", text: "Messages delivered a second, or published where nothing is consumed, or queues declared. More is better.",
+			title: "Rate", text: "Messages delivered per second, or published if there is no consumer, or queues declared. Higher is better.",
 			table: r.sideBySide(rows, more, func(row *Row) metric { return row.speed }), chart: chartRate,
 		},
 		{
-			title: "CPU time of the broker", text: "Microseconds for each message published, user and system, of all of its processes and of the kernel's threads, which write and sync for it; of a drain and of a fan-out for each delivery, of declarations for each queue. Less is better.",
+			title: "Broker CPU time", text: "User and system time in µs per published message, including all broker processes and the kernel threads that write and sync for them. Drains and fan-outs are per delivery, and declarations per queue. Lower is better.",
 			table: r.sideBySide(rows, less, func(*Row) metric { return cost }), chart: chartCost,
 		},
 		{
-			title: "Latency", text: "Milliseconds at a fixed rate, open loop: counted from the time that a message was due. p50 / p99 / p99.9. Less is better. Where the broker did not reach the rate there is no latency at it: messages waited for longer and longer.",
+			title: "Latency", text: "Milliseconds, p50 / p99 / p99.9, at a fixed rate (open loop), from each message's scheduled send time. Lower is better. No latency is shown if the broker could not keep up with the rate.",
 			table: r.latencies(rows), chart: chartLatency,
 		},
 		{
-			title: "Memory", text: "The largest resident set in MiB, mapped files among it; of several processes the sum. Less is better.",
+			title: "Memory", text: "Peak resident memory in MiB, including mapped files, summed over the broker's processes. Lower is better.",
 			table: r.sideBySide(rows, less, func(*Row) metric { return peak }),
 		},
 		{
-			title: "Memory of each", text: "KiB by which the resident set grew for each queue or connection. Less is better.",
+			title: "Memory per queue or connection", text: "Growth of resident memory in KiB. Lower is better.",
 			table: r.sideBySide(rows, less, func(*Row) metric { return growth }),
 		},
 		{
-			title: "Time of declarations", text: "Seconds for all of them, one after another. Less is better.",
+			title: "Declaration time", text: "Seconds to declare all queues, one at a time. Lower is better.",
 			table: r.sideBySide(rows, less, func(*Row) metric { return declaring }),
 		},
 		{
-			title: "Evenness", text: "Percent of an even share that the consumer got which got least, while all queues and consumers had work. 100 is even.",
+			title: "Evenness", text: "The least-served consumer's deliveries as a percentage of an even share, while all queues and consumers were busy. 100 is perfectly even.",
 			table: r.sideBySide(rows, neither, func(*Row) metric { return evenness }),
 		},
 		{
-			title: "The load generator", text: "Its own CPU time in microseconds a message: what it takes from the broker where they share the machine.",
+			title: "The load generator", text: "The generator's own CPU time in µs per message. On a shared machine, it competes with the broker.",
 			table: r.sideBySide(rows, neither, func(*Row) metric { return generator }),
 		},
 	}
@@ -173,7 +173,7 @@ func (r *Row) latencies(broker int, of func(func(*load.Latency) time.Duration) m
 func (r *Report) scaled(axis string) section {
 	title := []string{axis}
 	for _, name := range r.Brokers {
-		title = append(title, name+": messages/s", "CPU µs/message", "of the first", "peak MiB")
+		title = append(title, name+": messages/s", "CPU µs/message", "relative to first row", "peak MiB")
 	}
 	t := newTable(0, title...)
 	rows := r.rowsOn(axis)

@@ -64,7 +64,7 @@ func (r *Report) shortenedNotes() (notes []string) {
 			}
 		}
 		if len(shortened) > 0 {
-			notes = append(notes, name+" ran only a part of these workloads, to bound the time of a run: "+
+			notes = append(notes, name+" ran only part of these workloads, to limit the run time: "+
 				strings.Join(slices.Compact(shortened), ", "))
 		}
 	}

@@ -174,7 +174,7 @@ func TestBenchShortensRunsAndSaysSo(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	got := brokertest.Run(t, "bench", "run", "compare", "--only", "W3,W9", "--scale", "0.01", "--run-time", "1us",
 		"--data", t.TempDir(), "--against", "millrace")
-	note := regexp.MustCompile(`millrace ran only a part of .*: confirm-1k [\d.]+ %, paced-1k 0.001 %`)
+	note := regexp.MustCompile(`millrace ran only part of .*: confirm-1k [\d.]+ %, paced-1k 0.001 %`)
 	if got.Code != 0 || !note.MatchString(got.Stdout) {
 		t.Errorf("%+v", got)
 	}

@@ -125,9 +125,9 @@ func TestScaleOfAColdDrain(t *testing.T) {
 	paced("2,000 persistent messages a second, alone", n/200)
 	var drain sync.WaitGroup
 	drain.Go(func() {
-		s.deliveries(fmt.Sprintf("drain of %d MB from disk beside them", n<<10/1e6), n, "--consume-only --queue-name cold")
+		s.deliveries(fmt.Sprintf("drain of %d MB from disk meanwhile", n<<10/1e6), n, "--consume-only --queue-name cold")
 	})
-	paced("the same beside a drain from disk", n/(50*runtime.GOMAXPROCS(0))) // lasts about as long as the drain
+	paced("the same during a drain from disk", n/(50*runtime.GOMAXPROCS(0))) // lasts about as long as the drain
 	drain.Wait()
 }
 

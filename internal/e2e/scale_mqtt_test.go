@@ -135,7 +135,7 @@ func TestScaleOfMQTTConnections(t *testing.T) {
 			b.t.Cleanup(func() { conn.Close() })
 		}
 		return []float64{(b.settled() - before) / float64(many-few)}
-	}, "an idle connection, by the slope from 2,000 to 15,000, KiB")
+	}, "memory per idle connection (slope from 2,000 to 15,000), KiB")
 }
 
 func TestScaleOfMQTTSessions(t *testing.T) {
@@ -165,7 +165,7 @@ func TestScaleOfMQTTSessions(t *testing.T) {
 			b.t.Error("the last session is gone")
 		}
 		return []float64{took.Seconds(), (b.settled() - before) / float64(n)}
-	}, "start with 100,000 stored sessions until one is resumed, s", "a session whose client is away, with a subscription, KiB")
+	}, "startup with 100,000 persistent sessions, until one resumes, s", "memory per offline session with one subscription, KiB")
 }
 
 func TestScaleOfMQTTMessages(t *testing.T) {
@@ -173,8 +173,8 @@ func TestScaleOfMQTTMessages(t *testing.T) {
 		row, sync, flags string
 		messages         int
 	}{
-		{"QoS 1, 4 to 4, Millrace with fdatasync, thousands a second", "disk", "--qos 1 --producers 4 --queues 4 --window 100", 200_000},
-		{"QoS 0, 1 to 1,000, thousands of deliveries a second", "disk", fmt.Sprint("--consumers ", scaled(1000)), 1000},
+		{"QoS 1, 4 to 4, Millrace with fdatasync, thousand messages/s", "disk", "--qos 1 --producers 4 --queues 4 --window 100", 200_000},
+		{"QoS 0, 1 to 1,000, thousand deliveries/s", "disk", fmt.Sprint("--consumers ", scaled(1000)), 1000},
 		{"QoS 0 at 100,000 a second", "disk", "--rate 100000", 200_000},
 		{"QoS 1 at 50,000 a second, `--sync os`", "os", "--qos 1 --window 100 --rate 50000", 100_000},
 		{"QoS 0 at 20,000 a second", "disk", "--rate 20000", 60_000},
@@ -182,7 +182,7 @@ func TestScaleOfMQTTMessages(t *testing.T) {
 	} {
 		rows, paced := []string{w.row}, strings.Contains(w.flags, "--rate")
 		if paced { // a broker can trade latency for CPU time by batching, so report both
-			rows = []string{w.row + ", CPU for a message, µs", "… end to end, p50, µs"}
+			rows = []string{w.row + ", CPU per message, µs", "… end to end, p50, µs"}
 		}
 		sideBySide(t, func(b *mqttBroker) []float64 {
 			b.run("--sync", w.sync)
