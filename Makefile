@@ -134,9 +134,10 @@ console: ## build the web console's files from server/internal/console/ui; needs
 	cd server/internal/console/ui && npm ci --ignore-scripts && npm run build
 
 .PHONY: console-test
-console-test: build ## check the console's sources and files, and use it in Chromium; PICTURES=docs draws the screenshots
+console-test: build ## check the console's sources and files, and use it in Chromium; PICTURES=docs also takes the screenshots, in 12 minutes
 	server/internal/console/ui/verify
-	node server/internal/console/ui/test/browser.mjs bin/millrace $(PICTURES)
+	node server/internal/console/ui/test/browser.mjs bin/millrace
+	$(if $(PICTURES),node server/internal/console/ui/test/screenshots.mjs bin/millrace $(PICTURES))
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME

@@ -1,6 +1,6 @@
 // Requests to the management API. The browser sends the session's cookie, which no script can read.
 
-/** Failure is a request that was refused, in the broker's words. */
+/** Failure is a refused request, with the broker's reason. */
 export class Failure extends Error {
   constructor(
     readonly status: number,
@@ -10,9 +10,9 @@ export class Failure extends Error {
   }
 }
 
-const headers = { 'X-Requested-With': 'console' }; // so that the browser does not ask for a password by itself
+const headers = { 'X-Requested-With': 'console' }; // suppresses the browser's own password prompt
 
-/** path joins the parts of an address, which may hold any character. */
+/** path escapes and joins path segments. */
 export function path(...parts: string[]): string {
   return parts.map((part) => `/${encodeURIComponent(part)}`).join('');
 }
@@ -27,21 +27,33 @@ async function refusal(response: Response): Promise<Failure> {
   }
 }
 
-/** request returns the response if it is a good one. Addresses are relative: a proxy may serve the page below another path. */
+/** request throws a Failure unless the status is 2xx. URLs are relative, because the console may be served below a path prefix. */
 export async function request(method: string, to: string, init: RequestInit = {}): Promise<Response> {
   const response = await fetch(`.${to}`, { method, cache: 'no-store', ...init, headers: { ...headers, ...init.headers } });
   if (!response.ok) throw await refusal(response);
   return response;
 }
 
-/** send asks for a change, or for something once. */
+/** send makes one request, with JSON in both directions. */
 export async function send<T = unknown>(method: string, to: string, body?: unknown): Promise<T | undefined> {
   const response = await request(method, to, body === undefined ? {} : { body: JSON.stringify(body) });
   const text = await response.text();
   return text ? (JSON.parse(text) as T) : undefined;
 }
 
-/** pieces yields the parts of an answer as they come: its lines, or its events. */
+/** create is a PUT that refuses to overwrite. subject names the object in the error. */
+export async function create(to: string, subject: string, body: unknown): Promise<void> {
+  try {
+    await request('GET', to);
+  } catch (error) {
+    if (!(error instanceof Failure) || error.status !== 404) throw error;
+    await send('PUT', to, body);
+    return;
+  }
+  throw new Error(`${subject} already exists. Nothing was changed.`);
+}
+
+/** pieces yields the lines or events of a response as they arrive. */
 export async function* pieces(response: Response, separator: string): AsyncGenerator<string> {
   const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
   let text = '';
@@ -63,8 +75,8 @@ export async function logOut(): Promise<void> {
   await request('DELETE', '/api/session');
 }
 
-/** reason is what went wrong, for people. */
+/** reason returns the text to show for an error. fetch throws a TypeError if it gets no response. */
 export function reason(fault: unknown): string {
-  if (fault instanceof Failure) return fault.message;
-  return fault instanceof TypeError ? 'the broker does not answer' : String(fault);
+  if (fault instanceof TypeError) return 'Cannot reach the broker';
+  return fault instanceof Error ? fault.message : String(fault);
 }

@@ -5,10 +5,10 @@ import { connection, forget, refresh } from './live';
 import { Login } from './login';
 import { Notices } from './parts/notice';
 
-/** Who is the user who looks, null if there is none, or why nobody knows. */
+/** Who is the logged-in user, null if there is none, or an error text. */
 type Who = { name: string; tags: string[] } | null | string;
 
-export async function whoLooks(): Promise<Who> {
+export async function currentUser(): Promise<Who> {
   try {
     return (await send<{ name: string; tags: string[] }>('GET', '/api/whoami')) ?? null;
   } catch (failed) {
@@ -16,7 +16,7 @@ export async function whoLooks(): Promise<Who> {
   }
 }
 
-/** Console is the page, or the form to log in. */
+/** Console shows the pages, or the login form. */
 export function Console({ first }: { first: Who }) {
   const [who, setWho] = useState(first);
   const [fault, setFault] = useState('');
@@ -29,7 +29,7 @@ export function Console({ first }: { first: Who }) {
     };
   }, []);
   const ask = async () => {
-    setWho(await whoLooks());
+    setWho(await currentUser());
     refresh();
   };
   if (typeof who === 'string') {

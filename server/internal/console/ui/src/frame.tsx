@@ -1,10 +1,10 @@
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { logOut, reason } from './api';
-import { note } from './flow';
 import { brief } from './format';
 import { forget, useLive } from './live';
 import { Logo } from './logo';
+import { ChannelPage, Channels } from './pages/channels';
 import { ConnectionPage } from './pages/connection';
 import { Connections } from './pages/connections';
 import { ExchangePage } from './pages/exchange';
@@ -19,6 +19,7 @@ import { Queues } from './pages/queues';
 import { Users } from './pages/users';
 import { notify, stopAll } from './parts/notice';
 import { Empty } from './parts/panel';
+import { visible } from './parts/text';
 import { href, type Route, useRoute } from './route';
 import { mayAdminister, mayMonitor, mayReadLog, maySetPolicies, type Scope, ScopeContext } from './scope';
 import { Search } from './search';
@@ -31,7 +32,7 @@ interface Place {
   page: (parts: string[]) => VNode;
   count?: (o: Overview) => number;
   may?: (scope: Scope) => boolean;
-  apart?: boolean; // a line stands above it
+  apart?: boolean; // separated from the entry above
 }
 
 const places: Place[] = [
@@ -55,6 +56,12 @@ const places: Place[] = [
     count: (o) => o.object_totals.connections,
     page: ([name]) => (name ? <ConnectionPage name={name} /> : <Connections />),
   },
+  {
+    name: 'channels',
+    title: 'Channels',
+    count: (o) => o.object_totals.channels,
+    page: ([name]) => (name ? <ChannelPage name={name} /> : <Channels />),
+  },
   { name: 'mqtt', title: 'MQTT', page: ([list]) => <MQTTPage list={list || 'sessions'} /> },
   { name: 'log', title: 'Log', may: mayReadLog, page: () => <LogPage /> },
   { name: 'users', title: 'Users', may: mayAdminister, apart: true, page: () => <Users /> },
@@ -71,7 +78,7 @@ interface Props {
   onLogOut: () => void;
 }
 
-/** Frame is what stands around every page. */
+/** Frame is the navigation and header around every page. */
 export function Frame({ user, tags, fault, onLogOut }: Props) {
   const route = useRoute();
   const [chosen, choose] = useState(localStorage.getItem(vhostKey) ?? '');
@@ -79,7 +86,6 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
   const hosts = useLive<VHost[]>('/api/vhosts?columns=name').body?.map((host) => host.name) ?? [];
   const vhost = hosts.includes(chosen) ? chosen : '';
   const scope: Scope = { user, tags, vhost, hosts };
-  if (overview) note('', overview);
   const place = placeOf(route);
   const titleOf = (p: Place) => (p.name === 'nodes' && overview?.millrace_cluster ? 'Cluster' : p.title);
   const title = place ? titleOf(place) : '';
@@ -90,7 +96,7 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
     try {
       await logOut();
     } catch (failed) {
-      return notify({ text: `You are still logged in: ${reason(failed)}.`, bad: true });
+      return notify({ text: `Logout failed: ${reason(failed)}.`, bad: true });
     }
     stopAll();
     forget();
@@ -99,7 +105,7 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
   return (
     <ScopeContext.Provider value={scope}>
       <button type="button" class="skip" onClick={() => document.getElementById('content')?.focus()}>
-        Skip to the content
+        Skip to content
       </button>
       <nav aria-label="Main">
         <a class="brand" href={href()}>
@@ -132,10 +138,10 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
                 choose(value);
               }}
             >
-              <option value="">all virtual hosts</option>
+              <option value="">All virtual hosts</option>
               {hosts.map((name) => (
                 <option key={name} value={name}>
-                  vhost {name}
+                  {visible(name)}
                 </option>
               ))}
             </select>
@@ -146,15 +152,20 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
               {fault || 'live'}
             </span>
             <ThemeButton />
-            <span class="wide">{user}</span>
+            <span class="user wide">{visible(user)}</span>
             <button type="button" class="link" onClick={leave}>
               Log out
             </button>
           </div>
         </header>
         <main id="content" tabIndex={-1}>
-          {!place && <Empty>There is no such page.</Empty>}
-          {place && (place.may?.(scope) === false ? <Empty>You may not see this page.</Empty> : place.page(route.parts.slice(1)))}
+          {!place && <Empty>Page not found.</Empty>}
+          {place &&
+            (place.may?.(scope) === false ? (
+              <Empty>You do not have permission to view this page.</Empty>
+            ) : (
+              place.page(route.parts.slice(1))
+            ))}
         </main>
       </div>
     </ScopeContext.Provider>
@@ -170,8 +181,8 @@ function ThemeButton() {
       type="button"
       class="link"
       onClick={() => change(applyTheme(next(theme)))}
-      aria-label={`Colours: ${theme}`}
-      title={`Colours: ${theme}`}
+      aria-label={`Theme: ${theme}`}
+      title={`Theme: ${theme}`}
     >
       <svg viewBox="0 0 16 16" width="16" height="16" aria-hidden="true">
         <circle cx="8" cy="8" r="6" fill="none" stroke="currentColor" stroke-width="1.500" />

@@ -1,62 +1,49 @@
-// What the page has seen of numbers in the last 15 minutes. The broker keeps no such history: without a page it does nothing.
+// The broker's history of depths and rates, over the time range that the user has chosen.
+import { useState } from 'preact/hooks';
+import { path } from './api';
+import type { Live } from './live';
+import { usePolled } from './poll';
+import type { Samples } from './types';
 
-export const span = 15 * 60; // seconds
-
-/** Track is a line: values at times, in seconds since 1970. */
-export interface Track {
-  times: number[];
-  values: number[][]; // for each line
+export interface Range {
+  label: string;
+  seconds: number;
+  tickMinutes: number; // distance between the labels of the time axis
 }
 
-const tracks = new Map<string, Track>();
-const mostTracks = 5000;
-const gap = 12; // seconds: the broker may take 10 to look again; after more the number had stayed the same
+export const ranges: [Range, ...Range[]] = [
+  { label: '10 min', seconds: 600, tickMinutes: 2 },
+  { label: 'Hour', seconds: 3600, tickMinutes: 10 },
+  { label: 'Day', seconds: 86_400, tickMinutes: 4 * 60 },
+  { label: 'Week', seconds: 604_800, tickMinutes: 24 * 60 },
+];
 
-/** record notes how numbers are now. Only changes are told, so before one the old value is repeated. */
-export function record(key: string, now: number[]): Track {
-  const at = Date.now() / 1000;
-  let track = tracks.get(key);
-  if (!track) {
-    if (tracks.size >= mostTracks) tracks.clear();
-    track = { times: [], values: now.map(() => []) };
-    tracks.set(key, track);
-  }
-  const last = track.times.at(-1);
-  if (last !== undefined && at - last < 1 && track.values.every((line, i) => line.at(-1) === now[i])) return track;
-  if (last !== undefined && at - last > gap) {
-    push(
-      track,
-      at - 2,
-      track.values.map((line) => line.at(-1) ?? 0),
-    );
-  }
-  push(track, at, now);
-  while ((track.times[1] ?? at) < at - span) {
-    track.times.shift();
-    for (const line of track.values) line.shift();
-  }
-  return track;
+const rangeKey = 'millrace-range';
+
+const storedRange = () => ranges.find(({ seconds }) => `${seconds}` === localStorage.getItem(rangeKey)) ?? ranges[0];
+
+export interface History extends Live<Samples> {
+  range: Range;
+  setRange: (range: Range) => void;
 }
 
-function push(track: Track, at: number, now: number[]): void {
-  track.times.push(at);
-  now.forEach((value, i) => {
-    track.values[i]?.push(value);
-  });
+/** chartsOf returns the API path for all virtual hosts, one virtual host, or one queue. */
+export const chartsOf = (vhost: string, queue = ''): string => `/api/charts${path(...[vhost, queue].filter(Boolean))}`;
+
+/** useHistory keeps the samples of a path from chartsOf up to date. The browser remembers the range. */
+export function useHistory(address: string): History {
+  const [range, change] = useState(storedRange);
+  const samples = usePolled<Samples>(`${address}?age=${range.seconds}`, ({ step }) => Math.min(Math.max(step / 2, 2000), 30_000));
+  const setRange = (chosen: Range) => {
+    localStorage.setItem(rangeKey, `${chosen.seconds}`);
+    change(chosen);
+  };
+  return { ...samples, range, setRange };
 }
 
-/** since is when the drawn time begins: 15 minutes ago, or as long as there is something to see. */
-export function since(of: Track | undefined): number {
-  const now = Date.now() / 1000;
-  return Math.max(now - span, Math.min(of?.times[0] ?? now, now - 60));
-}
-
-export function track(key: string): Track | undefined {
-  return tracks.get(key);
-}
-
-/** untilNow is a track whose last values go on. */
-export function untilNow(of: Track): Track {
-  const at = Date.now() / 1000;
-  return { times: [...of.times, at], values: of.values.map((line) => [...line, line.at(-1) ?? 0]) };
+/** nearestSample returns the index of the sample closest to a time, or undefined if none is within a step. */
+export function nearestSample({ times, step }: Samples, at: number): number | undefined {
+  const distances = times.map((time) => Math.abs(time - at));
+  const least = Math.min(...distances);
+  return least <= step ? distances.indexOf(least) : undefined;
 }

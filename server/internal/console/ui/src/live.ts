@@ -1,4 +1,4 @@
-// Answers that stay up to date. One stream carries all that the page shows at the moment; while the page is hidden there is none.
+// API responses that stay up to date. One event stream carries everything on the page, and is closed while the page is hidden.
 import { useEffect, useReducer } from 'preact/hooks';
 import { Failure, pieces, reason, request } from './api';
 
@@ -9,14 +9,14 @@ interface Answer {
 }
 
 const answers = new Map<string, Answer>();
-const most = 200; // answers that are kept for who comes back to a page
-const gathering = 30; // ms in which a page says all that it wants
+const maxCached = 200; // responses kept for a return to their page
+const gathering = 30; // ms to collect a page's requests before the stream opens
 
 let stream: AbortController | undefined;
 let timer: ReturnType<typeof setTimeout> | undefined;
 let wanted = '';
 
-/** connection tells whether the broker answers, and calls back when that changes. */
+/** connection holds the state of the stream, and calls changed when that changes. */
 export const connection = { fault: '', signedOut: false, changed: () => {} };
 
 function report(fault: string, signedOut: boolean): void {
@@ -26,8 +26,12 @@ function report(fault: string, signedOut: boolean): void {
   connection.changed();
 }
 
-/** refresh asks for everything anew, at once: after a change, or a login. */
+/** refreshEvent is dispatched on the window by refresh. */
+export const refreshEvent = 'millrace-refresh';
+
+/** refresh reloads all data at once, after a change or a login. */
 export function refresh(): void {
+  dispatchEvent(new Event(refreshEvent));
   wanted = '';
   schedule(0);
 }
@@ -47,7 +51,7 @@ async function open(): Promise<void> {
   if (!asked) return;
   const mine = new AbortController();
   stream = mine;
-  let again = 0; // a stream ends after a while, and is asked for again
+  let again = 0; // the broker ends a stream after a minute
   try {
     const response = await request('GET', `/api/live?${asked}`, { signal: mine.signal });
     report('', false);
@@ -83,20 +87,20 @@ function answerTo(get: string): Answer {
     answer = { readers: new Set() };
     answers.set(get, answer);
     for (const [old, { readers }] of answers) {
-      if (answers.size <= most) break;
+      if (answers.size <= maxCached) break;
       if (readers.size === 0 && old !== get) answers.delete(old);
     }
   }
   return answer;
 }
 
-/** Live is an answer as it is now: neither body nor failure while it is on its way. */
+/** Live is the latest response. Both fields are undefined until the first one arrives. */
 export interface Live<T> {
   body: T | undefined;
   failure: Failure | undefined;
 }
 
-/** useLive follows the answers to GET requests. An empty address asks for nothing. */
+/** useAllLive keeps the responses to GET requests up to date. Empty addresses are skipped. */
 export function useAllLive<T>(gets: string[]): Live<T>[] {
   const [, changed] = useReducer((n: number) => n + 1, 0);
   // the addresses are compared by their text
@@ -120,7 +124,7 @@ export function useLive<T>(get: string): Live<T> {
   return useAllLive<T>([get])[0] as Live<T>;
 }
 
-/** forget drops what another user has seen. */
+/** forget clears the cache, so that the next user does not see it. */
 export function forget(): void {
   for (const answer of answers.values()) {
     delete answer.body;

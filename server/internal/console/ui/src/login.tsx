@@ -24,7 +24,7 @@ export function Login({ onLogIn }: { onLogIn: () => Promise<void> }) {
           <Logo /> Millrace
         </h1>
         <div class="field">
-          <label for="username">User</label>
+          <label for="username">Username</label>
           <input id="username" name="username" autocomplete="username" required autofocus spellcheck={false} />
         </div>
         <div class="field">

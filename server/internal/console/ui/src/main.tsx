@@ -1,13 +1,14 @@
 import { render } from 'preact';
-import { Console, whoLooks } from './console';
+import { Console, currentUser } from './console';
 import './style.css';
+import './chart.css';
 import { applyTheme } from './theme';
 
 applyTheme();
 const place = document.getElementById('console');
-// Until the broker says who looks, the page is the empty frame of index.html.
+// The empty frame of index.html stays until the user is known.
 if (place) {
-  void whoLooks().then((first) => {
+  void currentUser().then((first) => {
     place.replaceChildren();
     render(<Console first={first} />, place);
   });

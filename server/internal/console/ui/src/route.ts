@@ -1,4 +1,4 @@
-// The address after # says what the page shows. Its form is that of RabbitMQ's page, so links to queues go on working.
+// The URL after # selects the page. It has the same form as in RabbitMQ's management UI, so existing links keep working.
 import { useEffect, useState } from 'preact/hooks';
 import { path } from './api';
 
@@ -12,7 +12,7 @@ export function href(...parts: string[]): string {
   return `#${path(...parts)}`;
 }
 
-/** tried is the page of an exchange that shows where a key leads. */
+/** tried links to an exchange's page and tests a routing key there. */
 export function tried(vhost: string, exchange: string, key: string): string {
   return `${href('exchanges', vhost, exchange || 'amq.default')}?${new URLSearchParams({ try: 'key', key })}`;
 }
@@ -26,7 +26,7 @@ function decoded(part: string): string {
   try {
     return decodeURIComponent(part);
   } catch {
-    return part; // somebody typed a % of his own
+    return part; // a literal %
   }
 }
 
@@ -40,7 +40,7 @@ export function useRoute(): Route {
   return route;
 }
 
-/** setQuery notes in the address how a list is filtered and sorted, so that a reload and a link show the same. */
+/** setQuery stores the page's state in the URL, so that it survives a reload and can be shared. */
 export function setQuery(changes: Record<string, string>): void {
   const { query } = current();
   for (const [name, value] of Object.entries(changes)) {

@@ -1,4 +1,4 @@
-// Who looks, and at which virtual host.
+// The logged-in user and the selected virtual host.
 import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
 import { path } from './api';
@@ -6,7 +6,7 @@ import { path } from './api';
 export interface Scope {
   user: string;
   tags: string[];
-  vhost: string; // empty: all that the user may see
+  vhost: string; // empty for all virtual hosts
   hosts: string[];
 }
 
@@ -16,8 +16,8 @@ export const useScope = () => useContext(ScopeContext);
 const any = (scope: Scope, ...tags: string[]) => tags.some((tag) => scope.tags.includes(tag));
 export const mayAdminister = (scope: Scope) => any(scope, 'administrator');
 export const mayMonitor = (scope: Scope) => any(scope, 'administrator', 'monitoring');
-export const mayReadLog = mayAdminister; // it has the messages of all virtual hosts
+export const mayReadLog = mayAdminister; // the log has the messages of all virtual hosts
 export const maySetPolicies = (scope: Scope) => any(scope, 'administrator', 'policymaker');
 
-/** listOf is the address of a list, of the chosen virtual host or of all. */
+/** listOf returns the API path of a list, for the selected virtual host or for all. */
 export const listOf = (what: string, { vhost }: Scope): string => `/api/${what}${vhost ? path(vhost) : ''}`;

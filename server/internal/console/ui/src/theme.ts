@@ -1,4 +1,4 @@
-// Light, dark, or what the system has.
+// The colour theme: light, dark, or the system's.
 const key = 'millrace-theme';
 const themes = ['auto', 'light', 'dark'] as const;
 export type Theme = (typeof themes)[number];
@@ -12,10 +12,7 @@ export function applyTheme(theme: Theme = stored()): Theme {
   document.documentElement.dataset.theme = theme;
   if (theme === 'auto') localStorage.removeItem(key);
   else localStorage.setItem(key, theme);
-  dispatchEvent(new Event('themechange'));
   return theme;
 }
 
 export const next = (theme: Theme): Theme => themes[(themes.indexOf(theme) + 1) % themes.length] as Theme;
-
-matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => dispatchEvent(new Event('themechange')));

@@ -1,4 +1,4 @@
-// What the management API answers, as far as the console reads it.
+// The fields of the management API that the console reads.
 
 export interface Rate {
   rate: number;
@@ -7,7 +7,9 @@ export interface Rate {
 export interface Stats {
   publish?: number;
   publish_details?: Rate;
+  confirm_details?: Rate;
   deliver_get_details?: Rate;
+  redeliver_details?: Rate;
   ack_details?: Rate;
   deliver_no_ack_details?: Rate;
   get_no_ack_details?: Rate;
@@ -64,7 +66,7 @@ export interface Finding {
   advice: string;
   vhost?: string;
   queue?: string;
-  exchange?: string; // to which messages with this key went, and on to no queue
+  exchange?: string; // where messages with routing_key were unroutable
   routing_key?: string;
 }
 
@@ -86,6 +88,33 @@ export interface Node {
   millrace_disk_full_in_seconds?: number;
 }
 
+/** Samples is the history of a queue, a virtual host or the broker. Times are ms since 1970, oldest first. */
+export interface Samples {
+  from: number;
+  to: number;
+  step: number;
+  times: number[];
+  ready: number[];
+  unacked: number[];
+  consumers: number[];
+  in: number[]; // messages per second in the step that ends at that time
+  out: number[];
+  marks: Mark[];
+}
+
+export interface Mark {
+  at: number;
+  kind: 'purge' | 'consumers' | 'policy' | 'start';
+  text: string;
+}
+
+export interface QueueDepth {
+  vhost: string;
+  name: string;
+  ready: number;
+  unacked: number;
+}
+
 /** Page is a part of a list, sorted and filtered by the broker. */
 export interface Page<T> {
   items: T[];
@@ -99,13 +128,28 @@ export interface QueueRow extends Totals {
   type: string;
   state: string;
   consumers: number;
-  messages_details: Rate;
+  durable: boolean;
+  auto_delete: boolean;
+  exclusive: boolean;
+  arguments: Record<string, unknown>;
+  effective_policy_definition?: Record<string, unknown>;
+  policy?: string | null;
+  operator_policy?: string | null;
+  messages_details: Rate & { samples?: { sample: number; timestamp: number }[] }; // newest first
   message_stats?: Stats;
 }
 
 export interface Consumer {
   consumer_tag: string;
-  channel_details: { name: string; connection_name: string; peer_host: string; peer_port: number; user: string };
+  queue: { vhost: string; name: string };
+  channel_details: {
+    name: string;
+    connection_name: string;
+    user_provided_name?: string;
+    peer_host: string;
+    peer_port: number;
+    user: string;
+  };
   prefetch_count: number;
   messages_unacknowledged: number;
   ack_required: boolean;
@@ -113,13 +157,6 @@ export interface Consumer {
 }
 
 export interface Queue extends QueueRow {
-  durable: boolean;
-  auto_delete: boolean;
-  exclusive: boolean;
-  arguments: Record<string, unknown>;
-  effective_policy_definition: Record<string, unknown>;
-  policy: string | null;
-  operator_policy: string | null;
   message_bytes: number;
   consumer_details: Consumer[];
   millrace: {
@@ -140,10 +177,10 @@ export interface Exchange {
   internal: boolean;
   arguments: Record<string, unknown>;
   policy: string | null;
-  message_stats?: { publish_in_details: Rate };
+  message_stats?: { publish_in_details?: Rate; publish_out_details?: Rate };
 }
 
-/** Destinations are how many messages a second go from an exchange to each queue. */
+/** Destinations has the messages per second from an exchange to each queue. */
 export interface Destinations {
   queues: Record<string, number>;
   unroutable: number;
@@ -159,7 +196,7 @@ export interface Binding {
   properties_key: string;
 }
 
-/** Route is why a message goes where it goes. */
+/** Route explains how a message is routed. */
 export interface Route {
   routed: boolean;
   queues: string[];
@@ -200,19 +237,29 @@ export interface Connection {
   connected_at: number;
   recv_oct_details: Rate;
   send_oct_details: Rate;
-  client_properties: Record<string, unknown>;
+  client_properties?: Record<string, unknown>;
   timeout: number;
 }
 
 export interface Channel {
   name: string;
   number: number;
+  connection_details: { name: string; user_provided_name?: string; peer_host: string; peer_port: number };
+  user: string;
+  vhost: string;
+  message_stats?: Stats;
   consumer_count: number;
   messages_unacknowledged: number;
   messages_unconfirmed: number;
   prefetch_count: number;
   confirm: boolean;
   transactional: boolean;
+}
+
+export interface Subscription {
+  client_id: string;
+  filter: string;
+  qos: number;
 }
 
 export interface User {

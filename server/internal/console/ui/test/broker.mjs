@@ -1,4 +1,4 @@
-// A broker of the test's own, on ports that the system chooses, and what talks to it beside the browser.
+// A private broker on free ports, and access to it from outside the browser.
 import { spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -25,18 +25,18 @@ export async function startBroker(program) {
         const [, amqp] = said.match(/listening on ([\d.:]+)/) ?? [];
         if (url && amqp) resolve({ broker, ended, url, amqp });
       });
-      ended.then(() => reject(new Error(`the broker has ended: ${said}`)));
+      ended.then(() => reject(new Error(`the broker exited: ${said}`)));
     });
   };
   const started = await start('127.0.0.1:0', '127.0.0.1:0');
   const { url, amqp } = started;
   let { broker, ended } = started;
 
-  /** api is a request beside the page, as guest. */
-  async function api(method, path, body) {
+  /** api calls the management API. */
+  async function api(method, path, body, login = 'guest:guest') {
     const response = await fetch(url + path, {
       method,
-      headers: { Authorization: `Basic ${btoa('guest:guest')}` },
+      headers: { Authorization: `Basic ${btoa(login)}` },
       body: body && JSON.stringify(body),
     });
     const text = await response.text();
@@ -46,7 +46,17 @@ export async function startBroker(program) {
 
   return {
     url,
+    amqp,
     api,
+    mqttPort: async () => (await api('GET', '/api/overview')).listeners.find(({ protocol }) => protocol === 'mqtt').port,
+    /** publish sends persistent messages in the virtual host /, and waits until each is confirmed. */
+    async publish(exchange, key, count) {
+      const message = { properties: { delivery_mode: 2 }, routing_key: key, payload: 'test', payload_encoding: 'string' };
+      for (let left = count; left > 0; left -= 20) {
+        const send = () => api('POST', `/api/exchanges/%2F/${exchange || 'amq.default'}/publish`, message);
+        await Promise.all(Array.from({ length: Math.min(left, 20) }, send));
+      }
+    },
     /** load publishes and consumes until it is stopped; flags are those of 'millrace bench'. */
     load(...flags) {
       const bench = spawn(program, ['bench', '--url', `amqp://guest:guest@${amqp}`, '--duration', '10m', ...flags], {
@@ -58,7 +68,7 @@ export async function startBroker(program) {
         await done;
       };
     },
-    /** processorTime is what the broker has used, in seconds; 0 where the system does not tell. */
+    /** processorTime returns the broker's CPU time in seconds, or 0 without /proc. */
     processorTime() {
       try {
         const fields = readFileSync(`/proc/${broker.pid}/stat`, 'utf8').split(') ')[1].split(' ');
@@ -67,7 +77,7 @@ export async function startBroker(program) {
         return 0;
       }
     },
-    /** restart ends the broker, does something, and starts it again where it was. */
+    /** restart stops the broker, calls between, and starts it again on the same ports. */
     async restart(between) {
       broker.kill('SIGTERM');
       await ended;

@@ -3,94 +3,127 @@ import { path, request } from '../api';
 import { count, duration, size } from '../format';
 import { useLive } from '../live';
 import { Dialog, Field } from '../parts/dialog';
-import { Chip, Empty, Facts, Head, Missing, Panel } from '../parts/panel';
+import { Chip, Empty, type Fact, Facts, Head, Missing, Panel } from '../parts/panel';
 import { Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import { go, href } from '../route';
-import type { Channel, Connection } from '../types';
+import type { Channel, Connection, Subscription } from '../types';
+import { ChannelMode, channelRate } from './channels';
+import { ConnectionState, clientID, displayName, isMQTT, keepAliveOf, protocolOf } from './connections';
 
 export function ConnectionPage({ name }: { name: string }) {
   const address = `/api/connections${path(name)}`;
   const { body: connection, failure } = useLive<Connection>(address);
-  const { body: channels } = useLive<Channel[]>(`${address}/channels`);
-  const [closing, close] = useState(false);
-  if (!connection || failure) return <Missing what="This connection" failure={failure} />;
+  const [closing, setClosing] = useState(false);
+  if (!connection || failure) return <Missing what="Connection" failure={failure} />;
+  const close = async ({ reason = '' }: Record<string, string>) => {
+    await request('DELETE', address, { headers: { 'X-Reason': reason.replace(/[^\x20-\x7e]/g, '?') } });
+    go(href('connections'));
+    return 'Connection closed.';
+  };
   return (
     <>
       <Head
-        title={<Name of={connection.user_provided_name || name} />}
+        title={<Name of={displayName(connection)} />}
         chips={
           <>
-            <Chip>{connection.protocol}</Chip>
             {connection.ssl && <Chip>TLS</Chip>}
-            {connection.state === 'blocked' && <Chip kind="warn">blocked</Chip>}
+            <ConnectionState of={connection} />
           </>
         }
       >
-        <button type="button" class="btn danger" onClick={() => close(true)}>
+        <button type="button" class="btn danger" onClick={() => setClosing(true)}>
           Close…
         </button>
       </Head>
       <div class="grid two">
-        <Panel title="Channels" note={channels?.length}>
-          {channels?.length === 0 ? (
-            <Empty>The client has opened none.</Empty>
-          ) : (
-            <Rows
-              of={channels ?? []}
-              id={({ number }) => number}
-              columns={[
-                {
-                  title: 'Channel',
-                  cell: (channel) => (
-                    <span class="chips">
-                      {channel.number}
-                      {channel.confirm && <Chip>confirms</Chip>}
-                      {channel.transactional && <Chip>transactions</Chip>}
-                    </span>
-                  ),
-                },
-                { title: 'Consumers', num: true, cell: (channel) => count(channel.consumer_count) },
-                { title: 'Unacked', num: true, cell: (channel) => count(channel.messages_unacknowledged) },
-                { title: 'Unconfirmed', num: true, cell: (channel) => count(channel.messages_unconfirmed) },
-                { title: 'Prefetch', num: true, cell: (channel) => channel.prefetch_count || 'no limit' },
-              ]}
-            />
-          )}
-        </Panel>
+        {isMQTT(connection) ? <Subscriptions of={connection} /> : <ChannelList from={`${address}/channels`} />}
         <Panel title="Client">
-          <Facts
-            of={[
-              ['From', `${connection.peer_host}:${connection.peer_port}`],
-              ['User', <Name key="user" of={connection.user} />],
-              ['Virtual host', <Name key="vhost" of={connection.vhost} />],
-              ['Connected for', duration((Date.now() - connection.connected_at) / 1000)],
-              ['In', `${size(connection.recv_oct_details.rate)}/s`],
-              ['Out', `${size(connection.send_oct_details.rate)}/s`],
-              ['Heartbeat', connection.timeout ? duration(connection.timeout) : 'none'],
-              ...Object.entries(connection.client_properties)
-                .filter(([, value]) => typeof value === 'string')
-                .map(([name, value]): [string, string] => [visible(name), visible(`${value}`)]),
-            ]}
-          />
+          <Facts of={factsOf(connection)} />
         </Panel>
       </div>
       {closing && (
-        <Dialog
-          title="Close the connection?"
-          submit="Close"
-          danger
-          onClose={() => close(false)}
-          act={async ({ why = '' }) => {
-            await request('DELETE', address, { headers: { 'X-Reason': why.replace(/[^\x20-\x7e]/g, '?') } });
-            go(href('connections'));
-            return 'The connection has been closed.';
-          }}
-        >
-          <p>Messages that its consumers hold return to their queues. Most clients connect again by themselves.</p>
-          <Field label="Reason, for the client" name="why" />
+        <Dialog title="Close the connection?" submit="Close" danger onClose={() => setClosing(false)} act={close}>
+          <p>Its unacked messages will be requeued. Most clients reconnect automatically.</p>
+          <Field label="Reason" name="reason" hint="Sent to the client, if its protocol allows that." />
         </Dialog>
       )}
     </>
+  );
+}
+
+function factsOf(connection: Connection): Fact[] {
+  const properties = Object.entries(connection.client_properties ?? {}).filter(
+    ([name, value]) => typeof value === 'string' && !(name === 'client_id' && isMQTT(connection)),
+  );
+  return [
+    ['Client ID', visible(clientID(connection))],
+    ['Protocol', protocolOf(connection)],
+    [isMQTT(connection) ? 'Keep-alive' : 'Heartbeat', keepAliveOf(connection)],
+    ['From', `${connection.peer_host}:${connection.peer_port}`],
+    ['User', <Name key="user" of={connection.user} />],
+    ['Virtual host', <Name key="vhost" of={connection.vhost} />],
+    ['Connected for', duration((Date.now() - connection.connected_at) / 1000)],
+    ['In', `${size(connection.recv_oct_details.rate)}/s`],
+    ['Out', `${size(connection.send_oct_details.rate)}/s`],
+    ...properties.map(([name, value]): Fact => [visible(name), visible(`${value}`)]),
+  ];
+}
+
+function ChannelList({ from }: { from: string }) {
+  const { body: channels } = useLive<Channel[]>(from);
+  return (
+    <Panel title="Channels" note={channels?.length}>
+      {channels?.length === 0 ? (
+        <Empty>No open channels.</Empty>
+      ) : (
+        <Rows
+          stacks
+          of={channels ?? []}
+          id={({ number }) => number}
+          columns={[
+            {
+              title: 'Channel',
+              cell: (channel) => (
+                <span class="named">
+                  <a class="name" href={href('channels', channel.name)} aria-label={`Channel ${channel.number}`}>
+                    {channel.number}
+                  </a>
+                  <ChannelMode of={channel} />
+                </span>
+              ),
+            },
+            { title: 'Consumers', num: true, cell: (channel) => count(channel.consumer_count) },
+            { title: 'Unacked', num: true, cell: (channel) => count(channel.messages_unacknowledged) },
+            { title: 'Publish/s', num: true, cell: (channel) => channelRate(channel, 'publish_details') },
+            { title: 'Deliver/s', num: true, cell: (channel) => channelRate(channel, 'deliver_get_details') },
+            { title: 'Ack/s', num: true, cell: (channel) => channelRate(channel, 'ack_details') },
+          ]}
+        />
+      )}
+    </Panel>
+  );
+}
+
+function Subscriptions({ of }: { of: Connection }) {
+  const id = clientID(of);
+  // The API matches part of "CLIENT FILTER", so it can return other clients too.
+  const { body } = useLive<Subscription[]>(`/api/mqtt-subscriptions${path(of.vhost)}?${new URLSearchParams({ name: `${id} ` })}`);
+  const own = body?.filter(({ client_id }) => client_id === id);
+  return (
+    <Panel title="Subscriptions" note={own?.length}>
+      {own?.length === 0 ? (
+        <Empty>No subscriptions.</Empty>
+      ) : (
+        <Rows
+          of={own ?? []}
+          id={({ filter }) => filter}
+          columns={[
+            { title: 'Topic filter', clip: true, cell: ({ filter }) => <Name of={filter} mono /> },
+            { title: 'QoS', num: true, cell: ({ qos }) => qos },
+          ]}
+        />
+      )}
+    </Panel>
   );
 }

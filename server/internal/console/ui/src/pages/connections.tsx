@@ -1,48 +1,77 @@
+import { path } from '../api';
 import { count, duration, size } from '../format';
 import { Chip, Head } from '../parts/panel';
-import { type Column, Filter, LiveTable } from '../parts/table';
+import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
 import { Name } from '../parts/text';
 import { href } from '../route';
 import { useScope } from '../scope';
 import type { Connection } from '../types';
 
+const fields = [
+  'name,user_provided_name,client_properties.client_id,state,protocol,timeout,peer_host,user,vhost,channels',
+  'recv_oct_details,send_oct_details,connected_at',
+].join();
+
+export const isMQTT = ({ protocol }: Connection) => protocol.includes('MQTT');
+
+export const clientID = (connection: Connection) =>
+  isMQTT(connection) ? `${connection.client_properties?.client_id ?? ''}` : '';
+
+/** displayName prefers the name that the client chose to the broker's "host:port -> host:port". */
+export const displayName = (connection: Connection) => clientID(connection) || connection.user_provided_name || connection.name;
+
+/** protocolOf writes MQTT versions as their users do: the API's "MQTT 3-1-1" becomes "MQTT 3.1.1". */
+export const protocolOf = (connection: Connection) =>
+  isMQTT(connection) ? connection.protocol.replaceAll('-', '.') : connection.protocol;
+
+/** keepAliveOf is the MQTT keep-alive or the AMQP heartbeat. */
+export const keepAliveOf = ({ timeout }: Connection) => (timeout ? `${count(timeout)} s` : 'off');
+
+export const ConnectionState = ({ of: { state } }: { of: Connection }) =>
+  state === 'blocked' || state === 'flow' ? <Chip kind="warn">{state}</Chip> : null;
+
+const trafficColumn = (title: string, field: 'recv_oct_details' | 'send_oct_details'): Column<Connection> => ({
+  title,
+  num: true,
+  width: 88,
+  wide: true,
+  sort: `${field}.rate`,
+  cell: (connection) => `${size(connection[field].rate)}/s`,
+});
+
 const columns: Column<Connection>[] = [
   {
-    title: 'Name',
+    title: 'Name or client ID',
     sort: 'name',
     cell: (connection) => (
       <span class="named">
         <a class="name" href={href('connections', connection.name)}>
-          <Name of={connection.user_provided_name || connection.name} />
+          <Name of={displayName(connection)} />
         </a>
-        {connection.state === 'blocked' && <Chip kind="warn">blocked</Chip>}
+        <ConnectionState of={connection} />
       </span>
     ),
   },
-  { title: 'From', width: '150px', wide: true, sort: 'peer_host', cell: (connection) => connection.peer_host },
-  { title: 'User', width: '120px', sort: 'user', cell: (connection) => <Name of={connection.user} /> },
-  { title: 'Virtual host', width: '120px', wide: true, sort: 'vhost', cell: (connection) => <Name of={connection.vhost} /> },
-  { title: 'Channels', num: true, width: '94px', wide: true, sort: 'channels', cell: (connection) => count(connection.channels) },
+  { title: 'From', width: 120, extra: true, sort: 'peer_host', cell: ({ peer_host }) => <Name of={peer_host} /> },
+  { title: 'User', width: 100, wide: true, sort: 'user', cell: ({ user }) => <Name of={user} /> },
+  vhostColumn,
+  { title: 'Protocol', width: 116, sort: 'protocol', cell: protocolOf },
+  { title: 'Keep-alive', num: true, width: 94, wide: true, sort: 'timeout', cell: keepAliveOf },
   {
-    title: 'In',
+    title: 'Channels',
     num: true,
-    width: '94px',
-    wide: true,
-    sort: 'recv_oct_details.rate',
-    cell: (connection) => `${size(connection.recv_oct_details.rate)}/s`,
+    width: 84,
+    extra: true,
+    sort: 'channels',
+    cell: (connection) => (isMQTT(connection) ? '' : count(connection.channels)),
   },
+  trafficColumn('In', 'recv_oct_details'),
+  trafficColumn('Out', 'send_oct_details'),
   {
-    title: 'Out',
+    title: 'Connected',
     num: true,
-    width: '94px',
-    wide: true,
-    sort: 'send_oct_details.rate',
-    cell: (connection) => `${size(connection.send_oct_details.rate)}/s`,
-  },
-  {
-    title: 'For',
-    num: true,
-    width: '100px',
+    width: 116,
+    extra: true,
     sort: 'connected_at',
     cell: (connection) => duration((Date.now() - connection.connected_at) / 1000),
   },
@@ -57,12 +86,12 @@ export function Connections() {
       </Head>
       <div class="panel">
         <LiveTable
-          from={vhost ? `/api/vhosts/${encodeURIComponent(vhost)}/connections` : '/api/connections'}
-          fields="name,user_provided_name,state,peer_host,user,vhost,channels,recv_oct_details,send_oct_details,connected_at"
+          from={vhost ? `/api/vhosts${path(vhost)}/connections` : '/api/connections'}
+          fields={fields}
           columns={columns}
           id={({ name }) => name}
           label="Connections"
-          empty="No client is connected."
+          empty="No open connections."
         />
       </div>
     </>

@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
-import { count } from '../format';
+import { count, counted } from '../format';
 import { useLive } from '../live';
 import { AsOf, useMoment } from '../parts/as_of';
 import { Bindings, useBoundThen } from '../parts/bindings';
@@ -11,9 +11,10 @@ import { PublishDialog } from '../parts/publish';
 import { Routes } from '../parts/routes';
 import { Name, visible } from '../parts/text';
 import { go, href, setQuery, useRoute } from '../route';
+import { topicHint } from '../topic';
 import type { Binding, Destinations, Exchange, Page, Route } from '../types';
 
-const mostDrawn = 60;
+const maxDrawn = 60;
 
 type Asked = 'publish' | 'bind' | 'delete';
 
@@ -30,7 +31,7 @@ export function ExchangePage({ vhost, name }: { vhost: string; name: string }) {
   const [asked, ask] = useState<Asked>();
   if (!at && (!exchange || failure))
     return (
-      <Missing what="This exchange" failure={failure}>
+      <Missing what="Exchange" failure={failure}>
         <AsOf />
       </Missing>
     );
@@ -67,28 +68,28 @@ export function ExchangePage({ vhost, name }: { vhost: string; name: string }) {
         )}
       </Head>
       <Panel
-        title={at ? 'Where messages went' : 'Where messages go'}
-        note={total > mostDrawn ? `the first ${mostDrawn} of ${count(total)} bindings` : !at && 'width is the rate now'}
+        title="Routing"
+        note={total > maxDrawn ? `first ${maxDrawn} of ${count(total)} bindings` : !at && 'line width shows the rate'}
       >
         <TryKey headers={exchange?.type === 'headers' && !at} keyNow={key} headersNow={headers} />
         {fault && <p class="fault">{fault}</p>}
         <div aria-live="polite">{route && <Result of={route} past={!!at} />}</div>
-        {!bindings && !fault && <Empty>{at ? 'Reading the log …' : 'Loading …'}</Empty>}
+        {!bindings && !fault && <Empty>{at ? 'Reading the log…' : 'Loading…'}</Empty>}
         {bindings && (
           <Routes
             exchange={shown}
             bindings={bindings}
             route={route}
             flow={now.flow}
-            published={at ? undefined : exchange?.message_stats?.publish_in_details.rate}
+            published={at ? undefined : exchange?.message_stats?.publish_in_details?.rate}
           />
         )}
       </Panel>
       {!at && exchange && (
         <div class="grid two">
-          <Bindings title="Bindings" from={`${address}/bindings/source`} shows="destination" />
+          <Bindings title="Outgoing bindings" from={`${address}/bindings/source`} shows="destination" />
           <div class="grid">
-            <Bindings title="Fed by" from={`${address}/bindings/destination`} shows="source" />
+            <Bindings title="Incoming bindings" from={`${address}/bindings/destination`} shows="source" />
             {(exchange.policy || Object.keys(exchange.arguments).length > 0) && (
               <Panel title="Settings">
                 <Facts
@@ -114,34 +115,34 @@ export function ExchangePage({ vhost, name }: { vhost: string; name: string }) {
           remove={async () => {
             await send('DELETE', address);
             go(href('exchanges'));
-            return 'The exchange has been deleted.';
+            return 'Exchange deleted.';
           }}
         >
-          <p>The exchange and its {count(total)} bindings will be gone. Publishing to it closes the publisher's channel.</p>
+          <p>This deletes the exchange and {counted(total, 'binding')}. Clients that still publish to it get a channel error.</p>
         </DeleteDialog>
       )}
     </>
   );
 }
 
-/** Picture is what the exchange's picture is drawn from. */
+/** Picture is the data of the routing diagram. */
 interface Picture {
   bindings: Binding[] | undefined;
   total: number;
-  route?: Route | undefined; // of the message that is tried
+  route?: Route | undefined; // of the tested routing key
   flow?: Destinations | undefined;
   fault: string;
 }
 
 function useNow(address: string, wanted: boolean, tried: Record<string, string> | undefined): Picture {
-  const { body: page } = useLive<Page<Binding>>(wanted ? `${address}/bindings/source?page=1&page_size=${mostDrawn}` : '');
+  const { body: page } = useLive<Page<Binding>>(wanted ? `${address}/bindings/source?page=1&page_size=${maxDrawn}` : '');
   const { body: route, failure } = useLive<Route>(wanted && tried ? `${address}/route?${new URLSearchParams(tried)}` : '');
   const { body: flow } = useLive<Destinations>(wanted ? `${address}/destinations` : '');
   return { bindings: page?.items, total: page?.total_count ?? 0, route, flow, fault: failure?.message ?? '' };
 }
 
 function useThen(asked: { vhost: string; exchange: string; at: string }, key: string | undefined): Picture {
-  const all = useBoundThen(asked.at ? asked : undefined, mostDrawn);
+  const all = useBoundThen(asked.at ? asked : undefined, maxDrawn);
   const taken = useBoundThen(asked.at && key !== undefined ? { ...asked, key } : undefined, 0).body?.bindings;
   const queues = taken?.filter((binding) => binding.destination_type === 'queue').map((binding) => binding.destination);
   const matched = taken?.filter((binding) => binding.source === asked.exchange);
@@ -153,7 +154,7 @@ function useThen(asked: { vhost: string; exchange: string; at: string }, key: st
   return { bindings: all.body?.bindings, total: all.body?.total ?? 0, route, fault: all.fault };
 }
 
-/** TryKey asks where a message would go. The address keeps the question, so it can be sent to somebody. */
+/** TryKey tests a routing key. The key is stored in the URL, so the result can be shared. */
 function TryKey({ headers, keyNow, headersNow }: { headers: boolean; keyNow: string; headersNow: string }) {
   const send = (event: SubmitEvent) => {
     event.preventDefault();
@@ -162,12 +163,12 @@ function TryKey({ headers, keyNow, headersNow }: { headers: boolean; keyNow: str
   };
   return (
     <form class="query" onSubmit={send}>
-      <Input class="mono" name="key" label="Routing key to try" placeholder="routing key" value={keyNow} />
+      <Input class="mono" name="key" label="Routing key to test" placeholder="Routing key" value={keyNow} />
       {headers && (
-        <Input class="mono" name="headers" label="Headers to try" placeholder={'{"header": "value"}'} value={headersNow} />
+        <Input class="mono" name="headers" label="Headers to test" placeholder={'{"header": "value"}'} value={headersNow} />
       )}
       <button type="submit" class="btn">
-        Try a key
+        Test routing
       </button>
     </form>
   );
@@ -176,12 +177,11 @@ function TryKey({ headers, keyNow, headersNow }: { headers: boolean; keyNow: str
 function Result({ of, past }: { of: Route; past: boolean }) {
   if (of.steps.some((step) => step.held))
     return <p class="result">The exchange would hold the message until its delay is over.</p>;
-  if (!of.routed) return <p class="result warn">No queue {past ? 'got' : 'would get'} the message: no binding matches.</p>;
-  const chance = of.steps.some((step) => step.chance) ? ' One of them is chosen each time.' : '';
-  const one = of.queues.length === 1;
+  if (!of.routed) return <p class="result warn">Unroutable: no binding {past ? 'matched' : 'matches'}.</p>;
+  const chance = of.steps.some((step) => step.chance) ? ' Each message goes to one of them.' : '';
   return (
     <p class="result">
-      {one ? 'One queue' : `${count(of.queues.length)} queues`} {past ? 'got' : one ? 'gets' : 'get'} the message:{' '}
+      {past ? 'Routed' : 'Routes'} to {counted(of.queues.length, 'queue')}:{' '}
       {of.queues.slice(0, 12).map((queue, i) => (
         <span key={queue}>
           {i > 0 && ', '}
@@ -201,13 +201,13 @@ function Bind({ vhost, exchange, onClose }: { vhost: string; exchange: string; o
       routing_key: key,
       arguments: table(more, 'Arguments'),
     });
-    return 'Bound.';
+    return 'Binding added.';
   };
   return (
-    <Dialog title="Bind" submit="Bind" act={bind} onClose={onClose}>
+    <Dialog title="Add a binding" submit="Bind" act={bind} onClose={onClose}>
       <div class="fields">
         <Field
-          label="To a"
+          label="Destination type"
           name="kind"
           options={[
             ['q', 'queue'],
@@ -216,13 +216,18 @@ function Bind({ vhost, exchange, onClose }: { vhost: string; exchange: string; o
         />
         <Field label="Name" name="to" required />
       </div>
-      <Field label="Routing key" name="key" mono hint="In topic exchanges * stands for one word, # for any number of them." />
+      <Field
+        label="Routing key"
+        name="key"
+        mono
+        hint={topicHint(exchange) || 'In a topic exchange, * matches one word and # matches zero or more.'}
+      />
       <Field
         label="Arguments"
         name="more"
         rows={2}
         mono
-        hint={'JSON; for headers exchanges such as {"x-match": "all", "tenant": "north"}'}
+        hint={'JSON. For a headers exchange, for example {"x-match": "all", "tenant": "north"}'}
       />
     </Dialog>
   );

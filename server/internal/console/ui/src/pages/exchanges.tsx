@@ -1,73 +1,76 @@
 import { useState } from 'preact/hooks';
-import { path, send } from '../api';
+import { create, path } from '../api';
+import { perSecond } from '../format';
 import { Dialog, Field, HostField, table } from '../parts/dialog';
-import { Chip, Head } from '../parts/panel';
-import { type Column, Filter, LiveTable } from '../parts/table';
+import { ExchangeFeatures } from '../parts/features';
+import { Head } from '../parts/panel';
+import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
 import { Name } from '../parts/text';
 import { go, href } from '../route';
 import { listOf, useScope } from '../scope';
 import type { Exchange } from '../types';
 
+const rateColumn = (title: string, field: 'publish_in_details' | 'publish_out_details'): Column<Exchange> => ({
+  title,
+  num: true,
+  width: 84,
+  sort: `message_stats.${field}.rate`,
+  cell: (exchange) => perSecond(exchange.message_stats?.[field]?.rate),
+});
+
 const columns: Column<Exchange>[] = [
   {
     title: 'Name',
     sort: 'name',
+    grow: 2,
     cell: ({ vhost, name }) => (
       <a class="name" href={href('exchanges', vhost, name || 'amq.default')}>
         <Name of={name} empty="(default)" />
       </a>
     ),
   },
-  { title: 'Virtual host', sort: 'vhost', width: '180px', wide: true, cell: ({ vhost }) => <Name of={vhost} /> },
-  { title: 'Type', sort: 'type', width: '170px', cell: ({ type }) => type },
-  {
-    title: 'Features',
-    width: '260px',
-    wide: true,
-    cell: (exchange) => (
-      <span class="chips">
-        {exchange.durable && <Chip>durable</Chip>}
-        {exchange.internal && <Chip>internal</Chip>}
-        {exchange.auto_delete && <Chip>auto-delete</Chip>}
-        {exchange.policy && <Chip>{exchange.policy}</Chip>}
-      </span>
-    ),
-  },
+  vhostColumn,
+  { title: 'Type', sort: 'type', width: 160, wide: true, cell: ({ type }) => type },
+  { title: 'Features', wide: true, cell: (exchange) => <ExchangeFeatures of={exchange} /> },
+  rateColumn('In/s', 'publish_in_details'),
+  rateColumn('Out/s', 'publish_out_details'),
 ];
 
 export function Exchanges() {
   const scope = useScope();
-  const [creating, create] = useState(false);
+  const [creating, setCreating] = useState(false);
   return (
     <>
       <Head title="Exchanges">
         <Filter label="Filter exchanges by name" />
-        <button type="button" class="btn primary" onClick={() => create(true)}>
+        <button type="button" class="btn primary" onClick={() => setCreating(true)}>
           New exchange
         </button>
       </Head>
       <div class="panel">
         <LiveTable
           from={listOf('exchanges', scope)}
-          fields="name,vhost,type,durable,internal,auto_delete,policy"
+          fields="name,vhost,type,durable,internal,auto_delete,arguments,policy,message_stats"
           columns={columns}
-          id={({ vhost, name }) => `${vhost}/${name}`}
+          id={({ vhost, name }) => path(vhost, name)}
           label="Exchanges"
-          empty="There is no exchange."
+          empty="No exchanges."
         />
       </div>
-      {creating && <NewExchange onClose={() => create(false)} />}
+      {creating && <NewExchange onClose={() => setCreating(false)} />}
     </>
   );
 }
 
 function NewExchange({ onClose }: { onClose: () => void }) {
   const act = async ({ name = '', vhost = '/', type, alternate, more }: Record<string, string>) => {
-    const arguments_ = table(more, 'Arguments');
-    if (alternate) arguments_['alternate-exchange'] = alternate;
-    await send('PUT', `/api/exchanges${path(vhost, name)}`, { type, durable: true, arguments: arguments_ });
+    await create(`/api/exchanges${path(vhost, name)}`, `Exchange "${name}"`, {
+      type,
+      durable: true,
+      arguments: { ...table(more, 'Arguments'), ...(alternate && { 'alternate-exchange': alternate }) },
+    });
     go(href('exchanges', vhost, name));
-    return 'The exchange is there.';
+    return 'Exchange created.';
   };
   return (
     <Dialog title="New exchange" submit="Create" act={act} onClose={onClose}>
@@ -81,7 +84,7 @@ function NewExchange({ onClose }: { onClose: () => void }) {
           options={['direct', 'fanout', 'topic', 'headers', 'x-consistent-hash', 'x-random']}
         />
       </div>
-      <Field label="Alternate exchange" name="alternate" hint="It gets the messages that no binding matches." />
+      <Field label="Alternate exchange" name="alternate" hint="Receives the messages that match no binding." />
       <Field label="Other arguments" name="more" rows={2} mono hint="JSON" />
     </Dialog>
   );

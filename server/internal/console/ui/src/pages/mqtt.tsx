@@ -1,18 +1,22 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
-import { count, counted, duration, size } from '../format';
+import { count, counted, dateTime, duration, size } from '../format';
+import { useAnswer } from '../log';
 import { DeleteDialog, Dialog, Field, HostField } from '../parts/dialog';
+import { Body, maxBodyBytes } from '../parts/messages';
 import { Chip, Head } from '../parts/panel';
-import { type Column, Filter, LiveTable } from '../parts/table';
+import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
 import { Name, visible } from '../parts/text';
 import { href } from '../route';
 import { listOf, mayReadLog, useScope } from '../scope';
+import { filterExpression } from '../topic';
 
 /** Row is a session, a subscription or a retained message. Each has the fields that its list asks for. */
 interface Row {
   vhost: string;
   client_id: string;
   connected: boolean;
+  connection?: string; // only for users with the monitoring tag
   queue: string;
   messages: number;
   subscriptions: number;
@@ -22,16 +26,12 @@ interface Row {
   topic: string;
   bytes: number;
   record: number;
+  published_at: number;
+  payload?: string; // truncated; absent without read permission
+  payload_encoding?: 'string' | 'base64';
 }
 
-const client: Column<Row> = { title: 'Client', sort: 'client_id', cell: (row) => <Name of={row.client_id} /> };
-const host: Column<Row> = {
-  title: 'Virtual host',
-  width: '130px',
-  wide: true,
-  sort: 'vhost',
-  cell: (row) => <Name of={row.vhost} />,
-};
+const client: Column<Row> = { title: 'Client ID', sort: 'client_id', cell: (row) => <Name of={row.client_id} /> };
 
 /** Deletion describes how the rows of a list are deleted. */
 interface Deletion {
@@ -50,35 +50,37 @@ const lists: Record<string, { title: string; fields: string; columns: Column<Row
       name: (row) => row.client_id,
       parameter: 'client_id',
       choices: [
-        ['prefix', 'Start of the client identifier'],
-        ['client_id', 'Client identifier'],
+        ['prefix', 'Client ID prefix'],
+        ['client_id', 'Client ID'],
       ],
-      warning: 'Subscriptions and waiting messages will be gone. A connected client is disconnected, and its will is published.',
+      warning:
+        'This deletes the subscriptions and queued messages. A connected client is disconnected and its will is published.',
     },
-    fields: 'vhost,client_id,connected,queue,messages,subscriptions,expires_in_seconds',
+    fields: 'vhost,client_id,connected,connection,queue,messages,subscriptions,expires_in_seconds',
     columns: [
       client,
-      host,
-      { title: 'State', width: '110px', sort: 'connected', cell: (row) => (row.connected ? 'connected' : <Chip>away</Chip>) },
+      vhostColumn,
+      { title: 'State', width: 110, sort: 'connected', cell: (row) => <SessionState of={row} /> },
       {
         title: 'Subscriptions',
         num: true,
-        width: '130px',
+        width: 130,
         wide: true,
         sort: 'subscriptions',
         cell: (row) => count(row.subscriptions),
       },
       {
-        title: 'Messages',
+        title: 'Queued',
         num: true,
-        width: '110px',
+        wide: true,
+        width: 110,
         sort: 'messages',
         cell: (row) => row.queue && <a href={href('queues', row.vhost, row.queue)}>{count(row.messages)}</a>,
       },
       {
         title: 'Expires in',
         num: true,
-        width: '120px',
+        width: 120,
         wide: true,
         sort: 'expires_in_seconds',
         cell: (row) => (row.expires_in_seconds === undefined ? '' : duration(row.expires_in_seconds)),
@@ -90,9 +92,9 @@ const lists: Record<string, { title: string; fields: string; columns: Column<Row
     fields: 'vhost,client_id,filter,qos',
     columns: [
       client,
-      host,
-      { title: 'Filter', sort: 'filter', cell: (row) => <Name of={row.filter} mono /> },
-      { title: 'QoS', num: true, width: '80px', sort: 'qos', cell: (row) => row.qos },
+      vhostColumn,
+      { title: 'Topic filter', sort: 'filter', cell: (row) => <Name of={row.filter} mono /> },
+      { title: 'QoS', num: true, width: 80, sort: 'qos', cell: (row) => row.qos },
     ],
   },
   retained: {
@@ -103,34 +105,70 @@ const lists: Record<string, { title: string; fields: string; columns: Column<Row
       parameter: 'filter',
       choices: [
         ['filter', 'Topic filter, with + and #'],
-        ['prefix', 'Start of the topic'],
+        ['prefix', 'Topic prefix'],
       ],
-      warning: 'This cannot be undone. Subscribers are not told.',
+      warning: 'This cannot be undone. Subscribers are not notified.',
     },
-    fields: 'vhost,topic,bytes,record',
+    fields: 'vhost,topic,bytes,record,payload,payload_encoding,qos,published_at',
     columns: [
       { title: 'Topic', sort: 'topic', cell: (row) => <Name of={row.topic} mono /> },
-      host,
-      { title: 'Size', num: true, width: '100px', cell: (row) => size(row.bytes) },
-      { title: 'Record', num: true, width: '130px', sort: 'record', cell: (row) => <RecordLink of={row.record} /> },
+      vhostColumn,
+      { title: 'Payload', cell: (row) => <Payload of={row} /> },
+      { title: 'Size', num: true, wide: true, width: 100, cell: (row) => size(row.bytes) },
+      { title: 'QoS', num: true, width: 56, wide: true, sort: 'qos', cell: (row) => row.qos },
+      { title: 'Published', num: true, width: 140, extra: true, sort: 'published_at', cell: (row) => dateTime(row.published_at) },
+      { title: 'Record', num: true, extra: true, width: 130, sort: 'record', cell: (row) => <RecordLink of={row.record} /> },
     ],
   },
 };
+
+function SessionState({ of: { connected, connection } }: { of: Row }) {
+  if (!connected) return <Chip>offline</Chip>;
+  return connection ? <a href={href('connections', connection)}>connected</a> : 'connected';
+}
+
+/** Payload previews a retained message, and opens it on a click. */
+function Payload({ of }: { of: Row }) {
+  const [open, setOpen] = useState(false);
+  const { payload, payload_encoding: encoding } = of;
+  if (payload === undefined) return <span class="dim">no permission</span>;
+  return (
+    <>
+      <button type="button" class="link mono payload" onClick={() => setOpen(true)}>
+        {encoding === 'base64' ? '(binary)' : visible(payload.slice(0, 200))}
+      </button>
+      {open && <PayloadDialog of={of} onClose={() => setOpen(false)} />}
+    </>
+  );
+}
+
+function PayloadDialog({ of: { vhost, topic }, onClose }: { of: Row; onClose: () => void }) {
+  const address = `/api/mqtt-retained${path(vhost)}?${new URLSearchParams({ topic, truncate: `${maxBodyBytes}` })}`;
+  const { body, fault } = useAnswer(address, () => send<Row[]>('GET', address));
+  const [message] = body ?? [];
+  return (
+    <Dialog title={visible(topic)} onClose={onClose}>
+      {fault && <p class="fault">{fault}</p>}
+      {body && !message && <p>The message is no longer retained.</p>}
+      {message && <Body payload={message.payload ?? ''} isBase64={message.payload_encoding === 'base64'} bytes={message.bytes} />}
+    </Dialog>
+  );
+}
 
 function RecordLink({ of }: { of: number }) {
   return mayReadLog(useScope()) ? <a href={`${href('log')}?record=${of}`}>{count(of)}</a> : count(of);
 }
 
-/** remove deletes the rows of a list that a query selects, and returns what to tell the user. */
+/** remove deletes the rows of a list that a query selects, and returns the notice to show. */
 async function remove(list: string, { item }: Deletion, vhost: string, query: Record<string, string>): Promise<string> {
   const address = `/api/mqtt-${list}${path(vhost)}?${new URLSearchParams(query)}`;
   const { deleted = 0, refused = 0 } = (await send<{ deleted: number; refused: number }>('DELETE', address)) ?? {};
-  return `Deleted ${counted(deleted, item)}.${refused > 0 ? ` You have no permission to delete ${count(refused)} more.` : ''}`;
+  return `Deleted ${counted(deleted, item)}.${refused > 0 ? ` You lack permission to delete ${count(refused)} more.` : ''}`;
 }
 
 const deleteColumn = ({ name }: Deletion, ask: (row: Row) => void): Column<Row> => ({
   title: 'Action',
-  width: '100px',
+  width: 92,
   cell: (row) => (
     <button type="button" class="btn small" aria-label={`Delete ${visible(name(row))}`} onClick={() => ask(row)}>
       Delete…
@@ -166,13 +204,13 @@ function AskToDelete({ list, deletion, asked, onClose }: AskProps) {
       danger
       onClose={onClose}
       act={async ({ vhost = '', by = '', text = '' }) => {
-        if (by !== 'all' && !text) throw new Error('Enter the text to select by.');
+        if (by !== 'all' && !text) throw new Error('Enter a value to select by.');
         return remove(list, deletion, vhost, by === 'all' ? { prefix: '' } : { [by]: text });
       }}
     >
       <HostField />
       <Field label="Select by" name="by" options={[...deletion.choices, ['all', 'All in the virtual host']]} />
-      <Field label="Text" name="text" mono />
+      <Field label="Value" name="text" mono />
       <p>{deletion.warning}</p>
     </Dialog>
   );
@@ -192,7 +230,10 @@ export function MQTTPage({ list }: { list: string }) {
             {title}
           </a>
         ))}
-        <Filter label="Filter by client or topic" />
+        <Filter
+          label="Filter by client ID or topic"
+          placeholder={list === 'retained' ? 'Topic, or filter with + and #' : 'Client ID or topic'}
+        />
         {deletion && (
           <button type="button" class="btn danger" onClick={() => ask('many')}>
             Delete many…
@@ -206,10 +247,11 @@ export function MQTTPage({ list }: { list: string }) {
             key={list}
             from={listOf(`mqtt-${list}`, scope)}
             fields={shown.fields}
+            expressionOf={list === 'retained' ? filterExpression : undefined}
             columns={deletion ? [...shown.columns, deleteColumn(deletion, ask)] : shown.columns}
             id={(row) => JSON.stringify([row.vhost, row.client_id, row.filter, row.topic])}
             label={shown.title}
-            empty="There are none."
+            empty={`No ${shown.title.toLowerCase()}.`}
           />
         </div>
       )}

@@ -1,10 +1,9 @@
 import { useState } from 'preact/hooks';
-import { path, request, send } from '../api';
+import { create, path, request, send } from '../api';
 import { count, counted, duration, size } from '../format';
 import { useLive } from '../live';
 import { ClusterPanel } from '../parts/cluster';
 import { DeleteDialog, Dialog, Field } from '../parts/dialog';
-import { act } from '../parts/notice';
 import { Chip, Facts, Head, Panel } from '../parts/panel';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
@@ -20,14 +19,14 @@ export function NodePage() {
         title={overview ? <Name of={overview.cluster_name} /> : 'Node'}
         chips={
           <>
-            {node?.mem_alarm && <Chip kind="bad">memory is low</Chip>}
-            {node?.disk_free_alarm && <Chip kind="bad">disk space is low</Chip>}
+            {node?.mem_alarm && <Chip kind="bad">memory alarm</Chip>}
+            {node?.disk_free_alarm && <Chip kind="bad">disk alarm</Chip>}
           </>
         }
       />
       <div class="grid">
         <ClusterPanel />
-        {node && overview ? <Broker node={node} overview={overview} /> : <p class="empty">Loading …</p>}
+        {node && overview ? <Broker node={node} overview={overview} /> : <p class="empty">Loading…</p>}
       </div>
     </>
   );
@@ -44,11 +43,11 @@ function Broker({ node, overview }: { node: Node; overview: Overview }) {
             of={[
               ['Leader', overview.millrace_cluster && visible(overview.millrace_cluster.leader)],
               ['Version', overview.product_version],
-              ['Up for', duration(node.uptime / 1000)],
-              ['Process id', node.os_pid],
-              ['Processors', node.processors],
-              ['Memory', `${size(node.mem_used)}, publishers are blocked from ${size(node.mem_limit)}`],
-              ['Files', `${count(node.fd_used)} of ${count(node.fd_total)}`],
+              ['Uptime', duration(node.uptime / 1000)],
+              ['Process ID', node.os_pid],
+              ['CPUs', node.processors],
+              ['Memory', `${size(node.mem_used)} used; limit ${size(node.mem_limit)}`],
+              ['File descriptors', `${count(node.fd_used)} of ${count(node.fd_total)}`],
               ['Connections', count(node.sockets_used)],
               ['Channels', count(overview.object_totals.channels)],
             ]}
@@ -60,9 +59,9 @@ function Broker({ node, overview }: { node: Node; overview: Overview }) {
         <Panel title="Disk">
           <Facts
             of={[
-              ['Data folder', visible(node.db_dir)],
-              ['Free', size(node.disk_free)],
-              ['Publishers are blocked below', size(node.disk_free_limit)],
+              ['Data directory', visible(node.db_dir)],
+              ['Free space', size(node.disk_free)],
+              ['Alarm below', size(node.disk_free_limit)],
               ['Full in', node.millrace_disk_full_in_seconds && duration(node.millrace_disk_full_in_seconds)],
             ]}
           />
@@ -79,14 +78,14 @@ function Broker({ node, overview }: { node: Node; overview: Overview }) {
 function VirtualHosts() {
   const may = mayAdminister(useScope());
   const { body: hosts } = useLive<VHost[]>('/api/vhosts?columns=name,description,messages');
-  const [creating, create] = useState(false);
-  const [doomed, remove] = useState('');
+  const [creating, setCreating] = useState(false);
+  const [deleting, setDeleting] = useState('');
   return (
     <Panel
       title="Virtual hosts"
       note={
         may && (
-          <button type="button" class="btn small" onClick={() => create(true)}>
+          <button type="button" class="btn small" onClick={() => setCreating(true)}>
             New virtual host
           </button>
         )
@@ -98,16 +97,22 @@ function VirtualHosts() {
         of={hosts ?? []}
         id={({ name }) => name}
         columns={[
-          { title: 'Name', class: 'name', cell: ({ name }) => <Name of={name} /> },
-          { title: 'Description', class: 'dim', cell: ({ description }) => visible(description) },
+          { title: 'Name', class: 'name', clip: true, cell: ({ name }) => <Name of={name} /> },
+          {
+            title: 'Description',
+            class: 'dim',
+            clip: true,
+            wide: true,
+            cell: ({ description }) => <Name of={description} empty="" />,
+          },
           { title: 'Messages', num: true, cell: ({ messages }) => counted(messages, 'message') },
           {
             title: 'Actions',
             num: true,
             cell: ({ name }) =>
               may && (
-                <Action label={`Delete ${name}`} does={() => remove(name)} bad>
-                  delete
+                <Action label={`Delete ${name}`} does={() => setDeleting(name)} bad>
+                  Delete
                 </Action>
               ),
           },
@@ -117,51 +122,45 @@ function VirtualHosts() {
         <Dialog
           title="New virtual host"
           submit="Create"
-          onClose={() => create(false)}
+          onClose={() => setCreating(false)}
           act={async ({ name = '', description }) => {
-            await send('PUT', `/api/vhosts${path(name)}`, { description });
-            return 'The virtual host is there, and you may use it.';
+            await create(`/api/vhosts${path(name)}`, `Virtual host "${name}"`, { description });
+            return 'Virtual host created. You have full permissions in it.';
           }}
         >
           <Field label="Name" name="name" required />
           <Field label="Description" name="description" />
         </Dialog>
       )}
-      {doomed && (
+      {deleting && (
         <DeleteDialog
-          name={doomed}
-          onClose={() => remove('')}
+          name={deleting}
+          onClose={() => setDeleting('')}
           remove={async ({ name }) => {
-            if (name !== doomed) throw new Error('That is not its name.');
-            await send('DELETE', `/api/vhosts${path(doomed)}`);
-            return 'The virtual host has been deleted.';
+            if (name !== deleting) throw new Error('The name does not match.');
+            await send('DELETE', `/api/vhosts${path(deleting)}`);
+            return 'Virtual host deleted.';
           }}
         >
-          <p>All its queues, exchanges, messages, policies and permissions will be gone.</p>
-          <Field label="Its name, to be sure" name="name" required />
+          <p>This deletes all its queues, exchanges, messages, policies and permissions.</p>
+          <Field label="Type its name to confirm" name="name" required />
         </DeleteDialog>
       )}
     </Panel>
   );
 }
 
-/** Definitions are everything that is declared, as a file for this broker, another one, or RabbitMQ. */
+/** Definitions exports and imports the definitions file. */
 function Definitions() {
+  const [file, setFile] = useState<File>();
   const load = (event: Event) => {
     const input = event.currentTarget as HTMLInputElement;
-    const [file] = input.files ?? [];
+    setFile(input.files?.[0]);
     input.value = '';
-    if (!file) return;
-    void act(async () => {
-      await request('POST', '/api/definitions', { body: file });
-      return 'All that the file has is there now.';
-    });
   };
   return (
     <Panel title="Definitions">
-      <p class="text">
-        Users, permissions, policies, queues, exchanges and bindings in one file, as RabbitMQ writes and reads it.
-      </p>
+      <p class="text">Users, permissions, policies, queues, exchanges and bindings in one file, in RabbitMQ's format.</p>
       <div class="actions">
         <a class="btn" href="./api/definitions" download="definitions.json">
           Export
@@ -171,6 +170,19 @@ function Definitions() {
           <input class="hidden" type="file" accept=".json,application/json" onChange={load} />
         </label>
       </div>
+      {file && (
+        <Dialog
+          title={`Import ${visible(file.name)}?`}
+          submit="Import"
+          onClose={() => setFile(undefined)}
+          act={async () => {
+            await request('POST', '/api/definitions', { body: file });
+            return 'Definitions imported.';
+          }}
+        >
+          <p>Users, passwords, permissions and policies in the file overwrite those with the same names. Nothing is deleted.</p>
+        </Dialog>
+      )}
     </Panel>
   );
 }

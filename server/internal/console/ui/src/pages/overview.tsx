@@ -1,31 +1,35 @@
 import type { ComponentChildren } from 'preact';
-import { path } from '../api';
-import { note } from '../flow';
-import { brief, counted, duration, perSecond, size } from '../format';
-import { record } from '../history';
+import { path, send } from '../api';
+import { brief, count, counted, dateTime, duration, perSecond, size } from '../format';
+import { chartsOf, useHistory } from '../history';
 import { connection, useLive } from '../live';
-import { Chart } from '../parts/chart';
+import { useAnswer } from '../log';
+import { openMoment, timeOfMoment, useMoment } from '../parts/as_of';
+import { HistoryPanel } from '../parts/chart';
 import { MayFail } from '../parts/cluster';
 import { LogFiles } from '../parts/log_files';
 import { Empty, Head, Panel } from '../parts/panel';
+import { Rows } from '../parts/rows';
 import { Spark } from '../parts/spark';
 import { Name, visible } from '../parts/text';
-import { href, tried } from '../route';
+import { href, setQuery, tried } from '../route';
 import { mayMonitor, mayReadLog, useScope } from '../scope';
-import type { Finding, Node, Overview, VHost } from '../types';
+import type { Finding, Node, Overview, QueueDepth, VHost } from '../types';
 
 export function OverviewPage() {
   const scope = useScope();
   const { vhost } = scope;
+  const history = useHistory(chartsOf(vhost));
+  const moment = timeOfMoment(useMoment());
   const overview = useLive<Overview>('/api/overview').body;
   const host = useLive<VHost>(vhost && `/api/vhosts${path(vhost)}`).body;
   const node = useLive<Node[]>(mayMonitor(scope) ? '/api/nodes' : '').body?.[0];
-  const findings = useLive<Finding[]>('/api/attention').body; // the last: the broker's first look takes a second
-  if (host) note(vhost, { message_stats: host.message_stats, queue_totals: host });
-  if (node) record('node', [node.disk_free, node.mem_used]);
+  const findings = useLive<Finding[]>('/api/attention').body; // last in the stream, because the first check takes a second
   const stats = vhost ? host?.message_stats : overview?.message_stats;
   const totals = vhost ? host : overview?.queue_totals;
-  const objects = overview?.object_totals;
+  const objects = vhost ? undefined : overview?.object_totals;
+  const spark = (series: 'in' | 'out' | 'ready' | 'unacked', color: string) =>
+    history.body && <Spark times={history.body.times} values={history.body[series]} from={history.body.from} color={color} />;
   return (
     <>
       <Head
@@ -33,62 +37,43 @@ export function OverviewPage() {
         chips={!connection.fault && overview?.millrace_cluster && <MayFail nodes={overview.millrace_cluster.may_fail} />}
       />
       <div class="grid tiles">
-        <Tile label="Published" value={perSecond(stats?.publish_details?.rate)} unit="/s" track={`flow ${vhost}`}>
-          {brief(stats?.publish ?? 0)} since the start
+        <Tile label="Publish rate" value={perSecond(stats?.publish_details?.rate)} unit="/s" spark={spark('in', 'in')}>
+          {brief(stats?.publish ?? 0)} since startup
         </Tile>
-        <Tile
-          label="Delivered"
-          value={perSecond(stats?.deliver_get_details?.rate)}
-          unit="/s"
-          track={`flow ${vhost}`}
-          line={1}
-          color="out"
-        >
+        <Tile label="Delivery rate" value={perSecond(stats?.deliver_get_details?.rate)} unit="/s" spark={spark('out', 'out')}>
           {objects && `to ${counted(objects.consumers, 'consumer')}`}
         </Tile>
-        <Tile label="Ready" value={brief(totals?.messages_ready ?? 0)} track={`waiting ${vhost}`}>
+        <Tile label="Ready" value={brief(totals?.messages_ready ?? 0)} spark={spark('ready', 'in')}>
           {objects && `in ${counted(objects.queues, 'queue')}`}
         </Tile>
-        <Tile label="Unacked" value={brief(totals?.messages_unacknowledged ?? 0)} track={`waiting ${vhost}`} line={1} color="out">
+        <Tile label="Unacked" value={brief(totals?.messages_unacknowledged ?? 0)} spark={spark('unacked', 'out')}>
           held by consumers
         </Tile>
         {node && (
-          <Tile label="Disk free" value={size(node.disk_free)} track="node" color="ack">
+          <Tile label="Free disk space" value={size(node.disk_free)}>
             {node.millrace_disk_full_in_seconds
               ? `full in ${duration(node.millrace_disk_full_in_seconds)}`
-              : `at least ${size(node.disk_free_limit)} needed`}
+              : `alarm below ${size(node.disk_free_limit)}`}
           </Tile>
         )}
       </div>
       <div class="grid two">
-        <Panel
-          title="Flow"
-          note="messages a second"
-          legend={[
-            ['in', 'published'],
-            ['out', 'delivered'],
-            ['ack', 'acked'],
-          ]}
-        >
-          <Chart
-            of={`flow ${vhost}`}
-            rate
-            label="Published, delivered and acked messages a second in the last 15 minutes"
-            lines={[
-              { label: 'published', color: 'in', fill: true },
-              { label: 'delivered', color: 'out' },
-              { label: 'acked', color: 'ack' },
-            ]}
-          />
-        </Panel>
-        <Panel title="Needs attention" note={findings?.length}>
-          {findings?.length === 0 && <Empty>Nothing needs attention.</Empty>}
-          <ul class="attention">
-            {findings?.map((finding) => (
-              <Attention key={`${finding.kind} ${finding.vhost} ${finding.queue} ${finding.text}`} of={finding} />
-            ))}
-          </ul>
-        </Panel>
+        <HistoryPanel
+          history={history}
+          moment={moment}
+          pick={{ hint: 'Click the chart to see the queues at that time.', open: openMoment }}
+        />
+        <div class="grid">
+          {moment !== undefined && <DeepestQueues at={moment} />}
+          <Panel title="Needs attention" note={findings?.length}>
+            {findings?.length === 0 && <Empty>Nothing needs attention.</Empty>}
+            <ul class="attention">
+              {findings?.map((finding) => (
+                <Attention key={`${finding.kind} ${finding.vhost} ${finding.queue} ${finding.text}`} of={finding} />
+              ))}
+            </ul>
+          </Panel>
+        </div>
       </div>
       {mayReadLog(scope) && <LogFiles />}
     </>
@@ -99,13 +84,11 @@ interface TileProps {
   label: string;
   value: string;
   unit?: string;
-  track: string;
-  line?: number;
-  color?: string;
+  spark?: ComponentChildren;
   children?: ComponentChildren;
 }
 
-function Tile({ label, value, unit, track, line = 0, color = 'in', children }: TileProps) {
+function Tile({ label, value, unit, spark, children }: TileProps) {
   return (
     <section class="panel tile" aria-label={label}>
       <div class="label">{label}</div>
@@ -113,15 +96,55 @@ function Tile({ label, value, unit, track, line = 0, color = 'in', children }: T
         {value} {unit && <small>{unit}</small>}
       </div>
       <div class="sub">{children}</div>
-      <Spark of={track} line={line} color={color} height={34} />
+      {spark}
     </section>
+  );
+}
+
+/** DeepestQueues lists the queues that held the most messages at a time, and links to each as of that time. */
+function DeepestQueues({ at }: { at: number }) {
+  const scope = useScope();
+  const address = `${chartsOf(scope.vhost)}?at=${at}`;
+  const { body, fault } = useAnswer(address, () => send<{ queues: QueueDepth[] }>('GET', address));
+  const asOf = mayReadLog(scope) ? `?${new URLSearchParams({ at: new Date(at).toISOString() })}` : '';
+  return (
+    <Panel
+      title={`Deepest queues at ${dateTime(at)}`}
+      note={
+        <button type="button" class="btn small" onClick={() => setQuery({ at: '' })}>
+          Close
+        </button>
+      }
+    >
+      {fault && <p class="fault">{fault}</p>}
+      {body?.queues.length === 0 && <Empty>All queues were empty.</Empty>}
+      {!!body?.queues.length && (
+        <Rows
+          of={body.queues}
+          id={({ vhost, name }) => path(vhost, name)}
+          columns={[
+            {
+              title: 'Queue',
+              clip: true,
+              cell: ({ vhost, name }) => (
+                <a class="name" href={href('queues', vhost, name) + asOf}>
+                  <Name of={name} />
+                </a>
+              ),
+            },
+            { title: 'Ready', num: true, cell: ({ ready }) => count(ready) },
+            { title: 'Unacked', num: true, cell: ({ unacked }) => count(unacked) },
+          ]}
+        />
+      )}
+    </Panel>
   );
 }
 
 function Attention({ of }: { of: Finding }) {
   return (
     <li>
-      <span class={of.urgent ? 'mark bad' : 'mark warn'} role="img" aria-label={of.urgent ? 'urgent' : 'to look at'} />
+      <span class={of.urgent ? 'mark bad' : 'mark warn'} role="img" aria-label={of.urgent ? 'urgent' : 'warning'} />
       <div>
         {(of.queue ?? of.exchange) !== undefined && (
           <b>
@@ -132,13 +155,13 @@ function Attention({ of }: { of: Finding }) {
         <p class="dim">{of.advice}</p>
       </div>
       {of.queue && of.vhost && (
-        <a href={href('queues', of.vhost, of.queue)} aria-label={`open ${of.queue}`}>
-          open
+        <a href={href('queues', of.vhost, of.queue)} aria-label={`Open ${of.queue}`}>
+          Open
         </a>
       )}
       {of.exchange !== undefined && of.vhost && (
-        <a href={tried(of.vhost, of.exchange, of.routing_key ?? '')} aria-label={`see where ${of.routing_key} goes`}>
-          see
+        <a href={tried(of.vhost, of.exchange, of.routing_key ?? '')} aria-label={`Test key ${of.routing_key}`}>
+          Test key
         </a>
       )}
     </li>

@@ -1,99 +1,135 @@
 import { useState } from 'preact/hooks';
-import { path, send } from '../api';
+import { create, path, send } from '../api';
 import { useLive } from '../live';
 import { DeleteDialog, Dialog, Field, HostField, table } from '../parts/dialog';
-import { Empty, Head } from '../parts/panel';
+import { Empty, Head, Panel } from '../parts/panel';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
-import { listOf, useScope } from '../scope';
+import { listOf, mayAdminister, useScope } from '../scope';
 import type { Policy } from '../types';
 
+/** Kind describes how policies and operator policies differ. */
+interface Kind {
+  list: string; // in the API
+  title: string;
+  noun: string;
+  targets: string[];
+  explanation: string;
+}
+
+const queueTargets = ['queues', 'classic_queues', 'quorum_queues', 'streams'];
+
+const regular: Kind = {
+  list: 'policies',
+  title: 'User policies',
+  noun: 'Policy',
+  targets: ['all', ...queueTargets, 'exchanges'],
+  explanation: 'No policies. A policy sets limits, dead-lettering and more on all queues or exchanges that match a pattern.',
+};
+
+const operator: Kind = {
+  list: 'operator-policies',
+  title: 'Operator policies',
+  noun: 'Operator policy',
+  targets: queueTargets,
+  explanation: 'No operator policies. An operator policy caps the limits that policies and queue arguments can set.',
+};
+
 export function Policies() {
-  const scope = useScope();
-  const { body: policies } = useLive<Policy[]>(listOf('policies', scope));
-  const [edited, edit] = useState<Policy | 'new'>();
-  const [doomed, remove] = useState<Policy>();
+  const isAdministrator = mayAdminister(useScope());
+  const [creating, setCreating] = useState<Kind>();
   return (
     <>
       <Head title="Policies">
-        <button type="button" class="btn primary" onClick={() => edit('new')}>
+        {isAdministrator && (
+          <button type="button" class="btn" onClick={() => setCreating(operator)}>
+            New operator policy
+          </button>
+        )}
+        <button type="button" class="btn primary" onClick={() => setCreating(regular)}>
           New policy
         </button>
       </Head>
-      <div class="panel">
-        {policies?.length === 0 ? (
-          <Empty>
-            There is none. A policy sets limits, dead letters and more for all queues and exchanges whose names match.
-          </Empty>
-        ) : (
-          <Rows
-            label="Policies"
-            of={policies ?? []}
-            id={({ vhost, name }) => `${vhost}/${name}`}
-            columns={[
-              { title: 'Name', class: 'name', cell: ({ name }) => <Name of={name} /> },
-              { title: 'Virtual host', cell: ({ vhost }) => <Name of={vhost} /> },
-              {
-                title: 'Applies to',
-                cell: (policy) => (
-                  <>
-                    {policy['apply-to']} <Name of={policy.pattern} mono />
-                  </>
-                ),
-              },
-              { title: 'Definition', class: 'mono several', cell: ({ definition }) => visible(JSON.stringify(definition)) },
-              { title: 'Priority', num: true, cell: ({ priority }) => priority },
-              {
-                title: 'Actions',
-                untitled: true,
-                num: true,
-                cell: (policy) => (
-                  <>
-                    <Action label={`Change ${policy.name}`} does={() => edit(policy)}>
-                      change
-                    </Action>
-                    <Action label={`Delete ${policy.name}`} does={() => remove(policy)} bad>
-                      delete
-                    </Action>
-                  </>
-                ),
-              },
-            ]}
-          />
-        )}
-      </div>
-      {edited && <PutPolicy of={edited === 'new' ? undefined : edited} onClose={() => edit(undefined)} />}
-      {doomed && (
-        <DeleteDialog
-          name={doomed.name}
-          onClose={() => remove(undefined)}
-          remove={async () => {
-            await send('DELETE', `/api/policies${path(doomed.vhost, doomed.name)}`);
-            return 'The policy has been deleted.';
-          }}
-        >
-          <p>What it set is lifted at once from all queues and exchanges that it applies to.</p>
-        </DeleteDialog>
-      )}
+      <PolicyList kind={regular} editable />
+      <PolicyList kind={operator} editable={isAdministrator} />
+      {creating && <PolicyDialog kind={creating} onClose={() => setCreating(undefined)} />}
     </>
   );
 }
 
-function PutPolicy({ of, onClose }: { of: Policy | undefined; onClose: () => void }) {
-  const put = async ({ name = '', vhost = '/', pattern, to, priority, definition }: Record<string, string>) => {
-    await send('PUT', `/api/policies${path(of?.vhost ?? vhost, of?.name ?? name)}`, {
-      pattern,
-      'apply-to': to,
-      priority: Number(priority),
-      definition: table(definition, 'Definition'),
-    });
-    return 'The policy is in force.';
+function PolicyList({ kind, editable }: { kind: Kind; editable: boolean }) {
+  const { body: policies, failure } = useLive<Policy[]>(listOf(kind.list, useScope()));
+  const [editing, setEditing] = useState<Policy>();
+  const [deleting, setDeleting] = useState<Policy>();
+  const actions = (policy: Policy) => (
+    <>
+      <Action label={`Edit ${policy.name}`} does={() => setEditing(policy)}>
+        Edit
+      </Action>
+      <Action label={`Delete ${policy.name}`} does={() => setDeleting(policy)} bad>
+        Delete
+      </Action>
+    </>
+  );
+  return (
+    <Panel title={kind.title} note={policies?.length}>
+      {failure && <p class="fault">{failure.message}</p>}
+      {policies?.length === 0 && <Empty>{kind.explanation}</Empty>}
+      {!!policies?.length && (
+        <Rows
+          stacks
+          label={kind.title}
+          of={policies}
+          id={({ vhost, name }) => path(vhost, name)}
+          columns={[
+            { title: 'Name', class: 'name', clip: true, cell: ({ name }) => <Name of={name} /> },
+            { title: 'Virtual host', clip: true, cell: ({ vhost }) => <Name of={vhost} /> },
+            { title: 'Pattern', clip: true, cell: ({ pattern }) => <Name of={pattern} mono /> },
+            { title: 'Apply to', cell: (policy) => policy['apply-to'] },
+            { title: 'Definition', class: 'mono several', clip: true, cell: (policy) => <Definition of={policy} /> },
+            { title: 'Priority', num: true, cell: ({ priority }) => priority },
+            { title: 'Actions', untitled: true, num: true, cell: (policy) => editable && actions(policy) },
+          ]}
+        />
+      )}
+      {editing && <PolicyDialog kind={kind} of={editing} onClose={() => setEditing(undefined)} />}
+      {deleting && (
+        <DeleteDialog
+          name={deleting.name}
+          onClose={() => setDeleting(undefined)}
+          remove={async () => {
+            await send('DELETE', `/api/${kind.list}${path(deleting.vhost, deleting.name)}`);
+            return `${kind.noun} deleted.`;
+          }}
+        >
+          <p>Its settings stop applying immediately.</p>
+        </DeleteDialog>
+      )}
+    </Panel>
+  );
+}
+
+const Definition = ({ of }: { of: Policy }) => (
+  <div>
+    {Object.entries(of.definition).map(([key, value]) => (
+      <p key={key}>{visible(`${key}: ${JSON.stringify(value)}`)}</p>
+    ))}
+  </div>
+);
+
+/** PolicyDialog edits a policy, or creates one if none is given. */
+function PolicyDialog({ kind, of, onClose }: { kind: Kind; of?: Policy; onClose: () => void }) {
+  const save = async ({ name = '', vhost = '/', pattern, target, priority, definition }: Record<string, string>) => {
+    const address = `/api/${kind.list}${path(of?.vhost ?? vhost, of?.name ?? name)}`;
+    const policy = { pattern, 'apply-to': target, priority: Number(priority), definition: table(definition, 'Definition') };
+    await (of ? send('PUT', address, policy) : create(address, `${kind.noun} "${name}"`, policy));
+    return `${kind.noun} ${of ? 'saved' : 'created'}.`;
   };
   return (
     <Dialog
-      title={of ? `Change ${visible(of.name)}` : 'New policy'}
-      submit={of ? 'Change' : 'Create'}
-      act={put}
+      title={of ? `Edit ${visible(of.name)}` : `New ${kind.noun.toLowerCase()}`}
+      submit={of ? 'Save' : 'Create'}
+      act={save}
       onClose={onClose}
     >
       {!of && (
@@ -106,23 +142,18 @@ function PutPolicy({ of, onClose }: { of: Policy | undefined; onClose: () => voi
         label="Pattern"
         name="pattern"
         value={of?.pattern ?? ''}
-        required
+        required={!of}
         mono
-        hint="A regular expression for names, such as ^billing\."
+        hint="A regular expression for names, for example ^billing\."
       />
       <div class="fields">
-        <Field
-          label="Applies to"
-          name="to"
-          value={of?.['apply-to'] ?? 'queues'}
-          options={['all', 'queues', 'classic_queues', 'quorum_queues', 'exchanges']}
-        />
+        <Field label="Apply to" name="target" value={of?.['apply-to'] ?? 'queues'} options={kind.targets} />
         <Field
           label="Priority"
           name="priority"
           type="number"
           value={`${of?.priority ?? 0}`}
-          hint="Of several that match, the highest applies."
+          hint="If several match, the highest wins."
         />
       </div>
       <Field

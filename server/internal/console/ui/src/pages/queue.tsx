@@ -1,164 +1,189 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
-import { count, counted, duration, perSecond, size } from '../format';
-import { record } from '../history';
+import { count, counted, duration, outRate, perSecond, size } from '../format';
+import { chartsOf, type History, useHistory } from '../history';
 import { useLive } from '../live';
-import { AsOf, goTo, useMoment } from '../parts/as_of';
+import { AsOf, openMoment, useMoment } from '../parts/as_of';
 import { Bindings } from '../parts/bindings';
-import { Chart } from '../parts/chart';
-import { DeleteDialog, Destination, Dialog, destinationOf, Field, type Way } from '../parts/dialog';
+import { HistoryPanel } from '../parts/chart';
+import { Consumers } from '../parts/consumers';
+import { Destination, destinationOf, type Way } from '../parts/destination';
+import { DeleteDialog, Dialog, Field } from '../parts/dialog';
+import { StateChip } from '../parts/features';
 import { Messages } from '../parts/messages';
 import { act, type Notice } from '../parts/notice';
-import { Chip, Empty, Facts, Head, Missing, Panel } from '../parts/panel';
+import { Chip, Empty, type Fact, Facts, Head, Missing, Panel } from '../parts/panel';
 import { PublishDialog } from '../parts/publish';
 import { ReplayDialog } from '../parts/replay';
 import { lastLoss, UndoDialog } from '../parts/restore';
-import { Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import { go, href, setQuery, useRoute } from '../route';
 import { mayReadLog, useScope } from '../scope';
-import type { Consumer, Queue } from '../types';
+import type { Queue } from '../types';
 import { QueueThen } from './queue_then';
-import { depthOf, leaving, StateChip } from './queues';
 
-type Asked = 'publish' | 'move' | 'replay' | 'purge' | 'delete';
+interface Props {
+  vhost: string;
+  name: string;
+}
 
-/** QueuePage is a queue now, or as of a moment. */
-export function QueuePage(props: { vhost: string; name: string }) {
+/** QueuePage shows a queue as it is now, or as of the moment in the URL. */
+export function QueuePage({ vhost, name }: Props) {
   const at = useMoment();
-  const undone = useRoute().query.get('undo'); // the kind of loss
+  const history = useHistory(chartsOf(vhost, name));
+  const loss = useRoute().query.get('undo');
   return (
     <>
-      {at ? <QueueThen {...props} at={at} /> : <QueueNow {...props} />}
-      {undone && <UndoDialog vhost={props.vhost} queue={props.name} kind={undone} onClose={() => setQuery({ undo: '' })} />}
+      {at ? (
+        <QueueThen vhost={vhost} name={name} history={history} at={at} />
+      ) : (
+        <QueueNow vhost={vhost} name={name} history={history} />
+      )}
+      {loss && <UndoDialog vhost={vhost} queue={name} kind={loss} onClose={() => setQuery({ undo: '' })} />}
     </>
   );
 }
 
-function QueueNow({ vhost, name }: { vhost: string; name: string }) {
+/** QueueNow draws the chart without waiting for the queue, whose first response can take longer. */
+function QueueNow({ vhost, name, history }: Props & { history: History }) {
   const address = `/api/queues${path(vhost, name)}`;
   const { body: queue, failure } = useLive<Queue>(address);
-  const reads = mayReadLog(useScope());
-  const undo = reads && (
-    <button type="button" class="btn" onClick={() => setQuery({ undo: lastLoss })}>
-      Undo last loss…
-    </button>
-  );
-  const undoable = (text: string, kind: string): Notice =>
-    reads ? { text, action: ['Undo…', () => go(`${href('queues', vhost, name)}?undo=${kind}`)] } : { text };
-  const [asked, ask] = useState<Asked>();
-  if (queue) record(depthOf(queue), [queue.messages_ready, queue.messages_unacknowledged]);
-  if (!queue || failure)
+  const readsLog = mayReadLog(useScope());
+  if (failure)
     return (
-      <Missing what="This queue" failure={failure}>
+      <Missing what="Queue" failure={failure}>
         <AsOf />
-        {undo}
+        {readsLog && <UndoButton />}
       </Missing>
     );
-  const paused = queue.state === 'paused';
-  const pause = () =>
-    act(async () => {
-      await send('POST', `${address}/${paused ? 'resume' : 'pause'}`);
-      return paused ? 'Consumers get messages again.' : 'Consumers get nothing until you resume the queue.';
-    });
-  const close = () => ask(undefined);
-  const messages = counted(queue.messages_ready, 'message');
   return (
     <>
       <Head
         title={<Name of={name} />}
         chips={
-          <>
-            {queue.durable && <Chip>durable</Chip>}
-            <Chip>{queue.type}</Chip>
-            {queue.exclusive && <Chip>exclusive</Chip>}
-            {queue.auto_delete && <Chip>auto-delete</Chip>}
-            <StateChip of={queue} />
-            <AsOf />
-          </>
+          queue && (
+            <>
+              <Chip>{queue.type}</Chip>
+              {queue.durable && <Chip>durable</Chip>}
+              {queue.exclusive && <Chip>exclusive</Chip>}
+              {queue.auto_delete && <Chip>auto-delete</Chip>}
+              <StateChip of={queue} />
+              <AsOf />
+            </>
+          )
         }
       >
-        <button type="button" class="btn" onClick={() => ask('publish')}>
-          Publish
-        </button>
-        <button type="button" class="btn" onClick={() => ask('move')}>
-          Move…
-        </button>
-        <button type="button" class="btn" onClick={pause}>
-          {paused ? 'Resume' : 'Pause'}
-        </button>
-        {reads && (
-          <button type="button" class="btn" onClick={() => ask('replay')}>
-            Replay…
-          </button>
-        )}
-        {undo}
-        <button type="button" class="btn danger" onClick={() => ask('purge')}>
-          Purge…
-        </button>
-        <button type="button" class="btn danger" onClick={() => ask('delete')}>
-          Delete…
-        </button>
+        {queue && <Actions queue={queue} address={address} />}
       </Head>
       <div class="grid two">
         <div class="grid">
-          <Panel
-            title="Depth"
-            note={`${count(queue.messages_ready)} ready, ${count(queue.messages_unacknowledged)} unacked`}
-            legend={[
-              ['in', 'ready'],
-              ['out', 'unacked'],
-            ]}
-          >
-            <Chart
-              of={depthOf(queue)}
-              label="Messages that are ready and unacked in the last 15 minutes"
-              {...(reads ? { onPick: goTo } : {})}
-              lines={[
-                { label: 'ready', color: 'in', fill: true },
-                { label: 'unacked', color: 'out' },
-              ]}
-            />
-          </Panel>
-          <Messages vhost={vhost} name={name} waiting={queue.messages_ready} />
+          <HistoryPanel
+            history={history}
+            isStream={queue?.type === 'stream'}
+            pick={readsLog ? { hint: 'Click the chart to see the queue at that time.', open: openMoment } : undefined}
+          />
+          {queue && <Messages vhost={vhost} name={name} ready={queue.messages_ready} />}
         </div>
         <div class="grid">
-          <Panel title="Now" note={reads && <a href={`${href('log')}?queue=${encodeURIComponent(name)}`}>in the log</a>}>
-            <Facts of={facts(queue)} />
+          <Panel title="Now" note={readsLog && <a href={`${href('log')}?queue=${encodeURIComponent(name)}`}>Show in the log</a>}>
+            {queue ? <p class="depth">{depthOf(queue)}</p> : <Empty>Loading…</Empty>}
+            {queue && <Facts of={factsOf(queue)} />}
           </Panel>
-          <Consumers of={queue.consumer_details} />
-          <Bindings title="Fed by" from={`${address}/bindings`} shows="source" />
+          {queue && <Consumers of={queue.consumer_details} beside="Connection" />}
+          <Bindings title="Bindings" from={`${address}/bindings`} shows="source" />
         </div>
       </div>
-      {asked === 'publish' && <PublishDialog vhost={vhost} exchange="" routingKey={name} onClose={close} />}
-      {asked === 'move' && <Move address={address} waiting={queue.messages_ready} onClose={close} />}
-      {asked === 'replay' && <ReplayDialog vhost={vhost} source={{ queue: name, at: '' }} way="to_queue" onClose={close} />}
-      {asked === 'purge' && (
+    </>
+  );
+}
+
+const depthOf = (queue: Queue) =>
+  `${count(queue.messages_ready)} ${queue.type === 'stream' ? 'stored' : 'ready'}, ${count(queue.messages_unacknowledged)} unacked`;
+
+function factsOf({ millrace: own, message_stats: stats, ...queue }: Queue): Fact[] {
+  const settings = { ...queue.effective_policy_definition, ...queue.arguments };
+  return [
+    ['In', `${perSecond(stats?.publish_details?.rate)}/s`],
+    ['Out', `${perSecond(outRate(stats))}/s`],
+    ['Oldest message', own.oldest_message_age !== undefined && duration(own.oldest_message_age)],
+    ['Empty in', queue.type !== 'stream' && own.empty_in_seconds !== undefined && duration(own.empty_in_seconds)],
+    ['First message requeued', !!own.head_message_returns && counted(own.head_message_returns, 'time')],
+    ['Size', size(queue.message_bytes)],
+    ['Virtual host', <Name key="vhost" of={queue.vhost} />],
+    ['Dead-letter exchange', own.dead_letter_exchange !== undefined && <Name of={own.dead_letter_exchange} empty="(default)" />],
+    ['Dead-letter routing key', own.dead_letter_routing_key && <Name of={own.dead_letter_routing_key} mono />],
+    ['Policy', queue.policy && <Name of={queue.policy} />],
+    ['Operator policy', queue.operator_policy && <Name of={queue.operator_policy} />],
+    ...Object.entries(settings).map(([key, value]): Fact => [visible(key), visible(JSON.stringify(value))]),
+  ];
+}
+
+const UndoButton = () => (
+  <button type="button" class="btn" onClick={() => setQuery({ undo: lastLoss })}>
+    Undo last loss…
+  </button>
+);
+
+type Action = 'publish' | 'move' | 'replay' | 'purge' | 'delete';
+
+/** Actions has the buttons of a queue and their dialogs. Messages cannot be moved or purged from a stream. */
+function Actions({ queue, address }: { queue: Queue; address: string }) {
+  const { vhost, name } = queue;
+  const readsLog = mayReadLog(useScope());
+  const [action, setAction] = useState<Action>();
+  const close = () => setAction(undefined);
+  const button = (opens: Action, text: string, style = 'btn') => (
+    <button type="button" class={style} onClick={() => setAction(opens)}>
+      {text}
+    </button>
+  );
+  const paused = queue.state === 'paused';
+  const togglePause = () =>
+    act(async () => {
+      await send('POST', `${address}/${paused ? 'resume' : 'pause'}`);
+      return paused ? 'Deliveries resumed.' : 'Deliveries are paused until you resume the queue.';
+    });
+  const undoable = (text: string, loss: string): Notice =>
+    readsLog ? { text, action: ['Undo…', () => go(`${href('queues', vhost, name)}?undo=${loss}`)] } : { text };
+  const purge = async () => {
+    await send('DELETE', `${address}/contents`);
+    return undoable('Queue purged.', 'purge');
+  };
+  const remove = async () => {
+    await send('DELETE', address);
+    go(href('queues'));
+    return undoable('Queue deleted.', 'delete');
+  };
+  const isStream = queue.type === 'stream';
+  return (
+    <>
+      {button('publish', 'Publish')}
+      {!isStream && button('move', 'Move…')}
+      <button type="button" class="btn" onClick={togglePause}>
+        {paused ? 'Resume' : 'Pause'}
+      </button>
+      {readsLog && button('replay', 'Replay…')}
+      {readsLog && !isStream && <UndoButton />}
+      {!isStream && button('purge', 'Purge…', 'btn danger')}
+      {button('delete', 'Delete…', 'btn danger')}
+      {action === 'publish' && <PublishDialog vhost={vhost} exchange="" routingKey={name} onClose={close} />}
+      {action === 'move' && <Move address={address} ready={queue.messages_ready} onClose={close} />}
+      {action === 'replay' && <ReplayDialog vhost={vhost} source={{ queue: name, at: '' }} way="to_queue" onClose={close} />}
+      {action === 'purge' && (
         <Dialog
           title={`Purge ${visible(name)}?`}
-          submit={`Purge ${messages}`}
+          submit={`Purge ${counted(queue.messages_ready, 'message')}`}
           danger
           onClose={close}
-          act={async () => {
-            await send('DELETE', `${address}/contents`);
-            return undoable('The queue has been purged.', 'purge');
-          }}
+          act={purge}
         >
-          <p>{messages} that are ready will be removed. Those that consumers hold stay.</p>
+          <p>This removes all ready messages. Unacked messages are not affected.</p>
         </Dialog>
       )}
-      {asked === 'delete' && (
-        <DeleteDialog
-          name={name}
-          onClose={close}
-          remove={async () => {
-            await send('DELETE', address);
-            go(href('queues'));
-            return undoable('The queue has been deleted.', 'delete');
-          }}
-        >
+      {action === 'delete' && (
+        <DeleteDialog name={name} onClose={close} remove={remove}>
           <p>
-            The queue, its bindings and {messages} will be gone.{' '}
+            This deletes the queue, its bindings and {counted(queue.messages, 'message')}.{' '}
             {queue.consumers > 0 && `${counted(queue.consumers, 'consumer')} will be cancelled.`}
           </p>
         </DeleteDialog>
@@ -167,74 +192,27 @@ function QueueNow({ vhost, name }: { vhost: string; name: string }) {
   );
 }
 
-function facts({ millrace: own, message_stats: stats, ...queue }: Queue): Parameters<typeof Facts>[0]['of'] {
-  const settings = { ...queue.effective_policy_definition, ...queue.arguments };
-  return [
-    ['In', `${perSecond(stats?.publish_details?.rate)} /s`],
-    ['Out', `${perSecond(leaving(stats))} /s`],
-    ['Oldest message', own.oldest_message_age !== undefined && duration(own.oldest_message_age)],
-    ['Empty in', own.empty_in_seconds !== undefined && duration(own.empty_in_seconds)],
-    ['Returned by consumers', own.head_message_returns && counted(own.head_message_returns, 'time')],
-    ['Size', size(queue.message_bytes)],
-    ['Dead letters to', own.dead_letter_exchange !== undefined && <Name of={own.dead_letter_exchange} empty="(default)" />],
-    ['… with key', own.dead_letter_routing_key && <Name of={own.dead_letter_routing_key} mono />],
-    ['Policy', queue.policy && <Name of={queue.policy} />],
-    ['Operator policy', queue.operator_policy && <Name of={queue.operator_policy} />],
-    ...Object.entries(settings).map(([key, value]): [string, string] => [visible(key), visible(JSON.stringify(value))]),
-  ].map(([key, value]) => [key as string, value === false ? undefined : value]) as Parameters<typeof Facts>[0]['of'];
-}
-
-function Consumers({ of }: { of: Consumer[] }) {
-  return (
-    <Panel title="Consumers" note={of.length}>
-      {of.length === 0 ? (
-        <Empty>Nobody consumes.</Empty>
-      ) : (
-        <Rows
-          of={of}
-          id={(consumer) => `${consumer.channel_details.name} ${consumer.consumer_tag}`}
-          columns={[
-            {
-              title: 'Tag',
-              cell: ({ consumer_tag: tag, channel_details: { connection_name, peer_host } }) => (
-                <span class="named">
-                  <a class="name" href={href('connections', connection_name)}>
-                    <Name of={tag} />
-                  </a>{' '}
-                  <span class="dim">{peer_host}</span>
-                </span>
-              ),
-            },
-            { title: 'Unacked', num: true, cell: (consumer) => count(consumer.messages_unacknowledged) },
-            { title: 'Prefetch', num: true, cell: (consumer) => consumer.prefetch_count || 'no limit' },
-          ]}
-        />
-      )}
-    </Panel>
-  );
-}
-
-function Move({ address, waiting, onClose }: { address: string; waiting: number; onClose: () => void }) {
-  const [way, choose] = useState<Way>('to_queue');
+function Move({ address, ready, onClose }: { address: string; ready: number; onClose: () => void }) {
+  const [way, setWay] = useState<Way>('to_queue');
   const move = async (fields: Record<string, string>) => {
     const body = destinationOf(way, fields);
-    if (fields.most) body.count = Number(fields.most);
+    if (fields.limit) body.count = Number(fields.limit);
     const done = await send<{ moved: number; left: number }>('POST', `${address}/move`, body);
-    const left = done?.left ? ` ${counted(done.left, 'message')} stayed: no queue takes them.` : '';
+    const left = done?.left ? ` ${counted(done.left, 'message')} stayed because no queue accepted them.` : '';
     return `${counted(done?.moved ?? 0, 'message')} moved.${left}`;
   };
   return (
     <Dialog title="Move messages" submit="Move" act={move} onClose={onClose}>
       <Destination
         way={way}
-        onWay={choose}
+        onWay={setWay}
         ways={[
-          ['to_queue', 'to another queue'],
-          ['to_exchange', 'to an exchange'],
-          ['to_origin', 'back to where they died'],
+          ['to_queue', 'Another queue'],
+          ['to_exchange', 'An exchange'],
+          ['to_origin', 'The queue that dead-lettered them'],
         ]}
       />
-      <Field label="At most" name="most" type="number" hint={`Empty: all ${count(waiting)} that are ready.`} />
+      <Field label="Limit" name="limit" type="number" hint={`Leave empty to move all ready messages (${count(ready)}).`} />
     </Dialog>
   );
 }

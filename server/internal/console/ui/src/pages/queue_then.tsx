@@ -1,107 +1,146 @@
 import { useState } from 'preact/hooks';
-import { count, counted, size } from '../format';
+import { count, counted, dateTime, size } from '../format';
+import { type History, nearestSample } from '../history';
 import { type LogRecord, messageOf, timeOf, useLog } from '../log';
-import { AsOf } from '../parts/as_of';
+import { AsOf, openMoment, timeOfMoment } from '../parts/as_of';
 import { Bars } from '../parts/bars';
 import { BoundThen } from '../parts/bindings';
+import { HistoryPanel } from '../parts/chart';
 import { atOnce, MessageList } from '../parts/messages';
 import { Empty, Facts, Head, Panel } from '../parts/panel';
 import { ReplayDialog } from '../parts/replay';
 import { Name } from '../parts/text';
 import { setQuery } from '../route';
+import type { Samples } from '../types';
 
-/** Then is the first line of 'millrace log queue'. */
-interface Then {
+/** QueueState is the first line of 'millrace log queue'. */
+interface QueueState {
   time: string;
   lsn: number;
   durable: boolean;
   messages: number;
   bytes: number;
   may_have_been_delivered: number;
+  complete_from?: number; // the log lacks older messages that have left the queue since
 }
 
-/** Depth is how many messages there were at a time before. */
+/** Depth is a line of 'millrace log queue --depth'. */
 interface Depth {
   kind: 'depth';
   time: string;
   messages: number;
 }
 
-const spans: [span: string, text: string][] = [
-  ['1h', 'the hour before'],
-  ['1d', 'the day before'],
-  ['7d', 'the week before'],
-];
+interface Props {
+  vhost: string;
+  name: string;
+  at: string;
+  history: History;
+}
 
-/** QueueThen is a queue as it was at a moment, as the log tells. It may have been deleted since. */
-export function QueueThen({ vhost, name, at }: { vhost: string; name: string; at: string }) {
+/** QueueThen shows a queue as of a moment, read from the log. The queue may have been deleted since. */
+export function QueueThen({ vhost, name, at, history }: Props) {
   const [span, setSpan] = useState('1h');
-  const { body, fault } = useLog<Then | Depth | LogRecord>('queue', { name, vhost, at, limit: `${atOnce}`, depth: span });
-  const [then, ...lines] = (body ?? []) as [Then?, ...(Depth | LogRecord)[]];
+  const { body, fault } = useLog<QueueState | Depth | LogRecord>('queue', { name, vhost, at, limit: `${atOnce}`, depth: span });
+  const [state, ...lines] = (body ?? []) as [QueueState?, ...(Depth | LogRecord)[]];
   const isDepth = (line: Depth | LogRecord): line is Depth => line.kind === 'depth';
-  const depths = lines.filter(isDepth);
   const messages = lines.filter((line): line is LogRecord => !isDepth(line));
-  const [replaying, replay] = useState(false);
+  const [replaying, setReplaying] = useState(false);
+  const moment = timeOfMoment(at) ?? (state && Date.parse(state.time));
+  const isDeleted = history.failure?.status === 404;
+  const isCharted = !isDeleted && sampledDepth(history.body, moment) !== undefined;
+  const isTooOld = /no longer goes back/.test(fault);
+  const isPartial = !!state && state.lsn < (state.complete_from ?? 0);
   return (
     <>
       <Head title={<Name of={name} />} chips={<AsOf />}>
-        {then && (
-          <button type="button" class="btn" onClick={() => replay(true)}>
+        {state && (
+          <button type="button" class="btn" onClick={() => setReplaying(true)}>
             Replay…
           </button>
         )}
       </Head>
-      {fault && <p class="fault">{fault}</p>}
-      {!then && !fault && <Empty>Reading the log …</Empty>}
-      {then && (
-        <div class="grid two">
-          <Panel title="Messages" note={then.messages > atOnce ? `the first ${atOnce} of ${count(then.messages)}` : undefined}>
-            {then.messages === 0 && <Empty>The queue was empty.</Empty>}
-            <MessageList of={messages.map(messageOf)} />
-          </Panel>
-          <div class="grid">
-            <Panel
-              title="Depth"
-              note={
-                <select
-                  class="btn small"
-                  aria-label="Chart"
-                  value={span}
-                  onChange={(event) => setSpan(event.currentTarget.value)}
-                >
-                  {spans.map(([value, text]) => (
-                    <option key={value} value={value}>
-                      {text}
-                    </option>
-                  ))}
-                </select>
-              }
-            >
-              <p class="depth">{counted(then.messages, 'message')}</p>
-              <Bars
-                onPick={(at) => setQuery({ at })}
-                of={depths.map(({ time, messages }) => ({
-                  from: time,
-                  value: messages,
-                  title: `${timeOf(time)}: ${counted(messages, 'message')}`,
-                }))}
-              />
-              <Facts
-                of={[
-                  ['Size in the log', size(then.bytes)],
-                  ['Of them delivered, at most', count(then.may_have_been_delivered)],
-                  ['Last record before', `${count(then.lsn)}, ${timeOf(then.time)}`],
-                ]}
-              />
-              {!then.durable && (
-                <p class="hint">It may have held less: the log does not tell what leaves a queue that is not durable.</p>
-              )}
+      {(isTooOld || isPartial) && <BeyondLog moment={moment} depth={sampledDepth(history.body, moment)} partial={isPartial} />}
+      {fault && !isTooOld && <p class="fault">{fault}</p>}
+      <div class="grid two">
+        <div class="grid">
+          {!isDeleted && (
+            <HistoryPanel
+              history={history}
+              moment={moment}
+              pick={{ hint: 'Click the chart to pick another time.', open: openMoment }}
+            />
+          )}
+          {state && (
+            <Panel title="Messages" note={state.messages > atOnce ? `first ${atOnce} of ${count(state.messages)}` : undefined}>
+              {state.messages === 0 && <Empty>{isPartial ? 'None are left in the log.' : 'The queue was empty.'}</Empty>}
+              <MessageList of={messages.map(messageOf)} />
             </Panel>
-            <BoundThen title="Fed by" asked={{ queue: name, vhost, at }} shows="source" />
-          </div>
+          )}
         </div>
+        <div class="grid">
+          {!state && !fault && <Empty>Reading the log…</Empty>}
+          {state && (
+            <Panel title="Depth" note={isCharted ? dateTime(moment ?? 0) : <SpanSelect value={span} onChange={setSpan} />}>
+              <p class="depth">{counted(state.messages, 'message')}</p>
+              {!isCharted && <Bars onPick={(at) => setQuery({ at })} of={lines.filter(isDepth).map(barOf)} />}
+              <StateFacts of={state} />
+            </Panel>
+          )}
+          {state && <BoundThen title="Bindings" asked={{ queue: name, vhost, at }} shows="source" />}
+        </div>
+      </div>
+      {replaying && <ReplayDialog vhost={vhost} source={{ queue: name, at }} way="back" onClose={() => setReplaying(false)} />}
+    </>
+  );
+}
+
+/** sampledDepth is the depth that the chart shows for a moment, if the chart covers it. */
+function sampledDepth(samples: Samples | undefined, moment: number | undefined): number | undefined {
+  const i = samples && moment !== undefined ? nearestSample(samples, moment) : undefined;
+  return i === undefined ? undefined : (samples?.ready[i] ?? 0) + (samples?.unacked[i] ?? 0);
+}
+
+const barOf = ({ time, messages }: Depth) => ({
+  from: time,
+  value: messages,
+  title: `${timeOf(time)}: ${counted(messages, 'message')}`,
+});
+
+/** BeyondLog explains that the chart reaches further back than the log. */
+function BeyondLog({ moment, depth, partial }: { moment: number | undefined; depth: number | undefined; partial: boolean }) {
+  return (
+    <p class="warning" role="status">
+      <b>The log no longer goes back to {moment === undefined ? 'that record' : dateTime(moment)}.</b>{' '}
+      {depth !== undefined && `The queue held about ${counted(depth, 'message')} then. `}
+      {partial ? 'Only messages that are still in the log are shown.' : 'Its messages cannot be shown.'} To keep more history,
+      raise <span class="mono">--retain-time</span> or <span class="mono">--retain-bytes</span>.
+    </p>
+  );
+}
+
+const SpanSelect = ({ value, onChange }: { value: string; onChange: (span: string) => void }) => (
+  <select class="btn small" aria-label="Depth range" value={value} onChange={(event) => onChange(event.currentTarget.value)}>
+    <option value="1h">Previous hour</option>
+    <option value="1d">Previous day</option>
+    <option value="7d">Previous week</option>
+  </select>
+);
+
+function StateFacts({ of }: { of: QueueState }) {
+  return (
+    <>
+      <Facts
+        of={[
+          ['Size in the log', size(of.bytes)],
+          ['Possibly unacked', count(of.may_have_been_delivered)],
+          ['Last record', `${count(of.lsn)}, ${timeOf(of.time)}`],
+        ]}
+      />
+      {!of.durable && <p class="hint">The real depth may have been lower: the log does not record acks of non-durable queues.</p>}
+      {(of.complete_from ?? 0) > 1 && (
+        <p class="hint">Messages published before record {count(of.complete_from)} and consumed since may be missing.</p>
       )}
-      {replaying && <ReplayDialog vhost={vhost} source={{ queue: name, at }} way="back" onClose={() => replay(false)} />}
     </>
   );
 }

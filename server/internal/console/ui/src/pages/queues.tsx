@@ -1,35 +1,34 @@
 import { useState } from 'preact/hooks';
-import { path, send } from '../api';
-import { count, perSecond } from '../format';
-import { record } from '../history';
+import { create, path } from '../api';
+import { count, outRate, perSecond } from '../format';
 import { Dialog, Field, HostField, table } from '../parts/dialog';
-import { Chip, Head } from '../parts/panel';
+import { QueueFeatures, StateChip } from '../parts/features';
+import { Head } from '../parts/panel';
 import { Spark } from '../parts/spark';
-import { type Column, Filter, LiveTable } from '../parts/table';
+import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
 import { Name } from '../parts/text';
 import { go, href, setQuery, useRoute } from '../route';
 import { listOf, useScope } from '../scope';
-import type { QueueRow, Stats } from '../types';
+import type { QueueRow } from '../types';
 
-const fields = 'name,vhost,type,state,consumers,messages,messages_ready,messages_unacknowledged,messages_details,message_stats';
+const fields = [
+  'name,vhost,type,state,durable,auto_delete,exclusive,arguments,policy,operator_policy,effective_policy_definition',
+  'consumers,messages,messages_ready,messages_unacknowledged,messages_details,message_stats',
+].join();
 
-/** leaving is how many messages a second are done with. */
-export const leaving = (stats: Stats | undefined): number =>
-  (stats?.ack_details?.rate ?? 0) + (stats?.deliver_no_ack_details?.rate ?? 0) + (stats?.get_no_ack_details?.rate ?? 0);
+const trendSeconds = 600;
 
-export const depthOf = (queue: { vhost: string; name: string }) => `depth ${queue.vhost}/${queue.name}`;
-
-/** StateChip says what is unusual about a queue. */
-export function StateChip({ of }: { of: QueueRow }) {
-  if (of.state === 'paused') return <Chip>paused</Chip>;
-  if (of.messages_details.rate * 60 >= 100) return <Chip kind="warn">growing</Chip>;
-  return of.messages_ready > 0 && of.consumers === 0 ? <Chip kind="bad">no consumer</Chip> : null;
+function Trend({ of }: { of: QueueRow }) {
+  const samples = of.messages_details.samples?.toReversed() ?? [];
+  const times = samples.map(({ timestamp }) => timestamp);
+  return <Spark times={times} values={samples.map(({ sample }) => sample)} from={(times.at(-1) ?? 0) - trendSeconds * 1000} />;
 }
 
 const columns: Column<QueueRow>[] = [
   {
     title: 'Name',
     sort: 'name',
+    grow: 3,
     cell: (queue) => (
       <span class="named">
         <a class="name" href={href('queues', queue.vhost, queue.name)}>
@@ -39,48 +38,50 @@ const columns: Column<QueueRow>[] = [
       </span>
     ),
   },
-  { title: 'Virtual host', width: '130px', wide: true, sort: 'vhost', cell: (queue) => <Name of={queue.vhost} /> },
-  { title: 'Ready', num: true, width: '110px', sort: 'messages_ready', cell: (queue) => count(queue.messages_ready) },
+  vhostColumn,
+  { title: 'Type', width: 76, wide: true, sort: 'type', cell: ({ type }) => type },
+  { title: 'Features', grow: 2, extra: true, cell: (queue) => <QueueFeatures of={queue} /> },
+  { title: 'Ready', num: true, width: 100, sort: 'messages_ready', cell: (queue) => count(queue.messages_ready) },
   {
     title: 'Unacked',
     num: true,
-    width: '100px',
+    width: 88,
     wide: true,
     sort: 'messages_unacknowledged',
     cell: (queue) => count(queue.messages_unacknowledged),
   },
-  { title: '15 min', width: '150px', wide: true, cell: (queue) => <Spark of={depthOf(queue)} /> },
+  { title: 'Last 10 min', width: 100, extra: true, cell: (queue) => <Trend of={queue} /> },
   {
-    title: 'In /s',
+    title: 'In/s',
     num: true,
-    width: '84px',
+    width: 74,
     wide: true,
     sort: 'message_stats.publish_details.rate',
     cell: (queue) => perSecond(queue.message_stats?.publish_details?.rate),
   },
   {
-    title: 'Out /s',
+    title: 'Out/s',
     num: true,
-    width: '84px',
+    width: 74,
     wide: true,
     sort: 'message_stats.ack_details.rate',
-    cell: (queue) => perSecond(leaving(queue.message_stats)),
+    cell: (queue) => perSecond(outRate(queue.message_stats)),
   },
-  { title: 'Consumers', num: true, width: '110px', wide: true, sort: 'consumers', cell: (queue) => count(queue.consumers) },
+  { title: 'Consumers', num: true, width: 108, wide: true, sort: 'consumers', cell: (queue) => count(queue.consumers) },
 ];
 
 const orders: [order: string, text: string][] = [
-  ['', 'in order of name'],
-  ['messages_details.rate', 'growing fastest'],
-  ['messages_ready', 'most messages'],
-  ['messages_unacknowledged', 'most unacked'],
-  ['message_stats.publish_details.rate', 'most published'],
+  ['', 'Sort by name'],
+  ['messages_details.rate', 'Fastest growing'],
+  ['messages_ready', 'Most ready'],
+  ['messages_unacknowledged', 'Most unacked'],
+  ['message_stats.publish_details.rate', 'Highest publish rate'],
 ];
 
 export function Queues() {
   const scope = useScope();
   const { query } = useRoute();
-  const [creating, create] = useState(false);
+  const [creating, setCreating] = useState(false);
   const sort = query.get('sort') ?? '';
   return (
     <>
@@ -88,7 +89,7 @@ export function Queues() {
         <Filter label="Filter queues by name" />
         <select
           class="pick"
-          aria-label="Order"
+          aria-label="Sort order"
           value={query.get('reverse') && orders.some(([order]) => order === sort) ? sort : ''}
           onChange={(event) => setQuery({ sort: event.currentTarget.value, reverse: event.currentTarget.value && 'true' })}
         >
@@ -98,7 +99,7 @@ export function Queues() {
             </option>
           ))}
         </select>
-        <button type="button" class="btn primary" onClick={() => create(true)}>
+        <button type="button" class="btn primary" onClick={() => setCreating(true)}>
           New queue
         </button>
       </Head>
@@ -106,41 +107,61 @@ export function Queues() {
         <LiveTable
           from={listOf('queues', scope)}
           fields={fields}
+          parameters={{ lengths_age: `${trendSeconds}`, lengths_incr: '30' }}
           columns={columns}
-          id={(queue) => `${queue.vhost}/${queue.name}`}
+          id={(queue) => path(queue.vhost, queue.name)}
           label="Queues"
-          empty="There is no queue yet. A client declares one, or you do with “New queue”."
-          onRows={(rows) => {
-            for (const row of rows) record(depthOf(row), [row.messages_ready, row.messages_unacknowledged]);
-          }}
+          empty="No queues yet. Declare one from a client, or click “New queue”."
         />
       </div>
-      {creating && <NewQueue onClose={() => create(false)} />}
+      {creating && <NewQueue onClose={() => setCreating(false)} />}
     </>
   );
 }
 
+/** argumentsOf turns the fields of the dialog into queue arguments. Empty fields are left out. */
+function argumentsOf({ type, ttl, maxLength, deadLetter, maxAge, maxBytes, more }: Record<string, string>) {
+  return {
+    ...table(more, 'Arguments'),
+    ...(type && { 'x-queue-type': type }),
+    ...(ttl && { 'x-message-ttl': Math.round(Number(ttl) * 1000) }),
+    ...(maxLength && { 'x-max-length': Number(maxLength) }),
+    ...(deadLetter && { 'x-dead-letter-exchange': deadLetter }),
+    ...(maxAge && { 'x-max-age': maxAge }),
+    ...(maxBytes && { 'x-max-length-bytes': Number(maxBytes) }),
+  };
+}
+
 function NewQueue({ onClose }: { onClose: () => void }) {
-  const act = async ({ name = '', vhost = '/', type, ttl, most, dead, more }: Record<string, string>) => {
-    const arguments_: Record<string, unknown> = { ...table(more, 'Arguments'), 'x-queue-type': type };
-    if (ttl) arguments_['x-message-ttl'] = Math.round(Number(ttl) * 1000);
-    if (most) arguments_['x-max-length'] = Number(most);
-    if (dead) arguments_['x-dead-letter-exchange'] = dead;
-    await send('PUT', `/api/queues${path(vhost, name)}`, { durable: true, arguments: arguments_ });
+  const [type, setType] = useState('');
+  const act = async (fields: Record<string, string>) => {
+    const { name = '', vhost = '/' } = fields;
+    await create(`/api/queues${path(vhost, name)}`, `Queue "${name}"`, { durable: true, arguments: argumentsOf(fields) });
     go(href('queues', vhost, name));
-    return 'The queue is there.';
+    return type === 'stream' ? 'Stream created.' : 'Queue created.';
   };
   return (
     <Dialog title="New queue" submit="Create" act={act} onClose={onClose}>
       <Field label="Name" name="name" required />
       <div class="fields">
         <HostField />
-        <Field label="Type" name="type" options={['classic', 'quorum']} />
-        <Field label="Message TTL, in seconds" name="ttl" type="number" />
-        <Field label="Length limit, in messages" name="most" type="number" />
+        <Field label="Type" name="type" options={[['', 'default'], 'classic', 'quorum', 'stream']} onInput={setType} />
       </div>
-      <Field label="Dead-letter exchange" name="dead" />
-      <Field label="Other arguments" name="more" rows={2} mono hint={'JSON, such as {"x-single-active-consumer": true}'} />
+      {type === 'stream' ? (
+        <div key="stream" class="fields">
+          <Field label="Max age" name="maxAge" hint="For example 12h or 7D." />
+          <Field label="Max size (bytes)" name="maxBytes" type="number" />
+        </div>
+      ) : (
+        <>
+          <div class="fields">
+            <Field label="Message TTL (seconds)" name="ttl" type="number" />
+            <Field label="Max length (messages)" name="maxLength" type="number" />
+          </div>
+          <Field label="Dead-letter exchange" name="deadLetter" />
+        </>
+      )}
+      <Field label="Other arguments" name="more" rows={2} mono hint={'JSON, for example {"x-max-length-bytes": 1000000}'} />
     </Dialog>
   );
 }

@@ -1,49 +1,53 @@
 import { useState } from 'preact/hooks';
-import { path, send } from '../api';
-import { useAllLive } from '../live';
-import { DeleteDialog, Dialog, Field, HostField } from '../parts/dialog';
+import { create, path, send } from '../api';
+import { useLive } from '../live';
+import { Checkbox, DeleteDialog, Dialog, Field, HostField } from '../parts/dialog';
 import { Chip, Head } from '../parts/panel';
 import { Action, Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
 import type { Permission, User } from '../types';
 
-type Asked = { what: 'user' | 'permission' | 'delete'; user: string; permission?: Permission };
+type OpenDialog =
+  { kind: 'user'; user?: User } | { kind: 'permissions'; user: User; permission?: Permission } | { kind: 'delete'; user: User };
 
 export function Users() {
-  const [users, permissions] = useAllLive(['/api/users', '/api/permissions']).map(({ body }) => body) as [User[]?, Permission[]?];
-  const [asked, ask] = useState<Asked>();
-  const close = () => ask(undefined);
+  const users = useLive<User[]>('/api/users').body;
+  const permissions = useLive<Permission[]>('/api/permissions').body;
+  const [dialog, open] = useState<OpenDialog>();
+  const close = () => open(undefined);
   return (
     <>
       <Head title="Users">
-        <button type="button" class="btn primary" onClick={() => ask({ what: 'user', user: '' })}>
+        <button type="button" class="btn primary" onClick={() => open({ kind: 'user' })}>
           New user
         </button>
       </Head>
       <div class="panel">
         <Rows
+          stacks
           label="Users"
           of={users ?? []}
           id={({ name }) => name}
           columns={[
-            { title: 'Name', class: 'name', cell: ({ name }) => <Name of={name} /> },
+            { title: 'Name', class: 'name', clip: true, cell: ({ name }) => <Name of={name} /> },
             {
               title: 'Tags',
+              clip: true,
               cell: ({ tags }) => (
                 <span class="chips">
                   {tags.map((tag) => (
-                    <Chip key={tag}>{tag}</Chip>
+                    <Chip key={tag}>{visible(tag)}</Chip>
                   ))}
                 </span>
               ),
             },
             {
-              title: 'Virtual host: configure, write, read',
-              class: 'several',
-              cell: ({ name }) => (
+              title: 'Permissions',
+              clip: true,
+              cell: (user) => (
                 <Permissions
-                  of={permissions?.filter(({ user }) => user === name)}
-                  onChoose={(permission) => ask({ what: 'permission', user: name, permission })}
+                  of={permissions?.filter((permission) => permission.user === user.name)}
+                  onEdit={(permission) => open({ kind: 'permissions', user, permission })}
                 />
               ),
             },
@@ -51,16 +55,16 @@ export function Users() {
               title: 'Actions',
               untitled: true,
               num: true,
-              cell: ({ name }) => (
+              cell: (user) => (
                 <>
-                  <Action label={`Permit ${name}`} does={() => ask({ what: 'permission', user: name })}>
-                    permit
+                  <Action label={`Add permissions for ${user.name}`} does={() => open({ kind: 'permissions', user })}>
+                    Add permissions
                   </Action>
-                  <Action label={`Change ${name}`} does={() => ask({ what: 'user', user: name })}>
-                    change
+                  <Action label={`Edit ${user.name}`} does={() => open({ kind: 'user', user })}>
+                    Edit
                   </Action>
-                  <Action label={`Delete ${name}`} does={() => ask({ what: 'delete', user: name })} bad>
-                    delete
+                  <Action label={`Delete ${user.name}`} does={() => open({ kind: 'delete', user })} bad>
+                    Delete
                   </Action>
                 </>
               ),
@@ -68,53 +72,58 @@ export function Users() {
           ]}
         />
       </div>
-      {asked?.what === 'user' && <PutUser user={users?.find(({ name }) => name === asked.user)} onClose={close} />}
-      {asked?.what === 'permission' && <Permit user={asked.user} now={asked.permission} onClose={close} />}
-      {asked?.what === 'delete' && (
+      {dialog?.kind === 'user' && <UserDialog user={dialog.user} onClose={close} />}
+      {dialog?.kind === 'permissions' && <PermissionsDialog user={dialog.user.name} of={dialog.permission} onClose={close} />}
+      {dialog?.kind === 'delete' && (
         <DeleteDialog
-          name={asked.user}
+          name={dialog.user.name}
           onClose={close}
           remove={async () => {
-            await send('DELETE', `/api/users${path(asked.user)}`);
-            return 'The user has been deleted.';
+            await send('DELETE', `/api/users${path(dialog.user.name)}`);
+            return 'User deleted.';
           }}
         >
-          <p>Open connections of the user are closed.</p>
+          <p>The user's open connections will be closed.</p>
         </DeleteDialog>
       )}
     </>
   );
 }
 
-function Permissions({ of, onChoose }: { of: Permission[] | undefined; onChoose: (one: Permission) => void }) {
-  if (of?.length === 0) return <span class="dim">none</span>;
+function Permissions({ of, onEdit }: { of: Permission[] | undefined; onEdit: (permission: Permission) => void }) {
+  if (of?.length === 0) return <span class="dim">no access</span>;
   return (
-    <>
+    <div class="permissions">
       {of?.map((one) => (
-        <Action key={one.vhost} label={`Change what ${one.user} may do in ${one.vhost}`} does={() => onChoose(one)}>
+        <Action key={one.vhost} label={`Edit permissions of ${one.user} in ${one.vhost}`} does={() => onEdit(one)}>
           <Name of={one.vhost} />{' '}
-          <span class="mono dim">{[one.configure, one.write, one.read].map((part) => part || '–').join('  ')}</span>
+          <span class="mono dim" title="configure, write, read">
+            {[one.configure, one.write, one.read].map((pattern) => visible(pattern) || '–').join('  ')}
+          </span>
         </Action>
       ))}
-    </>
+    </div>
   );
 }
 
-function PutUser({ user, onClose }: { user: User | undefined; onClose: () => void }) {
-  const put = async ({ name = '', password, tags }: Record<string, string>) => {
-    const known = user
-      ? await send<{ password_hash: string; hashing_algorithm: string }>('GET', `/api/users${path(user.name)}`)
-      : undefined;
-    const secret =
-      password || !known ? { password } : { password_hash: known.password_hash, hashing_algorithm: known.hashing_algorithm };
-    await send('PUT', `/api/users${path(user?.name ?? name)}`, { ...secret, tags });
-    return user ? 'The user has been changed.' : 'The user is there. It may enter no virtual host until you permit it.';
+/** UserDialog edits a user, or creates one if none is given. */
+function UserDialog({ user, onClose }: { user: User | undefined; onClose: () => void }) {
+  const save = async ({ name = '', password, tags }: Record<string, string>) => {
+    if (!user) {
+      await create(`/api/users${path(name)}`, `User "${name}"`, { password, tags });
+      return 'User created. Add permissions to give it access to a virtual host.';
+    }
+    const address = `/api/users${path(user.name)}`;
+    const old = await send<{ password_hash: string; hashing_algorithm: string }>('GET', address);
+    const secret = password ? { password } : { password_hash: old?.password_hash, hashing_algorithm: old?.hashing_algorithm };
+    await send('PUT', address, { ...secret, tags });
+    return 'User saved.';
   };
   return (
     <Dialog
-      title={user ? `Change ${visible(user.name)}` : 'New user'}
-      submit={user ? 'Change' : 'Create'}
-      act={put}
+      title={user ? `Edit ${visible(user.name)}` : 'New user'}
+      submit={user ? 'Save' : 'Create'}
+      act={save}
       onClose={onClose}
     >
       {!user && <Field label="Name" name="name" required />}
@@ -123,35 +132,43 @@ function PutUser({ user, onClose }: { user: User | undefined; onClose: () => voi
         name="password"
         type="password"
         required={!user}
-        {...(user ? { hint: 'Empty: it stays as it is.' } : {})}
+        {...(user ? { hint: 'Leave empty to keep the current password.' } : {})}
       />
       <Field
         label="Tags"
         name="tags"
         value={user?.tags.join(', ') ?? ''}
-        hint="administrator, monitoring, policymaker or management open this page; without any the user is for clients."
+        hint="The console needs administrator, monitoring, policymaker or management. Applications need no tag."
       />
     </Dialog>
   );
 }
 
-function Permit({ user, now, onClose }: { user: string; now: Permission | undefined; onClose: () => void }) {
-  const put = async ({ vhost = '/', configure, write, read }: Record<string, string>) => {
-    await send('PUT', `/api/permissions${path(vhost, user)}`, { configure, write, read });
-    return 'Permitted.';
+/** PermissionsDialog edits a user's permissions in a virtual host, or adds them for another virtual host if none are given. */
+function PermissionsDialog({ user, of, onClose }: { user: string; of: Permission | undefined; onClose: () => void }) {
+  const save = async ({ vhost = '/', configure, write, read, revoke }: Record<string, string>) => {
+    const address = `/api/permissions${path(of?.vhost ?? vhost, user)}`;
+    if (revoke) {
+      await send('DELETE', address);
+      return 'Permissions removed.';
+    }
+    const patterns = { configure, write, read };
+    await (of ? send('PUT', address, patterns) : create(address, `A permission for "${user}" in "${vhost}"`, patterns));
+    return 'Permissions saved.';
   };
   return (
-    <Dialog title={`What ${visible(user)} may do`} submit="Permit" act={put} onClose={onClose}>
-      <HostField value={now?.vhost} />
-      <Field label="Configure queues and exchanges whose names match" name="configure" value={now?.configure ?? '.*'} mono />
-      <Field label="Write to" name="write" value={now?.write ?? '.*'} mono />
+    <Dialog title={visible(`Permissions of ${user}${of ? ` in ${of.vhost}` : ''}`)} submit="Save" act={save} onClose={onClose}>
+      {!of && <HostField />}
+      <Field label="Configure" name="configure" value={of?.configure ?? '.*'} mono />
+      <Field label="Write" name="write" value={of?.write ?? '.*'} mono />
       <Field
-        label="Read from"
+        label="Read"
         name="read"
-        value={now?.read ?? '.*'}
+        value={of?.read ?? '.*'}
         mono
-        hint="Regular expressions; an empty one matches nothing."
+        hint="Regular expressions for queue and exchange names. An empty one matches nothing."
       />
+      {of && <Checkbox name="revoke">Remove all access to this virtual host</Checkbox>}
     </Dialog>
   );
 }

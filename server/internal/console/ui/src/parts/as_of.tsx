@@ -1,10 +1,17 @@
 import { setQuery, useRoute } from '../route';
 import { mayReadLog, useScope } from '../scope';
 
-/** useMoment is when the page shows its subject, empty for now. The address keeps it, so it can be sent to somebody. */
+/** useMoment returns the time or record number in the URL that the page shows, or an empty string for now. */
 export const useMoment = (): string => useRoute().query.get('at') ?? '';
 
-export const goTo = (seconds: number) => setQuery({ at: new Date(seconds * 1000).toISOString() });
+/** openMoment shows the page as of a time, in ms since 1970. */
+export const openMoment = (at: number) => setQuery({ at: new Date(at).toISOString() });
+
+/** timeOfMoment returns ms since 1970, or undefined for now and for other forms, such as a record number. */
+export function timeOfMoment(moment: string): number | undefined {
+  const time = Date.parse(moment);
+  return moment.includes('T') && !Number.isNaN(time) ? time : undefined;
+}
 
 /** AsOf chooses the moment. */
 export function AsOf() {
@@ -12,10 +19,10 @@ export function AsOf() {
   if (!mayReadLog(useScope())) return null;
   return (
     <span class={at ? 'as-of past' : 'as-of'}>
-      <MomentField label="as of" value={at} onChange={(chosen) => setQuery({ at: chosen })} />
+      <MomentField label="As of" value={at} onChange={(chosen) => setQuery({ at: chosen })} />
       {at && (
         <button type="button" class="btn small" onClick={() => setQuery({ at: '' })}>
-          Now
+          Back to now
         </button>
       )}
     </span>
@@ -28,7 +35,7 @@ interface Props {
   onChange: (moment: string) => void;
 }
 
-/** MomentField is a field for a time of the past. It gives the time as the log tools take it, or nothing. */
+/** MomentField is an input for a time. onChange gets it in RFC 3339, or an empty string. */
 export function MomentField({ label, value, onChange }: Props) {
   return (
     <label>
@@ -43,9 +50,9 @@ export function MomentField({ label, value, onChange }: Props) {
   );
 }
 
-/** localTime is a time as its field has it. The log takes more than that, such as numbers of records. */
-function localTime(text: string): string {
-  const time = new Date(text);
-  if (!text.includes('T') || Number.isNaN(time.getTime())) return '';
-  return new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
+/** localTime formats a moment for a datetime-local input. */
+function localTime(moment: string): string {
+  const time = timeOfMoment(moment);
+  if (time === undefined) return '';
+  return new Date(time - new Date(time).getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
 }

@@ -3,13 +3,14 @@ import { count } from '../format';
 import { useLive } from '../live';
 import { useLog } from '../log';
 import { href } from '../route';
+import { bindingKeyOf } from '../topic';
 import type { Binding, Page } from '../types';
 import { act } from './notice';
 import { Empty, Panel } from './panel';
 import { Action, Rows } from './rows';
 import { Name, visible } from './text';
 
-const most = 100;
+const maxShown = 100;
 
 interface Props {
   title: string;
@@ -17,15 +18,15 @@ interface Props {
   shows: 'source' | 'destination';
 }
 
-/** Bindings lists what leads to a queue or an exchange, or away from it. */
+/** Bindings lists the bindings to or from a queue or an exchange. */
 export function Bindings({ title, from, shows }: Props) {
-  const { body: page } = useLive<Page<Binding>>(`${from}?page=1&page_size=${most}`);
+  const { body: page } = useLive<Page<Binding>>(`${from}?page=1&page_size=${maxShown}`);
   return <BindingList title={title} of={page?.items} total={page?.total_count ?? 0} shows={shows} now />;
 }
 
-/** BoundThen is the same as of a moment, as the log tells. */
+/** BoundThen lists bindings as of a moment, read from the log. */
 export function BoundThen({ title, asked, shows }: { title: string; asked: Record<string, string>; shows: Props['shows'] }) {
-  const { body, fault } = useBoundThen(asked, most);
+  const { body, fault } = useBoundThen(asked, maxShown);
   return <BindingList title={title} of={body?.bindings} total={body?.total ?? 0} shows={shows} fault={fault} />;
 }
 
@@ -44,7 +45,7 @@ interface ListProps {
   total: number;
   shows: Props['shows'];
   fault?: string;
-  now?: boolean; // they can be undone
+  now?: boolean; // current bindings, which can be removed
 }
 
 function BindingList({ title, of, total, shows, fault, now }: ListProps) {
@@ -52,23 +53,17 @@ function BindingList({ title, of, total, shows, fault, now }: ListProps) {
   return (
     <Panel title={title} note={of && count(total)}>
       {fault && <p class="fault">{fault}</p>}
-      {of?.length === 0 && <Empty>{now ? 'There is no binding.' : 'There was no binding.'}</Empty>}
+      {of?.length === 0 && <Empty>No bindings.</Empty>}
       <Rows
         bare
         of={of ?? []}
         id={(binding) => `${binding.source} ${binding.destination_type} ${binding.destination} ${binding.properties_key}`}
         columns={[
-          { title: 'Name', cell: (binding) => <End of={binding} shows={shows} /> },
+          { title: 'Name', clip: true, cell: (binding) => <End of={binding} shows={shows} /> },
           {
             title: 'Key',
-            cell: (binding) => (
-              <>
-                <Name of={binding.routing_key} empty="" mono />
-                {Object.keys(binding.arguments).length > 0 && (
-                  <span class="mono dim"> {visible(JSON.stringify(binding.arguments))}</span>
-                )}
-              </>
-            ),
+            clip: true,
+            cell: (binding) => <Key of={binding} />,
           },
           { title: 'Actions', num: true, cell: (binding) => now && binding.source && <Unbind of={binding} /> },
         ]}
@@ -78,8 +73,22 @@ function BindingList({ title, of, total, shows, fault, now }: ListProps) {
   );
 }
 
+function Key({ of }: { of: Binding }) {
+  const { key, others } = bindingKeyOf(of);
+  return (
+    <>
+      <Name of={key} empty="" mono />{' '}
+      {others && (
+        <span class="mono dim" title={visible(others)}>
+          {visible(others)}
+        </span>
+      )}
+    </>
+  );
+}
+
 function End({ of, shows }: { of: Binding; shows: 'source' | 'destination' }) {
-  if (shows === 'source' && !of.source) return <span>(default)</span>;
+  if (shows === 'source' && !of.source) return <span>(default exchange)</span>;
   const queue = shows === 'destination' && of.destination_type === 'queue';
   return (
     <a class="name" href={href(queue ? 'queues' : 'exchanges', of.vhost, of[shows])}>
@@ -93,11 +102,11 @@ function Unbind({ of }: { of: Binding }) {
     act(async () => {
       const kind = of.destination_type === 'queue' ? 'q' : 'e';
       await send('DELETE', `/api/bindings${path(of.vhost, 'e', of.source, kind, of.destination, of.properties_key)}`);
-      return 'Unbound.';
+      return 'Binding removed.';
     });
   return (
     <Action label={`Unbind ${of.destination} from ${of.source}, key ${of.routing_key}`} does={remove}>
-      unbind
+      Unbind
     </Action>
   );
 }

@@ -1,136 +1,230 @@
-import { useEffect, useRef, useState } from 'preact/hooks';
-import uPlot from 'uplot';
-import 'uplot/dist/uPlot.min.css';
-import { brief, perSecond } from '../format';
-import { since, track, untilNow } from '../history';
+// The chart of a queue or of the overview: depth above rates, with marks for events.
+import { useRef, useState } from 'preact/hooks';
+import { count, dateTime, perSecond } from '../format';
+import { type History, nearestSample, type Range, ranges } from '../history';
+import type { Mark, Samples } from '../types';
+import { Empty, Panel } from './panel';
+import { Plot, type Series } from './plot';
+import { visible } from './text';
 
-interface Line {
-  label: string;
-  color: string; // one of the tokens in style.css
-  fill?: boolean;
-}
+const markLabels: Record<Mark['kind'], string> = {
+  purge: 'purge',
+  consumers: 'consumers changed',
+  policy: 'policy changed',
+  start: 'broker started',
+};
+
+const markReach = 0.012; // the tooltip lists marks within this part of the chart's width
+const maxTooltipMarks = 4;
+const maxListedMarks = 100;
 
 interface Props {
-  of: string; // as record has noted it
-  lines: Line[];
-  label: string;
-  rate?: boolean;
-  onPick?: (at: number) => void; // a moment that was clicked, in seconds since 1970
+  history: History;
+  isStream?: boolean;
+  moment?: number | undefined; // highlighted, in ms since 1970
+  /** pick says what a click on the chart does. */
+  pick?: { hint: string; open: (at: number) => void } | undefined;
 }
 
-const redraws = 5000; // ms: the time goes on even if nothing happens
-
-/** Chart shows up to 15 minutes. The values under the pointer stand below it. */
-export function Chart({ of, lines, label, rate, onPick }: Props) {
-  const place = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot>(undefined);
-  const [under, setUnder] = useState('');
-  const draw = () => {
-    const found = track(of);
-    const now = Date.now() / 1000;
-    const { times, values } = found ? untilNow(found) : { times: [now], values: lines.map(() => [0]) };
-    plot.current?.setData([times, ...values] as uPlot.AlignedData);
-  };
-  // lines are the same as long as the label is
-  useEffect(() => {
-    const at = place.current;
-    if (!at) return;
-    const color = (name: string) => {
-      at.style.color = `var(--${name})`; // canvases know no variables
-      return getComputedStyle(at).color;
-    };
-    const written = rate ? perSecond : brief;
-    const made = new uPlot(
-      {
-        width: at.clientWidth,
-        height: 210,
-        legend: { show: false },
-        cursor: { y: false, drag: { x: false, y: false }, points: { size: 6 } },
-        padding: [12, 12, 0, 0],
-        scales: {
-          x: { range: () => [since(track(of)), Date.now() / 1000] },
-          y: { range: (_, __, most) => [0, Math.max(most * 1.15, rate ? 4 : 10)] },
-        },
-        axes: [
-          {
-            stroke: () => color('ink-3'),
-            grid: { show: false },
-            ticks: { show: false },
-            font: '11px system-ui',
-            size: 28,
-            incrs: [60, 180, 300],
-            values: (_, ats) => ats.map((at) => clock(at)),
-          },
-          {
-            stroke: () => color('ink-3'),
-            grid: { stroke: () => color('line'), width: 1 },
-            ticks: { show: false },
-            font: '11px system-ui',
-            size: 52,
-            values: (_, all) => all.map((n) => (Number.isInteger(n) || rate ? written(n) : '')),
-          },
-        ],
-        series: [
-          {},
-          ...lines.map((line) => ({
-            label: line.label,
-            width: 1.8,
-            points: { show: false },
-            stroke: () => color(line.color),
-            ...(line.fill ? { fill: () => color(line.color).replace('rgb(', 'rgba(').replace(')', ', 0.08)') } : {}),
-          })),
-        ],
-        hooks: {
-          setCursor: [
-            (u) => {
-              const i = u.cursor.idx;
-              const time = i === null || i === undefined ? undefined : u.data[0][i];
-              if (typeof i !== 'number' || time === undefined) return setUnder('');
-              const texts = lines.map((line, n) => `${line.label} ${written(u.data[n + 1]?.[i] ?? 0)}`);
-              return setUnder(`${clock(time, true)} · ${texts.join(' · ')}`);
-            },
-          ],
-        },
-      },
-      [[], ...lines.map(() => [])] as unknown as uPlot.AlignedData,
-      at,
-    );
-    plot.current = made;
-    draw();
-    const redraw = () => made.redraw();
-    const resized = new ResizeObserver(() => made.setSize({ width: at.clientWidth, height: 210 }));
-    resized.observe(at);
-    const timer = setInterval(() => document.hidden || draw(), redraws);
-    addEventListener('themechange', redraw);
-    return () => {
-      removeEventListener('themechange', redraw);
-      clearInterval(timer);
-      resized.disconnect();
-      made.destroy();
-      plot.current = undefined;
-    };
-  }, [of, label]);
-  useEffect(draw);
+export function HistoryPanel({ history, ...props }: Props) {
+  const { body: samples, failure, range, setRange } = history;
+  const switcher = (
+    <span class="switch" role="group" aria-label="Time range">
+      {ranges.map((one) => (
+        <button key={one.seconds} type="button" aria-pressed={one === range} onClick={() => setRange(one)}>
+          {one.label}
+        </button>
+      ))}
+    </span>
+  );
   return (
-    <div class="chart">
-      {/* biome-ignore lint/a11y/useKeyWithClickEvents: a field for the time does the same */}
-      <div
-        ref={place}
-        role="img"
-        aria-label={label}
-        class={onPick ? 'picks' : ''}
-        onClick={() => {
-          const u = plot.current;
-          if (u && onPick && (u.cursor.left ?? -1) >= 0) onPick(u.posToVal(u.cursor.left as number, 'x'));
-        }}
-      />
-      <p class="under" aria-hidden="true">
-        {under}
-      </p>
+    <Panel title="History" note={switcher}>
+      <div class="history">
+        {samples ? <Chart samples={samples} range={range} {...props} /> : <Empty>{failure?.message ?? 'Loading…'}</Empty>}
+        {samples && (
+          <div class="legend marks">
+            {Object.entries(markLabels).map(([kind, label]) => (
+              <span key={kind}>
+                <i class={`glyph ${kind}`} />
+                {label}
+              </span>
+            ))}
+            <span class="note">{failure ? `Out of date: ${failure.message}` : props.pick?.hint}</span>
+          </div>
+        )}
+      </div>
+      {!!samples?.marks.length && <Events of={samples.marks} onOpen={props.pick?.open} />}
+    </Panel>
+  );
+}
+
+function seriesOf(samples: Samples, isStream: boolean | undefined): { depth: Series[]; rates: Series[] } {
+  const rate = (value: number) => `${perSecond(value)}/s`;
+  return {
+    depth: [
+      { label: isStream ? 'stored' : 'ready', color: 'in', values: samples.ready, text: count },
+      { label: 'unacked', color: 'out', values: samples.unacked, text: count },
+    ],
+    rates: [
+      { label: 'in', color: 'in', values: samples.in, text: rate },
+      { label: 'out', color: 'out', values: samples.out, text: rate },
+    ],
+  };
+}
+
+function Chart({ samples, range, isStream, moment, pick }: Omit<Props, 'history'> & { samples: Samples; range: Range }) {
+  const { from, to, times, marks } = samples;
+  const box = useRef<HTMLDivElement>(null);
+  const [cursor, setCursor] = useState<number>(); // from 0 to 1, so it stays under the pointer while time passes
+  const timeAt = (part: number) => from + part * (to - from);
+  const position = (at: number) => Math.min(Math.max((at - from) / (to - from), 0), 1) * 100;
+  const partOf = ({ clientX }: MouseEvent) => {
+    const { left = 0, width = 1 } = box.current?.getBoundingClientRect() ?? {};
+    return Math.min(Math.max((clientX - left) / width, 0), 1);
+  };
+  const selected = cursor === undefined ? undefined : nearestSample(samples, timeAt(cursor));
+  const open = (sample: number | undefined) => {
+    const at = times[sample ?? -1];
+    if (at !== undefined) pick?.open(at);
+  };
+  const onKey = (event: KeyboardEvent) => {
+    if (event.key === 'Enter') return open(selected);
+    const last = times.length - 1;
+    const now = selected ?? last;
+    const targets: Record<string, number> = { ArrowLeft: now - 1, ArrowRight: now + 1, Home: 0, End: last };
+    const at = times[targets[event.key] ?? -1];
+    if (at === undefined) return;
+    event.preventDefault();
+    setCursor(position(at) / 100);
+  };
+
+  const { depth, rates } = seriesOf(samples, isStream);
+  const all = [...depth, ...rates];
+  const announced = selected ?? times.length - 1;
+  const positions = times.map(position);
+  // Marks of one kind that would cover each other are drawn once.
+  const drawn = new Map(marks.map((mark) => [`${mark.kind} ${Math.round(position(mark.at) * 2)}`, mark]));
+  const overlay = (withGlyphs: boolean) => (
+    <>
+      {[...drawn].map(([key, { kind, at }]) => (
+        <div key={key} class={`rule ${kind}`} style={{ left: `${position(at)}%` }}>
+          {withGlyphs && <i class={`glyph ${kind}`} />}
+        </div>
+      ))}
+      {moment !== undefined && moment >= from && <div class="rule moment" style={{ left: `${position(moment)}%` }} />}
+      {selected !== undefined && <div class="rule cursor" style={{ left: `${positions[selected]}%` }} />}
+    </>
+  );
+  return (
+    <div
+      ref={box}
+      class={pick ? 'chart picks' : 'chart'}
+      role="slider"
+      tabIndex={0}
+      aria-label="Depth and rates over time"
+      aria-valuemin={0}
+      aria-valuemax={Math.max(times.length - 1, 0)}
+      aria-valuenow={Math.max(announced, 0)}
+      aria-valuetext={`${dateTime(times[announced] ?? to)}: ${all.map((s) => `${s.text(s.values[announced] ?? 0)} ${s.label}`).join(', ')}`}
+      onPointerMove={(event) => setCursor(partOf(event))}
+      onPointerDown={(event) => setCursor(partOf(event))}
+      onPointerLeave={(event) => event.pointerType === 'touch' || setCursor(undefined)}
+      onBlur={() => setCursor(undefined)}
+      onKeyDown={onKey}
+      onClick={(event) => open(nearestSample(samples, timeAt(partOf(event))))}
+    >
+      <Plot title="Messages" series={depth} positions={positions} minStep={1} selected={selected}>
+        {overlay(true)}
+      </Plot>
+      <Plot title="Messages per second" series={rates} positions={positions} minStep={0.1} selected={selected}>
+        {overlay(false)}
+      </Plot>
+      <div class="time-axis">
+        {ticksOf(samples, range).map(([at, label]) => (
+          <span key={at} style={{ left: `${position(at)}%` }}>
+            {label}
+          </span>
+        ))}
+      </div>
+      {cursor !== undefined && selected !== undefined && (
+        <Tooltip samples={samples} series={all} selected={selected} cursor={cursor} />
+      )}
     </div>
   );
 }
 
-function clock(at: number, seconds = false): string {
-  return new Date(at * 1000).toLocaleTimeString('en-GB', seconds ? {} : { hour: '2-digit', minute: '2-digit' });
+/** ticksOf returns round local times and their labels. Midnight is labelled with its day. */
+function ticksOf({ from, to }: Samples, { seconds, tickMinutes }: Range): [at: number, label: string][] {
+  const start = new Date(from);
+  const first = Math.floor((start.getHours() * 60 + start.getMinutes()) / tickMinutes) + 1;
+  const tick = (n: number) => new Date(start.getFullYear(), start.getMonth(), start.getDate(), 0, n * tickMinutes);
+  return Array.from({ length: seconds / 60 / tickMinutes }, (_, i) => tick(first + i))
+    .filter((time) => time.getTime() <= to)
+    .map((time) => [
+      time.getTime(),
+      time.getHours() + time.getMinutes() === 0
+        ? time.toLocaleDateString('en-GB', { weekday: 'short' })
+        : time.toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit' }),
+    ]);
+}
+
+interface TooltipProps {
+  samples: Samples;
+  series: Series[];
+  selected: number;
+  cursor: number;
+}
+
+function Tooltip({ samples: { from, to, step, times, consumers, marks }, series, selected, cursor }: TooltipProps) {
+  const at = times[selected] ?? to;
+  const near = marks.filter((mark) => Math.abs(mark.at - at) <= Math.max(step, (to - from) * markReach));
+  const side = cursor > 0.5 ? 'right' : 'left';
+  const distance = (cursor > 0.5 ? 1 - cursor : cursor) * 100;
+  return (
+    <div class="tooltip" role="tooltip" style={{ [side]: `min(${distance}% + 14px, 100% - var(--width))` }}>
+      <b>{dateTime(at)}</b>
+      {series.map(({ label, color, values, text }) => (
+        <p key={label}>
+          <i style={{ background: `var(--${color})` }} />
+          {label} <b>{text(values[selected] ?? 0)}</b>
+        </p>
+      ))}
+      <p>
+        <i />
+        consumers <b>{count(consumers[selected])}</b>
+      </p>
+      {near.slice(-maxTooltipMarks).map((mark, i) => (
+        <p key={i} class="event">
+          <i class={`glyph ${mark.kind}`} />
+          <span>{visible(mark.text)}</span>
+        </p>
+      ))}
+      {near.length > maxTooltipMarks && <p class="dim">and {count(near.length - maxTooltipMarks)} earlier</p>}
+    </div>
+  );
+}
+
+/** Events lists the marks, newest first. It serves phones and screen readers, which have no tooltip. */
+function Events({ of, onOpen }: { of: Mark[]; onOpen: ((at: number) => void) | undefined }) {
+  const newest = of.toSorted((a, b) => b.at - a.at).slice(0, maxListedMarks);
+  return (
+    <details class="events">
+      <summary>Events ({count(of.length)})</summary>
+      <ul>
+        {newest.map(({ at, kind, text }, i) => (
+          <li key={i}>
+            <i class={`glyph ${kind}`} />
+            <time class="dim">{dateTime(at)}</time>
+            <span>{visible(text)}</span>
+            {onOpen && (
+              <button type="button" class="link" aria-label={`Open just before: ${text}`} onClick={() => onOpen(at - 1)}>
+                just before
+              </button>
+            )}
+          </li>
+        ))}
+      </ul>
+      {of.length > newest.length && <p class="hint">and {count(of.length - newest.length)} earlier</p>}
+    </details>
+  );
 }

@@ -1,74 +1,52 @@
-import { useEffect, useState } from 'preact/hooks';
-import { reason, send } from '../api';
 import { count, counted, size } from '../format';
+import { usePolled } from '../poll';
 import type { ClusterStatus, Member } from '../types';
 import { Chip, Panel } from './panel';
 import { Rows } from './rows';
-import { visible } from './text';
+import { Name, visible } from './text';
 
-const askEvery = 2000; // ms
+const pollInterval = 2000; // ms
 
 const isSingle = (status: ClusterStatus) => !status.cluster && status.role === 'leader';
 
-/** useCluster polls the node that serves the page. The stream of other answers comes from the leader, and ends with it. */
-function useCluster(): { status: ClusterStatus | undefined; fault: string } {
-  const [status, setStatus] = useState<ClusterStatus>();
-  const [fault, setFault] = useState('');
-  useEffect(() => {
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    let shown = true;
-    const ask = async () => {
-      try {
-        if (!document.hidden) {
-          const answer = await send<ClusterStatus>('GET', '/api/cluster');
-          if (answer && isSingle(answer)) return;
-          setStatus(answer);
-          setFault('');
-        }
-      } catch (failed) {
-        setFault(reason(failed));
-      }
-      if (shown) timer = setTimeout(ask, askEvery);
-    };
-    void ask();
-    return () => {
-      shown = false;
-      clearTimeout(timer);
-    };
-  }, []);
-  return { status, fault };
-}
-
-/** MayFail says how many nodes may still fail. The number is negative without a leader. */
+/** MayFail shows how many more node failures the cluster tolerates. The number is negative without a leader. */
 export function MayFail({ nodes }: { nodes: number }) {
   if (nodes < 0) return <Chip kind="bad">no leader</Chip>;
-  if (nodes === 0) return <Chip kind="bad">no node may fail</Chip>;
-  return <Chip kind="ok">{counted(nodes, 'node')} may still fail</Chip>;
+  if (nodes === 0) return <Chip kind="bad">cannot lose a node</Chip>;
+  return <Chip kind="ok">can lose {counted(nodes, 'node')}</Chip>;
 }
 
 /** ClusterPanel lists the nodes of a cluster. It shows nothing on a single node. */
 export function ClusterPanel() {
-  const { status, fault } = useCluster();
-  if (!status) return null;
+  // The node that serves the page is polled, because the live stream comes from the leader and ends with it.
+  const { body: status, failure } = usePolled<ClusterStatus>('/api/cluster', (s) => (isSingle(s) ? undefined : pollInterval));
+  if (!status || isSingle(status)) return null;
+  const fault = failure?.message;
   const hasLeader = status.leader !== '';
   return (
     <Panel title="Nodes" note={fault ? <Chip kind="warn">out of date</Chip> : <MayFail nodes={status.may_fail} />}>
       <Rows
+        stacks
         label="Nodes"
         of={status.members}
         id={({ name, id }) => `${name} ${id}`}
         columns={[
-          { title: 'Name', class: 'name', cell: ({ name }) => visible(name) },
+          { title: 'Name', class: 'name', clip: true, cell: ({ name }) => <Name of={name} /> },
           { title: 'Role', cell: ({ role }) => role },
           { title: 'State', cell: (member) => <State of={member} hasLeader={hasLeader} /> },
-          { title: 'Lag in records', num: true, cell: ({ up, lag }) => count(up && hasLeader ? lag : undefined) },
-          { title: 'Disk free', num: true, cell: ({ up, disk_free }) => (up ? size(disk_free) : '–') },
+          { title: 'Lag (records)', num: true, cell: ({ up, lag }) => count(up && hasLeader ? lag : undefined) },
+          { title: 'Free disk space', num: true, cell: ({ up, disk_free }) => (up ? size(disk_free) : '–') },
           { title: 'Version', class: 'dim', cell: ({ version }) => visible(version) },
-          { title: 'Settings that differ', class: 'dim', cell: ({ differs }) => visible(differs?.join(', ') ?? '') },
+          {
+            title: 'Differing settings',
+            class: 'dim several',
+            clip: true,
+            cell: ({ differs }) => visible(differs?.join(', ') ?? ''),
+          },
         ]}
       />
       <p class="text">
-        As node {visible(status.node)} sees it, in term {count(status.term)}. {visible(fault || (status.waiting ?? ''))}
+        Reported by node {visible(status.node)}, term {count(status.term)}. {visible(fault || (status.waiting ?? ''))}
       </p>
     </Panel>
   );

@@ -6,17 +6,19 @@ import { useScope } from '../scope';
 import { type Notice, notify } from './notice';
 import { visible } from './text';
 
+/** Action gets the fields by name and returns the notice to show. Its errors are shown in the dialog. */
+type Action = (fields: Record<string, string>) => Promise<string | Notice>;
+
 interface Props {
   title: ComponentChildren;
-  submit: string;
+  submit?: string;
   danger?: boolean;
-  /** act gets the fields by their names, and returns what to tell the user. What it throws is shown in the dialog. */
-  act: (fields: Record<string, string>) => Promise<string | Notice>;
+  act?: Action; // without one, the dialog only shows its content
   onClose: () => void;
   children?: ComponentChildren;
 }
 
-/** Dialog asks for what an action needs. Escape closes it, and the focus goes back to where it was. */
+/** Dialog is a modal form. Escape closes it and restores the focus. */
 export function Dialog({ title, submit, danger, act, onClose, children }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
   const [fault, setFault] = useState('');
@@ -25,6 +27,7 @@ export function Dialog({ title, submit, danger, act, onClose, children }: Props)
   useEffect(() => dialog.current?.showModal(), []);
   const send = async (event: SubmitEvent) => {
     event.preventDefault();
+    if (!act) return;
     const fields: Record<string, string> = {};
     for (const [name, value] of new FormData(event.target as HTMLFormElement))
       if (typeof value === 'string') fields[name] = value;
@@ -50,11 +53,13 @@ export function Dialog({ title, submit, danger, act, onClose, children }: Props)
         )}
         <div class="actions">
           <button type="button" class="btn" onClick={() => dialog.current?.close()}>
-            Cancel
+            {act ? 'Cancel' : 'Close'}
           </button>
-          <button type="submit" class={danger ? 'btn primary danger' : 'btn primary'} disabled={busy}>
-            {submit}
-          </button>
+          {act && (
+            <button type="submit" class={danger ? 'btn primary danger' : 'btn primary'} disabled={busy}>
+              {submit}
+            </button>
+          )}
         </div>
       </form>
     </dialog>
@@ -63,13 +68,12 @@ export function Dialog({ title, submit, danger, act, onClose, children }: Props)
 
 interface DeleteProps {
   name: string;
-  /** remove deletes it, and returns what to tell the user. */
-  remove: Props['act'];
+  remove: Action;
   onClose: () => void;
-  children: ComponentChildren; // what will be gone with it
+  children: ComponentChildren; // describes the consequences
 }
 
-/** DeleteDialog asks before something is deleted. */
+/** DeleteDialog asks to confirm a deletion. */
 export const DeleteDialog = ({ name, remove, onClose, children }: DeleteProps) => (
   <Dialog title={`Delete ${visible(name)}?`} submit="Delete" danger act={remove} onClose={onClose}>
     {children}
@@ -86,10 +90,11 @@ interface FieldProps {
   options?: (string | [value: string, label: string])[];
   required?: boolean;
   mono?: boolean;
+  onInput?: (value: string) => void;
 }
 
-/** Field is a labelled input: a line, some rows, or a choice. */
-export function Field({ label, name, value = '', hint, type = 'text', rows, options, required, mono }: FieldProps) {
+/** Field is a labelled input, text area or select. */
+export function Field({ label, name, value = '', hint, type = 'text', rows, options, required, mono, onInput }: FieldProps) {
   const id = useId();
   const common = {
     id,
@@ -97,6 +102,7 @@ export function Field({ label, name, value = '', hint, type = 'text', rows, opti
     required: !!required,
     class: mono ? 'mono' : '',
     'aria-describedby': hint ? `${id}-hint` : undefined,
+    onInput: (event: Event) => onInput?.((event.currentTarget as HTMLInputElement).value),
   };
   return (
     <div class="field">
@@ -107,7 +113,7 @@ export function Field({ label, name, value = '', hint, type = 'text', rows, opti
             const [choice, text] = typeof option === 'string' ? [option, option] : option;
             return (
               <option key={choice} value={choice} selected={choice === value}>
-                {text}
+                {visible(text)}
               </option>
             );
           })}
@@ -132,51 +138,33 @@ export function Field({ label, name, value = '', hint, type = 'text', rows, opti
   );
 }
 
-/** HostField chooses a virtual host: the one that the page shows, unless another is given. */
+/** HostField selects a virtual host. It defaults to the one that the page shows. */
 export function HostField({ value }: { value?: string | undefined }) {
   const { vhost, hosts } = useScope();
   return <Field label="Virtual host" name="vhost" value={value ?? (vhost || hosts[0] || '/')} options={hosts} />;
 }
 
-/** Way is where messages go, as the API names it. */
-export type Way = 'to_queue' | 'to_exchange' | 'to_origin';
-
-interface DestinationProps<W extends string> {
-  ways: [way: W, text: string][];
-  way: W;
-  onWay: (way: W) => void;
+interface CheckboxProps {
+  name: string;
+  initially?: boolean;
+  onChange?: (checked: boolean) => void;
+  children: ComponentChildren;
 }
 
-/** Destination asks where messages are to go. */
-export function Destination<W extends string>({ ways, way, onWay }: DestinationProps<W>) {
-  return (
-    <>
-      <fieldset>
-        <legend>Where to</legend>
-        {ways.map(([value, text]) => (
-          <label key={value}>
-            <input type="radio" name="way" value={value} checked={value === way} onChange={() => onWay(value)} /> {text}
-          </label>
-        ))}
-      </fieldset>
-      {way === 'to_queue' && <Field key={way} label="Queue" name="to" required />}
-      {way === 'to_exchange' && (
-        <>
-          <Field key={way} label="Exchange" name="to" required />
-          <Field label="Routing key" name="key" hint="Empty: each message keeps its own." mono />
-        </>
-      )}
-    </>
-  );
-}
+/** Checkbox is a field that is absent from the form's values unless it is checked. */
+export const Checkbox = ({ name, initially, onChange, children }: CheckboxProps) => (
+  <label class="checkbox">
+    <input
+      type="checkbox"
+      name={name}
+      defaultChecked={!!initially}
+      onChange={(event) => onChange?.(event.currentTarget.checked)}
+    />
+    <span>{children}</span>
+  </label>
+);
 
-/** destinationOf is what the API is told of it. */
-export function destinationOf(way: Way, { to, key }: Record<string, string>): Record<string, unknown> {
-  if (way === 'to_origin') return { to_origin: true };
-  return { [way]: to, ...(way === 'to_exchange' && key ? { routing_key: key } : {}) };
-}
-
-/** table reads a field with an object of JSON; empty is an empty one. */
+/** table parses a field that holds a JSON object. An empty field gives an empty object. */
 export function table(text: string | undefined, what: string): Record<string, unknown> {
   if (!text?.trim()) return {};
   let value: unknown;
@@ -186,6 +174,6 @@ export function table(text: string | undefined, what: string): Record<string, un
     throw new Error(`${what}: ${(fault as Error).message}`);
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value))
-    throw new Error(`${what} must be an object, like {"name": "value"}`);
+    throw new Error(`${what} must be a JSON object, for example {"name": "value"}`);
   return value as Record<string, unknown>;
 }

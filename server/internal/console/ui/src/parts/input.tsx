@@ -10,7 +10,7 @@ interface Props {
   onInput?: (value: string) => void;
 }
 
-/** Input is a field that the address fills. It follows the address when that changes, but not under the user's hands. */
+/** Input shows a value from the URL. It follows changes of the URL, except while it has the focus. */
 export function Input({ label, value, name, search, onInput, ...others }: Props) {
   const input = useRef<HTMLInputElement>(null);
   useEffect(() => {

@@ -3,7 +3,7 @@ import { count, counted, size } from '../format';
 import { timeOf, useLog } from '../log';
 import { Panel } from './panel';
 
-/** File is a line of 'millrace log ls'. What queues hold of it is known only without --quick, which reads the whole log. */
+/** File is a line of 'millrace log ls'. The byte counts by use need a read of the whole log, so --quick omits them. */
 interface File {
   name: string;
   generation: string; // active, sealed or old
@@ -17,7 +17,7 @@ interface File {
 
 const sum = (files: File[], of: (file: File) => number | undefined) => files.reduce((all, file) => all + (of(file) ?? 0), 0);
 
-/** LogFiles shows the files of the log, oldest first, and on demand what keeps them. */
+/** LogFiles shows the files of the log, oldest first, and on request how their space is used. */
 export function LogFiles() {
   const [asked, ask] = useState(false);
   const quick = useLog<File>('ls', { quick: 'true' });
@@ -28,18 +28,18 @@ export function LogFiles() {
   const legend: [string, string][] = [
     ['accent', `in queues ${size(sum(files, (file) => file.live_bytes))}`],
     ['out', `history ${size(sum(files, (file) => file.retained_bytes))}`],
-    ['line-strong', `no longer needed ${size(sum(files, (file) => file.dead_bytes))}`],
+    ['line-strong', `reclaimable ${size(sum(files, (file) => file.dead_bytes))}`],
   ];
   return (
     <Panel
-      title="The log"
+      title="Log files"
       {...(known ? { legend } : {})}
       note={
         <span class="chips">
           {files.length > 0 && counted(files.length, 'file')}
           {!known && files.length > 0 && (
             <button type="button" class="btn small" disabled={asked && !fault} onClick={() => ask(true)}>
-              Show what is in use
+              Show usage
             </button>
           )}
         </span>

@@ -8,14 +8,15 @@ import { indented, Name, visible, visibleLines } from './text';
 
 /** atOnce is how many messages are shown together. */
 export const atOnce = 20;
-const mostShown = 64 << 10; // bytes of a body
+/** maxBodyBytes is where the display of a body is truncated. */
+export const maxBodyBytes = 64 << 10;
 
-/** Messages shows the first messages of a queue, and takes none. */
-export function Messages({ vhost, name, waiting }: { vhost: string; name: string; waiting: number }) {
+/** Messages browses the first messages of a queue without consuming them. */
+export function Messages({ vhost, name, ready }: { vhost: string; name: string; ready: number }) {
   const [found, setFound] = useState<Message[]>();
   const [fault, setFault] = useState('');
-  const look = async () => {
-    const asked = { count: atOnce, ackmode: 'browse', encoding: 'auto', truncate: mostShown };
+  const browse = async () => {
+    const asked = { count: atOnce, ackmode: 'browse', encoding: 'auto', truncate: maxBodyBytes };
     try {
       setFound(await send<Message[]>('POST', `/api/queues${path(vhost, name)}/get`, asked));
       setFault('');
@@ -28,14 +29,14 @@ export function Messages({ vhost, name, waiting }: { vhost: string; name: string
     <Panel
       title="Messages"
       note={
-        <button type="button" class="btn small" onClick={look} disabled={waiting === 0 && !found?.length}>
-          {found ? 'Get again' : `Get the first ${atOnce}`}
+        <button type="button" class="btn small" onClick={browse} disabled={ready === 0 && !found?.length}>
+          {found ? 'Refresh' : `Browse the first ${atOnce}`}
         </button>
       }
     >
       {fault && <p class="fault">{fault}</p>}
-      {!found && !fault && <Empty>{waiting ? 'To look at them changes nothing.' : 'No message is ready.'}</Empty>}
-      {found?.length === 0 && <Empty>No message is ready.</Empty>}
+      {!found && !fault && <Empty>{ready ? 'Browsing does not consume messages.' : 'No messages are ready.'}</Empty>}
+      {found?.length === 0 && <Empty>No messages are ready.</Empty>}
       <MessageList of={found ?? []} />
     </Panel>
   );
@@ -63,7 +64,6 @@ export const MessageList = ({ of }: { of: Message[] }) => (
 export function Content({ of }: { of: Message }) {
   const { headers, ...properties } = of.properties;
   const rows = Object.entries({ ...properties, ...(headers as object) });
-  const text = of.payload_encoding === 'string' ? indented(of.payload) : of.payload;
   return (
     <>
       <Facts
@@ -75,10 +75,17 @@ export function Content({ of }: { of: Message }) {
           ]),
         ]}
       />
-      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a long body scrolls, by keys too */}
-      <pre tabIndex={0}>{visibleLines(text)}</pre>
-      {of.payload_bytes > mostShown && <p class="hint">This is the beginning; the body has {size(of.payload_bytes)}.</p>}
-      {of.payload_encoding === 'base64' && <p class="hint">The body is no text, and shown as base64.</p>}
+      <Body payload={of.payload} isBase64={of.payload_encoding === 'base64'} bytes={of.payload_bytes} />
     </>
   );
 }
+
+/** Body shows a message body. bytes is its size before truncation. */
+export const Body = ({ payload, isBase64, bytes }: { payload: string; isBase64: boolean; bytes: number }) => (
+  <>
+    {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a long body must scroll by keyboard */}
+    <pre tabIndex={0}>{visibleLines(isBase64 ? payload : indented(payload))}</pre>
+    {bytes > maxBodyBytes && <p class="hint">Truncated. The full body is {size(bytes)}.</p>}
+    {isBase64 && <p class="hint">Binary body, shown as base64.</p>}
+  </>
+);

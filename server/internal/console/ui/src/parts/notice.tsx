@@ -1,4 +1,4 @@
-// What has been done, or why not, for a few seconds at the foot of the page; and what goes on beside it.
+// Notices at the bottom of the page: results of actions, and the progress of background tasks.
 import { useEffect, useReducer, useState } from 'preact/hooks';
 import { reason } from '../api';
 import { refresh } from '../live';
@@ -15,7 +15,7 @@ export function notify(notice: string | Notice): void {
   show(typeof notice === 'string' ? { text: notice } : notice);
 }
 
-/** act does something, tells what came of it, and has the page show it at once. */
+/** act runs an action, shows its result and refreshes the page. */
 export async function act(does: () => Promise<string | Notice>): Promise<void> {
   try {
     notify(await does());
@@ -26,7 +26,7 @@ export async function act(does: () => Promise<string | Notice>): Promise<void> {
 }
 
 interface Task {
-  text: string; // how far it is
+  text: string; // progress
   stop: () => void;
 }
 
@@ -36,7 +36,7 @@ const soon = 1000; // ms
 
 type Long = (signal: AbortSignal, tell: (text: string) => void) => Promise<Notice>;
 
-/** run does something that may take long. If it does, it goes on beside the page, which shows how far it is and can stop it. */
+/** run starts a task. If it takes longer than a second, it continues in the background with a notice that can stop it. */
 export async function run(does: Long): Promise<Notice> {
   const mine = new AbortController();
   const task: Task = { text: '…', stop: () => mine.abort() };
@@ -60,10 +60,10 @@ export async function run(does: Long): Promise<Notice> {
       tasksChanged();
     }
   });
-  return { text: 'It goes on as long as this page is open.' };
+  return { text: 'Running in the background. Keep this tab open.' };
 }
 
-/** stopAll ends what goes on, for a user who leaves. */
+/** stopAll stops all background tasks. */
 export function stopAll(): void {
   for (const task of tasks) task.stop();
 }

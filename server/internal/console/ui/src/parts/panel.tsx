@@ -48,11 +48,21 @@ export function Panel({ title, note, legend, children }: PanelProps) {
   );
 }
 
-export function Chip({ kind = '', children }: { kind?: 'ok' | 'warn' | 'bad' | ''; children: ComponentChildren }) {
-  return <span class={`chip ${kind}`}>{children}</span>;
+interface ChipProps {
+  kind?: 'ok' | 'warn' | 'bad' | 'accent' | '';
+  title?: string;
+  children: ComponentChildren;
 }
 
-/** Missing stands for a page whose subject is gone or out of reach. What is in it leads on from there. */
+export function Chip({ kind = '', title, children }: ChipProps) {
+  return (
+    <span class={`chip ${kind}`} title={title}>
+      {children}
+    </span>
+  );
+}
+
+/** Missing replaces a page whose object is loading, forbidden or not found. children are shown only if it is not found. */
 export function Missing({
   what,
   failure,
@@ -62,23 +72,25 @@ export function Missing({
   failure: Failure | undefined;
   children?: ComponentChildren;
 }) {
-  if (!failure) return <p class="empty">Loading …</p>;
+  if (!failure) return <p class="empty">Loading…</p>;
   if (failure.status !== 404) return <p class="empty">{failure.message}</p>;
   return (
     <div class="empty chips">
-      {what} does not exist now. {children}
+      {what} not found. {children}
     </div>
   );
 }
 
 export const Empty = ({ children }: { children: ComponentChildren }) => <p class="empty">{children}</p>;
 
-/** Facts are names and values side by side. Those without a value are left out. */
-export function Facts({ of }: { of: [string, ComponentChildren][] }) {
+export type Fact = [name: string, value: ComponentChildren];
+
+/** Facts lists names and values. Empty and false values are left out. */
+export function Facts({ of }: { of: Fact[] }) {
   return (
     <dl class="facts">
       {of
-        .filter(([, value]) => value !== undefined && value !== '' && value !== null)
+        .filter(([, value]) => value !== undefined && value !== '' && value !== null && value !== false)
         .map(([name, value]) => (
           <div key={name}>
             <dt>{name}</dt>

@@ -1,12 +1,13 @@
 import { path, send } from '../api';
+import { topicHint } from '../topic';
 import type { Message } from '../types';
 import { Dialog, Field, table } from './dialog';
 
 interface Props {
   vhost: string;
-  exchange: string; // empty: the default exchange
+  exchange: string; // empty for the default exchange
   routingKey: string;
-  like?: Message; // one whose content is the first suggestion
+  like?: Message; // prefills the form
   onClose: () => void;
 }
 
@@ -21,8 +22,8 @@ export function PublishDialog({ vhost, exchange, routingKey, like, onClose }: Pr
       payload: body,
       payload_encoding: 'string',
     });
-    if (!done?.routed) throw new Error('No queue got the message: no binding matches.');
-    return 'Published, and safe in the log.';
+    if (!done?.routed) throw new Error('Message published, but not routed: no binding matches.');
+    return 'Message published.';
   };
   return (
     <Dialog
@@ -32,7 +33,7 @@ export function PublishDialog({ vhost, exchange, routingKey, like, onClose }: Pr
       onClose={onClose}
     >
       {exchange ? (
-        <Field label="Routing key" name="key" value={routingKey} mono />
+        <Field label="Routing key" name="key" value={routingKey} mono hint={topicHint(exchange)} />
       ) : (
         <input type="hidden" name="key" value={routingKey} />
       )}
@@ -45,7 +46,7 @@ export function PublishDialog({ vhost, exchange, routingKey, like, onClose }: Pr
           value="2"
           options={[
             ['2', 'persistent'],
-            ['1', 'transient: lost at a restart'],
+            ['1', 'transient (lost on restart)'],
           ]}
         />
       </div>
@@ -55,7 +56,7 @@ export function PublishDialog({ vhost, exchange, routingKey, like, onClose }: Pr
         rows={2}
         mono
         value={like?.properties.headers ? JSON.stringify(like.properties.headers) : ''}
-        hint={'JSON, such as {"tenant": "north"}'}
+        hint={'JSON, for example {"tenant": "north"}'}
       />
     </Dialog>
   );

@@ -4,7 +4,8 @@ import { count, counted, size } from '../format';
 import { type LogRecord, linesOf, messageOf, timeOf, useAnswer } from '../log';
 import { useScope } from '../scope';
 import { MomentField } from './as_of';
-import { Destination, Dialog, destinationOf, Field, HostField, type Way } from './dialog';
+import { Destination, destinationOf, type Way } from './destination';
+import { Dialog, Field, HostField } from './dialog';
 import { type Notice, run } from './notice';
 import { Name, visible } from './text';
 
@@ -29,7 +30,7 @@ interface Replayed {
   done: boolean;
 }
 
-/** back is a way, too: to the queue, but only what it lacks. */
+/** Ways adds back: to the source queue, skipping the messages that it still holds. */
 type Ways = Way | 'back';
 
 interface Props {
@@ -59,8 +60,8 @@ export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
   const replay = async (fields: Record<string, string>) => {
     if (!look.body) throw new Error(look.fault || 'The log is still being read.');
     const { asked, found } = look.body;
-    if (found.messages === 0) throw new Error('There is no message to replay.');
-    // a search would find what has come since as well, the replayed messages among it
+    if (found.messages === 0) throw new Error('No messages to replay.');
+    // Without these bounds the search would also find newer messages, including the replayed ones.
     const exactly =
       'select' in asked ? { select: { ...asked.select, since: '', from: `${found.first}`, to: `${found.last}` } } : asked;
     const to = way === 'back' ? back : destinationOf(way, fields);
@@ -70,12 +71,12 @@ export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
     );
   };
   const ways: [Ways, string][] = [
-    ['to_queue', 'to a queue'],
-    ['to_exchange', 'to an exchange'],
+    ['to_queue', 'A queue'],
+    ['to_exchange', 'An exchange'],
   ];
-  if (queue) ways.unshift(['back', `back to ${visible(queue)}, without those that are still there`]);
+  if (queue) ways.unshift(['back', `Back to ${visible(queue)}, skipping messages that it still holds`]);
   const { found, messages } = look.body ?? {};
-  const verb = way === 'back' ? 'Bring back' : 'Replay';
+  const verb = way === 'back' ? 'Restore' : 'Replay';
   return (
     <Dialog
       title="Replay messages"
@@ -86,7 +87,7 @@ export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
       {'queue' in from ? (
         <div class="field">
           <MomentField
-            label={`What ${visible(queue)} held at`}
+            label={`Contents of ${visible(queue)} as of`}
             value={found?.time ?? from.at}
             onChange={(at) => setSource({ queue, at })}
           />
@@ -99,7 +100,7 @@ export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
         )
       )}
       {look.fault && <p class="fault">{look.fault}</p>}
-      {!found && !look.fault && <p class="dim">Reading the log …</p>}
+      {!found && !look.fault && <p class="dim">Reading the log…</p>}
       {found && (
         <div>
           <p>
@@ -117,12 +118,12 @@ export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
         </div>
       )}
       <Destination ways={ways} way={way} onWay={setWay} />
-      <Field label="Messages a second" name="rate" type="number" hint="Empty: as fast as the broker takes them." />
+      <Field label="Messages per second" name="rate" type="number" hint="Leave empty for no limit." />
     </Dialog>
   );
 }
 
-/** follow replays, and tells how many messages have been published. */
+/** follow runs a replay and reports its progress. */
 async function follow(address: string, init: RequestInit, tell: (done: number) => void): Promise<Notice> {
   let last: Replayed | undefined;
   for await (const line of linesOf<Found | Replayed>(await request('POST', address, init))) {
@@ -130,10 +131,10 @@ async function follow(address: string, init: RequestInit, tell: (done: number) =
     last = line;
     tell(line.messages);
   }
-  if (!last?.done) throw new Error(`The replay has ended after ${counted(last?.messages ?? 0, 'message')}.`);
+  if (!last?.done) throw new Error(`The replay stopped after ${counted(last?.messages ?? 0, 'message')}.`);
   const { messages, unrouted, gone } = last;
   const texts = [`${counted(messages, 'message')} replayed.`];
-  if (unrouted) texts.push(`${count(unrouted)} reached no queue.`);
-  if (gone) texts.push(`${count(gone)} were no longer in the log.`);
+  if (unrouted) texts.push(`${count(unrouted)} could not be routed.`);
+  if (gone) texts.push(`${count(gone)} no longer in the log.`);
   return { text: texts.join(' '), bad: unrouted + gone > 0 };
 }

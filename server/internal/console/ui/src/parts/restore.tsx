@@ -1,10 +1,11 @@
+import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { counted, size } from '../format';
 import { timeOf, useAnswer } from '../log';
-import { Dialog } from './dialog';
+import { Checkbox, Dialog } from './dialog';
 import { visible } from './text';
 
-/** Undone is what an undo does. */
+/** Undone describes the effects of an undo. */
 interface Undone {
   kind: keyof typeof losses;
   record: number;
@@ -16,6 +17,8 @@ interface Undone {
   declares_queue: boolean;
   bindings: number;
   bindings_left_out: number;
+  bindings_withheld: number;
+  repeats_left_out: number;
   dead_letters: number;
   dead_letters_left_out: number;
 }
@@ -25,52 +28,68 @@ const losses = { purge: 'The purge', delete: 'The deletion', reject: 'The reject
 /** lastLoss stands for a loss of any kind. */
 export const lastLoss = 'last';
 
-/** useDryRun asks what a request would do. */
+/** useDryRun returns the effects that a request would have. */
 function useDryRun<T>(address: string, asked: object) {
   const { body, fault } = useAnswer(JSON.stringify([address, asked]), () =>
     send<T>('POST', address, { ...asked, dry_run: true }),
   );
-  const pending = fault ? <p class="fault">{fault}</p> : <p class="dim">Reading the log …</p>;
-  return { plan: body, pending };
+  const pending = fault ? <p class="fault">{fault}</p> : <p class="dim">Reading the log…</p>;
+  return { plan: body, fault, pending };
 }
+
+/** Force offers the CLI's --force. Dialogs show it only if it would change the result. */
+const Force = ({ onChange }: { onChange: (force: boolean) => void }) => (
+  <Checkbox name="force" onChange={onChange}>
+    Force: match queues and exchanges by name, even if another user has declared them again. That user may then read the messages.
+  </Checkbox>
+);
 
 /** UndoDialog shows the last purge, deletion or series of rejections of a queue, and reverses it. */
 export function UndoDialog({ vhost, queue, kind, onClose }: { vhost: string; queue: string; kind: string; onClose: () => void }) {
   const address = `/api/undo${path(vhost)}`;
-  const { plan, pending } = useDryRun<Undone>(address, { queue, kind: kind === lastLoss ? '' : kind });
+  const [force, setForce] = useState(false);
+  const { plan, fault, pending } = useDryRun<Undone>(address, { queue, kind: kind === lastLoss ? '' : kind, force });
+  const [forceOffered, offerForce] = useState(false);
+  if (!forceOffered && (fault.includes('--force') || plan?.bindings_withheld)) offerForce(true);
   const undo = async () => {
-    if (!plan) throw new Error('Nothing has been found to undo.');
-    const done = await send<Undone>('POST', address, { queue, record: plan.record });
-    return `${counted(done?.messages ?? 0, 'message')} brought back.`;
+    if (!plan) throw new Error('Nothing to undo.');
+    const done = await send<Undone>('POST', address, { queue, record: plan.record, force });
+    return `${counted(done?.messages ?? 0, 'message')} restored.`;
   };
   return (
     <Dialog
       title={`Undo in ${visible(queue)}`}
-      submit={plan ? `Bring back ${counted(plan.messages, 'message')}` : 'Bring back'}
+      submit={plan ? `Restore ${counted(plan.messages, 'message')}` : 'Restore'}
       act={undo}
       onClose={onClose}
     >
-      {plan ? effects(plan).map((text) => <p key={text}>{text}</p>) : pending}
+      <div class="effects">{plan ? effects(plan).map((text) => <p key={text}>{text}</p>) : pending}</div>
+      {forceOffered && <Force onChange={setForce} />}
     </Dialog>
   );
 }
 
 function effects(plan: Undone): string[] {
   return [
-    `${losses[plan.kind]} of ${timeOf(plan.time)} took ${counted(plan.messages, 'message')}, ${size(plan.bytes)}. They return to their places.`,
-    plan.partial && `It took more, but at least ${counted(plan.messages_missing, 'message')} left the history and cannot return.`,
-    plan.declares_queue && 'The queue will be declared again, with its arguments.',
-    plan.bindings && `${counted(plan.bindings, 'binding')} will be made again.`,
-    plan.bindings_left_out && `${counted(plan.bindings_left_out, 'binding')} cannot be made: the exchange is gone.`,
+    `${losses[plan.kind]} at ${timeOf(plan.time)} removed ${counted(plan.messages, 'message')} (${size(plan.bytes)}). Undo restores the original order.`,
+    plan.partial && `At least ${counted(plan.messages_missing, 'more message')} cannot be restored: no longer in the log.`,
+    plan.repeats_left_out && `${counted(plan.repeats_left_out, 'message')} will be skipped: already back in the queue.`,
+    plan.declares_queue && 'The queue will be declared again with its original arguments.',
+    plan.bindings && `${counted(plan.bindings, 'binding')} will be restored.`,
+    plan.bindings_left_out && `${counted(plan.bindings_left_out, 'binding')} cannot be restored: the exchange was deleted.`,
+    plan.bindings_withheld &&
+      `${counted(plan.bindings_withheld, 'binding')} will be skipped: another user has declared the exchange again.`,
     plan.dead_letters && `${counted(plan.dead_letters, 'dead letter')} will be removed.`,
     plan.dead_letters_left_out &&
-      `${counted(plan.dead_letters_left_out, 'dead letter')} cannot be removed: consumed already, or in a stream.`,
+      `${counted(plan.dead_letters_left_out, 'dead letter')} cannot be removed: already consumed, or in a stream.`,
   ].filter((text) => typeof text === 'string');
 }
 
 interface Rescued {
   queues: Record<string, number>;
   left: number;
+  forbidden: number;
+  withheld: number;
 }
 
 const total = (of: Rescued | undefined) =>
@@ -82,24 +101,32 @@ const total = (of: Rescued | undefined) =>
 /** RescueDialog shows which queues the unroutable messages of a virtual host reach now, and delivers them. */
 export function RescueDialog({ vhost, onClose }: { vhost: string; onClose: () => void }) {
   const address = `/api/rescue${path(vhost)}`;
-  const { plan, pending } = useDryRun<Rescued>(address, {});
+  const [force, setForce] = useState(false);
+  const { plan, pending } = useDryRun<Rescued>(address, { force });
+  const [forceOffered, offerForce] = useState(false);
+  if (!forceOffered && plan?.withheld) offerForce(true);
   const rescue = async () => {
-    if (!plan) throw new Error('Nothing has been found to rescue.');
-    return `${total(await send<Rescued>('POST', address, {}))} rescued.`;
+    if (!plan) throw new Error('Nothing to rescue.');
+    return `${total(await send<Rescued>('POST', address, { force }))} rescued.`;
   };
   return (
     <Dialog
-      title={`Rescue all unroutable messages of ${visible(vhost)}`}
+      title={`Rescue unroutable messages in ${visible(vhost)}`}
       submit={`Deliver ${total(plan)}`}
       act={rescue}
       onClose={onClose}
     >
-      {Object.entries(plan?.queues ?? {}).map(([queue, n]) => (
-        <p key={queue}>
-          {counted(n, 'message')} to {visible(queue)}
-        </p>
-      ))}
-      {plan ? <p class="dim">Still without a binding: {counted(plan.left, 'message')}.</p> : pending}
+      <div class="effects">{plan ? rescueEffects(plan).map((text) => <p key={text}>{text}</p>) : pending}</div>
+      {forceOffered && <Force onChange={setForce} />}
     </Dialog>
   );
+}
+
+function rescueEffects({ queues, left, forbidden, withheld }: Rescued): string[] {
+  return [
+    ...Object.entries(queues).map(([queue, n]) => `${counted(n, 'message')} to ${visible(queue)}`),
+    `Still unroutable: ${counted(left, 'message')}.`,
+    forbidden && `You lack read permission for the exchange or topic of ${counted(forbidden, 'message')}.`,
+    withheld && `${counted(withheld, 'message')} will be skipped: another user has declared the queue again.`,
+  ].filter((text) => typeof text === 'string');
 }

@@ -1,5 +1,6 @@
 import { perSecond } from '../format';
 import { href } from '../route';
+import { bindingKeyOf } from '../topic';
 import type { Binding, Destinations, Route } from '../types';
 import { Empty } from './panel';
 import { visible } from './text';
@@ -11,27 +12,27 @@ const end = key.x + key.width + 90;
 const widest = 20; // of a path
 
 interface Path {
-  binding?: Binding; // none: the messages reach no queue
+  binding?: Binding; // absent for unroutable messages
   taken?: boolean;
-  rate?: number | undefined; // messages a second
+  rate?: number | undefined; // messages per second
 }
 
 interface Props {
   exchange: string;
   bindings: Binding[];
-  route?: Route | undefined; // of the key that is tried
+  route?: Route | undefined; // of the tested routing key
   flow?: Destinations | undefined;
-  published?: number | undefined; // messages a second
+  published?: number | undefined; // messages per second
 }
 
 const idOf = ({ binding }: Path) =>
   binding ? `${binding.destination_type} ${binding.destination} ${binding.properties_key}` : 'nowhere';
 
-/** pathsOf are the ways from an exchange: those that the tried message takes first, and the way to nowhere last, if it is gone. */
+/** pathsOf returns a path for each binding, and a last one if messages are unroutable. */
 function pathsOf({ bindings, route, flow }: Props): Path[] {
   const same = (a: Binding) => (b: Binding) => idOf({ binding: a }) === idOf({ binding: b });
   const matched = route?.steps[0]?.matched ?? [];
-  const beyond = matched.filter((binding) => !bindings.some(same(binding))); // not among the first
+  const beyond = matched.filter((binding) => !bindings.some(same(binding))); // matched, but not on the loaded page
   const paths: Path[] = [...beyond, ...bindings].map((binding) => ({
     binding,
     taken: matched.some(same(binding)),
@@ -41,21 +42,21 @@ function pathsOf({ bindings, route, flow }: Props): Path[] {
   return paths;
 }
 
-/** Routes draws an exchange's bindings and where they lead, each as wide as many messages take it. */
+/** Routes draws an exchange's bindings and where they lead, with line widths that show the rates. */
 export function Routes(props: Props) {
   const { exchange, published } = props;
   const paths = pathsOf(props);
   if (paths.length === 0)
     return (
       <Empty>
-        {exchange ? 'No binding: messages go nowhere.' : 'Each queue gets the messages that have its name as their key.'}
+        {exchange ? 'No bindings.' : 'The default exchange routes each message to the queue named by its routing key.'}
       </Empty>
     );
   const height = paths.length * row + 8;
   const middle = Math.min(height / 2, 220);
   const most = Math.max(...paths.map(({ rate }) => rate ?? 0));
   const heightOf = (i: number) => i * row + row / 2 + 4;
-  const drawn = [...paths.entries()].sort(([, a], [, b]) => Number(!!a.taken) - Number(!!b.taken)); // what is taken lies above
+  const drawn = [...paths.entries()].sort(([, a], [, b]) => Number(!!a.taken) - Number(!!b.taken)); // matches are drawn on top
   return (
     <div class="scrolls">
       <svg
@@ -69,7 +70,7 @@ export function Routes(props: Props) {
         </text>
         {!!published && (
           <text x="16" y={middle + 22} class="rate">
-            {perSecond(published)} /s
+            {perSecond(published)}/s
           </text>
         )}
         {drawn.map(([i, path]) => (
@@ -88,11 +89,11 @@ export function Routes(props: Props) {
   );
 }
 
-/** End is what a binding asks for, and where it leads. */
+/** End shows a binding's key and destination. */
 function End({ of: { binding, taken, rate }, y }: { of: Path; y: number }) {
   const speed = !!rate && (
     <text x={width - 8} y={y + 4} class="rate end">
-      {perSecond(rate)} /s
+      {perSecond(rate)}/s
     </text>
   );
   const box = (text: string) => (
@@ -108,15 +109,15 @@ function End({ of: { binding, taken, rate }, y }: { of: Path; y: number }) {
       <g>
         {box('no binding')}
         <text x={end} y={y + 4} class="lost">
-          no queue{' '}
+          unroutable{' '}
         </text>
         {speed}
       </g>
     );
-  const asked = Object.keys(binding.arguments).length ? JSON.stringify(binding.arguments) : 'any';
+  const shown = bindingKeyOf(binding);
   return (
     <a href={href(binding.destination_type === 'queue' ? 'queues' : 'exchanges', binding.vhost, binding.destination)}>
-      {box(binding.routing_key || asked)}
+      {box(shown.key || shown.others || 'any')}
       <text x={end} y={y + 4} class={taken ? 'strong' : ''}>
         {short(binding.destination, 26)}
         {binding.destination_type === 'exchange' && <tspan class="dim"> exchange</tspan>}{' '}
@@ -126,7 +127,7 @@ function End({ of: { binding, taken, rate }, y }: { of: Path; y: number }) {
   );
 }
 
-/** short cuts between characters, not within. */
+/** short truncates text without splitting a character. */
 function short(text: string, most: number): string {
   const characters = [...visible(text)];
   return characters.length <= most ? characters.join('') : `${characters.slice(0, most - 1).join('')}…`;

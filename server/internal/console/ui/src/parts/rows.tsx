@@ -5,7 +5,9 @@ interface Column<T> {
   cell: (row: T) => ComponentChildren;
   num?: boolean;
   class?: string;
-  untitled?: boolean; // the title is for screen readers
+  clip?: boolean; // shares the width that other columns leave, and cuts long text
+  wide?: boolean; // hidden on a phone
+  untitled?: boolean; // only screen readers get the title
 }
 
 interface Props<T> {
@@ -13,21 +15,25 @@ interface Props<T> {
   columns: Column<T>[];
   id: (row: T) => string | number;
   label?: string;
-  bare?: boolean; // no titles at all
+  bare?: boolean; // no header row
+  stacks?: boolean; // on a phone, each cell gets a line of its own
   chosen?: (row: T) => boolean;
 }
 
-/** Rows is a table that is short enough to be drawn whole. */
-export function Rows<T>({ of, columns, id, label, bare, chosen }: Props<T>) {
-  const classOf = (column: Column<T>) => [column.num && 'num', column.class].filter(Boolean).join(' ');
+const classOf = <T,>({ num, clip, wide, class: other }: Column<T>) =>
+  [num && 'num', clip && 'clip', wide && 'wide', other].filter(Boolean).join(' ');
+
+/** Rows is a table that is short enough to be rendered in full. */
+export function Rows<T>({ of, columns, id, label, bare, stacks, chosen }: Props<T>) {
+  const share = `${100 / Math.max(columns.filter(({ clip }) => clip).length, 1)}%`;
   return (
     <div class="scrolls">
-      <table aria-label={label}>
+      <table aria-label={label} class={stacks ? 'stacks' : ''} style={{ '--share': share }}>
         {!bare && (
           <thead>
             <tr>
               {columns.map((column) => (
-                <th key={column.title} scope="col" class={column.num ? 'num' : ''}>
+                <th key={column.title} scope="col" class={`${column.num ? 'num' : ''} ${column.wide ? 'wide' : ''}`}>
                   {column.untitled ? <span class="hidden">{column.title}</span> : column.title}
                 </th>
               ))}
@@ -38,7 +44,7 @@ export function Rows<T>({ of, columns, id, label, bare, chosen }: Props<T>) {
           {of.map((row) => (
             <tr key={id(row)} class={chosen?.(row) ? 'chosen' : ''}>
               {columns.map((column) => (
-                <td key={column.title} class={classOf(column)}>
+                <td key={column.title} class={classOf(column)} data-title={column.untitled ? undefined : column.title}>
                   {column.cell(row)}
                 </td>
               ))}
@@ -51,7 +57,7 @@ export function Rows<T>({ of, columns, id, label, bare, chosen }: Props<T>) {
 }
 
 interface ActionProps {
-  label: string; // with what it is about, for screen readers
+  label: string; // names the row too, for screen readers
   bad?: boolean;
   does: () => void;
   children: ComponentChildren;

@@ -1,55 +1,79 @@
-// Lists of any length. The broker filters and sorts; the page holds the rows that can be seen, and asks for those as it scrolls.
+// Lists of any length. The broker filters and sorts; the page loads and renders only the visible rows.
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useLayoutEffect, useReducer, useRef, useState } from 'preact/hooks';
 import { count } from '../format';
 import { useAllLive } from '../live';
 import { setQuery, useRoute } from '../route';
+import { useScope } from '../scope';
 import type { Page } from '../types';
 import { Input } from './input';
 import { Empty } from './panel';
+import { Name } from './text';
 
 export interface Column<T> {
   title: string;
   cell: (row: T) => ComponentChildren;
   sort?: string; // the field that the broker sorts by
   num?: boolean;
-  width?: string;
-  wide?: boolean; // left out on a phone
+  width?: number; // in pixels; columns without one share the rest
+  grow?: number; // the share of the rest, 1 by default
+  wide?: boolean; // hidden on a phone
+  extra?: boolean; // hidden on a phone and in a narrow window
 }
+
+/** vhostColumn is shown only if the list can span several virtual hosts. */
+export const vhostColumn: Column<{ vhost: string }> = {
+  title: 'Virtual host',
+  width: 104,
+  wide: true,
+  sort: 'vhost',
+  cell: ({ vhost }) => <Name of={vhost} />,
+};
 
 interface Props<T> {
   from: string; // the address of the list
-  fields: string; // of an object that are needed
+  fields: string; // the API's columns parameter
+  parameters?: Record<string, string>;
+  /** expressionOf may turn the filter's text into a regular expression. */
+  expressionOf?: ((filter: string) => string | undefined) | undefined;
   columns: Column<T>[];
   id: (row: T) => string;
   label: string;
   empty: ComponentChildren;
-  onRows?: (rows: T[]) => void; // called before they are drawn
 }
 
 const rowHeight = 36; // --row in style.css
 const pageSize = 100;
 const beyond = 12; // rows drawn above and below what can be seen
 const redraws = 10_000; // ms
-const mostHeight = 10_000_000; // pixels; browsers stop at some more
+const mostHeight = 10_000_000; // pixels; browsers limit the height of an element
 
-export function LiveTable<T extends object>({ from, fields, columns, id, label, empty, onRows }: Props<T>) {
+export function LiveTable<T extends object>(props: Props<T>) {
+  const { from, fields, parameters, expressionOf, id, label, empty } = props;
+  const { vhost, hosts } = useScope();
+  const spansHosts = !vhost && hosts.length > 1;
+  const columns = props.columns.filter((column) => spansHosts || column !== (vhostColumn as unknown));
   const { query } = useRoute();
   const [name, sort, reverse] = ['name', 'sort', 'reverse'].map((part) => query.get(part) ?? '');
-  const asked = new URLSearchParams({ columns: fields, page_size: `${pageSize}` });
-  if (name) asked.set('name', name);
+  const asked = new URLSearchParams({ ...parameters, columns: fields, page_size: `${pageSize}` });
+  const expression = name && expressionOf?.(name);
+  if (name) asked.set('name', expression || name);
+  if (expression) asked.set('use_regex', 'true');
   if (sort) asked.set('sort', sort);
   if (reverse) asked.set('sort_reverse', 'true');
   const list = `${from}?${asked}`;
 
   const body = useRef<HTMLTableSectionElement>(null);
   const last = useRef({ list: '', total: 0, rows: new Map<number, T>(), bodies: [] as unknown[] });
-  const lines = useRef(new WeakMap<object, VNode>()); // rows that are the same need not be made again while the page scrolls
+  const lines = useRef(new WeakMap<object, VNode>()); // caches rendered rows while the page scrolls
+  const columnCount = useRef(columns.length);
+  if (columnCount.current !== columns.length) lines.current = new WeakMap();
+  columnCount.current = columns.length;
   const [, redraw] = useReducer((n: number) => n + 1, 0);
   useEffect(() => {
     const timer = setInterval(() => {
       if (document.hidden) return;
-      lines.current = new WeakMap(); // the time goes on in small charts, and in how long something has lasted
+      lines.current = new WeakMap(); // cells that show a duration change with time
       redraw(undefined);
     }, redraws);
     return () => clearInterval(timer);
@@ -75,9 +99,8 @@ export function LiveTable<T extends object>({ from, fields, columns, id, label, 
       });
     });
     last.current = { list, total: found, rows, bodies };
-    onRows?.([...rows.values()]);
   }
-  const { total: length, rows } = last.current; // those of before, until the new ones are there
+  const { total: length, rows } = last.current; // the old rows stay until the new ones arrive
 
   useLayoutEffect(() => {
     let start = 0; // of the rows, in the page
@@ -108,7 +131,7 @@ export function LiveTable<T extends object>({ from, fields, columns, id, label, 
     if (behind) scrollTo({ top: 0 });
   }, [behind]);
   if (failure && !behind) return <Empty>{failure.message}</Empty>;
-  if (arrived && length === 0) return <Empty>{name ? `Nothing has “${name}” in its name.` : empty}</Empty>;
+  if (arrived && length === 0) return <Empty>{name ? `No matches for “${name}”.` : empty}</Empty>;
 
   const order = (column: Column<T>) => {
     if (column.sort !== sort) return setQuery({ sort: column.sort ?? '', reverse: column.num ? 'true' : '' });
@@ -169,15 +192,27 @@ export function LiveTable<T extends object>({ from, fields, columns, id, label, 
   );
 }
 
-const classOf = (column: { num?: boolean; wide?: boolean }) => `${column.num ? 'num' : ''} ${column.wide ? 'wide' : ''}`;
+const classOf = <T,>({ num, wide, extra }: Column<T>) =>
+  [num && 'num', wide && 'wide', extra && 'extra'].filter(Boolean).join(' ');
 
-/** shape lays the columns out. Rows are grids and not a table's: those make browsers look at every cell anew when one row comes. */
+/**
+ * shape returns the column widths for each screen size. Each row is a grid, because a real table is laid out again whenever a
+ * row is added. Columns shrink when space is short, so no content can push one out of view.
+ */
 function shape<T>(columns: Column<T>[]) {
-  const widths = (of: Column<T>[]) => of.map(({ width }) => width ?? 'minmax(0, 1fr)').join(' ');
-  return { '--columns': widths(columns), '--few-columns': widths(columns.filter(({ wide }) => !wide)) };
+  const track = ({ width, grow = 1 }: Column<T>) => (width ? `minmax(0, ${width}px)` : `minmax(100px, ${grow}fr)`);
+  const usual = columns.filter(({ extra }) => !extra);
+  return {
+    '--all-columns': columns.map(track).join(' '),
+    '--usual-columns': usual.map(track).join(' '),
+    '--few-columns': usual
+      .filter(({ wide }) => !wide)
+      .map(track)
+      .join(' '),
+  };
 }
 
-/** Gap is as high as rows that are not drawn. */
+/** Gap takes the place of rows that are not rendered. */
 function Gap({ rows }: { rows: number }) {
   if (rows <= 0) return null;
   return (
@@ -187,8 +222,8 @@ function Gap({ rows }: { rows: number }) {
   );
 }
 
-/** Filter is the field for a part of a name. */
-export function Filter({ label }: { label: string }) {
+/** Filter is the input that filters a LiveTable. */
+export function Filter({ label, placeholder = 'Filter by name' }: { label: string; placeholder?: string }) {
   const { query } = useRoute();
   const timer = useRef<ReturnType<typeof setTimeout>>(undefined);
   return (
@@ -196,7 +231,7 @@ export function Filter({ label }: { label: string }) {
       class="pick"
       search
       label={label}
-      placeholder="filter by name"
+      placeholder={placeholder}
       value={query.get('name') ?? ''}
       onInput={(value) => {
         clearTimeout(timer.current);

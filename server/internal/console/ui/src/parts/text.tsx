@@ -1,6 +1,6 @@
-// Names, keys and messages hold whatever a client has sent. They are always text, and what would be invisible is shown.
+// Names, keys and messages come from clients. They are always rendered as text, with invisible characters made visible.
 
-// biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
+// biome-ignore lint/suspicious/noControlCharactersInRegex: the expression exists to find them
 const invisible = /[\u0000-\u001f\u007f-\u009f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060\u2066-\u2069\ufeff]/g;
 
 function picture(character: string): string {
@@ -9,25 +9,25 @@ function picture(character: string): string {
   return code === 0x7f ? '␡' : `‹${code.toString(16).padStart(4, '0')}›`;
 }
 
-/** visible replaces control characters and marks of direction, which could make a name look like another. */
+/** visible replaces control characters and bidirectional marks, which could make a name look like another. */
 export const visible = (text: string): string => text.replace(invisible, picture);
 
 /** visibleLines keeps line breaks and tabs. */
 export const visibleLines = (text: string): string =>
   text.replace(invisible, (c) => ('\n\t'.includes(c) ? c : c === '\r' ? '' : picture(c)));
 
-/** Name is a name in a line of its own direction. An empty one is told. */
+/** Name isolates a name's text direction, and shows a placeholder for an empty name. */
 export function Name({ of, empty = '(empty)', mono }: { of: string; empty?: string; mono?: boolean }) {
   if (!of) return <span class="dim">{empty}</span>;
   const text = visible(of);
   return (
-    <bdi class={mono ? 'text mono' : 'text'} title={text.length > 24 ? text : undefined}>
+    <bdi class={mono ? 'text mono' : 'text'} title={text.length > 10 ? text : undefined}>
       {text}
     </bdi>
   );
 }
 
-/** indented breaks the lines of JSON. It changes nothing but space, so large numbers stay as they were sent. */
+/** indented pretty-prints JSON. It changes only white space, so large numbers keep their digits. */
 export function indented(text: string): string {
   try {
     JSON.parse(text);

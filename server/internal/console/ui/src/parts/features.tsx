@@ -1,0 +1,68 @@
+// The chips that describe a queue or an exchange.
+import type { Exchange, QueueRow } from '../types';
+import { Chip } from './panel';
+import { visible } from './text';
+
+/** settingLabels has RabbitMQ's abbreviations, by policy key. The queue argument has the prefix x-. */
+const settingLabels: Record<string, string> = {
+  'message-ttl': 'TTL',
+  expires: 'Exp',
+  'max-length': 'Lim',
+  'max-length-bytes': 'Lim B',
+  'max-age': 'Age',
+  overflow: 'Ovfl',
+  'dead-letter-exchange': 'DLX',
+  'dead-letter-routing-key': 'DLK',
+  'delivery-limit': 'Dlv',
+  'max-priority': 'Pri',
+  'single-active-consumer': 'SAC',
+};
+
+const growingRate = 100 / 60; // messages per second
+
+/** StateChip shows what is unusual about a queue. It is normal for a stream to grow and to have no consumer. */
+export function StateChip({ of }: { of: QueueRow }) {
+  if (of.state === 'paused') return <Chip>paused</Chip>;
+  if (of.type === 'stream') return null;
+  if (of.messages_details.rate >= growingRate) return <Chip kind="warn">growing</Chip>;
+  return of.messages_ready > 0 && of.consumers === 0 ? <Chip kind="bad">no consumers</Chip> : null;
+}
+
+const PolicyChip = ({ name, operator }: { name: string | null | undefined; operator?: boolean }) =>
+  name ? (
+    <Chip kind="accent" title={`${operator ? 'Operator policy' : 'Policy'}: ${visible(name)}`}>
+      {operator && 'op: '}
+      {visible(name)}
+    </Chip>
+  ) : null;
+
+export function QueueFeatures({ of }: { of: QueueRow }) {
+  const settings = Object.entries(settingLabels).flatMap(([key, label]) => {
+    const value = of.arguments[`x-${key}`] ?? of.effective_policy_definition?.[key];
+    return value === undefined || value === false ? [] : [{ key, label }];
+  });
+  return (
+    <span class="features">
+      {of.durable && <Chip title="Durable">D</Chip>}
+      {of.auto_delete && <Chip title="Auto-delete">AD</Chip>}
+      {of.exclusive && <Chip title="Exclusive">Excl</Chip>}
+      {settings.map(({ key, label }) => (
+        <Chip key={key} title={key}>
+          {label}
+        </Chip>
+      ))}
+      <PolicyChip name={of.policy} />
+      <PolicyChip name={of.operator_policy} operator />
+    </span>
+  );
+}
+
+export const ExchangeFeatures = ({ of }: { of: Exchange }) => (
+  <span class="features">
+    {of.durable && <Chip title="Durable">D</Chip>}
+    {of.auto_delete && <Chip title="Auto-delete">AD</Chip>}
+    {of.internal && <Chip title="Internal">I</Chip>}
+    {'alternate-exchange' in of.arguments && <Chip title="alternate-exchange">AE</Chip>}
+    <PolicyChip name={of.policy} />
+  </span>
+);

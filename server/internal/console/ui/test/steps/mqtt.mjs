@@ -1,0 +1,70 @@
+// MQTT connections, sessions, subscriptions and retained messages.
+import assert from 'node:assert/strict';
+import { mqttClient } from '../clients.mjs';
+
+export default async function ({ step, broker, api, dialog, button, field, region, row, open, seen, accessible }) {
+  await step('shows the client ID, version and keep-alive of an MQTT connection', async () => {
+    const device = await mqttClient(await broker.mqttPort(), 'meter-7', 300);
+    device.subscribe('plant/#');
+    for (const topic of ['old/1', 'old/2']) device.retain(topic, 'off');
+    device.retain('<b>state', '{"valve":"<open>"}');
+    await open('connections');
+    await row(/^meter-7 .* MQTT 3\.1\.1 300 s/)
+      .getByRole('link')
+      .click();
+    await seen('300 s', region('Client'));
+    await seen('plant/#', region('Subscriptions'));
+    device.close();
+  });
+
+  await step('shows sessions, subscriptions, and retained messages with their payload', async () => {
+    for (const [list, text] of Object.entries({ sessions: 'meter-7', subscriptions: 'plant/#', retained: '<b>state' })) {
+      await open(`mqtt/${list}`);
+      await seen(text);
+      await accessible(list);
+    }
+    await button('{"valve":"<open>"}').click();
+    await seen('"valve": "<open>"', dialog);
+    await button('Close', dialog).click();
+    await field('Filter by client ID or topic').fill('+/2');
+    await row(/^old\/1/).waitFor({ state: 'detached' });
+    await row(/^old\/2 .*off/).waitFor();
+  });
+
+  await step('takes topics with slashes to bind, test and publish', async () => {
+    await api('PUT', '/api/queues/%2F/readings', {});
+    await open('exchanges/%2F/amq.topic');
+    await button('Bind…').click();
+    await field('Name', dialog).fill('readings');
+    await field('Routing key', dialog).fill('spBv1.0/+/NCMD');
+    await button('Bind', dialog).click();
+    await seen('spBv1.0/+/NCMD', region('Outgoing bindings'));
+    await field('Routing key to test').fill('spBv1.0/plant/NCMD');
+    await button('Test routing').click();
+    await seen(/^Routes to .*readings/);
+    await button('Publish').click();
+    await button('Publish', dialog).click();
+    await seen('Message published.');
+    await open('queues/%2F/readings');
+    await seen('1 ready');
+  });
+
+  await step('deletes retained messages and sessions of MQTT', async () => {
+    const confirm = async (notice) => {
+      await button('Delete', dialog).click();
+      await seen(notice);
+      await dialog.waitFor({ state: 'detached' });
+    };
+    await open('mqtt/retained');
+    await button('Delete many…').click();
+    await dialog.getByLabel('Virtual host').selectOption('/');
+    await dialog.getByLabel('Value', { exact: true }).fill('old/+');
+    await confirm('Deleted 2 retained messages.');
+    await button('Delete <b>state').click();
+    await confirm('Deleted 1 retained message.');
+    await open('mqtt/sessions');
+    await button('Delete meter-7').click();
+    await confirm('Deleted 1 session.');
+    assert.deepEqual([await api('GET', '/api/mqtt-retained'), await api('GET', '/api/mqtt-sessions')], [[], []]);
+  });
+}

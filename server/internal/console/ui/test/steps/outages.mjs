@@ -1,0 +1,32 @@
+// A stopped broker, and a cluster without a leader.
+
+export default async function ({ step, page, broker, api, open, heading, seen, accessible, logIn, faults }) {
+  await step('reports a stopped broker, and resumes when it is back', async () => {
+    await open('queues/%2F/orders');
+    await heading('orders');
+    await broker.restart(() => seen('Cannot reach the broker'));
+    await logIn(); // a restart ends the session
+    await heading('orders');
+    await seen(/^[1-9] ready, 0 unacked$/);
+    faults.length = 0; // the browser logs each failed request
+  });
+
+  await step('shows the nodes of a cluster, and that it has lost its leader', async () => {
+    const single = await api('GET', '/api/cluster');
+    const member = (name, more) => ({ ...single.members[0], name, id: name, role: 'follower', ...more });
+    const members = [member('a'), member('b', { role: 'leader' }), member('c', { caught_up: false, lag: 12_345 })];
+    let status = { ...single, cluster: '0123', node: 'a', role: 'follower', leader: 'b', may_fail: 1, members };
+    await page.route('**/api/cluster', (route) => route.fulfill({ json: status }));
+    await open('nodes');
+    await seen('can lose 1 node');
+    await page.getByRole('row', { name: /^c follower catching up 12,345/ }).waitFor();
+    await accessible('the nodes of a cluster');
+    const alone = [member('a'), member('b', { up: false }), member('c', { up: false })];
+    status = { ...status, leader: '', may_fail: -1, waiting: 'b and c do not answer', members: alone };
+    await seen('no leader');
+    await seen(status.waiting);
+    await page.getByRole('row', { name: /^b follower down/ }).waitFor();
+    await open('queues');
+    await page.unroute('**/api/cluster');
+  });
+}
