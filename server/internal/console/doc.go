@@ -6,7 +6,7 @@
 //
 //	http.Serve(listener, console.Handler(api))
 //
-// History comes from 'millrace log', through GET /api/log/…. That command runs as a separate process: inside the broker,
+// Charts come from GET /api/charts. Past messages come from 'millrace log', through GET /api/log/…. That command runs as a separate process: inside the broker,
 // searching a large log would take memory and time from clients and could not be stopped at once.
 //
 // The files in dist are the output of `npm ci && npm run build` in ui, which ui/verify checks. They are committed so that

@@ -17,12 +17,12 @@ import (
 //go:embed dist
 var built embed.FS
 
-// policy lets the page load from its own address only, and run no script that stands in a text. Names and messages are text to it
-// anyway; this is the second lock.
+// policy allows the page to load only from its own origin, and forbids inline scripts. Names and messages are rendered as text
+// anyway, so this is a second line of defence.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// file is one that a browser may ask for.
+// file is an embedded file, ready to be served.
 type file struct {
 	kind       string // its media type
 	tag        string // changes with the content
@@ -30,7 +30,7 @@ type file struct {
 	compressed []byte
 }
 
-// files are made at the first request: a broker that nobody looks at spends nothing on them.
+// files are compressed at the first request, so an unused console costs nothing.
 var files = sync.OnceValue(func() map[string]*file {
 	all := make(map[string]*file)
 	err := fs.WalkDir(built, "dist", func(name string, entry fs.DirEntry, err error) error {
@@ -56,13 +56,13 @@ var files = sync.OnceValue(func() map[string]*file {
 
 func compress(data []byte) []byte {
 	var out bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&out, gzip.BestCompression) // the level is a known one
-	_, _ = w.Write(data)                                    // a buffer takes all
+	w, _ := gzip.NewWriterLevel(&out, gzip.BestCompression) // the level is valid
+	_, _ = w.Write(data)                                    // writes to a buffer cannot fail
 	_ = w.Close()
 	return out.Bytes()
 }
 
-// Handler serves the page and its files, and has api answer everything else.
+// Handler serves the console's files, and passes all other requests to api.
 func Handler(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.Path, "/api/") {

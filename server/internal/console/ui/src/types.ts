@@ -132,7 +132,6 @@ export interface QueueRow extends Totals {
   auto_delete: boolean;
   exclusive: boolean;
   arguments: Record<string, unknown>;
-  effective_policy_definition?: Record<string, unknown>;
   policy?: string | null;
   operator_policy?: string | null;
   messages_details: Rate & { samples?: { sample: number; timestamp: number }[] }; // newest first
@@ -157,6 +156,7 @@ export interface Consumer {
 }
 
 export interface Queue extends QueueRow {
+  effective_policy_definition?: Record<string, unknown>;
   message_bytes: number;
   consumer_details: Consumer[];
   millrace: {

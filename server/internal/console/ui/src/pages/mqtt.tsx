@@ -5,6 +5,7 @@ import { useAnswer } from '../log';
 import { DeleteDialog, Dialog, Field, HostField } from '../parts/dialog';
 import { Body, maxBodyBytes } from '../parts/messages';
 import { Chip, Head } from '../parts/panel';
+import { Action } from '../parts/rows';
 import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
 import { Name, visible } from '../parts/text';
 import { href } from '../route';
@@ -168,11 +169,12 @@ async function remove(list: string, { item }: Deletion, vhost: string, query: Re
 
 const deleteColumn = ({ name }: Deletion, ask: (row: Row) => void): Column<Row> => ({
   title: 'Action',
-  width: 92,
+  width: 84,
+  num: true,
   cell: (row) => (
-    <button type="button" class="btn small" aria-label={`Delete ${visible(name(row))}`} onClick={() => ask(row)}>
-      Delete…
-    </button>
+    <Action label={`Delete ${visible(name(row))}`} does={() => ask(row)} bad>
+      Delete
+    </Action>
   ),
 });
 
@@ -232,7 +234,7 @@ export function MQTTPage({ list }: { list: string }) {
         ))}
         <Filter
           label="Filter by client ID or topic"
-          placeholder={list === 'retained' ? 'Topic, or filter with + and #' : 'Client ID or topic'}
+          placeholder={list === 'retained' ? 'Topic or filter' : 'Client ID or topic'}
         />
         {deletion && (
           <button type="button" class="btn danger" onClick={() => ask('many')}>

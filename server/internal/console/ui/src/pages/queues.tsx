@@ -12,7 +12,7 @@ import { listOf, useScope } from '../scope';
 import type { QueueRow } from '../types';
 
 const fields = [
-  'name,vhost,type,state,durable,auto_delete,exclusive,arguments,policy,operator_policy,effective_policy_definition',
+  'name,vhost,type,state,durable,auto_delete,exclusive,arguments,policy,operator_policy',
   'consumers,messages,messages_ready,messages_unacknowledged,messages_details,message_stats',
 ].join();
 
@@ -28,7 +28,7 @@ const columns: Column<QueueRow>[] = [
   {
     title: 'Name',
     sort: 'name',
-    grow: 3,
+    grow: 6,
     cell: (queue) => (
       <span class="named">
         <a class="name" href={href('queues', queue.vhost, queue.name)}>
@@ -40,7 +40,7 @@ const columns: Column<QueueRow>[] = [
   },
   vhostColumn,
   { title: 'Type', width: 76, wide: true, sort: 'type', cell: ({ type }) => type },
-  { title: 'Features', grow: 2, extra: true, cell: (queue) => <QueueFeatures of={queue} /> },
+  { title: 'Features', grow: 5, extra: true, cell: (queue) => <QueueFeatures of={queue} /> },
   { title: 'Ready', num: true, width: 100, sort: 'messages_ready', cell: (queue) => count(queue.messages_ready) },
   {
     title: 'Unacked',

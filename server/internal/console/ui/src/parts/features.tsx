@@ -3,8 +3,8 @@ import type { Exchange, QueueRow } from '../types';
 import { Chip } from './panel';
 import { visible } from './text';
 
-/** settingLabels has RabbitMQ's abbreviations, by policy key. The queue argument has the prefix x-. */
-const settingLabels: Record<string, string> = {
+/** argumentLabels has RabbitMQ's abbreviations, by queue argument without its prefix x-. */
+const argumentLabels: Record<string, string> = {
   'message-ttl': 'TTL',
   expires: 'Exp',
   'max-length': 'Lim',
@@ -37,17 +37,14 @@ const PolicyChip = ({ name, operator }: { name: string | null | undefined; opera
   ) : null;
 
 export function QueueFeatures({ of }: { of: QueueRow }) {
-  const settings = Object.entries(settingLabels).flatMap(([key, label]) => {
-    const value = of.arguments[`x-${key}`] ?? of.effective_policy_definition?.[key];
-    return value === undefined || value === false ? [] : [{ key, label }];
-  });
+  const present = Object.entries(argumentLabels).filter(([key]) => (of.arguments[`x-${key}`] ?? false) !== false);
   return (
     <span class="features">
       {of.durable && <Chip title="Durable">D</Chip>}
       {of.auto_delete && <Chip title="Auto-delete">AD</Chip>}
       {of.exclusive && <Chip title="Exclusive">Excl</Chip>}
-      {settings.map(({ key, label }) => (
-        <Chip key={key} title={key}>
+      {present.map(([key, label]) => (
+        <Chip key={key} title={visible(`x-${key}: ${of.arguments[`x-${key}`]}`)}>
           {label}
         </Chip>
       ))}

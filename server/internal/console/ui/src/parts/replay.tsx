@@ -74,7 +74,7 @@ export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
     ['to_queue', 'A queue'],
     ['to_exchange', 'An exchange'],
   ];
-  if (queue) ways.unshift(['back', `Back to ${visible(queue)}, skipping messages that it still holds`]);
+  if (queue) ways.unshift(['back', 'This queue, skipping messages that it still holds']);
   const { found, messages } = look.body ?? {};
   const verb = way === 'back' ? 'Restore' : 'Replay';
   return (
@@ -87,7 +87,7 @@ export function ReplayDialog({ vhost, source, way: first, onClose }: Props) {
       {'queue' in from ? (
         <div class="field">
           <MomentField
-            label={`Contents of ${visible(queue)} as of`}
+            label="Contents of the queue as of"
             value={found?.time ?? from.at}
             onChange={(at) => setSource({ queue, at })}
           />

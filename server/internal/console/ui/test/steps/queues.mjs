@@ -89,7 +89,7 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await api('PUT', '/api/policies/%2F/expiry', { pattern: '^featured$', definition: { 'message-ttl': 60_000 } });
     await api('PUT', '/api/operator-policies/%2F/ceiling', { pattern: '^featured$', definition: { 'max-length': 1000 } });
     await open('queues');
-    await row(/^featured quorum D TTL Lim DLX expiry op: ceiling/).waitFor();
+    await row(/^featured quorum D DLX expiry op: ceiling/).waitFor();
   });
 
   await step('creates a stream, which has no purge button and no warning', async () => {
