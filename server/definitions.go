@@ -1,20 +1,23 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 )
 
-// definitionsFile is a file that says what should exist (see package definitions).
+// definitionsFile is the configured definitions file (see package definitions).
 type definitionsFile struct {
 	logger   *slog.Logger
-	hasUsers bool // the reading at the start names users
+	hasUsers bool                    // the reading at the start names users
+	current  atomic.Pointer[reading] // the last valid reading; nil if there is no file
 
 	mu struct {
 		sync.Mutex          // held from reading the file until it is applied, so that an older reading never undoes a newer one
@@ -40,7 +43,7 @@ func (r *reading) parse() error {
 	if err != nil {
 		return err
 	}
-	d.Unlimited = true // a client that has filled its virtual host must not keep the broker from starting
+	d.Configured = true // a client that has filled its virtual host must not keep the broker from starting
 	if d.Strict, r.parsed = r.Strict, d; r.Strict {
 		return d.Skipped.Err()
 	}
@@ -56,15 +59,18 @@ func readDefinitions(cfg *Config) (f *definitionsFile, err error) {
 	if f.mu.first, err = f.readLocked(); err != nil {
 		return nil, err
 	}
+	f.current.Store(f.mu.first)
 	f.hasUsers = len(f.mu.first.parsed.Users) > 0
 	return f, nil
 }
 
-// name says which file is read from now on.
+// name sets the file to read from now on.
 func (f *definitionsFile) name(path string, strict bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.path, f.mu.strict = path, strict
+	if f.mu.path, f.mu.strict = path, strict; path == "" {
+		f.current.Store(nil)
+	}
 }
 
 // readLocked reads the file, and logs the parts that will be skipped.
@@ -100,6 +106,7 @@ func (f *definitionsFile) applyLocked(define func(next, previous *reading) error
 		return fmt.Errorf("definitions: %w", err)
 	}
 	f.mu.first, f.mu.applied = nil, next
+	f.current.Store(next)
 	return nil
 }
 
@@ -112,6 +119,14 @@ func (t *term) define(next, previous *reading) error {
 		return t.broker.ApplyDefinitions(next.parsed, nil)
 	}
 	return t.broker.ApplyDefinitions(next.parsed, previous.parsed)
+}
+
+// configuredDefinitions returns this node's definitions file, or else the last one that another node has sent, or nil.
+func (t *term) configuredDefinitions() *definitions.Definitions {
+	if r := cmp.Or(t.server.definitions.current.Load(), t.defined.Load()); r != nil {
+		return r.parsed
+	}
+	return nil
 }
 
 // ReloadDefinitions reads the definitions file again and applies it; in a cluster, the leader does. An error in the file changes nothing.

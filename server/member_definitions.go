@@ -22,7 +22,7 @@ type definitionsChange struct {
 	Previous *reading `json:"previous"`
 }
 
-var errNoLeader = errors.New("no leader has taken them; see 'millrace cluster status'")
+var errNoLeader = errors.New("no leader is available; see 'millrace cluster status'")
 
 // invalidDefinitions is the leader's finding that a file has faults, and has changed nothing.
 type invalidDefinitions struct{ error }
@@ -92,7 +92,11 @@ func (m *member) sendDefinitions(change definitionsChange, to relay.Leader) erro
 	switch refusal := errors.New(strings.TrimSpace(string(answer))); {
 	case err != nil:
 		return errNoLeader
-	case status == http.StatusNoContent:
+	case status == http.StatusOK:
+		var users []definitions.UserChange
+		if json.Unmarshal(answer, &users) == nil {
+			definitions.LogUserChanges(m.server.logger, users)
+		}
 		m.server.logger.Info("definitions applied", "leader", to.Name)
 		return nil
 	case status == http.StatusUnprocessableEntity:
@@ -109,12 +113,15 @@ func (t *term) serveDefinitions(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = change.parse()
 	}
+	var users []definitions.UserChange
 	if err == nil {
+		change.Next.parsed.Report = func(changes []definitions.UserChange) { users = changes }
 		err = t.defineInCluster(change.Next, change.Previous)
 	}
 	switch _, invalid := errors.AsType[invalidDefinitions](err); {
 	case err == nil:
-		w.WriteHeader(http.StatusNoContent)
+		t.defined.Store(change.Next)
+		_ = json.NewEncoder(w).Encode(users) // if the sender has gone, it sends the file again
 	case err == errNoLeader:
 		relay.Refuse(w)
 	case invalid:

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -35,9 +36,10 @@ type term struct {
 	cutOff       context.Context    // once it has ended, requests in progress lose their connections
 	cut          context.CancelFunc
 
-	clients  sync.WaitGroup // connection readers, and the goroutine that waits for requests
-	requests sync.WaitGroup // HTTP requests, and other short uses of the broker
-	defining sync.Mutex     // held while a definitions file is applied
+	clients  sync.WaitGroup          // connection readers, and the goroutine that waits for requests
+	requests sync.WaitGroup          // HTTP requests, and other short uses of the broker
+	defined  atomic.Pointer[reading] // the definitions file that another node last sent in this term
+	defining sync.Mutex              // held while a definitions file is applied
 
 	mu struct {
 		sync.Mutex
@@ -93,7 +95,7 @@ func (t *term) openAPI(cfg *Config) {
 	numbers := metrics.Config{Broker: t.broker, Monitor: m, Version: cfg.Version, MQTT: t.countMQTT}
 	api := admin.Config{
 		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool,
-		Version: cfg.Version, Logger: cfg.Logger, Admitted: admitRequest,
+		Version: cfg.Version, Logger: cfg.Logger, Admitted: admitRequest, Definitions: t.configuredDefinitions,
 	}
 	if in, ok := s.role.(*member); ok {
 		numbers.Cluster, api.Cluster, api.SessionKeys = in.node, in.node, in.sessionKeys

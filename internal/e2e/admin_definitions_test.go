@@ -40,11 +40,11 @@ func TestFaultyDefinitionsStopTheStart(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct{ file, want string }{
 		"missing":     {"", "no such file or directory"},
-		"not JSON":    {"{\n\"users\": [}", "definitions: d.json:2:11: this is not JSON: invalid character '}' looking for beginning of value"},
+		"not JSON":    {"{\n\"users\": [}", "definitions: d.json:2:11: invalid JSON: invalid character '}' looking for beginning of value"},
 		"wrong value": {`{"queues":[{"vhost":"/","name":"q","arguments":{"x-max-length":"5"}}]}`, `definitions: d.json:1:64: queues[0].arguments.x-max-length: invalid arg`},
 		"unknown vhost": {
 			`{"users":[{"name":"u","password":"p"}],"queues":[{"vhost":"v","name":"q"}]}`,
-			`definitions: d.json:1:50: queues[0]: there is no virtual host "v", here or in the broker; add it to vhosts`,
+			`definitions: d.json:1:50: queues[0]: virtual host "v" not found; add it to "vhosts"`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -87,7 +87,7 @@ func TestSkippedDefinitionsAreNamedOrRefused(t *testing.T) {
 			{"vhost":"/","source":"y","destination":"reply.1","destination_type":"queue","routing_key":""}]}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wanted := []string{"Millrace has no shovel", `did you mean \"auto_delete\"?`, "unknown exchange type 'x-jms-topic'", "no queue 'reply.1'"}
+	wanted := []string{"Millrace does not support shovel", `did you mean \"auto_delete\"?`, "unknown exchange type 'x-jms-topic'", "no queue 'reply.1'"}
 	b := brokertest.Start(t, t.TempDir(), "--definitions", file)
 	c := b.Connect(t)
 	c.Send("y", "", "m")
@@ -99,7 +99,7 @@ func TestSkippedDefinitionsAreNamedOrRefused(t *testing.T) {
 	}
 	args := brokertest.ServeArgs(t.TempDir(), "--definitions", file, "--definitions-strict", "--log-level", "error")
 	out, err := exec.Command(brokertest.Binary(t), args...).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "Millrace has no shovel") {
+	if err == nil || !strings.Contains(string(out), "Millrace does not support shovel") {
 		t.Errorf("strict: got %v, %s", err, out)
 	}
 }
@@ -131,7 +131,7 @@ func TestHangupReadsTheDefinitionsAgain(t *testing.T) {
 
 	write(`{"users":[` + ann + `,"oops"]}`) // an invalid file changes nothing
 	b.Hangup(t, "definitions not applied")
-	if log := b.Stderr.String(); !strings.Contains(log, "d.json:1:46: users[1]: this must be an object, not a string") {
+	if log := b.Stderr.String(); !strings.Contains(log, "d.json:1:46: users[1]: expected an object, got a string") {
 		t.Errorf("the log does not say what is wrong:\n%s", log)
 	}
 	b.As("bob", "b", "/").Connect(t)
@@ -142,4 +142,32 @@ func TestHangupReadsTheDefinitionsAgain(t *testing.T) {
 	c.SendAll("", "q", "c")
 	c.WantReady("q", 2)
 	c.WantReady("of the file", 0)
+}
+
+func TestCommandsAndTheStartSayWhatTheDefinitionsUndo(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	t.Parallel()
+	file, dir := filepath.Join(t.TempDir(), "d.json"), t.TempDir()
+	if err := os.WriteFile(file, []byte(`{"users": [{"name": "ann", "password": "a"}, {"name": "bob", "password": "b"}, {"name": "eve", "password": "e"}],
+		"permissions": [{"user": "bob", "vhost": "/", "configure": "", "write": "", "read": ""}]}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b := brokertest.Start(t, dir, "--definitions", file)
+	for line, want := range map[string]string{
+		"user delete ann":                     `recreate user "ann"`,
+		"permission set bob":                  `reset the permissions of user "bob" in virtual host "/"`,
+		"rabbitmqctl change_password bob new": `reset the password of user "bob"`,
+	} {
+		got := brokertest.Run(t, append(strings.Fields(line), "--data", dir)...)
+		if want = `warning: the definitions file "d.json" will ` + want; got.Code != 0 || !strings.Contains(got.Stderr, want) {
+			t.Errorf("%s: got %+v, want %s", line, got, want)
+		}
+	}
+	b = b.Restart(t, "--definitions", file)
+	for _, want := range []string{`"definitions: user created" user=ann`, `"definitions: user changed" user=bob set="password, permissions in /"`} {
+		brokertest.Eventually(t, want, func() bool { return strings.Contains(b.Stderr.String(), want) })
+	}
+	if log := b.Stderr.String(); strings.Contains(log, "user=eve") {
+		t.Errorf("the log names a user who has not changed:\n%s", log)
+	}
 }

@@ -37,9 +37,10 @@ func targetFlags(c *cobra.Command) *target {
 
 // api is a client of the management API.
 type api struct {
-	base string
-	user *url.Userinfo
-	http http.Client
+	base     string
+	user     *url.Userinfo
+	http     http.Client
+	warnings io.Writer // receives the broker's warnings; nil discards them
 }
 
 // open selects the broker by --url, an explicit --data, the current context or the default data folder, in that order.
@@ -118,6 +119,11 @@ func (a *api) do(ctx context.Context, method, path string, in, out any) error {
 		return err
 	}
 	defer response.Body.Close()
+	for _, warning := range response.Header.Values("X-Millrace-Warning") {
+		if a.warnings != nil {
+			fmt.Fprintln(a.warnings, "warning:", safeLines(warning))
+		}
+	}
 	answer, err := io.ReadAll(response.Body)
 	if err != nil {
 		return err

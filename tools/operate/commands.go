@@ -61,6 +61,7 @@ func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *api
 		if err != nil {
 			return err
 		}
+		a.warnings = c.ErrOrStderr()
 		return a.explain(c.Context(), do(c.Context(), c, a, args))
 	}
 	return c

@@ -112,6 +112,7 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	if c.api, err = where.open(); err != nil {
 		return c.exit(failed(codeUnavailable, "%s", err))
 	}
+	c.api.warnings = streams.Err
 	if o.banner != "" && !c.flags.quiet && !c.flags.silent && c.flags.formatter != "json" {
 		fmt.Fprintln(streams.Out, safeLines(c.expand(o.banner)))
 	}

@@ -97,6 +97,15 @@ func (s *State) Permission(user, vhost string) (Permission, bool) {
 	return p.Permission, true
 }
 
+// TopicPermission finds a user's topic permission for an exchange.
+func (s *State) TopicPermission(user, vhost, exchange string) (TopicPermission, bool) {
+	p := s.topicPermission(user, vhost, exchange)
+	if p == nil {
+		return TopicPermission{}, false
+	}
+	return p.TopicPermission, true
+}
+
 // MayEnter reports whether a user may use a virtual host at all.
 func (s *State) MayEnter(user, vhost string) bool { return s.permission(user, vhost) != nil }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -37,6 +38,8 @@ type Config struct {
 	// Listeners and Certificates are those that clients come to.
 	Listeners    func() []Listener
 	Certificates func() []monitor.Certificate
+	// Definitions returns the configured definitions file as it was last read, or nil. It may itself be nil.
+	Definitions func() *definitions.Definitions
 	// LogTool reads the log; nil if nobody can.
 	LogTool LogTool
 	Version string
@@ -96,7 +99,8 @@ type request struct {
 	ranges map[string]monitor.Range // for which the request wants samples, by the group of numbers
 	// entered caches mayEnter: a list may ask for each of 100,000 queues.
 	entered map[string]bool
-	view    *clusterView // caches cluster
+	view    *clusterView    // caches cluster
+	changed []access.Change // made by the request
 
 	rights   *rights // nil for the operator, and without a broker
 	memory   *claim  // nil for the operator
@@ -282,6 +286,9 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 			return
 		}
 		answer, err := r.run(e)
+		if err == nil {
+			r.warnOfReverts(w.Header())
+		}
 		a.answer(w, r, answer, err)
 		return
 	}

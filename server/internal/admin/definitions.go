@@ -2,113 +2,154 @@ package admin
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"mime"
 	"mime/multipart"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/internal/textfile"
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/policy"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// exportAll tells all that lasts (DEF-01, DEF-02).
-func exportAll(r *request) (any, error) {
-	s := r.api.Broker.Access()
-	o := object{
-		"rabbit_version": rabbitmqVersion, "rabbitmq_version": rabbitmqVersion, "product_name": "Millrace", "product_version": r.api.Version,
-		"users": []object{}, "vhosts": []object{}, "permissions": []object{}, "topic_permissions": []object{}, "parameters": []object{},
-		"global_parameters": r.globals(s),
+// export is a definitions file that is being written.
+type export object
+
+// newExport returns an export with empty lists.
+func (r *request) newExport(lists ...string) export {
+	e := export{"rabbit_version": rabbitmqVersion, "rabbitmq_version": rabbitmqVersion, "product_name": "Millrace", "product_version": r.api.Version}
+	for _, name := range append(lists, "parameters", "policies", "exchanges", "queues", "bindings") {
+		e[name] = []object{}
 	}
-	add := func(name string, one object) { o[name] = append(o[name].([]object), one) }
-	for u := range s.Users() {
-		add("users", r.userObject(s, u))
-	}
-	for v := range s.VHosts() {
-		add("vhosts", object{
-			"name": v.Name, "description": v.Description, "tags": listOf(v.Tags), "default_queue_type": defaultType(v), "metadata": metadata(v), "limits": []object{},
-			"tracing": v.Tracing,
-		})
-		if l := s.VHostLimits(v.Name); len(l) > 0 {
-			add("parameters", object{"vhost": v.Name, "component": hostLimits, "name": hostLimitsName, "value": limitsObject(l)})
-		}
-	}
-	for p := range s.Permissions() {
-		add("permissions", permissionObject(p))
-	}
-	for p := range s.TopicPermissions() {
-		add("topic_permissions", object{"user": p.User, "vhost": p.VHost, "exchange": p.Exchange, "write": p.Write, "read": p.Read})
-	}
-	for _, name := range []string{"policies", "exchanges", "queues", "bindings"} {
-		o[name] = []object{}
-	}
-	for _, h := range r.api.Broker.Hosts() {
-		i := h.Inventory()
-		exportInside(h.Name, &i, true, add)
-	}
-	return o, nil
+	return e
 }
 
-// exportHost tells what is in a virtual host, without saying which: so it can be loaded into another (DEF-03).
+func (e export) add(list string, o object) {
+	e[list] = append(e[list].([]object), definitions.Export(o))
+}
+
+// exportAll exports the definitions of the whole broker (DEF-01, DEF-02).
+func exportAll(r *request) (any, error) {
+	s, e := r.api.Broker.Access(), r.newExport("users", "vhosts", "permissions", "topic_permissions")
+	globals := r.globals(s)
+	slices.SortFunc(globals, func(a, b object) int { return strings.Compare(a["name"].(string), b["name"].(string)) })
+	e["global_parameters"] = globals
+	for u := range s.Users() {
+		e.add("users", r.userObject(s, u))
+	}
+	for v := range s.VHosts() {
+		o := exportedSettings(v)
+		o["name"] = v.Name
+		e.add("vhosts", o)
+	}
+	for p := range s.Permissions() {
+		e.add("permissions", permissionObject(p))
+	}
+	for p := range s.TopicPermissions() {
+		e.add("topic_permissions", object{"user": p.User, "vhost": p.VHost, "exchange": p.Exchange, "write": p.Write, "read": p.Read})
+	}
+	hosts := slices.SortedFunc(slices.Values(r.api.Broker.Hosts()), func(a, b *state.Host) int { return strings.Compare(a.Name, b.Name) })
+	for _, h := range hosts {
+		exportContents(h, s, func(list string, o object) {
+			o["vhost"] = h.Name
+			e.add(list, o)
+		})
+	}
+	return object(e), nil
+}
+
+// exportHost exports one virtual host. The objects do not name it, so they can be imported into another (DEF-03).
 func exportHost(r *request) (any, error) {
 	h, err := r.host()
 	if err != nil {
 		return nil, err
 	}
-	o := object{"rabbit_version": rabbitmqVersion, "rabbitmq_version": rabbitmqVersion, "product_name": "Millrace", "product_version": r.api.Version}
-	for _, name := range []string{"parameters", "policies", "exchanges", "queues", "bindings"} {
-		o[name] = []object{}
-	}
-	i := h.Inventory()
-	exportInside(h.Name, &i, false, func(name string, one object) { o[name] = append(o[name].([]object), one) })
-	return o, nil
+	s, e := r.api.Broker.Access(), r.newExport()
+	v, _ := s.VHost(h.Name)
+	maps.Copy(e, exportedSettings(v))
+	e["rabbitmq_definition_format"], e["original_vhost_name"] = "single_virtual_host", h.Name
+	exportContents(h, s, e.add)
+	return object(e), nil
 }
 
-// exportInside tells what lasts in a virtual host: what is some connection's alone, and what every host has, does not (DEF-03).
-func exportInside(vhost string, i *state.Inventory, named bool, add func(string, object)) {
-	put := func(list string, one object) {
-		if named {
-			one["vhost"] = vhost
-		}
-		add(list, one)
+// exportedSettings returns the settings of a virtual host. Its limits are exported as a parameter.
+func exportedSettings(v access.VHost) object {
+	meta := metadata(v)
+	if v.Protected {
+		meta["protected_from_deletion"] = true
+	}
+	return object{
+		"description": v.Description, "tags": listOf(v.Tags), "default_queue_type": meta["default_queue_type"], "metadata": meta,
+		"limits": []object{}, "tracing": v.Tracing,
+	}
+}
+
+// exportContents exports what a virtual host contains, except exclusive queues and predeclared exchanges (DEF-03).
+func exportContents(h *state.Host, s *access.State, add func(list string, o object)) {
+	i := h.Inventory()
+	if l := s.VHostLimits(h.Name); len(l) > 0 {
+		add("parameters", object{"component": hostLimits, "name": hostLimitsName, "value": limitsObject(l)})
 	}
 	for _, p := range i.Policies.List(false) {
-		o := policyObject(p)
-		delete(o, "vhost")
-		put("policies", o)
+		o := exportedPolicy(p)
+		o["name"] = p.Name
+		add("policies", o)
 	}
 	for _, p := range i.Policies.List(true) {
-		put("parameters", object{"component": operatorPolicies, "name": p.Name, "value": policyValue(p)})
+		add("parameters", object{"component": operatorPolicies, "name": p.Name, "value": definitions.Export(exportedPolicy(p))})
 	}
 	for x := range i.Exchanges() {
 		if x.Name != "" && !state.IsReserved(x.Name) {
-			put("exchanges", object{
-				"name": x.Name, "type": x.Type, "durable": x.Durable, "auto_delete": x.AutoDelete, "internal": x.Internal, "arguments": plainTable(x.Arguments),
+			add("exchanges", object{
+				"name": x.Name, "type": x.Type, "durable": x.Durable, "auto_delete": x.AutoDelete, "internal": x.Internal, "arguments": amqp.Table(x.Arguments),
 			})
 		}
 	}
-	passing := make(map[string]bool)
+	exclusive := make(map[string]bool)
 	for name, q := range i.Queues() {
 		if q.Exclusive {
-			passing[name] = true
-			continue
+			exclusive[name] = true
+		} else {
+			add("queues", exportedQueue(q))
 		}
-		put("queues", object{"name": name, "durable": q.Durable, "auto_delete": q.AutoDelete, "type": q.Type(), "arguments": plainTable(q.Arguments)})
 	}
 	for b := range i.Bindings() {
-		if b.DestinationKind.String() == "queue" && passing[b.Destination] {
-			continue
+		if b.DestinationKind == router.ToExchange || !exclusive[b.Destination] {
+			add("bindings", object{
+				"source": b.Source, "destination": b.Destination, "destination_type": b.DestinationKind.String(), "routing_key": b.Key,
+				"arguments": amqp.Table(b.Arguments),
+			})
 		}
-		put("bindings", object{
-			"source": b.Source, "destination": b.Destination, "destination_type": b.DestinationKind.String(), "routing_key": plain(b.Key),
-			"arguments": plainTable(b.Arguments),
-		})
 	}
 }
 
-// file is the definitions that are sent, be it from a form (DEF-05).
+func exportedPolicy(p policy.Policy) object {
+	return object{"pattern": p.Pattern, "apply-to": string(p.ApplyTo), "priority": p.Priority, "definition": amqp.Table(p.Definition)}
+}
+
+// exportedQueue always includes x-queue-type, because RabbitMQ ignores "type" and would apply the virtual host's default.
+func exportedQueue(q *queue.Queue) object {
+	arguments := amqp.Table{"x-queue-type": q.Type()}
+	maps.Copy(arguments, q.Arguments)
+	o := object{"name": q.Name, "durable": q.Durable, "auto_delete": q.AutoDelete, "type": q.Type(), "arguments": arguments}
+	if len(arguments) > len(q.Arguments) {
+		o["implicit_type"] = true
+	}
+	if state.Facts("", &q.Declaration).ServerNamed {
+		o["server_named"] = true
+	}
+	return o
+}
+
+// file returns the uploaded definitions, from the body or a form (DEF-05).
 func (r *request) file() ([]byte, error) {
 	data, err := r.raw()
 	if err != nil {
@@ -125,12 +166,12 @@ func (r *request) file() ([]byte, error) {
 			return nil, badRequest("the form has no field named file")
 		}
 		if err != nil {
-			return nil, badRequest("the form cannot be read: " + err.Error())
+			return nil, badRequest("invalid form: " + err.Error())
 		}
 		if part.FormName() == "file" {
 			content, err := io.ReadAll(part)
 			if err != nil {
-				return nil, badRequest("the form cannot be read: " + err.Error())
+				return nil, badRequest("invalid form: " + err.Error())
 			}
 			content = textfile.Decode(content)
 			return content, r.admitJSON(content)
@@ -138,62 +179,27 @@ func (r *request) file() ([]byte, error) {
 	}
 }
 
-func importAll(r *request) (any, error) {
+func importAll(r *request) (any, error) { return r.importInto("") }
+
+// importHost imports into the virtual host in the path, whichever hosts the file names.
+func importHost(r *request) (any, error) {
+	if _, err := r.host(); err != nil {
+		return nil, err
+	}
+	return r.importInto(r.names["vhost"])
+}
+
+func (r *request) importInto(vhost string) (any, error) {
 	data, err := r.file()
 	if err != nil {
 		return nil, err
 	}
-	return done{}, r.define(data)
-}
-
-func (r *request) define(data []byte) error {
-	d, err := definitions.Parse("definitions", data)
+	d, err := definitions.ParseInto(vhost, "definitions", data)
 	if err == nil {
-		err = r.api.Broker.ApplyDefinitions(d, nil)
+		r.changed, err = accessChanges(d), r.api.Broker.ApplyDefinitions(d, nil)
 	}
 	if faults, ok := errors.AsType[*definitions.Faults](err); ok {
-		return badRequest(faults.Error())
+		return nil, badRequest(faults.Error())
 	}
-	return err
-}
-
-// importHost puts what a file has into the virtual host of the path, whatever host the file says.
-func importHost(r *request) (any, error) {
-	vhost := r.names["vhost"]
-	if _, ok := r.api.Broker.Access().VHost(vhost); !ok {
-		return nil, notFound
-	}
-	data, err := r.file()
-	if err != nil {
-		return nil, err
-	}
-	var sent map[string]json.RawMessage
-	if err := json.Unmarshal(data, &sent); err != nil {
-		return nil, badRequest("not_json: " + err.Error())
-	}
-	inside := make(map[string]any)
-	for _, name := range []string{"parameters", "policies", "exchanges", "queues", "bindings"} {
-		if len(sent[name]) == 0 {
-			continue
-		}
-		var list []map[string]json.RawMessage
-		if err := json.Unmarshal(sent[name], &list); err != nil {
-			return nil, badRequest(name + " is not a list of objects: " + strings.TrimPrefix(err.Error(), "json: "))
-		}
-		named, err := json.Marshal(vhost)
-		if err != nil {
-			return nil, err
-		}
-		for _, one := range list {
-			if one != nil {
-				one["vhost"] = named
-			}
-		}
-		inside[name] = list
-	}
-	whole, err := json.Marshal(inside)
-	if err != nil {
-		return nil, err
-	}
-	return done{}, r.define(whole)
+	return done{}, err
 }

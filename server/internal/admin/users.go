@@ -111,6 +111,7 @@ func putUser(r *request) (any, error) {
 
 // change changes users, permissions and virtual hosts.
 func (r *request) change(changes ...access.Change) error {
+	r.changed = append(r.changed, changes...)
 	return r.api.Broker.ChangeAccessBy(access.Author{User: r.user.Name, From: r.peer()}, changes...)
 }
 

@@ -133,7 +133,7 @@ func TestFullVirtualHostRefusesOnlyGrowth(t *testing.T) {
 	c.durableExchange("x", router.Fanout)
 	f.readStream("stream", "known", nil)
 	ofOperator := parse(t, file)
-	ofOperator.Unlimited = true
+	ofOperator.Configured = true
 	f.succeeds(c.SetPolicy(ttlPolicy("p", "^short")), c.UnbindQueue("amq.direct", "q", "key", nil), c.DeleteExchange("x", false), f.broker.ApplyDefinitions(ofOperator, nil))
 	want(t, "the queue of the definitions file exists", c.exists("defined"), true)
 }

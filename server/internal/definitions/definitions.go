@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/textfile"
@@ -8,95 +9,119 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
-// Definitions is what a file says should exist. Read only.
+// Definitions is the content of a definitions file. Only the fields marked for the caller may be modified.
 type Definitions struct {
+	// File is the name that was given to Parse.
+	File             string
 	Users            []User
 	VHosts           []VHost
 	VHostLimits      []VHostLimits
 	Permissions      []Permission
 	TopicPermissions []TopicPermission
-	// Policies are those of both kinds.
+	// Policies includes operator policies.
 	Policies  []Policy
 	Exchanges []Exchange
 	Queues    []Queue
 	Bindings  []Binding
-	// Parameters are global ones.
+	// Parameters are the global parameters.
 	Parameters []Parameter
-	// Notes list ignored fields that make no difference, each with its place: the first ones, and how many more there
-	// are.
+	// Notes lists the first few harmless fields that were ignored, and counts the rest.
 	Notes []string
-	// Skipped lists the definitions that the broker will not have.
+	// Skipped lists the definitions that will not be applied.
 	Skipped Faults
-	// Strict is for the caller to set: what the broker would have to skip is a fault.
+	// Strict, set by the caller, turns skipped definitions into errors.
 	Strict bool
-	// Unlimited is for the caller to set: the objects are created even if they exceed a virtual host's memory limit.
-	Unlimited bool
+	// Configured, set by the caller, marks the broker's configured file as opposed to an import. Its objects are created even if they
+	// exceed a virtual host's memory limit.
+	Configured bool
+	// Report, if set by the caller, receives the changes to users once they are applied.
+	Report func([]UserChange)
 }
 
-// User is a user who should exist.
+// User is a defined user.
 type User struct {
 	Where
 	access.User
-	// Password is a password in plain words; if it is not empty the user has no hash.
+	// Password is a plain-text password. If it is set, the user has no hash.
 	Password string
-	// Limits are nil if the file does not say any; then those that the user has stay.
+	// Limits is nil if the file has none, which keeps the user's current limits.
 	Limits access.Limits
 }
 
-// VHost is a virtual host that should exist. A nil field keeps its present value, or the default in a new host.
-type VHost struct {
-	Where
-	Name             string
-	Description      *string
-	Tags             []string
-	DefaultQueueType *string
-	Tracing          *bool
+// SamePassword reports whether an existing user already has the defined password.
+func (u *User) SamePassword(present access.User) bool {
+	if u.Password != "" {
+		return present.Verify(u.Password)
+	}
+	return u.PasswordHash == present.PasswordHash && cmp.Or(u.Hashing, access.SHA256) == cmp.Or(present.Hashing, access.SHA256)
 }
 
-// ApplyTo returns the description of the host where it was described otherwise before.
+// VHost is a defined virtual host. A nil field keeps its current value, or the default in a new host.
+type VHost struct {
+	Where
+	Name               string
+	Description        *string
+	Tags               []string
+	DefaultQueueType   *string
+	Tracing, Protected *bool
+	// OnlyUnset keeps the settings that the host already has. It is true for the target of a single virtual host's export.
+	OnlyUnset bool
+}
+
+// ApplyTo returns present with the defined settings.
 func (v *VHost) ApplyTo(present access.VHost) access.VHost {
 	present.Name = v.Name
-	if v.Description != nil {
+	if v.Description != nil && (!v.OnlyUnset || present.Description == "") {
 		present.Description = *v.Description
 	}
-	if v.Tags != nil {
+	if v.Tags != nil && (!v.OnlyUnset || len(present.Tags) == 0) {
 		present.Tags = v.Tags
 	}
-	if v.DefaultQueueType != nil {
+	if v.DefaultQueueType != nil && (!v.OnlyUnset || present.DefaultQueueType == "") {
 		present.DefaultQueueType = *v.DefaultQueueType
 	}
-	if v.Tracing != nil {
+	if v.Tracing != nil && (!v.OnlyUnset || !present.Tracing) {
 		present.Tracing = *v.Tracing
+	}
+	if v.Protected != nil && (!v.OnlyUnset || !present.Protected) {
+		present.Protected = *v.Protected
 	}
 	return present
 }
 
-// VHostLimits are the limits that a virtual host should have. There is one of them for a host at most.
+// Changes reports whether ApplyTo would change an existing host.
+func (v *VHost) Changes(present access.VHost) bool {
+	next := v.ApplyTo(present)
+	return next.Description != present.Description || !slices.Equal(next.Tags, present.Tags) ||
+		next.DefaultQueueType != present.DefaultQueueType || next.Tracing != present.Tracing || next.Protected != present.Protected
+}
+
+// VHostLimits are the defined limits of a virtual host. A file has at most one for each host.
 type VHostLimits struct {
 	Where
 	VHost  string
 	Limits access.Limits
 }
 
-// Permission is what a user should be permitted in a virtual host.
+// Permission is a defined permission.
 type Permission struct {
 	Where
 	access.Permission
 }
 
-// TopicPermission is how a user's topics should be restricted.
+// TopicPermission is a defined topic permission.
 type TopicPermission struct {
 	Where
 	access.TopicPermission
 }
 
-// Policy is a policy, or operator policy, that should exist. It is valid.
+// Policy is a defined policy or operator policy. It is valid.
 type Policy struct {
 	Where
 	policy.Policy
 }
 
-// Exchange is an exchange that should exist.
+// Exchange is a defined exchange.
 type Exchange struct {
 	Where
 	VHost, Name, Type             string
@@ -104,54 +129,71 @@ type Exchange struct {
 	Arguments                     table
 }
 
-// Queue is a queue that should exist. Its arguments are valid.
+// Queue is a defined queue. Its arguments are valid.
 type Queue struct {
 	Where
 	VHost, Name         string
 	Durable, AutoDelete bool
 	Arguments           table
+	// ImplicitType means that the queue is classic and x-queue-type only says so: the queue is stored without that argument.
+	ImplicitType bool
+	// ServerNamed means that a broker generated the name.
+	ServerNamed bool
 }
 
-// Binding is a binding that should exist. The source is not the default exchange.
+// Binding is a defined binding. Its source is not the default exchange.
 type Binding struct {
 	Where
 	VHost, Source, Destination, RoutingKey string
-	// ToExchange: the destination is an exchange, else it is a queue.
+	// ToExchange is true if the destination is an exchange, and false if it is a queue.
 	ToExchange bool
 	Arguments  table
 }
 
-// Parameter is a global parameter that should be set.
+// Parameter is a defined global parameter.
 type Parameter struct {
 	Where
 	access.Parameter
 }
 
-// Parse reads a file, whose name is for errors. They are *Faults.
-func Parse(file string, data []byte) (*Definitions, error) {
+// Parse parses a definitions file. file is the name to use in errors, which are *Faults.
+func Parse(file string, data []byte) (*Definitions, error) { return ParseInto("", file, data) }
+
+// ParseInto is like Parse, but puts the file's policies, parameters, exchanges, queues and bindings into one virtual host, and ignores
+// everything outside virtual hosts. If vhost is empty, it is the same as Parse.
+func ParseInto(vhost, file string, data []byte) (*Definitions, error) {
 	data = textfile.Decode(data)
-	d := &document{file: file, data: data}
+	d := &document{file: file, data: data, into: vhost}
 	root, at, err := scan(data)
 	if err != nil {
 		top := place{document: d, value: &value{at: at}}
 		top.fault("%s", err)
 		return nil, &d.faults
 	}
-	defs := &Definitions{}
+	defs := &Definitions{File: file}
 	top := place{document: d, value: &root}
 	if !top.is(object) {
 		return nil, &d.faults
 	}
 	r := top.record()
-	r.markKnown("rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
-		"original_cluster_name", "original_vhost_name", "explanation")
-	defs.readVHosts(r)
-	defs.readUsers(r)
-	defs.readPermissions(r)
+	r.markKnown("rabbit_version", "rabbitmq_version", "product_version", "rabbitmq_definition_format", "original_cluster_name", "explanation")
+	if product, ok := r.field("product_name"); ok {
+		d.exported = product.value.text == "Millrace"
+	}
+	if original, ok := r.field("original_vhost_name"); ok && original.is(text) {
+		d.origin = original.value.text
+		defs.readSingleVHost(r, cmp.Or(vhost, d.origin))
+	}
+	if vhost == "" {
+		defs.readVHosts(r)
+		defs.readUsers(r)
+		defs.readPermissions(r)
+		defs.readGlobalParameters(r)
+	}
+	r.markKnown("vhosts", "users", "permissions", "topic_permissions", "global_parameters")
 	defs.readPolicies(r)
 	defs.readParameters(r)
 	defs.readTopology(r)
-	defs.readGlobalParameters(r)
 	r.reportNested()
 	r.reportUnknown()
 	defs.Notes = d.notes.format(maxFaultsShown)
@@ -162,12 +204,12 @@ func Parse(file string, data []byte) (*Definitions, error) {
 	return defs, nil
 }
 
-// reportNested finds definitions that stand one object too deep, where they would be passed over as a whole.
+// reportNested reports definitions that are wrapped in another object, and would otherwise be ignored silently.
 func (r *record) reportNested() {
 	for _, name := range slices.Clone(r.names) {
 		if m := r.fields[name]; m.value != nil && m.value.kind == object {
 			if inner := m.value.nestedList(); inner != "" {
-				m.skip("this object is skipped: %q must be at the top level of the file, so remove the object around it", inner)
+				m.skip("%q must be at the top level of the file; remove the object around it", inner)
 				r.markKnown(name)
 			}
 		}

@@ -113,8 +113,8 @@ func TestExampleIsRead(t *testing.T) {
 
 func TestFaultsAreToldWithTheirPlaces(t *testing.T) {
 	for input, want := range map[string]string{
-		"{\n  \"queues\": [\n    {\"vhost\": \"/\", \"name\": 5}\n  ]\n}": "d.json:3:28: queues[0].name: this must be a string, not a number",
-		"{\"ünïcode\": 1, \"users\": 2}":                                  "d.json:1:25: users: this must be a list, not a number",
+		"{\n  \"queues\": [\n    {\"vhost\": \"/\", \"name\": 5}\n  ]\n}": "d.json:3:28: queues[0].name: expected a string, got a number",
+		"{\"ünïcode\": 1, \"users\": 2}":                                  "d.json:1:25: users: expected a list, got a number",
 		"{\n \"users\": \"\xff\"}":                                        "d.json:2:12: the file is not UTF-8",
 	} {
 		if _, err := definitions.Parse("d.json", []byte(input)); err == nil || err.Error() != want {

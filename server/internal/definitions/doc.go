@@ -13,6 +13,8 @@
 // other numbers doubles. A null means the key is absent, except in arguments, where it is not allowed. Missing flags
 // default to durable, not auto-delete and not internal.
 //
+// [Export] is the inverse for single objects. It adds a field with the values that JSON cannot express.
+//
 // Unknown keys are noted and ignored, because other versions write some. A key that resembles a known key is reported as
 // skipped, and so are features that Millrace lacks, such as shovels and plugin settings. Unless the caller is strict, the
 // broker starts without them, so that exports from working brokers load unchanged. Duplicate keys, and definitions that

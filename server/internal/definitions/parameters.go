@@ -3,18 +3,17 @@ package definitions
 import (
 	"bytes"
 	"encoding/json"
-	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// readGlobalParameters reads what operators keep in a broker. Names with "internal" are the other broker's own.
+// readGlobalParameters reads the global parameters, except the id that RabbitMQ gives its cluster.
 func (d *Definitions) readGlobalParameters(r *record) {
 	seen := make(seen)
 	for item := range each(r, "global_parameters") {
 		p := access.Parameter{Name: item.text("name")}
-		m, ok := item.required("value")
-		if !ok || item.repeats(seen, p.Name) || strings.HasPrefix(p.Name, "internal") {
+		m, ok := item.nullable("value")
+		if !ok || item.repeats(seen, p.Name) || p.Name == "internal_cluster_id" && !r.document.exported {
 			continue
 		}
 		p.Value = m.json()
@@ -24,7 +23,18 @@ func (d *Definitions) readGlobalParameters(r *record) {
 	}
 }
 
-// json returns the value as it stands in the file, but for spaces.
+// nullable returns a required field whose value may be null.
+func (r *record) nullable(name string) (place, bool) {
+	for key, m := range r.members {
+		if key == name {
+			r.markKnown(name)
+			return m, true
+		}
+	}
+	return r.required(name)
+}
+
+// json returns the value as written in the file, without white space.
 func (p place) json() string {
 	var raw json.RawMessage
 	var compact bytes.Buffer

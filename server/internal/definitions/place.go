@@ -8,9 +8,12 @@ import (
 
 // document is a file that is being read, with its findings.
 type document struct {
-	file   string
-	data   []byte
-	faults Faults
+	file string
+	data []byte
+	// into is the virtual host that replaces those in the file, and origin the one that a single-host export came from. Both may be empty.
+	into, origin string
+	exported     bool // Millrace wrote the file
+	faults       Faults
 	// notes list ignored fields that make no difference, skipped the definitions that the broker will not have.
 	notes, skipped Faults
 }
@@ -36,7 +39,7 @@ func (p place) skip(format string, args ...any) { p.document.skipped.Add(p.where
 // unknown notes an unknown name that has no effect. It suggests the name that was probably meant, or else says otherwise.
 func (p place) unknown(name string, known []string, otherwise string) {
 	if right := closestName(name, known); right != "" {
-		p.skip("%q is not known and has no effect; did you mean %q?", name, right)
+		p.skip("unknown key %q has no effect; did you mean %q?", name, right)
 	} else if otherwise != "" {
 		p.skip("%s", otherwise)
 	}
@@ -47,7 +50,7 @@ func (p place) is(want kind) bool {
 	if p.value.kind == want {
 		return true
 	}
-	p.fault("this must be %s, not %s", want, p.value.kind)
+	p.fault("expected %s, got %s", want, p.value.kind)
 	return false
 }
 
@@ -77,8 +80,8 @@ func (p place) elements(yield func(place) bool) {
 	}
 }
 
-// members yields the names and places of the fields of an object. A list of pairs is an object too: that is how some
-// versions of RabbitMQ write some, the empty ones above all.
+// members yields the names and places of the fields of an object. A list of pairs counts as an object, because some
+// versions of RabbitMQ export objects that way, especially empty ones.
 func (p place) members(yield func(string, place) bool) {
 	fields, ok := p.value.pairs()
 	if !ok {
@@ -95,7 +98,7 @@ func (p place) members(yield func(string, place) bool) {
 		m := p.member(f)
 		if seen[f.name] {
 			if !looked {
-				m.document.faults.Add(m.whereAt(f.at), "this is given twice; remove one of them")
+				m.document.faults.Add(m.whereAt(f.at), "duplicate key")
 			}
 			continue
 		}
@@ -115,7 +118,7 @@ type record struct {
 	before int      // how many faults the document had when this began
 }
 
-// record reads an object; nil fields are as good as none.
+// record reads an object; null fields count as absent.
 func (p place) record() *record {
 	r := &record{place: p, fields: make(map[string]place), before: p.document.faults.count}
 	for name, m := range p.members {
@@ -123,6 +126,7 @@ func (p place) record() *record {
 			r.fields[name] = m
 		}
 	}
+	r.decodeExact()
 	return r
 }
 
@@ -142,7 +146,7 @@ func (r *record) reportUnknown() {
 		if closestName(name, r.asked) != "" {
 			m.unknown(name, r.asked, "")
 		} else {
-			m.note("this is unknown here and is skipped")
+			m.note("unknown field ignored")
 		}
 	}
 }
@@ -153,7 +157,7 @@ func (r *record) field(name string) (place, bool) {
 	return m, ok
 }
 
-// required finds a field that must be there.
+// required returns a required field.
 func (r *record) required(name string) (place, bool) {
 	m, ok := r.field(name)
 	if !ok && r.value.kind == object {
@@ -162,7 +166,7 @@ func (r *record) required(name string) (place, bool) {
 	return m, ok
 }
 
-// text reads a string that must be there.
+// text reads a required string.
 func (r *record) text(name string) string {
 	if m, ok := r.required(name); ok && m.is(text) {
 		return m.value.text
@@ -173,16 +177,16 @@ func (r *record) text(name string) string {
 // longestName is how many bytes a name may have in AMQP.
 const longestName = 255
 
-// name reads a string that must be there, and no longer than AMQP's names are.
+// name reads a required string that must fit into an AMQP name.
 func (r *record) name(name string) string {
 	s := r.text(name)
 	if len(s) > longestName {
-		r.fields[name].fault("this name has %d bytes; the maximum is %d", len(s), longestName)
+		r.fields[name].fault("name is %d bytes long; the maximum is %d", len(s), longestName)
 	}
 	return s
 }
 
-// optionalText reads a string that need not be there.
+// optionalText reads an optional string.
 func (r *record) optionalText(name string) (string, bool) {
 	if m, ok := r.field(name); ok && m.is(text) {
 		return m.value.text, true
@@ -200,7 +204,7 @@ func (r *record) flag(name string, otherwise bool) bool {
 	return otherwise
 }
 
-// flagText reads a flag that need not be there and may be a string.
+// flagText reads an optional flag that may be a string.
 func (r *record) flagText(name string) bool {
 	m, ok := r.field(name)
 	return ok && (m.value.kind == boolean || m.value.kind == text) && m.value.text == "true"
@@ -214,6 +218,9 @@ func (r *record) arguments(name string, known ...string) table {
 		return table{}
 	}
 	t := m.table()
+	if r.document.exported { // a client has declared these keys
+		return t
+	}
 	for key := range t {
 		if !slices.Contains(known, key) && closestName(key, known) != "" {
 			for member, at := range m.members {
@@ -227,10 +234,13 @@ func (r *record) arguments(name string, known ...string) table {
 }
 
 func (p place) table() table {
+	if p.value.exact != nil {
+		return p.value.exact
+	}
 	t := table{}
 	for name, m := range p.members {
 		if len(name) > longestName {
-			m.fault("this key has %d bytes; the maximum is %d", len(name), longestName)
+			m.fault("key is %d bytes long; the maximum is %d", len(name), longestName)
 		}
 		t[name] = m.argument()
 	}

@@ -19,7 +19,7 @@ func (d *Definitions) readPolicies(r *record) {
 	}
 }
 
-// readPolicy reads what policies have beside their names.
+// readPolicy reads a policy's fields other than its name.
 func (d *Definitions) readPolicy(r *record, p policy.Policy) {
 	p.Pattern = r.text("pattern")
 	p.ApplyTo = policy.ApplyToAll
@@ -28,7 +28,7 @@ func (d *Definitions) readPolicy(r *record, p policy.Policy) {
 	}
 	if m, ok := r.field("priority"); ok {
 		if p.Priority, ok = m.value.integer(); !ok {
-			m.fault("this must be a whole number")
+			m.fault("expected an integer")
 		}
 	}
 	m, ok := r.required("definition")
@@ -45,43 +45,42 @@ func (d *Definitions) readPolicy(r *record, p policy.Policy) {
 	d.Policies = append(d.Policies, Policy{r.where(), p})
 }
 
-// dropUnsupported takes settings out of a policy that are unknown, be it that a plug-in has them or that they are misspelt, and
-// reports whether nothing is left.
+// dropUnsupported removes unknown keys, such as those of plugins, from a policy. It reports whether none are left.
 func (d *Definitions) dropUnsupported(p *policy.Policy, definition place) bool {
 	all := len(p.Definition)
 	for name, m := range definition.members {
 		if !policy.Known(name, false) {
-			m.unknown(name, policy.Keys(), "Millrace does not support this policy setting; it has no effect")
+			m.unknown(name, policy.Keys(), "unsupported policy key")
 			delete(p.Definition, name)
 		}
 	}
 	return all > 0 && len(p.Definition) == 0
 }
 
-// checkPolicy refuses a policy that is not valid; faults of its definition are told where they stand.
+// checkPolicy reports the errors in a policy, each at the key that causes it.
 func (r *record) checkPolicy(p policy.Policy, definition place) {
 	faults := faultsOf(p)
 	if len(faults) == 0 {
 		return
 	}
-	told := false
+	reported := false
 	for name, m := range definition.members {
 		if _, taken := p.Definition[name]; !taken {
 			continue
 		}
 		if !policy.Known(name, p.Operator) {
-			m.fault("operator policies cannot have this setting")
-			told = true
+			m.fault("not allowed in an operator policy")
+			reported = true
 			continue
 		}
 		one := p
 		one.Pattern, one.ApplyTo, one.Definition = "", "", table{name: p.Definition[name]}
 		for _, fault := range faultsOf(one) {
 			m.fault("%s", fault)
-			told = true
+			reported = true
 		}
 	}
-	if told {
+	if reported {
 		p.Definition = table{"max-length": int64(0)} // the rest of it may have faults too
 		faults = faultsOf(p)
 	}
@@ -122,13 +121,12 @@ func (d *Definitions) readParameters(r *record) {
 		case "", "exchange-delete-in-progress", "imported_definition_hash_value": // RabbitMQ's notes to itself
 		default:
 			item.fields["component"].unknown(component, []string{operatorPolicy, vhostLimits},
-				fmt.Sprintf("Millrace has no %s, so %q has no effect", component, name))
+				fmt.Sprintf("Millrace does not support %s; %q is not created", component, name))
 		}
 	}
 }
 
-// readVHostLimits reads the limits of a virtual host. They may stand beside its name and among the parameters;
-// those that come later count.
+// readVHostLimits reads the limits of a virtual host. They may appear in the host and in the parameters; the parameters win.
 func (d *Definitions) readVHostLimits(value place, vhost string) {
 	faults := value.document.faults.count
 	limits := VHostLimits{Where: value.where(), VHost: vhost, Limits: value.limits()}

@@ -47,15 +47,12 @@ func (d *Definitions) readQueues(r *record) {
 		}
 		item.markKnown("policy", "user_who_performed_action")
 		if m, ok := item.fields["name"]; ok && q.Name == "" && m.value.kind == text {
-			m.fault("a queue in a definitions file needs a name")
+			m.fault("the queue name is empty")
 		}
-		if t, ok := item.optionalText("type"); ok && t != policy.Classic.String() { // that of RabbitMQ 4, beside the argument
-			if _, given := q.Arguments[queueType]; !given {
-				q.Arguments[queueType] = t
-			}
-		}
+		q.readType(item)
+		q.ServerNamed = item.flag("server_named", false)
 		if item.flag("exclusive", false) {
-			item.skip("an exclusive queue belongs to a connection; a definitions file cannot create one")
+			item.skip("exclusive queues belong to a connection and cannot be defined")
 			continue
 		}
 		if t, ok := q.Arguments[queueType].(string); ok && !isSupported(t) {
@@ -74,17 +71,26 @@ func (d *Definitions) readQueues(r *record) {
 
 const queueType = "x-queue-type"
 
+// readType copies the field "type" into the arguments, unless they have a type. It takes precedence over the virtual host's default.
+func (q *Queue) readType(r *record) {
+	implicit := r.flag("implicit_type", false)
+	if t, ok := r.optionalText("type"); ok && q.Arguments[queueType] == nil {
+		q.Arguments[queueType], implicit = t, true
+	}
+	q.ImplicitType = implicit && q.Arguments[queueType] == policy.Classic.String()
+}
+
 // isSupported reports whether there are queues of a type here.
 func isSupported(name string) bool {
 	_, ok := policy.ParseType(name)
 	return ok
 }
 
-// redeclares reports whether the file has had an exchange or a queue of these names: the first one counts, as in RabbitMQ.
+// redeclares reports whether the file has already defined this exchange or queue. The first definition wins, as in RabbitMQ.
 func (r *record) redeclares(s seen, names ...string) bool {
 	before := s.first(r, names)
 	if before != nil && !before.equal(r.value) {
-		r.skip("the file has another one of this name further up, which is used")
+		r.skip("already defined earlier in the file")
 	}
 	return before != nil
 }
@@ -101,10 +107,10 @@ func (d *Definitions) defaultTypes(vhost string) []policy.Type {
 	return []policy.Type{policy.Classic, policy.Quorum, policy.Stream}
 }
 
-// checkQueue refuses what queue.declare would refuse for all of the types. A fault of an argument is told where
-// that stands, and the others are looked at without it.
+// checkQueue reports what queue.declare would refuse with every one of the default types. It reports each invalid argument at
+// its own position.
 func (r *record) checkQueue(q *Queue, types []policy.Type) {
-	facts := policy.Queue{VHost: q.VHost, Name: q.Name, Durable: q.Durable, AutoDelete: q.AutoDelete}
+	facts := policy.Queue{VHost: q.VHost, Name: q.Name, ServerNamed: q.ServerNamed, Durable: q.Durable, AutoDelete: q.AutoDelete}
 	for _, t := range types {
 		facts.DefaultType = t
 		if _, err := policy.ParseQueue(facts, q.Arguments); err == nil {
@@ -159,7 +165,7 @@ func (d *Definitions) readBindings(r *record) {
 			b.ToExchange = true
 		case "queue", "":
 		default:
-			item.fields["destination_type"].fault("%q is neither queue nor exchange", kind)
+			item.fields["destination_type"].fault("expected queue or exchange, got %q", kind)
 		}
 		if m, ok := item.fields["source"]; ok && b.Source == "" && m.value.kind == text {
 			continue // the default exchange has its bindings by itself

@@ -15,14 +15,6 @@ func (d *Definitions) readVHosts(r *record) {
 	for item := range each(r, "vhosts") {
 		v := VHost{Where: item.where(), Name: item.text("name")}
 		v.describe(item)
-		if m, ok := item.field("metadata"); ok {
-			metadata := m.record()
-			v.describe(metadata)
-			metadata.reportUnknown()
-		}
-		if tracing, ok := item.field("tracing"); ok && tracing.is(boolean) {
-			v.Tracing = new(tracing.value.text == "true")
-		}
 		item.markKnown("cluster_state")
 		if item.repeats(seen, v.Name) {
 			continue
@@ -35,9 +27,32 @@ func (d *Definitions) readVHosts(r *record) {
 	}
 }
 
-// describe reads the description of a virtual host, from the host itself or its metadata.
+// readSingleVHost reads the settings at the top level of a single virtual host's export.
+func (d *Definitions) readSingleVHost(r *record, name string) {
+	v := VHost{Where: r.where(), Name: name, OnlyUnset: true}
+	v.describe(r)
+	r.markKnown("limits") // they are among the parameters too
+	r.checkAccess(access.PutVHost{VHost: v.ApplyTo(access.VHost{})})
+	d.VHosts = append(d.VHosts, v)
+}
+
+// describe reads the settings of a virtual host. Those in its metadata take precedence.
 func (v *VHost) describe(r *record) {
-	r.markKnown("protected_from_deletion")
+	v.readSettings(r)
+	if m, ok := r.field("metadata"); ok {
+		metadata := m.record()
+		v.readSettings(metadata)
+		metadata.reportUnknown()
+	}
+}
+
+func (v *VHost) readSettings(r *record) {
+	if m, ok := r.field("tracing"); ok && m.is(boolean) {
+		v.Tracing = new(m.value.text == "true")
+	}
+	if m, ok := r.field("protected_from_deletion"); ok && m.is(boolean) {
+		v.Protected = new(m.value.text == "true")
+	}
 	if description, ok := r.optionalText("description"); ok {
 		v.Description = &description
 	}
@@ -73,7 +88,7 @@ func (d *Definitions) readUsers(r *record) {
 		case hashed && plain:
 			item.fields["password"].fault("password and password_hash are both given; remove one of them")
 		case plain && password == "" && item.hasNoFaults():
-			item.fields["password"].fault(`this is empty; for a user who logs in without a password write "password_hash": ""`)
+			item.fields["password"].fault(`the password is empty; for a user without a password, write "password_hash": ""`)
 		}
 		if algorithm == "" {
 			algorithm = string(access.HashingOf(hash)) // RabbitMQ 3.0 to 3.5 does not say that it is MD5
@@ -90,7 +105,7 @@ func (d *Definitions) readUsers(r *record) {
 	}
 }
 
-// readPermissionsOf reads the permissions that stand within a user, by virtual host.
+// readPermissionsOf reads the permissions nested in a user, by virtual host.
 func (d *Definitions) readPermissionsOf(user string, of place) {
 	for vhost, m := range of.members {
 		item := m.record()
@@ -114,14 +129,14 @@ func (d *Definitions) readPermissions(r *record) {
 			continue
 		}
 		item.checkAccess(permitted(p.VHost, p.User, access.SetPermission{Permission: p})...)
-		d.Permissions = slices.DeleteFunc(d.Permissions, func(within Permission) bool { // what a user has within yields
+		d.Permissions = slices.DeleteFunc(d.Permissions, func(within Permission) bool { // the top-level list wins
 			return within.User == p.User && within.VHost == p.VHost
 		})
 		d.Permissions = append(d.Permissions, Permission{item.where(), p})
 	}
 	for item := range each(r, "topic_permissions") {
 		p := access.TopicPermission{
-			User: item.text("user"), VHost: item.vhost(), Exchange: item.name("exchange"),
+			User: item.text("user"), VHost: item.vhost(), Exchange: item.text("exchange"),
 			Write: item.text("write"), Read: item.text("read"),
 		}
 		if item.repeats(seen, p.User, p.VHost, p.Exchange) {
@@ -142,17 +157,21 @@ func permitted(vhost, user string, permission access.Change) []access.Change {
 // vhost reads the name of the virtual host that something is in.
 func (r *record) vhost() string {
 	m, ok := r.field("vhost")
-	if !ok {
-		r.fault(`"vhost" is missing; an export of a single virtual host cannot be used, export all of them`)
+	switch d := r.document; {
+	case d.into != "":
+		return d.into
+	case !ok && d.origin != "":
+		return d.origin
+	case !ok:
+		r.fault(`"vhost" is missing; add it, or load the file with 'millrace definitions import --vhost'`)
 		return ""
-	}
-	if !m.is(text) {
+	case !m.is(text):
 		return ""
 	}
 	return m.value.text
 }
 
-// seen holds what a list has had, by its names. Names of one kind are of equal number.
+// seen holds the earlier elements of a list, by their names.
 type seen map[string]*value
 
 // first returns the earlier value with the same names, or nil.
@@ -165,7 +184,7 @@ func (s seen) first(r *record, names []string) *value {
 	return before
 }
 
-// repeats reports whether the file has had the same already. Twice in different words is a fault: which is meant?
+// repeats reports whether the record repeats an earlier one. The same names with other content are an error.
 func (r *record) repeats(s seen, names ...string) bool {
 	before := s.first(r, names)
 	switch {
@@ -175,11 +194,11 @@ func (r *record) repeats(s seen, names ...string) bool {
 		r.markKnown(r.names...)
 		return true
 	}
-	r.fault("the file has this twice, with different content; remove one of them")
+	r.fault("defined twice with different content; remove one definition")
 	return false
 }
 
-// checkAccess refuses what package access would refuse, whatever it knows.
+// checkAccess reports changes that are invalid in any state.
 func (r *record) checkAccess(changes ...access.Change) {
 	if !r.hasNoFaults() {
 		return // its faults are reported already
@@ -190,7 +209,7 @@ func (r *record) checkAccess(changes ...access.Change) {
 	}
 }
 
-// tags reads a list of strings, or one string with commas between.
+// tags reads a list of strings, or a comma-separated string.
 func (r *record) tags(name string) ([]string, bool) {
 	m, ok := r.field(name)
 	if !ok {
@@ -202,7 +221,11 @@ func (r *record) tags(name string) ([]string, bool) {
 	tags := []string{}
 	for element := range m.elements {
 		if element.is(text) {
-			tags = append(tags, strings.TrimSpace(element.value.text))
+			tag := element.value.text
+			if !r.document.exported {
+				tag = strings.TrimSpace(tag)
+			}
+			tags = append(tags, tag)
 		}
 	}
 	return tags, true
@@ -230,7 +253,7 @@ func (p place) limits() access.Limits {
 		}
 		n, ok := m.value.integer()
 		if !ok {
-			m.fault("this must be a whole number; a negative one means no limit")
+			m.fault("expected an integer; a negative one means no limit")
 		}
 		limits[access.Limit(name)] = n
 	}

@@ -14,14 +14,15 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// value is a value of JSON that knows where it stands.
+// value is a JSON value and its position.
 type value struct {
-	at     int // offset of its first octet
+	at     int // offset of its first byte
 	kind   kind
 	text   string // of a string or a number
 	list   []value
 	fields []field // of an object, in their order
-	looked bool    // its fields have been gone through, so those that are there twice are reported
+	exact  table   // replaces an object; see encodedField
+	looked bool    // its duplicate keys have been reported
 }
 
 type field struct {
@@ -39,17 +40,18 @@ const (
 	text
 	list
 	object
+	tooDeep // any value below maxDepth
 )
 
-// String returns the kind as it stands in a sentence.
+// String returns the kind for error messages.
 func (k kind) String() string {
-	return [...]string{"null", "true or false", "a number", "a string", "a list", "an object"}[k]
+	return [...]string{"null", "true or false", "a number", "a string", "a list", "an object", "a deeply nested value"}[k]
 }
 
 // maxDepth is how deep values may be nested; definitions need six levels, arguments with tables a few more.
 const maxDepth = 64
 
-// scan reads a whole text. The error comes with the offset that it is about.
+// scan parses a whole document. An error comes with its offset.
 func scan(data []byte) (value, int, error) {
 	if !utf8.Valid(data) {
 		at := 0
@@ -63,9 +65,9 @@ func scan(data []byte) (value, int, error) {
 		at := len(data)
 		var syntax *json.SyntaxError
 		if errors.As(err, &syntax) {
-			at = max(int(syntax.Offset)-1, 0) // it is behind the octet that it is about
+			at = max(int(syntax.Offset)-1, 0) // Offset is after the offending byte
 		}
-		return value{}, at, fmt.Errorf("this is not JSON: %w", err)
+		return value{}, at, fmt.Errorf("invalid JSON: %w", err)
 	}
 	s := scanner{data: data, decoder: json.NewDecoder(bytes.NewReader(data))}
 	s.decoder.UseNumber()
@@ -90,8 +92,9 @@ func (s *scanner) next() int {
 
 func (s *scanner) value(depth int) (value, error) {
 	v := value{at: s.next()}
-	if depth > maxDepth {
-		return v, fmt.Errorf("values are nested more than %d deep", maxDepth)
+	if depth > maxDepth { // legal in a global parameter, which is copied as text
+		v.kind = tooDeep
+		return v, s.decoder.Decode(new(json.RawMessage))
 	}
 	token, err := s.decoder.Token()
 	if err != nil {
@@ -160,14 +163,14 @@ func (v *value) pairs() ([]field, bool) {
 	return fields, true
 }
 
-// equal reports whether two values say the same, wherever they stand.
+// equal reports whether two values are equal, ignoring their positions.
 func (v *value) equal(other *value) bool {
 	return v.kind == other.kind && v.text == other.text &&
 		slices.EqualFunc(v.list, other.list, func(a, b value) bool { return a.equal(&b) }) &&
 		slices.EqualFunc(v.fields, other.fields, func(a, b field) bool { return a.name == b.name && a.equal(&b.value) })
 }
 
-// integer returns a number that is whole and written so.
+// integer returns a number that is written as an integer.
 func (v *value) integer() (int64, bool) {
 	if v.kind != number {
 		return 0, false
@@ -183,6 +186,8 @@ func (v *value) argument() (any, string) {
 		return v.text == "true", ""
 	case text:
 		return v.text, ""
+	case tooDeep:
+		return nil, fmt.Sprintf("nested more than %d levels deep", maxDepth)
 	case number:
 		if n, ok := v.integer(); ok {
 			return n, ""

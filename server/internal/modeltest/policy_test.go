@@ -65,6 +65,7 @@ func importDefinitions(r *run) {
 	h := pick(r, model.Sorted(r.m.Hosts)...)
 	h.Import(r.exported.host)
 	r.plan("%s: import the definitions of %s", h.Name, r.exported.host.Name)
+	r.call("PUT", path("vhosts", h.Name), object{"default_queue_type": h.DefaultType}, nil) // a host without one would take the export's
 	r.call("POST", path("definitions", h.Name), r.exported.file, nil)
 }
 

@@ -2,8 +2,10 @@ package topology
 
 import (
 	"errors"
+	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
@@ -16,13 +18,16 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// ApplyDefinitions brings about what a file says, and returns when it is on disk. Everything is checked before
-// anything is changed: a *definitions.Faults has changed nothing. What is there already stays as it is, also
-// queues and exchanges that the file wants otherwise. Users, permissions, limits and policies that the previous
-// reading of the file had, which may be nil, and this one has not, are removed. What cannot be here, such as an exchange of
-// a plug-in, is skipped and named, or a fault if the definitions are strict. The memory limits are checked batch by batch, so
-// a *refusal.Error may leave a part of the definitions applied. One call at a time.
+// ApplyDefinitions creates and updates what d defines, and returns when that is on disk. Existing queues and exchanges are kept, even if
+// d defines them differently. previous is the last version of the same file, or nil: users, permissions, limits and policies that only
+// it has are removed. Unsupported definitions are skipped and logged, or are errors if d is strict.
+//
+// Everything is validated first, so a *definitions.Faults means that nothing has changed. Memory limits are checked batch by batch, so a
+// *refusal.Error may leave d partly applied. Calls must not overlap.
 func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error {
+	r.write.Lock()
+	before, firstUsers := r.Access(), !r.cfg.State.Used.Users
+	r.write.Unlock()
 	var faults, skipped definitions.Faults
 	changes, next, err := r.planAccess(d, previous, &skipped)
 	if err != nil {
@@ -30,9 +35,9 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	}
 	checkNames(&faults, d, next)
 	hosts := hostsOf(d, previous)
-	for _, said := range hosts {
-		if _, ok := next.VHost(said.name); ok {
-			r.rehearse(&faults, &skipped, said, state.DefaultTypeIn(next, said.name))
+	for _, defs := range hosts {
+		if _, ok := next.VHost(defs.name); ok {
+			r.dryRun(&faults, &skipped, defs, state.DefaultTypeIn(next, defs.name))
 		}
 	}
 	if d.Strict {
@@ -47,12 +52,13 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	if err := r.ChangeAccess(changes...); err != nil {
 		return err
 	}
+	r.reportAccess(d, before, changes, firstUsers || !d.Configured)
 	for _, w := range next.Warnings() {
 		r.cfg.Logger.Warn(w.Text, "vhost", w.VHost, "users", w.Users)
 	}
 	done := len(changes)
-	for _, said := range hosts {
-		n, err := r.define(said, d.Unlimited)
+	for _, defs := range hosts {
+		n, err := r.define(defs, d.Configured)
 		if err != nil {
 			return err
 		}
@@ -62,11 +68,11 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	return nil
 }
 
-// hostDefinitions is what a file says of the inside of a virtual host.
+// hostDefinitions holds the definitions within one virtual host.
 type hostDefinitions struct {
 	name      string
 	policies  []definitions.Policy
-	dropped   []definitions.Policy // that the file does not have any more
+	dropped   []definitions.Policy // removed from the file
 	exchanges []definitions.Exchange
 	queues    []definitions.Queue
 	bindings  []definitions.Binding
@@ -111,11 +117,11 @@ func hostsOf(d, previous *definitions.Definitions) []*hostDefinitions {
 	return hosts
 }
 
-// checkNames finds what is said of virtual hosts that will not exist.
+// checkNames reports definitions in virtual hosts that will not exist.
 func checkNames(faults *definitions.Faults, d *definitions.Definitions, next *access.State) {
 	vhost := func(where definitions.Where, name string) {
 		if _, ok := next.VHost(name); !ok {
-			faults.Add(where, "there is no virtual host %q, here or in the broker; add it to vhosts", name)
+			faults.Add(where, `virtual host %q not found; add it to "vhosts"`, name)
 		}
 	}
 	for _, l := range d.VHostLimits {
@@ -135,13 +141,13 @@ func checkNames(faults *definitions.Faults, d *definitions.Definitions, next *ac
 	}
 }
 
-// rehearse does with a router of its own what define will do with the virtual host's, and tells of all that
-// would fail. What is skipped is taken out of said. defaultType is what the host's will be.
-func (r *Registry) rehearse(faults, skipped *definitions.Faults, said *hostDefinitions, defaultType policy.Type) {
-	h := r.host(said.name)
-	scratch := state.NewRouter(said.name)
+// dryRun applies defs to a scratch router, records everything that would fail, and removes skipped definitions from defs.
+// defaultType is the default queue type that the host will have.
+func (r *Registry) dryRun(faults, skipped *definitions.Faults, defs *hostDefinitions, defaultType policy.Type) {
+	h := r.host(defs.name)
+	scratch := state.NewRouter(defs.name)
 	if h == nil {
-		h = &Host{Host: &state.Host{Name: said.name}} // to come; for the texts of errors
+		h = &Host{Host: &state.Host{Name: defs.name}} // to come; for the texts of errors
 	} else {
 		h.Topology.RLock()
 		for x := range h.Topology.Router.Exchanges() {
@@ -152,46 +158,46 @@ func (r *Registry) rehearse(faults, skipped *definitions.Faults, said *hostDefin
 		}
 		h.Topology.RUnlock()
 	}
-	said.exchanges = slices.DeleteFunc(said.exchanges, func(defined definitions.Exchange) bool {
+	defs.exchanges = slices.DeleteFunc(defs.exchanges, func(defined definitions.Exchange) bool {
 		x := definedExchange(&defined)
 		if _, exists := scratch.Exchange(x.Name); exists {
 			return false
 		}
 		if state.IsReserved(x.Name) {
-			skipped.Add(defined.Where, "exchange '%s' is not made: names with amq. are the broker's own", x.Name)
+			skipped.Add(defined.Where, "exchange '%s' not created: the prefix amq. is reserved", x.Name)
 			return true
 		}
 		_, err := scratch.Declare(x)
-		return lacking(err, faults, skipped, defined.Where, h.exchangeError(err, x.Name))
+		return skipOrFail(err, faults, skipped, defined.Where, h.exchangeError(err, x.Name))
 	})
-	said.queues = slices.DeleteFunc(said.queues, func(defined definitions.Queue) bool {
+	defs.queues = slices.DeleteFunc(defs.queues, func(defined definitions.Queue) bool {
 		d := definedQueue(&defined)
 		if _, exists := scratch.Queue(d.Name); exists {
 			return false
 		}
-		if state.IsReserved(d.Name) {
-			skipped.Add(defined.Where, "queue '%s' is not made: names with amq. are the broker's own", d.Name)
+		if state.IsReserved(d.Name) && !(d.ServerNamed && strings.HasPrefix(d.Name, state.GeneratedPrefix)) {
+			skipped.Add(defined.Where, "queue '%s' not created: the prefix amq. is reserved", d.Name)
 			return true
 		}
-		wish := state.Facts(said.name, &d)
+		wish := state.Facts(defs.name, &d)
 		wish.DefaultType = defaultType
 		err := h.checkQueue(&d, wish)
-		if lacking(err, faults, skipped, defined.Where, err) {
+		if skipOrFail(err, faults, skipped, defined.Where, err) {
 			return true
 		}
 		_ = scratch.AddQueue(d.Name, nil)
 		return false
 	})
-	said.bindings = slices.DeleteFunc(said.bindings, func(defined definitions.Binding) bool {
+	defs.bindings = slices.DeleteFunc(defs.bindings, func(defined definitions.Binding) bool {
 		binding := definedBinding(&defined)
 		_, err := scratch.Bind(binding)
-		return lacking(err, faults, skipped, defined.Where, h.bindingError(err, &binding))
+		return skipOrFail(err, faults, skipped, defined.Where, h.bindingError(err, &binding))
 	})
 }
 
-// lacking sorts an error, if there is one: what Millrace does not have is skipped, and so are bindings of what is not
-// there. An export of RabbitMQ names exclusive queues and internal exchanges in their bindings only.
-func lacking(err error, faults, skipped *definitions.Faults, where definitions.Where, told error) bool {
+// skipOrFail records err, if any, and reports whether the definition is skipped. Unsupported features are skipped, and so are
+// bindings with a missing end: RabbitMQ exports the bindings of exclusive queues and internal exchanges without them.
+func skipOrFail(err error, faults, skipped *definitions.Faults, where definitions.Where, worded error) bool {
 	if err == nil {
 		return false
 	}
@@ -199,10 +205,10 @@ func lacking(err error, faults, skipped *definitions.Faults, where definitions.W
 	unknown, noExchange, noQueue := router.UnknownType{}, router.NoExchange{}, router.NoQueue{}
 	if errors.As(err, &unknown) || errors.As(err, &noExchange) || errors.As(err, &noQueue) ||
 		errors.As(err, &refused) && refused.Cause == refusal.NotImplemented {
-		skipped.Add(where, "%s", textOf(told))
+		skipped.Add(where, "%s", textOf(worded))
 		return true
 	}
-	faults.Add(where, "%s", textOf(told))
+	faults.Add(where, "%s", textOf(worded))
 	return false
 }
 
@@ -213,7 +219,9 @@ func definedExchange(x *definitions.Exchange) router.Exchange {
 }
 
 func definedQueue(q *definitions.Queue) queue.Declaration {
-	return queue.Declaration{Name: router.CleanName(q.Name), Durable: q.Durable, AutoDelete: q.AutoDelete, Arguments: q.Arguments}
+	return queue.Declaration{
+		Name: router.CleanName(q.Name), Durable: q.Durable, AutoDelete: q.AutoDelete, ServerNamed: q.ServerNamed, Arguments: q.Arguments,
+	}
 }
 
 func definedBinding(d *definitions.Binding) router.Binding {
@@ -224,7 +232,7 @@ func definedBinding(d *definitions.Binding) router.Binding {
 	return b
 }
 
-// textOf is what a client would be told, without the numbers that are for clients.
+// textOf returns an error's text without its reply code.
 func textOf(err error) string {
 	var refused *refusal.Error
 	if errors.As(err, &refused) {
@@ -233,15 +241,15 @@ func textOf(err error) string {
 	return err.Error()
 }
 
-// define brings about what was rehearsed, as far as it is not there, and returns how many changes that took.
-// Policies come first: what is declared then begins with the right rules.
-func (r *Registry) define(said *hostDefinitions, unlimited bool) (int, error) {
-	h := r.host(said.name)
+// define creates the missing objects and returns the number of changes. Policies come first, so that new queues start with the
+// right settings.
+func (r *Registry) define(defs *hostDefinitions, unlimited bool) (int, error) {
+	h := r.host(defs.name)
 	if h == nil {
 		return 0, nil // only policies to drop, and they went with it
 	}
 	h.unlimited = unlimited
-	done, lsn, bound, err := h.defineAll(said)
+	done, lsn, bound, err := h.defineAll(defs)
 	if refused, ok := errors.AsType[*refusal.Error](err); ok && refused.Limit {
 		return 0, refusal.AtLimit(refused.Cause, "%s; the import is incomplete, and can be repeated", refused.Text)
 	}
@@ -256,9 +264,9 @@ func (r *Registry) define(said *hostDefinitions, unlimited bool) (int, error) {
 	return done, r.settle(true, lsn) // who waits for the definitions waits for this sync
 }
 
-// defineAll is define but for the wait. It returns how many changes it has made, the last one's record, and those that bind.
-// Others have the topology lock between two batches: each is of what is missing when its turn comes.
-func (h *Host) defineAll(said *hostDefinitions) (done int, last segment.LSN, bound []*state.Change, err error) {
+// defineAll is define without the wait for the sync. It returns the number of changes, the last record, and the new bindings.
+// It releases the topology lock between batches, so each batch checks again what is missing.
+func (h *Host) defineAll(defs *hostDefinitions) (done int, last segment.LSN, bound []*state.Change, err error) {
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
 	commit := func(changes []*state.Change) error {
@@ -269,13 +277,13 @@ func (h *Host) defineAll(said *hostDefinitions) (done int, last segment.LSN, bou
 		last, err = h.commitMany(changes)
 		return err
 	}
-	if changes := h.policyChangesLocked(said); len(changes) > 0 {
+	if changes := h.policyChangesLocked(defs); len(changes) > 0 {
 		if err := commit(changes); err != nil {
 			return 0, 0, nil, err
 		}
 		h.ApplyRules(h.of.cfg.Now(), h.pause)
 	}
-	for some := range slices.Chunk(said.exchanges, changesAtOnce) {
+	for some := range slices.Chunk(defs.exchanges, changesAtOnce) {
 		if err := commit(h.missingExchangesLocked(some)); err != nil {
 			return 0, 0, nil, err
 		}
@@ -284,13 +292,13 @@ func (h *Host) defineAll(said *hostDefinitions) (done int, last segment.LSN, bou
 	if err := commit(h.MissingHoldingLocked()); err != nil {
 		return 0, 0, nil, err
 	}
-	for some := range slices.Chunk(said.queues, changesAtOnce) {
+	for some := range slices.Chunk(defs.queues, changesAtOnce) {
 		if err := commit(h.missingQueuesLocked(some)); err != nil {
 			return 0, 0, nil, err
 		}
 		h.pause()
 	}
-	for some := range slices.Chunk(said.bindings, changesAtOnce) {
+	for some := range slices.Chunk(defs.bindings, changesAtOnce) {
 		missing := h.missingBindingsLocked(some)
 		if err := commit(missing); err != nil {
 			return 0, 0, nil, err
@@ -301,61 +309,67 @@ func (h *Host) defineAll(said *hostDefinitions) (done int, last segment.LSN, bou
 	return done, last, bound, nil
 }
 
-func (h *Host) policyChangesLocked(said *hostDefinitions) []*state.Change {
+func (h *Host) policyChangesLocked(defs *hostDefinitions) []*state.Change {
 	var changes []*state.Change
-	for i := range said.policies {
-		p := said.policies[i].Policy
+	for i := range defs.policies {
+		p := defs.policies[i].Policy
 		if present, ok := h.Topology.Policies.Policy(p.Name, p.Operator); !ok || !reflect.DeepEqual(present, p) {
 			changes = append(changes, &state.Change{Op: schema.PutPolicy, Policy: p})
+			h.of.cfg.Logger.Info("definitions: policy set", "policy", p.Name, "vhost", h.Name, "operator", p.Operator)
 		}
 	}
-	for i := range said.dropped {
-		p := &said.dropped[i]
+	for i := range defs.dropped {
+		p := &defs.dropped[i]
 		if _, ok := h.Topology.Policies.Policy(p.Name, p.Operator); ok {
 			changes = append(changes, &state.Change{Op: schema.DeletePolicy, Policy: policy.Policy{Name: p.Name, Operator: p.Operator}})
+			h.of.cfg.Logger.Info("definitions: policy deleted", "policy", p.Name, "vhost", h.Name, "operator", p.Operator)
 		}
 	}
 	return changes
 }
 
-func (h *Host) missingExchangesLocked(said []definitions.Exchange) []*state.Change {
+func (h *Host) missingExchangesLocked(defs []definitions.Exchange) []*state.Change {
 	var changes []*state.Change
-	for i := range said {
-		x := definedExchange(&said[i])
+	for i := range defs {
+		x := definedExchange(&defs[i])
 		present, exists := h.Topology.Router.Exchange(x.Name)
 		if !exists {
 			changes = append(changes, &state.Change{Op: schema.DeclareExchange, Exchange: x})
 		} else if err := router.Equivalent(present, x); err != nil {
-			h.leftAsItIs("exchange", x.Name, said[i].Where, err)
+			h.warnOfMismatch("exchange", x.Name, defs[i].Where, err)
 		}
 	}
 	return changes
 }
 
-func (h *Host) missingQueuesLocked(said []definitions.Queue) []*state.Change {
+func (h *Host) missingQueuesLocked(defs []definitions.Queue) []*state.Change {
 	var changes []*state.Change
-	for i := range said {
-		d := definedQueue(&said[i])
+	for i := range defs {
+		d := definedQueue(&defs[i])
 		if present, exists := h.Topology.Router.Queue(d.Name); exists {
 			if err := h.checkEquivalent(present, &d); err != nil {
-				h.leftAsItIs("queue", d.Name, said[i].Where, err)
+				h.warnOfMismatch("queue", d.Name, defs[i].Where, err)
 			}
 			continue
 		}
 		if err := h.checkQueue(&d, h.Wish(&d)); err != nil { // somebody has just changed the host's default type
-			h.of.cfg.Logger.Error("queue of the definitions not made",
-				"queue", d.Name, "vhost", h.Name, "where", said[i].String(), "error", textOf(err))
+			h.of.cfg.Logger.Error("definitions: queue not created",
+				"queue", d.Name, "vhost", h.Name, "where", defs[i].String(), "error", textOf(err))
 			continue
+		}
+		if defs[i].ImplicitType { // a stored queue without a type is classic
+			d.Arguments = maps.Clone(d.Arguments)
+			delete(d.Arguments, "x-queue-type")
 		}
 		changes = append(changes, &state.Change{Op: schema.DeclareQueue, Queue: d})
 	}
 	return changes
 }
 
-func (h *Host) missingBindingsLocked(said []definitions.Binding) []*state.Change {
+func (h *Host) missingBindingsLocked(defs []definitions.Binding) []*state.Change {
 	var changes []*state.Change
-	for i := range said {
-		binding := definedBinding(&said[i])
+	for i := range defs {
+		binding := definedBinding(&defs[i])
 		if exists, err := h.Topology.Router.CheckBind(binding); err == nil && !exists {
 			changes = append(changes, &state.Change{Op: schema.Bind, Binding: binding})
 		}
@@ -363,8 +377,8 @@ func (h *Host) missingBindingsLocked(said []definitions.Binding) []*state.Change
 	return changes
 }
 
-// leftAsItIs tells of something that exists and is not what the file says.
-func (h *Host) leftAsItIs(kind, name string, where definitions.Where, err error) {
-	h.of.cfg.Logger.Warn(kind+" of the definitions exists with other properties and stays as it is",
+// warnOfMismatch logs an existing queue or exchange that differs from its definition.
+func (h *Host) warnOfMismatch(kind, name string, where definitions.Where, err error) {
+	h.of.cfg.Logger.Warn("definitions: "+kind+" already exists with different properties; not changed",
 		kind, name, "vhost", h.Name, "where", where.String(), "difference", textOf(err))
 }

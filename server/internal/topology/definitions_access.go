@@ -9,11 +9,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 )
 
-// planAccess returns the changes that lead from what there is to what a file says of users, virtual hosts, permissions and
-// limits, and the state after them. What the previous reading of the file said and this one does not say is removed,
-// except for virtual hosts: their queues would go with them. What is as it should be needs no change. A broker
-// without any virtual host would be of no use: if the file has none, it gets the first one (CONN-15). Permissions of users and
-// in virtual hosts that will not exist are skipped: they permit nobody anything.
+// planAccess returns the changes to users, virtual hosts, permissions and limits that d requires, and the state after them. It removes
+// what only previous has, except virtual hosts, whose queues would be lost. A broker that would have no virtual host gets the default one
+// (CONN-15). Permissions for missing users or virtual hosts are skipped.
 func (r *Registry) planAccess(d, previous *definitions.Definitions, skipped *definitions.Faults) ([]access.Change, *access.State, error) {
 	a := &accessPlan{state: r.Access(), users: make(map[string]bool)}
 	a.hosts(d, r.cfg.FirstStart.VHost)
@@ -49,9 +47,8 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost) {
 	for i := range d.VHosts {
 		v := &d.VHosts[i]
 		present, ok := a.state.VHost(v.Name)
-		if next := v.ApplyTo(present); !ok || next.Description != present.Description || !slices.Equal(next.Tags, present.Tags) ||
-			next.DefaultQueueType != present.DefaultQueueType || next.Tracing != present.Tracing {
-			a.add(access.PutVHost{VHost: next})
+		if !ok || v.Changes(present) {
+			a.add(access.PutVHost{VHost: v.ApplyTo(present)})
 		}
 	}
 	for _, p := range d.Parameters {
@@ -71,12 +68,11 @@ func (a *accessPlan) putUsers(d *definitions.Definitions) error {
 		u := &d.Users[i]
 		a.users[u.Name] = true
 		present, ok := a.state.User(u.Name)
-		next, err := userOf(u, present)
-		if err != nil {
-			return err
-		}
-		samePassword := next.PasswordHash == present.PasswordHash && next.Hashing == present.Hashing
-		if !ok || !samePassword || !slices.Equal(next.Tags, present.Tags) {
+		if samePassword := u.SamePassword(present); !ok || !samePassword || !slices.Equal(u.Tags, present.Tags) {
+			next, err := userOf(u, present, samePassword)
+			if err != nil {
+				return err
+			}
 			a.add(access.PutUser{User: next})
 		}
 		if u.Limits != nil && !maps.Equal(u.Limits, a.state.UserLimits(u.Name)) {
@@ -86,9 +82,8 @@ func (a *accessPlan) putUsers(d *definitions.Definitions) error {
 	return nil
 }
 
-// userOf returns a user of a file as package access has him. A password in plain words is hashed, unless it is
-// the one that he has.
-func userOf(u *definitions.User, present access.User) (access.User, error) {
+// userOf converts a defined user. It hashes a plain-text password, unless the user already has that password.
+func userOf(u *definitions.User, present access.User, samePassword bool) (access.User, error) {
 	next := u.User
 	if next.Hashing == "" {
 		next.Hashing = access.SHA256
@@ -96,7 +91,7 @@ func userOf(u *definitions.User, present access.User) (access.User, error) {
 	if u.Password == "" {
 		return next, nil
 	}
-	if present.Verify(u.Password) {
+	if samePassword {
 		next.PasswordHash, next.Hashing = present.PasswordHash, present.Hashing
 		return next, nil
 	}
@@ -117,25 +112,24 @@ func (a *accessPlan) permissions(d, previous *definitions.Definitions, skipped *
 			leaves[u.Name] = !a.users[u.Name]
 		}
 	}
-	makesSense := func(where definitions.Where, user, vhost string) bool {
+	bothExist := func(where definitions.Where, user, vhost string) bool {
 		if _, ok := next.User(user); !ok || leaves[user] {
-			skipped.Add(where, "there is no user %q, here or in the broker", user)
+			skipped.Add(where, "user %q not found", user)
 			return false
 		}
 		if _, ok := next.VHost(vhost); !ok {
-			skipped.Add(where, "there is no virtual host %q, here or in the broker", vhost)
+			skipped.Add(where, "virtual host %q not found", vhost)
 			return false
 		}
 		return true
 	}
 	for _, p := range d.Permissions {
-		if present, ok := a.state.Permission(p.User, p.VHost); makesSense(p.Where, p.User, p.VHost) && (!ok || present != p.Permission) {
+		if present, ok := a.state.Permission(p.User, p.VHost); bothExist(p.Where, p.User, p.VHost) && (!ok || present != p.Permission) {
 			a.add(access.SetPermission{Permission: p.Permission})
 		}
 	}
-	topics := maps.Collect(topicPermissions(a.state))
 	for _, p := range d.TopicPermissions {
-		if makesSense(p.Where, p.User, p.VHost) && topics[topicOf(p.TopicPermission)] != p.TopicPermission {
+		if present, _ := a.state.TopicPermission(p.User, p.VHost, p.Exchange); bothExist(p.Where, p.User, p.VHost) && present != p.TopicPermission {
 			a.add(access.SetTopicPermission{Permission: p.TopicPermission})
 		}
 	}
@@ -147,17 +141,7 @@ type topic struct{ user, vhost, exchange string }
 
 func topicOf(p access.TopicPermission) topic { return topic{p.User, p.VHost, p.Exchange} }
 
-func topicPermissions(s *access.State) func(yield func(topic, access.TopicPermission) bool) {
-	return func(yield func(topic, access.TopicPermission) bool) {
-		for p := range s.TopicPermissions() {
-			if !yield(topicOf(p), p) {
-				return
-			}
-		}
-	}
-}
-
-// remove takes away what the file does not say any more. Somebody else may have done so already.
+// remove removes what the file no longer defines, if it still exists.
 func (a *accessPlan) remove(d, previous *definitions.Definitions) {
 	for _, l := range previous.VHostLimits {
 		gone := !slices.ContainsFunc(d.VHostLimits, func(now definitions.VHostLimits) bool { return now.VHost == l.VHost })
@@ -178,9 +162,8 @@ func (a *accessPlan) remove(d, previous *definitions.Definitions) {
 	for _, p := range d.TopicPermissions {
 		restricted[topicOf(p.TopicPermission)] = true
 	}
-	present := maps.Collect(topicPermissions(a.state))
 	for _, p := range previous.TopicPermissions {
-		if _, ok := present[topicOf(p.TopicPermission)]; ok && !restricted[topicOf(p.TopicPermission)] {
+		if _, ok := a.state.TopicPermission(p.User, p.VHost, p.Exchange); ok && !restricted[topicOf(p.TopicPermission)] {
 			a.add(access.ClearTopicPermission{User: p.User, VHost: p.VHost, Exchange: p.Exchange})
 		}
 	}
@@ -193,8 +176,7 @@ func (a *accessPlan) remove(d, previous *definitions.Definitions) {
 	a.removeUsers(d, previous)
 }
 
-// removeUsers comes last: a user takes his permissions along, and what was said of them before would make no
-// sense behind it.
+// removeUsers comes last, because changes to a deleted user's permissions would be invalid.
 func (a *accessPlan) removeUsers(d, previous *definitions.Definitions) {
 	limited := make(map[string]bool)
 	for _, u := range d.Users {

@@ -33,7 +33,6 @@ func (h *Host) Import(from *Host) {
 		switch present := h.Queues[q.Name]; {
 		case q.Exclusive: // DEF-03
 		case present == nil:
-			h.unspecifiedIf(q.Type == Classic && h.DefaultType != Classic, "an export does not say that a queue must be classic")
 			d := q.Declaration
 			d.Tenant = 0 // a file names no declarer
 			if declared := h.DeclareQueue(d); q.OfMQTT() {
