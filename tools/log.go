@@ -17,7 +17,7 @@ func LogCommand(offline Offline) *cobra.Command {
 			"rebuild-index and verify --repair change it, and need the broker to be stopped.",
 		GroupID: command.GroupHistory,
 	}
-	for _, looks := range []*cobra.Command{lsCommand(), statCommand(), catCommand(), tailCommand(), explainCommand(), queueCommand(), bindingsCommand()} {
+	for _, looks := range []*cobra.Command{searchCommand(), lsCommand(), statCommand(), catCommand(), tailCommand(), explainCommand(), queueCommand(), bindingsCommand()} {
 		command.OnlyLooks(looks)
 		c.AddCommand(looks)
 	}

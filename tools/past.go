@@ -72,12 +72,15 @@ func (p *past) close() {
 
 // begin goes to a record, or to one before it from which on the log tells what existed: each file begins with a catalogue
 // of that. Who asks for records from there on has to leave out those before.
-func (p *past) begin(at segment.LSN) {
+func (p *past) begin(at segment.LSN) { p.beginAt(p.base(at)) }
+
+// beginAt goes to exactly this record, and forgets the topology.
+func (p *past) beginAt(lsn segment.LSN) {
 	if p.cursor != nil {
 		p.cursor.Close()
 	}
 	p.topology, p.lost, p.silent, p.stated = history.NewTopology(), 0, 0, 0
-	p.cursor, p.last = p.reader.Cursor(p.base(at)), 0
+	p.cursor, p.last = p.reader.Cursor(lsn), 0
 }
 
 // base is the first record of the file that a record is in; of one before it, if that file does not begin with a
@@ -208,13 +211,8 @@ func (p *past) fault(err error) {
 func (p *past) show(c *cobra.Command, what string, from segment.LSN) {
 	total := int64(0)
 	for _, info := range p.reader.Files() {
-		if info.Last < from {
-			continue
-		}
-		if info.Old {
-			total += info.Bytes
-		} else {
-			total += info.End
+		if info.Last >= from {
+			total += recordBytes(info)
 		}
 	}
 	p.progress = terminal.NewProgress(c.ErrOrStderr(), what, total, terminal.Bytes)

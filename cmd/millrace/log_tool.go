@@ -23,10 +23,11 @@ func logTool(data string) func(ctx context.Context, out io.Writer, args ...strin
 		var told bytes.Buffer
 		c := exec.CommandContext(ctx, program, args...)
 		c.Stdout, c.Stderr = out, &told
+		c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a priority belongs to one thread, unless it is set for a process group
 		if err := c.Start(); err != nil {
 			return err
 		}
-		_ = syscall.Setpriority(syscall.PRIO_PROCESS, c.Process.Pid, 10) // it only takes longer without
+		_ = syscall.Setpriority(syscall.PRIO_PGRP, c.Process.Pid, 10) // it only takes longer without
 		err = c.Wait()
 		if ended := (*exec.ExitError)(nil); errors.As(err, &ended) && told.Len() > 0 {
 			lines := strings.Split(strings.TrimSpace(told.String()), "\n")

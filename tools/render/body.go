@@ -21,9 +21,9 @@ import (
 
 // body is a message's body as it is shown.
 type body struct {
-	octets []byte // borrowed from the record or the decoders, until the next one
-	json   bool   // with decoding: octets are JSON, as its content type says
-	note   string // what could not be done; empty if all is well
+	data []byte // borrowed from the record or the decoders, until the next one
+	json bool   // with decoding: data are JSON, as its content type says
+	note string // what could not be done; empty if all is well
 }
 
 // bodies decodes. Its decoders and memory are used again.
@@ -39,19 +39,19 @@ var errLimit = errors.New("longer than the limit")
 
 func (r *Renderer) body(p *segment.Publish) body {
 	if !r.cfg.Decode {
-		return body{octets: p.Body}
+		return body{data: p.Body}
 	}
 	header, err := amqp.ParseHeader(p.Header)
 	if err != nil {
-		return body{octets: p.Body, note: "not decoded: " + err.Error()}
+		return body{data: p.Body, note: "not decoded: " + err.Error()}
 	}
 	contentType, contentEncoding := string(header.Shortstr(amqp.PropertyContentType)), string(header.Shortstr(amqp.PropertyContentEncoding))
 	out := r.bodies.unpack(contentEncoding, p.Body)
-	if r.cfg.Format == Hex || r.cfg.Format == Raw && !r.cfg.Terminal { // octets were asked for
+	if r.cfg.Format == Hex || r.cfg.Format == Raw && !r.cfg.Terminal { // data were asked for
 		return out
 	}
-	text, note := inUTF8(contentType, contentEncoding, out.octets)
-	out.octets = text
+	text, note := inUTF8(contentType, contentEncoding, out.data)
+	out.data = text
 	if out.note == "" {
 		out.note = note
 	}
@@ -61,25 +61,25 @@ func (r *Renderer) body(p *segment.Publish) body {
 
 // unpack undoes the content encodings, the last one first. What cannot be decoded is left as it is, with a note; what is
 // too long is cut.
-func (b *bodies) unpack(contentEncoding string, octets []byte) body {
-	out := body{octets: octets}
+func (b *bodies) unpack(contentEncoding string, data []byte) body {
+	out := body{data: data}
 	encodings := strings.Split(contentEncoding, ",")
 	for i := len(encodings) - 1; i >= 0; i-- {
 		encoding := strings.ToLower(strings.TrimSpace(encodings[i]))
 		into := &b.decoded[i&1]
 		into.Reset()
-		switch err := b.undo(encoding, out.octets, into); {
+		switch err := b.undo(encoding, out.data, into); {
 		case errors.Is(err, errNoEncoding):
 			continue
 		case errors.Is(err, errLimit):
-			out.octets = wholeCharacters(into.Bytes()[:b.limit])
+			out.data = wholeCharacters(into.Bytes()[:b.limit])
 			out.note = fmt.Sprintf("cut: %s decodes to more than %d bytes", encoding, b.limit)
 			return out
 		case err != nil:
 			out.note = fmt.Sprintf("not decoded: %s: %s", encoding, err)
 			return out
 		}
-		out.octets = into.Bytes()
+		out.data = into.Bytes()
 	}
 	return out
 }
@@ -100,14 +100,14 @@ func wholeCharacters(text []byte) []byte {
 // errNoEncoding is for names that change nothing: many programs give that of a character set.
 var errNoEncoding = errors.New("unknown encoding")
 
-func (b *bodies) undo(encoding string, octets []byte, into *bytes.Buffer) error {
+func (b *bodies) undo(encoding string, data []byte, into *bytes.Buffer) error {
 	var from io.Reader
 	switch encoding {
 	case "gzip", "x-gzip":
 		if b.gzip == nil {
 			b.gzip = new(gzip.Reader)
 		}
-		if err := b.gzip.Reset(bytes.NewReader(octets)); err != nil {
+		if err := b.gzip.Reset(bytes.NewReader(data)); err != nil {
 			return err
 		}
 		from = b.gzip
@@ -120,16 +120,16 @@ func (b *bodies) undo(encoding string, octets []byte, into *bytes.Buffer) error 
 				return err
 			}
 		}
-		if err := b.zstd.Reset(bytes.NewReader(octets)); err != nil {
+		if err := b.zstd.Reset(bytes.NewReader(data)); err != nil {
 			return err
 		}
 		from = b.zstd
 	case "deflate":
 		// The name means zlib's format; some programs send the bare one.
-		if r, err := zlib.NewReader(bytes.NewReader(octets)); err == nil {
+		if r, err := zlib.NewReader(bytes.NewReader(data)); err == nil {
 			from = r
 		} else {
-			from = flate.NewReader(bytes.NewReader(octets))
+			from = flate.NewReader(bytes.NewReader(data))
 		}
 	default:
 		return errNoEncoding
@@ -147,4 +147,21 @@ func (b *bodies) undo(encoding string, octets []byte, into *bytes.Buffer) error 
 func isJSON(contentType string) bool {
 	kind, _, err := mime.ParseMediaType(contentType)
 	return err == nil && (kind == "application/json" || kind == "text/json" || strings.HasSuffix(kind, "+json"))
+}
+
+// BodyDecoder makes bodies searchable. The zero value is ready for use, by one goroutine.
+type BodyDecoder struct{ bodies bodies }
+
+// Decode decompresses up to 16 MiB of a body and converts UTF-16 to UTF-8. Any other body is returned as it is, without allocating. The
+// result is valid until the next call.
+func (d *BodyDecoder) Decode(header *amqp.Header, data []byte) []byte {
+	contentType, encoding := header.Shortstr(amqp.PropertyContentType), header.Shortstr(amqp.PropertyContentEncoding)
+	if len(encoding) > 0 && !bytes.EqualFold(encoding, []byte("utf-8")) {
+		d.bodies.limit = defaultMaxDecoded
+		data = d.bodies.unpack(string(encoding), data).data
+	}
+	if marker := []byte("-16"); bytes.Contains(contentType, marker) || bytes.Contains(encoding, marker) {
+		data, _ = inUTF8(string(contentType), string(encoding), data)
+	}
+	return data
 }

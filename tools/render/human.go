@@ -154,7 +154,7 @@ func (r *Renderer) humanBody(p *segment.Publish) {
 	if b.note != "" {
 		r.printf("    (%s)\n", safe(b.note))
 	}
-	octets := b.octets
+	octets := b.data
 	if b.json {
 		var pretty bytes.Buffer
 		if json.Indent(&pretty, octets, "", "  ") == nil { // it is valid
@@ -265,7 +265,7 @@ func (r *Renderer) hex(e *Entry) {
 	if p, err := e.Record.Publish(); err == nil {
 		r.route(e, &p)
 		b := r.body(&p)
-		if octets = b.octets; b.note != "" {
+		if octets = b.data; b.note != "" {
 			r.printf(" (%s)", safe(b.note))
 		}
 	}

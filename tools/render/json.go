@@ -351,14 +351,14 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 	case b.json:
 		o.key("json")
 		var line bytes.Buffer
-		if json.Compact(&line, b.octets) == nil { // it is valid
+		if json.Compact(&line, b.data) == nil { // it is valid
 			o.buffer = append(o.buffer, withoutControls(line.Bytes())...)
 		}
-	case utf8.Valid(b.octets):
-		o.text("body", string(b.octets))
+	case utf8.Valid(b.data):
+		o.text("body", string(b.data))
 	default:
 		o.key("body_base64")
-		o.buffer = appendBase64(o.buffer, b.octets)
+		o.buffer = appendBase64(o.buffer, b.data)
 	}
 	if b.note != "" {
 		o.text("body_note", b.note)

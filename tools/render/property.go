@@ -1,6 +1,9 @@
 package render
 
-import "github.com/millrace-mq/millrace/server/amqp"
+import (
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
 
 // property is one that a message has.
 type property struct {
@@ -44,4 +47,30 @@ func decodeProperties(raw []byte) ([]property, error) {
 		}
 	}
 	return found, nil
+}
+
+// PropertiesJSON returns the properties of a publish record as the JSON format shows them. With asDelivered it omits the headers that
+// consumers do not get.
+func PropertiesJSON(p *segment.Publish, flags segment.Flags, asDelivered bool) ([]byte, error) {
+	properties, err := decodeProperties(p.Header)
+	if err != nil {
+		return nil, err
+	}
+	showNative(properties, flags)
+	var o object
+	o.open()
+	for _, p := range properties {
+		if headers, ok := p.value.(amqp.Table); ok && asDelivered {
+			if flags&segment.FlagBlindCopies != 0 {
+				delete(headers, "BCC")
+			}
+			if flags&segment.FlagNative != 0 {
+				delete(headers, "x-native")
+			}
+		}
+		o.key(p.name)
+		o.buffer = appendValue(o.buffer, p.value)
+	}
+	o.close()
+	return o.buffer, nil
 }

@@ -130,12 +130,12 @@ func (r *Renderer) raw(e *Entry) {
 	}
 	b := r.body(&p)
 	if r.cfg.Terminal {
-		for line := range strings.Lines(string(b.octets)) {
+		for line := range strings.Lines(string(b.data)) {
 			text := strings.TrimSuffix(line, "\n")
 			r.print(safe(text) + line[len(text):])
 		}
 	} else {
-		r.buffer = append(r.buffer, b.octets...)
+		r.buffer = append(r.buffer, b.data...)
 	}
 	r.print(r.cfg.Separator)
 }

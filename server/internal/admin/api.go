@@ -62,6 +62,8 @@ type API struct {
 	memory   *memory
 	logins   chan struct{} // one for each that is being checked
 	logTools chan struct{} // one for each that runs
+	// restrictedSearches admits one search at a time by users who are not administrators, so that they cannot occupy all logTools.
+	restrictedSearches chan struct{}
 
 	settingGlobal sync.Mutex // makes checking the size of the global parameters and changing one a single step
 
@@ -83,6 +85,7 @@ func New(cfg Config) *API { return newAPI(cfg, cfg.Broker, cfg.Broker.Alarms().M
 func newAPI(cfg Config, u users, memoryLimit func() int64) *API {
 	a := &API{Config: cfg, users: u, routes: routes(), origins: http.NewCrossOriginProtection(), sessions: newSessions(cfg.SessionKeys)}
 	a.memory, a.logins, a.logTools = newMemory(memoryLimit), make(chan struct{}, maxLogins), make(chan struct{}, mostLogTools)
+	a.restrictedSearches = make(chan struct{}, 1)
 	a.streams, a.endStreams = context.WithCancel(context.Background())
 	return a
 }

@@ -47,6 +47,7 @@ func endpoints() []endpoint {
 		{get, "/api/overview", management, "Totals and rates of everything that the user may see", overview},
 		{get, "/api/attention", management, "What needs attention, and what to do", attention},
 		{get, "/api/live", management, "Server-sent events: the answer to each get=/api/…, sent again whenever it changes", live},
+		{get, "/api/search", management, "Find messages by id, correlation id, header value or body text, newest first, as JSON lines with progress: text; vhost, queue, since, from, to, partial, limit", searchMessages},
 		{get, "/api/log/{command}", administrator, "What 'millrace log' prints with --json: cat, tail, stat, explain, queue or ls, and its flags", readLog},
 		{get, "/api/digest", administrator, "A summary of the durable state, and the record for which it holds; 503 while the log keeps growing", digest},
 		{post, "/api/replay/{vhost}", administrator, "Publish messages of the log again: queue and at, or select; to_queue, or to_exchange and routing_key, or to_origin; missing, rate, dry_run", replayMessages},

@@ -106,12 +106,17 @@ func newLines(w http.ResponseWriter) *lines {
 // end gives what is left the time to be written.
 func (l *lines) end() { _ = l.control.SetWriteDeadline(time.Now().Add(liveWrites)) }
 
-// tell sends an object of its own.
-func (l *lines) tell(line any) {
-	if text, err := json.Marshal(line); err == nil { // it is made of numbers and texts
-		_, _ = l.Write(append(text, '\n'))
+// send writes a value as one line of JSON.
+func (l *lines) send(line any) error {
+	text, err := json.Marshal(line)
+	if err == nil {
+		_, err = l.Write(append(text, '\n'))
 	}
+	return err
 }
+
+// tell is send for callers that learn of a lost client from their context.
+func (l *lines) tell(line any) { _ = l.send(line) }
 
 func (l *lines) begin() {
 	if !l.begun {

@@ -32,6 +32,7 @@ const (
 	closeConnections // the API closes the owner's connections
 	seePolicies      // the API shows the policies of the virtual host
 	seeBodies        // may read the tenant's messages, from a queue or from the log
+	searchBodies     // the API's search finds the tenant's messages
 )
 
 const (
@@ -57,6 +58,7 @@ func (r rights) implied() rights {
 		closeConnections: r.has(manage|isOwner) || r.has(administer),
 		seePolicies:      r.has(makePolicies|enter) || r.has(administer),
 		seeBodies:        r.has(read) || r.has(administer),
+		searchBodies:     r.has(manage|enter|read) || r.has(administer),
 	} {
 		if follows {
 			r |= right

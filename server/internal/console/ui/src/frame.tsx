@@ -16,6 +16,7 @@ import { OverviewPage } from './pages/overview';
 import { Policies } from './pages/policies';
 import { QueuePage } from './pages/queue';
 import { Queues } from './pages/queues';
+import { SearchPage } from './pages/search';
 import { Users } from './pages/users';
 import { notify, stopAll } from './parts/notice';
 import { Empty } from './parts/panel';
@@ -63,6 +64,7 @@ const places: Place[] = [
     page: ([name]) => (name ? <ChannelPage name={name} /> : <Channels />),
   },
   { name: 'mqtt', title: 'MQTT', page: ([list]) => <MQTTPage list={list || 'sessions'} /> },
+  { name: 'search', title: 'Search', page: () => <SearchPage /> },
   { name: 'log', title: 'Log', may: mayReadLog, page: () => <LogPage /> },
   { name: 'users', title: 'Users', may: mayAdminister, apart: true, page: () => <Users /> },
   { name: 'policies', title: 'Policies', may: maySetPolicies, page: () => <Policies /> },

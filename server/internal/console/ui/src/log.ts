@@ -1,9 +1,9 @@
-// The log, as `millrace log` reads it.
+// Runs the `millrace log` commands through the API.
 import { useEffect, useState } from 'preact/hooks';
 import { pieces, reason, request } from './api';
 import type { Message } from './types';
 
-/** LogRecord is a line of 'millrace log tail'. Which fields there are depends on the kind. */
+/** LogRecord is a line of 'millrace log tail'. Its fields depend on the kind. */
 export interface LogRecord {
   lsn: number;
   time: string;
@@ -22,7 +22,7 @@ export interface LogRecord {
   change?: Record<string, unknown>;
 }
 
-/** linesOf yields the objects of an answer that has one a line. What goes wrong on the way is told in the last. */
+/** linesOf yields the objects of a JSON lines response. It throws if the last line reports an error. */
 export async function* linesOf<T extends object>(response: Response): AsyncGenerator<T> {
   for await (const line of pieces(response, '\n')) {
     const object = JSON.parse(line) as T | { kind: 'error'; reason: string };
@@ -45,11 +45,11 @@ export async function readLog<T extends object>(
 }
 
 interface Answer<T> {
-  body: T | undefined; // undefined while it is on its way
+  body: T | undefined; // undefined while loading
   fault: string;
 }
 
-/** useAnswer asks once for each question; an empty one is none. The answer to an earlier question is forgotten. */
+/** useAnswer calls ask whenever the question changes, unless it is empty, and drops the previous answer. */
 export function useAnswer<T>(question: string, ask: (signal: AbortSignal) => Promise<T>): Answer<T> {
   const [answer, setAnswer] = useState<Answer<T> & { to: string }>();
   useEffect(() => {
@@ -64,12 +64,12 @@ export function useAnswer<T>(question: string, ask: (signal: AbortSignal) => Pro
   return question && answer?.to === question ? answer : { body: undefined, fault: '' };
 }
 
-/** useLog runs a command whenever its flags change, and not without any. */
+/** useLog runs a command whenever its flags change, unless they are undefined. */
 export function useLog<T extends object>(command: string, flags: Record<string, string> | undefined): Answer<T[]> {
   return useAnswer(flags ? `${command} ${JSON.stringify(flags)}` : '', (signal) => readLog<T>(command, flags ?? {}, signal));
 }
 
-/** messageOf is a message that the log tells of, as the API gives those of queues. */
+/** messageOf converts a publish record to the form in which the API returns a queue's messages. */
 export function messageOf(record: LogRecord): Message {
   return {
     payload: record.body ?? record.body_base64 ?? '',

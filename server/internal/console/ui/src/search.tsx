@@ -1,39 +1,54 @@
 import { useEffect, useId, useRef, useState } from 'preact/hooks';
 import { send } from './api';
+import { searchFor } from './pages/search';
 import { Name } from './parts/text';
 import { go, href } from './route';
-import { listOf, mayReadLog, useScope } from './scope';
+import { listOf, type Scope, useScope } from './scope';
 import type { Page } from './types';
 
-interface Hit {
+interface Suggestion {
   kind: string;
   name: string;
-  vhost: string;
   to: string;
 }
 
-const kinds: [list: string, kind: string][] = [
-  ['queues', 'queue'],
-  ['exchanges', 'exchange'],
-  ['connections', 'connection'],
-];
+/** longestName is the length limit of queue and exchange names. */
+const longestName = 255;
 
-/** inLog finds messages by the id that their publisher has given them. */
-const inLog = (id: string): Hit => ({
-  kind: 'message id, in the log',
-  name: id,
-  vhost: '',
-  to: `${href('log')}?${new URLSearchParams({ since: 'all', where: `message_id == ${JSON.stringify(id)}` })}`,
-});
+const inMessages = (text: string): Suggestion => ({ kind: 'search messages', name: text, to: searchFor({ text: text.trim() }) });
 
-/** Search finds things by a part of their name. The key / goes there, arrows choose, Enter opens. */
+/** named returns the first objects of a kind whose name contains the text. */
+async function named(kind: string, text: string, scope: Scope): Promise<Suggestion[]> {
+  const list = `${kind}s`;
+  const query = new URLSearchParams({ name: text, page: '1', page_size: '6', columns: 'name,vhost' });
+  const from = kind === 'connection' ? '/api/connections' : listOf(list, scope);
+  const page = await send<Page<{ name: string; vhost: string }>>('GET', `${from}?${query}`).catch(() => undefined);
+  return (page?.items ?? []).map(({ name, vhost }) => ({
+    kind,
+    name,
+    to: kind === 'connection' ? href(list, name) : href(list, vhost, name || 'amq.default'),
+  }));
+}
+
+/** suggest lists what the text may mean, the most likely first. */
+async function suggest(text: string, scope: Scope): Promise<Suggestion[]> {
+  if (!text.trim()) return [];
+  if (text.length > longestName) return [inMessages(text)];
+  const objects = (await Promise.all(['queue', 'exchange', 'connection'].map((kind) => named(kind, text, scope)))).flat();
+  // A number is more likely an order than part of a port or of a generated name.
+  const isNumber = /^\s*\d+\s*$/.test(text) && !objects.some(({ name }) => name === text);
+  return isNumber ? [inMessages(text), ...objects] : [...objects, inMessages(text)];
+}
+
+/** Search finds objects by name and messages by content. The / key focuses it, arrows select, and Enter opens. */
 export function Search() {
   const scope = useScope();
   const input = useRef<HTMLInputElement>(null);
   const [text, setText] = useState('');
-  const [hits, setHits] = useState<Hit[]>([]);
+  const [shown, setShown] = useState<{ text: string; items: Suggestion[] }>();
   const [at, setAt] = useState(0);
   const list = useId();
+  const items = shown?.items ?? [];
   useEffect(() => {
     const focus = (event: KeyboardEvent) => {
       const within = event.target as HTMLElement;
@@ -44,53 +59,42 @@ export function Search() {
     addEventListener('keydown', focus);
     return () => removeEventListener('keydown', focus);
   }, []);
-  // who types asks, not who changes the virtual host
+  // Typing updates the suggestions; a change of virtual host does not.
   useEffect(() => {
-    let late = false;
+    let outdated = false;
     const timer = setTimeout(async () => {
-      const query = new URLSearchParams({ name: text, page: '1', page_size: '6', columns: 'name,vhost' });
-      const found = text
-        ? await Promise.all(
-            kinds.map(async ([what, kind]) => {
-              const from = what === 'connections' ? '/api/connections' : listOf(what, scope);
-              const page = await send<Page<{ name: string; vhost: string }>>('GET', `${from}?${query}`).catch(() => undefined);
-              return (page?.items ?? []).map(({ name, vhost }) => ({
-                kind,
-                name,
-                vhost,
-                to: kind === 'connection' ? href(what, name) : href(what, vhost, name || 'amq.default'),
-              }));
-            }),
-          )
-        : [];
-      if (late) return;
-      setHits([...found.flat(), ...(text && mayReadLog(scope) ? [inLog(text)] : [])]);
+      const found = await suggest(text, scope);
+      if (outdated) return;
+      setShown({ text, items: found });
       setAt(0);
     }, 120);
     return () => {
-      late = true;
+      outdated = true;
       clearTimeout(timer);
     };
   }, [text]);
   const close = () => {
     setText('');
-    setHits([]);
+    setShown(undefined);
     if (input.current) input.current.value = '';
   };
-  const open = (hit: Hit | undefined) => {
-    if (!hit) return;
-    go(hit.to);
+  const open = (item: Suggestion | undefined) => {
+    if (!item) return;
+    go(item.to);
     close();
     input.current?.blur();
   };
-  const keys = (event: KeyboardEvent) => {
+  const keys = async (event: KeyboardEvent) => {
     const steps: Record<string, number> = { ArrowDown: 1, ArrowUp: -1 };
     const step = steps[event.key];
-    if (step && hits.length) {
+    const typed = input.current?.value ?? '';
+    if (step && items.length) {
       event.preventDefault();
-      setAt((at + step + hits.length) % hits.length);
-    } else if (event.key === 'Enter') open(hits[at]);
-    else if (event.key === 'Escape') close();
+      setAt((at + step + items.length) % items.length);
+    } else if (event.key === 'Enter' && !event.isComposing) {
+      // After a paste, Enter comes before the suggestions.
+      open(shown?.text === typed ? items[at] : (await suggest(typed, scope))[0]);
+    } else if (event.key === 'Escape') close();
   };
   return (
     <search class="search">
@@ -98,25 +102,25 @@ export function Search() {
         ref={input}
         type="text"
         role="combobox"
-        placeholder="Find a queue, exchange, connection or message id"
-        aria-label="Find a queue, exchange, connection or message id"
-        aria-expanded={hits.length > 0}
+        placeholder="Find a message, queue, exchange or connection"
+        aria-label="Find a message, queue, exchange or connection"
+        aria-expanded={items.length > 0}
         aria-controls={list}
         aria-autocomplete="list"
-        aria-activedescendant={hits.length ? `${list}-${at}` : undefined}
+        aria-activedescendant={items.length ? `${list}-${at}` : undefined}
         autocomplete="off"
         spellcheck={false}
         onInput={(event) => setText(event.currentTarget.value)}
         onKeyDown={keys}
-        onBlur={() => setTimeout(() => setHits([]), 150)}
+        onBlur={() => setTimeout(() => setShown(undefined), 150)}
       />
       <kbd aria-hidden="true">/</kbd>
-      <div class="hits" id={list} role="listbox" aria-label="Found" hidden={hits.length === 0}>
-        {hits.map((hit, i) => (
-          // biome-ignore lint/a11y/useKeyWithClickEvents: the keys are those of the field, which keeps the focus
+      <div class="hits" id={list} role="listbox" aria-label="Found" hidden={items.length === 0}>
+        {items.map((item, i) => (
+          // biome-ignore lint/a11y/useKeyWithClickEvents: the input keeps the focus and handles the keys
           // biome-ignore lint/a11y/useFocusableInteractive: the same
-          <div key={hit.to} id={`${list}-${i}`} role="option" aria-selected={i === at} onClick={() => open(hit)}>
-            <Name of={hit.name} empty="(default)" /> <span class="dim">{hit.kind}</span>
+          <div key={item.to} id={`${list}-${i}`} role="option" aria-selected={i === at} onClick={() => open(item)}>
+            <Name of={item.name} empty="(default)" /> <span class="dim">{item.kind}</span>
           </div>
         ))}
       </div>

@@ -12,6 +12,7 @@ import outages from './steps/outages.mjs';
 import queues from './steps/queues.mjs';
 import routing from './steps/routing.mjs';
 import scale from './steps/scale.mjs';
+import search from './steps/search.mjs';
 import traffic from './steps/traffic.mjs';
 
 const [program] = process.argv.slice(2);
@@ -30,6 +31,7 @@ try {
   await outages(test);
   await scale(test);
   await logout(test);
+  await search(test, program);
 } finally {
   await test.close();
 }

@@ -98,6 +98,10 @@ async function takeScreenshots() {
   await open('log?exchange=orders&key=order.paid.eu');
   await page.getByRole('table', { name: 'Records' }).getByRole('button').nth(1).click();
   await shoot('console-log', 1000);
+
+  await open('search?text=4711');
+  await page.getByRole('table', { name: 'Results' }).getByRole('button').first().click();
+  await shoot('console-search', 900);
 }
 
 let publishing;

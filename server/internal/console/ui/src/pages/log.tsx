@@ -11,29 +11,30 @@ import { ReplayDialog } from '../parts/replay';
 import { RescueDialog } from '../parts/restore';
 import { Rows } from '../parts/rows';
 import { Name, visible } from '../parts/text';
-import { setQuery, useRoute } from '../route';
+import { go, setQuery, useRoute } from '../route';
 import { useScope } from '../scope';
+import { searchFor } from './search';
 
 const mostFound = 200;
-const all = 'all'; // no limit, in the address
+const all = 'all'; // stands for "no filter" in the address
 
 const spans: [since: string, text: string][] = [
-  ['10m', 'last 10 min'],
-  ['1h', 'last hour'],
-  ['1d', 'last day'],
-  [all, 'all that there is'],
+  ['10m', 'Last 10 minutes'],
+  ['1h', 'Last hour'],
+  ['1d', 'Last day'],
+  [all, 'All history'],
 ];
 
 const kinds: [kind: string, text: string][] = [
-  ['publish', 'messages'],
-  ['unroutable', 'messages that reached no queue'],
-  ['ack,requeue,reject,expire,drop,dead-letter', 'what became of them'],
-  ['purge', 'purges'],
-  ['topology', 'changes of queues, users …'],
-  [all, 'all records'],
+  ['publish', 'Messages'],
+  ['unroutable', 'Unroutable messages'],
+  ['ack,requeue,reject,expire,drop,dead-letter', 'Acks, rejects and drops'],
+  ['purge', 'Purges'],
+  ['topology', 'Definition changes'],
+  [all, 'All records'],
 ];
 
-/** filters are the fields of the search, by the flags of 'millrace log'. */
+/** filters are the form's fields, named after the flags of 'millrace log'. */
 const filters = ['where', 'queue', 'exchange', 'key', 'body'] as const;
 
 /** Bar is a line of 'millrace log stat --by time'. */
@@ -57,17 +58,21 @@ export function LogPage() {
   const [doing, open] = useState<'publish' | 'replay' | 'rescue'>();
   const chosen = Number(query.get('record') ?? 0);
   const choose = (record: number) => setQuery({ record: `${record}` });
-  const shown = records?.find(({ lsn }) => lsn === chosen);
+  const listed = records?.find(({ lsn }) => lsn === chosen);
+  // A link may name a record that is not in the list.
+  const linked = useLog<LogRecord>('cat', chosen > 0 && !listed ? { from: `${chosen}`, to: `${chosen}` } : undefined).body;
+  const shown = listed ?? linked?.[0];
+  const text = asked.where || asked.body;
   return (
     <>
       <Head title="Log" />
-      <Search asked={asked} />
+      <Filters asked={asked} />
       <div class="grid two">
         <Panel
           title={records ? counted(total, 'record') : 'Records'}
           note={
             <span class="chips">
-              {total > mostFound && `the last ${mostFound}`}
+              {total > mostFound && `showing the newest ${mostFound}`}
               {asked.kind === 'unroutable' && total > 0 && (
                 <button type="button" class="btn small" onClick={() => open('rescue')}>
                   Rescue…
@@ -82,9 +87,23 @@ export function LogPage() {
           }
         >
           {fault && <p class="fault">{fault}</p>}
-          {!records && !fault && <Empty>Reading the log …</Empty>}
+          {fault && text && (
+            <Empty>
+              <a href={searchFor({ text })}>Search all messages for this text instead</a>
+            </Empty>
+          )}
+          {!records && !fault && <Empty>Reading the log…</Empty>}
           <Bars of={(stat ?? []).filter(({ kind }) => kind === 'time').map(barOf)} />
-          {records?.length === 0 && <Empty>The log has none that match.</Empty>}
+          {records?.length === 0 && (
+            <Empty>
+              No records match{asked.since === all ? '.' : ' in this period. '}
+              {asked.since !== all && (
+                <button type="button" class="link" onClick={() => setQuery({ since: all })}>
+                  Look in all history
+                </button>
+              )}
+            </Empty>
+          )}
           {records && records.length > 0 && <Records of={records} chosen={chosen} onChoose={choose} />}
         </Panel>
         {chosen > 0 && (
@@ -130,15 +149,17 @@ const barOf = ({ from, messages }: Bar) => ({
   title: `${timeOf(from)}: ${counted(messages, 'message')}`,
 });
 
-/** replayed is the same search for messages only, in the virtual host that the dialog asks for. */
+/** replayed returns the filters for a replay, which takes only messages and asks for the virtual host itself. */
 const replayed = ({ kind, vhost, ...flags }: Record<string, string>) => flags;
 
-function Search({ asked }: { asked: Record<string, string> }) {
+function Filters({ asked }: { asked: Record<string, string> }) {
   const search = (event: SubmitEvent) => {
     event.preventDefault();
     const fields: Record<string, string> = { record: '' };
     for (const [name, value] of new FormData(event.target as HTMLFormElement)) fields[name] = `${value}`.trim();
-    setQuery(fields);
+    const { text = '', ...others } = fields;
+    if (text) go(searchFor({ text, queue: others.queue ?? '' }));
+    else setQuery(others);
   };
   const choice = (name: string, label: string, options: [string, string][]) => (
     <select class="pick" name={name} aria-label={label}>
@@ -155,18 +176,19 @@ function Search({ asked }: { asked: Record<string, string> }) {
   return (
     <form class="panel search-log" onSubmit={search}>
       <div class="query">
-        {input('where', 'Expression', 'size > 1000 && headers["tenant"] == "north"')}
+        {input('text', 'Search text', 'Find a message by id, correlation id, header value or body text')}
         {choice('kind', 'Kind', kinds)}
-        {choice('since', 'Since', spans)}
+        {choice('since', 'Period', spans)}
         <button type="submit" class="btn primary">
           Search
         </button>
       </div>
       <div class="query">
+        {input('where', 'Expression', 'Expression: size > 1000')}
         {input('queue', 'Queue')}
         {input('exchange', 'Exchange')}
-        {input('key', 'Routing key', 'Key, such as order.*.eu')}
-        {input('body', 'Text in the body')}
+        {input('key', 'Routing key', 'Routing key: order.*.eu')}
+        {input('body', 'Body contains')}
       </div>
     </form>
   );
@@ -190,10 +212,12 @@ function Records({ of, chosen, onChoose }: { of: LogRecord[]; chosen: number; on
         },
         { title: 'Time', class: 'dim', cell: ({ time }) => timeOf(time) },
         {
-          title: 'What',
-          class: 'clip',
-          cell: ({ kind, exchange, routing_key: key = '', change, reason }) =>
-            kind === 'publish' ? (
+          title: 'Details',
+          clip: true,
+          cell: ({ kind, exchange, routing_key: key = '', queues, change, reason }) =>
+            queues?.[0] === 'client state' && key.startsWith('\0') ? (
+              <span class="dim">MQTT session state</span>
+            ) : kind === 'publish' ? (
               <>
                 <span class="dim">{visible(exchange || '(default)')}</span> <Name of={key} empty="" mono />
               </>
@@ -202,14 +226,14 @@ function Records({ of, chosen, onChoose }: { of: LogRecord[]; chosen: number; on
             ),
         },
         {
-          title: 'To',
-          class: 'clip',
+          title: 'Queues',
+          clip: true,
           cell: ({ kind, queues, queue, change }) => {
             if (kind !== 'publish') return visible(`${queue ?? change?.name ?? ''}`);
-            return queues?.length ? visible(queues.join(', ')) : <Chip kind="warn">nowhere</Chip>;
+            return queues?.length ? visible(queues.join(', ')) : <Chip kind="warn">unroutable</Chip>;
           },
         },
-        { title: 'Size', num: true, cell: ({ size, span }) => (size ?? span) !== undefined && count(size ?? span) },
+        { title: 'Size', num: true, wide: true, cell: ({ size, span }) => (size ?? span) !== undefined && count(size ?? span) },
       ]}
     />
   );

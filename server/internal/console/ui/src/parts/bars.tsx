@@ -6,7 +6,7 @@ interface Bar {
 
 const width = 860;
 
-/** Bars show numbers over time. What they say stands elsewhere on the page, or can be asked for with a field. */
+/** Bars show numbers over time. Screen readers skip them, because the page has the same facts as text. */
 export function Bars({ of, onPick }: { of: Bar[]; onPick?: (from: string) => void }) {
   if (of.length < 2) return null;
   const most = Math.max(...of.map(({ value }) => value), 1);

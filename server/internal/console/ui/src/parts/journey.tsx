@@ -17,7 +17,7 @@ interface Consumer {
   peer?: string;
 }
 
-/** Line is one of 'millrace log explain'. */
+/** Line is a line of 'millrace log explain'. */
 type Line =
   | { kind: 'message'; lsn: number; time: string; exchange: string; routing_key: string; queues: string[]; from_queue?: string }
   | { kind: 'step'; lsn: number; exchange: string; matched?: Matched[] }
@@ -34,27 +34,27 @@ type Line =
   | { kind: 'state'; lsn: number; queue: string; holds: boolean }
   | { kind: 'note'; lsn: number; note: string };
 
-/** happenings are what a queue's record says, in words, and whether it ended well. */
+/** happenings are the texts of a queue's events, and their styles. */
 const happenings: Record<string, [text: string, mood: string]> = {
   'handed-out': ['may have been delivered', ''],
   return: ['requeued', 'bad'],
   ack: ['acked', 'done'],
-  'no-ack': ['delivered, with automatic ack', 'done'],
+  'no-ack': ['delivered with auto-ack', 'done'],
   reject: ['rejected', 'bad'],
   expire: ['expired', 'bad'],
   purge: ['purged', 'bad'],
   restored: ['restored to the queue', ''],
-  drop: ['dropped: the queue was full, or no queue took the dead letter', 'bad'],
+  drop: ['dropped (queue full, or dead letter unroutable)', 'bad'],
   transfer: ['dead-lettered', 'bad'],
   'queue-deleted': ['deleted with the queue', 'bad'],
-  restart: ['lost at a restart, because it was transient', 'bad'],
+  restart: ['lost in a restart (transient message)', 'bad'],
 };
 
-/** Journey tells what became of a message, its dead letters included. */
+/** Journey shows what happened to a message, including its dead letters. */
 export function Journey({ of, onRecord }: { of: number; onRecord: (record: number) => void }) {
   const { body: lines, fault } = useLog<Line>('explain', { record: `${of}`, follow: 'true' });
   if (fault) return <p class="fault">{fault}</p>;
-  if (!lines) return <Empty>Reading the log …</Empty>;
+  if (!lines) return <Empty>Reading the log…</Empty>;
   return <ol class="journey">{lines.map((line, i) => stopOf(line, i, onRecord))}</ol>;
 }
 
@@ -73,7 +73,7 @@ function stopOf(line: Line, i: number, onRecord: (record: number) => void): Comp
     case 'step':
       return (
         <Stop key={i}>
-          <b>{line.matched?.length ? 'Routed' : 'No binding matched'}</b> {line.exchange ? 'in ' : 'by its key'}
+          <b>{line.matched?.length ? 'Routed' : 'No binding matched'}</b> {line.exchange ? 'by exchange ' : 'by queue name'}
           {line.exchange && <Name of={line.exchange} />}
           {line.matched?.slice(0, 10).map((binding) => (
             <p key={`${binding.key} ${binding.destination}`}>
@@ -84,7 +84,7 @@ function stopOf(line: Line, i: number, onRecord: (record: number) => void): Comp
         </Stop>
       );
     case 'event': {
-      if (line.event === 'published') return null; // it was routed there
+      if (line.event === 'published') return null; // the routing step shows that
       const [text, mood] = happenings[line.event] ?? [line.event, ''];
       const next = line.successor;
       return (

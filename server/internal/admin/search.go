@@ -1,0 +1,196 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+const (
+	defaultSearchLimit = 50
+	maxSearchLimit     = 1000
+	// idsPerFlag keeps a --queue-ids flag well below the kernel's limit for one argument.
+	idsPerFlag = 4096
+)
+
+// searchFlags are the query parameters that any user may pass on to 'millrace log search'. The other filters are for administrators:
+// they see BCC headers, their errors name the objects of all virtual hosts, and an expression can use any amount of CPU.
+var searchFlags = []string{"since", "from", "to", "partial"}
+
+// searchMessages answers with the lines of 'millrace log search'. An administrator searches the whole log.
+func searchMessages(r *request) (any, error) {
+	if r.api.LogTool == nil {
+		return nil, notFound
+	}
+	query, admin := r.URL.Query(), r.user.Has(access.TagAdministrator)
+	text := query.Get("text")
+	if strings.TrimSpace(text) == "" {
+		return nil, badRequest("text is required")
+	}
+	limit, err := strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultSearchLimit)))
+	if err != nil || limit < 1 || limit > maxSearchLimit {
+		return nil, badRequest(fmt.Sprintf("limit must be a number from 1 to %d", maxSearchLimit))
+	}
+	args := []string{"search", "--progress", "--limit=" + strconv.Itoa(limit)}
+	for name, values := range query {
+		switch {
+		case slices.ContainsFunc(values, func(v string) bool { return strings.ContainsRune(v, 0) }):
+			return nil, badRequest(fmt.Sprintf("%.100q must not contain a NUL character", name))
+		case name == "text", name == "limit", !admin && (name == "vhost" || name == "queue"):
+		case slices.Contains(searchFlags, name), admin && slices.Contains(selecting, name):
+			for _, value := range values {
+				args = append(args, "--"+name+"="+value)
+			}
+		case slices.Contains(selecting, name):
+			return nil, badRequest(fmt.Sprintf("the parameter %q needs the administrator tag", name))
+		default:
+			return nil, badRequest(fmt.Sprintf("unknown parameter %.100q", name))
+		}
+	}
+	if admin {
+		return toolOutput{append(args, "--", text)}, nil
+	}
+	return &restrictedSearch{args: args, text: text, vhosts: query["vhost"], names: query["queue"], r: r}, nil
+}
+
+// restrictedSearch is the search of a user who is not an administrator. It covers the messages that the user could get with
+// x-replay-from: those that were routed to an existing queue that the user may read. Its answer has no other queue's name, and no
+// count or time that comes from other messages.
+type restrictedSearch struct {
+	args          []string
+	text          string
+	vhosts, names []string // the filters; empty is all
+
+	r      *request
+	queues map[segment.QueueID]searchedQueue
+	out    *lines
+	found  int
+}
+
+type searchedQueue struct {
+	vhost, name string
+	permits     *access.Cache
+}
+
+// write implements list.
+func (s *restrictedSearch) write(w http.ResponseWriter, r *request) error {
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer context.AfterFunc(r.api.streams, cancel)()
+	s.out = newLines(w)
+	defer s.out.end()
+	select {
+	case r.api.restrictedSearches <- struct{}{}:
+		defer func() { <-r.api.restrictedSearches }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if err := s.findQueues(ctx); err != nil {
+		return err
+	}
+	err := r.api.runLogTool(ctx, &lineReader{each: s.forward}, slices.Concat(s.args, s.queueFlags(), []string{"--", s.text})...)
+	switch {
+	case err == nil || ctx.Err() != nil:
+		s.out.begin()
+	case !s.out.begun: // the command prints its first progress line as soon as it has accepted its flags
+		return badRequest(err.Error())
+	default:
+		r.api.Logger.Warn("message search incomplete", "user", r.user.Name, "error", err)
+		s.out.tell(object{"kind": "error", "reason": "part of the history could not be read; the broker's log has the details"})
+	}
+	return nil
+}
+
+// findQueues lists the queues that the user may read, including the deleted queues that an undo has joined to them.
+func (s *restrictedSearch) findQueues(ctx context.Context) error {
+	s.queues = make(map[segment.QueueID]searchedQueue)
+	for _, h := range s.r.api.Broker.Hosts() {
+		if len(s.vhosts) > 0 && !slices.Contains(s.vhosts, h.Name) || !s.r.mayEnter(h.Name) {
+			continue
+		}
+		var candidates []*queue.Queue // a permission check may wait for a login service, so it comes after the lock
+		for q := range h.QueuesInTurn {
+			if q.Rules().Holds == queue.ForConsumers && !q.Exclusive && (len(s.names) == 0 || slices.Contains(s.names, q.Name)) {
+				candidates = append(candidates, q)
+			}
+		}
+		permits := s.r.permits(h.Name)
+		for _, q := range candidates {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			if permits.Check(access.Read, access.Queue(q.Name)) != nil {
+				continue
+			}
+			s.queues[q.ID] = searchedQueue{h.Name, q.Name, permits}
+			for _, id := range q.Predecessors() {
+				s.queues[id] = s.queues[q.ID]
+			}
+		}
+	}
+	return nil
+}
+
+// queueFlags encodes the queues for --queue-ids, each as the difference to the previous id.
+func (s *restrictedSearch) queueFlags() []string {
+	flags := []string{"--queue-ids=0"} // no queue has this id; without the flag, the command would search everything
+	for ids := range slices.Chunk(slices.Sorted(maps.Keys(s.queues)), idsPerFlag) {
+		steps, previous := make([]string, len(ids)), segment.QueueID(0)
+		for i, id := range ids {
+			steps[i], previous = strconv.FormatUint(uint64(id-previous), 10), id
+		}
+		flags = append(flags, "--queue-ids="+strings.Join(steps, ","))
+	}
+	return flags
+}
+
+// forward sends the part of a line of the command that the user may see.
+func (s *restrictedSearch) forward(text []byte) error {
+	var line struct {
+		Kind          string
+		Percent, Next int64
+		QueueIDs      []segment.QueueID `json:"queue_ids"`
+	}
+	if err := json.Unmarshal(text, &line); err != nil {
+		return err
+	}
+	switch line.Kind {
+	case "progress":
+		return s.out.send(object{"kind": line.Kind, "percent": line.Percent})
+	case "end":
+		end := object{"kind": line.Kind, "found": s.found}
+		if line.Next != 0 { // the record before the last result
+			end["next"] = line.Next
+		}
+		return s.out.send(end)
+	}
+	var vhost string
+	var names []string
+	for _, id := range line.QueueIDs { // a permission may have been withdrawn since the search began
+		if q, ok := s.queues[id]; ok && q.permits.Check(access.Read, access.Queue(q.name)) == nil {
+			vhost, names = q.vhost, append(names, q.name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(text, &fields); err != nil {
+		return err
+	}
+	delete(fields, "queue_ids")
+	fields["vhost"], _ = json.Marshal(vhost) // strings always encode
+	fields["queues"], _ = json.Marshal(names)
+	s.found++
+	return s.out.send(fields)
+}

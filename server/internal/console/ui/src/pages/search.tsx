@@ -1,0 +1,257 @@
+import { useEffect, useRef, useState } from 'preact/hooks';
+import { reason, request } from '../api';
+import { count, counted } from '../format';
+import { type LogRecord, linesOf, messageOf, timeOf } from '../log';
+import { Input } from '../parts/input';
+import { Journey } from '../parts/journey';
+import { Content } from '../parts/messages';
+import { Chip, Empty, Head, Panel } from '../parts/panel';
+import { Rows } from '../parts/rows';
+import { Name, visible } from '../parts/text';
+import { go, href, setQuery, useRoute } from '../route';
+import { mayReadLog, useScope } from '../scope';
+import '../search.css';
+
+interface Match {
+  field: string;
+  name?: string;
+  before: string;
+  text: string;
+  after: string;
+}
+
+interface Result extends LogRecord {
+  kind: 'publish';
+  matches: Match[];
+  dead_lettered?: boolean;
+  retained?: boolean;
+  body_truncated?: boolean;
+}
+
+/** Line is a line of /api/search. Only administrators get `searched`, and `next` before the end. */
+type Line =
+  | Result
+  | { kind: 'progress'; percent: number; searched?: number; next?: number }
+  | { kind: 'end'; searched?: number; next?: number };
+
+interface State {
+  status: 'running' | 'stopped' | 'limited' | 'complete' | 'failed';
+  results: Result[];
+  percent?: number | undefined; // undefined until the broker has started the search
+  searched?: number | undefined;
+  next?: number | undefined; // the record to resume from
+  resumed?: boolean;
+  fault?: string;
+}
+
+const fieldNames: Record<string, string> = {
+  message_id: 'Message id',
+  correlation_id: 'Correlation id',
+  reply_to: 'Reply to',
+  type: 'Type',
+  user_id: 'User id',
+  app_id: 'App id',
+  header: 'Header',
+  routing_key: 'Routing key',
+  body: 'Body',
+};
+
+/** searchFor is the address of the page that searches messages. Empty values are left out. */
+export const searchFor = (query: Record<string, string>): string =>
+  `${href('search')}?${new URLSearchParams(Object.entries(query).filter(([, value]) => value))}`;
+
+function advance(state: State, line: Line): State {
+  const before = (record: number | undefined) => (record && state.next ? Math.min(record, state.next) : (record ?? state.next));
+  switch (line.kind) {
+    case 'publish':
+      return { ...state, results: [...state.results, line], next: before(line.lsn - 1) };
+    case 'progress':
+      return { ...state, percent: line.percent, searched: line.searched, next: before(line.next) };
+    case 'end':
+      return { ...state, status: line.next ? 'limited' : 'complete', searched: line.searched, next: line.next };
+  }
+}
+
+/** useSearch runs a search until it ends, is stopped, or the component unmounts. `resume` continues with older messages. */
+function useSearch(query: string) {
+  const [state, setState] = useState<State>({ status: 'running', results: [] });
+  const running = useRef<AbortController>(null);
+  const run = async (from: State) => {
+    const mine = new AbortController();
+    running.current = mine;
+    let now: State = { status: 'running', results: from.results, next: from.next, resumed: from.next !== undefined };
+    setState(now);
+    try {
+      const response = await request('GET', `/api/search?${query}${now.next ? `&to=${now.next}` : ''}`, { signal: mine.signal });
+      for await (const line of linesOf<Line>(response)) {
+        now = advance(now, line);
+        setState(now);
+      }
+      if (now.status === 'running') setState({ ...now, status: 'failed', fault: 'The search was interrupted.' });
+    } catch (failed) {
+      if (mine.signal.aborted) setState({ ...now, status: now.status === 'running' ? 'stopped' : now.status });
+      else setState({ ...now, status: now.status === 'running' ? 'failed' : now.status, fault: reason(failed) });
+    }
+  };
+  const stop = () => running.current?.abort();
+  useEffect(() => {
+    run(state);
+    return stop;
+  }, []);
+  return { ...state, stop, resume: () => run(state) };
+}
+
+/** SearchPage finds messages in all history by one search text. */
+export function SearchPage() {
+  const { query } = useRoute();
+  const scope = useScope();
+  const [round, setRound] = useState(0); // the same search again finds newer messages
+  const value = (name: string) => query.get(name) ?? '';
+  const filters = { text: value('text'), queue: value('queue'), partial: value('partial'), vhost: scope.vhost };
+  const asked = new URLSearchParams(Object.entries(filters).filter(([, text]) => text)).toString();
+  const submit = (event: SubmitEvent) => {
+    event.preventDefault();
+    const fields = Object.fromEntries([...new FormData(event.target as HTMLFormElement)].map(([k, v]) => [k, `${v}`.trim()]));
+    setQuery({ record: '', partial: '', ...fields });
+    setRound(round + 1);
+  };
+  return (
+    <>
+      <Head title="Search" />
+      <form class="panel search-log" onSubmit={submit}>
+        <div class="query">
+          <Input
+            class="term"
+            name="text"
+            label="Search text"
+            placeholder="Message id, correlation id, header value or body text"
+            value={filters.text}
+          />
+          <Input name="queue" label="Queue" placeholder="Any queue" value={filters.queue} />
+          <label class="option">
+            <input
+              key={filters.partial}
+              type="checkbox"
+              name="partial"
+              value="true"
+              defaultChecked={filters.partial === 'true'}
+            />
+            Match inside longer numbers
+          </label>
+          <button type="submit" class="btn primary">
+            Search
+          </button>
+        </div>
+        <p class="hint">
+          Searches all history{scope.vhost && ` of virtual host ${visible(scope.vhost)}`}
+          {!mayReadLog(scope) && ', in the queues that you may read'}, including consumed messages. A message must contain every
+          word; use "double quotes" for a phrase.
+        </p>
+      </form>
+      {filters.text && <Results key={`${round} ${asked}`} query={asked} chosen={Number(value('record'))} />}
+    </>
+  );
+}
+
+function summary({ status, results, percent, searched, resumed }: State): string {
+  const found = `${counted(results.length, 'message')} found`;
+  if (status === 'running') return percent === undefined ? 'Starting the search…' : `Searching… ${percent}%, ${found}`;
+  if (status === 'stopped') return `Stopped at ${percent ?? 0}%, ${found}`;
+  if (status === 'limited') return `Showing the newest ${count(results.length)}`;
+  return status === 'complete' && searched !== undefined && !resumed ? `${found}, ${count(searched)} searched` : found;
+}
+
+function Results({ query, chosen }: { query: string; chosen: number }) {
+  const search = useSearch(query);
+  const { status, results } = search;
+  const shown =
+    results.find(({ lsn }) => lsn === chosen) ?? (status === 'complete' && results.length === 1 ? results[0] : undefined);
+  return (
+    <div class={shown ? 'grid two' : 'grid'}>
+      <Panel
+        title="Results"
+        note={
+          <span class="chips">
+            {status === 'running' && <progress aria-label="Search progress" max={100} value={search.percent ?? 0} />}
+            <span role="status">{summary(search)}</span>
+            {status !== 'complete' && (
+              <button type="button" class="btn small" onClick={status === 'running' ? search.stop : search.resume}>
+                {{ running: 'Stop', stopped: 'Continue', limited: 'Show older', failed: 'Retry' }[status]}
+              </button>
+            )}
+          </span>
+        }
+      >
+        {search.fault && <p class="fault">{search.fault}</p>}
+        {status === 'complete' && results.length === 0 && (
+          <Empty>No message matches. Consumed messages can be found only while the log retains them.</Empty>
+        )}
+        {results.length > 0 && <ResultRows of={results} chosen={shown?.lsn ?? 0} />}
+      </Panel>
+      {shown && <Details of={shown} />}
+    </div>
+  );
+}
+
+function ResultRows({ of, chosen }: { of: Result[]; chosen: number }) {
+  return (
+    <Rows
+      label="Results"
+      of={of}
+      id={({ lsn }) => lsn}
+      chosen={({ lsn }) => lsn === chosen}
+      columns={[
+        {
+          title: 'Published',
+          cell: ({ lsn, time }) => (
+            <button type="button" class="link" aria-current={lsn === chosen} onClick={() => setQuery({ record: `${lsn}` })}>
+              {timeOf(time)}
+            </button>
+          ),
+        },
+        {
+          title: 'Match',
+          class: 'matches',
+          cell: ({ matches }) =>
+            matches.map(({ field, name, before, text, after }, i) => (
+              <div key={i}>
+                <span class="dim">{visible(`${fieldNames[field] ?? field}${name ? ` ${name}` : ''}:`)}</span>{' '}
+                <bdi class="mono">
+                  {visible(before)}
+                  <mark>{visible(text)}</mark>
+                  {visible(after)}
+                </bdi>
+              </div>
+            )),
+        },
+        {
+          title: 'Queues',
+          class: 'queues',
+          wide: true,
+          cell: ({ queues, dead_lettered: dead, retained }) => (
+            <>
+              {dead && <Chip kind="warn">dead letter</Chip>} {retained && <Chip>retained</Chip>}{' '}
+              {queues?.length ? visible(queues.join(', ')) : <span class="dim">none</span>}
+            </>
+          ),
+        },
+      ]}
+    />
+  );
+}
+
+/** Details shows a message, and to administrators what happened to it. */
+function Details({ of }: { of: Result }) {
+  const scope = useScope();
+  const inLog = (record: number) => `${href('log')}?${new URLSearchParams({ record: `${record}` })}`;
+  return (
+    <Panel title="Message" note={mayReadLog(scope) && <a href={inLog(of.lsn)}>Open in the log</a>}>
+      <p class="hint">
+        Virtual host <Name of={of.vhost ?? ''} />, routing key <Name of={of.routing_key ?? ''} mono />
+      </p>
+      {mayReadLog(scope) && <Journey of={of.lsn} onRecord={(record) => go(inLog(record))} />}
+      <Content of={messageOf(of)} />
+      {of.body_truncated && <p class="hint">Search results show the first 4 KiB of a body.</p>}
+    </Panel>
+  );
+}

@@ -1,0 +1,16 @@
+// Package search decides whether a message contains a search term, and where. The caller reads the log.
+//
+//	term, err := search.Compile("order 4711", search.Options{})
+//	if term.In(&publish, record.Flags()) {
+//		matches := term.Matches(&publish, record.Flags())
+//	}
+//
+// A term is a list of words, or one phrase in double quotes. A message matches if it contains every word, in any of its text
+// properties, header values, routing key or body. Header names and the exchange count too, but never on their own: "tenant north" finds
+// the header tenant=north, and "tenant" does not find every message with that header.
+//
+// Most messages do not match, so [Term.In] first looks for each word in the raw bytes and decodes headers only if all may be there. It
+// does not allocate, except to decompress a body. There is no index, because publishers would pay for it.
+//
+// A Term is not safe for concurrent use. The package does no I/O and starts no goroutines.
+package search

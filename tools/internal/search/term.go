@@ -1,0 +1,216 @@
+package search
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/render"
+)
+
+const (
+	// maxTerm is the length of the longest term, in bytes.
+	maxTerm = 1024
+	// maxWords is the largest number of words. Each may cost a pass over every message.
+	maxWords = 32
+	// maxMatches is how many places in one message are reported.
+	maxMatches = 8
+	// margin is how many bytes before and after a match are reported with it.
+	margin = 40
+)
+
+// Options change what a term matches.
+type Options struct {
+	// Partial lets a number match inside a longer one: 4711 then finds 147110.
+	Partial bool
+	// SkipBlindCopies ignores the BCC header, which consumers do not get.
+	SkipBlindCopies bool
+}
+
+// Term is a compiled search term.
+type Term struct {
+	options Options
+	words   []word // longest first, because that is usually the rarest
+	inKeys  []word // the same with dots for slashes, as routing keys store MQTT topics
+
+	decoder render.BodyDecoder
+	lowered [2 * window]byte
+	path    []byte // of the current header
+	number  []byte // the current header's value as text
+
+	// The state of the current message.
+	seen    uint64 // a bit for each word
+	inValue bool   // a word was seen outside of names
+	report  bool   // matches is wanted
+	matches []Match
+}
+
+// Match is a place where a message contains a word of the term.
+type Match struct {
+	// Field is "body", "routing_key", "header", or a property such as "message_id".
+	Field string `json:"field"`
+	// Name is that of a header, with the path to a nested value: "order.items[2].id".
+	Name string `json:"name,omitempty"`
+	// Text is the word as the message spells it. Before and After surround it, and have an ellipsis where they are cut.
+	Before string `json:"before"`
+	Text   string `json:"text"`
+	After  string `json:"after"`
+}
+
+// Compile parses a term.
+func Compile(text string, options Options) (*Term, error) {
+	if len(text) > maxTerm {
+		return nil, fmt.Errorf("the search text is longer than %d bytes", maxTerm)
+	}
+	text = strings.TrimSpace(text)
+	words := strings.Fields(text)
+	if len(text) > 2 && text[0] == '"' && strings.IndexByte(text[1:], '"') == len(text)-2 {
+		words = []string{text[1 : len(text)-1]}
+	}
+	switch {
+	case len(words) == 0:
+		return nil, errors.New("the search text is empty")
+	case len(words) > maxWords:
+		return nil, fmt.Errorf("the search text has more than %d words; put it in double quotes to search for a phrase", maxWords)
+	}
+	slices.SortStableFunc(words, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
+	t := &Term{options: options}
+	for _, w := range words {
+		t.words = append(t.words, newWord(w, options.Partial))
+		t.inKeys = append(t.inKeys, newWord(strings.ReplaceAll(w, "/", "."), options.Partial))
+	}
+	return t, nil
+}
+
+// In reports whether a message with these record flags matches.
+func (t *Term) In(p *segment.Publish, flags segment.Flags) bool { return t.search(p, flags, false) }
+
+// Matches returns the first places where a message matches, or nil if it does not.
+func (t *Term) Matches(p *segment.Publish, flags segment.Flags) []Match {
+	if !t.search(p, flags, true) {
+		return nil
+	}
+	return t.matches
+}
+
+// Body returns a message's body as it is searched: decompressed, and converted from UTF-16. It is valid until the next call of any method.
+func (t *Term) Body(p *segment.Publish) []byte {
+	header, err := amqp.ParseHeader(p.Header)
+	if err != nil {
+		return p.Body
+	}
+	return t.decoder.Decode(&header, p.Body)
+}
+
+func (t *Term) search(p *segment.Publish, flags segment.Flags, report bool) bool {
+	header, err := amqp.ParseHeader(p.Header)
+	if err != nil {
+		return false
+	}
+	body := t.decoder.Decode(&header, p.Body)
+	if !t.mayMatch(p, &header, body) {
+		return false
+	}
+	t.seen, t.inValue, t.report, t.matches = 0, false, report, nil
+	t.properties(&header)
+	t.headers(&header, flags)
+	exchange, key := amqp.Keys(p.Keys).Split()
+	t.name(exchange)
+	t.value(t.inKeys, "routing_key", nil, key)
+	t.value(t.words, "body", nil, body)
+	return t.complete()
+}
+
+// mayMatch is the quick test on raw bytes. It never rejects a message that matches.
+func (t *Term) mayMatch(p *segment.Publish, header *amqp.Header, body []byte) bool {
+	for i := range t.words {
+		w := &t.words[i]
+		switch {
+		case w.scalar && header.Has(amqp.PropertyHeaders):
+		case t.contains(w, p.Header), t.contains(&t.inKeys[i], p.Keys), t.contains(w, body):
+		case w.binary != nil && bytes.Contains(p.Header, w.binary):
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+func (t *Term) contains(w *word, text []byte) bool {
+	_, end := w.find(text, true, &t.lowered)
+	return end > 0
+}
+
+func (t *Term) complete() bool { return t.inValue && t.seen == 1<<len(t.words)-1 }
+
+// name searches a header's or an exchange's name.
+func (t *Term) name(name []byte) {
+	if len(t.words) == 1 { // a name alone is no match
+		return
+	}
+	for i := range t.words {
+		if _, end := t.words[i].find(name, false, &t.lowered); end > 0 {
+			t.seen |= 1 << i
+		}
+	}
+}
+
+// value searches one value of the message.
+func (t *Term) value(words []word, field string, name, value []byte) {
+	if len(value) == 0 || !t.report && t.complete() {
+		return
+	}
+	shownFrom, shownTo := 0, 0 // the excerpt of the last match in this value
+	for i := range words {
+		w, text := &words[i], value
+		start, end := w.find(value, false, &t.lowered)
+		if end == 0 && w.binary != nil && field != "body" && bytes.Equal(value, w.binary) {
+			text = hex.AppendEncode(nil, value)
+			end = len(text)
+		}
+		if end == 0 {
+			continue
+		}
+		isNew := t.seen&(1<<i) == 0
+		t.seen, t.inValue = t.seen|1<<i, true
+		if t.report && len(t.matches) < maxMatches && (shownTo == 0 || isNew && (start < shownFrom || end > shownTo)) {
+			t.matches = append(t.matches, newMatch(field, name, text, start, end))
+			shownFrom, shownTo = start-margin, end+margin
+		}
+	}
+}
+
+func newMatch(field string, name, value []byte, start, end int) Match {
+	from, to := max(0, start-margin), min(end+margin, len(value))
+	for from > 0 && from < start && !utf8.RuneStart(value[from]) {
+		from++
+	}
+	for to < len(value) && to > end && !utf8.RuneStart(value[to]) {
+		to--
+	}
+	m := Match{Field: field, Name: oneLine(name), Before: oneLine(value[from:start]), Text: oneLine(value[start:end]), After: oneLine(value[end:to])}
+	if from > 0 {
+		m.Before = "…" + m.Before
+	}
+	if to < len(value) {
+		m.After += "…"
+	}
+	return m
+}
+
+// oneLine returns valid UTF-8 without line breaks.
+func oneLine(text []byte) string {
+	return strings.Map(func(c rune) rune {
+		if c == '\n' || c == '\r' || c == '\t' {
+			return ' '
+		}
+		return c
+	}, string(text))
+}
