@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"fmt"
 	"io"
 	"net"
 	"testing"
@@ -30,11 +31,17 @@ func dialPeer(t *testing.T, address, user, id string, will *mqtt.Will) *mqttPeer
 	if err != nil {
 		t.Fatal(err)
 	}
+	return connectPeer(t, conn, user, id, will)
+}
+
+// connectPeer is dialPeer for an open connection. An empty user sends neither a user name nor a password.
+func connectPeer(t *testing.T, conn net.Conn, user, id string, will *mqtt.Will) *mqttPeer {
+	t.Helper()
 	t.Cleanup(func() { _ = conn.Close() })
 	p := &mqttPeer{t: t, conn: conn}
 	p.send(mqtt.AppendConnect(nil, &mqtt.Connect{
 		Version: mqtt.V5, Clean: true, ClientID: []byte(id), Will: will,
-		HasUser: true, User: []byte(user), HasPassword: true, Password: []byte(peerPassword),
+		HasUser: user != "", User: []byte(user), HasPassword: user != "", Password: []byte(peerPassword),
 	}))
 	ack, err := mqtt.ParseConnack(p.await(mqtt.CONNACK), mqtt.V5)
 	if p.must(err); ack.Code.Failed() {
@@ -125,6 +132,27 @@ func (p *mqttPeer) receivedBefore(marker string) []mqttMessage {
 			p.received = all[i+1:]
 			return all[:i]
 		}
+	}
+}
+
+// awaitAll waits until each of the messages has arrived, in any order. It ignores other messages.
+func (p *mqttPeer) awaitAll(want ...mqttMessage) {
+	p.t.Helper()
+	missing := make(map[mqttMessage]bool)
+	for _, m := range want {
+		missing[m] = true
+	}
+	defer func() {
+		if len(missing) > 0 {
+			p.t.Logf("%d messages are missing: %.500s", len(missing), fmt.Sprint(missing))
+		}
+	}()
+	for len(missing) > 0 {
+		for len(p.received) == 0 {
+			p.next()
+		}
+		delete(missing, p.received[0])
+		p.received = p.received[1:]
 	}
 }
 

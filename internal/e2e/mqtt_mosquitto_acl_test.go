@@ -6,11 +6,9 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -49,22 +47,7 @@ func startMosquittoWith(t *testing.T, program, passwords, acl string) string {
 	port := brokertest.FreePort(t)
 	conf := fmt.Sprintf("listener %d 127.0.0.1\nuser root\nset_tcp_nodelay true\npassword_file %s\nacl_file %s\n",
 		port, writeTestFile(t, "passwd", passwords), writeTestFile(t, "acl", acl))
-	var log brokertest.LockedBuffer
-	cmd := exec.Command(program, "-c", writeTestFile(t, "mosquitto.conf", conf))
-	cmd.Stderr, cmd.SysProcAttr = &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	})
-	brokertest.Eventually(t, "the start of Mosquitto", func() bool {
-		if strings.Contains(log.String(), "Error") {
-			t.Fatal(log.String())
-		}
-		return strings.Contains(log.String(), " running")
-	})
+	runMosquitto(t, program, writeTestFile(t, "mosquitto.conf", conf))
 	return fmt.Sprint("127.0.0.1:", port)
 }
 
@@ -170,12 +153,7 @@ func checkACLModel(t *testing.T, c *acltest.Case, events map[string]aclEvent) {
 func TestConvertedACLNeverAllowsMoreThanMosquitto(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
-	program, err := exec.LookPath("mosquitto")
-	if err != nil {
-		if program, err = exec.LookPath("/usr/sbin/mosquitto"); err != nil {
-			t.Skip("not checked: mosquitto is not installed")
-		}
-	}
+	program := findMosquitto(t)
 	address := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
 	b := brokertest.Start(t, t.TempDir(), "--mqtt", address, "--sync", "os", "--log-level", "error")
 	rounds, played, refused := testsize.Pick[uint64](8, 12, 1000), 0, 0

@@ -2,7 +2,6 @@ package operate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace-mq/millrace/tools/command"
-	"github.com/millrace-mq/millrace/tools/operate/mosquitto"
 	"github.com/millrace-mq/millrace/tools/wholefile"
 )
 
@@ -68,41 +66,4 @@ func writeDefinitions(c *cobra.Command, args []string, data []byte, force bool) 
 	}
 	_, err := fmt.Fprintln(c.OutOrStdout(), string(data))
 	return err
-}
-
-// mosquittoCommand needs no broker.
-func mosquittoCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use: "mosquitto [FILE]", Short: "convert Mosquitto's password and ACL files to definitions", Args: command.Args("[FILE]"),
-		Long: "Convert Mosquitto's users, passwords and ACL rules to definitions, and write them to a file or to stdout.\n" +
-			"Load the result with 'millrace definitions import'.",
-		Example: "\n  millrace definitions mosquitto --passwords passwd --acl acl users.json",
-	}
-	passwords := c.Flags().String("passwords", "", "Mosquitto's password `file`")
-	acl := c.Flags().String("acl", "", "Mosquitto's ACL `file`; without one, users may publish and subscribe to all topics")
-	vhost := vhostFlag(c)
-	force := c.Flags().BoolP("force", "f", false, "overwrite an existing file")
-	c.RunE = func(c *cobra.Command, args []string) (err error) {
-		if *passwords == "" && *acl == "" {
-			return command.Usage(errors.New("specify --passwords, --acl or both"))
-		}
-		source := mosquitto.Source{VHost: *vhost}
-		if *passwords != "" {
-			if source.Passwords, err = os.ReadFile(*passwords); err != nil {
-				return err
-			}
-		}
-		if *acl != "" {
-			if source.ACL, err = os.ReadFile(*acl); err != nil {
-				return err
-			}
-			source.ACL = append(source.ACL, '\n') // an empty ACL file allows nothing
-		}
-		data, err := mosquitto.Convert(source)
-		if err != nil {
-			return err
-		}
-		return writeDefinitions(c, args, data, *force)
-	}
-	return c
 }

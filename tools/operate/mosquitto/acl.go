@@ -9,50 +9,57 @@ import (
 
 // acl is a parsed ACL file.
 type acl struct {
-	users    map[string]*grants // from the topic lines
-	patterns grants             // from the pattern lines, which apply to every user
+	users     map[string]*grants // from the topic lines
+	anonymous grants             // from the topic lines before the first user line
+	patterns  grants             // from the pattern lines, which apply to every user
 }
 
 // grants holds filters in the syntax of topic permissions, such as "pattern:devices/%c/#".
 type grants struct{ write, read []string }
 
+func (g *grants) count() int { return len(g.write) + len(g.read) }
+
 // topicsOf returns the two sides of a user's topic permission.
-func (a *acl) topicsOf(name string) (write, read string) {
-	var own grants
+func (a *acl) topicsOf(name string, isAnonymous bool) (write, read string) {
+	var own, anonymous grants
 	if g := a.users[name]; g != nil {
 		own = *g
 	}
-	prefix := []string{"(?mosquitto)"}
-	return strings.Join(slices.Concat(prefix, own.write, a.patterns.write), " "), strings.Join(slices.Concat(prefix, own.read, a.patterns.read), " ")
+	patterns := a.patterns
+	if isAnonymous {
+		anonymous, patterns = a.anonymous, grants{withoutUserVariable(patterns.write), withoutUserVariable(patterns.read)}
+	}
+	join := func(lists ...[]string) string {
+		return strings.Join(append([]string{"(?mosquitto)"}, slices.Concat(lists...)...), " ")
+	}
+	return join(anonymous.write, own.write, patterns.write), join(anonymous.read, own.read, patterns.read)
 }
 
 // parseACL splits lines as Mosquitto does: only spaces separate words. Its error names all lines that cannot be converted.
 func parseACL(file []byte) (*acl, error) {
 	a := &acl{users: make(map[string]*grants)}
-	var current *grants // of the last user line
+	current := &a.anonymous // or those of the last user line
 	var faults []error
 	for number, line := range lines(file) {
 		word, rest, _ := strings.Cut(strings.TrimLeft(line, " "), " ")
 		var err error
 		switch name := strings.Trim(rest, blanks); {
 		case rest == "" || word != "user" && word != "topic" && word != "pattern":
-			err = fmt.Errorf("%q is not 'user NAME', 'topic [ACCESS] TOPIC' or 'pattern [ACCESS] TOPIC'", line)
+			err = fmt.Errorf("expected 'user NAME', 'topic [ACCESS] TOPIC' or 'pattern [ACCESS] TOPIC', got %q", line)
 		case word == "user":
 			if a.users[name] == nil {
 				a.users[name] = &grants{}
 			}
 			if current = a.users[name]; !isText(name) {
-				err = fmt.Errorf("%q has a control character or is not UTF-8", name)
+				err = notText(name)
 			}
 		case word == "pattern":
 			err = a.patterns.add(word, rest)
-		case current == nil:
-			err = errors.New("clients without a user name are the user guest here; write 'user guest' before this line, or remove it")
 		default:
 			err = current.add(word, rest)
 		}
 		if err != nil {
-			faults = append(faults, fmt.Errorf("ACL, line %d: %w", number, err))
+			faults = append(faults, fmt.Errorf("ACL file, line %d: %w", number, err))
 		}
 	}
 	return a, errors.Join(faults...)
@@ -67,9 +74,9 @@ func (g *grants) add(kind, rest string) error {
 	switch access {
 	case "read", "write", "readwrite":
 	case "deny":
-		return errors.New("nothing can be denied here; say what is allowed instead")
+		return errors.New("deny rules are not supported; list the allowed topics instead")
 	default:
-		return fmt.Errorf("%q is not read, write or readwrite; a topic with spaces needs one of them before it", access)
+		return fmt.Errorf("expected read, write or readwrite, got %q; a topic with spaces must follow one of these", access)
 	}
 	filter, err := convertFilter(topic, kind == "pattern")
 	if err != nil {
@@ -89,16 +96,16 @@ var escapeLevel = strings.NewReplacer("%", "%25", " ", "%20")
 // convertFilter checks a topic filter and escapes its literal levels.
 func convertFilter(filter string, variables bool) (string, error) {
 	if !isText(filter) {
-		return "", fmt.Errorf("%q has a control character or is not UTF-8", filter)
+		return "", notText(filter)
 	}
 	levels := strings.Split(filter, "/")
 	for i, level := range levels {
 		switch {
 		case level == "+", level == "#" && i == len(levels)-1, variables && (level == "%u" || level == "%c"):
 		case strings.ContainsAny(level, "+#"):
-			return "", fmt.Errorf("%s is no topic filter: a wildcard is a level of its own, and # the last one", filter)
+			return "", fmt.Errorf("invalid topic filter %q: a wildcard must fill a whole level, and # must be last", filter)
 		case variables && (strings.Contains(level, "%u") || strings.Contains(level, "%c")):
-			return "", fmt.Errorf("%s: %%u and %%c must each be a level of their own", filter)
+			return "", fmt.Errorf("pattern %q is not supported: %%u and %%c must fill a whole level", filter)
 		default:
 			levels[i] = escapeLevel.Replace(level)
 		}

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -18,6 +19,18 @@ type Source struct {
 	Passwords []byte
 	ACL       []byte // if nil, every user may use every topic
 	VHost     string // the virtual host in which the users get permissions
+
+	// Config is optional. It decides whether anonymous clients are admitted; without it they are if the ACL has lines for them.
+	Config *Config
+	// AnonymousUser admits anonymous clients in any case, and names their user.
+	AnonymousUser string
+}
+
+// Result holds the converted files.
+type Result struct {
+	Definitions []byte   // JSON
+	Settings    []byte   // a configuration file; nil without [Source.Config]
+	Notes       []string // what was not converted, and what the operator must still do
 }
 
 // definitions is the part of a definitions file that Convert writes.
@@ -62,49 +75,103 @@ const (
 	usable        = `^(amq\.topic|mqtt-[a-z]+-.*)$`
 )
 
-// Convert returns definitions as JSON. Its error names all lines that cannot be converted.
+// maxVHostName is the broker's limit, in bytes.
+const maxVHostName = 255
+
+// Convert returns the definitions of [Migrate].
 func Convert(s Source) ([]byte, error) {
-	hashes, err := parsePasswords(s.Passwords)
-	rules, aclErr := parseACL(s.ACL)
-	if err := errors.Join(err, aclErr); err != nil {
-		return nil, err
-	}
-	for name := range rules.users { // a user without a password may have a certificate
-		hashes[name] += ""
-	}
-	all := definitions{VHosts: []vhost{{s.VHost}}, Users: []user{}, Permissions: []permission{}, Topics: []topicPermission{}}
-	for _, name := range slices.Sorted(maps.Keys(hashes)) {
-		all.Users = append(all.Users, user{name, hashes[name], "mosquitto", []string{}})
-		all.Permissions = append(all.Permissions, permission{name, s.VHost, configurable, usable, usable})
-		if s.ACL != nil {
-			write, read := rules.topicsOf(name)
-			all.Topics = append(all.Topics, topicPermission{name, s.VHost, topicExchange, write, read})
-		}
-	}
-	return json.MarshalIndent(all, "", "  ")
+	result, err := Migrate(s)
+	return result.Definitions, err
 }
 
-// parsePasswords parses a password file, whose lines are USER:HASH.
-func parsePasswords(file []byte) (hashes map[string]string, err error) {
-	hashes = make(map[string]string)
-	var faults []error
-	for number, line := range lines(file) {
-		name, hash, _ := strings.Cut(line, ":")
-		name, hash = strings.Trim(name, blanks), strings.Trim(hash, blanks)
-		switch {
-		case name == "":
-			faults = append(faults, fmt.Errorf("passwords, line %d: there is no user name", number))
-		case !isText(name):
-			faults = append(faults, fmt.Errorf("passwords, line %d: %q has a control character or is not UTF-8", number, name))
-		case hashes[name] != "":
-			faults = append(faults, fmt.Errorf("passwords, line %d: %s has a password already", number, name))
-		case !strings.HasPrefix(hash, "$6$") && !strings.HasPrefix(hash, "$7$"):
-			faults = append(faults, fmt.Errorf("passwords, line %d: the password of %s is not hashed; 'mosquitto_passwd -U FILE' does that", number, name))
-		default:
-			hashes[name] = hash
+// conversion is the state of one call of Migrate.
+type conversion struct {
+	Source
+	hashes    map[string]string // by user
+	rules     *acl
+	anonymous string // the user of anonymous clients; empty if they are refused
+	notes     []string
+}
+
+func (c *conversion) notef(format string, args ...any) {
+	c.notes = append(c.notes, fmt.Sprintf(format, args...))
+}
+
+// Migrate converts Mosquitto's files. Its error names all lines that cannot be converted.
+func Migrate(s Source) (result Result, err error) {
+	c := &conversion{Source: s}
+	var passwordErr, aclErr, vhostErr error
+	c.hashes, passwordErr = parsePasswords(s.Passwords)
+	c.rules, aclErr = parseACL(s.ACL)
+	if s.VHost == "" || len(s.VHost) > maxVHostName || !isText(s.VHost) {
+		vhostErr = fmt.Errorf("the name of the virtual host must be text of 1 to %d bytes", maxVHostName)
+	}
+	if err := errors.Join(passwordErr, aclErr, vhostErr); err != nil {
+		return result, err
+	}
+	if err := c.addAnonymousUser(); err != nil {
+		return result, err
+	}
+	if s.Config != nil {
+		if result.Settings, err = c.settingsFile(); err != nil {
+			return Result{}, err
 		}
 	}
-	return hashes, errors.Join(faults...)
+	c.addUsersOfACL()
+	result.Definitions, err = json.MarshalIndent(c.definitions(), "", "  ")
+	result.Notes = c.notes
+	return result, err
+}
+
+// addUsersOfACL adds the users that only the ACL names, and notes what the operator must still do for any user.
+func (c *conversion) addUsersOfACL() {
+	var passwordless, monitors []string
+	for _, name := range slices.Sorted(maps.Keys(c.rules.users)) {
+		if c.hashes[name] += ""; c.hashes[name] == "" {
+			passwordless = append(passwordless, name)
+		}
+		if slices.ContainsFunc(c.rules.users[name].read, func(filter string) bool { return strings.HasPrefix(filter, "topic:$SYS/") }) {
+			monitors = append(monitors, name)
+		}
+	}
+	if len(passwordless) > 0 {
+		c.notef("users in the ACL but not in the password file can only log in with a client certificate: %s", listNames(passwordless))
+	}
+	if _, listed := c.hashes[guest]; listed && c.anonymous != guest {
+		c.notef(`user "guest" can only connect from localhost, unless you set loopback-users = none`)
+	}
+	if len(monitors) > 0 {
+		c.notef("reading $SYS also needs the tag monitoring; set it with 'millrace user tags' for %s", listNames(monitors))
+	}
+}
+
+func listNames(names []string) string {
+	const most = 10
+	var quoted []string
+	for _, name := range names[:min(len(names), most)] {
+		quoted = append(quoted, strconv.Quote(name))
+	}
+	if len(names) > most {
+		quoted = append(quoted, fmt.Sprintf("and %d more", len(names)-most))
+	}
+	return strings.Join(quoted, ", ")
+}
+
+func (c *conversion) definitions() definitions {
+	all := definitions{VHosts: []vhost{{c.VHost}}, Users: []user{}, Permissions: []permission{}, Topics: []topicPermission{}}
+	for _, name := range slices.Sorted(maps.Keys(c.hashes)) {
+		all.Users = append(all.Users, user{name, c.hashes[name], "mosquitto", []string{}})
+		all.Permissions = append(all.Permissions, permission{name, c.VHost, configurable, usable, usable})
+		if c.ACL != nil {
+			write, read := c.rules.topicsOf(name, name == c.anonymous)
+			all.Topics = append(all.Topics, topicPermission{name, c.VHost, topicExchange, write, read})
+		}
+	}
+	return all
+}
+
+func notText(s string) error {
+	return fmt.Errorf("%q contains a control character or is not valid UTF-8", s)
 }
 
 // blanks are the characters that Mosquitto trims. Other spaces of Unicode are part of a name or topic.

@@ -2,12 +2,15 @@ package mosquitto_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/tools/operate/mosquitto"
 )
+
+const hash = "$7$101$dHdlbHZlIGJ5dGVz$v/lj6L3NtZzRH+EyeyPkX06ZV2hBBVZqta7rtt0tD+UEtFehuQLthWWy1s9ZSdmRV5IZqoUymx/Udzry8Wtupw=="
 
 const acl = `# everybody else
 pattern write devices/%c/up
@@ -25,7 +28,7 @@ user carl
 
 // The tests of package access check what the permissions allow.
 func TestACLBecomesTopicPermissions(t *testing.T) {
-	data, err := mosquitto.Convert(mosquitto.Source{Passwords: []byte("ann:$7$a\ndora:$6$b\n"), ACL: []byte(acl), VHost: "/"})
+	data, err := mosquitto.Convert(mosquitto.Source{Passwords: []byte("ann:" + hash + "\ndora:" + hash), ACL: []byte(acl), VHost: "/"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +46,7 @@ func TestACLBecomesTopicPermissions(t *testing.T) {
 	for _, u := range all.Users {
 		users = append(users, u.Name+" "+u.PasswordHash)
 	}
-	if got := strings.Join(users, ","); got != "ann $7$a,bob ,carl ,dora $6$b" {
+	if got := strings.Join(users, ","); got != "ann "+hash+",bob ,carl ,dora "+hash {
 		t.Errorf("users are %s", got)
 	}
 	const up, down = " pattern:devices/%c/up", " pattern:devices/%u/#"
@@ -59,7 +62,7 @@ func TestACLBecomesTopicPermissions(t *testing.T) {
 }
 
 func TestWithoutACLEverythingIsAllowed(t *testing.T) {
-	data, err := mosquitto.Convert(mosquitto.Source{Passwords: []byte("ann:$7$a\n"), VHost: "shop"})
+	data, err := mosquitto.Convert(mosquitto.Source{Passwords: []byte("ann:" + hash), VHost: "shop"})
 	if err != nil || !strings.Contains(string(data), `"topic_permissions": []`) || !strings.Contains(string(data), `"vhost": "shop"`) {
 		t.Errorf("%s, %v", data, err)
 	}
@@ -67,20 +70,49 @@ func TestWithoutACLEverythingIsAllowed(t *testing.T) {
 
 func TestLinesThatCannotBeConvertedAreNamed(t *testing.T) {
 	_, err := mosquitto.Convert(mosquitto.Source{
-		Passwords: []byte("ann:secret\n:$7$a\nbob:$7$a\nbob:$7$b\n\xff:$7$a\n"),
+		Passwords: []byte("ann:secret\n:$7$a\nbob:$7$a\nbob:$7$b\n\xff:$7$a\ncarl:$7$0$a$b\ndora:$argon2id$v=19\n"),
 		ACL:       []byte("topic read a\nuser ann\ntopic deny b\ntopic a#\npattern x%u\ntopics c\nuser\ntopic Deny b\ntopic a\xff\nuser a\x00b\n"),
 	})
 	if err == nil {
 		t.Fatal("no error")
 	}
 	for _, want := range []string{
-		"passwords, line 1: the password of ann is not hashed", "passwords, line 2:", "ACL, line 1: clients without a user name", "ACL, line 3: nothing can be denied",
-		"ACL, line 4: a# is no topic filter", "ACL, line 5: x%u:", `ACL, line 6: "topics c"`, `ACL, line 7: "user"`,
-		"passwords, line 4: bob has a password already", `passwords, line 5: "\xff" has`,
-		`ACL, line 8: "Deny" is not read`, `ACL, line 9: "a\xff" has`, `ACL, line 10: "a\x00b" has`,
+		`password file, line 1: the password of "ann" is not hashed`, "password file, line 2:", `line 3: the password hash of "bob" is damaged`,
+		`line 4: user "bob" is listed twice`, `line 5: "\xff" contains`, `line 6: the password hash of "carl" must have`, `line 7: the password of "dora" is an Argon2`,
+		"ACL file, line 3: deny rules", `line 4: invalid topic filter "a#"`, `line 5: pattern "x%u"`, `got "topics c"`, `got "user"`,
+		`line 8: expected read`, `line 9: "a\xff" contains`, `line 10: "a\x00b" contains`, "the name of the virtual host",
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in %v", want, err)
 		}
+	}
+}
+
+func TestAnonymousClientsGetAUserWithTheirRules(t *testing.T) {
+	const rules = "topic read public/#\npattern read own/%u\npattern read own/%c\n"
+	const allowed = `"read": "(?mosquitto) topic:public/# pattern:own/%c"`
+	for _, test := range []struct{ passwords, acl, conf, given, want string }{
+		{acl: rules, want: "guest"},
+		{acl: "user guest\n" + rules, want: "guest"},
+		{acl: rules, given: "nobody", want: "nobody"},
+		{acl: rules + "user anonymous", passwords: "guest:" + hash, want: "anonymous-2"},
+		{acl: rules, conf: "listener 1883\nallow_anonymous true", want: "anonymous"},
+		{acl: rules, conf: "persistence true", want: "anonymous"},
+		{acl: rules, conf: "listener 1883"},
+		{acl: rules, conf: "per_listener_settings true\nlistener 1883\nallow_anonymous true\nlistener 1884"},
+		{acl: "user ann\n" + rules},
+	} {
+		source := mosquitto.Source{Passwords: []byte(test.passwords), ACL: []byte(test.acl), AnonymousUser: test.given, VHost: "/"}
+		if test.conf != "" {
+			source.Config = readConfig(t, test.conf)
+		}
+		data, err := mosquitto.Convert(source)
+		if text := string(data); err != nil || strings.Contains(text, allowed) != (test.want != "") ||
+			test.want != "" && !strings.Contains(text, fmt.Sprintf("%q,\n      \"password_hash\": \"$6$", test.want)) {
+			t.Errorf("%+v: %v\n%s", test, err, data)
+		}
+	}
+	if _, err := mosquitto.Convert(mosquitto.Source{Passwords: []byte("ann:" + hash), AnonymousUser: "ann", VHost: "/"}); err == nil {
+		t.Error("anonymous clients may take the name of a user with a password")
 	}
 }

@@ -1,5 +1,7 @@
-// Package mosquitto converts Mosquitto's password and ACL files to definitions with users, permissions and topic permissions. The result
-// never allows more than the ACL. A line that cannot be converted safely is an error.
+// Package mosquitto converts Mosquitto's files: the password and ACL files become definitions, and mosquitto.conf becomes a configuration
+// file. The broker can load every result, and the permissions never allow more than the ACL did. A line that cannot be converted safely
+// is an error. The package writes no files and runs no goroutines.
 //
-//	definitions, err := mosquitto.Convert(mosquitto.Source{Passwords: passwords, ACL: acl, VHost: "/"})
+//	config, err := mosquitto.ReadConfig("/etc/mosquitto/mosquitto.conf")
+//	result, err := mosquitto.Migrate(mosquitto.Source{Passwords: passwords, ACL: acl, Config: config, VHost: "/"})
 package mosquitto

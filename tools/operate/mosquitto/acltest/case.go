@@ -9,7 +9,7 @@ import (
 // Case is an ACL file and what to try on it.
 type Case struct {
 	ACL string
-	// Convertible is false if the file has a deny line or a topic line for anonymous clients.
+	// Convertible is false if the file has a deny line.
 	Convertible bool
 	Users       []string
 	Clients     []Client // each has a different identifier
@@ -121,7 +121,7 @@ func (c *Case) addRule(user string, pattern bool) {
 	if c.oneIn(60) {
 		r.access = "deny"
 	}
-	c.Convertible = c.Convertible && r.access != "deny" && (pattern || user != "")
+	c.Convertible = c.Convertible && r.access != "deny"
 	c.rules = append(c.rules, r)
 	kind := map[bool]string{false: "topic", true: "pattern"}[pattern]
 	if r.access == "readwrite" && !strings.Contains(r.filter, " ") && c.oneIn(2) {

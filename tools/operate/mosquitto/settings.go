@@ -1,0 +1,245 @@
+package mosquitto
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// settings builds the broker's configuration file from mosquitto.conf.
+type settings struct {
+	*conversion
+	values map[string]string
+	faults []error
+}
+
+// limits are the numeric options that have a setting. A value is clamped to the range of the setting.
+var limits = []struct {
+	key, setting, unit string
+	least, most        int64
+	zero               string // the setting for the value 0; empty keeps the default
+}{
+	{"max_inflight_messages", "mqtt-prefetch", "", 1, math.MaxUint16, "65535"},
+	{"max_keepalive", "mqtt-max-keep-alive", "s", 1, math.MaxUint16, ""},
+	{"max_topic_alias", "mqtt-topic-aliases", "", 1, math.MaxUint16, "0"},
+	{"sys_interval", "mqtt-sys-interval", "s", 1, math.MaxUint16, "0s"},
+	{"message_size_limit", "max-message-size", "", 1 << 10, 256 << 20, ""},
+	{"max_packet_size", "max-message-size", "", 1 << 10, 256 << 20, ""},
+}
+
+// convertedKeys are the options that are converted elsewhere, or that mean nothing to the broker.
+var convertedKeys = strings.Fields(`listener protocol certfile keyfile cafile capath require_certificate use_identity_as_username
+	use_subject_as_username psk_hint bind_interface allow_anonymous password_file acl_file per_listener_settings persistent_client_expiration
+	persistence persistence_file persistence_location autosave_interval autosave_on_changes pid_file user set_tcp_nodelay socket_domain
+	connection_messages log_dest log_type log_facility log_timestamp log_timestamp_format websockets_log_level`)
+
+// advice explains options that have no setting.
+var advice = map[string]string{
+	"max_queued_messages": "set a policy with max-length for the queues ^mqtt-",
+	"max_queued_bytes":    "set a policy with max-length-bytes for the queues ^mqtt-",
+	"max_connections":     "max-connections limits all ports and protocols together",
+	"crlfile":             "revoked certificates are accepted; delete their users",
+	"psk_file":            "TLS with pre-shared keys is not supported",
+}
+
+// settingsFile returns a configuration file that makes the broker behave like Mosquitto.
+func (c *conversion) settingsFile() ([]byte, error) {
+	s := &settings{conversion: c, values: map[string]string{"mqtt": "none", "mqtt-unauthorized": "drop"}}
+	s.addListeners()
+	s.addLogins()
+	s.addLimits()
+	s.addExpiry()
+	s.noteTheRest()
+	file := []byte("# Converted from mosquitto.conf by 'millrace definitions mosquitto'.\n")
+	for _, key := range slices.Sorted(maps.Keys(s.values)) {
+		value := s.values[key]
+		if !isText(value) || strings.Contains(value, "'") {
+			s.faults = append(s.faults, fmt.Errorf("%s: %q has a character that a configuration file cannot hold", key, value))
+		} else if !plainValue.MatchString(value) {
+			value = "'" + value + "'"
+		}
+		file = fmt.Appendf(file, "%s = %s\n", key, value)
+	}
+	return file, errors.Join(s.faults...)
+}
+
+var (
+	plainValue = regexp.MustCompile(`^[-\w./:,\[\]]+$`)
+	hostName   = regexp.MustCompile(`^\w[-\w.]*$`)
+)
+
+func (s *settings) faultf(o option, format string, args ...any) {
+	s.faults = append(s.faults, fmt.Errorf("%s: "+format, append([]any{o.where}, args...)...))
+}
+
+func (s *settings) addListeners() {
+	addresses, seen := make(map[string][]string), make(map[string]bool)
+	for _, l := range s.Config.active() {
+		line, secure := l.options["listener"], l.options["certfile"].value != ""
+		host := cmp.Or(l.host, "0.0.0.0")
+		if o, ok := l.options["bind_interface"]; ok {
+			host = "127.0.0.1"
+			s.notef("%s: bind_interface is not converted, so the port is open on localhost only; enter the interface's address", o.where)
+		}
+		port, err := strconv.ParseUint(l.port, 10, 16)
+		address := net.JoinHostPort(host, fmt.Sprint(port))
+		_, notIP := netip.ParseAddr(host)
+		switch {
+		case err != nil:
+			s.faultf(line, "%.50q is not a port", l.port)
+		case port == 0:
+			s.notef("%s: the listener is not converted: Unix sockets are not supported", line.where)
+		case l.options["psk_hint"].value != "" && !secure:
+			s.notef("%s: the listener is not converted: %s", l.options["psk_hint"].where, advice["psk_file"])
+		case notIP != nil && !hostName.MatchString(host) || strings.ContainsAny(host, ", "):
+			s.faultf(line, "%.100q is not a host name or an IP address", host)
+		case seen[address]:
+			s.faultf(line, "another listener already uses %s", address)
+		default:
+			names := [2]string{"mqtt", "mqtt-tls"}
+			if l.options["protocol"].value == "websockets" {
+				names = [2]string{"mqtt-ws", "mqtt-wss"}
+			}
+			name := names[0]
+			if secure {
+				name = names[1]
+				s.addTLS(l)
+			}
+			addresses[name], seen[address] = append(addresses[name], address), true
+		}
+	}
+	for name, all := range addresses {
+		s.values[name] = strings.Join(all, ",")
+	}
+}
+
+// addTLS converts the TLS options of a listener. The broker has one set of them for all ports, so the strictest check applies.
+func (s *settings) addTLS(l *listener) {
+	file := func(key, setting string) {
+		o := l.options[key]
+		path, err := filepath.Abs(o.value)
+		switch {
+		case o.value == "" || err != nil:
+			s.faultf(l.options["certfile"], "this listener also needs a %s", key)
+		case s.values[setting] == "":
+			s.values[setting] = path
+		case s.values[setting] != path:
+			s.notef("%s: %s is not converted: all TLS ports use %q", o.where, key, s.values[setting])
+		}
+	}
+	earlier, required := s.values["tls-cert"] != "", s.values["tls-verify"] != ""
+	file("certfile", "tls-cert")
+	file("keyfile", "tls-key")
+	if earlier && required != l.isTrue("require_certificate") {
+		s.notef("%s: only some TLS listeners require a client certificate; now all do", l.options["certfile"].where)
+	}
+	if !l.isTrue("require_certificate") {
+		return
+	}
+	file("cafile", "tls-ca")
+	s.values["tls-verify"] = "require"
+	if l.isTrue("use_identity_as_username") {
+		s.values["mqtt-cert-login"], s.values["tls-cert-name"] = "true", "common_name"
+	} else if l.isTrue("use_subject_as_username") {
+		s.values["mqtt-cert-login"], s.values["tls-cert-name"] = "true", "distinguished_name"
+	}
+}
+
+func (s *settings) addLogins() {
+	if s.VHost != "/" {
+		s.values["mqtt-vhost"] = s.VHost
+	}
+	if s.anonymous != "" {
+		s.values["mqtt-anonymous-user"] = s.anonymous
+	} else {
+		s.values["mqtt-no-anonymous"] = "true"
+	}
+	allowed := s.Config.anonymousListeners() > 0
+	if allowed && s.anonymous == "" {
+		s.notef("only some listeners allow anonymous clients, so none are admitted; --anonymous-user anonymous admits them on all ports")
+	}
+	if allowed && s.Config.PasswordFile == "" {
+		s.notef("without a password_file, Mosquitto accepts any user name; a client that sends one now needs a user with that name and password")
+	}
+	if s.values["mqtt-cert-login"] != "" {
+		s.notef("each client certificate needs a user: add a line 'user NAME' to the ACL for those that it does not name, and convert again")
+	}
+}
+
+// scopes returns the global options and those of each listener.
+func (s *settings) scopes() []options {
+	all := []options{s.Config.global}
+	for _, l := range s.Config.active() {
+		all = append(all, l.options)
+	}
+	return all
+}
+
+func (s *settings) addLimits() {
+	for _, limit := range limits {
+		for _, scope := range s.scopes() {
+			o, ok := scope[limit.key]
+			if !ok {
+				continue
+			}
+			switch n, err := o.number(); {
+			case err != nil:
+				s.faults = append(s.faults, err)
+			case n > 0:
+				if limit.key == "message_size_limit" { // the broker's limit includes the topic and the properties
+					n = min(n, limit.most) + 1<<10
+				}
+				s.values[limit.setting] = fmt.Sprint(min(max(n, limit.least), limit.most), limit.unit)
+			case limit.zero != "":
+				s.values[limit.setting] = limit.zero
+			}
+		}
+	}
+}
+
+// expiryHours has the units of persistent_client_expiration.
+var expiryHours = map[string]uint64{"h": 1, "d": 24, "w": 7 * 24, "m": 30 * 24, "y": 365 * 24}
+
+// addExpiry converts persistent_client_expiration. Without it, Mosquitto keeps sessions forever.
+func (s *settings) addExpiry() {
+	const forever = 100 * 365 * 24
+	s.values["mqtt-session-expiry"] = "-1s"
+	o, ok := s.Config.global["persistent_client_expiration"]
+	if !ok {
+		return
+	}
+	split := max(len(o.value)-1, 0)
+	n, err := strconv.ParseUint(o.value[:split], 10, 32)
+	if hours := n * expiryHours[o.value[split:]]; err != nil || hours == 0 {
+		s.faultf(o, "%.50q is not a number followed by h, d, w, m or y", o.value)
+	} else if hours < forever {
+		s.values["mqtt-session-expiry"] = fmt.Sprint(hours, "h")
+	}
+}
+
+// noteTheRest names every option that was not converted.
+func (s *settings) noteTheRest() {
+	converted := slices.Clone(convertedKeys)
+	for _, limit := range limits {
+		converted = append(converted, limit.key)
+	}
+	for _, scope := range s.scopes() {
+		for _, key := range slices.Sorted(maps.Keys(scope)) {
+			if !slices.Contains(converted, key) {
+				s.notef("%s: %.100q is not converted: %s", scope[key].where, key, cmp.Or(advice[key], "there is no such setting"))
+			}
+		}
+	}
+	for _, name := range s.Config.bridges {
+		s.notef("bridge %.100q is not converted: Millrace accepts bridges but does not open them; configure it on the other broker", name)
+	}
+}
