@@ -114,7 +114,7 @@ func TestMosquittoBridgesOfEveryKind(t *testing.T) {
 		return all
 	}
 	watcher.awaitAll(states("1")...)
-	if log := b.Stderr.String(); strings.Contains(log, "refused") || strings.Contains(log, "connection closed") {
+	if log := b.Stderr.String(); strings.Contains(log, "refused") || strings.Contains(log, "closing connection") {
 		t.Errorf("a bridge had to try again:\n%s", log)
 	}
 	stop(syscall.SIGKILL)

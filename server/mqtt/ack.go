@@ -10,7 +10,7 @@ type Ack struct {
 	Properties Properties
 }
 
-// ParseAck reads one of the four.
+// ParseAck reads a PUBACK, PUBREC, PUBREL or PUBCOMP.
 func ParseAck(p Packet, v Version) (a Ack, err error) {
 	r := reader{rest: p.Body, of: p.Type}
 	a.Type, a.ID = p.Type, r.id()
@@ -23,7 +23,7 @@ func ParseAck(p Packet, v Version) (a Ack, err error) {
 	return a, r.end()
 }
 
-// AppendAck appends one of the four. Success without properties is left out, which all clients understand.
+// AppendAck appends an [Ack]. Success without properties is left out, which all clients understand.
 func AppendAck(dst []byte, v Version, a Ack) []byte {
 	flags := uint8(0)
 	if a.Type == PUBREL {

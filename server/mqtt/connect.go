@@ -5,7 +5,7 @@ import "encoding/binary"
 // Connect is a CONNECT. All slices are borrowed.
 type Connect struct {
 	Version    Version
-	Bridge     bool // another broker, which does not want its own messages back: Mosquitto marks the protocol level so
+	Bridge     bool // Mosquitto sets this bit in the protocol level for a bridge, which must not get its own messages back
 	Clean      bool // clean session, in 5.0 clean start
 	KeepAlive  uint16
 	Properties Properties
@@ -16,7 +16,7 @@ type Connect struct {
 	User, Password       []byte
 }
 
-// Will is what a client leaves to be published when its connection is lost.
+// Will is the message that the server publishes when a client's connection is lost.
 type Will struct {
 	QoS        uint8
 	Retain     bool
@@ -45,8 +45,8 @@ const (
 	newName = "MQTT"
 )
 
-// UnsupportedLevel is the error of a CONNECT with a protocol level that this package does not know. Modern says that its sender
-// understands an answer in the form of 5.0.
+// UnsupportedLevel is the error of a CONNECT with a protocol level that this package does not know. Modern means that the client
+// understands an MQTT 5.0 CONNACK.
 type UnsupportedLevel struct {
 	Level  uint8
 	Modern bool
@@ -58,9 +58,9 @@ func (e *UnsupportedLevel) Error() string {
 }
 
 // ErrNotMQTT is the error of a CONNECT with another protocol's name.
-var ErrNotMQTT = Errorf(ProtocolError, "CONNECT does not name MQTT")
+var ErrNotMQTT = Errorf(ProtocolError, "the protocol name in CONNECT is not MQTT")
 
-// ParseConnect reads a CONNECT. Besides *Error it returns *UnsupportedLevel. With an error the version is what is known of it.
+// ParseConnect reads a CONNECT. Besides *Error it returns *UnsupportedLevel. After an error, the version is set if it could be read.
 func ParseConnect(p Packet) (c Connect, err error) {
 	r := reader{rest: p.Body, of: CONNECT}
 	name, level := r.binary("the protocol name"), r.uint8("the protocol level")
@@ -104,11 +104,11 @@ func (r *reader) checkConnectFlags(flags uint8, v Version) {
 	case flags&flagReserved != 0 && v != V31:
 		r.fail(MalformedPacket, "the reserved connect flag is set")
 	case flags&flagWill == 0 && flags&(flagWillRetain|3<<willQoS) != 0:
-		r.fail(MalformedPacket, "flags of a will without a will")
+		r.fail(MalformedPacket, "will QoS or retain is set without a will")
 	case flags>>willQoS&3 == 3:
-		r.fail(MalformedPacket, "a will with QoS 3")
+		r.fail(MalformedPacket, "invalid will QoS 3")
 	case flags&flagPassword != 0 && flags&flagUser == 0 && v != V5:
-		r.fail(MalformedPacket, "a password without a user name")
+		r.fail(MalformedPacket, "a password requires a user name")
 	}
 }
 
@@ -169,7 +169,7 @@ func ParseConnack(p Packet, v Version) (c Connack, err error) {
 	r := reader{rest: p.Body, of: CONNACK}
 	flags, code := r.uint8("the flags"), r.uint8("the reason code")
 	if flags > 1 {
-		r.fail(MalformedPacket, "flags %#x", flags)
+		r.fail(MalformedPacket, "invalid flags %#x", flags)
 	}
 	c.SessionPresent, c.Code = flags == 1 && v != V31, ReasonCode(code)
 	if v != V5 {
@@ -180,7 +180,7 @@ func ParseConnack(p Packet, v Version) (c Connack, err error) {
 	return c, r.end()
 }
 
-// AppendConnack appends a CONNACK. In 3.1 there is no telling whether a session is present.
+// AppendConnack appends a CONNACK. MQTT 3.1 has no session present flag.
 func AppendConnack(dst []byte, v Version, c *Connack) []byte {
 	start := len(dst)
 	dst = begin(dst, CONNACK, 0)

@@ -12,7 +12,7 @@ const (
 	V5   Version = 5 // MQTT 5.0
 )
 
-// String returns the version as people write it.
+// String returns the version as text, such as "3.1.1".
 func (v Version) String() string {
 	switch v {
 	case V31:
@@ -25,7 +25,7 @@ func (v Version) String() string {
 	return "unknown"
 }
 
-// Type is what a packet is.
+// Type is a packet type.
 type Type uint8
 
 // The types of packets.
@@ -55,20 +55,20 @@ var typeNames = [16]string{
 // String returns the type's name in the standard.
 func (t Type) String() string { return typeNames[t&15] }
 
-// Packet is a packet whose end is known and whose fields are not read yet. Body is borrowed.
+// Packet is a complete packet whose fields have not been parsed. Body is borrowed.
 type Packet struct {
 	Type  Type
 	Flags uint8 // the low half of the first byte
 	Body  []byte
 }
 
-// MaxPacket is the size of the largest packet that there can be, with its fixed header.
+// MaxPacket is the size of the largest possible packet, with its fixed header.
 const MaxPacket = 5 + maxLength
 
 const maxLength = 1<<28 - 1 // of a variable byte integer
 
-// PacketSize reads the size of the packet at the beginning of buf, with its fixed header; 0 if that is not all there yet. The
-// error is that of a length that cannot be one.
+// PacketSize reads the size of the packet at the beginning of buf, with its fixed header; 0 if the header is incomplete.
+// An invalid length is an error.
 func PacketSize(buf []byte) (int, error) {
 	if len(buf) == 0 {
 		return 0, nil
@@ -83,7 +83,7 @@ func PacketSize(buf []byte) (int, error) {
 	return 1 + n + length, nil
 }
 
-// parseLength reads a variable byte integer. n is 0 if more bytes must follow, ok false if there cannot be so many.
+// parseLength reads a variable byte integer. n is 0 if more bytes must follow, ok is false if the integer is too long.
 func parseLength(buf []byte) (value, n int, ok bool) {
 	for i, b := range buf[:min(len(buf), 4)] {
 		value |= int(b&0x7f) << (7 * i)
@@ -103,8 +103,8 @@ func appendLength(dst []byte, value int) []byte {
 	return append(dst, byte(value))
 }
 
-// ParsePacket splits the first packet from buf: n is its size, 0 if it is not all there yet. A packet of more than limit bytes is an
-// error as soon as its length is known. The flags are checked here, for they say how the body is read.
+// ParsePacket splits the first packet from buf: n is its size, 0 if it is incomplete. A packet of more than limit bytes is an
+// error as soon as its length is known. The flags are checked here, because they determine the body's layout.
 func ParsePacket(buf []byte, v Version, limit int) (p Packet, n int, err error) {
 	if len(buf) == 0 {
 		return Packet{}, 0, nil
@@ -117,7 +117,7 @@ func ParsePacket(buf []byte, v Version, limit int) (p Packet, n int, err error) 
 		return Packet{}, 0, err
 	}
 	if size > limit {
-		return Packet{}, 0, Errorf(PacketTooLarge, "%s of %d bytes is larger than the %d allowed", Type(buf[0]>>4), size, limit)
+		return Packet{}, 0, Errorf(PacketTooLarge, "%s of %d bytes exceeds the maximum of %d", Type(buf[0]>>4), size, limit)
 	}
 	if size > len(buf) {
 		return Packet{}, 0, nil
@@ -139,7 +139,7 @@ func checkFirst(first byte, v Version) error {
 		}
 	case PUBLISH:
 		if flags&6 == 6 {
-			return Errorf(MalformedPacket, "PUBLISH with QoS 3")
+			return Errorf(MalformedPacket, "PUBLISH has invalid QoS 3")
 		}
 		return nil
 	case SUBSCRIBE, UNSUBSCRIBE, PUBREL:
@@ -149,7 +149,7 @@ func checkFirst(first byte, v Version) error {
 		want = 2
 	}
 	if flags != want {
-		return Errorf(MalformedPacket, "%s with flags %#x", t, flags)
+		return Errorf(MalformedPacket, "%s has invalid flags %#x", t, flags)
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func (r *reader) bytes(n int, what string) []byte {
 		return nil
 	}
 	if n > len(r.rest) {
-		r.fail(MalformedPacket, "%s goes beyond the packet", what)
+		r.fail(MalformedPacket, "%s is truncated", what)
 		return nil
 	}
 	b := r.rest[:n:n]
@@ -221,19 +221,19 @@ func (r *reader) uint16(what string) uint16 {
 func (r *reader) id() uint16 {
 	id := r.uint16("the packet identifier")
 	if r.err == nil && id == 0 {
-		r.fail(MalformedPacket, "packet identifier 0")
+		r.fail(MalformedPacket, "the packet identifier must not be 0")
 	}
 	return id
 }
 
-// binary reads bytes behind their length.
+// binary reads length-prefixed bytes.
 func (r *reader) binary(what string) []byte { return r.bytes(int(r.uint16(what)), what) }
 
-// text reads a string behind its length.
+// text reads a length-prefixed string.
 func (r *reader) text(what string) []byte {
 	b := r.binary(what)
 	if r.err == nil && !isText(b) {
-		r.fail(MalformedPacket, "%s is not UTF-8, or has U+0000", what)
+		r.fail(MalformedPacket, "%s is not valid UTF-8 or contains U+0000", what)
 	}
 	return b
 }
@@ -242,7 +242,7 @@ func (r *reader) text(what string) []byte {
 func (r *reader) name(what string) []byte {
 	b := r.text(what)
 	if r.err == nil && !isName(b) {
-		r.fail(MalformedPacket, "%s has control characters or such that are none", what)
+		r.fail(MalformedPacket, "%s contains control characters or Unicode noncharacters", what)
 	}
 	return b
 }
@@ -250,7 +250,7 @@ func (r *reader) name(what string) []byte {
 // end checks that nothing is left.
 func (r *reader) end() error {
 	if r.err == nil && len(r.rest) > 0 {
-		r.fail(MalformedPacket, "%d bytes behind the last field", len(r.rest))
+		r.fail(MalformedPacket, "%d extra bytes after the last field", len(r.rest))
 	}
 	return r.err
 }

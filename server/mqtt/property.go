@@ -44,7 +44,7 @@ const (
 // willProperties stands for a will, as if that were a type of packet.
 const willProperties Type = 0
 
-// kind is what the value of a property is.
+// kind is the type of a property's value.
 type kind uint8
 
 const (
@@ -58,7 +58,7 @@ const (
 	pair
 )
 
-// properties tells what each property is and which packets may have it.
+// properties lists the type of each property and the packets that allow it.
 var properties = [lastProperty + 1]struct {
 	kind  kind
 	where uint16 // a bit for each type of packet
@@ -99,16 +99,16 @@ func in(types ...Type) (bits uint16) {
 	return bits
 }
 
-// Properties are those of a packet, as they stand on the wire without their length. Those that come from a Parse function have been
+// Properties are those of a packet, as encoded on the wire without their length. Those that come from a Parse function have been
 // checked.
 type Properties []byte
 
-// Property is one of them. Text is borrowed.
+// Property is a single property. Text is borrowed.
 type Property struct {
 	ID     PropertyID
 	Number uint32
-	Text   []byte // also of binary data, and of a pair the name
-	Value  []byte // of a pair
+	Text   []byte // a string, binary data, or the name of a user property
+	Value  []byte // of a user property
 }
 
 // All yields the properties in their order.
@@ -143,7 +143,7 @@ func (p Properties) Text(id PropertyID) (value []byte, ok bool) {
 	return nil, false
 }
 
-// property reads one property, wherever it may stand.
+// property reads one property, without checking that the packet allows it.
 func (r *reader) property() Property {
 	p := Property{ID: PropertyID(r.uint8("a property"))}
 	if r.err != nil {
@@ -165,7 +165,7 @@ func (r *reader) property() Property {
 	case numberVar:
 		value, n, ok := parseLength(r.rest)
 		if !ok || n == 0 {
-			r.fail(MalformedPacket, "property %#x is no number", uint8(p.ID))
+			r.fail(MalformedPacket, "property %#x is not a valid number", uint8(p.ID))
 			return p
 		}
 		r.rest, p.Number = r.rest[n:], uint32(value)
@@ -183,7 +183,7 @@ func (r *reader) property() Property {
 func (r *reader) properties(of Type) Properties {
 	length, n, ok := parseLength(r.rest)
 	if r.err == nil && (!ok || n == 0) {
-		r.fail(MalformedPacket, "the properties have no length")
+		r.fail(MalformedPacket, "the property length is missing or invalid")
 	}
 	if r.err != nil {
 		return nil
@@ -201,16 +201,16 @@ func (r *reader) properties(of Type) Properties {
 			break
 		}
 		if properties[p.ID].where>>of&1 == 0 {
-			one.fail(MalformedPacket, "property %#x does not belong there", uint8(p.ID))
+			one.fail(MalformedPacket, "property %#x is not allowed in this packet", uint8(p.ID))
 			break
 		}
 		if seen>>p.ID&1 != 0 && p.ID != UserProperty && (p.ID != SubscriptionID || of != PUBLISH) {
-			one.fail(ProtocolError, "property %#x stands there twice", uint8(p.ID))
+			one.fail(ProtocolError, "duplicate property %#x", uint8(p.ID))
 			break
 		}
 		seen |= 1 << p.ID
 		if !p.possible() {
-			one.fail(ProtocolError, "property %#x cannot be %d", uint8(p.ID), p.Number)
+			one.fail(ProtocolError, "property %#x has the invalid value %d", uint8(p.ID), p.Number)
 		}
 	}
 	if one.err == nil && seen>>AuthenticationData&1 != 0 && seen>>AuthenticationMethod&1 == 0 {

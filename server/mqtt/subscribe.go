@@ -42,7 +42,7 @@ func ParseSubscribe(p Packet, v Version) (s Subscribe, err error) {
 		s.Properties = r.properties(p.Type)
 	}
 	if r.err == nil && len(r.rest) == 0 {
-		r.fail(ProtocolError, "no topic filter")
+		r.fail(ProtocolError, "at least one topic filter is required")
 	}
 	for r.err == nil && len(r.rest) > 0 {
 		if len(s.Filters) == maxFilters {
@@ -70,9 +70,9 @@ func (r *reader) options(v Version) Options {
 	}
 	switch {
 	case b&reserved != 0:
-		r.fail(MalformedPacket, "options %#x", b)
+		r.fail(MalformedPacket, "invalid subscription options %#x", b)
 	case o.QoS == 3 || o.RetainHandling == 3:
-		r.fail(ProtocolError, "options %#x", b)
+		r.fail(ProtocolError, "invalid subscription options %#x", b)
 	}
 	return o
 }

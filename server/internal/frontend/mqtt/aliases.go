@@ -48,7 +48,7 @@ func (c *conn) resolveAlias(m *mqtt.Publish) error {
 		return nil
 	}
 	if alias == 0 || int(alias) > c.server.cfg.TopicAliases {
-		return mqtt.Errorf(mqtt.TopicAliasInvalid, "topic alias %d; the largest is %d", alias, c.server.cfg.TopicAliases)
+		return mqtt.Errorf(mqtt.TopicAliasInvalid, "topic alias %d is out of range; the maximum is %d", alias, c.server.cfg.TopicAliases)
 	}
 	if len(m.Topic) > 0 {
 		for len(c.aliases) < int(alias) {
@@ -58,7 +58,7 @@ func (c *conn) resolveAlias(m *mqtt.Publish) error {
 		return nil
 	}
 	if int(alias) > len(c.aliases) || c.aliases[alias-1] == "" {
-		return mqtt.Errorf(mqtt.ProtocolError, "topic alias %d stands for no topic", alias)
+		return mqtt.Errorf(mqtt.ProtocolError, "topic alias %d is not defined", alias)
 	}
 	m.Topic = []byte(c.aliases[alias-1])
 	return nil

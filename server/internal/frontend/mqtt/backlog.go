@@ -95,7 +95,7 @@ func (c *conn) checkSearch(sub *subscription, pending *newSearches) error {
 	}
 	c.out.mu.Unlock()
 	if most := c.server.cfg.MaxSubscriptions; waiting >= most {
-		return mqtt.Errorf(mqtt.QuotaExceeded, "mqtt-max-subscriptions (%d) is reached by subscriptions that wait for their retained messages", most)
+		return mqtt.Errorf(mqtt.QuotaExceeded, "mqtt-max-subscriptions (%d) is reached: too many subscriptions are still waiting for retained messages", most)
 	}
 	return c.filterError(c.Client.VHost().Memory.Clients.Check(pending.bytes + (&search{of: sub}).size()))
 }

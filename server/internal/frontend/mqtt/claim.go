@@ -76,7 +76,7 @@ func (c *conn) resendClaimed() error {
 		}
 		record := records[id]
 		if err := view.Read(record, c.repeat); err != nil {
-			c.Logger().Error("message cannot be read from the log", "lsn", record, "error", err)
+			c.Logger().Error("cannot read message from the log", "lsn", record, "error", err)
 			if record != 0 && c.server.broker.AwaitsRepair(record) { // the next leader sends it, and those behind it
 				s.claimed = append(s.claimed, ids[i:]...)
 				return shuttingDown
@@ -110,7 +110,7 @@ func (c *conn) repeat(r segment.Record) error {
 			return mqtt.AppendPublish(dst, c.version, &m)
 		})
 	default: // no other member may get it, because this client may have received it already
-		c.drop("the subscriber may not read its topic", m.Topic)
+		c.drop("the subscriber has no read permission for the topic", m.Topic)
 		c.forgetClaim(m.ID, sent{claimed: true})
 	}
 	return nil

@@ -71,20 +71,20 @@ func (c Config) Validate() error {
 	var faults []error
 	check := func(good bool, format string, values ...any) {
 		if !good {
-			faults = append(faults, fmt.Errorf("MQTT: "+format, values...))
+			faults = append(faults, fmt.Errorf(format, values...))
 		}
 	}
-	check(0 < c.Prefetch && c.Prefetch <= math.MaxUint16, "the prefetch %d is not from 1 to 65535", c.Prefetch)
-	check(0 < c.ReceiveMaximum && c.ReceiveMaximum <= math.MaxUint16, "the receive maximum %d is not from 1 to 65535", c.ReceiveMaximum)
-	check(c.TopicAliases <= math.MaxUint16, "%d topic aliases are more than 65535", c.TopicAliases)
-	check(c.MaxRetained >= 0, "the limit of %d retained messages is negative", c.MaxRetained)
-	check(c.MaxSubscriptions > 0, "the limit of %d subscriptions is negative", c.MaxSubscriptions)
-	check(c.LoginTimeout > 0, "the login timeout %v is negative", c.LoginTimeout)
-	check(c.MaxKeepAlive == 0 || time.Second <= c.MaxKeepAlive && c.MaxKeepAlive <= math.MaxUint16*time.Second, "the longest keep alive %v is not from 1 to 65535 seconds", c.MaxKeepAlive)
-	check(c.ResponsePrefix == "" || len(c.ResponsePrefix) < maxTopic && message.ValidTopic([]byte(c.ResponsePrefix)), "no topic can begin with %q", c.ResponsePrefix)
-	check(slices.Contains([]Unauthorized{codeOrClose, alwaysClose, neverClose}, c.Unauthorized), "%q is not auto, close or drop", c.Unauthorized)
+	check(0 < c.Prefetch && c.Prefetch <= math.MaxUint16, "the MQTT prefetch must be between 1 and 65535, not %d", c.Prefetch)
+	check(0 < c.ReceiveMaximum && c.ReceiveMaximum <= math.MaxUint16, "the MQTT receive maximum must be between 1 and 65535, not %d", c.ReceiveMaximum)
+	check(c.TopicAliases <= math.MaxUint16, "the number of MQTT topic aliases must be at most 65535, not %d", c.TopicAliases)
+	check(c.MaxRetained >= 0, "the limit on retained messages must not be negative, but is %d", c.MaxRetained)
+	check(c.MaxSubscriptions > 0, "the limit on MQTT subscriptions must not be negative, but is %d", c.MaxSubscriptions)
+	check(c.LoginTimeout > 0, "the MQTT login timeout must not be negative, but is %v", c.LoginTimeout)
+	check(c.MaxKeepAlive == 0 || time.Second <= c.MaxKeepAlive && c.MaxKeepAlive <= math.MaxUint16*time.Second, "the maximum MQTT keep-alive must be 0 or between 1 and 65535 seconds, not %v", c.MaxKeepAlive)
+	check(c.ResponsePrefix == "" || len(c.ResponsePrefix) < maxTopic && message.ValidTopic([]byte(c.ResponsePrefix)), "the MQTT response prefix %q is not a valid start of a topic", c.ResponsePrefix)
+	check(slices.Contains([]Unauthorized{codeOrClose, alwaysClose, neverClose}, c.Unauthorized), "the action on unauthorized MQTT requests must be auto, close or drop, not %q", c.Unauthorized)
 	check(slices.Contains([]access.CertificateSource{"", access.FromDistinguishedName, access.FromCommonName, access.FromSubjectAlternativeName}, c.ClientIDFrom),
-		"%q is not distinguished_name, common_name or subject_alternative_name", c.ClientIDFrom)
+		"the certificate field for MQTT client IDs must be distinguished_name, common_name or subject_alternative_name, not %q", c.ClientIDFrom)
 	return errors.Join(faults...)
 }
 

@@ -66,7 +66,7 @@ type ending struct {
 	fresh bool // the session ends too, because the client asked for a new one
 }
 
-var shuttingDown = &ending{code: mqtt.ServerShuttingDown, text: "the server shuts down"}
+var shuttingDown = &ending{code: mqtt.ServerShuttingDown, text: "the server is shutting down"}
 
 // errRefused ends a connection whose CONNECT has been answered with an error code.
 var errRefused = errors.New("connection refused")
@@ -108,7 +108,7 @@ func (c *conn) drop(why string, topic []byte) {
 	s := c.server
 	n, now := s.dropped.Add(1), s.broker.Now()
 	if told := s.dropLoggedAt.Load(); now-told >= time.Minute.Milliseconds() && s.dropLoggedAt.CompareAndSwap(told, now) {
-		c.Logger().Warn("message dropped", "topic", string(topic), "error", why, "since the start", n)
+		c.Logger().Warn("message dropped", "topic", string(topic), "error", why, "total", n)
 	}
 }
 
@@ -120,7 +120,7 @@ func (c *conn) awaitAnswers() error {
 			return err
 		}
 		if c.keepAlive > 0 && c.server.broker.Now()-c.lastInput > max(c.keepAlive, time.Minute).Milliseconds() {
-			return &ending{code: mqtt.KeepAliveTimeout, text: "the client takes no answers"}
+			return &ending{code: mqtt.KeepAliveTimeout, text: "the client is not reading its replies"}
 		}
 	}
 	return nil
@@ -166,7 +166,7 @@ func (c *conn) read() error {
 func (c *conn) handleReadError(err error) error {
 	if errors.Is(err, frontend.ErrWoken) {
 		if c.CheckInput(len(c.in.kept)).Stalled {
-			return mqtt.Errorf(mqtt.QuotaExceeded, "the rest of a packet has not come within %v", c.Config.StallTimeout)
+			return mqtt.Errorf(mqtt.QuotaExceeded, "timed out after %v waiting for the rest of a packet", c.Config.StallTimeout)
 		}
 		return nil
 	}
@@ -174,7 +174,7 @@ func (c *conn) handleReadError(err error) error {
 		return err
 	}
 	if c.Client == nil {
-		return fmt.Errorf("no CONNECT has come in time: %w", err)
+		return fmt.Errorf("timed out waiting for CONNECT: %w", err)
 	}
 	if len(c.deferred) > 0 {
 		if c.Config.Alarms.Active() == 0 {
@@ -185,7 +185,7 @@ func (c *conn) handleReadError(err error) error {
 	}
 	idle := time.Duration(c.server.broker.Now()-c.lastInput) * time.Millisecond
 	if c.keepAlive > 0 && idle >= c.keepAlive {
-		return &ending{code: mqtt.KeepAliveTimeout, text: "nothing has come for one and a half keep alive intervals"}
+		return &ending{code: mqtt.KeepAliveTimeout, text: "no packet received within 1.5 times the keep-alive"}
 	}
 	if idle >= parkAfter && c.rest() {
 		return errParked
@@ -268,18 +268,18 @@ func (c *conn) packet(p mqtt.Packet, wire []byte) error {
 		return c.unsubscribe(p)
 	case mqtt.PINGREQ:
 		if len(p.Body) > 0 {
-			return mqtt.Errorf(mqtt.MalformedPacket, "PINGREQ with a body")
+			return mqtt.Errorf(mqtt.MalformedPacket, "PINGREQ must be empty")
 		}
 		c.out.add(c, func(dst []byte) []byte { return mqtt.AppendPing(dst, mqtt.PINGRESP) })
 		return nil
 	case mqtt.DISCONNECT:
 		return c.disconnect(p)
 	case mqtt.CONNECT:
-		return mqtt.Errorf(mqtt.ProtocolError, "a second CONNECT")
+		return mqtt.Errorf(mqtt.ProtocolError, "CONNECT was sent twice")
 	case mqtt.AUTH:
-		return mqtt.Errorf(mqtt.ProtocolError, "AUTH, though no method was agreed upon")
+		return mqtt.Errorf(mqtt.ProtocolError, "unexpected AUTH: no authentication method was negotiated")
 	}
-	return mqtt.Errorf(mqtt.ProtocolError, "%s from a client", p.Type)
+	return mqtt.Errorf(mqtt.ProtocolError, "a client must not send %s", p.Type)
 }
 
 // disconnect handles a DISCONNECT.
@@ -293,7 +293,7 @@ func (c *conn) disconnect(p mqtt.Packet) error {
 	}
 	if expiry, ok := d.Properties.Number(mqtt.SessionExpiry); ok {
 		if c.session.expiry == 0 && expiry > 0 {
-			return mqtt.Errorf(mqtt.ProtocolError, "a session that ends with its connection cannot be made to outlive it")
+			return mqtt.Errorf(mqtt.ProtocolError, "DISCONNECT cannot set a session expiry if it was 0 in CONNECT")
 		}
 		c.session.expiry = min(expiry, c.server.cfg.MaxSessionExpiry)
 	}
@@ -356,18 +356,18 @@ func (c *conn) explain(why error) (code mqtt.ReasonCode, told bool) {
 	case errors.Is(why, errRefused):
 		return 0, true
 	case errors.As(why, &fault):
-		c.Logger().Warn("connection ends by a fault of the client", "error", fault.Error())
+		c.Logger().Warn("closing connection after a client error", "error", fault.Error())
 		return fault.Code, true
 	case errors.As(why, &asked):
 		if asked != shuttingDown {
-			c.Logger().Info("connection ends", "reason", asked.Error())
+			c.Logger().Info("closing connection", "reason", asked.Error())
 		}
 		return asked.code, true
 	case c.Client == nil, frontend.IsEnd(why), errors.Is(why, io.EOF), errors.Is(why, io.ErrUnexpectedEOF), errors.As(why, &lost):
 		c.LogEnd(why)
 		return 0, false
 	}
-	c.Logger().Error("connection ends by an internal error", "error", why)
+	c.Logger().Error("closing connection after an internal error", "error", why)
 	return mqtt.UnspecifiedError, true
 }
 

@@ -59,7 +59,7 @@ func (c *conn) refuseMalformed(err error) error {
 	var fault *mqtt.Error
 	if err == nil || err == error(mqtt.ErrNotMQTT) || !errors.As(err, &fault) || c.version != mqtt.V5 {
 		if err != nil {
-			c.Logger().Warn("CONNECT cannot be read", "error", err)
+			c.Logger().Warn("malformed CONNECT", "error", err)
 			return frontend.ErrEnd
 		}
 		return nil
@@ -91,27 +91,27 @@ func (c *conn) connect(p *mqtt.Connect) error {
 		c.maxPacketSize = min(size, mqtt.MaxPacket)
 	}
 	if _, ok := p.Properties.Text(mqtt.AuthenticationMethod); ok {
-		return c.refuse(mqtt.BadAuthenticationMethod, "enhanced authentication is not offered")
+		return c.refuse(mqtt.BadAuthenticationMethod, "enhanced authentication is not supported")
 	}
 	id, made := string(p.ClientID), false
 	if id == "" {
 		if c.version == mqtt.V31 || c.version == mqtt.V311 && !p.Clean {
-			return c.refuse(mqtt.ClientIDNotValid, "an empty client identifier needs a clean session")
+			return c.refuse(mqtt.ClientIDNotValid, "an empty client ID requires a clean session")
 		}
 		id, made = "auto-"+topology.RandomName(), true
 	}
 	if len(id) > maxClientID {
-		return c.refuse(mqtt.ClientIDNotValid, fmt.Sprintf("the client identifier has %d bytes; the longest has %d", len(id), maxClientID))
+		return c.refuse(mqtt.ClientIDNotValid, fmt.Sprintf("the client ID is %d bytes long; the maximum is %d", len(id), maxClientID))
 	}
 	if !c.clientIDAllowed(id) {
-		return c.refuse(mqtt.ClientIDNotValid, "the client identifier is not that of the certificate")
+		return c.refuse(mqtt.ClientIDNotValid, "the client ID does not match the certificate")
 	}
 	if p.Will != nil && (!message.ValidTopic(p.Will.Topic) || len(p.Will.Topic) > maxTopic || reserved(p.Will.Topic)) {
 		if c.version != mqtt.V5 {
-			c.Logger().Warn("the will has no legal topic", "topic", string(p.Will.Topic))
+			c.Logger().Warn("invalid will topic", "topic", string(p.Will.Topic))
 			return frontend.ErrEnd
 		}
-		return c.refuse(mqtt.TopicNameInvalid, "the will has no legal topic")
+		return c.refuse(mqtt.TopicNameInvalid, "invalid will topic")
 	}
 	facts := c.Facts()
 	facts.ClientID, facts.Heartbeat = id, time.Duration(c.grantedKeepAlive(p))*time.Second
@@ -180,7 +180,7 @@ func (s *Server) vhostErrorCode(vhost string, err error) mqtt.ReasonCode {
 func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLogin) error {
 	cfg, vh := &c.server.cfg, c.Client.VHost()
 	if err := c.awaitLoad(); err != nil {
-		return c.refuseRegistered(mqtt.ServerUnavailable, "the sessions are not loaded")
+		return c.refuseRegistered(mqtt.ServerUnavailable, "sessions are not loaded yet")
 	}
 	if !c.server.hasTopicExchange(vh) {
 		return c.refuseRegistered(mqtt.ImplementationError, fmt.Sprintf("virtual host '%s' has no topic exchange '%s'", vh.Name, cfg.Exchange))
@@ -199,7 +199,7 @@ func (c *conn) open(p *mqtt.Connect, id string, made bool, login access.SavedLog
 		return c.refuseRegistered(mqtt.NotAuthorized, refused.Error())
 	}
 	if err != nil {
-		return c.refuseRegistered(mqtt.ServerUnavailable, "the server shuts down")
+		return c.refuseRegistered(mqtt.ServerUnavailable, "the server is shutting down")
 	}
 	if one.will != nil && one.will.owner.Identity != login.Identity {
 		one.releaseWill() // another user does not count as the client's return

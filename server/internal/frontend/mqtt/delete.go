@@ -83,7 +83,7 @@ func (d *Deletion) selects(name string) bool {
 	return name == d.Name || d.Prefix && strings.HasPrefix(name, d.Name)
 }
 
-var deletedByOperator = &ending{code: mqtt.AdministrativeAction, text: "an operator has deleted the session"}
+var deletedByOperator = &ending{code: mqtt.AdministrativeAction, text: "the session was deleted by an operator"}
 
 // DeleteSessions ends sessions as if they had expired, and returns when that is on disk. It disconnects their clients and publishes their
 // wills. It needs the configure and read permissions on each session's queue.

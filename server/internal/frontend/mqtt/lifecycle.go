@@ -94,7 +94,7 @@ func (s *Server) sessionLocked(key sessionKey) *session {
 // release ends the ownership of a session and schedules the next review. failed is the error of the last one.
 func (s *Server) release(one *session, failed error) {
 	if failed != nil && !s.deleted(one.key.vhost) && !s.termEnding() {
-		s.logger.Error("session not stored; trying again", "client", one.key.name, "vhost", one.key.vhost.Name, "error", failed)
+		s.logger.Error("cannot store session; retrying", "client", one.key.name, "vhost", one.key.vhost.Name, "error", failed)
 	}
 	one.recount()
 	s.mu.Lock()
@@ -247,7 +247,7 @@ func (s *Server) end(one *session) error {
 				continue
 			}
 			if vh.DeleteIf(q, func() bool { return true }); storedQueue(vh, q.Name) == q {
-				return fmt.Errorf("queue %q is not deleted yet", q.Name)
+				return fmt.Errorf("queue %q has not been deleted yet", q.Name)
 			}
 		}
 	}

@@ -176,7 +176,7 @@ func (c *conn) admitRetained(m *mqtt.Publish) *mqtt.Error {
 // publishUnretained clears the retain flag of a message whose sender cannot be told that a limit refuses it.
 func (c *conn) publishUnretained(m *mqtt.Publish, why *mqtt.Error) {
 	m.Retain = false
-	c.drop(why.Text+": the message is not retained, and only present subscribers get it", m.Topic)
+	c.drop(why.Text+": the message is delivered to current subscribers but not retained", m.Topic)
 }
 
 // admitPacketID refuses a QoS 2 message if there is no memory to store its packet identifier.

@@ -48,7 +48,7 @@ func (s *Server) load() error {
 		vh := host.Leader().(*broker.VHost)
 		found, err := s.readState(vh)
 		if err != nil && !s.deleted(vh) {
-			return fmt.Errorf("sessions of MQTT in virtual host %q: %w", host.Name, err)
+			return fmt.Errorf("load MQTT sessions of virtual host %q: %w", host.Name, err)
 		}
 		s.markAbsent(vh, found)
 		sessions = append(sessions, found...)

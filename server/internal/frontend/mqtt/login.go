@@ -36,7 +36,7 @@ func (c *conn) credentials(p *mqtt.Connect) (with access.Credentials, vhost stri
 		name, err = cfg.Certificate.Of(certificate)
 		return access.Credentials{Name: name, CertificateVerified: true}, cmp.Or(c.server.mappedVHost(vhostsBySubject, subject), vhost), err
 	case cfg.Anonymous.Name == "":
-		return with, vhost, errors.New("a user name is needed")
+		return with, vhost, errors.New("anonymous clients are not allowed")
 	}
 	return cfg.Anonymous, vhost, nil
 }
@@ -49,7 +49,7 @@ func (s *Server) mappedVHost(parameter, key string) string {
 	}
 	var vhosts map[string]string
 	if err := json.Unmarshal([]byte(p.Value), &vhosts); err != nil {
-		s.logger.Warn("global parameter is not an object with names of virtual hosts", "name", parameter, "error", err)
+		s.logger.Warn("invalid global parameter: expected a JSON object with virtual host names as values", "name", parameter, "error", err)
 	}
 	return vhosts[key]
 }

@@ -192,7 +192,7 @@ func (c *conn) Refuse(uint16, uint64) {}
 
 // Cancel implements [broker.Sink]. A session receives nothing without its queue, so the client must reconnect and start over.
 func (c *conn) Cancel(uint16, string) {
-	c.Interrupt(&ending{code: mqtt.AdministrativeAction, text: "the queue of the session has been deleted"})
+	c.Interrupt(&ending{code: mqtt.AdministrativeAction, text: "the session's queue was deleted"})
 }
 
 // CloseSession implements [broker.Sink].

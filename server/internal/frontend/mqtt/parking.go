@@ -150,7 +150,7 @@ func (c *conn) rest() bool {
 	}
 	if r.file == nil {
 		if err := r.openLocked(c.server); err != nil {
-			c.server.logger.Warn("silent connections of MQTT cannot rest", "error", err)
+			c.server.logger.Warn("cannot release the memory of idle MQTT connections", "error", err)
 			c.Client.Wake()
 			return false
 		}

@@ -26,7 +26,7 @@ func (c *conn) publish(p mqtt.Packet) error {
 		return c.publishOnce(&m)
 	}
 	if c.addPendingAck() > c.server.cfg.ReceiveMaximum && c.version == mqtt.V5 {
-		return mqtt.Errorf(mqtt.ReceiveMaximumExceeded, "more than %d messages at once", c.server.cfg.ReceiveMaximum)
+		return mqtt.Errorf(mqtt.ReceiveMaximumExceeded, "more than %d unacked messages in flight", c.server.cfg.ReceiveMaximum)
 	}
 	if m.QoS == 2 && slices.Contains(c.session.received, m.ID) { // a duplicate
 		c.dropPendingAck()
@@ -116,7 +116,7 @@ func (c *conn) publishOnce(m *mqtt.Publish) error {
 		if m.QoS == 1 && c.version == mqtt.V5 || !c.channel.AcceptPartial() {
 			return c.refuseForFullQueue(ack)
 		}
-		c.drop("a queue is full: only the others get it", m.Topic)
+		c.drop("a queue is full; the other queues still get the message", m.Topic)
 		ack = c.reason(ack, queueFull)
 	}
 	if m.QoS == 2 {
@@ -164,13 +164,13 @@ func ackType(m *mqtt.Publish) mqtt.Type {
 func (c *conn) checkTopic(m *mqtt.Publish) *mqtt.Error {
 	switch {
 	case len(m.Topic) == 0 && c.version == mqtt.V5:
-		return mqtt.Errorf(mqtt.ProtocolError, "a publish without topic and alias")
+		return mqtt.Errorf(mqtt.ProtocolError, "PUBLISH has neither a topic nor a topic alias")
 	case !message.ValidTopic(m.Topic):
-		return mqtt.Errorf(mqtt.TopicNameInvalid, "topic %.64q", m.Topic)
+		return mqtt.Errorf(mqtt.TopicNameInvalid, "invalid topic %.64q", m.Topic)
 	case len(m.Topic) > maxTopic:
-		return mqtt.Errorf(mqtt.TopicNameInvalid, "topic of %d bytes; the longest has %d", len(m.Topic), maxTopic)
+		return mqtt.Errorf(mqtt.TopicNameInvalid, "the topic is %d bytes long; the maximum is %d", len(m.Topic), maxTopic)
 	case reserved(m.Topic):
-		return mqtt.Errorf(mqtt.NotAuthorized, "only the broker publishes to topic %.64q", m.Topic)
+		return mqtt.Errorf(mqtt.NotAuthorized, "topic %.64q is reserved for the broker", m.Topic)
 	}
 	return nil
 }
@@ -215,10 +215,10 @@ func (c *conn) checkProperties(terms *message.MQTT) error {
 	for p := range terms.Properties.All() {
 		switch p.ID {
 		case mqtt.SubscriptionID:
-			return mqtt.Errorf(mqtt.ProtocolError, "a subscription identifier from a client")
+			return mqtt.Errorf(mqtt.ProtocolError, "a client must not publish with a subscription identifier")
 		case mqtt.ResponseTopic:
 			if !message.ValidTopic(p.Text) {
-				return mqtt.Errorf(mqtt.ProtocolError, "response topic %.64q", p.Text)
+				return mqtt.Errorf(mqtt.ProtocolError, "invalid response topic %.64q", p.Text)
 			}
 		case mqtt.TopicAlias:
 			alias = true

@@ -32,7 +32,7 @@ func (w *writer) withhold(d *queue.Delivery) {
 	if !d.Consumer.NoAck {
 		w.settled = append(w.settled, d.Tag)
 	}
-	w.conn.drop("the subscriber may not read its topic", w.terms.Topic)
+	w.conn.drop("the subscriber has no read permission for the topic", w.terms.Topic)
 }
 
 // halt keeps the writer from sending further messages.

@@ -23,7 +23,7 @@ func (c *conn) user() userHash {
 
 var (
 	// errOthersSession does not say whose session it is, or what it subscribes to.
-	errOthersSession = errors.New("the client identifier is in use by another user")
+	errOthersSession = errors.New("the client ID is in use by another user")
 	// errUserChanged means that another user has taken a session since mayTakeOver.
 	errUserChanged = errors.New("the session has another user")
 )

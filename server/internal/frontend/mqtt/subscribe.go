@@ -110,13 +110,13 @@ func (c *conn) add(sub *subscription) (code mqtt.ReasonCode, isNew bool, err err
 	}
 	switch {
 	case !valid || isShared && len(group.group)+len(group.filter) > maxGroup:
-		return 0, false, mqtt.Errorf(mqtt.TopicFilterInvalid, "topic filter %.64q", sub.filter)
+		return 0, false, mqtt.Errorf(mqtt.TopicFilterInvalid, "invalid topic filter %.64q", sub.filter)
 	case isShared && sub.NoLocal && !c.bridge:
-		return 0, false, mqtt.Errorf(mqtt.ProtocolError, "no local with a shared subscription")
+		return 0, false, mqtt.Errorf(mqtt.ProtocolError, "No Local is not allowed on a shared subscription")
 	case isShared:
 		sub.group, sub.filter, sub.NoLocal = group.group, group.filter, false
 	case isSys(sub.filter) && !c.Client.MayMonitor():
-		return 0, false, mqtt.Errorf(mqtt.NotAuthorized, "the $SYS topics need the tag monitoring or administrator")
+		return 0, false, mqtt.Errorf(mqtt.NotAuthorized, "$SYS topics require the tag monitoring or administrator")
 	}
 	s := c.session
 	if same := s.subscriptions.named(sub.name()); same != nil && *same == *sub && c.subscribed(sub) && c.maySubscribe([]*subscription{sub}) == nil {

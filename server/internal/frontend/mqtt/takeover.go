@@ -29,11 +29,11 @@ func (c *conn) takeOver(other *conn, id string, fresh bool) {
 	}
 	if now.count >= takeoverThreshold && now.at-now.told >= takeoverLogInterval {
 		now.told = now.at
-		c.Logger().Warn("two clients seem to have the same identifier", "client", id, "other", other.Facts().Peer, "takeovers", now.count)
+		c.Logger().Warn("two clients appear to use the same client ID", "client", id, "other", other.Facts().Peer, "takeovers", now.count)
 	}
 	c.takeoverStreak = &now
 	s.takeovers.Add(1)
-	other.Interrupt(&ending{code: mqtt.SessionTakenOver, text: "another connection has the same client identifier", fresh: fresh})
+	other.Interrupt(&ending{code: mqtt.SessionTakenOver, text: "another client connected with the same client ID", fresh: fresh})
 }
 
 // delayAfterTakeovers delays CONNACK if the client identifier keeps being taken over.

@@ -181,7 +181,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	now := c.server.broker.Now()
 	if !w.terms.Read(p, r, now, c.version == mqtt.V5) {
-		c.drop("its routing key is no legal topic", w.terms.Topic)
+		c.drop("the routing key is not a valid topic", w.terms.Topic)
 		return settle()
 	}
 	qos, retain, wanted := w.subscribed(d, kept.of)
@@ -204,7 +204,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		m.Properties = w.properties
 	}
 	if !c.fits(m, len(p.Body)) {
-		if c.drop("it is larger than the client takes", m.Topic); d != nil && !d.Consumer.NoAck {
+		if c.drop("the message exceeds the client's maximum packet size", m.Topic); d != nil && !d.Consumer.NoAck {
 			c.Client.SettleNow(c.channel, []queue.Tag{d.Tag}, queue.Rejected) // a policy may dead-letter it
 		}
 		return true
