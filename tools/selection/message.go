@@ -18,9 +18,25 @@ type keyMatcher struct {
 	message router.Message
 	scratch router.Scratch[int]
 	found   []int
+	topics  *keyMatcher // has the patterns that are MQTT topic filters; nil if there are none
 }
 
+// newKeyMatcher takes binding keys. One that is written with slashes, such as plant/+/temperature, also matches as an MQTT topic filter.
 func newKeyMatcher(patterns []string) (*keyMatcher, error) {
+	var filters []string
+	for _, pattern := range patterns {
+		if routingkey.IsFilter(pattern) {
+			filters = append(filters, routingkey.OfFilter(pattern))
+		}
+	}
+	m, err := bindKeys(slices.Concat(patterns, filters))
+	if err == nil && len(filters) > 0 {
+		m.topics, err = bindKeys(filters)
+	}
+	return m, err
+}
+
+func bindKeys(patterns []string) (*keyMatcher, error) {
 	const name = "keys"
 	m := &keyMatcher{router: router.New[int](), message: router.Message{Exchange: []byte(name)}}
 	if _, err := m.router.Declare(router.Exchange{Name: name, Type: router.Topic}); err != nil {
@@ -28,12 +44,6 @@ func newKeyMatcher(patterns []string) (*keyMatcher, error) {
 	}
 	if err := m.router.AddQueue(name, 1); err != nil {
 		return nil, err
-	}
-	patterns = slices.Clip(patterns)
-	for _, pattern := range patterns {
-		if routingkey.IsFilter(pattern) { // an MQTT topic filter, such as plant/+/temperature
-			patterns = append(patterns, routingkey.OfFilter(pattern))
-		}
 	}
 	for _, pattern := range patterns {
 		if _, err := m.router.Bind(router.Binding{Source: name, Destination: name, Key: pattern}); err != nil {
@@ -49,6 +59,15 @@ func (m *keyMatcher) match(p *segment.Publish, flags segment.Flags) bool {
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.message.ExtraKeys = routingkey.Further(&header, flags, m.message.Key)
 	}
+	if m.topics != nil && slices.Contains(m.message.Key, '/') { // the publisher wrote the key as a topic
+		if m.topics.message.Key = []byte(routingkey.OfFilter(string(m.message.Key))); m.topics.routes() {
+			return true
+		}
+	}
+	return m.routes()
+}
+
+func (m *keyMatcher) routes() bool {
 	m.found, _, _ = m.router.Route(m.found[:0], &m.message, &m.scratch) // the exchange is there
 	return len(m.found) > 0
 }
