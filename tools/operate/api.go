@@ -53,7 +53,13 @@ func (t *target) open() (*api, error) {
 		t.url = all.URLs[all.Current]
 	}
 	if t.url == "" {
+		if !t.isLocal() {
+			*t.data = command.RunningDataFolder()
+		}
 		c, err := control.Dial(*t.data)
+		if errors.Is(err, os.ErrPermission) {
+			return nil, fmt.Errorf("permission denied for the broker in %s; use sudo, or connect with --url", *t.data)
+		}
 		if errors.Is(err, control.ErrNoBroker) {
 			return nil, fmt.Errorf("no broker is running in %s; specify its data folder with --data, or its address with --url", *t.data)
 		}

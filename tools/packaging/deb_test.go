@@ -118,6 +118,10 @@ func TestTheDebianPackageKeepsMessages(t *testing.T) {
 	}
 	m.run("man", "--where", "millrace-serve")
 	m.publish("before")
+	m.run("ln", "-s", "/usr/bin/millrace", "/usr/local/bin/rabbitmqctl")
+	if queues := m.run("/usr/local/bin/rabbitmqctl", "list_queues"); !strings.Contains(queues, "kept") {
+		t.Errorf("a linked rabbitmqctl lists:\n%s", queues)
+	}
 	if mode := m.run("stat", "--format=%a %U:%G", "/etc/millrace/millrace.conf"); mode != "640 root:millrace" {
 		t.Errorf("the settings, in which passwords may stand, are %s", mode)
 	}

@@ -1,4 +1,4 @@
-# Millrace in an image that has nothing else. Build it in the root of the repository:
+# An image with only Millrace in it. Build it from the root of the repository:
 #
 #   docker build -f tools/packaging/container/Dockerfile -t millrace .
 #   docker run -p 5672:5672 -v millrace:/var/lib/millrace -e MILLRACE_DEFAULT_USER=me -e MILLRACE_DEFAULT_PASS=secret millrace
@@ -17,7 +17,7 @@ COPY --from=build /out/millrace /usr/bin/millrace
 # A new volume takes over the folder's owner.
 COPY --from=build --chown=10001:10001 /out/data /var/lib/millrace
 USER 10001:10001
-# Each setting is a variable. Inside of a container 127.0.0.1 is nobody else's.
+# Listen on all interfaces: the default, 127.0.0.1, is unreachable from outside the container.
 ENV PATH=/usr/bin \
     MILLRACE_DATA=/var/lib/millrace \
     MILLRACE_LISTEN=0.0.0.0:5672 \

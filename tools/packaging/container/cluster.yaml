@@ -23,7 +23,7 @@ x-node: &node
   secrets: [cluster]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # Publishers are blocked from 60 % of this on, see --memory-limit.
+  # Publishers are blocked above 60% of this; see --memory-limit.
   mem_limit: 2g
   stop_grace_period: 2m
   restart: on-failure

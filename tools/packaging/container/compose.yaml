@@ -22,7 +22,7 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
-    # Publishers are blocked from 60 % of this on, see --memory-limit.
+    # Publishers are blocked above 60% of this; see --memory-limit.
     mem_limit: 2g
     stop_grace_period: 2m
     restart: on-failure
@@ -41,7 +41,7 @@ services:
   grafana:
     image: grafana/grafana:12.1.0
     environment:
-      GF_AUTH_ANONYMOUS_ENABLED: "true" # who can reach the port may look; to change something, log in
+      GF_AUTH_ANONYMOUS_ENABLED: "true" # viewing needs no login; editing does
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /dashboards/overview.json
     volumes:
       - ./grafana/datasource.yml:/etc/grafana/provisioning/datasources/millrace.yml:ro
