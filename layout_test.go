@@ -67,7 +67,7 @@ var importTable = map[string]struct {
 	"server/internal/console":          {forbidden: []string{"os", "net", "time"}},
 	"server/internal/relay":            {ours: []string{"server/internal/frontend"}},
 	"server/control":                   {},
-	"server":                           {ours: []string{"server/internal/frontend", "server/internal/admin", "server/internal/console", "server/internal/monitor", "server/internal/store", "server/internal/access/httpauth", "server/internal/access/oauth2", "internal/certfile", "server/control", "server/internal/frontend/amqp091", "server/internal/frontend/mqtt", "server/internal/definitions", "server/internal/broker", "server/internal/access", "server/internal/alarm", "wal", "segment", "server/internal/metrics", "server/internal/cluster", "server/internal/follower", "server/internal/group", "server/internal/peer", "server/internal/relay"}},
+	"server":                           {ours: []string{"server/internal/policy", "server/internal/frontend", "server/internal/admin", "server/internal/console", "server/internal/monitor", "server/internal/store", "server/internal/access/httpauth", "server/internal/access/oauth2", "internal/certfile", "server/control", "server/internal/frontend/amqp091", "server/internal/frontend/mqtt", "server/internal/definitions", "server/internal/broker", "server/internal/access", "server/internal/alarm", "wal", "segment", "server/internal/metrics", "server/internal/cluster", "server/internal/follower", "server/internal/group", "server/internal/peer", "server/internal/relay"}},
 	"server/client":                    {ours: []string{"internal/certfile", "server/amqp", "server/internal/transport"}},
 	"tools":                            {ours: []string{"internal/schema", "internal/textfile", "server/control", "server/client", "tools/archive", "tools/internal/search", "tools/republish", "wal", "index", "segment", "router", "server/amqp", "tools/history", "tools/selection", "tools/render", "tools/command", "tools/terminal", "tools/wholefile"}},
 	"tools/history":                    {ours: []string{"internal/routingkey", "internal/schema", "segment", "router", "server/amqp", "server/pattern"}, forbidden: []string{"os", "net", "sync", "context"}},
@@ -94,7 +94,7 @@ var importTable = map[string]struct {
 	"server/internal/permtest":         {},
 	"internal/e2e":                     {},
 	"internal/testsize":                {forbidden: []string{"net", "time"}},
-	"cmd/millrace/settings":            {ours: []string{"internal/textfile", "tools/command", "tools/terminal"}, forbidden: []string{"os", "time", "sync", "context"}},
+	"cmd/millrace/settings":            {ours: []string{"internal/spelling", "internal/textfile", "tools/command", "tools/terminal"}, forbidden: []string{"os", "time", "sync", "context"}},
 	"cmd/millrace":                     {ours: []string{"cmd/millrace/settings", "internal/trim", "server", "server/control", "tools", "tools/command", "tools/operate", "benchmarks", "wal"}},
 }
 

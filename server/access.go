@@ -46,20 +46,34 @@ func (c *Config) loopbackUsers() []string {
 
 // sasl lists the login mechanisms. EXTERNAL is offered only on ports that verify client certificates.
 func (c Config) sasl() access.SASL {
-	return access.SASL{
-		Mechanisms:  []access.Mechanism{access.Plain, access.AMQPlain, access.External},
-		Certificate: access.CertificateName{From: access.CertificateSource(c.CertificateName)},
+	s := access.SASL{Certificate: c.certificateName()}
+	for _, name := range c.Mechanisms {
+		s.Mechanisms = append(s.Mechanisms, access.Mechanism(strings.ToUpper(name)))
+	}
+	if len(s.Mechanisms) == 0 {
+		s.Mechanisms = []access.Mechanism{access.Plain, access.AMQPlain, access.External}
+	}
+	return s
+}
+
+// certificateName says which field of a client certificate is the user name.
+func (c Config) certificateName() access.CertificateName {
+	return access.CertificateName{
+		From: access.CertificateSource(c.CertificateName), Alternative: access.AlternativeName(c.CertificateSANType), Index: c.CertificateSANIndex,
 	}
 }
 
-func (c Config) validateTLS() error {
+func (c Config) validateTLS() (err error) {
+	if !c.UsesTLS() && c.TLS != (TLSConfig{}) {
+		return errors.New("tls: certificates are set, but no TLS listen address; use --tls-listen, --mqtt-tls or --https")
+	}
 	if c.needsTLS() {
-		return c.TLS.Validate()
+		err = c.TLS.Validate()
 	}
-	if c.TLS != (TLSConfig{}) {
-		return errors.New("tls: certificates are given, but no TLS listen address")
+	if err == nil && c.HTTPSListen != "" {
+		err = c.httpsTLS().Validate()
 	}
-	return nil
+	return err
 }
 
 func (c Config) validateAccess() error {

@@ -1,10 +1,13 @@
 package server
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"slices"
 	"sync/atomic"
+
+	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 // certificates holds the server's certificate and the trusted authorities. They can be reloaded while the server runs.
@@ -13,19 +16,37 @@ type certificates struct {
 	current atomic.Pointer[tls.Config]
 }
 
-// needsTLS reports whether any port uses TLS.
+// needsTLS reports whether a port for AMQP or MQTT uses TLS.
 func (c Config) needsTLS() bool {
-	return slices.ContainsFunc(c.listeners(), func(l listener) bool { return l.secure })
+	return slices.ContainsFunc(c.listeners(), func(l listener) bool { return l.secure && l.service != serviceAPI })
 }
 
-// certificates loads the files, or returns nil if no port uses TLS.
-func (c Config) certificates() (*certificates, error) {
-	if !c.needsTLS() {
-		return nil, nil
+// UsesTLS reports whether any port uses TLS.
+func (c Config) UsesTLS() bool { return c.needsTLS() || c.HTTPSListen != "" }
+
+// httpsTLS returns the TLS configuration of the management API.
+func (c Config) httpsTLS() TLSConfig {
+	own := c.HTTPS
+	own.CertificateFile, own.KeyFile = cmp.Or(own.CertificateFile, c.TLS.CertificateFile), cmp.Or(own.KeyFile, c.TLS.KeyFile)
+	own.AuthorityFile, own.MinVersion = cmp.Or(own.AuthorityFile, c.TLS.AuthorityFile), cmp.Or(own.MinVersion, c.TLS.MinVersion)
+	return own
+}
+
+// loadCertificates reads the files that the TLS ports need.
+func (s *Server) loadCertificates(cfg *Config) (err error) {
+	if cfg.needsTLS() {
+		s.certificates, err = newCertificates(cfg.TLS)
 	}
-	shown := new(certificates)
-	shown.files.Store(&c.TLS)
-	return shown, shown.load()
+	if err == nil && cfg.HTTPSListen != "" {
+		s.httpsCertificates, err = newCertificates(cfg.httpsTLS())
+	}
+	return err
+}
+
+func newCertificates(files TLSConfig) (*certificates, error) {
+	c := new(certificates)
+	c.files.Store(&files)
+	return c, c.load()
 }
 
 // load reads the files. After an error the previous certificates stay in use.
@@ -44,23 +65,36 @@ func (c *certificates) name(files TLSConfig) {
 	c.files.Store(&files)
 }
 
-// config returns the TLS configuration for a listener. Each handshake uses the most recently loaded certificates. Clients are asked for
-// theirs only if verifyClients is set and the verify mode says so.
-func (c *certificates) config(verifyClients bool) *tls.Config {
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		config := c.current.Load()
-		if !verifyClients {
-			config = config.Clone()
-			config.ClientAuth = tls.NoClientCert
-		}
-		return config, nil
-	}}
+// config returns the TLS configuration for a listener. Each handshake uses the most recently loaded certificates.
+func (c *certificates) config() *tls.Config {
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.current.Load(), nil }}
 }
 
-// ReloadCertificates reads the certificate files again, for new connections. An error leaves the old certificates in use.
-func (s *Server) ReloadCertificates() error {
-	if s.certificates != nil {
-		return s.certificates.load()
+// allCertificates returns the sets of certificates that are in use.
+func (s *Server) allCertificates() []*certificates {
+	return slices.DeleteFunc([]*certificates{s.certificates, s.httpsCertificates}, func(c *certificates) bool { return c == nil })
+}
+
+// ReloadCertificates reads the certificate files again, for new connections. A port whose files have an error keeps its old certificates.
+func (s *Server) ReloadCertificates() (err error) {
+	all := s.allCertificates()
+	if len(all) == 0 {
+		return errors.New("the server was started without certificates")
 	}
-	return errors.New("the server was started without certificates")
+	for _, c := range all {
+		err = cmp.Or(err, c.load())
+	}
+	return err
+}
+
+// shownCertificates lists each server certificate once, for the management API.
+func (s *Server) shownCertificates() (all []monitor.Certificate) {
+	for _, set := range s.allCertificates() {
+		for _, c := range set.current.Load().Certificates {
+			if c.Leaf != nil {
+				all = append(all, monitor.Certificate{Subject: c.Leaf.Subject.String(), Ends: c.Leaf.NotAfter})
+			}
+		}
+	}
+	return slices.Compact(all)
 }

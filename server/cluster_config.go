@@ -81,7 +81,7 @@ func (c Config) validateCluster() error {
 	_, _, err := c.Cluster.parse()
 	faults := []error{err}
 	if c.Cluster.SecretFile == "" {
-		faults = append(faults, errors.New("a cluster needs --cluster-secret-file; 'millrace cluster secret' makes a secret"))
+		faults = append(faults, errors.New("a cluster needs --cluster-secret-file; 'millrace cluster secret' generates one"))
 	}
 	if _, _, err := net.SplitHostPort(c.Cluster.Listen); c.Cluster.Listen != "" && err != nil {
 		faults = append(faults, fmt.Errorf("address %q for the cluster is not host:port: %w", c.Cluster.Listen, err))
@@ -111,7 +111,8 @@ func (c *Config) sharedSettings() map[string]string {
 		"cluster-election-timeout": c.Cluster.ElectionTimeout,
 
 		"auth": c.Logins.Backends, "loopback-users": c.loopbackUsers(), "login-wait": c.LoginWait,
-		"tls-cert-name": c.CertificateName,
+		"tls-cert-name": c.CertificateName, "tls-cert-san-type": c.CertificateSANType, "tls-cert-san-index": c.CertificateSANIndex,
+		"auth-mechanisms": c.Mechanisms, "default-queue-type": c.DefaultQueueType, "http-path-prefix": c.pathPrefix(),
 
 		"mqtt-vhost": m.VHost, "mqtt-no-anonymous": m.NoAnonymous, "mqtt-anonymous-user": m.AnonymousUser, "mqtt-cert-login": m.CertificateLogin,
 		"mqtt-cert-client-id": m.ClientIDFrom, "mqtt-plain-user-names": m.PlainUserNames, "mqtt-session-expiry": m.MaxSessionExpiry,

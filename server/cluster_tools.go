@@ -23,6 +23,6 @@ func RefuseClusterMember(data string) error {
 	if !cluster.IsMember(data) {
 		return nil
 	}
-	return fmt.Errorf("%s belongs to a node of a cluster, whose log must stay equal to the others'. To repair or compact it, stop the node, "+
-		"empty the folder and start the node: it gets a copy from the others. To rebuild only its index, delete the folder index in it", data)
+	return fmt.Errorf("%s belongs to a cluster node, so its log must not be changed. To repair or compact it, stop the node, "+
+		"empty the folder and start the node: it copies the data from the others. To rebuild only the index, delete the subfolder index", data)
 }

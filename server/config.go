@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -19,8 +20,8 @@ import (
 type Config struct {
 	// Data is the folder for all durable state; it is created if missing.
 	Data string
-	// Listen is a comma-separated list of host:port addresses for AMQP. Port 0 picks a free port. It may be empty if AMQP has a TLS or
-	// WebSocket port.
+	// Listen is a comma-separated list of host:port addresses for AMQP. Port 0 picks a free port. It may be empty if there is another
+	// port for AMQP, or a required one for MQTT.
 	Listen string
 	// TLSListen is the same for AMQP over TLS; empty means none. TLS names the certificates for all TLS ports.
 	TLSListen string
@@ -37,15 +38,30 @@ type Config struct {
 	// server starts even if the port of HTTPListen is taken.
 	HTTPListen, HTTPSListen string
 	HTTPOptional            bool
+	// HTTPS is the TLS configuration of HTTPSListen. Files that it does not name are those of TLS. Clients are asked for certificates
+	// only if its own Verify says so.
+	HTTPS TLSConfig
+	// HTTPPathPrefix is the path below which the management API and the console are served, such as /mq.
+	HTTPPathPrefix string
 	// MQTT holds the MQTT ports and settings.
 	MQTT MQTTConfig
 	// Cluster makes the server one node of several.
 	Cluster ClusterConfig
 	// MetricsListen is the host:port for Prometheus metrics without login; empty means none.
 	MetricsListen string
+	// MetricsLogin makes MetricsListen require a login, as the management API does.
+	MetricsLogin bool
+	// MetricsPerObject makes /metrics return the page of /metrics/per-object.
+	MetricsPerObject bool
 	// CertificateName is the field of a client certificate that EXTERNAL uses as the user name: distinguished_name (the default),
 	// common_name or subject_alternative_name (CONN-05).
 	CertificateName string
+	// CertificateSANType and CertificateSANIndex select the subject alternative name: dns (the default), ip, email or uri,
+	// and its position among the names of that type.
+	CertificateSANType  string
+	CertificateSANIndex int
+	// Mechanisms are the SASL mechanisms for AMQP clients; empty means PLAIN, AMQPLAIN and EXTERNAL.
+	Mechanisms []string
 	// First is the user created in a data folder that has none; empty fields default to those of guest (AUTH-06).
 	First FirstStart
 	// LoopbackUsers may connect from this machine only. Nil means guest; an empty list restricts no user.
@@ -70,8 +86,11 @@ type Config struct {
 	CheckpointEvery time.Duration
 	// MaxMessageSize is the largest body accepted, in bytes.
 	MaxMessageSize int64
-	// Definitions names a file of users, permissions, policies and so on, in RabbitMQ's JSON format. It is applied before clients are
-	// served. Empty means none.
+	// DefaultQueueType is the type of new queues where neither the declaration nor the virtual host sets one: classic (the default),
+	// quorum or stream.
+	DefaultQueueType string
+	// Definitions names a file of users, permissions, policies and so on in RabbitMQ's JSON format, or a folder of such files. It is
+	// applied before clients are served. Empty means none.
 	Definitions string
 	// DefinitionsStrict rejects a definitions file if any part of it would be skipped.
 	DefinitionsStrict bool
@@ -95,8 +114,9 @@ type Config struct {
 	// Repair starts the server even if log files are unreadable, which loses their records, or have damaged headers that cannot be
 	// reconstructed.
 	Repair bool
-	// Heartbeat is the interval offered to clients.
-	Heartbeat time.Duration
+	// Heartbeat is the timeout offered to AMQP clients. With NoHeartbeat the offer is 0, so only clients that ask get heartbeats.
+	Heartbeat   time.Duration
+	NoHeartbeat bool
 	// LogTool runs a 'millrace log' command on Data for the web console and writes its JSON lines to out. It may be nil.
 	LogTool func(ctx context.Context, out io.Writer, args ...string) error
 	// Version is shown to clients.
@@ -108,14 +128,17 @@ type Config struct {
 func (c Config) Validate() error {
 	var faults []error
 	if c.Data == "" {
-		faults = append(faults, errors.New("no data folder is given"))
+		faults = append(faults, errors.New("no data folder is set"))
 	}
-	faults = append(faults, c.validateAddresses(), c.mqtt().Validate(), c.validateAccess(), c.validateCluster())
+	faults = append(faults, c.validateAddresses(), c.mqtt().Validate(), c.validateAccess(), c.validateCluster(), c.pathPrefix().validate())
+	if _, ok := policy.ParseType(c.DefaultQueueType); !ok {
+		faults = append(faults, fmt.Errorf("unknown default queue type %q; use classic, quorum or stream", c.DefaultQueueType))
+	}
 	if c.MaxMessageSize < 0 || c.MaxMessageSize > maxMessageSize {
 		faults = append(faults, fmt.Errorf("maximum message size %d is not between 0 and %d bytes", c.MaxMessageSize, maxMessageSize))
 	}
 	if c.Heartbeat < 0 || c.Heartbeat > maxHeartbeat || c.Heartbeat%time.Second != 0 {
-		faults = append(faults, fmt.Errorf("heartbeat %v is not a number of whole seconds up to %v", c.Heartbeat, maxHeartbeat))
+		faults = append(faults, fmt.Errorf("heartbeat %v must be whole seconds, at most %v", c.Heartbeat, maxHeartbeat))
 	}
 	if c.CheckpointEvery < 0 {
 		faults = append(faults, fmt.Errorf("checkpoint interval %v is negative", c.CheckpointEvery))
@@ -127,11 +150,11 @@ func (c Config) Validate() error {
 		faults = append(faults, fmt.Errorf("retained time %v is negative", c.RetainTime))
 	}
 	if c.DiskFreeLimit < 0 {
-		faults = append(faults, fmt.Errorf("limit of free disk space %d is negative", c.DiskFreeLimit))
+		faults = append(faults, fmt.Errorf("free disk space limit %d is negative", c.DiskFreeLimit))
 	}
 	faults = append(faults, c.MemoryLimit.Validate())
 	if _, ok := directWrites[c.DirectWrites]; !ok {
-		faults = append(faults, fmt.Errorf("%q is not a mode of direct writes: auto, always or never", c.DirectWrites))
+		faults = append(faults, fmt.Errorf("unknown direct-writes mode %q; use auto, always or never", c.DirectWrites))
 	}
 	faults = append(faults, wal.Config{Dir: "-", SegmentSize: c.SegmentSize, Sync: c.Sync}.Validate())
 	return errors.Join(faults...)
@@ -140,12 +163,12 @@ func (c Config) Validate() error {
 // directWrites maps the values of Config.DirectWrites to the log's.
 var directWrites = map[string]wal.DirectWrites{"": wal.DirectAuto, "auto": wal.DirectAuto, "always": wal.DirectAlways, "never": wal.DirectNever}
 
-// validateAddresses checks the form of every address, and that there is one for AMQP to listen on.
+// validateAddresses checks the form of every address, and that clients have a port to connect to.
 func (c Config) validateAddresses() error {
 	_, err := parseProxies(c.TrustedProxies)
 	faults := []error{err}
 	all := c.listeners()
-	if !slices.ContainsFunc(all, func(l listener) bool { return l.service == serviceAMQP }) {
+	if !slices.ContainsFunc(all, func(l listener) bool { return l.service == serviceAMQP || l.service == serviceMQTT && !l.optional }) {
 		all = slices.Insert(all, 0, listener{service: serviceAMQP}) // reported as an empty address
 	}
 	for _, l := range all {
@@ -176,9 +199,13 @@ func (c Config) validateAddresses() error {
 
 // amqp returns the settings of the AMQP front end.
 func (c Config) amqp() amqp091.Config {
-	return amqp091.Config{
+	cfg := amqp091.Config{
 		MaxMessageSize: uint64(c.MaxMessageSize), Heartbeat: c.Heartbeat, Version: c.Version, SASL: c.sasl(),
 	}.WithDefaults()
+	if c.NoHeartbeat {
+		cfg.Heartbeat = 0
+	}
+	return cfg
 }
 
 const (

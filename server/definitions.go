@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -33,13 +32,15 @@ type reading struct {
 	Name   string `json:"name"`
 	Text   []byte `json:"text"`
 	Strict bool   `json:"strict"`
+	// Files replaces Text if the definitions are a folder.
+	Files []definitionsText `json:"files"`
 
 	parsed *definitions.Definitions
 }
 
 // parse sets r.parsed.
 func (r *reading) parse() error {
-	d, err := definitions.Parse(r.Name, r.Text)
+	d, err := r.decode()
 	if err != nil {
 		return err
 	}
@@ -76,7 +77,7 @@ func (f *definitionsFile) name(path string, strict bool) {
 // readLocked reads the file, and logs the parts that will be skipped.
 func (f *definitionsFile) readLocked() (r *reading, err error) {
 	r = &reading{Name: filepath.Base(f.mu.path), Strict: f.mu.strict}
-	if r.Text, err = os.ReadFile(f.mu.path); err == nil {
+	if err = r.load(f.mu.path, f.logger); err == nil {
 		err = r.parse()
 	}
 	if err != nil {

@@ -5,12 +5,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/console"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
 // headerTimeout is the time that an HTTP client has to send its request header, and a proxy its PROXY header before that.
@@ -42,11 +42,30 @@ func (s *Server) openHTTP() {
 			s.role.serveMetrics(w, r)
 		}),
 	}
+	cfg := s.config.Load()
+	if cfg.MetricsLogin {
+		handlers[serviceMetrics] = http.HandlerFunc(s.serveMetricsWithLogin)
+	}
 	for _, l := range s.listeners {
-		if l.answersProbes() {
-			l.http = s.httpServer(func(w http.ResponseWriter, r *http.Request) { s.serveHTTP(handlers[l.service], w, r) })
-			s.web.accepting.Go(func() { s.accept(l) })
+		if !l.answersProbes() {
+			continue
 		}
+		handler := func(w http.ResponseWriter, r *http.Request) { s.serveHTTP(handlers[l.service], w, r) }
+		if l.service == serviceAPI {
+			handler = cfg.pathPrefix().strip(handler)
+		}
+		l.http = s.httpServer(handler)
+		s.web.accepting.Go(func() { s.accept(l) })
+	}
+}
+
+// serveMetricsWithLogin passes requests for metrics, and no others, to the management API.
+func (s *Server) serveMetricsWithLogin(w http.ResponseWriter, r *http.Request) {
+	switch strings.TrimRight(r.URL.EscapedPath(), "/") {
+	case "/metrics", "/metrics/per-object", "/metrics/detailed":
+		s.role.serveAPI(w, r)
+	default:
+		http.NotFound(w, r)
 	}
 }
 
@@ -84,7 +103,7 @@ func (s *Server) serveHTTP(handler http.Handler, w http.ResponseWriter, r *http.
 // notServing answers a request while the server starts or stops.
 func notServing(w http.ResponseWriter) {
 	w.Header().Set("Connection", "close")
-	http.Error(w, "the broker is not serving", http.StatusServiceUnavailable)
+	http.Error(w, "the broker is starting or stopping", http.StatusServiceUnavailable)
 }
 
 // breakConnection ends the reads and writes of a request. Any goroutine may call it.
@@ -119,16 +138,3 @@ func (s *Server) HTTPAddr() net.Addr { return first(s.addrs("http", "https")) }
 
 // MetricsAddr returns the address of the metrics-only port, or nil if there is none.
 func (s *Server) MetricsAddr() net.Addr { return first(s.addrs("http/prometheus")) }
-
-func (s *Server) shownCertificates() []monitor.Certificate {
-	if s.certificates == nil {
-		return nil
-	}
-	var all []monitor.Certificate
-	for _, c := range s.certificates.current.Load().Certificates {
-		if c.Leaf != nil {
-			all = append(all, monitor.Certificate{Subject: c.Leaf.Subject.String(), Ends: c.Leaf.NotAfter})
-		}
-	}
-	return all
-}

@@ -91,7 +91,7 @@ func (s *Server) listen(cfg *Config) error {
 			switch err, of := s.bind(l), names[l.service]; {
 			case err == nil:
 			case l.optional:
-				s.logger.Warn("no "+of.name+": its port is taken; choose another with "+of.flag, "error", err)
+				s.logger.Warn(of.name+" disabled: its port is in use; choose another with "+of.flag, "error", err)
 			case l.service == serviceAMQP:
 				return err
 			default:
@@ -122,10 +122,12 @@ func (s *Server) bind(l listener) (err error) {
 	}
 	switch {
 	case !l.secure:
-	case l.answersProbes() || l.webSocket: // net/http needs a tls.Conn
-		l.Listener = tls.NewListener(l.Listener, s.certificates.config(l.service != serviceAPI)) // API users log in with passwords
+	case l.service == serviceAPI: // net/http needs a tls.Conn
+		l.Listener = tls.NewListener(l.Listener, s.httpsCertificates.config())
+	case l.webSocket:
+		l.Listener = tls.NewListener(l.Listener, s.certificates.config())
 	default:
-		l.Listener = tlsPort{l.Listener, s.certificates.config(true)}
+		l.Listener = tlsPort{l.Listener, s.certificates.config()}
 	}
 	if l.webSocket {
 		l.http = s.webSocketServer(&l)

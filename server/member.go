@@ -97,7 +97,7 @@ func (m *member) open(cfg *Config) error {
 		return errors.Join(err, m.network.Close())
 	}
 	if len(peers) < 3 {
-		s.logger.Warn("no node may fail: a cluster of fewer than three nodes stops when one of them does; add nodes to --cluster-peers",
+		s.logger.Warn("a cluster of fewer than three nodes stops if any node fails; add nodes to --cluster-peers",
 			"nodes", len(peers))
 	}
 	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Client), DialHTTP: m.dialer(peer.HTTP), Logger: s.logger})

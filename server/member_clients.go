@@ -144,7 +144,7 @@ func (m *member) warnUnplaced(peer string, cause error) {
 	if cause != nil {
 		attrs = append(attrs, "error", cause)
 	}
-	m.server.logger.Warn("closing new connections, because no leader takes them; see 'millrace cluster status'", attrs...)
+	m.server.logger.Warn("closing new connections: no leader is available; see 'millrace cluster status'", attrs...)
 }
 
 // serveRelayed serves a client of another node, or closes the connection if this node does not lead.

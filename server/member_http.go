@@ -24,6 +24,7 @@ func (m *member) openAPI(cfg *Config) {
 	m.api = admin.NewNodeAPI(admin.NodeConfig{
 		Cluster: m.node, Access: m.node.Access, LoginWait: cfg.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics, Admitted: admitRequest,
 		Listeners: s.openPorts, Certificates: s.shownCertificates, Version: cfg.Version, Logger: s.logger,
+		PathPrefix: string(cfg.pathPrefix()),
 	})
 	m.http = s.httpServer(m.serveRelayedRequest)
 	m.http.MaxHeaderBytes *= 2 // the other node has applied the limit, and added to the header
@@ -78,7 +79,7 @@ func (m *member) route(w http.ResponseWriter, r *http.Request, client relay.Clie
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusServiceUnavailable)
 		_ = json.NewEncoder(w).Encode(map[string]string{ // the client may have gone
-			"error": "leader_lost", "reason": "the leader was lost during the request, which may or may not have had its effect",
+			"error": "leader_lost", "reason": "the leader was lost during the request; the request may or may not have taken effect",
 		})
 	}
 }

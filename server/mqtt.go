@@ -56,7 +56,7 @@ type MQTTConfig struct {
 func (c *Config) mqtt() mqtt.Config {
 	m := mqtt.Config{
 		VHost: c.MQTT.VHost, CertificateLogin: c.MQTT.CertificateLogin,
-		Certificate: access.CertificateName{From: access.CertificateSource(c.CertificateName)}, Logger: c.Logger, Version: c.Version,
+		Certificate: c.certificateName(), Logger: c.Logger, Version: c.Version,
 		ClientIDFrom: access.CertificateSource(c.MQTT.ClientIDFrom), PlainUserNames: c.MQTT.PlainUserNames, Unauthorized: mqtt.Unauthorized(c.MQTT.Unauthorized),
 		Exchange: c.MQTT.Exchange, ResponsePrefix: c.MQTT.ResponsePrefix, Prefetch: c.MQTT.Prefetch, ReceiveMaximum: c.MQTT.ReceiveMaximum,
 		TopicAliases: c.MQTT.TopicAliases, MaxRetained: c.MQTT.MaxRetained, MaxSubscriptions: c.MQTT.MaxSubscriptions,

@@ -66,7 +66,7 @@ func (p *port) awaitDescriptors(conn net.Conn) bool {
 		if free {
 			return true
 		}
-		if p.tell(errors.New("file descriptors are used up")); !p.pause() {
+		if p.tell(errors.New("out of file descriptors")); !p.pause() {
 			return false
 		}
 	}
@@ -94,7 +94,7 @@ func usableDescriptors() int {
 func (p *port) tell(why error) {
 	if time.Since(p.told) > portTells {
 		p.told = time.Now()
-		p.logger.Warn("new connections wait until others end; raise the limit of open files", "address", p.Addr(), "cause", why, "usable", usableDescriptors())
+		p.logger.Warn("not accepting connections until others close; raise the open files limit", "address", p.Addr(), "cause", why, "usable", usableDescriptors())
 	}
 }
 

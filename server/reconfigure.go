@@ -14,11 +14,14 @@ func (s *Server) Reconfigure(cfg Config) error {
 	if s.certificates != nil {
 		s.certificates.name(cfg.TLS)
 	}
+	if s.httpsCertificates != nil {
+		s.httpsCertificates.name(cfg.httpsTLS())
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := *s.config.Load()
 	next.Limits, next.MemoryLimit, next.DiskFreeLimit = cfg.Limits, cfg.MemoryLimit, cfg.DiskFreeLimit
-	next.MaxMessageSize, next.Heartbeat = cfg.MaxMessageSize, cfg.Heartbeat
+	next.MaxMessageSize, next.Heartbeat, next.NoHeartbeat = cfg.MaxMessageSize, cfg.Heartbeat, cfg.NoHeartbeat
 	next.StallTimeout, next.CertificateName = cfg.StallTimeout, cfg.CertificateName
 	s.setConfigLocked(&next)
 	s.role.reconfigure(&next)

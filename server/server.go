@@ -16,13 +16,15 @@ import (
 // Server is a running server.
 type Server struct {
 	// Immutable after Open.
-	role         role
-	listeners    []*listener
-	certificates *certificates // nil without TLS
-	logger       *slog.Logger
-	definitions  *definitionsFile
-	control      *control.Server // nil if the socket could not be created
-	web          web
+	role        role
+	listeners   []*listener
+	logger      *slog.Logger
+	definitions *definitionsFile
+	control     *control.Server // nil if the socket could not be created
+	web         web
+
+	certificates      *certificates // for AMQP and MQTT; nil if they have no TLS port
+	httpsCertificates *certificates // for the management API; nil if it has no TLS port
 
 	config      atomic.Pointer[Config] // the settings in use; replaced under the lock
 	lobby       frontend.Lobby
@@ -86,7 +88,7 @@ func Open(cfg Config) (*Server, error) {
 	if s.definitions, err = readDefinitions(&cfg); err != nil {
 		return nil, err
 	}
-	if s.certificates, err = cfg.certificates(); err != nil {
+	if err = s.loadCertificates(&cfg); err != nil {
 		return nil, err
 	}
 	if _, err = cfg.Logins.steps(s.underWay, cfg.Logger); err != nil { // each term makes its own; this checks their files
@@ -106,7 +108,7 @@ func Open(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	if s.control, err = control.Listen(cfg.Data, s.role.operator(), cfg.Logger); err != nil {
-		cfg.Logger.Warn("no control socket: backups and log tools cannot ask this broker while it runs", "error", err)
+		cfg.Logger.Warn("cannot create the control socket; local commands and online backups will not work", "error", err)
 		s.control = nil
 	}
 	return s, nil
@@ -211,7 +213,7 @@ func (s *Server) Shutdown() error {
 	s.role.endRequests()
 	if s.control != nil {
 		if err := s.control.Close(); err != nil {
-			s.logger.Warn("control socket not closed", "error", err)
+			s.logger.Warn("cannot close the control socket", "error", err)
 		}
 	}
 	s.mu.Lock()

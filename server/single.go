@@ -23,8 +23,8 @@ type single struct {
 
 func (n *single) open(cfg *Config) (err error) {
 	if cluster.IsMember(cfg.Data) {
-		return fmt.Errorf("%s belongs to a member of a cluster: start it with --cluster-peers and --cluster-secret-file. "+
-			"If the other nodes are lost, 'millrace cluster recover' makes it a folder that can run alone", cfg.Data)
+		return fmt.Errorf("%s belongs to a cluster node: start it with --cluster-peers and --cluster-secret-file. "+
+			"If the other nodes are lost, use 'millrace cluster recover' to run it standalone", cfg.Data)
 	}
 	file, open := n.server.definitions, cfg.broker()
 	open.NoFirstStart, n.version = file.hasUsers, cfg.Version // AUTH-06

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 // term is a broker with everything that belongs to it. A single node has one for its whole life. A member of a cluster has a new one
@@ -51,13 +52,14 @@ type term struct {
 
 // broker returns the settings of the broker, except its login back ends.
 func (c *Config) broker() broker.Config {
+	queueType, _ := policy.ParseType(c.DefaultQueueType) // already validated
 	return broker.Config{
 		Data: c.Data, Sync: c.Sync, Direct: directWrites[c.DirectWrites], SegmentSize: c.SegmentSize, RetainBytes: c.RetainBytes,
 		RetainTime: c.RetainTime, CheckpointEvery: c.CheckpointEvery, Repair: c.Repair, Logger: c.Logger,
 		ConsumerTimeout: c.ConsumerTimeout, HeavyRate: c.HeavyRate, KeepUnroutable: c.KeepUnroutable, SyncGather: c.SyncGather,
 		EveryReturnFails: c.NackCounts, Alarms: alarm.Config{Memory: c.MemoryLimit, DiskFree: uint64(c.DiskFreeLimit)},
 		FirstStart: c.First.access(), LoopbackUsers: c.LoopbackUsers, Limits: access.NodeLimits(c.Limits),
-		LoginWait: c.LoginWait, Version: c.Version,
+		LoginWait: c.LoginWait, Version: c.Version, DefaultQueueType: queueType,
 	}
 }
 
@@ -92,10 +94,11 @@ func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) e
 // openAPI creates the management API and the metrics.
 func (t *term) openAPI(cfg *Config) {
 	s, m := t.server, monitor.New(t.broker)
-	numbers := metrics.Config{Broker: t.broker, Monitor: m, Version: cfg.Version, MQTT: t.countMQTT}
+	numbers := metrics.Config{Broker: t.broker, Monitor: m, Version: cfg.Version, MQTT: t.countMQTT, PerObject: cfg.MetricsPerObject}
 	api := admin.Config{
 		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool,
 		Version: cfg.Version, Logger: cfg.Logger, Admitted: admitRequest, Definitions: t.configuredDefinitions,
+		PathPrefix: string(cfg.pathPrefix()),
 	}
 	if in, ok := s.role.(*member); ok {
 		numbers.Cluster, api.Cluster, api.SessionKeys = in.node, in.node, in.sessionKeys

@@ -11,44 +11,49 @@ import (
 	"github.com/millrace-mq/millrace/internal/certfile"
 )
 
-// VerifyMode is what a listener asks of clients' certificates.
+// VerifyMode says whether a listener asks for client certificates.
 type VerifyMode string
 
 // The modes; the empty one is VerifyNone. Only names from certificates that were verified can log in.
 const (
 	VerifyNone    VerifyMode = "none"    // clients are not asked
-	VerifyPeer    VerifyMode = "peer"    // clients may show one; if they do, it must be good
-	VerifyRequire VerifyMode = "require" // clients must show a good one
+	VerifyPeer    VerifyMode = "peer"    // a certificate is optional, but must be valid
+	VerifyRequire VerifyMode = "require" // clients must send a valid certificate
 )
 
-// TLSConfig tells where a listener's certificates are: files in PEM or DER, which Load reads.
+// TLSConfig names a listener's certificate files, in PEM or DER.
 type TLSConfig struct {
-	// CertificateFile holds the server's certificate, and those between it and the authority behind it.
+	// CertificateFile holds the server's certificate, followed by any intermediate certificates.
 	CertificateFile string
 	// KeyFile holds the private key of the first certificate, not encrypted.
 	KeyFile string
-	// AuthorityFile holds the authorities whose clients are trusted.
+	// AuthorityFile holds the CA certificates that client certificates are verified with.
 	AuthorityFile string
 	Verify        VerifyMode
+	// MinVersion is the oldest TLS version accepted: 1.2 (the default) or 1.3.
+	MinVersion string
 }
 
-// Validate reports all faults together. Files are not looked at.
+// Validate reports all errors together. It does not read the files.
 func (c TLSConfig) Validate() error {
 	var faults []error
 	if c.CertificateFile == "" {
-		faults = append(faults, errors.New("tls: no certificate file is given"))
+		faults = append(faults, errors.New("tls: no certificate file is set; use --tls-cert"))
 	}
 	if c.KeyFile == "" {
-		faults = append(faults, errors.New("tls: no key file is given"))
+		faults = append(faults, errors.New("tls: no key file is set; use --tls-key"))
 	}
 	switch c.Verify {
 	case "", VerifyNone:
 	case VerifyPeer, VerifyRequire:
 		if c.AuthorityFile == "" {
-			faults = append(faults, fmt.Errorf("tls: verify mode %s needs an authority file to check client certificates", c.Verify))
+			faults = append(faults, fmt.Errorf("tls: verify mode %s needs a CA file; use --tls-ca", c.Verify))
 		}
 	default:
-		faults = append(faults, fmt.Errorf("tls: unknown verify mode %q; choose none, peer or require", c.Verify))
+		faults = append(faults, fmt.Errorf("tls: unknown verify mode %q; use none, peer or require", c.Verify))
+	}
+	if c.MinVersion != "" && c.MinVersion != "1.2" && c.MinVersion != "1.3" {
+		faults = append(faults, fmt.Errorf("tls: unknown minimum version %q; use 1.2 or 1.3", c.MinVersion))
 	}
 	return errors.Join(faults...)
 }
@@ -66,6 +71,9 @@ func (c TLSConfig) Load() (*tls.Config, error) {
 		Certificates: []tls.Certificate{certificate},
 		MinVersion:   tls.VersionTLS12, // older ones are broken, and no client needs them
 	}
+	if c.MinVersion == "1.3" {
+		config.MinVersion = tls.VersionTLS13
+	}
 	switch c.Verify {
 	case VerifyPeer:
 		config.ClientAuth = tls.VerifyClientCertIfGiven
@@ -75,7 +83,7 @@ func (c TLSConfig) Load() (*tls.Config, error) {
 	if c.AuthorityFile != "" {
 		authorities, err := loadCertificates(c.AuthorityFile)
 		if err != nil {
-			return nil, fmt.Errorf("tls authorities: %w", err)
+			return nil, fmt.Errorf("tls CA file: %w", err)
 		}
 		config.ClientCAs = x509.NewCertPool()
 		for _, authority := range authorities {
@@ -105,7 +113,7 @@ func loadKeyPair(certificateFile, keyFile string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// loadCertificates reads all certificates of a file, which are at least one.
+// loadCertificates reads the certificates of a file, which must have at least one.
 func loadCertificates(file string) ([]*x509.Certificate, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {

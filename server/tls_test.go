@@ -237,7 +237,7 @@ func TestTLSErrorsNameTheFileInOneLine(t *testing.T) {
 		{"no authority file", func(c *server.TLSConfig) string {
 			c.AuthorityFile = "/nonexistent/ca.pem"
 			return c.AuthorityFile
-		}, "tls authorities: open FILE: no such file or directory"},
+		}, "tls CA file: open FILE: no such file or directory"},
 		{"empty certificate", func(c *server.TLSConfig) string {
 			c.CertificateFile = writeFile(t, "empty.pem", "")
 			return c.CertificateFile
@@ -275,7 +275,7 @@ func TestTLSErrorsNameTheFileInOneLine(t *testing.T) {
 		{"no authority", func(c *server.TLSConfig) string {
 			c.AuthorityFile = c.KeyFile
 			return c.AuthorityFile
-		}, "tls authorities: FILE holds no certificate in PEM, but PRIVATE KEY"},
+		}, "tls CA file: FILE holds no certificate in PEM, but PRIVATE KEY"},
 	}
 	if _, err := good.Load(); err != nil {
 		t.Fatal(err)
@@ -296,13 +296,13 @@ func TestTLSErrorsNameTheFileInOneLine(t *testing.T) {
 func TestTLSConfigReportsAllFaultsTogether(t *testing.T) {
 	t.Parallel()
 	err := server.TLSConfig{Verify: "maybe"}.Validate()
-	const want = "tls: no certificate file is given\ntls: no key file is given\n" +
-		`tls: unknown verify mode "maybe"; choose none, peer or require`
+	const want = "tls: no certificate file is set; use --tls-cert\ntls: no key file is set; use --tls-key\n" +
+		`tls: unknown verify mode "maybe"; use none, peer or require`
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v", err)
 	}
 	err = server.TLSConfig{CertificateFile: "c", KeyFile: "k", Verify: server.VerifyPeer}.Validate()
-	if err == nil || err.Error() != "tls: verify mode peer needs an authority file to check client certificates" {
+	if err == nil || err.Error() != "tls: verify mode peer needs a CA file; use --tls-ca" {
 		t.Errorf("got %v", err)
 	}
 	if err := (server.TLSConfig{CertificateFile: "c", KeyFile: "k"}).Validate(); err != nil {

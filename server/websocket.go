@@ -41,7 +41,7 @@ func (s *Server) webSocketServer(l *listener) *http.Server {
 // upgrade turns a request into a WebSocket and serves the client until it disconnects.
 func (s *Server) upgrade(l *listener, w http.ResponseWriter, r *http.Request, options *websocket.AcceptOptions) {
 	if l.service == serviceMQTT && !strings.Contains(strings.Join(r.Header.Values("Sec-WebSocket-Protocol"), ","), "mqtt") {
-		http.Error(w, "the sub-protocol mqtt must be offered", http.StatusBadRequest)
+		http.Error(w, "the client must offer the subprotocol mqtt", http.StatusBadRequest)
 		return
 	}
 	admitted, trusted := l.origins.check(r)

@@ -19,23 +19,23 @@ func clusterCommand() *cobra.Command {
 	return operate.ClusterCommand(recoverCommand(), secretCommand())
 }
 
-const recoverRisks = `This node may lack the newest messages, even confirmed ones; they are then lost. Consumed messages may be delivered again,
-and the last changes to queues and users may be undone. If a majority can be started with its data, do that instead.
-Make sure that the other nodes are stopped, or there will be two clusters.`
+const recoverRisks = `Recent messages that this node has not received are lost, even confirmed ones. Consumed messages may be redelivered,
+and recent changes to queues and users may be undone. If a majority of the nodes still have their data, start those instead.
+Make sure the other nodes are stopped, or you will have two clusters.`
 
 func recoverCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "recover", Short: "after the loss of a majority, start again from this node's data",
-		Long: "Take a stopped node's data folder out of its cluster, after a majority of the nodes has lost its data. The folder can then\n" +
-			"found a new cluster, or run as a single node.\n\n" + recoverRisks,
+		Use: "recover", Short: "recover from this node's data after losing a majority of the nodes",
+		Long: "Detach a stopped node's data folder from its cluster after a majority of the nodes have lost their data. The node can then\n" +
+			"start a new cluster or run standalone.\n\n" + recoverRisks,
 		Example: "\n  millrace cluster recover --data /var/lib/millrace --accept-data-loss",
 	}
 	data := command.DataFlag(c, "data `folder` of the stopped node")
-	accepted := c.Flags().Bool("accept-data-loss", false, "recover, although confirmed messages may be lost")
+	accepted := c.Flags().Bool("accept-data-loss", false, "recover even though confirmed messages may be lost")
 	asJSON := c.Flags().Bool("json", false, "print JSON, one object per line")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if !server.IsClusterMember(*data) {
-			return fmt.Errorf("%s is not the data folder of a cluster's node", *data)
+			return fmt.Errorf("%s is not the data folder of a cluster node", *data)
 		}
 		if !*accepted {
 			fmt.Fprintln(c.ErrOrStderr(), recoverRisks)
@@ -47,8 +47,8 @@ func recoverCommand() *cobra.Command {
 		if *asJSON {
 			return json.NewEncoder(c.OutOrStdout()).Encode(map[string]string{"recovered": *data})
 		}
-		_, err := fmt.Fprintf(c.OutOrStdout(), "%s belongs to no cluster now. To found a new one, empty the other nodes' data folders and start all nodes.\n"+
-			"Without --cluster-peers it runs as a single node.\n", *data)
+		_, err := fmt.Fprintf(c.OutOrStdout(), "%s is detached from its cluster. To start a new one, empty the other nodes' data folders and start all nodes.\n"+
+			"Without --cluster-peers it runs standalone.\n", *data)
 		return err
 	}
 	return c
@@ -56,9 +56,9 @@ func recoverCommand() *cobra.Command {
 
 func secretCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "secret [FILE]", Short: "make a secret for --cluster-secret-file", Args: command.Args("[FILE]"),
-		Long: "Make a random secret for --cluster-secret-file, and print it or write it to FILE. Only its owner can read that file, and an\n" +
-			"existing one is never overwritten. All nodes need the same secret, and whoever has it can read and change all data.",
+		Use: "secret [FILE]", Short: "generate a secret for --cluster-secret-file", Args: command.Args("[FILE]"),
+		Long: "Generate a random secret for --cluster-secret-file and print it, or write it to FILE. The file is readable only by its owner\n" +
+			"and is never overwritten. All nodes need the same secret. Anyone who has it can read and change all data.",
 		Example: "\n  millrace cluster secret /etc/millrace/cluster.secret\n  millrace cluster secret >>/etc/millrace/cluster.secret",
 	}
 	asJSON := c.Flags().Bool("json", false, "print JSON, one object per line")
@@ -83,7 +83,7 @@ func secretCommand() *cobra.Command {
 func writeSecret(path, secret string) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s exists and was not changed, since a cluster may be using it", path)
+		return fmt.Errorf("%s already exists and was not changed; a cluster may be using it", path)
 	}
 	if err != nil {
 		return err

@@ -5,9 +5,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -19,7 +19,7 @@ import (
 // configVariable names the configuration file if no flag does.
 const configVariable = "MILLRACE_CONFIG"
 
-// configFlags are the flags of serve that are no settings themselves: no file and no variable has them.
+// configFlags are the flags of serve that are not settings, so files cannot set them.
 type configFlags struct {
 	file          string
 	print, asJSON bool
@@ -28,50 +28,55 @@ type configFlags struct {
 func (f *configFlags) declare(c *cobra.Command) {
 	flags := c.Flags()
 	flags.StringVar(&f.file, "config", "",
-		"configuration `file`, in the format of rabbitmq.conf; also set by the environment variable "+configVariable)
-	flags.BoolVar(&f.print, "print-config", false, "print all settings and where each was given, as a configuration file, and exit")
+		"configuration `file` in rabbitmq.conf format, or a folder of *.conf files; also set by "+configVariable)
+	flags.BoolVar(&f.print, "print-config", false, "print the effective settings and their sources, then exit")
 	flags.BoolVar(&f.asJSON, "json", false, "with --print-config: print JSON, one object per line")
 }
 
-// configuration is what the broker runs with.
+// configuration is the effective configuration of serve.
 type configuration struct {
 	server.Config
-	file       string // empty if there is none
+	files      []string
 	serveFlags *serveFlags
-	flags      *pflag.FlagSet            // with the values that count
+	flags      *pflag.FlagSet            // with the effective values
 	places     map[string]settings.Place // where each was given
-	notes      []string                  // what was passed over
+	notes      []string                  // warnings about ignored settings
 }
 
-// configure reads all that serve was given: the file, the environment, and the flags of its command line, which count in this order.
-// All faults are reported together.
-func configure(commandLine *pflag.FlagSet, file string) (configuration, error) {
+// configure reads the files, the environment and the command line; each overrides the ones before it. All errors are reported together.
+func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 	known := new(serveFlags).newSet()
-	var given []settings.Setting
-	var notes []string
-	var fault error
-	if file = cmp.Or(file, os.Getenv(configVariable)); file != "" {
-		text, err := readConfig(file)
-		if err != nil {
-			return configuration{serveFlags: new(serveFlags)}, fmt.Errorf("configuration: %w", err)
-		}
-		given, notes, fault = settings.FromFile(file, text, known, settings.Machine{Variable: os.LookupEnv, Memory: server.UsableMemory})
+	files, notes, err := configFiles(cmp.Or(path, os.Getenv(configVariable)))
+	if err != nil {
+		return configuration{serveFlags: new(serveFlags)}, fmt.Errorf("configuration: %w", err)
 	}
-	given = append(given, settings.FromEnvironment(known, os.LookupEnv)...)
-	given = append(given, settings.FromCommandLine(commandLine)...)
+	given, fileNotes, fileErr := settings.FromFiles(files, known, thisMachine)
+	secrets, secretErr := settings.FromSecretFiles(thisMachine)
+	variables := settings.FromEnvironment(known, os.LookupEnv)
+	if slices.ContainsFunc(given, func(s settings.Setting) bool { return s.Flag == "listen" && s.From.Key == "" }) {
+		// The variables may belong to a RabbitMQ on the same machine.
+		variables = slices.DeleteFunc(variables, func(s settings.Setting) bool { return strings.HasPrefix(s.From.Variable, "RABBITMQ_NODE_") })
+	}
+	given = slices.Concat(given, secrets, variables, settings.FromCommandLine(commandLine))
+	given, tlsNotes := withoutUnusedTLS(given)
 	c, faults, wrong := newConfiguration(given)
-	c.file, c.notes = file, append(notes, settings.MisspeltVariables(known, os.Environ())...)
-	return c, errors.Join(fault, wrong, blame(given, faults))
+	c.files, c.notes = files, slices.Concat(notes, fileNotes, tlsNotes, settings.MisspeltVariables(known, os.Environ()))
+	return c, errors.Join(fileErr, secretErr, wrong, blame(given, faults))
 }
 
-// readConfig reads no more of a file than tells that it is too long.
-func readConfig(name string) ([]byte, error) {
-	file, err := os.Open(name)
-	if err != nil {
-		return nil, err
+// withoutUnusedTLS drops RabbitMQ's TLS options if no port uses TLS. RabbitMQ accepts that; with Millrace's own names it is an error.
+func withoutUnusedTLS(given []settings.Setting) (kept []settings.Setting, notes []string) {
+	if c, _, _ := newConfiguration(given); c.UsesTLS() {
+		return given, nil
 	}
-	defer file.Close()
-	return io.ReadAll(io.LimitReader(file, settings.MaxFile+1))
+	return slices.DeleteFunc(given, func(s settings.Setting) bool {
+		key := strings.ToLower(s.From.Key)
+		unused := strings.HasPrefix(s.Flag, "tls-") && strings.Contains(key, "ssl") && strings.Contains(key, ".") && s.Flag != "tls-listen"
+		if unused && notes == nil {
+			notes = []string{fmt.Sprintf("%v: %s and the other TLS options are ignored: no listener uses TLS", s.From, s.From.Key)}
+		}
+		return unused
+	}), notes
 }
 
 // newSet declares the settings in a new set of flags.
@@ -82,7 +87,7 @@ func (f *serveFlags) newSet() *pflag.FlagSet {
 	return flags
 }
 
-// newConfiguration makes a configuration of settings. wrong tells the values that no flag takes, faults what does not fit.
+// newConfiguration applies settings. wrong reports the values that a flag cannot parse, and faults are the errors of validation.
 func newConfiguration(given []settings.Setting) (c configuration, faults []error, wrong error) {
 	c.serveFlags = new(serveFlags)
 	c.flags, c.places = c.serveFlags.newSet(), settings.Places(given)
@@ -92,7 +97,7 @@ func newConfiguration(given []settings.Setting) (c configuration, faults []error
 	return c, single(err), wrong
 }
 
-// single returns the errors that were joined, each by itself.
+// single splits joined errors.
 func single(err error) (all []error) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		for _, one := range joined.Unwrap() {
@@ -106,8 +111,7 @@ func single(err error) (all []error) {
 	return []error{err}
 }
 
-// blame names the place of what causes a fault: the setting without which the fault is not there. Those on the command line are known to
-// whoever has just typed them.
+// blame adds to each error the place of the setting whose removal makes it disappear. Flags on the command line need no place.
 func blame(given []settings.Setting, faults []error) error {
 	places := settings.Places(given)
 	placed := make([]error, len(faults))

@@ -131,7 +131,7 @@ func TestWrongSettingsAreNamedWithTheirPlace(t *testing.T) {
 	t.Setenv("MILLRACE_SYNC", "maybe")
 	file := writeConfig(t, "max-queues = many\n\nheartbeat = 1500ms\nmax-exchanges = -1\n")
 	got := brokertest.Run(t, "serve", "--config", file, "--data", t.TempDir(), "--listen", "nowhere")
-	got.WantRefusal(t, 2, file+`:1: max-queues: "many" is not a whole number`, file+":3: heartbeat: heartbeat 1.5s is not",
+	got.WantRefusal(t, 2, file+`:1: max-queues: "many" is not a whole number`, file+":3: heartbeat: heartbeat 1.5s must be",
 		file+":4: max-exchanges: limit of exchanges -1 is negative", `MILLRACE_SYNC: sync: --sync is "maybe", not disk or os`, `; listen address "nowhere"`)
 	brokertest.Run(t, "serve", "--config", "/nowhere.conf").WantRefusal(t, 2, "/nowhere.conf")
 	brokertest.Run(t, "serve", "--json").WantRefusal(t, 2, "--print-config")
@@ -180,7 +180,7 @@ func TestHangupTakesOverWhatCanChange(t *testing.T) {
 func TestLogCanBeJSON(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
-	b := brokertest.Start(t, t.TempDir(), "--log-format", "json", "--config", writeConfig(t, "max-queus = 1\n"))
+	b := brokertest.Start(t, t.TempDir(), "--log-format", "json", "--config", writeConfig(t, "hipe_compile = false\n"))
 	b.Connect(t).Queue("q", brokertest.QueueSpec{})
 	if code := b.Stop(); code != 0 {
 		t.Errorf("exit code %d", code)

@@ -22,3 +22,9 @@ func WriteSample(out io.Writer) error { return settings.Sample(out, NewSettings(
 
 // NewSettings returns the flags of serve that are settings.
 func NewSettings() *pflag.FlagSet { return new(serveFlags).newSet() }
+
+// Configure reads a configuration as serve does when it has no flags.
+func Configure(path string) (effective *pflag.FlagSet, notes []string, err error) {
+	c, err := configure(pflag.NewFlagSet("serve", pflag.ContinueOnError), path)
+	return c.flags, c.notes, err
+}

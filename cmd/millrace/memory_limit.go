@@ -22,7 +22,7 @@ func (m *memoryLimit) Set(text string) error {
 	}
 	var bytes size
 	if bytes.Set(text) != nil {
-		return fmt.Errorf("%q must be a size like 512MiB or a share like 0.6", text)
+		return fmt.Errorf("%q is not a size such as 512MiB or a fraction such as 0.6", text)
 	}
 	*m = memoryLimit{Bytes: uint64(bytes)}
 	return nil

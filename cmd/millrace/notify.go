@@ -28,6 +28,6 @@ func notifyReload(logger *slog.Logger, reload func()) {
 
 func notify(logger *slog.Logger, state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
-		logger.Warn("the service manager could not be told the state", "state", state, "error", err)
+		logger.Warn("cannot notify systemd", "state", state, "error", err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 var live = []string{
 	"max-connections", "max-channels", "max-consumers-per-channel", "max-queues", "max-exchanges", "memory-limit", "disk-free-limit",
 	"max-message-size", "heartbeat", "stall-timeout", "definitions", "definitions-strict", "tls-cert", "tls-key", "tls-ca", "tls-cert-name", "log-level",
+	"https-cert", "https-key", "https-ca",
 }
 
 // reloader reloads the settings on SIGHUP. Only the goroutine that waits for the signal uses it.
@@ -26,7 +27,7 @@ type reloader struct {
 }
 
 func newReloader(started configuration, level *slog.LevelVar, again func() (configuration, error)) *reloader {
-	started.tellNotes(started.Logger)
+	started.logNotes(started.Logger)
 	r := &reloader{started: started, level: level, again: again, inUse: make(map[string]string)}
 	started.flags.VisitAll(func(f *pflag.Flag) { r.inUse[f.Name] = f.Value.String() })
 	r.setLevel(started)
@@ -43,26 +44,26 @@ func (r *reloader) setLevel(from configuration) {
 func (r *reloader) reload(s *server.Server) {
 	logger := r.started.Logger
 	clustered := r.started.Cluster.Peers != ""
-	if r.started.file == "" && r.inUse["definitions"] == "" && !r.secure() && !clustered {
-		logger.Info("nothing to reload: there is no configuration file, no definitions file and no certificate")
+	if len(r.started.files) == 0 && r.inUse["definitions"] == "" && !r.secure() && !clustered {
+		logger.Info("nothing to reload: no configuration file, definitions or certificates are set")
 		return
 	}
 	if next, err := r.again(); err != nil {
-		logger.Error("configuration not reloaded, the old settings stay in use", "error", command.Line(err))
+		logger.Error("configuration not reloaded; keeping the old settings", "error", command.Line(err))
 	} else {
-		next.tellNotes(logger)
+		next.logNotes(logger)
 		r.adopt(s, next)
 	}
 	if r.secure() {
 		if err := s.ReloadCertificates(); err != nil {
-			logger.Error("TLS certificates not reloaded, the old ones stay in use", "error", command.Line(err))
+			logger.Error("TLS certificates not reloaded; keeping the old ones", "error", command.Line(err))
 		} else {
 			logger.Info("TLS certificates reloaded")
 		}
 	}
 	if clustered {
 		if err := s.ReloadClusterSecret(); err != nil {
-			logger.Error("cluster secret not reloaded, the old one stays in use", "error", command.Line(err))
+			logger.Error("cluster secret not reloaded; keeping the old one", "error", command.Line(err))
 		} else {
 			logger.Info("cluster secret reloaded")
 		}
@@ -74,12 +75,13 @@ func (r *reloader) reload(s *server.Server) {
 	}
 }
 
-// secure reports whether any port uses TLS. Validation allows a certificate if and only if one does.
-func (r *reloader) secure() bool { return r.started.TLS.CertificateFile != "" }
+// secure reports whether any port uses TLS.
+func (r *reloader) secure() bool { return r.started.UsesTLS() }
 
 // isLive reports whether a setting can change now. TLS settings can only if a port uses TLS.
 func (r *reloader) isLive(setting string) bool {
-	return slices.Contains(live, setting) && (r.secure() || !strings.HasPrefix(setting, "tls-"))
+	return slices.Contains(live, setting) && (r.secure() || !strings.HasPrefix(setting, "tls-")) &&
+		(r.started.HTTPSListen != "" || !strings.HasPrefix(setting, "https-"))
 }
 
 // adopt applies the settings that can change.
@@ -110,8 +112,8 @@ func (r *reloader) adopt(s *server.Server, next configuration) {
 	}
 }
 
-// tellNotes logs the ignored parts of the configuration file.
-func (c configuration) tellNotes(logger *slog.Logger) {
+// logNotes logs the ignored parts of the configuration file.
+func (c configuration) logNotes(logger *slog.Logger) {
 	for _, note := range c.notes {
 		logger.Warn("configuration: " + note)
 	}

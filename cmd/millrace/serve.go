@@ -29,10 +29,10 @@ func serveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "serve",
 		Short: "run the broker",
-		Long: "Run the broker until SIGINT or SIGTERM. On SIGHUP it reads its configuration, --definitions and the TLS certificates again.\n\n" +
-			"Each flag can also be set in the file of --config, as 'max-queues = 100', and by an environment variable,\n" +
-			"as MILLRACE_MAX_QUEUES=100. A flag counts more than the environment, and that more than the file.\n\n" +
-			"Sizes are written 512KiB, 64MiB, 1GiB; durations 500ms, 10m, 72h.",
+		Long: "Run the broker until SIGINT or SIGTERM. SIGHUP reloads the configuration, definitions and TLS certificates.\n\n" +
+			"Every flag is also a key in the configuration file (max-queues = 100) and an environment variable\n" +
+			"(MILLRACE_MAX_QUEUES=100). Flags override the environment, which overrides the file.\n\n" +
+			"Write sizes as 512KiB, 64MiB or 1GiB, and durations as 500ms, 10m or 72h.",
 		Example: `
   millrace serve
   millrace serve --data /var/lib/millrace --listen 0.0.0.0:5672 --definitions definitions.json
@@ -50,7 +50,7 @@ func serveCommand() *cobra.Command {
 			err = errors.Join(errors.New("--json needs --print-config"), err)
 		}
 		if err != nil || from.print {
-			config.tellNotes(newLogger(c.ErrOrStderr(), config.serveFlags.logFormat, nil))
+			config.logNotes(newLogger(c.ErrOrStderr(), config.serveFlags.logFormat, nil))
 		}
 		if err != nil {
 			return command.Usage(err)
@@ -80,6 +80,9 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	hangup := make(chan os.Signal, 1)
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)
+	if files := r.started.files; len(files) > 0 {
+		cfg.Logger.Info("configuration loaded", "files", strings.Join(files, ", "))
+	}
 	relaxTimers()
 	trim.Start()
 	limitGarbage(cfg.MemoryLimit)
@@ -89,7 +92,7 @@ func serve(ctx context.Context, r *reloader, out io.Writer) error {
 	}
 	fmt.Fprintln(out, startLine(s, cfg))
 	if api := s.HTTPAddr(); api != nil {
-		fmt.Fprintf(out, "management API on http://%s\n", listenAddress(api))
+		fmt.Fprintln(out, "management API on", apiURL(api, cfg))
 	}
 	if line := mqttLine(s); line != "" {
 		fmt.Fprintln(out, line)
@@ -122,7 +125,7 @@ func untilStopped(ctx context.Context, s *server.Server, r *reloader, served <-c
 			if cfg.Cluster.Peers == "" {
 				cfg.Logger.Error("stopping: a write or sync of the message log has failed")
 			} else {
-				cfg.Logger.Error("stopping: this node cannot go on in its cluster")
+				cfg.Logger.Error("stopping: this node cannot continue as a cluster member")
 			}
 			return nil // Shutdown returns the cause
 		case <-hangup:
@@ -150,6 +153,9 @@ func startLine(s *server.Server, cfg server.Config) string {
 		describe(s.Addrs(false), "on %s", "%s"), describe(s.Addrs(true), "with TLS on %s", "%s"),
 		describe(s.WebSocketAddrs(false), "on ws://%s", "ws://%s"), describe(s.WebSocketAddrs(true), "on wss://%s", "wss://%s"),
 	)
+	if len(where) == 0 {
+		where = []string{"for MQTT only"}
+	}
 	return fmt.Sprintf("millrace %s listening %s, data in %s, sync %s, %s",
 		cfg.Version, strings.Join(where, ", "), cfg.Data, cfg.Sync, recovered)
 }
@@ -179,6 +185,15 @@ func mqttLine(s *server.Server) string {
 		return ""
 	}
 	return "MQTT " + strings.Join(where, ", ")
+}
+
+// apiURL returns the URL of the management API at its first address.
+func apiURL(address net.Addr, cfg server.Config) string {
+	scheme := "http://"
+	if cfg.HTTPListen == "" {
+		scheme = "https://"
+	}
+	return strings.TrimSuffix(scheme+listenAddress(address)+"/"+strings.Trim(cfg.HTTPPathPrefix, "/"), "/")
 }
 
 func listenAddress(a net.Addr) string {

@@ -32,6 +32,7 @@ func (f *serveFlags) declare(flags *pflag.FlagSet) {
 	f.flags = flags
 	flags.StringVar(&f.cfg.Data, "data", "millrace-data", "data `folder`; created if missing")
 	f.listeners(flags)
+	f.tls(flags)
 	f.access(flags)
 	f.logins(flags)
 	f.limits(flags)
@@ -40,13 +41,13 @@ func (f *serveFlags) declare(flags *pflag.FlagSet) {
 	f.alarms(flags)
 	f.clients(flags)
 	flags.StringVar(&f.cfg.Definitions, "definitions", "",
-		"definitions `file` with users, queues, policies and so on, as RabbitMQ exports them; read again on SIGHUP")
+		"definitions `file` in RabbitMQ's export format, or a folder of such files; applied at startup and on SIGHUP")
 	flags.BoolVar(&f.cfg.DefinitionsStrict, "definitions-strict", false,
-		"refuse a definitions file if any part of it would be skipped")
+		"fail if any part of the definitions would be skipped")
 	flags.BoolVar(&f.cfg.Repair, "repair", false,
 		"start even if log files are unreadable or have damaged headers; records in unreadable files are lost")
-	flags.StringVar(&f.logLevel, "log-level", "info", "lowest `level` that is logged: debug, info, warn or error")
-	flags.StringVar(&f.logFormat, "log-format", "text", "`format` of the log: text or json")
+	flags.StringVar(&f.logLevel, "log-level", "info", "minimum log `level`: debug, info, warn or error")
+	flags.StringVar(&f.logFormat, "log-format", "text", "log `format`: text or json")
 }
 
 // complete registers shell completions for the flag values.
@@ -57,6 +58,11 @@ func (f *serveFlags) complete(c *cobra.Command) {
 	command.Choices(c, "log-level", "debug", "info", "warn", "error")
 	command.Choices(c, "log-format", "text", "json")
 	command.Choices(c, "tls-verify", "none", "peer\tif the client sends one", "require")
+	command.Choices(c, "https-verify", "none", "peer\tif the client sends one", "require")
+	command.Choices(c, "tls-min-version", "1.2", "1.3")
+	command.Choices(c, "https-min-version", "1.2", "1.3")
+	command.Choices(c, "tls-cert-san-type", "dns", "ip", "email", "uri")
+	command.Choices(c, "default-queue-type", "classic", "quorum", "stream")
 	command.Choices(c, "tls-cert-name", "distinguished_name", "common_name", "subject_alternative_name")
 }
 
@@ -64,88 +70,104 @@ func (f *serveFlags) complete(c *cobra.Command) {
 const defaultHTTP = "127.0.0.1:15672"
 
 func (f *serveFlags) listeners(flags *pflag.FlagSet) {
-	flags.StringVar(&f.cfg.Listen, "listen", "127.0.0.1:5672", "`address` for AMQP clients, or several with commas between; port 0 takes a free one, and none leaves only the TLS and WebSocket ports")
+	flags.StringVar(&f.cfg.Listen, "listen", "127.0.0.1:5672", "`addresses` for AMQP, comma-separated, or none; port 0 picks a free port")
 	flags.StringVar(&f.cfg.TLSListen, "tls-listen", "", "`address` for AMQP over TLS, usually port 5671")
 	flags.StringVar(&f.cfg.WebSocketListen, "amqp-ws", "", "`address` for AMQP over WebSocket, at any path")
 	flags.StringVar(&f.cfg.WebSocketTLSListen, "amqp-wss", "", "`address` for AMQP over WebSocket with TLS")
-	flags.StringSliceVar(&f.cfg.WebSocketOrigins, "amqp-ws-origins", nil, "`origins` of web pages that may use AMQP over WebSocket, such as https://shop.example; without any, all may")
-	flags.BoolVar(&f.cfg.ProxyProtocol, "amqp-proxy-protocol", false, "require a PROXY protocol header, which names the real client, on all AMQP ports")
-	flags.StringSliceVar(&f.cfg.TrustedProxies, "trusted-proxies", nil, "`addresses` and networks, such as 10.0.0.0/24, that may connect to ports with the PROXY protocol; without any, all may")
-	flags.StringVar(&f.http, "http", defaultHTTP, "`address` of the management API, or none")
-	flags.StringVar(&f.cfg.HTTPSListen, "https", "", "`address` of the management API over TLS, usually port 15671")
+	flags.StringSliceVar(&f.cfg.WebSocketOrigins, "amqp-ws-origins", nil, "web page `origins` allowed to use AMQP over WebSocket, such as https://shop.example; empty allows all")
+	flags.BoolVar(&f.cfg.ProxyProtocol, "amqp-proxy-protocol", false, "require a PROXY protocol header on all AMQP ports")
+	flags.StringSliceVar(&f.cfg.TrustedProxies, "trusted-proxies", nil, "`addresses` and networks, such as 10.0.0.0/24, allowed to connect to PROXY protocol ports; empty allows all")
+	flags.StringVar(&f.http, "http", defaultHTTP, "`address` of the management API and the console, or none")
+	flags.StringVar(&f.cfg.HTTPSListen, "https", "", "`address` of the management API and the console over TLS, usually port 15671")
+	flags.StringVar(&f.cfg.HTTPPathPrefix, "http-path-prefix", "", "serve the management API and the console below this `path`, such as /mq")
+	flags.StringVar(&f.cfg.MetricsListen, "metrics", "", "`address` of the Prometheus endpoint, usually port 15692; the management API also serves /metrics, with a login")
+	flags.BoolVar(&f.cfg.MetricsPerObject, "metrics-per-object", false, "make /metrics return series for every queue, exchange, channel and connection")
+	flags.BoolVar(&f.cfg.MetricsLogin, "metrics-login", false, "require a login on the Prometheus endpoint")
 	f.declareMQTT(flags)
+}
+
+func (f *serveFlags) tls(flags *pflag.FlagSet) {
 	tls := &f.cfg.TLS
 	flags.StringVar(&tls.CertificateFile, "tls-cert", "",
-		"`file` with the server certificate and intermediate certificates, in PEM or DER")
-	flags.StringVar(&tls.KeyFile, "tls-key", "", "`file` with the private key of the certificate, in PEM or DER, not encrypted")
+		"server certificate `file`, including any intermediate certificates")
+	flags.StringVar(&tls.KeyFile, "tls-key", "", "private key `file`, unencrypted")
 	flags.StringVar(&tls.AuthorityFile, "tls-ca", "",
-		"`file` with the authorities that sign clients' certificates, in PEM or DER")
+		"CA certificate `file` for verifying client certificates")
 	flags.StringVar((*string)(&tls.Verify), "tls-verify", string(server.VerifyNone),
-		"check client certificates: none, peer (if the client sends one) or require (each client must send one)")
+		"verify client certificates: none, peer (if the client sends one) or require")
 	flags.StringVar(&f.cfg.CertificateName, "tls-cert-name", "distinguished_name",
-		"`part` of a client's certificate that is its user name: distinguished_name, common_name or subject_alternative_name")
-	flags.StringVar(&f.cfg.MetricsListen, "metrics", "",
-		"`address` for Prometheus without login, usually port 15692; metrics are on the port of the management API too, with login")
+		"client certificate `field` used as the user name: distinguished_name, common_name or subject_alternative_name")
+	flags.StringVar(&f.cfg.CertificateSANType, "tls-cert-san-type", "dns", "`type` of the subject alternative name to use: dns, ip, email or uri")
+	flags.IntVar(&f.cfg.CertificateSANIndex, "tls-cert-san-index", 0, "which subject alternative name of that type to use, counting from 0")
+	flags.StringVar(&tls.MinVersion, "tls-min-version", "", "oldest TLS `version` accepted: 1.2 (the default) or 1.3")
+	https := &f.cfg.HTTPS
+	flags.StringVar(&https.CertificateFile, "https-cert", "", "certificate `file` for --https; defaults to --tls-cert")
+	flags.StringVar(&https.KeyFile, "https-key", "", "private key `file` for --https; defaults to --tls-key")
+	flags.StringVar(&https.AuthorityFile, "https-ca", "", "CA certificate `file` for --https; defaults to --tls-ca")
+	flags.StringVar((*string)(&https.Verify), "https-verify", string(server.VerifyNone), "verify client certificates on --https: none, peer or require; users still log in with a password")
+	flags.StringVar(&https.MinVersion, "https-min-version", "", "oldest TLS `version` accepted on --https; defaults to --tls-min-version")
 }
 
 func (f *serveFlags) access(flags *pflag.FlagSet) {
 	first := &f.cfg.First
-	flags.StringVar(&first.User, "default-user", "guest", "`name` of the administrator that is created in a new data folder")
+	flags.StringVar(&first.User, "default-user", "guest", "`name` of the administrator created on the first start")
 	flags.StringVar(&first.Password, "default-pass", "",
-		"`password` of that user, guest if not set; the environment variable MILLRACE_DEFAULT_PASS keeps it out of process lists")
-	flags.StringVar(&first.VHost, "default-vhost", "/", "virtual host to which that user has full access")
+		"`password` of the default user, guest if not set; use MILLRACE_DEFAULT_PASS to keep it out of the process list")
+	flags.StringVar(&first.VHost, "default-vhost", "/", "virtual host created on the first start, with full permissions for the default user")
+	flags.StringSliceVar(&f.cfg.Mechanisms, "auth-mechanisms", []string{"PLAIN", "AMQPLAIN", "EXTERNAL"}, "SASL `mechanisms` offered to AMQP clients; EXTERNAL only on ports that verify client certificates")
 	flags.StringSliceVar(&f.cfg.LoopbackUsers, "loopback-users", []string{"guest"},
-		"`users` who may connect from this machine only, separated by commas, or none")
+		"`users` who may connect only from localhost, comma-separated, or none")
 }
 
 func (f *serveFlags) limits(flags *pflag.FlagSet) {
 	limits := &f.cfg.Limits
 	flags.IntVar(&limits.Connections, "max-connections", 0, "maximum number of connections; 0 means no limit")
 	flags.IntVar(&limits.Channels, "max-channels", 0,
-		"maximum number of channels, of all connections together; 0 means no limit")
+		"maximum number of channels across all connections; 0 means no limit")
 	flags.IntVar(&limits.ConsumersPerChannel, "max-consumers-per-channel", 0,
-		"maximum number of consumers on a channel; 0 means no limit")
-	flags.IntVar(&limits.Queues, "max-queues", 0, "maximum number of queues in all virtual hosts; 0 means no limit")
+		"maximum number of consumers per channel; 0 means no limit")
+	flags.IntVar(&limits.Queues, "max-queues", 0, "maximum number of queues across all virtual hosts; 0 means no limit")
 	flags.IntVar(&limits.Exchanges, "max-exchanges", 0,
-		"maximum number of exchanges in all virtual hosts, the seven predeclared ones of each included; 0 means no limit")
+		"maximum number of exchanges across all virtual hosts, including the 7 built-in ones of each; 0 means no limit")
 }
 
 func (f *serveFlags) storage(flags *pflag.FlagSet) {
 	flags.StringVar(&f.sync, "sync", "disk",
-		"confirm a message once it is on disk (disk: fdatasync has returned) or once the kernel has it (os)")
+		"when to confirm a message: disk (after fdatasync) or os (once the kernel has it)")
 	flags.StringVar(&f.cfg.DirectWrites, "direct-writes", "auto",
-		"write the log past the page cache, which saves CPU time but leaves backlogs on disk only: auto (at high rates), always or never")
-	flags.Var(sizeVar(&f.cfg.SegmentSize, 64<<20), "segment-size", "size of the log's files, 16KiB to 4GiB")
-	flags.DurationVar(&f.cfg.SyncGather, "sync-gather", 5*time.Millisecond, "let steady publishers that do not wait for their confirms share a sync, for at most this long; 0 disables it")
+		"bypass the page cache when writing the log: auto (at high rates), always or never; saves CPU, but backlogs are read from disk")
+	flags.Var(sizeVar(&f.cfg.SegmentSize, 64<<20), "segment-size", "size of each log file, 16KiB to 4GiB")
+	flags.DurationVar(&f.cfg.SyncGather, "sync-gather", 5*time.Millisecond, "maximum time to delay a sync to batch publishers that are not waiting for confirms; 0 disables it")
 	flags.Var(sizeVar(&f.cfg.RetainBytes, 1<<30), "retain-bytes",
 		"keep at least this much recent history, consumed messages included, if disk space allows")
 	flags.DurationVar(&f.cfg.RetainTime, "retain-time", 0, "keep history for at least this long, if disk space allows")
-	flags.BoolVar(&f.cfg.KeepUnroutable, "keep-unroutable", true, "keep messages that no binding matches, in up to a quarter of the history, for 'millrace rescue'")
+	flags.BoolVar(&f.cfg.KeepUnroutable, "keep-unroutable", true, "keep unroutable messages for 'millrace rescue', in up to a quarter of the history")
 	flags.DurationVar(&f.cfg.CheckpointEvery, "checkpoint-every", 5*time.Second,
-		"save a checkpoint at least this often; a restart replays the log from the last one")
-	flags.Var(sizeVar(&f.cfg.MaxMessageSize, 16<<20), "max-message-size", "largest message accepted, up to 512MiB")
+		"maximum time between checkpoints; a restart replays the log from the last one")
+	flags.Var(sizeVar(&f.cfg.MaxMessageSize, 16<<20), "max-message-size", "maximum message size, up to 512MiB")
 }
 
 func (f *serveFlags) alarms(flags *pflag.FlagSet) {
 	f.cfg.MemoryLimit = server.MemoryLimit{Share: 0.6}
 	flags.Var((*memoryLimit)(&f.cfg.MemoryLimit), "memory-limit",
-		"block publishers while the broker uses more memory than this: a size, or a share of the memory of the machine or control group; 0 disables it")
+		"block publishers above this memory use: a size, or a fraction of the machine's or container's memory; 0 disables it")
 	flags.Var(sizeVar(&f.cfg.DiskFreeLimit, 50_000_000), "disk-free-limit",
-		"block publishers while less disk space than this is free; 0 disables it")
+		"block publishers when free disk space falls below this; 0 disables it")
 }
 
 func (f *serveFlags) clients(flags *pflag.FlagSet) {
+	flags.StringVar(&f.cfg.DefaultQueueType, "default-queue-type", "classic", "`type` of new queues unless the client or the virtual host sets one: classic, quorum or stream")
 	flags.DurationVar(&f.consumerTimeout, "consumer-timeout", 30*time.Minute,
-		"time that a consumer has to ack a delivery, unless its queue sets another; 0 disables it")
+		"delivery acknowledgement timeout, unless the queue sets its own; 0 disables it")
 	flags.BoolVar(&f.cfg.NackCounts, "quorum-nack-counts", false,
-		"count requeues by basic.nack and basic.recover towards the delivery limit of quorum queues, as RabbitMQ 3.8 to 4.2 do")
+		"count basic.nack and basic.recover towards the delivery limit of quorum queues, as RabbitMQ 3.8 to 4.2 do")
 	flags.Var(sizeVar(&f.heavyRate, 16<<20), "heavy-rate",
 		"throttle heavy publishers to this many bytes per second and CPU while light publishers are active; reads from disk then get at least twice that; 0 disables it")
-	flags.DurationVar(&f.cfg.Heartbeat, "heartbeat", time.Minute, "heartbeat interval offered to clients")
+	flags.DurationVar(&f.cfg.Heartbeat, "heartbeat", time.Minute, "heartbeat timeout proposed to AMQP clients; 0 leaves it to the client")
 	flags.DurationVar(&f.loginWait, "login-wait", 5*time.Second,
-		"longest wait of a login after others from the same address have failed; 0 disables it")
+		"maximum login delay after failed logins from the same address; 0 disables it")
 	flags.DurationVar(&f.stallTimeout, "stall-timeout", 30*time.Minute,
-		"close a connection whose client stops in the middle of a message, or of taking data, for this long; 0 disables it")
+		"close a connection that stops reading, or stops in the middle of a message, for this long; 0 disables it")
 }
 
 // config returns the configuration that the flags describe, without a logger, or all its errors.
@@ -158,7 +180,7 @@ func (f *serveFlags) config() (server.Config, error) {
 	cfg.HTTPListen, cfg.HTTPOptional = f.http, !f.flags.Changed("http")
 	cfg.MQTT.Listen, cfg.MQTT.Optional = f.mqtt, !f.flags.Changed("mqtt")
 	for _, address := range []*string{
-		&cfg.Listen, &cfg.TLSListen, &cfg.WebSocketListen, &cfg.WebSocketTLSListen, &cfg.HTTPListen, &cfg.HTTPSListen,
+		&cfg.Listen, &cfg.TLSListen, &cfg.WebSocketListen, &cfg.WebSocketTLSListen, &cfg.HTTPListen, &cfg.HTTPSListen, &cfg.MetricsListen,
 		&cfg.MQTT.Listen, &cfg.MQTT.TLSListen, &cfg.MQTT.WebSocketListen, &cfg.MQTT.WebSocketTLSListen,
 	} {
 		if *address == "none" {
@@ -168,6 +190,7 @@ func (f *serveFlags) config() (server.Config, error) {
 	if slices.Equal(cfg.LoopbackUsers, []string{"none"}) {
 		cfg.LoopbackUsers = []string{}
 	}
+	cfg.NoHeartbeat = cfg.Heartbeat == 0
 	cfg.HeavyRate = cmp.Or(f.heavyRate, -1)
 	cfg.SyncGather = cmp.Or(cfg.SyncGather, -1)
 	cfg.MQTT.WillGrace = cmp.Or(cfg.MQTT.WillGrace, -1)

@@ -10,10 +10,10 @@ import (
 func (f *serveFlags) cluster(flags *pflag.FlagSet) {
 	c := &f.cfg.Cluster
 	flags.StringVar(&c.Peers, "cluster-peers", "",
-		"all `nodes` of the cluster, the same on each, as HOST:PORT or NAME=HOST:PORT with commas between; the port defaults to 5680")
-	flags.StringVar(&c.NodeName, "node-name", "", "`name` of this node in --cluster-peers, which is its HOST unless the entry has a NAME; if not set, the host name")
-	flags.StringVar(&c.SecretFile, "cluster-secret-file", "", "`file` with the secret that all nodes share, from 'millrace cluster secret'; read again on SIGHUP")
-	flags.StringVar(&c.Listen, "cluster-listen", "", "`address` for the other nodes; if not set, this node's entry in --cluster-peers")
+		"all cluster `nodes` as HOST:PORT or NAME=HOST:PORT, comma-separated and the same on every node; the default port is 5680")
+	flags.StringVar(&c.NodeName, "node-name", "", "this node's `name` in --cluster-peers (its NAME, or else its HOST); defaults to the host name")
+	flags.StringVar(&c.SecretFile, "cluster-secret-file", "", "`file` with the shared secret from 'millrace cluster secret'; reloaded on SIGHUP")
+	flags.StringVar(&c.Listen, "cluster-listen", "", "`address` to listen on for other nodes; defaults to this node's entry in --cluster-peers")
 	flags.DurationVar(&c.ElectionTimeout, "cluster-election-timeout", 300*time.Millisecond,
-		"time without a leader after which a node calls an election; raise it for slow networks and throttled CPUs")
+		"time without a leader before a node starts an election; raise it for slow networks or throttled CPUs")
 }

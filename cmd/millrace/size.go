@@ -10,7 +10,7 @@ import (
 // size is a flag's number of bytes, written with a binary unit.
 type size int64
 
-// sizeUnits has the units that sizes are shown in, and behind them others that rabbitmq.conf has.
+// sizeUnits has the units in which sizes are shown, followed by those that are only read.
 var sizeUnits = []struct {
 	suffix string
 	factor int64
@@ -26,6 +26,10 @@ var sizeUnits = []struct {
 	{"kiB", 1 << 10},
 	{"kB", 1e3},
 	{"KB", 1e3},
+	{"Ki", 1 << 10},
+	{"Mi", 1 << 20},
+	{"Gi", 1 << 30},
+	{"Ti", 1 << 40},
 	{"k", 1 << 10},
 	{"M", 1 << 20},
 	{"G", 1 << 30},
@@ -50,7 +54,7 @@ func (s *size) Set(text string) error {
 	}
 	n, err := strconv.ParseInt(number, 10, 64)
 	if err != nil || n < 0 || n > math.MaxInt64/factor {
-		return fmt.Errorf("%q is not a size; write it like 512KiB, 64MiB or 1GiB", text)
+		return fmt.Errorf("%q is not a size such as 512KiB, 64MiB or 1GiB", text)
 	}
 	*s = size(n * factor)
 	return nil

@@ -1,9 +1,8 @@
 package settings
 
 import (
+	"errors"
 	"fmt"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -11,159 +10,165 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// Machine is what a file may refer to.
+// Machine gives access to what a file may refer to.
 type Machine struct {
-	Variable func(name string) (value string, ok bool) // of the environment, as os.LookupEnv has it
-	Memory   func() uint64                             // how many bytes the process may use
+	Variable func(name string) (value string, ok bool) // like os.LookupEnv
+	Memory   func() uint64                             // bytes that the process may use
+	// Read returns a file, or its first MaxFile+1 bytes. Glob returns the regular files that match a pattern, sorted. Without these
+	// two, a file cannot refer to others.
+	Read func(name string) ([]byte, error)
+	Glob func(pattern string) ([]string, error)
 }
 
-// FromFile returns the settings of a file for the flags that exist. Notes tell, with their lines, which settings are passed over and
-// why. All faults of the file are reported together.
+// FromFile returns the settings of a file for the flags that exist. The notes name the ignored lines and say why. All errors in the file
+// are reported together.
 func FromFile(name string, data []byte, flags *pflag.FlagSet, on Machine) (given []Setting, notes []string, err error) {
-	if len(data) > MaxFile {
-		return nil, nil, fmt.Errorf("%s: %d bytes long, which is too much for a configuration file", name, len(data))
+	d := loader{on: on}
+	if err := d.add(name, data); err != nil {
+		return nil, nil, err
 	}
-	lines, faults := parse(data, on.Variable)
-	if len(lines) == 0 && len(faults) > 0 && erlang.Match(data) {
-		return nil, nil, fmt.Errorf("%s: in the format of rabbitmq.config, which is not read; write 'key = value' as in rabbitmq.conf", name)
-	}
-	if len(lines) > maxLines {
-		return nil, nil, fmt.Errorf("%s: has %d settings, which is too much for a configuration file", name, len(lines))
-	}
-	r := reading{name: name, file: file{lines, on.Memory}, flags: flags, faults: faults, set: make(map[string]Setting)}
-	for _, l := range lines {
-		r.take(l)
-	}
-	slices.SortStableFunc(r.faults, func(a, b fault) int { return a.line - b.line })
-	return r.given, append(r.notes, r.unusedNotes()...), told(name, r.faults)
+	return interpret(&d, flags)
 }
 
-// reading is what a file has said up to some line.
+// FromFiles is FromFile for several files that form one configuration. Later files override earlier ones.
+func FromFiles(names []string, flags *pflag.FlagSet, on Machine) (given []Setting, notes []string, err error) {
+	d := loader{on: on}
+	for _, name := range names {
+		if err := d.read(name); err != nil {
+			return nil, nil, err
+		}
+	}
+	return interpret(&d, flags)
+}
+
+func interpret(d *loader, flags *pflag.FlagSet) (given []Setting, notes []string, err error) {
+	d.dropRepeated()
+	substitute(d.lines, d.on)
+	lines := withoutAuthCache(d.lines)
+	r := reading{file: file{lines, d.on.Memory}, flags: flags, notes: d.notes, set: make(map[string]Setting)}
+	for _, l := range lines {
+		if err := r.take(l); err != nil {
+			r.faults = append(r.faults, at(l.place(), l.key, err))
+		}
+	}
+	return r.given, append(r.notes, r.ignoredNotes()...), joinFaults(r.faults)
+}
+
+// reading is the result of the lines so far.
 type reading struct {
-	name  string
 	file  file
 	flags *pflag.FlagSet
 
-	given  []Setting
-	set    map[string]Setting // the last of each flag
-	notes  []string
-	unused []unusedLine
-	faults []fault
+	given   []Setting
+	set     map[string]Setting // the last of each flag
+	notes   []string
+	ignored []ignoredLine
+	faults  []error
 }
 
-// unusedLine is a setting that means nothing here.
-type unusedLine struct {
+// ignoredLine is a setting that has no effect here.
+type ignoredLine struct {
 	line
 	why string
 }
 
 func (r *reading) note(l line, format string, args ...any) {
-	r.notes = append(r.notes, fmt.Sprintf("%v: %s %s", Place{File: r.name, Line: l.number}, l.key, fmt.Sprintf(format, args...)))
+	r.notes = append(r.notes, fmt.Sprintf("%v: %s %s", l.place(), l.key, fmt.Sprintf(format, args...)))
 }
 
-func (r *reading) take(l line) {
-	s, why, err := translate(l, r.file, r.flags)
+func (r *reading) take(l line) error {
+	if l.key == "" {
+		return l.err
+	}
+	flag, value, err := translate(l, r.file, r.flags)
+	if why, ok := errors.AsType[ignore](err); ok {
+		r.ignore(l, string(why))
+		return nil
+	}
+	if w, ok := errors.AsType[warning](err); ok {
+		l.warning, err = string(w), nil
+	}
 	switch {
 	case err != nil:
-		r.faults = append(r.faults, fault{l.number, l.key, err})
-	case why != "":
-		if meant := command.Suggestion(r.split(strings.ToLower(l.key))); meant != "" {
-			r.note(l, "is ignored: %s%s", why, meant)
-		} else if !isSo(l) {
-			r.unused = append(r.unused, unusedLine{l, why})
-		}
-	case s.Flag == "":
+		return err
+	case flag == "":
+		return r.takeUnsupported(l)
+	case l.warning != "":
+		r.note(l, "%s", l.warning)
+	}
+	s := Setting{flag, value, l.place()}
+	if !strings.EqualFold(l.key, flag) {
+		s.From.Key = l.key
+	}
+	if before, twice := r.set[flag]; twice && before.Value != value && before.From.File == l.file {
+		r.note(l, "replaces line %d", before.From.Line)
+	}
+	r.set[flag], r.given = s, append(r.given, s)
+	return nil
+}
+
+// takeUnsupported handles a line that sets no flag.
+func (r *reading) takeUnsupported(l line) error {
+	if err := checkRestriction(l, r.file); err != nil {
+		return err
+	}
+	why := whyIgnored(strings.ToLower(l.key))
+	if meant := nearMiss(l.key, r.flags, why != ""); meant != "" {
+		return fmt.Errorf("unknown setting; did you mean %q?", meant)
+	}
+	if why == "" {
 		r.note(l, "is unknown and ignored%s", command.Suggestion(l.key, keys(r.flags)))
-	default:
-		s.From.File, s.From.Line = r.name, l.number
-		if before, twice := r.set[s.Flag]; twice && before.Value != s.Value {
-			r.note(l, "replaces line %d", before.From.Line)
-		}
-		r.set[s.Flag] = s
-		r.given = append(r.given, s)
+	} else {
+		r.ignore(l, why)
+	}
+	return nil
+}
+
+func (r *reading) ignore(l line, why string) {
+	if why != "" && !isUsual(l) {
+		r.ignored = append(r.ignored, ignoredLine{l, why})
 	}
 }
 
-// unusedNotes has a note for each reason: a file may set twenty ciphers.
-func (r *reading) unusedNotes() (notes []string) {
-	at := make(map[string]int)
-	for _, u := range r.unused {
-		i, ok := at[u.why]
+// ignoredNotes returns one note for each file and reason, since a file may list twenty ciphers.
+func (r *reading) ignoredNotes() (notes []string) {
+	const also = "; so are "
+	at := make(map[[2]string]int)
+	for _, u := range r.ignored {
+		i, ok := at[[2]string{u.file, u.why}]
 		if !ok {
-			at[u.why] = len(notes)
-			notes = append(notes, fmt.Sprintf("%v: %s is ignored: %s", Place{File: r.name, Line: u.number}, u.key, u.why))
+			at[[2]string{u.file, u.why}] = len(notes)
+			notes = append(notes, fmt.Sprintf("%v: %s is ignored: %s", u.place(), u.key, u.why))
 			continue
 		}
 		joint := ", "
-		if !strings.Contains(notes[i], alsoIgnored) {
-			joint = alsoIgnored
+		if !strings.Contains(notes[i], also) {
+			joint = also
 		}
 		notes[i] += fmt.Sprintf("%s%s (line %d)", joint, u.key, u.number)
 	}
 	return notes
 }
 
-const alsoIgnored = "; so are "
+// asFlag respells a key as a flag: max_message_size, auth_http.timeout.
+var asFlag = strings.NewReplacer("_", "-", ".", "-")
 
-// erlang is the beginning of a file in the old format of RabbitMQ, or of an advanced.config.
-var erlang = regexp.MustCompile(`^\s*(%[^\n]*\n\s*)*\[\s*[{%\]]`)
-
-// translate finds the flag that a line sets. Without one, why tells the reason if there is a known one.
-func translate(l line, f file, flags *pflag.FlagSet) (s Setting, why string, err error) {
+// translate finds the flag that a line sets, if any, and its value.
+func translate(l line, f file, flags *pflag.FlagSet) (flag, value string, err error) {
 	key := strings.ToLower(l.key)
 	for _, t := range translations {
-		if !t.matches(key) || flags.Lookup(t.flag) == nil {
+		if !matches(t.key, key) || flags.Lookup(t.flag) == nil {
 			continue
 		}
-		value, err := l.value, l.err
-		if t.as != nil && err == nil {
-			value, err = t.as(l, f)
+		if t.as == nil || l.err != nil {
+			return t.flag, l.value, l.err
 		}
-		return Setting{t.flag, value, Place{Key: otherKey(l.key, t.flag)}}, "", err
-	}
-	// The same words in another spelling: max_message_size, auth_http.user_path.
-	if name := strings.NewReplacer("_", "-", ".", "-").Replace(key); flags.Lookup(name) != nil {
-		return Setting{name, l.value, Place{Key: otherKey(l.key, name)}}, "", l.err
-	}
-	for _, i := range ignored {
-		if i.matches(key) {
-			return Setting{}, i.why, nil
+		if value, err := t.as(l, f); !errors.Is(err, errNextRow) {
+			return t.flag, value, err
 		}
 	}
-	return Setting{}, "", nil
-}
-
-// otherKey is the key of a line if it is not the flag's name.
-func otherKey(key, flag string) string {
-	if strings.EqualFold(key, flag) {
-		return ""
+	if name := asFlag.Replace(key); flags.Lookup(name) != nil {
+		return name, l.value, l.err
 	}
-	return key
-}
-
-// split returns the last word of a key, and the last words of translated keys that begin as it does: one of them may have been meant.
-func (r *reading) split(key string) (word string, others []string) {
-	dot := strings.LastIndexByte(key, '.') + 1
-	for _, t := range translations {
-		if rest, ok := strings.CutPrefix(t.key, key[:dot]); ok && dot > 0 && r.flags.Lookup(t.flag) != nil && !strings.ContainsAny(rest, ".*") {
-			others = append(others, rest)
-		}
-	}
-	return key[dot:], others
-}
-
-// keys are those that a file may have, for suggestions.
-func keys(flags *pflag.FlagSet) (all []string) {
-	flags.VisitAll(func(f *pflag.Flag) { all = append(all, f.Name) })
-	for _, t := range translations {
-		if !strings.Contains(t.key, "*") && flags.Lookup(t.flag) != nil {
-			all = append(all, t.key)
-		}
-	}
-	return all
-}
-
-// errNotAllowed is for values of translated keys.
-func errNotAllowed(value, allowed string) error {
-	return fmt.Errorf("%q is not %s", value, allowed)
+	return "", "", nil
 }

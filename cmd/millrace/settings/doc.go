@@ -6,11 +6,11 @@
 //
 // The file has the format of rabbitmq.conf: lines of `key = value`. The parser is our own, because no library for this
 // format reports line numbers. The table in rabbitmq.go translates the RabbitMQ keys that apply to Millrace. Other keys
-// are ignored and reported with their line numbers.
+// are ignored with a warning, unless they look like a typo or ignoring them would admit more clients.
 //
-// The package opens no files and does not change the environment. cmd/millrace calls it at startup and on SIGHUP.
+// The package reaches files and the environment only through [Machine]. cmd/millrace calls it at startup and on SIGHUP.
 //
-//	given, notes, err := settings.FromFile("millrace.conf", text, flags, settings.Machine{Variable: os.LookupEnv, Memory: server.UsableMemory})
+//	given, notes, err := settings.FromFiles([]string{"millrace.conf"}, flags, machine)
 //	given = append(given, settings.FromEnvironment(flags, os.LookupEnv)...)
 //	given = append(given, settings.FromCommandLine(parsed)...)
 //	err = settings.Fill(flags, given)

@@ -5,32 +5,26 @@ import (
 	"fmt"
 )
 
-// fault is what is wrong with a line.
-type fault struct {
-	line int
-	key  string // empty if the line has none
-	err  error
-}
-
-// maxFaults are told of one file: one that is no configuration has a fault in each line.
+// maxFaults limits the errors reported: a file that is not a configuration has one in each line.
 const maxFaults = 10
 
-// told words the faults of a file, nil if there are none.
-func told(file string, faults []fault) error {
-	var all []error
-	for _, f := range faults[:min(len(faults), maxFaults)] {
-		all = append(all, at(Place{File: file, Line: f.line}, f.key, f.err))
-	}
+// joinFaults joins the first errors and counts the rest.
+func joinFaults(faults []error) error {
 	if more := len(faults) - maxFaults; more > 0 {
-		all = append(all, fmt.Errorf("and %d more", more))
+		faults = append(faults[:maxFaults], fmt.Errorf("and %d more", more))
 	}
-	return errors.Join(all...)
+	return errors.Join(faults...)
 }
 
-// at words a fault with its place.
+// at puts the place and the key, if there is one, before an error.
 func at(p Place, key string, err error) error {
 	if key == "" {
 		return fmt.Errorf("%v: %w", p, err)
 	}
 	return fmt.Errorf("%v: %s: %w", p, key, err)
+}
+
+// errNotAllowed reports an invalid value.
+func errNotAllowed(value, allowed string) error {
+	return fmt.Errorf("%q is not %s", value, allowed)
 }

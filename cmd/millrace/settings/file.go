@@ -2,8 +2,6 @@ package settings
 
 import (
 	"errors"
-	"fmt"
-	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -11,89 +9,109 @@ import (
 	"github.com/millrace-mq/millrace/internal/textfile"
 )
 
-// line is a setting as a file has it.
+// line is a setting in a file, or an include.
 type line struct {
-	number int
-	key    string // as it is written
-	value  string
-	err    error // what is wrong with the value; it matters only if the key does
+	file    string
+	number  int
+	key     string // as written; empty for an include and for a line with a syntax error
+	value   string
+	include string // the pattern of an include
+	literal bool   // the value was in single quotes
+	warning string // about how the value was read
+	err     error  // an invalid value matters only if the key does
 }
 
-// Beyond these limits a file is something else: a log, a data file.
+func (l line) place() Place { return Place{File: l.file, Line: l.number} }
+
+// isRabbitMQ reports whether the key is spelled as in rabbitmq.conf. Such a line is read as leniently as RabbitMQ reads it.
+func (l line) isRabbitMQ() bool {
+	return strings.ContainsAny(l.key, "_.") || strings.EqualFold(l.key, "heartbeat")
+}
+
+// A file beyond these limits is something else, such as a log.
 const (
 	MaxFile    = 1 << 20 // bytes
-	maxLines   = 2000    // with settings
+	maxLines   = 2000    // settings in all files together
 	longestKey = 200     // bytes
 )
 
-// lookup returns a variable of the environment, as os.LookupEnv does.
-type lookup func(name string) (value string, ok bool)
-
-// parse reads the lines of a file. Faults have the number of their line.
-func parse(data []byte, env lookup) (lines []line, faults []fault) {
-	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(textfile.Decode(data)))
-	number := 0
-	for one := range strings.SplitSeq(text, "\n") {
-		number++
-		one = strings.TrimSpace(one)
-		if one == "" || one[0] == '#' {
-			continue
+// parse splits a file into settings. It does not substitute variables.
+func parse(name string, data []byte) (lines []line) {
+	rest := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(textfile.Decode(data)))
+	for number := 1; rest != "" && len(lines) <= maxLines; number++ {
+		text, after, _ := strings.Cut(rest, "\n")
+		if text = strings.TrimSpace(text); text != "" && text[0] != '#' {
+			l := line{file: name, number: number}
+			used := l.parse(text, after)
+			number += strings.Count(after[:used], "\n")
+			lines, after = append(lines, l), after[used:]
 		}
-		l, err := parseLine(one, env)
-		if err != nil {
-			faults = append(faults, fault{number, "", err})
-			continue
-		}
-		l.number = number
-		lines = append(lines, l)
+		rest = after
 	}
-	return lines, faults
+	return lines
 }
 
-// parseLine reads `key = value  # comment`.
-func parseLine(text string, env lookup) (l line, err error) {
+// parse reads `key = value  # comment` or `include pattern`. It returns how many bytes of the following lines belong to the value.
+func (l *line) parse(text, following string) (used int) {
 	if !utf8.ValidString(text) {
-		return line{}, errors.New("not UTF-8: save the file in that encoding")
+		l.err = errors.New("not UTF-8; save the file in that encoding")
+		return 0
 	}
 	if strings.ContainsFunc(text, func(c rune) bool { return c != '\t' && unicode.IsControl(c) }) {
-		return line{}, errors.New("has control characters: this is no text")
+		l.err = errors.New("contains control characters; this is not a text file")
+		return 0
 	}
-	key, rest, ok := strings.Cut(text, "=")
+	uncommented, _, _ := strings.Cut(text, "#")
+	if words := strings.Fields(uncommented); len(words) == 2 && words[0] == "include" && words[1][0] != '=' {
+		l.include = strings.Trim(words[1], `'"`)
+		return 0
+	}
+	key, value, ok := strings.Cut(text, "=")
 	key = strings.Trim(strings.TrimSpace(key), `'"`)
 	if !ok || key == "" || len(key) > longestKey || strings.ContainsFunc(key, unicode.IsSpace) {
-		return line{}, errors.New("not of the form 'key = value'")
+		l.err = errors.New("expected 'key = value'")
+		return 0
 	}
-	l.key = key
-	l.value, l.err = parseValue(strings.TrimSpace(rest), env)
-	return l, nil
+	l.key, value = key, strings.TrimSpace(value)
+	if value == "" || value[0] != '\'' && value[0] != '"' {
+		l.parseUnquoted(value)
+		return 0
+	}
+	l.literal = value[0] == '\''
+	if l.value, ok = quoted(value); ok && !strings.HasPrefix(value, "'''") {
+		return 0
+	}
+	for _, quote := range []string{"'''", "'"} {
+		if inner, used, found := multiline(value, following, quote); found {
+			l.value = inner
+			return used
+		}
+	}
+	switch {
+	case ok:
+	case l.isRabbitMQ():
+		l.literal, l.warning = false, "has no closing quote, so the quote is part of the value"
+		l.parseUnquoted(value)
+	default:
+		l.err = errors.New("has no closing quote")
+	}
+	return 0
 }
 
-// parseValue reads a value, which may be in quotes. Variables of the environment are put in, but not between single quotes.
-func parseValue(text string, env lookup) (string, error) {
-	if text == "" || text[0] == '#' {
-		return "", nil
+// parseUnquoted reads a value up to its comment. RabbitMQ cuts a value at any #, which silently shortens passwords.
+func (l *line) parseUnquoted(text string) {
+	before, _, commented := strings.Cut(text, "#")
+	l.value = strings.TrimRightFunc(before, unicode.IsSpace)
+	switch {
+	case !commented || before == "" || l.value != before:
+	case l.isRabbitMQ():
+		l.warning = "ends at the #, as in RabbitMQ; if the # is part of the value, use single quotes"
+	default:
+		l.err = errors.New("has # in its value; quote the value, or put a space before a comment")
 	}
-	if quote := text[0]; quote == '\'' || quote == '"' {
-		value, ok := quoted(text)
-		if !ok {
-			return "", errors.New("has no closing quote; a comment behind it needs a space before #")
-		}
-		if quote == '\'' {
-			return value, nil
-		}
-		return expand(value, env)
-	}
-	if at := strings.IndexByte(text, '#'); at > 0 {
-		before := strings.TrimRightFunc(text[:at], unicode.IsSpace)
-		if len(before) == at { // RabbitMQ cuts a password there, and nobody notices
-			return "", errors.New("has # in its value: put the value in quotes or, if a comment begins there, a space before #")
-		}
-		text = before
-	}
-	return expand(text, env)
 }
 
-// quoted returns what is between the first quote and the one that ends the value: others may be part of it.
+// quoted returns the text between the first quote and the one that ends the value. Other quotes are part of the value.
 func quoted(text string) (string, bool) {
 	for i := 1; i < len(text); i++ {
 		if text[i] != text[0] {
@@ -105,31 +123,34 @@ func quoted(text string) (string, bool) {
 			return text[1:i], true
 		}
 	}
-	return "", false
+	value, _, ok := strings.Cut(text[1:], text[:1]+"#")
+	return value, ok
 }
 
-var variable = regexp.MustCompile(`\$\((\w+)\)`)
-
-// expand puts variables of the environment in, as rabbitmq.conf has them: $(NAME).
-func expand(value string, env lookup) (string, error) {
-	var missing error
-	value = variable.ReplaceAllStringFunc(value, func(found string) string {
-		name := found[2 : len(found)-1]
-		text, ok := env(name)
-		if !ok {
-			missing = errors.Join(missing, fmt.Errorf("needs the environment variable %s, which is not set", name))
-		}
-		return text
-	})
-	return value, missing
+// multiline returns a quoted value that may continue on the following lines, and how many of their bytes it uses.
+func multiline(first, following, quote string) (value string, used int, ok bool) {
+	first, ok = strings.CutPrefix(first, quote)
+	if !ok {
+		return "", 0, false
+	}
+	value, behind, ok := strings.Cut(first+"\n"+following, quote)
+	comment, rest, _ := strings.Cut(behind, "\n")
+	if comment = strings.TrimSpace(comment); !ok || comment != "" && comment[0] != '#' || !utf8.ValidString(value) {
+		return "", 0, false
+	}
+	if len(quote) > 1 {
+		value = strings.Trim(value, "\n")
+	}
+	return value, len(following) - len(rest), true
 }
 
-// format writes a setting as a line of a file. It is false for a value that no line can have.
+// format writes a setting as one line of a file. It returns false if no line can hold the value.
 func format(key, value string) (string, bool) {
-	none := func(string) (string, bool) { return "", false }
 	for _, quote := range []string{"", "'", `"`} {
 		text := strings.TrimRight(key+" = "+quote+value+quote, " ")
-		if l, err := parseLine(text, none); err == nil && l.err == nil && l.value == value {
+		lines := parse("", []byte(text))
+		substitute(lines, Machine{Variable: func(string) (string, bool) { return "", false }})
+		if len(lines) == 1 && lines[0].err == nil && lines[0].value == value && !strings.Contains(text, "\n") {
 			return text, true
 		}
 	}

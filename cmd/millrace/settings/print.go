@@ -32,10 +32,10 @@ func Print(out io.Writer, flags *pflag.FlagSet, places map[string]Place) error {
 		width = max(width, min(len(lines[f.Name]), 60))
 	})
 	var b strings.Builder
-	b.WriteString("# A line that begins with # shows a default.\n")
+	b.WriteString("# Commented lines show defaults.\n")
 	flags.VisitAll(func(f *pflag.Flag) {
 		if from := places[f.Name]; from != (Place{}) {
-			fmt.Fprintf(&b, "%-*s  # %s\n", width, lines[f.Name], from.told())
+			fmt.Fprintf(&b, "%-*s  # %s\n", width, lines[f.Name], from.withKey())
 		} else {
 			b.WriteString(lines[f.Name] + "\n")
 		}
@@ -62,13 +62,13 @@ func Sample(out io.Writer, flags *pflag.FlagSet) error {
 
 const sampleWidth = 100
 
-const sampleHead = `# Settings of the message broker Millrace, with their defaults. To change one, remove the # before it.
+const sampleHead = `# Millrace settings and their defaults. To change one, uncomment its line.
 #
-# The format is that of rabbitmq.conf, many keys of which can be used as well. Sizes are written 512KiB, 64MiB,
-# 1GiB; durations 500ms, 10m, 72h. 'millrace serve --config FILE --print-config' shows what counts in the end.
+# The format is that of rabbitmq.conf, and RabbitMQ's keys work too. Write sizes as 512KiB, 64MiB or 1GiB, and durations
+# as 500ms, 10m or 72h. 'millrace serve --config FILE --print-config' shows the effective settings.
 `
 
-// written is the line of one flag, in a comment if nothing or nobody else may see its value there.
+// written returns the line of a flag. Defaults and secrets are commented out.
 func written(f *pflag.Flag, from Place) string {
 	if hidden(f) {
 		return "#" + f.Name + " ="
@@ -83,18 +83,18 @@ func written(f *pflag.Flag, from Place) string {
 	return setting
 }
 
-// told names the place, with the key if it is another.
-func (p Place) told() string {
+// withKey names the place, and the key if it differs from the flag's name.
+func (p Place) withKey() string {
 	if p.Key != "" {
 		return p.String() + ", " + p.Key
 	}
 	return p.String()
 }
 
-// withPassword is an address that has one.
+// withPassword matches a URL that contains a password.
 var withPassword = regexp.MustCompile(`://[^/\s,]*:[^/\s,]*@`)
 
-// hidden tells whether a flag holds something that may not be shown: a password, also one in an address.
+// hidden reports whether a flag holds a secret, or a URL with a password.
 func hidden(f *pflag.Flag) bool {
 	value := text(f)
 	return value != "" && isSecret(f.Name) || withPassword.MatchString(value)

@@ -64,5 +64,5 @@ func authorities(l line, f file) (string, error) {
 			names = append(names, logins+":"+permissions)
 		}
 	}
-	return strings.Join(names, ","), nil
+	return strings.Join(distinct(names), ","), nil
 }

@@ -5,21 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
-
-	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// Setting is what a flag is to have as its value, and where that was said.
+// Setting is a value for a flag, and where it was given.
 type Setting struct {
 	Flag, Value string
 	From        Place
 }
 
-// Place is where a setting was given: a line of a file, a variable of the environment, or else the command line. The zero
+// Place is where a setting was given: a line of a file, an environment variable or the command line. The zero
 // Place stands for the default.
 type Place struct {
 	File     string
@@ -42,55 +40,7 @@ func (p Place) String() string {
 	return "default"
 }
 
-const variablePrefix = "MILLRACE_"
-
-// Variable is the one of the environment that sets a flag.
-func Variable(flag string) string {
-	return variablePrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
-}
-
-// rabbitMQVariables are those that RabbitMQ's container images take. Compose files set them.
-var rabbitMQVariables = map[string]string{
-	"default-user": "RABBITMQ_DEFAULT_USER", "default-pass": "RABBITMQ_DEFAULT_PASS", "default-vhost": "RABBITMQ_DEFAULT_VHOST",
-}
-
-// FromEnvironment returns the settings of the environment. A variable that is empty is as good as missing.
-func FromEnvironment(flags *pflag.FlagSet, env func(string) (string, bool)) (given []Setting) {
-	flags.VisitAll(func(f *pflag.Flag) {
-		for _, name := range []string{Variable(f.Name), rabbitMQVariables[f.Name]} {
-			if value, _ := env(name); name != "" && value != "" {
-				given = append(given, Setting{f.Name, value, Place{Variable: name}})
-				return
-			}
-		}
-	})
-	return given
-}
-
-// otherVariables begin those that are no settings: Kubernetes sets some for a service called millrace.
-var otherVariables = []string{"CONFIG", "URL", "TEST_", "SERVICE_", "PORT"}
-
-// MisspeltVariables has a note for each variable that sets nothing and is much like one that does. environ is that of os.Environ.
-func MisspeltVariables(flags *pflag.FlagSet, environ []string) (notes []string) {
-	var names []string
-	flags.VisitAll(func(f *pflag.Flag) { names = append(names, Variable(f.Name)) })
-	for _, one := range environ {
-		name, _, _ := strings.Cut(one, "=")
-		own, ours := strings.CutPrefix(name, variablePrefix)
-		if !ours || slices.Contains(names, name) || slices.ContainsFunc(otherVariables, func(other string) bool { return strings.HasPrefix(own, other) }) {
-			continue
-		}
-		alike := slices.DeleteFunc(slices.Clone(names), func(other string) bool { // the prefix must not make them alike
-			return command.Suggestion(own, []string{strings.TrimPrefix(other, variablePrefix)}) == ""
-		})
-		if len(alike) > 0 {
-			notes = append(notes, name+" is no setting"+command.Suggestion(name, alike))
-		}
-	}
-	return notes
-}
-
-// FromCommandLine returns what was set in flags that have been parsed.
+// FromCommandLine returns the flags that were set on the command line.
 func FromCommandLine(parsed *pflag.FlagSet) (given []Setting) {
 	parsed.Visit(func(f *pflag.Flag) {
 		given = append(given, Setting{f.Name, text(f), Place{Flag: f.Name}})
@@ -98,13 +48,12 @@ func FromCommandLine(parsed *pflag.FlagSet) (given []Setting) {
 	return given
 }
 
-// Fill sets the flags that exist to what was given; the last of several counts. It reports all values that are wrong, also those
-// that do not count.
+// Fill sets the flags that exist; the last setting of a flag wins. It reports all invalid values, even overridden ones.
 func Fill(flags *pflag.FlagSet, given []Setting) error {
 	var faults []error
 	for _, s := range given {
 		f := flags.Lookup(s.Flag)
-		if f == nil || s.Value == "" && isSecret(s.Flag) { // nobody has an empty password: a script's variable is not set
+		if f == nil || s.Value == "" && isSecret(s.Flag) { // an empty password means that a script's variable was not set
 			continue
 		}
 		if err := set(f, s.Value); err != nil {
@@ -118,10 +67,7 @@ func Fill(flags *pflag.FlagSet, given []Setting) error {
 	return errors.Join(faults...)
 }
 
-// switches are the words that people have for a flag that is on or off.
-var switches = map[string]string{"on": "true", "yes": "true", "off": "false", "no": "false"}
-
-// set gives a flag a new value, whatever it had.
+// set replaces a flag's value, even a list.
 func set(f *pflag.Flag, value string) error {
 	var err error
 	if list, ok := f.Value.(pflag.SliceValue); ok {
@@ -130,8 +76,8 @@ func set(f *pflag.Flag, value string) error {
 			err = list.Replace(all)
 		}
 	} else {
-		if word, ok := switches[strings.ToLower(value)]; ok && f.Value.Type() == "bool" {
-			value = word
+		if on, ok := boolean(value); ok && f.Value.Type() == "bool" {
+			value = strconv.FormatBool(on)
 		}
 		err = f.Value.Set(value)
 	}
@@ -149,11 +95,11 @@ func refused(f *pflag.Flag, value string, err error) error {
 	case "bool":
 		takes = "true or false"
 	case "duration":
-		takes = "a duration like 500ms, 10m or 72h"
+		takes = "a duration such as 500ms, 10m or 72h"
 	case "int", "int64", "int32":
 		takes = "a whole number"
 	case "uint", "uint64", "uint32", "uint16":
-		takes = "a whole number that is not negative"
+		takes = "a whole number, 0 or more"
 	case "float64":
 		takes = "a number"
 	default:
@@ -162,7 +108,7 @@ func refused(f *pflag.Flag, value string, err error) error {
 	return errNotAllowed(value, takes)
 }
 
-// fields cuts a list at its commas.
+// fields splits a comma-separated list.
 func fields(list string) ([]string, error) {
 	r := csv.NewReader(strings.NewReader(list))
 	r.TrimLeadingSpace = true
@@ -171,7 +117,7 @@ func fields(list string) ([]string, error) {
 		return []string{}, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%q is not a list of words with commas between", list)
+		return nil, fmt.Errorf("%q is not a comma-separated list", list)
 	}
 	return all, nil
 }
@@ -191,7 +137,7 @@ func text(f *pflag.Flag) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// isSecret tells by its name whether a flag's value may not be shown.
+// isSecret reports whether a flag's name marks its value as secret.
 func isSecret(flag string) bool {
 	last := flag[strings.LastIndexByte(flag, '-')+1:]
 	switch last {

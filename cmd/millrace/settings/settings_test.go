@@ -25,6 +25,7 @@ func newFlags() *pflag.FlagSet {
 		"listen": "127.0.0.1:5672", "tls-listen": "", "http": "", "https": "", "tls-cert": "", "tls-key": "", "tls-ca": "", "tls-verify": "none",
 		"tls-cert-name": "", "default-user": "guest", "default-pass": "", "default-vhost": "/", "memory-limit": "0.6", "disk-free-limit": "50MB",
 		"definitions": "", "log-level": "info", "log-format": "text", "auth-http-user": "", "auth-http-timeout": "", "metrics": "",
+		"tls-min-version": "",
 	} {
 		flags.String(name, standard, "")
 	}
@@ -153,9 +154,10 @@ func TestKeysOfRabbitMQAreTranslated(t *testing.T) {
 		"connection_max = infinity":                                                        "max-connections=0",
 		"cluster_queue_limit = 10":                                                         "max-queues=10",
 		"vm_memory_high_watermark.relative = 0.4":                                          "memory-limit=0.4",
-		"vm_memory_high_watermark.absolute = 2GB":                                          "memory-limit=2GB",
-		"disk_free_limit.absolute = 1GB":                                                   "disk-free-limit=1GB",
-		"disk_free_limit.relative = 1.5\ndisk_free_limit.absolute = 1GB":                   "disk-free-limit=6442450944",
+		"vm_memory_high_watermark.absolute = 2GB":                                          "memory-limit=2000000000B",
+		"disk_free_limit.absolute = 1GB":                                                   "disk-free-limit=1000000000B",
+		"disk_free_limit.relative = 1.5\ndisk_free_limit.absolute = 1GB":                   "disk-free-limit=1000000000B",
+		"disk_free_limit.relative = 1.5":                                                   "disk-free-limit=6442450944B",
 		"load_definitions = /d.json":                                                       "definitions=/d.json",
 		"management.tcp.port = 15673":                                                      "http=:15673",
 		"management.tcp.ip = 10.0.0.1":                                                     "http=10.0.0.1:15672",
@@ -173,7 +175,7 @@ func TestKeysOfRabbitMQAreTranslated(t *testing.T) {
 		"log.file.level = debug\nlog.console.level = error":                                "log-level=error",
 		"loopback_users.guest = true\nloopback_users.ann\\.b = true":                       "loopback-users=[guest,ann.b]",
 		"ssl_options.fail_if_no_peer_cert = true\nssl_options.verify = verify_peer":        "tls-verify=require",
-		"vm_memory_high_watermark.absolute = 2GB\nvm_memory_high_watermark.relative = 0.4": "memory-limit=0.4",
+		"vm_memory_high_watermark.absolute = 2GB\nvm_memory_high_watermark.relative = 0.4": "memory-limit=2000000000B",
 	} {
 		wantRead(t, text, want)
 	}
@@ -183,26 +185,25 @@ func TestKeysOfRabbitMQAreTranslated(t *testing.T) {
 func TestFaultsAreNamedTogether(t *testing.T) {
 	for text, want := range map[string][]string{
 		"max-queues = many\n\nheartbeat = soon\nrepair = perhaps": {
-			`m.conf:1: max-queues: "many" is not a whole number`, `m.conf:3: heartbeat: "soon" is not a duration like 500ms`,
+			`m.conf:1: max-queues: "many" is not a whole number`, `m.conf:3: heartbeat: "soon" is not a duration such as 500ms`,
 			`m.conf:4: repair: "perhaps" is not true or false`,
 		},
-		"[listeners]\ndefault-user = a#b":                       {"m.conf:1: not of the form 'key = value'", "m.conf:2: default-user: has # in its value"},
-		"default-user = 'ann":                                   {"m.conf:1: default-user: has no closing quote"},
-		"default-user = $(NOBODY)":                              {"m.conf:1: default-user: needs the environment variable NOBODY, which is not set"},
-		"default-user = J\xf6rg":                                {"m.conf:1: not UTF-8"},
-		"default-user = a\x00b":                                 {"m.conf:1: has control characters"},
-		"listeners.tcp.1 = here":                                {`m.conf:1: listeners.tcp.1: "here" is not a port or address:port`},
-		"auth_backends.1 = ldap":                                {`"ldap" is not internal, http or oauth2`},
-		"ssl_options.certfile = a\nmanagement.ssl.certfile = b": {`m.conf:2: management.ssl.certfile: "b" is not that of ssl_options.certfile`},
-		"default_pass = encrypted:kDnCy":                        {"m.conf:1: default_pass: is encrypted"},
-		"ssl_options.verify = yes":                              {`"yes" is not verify_peer or verify_none`},
-		"log.console.level = loud":                              {`"loud" is not critical, debug, error, info, none, notice, warning`},
-		"vm_memory_high_watermark.relative = 0":                 {`"0" is not a share above 0 and up to 1`},
-		"[\n  {rabbit, [{heartbeat, 30}]}\n].":                  {"m.conf: in the format of rabbitmq.config, which is not read"},
-		strings.Repeat("x\n", 1000):                             {"m.conf:10: ", "and 990 more"},
-		strings.Repeat("x=1\n", 3000):                           {"m.conf: has 3000 settings"},
-		strings.Repeat("x", 300) + "=1":                         {"m.conf:1: not of the form"},
-		strings.Repeat("#", settings.MaxFile+1):                 {"m.conf: 1048577 bytes long"},
+		"[listeners]\ndefault-user = a#b":       {"m.conf:1: expected 'key = value'", "m.conf:2: default-user: has # in its value"},
+		"default-user = 'ann":                   {"m.conf:1: default-user: has no closing quote"},
+		"default-user = $(NOBODY)":              {"m.conf:1: default-user: environment variable NOBODY is not set"},
+		"default-user = J\xf6rg":                {"m.conf:1: not UTF-8"},
+		"default-user = a\x00b":                 {"m.conf:1: contains control characters"},
+		"listeners.tcp.1 = here":                {`m.conf:1: listeners.tcp.1: "here" is not a port or address:port`},
+		"auth_backends.1 = ldap":                {`"ldap" is not internal, http or oauth2`},
+		"default_pass = encrypted:kDnCy":        {"m.conf:1: default_pass: encrypted values are not supported"},
+		"ssl_options.verify = yes":              {`"yes" is not verify_peer or verify_none`},
+		"log.console.level = loud":              {`"loud" is not alert, critical, debug, emergency, error, info, none, notice, warning`},
+		"vm_memory_high_watermark.relative = 0": {"a watermark of 0"},
+		"[\n  {rabbit, [{heartbeat, 30}]}\n].":  {"m.conf: the Erlang format of rabbitmq.config is not supported"},
+		strings.Repeat("x\n", 1000):             {"m.conf:10: ", "and 990 more"},
+		strings.Repeat("x=1\n", 3000):           {"m.conf: too many settings"},
+		strings.Repeat("x", 300) + "=1":         {"m.conf:1: expected"},
+		strings.Repeat("#", settings.MaxFile+1): {"m.conf: too large"},
 	} {
 		_, _, err := read(text, nil)
 		for _, words := range want {
@@ -216,13 +217,13 @@ func TestFaultsAreNamedTogether(t *testing.T) {
 // A file of RabbitMQ's starts the broker, whatever it has that means nothing here. Nobody has to wonder what became of it.
 func TestWhatIsPassedOverIsTold(t *testing.T) {
 	for text, want := range map[string]string{
-		"\nmqtt.sparkplug = 10":                 "m.conf:2: mqtt.sparkplug is ignored: MQTT has no such setting here",
-		"cluster_name = rabbit":                 "m.conf:1: cluster_name is ignored: a cluster is set up with cluster-peers",
+		"\nmqtt.sparkplug = 10":                 "m.conf:2: mqtt.sparkplug is ignored: Millrace has no such MQTT setting",
+		"cluster_formation.node_type = disc":    "m.conf:1: cluster_formation.node_type is ignored: peer discovery is not supported",
 		"credential_validator.regexp = ^[a#b]$": "is ignored",
-		"net_ticktime = 1\nmqtt.sparkplug = 1\ndelegate_count = 2\ncluster_name = b\nmqtt.sparkplug = 1": "m.conf:1: net_ticktime is ignored: a cluster is set up with cluster-peers; " +
-			"so are delegate_count (line 3), cluster_name (line 4)",
-		"max-queus = 1":                      `m.conf:1: max-queus is unknown and ignored; did you mean "max-queues"?`,
-		"ssl_options.certfil = 1":            `did you mean "certfile"`,
+		"net_ticktime = 1\nmqtt.sparkplug = 1\ndelegate_count = 2\nnode_tags.a = b\nmqtt.sparkplug = 1": "m.conf:1: net_ticktime is ignored: it applies to RabbitMQ clusters only; " +
+			"so are delegate_count (line 3), node_tags.a (line 4)",
+		"queues = 1":                         `m.conf:1: queues is unknown and ignored; did you mean "max-queues"?`,
+		"default_pass = se#cret":             "m.conf:1: default_pass ends at the #",
 		"max-queues = 1\nmax-queues = 2":     "m.conf:2: max-queues replaces line 1",
 		"default_user = a\ndefault-user = b": "m.conf:2: default-user replaces line 1",
 	} {
@@ -274,7 +275,7 @@ func TestMisspeltVariablesAreTold(t *testing.T) {
 	notes := settings.MisspeltVariables(newFlags(), []string{
 		"MILLRACE_MAX_QUEUS=1", "MILLRACE_MAX_QUEUES=1", "MILLRACE_URL=amqp://", "MILLRACE_SERVICE_PORT_HTTP=5672", "MILLRACE_COLOUR=red", "HOME=/",
 	})
-	if len(notes) != 1 || !strings.HasPrefix(notes[0], `MILLRACE_MAX_QUEUS is no setting; did you mean "MILLRACE_MAX_QUEUES"`) {
+	if len(notes) != 1 || !strings.HasPrefix(notes[0], `MILLRACE_MAX_QUEUS is unknown and ignored; did you mean "MILLRACE_MAX_QUEUES"`) {
 		t.Errorf("%q", notes)
 	}
 }
@@ -340,7 +341,7 @@ func TestJSONTellsWhereASettingComesFrom(t *testing.T) {
 func FuzzPrintedConfigurationReadsTheSame(f *testing.F) {
 	for _, seed := range []string{
 		"listeners.tcp.default = 5672\n", "default-user = 'a # b'\n", "default-user = \"it's # \"\n", "default-vhost = '$(X)'", "loopback-users = \"a,\"\"b\"",
-		"\xff\xfed\x00=\x00", "repair = on\r\nheartbeat=1s", "default_vhost = \u00a0 /", "loopback_users.a\\.b = true", "definitions = '", "=", "[{rabbit, []}].",
+		"\xff\xfed\x00=\x00", "repair = on\r\nheartbeat=1s", "default_vhost = \u00a0 /", "loopback_users.a\\.b = true", "definitions = '", "=", "default_pass = '''\na\nb'''", "a.b = $(a.b)", "include x", "[{rabbit, []}].",
 	} {
 		f.Add([]byte(seed))
 	}

@@ -40,6 +40,8 @@ type Config struct {
 	Certificates func() []monitor.Certificate
 	// Definitions returns the configured definitions file as it was last read, or nil. It may itself be nil.
 	Definitions func() *definitions.Definitions
+	// PathPrefix is the path below which clients see the API, without a final slash. Requests arrive without it.
+	PathPrefix string
 	// LogTool reads the log; nil if nobody can.
 	LogTool LogTool
 	Version string
@@ -83,7 +85,7 @@ func New(cfg Config) *API { return newAPI(cfg, cfg.Broker, cfg.Broker.Alarms().M
 
 // newAPI also serves [NodeAPI], whose Config has no Broker.
 func newAPI(cfg Config, u users, memoryLimit func() int64) *API {
-	a := &API{Config: cfg, users: u, routes: routes(), origins: http.NewCrossOriginProtection(), sessions: newSessions(cfg.SessionKeys)}
+	a := &API{Config: cfg, users: u, routes: routes(), origins: http.NewCrossOriginProtection(), sessions: newSessions(cfg.SessionKeys, cfg.PathPrefix)}
 	a.memory, a.logins, a.logTools = newMemory(memoryLimit), make(chan struct{}, maxLogins), make(chan struct{}, mostLogTools)
 	a.restrictedSearches = make(chan struct{}, 1)
 	a.streams, a.endStreams = context.WithCancel(context.Background())

@@ -46,7 +46,7 @@ func exportAll(r *request) (any, error) {
 		e.add("users", r.userObject(s, u))
 	}
 	for v := range s.VHosts() {
-		o := exportedSettings(v)
+		o := exportedSettings(r.withDefaultType(v))
 		o["name"] = v.Name
 		e.add("vhosts", o)
 	}
@@ -74,7 +74,7 @@ func exportHost(r *request) (any, error) {
 	}
 	s, e := r.api.Broker.Access(), r.newExport()
 	v, _ := s.VHost(h.Name)
-	maps.Copy(e, exportedSettings(v))
+	maps.Copy(e, exportedSettings(r.withDefaultType(v)))
 	e["rabbitmq_definition_format"], e["original_vhost_name"] = "single_virtual_host", h.Name
 	exportContents(h, s, e.add)
 	return object(e), nil

@@ -32,8 +32,8 @@ var hostColumns = columns[virtualHost]{
 	"name":                    func(_ *request, v *virtualHost) any { return v.Name },
 	"description":             func(_ *request, v *virtualHost) any { return v.Description },
 	"tags":                    func(_ *request, v *virtualHost) any { return listOf(v.Tags) },
-	"default_queue_type":      func(_ *request, v *virtualHost) any { return defaultType(v.VHost) },
-	"metadata":                func(_ *request, v *virtualHost) any { return metadata(v.VHost) },
+	"default_queue_type":      func(r *request, v *virtualHost) any { return defaultType(r.withDefaultType(v.VHost)) },
+	"metadata":                func(r *request, v *virtualHost) any { return metadata(r.withDefaultType(v.VHost)) },
 	"tracing":                 func(_ *request, v *virtualHost) any { return v.Tracing },
 	"protected_from_deletion": func(_ *request, v *virtualHost) any { return v.Protected },
 	"cluster_state":           func(r *request, _ *virtualHost) any { return r.nodeStates() },
@@ -61,6 +61,14 @@ func limitOrNull(a monitor.Account) any {
 		return nil
 	}
 	return a.Limit
+}
+
+// withDefaultType gives a virtual host the broker's default queue type if it has none of its own.
+func (r *request) withDefaultType(v access.VHost) access.VHost {
+	if v.DefaultQueueType == "" || v.DefaultQueueType == "undefined" {
+		v.DefaultQueueType = r.api.Broker.DefaultQueueType().String()
+	}
+	return v
 }
 
 func defaultType(v access.VHost) string {

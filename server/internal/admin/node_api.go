@@ -26,6 +26,7 @@ type NodeConfig struct {
 	Admitted     func(*http.Request) (ended func())
 	Listeners    func() []Listener
 	Certificates func() []monitor.Certificate
+	PathPrefix   string
 	Version      string
 	Logger       *slog.Logger
 }
@@ -37,7 +38,7 @@ type NodeAPI struct{ api *API }
 // NewNodeAPI returns the API of a node. One serves for the life of the process.
 func NewNodeAPI(cfg NodeConfig) *NodeAPI {
 	a := newAPI(Config{
-		Cluster: cfg.Cluster, SessionKeys: cfg.SessionKeys, Metrics: cfg.Metrics, Admitted: cfg.Admitted,
+		Cluster: cfg.Cluster, SessionKeys: cfg.SessionKeys, Metrics: cfg.Metrics, Admitted: cfg.Admitted, PathPrefix: cfg.PathPrefix,
 		Listeners: cfg.Listeners, Certificates: cfg.Certificates, Version: cfg.Version, Logger: cfg.Logger,
 	}, &nodeUsers{control: cfg.Access, failures: backoff.Logins{Longest: cfg.LoginWait}}, func() int64 { return minPool * poolDivisor })
 	a.routes = slices.DeleteFunc(a.routes, func(e route) bool { return !isAboutNode(e.path) && !slices.Contains(leaderFirst, e.path) })

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"html/template"
 	"regexp"
 	"strings"
@@ -36,6 +37,7 @@ func openAPI(r *request) (any, error) {
 	}
 	return object{
 		"openapi": "3.1.0", "info": object{"title": "Millrace management API", "version": r.api.Version}, "paths": paths,
+		"servers":    []object{{"url": cmp.Or(r.api.PathPrefix, "/")}},
 		"components": object{"securitySchemes": object{"basic": object{"type": "http", "scheme": "basic"}}}, "security": []object{{"basic": []string{}}},
 	}, nil
 }
@@ -52,8 +54,8 @@ var referencePage = template.Must(template.New("").Parse(`<!DOCTYPE html>
 <html lang="en"><meta charset="utf-8"><title>Millrace API</title>
 <style>body{font:16px/1.5 system-ui;margin:2rem auto;max-width:70rem;padding:0 1rem}td{padding:.2rem .8rem .2rem 0;vertical-align:top}code{white-space:nowrap}</style>
 <h1>Management API</h1>
-<p>For programs: <a href="/api/openapi.json">openapi.json</a>.</p>
-<table>{{range .}}<tr><td><code>{{.Method}} {{.Path}}</code><td>{{.About}}<td>{{.Need}}{{end}}</table>
+<p>For programs: <a href="{{.Prefix}}/api/openapi.json">openapi.json</a>.</p>
+<table>{{range .Rows}}<tr><td><code>{{.Method}} {{.Path}}</code><td>{{.About}}<td>{{.Need}}{{end}}</table>
 `))
 
 // reference lists the endpoints for people.
@@ -67,6 +69,6 @@ func reference(r *request) (any, error) {
 		rows = append(rows, row{e.method, e.path, e.about, e.need})
 	}
 	var b strings.Builder
-	err := referencePage.Execute(&b, rows)
+	err := referencePage.Execute(&b, object{"Prefix": r.api.PathPrefix, "Rows": rows})
 	return page{template.HTML(b.String())}, err
 }

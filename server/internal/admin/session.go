@@ -29,7 +29,10 @@ const (
 // sessions are kept by the browsers, not here: a cookie holds name and password, encrypted with a key that only this process knows, or
 // only the nodes of its cluster. Each request is a login like any other, so a changed password or a deleted user ends a session at once.
 // So does the restart of a single node. A session never passes to another user with the same name and password.
-type sessions struct{ secrets func() [][]byte }
+type sessions struct {
+	secrets func() [][]byte
+	path    string // of the cookie
+}
 
 // session is what the cookie holds.
 type session struct {
@@ -39,12 +42,12 @@ type session struct {
 	User     access.Identity `json:"user"`
 }
 
-func newSessions(secrets func() [][]byte) sessions {
+func newSessions(secrets func() [][]byte, pathPrefix string) sessions {
 	if secrets == nil {
 		own := [][]byte{[]byte(rand.Text())}
 		secrets = func() [][]byte { return own }
 	}
-	return sessions{secrets}
+	return sessions{secrets, pathPrefix + "/"}
 }
 
 // sessionCipher derives the cipher for cookies from a secret that may have other uses too.
@@ -104,7 +107,7 @@ func (s sessions) read(r *http.Request, into *access.Credentials, user *access.I
 
 // cookie makes the one that holds a session; an empty session ends the one that there is.
 func (s sessions) cookie(r *http.Request, of session) *http.Cookie {
-	c := &http.Cookie{Name: cookieName(r), Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: clientOf(r).TLS != nil, MaxAge: -1}
+	c := &http.Cookie{Name: cookieName(r), Path: s.path, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: clientOf(r).TLS != nil, MaxAge: -1}
 	if of != (session{}) {
 		text, _ := json.Marshal(of) // strings, a number and a time
 		sealed := sessionCipher(s.secrets()[0]).Seal(nil, nil, text, nil)

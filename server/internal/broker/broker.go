@@ -17,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -53,6 +54,8 @@ type Config struct {
 	// HeavyRate limits all heavy publishers together, in bytes per second and CPU, while light publishers are active: 16 MiB by default;
 	// negative disables it.
 	HeavyRate int64
+	// DefaultQueueType applies in virtual hosts that have no default of their own.
+	DefaultQueueType policy.Type
 	// EveryReturnFails counts each return to a quorum queue towards its delivery limit, basic.nack's too, as RabbitMQ 3.8
 	// to 4.2 do (QQ-04).
 	EveryReturnFails bool
@@ -233,6 +236,9 @@ func (b *Broker) runLetters(stop <-chan struct{}) {
 	b.letters.Run(stop)
 }
 
+// DefaultQueueType returns the type of new queues in virtual hosts that have no default of their own.
+func (b *Broker) DefaultQueueType() policy.Type { return b.cfg.DefaultQueueType }
+
 // newBroker wires up a broker without opening its store or starting goroutines.
 func newBroker(cfg Config) *Broker {
 	b := &Broker{cfg: cfg, logger: cfg.Logger, stop: make(chan struct{}), broken: make(chan struct{})}
@@ -241,7 +247,7 @@ func newBroker(cfg Config) *Broker {
 		LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins, ConsumerTimeout: cfg.ConsumerTimeout, EveryReturnFails: cfg.EveryReturnFails,
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,
 		InLog: func(r segment.Range) bool { return b.log.HasAny(r) }, MemoryLimit: func() int64 { return b.alarms.MemoryLimit() },
-		Clustered: cfg.Cluster != nil, Interrupted: func() error { return b.withTermError(nil) },
+		DefaultQueueType: cfg.DefaultQueueType, Clustered: cfg.Cluster != nil, Interrupted: func() error { return b.withTermError(nil) },
 	})
 	b.syncedDispatcher = newSyncedDispatcher(b)
 	b.term = group.NewTerm(group.Config{

@@ -25,6 +25,8 @@ type Config struct {
 	Version string
 	// MQTT looks at what is there for its clients.
 	MQTT func() MQTT
+	// PerObject makes /metrics the same as /metrics/per-object.
+	PerObject bool
 }
 
 // Handler serves the pages to everybody who can reach it. Safe for concurrent use.
@@ -73,12 +75,15 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, v view) {
 		return
 	case "/metrics":
 		write = v.totals
+		if h.PerObject {
+			write = v.perObject
+		}
 	case "/metrics/per-object":
 		write = v.perObject
 	case "/metrics/detailed":
 		write, err = v.detailed(r.URL.Query())
 	default:
-		http.Error(w, "there are /metrics, /metrics/per-object and /metrics/detailed", http.StatusNotFound)
+		http.Error(w, "not found; use /metrics, /metrics/per-object or /metrics/detailed", http.StatusNotFound)
 		return
 	}
 	switch {

@@ -23,18 +23,19 @@ func Facts(vhost string, d *queue.Declaration) policy.Queue {
 // Wish is facts of a declaration, for which the host's default type counts.
 func (h *Host) Wish(d *queue.Declaration) policy.Queue {
 	q := Facts(h.Name, d)
-	q.DefaultType = h.defaultType()
+	q.DefaultType = h.DefaultType()
 	return q
 }
 
-// defaultType is the type of the host's queues that are declared without one (QUEUE-18).
-func (h *Host) defaultType() policy.Type { return DefaultTypeIn(h.of.Control.State(), h.Name) }
+// DefaultType is the type of the host's queues that are declared without one (QUEUE-18).
+func (h *Host) DefaultType() policy.Type { return h.of.DefaultTypeIn(h.of.Control.State(), h.Name) }
 
-func DefaultTypeIn(s *access.State, vhost string) policy.Type {
-	v, _ := s.VHost(vhost)
+// DefaultTypeIn returns a virtual host's default queue type, or the broker's if it has none.
+func (s *State) DefaultTypeIn(hosts *access.State, vhost string) policy.Type {
+	v, _ := hosts.VHost(vhost)
 	t, ok := policy.ParseType(v.DefaultQueueType)
-	if !ok {
-		return policy.Classic
+	if !ok || v.DefaultQueueType == "" || v.DefaultQueueType == "undefined" {
+		return s.cfg.DefaultQueueType
 	}
 	return t
 }

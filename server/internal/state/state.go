@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
 // State is what a log's records describe: users, virtual hosts, exchanges, queues and their messages. A leader changes it after each append
@@ -62,6 +63,7 @@ type Config struct {
 	LoopbackUsers    []string
 	Logins           []access.Step
 	ConsumerTimeout  time.Duration // default for queues that set none
+	DefaultQueueType policy.Type   // for virtual hosts that set none
 	EveryReturnFails bool          // see queue.Rules
 	SegmentSize      int64         // of the log
 	Logger           *slog.Logger

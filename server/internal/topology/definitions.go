@@ -37,7 +37,7 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	hosts := hostsOf(d, previous)
 	for _, defs := range hosts {
 		if _, ok := next.VHost(defs.name); ok {
-			r.dryRun(&faults, &skipped, defs, state.DefaultTypeIn(next, defs.name))
+			r.dryRun(&faults, &skipped, defs, r.cfg.State.DefaultTypeIn(next, defs.name))
 		}
 	}
 	if d.Strict {

@@ -203,7 +203,7 @@ var classicQueue = amqp.Table{"x-queue-type": "classic"}
 // declare declares a classic queue, whatever the virtual host's default type. A quorum queue would reorder messages by priority, and a
 // stream would not remove them. Arguments take memory in each queue, so they name the type only if they have to.
 func (c *conn) declare(d topology.QueueDeclaration) error {
-	if v, _ := c.server.broker.Access().VHost(c.Client.VHost().Name); cmp.Or(v.DefaultQueueType, "classic") != "classic" {
+	if c.Client.VHost().DefaultType().String() != "classic" {
 		d.Arguments = classicQueue
 	}
 	_, err := c.Client.DeclareQueue(d)

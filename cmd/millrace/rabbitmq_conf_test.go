@@ -1,0 +1,187 @@
+package main_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	main "github.com/millrace-mq/millrace/cmd/millrace"
+)
+
+// writeFiles fills a new folder, and returns it.
+func writeFiles(t *testing.T, files map[string]string) (folder string) {
+	t.Helper()
+	folder = t.TempDir()
+	for name, text := range files {
+		name = filepath.Join(folder, name)
+		if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return folder
+}
+
+// wantSettings checks a configuration against pairs flag=value, separated by spaces. It returns the warnings.
+func wantSettings(t *testing.T, path, want string) (warnings string) {
+	t.Helper()
+	flags, notes, err := main.Configure(path)
+	if err != nil {
+		t.Fatalf("refused: %v", err)
+	}
+	for pair := range strings.FieldsSeq(want) {
+		name, value, _ := strings.Cut(pair, "=")
+		if got := flags.Lookup(name).Value.String(); got != value {
+			t.Errorf("%s is %q, want %q", name, got, value)
+		}
+	}
+	return strings.Join(notes, "\n")
+}
+
+const tlsLines = "listeners.ssl.default = 5671\nssl_options.certfile = c\nssl_options.keyfile = k\nssl_options.cacertfile = ca\n"
+
+func TestValuesThatRabbitMQAcceptsAreAccepted(t *testing.T) {
+	const httpLines = "\nauth_http.user_path = http://127.0.0.1/user"
+	for _, test := range [][2]string{
+		{"consumer_timeout = 31622400000", "consumer-timeout=8784h0m0s"},
+		{"consumer_timeout = 99999999999999999999999", "consumer-timeout=876000h0m0s"},
+		{"consumer_timeout = +1000#one second", "consumer-timeout=1s"},
+		{"heartbeat = 0", "heartbeat=0s"},
+		{"heartbeat = 100000", "heartbeat=18h12m15s"},
+		{"heartbeat = soon\nheartbeat = '30'# the last counts", "heartbeat=30s"},
+		{"connection_max = 99999999999999999999", "max-connections=2147483647"},
+		{"channel_max_per_node = 010", "max-channels=10"},
+		{"loopback_users.guest = FALSE", "loopback-users=[none]"},
+		{"loopback_users.guest = flase", "loopback-users=[guest]"},
+		{"vm_memory_high_watermark.absolute = 2gb", "memory-limit=2GB"},
+		{"vm_memory_high_watermark.absolute = 512Mi", "memory-limit=512MiB"},
+		{"vm_memory_high_watermark.absolute = 500M", "memory-limit=500MB"},
+		{"vm_memory_high_watermark.relative = 5.0e-1\ntotal_memory_available_override_value = 4Gi", "memory-limit=2GiB"},
+		{"vm_memory_high_watermark.relative = 1.5", "memory-limit=1"},
+		{"disk_free_limit.relative = 2.0\ntotal_memory_available_override_value = 1073741824", "disk-free-limit=2GiB"},
+		{"disk_free_limit.absolute = 99999999999PB", "disk-free-limit=4096TiB"},
+		{"default_pass = se#cret", "default-pass=se"},
+		{"default_pass = '''\nit's\n'''\ndefault_user = ann", "default-pass=it's default-user=ann"},
+		{"default_pass = \"open", "default-pass=\"open"},
+		{"cluster_name = shop\ndefault_user = '$( cluster_name )-admin'", "default-user=shop-admin"},
+		{"log.file.level = <=notice", "log-level=info"},
+		{"log.default.level = emergency", "log-level=error"},
+		{"listeners.tcp.1 = 0.0.0.0:5672\nlisteners.tcp.2 = :::5672\nlisteners.tcp.default = 5672", "listen=0.0.0.0:5672"},
+		{"listeners.tcp.default = 5672\nlisteners.tcp = none\nmqtt.listeners.tcp.1 = 1883", "listen=none mqtt=:1883"},
+		{"management.listener.port = 8080\nmanagement.listener.ssl = false", "http=:8080 https="},
+		{tlsLines + "management.listener.port = 8443\nmanagement.listener.ssl = true", "http=127.0.0.1:15672 https=:8443"},
+		{"management.listener.ssl = true\nmanagement.listener.ssl_opts.certfile = c\nmanagement.listener.ssl_opts.keyfile = k", "https=:15671 tls-cert=c"},
+		{tlsLines + "management.ssl.port = 1\nmanagement.ssl.certfile = c2\nmanagement.ssl.keyfile = k2", "tls-cert=c https-cert=c2 https-key=k2"},
+		{tlsLines + "management.ssl.verify = verify_peer\nmanagement.ssl.fail_if_no_peer_cert = TRUE", "tls-verify=none https-verify=require"},
+		{tlsLines + "ssl_options.versions.1 = tlsv1.3", "tls-min-version=1.3"},
+		{tlsLines + "ssl_options.versions.1 = tlsv1.3\nssl_options.versions.2 = tlsv1.2", "tls-min-version="},
+		{tlsLines + "ssl_options.crl_check = true", "tls-verify=none"},
+		{tlsLines + "ssl_cert_login_from = subject_alt_name\nssl_cert_login_san_type = email", "tls-cert-name=subject_alternative_name tls-cert-san-type=email"},
+		{"ssl_options.certfile = c\nssl_options.verify = verify_peer", "tls-cert= tls-verify=none"},
+		{"auth_mechanisms.2 = ANONYMOUS\nauth_mechanisms.1 = EXTERNAL", "auth-mechanisms=[EXTERNAL]"},
+		{"auth_backends.1 = internal\nauth_backends.2 = cache\nauth_cache.cached_backend = http" + httpLines, "auth=[internal,http]"},
+		{"auth_backends.1 = rabbit_auth_backend_cache\nauth_backends.2 = internal", "auth=[internal]"},
+		{"auth_backends.1 = cache\nauth_cache.cached_backend.authn = http\nauth_cache.cached_backend.authz = internal" + httpLines, "auth=[http:internal]"},
+		{"anonymous_login_user = none\nmqtt.allow_anonymous = true", "mqtt-no-anonymous=true"},
+		{"anonymous_login_user = device", "mqtt-no-anonymous=false mqtt-anonymous-user=device"},
+		{"mqtt.prefetch = 0\nmqtt.max_session_expiry_interval_seconds = 4294967295", "mqtt-prefetch=65535 mqtt-session-expiry=-1s"},
+		{"prometheus.tcp.listener = none\nweb_mqtt.tcp.listener = 127.0.0.1:80", "metrics=none mqtt-ws=127.0.0.1:80"},
+		{"prometheus.return_per_object_metrics = true\nprometheus.authentication.enabled = true", "metrics-per-object=true metrics-login=true"},
+		{"default_queue_type = quorum\nmanagement.path_prefix = /mq", "default-queue-type=quorum http-path-prefix=/mq"},
+	} {
+		t.Run(test[0], func(t *testing.T) { wantSettings(t, writeConfig(t, test[0]), test[1]) })
+	}
+}
+
+func TestTyposAndUnsupportedRestrictionsStopTheStart(t *testing.T) {
+	for text, want := range map[string]string{
+		"cluster-peer = a,b,c":            `:1: cluster-peer: unknown setting; did you mean "cluster-peers"?`,
+		"cluster_peer = a,b,c":            `did you mean "cluster-peers"?`,
+		"lisen = :5672":                   `did you mean "listen"?`,
+		"ssl_options.verfy = verify_peer": `did you mean "ssl_options.verify"?`,
+		"loopback_user.ann = true":        `did you mean "loopback_users.ann"?`,
+		"auth_backends.1 = cache\nauth_cache.cached_backend = ldap":      `"ldap"`,
+		"auth_mechanisms.1 = RABBIT-CR-DEMO":                             "is not PLAIN, AMQPLAIN or EXTERNAL",
+		"ssl_options.verify = verify_peer\nssl_options.crl_check = peer": "revoked client certificates would be accepted",
+		"management.disable_basic_auth = true":                           "would accept passwords",
+		"http_dispatch.auth_backends.1 = http":                           "users of the backend internal could log in",
+		"default_user = $(default_pass)\ndefault_pass = $(default_user)": "circular reference",
+		"include millrace.conf":                                          "includes itself",
+		"default_pass = $(<missing)":                                     "missing",
+		"default_queue_type = lazy":                                      `:1: default_queue_type: unknown default queue type "lazy"`,
+		"management.path_prefix = /a/../b":                               "invalid path prefix",
+		"tls-cert = c":                                                   "no TLS listen address",
+	} {
+		if _, _, err := main.Configure(writeConfig(t, text)); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%q: error %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestFilesOfAFolderApplyInOrder(t *testing.T) {
+	folder := writeFiles(t, map[string]string{
+		"rabbitmq.conf":       "heartbeat = 1\ndefault_user = ann\ninclude more/*.conf # limits\nmanagement.tcp.ip = 127.0.0.2\n",
+		"rabbitmq-env.conf":   "export NODENAME=rabbit",
+		"more/limits.conf":    "connection_max = 5\ndefault_pass = $(<password)",
+		"more/password":       "se#cret\n",
+		"conf.d/20-b.conf":    "heartbeat = 3\nmanagement.tcp.port = 80",
+		"conf.d/10-a.conf":    "heartbeat = 2",
+		"conf.d/30-c.conf.in": "heartbeat = 4",
+		"conf.d/.40-d.conf":   "not a setting",
+	})
+	const want = "heartbeat=3s default-user=ann max-connections=5 default-pass=se#cret http=127.0.0.2:80"
+	for _, path := range []string{folder, filepath.Join(folder, "rabbitmq.conf")} {
+		if warnings := wantSettings(t, path, want); warnings != "" {
+			t.Errorf("%s: %s", path, warnings)
+		}
+	}
+	wantSettings(t, filepath.Join(folder, "conf.d"), "heartbeat=3s default-user=guest")
+	t.Setenv("RABBITMQ_CONFIG_FILE", filepath.Join(folder, "rabbitmq"))
+	wantSettings(t, "", want)
+	t.Setenv("RABBITMQ_CONFIG_FILES", filepath.Join(folder, "conf.d", "10-*"))
+	wantSettings(t, "", "heartbeat=2s default-user=ann")
+}
+
+func TestAnotherProgramsConfDIsNotRead(t *testing.T) {
+	folder := writeFiles(t, map[string]string{"millrace.conf": "", "mosquitto.conf": "", "conf.d/a.conf": "listener 1883"})
+	if warnings := wantSettings(t, filepath.Join(folder, "millrace.conf"), ""); !strings.Contains(warnings, "conf.d is not read") {
+		t.Errorf("warnings: %q", warnings)
+	}
+}
+
+func TestConfigurationsOfImagesAndChartsAreAccepted(t *testing.T) {
+	const discovery = "cluster_formation.peer_discovery_backend  = rabbit_peer_discovery_k8s\ncluster_formation.k8s.host = kubernetes.default\n" +
+		"cluster_partition_handling = autoheal\nqueue_master_locator=min-masters\n"
+	t.Run("Docker", func(t *testing.T) {
+		folder := writeFiles(t, map[string]string{"conf.d/10-defaults.conf": "loopback_users.guest = false\nlog.console = true\n"})
+		t.Setenv("RABBITMQ_DEFAULT_USER", "ann")
+		t.Setenv("RABBITMQ_NODE_PORT", "5673")
+		wantSettings(t, filepath.Join(folder, "rabbitmq.conf"), "loopback-users=[none] default-user=ann listen=:5673")
+		wantSettings(t, writeConfig(t, "listen = 127.0.0.1:1"), "listen=127.0.0.1:1")
+	})
+	t.Run("Bitnami", func(t *testing.T) {
+		folder := writeFiles(t, map[string]string{"password": "secret", "rabbitmq.conf": "default_user = user\nloopback_users.user = false\n" + discovery +
+			"prometheus.tcp.port = 9419\ntcp_listen_options.linger.on      = true\ntotal_memory_available_override_value = 1000000000\n"})
+		t.Setenv("RABBITMQ_PASSWORD_FILE", filepath.Join(folder, "password"))
+		t.Setenv("RABBITMQ_DISK_FREE_ABSOLUTE_LIMIT", "1GB")
+		warnings := wantSettings(t, folder, "default-user=user default-pass=secret metrics=:9419 memory-limit=600MB")
+		if !strings.Contains(warnings, "runs standalone") || !strings.Contains(warnings, "RABBITMQ_DISK_FREE_ABSOLUTE_LIMIT") {
+			t.Errorf("warnings: %s", warnings)
+		}
+	})
+	t.Run("cluster operator", func(t *testing.T) {
+		user := tlsLines + "listeners.tcp = none\nweb_mqtt.tcp.listener = none\nstream.listeners.tcp = none\nssl_options.verify = verify_peer\n"
+		for i, plugin := range []string{"management", "prometheus", "web_mqtt", "web_stomp"} {
+			user += strings.ReplaceAll(fmt.Sprintf("@.port = %d\n@.certfile = c\n@.keyfile = k\n@.cacertfile = ca\n", i+1), "@", plugin+".ssl")
+		}
+		wantSettings(t, writeFiles(t, map[string]string{
+			"conf.d/10-operator.conf": discovery + "disk_free_limit.absolute = 2GB\ncluster_name = mq\ncluster_formation.target_cluster_size_hint = 3\n",
+			"conf.d/11-user.conf":     "default_user = default_user_x-Y\ndefault_pass = -a_B\n",
+			"conf.d/90-user.conf":     user,
+		}), "listen=none tls-listen=:5671 tls-verify=peer https=:1 mqtt-ws=none mqtt-wss=:3 disk-free-limit=2GB default-pass=-a_B")
+	})
+}
