@@ -34,6 +34,7 @@ var updateTranscripts = flag.Bool("update", false, "write what commands print in
 //	broker delete DIR QUEUE          deletes a queue, with what it holds
 //	broker stop DIR                  stops it, and expects that it stops cleanly
 //	broker kill DIR                  kills it
+//	client USER PASSWORD ACTION…     consume QUEUE, or publish EXCHANGE KEY; ! before it expects ACCESS_REFUSED
 //	rabbitmq                         runs a RabbitMQ; its URL is in $URL. The condition [rabbitmq] says that there is one
 //
 // 'go test ./cmd/millrace -run Transcripts -update' writes them anew; read the difference.
@@ -63,6 +64,7 @@ func TestTranscripts(t *testing.T) {
 			"damage": damage,
 			"like":   like,
 			"broker": brokerCommand,
+			"client": clientCommand,
 			"mklog": func(ts *testscript.TestScript, neg bool, args []string) {
 				if neg || len(args) != 2 || scenarios[args[0]] == nil {
 					ts.Fatalf("usage: mklog SCENARIO DIR, with a scenario of scenario_test.go")

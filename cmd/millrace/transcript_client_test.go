@@ -1,0 +1,70 @@
+package main_test
+
+import (
+	"context"
+	"errors"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// clientCommand acts as an application on the broker at $URL. Its connection is named USER-app, and stays open until the script ends.
+func clientCommand(ts *testscript.TestScript, wantRefusal bool, args []string) {
+	var err error
+	switch {
+	case len(args) == 4 && args[2] == "consume":
+		err = asClient(ts, args[0], args[1], func(ch *amqp.Channel) error {
+			_, err := ch.Consume(args[3], "", false, false, false, false, nil)
+			return err
+		})
+	case len(args) == 5 && args[2] == "publish":
+		err = asClient(ts, args[0], args[1], func(ch *amqp.Channel) error { return publishConfirmed(ch, args[3], args[4]) })
+	default:
+		ts.Fatalf("usage: client USER PASSWORD consume QUEUE | publish EXCHANGE KEY")
+	}
+	if !wantRefusal {
+		ts.Check(err)
+	} else if reply, ok := errors.AsType[*amqp.Error](err); !ok || reply.Code != amqp.AccessRefused {
+		ts.Fatalf("got %v, want ACCESS_REFUSED", err)
+	}
+}
+
+func asClient(ts *testscript.TestScript, user, password string, do func(*amqp.Channel) error) error {
+	conn, err := amqp.DialConfig(ts.Getenv("URL"), amqp.Config{
+		SASL: []amqp.Authentication{&amqp.PlainAuth{Username: user, Password: password}}, Properties: amqp.Table{"connection_name": user + "-app"},
+	})
+	if err != nil {
+		return err
+	}
+	ts.Defer(func() { conn.Close() })
+	ch, err := conn.Channel()
+	if err != nil {
+		return err
+	}
+	return do(ch)
+}
+
+// publishConfirmed returns the error with which the broker closes the channel, if it does.
+func publishConfirmed(ch *amqp.Channel, exchange, key string) error {
+	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
+	if err := ch.Confirm(false); err != nil {
+		return err
+	}
+	confirm, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, brokertest.Persistent("hello"))
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), brokertest.Timeout)
+	defer cancel()
+	if acked, err := confirm.WaitContext(ctx); acked || err != nil {
+		return err
+	}
+	select {
+	case reply := <-closed:
+		return reply
+	case <-ctx.Done():
+		return errors.New("the publish was nacked")
+	}
+}
