@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,12 +28,31 @@ var connectionClient = column{title: "CLIENT", of: func(o object) string {
 
 func connectionCommands() []*cobra.Command {
 	return []*cobra.Command{
-		lister("ls", "list connections", "connections", text("NAME", "name"), text("VHOST", "vhost"), text("USER", "user"), connectionState,
+		listerOf("ls", "list connections", listConnections, text("NAME", "name"), text("VHOST", "vhost"), text("USER", "user"), connectionState,
 			connectionClient, protocolColumn, keepAliveColumn, wide(number("CHANNELS", "channels")), wide(rate("B/S IN", "recv_oct_details.rate")),
 			wide(rate("B/S OUT", "send_oct_details.rate")), wide(text("PRODUCT", "client_properties.product"))),
 		connectionClose(),
 	}
 }
+
+// listConnections asks twice if no connection has a rate: the broker measures byte rates between requests, so the first has none.
+func listConnections(ctx context.Context, a *api, l list) ([]object, error) {
+	all, err := l.get(ctx, a, "connections")
+	if err != nil || len(all) == 0 || slices.ContainsFunc(all, func(c object) bool {
+		return c.number("recv_oct_details.rate")+c.number("send_oct_details.rate") > 0
+	}) {
+		return all, err
+	}
+	select {
+	case <-time.After(rateSample):
+		return l.get(ctx, a, "connections")
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// rateSample is how long listConnections measures.
+const rateSample = 500 * time.Millisecond
 
 func connectionClose() *cobra.Command {
 	c := &cobra.Command{

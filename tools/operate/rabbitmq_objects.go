@@ -19,7 +19,10 @@ var ctlObjects = []ctlCommand{
 		"list_consumers", "[column…]", "consumer ls", "Listing consumers in vhost $p ...",
 		listing("/api/consumers/$p", "queue_name", "channel_pid", "consumer_tag", "ack_required", "prefetch_count", "active", "arguments"),
 	},
-	{"purge_queue", "<queue>", "queue purge", "Purging queue '$1' in vhost '$p' ...", missing(changing(http.MethodDelete, "/api/queues/$p/$1/contents", nil), codeData, "not_found")},
+	{
+		"purge_queue", "<queue>", "queue purge", "Purging queue '$1' in vhost '$p' ...",
+		missing(changing(http.MethodDelete, "/api/queues/$p/$1/contents", nil), codeData, "Object (queue, stream, exchange, etc) '$1' was not found in virtual host '$p'"),
+	},
 	{"delete_queue", "<queue>", "queue delete", "Deleting queue '$1' on vhost '$p' ...", missing(func(c *ctl) error {
 		return changing(http.MethodDelete, fmt.Sprintf("/api/queues/$p/$1?if-empty=%t&if-unused=%t", c.flags.ifEmpty, c.flags.ifUnused), nil)(c)
 	}, codeUsage, "Queue not found")},

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -59,10 +58,11 @@ type top struct {
 
 // snapshot is the result of a refresh.
 type snapshot struct {
-	overview object
-	rows     []object
-	queue    object
-	failed   error
+	connections bool // rows are connections
+	overview    object
+	rows        []object
+	queue       object
+	failed      error
 }
 
 type tick struct{}
@@ -80,7 +80,7 @@ var orders = map[string]string{"growth": "messages_details.rate", "depth": "mess
 func (t *top) refresh() tea.Cmd {
 	connections, filter, order, opened := t.connections, t.filter, t.order, t.openedQueue
 	return func() tea.Msg {
-		var l snapshot
+		l := snapshot{connections: connections}
 		if l.failed = t.api.do(t.ctx, http.MethodGet, path("overview"), nil, &l.overview); l.failed != nil {
 			return l
 		}
@@ -88,15 +88,13 @@ func (t *top) refresh() tea.Cmd {
 			l.failed = t.api.do(t.ctx, http.MethodGet, path("queues", opened.text("vhost"), opened.text("name")), nil, &l.queue)
 			return l
 		}
-		query := url.Values{"page": {"1"}, "page_size": {fmt.Sprint(maxRows)}, "name": {filter}, "sort": {orders[order]}, "sort_reverse": {fmt.Sprint(order != "name")}}
-		what := "queues"
+		rows := list{filter: filter, limit: maxRows, sort: orders[order], reverse: order == "name"}
 		if connections {
-			what = "connections"
-			query.Set("sort", "send_oct_details.rate")
+			rows.sort, rows.reverse = "send_oct_details.rate", false
+			l.rows, l.failed = listConnections(t.ctx, t.api, rows)
+		} else {
+			l.rows, l.failed = rows.get(t.ctx, t.api, "queues")
 		}
-		var page struct{ Items []object }
-		l.failed = t.api.do(t.ctx, http.MethodGet, path(what)+"?"+query.Encode(), nil, &page)
-		l.rows = page.Items
 		return l
 	}
 }
@@ -109,6 +107,9 @@ func (t *top) Update(m tea.Msg) (tea.Model, tea.Cmd) {
 	case tick:
 		return t, t.refresh()
 	case snapshot:
+		if m.connections != t.connections { // the user has switched lists meanwhile
+			return t, t.refresh()
+		}
 		t.failed = m.failed
 		if m.failed == nil {
 			t.overview = m.overview

@@ -1,0 +1,24 @@
+package operate
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+)
+
+func TestFirstConnectionListHasRates(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int32
+	broker := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `[{"name": "c", "recv_oct_details": {"rate": %d}}]`, min(requests.Add(1)-1, 1)*700)
+	}))
+	defer broker.Close()
+	for _, wantRequests := range []int32{2, 3} { // once there are rates, one request is enough
+		all, err := listConnections(t.Context(), &api{base: broker.URL}, list{})
+		if err != nil || len(all) != 1 || all[0].rate("recv_oct") != "700" || requests.Load() != wantRequests {
+			t.Errorf("got %v, %v after %d requests, want a rate of 700 after %d", all, err, requests.Load(), wantRequests)
+		}
+	}
+}
