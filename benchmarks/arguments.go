@@ -18,7 +18,7 @@ func parseArguments(flag string, fields []string) (amqp.Table, error) {
 	for _, field := range fields {
 		name, value, ok := strings.Cut(field, "=")
 		if !ok || name == "" {
-			return nil, fmt.Errorf("--%s %q is not NAME=VALUE", flag, field)
+			return nil, fmt.Errorf("--%s: expected NAME=VALUE, got %q", flag, field)
 		}
 		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
 			table[name] = n

@@ -20,11 +20,11 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-const suiteText = `Run a suite of workloads on several brokers in turns, and compare them.
+const suiteText = `Compare brokers with a suite of workloads. The brokers take turns.
 
-A broker is [NAME=]WHERE[,pid=N][,tls=HOST:PORT]. WHERE is the URL of one that runs, the word millrace for one that is started for each
-workload, or the path of another millrace to start. With its process id (children count too; may be repeated) its CPU
-time and memory are reported. The TLS workloads need the TLS port of a running broker, and are not measured without it.`
+Specify each broker as [NAME=]WHERE[,pid=N][,tls=HOST:PORT]. WHERE is the URL of a running broker, the word millrace to start a
+new one for each workload, or the path of another millrace executable. For a running broker, add pid= (repeatable; child
+processes are included) to report CPU time and memory, and tls= to include the TLS workloads.`
 
 const suiteExample = `
   millrace bench run compare --against millrace --against rabbitmq=amqp://guest:guest@127.0.0.1:5672,pid=4711 --rounds 3 --out results
@@ -46,7 +46,7 @@ func suiteCommand() *cobra.Command {
 		names = append(names, cobra.CompletionWithDesc(s.Name, s.Summary))
 	}
 	c := &cobra.Command{
-		Use: "run SUITE", Short: "run a suite on several brokers in turns, and compare them",
+		Use: "run SUITE", Short: "compare brokers with a suite of workloads",
 		Long: suiteText + "\n\nSuites:\n" + suiteList(), Example: suiteExample,
 		Args: command.Args("SUITE"), ValidArgs: names,
 	}
@@ -54,7 +54,7 @@ func suiteCommand() *cobra.Command {
 	command.Folder(c, "data")
 	command.Folder(c, "out")
 	command.Choices(c, "sync", "disk", "os")
-	command.Choices(c, "against", "millrace\tone that is started for each workload")
+	command.Choices(c, "against", "millrace\tstart a new broker for each workload")
 	c.RunE = tidily(data, func(ctx context.Context, c *cobra.Command, args []string) error {
 		o, err := resolve(args[0])
 		if err != nil {
@@ -70,18 +70,18 @@ func suiteCommand() *cobra.Command {
 func declareSuite(flags *pflag.FlagSet) (resolve func(name string) (suiteOptions, error), data *string) {
 	var o suiteOptions
 	var trust client.TLS
-	against := flags.StringArray("against", nil, "a broker; may be repeated; the first one is what the others are compared with")
-	flags.IntVar(&o.cfg.Rounds, "rounds", 1, "how often each workload is run on each broker; medians count")
-	flags.Float64Var(&o.cfg.Scale, "scale", 1, "multiply numbers of messages")
-	flags.DurationVar(&o.cfg.RunTime, "run-time", 0, "give a broker fewer messages if a run of compare or ordinary would take longer than this; 0 is no limit")
-	flags.StringSliceVar(&o.cfg.Only, "only", nil, "only these workloads, by name or W number, or what is varied: bindings")
+	against := flags.StringArray("against", nil, "broker to measure; can be repeated, and the first is the baseline")
+	flags.IntVar(&o.cfg.Rounds, "rounds", 1, "runs per workload and broker; the report shows medians")
+	flags.Float64Var(&o.cfg.Scale, "scale", 1, "multiply all message counts by this factor")
+	flags.DurationVar(&o.cfg.RunTime, "run-time", 0, "in the suites compare and ordinary, send fewer messages so that a run fits into this time; 0 is unlimited")
+	flags.StringSliceVar(&o.cfg.Only, "only", nil, "run only these workloads: names, W numbers, or a varied parameter such as bindings")
 	flags.StringVar(&o.out, "out", "", "folder for report.md, results.json and the charts")
-	flags.StringArrayVar(&o.notes, "note", nil, "a line for the report, such as a version; may be repeated")
-	flags.StringVar(&trust.CA, "tls-ca", "", "file of certificates to trust at amqps://")
-	flags.BoolVar(&trust.Insecure, "tls-insecure", false, "take any certificate at amqps://")
-	flags.StringVar(&o.cfg.Settings.Data, "data", "", "folder in which a broker started here keeps its data for the time being")
-	flags.StringVar(&o.cfg.Settings.Sync, "sync", "disk", "what a confirm of a broker started here stands for: disk or os")
-	flags.DurationVar(&o.cfg.Patience, "patience", load.DefaultPatience, "give up when nothing has moved for so long")
+	flags.StringArrayVar(&o.notes, "note", nil, "add a line to the report, such as a version; can be repeated")
+	flags.StringVar(&trust.CA, "tls-ca", "", "CA certificate file for TLS connections")
+	flags.BoolVar(&trust.Insecure, "tls-insecure", false, "do not verify the broker's TLS certificate")
+	flags.StringVar(&o.cfg.Settings.Data, "data", "", "folder for the temporary data of brokers that the benchmark starts")
+	flags.StringVar(&o.cfg.Settings.Sync, "sync", "disk", "sync level of brokers that the benchmark starts: disk or os")
+	flags.DurationVar(&o.cfg.Patience, "patience", load.DefaultPatience, "fail after this long without progress")
 	return func(name string) (suiteOptions, error) {
 		var err error
 		faults := []error{contender.CheckSync(o.cfg.Settings.Sync)}
@@ -94,13 +94,13 @@ func declareSuite(flags *pflag.FlagSet) (resolve func(name string) (suiteOptions
 			o.cfg.Contenders = append(o.cfg.Contenders, c)
 		}
 		if len(*against) == 0 {
-			faults = append(faults, errors.New("say what to measure with --against"))
+			faults = append(faults, errors.New("specify at least one broker with --against"))
 		}
 		if err := errors.Join(faults...); err != nil {
 			return o, err
 		}
 		if o.cfg.Patience < time.Second {
-			return o, fmt.Errorf("--patience %v is less than a second", o.cfg.Patience)
+			return o, fmt.Errorf("--patience must be at least 1s, not %v", o.cfg.Patience)
 		}
 		return o, o.cfg.Validate()
 	}, &o.cfg.Settings.Data

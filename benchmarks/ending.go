@@ -17,7 +17,7 @@ import (
 )
 
 // errUnread says that the output's reader has gone.
-var errUnread = errors.New("nobody reads the output any more")
+var errUnread = errors.New("the output pipe was closed")
 
 // tidily wraps what a command does, so that it leaves nothing behind however it ends, and clears what an earlier one left
 // that was killed. Brokers started for a run have folders of hundreds of megabytes, below data.

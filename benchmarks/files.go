@@ -56,7 +56,7 @@ func openFiles(o output) (*files, error) {
 // create makes a file that grows while the load runs. One in which there is something is the result of another run, perhaps.
 func create(path string, force bool) (*os.File, error) {
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() > 0 && !force {
-		return nil, fmt.Errorf("%s exists already; --force replaces it", path)
+		return nil, fmt.Errorf("%s already exists; use --force to overwrite it", path)
 	}
 	return os.Create(path)
 }
@@ -120,7 +120,7 @@ func (f *files) close() error {
 		}
 	}
 	if f.err != nil {
-		return fmt.Errorf("write what was measured: %w", f.err)
+		return fmt.Errorf("write results: %w", f.err)
 	}
 	return nil
 }

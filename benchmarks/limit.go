@@ -13,24 +13,23 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-const limitText = `Measure what the machine allows without a broker: a relay between two TCP connections, the same with a file on the
-way, how long fdatasync takes, how fast a file is written, and what AES-GCM costs alone. CPU time is that of the
-measured thread for each KiB.`
+const limitText = `Measure the machine's own limits, without a broker: a TCP relay, a TCP relay that also writes a file, fdatasync
+latency, sequential write speed and the cost of AES-GCM. CPU time is per KiB, for the measured thread.`
 
 // limitCommand is 'millrace bench limit'.
 func limitCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "limit", Short: "measure what the machine allows without a broker", Long: limitText,
+		Use: "limit", Short: "measure the machine's own network, disk and TLS limits", Long: limitText,
 		Example: "  millrace bench limit --data /var/lib/millrace",
 	}
 	var cfg limit.Config
-	c.Flags().StringVar(&cfg.Data, "data", "", "folder on the disk in question")
-	c.Flags().DurationVar(&cfg.Time, "duration", 3*time.Second, "of each measurement")
-	asJSON := c.Flags().Bool("json", false, "write one JSON document instead of the table")
+	c.Flags().StringVar(&cfg.Data, "data", "", "folder on the disk to measure")
+	c.Flags().DurationVar(&cfg.Time, "duration", 3*time.Second, "duration of each measurement")
+	asJSON := c.Flags().Bool("json", false, "print one JSON document instead of the table")
 	command.Folder(c, "data")
 	c.RunE = tidily(&cfg.Data, func(ctx context.Context, c *cobra.Command, _ []string) error {
 		if cfg.Time <= 0 {
-			return command.Usagef("--duration is not more than 0")
+			return command.Usagef("--duration must be positive")
 		}
 		return runLimit(ctx, cfg, *asJSON, c.OutOrStdout())
 	})

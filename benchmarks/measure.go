@@ -15,7 +15,7 @@ import (
 // measureCommand is 'millrace bench' itself.
 func measureCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "bench", Short: "measure a broker", Long: measureText, Example: measureExample, GroupID: command.GroupBroker,
+		Use: "bench", Short: "benchmark an AMQP or MQTT broker", Long: measureText, Example: measureExample, GroupID: command.GroupBroker,
 	}
 	resolve, data := declareOptions(c.Flags())
 	command.Folder(c, "data")

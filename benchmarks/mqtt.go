@@ -32,25 +32,25 @@ type protocol struct {
 }
 
 func (p *protocol) declare(flags *pflag.FlagSet) {
-	flags.StringVar(&p.name, "protocol", protocolAMQP, "amqp, or mqtt: --queues are then topics, and each consumer gets all of one")
-	flags.Uint8Var(&p.qos, "qos", 0, "quality of service of MQTT: 0, 1 or 2")
+	flags.StringVar(&p.name, "protocol", protocolAMQP, "amqp or mqtt; with mqtt, --queues counts topics, and each consumer subscribes to one")
+	flags.Uint8Var(&p.qos, "qos", 0, "MQTT QoS: 0, 1 or 2")
 }
 
 func (p *protocol) validate(flags *pflag.FlagSet) error {
 	switch {
 	case p.name != protocolAMQP && p.name != protocolMQTT:
-		return fmt.Errorf("--protocol is %q, not amqp or mqtt", p.name)
+		return fmt.Errorf("--protocol must be amqp or mqtt, not %q", p.name)
 	case p.name == protocolAMQP && flags.Changed("qos"):
-		return errors.New("--qos goes with --protocol mqtt")
+		return errors.New("--qos requires --protocol mqtt")
 	case p.qos > 2:
-		return fmt.Errorf("--qos is %d, not 0, 1 or 2", p.qos)
+		return fmt.Errorf("--qos must be 0, 1 or 2, not %d", p.qos)
 	case p.name == protocolAMQP:
 		return nil
 	}
 	var faults []error
 	flags.Visit(func(f *pflag.Flag) {
 		if slices.Contains(notForMQTT, f.Name) {
-			faults = append(faults, fmt.Errorf("--%s does not go with --protocol mqtt", f.Name))
+			faults = append(faults, fmt.Errorf("--%s cannot be used with --protocol mqtt", f.Name))
 		}
 	})
 	return errors.Join(faults...)
@@ -67,7 +67,7 @@ func (p *protocol) parseURL(text string, trust client.TLS) (client.Address, erro
 	}
 	port := map[string]string{"mqtt": "1883", "mqtts": "8883"}[u.Scheme]
 	if port == "" || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" {
-		return client.Address{}, fmt.Errorf("broker's URL %q is not mqtt://host:port or mqtts://host:port", text)
+		return client.Address{}, fmt.Errorf("invalid broker URL %q; expected mqtt://host:port or mqtts://host:port", text)
 	}
 	if u.Port() == "" {
 		u.Host += ":" + port

@@ -33,18 +33,17 @@ type output struct {
 	force bool // replace files in which there is something
 }
 
-const measureText = `Measure a broker that speaks AMQP 0-9-1 or MQTT, with a load of your making or a named one.
+const measureText = `Benchmark an AMQP 0-9-1 or MQTT broker, with a predefined workload or one that you set up with flags.
 
-Without --workload the load is one producer, one queue, one consumer, transient bodies of 1 KiB through the default
-exchange, 1,000 deliveries ahead and an acknowledgement for each hundred, for 10 s; flags change that.
+The default workload runs for 10 s with one producer, one queue and one consumer. It sends transient 1 KiB messages through
+the default exchange, with a prefetch count of 1,000 and one ack per 100 messages.
 
-Each body of 16 bytes or more carries its producer and number. Messages lost, duplicated, reordered, misrouted or
-left over are reported, and any of them makes the exit code 1. Ctrl-C ends a run early: what there was until then is shown,
-queues are deleted, and the exit code is 130; a second Ctrl-C ends it at once. A terminal that is closed ends it like the first.
-What a run leaves behind that was killed, the next one deletes.`
+Bodies of 16 bytes or more carry a producer id and a sequence number. If any message is lost, duplicated, reordered, misrouted
+or left over, the exit code is 1. Ctrl-C or closing the terminal stops the run, prints the results so far, deletes the queues
+and exits with 130; a second Ctrl-C exits immediately. If a run is killed, the next one cleans up after it.`
 
 const measureExample = `
-  millrace bench                                     10 s of 1 KiB messages on a broker started for it
+  millrace bench                                     10 s of 1 KiB messages on a temporary broker
   millrace bench --url amqp://guest:guest@host:5672 --persistent --window 1000 --duration 30s --server-pid 4711
   millrace bench --url amqp://host --producers 4 --consumers 4 --queues 4 --size 100:70,1000:25,65536:5
   millrace bench --url amqp://host --rate 5000 --persistent --window 1000 --hdr latency.hlog --csv seconds.csv
@@ -57,20 +56,20 @@ const measureExample = `
 // declareOptions declares the flags, and returns what reads them once they are parsed, and the folder of --data.
 func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data *string) {
 	var o options
-	names := flags.StringSlice("workload", nil, "start from named workloads, by name or W number; all for every one")
-	url := flags.String("url", "", "broker, amqp://user:password@host:port/vhost, amqps:// for TLS, mqtt:// and mqtts:// for MQTT; without it one is started for each workload")
+	names := flags.StringSlice("workload", nil, "predefined workloads to run: names, W numbers or all")
+	url := flags.String("url", "", "broker URL: amqp://user:password@host:port/vhost, amqps://, mqtt:// or mqtts://; by default, each workload starts its own broker")
 	o.protocol.declare(flags)
 	var trust client.TLS
-	flags.StringVar(&trust.CA, "tls-ca", "", "file of certificates to trust at amqps://")
-	flags.BoolVar(&trust.Insecure, "tls-insecure", false, "take any certificate at amqps://")
-	pids := flags.String("server-pid", "", "processes of the broker at --url, with commas; their children count too: reports CPU time and memory")
-	flags.StringVar(&o.settings.Data, "data", "", "folder in which a broker started here keeps its data for the time being")
-	flags.StringVar(&o.settings.Sync, "sync", "disk", "what a confirm of a broker started here stands for: disk or os")
-	flags.DurationVar(&o.patience, "patience", load.DefaultPatience, "give up when nothing has moved for so long")
-	flags.BoolVar(&o.output.json, "json", false, "write one JSON document instead of the table")
+	flags.StringVar(&trust.CA, "tls-ca", "", "CA certificate file for TLS connections")
+	flags.BoolVar(&trust.Insecure, "tls-insecure", false, "do not verify the broker's TLS certificate")
+	pids := flags.String("server-pid", "", "comma-separated process ids of the broker at --url, to report its CPU time and memory; includes child processes")
+	flags.StringVar(&o.settings.Data, "data", "", "folder for the temporary data of brokers that the benchmark starts")
+	flags.StringVar(&o.settings.Sync, "sync", "disk", "sync level of brokers that the benchmark starts: disk or os")
+	flags.DurationVar(&o.patience, "patience", load.DefaultPatience, "fail after this long without progress")
+	flags.BoolVar(&o.output.json, "json", false, "print one JSON document instead of the table")
 	flags.StringVar(&o.output.hdr, "hdr", "", "write latencies to this file, in HdrHistogram's log format")
-	flags.StringVar(&o.output.csv, "csv", "", "write a line a second to this file")
-	flags.BoolVarP(&o.output.force, "force", "f", false, "replace files of --csv and --hdr that exist")
+	flags.StringVar(&o.output.csv, "csv", "", "write per-second rates to this CSV file")
+	flags.BoolVarP(&o.output.force, "force", "f", false, "overwrite existing --csv and --hdr files")
 	load := newLoadFlags(flags)
 
 	return func() (options, error) {
@@ -93,7 +92,7 @@ func (o *options) locate(url, pids string, trust client.TLS) (err error) {
 	if url == "" {
 		o.broker, err = contender.Parse(contender.Itself, trust)
 		if pids != "" {
-			err = errors.Join(err, errors.New("--server-pid goes with --url"))
+			err = errors.Join(err, errors.New("--server-pid requires --url"))
 		}
 		return err
 	}
@@ -107,7 +106,7 @@ func (o *options) validate(url string) error {
 	var faults []error
 	for _, w := range o.workloads {
 		if url == "" && (w.Mode == load.ModePublish && w.QueueName != "" || w.Mode == load.ModeConsume) {
-			faults = append(faults, errors.New("--consume-only and --queue-name with --publish-only go with --url: a broker started here ends with the run"))
+			faults = append(faults, errors.New("--consume-only, and --queue-name with --publish-only, require --url: a temporary broker stops after the run"))
 			break
 		}
 	}
@@ -117,7 +116,7 @@ func (o *options) validate(url string) error {
 		}
 	}
 	if o.patience < time.Second {
-		faults = append(faults, fmt.Errorf("--patience %v is less than a second", o.patience))
+		faults = append(faults, fmt.Errorf("--patience must be at least 1s, not %v", o.patience))
 	}
 	return errors.Join(append(faults, contender.CheckSync(o.settings.Sync))...)
 }
@@ -134,37 +133,37 @@ type loadFlags struct {
 func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	f := &loadFlags{flags: flags}
 	c := &f.change
-	flags.IntVar(&c.Messages, "messages", 0, "messages to publish, or with --consume-only to consume at most")
-	flags.DurationVar(&c.Duration, "duration", 0, "publish for so long instead")
-	flags.DurationVar(&c.WarmUp, "warm-up", 0, "run for so long before anything is measured")
-	flags.Var(&c.Size, "size", "of bodies: 1024, a range 100-5000, or shares 100:70,1000:25,64KiB:5")
-	flags.IntVar(&c.Producers, "producers", 0, "who publishes")
-	flags.IntVar(&c.Consumers, "consumers", 0, "who consumes; --queues if it is more")
-	flags.IntVar(&c.Connections, "connections", 0, "connections that producers and consumers share, a channel each; 0 is one for each")
-	flags.IntVar(&c.Queues, "queues", 0, "queues")
-	flags.StringVar(&c.QueueName, "queue-name", "", "name of the queue; with several, .0, .1, … stand behind it; such queues are deleted before and after, but not with --consume-only")
-	flags.StringArrayVar(&f.arguments, "queue-arg", nil, "argument of the queues, x-queue-type=quorum; may be repeated")
-	flags.StringArrayVar(&f.consumerArguments, "consumer-arg", nil, "argument of the consumers, x-stream-offset=first; may be repeated")
-	flags.IntVar(&c.IdleQueues, "idle-queues", 0, "more queues, which are declared and not used")
-	flags.StringVar(&f.exchange, "exchange", "", "default, direct, fanout, topic or headers")
-	flags.IntVar(&c.Bindings, "bindings", 0, "bindings of a direct, topic or headers exchange, spread over the queues")
-	flags.IntVar(&c.IdleBindings, "idle-bindings", 0, "more bindings of such an exchange, which no message matches")
-	flags.StringArrayVar(&c.BindingKeys, "binding-key", nil, "key or pattern of a binding; may be repeated; the queues take turns")
-	flags.StringArrayVar(&c.RoutingKeys, "routing-key", nil, "key of messages; may be repeated, they take turns")
-	flags.BoolVar(&c.Persistent, "persistent", false, "messages survive a restart")
-	flags.IntVar(&c.Window, "window", 0, "unconfirmed publishes of a producer; 0 asks for no confirms")
+	flags.IntVar(&c.Messages, "messages", 0, "number of messages to publish; with --consume-only, the maximum to consume")
+	flags.DurationVar(&c.Duration, "duration", 0, "publish for this long, instead of a fixed number of messages")
+	flags.DurationVar(&c.WarmUp, "warm-up", 0, "run for this long before measuring")
+	flags.Var(&c.Size, "size", "body size: fixed (1024), a range (100-5000) or weighted (100:70,1000:25,64KiB:5)")
+	flags.IntVar(&c.Producers, "producers", 0, "number of producers")
+	flags.IntVar(&c.Consumers, "consumers", 0, "number of consumers; at least one per queue")
+	flags.IntVar(&c.Connections, "connections", 0, "number of shared connections, with one channel per producer or consumer; 0 gives each its own connection")
+	flags.IntVar(&c.Queues, "queues", 0, "number of queues")
+	flags.StringVar(&c.QueueName, "queue-name", "", "queue name, with the suffixes .0, .1, … for several queues; the queues are DELETED before and after the run, except with --consume-only")
+	flags.StringArrayVar(&f.arguments, "queue-arg", nil, "queue argument, such as x-queue-type=quorum; can be repeated")
+	flags.StringArrayVar(&f.consumerArguments, "consumer-arg", nil, "consumer argument, such as x-stream-offset=first; can be repeated")
+	flags.IntVar(&c.IdleQueues, "idle-queues", 0, "number of extra queues that stay unused")
+	flags.StringVar(&f.exchange, "exchange", "", "exchange type: default, direct, fanout, topic or headers")
+	flags.IntVar(&c.Bindings, "bindings", 0, "number of bindings, spread over the queues; for direct, topic and headers exchanges")
+	flags.IntVar(&c.IdleBindings, "idle-bindings", 0, "number of extra bindings that never match")
+	flags.StringArrayVar(&c.BindingKeys, "binding-key", nil, "binding key or pattern; can be repeated, and keys are assigned to queues round-robin")
+	flags.StringArrayVar(&c.RoutingKeys, "routing-key", nil, "routing key; can be repeated, and keys are used round-robin")
+	flags.BoolVar(&c.Persistent, "persistent", false, "publish persistent messages")
+	flags.IntVar(&c.Window, "window", 0, "maximum unconfirmed messages per producer; 0 disables confirms")
 	flags.BoolVar(&c.Batches, "batches", false, "publish a whole window, then wait for all of its confirms")
-	flags.IntVar(&c.Rate, "rate", 0, "messages a second of all producers, whatever the broker does: latency counts from when each was due; 0 is as fast as it goes")
-	flags.BoolVar(&c.Latency, "latency", false, "measure latency without a rate too, from when each was sent")
-	flags.IntVar(&c.Prefetch, "prefetch", 0, "unacknowledged deliveries of a consumer; 0 is no limit")
-	flags.IntVar(&c.AckEvery, "ack-every", 0, "deliveries to each acknowledgement")
-	flags.IntVar(&c.ConsumerRate, "consumer-rate", 0, "deliveries a second that all consumers take together; 0 is as fast as they come")
-	flags.BoolVar(&c.StopReading, "stop-reading", false, "consumers take nothing from their sockets once they have begun, as clients that hang")
+	flags.IntVar(&c.Rate, "rate", 0, "total publish rate in messages per second, with latency measured from each scheduled send time; 0 is unlimited")
+	flags.BoolVar(&c.Latency, "latency", false, "measure latency even without --rate, from the actual send time")
+	flags.IntVar(&c.Prefetch, "prefetch", 0, "prefetch count per consumer; 0 is unlimited")
+	flags.IntVar(&c.AckEvery, "ack-every", 0, "send one ack per this many deliveries")
+	flags.IntVar(&c.ConsumerRate, "consumer-rate", 0, "total consume rate in messages per second; 0 is unlimited")
+	flags.BoolVar(&c.StopReading, "stop-reading", false, "simulate hung consumers that stop reading from their sockets")
 	flags.BoolVar(&c.AutoAck, "auto-ack", false, "consume without acknowledgements")
-	flags.IntVar(&c.Prefill, "prefill", 0, "messages in the queues before the measurement begins; consumers then keep in step with producers, so that they stay")
+	flags.IntVar(&c.Prefill, "prefill", 0, "publish this many messages first, and maintain that backlog during the run")
 	flags.BoolVar(&f.only.backlog, "backlog", false, "publish everything, then consume it")
-	flags.BoolVar(&f.only.publish, "publish-only", false, "only publish, and leave the queues and what is in them")
-	flags.BoolVar(&f.only.consume, "consume-only", false, "only consume and count, from queues that are there")
+	flags.BoolVar(&f.only.publish, "publish-only", false, "only publish, and keep the queues and their messages")
+	flags.BoolVar(&f.only.consume, "consume-only", false, "only consume and count the messages in existing queues")
 	return f
 }
 
@@ -207,7 +206,7 @@ func (f *loadFlags) prepare() (err error) {
 	switch f.change.Exchange {
 	case "", load.ExchangeDefault, load.ExchangeDirect, load.ExchangeFanout, load.ExchangeTopic, load.ExchangeHeaders:
 	default:
-		return fmt.Errorf("--exchange is %q, not default, direct, fanout, topic or headers", f.exchange)
+		return fmt.Errorf("--exchange must be default, direct, fanout, topic or headers, not %q", f.exchange)
 	}
 	modes := 0
 	for mode, on := range map[load.Mode]bool{
@@ -219,7 +218,7 @@ func (f *loadFlags) prepare() (err error) {
 		}
 	}
 	if modes > 1 {
-		return errors.New("--backlog, --publish-only and --consume-only exclude each other")
+		return errors.New("--backlog, --publish-only and --consume-only cannot be used together")
 	}
 	return nil
 }

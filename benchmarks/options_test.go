@@ -135,12 +135,12 @@ func TestOptionsForMQTT(t *testing.T) {
 		}
 	}
 	for args, want := range map[string]string{
-		"--protocol stomp":                    `--protocol is "stomp", not amqp or mqtt`,
-		"--qos 1":                             "--qos goes with --protocol mqtt",
-		"--protocol mqtt --qos 3":             "--qos is 3, not 0, 1 or 2",
-		"--protocol mqtt --prefetch 5":        "--prefetch does not go with --protocol mqtt",
-		"--protocol mqtt --url amqp://h":      `"amqp://h" is not mqtt://host:port or mqtts://host:port`,
-		"--protocol mqtt --url mqtt://h/shop": `"mqtt://h/shop" is not mqtt://host:port or mqtts://host:port`,
+		"--protocol stomp":                    `--protocol must be amqp or mqtt, not "stomp"`,
+		"--qos 1":                             "--qos requires --protocol mqtt",
+		"--protocol mqtt --qos 3":             "--qos must be 0, 1 or 2, not 3",
+		"--protocol mqtt --prefetch 5":        "--prefetch cannot be used with --protocol mqtt",
+		"--protocol mqtt --url amqp://h":      `"amqp://h"; expected mqtt://host:port or mqtts://host:port`,
+		"--protocol mqtt --url mqtt://h/shop": `"mqtt://h/shop"; expected mqtt://host:port or mqtts://host:port`,
 	} {
 		if _, err := parseOptions(strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", args, err, want)
@@ -159,18 +159,18 @@ func TestFaultyOptionsAreNamedTogether(t *testing.T) {
 		{[]string{"--server-pid", "1"}, []string{"--url"}},
 		{[]string{"--server-pid", "x", "--url", "amqp://h"}, []string{`"x"`}},
 		{[]string{"--consume-only"}, []string{"--url"}},
-		{[]string{"--publish-only", "--backlog"}, []string{"exclude"}},
+		{[]string{"--publish-only", "--backlog"}, []string{"used together"}},
 		{[]string{"--url", "http://x"}, []string{"http://x"}},
 		{[]string{"--url", "amqps://x", "--tls-ca", "/nowhere"}, []string{"/nowhere"}},
 		{[]string{"--sync", "never", "--patience", "1ms"}, []string{"never", "1ms"}},
 		{[]string{"--exchange", "carrier-pigeon"}, []string{"carrier-pigeon", "topic"}},
 		{[]string{"--queue-arg", "x"}, []string{"NAME=VALUE"}},
 		{[]string{"--size", "big"}, []string{"big", "KiB"}},
-		{[]string{"--messages", "5", "--duration", "3s"}, []string{"exclude"}},
+		{[]string{"--messages", "5", "--duration", "3s"}, []string{"used together"}},
 		{[]string{"--duration", "10"}, []string{"duration"}},
 		{[]string{"--workload", "confirm-1k", "--messages", "0", "--queues", "2", "--consumers", "1", "--ack-every", "2000"}, []string{"messages", "consumers", "ack every"}},
 		{[]string{"--workload", "paced-1k", "--size", "8"}, []string{"latency"}},
-		{[]string{"--binding-key", "x"}, []string{"binding keys"}},
+		{[]string{"--binding-key", "x"}, []string{"--binding-key requires"}},
 	}
 	for _, test := range tests {
 		_, err := parseOptions(test.args)
@@ -195,13 +195,13 @@ func TestSuiteOptionsAreChecked(t *testing.T) {
 		t.Errorf("%+v, %v", o, err)
 	}
 	for want, args := range map[string][]string{
-		`"nonsense"`:   {"nonsense", "--against", "millrace"},
-		"--against":    {"compare"},
-		"two brokers":  {"compare", "--against", "millrace", "--against", "millrace"},
-		"0 rounds":     {"compare", "--against", "millrace", "--rounds", "0"},
-		"scale 0":      {"compare", "--against", "millrace", "--scale", "0"},
-		"is no broker": {"compare", "--against", "somebody"},
-		"maybe":        {"compare", "--against", "millrace", "--sync", "maybe"},
+		`"nonsense"`:     {"nonsense", "--against", "millrace"},
+		"--against":      {"compare"},
+		"two brokers":    {"compare", "--against", "millrace", "--against", "millrace"},
+		"rounds must":    {"compare", "--against", "millrace", "--rounds", "0"},
+		"scale must":     {"compare", "--against", "millrace", "--scale", "0"},
+		"invalid broker": {"compare", "--against", "somebody"},
+		"maybe":          {"compare", "--against", "millrace", "--sync", "maybe"},
 	} {
 		if _, err := parseSuite(args); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v does not name %q", args, err, want)

@@ -60,13 +60,13 @@ func TestUnreachableBrokerEndsARunAtOnce(t *testing.T) {
 		"refused": {"amqp://127.0.0.1:1", "connection refused"},
 		// A name with too long a part has no address, and no server is asked for it.
 		"no name":          {"amqp://" + strings.Repeat("x", 64), "no such host"},
-		"silent":           {"amqp://" + listen(t, silence), "no broker answers within 3s"},
-		"silent by TLS":    {"amqps://" + listen(t, silence), "no broker answers within 3s"},
-		"hangs up":         {"amqp://" + listen(t, func(net.Conn) {}), "the server may speak another protocol"},
-		"web server":       {"amqp://" + listen(t, greeting("HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")), "the server speaks another protocol, not AMQP 0-9-1"},
-		"mail server":      {"amqp://" + listen(t, greeting("220 mail.example ESMTP\r\n")), "the server speaks another protocol, not AMQP 0-9-1"},
-		"shell":            {"amqp://" + listen(t, greeting("SSH-2.0-OpenSSH_9.2\r\n")), "the server speaks another protocol, not AMQP 0-9-1"},
-		"another AMQP":     {"amqp://" + listen(t, greeting("AMQP\x00\x01\x00\x00")), "the server speaks another protocol, not AMQP 0-9-1"},
+		"silent":           {"amqp://" + listen(t, silence), "no response within 3s"},
+		"silent by TLS":    {"amqps://" + listen(t, silence), "no response within 3s"},
+		"hangs up":         {"amqp://" + listen(t, func(net.Conn) {}), "the server may not speak AMQP"},
+		"web server":       {"amqp://" + listen(t, greeting("HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")), "the server does not speak AMQP 0-9-1"},
+		"mail server":      {"amqp://" + listen(t, greeting("220 mail.example ESMTP\r\n")), "the server does not speak AMQP 0-9-1"},
+		"shell":            {"amqp://" + listen(t, greeting("SSH-2.0-OpenSSH_9.2\r\n")), "the server does not speak AMQP 0-9-1"},
+		"another AMQP":     {"amqp://" + listen(t, greeting("AMQP\x00\x01\x00\x00")), "the server does not speak AMQP 0-9-1"},
 		"TLS without TLS":  {"amqps://" + host, "connect to"},
 		"wrong password":   {"amqp://guest:wrong@" + host, "ACCESS_REFUSED"},
 		"no such vhost":    {"amqp://" + host + "/nowhere", "nowhere"},
@@ -159,8 +159,8 @@ func TestBrokerThatDiesDuringARunEndsIt(t *testing.T) {
 		hangsUp bool
 		says    string
 	}{
-		"hangs up":     {true, "the broker hung up"},
-		"falls silent": {false, "transient-16: nothing has moved for"},
+		"hangs up":     {true, "the broker disconnected"},
+		"falls silent": {false, "transient-16: no progress for"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -66,10 +66,10 @@ func (r *report) add(result load.Result) {
 
 func (r *report) details(result *load.Result) {
 	if result.Declared > 0 {
-		fmt.Fprintf(r.out, "  %s queues declared in %v, %s a second\n", rate(float64(result.Declared)), short(result.Elapsed), rate(result.DeclareRate()))
+		fmt.Fprintf(r.out, "  %s queues declared in %v, %s per second\n", rate(float64(result.Declared)), short(result.Elapsed), rate(result.DeclareRate()))
 	}
 	if g := result.Growth; g != nil {
-		fmt.Fprintf(r.out, "  %.1f KiB of the broker's memory for each %s\n", float64(g.Bytes)/1024/float64(g.Count), g.What)
+		fmt.Fprintf(r.out, "  %.1f KiB of broker memory per %s\n", float64(g.Bytes)/1024/float64(g.Count), g.What)
 	}
 	if result.PerDelivery {
 		fmt.Fprintln(r.out, "  costs are per delivery")
@@ -79,10 +79,10 @@ func (r *report) details(result *load.Result) {
 		r.spread("consumers", &e.Consumers)
 	}
 	if m := result.Machine; m != nil && m.Kernel > 0 {
-		fmt.Fprintf(r.out, "  kernel             %.2f µs/msg in its own threads, which write and sync for a broker on this machine\n", result.PerMessage(m.Kernel))
+		fmt.Fprintf(r.out, "  kernel             %.2f µs/msg in kernel threads, which write and sync for a local broker\n", result.PerMessage(m.Kernel))
 	}
 	if m := result.Machine; m != nil && m.Busy() {
-		fmt.Fprintf(r.out, "  busy machine: meanwhile %s\n", m)
+		fmt.Fprintf(r.out, "  busy machine: %s\n", m)
 	}
 	for _, note := range result.Unchecked {
 		if !slices.Contains(r.notes, note) {
@@ -95,14 +95,14 @@ func (r *report) details(result *load.Result) {
 // spread shows how evenly deliveries were spread while all had work.
 func (r *report) spread(over string, s *load.Shares) {
 	if s.Count > 1 {
-		fmt.Fprintf(r.out, "  %-18s %.0f %% to %.0f %% of an even share, %s to %s deliveries to each\n",
+		fmt.Fprintf(r.out, "  %-18s %.0f %% to %.0f %% of an even share, %s to %s deliveries each\n",
 			fmt.Sprintf("%d %s", s.Count, over), 100*s.LeastOfEven, 100*s.MostOfEven, rate(float64(s.Least)), rate(float64(s.Most)))
 	}
 }
 
 // missed says why there is no latency.
 func (r *report) missed(what string, pace *load.Pace, got string) {
-	fmt.Fprintf(r.out, "  %-18s not at this rate: %s a second were due, %s, and the rest waited for longer and longer\n",
+	fmt.Fprintf(r.out, "  %-18s not measured: the target rate was %s per second, but only %s\n",
 		what, rate(float64(pace.Rate)), got)
 }
 

@@ -68,11 +68,11 @@ func TestReportTellsWhatToThinkOfIt(t *testing.T) {
 	result.Machine = &processors.Shared{CPUs: 2, Elapsed: 5 * time.Second, Others: 4 * time.Second}
 	r.add(result)
 	for _, want := range []string{
-		"confirm            not at this rate: 400,000 a second were due, 250,000 were published",
-		"end to end         not at this rate: 400,000 a second were due, 200,000 were delivered",
-		"2 queues           90 % to 110 % of an even share, 90,000 to 110,000 deliveries to each",
-		"4 consumers        60 % to 120 % of an even share, 30,000 to 60,000 deliveries to each",
-		"busy machine: meanwhile others used 0.8 of 2 CPUs",
+		"confirm            not measured: the target rate was 400,000 per second, but only 250,000 were published",
+		"end to end         not measured: the target rate was 400,000 per second, but only 200,000 were delivered",
+		"2 queues           90 % to 110 % of an even share, 90,000 to 110,000 deliveries each",
+		"4 consumers        60 % to 120 % of an even share, 30,000 to 60,000 deliveries each",
+		"busy machine: other processes used 0.8 of 2 CPUs",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, out.String())

@@ -233,7 +233,7 @@ func (r *compaction) segment(s *segmentFile) error {
 		s.warm(int64(at), int64(at+batch.Length))
 		for place, record := range batch.Records() {
 			if record.LSN() != next || !record.Valid() {
-				return &segment.CorruptError{Offset: int64(place), LSN: next, Reason: "record is damaged or another's"}
+				return &segment.CorruptError{Offset: int64(place), LSN: next, Reason: "record is damaged or misplaced"}
 			}
 			next++
 			if err := r.record(record, batch.Time); err != nil {

@@ -25,7 +25,7 @@ func (l *Log) refuseDamaged(end *logEnd) error {
 		fits := (i == 0 || end.kept[i-1].header.Epoch < c.header.Epoch) &&
 			(i+1 == len(end.kept) || c.header.Epoch < end.kept[i+1].header.Epoch)
 		if c.fault != nil && !fits {
-			return fmt.Errorf("%s: header is damaged, and its records are of another log or time: %w: "+
+			return fmt.Errorf("%s: header is damaged, and its records belong to a different log or epoch: %w: "+
 				"see 'millrace log verify', then start once with --repair to rewrite the header", c.path, c.fault)
 		}
 	}

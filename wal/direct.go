@@ -138,7 +138,7 @@ func (l *Log) refuseDirectLocked(cause error) {
 		return
 	}
 	l.direct.rule.refused = true
-	l.logger.Info("direct writes are not possible here; the log uses the page cache", "cause", cause)
+	l.logger.Info("direct writes are not supported here; the log uses the page cache", "cause", cause)
 }
 
 // removeWriteBufferLocked makes appends use the page cache again.

@@ -39,7 +39,7 @@ func parseWhole(data []byte, at int, epoch uint64) (segment.BatchView, error) {
 	next := batch.First
 	for place, record := range batch.Records() {
 		if record.LSN() != next || !record.Valid() {
-			return batch, &segment.CorruptError{Offset: int64(place), LSN: next, Reason: "record is damaged or another's"}
+			return batch, &segment.CorruptError{Offset: int64(place), LSN: next, Reason: "record is damaged or misplaced"}
 		}
 		next++
 	}

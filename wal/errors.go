@@ -13,7 +13,7 @@ var (
 	ErrClosed = errors.New("log is not open for appending")
 	// ErrUnreadable marks bytes of a file that could not be read: the file was cut short, or its disk failed. They may be
 	// undamaged, and readable later.
-	ErrUnreadable = errors.New("file cannot be read: it was cut short, or its disk failed")
+	ErrUnreadable = errors.New("file cannot be read: it was truncated, or its disk failed")
 	// ErrGone marks a record that Retire or Compact has removed.
 	ErrGone = errors.New("record is gone")
 	// ErrSnapshotInside marks a refused compaction: the newest topology snapshot lies inside its range, but must begin a file.

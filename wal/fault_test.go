@@ -211,7 +211,7 @@ func testFullDisk(t *testing.T, cause error) {
 	if err := l.SyncTo(t.Context(), l.Last()); err != nil {
 		t.Fatal(err)
 	}
-	if n := strings.Count(said(), "no room for another segment"); n != 1 {
+	if n := strings.Count(said(), "no disk space for another segment"); n != 1 {
 		t.Errorf("the cause was told %d times:\n%s", n, said())
 	}
 	f.allocate.Store(nil)

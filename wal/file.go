@@ -120,7 +120,7 @@ func (s *segmentFile) recordAt(p *places, lsn segment.LSN, v *View) (segment.Rec
 		record = v.copied
 	}
 	if record.LSN() != lsn {
-		return nil, s.damaged(lsn, at, "place holds another record")
+		return nil, s.damaged(lsn, at, "a different record is at this position")
 	}
 	inMemory := s.buffered.has(at, at+int64(len(record))) || v.log != nil && end-at <= recent && v.log.dirty(lsn)
 	if !inMemory && !record.Valid() {

@@ -38,7 +38,7 @@ func (c *candidate) readOld(n name, shard uint32, decoder *segment.OldDecoder) e
 		}
 		c.header.Epoch, c.header.Required = epoch, segment.FeatureContinues|segment.FeatureMessagesOnly // it may
 	case header.First != n.base || header.Last != n.last:
-		return fmt.Errorf("%s: header says that it stands for records %d to %d: file was renamed; see millrace log verify",
+		return fmt.Errorf("%s: header says that it covers records %d to %d: file was renamed; see millrace log verify",
 			path, header.First, header.Last)
 	case shard != anyShard && header.Shard != shard:
 		return fmt.Errorf("%s: belongs to shard %d, not %d", path, header.Shard, shard)
@@ -51,7 +51,7 @@ func (c *candidate) readOld(n name, shard uint32, decoder *segment.OldDecoder) e
 func (c *candidate) readOldFooter(decoder *segment.OldDecoder) {
 	footer, err := segment.ParseOldFooter(c.mapping.Bytes(), c.header.Epoch)
 	if err == nil && (footer.First != c.base || footer.Last != c.old.last) {
-		err = &segment.CorruptError{Offset: footer.End, Reason: "footer is of another range of records"}
+		err = &segment.CorruptError{Offset: footer.End, Reason: "footer covers a different range of records"}
 	}
 	if err == nil {
 		c.old.footer = footer
@@ -239,7 +239,7 @@ func (l *Log) removeSynced(paths []string) error {
 		if err := os.Remove(path); err != nil {
 			return fmt.Errorf("remove file that is no longer part of the log: %w", err)
 		}
-		l.logger.Info("file that is no longer part of the log removed", "file", path)
+		l.logger.Info("removed a file that is no longer part of the log", "file", path)
 	}
 	return nil
 }

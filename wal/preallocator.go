@@ -85,7 +85,7 @@ func (l *Log) addSpare(enough int) bool {
 		}
 		if now := l.cfg.Now(); noRoom(err) && (l.reportedFull == 0 || now-l.reportedFull >= fullReports.Milliseconds()) {
 			l.reportedFull = now
-			l.logger.Warn("no room for another segment; appends that do not fit into this one wait", "cause", err)
+			l.logger.Warn("no disk space for another segment; writes will block when the current one is full", "cause", err)
 		}
 	case ready != nil:
 		l.mu.spares = append(l.mu.spares, ready)

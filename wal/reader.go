@@ -147,7 +147,7 @@ func (r *Reader) passedOver(s *segmentFile, from, to segment.LSN, cause error) {
 		f.Offset, f.Reason = c.Offset, c.Reason
 	}
 	if to > from {
-		f.Reason = fmt.Sprintf("records %d to %d passed over: %s", from, to, f.Reason)
+		f.Reason = fmt.Sprintf("records %d to %d skipped: %s", from, to, f.Reason)
 	}
 	r.passed.Lock()
 	defer r.passed.Unlock()

@@ -368,7 +368,7 @@ func (l *Log) report() {
 		l.logger.Warn("incomplete footer; its segment was scanned instead", "file", c.path, "cause", c.tableFault)
 	}
 	for _, path := range r.Beyond {
-		l.logger.Warn("segment lies beyond the end of the log", "file", path, "last", uint64(r.Last))
+		l.logger.Warn("segment is beyond the end of the log", "file", path, "last", uint64(r.Last))
 	}
 	l.logger.Info("log opened", "segments", r.Segments, "first", uint64(r.First), "last", uint64(r.Last),
 		"clean", r.Clean, "dropped_bytes", r.Dropped, "duration", r.Duration)

@@ -23,7 +23,7 @@ func (l *Log) Start() error {
 	l.mu.Lock()
 	if l.mu.started || l.mu.closed {
 		l.mu.Unlock()
-		return fmt.Errorf("start log %s: started or closed before", l.cfg.Dir)
+		return fmt.Errorf("start log %s: already started or closed", l.cfg.Dir)
 	}
 	l.mu.started = true
 	l.mu.recycled = l.found.spares
@@ -133,7 +133,7 @@ func (l *Log) setAside() error {
 			return fmt.Errorf("set segment aside: %w", err)
 		}
 		if !c.blank() {
-			l.logger.Warn("segment that is not part of the log set aside", "file", c.path, "as", aside)
+			l.logger.Warn("set aside a segment that is not part of the log", "file", c.path, "as", aside)
 		}
 	}
 	if len(files) == 0 {

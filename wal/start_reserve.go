@@ -147,7 +147,7 @@ func (l *Log) takeStartFile(path string, size, least int64) *spare {
 			continue
 		}
 		if err != nil {
-			l.logger.Warn("no disk space reserved for a start", "file", path, "error", err)
+			l.logger.Warn("could not reserve disk space for the next start", "file", path, "error", err)
 			return nil
 		}
 		info, err := file.Stat()
@@ -157,7 +157,7 @@ func (l *Log) takeStartFile(path string, size, least int64) *spare {
 				return &spare{path: path, size: info.Size(), file: file, mapping: mapping}
 			}
 		}
-		l.logger.Warn("no disk space reserved for a start", "file", path, "error", errors.Join(err, file.Close()))
+		l.logger.Warn("could not reserve disk space for the next start", "file", path, "error", errors.Join(err, file.Close()))
 		return nil
 	}
 	return nil

@@ -46,7 +46,7 @@ func (r *rebuilt) retry(s *segmentFile) (err error) {
 }
 
 // errReadableAgain is why tables are rebuilt once more.
-var errReadableAgain = errors.New("what could not be read before can be read again")
+var errReadableAgain = errors.New("previously unreadable data is readable again")
 
 // checkedPlaces returns places whose tables are checked or rebuilt. The caller holds a lease.
 func (s *segmentFile) checkedPlaces() *places {
@@ -242,7 +242,7 @@ func (s *segmentFile) reportRebuilt(source string, cause error, damages []segmen
 	if len(unread) > 0 {
 		// Which damage is theirs is unknown until they can be read.
 		found = append(found, Quarantine{s.path, unread[0], s.base, s.base - 1, fmt.Sprintf(
-			"%d pages from here on cannot be read; their records are tried again on each request", len(unread))})
+			"%d pages from here on cannot be read; their records are retried on each request", len(unread))})
 		damages = nil
 	}
 	for _, d := range damages {

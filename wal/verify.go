@@ -118,7 +118,7 @@ type verifier struct {
 // segment checks one segment of the log against its footer and itself.
 func (v *verifier) segment(c *candidate) {
 	if c.header.Epoch <= v.epoch {
-		v.fault(c.path, 0, 0, "epoch is not above that of the segment before")
+		v.fault(c.path, 0, 0, "epoch is not higher than the previous segment's")
 	}
 	v.epoch = c.header.Epoch
 	scan := c.scan
@@ -156,7 +156,7 @@ func (v *verifier) batch(c *candidate, b segment.BatchView) {
 		v.fault(c.path, int64(b.Offset), b.First, "watermark is not below the batch")
 	}
 	if b.Synced < v.synced {
-		v.fault(c.path, int64(b.Offset), b.First, "watermark is below that of the batch before")
+		v.fault(c.path, int64(b.Offset), b.First, "watermark is lower than the previous batch's")
 	}
 	v.synced = max(v.synced, b.Synced)
 }
@@ -171,12 +171,12 @@ func (v *verifier) footer(c *candidate, scan *segment.Scan) {
 	case f.End != scan.End && len(scan.Damages) == 0:
 		v.fault(c.path, at, 0, fmt.Sprintf("footer says that batches end at %d, they end at %d", f.End, scan.End))
 	case scan.Batches > 0 && len(scan.Damages) == 0 && (f.MinTime != scan.MinTime || f.MaxTime != scan.MaxTime):
-		v.fault(c.path, at, 0, "footer's times are not those of the batches")
+		v.fault(c.path, at, 0, "footer's timestamps do not match the batches")
 	}
 	for i, place := range scan.Places[:min(len(scan.Places), f.Count())] {
 		if place != 0 && f.At(i) != int64(place)<<3 {
 			v.fault(c.path, f.At(i), f.First+segment.LSN(i),
-				fmt.Sprintf("footer has another place than %d for the record", int64(place)<<3))
+				fmt.Sprintf("footer does not list the record at position %d", int64(place)<<3))
 		}
 	}
 	var sets []uint32
@@ -184,7 +184,7 @@ func (v *verifier) footer(c *candidate, scan *segment.Scan) {
 		sets = append(sets, uint32(f.Set(i)))
 	}
 	if !slices.Equal(sets, scan.Sets) && len(scan.Damages) == 0 {
-		v.fault(c.path, at, 0, "footer's route sets are not those of the records")
+		v.fault(c.path, at, 0, "footer's route sets do not match the records")
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 // old checks every block and record of an old-generation file.
 func (v *verifier) old(c *candidate) {
 	if c.header.Epoch>>32 <= v.epoch>>32 && v.epoch != 0 {
-		v.fault(c.path, 0, 0, "epoch is not above that of the file before")
+		v.fault(c.path, 0, 0, "epoch is not higher than the previous file's")
 	}
 	v.epoch = max(v.epoch, c.header.Epoch)
 	footer := &c.old.footer

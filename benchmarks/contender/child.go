@@ -103,10 +103,10 @@ func (c *child) start(ctx context.Context, executable string, s Settings) error 
 			return nil
 		}
 	case err := <-c.ended:
-		err = errors.Join(err, errors.New("no line says where it listens"))
-		return fmt.Errorf("it ended before it listened: %w: %s", err, bytes.TrimSpace(c.stderr.Bytes()))
+		err = errors.Join(err, errors.New("it printed no listening address"))
+		return fmt.Errorf("it exited during startup: %w: %s", err, bytes.TrimSpace(c.stderr.Bytes()))
 	case <-timeout.C:
-		err = errors.New("it does not listen")
+		err = errors.New("it is not listening")
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
@@ -156,7 +156,7 @@ func (c *child) stop() (err error) {
 	select {
 	case err := <-c.ended:
 		if err != nil {
-			return fmt.Errorf("broker ended with %w: %s", err, bytes.TrimSpace(c.stderr.Bytes()))
+			return fmt.Errorf("broker exited with %w: %s", err, bytes.TrimSpace(c.stderr.Bytes()))
 		}
 	case <-timeout.C:
 		_ = c.cmd.Process.Kill()

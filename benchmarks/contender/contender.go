@@ -96,7 +96,7 @@ func (c *Contender) locate(where string, trust client.TLS) error {
 		}
 		name, c.executable = filepath.Base(path), path
 	default:
-		return fmt.Errorf("%q is no broker: say amqp://host:port, %s, or the path of an executable", where, Itself)
+		return fmt.Errorf("invalid broker %q; expected amqp://host:port, %s, or the path of an executable", where, Itself)
 	}
 	if c.Name == "" {
 		c.Name = name
@@ -110,14 +110,14 @@ func (c *Contender) option(option string, trust client.TLS) error {
 	case option == "":
 		return nil
 	case name == "pid" && c.Started():
-		return errors.New("the process of a broker that is started here needs no id")
+		return errors.New("pid applies only to a broker that is already running")
 	case name == "sync" && !c.Started():
-		return errors.New("sync is for a broker that is started here")
+		return errors.New("sync applies only to a broker that the benchmark starts")
 	case name == "sync":
 		c.sync = value
 		return CheckSync(value)
 	case name == "tls" && c.Started():
-		return errors.New("a broker that is started here gets its own TLS port")
+		return errors.New("tls applies only to a broker that is already running")
 	case name == "tls":
 		return c.setTLSPort(value, trust)
 	}
@@ -129,7 +129,7 @@ func (c *Contender) option(option string, trust client.TLS) error {
 // setTLSPort records where a running broker serves TLS. User and virtual host are those of its URL.
 func (c *Contender) setTLSPort(hostPort string, trust client.TLS) error {
 	if _, _, err := net.SplitHostPort(hostPort); err != nil || strings.ContainsAny(hostPort, "/@") {
-		return fmt.Errorf("tls is %q, not HOST:PORT", hostPort)
+		return fmt.Errorf("tls must be HOST:PORT, not %q", hostPort)
 	}
 	a, err := client.ParseURL("amqps://"+hostPort, trust)
 	c.tlsAddress = c.address
@@ -145,7 +145,7 @@ func (c *Contender) HasTLS() bool {
 // CheckSync says whether a broker that is started here knows such a --sync.
 func CheckSync(level string) error {
 	if level != "disk" && level != "os" {
-		return fmt.Errorf("sync is %q, not disk or os", level)
+		return fmt.Errorf("sync must be disk or os, not %q", level)
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func ParsePIDs(text string) (pids []int, err error) {
 	for field := range strings.SplitSeq(text, ",") {
 		pid, err := strconv.Atoi(strings.TrimSpace(field))
 		if err != nil || pid < 1 {
-			return nil, fmt.Errorf("%q is no process id", field)
+			return nil, fmt.Errorf("invalid process id %q", field)
 		}
 		pids = append(pids, pid)
 	}
@@ -211,7 +211,7 @@ func (c *Contender) Start(ctx context.Context, s Settings) (*Running, error) {
 // where a Meter counts in ticks of 10 ms, and leaves out child processes.
 func (r *Running) CPU() (time.Duration, error) {
 	if r.child == nil {
-		return 0, errors.New("the process of a broker that was there before is not known")
+		return 0, errors.New("the process id of the running broker is unknown")
 	}
 	// clock_getcpuclockid(3): the process id inverted, and 2 for what the scheduler has counted.
 	var used unix.Timespec

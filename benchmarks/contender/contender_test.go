@@ -39,17 +39,17 @@ func TestContendersAreReadFromTheirWords(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"rabbitmq":               "no broker",
-		"x=":                     "no broker",
-		"a=millrace,pid=1":       "no id",
-		"amqp://h,sync=os":       "started here",
+		"rabbitmq":               "invalid broker",
+		"x=":                     "invalid broker",
+		"a=millrace,pid=1":       "already running",
+		"amqp://h,sync=os":       "the benchmark starts",
 		"millrace,sync=never":    "never",
-		"amqp://h,pid=x":         "no process id",
-		"amqp://h,pid=0":         "no process id",
+		"amqp://h,pid=x":         "invalid process id",
+		"amqp://h,pid=0":         "invalid process id",
 		"./there/is/no/broker":   "no such file",
-		"millrace,tls=h:1":       "its own TLS port",
-		"amqp://h,tls=5671":      "not HOST:PORT",
-		"amqp://h,tls=amqps://h": "not HOST:PORT",
+		"millrace,tls=h:1":       "already running",
+		"amqp://h,tls=5671":      "must be HOST:PORT",
+		"amqp://h,tls=amqps://h": "must be HOST:PORT",
 		"x=ftp://h":              "ftp",
 	} {
 		if _, err := Parse(text, client.TLS{}); err == nil || !strings.Contains(err.Error(), want) {

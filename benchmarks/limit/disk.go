@@ -73,7 +73,7 @@ func syncs(ctx context.Context, d time.Duration, to *ring, size int) (Result, er
 	}
 	at := func(percent float64) time.Duration { return time.Duration(times.ValueAtQuantile(percent)) }
 	return Result{
-		Name: name, Note: "a confirm that stands for a sync takes no less", Bytes: float64(written) / time.Since(start).Seconds(),
+		Name: name, Note: "lower bound for a confirm that waits for the disk", Bytes: float64(written) / time.Since(start).Seconds(),
 		P50: at(50), P99: at(99), P999: at(99.9),
 	}, nil
 }

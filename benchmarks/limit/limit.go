@@ -47,7 +47,7 @@ func Measure(ctx context.Context, cfg Config) (results []Result, err error) {
 		cfg.Size = defaultSize
 	}
 	if cfg.Size < leastSize || cfg.Time < 0 {
-		return nil, fmt.Errorf("a file of %d bytes for %v is no measurement", cfg.Size, cfg.Time)
+		return nil, fmt.Errorf("invalid file size (%d bytes) or duration (%v)", cfg.Size, cfg.Time)
 	}
 	folder, err := scratch.Make(cfg.Data, scratch.Limit)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 // one consumer, acknowledged.
 func Base() Workload {
 	return Workload{
-		Name: "custom", Summary: "as the flags say", Exchange: ExchangeDefault,
+		Name: "custom", Summary: "defined by the flags", Exchange: ExchangeDefault,
 		Producers: 1, Consumers: 1, Queues: 1, Bindings: 1, Prefetch: 1000, AckEvery: 100, Size: Bytes(1 << 10),
 	}
 }
@@ -46,7 +46,7 @@ func Catalogue() []Workload {
 		define("W8", "confirm-64k", "persistent 64 KiB, confirmed, window 100", func(w *Workload) {
 			w.Messages, w.Size, w.Persistent, w.Window = 30_000, Bytes(64<<10), true, 100
 		}),
-		define("W9", "paced-1k", "persistent 1 KiB, confirmed, 5,000 a second", func(w *Workload) {
+		define("W9", "paced-1k", "persistent 1 KiB, confirmed, 5,000 per second", func(w *Workload) {
 			w.Messages, w.Persistent, w.Window, w.Rate, w.AckEvery = 50_000, true, 10_000, 5_000, 1
 		}),
 		define("W10", "many-20", "persistent 256 B, 20 producers, 20 queues", func(w *Workload) {
@@ -56,7 +56,7 @@ func Catalogue() []Workload {
 		define("W11", "declare-10k", "10,000 durable queues declared", func(w *Workload) {
 			w.Mode, w.Queues = ModeDeclare, 10_000
 		}),
-		define("W12", "connections-1000", "1,000 connections, 10 messages a second on each", func(w *Workload) {
+		define("W12", "connections-1000", "1,000 connections, 10 messages per second each", func(w *Workload) {
 			w.Messages, w.Size, w.Persistent, w.Window, w.Rate, w.AckEvery = 100_000, Bytes(256), true, 100, 10_000, 1
 			w.Producers, w.Queues, w.Consumers, w.Connections = 1000, 1000, 1000, 1000
 		}),

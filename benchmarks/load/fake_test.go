@@ -265,7 +265,7 @@ func TestFaultsOfABrokerAreFound(t *testing.T) {
 				m.Patience = DefaultPatience
 			}
 			results, err := m.Run(t.Context())
-			if stalled := err != nil && strings.Contains(err.Error(), "nothing has moved"); stalled != test.stalls || err != nil && !stalled {
+			if stalled := err != nil && strings.Contains(err.Error(), "no progress"); stalled != test.stalls || err != nil && !stalled {
 				t.Fatalf("error %v", err)
 			}
 			if len(results) != 1 || results[0].Faults != test.want || results[0].Failed() != test.want.Any() {

@@ -15,7 +15,7 @@ func (m *Measurement) interrupted(ctx context.Context, results []Result) ([]Resu
 	if len(results) > 0 {
 		last := &results[len(results)-1]
 		last.Interrupted = true
-		last.Unchecked = append(m.Workload.Unchecked(), "the run was interrupted: what was under way is not looked for")
+		last.Unchecked = append(m.Workload.Unchecked(), "the run was interrupted, so messages in flight are not checked")
 		if m.published.sent != nil && m.Workload.checked() {
 			faults := m.audit()
 			faults.Lost = 0

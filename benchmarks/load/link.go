@@ -128,7 +128,7 @@ func explain(err error) error {
 	case errors.Is(err, net.ErrClosed):
 		return errLinkLost
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
-		return fmt.Errorf("the broker hung up: %w", err)
+		return fmt.Errorf("the broker disconnected: %w", err)
 	}
 	return err
 }
@@ -229,4 +229,4 @@ func (l *link) leave() {
 	}
 }
 
-var errLinkLost = errors.New("the connection ended before all was done")
+var errLinkLost = errors.New("the connection closed before the run finished")

@@ -81,7 +81,7 @@ func (m *Measurement) run(ctx context.Context) ([]Result, error) {
 	}
 	if w.Mode != ModeConsume {
 		if err := declare(ctx, m.Address, w); err != nil {
-			return nil, fmt.Errorf("declare what the workload needs: %w", err)
+			return nil, fmt.Errorf("declare the workload's queues and exchanges: %w", err)
 		}
 	}
 	m.byQueue = make([][]*ledger, w.Queues)

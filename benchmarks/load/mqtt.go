@@ -64,7 +64,7 @@ func (m *MQTT) Run(ctx context.Context) ([]Result, error) {
 	defer context.AfterFunc(ctx, m.hangUp)()
 	if m.Meter != nil {
 		if err := m.Meter.Begin(); err != nil {
-			return nil, fmt.Errorf("broker's cost: %w", err)
+			return nil, fmt.Errorf("measure the broker's CPU and memory: %w", err)
 		}
 	}
 	begun, own, machine := m.clock.now(), processors.Own(), processors.Begin()
@@ -97,7 +97,7 @@ func (m *MQTT) Run(ctx context.Context) ([]Result, error) {
 func (m *MQTT) prepare() error {
 	w := &m.Workload
 	if m.QoS > 2 {
-		return fmt.Errorf("QoS is %d, not 0, 1 or 2", m.QoS)
+		return fmt.Errorf("QoS must be 0, 1 or 2, not %d", m.QoS)
 	}
 	if w.Window == 0 {
 		w.Window = defaultTopicWindow
@@ -244,7 +244,7 @@ func (m *MQTT) watch(ctx context.Context, produced <-chan struct{}) (publishedAt
 			case m.QoS == 0 && produced == nil && idle >= silence:
 				return publishedAt, nil
 			case idle >= m.Patience:
-				return publishedAt, fmt.Errorf("nothing has moved for %v, with %d messages sent, %d confirmed and %s delivered",
+				return publishedAt, fmt.Errorf("no progress for %v, with %d messages sent, %d confirmed and %s delivered",
 					idle.Round(time.Second), counts.sent, counts.confirmed, m.progress.all.of(counts.delivered))
 			}
 		}
@@ -300,15 +300,15 @@ func (m *MQTT) conclude(r *Result, interrupted bool) {
 			r.Faults.add(m.published.auditQueue(c.topic, []*ledger{c.ledger}))
 		}
 	} else {
-		r.Unchecked = append(r.Unchecked, fmt.Sprintf("bodies of less than %d bytes are only counted", stampSize))
+		r.Unchecked = append(r.Unchecked, fmt.Sprintf("bodies under %d bytes are only counted", stampSize))
 	}
 	if m.QoS == 0 {
 		r.Faults.Lost = 0
-		r.Unchecked = append(r.Unchecked, "a broker may drop messages of QoS 0")
+		r.Unchecked = append(r.Unchecked, "brokers may drop QoS 0 messages")
 	}
 	if interrupted {
 		r.Interrupted, r.Faults.Lost = true, 0
-		r.Unchecked = append(r.Unchecked, "the run was interrupted: what was under way is not looked for")
+		r.Unchecked = append(r.Unchecked, "the run was interrupted, so messages in flight are not checked")
 	}
 	if rate := float64(m.Workload.Rate); rate > 0 {
 		r.Pace = &Pace{Rate: m.Workload.Rate, Published: kept(r.Published, rate, r.PublishTime, r.Confirm)}

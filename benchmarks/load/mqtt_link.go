@@ -55,7 +55,7 @@ func dialTopics(ctx context.Context, a client.Address, id string, patience time.
 	if err == nil {
 		var welcome mqtt.Connack
 		if welcome, err = mqtt.ParseConnack(answer, topicVersion); err == nil && welcome.Code != mqtt.Success {
-			err = fmt.Errorf("the broker refuses: %v", welcome.Code)
+			err = fmt.Errorf("the broker refused: %v", welcome.Code)
 		}
 	}
 	if err != nil {
@@ -81,10 +81,10 @@ func (l *topicLink) ask(packet []byte, want mqtt.Type) (answer mqtt.Packet, err 
 		})
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		err = errors.New("no answer of MQTT")
+		err = errors.New("no MQTT response")
 	}
 	if err == nil && answer.Type != want {
-		err = fmt.Errorf("the broker answers with %v, not %v", answer.Type, want)
+		err = fmt.Errorf("the broker sent %v instead of %v", answer.Type, want)
 	}
 	return answer, err
 }
@@ -166,7 +166,7 @@ func (c *topicConsumer) subscribe(topic string, qos uint8) error {
 	}
 	granted, err := mqtt.ParseSuback(answer, topicVersion)
 	if err == nil && (len(granted.Codes) != 1 || granted.Codes[0] != mqtt.ReasonCode(qos)) {
-		err = fmt.Errorf("the subscription with QoS %d is answered with %v", qos, granted.Codes)
+		err = fmt.Errorf("the subscription with QoS %d was answered with %v", qos, granted.Codes)
 	}
 	return err
 }

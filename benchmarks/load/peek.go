@@ -8,7 +8,7 @@ import (
 // The two things that are read of each delivery. Decoding all of its method and header would be a third of
 // what the generator costs.
 
-var errShortPayload = errors.New("a frame is too short for what it holds")
+var errShortPayload = errors.New("a frame is truncated")
 
 // peekDeliveryTag reads the delivery tag from the payload of a basic.deliver, behind class, method and the
 // consumer's tag.

@@ -89,7 +89,7 @@ func (m *Measurement) phase(ctx context.Context, p phase) (Result, error) {
 func (m *Measurement) begin(r *running) error {
 	if m.Meter != nil {
 		if err := m.Meter.Begin(); err != nil {
-			return fmt.Errorf("broker's cost: %w", err)
+			return fmt.Errorf("measure the broker's CPU and memory: %w", err)
 		}
 	}
 	if r.consume {

@@ -282,7 +282,7 @@ func (p *producer) frame(f amqp.Frame) error {
 
 func (p *producer) settle(tag uint64, multiple bool) error {
 	if p.window == 0 {
-		return errors.New("a publish is confirmed although no confirms were asked for")
+		return errors.New("received a confirm, but confirms are not enabled")
 	}
 	return p.confirms.Settle(tag, multiple, p.sent.Load())
 }

@@ -42,7 +42,7 @@ func reach(parent context.Context, a client.Address, patience time.Duration) (*c
 	}
 	patience = min(max(patience, refusalTime), reachTimeout)
 	ctx, cancel := context.WithCancelCause(parent) // the connection lives as long as it does
-	silence := fmt.Errorf("connect to %s: no broker answers within %v", a.Host, patience)
+	silence := fmt.Errorf("connect to %s: no response within %v", a.Host, patience)
 	timer := time.AfterFunc(patience, func() { cancel(silence) })
 	c, err := dial(ctx, a, 1)
 	if timer.Stop() && err == nil {

@@ -92,7 +92,7 @@ func TestWhatCannotBeCheckedIsSaid(t *testing.T) {
 		{"plain", func(*Workload) {}, ""},
 		{"consume only", func(w *Workload) { w.Mode = ModeConsume }, "only counted"},
 		{"publish only", func(w *Workload) { w.Mode = ModePublish }, "only confirms"},
-		{"small bodies", func(w *Workload) { w.Size = Sizes{[]sizePart{{15, 100, 1}}} }, "less than 16 bytes"},
+		{"small bodies", func(w *Workload) { w.Size = Sizes{[]sizePart{{15, 100, 1}}} }, "under 16 bytes"},
 		{"shared queue", func(w *Workload) { w.Consumers = 2 }, "order"},
 		{"bounded queue", func(w *Workload) { w.Arguments = amqp.Table{"x-max-length": int64(3)} }, "x-max-length"},
 	} {

@@ -41,11 +41,11 @@ func ParseSizes(text string) (Sizes, error) {
 		}
 		if weighted {
 			if part.weight, err = strconv.ParseFloat(strings.TrimSpace(weight), 64); err != nil {
-				return s, fmt.Errorf("%q is no weight of a size", weight)
+				return s, fmt.Errorf("invalid size weight %q", weight)
 			}
 		}
 		if part.from > part.to || !(part.weight > 0 && part.weight < 1e12) {
-			return s, fmt.Errorf("%q is no size, range or weight", field)
+			return s, fmt.Errorf("%q is not a size, range or weighted list", field)
 		}
 		s.parts = append(s.parts, part)
 	}
@@ -61,7 +61,7 @@ func parseBytes(text string) (int, error) {
 	}
 	n, err := strconv.Atoi(digits)
 	if err != nil || n < 0 || n > maxSize/unit {
-		return 0, fmt.Errorf("%q is no size of a body: bytes, KiB or MiB, up to %d", text, maxSize)
+		return 0, fmt.Errorf("invalid body size %q; use bytes, KiB or MiB, up to %d bytes", text, maxSize)
 	}
 	return n * unit, nil
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-var errOverInWarmUp = errors.New("it was over before the warm-up was")
+var errOverInWarmUp = errors.New("the run ended during the warm-up")
 
 // watch waits until all that is measured is published and delivered; it gives up when nothing moves. It
 // starts measuring when the warm-up is over.
@@ -179,7 +179,7 @@ func (s *stall) check() error {
 	if idle < m.Patience {
 		return nil
 	}
-	return fmt.Errorf("nothing has moved for %v, with %d messages sent, %d confirmed and %s delivered",
+	return fmt.Errorf("no progress for %v, with %d messages sent, %d confirmed and %s delivered",
 		idle.Round(time.Second), now.sent, now.confirmed, m.progress.all.of(now.delivered))
 }
 

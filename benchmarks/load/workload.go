@@ -135,7 +135,7 @@ func (w *Workload) Validate() error {
 	}
 	between("connections", w.Connections, 0, 1<<20)
 	if w.Connections > 0 {
-		between("channels of a connection", (w.Producers+w.Consumers+w.Connections-1)/w.Connections, 1, maxChannels)
+		between("channels per connection", (w.Producers+w.Consumers+w.Connections-1)/w.Connections, 1, maxChannels)
 	}
 	return errors.Join(append(faults, w.contradictions()...)...)
 }
@@ -160,20 +160,20 @@ func (w *Workload) contradictions() (faults []error) {
 		is   bool
 		text string
 	}{
-		{w.Messages > 0 && w.Duration > 0, "a number of messages and a duration exclude each other"},
-		{w.Batches && w.Window == 0, "batches need a window, which is their size"},
-		{w.Duration < 0 || w.WarmUp < 0, "a duration is negative"},
-		{w.Mode == ModeBacklog && w.Rate > 0, "a backlog has no latency: it goes without a rate"},
-		{w.Mode == ModeBacklog && w.Prefill > 0, "a backlog is not filled before"},
-		{w.Mode != ModeFlow && w.Mode != ModePublish && w.WarmUp > 0, "a warm-up goes with publishing only"},
-		{w.Mode == ModeConsume && w.Prefill > 0, "consuming alone fills nothing"},
+		{w.Messages > 0 && w.Duration > 0, "--messages and --duration cannot be used together"},
+		{w.Batches && w.Window == 0, "--batches requires --window, which sets the batch size"},
+		{w.Duration < 0 || w.WarmUp < 0, "durations must not be negative"},
+		{w.Mode == ModeBacklog && w.Rate > 0, "--backlog cannot be used with --rate"},
+		{w.Mode == ModeBacklog && w.Prefill > 0, "--backlog cannot be used with --prefill"},
+		{w.Mode != ModeFlow && w.Mode != ModePublish && w.WarmUp > 0, "--warm-up cannot be used with --backlog or --consume-only"},
+		{w.Mode == ModeConsume && w.Prefill > 0, "--consume-only cannot be used with --prefill"},
 		{w.produces() && w.latency() && w.Size.least() < stampSize, fmt.Sprintf("latency needs bodies of %d bytes or more", stampSize)},
-		{(w.ConsumerRate > 0 || w.StopReading) && w.Connections > 0, "consumers that are slow or stop reading have connections of their own"},
-		{w.StopReading && (w.Mode != ModeFlow || w.Prefill > 0), "consumers that stop reading neither drain nor keep in step: they go with publishing at the same time, and no prefill"},
-		{w.IdleBindings > 0 && !w.keyed(), "idle bindings are for direct, topic and headers exchanges"},
-		{len(w.BindingKeys) > 0 && !w.keyed(), "binding keys are for direct, topic and headers exchanges"},
-		{w.Exchange == ExchangeDefault && len(w.RoutingKeys) > 0, "the default exchange takes queues' names for routing keys"},
-		{w.Exchange == ExchangeHeaders && (len(w.RoutingKeys) > 0) != (len(w.BindingKeys) > 0), "a headers exchange with keys of yours needs both binding and routing keys"},
+		{(w.ConsumerRate > 0 || w.StopReading) && w.Connections > 0, "--consumer-rate and --stop-reading cannot be used with shared connections"},
+		{w.StopReading && (w.Mode != ModeFlow || w.Prefill > 0), "--stop-reading requires concurrent publishing, and cannot be used with --prefill"},
+		{w.IdleBindings > 0 && !w.keyed(), "--idle-bindings requires a direct, topic or headers exchange"},
+		{len(w.BindingKeys) > 0 && !w.keyed(), "--binding-key requires a direct, topic or headers exchange"},
+		{w.Exchange == ExchangeDefault && len(w.RoutingKeys) > 0, "--routing-key cannot be used with the default exchange, which routes by queue name"},
+		{w.Exchange == ExchangeHeaders && (len(w.RoutingKeys) > 0) != (len(w.BindingKeys) > 0), "a headers exchange requires both --binding-key and --routing-key, or neither"},
 	} {
 		if c.is {
 			faults = append(faults, errors.New(c.text))
@@ -211,14 +211,14 @@ func (w *Workload) Unchecked() []string {
 	case w.StopReading:
 		return []string{"consumers stop reading, so only confirms are checked"}
 	case w.Mode == ModeConsume:
-		return []string{"messages are only counted: nobody knows what was published"}
+		return []string{"messages are only counted, because this run did not publish them"}
 	case !w.stamped():
-		reasons = append(reasons, fmt.Sprintf("messages are only counted, not told apart: bodies of less than %d bytes have no room for a number", stampSize))
+		reasons = append(reasons, fmt.Sprintf("messages are only counted: bodies under %d bytes have no room for a sequence number", stampSize))
 	case w.Consumers > w.Queues:
-		reasons = append(reasons, "order is checked for each consumer: between the consumers of a queue there is none")
+		reasons = append(reasons, "order is checked per consumer, not across the consumers of a queue")
 	}
 	if names := w.discarding(); len(names) > 0 {
-		reasons = append(reasons, "losses are not faults: the queues discard by "+strings.Join(names, ", "))
+		reasons = append(reasons, "losses are not faults: the queues drop messages because of "+strings.Join(names, ", "))
 	}
 	return reasons
 }

@@ -5,7 +5,7 @@
 //	watch := processors.Begin()
 //	// … measure …
 //	watch.End(brokerCPU + generatorCPU)
-//	fmt.Println(watch.Shared()) // "others used 0.8 of 2 CPUs"
+//	fmt.Println(watch.Shared()) // "other processes used 0.8 of 2 CPUs"
 //
 // The package reads /proc. Begin starts a goroutine that exits within milliseconds; Shared waits for it.
 package processors

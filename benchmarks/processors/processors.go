@@ -45,9 +45,9 @@ func (s *Shared) Share() float64 {
 // String says how many processors others used.
 func (s *Shared) String() string {
 	used := func(d time.Duration) float64 { return float64(d) / float64(max(s.Elapsed, 1)) }
-	text := fmt.Sprintf("others used %.1f of %d CPUs", used(s.Others), s.CPUs)
+	text := fmt.Sprintf("other processes used %.1f of %d CPUs", used(s.Others), s.CPUs)
 	if s.Broker {
-		text += ", the broker among them if it runs here"
+		text += ", including the broker if it is local"
 	}
 	if s.Stolen >= busyLeast {
 		text += fmt.Sprintf("; the hypervisor took %.1f", used(s.Stolen))

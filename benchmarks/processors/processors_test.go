@@ -74,7 +74,7 @@ func TestNothingIsSaidWithoutProc(t *testing.T) {
 
 func TestSharedProcessorsAreWorded(t *testing.T) {
 	s := Shared{CPUs: 4, Elapsed: 2 * time.Second, Others: 3 * time.Second, Stolen: time.Second, Broker: true}
-	for _, want := range []string{"1.5 of 4 CPUs", "the broker among them", "took 0.5"} {
+	for _, want := range []string{"1.5 of 4 CPUs", "including the broker", "took 0.5"} {
 		if !strings.Contains(s.String(), want) {
 			t.Errorf("no %q in %q", want, s.String())
 		}

@@ -43,10 +43,10 @@ func (c *Config) Validate() error {
 		names[contender.Name] = true
 	}
 	if c.Rounds < 1 || c.Rounds > 1000 {
-		faults = append(faults, fmt.Errorf("%d rounds are not between 1 and 1000", c.Rounds))
+		faults = append(faults, fmt.Errorf("rounds must be between 1 and 1000, not %d", c.Rounds))
 	}
 	if !(c.Scale > 0 && c.Scale <= 1000) {
-		faults = append(faults, fmt.Errorf("scale %v is not more than 0 and at most 1000", c.Scale))
+		faults = append(faults, fmt.Errorf("scale must be above 0 and at most 1000, not %v", c.Scale))
 	}
 	if c.RunTime < 0 {
 		faults = append(faults, fmt.Errorf("run time %v is negative", c.RunTime))

@@ -68,7 +68,7 @@ func TestAfterAnUndonePurgeComesWhatWouldHaveCome(t *testing.T) {
 	c.WantReady(q, 100)
 	wantDone(t, b, "undo --queue q --yes", counted, "Done")
 	wantNumbered(reader, 1000, filled+100)
-	brokertest.Run(t, "undo", "--queue", q, "--yes", "--data", b.Dir).WantRefusal(t, 1, "undone already")
+	brokertest.Run(t, "undo", "--queue", q, "--yes", "--data", b.Dir).WantRefusal(t, 1, "already undone")
 	c.WantReady(q, 0)
 }
 
@@ -177,20 +177,20 @@ func TestRestoresThatMakeNoSense(t *testing.T) {
 	}
 	for text, err := range map[string]error{
 		`an age such as "10m"`:    declare(amqp.Table{"x-backfill-from": "yesterday"}),
-		"the last record":         declare(amqp.Table{"x-backfill-from": int64(1e9)}),
+		"the log ends at":         declare(amqp.Table{"x-backfill-from": int64(1e9)}),
 		"use a classic":           declare(amqp.Table{"x-backfill-from": "first", "x-queue-type": "stream"}),
 		"offsets must not change": bind(stream, "amq.fanout", amqp.Table{"x-rescue": true}),
 		"needs a direct":          bind(q, random, amqp.Table{"x-backfill-from": "first"}),
 		"true or false":           bind(q, "amq.fanout", amqp.Table{"x-rescue": "please"}),
-		"one of them":             bind(q, "amq.fanout", amqp.Table{"x-rescue": true, "x-backfill-from": "1h"}),
-		"raise them first":        bind(full, "amq.fanout", amqp.Table{"x-rescue": true}),
+		"used together":           bind(q, "amq.fanout", amqp.Table{"x-rescue": true, "x-backfill-from": "1h"}),
+		"raise the limits":        bind(full, "amq.fanout", amqp.Table{"x-rescue": true}),
 	} {
 		if reply, ok := errors.AsType[*amqp.Error](err); !ok || reply.Code != amqp.PreconditionFailed || !strings.Contains(reply.Reason, text) {
 			t.Errorf("got %v, want 406 with %q", err, text)
 		}
 	}
 	brokertest.Run(t, "undo", "--data", b.Dir, "--queue", q).WantRefusal(t, 1, "no purge, deletion or rejection")
-	brokertest.Run(t, "undo", "--data", b.Dir, "1").WantRefusal(t, 1, "record 1 is no purge")
+	brokertest.Run(t, "undo", "--data", b.Dir, "1").WantRefusal(t, 1, "record 1 is not a purge")
 	brokertest.Run(t, "undo", "--data", b.Dir, "99999").WantRefusal(t, 1, "not in the log")
 }
 

@@ -138,9 +138,9 @@ func TestObserversThatMakeNoSense(t *testing.T) {
 		stream bool
 		text   string
 	}{
-		"time":   {amqp.Table{"x-replay-from": "yesterday"}, false, `invalid arg 'x-replay-from' for queue '%s' in vhost '/': "expected \"first\", the number of a record, a timestamp, or an age such as \"10m\""`},
+		"time":   {amqp.Table{"x-replay-from": "yesterday"}, false, `invalid arg 'x-replay-from' for queue '%s' in vhost '/': "expected \"first\", a record number, a timestamp, or an age such as \"10m\""`},
 		"stream": {amqp.Table{"x-browse": true}, true, "invalid arg 'x-browse' for queue '%s' in vhost '/' of queue type rabbit_stream_queue"},
-		"both":   {amqp.Table{"x-browse": true, "x-replay-from": "1h"}, false, "x-browse shows what queue '%s' in vhost '/' has, and x-replay-from what it had: ask for one of them"},
+		"both":   {amqp.Table{"x-browse": true, "x-replay-from": "1h"}, false, "x-browse and x-replay-from cannot be used together for queue '%s' in vhost '/'"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := b.Connect(t)
@@ -189,7 +189,7 @@ func TestReplayTellsWhichHistoryIsGone(t *testing.T) {
 		send(1)
 		_, err := replay(int64(1))
 		reply, ok := err.(*amqp.Error)
-		return ok && reply.Code == 406 && containsAll(reply.Reason, "records 1 to ", " are gone. The history is complete from record ", "'first' begins there")
+		return ok && reply.Code == 406 && containsAll(reply.Reason, "records 1 to ", " are no longer in the log. The complete history starts at record ", "use 'first'")
 	})
 	deadline := time.After(brokertest.Timeout)
 	brokertest.Eventually(t, "a replay of what is left", func() (delivered bool) {

@@ -108,6 +108,6 @@ func TestWrongPortIsHintedAt(t *testing.T) {
 	}
 	brokertest.Eventually(t, "hints in the log", func() bool {
 		log := b.Stderr.String()
-		return strings.Contains(log, "a client without TLS came to the TLS port") && strings.Contains(log, "a TLS client came to a port without TLS")
+		return strings.Contains(log, "a client connected to the TLS port without TLS") && strings.Contains(log, "a TLS client connected to a port without TLS")
 	})
 }

@@ -104,7 +104,7 @@ func TestViewsOfAClusterThatLosesItsNodes(t *testing.T) {
 	v.await("/api/nodes/"+name(first), `"running":false`)
 	v.await("/api/queues/%2F/orders", `"members":`+all, fmt.Sprintf(`"online":[%q,%q]`, name(second), name(third)))
 	v.await("/api/health/checks/node-is-quorum-critical", "status 503", "lose their quorum")
-	v.await("attention", "exit code 1", "no node may fail", "node "+first.Name+" does not answer")
+	v.await("attention", "exit code 1", "no redundancy", "node "+first.Name+" is not responding")
 	v.await("rabbitmqctl cluster_status", "of node "+name(third), "Running Nodes\n\n"+name(second)+"\n"+name(third)+"\n\n")
 
 	second.Kill()

@@ -181,7 +181,7 @@ func TestBackupThatCannotBeIsToldAndLeavesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	brokertest.Run(t, "backup", taken, "--data", b.Dir).WantRefusal(t, 1, "not empty", "log")
-	brokertest.Run(t, "backup", filepath.Join(b.Dir, "own"), "--data", b.Dir).WantRefusal(t, 1, "lies in the data folder")
+	brokertest.Run(t, "backup", filepath.Join(b.Dir, "own"), "--data", b.Dir).WantRefusal(t, 1, "is inside the data folder")
 	brokertest.Run(t, "backup", filepath.Join(taken, "no", "parent"), "--data", b.Dir).WantRefusal(t, 1, "no such file")
 	brokertest.Run(t, "backup", taken+"2", "--data", filepath.Join(b.Dir, "nothing")).WantRefusal(t, 1, "no such file")
 	if _, err := os.Stat(taken + "2"); err == nil {

@@ -36,7 +36,7 @@ func ParseURL(text string, trust TLS) (Address, error) {
 	}
 	port := map[string]string{"amqp": "5672", "amqps": "5671"}[u.Scheme]
 	if port == "" || u.Hostname() == "" {
-		return Address{}, fmt.Errorf("broker's URL %q is not amqp://host:port or amqps://host:port", text)
+		return Address{}, fmt.Errorf("invalid broker URL %q; expected amqp://host:port or amqps://host:port", text)
 	}
 	if u.Port() != "" {
 		port = u.Port()

@@ -100,8 +100,8 @@ func TestDialTellsWhatIsWrong(t *testing.T) {
 		play func(*peer)
 		want string
 	}{
-		"no AMQP":            {func(p *peer) {}, "the server may speak another protocol than AMQP 0-9-1, or need TLS"},
-		"refused in silence": {func(p *peer) { p.begin() }, "access may have been refused to user guest"},
+		"no AMQP":            {func(p *peer) {}, "the server may not speak AMQP 0-9-1, or may require TLS"},
+		"refused in silence": {func(p *peer) { p.begin() }, "access may have been refused for user guest"},
 		"refused": {
 			func(p *peer) {
 				p.begin()

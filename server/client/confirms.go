@@ -26,7 +26,7 @@ func (c *Confirms) Settle(tag uint64, multiple bool, sent uint64) error {
 		tag = sent
 	}
 	if tag > sent || tag <= c.floor && !multiple || tag > c.floor+c.size {
-		return fmt.Errorf("the broker confirmed publish %d, which was not waiting: %d sent, all up to %d confirmed", tag, sent, c.floor)
+		return fmt.Errorf("the broker confirmed publish %d, which was not outstanding (%d sent, confirmed up to %d)", tag, sent, c.floor)
 	}
 	if !multiple && tag > c.floor+1 {
 		word, bit := c.at(tag)

@@ -77,17 +77,17 @@ func (c *Conn) logIn(a Address, config Config) error {
 	_ = c.Write([]byte(amqp.ProtocolHeader)) // what went wrong shows when the answer is read
 	m, err := c.Await(amqp.ConnectionStartID, nil)
 	if fault := (*amqp.Error)(nil); errors.As(err, &fault) { // what came is no frame
-		return errors.New("the server speaks another protocol, not AMQP 0-9-1")
+		return errors.New("the server does not speak AMQP 0-9-1")
 	}
 	if err != nil {
-		return early(err, "the server may speak another protocol than AMQP 0-9-1, or need TLS (amqps://)")
+		return early(err, "the server may not speak AMQP 0-9-1, or may require TLS (amqps://)")
 	}
 	c.server = m.(*amqp.ConnectionStart).ServerProperties
 	if err := c.Send(0, startOk(a, config)); err != nil {
 		return err
 	}
 	if m, err = c.Await(amqp.ConnectionTuneID, nil); err != nil {
-		return early(err, "access may have been refused to user "+a.User)
+		return early(err, "access may have been refused for user "+a.User)
 	}
 	tune := m.(*amqp.ConnectionTune)
 	if tune.FrameMax != 0 {
@@ -100,7 +100,7 @@ func (c *Conn) logIn(a Address, config Config) error {
 		return err
 	}
 	if _, err := c.Call(0, &amqp.ConnectionOpen{VirtualHost: a.VHost}, amqp.ConnectionOpenOkID); err != nil {
-		return early(err, "there may be no virtual host "+a.VHost)
+		return early(err, "check that this virtual host exists: "+a.VHost)
 	}
 	if _, err := c.Call(FirstChannel, &amqp.ChannelOpen{}, amqp.ChannelOpenOkID); err != nil {
 		return err

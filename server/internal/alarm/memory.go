@@ -26,10 +26,10 @@ type Limit struct {
 // Validate reports what is wrong with the limit.
 func (l Limit) Validate() error {
 	if l.Bytes > 0 && l.Share != 0 {
-		return errors.New("memory limit is both a number of bytes and a share")
+		return errors.New("memory limit is set both in bytes and as a fraction")
 	}
 	if !(l.Share >= 0 && l.Share <= 1) {
-		return fmt.Errorf("memory limit %v is not a share from 0 to 1", l.Share)
+		return fmt.Errorf("memory limit %v is not a fraction between 0 and 1", l.Share)
 	}
 	return nil
 }

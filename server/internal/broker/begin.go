@@ -55,7 +55,7 @@ func (vh *VHost) recoverClientState() error {
 		case b.AwaitsRepair(lsn):
 			return fmt.Errorf("%w: %w", err, ErrNotLeader)
 		case errors.Is(err, wal.ErrUnreadable) && !b.cfg.Repair: // the disk may read it at the next start
-			return fmt.Errorf("%w; try again, or start once with --repair to go on without it", err)
+			return fmt.Errorf("%w; try again, or start once with --repair to continue without it", err)
 		}
 		return nil
 	})

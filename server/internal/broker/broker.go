@@ -371,7 +371,7 @@ func (b *Broker) logFailed(err error) {
 	b.failed.err = err
 	b.failed.Unlock()
 	close(b.broken) // the log reports only one failure
-	b.logger.Error("the log has stopped: nothing more is stored or confirmed; mend the cause and restart", "error", err)
+	b.logger.Error("the log has stopped: messages are no longer stored or confirmed; fix the cause and restart", "error", err)
 }
 
 // signal sends on a channel of capacity 1, unless a signal is already pending.

@@ -403,7 +403,7 @@ func TestReadersOfADamagedRecordAreSentToAnotherNode(t *testing.T) {
 				c.consume("q", queue.Consumer{Tag: "c", Arguments: arguments})
 				passTime()
 				want(t, "deliveries", len(c.sink.take()), 0)
-				want(t, "closes", c.sink.mu.closes, []string{"this node's copy of a message is damaged; reconnect to read it from another"})
+				want(t, "closes", c.sink.mu.closes, []string{"this node's copy of a message is damaged; reconnect to read it from another node"})
 				want(t, "reported", len(cluster.Damage()), 1)
 			})
 		})

@@ -50,7 +50,7 @@ func (c *Connection) Consume(name string, consumer *queue.Consumer, started func
 }
 
 // errAccessChanged makes Consume check the permission again.
-var errAccessChanged = errors.New("access has changed")
+var errAccessChanged = errors.New("permissions have changed")
 
 // consumeLocked starts a subscription whose arguments have been read. generation is the result of mayRead. The topology lock is held for
 // reading.

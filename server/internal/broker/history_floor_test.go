@@ -256,7 +256,7 @@ func TestRestoresStopAtTheFloorEvenIfTheLogHasMore(t *testing.T) {
 	want(t, "undo", err, nil)
 	want(t, "undone and missing", []any{c.drain("q"), u.Missing}, []any{"above", 1})
 	err = c.BindQueue("amq.fanout", c.durable("backfilled"), "", amqp.Table{"x-backfill-from": int64(floor - 1)})
-	want(t, "backfill from below is refused", err != nil && strings.Contains(err.Error(), "are gone"), true)
+	want(t, "backfill from below is refused", err != nil && strings.Contains(err.Error(), "are no longer in the log"), true)
 	want(t, "backfill", c.BindQueue("amq.fanout", "backfilled", "", amqp.Table{"x-backfill-from": "first"}), nil)
 	want(t, "backfilled", c.drain("backfilled"), "above")
 	want(t, "rescue", c.BindQueue("amq.fanout", c.durable("rescued"), "", amqp.Table{"x-rescue": true}), nil)

@@ -250,7 +250,7 @@ func (w *journalWriter) write() error {
 	}
 	first, err := w.append()
 	if err != nil && !final(err) {
-		w.broker.logger.Warn("settlements are not in the log yet", "error", err)
+		w.broker.logger.Warn("acknowledgements are not in the log yet", "error", err)
 		return err
 	}
 	last := first + segment.LSN(w.batch.Count()-1)

@@ -80,7 +80,7 @@ func TestDeadLetterThatCannotBeReadWaitsForTheDisk(t *testing.T) {
 	f.broker.FlushJournal()
 	mend := f.cutLog()
 	c.reject(1)
-	for line := ""; !strings.Contains(line, "dead message cannot be read from the disk"); line = <-told {
+	for line := ""; !strings.Contains(line, "dead letter cannot be read from the disk"); line = <-told {
 		t.Log(line)
 	}
 	f.broker.FlushJournal() // the rejection is logged while the file is cut

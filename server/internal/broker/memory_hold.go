@@ -71,8 +71,8 @@ func (c *Connection) heldForMemory() bool {
 	}
 	if !h.held {
 		h.held = true
-		c.vhost.broker.logger.Warn("consumers get no more messages until their connection acks: "+reason,
-			"vhost", c.vhost.Name, "user", c.user.Name, "unsettled", unacked)
+		c.vhost.broker.logger.Warn("deliveries to a connection are paused until it acks: "+reason,
+			"vhost", c.vhost.Name, "user", c.user.Name, "unacked", unacked)
 		c.scheduleResume()
 	}
 	return true

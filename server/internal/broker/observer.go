@@ -35,7 +35,7 @@ const (
 func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Reading, error) {
 	switch {
 	case said.Browse && said.ReplayFrom.OK:
-		return nil, refusal.Errorf(refusal.Precondition, "x-browse shows what queue '%s' in vhost '%s' has, and x-replay-from what it had: ask for one of them", q.Name, vh.Name)
+		return nil, refusal.Errorf(refusal.Precondition, "x-browse and x-replay-from cannot be used together for queue '%s' in vhost '%s'", q.Name, vh.Name)
 	case said.Browse:
 		return &queue.Reading{Finder: &browser{host: vh, queue: q}}, nil
 	case !said.ReplayFrom.OK:
@@ -269,7 +269,7 @@ func (vh *VHost) endObserver(c *queue.Consumer, why error) {
 	}
 	client := c.Session.Outlet().(*Connection)
 	if errors.Is(why, ErrNotLeader) {
-		client.End("this node's copy of a message is damaged; reconnect to read it from another")
+		client.End("this node's copy of a message is damaged; reconnect to read it from another node")
 		return
 	}
 	if !errors.Is(why, errSeen) {

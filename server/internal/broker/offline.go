@@ -93,7 +93,7 @@ func RebuildIndex(cfg Config) (r Recovery, aside string, err error) {
 func RestateIndex(cfg Config) error {
 	b := newBroker(Config{Data: cfg.Data, Logger: cfg.Logger, Repair: true, SegmentSize: segmentSize(cfg.Data), offline: true}.withDefaults())
 	if err := b.store.OpenToRestate(); errors.Is(err, store.ErrNothingToRestate) {
-		b.logger.Info("the index is rebuilt from the log alone", "why", err)
+		b.logger.Info("rebuilding the index from the log", "why", err)
 		return nil
 	} else if err != nil {
 		return err

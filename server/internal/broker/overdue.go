@@ -28,7 +28,7 @@ func (vh *VHost) overdueLocked(o queue.Overdue) {
 	s := o.Session
 	sink := s.Outlet().(*Connection).sink
 	if o.Consumer != nil {
-		vh.broker.logger.Warn("consumer cancelled: a delivery was not settled in time",
+		vh.broker.logger.Warn("consumer cancelled: delivery acknowledgement timed out",
 			"vhost", vh.Name, "queue", o.Consumer.Queue().Name, "consumer", o.Consumer.Tag, "timeout_ms", o.Patience)
 		sink.Cancel(s.Number, o.Consumer.Tag)
 		return

@@ -298,7 +298,7 @@ func TestPurgeIsNotUndoneIntoAnotherQueueOfItsName(t *testing.T) {
 	c.discardQueue("q")
 	c.durable("q")
 	_, err = c.Undo(past.Query{Queue: "q", Kind: past.Purge}, false)
-	if err == nil || !strings.Contains(err.Error(), "the queue has been deleted since") {
+	if err == nil || !strings.Contains(err.Error(), "the queue was deleted afterwards") {
 		t.Fatalf("undo of the purge: %v", err)
 	}
 	c.undoLast("q", past.Deletion)
@@ -383,7 +383,7 @@ func TestHostWithAReusedIDGetsNothingOfTheDeletedOne(t *testing.T) {
 	c.rescueAll()
 	want(t, "rescue", c.drain("rescued"), "own")
 	_, err := c.Undo(past.Query{Record: deletion}, true)
-	wantError(t, err, refusal.Precondition, fmt.Sprintf("record %d is no purge, deletion of a queue or rejection in vhost 'b'", deletion))
+	wantError(t, err, refusal.Precondition, fmt.Sprintf("record %d is not a purge, queue deletion or rejection in vhost 'b'", deletion))
 	if u, err := c.Undo(past.Query{Queue: "orders"}, true); err == nil {
 		t.Errorf("undo finds %s", u.Loss)
 	}

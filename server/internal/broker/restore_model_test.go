@@ -72,7 +72,7 @@ func (m *restoreModel) complete() segment.LSN {
 // done reports whether something was done that needs the history from a record on. Only if that is gone may it be refused.
 func (m *restoreModel) done(what string, err error, needs ...segment.LSN) bool {
 	m.Helper()
-	if err != nil && slices.Min(needs) < m.complete() && strings.Contains(err.Error(), "The history is complete from record") {
+	if err != nil && slices.Min(needs) < m.complete() && strings.Contains(err.Error(), "The complete history starts at record") {
 		m.counts[what+" refused"]++
 		return false
 	}

@@ -87,7 +87,7 @@ func TestUndoGivesNothingToAnExclusiveQueue(t *testing.T) {
 	c.discardQueue("q")
 	c.f.client().queue(topology.QueueDeclaration{Name: "q", Exclusive: true})
 	_, err := c.Undo(past.Query{Queue: "q"}, false)
-	wantRefusalWith(t, err, "an exclusive queue has that name now")
+	wantRefusalWith(t, err, "an exclusive queue now has that name")
 }
 
 func TestUndoBindsToNoOtherUsersExchange(t *testing.T) {

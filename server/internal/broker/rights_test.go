@@ -251,7 +251,7 @@ func TestAnswersAboutTopicsAreCachedWithinALimit(t *testing.T) {
 		ask(fmt.Sprint("topic/", i))
 	}
 	s.down.Store(true)
-	want(t, "an evicted topic", ask("public"), "false the login service gave no answer for user 'foreign'")
+	want(t, "an evicted topic", ask("public"), "false the authentication backend did not respond for user 'foreign'")
 	s.down.Store(false)
 	want(t, "after the failure", ask("public"), "true <nil>")
 }

@@ -79,7 +79,7 @@ func (c *Connection) askForTopic(a *topicAnswers, queue, topic string) (bool, er
 		}
 	}
 	if !allowed && unanswered(a.login) != failures {
-		return false, refusal.Errorf(refusal.Forbidden, "the login service gave no answer for user '%s'", c.user.Name)
+		return false, refusal.Errorf(refusal.Forbidden, "the authentication backend did not respond for user '%s'", c.user.Name)
 	}
 	if a.add(topic, allowed); len(a.allowed) >= fewTopics {
 		a.permits = permits

@@ -180,7 +180,7 @@ func (r *streamReader) shed(vh *VHost) bool {
 			again = 0
 			if err := vh.ShedStream(r.broker.term, q, &shed); err != nil {
 				if !errors.Is(err, ErrNotLeader) {
-					r.broker.logger.Warn("stream keeps messages that should go", "queue", q.Name, "vhost", vh.Name, "error", err)
+					r.broker.logger.Warn("stream retention failed to remove old messages", "queue", q.Name, "vhost", vh.Name, "error", err)
 				}
 				again = now + shedRetry
 			}

@@ -92,8 +92,8 @@ func (t *brokerTime) compare(logger *slog.Logger) {
 		return
 	}
 	t.told = off
-	logger.Warn("the machine's clock differs from the broker's, which follows it at the next start: "+
-		"delays and time-outs are right, times in the log are not", "difference", off.Round(time.Second))
+	logger.Warn("the system clock has changed; the broker adopts the new time at its next start. "+
+		"Until then, delays and timeouts are correct, but timestamps in the log are off", "difference", off.Round(time.Second))
 }
 
 const (

@@ -134,7 +134,7 @@ func TestLogWhoseTopologySnapshotWasTakenAwayIsRefused(t *testing.T) {
 		b.Close()
 		t.Fatal("a start that knows no queue")
 	}
-	if !strings.Contains(err.Error(), files[1]+" does not tell which queues there were") {
+	if !strings.Contains(err.Error(), "cannot determine which queues existed in "+files[1]) {
 		t.Errorf("error %q", err)
 	}
 	var told strings.Builder

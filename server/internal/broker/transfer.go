@@ -66,10 +66,10 @@ func (c *Connection) CheckTransfer(name string, messages int) error {
 	switch rules := q.Rules(); {
 	case !rules.Rejects:
 	case rules.MaxLength >= 0 && int64(messages) > rules.MaxLength-int64(q.Ready()):
-		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has room for %d of %d messages, and refuses more",
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has room for only %d of %d messages",
 			name, vh.Name, max(rules.MaxLength-int64(q.Ready()), 0), messages)
 	case rules.MaxBytes >= 0:
-		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' refuses messages beyond %d bytes, and their sizes are not known",
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' rejects messages once it holds %d bytes, and the size of these messages is unknown",
 			name, vh.Name, rules.MaxBytes)
 	}
 	return nil

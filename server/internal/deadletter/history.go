@@ -35,7 +35,7 @@ func (w *Worker) TellHistory(h *state.Host, b *router.Binding) error {
 			if !errors.Is(err, wal.ErrGone) { // newer messages may have replaced it
 				w.cfg.AwaitsRepair(lsn)
 			}
-			w.cfg.Logger.Error("message of an exchange's history cannot be read from the log; see 'millrace log verify'",
+			w.cfg.Logger.Error("cannot read a recent-history message from the log; see 'millrace log verify'",
 				"exchange", b.Source, "vhost", h.Name, "lsn", lsn, "error", err)
 			continue
 		}

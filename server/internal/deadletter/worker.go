@@ -126,7 +126,7 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 			if err := w.carry(h, now); errors.Is(err, group.ErrNotLeader) {
 				return false // the next leader decides again
 			} else if err != nil {
-				w.cfg.Logger.Error("dead messages not carried to their exchange; they are dead-lettered after the next start",
+				w.cfg.Logger.Error("dead-lettering failed; the messages will be dead-lettered after the next start",
 					"vhost", h.Name, "error", err)
 				markDeaths(h, w.deaths)
 				return false
@@ -211,13 +211,13 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 	}
 	if err != nil && w.cfg.AwaitsRepair(d.LSN) || errors.Is(err, wal.ErrUnreadable) { // it may be readable later
 		if w.unread++; w.unread == 1 {
-			w.cfg.Logger.Error("dead message cannot be read from the disk; it stays and is tried again", "lsn", d.LSN, "error", err)
+			w.cfg.Logger.Error("dead letter cannot be read from the disk; it will be retried", "lsn", d.LSN, "error", err)
 		}
 		refuse(h, d)
 		return
 	}
 	if err != nil {
-		w.cfg.Logger.Error("dead message cannot be read from the log and is given up; see 'millrace log verify'",
+		w.cfg.Logger.Error("dead letter cannot be read from the log and was discarded; see 'millrace log verify'",
 			"lsn", d.LSN, "error", err)
 		drop(h, d)
 		return

@@ -182,7 +182,7 @@ func (c *Conn) LogEnd(err error) {
 	switch {
 	case errors.Is(err, ErrEnd), c.Stopping():
 	case errors.Is(err, ErrNotReading):
-		c.Logger().Warn("client takes nothing of what is sent to it; connection ends", "after", c.Config.StallTimeout)
+		c.Logger().Warn("closing connection: the client has stopped reading", "after", c.Config.StallTimeout)
 	case !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed):
 		c.Logger().Info("connection lost", "error", err)
 	case c.Client != nil:

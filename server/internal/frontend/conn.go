@@ -89,9 +89,9 @@ type reading struct {
 
 var (
 	// ErrEnd ends a connection without a further reply or log line.
-	ErrEnd = errors.New("connection ends")
+	ErrEnd = errors.New("connection is closing")
 	// ErrShutdown interrupts all connections when the server shuts down.
-	ErrShutdown = errors.New("the server shuts down")
+	ErrShutdown = errors.New("the server is shutting down")
 	// ErrWoken is returned by [Conn.Read] after [Conn.Wake]. The caller handles pending requests and reads again.
 	ErrWoken = errors.New("the reader was woken")
 )

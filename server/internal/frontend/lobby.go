@@ -106,7 +106,7 @@ func (l *Lobby) makeRoom(size int, logger *slog.Logger) (wait time.Duration, lef
 		w.close()
 	}
 	if warn {
-		logger.Warn("too many connections have not logged in; closing the oldest. The limit follows from --memory-limit", "limit", size)
+		logger.Warn("too many connections have not logged in; closing the oldest. The limit depends on --memory-limit", "limit", size)
 	}
 	return wait, left
 }

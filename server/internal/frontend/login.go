@@ -33,7 +33,7 @@ func (c *Conn) Handshake(timeout time.Duration) error {
 func (c *Conn) Login(with access.Credentials, invalid error) (access.Login, error) {
 	b, peer := c.Config.Broker, cmp.Or(c.source, c.facts.Peer)
 	if wait := b.LoginWait(peer); wait > 0 {
-		c.Logger().Info("login waits, for others from its address have failed", "wait", wait)
+		c.Logger().Info("login delayed after failed logins from the same address", "wait", wait)
 		if err := c.Pause(wait); err != nil {
 			return access.Login{}, err
 		}

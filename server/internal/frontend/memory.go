@@ -54,7 +54,7 @@ func (c *Conn) ReserveMessage(size int, beforeWait func() error) (bytes int, err
 	if err = c.Client.Reserve(bytes); err == nil || int64(bytes) > limit {
 		return bytes, err
 	}
-	c.Logger().Info("large message waits for memory", "size", size, "reason", err)
+	c.Logger().Info("large message is waiting for memory", "size", size, "reason", err)
 	if err := beforeWait(); err != nil {
 		return 0, err
 	}

@@ -31,7 +31,7 @@ type Relayed struct {
 type Forwarder interface{ Forwarded() bool }
 
 // errNoTLS is the error of a TLS handshake with a client that speaks another protocol.
-var errNoTLS = errors.New("a client without TLS came to the TLS port")
+var errNoTLS = errors.New("a client connected to the TLS port without TLS")
 
 // Identify reads the PROXY header of a client's connection and completes its TLS handshake, unless that is done already. The caller
 // sets the deadline. The addresses are filled in after an error too. For proxiesListed see [Config].

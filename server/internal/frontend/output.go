@@ -118,13 +118,13 @@ func (o *Output) Undeliverable(d *queue.Delivery, err error) {
 	switch {
 	case hasOffset && (stays || retired) && !o.failed:
 		// Later messages must not go out without this one: the client would resume after them.
-		c.Logger().Error("message of a stream or a replay cannot be read; its consumer's connection is closed", "lsn", d.LSN, "error", err)
+		c.Logger().Error("cannot read a stream or replay message; closing the consumer's connection", "lsn", d.LSN, "error", err)
 		o.Fail()
 	case !c.Client.Unreadable(d, !stays):
-		c.Logger().Error("message cannot be read from the log and is given up; see 'millrace log verify'", "lsn", d.LSN, "error", err)
+		c.Logger().Error("message cannot be read from the log and was discarded; see 'millrace log verify'", "lsn", d.LSN, "error", err)
 	default:
 		if o.unreadables++; o.unreadables == 1 { // there may be thousands
-			c.Logger().Error("message cannot be read from the disk; it stays in its queue and is tried again in half a minute", "lsn", d.LSN, "error", err)
+			c.Logger().Error("message cannot be read from the disk; it stays in its queue and will be retried in 30 seconds", "lsn", d.LSN, "error", err)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // ErrNotReading interrupts a connection whose client has read nothing for the stall timeout. The socket is closed.
-var ErrNotReading = errors.New("the client does not read")
+var ErrNotReading = errors.New("the client has stopped reading")
 
 // stallWatch detects a client that stops in the middle of a message, or stops reading. Such a client holds memory and
 // pins log records, and its heartbeats may continue. A client is stalled if two checks in a row see no progress. The

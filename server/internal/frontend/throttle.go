@@ -60,7 +60,7 @@ func (c *Conn) KeepRate(flush func() error) error {
 		c.Client.HeldBack(now + step.Milliseconds())
 		if limit := c.Client.HeldBackBy(now); limit != c.loggedRate { // once, not for each message
 			c.loggedRate = limit
-			c.Logger().Info("connection publishes more than a limit allows; it is slowed down", "limit", limit)
+			c.Logger().Info("connection throttled: it exceeds a publishing limit", "limit", limit)
 		}
 		err = c.Wait(nil, step)
 	}
@@ -106,7 +106,7 @@ func (c *Conn) SetBlocked(by alarm.Set) {
 	if by != 0 {
 		c.Logger().Info("connection is blocked", "reason", by.String())
 	} else {
-		c.Logger().Info("connection is not blocked any more")
+		c.Logger().Info("connection is unblocked")
 	}
 	c.handler.Blocked(by)
 }

@@ -60,7 +60,7 @@ func ClusterFindings(s *cluster.Status) []Finding {
 	var found []Finding
 	if s.MayFail == 0 {
 		found = append(found, Finding{
-			Kind: NoRedundancy, Urgent: true, Text: "no node may fail: the cluster stops if it loses one more",
+			Kind: NoRedundancy, Urgent: true, Text: "no redundancy: one more node failure will stop the cluster",
 			Advice: "do not restart a node until another is up and has caught up; see 'millrace cluster status'",
 		})
 	}
@@ -75,7 +75,7 @@ func ClusterFindings(s *cluster.Status) []Finding {
 		if len(m.Differs) > 0 {
 			found = append(found, Finding{
 				Kind: SettingsDiffer, Node: m.Name, Text: fmt.Sprintf("node %s differs from the leader in %s", m.Name, strings.Join(m.Differs, ", ")),
-				Advice: "give all nodes the same settings, or a change of leader changes how the broker behaves",
+				Advice: "use the same settings on all nodes; otherwise the broker behaves differently after a failover",
 			})
 		}
 		if m.Version != "" && version != "" && m.Version != version {
@@ -94,19 +94,19 @@ func memberFinding(m *cluster.MemberStatus) (Finding, bool) {
 	f := Finding{Node: m.Name}
 	switch {
 	case m.Unreachable != "":
-		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s runs, but %s", m.Name, m.Unreachable)
+		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s is running, but %s", m.Name, m.Unreachable)
 		f.Advice = "check --cluster-peers, --cluster-listen and the firewall"
 	case m.Role == cluster.RoleLeader: // its disk has a finding of its own
 		return f, false
 	case m.Role == cluster.RoleJoining:
 		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s has not joined the cluster", m.Name)
-		f.Advice = "start it with an empty data folder; if it runs, its log says why it cannot join"
+		f.Advice = "start it with an empty data folder; if it is already running, its log says why it cannot join"
 	case !m.Up:
-		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s does not answer", m.Name)
+		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s is not responding", m.Name)
 		f.Advice = "start it, or check the network; if its disk is lost, start it with an empty data folder"
 	case m.DiskFull:
-		f.Kind, f.Text = NodeDiskFull, fmt.Sprintf("node %s has no room for more of the log: only %d MB are free", m.Name, m.DiskFree/1e6)
-		f.Advice = "make room on its disk, or start it with an empty data folder on a larger one"
+		f.Kind, f.Text = NodeDiskFull, fmt.Sprintf("node %s is out of disk space: %d MB free", m.Name, m.DiskFree/1e6)
+		f.Advice = "free up space on its disk, or start it with an empty data folder on a larger disk"
 	case m.Receiving:
 		f.Kind, f.Text, f.Advice = NodeLagging, fmt.Sprintf("node %s is receiving a copy of the data folder", m.Name), catchUp
 	case !m.CaughtUp:

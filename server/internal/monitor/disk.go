@@ -47,11 +47,11 @@ func (m *Monitor) DiskLeft(n Node) (time.Duration, bool) {
 }
 
 func (m *Monitor) diskFills(n Node) (Finding, bool) {
-	const advice = "consume or purge what waits, lower --retain-bytes, or make room on the disk"
+	const advice = "free up disk space, consume or purge backlogs, shorten the retention of streams, or lower --retain-bytes"
 	if n.Alarms&alarm.Disk != 0 {
 		return Finding{
 			Kind: DiskFills, Urgent: true, Advice: advice,
-			Text: fmt.Sprintf("only %d MB are free in %s, and %d must stay free: publishers are blocked", n.DiskFree/1e6, n.Folder, n.DiskFreeLimit/1e6),
+			Text: fmt.Sprintf("disk alarm: %d MB free in %s, minimum %d MB; publishers are blocked", n.DiskFree/1e6, n.Folder, n.DiskFreeLimit/1e6),
 		}, true
 	}
 	left, fills := m.DiskLeft(n)
@@ -59,6 +59,6 @@ func (m *Monitor) diskFills(n Node) (Finding, bool) {
 		return Finding{}, false
 	}
 	return Finding{
-		Kind: DiskFills, Urgent: left < time.Hour, Text: fmt.Sprintf("the disk will be full in %v at the present rate", left.Round(time.Minute)), Advice: advice,
+		Kind: DiskFills, Urgent: left < time.Hour, Text: fmt.Sprintf("the disk will be full in %v at the current rate", left.Round(time.Minute)), Advice: advice,
 	}, true
 }

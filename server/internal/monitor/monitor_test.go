@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -35,6 +36,18 @@ func TestQueuesThatNeedAttention(t *testing.T) {
 	}
 	if left, ok := look(900, 0, 1, queue.Counts{Published: 100, Acked: 1000}).EmptyIn(); !ok || left != 10*time.Second {
 		t.Errorf("empty in %v", left)
+	}
+}
+
+func TestAdviceFitsTheQueue(t *testing.T) {
+	q := look(5000, 0, 1, queue.Counts{Published: 5000})
+	q.Paused = true
+	if f, _ := q.finding(); !strings.Contains(f.Advice, "queue resume") {
+		t.Errorf("a paused queue grows: %+v", f)
+	}
+	q.Paused, q.Stream = false, true
+	if f, found := q.finding(); found {
+		t.Errorf("a stream grows: %+v", f)
 	}
 }
 

@@ -61,7 +61,7 @@ func Begin(log *wal.Log, floor segment.LSN, asked policy.StreamOffset, now time.
 	switch asked.Kind {
 	case policy.FromNumber:
 		if from = segment.LSN(asked.Number); from > log.Last()+1 {
-			return 0, refusal.Errorf(refusal.Precondition, "%s is %d: the last record of the log is %d", what, from, log.Last())
+			return 0, refusal.Errorf(refusal.Precondition, "%s is %d, but the log ends at record %d", what, from, log.Last())
 		}
 		if from < complete {
 			missing = fmt.Sprintf("records %d to %d", max(from, 1), complete-1)
@@ -75,7 +75,7 @@ func Begin(log *wal.Log, floor segment.LSN, asked policy.StreamOffset, now time.
 		}
 	}
 	if missing != "" && complete > needed {
-		return 0, refusal.Errorf(refusal.Precondition, "%s: %s are gone. %s; 'first' begins there", what, missing, reach(log, floor))
+		return 0, refusal.Errorf(refusal.Precondition, "%s: %s are no longer in the log. %s; use 'first' to start there", what, missing, reach(log, floor))
 	}
 	return max(from, needed), nil
 }
@@ -83,7 +83,7 @@ func Begin(log *wal.Log, floor segment.LSN, asked policy.StreamOffset, now time.
 // reach tells people how far back the history goes.
 func reach(log *wal.Log, floor segment.LSN) string {
 	complete, since := Complete(log, floor)
-	return fmt.Sprintf("The history is complete from record %d of %s on", complete, timeText(since))
+	return fmt.Sprintf("The complete history starts at record %d (%s)", complete, timeText(since))
 }
 
 func (h History) reach() string { return reach(h.Log, h.Host.History().Floor) }
@@ -163,7 +163,7 @@ type published struct {
 
 func (p *published) addTo(found *state.Messages) error {
 	if found.Count == MaxMessages {
-		return refusal.Errorf(refusal.Precondition, "more than %d messages cannot be restored at once; begin later, or use 'millrace replay'", MaxMessages)
+		return refusal.Errorf(refusal.Precondition, "cannot restore more than %d messages at once; start at a later point, or use 'millrace replay'", MaxMessages)
 	}
 	found.Add(p.Restored)
 	return nil

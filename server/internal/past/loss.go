@@ -117,9 +117,9 @@ func (h History) identify(q *Query) error {
 	case err != nil:
 		return err
 	case told.Kind == "":
-		return refusal.Errorf(refusal.Precondition, "record %d is no purge, deletion of a queue or rejection in vhost '%s'", q.Record, h.Host.Name)
+		return refusal.Errorf(refusal.Precondition, "record %d is not a purge, queue deletion or rejection in vhost '%s'", q.Record, h.Host.Name)
 	case told.Queue == "":
-		return refusal.Errorf(refusal.Precondition, "the queue of record %d has been deleted; give its name as well", q.Record)
+		return refusal.Errorf(refusal.Precondition, "the queue of record %d has been deleted; specify its name too", q.Record)
 	case cmp.Or(q.Queue, told.Queue) != told.Queue || cmp.Or(q.Kind, told.Kind) != told.Kind:
 		return refusal.Errorf(refusal.Precondition, "record %d is a %s of queue '%s'", q.Record, told.Kind.noun(), told.Queue)
 	}
@@ -147,10 +147,10 @@ func (h History) check(q Query, l *Loss) error {
 	case l == nil:
 		return refusal.Errorf(refusal.Precondition, "the log has no %s of queue '%s' in vhost '%s'. %s", q.Kind.noun(), q.Queue, h.Host.Name, h.reach())
 	case l.undoneBy != 0:
-		return refusal.Errorf(refusal.Precondition, "%s has been undone already, in record %d", l, l.undoneBy)
+		return refusal.Errorf(refusal.Precondition, "%s was already undone in record %d", l, l.undoneBy)
 	case l.Kind != Rejection && l.removal == nil:
-		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the log does not tell exactly what was lost. "+
-			"'millrace log export --held --at %d' saves what it has. %s", l, l.Records.From-1, h.reach())
+		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the log does not record exactly which messages were lost. "+
+			"'millrace log export --held --at %d' exports those that it still has. %s", l, l.Records.From-1, h.reach())
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 }
 
 func (h History) gone(l *Loss, oldest segment.LSN) error {
-	return refusal.Errorf(refusal.Precondition, "%s cannot be undone: its messages are gone, the oldest was record %d. %s", l, oldest, h.reach())
+	return refusal.Errorf(refusal.Precondition, "%s cannot be undone: its messages are no longer in the log (the oldest was record %d). %s", l, oldest, h.reach())
 }
 
 // rejected finds the messages of a series of rejections. Their ranges begin and end with a message, and may span records of other

@@ -53,7 +53,7 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 				}
 			}
 			if !known || len(s.Marks) == maxMarks {
-				return s, refusal.Errorf(refusal.Precondition, "%s cannot be undone: %d of its %d messages are gone, and the others could not keep their offsets. %s",
+				return s, refusal.Errorf(refusal.Precondition, "%s cannot be undone: %d of its %d messages are no longer in the log, so the others would get different offsets. %s",
 					l, missing, removal.Messages, h.reach())
 			}
 			if offset != next || m.LSN == list.Span().From { // each list is a record, which may be lost alone

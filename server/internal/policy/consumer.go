@@ -140,7 +140,7 @@ func setReplayFrom(c *Consumer, value any) string {
 }
 
 // LogPlaces tells users what ParseLogPlace takes.
-const LogPlaces = `"first", the number of a record, a timestamp, or an age such as "10m"`
+const LogPlaces = `"first", a record number, a timestamp, or an age such as "10m"`
 
 // ParseLogPlace takes what an offset of a stream can be, but for the places that have no meaning in a log.
 func ParseLogPlace(value any) (StreamOffset, bool) {

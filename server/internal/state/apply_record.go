@@ -229,5 +229,5 @@ func (r *Replayer) applyRestore(record segment.Record) error {
 }
 
 func errNotInLog(q *queue.Queue, lsn segment.LSN) error {
-	return fmt.Errorf("queue %q gets record %d back, which this log no longer has", q.Name, lsn)
+	return fmt.Errorf("cannot restore a message to queue %q: record %d is no longer in this log", q.Name, lsn)
 }

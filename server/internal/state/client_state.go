@@ -179,7 +179,7 @@ func (h *Host) RecoverClientState(read func(segment.LSN, func(segment.Record) er
 			if err := unread(lsn, err); err != nil {
 				return fmt.Errorf("client state of virtual host %q: %w", h.Name, err)
 			}
-			h.of.cfg.Logger.Error("state of a client cannot be read and is given up", "vhost", h.Name, "record", lsn, "error", err)
+			h.of.cfg.Logger.Error("a client's stored state cannot be read and was discarded", "vhost", h.Name, "record", lsn, "error", err)
 			s.queue.Discard(lsn)
 			continue
 		}

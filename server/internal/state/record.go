@@ -192,7 +192,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 		c.Queue.Name, c.Queue.ID = f.Text("exchange"), segment.QueueID(f.OptionalInt("id"))
 		purpose, ok := f.Text("keeps"), false
 		if c.holds, ok = queue.ParsePurpose(purpose); !ok && f.Err == nil {
-			return Change{}, fmt.Errorf("exchange %q keeps messages for %q; a newer millrace wrote that", c.Queue.Name, purpose)
+			return Change{}, fmt.Errorf("exchange %q keeps messages for %q; it was written by a newer millrace", c.Queue.Name, purpose)
 		}
 	case schema.Bind, schema.Unbind:
 		c.Binding = f.Binding()
@@ -203,7 +203,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 	case schema.DeletePolicy:
 		c.Policy.Name, c.Policy.Operator = f.Text("name"), f.Flag("operator")
 	default:
-		f.Err = fmt.Errorf("unknown operation %q; a newer millrace wrote it", c.Op)
+		f.Err = fmt.Errorf("unknown operation %q; it was written by a newer millrace", c.Op)
 	}
 	if f.Err != nil {
 		return Change{}, fmt.Errorf("topology record: %w", f.Err)

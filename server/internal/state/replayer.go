@@ -128,7 +128,7 @@ func (r *Replayer) run(cursor Cursor, errPrefix string, filter Filter) (records 
 			return r.Apply(record, nil)
 		}
 		if queues, err = cursor.Queues(queues[:0]); errors.Is(err, segment.ErrCorrupt) {
-			r.state.cfg.Logger.Error("message whose queues cannot be told", "record", record.LSN(), "error", err)
+			r.state.cfg.Logger.Error("message belongs to unknown queues", "record", record.LSN(), "error", err)
 			r.Unresolved++
 			r.endSnapshot()
 			return nil

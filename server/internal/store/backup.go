@@ -27,7 +27,7 @@ type Backup struct {
 const Outgoing = "outgoing"
 
 // ErrNoBackup matches the error of a backup that did not start, and so changed nothing.
-var ErrNoBackup = errors.New("no backup was begun")
+var ErrNoBackup = errors.New("no backup is in progress")
 
 // notStarted makes an error match ErrNoBackup.
 type notStarted struct{ error }
@@ -55,7 +55,7 @@ func (s *Store) Backup(ctx context.Context, to string) (Backup, error) {
 	s.cfg.Journal.Await(journalTimeout) // so that fewer messages are redelivered from the copy
 	done, err := backup(ctx, s.cfg.Data, s.Log, ix, to)
 	if err == nil && filepath.Base(filepath.Dir(to)) != Outgoing {
-		s.cfg.Logger.Info("backup made", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
+		s.cfg.Logger.Info("backup complete", "in", to, "first", uint64(done.First), "last", uint64(done.Last), "duration", time.Since(done.Time))
 	}
 	return done, err
 }
@@ -83,7 +83,7 @@ func BackupFolder(ctx context.Context, data, to string, logger *slog.Logger) (do
 	}
 	ix, err := index.Open(index.Config{Dir: dir, Logger: logger})
 	if errors.Is(err, index.ErrCorrupt) {
-		logger.Warn("the index cannot be used and is left out of the backup; a start rebuilds it from the log", "why", err)
+		logger.Warn("the index is unusable and was left out of the backup; it will be rebuilt from the log at startup", "why", err)
 		return backup(ctx, data, log, nil, to)
 	}
 	if err != nil {
@@ -144,7 +144,7 @@ func makeEmpty(data, to string) (remove func() error, err error) {
 	}
 	within := filepath.Join(parent, filepath.Base(to))
 	if parent != filepath.Join(own, Outgoing) && (within == own || strings.HasPrefix(within, own+string(filepath.Separator))) {
-		return nil, fmt.Errorf("%s lies in the data folder %s", to, data)
+		return nil, fmt.Errorf("%s is inside the data folder %s", to, data)
 	}
 	err = os.Mkdir(to, 0o750)
 	if err == nil {
@@ -158,7 +158,7 @@ func makeEmpty(data, to string) (remove func() error, err error) {
 		return nil, err
 	}
 	if len(entries) > 0 {
-		return nil, fmt.Errorf("%s is not empty: it has %s", to, entries[0].Name())
+		return nil, fmt.Errorf("%s is not empty: it contains %s", to, entries[0].Name())
 	}
 	return func() error {
 		return errors.Join(os.RemoveAll(filepath.Join(to, "log")), os.RemoveAll(filepath.Join(to, "index")))

@@ -127,7 +127,7 @@ func (c *Checkpointer) try() bool {
 		return false
 	}
 	if c.pause > 0 {
-		s.cfg.Logger.Info("checkpoints work again")
+		s.cfg.Logger.Info("checkpoints have resumed")
 	}
 	c.pause = 0
 	c.finishRebuild()

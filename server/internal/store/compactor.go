@@ -125,7 +125,7 @@ func (r *Compactor) pauseAfter(err error, pause time.Duration) time.Duration {
 	case err != nil && pause == 0:
 		r.store.cfg.Logger.Warn("compaction of log files failed; it will be retried. Until then the log takes more disk space", "error", err)
 	case err == nil && pause > 0:
-		r.store.cfg.Logger.Info("compaction of log files works again")
+		r.store.cfg.Logger.Info("compaction of log files has resumed")
 	}
 	if err == nil {
 		return 0

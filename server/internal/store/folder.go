@@ -34,7 +34,7 @@ func lockFolder(dir string) (*os.File, error) {
 	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		f.Close()
-		return nil, fmt.Errorf("data folder %s is %w (it holds %s); stop that one or choose another --data", dir, ErrInUse, path)
+		return nil, fmt.Errorf("data folder %s is %w (it holds %s); stop that process or choose a different --data", dir, ErrInUse, path)
 	}
 	if err != nil {
 		f.Close()
@@ -42,7 +42,7 @@ func lockFolder(dir string) (*os.File, error) {
 	}
 	if err := restrictAccess(dir); err != nil {
 		f.Close()
-		return nil, fmt.Errorf("close data folder %s to other users: %w", dir, err)
+		return nil, fmt.Errorf("restrict the permissions of data folder %s: %w", dir, err)
 	}
 	return f, nil
 }

@@ -17,7 +17,7 @@ func (s *Store) MarkIndexDamaged(err error) {
 	if !errors.Is(err, index.ErrCorrupt) || s.indexDamaged.Swap(true) {
 		return
 	}
-	s.cfg.Logger.Error("the index is damaged; it is rebuilt from its readable part and the log", "why", err)
+	s.cfg.Logger.Error("the index is damaged; rebuilding it from its readable part and the log", "why", err)
 	path := index.RebuildMarker(s.cfg.indexDir())
 	if err := os.WriteFile(path, []byte(err.Error()+"\n"), 0o640); err != nil {
 		s.cfg.Logger.Error("the index could not be marked as damaged; if the broker stops before the rebuild ends, delete the index folder", "error", err)
@@ -42,7 +42,7 @@ func (s *Store) discardDamagedIndex() error {
 	if err != nil {
 		return ignoreNotExist(err)
 	}
-	s.cfg.Logger.Warn("the index was found to be damaged and is made anew from the log", "why", strings.TrimSpace(string(why)))
+	s.cfg.Logger.Warn("the index was marked as damaged; rebuilding it from the log", "why", strings.TrimSpace(string(why)))
 	if err := ignoreNotExist(s.setIndexAside(index.ErrCorrupt)); err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (s *Store) indexConfig() index.Config {
 
 // resetIndex sets the index aside and opens an empty one.
 func (s *Store) resetIndex(why error) (err error) {
-	s.cfg.Logger.Warn("the index cannot be used and is made anew from the log", "why", why)
+	s.cfg.Logger.Warn("the index is unusable; rebuilding it from the log", "why", why)
 	if s.Index != nil {
 		if err := s.Index.Close(); err != nil {
 			s.cfg.Logger.Warn("index not closed cleanly", "error", err)

@@ -112,7 +112,7 @@ func (c *Checkpointer) finishRebuild() {
 	}
 	r.marked = false
 	if err := s.removeRebuildMarker(); err != nil {
-		s.cfg.Logger.Warn("the mark of the damaged index could not be removed; the next start rebuilds it again", "error", err)
+		s.cfg.Logger.Warn("could not remove the index's damage marker; the next start rebuilds it again", "error", err)
 	}
 	s.cfg.Logger.Info("index rebuilt", "duration", time.Since(r.begun))
 }

@@ -50,13 +50,13 @@ func (s *Store) checkIndexFitsLog() error {
 	}
 	holds, unreadable := fmt.Sprintf("holds records %d to %d", first, last), ""
 	if last < first {
-		holds = "holds no record"
+		holds = "holds no records"
 	}
 	if files := s.Recovery.Log.Unreadable; len(files) > 0 {
 		unreadable = ", " + strings.Join(files, " and ") + " cannot be read"
 	}
-	return fmt.Errorf("%s %s, but its index was made from records up to %d: files of the log are missing "+
-		"or damaged%s (see 'millrace log verify'); put them back, or remove %s to go on with what the log holds",
+	return fmt.Errorf("%s %s, but its index covers records up to %d: log files are missing "+
+		"or damaged%s (see 'millrace log verify'); restore them, or remove %s to continue with the remaining records",
 		s.cfg.logDir(), holds, mark, unreadable, s.cfg.indexDir())
 }
 
@@ -146,8 +146,8 @@ func (s *Store) replayTail(r *state.Replayer) (err error) {
 			if skipped++; s.cfg.Repair {
 				return false, nil
 			}
-			return false, fmt.Errorf("%s does not tell which queues there were, and neither the file of the log that does nor an index is there; "+
-				"put one of them back, or start once with --repair to begin where a later file tells it", files[0].Path)
+			return false, fmt.Errorf("cannot determine which queues existed in %s: both the log file with that information and the index are missing; "+
+				"restore one of them, or start once with --repair to skip to the next topology snapshot", files[0].Path)
 		}
 	}
 	cursor := s.Log.Cursor(s.Index.Mark() + 1)
@@ -159,7 +159,7 @@ func (s *Store) replayTail(r *state.Replayer) (err error) {
 		return errDamaged(s.cfg.logDir(), n)
 	}
 	if skipped > 0 {
-		s.cfg.Logger.Warn("records skipped: no topology snapshot tells their queues", "records", skipped)
+		s.cfg.Logger.Warn("records skipped: no topology snapshot defines their queues", "records", skipped)
 	}
 	return s.checkOrphanedMessages(r, cursor.Skipped())
 }
@@ -172,9 +172,9 @@ func (s *Store) checkOrphanedMessages(r *state.Replayer, damaged int) error {
 		return nil // even in an intact log, a publish may follow the deletion of its queue
 	}
 	if s.cfg.Repair {
-		s.cfg.Logger.Warn("messages given up whose queues cannot be told", "messages", orphans)
+		s.cfg.Logger.Warn("messages discarded: their queues are unknown", "messages", orphans)
 		return nil
 	}
-	return fmt.Errorf("%d messages belong to queues that damaged records of the log told of: see 'millrace log verify'; "+
-		"put the files back from a copy, or start once with --repair to go on without these messages", orphans)
+	return fmt.Errorf("%d messages belong to queues whose declarations in the log are damaged: see 'millrace log verify'; "+
+		"restore the files from a backup, or start once with --repair to continue without these messages", orphans)
 }

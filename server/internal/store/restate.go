@@ -11,7 +11,7 @@ import (
 )
 
 // ErrNothingToRestate reports that the index is unusable, or is older than what the log says.
-var ErrNothingToRestate = errors.New("the index cannot stand in for lost records")
+var ErrNothingToRestate = errors.New("the index cannot replace the lost records")
 
 // OpenToRestate is Open for a log that has just lost records, and whose index is about to be rebuilt. The index may be the last to know
 // of a queue, a policy or a stream's offsets, and the rebuild would drop sound messages with them. So the new segment begins with a

@@ -157,7 +157,7 @@ func (s *Store) Close() error {
 		errs = append(errs, s.Log.Close())
 	}
 	if s.Index != nil {
-		errs = append(errs, s.logIndexFailure("index not closed in order", s.Index.Close()))
+		errs = append(errs, s.logIndexFailure("index not closed cleanly", s.Index.Close()))
 	}
 	return errors.Join(append(errs, s.lock.Close())...)
 }

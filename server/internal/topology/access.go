@@ -91,7 +91,7 @@ func (r *Registry) changeAccessLocked(author access.Author, changes []access.Cha
 		h.Topology.Unlock()
 	}
 	if err != nil {
-		return 0, fmt.Errorf("change of access: %w", err)
+		return 0, fmt.Errorf("change users or permissions: %w", err)
 	}
 	r.cfg.Events.ChangedAccess(before, changes, author)
 	users := make(map[string]bool)

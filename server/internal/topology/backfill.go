@@ -36,8 +36,8 @@ func (h *Host) backfillFrom(q *queue.Declaration, value any, now int64) (segment
 }
 
 func (h *Host) noOlderMessages(stream *queue.Declaration) error {
-	return refusal.Errorf(refusal.Precondition, "stream '%s' in vhost '%s' takes no older messages, for its offsets must not change; "+
-		"use a classic or a quorum queue", stream.Name, h.Name)
+	return refusal.Errorf(refusal.Precondition, "stream '%s' in vhost '%s' cannot accept older messages, because its offsets must not change; "+
+		"use a classic or quorum queue", stream.Name, h.Name)
 }
 
 // reachesBack reports whether a binding to a queue may ask for older messages.
@@ -56,7 +56,7 @@ func (h *Host) olderMessages(b *router.Binding, q *queue.Queue) (cause state.Cau
 	case b.Arguments[argRescue] != nil && !isFlag:
 		return "", 0, refusal.Errorf(refusal.Precondition, "%s for queue '%s' in vhost '%s': expected true or false", argRescue, q.Name, h.Name)
 	case rescue && own != nil:
-		return "", 0, refusal.Errorf(refusal.Precondition, "%s brings unroutable messages, and %s all: ask for one of them", argRescue, argBackfill)
+		return "", 0, refusal.Errorf(refusal.Precondition, "%s and %s cannot be used together", argRescue, argBackfill)
 	case rescue && q.Stream:
 		return "", 0, h.noOlderMessages(&q.Declaration)
 	case rescue:
@@ -101,7 +101,7 @@ func (c *Caller) bindWithPast(b *router.Binding, q *queue.Queue, source *router.
 		return err
 	}
 	if !past.Repeatable(source) {
-		return refusal.Errorf(refusal.Precondition, "the log does not tell what exchange '%s' of type %s would have sent to queue '%s'; "+
+		return refusal.Errorf(refusal.Precondition, "cannot determine which messages exchange '%s' of type %s would have routed to queue '%s'; "+
 			"a %s needs a direct, fanout, topic or headers exchange", source.Name, source.Type, q.Name, cause)
 	}
 	missed, err := h.meteredHistory(&meter).Missed(q, *b, from, cause, c.Permits)
@@ -146,7 +146,7 @@ func tooMuch(cause state.Cause, q *queue.Queue, err error) error {
 	if !ok || !limit.Limit {
 		return err
 	}
-	advice := "let the backfill begin later"
+	advice := "start the backfill at a later point"
 	if cause == state.Rescue {
 		advice = "use 'millrace rescue'"
 	}

@@ -31,7 +31,7 @@ func (h *Host) setPolicy(p policy.Policy, author access.Author) error {
 		return err
 	}
 	if p.Name == "" {
-		return &policy.Invalid{Faults: []string{"the policy has no name"}}
+		return &policy.Invalid{Faults: []string{"the policy name is empty"}}
 	}
 	if p.ApplyTo == "" {
 		p.ApplyTo = policy.ApplyToAll

@@ -50,8 +50,8 @@ func (h *Host) admits(q *queue.Queue, m *state.Messages) error {
 	case q.Deleted():
 		return h.NoQueue(q.Name)
 	case m.Count > 0 && !q.Admits(m.Count, m.Bytes):
-		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %d more messages of %d bytes, and rejects "+
-			"what exceeds its limits; raise them first", q.Name, h.Name, m.Count, m.Bytes)
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %d more messages (%d bytes), and rejects "+
+			"messages over its limits; raise the limits first", q.Name, h.Name, m.Count, m.Bytes)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (h *Host) awaitTurn() (end func(), err error) {
 	}
 	if line.length == MaxSearches {
 		s.mu.Unlock()
-		return nil, refusal.AtLimit(refusal.Precondition, "vhost '%s' has reached its limit of %d backfills at once; try again later", h.Name, MaxSearches)
+		return nil, refusal.AtLimit(refusal.Precondition, "vhost '%s' has reached its limit of %d concurrent backfills; try again later", h.Name, MaxSearches)
 	}
 	line.length++
 	s.mu.Unlock()

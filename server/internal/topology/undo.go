@@ -99,9 +99,9 @@ func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
 	case q == nil && u.Kind == past.Deletion:
 		return cmp.Or(c.MayUse(access.Configure, access.Queue(u.Queue.Name)), c.checkQueueLimits(u.Queue.Name))
 	case u.Kind != past.Deletion && !u.Continues:
-		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the queue has been deleted since; undo that first", u.Loss)
+		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the queue was deleted afterwards; undo the deletion first", u.Loss)
 	case q.Stream:
-		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: a stream has that name now, and its offsets must not change; "+
+		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: a stream now has that name, and its offsets must not change; "+
 			"delete it, then undo record %d", u.Loss, u.Records.From)
 	}
 	return c.Host.admits(q, &u.Messages)
@@ -122,8 +122,8 @@ func (c *Caller) checkHeir(u *Undone) error {
 	default:
 		return nil
 	}
-	return refusal.Errorf(refusal.Precondition, "%s cannot be undone: %s has that name now; "+
-		"delete it, then undo record %d, or use --force to give it the messages", u.Loss, holder, u.Records.From)
+	return refusal.Errorf(refusal.Precondition, "%s cannot be undone: %s now has that name; "+
+		"delete it, then undo record %d, or use --force to restore the messages into it", u.Loss, holder, u.Records.From)
 }
 
 // withholdBindings leaves out the bindings that would give the queue messages of another user's exchange.

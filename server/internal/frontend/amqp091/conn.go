@@ -339,9 +339,9 @@ func (c *conn) fail(err error) error {
 	case errors.Is(err, broker.ErrNotLeader) || c.Config.Broker.HandingOver(): // the next leader may succeed
 		protocol = shutdown
 	case errors.Is(err, wal.ErrFull):
-		protocol = amqp.Errorf(amqp.ResourceError, 0, "the broker's disk is full: nothing of this was stored")
+		protocol = amqp.Errorf(amqp.ResourceError, 0, "the broker's disk is full; the operation was not stored")
 	default:
-		c.Logger().Error("connection ends by an internal error", "error", err)
+		c.Logger().Error("closing connection after an internal error", "error", err)
 		protocol = amqp.Errorf(amqp.InternalError, 0, "%s", err)
 	}
 	return c.closeConnection(protocol)
@@ -462,7 +462,7 @@ func (c *conn) closeChannels() {
 		return
 	}
 	if err := c.flush(); err != nil && !errors.Is(err, broker.ErrNotLeader) {
-		c.Logger().Error("last work of the connection not stored", "error", err)
+		c.Logger().Error("the connection's last operations were not stored", "error", err)
 	}
 	for number, ch := range c.channels {
 		if !ch.closing {

@@ -32,7 +32,7 @@ func (c *conn) protocolHeader() (done bool, err error) {
 		return true, nil
 	}
 	if protocol == amqp.ProtocolTLS {
-		c.Logger().Warn("a TLS client came to a port without TLS")
+		c.Logger().Warn("a TLS client connected to a port without TLS")
 	} else {
 		c.Logger().Warn("client does not speak AMQP 0-9-1", "speaks", protocol.String())
 	}

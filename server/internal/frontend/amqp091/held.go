@@ -19,7 +19,7 @@ func (c *conn) hold(ch *channel) error {
 		return nil
 	}
 	return amqp.Errorf(amqp.ResourceError, amqp.BasicPublishID,
-		"messages that are not complete and transactions that are not committed hold %d bytes, a connection may hold %d",
+		"incomplete messages and uncommitted transactions use %d bytes; the limit per connection is %d",
 		c.held, c.cfg.MaxHeld)
 }
 

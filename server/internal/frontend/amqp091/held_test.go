@@ -23,7 +23,7 @@ func bounded(t *testing.T, channels uint16) (*server, *peer) {
 	return s, p
 }
 
-const heldTooMuch = "messages that are not complete and transactions that are not committed hold %d bytes, a connection may hold 100000"
+const heldTooMuch = "incomplete messages and uncommitted transactions use %d bytes; the limit per connection is 100000"
 
 // expectHeldTooMuch expects a connection.close for exceeding the buffer limit,
 // and checks the size that it reports.

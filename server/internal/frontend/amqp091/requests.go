@@ -72,7 +72,7 @@ func (c *conn) checkStalls() error {
 	}
 	if check.Stalled {
 		c.framingLost = true
-		return amqp.Errorf(amqp.ResourceError, 0, "the rest of a frame has not come within %v", timeout)
+		return amqp.Errorf(amqp.ResourceError, 0, "the rest of a frame did not arrive within %v", timeout)
 	}
 	for number, ch := range c.channels {
 		last := ch.checked
@@ -80,7 +80,7 @@ func (c *conn) checkStalls() error {
 			continue
 		}
 		if c.ExpectMore(); ch.checked == last && !check.Waited {
-			return amqp.Errorf(amqp.ResourceError, amqp.BasicPublishID, "the rest of a message on channel %d has not come within %v", number, timeout)
+			return amqp.Errorf(amqp.ResourceError, amqp.BasicPublishID, "the rest of a message on channel %d did not arrive within %v", number, timeout)
 		}
 	}
 	return nil

@@ -27,7 +27,7 @@ func (c *conn) Resumed() error {
 		c.holdNotices()
 	}
 	if c.Facts().Blocked.Load() && c.Config.Alarms.Active() != 0 && c.HungUp() {
-		c.Logger().Info("client of a blocked connection has gone")
+		c.Logger().Info("client disconnected while blocked")
 		return frontend.ErrEnd
 	}
 	if c.awaitingRoom { // closing a channel would flush again
