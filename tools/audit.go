@@ -21,14 +21,15 @@ import (
 func AuditCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "audit",
-		Short: "list who purged or deleted something, or changed users, permissions or policies",
-		Long: "List who purged or deleted something, or changed users, permissions or policies, and from where, oldest first. It is read from\n" +
-			"the log, as far as that goes back: --retain-time keeps it for longer. The broker may run.",
+		Short: "list purges, deletions and changes to users, permissions and policies",
+		Long: `List purges, deletions and changes to users, permissions and policies, oldest first, with the user and address
+that made each one. The list comes from the log, so --retain-time of millrace serve decides how far back it goes.
+The broker can be running.`,
 		Example: "\n  millrace audit --since 2d\n  millrace audit --json | jq 'select(.by == \"ann\")'",
 		GroupID: command.GroupHistory,
 	}
 	data, asJSON := dataFlag(c), jsonFlag(c)
-	since := c.Flags().String("since", "", "only since this `time`: 10m or 2d (ago), 15:04 (today), 2026-01-02")
+	since := c.Flags().String("since", "", "list changes since this `time`: 10m or 2d (ago), 15:04 (today), 2026-01-02")
 	command.OnlyLooks(c)
 	c.RunE = func(c *cobra.Command, _ []string) error { return audit(c, *data, *since, *asJSON) }
 	return c

@@ -21,11 +21,14 @@ import (
 func BackupCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "backup DEST",
-		Short: "back up a data folder, while the broker runs or not",
-		Long: "Copy the data folder to DEST. DEST must be missing or empty, or hold an earlier backup, which --force replaces. The\n" +
-			"backup has everything that was confirmed before the command started; 'millrace restore' makes a data folder of it.\n\n" +
-			"If a broker is running, it makes the copy itself and keeps working. Files that no longer change are hard links if\n" +
-			"DEST is on the same file system; they use no extra space until the broker deletes them.\n\nThe backup is complete when " + manifestName + " exists.",
+		Short: "back up a data folder; the broker can be running",
+		Long: `Copy the data folder to DEST, which must be new or empty. --force replaces an earlier backup. The backup contains
+every message that was confirmed before the command started. Use 'millrace restore' to restore it.
+
+A running broker makes the copy itself and keeps serving clients. If DEST is on the same file system, finished log
+files are hard-linked and take no extra space until the broker deletes them.
+
+The backup is complete when ` + manifestName + " exists.",
 		Example: `
   millrace backup /srv/backup/monday --data /var/lib/millrace
   millrace backup /mnt/other-disk/$(date +%F) --data /var/lib/millrace --json`,
@@ -114,7 +117,7 @@ func (b *backup) hint(to string) string {
 	if _, err := readManifest(to); err != nil {
 		return ""
 	}
-	return "; it is a backup, --force replaces it"
+	return "; use --force to replace that backup"
 }
 
 // replace makes the backup beside the one that is there, and gives it its name when it is finished. What is no backup is

@@ -33,11 +33,11 @@ type bindingsAsked struct {
 func bindingsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "bindings",
-		Short: "show which bindings there are, or were at an earlier time",
-		Long: `Show the bindings of exchanges as the log tells of them: now, or with --at as of an earlier time or record.
+		Short: "list bindings, now or at an earlier time",
+		Long: `List the bindings recorded in the log: the current ones, or with --at those of an earlier time or record.
 
-With --key only those are shown that a message with this routing key takes from --exchange on, also through other
-exchanges. How far back --at can go depends on --retain-bytes and --retain-time of millrace serve.`,
+With --key and --exchange, list only the bindings that route such a message, including exchange-to-exchange
+bindings. --retain-bytes and --retain-time of millrace serve decide how far back --at can go.`,
 		Example: `
   millrace log bindings --data /var/lib/millrace --at 1h
   millrace log bindings --data /var/lib/millrace --at 4711 --queue billing
@@ -45,11 +45,11 @@ exchanges. How far back --at can go depends on --retain-bytes and --retain-time 
 	}
 	data, asJSON, a := dataFlag(c), jsonFlag(c), bindingsAsked{}
 	f := c.Flags()
-	at := f.String("at", "", "show the bindings as they were at this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or after this record number; default: the end of the log")
+	at := f.String("at", "", "list the bindings as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")
 	f.StringVar(&a.host, "vhost", "", "only bindings in this virtual host")
 	f.StringVar(&a.exchange, "exchange", "", "only bindings from this exchange")
 	f.StringVar(&a.queue, "queue", "", "only bindings to this queue")
-	f.StringVar(&a.key, "key", "", "only bindings that a message with this routing `key` takes; needs --exchange")
+	f.StringVar(&a.key, "key", "", "only bindings that match this routing `key`; needs --exchange")
 	f.IntVar(&a.limit, "limit", 0, "show at most this many bindings; 0 shows all")
 	command.Values(c, "vhost", func() []string { return vhostNames(c) })
 	command.Values(c, "exchange", func() []string { return exchangeNames(c) })
@@ -216,7 +216,7 @@ func (s *bindingsState) print(out io.Writer, found []boundThen) error {
 		return err
 	}
 	if s.Stated != 0 {
-		if err := showf(out, "%s the log no longer tells of changes before record %d: these are the bindings as of then\n", t.Paint(terminal.Yellow, "Note:"), s.Stated); err != nil {
+		if err := showf(out, "%s changes before record %d are no longer in the log; showing the bindings as of that record\n", t.Paint(terminal.Yellow, "Note:"), s.Stated); err != nil {
 			return err
 		}
 	}

@@ -16,10 +16,11 @@ import (
 func catCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cat",
-		Short: "show records of the log",
-		Long: "Show records of the log, oldest first: messages, and what happened to them and to queues. Without flags it shows all\n" +
-			"records. The time of a record is when the log received it.\n\n" +
-			"--where is an expression over the fields " + fieldList() + ".",
+		Short: "print log records",
+		Long: `Print log records, oldest first: messages, acks and changes to queues. Without filters, all records are printed. A
+record's time is when it was written to the log.
+
+--where takes an expression over these fields: ` + fieldList() + ".",
 		Example: `
   millrace log cat --data /var/lib/millrace --since 10m --queue orders
   millrace log cat --data /var/lib/millrace --from 2026-01-02T15:04:05.123Z --to 2026-01-02T15:05:00Z --kind publish,ack

@@ -9,12 +9,12 @@ import (
 func compactCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "compact",
-		Short: "remove messages that no queue holds; the broker must be stopped",
-		Long: `Remove everything from the log that no queue needs, and compress the rest. A running broker does this by itself when
-it saves enough; this command does it completely. It removes history too: consumed messages can no longer be shown
-or replayed.
+		Short: "remove consumed messages from the log; the broker must be stopped",
+		Long: `Remove all records that no queue needs, and compress the rest. A running broker compacts only the files where it
+pays off; this command compacts them all. It also removes history: consumed messages can no longer be searched or
+replayed.
 
-Like a restart of the broker, it deletes queues that do not survive one. Ctrl-C stops it safely.`,
+Like a restart, it deletes queues that do not survive one. It is safe to stop with Ctrl-C.`,
 		Example: `
   millrace log compact --data /var/lib/millrace`,
 	}

@@ -107,15 +107,15 @@ func TestPastOfACompactedFileIsToldByTheNextCatalogue(t *testing.T) {
 	data, kept := compactedLog(t)
 	at := fmt.Sprint(kept)
 	code, out, errOut := log(t, "queue", "kept", "--at", at, "--data", data)
-	if code != 0 || !strings.Contains(out, "1 message") || !strings.Contains(out, "that have left the queue since may be missing") {
+	if code != 0 || !strings.Contains(out, "1 message") || !strings.Contains(out, "may be missing if they were published before") {
 		t.Errorf("exit code %d: %s%s", code, out, errOut)
 	}
 	code, _, errOut = log(t, "queue", "gone", "--at", at, "--data", data)
-	if code == 0 || !strings.Contains(errOut, "has only queues that still existed at record") {
+	if code == 0 || !strings.Contains(errOut, "only covers queues that still existed at record") {
 		t.Errorf("exit code %d: %s", code, errOut)
 	}
 	code, out, errOut = log(t, "explain", at, "--data", data)
-	if code != 0 || !strings.Contains(out, "kept") || !strings.Contains(out, "the bindings of that time are no longer in the log") {
+	if code != 0 || !strings.Contains(out, "kept") || !strings.Contains(out, "the original bindings are no longer in the log") {
 		t.Errorf("exit code %d: %s%s", code, out, errOut)
 	}
 	if code, out, errOut = log(t, "queue", "kept", "--data", data); code != 0 {

@@ -140,7 +140,7 @@ func tellUnbound(out io.Writer, missing []republish.Unbound, host string) error 
 		fmt.Fprintf(out, "binding missing: queue %s was bound to exchange %s (%s) with key %s: %s\n", shownName(b.Destination),
 			shownName(b.Source), missing[i].ExchangeType, shownName(b.Key), missing[i].Reason)
 		if i == 0 {
-			fmt.Fprintln(out, "  Declare the exchange, and bind the queue with a client or by these bindings of a definitions file:")
+			fmt.Fprintln(out, "  Declare the exchange, then bind the queue from a client or add these bindings to a definitions file:")
 		}
 		var line, spaced bytes.Buffer
 		if err := render.NewEncoder(&line).Encode(b); err != nil {

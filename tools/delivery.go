@@ -48,15 +48,15 @@ func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	tlsFlags(c, &d.trust)
 	f.BoolVar(&d.published, "as-published", false, "send each message to its original exchange, with its original routing key")
 	f.BoolVar(&d.config.Route.Queues, "to-queues", false, "send each message directly to the queues that it was routed to")
-	f.StringVar(&d.queue, "to-queue", "", "send all messages directly to the queue of this `name`")
-	f.StringVar(&d.exchange, "to-exchange", "", "send all messages to the exchange of this `name`, with their routing keys; '' is the default exchange")
-	f.StringVar(&d.key, "to-key", "", "replace the routing key of all messages by this `key`")
-	f.BoolVar(&d.config.Declare, "declare", false, "create missing queues, with their arguments and bindings as far as known; only if messages are sent directly to queues")
+	f.StringVar(&d.queue, "to-queue", "", "send all messages directly to the queue with this `name`")
+	f.StringVar(&d.exchange, "to-exchange", "", "send all messages to the exchange with this `name`, with their routing keys; '' is the default exchange")
+	f.StringVar(&d.key, "to-key", "", "send all messages with this routing `key`")
+	f.BoolVar(&d.config.Declare, "declare", false, "when sending directly to queues, create missing ones with their known arguments and bindings")
 	f.IntVar(&d.config.Window, "window", 1000, "maximum number of unconfirmed messages")
-	f.BoolVar(&d.config.DeadLetters, "dead-letters", false, "with --as-published, send dead letters too; by default they are left out, because the broker dead-letters messages itself")
-	f.BoolVar(&d.config.WithoutUserID, "without-user-id", false, "remove the user-id property, which would have to be the user who logs in")
-	f.BoolVar(&d.config.Force, "force", false, "go on where a broker would count deliveries, change routing keys or follow CC headers again")
-	f.BoolVar(&d.unrouted, "allow-unrouted", false, "succeed even if messages reach no queue")
+	f.BoolVar(&d.config.DeadLetters, "dead-letters", false, "with --as-published, also send dead letters; they are skipped by default because the broker creates them again")
+	f.BoolVar(&d.config.WithoutUserID, "without-user-id", false, "remove the user-id property, which must otherwise match the logged-in user")
+	f.BoolVar(&d.config.Force, "force", false, "continue even if a broker would count deliveries, change routing keys or apply CC headers again")
+	f.BoolVar(&d.unrouted, "allow-unrouted", false, "exit with 0 even if messages are unroutable")
 	f.BoolVar(&d.asJSON, "json", false, "print JSON, one object per line")
 	return d
 }
@@ -136,9 +136,9 @@ func (d *delivery) run(ctx context.Context, what string) error {
 	d.config.Confirmed = progress.Add
 	d.config.Blocked = func(reason string) {
 		if reason != "" {
-			tell(d.command, "the broker blocks publishers (%s); waiting", reason)
+			tell(d.command, "the broker is blocking publishers (%s); waiting", reason)
 		} else {
-			tell(d.command, "the broker accepts messages again")
+			tell(d.command, "the broker has unblocked publishers")
 		}
 	}
 	d.config.Known = d.source.declaration
@@ -206,15 +206,15 @@ func (d *delivery) tell(out io.Writer, r *republish.Result, failed error) error 
 		})
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "%d messages, %d bytes of bodies: confirmed by %s\n", r.Messages, r.BodyBytes, terminal.Safe(d.target()))
+	fmt.Fprintf(&text, "%d messages, %d payload bytes: confirmed by %s\n", r.Messages, r.BodyBytes, terminal.Safe(d.target()))
 	if failed != nil && r.Last != 0 {
-		fmt.Fprintf(&text, "all up to record %d are confirmed\n", r.Last)
+		fmt.Fprintf(&text, "confirmed up to record %d\n", r.Last)
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Unrouted)) {
 		fmt.Fprintf(&text, "not routed to any queue: %d to %s\n", r.Unrouted[name], name)
 	}
 	if r.Nowhere > 0 {
-		fmt.Fprintf(&text, "%d messages not sent: no queue with a name had received them\n", r.Nowhere)
+		fmt.Fprintf(&text, "%d messages not sent: they were not routed to any named queue\n", r.Nowhere)
 	}
 	_ = tellLetters(&text, r.Letters)
 	if err := tellUnbound(&text, r.Unbound, d.config.Address.VHost); err != nil {
@@ -229,6 +229,6 @@ func tellLetters(out io.Writer, letters uint64) error {
 	if letters == 0 {
 		return nil
 	}
-	err := showf(out, "dead letters left out: %d; --dead-letters includes them\n", letters)
+	err := showf(out, "dead letters skipped: %d; use --dead-letters to include them\n", letters)
 	return err
 }

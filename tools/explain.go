@@ -22,14 +22,14 @@ func explainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "explain [LSN]",
 		Short: "show how a message was routed and what happened to it",
-		Long: `Show how a message was routed: the exchange, the bindings that matched at that time, other exchanges on the way, and
-the queues. Then show what happened to it in each queue: which consumer acked, rejected or requeued it, and whether
-it expired, was dropped or was dead-lettered, and as which new message. The output says what the log does not know.
+		Long: `Show how a message was routed: its exchange, the bindings that matched at the time, and its queues. Then show what
+happened to it in each queue: which consumer acked, rejected or requeued it, and whether it expired, was dropped or
+was dead-lettered. Notes say where the log is incomplete.
 
-Name the message by its record number, which log cat shows, or by its message-id.`,
+Give the message's record number, which log search and log cat print, or its --message-id.`,
 		Example: `
   millrace log explain 4711 --data /var/lib/millrace
-  millrace log explain 4711 --data /var/lib/millrace --follow          and its dead letters
+  millrace log explain 4711 --data /var/lib/millrace --follow
   millrace log explain --message-id order-17 --data /var/lib/millrace
   millrace log explain 4711 --data /var/lib/millrace --json | jq 'select(.kind == "event")'`,
 		Args:              command.Args("[LSN]"),
@@ -37,7 +37,7 @@ Name the message by its record number, which log cat shows, or by its message-id
 	}
 	data, asJSON := dataFlag(c), jsonFlag(c)
 	id := c.Flags().String("message-id", "", "explain the first ten messages with this `id`")
-	follow := c.Flags().Bool("follow", false, "also explain the messages that it was dead-lettered as")
+	follow := c.Flags().Bool("follow", false, "also explain its dead letters")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var lsn segment.LSN
 		switch {
@@ -138,7 +138,7 @@ func (p *past) findID(c *cobra.Command, id string) (found []segment.LSN, err err
 		return nil, err
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("no message in the log has the message-id %q; what reached no queue may not be in the log", id)
+		return nil, fmt.Errorf("message-id %q not found in the log; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id)
 	}
 	return found, nil
 }
@@ -185,7 +185,7 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 		}
 		if r.LSN() == lsn {
 			if r.Kind() != segment.KindPublish {
-				return nil, fmt.Errorf("record %d is not a message but of kind %s; 'millrace log cat --from %d --to %d' shows it", lsn, history.KindOf(r), lsn, lsn)
+				return nil, fmt.Errorf("record %d is not a message: its kind is %s; see 'millrace log cat --from %d --to %d'", lsn, history.KindOf(r), lsn, lsn)
 			}
 			e.begin(p)
 		} else if e.record == nil {
@@ -205,7 +205,7 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 		if err := p.end(c); err != nil {
 			return nil, err
 		}
-		return nil, fmt.Errorf("record %d is no longer in the log: no queue held it when its file was compacted", lsn)
+		return nil, fmt.Errorf("record %d is no longer in the log: it had left its queues when its file was compacted", lsn)
 	}
 	e.names = p.topology
 	e.died(p)

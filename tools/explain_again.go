@@ -150,6 +150,6 @@ func (w *ways) isNew(e *explanation) bool {
 // tell counts the messages that were not shown.
 func (w *ways) tell(out io.Writer) {
 	if w.again > 0 {
-		_ = showf(out, "\n%s more took the same routes, the last one is message %d\n", counted(uint64(w.again), "message"), w.last)
+		_ = showf(out, "\n%s more took the same routes; the last is message %d\n", counted(uint64(w.again), "message"), w.last)
 	}
 }

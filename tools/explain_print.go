@@ -142,7 +142,7 @@ func (e *explanation) head(b *strings.Builder, out terminal.Terminal) {
 	if m.FromLSN != 0 {
 		fmt.Fprintf(b, "Republished by the broker: it was message %d in queue %s\n", m.FromLSN, shownName(m.FromQueue))
 	} else if e.record.Flags()&segment.FlagDeadLettered != 0 {
-		b.WriteString("Republished by the broker as a dead letter; the log does not have the original message\n")
+		b.WriteString("Republished by the broker as a dead letter; the original message is no longer in the log\n")
 	}
 }
 
@@ -221,7 +221,7 @@ func bindingText(s *router.Step, b router.Binding) string {
 
 func stepTexts(s *router.Step) (texts []string) {
 	if s.Held {
-		texts = append(texts, "holds it until its delay is over")
+		texts = append(texts, "holds it until its delay expires")
 	}
 	if s.Remembered {
 		texts = append(texts, "also keeps it for queues that are bound later")
@@ -289,13 +289,13 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 	case history.Purged:
 		return out.Paint(terminal.Red, "purged")
 	case history.Dropped:
-		return out.Paint(terminal.Red, "dropped") + ": the queue was full, no queue took the dead letter, or its rejection was undone"
+		return out.Paint(terminal.Red, "dropped") + ": the queue was full, the dead letter was unroutable, or its rejection was undone"
 	case history.Transferred:
 		return e.transferText(event, by, out)
 	case history.QueueDeleted:
 		return out.Paint(terminal.Red, "deleted") + " with the queue"
 	case history.Restarted:
-		return out.Paint(terminal.Red, "lost") + " at a restart of the broker, because it was transient"
+		return out.Paint(terminal.Red, "lost") + " in a broker restart because it was transient"
 	}
 	return string(event.What) + by
 }
@@ -308,7 +308,7 @@ func (e *explanation) transferText(event history.Event, by string, out terminal.
 		what, why = "dead-lettered", ": "+reason+by
 	}
 	if what = out.Paint(terminal.Yellow, what); event.Successor == 0 {
-		return what + why + " (the log does not have the new message)"
+		return what + why + " (the new message is not in the log)"
 	}
 	return fmt.Sprintf("%s as message %d%s", what, event.Successor, why)
 }
@@ -331,13 +331,13 @@ func consumerText(c *history.Consumer) string {
 // notes say what the log does not tell.
 func (e *explanation) notes() (notes []string) {
 	if e.old {
-		notes = append(notes, "its log file was compacted. The log has only the queues that still held it then, not what happened before.")
+		notes = append(notes, "its log file was compacted, so earlier events are gone. Only the queues that still held the message are shown.")
 	}
 	if e.stated != 0 {
-		notes = append(notes, fmt.Sprintf("the bindings of that time are no longer in the log; these are the ones of record %d.", e.stated))
+		notes = append(notes, fmt.Sprintf("the original bindings are no longer in the log; showing those of record %d.", e.stated))
 	}
 	if e.story.Transient() {
-		notes = append(notes, "it is transient: it may have left a queue without a record.")
+		notes = append(notes, "the message is transient, so it may have left a queue without being logged.")
 	}
 	var expected []string // that the bindings lead to
 	for _, q := range e.route.Queues {
@@ -347,7 +347,7 @@ func (e *explanation) notes() (notes []string) {
 	}
 	chance := slices.ContainsFunc(e.route.Steps, func(s router.Step) bool { return s.Chance })
 	if len(expected) > 0 && !e.old && !chance {
-		notes = append(notes, "the bindings also match "+strings.Join(expected, ", ")+", but the message did not get there: the queue was full, or had the dead letter before.")
+		notes = append(notes, "the bindings also match "+strings.Join(expected, ", ")+", but the message was not routed there: the queue was full, or this was a dead-letter cycle.")
 	}
 	const few = 5
 	told := 0
@@ -360,7 +360,7 @@ func (e *explanation) notes() (notes []string) {
 			continue
 		}
 		if q == nil {
-			notes = append(notes, fmt.Sprintf("the log does not have the name of queue %d.", id))
+			notes = append(notes, fmt.Sprintf("the name of queue %d is no longer in the log.", id))
 		} else {
 			notes = append(notes, fmt.Sprintf("queue %s does not survive a restart, so the log does not record when messages leave it.", shownName(q.Name)))
 		}

@@ -24,13 +24,13 @@ const product = "millrace"
 func exportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "export",
-		Short: "copy messages to an archive file",
-		Long: `Copy messages to an archive file: all messages in the log, those that the flags select, or with --held what queues
-hold. 'millrace log import' and 'millrace replay' send an archive to a broker; docs/archive.md describes the format.
-Properties, headers and bodies are copied byte for byte.
+		Short: "export messages to an archive file",
+		Long: `Export messages to an archive file: all messages in the log, those that match the filters, or with --held the
+contents of queues. Properties, headers and bodies are copied byte for byte. 'millrace log import' and
+'millrace replay' publish an archive; docs/archive.md describes the format.
 
-Without --held the archive has messages as they were published, acked ones included, as far as the log goes back.
-The broker may run meanwhile. Without --vhost all virtual hosts are exported.`,
+Without --held, the archive contains every matching message that is still in the log, including acked ones. Without
+--vhost, all virtual hosts are exported. The broker can be running.`,
 		Example: `
   millrace log export --since 1h --exchange orders -o orders.archive
   millrace log export --queue shipping --held -o shipping.archive --force
@@ -41,12 +41,12 @@ The broker may run meanwhile. Without --vhost all virtual hosts are exported.`,
 	selected := selectionFlags(c)
 	heldFlags(c, s)
 	out := c.Flags().StringP("output", "o", "", "write the archive to this `file`; - is standard output")
-	force := forceFlag(c, "overwrite the file if it is not empty")
+	force := forceFlag(c, "overwrite an existing file")
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		s.data, s.asked, s.now = *data, *selected, time.Now()
 		if *out == "" {
-			return command.Usagef("-o is missing: give -o FILE, or -o - for standard output")
+			return command.Usagef("-o is missing; use -o FILE, or -o - for standard output")
 		}
 		if err := s.check(); err != nil {
 			return err
@@ -86,7 +86,7 @@ func export(c *cobra.Command, s *logSource, path string, force, asJSON bool) err
 		return err
 	})
 	if errors.Is(err, fs.ErrExist) {
-		err = fmt.Errorf("%s already exists; --force overwrites it", path)
+		err = fmt.Errorf("%s already exists; use --force to overwrite it", path)
 	}
 	return errors.Join(err, s.finish(), told(err, out, path, totals, asJSON))
 }
@@ -142,7 +142,7 @@ func summarised(path string, t archive.Totals) contained {
 
 // totalled words how many messages there are, and of when.
 func totalled(t archive.Totals) string {
-	text := fmt.Sprintf("%d messages, %d bytes of bodies", t.Messages, t.BodyBytes)
+	text := fmt.Sprintf("%d messages, %d payload bytes", t.Messages, t.BodyBytes)
 	if t.First != 0 {
 		text += fmt.Sprintf(", records %d to %d", t.First, t.Last)
 	}

@@ -39,7 +39,7 @@ func ownFolder(data string) (release func(), err error) {
 	}
 	release, err = hold(lock, unix.LOCK_EX)
 	if errors.Is(err, errInUse) {
-		err = fmt.Errorf("data folder %s is in use by another millrace (it holds %s); stop that one first", data, lock.Name())
+		err = fmt.Errorf("data folder %s is in use by another millrace (it holds %s); stop it first", data, lock.Name())
 	}
 	return release, err
 }

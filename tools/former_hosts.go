@@ -53,7 +53,7 @@ func (f *formerHosts) count(r segment.Record, host string) bool {
 func (f *formerHosts) tell(c *cobra.Command) {
 	for _, host := range slices.Sorted(maps.Keys(f.found)) {
 		records := f.found[host]
-		tell(c, "this includes %s of a deleted virtual host that was also named %s; --from %d leaves them out",
+		tell(c, "this includes %s of a deleted virtual host that was also named %s; use --from %d to exclude them",
 			counted(records.count, "record"), shownName(host), records.last+1)
 	}
 }

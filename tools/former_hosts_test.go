@@ -19,7 +19,7 @@ func TestRecordsOfADeletedHostOfTheSameNameAreMarked(t *testing.T) {
 			b.Append(segment.KindTopology, 0, 2, 0, amqp.Table{"op": "vhost.create", "name": "/", "vhost": uint32(2)}.Raw())
 		})
 	})
-	warning := fmt.Sprintf("1 record of a deleted virtual host that was also named /; --from %d leaves them out", old+1)
+	warning := fmt.Sprintf("1 record of a deleted virtual host that was also named /; use --from %d to exclude them", old+1)
 	for command, mark := range map[string]string{
 		"cat --kind publish": "vhost / (deleted)", "tail --kind publish --json": `"vhost_deleted":true`, "stat --kind publish": "",
 		"export --output " + filepath.Join(t.TempDir(), "archive"): "",

@@ -13,20 +13,18 @@ import (
 func importCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import FILE",
-		Short: "send the messages of an archive to a broker",
-		Long: `Send the messages of an archive of 'millrace log export' to a broker, Millrace or RabbitMQ, as fast as it accepts
-them, with confirms. FILE may be - for standard input, or several archives joined by cat. Messages are sent
-unchanged and in order, to the virtual host of --url.
+		Short: "publish the messages of an archive",
+		Long: `Publish the messages of an archive from 'millrace log export' to Millrace or RabbitMQ, at full speed and with
+confirms. They are sent unchanged and in order to the virtual host in --url, and their TTL starts again. FILE can be
+- for standard input, or several archives joined with cat.
 
-An archive of what queues held (export --held) is sent directly to the queues of the same names, so each queue gets
-its messages in their order. Any other archive is published to the original exchanges with the original routing
-keys. Flags choose another target.
+An archive made with --held goes directly to the queues of the same names. Any other archive is published to the
+original exchanges with the original routing keys. The --to flags choose another target.
 
-Exchanges must exist, and queues too unless --declare creates them. For an archive of export --held, --declare also
-restores the arguments and bindings of queues, and names each binding whose exchange is missing. The time to live of
-messages starts again.
+The exchanges must exist. So must the queues, unless you use --declare. For an archive made with --held, --declare
+also restores queue arguments and bindings, and reports each binding whose exchange is missing.
 
-The exit code is 1 if messages reached no queue.`,
+The exit code is 1 if any message was unroutable.`,
 		Example: `
   millrace log import shipping.archive --url amqp://me:secret@test:5672/ --declare
   millrace log import orders.archive --to-queue orders.again --declare

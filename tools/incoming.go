@@ -61,7 +61,7 @@ func (in *incoming) next(wait bool) (*archive.Message, uint64, error) {
 			}
 		case f.Type == amqp.FrameBody:
 			if uint64(len(f.Payload)) > missing {
-				return nil, 0, errors.New("a body is longer than its header says")
+				return nil, 0, errors.New("a body is longer than the size in its header")
 			}
 			message.Body = append(message.Body, f.Payload...)
 			if missing -= uint64(len(f.Payload)); missing == 0 {

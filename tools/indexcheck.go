@@ -19,7 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// indexState says what became of the look at an index. JSON shows it as it is here.
+// indexState is the outcome of an index check. These texts are values in JSON, so they must not change.
 type indexState string
 
 const (
@@ -73,7 +73,7 @@ func checkIndex(c *cobra.Command, data string) (report indexReport, err error) {
 	report.State = indexLooked
 	fault := func(reason string) { report.Faults = append(report.Faults, indexFault{Path: dir, Reason: reason}) }
 	if why, err := os.ReadFile(index.RebuildMarker(dir)); err == nil {
-		fault("it was found to be damaged while the broker ran: " + string(why))
+		fault("the broker found it damaged: " + string(why))
 		return report, nil
 	}
 	store, err := index.Open(index.Config{Dir: dir, ReadOnly: true})
@@ -269,10 +269,10 @@ func differences(q *history.Queue, held *history.Held, seen *viewed) (reasons []
 		}
 	}
 	if missing := roaring64.AndNot(kept, seen.lsns); !missing.IsEmpty() {
-		reasons = append(reasons, fmt.Sprintf("%d messages of the log are not in the index: %s", missing.GetCardinality(), recordsOf(missing)))
+		reasons = append(reasons, fmt.Sprintf("%d messages are in the log but not in the index: %s", missing.GetCardinality(), recordsOf(missing)))
 	}
 	if extra := roaring64.AndNot(seen.lsns, roaring64.Or(said, &seen.transient)); !extra.IsEmpty() {
-		reasons = append(reasons, fmt.Sprintf("%d messages of the index are not in the log: %s", extra.GetCardinality(), recordsOf(extra)))
+		reasons = append(reasons, fmt.Sprintf("%d messages are in the index but not in the log: %s", extra.GetCardinality(), recordsOf(extra)))
 	}
 	return reasons
 }

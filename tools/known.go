@@ -152,7 +152,7 @@ func (p *past) checkNames(c *cobra.Command, s *selection.Selection) error {
 	}
 	first := p.reader.First()
 	p.begin(first)
-	p.show(c, "search names", first)
+	p.show(c, "finding names", first)
 	defer p.progress.Close()
 	for n := 1; p.next(); n++ {
 		k.hear(p)

@@ -8,13 +8,13 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// LogCommand is 'millrace log'. offline is for those of its commands that change a data folder.
+// LogCommand is 'millrace log'. offline serves the commands that change a data folder.
 func LogCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "log",
-		Short: "inspect the log of a data folder",
-		Long: "Inspect the log of a data folder. The broker may run meanwhile, and the data stays as it is. Only compact,\n" +
-			"rebuild-index and verify --repair change it, and need the broker to be stopped.",
+		Short: "search and inspect the log in a data folder",
+		Long: `Search and inspect the log in a data folder. These commands are read-only and work while the broker is running,
+except for compact, rebuild-index and verify --repair, which need a stopped broker.`,
 		GroupID: command.GroupHistory,
 	}
 	for _, looks := range []*cobra.Command{searchCommand(), lsCommand(), statCommand(), catCommand(), tailCommand(), explainCommand(), queueCommand(), bindingsCommand()} {

@@ -71,19 +71,18 @@ func lsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ls",
 		Short: "list log files and the queues that need them",
-		Long: `List the files of the log, oldest first: their records, times and compression, and how many records each queue
-holds.
+		Long: `List the log files, oldest first, with their records, times, compression and the number of messages per queue.
 
-Live bytes belong to messages that queues hold. Dead bytes are no longer needed, but their file is still in use.
-Retained files are kept as history only, or are removed at the next checkpoint. To find this out the log is read
-once; --quick skips that.`,
+Live bytes belong to messages that are still queued. Dead bytes are no longer needed, but their file is still in use.
+Retained files are kept only as history, or will be removed at the next checkpoint. Finding this out reads the log
+once; --quick skips it.`,
 		Example: `
   millrace log ls --data /var/lib/millrace
   millrace log ls --data /var/lib/millrace --quick
   millrace log ls --data /var/lib/millrace --json | jq 'select(.live_bytes > 0) | .pins[0].queue'`,
 	}
 	data, asJSON := dataFlag(c), jsonFlag(c)
-	quick := c.Flags().Bool("quick", false, "do not read the log to find out what queues hold")
+	quick := c.Flags().Bool("quick", false, "skip reading the log; omit the messages per queue")
 	c.RunE = func(c *cobra.Command, _ []string) error { return list(c, *data, *asJSON, *quick) }
 	return c
 }
@@ -205,7 +204,7 @@ func table(files []file, used bool, t terminal.Terminal) string {
 	var out strings.Builder
 	writeTable(&out, t, rows)
 	if most {
-		out.WriteString("* at most: the queue does not survive a restart, and the log does not record what leaves it\n")
+		out.WriteString("* at most: the queue does not survive a restart, and removals from it are not logged\n")
 	}
 	return out.String()
 }

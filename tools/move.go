@@ -40,38 +40,38 @@ func MoveCommand() *cobra.Command {
 	m := &move{}
 	c := &cobra.Command{
 		Use:     "move [QUEUE…]",
-		Short:   "move the messages of queues to another broker",
+		Short:   "move queued messages to another broker",
 		GroupID: command.GroupHistory,
-		Long: `Move the messages of queues to the queues of the same names at another broker, Millrace or RabbitMQ. Each queue
-keeps its order, and each message its routing key and properties. CC and BCC headers are not followed again.
+		Long: `Move messages to the queues of the same names on another broker, Millrace or RabbitMQ. Order, routing keys and
+properties are preserved. The TTL starts again, and CC and BCC headers are not applied a second time.
 
-A message is acked at the old broker only when the new one has confirmed it. So none is lost, whenever the command or
-a broker stops; start it again, and it goes on. A few messages may then arrive twice.
+A message is acked on the source only after the target has confirmed it, so none is lost if the command or a broker
+stops. Run the command again to resume; a few messages may then arrive twice.
 
-Millrace takes back what was not moved as it was. Other brokers count a delivery, and a quorum queue drops messages at
-its delivery limit. So nothing is taken from them unless the new broker is certain to accept it, or --force is given.
+A Millrace source requeues unmoved messages unchanged. Other brokers count a delivery, and a quorum queue drops
+messages at its delivery limit. So the command takes nothing from them unless the target is certain to accept it,
+or you use --force.
 
-Name the queues, or give a definitions file of the old broker with --definitions: then all its queues are moved, of
-all virtual hosts. A virtual host in --from-url chooses one of them.
+Name the queues, or pass the source's definitions file with --definitions to move all its queues. A virtual host in
+--from-url limits the move to that host.
 
-The command ends when all queues are empty. With --follow it goes on and moves what producers still publish, until
-Ctrl-C or SIGTERM.
+The command exits when the queues are empty. With --follow it keeps moving new messages until Ctrl-C or SIGTERM.
 
-The queues must exist at the new broker. For messages with the property user-id, log in there as a user with the tag
-impersonator. The time to live of messages starts again.`,
+The queues must exist on the target. If messages have a user-id property, log in to the target as a user with the
+impersonator tag.`,
 		Example: `
   millrace move --definitions rabbit.json --from-url amqp://me:secret@rabbit/ --to-url amqp://me:secret@millrace/ --follow
   millrace move orders invoices --from-url amqp://me:secret@rabbit/shop --to-url amqp://me:secret@millrace/shop`,
 	}
 	m.command, c.Args = c, cobra.ArbitraryArgs
 	f := c.Flags()
-	f.StringVar(&m.fromURL, "from-url", "", "take messages from this broker: amqp://user:password@host:port/vhost, or amqps:// for TLS")
+	f.StringVar(&m.fromURL, "from-url", "", "move messages from this broker: amqp://user:password@host:port/vhost, or amqps:// for TLS")
 	f.StringVar(&m.toURL, "to-url", localBroker, "send messages to this broker")
-	f.StringVar(&m.definitions, "definitions", "", "move all queues in this definitions `file`, as 'rabbitmqctl export_definitions' writes it")
-	f.BoolVar(&m.follow, "follow", false, "go on when the queues are empty, until interrupted")
+	f.StringVar(&m.definitions, "definitions", "", "move all queues in this definitions `file`, as written by 'rabbitmqctl export_definitions'")
+	f.BoolVar(&m.follow, "follow", false, "keep moving new messages until interrupted")
 	f.BoolVar(&m.declare, "declare", false, "create missing queues, durable and without arguments")
-	f.BoolVar(&m.withoutUserID, "without-user-id", false, "remove the user-id property, which would have to be the user who logs in")
-	f.BoolVar(&m.force, "force", false, "go on where a broker would count deliveries or change routing keys")
+	f.BoolVar(&m.withoutUserID, "without-user-id", false, "remove the user-id property, which must otherwise match the logged-in user")
+	f.BoolVar(&m.force, "force", false, "continue even if a broker would count deliveries or change routing keys")
 	tlsFlags(c, &m.trust)
 	c.RunE = func(c *cobra.Command, queues []string) error {
 		all, err := m.plan(queues)
@@ -92,10 +92,10 @@ type vhostMove struct {
 // plan reads the flags, and the file that they name.
 func (m *move) plan(queues []string) ([]vhostMove, error) {
 	if m.fromURL == "" {
-		return nil, command.Usagef("--from-url is missing: the broker that has the messages")
+		return nil, command.Usagef("--from-url is missing; it names the source broker")
 	}
 	if (m.definitions == "") == (len(queues) == 0) {
-		return nil, command.Usagef("name the queues to move, or a file with --definitions")
+		return nil, command.Usagef("name the queues to move, or use --definitions")
 	}
 	from, err := client.ParseURL(m.fromURL, m.trust)
 	if err != nil {
@@ -125,7 +125,7 @@ func (m *move) plan(queues []string) ([]vhostMove, error) {
 		all = append(all, b)
 	}
 	if len(all) > 1 && namesVHost(m.toURL) {
-		return nil, command.Usagef("--to-url names a virtual host, but %s has queues of %d: choose one in --from-url, too", m.definitions, len(all))
+		return nil, command.Usagef("--to-url names a virtual host, but %s has queues in %d; name one in --from-url too", m.definitions, len(all))
 	}
 	return all, nil
 }
@@ -159,9 +159,9 @@ func (m *move) queuesOf(path, vhost string) (map[string][]string, error) {
 		}
 		switch {
 		case q.Arguments["x-queue-type"] == "stream":
-			tell(m.command, "queue %s in vhost %s is a stream and not moved", q.Name, vhost)
+			tell(m.command, "queue %s in vhost %s is not moved: it is a stream", q.Name, vhost)
 		case strings.HasPrefix(q.Name, "amq."):
-			tell(m.command, "queue %s in vhost %s is not moved: its name is the old broker's own, so no file can declare it", q.Name, vhost)
+			tell(m.command, "queue %s in vhost %s is not moved: its name is reserved by the source broker, so it cannot be declared", q.Name, vhost)
 		default:
 			found[vhost] = append(found[vhost], q.Name)
 		}
@@ -207,7 +207,7 @@ func (m *move) run(ctx context.Context, all []vhostMove) error {
 	running.Wait()
 	progress.Close()
 	for i, b := range all {
-		if err := showf(m.command.OutOrStdout(), "%s: %d messages of %d queues moved to %s\n",
+		if err := showf(m.command.OutOrStdout(), "%s: moved %d messages from %d queues to %s\n",
 			terminal.Safe(b.from.String()), moved[i], len(b.queues), terminal.Safe(b.to.String())); err != nil {
 			return err
 		}
@@ -223,7 +223,7 @@ func (m *move) senderConfig(b vhostMove, progress *terminal.Progress) republish.
 		Address: b.to, Product: product, Route: republish.Route{Queues: true}, Declare: m.declare, Window: batchSize, Force: m.force,
 		WithoutUserID: m.withoutUserID, Confirmed: progress.Add, Blocked: func(reason string) {
 			if reason != "" {
-				tell(m.command, "%s blocks publishers (%s); waiting", b.to, reason)
+				tell(m.command, "%s is blocking publishers (%s); waiting", b.to, reason)
 			}
 		},
 	}

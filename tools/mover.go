@@ -95,7 +95,7 @@ func (m *mover) run(ctx, work context.Context) error {
 	if !m.in.closed {
 		m.requeue()
 	}
-	return fmt.Errorf("%s: %w; remove the cause before you try again: each attempt may count towards the delivery limit of quorum queues", m.from, err)
+	return fmt.Errorf("%s: %w; fix the cause before you retry: each attempt may count towards the delivery limit of quorum queues", m.from, err)
 }
 
 // ackStored acks the messages of a failed batch that the new broker has. Otherwise each attempt would send them again.

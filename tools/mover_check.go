@@ -14,7 +14,7 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 	if same, err := m.sameVHost(ctx, config); err != nil {
 		return err
 	} else if same {
-		return fmt.Errorf("%s and %s are the same virtual host of the same broker; 'millrace queue move' moves messages within one", m.from, m.to)
+		return fmt.Errorf("%s and %s are the same virtual host of the same broker; use 'millrace queue move' instead", m.from, m.to)
 	}
 	for _, queue := range m.queues {
 		if err := m.sender.Require(queue); err != nil {
@@ -37,7 +37,7 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 		}
 		if err := m.sender.Check(q.Queue, max(q.MessageCount, 1)); err != nil {
 			return fmt.Errorf("%s: %w; nothing was taken from %s, where a failed move counts towards the delivery limit of quorum queues; "+
-				"--force moves anyway", m.to, err, m.from)
+				"use --force to move anyway", m.to, err, m.from)
 		}
 	}
 	return nil

@@ -16,7 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
-// output is how a command shows records, as its flags say.
+// output holds the flags that format records.
 type output struct {
 	command   *cobra.Command
 	format    string
@@ -32,7 +32,7 @@ func outputFlags(c *cobra.Command) *output {
 	f := c.Flags()
 	f.StringVarP(&o.format, "output", "o", "human", "output `format`: human, json (one object per line), raw (bodies only) or hex")
 	command.Choices(c, "output", "human\treadable text", "json\tone object per line", "raw\tmessage bodies only", "hex\thex dump of bodies")
-	f.BoolVar(&o.asJSON, "json", false, "the same as --output json")
+	f.BoolVar(&o.asJSON, "json", false, "same as --output json")
 	f.BoolVar(&o.decode, "decode", false, "decompress bodies (gzip, zstd, deflate) and format JSON; always on for human, unless --decode=false")
 	f.IntVar(&o.most, "max-body", 4096, "show at most this many `bytes` of a body (human and hex); 0 shows all")
 	f.StringVar(&o.separator, "separator", `\n`, "write this `text` after each body (raw), with escapes such as \\n")
@@ -51,7 +51,7 @@ func (o *output) parse() (render.Format, error) {
 	return format, command.Usage(err)
 }
 
-// renderer makes what shows records.
+// renderer returns a renderer for the flags.
 func (o *output) renderer(out io.Writer, names render.Names) (*render.Renderer, error) {
 	format, err := o.parse()
 	if err != nil {
@@ -71,33 +71,32 @@ func (o *output) renderer(out io.Writer, names render.Names) (*render.Renderer, 
 	}), nil
 }
 
-// show prints text for people, on a terminal in lines that fit.
+// show prints text, wrapped to the terminal's width.
 func show(out io.Writer, text string) error {
 	_, err := io.WriteString(out, terminal.Of(out).Fold(text))
 	return err
 }
 
-// showf is show for what is put together.
+// showf is show with a format.
 func showf(out io.Writer, format string, args ...any) error {
 	return show(out, fmt.Sprintf(format, args...))
 }
 
-// tell writes a line about what a command came upon.
+// tell prints a warning on stderr.
 func tell(c *cobra.Command, format string, args ...any) {
-	_ = showf(c.ErrOrStderr(), "%s: %s\n", c.CommandPath(), terminal.Safe(fmt.Sprintf(format, args...))) // nobody is left to tell
+	_ = showf(c.ErrOrStderr(), "%s: %s\n", c.CommandPath(), terminal.Safe(fmt.Sprintf(format, args...))) // there is nowhere to report that
 }
 
-// tellFailed tells of records for which the filter's expression could not be evaluated, and returns why the selection has
-// ended before its end, if it has.
+// tellFailed warns of records for which --where failed, and returns the error that ended the selection early, if any.
 func tellFailed(c *cobra.Command, filter *selection.Filter) error {
 	if n, err := filter.Failed(); n > 0 {
 		first, _, _ := strings.Cut(err.Error(), "\n") // behind it the expression is repeated
-		tell(c, "--where failed for %d records, which are left out; first error: %s", n, first)
+		tell(c, "--where failed for %d records, which were skipped; first error: %s", n, first)
 	}
 	return filter.Err()
 }
 
-// unlessClosed is what a command returns when it could not write: nobody who closes a pipe wants to hear of it.
+// unlessClosed drops the error of a closed pipe, as after '| head'.
 func unlessClosed(err error) error {
 	if errors.Is(err, syscall.EPIPE) {
 		return nil

@@ -18,7 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// past reads a log, and knows at each record what existed then and what it was called. One goroutine uses it.
+// past reads a log and tracks the topology as of each record. One goroutine uses it.
 type past struct {
 	reader   *wal.Reader
 	topology *history.Topology
@@ -26,29 +26,29 @@ type past struct {
 	last     segment.LSN        // the record read last
 	progress *terminal.Progress // nil: none is shown
 	ctx      context.Context
-	until    moment  // records behind it are not looked at
-	depths   *depths // nil: nobody wants to know how many messages a queue held meanwhile
+	until    moment  // later records are not read
+	depths   *depths // nil unless a queue's depth is charted
 
-	when      time.Time         // when the log took the present record in
-	queues    []segment.QueueID // of the present record, a publish
-	read      int64             // bytes of records since the progress was told
+	when      time.Time         // when the current record was written
+	queues    []segment.QueueID // of the current record, a publish
+	read      int64             // bytes of records since the last progress update
 	records   int               // read
-	lost      uint64            // records that the cursor has passed over
-	silent    int               // files that it has come to that tell nothing of the topology
-	stated    segment.LSN       // the present record is in such a file: the catalogue that tells of it instead; 0 = it is not
-	reusedIDs bool              // the present record is in such a file, written by a version that reused the ids of virtual hosts
+	lost      uint64            // records that the cursor has skipped
+	silent    int               // files without topology records that it has entered
+	stated    segment.LSN       // the current record is in such a file: the snapshot that supplies its topology; 0 = it is not
+	reusedIDs bool              // the current record is in such a file, written by a version that reused the ids of virtual hosts
 	held      bool              // the reader looks only at messages that known queues hold
-	faults    []string          // that records were found to have
+	faults    []string          // found in records
 	former    formerHosts
 }
 
-// between is how many records are read before a look at whether somebody has interrupted.
+// between is how many records are read between two checks for Ctrl-C.
 const between = 1024
 
 // errEmpty says that a log has no record yet.
 var errEmpty = errors.New("the log is empty")
 
-// mostFaults bounds the faults that are told of records.
+// mostFaults limits how many faults are reported.
 const mostFaults = 100
 
 // openPast opens a data folder's log. Call begin, then next.
@@ -70,8 +70,7 @@ func (p *past) close() {
 	_ = p.reader.Close() // nothing was written
 }
 
-// begin goes to a record, or to one before it from which on the log tells what existed: each file begins with a catalogue
-// of that. Who asks for records from there on has to leave out those before.
+// begin moves to the last topology snapshot at or before a record. The caller skips the records in between.
 func (p *past) begin(at segment.LSN) { p.beginAt(p.base(at)) }
 
 // beginAt goes to exactly this record, and forgets the topology.
@@ -83,8 +82,7 @@ func (p *past) beginAt(lsn segment.LSN) {
 	p.cursor, p.last = p.reader.Cursor(lsn), 0
 }
 
-// base is the first record of the file that a record is in; of one before it, if that file does not begin with a
-// catalogue.
+// base returns the first record of the last file, up to that of at, that begins with a topology snapshot.
 func (p *past) base(at segment.LSN) segment.LSN {
 	files := p.reader.Files()
 	for i, file := range slices.Backward(files) {
@@ -101,8 +99,7 @@ func (p *past) base(at segment.LSN) segment.LSN {
 	return at
 }
 
-// next moves to the next record. It is false at the end of what there is now and behind until, when somebody has interrupted, and when the
-// log cannot be read any more: see end.
+// next moves to the next record. It returns false at the end of the log, after until, after Ctrl-C, and on a read error: see end.
 func (p *past) next() bool {
 	if p.records%between == 0 {
 		if p.ctx.Err() != nil {
@@ -148,9 +145,8 @@ func (p *past) next() bool {
 	return true
 }
 
-// foresee is called in a file that tells nothing of the topology, as compaction leaves them. What exists at the next
-// catalogue is taken to exist from here on: that is right for the queues that hold messages of the file. The catalogue counts
-// once more when it is come to.
+// foresee is called on entering a compacted file without topology records. It applies the next snapshot early, which is correct for the
+// queues that hold the file's messages. The snapshot is applied again when the cursor reaches it.
 func (p *past) foresee() {
 	for _, info := range p.reader.Files() {
 		if info.Base <= p.lsn() || info.MessagesOnly || info.Continues {
@@ -159,7 +155,7 @@ func (p *past) foresee() {
 		next := p.reader.Cursor(info.Base)
 		p.topology.Missed()
 		for next.Next() && next.Record().Kind() == segment.KindTopologySnapshot {
-			_ = p.topology.Apply(next.Record(), p.when) // a fault is told when it is come to
+			_ = p.topology.Apply(next.Record(), p.when) // a fault is reported when the cursor gets there
 			p.stated = info.Base
 		}
 		next.Close()
@@ -176,20 +172,20 @@ func (p *past) foresee() {
 	})
 }
 
-// mayPrecedeHost reports whether the present record may belong to a deleted virtual host whose id a newer one has. Only an older queue
+// mayPrecedeHost reports whether the current record may belong to a deleted virtual host whose id a newer one has. Only an older queue
 // proves that the host of a later snapshot existed at the record.
 func (p *past) mayPrecedeHost(id uint32) bool {
 	return p.stated != 0 && p.reusedIDs && !p.held && !p.topology.HadQueue(id, p.lsn())
 }
 
-// isSilent reports whether the file of a record tells nothing of the topology.
+// isSilent reports whether the file of a record has no topology records.
 func (p *past) isSilent(lsn segment.LSN) bool {
 	return slices.ContainsFunc(p.reader.Files(), func(info wal.SegmentInfo) bool {
 		return info.MessagesOnly && info.Base <= lsn && lsn <= info.Last
 	})
 }
 
-// record is the present record, lsn its number.
+// record is the current record, lsn its number.
 func (p *past) record() segment.Record { return p.cursor.Record() }
 func (p *past) lsn() segment.LSN       { return p.cursor.LSN() }
 
@@ -200,14 +196,14 @@ func (p *past) tell() {
 	p.read = 0
 }
 
-// fault notes what is wrong with the present record.
+// fault records a fault of the current record.
 func (p *past) fault(err error) {
 	if len(p.faults) < mostFaults {
 		p.faults = append(p.faults, fmt.Sprintf("record %d: %s", p.lsn(), command.Line(err)))
 	}
 }
 
-// show shows, on a terminal, how far the reading is: from a record to the end of the log.
+// show starts a progress bar, on a terminal, for reading from a record to the end of the log.
 func (p *past) show(c *cobra.Command, what string, from segment.LSN) {
 	total := int64(0)
 	for _, info := range p.reader.Files() {
@@ -218,7 +214,7 @@ func (p *past) show(c *cobra.Command, what string, from segment.LSN) {
 	p.progress = terminal.NewProgress(c.ErrOrStderr(), what, total, terminal.Bytes)
 }
 
-// end tells what was wrong with the log, and returns what the command has to: that it was interrupted, too.
+// end reports the log's faults and returns the command's error, including an interruption.
 func (p *past) end(c *cobra.Command) error {
 	if p.progress != nil {
 		p.progress.Close()
@@ -229,7 +225,7 @@ func (p *past) end(c *cobra.Command) error {
 	return p.finish(c)
 }
 
-// finish is end for a command that an interruption ends well.
+// finish is end for a command that normally ends with Ctrl-C.
 func (p *past) finish(c *cobra.Command) error {
 	if p.cursor != nil {
 		if err := p.cursor.Err(); err != nil {
@@ -237,7 +233,7 @@ func (p *past) finish(c *cobra.Command) error {
 		}
 	}
 	if unknown := p.topology.Unknown(); len(unknown) > 0 {
-		tell(c, "the log has records of a newer millrace: %s", strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
+		tell(c, "the log contains records from a newer version of millrace: %s", strings.Join(slices.Sorted(maps.Keys(unknown)), ", "))
 	}
 	p.former.tell(c)
 	faults := p.reader.Faults()

@@ -134,7 +134,7 @@ func (p *plan) tell(out io.Writer, d *delivery) error {
 	if err := tellLetters(out, p.letters); err != nil || !known {
 		return err
 	}
-	err := showf(out, "estimated time: %v; --speed, --rate and --flat-out change it\n", takes.Round(time.Millisecond))
+	err := showf(out, "estimated time: %v; use --speed, --rate or --flat-out to change it\n", takes.Round(time.Millisecond))
 	return err
 }
 

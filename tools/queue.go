@@ -23,12 +23,12 @@ import (
 func queueCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "queue NAME",
-		Short: "show what a queue holds now, or held at an earlier time",
-		Long: `Show what a queue holds, oldest message first, without consuming anything; --at shows what it held at an earlier
-time or record. Unacked messages are included.
+		Short: "show a queue's messages, now or at an earlier time",
+		Long: `Show a queue's ready and unacked messages, oldest first, without consuming them. --at shows the queue at an earlier
+time or record.
 
-The current content comes from the index, or from the running broker. --at and --counts read the whole log. How far
-back --at can go depends on --retain-bytes and --retain-time of millrace serve.`,
+The current contents come from the index or the running broker. --at and --counts read the whole log. --retain-bytes
+and --retain-time of millrace serve decide how far back --at can go.`,
 		Example: `
   millrace log queue orders --data /var/lib/millrace
   millrace log queue orders --data /var/lib/millrace --at 2026-01-02T15:04:05.123Z --limit 0
@@ -43,13 +43,13 @@ back --at can go depends on --retain-bytes and --retain-time of millrace serve.`
 		return queueNames(c, c.Flag("vhost").Value.String()), cobra.ShellCompDirectiveNoFileComp
 	}
 	data, o := dataFlag(c), outputFlags(c)
-	host := c.Flags().String("vhost", "", "virtual host of the queue; needed only if several have a queue of this name")
+	host := c.Flags().String("vhost", "", "virtual host of the queue; needed only if the name exists in several")
 	command.Values(c, "vhost", func() []string { return vhostNames(c) })
-	at := c.Flags().String("at", "", "show the queue as it was at this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or after this record number; default: the end of the log")
-	counts := c.Flags().Bool("counts", false, "also count messages that were published to the queue and left it; this reads the whole log")
+	at := c.Flags().String("at", "", "show the queue as of this `time` (15:04, 10m, 2026-01-02T15:04:05.123Z) or record number (default: now)")
+	counts := c.Flags().Bool("counts", false, "also count the messages that entered and left the queue; reads the whole log")
 	limit := c.Flags().Int("limit", 10, "show at most this many messages, oldest first; 0 shows all")
 	var over length
-	c.Flags().Var(&over, "depth", "also show how many messages it held over this `time`, such as 1h; this reads the whole log")
+	c.Flags().Var(&over, "depth", "also chart the queue's depth over this `time`, such as 1h; reads the whole log")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		m := moment{}
 		if *at != "" {
@@ -124,7 +124,7 @@ func showQueue(c *cobra.Command, data, name, host string, at moment, o *output, 
 	}
 	q, err := findQueue(p.topology, name, host, last)
 	if err != nil && p.stated != 0 {
-		err = fmt.Errorf("%w. For that time the log has only queues that still existed at record %d", err, p.stated)
+		err = fmt.Errorf("%w. For that time, the log only covers queues that still existed at record %d", err, p.stated)
 	}
 	if err != nil {
 		return err
@@ -272,7 +272,7 @@ func findQueue(t *history.Topology, name, host string, at history.Moment) (*hist
 		}
 		return nil, command.Usagef("several virtual hosts have a queue %q: %s; choose one with --vhost", name, strings.Join(hosts, ", "))
 	case gone != nil:
-		return nil, fmt.Errorf("queue %q does not exist %s: it was deleted by record %d, %s; --at shows what it held before", name, as, gone.Deleted.LSN, gone.Deleted.Time.UTC().Format(render.TimeFormat))
+		return nil, fmt.Errorf("queue %q does not exist %s: it was deleted by record %d, %s; use --at to see its earlier contents", name, as, gone.Deleted.LSN, gone.Deleted.Time.UTC().Format(render.TimeFormat))
 	}
 	var names []string
 	for q := range t.Queues() {
@@ -316,12 +316,12 @@ func (s *queueState) print(out io.Writer, t terminal.Terminal, q *history.Queue)
 	}
 	b.WriteByte('\n')
 	if s.Complete > 1 {
-		fmt.Fprintf(&b, "  %s messages published before record %d that have left the queue since may be missing\n", t.Paint(terminal.Yellow, "Note:"), s.Complete)
+		fmt.Fprintf(&b, "  %s messages may be missing if they were published before record %d and have since left the queue\n", t.Paint(terminal.Yellow, "Note:"), s.Complete)
 	}
 	if !q.Durable {
-		fmt.Fprintf(&b, "  %s the queue does not survive a restart, and the log does not record what leaves it: it may have held less\n", t.Paint(terminal.Yellow, "Note:"))
+		fmt.Fprintf(&b, "  %s the queue does not survive a restart, and removals from it are not logged: it may have held fewer messages\n", t.Paint(terminal.Yellow, "Note:"))
 	} else if s.Transient > 0 {
-		fmt.Fprintf(&b, "  %s %d of them are transient: some may have left the queue without a record\n", t.Paint(terminal.Yellow, "Note:"), s.Transient)
+		fmt.Fprintf(&b, "  %s %d of them are transient: some may have left the queue without being logged\n", t.Paint(terminal.Yellow, "Note:"), s.Transient)
 	}
 	b.WriteByte('\n')
 	_, err := io.WriteString(out, t.Fold(b.String()))
@@ -351,7 +351,7 @@ func (s *queueState) delivered() string {
 	case s.Messages:
 		return "some may be unacked or already delivered; the log does not record deliveries"
 	}
-	return fmt.Sprintf("of the first %d some may be unacked or already delivered; the others were never delivered", s.Delivered)
+	return fmt.Sprintf("some of the first %d may be unacked or already delivered; the others were never delivered", s.Delivered)
 }
 
 // showHeld shows messages, the oldest first.

@@ -12,10 +12,10 @@ func rebuildCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rebuild-index",
 		Short: "rebuild the index from the log; the broker must be stopped",
-		Long: `Rebuild the index from the log, which has everything. The old index is kept as index.before-TIME and can be deleted.
+		Long: `Rebuild the index from the log. The old index is kept as index.before-TIME; you can delete it.
 
-Messages may be marked as redelivered without need if the start of the log is gone. Like a restart of the broker,
-this deletes queues that do not survive one.`,
+If the start of the log is gone, some messages may be marked as redelivered although they were never delivered. Like
+a restart, this deletes queues that do not survive one.`,
 		Example: `
   millrace log rebuild-index --data /var/lib/millrace`,
 	}

@@ -110,9 +110,9 @@ func replaced(m wal.Repaired) repaired {
 	}
 	switch {
 	case m.Path == "":
-		r.text = fmt.Sprintf("records %d to %d are missing and lost; %s takes their place", m.From, m.To, m.Instead)
+		r.text = fmt.Sprintf("records %d to %d are missing and lost; %s fills the gap", m.From, m.To, m.Instead)
 	case m.Instead == "":
-		r.text = fmt.Sprintf("%s: moved to %s; other files have its records", m.Path, m.Aside)
+		r.text = fmt.Sprintf("%s: moved to %s; its records are in other files", m.Path, m.Aside)
 	case m.Lost < 0:
 		r.text = fmt.Sprintf("%s: unreadable, records %d to %d are lost; moved to %s", m.Path, m.From, m.To, m.Aside)
 	default:

@@ -35,29 +35,26 @@ type replay struct {
 func ReplayCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "replay",
-		Short:   "publish old messages again",
+		Short:   "publish past messages again",
 		GroupID: command.GroupHistory,
-		Long: `Publish old messages again. They come from a data folder (--data), whose broker may run, from an archive
-(--archive), or from a queue of a running broker, which keeps them (--from-url and --from-queue). They go to a
-broker, Millrace or RabbitMQ, with confirms: to their original exchanges, to another exchange (--to-exchange) or
-directly to a queue (--to-queue).
+		Long: `Publish past messages again, with confirms, to Millrace or RabbitMQ. The source is a data folder (--data; its broker
+can be running), an archive (--archive), or a queue on a running broker (--from-url and --from-queue). Messages go to
+their original exchanges, to another exchange (--to-exchange), or directly to a queue (--to-queue).
 
-Messages are sent at their original pace. --speed 10x is ten times faster, --rate sends a fixed number per second,
-and --flat-out sends as fast as the broker accepts them. Copies from a queue have no times and are sent flat out.
-After a pause of more than a second the schedule is shifted; nothing is sent faster to catch up.
+Messages are sent at their original pace. --speed 10x is ten times faster, --rate sets a fixed publish rate, and
+--flat-out sends at full speed. Copies from a queue have no timestamps and are sent at full speed. After a stall of
+more than a second, the replay does not speed up to catch up. --dry-run only counts the messages.
 
-Each message gets two headers: x-millrace-lsn, its record number, and x-millrace-time, when the log received it.
-Everything else stays the same, byte for byte. If messages go to their original exchanges, dead letters are left out,
-and so are the copies that delayed and recent-history exchanges made: the broker makes them again.
+Each message gets two headers: x-millrace-lsn, its record number, and x-millrace-time, the time it was logged.
+Everything else is unchanged, including the routing key. A replay to the original exchanges applies CC and BCC
+headers; it skips dead letters and the copies made by delayed and recent-history exchanges, because the broker
+creates those again.
 
---progress-file saves up to which record all messages are confirmed. The same command then continues from there: it
-may send some messages twice, but leaves none out. Ctrl-C waits for confirms, saves the file and ends with exit code
-130. --dry-run only counts messages.
+--progress-file records which messages are confirmed, so that the same command can resume. It may send some messages
+twice, but skips none. Ctrl-C waits for outstanding confirms, saves the file and exits with code 130.
 
-Messages keep their routing keys. CC and BCC headers are followed only if messages go to their original exchanges.
-
-A queue of Millrace is copied without any change to it. Other brokers can only deliver the messages and take them
-back, and a quorum queue counts that towards its delivery limit. So that needs --force, with --dry-run too.`,
+Copying a Millrace queue does not change it. Other brokers must deliver and requeue the messages, which counts
+towards a quorum queue's delivery limit. That needs --force, even with --dry-run.`,
 		Example: `
   millrace replay --since 1h --exchange orders --to-queue orders.again --declare --flat-out
   millrace replay --from 2026-01-02T15:00:00Z --to 2026-01-02T16:00:00Z --speed 10x --to-url amqp://test-broker/
@@ -68,16 +65,16 @@ back, and a quorum queue counts that towards its delivery limit. So that needs -
 	r := &replay{}
 	f := c.Flags()
 	data := dataFlag(c)
-	f.StringVar(&r.archive.path, "archive", "", "replay this archive `file` of 'millrace log export'; - is standard input")
+	f.StringVar(&r.archive.path, "archive", "", "replay this archive `file` from 'millrace log export'; - is standard input")
 	f.StringVar(&r.fromURL, "from-url", "", "copy messages from the running broker at this `URL`, with --from-queue")
 	f.StringVar(&r.broker.queue, "from-queue", "", "copy the messages of this `queue`, with --from-url")
 	r.delivery = deliveryFlags(c, "to-url")
 	f.StringVar(&r.speed, "speed", "", "replay this many `times` faster than the original, such as 10x (default 1x)")
 	f.Float64Var(&r.rate, "rate", 0, "send this many `messages` per second")
-	f.BoolVar(&r.flatOut, "flat-out", false, "send as fast as the broker accepts messages")
+	f.BoolVar(&r.flatOut, "flat-out", false, "send at full speed")
 	f.BoolVar(&r.noHeaders, "no-headers", false, "do not add the headers x-millrace-lsn and x-millrace-time")
 	f.BoolVar(&r.dryRun, "dry-run", false, "send nothing; show what would be sent, by exchange and queue")
-	f.StringVar(&r.delivery.config.Progress, "progress-file", "", "save the progress in this `file`, so that the same command continues from there")
+	f.StringVar(&r.delivery.config.Progress, "progress-file", "", "save the progress in this `file`, so that the same command can resume")
 	f.BoolVar(&r.archive.damaged, "skip-damaged", false, "skip damaged parts of the archive")
 	r.asked = selectionFlags(c)
 	heldFlags(c, &r.log)
@@ -142,7 +139,7 @@ func (r *replay) fromBroker(c *cobra.Command) (err error) {
 		return command.Usagef("--from-url and --from-queue must be used together")
 	}
 	if words := asked(c.Flags(), "held", "at"); words != "" {
-		return command.Usagef("%s cannot be used with --from-url: a queue is copied as a whole; to select messages, use the data folder", words)
+		return command.Usagef("%s cannot be used with --from-url: it copies the whole queue; to filter messages, use --data", words)
 	}
 	if r.delivery.config.Progress != "" {
 		return command.Usagef("--progress-file cannot be used with --from-url: it needs record numbers")

@@ -23,9 +23,9 @@ func RestoreCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "restore SRC",
 		Short: "restore a data folder from a backup",
-		Long: `Make a data folder from the backup in SRC. The data folder must be missing or empty. Every file is compared with the
-checksum in the backup, and the log is checked like 'millrace log verify' does. The backup itself is copied and not
-changed. Then start a broker on the data folder.`,
+		Long: `Restore the backup in SRC into the data folder, which must be new or empty. Every file is checked against its
+checksum, and the log is verified as by 'millrace log verify'. The backup is not changed. Afterwards, start a broker
+on the data folder.`,
 		Example: `
   millrace restore /srv/backup/monday --data /var/lib/millrace
   millrace serve --data /var/lib/millrace`,
@@ -33,7 +33,7 @@ changed. Then start a broker on the data folder.`,
 		Args:    command.Args("SRC"),
 	}
 	data, asJSON := dataFlag(c), jsonFlag(c)
-	force := forceFlag(c, "rename a data folder that is not empty to DIR.before-TIME; nothing is deleted")
+	force := forceFlag(c, "rename a non-empty data folder to DIR.before-TIME; nothing is deleted")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		r := restore{from: args[0], data: *data, command: c}
 		run := r.run
@@ -96,7 +96,7 @@ func (r *restore) run(ctx context.Context) (m manifest, err error) {
 	for _, f := range m.Files {
 		top, rest, ok := strings.Cut(f.Name, "/")
 		if !ok || top != "log" && top != "index" {
-			return m, fmt.Errorf("%s: %q is not a file of a data folder", filepath.Join(r.from, manifestName), f.Name)
+			return m, fmt.Errorf("%s: %q does not belong in a data folder", filepath.Join(r.from, manifestName), f.Name)
 		}
 		path := filepath.Join(r.data, top+unfinished, filepath.FromSlash(rest))
 		if dir := filepath.Dir(path); !folders[dir] {
@@ -133,7 +133,7 @@ func (r *restore) replace(ctx context.Context) (m manifest, err error) {
 	}
 	release, err := ownFolder(r.data)
 	if err != nil {
-		return m, fmt.Errorf("%w; the data folder can only be renamed while no broker uses it", err)
+		return m, fmt.Errorf("%w; stop the broker before restoring", err)
 	}
 	release()
 	aside := filepath.Clean(r.data) + ".before-" + time.Now().UTC().Format("20060102T150405.000")
@@ -143,7 +143,7 @@ func (r *restore) replace(ctx context.Context) (m manifest, err error) {
 	if m, err = r.run(ctx); err != nil {
 		return m, errors.Join(err, os.Rename(aside, r.data))
 	}
-	tell(r.command, "the old content of %s is now in %s", r.data, aside)
+	tell(r.command, "moved the old contents of %s to %s", r.data, aside)
 	return m, nil
 }
 

@@ -129,7 +129,7 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 			}
 			continue
 		case errors.As(err, &damage):
-			return fmt.Errorf("%s: %w; --skip-damaged skips this part", s.path, err)
+			return fmt.Errorf("%s: %w; use --skip-damaged to skip this part", s.path, err)
 		case err != nil:
 			return fmt.Errorf("%s: %w", s.path, err)
 		}
@@ -138,8 +138,8 @@ func (s *archiveSource) each(ctx context.Context, fn func(*archive.Message) erro
 		}
 		s.known.add(m)
 		if s.ordered && m.LSN <= last && m.LSN != 0 {
-			return fmt.Errorf("%s: record %d follows record %d: archives that were joined in another order, or are from several logs, "+
-				"cannot be continued; replay each with its own progress file", s.path, m.LSN, last)
+			return fmt.Errorf("%s: record %d follows record %d: archives that were joined out of order, or come from different logs, "+
+				"cannot be resumed; replay each with its own progress file", s.path, m.LSN, last)
 		}
 		if last = m.LSN; m.LSN <= s.after && m.LSN != 0 {
 			continue

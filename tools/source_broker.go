@@ -38,7 +38,7 @@ func (s *brokerSource) open(ctx context.Context, force bool) (err error) {
 	s.in = incoming{conn: s.conn, vhost: s.address.VHost}
 	if err = s.count(); err == nil && s.ready > 0 && !s.conn.Transfers() && !force {
 		err = fmt.Errorf("%s: this broker cannot show its %s without delivering them, and a quorum queue drops messages at its delivery limit; "+
-			"use --force if the queue has no such limit, or its messages are far from it", s, counted(uint64(s.ready), "message"))
+			"use --force if the queue has no delivery limit, or its messages are well below it", s, counted(uint64(s.ready), "message"))
 	}
 	if err != nil {
 		s.conn.HangUp()

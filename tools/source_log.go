@@ -41,8 +41,8 @@ type logSource struct {
 
 // heldFlags gives a command the flags that ask for what queues hold.
 func heldFlags(c *cobra.Command, s *logSource) {
-	c.Flags().BoolVar(&s.held, "held", false, "select only messages that the queues of --queue hold now, or held at the time of --at")
-	c.Flags().StringVar(&s.at, "at", "", "select what the queues of --queue held at this `time` or record number; implies --held")
+	c.Flags().BoolVar(&s.held, "held", false, "select only the messages that are in --queue now, or were at the time of --at")
+	c.Flags().StringVar(&s.at, "at", "", "select the messages that were in --queue at this `time` or record number; implies --held")
 }
 
 // check looks at the flags.
@@ -259,7 +259,7 @@ func (s *logSource) finish() error {
 	}
 	_ = tellFailed(s.command, s.filter) // each has returned it
 	if missed := s.p.cursor.Missed(); missed > 0 {
-		tell(s.command, "%d records are left out: the broker removed them while they were read", missed)
+		tell(s.command, "%d records were skipped because the broker removed them in the meantime", missed)
 	}
 	return s.p.finish(s.command)
 }

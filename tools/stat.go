@@ -18,10 +18,10 @@ import (
 	"github.com/millrace-mq/millrace/tools/selection/timeflag"
 )
 
-// groupings are what totals may be taken by.
+// groupings are the values of --by.
 var groupings = []string{"kind", "queue", "exchange", "key", "time"}
 
-// statFlags are what 'millrace log stat' is asked for.
+// statFlags are the flags of 'millrace log stat'.
 type statFlags struct {
 	by     []string
 	words  int
@@ -34,9 +34,9 @@ func statCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "stat",
 		Short: "count messages and bytes by queue, exchange, routing key and time",
-		Long: `Count records and bytes by kind, messages by queue, by exchange and by the first words of their routing key, and
-messages over time. A message that went to two queues counts for both. Bytes of messages are the sizes of their
-bodies; bytes of records are their size in the log. The flags that select records are those of log cat.`,
+		Long: `Count records by kind, and messages by queue, exchange, routing key prefix and time. A message that was routed to two
+queues counts for both. For messages, bytes are body sizes; for records, they are sizes in the log. The filters are
+those of log cat.`,
 		Example: `
   millrace log stat --data /var/lib/millrace
   millrace log stat --data /var/lib/millrace --since 1h --by key,time --words 2 --bucket 1m
@@ -46,14 +46,14 @@ bodies; bytes of records are their size in the log. The flags that select record
 	c.Flags().StringSliceVar(&f.by, "by", groupings, "count by these `groups`")
 	command.List(c, "by", groupings...)
 	c.Flags().IntVar(&f.words, "words", 1, "group routing keys by this many words")
-	c.Flags().IntVar(&f.top, "top", 10, "show at most this many lines of each table, largest first; 0 shows all; JSON has all")
-	c.Flags().Var((*length)(&f.bucket), "bucket", "`time` covered by one line of the chart (default: so that there are about twenty lines)")
+	c.Flags().IntVar(&f.top, "top", 10, "show at most this many rows per table, largest first; 0 shows all, as --json does")
+	c.Flags().Var((*length)(&f.bucket), "bucket", "`time` covered by one line of the chart (default: about twenty lines in total)")
 	c.Flags().BoolVar(&f.asJSON, "json", false, "print JSON, one object per line")
 	c.RunE = func(c *cobra.Command, _ []string) error { return stat(c, *data, asked, f) }
 	return c
 }
 
-// length is the value of a flag that says how long something is, in any way that people write it.
+// length is a duration flag that also accepts days.
 type length time.Duration
 
 // Set implements pflag.Value.
@@ -144,8 +144,8 @@ func (n *count) add(bytes int) {
 	n.Bytes += uint64(bytes)
 }
 
-// totals counts records. It is made for more than a million of them a second: whatever is counted by is remembered from
-// the record before, since most come from where that one came from.
+// totals counts records. To count over a million per second, it caches the previous record's counters: most records have the same
+// queue, exchange and key as the one before.
 type totals struct {
 	flags     statFlags
 	all       count
@@ -163,7 +163,7 @@ type totals struct {
 	named       map[string][]line // by grouping
 }
 
-// mostGroups bounds the prefixes of keys that are told apart.
+// mostGroups limits the number of distinct key prefixes.
 const mostGroups = 1 << 18
 
 // groups counts by a virtual host and a name.

@@ -16,23 +16,23 @@ import (
 func tailCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "tail",
-		Short: "show the last records of the log, and new ones as they are written",
-		Long: `Show the last records of the log. With --follow, also show new records as a running broker writes them, until Ctrl-C
-or until the record or time of --to. The flags that select records are those of log cat.`,
+		Short: "print the last log records, and optionally follow the log",
+		Long: `Print the last log records. With --follow, keep printing new records until Ctrl-C or until --to is reached. The
+filters are those of log cat.`,
 		Example: `
   millrace log tail --data /var/lib/millrace
   millrace log tail --data /var/lib/millrace -f --queue orders --kind publish
   millrace log tail --data /var/lib/millrace -n 0 -f --json | jq -c 'select(.size > 100000) | .lsn'`,
 	}
 	data, asked, o := dataFlag(c), selectionFlags(c), outputFlags(c)
-	follow := c.Flags().BoolP("follow", "f", false, "wait for new records and show them")
-	n := c.Flags().Uint64P("lines", "n", 10, "start with this many of the last `records`")
+	follow := c.Flags().BoolP("follow", "f", false, "keep printing new records")
+	n := c.Flags().Uint64P("lines", "n", 10, "number of `records` to print first")
 	if err := c.Flags().MarkHidden("limit"); err != nil {
 		panic(err) // it is not there: our own mistake, and every start would show it
 	}
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if asked.Limit > 0 {
-			return command.Usagef("--limit cannot be used here; --lines sets the number of records to start with")
+			return command.Usagef("--limit cannot be used here; use --lines")
 		}
 		return tail(c, *data, asked, o, *n, *follow)
 	}

@@ -14,22 +14,21 @@ import (
 func verifyCommand(offline Offline) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "verify",
-		Short: "check the log and the index, and report each fault with its position",
-		Long: `Read the whole log, check every checksum, and report each fault with file, position and record. If no broker is
-running, also check that the index has the same messages in the same queues as the log. The exit code is 1 if there
-is a fault. For compacted files the output has their size before and after compression.
+		Short: "check the log and the index for damage",
+		Long: `Read the whole log, verify every checksum, and report each fault with its file, offset and record. If the broker is
+stopped, also check that the index matches the log. The exit code is 1 if there is a fault. Compacted files are
+listed with their size before and after compression.
 
---repair replaces damaged files; the broker must be stopped. A damaged log file is replaced by one with all its
-undamaged records, and a damaged index is rebuilt. Damaged records are lost, and the output says which. The replaced
-files are moved to the folder quarantine-TIME in the data folder, with a report; nothing is deleted. An interrupted
-repair can be run again.`,
+--repair needs a stopped broker. It replaces each damaged log file with a copy of its intact records, and rebuilds a
+damaged index. Damaged records are lost, and the output lists them. Nothing is deleted: replaced files are moved to
+quarantine-TIME in the data folder, with a report. An interrupted repair can be run again.`,
 		Example: `
   millrace log verify --data /var/lib/millrace
   millrace log verify --data /var/lib/millrace --json | jq 'select(.kind == "fault")'
   millrace log verify --data /var/lib/millrace --repair`,
 	}
 	data, asJSON := dataFlag(c), jsonFlag(c)
-	repair := c.Flags().Bool("repair", false, "replace damaged files, and keep them in a folder quarantine-TIME")
+	repair := c.Flags().Bool("repair", false, "replace damaged files, and move the originals to quarantine-TIME")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		v := &verification{command: c, data: *data, offline: offline, asJSON: *asJSON}
 		if *repair {
@@ -145,7 +144,7 @@ func tellLines(out io.Writer, report wal.Report, checked indexReport, faults int
 		}
 	}
 	for _, path := range report.Superseded {
-		_ = showf(out, "%s: no longer needed, the next start removes it\n", path)
+		_ = showf(out, "%s: no longer needed; the next start removes it\n", path)
 	}
 	switch {
 	case checked.State == indexLooked && len(checked.Faults) == 0:
@@ -153,7 +152,7 @@ func tellLines(out io.Writer, report wal.Report, checked indexReport, faults int
 	case checked.State == indexInUse:
 		_ = show(out, "index: not checked, because a broker is running\n")
 	case checked.State == indexMissing:
-		_ = show(out, "index: missing, the next start rebuilds it from the log\n")
+		_ = show(out, "index: missing; the next start rebuilds it from the log\n")
 	}
 	_ = showf(out, "%d segments, %d records, %d faults\n", len(report.Segments), report.Records, faults)
 }

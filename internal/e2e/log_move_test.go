@@ -49,7 +49,7 @@ func TestQueuesMoveToAnotherBrokerByteForByte(t *testing.T) {
 	}
 
 	got := brokertest.Run(t, "move", "moved", "copied", "empty", "--from-url", from.URL, "--to-url", to.URL)
-	if want := fmt.Sprintf("%d messages of 3 queues moved", many); got.Code != 0 || !strings.Contains(got.Stdout, want) {
+	if want := fmt.Sprintf("moved %d messages from 3 queues", many); got.Code != 0 || !strings.Contains(got.Stdout, want) {
 		t.Fatalf("code %d, stdout %q, stderr %q", got.Code, got.Stdout, got.Stderr)
 	}
 	old.WantReady("moved", 0)
@@ -100,7 +100,7 @@ func TestAMoveFollowsProducersUntilItIsInterrupted(t *testing.T) {
 			old.Must(err)
 		}
 	}
-	if out := moving.stop(); !strings.Contains(out, "3 messages of 2 queues moved") {
+	if out := moving.stop(); !strings.Contains(out, "moved 3 messages from 2 queues") {
 		t.Errorf("it says %q", out)
 	}
 	old.WantReady("q", 0)

@@ -120,7 +120,7 @@ func TestCopiesOfAQueueLeaveItAsItIs(t *testing.T) {
 		_, _ = ch.QueueDelete(target, false, false, false)
 	})
 	out := run(t, "replay", "--from-url", b.URL, "--from-queue", source, "--to-url", b.URL, "--to-queue", target, "--declare", "--force")
-	if !strings.HasPrefix(out, "150 messages, 300 bytes of bodies: confirmed by ") {
+	if !strings.HasPrefix(out, "150 messages, 300 payload bytes: confirmed by ") {
 		t.Errorf("%s", out)
 	}
 	for _, queue := range []string{target, source} {

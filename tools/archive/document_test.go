@@ -21,7 +21,7 @@ func TestDocumentIsTrue(t *testing.T) {
 	}
 	var want []string
 	for offset, row := range map[int]string{
-		blockMagic: "4 bytes | beginning, B7 4D 52 42 |", blockType: "u8 | type |", blockFlags: "u8 | flags |", blockZero: "u16 | zero |",
+		blockMagic: "4 bytes | magic number, B7 4D 52 42 |", blockType: "u8 | type |", blockFlags: "u8 | flags |", blockZero: "u16 | zero |",
 		blockNumber: "u32 | number", blockStored: "u32 | stored length", blockRaw: "u32 | raw length", blockCRC: "u32 | checksum of the payload",
 		blockOwnCRC: "u32 | checksum of the 24 bytes before |", blockHeadSize: "| the payload |",
 	} {

@@ -40,12 +40,12 @@ func TestWhatStandsBetweenArchivesIsTold(t *testing.T) {
 		want string
 		n    int
 	}{
-		"text between":             {slices.Concat(one, []byte("text"), other), "what follows the archive's end is none", 3},
-		"text at the end":          {slices.Concat(one, []byte("text")), "what follows the archive's end is none", 2},
+		"text between":             {slices.Concat(one, []byte("text"), other), "unexpected data after the end of the archive", 3},
+		"text at the end":          {slices.Concat(one, []byte("text")), "unexpected data after the end of the archive", 2},
 		"a cut within a block":     {slices.Concat(one[:len(one)*2/3], other), tooEarly, 2},
 		"a cut before the end":     {slices.Concat(one[:bytes.LastIndex(one, []byte(beginning))], other), tooEarly, 3},
 		"a cut within a head":      {slices.Concat(one[:bytes.LastIndex(one, []byte(beginning))+5], other), "damaged", 3},
-		"an unknown version":       {slices.Concat(one, []byte("MRARCHV\x02")), "what follows the archive's end is none", 2},
+		"an unknown version":       {slices.Concat(one, []byte("MRARCHV\x02")), "unexpected data after the end of the archive", 2},
 		"the second is cut off":    {slices.Concat(one, other[:len(other)-1]), ErrCutOff.Error(), 3},
 		"the second has no blocks": {slices.Concat(one, []byte(magic)), ErrCutOff.Error(), 2},
 	} {

@@ -14,7 +14,7 @@ import (
 
 var (
 	// ErrNotArchive is the error of a stream that does not begin as an archive does.
-	ErrNotArchive = errors.New("not an archive of messages, or one of an unknown version")
+	ErrNotArchive = errors.New("not a message archive, or an unknown version of one")
 	// ErrCutOff is the error of an archive that has no end.
 	ErrCutOff = errors.New("incomplete: the end of the archive is missing")
 
@@ -136,7 +136,7 @@ func (r *Reader) Next() (*Message, error) {
 // spoiled gives up what is left of a block whose checksum holds, but not what it says.
 func (r *Reader) spoiled() error {
 	r.rest, r.damaged = nil, true
-	return &Damage{r.at, "the messages in it cannot be read"}
+	return &Damage{r.at, "the block's messages cannot be read"}
 }
 
 // advance reads the next block. One behind a gap is used, and then the gap is told of.
@@ -168,7 +168,7 @@ func (r *Reader) advance() error {
 		}
 		r.end.join(end)
 		if r.totals != end && !r.damaged {
-			r.failed = fmt.Errorf("archive: it should have %d messages, but has %d", end.Messages, r.totals.Messages)
+			r.failed = fmt.Errorf("archive: expected %d messages, found %d", end.Messages, r.totals.Messages)
 			return r.failed
 		}
 	default:
@@ -193,7 +193,7 @@ func (r *Reader) another() error {
 		case next == 0 && r.offset == start:
 			return r.begin()
 		case next == 0:
-			return &Damage{start, "what follows the archive's end is none"}
+			return &Damage{start, "unexpected data after the end of the archive"}
 		case next > 0:
 			r.discard(next)
 		case err == nil:
@@ -201,7 +201,7 @@ func (r *Reader) another() error {
 		default: // nothing follows
 			r.discard(len(some))
 			if r.failed = io.EOF; r.offset > start {
-				return &Damage{start, "what follows the archive's end is none"}
+				return &Damage{start, "unexpected data after the end of the archive"}
 			}
 			return r.failed
 		}
@@ -242,7 +242,7 @@ func (r *Reader) block() (block, error) {
 	case crc32.Checksum(r.stored.Bytes(), castagnoli) != b.crc:
 		reason = "checksum mismatch"
 	case b.flags&^knownFlags != 0:
-		reason = "it has flags of a newer version"
+		reason = "the block has flags from a newer version"
 	case b.flags&flagZstd == 0:
 		r.raw = append(r.raw[:0], r.stored.Bytes()...)
 	default:

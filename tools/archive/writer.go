@@ -45,7 +45,7 @@ func (w *Writer) Write(m *Message) error {
 	}
 	size := m.size()
 	if size > maxBlock-blockHeadSize {
-		return fmt.Errorf("archive: message of record %d: %d bytes are too many", m.LSN, size)
+		return fmt.Errorf("archive: message of record %d is too large (%d bytes)", m.LSN, size)
 	}
 	if len(w.raw) > 0 && len(w.raw)+size > fullBlock {
 		if err := w.flush(); err != nil {
@@ -69,7 +69,7 @@ func (w *Writer) Close() error {
 	if err := w.block(typeEnd, w.totals.append(nil)); err != nil {
 		return err
 	}
-	w.err = errors.New("archive: it is already finished")
+	w.err = errors.New("archive: already finished")
 	return w.encoder.Close()
 }
 

@@ -23,7 +23,7 @@ func (t *Topology) Route(host uint32, exchange, key []byte, header *amqp.Header)
 func (t *Topology) route(host uint32, exchange, key []byte, header *amqp.Header, flags segment.Flags) (router.Explanation[*Queue], error) {
 	v := t.hosts[host]
 	if v == nil {
-		return router.Explanation[*Queue]{}, fmt.Errorf("no virtual host of number %d", host)
+		return router.Explanation[*Queue]{}, fmt.Errorf("virtual host %d not found", host)
 	}
 	table, _ := header.Headers()
 	m := router.Message{Exchange: exchange, Key: key, ExtraKeys: routingkey.Further(header, flags, key)}

@@ -172,7 +172,7 @@ func (s *Sender) Send(ctx context.Context, m *archive.Message) error {
 	}
 	header, err := amqp.ParseHeader(m.Header)
 	if err == nil && header.BodySize != uint64(len(m.Body)) {
-		err = fmt.Errorf("the header says that the body has %d bytes, but it has %d", header.BodySize, len(m.Body))
+		err = fmt.Errorf("the header gives a body size of %d bytes, but the body has %d", header.BodySize, len(m.Body))
 	}
 	if err != nil {
 		return fmt.Errorf("message of record %d: %w", m.LSN, err)
@@ -311,7 +311,7 @@ func (s *Sender) Require(queue string) error { return s.target.queue(queue) }
 // Check returns an error unless a queue is certain to take that many messages now. Only Millrace can tell.
 func (s *Sender) Check(queue string, messages uint32) error {
 	if !s.target.conn.Transfers() {
-		return errors.New("the broker cannot tell beforehand whether it takes the messages")
+		return errors.New("the broker cannot confirm in advance that it will accept the messages")
 	}
 	err := s.target.check(queue, messages)
 	if closed, ok := errors.AsType[*client.Closed](err); ok {
@@ -354,7 +354,7 @@ func (s *Sender) explain(err error) error {
 	var refused *client.Refused
 	switch {
 	case errors.As(err, &closed) && closed.Code == amqp.PreconditionFailed:
-		return fmt.Errorf("%w; if this is about user_id, log in as a user with the tag impersonator or use --without-user-id", err)
+		return fmt.Errorf("%w; if user_id is the cause, log in as a user with the impersonator tag or use --without-user-id", err)
 	case errors.As(err, &refused):
 		for _, m := range s.waiting {
 			if m.tag >= refused.Tag && m.lsn != 0 { // from a queue: it has no record

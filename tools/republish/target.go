@@ -133,7 +133,7 @@ func (t *target) keys(queue, key string, copies bool) (amqp.Keys, amqp.Ticket, e
 	case copies && !t.conn.Transfers():
 		return nil, 0, fmt.Errorf("queue %q: messages with CC or BCC headers need a temporary exchange: %w", queue, w.denied)
 	case !t.force:
-		return nil, 0, fmt.Errorf("queue %q: messages cannot keep their routing keys: %w; --force gives them the queue's name as their key", queue, w.denied)
+		return nil, 0, fmt.Errorf("queue %q: messages cannot keep their routing keys: %w; with --force the queue's name becomes their routing key", queue, w.denied)
 	}
 	return t.keys(queue, queue, copies)
 }

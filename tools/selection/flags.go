@@ -37,16 +37,16 @@ func Flags(flags *pflag.FlagSet) *Selection {
 	flags.StringVar(&s.From, "from", "", "start at this record number or `time`: 15:04, 10m (ago), 2026-01-02, '2026-01-02 15:04', 2026-01-02T15:04:05.123Z; times without a zone are local")
 	flags.StringVar(&s.To, "to", "", "end at this record number or `time`; that moment or day is included")
 	flags.StringSliceVar(&s.Kinds, "kind", nil, "select records of these `kinds`: "+strings.Join(Kinds(), ", "))
-	flags.StringArrayVar(&s.VHosts, "vhost", nil, "select records of the virtual host of this `name` (repeatable)")
-	flags.StringArrayVar(&s.Exchange, "exchange", nil, "select messages published to the exchange of this `name`; '' is the default exchange (repeatable)")
-	flags.StringArrayVar(&s.Queues, "queue", nil, "select records of the queue of this `name`: its messages, acks, consumers and so on (repeatable)")
+	flags.StringArrayVar(&s.VHosts, "vhost", nil, "select records of the virtual host with this `name` (repeatable)")
+	flags.StringArrayVar(&s.Exchange, "exchange", nil, "select messages published to the exchange with this `name`; '' is the default exchange (repeatable)")
+	flags.StringArrayVar(&s.Queues, "queue", nil, "select records of the queue with this `name`: its messages, acks, consumers and so on (repeatable)")
 	flags.StringArrayVar(&s.Keys, "key", nil, "select messages whose routing key matches this topic `pattern`: * is one word, # any number of words (repeatable)")
 	flags.StringArrayVar(&s.Headers, "header", nil, "select messages with this header: `name=value`, or name for any value (repeatable; all must match)")
-	flags.StringVar(&s.Body, "body", "", "select messages whose body contains this `text`; compressed bodies are not unpacked")
+	flags.StringVar(&s.Body, "body", "", "select messages whose body contains this `text`; bodies are not decompressed")
 	flags.StringVar(&s.BodyLike, "body-regexp", "", "select messages whose body matches this regular `expression` (Go syntax)")
 	flags.StringVar(&s.Where, "where", "", "select records for which this `expression` is true, such as size > 1000 && headers[\"tenant\"] == \"acme\"")
-	flags.BoolVar(&s.Unroutable, "unroutable", false, "select messages that no binding matched when they were published")
-	flags.Uint64Var(&s.Limit, "limit", 0, "stop after this `many` records")
+	flags.BoolVar(&s.Unroutable, "unroutable", false, "select unroutable messages")
+	flags.Uint64Var(&s.Limit, "limit", 0, "stop after this `number` of records")
 	return s
 }
 
@@ -126,7 +126,7 @@ func past(flag, text string, now time.Time) (timeflag.Moment, error) {
 	case err != nil:
 		return m, noPlace(flag, err)
 	case m.OfToday && m.First.After(now):
-		return m, fmt.Errorf("%s %s is in the future; for the day before write 'yesterday %s'", flag, text, text)
+		return m, fmt.Errorf("%s %s is in the future; did you mean 'yesterday %s'?", flag, text, text)
 	}
 	return m, nil
 }

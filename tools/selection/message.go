@@ -81,7 +81,7 @@ type headerTest struct {
 func parseHeaderTest(text string) (headerTest, error) {
 	name, value, valued := strings.Cut(text, "=")
 	if name == "" {
-		return headerTest{}, fmt.Errorf("--header %q has no header name; write name=value, or only the name", text)
+		return headerTest{}, fmt.Errorf("--header %q has no header name; use name=value, or only the name", text)
 	}
 	return headerTest{name, value, !valued}, nil
 }

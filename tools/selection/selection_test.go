@@ -185,8 +185,8 @@ func TestConsumersBelongToTheirQueue(t *testing.T) {
 
 func TestWrongValuesAreNamed(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
-		{"--since=soon", `--since "soon" is not a time: write a time of today (15:04), an age (10m, 2d), a date`},
-		{"--since=23:59", "--since 23:59 is in the future; for the day before write 'yesterday 23:59'"},
+		{"--since=soon", `--since "soon" is not a time; use a time of today (15:04), an age (10m, 2d), a date`},
+		{"--since=23:59", "--since 23:59 is in the future; did you mean 'yesterday 23:59'?"},
 		{"--since=xd", "is not a time"},
 		{"--since=1m|--from=3", "use only one of --since and --from"},
 		{"--from=0", "record numbers start at 1"},

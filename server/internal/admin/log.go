@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// LogTool runs a command of 'millrace log' on the broker's own data folder and writes its lines of JSON. Its errors are for the user.
+// LogTool runs a 'millrace log' command on the broker's data folder and writes its JSON lines to out. Its errors can be shown to the user.
 type LogTool func(ctx context.Context, out io.Writer, args ...string) error
 
-// selecting are the flags by which several commands select records.
+// selecting are the filter flags that the commands share.
 var selecting = []string{"since", "from", "to", "kind", "vhost", "exchange", "queue", "key", "header", "body", "body-regexp", "where", "unroutable"}
 
-// logCommands are those that may be run, each with its flags and what it takes beside them. None of them changes anything or runs
-// until it is stopped. They show messages of all virtual hosts, which the tag monitoring does not permit: it is for numbers.
+// logCommands are the commands that the API runs, with their allowed flags and positional argument. All are read-only and end by
+// themselves. They show the messages of all virtual hosts, so they need the administrator tag.
 var logCommands = map[string]struct {
 	flags    []string
 	argument string
@@ -34,7 +34,7 @@ var logCommands = map[string]struct {
 // mostLogTools is how many commands may run at a time; others wait. Each reads the log as fast as the disk allows.
 const mostLogTools = 2
 
-// toolOutput is what a command prints, as it prints it.
+// toolOutput is a response that streams a command's output.
 type toolOutput struct{ args []string }
 
 func readLog(r *request) (any, error) {
@@ -54,13 +54,13 @@ func readLog(r *request) (any, error) {
 				args = append(args, "--"+flag+"="+value)
 			}
 		default:
-			return nil, badRequest(fmt.Sprintf("%s takes no %.100q here", name, flag))
+			return nil, badRequest(fmt.Sprintf("%s does not accept the parameter %.100q", name, flag))
 		}
 	}
 	return toolOutput{append(args, argument...)}, nil
 }
 
-// runLogTool waits for its turn.
+// runLogTool runs a command as soon as fewer than mostLogTools are running.
 func (a *API) runLogTool(ctx context.Context, out io.Writer, args ...string) error {
 	select {
 	case a.logTools <- struct{}{}:
@@ -71,7 +71,7 @@ func (a *API) runLogTool(ctx context.Context, out io.Writer, args ...string) err
 	return a.LogTool(ctx, out, args...)
 }
 
-// write implements list. What goes wrong after the first line is told in a last one.
+// write implements list. An error after the first line is reported in a final line.
 func (o toolOutput) write(w http.ResponseWriter, r *request) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -90,7 +90,7 @@ func (o toolOutput) write(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-// lines sends output on as it comes.
+// lines streams JSON lines, and flushes after each write.
 type lines struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
@@ -99,11 +99,11 @@ type lines struct {
 
 func newLines(w http.ResponseWriter) *lines {
 	l := &lines{w: w, control: http.NewResponseController(w)}
-	_ = l.control.SetReadDeadline(time.Time{}) // that of the server would end what takes longer
+	_ = l.control.SetReadDeadline(time.Time{}) // the server's deadline would end a long response
 	return l
 }
 
-// end gives what is left the time to be written.
+// end extends the deadline for the rest of the response.
 func (l *lines) end() { _ = l.control.SetWriteDeadline(time.Now().Add(liveWrites)) }
 
 // send writes a value as one line of JSON.

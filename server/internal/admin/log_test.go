@@ -130,11 +130,11 @@ func TestMessagesAreReplayed(t *testing.T) {
 	replay(`{"queue":"orders","at":"17","to_exchange":"amq.fanout"}`, found(all)+fmt.Sprintf(done, 4, 4))
 
 	for body, want := range map[string]string{
-		`{"to_queue":"copy"}`:                                          "one of queue and select",
-		`{"queue":"orders","select":{},"to_queue":"copy"}`:             "one of queue and select",
+		`{"to_queue":"copy"}`:                                          "either queue or select",
+		`{"queue":"orders","select":{},"to_queue":"copy"}`:             "either queue or select",
 		`{"queue":"orders"}`:                                           "one of to_queue",
 		`{"queue":"orders","to_queue":"nowhere"}`:                      "which is no queue",
-		`{"queue":"orders","to_exchange":"amq.fanout","missing":true}`: "missing needs to_queue",
+		`{"queue":"orders","to_exchange":"amq.fanout","missing":true}`: "missing requires to_queue",
 		`{"select":{"data":"/etc"},"to_queue":"copy"}`:                 "no field",
 		`{"select":{"key":1},"to_queue":"copy"}`:                       "not a string",
 		`{"select":"all","to_queue":"copy"}`:                           "not an object",

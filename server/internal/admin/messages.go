@@ -17,12 +17,12 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// connection is a request's own: messages go through it as those of any client do. It implements [broker.Sink].
+// connection is the broker connection of one request, so that its messages take the same path as a client's. It implements [broker.Sink].
 type connection struct {
 	*broker.Connection
 	session    *broker.Session
-	deliveries []queue.Delivery // noted in the request's own goroutine: nobody consumes here
-	confirmed  chan bool        // false if a queue did not take the message
+	deliveries []queue.Delivery // owned by the request's goroutine; the connection has no consumers
+	confirmed  chan bool        // false if a queue rejected the message
 }
 
 func (c *connection) Deliver(ds []queue.Delivery)                 { c.deliveries = append(c.deliveries, ds...) }
@@ -33,7 +33,7 @@ func (c *connection) CloseSession(*queue.Session, *refusal.Error) {}
 func (c *connection) CloseConnection(*refusal.Error)              {}
 func (c *connection) Facts() *broker.Facts                        { return nil }
 
-// connected lends a connection to the virtual host in the path.
+// connected calls use with a temporary connection to the virtual host in the path.
 func (r *request) connected(use func(*connection) error) error {
 	c := &connection{confirmed: make(chan bool, 1)}
 	user := broker.UserOf(r.user)
@@ -63,7 +63,7 @@ func blocked(active alarm.Set) *failure {
 // maxProperties is the size of the largest content header: a frame of 128 KiB without its own 8 bytes.
 const maxProperties = 128<<10 - 8
 
-// publish sends a message and waits until it is as safe as a confirm promises (chapter 3.8).
+// publish sends a message and waits until it is as safe as a confirm promises.
 func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties, body []byte) (routed bool, err error) {
 	if active := api.Broker.Alarms().Active(); active != 0 {
 		return false, blocked(active)
@@ -76,7 +76,7 @@ func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties,
 	}
 	raw := amqp.AppendHeader(nil, uint64(len(body)), p)
 	if len(raw) > maxProperties {
-		return false, tooLarge("the properties are larger than %d bytes, so they fit into no frame of AMQP", maxProperties)
+		return false, tooLarge("the properties exceed %d bytes and do not fit in an AMQP frame", maxProperties)
 	}
 	header, err := amqp.ParseHeader(raw)
 	if err != nil {
@@ -102,7 +102,7 @@ func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties,
 		taken = <-c.confirmed
 	}
 	if !taken {
-		return false, badRequest("a queue is full and did not take the message")
+		return false, badRequest("a queue is full and rejected the message")
 	}
 	return routed, nil
 }
@@ -149,7 +149,7 @@ func publish(r *request) (any, error) {
 	return object{"routed": routed}, err
 }
 
-// properties reads those of a message, by the names that RabbitMQ's API has.
+// properties parses message properties, named as in RabbitMQ's API.
 func (b *body) properties() (p amqp.Properties) {
 	fields, ok := b.fields["properties"].(object)
 	if list, isList := b.fields["properties"].([]any); isList && len(list) == 0 {
@@ -180,7 +180,7 @@ func (b *body) properties() (p amqp.Properties) {
 			to := texts[name]
 			if to == nil {
 				if of.fault == nil {
-					of.fault = badRequest(fmt.Sprintf("%.100q is not a property of messages", name))
+					of.fault = badRequest(fmt.Sprintf("%.100q is not a message property", name))
 				}
 				continue
 			}
@@ -203,7 +203,7 @@ func (b *body) octet(name string) uint8 {
 	return uint8(n)
 }
 
-// propertiesObject are the properties that a message has.
+// propertiesObject returns the properties that are set.
 func propertiesObject(p *amqp.Properties) object {
 	o := object{}
 	text := func(name, value string) {
@@ -253,7 +253,7 @@ func aliveness(r *request) (any, error) {
 		}
 		found, err := c.Take(name, c.session, true)
 		if err == nil && !found {
-			err = errors.New("the message is not in the queue that it was sent to")
+			err = errors.New("the test message did not arrive in its queue")
 		}
 		return err
 	})

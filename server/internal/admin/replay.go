@@ -17,14 +17,14 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/past"
 )
 
-// replay publishes messages of the log again, in its order: those that a search finds, or what a queue held at a moment. It
-// lasts as long as its request, and tells how far it is.
+// replay publishes messages again in log order: those that match a filter, or those that a queue held at some time. It runs as long as
+// its request, and reports its progress.
 type replay struct {
-	find    []string // the command of 'millrace log' that names the messages
-	without []string // one that names those to leave out; nil: there are none
+	find    []string // the 'millrace log' command that lists the messages
+	without []string // the command that lists the messages to skip; nil skips none
 	queue   string   // whose messages are replayed; empty for a search
 	to      destination
-	rate    int64 // messages a second; 0: as fast as they are taken
+	rate    int64 // messages per second; 0 is unlimited
 	dryRun  bool
 	// The commands select a virtual host by name. Records before this one belong to a deleted host of that name.
 	created segment.LSN
@@ -35,8 +35,8 @@ const (
 	shownFirst = 5
 	// replayedAtOnce is how many messages are published between two checks of the pace and the alarms.
 	replayedAtOnce = 100
-	// toldEvery is how often a replay says how far it is, and looks again whether publishers are still blocked.
-	toldEvery = time.Second
+	// reportEvery is how often a replay reports its progress, and checks whether publishers are still blocked.
+	reportEvery = time.Second
 )
 
 func replayMessages(r *request) (any, error) {
@@ -73,11 +73,11 @@ func replayMessages(r *request) (any, error) {
 	case b.fault != nil:
 		return nil, b.fault
 	case b.has("queue") == b.has("select"):
-		return nil, badRequest("give one of queue and select")
+		return nil, badRequest("specify either queue or select")
 	case p.without != nil && !b.has("to_queue"):
-		return nil, badRequest("missing needs to_queue: it leaves out what that queue has")
+		return nil, badRequest("missing requires to_queue: it skips the messages that are already in that queue")
 	case p.rate < 0:
-		return nil, badRequest("rate is negative")
+		return nil, badRequest("rate must not be negative")
 	}
 	return p, p.mayRead(r.permits(h.Name))
 }
@@ -90,7 +90,7 @@ func (p *replay) mayRead(permits *access.Cache) error {
 	return permits.Check(access.Read, access.Queue(p.queue))
 }
 
-// selection reads an object of flags that select records of the log.
+// selection converts an object of filters to command-line flags.
 func (b *body) selection(name string) (args []string) {
 	if !b.has(name) {
 		return nil
@@ -114,8 +114,8 @@ func (b *body) selection(name string) (args []string) {
 	return args
 }
 
-// write implements list. It is a line for some of the messages of a dry run, then one that counts all; and if they are published,
-// a line each second that counts those.
+// write implements list. A dry run sends the first messages and a line with the totals. A real run sends the totals, and then a
+// progress line each second.
 func (p replay) write(w http.ResponseWriter, r *request) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -137,7 +137,7 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 			_, _ = out.Write(line)
 		}
 	}
-	out.tell(found.told())
+	out.tell(found.totals())
 	if p.dryRun {
 		return nil
 	}
@@ -147,16 +147,16 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-// foundMessages are those that a command of 'millrace log' has named.
+// foundMessages are the messages that a 'millrace log' command has listed.
 type foundMessages struct {
-	from  segment.LSN // older ones are left out
+	from  segment.LSN // older ones are skipped
 	lsns  roaring64.Bitmap
 	bytes int64    // of their bodies
 	first [][]byte // the first lines
 	time  string   // as of which a queue held them
 }
 
-func (f *foundMessages) told() object {
+func (f *foundMessages) totals() object {
 	o := object{"kind": "found", "messages": f.lsns.GetCardinality(), "bytes": f.bytes}
 	if !f.lsns.IsEmpty() {
 		o["first"], o["last"] = f.lsns.Minimum(), f.lsns.Maximum()
@@ -170,7 +170,7 @@ func (f *foundMessages) told() object {
 // clientState is what 'millrace log' calls the hidden queue for MQTT sessions and wills. Their records are not messages.
 const clientState = "client state"
 
-// findMessages runs a command that prints a line for each message, and leaves out some.
+// findMessages runs a command that prints one line per message, and collects those that are not in without.
 func (a *API) findMessages(ctx context.Context, found *foundMessages, without *roaring64.Bitmap, args []string) error {
 	out := lineReader{each: func(line []byte) error {
 		var record struct {
@@ -215,7 +215,7 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 // lineReader calls a function with each line that is written to it.
 type lineReader struct {
 	each  func(line []byte) error
-	begun []byte // a line whose end is still to come
+	begun []byte // an incomplete line
 	fault error
 }
 
@@ -233,16 +233,16 @@ func (l *lineReader) Write(p []byte) (int, error) {
 	}
 }
 
-// replayed is how far a replay is.
+// replayed is a progress line.
 type replayed struct {
 	Kind     string `json:"kind"`     // replayed
 	Messages int    `json:"messages"` // that have been published
-	Unrouted int    `json:"unrouted"` // of them, no queue got these
-	Gone     int    `json:"gone"`     // that the log has given up since they were found
+	Unrouted int    `json:"unrouted"` // of those, the unroutable ones
+	Gone     int    `json:"gone"`     // removed from the log since they were found
 	Done     bool   `json:"done"`
 }
 
-// publish sends the messages to where they are to go, so many a second. While publishers are blocked it waits as they do.
+// publish sends the messages at the requested rate. It waits while publishers are blocked.
 func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitmap, out *lines) error {
 	atOnce := replayedAtOnce
 	if p.rate > 0 {
@@ -257,21 +257,21 @@ func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitma
 		n := replayed{Kind: "replayed"}
 		batch := make([]uint64, atOnce)
 		due := time.Now()
-		told := due
+		reported := due
 		for messages := found.ManyIterator(); ; {
 			taken := messages.NextMany(batch)
-			if n.Done = taken == 0; n.Done || time.Since(told) >= toldEvery {
+			if n.Done = taken == 0; n.Done || time.Since(reported) >= reportEvery {
 				out.tell(n)
-				told = time.Now()
+				reported = time.Now()
 			}
 			if n.Done {
 				return nil
 			}
 			for r.api.Broker.Alarms().Active() != 0 {
-				if err := sleep(ctx, toldEvery); err != nil {
+				if err := sleep(ctx, reportEvery); err != nil {
 					return err
 				}
-				out.tell(n) // else the page would be taken for gone
+				out.tell(n) // keeps the response alive
 			}
 			if err := cmp.Or(p.mayRead(c.Permits), c.MayStay()); err != nil {
 				return err
@@ -292,7 +292,7 @@ func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitma
 	})
 }
 
-// sleep waits, or returns why not.
+// sleep waits for d, or until the context ends.
 func sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()
@@ -316,7 +316,7 @@ func (c *connection) republish(to *addresser, of []uint64, n *replayed) error {
 	n.Unrouted += result.Unrouted
 	n.Gone += result.Gone
 	if err == nil && len(result.Full) > 0 {
-		return badRequest(fmt.Sprintf("queue %q is full and refuses messages", result.Full[0]))
+		return badRequest(fmt.Sprintf("queue %q is full and rejects messages", result.Full[0]))
 	}
 	return cmp.Or(err, to.err)
 }

@@ -35,7 +35,7 @@ func Parse(text string, now time.Time) (Moment, error) {
 	}
 	found := written.FindStringSubmatch(strings.ToLower(text))
 	if found == nil || found[partDate] == "" && found[partHour] == "" {
-		return Moment{}, fmt.Errorf("%q is not a time: write %s", text, Forms)
+		return Moment{}, fmt.Errorf("%q is not a time; use %s", text, Forms)
 	}
 	m, err := parse(found, now)
 	if err != nil {
@@ -78,7 +78,7 @@ func parse(found []string, now time.Time) (Moment, error) {
 	default:
 		year, month, day = number(partYear), time.Month(number(partMonth)), number(partDay)
 		if noon := time.Date(year, month, day, 12, 0, 0, 0, time.UTC); noon.Month() != month || noon.Day() != day {
-			return Moment{}, fmt.Errorf("there is no such day")
+			return Moment{}, fmt.Errorf("invalid date")
 		}
 	}
 	if found[partHour] == "" {
@@ -88,14 +88,14 @@ func parse(found []string, now time.Time) (Moment, error) {
 	hour, minute, second := number(partHour), number(partMinute), number(partSecond)
 	if found[partHalf] != "" {
 		if hour < 1 || hour > 12 {
-			return Moment{}, fmt.Errorf("there is no such hour")
+			return Moment{}, fmt.Errorf("invalid hour")
 		}
 		if hour %= 12; found[partHalf] == "p" {
 			hour += 12
 		}
 	}
 	if hour > 24 || minute > 59 || second > 59 || hour == 24 && minute+second > 0 {
-		return Moment{}, fmt.Errorf("a day has no such time")
+		return Moment{}, fmt.Errorf("invalid time of day")
 	}
 	fraction, _ := strconv.Atoi((found[partFraction] + "000000000")[:9])
 	m := at(time.Date(year, month, day, hour, minute, second, fraction, zone))

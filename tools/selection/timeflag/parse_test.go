@@ -59,7 +59,7 @@ func TestWhatIsNoTimeIsRefusedWithTheForms(t *testing.T) {
 	now := time.Date(2026, 3, 1, 16, 30, 0, 0, time.UTC)
 	for text, want := range map[string]string{
 		"": Forms, "soon": Forms, "5parsecs": Forms, "5": Forms, "10m 5x": Forms, "15": Forms, "+": Forms, "z": Forms, "1:2:3": Forms,
-		"2026-02-30": "no such day", "2026-13-01": "no such day", "25:00": "no such time", "15:60": "no such time", "13:00pm": "no such hour",
+		"2026-02-30": "invalid date", "2026-13-01": "invalid date", "25:00": "invalid time of day", "15:60": "invalid time of day", "13:00pm": "invalid hour",
 		"9999999999999999d": Forms, "@": Forms, "@99999999999999": Forms, "01/02/2026": Forms,
 	} {
 		if m, err := Parse(text, now); err == nil || !strings.Contains(err.Error(), want) {
