@@ -90,7 +90,7 @@ func (r *Relay) Forward(w http.ResponseWriter, in Request, to Leader) (failure e
 	}
 	out := in.WithContext(ctx)
 	if out.Body != nil {
-		out.Body = io.NopCloser(out.Body) // it may be needed for another leader
+		out.Body = &forwardedBody{body: in.Body, done: ctx.Done()}
 	}
 	client := pacedWriter{w, http.NewResponseController(w)}
 	proxy.ServeHTTP(client, out)
@@ -103,6 +103,32 @@ func (r *Relay) Forward(w http.ResponseWriter, in Request, to Leader) (failure e
 	}
 	return failure
 }
+
+// forwardedBody is a client's request body as the transport reads it.
+//
+// net/http closes the body when the answer begins, which may be before the transport has made its last read. A failed read makes the
+// transport close its connection to the leader, and that would cut the answer short. So forwardedBody repeats an EOF itself, and holds
+// back the error of a closed body until the request is done.
+type forwardedBody struct {
+	body  io.Reader
+	done  <-chan struct{}
+	ended bool
+}
+
+// Read implements io.Reader.
+func (b *forwardedBody) Read(p []byte) (int, error) {
+	if b.ended {
+		return 0, io.EOF
+	}
+	n, err := b.body.Read(p)
+	if b.ended = err == io.EOF; errors.Is(err, http.ErrBodyReadAfterClose) {
+		<-b.done
+	}
+	return n, err
+}
+
+// Close leaves the body open, since it may be needed for another leader.
+func (*forwardedBody) Close() error { return nil }
 
 const (
 	// writeTimeout is how long a client may take to read one piece of an answer. The leader limits the time for all of it.

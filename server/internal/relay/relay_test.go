@@ -19,6 +19,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"reflect"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -237,6 +238,48 @@ func TestTheLeaderSeesARequestAsTheRelayHasReceivedIt(t *testing.T) {
 	check(t, r.Forward(answer, Request{Request: in, Client: ClientOf(in)}, Leader{Name: "a"}))
 	if answer.Body.String() != "body" {
 		t.Errorf("the answer is %q", answer.Body)
+	}
+}
+
+// closingBody is a request's body that net/http closes after its first read, as it does when the answer begins.
+type closingBody struct {
+	text     string
+	err      error // of the first read
+	answered chan struct{}
+}
+
+func (b *closingBody) Read(p []byte) (int, error) {
+	if b.text == "" {
+		<-b.answered
+		return 0, http.ErrBodyReadAfterClose
+	}
+	n := copy(p, b.text)
+	if b.text = b.text[n:]; b.text == "" {
+		return n, b.err
+	}
+	return n, nil
+}
+
+func TestAnAnswerOutlastsTheBodyOfItsRequest(t *testing.T) {
+	t.Parallel()
+	const size = 1 << 20
+	r := relayTo(t, func(w http.ResponseWriter, r *http.Request) {
+		control := http.NewResponseController(w)
+		control.EnableFullDuplex()
+		w.Header().Set("Content-Length", strconv.Itoa(size))
+		w.Write(make([]byte, size))
+		control.Flush()
+		io.Copy(io.Discard, r.Body)
+	})
+	text := strings.Repeat("x", 64<<10) // more than the transport buffers
+	for length, first := range map[int]error{len(text): io.EOF, 2 * len(text): nil} {
+		body := &closingBody{text, first, make(chan struct{})}
+		in, answer := httptest.NewRequest(http.MethodPost, "/", body), httptest.NewRecorder()
+		in.ContentLength = int64(length)
+		check(t, r.Forward(answer, Request{Request: in, Succeeded: func() { close(body.answered) }}, Leader{Name: "a"}))
+		if answer.Body.Len() != size {
+			t.Errorf("with %d of %d bytes of the request, the answer has %d bytes", len(text), length, answer.Body.Len())
+		}
 	}
 }
 
