@@ -176,6 +176,9 @@ func (s *Store) Check() []error {
 		switch {
 		case len(key) == 1 && (key[0] == prefixFormat || key[0] == prefixMark):
 			return nil
+		case key[0] == prefixSamples:
+			k.hold(len(key) == objectKeyLen, "key of samples %x", key)
+			return nil
 		case key[0] == prefixObject:
 			_, ok := parseObjectKey(key)
 			k.hold(ok, "object key %x", key)

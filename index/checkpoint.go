@@ -19,6 +19,7 @@ type Checkpoint struct {
 	generation uint64
 	dropped    []segment.QueueID
 	objects    []objectImage
+	samples    []samplesImage
 	done       bool
 	buffers
 }
@@ -267,6 +268,14 @@ func (c *Checkpoint) encode(batch *pebble.Batch, mark segment.LSN) error {
 			continue
 		}
 		c.value = append(beginValue(c.value), o.value...)
+		put(c.key)
+	}
+	for _, s := range c.samples {
+		if c.key = appendSamplesKey(c.key[:0], s.key); len(s.value) == 0 {
+			faults = append(faults, batch.Delete(c.key, nil))
+			continue
+		}
+		c.value = append(beginValue(c.value), s.value...)
 		put(c.key)
 	}
 	chunks, forgotten, tail := c.chunks, c.forgotten, bitmapTail{c.words, c.returns}

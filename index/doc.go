@@ -89,6 +89,7 @@
 //
 // Integers in keys are big endian, so keys sort numerically.
 //
+//	"c" kind:1 id:8                opaque samples for the broker's charts
 //	"f"                            format: magic, layout version
 //	"m"                            mark: LSN
 //	"o" kind:1 id:8                an opaque object of the broker (topology)

@@ -9,10 +9,11 @@ import (
 
 // First bytes of the keys.
 const (
-	prefixFormat = 'f'
-	prefixMark   = 'm'
-	prefixObject = 'o'
-	prefixQueue  = 'q'
+	prefixSamples = 'c'
+	prefixFormat  = 'f'
+	prefixMark    = 'm'
+	prefixObject  = 'o'
+	prefixQueue   = 'q'
 )
 
 // keyKind tells the keys of one queue apart.

@@ -434,3 +434,11 @@ func (q *Queue) touch(c *chunk) bool {
 	}
 	return c.loaded() || q.load(c)
 }
+
+// Transient returns the number of live entries that a restart would remove. It visits every chunk.
+func (q *Queue) Transient() (n int) {
+	for _, c := range q.chunks {
+		n += int(c.transient)
+	}
+	return n
+}

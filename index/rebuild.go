@@ -214,7 +214,10 @@ func isExhausted(err error) bool {
 func (r *Rebuild) Commit() ([]LostEntries, error) {
 	s := r.store
 	defer s.commit.Unlock()
-	err := r.next.disk.guard("rebuild", func() error { return r.next.db.LogData(nil, pebble.Sync) })
+	err := r.copySamples()
+	if err == nil {
+		err = r.next.disk.guard("rebuild", func() error { return r.next.db.LogData(nil, pebble.Sync) })
+	}
 	if err = errors.Join(err, r.next.disk.failure()); err != nil {
 		s.closeReplaced(r.next.db, r.next.disk)
 		return nil, fmt.Errorf("index: rebuild in %s: %w", s.cfg.Dir, err)

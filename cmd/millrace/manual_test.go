@@ -184,13 +184,13 @@ func indented(text string) string {
 	return b.String()
 }
 
-// like compares what was printed with a file, in which numbers may be others: times, ports, sizes. Where -update has other
+// like compares what was printed with a file, in which numbers and sparklines may differ. Where -update has other
 // outputs of the script to write, it takes a second run.
 func like(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: like FILE")
 	}
-	numbers, blanks := regexp.MustCompile(`[0-9]+(\.[0-9]+)?`), regexp.MustCompile(` +`)
+	numbers, blanks := regexp.MustCompile(`[0-9]+(\.[0-9]+)?|[▁-█]+`), regexp.MustCompile(` +`)
 	alike := func(text string) string {
 		return blanks.ReplaceAllString(numbers.ReplaceAllString(text, "0"), " ")
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,12 +16,18 @@ import (
 
 func queueShow() *cobra.Command {
 	c := &cobra.Command{
-		Use: "show NAME", Short: "show a queue's depth, rates, settings and consumers", Args: command.Args("NAME"),
-		Example: "\n  millrace queue show billing",
+		Use: "show NAME", Short: "show a queue's depth, rates, history, settings and consumers", Args: command.Args("NAME"),
+		Example: "\n  millrace queue show billing\n  millrace queue show billing --history 1d",
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
+	history := c.Flags().String("history", "10m", "time `range` of the sparklines: 10m, 1h, 1d or 1w")
+	command.Choices(c, "history", "10m", "1h", "1d", "1w")
 	command.OnlyLooks(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+		chosen := slices.IndexFunc(historyRanges, func(r historyRange) bool { return r.name == *history })
+		if chosen < 0 {
+			return command.Usagef("--history must be 10m, 1h, 1d or 1w, not %q", *history)
+		}
 		var q object
 		if err := a.do(ctx, http.MethodGet, path("queues", *vhost, args[0]), nil, &q); err != nil {
 			return err
@@ -28,13 +35,17 @@ func queueShow() *cobra.Command {
 		if *asJSON {
 			return print(c.OutOrStdout(), true, []object{q})
 		}
-		_, err := io.WriteString(c.OutOrStdout(), describe(q))
+		past, err := a.chartOf(ctx, *vhost, args[0], historyRanges[chosen])
+		if err != nil {
+			return err
+		}
+		_, err = io.WriteString(c.OutOrStdout(), describe(q, past))
 		return err
 	})
 }
 
-// describe formats the details of a queue.
-func describe(q object) string {
+// describe formats the details of a queue. past may be nil.
+func describe(q object, past *chart) string {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "  %-13s %s\n", name, terminal.Safe(fmt.Sprintf(format, args...)))
@@ -52,6 +63,9 @@ func describe(q object) string {
 	line("unacked", "%s", messages(int(q.number("messages_unacknowledged"))))
 	if q.at("message_stats") != nil {
 		line("rates", "%s/s in, %s/s out, %s/s acked", q.rate("message_stats.publish"), q.rate("message_stats.deliver_get"), q.rate("message_stats.ack"))
+	}
+	if past != nil {
+		past.describe(line)
 	}
 	if q.at("millrace.oldest_message_age") != nil {
 		line("oldest", "%s ago", duration(q.number("millrace.oldest_message_age")))

@@ -62,6 +62,7 @@ type snapshot struct {
 	overview    object
 	rows        []object
 	queue       object
+	past        *chart // of queue
 	failed      error
 }
 
@@ -86,6 +87,9 @@ func (t *top) refresh() tea.Cmd {
 		}
 		if opened != nil {
 			l.failed = t.api.do(t.ctx, http.MethodGet, path("queues", opened.text("vhost"), opened.text("name")), nil, &l.queue)
+			if l.failed == nil {
+				l.past, l.failed = t.api.chartOf(t.ctx, opened.text("vhost"), opened.text("name"), historyRanges[0])
+			}
 			return l
 		}
 		rows := list{filter: filter, limit: maxRows, sort: orders[order], reverse: order == "name"}
@@ -114,7 +118,7 @@ func (t *top) Update(m tea.Msg) (tea.Model, tea.Cmd) {
 		if m.failed == nil {
 			t.overview = m.overview
 			if m.queue != nil {
-				t.opened = describe(m.queue)
+				t.opened = describe(m.queue, m.past)
 			} else {
 				t.rows = m.rows
 			}
@@ -153,7 +157,7 @@ func (t *top) key(m tea.KeyPressMsg) (tea.Model, tea.Cmd) {
 	case "enter", "right":
 		if !t.connections && t.selected < len(t.rows) {
 			t.openedQueue = t.rows[t.selected]
-			t.opened = describe(t.openedQueue)
+			t.opened = describe(t.openedQueue, nil)
 		}
 	case "up", "k":
 		t.selected = max(0, t.selected-1)

@@ -65,14 +65,14 @@ var queueColumns = columns[monitor.Queue]{
 	"exclusive_consumer_tag":     func(*request, *monitor.Queue) any { return nil },
 	"single_active_consumer_tag": func(*request, *monitor.Queue) any { return nil },
 	"message_stats": func(r *request, q *monitor.Queue) any {
-		if q.Activity.Total == (queue.Counts{}) {
+		if _, past := r.ranges[messageRates]; !past && q.Activity.Total == (queue.Counts{}) {
 			return absent{}
 		}
 		o := object{}
 		before := q.Activity.Total.Since(q.Activity.Lately)
 		counted(o, "publish", q.Activity.Total.Published, before.Published, q.Activity.Span)
 		addCounts(o, q.Activity.Total, before, q.Activity.Span)
-		return r.over(messageRates, "queue "+q.VHost+"\x00"+q.Name, o)
+		return r.overQueue(messageRates, q, o)
 	},
 	"backing_queue_status": func(*request, *monitor.Queue) any { return object{} },
 	"garbage_collection":   func(*request, *monitor.Queue) any { return object{} },
@@ -89,16 +89,13 @@ var queueColumns = columns[monitor.Queue]{
 	},
 }
 
-// lengthDetails stand beside a number of messages that changes by rate messages a second.
+// lengthDetails returns the details of a message count that changes by rate messages per second.
 func (r *request) lengthDetails(q *monitor.Queue, name string, rate float64) object {
-	if _, ok := r.ranges[lengths]; !ok {
-		return object{"rate": rate}
+	details := object{"rate": rate}
+	if _, ok := r.ranges[lengths]; ok {
+		r.overQueue(lengths, q, object{name + "_details": details})
 	}
-	o := object{}
-	for name, n := range map[string]int{"messages": q.Ready + q.Unsettled, "messages_ready": q.Ready, "messages_unacknowledged": q.Unsettled} {
-		o[name], o[name+"_details"] = n, object{"rate": rate}
-	}
-	return r.over(lengths, "messages in queue "+q.VHost+"\x00"+q.Name, o)[name+"_details"].(object)
+	return details
 }
 
 func orNull(text string) any {

@@ -12,13 +12,13 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// counted adds a number and its rate (API-09).
+// counted adds a counter and its rate (API-09).
 func counted(o object, name string, now, before uint64, span int64) {
 	o[name] = now
 	o[name+"_details"] = object{"rate": monitor.Rate(now, before, span)}
 }
 
-// level adds a number that also falls, and how fast it changes.
+// level adds a gauge and its rate of change.
 func level(o object, name string, now, before int, span int64) {
 	o[name] = now
 	rate := 0.0
@@ -28,7 +28,7 @@ func level(o object, name string, now, before int, span int64) {
 	o[name+"_details"] = object{"rate": rate}
 }
 
-// addCounts adds what has happened in queues.
+// addCounts adds the counters of deliveries and acknowledgements.
 func addCounts(o object, now, before queue.Counts, span int64) {
 	counted(o, "deliver", now.Delivered, before.Delivered, span)
 	counted(o, "deliver_no_ack", now.DeliveredSettled, before.DeliveredSettled, span)
@@ -41,7 +41,7 @@ func addCounts(o object, now, before queue.Counts, span int64) {
 	counted(o, "ack", now.Acked, before.Acked, span)
 }
 
-// messageStats are those of virtual hosts.
+// messageStats returns the message_stats of virtual hosts.
 func (r *request) messageStats(t *monitor.Trend) object {
 	o := object{}
 	now, before := &t.Now.Published, &t.Before.Published
@@ -50,16 +50,16 @@ func (r *request) messageStats(t *monitor.Trend) object {
 	counted(o, "return_unroutable", now.Returned, before.Returned, t.Span)
 	counted(o, "drop_unroutable", now.Dropped, before.Dropped, t.Span)
 	addCounts(o, t.Now.Counts, t.Before.Counts, t.Span)
-	return r.over(messageRates, "virtual hosts "+t.Of, o)
+	return r.overHosts(messageRates, t, o)
 }
 
-// queueTotals are how many messages there are. group is whose time range the samples are of.
+// queueTotals returns the message counts of virtual hosts, with samples for the group's time range.
 func (r *request) queueTotals(group string, t *monitor.Trend) object {
 	o := object{}
 	level(o, "messages", t.Now.Ready+t.Now.Unsettled, t.Before.Ready+t.Before.Unsettled, t.Span)
 	level(o, "messages_ready", t.Now.Ready, t.Before.Ready, t.Span)
 	level(o, "messages_unacknowledged", t.Now.Unsettled, t.Before.Unsettled, t.Span)
-	return r.over(group, "messages in virtual hosts "+t.Of, o)
+	return r.overHosts(group, t, o)
 }
 
 // The groups of numbers for which a request can give a time range, as its parameters name them (API-09).
@@ -72,8 +72,8 @@ const (
 // mostSamples is how many steps a time range may have.
 const mostSamples = 500
 
-// rangesOf reads the time ranges that a request wants samples of: GROUP_age is how long, GROUP_incr how far apart, in seconds. As in
-// RabbitMQ, one without the other, or one that is no whole number, is no range.
+// rangesOf parses the time ranges of a request: GROUP_age is the length and GROUP_incr the step, in seconds. As in RabbitMQ, a range is
+// ignored unless both are integers.
 func rangesOf(query url.Values) (map[string]monitor.Range, error) {
 	var ranges map[string]monitor.Range
 	for _, group := range []string{lengths, messageRates, dataRates} {
@@ -93,8 +93,8 @@ func rangesOf(query url.Values) (map[string]monitor.Range, error) {
 	return ranges, nil
 }
 
-// over adds samples to the numbers of an object that have a rate beside them, if the request wants a time range for their group. of
-// names what they are numbers of.
+// over adds samples to each counter of an exchange, channel or connection, if the request has a time range for their group. of identifies
+// the object.
 func (r *request) over(group, of string, o object) object {
 	wanted, ok := r.ranges[group]
 	if !ok {
@@ -112,14 +112,14 @@ func (r *request) over(group, of string, o object) object {
 		n, _ := numeric(o[name])
 		now[i] = int64(n)
 	}
-	past := r.api.Monitor.Past(monitor.Numbers{Of: of, Rising: group != lengths, Now: now}, wanted)
+	past := r.api.Monitor.Past(monitor.Numbers{Of: of, Now: now}, wanted)
 	for i, name := range names {
 		addSamples(o[name+"_details"].(object), past, i)
 	}
 	return o
 }
 
-// addSamples adds what one of the numbers was, the latest first, its average, and its average rate.
+// addSamples adds the samples of one number, newest first, with their average and average rate.
 func addSamples(details object, past []monitor.Moment, number int) {
 	samples := make([]object, len(past))
 	sum := 0.0

@@ -66,6 +66,7 @@ func (vh *VHost) recoverClientState() error {
 func (vh *VHost) restartTimers(now int64) {
 	vh.Queues.Lock()
 	defer vh.unlockStateAt(now)
+	vh.Queues.Agenda.NoteStart()
 	for _, q := range vh.Queues.ByID {
 		q.ResumeDeaths()
 		q.SetRules(q.Rules(), now)

@@ -38,10 +38,11 @@
 //
 // # Goroutines
 //
-// Each connection's reader and writer call into the broker. The broker runs ten goroutines, and Close waits for them:
+// Each connection's reader and writer call into the broker. The broker runs eleven goroutines, and Close waits for them:
 //
 //   - the journal writer, which logs settlements and delivery horizons;
 //   - the checkpointer and the compactor of package store, the dead-letter worker, the event publisher, and the clock;
+//   - the recorder of package timeline, which samples the queues that change;
 //   - the synced dispatcher, which delivers messages that waited for a sync;
 //   - the stream reader, which reads from the log what streams need to know about their messages;
 //   - the TTL updater, which reads arrival times from the log when a queue's TTL changes, since queues store only deadlines;

@@ -260,6 +260,7 @@ func (vh *VHost) Published() Published {
 func (c *Connection) wentNowhere(p *message.Message) {
 	c.publishing.Load().dropped++
 	c.vhost.unroutables.note(p.Keys, p.Time)
+	c.vhost.broker.state.NoteActivity()
 }
 
 // SentBack says that the last publish goes back to its publisher.

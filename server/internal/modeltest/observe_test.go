@@ -23,6 +23,7 @@ var views = []view{
 	{"MQTT", wantMQTT, gotMQTT},
 	{"definitions", wantDefinitions, gotDefinitions},
 	{"queues", wantQueues, gotQueues},
+	{"charts", wantCharts, gotCharts},
 }
 
 type facts []string
@@ -139,6 +140,28 @@ func gotQueues(r *run, f *facts) {
 		delete(q.Arguments, "x-queue-type")
 		f.add(q.VHost, q.Name, q.Type, q.State, "durable", q.Durable, "auto-delete", q.AutoDelete, "exclusive", q.Exclusive, q.Arguments,
 			"policies", q.Policy, q.OperatorPolicy, "ready", q.Ready, "unacked", q.Unacked, "consumers", q.Consumers)
+	}
+}
+
+// The depth in a virtual host's chart is a running sum of changes, so it is wrong for ever if one is missed.
+func wantCharts(m *model.Broker, f *facts) {
+	for _, h := range m.Hosts {
+		ready, all, consumers := 0, 0, 0
+		for _, q := range h.Queues {
+			ready, all, consumers = ready+len(q.Ready()), all+len(q.Entries), consumers+q.Consumers()
+		}
+		f.add(h.Name, "ready", ready, "unacked", all-ready, "consumers", consumers)
+	}
+}
+
+func gotCharts(r *run, f *facts) {
+	var hosts []struct{ Name string }
+	r.call("GET", "vhosts?columns=name", nil, &hosts)
+	for _, h := range hosts {
+		var c struct{ Ready, Unacked, Consumers []int }
+		r.call("GET", path("charts", h.Name)+"?age=1", nil, &c)
+		now := len(c.Ready) - 1
+		f.add(h.Name, "ready", c.Ready[now], "unacked", c.Unacked[now], "consumers", c.Consumers[now])
 	}
 }
 

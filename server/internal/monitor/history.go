@@ -7,24 +7,23 @@ import (
 	"time"
 )
 
-// Range is a time that ends now, and how far apart the moments are at which somebody wants to know numbers.
+// Range is a time that ends now, and the distance between its samples.
 type Range struct{ Age, Step time.Duration }
 
-// Numbers are those of one thing at a moment, always in the same order.
+// Numbers are the current counters of an exchange, channel or connection, always in the same order.
 type Numbers struct {
-	Of     string // names the thing, and tells these numbers from others of it
-	Rising bool   // they only rise: when one falls, it is another thing of the same name
-	Now    []int64
+	Of  string  // identifies the object
+	Now []int64 // they only rise, so a fall means that the name has been reused
 }
 
-// Moment is what numbers were at a time.
+// Moment is one sample of some numbers.
 type Moment struct {
 	At      int64 // ms
 	Numbers []int64
 }
 
-// history has numbers of things that somebody has wanted to see over a time. As with rates, a request is a sample: while nobody asks
-// nothing is done. Between two requests numbers are taken to have changed steadily.
+// history keeps samples for the objects that package timeline does not record. Each request is a sample, and numbers are interpolated
+// between two requests.
 type history struct {
 	sync.Mutex
 	series map[string]*series
@@ -38,11 +37,11 @@ type series struct {
 }
 
 const (
-	// mostSeries bounds the memory: a page of 500 queues has two for each. One that is watched for a day has 300 moments of up to 100 bytes.
+	// mostSeries bounds the memory. A series that is watched for a day has 300 moments of up to 100 bytes.
 	mostSeries = 1000
-	// forgottenAfter is how long nobody has asked for a series that makes room for others, in ms.
+	// forgottenAfter is the time in ms after which an unused series may be evicted.
 	forgottenAfter = 60_000
-	// momentsApart is how far apart moments are kept, and the last one that is told is a multiple of it, in ms.
+	// momentsApart is the least distance between moments in ms. The time of the newest sample is a multiple of it.
 	momentsApart = 5000
 )
 
@@ -85,13 +84,13 @@ func (h *history) look(now int64, n Numbers, over Range) []Moment {
 	return all
 }
 
-// of finds a series, or begins it. It is nil if too many others are asked for.
+// of finds or creates a series. It returns nil if there are too many.
 func (h *history) of(now int64, name string) *series {
 	if s := h.series[name]; s != nil {
 		return s
 	}
 	if len(h.series) >= mostSeries {
-		if now-h.swept < forgottenAfter/10 { // a list of 100,000 queues must not look through all for each
+		if now-h.swept < forgottenAfter/10 { // a long list must not sweep once for each row
 			return nil
 		}
 		h.swept = now
@@ -112,12 +111,12 @@ func (h *history) of(now int64, name string) *series {
 	return s
 }
 
-// add keeps the numbers of now, if the last ones are not too near, and drops what is too old or closer together than it need be.
+// add records the current numbers unless the last sample is too recent, and thins out old samples.
 func (s *series) add(now int64, n Numbers, age int64) {
 	s.asked, s.oldest = now, max(s.oldest, age)
 	if last := len(s.past) - 1; last >= 0 {
 		before := s.past[last]
-		if len(before.Numbers) != len(n.Now) || n.Rising && fell(before.Numbers, n.Now) {
+		if len(before.Numbers) != len(n.Now) || fell(before.Numbers, n.Now) {
 			s.past = nil
 		} else if now-before.At < keptApart(0) {
 			return
@@ -126,7 +125,7 @@ func (s *series) add(now int64, n Numbers, age int64) {
 	s.past = append(s.past, Moment{now, n.Now})
 	kept := s.past[:0]
 	for i, m := range s.past {
-		tooOld := i+1 < len(s.past) && s.past[i+1].At <= now-s.oldest-momentsApart // the next one reaches as far as anybody looks
+		tooOld := i+1 < len(s.past) && s.past[i+1].At <= now-s.oldest-momentsApart // the next one covers the longest range
 		if last := len(kept) - 1; !tooOld && (last < 0 || m.At-kept[last].At >= keptApart(now-m.At)) {
 			kept = append(kept, m)
 		}
@@ -144,7 +143,7 @@ func fell(before, now []int64) bool {
 	return false
 }
 
-// at returns the numbers at a time, between those of before and after it; nil if nothing is known of then.
+// at interpolates the numbers at a time. It returns nil if that is before the first sample.
 func (s *series) at(at int64, now Moment) []int64 {
 	next := slices.IndexFunc(s.past, func(m Moment) bool { return m.At > at })
 	switch {

@@ -36,7 +36,7 @@ func TestNumbersOverATime(t *testing.T) {
 		{"between multiples of five seconds", 123, 31, minute, "3:25 13:5 "},
 	} {
 		now := start + step.at*1000
-		got := told(now, h.look(now, Numbers{Of: "x", Rising: true, Now: []int64{step.n}}, step.over))
+		got := told(now, h.look(now, Numbers{Of: "x", Now: []int64{step.n}}, step.over))
 		if got != step.shown {
 			t.Errorf("%s: %s, want %s", step.name, got, step.shown)
 		}
@@ -54,7 +54,7 @@ func TestLittleIsKeptOfWhatIsLongAgo(t *testing.T) {
 	var shown []Moment
 	const end = 2 * 86_400_000
 	for now := int64(5000); now <= end; now += 5000 {
-		shown = h.look(now, Numbers{Of: "x", Rising: true, Now: []int64{now / 1000}}, day)
+		shown = h.look(now, Numbers{Of: "x", Now: []int64{now / 1000}}, day)
 		most = max(most, len(h.series["x"].past))
 	}
 	if len(shown) != 49 || slices.ContainsFunc(shown, func(m Moment) bool { return m.Numbers[0] != m.At/1000 }) {

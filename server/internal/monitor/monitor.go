@@ -20,9 +20,8 @@ type Monitor struct {
 
 	samples struct {
 		sync.Mutex
-		totals map[string]*queue.Samples[Totals] // by virtual host; that of all is nameless
-		bytes  map[*broker.Connection]*queue.Samples[[2]uint64]
-		disk   diskSamples
+		bytes map[*broker.Connection]*queue.Samples[[2]uint64]
+		disk  diskSamples
 	}
 	history history
 }
@@ -30,7 +29,6 @@ type Monitor struct {
 // New makes a monitor of a broker that has just started.
 func New(b *broker.Broker) *Monitor {
 	m := &Monitor{broker: b, start: time.Now()}
-	m.samples.totals = make(map[string]*queue.Samples[Totals])
 	m.samples.bytes = make(map[*broker.Connection]*queue.Samples[[2]uint64])
 	return m
 }

@@ -2,12 +2,14 @@ package monitor
 
 import (
 	"os"
+	"slices"
 	"syscall"
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/timeline"
 )
 
 // Totals are sums over virtual hosts.
@@ -30,14 +32,15 @@ func (t *Totals) add(o *Totals) {
 	t.Published.Add(o.Published)
 }
 
-// Trend is totals, and what they were Span ms ago; without an earlier look that is 0.
+// Trend is the totals of some virtual hosts, now and Span milliseconds ago. Before has only the message counts.
 type Trend struct {
-	Of          string // names the virtual hosts
 	Now, Before Totals
 	Span        int64
+
+	hosts []*state.Host
 }
 
-// Rate is how fast a number has grown, a second.
+// Rate returns the increase of a counter per second.
 func Rate(now, before uint64, span int64) float64 {
 	if span <= 0 || now < before {
 		return 0
@@ -46,25 +49,13 @@ func Rate(now, before uint64, span int64) float64 {
 }
 
 // Of returns the totals of a virtual host.
-func (m *Monitor) Of(h *state.Host) Trend { return m.trend(h.Name, m.totalsOf(h)) }
+func (m *Monitor) Of(h *state.Host) Trend { return m.trend([]*state.Host{h}) }
 
-// Totals returns those of all virtual hosts that pass. Rates of some are told only of one host, or of all.
-func (m *Monitor) Totals(pass func(vhost string) bool) Trend {
-	var all Totals
-	complete, name := true, ""
-	for _, h := range m.broker.Hosts() {
-		if !pass(h.Name) {
-			complete = false
-			continue
-		}
-		one := m.totalsOf(h)
-		all.add(&one)
-		name += "\x00" + h.Name
-	}
-	if complete {
-		name = ""
-	}
-	return m.trend(name, all)
+// Totals returns the totals of the virtual hosts that pass.
+func (m *Monitor) Totals(pass func(vhost string) bool) Trend { return m.trend(m.hosts(pass)) }
+
+func (m *Monitor) hosts(pass func(vhost string) bool) []*state.Host {
+	return slices.DeleteFunc(slices.Clone(m.broker.Hosts()), func(h *state.Host) bool { return !pass(h.Name) })
 }
 
 func (m *Monitor) totalsOf(h *state.Host) Totals {
@@ -89,22 +80,27 @@ func (m *Monitor) totalsOf(h *state.Host) Totals {
 	return t
 }
 
-// trendsKept bounds how many sets of virtual hosts are remembered: each user may see others.
-const trendsKept = 1000
-
-func (m *Monitor) trend(name string, now Totals) Trend {
-	m.samples.Lock()
-	defer m.samples.Unlock()
-	s := m.samples.totals[name]
-	if s == nil {
-		if len(m.samples.totals) >= trendsKept {
-			clear(m.samples.totals)
-		}
-		s = &queue.Samples[Totals]{}
-		m.samples.totals[name] = s
+// trend takes the recent changes from the timeline first, so the totals include them.
+func (m *Monitor) trend(hosts []*state.Host) Trend {
+	lately := m.broker.Timeline().Lately(hosts)
+	t := Trend{Span: lately.To - lately.From, hosts: hosts}
+	for _, h := range hosts {
+		one := m.totalsOf(h)
+		t.Now.add(&one)
 	}
-	before, span := s.Look(m.broker.Now(), now)
-	return Trend{name, now, before, span}
+	e := func(kind timeline.Event) uint64 { return uint64(lately.Events[kind]) }
+	t.Before.Ready = t.Now.Ready - int(lately.After.Ready-lately.Before.Ready)
+	t.Before.Unsettled = t.Now.Unsettled - int(lately.After.Unacked-lately.Before.Unacked)
+	t.Before.Counts = t.Now.Counts.Since(queue.Counts{
+		Delivered: e(timeline.Delivered), DeliveredSettled: e(timeline.DeliveredNoAck), Got: e(timeline.Got), GotSettled: e(timeline.GotNoAck),
+		GotNothing: e(timeline.GotNothing), Redelivered: e(timeline.Redelivered), Acked: e(timeline.Acked),
+	})
+	p := &t.Now.Published
+	t.Before.Published = broker.Published{
+		Messages: p.Messages - e(timeline.Published), Confirmed: p.Confirmed - e(timeline.Confirmed),
+		Returned: p.Returned - e(timeline.Returned), Dropped: p.Dropped - e(timeline.Dropped),
+	}
+	return t
 }
 
 // Node is how the process and its machine are.

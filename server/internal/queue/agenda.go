@@ -11,6 +11,11 @@ import (
 //
 // The zero Agenda is ready for use. Guarded by the virtual host's state lock, like the queues.
 type Agenda struct {
+	// OnChange, if set, is called when a [Change] is opened and there was none. It must not block.
+	OnChange func()
+	changes  []*Change
+	stamped  int // how many of them have their time
+
 	urgent   bool // deliveries wait for the journal
 	dispatch []*Queue
 	journal  []*Queue
@@ -90,6 +95,9 @@ func (a *Agenda) Dispatch(now int64) {
 	}
 	clear(a.dispatch)
 	a.dispatch = a.dispatch[:0]
+	if a.stamped < len(a.changes) {
+		a.stampChanges(now)
+	}
 }
 
 // HasJournal reports whether a queue has something to write to the log, or a consumer has started.

@@ -119,6 +119,7 @@ func (q *Queue) Consume(c *Consumer) error {
 	}
 	q.levels[i].consumers = append(q.levels[i].consumers, c)
 	q.consumers++
+	q.changing().Joined++
 	if q.active == nil {
 		q.active = c // and stays so while it is there, whoever comes; but see pickActive (SAC-02)
 	}
@@ -150,6 +151,7 @@ func (q *Queue) drop(c *Consumer) {
 		q.levels = slices.Delete(q.levels, i, i+1)
 	}
 	q.consumers--
+	q.changing().Left++
 }
 
 // Cancel ends the subscription. What it holds stays with its channel until settled (CONS-06).

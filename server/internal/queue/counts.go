@@ -1,7 +1,6 @@
 package queue
 
-// Counts are what has happened in a queue since the broker started: for operators. They are plain numbers, counted where the
-// state lock is held anyway.
+// Counts are what has happened in a queue since the broker started. Guarded by the state lock.
 type Counts struct {
 	Published        uint64 // messages that entered
 	Delivered        uint64 // to consumers who acknowledge
@@ -13,7 +12,7 @@ type Counts struct {
 	Acked            uint64
 }
 
-// Add adds others.
+// Add adds the counts of o.
 func (n *Counts) Add(o *Counts) {
 	n.Published += o.Published
 	n.Delivered += o.Delivered
@@ -25,7 +24,7 @@ func (n *Counts) Add(o *Counts) {
 	n.Acked += o.Acked
 }
 
-// Since is how much more has happened than at an earlier moment.
+// Since returns the increase from earlier counts.
 func (n Counts) Since(earlier Counts) Counts {
 	return Counts{
 		n.Published - earlier.Published, n.Delivered - earlier.Delivered, n.DeliveredSettled - earlier.DeliveredSettled,
@@ -34,20 +33,25 @@ func (n Counts) Since(earlier Counts) Counts {
 	}
 }
 
-// Samples remember how numbers were some seconds ago, so that whoever looks again learns how fast they grow. A look is a
-// sample: while nobody looks nothing is done, and no goroutine is needed. The zero value is ready.
+// Samples keeps recent values of some counters, from which their rates follow. Each request is a sample, so no goroutine is needed. The
+// zero value is ready for use.
 type Samples[T any] struct{ last, before sample[T] }
 
 type sample[T any] struct {
-	at int64 // ms; 0: there is none
+	at int64 // ms; 0 if there is none
 	of T
 }
 
-// sampleEvery is the least time between two samples that are kept, in ms.
-const sampleEvery = 4500
+// Times are in ms.
+const (
+	sampleEvery = 4500 // the least time between two samples that are kept
+	minRateSpan = 1000 // a first rate is averaged over at least this long
+	// While a queue changes, it gets a sample every five seconds. If it has had none for staleSample, it was idle.
+	staleSample = 11_000
+)
 
-// Look takes the numbers of now, and returns those of between one and two sampling intervals ago, or of the last look if that
-// was longer ago, with the time since in ms. Without any earlier look that is 0.
+// Look records the current values. It returns those of one to two sampling intervals ago, or of the last call if that was longer ago, and
+// the time since in ms. On the first call that time is 0.
 func (s *Samples[T]) Look(now int64, of T) (earlier T, since int64) {
 	base := s.last
 	if s.before.at != 0 && now-s.last.at < sampleEvery {
@@ -62,23 +66,31 @@ func (s *Samples[T]) Look(now int64, of T) (earlier T, since int64) {
 	return base.of, now - base.at
 }
 
-// Activity is what has happened in the queue, and how much of it in the last milliseconds.
+// Activity is what has happened in the queue, in total and in the last Span milliseconds.
 type Activity struct {
 	Total, Lately Counts
-	Span          int64 // ms; 0 if nobody has looked before
+	Span          int64 // 0 if no rate is known
 }
 
 // Counts returns what has happened in the queue. The state lock is held.
 func (q *Queue) Counts() Counts { return q.counts }
 
-// Activity returns the counts, and is a look at them. The state lock is held.
+// Activity returns the counts and takes a sample of them. The state lock is held.
 func (q *Queue) Activity(now int64) Activity {
 	a := Activity{Total: q.counts}
 	if q.counts == (Counts{}) {
-		return a // no memory for the many that are idle
+		return a // queues without traffic need no memory for samples
 	}
 	if q.samples == nil {
 		q.samples = &Samples[Counts]{}
+	}
+	if s, c := q.samples, q.change; now-s.last.at > staleSample {
+		switch {
+		case c != nil && c.Since != 0: // traffic has just begun
+			*s = Samples[Counts]{last: sample[Counts]{min(c.Since, now-minRateSpan), c.Counts}}
+		case s.last.at != 0: // it ended at most one interval after the last sample
+			*s = Samples[Counts]{last: sample[Counts]{s.last.at + sampleEvery, q.counts}}
+		}
 	}
 	earlier, span := q.samples.Look(now, q.counts)
 	a.Lately, a.Span = q.counts.Since(earlier), span

@@ -210,4 +210,12 @@ func (q *Queue) Settled(from, to segment.LSN) {
 	for lane := range q.lanes.each {
 		lane.SettleRange(from, to)
 	}
+	q.changing()
+}
+
+// Purged is Settled for the record of a purge.
+func (q *Queue) Purged(from, to segment.LSN) {
+	before := q.Ready()
+	q.Settled(from, to)
+	q.changing().Purged += uint64(before - q.Ready())
 }

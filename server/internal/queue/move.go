@@ -71,6 +71,7 @@ func (q *Queue) putBack(e entry, seen bool) {
 	if q.deleted {
 		return
 	}
+	q.changing()
 	if lane := q.lanes.of(e.level); seen {
 		lane.Requeue(e.position)
 	} else {

@@ -121,7 +121,9 @@ type Queue struct {
 
 	paused  atomic.Bool // consumers get nothing; for who writes a topology snapshot too
 	counts  Counts
-	samples *Samples[Counts] // nil while nobody has looked
+	samples *Samples[Counts] // for rates; nil until the queue has traffic
+	change  *Change          // nil if nothing has happened since the last sample
+	sampled Depth            // as of the last sample
 }
 
 // New makes a queue over its entries, those without a priority of their own; AddLevel may follow. Queues that
@@ -204,6 +206,7 @@ func (q *Queue) Push(m Message) {
 	}
 	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: q.takesAsTransient(m.Transient), Deadline: q.deadline(&m)}
 	q.lane(&m).Push(item)
+	q.changing()
 	q.counts.Published++
 	if item.Deadline != 0 || q.rules.limited() || q.consumers > 0 && !q.stalled || len(q.observers) > 0 {
 		q.agenda.schedule(q)
@@ -289,6 +292,7 @@ func (q *Queue) Purge() int {
 		})
 	}
 	n := before - q.lanes.ready()
+	q.changing().Purged += uint64(n)
 	if n > 0 && q.Durable {
 		q.agenda.note(q)
 	}
@@ -334,6 +338,7 @@ func (q *Queue) purgeSingly(l *lane) {
 // Delete ends the queue: its consumers are removed and returned, its entries are forgotten, what is
 // still unsettled may be settled without effect (QUEUE-13).
 func (q *Queue) Delete() []*Consumer {
+	q.closeDeleted()
 	q.deleted = true
 	q.agenda.setTimer(q) // nothing of it is waited for
 	var consumers []*Consumer
@@ -508,6 +513,7 @@ func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck boo
 
 // settle removes an entry for good and notes it for the log, with who had it.
 func (q *Queue) settle(e entry, reason segment.SettleReason, by *ConsumerRef) {
+	q.changing()
 	q.forgetDeclines(e.lsn)
 	if !q.deleted && q.lanes.of(e.level).Settle(e.position) {
 		q.log(e, Settlement{Reason: reason}, by)
@@ -533,6 +539,7 @@ func (q *Queue) Discard(lsn segment.LSN) {
 
 // forget removes an entry for good that the log knows to be gone.
 func (q *Queue) forget(e entry) {
+	q.changing()
 	q.forgetDeclines(e.lsn)
 	if !q.deleted {
 		q.lanes.of(e.level).Settle(e.position)
@@ -550,6 +557,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged segment
 	if q.deleted {
 		return
 	}
+	q.changing()
 	e := u.entry
 	lane, failed, returns := q.lanes.of(e.level), u.fails(o), uint32(0)
 	counts := q.rules.CountsReturns && o != Interrupted

@@ -52,6 +52,7 @@ func (q *Queue) PrepareRestore(messages *segment.RestoreList) error {
 // Restore adds older messages. Their time to live counts from when they were published.
 func (q *Queue) Restore(messages *segment.RestoreList) {
 	q.byLane(messages, func(l *lane, entries []index.Entry) { l.Insert(entries) })
+	q.changing()
 	q.agenda.schedule(q)
 	q.wake()
 }

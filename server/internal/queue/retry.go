@@ -89,6 +89,7 @@ func (q *Queue) endWaits(now int64) {
 		kind, at := list.front()
 		list.drop()
 		q.lanes.of(kind.level).Requeue(at)
+		q.changing()
 		ended = true
 	}
 	if len(q.retries) == 0 {

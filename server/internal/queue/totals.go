@@ -57,6 +57,7 @@ func (a *Agenda) totalsOf(d *Declaration) *Totals {
 
 // countHanded counts a message that a consumer of a channel gets, or its basic.get.
 func (q *Queue) countHanded(s *Session, got, settled, again bool) {
+	q.changing()
 	total := &q.totals.Counts
 	switch {
 	case got && settled:
@@ -84,12 +85,14 @@ func (q *Queue) countHanded(s *Session, got, settled, again bool) {
 }
 
 func (q *Queue) countNothing(s *Session) {
+	q.changing()
 	q.counts.GotNothing++
 	s.counts.GotNothing++
 	q.totals.GotNothing++
 }
 
 func (q *Queue) countAcked(s *Session) {
+	q.changing()
 	q.counts.Acked++
 	s.counts.Acked++
 	q.totals.Acked++
@@ -99,6 +102,7 @@ func (q *Queue) countDead(cause Cause) {
 	if q.stream != nil {
 		return // who rejects a message of a stream only gives back credit
 	}
+	q.changing()
 	fate := Dropped
 	switch {
 	case q.rules.DeadLetters && q.rules.LettersSurely:

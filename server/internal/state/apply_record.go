@@ -194,9 +194,12 @@ func (r *Replayer) applySettle(record segment.Record) error {
 		return err
 	}
 	for span := range settled.Ranges() {
-		if settled.Reason.Removes() {
+		switch {
+		case settled.Reason == segment.SettlePurge:
+			q.Purged(span.From, span.To)
+		case settled.Reason.Removes():
 			q.Settled(span.From, span.To)
-		} else {
+		default:
 			q.Marked(span.From, span.To, queue.Settlement{Reason: settled.Reason, Mark: settled.Mark})
 		}
 	}

@@ -99,6 +99,7 @@ func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
 	for i, q := range queues {
 		if !q.Deleted() && q.Rules() != rules[i] {
 			q.SetRules(rules[i], at)
+			q.NotePolicy()
 		}
 	}
 	h.Unlock() // drops, expires and delivers messages by the new rules

@@ -102,6 +102,7 @@ func (r *Replayer) takes(q *queue.Queue, transient bool) bool {
 func (r *Replayer) applyStart(lsn segment.LSN) (err error) {
 	for _, h := range r.state.Hosts() {
 		h.Queues.Lock()
+		h.Queues.Agenda.NoteStart()
 		for _, q := range h.Queues.ByID {
 			if lsn < r.snapshotLSN { // the horizons are those of a later time
 				q.DropTransient()

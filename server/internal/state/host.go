@@ -100,7 +100,7 @@ func newHost(of *State, id uint32, name string) *Host {
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)
 	h.Count()
 	h.Queues.ByID = make(map[segment.QueueID]*queue.Queue)
-	h.Queues.Agenda = &queue.Agenda{}
+	h.Queues.Agenda = &queue.Agenda{OnChange: of.NoteActivity}
 	h.Queues.pager.Limit = h.IndexLimit
 	return h
 }

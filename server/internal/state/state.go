@@ -30,6 +30,8 @@ type State struct {
 	// CheckpointWanted asks for an early checkpoint, which lets queues free their entries. The checkpointer clears it.
 	CheckpointWanted atomic.Bool
 
+	activity chan struct{} // capacity 1; see Activity
+
 	events atomic.Pointer[Host] // see EventHost
 	pools  pools
 
@@ -82,6 +84,7 @@ type Config struct {
 func New(cfg Config) *State {
 	s := &State{cfg: cfg, Control: access.New(access.Config{LoopbackUsers: cfg.LoopbackUsers, Steps: cfg.Logins})}
 	s.longRoutings = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
+	s.activity = make(chan struct{}, 1)
 	s.pools = newPools(cfg.MemoryLimit)
 	s.all.Store(new([]*Host))
 	return s
@@ -100,6 +103,17 @@ func (s *State) Beside(store *index.Store) *State {
 func (s *State) Applied() (lsn segment.LSN) {
 	s.cfg.Pause(func(last segment.LSN) { lsn = last })
 	return lsn
+}
+
+// Activity returns a channel that receives a value when there is something to sample, such as a new [queue.Change].
+func (s *State) Activity() <-chan struct{} { return s.activity }
+
+// NoteActivity wakes the receiver of [State.Activity]. It never blocks.
+func (s *State) NoteActivity() {
+	select {
+	case s.activity <- struct{}{}:
+	default:
+	}
 }
 
 // Hosts returns the virtual hosts. The slice is immutable.

@@ -156,6 +156,8 @@ func (c *Checkpointer) Write() error {
 		}
 	}
 
+	s.Timeline.Checkpoint(ck, dropped, s.stopping())
+
 	before := s.protected(unlogged)
 	if err := c.awaitLog(); err != nil {
 		return err
@@ -163,6 +165,7 @@ func (c *Checkpointer) Write() error {
 	if err := ck.Commit(mark); err != nil {
 		return err
 	}
+	s.Timeline.Committed()
 	c.last.Store(uint64(mark))
 	// The holds for what the scan missed are applied only now. A floor that the compactor has logged meanwhile may not be synced.
 	after := s.protected(unlogged)

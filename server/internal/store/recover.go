@@ -94,6 +94,7 @@ func (s *Store) replay() (err error) {
 	if !s.Follows() {
 		r.ReserveHostIDs(s.Log.Last())
 	}
+	s.Timeline.BeginReplay()
 	if err := s.replayTail(r); err != nil {
 		return err
 	}
@@ -106,6 +107,7 @@ func (s *Store) replay() (err error) {
 	if err := s.Recovered(); err != nil {
 		return err
 	}
+	s.Timeline.EndReplay()
 	if stored > 0 && r.Entries == stored { // the topology is unchanged, so the next checkpoint need not store it
 		s.Checkpoints.topology.current, s.Checkpoints.topology.generation = true, s.View().Generation
 	}
@@ -133,23 +135,21 @@ func (s *Store) loadSnapshot(r *state.Replayer) (segment.LSN, error) {
 
 // replayTail applies the records after the index's mark.
 func (s *Store) replayTail(r *state.Replayer) (err error) {
-	var filter state.Filter
-	skipped := 0
 	// The log never deletes the file with the snapshot that its first file continues from, so someone else removed it. Records before
 	// the next snapshot cannot be applied.
-	if files := s.Log.Segments(); !r.HasTopology() && len(files) > 0 && files[0].Continues {
-		found := false
-		filter.Record = func(record segment.Record) (bool, error) {
-			if found = found || record.Kind() == segment.KindTopologySnapshot; found {
-				return true, nil
-			}
-			if skipped++; s.cfg.Repair {
-				return false, nil
-			}
-			return false, fmt.Errorf("cannot determine which queues existed in %s: both the log file with that information and the index are missing; "+
-				"restore one of them, or start once with --repair to skip to the next topology snapshot", files[0].Path)
+	files, skipped := s.Log.Segments(), 0
+	needsSnapshot := !r.HasTopology() && len(files) > 0 && files[0].Continues
+	filter := state.Filter{Record: func(record segment.Record) (bool, error) {
+		if needsSnapshot = needsSnapshot && record.Kind() != segment.KindTopologySnapshot; !needsSnapshot {
+			s.Timeline.Replay(record.Time())
+			return true, nil
 		}
-	}
+		if skipped++; s.cfg.Repair {
+			return false, nil
+		}
+		return false, fmt.Errorf("cannot determine which queues existed in %s: both the log file with that information and the index are missing; "+
+			"restore one of them, or start once with --repair to skip to the next topology snapshot", files[0].Path)
+	}}
 	cursor := s.Log.Cursor(s.Index.Mark() + 1)
 	defer cursor.Close()
 	if s.Recovery.Replayed, err = r.Run(cursor, filter); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/timeline"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -33,6 +34,7 @@ type Store struct {
 	Checkpoints *Checkpointer
 	Compactor   *Compactor
 	TTLUpdater  *TTLUpdater
+	Timeline    *timeline.Recorder
 
 	indexDamaged atomic.Bool // see MarkIndexDamaged
 	backup       sync.Mutex  // allows one Backup at a time
@@ -75,6 +77,8 @@ type Config struct {
 	Stop     <-chan struct{} // closing it ends the goroutines
 	Failed   func() error    // returns why the log has stopped, or nil
 	Deleting sync.Locker     // held while a virtual host is deleted
+
+	Publishes func(*state.Host) timeline.Events // see timeline.Config
 }
 
 func (c *Config) logDir() string   { return filepath.Join(c.Data, "log") }
@@ -94,6 +98,7 @@ type Journal interface {
 func New(st *state.State, cfg Config) *Store {
 	s := &Store{State: st, cfg: cfg}
 	s.Checkpoints, s.Compactor, s.TTLUpdater = newCheckpointer(s), newCompactor(s), newTTLUpdater(s)
+	s.Timeline = timeline.New(timeline.Config{State: st, Now: cfg.Now, Publishes: cfg.Publishes})
 	return s
 }
 

@@ -1,0 +1,136 @@
+package queue
+
+import "github.com/millrace-mq/millrace/segment"
+
+// Depth is what a queue holds at one moment.
+type Depth struct{ Ready, Unsettled, Consumers int }
+
+// Change is what has happened in a queue since its last sample. The queue opens one with its first event and puts it on the agenda, so
+// a sampler does no work for idle queues. Guarded by the state lock until it is closed.
+type Change struct {
+	ID            segment.QueueID // 0 if the queue has been deleted, or the change is not a queue's
+	Since         int64           // time of the first event in ms; 0 where nothing is dispatched
+	Before, After Depth
+	Counts        Counts // while the change is open, the queue's totals before it
+	Purged        uint64 // messages
+	Joined, Left  uint64 // consumers
+	Policies      uint64 // how often a policy changed the queue's rules
+	Starts        uint64 // of the broker
+
+	queue *Queue // nil once closed
+}
+
+// changing returns the queue's open change. Call it before counting an event, and whenever the depth may change.
+func (q *Queue) changing() *Change {
+	if q.change == nil {
+		q.openChange()
+	}
+	return q.change
+}
+
+func (q *Queue) openChange() {
+	q.change = &Change{ID: q.ID, Before: q.sampled, Counts: q.counts, queue: q}
+	if !q.deleted && q.rules.Holds == ForConsumers {
+		q.agenda.addChange(q.change)
+	}
+}
+
+func (a *Agenda) addChange(c *Change) {
+	if a.changes = append(a.changes, c); len(a.changes) == 1 && a.OnChange != nil {
+		a.OnChange()
+	}
+}
+
+// stampChanges notes when the newly opened changes began.
+func (a *Agenda) stampChanges(now int64) {
+	for _, c := range a.changes[a.stamped:] {
+		c.Since = now
+	}
+	a.stamped = len(a.changes)
+}
+
+// NoteStart notes a start of the broker.
+func (a *Agenda) NoteStart() { a.addChange(&Change{Starts: 1}) }
+
+// NotePolicy notes that a policy has changed the queue's rules.
+func (q *Queue) NotePolicy() { q.changing().Policies++ }
+
+// TakeChanges returns the changes that were opened since the last call. The caller must close each.
+func (a *Agenda) TakeChanges() []*Change {
+	changes := a.changes
+	a.changes, a.stamped = nil, 0
+	return changes
+}
+
+// Close ends the change at the given time. The queue's next event opens another.
+func (c *Change) Close(now int64) {
+	q := c.queue
+	if q == nil {
+		return
+	}
+	if n := q.counts.Since(c.Counts); q.samples != nil || n.Published+n.Acked+n.DeliveredSettled+n.GotSettled > 1 {
+		q.Activity(now) // so that the next request has a rate; a single message is not worth the memory
+	}
+	c.close(q.depth())
+}
+
+// CloseReplayed is Close for a replay or a follower. The log has no deliveries, so every message that left the queue other than by a purge
+// counts as delivered and acknowledged. It does not say when transient messages leave either, so they count as leaving at once.
+func (c *Change) CloseReplayed() {
+	q := c.queue
+	if q == nil {
+		return
+	}
+	c.close(q.lastingDepth())
+	if left := int64(c.Counts.Published-c.Purged) - int64(c.After.Ready-c.Before.Ready); left > 0 && !q.Stream {
+		c.Counts.Delivered, c.Counts.Acked = uint64(left), uint64(left)
+	}
+}
+
+func (c *Change) close(after Depth) {
+	q := c.queue
+	c.After, c.Counts, c.queue = after, q.counts.Since(c.Counts), nil
+	q.sampled, q.change = after, nil
+}
+
+// closeDeleted closes the change of a queue that is being deleted, so that the agenda does not keep the queue alive.
+func (q *Queue) closeDeleted() {
+	if q.change == nil && q.sampled == (Depth{}) {
+		return
+	}
+	c := q.changing()
+	c.ID, c.Left = 0, c.Left+uint64(q.consumers)
+	c.close(Depth{})
+}
+
+// Unsampled returns what has happened since the last sample, as if the change were closed now.
+func (q *Queue) Unsampled() Change {
+	c := Change{ID: q.ID, Before: q.depth()}
+	if q.change != nil {
+		c = *q.change
+		c.Counts, c.queue = q.counts.Since(c.Counts), nil
+	}
+	c.After = q.depth()
+	return c
+}
+
+// BeginSampling makes the depth that was loaded from the index the basis of the first change, and returns it. The caller must discard the
+// agenda's changes.
+func (q *Queue) BeginSampling() Depth {
+	if q.change = nil; q.rules.Holds == ForConsumers {
+		q.sampled = q.lastingDepth()
+	}
+	return q.sampled
+}
+
+func (q *Queue) depth() Depth { return Depth{q.Ready(), q.Unsettled(), q.consumers} }
+
+// lastingDepth is the depth that the queue would have after a restart.
+func (q *Queue) lastingDepth() (d Depth) {
+	if q.Durable {
+		for lane := range q.lanes.each {
+			d.Ready += lane.Ready() + lane.InFlight() - lane.Transient()
+		}
+	}
+	return d
+}
