@@ -2,9 +2,11 @@ package e2e_test
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,23 +14,44 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
-// migration runs the commands of docs/migrating-from-rabbitmq.md against the
-// test's hosts.
-type migration struct {
-	t     testing.TB
-	page  string
-	dir   string // working directory of the commands
-	hosts *strings.Replacer
+// migrationSource is the broker that the guide calls RabbitMQ.
+type migrationSource struct {
+	url, mqtt string
+	ctl       string // the shell words that run its rabbitmqctl
+	settings  string // its rabbitmq.conf
 }
 
-// between maps the page's hosts to the given brokers.
-func (m *migration) between(rabbit *brokertest.RabbitMQ, b *brokertest.Broker) {
-	m.t.Helper()
-	m.hosts = strings.NewReplacer("@rabbit", "@"+hostOf(m.t, rabbit.URL), "@millrace", "@"+hostOf(m.t, b.URL),
-		"rabbitmqctl ", rabbit.Ctl+" ", "millrace ", brokertest.Binary(m.t)+" ")
+// migration runs the commands of docs/migrating-from-rabbitmq.md against the test's brokers.
+type migration struct {
+	t        *testing.T
+	from     migrationSource
+	to       *brokertest.Broker
+	mqtt     string   // the MQTT address of to
+	dir      string   // the working directory of the commands
+	commands []string // those of the page that have not been used yet
 }
+
+func newMigration(t *testing.T, from migrationSource) *migration {
+	page, err := os.ReadFile("../../docs/migrating-from-rabbitmq.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &migration{t: t, from: from, to: &brokertest.Broker{URL: from.url}, mqtt: loopbackAddress(t), dir: t.TempDir()}
+	for line := range strings.Lines(string(page)) {
+		if strings.HasPrefix(line, "    ") {
+			m.commands = append(m.commands, strings.TrimSpace(line))
+		}
+	}
+	if err := os.WriteFile(filepath.Join(m.dir, "rabbitmq.conf"), []byte(from.settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+func loopbackAddress(t testing.TB) string { return fmt.Sprint("127.0.0.1:", brokertest.FreePort(t)) }
 
 func hostOf(t testing.TB, url string) string {
 	t.Helper()
@@ -39,16 +62,36 @@ func hostOf(t testing.TB, url string) string {
 	return fmt.Sprintf("%s:%d", uri.Host, uri.Port)
 }
 
-// command returns the page's shell command that begins with words.
+// take returns the first unused command of the page that begins with words.
+func (m *migration) take(words string) string {
+	m.t.Helper()
+	at := slices.IndexFunc(m.commands, func(command string) bool { return strings.HasPrefix(command, words) })
+	if at < 0 {
+		m.t.Fatalf("the page has no command %q", words)
+	}
+	command := m.commands[at]
+	m.commands = slices.Delete(m.commands, at, at+1)
+	return command
+}
+
+// command is take with the page's hosts and programs replaced by the test's.
 func (m *migration) command(words string) string {
 	m.t.Helper()
-	for line := range strings.Lines(m.page) {
-		if command, ok := strings.CutPrefix(strings.TrimSpace(line), words); ok && strings.HasPrefix(line, "    ") {
-			return m.hosts.Replace(words + command)
-		}
+	mqttFlags := func(address string) string { return "-h " + strings.Replace(address, ":", " -p ", 1) + " " }
+	return strings.NewReplacer(
+		"@rabbit", "@"+hostOf(m.t, m.from.url), "@millrace", "@"+hostOf(m.t, m.to.URL), "-h rabbit ", mqttFlags(m.from.mqtt),
+		"-h millrace ", mqttFlags(m.mqtt), "rabbitmqctl ", m.from.ctl+" ", "millrace ", brokertest.Binary(m.t)+" ",
+	).Replace(m.take(words))
+}
+
+// serveFlags returns the flags of the page's next serve command. Both brokers are on one machine, so Millrace needs its own ports.
+func (m *migration) serveFlags() []string {
+	m.t.Helper()
+	flags := strings.Fields(m.take("millrace serve"))[2:]
+	for i := 1; i < len(flags); i += 2 {
+		flags[i] = filepath.Join(m.dir, flags[i])
 	}
-	m.t.Fatalf("the page has no command %q", words)
-	return ""
+	return append(flags, "--http", loopbackAddress(m.t), "--mqtt", m.mqtt)
 }
 
 // run runs a command from the page and waits for it to exit.
@@ -111,101 +154,173 @@ func consumeOrders(c *brokertest.Chan, queue string) <-chan amqp.Delivery {
 	return deliveries
 }
 
+// resumeDevice connects an MQTT client with a persistent session, and reports whether the session was present.
+func resumeDevice(t *testing.T, address string) (*mqttPeer, bool) {
+	t.Helper()
+	conn, err := net.DialTimeout("tcp", address, brokertest.Timeout)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	p := &mqttPeer{t: t, conn: conn}
+	p.send(mqtt.AppendConnect(nil, &mqtt.Connect{
+		Version: mqtt.V5, ClientID: []byte("device"), Properties: mqtt.Properties(nil).AppendNumber(mqtt.SessionExpiry, 3600),
+		HasUser: true, User: []byte("shop:anna"), HasPassword: true, Password: []byte(peerPassword),
+	}))
+	ack, err := mqtt.ParseConnack(p.await(mqtt.CONNACK), mqtt.V5)
+	p.must(err)
+	return p, ack.SessionPresent
+}
+
 func TestMigrationFromARunningRabbitMQ(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	home := brokertest.RabbitMQHome()
-	if home == "" {
-		t.Skip("rabbitmq-server is not installed")
+	if home == "" || strings.HasPrefix(brokertest.RabbitMQVersion(home), "3.") {
+		t.Skip("RabbitMQ 4 is not installed")
 	}
-	rabbit := brokertest.StartRabbitMQ(t, home)
-	page, err := os.ReadFile("../../docs/migrating-from-rabbitmq.md")
+	address := loopbackAddress(t)
+	rabbit := brokertest.StartRabbitMQWith(t, home, "mqtt.listeners.tcp.1 = "+address+"\n", "rabbitmq_mqtt")
+	settings, err := os.ReadFile(filepath.Join(rabbit.Dir, "rabbitmq.conf"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &migration{t: t, page: string(page), dir: t.TempDir()}
-	m.between(rabbit, &brokertest.Broker{URL: rabbit.URL}) // Millrace is not running yet
-	for _, args := range [][]string{
-		{"add_vhost", "shop"},
-		{"add_user", "anna", "her old password"},
-		{"set_permissions", "-p", "shop", "anna", ".*", ".*", ".*"},
-		{"set_policy", "-p", "shop", "short", "^short$", `{"max-length":1}`},
-	} {
-		if out, err := exec.Command(rabbit.Ctl, args...).CombinedOutput(); err != nil {
-			t.Fatalf("rabbitmqctl %q: %v\n%s", args, err, out)
-		}
-	}
-	for _, words := range []string{"rabbitmqctl add_user", "rabbitmqctl set_user_tags", "rabbitmqctl set_permissions"} {
-		m.run(words)
-	}
+	newMigration(t, migrationSource{url: rabbit.URL, mqtt: address, ctl: rabbit.Ctl, settings: string(settings)}).play()
+}
 
-	// A live shop: half of its orders are already queued, and a producer and a
-	// consumer are connected.
-	old := (&brokertest.Broker{URL: rabbit.URL}).As("anna", "her old password", "shop")
-	producer := old.Connect(t)
-	producer.ConfirmMode()
+// A second Millrace stands in for RabbitMQ, so that the guide is tested everywhere.
+func TestMigrationFromAnotherMillrace(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	t.Parallel()
+	dir, address := t.TempDir(), loopbackAddress(t)
+	b := brokertest.Start(t, dir, "--mqtt", address)
+	newMigration(t, migrationSource{
+		url: b.URL, mqtt: address, ctl: "MILLRACE_DATA=" + dir + " " + brokertest.Binary(t) + " rabbitmqctl",
+		settings: "listeners.tcp.1 = " + hostOf(t, b.URL) + "\n",
+	}).play()
+}
+
+// shopQueues get every order.
+var shopQueues = []string{"orders", "quorum"}
+
+// openShop fills the source: 100 orders, of which 10 are consumed from one queue, a retained message, and an offline MQTT session with
+// a message. It returns the producer.
+func (m *migration) openShop() *brokertest.Client {
+	t := m.t
+	m.commands = append(m.commands, "rabbitmqctl add_vhost shop", "rabbitmqctl add_user anna "+peerPassword,
+		"rabbitmqctl set_permissions -p shop anna '.*' '.*' '.*'", `rabbitmqctl set_policy -p shop short '^short$' '{"max-length":1}'`)
+	for _, words := range []string{"add_vhost", "add_user anna", "set_permissions -p shop anna", "set_policy"} {
+		m.run("rabbitmqctl " + words)
+	}
+	producer := m.connect(m.from.url)
 	producer.Must(producer.ExchangeDeclare("orders", "topic", true, false, false, false, nil))
-	queues := []string{"classic", "quorum"}
-	producer.Declare("classic", brokertest.QueueSpec{Durable: true})
-	producer.Declare("quorum", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-queue-type": "quorum"}})
-	producer.Declare("short", brokertest.QueueSpec{Durable: true})
-	for _, queue := range append(queues, "short") {
+	for queue, kind := range map[string]string{"orders": "classic", "quorum": "quorum", "short": "classic", "stream": "stream"} {
+		producer.Declare(queue, brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-queue-type": kind}})
 		producer.Bind(queue, "order.*", "orders", nil)
 	}
-	consumer := old.Connect(t)
-	publishOrders(producer.Chan, 0, 1000)
-	wantOrders(t, consumeOrders(consumer.Chan, "classic"), 0, 100)
-	m.run("rabbitmqctl export_definitions")
+	publishOrders(producer.Chan, 0, 100)
+	consumer := m.connect(m.from.url)
+	wantOrders(t, consumeOrders(consumer.Chan, "orders"), 0, 10)
+	consumer.Disconnect()
+	brokertest.Eventually(t, "requeued orders", func() bool { return producer.Ready("orders") == 90 })
 
-	settings, err := os.ReadFile(filepath.Join(rabbit.Dir, "rabbitmq.conf"))
-	if err == nil {
-		err = os.WriteFile(filepath.Join(m.dir, "rabbitmq.conf"), settings, 0o600)
+	device, _ := resumeDevice(t, m.from.mqtt)
+	device.send(mqtt.AppendSubscribe(nil, mqtt.V5, mqtt.SUBSCRIBE, &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte("plant/+/set"), Options: mqtt.Options{QoS: 1}}}}))
+	device.await(mqtt.SUBACK)
+	device.leaveWithWill() // it has none
+	control := dialPeer(t, m.from.mqtt, "shop:anna", "control", nil)
+	if !control.publish("plant/pump/set", "on", false) || !control.publish("plant/config", "42", true) {
+		t.Fatal("an MQTT message was refused")
 	}
-	if err != nil {
-		t.Fatal(err)
+	control.leaveWithWill()
+	return producer
+}
+
+// connect logs in as the shop's user, who has the same password at both brokers.
+func (m *migration) connect(url string) *brokertest.Client {
+	c := (&brokertest.Broker{URL: url}).As("anna", peerPassword, "shop").Connect(m.t)
+	c.ConfirmMode()
+	return c
+}
+
+// play follows the guide, and fails if the page has a command that it does not know.
+func (m *migration) play() {
+	t, producer := m.t, m.openShop()
+	for _, words := range []string{"add_user", "set_user_tags", "set_permissions", "export_definitions"} {
+		m.run("rabbitmqctl " + words)
 	}
-	if said := m.run("millrace serve --config rabbitmq.conf --print-config"); !strings.Contains(said, "listen = "+hostOf(t, rabbit.URL)) {
+	if said := m.run("millrace serve --config rabbitmq.conf --print-config"); !strings.Contains(said, "listen = "+hostOf(t, m.from.url)) {
 		t.Errorf("RabbitMQ's settings become:\n%s", said)
 	}
-	// Both brokers are on one machine, so Millrace needs a port of its own.
-	b := brokertest.Start(t, filepath.Join(m.dir, "data"), "--config", filepath.Join(m.dir, "rabbitmq.conf"),
-		"--definitions", filepath.Join(m.dir, "rabbit.json"))
-	m.between(rabbit, b)
+	m.to = brokertest.Start(t, filepath.Join(m.dir, "data"), m.serveFlags()...)
 
-	// Switch the consumers first, then move the messages, then switch the
-	// producer.
-	consumer.Disconnect()
-	shop := b.As("anna", "her old password", "shop")
-	consumer = shop.Connect(t)
+	consumer := m.connect(m.to.URL)
+	m.run("millrace replay")
+	consumer.WantReady("orders", 90)
+	m.run("millrace queue purge")
+
 	orders := map[string]<-chan amqp.Delivery{}
-	for _, queue := range queues {
+	for _, queue := range shopQueues {
 		orders[queue] = consumeOrders(consumer.NewChannel(), queue)
 	}
+	device, present := resumeDevice(t, m.mqtt)
 	moving := m.follow("millrace move --definitions rabbit.json")
-	publishOrders(producer.Chan, 1000, 1500)
-	for _, queue := range queues {
-		brokertest.Eventually(t, queue+" at RabbitMQ is empty", func() bool { return producer.Ready(queue) == 0 })
+	publishOrders(producer.Chan, 100, 150)
+	wantOrders(t, orders["orders"], 10, 150)
+	wantOrders(t, orders["quorum"], 0, 150)
+	if device.next(); !present || !slices.Equal(device.received, []mqttMessage{{"plant/pump/set", "on"}}) {
+		t.Errorf("the MQTT session is present: %v, and has %v", present, device.received)
 	}
-	producer.Disconnect()
-	producer = shop.Connect(t)
-	producer.ConfirmMode()
-	publishOrders(producer.Chan, 1500, 2000)
-	wantOrders(t, orders["classic"], 100, 2000)
-	wantOrders(t, orders["quorum"], 0, 2000)
-	producer.WantReady("short", 1) // the policy was migrated
-	moving.stop()
+	device.leaveWithWill()
+	m.copyRetained()
 
-	// Migrate back, without consumers.
+	producer.Disconnect()
+	m.run("rabbitmqctl list_queues")
+	if users := m.run("rabbitmqctl list_connections"); !strings.Contains(users, "mover") {
+		t.Errorf("the move is not among the connections:\n%s", users)
+	}
+	if said := moving.stop(); !strings.Contains(said, "stream") {
+		t.Errorf("the move does not name the stream:\n%s", said)
+	}
+	consumer.WantReady("short", 1) // the policy was migrated
+	consumer.WantReady("stream", 0)
 	consumer.Disconnect()
-	publishOrders(producer.Chan, 2000, 2100)
+
+	m.to = m.to.Restart(t, m.serveFlags()...)
+	m.goBack()
+	if said := m.run("millrace user delete"); strings.Contains(said, "warning") {
+		t.Errorf("the definitions file is still in use: %s", said)
+	}
+	if len(m.commands) > 0 {
+		t.Errorf("commands of the page that were not run: %q", m.commands)
+	}
+}
+
+func (m *migration) copyRetained() {
+	if _, err := exec.LookPath("mosquitto_sub"); err != nil {
+		m.t.Log("not run, because Mosquitto's clients are not installed:", m.take("mosquitto_sub"), m.take("mosquitto_pub"))
+		return
+	}
+	m.run("mosquitto_sub")
+	m.run("mosquitto_pub")
+	reader := dialPeer(m.t, m.mqtt, "shop:anna", "reader", nil)
+	for reader.subscribe("plant/config"); len(reader.received) == 0; {
+		reader.next()
+	}
+	if got := reader.received[0]; got != (mqttMessage{"plant/config", "42"}) {
+		m.t.Errorf("the retained message is %v", got)
+	}
+	reader.leaveWithWill()
+}
+
+// goBack moves orders that were published to Millrace back to the source.
+func (m *migration) goBack() {
+	publishOrders(m.connect(m.to.URL).Chan, 150, 200)
 	m.run("millrace definitions export")
 	m.run("rabbitmqctl import_definitions")
-	moving = m.follow("millrace move --definitions millrace.json")
-	consumer = old.Connect(t)
-	for _, queue := range queues {
-		wantOrders(t, consumeOrders(consumer.Chan, queue), 2000, 2100)
+	moving := m.follow("millrace move --definitions millrace.json")
+	consumer := m.connect(m.from.url)
+	for _, queue := range shopQueues {
+		wantOrders(m.t, consumeOrders(consumer.Chan, queue), 150, 200)
 	}
 	moving.stop()
-	for _, queue := range queues {
-		producer.WantReady(queue, 0)
-	}
 }
