@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -14,24 +15,25 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access/oauth2"
 )
 
-// LoginConfig says where users are looked for.
+// LoginConfig selects the auth backends.
 type LoginConfig struct {
-	// Backends are tried in this order until one knows the user: internal, which are the broker's own users, http and oauth2.
-	// With http:internal and oauth2:internal these check who somebody is, and the broker's own user of that name has the tags
-	// and permissions. Empty is internal.
+	// Backends are tried in order until one accepts the user: internal (the default), http and oauth2. With http:internal and
+	// oauth2:internal, the backend only authenticates, and the internal user of the same name supplies tags and permissions.
 	Backends []string
-	// HTTP is the service behind http, and OAuth2 whose tokens oauth2 takes.
+	// HTTP and OAuth2 configure those backends.
 	HTTP   HTTPLogin
 	OAuth2 OAuth2Login
+	// AuthorityFile holds the CAs for a backend that names none. Empty means the system's.
+	AuthorityFile string
 }
 
-// HTTPLogin is a service that answers as one for RabbitMQ's rabbitmq_auth_backend_http.
+// HTTPLogin configures a service that was written for RabbitMQ's rabbitmq_auth_backend_http.
 type HTTPLogin = httpauth.Config
 
-// OAuth2Login is an identity provider.
+// OAuth2Login configures the identity providers.
 type OAuth2Login = oauth2.Config
 
-// uses reports whether a back end is tried.
+// uses reports whether a backend is enabled.
 func (c LoginConfig) uses(name string) bool {
 	for _, b := range c.Backends {
 		if before, _, _ := strings.Cut(b, ":"); before == name {
@@ -41,7 +43,7 @@ func (c LoginConfig) uses(name string) bool {
 	return false
 }
 
-// Validate reports all faults together. Settings of back ends that are not tried do not matter.
+// Validate reports all errors together. It ignores the settings of disabled backends.
 func (c LoginConfig) Validate() error {
 	var faults []error
 	seen := make(map[string]bool)
@@ -49,10 +51,10 @@ func (c LoginConfig) Validate() error {
 		switch b {
 		case "internal", "http", "oauth2", "http:internal", "oauth2:internal":
 		default:
-			faults = append(faults, fmt.Errorf("unknown login back end %q; choose among internal, http, oauth2, http:internal and oauth2:internal", b))
+			faults = append(faults, fmt.Errorf("unknown auth backend %q; choose from internal, http, oauth2, http:internal and oauth2:internal", b))
 		}
 		if seen[b] {
-			faults = append(faults, fmt.Errorf("login back end %s is named twice", b))
+			faults = append(faults, fmt.Errorf("auth backend %s is listed twice", b))
 		}
 		seen[b] = true
 	}
@@ -65,20 +67,24 @@ func (c LoginConfig) Validate() error {
 	return errors.Join(faults...)
 }
 
-// steps makes the back ends, which ask nobody any more after the end of ctx. The files that they need are read.
+// steps creates the backends and reads their files. Their requests are cancelled when ctx ends.
 func (c LoginConfig) steps(ctx context.Context, logger *slog.Logger) ([]access.Step, error) {
 	made := make(map[string]access.Backend)
 	if c.uses("http") {
-		trust, err := clientTLS(c.HTTP.AuthorityFile, c.HTTP.CertificateFile, c.HTTP.KeyFile)
+		trust, err := clientTLS(cmp.Or(c.HTTP.AuthorityFile, c.AuthorityFile), c.HTTP.CertificateFile, c.HTTP.KeyFile)
 		if err != nil {
-			return nil, fmt.Errorf("http login: %w", err)
+			return nil, fmt.Errorf("http auth backend: %w", err)
+		}
+		if c.HTTP.SkipTLSVerify {
+			trust = cmp.Or(trust, &tls.Config{})
+			trust.InsecureSkipVerify = true
 		}
 		if made["http"], err = httpauth.New(ctx, c.HTTP, trust, logger); err != nil {
 			return nil, err
 		}
 	}
 	if c.uses("oauth2") {
-		trust, err := clientTLS(c.OAuth2.AuthorityFile, "", "")
+		trust, err := clientTLS(cmp.Or(c.OAuth2.AuthorityFile, c.AuthorityFile), "", "")
 		if err != nil {
 			return nil, fmt.Errorf("oauth2: %w", err)
 		}
@@ -94,7 +100,7 @@ func (c LoginConfig) steps(ctx context.Context, logger *slog.Logger) ([]access.S
 	return steps, nil
 }
 
-// clientTLS is how the broker connects to others: whom it trusts, and what it shows of itself. Without files it is nil.
+// clientTLS returns the CAs and the client certificate for outgoing connections, or nil if there are no files.
 func clientTLS(authorityFile, certificateFile, keyFile string) (*tls.Config, error) {
 	if authorityFile == "" && certificateFile == "" {
 		return nil, nil
@@ -103,7 +109,7 @@ func clientTLS(authorityFile, certificateFile, keyFile string) (*tls.Config, err
 	if authorityFile != "" {
 		authorities, err := loadCertificates(authorityFile)
 		if err != nil {
-			return nil, fmt.Errorf("authorities: %w", err)
+			return nil, fmt.Errorf("CA certificates: %w", err)
 		}
 		config.RootCAs = x509.NewCertPool()
 		for _, a := range authorities {

@@ -285,7 +285,7 @@ func TestALoginServiceMayFailAndComeBack(t *testing.T) {
 		how  http.HandlerFunc
 		want string // of the log
 	}{
-		{func(http.ResponseWriter, *http.Request) { <-hung }, "does not answer within 200ms"},
+		{func(http.ResponseWriter, *http.Request) { <-hung }, "did not respond within 200ms"},
 		{func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, "/auth/user: EOF"},
 	} {
 		service.breaks(test.how)
@@ -547,9 +547,9 @@ func TestSettingsOfLoginsAreChecked(t *testing.T) {
 		want   []string
 	}{
 		{"nothing", server.LoginConfig{}, nil},
-		{"a name that is none", server.LoginConfig{Backends: []string{"internal", "ldap"}}, []string{`unknown login back end "ldap"`}},
-		{"twice", server.LoginConfig{Backends: []string{"internal", "internal"}}, []string{"internal is named twice"}},
-		{"without their settings", server.LoginConfig{Backends: []string{"http", "oauth2:internal"}}, []string{"no address is given", "no resource is given", "no keys are given"}},
+		{"a name that is none", server.LoginConfig{Backends: []string{"internal", "ldap"}}, []string{`unknown auth backend "ldap"`}},
+		{"twice", server.LoginConfig{Backends: []string{"internal", "internal"}}, []string{"internal is listed twice"}},
+		{"without their settings", server.LoginConfig{Backends: []string{"http", "oauth2:internal"}}, []string{"user URL is missing", "resource server id is missing", "no signing keys"}},
 		{"settings that nobody uses", server.LoginConfig{Backends: []string{"internal"}, HTTP: server.HTTPLogin{Method: "put"}}, nil},
 	} {
 		cfg := valid()

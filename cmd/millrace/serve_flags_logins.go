@@ -1,58 +1,132 @@
 package main
 
 import (
+	"encoding/csv"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/tools/command"
 )
 
-// logins says where users are looked for. The flags have what most need; the configuration knows more.
+// logins adds the flags of the auth backends.
 func (f *serveFlags) logins(flags *pflag.FlagSet) {
 	logins := &f.cfg.Logins
 	flags.StringSliceVar(&logins.Backends, "auth", []string{"internal"},
-		"`back ends` that know users, tried in this order: internal, http, oauth2; http:internal and oauth2:internal take permissions from the broker's own users")
-	http := &logins.HTTP
-	flags.StringVar(&http.UserURL, "auth-http-user", "", "`URL` that the back end http asks who a user is, as RabbitMQ's user_path")
-	flags.StringVar(&http.VHostURL, "auth-http-vhost", "",
-		"`URL` to ask about virtual hosts; if not set, that of --auth-http-user with vhost in place of user")
-	flags.StringVar(&http.ResourceURL, "auth-http-resource", "", "`URL` to ask about queues and exchanges; if not set, the same with resource")
-	flags.StringVar(&http.TopicURL, "auth-http-topic", "", "`URL` to ask about routing keys; if not set, the same with topic")
-	flags.StringVar(&http.Method, "auth-http-method", "get", "`method` of these requests: get, as RabbitMQ's default, or post, which keeps passwords out of URLs")
-	tokens := &logins.OAuth2
-	flags.StringVar(&tokens.Resource, "auth-oauth2-resource", "",
-		"`id` of this broker at the identity provider: the audience of tokens, and what scopes begin with")
-	flags.StringSliceVar(&tokens.Keys, "auth-oauth2-keys", nil,
-		"`files or URLs` with the identity provider's public keys, in PEM or as a JWK set, separated by commas")
-	flags.StringVar(&tokens.Issuer, "auth-oauth2-issuer", "", "`issuer` that tokens must name; if not set, any whose key is known")
-	flags.StringSliceVar(&tokens.UserClaims, "auth-oauth2-username", nil,
-		"`claims` that may hold the user's name, before sub and client_id, separated by commas")
-	flags.Var(sharedFile{&http.AuthorityFile, &tokens.AuthorityFile}, "auth-ca",
-		"`file` with the authorities that signed the certificates of these URLs, in PEM or DER; if not set, the system's")
+		"auth `backends` to try, in order: internal, http, oauth2; http:internal and oauth2:internal use the permissions of internal users")
+	flags.StringVar(&logins.AuthorityFile, "auth-ca", "", "CA certificate `file` for the HTTPS URLs of auth backends; by default the system's CAs")
+	httpAuthFlags(flags, &logins.HTTP)
+	oauth2ProviderFlags(flags, &logins.OAuth2)
+	oauth2ClaimFlags(flags, &logins.OAuth2)
 }
 
-// sharedFile is the value of a flag that names one file for several purposes. Like any flag's it tells what it was set to: the
-// settings of the command line are read from there.
-type sharedFile []*string
+func httpAuthFlags(flags *pflag.FlagSet, c *server.HTTPLogin) {
+	flags.StringVar(&c.UserURL, "auth-http-user", "", "`URL` at which the http backend authenticates users")
+	flags.StringVar(&c.VHostURL, "auth-http-vhost", "", "`URL` for virtual host access; by default --auth-http-user with vhost in place of user")
+	flags.StringVar(&c.ResourceURL, "auth-http-resource", "", "`URL` for queue and exchange access; by default the same with resource")
+	flags.StringVar(&c.TopicURL, "auth-http-topic", "", "`URL` for topic access; by default the same with topic")
+	flags.StringVar(&c.Method, "auth-http-method", "get", "HTTP `method`: get, or post, which keeps passwords out of URLs")
+	flags.DurationVar(&c.Timeout, "auth-http-timeout", 5*time.Second, "deny access if the service does not respond within this `time`")
+	flags.DurationVar(&c.Remember, "auth-http-cache-ttl", 15*time.Second, "cache each allow for this `time`")
+	flags.StringVar(&c.AuthorityFile, "auth-http-ca", "", "CA certificate `file` for the service; by default --auth-ca")
+	flags.StringVar(&c.CertificateFile, "auth-http-cert", "", "client certificate `file` to present to the service")
+	flags.StringVar(&c.KeyFile, "auth-http-key", "", "private key `file` for --auth-http-cert")
+	checkFlag(flags, &c.SkipTLSVerify, "auth-http-verify-tls", "verify the service's certificate")
+}
+
+func oauth2ProviderFlags(flags *pflag.FlagSet, c *server.OAuth2Login) {
+	flags.StringVar(&c.Issuer, "auth-oauth2-issuer", "", "issuer `URL` that tokens must name; without --auth-oauth2-keys, OpenID discovery finds the keys there")
+	flags.StringSliceVar(&c.Keys, "auth-oauth2-keys", nil, "`files or URLs` with the identity provider's public keys, as PEM or a JWK set")
+	flags.StringVar(&c.DiscoveryPath, "auth-oauth2-discovery-path", "", "discovery `path` below the issuer; by default .well-known/openid-configuration")
+	flags.StringSliceVar(&c.DiscoveryParams, "auth-oauth2-discovery-params", nil, "query `parameters` for discovery, each as NAME=VALUE")
+	flags.StringSliceVar(&c.Algorithms, "auth-oauth2-algorithms", nil, "signing `algorithms` to accept, such as RS256; by default all asymmetric ones")
+	flags.StringVar(&c.AuthorityFile, "auth-oauth2-ca", "", "CA certificate `file` for the identity provider; by default --auth-ca")
+	checkFlag(flags, &c.SkipTLSVerify, "auth-oauth2-verify-tls", "verify the identity provider's certificate")
+	checkFlag(flags, &c.AnyIssuer, "auth-oauth2-verify-iss", "require the token's issuer to match --auth-oauth2-issuer")
+	flags.StringSliceVar(&c.Providers, "auth-oauth2-providers", nil, "`settings` of named identity providers, each as NAME.KEY=VALUE")
+	flags.StringVar(&c.DefaultProvider, "auth-oauth2-default-provider", "", "`name` of the provider for resource servers that name none")
+}
+
+func oauth2ClaimFlags(flags *pflag.FlagSet, c *server.OAuth2Login) {
+	flags.StringVar(&c.Resource, "auth-oauth2-resource", "", "resource server `id` of this broker: the audience of tokens and the default scope prefix")
+	checkFlag(flags, &c.AnyAudience, "auth-oauth2-verify-aud", "require the resource server id in the token's audience")
+	flags.StringSliceVar(&c.UserClaims, "auth-oauth2-username", nil, "`claims` to take the user name from, before sub and client_id")
+	flags.StringVar(&c.ScopePrefix, "auth-oauth2-scope-prefix", "", "`prefix` of this broker's scopes, or none; by default the resource server id and a dot")
+	flags.StringSliceVar(&c.ScopeClaims, "auth-oauth2-scope-claims", nil, "further `claims` that hold scopes, such as roles or realm_access.roles")
+	flags.Var(scopeAliases{c}, "auth-oauth2-scope-aliases", "`aliases` for scopes, each as ALIAS=SCOPE SCOPE…")
+	flags.StringVar(&c.ResourceType, "auth-oauth2-resource-type", "", "`type` of the entries in authorization_details that apply to this broker")
+	flags.StringSliceVar(&c.ResourceServers, "auth-oauth2-resource-servers", nil, "`settings` of further resource servers, each as NAME.KEY=VALUE")
+}
+
+// checkFlag adds a flag that is true by default, for a field that disables a check.
+func checkFlag(flags *pflag.FlagSet, skip *bool, name, usage string) {
+	flags.VarPF((*negatedBool)(skip), name, "", usage).NoOptDefVal = "true"
+}
+
+// negatedBool is a flag that stores the opposite of its value.
+type negatedBool bool
 
 // Set implements pflag.Value.
-func (s sharedFile) Set(file string) error {
-	for _, name := range s {
-		*name = file
+func (n *negatedBool) Set(text string) error {
+	on, err := strconv.ParseBool(text)
+	if err == nil {
+		*n = negatedBool(!on)
+	}
+	return err
+}
+
+// String implements pflag.Value.
+func (n *negatedBool) String() string { return strconv.FormatBool(!bool(*n)) }
+
+// Type implements pflag.Value.
+func (n *negatedBool) Type() string { return "bool" }
+
+// scopeAliases is a list flag whose elements are ALIAS=SCOPES.
+type scopeAliases struct{ c *server.OAuth2Login }
+
+// Set implements pflag.Value.
+func (s scopeAliases) Set(list string) error {
+	aliases, err := csv.NewReader(strings.NewReader(list)).Read()
+	if err != nil && err != io.EOF {
+		return err
+	}
+	return s.Replace(append(s.GetSlice(), aliases...))
+}
+
+// String implements pflag.Value.
+func (s scopeAliases) String() string { return strings.Join(s.GetSlice(), ",") }
+
+// Type implements pflag.Value.
+func (s scopeAliases) Type() string { return "stringSlice" }
+
+// Append implements pflag.SliceValue.
+func (s scopeAliases) Append(alias string) error { return s.c.AddScopeAlias(alias) }
+
+// Replace implements pflag.SliceValue.
+func (s scopeAliases) Replace(aliases []string) error {
+	s.c.ScopeAliases = nil
+	for _, alias := range aliases {
+		if err := s.Append(alias); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// String implements pflag.Value.
-func (s sharedFile) String() string {
-	if len(s) == 0 {
-		return ""
+// GetSlice implements pflag.SliceValue.
+func (s scopeAliases) GetSlice() (aliases []string) {
+	for _, name := range slices.Sorted(maps.Keys(s.c.ScopeAliases)) {
+		aliases = append(aliases, name+"="+strings.Join(s.c.ScopeAliases[name], " "))
 	}
-	return *s[0]
+	return aliases
 }
-
-// Type implements pflag.Value.
-func (s sharedFile) Type() string { return "string" }
 
 func completeLogins(c *cobra.Command) {
 	command.List(c, "auth", "internal\tthe broker's own users", "http\tan HTTP service", "oauth2\ttokens")

@@ -35,7 +35,7 @@ func matches(pattern, key string) bool {
 
 // translations has the keys whose name or value differs from the flag's. The first row that applies is used. Where several keys make
 // one value, each of them computes it from all.
-var translations = []translation{
+var translations = slices.Concat([]translation{
 	{"listeners.tcp", "listen", none},
 	{"listeners.tcp.*", "listen", listener},
 	{"listeners.ssl", "tls-listen", none},
@@ -143,22 +143,7 @@ var translations = []translation{
 	{"log.default.level", "log-level", logLevel},
 	{"log.console.formatter", "log-format", formatter},
 	{"log.file.formatter", "log-format", unless("log.console.formatter", formatter)},
-
-	{"auth_backends.*", "auth", authorities},
-	{"auth_http.user_path", "auth-http-user", nil},
-	{"auth_http.vhost_path", "auth-http-vhost", nil},
-	{"auth_http.resource_path", "auth-http-resource", nil},
-	{"auth_http.topic_path", "auth-http-topic", nil},
-	{"auth_http.http_method", "auth-http-method", nil},
-	{"auth_http.ssl_options.cacertfile", "auth-ca", nil},
-	{"auth_oauth2.https.cacertfile", "auth-ca", nil},
-	{"auth_oauth2.resource_server_id", "auth-oauth2-resource", nil},
-	{"auth_oauth2.issuer", "auth-oauth2-issuer", nil},
-	{"auth_oauth2.jwks_uri", "auth-oauth2-keys", oauth2Keys},
-	{"auth_oauth2.jwks_url", "auth-oauth2-keys", oauth2Keys},
-	{"auth_oauth2.signing_keys.*", "auth-oauth2-keys", oauth2Keys},
-	{"auth_oauth2.preferred_username_claims.*", "auth-oauth2-username", listOf("auth_oauth2.preferred_username_claims.*")},
-}
+}, loginTranslations, oauth2Translations)
 
 // file is the whole configuration, for translations that depend on several keys.
 type file struct {

@@ -7,32 +7,49 @@ import (
 	"strings"
 )
 
-// listOf makes a list of all values of some keys, those with a number in its order.
+// loginTranslations has the keys that select auth backends, and those of the HTTP backend.
+var loginTranslations = []translation{
+	{"auth_backends.*", "auth", authBackends},
+	{"auth_cache.cache_ttl", "auth-http-cache-ttl", cacheTTL},
+	{"auth_http.user_path", "auth-http-user", nil},
+	{"auth_http.vhost_path", "auth-http-vhost", nil},
+	{"auth_http.resource_path", "auth-http-resource", nil},
+	{"auth_http.topic_path", "auth-http-topic", nil},
+	{"auth_http.http_method", "auth-http-method", nil},
+	{"auth_http.request_timeout", "auth-http-timeout", in("ms")},
+	{"auth_http.ssl_options.cacertfile", "auth-http-ca", nil},
+	{"auth_http.ssl_options.certfile", "auth-http-cert", nil},
+	{"auth_http.ssl_options.keyfile", "auth-http-key", nil},
+	{"auth_http.ssl_options.verify", "auth-http-verify-tls", verifiesPeer},
+}
+
+var verifiesPeer = oneOf(map[string]string{"verify_peer": "true", "verify_none": "false"})
+
+// cacheTTL reads milliseconds. RabbitMQ's 0 disables the cache, whereas the flag's 0 means the default.
+func cacheTTL(l line, f file) (string, error) {
+	if l.value == "0" {
+		return "1ns", nil
+	}
+	return in("ms")(l, f)
+}
+
+// listOf joins the values of all matching keys, in numerical order.
 func listOf(patterns ...string) func(line, file) (string, error) {
 	return func(_ line, f file) (string, error) {
 		found := f.withKeys(patterns...)
-		slices.SortStableFunc(found, func(a, b line) int { // 2 before 10
-			return cmp.Or(cmp.Compare(len(a.key), len(b.key)), strings.Compare(strings.ToLower(a.key), strings.ToLower(b.key)))
-		})
-		var values []string
-		for _, l := range found {
-			values = append(values, l.value)
-		}
-		return strings.Join(values, ","), nil
+		slices.SortStableFunc(found, byNumber)
+		return joinList(section(found).values()), nil
 	}
 }
 
-var oauth2Keys = listOf("auth_oauth2.jwks_uri", "auth_oauth2.jwks_url", "auth_oauth2.signing_keys.*")
-
-// authorityNames has the back ends that exist here, by their names and those of their modules.
-var authorityNames = map[string]string{
-	"internal": "internal", "http": "http", "oauth": "oauth2", "oauth2": "oauth2", "rabbit_auth_backend_internal": "internal",
-	"rabbit_auth_backend_http": "http", "rabbit_auth_backend_oauth2": "oauth2",
+// byNumber orders keys that differ in a number, so that 2 comes before 10.
+func byNumber(a, b line) int {
+	return cmp.Or(cmp.Compare(len(a.key), len(b.key)), strings.Compare(a.key, b.key))
 }
 
-// authorities lists the back ends for logins. One for logins with another for permissions is http:internal.
-func authorities(l line, f file) (string, error) {
-	if authorityNames[strings.ToLower(l.value)] == "" {
+// authBackends lists the backends. One that authenticates, paired with another that authorises, becomes http:internal.
+func authBackends(l line, f file) (string, error) {
+	if !slices.Contains([]string{"internal", "http", "oauth2"}, backendName(l.value)) {
 		return "", errNotAllowed(l.value, "internal, http or oauth2")
 	}
 	all := map[string]string{}
@@ -43,7 +60,7 @@ func authorities(l line, f file) (string, error) {
 		}
 		number, part, _ := strings.Cut(strings.TrimPrefix(key, "auth_backends."), ".")
 		logins, permissions, _ := strings.Cut(all[number], ":")
-		switch name := authorityNames[strings.ToLower(other.value)]; part {
+		switch name := backendName(other.value); part {
 		case "authn":
 			logins = name
 		case "authz":

@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// Login is somebody who has logged in. Immutable.
+// Login is an authenticated user. It is immutable.
 type Login struct {
-	// User has the name and the tags. The tags of the broker's own users are those of the moment of the login.
+	// User has the name, and the tags at the time of the login.
 	User
-	// Backend names the back end that provides Authority. It is empty for the broker's own users.
+	// Backend names the backend that provides Authority. It is empty for the broker's own users.
 	Backend string
-	// Authority decides what the user may do; nil stands for the permissions in the State.
+	// Authority decides what the user may do; nil means the permissions in the State.
 	Authority Authority
 	// Expires is when the login ends unless it is renewed; zero is never.
 	Expires time.Time
 	// ClientID is the client's name in protocols that have one (MQTT).
 	ClientID string
-	// Renew makes a new login of the same user out of a new secret; nil if a new secret changes nothing.
+	// Renew returns a login of the same user for a new secret. It is nil if the login needs no renewal.
 	Renew func(secret string) (Login, error)
 }
 
@@ -31,42 +31,41 @@ func (l *Login) MayEnter(s *State, vhost string) bool {
 	return exists && s.MayEnter(l.Name, vhost)
 }
 
-// In returns whom a channel works for in a virtual host.
+// In returns the subject of permission checks in a virtual host.
 func (l *Login) In(vhost string) Subject {
 	return Subject{User: l.Name, VHost: vhost, Backend: l.Backend, ID: l.ID, ClientID: l.ClientID, Monitors: l.MayMonitor(), Authority: l.Authority}
 }
 
-// Authority decides what somebody may do who is not to be looked for in the State. Its methods may wait for a server, so no
-// lock may be held. They must be safe for concurrent use. A question that gets no answer is answered with no, and the
-// authority logs why.
+// Authority authorises a user of an external backend. Its methods may wait for a server, so no lock may be held. They must be safe
+// for concurrent use. If the server does not respond, the authority denies access and logs why.
 type Authority interface {
 	MayEnter(vhost string) bool
 	Allows(vhost string, o Operation, r Resource) bool
 	// AllowsTopic is asked for each routing key of a topic exchange, after Allows. The key is exact; see [PlainKey].
 	AllowsTopic(vhost string, o Operation, exchange, key string) bool
-	// Generation grows whenever earlier answers may not hold any more.
+	// Generation grows whenever earlier answers may be out of date.
 	Generation() uint64
 }
 
-// Backend knows users whom the State does not.
+// Backend authenticates users that are not in the State.
 type Backend interface {
-	// Authenticate finds the user whom credentials prove. It may wait for a server. The error is for the log and
+	// Authenticate verifies credentials. It may wait for a server. The error is for the log and
 	// holds no secret.
 	Authenticate(with Credentials) (Login, error)
 }
 
-// Step is a place to look for a user.
+// Step is one of the configured backends.
 type Step struct {
 	// Name identifies the step in the log and in [Identity.Backend].
 	Name string
-	// Backend is asked; nil stands for the users in the State.
+	// Backend authenticates; nil means the users in the State.
 	Backend Backend
 	// OwnPermissions takes tags and permissions from the State, whoever has checked the password.
 	OwnPermissions bool
 }
 
-// Authenticate finds the user whom credentials prove (CONN-06). The steps of the configuration are tried in turn until one
-// knows him. loopback says that he comes from this machine. No lock may be held.
+// Authenticate verifies credentials (CONN-06). It tries the steps in order until one accepts them. loopback is true if the client is
+// on this machine. No lock may be held.
 func (c *Control) Authenticate(with Credentials, loopback bool) (Login, error) {
 	login, err := c.find(with)
 	if err == nil && !loopback && c.loopback[login.Name] {
@@ -112,7 +111,7 @@ func (c *Control) try(s Step, with Credentials) (Login, error) {
 	return c.adopt(s, login)
 }
 
-// adopt completes a login that a step's back end has returned. A renewed login is completed in the same way.
+// adopt completes a login that a step's backend has returned. A renewed login is completed in the same way.
 func (c *Control) adopt(s Step, login Login) (Login, error) {
 	if s.OwnPermissions {
 		user, ok := c.State().User(login.Name)
@@ -130,7 +129,7 @@ func (c *Control) adopt(s Step, login Login) (Login, error) {
 				next, err = c.adopt(s, next)
 			}
 			if err == nil && next.Identity() != id {
-				return Login{}, errors.New("the new secret is another user's")
+				return Login{}, errors.New("the new secret is for a different user")
 			}
 			return next, err
 		}
@@ -138,7 +137,7 @@ func (c *Control) adopt(s Step, login Login) (Login, error) {
 	return login, nil
 }
 
-// checkForeignName refuses names that cannot travel: messages have the user's as a short string.
+// checkForeignName rejects names that do not fit into the user-id property.
 func checkForeignName(name string) error {
 	if name == "" {
 		return errors.New("the user has no name")

@@ -131,7 +131,7 @@ func TestExternalNeedsACertificate(t *testing.T) { // CONN-05
 		t.Errorf("got %+v, %v", got, err)
 	}
 	got, err = sasl.Credentials(access.ListenerTLSClients, "EXTERNAL", "", nil)
-	if err == nil || err.Error() != "response of EXTERNAL: the client has shown no certificate" || got != (access.Credentials{}) {
+	if err == nil || err.Error() != "response of EXTERNAL: the client presented no certificate" || got != (access.Credentials{}) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	nobody := newCertificate(t, pkix.RDNSequence{}, nil)

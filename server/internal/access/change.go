@@ -34,7 +34,7 @@ type PutVHost struct{ VHost VHost }
 // DeleteVHost deletes a virtual host and all permissions in it.
 type DeleteVHost struct{ Name string }
 
-// SetVHostLimits replaces the limits of a virtual host; without any, it has none.
+// SetVHostLimits replaces the limits of a virtual host; an empty set removes them.
 type SetVHostLimits struct {
 	VHost  string
 	Limits Limits
@@ -43,19 +43,19 @@ type SetVHostLimits struct {
 // PutUser creates a user, or replaces password and tags. Limits and permissions stay.
 type PutUser struct{ User User }
 
-// DeleteUser deletes a user and everything that he was permitted.
+// DeleteUser deletes a user and all of the user's permissions.
 type DeleteUser struct{ Name string }
 
-// SetUserLimits replaces the limits of a user; without any, he has none.
+// SetUserLimits replaces the limits of a user; an empty set removes them.
 type SetUserLimits struct {
 	User   string
 	Limits Limits
 }
 
-// SetPermission permits a user to use a virtual host, or replaces what he is permitted there.
+// SetPermission sets a user's permissions in a virtual host.
 type SetPermission struct{ Permission Permission }
 
-// ClearPermission shuts a user out of a virtual host.
+// ClearPermission removes a user's permissions in a virtual host.
 type ClearPermission struct{ User, VHost string }
 
 // SetTopicPermission restricts the topics of a user in an exchange.

@@ -7,29 +7,30 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
-// Why a login is refused, besides ErrNoUser. The log says so; the client learns only that it is.
+// Reasons for refusing a login, besides ErrNoUser. They are logged, and never sent to the client.
 var (
 	ErrWrongPassword = errors.New("wrong password")
 	ErrBlankPassword = errors.New("blank password")
-	ErrNoPassword    = errors.New("the user cannot log in with a password")
-	ErrLoopbackOnly  = errors.New("the user may connect from this machine only")
-	ErrIsToken       = errors.New("a token is no password")
+	ErrNoPassword    = errors.New("the user has no password")
+	ErrLoopbackOnly  = errors.New("the user may only connect from localhost")
+	ErrIsToken       = errors.New("this backend does not accept tokens")
 )
 
-// Credentials say who somebody is, and prove it.
+// Credentials are what a client presents to log in.
 type Credentials struct {
 	Name     string
 	Password string
-	// CertificateVerified says that a certificate has proved the name; there is no password.
+	// CertificateVerified means that the name comes from a verified certificate; there is no password.
 	CertificateVerified bool
-	// Bearer says that the password is a token, which is nothing for those who check passwords; it has the name.
+	// Bearer means that Password is a token that names the user. Backends that check passwords refuse it.
 	Bearer bool
-	// Protocol and Peer tell where they come from: amqp091 or http, as RabbitMQ counts logins, and the address without
-	// its port.
+	// Protocol is amqp091, mqtt or http, as RabbitMQ counts logins. Peer is the client's address without the port.
 	Protocol, Peer string
+	// VHost is the virtual host, if it is known at the login: for MQTT, and for API requests that name one. ClientID is an MQTT client's.
+	VHost, ClientID string
 }
 
-// authenticate finds a user of the state's.
+// authenticate verifies the credentials of an internal user.
 func (s *State) authenticate(with Credentials) (User, error) {
 	user, ok := s.User(with.Name)
 	switch {
@@ -39,7 +40,7 @@ func (s *State) authenticate(with Credentials) (User, error) {
 	case !with.CertificateVerified && with.Password == "":
 		return User{}, ErrBlankPassword
 	case !ok:
-		// As slow as for those who exist: the time does not tell who does.
+		// Take as long as for an existing user, so that timing does not reveal names.
 		User{PasswordHash: dummyHash}.Verify(with.Password)
 		return User{}, ErrNoUser
 	case user.PasswordHash == "":
@@ -50,17 +51,17 @@ func (s *State) authenticate(with Credentials) (User, error) {
 	return user, nil
 }
 
-// dummyHash is of the right form and of no password that anybody knows.
+// dummyHash is well-formed and matches no known password.
 const dummyHash = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
 
-// LoginRefused is what a client is told whose login failed, whatever the reason (CONN-06). Errors are
+// LoginRefused is the error for a client whose login failed, whatever the reason (CONN-06). Errors are
 // *refusal.Error.
 func LoginRefused(mechanism string) error {
 	return refusal.Errorf(refusal.Forbidden,
 		"Login was refused using authentication mechanism %s. For details see the broker logfile.", mechanism)
 }
 
-// FirstStart is what a broker without anything has (AUTH-06).
+// FirstStart is the user and virtual host of a new broker (AUTH-06).
 type FirstStart struct {
 	VHost      VHost
 	User       string
@@ -69,8 +70,7 @@ type FirstStart struct {
 	Permission struct{ Configure, Write, Read string }
 }
 
-// DefaultFirstStart is RabbitMQ's: guest, whose password is guest, administers and may do anything in the
-// virtual host /. The host has the id 1.
+// DefaultFirstStart is RabbitMQ's: the administrator guest, password guest, with full access to the virtual host /, whose id is 1.
 func DefaultFirstStart() FirstStart {
 	f := FirstStart{
 		VHost: VHost{Name: "/", ID: 1, Description: "Default virtual host"},
@@ -80,10 +80,10 @@ func DefaultFirstStart() FirstStart {
 	return f
 }
 
-// DefaultLoopbackUsers are those whose password everybody knows.
+// DefaultLoopbackUsers returns the users with a well-known password.
 func DefaultLoopbackUsers() []string { return []string{"guest"} }
 
-// Changes returns the changes to log. The password is hashed with octets from random.
+// Changes returns the changes to log. The password is salted with bytes from random.
 func (f FirstStart) Changes(random io.Reader) ([]Change, error) {
 	hash, err := HashPassword(random, SHA256, f.Password)
 	if err != nil {

@@ -81,7 +81,7 @@ func TestUsersWithImpossibleHashesAreRefused(t *testing.T) { // AUTH-07
 		{access.User{Name: "u", PasswordHash: hash, Hashing: access.MD5}, `user.put: user "u": the password hash has 36 bytes; rabbit_password_hashing_md5 needs 20`},
 		{access.User{Name: "u", PasswordHash: hash, Hashing: access.SHA512}, `user.put: user "u": the password hash has 36 bytes; rabbit_password_hashing_sha512 needs 68`},
 		{access.User{Name: "u", PasswordHash: "**"}, `user.put: user "u": the password hash is not base64`},
-		{access.User{Name: "u", Hashing: "rot13"}, `user.put: user "u": unknown hashing algorithm "rot13"; known are rabbit_password_hashing_sha256, rabbit_password_hashing_sha512 and rabbit_password_hashing_md5`},
+		{access.User{Name: "u", Hashing: "rot13"}, `user.put: user "u": unknown hashing algorithm "rot13"; choose rabbit_password_hashing_sha256, rabbit_password_hashing_sha512 or rabbit_password_hashing_md5`},
 		{access.User{}, `user.put: the user has no name`},
 		{access.User{Name: "\xff"}, `user.put: user name "\xff" is not UTF-8`},
 	}

@@ -37,13 +37,13 @@ func parseMosquitto(text string) (h mosquittoHash, err error) {
 		}
 	case len(fields) == 4 && fields[1] == "6":
 	default:
-		return h, fmt.Errorf("the password hash is not one of Mosquitto, $7$ITERATIONS$SALT$HASH or $6$SALT$HASH")
+		return h, fmt.Errorf("expected a Mosquitto password hash: $7$ITERATIONS$SALT$HASH or $6$SALT$HASH")
 	}
 	if h.salt, err = base64.StdEncoding.DecodeString(fields[len(fields)-2]); err == nil {
 		h.sum, err = base64.StdEncoding.DecodeString(fields[len(fields)-1])
 	}
 	if err != nil || len(h.sum) != sha512.Size || len(h.salt) == 0 {
-		return h, fmt.Errorf("salt or hash of the password are not base64, or not of the right size")
+		return h, fmt.Errorf("the password's salt or hash is not base64 or has the wrong length")
 	}
 	return h, nil
 }

@@ -39,7 +39,7 @@ func (p Parameter) check() error {
 	}
 	var name string
 	if p.Name == ClusterName && (json.Unmarshal([]byte(p.Value), &name) != nil || name == "") {
-		return errors.New("the name of the cluster is not a text")
+		return errors.New("the cluster name must be a non-empty string")
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func (h Hashing) sum(salt []byte, password string) ([]byte, error) {
 		sum := md5.Sum(salted)
 		return sum[:], nil
 	}
-	return nil, fmt.Errorf("unknown hashing algorithm %q; known are %s, %s and %s", h, SHA256, SHA512, MD5)
+	return nil, fmt.Errorf("unknown hashing algorithm %q; choose %s, %s or %s", h, SHA256, SHA512, MD5)
 }
 
 // checkHash refuses a hash that no password can have.

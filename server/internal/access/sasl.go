@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Mechanism is a way to log in.
+// Mechanism is a SASL mechanism.
 type Mechanism string
 
 // The mechanisms (CONN-05).
@@ -21,7 +21,7 @@ const (
 	Anonymous Mechanism = "ANONYMOUS"
 )
 
-// Listener is the kind of port that a client came to.
+// Listener is the kind of port that a client connected to.
 type Listener uint8
 
 // The kinds of listeners.
@@ -37,7 +37,7 @@ type SASL struct {
 	Mechanisms []Mechanism
 	// Certificate is how EXTERNAL finds a name.
 	Certificate CertificateName
-	// Anonymous is who logs in with ANONYMOUS.
+	// Anonymous holds the credentials that ANONYMOUS uses.
 	Anonymous Credentials
 }
 
@@ -52,7 +52,7 @@ func (s SASL) Validate() error {
 				faults = append(faults, errors.New("mechanism ANONYMOUS is on, but there is no anonymous user"))
 			}
 		default:
-			faults = append(faults, fmt.Errorf("unknown mechanism %q; known are PLAIN, AMQPLAIN, EXTERNAL and ANONYMOUS", m))
+			faults = append(faults, fmt.Errorf("unknown mechanism %q; choose from PLAIN, AMQPLAIN, EXTERNAL and ANONYMOUS", m))
 		}
 	}
 	faults = append(faults, s.Certificate.Validate())
@@ -81,7 +81,7 @@ func (s SASL) OfferedText(l Listener) string {
 }
 
 // Credentials reads a response (CONN-05). certificate is the client's, verified, or nil. The error says
-// why it is refused (CONN-07), for the log: it holds nothing of the response.
+// why it is refused (CONN-07), for the log: it never quotes the response.
 func (s SASL) Credentials(l Listener, mechanism, response string, certificate *x509.Certificate) (Credentials, error) {
 	if !slices.Contains(s.Offered(l), Mechanism(mechanism)) {
 		return Credentials{}, fmt.Errorf("mechanism %.255q was not offered", mechanism)
@@ -103,13 +103,13 @@ func (s SASL) read(m Mechanism, response string, certificate *x509.Certificate) 
 		return s.Anonymous, nil
 	}
 	if certificate == nil {
-		return Credentials{}, errors.New("the client has shown no certificate")
+		return Credentials{}, errors.New("the client presented no certificate")
 	}
 	name, err := s.Certificate.Of(certificate)
 	return Credentials{Name: name, CertificateVerified: true}, err
 }
 
-// plain reads NUL user NUL password; nobody may speak for another, so nothing stands before the first.
+// plain reads NUL user NUL password; an authorization identity is not supported.
 func plain(response string) (Credentials, error) {
 	parts := strings.Split(response, "\x00")
 	if len(parts) != 3 || parts[0] != "" {

@@ -81,7 +81,7 @@ func TestSASLReportsAllFaultsTogether(t *testing.T) {
 		Mechanisms:  []access.Mechanism{"GSSAPI", access.Anonymous},
 		Certificate: access.CertificateName{From: "issuer", Alternative: "other_name", Index: -1},
 	}.Validate()
-	const want = `unknown mechanism "GSSAPI"; known are PLAIN, AMQPLAIN, EXTERNAL and ANONYMOUS
+	const want = `unknown mechanism "GSSAPI"; choose from PLAIN, AMQPLAIN, EXTERNAL and ANONYMOUS
 mechanism ANONYMOUS is on, but there is no anonymous user
 user names cannot be taken from "issuer" of a certificate; choose distinguished_name, common_name or subject_alternative_name
 alternative names of type "other_name" are not supported; choose dns, ip, email or uri

@@ -60,10 +60,10 @@ func (c *Control) Resume(saved SavedLogin, vhost string) (login Login, err error
 	} else if user, ok := c.State().UserOf(saved.Identity); ok {
 		login.User = user
 	} else {
-		return Login{}, errors.New("the user is deleted")
+		return Login{}, errors.New("the user was deleted")
 	}
 	if !login.MayEnter(c.State(), vhost) {
-		return Login{}, fmt.Errorf("the user may not enter virtual host %q", vhost)
+		return Login{}, fmt.Errorf("the user has no access to virtual host %q", vhost)
 	}
 	return login, nil
 }
@@ -74,7 +74,7 @@ func (c *Control) resumeAuthority(saved SavedLogin, vhost string) (Authority, er
 			return r.Resume(saved.Name, vhost, saved.Rights)
 		}
 	}
-	return nil, fmt.Errorf("login back end %s is not in use", saved.Backend)
+	return nil, fmt.Errorf("auth backend %s is not enabled", saved.Backend)
 }
 
 // AppendTo appends the login as the fields of a table.

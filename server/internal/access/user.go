@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// The tags that mean something; any other is kept (AUTH-05).
+// The tags that grant rights; other tags are stored and ignored (AUTH-05).
 const (
 	TagAdministrator = "administrator"
 	TagMonitoring    = "monitoring"
@@ -17,7 +17,7 @@ const (
 	TagImpersonator  = "impersonator"
 )
 
-// User is somebody who may log in.
+// User is an internal user.
 type User struct {
 	Name string
 	// ID tells the user from earlier ones of the same name. The broker assigns it when it logs the user. It is 0 for the first user of a
@@ -46,13 +46,13 @@ func (u User) MayManage() bool {
 // MayMonitor reports whether the user may see connections and figures of the whole broker.
 func (u User) MayMonitor() bool { return u.Has(TagMonitoring) || u.MayAdminister() }
 
-// MaySetPolicies reports whether the user may set policies and parameters in his virtual hosts.
+// MaySetPolicies reports whether the user may set policies and parameters in the user's virtual hosts.
 func (u User) MaySetPolicies() bool { return u.Has(TagPolicymaker) || u.MayAdminister() }
 
 // MayAdminister reports whether the user may change users, permissions and virtual hosts.
 func (u User) MayAdminister() bool { return u.Has(TagAdministrator) }
 
-// ParseTags takes a list of tags apart that stands in one string, with commas between.
+// ParseTags splits a comma-separated list of tags.
 func ParseTags(list string) []string {
 	var tags []string
 	for tag := range strings.SplitSeq(list, ",") {

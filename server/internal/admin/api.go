@@ -134,6 +134,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var before *access.State
 	if a.Broker != nil {
 		before = a.Broker.Access()
+		with.VHost = a.vhostInPath(r, before)
 	}
 	user, err := a.logIn(r, with, inSession)
 	if errors.Is(err, errNoUsers) {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 
@@ -32,6 +33,22 @@ func credentials(r *http.Request) (with access.Credentials, ok bool) {
 		return with, with.Name != "" || with.Password != ""
 	}
 	return with, false
+}
+
+// vhostInPath returns the existing virtual host that a request's path names, or "". RabbitMQ passes it to the auth backends.
+func (a *API) vhostInPath(r *http.Request, s *access.State) string {
+	segments, _ := split(r.URL.EscapedPath())
+	for i := range a.routes {
+		names, ok := a.routes[i].match(segments)
+		if !ok {
+			continue
+		}
+		if v, exists := s.VHost(cmp.Or(names["vhost"], names["name"])); exists {
+			return v.Name
+		}
+		break
+	}
+	return ""
 }
 
 // loggedIn answers who has logged in. RabbitMQ also sets a cookie with the password in it, which only its own pages read.

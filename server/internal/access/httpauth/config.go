@@ -22,6 +22,8 @@ type Config struct {
 	Remember time.Duration
 	// AuthorityFile holds the CAs for the service's certificate. Empty means the system's.
 	AuthorityFile string
+	// SkipTLSVerify accepts any certificate from the service.
+	SkipTLSVerify bool
 	// CertificateFile and KeyFile are the broker's optional client certificate.
 	CertificateFile, KeyFile string
 }
@@ -43,29 +45,29 @@ func (c Config) withDefaults() Config {
 // Validate reports all errors together. It does not read files.
 func (c Config) Validate() error {
 	if c.UserURL == "" {
-		return errors.New("http login: no address is given to ask about users")
+		return errors.New("http auth backend: the user URL is missing; set --auth-http-user")
 	}
 	c = c.withDefaults()
 	var faults []error
 	for _, address := range []struct{ of, url string }{
-		{"users", c.UserURL}, {"virtual hosts", c.VHostURL}, {"resources", c.ResourceURL}, {"topics", c.TopicURL},
+		{"user", c.UserURL}, {"vhost", c.VHostURL}, {"resource", c.ResourceURL}, {"topic", c.TopicURL},
 	} {
 		u, err := url.Parse(address.url)
 		switch {
 		case address.url == "":
-			faults = append(faults, fmt.Errorf("http login: no address is given to ask about %s", address.of))
+			faults = append(faults, fmt.Errorf("http auth backend: the %s URL is missing; set --auth-http-%[1]s", address.of))
 		case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
-			faults = append(faults, fmt.Errorf("http login: the address to ask about %s is not an http or https URL", address.of))
+			faults = append(faults, fmt.Errorf("http auth backend: --auth-http-%s is not an http or https URL", address.of))
 		}
 	}
 	if m := strings.ToLower(c.Method); m != "" && m != "get" && m != "post" {
-		faults = append(faults, fmt.Errorf("http login: unknown method %q; choose get or post", c.Method))
+		faults = append(faults, fmt.Errorf("http auth backend: unknown method %q; choose get or post", c.Method))
 	}
 	if c.Timeout < 0 || c.Remember < 0 {
-		faults = append(faults, errors.New("http login: a time is negative"))
+		faults = append(faults, errors.New("http auth backend: the timeout and the cache TTL must not be negative"))
 	}
 	if (c.CertificateFile == "") != (c.KeyFile == "") {
-		faults = append(faults, errors.New("http login: a certificate needs its key, and a key its certificate"))
+		faults = append(faults, errors.New("http auth backend: set both --auth-http-cert and --auth-http-key, or neither"))
 	}
 	return errors.Join(faults...)
 }

@@ -19,12 +19,26 @@ func (q *query) add(name, value string) {
 	q.WriteString(url.QueryEscape(value))
 }
 
+// addIfSet adds a parameter unless it is empty.
+func (q *query) addIfSet(name, value string) {
+	if value != "" {
+		q.add(name, value)
+	}
+}
+
 // userQuery returns the login query. A client with a verified certificate sends no password.
 func userQuery(with access.Credentials) string {
 	var q query
 	q.add("username", with.Name)
+	if with.ClientID != "" {
+		q.add("vhost", with.VHost)
+		q.add("client_id", with.ClientID)
+	}
 	if !with.CertificateVerified {
 		q.add("password", with.Password)
+	}
+	if with.ClientID == "" {
+		q.addIfSet("vhost", with.VHost)
 	}
 	return q.String()
 }
@@ -35,10 +49,18 @@ func (u *user) vhostQuery(vhost string) string {
 	q.add("vhost", vhost)
 	q.add("ip", u.ip)
 	q.add("tags", u.tags)
+	q.addIfSet("client_id", u.clientID)
 	return q.String()
 }
 
-func (u *user) resourceQuery(vhost, kind, name string, o access.Operation) *query {
+func (u *user) resourceQuery(vhost string, r access.Resource, o access.Operation) string {
+	q := u.permissionQuery(vhost, r.Kind.String(), r.Name, o)
+	q.addIfSet("client_id", u.clientID)
+	return q.String()
+}
+
+// permissionQuery returns the parameters that resources and topics have in common.
+func (u *user) permissionQuery(vhost, kind, name string, o access.Operation) *query {
 	q := &query{}
 	q.add("username", u.name)
 	q.add("vhost", vhost)
@@ -50,8 +72,9 @@ func (u *user) resourceQuery(vhost, kind, name string, o access.Operation) *quer
 }
 
 func (u *user) topicQuery(vhost, exchange, key string, o access.Operation) string {
-	q := u.resourceQuery(vhost, "topic", exchange, o)
+	q := u.permissionQuery(vhost, "topic", exchange, o)
 	q.add("routing_key", access.PlainKey(key))
+	q.addIfSet("variable_map.client_id", u.clientID)
 	q.add("variable_map.username", u.name)
 	q.add("variable_map.vhost", vhost)
 	return q.String()

@@ -8,7 +8,13 @@ import (
 )
 
 // Save implements [access.Saver]. Questions about permissions need no password.
-func (u *user) Save() string { return url.Values{"ip": {u.ip}, "tags": {u.tags}}.Encode() }
+func (u *user) Save() string {
+	saved := url.Values{"ip": {u.ip}, "tags": {u.tags}}
+	if u.clientID != "" {
+		saved.Set("client_id", u.clientID)
+	}
+	return saved.Encode()
+}
 
 // Resume implements [access.Resumer]. It asks one question, to tell a service that gives no answer from one that denies.
 //
@@ -22,7 +28,7 @@ func (s *Service) Resume(name, vhost, rights string) (access.Authority, error) {
 	if asked.UnixNano() < s.resumeAfter.Load() {
 		return nil, access.ErrUnavailable
 	}
-	u := &user{service: s, name: name, ip: saved.Get("ip"), tags: saved.Get("tags"), since: asked}
+	u := &user{service: s, name: name, ip: saved.Get("ip"), tags: saved.Get("tags"), clientID: saved.Get("client_id"), since: asked}
 	if _, err := s.ask(s.cfg.VHostURL, u.vhostQuery(vhost)); err != nil {
 		if now := s.now(); now.Sub(asked) >= s.cfg.Timeout {
 			s.resumeAfter.Store(now.Add(timeoutsToSkip * s.cfg.Timeout).UnixNano())

@@ -75,7 +75,7 @@ func (s *Service) Authenticate(with access.Credentials) (access.Login, error) {
 	case !a.allowed:
 		return access.Login{}, errors.New("denied by the service")
 	}
-	u := &user{service: s, name: with.Name, ip: with.Peer, tags: strings.Join(a.tags, " "), since: s.now()}
+	u := &user{service: s, name: with.Name, ip: with.Peer, clientID: with.ClientID, tags: strings.Join(a.tags, " "), since: s.now()}
 	return access.Login{User: access.User{Name: with.Name, Tags: a.tags}, Authority: u}, nil
 }
 
@@ -99,7 +99,7 @@ func (s *Service) request(address, query string) (answer, error) {
 	defer cancel()
 	request, err := s.newRequest(ctx, address, query)
 	if err != nil {
-		return answer{}, errors.New("the address of the service is not a URL")
+		return answer{}, errors.New("invalid service URL")
 	}
 	response, err := s.client.Do(request)
 	if err != nil {
@@ -111,13 +111,13 @@ func (s *Service) request(address, query string) (answer, error) {
 	case err != nil:
 		return answer{}, s.failed(address, err)
 	case response.StatusCode != http.StatusOK && response.StatusCode != http.StatusCreated:
-		return answer{}, fmt.Errorf("%s answers with status %d, not 200", redact(address), response.StatusCode)
+		return answer{}, fmt.Errorf("%s returned status %d", redact(address), response.StatusCode)
 	case len(body) > maxAnswer:
-		return answer{}, fmt.Errorf("%s answers more than %d KiB", redact(address), maxAnswer>>10)
+		return answer{}, fmt.Errorf("%s returned more than %d KiB", redact(address), maxAnswer>>10)
 	}
 	a, ok := parseAnswer(string(body))
 	if !ok {
-		return answer{}, fmt.Errorf("%s answers neither allow nor deny, but %.40q", redact(address), body)
+		return answer{}, fmt.Errorf("%s returned neither allow nor deny: %.40q", redact(address), body)
 	}
 	return a, nil
 }
@@ -141,10 +141,10 @@ func (s *Service) newRequest(ctx context.Context, address, query string) (*http.
 // failed describes a failed request. It unwraps the client's error, which contains the full URL and so the password.
 func (s *Service) failed(address string, err error) error {
 	if s.until.Err() != nil {
-		return fmt.Errorf("%s has not answered before the broker ended", redact(address))
+		return fmt.Errorf("%s had not responded when the broker stopped", redact(address))
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%s does not answer within %v", redact(address), s.cfg.Timeout)
+		return fmt.Errorf("%s did not respond within %v", redact(address), s.cfg.Timeout)
 	}
 	if outer, ok := errors.AsType[*url.Error](err); ok {
 		err = outer.Err

@@ -119,6 +119,36 @@ func TestQuestionsAreRabbitMQs(t *testing.T) {
 	}
 }
 
+// The expected requests were recorded from RabbitMQ 4.2.5.
+func TestTheServiceLearnsTheClientIDAndTheVirtualHost(t *testing.T) {
+	s := newService(t)
+	f := open(t, httpauth.Config{UserURL: s.URL + "/user"})
+	login, err := f.Authenticate(access.Credentials{Name: "ann", Password: "pw", Peer: "::1", VHost: "/", ClientID: "dev-7"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	resumed, err := f.Resume("ann", "/", login.Save().Rights) // as for a will after a restart
+	if err != nil {
+		t.Fatal(err)
+	}
+	login.Authority.Allows("/", access.Write, access.Exchange("amq.topic"))
+	resumed.AllowsTopic("/", access.Write, "amq.topic", "a.b")
+	if _, err := f.Authenticate(access.Credentials{Name: "bob", Password: "pw", Protocol: "http", VHost: "/"}); err != nil {
+		t.Fatal(err)
+	}
+	want := []string{
+		"GET /user?username=ann&vhost=%2F&client_id=dev-7&password=pw",
+		"GET /vhost?username=ann&vhost=%2F&ip=%3A%3A1&tags=&client_id=dev-7",
+		"GET /resource?username=ann&vhost=%2F&resource=exchange&name=amq.topic&permission=write&tags=&client_id=dev-7",
+		"GET /topic?username=ann&vhost=%2F&resource=topic&name=amq.topic&permission=write&tags=&routing_key=a.b" +
+			"&variable_map.client_id=dev-7&variable_map.username=ann&variable_map.vhost=%2F",
+		"GET /user?username=bob&password=pw&vhost=%2F",
+	}
+	if got := s.wasAsked(); !slices.Equal(got, want) {
+		t.Errorf("asked\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
 func TestWhatIsNoClearYesIsANo(t *testing.T) {
 	s := newService(t)
 	at := s.URL + "/user"
@@ -135,12 +165,12 @@ func TestWhatIsNoClearYesIsANo(t *testing.T) {
 		}, ""},
 		{"deny", says("deny"), "denied by the service"},
 		{"deny with a reason", says("Deny Account locked"), `denied by the service: "Account locked"`},
-		{"nothing", says(""), at + ` answers neither allow nor deny, but ""`},
-		{"allowed", says("allowed"), at + ` answers neither allow nor deny, but "allowed"`},
-		{"a page", says("<html>allow"), at + ` answers neither allow nor deny, but "<html>allow"`},
-		{"an error", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "allow", http.StatusInternalServerError) }, at + " answers with status 500, not 200"},
-		{"a redirect", func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/other", http.StatusFound) }, at + " answers with status 302, not 200"},
-		{"too much", says("allow " + strings.Repeat("tag ", 1<<20)), at + " answers more than 16 KiB"},
+		{"nothing", says(""), at + ` returned neither allow nor deny: ""`},
+		{"allowed", says("allowed"), at + ` returned neither allow nor deny: "allowed"`},
+		{"a page", says("<html>allow"), at + ` returned neither allow nor deny: "<html>allow"`},
+		{"an error", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "allow", http.StatusInternalServerError) }, at + " returned status 500"},
+		{"a redirect", func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/other", http.StatusFound) }, at + " returned status 302"},
+		{"too much", says("allow " + strings.Repeat("tag ", 1<<20)), at + " returned more than 16 KiB"},
 		{"hangs up", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, at + ": EOF"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -179,7 +209,7 @@ func TestAServiceThatHangsIsGivenUp(t *testing.T) {
 		}))
 		began := time.Now()
 		_, err := f.Authenticate(ann)
-		if want := "http://id.example.com/user does not answer within 5s"; text(err) != want || time.Since(began) != 5*time.Second {
+		if want := "http://id.example.com/user did not respond within 5s"; text(err) != want || time.Since(began) != 5*time.Second {
 			t.Errorf("%v after %v, want %s", err, time.Since(began), want)
 		}
 	})
@@ -199,7 +229,7 @@ func TestTheEndOfTheBrokerEndsQuestions(t *testing.T) {
 		time.AfterFunc(time.Second, end)
 		began := time.Now()
 		_, err = s.Authenticate(ann)
-		if want := "http://id.example.com/user has not answered before the broker ended"; text(err) != want || time.Since(began) != time.Second {
+		if want := "http://id.example.com/user had not responded when the broker stopped"; text(err) != want || time.Since(began) != time.Second {
 			t.Errorf("%v after %v, want %s", err, time.Since(began), want)
 		}
 	})
@@ -309,11 +339,11 @@ func TestConfigurationNamesItsFaults(t *testing.T) {
 		cfg  httpauth.Config
 		want string
 	}{
-		{"nothing", httpauth.Config{}, "http login: no address is given to ask about users"},
+		{"nothing", httpauth.Config{}, "the user URL is missing"},
 		{"no URL", httpauth.Config{UserURL: "id.example.com/user"}, "is not an http or https URL"},
-		{"others do not follow", httpauth.Config{UserURL: "https://id.example.com/who"}, "no address is given to ask about virtual hosts"},
+		{"others do not follow", httpauth.Config{UserURL: "https://id.example.com/who"}, "the vhost URL is missing"},
 		{"method", httpauth.Config{UserURL: "https://id/user", Method: "put"}, `unknown method "put"; choose get or post`},
-		{"half a certificate", httpauth.Config{UserURL: "https://id/user", CertificateFile: "c"}, "a certificate needs its key"},
+		{"half a certificate", httpauth.Config{UserURL: "https://id/user", CertificateFile: "c"}, "set both --auth-http-cert and --auth-http-key"},
 		{"good", httpauth.Config{UserURL: "https://id/user", Method: "POST"}, ""},
 	} {
 		if err := test.cfg.Validate(); !strings.Contains(text(err), test.want) || test.want == "" && err != nil {

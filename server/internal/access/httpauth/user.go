@@ -11,6 +11,7 @@ import (
 type user struct {
 	service        *Service
 	name, ip, tags string
+	clientID       string // empty except for MQTT
 	since          time.Time
 	unanswered     atomic.Uint64
 }
@@ -31,7 +32,7 @@ func (u *user) MayEnter(vhost string) bool {
 
 // Allows implements [access.Authority].
 func (u *user) Allows(vhost string, o access.Operation, r access.Resource) bool {
-	return u.ask(u.service.cfg.ResourceURL, u.resourceQuery(vhost, r.Kind.String(), r.Name, o).String())
+	return u.ask(u.service.cfg.ResourceURL, u.resourceQuery(vhost, r, o))
 }
 
 // AllowsTopic implements [access.Authority].
@@ -43,9 +44,9 @@ func (u *user) ask(address, query string) bool {
 	a, err := u.service.ask(address, query)
 	if err != nil {
 		u.unanswered.Add(1)
-		u.service.logger.Warn("permission refused: the login service gives no answer", "user", u.name, "error", err)
+		u.service.logger.Warn("access refused: no response from the HTTP auth backend", "user", u.name, "error", err)
 	} else if a.reason != "" {
-		u.service.logger.Info("permission denied by the login service", "user", u.name, "reason", a.reason)
+		u.service.logger.Info("access denied by the HTTP auth backend", "user", u.name, "reason", a.reason)
 	}
 	return a.allowed
 }

@@ -2,6 +2,8 @@ package oauth2
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,25 +19,28 @@ type claims struct {
 // leeway is the allowed clock skew between the provider and this machine.
 const leeway = 10 * time.Second
 
-// check rejects a token that is not meant for this broker or is not currently valid.
-func (c *claims) check(cfg *Config, now time.Time) error {
-	expected := jwt.Expected{Issuer: cfg.Issuer, Time: now}
-	if !cfg.AnyAudience {
-		expected.AnyAudience = jwt.Audience{cfg.Resource}
-	}
-	switch err := c.ValidateWithLeeway(expected, leeway); {
+// check rejects a token that is not meant for the resource or is not currently valid.
+func (c *claims) check(r *resource, now time.Time) error {
+	switch {
 	case c.Expiry == nil:
-		return errors.New("the token never expires")
+		return errors.New("the token has no expiry")
 	case !now.Before(c.Expiry.Time()):
 		return errors.New("the token has expired")
-	case errors.Is(err, jwt.ErrInvalidIssuer):
-		return errors.New("the token is from another issuer")
-	case errors.Is(err, jwt.ErrInvalidAudience):
-		return errors.New("the token is for another audience")
-	case err != nil:
+	case !r.acceptsIssuer(c.Issuer):
+		return fmt.Errorf("the token's issuer is %.200q, not %q", c.Issuer, r.Issuer)
+	case !r.AnyAudience && !hasAudience(c.Audience, r.Resource):
+		return errAudience
+	case c.ValidateWithLeeway(jwt.Expected{Time: now}, leeway) != nil:
 		return errors.New("the token is not valid yet")
 	}
 	return nil
+}
+
+var errAudience = errors.New("the token is for another audience")
+
+// hasAudience reports whether an audience includes a resource. As in RabbitMQ, a single string may list several.
+func hasAudience(audience jwt.Audience, resource string) bool {
+	return audience.Contains(resource) || len(audience) == 1 && slices.Contains(strings.Fields(audience[0]), resource)
 }
 
 // text returns a claim that is a string.
@@ -60,32 +65,44 @@ const maxScopes = 2048
 // scopes returns all of the token's scopes, including those for other services.
 func (c *claims) scopes(cfg *Config) ([]string, error) {
 	all := texts(c.all["scope"])
-	for _, path := range cfg.ScopeClaims {
-		all = append(all, lookup(c.all, strings.Split(path, "."))...)
+	for _, path := range append([]string{keycloakPermissions}, cfg.ScopeClaims...) {
+		all = append(all, lookup(c.all, path, cfg.Resource)...)
 	}
 	for _, s := range all {
 		all = append(all, cfg.ScopeAliases[s]...)
 	}
+	all = append(all, c.richScopes(cfg)...)
 	if len(all) > maxScopes {
 		return nil, errors.New("the token has too many scopes")
 	}
 	return all, nil
 }
 
-// lookup returns the strings at a path through objects and arrays of objects.
-func lookup(value any, path []string) []string {
-	if list, ok := value.([]any); ok && len(path) > 0 {
-		var all []string
-		for _, one := range list {
-			all = append(all, lookup(one, path)...)
+// keycloakPermissions is where a requesting party token of Keycloak has its scopes.
+const keycloakPermissions = "authorization.permissions.scopes"
+
+// lookup returns the scopes at a dotted path through objects and arrays of objects. A claim whose name contains dots, such as a URL, is
+// found too. If the path ends at an object, its entry for the resource holds scopes without a prefix.
+func lookup(value any, path, resource string) (scopes []string) {
+	switch value := value.(type) {
+	case []any:
+		for _, one := range value {
+			scopes = append(scopes, lookup(one, path, resource)...)
 		}
-		return all
+	case map[string]any:
+		if byResource, ok := value[path].(map[string]any); ok {
+			for _, s := range texts(byResource[resource]) {
+				scopes = append(scopes, resource+"."+s)
+			}
+		}
+		scopes = append(scopes, texts(value[path])...)
+		for i := range len(path) {
+			if path[i] == '.' {
+				scopes = append(scopes, lookup(value[path[:i]], path[i+1:], resource)...)
+			}
+		}
 	}
-	if len(path) == 0 {
-		return texts(value)
-	}
-	object, _ := value.(map[string]any)
-	return lookup(object[path[0]], path[1:])
+	return scopes
 }
 
 // texts returns the strings in an array or in a space-separated string.

@@ -41,10 +41,10 @@ func TestKeyFilesAreReadAsPeopleSaveThem(t *testing.T) {
 		{"JWK set with a mark and space", "\ufeff\r\n " + set, ""},
 		{"one JWK", set[len(`{"keys":[`) : len(set)-len("]}")], ""},
 		{"keys of other kinds among them", strings.Replace(set, "[", `[{"kty":"new"},`+symmetric+",", 1), ""},
-		{"symmetric keys only", `{"keys":[` + symmetric + `]}`, "no public key in it, neither in PEM nor as a JWK set"},
-		{"private key", string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: private})), "it has a private key; the broker needs the public one only"},
+		{"symmetric keys only", `{"keys":[` + symmetric + `]}`, "no public key found; expected PEM or a JWK set"},
+		{"private key", string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: private})), "contains a private key; use the public key instead"},
 		{"half a set", set[:len(set)/2], "not a JWK set"},
-		{"nothing", "", "no public key in it, neither in PEM nor as a JWK set"},
+		{"nothing", "", "no public key found; expected PEM or a JWK set"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			file := write(t, []byte(test.text))
@@ -69,9 +69,12 @@ func TestConfigurationNamesAllItsFaults(t *testing.T) {
 		cfg  oauth2.Config
 		want []string
 	}{
-		{"nothing", oauth2.Config{}, []string{"no resource is given", "no keys are given"}},
-		{"over the network without TLS", oauth2.Config{Resource: "mq", Keys: []string{"http://id.example.com/keys"}}, []string{"only https is safe"}},
+		{"nothing", oauth2.Config{}, []string{"resource server id is missing", "no signing keys"}},
+		{"over the network without TLS", oauth2.Config{Resource: "mq", Keys: []string{"http://id.example.com/keys"}}, []string{"https is required"}},
 		{"a symmetric algorithm", oauth2.Config{Resource: "mq", Keys: []string{"f"}, Algorithms: []string{"HS256", "none"}}, []string{`"HS256"`, `"none"`}},
+		{"discovery without TLS", oauth2.Config{Resource: "mq", Issuer: "http://id.example.com"}, []string{"https is required"}},
+		{"an unknown provider", oauth2.Config{Resource: "mq", DefaultProvider: "p"}, []string{`provider "p" not found`}},
+		{"an unknown key", oauth2.Config{ResourceServers: []string{"a.colour=red"}}, []string{`resource server "a": unknown key "colour"`}},
 		{"good", oauth2.Config{Resource: "mq", Keys: []string{"https://id.example.com/keys", "http://127.0.0.1:80/", "http://[::1]/", "http://localhost/"}}, nil},
 	} {
 		err := test.cfg.Validate()

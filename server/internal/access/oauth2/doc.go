@@ -10,11 +10,15 @@
 // The three names are percent-encoded patterns in which * matches anything; the virtual host / is %2F. Other scopes are ignored, because
 // tokens also carry scopes for other services.
 //
-// Keys come from files and URLs. A login rereads them if they are five minutes old or the token's key is unknown, so the provider may
+// Scopes are collected from the claim scope, Keycloak's authorization.permissions and the configured claims. Then aliases are expanded, and
+// rich authorization requests are added. With several resource servers, the token's audience selects the settings and the keys.
+//
+// Keys come from files and URLs, which discovery can find.
+// A login rereads them if they are five minutes old or the token's key is unknown, so the provider may
 // rotate keys at any time. Each source is read at most every ten seconds, however many bad tokens arrive. While a source is unreadable, its
 // last keys stay valid.
 //
-// The package has no goroutines. Errors never contain any part of a token.
+// The package has no goroutines. Errors never contain a token's signature.
 //
 //	tokens, err := oauth2.New(ctx, oauth2.Config{Resource: "broker", Keys: []string{"https://id.example.com/keys"}}, nil, logger)
 //	login, err := tokens.Authenticate(access.Credentials{Password: token})

@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// SetClock has the time come from elsewhere. Called before anybody logs in.
+// SetClock replaces the clock. Call it before the first login.
 func (t *Tokens) SetClock(now func() time.Time) {
 	t.now = now
-	for _, s := range t.keys {
+	for _, s := range t.resources[0].keys {
 		s.now = now
 		s.mu.read = now()
 	}
 }
 
-// SetTransport has keys come from elsewhere than over the network.
+// SetTransport replaces the network.
 func (t *Tokens) SetTransport(from http.RoundTripper) {
-	for _, s := range t.keys {
+	for _, s := range t.resources[0].keys {
 		s.client.Transport = from
 	}
 }

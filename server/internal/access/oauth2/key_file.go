@@ -2,6 +2,7 @@ package oauth2
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -11,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -24,8 +26,24 @@ import (
 // maxKeyBytes limits the size of a key set.
 const maxKeyBytes = 1 << 20
 
-// newClient returns a client that trusts the configured CAs, or the system's.
-func newClient(trust *tls.Config) *http.Client {
+// newClient returns a client for a provider. It trusts the CAs of trust, or with ownCAs those in the provider's file.
+func newClient(trust *tls.Config, provider *Config, ownCAs bool) (*http.Client, error) {
+	trust = cmp.Or(trust.Clone(), &tls.Config{})
+	trust.InsecureSkipVerify = provider.SkipTLSVerify
+	if ownCAs {
+		data, err := os.ReadFile(provider.AuthorityFile)
+		if err != nil {
+			return nil, err
+		}
+		authorities, err := certfile.Certificates(provider.AuthorityFile, data)
+		if err != nil {
+			return nil, err
+		}
+		trust.RootCAs = x509.NewCertPool()
+		for _, a := range authorities {
+			trust.RootCAs.AddCert(a)
+		}
+	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig, transport.MaxResponseHeaderBytes, transport.IdleConnTimeout = trust, 64<<10, 10*time.Second
 	return &http.Client{Transport: transport, CheckRedirect: func(r *http.Request, via []*http.Request) error {
@@ -33,11 +51,11 @@ func newClient(trust *tls.Config) *http.Client {
 			return errors.New("too many redirects")
 		}
 		return checkAddress(r.URL.String())
-	}}
+	}}, nil
 }
 
-// fetch reads keys from a URL.
-func fetch(ctx context.Context, client *http.Client, address string) ([]jose.JSONWebKey, error) {
+// download returns the body at a URL, or more than maxKeyBytes of it.
+func download(ctx context.Context, client *http.Client, address string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, err
@@ -48,13 +66,47 @@ func fetch(ctx context.Context, client *http.Client, address string) ([]jose.JSO
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %s", request.URL.Redacted(), response.Status)
+		return nil, fmt.Errorf("%s returned %s", request.URL.Redacted(), response.Status)
 	}
 	data, err := io.ReadAll(io.LimitReader(response.Body, maxKeyBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", request.URL.Redacted(), err)
 	}
-	return parseKeys(request.URL.Redacted(), data)
+	return data, nil
+}
+
+// fetch reads keys from a URL.
+func fetch(ctx context.Context, client *http.Client, address string) ([]jose.JSONWebKey, error) {
+	data, err := download(ctx, client, address)
+	if err != nil {
+		return nil, err
+	}
+	return parseKeys(redacted(address), data)
+}
+
+// discovery is the part of an OpenID Connect discovery document that the broker uses.
+type discovery struct {
+	Issuer string `json:"issuer"`
+	Keys   string `json:"jwks_uri"`
+}
+
+// discover reads a discovery document.
+func discover(ctx context.Context, client *http.Client, address string) (*discovery, error) {
+	data, err := download(ctx, client, address)
+	if err != nil {
+		return nil, err
+	}
+	var d discovery
+	if json.Unmarshal(data, &d) != nil || d.Keys == "" {
+		return nil, fmt.Errorf("%s: not an OpenID configuration with a jwks_uri", redacted(address))
+	}
+	return &d, checkAddress(d.Keys)
+}
+
+// redacted returns a valid URL without its password.
+func redacted(address string) string {
+	u, _ := url.Parse(address)
+	return u.Redacted()
 }
 
 func readFile(name string) ([]jose.JSONWebKey, error) {
@@ -82,7 +134,7 @@ func parseKeys(from string, data []byte) ([]jose.JSONWebKey, error) {
 	}
 	keys, err := read(data)
 	if err == nil && len(keys) == 0 {
-		err = errors.New("no public key in it, neither in PEM nor as a JWK set")
+		err = errors.New("no public key found; expected PEM or a JWK set")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", from, err)
@@ -108,7 +160,7 @@ func parsePEM(data []byte) (keys []jose.JSONWebKey, err error) {
 				key = certificate.PublicKey
 			}
 		case strings.Contains(block.Type, "PRIVATE KEY"):
-			return nil, errors.New("it has a private key; the broker needs the public one only")
+			return nil, errors.New("contains a private key; use the public key instead")
 		default:
 			continue
 		}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -22,11 +23,14 @@ const (
 // keySource is a file or URL with keys, and the keys last read from it.
 type keySource struct {
 	// Immutable.
-	until  context.Context // cancels fetches
-	from   string
-	client *http.Client
-	logger *slog.Logger
-	now    func() time.Time
+	until     context.Context // cancels fetches
+	from      string
+	discovers bool // from is the URL of a discovery document
+	client    *http.Client
+	logger    *slog.Logger
+	now       func() time.Time
+
+	discovered atomic.Pointer[discovery] // the last document that was read
 
 	mu struct {
 		sync.Mutex
@@ -66,7 +70,7 @@ func (s *keySource) current(newer bool) []jose.JSONWebKey {
 	if err == nil {
 		s.mu.keys, s.mu.read = keys, now
 	} else {
-		s.logger.Warn("keys for tokens not read, those known before stay in use", "known", len(s.mu.keys), "error", err)
+		s.logger.Warn("cannot read the OAuth 2 signing keys; keeping the previous ones", "known", len(s.mu.keys), "error", err)
 	}
 	close(s.mu.reading)
 	s.mu.reading = nil
@@ -79,5 +83,21 @@ func (s *keySource) readKeys() ([]jose.JSONWebKey, error) {
 	}
 	ctx, cancel := context.WithTimeout(s.until, fetchTimeout)
 	defer cancel()
-	return fetch(ctx, s.client, s.from)
+	if !s.discovers {
+		return fetch(ctx, s.client, s.from)
+	}
+	d, err := discover(ctx, s.client, s.from)
+	if err != nil {
+		return nil, err
+	}
+	s.discovered.Store(d)
+	return fetch(ctx, s.client, d.Keys)
+}
+
+// announcedIssuer returns the issuer in the discovery document, or "".
+func (s *keySource) announcedIssuer() string {
+	if d := s.discovered.Load(); d != nil {
+		return d.Issuer
+	}
+	return ""
 }

@@ -30,14 +30,14 @@ func TestTokensAreCheckedBeforeTheyAreBelieved(t *testing.T) {
 		{"good", key.token(t, good(nil)), ""},
 		{"one audience of several", key.token(t, good(map[string]any{"aud": []string{"others", "mq"}})), ""},
 		{"issued by a clock that is ahead", key.token(t, good(map[string]any{"nbf": at(5 * time.Second), "iat": at(5 * time.Second)})), ""},
-		{"another key", stranger.token(t, good(nil)), "the signature of the token is wrong"},
-		{"an unknown key", newECDSA(t, "two").token(t, good(nil)), `the key of the token ("two") is not known`},
+		{"another key", stranger.token(t, good(nil)), "invalid token signature"},
+		{"an unknown key", newECDSA(t, "two").token(t, good(nil)), `unknown signing key "two"`},
 		{"expired", key.token(t, good(map[string]any{"exp": at(0)})), "the token has expired"},
-		{"never expires", key.token(t, good(map[string]any{"exp": nil})), "the token never expires"},
+		{"never expires", key.token(t, good(map[string]any{"exp": nil})), "the token has no expiry"},
 		{"not yet", key.token(t, good(map[string]any{"nbf": at(time.Minute)})), "the token is not valid yet"},
 		{"another audience", key.token(t, good(map[string]any{"aud": "others"})), "the token is for another audience"},
 		{"no audience", key.token(t, good(map[string]any{"aud": nil})), "the token is for another audience"},
-		{"another issuer", key.token(t, good(map[string]any{"iss": "https://id.example.com/"})), "the token is from another issuer"},
+		{"another issuer", key.token(t, good(map[string]any{"iss": "https://id.example.com/"})), `the token's issuer is "https://id.example.com/", not "https://id.example.com"`},
 		{"too many scopes", key.token(t, good(map[string]any{"scope": strings.Repeat("x ", 2049)})), "the token has too many scopes"},
 		{"a password", "guest", "the password is not a token"},
 		{"nothing", "", "the password is not a token"},
@@ -60,18 +60,18 @@ func TestOnlyAsymmetricAlgorithmsAreTaken(t *testing.T) {
 	public := pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})
 	f := open(t, oauth2.Config{Keys: []string{write(t, public)}})
 	f.login(key.token(t, good(nil)), "")
-	f.login((&signer{algorithm: jose.HS256, private: public}).token(t, good(nil)), `tokens signed with "HS256" are not taken`)
-	f.login("eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbm4ifQ.", `tokens signed with "none" are not taken`)
+	f.login((&signer{algorithm: jose.HS256, private: public}).token(t, good(nil)), `signing algorithm "HS256" is not allowed`)
+	f.login("eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbm4ifQ.", `signing algorithm "none" is not allowed`)
 
 	f = open(t, oauth2.Config{Keys: []string{write(t, public)}, Algorithms: []string{"PS256"}})
-	f.login(key.token(t, good(nil)), `tokens signed with "RS256" are not taken`)
+	f.login(key.token(t, good(nil)), `signing algorithm "RS256" is not allowed`)
 }
 
 func TestAKeyIsGoodForItsOwnAlgorithmOnly(t *testing.T) {
 	key := newRSA(t, "one")
 	f := open(t, oauth2.Config{Keys: []string{write(t, keySet(t, key))}}) // says RS256
 	f.login(key.token(t, good(nil)), "")
-	f.login((&signer{"one", jose.PS256, key.private, key.public}).token(t, good(nil)), `the key of the token ("one") is not known`)
+	f.login((&signer{"one", jose.PS256, key.private, key.public}).token(t, good(nil)), `unknown signing key "one"`)
 }
 
 func TestATokenSaysWhoSomebodyIsAndWhatHeMayDo(t *testing.T) {
@@ -123,7 +123,7 @@ func TestANewTokenMustBeOfTheSameUser(t *testing.T) {
 		t.Errorf("renewed until %v, %v; want two hours", next.Expires, err)
 	}
 	_, err = login.Renew(key.token(t, good(map[string]any{"sub": "bob"})))
-	if want := "the new token is another user's"; text(err) != want {
+	if want := "the new token is for a different user"; text(err) != want {
 		t.Errorf("renewed with another's token: %v, want %s", err, want)
 	}
 }
@@ -139,18 +139,18 @@ func TestKeysMayChange(t *testing.T) {
 	}
 
 	p.serves(t, second, first)
-	const unknown = `the key of the token ("second") is not known`
+	const unknown = `unknown signing key "second"`
 	f.login(second.token(t, good(nil)), unknown) // it was asked a moment ago
 	f.later(10 * time.Second)
 	f.login(second.token(t, good(nil)), "")
-	f.login(newECDSA(t, "third").token(t, good(nil)), `the key of the token ("third") is not known`)
+	f.login(newECDSA(t, "third").token(t, good(nil)), `unknown signing key "third"`)
 	if n := p.asked.Load(); n != 2 {
 		t.Errorf("the provider was asked %d times, want 2: unknown keys must not make it busy", n)
 	}
 
 	p.serves(t, second) // the first is withdrawn
 	f.later(5*time.Minute + 10*time.Second)
-	f.login(first.token(t, good(nil)), `the key of the token ("first") is not known`)
+	f.login(first.token(t, good(nil)), `unknown signing key "first"`)
 	f.login(second.token(t, good(nil)), "")
 }
 
@@ -170,14 +170,14 @@ func TestKeysStayGoodWhileTheirProviderIsGone(t *testing.T) {
 			p := newProvider(t, key)
 			p.does(broken)
 			f := open(t, oauth2.Config{Keys: []string{p.URL}})
-			f.login(key.token(t, good(nil)), `the key of the token ("one") is not known`)
+			f.login(key.token(t, good(nil)), `unknown signing key "one"`)
 			p.serves(t, key) // it comes back
 			f.later(10 * time.Second)
 			f.login(key.token(t, good(nil)), "")
 			p.does(broken)
 			f.later(30 * time.Minute)
 			f.login(key.token(t, good(nil)), "")
-			if got := f.log.String(); strings.Count(got, "keys for tokens not read") != 2 {
+			if got := f.log.String(); strings.Count(got, "cannot read the OAuth 2 signing keys") != 2 {
 				t.Errorf("the log does not say twice that keys were not read:\n%s", got)
 			}
 		})

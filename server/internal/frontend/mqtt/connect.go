@@ -116,7 +116,7 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	facts := c.Facts()
 	facts.ClientID, facts.Heartbeat = id, time.Duration(c.grantedKeepAlive(p))*time.Second
 	with, vhost, err := c.credentials(p)
-	with.Protocol = "mqtt"
+	with.Protocol, with.VHost, with.ClientID = "mqtt", vhost, id
 	login, err := c.Login(with, err)
 	if errors.Is(err, frontend.ErrLoginRefused) {
 		return c.refuse(mqtt.BadUserNameOrPassword, err.Error())
