@@ -189,7 +189,9 @@ func (c Config) validateAddresses() error {
 			list = []string{l.address} // these take one address only
 		}
 		for _, address := range list {
-			if _, _, err := net.SplitHostPort(address); err != nil {
+			if l.address == "" {
+				faults = append(faults, errors.New(`listen address "" leaves no port for clients; set --listen, --tls-listen or --mqtt`))
+			} else if _, _, err := net.SplitHostPort(address); err != nil {
 				faults = append(faults, fmt.Errorf(subject+" is not host:port: %w", address, err))
 			}
 		}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -47,7 +48,11 @@ func (p pathPrefix) strip(next http.HandlerFunc) http.HandlerFunc {
 			http.Redirect(w, r, (&url.URL{Path: prefix + "/", RawQuery: r.URL.RawQuery}).String(), http.StatusFound)
 		default:
 			defer httpConnOf(r).awaitRequest()
-			http.Error(w, "not found; the management API is at "+prefix+"/api/", http.StatusNotFound)
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusNotFound)
+			_ = json.NewEncoder(w).Encode(map[string]string{ // the client may have gone
+				"error": "Object Not Found", "reason": "not found; this broker's management API is at " + prefix + "/api/",
+			})
 		}
 	}
 }

@@ -18,7 +18,7 @@ func newLogger(out io.Writer, format string, level *slog.LevelVar) *slog.Logger 
 	return slog.New(slog.NewTextHandler(out, options))
 }
 
-// linesLost words the line of the log that stands for others.
+// linesLost formats the log line that reports dropped lines.
 func linesLost(format string) func(lines int) string {
 	return func(lines int) string {
 		var line strings.Builder

@@ -6,11 +6,11 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// A service manager that starts us with the variable NOTIFY_SOCKET, as systemd does for units of Type=notify, is told what
-// the broker does. Without it these functions do nothing.
+// These functions report the broker's state to a service manager that sets NOTIFY_SOCKET, as systemd does for Type=notify.
+// Without that variable they do nothing.
 //
-// There is no ping for a watchdog. One that does not ask the broker would prove only that the process runs; one that does
-// would have a broker killed that waits for a slow disk.
+// There is no watchdog ping. A ping that does not check the broker proves only that the process runs, and one that does
+// would get a broker killed while it waits for a slow disk.
 
 // notifyReady says that clients are served.
 func notifyReady(logger *slog.Logger) { notify(logger, daemon.SdNotifyReady) }

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/tools"
 )
 
-// offline is what the server does for commands that take care of a data folder.
+// offline gives the maintenance commands the server's operations on a data folder.
 func offline() tools.Offline {
 	return tools.Offline{
 		Backup: func(ctx context.Context, data, to string, logger *slog.Logger) (control.Backup, error) {

@@ -37,7 +37,7 @@ var sizeUnits = []struct {
 
 const shownUnits = 7
 
-// sizeVar makes a flag's value of a number of bytes, which it sets to the default.
+// sizeVar sets a number of bytes to its default and returns it as a flag's value.
 func sizeVar(bytes *int64, standard int64) *size {
 	*bytes = standard
 	return (*size)(bytes)

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// version is what this build calls itself, everywhere: on the command line, to clients, in the log and in backups. A
-// packager may set it with -ldflags "-X main.version=1.2.3"; the build information tells it otherwise.
+// version is shown on the command line, to clients, in the log and in backups. A
+// packager may set it with -ldflags "-X main.version=1.2.3"; otherwise it comes from the build information.
 var version string
 
 func init() {
@@ -23,13 +23,13 @@ func init() {
 	version = versionOf(built)
 }
 
-// untagged is the version of a build that no tag stands before, with its commit behind it if that is known.
+// untagged is the version of a build with no tag in its history. The commit is appended if it is known.
 const untagged = "0.1.0-dev"
 
-// noTag is what Go calls such a build: a time and a commit, and whether files were changed since.
+// noTag matches Go's version of such a build: a time, a commit, and whether files were modified.
 var noTag = regexp.MustCompile(`^v0\.0\.0-\d{14}-([0-9a-f]{12})(\+dirty)?$`)
 
-// versionOf words the version of the main module as Go has recorded it: v1.2.3 of 'go install …@v1.2.3' and of a
+// versionOf formats the version of the main module as Go has recorded it: v1.2.3 of 'go install …@v1.2.3' and of a
 // checkout of that tag, one made of the commit for other checkouts, (devel) or nothing for tests. What it returns
 // begins with a number, as it always has, and is a semantic version.
 func versionOf(built string) string {
