@@ -27,10 +27,18 @@ async function refusal(response: Response): Promise<Failure> {
   }
 }
 
+/** warnings.show gets the broker's warnings about successful requests, such as changes that a definitions file will undo. */
+export const warnings = { show: (_text: string) => {} };
+
+/** fromHeader decodes UTF-8, which fetch returns as one character per byte. */
+const fromHeader = (value: string) => new TextDecoder().decode(Uint8Array.from(value, (byte) => byte.charCodeAt(0)));
+
 /** request throws a Failure unless the status is 2xx. URLs are relative, because the console may be served below a path prefix. */
 export async function request(method: string, to: string, init: RequestInit = {}): Promise<Response> {
   const response = await fetch(`.${to}`, { method, cache: 'no-store', ...init, headers: { ...headers, ...init.headers } });
   if (!response.ok) throw await refusal(response);
+  const warning = response.headers.get('X-Millrace-Warning');
+  if (warning) warnings.show(fromHeader(warning));
   return response;
 }
 

@@ -4,6 +4,9 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
+/** pathPrefix makes every step fail if the console uses an absolute URL. */
+const pathPrefix = '/mq';
+
 export async function startBroker(program) {
   const folder = mkdtempSync(join(tmpdir(), 'millrace-console-'));
   const data = join(folder, 'data');
@@ -11,7 +14,21 @@ export async function startBroker(program) {
   const start = async (listen, http) => {
     const broker = spawn(
       program,
-      ['serve', '--data', data, '--listen', listen, '--http', http, '--mqtt', '127.0.0.1:0', '--log-level', 'warn'],
+      [
+        'serve',
+        '--data',
+        data,
+        '--listen',
+        listen,
+        '--http',
+        http,
+        '--mqtt',
+        '127.0.0.1:0',
+        '--http-path-prefix',
+        pathPrefix,
+        '--log-level',
+        'warn',
+      ],
       {
         stdio: ['ignore', 'pipe', 'inherit'],
       },
@@ -21,15 +38,16 @@ export async function startBroker(program) {
       let said = '';
       broker.stdout.on('data', (text) => {
         said += text;
-        const [url] = said.match(/http:\/\/[\d.:]+/) ?? [];
+        const [, httpAddress] = said.match(/http:\/\/([\d.:]+)/) ?? [];
         const [, amqp] = said.match(/listening on ([\d.:]+)/) ?? [];
-        if (url && amqp) resolve({ broker, ended, url, amqp });
+        if (httpAddress && amqp) resolve({ broker, ended, httpAddress, amqp });
       });
       ended.then(() => reject(new Error(`the broker exited: ${said}`)));
     });
   };
   const started = await start('127.0.0.1:0', '127.0.0.1:0');
-  const { url, amqp } = started;
+  const { httpAddress, amqp } = started;
+  const url = `http://${httpAddress}${pathPrefix}`;
   let { broker, ended } = started;
 
   /** api calls the management API. */
@@ -82,7 +100,7 @@ export async function startBroker(program) {
       broker.kill('SIGTERM');
       await ended;
       await between();
-      ({ broker, ended } = await start(amqp, url.replace('http://', '')));
+      ({ broker, ended } = await start(amqp, httpAddress));
     },
     async stop() {
       const began = performance.now();

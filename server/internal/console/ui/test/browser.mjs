@@ -4,6 +4,7 @@
 import { openConsole } from './page.mjs';
 import accessibility from './steps/accessibility.mjs';
 import admin from './steps/admin.mjs';
+import history, { beginGrowth, continueGrowth } from './steps/history.mjs';
 import layout from './steps/layout.mjs';
 import login from './steps/login.mjs';
 import logout from './steps/logout.mjs';
@@ -22,13 +23,16 @@ const test = await openConsole(program);
 try {
   await login(test);
   await queues(test);
+  await beginGrowth(test);
   await routing(test);
   await admin(test);
   await traffic(test);
   await accessibility(test);
   await mqtt(test);
+  await continueGrowth(test);
   await layout(test);
   await outages(test);
+  await history(test);
   await scale(test);
   await logout(test);
   await search(test, program);

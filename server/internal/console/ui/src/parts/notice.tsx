@@ -1,7 +1,8 @@
 // Notices at the bottom of the page: results of actions, and the progress of background tasks.
 import { useEffect, useReducer, useState } from 'preact/hooks';
-import { reason } from '../api';
+import { reason, warnings } from '../api';
 import { refresh } from '../live';
+import { visible } from './text';
 
 export interface Notice {
   text: string;
@@ -74,9 +75,11 @@ addEventListener('beforeunload', (event) => {
 
 export function Notices() {
   const [notice, change] = useState<Notice>();
+  const [warning, setWarning] = useState('');
   const [, redraw] = useReducer((n: number) => n + 1, 0);
   useEffect(() => {
     show = change;
+    warnings.show = setWarning;
     tasksChanged = () => redraw(undefined);
   }, []);
   useEffect(() => {
@@ -94,6 +97,14 @@ export function Notices() {
         </p>
       ))}
       <div role="status">
+        {warning && (
+          <p class="notice warn">
+            Warning: {visible(warning)}.
+            <button type="button" onClick={() => setWarning('')}>
+              Dismiss
+            </button>
+          </p>
+        )}
         {notice && (
           <p class={notice.bad ? 'notice bad' : 'notice'}>
             {notice.text}

@@ -13,7 +13,7 @@ export default async function ({ step, page, api, dialog, button, field, open, h
       await button('Publish', dialog).click();
       await seen('1 ready');
       await button(/^Browse the first/).click();
-      await page.locator('summary').click();
+      await page.locator('.messages summary').click();
       await seen('</pre><script>alert(2)</script>');
     }
     await open('queues');

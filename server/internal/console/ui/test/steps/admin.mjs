@@ -1,7 +1,7 @@
 // Users, permissions, policies and virtual hosts.
 import assert from 'node:assert/strict';
 
-export default async function ({ step, api, dialog, button, field, region, row, open, seen }) {
+export default async function ({ step, page, api, dialog, button, field, region, row, open, seen }) {
   await step('changes users, permissions, policies and virtual hosts', async () => {
     await open('nodes');
     await button('New virtual host').click();
@@ -59,6 +59,23 @@ export default async function ({ step, api, dialog, button, field, region, row, 
       await button('Cancel').click();
     }
     assert.deepEqual(await api('GET', '/api/definitions'), before);
+  });
+
+  await step('shows a warning of the broker until it is dismissed', async () => {
+    const warning = 'the definitions file "shop.json" will reset user "ann" at the next start or reload';
+    await page.route('**/api/users/ann', async (route) =>
+      route.fulfill({
+        response: await route.fetch(),
+        headers: route.request().method() === 'PUT' ? { 'X-Millrace-Warning': warning } : {},
+      }),
+    );
+    await open('users');
+    await button('Edit ann').click();
+    await button('Save', dialog).click();
+    await seen(warning);
+    await button('Dismiss').click();
+    await page.getByText(warning).waitFor({ state: 'detached' });
+    await page.unroute('**/api/users/ann');
   });
 
   await step('removes permissions', async () => {

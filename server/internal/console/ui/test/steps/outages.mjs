@@ -7,7 +7,7 @@ export default async function ({ step, page, broker, api, open, heading, seen, a
     await broker.restart(() => seen('Cannot reach the broker'));
     await logIn(); // a restart ends the session
     await heading('orders');
-    await seen(/^[1-9] ready, 0 unacked$/);
+    await seen(/^[1-9]\d* ready, 0 unacked$/);
     faults.length = 0; // the browser logs each failed request
   });
 

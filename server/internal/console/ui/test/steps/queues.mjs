@@ -21,7 +21,7 @@ export default async function ({ step, page, broker, api, dialog, button, field,
 
   await step('browses messages without consuming them', async () => {
     await button(/^Browse the first/).click();
-    await page.locator('summary').nth(2).click();
+    await page.locator('.messages summary').nth(2).click();
     await seen('"order": 3');
     await seen('3 ready');
   });

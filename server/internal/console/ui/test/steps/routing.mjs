@@ -1,7 +1,7 @@
 // Exchanges, the past, and replay.
 import assert from 'node:assert/strict';
 
-export default async function ({ step, page, api, dialog, button, field, region, open, heading, seen, accessible }) {
+export default async function ({ step, broker, page, api, dialog, button, field, region, open, heading, seen, accessible }) {
   await step('shows where a key leads', async () => {
     await open('exchanges/%2F/shop');
     await field('Routing key to test').fill('order.created');
@@ -74,13 +74,14 @@ export default async function ({ step, page, api, dialog, button, field, region,
     await seen('2 messages replayed');
     await open('queues/%2F/copy');
     await seen('2 ready');
+    await broker.publish('', 'copy', 98); // the replay must still run when Stop is clicked
     await button('Replay…').click();
     await dialog.getByLabel('An exchange').check();
     await field('Exchange', dialog).fill('shop');
     await field('Routing key', dialog).fill('order.again');
     await field('Messages per second', dialog).fill('1');
-    await button('Replay 2 messages', dialog).click();
-    await seen('of 2 messages replayed');
+    await button('Replay 100 messages', dialog).click();
+    await seen('of 100 messages replayed');
     await button('Stop').click();
     await seen(/^Stopped: /);
     await button('Stop').waitFor({ state: 'detached' });
