@@ -39,7 +39,7 @@ func TestConnectionsLeaveDescriptorsToTheLog(t *testing.T) {
 		}
 		crowd = append(crowd, conn)
 	}
-	brokertest.Eventually(t, "a broker that accepts no more", func() bool { return strings.Contains(b.Stderr.String(), "new connections wait") })
+	brokertest.Eventually(t, "a broker that accepts no more", func() bool { return strings.Contains(b.Stderr.String(), "not accepting connections") })
 	for range 10 {
 		c.SendConfirmed("", q, brokertest.Persistent(strings.Repeat("x", 1<<20))) // each needs another file
 		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", b.Cmd.Process.Pid))
@@ -52,7 +52,7 @@ func TestConnectionsLeaveDescriptorsToTheLog(t *testing.T) {
 	}
 	leave()
 	b.Connect(t).Conn.Close()
-	if text := b.Stderr.String(); strings.Count(text, "new connections wait") != 1 || strings.Contains(text, "too many open files") {
+	if text := b.Stderr.String(); strings.Count(text, "not accepting connections") != 1 || strings.Contains(text, "too many open files") {
 		t.Errorf("the log has\n%s", text)
 	}
 }

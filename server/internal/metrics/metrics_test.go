@@ -171,7 +171,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 	for path, want := range map[string]string{
 		"/metrics/detailed?family=queues": `family "queues" is unknown; there are auth_attempt_metrics, `,
 		"/metrics/detailed?queue=(":       "queue is not a regular expression: ",
-		"/metrics/memory":                 "there are /metrics, ",
+		"/metrics/memory":                 "not found; use /metrics, ",
 	} {
 		if text := f.text(path); !strings.HasPrefix(text, want) {
 			t.Errorf("%s: %q, want %q …", path, text, want)
