@@ -25,6 +25,7 @@ func (f *fixture) incident(after func()) (began int64) {
 	step := func(do func()) {
 		do()
 		f.broker.FlushJournal()
+		synctest.Wait()
 		after()
 		time.Sleep(10 * time.Second)
 	}
