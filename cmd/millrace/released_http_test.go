@@ -227,9 +227,25 @@ func TestReleasedMetricsStay(t *testing.T) {
 					labels = append(labels, label.GetName())
 				}
 				slices.Sort(labels)
-				today.add("%s %s{%s} %s", page, name, strings.Join(labels, ","), strings.ToLower(family.GetType().String()))
+				for _, promised := range labelSets(labels) {
+					today.add("%s %s{%s} %s", page, name, strings.Join(promised, ","), strings.ToLower(family.GetType().String()))
+				}
 			}
 		}
 	}
 	today.check(t, "metrics.txt")
+}
+
+// labelSets returns the promises that a series keeps. It may have gained labels since a release, but must not lose any.
+func labelSets(labels []string) [][]string {
+	if *recordReleased {
+		return [][]string{labels}
+	}
+	sets := [][]string{nil}
+	for _, label := range labels {
+		for _, set := range sets {
+			sets = append(sets, append(slices.Clone(set), label))
+		}
+	}
+	return sets
 }

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
 // readPage fetches a page as user, or anonymously if user is empty.
@@ -95,5 +96,34 @@ func TestChannelsTellWhatTheyDid(t *testing.T) {
 	})
 	if want := "3 3 3 3 2 0"; seen != want {
 		t.Errorf("publish, confirm, deliver, deliver_get, ack, get: %s, want %s", seen, want)
+	}
+}
+
+func TestMQTTIsCountedUnderItsOwnProtocol(t *testing.T) {
+	t.Parallel()
+	brokertest.NeedsProcess(t)
+	address, metrics := fmt.Sprint("127.0.0.1:", brokertest.FreePort(t)), fmt.Sprint("127.0.0.1:", brokertest.FreePort(t))
+	brokertest.Start(t, t.TempDir(), "--mqtt", address, "--metrics", metrics)
+	subscriber, publisher := connectMQTT(t, address, "subscriber"), connectMQTT(t, address, "publisher")
+	subscribe := &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte("a")}}}
+	exchangeMQTT(t, subscriber, mqtt.AppendSubscribe(nil, mqtt.V311, mqtt.SUBSCRIBE, subscribe), "\x90\x03\x00\x01\x00") // SUBACK
+	for _, topic := range []string{"a", "unheard"} {
+		exchangeMQTT(t, publisher, mqtt.AppendPublish(nil, mqtt.V311, &mqtt.Publish{QoS: 1, ID: 7, Topic: []byte(topic)}), "\x40\x02\x00\x07") // PUBACK
+	}
+	exchangeMQTT(t, subscriber, nil, "\x30\x03\x00\x01a") // PUBLISH
+	_, page := readPage(t, "http://"+metrics+"/metrics", "")
+	for _, line := range []string{
+		`messages_received_total{protocol="mqtt311"} 2`, `messages_unroutable_dropped_total{protocol="mqtt311"} 1`,
+		`messages_delivered_total{protocol="mqtt311",queue_type="rabbit_classic_queue"} 1`,
+		`publishers{protocol="mqtt311"} 1`, `consumers{protocol="mqtt311"} 1`,
+	} {
+		if !strings.Contains(page, "\nrabbitmq_global_"+line+"\n") {
+			t.Errorf("missing: %s", line)
+		}
+	}
+	for line := range strings.Lines(page) {
+		if strings.Contains(line, `protocol="amqp091"`) && !strings.HasSuffix(line, " 0\n") && !strings.HasSuffix(line, " 0.0\n") {
+			t.Errorf("counted as AMQP: %s", line)
+		}
 	}
 }

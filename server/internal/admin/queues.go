@@ -54,8 +54,8 @@ var queueColumns = columns[monitor.Queue]{
 	"consumers":                       func(_ *request, q *monitor.Queue) any { return q.Consumers },
 	"consumer_capacity":               func(_ *request, q *monitor.Queue) any { return q.Capacity() },
 	"consumer_utilisation":            func(_ *request, q *monitor.Queue) any { return q.Capacity() },
-	"memory":                          func(_ *request, q *monitor.Queue) any { return 1000 + 2*(q.Ready+q.Unsettled) },
-	"head_message_timestamp":          func(*request, *monitor.Queue) any { return nil },
+	"memory":                          func(_ *request, q *monitor.Queue) any { return monitor.QueueMemory(q.Ready + q.Unsettled) },
+	"head_message_timestamp":          headTimestamp,
 	"idle_since": func(_ *request, q *monitor.Queue) any {
 		if q.Used == 0 || q.Consumers > 0 {
 			return absent{}
@@ -96,6 +96,13 @@ func (r *request) lengthDetails(q *monitor.Queue, name string, rate float64) obj
 		r.overQueue(lengths, q, object{name + "_details": details})
 	}
 	return details
+}
+
+func headTimestamp(r *request, q *monitor.Queue) any {
+	if seconds, ok := r.api.Monitor.Timestamp(q.Oldest); ok {
+		return seconds
+	}
+	return nil
 }
 
 func orNull(text string) any {
@@ -154,9 +161,6 @@ func showQueue(r *request) (any, error) {
 		own["dead_letter_exchange"], own["dead_letter_routing_key"] = to, key
 	}
 	o["millrace"] = own
-	if !head.Timestamp.IsZero() {
-		o["head_message_timestamp"] = head.Timestamp.Unix()
-	}
 	return o, nil
 }
 

@@ -108,7 +108,8 @@ type Connection struct {
 		waiting  []*Session    // sessions with publishes that wait for a sync
 		answered time.Duration // time of the latest confirm, since the broker started
 	}
-	listed bool // in the confirmer's wait list; guarded by the confirmer
+	listed   bool           // in the confirmer's wait list; guarded by the confirmer
+	protocol queue.Protocol // guarded by the virtual host's connections; fixed before the first session
 
 	traces     traces
 	charged    charged
@@ -134,6 +135,7 @@ type reader struct {
 	stride     stride                // detects a publisher that waits for its confirms
 	rationed   []*queue.Consumer     // consumers added since the last call to Handled
 	toSame     runToSame
+	runs       []runToSame // publishes that their queues have not counted by exchange yet
 	appended   segment.LSN // the last record of the last batch
 }
 
@@ -144,7 +146,7 @@ var nothingPublished publishCounts
 // is staged. The reader must call [Connection.Wake] before it uses the connection again. Deliveries, confirms and
 // operator requests continue in the meantime.
 func (c *Connection) Rest() bool {
-	if c.batch.Count() > 0 || len(c.settles)+len(c.safely)+len(c.reserving)+len(c.confirming)+len(c.rationed) > 0 {
+	if c.batch.Count() > 0 || len(c.settles)+len(c.safely)+len(c.reserving)+len(c.confirming)+len(c.rationed)+len(c.runs) > 0 {
 		return false
 	}
 	c.confirms.Lock()
@@ -203,7 +205,7 @@ type handed struct {
 
 func newConnection(vh *VHost, user *User, sink Sink) *Connection {
 	c := &Connection{
-		vhost: vh, host: vh.Host.Host, sink: sink, user: user, Caller: topology.Caller{Host: vh.Host},
+		vhost: vh, host: vh.Host.Host, sink: sink, user: user, Caller: topology.Caller{Host: vh.Host}, protocol: protocolOf(sink.Facts()),
 	}
 	c.login.Store(&user.login)
 	c.rights.connection = c
@@ -253,7 +255,7 @@ func (c *Connection) Gone() {
 	c.vhost.connections.Lock()
 	if _, open := c.vhost.connections.open[c]; open {
 		delete(c.vhost.connections.open, c)
-		c.vhost.connections.past.Add(c.Published())
+		c.vhost.connections.past.add(c)
 	}
 	c.vhost.connections.Unlock()
 }

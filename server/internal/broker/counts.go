@@ -8,15 +8,36 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// Counts are what clients have done since the broker started, in virtual hosts that are deleted too: so they never fall.
+// Counts are what clients have done since the broker started. They include deleted virtual hosts, so they never fall.
 type Counts struct {
 	Published
-	Queues queue.ByType
+	ByProtocol [queue.Protocols]Published
+	Traffic    TrafficCounts
+	Queues     queue.ByType
 }
 
 func (n *Counts) add(o *Counts) {
 	n.Published.Add(o.Published)
+	for p := range o.ByProtocol {
+		n.ByProtocol[p].Add(o.ByProtocol[p])
+	}
+	n.Traffic.add(o.Traffic)
 	n.Queues.Add(&o.Queues)
+}
+
+// Clients counts the open channels that have published, and the consumers, by protocol.
+type Clients struct{ Publishers, Consumers [queue.Protocols]int }
+
+// clientCounts adds up the counts of connections.
+type clientCounts struct {
+	published [queue.Protocols]Published
+	traffic   TrafficCounts
+}
+
+// add adds a connection's counts. The caller holds the lock of the virtual host's connections.
+func (n *clientCounts) add(c *Connection) {
+	n.published[c.protocol].Add(c.Published())
+	n.traffic.add(c.traffic())
 }
 
 // counted knows whose counts there are. Its lock is a leaf.
@@ -41,7 +62,7 @@ func (c *counted) leave(hosts []*state.Host) {
 		if !ok {
 			continue
 		}
-		last := vh.counts()
+		last, _ := vh.counts()
 		c.Lock()
 		if i := slices.Index(c.hosts, vh); i >= 0 {
 			c.hosts = slices.Delete(slices.Clone(c.hosts), i, i+1)
@@ -51,32 +72,42 @@ func (c *counted) leave(hosts []*state.Host) {
 	}
 }
 
-// Counts returns what clients have done so far, and how many channels are open that have published.
-func (b *Broker) Counts() (n Counts, publishers int) {
+// Counts returns what clients have done so far, and how many publishers and consumers there are now.
+func (b *Broker) Counts() (n Counts, clients Clients) {
 	b.counted.Lock()
 	hosts, n := b.counted.hosts, b.counted.past
 	b.counted.Unlock()
 	for _, vh := range hosts {
-		one := vh.counts()
+		one, here := vh.counts()
 		n.add(&one)
-		publishers += vh.publishers()
+		for p := range queue.Protocols {
+			clients.Publishers[p] += here.Publishers[p]
+			clients.Consumers[p] += here.Consumers[p]
+		}
 	}
-	return n, publishers
+	return n, clients
 }
 
-func (vh *VHost) counts() (n Counts) {
-	n.Published = vh.Published()
+func (vh *VHost) counts() (n Counts, clients Clients) {
+	counts, publishers := vh.clientCounts()
+	n.ByProtocol, n.Traffic, clients.Publishers = counts.published, counts.traffic, publishers
+	for _, p := range counts.published {
+		n.Published.Add(p)
+	}
 	vh.Queues.Lock()
-	n.Queues = vh.Queues.Agenda.Totals()
+	n.Queues, clients.Consumers = vh.Queues.Agenda.Totals(), vh.Queues.Agenda.Consumers()
 	vh.Queues.Unlock()
-	return n
+	return n, clients
 }
 
-func (vh *VHost) publishers() (n int) {
+// clientCounts covers open and closed connections.
+func (vh *VHost) clientCounts() (n clientCounts, publishers [queue.Protocols]int) {
 	vh.connections.Lock()
 	defer vh.connections.Unlock()
+	n = vh.connections.past
 	for c := range vh.connections.open {
-		n += int(c.publishing.Load().publishers.Load())
+		n.add(c)
+		publishers[c.protocol] += int(c.publishing.Load().publishers.Load())
 	}
-	return n
+	return n, publishers
 }

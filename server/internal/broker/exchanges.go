@@ -3,6 +3,7 @@ package broker
 import (
 	"sync"
 	"sync/atomic"
+	"unique"
 
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -10,9 +11,10 @@ import (
 // exchangeCounts counts what clients publish to an exchange. Messages that reach it through another exchange count there, as in
 // RabbitMQ.
 type exchangeCounts struct {
-	name                       string
-	in, out, returned, dropped atomic.Uint64
-	earnedAt                   int64 // as in unroutableShare, which guards it
+	name                                string
+	handle                              unique.Handle[string] // of name
+	in, out, awaited, returned, dropped atomic.Uint64
+	earnedAt                            int64 // as in unroutableShare, which guards it
 
 	samples *queue.Samples[ExchangeCounts] // nil while nobody has looked; guarded by the exchanges
 }
@@ -21,6 +23,7 @@ type exchangeCounts struct {
 type ExchangeCounts struct {
 	In       uint64 // messages
 	Out      uint64 // copies of them that queues got
+	Awaited  uint64 // messages published in confirm mode
 	Returned uint64 // nobody wanted them, and the client wanted to know
 	Dropped  uint64 // nobody wanted them
 }
@@ -53,7 +56,7 @@ func (vh *VHost) countsOf(name string) *exchangeCounts {
 	if x.byName == nil {
 		x.byName = make(map[string]*exchangeCounts)
 	}
-	counts := &exchangeCounts{name: name}
+	counts := &exchangeCounts{name: name, handle: unique.Make(name)}
 	x.byName[name] = counts
 	return counts
 }
@@ -85,7 +88,7 @@ func (vh *VHost) Exchanges() map[string]ExchangeActivity {
 		if c.samples == nil {
 			c.samples = &queue.Samples[ExchangeCounts]{}
 		}
-		a := ExchangeActivity{Now: ExchangeCounts{c.in.Load(), c.out.Load(), c.returned.Load(), c.dropped.Load()}}
+		a := ExchangeActivity{Now: ExchangeCounts{c.in.Load(), c.out.Load(), c.awaited.Load(), c.returned.Load(), c.dropped.Load()}}
 		a.Before, a.Span = c.samples.Look(now, a.Now)
 		all[name] = a
 	}

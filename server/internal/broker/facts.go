@@ -139,8 +139,9 @@ type ConsumerView struct {
 	*queue.Consumer
 	Queue     string
 	Unsettled int
-	Active    bool // not on standby
-	Single    bool // the queue has a single active consumer
+	Active    bool  // not on standby
+	Single    bool  // the queue has a single active consumer
+	Timeout   int64 // for acks, in ms; 0 means none
 }
 
 // Sessions returns a snapshot of each of the connection's channels.
@@ -182,5 +183,5 @@ func (c *Connection) Sessions() []SessionView {
 
 // viewOf returns a snapshot of a consumer. The caller holds the state lock.
 func viewOf(c *queue.Consumer) ConsumerView {
-	return ConsumerView{Consumer: c, Queue: c.Queue().Name, Unsettled: c.Unsettled(), Active: c.Active(), Single: c.Queue().Rules().SingleActive}
+	return ConsumerView{Consumer: c, Queue: c.Queue().Name, Unsettled: c.Unsettled(), Active: c.Active(), Single: c.Queue().Rules().SingleActive, Timeout: c.Timeout()}
 }

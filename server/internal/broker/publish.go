@@ -91,6 +91,7 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	if len(route.Queues) == 0 && (routed || !c.keepsUnroutable(p)) {
 		return routed, nil // CONF-04a: nobody needs it; confirmed with the batch
 	}
+	c.countSource(route)
 	s.stage(p, route)
 	return routed, nil
 }
@@ -168,6 +169,7 @@ func (c *Connection) Flush() error {
 	}
 	c.logSafeSettles()
 	if c.batch.Count() == 0 {
+		c.reportSources()                                         // of transactions
 		if len(c.confirming) > 0 && c.vhost.broker.term.Ended() { // the next leader may route or admit what this one did not
 			c.Drop()
 			return ErrNotLeader
@@ -187,6 +189,7 @@ func (c *Connection) Flush() error {
 		return err
 	}
 	c.appended = stored.Last
+	c.reportSourcesLocked()
 	if b := c.vhost.broker; durable && b.cfg.Sync == wal.SyncDisk {
 		b.log.SyncWithin(c.syncPatience())
 	}

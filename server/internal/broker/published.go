@@ -139,6 +139,7 @@ func (p *publishCounts) book() {
 	b.of.Dropped += p.dropped
 	if p.alike.session.confirming {
 		b.all.Awaited += p.messages
+		b.of.Awaited += p.messages
 	}
 	b.all.Routed += p.routed
 	b.all.Returned += p.returned
@@ -162,6 +163,7 @@ func (p *publishCounts) tellExchangeLocked() {
 	}
 	b.exchange.in.Add(b.of.In)
 	b.exchange.out.Add(b.of.Out)
+	b.exchange.awaited.Add(b.of.Awaited)
 	b.exchange.returned.Add(b.of.Returned)
 	b.exchange.dropped.Add(b.of.Dropped)
 	b.of = ExchangeCounts{}
@@ -246,12 +248,10 @@ func (vh *VHost) Unroutable() []Unroutable {
 }
 
 // Published returns what has been published in the virtual host, by connections that have ended too.
-func (vh *VHost) Published() Published {
-	vh.connections.Lock()
-	defer vh.connections.Unlock()
-	all := vh.connections.past
-	for c := range vh.connections.open {
-		all.Add(c.Published())
+func (vh *VHost) Published() (all Published) {
+	counts, _ := vh.clientCounts()
+	for _, p := range counts.published {
+		all.Add(p)
 	}
 	return all
 }

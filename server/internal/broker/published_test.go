@@ -41,20 +41,20 @@ func TestPublishesAreCountedWhereOperatorsLook(t *testing.T) {
 	all.Sizes.Bytes = 603
 	all.Sizes.Counts[0], all.Sizes.Counts[1] = 8, 3
 	same(t, "of the connection", c.Published(), all)
-	counts, publishers := f.broker.Counts()
+	counts, clients := f.broker.Counts()
 	same(t, "of all", counts.Published, all)
-	same(t, "publishers", publishers, 2)
+	same(t, "publishers", clients.Publishers[queue.AMQP091], 2)
 
 	exchanges := f.broker.VHost("/").Exchanges()
-	same(t, "to x", exchanges["x"].Now, broker.ExchangeCounts{In: 6, Out: 12})
-	same(t, "to the default exchange", exchanges[""].Now, broker.ExchangeCounts{In: 5, Out: 3, Returned: 1, Dropped: 1})
+	same(t, "to x", exchanges["x"].Now, broker.ExchangeCounts{In: 6, Out: 12, Awaited: 3})
+	same(t, "to the default exchange", exchanges[""].Now, broker.ExchangeCounts{In: 5, Out: 3, Awaited: 5, Returned: 1, Dropped: 1})
 
 	channels := c.Sessions()
 	same(t, "on channel 1", channels[0].Activity.Now, broker.SessionCounts{Counts: queue.Counts{Published: 3}})
 	same(t, "on channel 2", channels[1].Activity.Now, broker.SessionCounts{Counts: queue.Counts{Published: 8}, Confirmed: 8, Returned: 1, Dropped: 1})
 	other.Close()
-	_, publishers = f.broker.Counts()
-	same(t, "publishers after a channel has closed", publishers, 1)
+	_, clients = f.broker.Counts()
+	same(t, "publishers after a channel has closed", clients.Publishers[queue.AMQP091], 1)
 }
 
 // Whoever watches takes a counter that falls for one that began anew, and what is left of it for new messages.

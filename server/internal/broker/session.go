@@ -76,7 +76,7 @@ func (c *Connection) OpenSession(number uint16) (*Session, error) {
 		return nil, err
 	}
 	s := &Session{connection: c, Session: queue.NewSession(number, c)}
-	s.Session.User = &c.user.User
+	s.Session.User, s.Session.Protocol = &c.user.User, c.protocol
 	c.vhost.Queues.Lock()
 	c.sessions = append(c.sessions, s)
 	c.vhost.Queues.Unlock()

@@ -22,7 +22,9 @@ type VHost struct {
 	connections struct {
 		sync.Mutex
 		open map[*Connection]struct{}
-		past Published // totals of closed connections
+		past clientCounts // totals of closed connections
+
+		trafficSamples queue.Samples[TrafficCounts]
 	}
 	unroutables  unroutables
 	exchanges    exchanges

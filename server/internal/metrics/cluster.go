@@ -33,22 +33,22 @@ func unreachablePeers(s *scrape) (n float64) {
 
 // clusterMetrics are reported by the nodes of a cluster, and not by a single node.
 var clusterMetrics = []metric{
-	{heading{"", "millrace_cluster_role", "1 for the role that this node has, 0 for the others.", gauge}, func(s *scrape) (all []*dto.Metric) {
+	{heading{"", "millrace_cluster_role", "1 for this node's role, 0 for the others.", gauge}, func(s *scrape) (all []*dto.Metric) {
 		for _, role := range []cluster.Role{cluster.RoleLeader, cluster.RoleFollower, cluster.RoleLearner, cluster.RoleJoining} {
 			all = append(all, series(truth(s.status.Role == role), "role", string(role)))
 		}
 		return all
 	}},
-	{heading{"", "millrace_cluster_term", "Raft term that this node is in.", gauge}, number(func(s *scrape) float64 { return float64(s.status.Term) })},
+	{heading{"", "millrace_cluster_term", "This node's Raft term.", gauge}, number(func(s *scrape) float64 { return float64(s.status.Term) })},
 	{heading{"", "millrace_cluster_has_leader", "1 while this node knows a leader.", gauge}, number(func(s *scrape) float64 { return truth(s.status.Leader != "") })},
 	{heading{"", "millrace_cluster_ready", "1 while this node is a member, has caught up, and had a leader in the last five seconds.", gauge}, number(func(s *scrape) float64 { return truth(s.status.Ready) })},
-	{heading{"", "millrace_cluster_leader_changes_total", "Leaders that this process has seen after the first.", counter}, number(func(s *scrape) float64 { return float64(s.status.LeaderChanges) })},
-	{heading{"", "millrace_cluster_may_fail", "Nodes that may still fail without stopping the cluster; -1 without a leader.", gauge}, number(func(s *scrape) float64 { return float64(s.status.MayFail) })},
-	{heading{"", "millrace_cluster_committed_record", "Last record that this node has and knows to be on a majority.", gauge}, number(func(s *scrape) float64 { return float64(s.status.Committed) })},
-	{heading{"", "millrace_cluster_disk_full", "1 while this node has no room for more of the log.", gauge}, number(func(s *scrape) float64 { return truth(monitor.Self(s.status).DiskFull) })},
+	{heading{"", "millrace_cluster_leader_changes_total", "Leader changes seen by this process.", counter}, number(func(s *scrape) float64 { return float64(s.status.LeaderChanges) })},
+	{heading{"", "millrace_cluster_may_fail", "Further node failures that the cluster can survive; -1 without a leader.", gauge}, number(func(s *scrape) float64 { return float64(s.status.MayFail) })},
+	{heading{"", "millrace_cluster_committed_record", "Last record on this node that is known to be committed.", gauge}, number(func(s *scrape) float64 { return float64(s.status.Committed) })},
+	{heading{"", "millrace_cluster_disk_full", "1 while this node's disk is full.", gauge}, number(func(s *scrape) float64 { return truth(monitor.Self(s.status).DiskFull) })},
 
-	{heading{"", "millrace_cluster_member_up", "1 while the node answers the leader.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return truth(m.Up) })},
-	{heading{"", "millrace_cluster_member_caught_up", "1 while the node has all but the last moments of the log.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return truth(m.CaughtUp) })},
-	{heading{"", "millrace_cluster_member_lag_records", "Records of the leader that the node has not synced.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return float64(m.Lag) })},
-	{heading{"", "millrace_cluster_member_differing_settings", "Settings in which the node differs from the leader.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return float64(len(m.Differs)) })},
+	{heading{"", "millrace_cluster_member_up", "1 while the node responds to the leader.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return truth(m.Up) })},
+	{heading{"", "millrace_cluster_member_caught_up", "1 while the node is caught up with the leader.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return truth(m.CaughtUp) })},
+	{heading{"", "millrace_cluster_member_lag_records", "Records by which the node is behind the leader.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return float64(m.Lag) })},
+	{heading{"", "millrace_cluster_member_differing_settings", "Settings that differ between the node and the leader.", gauge}, ofPeers(func(m *cluster.MemberStatus) float64 { return float64(len(m.Differs)) })},
 }

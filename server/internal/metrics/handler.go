@@ -100,7 +100,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, v view) {
 		case h.turns <- struct{}{}:
 			defer func() { <-h.turns }()
 		default:
-			http.Error(w, fmt.Sprintf("%d others are reading metrics now", atOnce), http.StatusServiceUnavailable)
+			http.Error(w, fmt.Sprintf("%d scrapes are already running; try again later", atOnce), http.StatusServiceUnavailable)
 			return
 		}
 	}

@@ -11,11 +11,11 @@ import (
 // memoryMetrics have a series for each account of each virtual host.
 var memoryMetrics = []metric{
 	{
-		heading{"", "millrace_vhost_memory_bytes", "Memory that the objects or the clients of a virtual host use.", gauge},
+		heading{"", "millrace_vhost_memory_bytes", "Memory used by a virtual host's objects or clients.", gauge},
 		accounts(func(a monitor.Account) float64 { return float64(a.Used) }),
 	},
 	{
-		heading{"", "millrace_vhost_memory_limit_bytes", "Memory above which a virtual host is refused more objects or clients.", gauge},
+		heading{"", "millrace_vhost_memory_limit_bytes", "Memory limit for a virtual host's objects or clients.", gauge},
 		accounts(func(a monitor.Account) float64 {
 			if a.Limit == monitor.NoLimit {
 				return math.Inf(1)

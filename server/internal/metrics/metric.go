@@ -79,7 +79,7 @@ func byGroup(wanted map[string]bool) selection {
 	return func(h *heading) (string, bool) {
 		for group := range strings.FieldsSeq(h.groups) {
 			if wanted[group] {
-				if rest, theirs := strings.CutPrefix(h.name, prefix); theirs {
+				if rest, theirs := strings.CutPrefix(h.name, prefix); theirs && !strings.HasPrefix(rest, "cluster_") {
 					return prefix + "detailed_" + rest, true
 				}
 				return h.name, true

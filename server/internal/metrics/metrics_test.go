@@ -130,7 +130,7 @@ func TestDetailsAreThoseAskedFor(t *testing.T) {
 	f.publish("nowhere", 2)
 	f.do("POST", "/api/queues/%2F/orders/get", `{"count":2,"ackmode":"ack_requeue_false","encoding":"auto"}`)
 	all := f.read("/metrics/detailed?family=queue_coarse_metrics&family=queue_delivery_metrics&vhost=/&queue=^o")
-	if len(all) != 1+3+7 {
+	if len(all) != 2+4+7 {
 		t.Errorf("%d metrics", len(all))
 	}
 	if n := len(all["rabbitmq_detailed_queue_messages"].GetMetric()); n != 1 {
@@ -150,8 +150,8 @@ func TestDetailsAreThoseAskedFor(t *testing.T) {
 	if got := f.value(all, "rabbitmq_detailed_exchange_messages_unroutable_dropped_total", "vhost=/", "exchange="); got != 2 {
 		t.Errorf("%v messages went nowhere", got)
 	}
-	for _, path := range []string{"/metrics/detailed", "/metrics/detailed?family=ra_metrics"} {
-		if all := f.read(path); len(all) != 1 || all["rabbitmq_identity_info"] == nil {
+	for _, path := range []string{"/metrics/detailed", "/metrics/detailed?family=ra_metrics", "/metrics/detailed?family=unknown"} {
+		if all := f.read(path); len(all) != 2 || all["rabbitmq_identity_info"] == nil {
 			t.Errorf("%s has %d metrics, want who the broker is", path, len(all))
 		}
 	}
@@ -169,9 +169,8 @@ func TestNamesOfQueuesStayAsTheyAre(t *testing.T) {
 func TestRequestsThatAreRefused(t *testing.T) {
 	f := newFixture(t)
 	for path, want := range map[string]string{
-		"/metrics/detailed?family=queues": `family "queues" is unknown; there are auth_attempt_metrics, `,
-		"/metrics/detailed?queue=(":       "queue is not a regular expression: ",
-		"/metrics/memory":                 "not found; use /metrics, ",
+		"/metrics/detailed?queue=(": "queue is not a valid regular expression: ",
+		"/metrics/memory":           "not found; use /metrics, ",
 	} {
 		if text := f.text(path); !strings.HasPrefix(text, want) {
 			t.Errorf("%s: %q, want %q …", path, text, want)

@@ -2,21 +2,21 @@ package metrics
 
 import dto "github.com/prometheus/client_model/go"
 
-// MQTT is what the broker has for clients of MQTT alone. They share everything else with others.
+// MQTT has the counts that exist only for MQTT.
 type MQTT struct {
-	Connected int // sessions whose clients are there
-	Away      int // sessions that wait for their clients
+	Connected int // sessions with a client
+	Away      int // sessions without one
 	Retained  int // messages
 	Takeovers uint64
 }
 
 // mqttMetrics are Millrace's own.
 var mqttMetrics = []metric{
-	{heading{"", "millrace_mqtt_sessions", "Sessions of MQTT clients, which are connected or away.", gauge}, func(s *scrape) []*dto.Metric {
+	{heading{"", "millrace_mqtt_sessions", "MQTT sessions, by whether their client is connected.", gauge}, func(s *scrape) []*dto.Metric {
 		return []*dto.Metric{series(float64(s.mqtt.Connected), "state", "connected"), series(float64(s.mqtt.Away), "state", "away")}
 	}},
-	{heading{"", "millrace_mqtt_takeovers_total", "Connections that ended because another one came with the same client identifier.", counter}, number(func(s *scrape) float64 {
+	{heading{"", "millrace_mqtt_takeovers_total", "MQTT connections closed because another one used the same client id.", counter}, number(func(s *scrape) float64 {
 		return float64(s.mqtt.Takeovers)
 	})},
-	{heading{"", "millrace_mqtt_retained_messages", "Topics whose last message is kept for new subscribers.", gauge}, number(func(s *scrape) float64 { return float64(s.mqtt.Retained) })},
+	{heading{"", "millrace_mqtt_retained_messages", "Retained messages.", gauge}, number(func(s *scrape) float64 { return float64(s.mqtt.Retained) })},
 }

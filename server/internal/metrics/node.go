@@ -49,7 +49,7 @@ func (v view) withoutBroker(p *page, endpoint string, selected selection) {
 			return "", false
 		case m.name == "rabbitmq_disk_space_available_bytes" && self.DiskFree == 0 && !self.DiskFull: // not measured yet
 			return "", false
-		case selected == nil || m.name == "rabbitmq_identity_info":
+		case selected == nil || m.name == "rabbitmq_identity_info" || m.name == "rabbitmq_build_info":
 			return m.name, true
 		}
 		return selected(m)

@@ -12,28 +12,29 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
-// scrape is what metrics of the whole broker are read from: everything is looked at once.
+// scrape is a snapshot of the whole broker, taken once per page.
 type scrape struct {
-	endpoint   string // as RabbitMQ names the page
-	version    string
-	cluster    string // its name
-	clusterID  string
-	nodeName   string
-	status     *cluster.Status // nil on a single node
-	uptime     time.Duration
-	queues     monitor.Survey
-	counts     broker.Counts
-	publishers int
-	node       monitor.Node
-	churn      broker.Churn
-	history    broker.HistoryCounts
-	logins     []broker.LoginCount
-	log        monitor.Log
-	mqtt       MQTT
-	memory     []monitor.HostMemory
+	endpoint  string // as RabbitMQ names the page
+	version   string
+	cluster   string // its name
+	clusterID string
+	nodeName  string
+	status    *cluster.Status // nil on a single node
+	uptime    time.Duration
+	queues    monitor.Survey
+	counts    broker.Counts
+	clients   broker.Clients
+	channels  monitor.ChannelTotals
+	node      monitor.Node
+	churn     broker.Churn
+	history   broker.HistoryCounts
+	logins    []broker.LoginCount
+	log       monitor.Log
+	mqtt      MQTT
+	memory    []monitor.HostMemory
 }
 
-// page writes metrics, one after the other. After an error, which is that of a client who has gone, it does nothing.
+// page writes one metric at a time. After an error, which means that the client has disconnected, it does nothing.
 type page struct {
 	to          io.Writer
 	openMetrics bool

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -24,7 +25,7 @@ func (v view) whole() bool { return v.scope == everything }
 var scopedMetrics = []string{
 	"rabbitmq_identity_info", "rabbitmq_build_info", "rabbitmq_queues", "rabbitmq_consumers", "rabbitmq_connections", "rabbitmq_channels",
 	"rabbitmq_queue_messages_ready", "rabbitmq_queue_messages_unacked", "rabbitmq_queue_messages", "rabbitmq_queue_messages_bytes",
-	"rabbitmq_queue_consumers",
+	"rabbitmq_queue_consumers", "rabbitmq_queue_messages_ready_bytes", "rabbitmq_queue_messages_unacked_bytes",
 }
 
 // identify returns a scrape that has only the names of the node and its cluster, and the cluster's status.
@@ -50,7 +51,7 @@ func (v view) look(endpoint string) *scrape {
 	}
 	s.uptime, s.node, s.log, s.mqtt = v.Monitor.Uptime(), v.Monitor.Node(), v.Monitor.Log(), v.MQTT()
 	s.churn, s.history, s.logins = v.Broker.Churn(), v.Broker.HistoryCounts(), v.Broker.LoginCounts()
-	s.counts, s.publishers = v.Broker.Counts()
+	s.counts, s.clients = v.Broker.Counts()
 	if v.Cluster != nil {
 		s.uptime = monitor.ProcessUptime()
 	}
@@ -76,6 +77,9 @@ func (v view) totals(p *page) {
 		return
 	}
 	s := v.look("aggregated")
+	if v.whole() {
+		s.channels = v.Monitor.ChannelTotals()
+	}
 	all := func(m *heading) (string, bool) { return m.name, true }
 	v.sums(p, brokerMetrics, s, all)
 	v.sums(p, logMetrics, s, all)
@@ -86,7 +90,7 @@ func (v view) totals(p *page) {
 	v.runtime(p)
 }
 
-// perObject is /metrics/per-object: all that /metrics has, but of each object where there are numbers of its own.
+// perObject is /metrics/per-object: the metrics of /metrics, with a series per object where there is one.
 func (v view) perObject(p *page) {
 	if v.Broker == nil {
 		v.withoutBroker(p, "per-object", nil)
@@ -98,7 +102,7 @@ func (v view) perObject(p *page) {
 		single[m.name] = true
 		return m.name, true
 	}
-	v.objects(p, each, func(*monitor.Depth) bool { return true })
+	v.objects(p, each, v.scope.VHost, func(string) bool { return true })
 	v.sums(p, brokerMetrics, s, func(m *heading) (string, bool) { return m.name, !single[m.name] })
 	v.sums(p, logMetrics, s, each)
 	v.sums(p, mqttMetrics, s, each)
@@ -107,18 +111,15 @@ func (v view) perObject(p *page) {
 	v.runtime(p)
 }
 
-// detailed is /metrics/detailed, with the groups of metrics that are asked for. Groups that only RabbitMQ has are empty.
+// detailed is /metrics/detailed, with the requested families. As in RabbitMQ, an unknown family is empty.
 func (v view) detailed(query url.Values) (write func(*page), err error) {
 	wanted := make(map[string]bool)
 	for _, group := range query["family"] {
-		if !slices.Contains(groups(), group) && !slices.Contains(groupsOfRabbitMQ, group) {
-			return nil, fmt.Errorf("family %q is unknown; there are %s", group, strings.Join(groups(), ", "))
-		}
 		wanted[group] = true
 	}
 	name, err := monitor.CompileFilter(query.Get("queue"))
 	if err != nil {
-		return nil, fmt.Errorf("queue is not a regular expression: %w", err)
+		return nil, fmt.Errorf("queue is not a valid regular expression: %w", err)
 	}
 	selected, vhosts := byGroup(wanted), query["vhost"]
 	return func(p *page) {
@@ -126,82 +127,91 @@ func (v view) detailed(query url.Values) (write func(*page), err error) {
 			v.withoutBroker(p, "detailed", selected)
 			return
 		}
+		inHost := func(vhost string) bool {
+			return (len(vhosts) == 0 || slices.Contains(vhosts, vhost)) && v.scope.VHost(vhost)
+		}
 		s := v.look("detailed")
-		p.metrics(brokerMetrics[:1], s, func(m *heading) (string, bool) { return m.name, true }) // who it is
+		p.metrics(identityMetrics, s, func(m *heading) (string, bool) { return m.name, true })
 		v.sums(p, brokerMetrics, s, selected)
-		v.objects(p, selected, func(q *monitor.Depth) bool {
-			return (len(vhosts) == 0 || slices.Contains(vhosts, q.VHost)) && name.MatchString(q.Name)
-		})
+		v.objects(p, selected, inHost, name.MatchString)
+		v.topology(p, selected, inHost)
 	}, nil
 }
 
-// groupsOfRabbitMQ are known to it, and have nothing here.
-var groupsOfRabbitMQ = []string{
-	"auth_attempt_detailed_metrics", "channel_process_metrics", "channel_queue_exchange_metrics", "exchange_bindings", "exchange_names",
-	"node_persister_metrics", "ra_metrics", "stream_consumer_metrics", "vhost_status",
-}
-
-// groups are those that have something, sorted.
-func groups() []string {
-	var all []string
-	add := func(h *heading) { all = append(all, strings.Fields(h.groups)...) }
-	for i := range brokerMetrics {
-		add(&brokerMetrics[i].heading)
-	}
-	for i := range queueColumns {
-		add(&queueColumns[i].heading)
-	}
-	for i := range exchangeColumns {
-		add(&exchangeColumns[i].heading)
-	}
-	for i := range connectionColumns {
-		add(&connectionColumns[i].heading)
-	}
-	for i := range channelColumns {
-		add(&channelColumns[i].heading)
-	}
-	slices.Sort(all)
-	return slices.Compact(all)
-}
-
-// objects writes what is selected of queues that pass, exchanges, connections and channels.
-func (v view) objects(p *page, selected selection, pass func(*monitor.Depth) bool) {
-	objects(p, queueColumns, selected, func() []observed {
+// objects writes the selected metrics of queues, exchanges, connections and channels. The two functions filter by name.
+func (v view) objects(p *page, selected selection, inHost, isQueue func(string) bool) {
+	queues := sync.OnceValue(func() []observed {
 		var all []monitor.Depth
-		for q := range v.Monitor.Depths(v.scope.VHost) {
-			if pass(q) {
+		for q := range v.Monitor.Depths(inHost) {
+			if isQueue(q.Name) {
 				all = append(all, *q)
 			}
 		}
 		return v.observe(all)
-	}, queueLabels)
+	})
+	objects(p, queueColumns, selected, queues, queueLabels)
+	objects(p, queueInfoColumns, selected, queues, queueInfoLabels)
+
+	flows := sync.OnceValue(func() []monitor.Flow {
+		return slices.DeleteFunc(v.Monitor.Flows(inHost), func(f monitor.Flow) bool { return !isQueue(f.Queue) })
+	})
+	objects(p, flowColumns, selected, flows, flowLabels)
+	objects(p, channelFlowColumns, selected, flows, channelFlowLabels)
+
 	objects(p, exchangeColumns, selected, func() (all []exchange) {
-		for _, host := range v.Broker.Hosts() {
-			if !v.scope.VHost(host.Name) {
-				continue
-			}
-			for name, x := range v.Monitor.Exchanges(host.Name) {
-				all = append(all, exchange{host.Name, name, x.Now})
+		for _, vhost := range v.vhosts(inHost) {
+			for name, x := range v.Monitor.Exchanges(vhost) {
+				all = append(all, exchange{vhost, name, x.Now})
 			}
 		}
 		return all
 	}, exchangeLabels)
-	var connections []monitor.Connection // those of the channels are the same
-	open := func() []monitor.Connection {
-		if connections == nil {
-			connections = v.connections()
-		}
-		return connections
-	}
-	objects(p, connectionColumns, selected, open, connectionLabels)
-	objects(p, channelColumns, selected, func() []monitor.Channel { return monitor.Channels(open()) }, channelLabels)
+
+	connections := sync.OnceValue(v.connections)
+	channels := sync.OnceValue(func() []monitor.Channel { return monitor.Channels(connections()) })
+	objects(p, connectionColumns, selected, connections, connectionLabels)
+	objects(p, channelColumns, selected, channels, channelLabels)
+	objects(p, channelCounterColumns, selected, func() []monitor.Channel {
+		return slices.DeleteFunc(channels(), func(c monitor.Channel) bool { return !inHost(c.Of.VHost) })
+	}, channelCounterLabels)
 }
 
-// observe adds what the log knows of queues.
+func (v view) vhosts(pass func(string) bool) (names []string) {
+	for _, h := range v.Broker.Hosts() {
+		if pass(h.Name) {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}
+
+// topology writes the selected metrics of virtual hosts and declared exchanges. As in RabbitMQ, predeclared exchanges are left out.
+func (v view) topology(p *page, selected selection, inHost func(string) bool) {
+	objects(p, vhostColumns, selected, func() []string { return v.vhosts(inHost) }, vhostLabels)
+	objects(p, declaredColumns, selected, func() (all []declared) {
+		for _, h := range v.Broker.Hosts() {
+			if !inHost(h.Name) {
+				continue
+			}
+			in, bindings := h.Inventory(), make(map[string]int)
+			for b := range in.Bindings() {
+				bindings[b.Source]++
+			}
+			for x := range in.Exchanges() {
+				if x.Name != "" && !strings.HasPrefix(x.Name, "amq.") {
+					all = append(all, declared{h.Name, x.Name, x.Type, bindings[x.Name]})
+				}
+			}
+		}
+		return all
+	}, declaredLabels)
+}
+
+// observe adds each queue's place in the log.
 func (h *Handler) observe(queues []monitor.Depth) []observed {
 	all := make([]observed, len(queues))
 	for i := range queues {
-		all[i] = observed{queues[i], h.Monitor.LagFrom(queues[i].Oldest)}
+		all[i] = observed{queues[i], h.Monitor.LagFrom(queues[i].Oldest), h.Monitor}
 	}
 	return all
 }

@@ -30,7 +30,7 @@ func TestTenantSeesOnlyItsVirtualHosts(t *testing.T) {
 		"/metrics/detailed?family=queue_coarse_metrics&family=exchange_metrics&family=connection_churn_metrics&family=node_coarse_metrics",
 	} {
 		text := page("ann", path)
-		for _, hidden := range []string{"secret", "rabbitmq_global_", "created_total", "process_", "millrace_log_", "millrace_mqtt_", "\ngo_"} {
+		for _, hidden := range []string{"secret", "rabbitmq_global_", "created_total", "\nprocess_", "rabbitmq_process_", "detailed_process_", "millrace_log_", "millrace_mqtt_", "\ngo_"} {
 			if strings.Contains(text, hidden) {
 				t.Errorf("%s shows a tenant %q", path, hidden)
 			}

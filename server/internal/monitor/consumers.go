@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/policy"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // Channel is a channel of a connection.
@@ -92,19 +92,25 @@ func (q *Queue) EmptyIn() (time.Duration, bool) {
 	return time.Duration(float64(q.Ready) / shrinks * float64(time.Second)), true
 }
 
-// Capacity is the share of the time in which the queue's consumers could take a message at once: 1 when none has to wait.
+// Capacity estimates how well the queue's consumers keep up, from 0 to 1.
 func (q *Queue) Capacity() float64 {
+	return capacity(q.Consumers, q.Ready > 0 && !q.Stream, func() queue.Activity { return q.Activity })
+}
+
+// capacity is 0 without consumers and 1 without a backlog. Otherwise it is the rate out divided by the rate in. A stream has no known
+// backlog, because consumed messages stay in it.
+func capacity(consumers int, backlog bool, activity func() queue.Activity) float64 {
 	switch {
-	case q.Consumers == 0:
+	case consumers == 0:
 		return 0
-	case q.Ready == 0 || q.Stream: // what was consumed stays, so nothing tells who waits
+	case !backlog:
 		return 1
 	}
-	in, out, ok := q.Rates()
-	if !ok || in == 0 {
+	n := activity().Lately
+	if n.Published == 0 {
 		return 0
 	}
-	return min(1, out/in)
+	return min(1, float64(n.Acked+n.DeliveredSettled+n.GotSettled)/float64(n.Published))
 }
 
 // OwnedBy returns the connection whose exclusive queue it is.
@@ -114,36 +120,4 @@ func (q *Queue) OwnedBy() (Connection, bool) {
 		return Connection{}, false
 	}
 	return Connection{Connection: c, Facts: c.Facts(), Name: c.Facts().Name(), VHost: q.VHost, User: c.User().Name}, true
-}
-
-// Head is what is known of the messages at the head of a queue.
-type Head struct {
-	Oldest    time.Time // when the oldest message came that has not been acknowledged; zero if there is none
-	Timestamp time.Time // that its publisher gave it
-	Returns   int64     // how often the next message has come back, where that is counted
-}
-
-// Head reads the queue's oldest message.
-func (m *Monitor) Head(q *Queue) (Head, error) {
-	q.host.Queues.Lock()
-	if q.live.Deleted() {
-		q.host.Queues.Unlock()
-		return Head{}, nil
-	}
-	next, oldest := q.live.Head()
-	q.host.Queues.Unlock()
-	h := Head{Returns: next.Returns.Acquisitions()}
-	if oldest == 0 {
-		return h, nil
-	}
-	view := m.broker.NewView()
-	defer view.Release()
-	err := view.Read(oldest, func(r segment.Record) error {
-		h.Oldest = time.UnixMilli(r.Time())
-		return nil
-	})
-	if err != nil { // it has just left, or is damaged: 'millrace log verify' tells
-		h.Oldest = time.Time{}
-	}
-	return h, nil
 }

@@ -9,10 +9,11 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Depth is how full a queue is, for programs that look at all queues again and again. Unlike [Monitor.Queues] it leaves nothing behind
-// in a queue, and costs about a tenth.
+// Depth is a small snapshot of a queue, for callers that poll all queues. It costs about a tenth of a [Queue], and keeps rate samples
+// only for queues that have both consumers and a backlog.
 type Depth struct {
-	VHost, Name                 string
+	VHost, Name, Type           string
+	Capacity                    float64 // see [Queue.Capacity]
 	Ready, Unsettled, Consumers int
 	Bytes, ReadyBytes           int64 // of bodies
 	Oldest                      segment.LSN
@@ -27,6 +28,7 @@ func (d *Depth) Messages() int { return d.Ready + d.Unsettled }
 func (m *Monitor) Depths(pass func(vhost string) bool) iter.Seq[*Depth] {
 	return func(yield func(*Depth) bool) {
 		var d Depth
+		now := m.broker.Now()
 		for _, h := range m.broker.Hosts() {
 			if !pass(h.Name) {
 				continue
@@ -39,6 +41,7 @@ func (m *Monitor) Depths(pass func(vhost string) bool) iter.Seq[*Depth] {
 					VHost: h.Name, Name: q.Name, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.Consumers(), Oldest: q.Oldest(), Counts: q.Counts(),
 				}
 				d.Bytes, d.ReadyBytes = q.Bytes()
+				d.Type, d.Capacity = q.Type(), capacity(d.Consumers, d.Ready > 0 && !q.Stream, func() queue.Activity { return q.Activity(now) })
 				if !yield(&d) {
 					return
 				}
@@ -50,7 +53,9 @@ func (m *Monitor) Depths(pass func(vhost string) bool) iter.Seq[*Depth] {
 // Survey is all queues at one look.
 type Survey struct {
 	Queues, Ready, Unsettled, Consumers int
-	Bytes                               int64
+	Bytes, ReadyBytes                   int64
+	Memory                              int
+	Capacity                            float64
 	Notable                             []Depth // by virtual host and name
 }
 
@@ -66,6 +71,9 @@ func (m *Monitor) Survey(pass func(vhost string) bool, most int) Survey {
 		s.Unsettled += d.Unsettled
 		s.Consumers += d.Consumers
 		s.Bytes += d.Bytes
+		s.ReadyBytes += d.ReadyBytes
+		s.Memory += QueueMemory(d.Messages())
+		s.Capacity += d.Capacity
 		full.add(d)
 		old.add(d)
 	}

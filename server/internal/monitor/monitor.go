@@ -23,7 +23,12 @@ type Monitor struct {
 		bytes map[*broker.Connection]*queue.Samples[[2]uint64]
 		disk  diskSamples
 	}
-	history history
+	history    history
+	timestamps timestamps
+	churn      struct {
+		sync.Mutex
+		queue.Samples[broker.Churn]
+	}
 }
 
 // New makes a monitor of a broker that has just started.

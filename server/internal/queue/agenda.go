@@ -33,8 +33,9 @@ type Agenda struct {
 	choosing []*Consumer // of streams, that want some messages only
 	shedding []*Queue    // streams: see shed.go
 
-	totals ByType // of all queues, deleted ones too
-	rules  *Rules // that were set last: see share
+	totals    ByType // of all queues, deleted ones too
+	consumers [Protocols]int
+	rules     *Rules // that were set last: see share
 
 	turn   int    // so many messages may still be given up in this turn
 	others bool   // scheduled queues wait behind the one that delivers

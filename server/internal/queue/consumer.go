@@ -120,6 +120,7 @@ func (q *Queue) Consume(c *Consumer) error {
 	q.levels[i].consumers = append(q.levels[i].consumers, c)
 	q.consumers++
 	q.changing().Joined++
+	q.agenda.consumers[c.Session.Protocol]++
 	if q.active == nil {
 		q.active = c // and stays so while it is there, whoever comes; but see pickActive (SAC-02)
 	}
@@ -152,6 +153,7 @@ func (q *Queue) drop(c *Consumer) {
 	}
 	q.consumers--
 	q.changing().Left++
+	q.agenda.consumers[c.Session.Protocol]--
 }
 
 // Cancel ends the subscription. What it holds stays with its channel until settled (CONS-06).
@@ -249,3 +251,6 @@ func (c *Consumer) canTake() bool {
 // shares reports whether the limit that the channel's consumers share is for this one: it is not for those
 // of quorum queues (QOS-03).
 func (c *Consumer) shares() bool { return c.queue == nil || !c.queue.replicated }
+
+// Timeout returns how long the consumer may leave a delivery unacked, in ms; 0 means no limit. The state lock is held.
+func (c *Consumer) Timeout() int64 { return max(0, cmp.Or(c.Patience, c.queue.rules.Patience)) }

@@ -124,6 +124,7 @@ type Queue struct {
 	samples *Samples[Counts] // for rates; nil until the queue has traffic
 	change  *Change          // nil if nothing has happened since the last sample
 	sampled Depth            // as of the last sample
+	sources []Source
 }
 
 // New makes a queue over its entries, those without a priority of their own; AddLevel may follow. Queues that
@@ -344,6 +345,9 @@ func (q *Queue) Delete() []*Consumer {
 	var consumers []*Consumer
 	for _, l := range q.levels {
 		consumers = append(consumers, l.consumers...)
+	}
+	for _, c := range consumers {
+		q.agenda.consumers[c.Session.Protocol]--
 	}
 	consumers = append(consumers, q.observers...)
 	q.observers = nil

@@ -71,6 +71,8 @@ type User struct {
 type Session struct {
 	// Number is the channel's number on its connection. Immutable.
 	Number uint16
+	// Protocol is that of the client, for metrics. Immutable.
+	Protocol Protocol
 	// User is whom the log names as the one who settles. Immutable.
 	User *User
 

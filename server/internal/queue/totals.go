@@ -4,10 +4,24 @@ package queue
 // So they never fall. They are counted beside the queues' own numbers, under the same lock.
 type Totals struct {
 	Counts // without Published, which connections count
+	// ByProtocol divides Counts by the protocol of the consumer. Queues count only here; [Agenda.Totals] adds it up.
+	ByProtocol [Protocols]Counts
 	// Died counts messages that their queues gave up, by cause and fate; Relieved those of them that had to find another queue and did.
 	Died     [CauseDue][fates]uint64
 	Relieved uint64
 }
+
+// Protocol is a client's protocol, as far as metrics tell them apart.
+type Protocol uint8
+
+// The protocols, and their number.
+const (
+	AMQP091 Protocol = iota
+	MQTT310
+	MQTT311
+	MQTT50
+	Protocols
+)
 
 // Fate is what becomes of a message that dies.
 type Fate uint8
@@ -23,6 +37,9 @@ const (
 // Add adds others.
 func (t *Totals) Add(o *Totals) {
 	t.Counts.Add(&o.Counts)
+	for p := range o.ByProtocol {
+		t.ByProtocol[p].Add(&o.ByProtocol[p])
+	}
 	t.Relieved += o.Relieved
 	for cause := range o.Died {
 		for fate, n := range o.Died[cause] {
@@ -42,7 +59,18 @@ func (t *ByType) Add(o *ByType) {
 }
 
 // Totals returns what has happened in all queues. The state lock is held.
-func (a *Agenda) Totals() ByType { return a.totals }
+func (a *Agenda) Totals() ByType {
+	all := a.totals
+	for _, t := range [...]*Totals{&all.Classic, &all.Quorum, &all.Stream} {
+		for p := range t.ByProtocol {
+			t.Counts.Add(&t.ByProtocol[p])
+		}
+	}
+	return all
+}
+
+// Consumers returns the number of consumers by protocol. The state lock is held.
+func (a *Agenda) Consumers() [Protocols]int { return a.consumers }
 
 // totalsOf is where queues of a type are counted.
 func (a *Agenda) totalsOf(d *Declaration) *Totals {
@@ -58,7 +86,7 @@ func (a *Agenda) totalsOf(d *Declaration) *Totals {
 // countHanded counts a message that a consumer of a channel gets, or its basic.get.
 func (q *Queue) countHanded(s *Session, got, settled, again bool) {
 	q.changing()
-	total := &q.totals.Counts
+	total := &q.totals.ByProtocol[s.Protocol]
 	switch {
 	case got && settled:
 		q.counts.GotSettled++
@@ -88,14 +116,14 @@ func (q *Queue) countNothing(s *Session) {
 	q.changing()
 	q.counts.GotNothing++
 	s.counts.GotNothing++
-	q.totals.GotNothing++
+	q.totals.ByProtocol[s.Protocol].GotNothing++
 }
 
 func (q *Queue) countAcked(s *Session) {
 	q.changing()
 	q.counts.Acked++
 	s.counts.Acked++
-	q.totals.Acked++
+	q.totals.ByProtocol[s.Protocol].Acked++
 }
 
 func (q *Queue) countDead(cause Cause) {

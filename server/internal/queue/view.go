@@ -10,6 +10,10 @@ type View struct {
 	Used                        int64 // when somebody last used it, in ms
 	Activity                    Activity
 	Paused                      bool
+	Oldest                      segment.LSN // see [Queue.Oldest]
+	DeliveryLimit               int64       // see [Rules]
+	// The exclusive consumer and the single active consumer, or nil. Only their immutable fields may be read.
+	ExclusiveConsumer, ActiveConsumer *Consumer
 }
 
 // View looks at the queue. The state lock is held.
@@ -17,6 +21,10 @@ func (q *Queue) View(now int64) View {
 	v := View{
 		Declaration: q.Declaration, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.consumers,
 		Used: q.used, Activity: q.Activity(now), Paused: q.Paused(),
+		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, ExclusiveConsumer: q.exclusive,
+	}
+	if q.rules.SingleActive {
+		v.ActiveConsumer = q.active
 	}
 	v.Bytes, v.ReadyBytes = q.Bytes()
 	return v

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -67,6 +68,7 @@ func (s *Server) publishWill(one *session) error {
 	}
 	defer c.Client.Gone()
 	defer c.Client.Close()
+	c.Client.CountAs(queue.MQTT50)
 	if c.Client.VHost() != vh {
 		return topology.Gone(vh.Name)
 	}
