@@ -237,7 +237,7 @@ func (s *managementStep) see(c *rabbithole.Client) string {
 }
 
 // managementDifferences lists where Millrace responds differently from RabbitMQ
-// 3.10, and why.
+// 4.2, and why.
 var managementDifferences = map[string]string{
 	"a policy that is none": "RabbitMQ escapes its words for a web page, and wants to be told what a policy applies to",
 }
@@ -273,9 +273,9 @@ func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
 			t.Errorf("%s: %s", s.name, seen[s.name])
 		}
 	}
-	home := brokertest.DebianRabbitMQHome()
+	home := brokertest.RabbitMQ4Home()
 	if home == "" {
-		t.Skip("not compared: Debian's rabbitmq-server is not installed")
+		t.Skip("not compared: RabbitMQ 4 is not installed")
 	}
 	r := brokertest.StartRabbitMQ(t, home)
 	theirs := newHole(t, r.API)
@@ -363,7 +363,7 @@ func TestClosedConnectionIsToldWhy(t *testing.T) {
 func TestConsumersAreShownWithTheirStatus(t *testing.T) { // SAC-06
 	t.Parallel()
 	b, api := startManaged(t)
-	ch := b.Connect(t)
+	ch := b.ConnectWith(t, amqp.Config{Properties: amqp.Table{"connection_name": "billing"}})
 	ch.Declare("q", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-single-active-consumer": true}})
 	for _, tag := range []string{"first", "second"} {
 		_, err := ch.Consume("q", tag, false, false, false, false, nil)
@@ -376,6 +376,15 @@ func TestConsumersAreShownWithTheirStatus(t *testing.T) { // SAC-06
 	want := "[map[active:true activity_status:single_active consumer_tag:first] map[active:false activity_status:waiting consumer_tag:second]]"
 	if fmt.Sprint(seen) != want {
 		t.Errorf("%v", seen)
+	}
+	got := ask(t, http.MethodGet, api+"/api/queues/%2F/q", "")
+	for _, field := range []string{`"single_active_consumer_tag":"first"`, `"consumer_timeout":1800000`, `"user_provided_name":"billing"`} {
+		if !strings.Contains(got, field) {
+			t.Errorf("no %s in %s", field, got)
+		}
+	}
+	if got := ask(t, http.MethodGet, api+"/api/connections?name=BILL&columns=user", ""); got != `[{"user":"guest"}]` {
+		t.Errorf("connections by the client's name: %s", got)
 	}
 }
 

@@ -15,10 +15,10 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// object is an object of JSON.
+// object is a JSON object.
 type object = map[string]any
 
-// failure is an answer that says why not (API-05).
+// failure is an error response (API-05).
 type failure struct {
 	status int
 	kind   string
@@ -29,6 +29,8 @@ type failure struct {
 func (f *failure) Error() string { return f.kind }
 
 var notFound = &failure{http.StatusNotFound, "Object Not Found", "Not Found"}
+
+var errNoVHost = &failure{http.StatusNotFound, "not_found", "vhost_not_found"}
 
 func badRequest(reason string) error { return &failure{http.StatusBadRequest, "bad_request", reason} }
 
@@ -105,6 +107,11 @@ func (r *request) run(e *route) (v any, err error) {
 		if v, err = e.serve(r); err != nil {
 			return err
 		}
+		if e.method == get {
+			if v, err = r.narrow(v); err != nil {
+				return err
+			}
+		}
 		switch answer := v.(type) {
 		case done, page, *failure, list, transfer:
 		case selection:
@@ -178,12 +185,12 @@ func (a *API) writeList(out http.ResponseWriter, r *request, l list) {
 		out.Header().Del("Content-Encoding")
 		reply(out, a.failureOf(r, err))
 	case !isEventStream && !r.live:
-		a.Logger.Info("HTTP answer cut off", "path", r.path, "reason", a.failureOf(r, err).reason)
+		a.Logger.Info("HTTP response aborted", "path", r.path, "reason", a.failureOf(r, err).reason)
 		panic(http.ErrAbortHandler) // breaks the connection, or a part of the answer would pass for the whole
 	}
 }
 
-// failureOf says what RabbitMQ would of an error.
+// failureOf converts an error to the response that RabbitMQ would give.
 func (a *API) failureOf(r *request, err error) *failure {
 	if f, ok := errors.AsType[*failure](err); ok {
 		return f
@@ -208,7 +215,7 @@ func (a *API) failureOf(r *request, err error) *failure {
 	case errors.Is(err, broker.ErrNotLeader), a.Broker != nil && a.Broker.HandingOver():
 		return &failure{http.StatusServiceUnavailable, "leader_changed", "the cluster's leader is changing; the request may or may not have taken effect"}
 	case errors.Is(err, wal.ErrFull):
-		return &failure{http.StatusServiceUnavailable, "disk_full", "the disk is full: nothing has been changed"}
+		return &failure{http.StatusServiceUnavailable, "disk_full", "the disk is full; nothing was changed"}
 	}
 	a.Logger.Error("HTTP request failed", "method", r.Method, "path", r.path, "error", err)
 	if !r.user.MayMonitor() { // the text may name files or objects of other virtual hosts

@@ -113,10 +113,10 @@ type request struct {
 	bodyRead bool
 }
 
-// ServeHTTP lets in who has a name and a password, or a token (API-02).
+// ServeHTTP serves clients that log in with a name and password, or with a token (API-02).
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err := a.origins.Check(r); err != nil {
-		reply(w, &failure{http.StatusForbidden, "forbidden", "a page of another site has sent this request"})
+		reply(w, &failure{http.StatusForbidden, "forbidden", "cross-origin requests are not allowed"})
 		return
 	}
 	if r.URL.Path == sessionPath {
@@ -127,8 +127,10 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var owner access.Identity
 	inSession := !ok && a.sessions.read(r, &with, &owner)
 	if !ok && !inSession {
-		askForLogin(w, r)
-		w.WriteHeader(http.StatusUnauthorized)
+		if !a.serveIfPublic(w, r) {
+			askForLogin(w, r)
+			w.WriteHeader(http.StatusUnauthorized)
+		}
 		return
 	}
 	var before *access.State
@@ -137,11 +139,15 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		with.VHost = a.vhostInPath(r, before)
 	}
 	user, err := a.logIn(r, with, inSession)
+	refused := err != nil || inSession && user.Identity() != owner
+	if refused && a.serveIfPublic(w, r) {
+		return
+	}
 	if errors.Is(err, errNoUsers) {
 		reply(w, errNoUsers)
 		return
 	}
-	if err != nil || inSession && user.Identity() != owner {
+	if refused {
 		askForLogin(w, r)
 		reply(w, &failure{http.StatusUnauthorized, "not_authorized", "Login failed"})
 		return
@@ -176,7 +182,7 @@ func (a *API) admit(w http.ResponseWriter, r *request) {
 // maxLogins is how many logins are checked at once; others wait. A check may be slow, and cannot be cancelled when its client leaves.
 const maxLogins = 64
 
-// logIn finds the user who asks. Who has a session has logged in before, and guesses no password.
+// logIn authenticates a request. A session is never delayed, because its user has logged in before.
 func (a *API) logIn(r *http.Request, with access.Credentials, inSession bool) (access.Login, error) {
 	client := clientOf(r)
 	if !inSession && !a.awaitLogin(r.Context(), client.Peer) {
@@ -201,13 +207,13 @@ func (a *API) logIn(r *http.Request, with access.Credentials, inSession bool) (a
 	return user, err
 }
 
-// awaitLogin waits before a login is looked at, if others from its address have failed; false says that the client has gone.
+// awaitLogin delays a login if others from its address have failed. It returns false if the client disconnects.
 func (a *API) awaitLogin(ctx context.Context, peer string) bool {
 	wait := a.users.LoginWait(peer)
 	if wait == 0 {
 		return true
 	}
-	a.Logger.Info("HTTP login waits, for others from its address have failed", "peer", peer, "wait", wait)
+	a.Logger.Info("delaying HTTP login after failed logins from the same address", "peer", peer, "wait", wait)
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
@@ -226,7 +232,7 @@ func clientOf(r *http.Request) broker.Identity {
 	return broker.Identity{Peer: r.RemoteAddr, TLS: r.TLS, Loopback: frontend.IsLocalRequest(r)}
 }
 
-// Operator returns the API for who need not log in, and may do everything: the owner of the data folder.
+// Operator returns the API for the owner of the data folder, who needs no login and may do everything.
 func (a *API) Operator() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a.serve(w, &request{Request: r, api: a, local: true, user: access.Login{User: operator}})
@@ -244,7 +250,7 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 			return
 		}
 		if fault != http.ErrAbortHandler {
-			a.Logger.Error("HTTP request failed by an internal error", "path", r.path, "error", fault, "stack", string(debug.Stack()))
+			a.Logger.Error("HTTP request failed with an internal error", "path", r.path, "error", fault, "stack", string(debug.Stack()))
 		}
 		if w.begun || fault == http.ErrAbortHandler {
 			panic(http.ErrAbortHandler) // which breaks the connection, or half of an answer would pass for a whole one
@@ -329,29 +335,32 @@ func split(path string) ([]string, error) {
 	for i, s := range segments {
 		name, err := url.PathUnescape(s)
 		if err != nil {
-			return nil, errors.New("the path is not percent-encoded: " + err.Error())
+			return nil, errors.New("invalid percent-encoding in the path: " + err.Error())
 		}
 		segments[i] = name
 	}
 	return segments, nil
 }
 
-// need is what a user must be to use an endpoint. What he sees there depends on his permissions too.
+// need is the access that an endpoint requires. Its results also depend on the user's permissions.
 type need uint8
 
 const (
-	management    need = iota // any user of the API
-	inside                    // who may enter the virtual host in the path; to look, who may see everything
-	policymaker               // who may set policies in it
-	monitoring                // who may see everything
-	administrator             // who may change users and virtual hosts
+	management    need = iota // any tag that allows the API
+	inside                    // and access to the path's virtual host; the tag monitoring is enough to read
+	policymaker               // the tag policymaker, and access to the path's virtual host
+	monitoring                // the tag monitoring
+	administrator             // the tag administrator
+	public                    // no login
 )
 
-// check refuses a user in RabbitMQ's words (API-03), and a node or a virtual host in the path that there is not.
+// check authorizes a user, with RabbitMQ's texts (API-03). It also checks that the path's node and virtual host exist.
 func (r *request) check(n need) *failure {
 	refuse := func(why string) *failure { return &failure{http.StatusUnauthorized, "not_authorised", why} }
 	u := &r.user
 	switch {
+	case n == public:
+		return nil
 	case !u.MayManage():
 		return refuse("Not management user")
 	case n == administrator && !u.MayAdminister():
@@ -359,7 +368,7 @@ func (r *request) check(n need) *failure {
 	case n == monitoring && !u.MayMonitor():
 		return refuse("Not monitor user")
 	case n == policymaker && !u.MaySetPolicies():
-		return refuse("Not policy maker user") // no words of RabbitMQ's are known
+		return refuse("Not policy maker user")
 	}
 	if node, ok := r.names["node"]; ok && r.path != nodePath && r.path != memberPath && node != r.nodeName() {
 		return notFound // only those two endpoints know other nodes
@@ -377,7 +386,7 @@ func (r *request) check(n need) *failure {
 	case exists:
 		return nil
 	case r.Method == http.MethodPut || r.Method == http.MethodPost:
-		return &failure{http.StatusNotFound, "not_found", "vhost_not_found"}
+		return errNoVHost
 	}
 	return notFound
 }
@@ -413,5 +422,5 @@ func (r *request) mayUse(o access.Operation, resource access.Resource) error {
 	return r.permits(r.names["vhost"]).Check(o, resource)
 }
 
-// maySee is what of all virtual hosts lists show (API-12).
+// maySee reports whether lists include a virtual host (API-12).
 func (r *request) maySee(vhost string) bool { return r.user.MayMonitor() || r.mayEnter(vhost) }

@@ -31,7 +31,7 @@ func (r *request) body() (*body, error) {
 		return b, nil
 	}
 	if !utf8.Valid(data) {
-		return nil, badRequest("the body is not UTF-8")
+		return nil, badRequest("the body is not valid UTF-8")
 	}
 	if err := r.admitJSON(data); err != nil {
 		return nil, err
@@ -42,11 +42,11 @@ func (r *request) body() (*body, error) {
 	case refused:
 		return nil, err
 	case err != nil && strings.HasSuffix(err.Error(), "after top-level value"):
-		return nil, badRequest("not_json: something follows the object")
+		return nil, badRequest("not_json: unexpected data after the object")
 	case err != nil:
 		return nil, badRequest("not_json: " + err.Error())
 	case fields == nil:
-		return nil, badRequest("not_json: the body is null, not an object")
+		return nil, badRequest("not_json: the body must be an object, not null")
 	}
 	for name, f := range fields {
 		b.fields[name] = f.value
@@ -64,7 +64,7 @@ func (f *field) UnmarshalJSON(data []byte) error {
 		return json.Unmarshal(data, &f.value)
 	}
 	if len(data) > ordinaryBody {
-		return tooLarge("a field of the body that is not a string is larger than %s", sizeText(ordinaryBody))
+		return tooLarge("only string fields may be larger than %s", sizeText(ordinaryBody))
 	}
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
@@ -73,7 +73,7 @@ func (f *field) UnmarshalJSON(data []byte) error {
 
 func (b *body) wrong(name, want string) {
 	if b.fault == nil {
-		b.fault = badRequest(fmt.Sprintf("%s is %s, not %s", name, shown(b.fields[name]), want))
+		b.fault = badRequest(fmt.Sprintf("%s must be %s, not %s", name, want, shown(b.fields[name])))
 	}
 }
 
@@ -94,12 +94,16 @@ func shown(v any) string {
 
 func (b *body) has(name string) bool { v, ok := b.fields[name]; return ok && v != nil }
 
-// need remembers a field that is missing, in RabbitMQ's words.
+// need records the missing fields, in RabbitMQ's format.
 func (b *body) need(names ...string) {
+	var missing []string
 	for _, name := range names {
-		if !b.has(name) && b.fault == nil {
-			b.fault = badRequest("[{key_missing," + name + "}]")
+		if !b.has(name) {
+			missing = append(missing, "{key_missing,"+name+"}")
 		}
+	}
+	if missing != nil && b.fault == nil {
+		b.fault = badRequest("[" + strings.Join(missing, ",") + "]")
 	}
 }
 
@@ -114,7 +118,7 @@ func (b *body) text(name string) string {
 	return text
 }
 
-// flag reads true or false, be it as text.
+// flag reads true or false, also from a string.
 func (b *body) flag(name string, missing bool) bool {
 	if !b.has(name) {
 		return missing
@@ -131,7 +135,7 @@ func (b *body) flag(name string, missing bool) bool {
 	return missing
 }
 
-// number reads a whole number, be it as text.
+// number reads an integer, also from a string.
 func (b *body) number(name string, missing int64) int64 {
 	if !b.has(name) {
 		return missing
@@ -145,7 +149,7 @@ func (b *body) number(name string, missing int64) int64 {
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
-		b.wrong(name, "a whole number")
+		b.wrong(name, "an integer")
 	}
 	return n
 }
@@ -168,6 +172,15 @@ func (b *body) table(name string) amqp.Table {
 		b.fault = badRequest(err.Error())
 	}
 	return table
+}
+
+// nested returns an object in the body as a body of its own. It has no fields if the object is missing.
+func (b *body) nested(name string) *body {
+	fields, ok := b.fields[name].(object)
+	if list, isList := b.fields[name].([]any); !ok && b.has(name) && (!isList || len(list) > 0) { // RabbitMQ writes an empty one as []
+		b.wrong(name, "an object")
+	}
+	return &body{fields: fields}
 }
 
 // tags reads a list of tags, or a text with commas between them.
@@ -197,7 +210,7 @@ func tableOf(path string, fields object, depth int) (amqp.Table, error) {
 	table := make(amqp.Table, len(fields))
 	for name, v := range fields {
 		if len(name) > 255 {
-			return nil, fmt.Errorf("%s has a name of more than 255 bytes", path)
+			return nil, fmt.Errorf("%s has a key longer than 255 bytes", path)
 		}
 		value, err := valueOf(path+"."+name, v, depth+1)
 		if err != nil {

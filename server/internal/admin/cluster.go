@@ -95,7 +95,7 @@ func removeMember(r *request) (any, error) {
 		return nil, errSingleNode
 	}
 	name := strings.TrimPrefix(r.names["node"], monitor.NodePrefix)
-	r.api.Logger.Info("removal of a node requested", "member", name, "user", r.user.Name)
+	r.api.Logger.Info("node removal requested", "member", name, "user", r.user.Name)
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
 	if err := r.api.Cluster.Remove(ctx, name); err != nil {
@@ -109,5 +109,5 @@ func changeFailure(err error) *failure {
 	if errors.Is(err, cluster.ErrRefused) {
 		return &failure{http.StatusConflict, "refused", err.Error()}
 	}
-	return &failure{http.StatusServiceUnavailable, "outcome_unknown", err.Error() + "; see the cluster's status before you try again"}
+	return &failure{http.StatusServiceUnavailable, "outcome_unknown", err.Error() + "; check 'millrace cluster status' before trying again"}
 }

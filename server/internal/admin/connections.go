@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,7 +23,7 @@ func (r *request) ownsConnection(c *monitor.Connection) bool {
 	return c.Connection.User().Identity() == r.user.Identity()
 }
 
-// address takes host and port apart.
+// address splits host and port.
 func address(text string) (host string, port any) {
 	host, number, err := net.SplitHostPort(text)
 	if err != nil {
@@ -45,11 +46,15 @@ func connectionDetails(c *monitor.Connection) object {
 	return o
 }
 
-// addClientName adds the name that the client gave its connection, or its MQTT client id.
-func addClientName(o object, c *monitor.Connection) {
+// clientName returns the name that the client gave its connection, or its MQTT client id.
+func clientName(c *monitor.Connection) string {
 	name, _ := c.Properties["connection_name"].(string)
-	if name = cmp.Or(name, c.ClientID); name != "" {
-		o["user_provided_name"] = strings.ToValidUTF8(name, "�")
+	return strings.ToValidUTF8(cmp.Or(name, c.ClientID), "�")
+}
+
+func addClientName(o object, c *monitor.Connection) {
+	if name := clientName(c); name != "" {
+		o["user_provided_name"] = name
 	}
 }
 
@@ -143,8 +148,17 @@ func (r *request) connections() []monitor.Connection {
 	return all
 }
 
+// sortConnections gives lists the order of RabbitMQ's. Without a fixed order, pages would repeat some entries and miss others.
+func sortConnections(all []monitor.Connection) {
+	slices.SortFunc(all, func(a, b monitor.Connection) int {
+		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
+	})
+}
+
 func listConnections(r *request) (any, error) {
-	return listing[monitor.Connection]{r.connections(), connectionColumns, func(c *monitor.Connection) string { return c.Name }}, nil
+	all := r.connections()
+	sortConnections(all)
+	return listing[monitor.Connection]{all, connectionColumns.unlessStatsDisabled(r, "name", "node", "user", "vhost"), func(c *monitor.Connection) string { return c.Name }}, nil
 }
 
 func (r *request) connection() (monitor.Connection, error) {
@@ -164,7 +178,7 @@ func showConnection(r *request) (any, error) {
 	return connectionColumns.object(r, &c, nil), nil
 }
 
-// closeText is what the client is told (API-11).
+// closeText is the reason that the client receives (API-11).
 func (r *request) closeText() string {
 	const text = "Closed via management plugin"
 	if why := r.Header.Get("X-Reason"); why != "" {
@@ -227,8 +241,9 @@ var channelColumns = columns[monitor.Channel]{
 		addCounts(o, now.Counts, before.Counts, span)
 		return r.over(messageRates, "channel "+c.Name(), o)
 	},
-	"pending_raft_commands": func(*request, *monitor.Channel) any { return 0 },
-	"reductions":            func(*request, *monitor.Channel) any { return 0 },
+	"user_who_performed_action": func(_ *request, c *monitor.Channel) any { return c.Of.User },
+	"pending_raft_commands":     func(*request, *monitor.Channel) any { return 0 },
+	"reductions":                func(*request, *monitor.Channel) any { return 0 },
 }
 
 func (r *request) channels() ([]monitor.Channel, error) {
@@ -240,6 +255,7 @@ func (r *request) channels() ([]monitor.Channel, error) {
 		}
 		all = []monitor.Connection{c}
 	}
+	sortConnections(all)
 	return monitor.Channels(all), nil
 }
 
@@ -276,10 +292,11 @@ var consumerColumns = columns[monitor.Consumer]{
 		addClientName(o, c.Of.Of)
 		return o
 	},
-	"ack_required":   func(_ *request, c *monitor.Consumer) any { return !c.NoAck },
-	"exclusive":      func(_ *request, c *monitor.Consumer) any { return c.Exclusive },
-	"prefetch_count": func(_ *request, c *monitor.Consumer) any { return c.Limit },
-	"active":         func(_ *request, c *monitor.Consumer) any { return c.Active },
+	"consumer_timeout": func(_ *request, c *monitor.Consumer) any { return c.Timeout },
+	"ack_required":     func(_ *request, c *monitor.Consumer) any { return !c.NoAck },
+	"exclusive":        func(_ *request, c *monitor.Consumer) any { return c.Exclusive },
+	"prefetch_count":   func(_ *request, c *monitor.Consumer) any { return c.Limit },
+	"active":           func(_ *request, c *monitor.Consumer) any { return c.Active },
 	"activity_status": func(_ *request, c *monitor.Consumer) any {
 		switch {
 		case !c.Active:
@@ -294,7 +311,9 @@ var consumerColumns = columns[monitor.Consumer]{
 }
 
 func listConsumers(r *request) (any, error) {
-	all := monitor.Consumers(monitor.Channels(r.api.Monitor.Connections()))
+	connections := r.api.Monitor.Connections()
+	sortConnections(connections)
+	all := monitor.Consumers(monitor.Channels(connections))
 	var seen []monitor.Consumer
 	for _, c := range all {
 		if r.seesVHost(c.Of.Of.VHost) {

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"net/url"
+	"strings"
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -38,7 +39,7 @@ var exchangeColumns = columns[exchange]{
 	},
 	"message_stats": func(r *request, x *exchange) any {
 		a := &x.activity
-		if a.Now == (broker.ExchangeCounts{}) {
+		if a.Now == (broker.ExchangeCounts{}) || r.statsDisabled() {
 			return absent{}
 		}
 		o := object{}
@@ -153,7 +154,7 @@ type binding struct {
 func propertiesKey(b *router.Binding) string {
 	key := "~"
 	if b.Key != "" {
-		key = url.QueryEscape(b.Key)
+		key = strings.ReplaceAll(url.QueryEscape(b.Key), "~", "%7E")
 	}
 	if len(b.Arguments) == 0 {
 		return key
@@ -195,22 +196,22 @@ func listBindings(r *request) (any, error) {
 }
 
 func bindingsFrom(r *request) (any, error) {
-	x, err := r.exchange()
-	return r.bindings(func(b *router.Binding) bool { return b.Source == x.Name }), err
+	name := r.exchangeName("exchange")
+	return r.bindings(func(b *router.Binding) bool { return b.Source == name }), nil
 }
 
 func bindingsToExchange(r *request) (any, error) {
-	x, err := r.exchange()
-	return r.bindings(func(b *router.Binding) bool { return b.DestinationKind == router.ToExchange && b.Destination == x.Name }), err
+	name := r.exchangeName("exchange")
+	return r.bindings(func(b *router.Binding) bool { return b.DestinationKind == router.ToExchange && b.Destination == name }), nil
 }
 
 func bindingsToQueue(r *request) (any, error) {
-	q, err := r.queue()
-	return r.bindings(func(b *router.Binding) bool { return b.DestinationKind == router.ToQueue && b.Destination == q.Name }), err
+	name := r.names["queue"]
+	return r.bindings(func(b *router.Binding) bool { return b.DestinationKind == router.ToQueue && b.Destination == name }), nil
 }
 
-// ends are what the path names; they must exist.
-func (r *request) ends() (b router.Binding, err error) {
+// namedEnds returns the source and destination in the path.
+func (r *request) namedEnds() (b router.Binding, err error) {
 	b = router.Binding{Source: r.exchangeName("exchange"), Destination: r.names["destination"]}
 	switch r.names["kind"] {
 	case "q":
@@ -218,6 +219,15 @@ func (r *request) ends() (b router.Binding, err error) {
 		b.DestinationKind, b.Destination = router.ToExchange, r.exchangeName("destination")
 	default:
 		return b, notFound
+	}
+	return b, nil
+}
+
+// ends is like namedEnds, but both must exist.
+func (r *request) ends() (router.Binding, error) {
+	b, err := r.namedEnds()
+	if err != nil {
+		return b, err
 	}
 	h, err := r.host()
 	if err != nil {
@@ -238,8 +248,10 @@ func (r *request) ends() (b router.Binding, err error) {
 	return b, nil
 }
 
+// bindingsBetween is empty, as in RabbitMQ, if either end is missing. Kubernetes' topology operator lists bindings before it deletes one,
+// and would retry forever after an error.
 func bindingsBetween(r *request) (any, error) {
-	ends, err := r.ends()
+	ends, err := r.namedEnds()
 	return r.bindings(func(b *router.Binding) bool {
 		return b.Source == ends.Source && b.DestinationKind == ends.DestinationKind && b.Destination == ends.Destination
 	}), err
@@ -271,21 +283,31 @@ func bind(r *request) (any, error) {
 	return done{created: true, at: at}, err
 }
 
-// binding finds the one that the path names. Clients encode its key once more, or do not.
+// binding finds the binding in the path by its properties_key. Clients that build the key from the routing key escape all of it, only
+// its tildes (the topology operator), or nothing. The first reading that names a binding wins.
 func (r *request) binding() (binding, error) {
-	ends, err := r.ends()
+	ends, err := r.namedEnds()
 	if err != nil {
 		return binding{}, err
 	}
-	wanted := r.names["binding"]
-	found := r.bindings(func(b *router.Binding) bool {
-		return b.Source == ends.Source && b.DestinationKind == ends.DestinationKind && b.Destination == ends.Destination &&
-			(propertiesKey(b) == wanted || len(b.Arguments) == 0 && b.Key == wanted && b.Key != "")
+	between := r.bindings(func(b *router.Binding) bool {
+		return b.Source == ends.Source && b.DestinationKind == ends.DestinationKind && b.Destination == ends.Destination
 	}).all
-	if len(found) == 0 {
-		return binding{}, notFound
+	wanted := r.names["binding"]
+	for _, b := range between {
+		if propertiesKey(&b.Binding) == wanted {
+			return b, nil
+		}
 	}
-	return found[0], nil
+	unescaped, _ := url.QueryUnescape(wanted) // empty if it is malformed
+	for _, key := range []string{wanted, strings.ReplaceAll(wanted, "%7E", "~"), unescaped} {
+		for _, b := range between {
+			if b.Key == key && key != "" && len(b.Arguments) == 0 {
+				return b, nil
+			}
+		}
+	}
+	return binding{}, notFound
 }
 
 func showBinding(r *request) (any, error) {

@@ -25,7 +25,7 @@ func explainRoute(r *request) (any, error) {
 		decoder := json.NewDecoder(strings.NewReader(text))
 		decoder.UseNumber()
 		if err := decoder.Decode(&fields); err != nil {
-			return nil, badRequest("headers are not an object of JSON: " + err.Error())
+			return nil, badRequest("headers must be a JSON object: " + err.Error())
 		}
 		if p.Headers, err = tableOf("headers", fields, 0); err != nil {
 			return nil, badRequest(err.Error())

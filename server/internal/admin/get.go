@@ -83,11 +83,11 @@ func getMessages(r *request) (any, error) {
 	case b.fault != nil:
 		return nil, b.fault
 	case !known:
-		return nil, badRequest(fmt.Sprintf("ackmode is %q, not ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false or browse", name))
+		return nil, badRequest(fmt.Sprintf("ackmode must be ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false or browse, not %.100q", name))
 	case encoding != "auto" && encoding != "base64":
-		return nil, badRequest(fmt.Sprintf("encoding is %q, not auto or base64", encoding))
+		return nil, badRequest(fmt.Sprintf("encoding must be auto or base64, not %.100q", encoding))
 	case count < 0 || count > maxGot:
-		return nil, badRequest(fmt.Sprintf("count is %d, and must be from 0 to %d", count, maxGot))
+		return nil, badRequest(fmt.Sprintf("count must be from 0 to %d, not %d", maxGot, count))
 	}
 	return &fetch{ackMode: mode, count: int(count), base64: encoding == "base64", truncate: truncate, r: r}, r.memory.reserve(streamCost)
 }

@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -74,7 +76,7 @@ func (r *request) whyNotReady() string {
 func checkPort(r *request) (any, error) {
 	wanted, err := strconv.Atoi(r.names["port"])
 	if err != nil {
-		return nil, badRequest("port is " + strconv.Quote(r.names["port"]) + ", not a number")
+		return nil, badRequest("port must be a number, not " + strconv.Quote(r.names["port"]))
 	}
 	ports := []int{}
 	for _, l := range r.api.Listeners() {
@@ -88,32 +90,57 @@ func checkPort(r *request) (any, error) {
 	return unhealthy("No active listener", object{"missing": wanted, "ports": ports})
 }
 
+// protocolAliases are other names for the protocols of listeners.
+var protocolAliases = map[string]string{
+	"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp0-9-1": "amqp", "amqp0_9_1": "amqp", "amqps": "amqp/ssl", "tls": "amqp/ssl", "amqp/tls": "amqp/ssl",
+	"mqtt3.1": "mqtt", "mqtt3.1.1": "mqtt", "mqtt31": "mqtt", "mqtt311": "mqtt", "mqtts": "mqtt/ssl", "mqtt/tls": "mqtt/ssl",
+	"web-mqtt": "http/web-mqtt", "web_mqtt": "http/web-mqtt", "web-mqtt/tls": "https/web-mqtt", "web-mqtt/ssl": "https/web-mqtt",
+	"management": "http", "http_api": "http", "prometheus": "http/prometheus",
+}
+
+// checkProtocol needs a listener for every protocol in a comma-separated list. missing is a string, as it was before RabbitMQ 4.1:
+// rabbitmqadmin reads both forms, and rabbit-hole only this one.
 func checkProtocol(r *request) (any, error) {
-	protocols := []string{}
-	for name := range strings.SplitSeq(r.names["protocol"], ",") {
-		wanted := strings.ToLower(strings.TrimSpace(name))
-		switch wanted {
-		case "amqp091", "amqp0.9.1", "amqp0-9-1":
-			wanted = "amqp"
-		case "amqps", "tls", "amqp/tls":
-			wanted = "amqp/ssl"
-		}
-		for _, l := range r.api.Listeners() {
-			if l.Protocol == wanted {
-				return object{"status": "ok", "protocol": wanted}, nil
-			}
-		}
-	}
+	active := []string{}
 	for _, l := range r.api.Listeners() {
-		protocols = append(protocols, l.Protocol)
+		active = append(active, l.Protocol)
 	}
-	return unhealthy("No active listener", object{"missing": r.names["protocol"], "protocols": protocols})
+	slices.Sort(active)
+	active = slices.Compact(active)
+	var wanted, missing []string
+	for name := range strings.SplitSeq(r.names["protocol"], ",") {
+		name = strings.ToLower(strings.TrimSpace(name))
+		protocol := cmp.Or(protocolAliases[name], name)
+		if wanted = append(wanted, protocol); !slices.Contains(active, protocol) {
+			missing = append(missing, name)
+		}
+	}
+	if missing != nil {
+		return unhealthy("No active listener", object{"missing": strings.Join(missing, ","), "protocols": active})
+	}
+	return object{"status": "ok", "protocol": strings.Join(wanted, ","), "protocols": active}, nil
+}
+
+// checkClusterSize fails until all nodes in --cluster-peers have joined.
+func checkClusterSize(r *request) (any, error) {
+	if s := r.cluster(); len(s.joined) == 0 || len(s.joined) < len(monitor.Peers(&s.Status)) {
+		return unhealthy("not all nodes have joined the cluster", object{})
+	}
+	return checkFine(r)
+}
+
+// checkLeaders covers all queues at once, because they share one leader.
+func checkLeaders(r *request) (any, error) {
+	if r.cluster().Leader == "" {
+		return unhealthy("the cluster has no leader, so no queue has one", object{"queues": []object{}})
+	}
+	return checkFine(r)
 }
 
 func checkCertificates(r *request) (any, error) {
 	n, err := strconv.Atoi(r.names["within"])
 	if err != nil || n < 0 {
-		return nil, badRequest("within is " + strconv.Quote(r.names["within"]) + ", not a number from 0")
+		return nil, badRequest("within must be 0 or more, not " + strconv.Quote(r.names["within"]))
 	}
 	until := time.Now()
 	switch strings.TrimSuffix(r.names["unit"], "s") {
@@ -126,7 +153,7 @@ func checkCertificates(r *request) (any, error) {
 	case "year":
 		until = until.AddDate(n, 0, 0)
 	default:
-		return nil, badRequest("Time unit not recognised. Use days, weeks, months, years.")
+		return nil, badRequest("Time unit not recognised. Supported units: days, weeks, months, years.")
 	}
 	var expired []object
 	for _, c := range r.api.Certificates() {
@@ -148,7 +175,7 @@ func checkQuorumCritical(r *request) (any, error) {
 	case r.cluster().MayStop:
 		return checkFine(r)
 	}
-	return unhealthy("The other nodes are not a majority that has caught up: all queues would lose their quorum if this node is shut down", object{"queues": []object{}})
+	return unhealthy("All queues would lose their quorum if this node is shut down: too few other nodes are up and caught up", object{"queues": []object{}})
 }
 
 func checkConnectionLimit(r *request) (any, error) {

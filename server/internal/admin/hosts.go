@@ -10,7 +10,8 @@ import (
 
 type virtualHost struct {
 	access.VHost
-	trend *monitor.Trend // made when it is wanted
+	trend   *monitor.Trend // computed on first use
+	traffic object         // likewise
 }
 
 func (v *virtualHost) totals(r *request) *monitor.Trend {
@@ -28,6 +29,24 @@ func total(name string) func(*request, *virtualHost) any {
 	return func(r *request, v *virtualHost) any { return r.queueTotals(messageRates, v.totals(r))[name] }
 }
 
+// hostTraffic makes a column of the bytes received and sent.
+func hostTraffic(name string) func(*request, *virtualHost) any {
+	return func(r *request, v *virtualHost) any {
+		if v.traffic == nil {
+			now, before, span := r.api.Monitor.Traffic(v.Name)
+			o := object{}
+			counted(o, "recv_oct", now.Received, before.Received, span)
+			counted(o, "send_oct", now.Sent, before.Sent, span)
+			v.traffic = r.over(dataRates, "traffic of virtual host "+v.Name, o)
+		}
+		return v.traffic[name]
+	}
+}
+
+func (r *request) hostColumns() columns[virtualHost] {
+	return hostColumns.unlessStatsDisabled(r, "name", "description", "tags", "default_queue_type", "metadata", "tracing", "protected_from_deletion", "cluster_state")
+}
+
 var hostColumns = columns[virtualHost]{
 	"name":                    func(_ *request, v *virtualHost) any { return v.Name },
 	"description":             func(_ *request, v *virtualHost) any { return v.Description },
@@ -41,6 +60,8 @@ var hostColumns = columns[virtualHost]{
 	"messages":                total("messages"), "messages_details": total("messages_details"),
 	"messages_ready": total("messages_ready"), "messages_ready_details": total("messages_ready_details"),
 	"messages_unacknowledged": total("messages_unacknowledged"), "messages_unacknowledged_details": total("messages_unacknowledged_details"),
+	"recv_oct": hostTraffic("recv_oct"), "recv_oct_details": hostTraffic("recv_oct_details"),
+	"send_oct": hostTraffic("send_oct"), "send_oct_details": hostTraffic("send_oct_details"),
 
 	"millrace_object_memory":       func(r *request, v *virtualHost) any { return v.memory(r).Objects.Used },
 	"millrace_object_memory_limit": func(r *request, v *virtualHost) any { return limitOrNull(v.memory(r).Objects) },
@@ -89,7 +110,7 @@ func listHosts(r *request) (any, error) {
 			all = append(all, virtualHost{VHost: v})
 		}
 	}
-	return listing[virtualHost]{all, hostColumns, func(v *virtualHost) string { return v.Name }}, nil
+	return listing[virtualHost]{all, r.hostColumns(), func(v *virtualHost) string { return v.Name }}, nil
 }
 
 func showHost(r *request) (any, error) {
@@ -97,7 +118,7 @@ func showHost(r *request) (any, error) {
 	if !ok {
 		return nil, notFound
 	}
-	return hostColumns.object(r, &virtualHost{VHost: v}, nil), nil
+	return r.hostColumns().object(r, &virtualHost{VHost: v}, nil), nil
 }
 
 func putHost(r *request) (any, error) {
@@ -155,6 +176,12 @@ func deleteHost(r *request) (any, error) {
 	return done{}, r.change(access.DeleteVHost{Name: v.Name})
 }
 
+// startHost only checks that the virtual host exists, because it runs as long as it does.
+func startHost(r *request) (any, error) {
+	_, err := r.namedHost()
+	return done{}, err
+}
+
 func protectHost(r *request) (any, error)   { return r.protect(true) }
 func unprotectHost(r *request) (any, error) { return r.protect(false) }
 
@@ -179,6 +206,9 @@ func listHostLimits(r *request) (any, error) {
 }
 
 func setHostLimit(r *request) (any, error) {
+	if _, err := r.namedHost(); err != nil {
+		return nil, errNoVHost
+	}
 	n, err := r.limitValue()
 	if err != nil {
 		return nil, err
@@ -188,6 +218,9 @@ func setHostLimit(r *request) (any, error) {
 }
 
 func clearHostLimit(r *request) (any, error) {
+	if _, err := r.namedHost(); err != nil {
+		return nil, errNoVHost
+	}
 	l := with(r.api.Broker.Access().VHostLimits(r.names["name"]), r.names["limit"], -1)
 	return done{}, r.changeChecked(access.SetVHostLimits{VHost: r.names["name"], Limits: l})
 }

@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
+	"net/url"
 	"reflect"
 	"slices"
 	"strconv"
@@ -14,11 +16,10 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
-// columns are the fields of one kind of object: each is made only where somebody wants it. A field that is absent is not told
-// (API-09).
+// columns are the fields of one kind of object. Each is computed only if the request wants it (API-09).
 type columns[T any] map[string]func(*request, *T) any
 
-// absent is a field that an object does not have.
+// absent is the value of a field that is left out.
 type absent struct{}
 
 // object returns the fields of an object, all or those that are named, each by a path with dots.
@@ -70,6 +71,20 @@ func (c columns[T]) object(r *request, of *T, wanted []string) object {
 	return o
 }
 
+// unlessStatsDisabled returns all columns, or only the named ones if the request has disable_stats=true.
+func (c columns[T]) unlessStatsDisabled(r *request, names ...string) columns[T] {
+	if !r.statsDisabled() {
+		return c
+	}
+	basic := make(columns[T], len(names))
+	for _, name := range names {
+		basic[name] = c[name]
+	}
+	return basic
+}
+
+func (r *request) statsDisabled() bool { return isTrue(r.URL.Query(), "disable_stats") }
+
 // at returns the value at a path with dots, nil if there is none.
 func (c columns[T]) at(r *request, of *T, path string) any {
 	name, rest, nested := strings.Cut(path, ".")
@@ -97,8 +112,8 @@ type listing[T any] struct {
 }
 
 const (
-	// mostOnPage is the largest page.
-	mostOnPage = 500
+	// maxPageSize is the largest page.
+	maxPageSize = 500
 	// maxColumns is how many columns a request may name.
 	maxColumns = 500
 	// maxSortKey is how much of a list or an object decides its place in the order.
@@ -119,45 +134,85 @@ type listPage[T any] struct {
 func (l listing[T]) selectFor(r *request) (list, error) {
 	query := r.URL.Query()
 	total := len(l.all)
-	all, err := l.named(query.Get("name"), query.Get("use_regex") == "true")
+	all, err := l.named(query.Get("name"), isTrue(query, "use_regex"))
 	if err != nil {
 		return nil, err
 	}
-	if by := query.Get("sort"); by != "" {
-		l.sort(r, all, by, query.Get("sort_reverse") == "true")
+	if by, reverse := query.Get("sort"), isTrue(query, "sort_reverse"); by != "" {
+		l.sort(r, all, by, reverse)
+	} else if reverse {
+		slices.Reverse(all)
 	}
-	var wanted []string
-	if text := query.Get("columns"); text != "" {
-		if wanted = strings.SplitN(text, ",", maxColumns+1); len(wanted) > maxColumns {
-			return nil, badRequest(fmt.Sprintf("columns has more than %d names", maxColumns))
-		}
+	wanted, err := wantedColumns(query)
+	if err != nil {
+		return nil, err
 	}
 	var page object
 	if query.Has("page") {
-		n, err := positive(query.Get("page"), "page")
+		n, size, err := pageOf(query, len(all))
 		if err != nil {
 			return nil, err
 		}
-		size := 100
-		if query.Has("page_size") {
-			if size, err = positive(query.Get("page_size"), "page_size"); err != nil {
-				return nil, err
-			}
-		}
-		if size > mostOnPage {
-			return nil, badRequest(fmt.Sprintf("page_size is %d, and at most %d", size, mostOnPage))
-		}
-		pages := (len(all) + size - 1) / size
-		if n > max(pages, 1) {
-			return nil, badRequest(fmt.Sprintf("page %d is behind the last, which is %d", n, max(pages, 1)))
-		}
-		page = object{
-			"filtered_count": len(all), "item_count": min(size, len(all)-(n-1)*size), "page": n, "page_count": max(pages, 1), "page_size": size, "total_count": total,
-		}
+		page = object{"total_count": total, "filtered_count": len(all), "page": n, "page_size": size, "page_count": (len(all) + size - 1) / size}
 		all = slices.Clone(all[(n-1)*size : min(n*size, len(all))]) // frees the other pages
+		page["item_count"] = len(all)
 	}
 	size := int64(cap(all)) * (int64(reflect.TypeFor[T]().Size()) + entryCost)
 	return listPage[T]{all, l.columns, wanted, page}, r.memory.reserve(streamCost + size)
+}
+
+// wantedColumns reads the parameter columns. nil means all.
+func wantedColumns(query url.Values) ([]string, error) {
+	text := query.Get("columns")
+	if text == "" {
+		return nil, nil
+	}
+	wanted := strings.SplitN(text, ",", maxColumns+1)
+	if len(wanted) > maxColumns {
+		return nil, badRequest(fmt.Sprintf("columns has more than %d names", maxColumns))
+	}
+	return wanted, nil
+}
+
+// pageOf reads the number and size of the requested page. Its errors have RabbitMQ's kinds. An empty list has a first page.
+func pageOf(query url.Values, items int) (n, size int, err error) {
+	if n, err = strconv.Atoi(query.Get("page")); err != nil {
+		return 0, 0, badRequest(fmt.Sprintf("page must be a number, not %.100q", query.Get("page")))
+	}
+	if size, err = strconv.Atoi(cmp.Or(query.Get("page_size"), "100")); err != nil {
+		return 0, 0, badRequest(fmt.Sprintf("page_size must be a number, not %.100q", query.Get("page_size")))
+	}
+	if n < 1 || size < 1 || size > maxPageSize {
+		return 0, 0, &failure{http.StatusBadRequest, "invalid_pagination_parameters", fmt.Sprintf("page must be at least 1, and page_size from 1 to %d", maxPageSize)}
+	}
+	if n > max(1, (items+size-1)/size) {
+		return 0, 0, &failure{http.StatusBadRequest, "page_out_of_range", fmt.Sprintf("Page out of range, page: %d page size: %d, len: %d", n, size, items)}
+	}
+	return n, size, nil
+}
+
+// narrow applies the parameters of lists to an answer that was built whole: columns to an object, and all of them to a list.
+func (r *request) narrow(answer any) (any, error) {
+	query := r.URL.Query()
+	switch answer := answer.(type) {
+	case object:
+		wanted, err := wantedColumns(query)
+		if wanted == nil {
+			return answer, err
+		}
+		return fixed(slices.Collect(maps.Keys(answer))...).object(r, &answer, wanted), nil
+	case []object:
+		if query.Has("columns") || query.Has("sort") {
+			names := make(map[string]bool)
+			for _, o := range answer {
+				for name := range o {
+					names[name] = true
+				}
+			}
+			return small(answer, "name", slices.Collect(maps.Keys(names))...), nil
+		}
+	}
+	return answer, nil
 }
 
 // write implements list.
@@ -198,21 +253,38 @@ func (l listPage[T]) write(w http.ResponseWriter, r *request) error {
 	return out.Flush()
 }
 
-// named returns the objects whose name has a text in it, or matches an expression.
-func (l listing[T]) named(text string, expression bool) ([]T, error) {
+// named returns the objects whose name contains a text, or matches an expression.
+func (l listing[T]) named(text string, isExpression bool) ([]T, error) {
 	if text == "" {
 		return l.all, nil
 	}
-	lower := strings.ToLower(text)
-	matches := func(name string) bool { return strings.Contains(strings.ToLower(name), lower) }
-	if expression {
-		e, err := monitor.CompileFilter("(?i)" + text)
-		if err != nil {
-			return nil, badRequest("name is not a regular expression: " + err.Error())
-		}
-		matches = e.MatchString
+	matches, err := nameFilter(text, isExpression)
+	if err != nil {
+		return nil, err
 	}
-	return slices.Clone(slices.DeleteFunc(l.all, func(one T) bool { return !matches(l.name(&one)) })), nil
+	var found []T
+	for i := range l.all {
+		name := l.name(&l.all[i])
+		if !isExpression {
+			name += "\x00" + l.clientName(&l.all[i])
+		}
+		ok, err := matches(name)
+		if err != nil {
+			return nil, err
+		}
+		if ok {
+			found = append(found, l.all[i])
+		}
+	}
+	return found, nil
+}
+
+// clientName returns the name that a connection's client chose, which the parameter name also searches. Other objects have none.
+func (listing[T]) clientName(of *T) string {
+	if c, ok := any(of).(*monitor.Connection); ok {
+		return clientName(c)
+	}
+	return ""
 }
 
 // sort sorts by a field that is made once for each object. Samples are left to those that are shown: there may be 100,000 others.
@@ -287,12 +359,4 @@ func numeric(v any) (float64, bool) {
 		return 0, true
 	}
 	return 0, false
-}
-
-func positive(text, name string) (int, error) {
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 {
-		return 0, badRequest(fmt.Sprintf("%s is %q, not a number from 1", name, text))
-	}
-	return n, nil
 }

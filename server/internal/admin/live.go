@@ -43,15 +43,15 @@ func live(r *request) (any, error) {
 	for _, text := range r.URL.Query()["get"] {
 		u, err := url.ParseRequestURI(text)
 		if err != nil || !strings.HasPrefix(u.Path, "/api/") || u.Host != "" {
-			return nil, badRequest(fmt.Sprintf("get is %.100q, not a path below /api/", text))
+			return nil, badRequest(fmt.Sprintf("get must be a path below /api/, not %.100q", text))
 		}
 		if strings.TrimRight(u.Path, "/") == "/api/live" || strings.HasPrefix(u.Path, "/api/log/") {
-			return nil, badRequest(fmt.Sprintf("%.100s ends only when it is told to, or costs too much to be repeated", u.Path))
+			return nil, badRequest(fmt.Sprintf("%.100s cannot be watched: it is a stream, or too expensive to repeat", u.Path))
 		}
 		s.asked = append(s.asked, u)
 	}
 	if len(s.asked) == 0 || len(s.asked) > mostLive {
-		return nil, badRequest(fmt.Sprintf("give get from 1 to %d times", mostLive))
+		return nil, badRequest(fmt.Sprintf("the parameter get is required, at most %d times", mostLive))
 	}
 	return s, nil
 }
@@ -115,7 +115,7 @@ func (r *request) evaluate(ctx context.Context, u *url.URL, memory *claim) event
 	r.api.serve(&answer, &request{Request: inner, api: r.api, user: r.user, client: r.client, local: r.local, rights: r.rights, memory: memory, live: true})
 	e := event{Status: answer.status, Body: bytes.TrimSpace(answer.body.Bytes())}
 	if !json.Valid(e.Body) { // empty, a page for people, or cut off
-		e.Status, e.Body = http.StatusNotAcceptable, json.RawMessage(`{"error":"not_acceptable","reason":"the answer is not JSON, or too long for an event or for the HTTP API memory limit"}`)
+		e.Status, e.Body = http.StatusNotAcceptable, json.RawMessage(`{"error":"not_acceptable","reason":"the response is not JSON, or exceeds the size limit of an event or the HTTP API memory limit"}`)
 	}
 	return e
 }
@@ -128,7 +128,7 @@ type kept struct {
 	memory *claim
 }
 
-var errTooLong = errors.New("the answer is too long to be repeated")
+var errTooLong = errors.New("the response is too large for an event")
 
 func (k *kept) Header() http.Header    { return k.header }
 func (k *kept) WriteHeader(status int) { k.status = status }

@@ -54,9 +54,9 @@ func (r *request) destination(b *body) (to destination, err error) {
 	case b.fault != nil:
 		return to, b.fault
 	case b.has("to_queue") && !isQueue:
-		return to, badRequest(fmt.Sprintf("to_queue is %q, which is no queue", to.Queue))
+		return to, badRequest(fmt.Sprintf("to_queue: queue %q not found", to.Queue))
 	case ways != 1:
-		return to, badRequest("give one of to_queue, to_exchange and to_origin")
+		return to, badRequest("specify exactly one of to_queue, to_exchange and to_origin")
 	case len(to.Exchange) > math.MaxUint8 || len(to.Key) > math.MaxUint8:
 		return to, badRequest("to_exchange or routing_key is longer than 255 bytes")
 	}
@@ -82,9 +82,9 @@ func moveMessages(r *request) (any, error) {
 	case b.fault != nil:
 		return nil, b.fault
 	case to.Queue == q.Name:
-		return nil, badRequest(fmt.Sprintf("to_queue is %q, which is no other queue", to.Queue))
+		return nil, badRequest(fmt.Sprintf("to_queue: %q is the source queue or does not exist", to.Queue))
 	case count < 0:
-		return nil, badRequest("count is negative")
+		return nil, badRequest("count must not be negative")
 	}
 	var result broker.MoveResult
 	err = r.connected(func(c *connection) (err error) {
@@ -104,7 +104,7 @@ func moveMessages(r *request) (any, error) {
 	if err != nil && !errors.Is(err, context.Canceled) {
 		f := *r.api.failureOf(r, err)
 		if result.Moved > 0 {
-			f.reason = fmt.Sprintf("%v; %d messages were moved before that", f.reason, result.Moved)
+			f.reason = fmt.Sprintf("%v; %d messages were already moved", f.reason, result.Moved)
 		}
 		return nil, &f
 	}

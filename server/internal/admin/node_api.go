@@ -76,7 +76,7 @@ func (r *request) noLeader() *failure {
 	s := r.cluster()
 	reason := "this node knows no leader"
 	if s.Leader != "" {
-		reason = "the leader does not serve requests yet, or this node cannot reach it"
+		reason = "the leader is not serving requests yet, or this node cannot reach it"
 	}
 	if s.Waiting != "" && r.user.MayMonitor() && r.URL.Path != "/api/live" { // the console shows that one's reason in its header
 		reason = r.whyNotReady()

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"maps"
 	"os"
 	"runtime"
 	"strconv"
@@ -10,12 +11,17 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
+// maxProcesses is Erlang's default limit, against which tools compare proc_used.
+const maxProcesses = 1 << 20
+
+var enabledPlugins = []string{"rabbitmq_management"}
+
 // nodes lists the leader first, because tools take the first entry for the broker.
 func nodes(r *request) (any, error) {
 	all, s := []object{r.node()}, r.cluster()
 	for _, m := range s.joined {
 		if m.Name != s.Node {
-			all = append(all, otherNode(&m))
+			all = append(all, r.otherNode(&m))
 		}
 	}
 	return all, nil
@@ -27,14 +33,14 @@ func node(r *request) (any, error) {
 	}
 	for _, m := range r.cluster().joined {
 		if r.names["node"] == monitor.NodePrefix+m.Name {
-			return otherNode(&m), nil
+			return r.otherNode(&m), nil
 		}
 	}
 	return nil, notFound
 }
 
-// otherNode has only the fields that a member reports to its leader. As in RabbitMQ, a node that is down has no figures.
-func otherNode(m *cluster.MemberStatus) object {
+// otherNode has the figures that a member reports to its leader. As in RabbitMQ, a node that is down has none.
+func (r *request) otherNode(m *cluster.MemberStatus) object {
 	o := object{
 		"name": monitor.NodePrefix + m.Name, "type": "disc", "running": m.Up, "being_drained": false,
 		"millrace_role": m.Role, "millrace_lag": m.Lag,
@@ -42,6 +48,12 @@ func otherNode(m *cluster.MemberStatus) object {
 	if m.Up {
 		o["disk_free"], o["disk_free_alarm"], o["mem_alarm"] = m.DiskFree, m.DiskFull, false
 		o["applications"], o["partitions"] = applications(m.Version), []string{}
+		// rabbitmqadmin lists no node unless each has these. Members do not report them: the limits are the leader's, and the rest is 0.
+		limits := r.api.Broker.Alarms().Figures()
+		maps.Copy(o, object{
+			"mem_limit": limits.MemoryLimit, "disk_free_limit": limits.DiskFreeLimit, "rates_mode": "basic", "enabled_plugins": enabledPlugins,
+			"proc_total": maxProcesses, "uptime": 0, "run_queue": 0, "processors": 0, "os_pid": "0", "fd_total": 0,
+		})
 	}
 	return o
 }
@@ -62,9 +74,27 @@ func (r *request) nodeStates() object {
 	return states
 }
 
-func nodeMemory(r *request) (any, error) {
-	n := r.api.Monitor.Node()
-	return object{"memory": object{"total": object{"rss": n.Memory, "allocated": n.Memory, "erlang": 0}, "strategy": "allocated"}}, nil
+func nodeMemory(r *request) (any, error) { return object{"memory": r.memoryBreakdown()}, nil }
+
+// memoryBreakdown has all of RabbitMQ's categories, because rabbitmqadmin requires them. The accounts of clients are connection_other,
+// those of queues, exchanges and bindings queue_procs, and the rest is other_system.
+func (r *request) memoryBreakdown() object {
+	used := int64(r.api.Monitor.Node().Memory)
+	o := object{"total": object{"rss": used, "allocated": used, "erlang": 0}, "strategy": "allocated"}
+	for _, name := range []string{
+		"connection_readers", "connection_writers", "connection_channels", "quorum_queue_procs", "quorum_queue_dlx_procs", "stream_queue_procs",
+		"stream_queue_replica_reader_procs", "stream_queue_coordinator_procs", "plugins", "metadata_store", "other_proc", "metrics", "mgmt_db",
+		"mnesia", "quorum_ets", "metadata_store_ets", "other_ets", "binary", "msg_index", "code", "atom", "allocated_unused", "reserved_unallocated",
+	} {
+		o[name] = 0
+	}
+	var clients, objects int64
+	for _, h := range r.api.Monitor.Memory(r.maySee) {
+		clients += h.Clients.Used
+		objects += h.Objects.Used
+	}
+	o["connection_other"], o["queue_procs"], o["other_system"] = clients, objects, max(0, used-clients-objects)
+	return o
 }
 
 // node describes the process that runs the broker.
@@ -81,11 +111,16 @@ func (r *request) node() object {
 		"mem_used": n.Memory, "mem_limit": n.MemoryLimit, "mem_alarm": n.Alarms&alarm.Memory != 0, "mem_calculation_strategy": "allocated",
 		"disk_free": n.DiskFree, "disk_free_limit": n.DiskFreeLimit, "disk_free_alarm": n.Alarms&alarm.Disk != 0,
 		"fd_used": n.Files, "fd_total": n.FileLimit, "sockets_used": n.Connections, "sockets_total": n.FileLimit,
-		"proc_used": runtime.NumGoroutine(), "proc_total": 1_048_576, "uptime": r.api.Monitor.Uptime().Milliseconds(), "run_queue": 0,
+		"proc_used": runtime.NumGoroutine(), "proc_total": maxProcesses, "uptime": r.api.Monitor.Uptime().Milliseconds(), "run_queue": 0,
 		"processors": runtime.NumCPU(), "rates_mode": "basic", "partitions": []string{}, "exchange_types": exchangeTypes(),
 		"auth_mechanisms": []object{}, "applications": applications(r.api.Version),
-		"contexts": contexts, "log_files": []string{"<stderr>"}, "db_dir": n.DataFolder, "config_files": []string{}, "enabled_plugins": []string{"rabbitmq_management"},
+		"contexts": contexts, "log_files": []string{"<stderr>"}, "db_dir": n.DataFolder, "config_files": []string{}, "enabled_plugins": enabledPlugins,
 		"net_ticktime": 60, "cluster_links": []object{}, "metrics_gc_queue_length": object{}, "millrace_users": users,
+	}
+	o["rabbitmq_version"], o["erlang_version"] = rabbitmqVersion, "0"
+	maps.Copy(o, churnRates(r.api.Monitor.Churn()))
+	if isTrue(r.URL.Query(), "memory") {
+		o["memory"] = r.memoryBreakdown()
 	}
 	if r.api.Cluster != nil {
 		o["millrace_role"], o["millrace_lag"], o["uptime"] = r.cluster().Role, 0, monitor.ProcessUptime().Milliseconds()

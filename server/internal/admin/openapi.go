@@ -24,9 +24,12 @@ func openAPI(r *request) (any, error) {
 			"summary": e.about, "operationId": strings.ToLower(e.method) + strings.NewReplacer("/", "_", "{", "", "}", "", "-", "_", ".", "_").Replace(e.path),
 			"parameters": parameters, "x-needs": e.need.String(),
 			"responses": object{
-				"default": object{"description": "The answer, or an object with error and reason"},
+				"default": object{"description": "The result, or an object with error and reason"},
 				"429":     object{"description": "The user's requests in progress have reached the HTTP API memory limit"},
 			},
+		}
+		if e.need == public {
+			operation["security"] = []object{}
 		}
 		if e.method == put || e.method == post {
 			operation["requestBody"] = object{"content": object{"application/json": object{"schema": object{}}}}
@@ -44,7 +47,7 @@ func openAPI(r *request) (any, error) {
 
 // String says who may use an endpoint.
 func (n need) String() string {
-	return [...]string{"management", "management, and permission in the virtual host", "policymaker", "monitoring", "administrator"}[n]
+	return [...]string{"management", "management, and permission in the virtual host", "policymaker", "monitoring", "administrator", "no login"}[n]
 }
 
 // page is an answer in HTML.
@@ -54,7 +57,7 @@ var referencePage = template.Must(template.New("").Parse(`<!DOCTYPE html>
 <html lang="en"><meta charset="utf-8"><title>Millrace API</title>
 <style>body{font:16px/1.5 system-ui;margin:2rem auto;max-width:70rem;padding:0 1rem}td{padding:.2rem .8rem .2rem 0;vertical-align:top}code{white-space:nowrap}</style>
 <h1>Management API</h1>
-<p>For programs: <a href="{{.Prefix}}/api/openapi.json">openapi.json</a>.</p>
+<p>Machine-readable: <a href="{{.Prefix}}/api/openapi.json">openapi.json</a>.</p>
 <table>{{range .Rows}}<tr><td><code>{{.Method}} {{.Path}}</code><td>{{.About}}<td>{{.Need}}{{end}}</table>
 `))
 

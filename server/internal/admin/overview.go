@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"encoding/json"
 	"fmt"
 	"net"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -16,7 +18,7 @@ import (
 const rabbitmqVersion = monitor.RabbitMQVersion
 
 func whoami(r *request) (any, error) {
-	return object{"name": r.user.Name, "tags": listOf(r.user.Tags)}, nil
+	return object{"name": r.user.Name, "tags": listOf(r.user.Tags), "is_internal_user": r.user.Backend == ""}, nil
 }
 
 // listOf makes a list that is [] in JSON when it is empty.
@@ -35,17 +37,29 @@ func nothing(*request) (any, error) { return done{}, nil }
 
 func authentication(*request) (any, error) { return object{"oauth_enabled": false}, nil }
 
+// rabbitmqFeatureFlags are all reported as enabled, so that scripts that enable or check them go on.
+var rabbitmqFeatureFlags = []string{
+	"classic_mirrored_queue_version", "classic_queue_type_delivery_support", "delete_ra_cluster_mqtt_node", "detailed_queues_endpoint",
+	"direct_exchange_routing_v2", "drop_unroutable_metric", "empty_basic_get_metric", "feature_flags_v2", "implicit_default_bindings",
+	"khepri_db", "listener_records_in_ets", "maintenance_mode_status", "message_containers", "message_containers_deaths_v2", "mqtt_v5",
+	"quorum_queue", "quorum_queue_non_voters", "rabbit_exchange_type_local_random", "rabbit_mqtt_qos0_queue", "rabbitmq_4.0.0",
+	"rabbitmq_4.1.0", "rabbitmq_4.2.0", "restart_streams", "stream_filtering", "stream_queue", "stream_sac_coordinator_unblock_group",
+	"stream_single_active_consumer", "stream_update_config_command", "tracking_records_in_ets", "user_limits", "virtual_host_metadata",
+}
+
 func featureFlags(*request) (any, error) {
 	all := []object{}
-	for _, name := range []string{
-		"classic_mirrored_queue_version", "classic_queue_type_delivery_support", "detailed_queues_endpoint", "direct_exchange_routing_v2",
-		"drop_unroutable_metric", "empty_basic_get_metric", "feature_flags_v2", "implicit_default_bindings", "listener_records_in_ets",
-		"maintenance_mode_status", "message_containers", "quorum_queue", "quorum_queue_non_voters", "restart_streams", "stream_queue",
-		"tracking_records_in_ets", "user_limits", "virtual_host_metadata",
-	} {
+	for _, name := range rabbitmqFeatureFlags {
 		all = append(all, object{"name": name, "state": "enabled", "stability": "required", "desc": "", "doc_url": "", "provided_by": "rabbit"})
 	}
 	return all, nil
+}
+
+func enableFeatureFlag(r *request) (any, error) {
+	if !slices.Contains(rabbitmqFeatureFlags, r.names["name"]) {
+		return nil, badRequest("unsupported")
+	}
+	return done{}, nil
 }
 
 func exchangeTypes() []object {
@@ -63,7 +77,8 @@ func overview(r *request) (any, error) {
 		"cluster_name": r.api.Broker.Access().ClusterName(), "erlang_version": "0", "erlang_full_version": "none; " + runtime.Version(), "rates_mode": "basic",
 		"sample_retention_policies": object{"global": []int{}, "basic": []int{}, "detailed": []int{}},
 		"exchange_types":            exchangeTypes(), "message_stats": r.messageStats(&t), "queue_totals": r.queueTotals(lengths, &t),
-		"statistics_db_event_queue": 0, "node": r.nodeName(), "disable_stats": false, "enable_queue_totals": false,
+		"statistics_db_event_queue": 0, "node": r.nodeName(), "disable_stats": r.statsDisabled(), "enable_queue_totals": isTrue(r.URL.Query(), "enable_queue_totals"),
+		"cluster_tags": r.clusterTags(), "node_tags": object{},
 		"is_op_policy_updating_enabled": true,
 	}
 	connections, channels := r.api.Broker.CountConnected()
@@ -79,8 +94,11 @@ func overview(r *request) (any, error) {
 	o["object_totals"] = object{
 		"connections": connections, "channels": channels, "queues": t.Now.Queues, "exchanges": t.Now.Exchanges, "consumers": t.Now.Consumers,
 	}
-	if r.user.MayMonitor() {
-		o["churn_rates"] = churnRates(r.api.Broker.Churn())
+	if r.statsDisabled() {
+		delete(o, "message_stats")
+		delete(o, "queue_totals")
+	} else if r.user.MayMonitor() {
+		o["churn_rates"] = churnRates(r.api.Monitor.Churn())
 		o["listeners"], o["contexts"] = r.listeners()
 		if r.api.Cluster != nil {
 			s := r.cluster()
@@ -90,16 +108,26 @@ func overview(r *request) (any, error) {
 	return o, nil
 }
 
-// churnRates counts what has been opened and closed in all virtual hosts together.
-func churnRates(churn broker.Churn) object {
-	rates := object{}
-	for name, n := range map[string]uint64{
-		"connection_created": churn.ConnectionsOpened, "connection_closed": churn.ConnectionsClosed, "channel_created": churn.ChannelsOpened,
-		"channel_closed": churn.ChannelsClosed, "queue_declared": churn.QueuesCreated, "queue_created": churn.QueuesCreated, "queue_deleted": churn.QueuesDeleted,
-	} {
-		counted(rates, name, n, n, 0)
+// clusterTags returns the global parameter cluster_tags, if it is an object.
+func (r *request) clusterTags() object {
+	var tags object
+	if p, ok := r.api.Broker.Access().Parameter("cluster_tags"); !ok || json.Unmarshal([]byte(p.Value), &tags) != nil || tags == nil {
+		return object{}
 	}
-	return rates
+	return tags
+}
+
+// churnRates counts what has been opened and closed in all virtual hosts together.
+func churnRates(now, before broker.Churn, span int64) object {
+	o := object{}
+	counted(o, "connection_created", now.ConnectionsOpened, before.ConnectionsOpened, span)
+	counted(o, "connection_closed", now.ConnectionsClosed, before.ConnectionsClosed, span)
+	counted(o, "channel_created", now.ChannelsOpened, before.ChannelsOpened, span)
+	counted(o, "channel_closed", now.ChannelsClosed, before.ChannelsClosed, span)
+	counted(o, "queue_declared", now.QueuesCreated, before.QueuesCreated, span)
+	counted(o, "queue_created", now.QueuesCreated, before.QueuesCreated, span)
+	counted(o, "queue_deleted", now.QueuesDeleted, before.QueuesDeleted, span)
+	return o
 }
 
 func (r *request) listeners() (listeners, contexts []object) {
@@ -107,7 +135,7 @@ func (r *request) listeners() (listeners, contexts []object) {
 	for _, l := range r.api.Listeners() {
 		host, port, _ := net.SplitHostPort(l.Address.String())
 		n, _ := strconv.Atoi(port)
-		secure := l.Protocol == "amqp/ssl" || l.Protocol == "https"
+		secure := strings.HasSuffix(l.Protocol, "/ssl") || strings.HasPrefix(l.Protocol, "https")
 		listeners = append(listeners, object{
 			"node": r.nodeName(), "protocol": l.Protocol, "ip_address": host, "port": n, "tls": secure, "socket_opts": object{},
 		})
@@ -120,7 +148,7 @@ func (r *request) listeners() (listeners, contexts []object) {
 	return listeners, contexts
 }
 
-// attention is Millrace's own: what an operator should look at.
+// attention lists the problems that an operator should look at. RabbitMQ has no such endpoint.
 func attention(r *request) (any, error) {
 	found := r.api.Monitor.Attention(r.Context(), r.maySee, r.user.MayMonitor(), r.api.Certificates())
 	if r.api.Cluster != nil && r.user.MayMonitor() {

@@ -9,8 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
-// Parameters of a component are, in RabbitMQ, how plug-ins are told what to do: shovels, federation. Millrace has none. What is left
-// are limits of virtual hosts and operator policies, which have endpoints of their own too.
+// RabbitMQ configures plugins such as shovels and federation with parameters. Millrace has only the two components below, which also have
+// endpoints of their own.
 const (
 	hostLimits       = "vhost-limits"
 	hostLimitsName   = "limits" // the only one that the component has
@@ -90,7 +90,7 @@ func putParameter(r *request) (any, error) {
 		return done{created: missing != nil}, r.setPolicyOf(value, r.names["parameter"], true)
 	}
 	if r.names["parameter"] != hostLimitsName {
-		return nil, badRequest(fmt.Sprintf("component %s has one parameter, whose name is %s", hostLimits, hostLimitsName))
+		return nil, badRequest(fmt.Sprintf("the only parameter of component %s is named %s", hostLimits, hostLimitsName))
 	}
 	limits := access.Limits{}
 	for name := range value.fields {
@@ -174,7 +174,7 @@ func checkGlobalBytes(s *access.State, changed access.Parameter) error {
 		}
 	}
 	if total > maxGlobalBytes {
-		return badRequest(fmt.Sprintf("the limit of %s for all global parameters is reached; only an administrator may exceed it", sizeText(maxGlobalBytes)))
+		return badRequest(fmt.Sprintf("global parameters are limited to %s in total; only an administrator may exceed that", sizeText(maxGlobalBytes)))
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 
 var random = rand.Reader
 
-// seesVHost is which virtual hosts a list is about: one that is named in the path, or all that the user may see.
+// seesVHost reports whether a list covers a virtual host: the one in the path, or else all that the user may see.
 func (r *request) seesVHost(vhost string) bool {
 	if only, ok := r.names["vhost"]; ok {
 		return vhost == only
@@ -62,8 +62,13 @@ var queueColumns = columns[monitor.Queue]{
 		}
 		return time.UnixMilli(q.Used).UTC().Format("2006-01-02T15:04:05.000+00:00")
 	},
-	"exclusive_consumer_tag":     func(*request, *monitor.Queue) any { return nil },
-	"single_active_consumer_tag": func(*request, *monitor.Queue) any { return nil },
+	"exclusive_consumer_tag":      func(_ *request, q *monitor.Queue) any { return tagOrNull(q.ExclusiveConsumer) },
+	"single_active_consumer_tag":  func(_ *request, q *monitor.Queue) any { return tagOrNull(q.ActiveConsumer) },
+	"delivery_limit":              deliveryLimit,
+	"internal":                    func(*request, *monitor.Queue) any { return false },
+	"messages_ready_ram":          func(*request, *monitor.Queue) any { return 0 },
+	"messages_unacknowledged_ram": func(*request, *monitor.Queue) any { return 0 },
+	"message_bytes_paged_out":     func(*request, *monitor.Queue) any { return 0 },
 	"message_stats": func(r *request, q *monitor.Queue) any {
 		if _, past := r.ranges[messageRates]; !past && q.Activity.Total == (queue.Counts{}) {
 			return absent{}
@@ -75,11 +80,11 @@ var queueColumns = columns[monitor.Queue]{
 		return r.overQueue(messageRates, q, o)
 	},
 	"backing_queue_status": func(*request, *monitor.Queue) any { return object{} },
-	"garbage_collection":   func(*request, *monitor.Queue) any { return object{} },
+	"garbage_collection":   func(*request, *monitor.Queue) any { return noGarbageCollection },
 	"reductions":           func(*request, *monitor.Queue) any { return 0 },
-	"leader":               func(r *request, q *monitor.Queue) any { return ofQuorum(q, r.nodeName()) },
-	"members":              func(r *request, q *monitor.Queue) any { return ofQuorum(q, r.cluster().members) },
-	"online":               func(r *request, q *monitor.Queue) any { return ofQuorum(q, r.cluster().online) },
+	"leader":               func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.nodeName()) },
+	"members":              func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.cluster().members) },
+	"online":               func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.cluster().online) },
 	"owner_pid_details": func(_ *request, q *monitor.Queue) any {
 		c, ok := q.OwnedBy()
 		if !ok {
@@ -98,6 +103,38 @@ func (r *request) lengthDetails(q *monitor.Queue, name string, rate float64) obj
 	return details
 }
 
+// noGarbageCollection has the fields that rabbitmqadmin requires. They describe an Erlang process. Nothing may change it.
+var noGarbageCollection = object{"fullsweep_after": 0, "max_heap_size": 0, "min_bin_vheap_size": 0, "min_heap_size": 0, "minor_gcs": 0}
+
+// queueColumns returns the columns that disable_stats and enable_queue_totals leave.
+func (r *request) queueColumns() columns[monitor.Queue] {
+	basic := []string{
+		"name", "vhost", "type", "durable", "auto_delete", "exclusive", "internal", "arguments", "node", "state", "policy", "operator_policy",
+		"effective_policy_definition", "delivery_limit", "leader", "members", "online", "owner_pid_details",
+	}
+	if isTrue(r.URL.Query(), "enable_queue_totals") {
+		basic = append(basic, "messages", "messages_ready", "messages_unacknowledged")
+	}
+	return queueColumns.unlessStatsDisabled(r, basic...)
+}
+
+func tagOrNull(c *queue.Consumer) any {
+	if c == nil {
+		return nil
+	}
+	return plain(c.Tag)
+}
+
+func deliveryLimit(_ *request, q *monitor.Queue) any {
+	switch {
+	case q.DeliveryLimit >= 0:
+		return q.DeliveryLimit
+	case q.Quorum:
+		return "unlimited"
+	}
+	return absent{}
+}
+
 func headTimestamp(r *request, q *monitor.Queue) any {
 	if seconds, ok := r.api.Monitor.Timestamp(q.Oldest); ok {
 		return seconds
@@ -112,15 +149,15 @@ func orNull(text string) any {
 	return text
 }
 
-func ofQuorum(q *monitor.Queue, v any) any {
-	if !q.Quorum {
+func ofReplicated(q *monitor.Queue, v any) any {
+	if !q.Quorum && !q.Stream {
 		return absent{}
 	}
 	return v
 }
 
 func listQueues(r *request) (any, error) {
-	return listing[monitor.Queue]{r.api.Monitor.Queues(r.seesVHost), queueColumns, func(q *monitor.Queue) string { return q.Name }}, nil
+	return listing[monitor.Queue]{r.api.Monitor.Queues(r.seesVHost), r.queueColumns(), func(q *monitor.Queue) string { return q.Name }}, nil
 }
 
 func (r *request) queue() (monitor.Queue, error) {
@@ -136,7 +173,10 @@ func showQueue(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := queueColumns.object(r, &q, nil)
+	o := r.queueColumns().object(r, &q, nil)
+	if r.statsDisabled() {
+		return o, nil
+	}
 	consumers, deliveries := []object{}, []object{}
 	for _, c := range r.api.Monitor.ConsumersOf(&q) {
 		consumers = append(consumers, consumerColumns.object(r, &c, nil))
@@ -146,7 +186,7 @@ func showQueue(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Millrace's own: what an operator needs at night.
+	// Millrace's own fields.
 	own := object{"growth": q.Growth()}
 	if !head.Oldest.IsZero() {
 		own["oldest_message_age"] = time.Since(head.Oldest).Seconds()
@@ -164,7 +204,7 @@ func showQueue(r *request) (any, error) {
 	return o, nil
 }
 
-// caller is the user as somebody who declares. What is his alone would end with the request, so he can own nothing.
+// caller declares objects for the user. It cannot own exclusive queues, which would be deleted when the request ends.
 func (r *request) caller(vhost string) (*topology.Caller, error) {
 	h := r.api.Monitor.Host(vhost)
 	if h == nil {
@@ -202,10 +242,10 @@ func declareQueue(r *request) (any, error) {
 		Arguments: b.table("arguments"),
 	}
 	if d.Name == "" {
-		return nil, badRequest("the queue has no name")
+		return nil, badRequest("the queue name is empty")
 	}
 	if d.Exclusive {
-		return nil, badRequest("a queue that is declared over HTTP cannot be exclusive")
+		return nil, badRequest("exclusive queues cannot be declared over HTTP")
 	}
 	c, err := r.caller(r.names["vhost"])
 	if err != nil || b.fault != nil {
@@ -251,5 +291,11 @@ func purgeQueue(r *request) (any, error) {
 		return nil, err
 	}
 	_, err = c.Purge(r.names["queue"])
+	return done{}, err
+}
+
+// queueAction accepts RabbitMQ 3's sync and cancel_sync. Queues are always in sync.
+func queueAction(r *request) (any, error) {
+	_, err := r.queue()
 	return done{}, err
 }

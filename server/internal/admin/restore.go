@@ -26,9 +26,9 @@ func undo(r *request) (any, error) {
 	case b.fault != nil:
 		return nil, b.fault
 	case record < 0 || record == 0 && query.Queue == "":
-		return nil, badRequest("give a queue, or the number of a record")
+		return nil, badRequest("specify a queue or a record number")
 	case !slices.Contains([]past.Kind{"", past.Purge, past.Deletion, past.Rejection}, query.Kind):
-		return nil, badRequest(fmt.Sprintf("kind is %.100q, not purge, delete or reject", query.Kind))
+		return nil, badRequest(fmt.Sprintf("kind must be purge, delete or reject, not %.100q", query.Kind))
 	}
 	u, err := undo(query, dryRun)
 	if err != nil {

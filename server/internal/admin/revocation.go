@@ -17,7 +17,7 @@ const (
 	reauthenticateEvery = 10 * time.Second
 )
 
-var errRevoked = &failure{http.StatusUnauthorized, "not_authorised", "the user's login or permission ended during the request"}
+var errRevoked = &failure{http.StatusUnauthorized, "not_authorised", "the user's login expired or its permissions changed during the request"}
 
 // rights ends a request when its user is deleted, gets another password, or loses a tag or a virtual host that the request has used, and
 // when its token expires. The request checks it after reading its body and before each write of a streamed answer.

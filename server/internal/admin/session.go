@@ -137,7 +137,7 @@ func (a *API) serveSession(w http.ResponseWriter, r *http.Request) {
 		asked.User = user.Identity()
 		cookie := a.sessions.cookie(r, asked)
 		if len(cookie.String()) > maxCookie {
-			reply(w, &failure{http.StatusBadRequest, "bad_request", "name and password are too long for a browser's cookie"})
+			reply(w, &failure{http.StatusBadRequest, "bad_request", "the user name and password are too long for a session cookie"})
 			return
 		}
 		http.SetCookie(w, cookie)

@@ -62,7 +62,7 @@ func (t transfer) start(w http.ResponseWriter, r *request) {
 
 // run must not use the broker. It ignores the end of the request's context, which the end of the term may cause.
 func (t transfer) run(w http.ResponseWriter, r *request) {
-	r.api.Logger.Info("transfer of leadership requested", "to", t.to, "user", r.user.Name)
+	r.api.Logger.Info("leadership transfer requested", "to", t.to, "user", r.user.Name)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), changeTimeout)
 	defer cancel()
 	if err := r.api.Cluster.Transfer(ctx, t.to); err != nil {

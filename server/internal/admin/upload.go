@@ -76,7 +76,7 @@ func (r *request) raw() ([]byte, error) {
 				return textfile.Decode(data), r.rights.check()
 			}
 			if err != nil && err != io.EOF {
-				return nil, badRequest("the body ended early: " + err.Error())
+				return nil, badRequest("the body is incomplete: " + err.Error())
 			}
 		}
 	}
@@ -94,7 +94,7 @@ func (r *request) admitJSON(text []byte) error {
 	values, depth := measureJSON(text)
 	limit, of := int64(maxValues), "of this endpoint"
 	if bodyLimitOf(r.path).bulk {
-		limit, of = math.MaxInt64, "that follows from --memory-limit"
+		limit, of = math.MaxInt64, "derived from --memory-limit"
 		if memory := r.api.Broker.Alarms().MemoryLimit(); memory > 0 {
 			limit = max(memory/2/valueCost, minBulkValues) // half of the limit
 		}

@@ -3,6 +3,9 @@ package admin
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
+	"regexp"
+	"slices"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
@@ -89,7 +92,7 @@ func putUser(r *request) (any, error) {
 		return nil, badRequest("both_password_and_password_hash_are_provided")
 	case b.has("password"):
 		if password == "" {
-			return nil, badRequest(`password is empty; for a user who logs in without one send "password_hash": ""`)
+			return nil, badRequest(`password is empty; to create a user without a password, send "password_hash": ""`)
 		}
 		if u.PasswordHash, err = access.HashPassword(random, access.SHA256, password); err != nil {
 			return nil, err
@@ -106,7 +109,37 @@ func putUser(r *request) (any, error) {
 	if b.fault != nil {
 		return nil, b.fault
 	}
-	return done{created: !existed}, r.changeChecked(access.PutUser{User: u})
+	grants, err := grantsOf(b, u.Name)
+	if err != nil {
+		return nil, err
+	}
+	return done{created: !existed}, r.changeChecked(append([]access.Change{access.PutUser{User: u}}, grants...)...)
+}
+
+// grantsOf reads the optional fields permissions, by virtual host, and limits of a user's body.
+func grantsOf(b *body, user string) (changes []access.Change, err error) {
+	permissions := b.nested("permissions")
+	for _, vhost := range slices.Sorted(maps.Keys(permissions.fields)) {
+		one := permissions.nested(vhost)
+		p := permissionOf(one, user, vhost)
+		if err := firstOf(permissions.fault, one.fault); err != nil {
+			return nil, err
+		}
+		changes = append(changes, access.SetPermission{Permission: p})
+	}
+	given, limits := b.nested("limits"), access.Limits{}
+	for name := range given.fields {
+		limits = with(limits, name, given.number(name, -1))
+	}
+	if len(given.fields) > 0 {
+		changes = append(changes, access.SetUserLimits{User: user, Limits: limits})
+	}
+	return changes, firstOf(b.fault, given.fault)
+}
+
+func permissionOf(b *body, user, vhost string) access.Permission {
+	b.need("configure", "write", "read")
+	return access.Permission{User: user, VHost: vhost, Configure: b.text("configure"), Write: b.text("write"), Read: b.text("read")}
 }
 
 // change changes users, permissions and virtual hosts.
@@ -185,7 +218,7 @@ func listPermissions(r *request) (any, error) {
 	return small(all, "user", "user", "vhost", "configure", "write", "read"), nil
 }
 
-// subjectsExist refuses a user or a virtual host in the path that is not there.
+// subjectsExist checks that the path's user and virtual host exist.
 func (r *request) subjectsExist() error {
 	s := r.api.Broker.Access()
 	if name, ok := r.names["user"]; ok {
@@ -209,19 +242,24 @@ func showPermission(r *request) (any, error) {
 	return permissionObject(p), nil
 }
 
-// changeChecked refuses what package access would, as a fault of the request.
-func (r *request) changeChecked(c access.Change) error {
-	if _, err := r.api.Broker.Access().ValidWith(c); err != nil {
+// changeChecked is like change, but reports an invalid change as a bad request.
+func (r *request) changeChecked(changes ...access.Change) error {
+	if _, err := r.api.Broker.Access().ValidWith(changes...); err != nil {
 		return badRequest(r.inWords(err))
 	}
-	return r.change(c)
+	return r.change(changes...)
 }
 
+// operationPrefix matches the name of a log operation, such as "user.put: ", which means nothing to the API's users.
+var operationPrefix = regexp.MustCompile(`^[a-z_]+\.[a-z_]+: `)
+
+// inWords returns the reason why a change is invalid.
 func (r *request) inWords(err error) string {
+	text := err.Error()
 	if f := r.api.failureOf(r, err); f.status == 400 {
-		return fmt.Sprint(f.reason)
+		text = fmt.Sprint(f.reason)
 	}
-	return err.Error()
+	return operationPrefix.ReplaceAllString(text, "")
 }
 
 func putPermission(r *request) (any, error) {
@@ -229,10 +267,7 @@ func putPermission(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.need("configure", "write", "read")
-	p := access.Permission{
-		User: r.names["user"], VHost: r.names["name"], Configure: b.text("configure"), Write: b.text("write"), Read: b.text("read"),
-	}
+	p := permissionOf(b, r.names["user"], r.names["name"])
 	if b.fault != nil {
 		return nil, b.fault
 	}
@@ -275,11 +310,15 @@ func putTopicPermission(r *request) (any, error) {
 	if b.fault != nil {
 		return nil, b.fault
 	}
-	return done{created: true}, r.changeChecked(access.SetTopicPermission{Permission: p})
+	existed := false
+	for old := range r.api.Broker.Access().TopicPermissions() {
+		existed = existed || r.concerns(old.User, old.VHost) && old.Exchange == p.Exchange
+	}
+	return done{created: !existed}, r.changeChecked(access.SetTopicPermission{Permission: p})
 }
 
 func clearTopicPermissions(r *request) (any, error) {
-	if err := r.subjectsExist(); err != nil {
+	if _, err := listTopicPermissions(r); err != nil {
 		return nil, err
 	}
 	if x, ok := r.names["exchange"]; ok {
@@ -288,9 +327,19 @@ func clearTopicPermissions(r *request) (any, error) {
 	return done{}, r.change(access.ClearTopicPermissions{User: r.names["user"], VHost: r.names["name"]})
 }
 
+// listUserLimits shows only their own limits to users who are not administrators.
 func listUserLimits(r *request) (any, error) {
 	s := r.api.Broker.Access()
 	only, one := r.names["user"]
+	if !r.user.MayAdminister() {
+		if one && only != r.user.Name {
+			return nil, r.check(administrator)
+		}
+		if l := s.UserLimits(r.user.Name); len(l) > 0 {
+			return []object{{"user": r.user.Name, "value": limitsObject(l)}}, nil
+		}
+		return []object{}, nil
+	}
 	if _, exists := s.User(only); one && !exists {
 		return nil, notFound
 	}
@@ -317,7 +366,7 @@ func (r *request) limitValue() (int64, error) {
 	return n, nil
 }
 
-// with returns limits with one changed; a negative number takes it away.
+// with returns a copy of the limits with one changed. A negative number removes it.
 func with(l access.Limits, name string, n int64) access.Limits {
 	next := access.Limits{}
 	for k, v := range l {
@@ -340,6 +389,9 @@ func setUserLimit(r *request) (any, error) {
 }
 
 func clearUserLimit(r *request) (any, error) {
+	if err := r.subjectsExist(); err != nil {
+		return nil, err
+	}
 	l := with(r.api.Broker.Access().UserLimits(r.names["user"]), r.names["limit"], -1)
 	return done{}, r.changeChecked(access.SetUserLimits{User: r.names["user"], Limits: l})
 }
