@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/monitoring.md tells how to load them; alerts_test.yml shows when each fires.
+# Alert rules for Prometheus. docs/monitoring.md explains how to load them; alerts_test.yml shows when each fires.
 groups:
   - name: millrace
     rules:
@@ -7,7 +7,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is not responding"
           description: See the broker's log and 'millrace status'.
 
       - alert: MillraceRestarts
@@ -15,7 +15,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has restarted {{ $value }} times in 15 minutes"
-          description: The broker's log tells why it stopped.
+          description: Check the broker's log for the cause.
 
       - alert: MillraceMemoryAlarm
         expr: rabbitmq_alarms_memory_used_watermark{job="millrace"} == 1
@@ -23,7 +23,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is low on memory: publishers are blocked"
-          description: Have consumers ack what they hold, or raise --memory-limit.
+          description: Look for consumers with many unacked messages, or raise --memory-limit.
 
       - alert: MillraceDiskAlarm
         expr: rabbitmq_alarms_free_disk_space_watermark{job="millrace"} == 1
@@ -31,7 +31,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is low on disk space: publishers are blocked"
-          description: Consume or purge what waits, lower --retain-bytes, or make room on the disk.
+          description: Consume or purge queued messages, lower --retain-bytes, or free disk space.
 
       - alert: MillraceDiskFills
         # A follower reports no limit, so 0 stands in for it.
@@ -42,7 +42,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} will run out of disk space within 4 hours"
-          description: The dashboard of the log shows which queues keep most of it.
+          description: The log dashboard shows which queues hold the most log space.
 
       - alert: MillraceFileDescriptorsLow
         expr: rabbitmq_process_open_fds{job="millrace"} / rabbitmq_process_max_fds{job="millrace"} > 0.9
@@ -50,15 +50,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
-          description: Raise the limit of the process (LimitNOFILE in systemd), or find clients that leave connections open.
+          description: Raise the limit (LimitNOFILE in systemd), or find clients that leave connections open.
 
       - alert: MillraceSlowDisk
         expr: histogram_quantile(0.99, sum by (instance, job, le) (rate(millrace_log_fdatasync_duration_seconds_bucket{job="millrace"}[5m]))) > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "An fdatasync of {{ $labels.instance }} takes up to {{ $value | humanizeDuration }}"
-          description: Confirms wait as long. Look for others that use the disk.
+          summary: "fdatasync on {{ $labels.instance }} takes up to {{ $value | humanizeDuration }}"
+          description: Publisher confirms are delayed by the same time. Check for other processes using the disk.
 
       - alert: MillraceUnsynced
         expr: millrace_log_unsynced_age_seconds{job="millrace"} > 30
@@ -66,7 +66,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has not synced its log for {{ $value | humanizeDuration }}"
-          description: The disk does not answer, or hardly. Publishers get no confirms.
+          description: The disk is stalled, so publishers get no confirms.
 
       - alert: MillraceCheckpointsFail
         expr: millrace_checkpoint_lag_seconds{job="millrace"} > 60
@@ -74,29 +74,29 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has written no checkpoint for {{ $value | humanizeDuration }}"
-          description: Until it does, the log grows and a restart takes longer. The broker's log tells why.
+          description: Until it does, the log grows and a restart takes longer. Check the broker's log for the cause.
 
       - alert: MillraceDamagedRecords
         expr: millrace_log_damaged_records{job="millrace"} > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} found {{ $value }} damaged records when it started"
-          description: See 'millrace log verify', and check the disk.
+          summary: "{{ $labels.instance }} found {{ $value }} damaged records at startup"
+          description: Run 'millrace log verify' and check the disk.
 
       - alert: MillraceQueueWithoutConsumers
         expr: millrace_queue_messages{job="millrace"} > 1000 and millrace_queue_consumers{job="millrace"} == 0 and deriv(millrace_queue_messages{job="millrace"}[10m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.queue }} in {{ $labels.vhost }} has {{ $value }} messages, gets more, and nobody consumes"
-          description: Start a consumer. If nobody needs the messages, unbind the queue or give it a time to live.
+          summary: "{{ $labels.queue }} in {{ $labels.vhost }} has {{ $value }} messages, is growing, and has no consumers"
+          description: Start a consumer. If the messages are not needed, unbind the queue or set a message TTL.
 
       - alert: MillraceConsumersTooSlow
         expr: millrace_queue_messages{job="millrace"} > 10000 and millrace_queue_consumers{job="millrace"} > 0 and deriv(millrace_queue_messages{job="millrace"}[10m]) > 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.queue }} in {{ $labels.vhost }} has {{ $value }} messages and grows"
+          summary: "{{ $labels.queue }} in {{ $labels.vhost }} has {{ $value }} messages and is growing"
           description: Start more consumers, or raise their prefetch.
 
       - alert: MillraceMessageStuck
@@ -104,32 +104,33 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A message in {{ $labels.queue }} in {{ $labels.vhost }} is {{ $value | humanizeDuration }} old, and consumers are at work"
-          description: "'millrace queue show' tells who holds it. The log is kept from this message on."
+          summary: "A message in {{ $labels.queue }} in {{ $labels.vhost }} is {{ $value | humanizeDuration }} old, although consumers are receiving messages"
+          description: "'millrace queue show' lists the consumers with unacked messages. An old message also keeps log files on disk."
 
       - alert: MillraceUnroutable
-        expr: rate(rabbitmq_global_messages_unroutable_dropped_total{job="millrace"}[5m]) > 0
+        # An MQTT topic without subscribers is normal.
+        expr: rate(rabbitmq_global_messages_unroutable_dropped_total{job="millrace",protocol="amqp091"}[5m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} drops {{ $value | humanize }} messages a second that reach no queue"
-          description: "'millrace attention' names their exchange and key."
+          summary: "{{ $labels.instance }} is dropping {{ $value | humanize }} unroutable messages per second"
+          description: "'millrace attention' shows their exchange and routing key."
 
       - alert: MillraceLoginsRefused
         expr: rate(rabbitmq_auth_attempts_failed_total{job="millrace"}[5m]) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses {{ $value | humanize }} logins a second"
-          description: A program has a wrong password, or somebody guesses. The broker's log has the addresses.
+          summary: "{{ $labels.instance }} has {{ $value | humanize }} failed logins per second"
+          description: A client has the wrong password, or someone is guessing passwords. The broker's log has the addresses.
 
       - alert: MillraceConnectionChurn
         expr: rate(rabbitmq_connections_opened_total{job="millrace"}[5m]) > 20
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} gets {{ $value | humanize }} new connections a second"
-          description: A program connects for each message. It should keep its connection open.
+          summary: "{{ $labels.instance }} gets {{ $value | humanize }} new connections per second"
+          description: A client is probably opening a connection per message. It should reuse one.
 
   # A single node has none of these metrics. Only the leader reports those of members.
   - name: millrace-cluster
@@ -139,23 +140,23 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader, and serves no clients"
-          description: Start the other nodes, or repair the network. 'millrace cluster status' on this node says what it waits for.
+          summary: "{{ $labels.instance }} has no leader and cannot serve clients"
+          description: Start the other nodes, or repair the network. 'millrace cluster status' on this node shows what it is waiting for.
 
       - alert: MillraceNoRedundancy
         expr: millrace_cluster_may_fail{job="millrace"} == 0 and on (job, instance) millrace_cluster_role{job="millrace",role="leader"} == 1
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "The cluster that {{ $labels.instance }} leads stops if it loses one more node"
-          description: Restart no node until another is up and has caught up. See 'millrace cluster status'.
+          summary: "The cluster led by {{ $labels.instance }} will stop if one more node fails"
+          description: Do not restart a node until the missing one is back and caught up. See 'millrace cluster status'.
 
       - alert: MillraceNodeDown
         expr: millrace_cluster_member_up{job="millrace"} == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.member }} does not answer its leader"
+          summary: "Node {{ $labels.member }} is not responding to the leader"
           description: Start it, or check the network. If its disk is lost, start it with an empty data folder.
 
       - alert: MillraceNodeLagging
@@ -163,7 +164,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.member }} does not catch up with its leader"
+          summary: "Node {{ $labels.member }} is falling behind the leader"
           description: Check its disk and its network.
 
       - alert: MillraceNodeDiskFull
@@ -171,14 +172,14 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no room for more of the log"
-          description: Make room on its disk. Publishers are blocked unless the leader and a majority have room.
+          summary: "The disk of {{ $labels.instance }} is full"
+          description: Free disk space. Publishers are blocked unless the leader and a majority of nodes have space.
 
       - alert: MillraceLeaderChanges
         expr: increase(millrace_cluster_leader_changes_total{job="millrace"}[15m]) > 5
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has seen {{ $value | humanize }} changes of leader in 15 minutes"
+          summary: "{{ $labels.instance }} has seen {{ $value | humanize }} leader changes in 15 minutes"
           description: Each one closes all connections. Look for a slow disk, throttled CPUs or a bad network, or raise --cluster-election-timeout.
 
       - alert: MillraceSettingsDiffer
@@ -187,4 +188,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.member }} differs from its leader in {{ $value }} settings"
-          description: "'millrace attention' names them. A change of leader would change how the broker behaves."
+          description: "'millrace attention' lists them. A leader change would change how the broker behaves."

@@ -29,6 +29,7 @@ tests:
       - {series: 'millrace_queue_consumers{job="millrace",instance="a",vhost="/",queue="busy"}', values: '3x60'}
       - {series: 'millrace_queue_oldest_message_age_seconds{job="millrace",instance="a",vhost="/",queue="busy"}', values: '20x60'}
       - {series: 'rabbitmq_global_messages_unroutable_dropped_total{job="millrace",instance="a",protocol="amqp091"}', values: '5x60'}
+      - {series: 'rabbitmq_global_messages_unroutable_dropped_total{job="millrace",instance="a",protocol="mqtt311"}', values: '0+600x60'}
       - {series: 'rabbitmq_auth_attempts_failed_total{job="millrace",instance="a",protocol="amqp091"}', values: '0+3x60'}
       - {series: 'rabbitmq_connections_opened_total{job="millrace",instance="a"}', values: '0+60x60'}
     promql_expr_test:

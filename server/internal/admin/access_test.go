@@ -3,6 +3,7 @@ package admin_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,9 +20,24 @@ var whoMay = map[string]string{
 	"administrator": "admin",
 }
 
+var (
+	needNoLogin = []string{
+		"version", "auth", "health/checks/is-in-service", "health/checks/ready-to-serve-clients", "health/checks/below-node-connection-limit",
+		"health/checks/reached-target-cluster-size",
+	}
+	// forAllManagers may be read with any tag, unlike other endpoints below the same paths.
+	forAllManagers = []string{"policies", "operator-policies", "feature-flags", "user-limits", "user-limits/{user}"}
+)
+
 // needs is what each endpoint needs that is not for all users of the API.
 func needs(method, path string) string {
 	switch reads := method == "GET"; {
+	case slices.Contains(needNoLogin, strings.TrimPrefix(path, "/api/")):
+		return "no login"
+	case reads && slices.Contains(forAllManagers, strings.TrimPrefix(path, "/api/")):
+		return "management"
+	case path == "/api/policies/{vhost}", path == "/api/operator-policies/{vhost}":
+		return "management, and permission in the virtual host"
 	case strings.HasPrefix(path, "/api/operator-policies"):
 		if reads {
 			return "policymaker"
@@ -37,7 +53,7 @@ func needs(method, path string) string {
 		return "monitoring"
 	case strings.HasPrefix(path, "/api/users"), strings.HasPrefix(path, "/api/permissions"), strings.HasPrefix(path, "/api/topic-permissions"),
 		strings.HasPrefix(path, "/api/user-limits"), strings.HasPrefix(path, "/api/definitions"), strings.HasPrefix(path, "/api/all-configuration"),
-		strings.HasPrefix(path, "/api/feature-flags"), strings.HasPrefix(path, "/api/deprecated-features"), strings.HasPrefix(path, "/api/rebalance"),
+		strings.HasPrefix(path, "/api/feature-flags"), strings.HasPrefix(path, "/api/reset"), strings.HasPrefix(path, "/api/rebalance"),
 		path == "/api/cluster-name" && !reads, strings.HasPrefix(path, "/api/auth/"), strings.HasPrefix(path, "/api/vhosts/{name}"),
 		strings.HasPrefix(path, "/api/vhost-limits") && !reads, path == "/api/connections/username/{user}" && !reads:
 		return "administrator"
@@ -74,6 +90,9 @@ func TestWhoMayUseWhat(t *testing.T) {
 			if want := needs(method, path); e.Needs != want {
 				t.Errorf("%s %s needs %s, want %s", method, path, e.Needs, want)
 			}
+			if e.Needs == "no login" {
+				continue // see TestProbesNeedNoLogin
+			}
 			at := names.Replace(path)
 			refused := func(who, path string) bool {
 				f.user = who
@@ -90,6 +109,7 @@ func TestWhoMayUseWhat(t *testing.T) {
 				}
 			}
 			for _, who := range []string{"mgmt", "policymaker", "monitor", "admin"} {
+				at := strings.Replace(at, "/api/user-limits/user", "/api/user-limits/"+who, 1) // its own
 				if may := strings.Contains(whoMay[e.Needs], who); refused(who, at) == may {
 					t.Errorf("%s %s as %s: refused %t", method, path, who, may)
 				}

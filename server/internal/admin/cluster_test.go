@@ -163,6 +163,7 @@ func TestTheAPIShowsAllMembers(t *testing.T) {
 		t.Errorf("nodes %v, want %v", got, want)
 	}
 	f.wantText(200, "/api/nodes/millrace@a", `"disk_free":5000000000`, `"version":"1.2.3"`)
+	wantFields(t, get[object](f, "/api/nodes/millrace@a"), requiredOfNodes)
 	f.wantText(200, "/api/nodes/millrace@b/memory")
 	for _, path := range []string{"millrace@a/memory", "millrace@d", "millrace@localhost"} {
 		f.wantText(404, "/api/nodes/"+path)

@@ -230,8 +230,8 @@ func endpoints() []endpoint {
 		{get, "/api/health/checks/metadata-store/initialized/with-data", management, "Same as /api/health/checks/is-in-service", checkReady},
 		{get, leadersCheck + "/all-vhosts", management, "503 while the cluster has no leader", checkLeaders},
 		{get, leadersCheck + "/all-vhosts/pattern/{pattern}", management, "503 while the cluster has no leader", checkLeaders},
-		{get, leadersCheck + "/vhost/{name}", management, "503 while the cluster has no leader", checkLeaders},
-		{get, leadersCheck + "/vhost/{name}/pattern/{pattern}", management, "503 while the cluster has no leader", checkLeaders},
+		{get, leadersCheck + "/vhost/{vhost}", inside, "503 while the cluster has no leader", checkLeaders},
+		{get, leadersCheck + "/vhost/{vhost}/pattern/{pattern}", inside, "503 while the cluster has no leader", checkLeaders},
 	}
 }
 

@@ -95,7 +95,7 @@ var protocolAliases = map[string]string{
 	"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp0-9-1": "amqp", "amqp0_9_1": "amqp", "amqps": "amqp/ssl", "tls": "amqp/ssl", "amqp/tls": "amqp/ssl",
 	"mqtt3.1": "mqtt", "mqtt3.1.1": "mqtt", "mqtt31": "mqtt", "mqtt311": "mqtt", "mqtts": "mqtt/ssl", "mqtt/tls": "mqtt/ssl",
 	"web-mqtt": "http/web-mqtt", "web_mqtt": "http/web-mqtt", "web-mqtt/tls": "https/web-mqtt", "web-mqtt/ssl": "https/web-mqtt",
-	"management": "http", "http_api": "http", "prometheus": "http/prometheus",
+	"management": "http", "http_api": "http",
 }
 
 // checkProtocol needs a listener for every protocol in a comma-separated list. missing is a string, as it was before RabbitMQ 4.1:

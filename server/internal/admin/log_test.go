@@ -133,11 +133,11 @@ func TestMessagesAreReplayed(t *testing.T) {
 		`{"to_queue":"copy"}`:                                          "either queue or select",
 		`{"queue":"orders","select":{},"to_queue":"copy"}`:             "either queue or select",
 		`{"queue":"orders"}`:                                           "one of to_queue",
-		`{"queue":"orders","to_queue":"nowhere"}`:                      "which is no queue",
 		`{"queue":"orders","to_exchange":"amq.fanout","missing":true}`: "missing requires to_queue",
+		`{"queue":"orders","to_queue":"nowhere"}`:                      "not found",
 		`{"select":{"data":"/etc"},"to_queue":"copy"}`:                 "no field",
-		`{"select":{"key":1},"to_queue":"copy"}`:                       "not a string",
-		`{"select":"all","to_queue":"copy"}`:                           "not an object",
+		`{"select":{"key":1},"to_queue":"copy"}`:                       "must be a string",
+		`{"select":"all","to_queue":"copy"}`:                           "must be an object",
 		`{"queue":"orders","to_queue":"copy","rate":-1}`:               "negative",
 	} {
 		if text := f.want(http.StatusBadRequest, "POST", "/api/replay/%2F", body); !strings.Contains(text, want) {

@@ -88,7 +88,7 @@ func TestBodyLimits(t *testing.T) {
 		{"PUT", "/api/global-parameters/p", `{"value":` + strings.Repeat("[", 200) + strings.Repeat("]", 200) + `}`, 400, "nested"},
 		{"POST", "/api/definitions", `{"queues":[` + strings.Repeat("0,", 100_000) + `0]}`, 413, "--memory-limit"},
 		{"POST", "/api/users/bulk-delete", `{"users":[` + strings.Repeat(`"",`, 100_000) + `""]}`, 413, "--memory-limit"},
-		{"POST", publishPath, `{"properties":{"headers":{"a":"` + strings.Repeat("x", 1<<20) + `"}}}`, 413, "not a string"},
+		{"POST", publishPath, `{"properties":{"headers":{"a":"` + strings.Repeat("x", 1<<20) + `"}}}`, 413, "only string fields"},
 		{"POST", publishPath, `{"properties":{"headers":{"a":"` + strings.Repeat("x", 128<<10) + `"}},"routing_key":"q","payload":"","payload_encoding":"string"}`, 413, "properties"},
 		{"GET", "/api/queues?use_regex=true&name=" + url.QueryEscape(strings.Repeat(`a{1000}`, 6)), "", 400, "limit of 5000 elements"},
 		{"GET", "/api/queues?use_regex=true&name=" + strings.Repeat("a", 5000), "", 400, "limit of 4096 bytes"},
@@ -198,7 +198,7 @@ func TestPolicymakersCannotGrowGlobalParametersWithoutBound(t *testing.T) {
 	value := `{"value":"` + strings.Repeat("x", 600<<10) + `"}`
 	f.user = "ann"
 	f.want(201, "PUT", "/api/global-parameters/a", value)
-	if text := f.want(400, "PUT", "/api/global-parameters/b", value); !strings.Contains(text, "limit of 1 MiB") {
+	if text := f.want(400, "PUT", "/api/global-parameters/b", value); !strings.Contains(text, "limited to 1 MiB") {
 		t.Errorf("the refusal: %s", text)
 	}
 	f.want(204, "PUT", "/api/global-parameters/a", `{"value":1}`)

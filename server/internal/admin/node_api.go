@@ -51,6 +51,9 @@ var leaderFirst = []string{"/api/whoami", "/api/health/checks/alarms", "/api/hea
 
 // isAboutNode reports whether an endpoint describes the node that is asked.
 func isAboutNode(path string) bool {
+	if strings.Contains(path, "{vhost}") { // only a broker knows virtual hosts
+		return false
+	}
 	return path == "/api/cluster" || strings.HasPrefix(path, "/api/health") || strings.HasPrefix(path, "/metrics")
 }
 

@@ -38,7 +38,7 @@ func TestANodeWithoutABrokerAnswersOrDeclinesEveryEndpoint(t *testing.T) {
 		for method := range methods {
 			method, path := strings.ToUpper(method), names.Replace(path)
 			leaderFirst := path == "/api/whoami" || path == "/api/health/checks/alarms" || strings.HasSuffix(path, "connection-limit")
-			own := path == "/api/cluster" || strings.HasPrefix(path, "/api/health") || strings.HasPrefix(path, "/metrics")
+			own := path == "/api/cluster" || strings.HasPrefix(path, "/api/health") && !strings.Contains(path, "/vhost/") || strings.HasPrefix(path, "/metrics")
 			if got := n.Answers(httptest.NewRequest(method, path, nil)); got != (own && !leaderFirst) {
 				t.Errorf("Answers(%s %s) is %t", method, path, got)
 			}
@@ -48,6 +48,9 @@ func TestANodeWithoutABrokerAnswersOrDeclinesEveryEndpoint(t *testing.T) {
 			}
 			if path == "/api/cluster" {
 				want["tenant"] = 401
+			}
+			if needs(method, path) == "no login" {
+				want[""], want["none"] = want["guest"], want["guest"]
 			}
 			for user, status := range want {
 				f.user = user
@@ -96,14 +99,14 @@ func TestANodeChecksLoginsLikeABroker(t *testing.T) {
 
 	users, f.handler, f.user = f.broker.Control(), n, "guest"
 	f.wantText(200, "/api/cluster")
-	if strings.Contains(f.log.String(), "HTTP login waits") {
+	if strings.Contains(f.log.String(), "delaying HTTP login") {
 		t.Error("logins that could not be checked count as failures")
 	}
 	f.peer = "192.0.2.1:1000" // guest may log in only from loopback
 	for range 10 {
 		f.wantText(401, "/api/cluster")
 	}
-	if !strings.Contains(f.log.String(), "HTTP login waits") {
+	if !strings.Contains(f.log.String(), "delaying HTTP login") {
 		t.Error("ten failed logins cause no delay")
 	}
 }

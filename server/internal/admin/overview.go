@@ -78,7 +78,7 @@ func overview(r *request) (any, error) {
 		"sample_retention_policies": object{"global": []int{}, "basic": []int{}, "detailed": []int{}},
 		"exchange_types":            exchangeTypes(), "message_stats": r.messageStats(&t), "queue_totals": r.queueTotals(lengths, &t),
 		"statistics_db_event_queue": 0, "node": r.nodeName(), "disable_stats": r.statsDisabled(), "enable_queue_totals": isTrue(r.URL.Query(), "enable_queue_totals"),
-		"cluster_tags": r.clusterTags(), "node_tags": object{},
+		"cluster_tags": r.clusterTags(), "node_tags": object{}, "default_queue_type": r.api.Broker.DefaultQueueType().String(),
 		"is_op_policy_updating_enabled": true,
 	}
 	connections, channels := r.api.Broker.CountConnected()

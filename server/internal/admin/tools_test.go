@@ -8,8 +8,6 @@ import (
 	"testing"
 )
 
-type object = map[string]any
-
 // rabbitmqadmin 2 fails the whole command if one of these fields is missing or null.
 func TestAnswersHaveTheFieldsThatRabbitmqadminRequires(t *testing.T) {
 	f := newFixture(t)
@@ -76,7 +74,7 @@ func TestRequestsAreAnsweredAsByRabbitMQ(t *testing.T) {
 		{keda + url.QueryEscape("^(?!.*DLQ)ord"), "", 200, `"items":[{"name":"orders"}]`},
 		{keda + url.QueryEscape(`(?<=\.)dlq`), "", 200, `"items":[{"name":"Orders.dlq"}]`},
 		{keda + url.QueryEscape("(?!a"), "", 400, "not a valid regular expression"},
-		{keda + url.QueryEscape("(?!a)"+strings.Repeat("x{1000}", 500)), "", 400, "not a valid regular expression"},
+		{keda + url.QueryEscape("(?!a)"+strings.Repeat("x", 5000)), "", 400, "not a valid regular expression"},
 		{keda + "nothing", "", 200, `"page_count":0`},
 		{"GET /api/queues?page=2", "", 400, "page_out_of_range"},
 		{"GET /api/queues?page=1&page_size=501", "", 400, "invalid_pagination_parameters"},
