@@ -47,7 +47,7 @@ func NewNodeAPI(cfg NodeConfig) *NodeAPI {
 
 // leaderFirst are the endpoints that a node answers only if it has no leader. The leader has the newest users, and only it knows
 // whether publishers are blocked or connections refused.
-var leaderFirst = []string{"/api/whoami", "/api/health/checks/alarms", "/api/health/checks/below-node-connection-limit"}
+var leaderFirst = []string{"/api/whoami", "/api/version", "/api/auth", "/api/health/checks/alarms", "/api/health/checks/below-node-connection-limit"}
 
 // isAboutNode reports whether an endpoint describes the node that is asked.
 func isAboutNode(path string) bool {

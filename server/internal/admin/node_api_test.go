@@ -37,7 +37,7 @@ func TestANodeWithoutABrokerAnswersOrDeclinesEveryEndpoint(t *testing.T) {
 	for path, methods := range paths {
 		for method := range methods {
 			method, path := strings.ToUpper(method), names.Replace(path)
-			leaderFirst := path == "/api/whoami" || path == "/api/health/checks/alarms" || strings.HasSuffix(path, "connection-limit")
+			leaderFirst := path == "/api/whoami" || path == "/api/version" || path == "/api/auth" || path == "/api/health/checks/alarms" || strings.HasSuffix(path, "connection-limit")
 			own := path == "/api/cluster" || strings.HasPrefix(path, "/api/health") && !strings.Contains(path, "/vhost/") || strings.HasPrefix(path, "/metrics")
 			if got := n.Answers(httptest.NewRequest(method, path, nil)); got != (own && !leaderFirst) {
 				t.Errorf("Answers(%s %s) is %t", method, path, got)
