@@ -90,8 +90,8 @@ func TestDefinitionsThatAreFaultyChangeNothing(t *testing.T) {
 		{
 			"unknown names",
 			`{"queues":[{"vhost":"nowhere","name":"q"}],"policies":[{"vhost":"nowhere","name":"p","pattern":"","definition":{"max-length":1}}]}`,
-			`d.json:1:12: queues[0]: there is no virtual host "nowhere", here or in the broker; add it to vhosts
-d.json:1:56: policies[0]: there is no virtual host "nowhere", here or in the broker; add it to vhosts`,
+			`d.json:1:12: queues[0]: virtual host "nowhere" not found; add it to "vhosts"
+d.json:1:56: policies[0]: virtual host "nowhere" not found; add it to "vhosts"`,
 		},
 		{
 			"exchanges that cannot be",
@@ -132,12 +132,12 @@ func TestWhatABrokerLacksIsSkippedAndNamed(t *testing.T) {
 	strict.Strict = true
 	before := f.broker.LastInLog()
 	err := f.broker.ApplyDefinitions(strict, nil)
-	const wanted = `d.json:2:18: permissions[0]: there is no user "nobody", here or in the broker
-d.json:2:84: permissions[1]: there is no virtual host "nowhere", here or in the broker
-d.json:4:24: topic_permissions[0]: there is no user "nobody", here or in the broker
+	const wanted = `d.json:2:18: permissions[0]: user "nobody" not found
+d.json:2:84: permissions[1]: virtual host "nowhere" not found
+d.json:4:24: topic_permissions[0]: user "nobody" not found
 d.json:5:16: exchanges[0]: unknown exchange type 'x-plug-in'
-d.json:5:101: exchanges[2]: exchange 'amq.rabbitmq.log' is not made: names with amq. are the broker's own
-d.json:6:38: queues[1]: queue 'amq.gen-1' is not made: names with amq. are the broker's own
+d.json:5:101: exchanges[2]: exchange 'amq.rabbitmq.log' not created: the prefix amq. is reserved
+d.json:6:38: queues[1]: queue 'amq.gen-1' not created: the prefix amq. is reserved
 d.json:8:4: bindings[1]: no queue 'exclusive' in vhost '/'
 d.json:9:4: bindings[2]: no exchange 'internal' in vhost '/'
 d.json:10:4: bindings[3]: no exchange 'a' in vhost '/'`
