@@ -42,8 +42,8 @@ confirm-1k                250,000      200,000     268.4       2.00       0.50  
 backlog-1k drain                -          500         -          -       2.00         -         -  3 lost, 1 reordered, 2 left
   not checked: order
 declare-10k                     -            -         -          -       0.10         -         -  none
-  10,000 queues declared in 2s, 5,000 a second
-  2.0 KiB of the broker's memory for each queue
+  10,000 queues declared in 2s, 5,000 per second
+  2.0 KiB of broker memory per queue
 `
 	if got := out.String(); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)

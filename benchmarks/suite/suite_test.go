@@ -179,7 +179,7 @@ func TestReportHasMediansAndRatios(t *testing.T) {
 		"| W3 | persistent 1 KiB, confirmed, window 1,000 | 200,000 (100,000–300,000) | 20,000 | 10× |",
 		"|  | workload | fast | slow | slow : fast |",
 		"| W3 | persistent 1 KiB, confirmed, window 1,000 | 3.00 (2.00–9.00) | 60.0 | 20× |",
-		"| W9 | persistent 1 KiB, confirmed, 5,000 a second: end to end | 0.120 / 0.800 / 3.00 | rate not reached |",
+		"| W9 | persistent 1 KiB, confirmed, 5,000 per second: end to end | 0.120 / 0.800 / 3.00 | rate not reached |",
 		"other processes used CPU time in 2 of 2 measurements; at worst (paced-1k, fast, round 1) other processes used 0.5 of 2 CPUs",
 		"| W4 | persistent 1 KiB, confirmed, publish only | 7.00 | – | – |", "| W5 | drain of that backlog | 8.00 | – | – |",
 		"| W11 | 10,000 durable queues declared | 5,000 | – | – |",

@@ -141,8 +141,8 @@ func TestNothingIsTakenFromAnotherBrokerThatMayNotMove(t *testing.T) {
 		return brokertest.Run(t, append([]string{"move", "q", "--from-url", rabbit, "--to-url", to}, flags...)...)
 	}
 	now.Declare("q", refusingQueue(2))
-	move(to.URL).WantRefusal(t, 1, "has room for 2 of 3 messages", "--force")
-	move(otherAddress(t, to, true)).WantRefusal(t, 1, "cannot tell", "--force")
+	move(to.URL).WantRefusal(t, 1, "has room for only 2 of 3 messages", "--force")
+	move(otherAddress(t, to, true)).WantRefusal(t, 1, "cannot confirm in advance", "--force")
 	replay := []string{"replay", "--from-url", rabbit, "--from-queue", "q", "--to-url", to.URL, "--to-queue", "copy", "--declare"}
 	brokertest.Run(t, replay...).WantRefusal(t, 1, "3 messages", "--force")
 	brokertest.Run(t, append(replay, "--dry-run")...).WantRefusal(t, 1, "3 messages", "--force")

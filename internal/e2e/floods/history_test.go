@@ -62,7 +62,7 @@ func TestManyBackfills(t *testing.T) {
 	var wg sync.WaitGroup
 	for i, ch := range channels {
 		wg.Go(func() {
-			if err := backfill(ch, fmt.Sprint("q", i)); err != nil && !strings.Contains(err.Error(), "limit of 128 backfills") {
+			if err := backfill(ch, fmt.Sprint("q", i)); err != nil && !strings.Contains(err.Error(), "limit of 128 concurrent backfills") {
 				t.Error(err)
 			}
 		})

@@ -35,7 +35,7 @@ type Warning struct {
 
 const (
 	oldConversion = "topic permissions that an earlier version converted from a Mosquitto ACL can allow more than the ACL did, " +
-		"because they cannot tell a dot from a slash; run 'millrace definitions mosquitto' again and import the result"
+		"because they cannot distinguish a dot from a slash; run 'millrace definitions mosquitto' again and import the result"
 	nameSpansLevels = "topic permissions use {username} or {vhost}, but the name has a dot or a slash: its AMQP clients get " +
 		"nothing through the variable, and AMQP bindings for the name's first word can match its MQTT topics; rename it"
 )

@@ -237,6 +237,6 @@ func TestWaitingBackfillsAreLimitedAndLoseWithdrawnRights(t *testing.T) {
 			t.Errorf("a backfill that waited: %v", err)
 		}
 	}
-	wantRefusalWith(t, first, "limit of 128 backfills")
+	wantRefusalWith(t, first, "limit of 128 concurrent backfills")
 	want(t, "messages", admin.ready("q"), 0)
 }
