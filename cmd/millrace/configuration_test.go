@@ -97,7 +97,7 @@ func TestDefaultsCanBeWrittenIntoAFile(t *testing.T) {
 // What the command line says is read from its flags, so each must tell what it was set to: one made by pflag's Func does not.
 func TestFlagsTellWhatTheyWereSetTo(t *testing.T) {
 	main.NewSettings().VisitAll(func(f *pflag.Flag) {
-		for _, value := range []string{"1", "1s", "true"} { // whichever the flag takes
+		for _, value := range []string{"1", "1s", "true", "a=b"} { // whichever the flag takes
 			if f.Value.Set(value) == nil {
 				if f.Value.String() == "" {
 					t.Errorf("--%s was set to %q and tells nothing", f.Name, value)
