@@ -156,7 +156,7 @@ var eventDifferences = []struct {
 	{regexp.MustCompile(`^(vhost\.limits\.)set( name:"limits")`), "${1}cleared$2", "limits that are set to none are cleared"},
 }
 
-// recordedEvents holds the events of eventSession on RabbitMQ 4.2. The -update
+// recordedEvents holds the events of eventSession on RabbitMQ 3.10. The -update
 // flag regenerates it if RabbitMQ is installed.
 const recordedEvents = "testdata/events.txt"
 
@@ -220,9 +220,9 @@ func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
 			t.Errorf("%q is listed as a difference, and is none", d.theirs)
 		}
 	}
-	home := brokertest.RabbitMQ4Home()
+	home := brokertest.DebianRabbitMQHome()
 	if home == "" || testing.Short() {
-		t.Skip("the record is not compared: RabbitMQ 4 is not installed")
+		t.Skip("the record is not compared: Debian's rabbitmq-server is not installed")
 	}
 	r := brokertest.StartRabbitMQ(t, home)
 	if *update {

@@ -237,7 +237,7 @@ func (s *managementStep) see(c *rabbithole.Client) string {
 }
 
 // managementDifferences lists where Millrace responds differently from RabbitMQ
-// 4.2, and why.
+// 3.10, and why.
 var managementDifferences = map[string]string{
 	"a policy that is none": "RabbitMQ escapes its words for a web page, and wants to be told what a policy applies to",
 }
@@ -273,9 +273,9 @@ func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
 			t.Errorf("%s: %s", s.name, seen[s.name])
 		}
 	}
-	home := brokertest.RabbitMQ4Home()
+	home := brokertest.DebianRabbitMQHome()
 	if home == "" {
-		t.Skip("not compared: RabbitMQ 4 is not installed")
+		t.Skip("not compared: Debian's rabbitmq-server is not installed")
 	}
 	r := brokertest.StartRabbitMQ(t, home)
 	theirs := newHole(t, r.API)
