@@ -70,7 +70,7 @@ func (r *OtherBroker) Write(t testing.TB, name, text string) {
 func (r *OtherBroker) AwaitReady(port int) error {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	deadline := time.After(time.Minute)
+	deadline := time.After(4 * time.Minute) // RabbitMQ starts slowly on a busy machine
 	for {
 		err := greet(port)
 		if err == nil {
