@@ -19,7 +19,9 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-func oneOf[T any](t *rapid.T, label string, values ...T) T { return rapid.SampledFrom(values).Draw(t, label) }
+func oneOf[T any](t *rapid.T, label string, values ...T) T {
+	return rapid.SampledFrom(values).Draw(t, label)
+}
 
 // oddName draws from few names, so that objects refer to each other.
 func oddName(t *rapid.T) string {
