@@ -83,17 +83,18 @@ async function takeScreenshots() {
   await open('');
   await logIn();
   await region('History').getByRole('slider').waitFor();
-  await shoot('console', 850);
+  await shoot('console', 764);
 
   await open('queues/%2F/billing.invoices');
   await seen('billing v42 (pod b)');
   const chart = await region('History').getByRole('slider').boundingBox();
   await page.mouse.move(chart.x + chart.width * (1 - (seconds() + 12 - 480) / 600), chart.y + 100);
-  await shoot('console-queue', 740);
+  await shoot('console-queue', 664);
+  await page.mouse.move(0, 0);
 
   await open('exchanges/%2F/orders?try=key&key=order.paid.eu');
   await seen('Routes to 3 queues');
-  await shoot('console-exchange', 760);
+  await shoot('console-exchange', 736);
 
   await open('log?exchange=orders&key=order.paid.eu');
   await page.getByRole('table', { name: 'Records' }).getByRole('button').nth(1).click();

@@ -60,6 +60,7 @@ export function OverviewPage() {
       <div class="grid two">
         <HistoryPanel
           history={history}
+          subject="totals"
           moment={moment}
           pick={{ hint: 'Click the chart to see the queues at that time.', open: openMoment }}
         />

@@ -79,7 +79,7 @@ function QueueNow({ vhost, name, history }: Props & { history: History }) {
         <div class="grid">
           <HistoryPanel
             history={history}
-            isStream={queue?.type === 'stream'}
+            subject={queue?.type === 'stream' ? 'stream' : 'queue'}
             pick={readsLog ? { hint: 'Click the chart to see the queue at that time.', open: openMoment } : undefined}
           />
           {queue && <Messages vhost={vhost} name={name} ready={queue.messages_ready} />}

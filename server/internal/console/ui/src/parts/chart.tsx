@@ -20,7 +20,7 @@ const maxListedMarks = 100;
 
 interface Props {
   history: History;
-  isStream?: boolean;
+  subject?: 'queue' | 'stream' | 'totals';
   moment?: number | undefined; // highlighted, in ms since 1970
   /** pick says what a click on the chart does. */
   pick?: { hint: string; open: (at: number) => void } | undefined;
@@ -58,21 +58,22 @@ export function HistoryPanel({ history, ...props }: Props) {
   );
 }
 
-function seriesOf(samples: Samples, isStream: boolean | undefined): { depth: Series[]; rates: Series[] } {
+function seriesOf(samples: Samples, subject: Props['subject']): { depth: Series[]; rates: Series[] } {
   const rate = (value: number) => `${perSecond(value)}/s`;
   return {
     depth: [
-      { label: isStream ? 'stored' : 'ready', color: 'in', values: samples.ready, text: count },
+      { label: subject === 'stream' ? 'stored' : 'ready', color: 'in', values: samples.ready, text: count },
       { label: 'unacked', color: 'out', values: samples.unacked, text: count },
     ],
     rates: [
-      { label: 'in', color: 'in', values: samples.in, text: rate },
+      // A message that is routed to three queues counts three times, so this is not the publish rate.
+      { label: subject === 'totals' ? 'into queues' : 'in', color: 'in', values: samples.in, text: rate },
       { label: 'out', color: 'out', values: samples.out, text: rate },
     ],
   };
 }
 
-function Chart({ samples, range, isStream, moment, pick }: Omit<Props, 'history'> & { samples: Samples; range: Range }) {
+function Chart({ samples, range, subject, moment, pick }: Omit<Props, 'history'> & { samples: Samples; range: Range }) {
   const { from, to, times, marks } = samples;
   const box = useRef<HTMLDivElement>(null);
   const [cursor, setCursor] = useState<number>(); // from 0 to 1, so it stays under the pointer while time passes
@@ -98,7 +99,7 @@ function Chart({ samples, range, isStream, moment, pick }: Omit<Props, 'history'
     setCursor(position(at) / 100);
   };
 
-  const { depth, rates } = seriesOf(samples, isStream);
+  const { depth, rates } = seriesOf(samples, subject);
   const all = [...depth, ...rates];
   const announced = selected ?? times.length - 1;
   const positions = times.map(position);
