@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/timeline"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // incident plays three minutes on queue q: it grows by 60 messages in each of the first two, a consumer takes 20, a policy changes, and the
@@ -109,11 +110,43 @@ func TestTimelineSurvives(t *testing.T) {
 
 func TestNewLeaderHasTheTimeline(t *testing.T) {
 	t.Parallel()
+	for _, keepsUp := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			f := open(t)
+			r := f.follow()
+			began := f.incident(func() {
+				if keepsUp {
+					r.catchUp()
+				}
+			})
+			r.catchUp()
+			r.promote(broker.Clock{}).wantIncident(began, timeline.Policies, timeline.Purged)
+		})
+	}
+}
+
+func TestTimelineOfMoreQueuesThanOneCheckpointTakesSurvivesACrash(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := open(t)
-		r := f.follow()
-		began := f.incident(r.catchUp)
-		r.promote(broker.Clock{}).wantIncident(began, timeline.Policies, timeline.Purged)
+		f := openWith(t, broker.Config{CheckpointEvery: 5 * time.Second, SegmentSize: 4 << 20})
+		c := f.client()
+		const queues = 2100
+		for i := range queues {
+			c.queue(topology.QueueDeclaration{Name: fmt.Sprint(i), Durable: true})
+		}
+		for i := range queues {
+			c.send(fmt.Sprint(i), "m")
+		}
+		began := f.broker.Now()
+		time.Sleep(time.Minute)
+		f.crash()
+		h := f.broker.Hosts()[0]
+		for i := range queues {
+			past, err := f.broker.Timeline().Queue(h, h.QueueNamed(fmt.Sprint(i)), timeline.MaxAge)
+			if _, events := past.At(began + 30_000); err != nil || events[timeline.Entered] != 1 {
+				t.Fatalf("queue %d has had %d messages; error %v", i, events[timeline.Entered], err)
+			}
+		}
 	})
 }
 

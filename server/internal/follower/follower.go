@@ -95,7 +95,7 @@ func Open(cfg Config) (*Follower, error) {
 	}
 	last := f.store.Log.Last()
 	f.taking.replayer, f.taking.cursor = f.store.Follow(last), f.store.Log.Cursor(last+1)
-	for _, run := range []func(stop <-chan struct{}){f.store.Checkpoints.Run, f.store.Compactor.Run, f.store.TTLUpdater.Run, f.store.Timeline.Run} {
+	for _, run := range []func(stop <-chan struct{}){f.store.Checkpoints.Run, f.store.Compactor.Run, f.store.TTLUpdater.Run} {
 		f.workers.Go(func() { run(f.stop) })
 	}
 	return f, nil
@@ -166,7 +166,7 @@ func (f *Follower) Take(e wal.Entry) error {
 func (f *Follower) apply() error {
 	f.applied.Lock()
 	defer f.applied.Unlock()
-	if err := f.taking.replayer.ApplyBatch(f.taking.cursor); err != nil {
+	if err := f.taking.replayer.ApplyBatch(f.taking.cursor, f.store.Timeline.Replay); err != nil {
 		f.fail(fmt.Errorf("%w: %w", wal.ErrDiverged, err))
 		return err
 	}

@@ -36,8 +36,13 @@ func (s *State) recovery() *Replayer {
 
 // ApplyBatch applies the cursor's remaining records, which are whole batches. The caller holds the lock behind Config.Pause, and calls
 // [Replayer.ApplyPolicies] once it has released it. After an error the state is between two batches, and must not be stored.
-func (r *Replayer) ApplyBatch(cursor Cursor) error {
-	if _, err := r.run(cursor, "record", Filter{}); err != nil {
+// before is called with the time of each record.
+func (r *Replayer) ApplyBatch(cursor Cursor, before func(time int64)) error {
+	each := func(record segment.Record) (bool, error) {
+		before(record.Time())
+		return true, nil
+	}
+	if _, err := r.run(cursor, "record", Filter{Record: each}); err != nil {
 		return err
 	}
 	if cursor.Skipped() > 0 || r.Unresolved > 0 {

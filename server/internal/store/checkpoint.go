@@ -86,7 +86,7 @@ func (c *Checkpointer) Notice() {
 // hasWork reports whether a checkpoint may become due.
 func (c *Checkpointer) hasWork() bool {
 	s := c.store
-	return uint64(s.Log.Last()) != c.last.Load() || s.indexDamaged.Load() || s.Index.Damage() != nil || c.mayFreeSpace()
+	return uint64(s.Log.Last()) != c.last.Load() || s.indexDamaged.Load() || s.Index.Damage() != nil || c.mayFreeSpace() || s.Timeline.Backlog()
 }
 
 // mayFreeSpace reports whether a checkpoint is needed for a low disk, even if the log has not grown.
@@ -105,7 +105,8 @@ func (c *Checkpointer) due(since time.Duration, volume int64) bool {
 		return true
 	}
 	wanted := s.CheckpointWanted.Swap(false)
-	return (wanted || since >= s.cfg.CheckpointEvery || volume >= s.cfg.CheckpointBytes) && (uint64(s.Log.Last()) != c.last.Load() || c.mayFreeSpace())
+	return (wanted || since >= s.cfg.CheckpointEvery || volume >= s.cfg.CheckpointBytes) &&
+		(uint64(s.Log.Last()) != c.last.Load() || c.mayFreeSpace() || s.Timeline.Backlog())
 }
 
 // try writes a checkpoint. It logs the first of a series of failures, and the recovery.

@@ -5,7 +5,7 @@
 // [Resolution].
 //
 // The timeline is a view of the log, like the index that stores it. A recovery samples the queues as it replays records, by the records'
-// times, and a follower samples what it applies. So the history survives a crash and a change of leader, and a deleted index is rebuilt with
+// times, and so does a follower. So the history survives a crash and a change of leader, and a deleted index is rebuilt with
 // as much history as the log has. The log does not record deliveries, departing consumers or the removal of transient messages;
 // only a running broker sees those. No decision depends on the timeline.
 //
@@ -24,6 +24,7 @@
 // A history has two values in the index: its recent spans, which a checkpoint rewrites, and the older ones, which are rewritten and
 // merged only when the first is full. A queue that is busy all week needs about 12 KiB. With more than 10,000 queues, each gets an equal
 // share of 128 MiB, and its spans are merged until they fit. A checkpoint stores at most 2,000 histories, those that have waited longest.
+// Virtual hosts go first and keep their full resolution.
 // While more are waiting, queues with little traffic get longer spans.
 //
 // # Encoding

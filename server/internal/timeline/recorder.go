@@ -3,6 +3,7 @@ package timeline
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -22,10 +23,10 @@ type Config struct {
 type Recorder struct {
 	cfg Config
 
-	replay struct{ from, to, next int64 } // the step that a recovery is in; owned by the recovery
+	step    step        // of a recovery or a follower
+	backlog atomic.Bool // see Backlog
 
 	mu    sync.Mutex // guards the rest
-	woke  int64      // when Run last heard of a change, in ms
 	hosts map[uint32]*host
 	storage
 }
@@ -44,7 +45,7 @@ func New(cfg Config) *Recorder {
 	return &Recorder{cfg: cfg, hosts: make(map[uint32]*host), storage: storage{state: cfg.State}}
 }
 
-// Run takes samples while queues change, until stop is closed. It has no timer while they are idle.
+// Run takes samples while queues change, until stop is closed. It has no timer while they are idle. A follower does not need it.
 func (r *Recorder) Run(stop <-chan struct{}) {
 	for {
 		select {
@@ -52,14 +53,10 @@ func (r *Recorder) Run(stop <-chan struct{}) {
 			return
 		case <-r.cfg.State.Activity():
 		}
-		now := r.cfg.Now()
-		r.mu.Lock()
-		r.woke = now
-		r.mu.Unlock()
 		select {
 		case <-stop:
 			return
-		case <-time.After(time.Duration(Interval-now%Interval) * time.Millisecond):
+		case <-time.After(time.Duration(Interval-r.cfg.Now()%Interval) * time.Millisecond):
 		}
 		r.mu.Lock()
 		r.sampleLocked(r.cfg.State.Hosts())
@@ -71,8 +68,8 @@ func (r *Recorder) Run(stop <-chan struct{}) {
 func (r *Recorder) sampleLocked(hosts []*state.Host) int64 {
 	now := r.cfg.Now()
 	for _, h := range hosts {
-		from := max(r.hostLocked(h).sampled, r.woke, now-Interval)
-		r.sampleHostLocked(h, min(from, now), now, r.cfg.Publishes == nil)
+		from := max(r.hostLocked(h).sampled, now-Interval)
+		r.sampleHostLocked(h, min(from, now), now, false)
 	}
 	return now
 }

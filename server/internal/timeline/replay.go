@@ -1,12 +1,20 @@
 package timeline
 
+import "sync/atomic"
+
+// step is the time span of the records that were applied since the last sample, in ms.
+type step struct {
+	from int64        // guarded by the recorder's lock
+	to   atomic.Int64 // written by the goroutine that applies records
+	next int64        // when the next step begins; owned by that goroutine
+}
+
 // BeginReplay is called when a recovery has loaded the topology and the index, before it applies the first record.
 func (r *Recorder) BeginReplay() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.hosts) // a recovery may start over
-	r.storage = storage{state: r.cfg.State}
-	r.replay.from, r.replay.to, r.replay.next = 0, 0, 0
+	r.storage, r.step = storage{state: r.cfg.State}, step{}
 	for _, h := range r.cfg.State.Hosts() {
 		known := r.hostLocked(h)
 		h.Queues.Agenda.TakeChanges()
@@ -16,32 +24,43 @@ func (r *Recorder) BeginReplay() {
 	}
 }
 
-// Replay is called with the time of each record before the recovery applies it.
+// Replay is called with the time of each record before a recovery or a follower applies it. No state lock may be held.
 func (r *Recorder) Replay(t int64) {
-	if t >= r.replay.next {
+	if t >= r.step.next {
 		r.nextStep(t)
+	} else if t > r.step.to.Load() {
+		r.step.to.Store(t)
 	}
-	r.replay.to = max(r.replay.to, t)
 }
 
 // nextStep begins a step that is as long as spans of its age are, so even a long log needs only a few hundred samples.
 func (r *Recorder) nextStep(t int64) {
-	r.EndReplay()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.endStepLocked()
+	r.step.from = t
+	r.step.to.Store(t)
 	now := r.cfg.Now()
 	length := Resolution(now - t)
-	if r.replay.from, r.replay.next = t, t-t%length+length; expired(t, now) {
-		r.replay.next = now - MaxAge - hour
+	if r.step.next = t - t%length + length; expired(t, now) {
+		r.step.next = now - MaxAge - hour
 	}
 }
 
-// EndReplay samples the changes of the last records.
+// EndReplay samples the changes of a recovery's last records.
 func (r *Recorder) EndReplay() {
-	if r.replay.next == 0 {
-		return
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, h := range r.cfg.State.Hosts() {
-		r.sampleHostLocked(h, r.replay.from, r.replay.to, true)
+	r.endStepLocked()
+}
+
+func (r *Recorder) endStepLocked() {
+	to := r.step.to.Load()
+	if to == 0 {
+		return
 	}
+	for _, h := range r.cfg.State.Hosts() {
+		r.sampleHostLocked(h, r.step.from, to, true)
+	}
+	r.step.from = to
 }

@@ -13,6 +13,7 @@ import (
 const (
 	diskBudget      = 128 << 20 // bytes of all histories
 	minShare        = 256       // bytes of one history, however many there are
+	hostShare       = 24 << 10  // bytes for a virtual host: enough for a full week
 	maxRecentBytes  = 512
 	storedAtOnce    = 2000     // histories in one checkpoint
 	maxPendingBytes = 16 << 20 // beyond that no history gets another span until a checkpoint has stored some
@@ -38,10 +39,12 @@ func (o owner) keys() (older, recent index.ObjectKey) {
 
 // storage holds the spans on their way to the index.
 type storage struct {
-	state        *state.State
-	pending      map[owner]*pending
-	waiting      []owner // the keys of pending, the oldest first, and those of queues that were deleted since
-	pendingBytes int
+	state   *state.State
+	pending map[owner]*pending
+	// The keys of pending, the oldest first, and those that were deleted since. Virtual hosts are stored first.
+	waiting, waitingHosts []owner
+	pendingBytes          int
+	leftOver              bool // the current checkpoint has no room for all pending histories
 	// unsaved holds the values of the checkpoint that is being written, or of those that failed. They take precedence over the index.
 	unsaved map[index.ObjectKey][]byte
 }
@@ -58,7 +61,12 @@ func (s *storage) add(o owner, span *Span) {
 		if s.pending == nil {
 			s.pending = make(map[owner]*pending)
 		}
-		s.pending[o], s.waiting = &pending{last: *span}, append(s.waiting, o)
+		s.pending[o] = &pending{last: *span}
+		if o.host {
+			s.waitingHosts = append(s.waitingHosts, o)
+		} else {
+			s.waiting = append(s.waiting, o)
+		}
 		return
 	}
 	quiet := !o.host && span.Events[Entered]+span.Events.Consumed() < busyMessages && !span.Events.hasMark()
@@ -106,7 +114,12 @@ func (r *Recorder) Checkpoint(ck *index.Checkpoint, dropped []segment.QueueID, l
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	hosts := r.cfg.State.Hosts()
-	now, queues := r.sampleLocked(hosts), int64(0)
+	if r.cfg.State.Follows() {
+		r.endStepLocked()
+	} else {
+		r.sampleLocked(hosts)
+	}
+	now, queues := r.cfg.Now(), int64(0)
 	exists := make(map[uint32]bool, len(hosts))
 	for _, h := range hosts {
 		exists[h.ID] = true
@@ -126,8 +139,8 @@ func (r *Recorder) Checkpoint(ck *index.Checkpoint, dropped []segment.QueueID, l
 		}
 	}
 	share := max(diskBudget/(int(queues)+len(hosts)+1), minShare)
-	if last {
-		r.store(len(r.waiting), now, share)
+	if r.leftOver = failed; last {
+		r.store(len(r.pending), now, share)
 	} else if !failed { // otherwise the whole timeline would end up in memory
 		r.store(storedAtOnce, now, share)
 	}
@@ -141,7 +154,11 @@ func (r *Recorder) Committed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.unsaved = nil
+	r.backlog.Store(r.leftOver)
 }
+
+// Backlog reports whether the last checkpoint left histories for the next one. No replay would restore their spans after a crash.
+func (r *Recorder) Backlog() bool { return r.backlog.Load() }
 
 func (s *storage) remove(o owner) {
 	older, recent := o.keys()
@@ -158,6 +175,7 @@ func (s *storage) forgetPending(o owner) {
 
 // store moves the pending spans of up to n histories to unsaved. share is the size in bytes that one history may have.
 func (s *storage) store(n int, now int64, share int) {
+	s.waiting, s.waitingHosts = slices.Insert(s.waiting, 0, s.waitingHosts...), nil
 	for ; len(s.waiting) > 0 && n > 0; s.waiting = s.waiting[1:] {
 		o := s.waiting[0]
 		if p := s.pending[o]; p != nil {
@@ -168,7 +186,7 @@ func (s *storage) store(n int, now int64, share int) {
 			n--
 		}
 	}
-	if len(s.pending) == 0 {
+	if s.leftOver = len(s.pending) > 0; !s.leftOver {
 		s.pending, s.waiting = nil, nil // a map never shrinks
 	}
 }
@@ -178,6 +196,9 @@ func (s *storage) storeOne(o owner, p *pending, now int64, share int) error {
 	value, err := s.value(recent)
 	if err != nil {
 		return err
+	}
+	if o.host {
+		share = max(share, hostShare)
 	}
 	recentShare := min(maxRecentBytes, share/2)
 	if value = p.last.appendTo(slices.Concat(value, p.encoded)); len(value) <= recentShare {
