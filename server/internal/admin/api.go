@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/router"
@@ -66,6 +67,7 @@ type API struct {
 	logTools chan struct{} // one for each that runs
 	// restrictedSearches admits one search at a time by users who are not administrators, so that they cannot occupy all logTools.
 	restrictedSearches chan struct{}
+	waitingSearches    atomic.Int32
 
 	settingGlobal sync.Mutex // makes checking the size of the global parameters and changing one a single step
 

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -89,17 +92,18 @@ func (s *restrictedSearch) write(w http.ResponseWriter, r *request) error {
 	defer context.AfterFunc(r.api.streams, cancel)()
 	s.out = newLines(w)
 	defer s.out.end()
-	select {
-	case r.api.restrictedSearches <- struct{}{}:
-		defer func() { <-r.api.restrictedSearches }()
-	case <-ctx.Done():
-		return ctx.Err()
+	ctx, release, err := r.api.takeSearchTurn(ctx)
+	if err != nil {
+		return err
 	}
+	defer release()
 	if err := s.findQueues(ctx); err != nil {
 		return err
 	}
-	err := r.api.runLogTool(ctx, &lineReader{each: s.forward}, slices.Concat(s.args, s.queueFlags(), []string{"--", s.text})...)
+	err = r.api.runLogTool(ctx, &lineReader{each: s.forward}, slices.Concat(s.args, s.queueFlags(), []string{"--", s.text})...)
 	switch {
+	case err != nil && context.Cause(ctx) == errSearchTurnOver:
+		s.out.tell(object{"kind": "error", "reason": errSearchTurnOver.Error()})
 	case err == nil || ctx.Err() != nil:
 		s.out.begin()
 	case !s.out.begun: // the command prints its first progress line as soon as it has accepted its flags
@@ -109,6 +113,41 @@ func (s *restrictedSearch) write(w http.ResponseWriter, r *request) error {
 		s.out.tell(object{"kind": "error", "reason": "part of the history could not be read; the broker's log has the details"})
 	}
 	return nil
+}
+
+// searchTurn is how long a restricted search may keep others waiting.
+const searchTurn = 30 * time.Second
+
+var errSearchTurnOver = errors.New("the search was stopped because other users are waiting to search; try again with a shorter time range")
+
+// takeSearchTurn waits until no other restricted search runs. The returned context ends with errSearchTurnOver if the turn is used up while
+// another search waits.
+func (a *API) takeSearchTurn(ctx context.Context) (_ context.Context, release func(), err error) {
+	a.waitingSearches.Add(1)
+	defer a.waitingSearches.Add(-1)
+	select {
+	case a.restrictedSearches <- struct{}{}:
+	case <-ctx.Done():
+		return nil, nil, ctx.Err()
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for turns := time.Tick(searchTurn); ctx.Err() == nil; {
+			select {
+			case <-ctx.Done():
+			case <-turns:
+				if a.waitingSearches.Load() > 0 {
+					cancel(errSearchTurnOver)
+				}
+			}
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		watcher.Wait()
+		<-a.restrictedSearches
+	}, nil
 }
 
 // findQueues lists the queues that the user may read, including the deleted queues that an undo has joined to them.
