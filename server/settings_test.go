@@ -144,6 +144,9 @@ func TestTheDefaultQueueTypeAppliesOnlyToNewQueues(t *testing.T) {
 		if _, err := ch.QueueDeclare(fmt.Sprint("q", i), true, false, false, false, nil); err != nil {
 			t.Fatal(err)
 		}
+		if _, err := ch.QueueDeclare("q0", true, false, false, false, nil); err != nil {
+			t.Errorf("redeclaring a classic queue with the default %s: %v", queueType, err)
+		}
 		conn.Close()
 		declared = append(declared, [3]string{fmt.Sprint("/api/queues/%2F/q", i), "200", `"type":"` + queueType + `"`})
 		wantPages(t, "http://"+s.HTTPAddr().String(), append(declared, [3]string{"/api/vhosts/%2F", "200", `"default_queue_type":"` + queueType + `"`})...)

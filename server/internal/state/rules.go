@@ -27,16 +27,31 @@ func (h *Host) Wish(d *queue.Declaration) policy.Queue {
 	return q
 }
 
+// WishAgain is Wish for the redeclaration of an existing queue. The broker's default type is only a setting and may be newer than the queue,
+// so a declaration without a type still matches a classic queue.
+func (h *Host) WishAgain(d *queue.Declaration) policy.Queue {
+	q := h.Wish(d)
+	if v, _ := h.of.Control.State().VHost(h.Name); !d.Quorum && !d.Stream && !hasDefaultType(v) {
+		q.DefaultType = policy.Classic
+	}
+	return q
+}
+
+func hasDefaultType(v access.VHost) bool {
+	_, ok := policy.ParseType(v.DefaultQueueType)
+	return ok && v.DefaultQueueType != "" && v.DefaultQueueType != "undefined"
+}
+
 // DefaultType is the type of the host's queues that are declared without one (QUEUE-18).
 func (h *Host) DefaultType() policy.Type { return h.of.DefaultTypeIn(h.of.Control.State(), h.Name) }
 
 // DefaultTypeIn returns a virtual host's default queue type, or the broker's if it has none.
 func (s *State) DefaultTypeIn(hosts *access.State, vhost string) policy.Type {
 	v, _ := hosts.VHost(vhost)
-	t, ok := policy.ParseType(v.DefaultQueueType)
-	if !ok || v.DefaultQueueType == "" || v.DefaultQueueType == "undefined" {
+	if !hasDefaultType(v) {
 		return s.cfg.DefaultQueueType
 	}
+	t, _ := policy.ParseType(v.DefaultQueueType)
 	return t
 }
 

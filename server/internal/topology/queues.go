@@ -162,7 +162,7 @@ func (h *Host) checkEquivalent(q *queue.Queue, d *queue.Declaration) error {
 		f := state.Facts(h.Name, &q.Declaration)
 		var now policy.Settings
 		if now, err = policy.ParseQueue(f, amqp.Table(q.Arguments)); err == nil {
-			err = policy.Equivalent(now.Type, amqp.Table(q.Arguments), h.Wish(&q.Declaration), amqp.Table(d.Arguments))
+			err = policy.Equivalent(now.Type, amqp.Table(q.Arguments), h.WishAgain(&q.Declaration), amqp.Table(d.Arguments))
 		}
 	}
 	var mismatch router.Mismatch
