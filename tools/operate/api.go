@@ -113,6 +113,7 @@ func (a *api) do(ctx context.Context, method, path string, in, out any) error {
 		return err
 	}
 	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set("X-Requested-With", "millrace") // routing keys may be MQTT topics
 	if a.user != nil {
 		password, _ := a.user.Password()
 		request.SetBasicAuth(a.user.Username(), password)

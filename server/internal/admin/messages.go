@@ -64,7 +64,8 @@ func blocked(active alarm.Set) *failure {
 const maxProperties = 128<<10 - 8
 
 // publish sends a message and waits until it is as safe as a confirm promises.
-func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties, body []byte) (routed bool, err error) {
+func (c *connection) publish(r *request, exchange, key string, p *amqp.Properties, body []byte) (routed bool, err error) {
+	api := r.api
 	if active := api.Broker.Alarms().Active(); active != 0 {
 		return false, blocked(active)
 	}
@@ -82,7 +83,7 @@ func (c *connection) publish(api *API, exchange, key string, p *amqp.Properties,
 	if err != nil {
 		return false, err
 	}
-	m := message.Message{Keys: amqp.MakeKeys(exchange, key), Header: header, Body: [][]byte{body}, Time: api.Broker.Now(), KeyMayBeTopic: true}
+	m := message.Message{Keys: amqp.MakeKeys(exchange, key), Header: header, Body: [][]byte{body}, Time: api.Broker.Now(), KeyMayBeTopic: r.typesTopics()}
 	if routed, err = c.session.Publish(&m); err != nil {
 		return false, err
 	}
@@ -143,7 +144,7 @@ func publish(r *request) (any, error) {
 	}
 	var routed bool
 	err = r.connected(func(c *connection) (err error) {
-		routed, err = c.publish(r.api, r.exchangeName("exchange"), key, &p, content)
+		routed, err = c.publish(r, r.exchangeName("exchange"), key, &p, content)
 		return err
 	})
 	return object{"routed": routed}, err
@@ -248,7 +249,7 @@ func aliveness(r *request) (any, error) {
 		return nil, err
 	}
 	err = r.connected(func(c *connection) error {
-		if _, err := c.publish(r.api, "", name, &amqp.Properties{}, []byte("test_message")); err != nil {
+		if _, err := c.publish(r, "", name, &amqp.Properties{}, []byte("test_message")); err != nil {
 			return err
 		}
 		found, err := c.Take(name, c.session, true)

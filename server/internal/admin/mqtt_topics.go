@@ -18,9 +18,16 @@ func (r *request) isMQTTExchange(name string) bool {
 	return name != "" && name == r.api.Broker.Control().TopicExchange()
 }
 
+// typesTopics reports whether the request comes from the console or the command line, or asks to be treated like them. For other tools a
+// key means only what it means in RabbitMQ.
+func (r *request) typesTopics() bool {
+	client := r.Header.Get("X-Requested-With")
+	return client == "console" || client == "millrace"
+}
+
 // topicKeys returns the further routing keys of a key that is written as a topic.
 func (r *request) topicKeys(exchange, key string) [][]byte {
-	if !r.isMQTTExchange(exchange) || !strings.Contains(key, "/") || !message.ValidTopic([]byte(key)) {
+	if !r.typesTopics() || !r.isMQTTExchange(exchange) || !strings.Contains(key, "/") || !message.ValidTopic([]byte(key)) {
 		return nil
 	}
 	return [][]byte{message.RoutingKey(nil, []byte(key)), []byte(message.BindingKey(key))}
@@ -28,7 +35,7 @@ func (r *request) topicKeys(exchange, key string) [][]byte {
 
 // filterBinding returns the second binding that is made and removed with a binding whose key is a topic filter.
 func (r *request) filterBinding(b router.Binding) (second router.Binding, ok bool) {
-	if !r.isMQTTExchange(b.Source) || !message.IsFilter(b.Key) {
+	if !r.typesTopics() || !r.isMQTTExchange(b.Source) || !message.IsFilter(b.Key) {
 		return b, false
 	}
 	second = b

@@ -59,11 +59,11 @@ func (c *Connection) mayWriteTopics(p *message.Message, copies [][]byte) error {
 	check := func(key []byte) error {
 		return c.Permits.CheckTopic(access.Write, exchange, string(key))
 	}
-	key := p.Keys.RoutingKey()
-	if len(p.ExtraKeys) > 0 { // the same, more exactly
-		key = p.ExtraKeys[0]
-	}
-	if err := check(key); err != nil {
+	if len(p.ExtraKeys) > 0 { // the exact topic
+		if err := c.mayWriteAsTopic(exchange, string(p.ExtraKeys[0])); err != nil {
+			return err
+		}
+	} else if err := check(p.Keys.RoutingKey()); err != nil {
 		return err
 	}
 	for _, key := range copies {

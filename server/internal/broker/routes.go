@@ -26,6 +26,8 @@ type routes struct {
 	lastKeys   []byte
 	last       *state.Route
 
+	extended map[routeAndSet]*state.Route // nil between batches: see withSubscribers
+
 	exchange   *exchangeCounts // of the last message's exchange
 	exchangeAt uint64          // the topology's generation when it was looked up
 
@@ -60,7 +62,7 @@ const maxKeptRoute = 64
 
 // park ends a batch.
 func (r *routes) park() {
-	r.cache = nil
+	r.cache, r.extended = nil, nil
 	if r.last != nil && len(r.last.Queues) > maxKeptRoute {
 		r.last, r.permitted = nil, 0
 	}

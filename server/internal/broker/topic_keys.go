@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/message"
@@ -27,50 +28,75 @@ func useTopicHeader(p *message.Message) {
 	}
 }
 
-// addTopicRoute adds the MQTT subscribers of a routing key that is written as a topic. Other queues see the key as it is, as in RabbitMQ,
-// unless the message has [message.Message.KeyMayBeTopic].
+// addTopicRoute adds the MQTT subscribers of a routing key that is written as a topic, if the user may publish to that topic. Other queues
+// see the key as it is, as in RabbitMQ, unless the message has [message.Message.KeyMayBeTopic].
 func (c *Connection) addTopicRoute(p *message.Message, route *state.Route) (*state.Route, error) {
 	exchange, topic := p.Keys.Split()
 	if bytes.IndexByte(topic, '/') < 0 || !message.ValidTopic(topic) {
 		return route, nil
 	}
 	exact := message.BindingKey(string(topic))
-	if !c.mayWriteAsTopic(string(exchange), exact) {
-		return route, nil
+	extended, err := c.withSubscribers(p, route, exact)
+	if err == nil && p.KeyMayBeTopic {
+		extended, err = c.withOtherQueues(p, extended, []byte(exact), message.RoutingKey(nil, topic))
+	}
+	if err != nil || extended == route || c.mayWriteAsTopic(string(exchange), exact) != nil {
+		return route, err
+	}
+	return extended, nil
+}
+
+// routeAndSet identifies a route that was extended by the subscribers in a set of queues.
+type routeAndSet struct {
+	route *state.Route
+	set   *router.Set[*queue.Queue]
+}
+
+// withSubscribers adds the MQTT queues of a topic to a route. The result is reused within a batch, because each new route with many queues
+// costs a record.
+func (c *Connection) withSubscribers(p *message.Message, route *state.Route, exact string) (*state.Route, error) {
+	decision, cached, err := c.decide(p, []byte(exact), nil)
+	if err != nil || len(decision.Set.Queues()) == 0 {
+		return route, err
+	}
+	r, key := &c.routes, routeAndSet{route, decision.Set}
+	if extended := r.extended[key]; extended != nil {
+		return extended, nil
 	}
 	control := c.vhost.broker.state.Control
-	queues, err := c.queuesFor(p, []byte(exact))
-	if err != nil {
-		return nil, err
+	extended := route.With(c.host, slices.DeleteFunc(slices.Clone(decision.Set.Queues()), func(q *queue.Queue) bool { return !control.IsTopicQueue(q.Name) }))
+	if cached {
+		if r.extended == nil {
+			r.extended = make(map[routeAndSet]*state.Route)
+		}
+		r.extended[key] = extended
 	}
-	if !p.KeyMayBeTopic {
-		return route.With(c.host, slices.DeleteFunc(queues, func(q *queue.Queue) bool { return !control.IsTopicQueue(q.Name) })), nil
-	}
-	// The key with dots is ambiguous, so it must not reach MQTT subscribers.
-	plain, err := c.queuesFor(p, message.RoutingKey(nil, topic))
-	plain = slices.DeleteFunc(plain, func(q *queue.Queue) bool { return control.IsTopicQueue(q.Name) })
-	return route.With(c.host, append(queues, plain...)), err
+	return extended, nil
 }
 
-// mayWriteAsTopic reports whether the user could publish to a topic as an MQTT client. A permission that excludes "secret.x" must not be
-// bypassed with "secret/x".
-func (c *Connection) mayWriteAsTopic(exchange, exact string) bool {
+// withOtherQueues adds the queues that are not MQTT's and that one of the keys reaches.
+func (c *Connection) withOtherQueues(p *message.Message, route *state.Route, keys ...[]byte) (*state.Route, error) {
+	control := c.vhost.broker.state.Control
+	for _, key := range keys {
+		decision, _, err := c.decide(p, key, nil)
+		if err != nil {
+			return nil, err
+		}
+		route = route.With(c.host, slices.DeleteFunc(slices.Clone(decision.Set.Queues()), func(q *queue.Queue) bool { return control.IsTopicQueue(q.Name) }))
+	}
+	return route, nil
+}
+
+// mayWriteAsTopic checks that the user could publish to a topic as an MQTT client. A permission that excludes "secret.x" must not be
+// bypassed with "secret/x" or with a header.
+func (c *Connection) mayWriteAsTopic(exchange, exact string) error {
 	if !c.Permits.RestrictsAnyTopics() || !c.Permits.RestrictsTopics(exchange) {
-		return true
+		return nil
 	}
 	who := c.Permits.Subject()
-	if who.Authority != nil {
-		return c.Permits.CheckTopic(access.Write, exchange, exact) == nil
+	if who.Authority != nil || who.ClientID != "" {
+		return c.Permits.CheckTopic(access.Write, exchange, exact)
 	}
 	who.ClientID = access.NoClientID
-	return c.vhost.broker.Access().CheckTopic(who, access.Write, exchange, exact) == nil
-}
-
-// queuesFor returns the queues that a message would reach with another routing key. The caller owns the result.
-func (c *Connection) queuesFor(p *message.Message, key []byte) ([]*queue.Queue, error) {
-	decision, _, err := c.decide(p, key, nil)
-	if err != nil {
-		return nil, err
-	}
-	return slices.Clone(decision.Set.Queues()), nil
+	return c.vhost.broker.Access().CheckTopic(who, access.Write, exchange, exact)
 }

@@ -14,7 +14,7 @@ type written struct {
 	permits    *access.Cache
 	generation uint64
 
-	keys []byte // exchanges and routing keys in turn, each after its length as a uvarint
+	keys []byte // exchange, routing key and exact topic in turn, each after its length as a uvarint
 	last int    // offset of the last exchange in keys
 }
 
@@ -25,17 +25,18 @@ func (w *written) add(permits *access.Cache, generation uint64, p *message.Messa
 	}
 	exchange, key := p.Keys.Split()
 	if len(p.ExtraKeys) > 0 { // as in mayWriteTopics
-		key = p.ExtraKeys[0]
+		w.addKey(exchange, nil, p.ExtraKeys[0])
+	} else {
+		w.addKey(exchange, key, nil)
 	}
-	w.addKey(exchange, key)
 	for _, key := range copies {
-		w.addKey(exchange, key)
+		w.addKey(exchange, key, nil)
 	}
 }
 
-func (w *written) addKey(exchange, key []byte) {
+func (w *written) addKey(exchange, key, topic []byte) {
 	start := len(w.keys)
-	for _, name := range [...][]byte{exchange, key} {
+	for _, name := range [...][]byte{exchange, key, topic} {
 		w.keys = append(binary.AppendUvarint(w.keys, uint64(len(name))), name...)
 	}
 	if bytes.Equal(w.keys[w.last:start], w.keys[start:]) {
@@ -68,9 +69,13 @@ func (c *Connection) mayCommit(w *written) error {
 		return string(name)
 	}
 	for len(rest) > 0 {
-		exchange, key := next(), next()
+		exchange, key, topic := next(), next(), next()
 		err := c.MayUse(access.Write, access.Exchange(exchange))
-		if err == nil && c.RestrictsTopics(exchange) {
+		switch {
+		case err != nil:
+		case topic != "":
+			err = c.mayWriteAsTopic(exchange, topic)
+		case c.RestrictsTopics(exchange):
 			err = c.Permits.CheckTopic(access.Write, exchange, key)
 		}
 		if err != nil {

@@ -137,6 +137,9 @@ func (r *Route) With(h *Host, more []*queue.Queue) *Route {
 			queues, seen[q] = append(queues, q), true
 		}
 	}
+	if len(queues) == len(r.Clients()) {
+		return r
+	}
 	return h.newRoute(append(queues, r.Queues[len(r.Clients()):]...), r.delaying, r.remembering)
 }
 

@@ -178,3 +178,23 @@ func TestTheAPITakesTopicsWithSlashes(t *testing.T) {
 	s.api("DELETE", bindings+"/spBv1.0%2F+%2FNDATA%2F%23", "")
 	s.lists(bindings, "routing_key")
 }
+
+func TestTheTopicHeaderDoesNotBypassPermissions(t *testing.T) {
+	s := newSharedSite(t, server.Config{})
+	s.api("PUT", "topic-permissions/%2F/eve", `{"exchange":"amq.topic","write":"^(?!secret\\.|secret/)","read":".*"}`)
+	s.api("PUT", "topic-permissions/%2F/ann", `{"exchange":"amq.topic","write":"^v1\\.5/","read":".*"}`)
+	for _, test := range []struct {
+		user, key, topic string
+		allowed          bool
+	}{
+		{"eve", "secret.x", "secret.x", false},
+		{"eve", "secret.x", "secret/x", false},
+		{"ann", "v1.5.x", "v1.5/x", true},
+	} {
+		m := amqp091.Publishing{Headers: amqp091.Table{"x-mqtt-topic": test.topic}}
+		confirm, err := s.program(test.user).PublishWithDeferredConfirm("amq.topic", test.key, false, false, m)
+		if allowed := err == nil && confirm.Wait(); allowed != test.allowed {
+			t.Errorf("%s may publish to %s: %v", test.user, test.topic, allowed)
+		}
+	}
+}

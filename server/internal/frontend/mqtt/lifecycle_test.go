@@ -70,6 +70,7 @@ func (s *site) api(method, path, body string) string {
 	r.Close = true
 	r.SetBasicAuth("guest", "guest")
 	r.Header.Set("Content-Type", "application/json")
+	r.Header.Set("X-Requested-With", "millrace")
 	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		s.t.Fatal(err)
