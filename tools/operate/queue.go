@@ -25,9 +25,16 @@ var queueTable = []column{
 func featuresOf(q object) string {
 	var found []string
 	for _, f := range [][2]string{
-		{"D", "durable"}, {"AD", "auto_delete"}, {"Excl", "exclusive"}, {"TTL", "arguments.x-message-ttl"}, {"Exp", "arguments.x-expires"},
-		{"Lim", "arguments.x-max-length"}, {"LimB", "arguments.x-max-length-bytes"}, {"DLX", "arguments.x-dead-letter-exchange"},
-		{"Pri", "arguments.x-max-priority"}, {"SAC", "arguments.x-single-active-consumer"},
+		{"D", "durable"},
+		{"AD", "auto_delete"},
+		{"Excl", "exclusive"},
+		{"TTL", "arguments.x-message-ttl"},
+		{"Exp", "arguments.x-expires"},
+		{"Lim", "arguments.x-max-length"},
+		{"LimB", "arguments.x-max-length-bytes"},
+		{"DLX", "arguments.x-dead-letter-exchange"},
+		{"Pri", "arguments.x-max-priority"},
+		{"SAC", "arguments.x-single-active-consumer"},
 	} {
 		if v := q.at(f[1]); v != nil && v != false {
 			found = append(found, f[0])
