@@ -53,7 +53,7 @@ func configure(commandLine *pflag.FlagSet, path string) (configuration, error) {
 	given, fileNotes, fileErr := settings.FromFiles(files, known, thisMachine)
 	secrets, secretErr := settings.FromSecretFiles(thisMachine)
 	variables := settings.FromEnvironment(known, os.LookupEnv)
-	if slices.ContainsFunc(given, func(s settings.Setting) bool { return s.Flag == "listen" && s.From.Key == "" }) {
+	if slices.ContainsFunc(given, func(s settings.Setting) bool { return s.Flag == "listen" }) {
 		// The variables may belong to a RabbitMQ on the same machine.
 		variables = slices.DeleteFunc(variables, func(s settings.Setting) bool { return strings.HasPrefix(s.From.Variable, "RABBITMQ_NODE_") })
 	}

@@ -97,18 +97,27 @@ func TestValuesThatRabbitMQAcceptsAreAccepted(t *testing.T) {
 	}
 }
 
-func TestTyposAndUnsupportedRestrictionsStopTheStart(t *testing.T) {
+func TestTyposAndUnsupportedRestrictionsGetAWarning(t *testing.T) {
 	for text, want := range map[string]string{
-		"cluster-peer = a,b,c":            `:1: cluster-peer: unknown setting; did you mean "cluster-peers"?`,
-		"cluster_peer = a,b,c":            `did you mean "cluster-peers"?`,
 		"lisen = :5672":                   `did you mean "listen"?`,
 		"ssl_options.verfy = verify_peer": `did you mean "ssl_options.verify"?`,
 		"loopback_user.ann = true":        `did you mean "loopback_users.ann"?`,
+		"ssl_options.verify = verify_peer\nssl_options.crl_check = peer": "NOT ENFORCED: revoked client certificates are accepted",
+		"management.disable_basic_auth = true":                           "NOT ENFORCED: the management API accepts passwords",
+		"http_dispatch.auth_backends.1 = http":                           "NOT ENFORCED: users of the backend internal can log in",
+	} {
+		if warnings := wantSettings(t, writeConfig(t, text), ""); !strings.Contains(warnings, want) {
+			t.Errorf("%q: warnings %q, want %q", text, warnings, want)
+		}
+	}
+}
+
+func TestInvalidSettingsStopTheStart(t *testing.T) {
+	for text, want := range map[string]string{
+		"cluster-peer = a,b,c": `:1: cluster-peer: unknown setting; did you mean "cluster-peers"?`,
+		"cluster_peer = a,b,c": `did you mean "cluster-peers"?`,
 		"auth_backends.1 = cache\nauth_cache.cached_backend = ldap":      `"ldap"`,
 		"auth_mechanisms.1 = RABBIT-CR-DEMO":                             "is not PLAIN, AMQPLAIN or EXTERNAL",
-		"ssl_options.verify = verify_peer\nssl_options.crl_check = peer": "revoked client certificates would be accepted",
-		"management.disable_basic_auth = true":                           "would accept passwords",
-		"http_dispatch.auth_backends.1 = http":                           "users of the backend internal could log in",
 		"default_user = $(default_pass)\ndefault_pass = $(default_user)": "circular reference",
 		"include millrace.conf":                                          "includes itself",
 		"default_pass = $(<missing)":                                     "missing",
@@ -160,8 +169,8 @@ func TestConfigurationsOfImagesAndChartsAreAccepted(t *testing.T) {
 		folder := writeFiles(t, map[string]string{"conf.d/10-defaults.conf": "loopback_users.guest = false\nlog.console = true\n"})
 		t.Setenv("RABBITMQ_DEFAULT_USER", "ann")
 		t.Setenv("RABBITMQ_NODE_PORT", "5673")
-		wantSettings(t, filepath.Join(folder, "rabbitmq.conf"), "loopback-users=[none] default-user=ann listen=:5673")
-		wantSettings(t, writeConfig(t, "listen = 127.0.0.1:1"), "listen=127.0.0.1:1")
+		wantSettings(t, filepath.Join(folder, "rabbitmq.conf"), "loopback-users=[none] default-user=ann listen=127.0.0.1:5673")
+		wantSettings(t, writeConfig(t, "listeners.tcp.default = 127.0.0.1:1"), "listen=127.0.0.1:1")
 	})
 	t.Run("Bitnami", func(t *testing.T) {
 		folder := writeFiles(t, map[string]string{"password": "secret", "rabbitmq.conf": "default_user = user\nloopback_users.user = false\n" + discovery +

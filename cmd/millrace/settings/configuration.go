@@ -109,16 +109,17 @@ func (r *reading) take(l line) error {
 
 // takeUnsupported handles a line that sets no flag.
 func (r *reading) takeUnsupported(l line) error {
-	if err := checkRestriction(l, r.file); err != nil {
-		return err
-	}
 	why := whyIgnored(strings.ToLower(l.key))
-	if meant := nearMiss(l.key, r.flags, why != ""); meant != "" {
+	switch admitted, meant := admittedWithout(l, r.file), nearMiss(l.key, r.flags, why != ""); {
+	case admitted != "":
+		r.note(l, "is NOT ENFORCED: %s", admitted)
+	case strings.HasPrefix(meant, "cluster-"): // a standalone broker would start in place of a cluster node
 		return fmt.Errorf("unknown setting; did you mean %q?", meant)
-	}
-	if why == "" {
+	case meant != "":
+		r.note(l, "is unknown and ignored; did you mean %q?", meant)
+	case why == "":
 		r.note(l, "is unknown and ignored%s", command.Suggestion(l.key, keys(r.flags)))
-	} else {
+	default:
 		r.ignore(l, why)
 	}
 	return nil

@@ -6,7 +6,7 @@
 //
 // The file has the format of rabbitmq.conf: lines of `key = value`. The parser is our own, because no library for this
 // format reports line numbers. The table in rabbitmq.go translates the RabbitMQ keys that apply to Millrace. Other keys
-// are ignored with a warning, unless they look like a typo or ignoring them would admit more clients.
+// are ignored with a warning, unless they look like a typo of a cluster setting.
 //
 // The package reaches files and the environment only through [Machine]. cmd/millrace calls it at startup and on SIGHUP.
 //

@@ -54,7 +54,10 @@ func nodeAddress(env func(string) (string, bool)) []Setting {
 	if port == "" && host == "" {
 		return nil
 	}
-	if host == "auto" {
+	switch host {
+	case "":
+		host = "127.0.0.1" // a port alone must not open the broker to the network
+	case "auto":
 		host = ""
 	}
 	return []Setting{{"listen", net.JoinHostPort(host, cmp.Or(port, "5672")), Place{Variable: from}}}

@@ -111,26 +111,23 @@ func backendName(value string) string {
 	return name
 }
 
-// checkRestriction refuses an unsupported setting if ignoring it would admit clients that RabbitMQ keeps out.
-func checkRestriction(l line, f file) error {
-	key, admitted := strings.ToLower(l.key), ""
+// admittedWithout says which clients that RabbitMQ keeps out get in if an unsupported setting is ignored, or returns "".
+func admittedWithout(l line, f file) (admitted string) {
+	key := strings.ToLower(l.key)
 	section, name := splitKey(key)
 	switch on, isBoolean := boolean(l.value); {
 	case name == "crl_check" && (section == "ssl_options" || section == "management.listener.ssl_opts"):
 		if (on || !isBoolean) && f.is(section+".verify", "verify_peer") {
-			admitted = "revoked client certificates would be accepted"
+			admitted = "revoked client certificates are accepted"
 		}
 	case key == "management.disable_basic_auth" && on:
-		admitted = "the management API would accept passwords"
+		admitted = "the management API accepts passwords"
 	case matches("http_dispatch.auth_backends.*", key):
 		if extra := backendsBeyond(f, "http_dispatch.auth_backends.*"); extra != "" {
-			admitted = "users of the backend " + extra + " could log in to the management API"
+			admitted = "users of the backend " + extra + " can log in to the management API"
 		}
 	}
-	if admitted == "" {
-		return nil
-	}
-	return fmt.Errorf("not supported, so %s; remove the line if that is acceptable", admitted)
+	return admitted
 }
 
 // backendsBeyond returns an auth backend of the broker that the keys of a pattern do not list, or "".

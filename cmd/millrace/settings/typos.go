@@ -8,9 +8,8 @@ import (
 	"github.com/millrace-mq/millrace/internal/spelling"
 )
 
-// nearMiss returns the setting that an unknown key is probably a typo of, or "". Ignoring such a key could start a standalone broker in
-// place of a cluster node, or drop a certificate check. RabbitMQ has many keys that differ by little, so in its namespaces only a single
-// wrong character counts.
+// nearMiss returns the setting that an unknown key is probably a typo of, or "". RabbitMQ has many keys that differ by little, so in its
+// namespaces only a single wrong character counts.
 func nearMiss(key string, flags *pflag.FlagSet, inRabbitMQNamespace bool) (meant string) {
 	key = strings.ToLower(key)
 	best := 3
