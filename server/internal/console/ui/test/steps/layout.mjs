@@ -63,7 +63,7 @@ export default async function ({ step, page, broker, api, dialog, button, region
       ['mqtt/retained', 'payloadWWW'],
       ['mqtt/retained', 'topicWWW', dialogOf(/^payloadWWW/)],
       [`log?queue=${queue}`, 'keyWWW'],
-      [`search?text=${name('body')}`, 'keyWWW'],
+      [`search?text=${name('body')}`, 'queueWWW'],
       ['users', 'vhostWWW'],
       ['users', 'userWWW', dialogOf(/^Add permissions for userWWW/)],
       ['policies', 'max-length: 10'],
