@@ -46,6 +46,7 @@ func (f *fixture) incident(after func()) (began int64) {
 		}
 	})
 	time.Sleep(29 * time.Second)
+	synctest.Wait()
 	return began
 }
 
