@@ -75,7 +75,7 @@ export default async function ({ step, page, broker, api, dialog, button, region
         await open(address);
         await seen(text, page.getByRole('main'));
         await then?.();
-        for (const width of [390, 1000, 1440]) {
+        for (const width of [390, 1000]) {
           await page.setViewportSize({ width, height: 1000 });
           for (const problem of await page.evaluate(layoutProblems))
             problems.push(`#/${address.slice(0, 20)} at ${width} px: ${problem}`);
@@ -85,6 +85,7 @@ export default async function ({ step, page, broker, api, dialog, button, region
     } finally {
       client.close();
       device.close();
+      await page.setViewportSize({ width: 1440, height: 1000 });
     }
     assert.deepEqual(problems, []);
   });

@@ -51,12 +51,12 @@ export default async function ({ step, page, context, broker, url, api, open, me
 
   await step('costs little when nothing happens', async () => {
     await open('queues');
-    await page.waitForTimeout(3000);
+    await page.waitForTimeout(2000);
     const before = broker.processorTime();
-    await page.waitForTimeout(15_000);
+    await page.waitForTimeout(10_000);
     measured.push([
       'broker, 10,000 queues, a page open on them, idle',
-      `${(((broker.processorTime() - before) / 15) * 100).toFixed(2)} % of a CPU`,
+      `${(((broker.processorTime() - before) / 10) * 100).toFixed(2)} % of a CPU`,
     ]);
   });
 }
