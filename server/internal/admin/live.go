@@ -111,6 +111,7 @@ func (e *event) send(w http.ResponseWriter) error {
 // evaluate answers a GET request as if the user had sent it. The caller releases memory when it has sent the event.
 func (r *request) evaluate(ctx context.Context, u *url.URL, memory *claim) event {
 	inner := (&http.Request{Method: get, URL: u, Header: http.Header{}, Body: http.NoBody, Host: r.Host}).WithContext(ctx)
+	inner.Header.Set("X-Requested-With", r.Header.Get("X-Requested-With")) // see typesTopics
 	answer := kept{header: http.Header{}, status: http.StatusOK, memory: memory}
 	r.api.serve(&answer, &request{Request: inner, api: r.api, user: r.user, client: r.client, local: r.local, rights: r.rights, memory: memory, live: true})
 	e := event{Status: answer.status, Body: bytes.TrimSpace(answer.body.Bytes())}
