@@ -39,17 +39,19 @@ func RabbitMQHome() string {
 			}
 		}
 	}
-	return DebianRabbitMQHome()
-}
-
-// DebianRabbitMQHome returns the folder of Debian's RabbitMQ 3.10, or "" if it is not installed. It is for tests whose
-// expected answers were recorded from that version.
-func DebianRabbitMQHome() string {
 	homes, _ := filepath.Glob("/usr/lib/rabbitmq/lib/rabbitmq_server-*")
 	if len(homes) == 0 {
 		return ""
 	}
 	return slices.Max(homes)
+}
+
+// RabbitMQ4Home is like RabbitMQHome, for tests whose expected answers are those of RabbitMQ 4.2. It returns "" for an older version.
+func RabbitMQ4Home() string {
+	if home := RabbitMQHome(); home != "" && !strings.HasPrefix(RabbitMQVersion(home), "3.") {
+		return home
+	}
+	return ""
 }
 
 // RabbitMQVersion returns the version that is installed in home, such as "4.2.5", or "" if there is none.

@@ -122,7 +122,7 @@ func shown(d amqp.Delivery) string {
 }
 
 func typed(name string, v any) string {
-	volatile := strings.Contains(" error pid channel connection connection_name host peer_host node protocol owner_pid consumer_tag ", " "+name+" ")
+	volatile := strings.Contains(" error pid channel connection connection_name host peer_host node leader protocol owner_pid consumer_tag ", " "+name+" ")
 	switch v := v.(type) {
 	case amqp.Table:
 		return "table"
@@ -149,14 +149,23 @@ var eventDifferences = []struct {
 	{regexp.MustCompile(`(arguments|client_properties):array`), "$1:table", "they are tables, not arrays of Erlang terms written as text"},
 	{regexp.MustCompile(`error:array`), "error:string", "it is text, not an array of characters"},
 	{regexp.MustCompile(` metadata:"[^ ]*( [^ ]*)*?}"`), "", "it repeats description and tags as an Erlang term"},
-	{regexp.MustCompile(`^exchange\.(created|deleted) .* vhost:"shop".*`), "", "of a virtual host that comes or goes, what it has inside is not told of"},
-	{regexp.MustCompile(`^permission\.deleted .* user:"guest" .*`), "", "of a virtual host that comes or goes, what it has inside is not told of"},
+	{regexp.MustCompile(`type:"rabbit_classic_queue"`), `type:"classic"`, "the type has its name in the HTTP API, not that of an Erlang module"},
+	{regexp.MustCompile(` members:array`), "", "a cluster replicates the whole log, so a queue has no members of its own"},
+	{regexp.MustCompile(`default_queue_type:"classic"`), `default_queue_type:"undefined"`, "a virtual host that sets no type follows the broker's setting"},
+	{regexp.MustCompile(`^exchange\.(created|deleted) .* vhost:"shop".*`), "", "the contents of a new or deleted virtual host get no events"},
+	{regexp.MustCompile(`^permission\.deleted .* user:"guest" .*`), "", "the contents of a new or deleted virtual host get no events"},
 	{regexp.MustCompile(`^vhost\.down .*`), "", "a virtual host is up as long as it exists"},
-	{regexp.MustCompile(`^parameter\..*`), "", "policies and limits have events of their own, and a deletion none before it is done"},
+	{regexp.MustCompile(`^parameter\..*`), "", "policies and limits have their own events, and pending deletions have none"},
 	{regexp.MustCompile(`^(vhost\.limits\.)set( name:"limits")`), "${1}cleared$2", "limits that are set to none are cleared"},
 }
 
-// recordedEvents holds the events of eventSession on RabbitMQ 3.10. The -update
+// extraEvents lists the events of eventSession that only Millrace sends, and why.
+var extraEvents = map[string]string{
+	`consumer.deleted queue:"mine"`:           "consumers that end with their channel are reported like all others",
+	`binding.deleted destination_name:"mine"`: "an exclusive queue's bindings are reported like all others when their exchange is deleted",
+}
+
+// recordedEvents holds the events of eventSession on RabbitMQ 4.2. The -update
 // flag regenerates it if RabbitMQ is installed.
 const recordedEvents = "testdata/events.txt"
 
@@ -186,11 +195,7 @@ func sessionEvents(t *testing.T, url, api string) []string {
 func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
 	b, api := startManaged(t)
 	ours := sessionEvents(t, b.URL, api)
-	data, err := os.ReadFile(recordedEvents)
-	if err != nil {
-		t.Fatal(err)
-	}
-	recorded := strings.Split(strings.TrimSpace(string(data)), "\n")
+	recorded := readRecord(t, recordedEvents)
 	explained := make([]int, len(eventDifferences))
 	known := make(map[string]bool) // our events that RabbitMQ also has
 	for _, theirs := range recorded {
@@ -210,6 +215,13 @@ func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
 			t.Errorf("RabbitMQ tells\n\t%s\nand Millrace does not", theirs)
 		}
 	}
+	for extra := range extraEvents {
+		if i := slices.IndexFunc(ours, func(line string) bool { return says(line, extra) }); i >= 0 && !known[ours[i]] {
+			known[ours[i]] = true
+		} else {
+			t.Errorf("%s is listed as an extra event, but is not one", extra)
+		}
+	}
 	for _, line := range ours {
 		if !known[line] {
 			t.Errorf("Millrace tells\n\t%s\nand RabbitMQ does not", line)
@@ -220,15 +232,13 @@ func TestEventsAreThoseOfRabbitMQ(t *testing.T) {
 			t.Errorf("%q is listed as a difference, and is none", d.theirs)
 		}
 	}
-	home := brokertest.DebianRabbitMQHome()
+	home := brokertest.RabbitMQ4Home()
 	if home == "" || testing.Short() {
-		t.Skip("the record is not compared: Debian's rabbitmq-server is not installed")
+		t.Skip("the record is not compared: RabbitMQ 4 is not installed")
 	}
 	r := brokertest.StartRabbitMQ(t, home)
 	if *update {
-		if err := os.WriteFile(recordedEvents, []byte(strings.Join(sessionEvents(t, r.URL, r.API), "\n")+"\n"), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		writeRecord(t, recordedEvents, sessionEvents(t, r.URL, r.API))
 		return
 	}
 	for _, line := range sessionEvents(t, r.URL, r.API) { // RabbitMQ may drop events, as may Millrace

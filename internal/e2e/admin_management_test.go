@@ -43,7 +43,8 @@ var managementSteps = []managementStep{
 		if err != nil {
 			return nil, err
 		}
-		return []any{o.ObjectTotals.Queues, o.ObjectTotals.Exchanges, o.ManagementVersion != "", o.Node != "", len(o.ExchangeTypes) > 3}, nil
+		// RabbitMQ has one more exchange: see queryDifferences.
+		return []any{o.ObjectTotals.Queues, o.ObjectTotals.Exchanges >= 8, o.ManagementVersion != "", o.Node != "", len(o.ExchangeTypes) > 3}, nil
 	}},
 	{"whoami", func(c *rabbithole.Client) (any, error) { return c.Whoami() }},
 	{"new virtual host", func(c *rabbithole.Client) (any, error) {
@@ -58,6 +59,14 @@ var managementSteps = []managementStep{
 			return nil, err
 		}
 		return []any{v.Name, v.Description, v.Tracing}, nil
+	}},
+	{"virtual hosts", func(c *rabbithole.Client) (any, error) {
+		all, err := c.ListVhosts()
+		var seen []any
+		for _, v := range all {
+			seen = append(seen, v.Name, v.Description, v.Tracing)
+		}
+		return seen, err
 	}},
 	{"no such virtual host", func(c *rabbithole.Client) (any, error) { return c.GetVhost("nothing") }},
 	{"new user", func(c *rabbithole.Client) (any, error) {
@@ -115,6 +124,7 @@ var managementSteps = []managementStep{
 		if err != nil {
 			return nil, err
 		}
+		delete(q.Arguments, "x-queue-type") // RabbitMQ adds it: see queryDifferences
 		return []any{q.Name, q.Vhost, q.Durable, q.AutoDelete, q.Arguments, q.Messages, q.Consumers}, nil
 	}},
 	{"a policy", func(c *rabbithole.Client) (any, error) {
@@ -170,7 +180,9 @@ var managementSteps = []managementStep{
 	{"the global parameter", func(c *rabbithole.Client) (any, error) { return c.GetGlobalParameter("mine") }},
 	{"global parameters", func(c *rabbithole.Client) (any, error) {
 		all, err := c.ListGlobalParameters()
-		return slices.DeleteFunc(all, func(p rabbithole.GlobalRuntimeParameter) bool { return p.Name == "internal_cluster_id" }), err
+		return slices.DeleteFunc(all, func(p rabbithole.GlobalRuntimeParameter) bool {
+			return p.Name == "internal_cluster_id" || p.Name == "cluster_tags" // RabbitMQ sets these itself
+		}), err
 	}},
 	{"no global parameter", func(c *rabbithole.Client) (any, error) { return c.GetGlobalParameter("nothing") }},
 	{"parameters", func(c *rabbithole.Client) (any, error) { return c.ListRuntimeParametersIn("operator_policy", "a/b") }},
@@ -237,9 +249,9 @@ func (s *managementStep) see(c *rabbithole.Client) string {
 }
 
 // managementDifferences lists where Millrace responds differently from RabbitMQ
-// 3.10, and why.
+// 4.2, and why.
 var managementDifferences = map[string]string{
-	"a policy that is none": "RabbitMQ escapes its words for a web page, and wants to be told what a policy applies to",
+	"a policy that is none": "RabbitMQ escapes its error for HTML, and requires apply-to",
 }
 
 // startManaged starts a broker with the management API, and returns its address.
@@ -260,6 +272,13 @@ func newHole(t *testing.T, api string) *rabbithole.Client {
 	return c
 }
 
+// awaitManagement waits for RabbitMQ's overview, which fails for a moment after the node accepts clients.
+func awaitManagement(t *testing.T, api string) {
+	t.Helper()
+	c := newHole(t, api)
+	brokertest.Eventually(t, "RabbitMQ's management API", func() bool { _, err := c.Overview(); return err == nil })
+}
+
 // Calls through rabbit-hole, the client of the Terraform provider and others,
 // give the same results as on RabbitMQ.
 func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
@@ -273,13 +292,13 @@ func TestManagementAPIAnswersAsRabbitMQ(t *testing.T) {
 			t.Errorf("%s: %s", s.name, seen[s.name])
 		}
 	}
-	home := brokertest.DebianRabbitMQHome()
+	home := brokertest.RabbitMQ4Home()
 	if home == "" {
-		t.Skip("not compared: Debian's rabbitmq-server is not installed")
+		t.Skip("not compared: RabbitMQ 4 is not installed")
 	}
 	r := brokertest.StartRabbitMQ(t, home)
 	theirs := newHole(t, r.API)
-	brokertest.Eventually(t, "RabbitMQ's management API", func() bool { _, err := theirs.Whoami(); return err == nil })
+	awaitManagement(t, r.API)
 	for i := range managementSteps {
 		s := &managementSteps[i]
 		got, want := seen[s.name], s.see(theirs)

@@ -15,7 +15,7 @@ import (
 )
 
 // withoutSamples lists the metrics that RabbitMQ samples and Millrace does not have.
-var withoutSamples = []string{".disk_reads_", ".disk_writes_", ".reductions_", "/vhosts data_rates", "/vhosts/%2F data_rates"}
+var withoutSamples = []string{".disk_reads_", ".disk_writes_", ".reductions_"}
 
 // sampled adds to found each metric in a response that has at least two samples, along with its field names.
 func sampled(path string, v any, found map[string]bool) {

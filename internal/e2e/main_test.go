@@ -9,7 +9,7 @@ import (
 )
 
 var (
-	update       = flag.Bool("update", false, "record RabbitMQ's events in testdata again")
+	update       = flag.Bool("update", false, "record RabbitMQ's events, API answers and metrics in testdata again")
 	releaseBuild = flag.Bool("release", false, "build the binary as a release is built; flags that start a measurement imply it")
 )
 

@@ -105,9 +105,12 @@ func (s *Session) tellOpened() {
 	}
 }
 
-func (s *Session) tellClosed() {
+// tellClosed emits channel.closed, with the number of consumers that the channel still had.
+func (s *Session) tellClosed(consumers int) {
 	if s.connection.heard() {
-		s.connection.tell("channel.closed", s.headers())
+		t := s.headers()
+		t["consumer_count"] = int64(consumers)
+		s.connection.tell("channel.closed", t)
 	}
 }
 

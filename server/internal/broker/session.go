@@ -110,6 +110,7 @@ func (s *Session) Close() {
 		outcome = queue.Interrupted
 	}
 	c.vhost.Queues.Lock()
+	consumers := len(s.Consumers())
 	c.vhost.tellCancelled(nil, s.Consumers())
 	for s.Session.CloseSome(outcome, settlesAtOnce) {
 		c.vhost.unlockState()
@@ -124,7 +125,7 @@ func (s *Session) Close() {
 	c.vhost.unlockState()
 	if i >= 0 {
 		c.vhost.broker.connected.leaveSession(c)
-		s.tellClosed()
+		s.tellClosed(consumers)
 	}
 	c.vhost.DeleteOrphans()
 }

@@ -27,6 +27,7 @@ func (p *Publisher) ofAccess(before *access.State, change access.Change, by acce
 		return one("vhost.created", amqp.Table{
 			"name": c.VHost.Name, "description": c.VHost.Description, "tags": texts(c.VHost.Tags), "tracing": c.VHost.Tracing,
 			"default_queue_type": orUndefined(c.VHost.DefaultQueueType), "cluster_state": amqp.Table{p.node: "running"},
+			"protected_from_deletion": c.VHost.Protected,
 		})
 	case access.DeleteVHost:
 		return one("vhost.deleted", amqp.Table{"name": c.Name})

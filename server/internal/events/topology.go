@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -109,7 +110,7 @@ func (c *Changing) event(change *state.Change) Event {
 	case schema.DeclareQueue:
 		return c.of.event("queue.created", change.By, c.queue(&change.Queue))
 	case schema.DeleteQueue:
-		return c.of.event("queue.deleted", change.By, amqp.Table{"name": change.Queue.Name, "vhost": vhost})
+		return c.of.event("queue.deleted", change.By, amqp.Table{"name": change.Queue.Name, "vhost": vhost, "type": queueType(&change.Queue)})
 	case schema.Bind:
 		return c.of.event("binding.created", change.By, c.binding(&change.Binding))
 	case schema.PutPolicy:
@@ -127,18 +128,19 @@ func (c *Changing) event(change *state.Change) Event {
 	return Event{}
 }
 
-func (c *Changing) queue(q *queue.Declaration) amqp.Table {
+func queueType(q *queue.Declaration) string {
 	kind, _ := q.Arguments["x-queue-type"].(string)
-	if kind == "" {
-		kind = "classic"
-	}
+	return cmp.Or(kind, "classic")
+}
+
+func (c *Changing) queue(q *queue.Declaration) amqp.Table {
 	owner := ""
 	if o, ok := q.Owner.(interface{ Name() string }); ok {
 		owner = o.Name()
 	}
 	return amqp.Table{
 		"name": q.Name, "vhost": c.host.Name, "durable": q.Durable, "auto_delete": q.AutoDelete, "exclusive": q.Exclusive,
-		"arguments": table(q.Arguments), "type": kind, "owner_pid": owner,
+		"arguments": table(q.Arguments), "type": queueType(q), "owner_pid": owner, "leader": c.of.node,
 	}
 }
 
