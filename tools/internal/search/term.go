@@ -123,7 +123,11 @@ func (t *Term) search(p *segment.Publish, flags segment.Flags, report bool) bool
 	t.headers(&header, flags)
 	exchange, key := amqp.Keys(p.Keys).Split()
 	t.name(exchange)
-	t.value(t.inKeys, "routing_key", nil, key)
+	inKey := t.inKeys
+	if bytes.IndexByte(key, '/') >= 0 {
+		inKey = t.words
+	}
+	t.value(inKey, "routing_key", nil, key)
 	t.value(t.words, "body", nil, body)
 	return t.complete()
 }
@@ -134,7 +138,7 @@ func (t *Term) mayMatch(p *segment.Publish, header *amqp.Header, body []byte) bo
 		w := &t.words[i]
 		switch {
 		case w.scalar && header.Has(amqp.PropertyHeaders):
-		case t.contains(w, p.Header), t.contains(&t.inKeys[i], p.Keys), t.contains(w, body):
+		case t.contains(w, p.Header), t.contains(&t.inKeys[i], p.Keys), t.contains(w, p.Keys), t.contains(w, body):
 		case w.binary != nil && bytes.Contains(p.Header, w.binary):
 		default:
 			return false

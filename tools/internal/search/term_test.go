@@ -60,6 +60,7 @@ func TestTermsAreFoundInEveryField(t *testing.T) {
 		{"4711", withHeaders(amqp.Table{"o": amqp.Table{"items": []any{"a", amqp.Table{"id": int32(4711)}}}}), "header o.items[1].id: <4711>"},
 		{"DEAD-beef", withHeaders(amqp.Table{"id": []byte{0xde, 0xad, 0xbe, 0xef}}), "header id: <deadbeef>"},
 		{"plant/7", message("plant.7.temp", amqp.Properties{}, ""), "routing_key: <plant.7>.temp"},
+		{"spBv1.0/plant", message("spBv1.0/plant/NCMD", amqp.Properties{}, ""), "routing_key: <spBv1.0/plant>/NCMD"},
 		{"4711", message("k", amqp.Properties{ContentEncoding: "gzip"}, zipped.String()), "body: order <4711>"},
 		{"4711", message("k", amqp.Properties{ContentEncoding: "gzip"}, "not gzip: 4711"), "body: not gzip: <4711>"},
 		{"47", message("k", amqp.Properties{ContentType: "text/plain; charset=utf-16le"}, "4\x007\x00"), "body: <47>"},
