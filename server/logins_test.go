@@ -476,8 +476,8 @@ func TestTheManagementAPITakesTokens(t *testing.T) { // API-02
 		status             int
 		body               string
 	}{
-		{"bearer", "GET", "/api/whoami", bearer(manager), 200, `{"name":"ann","tags":["management"]}`},
-		{"password", "GET", "/api/whoami", basic("ann", manager), 200, `{"name":"ann","tags":["management"]}`},
+		{"bearer", "GET", "/api/whoami", bearer(manager), 200, `{"is_internal_user":false,"name":"ann","tags":["management"]}`},
+		{"password", "GET", "/api/whoami", basic("ann", manager), 200, `{"is_internal_user":false,"name":"ann","tags":["management"]}`},
 		{"no tag", "GET", "/api/whoami", bearer(p.token(t, "ann", time.Hour, "mq.read:*/*")), 401, `{"error":"not_authorised","reason":"Not management user"}`},
 		{"another virtual host", "GET", "/api/queues/%2F", bearer(manager), 401, `{"error":"not_authorised","reason":"User not authorised to access virtual host"}`},
 		{"lists", "GET", "/api/queues", bearer(manager), 200, `[]`},

@@ -39,10 +39,10 @@ func localOf(c *monitor.Connection) (string, any) { return address(c.Local) }
 // heldBackBy names the limit that slows a connection down, if one does.
 func (r *request) heldBackBy(c *monitor.Connection) string { return c.HeldBackBy(r.api.Broker.Now()) }
 
-func connectionDetails(c *monitor.Connection) object {
+func (r *request) connectionDetails(c *monitor.Connection) object {
 	host, port := peerOf(c)
 	o := object{"name": c.Name, "peer_host": host, "peer_port": port}
-	addClientName(o, c)
+	r.addClientName(o, c)
 	return o
 }
 
@@ -52,8 +52,9 @@ func clientName(c *monitor.Connection) string {
 	return strings.ToValidUTF8(cmp.Or(name, c.ClientID), "�")
 }
 
-func addClientName(o object, c *monitor.Connection) {
-	if name := clientName(c); name != "" {
+// addClientName adds the name if the user may see the connection. Other users see only its address.
+func (r *request) addClientName(o object, c *monitor.Connection) {
+	if name := clientName(c); name != "" && r.seesConnection(c) {
 		o["user_provided_name"] = name
 	}
 }
@@ -216,7 +217,7 @@ var channelColumns = columns[monitor.Channel]{
 	"node":               func(r *request, _ *monitor.Channel) any { return r.nodeName() },
 	"vhost":              func(_ *request, c *monitor.Channel) any { return c.Of.VHost },
 	"user":               func(_ *request, c *monitor.Channel) any { return c.Of.User },
-	"connection_details": func(_ *request, c *monitor.Channel) any { return connectionDetails(c.Of) },
+	"connection_details": func(r *request, c *monitor.Channel) any { return r.connectionDetails(c.Of) },
 	"state":              func(*request, *monitor.Channel) any { return "running" },
 	"consumer_count":     func(_ *request, c *monitor.Channel) any { return len(c.Consumers) },
 
@@ -289,7 +290,7 @@ var consumerColumns = columns[monitor.Consumer]{
 			"name": c.Of.Name(), "number": c.Of.Number, "connection_name": c.Of.Of.Name, "node": r.nodeName(),
 			"peer_host": host, "peer_port": port, "user": c.Of.Of.User,
 		}
-		addClientName(o, c.Of.Of)
+		r.addClientName(o, c.Of.Of)
 		return o
 	},
 	"consumer_timeout": func(_ *request, c *monitor.Consumer) any { return c.Timeout },

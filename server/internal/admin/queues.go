@@ -85,12 +85,12 @@ var queueColumns = columns[monitor.Queue]{
 	"leader":               func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.nodeName()) },
 	"members":              func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.cluster().members) },
 	"online":               func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.cluster().online) },
-	"owner_pid_details": func(_ *request, q *monitor.Queue) any {
+	"owner_pid_details": func(r *request, q *monitor.Queue) any {
 		c, ok := q.OwnedBy()
 		if !ok {
 			return absent{}
 		}
-		return connectionDetails(&c)
+		return r.connectionDetails(&c)
 	},
 }
 
