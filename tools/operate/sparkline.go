@@ -22,6 +22,11 @@ type chart struct {
 	From, To                int64
 	Times                   []int64
 	Ready, Unacked, In, Out []float64
+	Marks                   []struct {
+		At         int64
+		Kind, Text string
+	}
+	Reconstructed bool
 
 	over historyRange
 }
@@ -50,6 +55,26 @@ func (c *chart) describe(line func(name, format string, args ...any)) {
 	line("depth, "+c.over.name, "%s  peak %.0f", c.sparkline(depth, deepest), deepest)
 	line("in, "+c.over.name, "%s  peak %s/s", c.sparkline(c.In, max(in, out)), rateText(in))
 	line("out, "+c.over.name, "%s  peak %s/s", c.sparkline(c.Out, max(in, out)), rateText(out))
+	if c.Reconstructed {
+		line("", "partly rebuilt from the log, without consumers and transient messages")
+	}
+	c.describeMarks(line)
+}
+
+// describeMarks passes the last few events. Restarts are left out, because they say nothing about the queue.
+func (c *chart) describeMarks(line func(name, format string, args ...any)) {
+	const listed = 5
+	var events []string
+	for _, m := range c.Marks {
+		if m.Kind != "start" {
+			events = append(events, fmt.Sprintf("%s ago: %s", duration(float64(c.To-m.At)/1000), m.Text))
+		}
+	}
+	title := "events"
+	for _, event := range events[max(0, len(events)-listed):] {
+		line(title, "%s", event)
+		title = ""
+	}
 }
 
 const sparklineWidth = 40

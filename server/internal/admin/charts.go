@@ -22,6 +22,8 @@ type chart struct {
 	In        []float64   `json:"in"` // messages per second in the step that ends at the point
 	Out       []float64   `json:"out"`
 	Marks     []chartMark `json:"marks"`
+	// Reconstructed says that more than the last moments before a crash come from the log, which lacks deliveries.
+	Reconstructed bool `json:"reconstructed"`
 }
 
 type chartMark struct {
@@ -72,6 +74,9 @@ func newChart(past *timeline.History, age int64, ofHosts bool) *chart {
 		c.addPoint(past, t)
 	}
 	c.addPoint(past, c.To)
+	_, before := past.At(c.From)
+	_, all := past.At(c.To)
+	c.Reconstructed = all[timeline.Replayed]-before[timeline.Replayed] > 2
 	for _, s := range past.Marks(c.From, c.Step) {
 		c.addMarks(max(s.From, c.From), &s.Events, ofHosts)
 	}
@@ -91,7 +96,7 @@ func (c *chart) addPoint(past *timeline.History, t int64) {
 func (c *chart) addMarks(at int64, e *timeline.Events, ofHosts bool) {
 	add := func(kind, text string) { c.Marks = append(c.Marks, chartMark{at, kind, text}) }
 	if e[timeline.Starts] > 0 {
-		add("start", "Broker started, or leader changed")
+		add("start", "Broker started")
 	}
 	var consumers []string
 	if n := e[timeline.Joined]; n > 0 {

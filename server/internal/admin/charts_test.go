@@ -37,7 +37,7 @@ func TestChartsAndSamplesShowWhatHappenedBeforeTheFirstRequest(t *testing.T) {
 				c := get[chart](f, fmt.Sprintf("/api/charts%s?age=%d", path, age))
 				got := fmt.Sprint(c.To-c.From == age*1000, c.Step, len(c.Times), c.Ready, c.In, c.Marks)
 				want := "true 5000 9 [0 0 5 10 15 20 20 0 0] [0 0 1 1 1 1 0 0 0] " +
-					"[{start Broker started, or leader changed} {policy " + policy + "} {purge Purged 20 messages}]"
+					"[{start Broker started} {policy " + policy + "} {purge Purged 20 messages}]"
 				if got != want {
 					t.Errorf("%s, %d s:\ngot  %s\nwant %s", path, age, got, want)
 				}
@@ -65,5 +65,21 @@ func TestChartsAndSamplesShowWhatHappenedBeforeTheFirstRequest(t *testing.T) {
 			f.want(400, "GET", "/api/charts?"+query, "")
 		}
 		f.want(404, "GET", "/api/charts/%2F/missing", "")
+	})
+}
+
+func TestAQueueAtItsLengthLimitDoesNotGrow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.want(201, "PUT", "/api/queues/%2F/q", `{"arguments":{"x-max-length":5}}`)
+		for range 20 {
+			f.publish("q", "m")
+			time.Sleep(time.Second)
+		}
+		q := get[object](f, "/api/queues/%2F/q")
+		in := q["message_stats"].(object)["publish_details"].(object)["rate"].(float64)
+		if growth := q["messages_details"].(object)["rate"]; growth != 0.0 || in < 0.7 {
+			t.Errorf("growth %v/s with %v/s in", growth, in)
+		}
 	})
 }

@@ -72,6 +72,8 @@ func (f *fixture) wantIncident(began int64, marks ...timeline.Event) {
 			points = append(points, fmt.Sprintf("%d=%d-%d", depth.Ready, events[timeline.Entered], events.Consumed()))
 		}
 		want(f, "depth, in and out of the "+name, points, []string{"0=0-0", "60=60-0", "120=120-0", "100=120-20", "0=120-20"})
+		_, all := h.At(h.Now)
+		want(f, "the "+name+" was replayed", all[timeline.Replayed] > 2, !slices.Contains(marks, timeline.Joined))
 		for _, kind := range marks {
 			expected := map[timeline.Event][2]int64{timeline.Joined: {121, 1}, timeline.Left: {121, 1}, timeline.Policies: {131, 1}, timeline.Purged: {141, 100}}[kind]
 			if !slices.ContainsFunc(h.Marks(began, timeline.Interval), func(s timeline.Span) bool {
@@ -218,6 +220,7 @@ func TestFirstRequestHasRatesAndAnIdleQueueNone(t *testing.T) {
 			vh.Queues.Lock()
 			defer vh.Queues.Unlock()
 			a := q.Activity(f.broker.Now())
+			want(t, "growth", a.Grown, int(a.Lately.Published))
 			return int64(a.Lately.Published) * 1000 / a.Span, lately.Events[timeline.Published] * 1000 / (lately.To - lately.From)
 		}
 		for _, seconds := range []int{2, 33} {

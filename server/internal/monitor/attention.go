@@ -146,7 +146,7 @@ func growing(all []Queue) []Finding {
 	return found
 }
 
-// Rates are messages a second that come and go. ok is false if nobody has looked before.
+// Rates returns the messages per second that enter the queue and that consumers finish. ok is false if no rate is known yet.
 func (q *Queue) Rates() (in, out float64, ok bool) {
 	a := &q.Activity
 	left := a.Lately.Acked + a.Lately.DeliveredSettled + a.Lately.GotSettled
@@ -167,6 +167,12 @@ func (q *Queue) finding() (Finding, bool) {
 		return Finding{}, false
 	case q.Ready == 0 || q.Ready+q.Unsettled < minBacklog:
 		return Finding{}, false
+	case q.Consumers == 0 && grows && out > 0:
+		return Finding{
+			Kind:   SlowConsumers,
+			Text:   fmt.Sprintf("%d ready; %.0f/s in, %.0f/s out by basic.get", q.Ready, in, out),
+			Advice: "use a consumer instead of polling, or add more clients",
+		}, true
 	case q.Consumers == 0 && grows:
 		return Finding{
 			Kind:   NoConsumer,

@@ -77,10 +77,12 @@ func (q *Queue) DeadLetters() (exchange, key string, ok bool) {
 	return s.DeadLetterExchange.Value, s.DeadLetterRoutingKey.Value, s.DeadLetterExchange.OK
 }
 
-// Growth is by how many messages a second the queue grows.
+// Growth returns the change in the number of messages per second. It includes messages that expire or are dropped.
 func (q *Queue) Growth() float64 {
-	in, out, _ := q.Rates()
-	return in - out
+	if q.Activity.Span == 0 {
+		return 0
+	}
+	return float64(q.Activity.Grown) * 1000 / float64(q.Activity.Span)
 }
 
 // EmptyIn tells when the queue will be empty if it goes on like this.

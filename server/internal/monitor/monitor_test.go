@@ -10,7 +10,7 @@ import (
 
 // look is a queue whose numbers were seen over 10 s.
 func look(ready, unsettled, consumers int, lately queue.Counts) *Queue {
-	return &Queue{View: queue.View{Ready: ready, Unsettled: unsettled, Consumers: consumers, Activity: queue.Activity{Total: lately, Lately: lately, Span: 10_000}}}
+	return &Queue{View: queue.View{Ready: ready, Unsettled: unsettled, Consumers: consumers, Activity: queue.Activity{Total: lately, Lately: lately, Grown: int(lately.Published) - int(lately.Acked), Span: 10_000}}}
 }
 
 func TestQueuesThatNeedAttention(t *testing.T) {

@@ -55,6 +55,13 @@ func (a *Agenda) NoteStart() { a.addChange(&Change{Starts: 1}) }
 // NotePolicy notes that a policy has changed the queue's rules.
 func (q *Queue) NotePolicy() { q.changing().Policies++ }
 
+// ReplayPurge calls apply, which applies the record of a purge, and notes how many messages that removes from the sampled depth.
+func (q *Queue) ReplayPurge(apply func()) {
+	before := q.lastingDepth().Ready
+	apply()
+	q.changing().Purged += uint64(before - q.lastingDepth().Ready)
+}
+
 // TakeChanges returns the changes that were opened since the last call. The caller must close each.
 func (a *Agenda) TakeChanges() []*Change {
 	changes := a.changes

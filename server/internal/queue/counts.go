@@ -69,7 +69,14 @@ func (s *Samples[T]) Look(now int64, of T) (earlier T, since int64) {
 // Activity is what has happened in the queue, in total and in the last Span milliseconds.
 type Activity struct {
 	Total, Lately Counts
+	Grown         int   // the change in the number of messages, whatever its cause
 	Span          int64 // 0 if no rate is known
+}
+
+// reading is a sample of a queue.
+type reading struct {
+	counts   Counts
+	messages int
 }
 
 // Counts returns what has happened in the queue. The state lock is held.
@@ -82,17 +89,18 @@ func (q *Queue) Activity(now int64) Activity {
 		return a // queues without traffic need no memory for samples
 	}
 	if q.samples == nil {
-		q.samples = &Samples[Counts]{}
+		q.samples = &Samples[reading]{}
 	}
+	current := reading{q.counts, q.Ready() + q.Unsettled()}
 	if s, c := q.samples, q.change; now-s.last.at > staleSample {
 		switch {
 		case c != nil && c.Since != 0: // traffic has just begun
-			*s = Samples[Counts]{last: sample[Counts]{min(c.Since, now-minRateSpan), c.Counts}}
+			*s = Samples[reading]{last: sample[reading]{min(c.Since, now-minRateSpan), reading{c.Counts, c.Before.Ready + c.Before.Unsettled}}}
 		case s.last.at != 0: // it ended at most one interval after the last sample
-			*s = Samples[Counts]{last: sample[Counts]{s.last.at + sampleEvery, q.counts}}
+			*s = Samples[reading]{last: sample[reading]{s.last.at + sampleEvery, current}}
 		}
 	}
-	earlier, span := q.samples.Look(now, q.counts)
-	a.Lately, a.Span = q.counts.Since(earlier), span
+	earlier, span := q.samples.Look(now, current)
+	a.Lately, a.Grown, a.Span = q.counts.Since(earlier.counts), current.messages-earlier.messages, span
 	return a
 }

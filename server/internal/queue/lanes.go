@@ -212,10 +212,3 @@ func (q *Queue) Settled(from, to segment.LSN) {
 	}
 	q.changing()
 }
-
-// Purged is Settled for the record of a purge.
-func (q *Queue) Purged(from, to segment.LSN) {
-	before := q.Ready()
-	q.Settled(from, to)
-	q.changing().Purged += uint64(before - q.Ready())
-}

@@ -121,9 +121,9 @@ type Queue struct {
 
 	paused  atomic.Bool // consumers get nothing; for who writes a topology snapshot too
 	counts  Counts
-	samples *Samples[Counts] // for rates; nil until the queue has traffic
-	change  *Change          // nil if nothing has happened since the last sample
-	sampled Depth            // as of the last sample
+	samples *Samples[reading] // for rates; nil until the queue has traffic
+	change  *Change           // nil if nothing has happened since the last sample
+	sampled Depth             // as of the last sample
 	sources []Source
 }
 

@@ -193,15 +193,19 @@ func (r *Replayer) applySettle(record segment.Record) error {
 	if err != nil || q == nil {
 		return err
 	}
-	for span := range settled.Ranges() {
-		switch {
-		case settled.Reason == segment.SettlePurge:
-			q.Purged(span.From, span.To)
-		case settled.Reason.Removes():
-			q.Settled(span.From, span.To)
-		default:
-			q.Marked(span.From, span.To, queue.Settlement{Reason: settled.Reason, Mark: settled.Mark})
+	apply := func() {
+		for span := range settled.Ranges() {
+			if settled.Reason.Removes() {
+				q.Settled(span.From, span.To)
+			} else {
+				q.Marked(span.From, span.To, queue.Settlement{Reason: settled.Reason, Mark: settled.Mark})
+			}
 		}
+	}
+	if settled.Reason == segment.SettlePurge {
+		q.ReplayPurge(apply)
+	} else {
+		apply()
 	}
 	return nil
 }

@@ -98,6 +98,9 @@ func (r *Recorder) sampleHostLocked(h *state.Host, from, to int64, replayed bool
 		}
 		sum.From, sum.After = min(sum.From, s.From), sum.After.plus(s.After.minus(s.Before))
 		sum.Events.Add(&s.Events)
+		if replayed {
+			s.noteReplayed()
+		}
 		if c.ID != 0 {
 			r.add(queueOwner(c.ID), &s)
 		}
@@ -107,6 +110,7 @@ func (r *Recorder) sampleHostLocked(h *state.Host, from, to int64, replayed bool
 	}
 	if replayed {
 		sum.Events[Published] = sum.Events[Entered]
+		sum.noteReplayed()
 	} else {
 		publishes := r.cfg.Publishes(h)
 		sum.Events.Add(&publishes)

@@ -29,6 +29,7 @@ const (
 	Left                        // consumers
 	Policies                    // a policy changed a queue's rules
 	Starts                      // of the broker
+	Replayed                    // intervals with traffic that were sampled from records, not from clients
 	eventKinds
 )
 
@@ -90,6 +91,12 @@ func spanOf(c *queue.Change, from, to int64) Span {
 }
 
 func (s *Span) empty() bool { return s.Before == s.After && s.Events == Events{} }
+
+func (s *Span) noteReplayed() {
+	if s.Events[Entered]+s.Events[Acked] > 0 {
+		s.Events[Replayed] = (s.To-s.From)/Interval + 1
+	}
+}
 
 // extend merges the next span into s.
 func (s *Span) extend(next *Span) {

@@ -100,6 +100,7 @@ export interface Samples {
   in: number[]; // messages per second in the step that ends at that time
   out: number[];
   marks: Mark[];
+  reconstructed: boolean;
 }
 
 export interface Mark {

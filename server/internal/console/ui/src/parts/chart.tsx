@@ -50,6 +50,9 @@ export function HistoryPanel({ history, ...props }: Props) {
               </span>
             ))}
             <span class="note">{failure ? `Out of date: ${failure.message}` : props.pick?.hint}</span>
+            {samples.reconstructed && (
+              <span class="note">Partly rebuilt from the log, without consumers and transient messages.</span>
+            )}
           </div>
         )}
       </div>
