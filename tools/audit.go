@@ -23,7 +23,7 @@ func AuditCommand() *cobra.Command {
 		Use:   "audit",
 		Short: "list purges, deletions and changes to users, permissions and policies",
 		Long: `List purges, deletions and changes to users, permissions and policies, oldest first, with the user and address
-that made each one. The list comes from the log, so --retain-time of millrace serve decides how far back it goes.
+that made each one. The list comes from the log, so --retain-bytes and --retain-time of millrace serve limit its age.
 The broker can be running.`,
 		Example: "\n  millrace audit --since 2d\n  millrace audit --json | jq 'select(.by == \"ann\")'",
 		GroupID: command.GroupHistory,

@@ -79,7 +79,7 @@ func (b *backup) run(ctx context.Context) (m manifest, err error) {
 	existed := err == nil
 	switch {
 	case len(entries) > 0:
-		return m, fmt.Errorf("%s is not empty: it has %s%s", b.to, entries[0].Name(), b.hint(to))
+		return m, fmt.Errorf("%s is not empty: it contains %s%s", b.to, entries[0].Name(), b.hint(to))
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return m, err
 	}
@@ -112,7 +112,7 @@ func (b *backup) run(ctx context.Context) (m manifest, err error) {
 	return m, m.write(to)
 }
 
-// hint says what may be done about a folder that is not empty.
+// hint suggests what to do about a folder that is not empty.
 func (b *backup) hint(to string) string {
 	if _, err := readManifest(to); err != nil {
 		return ""

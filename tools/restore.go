@@ -154,7 +154,7 @@ func makeFolder(dir string) (made bool, err error) {
 		return true, os.MkdirAll(dir, 0o750)
 	}
 	if err == nil && len(entries) > 0 {
-		err = fmt.Errorf("%s is not empty: it has %s; choose another --data, or use --force to rename the folder", dir, entries[0].Name())
+		err = fmt.Errorf("%s is not empty: it contains %s; choose another --data, or use --force to rename the folder", dir, entries[0].Name())
 	}
 	return false, err
 }

@@ -64,8 +64,8 @@ func topicPermissionSet() *cobra.Command {
 	c := &cobra.Command{
 		Use: "set USER EXCHANGE WRITE READ", Short: "restrict a user's routing keys on a topic exchange", Args: command.Args("USER", "EXCHANGE", "WRITE", "READ"),
 		Long: "Restrict a user's routing keys on a topic exchange. The two regular expressions match the keys that the user may publish with\n" +
-			"and bind with. They may contain {username}, {vhost} and, for MQTT, {client_id}. MQTT uses amq.topic, with dots in place of\n" +
-			"slashes. Without a topic permission, all keys are allowed.",
+			"and bind with. They may contain {username}, {vhost} and, for MQTT, {client_id}. MQTT uses amq.topic; write its topics with\n" +
+			"slashes or dots. Without a topic permission, all keys are allowed.",
 		Example: "\n  millrace topic-permission set sensor amq.topic '^plant\\.{client_id}\\.' '^$'",
 	}
 	vhost := vhostFlag(c)

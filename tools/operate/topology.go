@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -82,7 +83,10 @@ func bindingCommands() []*cobra.Command {
 	}
 	return []*cobra.Command{
 		lister("ls", "list bindings", "bindings", text("SOURCE", "source"), text("VHOST", "vhost"), text("DESTINATION", "destination"),
-			text("TYPE", "destination_type"), text("ROUTING KEY", "routing_key"), wide(text("ARGUMENTS", "arguments"))),
+			text("TYPE", "destination_type"), bindingKeyColumn, wide(text("ARGUMENTS", "arguments"))),
 		verb("add", "bind a queue to an exchange", http.MethodPost), verb("delete", "delete a binding", http.MethodDelete),
 	}
 }
+
+// bindingKeyColumn shows an MQTT filter as it was typed. Its routing key may contain escapes.
+var bindingKeyColumn = column{title: "ROUTING KEY", of: func(o object) string { return cmp.Or(o.text("arguments.x-mqtt-filter"), o.text("routing_key")) }}

@@ -98,11 +98,18 @@ func userTags() *cobra.Command {
 		Long:    "Replace a user's tags. With no TAG, all tags are removed.",
 		Example: "\n  millrace user tags ann monitoring policymaker",
 	}
-	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
-		if err := a.do(ctx, http.MethodGet, path("users", args[0]), nil, nil); err != nil {
+	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+		var user struct{ Tags []string }
+		if err := a.do(ctx, http.MethodGet, path("users", args[0]), nil, &user); err != nil {
 			return err
 		}
-		return a.do(ctx, http.MethodPut, path("users", args[0]), object{"tags": strings.Join(args[1:], ",")}, nil)
+		if err := a.do(ctx, http.MethodPut, path("users", args[0]), object{"tags": strings.Join(args[1:], ",")}, nil); err != nil {
+			return err
+		}
+		if removed := slices.DeleteFunc(user.Tags, func(tag string) bool { return slices.Contains(args[1:], tag) }); len(removed) > 0 {
+			note(c, "removed tags: %s", strings.Join(removed, ", "))
+		}
+		return nil
 	})
 }
 

@@ -133,7 +133,7 @@ func (r *reading) ignore(l line, why string) {
 
 // ignoredNotes returns one note for each file and reason, since a file may list twenty ciphers.
 func (r *reading) ignoredNotes() (notes []string) {
-	const also = "; so are "
+	const also = "; also ignored: "
 	at := make(map[[2]string]int)
 	for _, u := range r.ignored {
 		i, ok := at[[2]string{u.file, u.why}]

@@ -221,7 +221,7 @@ func TestWhatIsPassedOverIsTold(t *testing.T) {
 		"cluster_formation.node_type = disc":    "m.conf:1: cluster_formation.node_type is ignored: peer discovery is not supported",
 		"credential_validator.regexp = ^[a#b]$": "is ignored",
 		"net_ticktime = 1\nmqtt.sparkplug = 1\ndelegate_count = 2\nnode_tags.a = b\nmqtt.sparkplug = 1": "m.conf:1: net_ticktime is ignored: it applies to RabbitMQ clusters only; " +
-			"so are delegate_count (line 3), node_tags.a (line 4)",
+			"also ignored: delegate_count (line 3), node_tags.a (line 4)",
 		"queues = 1":                         `m.conf:1: queues is unknown and ignored; did you mean "max-queues"?`,
 		"default_pass = se#cret":             "m.conf:1: default_pass ends at the #",
 		"max-queues = 1\nmax-queues = 2":     "m.conf:2: max-queues replaces line 1",
