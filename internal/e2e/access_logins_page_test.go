@@ -102,7 +102,7 @@ func TestTheTokenOfTheManualWorks(t *testing.T) {
 	port := fmt.Sprint(brokertest.FreePort(t))
 	flags = strings.Replace(flags, "id.pem", filepath.Join(dir, "id.pem"), 1)
 	brokertest.Start(t, t.TempDir(), append(strings.Fields(flags), "--http", "127.0.0.1:"+port)...)
-	if got, want := shell(strings.Replace(token, "15672", port, 1)), `{"name":"ann","tags":["management"]}`; got != want {
+	if got, want := shell(strings.Replace(token, "15672", port, 1)), `{"is_internal_user":false,"name":"ann","tags":["management"]}`; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }

@@ -232,7 +232,7 @@ func TestClusterIsRecoveredFromItsLastNode(t *testing.T) {
 	for _, n := range others {
 		n.Empty(t)
 	}
-	untilPrinted(t, survivor, "cluster status", 1, "knows no leader")
+	untilPrinted(t, survivor, "cluster status", 1, "has no leader")
 	brokertest.Run(t, "cluster", "recover", "--accept-data-loss", "--data", survivor.Dir).WantRefusal(t, 1, "in use")
 	if code := survivor.Stop(); code != 0 {
 		t.Fatalf("exit code %d", code)

@@ -77,7 +77,7 @@ func (n *NodeAPI) Operator() http.Handler { return n.api.Operator() }
 // noLeader is the answer to a request that needs a broker.
 func (r *request) noLeader() *failure {
 	s := r.cluster()
-	reason := "this node knows no leader"
+	reason := "this node has no leader"
 	if s.Leader != "" {
 		reason = "the leader is not serving requests yet, or this node cannot reach it"
 	}

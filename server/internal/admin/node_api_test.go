@@ -71,7 +71,7 @@ func TestANodeWithoutALeaderSaysWhy(t *testing.T) {
 	c.status.Members[0].DiskFull = true
 	f.wantText(200, "/api/cluster", `"may_fail":-1`)
 	f.wantText(503, "/api/queues", "not ready: b and c do not answer")
-	f.wantText(503, "/api/live", `"this node knows no leader"`)
+	f.wantText(503, "/api/live", `"this node has no leader"`)
 	f.wantText(503, "/api/health/checks/local-alarms", `{"node":"millrace@a","resource":"disk"}`)
 	for _, check := range []string{"is-in-service", "ready-to-serve-clients", "virtual-hosts", "node-is-quorum-critical"} {
 		f.wantText(503, "/api/health/checks/"+check, `"status":"failed"`)
