@@ -311,7 +311,7 @@ func TestMQTTTopicAliasesAndProperties(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	alias := mqtt.Publish{Properties: mqtt.Properties(nil).AppendNumber(mqtt.TopicAlias, 65_535)}
-	if err := s.device("alias").call(publishes("%d", 0, 0, alias), mqtt.PUBACK); err == nil || !strings.Contains(err.Error(), "the largest is 16") {
+	if err := s.device("alias").call(publishes("%d", 0, 0, alias), mqtt.PUBACK); err == nil || !strings.Contains(err.Error(), "the maximum is 16") {
 		t.Errorf("an alias above the limit: %v", err)
 	}
 	d := s.device("d")
