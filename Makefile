@@ -86,6 +86,13 @@ race: ## the tests of every package with the race detector, except internal/e2e,
 	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -vx "$$(go list -m)")
 	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
 
+# The packages whose goroutines share state. 'make e2e' runs the others with the race detector, as part of the broker.
+CONCURRENT = ./server/internal/broker ./server/internal/frontend/... ./server ./wal $(addprefix ./server/internal/,cluster admin group peer relay transport)
+
+.PHONY: race-core
+race-core: ## the part of 'make race' that CI has time for: the log, the broker, its front ends and the cluster
+	MILLRACE_QUICK=1 RAPID_CHECKS=20 go test $(TESTFLAGS) $(OVERLAP) $(CONCURRENT)
+
 # The fixtures of these packages take their group from grouptest.Lag.
 .PHONY: lagging
 lagging: ## the quick tests of the broker, AMQP, MQTT's wills and restarts, and the API, with records that become safe a random time after their sync
@@ -102,8 +109,8 @@ floods: ## flood a broker that has 256 MiB of memory, beside a client that must 
 	go test -count=1 -timeout 10m -parallel 2 ./internal/e2e/floods $(ARGS)
 
 .PHONY: packaging
-packaging: ## build the packages and the image, install them and use them
-	go test -count=1 -timeout 20m ./tools/packaging
+packaging: ## build the packages and the image, install them and use them; ARGS are more flags of go test
+	go test -count=1 -timeout 20m ./tools/packaging $(ARGS)
 
 .PHONY: soak
 soak: ## the tests at their largest sizes: more seeds, rounds and cut points
