@@ -1,6 +1,7 @@
 package timeline
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -108,7 +109,7 @@ func (s *storage) spans(o owner, from int64) (spans []Span, err error) {
 	return spans, nil
 }
 
-// Checkpoint takes a sample and adds new spans to a checkpoint: all of them if it is the last before a stop. It removes the histories of
+// Checkpoint takes a sample and adds new spans to a checkpoint: as many as time allows if it is the last before a stop. It removes the histories of
 // the dropped queues and of deleted virtual hosts. The caller must call Committed if the checkpoint is stored.
 func (r *Recorder) Checkpoint(ck *index.Checkpoint, dropped []segment.QueueID, last bool) {
 	r.mu.Lock()
@@ -140,12 +141,23 @@ func (r *Recorder) Checkpoint(ck *index.Checkpoint, dropped []segment.QueueID, l
 	}
 	share := max(diskBudget/(int(queues)+len(hosts)+1), minShare)
 	if r.leftOver = failed; last {
-		r.store(len(r.pending), now, share)
+		r.storeBeforeStopLocked(now, share)
 	} else if !failed { // otherwise the whole timeline would end up in memory
 		r.store(storedAtOnce, now, share)
 	}
 	for key, value := range r.unsaved {
 		ck.PutSamples(key, value)
+	}
+}
+
+// stopTimeout is how long a stop waits for histories to be stored, in ms. Service managers kill a process that takes too long.
+const stopTimeout = 3 * second
+
+// storeBeforeStopLocked stores as many histories as time allows. It reads them in the order of their keys, which suits the index's cache.
+func (r *Recorder) storeBeforeStopLocked(now int64, share int) {
+	slices.SortFunc(r.waiting, func(a, b owner) int { return cmp.Compare(a.id, b.id) })
+	for rounds := len(r.pending)/storedAtOnce + 1; rounds > 0 && r.cfg.Now()-now < stopTimeout; rounds-- {
+		r.store(storedAtOnce, now, share)
 	}
 }
 
