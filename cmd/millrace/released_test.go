@@ -230,7 +230,7 @@ func releasedExamples(t *testing.T) string {
 	} {
 		failOn(t, unpack(filepath.Join(releasedFolders, archive+".tar.gz"), filepath.Join(dir, name)))
 	}
-	segments, err := filepath.Glob(filepath.Join(dir, "damaged", "log", "*.seg"))
+	segments, err := filepath.Glob(filepath.Join(dir, "damaged", "log", "0*.seg"))
 	failOn(t, err)
 	data, err := os.ReadFile(segments[0])
 	failOn(t, err)

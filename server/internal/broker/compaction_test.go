@@ -496,7 +496,7 @@ func (f *fixture) harm(text string) {
 // fileWith is the log's file that holds a text.
 func (f *fixture) fileWith(text string) string {
 	f.Helper()
-	files, err := filepath.Glob(filepath.Join(f.cfg.Data, "log", "*.seg"))
+	files, err := filepath.Glob(filepath.Join(f.cfg.Data, "log", "0*.seg"))
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 // cutLog makes the records of an open log unreadable, as a failing disk would. mend restores them.
 func (f *fixture) cutLog() (mend func()) {
 	f.Helper()
-	paths, err := filepath.Glob(filepath.Join(f.cfg.Data, "log", "*.seg"))
+	paths, err := filepath.Glob(filepath.Join(f.cfg.Data, "log", "0*.seg"))
 	if err != nil || len(paths) == 0 {
 		f.Fatalf("no segments: %v", err)
 	}
