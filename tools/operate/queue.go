@@ -115,17 +115,23 @@ func queuePause(verb, about string) *cobra.Command {
 func queueGet() *cobra.Command {
 	c := &cobra.Command{
 		Use: "get NAME", Short: "fetch messages from a queue and requeue them", Args: command.Args("NAME"),
-		Long: "Fetch and print the next messages of a queue. They are requeued and marked as redelivered, unless you use --remove.\n" +
-			"This does not count towards a quorum queue's delivery limit. 'millrace queue browse' does not mark messages.",
+		Long: "Fetch and print the next messages of a queue. They are requeued and marked as redelivered, unless you use --remove or\n" +
+			"--reject. This does not count towards a quorum queue's delivery limit. 'millrace queue browse' does not mark messages.",
 		Example: "\n  millrace queue get billing -n 5",
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
 	limit := c.Flags().IntP("limit", "n", 1, "maximum number of messages")
 	remove := c.Flags().Bool("remove", false, "remove the messages from the queue")
+	reject := c.Flags().Bool("reject", false, "reject the messages, so that they are retried, dead-lettered or dropped")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		mode := "ack_requeue_true"
-		if *remove {
+		switch {
+		case *remove && *reject:
+			return command.Usagef("specify either --remove or --reject")
+		case *remove:
 			mode = "ack_requeue_false"
+		case *reject:
+			mode = "reject_requeue_false"
 		}
 		var all []object
 		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "get"), object{"count": *limit, "ackmode": mode, "encoding": "auto"}, &all); err != nil {
@@ -180,21 +186,32 @@ func queuePublish() *cobra.Command {
 	c := &cobra.Command{
 		Use: "publish NAME [BODY]", Short: "publish a persistent message to a queue", Args: command.Args("NAME", "[BODY]"),
 		Long:    "Publish a persistent message to a queue. Without BODY, the body is read from stdin.",
-		Example: "\n  millrace queue publish billing '{\"order\":1}'\n  millrace queue publish billing < order.json",
+		Example: "\n  millrace queue publish billing '{\"order\":1}'\n  millrace queue publish billing < order.json\n" +
+			"  millrace queue publish mail hello --message-id m-1 --header x-opt-delivery-delay=60000",
 	}
 	vhost := vhostFlag(c)
 	exchange := c.Flags().String("exchange", "", "publish to this exchange, with NAME as the routing key")
+	id := c.Flags().String("message-id", "", "give the message this `id`")
+	pairs := c.Flags().StringArray("header", nil, "header as `KEY=VALUE`; VALUE is read as JSON if possible; can be repeated")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+		headers, err := arguments(*pairs)
+		if err != nil {
+			return err
+		}
+		properties := object{"delivery_mode": 2}
+		if len(headers) > 0 {
+			properties["headers"] = headers
+		}
+		if *id != "" {
+			properties["message_id"] = *id
+		}
 		var body []byte
 		if len(args) == 2 {
 			body = []byte(args[1])
-		} else {
-			var err error
-			if body, err = io.ReadAll(c.InOrStdin()); err != nil {
-				return err
-			}
+		} else if body, err = io.ReadAll(c.InOrStdin()); err != nil {
+			return err
 		}
-		m := object{"properties": object{"delivery_mode": 2}, "routing_key": args[0], "payload": string(body), "payload_encoding": "string"}
+		m := object{"properties": properties, "routing_key": args[0], "payload": string(body), "payload_encoding": "string"}
 		if !utf8.Valid(body) {
 			m["payload"], m["payload_encoding"] = body, "base64" // as encoding/json writes bytes
 		}
