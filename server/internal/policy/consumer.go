@@ -3,6 +3,7 @@ package policy
 import (
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -45,6 +46,8 @@ type Consumer struct {
 	Browse     bool
 	// Transfer is x-transfer, also ours: the consumer moves or copies messages to another broker.
 	Transfer bool
+	// Selector is x-selector. It is nil if the argument is absent or blank.
+	Selector *selector.Selector
 }
 
 // consumerArgument is an argument of basic.consume that means something. set returns the reason to refuse a
@@ -64,6 +67,7 @@ var consumerArguments = []consumerArgument{
 	{"x-replay-ends", onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.ReplayEnds })},
 	{"x-browse", onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.Browse })},
 	{amqp.TransferArgument, onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.Transfer })},
+	{"x-selector", everywhere, setSelector},
 	{"x-stream-offset", onStream, setOffset},
 	{"x-stream-filter", onStream, setFilter},
 	{"x-stream-match-unfiltered", onStream, setMatchUnfiltered},
@@ -109,6 +113,18 @@ func setTimeout(c *Consumer, value any) string {
 	reason := duration(0, consumerTimeout)(&s, value)
 	c.Timeout = s.ConsumerTimeout
 	return reason
+}
+
+func setSelector(c *Consumer, value any) string {
+	text, ok := value.(string)
+	if !ok {
+		return "expected a string such as \"color = 'red'\", got " + amqp.TypeName(value)
+	}
+	var err error
+	if c.Selector, err = selector.Parse(text); err != nil {
+		return err.Error()
+	}
+	return ""
 }
 
 func checkBool(_ *Consumer, value any) string {

@@ -1,0 +1,110 @@
+package msgfield
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// fieldCost is the steps for skipping one field of a headers table.
+const fieldCost = 16
+
+// Message is a [selector.Message]. It borrows from the arguments of [New].
+type Message struct {
+	keys   amqp.Keys
+	header amqp.Header
+	native bool
+	body   []byte
+}
+
+// New returns the message with these parts.
+func New(keys amqp.Keys, header *amqp.Header, flags segment.Flags, body []byte) Message {
+	return Message{keys: keys, header: *header, native: flags&segment.FlagNative != 0, body: body}
+}
+
+// Body returns the body.
+func (m Message) Body() []byte { return m.body }
+
+// Header returns a header. Headers that consumers never see are NULL.
+func (m Message) Header(name string) (v selector.Value, work int) {
+	if m.native && name == "x-native" || !m.native && name == "BCC" {
+		return v, 0
+	}
+	table, _ := m.header.Headers()
+	var found amqp.Value
+	for s := table.Scan(); s.Next(); work += fieldCost {
+		if string(s.Key()) == name { // the last one counts (WIRE-12)
+			found = s.Value()
+		}
+	}
+	return valueOf(found), work
+}
+
+func valueOf(v amqp.Value) selector.Value {
+	switch v.Type {
+	case 0, 'V':
+		return selector.Value{}
+	case 'S':
+		return selector.String(v.Data)
+	case 't':
+		return selector.Bool(v.Data[0] != 0)
+	case 'f':
+		return selector.Float(float64(math.Float32frombits(binary.BigEndian.Uint32(v.Data))))
+	case 'd':
+		return selector.Float(math.Float64frombits(binary.BigEndian.Uint64(v.Data)))
+	case 'T':
+		return scaled(binary.BigEndian.Uint64(v.Data), 1000)
+	}
+	if n, ok := v.Int(); ok {
+		return selector.Int(n)
+	}
+	return selector.Opaque()
+}
+
+// scaled returns n times factor, as a float if it is too large for an integer.
+func scaled(n, factor uint64) selector.Value {
+	if n > math.MaxInt64/factor {
+		return selector.Float(float64(n) * float64(factor))
+	}
+	return selector.Int(int64(n * factor))
+}
+
+var shortStrings = [...]amqp.Property{
+	selector.ContentType: amqp.PropertyContentType, selector.ContentEncoding: amqp.PropertyContentEncoding,
+	selector.CorrelationID: amqp.PropertyCorrelationID, selector.ReplyTo: amqp.PropertyReplyTo,
+	selector.Expiration: amqp.PropertyExpiration, selector.MessageID: amqp.PropertyMessageID, selector.Type: amqp.PropertyType,
+	selector.UserID: amqp.PropertyUserID, selector.AppID: amqp.PropertyAppID, selector.ClusterID: amqp.PropertyClusterID,
+}
+
+// Property returns a property.
+func (m Message) Property(p selector.Property) (v selector.Value, work int) {
+	h := &m.header
+	switch {
+	case p == selector.Exchange:
+		v = selector.String(m.keys.Exchange())
+	case p == selector.RoutingKey:
+		v = selector.String(m.keys.RoutingKey())
+	case p == selector.DeliveryMode && h.Has(amqp.PropertyDeliveryMode):
+		v = selector.Int(int64(h.DeliveryMode))
+	case p == selector.Priority && h.Has(amqp.PropertyPriority):
+		v = selector.Int(int64(h.Priority))
+	case p == selector.Timestamp || p == selector.CreationTime:
+		if t, ok := h.Timestamp(); ok && p == selector.Timestamp {
+			v = scaled(uint64(t), 1)
+		} else if ok {
+			v = scaled(uint64(t), 1000)
+		}
+	case p == selector.GroupID:
+		if v, work = m.Header("x-group-id"); v.IsNull() {
+			v, _ = m.Property(selector.AppID) // as RabbitMQ shows it to AMQP 1.0
+		}
+	case p == selector.DeliveryCount: // a stored message does not know of its deliveries
+		v = selector.Int(1)
+	case int(p) < len(shortStrings) && shortStrings[p] != 0 && h.Has(shortStrings[p]):
+		v = selector.String(h.Shortstr(shortStrings[p]))
+	}
+	return v, work
+}

@@ -1,0 +1,96 @@
+package selector
+
+import (
+	"fmt"
+	"unicode/utf8"
+)
+
+// The limits of a selector.
+const (
+	// MaxLength is the most bytes in a selector.
+	MaxLength = 4096
+	// MaxDepth is how deeply parentheses, NOT and signs may nest.
+	MaxDepth = 64
+	// MaxWork is the most steps that one evaluation may take. A step is about one byte read. A message that needs more does not match.
+	MaxWork = 1 << 24
+)
+
+// Selector is a parsed selector. A nil Selector matches every message.
+type Selector struct {
+	text string
+	root *node
+}
+
+// String returns the text that s was parsed from.
+func (s *Selector) String() string {
+	if s == nil {
+		return ""
+	}
+	return s.text
+}
+
+// Error says why a text is not a selector.
+type Error struct {
+	Position int // in characters, from 1
+	Reason   string
+}
+
+func (e *Error) Error() string { return fmt.Sprintf("at position %d: %s", e.Position, e.Reason) }
+
+func errorAt(text string, offset int, format string, args ...any) *Error {
+	return &Error{Position: utf8.RuneCountInString(text[:offset]) + 1, Reason: fmt.Sprintf(format, args...)}
+}
+
+type operator uint8
+
+const (
+	opLiteral operator = iota
+	opField
+
+	opAdd
+	opSubtract
+	opMultiply
+	opDivide
+	opRemainder
+
+	opEqual // this and all that follow are conditions
+	opNotEqual
+	opLess
+	opLessOrEqual
+	opGreater
+	opGreaterOrEqual
+	opBetween
+	opNotBetween
+	opIn
+	opLike
+	opIsNull
+	opNot
+	opAnd
+	opOr
+)
+
+// node is an expression.
+type node struct {
+	op      operator
+	args    []*node
+	value   Value   // of opLiteral
+	field   *field  // of opField
+	pattern pattern // of opLike
+}
+
+func apply(op operator, args ...*node) *node { return &node{op: op, args: args} }
+
+func literal(v Value) *node { return &node{op: opLiteral, value: v} }
+
+// mayBe reports whether the expression can have a value of kind k for some message. kindInt stands for all numbers.
+func (n *node) mayBe(k kind) bool {
+	switch {
+	case n.op == opField:
+		return true
+	case n.op >= opEqual:
+		return k == kindBool
+	case n.op != opLiteral || n.value.isNumber():
+		return k == kindInt
+	}
+	return k == n.value.kind
+}
