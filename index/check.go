@@ -39,6 +39,7 @@ func (q *Queue) Check() []error {
 	}
 	k.hold(q.redeliveredTo <= q.last, "redelivered up to %d, last pushed is %d", q.redeliveredTo, q.last)
 	k.resident(q)
+	k.waits(q)
 	return k.faults
 }
 
@@ -57,6 +58,26 @@ func (k *checker) hold(ok bool, format string, args ...any) {
 func (k *checker) add(err error) {
 	if err != nil {
 		k.faults = append(k.faults, fmt.Errorf("%s: %w", k.where, err))
+	}
+}
+
+// waits checks the counts of the entries that wait or are due.
+func (k *checker) waits(q *Queue) {
+	for i := range heldStates {
+		state, entries := States(1)<<i, 0
+		for _, c := range q.chunks {
+			held := c.page.held()
+			if held == nil || held.slots[i] == nil {
+				continue
+			}
+			entries += held.entries[i]
+			k.hold(countBits(held.slots[i][:]) == held.entries[i], "chunk %d: wrong count of state %d", c.number, state)
+			for w := range c.page.live {
+				k.hold(held.slots[i][w]&^(c.page.live[w]&^c.page.ready[w]) == 0, "chunk %d word %d: state %d, but not in flight", c.number, w, state)
+			}
+		}
+		noted, _ := q.Waiting(state)
+		k.hold(entries == noted, "%d entries in state %d, chunks have %d", noted, state, entries)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -58,8 +59,11 @@ type chunkImage struct {
 	liveBytes, leastDeadline      int64
 	n, live, transient            uint16
 	hasBitmaps                    bool
-	entries                       []entry // nil = stored already
-	deadlines                     []int64 // nil = none
+	entries                       []entry        // nil = stored already
+	deadlines                     []int64        // nil = none
+	waits                         []segment.Wait // copied, as are the keys: both can change
+	keys                          []uint64
+	keyRule                       uint64
 	writeBitmaps                  bool
 	hasRedelivered, hasTransients bool // bitmaps in words, behind the live one
 	returns                       int
@@ -121,7 +125,7 @@ func (c *Checkpoint) Queue(q *Queue) {
 		forgotten: len(q.deletedChunks),
 		meta: meta{
 			last: q.last, horizon: q.horizon, redeliveredTo: q.redeliveredTo, next: q.next,
-			chunks: uint64(len(q.chunks)), live: uint64(q.live), liveBytes: uint64(q.liveBytes),
+			chunks: uint64(len(q.chunks)), live: uint64(q.live), liveBytes: uint64(q.liveBytes), latestDue: uint64(q.LatestDue()),
 		},
 	})
 	q.dirty = false
@@ -154,6 +158,12 @@ func (c *Checkpoint) chunk(from *chunk, committed uint64) {
 		to.entries = p.entries[:from.n:from.n]
 		if from.leastDeadline != noDeadline {
 			to.deadlines = p.deadlines()[:from.n:from.n]
+		}
+		if waits := p.waits(); waits != nil {
+			to.waits = slices.Clone(waits[:from.n])
+		}
+		if keys := p.keys(); keys != nil {
+			to.keys, to.keyRule = slices.Clone(keys[:from.n]), p.optional.keyRule
 		}
 	}
 	if to.hasBitmaps && (again || from.bitsDirty || from.savedN != from.n) {
@@ -331,7 +341,7 @@ func (c *Checkpoint) encodeChunk(put func([]byte), id levelID, from *chunkImage,
 	put(c.key)
 	if from.entries != nil {
 		c.key = appendChunkKey(c.key[:0], id, kindEntries, from.number)
-		c.value = appendEntries(beginValue(c.value), slots{from.base, from.entries, from.deadlines})
+		c.value = appendEntries(beginValue(c.value), slots{from.base, from.entries, from.deadlines, from.waits, from.keys, from.keyRule})
 		put(c.key)
 	}
 	if from.writeBitmaps {

@@ -159,10 +159,10 @@ func (c *chunk) lowestLive() segment.LSN {
 	return c.base
 }
 
-// plain says that the bitmaps need not be stored.
+// plain says that the bitmaps need not be stored. A chunk with waits stores them, which tells HoldWaiting to read it.
 func (c *chunk) plain() bool {
 	p := c.page
-	return c.live == c.n && p.redelivered == nil && p.transient == nil && p.returns() == nil
+	return c.live == c.n && p.redelivered == nil && p.transient == nil && p.returns() == nil && p.waits() == nil
 }
 
 // unsaved says that a checkpoint must copy the chunk: something changed since the
@@ -191,8 +191,8 @@ func (c *chunk) dropEntries() {
 		c.lowest = c.lowestLive()
 		c.tightenDeadlines()
 		c.page.entries = nil
-		if c.page.optional != nil {
-			c.page.optional.deadlines = nil
+		if optional := c.page.optional; optional != nil {
+			optional.deadlines, optional.waits, optional.keys = nil, nil, nil
 		}
 	}
 }

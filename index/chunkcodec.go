@@ -3,6 +3,7 @@ package index
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -20,8 +21,10 @@ const (
 // Bits of the flags of stored entries.
 const (
 	flagDeadlines = 1 << iota // deadlines follow
+	flagWaits
+	flagKeys
 
-	entriesKnown = flagDeadlines
+	entriesKnown = flagDeadlines | flagWaits | flagKeys
 )
 
 // Bits of a directory entry's flags.
@@ -31,11 +34,14 @@ const (
 	flagsKnown = flagBitmaps
 )
 
-// slots is the part of a chunk that is written once.
+// slots is the part of a chunk that is stored with its entries.
 type slots struct {
 	base      segment.LSN
 	entries   []entry
-	deadlines []int64 // nil = none; else one an entry, 0 = none
+	deadlines []int64        // nil = none; else one an entry, 0 = none
+	waits     []segment.Wait // likewise
+	keys      []uint64       // likewise
+	keyRule   uint64
 }
 
 // appendEntries encodes the entries of a chunk.
@@ -43,6 +49,12 @@ func appendEntries(dst []byte, s slots) []byte {
 	flags := uint64(0)
 	if s.deadlines != nil {
 		flags |= flagDeadlines
+	}
+	if s.waits != nil {
+		flags |= flagWaits
+	}
+	if s.keys != nil {
+		flags |= flagKeys
 	}
 	dst = binary.AppendUvarint(dst, uint64(s.base))
 	dst = binary.AppendUvarint(dst, uint64(len(s.entries)))
@@ -57,30 +69,34 @@ func appendEntries(dst []byte, s slots) []byte {
 		}
 		last = e
 	}
-	if s.deadlines != nil {
-		dst = appendDeadlines(dst, s.deadlines)
+	dst = appendTimes(appendTimes(dst, s.deadlines), s.waits)
+	if s.keys != nil {
+		dst = binary.LittleEndian.AppendUint64(dst, s.keyRule)
+	}
+	for _, key := range s.keys {
+		dst = binary.LittleEndian.AppendUint64(dst, key)
 	}
 	return dst
 }
 
-// appendDeadlines encodes each deadline by its distance from the one before, plus
-// one: 0 stands for none. Deadlines are not negative, so this fits.
-func appendDeadlines(dst []byte, deadlines []int64) []byte {
-	last := int64(0)
-	for _, at := range deadlines {
+// appendTimes encodes each deadline or wait by its distance from the one before, plus
+// one: 0 stands for none. They are not negative, so this fits.
+func appendTimes[T ~int64](dst []byte, times []T) []byte {
+	last := T(0)
+	for _, at := range times {
 		if at == 0 {
 			dst = append(dst, 0)
 			continue
 		}
-		dst = binary.AppendUvarint(dst, zigzag(at-last)+1)
+		dst = binary.AppendUvarint(dst, zigzag(int64(at-last))+1)
 		last = at
 	}
 	return dst
 }
 
-func (d *decoder) deadlines(n int) []int64 {
-	deadlines, last := make([]int64, n), int64(0)
-	for i := range deadlines {
+func decodeTimes[T ~int64](d *decoder, n int) []T {
+	times, last := make([]T, n), int64(0)
+	for i := range times {
 		step := d.uvarint()
 		if step == 0 {
 			continue
@@ -90,9 +106,30 @@ func (d *decoder) deadlines(n int) []int64 {
 			d.fault("deadline out of range")
 			break
 		}
-		deadlines[i] = last
+		times[i] = T(last)
 	}
-	return deadlines
+	return times
+}
+
+// waits reads the waits of n entries.
+func (d *decoder) waits(n int) []segment.Wait {
+	waits := decodeTimes[segment.Wait](d, n)
+	if slices.ContainsFunc(waits, func(w segment.Wait) bool { return w.Kind() > segment.WaitParked }) {
+		d.fault("unknown kind of wait")
+	}
+	return waits
+}
+
+// keys reads the rule and the keys of n entries.
+func (d *decoder) keys(s *slots, n int) {
+	raw := d.bytes(8 * (1 + n))
+	if raw == nil {
+		return
+	}
+	s.keyRule, s.keys = binary.LittleEndian.Uint64(raw), make([]uint64, n)
+	for i := range s.keys {
+		s.keys[i] = binary.LittleEndian.Uint64(raw[8*(1+i):])
+	}
 }
 
 // decodeEntries is the inverse of appendEntries. It allocates at most one chunk.
@@ -114,7 +151,13 @@ func decodeEntries(key, payload []byte) (slots, error) {
 	s := slots{base: base}
 	last := d.entries(&s, int(n))
 	if flags&flagDeadlines != 0 && d.bad == "" {
-		s.deadlines = d.deadlines(int(n))
+		s.deadlines = decodeTimes[int64](&d, int(n))
+	}
+	if flags&flagWaits != 0 && d.bad == "" {
+		s.waits = d.waits(int(n))
+	}
+	if flags&flagKeys != 0 && d.bad == "" {
+		d.keys(&s, int(n))
 	}
 	if uint64(base) > math.MaxUint64-last {
 		d.fault("LSN out of range")
@@ -280,6 +323,7 @@ type meta struct {
 	chunks        uint64
 	live          uint64
 	liveBytes     uint64
+	latestDue     uint64 // stored only if it is not 0
 }
 
 func (m *meta) each(fn func(*uint64)) {
@@ -294,6 +338,9 @@ func (m *meta) each(fn func(*uint64)) {
 
 func appendMeta(dst []byte, m meta) []byte {
 	m.each(func(v *uint64) { dst = binary.AppendUvarint(dst, *v) })
+	if m.latestDue != 0 {
+		dst = binary.AppendUvarint(dst, m.latestDue)
+	}
 	return dst
 }
 
@@ -301,6 +348,11 @@ func decodeMeta(key, payload []byte) (meta, error) {
 	d := decoder{rest: payload}
 	var m meta
 	m.each(func(v *uint64) { *v = d.uvarint() })
+	if len(d.rest) > 0 {
+		if m.latestDue = d.bounded(segment.MaxWaitTime, "due time"); m.latestDue == 0 {
+			d.fault("due time out of range")
+		}
+	}
 	if m.next == 0 || m.next > maxNumber {
 		d.fault("next chunk number out of range")
 	}

@@ -71,7 +71,7 @@ func TestBacklogCostsItsDirectory(t *testing.T) {
 	if size := unsafe.Sizeof(page{}); size > 128 {
 		t.Errorf("page takes %d bytes and its columns", size)
 	}
-	if size := unsafe.Sizeof(Queue{}); size > 224 {
+	if size := unsafe.Sizeof(Queue{}); size > 232 {
 		t.Errorf("queue takes %d bytes and its chunks", size)
 	}
 }

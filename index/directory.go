@@ -73,6 +73,7 @@ func (q *Queue) forget(c *chunk) {
 	if q.open == c {
 		q.open = nil
 	}
+	q.forgetHeld(c)
 	c.page = nil // trim takes it off the resident list
 	c.live, c.ready, c.transient, c.liveBytes, c.readyBytes = 0, 0, 0, 0, 0
 }

@@ -80,6 +80,9 @@
 // page-out, and when a checkpoint copies the chunk. Push sets a deadline. Retime replaces all deadlines of a chunk, which
 // is then stored again.
 //
+// Waits and keys are optional columns too (waits.go, entry_keys.go). They can change, so a checkpoint copies them, and a change stores
+// the chunk's entries again. An entry that waits counts as in flight.
+//
 // The ready bitmap is not stored, because all live entries are ready after a restart. So a page with entries in flight
 // keeps its bitmaps (1 KiB) in memory, and its return counts (16 KiB) if it has any. A crash loses changes to both since
 // the last checkpoint. A view rebuilt from the log has no return counts. The log's return records are not replayed into
@@ -99,16 +102,17 @@
 //	"q" queue:8 level:1 "b" no:8   bitmaps and return counts of a chunk
 //
 // The level is 0 except in priority queues, where each level is a separate index. A chunk stores no bitmaps if all its
-// entries are live and none is transient, redelivered or counted as returned. Numbers in payloads are uvarints unless a
-// width is given:
+// entries are live and none is transient, redelivered, counted as returned or has a wait. Numbers in payloads are
+// uvarints unless a width is given:
 //
 //	value   = version:1 payload crc:4      CRC32C over key, version, payload
-//	meta    = last horizon redeliveredTo next chunks live liveBytes
+//	meta    = last horizon redeliveredTo next chunks live liveBytes [latestDue]
 //	dir     = base last-base lowest-base n live transient liveBytes least flags
 //	          least: earliest deadline, 0 = none; flags: 1 bitmaps are stored
-//	entries = base n flags size0 (lsn delta, zigzag size delta) * (n-1) deadlines
+//	entries = base n flags size0 (lsn delta, zigzag size delta) * (n-1) deadlines waits keys
 //	          flags: 1 deadlines follow, one for each entry: 0 = none, otherwise
-//	          1 + zigzag of the difference from the previous deadline
+//	          1 + zigzag of the difference from the previous deadline; 2 waits follow, in
+//	          the same form; 4 keys follow: rule:8 key:8*n, little endian
 //	bitmaps = n which:1 words:8* for each bitmap named in which (1 live,
 //	          2 redelivered, 4 transient), little endian; 8 return counts follow:
 //	          their number, then (slots skipped, count - 1) for each; live entries only

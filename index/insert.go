@@ -33,7 +33,7 @@ func (q *Queue) Prepare(entries []Entry) bool {
 	return true
 }
 
-// Insert adds ready entries, each at the place of its LSN. They must ascend; their positions are ignored. An entry that is live
+// Insert adds entries as Push does, each at the place of its LSN. They must ascend; their positions are ignored. An entry that is live
 // already stays as it is, which makes a replay idempotent. Positions of entries in flight stay valid. A failed read shows in Err.
 func (q *Queue) Insert(entries []Entry) {
 	if len(entries) == 0 {
@@ -100,11 +100,11 @@ func (w *chunkWriter) merge(c *chunk, others []Entry) bool {
 		q.read(&e, c, slot)
 		for ; len(others) > 0 && others[0].LSN <= e.LSN; others = others[1:] {
 			if others[0].LSN < e.LSN {
-				w.add(&others[0], true)
+				w.addReady(others[:1])
 			}
 		}
-		ready := testBit(c.page.ready, slot)
-		if w.add(&e, ready); ready {
+		state := c.page.state(slot)
+		if w.add(&e, state); state != StateTaken {
 			continue
 		}
 		if q.inserted.moved == nil {
@@ -119,18 +119,18 @@ func (w *chunkWriter) merge(c *chunk, others []Entry) bool {
 
 func (w *chunkWriter) addReady(entries []Entry) {
 	for i := range entries {
-		w.add(&entries[i], true)
+		w.add(&entries[i], cmp.Or(stateOf(entries[i].Wait), StateReady))
 	}
 }
 
-func (w *chunkWriter) add(e *Entry, ready bool) {
+func (w *chunkWriter) add(e *Entry, state States) {
 	c := w.chunkFor(e.LSN)
 	p, slot := c.page, int(c.n)
 	w.left--
 	p.entries[slot] = entry{delta: uint32(e.LSN - c.base), size: e.Size}
 	setBit(&p.live, p.live, slot)
 	c.n, c.live, c.liveBytes, c.last = c.n+1, c.live+1, c.liveBytes+int64(e.Size), e.LSN
-	if ready {
+	if state == StateReady {
 		setBit(&p.ready, p.live, slot)
 		c.ready, c.readyBytes = c.ready+1, c.readyBytes+int64(e.Size)
 	}
@@ -146,6 +146,14 @@ func (w *chunkWriter) add(e *Entry, ready bool) {
 	}
 	if e.Deadline != 0 {
 		w.queue.setDeadline(c, slot, e.Deadline)
+	}
+	if e.Wait != 0 {
+		w.queue.setWait(c, slot, e.Wait)
+	}
+	if state == StateDue {
+		w.queue.setState(c, slot, e.Size, state)
+	} else if state&StatesWaiting != 0 {
+		w.queue.hold(c, slot)
 	}
 }
 

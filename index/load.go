@@ -91,7 +91,11 @@ func (s *Store) LoadEmptyQueues() map[segment.QueueID]*Queue {
 
 // queueOf makes a queue of its meta value, as yet without chunks.
 func (s *Store) queueOf(id levelID, m meta) *Queue {
-	return &Queue{store: &s.source, id: id.queue, level: id.level, next: m.next, last: m.last, horizon: m.horizon, redeliveredTo: m.redeliveredTo}
+	q := &Queue{store: &s.source, id: id.queue, level: id.level, next: m.next, last: m.last, horizon: m.horizon, redeliveredTo: m.redeliveredTo}
+	if m.latestDue != 0 {
+		q.makeWaits().latestDue = int64(m.latestDue)
+	}
+	return q
 }
 
 // levels returns the levels of which the view has keys, in order. It seeks from
@@ -235,8 +239,10 @@ func (s *Store) loadPage(id levelID, c *chunk) error {
 			return corruptf("key %x: %d entries from %d, directory says %d from %d", key, n, got.base, c.n, c.base)
 		}
 		p.entries = got.entries
-		if got.deadlines != nil {
-			p.optional = &optionalColumns{deadlines: got.deadlines, returns: p.returns()}
+		if got.deadlines != nil || got.waits != nil || got.keys != nil {
+			p.optional = &optionalColumns{
+				deadlines: got.deadlines, waits: got.waits, keys: got.keys, keyRule: got.keyRule, returns: p.returns(), held: p.held(),
+			}
 		}
 		return nil
 	})

@@ -18,6 +18,10 @@ func (q *Queue) Memory() int64 {
 
 func (p *page) memory() int64 {
 	words := len(p.entries) + len(p.live) + len(p.ready) + len(p.redelivered) + len(p.transient) + len(p.deadlines())
+	words += len(p.waits()) + len(p.keys())
+	if held := p.held(); held != nil {
+		words += int(unsafe.Sizeof(*held))/8 + 2*len(held.slots[0])
+	}
 	return int64(int(unsafe.Sizeof(*p)) + 8*words + 4*len(p.returns()))
 }
 

@@ -1,9 +1,18 @@
 package index
 
-// optionalColumns is the part of a page that most queues do not need.
+import "github.com/millrace-mq/millrace/segment"
+
+// optionalColumns is the part of a page that most queues do not need. A nil column and a zero value both mean none.
 type optionalColumns struct {
-	deadlines []int64  // stored and paged out with the entries; written once or replaced as a whole; nil, 0 = none
-	returns   []uint32 // stored and paged out with the bitmaps; nil = none
+	// These are stored and paged out with the entries.
+	deadlines []int64 // written once or replaced as a whole
+	waits     []segment.Wait
+	keys      []uint64
+	keyRule   uint64
+
+	// These are paged out with the bitmaps.
+	returns []uint32
+	held    *heldSlots // not stored
 }
 
 // makeOptional returns the page's optional columns, and makes them if there are none.
@@ -28,27 +37,61 @@ func (p *page) returns() []uint32 {
 	return p.optional.returns
 }
 
-// of returns the values of a slot.
-func (r *optionalColumns) of(slot int) (deadline int64, returns uint32) {
+func (p *page) waits() []segment.Wait {
+	if p.optional == nil {
+		return nil
+	}
+	return p.optional.waits
+}
+
+func (p *page) wait(slot int) segment.Wait {
+	if waits := p.waits(); waits != nil {
+		return waits[slot]
+	}
+	return 0
+}
+
+func (p *page) keys() []uint64 {
+	if p.optional == nil {
+		return nil
+	}
+	return p.optional.keys
+}
+
+// held may be called on a nil page.
+func (p *page) held() *heldSlots {
+	if p == nil || p.optional == nil {
+		return nil
+	}
+	return p.optional.held
+}
+
+// read fills in the values of a slot.
+func (r *optionalColumns) read(e *Entry, slot int) {
 	if r.deadlines != nil {
-		deadline = r.deadlines[slot]
+		e.Deadline = r.deadlines[slot]
 	}
 	if r.returns != nil {
-		returns = r.returns[slot]
+		e.Returns = r.returns[slot]
 	}
-	return deadline, returns
+	if r.waits != nil {
+		e.Wait = r.waits[slot]
+	}
 }
 
 // grown returns a copy with room for more slots.
 func (r *optionalColumns) grown(slots int) *optionalColumns {
-	bigger := new(optionalColumns)
-	if r.deadlines != nil {
-		bigger.deadlines = make([]int64, slots)
-		copy(bigger.deadlines, r.deadlines)
+	return &optionalColumns{
+		deadlines: grownColumn(r.deadlines, slots), waits: grownColumn(r.waits, slots), keys: grownColumn(r.keys, slots), keyRule: r.keyRule,
+		returns: grownColumn(r.returns, slots), held: r.held,
 	}
-	if r.returns != nil {
-		bigger.returns = make([]uint32, slots)
-		copy(bigger.returns, r.returns)
+}
+
+func grownColumn[T any](column []T, slots int) []T {
+	if column == nil {
+		return nil
 	}
+	bigger := make([]T, slots)
+	copy(bigger, column)
 	return bigger
 }

@@ -10,6 +10,9 @@ import (
 // interleave.
 const keepTouched = 4
 
+// keepTouchedWaiting replaces keepTouched while entries wait. Their waits end in any order, and each then needs its chunk three times.
+const keepTouchedWaiting = 128
+
 // sealIdle is the number of slots from which on an idle queue's open chunk is sealed.
 const sealIdle = 256
 
@@ -90,9 +93,12 @@ func (s *Store) TakeReadFailed() bool { return s.readFailed.Swap(false) }
 
 // trim pages out chunks that are stored and not in use.
 func (q *Queue) trim() {
-	committed := q.store.committed.Load()
+	committed, keep := q.store.committed.Load(), uint32(keepTouched)
+	if n, _ := q.Waiting(statesTimed | StateDue); n > 0 {
+		keep = keepTouchedWaiting
+	}
 	q.evict(func(c *chunk) bool {
-		return c != q.cursor && c != q.recent && q.clock-c.touched >= keepTouched && c.stored(committed)
+		return c != q.cursor && c != q.recent && q.clock-c.touched >= keep && c.stored(committed)
 	})
 }
 

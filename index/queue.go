@@ -14,7 +14,8 @@ type Position uint64
 // Item describes a message for Push.
 type Item struct {
 	LSN       segment.LSN
-	Deadline  int64 // milliseconds since 1970; 0 = none
+	Deadline  int64        // milliseconds since 1970; 0 = none
+	Wait      segment.Wait // Push makes the entry wait as it says
 	Size      uint32
 	Transient bool // it vanishes at recovery
 }
@@ -23,7 +24,8 @@ type Item struct {
 type Entry struct {
 	Position    Position
 	LSN         segment.LSN
-	Deadline    int64 // milliseconds since 1970; 0 = none
+	Deadline    int64        // milliseconds since 1970; 0 = none
+	Wait        segment.Wait // the last one, which may be over
 	Size        uint32
 	Returns     uint32 // what CountReturn left there
 	Redelivered bool   // it may have been handed to a client before
@@ -60,6 +62,7 @@ type Queue struct {
 	liveBytes, readyBytes int64
 
 	expiry   *expiry   // nil = there were no deadlines
+	waits    *waits    // nil = no entry had a wait
 	inserted *inserted // nil = chunks are ordered by number, and each entry has one position
 
 	last          segment.LSN // last pushed
@@ -87,8 +90,7 @@ func (q *Queue) levelID() levelID { return levelID{q.id, q.level} }
 // Ready returns the number of ready entries.
 func (q *Queue) Ready() int { return q.ready }
 
-// InFlight returns the number of entries that were handed out and neither settled
-// nor requeued.
+// InFlight returns the number of live entries that are not ready, including those that Waiting counts.
 func (q *Queue) InFlight() int { return q.live - q.ready }
 
 // ReadyBytes returns the sum of the sizes of the ready entries.
@@ -165,7 +167,18 @@ func (q *Queue) Push(it Item) Position {
 	q.readyBytes += int64(size)
 	q.last = lsn
 	q.dirty = true
+	if it.Wait != 0 {
+		q.pushWait(c, slot, it.Wait)
+	}
 	return c.position(slot)
+}
+
+func (q *Queue) pushWait(c *chunk, slot int, w segment.Wait) {
+	if q.live == 1 {
+		q.makeWaits().latestDue = 0
+	}
+	q.setWait(c, slot, w)
+	q.hold(c, slot)
 }
 
 // makeRoom returns an open chunk with a free slot that can hold lsn.
@@ -213,7 +226,9 @@ func (q *Queue) restart(c *chunk, lsn segment.LSN) {
 	}
 	p.redelivered, p.transient = nil, nil
 	if p.optional != nil {
-		p.optional.returns = nil // deadlines stay: every push writes its own
+		p.optional.returns, p.optional.held = nil, nil // deadlines stay: every push writes its own
+		clear(p.optional.waits[:min(int(c.n), len(p.optional.waits))])
+		clear(p.optional.keys[:min(int(c.n), len(p.optional.keys))])
 	}
 	touched := c.touched
 	*c = newChunk(q.next, lsn, p)
@@ -286,7 +301,9 @@ func (q *Queue) read(e *Entry, c *chunk, slot int) {
 	e.Redelivered = e.LSN <= q.redeliveredTo || testBit(p.redelivered, slot)
 	e.Transient = testBit(p.transient, slot)
 	if p.optional != nil {
-		e.Deadline, e.Returns = p.optional.of(slot)
+		if p.optional.read(e, slot); e.Redelivered && q.neverDelivered(e.Wait) {
+			e.Redelivered = testBit(p.redelivered, slot)
+		}
 	}
 }
 
@@ -308,6 +325,8 @@ func (q *Queue) Settle(p Position) bool {
 		c.readyBytes -= size
 		q.ready--
 		q.readyBytes -= size
+	} else if c.page.optional != nil {
+		q.unhold(c, slot)
 	}
 	if t := c.page.transient; t != nil && t[w]&bit != 0 {
 		t[w] &^= bit
@@ -342,6 +361,7 @@ func (q *Queue) requeue(p Position, redelivered bool) {
 	if !testBit(c.page.live, slot) || testBit(c.page.ready, slot) {
 		return
 	}
+	q.unhold(c, slot)
 	size := int64(c.page.entries[slot].size)
 	c.page.ready[slot>>6] |= 1 << (slot & 63)
 	if redelivered {

@@ -79,6 +79,8 @@ func (q *Queue) settleWord(c *chunk, w int, gone uint64) {
 		all += size
 		if wasReady&rest&-rest != 0 {
 			ready += size
+		} else if p.optional != nil {
+			q.unhold(c, w<<6+bits.TrailingZeros64(rest))
 		}
 	}
 	p.live[w] &^= gone

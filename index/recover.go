@@ -22,6 +22,7 @@ func (q *Queue) Recover(clean bool) {
 		}
 		if c.ready < c.live {
 			// An entry in flight keeps its bitmaps resident.
+			q.forgetHeld(c)
 			copy(c.page.ready, c.page.live)
 			q.ready += int(c.live - c.ready)
 			q.readyBytes += c.liveBytes - c.readyBytes

@@ -21,7 +21,7 @@ func (q *Queue) Items(from, to segment.LSN) ([]Item, error) {
 			for ; rest != 0; rest &= rest - 1 {
 				var e Entry
 				if q.read(&e, c, w<<6+bits.TrailingZeros64(rest)); from <= e.LSN && e.LSN <= to {
-					items = append(items, Item{LSN: e.LSN, Deadline: e.Deadline, Size: e.Size, Transient: e.Transient})
+					items = append(items, Item{LSN: e.LSN, Deadline: e.Deadline, Wait: e.Wait, Size: e.Size, Transient: e.Transient})
 				}
 			}
 		}
@@ -143,6 +143,9 @@ func (q *Queue) write(c *chunk, items []Item, slots []int) {
 					rare.deadlines = make([]int64, len(p.entries))
 				}
 				rare.deadlines[slot] = at
+			}
+			if w := items[next].Wait; w != 0 {
+				q.setWait(c, slot, w)
 			}
 			next++
 		} else if slot == int(c.n)-1 {

@@ -63,6 +63,7 @@ type PublishHead struct {
 	Header   []byte    // content-header payload as on the wire
 	BodySize int       // what AppendBody will add in all
 	Link     Link      // of a copy
+	Due      int64     // see [Publish.Due]
 }
 
 // Reset empties the batch for reuse.
@@ -108,7 +109,7 @@ func (b *Batch) BeginPublish(h PublishHead) {
 		return
 	}
 	// Ten bytes bound a varint; the body is bounded before anything is reserved for it.
-	size := publishFixed + 30 + 10*len(h.Queues) + (10+offsetSize)*len(h.Streams) + len(h.Keys) + len(h.Header)
+	size := publishFixed + 40 + 10*len(h.Queues) + (10+offsetSize)*len(h.Streams) + len(h.Keys) + len(h.Header)
 	if h.Link.Original != 0 {
 		size += 12 + len(h.Link.Exchange)
 	}
@@ -125,6 +126,9 @@ func (b *Batch) BeginPublish(h PublishHead) {
 	b.buf = appendOffsets(b.buf, h.Streams)
 	if h.Link.Original != 0 {
 		b.buf = appendLink(b.buf, h.Link)
+	}
+	if h.Due > 0 {
+		b.buf = appendDue(b.buf, h.Due)
 	}
 	if h.Set != nil {
 		b.buf = appendRouteSetRef(b.buf, h.Set.ID)
@@ -193,6 +197,7 @@ type SettleHead struct {
 	Reason              SettleReason
 	Consumer, Successor Reference // what Settle's fields of these names will say
 	Mark                uint32
+	Wait                Wait // required with SettleWait
 }
 
 // AppendSettled is AppendSettle with all that a settle can tell. References by place are to records that are in the
@@ -209,6 +214,10 @@ func (b *Batch) AppendSettled(h SettleHead, ranges []Range) {
 		b.fault(errors.New("segment: a settle refers to a record that is not in the batch yet"))
 		return
 	}
+	if h.Reason == SettleWait && !h.Wait.valid() {
+		b.fault(errors.New("segment: a settle lacks its wait"))
+		return
+	}
 	flags := Flags(0)
 	if !h.Consumer.isNone() {
 		flags |= FlagConsumer
@@ -219,7 +228,7 @@ func (b *Batch) AppendSettled(h SettleHead, ranges []Range) {
 	if h.Mark != 0 {
 		flags |= FlagMark
 	}
-	if !b.begin(KindSettle, flags, h.VHost, h.Time, settleRest+35+20*len(ranges)) {
+	if !b.begin(KindSettle, flags, h.VHost, h.Time, settleRest+45+20*len(ranges)) {
 		return
 	}
 	b.buf = binary.LittleEndian.AppendUint64(b.buf, uint64(h.Queue))
@@ -232,6 +241,9 @@ func (b *Batch) AppendSettled(h SettleHead, ranges []Range) {
 	}
 	if h.Mark != 0 {
 		b.buf = binary.AppendUvarint(b.buf, uint64(h.Mark))
+	}
+	if h.Reason == SettleWait {
+		b.buf = binary.AppendUvarint(b.buf, uint64(h.Wait))
 	}
 	b.buf = appendRanges(b.buf, ranges)
 	b.end()

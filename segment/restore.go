@@ -12,6 +12,7 @@ const (
 	restoredRedelivered // a consumer may have had it
 	restoredPriority    // a byte follows
 	restoredExpiration  // a uvarint follows
+	restoredDue         // a uvarint follows
 	restoredBits        = 1<<iota - 1
 
 	restoreMessages = 8 // where they begin
@@ -22,6 +23,7 @@ type Restored struct {
 	LSN LSN
 	// Time is when it was published, Expiration how long it may wait from then, negative for ever; both in ms.
 	Time, Expiration                    int64
+	Due                                 int64  // see [Publish.Due]
 	Size                                uint32 // of the body
 	Priority                            uint8
 	Prioritized, Transient, Redelivered bool
@@ -60,6 +62,10 @@ func (l *RestoreList) Add(m Restored) {
 	if m.Expiration >= 0 {
 		p[bits] |= restoredExpiration
 		p = binary.AppendUvarint(p, uint64(m.Expiration))
+	}
+	if m.Due > 0 {
+		p[bits] |= restoredDue
+		p = binary.AppendUvarint(p, uint64(m.Due))
 	}
 	l.encoded = p
 	l.count(&m)
@@ -110,6 +116,9 @@ func (m *Restored) next(p []byte) (rest []byte, ok bool) {
 	}
 	if bits&restoredExpiration != 0 {
 		m.Expiration = int64(number(math.MaxInt64))
+	}
+	if bits&restoredDue != 0 {
+		m.Due = int64(number(MaxWaitTime))
 	}
 	return rest, ok && distance > 0
 }

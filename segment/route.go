@@ -5,7 +5,7 @@ import "encoding/binary"
 // A route is the list of queues that a publish went to. Its first uvarint v tells the two forms
 // apart: even, v/2 ids follow, each a zigzag varint difference from the one before (so the order is
 // kept); 1, the uvarint id of a RouteSet of the same segment follows. Offsets in streams may precede either: see stream_offsets.go.
-// In a copy, a Link follows the offsets.
+// In a copy, a Link follows the offsets. The due time of a scheduled message comes next.
 
 // RouteSet is a list of queues with a number, written once a segment so that a large fan-out does
 // not repeat its ids in every publish. It must not change once used.
@@ -57,6 +57,9 @@ func decodeQueues(dst []QueueID, p []byte, n uint64) ([]QueueID, error) {
 func decodeRouteHead(route []byte) (ids []byte, n, set uint64, isSet bool, err error) {
 	_, route, ok := cutOffsets(route)
 	if _, _, route, err = cutLink(route); err != nil {
+		return nil, 0, 0, false, err
+	}
+	if _, route, err = cutDue(route); err != nil {
 		return nil, 0, 0, false, err
 	}
 	head, used := binary.Uvarint(route)

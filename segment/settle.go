@@ -6,8 +6,8 @@ import (
 	"math"
 )
 
-// Layout of a settle payload. Behind the reason follow the references and the mark that the record's flags announce, each a uvarint.
-// Then come the count of ranges and the ranges. A range is the zigzag varint difference of its From to the one before,
+// Layout of a settle payload. Behind the reason follow the references and the mark that the record's flags announce, each a uvarint,
+// and with SettleWait the wait. Then come the count of ranges and the ranges. A range is the zigzag varint difference of its From to the one before,
 // and the uvarint To-From. Without references the count is at settleRest.
 const (
 	settleQueue  = 0 // u64
@@ -24,9 +24,11 @@ type Settle struct {
 	Consumer LSN
 	// Successor is the publish that the entry went on as, 0 if it did not.
 	Successor LSN
-	// Mark is what the queue keeps with entries that stay in it, or 0. For SettleReturn it is their new delivery counts, and for
-	// SettleDead the cause of their death: see docs/format.md.
+	// Mark is what the queue keeps with entries that stay in it, or 0. For SettleReturn and SettleWait it is their new delivery counts,
+	// and for SettleDead the cause of their death: see docs/format.md.
 	Mark uint32
+	// Wait is set with SettleWait.
+	Wait Wait
 
 	ranges []byte // n ranges, checked by Record.Settle
 	n      int
@@ -60,6 +62,13 @@ func (r Record) Settle() (Settle, error) {
 			return Settle{}, corrupt(RecordHeaderSize, r.LSN(), "bad mark")
 		}
 		s.Mark, p = uint32(mark), p[used:]
+	}
+	if s.Reason == SettleWait {
+		wait, used := binary.Uvarint(p)
+		if used <= 0 || !Wait(wait).valid() {
+			return Settle{}, corrupt(RecordHeaderSize, r.LSN(), "bad wait")
+		}
+		s.Wait, p = Wait(wait), p[used:]
 	}
 	n, used := binary.Uvarint(p)
 	if used <= 0 || n > uint64(len(p))/2 {

@@ -104,10 +104,18 @@ const (
 	SettleReturn SettleReason = 8
 	// SettleDead: the entries are never delivered again, but stay in the queue until they are dead-lettered.
 	SettleDead SettleReason = 9
+	// SettleWait: the entries stay in the queue, and are not delivered for as long as [Settle.Wait] says.
+	SettleWait SettleReason = 10
+	// SettleReplace: a newer message with the same last-value key has replaced the entries.
+	SettleReplace SettleReason = 11
+	// SettleCancel: an operator has dropped entries that were waiting.
+	SettleCancel SettleReason = 12
+	// SettleSeek: an operator has moved the queue past the entries, or has undone a seek that brought them back.
+	SettleSeek SettleReason = 13
 )
 
 // Removes reports whether the entries have left their queue.
-func (r SettleReason) Removes() bool { return r != SettleReturn && r != SettleDead }
+func (r SettleReason) Removes() bool { return r != SettleReturn && r != SettleDead && r != SettleWait }
 
 // String returns the reason's name as the tools print it.
 func (r SettleReason) String() string {
@@ -130,6 +138,14 @@ func (r SettleReason) String() string {
 		return "return"
 	case SettleDead:
 		return "dead"
+	case SettleWait:
+		return "wait"
+	case SettleReplace:
+		return "replace"
+	case SettleCancel:
+		return "cancel"
+	case SettleSeek:
+		return "seek"
 	}
 	return "unknown"
 }

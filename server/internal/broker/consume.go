@@ -66,6 +66,9 @@ func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, gen
 		return refusal.Errorf(refusal.NotImplemented, "queue '%s' in vhost '%s' does not support global qos", name, vh.Name)
 	case errors.Is(err, queue.ErrExclusiveUse): // CONS-04
 		return refusal.Errorf(refusal.Forbidden, "queue '%s' in vhost '%s' in exclusive use", name, vh.Name)
+	case errors.Is(err, queue.ErrSelectorWithGroups):
+		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has message groups, whose order x-selector would break; "+
+			"route with an x-selector exchange instead", name, vh.Name)
 	case err != nil:
 		return err
 	}
@@ -92,6 +95,9 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 		return err
 	}
 	c.Priority = said.Priority
+	if said.Selector != nil {
+		c.Selector = said.Selector
+	}
 	if said.Timeout.OK {
 		c.Patience = cmp.Or(said.Timeout.Value.Milliseconds(), -1)
 	}

@@ -226,7 +226,8 @@ func (w *journalWriter) gather(vh *VHost) {
 	for _, q := range some {
 		w.ranges = q.TakeJournal(w.ranges, func(by *queue.ConsumerRef, what queue.Settlement, ranges []segment.Range) {
 			w.batch.AppendSettled(segment.SettleHead{
-				Time: now, VHost: vh.ID, Queue: q.ID, Reason: what.Reason, Mark: what.Mark, Consumer: w.names.Name(&w.batch, vh.ID, by, now),
+				Time: now, VHost: vh.ID, Queue: q.ID, Reason: what.Reason, Mark: what.Mark, Wait: what.Wait,
+				Consumer: w.names.Name(&w.batch, vh.ID, by, now),
 			}, ranges)
 		})
 		if to, ok := q.NextHorizon(); ok {

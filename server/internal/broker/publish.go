@@ -47,7 +47,7 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	}
 	route, err := c.route(p, by)
 	if err == nil {
-		err = cmp.Or(s.rewriteReplyTo(p), p.CheckExpiration(), copiesErr)
+		err = cmp.Or(s.rewriteReplyTo(p), p.CheckExpiration(), copiesErr, p.CheckSchedule())
 	}
 	if err == nil && !permitted {
 		if err = c.mayWriteTopics(p, copies); err == nil {

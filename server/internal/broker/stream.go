@@ -102,6 +102,7 @@ func (r *streamReader) run(stop <-chan struct{}) {
 			for vh := range r.broker.hosts {
 				more = r.choose(vh) || more
 				more = r.shed(vh) || more
+				more = r.readKeys(vh) || more
 			}
 			more = r.observe() || more
 			select {
@@ -121,13 +122,18 @@ func (r *streamReader) choose(vh *VHost) bool {
 	if !ok {
 		return false
 	}
-	if r.choice.Consumer.Reading.Finder != nil {
+	reading := r.choice.Consumer.Reading
+	if reading == nil {
+		r.testSelector(vh)
+		return true
+	}
+	if reading.Finder != nil {
 		r.observers = append(r.observers, observed{vh, queue.Choice{Consumer: r.choice.Consumer}})
 		return true
 	}
 	r.wanted = r.wanted[:0]
 	for _, m := range r.choice.Messages {
-		r.wanted = append(r.wanted, r.wants(m.LSN, r.choice.Consumer.Reading))
+		r.wanted = append(r.wanted, r.wants(m.LSN, reading))
 	}
 	r.view.Release()
 	vh.Queues.Lock()

@@ -149,7 +149,8 @@ func (s *Session) logReserved(batch *state.Batch) {
 		ranges[l] = append(ranges[l], segment.Range{From: lsn, To: lsn})
 	})
 	for _, l := range order {
-		batch.Settled(s.connection.host, segment.SettleHead{Time: now, Queue: l.queue.ID, Reason: l.what.Reason, Mark: l.what.Mark}, l.by, ranges[l])
+		head := segment.SettleHead{Time: now, Queue: l.queue.ID, Reason: l.what.Reason, Mark: l.what.Mark, Wait: l.what.Wait}
+		batch.Settled(s.connection.host, head, l.by, ranges[l])
 	}
 }
 

@@ -63,11 +63,12 @@ func (c *Connection) CheckTransfer(name string, messages int) error {
 	}
 	vh.Queues.Lock()
 	defer vh.Queues.Unlock()
+	length, _ := q.Length()
 	switch rules := q.Rules(); {
 	case !rules.Rejects:
-	case rules.MaxLength >= 0 && int64(messages) > rules.MaxLength-int64(q.Ready()):
+	case rules.MaxLength >= 0 && int64(messages) > rules.MaxLength-int64(length):
 		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has room for only %d of %d messages",
-			name, vh.Name, max(rules.MaxLength-int64(q.Ready()), 0), messages)
+			name, vh.Name, max(rules.MaxLength-int64(length), 0), messages)
 	case rules.MaxBytes >= 0:
 		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' rejects messages once it holds %d bytes, and the size of these messages is unknown",
 			name, vh.Name, rules.MaxBytes)

@@ -252,6 +252,9 @@ func (w *Worker) release(h *state.Host, d *queue.Death, held *message.Message, n
 	}
 	held.Time = now.UnixMilli() // its time to live begins now
 	held.Forward(d.Queue.Name)
+	if record, err := segment.Record(w.memory).Publish(); err == nil && record.Due() > held.Time { // it was scheduled for later still
+		held.Due = record.Due()
+	}
 	to, err := w.forward.route(h, held, true)
 	if err != nil {
 		return nowhere(err)

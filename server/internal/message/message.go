@@ -29,6 +29,7 @@ type Message struct {
 
 	Expiration int64         // its own time to live in ms; negative for none
 	Delay      int64         // how long an exchange holds it, in ms
+	Due        int64         // the time before which queues do not deliver it, in ms; 0 if it is not scheduled
 	Flags      segment.Flags // for the log
 
 	// KeyMayBeTopic says that a person typed the routing key. On the MQTT exchange, a key with slashes then reaches all queues that the
@@ -73,7 +74,7 @@ func (m *Message) FurtherKeys() [][]byte {
 	return routingkey.Further(&m.Header, m.Flags, m.Keys.RoutingKey())
 }
 
-// AsRouted is like [Stored], but returns the message as it was routed then, with the record's own link.
+// AsRouted is like [Stored], but returns the message as it was routed then, with the record's own link and due time.
 func AsRouted(record segment.Record) (Message, error) {
 	m, err := Stored(record)
 	if err != nil {
@@ -81,6 +82,7 @@ func AsRouted(record segment.Record) (Message, error) {
 	}
 	stored, _ := record.Publish()
 	m.Flags |= record.Flags() & segment.FlagForwarded
+	m.Due = stored.Due()
 	m.Link, err = stored.Link()
 	return m, err
 }

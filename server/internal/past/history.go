@@ -146,7 +146,7 @@ func (h History) messages(from, to segment.LSN, visit func(*published) error) er
 		}
 		queued := state.QueueMessage(&m, m.Size(), false)
 		p = published{message: m, queues: queues, unroutable: r.Flags()&segment.FlagUnroutable != 0, Restored: segment.Restored{
-			LSN: r.LSN(), Size: queued.Size, Time: queued.Time, Expiration: queued.Expiration, Transient: queued.Transient,
+			LSN: r.LSN(), Size: queued.Size, Time: queued.Time, Expiration: queued.Expiration, Due: queued.Due, Transient: queued.Transient,
 			Priority: queued.Priority, Prioritized: queued.Prioritized,
 		}}
 		return visit(&p)

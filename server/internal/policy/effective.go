@@ -40,6 +40,9 @@ func merge(arguments, granted Settings) Settings {
 	m.DelayedRetry = either(granted.DelayedRetry, arguments.DelayedRetry)
 	m.DelayedRetryMin = either(granted.DelayedRetryMin, arguments.DelayedRetryMin)
 	m.DelayedRetryMax = either(granted.DelayedRetryMax, arguments.DelayedRetryMax)
+	m.RetryDelays = either(arguments.RetryDelays, granted.RetryDelays)
+	m.MessageGroups = either(arguments.MessageGroups, granted.MessageGroups)
+	m.LastValueKey = either(arguments.LastValueKey, granted.LastValueKey)
 	m.DeliverAfterSync = arguments.DeliverAfterSync || granted.DeliverAfterSync // nobody can take it away
 	// A stream's policy wins, as on RabbitMQ. Arguments never change, so nothing else could make a stream keep more.
 	if m.Type == Stream && granted.MaxLengthBytes >= 0 {

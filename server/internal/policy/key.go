@@ -43,9 +43,13 @@ var keys = map[string]key{
 	"dead-letter-routing-key": {onClassic | onQuorum, false, "dead letter routing key", name(deadLetterRoutingKey)},
 	"dead-letter-strategy":    {onQuorum, false, "dead letter strategy", choice("strategy", deadLetterStrategy, AtMostOnce, AtLeastOnce)},
 
-	"delayed-retry-type": {onQuorum, true, "delayed retry type", choice("type", delayedRetry, RetryDisabled, RetryAll, RetryFailed, RetryReturned)},
-	"delayed-retry-min":  {onQuorum, true, "delayed retry minimum", duration(0, delayedRetryMin)},
-	"delayed-retry-max":  {onQuorum, true, "delayed retry maximum", duration(0, delayedRetryMax)},
+	"delayed-retry-type": {onClassic | onQuorum, true, "delayed retry type", choice("type", delayedRetry, RetryDisabled, RetryAll, RetryFailed, RetryReturned)},
+	"delayed-retry-min":  {onClassic | onQuorum, true, "delayed retry minimum", duration(0, delayedRetryMin)},
+	"delayed-retry-max":  {onClassic | onQuorum, true, "delayed retry maximum", duration(0, delayedRetryMax)},
+
+	"retry-delays":   {onClassic | onQuorum, true, "list of retry delays; " + delaysExpected, retryDelays},
+	"message-groups": {onClassic | onQuorum, false, "message-groups value; expected true or false", messageGroups},
+	"last-value-key": {onClassic | onQuorum, false, "last-value key; expected the name of a header", lastValueKey},
 
 	"max-age":                       {onStream, false, "max age", text(maxAge)},
 	"stream-max-segment-size-bytes": {onStream, false, "segment size", integer(0, setMaxSegmentBytes)},

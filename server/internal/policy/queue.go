@@ -49,6 +49,9 @@ func ParseQueue(q Queue, args amqp.Table) (Settings, error) {
 	if err := q.checkProperties(t); err != nil {
 		return Settings{}, err
 	}
+	if err := q.checkWorkQueue(&s, args); err != nil {
+		return Settings{}, err
+	}
 	if err := checkStream(&s); err != nil {
 		return Settings{}, err
 	}
@@ -173,6 +176,9 @@ func (q Queue) invalid(arg, reason string) *refusal.Error {
 
 // wrongType is the answer to an argument that queues of the type do not have.
 func (q Queue) wrongType(arg string, t Type) *refusal.Error {
+	if isForWorkQueues(arg) {
+		return q.invalid(arg, "a stream keeps every message in its place; use a classic or quorum queue")
+	}
 	return refusal.Errorf(refusal.Precondition, "invalid arg '%s' for queue '%s' in vhost '%s' of queue type %s",
 		arg, q.Name, q.VHost, t.module())
 }

@@ -49,7 +49,7 @@ const (
 	DropHead Overflow = iota
 	RejectPublish
 	RejectPublishDLX
-	DropLowestPriority // in policies only
+	DropLowestPriority
 )
 
 // String returns the name that x-overflow has for it.
@@ -82,7 +82,7 @@ func (s DeadLetterStrategy) String() string {
 	return "at-most-once"
 }
 
-// DelayedRetry says which returned messages of a quorum queue wait before they are ready again.
+// DelayedRetry says which returned messages wait before they are ready again.
 type DelayedRetry uint8
 
 // The kinds of returns that are delayed.
@@ -158,9 +158,16 @@ type Settings struct {
 	// ConsumerTimeout is how long a consumer may take to acknowledge; 0 is for ever.
 	ConsumerTimeout Optional[time.Duration]
 
-	// DelayedRetry and its bounds are of quorum queues.
+	// DelayedRetry and its bounds are for messages that are requeued.
 	DelayedRetry                     Optional[DelayedRetry]
 	DelayedRetryMin, DelayedRetryMax Optional[time.Duration]
+
+	// RetryDelays is for messages that are rejected. [ParseDelays] accepts it.
+	RetryDelays Optional[string]
+
+	MessageGroups Optional[bool]
+	// LastValueKey names a header. It has no effect with MessageGroups.
+	LastValueKey Optional[string]
 
 	// MaxAge, MaxSegmentBytes and FilterBytes are of streams.
 	MaxAge          Optional[time.Duration]

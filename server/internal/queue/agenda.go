@@ -13,8 +13,17 @@ import (
 type Agenda struct {
 	// OnChange, if set, is called when a [Change] is opened and there was none. It must not block.
 	OnChange func()
-	changes  []*Change
-	stamped  int // how many of them have their time
+	// Now, if set, returns the time in ms at which a message begins to wait. Otherwise that is the time of the last dispatch.
+	Now func() int64
+	// KeyLimit, if set, returns the bytes that all queues may use for their groups; 0 is no limit.
+	KeyLimit func() int64
+
+	dispatched int64 // when, in ms
+	keyBytes   int64
+	keyless    []keyless // see keys.go
+
+	changes []*Change
+	stamped int // how many of them have their time
 
 	urgent   bool // deliveries wait for the journal
 	dispatch []*Queue
@@ -30,7 +39,7 @@ type Agenda struct {
 	timers   timers
 	syncing  syncing // see synced.go
 
-	choosing []*Consumer // of streams, that want some messages only
+	choosing []*Consumer // want some messages only, which must be found in the log
 	shedding []*Queue    // streams: see shed.go
 
 	totals    ByType // of all queues, deleted ones too
@@ -82,7 +91,7 @@ const (
 // turns, a handful of messages each. And when several were held back, those come first that have waited longest, for what
 // has become free may be enough for one of them only.
 func (a *Agenda) Dispatch(now int64) {
-	a.turn = turn
+	a.turn, a.dispatched = turn, now
 	if a.woken > 1 && len(a.dispatch) > 1 {
 		slices.SortStableFunc(a.dispatch, func(x, y *Queue) int { return cmp.Compare(x.served, y.served) })
 	}
@@ -127,6 +136,13 @@ func (a *Agenda) TakeOrphaned() []*Queue {
 	orphaned := a.orphaned
 	a.orphaned = nil
 	return orphaned
+}
+
+func (a *Agenda) now() int64 {
+	if a.Now == nil {
+		return a.dispatched
+	}
+	return a.Now()
 }
 
 func (a *Agenda) schedule(q *Queue) {

@@ -28,12 +28,15 @@ type Consumer struct {
 	Reading *Reading
 	// Gate is asked before each delivery, unless it is nil.
 	Gate Gate
+	// Selector, unless nil, says which messages the consumer wants. Only the owner can evaluate it: see [Agenda.TakeChoosing].
+	Selector any
 
 	name      string       // of the queue that it was made for; immutable from then on
 	queue     *Queue       // nil once it is cancelled or its queue deleted
 	ref       *ConsumerRef // nil if the log is told nothing of the queue
 	unsettled int
-	ration    *ration // nil: it gets what it can take
+	ration    *ration    // nil: it gets what it can take
+	selection *selection // nil unless it has a selector and takes messages from its queue
 }
 
 // ration is what a consumer may still get before it is told to go on.
@@ -96,6 +99,8 @@ func (q *Queue) Consume(c *Consumer) error {
 	case c.Reading != nil && q.stream == nil:
 		q.observe(c)
 		return nil
+	case c.Selector != nil && q.rules.Groups:
+		return ErrSelectorWithGroups
 	case q.replicated:
 		if c.Session.limit > 0 {
 			return ErrSharedLimit
@@ -129,6 +134,11 @@ func (q *Queue) Consume(c *Consumer) error {
 		q.readOn(c)
 		return nil
 	}
+	if c.Selector != nil {
+		c.selection = &selection{places: make(map[byte]*place)}
+		q.selecting = append(q.selecting, c)
+	}
+	q.shareGroups()
 	if q.Durable {
 		c.ref = &ConsumerRef{Queue: q, Session: c.Session, Consumer: c}
 		q.agenda.start(c.ref)
@@ -173,6 +183,10 @@ func (c *Consumer) Cancel() {
 	c.Session.forget(c)
 	q.drop(c)
 	q.OfferAgain()
+	q.shareGroups()
+	if c.selection != nil {
+		q.selecting = slices.DeleteFunc(q.selecting, func(other *Consumer) bool { return other == c })
+	}
 	if q.exclusive == c {
 		q.exclusive = nil
 	}
@@ -213,7 +227,7 @@ func (q *Queue) pick() *Consumer {
 			}
 			c := l.consumers[l.turn]
 			l.turn++
-			if c.canTake() {
+			if c.takesAny() {
 				return c
 			}
 		}
@@ -221,20 +235,28 @@ func (q *Queue) pick() *Consumer {
 	return nil
 }
 
-// pickActive returns the one consumer if it can take a message. That of a quorum queue gives way to one of a
-// higher priority, when it has settled what it holds (SAC-02).
+// pickActive returns the single active consumer if it can take the next message.
 func (q *Queue) pickActive() *Consumer {
+	if c := q.activeNow(); c != nil && c.takesAny() {
+		return c
+	}
+	return nil
+}
+
+// activeNow returns the single active consumer. That of a quorum queue gives way to one of a higher priority, and there is none until it
+// has settled what it holds (SAC-02).
+func (q *Queue) activeNow() *Consumer {
 	if best := q.levels[0].consumers[0]; q.Quorum && best.Priority > q.active.Priority {
 		if q.active.unsettled > 0 {
 			return nil
 		}
 		q.active = best
 	}
-	if q.active.canTake() {
-		return q.active
-	}
-	return nil
+	return q.active
 }
+
+// takesAny reports whether the consumer can take a message that no selector has tested.
+func (c *Consumer) takesAny() bool { return c.selection == nil && c.canTake() }
 
 func (c *Consumer) canTake() bool {
 	s := c.Session

@@ -20,7 +20,7 @@ type ConsumerRef struct {
 	first, named segment.LSN // its first record and its last; 0 while it has none
 	generation   uint64      // of the last one, a number of the broker's
 
-	groups [segment.SettleDead + 1]int32 // where in its queue's journal, by reason; only a hint
+	groups [segment.SettleWait + 1]int32 // where in its queue's journal, by reason; only a hint
 }
 
 // Named returns the number of the record that names the consumer last and the generation given with it, and the number of

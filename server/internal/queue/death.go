@@ -126,6 +126,9 @@ func (q *Queue) expire(now int64) {
 			var e index.Entry
 			if e, ok = l.Due(now); ok {
 				q.die(l.entry(&e), CauseExpired, nil)
+				if l.due != nil {
+					q.admitDue() // the next may have expired too
+				}
 			}
 		}
 	}
@@ -153,11 +156,7 @@ func (q *Queue) shorten() bool {
 		if !q.mayGoOn() {
 			return false
 		}
-		l := q.lanes.first()
-		if q.rules.DropsLowest {
-			l = q.lanes.last()
-		}
-		e, ok := l.Next()
+		l, e, ok := q.takeExcess()
 		if !ok {
 			break
 		}
@@ -166,26 +165,59 @@ func (q *Queue) shorten() bool {
 	return true
 }
 
+// limitedStates are the states of the messages that count towards the length limits.
+const limitedStates = index.StateReady | index.StateDue | index.StateScheduled
+
+// takeExcess takes the message that shorten gives up next.
+func (q *Queue) takeExcess() (from *lane, e index.Entry, ok bool) {
+	for l := range q.lanes.each {
+		if waiting, _ := l.Waiting(limitedStates); l.Ready()+waiting > 0 {
+			if from = l; !q.rules.DropsLowest {
+				break
+			}
+		}
+	}
+	if !q.waits {
+		e, ok = from.Next()
+		return from, e, ok
+	}
+	e, state := from.Seek(0, limitedStates)
+	from.take(e.Position, state)
+	return from, e, state != 0
+}
+
+// Length returns the number and the bytes of the messages that count towards the length limits: the ready and the scheduled ones.
+func (q *Queue) Length() (messages int, bytes int64) {
+	messages, bytes = q.count(limitedStates)
+	return messages + q.lanes.ready(), bytes + q.lanes.readyBytes()
+}
+
 func (q *Queue) beyondLimits() bool {
 	r := q.rules
-	return q.lanes.ready() > 0 &&
-		(r.MaxLength >= 0 && int64(q.lanes.ready()) > r.MaxLength || r.MaxBytes >= 0 && q.lanes.readyBytes() > r.MaxBytes)
+	messages, bytes := q.Length()
+	return messages > 0 && (r.MaxLength >= 0 && int64(messages) > r.MaxLength || r.MaxBytes >= 0 && bytes > r.MaxBytes)
 }
 
 // Admits reports whether the queue takes so many more messages and bytes: one that rejects has limits that nothing may go
 // beyond (LEN-03).
 func (q *Queue) Admits(messages int, bytes int64) bool {
 	r := q.rules
-	return !r.Rejects || (r.MaxLength < 0 || int64(q.lanes.ready()+messages) <= r.MaxLength) &&
-		(r.MaxBytes < 0 || q.lanes.readyBytes()+bytes <= r.MaxBytes)
+	if !r.Rejects {
+		return true
+	}
+	has, hasBytes := q.Length()
+	return (r.MaxLength < 0 || int64(has+messages) <= r.MaxLength) && (r.MaxBytes < 0 || hasBytes+bytes <= r.MaxBytes)
 }
 
 // SetRules changes what the queue does with its messages. now is in milliseconds.
 func (q *Queue) SetRules(r Rules, now int64) {
-	before := q.rules.TTL
+	before := q.rules
 	q.rules = q.agenda.share(r)
-	if q.ruled && r.TTL != before {
-		q.retime(r.TTL < 0 || before >= 0 && r.TTL > before)
+	if q.ruled && r.TTL != before.TTL {
+		q.retime(r.TTL < 0 || before.TTL >= 0 && r.TTL > before.TTL)
+	}
+	if r.KeyHeader != before.KeyHeader || r.Groups != before.Groups {
+		q.rescan()
 	}
 	q.ruled = true
 	if q.stream != nil {
@@ -225,13 +257,22 @@ func (q *Queue) nextTime() int64 {
 	if !ok || q.holdsExpiry() || q.letters.waitedFor() {
 		at = 0
 	}
-	if len(q.retries) > 0 && (at == 0 || q.retries[0].at < at) {
-		at = q.retries[0].at
+	if len(q.postponed) > 0 {
+		at = earlier(at, q.postponed[0].until)
+	}
+	if q.waits {
+		at = earlier(at, q.nextWake())
 	}
 	if q.rules.Expires > 0 && q.consumers == 0 {
-		if unused := q.used + q.rules.Expires; at == 0 || unused < at {
-			at = unused
-		}
+		at = earlier(at, q.used+q.rules.Expires)
 	}
 	return at
+}
+
+// earlier returns the earlier of two times, of which 0 is never.
+func earlier(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return a + b
+	}
+	return min(a, b)
 }

@@ -45,7 +45,7 @@ func (q *Queue) redirect(c *Consumer, lsn segment.LSN) (to *Consumer, unwanted b
 		l := &q.levels[i]
 		for n := range l.consumers {
 			at := (l.turn + n) % len(l.consumers)
-			if other := l.consumers[at]; !slices.Contains(by, other) {
+			if other := l.consumers[at]; !slices.Contains(by, other) && other.selection == nil {
 				if unwanted = false; other.canTake() {
 					l.turn = at + 1
 					return other, false
@@ -54,6 +54,10 @@ func (q *Queue) redirect(c *Consumer, lsn segment.LSN) (to *Consumer, unwanted b
 		}
 	}
 	return nil, unwanted
+}
+
+func (q *Queue) declinedBy(c *Consumer, lsn segment.LSN) bool {
+	return q.declines != nil && slices.Contains(q.declines.by[lsn], c)
 }
 
 // setAside keeps an entry that all consumers have declined.
@@ -78,6 +82,7 @@ func (q *Queue) OfferAgain() {
 		kind, at := aside.front()
 		q.lanes.of(kind.level).PutBack(at)
 	}
+	q.rescan()
 	q.declines = nil
 	q.agenda.schedule(q)
 	q.wake()

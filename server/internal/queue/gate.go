@@ -30,7 +30,7 @@ func (c *Consumer) TakeBack(after Tag, most int) (last Tag, more bool) {
 	return s.held.behind(after, most, func(u *unsettled) {
 		if u.consumer == c && !u.returned {
 			u.returned = true
-			u.queue.requeue(u, Interrupted, s.refOf(u.queue, c), 0)
+			u.queue.requeue(u, Interrupted, s.refOf(u.queue, c), &unlogged)
 		}
 	})
 }
@@ -52,6 +52,6 @@ func (q *Queue) admit(c *Consumer, e entry, now int64) (to *Consumer, unwanted b
 	default:
 		q.awaitGate(c)
 	}
-	q.lanes.of(e.level).PutBack(e.position)
+	q.makeReady(e, false)
 	return nil, false
 }

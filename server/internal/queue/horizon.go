@@ -28,6 +28,7 @@ type horizon struct {
 
 	at     segment.LSN // in the log, or lowered and about to be
 	stored segment.LSN // what the index has been told: at, or what it is about to rise to
+	needed segment.LSN // the highest message that has waited for a rise
 	wanted bool        // deliveries wait for a rise
 	falls  bool        // nobody is left to deliver to
 	final  bool        // consumers that are still there get nothing more
@@ -97,9 +98,15 @@ func (q *Queue) horizonAllows(l *lane) bool {
 		return true
 	}
 	e, ok := l.Peek()
-	if !ok || e.LSN <= l.at {
+	return !ok || q.horizonCovers(l, e.LSN)
+}
+
+// horizonCovers is horizonAllows for any entry of a lane.
+func (q *Queue) horizonCovers(l *lane, lsn segment.LSN) bool {
+	if lsn <= l.at {
 		return true
 	}
+	q.horizon.needed = max(q.horizon.needed, lsn)
 	q.horizon.wanted, q.agenda.urgent = true, true
 	q.agenda.note(q)
 	return false
@@ -115,6 +122,7 @@ func (q *Queue) NextHorizon() (segment.LSN, bool) {
 	case h.wanted:
 		h.wanted, h.falls = false, false
 		to := q.rise()
+		h.needed = 0
 		q.storeHorizon(to)
 		return to, true
 	case h.falls && (q.consumers == 0 || h.final):
@@ -134,8 +142,9 @@ func (q *Queue) NextHorizon() (segment.LSN, bool) {
 func (q *Queue) rise() segment.LSN {
 	if l := q.lanes.first(); l != nil {
 		// Never below what the log has: other lanes may have been served up to there.
-		if e, ok := l.Peek(); ok && q.lanes.lastPushed()-e.LSN >= horizonLead {
-			return max(e.LSN+horizonLead, q.horizon.at+1)
+		e, ok := l.Peek()
+		if next := max(e.LSN, q.horizon.needed); ok && q.lanes.lastPushed()-next >= horizonLead {
+			return max(next+horizonLead, q.horizon.at+1)
 		}
 	}
 	return openHorizon

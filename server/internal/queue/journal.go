@@ -16,8 +16,8 @@ type journal struct {
 	runs   []run
 	groups []group
 	other  int32 // the last group without a consumer, a hint
-	// counts holds the latest delivery counts of entries whose returns found no room in runs.
-	counts map[segment.LSN]uint32
+	// counts holds the latest delivery counts and waits of entries whose returns found no room in runs.
+	counts map[segment.LSN]Settlement
 }
 
 // run is a range of a group.
@@ -60,17 +60,27 @@ func (j *journal) add(e entry, what Settlement, by *ConsumerRef, exactTo segment
 	if e.transient && what.Reason != segment.SettleReject {
 		return len(j.runs) > 0
 	}
-	if what.Reason == segment.SettleReturn && len(j.runs) >= maxReturns {
-		if what.Mark != 0 {
-			if j.counts == nil {
-				j.counts = make(map[segment.LSN]uint32)
-			}
-			j.counts[e.lsn] = what.Mark
-		}
+	if len(j.runs) >= maxReturns && (what.Reason == segment.SettleReturn || what.Reason == segment.SettleWait) {
+		j.keepLatest(e.lsn, what)
 		return true
 	}
 	j.append(segment.Range{From: e.lsn, To: e.lsn}, what, by, e.position+1)
 	return true
+}
+
+// keepLatest notes a return or a wait in counts.
+func (j *journal) keepLatest(lsn segment.LSN, what Settlement) {
+	if what.Mark == 0 && what.Wait == 0 {
+		return
+	}
+	if j.counts == nil {
+		j.counts = make(map[segment.LSN]Settlement)
+	}
+	before := j.counts[lsn]
+	if what.Mark, what.Wait = cmp.Or(what.Mark, before.Mark), cmp.Or(what.Wait, before.Wait); what.Wait != 0 {
+		what.Reason = segment.SettleWait
+	}
+	j.counts[lsn] = what
 }
 
 // addRange notes a range that the index has settled as a whole.
@@ -141,13 +151,13 @@ func (j *journal) takeCounts(scratch []segment.Range, tell Journal) []segment.Ra
 		return scratch
 	}
 	lsns := slices.SortedFunc(maps.Keys(j.counts), func(a, b segment.LSN) int {
-		return cmp.Or(cmp.Compare(j.counts[a], j.counts[b]), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(j.counts[a].Mark, j.counts[b].Mark), cmp.Compare(j.counts[a].Wait, j.counts[b].Wait), cmp.Compare(a, b))
 	})
 	scratch = scratch[:0]
 	for i, lsn := range lsns {
 		scratch = append(scratch, segment.Range{From: lsn, To: lsn})
 		if i+1 == len(lsns) || j.counts[lsns[i+1]] != j.counts[lsn] {
-			tell(nil, Settlement{segment.SettleReturn, j.counts[lsn]}, scratch)
+			tell(nil, j.counts[lsn], scratch)
 			scratch = scratch[:0]
 		}
 	}

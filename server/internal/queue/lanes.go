@@ -23,6 +23,39 @@ type lane struct {
 	*index.Queue
 	at      segment.LSN // the lane's horizon: see type horizon
 	reached segment.LSN // the highest LSN handed out
+	due     *lsnList    // scheduled messages that are due, in that order; nil if there are none
+}
+
+// take takes an entry that is ready, waits or is due, as its state says.
+func (l *lane) take(p index.Position, state index.States) {
+	if state == index.StateReady {
+		l.Take(p)
+	} else {
+		l.Unhold(p)
+	}
+}
+
+// seek returns the oldest message from a record on that is in one of the given states, whatever its priority. Without one the lane is nil.
+func (q *Queue) seek(from segment.LSN, in index.States) (l *lane, e index.Entry, state index.States) {
+	for other := range q.lanes.each {
+		if found, itsState := other.Seek(from, in); itsState != 0 && (l == nil || found.LSN < e.LSN) {
+			l, e, state = other, found, itsState
+		}
+	}
+	if l != nil && q.lanes.more != nil && q.Err() != nil { // another lane may have an older one
+		return nil, e, 0
+	}
+	return l, e, state
+}
+
+// lookup returns a message of the queue. If the queue does not have it, the lane is nil and the state 0.
+func (q *Queue) lookup(lsn segment.LSN) (*lane, index.Entry, index.States) {
+	for l := range q.lanes.each {
+		if e, state := l.Lookup(lsn); state != 0 {
+			return l, e, state
+		}
+	}
+	return nil, index.Entry{}, 0
 }
 
 // manyLanes are the lanes of a queue that has more than one, base among them.
@@ -61,19 +94,6 @@ func (l *lanes) first() *lane {
 		return nil
 	}
 	for _, lane := range l.more.order {
-		if lane.Ready() > 0 {
-			return lane
-		}
-	}
-	return nil
-}
-
-// last returns the lane of the lowest priority in which a message is ready, nil if there is none.
-func (l *lanes) last() *lane {
-	if l.more == nil {
-		return l.first()
-	}
-	for _, lane := range slices.Backward(l.more.order) {
 		if lane.Ready() > 0 {
 			return lane
 		}
@@ -209,6 +229,12 @@ func (q *Queue) Settled(from, to segment.LSN) {
 	}
 	for lane := range q.lanes.each {
 		lane.SettleRange(from, to)
+	}
+	if q.keys != nil && q.keys.started() {
+		q.rescan()
+	}
+	if q.waits {
+		q.agenda.schedule(q)
 	}
 	q.changing()
 }

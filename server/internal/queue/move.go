@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -15,6 +16,7 @@ type Claim struct {
 	queue       *Queue
 	session     *Session
 	entry       entry
+	state       index.States // before it was claimed
 	redelivered bool
 }
 
@@ -29,10 +31,10 @@ func (q *Queue) findMovable(lsn segment.LSN, now int64) (Claim, bool) {
 		return Claim{}, false
 	}
 	for l := range q.lanes.each {
-		if e, ok := l.FindReady(lsn); ok {
+		if e, state := l.Lookup(lsn); state&(index.StateReady|index.StateDue) != 0 {
 			expired := e.Deadline != 0 && e.Deadline < now && !q.holdsExpiry()
 			_, dead := Returns(e.Returns).death()
-			return Claim{LSN: lsn, queue: q, entry: l.entry(&e), redelivered: e.Redelivered}, !expired && !dead
+			return Claim{LSN: lsn, queue: q, entry: l.entry(&e), state: state, redelivered: e.Redelivered}, !expired && !dead
 		}
 	}
 	return Claim{}, false
@@ -41,8 +43,12 @@ func (q *Queue) findMovable(lsn segment.LSN, now int64) (Claim, bool) {
 // Claim takes a message for a move by a session. It fails if the message is not [Queue.Movable].
 func (q *Queue) Claim(s *Session, lsn segment.LSN, now int64) (Claim, bool) {
 	c, ok := q.findMovable(lsn, now)
-	if !ok || !q.lanes.of(c.entry.level).Take(c.entry.position) {
+	if !ok {
 		return Claim{}, false
+	}
+	q.lanes.of(c.entry.level).take(c.entry.position, c.state)
+	if q.waits {
+		q.agenda.schedule(q) // the next due message has its turn
 	}
 	q.Use(now)
 	s.beginGetting(q)
@@ -72,11 +78,7 @@ func (q *Queue) putBack(e entry, seen bool) {
 		return
 	}
 	q.changing()
-	if lane := q.lanes.of(e.level); seen {
-		lane.Requeue(e.position)
-	} else {
-		lane.PutBack(e.position)
-	}
+	q.makeReady(e, seen)
 	q.agenda.schedule(q) // it may have expired meanwhile
 	q.wake()
 }

@@ -174,6 +174,6 @@ func (u *unsettled) patience() int64 {
 func (u *unsettled) giveBack(s *Session) {
 	if !u.returned {
 		u.returned = true
-		u.queue.requeue(u, Failed, s.refOf(u.queue, u.consumer), 0)
+		u.queue.requeue(u, Failed, s.refOf(u.queue, u.consumer), &unlogged)
 	}
 }

@@ -23,8 +23,10 @@ var (
 	// ErrBehindHorizon: the next entry may be handed out only after the log knows about it; try again
 	// when the broker has written the queue's horizon (see [Queue.NextHorizon]).
 	ErrBehindHorizon = errors.New("delivery horizon not yet in the log")
-	// ErrBusy: there are so many expired messages before the next one that others must get their turn; try again.
-	ErrBusy = errors.New("queue is giving up messages")
+	// ErrBusy: finding the next message takes so long that others must get their turn; try again.
+	ErrBusy = errors.New("queue is busy")
+	// ErrSelectorWithGroups: a consumer that skips messages would break the order of their groups.
+	ErrSelectorWithGroups = errors.New("queue with groups does not support selectors")
 )
 
 // Owner identifies the connection that an exclusive queue belongs to.
@@ -112,8 +114,10 @@ type Queue struct {
 	over     bool // it has more messages than its limits permit
 	letters  *deadLetters
 
-	retries  retries // wait before they are ready again
-	returned []retry // will wait from the next dispatch on, for as long as at says
+	waits     bool        // messages may wait: see waiting.go
+	postponed []postponed // the earliest first
+	keys      *keys       // nil without a key header
+	selecting []*Consumer // those with selectors, the next in turn first
 
 	declines *declines // nil unless a consumer has declined a message
 
@@ -150,8 +154,11 @@ func New(d Declaration, entries *index.Queue, agenda *Agenda) *Queue {
 // again, what may have been handed out is marked so, transient messages are gone.
 func (q *Queue) Recovered() error {
 	for lane := range q.lanes.each {
-		lane.Recover(false)
+		if lane.Recover(false); q.schedules() && lane.HoldWaiting(q.agenda.now()) {
+			q.waits = true
+		}
 	}
+	q.rescan()
 	if q.stream != nil {
 		if err := q.findTail(); err != nil {
 			return err
@@ -166,13 +173,19 @@ func (q *Queue) Recovered() error {
 func (q *Queue) Err() error { return q.lanes.err() }
 
 // Ready is the number of messages that wait for a consumer.
-func (q *Queue) Ready() int { return q.lanes.ready() }
+func (q *Queue) Ready() int {
+	due, _ := q.count(index.StateDue)
+	return q.lanes.ready() + due
+}
 
 // HasPriorities reports whether the queue has had messages of different priorities.
 func (q *Queue) HasPriorities() bool { return q.lanes.more != nil }
 
 // Unsettled is the number of messages that consumers hold.
-func (q *Queue) Unsettled() int { return q.lanes.inFlight() }
+func (q *Queue) Unsettled() int {
+	waiting, _ := q.count(index.StatesAll)
+	return q.lanes.inFlight() - waiting
+}
 
 // MayBeHeld reports whether a channel may have unsettled deliveries of the queue. A stream knows only totals.
 func (q *Queue) MayBeHeld() bool {
@@ -198,23 +211,30 @@ type Message struct {
 	Time, Expiration int64
 	// Delay is how long an exchange holds it, in milliseconds; it counts in queues that are for that only.
 	Delay int64
+	// Due is the time before which it is not delivered, in milliseconds; 0 if it is not scheduled.
+	Due int64
 }
 
 // Push adds a message at the tail. To a deleted queue it is a no-op (CONF-06).
-func (q *Queue) Push(m Message) {
+func (q *Queue) Push(m Message) { q.push(&m) }
+
+// push returns the message's place. The position is 0 if the queue has not taken it.
+func (q *Queue) push(m *Message) (*lane, index.Position) {
 	if q.deleted {
-		return
+		return nil, 0
 	}
-	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: q.takesAsTransient(m.Transient), Deadline: q.deadline(&m)}
-	q.lane(&m).Push(item)
+	l := q.lane(m)
+	item := index.Item{LSN: m.LSN, Size: m.Size, Transient: q.takesAsTransient(m.Transient), Deadline: q.deadline(m), Wait: q.firstWait(l, m)}
+	p := l.Push(item)
 	q.changing()
 	q.counts.Published++
-	if item.Deadline != 0 || q.rules.limited() || q.consumers > 0 && !q.stalled || len(q.observers) > 0 {
+	if item.Deadline|m.Due != 0 || q.rules.limited() || q.consumers > 0 && !q.stalled || len(q.observers) > 0 {
 		q.agenda.schedule(q)
 	}
+	return l, p
 }
 
-// deadline is when a message expires (TTL-01), 0 for never.
+// deadline is when a message expires (TTL-01), 0 for never. The TTL of a scheduled message counts from its due time.
 func (q *Queue) deadline(m *Message) int64 {
 	switch q.rules.Holds {
 	case ForLater:
@@ -229,7 +249,7 @@ func (q *Queue) deadline(m *Message) int64 {
 	if wait < 0 || q.stream != nil { // STR-09
 		return 0
 	}
-	return max(m.Time+wait, 1)
+	return max(max(m.Time, m.Due)+wait, 1)
 }
 
 // Take delivers the next ready message to a basic.get on ch, with what then remains ready (CONS-11). It
@@ -240,16 +260,11 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 	}
 	q.Use(now)
 	q.agenda.turn = turn
-	if q.over && q.rules.limited() && !q.shorten() {
+	if q.waits {
+		q.endWaits(now)
 		q.agenda.schedule(q)
-		return false, ErrBusy
 	}
-	l, err := q.front()
-	if l == nil {
-		q.countNothing(s)
-		return false, err
-	}
-	l, e, err := q.next(l, now)
+	l, e, err := q.nextForGet(now)
 	if l == nil {
 		if err == ErrBusy {
 			q.agenda.schedule(q)
@@ -260,9 +275,29 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 	}
 	tag := q.hand(s, nil, l, &e, noAck, now)
 	d := delivery(s, nil, tag, &e)
-	d.Remaining = uint32(q.lanes.ready())
+	d.Remaining = uint32(q.Ready())
 	s.outlet.Deliver(d)
 	return true, nil
+}
+
+// nextForGet is next for a basic.get.
+func (q *Queue) nextForGet(now int64) (l *lane, e index.Entry, err error) {
+	if q.keys != nil && q.keys.groups == nil {
+		if err := q.dropReplaced(); err != nil {
+			return nil, e, err
+		}
+	}
+	if q.over && q.rules.limited() && !q.shorten() {
+		return nil, e, ErrBusy
+	}
+	if q.rules.Groups {
+		head, err := q.takeHead(now, func(Key) bool { return true })
+		return head.lane, head.entry, err
+	}
+	if l, err = q.front(); l == nil {
+		return nil, e, err
+	}
+	return q.next(l, now)
 }
 
 // Pause has consumers get nothing until it is called with false. What they hold they may settle, and a basic.get still gets
@@ -276,9 +311,9 @@ func (q *Queue) Pause(paused bool) {
 // Paused reports whether consumers get nothing. It may be asked without the state lock.
 func (q *Queue) Paused() bool { return q.paused.Load() }
 
-// Purge settles every ready message and returns how many there were (QUEUE-14).
+// Purge settles every message that is ready or waits, and returns how many there were (QUEUE-14).
 func (q *Queue) Purge() int {
-	q.OfferAgain()
+	q.PreparePurge()
 	before := q.lanes.ready()
 	held, ok := q.heldByOthers()
 	for lane := range q.lanes.each {
@@ -357,168 +392,21 @@ func (q *Queue) Delete() []*Consumer {
 	}
 	q.levels, q.consumers, q.exclusive, q.active = nil, 0, nil, nil
 	q.journal = journal{}
-	q.retries, q.returned, q.letters, q.declines = nil, nil, nil, nil
+	q.postponed, q.selecting, q.letters, q.declines = nil, nil, nil, nil
+	q.rescan()
 	if q.stream != nil {
 		q.stream.able, q.stream.ended, q.stream.moved = nil, nil, nil
 	}
 	return consumers
 }
 
-// deliver hands ready messages to consumers until one of the two runs out, and then gives up what the
-// rules do not let wait.
-func (q *Queue) deliver(now int64) {
-	if q.deleted {
-		return
-	}
-	if q.stream != nil {
-		q.deliverStream(now)
-		return
-	}
-	if q.left {
-		q.used, q.left = now, false
-	}
-	if len(q.returned) > 0 {
-		q.startWaits(now)
-	}
-	q.busy = false
-	q.over = q.over && q.rules.limited() && !q.shorten()
-	if !q.over {
-		waits := q.handOut(now)
-		q.syncing = q.syncing && waits
-		q.expire(now)
-		// After the hand-out: what a consumer takes at once is not dropped (LEN-05).
-		q.over = q.rules.limited() && !waits && !q.shorten()
-	}
-	if len(q.observers) > 0 {
-		q.serveObservers(now)
-	}
-	q.agenda.setTimer(q)
-}
-
-// handOut reports whether it waits for the horizon to rise, for a sync, or for its next turn: a consumer may then be able
-// to take more.
-func (q *Queue) handOut(now int64) (waits bool) {
-	expiry := now
-	if q.gated {
-		expiry, q.gated = 0, false // messages that waited for a gate do not expire before its consumer has had its turn
-	}
-	if q.paused.Load() {
-		return false
-	}
-	messages, bytes := 0, 0
-	for q.consumers > 0 {
-		if q.agenda.others && (messages >= handful || bytes >= handfulBytes) {
-			q.agenda.schedule(q)
-			return true
-		}
-		l, err := q.front() // before a consumer's turn is taken
-		if l == nil {
-			return q.holdsBack(err)
-		}
-		c := q.pick()
-		if c == nil {
-			q.stalled = true
-			return false
-		}
-		l, e, err := q.next(l, expiry)
-		if l == nil {
-			return err == ErrBusy || q.holdsBack(err)
-		}
-		if c.Gate != nil || q.declines != nil {
-			var unwanted bool
-			if c, unwanted = q.admit(c, l.entry(&e), now); unwanted {
-				continue
-			} else if c == nil {
-				return q.gated
-			}
-		}
-		tag := q.hand(c.Session, c, l, &e, c.NoAck, now)
-		c.Session.outlet.Deliver(delivery(c.Session, c, tag, &e))
-		if c.ration != nil {
-			c.ration.messages--
-			c.ration.bytes -= int64(e.Size)
-		}
-		if messages == 0 {
-			q.agenda.served++
-			q.served = q.agenda.served
-		}
-		messages++
-		bytes += int(e.Size)
-	}
-	return false
-}
-
-// next takes the next message that may be handed out, of the lane that front gave, and returns its lane; those
-// whose time is over are given up (TTL-03). Without one the lane is nil.
-func (q *Queue) next(l *lane, now int64) (*lane, index.Entry, error) {
-	for {
-		e, ok := l.Next()
-		switch cause, dead := Returns(e.Returns).death(); {
-		case !ok:
-			return nil, e, l.Err()
-		case dead:
-			q.die(l.entry(&e), cause, nil)
-		case e.Deadline != 0 && e.Deadline < now && !q.holdsExpiryOf(&e):
-			q.die(l.entry(&e), CauseExpired, nil)
-		case q.rules.DeliveryLimit >= 0 && failures(e.Returns) > q.rules.DeliveryLimit:
-			q.die(l.entry(&e), CauseDeliveryLimit, nil)
-		default:
-			return l, e, nil
-		}
-		if !q.mayGoOn() {
-			return nil, index.Entry{}, ErrBusy
-		}
-		var err error
-		if l, err = q.front(); l == nil { // asked for each: another has been given up before it
-			return nil, index.Entry{}, err
-		}
-	}
-}
-
-// front returns the lane of the next message, nil if there is none, or none that may be handed out yet.
-func (q *Queue) front() (*lane, error) {
-	if q.rules.AfterSync {
-		return q.frontSynced()
-	}
-	l := q.lanes.first()
-	if l != nil && !q.horizonAllows(l) {
-		return nil, ErrBehindHorizon
-	}
-	return l, nil
-}
-
-func delivery(s *Session, c *Consumer, tag Tag, e *index.Entry) Delivery {
-	return Delivery{
-		Session: s, Consumer: c, Tag: tag,
-		LSN: e.LSN, Size: e.Size, Returns: Returns(e.Returns), Redelivered: e.Redelivered,
-	}
-}
-
-// hand gives the entry to a channel: a tag, and unless it is settled by being sent, a place among the
-// channel's unsettled deliveries.
-func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck bool, now int64) Tag {
-	if c != nil && c.Transfers && !noAck {
-		e.Returns = 0 // the counts would become headers of the moved message
-	} else {
-		l.reached = max(l.reached, e.LSN)
-	}
-	tag := s.NextTag()
-	q.countHanded(s, c == nil, noAck, e.Redelivered)
-	if c == nil {
-		s.beginGetting(q)
-	}
-	if noAck {
-		q.settle(l.entry(e), segment.SettleNoAck, s.refOf(q, c))
-		return tag
-	}
-	s.hold(unsettled{tag: tag, queue: q, consumer: c, entry: l.entry(e), since: now})
-	return tag
-}
-
 // settle removes an entry for good and notes it for the log, with who had it.
 func (q *Queue) settle(e entry, reason segment.SettleReason, by *ConsumerRef) {
 	q.changing()
 	q.forgetDeclines(e.lsn)
+	if q.keys != nil {
+		q.leaveKeys(e)
+	}
 	if !q.deleted && q.lanes.of(e.level).Settle(e.position) {
 		q.log(e, Settlement{Reason: reason}, by)
 	}
@@ -545,6 +433,7 @@ func (q *Queue) Discard(lsn segment.LSN) {
 func (q *Queue) forget(e entry) {
 	q.changing()
 	q.forgetDeclines(e.lsn)
+	q.leaveKeys(e)
 	if !q.deleted {
 		q.lanes.of(e.level).Settle(e.position)
 	}
@@ -557,7 +446,7 @@ func (q *Queue) exhausted(returns uint32, failed bool) bool {
 
 // requeue returns a delivery to its original position (ACK-04). by is the consumer that had it, and logged is what a transaction has
 // already put in the log.
-func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged segment.SettleReason) {
+func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settlement) {
 	if q.deleted {
 		return
 	}
@@ -568,22 +457,21 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged segment
 	if counts {
 		returns = lane.CountReturn(e.position, countReturn(failed))
 	}
+	what := *logged
 	switch {
-	case logged == segment.SettleReturn:
-	case logged != 0 || counts && q.exhausted(returns, failed):
-		q.giveUp(e, CauseDeliveryLimit, by, logged)
+	case what.Reason == segment.SettleReturn || what.Reason == segment.SettleWait:
+	case what.Reason != 0 || counts && q.exhausted(returns, failed):
+		q.giveUp(e, CauseDeliveryLimit, by, what.Reason)
 		return
 	default:
-		q.log(e, Settlement{segment.SettleReturn, returns}, by)
+		what = q.returned(e, returns, failed)
+		q.log(e, what, by)
 	}
-	if counts {
-		if wait := q.rules.retryWait(Returns(returns), failed); wait > 0 {
-			q.returned = append(q.returned, retry{wait, e})
-			q.agenda.schedule(q)
-			return
-		}
+	if what.Wait != 0 {
+		q.startWait(e, what.Wait)
+		return
 	}
-	lane.Requeue(e.position)
+	q.makeReady(e, true)
 	q.agenda.schedule(q) // it may have to expire, or be one too many (ACK-08)
 	q.wake()
 }

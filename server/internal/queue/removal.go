@@ -29,7 +29,7 @@ type removedLane struct {
 // maxRemovalBytes bounds a record, and the time to make it with the state lock held: two million runs.
 const maxRemovalBytes = 4 << 20
 
-// Removal encodes the ready messages, or with unsettled all. All records up to applied have been applied. It returns nil if the
+// Removal encodes the messages that are ready after PreparePurge, or with unsettled all. All records up to applied have been applied. It returns nil if the
 // messages are too scattered, or the index cannot be read. docs/format.md has the layout.
 func (q *Queue) Removal(unsettled bool, applied segment.LSN) (encoded []byte) {
 	put := func(numbers ...uint64) {
@@ -39,7 +39,7 @@ func (q *Queue) Removal(unsettled bool, applied segment.LSN) (encoded []byte) {
 	}
 	n := q.Ready()
 	if unsettled {
-		n += q.Unsettled()
+		n += q.Unsettled() + q.Waiting().Total()
 	}
 	put(uint64(n), uint64(max(applied, q.lanes.lastPushed())), uint64(q.Restored()), uint64(q.rules.MaxPriority), uint64(q.normalPriority()))
 	for l := range q.lanes.each {

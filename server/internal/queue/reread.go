@@ -10,6 +10,7 @@ func (q *Queue) Reread() {
 		if q.stream != nil {
 			q.stream.end = 0 // all are asked again
 		}
+		q.rescan()
 		q.agenda.schedule(q)
 		q.wake()
 	}

@@ -52,6 +52,7 @@ func (q *Queue) PrepareRestore(messages *segment.RestoreList) error {
 // Restore adds older messages. Their time to live counts from when they were published.
 func (q *Queue) Restore(messages *segment.RestoreList) {
 	q.byLane(messages, func(l *lane, entries []index.Entry) { l.Insert(entries) })
+	q.rescan()
 	q.changing()
 	q.agenda.schedule(q)
 	q.wake()
@@ -66,8 +67,12 @@ func (q *Queue) byLane(messages *segment.RestoreList, do func(*lane, []index.Ent
 	for r := range messages.All {
 		m := messageOf(&r)
 		level := q.lane(&m).Level()
+		var wait segment.Wait
+		if m.Due != 0 && q.schedules() {
+			wait, q.waits = segment.NewWait(segment.WaitScheduled, m.Due), true
+		}
 		byLevel[level] = append(byLevel[level], index.Entry{
-			LSN: r.LSN, Size: r.Size, Deadline: q.deadline(&m), Transient: r.Transient && !q.replicated, Redelivered: r.Redelivered,
+			LSN: r.LSN, Size: r.Size, Deadline: q.deadline(&m), Wait: wait, Transient: r.Transient && !q.replicated, Redelivered: r.Redelivered,
 		})
 	}
 	for l := range q.lanes.each {
@@ -76,7 +81,7 @@ func (q *Queue) byLane(messages *segment.RestoreList, do func(*lane, []index.Ent
 }
 
 func messageOf(r *segment.Restored) Message {
-	return Message{LSN: r.LSN, Priority: r.Priority, Prioritized: r.Prioritized, Time: r.Time, Expiration: r.Expiration}
+	return Message{LSN: r.LSN, Priority: r.Priority, Prioritized: r.Prioritized, Time: r.Time, Expiration: r.Expiration, Due: r.Due}
 }
 
 // Has reports whether a message is in the queue, ready or not.

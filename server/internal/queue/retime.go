@@ -23,10 +23,10 @@ type retimedLane struct {
 	last  segment.LSN // up to here it is to be done: what comes later comes with the right deadline
 }
 
-// Entered is when a message entered its queue and how long its publisher lets it wait, as in Message.
+// Entered is when a message entered its queue and what else its deadline depends on, as in Message.
 type Entered struct {
-	LSN              segment.LSN
-	Time, Expiration int64
+	LSN                   segment.LSN
+	Time, Expiration, Due int64
 }
 
 // retime begins to reckon all deadlines anew. holds says that there may be some that are too early.
@@ -103,7 +103,7 @@ func (q *Queue) Enter(entered []Entered) {
 	lsns, deadlines := make([]segment.LSN, len(entered)), make([]int64, len(entered))
 	for i := range entered {
 		e := &entered[i]
-		lsns[i], deadlines[i] = e.LSN, q.deadline(&Message{Time: e.Time, Expiration: e.Expiration})
+		lsns[i], deadlines[i] = e.LSN, q.deadline(&Message{Time: e.Time, Expiration: e.Expiration, Due: e.Due})
 	}
 	q.retiming.lanes[0].lane.Retime(lsns, deadlines)
 	q.agenda.schedule(q)

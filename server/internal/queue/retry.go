@@ -1,102 +1,90 @@
 package queue
 
 import (
-	"cmp"
-	"slices"
+	"encoding/binary"
+
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
 )
 
-// A quorum queue may make a returned message wait before it is delivered again (QQ-07), and any queue one that cannot
-// be read from the disk. Meanwhile it is held by nobody. What waits is not in the log: after a restart it is ready at once.
+// Two rules make a message wait before it is delivered again. Rules.RetryDelays is for messages that are rejected, and Rules.RetryMin for
+// those that are requeued (QQ-07).
 
-// retry is a message that has come back and will wait.
-type retry struct {
-	wait  int64 // ms
-	entry entry
+// Delays is a list of durations. It is a string so that Rules can be compared.
+type Delays string
+
+// MakeDelays returns a list of up to 255 durations in ms.
+func MakeDelays(ms []int64) Delays {
+	var encoded []byte
+	for _, delay := range ms {
+		encoded = binary.LittleEndian.AppendUint64(encoded, uint64(delay))
+	}
+	return Delays(encoded)
 }
 
-// retries are the messages that wait, in batches that end together, the earliest first. Millions may come back at once, when
-// a consumer goes, so they take no memory each: see type deathList, which is what a batch holds them in.
-type retries []retryBatch
+func (d Delays) len() int { return len(d) / 8 }
 
-type retryBatch struct {
-	at   int64 // ms
-	list deathList
+func (d Delays) at(i int) int64 { return int64(binary.LittleEndian.Uint64([]byte(d[8*i : 8*i+8]))) }
+
+// waitAfterReject returns the wait of a rejected message: the next step, or after the last one parking. It is 0 if the message dies.
+func (q *Queue) waitAfterReject(e *index.Entry, l *lane) segment.Wait {
+	steps, attempts := q.rules.RetryDelays, e.Wait.Attempts()
+	switch {
+	case int(attempts) < steps.len():
+		return q.retryAfter(steps.at(int(attempts)), attempts+1, e, l)
+	case steps.len() > 0 && !q.rules.DeadLetters:
+		return e.Wait.Next(segment.WaitParked, q.agenda.now(), attempts)
+	}
+	return 0
 }
 
-// Beyond so many batches a message joins one that ends a little later: by no more than this part of its wait.
-const (
-	manyBatches  = 1024
-	latenessPart = 32
-)
-
-// add lets a message wait until a time.
-func (r *retries) add(at, wait int64, e entry) {
-	i, found := slices.BinarySearchFunc(*r, at, func(b retryBatch, at int64) int { return cmp.Compare(b.at, at) })
-	if !found && (len(*r) < manyBatches || i == len(*r) || (*r)[i].at-at > wait/latenessPart) {
-		if len(*r) >= manyBatches {
-			at += wait / latenessPart // others may join it
-		}
-		*r = slices.Insert(*r, i, retryBatch{at: at})
+// returned is the settlement of a requeued message with its new counts, which are 0 if the return is not counted.
+func (q *Queue) returned(e entry, returns uint32, failed bool) Settlement {
+	r, l := q.rules, q.lanes.of(e.level)
+	atOnce := Settlement{Reason: segment.SettleReturn, Mark: returns}
+	if returns == 0 || r.RetryMin == 0 || failed && !r.RetryFailed || !failed && !r.RetryReturned {
+		return atOnce
 	}
-	(*r)[i].list.add(deathKind{level: e.level}, e.position)
-}
-
-// unreadWait is how long a message waits that the disk did not give, in milliseconds: somebody may mend it.
-const unreadWait = 30_000
-
-// postpone returns an entry that could not be read. It has failed nobody, so that does not count.
-func (q *Queue) postpone(e entry) {
-	if !q.deleted {
-		q.returned = append(q.returned, retry{unreadWait, e})
-		q.agenda.schedule(q)
+	current, ok := l.Entry(e.position)
+	if !ok {
+		return atOnce
 	}
-}
-
-// retryWait is how long a message that came back that often waits, in milliseconds.
-func (r *Rules) retryWait(returns Returns, failed bool) int64 {
-	if failed && !r.RetryFailed || !failed && !r.RetryReturned {
-		return 0
-	}
-	wait := r.RetryMin
-	if n := returns.Acquisitions(); wait > 0 && n > 1 {
-		wait *= n // the most of both is far from an overflow: see Rules
-	}
+	delay := r.RetryMin * Returns(returns).Acquisitions() // far from an overflow: see Rules
 	if r.RetryMax > 0 {
-		wait = min(wait, r.RetryMax)
+		delay = min(delay, r.RetryMax)
 	}
-	return wait
+	return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: q.retryAfter(delay, current.Wait.Attempts(), &current, l)}
 }
 
-// startWaits begins the waits of what has come back since the last dispatch.
-func (q *Queue) startWaits(now int64) {
-	for _, r := range q.returned {
-		q.retries.add(now+r.wait, r.wait, r.entry)
+func (q *Queue) retryAfter(delay int64, attempts uint8, e *index.Entry, l *lane) segment.Wait {
+	kind := segment.WaitRetry
+	if q.rules.Groups && q.keyOf(l.entry(e)) > NoKey {
+		kind = segment.WaitRetryInGroup
 	}
-	if q.returned = q.returned[:0]; cap(q.returned) > turn {
-		q.returned = nil
-	}
+	return e.Wait.Next(kind, q.agenda.now()+delay, attempts)
 }
 
-// endWaits makes the messages ready that have waited long enough, as many as this turn permits.
-func (q *Queue) endWaits(now int64) {
-	ended := false
-	for len(q.retries) > 0 && q.retries[0].at <= now && (q.retries[0].list.count == 0 || q.mayGoOn()) {
-		list := &q.retries[0].list
-		if list.count == 0 {
-			q.retries = slices.Delete(q.retries, 0, 1)
-			continue
-		}
-		kind, at := list.front()
-		list.drop()
-		q.lanes.of(kind.level).Requeue(at)
-		q.changing()
-		ended = true
+// retryRejected makes a rejected message wait, and reports false if it is to die instead. logged is what a transaction has put in the log.
+func (q *Queue) retryRejected(e entry, by *ConsumerRef, logged *Settlement) bool {
+	switch {
+	case q.deleted:
+		return false
+	case logged.Reason == segment.SettleWait:
+		q.startWait(e, logged.Wait)
+		return true
+	case logged.Reason != 0 || q.rules.RetryDelays == "":
+		return false
 	}
-	if len(q.retries) == 0 {
-		q.retries = nil
+	l := q.lanes.of(e.level)
+	current, ok := l.Entry(e.position)
+	if !ok { // the index cannot be read now, and the message must not be lost
+		q.putBack(e, true)
+		return true
 	}
-	if ended {
-		q.agenda.schedule(q)
-		q.wake()
+	wait := q.waitAfterReject(&current, l)
+	if wait != 0 {
+		q.log(e, Settlement{Reason: segment.SettleWait, Wait: wait}, by)
+		q.startWait(e, wait)
 	}
+	return wait != 0
 }

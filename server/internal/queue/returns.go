@@ -75,15 +75,21 @@ func (r Returns) Merge(old uint32) uint32 {
 // Settlement is what a settle record says of its entries.
 type Settlement struct {
 	Reason segment.SettleReason
-	Mark   uint32 // as in [segment.Settle]
+	Mark   uint32       // as in [segment.Settle]
+	Wait   segment.Wait // likewise
 }
 
-func deadOf(cause Cause) Settlement { return Settlement{segment.SettleDead, uint32(cause) + 1} }
+// unlogged stands for the settlement of an outcome that no transaction has logged. It never changes.
+var unlogged Settlement
+
+func deadOf(cause Cause) Settlement {
+	return Settlement{Reason: segment.SettleDead, Mark: uint32(cause) + 1}
+}
 
 // returns is what the index stores for entries with this settlement; 0 if nothing.
 func (f Settlement) returns() Returns {
 	switch {
-	case f.Reason == segment.SettleReturn:
+	case f.Reason == segment.SettleReturn || f.Reason == segment.SettleWait:
 		return Returns(counted(f.Mark))
 	case f.Reason == segment.SettleDead && f.Mark > 0 && f.Mark <= uint32(CauseDue):
 		return firstDead + Returns(f.Mark-1)
@@ -93,9 +99,12 @@ func (f Settlement) returns() Returns {
 
 // Marked applies a settle record that removes nothing to the entries within [from, to].
 func (q *Queue) Marked(from, to segment.LSN, f Settlement) {
-	if r := f.returns(); r != 0 {
-		for l := range q.lanes.each {
+	for l := range q.lanes.each {
+		if r := f.returns(); r != 0 {
 			l.MergeReturns(from, to, r.Merge)
+		}
+		if f.Wait != 0 {
+			l.MergeWait(from, to, f.Wait)
 		}
 	}
 }
@@ -103,12 +112,14 @@ func (q *Queue) Marked(from, to segment.LSN, f Settlement) {
 // NeedsMark reports whether a settle record that removes nothing still tells the current state of an entry within [from, to]. If the
 // index cannot be read, it reports true.
 func (q *Queue) NeedsMark(from, to segment.LSN, f Settlement) bool {
-	r := f.returns()
 	for l := range q.lanes.each {
 		for e := range l.Returned(from, to) {
-			if Returns(e.Returns) == r {
+			if Returns(e.Returns) == f.returns() {
 				return true
 			}
+		}
+		if f.Wait != 0 && l.HasWait(from, to, f.Wait) {
+			return true
 		}
 	}
 	return q.Err() != nil

@@ -44,6 +44,11 @@ type Rules struct {
 	// (QQ-07). RetryMin is at most ten years.
 	RetryFailed, RetryReturned bool
 	RetryMin, RetryMax         int64
+	// RetryDelays are the waits of a message that is rejected again and again. After the last it dies, or without DeadLetters is parked.
+	RetryDelays Delays
+	// KeyHeader names the header by which messages form groups if Groups is set, and otherwise replace each other. It may be empty.
+	KeyHeader string
+	Groups    bool
 	// MaxAge is how long a stream keeps its messages, in milliseconds, 0 for ever, and SegmentBytes how many bytes of them go together.
 	MaxAge, SegmentBytes int64
 	// Holds says what an exchange's own queue keeps messages for; nobody consumes from such a queue.

@@ -19,6 +19,7 @@ type Delivery struct {
 	Size        uint32  // of the body, in bytes
 	Remaining   uint32  // ready messages left in the queue; of a basic.get only (Consumer is nil)
 	Returns     Returns // where they are counted (QQ-02)
+	Retries     uint8   // how many steps of Rules.RetryDelays the message has waited for
 	Redelivered bool
 }
 
@@ -38,7 +39,7 @@ type Outcome uint8
 // The outcomes of a delivery.
 const (
 	Acked       Outcome = iota // done with it
-	Rejected                   // not wanted, not to be tried again (ACK-05)
+	Rejected                   // not wanted (ACK-05); it is tried again only if the queue has retry delays
 	Returned                   // back to the queue (ACK-04)
 	Failed                     // back to the queue too, but counts as a failure (QQ-04)
 	Lost                       // it is damaged in the log, so nobody will ever get it
@@ -161,12 +162,12 @@ func (s *Session) Settle(tag Tag, multiple bool, o Outcome) error {
 		if u == nil {
 			return ErrUnknownTag
 		}
-		s.conclude(u, o, 0)
+		s.conclude(u, o, &unlogged)
 		s.held.recent.live--
 		s.held.recent.trim()
 		return nil
 	}
-	if !s.held.one(tag, false, func(u *unsettled) { s.conclude(u, o, 0) }) {
+	if !s.held.one(tag, false, func(u *unsettled) { s.conclude(u, o, &unlogged) }) {
 		return ErrUnknownTag
 	}
 	s.held.trim()
@@ -190,7 +191,7 @@ func (s *Session) Last() Tag { return s.last }
 // SettleUpTo gives the outcome of at most so many deliveries up to one, the oldest first. It reports whether there are
 // more: others can be let at the queues before it is called again.
 func (s *Session) SettleUpTo(upTo Tag, o Outcome, most int) (more bool) {
-	more = s.held.upTo(upTo, most, func(u *unsettled) { s.conclude(u, o, 0) })
+	more = s.held.upTo(upTo, most, func(u *unsettled) { s.conclude(u, o, &unlogged) })
 	s.held.trim()
 	return more
 }
@@ -224,14 +225,17 @@ func (s *Session) CloseSome(o Outcome, most int) (more bool) {
 	return s.SettleUpTo(s.last, o, most)
 }
 
-// conclude applies the outcome and gives the credit back. logged is what a transaction has already put in the log, or 0.
-func (s *Session) conclude(u *unsettled, o Outcome, logged segment.SettleReason) {
+// conclude applies the outcome and gives the credit back. logged is what a transaction has already put in the log.
+func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 	q, c := u.queue, u.consumer
 	by := s.refOf(q, c)
 	switch {
 	case o == Acked:
 		q.countAcked(s)
-	case o == Rejected && !q.rules.DeadLetters:
+	case o != Rejected:
+	case !u.returned && q.retryRejected(u.entry, by, logged):
+		u.returned = true
+	case !q.rules.DeadLetters:
 		q.countDead(CauseRejected)
 	}
 	switch {
@@ -249,8 +253,8 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged segment.SettleReason)
 	case o == Unread:
 		q.postpone(u.entry)
 	case o == Rejected && q.rules.DeadLetters:
-		q.giveUp(u.entry, CauseRejected, by, logged)
-	case logged != 0 && logged.Removes():
+		q.giveUp(u.entry, CauseRejected, by, logged.Reason)
+	case logged.Reason != 0 && logged.Reason.Removes():
 		q.forget(u.entry)
 	default:
 		q.settle(u.entry, o.reason(), by)

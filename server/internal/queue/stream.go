@@ -349,14 +349,14 @@ type Choice struct {
 	Consumer *Consumer
 	Messages []Message // their LSNs and sizes
 
-	offsets []uint64 // of the messages
+	offsets []uint64 // of the messages in a stream; otherwise their lanes' levels
 }
 
 // chosenAtOnce is how many messages are looked through before others get the state lock.
 const chosenAtOnce = 512
 
-// HasReading reports whether TakeChoosing or TakeShedding has something: to go on, streams need to know what stands in the log.
-func (a *Agenda) HasReading() bool { return len(a.choosing)+len(a.shedding) > 0 }
+// HasReading reports whether TakeChoosing, TakeShedding or TakeKeyRequest has something: queues need to know what stands in the log.
+func (a *Agenda) HasReading() bool { return len(a.choosing)+len(a.shedding)+len(a.keyless) > 0 }
 
 // TakeChoosing gives a choice the next messages to look through, false if there are none. What the consumer does not want is to be
 // taken out of them; Choose must follow.
@@ -369,6 +369,9 @@ func (a *Agenda) TakeChoosing(choice *Choice) bool {
 		}
 		r := c.Reading
 		*choice = Choice{Consumer: c, Messages: choice.Messages[:0], offsets: choice.offsets[:0]}
+		if c.selection != nil {
+			c.queue.fillChoice(choice)
+		}
 		if c.queue.stream == nil {
 			return true
 		}
@@ -390,6 +393,10 @@ func (a *Agenda) TakeChoosing(choice *Choice) bool {
 
 // Choose tells a consumer which of the messages it wants.
 func (c *Choice) Choose(wants func(i int) bool) {
+	if c.Consumer.selection != nil {
+		c.chooseMatches(wants)
+		return
+	}
 	r := c.Consumer.Reading
 	r.chosen, r.offsets = nil, nil
 	for i, m := range c.Messages {

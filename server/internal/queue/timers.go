@@ -77,7 +77,14 @@ func (a *Agenda) Tick(now int64) {
 			a.setTimer(q)
 			continue
 		}
-		q.endWaits(now)
+		q.endPostponed(now)
+		if q.waits {
+			q.endWaits(now)
+			a.schedule(q)
+			if q.busy {
+				a.turn = 0 // others get the lock before it goes on
+			}
+		}
 		q.expire(now)
 		if q.rules.Expires > 0 && q.consumers == 0 && q.used+q.rules.Expires <= now && !q.deleted {
 			a.expired = append(a.expired, q)

@@ -11,13 +11,13 @@ import (
 type reservation struct {
 	from, to Tag
 	outcome  Outcome
-	logged   segment.SettleReason // what the log says of them; 0 if nothing
+	logged   Settlement // what the log says of them, if anything
 }
 
 // reservations are in the order in which they were made.
 type reservations []reservation
 
-func (r *reservations) add(tag Tag, o Outcome, logged segment.SettleReason) {
+func (r *reservations) add(tag Tag, o Outcome, logged Settlement) {
 	if last := len(*r) - 1; last >= 0 {
 		if l := &(*r)[last]; tag == l.to+1 && o == l.outcome && logged == l.logged {
 			l.to = tag
@@ -49,7 +49,7 @@ func (s *Session) eachReserved(do func(r *reservation, u *unsettled)) {
 func (s *Session) Reserve(tag Tag, multiple bool, o Outcome) error {
 	reserve := func(u *unsettled) {
 		u.reserved = true
-		s.reserved.add(u.tag, o, 0)
+		s.reserved.add(u.tag, o, unlogged)
 	}
 	if !multiple {
 		if !s.held.one(tag, false, reserve) {
@@ -75,7 +75,7 @@ func (s *Session) Reserved(yield func(q *Queue, by *ConsumerRef, what Settlement
 				yield(q, s.refOf(q, u.consumer), what, u.entry.lsn)
 			}
 		}
-		known.add(u.tag, r.outcome, what.Reason)
+		known.add(u.tag, r.outcome, what)
 	})
 	s.reserved = known
 }
@@ -86,6 +86,17 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 	cause := CauseRejected
 	switch o {
 	case Rejected:
+		if q.rules.RetryDelays == "" {
+			break
+		}
+		l := q.lanes.of(u.entry.level)
+		current, ok := l.Entry(u.entry.position)
+		if !ok {
+			return Settlement{}
+		}
+		if wait := q.waitAfterReject(&current, l); wait != 0 {
+			return Settlement{Reason: segment.SettleWait, Wait: wait}
+		}
 	case Returned, Failed:
 		current, ok := q.lanes.of(u.entry.level).Entry(u.entry.position)
 		if !ok || !q.rules.CountsReturns || u.consumer != nil && u.consumer.Transfers {
@@ -93,7 +104,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		}
 		returns := countReturn(u.fails(o))(current.Returns)
 		if !q.exhausted(returns, u.fails(o)) {
-			return Settlement{segment.SettleReturn, returns}
+			return q.returned(u.entry, returns, u.fails(o))
 		}
 		cause = CauseDeliveryLimit
 	default:
@@ -109,7 +120,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 func (s *Session) Commit() {
 	s.eachReserved(func(r *reservation, u *unsettled) {
 		u.reserved = false
-		s.conclude(u, r.outcome, r.logged) // the queue's rules may have changed since Reserved
+		s.conclude(u, r.outcome, &r.logged) // the queue's rules may have changed since Reserved
 	})
 	s.reserved = s.reserved[:0]
 	s.held.trim()

@@ -1,13 +1,17 @@
 package queue
 
-import "github.com/millrace-mq/millrace/segment"
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
 
 // View is how a queue is at a moment, for operators.
 type View struct {
 	Declaration
 	Ready, Unsettled, Consumers int
-	Bytes, ReadyBytes           int64 // of bodies
-	Used                        int64 // when somebody last used it, in ms
+	Bytes, ReadyBytes           int64   // of bodies
+	Waiting                     Waiting // their bytes count in Bytes
+	Used                        int64   // when somebody last used it, in ms
 	Activity                    Activity
 	Paused                      bool
 	Oldest                      segment.LSN // see [Queue.Oldest]
@@ -20,7 +24,7 @@ type View struct {
 func (q *Queue) View(now int64) View {
 	v := View{
 		Declaration: q.Declaration, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.consumers,
-		Used: q.used, Activity: q.Activity(now), Paused: q.Paused(),
+		Waiting: q.Waiting(), Used: q.used, Activity: q.Activity(now), Paused: q.Paused(),
 		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, ExclusiveConsumer: q.exclusive,
 	}
 	if q.rules.SingleActive {
@@ -35,7 +39,8 @@ func (q *Queue) Bytes() (all, ready int64) {
 	for lane := range q.lanes.each {
 		all += lane.LiveBytes()
 	}
-	return all, q.lanes.readyBytes()
+	_, due := q.count(index.StateDue)
+	return all, q.lanes.readyBytes() + due
 }
 
 // Head is the message at the head of a queue.

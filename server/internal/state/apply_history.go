@@ -109,9 +109,9 @@ func (h *Host) holdRemoval(c *Change, lsn segment.LSN) {
 	}
 }
 
-// loses reports whether messages that leave a queue for a reason may be wanted back: they were neither consumed nor requeued.
+// loses reports whether messages that leave a queue for a reason may be wanted back: they were not consumed, requeued or replaced.
 func loses(reason segment.SettleReason) bool {
-	return reason.Removes() && reason != segment.SettleAck && reason != segment.SettleNoAck
+	return reason.Removes() && reason != segment.SettleAck && reason != segment.SettleNoAck && reason != segment.SettleReplace
 }
 
 // holdSettled holds the messages that the settle record lsn removed from q, which is nil if it has been deleted. Streams and holding

@@ -141,7 +141,7 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 	if err != nil {
 		return err
 	}
-	stored := message.Message{Time: record.Time()}
+	stored := message.Message{Time: record.Time(), Due: p.Due()}
 	var byID map[segment.QueueID]*queue.Queue
 	if h := r.state.host(record.VHost()); h != nil {
 		if stored.Header, err = amqp.ParseHeader(p.Header); err != nil {
@@ -162,7 +162,9 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 			if q.Rules().Holds == queue.ForLater {
 				m.Delay = message.DelayOf(&stored.Header)
 			}
-			if r.takes(q, m.Transient) {
+			if takes, header := r.takes(q, m.Transient), q.KeyHeader(); takes && header != "" {
+				q.PushKeyed(m, KeyOf(record, header))
+			} else if takes {
 				q.Push(m)
 			} else if q.Durable {
 				// The entry leaves a gap, as on the leader after a start. Otherwise the entries around it would be neighbours, and the
@@ -198,7 +200,7 @@ func (r *Replayer) applySettle(record segment.Record) error {
 			if settled.Reason.Removes() {
 				q.Settled(span.From, span.To)
 			} else {
-				q.Marked(span.From, span.To, queue.Settlement{Reason: settled.Reason, Mark: settled.Mark})
+				q.Marked(span.From, span.To, queue.Settlement{Reason: settled.Reason, Mark: settled.Mark, Wait: settled.Wait})
 			}
 		}
 	}

@@ -67,7 +67,7 @@ func QueueMessage(m *message.Message, size int, transient bool) queue.Message {
 	return queue.Message{
 		Size: uint32(size), Transient: transient || m.Header.DeliveryMode != amqp.Persistent,
 		Priority: m.Header.Priority, Prioritized: m.Header.Has(amqp.PropertyPriority),
-		Time: m.Time, Expiration: m.Expiration, Delay: m.Delay,
+		Time: m.Time, Expiration: m.Expiration, Delay: m.Delay, Due: m.Due,
 	}
 }
 
@@ -78,14 +78,14 @@ func Entered(record segment.Record) (queue.Entered, error) {
 		return queue.Entered{}, err
 	}
 	header, err := amqp.ParseHeader(p.Header)
-	return queue.Entered{LSN: record.LSN(), Time: record.Time(), Expiration: message.ExpirationOf(&header)}, err
+	return queue.Entered{LSN: record.LSN(), Time: record.Time(), Expiration: message.ExpirationOf(&header), Due: p.Due()}, err
 }
 
 // write adds the record of a message, and returns the size of its body.
 func (b *Batch) write(h *Host, p *message.Message, r *Route, transient bool) (size int) {
 	head := segment.PublishHead{
 		Flags: p.Flags, Time: p.Time, VHost: h.ID, Queues: r.ids, Set: r.set, Streams: r.streamIDs,
-		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(), Link: p.Link,
+		Keys: p.Keys, Header: p.Header.Raw, BodySize: p.Size(), Link: p.Link, Due: p.Due,
 	}
 	if len(r.Queues) == 0 {
 		head.Flags |= segment.FlagUnroutable
@@ -181,7 +181,11 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 		p := &b.publishes[i]
 		p.message.LSN = b.first + segment.LSN(i)
 		for _, q := range p.queues {
-			q.Push(p.message)
+			if header := q.KeyHeader(); header == "" {
+				q.Push(p.message)
+			} else {
+				q.PushKeyed(p.message, KeyOf(b.Record(i), header))
+			}
 		}
 		c.Time = max(c.Time, p.message.Time)
 	}

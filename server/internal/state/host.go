@@ -100,7 +100,7 @@ func newHost(of *State, id uint32, name string) *Host {
 	h.Topology.Holding = make(map[HoldingKey]*queue.Queue)
 	h.Count()
 	h.Queues.ByID = make(map[segment.QueueID]*queue.Queue)
-	h.Queues.Agenda = &queue.Agenda{OnChange: of.NoteActivity}
+	h.Queues.Agenda = &queue.Agenda{OnChange: of.NoteActivity, Now: of.cfg.Now, KeyLimit: h.IndexLimit}
 	h.Queues.pager.Limit = h.IndexLimit
 	return h
 }

@@ -120,6 +120,7 @@ func (h *Host) measureIndex(pageOut bool) (bytes int64) {
 			}
 			bytes += level.Memory()
 		}
+		bytes += q.KeyMemory()
 	}
 	h.index.estimate.Add(bytes - estimate)
 	return bytes

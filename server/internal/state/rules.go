@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -146,15 +147,32 @@ func rules(s *policy.Settings) queue.Rules {
 	if s.Type == policy.Quorum {
 		r.CountsReturns, r.DeliveryLimit = true, s.DeliveryLimit.Value
 		r.MaxPriority = quorumMaxPriority
-		retry := s.DelayedRetry.Value
-		r.RetryFailed = retry == policy.RetryAll || retry == policy.RetryFailed
-		r.RetryReturned = retry == policy.RetryAll || retry == policy.RetryReturned
-		r.RetryMin = min(s.DelayedRetryMin.Value.Milliseconds(), maxRetry)
-		r.RetryMax = s.DelayedRetryMax.Value.Milliseconds()
 		// DLX-11; a queue that gives up its oldest cannot insist.
 		r.LettersSurely = s.DeadLetterStrategy.Value == policy.AtLeastOnce && r.Rejects
 	}
+	setRetries(&r, s)
+	if r.Groups, r.KeyHeader = s.MessageGroups.Value, s.LastValueKey.Value; r.Groups {
+		r.KeyHeader = message.HeaderGroupID
+	}
 	return r
+}
+
+// setRetries sets the rules by which requeued and rejected messages wait.
+func setRetries(r *queue.Rules, s *policy.Settings) {
+	retry := s.DelayedRetry.Value
+	r.RetryFailed = retry == policy.RetryAll || retry == policy.RetryFailed
+	r.RetryReturned = retry == policy.RetryAll || retry == policy.RetryReturned
+	r.RetryMin = min(s.DelayedRetryMin.Value.Milliseconds(), maxRetry)
+	r.RetryMax = s.DelayedRetryMax.Value.Milliseconds()
+	r.CountsReturns = r.CountsReturns || retry != policy.RetryDisabled // the wait grows with the count
+	if s.RetryDelays.OK {
+		steps, _ := policy.ParseDelays(s.RetryDelays.Value) // checked when it was set
+		ms := make([]int64, len(steps))
+		for i, step := range steps {
+			ms[i] = step.Milliseconds()
+		}
+		r.RetryDelays = queue.MakeDelays(ms)
+	}
 }
 
 // GeneratedPrefix begins the names that the broker makes, unless the declaration says another (QUEUE-03).

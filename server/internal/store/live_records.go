@@ -213,7 +213,7 @@ func (set *liveRecords) needsSettle(r segment.Record) bool {
 		return false
 	}
 	if !settle.Reason.Removes() {
-		return settle.Mark != 0 && set.needsMark(r.VHost(), &settle) // without a mark it is only history
+		return (settle.Mark != 0 || settle.Wait != 0) && set.needsMark(r.VHost(), &settle) // without either it is only history
 	}
 	for span := range settle.Ranges() {
 		if !set.covers(span, r.LSN()) || span.From < set.restored[settle.Queue] && set.inLog(span) {
@@ -223,7 +223,7 @@ func (set *liveRecords) needsSettle(r segment.Record) bool {
 	return false
 }
 
-// needsMark reports whether an entry still has the delivery counts, or the cause of death, that a settle record gave it.
+// needsMark reports whether an entry still has the delivery counts, the wait or the cause of death that a settle record gave it.
 func (set *liveRecords) needsMark(vhost uint32, settle *segment.Settle) bool {
 	i := slices.IndexFunc(set.hosts, func(h *state.Host) bool { return h.ID == vhost })
 	if i < 0 {
@@ -234,7 +234,7 @@ func (set *liveRecords) needsMark(vhost uint32, settle *segment.Settle) bool {
 	defer h.Queues.Unlock()
 	q := h.Queues.ByID[settle.Queue]
 	for span := range settle.Ranges() {
-		if q != nil && q.NeedsMark(span.From, span.To, queue.Settlement{Reason: settle.Reason, Mark: settle.Mark}) {
+		if q != nil && q.NeedsMark(span.From, span.To, queue.Settlement{Reason: settle.Reason, Mark: settle.Mark, Wait: settle.Wait}) {
 			return true
 		}
 	}

@@ -214,7 +214,7 @@ func (c *Caller) UnbindQueue(exchange, queue, key string, args amqp.Table) error
 	})
 }
 
-// Purge removes the ready messages of a queue and returns how many there were (QUEUE-14).
+// Purge removes the ready and the waiting messages of a queue and returns how many there were (QUEUE-14).
 func (c *Caller) Purge(name string) (int, error) {
 	h := c.Host
 	name = router.CleanName(name)
@@ -231,6 +231,7 @@ func (c *Caller) Purge(name string) (int, error) {
 		return 0, err
 	}
 	h.lockSettled(q)
+	q.PreparePurge()
 	removal := q.Removal(false, 0)
 	defer h.BeginPurge(removal)()
 	n := q.Purge()
@@ -287,7 +288,7 @@ func (c *Caller) PauseQueue(name string, paused bool) error {
 	return h.of.settle(q.Durable, lsn)
 }
 
-// DeleteQueue deletes a queue and returns how many messages were ready; a missing one counts none
+// DeleteQueue deletes a queue and returns how many messages were ready or waiting; a missing one counts none
 // (QUEUE-12).
 func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 	h := c.Host
@@ -310,7 +311,7 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 		lsn, err = h.commitIf(func() error {
 			h.Queues.Lock()
 			defer h.Queues.Unlock()
-			n = q.Ready()
+			n = q.Ready() + q.Waiting().Total()
 			switch {
 			case ifUnused && q.Consumers() > 0:
 				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' in use", name, h.Name)

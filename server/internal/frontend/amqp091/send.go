@@ -53,6 +53,9 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	if d.Returns > 0 {
 		header = c.withReturns(d, header)
 	}
+	if d.Retries > 0 {
+		header = message.WithRetries(header, d.Retries)
+	}
 	if !out.ShouldSplice(len(p.Body)) {
 		out.Buf = amqp.AppendContent(buf, channel, header, p.Body, c.frameMax)
 		return nil

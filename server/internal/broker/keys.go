@@ -1,0 +1,32 @@
+package broker
+
+import (
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// readKeys reads the groups or last-value keys that a queue lacks. It returns false when there is nothing to do. A message that cannot be
+// read gets no key, so that it replaces nothing and its delivery reports the fault.
+func (r *streamReader) readKeys(vh *VHost) bool {
+	var request queue.KeyRequest
+	vh.Queues.Lock()
+	ok := vh.Queues.Agenda.TakeKeyRequest(&request)
+	vh.Queues.Unlock()
+	if !ok {
+		return false
+	}
+	keys := make([]queue.Key, len(request.Messages))
+	for i, lsn := range request.Messages {
+		keys[i] = queue.NoKey
+		_ = r.view.Read(lsn, func(record segment.Record) error {
+			keys[i] = state.KeyOf(record, request.Header)
+			return nil
+		})
+	}
+	r.view.Release()
+	vh.Queues.Lock()
+	request.Answer(keys)
+	vh.unlockState()
+	return true
+}

@@ -1,0 +1,210 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// WaitState is a set of reasons for which messages wait.
+type WaitState = queue.WaitStates
+
+// The reasons to wait.
+const (
+	Scheduled = queue.Scheduled
+	Retrying  = queue.Retrying
+	Parked    = queue.Parked
+)
+
+// WaitingMessage is a message that is scheduled, is to be retried, or is parked.
+type WaitingMessage struct {
+	LSN      segment.LSN
+	State    WaitState
+	Until    int64 // when its wait ends, or when it was parked; in ms
+	Attempts int   // retry steps that it has used
+}
+
+// WaitingQuery selects the messages after a record that wait for one of some reasons. If it has message ids or records, it selects only
+// messages that one of them names.
+type WaitingQuery struct {
+	States     WaitState
+	MessageIDs []string
+	Records    []segment.LSN
+	After      segment.LSN
+}
+
+// waitersAtOnce is how many waiting messages are handled before others get the state lock.
+const waitersAtOnce = 4096
+
+// ListWaiting returns up to most messages, in log order. Errors are *refusal.Error unless the log or the index fails.
+func (c *Connection) ListWaiting(ctx context.Context, name string, query WaitingQuery, most int) ([]WaitingMessage, error) {
+	var list []WaitingMessage
+	err := c.eachWaiting(ctx, name, query, func(_ *queue.Queue, some []queue.Waiter) (bool, error) {
+		for _, w := range some[:min(len(some), most-len(list))] {
+			m := WaitingMessage{LSN: w.LSN, State: Retrying, Until: w.Wait.Until(), Attempts: int(w.Wait.Attempts())}
+			switch w.Wait.Kind() {
+			case segment.WaitScheduled:
+				m.State = Scheduled
+			case segment.WaitParked:
+				m.State = Parked
+			}
+			list = append(list, m)
+		}
+		return len(list) < most, nil
+	})
+	if n := len(list); err == nil && n > 0 && list[n-1].LSN > c.vhost.broker.readableTo() {
+		err = c.vhost.broker.term.AwaitSafe(list[n-1].LSN)
+	}
+	return list, err
+}
+
+// DropWaiting removes messages from their queue, and returns how many. The count is valid with an error too.
+func (c *Connection) DropWaiting(ctx context.Context, name string, query WaitingQuery) (n int, err error) {
+	vh := c.vhost
+	err = c.eachWaiting(ctx, name, query, func(q *queue.Queue, some []queue.Waiter) (bool, error) {
+		vh.Queues.Lock()
+		defer vh.unlockState()
+		for _, w := range some {
+			if q.DropWaiter(w) {
+				n++
+			}
+		}
+		return true, nil
+	})
+	if err != nil {
+		return n, err
+	}
+	return n, vh.broker.awaitSafeSettlements()
+}
+
+// ReleaseWaiting ends the waits of messages now, and returns how many. The count is valid with an error too.
+func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query WaitingQuery) (n int, err error) {
+	vh, b := c.vhost, c.vhost.broker
+	now := b.Now()
+	err = c.eachWaiting(ctx, name, query, func(q *queue.Queue, some []queue.Waiter) (bool, error) {
+		vh.Queues.Lock()
+		some = slices.DeleteFunc(some, func(w queue.Waiter) bool { return !q.BeginRelease(w, now) })
+		vh.unlockState()
+		err := b.awaitSafeSettlements()
+		vh.Queues.Lock()
+		defer vh.unlockState()
+		for _, w := range some {
+			q.EndRelease(w)
+		}
+		n += len(some)
+		return true, err
+	})
+	if b.Now() == now { // what the caller publishes next must come behind the released messages
+		time.Sleep(time.Millisecond)
+	}
+	return n, err
+}
+
+// awaitSafeSettlements returns when the journal is in the log and synced. That sync justifies the answer to a release or a drop.
+func (b *Broker) awaitSafeSettlements() error {
+	last, err := b.store.AwaitSettlements()
+	if err != nil {
+		return b.withTermError(err)
+	}
+	return b.term.AwaitSafe(last)
+}
+
+// eachWaiting calls do, without a lock, with the messages that a query selects, some at a time and while it returns true. Messages that
+// are published meanwhile are left out.
+func (c *Connection) eachWaiting(ctx context.Context, name string, query WaitingQuery, do func(*queue.Queue, []queue.Waiter) (bool, error)) error {
+	vh := c.vhost
+	name = router.CleanName(name)
+	if _, err := c.mayRead(name); err != nil {
+		return err
+	}
+	vh.Topology.RLock()
+	q, err := c.FindLocked(name)
+	vh.Topology.RUnlock()
+	if err != nil {
+		return err
+	}
+	filter := newWaiterFilter(query)
+	after, last := query.After, vh.broker.log.Barrier()
+	if len(query.Records) > 0 && len(query.MessageIDs) == 0 {
+		after, last = max(after, max(slices.Min(query.Records), 1)-1), min(last, slices.Max(query.Records))
+	}
+	var some []queue.Waiter
+	for more := true; more && after < last; {
+		vh.Queues.Lock()
+		some, err = q.Waiters(some[:0], query.States, after, waitersAtOnce)
+		vh.Queues.Unlock()
+		if err != nil || len(some) == 0 {
+			return err
+		}
+		after = some[len(some)-1].LSN
+		some = slices.DeleteFunc(some, func(w queue.Waiter) bool { return w.LSN > last })
+		if some, err = filter.apply(vh.broker, some); err != nil {
+			return err
+		}
+		if _, err := c.mayRead(name); err != nil || ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
+		}
+		if len(some) > 0 {
+			if more, err = do(q, some); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// waiterFilter holds the message ids and records of a query.
+type waiterFilter struct {
+	ids     map[string]bool
+	records map[segment.LSN]bool
+}
+
+func newWaiterFilter(query WaitingQuery) waiterFilter {
+	f := waiterFilter{make(map[string]bool), make(map[segment.LSN]bool)}
+	for _, id := range query.MessageIDs {
+		f.ids[id] = true
+	}
+	for _, lsn := range query.Records {
+		f.records[lsn] = true
+	}
+	return f
+}
+
+// apply removes the waiters that the query does not name. It reads message ids from the log.
+func (f waiterFilter) apply(b *Broker, all []queue.Waiter) ([]queue.Waiter, error) {
+	if len(f.ids)+len(f.records) == 0 {
+		return all, nil
+	}
+	view := b.NewView()
+	defer view.Release()
+	kept := all[:0]
+	for _, w := range all {
+		named := f.records[w.LSN]
+		if !named && len(f.ids) > 0 {
+			err := view.Read(w.LSN, func(record segment.Record) error {
+				m, err := message.Stored(record)
+				named = err == nil && m.Header.Has(amqp.PropertyMessageID) && f.ids[string(m.Header.Shortstr(amqp.PropertyMessageID))]
+				return err
+			})
+			if err != nil && b.historyAwaitsRepair(w.LSN) {
+				return nil, ErrNotLeader
+			}
+			if err != nil && !errors.Is(err, wal.ErrGone) && !errors.Is(err, segment.ErrCorrupt) { // it has left the queue, or has no id any more
+				return nil, fmt.Errorf("record %d: %w", w.LSN, err)
+			}
+		}
+		if named {
+			kept = append(kept, w)
+		}
+	}
+	return kept, nil
+}

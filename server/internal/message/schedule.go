@@ -1,0 +1,70 @@
+package message
+
+import (
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+)
+
+// The headers that schedule a message. They have the names of AMQP 1.0's annotations.
+const (
+	headerDeliveryTime  = "x-opt-delivery-time"
+	headerDeliveryDelay = "x-opt-delivery-delay"
+)
+
+// CheckSchedule sets Due from the headers of a new message. Errors are *refusal.Error.
+func (m *Message) CheckSchedule() error {
+	m.Due = 0
+	table, ok := m.Header.Headers()
+	if !ok {
+		return nil
+	}
+	var at, delay amqp.Value
+	for s := table.Scan(); s.Next(); {
+		switch string(s.Key()) {
+		case headerDeliveryTime:
+			at = s.Value()
+		case headerDeliveryDelay:
+			delay = s.Value()
+		}
+	}
+	if at.Type == 0 && delay.Type == 0 {
+		return nil
+	}
+	return m.schedule(at, delay)
+}
+
+// schedule sets Due from the values of the two headers. A missing one is the zero Value.
+func (m *Message) schedule(at, delay amqp.Value) error {
+	ms, err := m.delayOf(at, delay)
+	if err == nil && ms > 0 {
+		m.Due = m.Time + ms
+	}
+	return err
+}
+
+func (m *Message) delayOf(at, delay amqp.Value) (ms int64, err error) {
+	name, expected, value := headerDeliveryTime, "an integer with milliseconds since 1970", at
+	if at.Type == 0 {
+		name, expected, value = headerDeliveryDelay, "an integer with milliseconds", delay
+	}
+	ms, ok := value.Int()
+	switch {
+	case at.Type == 0:
+	case ok:
+		ms = max(ms, 0) - m.Time
+	default:
+		decoded, _ := at.Decode()
+		var seconds amqp.Timestamp
+		seconds, ok = decoded.(amqp.Timestamp)
+		ms = int64(min(seconds, 1<<50))*1000 - m.Time
+	}
+	switch {
+	case !ok:
+		return 0, refusal.Errorf(refusal.Precondition, "invalid header '%s': expected %s, got %s", name, expected, value.TypeName())
+	case ms > maxExpiration:
+		return 0, refusal.Errorf(refusal.Precondition, "invalid header '%s': expected %s, at most ten years ahead", name, expected)
+	case at.Type == 0 && ms > 0:
+		ms++ // the message's time was cut to milliseconds, and it must not come early
+	}
+	return ms, nil
+}

@@ -1,0 +1,209 @@
+package queue
+
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// deliver hands ready messages to consumers until one of the two runs out, and then gives up what the
+// rules do not let wait.
+func (q *Queue) deliver(now int64) {
+	if q.deleted {
+		return
+	}
+	if q.stream != nil {
+		q.deliverStream(now)
+		return
+	}
+	if q.left {
+		q.used, q.left = now, false
+	}
+	q.busy = false
+	if q.waits {
+		q.endWaits(now)
+	}
+	if q.keys != nil && !q.updateKeys() {
+		q.agenda.setTimer(q)
+		return
+	}
+	q.over = q.over && q.rules.limited() && !q.shorten()
+	if !q.over {
+		waits := q.handOut(now)
+		q.syncing = q.syncing && waits
+		q.expire(now)
+		// After the hand-out: what a consumer takes at once is not dropped (LEN-05).
+		q.over = q.rules.limited() && !waits && !q.shorten()
+	}
+	if q.waits {
+		q.admitDue()
+	}
+	if len(q.observers) > 0 {
+		q.serveObservers(now)
+	}
+	q.agenda.setTimer(q)
+}
+
+// handOut reports whether it waits for the horizon to rise, for a sync, or for its next turn: a consumer may then be able
+// to take more.
+func (q *Queue) handOut(now int64) (waits bool) {
+	expiry := now
+	if q.gated {
+		expiry, q.gated = 0, false // messages that waited for a gate do not expire before its consumer has had its turn
+	}
+	if q.paused.Load() {
+		return false
+	}
+	waits = q.handOutAny(now, expiry)
+	if len(q.selecting) > 0 {
+		waits = q.serveSelecting(now, expiry) || waits
+	}
+	return waits
+}
+
+// handOutAny is handOut for the consumers without a selector.
+func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
+	messages, bytes := 0, 0
+	for q.consumers > 0 {
+		if q.agenda.others && (messages >= handful || bytes >= handfulBytes) {
+			q.agenda.schedule(q)
+			return true
+		}
+		var c *Consumer
+		var l *lane
+		var e index.Entry
+		var err error
+		if q.rules.Groups {
+			// Some message nearly always waits for a sync. That must not suspend the limits for those that no consumer can take.
+			if c, l, e, err = q.nextInGroups(expiry); err == ErrNotSynced {
+				return false
+			}
+		} else if l, err = q.front(); l != nil { // before a consumer's turn is taken
+			if c = q.pick(); c == nil {
+				q.stalled = true
+				return false
+			}
+			l, e, err = q.next(l, expiry)
+		}
+		if l == nil {
+			return err == ErrBusy || q.holdsBack(err)
+		}
+		if c.Gate != nil || q.declines != nil {
+			var unwanted bool
+			if c, unwanted = q.admit(c, l.entry(&e), now); unwanted {
+				continue
+			} else if c == nil {
+				return q.gated
+			}
+		}
+		q.send(c, l, &e, now)
+		if messages == 0 {
+			q.agenda.served++
+			q.served = q.agenda.served
+		}
+		messages++
+		bytes += int(e.Size)
+	}
+	return false
+}
+
+// next takes the next message that may be handed out, of the lane that front gave, and returns its lane; those
+// whose time is over are given up (TTL-03). Without one the lane is nil.
+func (q *Queue) next(l *lane, now int64) (*lane, index.Entry, error) {
+	for {
+		e, ok := l.Next()
+		if !ok {
+			return nil, e, l.Err()
+		}
+		if e.Returns == 0 && e.Deadline == 0 || !q.diesAtItsTurn(l, &e, now) {
+			return l, e, nil
+		}
+		if !q.mayGoOn() {
+			return nil, index.Entry{}, ErrBusy
+		}
+		var err error
+		if l, err = q.front(); l == nil { // asked for each: another has been given up before it
+			return nil, index.Entry{}, err
+		}
+	}
+}
+
+// diesAtItsTurn gives up a message that has been taken for a delivery if it must not be delivered, and reports whether it did.
+func (q *Queue) diesAtItsTurn(l *lane, e *index.Entry, now int64) bool {
+	cause, dead := Returns(e.Returns).death()
+	switch {
+	case dead:
+	case e.Deadline != 0 && e.Deadline < now && !q.holdsExpiryOf(e):
+		cause = CauseExpired
+	case q.rules.DeliveryLimit >= 0 && failures(e.Returns) > q.rules.DeliveryLimit:
+		cause = CauseDeliveryLimit
+	default:
+		return false
+	}
+	q.die(l.entry(e), cause, nil)
+	return true
+}
+
+// front returns the lane of the next message, nil if there is none, or none that may be handed out yet.
+func (q *Queue) front() (*lane, error) {
+	if q.waits {
+		q.admitDue()
+	}
+	if q.rules.AfterSync {
+		return q.frontSynced()
+	}
+	l := q.lanes.first()
+	if l != nil && !q.horizonAllows(l) {
+		return nil, ErrBehindHorizon
+	}
+	return l, nil
+}
+
+// mayHandOut makes the checks of front for a message that need not be the first of its lane.
+func (q *Queue) mayHandOut(l *lane, lsn segment.LSN) error {
+	if q.rules.AfterSync && lsn > q.agenda.syncing.synced {
+		q.awaitSync(lsn)
+		return ErrNotSynced
+	}
+	if !q.horizonCovers(l, lsn) {
+		return ErrBehindHorizon
+	}
+	return nil
+}
+
+// send delivers a message that has been taken to a consumer.
+func (q *Queue) send(c *Consumer, l *lane, e *index.Entry, now int64) {
+	tag := q.hand(c.Session, c, l, e, c.NoAck, now)
+	c.Session.outlet.Deliver(delivery(c.Session, c, tag, e))
+	if c.ration != nil {
+		c.ration.messages--
+		c.ration.bytes -= int64(e.Size)
+	}
+}
+
+func delivery(s *Session, c *Consumer, tag Tag, e *index.Entry) Delivery {
+	return Delivery{
+		Session: s, Consumer: c, Tag: tag,
+		LSN: e.LSN, Size: e.Size, Returns: Returns(e.Returns), Retries: e.Wait.Attempts(), Redelivered: e.Redelivered,
+	}
+}
+
+// hand gives the entry to a channel: a tag, and unless it is settled by being sent, a place among the
+// channel's unsettled deliveries.
+func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck bool, now int64) Tag {
+	if c != nil && c.Transfers && !noAck {
+		e.Returns, e.Wait = 0, 0 // the counts would become headers of the moved message
+	} else {
+		l.reached = max(l.reached, e.LSN)
+	}
+	tag := s.NextTag()
+	q.countHanded(s, c == nil, noAck, e.Redelivered)
+	if c == nil {
+		s.beginGetting(q)
+	}
+	if noAck {
+		q.settle(l.entry(e), segment.SettleNoAck, s.refOf(q, c))
+		return tag
+	}
+	s.hold(unsettled{tag: tag, queue: q, consumer: c, entry: l.entry(e), since: now})
+	return tag
+}

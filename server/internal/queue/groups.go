@@ -1,0 +1,274 @@
+package queue
+
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// In a queue with groups, one message of a group is unsettled or waiting for a retry at a time: the group's head. Handing a consumer
+// several would be faster, but a retry of the first could not hold back the others. The oldest head that is ready is delivered next.
+//
+// The queue scans only as far as it must to find such a message, and notes the messages that it passes in their groups. They stay ready in
+// the index, where they expire, are moved or are dropped like any others. So each is checked again when its turn comes.
+
+// groups is the part of keys for a queue with groups.
+type groups struct {
+	byKey map[Key]messageGroup
+	// heads has the messages that may be deliverable: heads of groups, and messages without a group.
+	heads lsnHeap
+	// Before its scan, the queue finds the messages that hold their groups already. It has passed those before busyFrom.
+	busyFrom  segment.LSN
+	foundBusy bool
+
+	streak  streak
+	yielded bool // the last delivery passed over the group of the streak
+
+	owners *owners // nil until a consumer gets a message of a group
+}
+
+type messageGroup struct {
+	head segment.LSN
+	rest *groupRest // nil if the scan has passed no other message
+}
+
+// groupRest is the messages behind a group's head.
+type groupRest struct {
+	scanned lsnList // ascending
+	late    lsnHeap // became ready behind the scan, and are older than the last of scanned
+}
+
+// streak counts how often in a row one group had the oldest deliverable message.
+type streak struct {
+	key    Key
+	length int
+}
+
+// longStreak is the length from which on a group gives every other turn to the others.
+const longStreak = 64
+
+// Estimates of memory, in bytes.
+const (
+	groupBytes     = 64
+	groupRestBytes = 80
+	memberBytes    = 4
+)
+
+// join adds a message to its group. holds says that it is unsettled or waits for a retry; otherwise it is ready.
+func (q *Queue) join(key Key, lsn segment.LSN, holds bool) {
+	all := q.keys.groups
+	g, known := all.byKey[key]
+	switch {
+	case key == NoKey:
+	case !known:
+		if all.byKey == nil {
+			all.byKey = make(map[Key]messageGroup)
+		}
+		all.byKey[key] = messageGroup{head: lsn}
+		q.keys.peak = max(q.keys.peak, len(all.byKey))
+		q.chargeKeys(groupBytes)
+	case lsn != g.head:
+		if g.rest == nil {
+			g.rest = new(groupRest)
+			q.chargeKeys(groupRestBytes)
+		}
+		first := lsn < g.head && !holds && !q.holdsGroup(g.head)
+		if first {
+			g.head, lsn = lsn, g.head
+		}
+		g.rest.add(lsn)
+		q.chargeKeys(memberBytes)
+		if all.byKey[key], lsn = g, g.head; !first {
+			return
+		}
+	}
+	if !holds {
+		all.heads.push(lsn, key)
+	}
+}
+
+// holdingStates are the states in which a message holds back its group.
+const holdingStates = index.StateTaken | index.StatesRetrying
+
+func (q *Queue) holdsGroup(lsn segment.LSN) bool {
+	_, _, state := q.lookup(lsn)
+	return state&holdingStates != 0
+}
+
+func (r *groupRest) add(lsn segment.LSN) {
+	if r.scanned.empty() || lsn > r.scanned.write {
+		r.scanned.push(lsn)
+	} else {
+		r.late.push(lsn, 0)
+	}
+}
+
+// pop removes the oldest message and returns it. There must be one.
+func (r *groupRest) pop() segment.LSN {
+	if len(r.late) > 0 && (r.scanned.empty() || r.late[0].lsn < r.scanned.front()) {
+		return r.late.pop().lsn
+	}
+	return r.scanned.pop()
+}
+
+// readyInGroup is called for a message that has become ready.
+func (q *Queue) readyInGroup(e entry) {
+	key := q.keyOf(e)
+	if key == 0 && e.lsn < q.keys.next { // the index has lost it
+		q.rescan()
+	} else if e.lsn < q.keys.next || q.keys.groups.byKey[key].head == e.lsn {
+		q.join(key, e.lsn, false)
+	}
+}
+
+// leaveGroup makes the next message the head of a group, if the given one is.
+func (q *Queue) leaveGroup(key Key, lsn segment.LSN) {
+	all := q.keys.groups
+	g := all.byKey[key]
+	switch {
+	case g.head != lsn:
+		return
+	case g.rest == nil:
+		delete(all.byKey, key)
+		q.chargeKeys(-groupBytes)
+	default:
+		g.head = g.rest.pop()
+		if q.chargeKeys(-memberBytes); g.rest.scanned.empty() && len(g.rest.late) == 0 {
+			g.rest = nil
+			q.chargeKeys(-groupRestBytes)
+		}
+		all.byKey[key] = g
+		all.heads.push(g.head, key)
+	}
+	q.wake()
+}
+
+// groupHead is a ready message that its group does not hold back.
+type groupHead struct {
+	lane  *lane // nil if there is no such message
+	entry index.Entry
+	key   Key
+}
+
+// nextHead finds the next message to deliver. The caller must take it, or call keepHead. Errors are those of scan.
+func (q *Queue) nextHead() (groupHead, error) {
+	all := q.keys.groups
+	oldest, err := q.oldestHead()
+	if oldest.lane == nil || oldest.key == NoKey || oldest.key != all.streak.key {
+		all.streak, all.yielded = streak{key: oldest.key}, false
+		return oldest, err
+	}
+	if all.streak.length++; all.streak.length < longStreak || all.yielded {
+		all.yielded = false
+		return oldest, nil
+	}
+	other, _ := q.oldestHead()
+	if other.lane == nil || other.entry.LSN == oldest.entry.LSN {
+		return oldest, nil
+	}
+	all.yielded = true
+	q.keepHead(&oldest)
+	return other, nil
+}
+
+// keepHead returns a message that nextHead has found.
+func (q *Queue) keepHead(h *groupHead) { q.keys.groups.heads.push(h.entry.LSN, h.key) }
+
+// oldestHead removes the oldest deliverable message from the heads, and scans if they have none.
+func (q *Queue) oldestHead() (groupHead, error) {
+	k, all := q.keys, q.keys.groups
+	for !all.foundBusy {
+		l, e, _, key, err := q.scan(all.busyFrom, holdingStates)
+		if all.foundBusy = l == nil && err == nil; err != nil {
+			return groupHead{}, err
+		} else if l != nil {
+			all.busyFrom = e.LSN + 1
+			q.join(key, e.LSN, true)
+		}
+	}
+	for {
+		// A head ahead of the scan has come back from a retry, and older messages may not have been found yet.
+		if len(all.heads) > 0 && (all.heads[0].lsn < k.next || !q.mayScanGroups()) {
+			if head, err := q.popHead(); head.lane != nil || err != nil {
+				return head, err
+			}
+			continue
+		}
+		if !q.mayScanGroups() {
+			return groupHead{}, nil
+		}
+		l, e, state, key, err := q.scan(k.next, index.StatesAll)
+		switch {
+		case l != nil:
+			if k.next = e.LSN + 1; state == index.StateReady && all.byKey[key].head != e.LSN {
+				q.join(key, e.LSN, false)
+			}
+		case err != nil || len(all.heads) == 0:
+			return groupHead{}, err
+		default:
+			k.next = q.lanes.lastPushed() + 1
+		}
+	}
+}
+
+// mayScanGroups reports whether there is memory for the scan to go on. Without it, later groups wait until earlier ones have advanced.
+func (q *Queue) mayScanGroups() bool {
+	const least = 64 << 10 // bytes that a queue may use in any case
+	if q.keys.bytes < least || q.agenda.KeyLimit == nil {
+		return true
+	}
+	limit := q.agenda.KeyLimit()
+	return limit == 0 || q.agenda.keyBytes < limit
+}
+
+// popHead removes the oldest of the heads, and returns it if it is deliverable.
+func (q *Queue) popHead() (groupHead, error) {
+	all := q.keys.groups
+	l, e, state := q.lookup(all.heads[0].lsn)
+	if err := q.Err(); err != nil {
+		return groupHead{}, err
+	}
+	if state != index.StateReady && !q.mayGoOn() {
+		return groupHead{}, ErrBusy
+	}
+	switch head := all.heads.pop(); {
+	case head.key != NoKey && all.byKey[head.key].head != head.lsn:
+	case state == index.StateReady:
+		return groupHead{l, e, head.key}, nil
+	case state&holdingStates == 0 && head.key != NoKey:
+		q.leaveGroup(head.key, head.lsn)
+	}
+	return groupHead{}, nil
+}
+
+// takeHead takes the next message that may be handed out, if accept agrees. Without one the lane is nil.
+func (q *Queue) takeHead(now int64, accept func(Key) bool) (groupHead, error) {
+	for {
+		head, err := q.nextHead()
+		if head.lane == nil {
+			return head, err
+		}
+		if err = q.mayHandOut(head.lane, head.entry.LSN); err != nil || !accept(head.key) {
+			q.keepHead(&head)
+			return groupHead{}, err
+		}
+		if head.lane.Take(head.entry.Position); !q.diesAtItsTurn(head.lane, &head.entry, now) {
+			return head, nil
+		}
+		if !q.mayGoOn() {
+			return groupHead{}, ErrBusy
+		}
+	}
+}
+
+// nextInGroups takes the next message of a queue with groups, and returns its consumer. Without one the lane is nil.
+func (q *Queue) nextInGroups(now int64) (c *Consumer, l *lane, e index.Entry, err error) {
+	if q.stalled = !q.anyCanTake(); q.stalled {
+		return nil, nil, e, nil
+	}
+	head, err := q.takeHead(now, func(key Key) bool {
+		c = q.ownerOf(key)
+		q.stalled = c == nil
+		return c != nil
+	})
+	return c, head.lane, head.entry, err
+}

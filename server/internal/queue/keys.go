@@ -1,0 +1,201 @@
+package queue
+
+import (
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Groups and last values both go by the value of one header, of which the index keeps a hash. The queue scans its messages in log order,
+// also those that are not ready yet, and builds what it needs in memory: see groups.go and last_value.go.
+// Nothing of that is stored, and rescan discards it at any time.
+//
+// Messages get their keys when they arrive. If the scan meets one without, because a policy has changed or the message was restored, it
+// stops until the owner has read the key from the log: see [Agenda.TakeKeyRequest].
+
+// Key stands for the value of the header that Rules.KeyHeader names. 0 is a key that is not known.
+type Key uint64
+
+// NoKey is the key of a message without that header.
+const NoKey Key = 1
+
+// MakeKey returns the key for a header's value.
+func MakeKey(value []byte) Key { return max(Key(xxhash.Sum64(value)), NoKey+1) }
+
+// keys is the state of a queue with a key header.
+type keys struct {
+	rule      uint64      // the hash of the header's name
+	next      segment.LSN // the scan has passed all earlier messages
+	requested bool        // the scan waits for a KeyRequest
+	peak      int         // the most keys that a map has had
+	bytes     int64       // counted in Agenda.keyBytes
+
+	groups *groups             // nil in a queue with last values
+	newest map[Key]segment.LSN // nil in a queue with groups
+}
+
+// started reports whether a scan has found anything. On a follower none ever has.
+func (k *keys) started() bool { return k.next != 0 || k.groups != nil && k.groups.busyFrom != 0 }
+
+// keptKeys is the size of the largest map that an empty queue keeps.
+const keptKeys = 256
+
+// KeyHeader returns the name of the header by which the queue wants keys for its messages, or the empty string.
+func (q *Queue) KeyHeader() string { return q.rules.KeyHeader }
+
+// PushKeyed is Push for a queue with a key header.
+func (q *Queue) PushKeyed(m Message, key Key) {
+	if l, p := q.push(&m); p != 0 && q.keys != nil {
+		l.SetKey(p, q.keys.rule, uint64(key))
+		if q.keys.groups == nil {
+			q.agenda.schedule(q)
+		}
+	}
+}
+
+func (q *Queue) keyOf(e entry) Key { return Key(q.lanes.of(e.level).Key(e.position, q.keys.rule)) }
+
+// rescan discards what scans of the queue have found. Call it after changing messages in a way that makeReady and leaveKeys do not see.
+func (q *Queue) rescan() {
+	for _, c := range q.selecting {
+		c.selection.rewind()
+	}
+	old := q.keys
+	if old != nil {
+		q.agenda.keyBytes -= old.bytes
+	}
+	if q.keys = nil; q.rules.KeyHeader == "" || q.deleted {
+		return
+	}
+	q.keys = &keys{rule: xxhash.Sum64String(q.rules.KeyHeader), requested: old != nil && old.requested}
+	if q.rules.Groups {
+		q.keys.groups = &groups{}
+		if old != nil && old.groups != nil {
+			q.keys.groups.owners = old.groups.owners
+		}
+	}
+	q.agenda.schedule(q)
+}
+
+func (q *Queue) chargeKeys(bytes int) {
+	q.keys.bytes += int64(bytes)
+	q.agenda.keyBytes += int64(bytes)
+}
+
+// KeyMemory estimates the bytes that the queue needs for its last values. Groups do not count, because [Agenda.KeyLimit] bounds them.
+func (q *Queue) KeyMemory() int64 {
+	const perKey = 40
+	if q.keys == nil {
+		return 0
+	}
+	return perKey * int64(len(q.keys.newest))
+}
+
+// updateKeys prepares a dispatch, and reports whether it may go on.
+func (q *Queue) updateKeys() bool {
+	if k := q.keys; q.lanes.ready()+q.lanes.inFlight() == 0 && k.peak > keptKeys { // maps never shrink
+		q.rescan()
+	} else if k.groups == nil {
+		return q.dropReplaced() == nil
+	}
+	return true
+}
+
+// scan returns the first message from a record on that is in one of the given states, with its key. The lane is nil if there is none. If
+// the scan cannot go on now, the error is ErrBusy or that of the index.
+func (q *Queue) scan(from segment.LSN, in index.States) (*lane, index.Entry, index.States, Key, error) {
+	l, e, state := q.seek(from, in)
+	if l == nil {
+		return nil, e, 0, 0, q.Err()
+	}
+	key := q.keyOf(l.entry(&e))
+	if key == 0 && !q.keys.requested {
+		q.keys.requested = true
+		q.agenda.keyless = append(q.agenda.keyless, keyless{q, e.LSN, in})
+	}
+	if key == 0 || !q.mayGoOn() {
+		return nil, e, 0, 0, ErrBusy
+	}
+	return l, e, state, key, nil
+}
+
+// makeReady returns an entry that is in flight, waits or is due to its place. seen sets its redelivered flag.
+func (q *Queue) makeReady(e entry, seen bool) {
+	if lane := q.lanes.of(e.level); seen {
+		lane.Requeue(e.position)
+	} else {
+		lane.PutBack(e.position)
+	}
+	for _, c := range q.selecting {
+		c.selection.offer(e)
+	}
+	switch {
+	case q.keys == nil:
+	case q.keys.groups != nil:
+		q.readyInGroup(e)
+	case e.lsn < q.keys.next:
+		q.keepNewest(e, q.keyOf(e))
+	}
+}
+
+// leaveKeys is called for an entry that is about to leave the queue, or has been parked.
+func (q *Queue) leaveKeys(e entry) {
+	if q.keys == nil {
+		return
+	}
+	if key := q.keyOf(e); key > NoKey && q.keys.groups != nil {
+		q.leaveGroup(key, e.lsn)
+	} else if q.keys.newest[key] == e.lsn {
+		delete(q.keys.newest, key)
+	}
+}
+
+// keyless is a queue whose scan has met a message without a key.
+type keyless struct {
+	queue *Queue
+	from  segment.LSN
+	in    index.States
+}
+
+// KeyRequest is some messages of a queue whose keys must be read from the log.
+type KeyRequest struct {
+	Header   string
+	Messages []segment.LSN
+
+	queue *Queue
+}
+
+// TakeKeyRequest fills in the next request, and reports whether there is one. [KeyRequest.Answer] must follow.
+func (a *Agenda) TakeKeyRequest(r *KeyRequest) bool {
+	if len(a.keyless) == 0 {
+		return false
+	}
+	next := a.keyless[0]
+	a.keyless[0], a.keyless = keyless{}, a.keyless[1:]
+	q := next.queue
+	*r = KeyRequest{Header: q.rules.KeyHeader, Messages: r.Messages[:0], queue: q}
+	for from := next.from; q.keys != nil && len(r.Messages) < chosenAtOnce; {
+		l, e, _ := q.seek(from, next.in)
+		if l == nil {
+			break
+		}
+		r.Messages, from = append(r.Messages, e.LSN), e.LSN+1
+	}
+	return true
+}
+
+// Answer gives the queue one key for each of the messages.
+func (r *KeyRequest) Answer(keys []Key) {
+	q := r.queue
+	if r.queue = nil; q.keys == nil {
+		return
+	}
+	for i, lsn := range r.Messages {
+		if l, e, _ := q.lookup(lsn); l != nil && r.Header == q.rules.KeyHeader {
+			l.SetKey(e.Position, q.keys.rule, uint64(keys[i]))
+		}
+	}
+	q.keys.requested = false
+	q.agenda.schedule(q)
+}

@@ -1,0 +1,162 @@
+package queue
+
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// A message waits if it is scheduled for later, is to be retried, or is parked. It stays at its place in the index, and is neither ready nor
+// unsettled. Its wait is in the log: in its own record if it is scheduled, and otherwise in a settle record. The end of a wait is not
+// logged, because it follows from the time.
+//
+// A retried message is ready again at its old place. A scheduled one takes its turn by its due time. Until that turn it is in its lane's
+// list of due messages, and counts as ready. To compare with it, the messages that arrive while others are scheduled keep their time
+// of arrival in the index. So the order is the same after a restart.
+
+// Waiting counts the messages of a queue that wait.
+type Waiting struct {
+	Scheduled, Retrying, Parked int
+	BlockedGroups               int   // groups that a retry holds back
+	Bytes                       int64 // of the messages' bodies
+}
+
+// Total returns the number of messages that wait.
+func (w Waiting) Total() int { return w.Scheduled + w.Retrying + w.Parked }
+
+// Waiting counts the messages that wait. They count neither as ready nor as unsettled.
+func (q *Queue) Waiting() (w Waiting) {
+	if !q.waits {
+		return w
+	}
+	w.Scheduled, _ = q.count(index.StateScheduled)
+	w.Retrying, _ = q.count(index.StatesRetrying)
+	w.Parked, _ = q.count(index.StateParked)
+	_, w.Bytes = q.count(index.StatesWaiting)
+	if q.rules.Groups {
+		w.BlockedGroups, _ = q.count(index.StateRetryInGroup)
+	}
+	return w
+}
+
+// count returns the number and the bytes of the messages that wait or are due, as far as they are in the given states.
+func (q *Queue) count(in index.States) (messages int, bytes int64) {
+	if !q.waits {
+		return 0, 0
+	}
+	for l := range q.lanes.each {
+		n, size := l.Waiting(in)
+		messages, bytes = messages+n, bytes+size
+	}
+	return messages, bytes
+}
+
+// firstWait returns the wait with which a message enters a lane.
+func (q *Queue) firstWait(l *lane, m *Message) segment.Wait {
+	switch {
+	case m.Due != 0 && q.schedules():
+		q.waits = true
+		return segment.NewWait(segment.WaitScheduled, m.Due)
+	case m.Time <= l.LatestDue() && l.LatestDue() != 0:
+		return segment.NewWait(segment.WaitNone, m.Time)
+	}
+	return 0
+}
+
+// schedules reports whether the queue heeds the due times of messages.
+func (q *Queue) schedules() bool { return q.stream == nil && q.rules.Holds == ForConsumers }
+
+// startWait makes an entry wait that is in flight.
+func (q *Queue) startWait(e entry, w segment.Wait) {
+	l := q.lanes.of(e.level)
+	l.SetWait(e.position, w)
+	l.Hold(e.position)
+	q.waits = true
+	q.changing()
+	q.agenda.schedule(q) // sets the timer
+	if w.Kind() == segment.WaitParked {
+		q.leaveKeys(e)
+	}
+}
+
+// nextWake returns when the next wait ends, or 0.
+func (q *Queue) nextWake() (next int64) {
+	for l := range q.lanes.each {
+		if at, ok := l.NextWake(); ok {
+			next = earlier(next, max(at, 1))
+		}
+	}
+	return next
+}
+
+// endWaits ends the waits whose time has come, as many as this turn permits.
+func (q *Queue) endWaits(now int64) {
+	for l := range q.lanes.each {
+		woken := l.Wake(now)
+		for _, w := range woken {
+			if w.Wait.Kind() != segment.WaitScheduled {
+				q.makeReady(entry{position: w.Position, lsn: w.LSN, level: l.Level()}, true)
+				continue
+			}
+			if l.due == nil {
+				l.due = new(lsnList)
+			}
+			l.due.push(w.LSN)
+		}
+		if q.agenda.turn -= len(woken); len(woken) > 0 {
+			q.changing()
+		}
+		if at, ok := l.NextWake(); ok && at <= now {
+			q.busy = true
+		}
+	}
+	q.admitDue()
+}
+
+// admitDue makes the first due message of each lane ready if no other comes before it. A queue that does not deliver from its head has
+// no use for that order, and makes all of them ready.
+func (q *Queue) admitDue() {
+	all := q.keys != nil || len(q.selecting) > 0
+	for l := range q.lanes.each {
+		for l.due != nil && (!all || l.Ready() == 0 || q.mayGoOn()) {
+			e, state := l.Lookup(l.due.front())
+			if l.Err() != nil || state == index.StateDue && !all && !l.comesFirst(&e) {
+				break
+			}
+			if l.due.pop(); l.due.empty() {
+				l.due = nil
+			}
+			if state == index.StateDue {
+				if q.makeReady(l.entry(&e), false); !all {
+					break
+				}
+			}
+		}
+	}
+}
+
+// comesFirst reports whether a due entry precedes all ready ones.
+func (l *lane) comesFirst(due *index.Entry) bool {
+	head, ok := l.Peek()
+	switch {
+	case !ok:
+		return true
+	case head.LSN < due.LSN || head.Wait.Kind() > segment.WaitScheduled:
+		return false
+	case head.Wait == 0: // it arrived after all were due
+		return true
+	}
+	return due.Wait.Until() < head.Wait.Until()
+}
+
+// PreparePurge makes all messages ready that a purge removes: those that wait, and those that all consumers have declined. The purge
+// must follow before the state lock is released.
+func (q *Queue) PreparePurge() {
+	q.OfferAgain()
+	if q.waits {
+		for l := range q.lanes.each {
+			l.UnholdAll()
+			l.due = nil
+		}
+	}
+	q.rescan()
+}
