@@ -29,7 +29,7 @@ var importTable = map[string]struct {
 	forbidden []string
 }{
 	"segment":                          {},
-	"router":                           {forbidden: []string{"os", "net", "sync", "context"}},
+	"router":                           {ours: []string{"internal/selector"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"server/amqp":                      {forbidden: []string{"os", "net", "sync", "context"}},
 	"server/mqtt":                      {forbidden: []string{"os", "net", "sync", "context"}},
 	"wal":                              {ours: []string{"segment"}, forbidden: []string{"net"}},
@@ -44,7 +44,7 @@ var importTable = map[string]struct {
 	"server/internal/access/httpauth":  {ours: []string{"server/internal/access"}, forbidden: []string{"os"}},
 	"server/internal/definitions":      {ours: []string{"internal/spelling", "internal/textfile", "server/internal/policy", "server/internal/access", "server/internal/refusal", "server/amqp"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"server/internal/message":          {ours: []string{"internal/msgfield", "internal/selector", "internal/routingkey", "server/internal/refusal", "router", "segment", "server/amqp", "server/mqtt"}, forbidden: []string{"os", "net", "sync", "context"}},
-	"server/internal/state":            {ours: []string{"server/internal/refusal", "server/internal/budget", "internal/schema", "server/internal/message", "server/internal/queue", "server/internal/policy", "server/internal/access", "router", "index", "segment", "server/amqp"}, forbidden: []string{"os", "net", "context"}},
+	"server/internal/state":            {ours: []string{"internal/selector", "server/internal/refusal", "server/internal/budget", "internal/schema", "server/internal/message", "server/internal/queue", "server/internal/policy", "server/internal/access", "router", "index", "segment", "server/amqp"}, forbidden: []string{"os", "net", "context"}},
 	"server/internal/timeline":         {ours: []string{"server/internal/state", "server/internal/queue", "index", "segment"}, forbidden: []string{"os", "net"}},
 	"server/internal/store":            {ours: []string{"server/internal/timeline", "server/internal/group", "server/internal/state", "server/internal/queue", "index", "wal", "segment"}, forbidden: []string{"net"}},
 	"server/internal/cluster":          {ours: []string{"server/internal/follower", "server/internal/store", "server/internal/group", "server/internal/access", "server/amqp", "index", "wal", "segment"}},
@@ -71,7 +71,7 @@ var importTable = map[string]struct {
 	"server":                           {ours: []string{"internal/textfile", "server/internal/policy", "server/internal/frontend", "server/internal/admin", "server/internal/console", "server/internal/monitor", "server/internal/store", "server/internal/access/httpauth", "server/internal/access/oauth2", "internal/certfile", "server/control", "server/internal/frontend/amqp091", "server/internal/frontend/mqtt", "server/internal/definitions", "server/internal/broker", "server/internal/access", "server/internal/alarm", "wal", "segment", "server/internal/metrics", "server/internal/cluster", "server/internal/follower", "server/internal/group", "server/internal/peer", "server/internal/relay"}},
 	"server/client":                    {ours: []string{"internal/certfile", "server/amqp", "server/internal/transport"}},
 	"tools":                            {ours: []string{"internal/schema", "internal/textfile", "server/control", "server/client", "tools/archive", "tools/internal/search", "tools/republish", "wal", "index", "segment", "router", "server/amqp", "tools/history", "tools/selection", "tools/render", "tools/command", "tools/terminal", "tools/wholefile"}},
-	"tools/history":                    {ours: []string{"internal/routingkey", "internal/schema", "segment", "router", "server/amqp", "server/pattern"}, forbidden: []string{"os", "net", "sync", "context"}},
+	"tools/history":                    {ours: []string{"internal/msgfield", "internal/selector", "internal/routingkey", "internal/schema", "segment", "router", "server/amqp", "server/pattern"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"tools/selection":                  {ours: []string{"internal/routingkey", "segment", "router", "server/amqp", "tools/history"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"tools/render":                     {ours: []string{"internal/schema", "segment", "server/amqp", "tools/history", "tools/terminal"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"tools/internal/search":            {ours: []string{"segment", "server/amqp", "server/mqtt", "tools/render"}, forbidden: []string{"os", "net", "time", "sync", "context"}},

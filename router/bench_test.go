@@ -283,10 +283,11 @@ func BenchmarkBindUnbind(b *testing.B) {
 	for _, kind := range router.Types() {
 		b.Run(kind, func(b *testing.B) {
 			l := newLoad(kind)
+			arguments := map[string]args{router.Selector: selecting("a = 1"), router.JMSTopic: {"rjms_erlang_selector": "true."}}[kind]
 			for i := range 1000 {
-				l.bind(i, bindingKey(kind, i), nil)
+				l.bind(i, bindingKey(kind, i), arguments)
 			}
-			change := router.Binding{Source: "x", Destination: "q1", Key: bindingKey(kind, 2000)}
+			change := router.Binding{Source: "x", Destination: "q1", Key: bindingKey(kind, 2000), Arguments: arguments}
 			if kind == router.LocalRandom {
 				change.Arguments = args{"a": 1}
 			}

@@ -70,6 +70,9 @@ func TestNothingStaysAfterRemoval(t *testing.T) {
 				}
 				for n, key := range keys {
 					b := Binding{Source: fmt.Sprint("x", i), Destination: name, Key: key, Arguments: map[string]any{fmt.Sprint("h", q%7): n}}
+					if kind == Selector || kind == JMSTopic {
+						b.Arguments[SelectorArgument], b.Arguments[argJMSSelector] = "a = 1", "true."
+					}
 					if _, err := r.Bind(b); err != nil {
 						t.Fatal(err)
 					}
@@ -95,6 +98,8 @@ func TestNothingStaysAfterRemoval(t *testing.T) {
 				empty = m.empty()
 			case *topicMatcher[int]:
 				empty = m.root.useless() && len(m.words) == 0
+			case *selectorMatcher[int]:
+				empty = m.empty() && len(m.selectors) == 0 && m.bytes == 0
 			case *headersMatcher[int]:
 				empty = m.empty() && len(m.rules)+len(m.index.names)+len(m.index.slots)+len(m.index.values)+len(m.index.always) == 0
 			case *consistentMatcher[int]:

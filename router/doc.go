@@ -2,9 +2,9 @@
 //
 // A [Router] holds the exchanges, bindings and queue names of one virtual host. It supports the default, direct, fanout,
 // topic and headers exchanges, exchange-to-exchange bindings, alternate exchanges, and CC and BCC keys. It also has
-// RabbitMQ's plugin types: x-consistent-hash, x-modulus-hash, x-random, x-local-random, x-recent-history and
-// x-delayed-message. Behaviour follows RabbitMQ, and comments cite the clause that a line implements (ROUTE-01, TOPIC-03,
-// …; chapter 7.6 covers the plugins).
+// RabbitMQ's plugin types: x-consistent-hash, x-modulus-hash, x-random, x-local-random, x-recent-history,
+// x-delayed-message and x-jms-topic. Its own type x-selector routes by content. Behaviour follows RabbitMQ, and comments
+// cite the clause that a line implements (ROUTE-01, TOPIC-03, …; chapter 7.6 covers the plugins).
 //
 // The package does no I/O and starts no goroutines. It knows nothing of protocols, storage, permissions, policies or
 // time. Router is generic over the caller's queue type.
@@ -34,6 +34,7 @@
 //   - Topic patterns are stored in a trie, which is walked once per key. The cost is bounded by the words in the
 //     patterns, however many are '#'. A long walk releases the lock periodically (Message.Pause).
 //   - Headers bindings are indexed by header. A message is compared only with bindings that share a header with it.
+//   - x-selector and x-jms-topic evaluate every binding, and also pause. The body is scanned once for each distinct field.
 //   - x-consistent-hash visits every destination. x-modulus-hash and the random types visit only the chosen one.
 //
 // # Example

@@ -13,6 +13,9 @@ const (
 	LocalRandom    = "x-local-random"
 	RecentHistory  = "x-recent-history"
 	DelayedMessage = "x-delayed-message"
+	JMSTopic       = "x-jms-topic"
+	// Selector routes by the content of messages. RabbitMQ has no such type.
+	Selector = "x-selector"
 	// FederationUpstream is what a RabbitMQ declares here that federates an exchange of ours: everything goes on to it.
 	FederationUpstream = "x-federation-upstream"
 )
@@ -41,7 +44,7 @@ type Exchange struct {
 func Types() []string {
 	return []string{
 		Direct, Fanout, Headers, Topic,
-		ConsistentHash, DelayedMessage, FederationUpstream, LocalRandom, ModulusHash, Random, RecentHistory,
+		ConsistentHash, DelayedMessage, FederationUpstream, JMSTopic, LocalRandom, ModulusHash, Random, RecentHistory, Selector,
 	}
 }
 
@@ -147,6 +150,8 @@ func newMatcherOf[Q comparable](kind string, e *Exchange, ids *idPool) (matcher[
 		return newHeadersMatcher[Q](), nil
 	case ConsistentHash:
 		return newConsistentMatcher[Q](e.Arguments), nil
+	case Selector, JMSTopic:
+		return &selectorMatcher[Q]{kind: kind}, nil
 	case ModulusHash:
 		return &modulusMatcher[Q]{}, nil
 	case Random:

@@ -160,6 +160,9 @@ func (e *explainer[Q]) took(x *exchange[Q], m matcher[Q], b *binding[Q]) bool {
 	switch m.(type) {
 	case *directMatcher[Q], *topicMatcher[Q], *headersMatcher[Q]:
 		return e.alone(x, b)
+	case *selectorMatcher[Q]:
+		_, found := slices.BinarySearch(e.scratch.found, int(b.bucketPos))
+		return found
 	case *consistentMatcher[Q]:
 		return !b.waiting.Load()
 	}

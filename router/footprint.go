@@ -45,13 +45,17 @@ func (r *Router[Q]) BindFootprint(b *Binding) Footprint {
 		kind = routesAs(x.declared.Type, x.declared.Arguments)
 	}
 	f := b.footprint(kind)
-	if kind == Topic {
+	switch kind {
+	case Topic:
 		f.Heap += int64(strings.Count(b.Key, ".")+1)*(nodeBytes+wordBytes) + int64(len(b.Key))
+	case Selector, JMSTopic:
+		s, _ := selectorOf(kind, b) // Bind refuses an invalid one
+		f.Heap += s.Size()
 	}
 	return f
 }
 
-// footprint leaves out the topic trie, which bindings share. kind is the type that the source routes as.
+// footprint leaves out what matcherBytes counts. kind is the type that the source routes as.
 func (b *Binding) footprint(kind string) Footprint {
 	f := TableFootprint(b.Arguments)
 	f.Heap += bindingBytes + int64(len(b.Destination)+len(b.Key)) + f.Data // the arguments are kept in canonical form too
@@ -64,30 +68,32 @@ func (b *Binding) footprint(kind string) Footprint {
 
 // match adds a binding to its source's matcher, and to the footprint.
 func (r *Router[Q]) match(b *binding[Q]) {
-	before := trieBytes[Q](b.source.matcher)
+	before := matcherBytes[Q](b.source.matcher)
 	b.source.matcher.add(b)
 	r.footprint = r.footprint.Plus(b.footprint())
-	r.footprint.Heap += trieBytes[Q](b.source.matcher) - before
+	r.footprint.Heap += matcherBytes[Q](b.source.matcher) - before
 }
 
 // unmatch reverses match.
 func (r *Router[Q]) unmatch(b *binding[Q]) {
-	before := trieBytes[Q](b.source.matcher)
+	before := matcherBytes[Q](b.source.matcher)
 	b.source.matcher.remove(b)
 	r.footprint = r.footprint.Minus(b.footprint())
-	r.footprint.Heap += trieBytes[Q](b.source.matcher) - before
+	r.footprint.Heap += matcherBytes[Q](b.source.matcher) - before
 }
 
 func (b *binding[Q]) footprint() Footprint {
 	return b.declared.footprint(routesAs(b.source.declared.Type, b.source.declared.Arguments))
 }
 
-// trieBytes returns the size of a matcher's topic trie, or 0 if it has none.
-func trieBytes[Q comparable](m matcher[Q]) int64 {
+// matcherBytes returns the size of a matcher's topic trie or selectors, or 0 if it has neither.
+func matcherBytes[Q comparable](m matcher[Q]) int64 {
 	switch m := m.(type) {
 	case *delayedMatcher[Q]:
-		return trieBytes[Q](m.matcher)
+		return matcherBytes[Q](m.matcher)
 	case *topicMatcher[Q]:
+		return m.bytes
+	case *selectorMatcher[Q]:
 		return m.bytes
 	}
 	return 0

@@ -1,6 +1,10 @@
 package router
 
-import "math/rand/v2"
+import (
+	"math/rand/v2"
+
+	"github.com/millrace-mq/millrace/internal/selector"
+)
 
 // Message is what routing looks at.
 type Message struct {
@@ -23,6 +27,9 @@ type Message struct {
 
 	// Property finds one of correlation_id, message_id and timestamp, likewise.
 	Property func(name string) (value []byte, ok bool)
+
+	// Content returns the message as selectors see it. It is called at most once a Route.
+	Content func() selector.Message
 
 	// Delayed tells whether the message has a delay (see Delay) that is still to come. An
 	// x-delayed-message exchange asks. A message that is due must not have it.
@@ -78,11 +85,12 @@ type Scratch[Q comparable] struct {
 	depends     Dependence
 	fingerprint uint64
 	headers     headersOf
-	kept        Kept // stays until the next Route
+	content     selector.Evaluator[selector.Message] // without a Message until a selector needs it
+	kept        Kept                                 // stays until the next Route
 	err         error
 
 	walk   topicWalk
-	found  []int // positions of bindings that headers match
+	found  []int // positions of bindings that headers or selectors match
 	worked int   // since the last Pause
 }
 
@@ -158,6 +166,9 @@ func (s *Scratch[Q]) end(dst []Q, internal bool) ([]Q, Outcome, error) {
 	s.frontier = s.frontier[:0]
 	s.message, s.queues, s.err = nil, nil, nil
 	s.headers = headersOf{}
+	if s.content.Message != nil {
+		s.content.Reset(nil)
+	}
 	if err != nil {
 		return dst, Outcome{Internal: internal, Depends: OnMessage}, err
 	}

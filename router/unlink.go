@@ -37,7 +37,7 @@ func (r *Router[Q]) unlinkExchange(x *exchange[Q]) {
 // unlinked ones.
 func (e *Exchange) Chooses() bool {
 	switch routesAs(e.Type, e.Arguments) {
-	case Direct, Fanout, Topic, Headers, FederationUpstream, RecentHistory:
+	case Direct, Fanout, Topic, Headers, FederationUpstream, RecentHistory, Selector, JMSTopic:
 		return false
 	}
 	return true

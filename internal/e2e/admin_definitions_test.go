@@ -82,12 +82,12 @@ func TestSkippedDefinitionsAreNamedOrRefused(t *testing.T) {
 	if err := os.WriteFile(file, []byte("\ufeff"+`{"rabbitmq_version":"3.13.7","vhosts":[{"name":"/","limits":[]}],
 		"parameters":[{"component":"shovel","vhost":"/","name":"s","value":{"src-uri":"amqp://"}}],
 		"queues":[{"vhost":"/","name":"q","auto-delete":true,"arguments":{"x-queue-type":"undefined"}}],
-		"exchanges":[{"vhost":"/","name":"x","type":"x-jms-topic"},{"vhost":"/","name":"y","type":"fanout"}],
+		"exchanges":[{"vhost":"/","name":"x","type":"x-lvc"},{"vhost":"/","name":"y","type":"fanout"}],
 		"bindings":[{"vhost":"/","source":"y","destination":"q","destination_type":"queue","routing_key":""},
 			{"vhost":"/","source":"y","destination":"reply.1","destination_type":"queue","routing_key":""}]}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wanted := []string{"Millrace does not support shovel", `did you mean \"auto_delete\"?`, "unknown exchange type 'x-jms-topic'", "no queue 'reply.1'"}
+	wanted := []string{"Millrace does not support shovel", `did you mean \"auto_delete\"?`, "unknown exchange type 'x-lvc'", "no queue 'reply.1'"}
 	b := brokertest.Start(t, t.TempDir(), "--definitions", file)
 	c := b.Connect(t)
 	c.Send("y", "", "m")

@@ -142,7 +142,7 @@ func (e *Evaluator[M]) field(f *field) Value {
 	if f.path != nil {
 		return e.bodyField(f)
 	}
-	if f.header != "" {
+	if f.header != "" || f.property == noProperty {
 		v, work := e.Message.Header(f.header)
 		if e.left -= work; !v.IsNull() || f.property == noProperty {
 			return v

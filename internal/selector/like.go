@@ -13,8 +13,13 @@ const (
 	anyCharacter = -2 // _
 )
 
-// compilePattern fails if text ends with the escape character. An empty escape means none.
-func compilePattern(text, escape string) (p pattern, ok bool) {
+const badEscape = `ESCAPE takes one character, such as '\'`
+
+// compilePattern reports errors at the given offset. An empty escape means none.
+func (s *scanner) compilePattern(text, escape string, offset int) (p pattern) {
+	if utf8.RuneCountInString(escape) > 1 {
+		s.fail(offset, "%s", badEscape)
+	}
 	escaped := false
 	for text != "" {
 		_, size := utf8.DecodeRuneInString(text)
@@ -34,7 +39,10 @@ func compilePattern(text, escape string) (p pattern, ok bool) {
 			}
 		}
 	}
-	return p, !escaped
+	if escaped {
+		s.fail(offset, "the pattern ends with its escape character; write it twice to match it")
+	}
+	return p
 }
 
 // match reports whether text matches, and how many steps it took to find out. It gives up after more than limit steps.

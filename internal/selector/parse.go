@@ -3,7 +3,6 @@ package selector
 import (
 	"fmt"
 	"strings"
-	"unicode/utf8"
 )
 
 // Parse parses a selector. It returns nil for a blank text. Errors are of type *[Error].
@@ -189,19 +188,15 @@ func (p *parser) in(left *node) *node {
 }
 
 func (p *parser) like(left *node) *node {
-	from := p.tok.from
+	at := p.tok.from
 	text, escape := string(comparedWith(left, p.string()).value.text), ""
 	if p.accept("ESCAPE") {
-		at := p.tok.from
-		if escape = string(p.string().value.text); utf8.RuneCountInString(escape) != 1 {
-			p.fail(at, `ESCAPE takes one character, such as '\'`)
+		at = p.tok.from
+		if escape = string(p.string().value.text); escape == "" {
+			p.fail(at, "%s", badEscape)
 		}
 	}
-	compiled, ok := compilePattern(text, escape)
-	if !ok {
-		p.fail(from, "the pattern ends with its escape character; write it twice to match it")
-	}
-	return &node{op: opLike, args: []*node{left}, pattern: compiled}
+	return &node{op: opLike, args: []*node{left}, pattern: p.compilePattern(text, escape, at)}
 }
 
 func (p *parser) string() *node {

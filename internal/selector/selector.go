@@ -29,6 +29,14 @@ func (s *Selector) String() string {
 	return s.text
 }
 
+// Size estimates the memory that s takes besides its text, in bytes. It depends only on the text.
+func (s *Selector) Size() int64 {
+	if s == nil {
+		return 0
+	}
+	return 32 + s.root.size()
+}
+
 // Error says why a text is not a selector.
 type Error struct {
 	Position int // in characters, from 1
@@ -93,4 +101,16 @@ func (n *node) mayBe(k kind) bool {
 		return k == kindInt
 	}
 	return k == n.value.kind
+}
+
+func (n *node) size() int64 {
+	const nodeBytes, fieldBytes, stepBytes = 128, 64, 48
+	size := int64(nodeBytes + len(n.value.text) + 3*len(n.pattern))
+	if f := n.field; f != nil {
+		size += int64(fieldBytes + len(f.header) + stepBytes*len(f.path) + 2*len(f.pathKey))
+	}
+	for _, arg := range n.args {
+		size += arg.size()
+	}
+	return size
 }

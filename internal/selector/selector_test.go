@@ -309,8 +309,14 @@ func FuzzSelector(f *testing.F) {
 	for _, c := range expressions[len(expressions)-20:] {
 		f.Add(c.text, sample.body)
 	}
+	for _, c := range terms {
+		f.Add(c.text, []byte{})
+	}
 	f.Fuzz(func(t *testing.T, text string, body []byte) {
 		m := &testMessage{headers: sample.headers, properties: sample.properties, body: body}
+		if s, err := ParseErlang(text); err == nil {
+			outcomeOf(s, nil, m) // must not panic
+		}
 		s, err := Parse(text)
 		if e, ok := errors.AsType[*Error](err); err != nil && (!ok || e.Position < 1 || e.Position > len(text)+1) {
 			t.Fatalf("error %v has no position in the text", err)

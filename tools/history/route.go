@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/msgfield"
 	"github.com/millrace-mq/millrace/internal/routingkey"
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -17,15 +19,17 @@ import (
 // were full, and where a dead letter would have gone round in a circle. An error is router.NoExchange, or says what of
 // the header cannot be decoded.
 func (t *Topology) Route(host uint32, exchange, key []byte, header *amqp.Header) (router.Explanation[*Queue], error) {
-	return t.route(host, exchange, key, header, 0)
+	return t.route(host, exchange, amqp.MakeKeys(string(exchange), string(key)), header, 0, nil)
 }
 
-func (t *Topology) route(host uint32, exchange, key []byte, header *amqp.Header, flags segment.Flags) (router.Explanation[*Queue], error) {
+// route explains the way from exchange on, which for a forwarded message is not the exchange in its keys.
+func (t *Topology) route(host uint32, exchange []byte, keys amqp.Keys, header *amqp.Header, flags segment.Flags, body []byte) (router.Explanation[*Queue], error) {
 	v := t.hosts[host]
 	if v == nil {
 		return router.Explanation[*Queue]{}, fmt.Errorf("virtual host %d not found", host)
 	}
 	table, _ := header.Headers()
+	key := keys.RoutingKey()
 	m := router.Message{Exchange: exchange, Key: key, ExtraKeys: routingkey.Further(header, flags, key)}
 	m.Headers = func() (map[string]any, error) {
 		headers, err := table.Decode()
@@ -36,6 +40,7 @@ func (t *Topology) route(host uint32, exchange, key []byte, header *amqp.Header,
 		return value.Data, ok, err
 	}
 	m.Property = func(name string) ([]byte, bool) { return property(header, name) }
+	m.Content = func() selector.Message { return msgfield.New(keys, header, flags, body) }
 	m.Delayed = func() (bool, error) {
 		value, ok, err := table.Lookup("x-delay")
 		if !ok || err != nil {
@@ -60,7 +65,7 @@ func (t *Topology) Explain(r segment.Record) (router.Explanation[*Queue], error)
 	if err != nil {
 		return router.Explanation[*Queue]{}, err
 	}
-	exchange, key := amqp.Keys(p.Keys).Split()
+	exchange := amqp.Keys(p.Keys).Exchange()
 	if r.Flags()&segment.FlagForwarded != 0 {
 		link, err := p.Link()
 		if err != nil || link.Exchange == "" { // it went straight to a queue
@@ -70,7 +75,7 @@ func (t *Topology) Explain(r segment.Record) (router.Explanation[*Queue], error)
 	} else if MovedDirectly(r) {
 		return router.Explanation[*Queue]{}, nil
 	}
-	return t.route(r.VHost(), exchange, key, &header, r.Flags())
+	return t.route(r.VHost(), exchange, amqp.Keys(p.Keys), &header, r.Flags(), p.Body)
 }
 
 // MovedDirectly reports whether a record is of a message that a move or a replay put into a queue without routing it.

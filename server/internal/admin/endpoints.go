@@ -117,7 +117,7 @@ func endpoints() []endpoint {
 		{remove, "/api/exchanges/{vhost}/{exchange}", inside, "Delete an exchange; if-unused=true fails if it has bindings", deleteExchange},
 		{get, "/api/exchanges/{vhost}/{exchange}/bindings/source", inside, "List the bindings from an exchange", bindingsFrom},
 		{get, "/api/exchanges/{vhost}/{exchange}/bindings/destination", inside, "List the bindings to an exchange", bindingsToExchange},
-		{get, "/api/exchanges/{vhost}/{exchange}/route", inside, "Explain how a message would be routed: routing_key, headers as JSON", explainRoute},
+		{get, "/api/exchanges/{vhost}/{exchange}/route", inside, "Explain how a message would be routed: routing_key, payload, and headers and properties as JSON", explainRoute},
 		{get, "/api/exchanges/{vhost}/{exchange}/destinations", inside, "Show the message rate from an exchange to each queue; measured only while it is polled", showDestinations},
 		{post, "/api/exchanges/{vhost}/{exchange}/publish", inside, "Publish a message: properties, routing_key, payload, payload_encoding", publish},
 

@@ -3,6 +3,7 @@ package admin
 import (
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"strings"
 
 	"github.com/millrace-mq/millrace/router"
@@ -19,23 +20,15 @@ func explainRoute(r *request) (any, error) {
 		return nil, err
 	}
 	query := r.URL.Query()
-	var p amqp.Properties
-	if text := query.Get("headers"); text != "" {
-		fields := object{}
-		decoder := json.NewDecoder(strings.NewReader(text))
-		decoder.UseNumber()
-		if err := decoder.Decode(&fields); err != nil {
-			return nil, badRequest("headers must be a JSON object: " + err.Error())
-		}
-		if p.Headers, err = tableOf("headers", fields, 0); err != nil {
-			return nil, badRequest(err.Error())
-		}
+	p, err := queriedProperties(query)
+	if err != nil {
+		return nil, err
 	}
-	key := query.Get("routing_key")
+	key, payload := query.Get("routing_key"), []byte(query.Get("payload"))
 	if len(key) > longestName {
 		return nil, badRequest(fmt.Sprintf("routing_key is longer than %d bytes", longestName))
 	}
-	header, err := amqp.ParseHeader(amqp.AppendHeader(nil, 0, &p))
+	header, err := amqp.ParseHeader(amqp.AppendHeader(nil, uint64(len(payload)), &p))
 	if err != nil {
 		return nil, badRequest(err.Error())
 	}
@@ -43,11 +36,11 @@ func explainRoute(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	inquiry := state.Inquiry{Header: &header}
+	inquiry := state.Inquiry{Subject: &message.Message{Keys: amqp.MakeKeys(x.Name, key), Header: header, Body: [][]byte{payload}}}
 	inquiry.Init()
 	inquiry.Message.Exchange, inquiry.Message.Key, inquiry.Message.Delayed = []byte(x.Name), []byte(key), inquiry.Delayed
 	inquiry.Message.ExtraKeys = r.topicKeys(x.Name, key)
-	if topic := (&message.Message{Keys: amqp.MakeKeys(x.Name, key), Header: header}).HeaderTopic(); topic != nil && r.isMQTTExchange(x.Name) {
+	if topic := inquiry.Subject.HeaderTopic(); topic != nil && r.isMQTTExchange(x.Name) {
 		inquiry.Message.ExtraKeys = [][]byte{[]byte(message.BindingKey(string(topic)))}
 	}
 	var found router.Explanation[*queue.Queue]
@@ -67,6 +60,31 @@ func explainRoute(r *request) (any, error) {
 		queues[i] = q.Name
 	}
 	return object{"routed": len(queues) > 0, "queues": queues, "steps": steps}, nil
+}
+
+// queriedProperties reads the parameters properties and headers. The latter replaces any headers in the former.
+func queriedProperties(query url.Values) (p amqp.Properties, err error) {
+	b := body{fields: object{}}
+	for _, name := range []string{"properties", "headers"} {
+		if text := query.Get(name); text != "" {
+			fields := object{}
+			decoder := json.NewDecoder(strings.NewReader(text))
+			decoder.UseNumber()
+			if err := decoder.Decode(&fields); err != nil {
+				return p, badRequest(name + " must be a JSON object: " + err.Error())
+			}
+			b.fields[name] = fields
+		}
+	}
+	if p = b.properties(); b.fault != nil {
+		return p, b.fault
+	}
+	if fields, ok := b.fields["headers"].(object); ok {
+		if p.Headers, err = tableOf("headers", fields, 0); err != nil {
+			return p, badRequest(err.Error())
+		}
+	}
+	return p, nil
 }
 
 // step is what one exchange does with the message.

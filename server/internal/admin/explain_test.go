@@ -52,3 +52,21 @@ func TestAKeyCanBeTried(t *testing.T) {
 		t.Errorf("%v messages were published", n)
 	}
 }
+
+func TestContentCanBeTried(t *testing.T) {
+	f := newFixture(t)
+	f.want(http.StatusCreated, "PUT", "/api/exchanges/%2F/orders", `{"type":"x-selector"}`)
+	f.want(http.StatusCreated, "PUT", "/api/queues/%2F/q", "")
+	f.want(http.StatusBadRequest, "POST", "/api/bindings/%2F/e/orders/q/q", `{"arguments":{"x-selector":"a =="}}`)
+	for _, selector := range []string{"body.total > 10 AND type = 'order' AND level = 3 AND routing_key = 'k'", "level = 4"} {
+		f.want(http.StatusCreated, "POST", "/api/bindings/%2F/e/orders/q/q", `{"arguments":{"x-selector":"`+selector+`"}}`)
+	}
+	for payload, matches := range map[string]int{`{"total":11}`: 1, `{"total":10}`: 0} {
+		query := url.Values{"routing_key": {"k"}, "headers": {`{"level":3}`}, "properties": {`{"type":"order"}`}, "payload": {payload}}
+		found := get[route](f, "/api/exchanges/%2F/orders/route?"+query.Encode())
+		if len(found.Queues) != matches || len(found.Steps[0].Matched) != matches {
+			t.Errorf("%s: %v", payload, found)
+		}
+	}
+	f.want(http.StatusBadRequest, "GET", "/api/exchanges/%2F/orders/route?properties="+url.QueryEscape(`{"colour":1}`), "")
+}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/past"
@@ -37,7 +38,7 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 	case said.Browse && said.ReplayFrom.OK:
 		return nil, refusal.Errorf(refusal.Precondition, "x-browse and x-replay-from cannot be used together for queue '%s' in vhost '%s'", q.Name, vh.Name)
 	case said.Browse:
-		return &queue.Reading{Finder: &browser{host: vh, queue: q}}, nil
+		return &queue.Reading{Finder: &browser{host: vh, queue: q, selector: said.Selector}}, nil
 	case !said.ReplayFrom.OK:
 		return nil, nil
 	}
@@ -50,7 +51,10 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 	}
 	last := vh.broker.log.Barrier() // what came up to here is replayed, what comes later is live
 	vh.broker.log.SyncSoon()        // only what is synced is replayed
-	r := &replay{lineage: lineage, next: from, cursor: vh.broker.log.Cursor(from), anywhere: said.ReplayFrom.Value.Kind == policy.FromFirst}
+	r := &replay{
+		lineage: lineage, next: from, cursor: vh.broker.log.Cursor(from), selector: said.Selector,
+		anywhere: said.ReplayFrom.Value.Kind == policy.FromFirst,
+	}
 	if said.ReplayEnds {
 		r.until = last
 	}
@@ -59,12 +63,13 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 
 // replay finds what was routed to a queue, and then what is. It is one walk through the log, so there is no seam between the two.
 type replay struct {
-	lineage []segment.QueueID // the queue and its predecessors, ascending
-	next    segment.LSN
-	until   segment.LSN // 0: it goes on
-	cursor  *wal.Cursor
-	queues  []segment.QueueID // scratch
-	failed  error
+	lineage  []segment.QueueID // the queue and its predecessors, ascending
+	next     segment.LSN
+	until    segment.LSN // 0: it goes on
+	cursor   *wal.Cursor
+	selector *selector.Selector // nil takes every message
+	queues   []segment.QueueID  // scratch
+	failed   error
 	// anywhere: the consumer has got nothing yet and asked for all there is. So it does not matter if the oldest goes meanwhile.
 	anywhere bool
 }
@@ -87,7 +92,8 @@ func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Messa
 
 func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
 	synced := r.broker.term.Safe()
-	for looked := 0; looked < lookedAtOnce && len(dst) < foundAtOnce; looked++ {
+	var t turn
+	for looked := 0; looked < lookedAtOnce && len(dst) < foundAtOnce && !t.over(); looked++ {
 		switch {
 		case p.until != 0 && p.next > p.until:
 			if len(dst) == 0 {
@@ -115,7 +121,7 @@ func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Messa
 			for _, id := range p.queues {
 				if slices.Contains(p.lineage, id) {
 					m, err := messageOf(record)
-					if err == nil {
+					if err == nil && t.matches(p.selector, record) {
 						dst = append(dst, m)
 					}
 					return err
@@ -138,11 +144,12 @@ func messageOf(record segment.Record) (queue.Message, error) {
 
 // browser finds what is in a queue.
 type browser struct {
-	host  *VHost
-	queue *queue.Queue
-	far   queue.Browsing
-	lsns  []segment.LSN // scratch, and those that are still to be looked at
-	rest  []segment.LSN
+	host     *VHost
+	queue    *queue.Queue
+	selector *selector.Selector // nil takes every message
+	far      queue.Browsing
+	lsns     []segment.LSN // scratch, and those that are still to be looked at
+	rest     []segment.LSN
 }
 
 func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
@@ -162,11 +169,15 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 	if some[len(some)-1] > r.broker.readableTo() { // they are ascending
 		return dst, true, nil
 	}
-	b.rest = b.rest[len(some):]
+	var t turn
 	for _, lsn := range some {
+		if t.over() {
+			break
+		}
+		b.rest = b.rest[1:]
 		err := r.view.Read(lsn, func(record segment.Record) error {
 			m, err := messageOf(record)
-			if err == nil {
+			if err == nil && t.matches(b.selector, record) {
 				dst = append(dst, m)
 			}
 			return err

@@ -117,7 +117,7 @@ func (c *Connection) decide(p *message.Message, key []byte, copies [][]byte) (de
 	r := &c.routes
 	i := &r.inquiry
 	i.Message.Exchange, i.Message.Key, i.Message.ExtraKeys = p.Keys.Exchange(), key, copies
-	i.Header, i.Delay = &p.Header, 0
+	i.Subject, i.Delay = p, 0
 	if r.cache == nil {
 		r.unpark()
 	}

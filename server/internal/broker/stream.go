@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
@@ -28,6 +29,9 @@ func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consume
 		return nil, refusal.Errorf(refusal.Precondition, "consumer prefetch count is not set for stream queue '%s' in vhost '%s'", q.Name, vh.Name)
 	}
 	r := &queue.Reading{Filter: said.Filter, Unfiltered: said.MatchUnfiltered}
+	if said.Selector != nil {
+		r.Selector = said.Selector
+	}
 	_, asked := c.Arguments["x-stream-offset"]
 	r.Remembered = !asked && !strings.HasPrefix(c.Tag, generatedTag)
 	var err error
@@ -132,18 +136,40 @@ func (r *streamReader) choose(vh *VHost) bool {
 		return true
 	}
 	r.wanted = r.wanted[:0]
+	var t turn
 	for _, m := range r.choice.Messages {
-		r.wanted = append(r.wanted, r.wants(m.LSN, reading))
+		if r.wanted = append(r.wanted, r.wants(m.LSN, reading, &t)); t.over() {
+			break
+		}
 	}
 	r.view.Release()
 	vh.Queues.Lock()
+	r.choice.Truncate(len(r.wanted))
 	r.choice.Choose(func(i int) bool { return r.wanted[i] })
 	vh.unlockState()
 	return true
 }
 
-// wants reports whether a message passes a filter. One that cannot be read does: whoever is to send it tells of the damage.
-func (r *streamReader) wants(lsn segment.LSN, of *queue.Reading) bool {
+// turn counts the steps that the reader has spent on one consumer's selector since it last served the others.
+type turn struct{ work int }
+
+// turnWork is about a millisecond.
+const turnWork = 1 << 20
+
+func (t *turn) over() bool { return t.work >= turnWork }
+
+// matches evaluates s, which may be nil, and charges the turn for that and for reading the record.
+func (t *turn) matches(s *selector.Selector, record segment.Record) bool {
+	if s == nil {
+		return true
+	}
+	matches, work := message.Evaluate(s, record)
+	t.work += work + len(record.Payload())/4
+	return matches
+}
+
+// wants reports whether a message passes a consumer's filter and selector. An unreadable message does, so that its sender reports the damage.
+func (r *streamReader) wants(lsn segment.LSN, of *queue.Reading, t *turn) bool {
 	wanted := true
 	_ = r.view.Read(lsn, func(record segment.Record) error {
 		p, err := record.Publish()
@@ -154,8 +180,12 @@ func (r *streamReader) wants(lsn segment.LSN, of *queue.Reading) bool {
 		if err != nil {
 			return err
 		}
-		value, ok := message.FilterValue(&header)
-		wanted = ok && slices.Contains(of.Filter, value) || !ok && of.Unfiltered
+		if of.Filter != nil {
+			value, ok := message.FilterValue(&header)
+			wanted = ok && slices.Contains(of.Filter, value) || !ok && of.Unfiltered
+		}
+		s, _ := of.Selector.(*selector.Selector)
+		wanted = wanted && t.matches(s, record)
 		return nil
 	})
 	return wanted

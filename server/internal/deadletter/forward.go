@@ -23,7 +23,7 @@ func (f *Forwarder) route(h *state.Host, p *message.Message, due bool) (r *state
 		f.Init()
 	}
 	f.Message.Exchange, f.Message.Key, f.Message.ExtraKeys = p.RoutedFrom(), p.Keys.RoutingKey(), p.FurtherKeys()
-	f.Header, f.Delay = &p.Header, 0
+	f.Subject, f.Delay = p, 0
 	f.Message.Delayed = f.Delayed
 	if due {
 		f.Message.Delayed = nil

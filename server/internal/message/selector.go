@@ -30,3 +30,46 @@ func Evaluate(s *selector.Selector, record segment.Record) (matches bool, work i
 	e := selector.Evaluator[msgfield.Message]{Message: msgfield.New(amqp.Keys(stored.Keys), &header, record.Flags(), stored.Body)}
 	return e.Matches(s), e.Work()
 }
+
+// Content returns the message as selectors see it. The result borrows from m, and allocates only for a body in several pieces.
+func (m *Message) Content() selector.Message {
+	if len(m.Body) > 1 {
+		return &splitContent{content: content{m}}
+	}
+	return content{m}
+}
+
+// content is a message whose body is in at most one piece.
+type content struct{ m *Message }
+
+func (c content) fields() msgfield.Message {
+	return msgfield.New(c.m.Keys, &c.m.Header, c.m.Flags, nil)
+}
+
+func (c content) Header(name string) (selector.Value, int) { return c.fields().Header(name) }
+
+func (c content) Property(p selector.Property) (selector.Value, int) { return c.fields().Property(p) }
+
+func (c content) Body() []byte {
+	if len(c.m.Body) == 0 {
+		return nil
+	}
+	return c.m.Body[0]
+}
+
+// splitContent joins the pieces of a body when a selector first needs it, as far as a selector can read.
+type splitContent struct {
+	content
+	joined []byte
+}
+
+func (c *splitContent) Body() []byte {
+	if c.joined == nil {
+		c.joined = make([]byte, min(c.m.Size(), selector.MaxWork))
+		rest := c.joined
+		for _, piece := range c.m.Body {
+			rest = rest[copy(rest, piece):]
+		}
+	}
+	return c.joined
+}

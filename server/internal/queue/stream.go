@@ -115,6 +115,8 @@ type Reading struct {
 	// such name. Somebody else knows the names: see Agenda.TakeChoosing.
 	Filter     []string
 	Unfiltered bool
+	// Selector is a further condition, which the same reader evaluates; nil is none.
+	Selector any
 	// Finder is how far somebody has come who finds messages for an observer. It is his.
 	Finder any
 
@@ -131,8 +133,11 @@ type Reading struct {
 
 	choosing bool      // somebody looks through messages
 	chosen   []Message // that it wants and has not got yet: their LSNs and sizes
-	offsets  []uint64  // of these
+	offsets  []uint64  // of these; while choosing, of the first message under examination
 }
+
+// filters reports whether the consumer wants only some messages.
+func (r *Reading) filters() bool { return r.Filter != nil || r.Selector != nil }
 
 // begin finds the place of a new consumer.
 func (q *Queue) begin(c *Consumer) error {
@@ -282,7 +287,7 @@ func (q *Queue) serve(c *Consumer, end segment.LSN, now int64) {
 			switch {
 			case r.choosing:
 				r.waits = false // Choose asks for it again
-			case r.Filter != nil && r.place.Next() <= end && q.lanes.base.Err() == nil:
+			case r.filters() && r.place.Next() <= end && q.lanes.base.Err() == nil:
 				r.choosing, r.waits = true, false
 				q.agenda.choosing = append(q.agenda.choosing, c)
 			default: // after a failed read Reread asks for it again
@@ -315,7 +320,7 @@ func (q *Queue) handCopy(c *Consumer, m *Message, offset uint64, now int64) {
 
 // nextOf takes the next message for a consumer.
 func (q *Queue) nextOf(r *Reading, end segment.LSN) (m Message, offset uint64, ok bool) {
-	if r.Filter == nil {
+	if !r.filters() {
 		if m.LSN, m.Size, ok = q.lanes.base.Read(&r.place, end); ok {
 			offset = r.pass(q.StreamState(), m.LSN)
 		}
@@ -386,9 +391,20 @@ func (a *Agenda) TakeChoosing(choice *Choice) bool {
 			choice.Messages = append(choice.Messages, Message{LSN: lsn, Size: size})
 			choice.offsets = append(choice.offsets, r.pass(c.queue.StreamState(), lsn))
 		}
+		if len(choice.offsets) > 0 { // a stored place must not skip messages that may yet be chosen
+			r.offsets = []uint64{choice.offsets[0]}
+		}
 		return true
 	}
 	return false
+}
+
+// Truncate leaves the messages from index n on to the consumer's next choice.
+func (c *Choice) Truncate(n int) {
+	if r := c.Consumer.Reading; n < len(c.Messages) {
+		r.place, r.offset = index.ReadFrom(c.Messages[n].LSN), c.offsets[n]
+		c.Messages = c.Messages[:n]
+	}
 }
 
 // Choose tells a consumer which of the messages it wants.

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
@@ -13,8 +14,8 @@ import (
 // other.
 type Inquiry struct {
 	Message router.Message
-	Header  *amqp.Header // of the message being routed
-	Delay   int64        // its x-delay, in ms, if somebody asked; 0 is none
+	Subject *message.Message // the message being routed
+	Delay   int64            // its x-delay, in ms, if somebody asked; 0 is none
 
 	host       *Host  // whose topology lock is held
 	generation uint64 // of its router, when the routing under way began
@@ -25,13 +26,14 @@ type Inquiry struct {
 // Init makes the inquiry ready for its first message.
 func (i *Inquiry) Init() {
 	i.Message.Headers, i.Message.Header, i.Message.Property = i.headers, i.headerValue, i.property
+	i.Message.Content = i.content
 	i.pause = i.letOthersIn
 }
 
 // About returns the question about a message that was routed before. It borrows from m, and needs no Init.
 func (i *Inquiry) About(m *message.Message) *router.Message {
 	i.Message.Exchange, i.Message.Key, i.Message.ExtraKeys = m.RoutedFrom(), m.Keys.RoutingKey(), m.FurtherKeys()
-	i.Header = &m.Header
+	i.Subject = m
 	if i.Message.Delayed == nil {
 		i.Init()
 		i.Message.Delayed = i.Delayed
@@ -84,14 +86,16 @@ func (i *Inquiry) endTurn() {
 
 // Delayed looks whether the message is to be held (chapter 7.6).
 func (i *Inquiry) Delayed() (bool, error) {
-	delay, err := message.Delay(i.Header)
+	delay, err := message.Delay(&i.Subject.Header)
 	i.Delay = delay
 	return delay > 0, err
 }
 
+func (i *Inquiry) content() selector.Message { return i.Subject.Content() }
+
 // headerValue finds one header for an exchange that hashes it.
 func (i *Inquiry) headerValue(name string) ([]byte, bool, error) {
-	raw, ok := i.Header.Headers()
+	raw, ok := i.Subject.Header.Headers()
 	if !ok {
 		return nil, false, nil
 	}
@@ -101,13 +105,14 @@ func (i *Inquiry) headerValue(name string) ([]byte, bool, error) {
 
 // property finds one property for an exchange that hashes it.
 func (i *Inquiry) property(name string) ([]byte, bool) {
+	h := &i.Subject.Header
 	switch name {
 	case "correlation_id":
-		return i.Header.Shortstr(amqp.PropertyCorrelationID), i.Header.Has(amqp.PropertyCorrelationID)
+		return h.Shortstr(amqp.PropertyCorrelationID), h.Has(amqp.PropertyCorrelationID)
 	case "message_id":
-		return i.Header.Shortstr(amqp.PropertyMessageID), i.Header.Has(amqp.PropertyMessageID)
+		return h.Shortstr(amqp.PropertyMessageID), h.Has(amqp.PropertyMessageID)
 	case "timestamp":
-		t, ok := i.Header.Timestamp()
+		t, ok := h.Timestamp()
 		return binary.BigEndian.AppendUint64(nil, uint64(t)), ok
 	}
 	return nil, false
@@ -115,7 +120,7 @@ func (i *Inquiry) property(name string) ([]byte, bool) {
 
 // headers decodes the message's headers for a headers exchange.
 func (i *Inquiry) headers() (map[string]any, error) {
-	raw, ok := i.Header.Headers()
+	raw, ok := i.Subject.Header.Headers()
 	if !ok {
 		return nil, nil
 	}

@@ -102,7 +102,7 @@ func (c *Caller) bindWithPast(b *router.Binding, q *queue.Queue, source *router.
 	}
 	if !past.Repeatable(source) {
 		return refusal.Errorf(refusal.Precondition, "cannot determine which messages exchange '%s' of type %s would have routed to queue '%s'; "+
-			"a %s needs a direct, fanout, topic or headers exchange", source.Name, source.Type, q.Name, cause)
+			"a %s needs a direct, fanout, topic, headers or x-selector exchange", source.Name, source.Type, q.Name, cause)
 	}
 	missed, err := h.meteredHistory(&meter).Missed(q, *b, from, cause, c.Permits)
 	if err != nil {

@@ -148,6 +148,11 @@ func (c *Caller) bind(b router.Binding) error {
 // checkBindLocked refuses a binding that cannot be made, and reports whether it is there already.
 func (c *Caller) checkBindLocked(b *router.Binding) (exists bool, err error) {
 	exists, err = c.Host.Topology.Router.CheckBind(*b)
+	// The router accepts such a binding, because older logs and definitions may have one.
+	if source, _ := c.Host.Topology.Router.Exchange(b.Source); err == nil && !exists && source.IgnoresSelector(b) {
+		return false, refusal.Errorf(refusal.Precondition,
+			"invalid arg '%s' for binding from exchange '%s' of type %s: use an exchange of type %s", router.SelectorArgument, b.Source, source.Type, router.Selector)
+	}
 	if err == nil && b.DestinationKind == router.ToQueue {
 		err = c.checkExclusive(b.Destination)
 	}
