@@ -69,7 +69,7 @@ func TestDocumentedOffsetsMatchTheCode(t *testing.T) {
 		{"Publish", publishFixed, "| route |"},
 		{"Settle", settleQueue, "u64 | settled queue |"},
 		{"Settle", settleReason, "u8 | reason"},
-		{"Settle", settleRest, "| references, mark, and ranges"},
+		{"Settle", settleRest, "| references, mark, wait, and ranges"},
 		{"Route set", routeSetFixed, "uvarint | queue count"},
 		{"Footer", footerEpoch, "u64 | footer's epoch |"},
 		{"Footer", footerFirst, "u64 | first record's number"},

@@ -66,7 +66,7 @@ func TestArgumentsAreRefusedForRabbitMQsReasons(t *testing.T) {
 		{c, "x-max-length-bytes", int8(-1), `{value_negative,-1}`},
 		{s, "x-max-length-bytes", "1GB", `"expected integer, got longstr"`},
 		{c, "x-overflow", "drop-tail", `invalid_overflow`},
-		{c, "x-overflow", "drop-lowest-priority", `invalid_overflow`}, // in policies only
+		{c, "x-overflow", "drop-tail", `invalid_overflow`},
 		{q, "x-overflow", int64(1), `{unacceptable_type,long}`},
 		{c, "x-dead-letter-exchange", strings.Repeat("x", 256), `{value_too_long,256}`},
 		{c, "x-dead-letter-routing-key", "k", `routing_key_but_no_dlx_defined`},

@@ -72,6 +72,18 @@ func (f *fixture) durable() *queue.Queue {
 
 func (f *fixture) transient() *queue.Queue { return f.queue(queue.Declaration{}) }
 
+// checkpoint stores a queue's index.
+func (f *fixture) checkpoint(q *queue.Queue) {
+	f.Helper()
+	c := f.store.Checkpoint()
+	for level := range q.Levels() {
+		c.Queue(level)
+	}
+	if err := c.Commit(f.last); err != nil {
+		f.Fatal(err)
+	}
+}
+
 // dispatch lets the queues deliver what they can.
 func (f *fixture) dispatch() { f.agenda.Dispatch(f.now) }
 
@@ -150,6 +162,7 @@ func (f *fixture) settleDown() {
 var reasons = map[segment.SettleReason]string{
 	segment.SettleAck: "ack", segment.SettleNoAck: "noack", segment.SettleReject: "reject", segment.SettlePurge: "purge",
 	segment.SettleReturn: "return", segment.SettleExpire: "expire", segment.SettleDrop: "drop", segment.SettleDead: "dead",
+	segment.SettleWait: "wait", segment.SettleReplace: "replace", segment.SettleCancel: "cancel",
 }
 
 // takerName is a subscription's tag, "get" for basic.get and "nobody" for nobody.

@@ -34,7 +34,7 @@ type messageGroup struct {
 // groupRest is the messages behind a group's head.
 type groupRest struct {
 	scanned lsnList // ascending
-	late    lsnHeap // became ready behind the scan, and are older than the last of scanned
+	late    lsnHeap // became ready behind the scan, and are older than the head or the last of scanned
 }
 
 // streak counts how often in a row one group had the oldest deliverable message.
@@ -75,11 +75,15 @@ func (q *Queue) join(key Key, lsn segment.LSN, holds bool) {
 		if first {
 			g.head, lsn = lsn, g.head
 		}
-		g.rest.add(lsn)
+		g.rest.add(lsn, g.head)
 		q.chargeKeys(memberBytes)
 		if all.byKey[key], lsn = g, g.head; !first {
 			return
 		}
+	case g.rest != nil && len(g.rest.late) > 0 && g.rest.late[0].lsn < lsn: // an older message became ready while the head held the group
+		g.head = g.rest.pop()
+		g.rest.add(lsn, g.head)
+		all.byKey[key], lsn = g, g.head
 	}
 	if !holds {
 		all.heads.push(lsn, key)
@@ -94,8 +98,8 @@ func (q *Queue) holdsGroup(lsn segment.LSN) bool {
 	return state&holdingStates != 0
 }
 
-func (r *groupRest) add(lsn segment.LSN) {
-	if r.scanned.empty() || lsn > r.scanned.write {
+func (r *groupRest) add(lsn, head segment.LSN) {
+	if lsn > r.scanned.write && lsn > head {
 		r.scanned.push(lsn)
 	} else {
 		r.late.push(lsn, 0)

@@ -217,7 +217,9 @@ func TestReturnedMessagesWait(t *testing.T) { // QQ-07
 			f.settle(s, 0, true, test.outcome)
 			start := f.now
 			if len(out.deliveries) == 0 {
-				wantCounts(t, q, 0, 1) // held by nobody
+				wantCounts(t, q, 0, 0)
+				want(t, "retrying", q.Waiting().Retrying, 1)
+				start++ // a wait is rounded up
 				at, ok := f.agenda.NextTime()
 				if !ok {
 					t.Fatal("nothing waits")

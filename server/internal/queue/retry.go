@@ -61,7 +61,7 @@ func (q *Queue) retryAfter(delay int64, attempts uint8, e *index.Entry, l *lane)
 	if q.rules.Groups && q.keyOf(l.entry(e)) > NoKey {
 		kind = segment.WaitRetryInGroup
 	}
-	return e.Wait.Next(kind, q.agenda.now()+delay, attempts)
+	return e.Wait.Next(kind, q.agenda.now()+delay+1, attempts) // the time was cut to milliseconds: never early
 }
 
 // retryRejected makes a rejected message wait, and reports false if it is to die instead. logged is what a transaction has put in the log.

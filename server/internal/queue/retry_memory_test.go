@@ -8,7 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Millions of messages may come back at once when a consumer goes. While they wait to be delivered again they take next to
+// Millions of messages may come back at once when a consumer goes. Once a checkpoint has stored their waits they take next to
 // nothing each, and they do not keep others from the lock when their wait is over.
 func TestMessagesThatWaitForTheirNextDeliveryTakeNoMemoryEach(t *testing.T) {
 	f, out := newFixture(t), newOutlet()
@@ -29,8 +29,10 @@ func TestMessagesThatWaitForTheirNextDeliveryTakeNoMemoryEach(t *testing.T) {
 		f.write()
 	}
 	f.dispatch()
-	wantCounts(t, q, 0, messages)
-	if took := heap() - before; took > 6*messages { // counts of returns take four
+	want(t, "retrying", q.Waiting().Retrying, messages)
+	f.checkpoint(q)
+	f.checkpoint(q)                                 // pages out what the first has stored
+	if took := heap() - before; took > 8*messages { // counts of returns take four, and the latest chunks stay in memory
 		t.Errorf("%d messages that wait take %d bytes", messages, took)
 	}
 	f.now += 62_000

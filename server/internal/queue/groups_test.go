@@ -1,0 +1,101 @@
+package queue_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+func (f *fixture) grouped() *queue.Queue {
+	return f.ruled(func(r *queue.Rules) {
+		r.KeyHeader, r.Groups, r.RetryDelays = "group", true, queue.MakeDelays([]int64{100})
+	})
+}
+
+func (f *fixture) pushKey(q *queue.Queue, key queue.Key) {
+	f.last++
+	q.PushKeyed(queue.Message{LSN: f.last, Size: 10, Time: f.now, Expiration: -1}, key)
+}
+
+// pushGroups adds a message for each letter, in the group of that name.
+func (f *fixture) pushGroups(q *queue.Queue, letters string) {
+	for _, letter := range letters {
+		f.pushKey(q, queue.Key(letter))
+	}
+	f.work(q)
+}
+
+func TestRetryHoldsBackOnlyItsGroup(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q, s := f.grouped(), queue.NewSession(1, out)
+	f.consume(q, queue.Consumer{Tag: "c", Session: s})
+	f.pushGroups(q, "aabb")
+	want(t, "heads", out.words(), "c:1 c:3")
+	f.settle(s, 1, false, queue.Rejected)
+	f.settle(s, 2, false, queue.Acked)
+	want(t, "the other group", out.words(), "c:4")
+	want(t, "blocked", q.Waiting().BlockedGroups, 1)
+	f.pass(q, 101)
+	want(t, "the retry", out.words(), "c:1+")
+	f.settle(s, 4, false, queue.Rejected)
+	want(t, "after parking", out.words(), "c:2")
+}
+
+func TestStuckGroupStarvesNoOther(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q := f.grouped()
+	f.consume(q, queue.Consumer{Tag: "stuck", Session: queue.NewSession(1, out), Limit: 1})
+	f.consume(q, queue.Consumer{Tag: "free", Session: queue.NewSession(2, out), Limit: 1})
+	f.pushGroups(q, strings.Repeat("a", 50_000)+"b")
+	want(t, "deliveries", out.words(), "stuck:1 free:50001")
+}
+
+func TestHugeGroupSharesASingleConsumer(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q, s := f.grouped(), queue.NewSession(1, out)
+	f.pushGroups(q, strings.Repeat("a", 1000)+"bb")
+	f.consume(q, queue.Consumer{Tag: "c", Session: s, Limit: 1})
+	for tag := queue.Tag(1); tag < 70; tag++ {
+		f.settle(s, tag, false, queue.Acked)
+	}
+	got := out.take()
+	want(t, "the small group is done", slices.ContainsFunc(got, func(d queue.Delivery) bool { return d.LSN == 1002 }), true)
+}
+
+func TestGroupStaysWithItsConsumer(t *testing.T) {
+	for _, noAck := range []bool{false, true} {
+		f, out := newFixture(t), newOutlet()
+		q, s := f.grouped(), queue.NewSession(1, out)
+		first := f.consume(q, queue.Consumer{Tag: "x", Session: s, NoAck: noAck})
+		f.consume(q, queue.Consumer{Tag: "y", Session: s, NoAck: noAck})
+		for _, letter := range "abbaa" {
+			f.pushGroups(q, string(letter))
+			f.settle(s, 0, true, queue.Acked)
+		}
+		first.Cancel()
+		f.pushGroups(q, "a")
+		want(t, "deliveries", out.words(), "x:1 y:2 y:3 x:4 x:5 y:6")
+	}
+}
+
+func TestGroupsStayWithinTheirMemoryLimit(t *testing.T) {
+	const groups = 50_000
+	f, out := newFixture(t), newOutlet()
+	f.agenda.KeyLimit = func() int64 { return 1 << 20 }
+	q, s := f.grouped(), queue.NewSession(1, out)
+	for key := range queue.Key(groups) {
+		f.pushKey(q, 2+key)
+	}
+	f.consume(q, queue.Consumer{Tag: "c", Session: s})
+	f.work(q)
+	if n := q.Unsettled(); n == 0 || n > groups/2 {
+		t.Errorf("%d groups have a message in flight", n)
+	}
+	for range 10 {
+		f.settle(s, 0, true, queue.Acked)
+		f.work(q)
+	}
+	want(t, "delivered", len(out.take()), groups)
+}

@@ -1,0 +1,81 @@
+package queue_test
+
+import (
+	"testing"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// multipleOf is a selector for the messages whose LSN it divides.
+type multipleOf segment.LSN
+
+// testSelectors does what the broker does for consumers with selectors, and returns how many messages that took.
+func (f *fixture) testSelectors() (tested int) {
+	var choice queue.Choice
+	for f.agenda.TakeChoosing(&choice) {
+		tested += len(choice.Messages)
+		choice.Choose(func(i int) bool {
+			return choice.Messages[i].LSN%segment.LSN(choice.Consumer.Selector.(multipleOf)) == 0
+		})
+		f.dispatch()
+	}
+	return tested
+}
+
+func TestSelectorLeavesOtherMessagesReadyAndTestsEachOnce(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q, s := f.durable(), queue.NewSession(1, out)
+	f.push(q, 2500)
+	f.consume(q, queue.Consumer{Tag: "c", Session: s, Selector: multipleOf(1000)})
+	want(t, "tested", f.testSelectors(), 2500)
+	want(t, "deliveries", out.words(), "c:1000 c:2000")
+	wantCounts(t, q, 2498, 2)
+	f.settle(s, 1, false, queue.Returned)
+	want(t, "tested after a return", f.testSelectors(), 1)
+	f.push(q, 500)
+	want(t, "tested after more came", f.testSelectors(), 500)
+	want(t, "deliveries", out.words(), "c:1000+ c:3000")
+}
+
+func TestSelectorDoesNotGetWhatOthersTookMeanwhile(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q, s := f.durable(), queue.NewSession(1, out)
+	f.push(q, 6)
+	f.consume(q, queue.Consumer{Tag: "even", Session: s, Selector: multipleOf(2), Limit: 1})
+	f.testSelectors()
+	f.consume(q, queue.Consumer{Tag: "any", Session: s, Limit: 3})
+	f.settle(s, 1, false, queue.Acked)
+	f.testSelectors()
+	want(t, "deliveries", out.words(), "even:2 any:1 any:3 any:4 even:6")
+}
+
+func TestSelectorKeepsPrioritiesAndSeesDueMessages(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q := f.prioritized(nil)
+	f.pushPriorities(q, 0, 0, 3, 3)
+	f.schedule(q, 100, 100)
+	f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, out), Selector: multipleOf(2)})
+	f.testSelectors()
+	f.pass(q, 100)
+	f.testSelectors()
+	want(t, "deliveries", out.words(), "c:4 c:2 c:6")
+}
+
+func TestEqualSelectorsTakeTurns(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q, s := f.durable(), queue.NewSession(1, out)
+	f.consume(q, queue.Consumer{Tag: "x", Session: s, Selector: multipleOf(1)})
+	f.consume(q, queue.Consumer{Tag: "y", Session: s, Selector: multipleOf(1)})
+	for range 4 {
+		f.push(q, 1)
+		f.testSelectors()
+	}
+	want(t, "deliveries", out.words(), "x:1 y:2 x:3 y:4")
+}
+
+func TestQueueWithGroupsRefusesSelectors(t *testing.T) {
+	f := newFixture(t)
+	err := f.grouped().Consume(&queue.Consumer{Session: queue.NewSession(1, newOutlet()), Selector: multipleOf(2)})
+	want(t, "error", err, queue.ErrSelectorWithGroups)
+}
