@@ -16,6 +16,8 @@ const (
 	JMSTopic       = "x-jms-topic"
 	// Selector routes by the content of messages. RabbitMQ has no such type.
 	Selector = "x-selector"
+	// MessageDeduplication routes like a fanout. The router's owner gives it an [Exchange.Deduplication].
+	MessageDeduplication = "x-message-deduplication"
 	// FederationUpstream is what a RabbitMQ declares here that federates an exchange of ours: everything goes on to it.
 	FederationUpstream = "x-federation-upstream"
 )
@@ -38,13 +40,18 @@ type Exchange struct {
 	Alternate string
 	// Delays says that a policy makes it hold messages with a delay, whatever its type (see DelayedMessage).
 	Delays bool
+	// Deduplication is what its arguments and policies say about duplicates. The router's owner sets it.
+	Deduplication Deduplication
 }
+
+// RoutesAs returns the exchange's type or, for a DelayedMessage exchange, the type that it routes as.
+func (e *Exchange) RoutesAs() string { return routesAs(e.Type, e.Arguments) }
 
 // Types lists the names of the exchange types, sorted (EXCH-01).
 func Types() []string {
 	return []string{
 		Direct, Fanout, Headers, Topic,
-		ConsistentHash, DelayedMessage, FederationUpstream, JMSTopic, LocalRandom, ModulusHash, Random, RecentHistory, Selector,
+		ConsistentHash, DelayedMessage, FederationUpstream, JMSTopic, LocalRandom, MessageDeduplication, ModulusHash, Random, RecentHistory, Selector,
 	}
 }
 
@@ -87,8 +94,9 @@ type exchange[Q comparable] struct {
 	bindings  map[identity]*binding[Q]
 	peak      int // of bindings: see without
 	matcher   matcher[Q]
-	chooses   bool // among its bindings: see Exchange.Chooses
-	live      int  // bindings whose destination is there; right for auto-delete exchanges only
+	filter    *Filter // nil unless it drops duplicates
+	chooses   bool    // among its bindings: see Exchange.Chooses
+	live      int     // bindings whose destination is there; right for auto-delete exchanges only
 }
 
 // heedsUnlinked reports whether the exchange must know at once that a binding's destination is gone.
@@ -124,6 +132,8 @@ func checkArguments(kind string, arguments map[string]any) error {
 		return checkHistory(arguments)
 	case DelayedMessage:
 		return checkDelayed(arguments)
+	case MessageDeduplication:
+		return checkDeduplicating(arguments)
 	}
 	return nil
 }
@@ -142,7 +152,7 @@ func newMatcherOf[Q comparable](kind string, e *Exchange, ids *idPool) (matcher[
 	switch kind {
 	case Direct:
 		return &directMatcher[Q]{keys: make(map[string]*bucket[Q])}, nil
-	case Fanout, FederationUpstream:
+	case Fanout, FederationUpstream, MessageDeduplication:
 		return &fanoutMatcher[Q]{}, nil
 	case Topic:
 		return newTopicMatcher[Q](ids), nil

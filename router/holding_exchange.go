@@ -25,30 +25,32 @@ type Kept struct {
 	Delayed []*HoldingExchange
 	// History are the x-recent-history exchanges that the message went through.
 	History []*HoldingExchange
+	// Filters are the exchanges on its way that drop duplicates.
+	Filters []Filtered
 }
 
-func (k *Kept) empty() bool { return len(k.Delayed)+len(k.History) == 0 }
+func (k *Kept) empty() bool { return len(k.Delayed)+len(k.History)+len(k.Filters) == 0 }
 
 // equal and clone accept nil, which means that no exchange holds the message.
 func (k *Kept) equal(other *Kept) bool {
 	if k == nil || other == nil {
 		return k == other
 	}
-	return slices.Equal(k.Delayed, other.Delayed) && slices.Equal(k.History, other.History)
+	return slices.Equal(k.Delayed, other.Delayed) && slices.Equal(k.History, other.History) && slices.Equal(k.Filters, other.Filters)
 }
 
 func (k *Kept) clone() *Kept {
 	if k == nil {
 		return nil
 	}
-	return &Kept{Delayed: slices.Clone(k.Delayed), History: slices.Clone(k.History)}
+	return &Kept{Delayed: slices.Clone(k.Delayed), History: slices.Clone(k.History), Filters: slices.Clone(k.Filters)}
 }
 
 func (k *Kept) len() int {
 	if k == nil {
 		return 0
 	}
-	return len(k.Delayed) + len(k.History)
+	return len(k.Delayed) + len(k.History) + len(k.Filters)
 }
 
 // newHoldingExchange makes the HoldingExchange of an exchange whose type holds messages.

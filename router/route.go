@@ -81,6 +81,7 @@ type Scratch[Q comparable] struct {
 	unlinked    bool   // there are some
 	queues      []Q
 	frontier    []*exchange[Q] // exchanges reached, in order; a prefix is done
+	postponed   []postponed[Q] // exchanges reached that drop duplicates; those in kept.Filters are done
 	matched     bool           // the exchange at work matched at least one target
 	depends     Dependence
 	fingerprint uint64
@@ -112,7 +113,7 @@ func (r *Router[Q]) Route(dst []Q, m *Message, s *Scratch[Q]) ([]Q, Outcome, err
 	s.reach(x)
 	// The frontier is a queue, so this is breadth first; the marks are the visited set (ROUTE-02,
 	// EXCH-23).
-	for i := 0; i < len(s.frontier) && s.err == nil; i++ {
+	for i := 0; s.err == nil && (i < len(s.frontier) || len(s.postponed) > 0 && s.resume(len(dst))); i++ {
 		at := s.frontier[i]
 		s.matched = false
 		at.matcher.match(s)
@@ -140,7 +141,7 @@ func (s *Scratch[Q]) begin(dst []Q, m *Message, ids uint32) {
 	s.round += 2
 	s.visit, s.unlinked = s.round-1, false
 	s.message, s.queues = m, dst
-	s.kept.Delayed, s.kept.History = s.kept.Delayed[:0], s.kept.History[:0]
+	s.kept.Delayed, s.kept.History, s.kept.Filters = s.kept.Delayed[:0], s.kept.History[:0], s.kept.Filters[:0]
 	s.depends, s.fingerprint, s.err = OnExchange, fingerprintBasis, nil
 	s.worked = 0
 }
@@ -163,7 +164,8 @@ func (s *Scratch[Q]) end(dst []Q, internal bool) ([]Q, Outcome, error) {
 	}
 	queues, err := s.queues, s.err
 	clear(s.frontier)
-	s.frontier = s.frontier[:0]
+	clear(s.postponed)
+	s.frontier, s.postponed = s.frontier[:0], s.postponed[:0]
 	s.message, s.queues, s.err = nil, nil, nil
 	s.headers = headersOf{}
 	if s.content.Message != nil {
@@ -202,8 +204,12 @@ func (s *Scratch[Q]) work(nodes int) {
 
 // reach puts an exchange on the frontier unless it was there.
 func (s *Scratch[Q]) reach(x *exchange[Q]) {
-	if s.marks[x.self.id] < s.visit {
-		s.marks[x.self.id] = s.visit
+	if s.marks[x.self.id] >= s.visit {
+		return
+	}
+	if s.marks[x.self.id] = s.visit; x.filter != nil {
+		s.postponed = append(s.postponed, postponed[Q]{x, len(s.kept.Filters) - 1})
+	} else {
 		s.frontier = append(s.frontier, x)
 	}
 }

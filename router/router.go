@@ -59,7 +59,7 @@ func New[Q comparable]() *Router[Q] {
 }
 
 func (r *Router[Q]) install(e Exchange, m matcher[Q]) {
-	x := &exchange[Q]{declared: e, bindings: make(map[identity]*binding[Q]), matcher: m, chooses: e.Chooses()}
+	x := &exchange[Q]{declared: e, bindings: make(map[identity]*binding[Q]), matcher: m, chooses: e.Chooses(), filter: newFilter(&e)}
 	x.self = target[Q]{id: r.ids.take(), exchange: x}
 	x.resolveAlternate()
 	r.exchanges[e.Name] = x

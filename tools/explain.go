@@ -88,7 +88,7 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 		if err != nil {
 			return err
 		}
-		if ways.isNew(e) || asJSON {
+		if asJSON || e.duplicates.note != nil || ways.isNew(e) {
 			if i > 0 && !asJSON {
 				_, _ = io.WriteString(c.OutOrStdout(), "\n") // the next write tells
 			}
@@ -145,20 +145,21 @@ func (p *past) findID(c *cobra.Command, id string) (found []segment.LSN, err err
 
 // explanation is what is known of a message.
 type explanation struct {
-	record segment.Record
-	when   time.Time
-	host   string            // as of the record, because older versions reused ids
-	names  *history.Topology // as of the end
-	queues []segment.QueueID // that the record names
-	old    bool              // its file was relocated
-	stated segment.LSN       // the exchanges and bindings are those of this record, a later one; 0 = of its own time
-	route  router.Explanation[*history.Queue]
-	fault  error // why there is no route
-	story  *history.Story
-	origin origin
-	deaths map[segment.LSN]string // why it died, by successor
-	last   segment.LSN            // how far the log was read
-	end    time.Time
+	record     segment.Record
+	when       time.Time
+	host       string            // as of the record, because older versions reused ids
+	names      *history.Topology // as of the end
+	queues     []segment.QueueID // that the record names
+	old        bool              // its file was relocated
+	stated     segment.LSN       // the exchanges and bindings are those of this record, a later one; 0 = of its own time
+	route      router.Explanation[*history.Queue]
+	fault      error // why there is no route
+	story      *history.Story
+	origin     origin
+	duplicates duplicates
+	deaths     map[segment.LSN]string // why it died, by successor
+	last       segment.LSN            // how far the log was read
+	end        time.Time
 }
 
 // origin is what a message was before it was dead-lettered, or held back; zero if it is not told.
@@ -178,7 +179,7 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 	p.begin(p.base(lsn) - 1) // a settlement may name a consumer of the file before its own
 	p.show(c, "follow", lsn)
 	e := &explanation{story: history.NewStory(lsn), deaths: make(map[segment.LSN]string)}
-	for (!e.story.Ended() || lsn < restored) && p.next() {
+	for (!e.story.Ended() || lsn < restored || e.duplicates.match != nil) && p.next() {
 		r := p.record()
 		if r.LSN() < lsn {
 			continue
@@ -195,6 +196,7 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 			p.fault(err)
 		}
 		e.cameFrom(r, lsn)
+		e.noteDuplicate(p)
 		e.last, e.end = r.LSN(), p.when
 	}
 	p.progress.Close()
@@ -218,6 +220,7 @@ func (e *explanation) begin(p *past) {
 	e.host, _ = p.VHostName(e.record.VHost())
 	e.route, e.fault = p.topology.Explain(e.record)
 	e.old, e.stated = p.isOld(p.lsn()), p.stated
+	e.beginDuplicates(p)
 }
 
 // isOld reports whether a record is in a file of the old generation.

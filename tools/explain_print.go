@@ -88,6 +88,9 @@ type (
 )
 
 func (e *explanation) print(c *cobra.Command, asJSON bool) error {
+	if e.duplicates.note != nil {
+		return e.printDuplicate(c.OutOrStdout(), asJSON)
+	}
 	if asJSON {
 		return e.printJSON(c.OutOrStdout())
 	}
@@ -339,9 +342,10 @@ func (e *explanation) notes() (notes []string) {
 	if e.story.Transient() {
 		notes = append(notes, "the message is transient, so it may have left a queue without being logged.")
 	}
+	notes = append(notes, e.duplicateNotes()...)
 	var expected []string // that the bindings lead to
 	for _, q := range e.route.Queues {
-		if !slices.Contains(e.queues, q.ID) {
+		if !slices.Contains(e.queues, q.ID) && !slices.Contains(e.duplicates.missed, q.ID) {
 			expected = append(expected, shownName(q.Name))
 		}
 	}

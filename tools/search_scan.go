@@ -143,7 +143,7 @@ func (s *searcher) choose(file wal.SegmentInfo, candidates *roaring64.Bitmap) (h
 				return nil, false, err
 			}
 		}
-		if !candidates.Contains(uint64(p.lsn())) || p.isClientState() || !s.filter.Match(p.record(), p.when, p.queues) {
+		if !candidates.Contains(uint64(p.lsn())) || p.isInternal() || !s.filter.Match(p.record(), p.when, p.queues) {
 			continue
 		}
 		if s.limit == 0 || uint64(len(hits)) < s.limit-s.found {

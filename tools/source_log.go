@@ -127,7 +127,7 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 	}
 	s.p.begin(from)
 	for !s.filter.Done() && s.p.next() && !s.filter.Past(s.p.lsn(), s.p.when) {
-		if s.p.record().Kind() != segment.KindPublish || s.p.isClientState() || !s.filter.Match(s.p.record(), s.p.when, s.p.queues) {
+		if s.p.record().Kind() != segment.KindPublish || s.p.isInternal() || !s.filter.Match(s.p.record(), s.p.when, s.p.queues) {
 			continue
 		}
 		if err := s.give(fn, nil); err != nil {
@@ -137,13 +137,13 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 	return cmp.Or(s.filter.Err(), ctx.Err())
 }
 
-// isClientState reports whether the present record, a publish, stores an MQTT session or a will. A retained message is not one of them.
-func (p *past) isClientState() bool {
+// isInternal reports whether the present record, a publish, stores an MQTT session, a will or deduplication keys. A retained message does not.
+func (p *past) isInternal() bool {
 	if len(p.queues) != 1 || p.record().Flags()&segment.FlagNative != 0 {
 		return false
 	}
 	q := p.topology.Queue(p.queues[0])
-	return q != nil && q.HoldsClientState()
+	return q != nil && (q.HoldsClientState() || q.HoldsKeys())
 }
 
 // eachHeld reads what the queues hold.

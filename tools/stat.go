@@ -114,7 +114,7 @@ func stat(c *cobra.Command, data string, asked *selection.Selection, f statFlags
 		if filter.Match(p.record(), p.when, p.queues) {
 			host, _ := p.VHostName(p.record().VHost()) // now, because older versions reused ids
 			p.former.count(p.record(), host)
-			t.add(p.record(), host, p.when, p.queues, p.isClientState())
+			t.add(p.record(), host, p.when, p.queues, p.isInternal())
 		}
 	}
 	if p.progress != nil {
@@ -212,7 +212,7 @@ func newTotals(f statFlags) *totals {
 }
 
 // add counts a record. MQTT session state is stored as a publish, but does not count as a message.
-func (t *totals) add(r segment.Record, host string, when time.Time, queues []segment.QueueID, isClientState bool) {
+func (t *totals) add(r segment.Record, host string, when time.Time, queues []segment.QueueID, isInternal bool) {
 	kind := r.Kind()
 	t.records.add(len(r))
 	t.ofKind(r).add(len(r))
@@ -220,7 +220,7 @@ func (t *totals) add(r segment.Record, host string, when time.Time, queues []seg
 		t.first, t.from = r.LSN(), when
 	}
 	t.last, t.to = r.LSN(), when
-	if kind != segment.KindPublish || isClientState {
+	if kind != segment.KindPublish || isInternal {
 		return
 	}
 	p, err := r.Publish()

@@ -29,7 +29,7 @@ type Queue struct {
 	Quorum bool
 	// Stream says that it is a stream, which keeps them too.
 	Stream bool
-	// Keeps is what an exchange's own queue is for: "delayed", "history" or "client-state"; empty for all others.
+	// Keeps is what an exchange's own queue is for: "delayed", "history", "client-state" or "deduplication"; empty for all others.
 	Keeps string
 
 	// Declared is when, if the log still has that record; else its Time is zero and its LSN is the ID.
@@ -50,6 +50,9 @@ func (q *Queue) HoldsClientState() bool { return q.Keeps == keepsState }
 func (q *Queue) String() string {
 	if q.HoldsClientState() {
 		return "client state"
+	}
+	if q.HoldsKeys() {
+		return "deduplication keys"
 	}
 	if q.Keeps != "" {
 		return fmt.Sprintf("%s messages of exchange %s", q.Keeps, q.Name)

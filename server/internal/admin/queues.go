@@ -55,6 +55,7 @@ var queueColumns = columns[monitor.Queue]{
 	"consumer_capacity":               func(_ *request, q *monitor.Queue) any { return q.Capacity() },
 	"consumer_utilisation":            func(_ *request, q *monitor.Queue) any { return q.Capacity() },
 	"memory":                          func(_ *request, q *monitor.Queue) any { return monitor.QueueMemory(q.Ready + q.Unsettled) },
+	"messages_deduplicated":           func(_ *request, q *monitor.Queue) any { return q.Deduplicated },
 	"head_message_timestamp":          headTimestamp,
 	"idle_since": func(_ *request, q *monitor.Queue) any {
 		if q.Used == 0 || q.Consumers > 0 {

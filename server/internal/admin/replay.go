@@ -167,8 +167,8 @@ func (f *foundMessages) totals() object {
 	return o
 }
 
-// clientState is what 'millrace log' calls the hidden queue for MQTT sessions and wills. Their records are not messages.
-const clientState = "client state"
+// hiddenQueues are what 'millrace log' calls the queues for MQTT sessions and wills, and for deduplication. Their records are not messages.
+var hiddenQueues = []any{"client state", "deduplication keys"}
 
 // findMessages runs a command that prints one line per message, and collects those that are not in without.
 func (a *API) findMessages(ctx context.Context, found *foundMessages, without *roaring64.Bitmap, args []string) error {
@@ -192,7 +192,7 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 		if record.Kind != "publish" || segment.LSN(record.LSN) < found.from || without != nil && without.Contains(record.LSN) {
 			return nil
 		}
-		if record.Exchange == "" && record.Key != clientState && len(record.Queues) == 1 && record.Queues[0] == clientState {
+		if record.Exchange == "" && len(record.Queues) == 1 && record.Key != record.Queues[0] && slices.Contains(hiddenQueues, record.Queues[0]) {
 			return nil
 		}
 		found.lsns.Add(record.LSN)

@@ -7,7 +7,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/wal"
 )
 
@@ -27,7 +26,7 @@ func (b *Broker) begin() error {
 			return err
 		}
 		vh.Count()
-		if err := vh.recoverClientState(); err != nil {
+		if err := vh.readHiddenQueues(); err != nil {
 			return err
 		}
 		vh.restartTimers(b.Now())
@@ -37,7 +36,7 @@ func (b *Broker) begin() error {
 		}
 		b.recovery.Queues += len(vh.Queues.ByID) - len(vh.Topology.Holding)
 		for _, q := range vh.Queues.ByID {
-			if q.Rules().Holds != queue.ForClientState {
+			if q.Rules().Holds.HasMessages() {
 				b.recovery.Messages += q.Ready()
 			}
 		}
@@ -45,12 +44,12 @@ func (b *Broker) begin() error {
 	return nil
 }
 
-// recoverClientState rebuilds the map of client state keys.
-func (vh *VHost) recoverClientState() error {
+// readHiddenQueues rebuilds the map of client state keys and the deduplication windows.
+func (vh *VHost) readHiddenQueues() error {
 	b := vh.broker
 	view := b.NewView()
 	defer view.Release()
-	return vh.RecoverClientState(view.Read, func(lsn segment.LSN, err error) error {
+	unread := func(lsn segment.LSN, err error) error {
 		switch {
 		case b.AwaitsRepair(lsn):
 			return fmt.Errorf("%w: %w", err, ErrNotLeader)
@@ -58,7 +57,14 @@ func (vh *VHost) recoverClientState() error {
 			return fmt.Errorf("%w; try again, or start once with --repair to continue without it", err)
 		}
 		return nil
-	})
+	}
+	if err := vh.RecoverClientState(view.Read, unread); err != nil {
+		return err
+	}
+	return vh.RecoverWindows(func(lsn segment.LSN, use func(segment.Record) error) error {
+		defer view.Release() // the keys may be spread over all files of the log
+		return view.Read(lsn, use)
+	}, unread)
 }
 
 // restartTimers starts the queues' timers and dead-lettering after a recovery. Messages that expired meanwhile are removed, but downtime

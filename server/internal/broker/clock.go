@@ -44,6 +44,9 @@ func (c *clock) before(at int64) {
 	}
 }
 
+// WakeAt implements [state.Leader].
+func (vh *VHost) WakeAt(ms int64) { vh.broker.clock.before(ms) }
+
 // longestSleep is how long the clock sleeps at most, in ms: it is a number that a duration can hold.
 const longestSleep = 24 * 60 * 60 * 1000
 
@@ -77,7 +80,11 @@ func (c *clock) tick(now int64) {
 		vh.Queues.Lock()
 		vh.Queues.Agenda.Tick(now)
 		expired, look := vh.Queues.Agenda.TakeExpired(), vh.Queues.Agenda.NextLook()
+		sweep := vh.SweepWindows(now)
 		vh.unlockStateAt(now) // says the next time
+		if sweep != 0 {
+			c.before(sweep)
+		}
 		if look != 0 && look <= now {
 			look = vh.look(now)
 		}

@@ -29,7 +29,7 @@ const maxBatchBytes = 1 << 20
 // it reached a queue. Errors are *refusal.Error. The order of the checks is PUB-02's.
 func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	c := s.connection
-	copies, copiesErr := c.carbonCopies(p)
+	copies, headersErr := c.checkHeaders(p)
 	toMQTT := c.mayNameTopic(p)
 	if toMQTT {
 		useTopicHeader(p)
@@ -47,7 +47,7 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	}
 	route, err := c.route(p, by)
 	if err == nil {
-		err = cmp.Or(s.rewriteReplyTo(p), p.CheckExpiration(), copiesErr, p.CheckSchedule())
+		err = cmp.Or(s.rewriteReplyTo(p), p.CheckExpiration(), headersErr)
 	}
 	if err == nil && !permitted {
 		if err = c.mayWriteTopics(p, copies); err == nil {
@@ -59,6 +59,9 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	}
 	if err == nil && toMQTT {
 		route, err = c.addTopicRoute(p, route)
+	}
+	if err == nil {
+		err = s.batch().Identify(c.host, p, route)
 	}
 	if err != nil {
 		return false, err
@@ -96,6 +99,14 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	return routed, nil
 }
 
+// batch returns the batch that takes the session's publishes.
+func (s *Session) batch() *state.Batch {
+	if s.tx != nil {
+		return &s.tx.batch
+	}
+	return &s.connection.batch
+}
+
 // stage adds a message to what the next flush or commit brings to the log.
 func (s *Session) stage(p *message.Message, r *state.Route) {
 	c := s.connection
@@ -108,6 +119,18 @@ func (s *Session) stage(p *message.Message, r *state.Route) {
 		c.batch.Durable = c.batch.Durable || s.confirming
 		s.awaits = c.batch.Messages()
 	}
+}
+
+// checkHeaders reads the headers that mean something in every publish, and returns the further routing keys. Errors are *refusal.Error.
+func (c *Connection) checkHeaders(p *message.Message) (copies [][]byte, err error) {
+	scheduled, hasCopies := p.ScanHeaders()
+	if hasCopies {
+		copies, err = c.carbonCopies(p)
+	}
+	if scheduled && err == nil {
+		err = p.CheckSchedule()
+	}
+	return copies, err
 }
 
 // carbonCopies finds the further routing keys of a message, its CC and BCC headers (CC-01). The log keeps
@@ -190,6 +213,10 @@ func (c *Connection) Flush() error {
 	}
 	c.appended = stored.Last
 	c.reportSourcesLocked()
+	if c.batch.HasDuplicates() && len(c.confirming) > 0 { // even a transient one is confirmed only once its original is safe
+		durable = true
+		c.awaitWholeBatch()
+	}
 	if b := c.vhost.broker; durable && b.cfg.Sync == wal.SyncDisk {
 		b.log.SyncWithin(c.syncPatience())
 	}

@@ -60,14 +60,16 @@ type HistoryCounts struct {
 	Kept, Omitted uint64
 	// These came to a queue by a restore.
 	Undone, Backfilled, Rescued uint64
+	// Duplicates were dropped by at least one of their queues.
+	Duplicates uint64
 }
 
-// HistoryCounts counts unroutable and restored messages.
+// HistoryCounts counts unroutable, restored and duplicate messages.
 func (b *Broker) HistoryCounts() HistoryCounts {
 	b.unroutable.Lock()
 	defer b.unroutable.Unlock()
 	return HistoryCounts{
-		Kept: b.unroutable.kept, Omitted: b.unroutable.omitted,
+		Kept: b.unroutable.kept, Omitted: b.unroutable.omitted, Duplicates: b.state.Duplicates.Load(),
 		Undone: b.registry.Restored[state.Undo].Load(), Backfilled: b.registry.Restored[state.Backfill].Load(), Rescued: b.registry.Restored[state.Rescue].Load(),
 	}
 }

@@ -222,6 +222,9 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 		drop(h, d)
 		return
 	}
+	if d.Cause == queue.CauseDue { // it reaches its queues for the first time
+		w.batch.IdentifyDue(h, &dead, to)
+	}
 	open, complete := w.batch.Admitted(h, to, &dead)
 	switch insists := rules.LettersSurely && d.Cause != queue.CauseDue; {
 	case insists && (!complete || !open.Reached()):

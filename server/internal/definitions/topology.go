@@ -18,6 +18,7 @@ func (d *Definitions) readTopology(r *record) {
 // exchangeArguments are those that mean something to some type of exchange.
 var exchangeArguments = []string{
 	"alternate-exchange", "x-delayed-type", "hash-header", "hash-property", "x-recent-history-length", "x-recent-history-no-store",
+	"x-message-deduplication", "x-deduplication-header", "x-cache-size", "x-cache-ttl", "x-cache-persistence",
 }
 
 func (d *Definitions) readExchanges(r *record) {

@@ -32,6 +32,9 @@ type Message struct {
 	Due        int64         // the time before which queues do not deliver it, in ms; 0 if it is not scheduled
 	Flags      segment.Flags // for the log
 
+	// Sequenced says that the headers may name a producer: see [ProducerOf].
+	Sequenced bool
+
 	// KeyMayBeTopic says that a person typed the routing key. On the MQTT exchange, a key with slashes then reaches all queues that the
 	// MQTT topic would reach, not only those of MQTT subscribers.
 	KeyMayBeTopic bool

@@ -50,6 +50,7 @@ var logMetrics = []metric{
 
 	{heading{"", "millrace_unroutable_kept_total", "Unroutable messages kept in the log for a rescue.", counter}, number(func(s *scrape) float64 { return float64(s.history.Kept) })},
 	{heading{"", "millrace_unroutable_omitted_total", "Unroutable messages not kept because they exceeded their share of the log.", counter}, number(func(s *scrape) float64 { return float64(s.history.Omitted) })},
+	{heading{"", "millrace_messages_deduplicated_total", "Messages dropped as duplicates.", counter}, number(func(s *scrape) float64 { return float64(s.history.Duplicates) })},
 	{heading{"", "millrace_restored_messages_total", "Messages restored from the log to a queue.", counter}, func(s *scrape) []*dto.Metric {
 		h := &s.history
 		return []*dto.Metric{series(float64(h.Undone), "cause", "undo"), series(float64(h.Backfilled), "cause", "backfill"), series(float64(h.Rescued), "cause", "rescue")}

@@ -54,6 +54,7 @@ var queueColumns = slices.Concat([]column[observed]{
 	{heading{"millrace_queue_metrics", "millrace_queue_consumers", "Consumers.", gauge}, func(q *observed) float64 { return float64(q.Consumers) }},
 	{heading{"millrace_queue_metrics", "millrace_queue_oldest_message_age_seconds", "Age of the oldest message; 0 if the queue is empty.", gauge}, func(q *observed) float64 { return q.behind.Age.Seconds() }},
 	{heading{"millrace_queue_metrics", "millrace_queue_lag_records", "Log records written since the queue's oldest message.", gauge}, func(q *observed) float64 { return float64(q.behind.Records) }},
+	{heading{"millrace_queue_metrics", "millrace_queue_messages_deduplicated_total", "Messages dropped as duplicates.", counter}, func(q *observed) float64 { return float64(q.Deduplicated) }},
 }, deliveryColumns("queue_delivery_metrics", "rabbitmq_queue_", func(q *observed) *queue.Counts { return &q.Counts }))
 
 // isNotable selects the metrics that /metrics has for notable queues.

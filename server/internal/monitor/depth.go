@@ -18,6 +18,7 @@ type Depth struct {
 	Bytes, ReadyBytes           int64 // of bodies
 	Oldest                      segment.LSN
 	Counts                      queue.Counts
+	Deduplicated                uint64
 }
 
 // Messages is how many the queue has.
@@ -42,6 +43,7 @@ func (m *Monitor) Depths(pass func(vhost string) bool) iter.Seq[*Depth] {
 				}
 				d.Bytes, d.ReadyBytes = q.Bytes()
 				d.Type, d.Capacity = q.Type(), capacity(d.Consumers, d.Ready > 0 && !q.Stream, func() queue.Activity { return q.Activity(now) })
+				d.Deduplicated = q.Deduplicated()
 				if !yield(&d) {
 					return
 				}

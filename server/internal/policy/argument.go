@@ -38,7 +38,7 @@ type argument struct {
 
 // arguments are all of them, in the order in which they are checked, and compared at a redeclaration. Read
 // only. x-queue-type is here for its place: queueType has read it before.
-var arguments = []argument{
+var arguments = append([]argument{
 	{"x-expires", onClassic | onQuorum, atMost(maxExpiry, "value_too_large", duration(1, expires))},
 	{"x-message-ttl", onClassic | onQuorum, atMost(maxExpiry, "value_too_large", duration(0, messageTTL))},
 	{argDeadLetterExchange, onClassic | onQuorum, name(deadLetterExchange)},
@@ -74,7 +74,7 @@ var arguments = []argument{
 	{argFilterBytes, onStream, integer(0, setFilterBytes)},
 	{"x-initial-cluster-size", onStream, integer(1, forget)},
 	{"x-queue-leader-locator", everywhere, oneOf(constant("invalid_queue_locator_arg"), leaderLocators...)},
-}
+}, deduplicationArguments()...)
 
 // Arguments returns the names of those that mean something, to queues of any type.
 func Arguments() []string {

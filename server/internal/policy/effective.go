@@ -18,6 +18,7 @@ func (s *Set) EffectiveQueue(name string, arguments Settings) (Settings, Applied
 			k.set(&granted, value) // what is not valid any more has no effect
 		}
 	}
+	granted.grantDeduplication(applied.Definition)
 	return resolve(merge(arguments, granted)), applied
 }
 
@@ -48,6 +49,7 @@ func merge(arguments, granted Settings) Settings {
 	if m.Type == Stream && granted.MaxLengthBytes >= 0 {
 		m.MaxLengthBytes = granted.MaxLengthBytes
 	}
+	m.Deduplication = mergeDeduplication(arguments.Deduplication, granted.Deduplication)
 	m.MaxAge = either(granted.MaxAge, arguments.MaxAge)
 	m.MaxSegmentBytes = either(granted.MaxSegmentBytes, arguments.MaxSegmentBytes)
 	m.FilterBytes = either(granted.FilterBytes, arguments.FilterBytes)

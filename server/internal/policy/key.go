@@ -28,7 +28,7 @@ type key struct {
 }
 
 // keys are all of them (chapter POL), by name. Read only.
-var keys = map[string]key{
+var keys = withDeduplication(map[string]key{
 	"message-ttl":      {onClassic | onQuorum, true, "message TTL", duration(0, messageTTL)},
 	"expires":          {onClassic | onQuorum, true, "queue expiry", duration(1, expires)},
 	"max-length":       {onClassic | onQuorum, true, "maximum length", integer(0, setMaxLength)},
@@ -83,7 +83,7 @@ var keys = map[string]key{
 	"ha-sync-batch-size":            {everywhere, true, "", ignored},
 	"ha-promote-on-failure":         {everywhere, true, "", ignored},
 	"ha-promote-on-shutdown":        {everywhere, true, "", ignored},
-}
+})
 
 // Known reports whether policies, or operator policies, can have a key.
 func Known(name string, operator bool) bool {

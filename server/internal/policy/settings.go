@@ -174,6 +174,8 @@ type Settings struct {
 	MaxSegmentBytes Optional[int64]
 	FilterBytes     Optional[int64]
 
+	Deduplication Deduplication
+
 	// NamePrefix replaces amq.gen- in a name that the broker makes (QUEUE-03).
 	NamePrefix Optional[string]
 }

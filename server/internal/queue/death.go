@@ -224,6 +224,7 @@ func (q *Queue) SetRules(r Rules, now int64) {
 		q.stream.examined, q.stream.agesAt = 0, 0
 	}
 	q.rejects.Store(r.Rejects)
+	q.deduplication.Store(&q.rules.Deduplication)
 	q.used = max(q.used, now)
 	q.stalled = false
 	q.agenda.watch(r.Patience)

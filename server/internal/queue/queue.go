@@ -129,6 +129,9 @@ type Queue struct {
 	change  *Change           // nil if nothing has happened since the last sample
 	sampled Depth             // as of the last sample
 	sources []Source
+
+	deduplication atomic.Pointer[Deduplication] // of the rules, for publishers that do not hold the state lock
+	duplicates    uint64                        // dropped since the start
 }
 
 // New makes a queue over its entries, those without a priority of their own; AddLevel may follow. Queues that
@@ -239,7 +242,7 @@ func (q *Queue) deadline(m *Message) int64 {
 	switch q.rules.Holds {
 	case ForLater:
 		return max(m.Time+m.Delay+1, 1) // the time was cut to milliseconds: never early
-	case ForHistory, ForClientState:
+	case ForHistory, ForClientState, ForKeys:
 		return 0
 	}
 	wait := m.Expiration

@@ -51,6 +51,7 @@ type Rules struct {
 	Groups    bool
 	// MaxAge is how long a stream keeps its messages, in milliseconds, 0 for ever, and SegmentBytes how many bytes of them go together.
 	MaxAge, SegmentBytes int64
+	Deduplication        Deduplication
 	// Holds says what an exchange's own queue keeps messages for; nobody consumes from such a queue.
 	Holds HoldingPurpose
 }
@@ -64,7 +65,11 @@ const (
 	ForLater                      // messages are held until their delay is over, and go on then
 	ForHistory                    // the last messages are remembered
 	ForClientState                // what front ends have the virtual host keep for their clients
+	ForKeys                       // the keys by which duplicates are recognized
 )
+
+// HasMessages reports whether queues of this purpose hold messages, rather than the broker's own records.
+func (k HoldingPurpose) HasMessages() bool { return k != ForClientState && k != ForKeys }
 
 // NoRules is a queue that keeps every message until somebody takes it.
 var NoRules = Rules{TTL: -1, MaxLength: -1, MaxBytes: -1, DeliveryLimit: -1}
@@ -88,13 +93,15 @@ func (k HoldingPurpose) String() string {
 		return "history"
 	case ForClientState:
 		return "client-state"
+	case ForKeys:
+		return "deduplication"
 	}
 	return "consumers"
 }
 
 // ParsePurpose reads the purpose of an exchange's own queue; false for any other text.
 func ParsePurpose(text string) (HoldingPurpose, bool) {
-	for _, k := range []HoldingPurpose{ForLater, ForHistory, ForClientState} {
+	for _, k := range []HoldingPurpose{ForLater, ForHistory, ForClientState, ForKeys} {
 		if k.String() == text {
 			return k, true
 		}

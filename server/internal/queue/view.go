@@ -16,6 +16,7 @@ type View struct {
 	Paused                      bool
 	Oldest                      segment.LSN // see [Queue.Oldest]
 	DeliveryLimit               int64       // see [Rules]
+	Deduplicated                uint64      // the duplicates that it has dropped since the broker started
 	// The exclusive consumer and the single active consumer, or nil. Only their immutable fields may be read.
 	ExclusiveConsumer, ActiveConsumer *Consumer
 }
@@ -31,6 +32,7 @@ func (q *Queue) View(now int64) View {
 		v.ActiveConsumer = q.active
 	}
 	v.Bytes, v.ReadyBytes = q.Bytes()
+	v.Deduplicated = q.duplicates
 	return v
 }
 

@@ -17,9 +17,10 @@ func (b *Batch) Admitted(h *Host, r *Route, p *message.Message) (open *Route, co
 	}
 	size := p.Size()
 	h.Queues.Lock()
+	duplicate := b.spareDuplicatesLocked(h, p)
 	open = r.Without(h, func(q *queue.Queue) bool {
 		waiting := b.waiting(q)
-		return !q.Admits(waiting.messages+1, waiting.bytes+int64(size))
+		return !duplicate[q] && !q.Admits(waiting.messages+1, waiting.bytes+int64(size))
 	})
 	h.Queues.Unlock()
 	b.refused = b.refused || open != r
@@ -58,6 +59,7 @@ func (b *Batch) waiting(q *queue.Queue) load {
 func (b *Batch) Refused(h *Host) bool {
 	h.Queues.Lock()
 	defer h.Queues.Unlock()
+	b.spareDuplicatesLocked(h, nil)
 	before := make(loads)
 	for i := range b.publishes {
 		p := &b.publishes[i]

@@ -125,6 +125,7 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	delete(h.Queues.ByID, q.ID)
 	h.chargeWhileHeld(q)
 	h.leader.Cancelled(q, q.Delete())
+	h.reviewWindowsLocked(q)
 	h.of.drop(q.ID)
 }
 

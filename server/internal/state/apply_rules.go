@@ -5,6 +5,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -30,9 +31,10 @@ func (h *Host) applyPolicy(c *Change, at int64) error {
 	return nil
 }
 
-// WithPolicies returns an exchange with the alternate exchange and delay setting that policies give it (ROUTE-03, POL-05).
+// WithPolicies returns an exchange with the alternate exchange and the settings for delays and duplicates that policies give it (ROUTE-03, POL-05).
 func (h *Host) WithPolicies(x router.Exchange) router.Exchange {
-	settings, _ := h.Topology.Policies.EffectiveExchange(x.Name, amqp.Table(x.Arguments))
+	settings, applied := h.Topology.Policies.EffectiveExchange(x.Name, amqp.Table(x.Arguments))
+	x.Deduplication = policy.ExchangeDeduplication(&x, &applied)
 	x.Alternate, x.Delays = settings.AlternateExchange.Value, settings.DelayedMessage
 	return x
 }
@@ -42,7 +44,7 @@ func (h *Host) applyToExchanges(names []string) {
 	var changed []router.Exchange
 	for _, name := range names {
 		x, ok := h.Topology.Router.Exchange(name)
-		if now := h.WithPolicies(x); ok && name != "" && (x.Alternate != now.Alternate || x.Delays != now.Delays) {
+		if now := h.WithPolicies(x); ok && name != "" && (x.Alternate != now.Alternate || x.Delays != now.Delays || x.Deduplication != now.Deduplication) {
 			changed = append(changed, now)
 		}
 	}
@@ -53,8 +55,12 @@ func (h *Host) applyToExchanges(names []string) {
 		for _, x := range changed {
 			_ = h.Topology.Router.SetAlternate(x.Name, x.Alternate) // the exchange exists
 			_ = h.Topology.Router.SetDelays(x.Name, x.Delays)
+			_ = h.Topology.Router.SetDeduplication(x.Name, x.Deduplication)
 		}
 	})
+	for i := range changed {
+		h.applyToFilter(&changed[i])
+	}
 }
 
 // rulesBatch is how many exchanges or queues ApplyRules handles between pauses.
@@ -100,6 +106,7 @@ func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
 		if !q.Deleted() && q.Rules() != rules[i] {
 			q.SetRules(rules[i], at)
 			q.NotePolicy()
+			h.reviewWindowsLocked(q)
 		}
 	}
 	h.Unlock() // drops, expires and delivers messages by the new rules

@@ -23,6 +23,7 @@ type Batch struct {
 	names     ConsumerNames
 	states    []stateChange
 	streamed  []streamed
+	claims    *claims // nil until a message has a key for deduplication
 
 	indexBytes int64 // estimated for the messages
 
@@ -55,6 +56,9 @@ func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) 
 	size := b.write(h, p, r, transient)
 	b.publishes = append(b.publishes, publish{r.Queues, QueueMessage(p, size, transient)})
 	b.indexBytes += indexBytes(p, r)
+	if b.identified(p) {
+		b.stageClaims(r, transient)
+	}
 	if p.StateKey != "" {
 		b.states = append(b.states, stateChange{place: len(b.publishes) - 1, key: p.StateKey})
 	}
@@ -120,7 +124,11 @@ func (b *Batch) Messages() int { return len(b.publishes) }
 // Memory estimates the bytes that the batch keeps, also after a Reset.
 func (b *Batch) Memory() int {
 	const perMessage = 128
-	return b.Cap() + cap(b.publishes)*perMessage
+	bytes := b.Cap() + cap(b.publishes)*perMessage
+	if b.claims != nil {
+		bytes += cap(b.claims.staged) * claimBytes
+	}
+	return bytes
 }
 
 // Queues yields each destination queue, once per message.
@@ -157,6 +165,11 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 			if h.rebinds.Load() != b.rebinds {
 				return errRebound
 			}
+			if b.stagedClaims() > 0 {
+				if err := b.checkClaims(h); err != nil {
+					return err
+				}
+			}
 			b.stampOffsets()
 			return nil
 		}
@@ -164,12 +177,16 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 			b.first = first
 			h.Queues.Lock()
 			b.useOffsets(first)
+			if b.stagedClaims() > 0 {
+				h.windows.changes++
+			}
 			h.holdSettledLocked(&b.Batch, len(b.publishes))
 		}
 	}
-	for err = log.AppendIf(&b.Batch, b.may, b.applied); errors.Is(err, errRebound); {
-		b.reroute(h)
-		err = log.AppendIf(&b.Batch, b.may, b.applied)
+	if b.stagedClaims() > 0 {
+		err = b.appendWithKeys(log, h)
+	} else {
+		err = b.append(log, h)
 	}
 	if err != nil {
 		return c, err
@@ -192,7 +209,19 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 	for i := range b.states {
 		h.applyState(&b.states[i], b.first+segment.LSN(b.states[i].place))
 	}
+	if b.stagedClaims() > 0 {
+		b.applyClaims(h)
+	}
 	return c, nil
+}
+
+// append appends the batch, and routes it again if it has missed a binding.
+func (b *Batch) append(log Log, h *Host) (err error) {
+	for err = log.AppendIf(&b.Batch, b.may, b.applied); errors.Is(err, errRebound); {
+		b.reroute(h)
+		err = log.AppendIf(&b.Batch, b.may, b.applied)
+	}
+	return err
 }
 
 // keepPublishes is the largest capacity that Reset keeps: enough for a full batch of small messages.
@@ -210,6 +239,11 @@ func (b *Batch) Reset() {
 	b.streamed = b.streamed[:0]
 	clear(b.loads)
 	b.counted, b.indexBytes, b.Rerouted, b.refused = 0, 0, false, false
+	if b.claims != nil {
+		if b.claims.reset(); cap(b.claims.staged) > keepPublishes {
+			b.claims = nil
+		}
+	}
 	if cap(b.publishes) > keepPublishes {
 		b.publishes, b.streamed = nil, nil // left by a large transaction
 	}

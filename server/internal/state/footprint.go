@@ -98,9 +98,9 @@ func queueFootprint(d *queue.Declaration) router.Footprint {
 	return router.Footprint{Heap: queueBytes + name, Data: name + int64(len(d.User))}.Plus(router.TableFootprint(d.Arguments))
 }
 
-// holdingFootprint is zero for the queue of client state, which belongs to the virtual host like a predeclared exchange.
+// holdingFootprint is zero for the queues of client state and of keys, which belong to the virtual host like a predeclared exchange.
 func holdingFootprint(key HoldingKey) router.Footprint {
-	if key == clientStateKey {
+	if key == clientStateKey || key == keysKey {
 		return router.Footprint{}
 	}
 	return queueFootprint(&queue.Declaration{Name: key.Exchange})

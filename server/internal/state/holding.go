@@ -42,6 +42,9 @@ func HoldingChanges(x *router.Exchange) []*Change {
 	if x.History() > 0 {
 		declare(queue.ForHistory)
 	}
+	if x.Deduplication.Header != "" {
+		declare(queue.ForKeys)
+	}
 	return changes
 }
 
@@ -53,6 +56,8 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 	rules, key := queue.NoRules, HoldingKey{x.Name, c.holds}
 	if rules.Holds = c.holds; rules.Holds == queue.ForHistory {
 		rules.MaxLength = int64(x.History())
+	} else if rules.Holds == queue.ForKeys {
+		rules = exchangeRules(&x)
 	}
 	d := queue.Declaration{ID: c.Queue.ID, Name: x.Name, Durable: x.Durable}
 	if d.ID == 0 {
@@ -76,6 +81,8 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 		route := h.newRoute([]*queue.Queue{q}, 0, 0)
 		route.keeping = 1
 		h.stateRoute.Store(route)
+	} else if key == keysKey {
+		h.windows.route.Store(h.RouteTo(q))
 	}
 	return nil
 }
@@ -95,6 +102,7 @@ func (h *Host) dropHolding(exchanges int) {
 		h.Queues.Lock()
 		delete(h.Queues.ByID, q.ID)
 		q.Delete()
+		h.reviewWindowsLocked(q)
 		h.Unlock()
 		h.of.drop(q.ID)
 	}

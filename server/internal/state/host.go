@@ -40,6 +40,7 @@ type Host struct {
 	}
 
 	index     indexMemory
+	windows   windows
 	declarers declarers     // of the queues
 	rebinds   atomic.Uint64 // the number of the last Rebind; written with the topology lock held
 
@@ -71,6 +72,8 @@ type Leader interface {
 	Cancelled(of *queue.Queue, consumers []*queue.Consumer)
 	// ClientState receives each change of client state: the record that now holds the key's value, or 0. The state lock is held.
 	ClientState(key string, lsn segment.LSN)
+	// WakeAt asks for a call of [Host.SweepWindows] at the given time. The state lock is held.
+	WakeAt(ms int64)
 	// SendingFloor returns the oldest record not yet sent to a client. AppendSending appends the parts of a range that may be unsent.
 	SendingFloor() segment.LSN
 	AppendSending(dst []segment.Range, from, to segment.LSN) []segment.Range
@@ -89,6 +92,7 @@ func (n noLeader) Unlock() {
 
 func (noLeader) Cancelled(*queue.Queue, []*queue.Consumer) {}
 func (noLeader) ClientState(string, segment.LSN)           {}
+func (noLeader) WakeAt(int64)                              {}
 func (noLeader) SendingFloor() segment.LSN                 { return ^segment.LSN(0) }
 
 func (noLeader) AppendSending(dst []segment.Range, _, _ segment.LSN) []segment.Range { return dst }

@@ -60,4 +60,5 @@ func (h *Host) Empty() {
 	clear(h.Queues.ByID)
 	clear(h.Topology.Holding)
 	h.Queues.clients = clientState{}
+	h.closeWindowsLocked()
 }

@@ -45,11 +45,11 @@ func indexBytes(p *message.Message, r *Route) int64 {
 	return entryBytes * int64(len(r.Queues))
 }
 
-// IndexBytes estimates the memory that the batch's messages will take in their queues.
-func (b *Batch) IndexBytes() int { return int(b.indexBytes) }
+// IndexBytes estimates the memory that the batch's messages will take in their queues, and their keys.
+func (b *Batch) IndexBytes() int { return int(b.indexBytes) + b.stagedClaims()*claimBytes }
 
 // Wide reports whether the batch's messages reach so many queues that it should be committed now.
-func (b *Batch) Wide() bool { return b.indexBytes >= maxBatchIndex }
+func (b *Batch) Wide() bool { return b.IndexBytes() >= maxBatchIndex }
 
 // IndexLimit returns the bytes that the index entries of the host's queues may take, or 0 if there is no limit.
 func (h *Host) IndexLimit() int64 {

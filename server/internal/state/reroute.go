@@ -58,24 +58,32 @@ func (b *Batch) reroute(h *Host) {
 		}
 	}
 	if added {
-		b.rewrite(h)
+		b.rewrite(h, b.Count())
+		b.Durable, b.Rerouted = true, true
 	}
 }
 
-// rewrite rebuilds the records in the same order, with each message's current queues.
-func (b *Batch) rewrite(h *Host) {
+// rewrite rebuilds the first n records in the same order, with each message's current queues, and drops the others.
+func (b *Batch) rewrite(h *Host, n int) {
 	old := b.Batch
 	b.streamed = nil
-	b.Batch, b.Rerouted = segment.Batch{Durable: true, Vital: old.Vital}, true
-	for i := range old.Count() {
+	b.Batch = segment.Batch{Durable: old.Durable, Vital: old.Vital}
+	b.Reserve(old.Len())
+	route := &Route{}
+	for i := range n {
 		r := old.Record(i)
-		m, err := message.AsRouted(r)
-		if err != nil { // not a publish
+		if i >= len(b.publishes) {
 			b.Append(r.Kind(), r.Flags(), r.VHost(), r.Time(), r.Payload())
 			continue
 		}
+		if b.replaceDuplicate(h, i, r) {
+			continue
+		}
+		m, _ := message.AsRouted(r) // this batch has built the record
 		p := &b.publishes[i]
-		route := h.RouteTo(p.queues...)
+		if !slices.Equal(route.Queues, p.queues) {
+			route = h.RouteTo(p.queues...)
+		}
 		transient := r.Flags()&(segment.FlagTransient|segment.FlagUnroutable) != 0 && route.loses(&m)
 		p.message.Transient = QueueMessage(&m, b.write(h, &m, route, transient), transient).Transient
 	}

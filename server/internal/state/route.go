@@ -26,6 +26,8 @@ type Route struct {
 	// remember it, then the one of client state.
 	delaying, remembering, keeping int
 
+	filters []filter // exchanges on the way that drop duplicates
+
 	withState atomic.Pointer[Route] // see WithState
 }
 
@@ -59,21 +61,28 @@ func (h *Host) RouteLocked(queues []*queue.Queue, kept *router.Kept) *Route {
 	if kept == nil {
 		return h.RouteTo(queues...)
 	}
-	queues = slices.Clip(queues)
-	delaying, remembering := 0, 0
-	for _, k := range kept.Delayed {
-		if q := h.Topology.Holding[HoldingKey{Exchange: k.Exchange, Purpose: queue.ForLater}]; q != nil { // else it has just been deleted
-			queues = append(queues, q)
-			delaying++
+	delaying := h.appendHolding(slices.Clip(queues), kept.Delayed, queue.ForLater)
+	all := h.appendHolding(delaying, kept.History, queue.ForHistory)
+	r := h.newRoute(all, len(delaying)-len(queues), len(all)-len(delaying))
+	r.filters = h.filtersLocked(queues, kept)
+	return r
+}
+
+// appendHolding appends the holding queues that some exchanges have for a purpose. The caller holds the topology lock.
+func (h *Host) appendHolding(dst []*queue.Queue, exchanges []*router.HoldingExchange, purpose queue.HoldingPurpose) []*queue.Queue {
+	for _, x := range exchanges {
+		if q := h.Topology.Holding[HoldingKey{x.Exchange, purpose}]; q != nil { // else it has just been deleted
+			dst = append(dst, q)
 		}
 	}
-	for _, k := range kept.History {
-		if q := h.Topology.Holding[HoldingKey{Exchange: k.Exchange, Purpose: queue.ForHistory}]; q != nil {
-			queues = append(queues, q)
-			remembering++
-		}
-	}
-	return h.newRoute(queues, delaying, remembering)
+	return dst
+}
+
+// derive returns a route with other queues and the same filters.
+func (r *Route) derive(h *Host, queues []*queue.Queue, remembering int) *Route {
+	derived := h.newRoute(queues, r.delaying, remembering)
+	derived.filters = r.filters
+	return derived
 }
 
 // RouteTo is the route to some queues. The slice is the route's from then on.
@@ -119,7 +128,7 @@ func (r *Route) ForMessage(host *Host, h *amqp.Header) *Route {
 	if forget, ok := value.Bool(); err != nil || !ok || !forget {
 		return r
 	}
-	return host.newRoute(r.Queues[:len(r.Queues)-r.remembering], r.delaying, 0)
+	return r.derive(host, r.Queues[:len(r.Queues)-r.remembering], 0)
 }
 
 // With is the route with further queues. Those that it already has are not repeated.
@@ -140,7 +149,7 @@ func (r *Route) With(h *Host, more []*queue.Queue) *Route {
 	if len(queues) == len(r.Clients()) {
 		return r
 	}
-	return h.newRoute(append(queues, r.Queues[len(r.Clients()):]...), r.delaying, r.remembering)
+	return r.derive(h, append(queues, r.Queues[len(r.Clients()):]...), r.remembering)
 }
 
 // Without is the route without some of its queues. Exchanges' own are not asked about.
@@ -155,5 +164,5 @@ func (r *Route) Without(h *Host, left func(*queue.Queue) bool) *Route {
 	if len(open) == visible {
 		return r
 	}
-	return h.newRoute(append(open, r.Queues[visible:]...), r.delaying, r.remembering)
+	return r.derive(h, append(open, r.Queues[visible:]...), r.remembering)
 }

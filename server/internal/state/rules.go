@@ -77,6 +77,9 @@ func (h *Host) rulesOf(d *queue.Declaration) queue.Rules {
 	settings, _ := h.Topology.Policies.EffectiveQueue(d.Name, h.settingsOf(d))
 	h.tellOverruns()
 	r := rules(&settings)
+	if r.Deduplication != (queue.Deduplication{}) {
+		h.windows.wanted.Store(true)
+	}
 	r.EveryReturnFails = r.CountsReturns && h.of.cfg.EveryReturnFails
 	if h.of.cfg.Clustered && d.Durable {
 		r.AfterSync, r.SyncHoldsExpiry = true, true
@@ -99,6 +102,9 @@ func (h *Host) tellOverruns() {
 // settingsOf returns what a queue's arguments ask for.
 func (h *Host) settingsOf(d *queue.Declaration) policy.Settings {
 	settings, err := policy.ParseQueue(Facts(h.Name, d), amqp.Table(d.Arguments))
+	if err != nil {
+		settings, err = policy.ParseQueue(Facts(h.Name, d), policy.WithoutDeduplication(d.Arguments))
+	}
 	if err != nil {
 		return policy.Defaults(policy.Classic) // an older millrace let them pass
 	}
@@ -131,6 +137,7 @@ func rules(s *policy.Settings) queue.Rules {
 	r.DeadLetters = s.DeadLetterExchange.OK
 	r.DeadLetterExchange = router.CleanName(s.DeadLetterExchange.Value)
 	r.DeadLetterKey, r.DeadLetterKeySet = s.DeadLetterRoutingKey.Value, s.DeadLetterRoutingKey.OK
+	r.Deduplication = deduplicationRules(&s.Deduplication)
 	r.SingleActive = s.SingleActiveConsumer
 	r.AfterSync = s.DeliverAfterSync
 	r.MaxPriority = s.MaxPriority

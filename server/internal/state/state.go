@@ -30,6 +30,8 @@ type State struct {
 	// CheckpointWanted asks for an early checkpoint, which lets queues free their entries. The checkpointer clears it.
 	CheckpointWanted atomic.Bool
 
+	Duplicates atomic.Uint64 // messages that were dropped as duplicates since the start, by any of their queues
+
 	activity chan struct{} // capacity 1; see Activity
 
 	events atomic.Pointer[Host] // see EventHost

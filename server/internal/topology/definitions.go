@@ -167,7 +167,10 @@ func (r *Registry) dryRun(faults, skipped *definitions.Faults, defs *hostDefinit
 			skipped.Add(defined.Where, "exchange '%s' not created: the prefix amq. is reserved", x.Name)
 			return true
 		}
-		_, err := scratch.Declare(x)
+		err := policy.CheckExchange(h.Name, &x)
+		if err == nil {
+			_, err = scratch.Declare(x)
+		}
 		return skipOrFail(err, faults, skipped, defined.Where, h.exchangeError(err, x.Name))
 	})
 	defs.queues = slices.DeleteFunc(defs.queues, func(defined definitions.Queue) bool {

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -54,6 +55,9 @@ func (c *Caller) declareExchangeLocked(x router.Exchange, passive bool) (segment
 			"exchange name '%s' contains reserved prefix 'amq.*'", x.Name)
 	}
 	if err := c.mayCreateExchange(&x); err != nil {
+		return 0, err
+	}
+	if err := policy.CheckExchange(h.Name, &x); err != nil {
 		return 0, err
 	}
 	x = h.WithPolicies(x)

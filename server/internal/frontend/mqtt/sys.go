@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -168,7 +167,7 @@ func (s *Server) sysCounts() map[string]uint64 {
 			counts["subscriptions/count"]++
 		}
 		for q := range h.QueuesInTurn {
-			if q.Rules().Holds != queue.ForClientState {
+			if q.Rules().Holds.HasMessages() {
 				counts["messages/stored"] += uint64(q.Ready() + q.Unsettled())
 			}
 		}
