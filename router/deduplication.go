@@ -14,11 +14,8 @@ type Deduplication struct {
 	Size, TTL int64
 }
 
-// Filter is an exchange that drops duplicates. If its settings change or it is declared again, it gets another Filter.
-type Filter struct {
-	Exchange string
-	Deduplication
-}
+// Filter is an exchange that drops duplicates. If it is declared again, it gets another Filter.
+type Filter struct{ Exchange string }
 
 // Filtered is the part of a routing result that was reached through a Filter. It ends where the next one begins. A queue that the
 // message also reaches without a Filter is in no part, and one that it reaches through several is in the first.
@@ -49,7 +46,7 @@ func newFilter(e *Exchange) *Filter {
 	if e.Deduplication.Header == "" {
 		return nil
 	}
-	return &Filter{e.Name, e.Deduplication}
+	return &Filter{e.Name}
 }
 
 // postponed is an exchange with a Filter that a routing has reached. It is visited when the frontier is used up, so that its queues are

@@ -20,6 +20,7 @@ var manual = []struct{ page, transcripts string }{
 	{"docs/data-folder.md", "manual.txtar"},
 	{"docs/operations.md", "operate.txtar"},
 	{"docs/undo.md", "undo.txtar"},
+	{"docs/deduplication.md", "deduplication.txtar"},
 	{"docs/limits.md", "limits.txtar"},
 	{"docs/events.md", "events.txtar"},
 	{"docs/log-tools.md", "[lmr]*.txtar"},
