@@ -109,6 +109,9 @@ func deedOf(t amqp.Table) deed {
 	case schema.RestoreQueue:
 		n, _ := amqp.Int(t["messages"])
 		d.Detail = text("cause") + ", " + counted(uint64(n), "message")
+		if removed, ok := amqp.Int(t["messages_removed"]); ok {
+			d.Detail = fmt.Sprintf("%s, %s restored, %d removed", seekText(text("cause") == "undo", text("seek_to")), counted(uint64(n), "message"), removed)
+		}
 	case schema.SetPermission:
 		d.Detail = fmt.Sprintf("configure %q, write %q, read %q", text("configure"), text("write"), text("read"))
 	case schema.PutUser:

@@ -55,8 +55,14 @@ const manyQueues = 20
 // examples are the queues whose story is told. Of many queues those in which the same happened have one example, which
 // counts the others.
 func (e *explanation) examples() (shown []segment.QueueID, more map[segment.QueueID]int) {
-	if len(e.queues) <= manyQueues {
-		return e.queues, nil
+	queues := slices.Clip(e.queues)
+	for _, event := range e.story.Events() {
+		if event.What == history.Restored && !slices.Contains(queues, event.Queue) { // it was not routed there
+			queues = append(queues, event.Queue)
+		}
+	}
+	if len(queues) <= manyQueues {
+		return queues, nil
 	}
 	happened := map[segment.QueueID]string{}
 	for _, event := range e.story.Events() {
@@ -66,7 +72,7 @@ func (e *explanation) examples() (shown []segment.QueueID, more map[segment.Queu
 	}
 	first := map[string]segment.QueueID{}
 	more = map[segment.QueueID]int{}
-	for _, id := range e.queues {
+	for _, id := range queues {
 		if example, ok := first[happened[id]]; ok {
 			more[example]++
 			continue

@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -62,6 +63,7 @@ type (
 		Successor segment.LSN      `json:"successor,omitempty"`
 		Reason    string           `json:"reason,omitempty"` // of a death
 		Consumer  *explainConsumer `json:"consumer,omitempty"`
+		Seek      *history.Seek    `json:"seek,omitempty"`
 	}
 	explainConsumer struct {
 		Tag        string      `json:"tag"`
@@ -288,7 +290,9 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 	case history.Expired:
 		return out.Paint(terminal.Red, "expired")
 	case history.Restored:
-		return "restored to the queue"
+		return "restored to the queue" + bySeek(event.Seek)
+	case history.Skipped:
+		return out.Paint(terminal.Red, "removed") + cmp.Or(bySeek(event.Seek), " by a seek")
 	case history.Purged:
 		return out.Paint(terminal.Red, "purged")
 	case history.Dropped:
@@ -314,6 +318,21 @@ func (e *explanation) transferText(event history.Event, by string, out terminal.
 		return what + why + " (the new message is not in the log)"
 	}
 	return fmt.Sprintf("%s as message %d%s", what, event.Successor, why)
+}
+
+// bySeek names the seek that caused an event, if there is one.
+func bySeek(s *history.Seek) string {
+	if s == nil {
+		return ""
+	}
+	return fmt.Sprintf(" by the %s (user %s, record %d)", seekText(s.Undo, terminal.Safe(s.To)), shownName(s.By), s.LSN)
+}
+
+func seekText(undo bool, to string) string {
+	if undo {
+		return "undo of the seek to " + to
+	}
+	return "seek to " + to
 }
 
 func consumerText(c *history.Consumer) string {
@@ -406,7 +425,7 @@ func (e *explanation) printJSON(out io.Writer) error {
 	for _, event := range e.story.Events() {
 		shown := explainEvent{
 			Kind: "event", What: "event", LSN: m.LSN, Queue: e.queueName(event.Queue), Event: string(event.What), At: event.LSN, Time: render.Time{Time: event.Time},
-			Successor: event.Successor, Reason: e.deaths[event.Successor],
+			Successor: event.Successor, Reason: e.deaths[event.Successor], Seek: event.Seek,
 		}
 		if by := event.Consumer; by != nil {
 			peer, _ := by.Fields["peer"].(string)

@@ -26,6 +26,7 @@ var Kinds = []Kind{
 	{"drop", segment.KindSettle, []segment.SettleReason{segment.SettleDrop}},
 	{"dead", segment.KindSettle, []segment.SettleReason{segment.SettleDead}},
 	{"dead-letter", segment.KindSettle, []segment.SettleReason{segment.SettleTransfer}},
+	{"seek", segment.KindSettle, []segment.SettleReason{segment.SettleSeek}},
 	{"restore", segment.KindRestore, nil},
 	{"topology", segment.KindTopology, nil},
 	{"topology-snapshot", segment.KindTopologySnapshot, nil},

@@ -11,10 +11,10 @@ import (
 // Happening is what happens to a message.
 type Happening string
 
-// What happens to a message. Those from Acked to Transferred are the reasons of settlements.
+// What happens to a message. Those from Acked to Skipped are the reasons of settlements.
 const (
 	Published    Happening = "published"     // it came to the queue
-	Restored     Happening = "restored"      // it came to the queue later, or again: by an undo, a backfill or a rescue
+	Restored     Happening = "restored"      // it came to the queue later, or again: by an undo, a backfill, a rescue or a seek
 	HandedOut    Happening = "handed-out"    // it may have been handed to a client, from here on
 	Returned     Happening = "return"        // a consumer gave it back, or was gone
 	Acked        Happening = "ack"           // a consumer has acknowledged it
@@ -24,6 +24,7 @@ const (
 	Purged       Happening = "purge"         // the queue was purged
 	Dropped      Happening = "drop"          // the queue was full, or nobody took the dead letter
 	Transferred  Happening = "transfer"      // it went on as another record: dead-lettered, or its delay was over
+	Skipped      Happening = "seek"          // a seek, or the undo of one, removed it
 	QueueDeleted Happening = "queue-deleted" // the queue went, and the message with it
 	Restarted    Happening = "restart"       // the broker started anew, and the message is transient
 )
@@ -38,6 +39,8 @@ type Event struct {
 	Successor segment.LSN
 	// Consumer is who, if the log tells.
 	Consumer *Consumer
+	// Seek is the seek that restored or removed the message, if the log has it.
+	Seek *Seek
 }
 
 // Story gathers what became of one message. Make it with NewStory, and apply all records from the message's own on. One
@@ -89,7 +92,7 @@ func (s *Story) Apply(r segment.Record, when time.Time, queues []segment.QueueID
 	if r.LSN() < s.lsn {
 		return nil
 	}
-	e := Event{LSN: r.LSN(), Time: when}
+	e := Event{LSN: r.LSN(), Time: when, Seek: t.seekOf(r)}
 	if t.settled { // the record of the deletion is gone
 		for _, id := range slices.Clone(s.holding) {
 			if !t.has(id) {

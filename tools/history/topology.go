@@ -20,6 +20,8 @@ import (
 // NewTopology. One goroutine uses it.
 type Topology struct {
 	restored  segment.LSN
+	seek      *Seek             // of the last restore; nil if that was no seek
+	seekEnd   segment.LSN       // the last record of its batch so far
 	hosts     map[uint32]*vhost // that exist
 	hostNames map[uint32]string // of all that were seen
 	queues    map[segment.QueueID]*Queue
@@ -62,6 +64,7 @@ func (t *Topology) Apply(r segment.Record, when time.Time) error {
 		t.endCatalogue()
 		return t.entry(r.Payload(), r.LSN())
 	default:
+		t.followSeek(r)
 		if t.reading || t.untouched {
 			t.at = Moment{r.LSN(), when}
 			t.endCatalogue()
@@ -145,7 +148,7 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 	case schema.DeleteVHost:
 		t.deleteHost(f.Text("name"))
 	case schema.RestoreQueue:
-		t.restored = max(t.restored, lsn)
+		t.restored, t.seek = max(t.restored, lsn), readSeek(f, lsn)
 		if lsn == 0 {
 			t.restored = max(t.restored, segment.LSN(f.Int("record")))
 		}

@@ -61,7 +61,7 @@ func queueCommands() []*cobra.Command {
 		"limits, DLX dead-letter exchange, Pri priorities and SAC single active consumer."
 	ls.Example = "\n  millrace queue ls\n  millrace queue ls --sort messages -n 10"
 	return []*cobra.Command{
-		ls, queueShow(), queueDeclare(), queueDelete(), queuePurge(), queueGet(), queuePublish(), queueBrowse(), queueMove(),
+		ls, queueShow(), queueDeclare(), queueDelete(), queuePurge(), queueGet(), queuePublish(), queueBrowse(), queueMove(), queueSeek(),
 		queuePause("pause", "pause deliveries until the queue is resumed"), queuePause("resume", "resume deliveries from a paused queue"),
 	}
 }
@@ -185,7 +185,7 @@ func redeliveredText(m object) string {
 func queuePublish() *cobra.Command {
 	c := &cobra.Command{
 		Use: "publish NAME [BODY]", Short: "publish a persistent message to a queue", Args: command.Args("NAME", "[BODY]"),
-		Long:    "Publish a persistent message to a queue. Without BODY, the body is read from stdin.",
+		Long: "Publish a persistent message to a queue. Without BODY, the body is read from stdin.",
 		Example: "\n  millrace queue publish billing '{\"order\":1}'\n  millrace queue publish billing < order.json\n" +
 			"  millrace queue publish mail hello --message-id m-1 --header x-opt-delivery-delay=60000",
 	}

@@ -16,18 +16,18 @@ import (
 
 func undoCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "undo [RECORD]", Short: "undo a purge, a queue deletion or a series of rejections", Args: command.Args("[RECORD]"),
-		Long: "Undo a purge, a queue deletion or a series of rejections. Specify its log record, or use --queue for a queue's latest one.\n" +
-			"The messages return to their original positions. Without --yes, this is a dry run.",
+		Use: "undo [RECORD]", Short: "undo a purge, a queue deletion, a series of rejections or a seek", Args: command.Args("[RECORD]"),
+		Long: "Undo a purge, a queue deletion, a series of rejections or a seek. Specify its log record, or use --queue for a queue's\n" +
+			"latest one. The messages return to their original positions. Without --yes, this is a dry run.",
 		Example: "\n  millrace undo --queue billing\n  millrace undo --queue billing --kind purge --yes\n  millrace undo 1234 --yes",
 	}
 	queue := c.Flags().String("queue", "", "undo the latest operation on the queue with this `name`")
-	kind := c.Flags().String("kind", "", "undo only this `kind` of operation: purge, delete or reject")
+	kind := c.Flags().String("kind", "", "undo only this `kind` of operation: purge, delete, reject or seek")
 	return restoring(c, "undo", describeUndo, func(args []string) (object, error) {
 		ask := object{"queue": *queue, "kind": *kind}
 		switch {
-		case !slices.Contains([]string{"", "purge", "delete", "reject"}, *kind):
-			return nil, command.Usagef("--kind must be purge, delete or reject, not %q", *kind)
+		case !slices.Contains([]string{"", "purge", "delete", "reject", "seek"}, *kind):
+			return nil, command.Usagef("--kind must be purge, delete, reject or seek, not %q", *kind)
 		case len(args) == 0 && *queue == "":
 			return nil, command.Usagef("specify what to undo: a RECORD or --queue")
 		case len(args) == 0:
@@ -43,10 +43,13 @@ func undoCommand() *cobra.Command {
 }
 
 func describeUndo(u object) []string {
-	what := map[string]string{"purge": "Purge of", "delete": "Deletion of", "reject": "Rejections in"}[u.text("kind")]
+	what := map[string]string{"purge": "Purge of", "delete": "Deletion of", "reject": "Rejections in", "seek": "Seek of"}[u.text("kind")]
 	lines := []string{
 		fmt.Sprintf("%s queue %s, record %.0f, %s", what, u.text("queue"), u.number("record"), u.text("time")),
-		fmt.Sprintf("  to restore: %s, %s", messages(int(u.number("messages"))), size(u.number("bytes"))),
+		toRestore(u),
+	}
+	if u.text("kind") == "seek" {
+		lines = append(lines, toRemove(u))
 	}
 	switch missing := messages(int(u.number("messages_missing"))); {
 	case u.flag("partial") && u.text("kind") == "reject":
@@ -57,15 +60,30 @@ func describeUndo(u object) []string {
 	if u.flag("declares_queue") {
 		lines = append(lines, "  to redeclare: the queue, with its arguments")
 	}
-	for _, count := range [][2]string{
+	return appendCounts(lines, u, [][2]string{
 		{"repeats_left_out", "messages skipped because the queue has received them again"},
 		{"bindings", "bindings to restore"},
 		{"bindings_left_out", "bindings skipped because their exchange no longer exists"},
 		{"bindings_withheld", "bindings skipped because another user has redeclared their exchange (--force restores them)"},
 		{"dead_letters", "dead letters to remove from their queues"},
 		{"dead_letters_left_out", "dead letters that were already consumed or remain in a stream"},
-	} {
-		if n := u.number(count[0]); n > 0 {
+		{"unacked_left_out", "messages restored by the seek that stay because they are unacked"},
+		{"consumed_left_out", "messages restored by the seek that have already left the queue"},
+	})
+}
+
+func toRestore(answer object) string {
+	return fmt.Sprintf("  to restore: %s, %s", messages(int(answer.number("messages"))), size(answer.number("bytes")))
+}
+
+func toRemove(answer object) string {
+	return "  to remove: " + messages(int(answer.number("messages_removed")))
+}
+
+// appendCounts appends a line for each count that is not zero. A count is a field of the answer and its text.
+func appendCounts(lines []string, answer object, counts [][2]string) []string {
+	for _, count := range counts {
+		if n := answer.number(count[0]); n > 0 {
 			lines = append(lines, fmt.Sprintf("  %s: %.0f", count[1], n))
 		}
 	}
@@ -110,8 +128,7 @@ func describeRescue(r object) (lines []string) {
 
 // restoring makes c put messages from the history into queues. Without --yes it is a dry run.
 func restoring(c *cobra.Command, endpoint string, describe func(object) []string, request func(args []string) (object, error)) *cobra.Command {
-	vhost, asJSON := vhostFlag(c), jsonFlag(c)
-	yes := c.Flags().BoolP("yes", "y", false, "apply the changes instead of doing a dry run")
+	vhost, asJSON, yes := vhostFlag(c), jsonFlag(c), applyFlag(c)
 	force := c.Flags().Bool("force", false, "proceed even if another user has redeclared a deleted queue or exchange")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		ask, err := request(args)
@@ -123,16 +140,25 @@ func restoring(c *cobra.Command, endpoint string, describe func(object) []string
 		if err := a.do(ctx, http.MethodPost, path(endpoint, *vhost), ask, &answer); err != nil {
 			return err
 		}
-		if *asJSON {
-			return print(c.OutOrStdout(), true, []object{answer})
-		}
-		end := "Dry run: nothing was changed. Add --yes to apply."
-		if *yes {
-			end = "Done."
-		}
-		for _, line := range append(describe(answer), end) {
-			fmt.Fprintln(c.OutOrStdout(), terminal.Safe(line))
-		}
-		return nil
+		return printEffects(c, answer, describe, *asJSON, *yes)
 	})
+}
+
+func applyFlag(c *cobra.Command) *bool {
+	return c.Flags().BoolP("yes", "y", false, "apply the changes instead of doing a dry run")
+}
+
+// printEffects prints the answer to a request that was either applied or a dry run.
+func printEffects(c *cobra.Command, answer object, describe func(object) []string, asJSON, applied bool) error {
+	if asJSON {
+		return print(c.OutOrStdout(), true, []object{answer})
+	}
+	end := "Dry run: nothing was changed. Add --yes to apply."
+	if applied {
+		end = "Done."
+	}
+	for _, line := range append(describe(answer), end) {
+		fmt.Fprintln(c.OutOrStdout(), terminal.Safe(line))
+	}
+	return nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// undo reverses a purge, a queue's deletion or a series of rejections.
+// undo reverses a purge, a queue's deletion, a series of rejections or a seek.
 func undo(r *request) (any, error) {
 	c, b, err := r.restoring()
 	if err != nil {
@@ -27,19 +27,24 @@ func undo(r *request) (any, error) {
 		return nil, b.fault
 	case record < 0 || record == 0 && query.Queue == "":
 		return nil, badRequest("specify a queue or a record number")
-	case !slices.Contains([]past.Kind{"", past.Purge, past.Deletion, past.Rejection}, query.Kind):
-		return nil, badRequest(fmt.Sprintf("kind must be purge, delete or reject, not %.100q", query.Kind))
+	case !slices.Contains([]past.Kind{"", past.Purge, past.Deletion, past.Rejection, past.Seek}, query.Kind):
+		return nil, badRequest(fmt.Sprintf("kind must be purge, delete, reject or seek, not %.100q", query.Kind))
 	}
 	u, err := undo(query, dryRun)
 	if err != nil {
 		return nil, err
 	}
-	return object{
+	answer := object{
 		"kind": u.Kind, "queue": u.Queue.Name, "record": u.Records.From, "time": time.UnixMilli(u.Time).UTC().Format("2006-01-02T15:04:05.000Z"),
 		"messages": u.Count, "bytes": u.Bytes, "declares_queue": u.Declares, "bindings": u.Bound, "bindings_left_out": u.Unbound,
 		"dead_letters": u.LettersFound, "dead_letters_left_out": u.LettersTaken, "partial": u.Partial, "messages_missing": u.Missing, "dry_run": dryRun,
 		"repeats_left_out": u.Repeats, "bindings_withheld": u.Withheld,
-	}, nil
+	}
+	if u.Kind == past.Seek {
+		answer["to"], answer["messages_removed"], answer["unacked_left_out"] = u.Seek.To, u.Removed.Count, u.Removed.Unacked
+		answer["consumed_left_out"] = u.Sought - u.Removed.Count - u.Removed.Unacked
+	}
+	return answer, nil
 }
 
 // rescue gives unroutable messages to the queues that they reach now.

@@ -59,7 +59,7 @@ type HistoryCounts struct {
 	// Kept are unroutable ones that were written to the log, Omitted those that were beyond their share.
 	Kept, Omitted uint64
 	// These came to a queue by a restore.
-	Undone, Backfilled, Rescued uint64
+	Undone, Backfilled, Rescued, Sought uint64
 	// Duplicates were dropped by at least one of their queues.
 	Duplicates uint64
 }
@@ -71,5 +71,6 @@ func (b *Broker) HistoryCounts() HistoryCounts {
 	return HistoryCounts{
 		Kept: b.unroutable.kept, Omitted: b.unroutable.omitted, Duplicates: b.state.Duplicates.Load(),
 		Undone: b.registry.Restored[state.Undo].Load(), Backfilled: b.registry.Restored[state.Backfill].Load(), Rescued: b.registry.Restored[state.Rescue].Load(),
+		Sought: b.registry.Restored[state.Seek].Load(),
 	}
 }

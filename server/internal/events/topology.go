@@ -111,6 +111,17 @@ func (c *Changing) event(change *state.Change) Event {
 		return c.of.event("queue.created", change.By, c.queue(&change.Queue))
 	case schema.DeleteQueue:
 		return c.of.event("queue.deleted", change.By, amqp.Table{"name": change.Queue.Name, "vhost": vhost, "type": queueType(&change.Queue)})
+	case schema.RestoreQueue:
+		if r := change.Restore; r.Seek != nil {
+			key := "queue.seek.applied"
+			if r.Cause == state.Undo {
+				key = "queue.seek.undone"
+			}
+			return c.of.event(key, change.By, amqp.Table{
+				"name": change.Queue.Name, "vhost": vhost, "to": r.Seek.To,
+				"messages_restored": int64(r.Messages.Count), "messages_removed": int64(r.Seek.Removed),
+			})
+		}
 	case schema.Bind:
 		return c.of.event("binding.created", change.By, c.binding(&change.Binding))
 	case schema.PutPolicy:

@@ -53,7 +53,10 @@ var logMetrics = []metric{
 	{heading{"", "millrace_messages_deduplicated_total", "Messages dropped as duplicates.", counter}, number(func(s *scrape) float64 { return float64(s.history.Duplicates) })},
 	{heading{"", "millrace_restored_messages_total", "Messages restored from the log to a queue.", counter}, func(s *scrape) []*dto.Metric {
 		h := &s.history
-		return []*dto.Metric{series(float64(h.Undone), "cause", "undo"), series(float64(h.Backfilled), "cause", "backfill"), series(float64(h.Rescued), "cause", "rescue")}
+		return []*dto.Metric{
+			series(float64(h.Undone), "cause", "undo"), series(float64(h.Backfilled), "cause", "backfill"),
+			series(float64(h.Rescued), "cause", "rescue"), series(float64(h.Sought), "cause", "seek"),
+		}
 	}},
 
 	{heading{"", "millrace_compaction_runs_total", "Compactions.", counter}, number(func(s *scrape) float64 { return float64(s.log.Compacted.Runs) })},

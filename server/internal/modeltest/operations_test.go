@@ -79,6 +79,8 @@ func operations() []operation {
 		{"history", "backfill", 14, backfill},
 		{"history", "rescue", 14, rescue},
 		{"history", "move", 16, move},
+		{"history", "note the time", 8, noteTime},
+		{"history", "seek", 20, seek},
 		{"history", "take the name of a queue", 6, takeQueueName},
 		{"history", "take the name of an exchange", 6, takeExchangeName},
 		{"history", "fill the history", 3, fillHistory},

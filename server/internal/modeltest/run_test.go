@@ -46,6 +46,7 @@ type run struct {
 	checked   map[string][]string // the facts that each view had at its last check
 	messages  int                 // how many bodies have been made
 	exported  *export
+	moments   []moment // for seeks
 
 	process
 	cluster     *cluster               // nil on a single node

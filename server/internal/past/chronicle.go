@@ -131,6 +131,10 @@ func (c *chronicle) applyToQueue(change *state.Change, r segment.Record) {
 		if len(change.Restore.Predecessors) > 0 {
 			c.continues = change.Restore.Predecessors
 		}
+		if change.Restore.Cause == state.Seek {
+			l := c.add(Seek, r)
+			l.Queue.ID, l.Seek = change.Queue.ID, change.Restore.Seek
+		}
 		if c.restored = change.Restore.At; happens {
 			c.restored, c.series = r.LSN(), nil
 			c.undo(change.Restore.Undoes, r.LSN())

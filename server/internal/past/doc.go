@@ -1,5 +1,6 @@
 // Package past searches the log for older messages to restore to a queue: messages that the queue lost by accident
-// (undo), that a new binding would have matched (backfill), or that no binding matched (rescue).
+// (undo), that a new binding would have matched (backfill), that no binding matched (rescue), or that a queue has received
+// since a time (seek).
 //
 // It only reads, in the caller's goroutine, and a result takes a few bytes per message. Package topology keeps the log
 // from dropping records during the search, and then writes one restore record that lists the messages. Publishing them

@@ -24,6 +24,7 @@ type ledger struct {
 	links     []link // ascending by copy
 	restored  map[segment.QueueID]*roaring64.Bitmap
 	rescued   roaring64.Bitmap
+	sought    map[segment.LSN]*roaring64.Bitmap // what each seek has added to restored, by the seek's record
 	deleted   map[segment.QueueID]segment.LSN
 	continues map[segment.QueueID][]segment.QueueID // the queues whose deletion was undone into a queue
 
@@ -40,13 +41,14 @@ func (h History) newLedger() *ledger {
 	return &ledger{
 		history: h, restored: map[segment.QueueID]*roaring64.Bitmap{}, deleted: map[segment.QueueID]segment.LSN{},
 		continues: map[segment.QueueID][]segment.QueueID{}, exchanges: map[string]incarnations{},
+		sought: map[segment.LSN]*roaring64.Bitmap{},
 	}
 }
 
 // read adds a range of records, which follows those read before.
 func (l *ledger) read(from, to segment.LSN) error {
 	l.from = cmp.Or(l.from, from)
-	var cause state.Cause // of the batch
+	var batch state.Restore // the last one, with its record in At
 	return l.history.walk(from, to, func(r segment.Record, _ []segment.QueueID) error {
 		switch r.Kind() {
 		case segment.KindPublish:
@@ -56,8 +58,12 @@ func (l *ledger) read(from, to segment.LSN) error {
 			}
 			link, err := p.Link()
 			return cmp.Or(err, l.link(r.LSN(), link.Original))
-		case segment.KindSettle: // older versions wrote no other link
-			if s, err := r.Settle(); err == nil && s.Successor != 0 {
+		case segment.KindSettle:
+			s, err := r.Settle()
+			if err == nil && s.Reason == segment.SettleSeek && batch.Cause == state.Undo {
+				l.takeBack(&s, batch.Undoes.From)
+			}
+			if err == nil && s.Successor != 0 { // older versions wrote no other link
 				for span := range s.Ranges() {
 					if err := l.link(s.Successor, span.From); err != nil {
 						return err
@@ -68,12 +74,13 @@ func (l *ledger) read(from, to segment.LSN) error {
 			size := 0
 			err := l.history.changes(r, func(c *state.Change) {
 				if size = l.note(c, r.LSN()); c.Op == schema.RestoreQueue {
-					cause = c.Restore.Cause
+					batch = *c.Restore
+					batch.At = r.LSN()
 				}
 			}, schema.RestoreQueue, schema.DeleteQueue, schema.DeclareExchange, router.ToExchange.String())
 			return cmp.Or(err, l.history.Meter.add(size))
 		case segment.KindRestore:
-			return l.restore(r, cause)
+			return l.restore(r, &batch)
 		}
 		return nil
 	})
@@ -137,7 +144,7 @@ func bindingKey(b *router.Binding) string {
 	return fmt.Sprintf("%q %q %q %v", b.Source, b.Destination, b.Key, amqp.Table(b.Arguments).Normal())
 }
 
-func (l *ledger) restore(r segment.Record, cause state.Cause) error {
+func (l *ledger) restore(r segment.Record, batch *state.Restore) error {
 	restore, err := r.Restore()
 	if err != nil || r.LSN() <= l.restoresAfter {
 		return err
@@ -146,13 +153,34 @@ func (l *ledger) restore(r segment.Record, cause state.Cause) error {
 		l.restored[restore.Queue] = roaring64.New()
 	}
 	restored, size := l.restored[restore.Queue], 2*objectBytes
+	if batch.Cause == state.Seek && l.sought[batch.At] == nil {
+		l.sought[batch.At] = roaring64.New()
+	}
 	for m := range restore.Messages.All {
 		size += 2 // in a bitmap
-		if restored.Add(uint64(m.LSN)); cause == state.Rescue {
+		switch added := restored.CheckedAdd(uint64(m.LSN)); {
+		case batch.Cause == state.Rescue:
 			l.rescued.Add(uint64(m.LSN))
+		case batch.Cause == state.Seek && added:
+			size += 2
+			l.sought[batch.At].Add(uint64(m.LSN))
 		}
 	}
 	return l.history.Meter.add(size)
+}
+
+// takeBack forgets that a seek has restored the messages that its undo removes. The undo of an earlier loss then restores them.
+func (l *ledger) takeBack(removed *segment.Settle, seek segment.LSN) {
+	sought, restored := l.sought[seek], l.restored[removed.Queue]
+	if sought == nil || restored == nil {
+		return
+	}
+	var gone roaring64.Bitmap
+	for span := range removed.Ranges() {
+		gone.AddRange(uint64(span.From), uint64(span.To)+1)
+	}
+	gone.And(sought)
+	restored.AndNot(&gone)
 }
 
 // original returns the record that a record is a copy of, or 0.

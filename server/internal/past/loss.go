@@ -20,6 +20,7 @@ const (
 	Purge     Kind = "purge"
 	Deletion  Kind = "delete"
 	Rejection Kind = "reject"
+	Seek      Kind = "seek"
 )
 
 // seriesPause is the time without a rejection, in ms, that ends a series of them.
@@ -32,7 +33,7 @@ type Query struct {
 	Kind   Kind // empty is any
 }
 
-// Loss is a purge, a deletion, or a series of rejections.
+// Loss is a purge, a deletion, a series of rejections or a seek.
 type Loss struct {
 	Kind    Kind
 	Records segment.Range // that tell of it
@@ -44,6 +45,8 @@ type Loss struct {
 	Bindings  []router.Binding
 	Exchanges []router.Exchange // sources of these that are deleted with their last binding
 	Stream    queue.StreamState
+
+	Seek *state.SeekDetails // nil for other kinds
 
 	removal  []byte
 	restored segment.LSN // the queue's last restore before it
@@ -97,6 +100,7 @@ func (h History) identify(q *Query) error {
 		return refusal.Errorf(refusal.Precondition, "record %d is not in the log. %s, up to record %d", q.Record, h.reach(), h.Log.Last())
 	}
 	var told Query
+	partOfSeek := false
 	err := h.walk(q.Record, q.Record, func(r segment.Record, _ []segment.QueueID) error {
 		if r.Kind() == segment.KindTopology {
 			return h.changes(r, func(c *state.Change) { told.Queue, told.Kind = c.Queue.Name, kindOf(c) }, "queue.")
@@ -105,6 +109,7 @@ func (h History) identify(q *Query) error {
 		if err != nil {
 			return nil // it is of another kind
 		}
+		partOfSeek = s.Reason == segment.SettleSeek
 		h.Host.Queues.Lock()
 		defer h.Host.Queues.Unlock()
 		if told.Queue = q.Queue; h.Host.Queues.ByID[s.Queue] != nil {
@@ -116,6 +121,8 @@ func (h History) identify(q *Query) error {
 	switch {
 	case err != nil:
 		return err
+	case told.Kind == "" && partOfSeek:
+		return refusal.Errorf(refusal.Precondition, "record %d only lists messages; specify the queue.restore record just before it", q.Record)
 	case told.Kind == "":
 		return refusal.Errorf(refusal.Precondition, "record %d is not a purge, queue deletion or rejection in vhost '%s'", q.Record, h.Host.Name)
 	case told.Queue == "":
@@ -133,12 +140,16 @@ func kindOf(c *state.Change) Kind {
 		return Purge
 	case schema.DeleteQueue:
 		return Deletion
+	case schema.RestoreQueue:
+		if c.Restore.Cause == state.Seek {
+			return Seek
+		}
 	}
 	return ""
 }
 
 func (k Kind) noun() string {
-	return map[Kind]string{Purge: "purge", Deletion: "deletion", Rejection: "rejection", "": "purge, deletion or rejection"}[k]
+	return map[Kind]string{Purge: "purge", Deletion: "deletion", Rejection: "rejection", Seek: "seek", "": "purge, deletion or rejection"}[k]
 }
 
 // check refuses a loss that is missing or cannot be undone.
@@ -148,7 +159,7 @@ func (h History) check(q Query, l *Loss) error {
 		return refusal.Errorf(refusal.Precondition, "the log has no %s of queue '%s' in vhost '%s'. %s", q.Kind.noun(), q.Queue, h.Host.Name, h.reach())
 	case l.undoneBy != 0:
 		return refusal.Errorf(refusal.Precondition, "%s was already undone in record %d", l, l.undoneBy)
-	case l.Kind != Rejection && l.removal == nil:
+	case (l.Kind == Purge || l.Kind == Deletion) && l.removal == nil:
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the log does not record exactly which messages were lost. "+
 			"'millrace log export --held --at %d' exports those that it still has. %s", l, l.Records.From-1, h.reach())
 	}

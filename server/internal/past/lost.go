@@ -34,6 +34,10 @@ type Lost struct {
 	Predecessors []segment.QueueID
 	// Replaced has the sources of the deleted queue's bindings whose names other exchanges have taken since, with the declarers of those.
 	Replaced map[string]access.Identity
+
+	// Sought counts the messages that a seek has restored: see [History.Remaining].
+	Sought int
+	sought roaring64.Bitmap
 }
 
 // add adds a lost message unless it has come back.
@@ -48,8 +52,11 @@ func (found *Lost) add(p *published, repeats *repeats) error {
 
 // Lost finds the messages of a loss that the history still has. If there are none, only a deletion can be undone: it brings the queue back.
 func (h History) Lost(l *Loss) (*Lost, error) {
-	if l.Kind == Rejection {
+	switch l.Kind {
+	case Rejection:
 		return h.rejected(l)
+	case Seek:
+		return h.skipped(l)
 	}
 	removal, err := queue.DecodeRemoval(l.removal)
 	if err != nil {

@@ -55,6 +55,9 @@ func routeRows() []row {
 		route("POST /api/replay/{vhost}", administer|read, bodies, `{"queue": "orders", "to_queue": "mine", "dry_run": true}`),
 		route("POST /api/replay/{vhost}", administer|read|write, changesSilently, `{"queue": "orders", "to_queue": "empty"}`),
 		route("POST /api/undo/{vhost}", administer|write, changes, `{"queue": "orders"}`).after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),
+		route("POST /api/queues/{vhost}/{queue}/seek", administer|read|write, changes, `{"to": "9999-01-01T00:00:00Z"}`),
+		route("POST /api/undo/{vhost}?of=seek", administer|read|write, changes, `{"queue": "orders", "kind": "seek"}`).
+			after(asRoot("POST /api/queues/{vhost}/orders/seek", `{"to": "9999-01-01T00:00:00Z"}`)),
 		route("POST /api/rescue/{vhost}", administer|read|write|topics, changesSilently, `{}`).
 			after(asRoot("POST /api/bindings/{vhost}/e/events/q/empty", `{"routing_key": "plant.lost"}`)).after(sendUnroutable),
 

@@ -22,7 +22,7 @@ func (q *Queue) deliver(now int64) {
 	if q.waits {
 		q.endWaits(now)
 	}
-	if q.keys != nil && !q.updateKeys() {
+	if q.seeking == Frozen || q.keys != nil && !q.updateKeys() {
 		q.agenda.setTimer(q)
 		return
 	}
@@ -50,7 +50,7 @@ func (q *Queue) handOut(now int64) (waits bool) {
 	if q.gated {
 		expiry, q.gated = 0, false // messages that waited for a gate do not expire before its consumer has had its turn
 	}
-	if q.paused.Load() {
+	if q.paused.Load() || q.seeking != NotSeeking {
 		return false
 	}
 	waits = q.handOutAny(now, expiry)

@@ -27,7 +27,7 @@ func (q *Queue) Movable(lsn segment.LSN, now int64) bool {
 }
 
 func (q *Queue) findMovable(lsn segment.LSN, now int64) (Claim, bool) {
-	if q.deleted {
+	if q.deleted || q.seeking == Frozen {
 		return Claim{}, false
 	}
 	for l := range q.lanes.each {

@@ -95,6 +95,7 @@ type Queue struct {
 	served  uint64 // when it last delivered something, by Agenda.served
 	deleted bool
 
+	seeking   SeekPhase                         // see seek.go
 	restoring bool                              // see restore.go
 	restored  atomic.Uint64                     // written under the append lock
 	continues atomic.Pointer[[]segment.QueueID] // likewise; see Predecessors
@@ -260,6 +261,9 @@ func (q *Queue) deadline(m *Message) int64 {
 func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 	if q.Quorum && q.rules.SingleActive {
 		return false, ErrSingleActive
+	}
+	if q.seeking == Frozen {
+		return false, ErrBusy
 	}
 	q.Use(now)
 	q.agenda.turn = turn

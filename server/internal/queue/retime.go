@@ -65,7 +65,8 @@ func (q *Queue) Retime() { q.retime(true) }
 // alone.
 func (q *Queue) Untimed() bool { return q.untimed.Load() }
 
-// holdsExpiry reports whether no message may expire: deadlines are out of date, or a consumer waits for a gate or a sync.
+// holdsExpiry reports whether no message may expire: deadlines are out of date, a consumer waits for a gate or a sync, or a
+// seek is being logged.
 func (q *Queue) holdsExpiry() bool { return q.syncing || q.holdsAllExpiry() }
 
 // holdsExpiryOf is holdsExpiry for a message whose turn has come. One that was delivered before has not waited for its sync.
@@ -73,7 +74,9 @@ func (q *Queue) holdsExpiryOf(e *index.Entry) bool {
 	return q.syncing && !e.Redelivered || q.holdsAllExpiry()
 }
 
-func (q *Queue) holdsAllExpiry() bool { return q.gated || q.retiming != nil && q.retiming.holds }
+func (q *Queue) holdsAllExpiry() bool {
+	return q.gated || q.seeking == Frozen || q.retiming != nil && q.retiming.holds
+}
 
 // NextUntimed appends messages whose times are to be told next; none if all is done.
 func (q *Queue) NextUntimed(dst []segment.LSN) []segment.LSN {

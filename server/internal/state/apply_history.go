@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -121,8 +122,16 @@ func (s *State) holdSettled(q *queue.Queue, settled *segment.Settle, lsn segment
 		return
 	}
 	s.changeHistory(func(kept *History) {
+		var whole segment.Range
 		for span := range settled.Ranges() {
-			kept.hold(Hold{Range: span, By: lsn})
+			if settled.Reason == segment.SettleSeek { // a seek may list millions of ranges, in ascending order
+				whole = segment.Range{From: cmp.Or(whole.From, span.From), To: span.To}
+			} else {
+				kept.hold(Hold{Range: span, By: lsn})
+			}
+		}
+		if whole.From != 0 && whole.From <= whole.To {
+			kept.hold(Hold{Range: whole, By: lsn})
 		}
 	})
 }

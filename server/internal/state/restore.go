@@ -10,7 +10,7 @@ import (
 )
 
 // A restore puts older messages into a queue without writing them again. Publishing them again would store them twice and put them after
-// newer ones. Undo, backfill and rescue are all restores.
+// newer ones. Undo, backfill, rescue and seek are all restores.
 //
 // A restore is one batch: a topology record with the cause, followed by records that list the messages. Snapshots repeat that the queue had
 // a restore, because compaction must know, and so that versions without restores reject the log.
@@ -23,6 +23,7 @@ const (
 	Undo     Cause = "undo"
 	Backfill Cause = "backfill"
 	Rescue   Cause = "rescue"
+	Seek     Cause = "seek"
 )
 
 // Restore holds the details of a [schema.RestoreQueue] change.
@@ -33,6 +34,8 @@ type Restore struct {
 	At segment.LSN
 	// Predecessors, unless empty, replaces the queue's: see [queue.Queue.Predecessors]. The undo of a deletion sets it.
 	Predecessors []segment.QueueID
+	// Seek is set for a seek and for its undo.
+	Seek *SeekDetails
 
 	// These are stored in their own records, so a decoded change lacks them.
 	Messages *Messages
@@ -67,10 +70,18 @@ func (r *Restore) appendRecords(b *segment.Batch, now int64, vhost uint32, q seg
 	for other, ranges := range r.Leaving {
 		b.AppendSettle(now, vhost, other.ID, segment.SettleDrop, ranges)
 	}
+	if r.Seek != nil {
+		r.Seek.appendRecords(b, now, vhost, q)
+	}
 }
 
 // applyLocked applies those records.
 func (r *Restore) applyLocked(q *queue.Queue) {
+	if r.Seek != nil {
+		for _, gone := range r.Seek.Ranges {
+			q.Settled(gone.From, gone.To)
+		}
+	}
 	for i := range r.Messages.Lists {
 		q.Restore(&r.Messages.Lists[i])
 	}
@@ -103,6 +114,9 @@ func (c *Change) appendRestore(dst []byte) []byte {
 	if r.Cause == Undo {
 		t["undoes"], t["undoes_to"] = int64(r.Undoes.From), int64(r.Undoes.To)
 	}
+	if r.Seek != nil {
+		r.Seek.addTo(t)
+	}
 	if len(r.Predecessors) > 0 {
 		ids := make([]any, len(r.Predecessors))
 		for i, id := range r.Predecessors {
@@ -124,7 +138,8 @@ func readRestore(f *schema.Fields) *Restore {
 		r.At = segment.LSN(f.Int("record"))
 		return r
 	}
-	r.Cause = Cause(f.Text("cause"))
+	r.Cause, r.Seek = Cause(f.Text("cause")), readSeek(f)
+	f.Require(r.Cause != Seek || r.Seek != nil, "seek_to")
 	if r.Cause == Undo {
 		r.Undoes = segment.Range{From: segment.LSN(f.Int("undoes")), To: segment.LSN(f.Int("undoes_to"))}
 	}

@@ -57,7 +57,7 @@ type Registry struct {
 
 // New makes a registry of what a state has.
 func New(cfg Config) *Registry {
-	return &Registry{cfg: cfg, Restored: map[state.Cause]*atomic.Uint64{state.Undo: {}, state.Backfill: {}, state.Rescue: {}}}
+	return &Registry{cfg: cfg, Restored: map[state.Cause]*atomic.Uint64{state.Undo: {}, state.Backfill: {}, state.Rescue: {}, state.Seek: {}}}
 }
 
 // Host is a virtual host whose topology can be changed.

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// Undo, backfill and rescue all restore older messages to queues, in these steps:
+// Undo, backfill, rescue and seek all restore older messages to queues, in these steps:
 //
 //  1. the log's history is kept, which also lets one restore be made at a time;
 //  2. package past finds the messages, without a lock;
@@ -50,22 +50,34 @@ func (h *Host) admits(q *queue.Queue, m *state.Messages) error {
 	case q.Deleted():
 		return h.NoQueue(q.Name)
 	case m.Count > 0 && !q.Admits(m.Count, m.Bytes):
-		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %d more messages (%d bytes), and rejects "+
-			"messages over its limits; raise the limits first", q.Name, h.Name, m.Count, m.Bytes)
+		return h.noRoom(q, m)
 	}
 	return nil
+}
+
+func (h *Host) noRoom(q *queue.Queue, m *state.Messages) error {
+	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %d more messages (%d bytes), and rejects "+
+		"messages over its limits; raise the limits first", q.Name, h.Name, m.Count, m.Bytes)
 }
 
 // restoreLocked returns the change that makes a restore, which cannot fail once the log has it.
 func (c *Caller) restoreLocked(q *queue.Queue, r *state.Restore) (*state.Change, error) {
 	h := c.Host
 	err := h.admits(q, r.Messages)
-	for i := 0; err == nil && i < len(r.Messages.Lists); i++ {
-		h.Queues.Lock()
-		err = q.PrepareRestore(&r.Messages.Lists[i])
-		h.Queues.Unlock()
+	if err == nil {
+		err = h.prepareRestore(q, r.Messages)
 	}
 	return &state.Change{Op: schema.RestoreQueue, Queue: q.Declaration, Restore: r, By: c.author()}, err
+}
+
+// prepareRestore reads the parts of the index that a restore changes.
+func (h *Host) prepareRestore(q *queue.Queue, m *state.Messages) (err error) {
+	for i := 0; err == nil && i < len(m.Lists); i++ {
+		h.Queues.Lock()
+		err = q.PrepareRestore(&m.Lists[i])
+		h.Queues.Unlock()
+	}
+	return err
 }
 
 // settleRestore waits until a restore is safe. Who is told that it is made relies on this sync, which covers the messages too.

@@ -22,10 +22,12 @@ type Undone struct {
 	// Bound is how many bindings are made again, Unbound how many cannot be: their exchange is gone.
 	// Withheld is how many are not, because another user's exchange has that name now.
 	Bound, Unbound, Withheld int
+	// Removed is the messages that a seek has restored and that leave again.
+	Removed past.Leaving
 }
 
-// Undo reverses a purge, a queue's deletion or a series of rejections. With dryRun it only tells what it would do. Errors are
-// *refusal.Error unless the log fails.
+// Undo reverses a purge, a queue's deletion, a series of rejections or a seek. With dryRun it only reports what it would do. Errors
+// are *refusal.Error unless the log fails.
 func (c *Caller) Undo(query past.Query, dryRun bool) (Undone, error) {
 	return c.undo(query, dryRun, false)
 }
@@ -49,6 +51,10 @@ func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error
 	}
 	q := u.Into
 	if err := c.mayUndo(&u, q); err != nil {
+		return u, err
+	}
+	if u.Kind == past.Seek {
+		err = c.undoSeek(&u, dryRun)
 		return u, err
 	}
 	if !force {
@@ -103,6 +109,8 @@ func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
 	case q.Stream:
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: a stream now has that name, and its offsets must not change; "+
 			"delete it, then undo record %d", u.Loss, u.Records.From)
+	case u.Kind == past.Seek: // it removes messages too, which may make room
+		return c.MayUse(access.Read, access.Queue(q.Name))
 	}
 	return c.Host.admits(q, &u.Messages)
 }

@@ -13,9 +13,10 @@ const (
 	Purge     LossKind = "purge"
 	Deletion  LossKind = "delete"
 	Rejection LossKind = "reject"
+	Seek      LossKind = "seek"
 )
 
-// Loss is a purge, a deletion or a series of rejections.
+// Loss is a purge, a deletion, a series of rejections or a seek.
 type Loss struct {
 	Kind  LossKind
 	Queue *Queue
@@ -24,6 +25,8 @@ type Loss struct {
 	entries   []Entry
 	bindings  []Binding  // of a deleted queue
 	letters   []*Message // of rejected messages
+	sought    []Entry    // that a seek has restored
+	began     Seq        // of a seek, before it restored them
 	Final     bool       // it has been undone, or cannot be
 	uncertain bool
 }
@@ -80,6 +83,12 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 		h.unspecifiedIf(!maps.Equal(q.session.Subscriptions, l.Queue.session.Subscriptions), "a filter may get two bindings")
 	}
 	lost := slices.DeleteFunc(slices.Clone(l.entries), func(e Entry) bool { return l.cameBack(e.Message, q) })
+	if kind == Seek {
+		if !q.undoSeek(l, lost) {
+			return 0, false
+		}
+		return len(lost), true
+	}
 	if !q.admits(len(lost)) {
 		h.unspecifiedIf(isNew, "the queue may stay although its messages are refused")
 		return 0, false

@@ -28,7 +28,7 @@ const spans: [since: string, text: string][] = [
 const kinds: [kind: string, text: string][] = [
   ['publish', 'Messages'],
   ['unroutable', 'Unroutable messages'],
-  ['ack,requeue,reject,expire,drop,dead-letter', 'Acks, rejects and drops'],
+  ['ack,requeue,reject,expire,drop,seek,dead-letter', 'Acks, rejects and drops'],
   ['purge', 'Purges'],
   ['topology', 'Definition changes'],
   [all, 'All records'],

@@ -16,6 +16,7 @@ import { Chip, Empty, type Fact, Facts, Head, Missing, Panel } from '../parts/pa
 import { PublishDialog } from '../parts/publish';
 import { ReplayDialog } from '../parts/replay';
 import { lastLoss, UndoDialog } from '../parts/restore';
+import { SeekDialog } from '../parts/seek';
 import { Name, visible } from '../parts/text';
 import { go, href, setQuery, useRoute } from '../route';
 import { mayReadLog, useScope } from '../scope';
@@ -124,7 +125,7 @@ const UndoButton = () => (
   </button>
 );
 
-type Action = 'publish' | 'move' | 'replay' | 'purge' | 'delete';
+type Action = 'publish' | 'move' | 'replay' | 'seek' | 'purge' | 'delete';
 
 /** Actions has the buttons of a queue and their dialogs. Messages cannot be moved or purged from a stream. */
 function Actions({ queue, address }: { queue: Queue; address: string }) {
@@ -163,12 +164,14 @@ function Actions({ queue, address }: { queue: Queue; address: string }) {
         {paused ? 'Resume' : 'Pause'}
       </button>
       {readsLog && button('replay', 'Replay…')}
+      {readsLog && !isStream && button('seek', 'Seek…')}
       {readsLog && !isStream && <UndoButton />}
       {!isStream && button('purge', 'Purge…', 'btn danger')}
       {button('delete', 'Delete…', 'btn danger')}
       {action === 'publish' && <PublishDialog vhost={vhost} exchange="" routingKey={name} onClose={close} />}
       {action === 'move' && <Move address={address} ready={queue.messages_ready} onClose={close} />}
       {action === 'replay' && <ReplayDialog vhost={vhost} source={{ queue: name, at: '' }} way="to_queue" onClose={close} />}
+      {action === 'seek' && <SeekDialog vhost={vhost} queue={name} at={Date.now() - 600_000} onClose={close} />}
       {action === 'purge' && (
         <Dialog
           title={`Purge ${visible(name)}?`}

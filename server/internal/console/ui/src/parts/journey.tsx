@@ -30,6 +30,7 @@ type Line =
       successor?: number;
       reason?: string;
       consumer?: Consumer;
+      seek?: { to: string; by: string; undo?: boolean };
     }
   | { kind: 'state'; lsn: number; queue: string; holds: boolean }
   | { kind: 'note'; lsn: number; note: string };
@@ -43,6 +44,7 @@ const happenings: Record<string, [text: string, mood: string]> = {
   reject: ['rejected', 'bad'],
   expire: ['expired', 'bad'],
   purge: ['purged', 'bad'],
+  seek: ['removed', 'bad'],
   restored: ['restored to the queue', ''],
   drop: ['dropped (queue full, or dead letter unroutable)', 'bad'],
   transfer: ['dead-lettered', 'bad'],
@@ -94,6 +96,11 @@ function stopOf(line: Line, i: number, onRecord: (record: number) => void): Comp
           </b>
           : {text}
           {line.reason && `, ${line.reason}`}
+          {line.seek && (
+            <p>
+              {line.seek.undo ? 'undo of the seek' : 'seek'} to {timeOf(line.seek.to)}, by <Name of={line.seek.by} />
+            </p>
+          )}
           {line.consumer && <p>{who(line.consumer)}</p>}
           {next && (
             <p>

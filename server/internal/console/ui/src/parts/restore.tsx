@@ -21,9 +21,13 @@ interface Undone {
   repeats_left_out: number;
   dead_letters: number;
   dead_letters_left_out: number;
+  // Only the undo of a seek has these.
+  messages_removed?: number;
+  unacked_left_out?: number;
+  consumed_left_out?: number;
 }
 
-const losses = { purge: 'The purge', delete: 'The deletion', reject: 'The rejections' };
+const losses = { purge: 'The purge', delete: 'The deletion', reject: 'The rejections', seek: 'The seek' };
 
 /** lastLoss stands for a loss of any kind. */
 export const lastLoss = 'last';
@@ -44,7 +48,7 @@ const Force = ({ onChange }: { onChange: (force: boolean) => void }) => (
   </Checkbox>
 );
 
-/** UndoDialog shows the last purge, deletion or series of rejections of a queue, and reverses it. */
+/** UndoDialog shows the last purge, deletion, series of rejections or seek of a queue, and reverses it. */
 export function UndoDialog({ vhost, queue, kind, onClose }: { vhost: string; queue: string; kind: string; onClose: () => void }) {
   const address = `/api/undo${path(vhost)}`;
   const [force, setForce] = useState(false);
@@ -54,24 +58,28 @@ export function UndoDialog({ vhost, queue, kind, onClose }: { vhost: string; que
   const undo = async () => {
     if (!plan) throw new Error('Nothing to undo.');
     const done = await send<Undone>('POST', address, { queue, record: plan.record, force });
-    return `${counted(done?.messages ?? 0, 'message')} restored.`;
+    const removed = done?.messages_removed ? `, ${counted(done.messages_removed, 'message')} removed` : '';
+    return `${counted(done?.messages ?? 0, 'message')} restored${removed}.`;
   };
   return (
-    <Dialog
-      title={`Undo in ${visible(queue)}`}
-      submit={plan ? `Restore ${counted(plan.messages, 'message')}` : 'Restore'}
-      act={undo}
-      onClose={onClose}
-    >
+    <Dialog title={`Undo in ${visible(queue)}`} submit={submitText(plan)} act={undo} onClose={onClose}>
       <div class="effects">{plan ? effects(plan).map((text) => <p key={text}>{text}</p>) : pending}</div>
       {forceOffered && <Force onChange={setForce} />}
     </Dialog>
   );
 }
 
+function submitText(plan: Undone | undefined): string {
+  if (plan?.kind === 'seek') return 'Undo the seek';
+  return plan ? `Restore ${counted(plan.messages, 'message')}` : 'Restore';
+}
+
 function effects(plan: Undone): string[] {
   return [
     `${losses[plan.kind]} at ${timeOf(plan.time)} removed ${counted(plan.messages, 'message')} (${size(plan.bytes)}). Undo restores the original order.`,
+    plan.messages_removed && `${counted(plan.messages_removed, 'message')} that the seek restored will be removed again.`,
+    plan.unacked_left_out && `${counted(plan.unacked_left_out, 'message')} that the seek restored will stay: unacked.`,
+    plan.consumed_left_out && `${counted(plan.consumed_left_out, 'message')} that the seek restored already left the queue.`,
     plan.partial && `At least ${counted(plan.messages_missing, 'more message')} cannot be restored: no longer in the log.`,
     plan.repeats_left_out && `${counted(plan.repeats_left_out, 'message')} will be skipped: already back in the queue.`,
     plan.declares_queue && 'The queue will be declared again with its original arguments.',

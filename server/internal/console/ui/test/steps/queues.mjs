@@ -59,6 +59,27 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await seen('order.#');
   });
 
+  await step('seeks in both directions, and undoes a seek', async () => {
+    await api('PUT', '/api/queues/%2F/rewound', {});
+    await broker.publish('', 'rewound', 2);
+    await open('queues/%2F/rewound');
+    await seen('2 ready');
+    const seek = async (time, effect, result) => {
+      await button('Seek…').click();
+      await dialog.getByLabel('Move the queue to').fill(time);
+      await seen(effect, dialog);
+      await button('Seek', dialog).click();
+      await seen(result);
+    };
+    await seek('2999-01-01T00:00:00.001', '2 older messages will be removed', '0 ready');
+    await seek('2001-01-01T00:00:00.001', /^2 messages .* will be restored/, '2 ready');
+    await button('Undo last loss…').click();
+    await seen('2 messages that the seek restored will be removed again', dialog);
+    await button('Undo the seek').click();
+    await seen('0 ready');
+    await api('DELETE', '/api/queues/%2F/rewound');
+  });
+
   await step('finds a message that reached no queue and rescues it', async () => {
     const message = { properties: {}, routing_key: 'early', payload: 'before its queue', payload_encoding: 'string' };
     await api('POST', '/api/exchanges/%2F/amq.default/publish', message);

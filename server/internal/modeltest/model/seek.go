@@ -1,0 +1,72 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Seek makes the queue hold the messages that it has received and that are newer than an event. Unacked messages stay as they are. It
+// returns how many messages return and how many leave, or false if the broker refuses.
+func (q *Queue) Seek(after Seq) (restored, removed int, ok bool) {
+	h := q.host
+	if q.Type == Stream {
+		return 0, 0, false
+	}
+	h.unspecifiedIf(!h.broker.Remembers(max(after, q.oldest())), "the history may not reach back to the time of a seek")
+	leaving := slices.DeleteFunc(slices.Clone(q.Entries), func(e Entry) bool { return e.held || e.Seq > after })
+	newer := slices.DeleteFunc(slices.Clone(q.Entries), func(e Entry) bool { return e.Seq <= after })
+	var returning []Entry
+	for _, a := range slices.SortedFunc(slices.Values(q.had), func(a, b arrival) int { return cmp.Compare(a.message.Seq, b.message.Seq) }) {
+		m := a.message
+		if m.Seq <= after || slices.ContainsFunc(slices.Concat(newer, returning), func(e Entry) bool { return e.related(m) }) {
+			continue
+		}
+		h.unspecifiedIf(m.uncertain, "the history may not have a message")
+		h.unspecifiedIf(q.expires(m), "a seek races with a TTL")
+		returning = append(returning, Entry{Message: m, Delivered: true})
+	}
+	if len(returning) > 0 && q.exceeds(len(returning)-len(leaving)) {
+		return 0, 0, false
+	}
+	if len(returning)+len(leaving) > 0 {
+		began := h.broker.next()
+		q.reposition(returning, leaving)
+		l := h.addLoss(Seek, q, leaving)
+		l.began, l.sought = began, returning
+	}
+	return len(returning), len(leaving), true
+}
+
+// oldest returns the first event that concerns the queue or a message that it has received.
+func (q *Queue) oldest() Seq {
+	oldest := slices.Min(q.lineage)
+	for _, a := range q.had {
+		oldest = min(oldest, a.message.Seq)
+	}
+	return oldest
+}
+
+func (q *Queue) reposition(returning, leaving []Entry) {
+	q.Entries = slices.DeleteFunc(q.Entries, func(e Entry) bool {
+		return slices.ContainsFunc(leaving, func(other Entry) bool { return other.Message == e.Message })
+	})
+	q.restore(returning)
+	q.touch()
+}
+
+// undoSeek restores lost messages, and removes those that the seek has restored unless they are unacked. The queue then counts as not
+// having received them by that seek.
+func (q *Queue) undoSeek(l *Loss, lost []Entry) (ok bool) {
+	leaving := slices.DeleteFunc(slices.Clone(l.sought), func(e Entry) bool { return q.entry(e.Seq) == nil || q.entry(e.Seq).held })
+	if len(lost) > 0 && q.rejects() && q.exceeds(len(lost)-len(leaving)) {
+		return false
+	}
+	for _, e := range leaving {
+		before := len(q.had)
+		q.had = slices.DeleteFunc(q.had, func(a arrival) bool { return a.message == e.Message && a.seq > l.began })
+		q.host.unspecifiedIf(before-len(q.had) > 1, "a message of a seek has been restored again")
+	}
+	q.reposition(lost, leaving)
+	l.Final = true
+	return true
+}

@@ -1,0 +1,55 @@
+package modeltest
+
+import (
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
+)
+
+// moment is a time of the broker that separates the model's events: those up to after are earlier, and all others are not.
+type moment struct {
+	after model.Seq
+	time  time.Time
+}
+
+// noteTime adds a moment that a later seek may go to. The model has no clock, so the broker writes records until its time has moved on.
+func noteTime(r *run) {
+	r.plan("note the time as moment %d", r.m.Now())
+	first := r.writeTime()
+	r.eventually(func() string {
+		if r.writeTime().Equal(first) {
+			return "the broker's time stands still"
+		}
+		return ""
+	})
+	r.moments = append(r.moments, moment{r.m.Now(), first.Add(time.Millisecond)})
+}
+
+// writeTime appends a record, and returns its time.
+func (r *run) writeTime() time.Time {
+	r.call("PUT", "global-parameters/clock", object{"value": 1}, nil)
+	r.call("DELETE", "global-parameters/clock", nil, nil)
+	r.awaitFlush()
+	var last struct{ Time time.Time }
+	r.call("GET", "log/tail?lines=1&kind=topology", nil, &last)
+	return last.Time
+}
+
+// seek moves a queue to a recent moment, to its beginning or to its end.
+func seek(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return !q.Exclusive && (q.Type != model.Stream || r.oneIn(5)) })
+	to := pick(r, moment{0, time.UnixMilli(0)}, moment{r.m.Now(), time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)})
+	if len(r.moments) > 0 && !r.oneIn(4) {
+		to = pick(r, r.moments[max(len(r.moments)-3, 0):]...)
+	}
+	restored, removed, accepted := q.Seek(to.after)
+	r.plan("%s: seek %s to moment %d", h.Name, q.Name, to.after)
+	for _, dryRun := range []bool{true, false} {
+		var reply struct {
+			Messages int
+			Removed  int `json:"messages_removed"`
+		}
+		r.expectAccepted(r.request("POST", path("queues", h.Name, q.Name, "seek"), object{"to": to.time, "dry_run": dryRun}, &reply), accepted)
+		r.expect("restored and removed messages", []int{reply.Messages, reply.Removed}, []int{restored, removed})
+	}
+}

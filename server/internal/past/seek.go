@@ -1,0 +1,250 @@
+package past
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// A seek cuts the log at a time. The queue loses its messages before the cut, and gets back those after it that have left. A message
+// counts by its own record even if a restore brought it later, because that record is its place in the queue.
+
+// Sought is the result of a search for the messages that a seek restores.
+type Sought struct {
+	state.Messages
+	Cut segment.LSN // the first record at or after the time
+	// Repeats counts the messages that are skipped because the queue gets or has a copy or the original. Expired counts those that
+	// are skipped because their TTL is over.
+	Repeats, Expired int
+}
+
+// Seek finds the messages that q has received from a time on and no longer has. now is in ms. Errors are *refusal.Error unless the log
+// fails.
+func (h History) Seek(q *queue.Queue, to time.Time, now int64) (*Sought, error) {
+	cut, err := h.Log.FindExactly(to)
+	if err != nil {
+		return nil, err
+	}
+	last, complete := h.Log.Barrier(), h.complete()
+	from := max(cut, complete)
+	live, err := h.live(q, min(cut, complete), last)
+	if err != nil {
+		return nil, err
+	}
+	if q.Restored() == 0 {
+		from = max(from, segment.LSN(q.ID))
+	}
+	ledger := h.newLedger()
+	if err := ledger.read(from, last); err != nil {
+		return nil, err
+	}
+	had := ledger.received(ledger.lineage(q.ID, q.Predecessors()))
+	if err := h.checkReach(q, to, cut, had, live); err != nil {
+		return nil, err
+	}
+	if err := ledger.addRouted(from, last, had); err != nil {
+		return nil, err
+	}
+
+	live.RemoveRange(0, uint64(cut))
+	has := ledger.received(nil) // after the seek
+	has.records.Or(live)
+	for _, link := range ledger.links {
+		if live.Contains(uint64(link.copy)) {
+			has.add(link.copy)
+		}
+	}
+	found, gone := &Sought{Cut: cut}, roaring64.AndNot(&had.records, live)
+	if gone.RemoveRange(0, uint64(from)); gone.IsEmpty() {
+		return found, nil
+	}
+	h.Host.Queues.Lock()
+	expired := q.ExpiredBy(now)
+	h.Host.Queues.Unlock()
+	return found, h.messages(segment.LSN(gone.Minimum()), segment.LSN(gone.Maximum()), func(p *published) error {
+		switch {
+		case !gone.Contains(uint64(p.LSN)):
+		case has.hasMessage(p):
+			found.Repeats++
+		case expired(&p.Restored):
+			found.Expired++
+		default:
+			has.add(p.LSN)
+			p.Redelivered = true
+			return p.addTo(&found.Messages)
+		}
+		return nil
+	})
+}
+
+// checkReach refuses a time before the complete history, unless the seek needs nothing from there. had has only restored messages so far.
+func (h History) checkReach(q *queue.Queue, to time.Time, cut segment.LSN, had *received, live *roaring64.Bitmap) error {
+	complete := min(h.complete(), h.Log.Last())
+	cursor := h.Log.Cursor(complete)
+	defer cursor.Close()
+	if !cursor.Next() {
+		return cmp.Or(cursor.Err(), fmt.Errorf("record %d: %w", complete, segment.ErrCorrupt))
+	}
+	earliest := cursor.Time().Add(time.Millisecond) // a record that is gone may share the millisecond of the first one
+	if !to.Before(earliest) {
+		return nil
+	}
+	if segment.LSN(had.lineage[0]) >= complete {
+		if gone := roaring64.AndNot(&had.records, live); gone.IsEmpty() || segment.LSN(gone.Minimum()) >= complete {
+			return nil // the history has everything that the queue has received
+		}
+	}
+	// A backlog may be older than the history. If its consumers have not come as far as the cut, the seek only goes forwards.
+	h.Host.Queues.Lock()
+	delivered := q.DeliveredUpTo()
+	h.Host.Queues.Unlock()
+	if ahead, err := h.live(q, delivered+1, cut-1); err != nil || !ahead.IsEmpty() {
+		return err
+	}
+	return refusal.Errorf(refusal.Precondition, "cannot seek queue '%s' in vhost '%s' to %s: the history reaches back only to %s; "+
+		"choose that time or a later one. --retain-bytes and --retain-time keep more history",
+		q.Name, h.Host.Name, state.SeekTime(to), state.SeekTime(earliest))
+}
+
+// live returns the messages of q within a range of records, in any state. It holds the state lock for one chunk of the index at a time.
+func (h History) live(q *queue.Queue, from, to segment.LSN) (*roaring64.Bitmap, error) {
+	all := roaring64.New()
+	h.Host.Queues.Lock()
+	defer h.Host.Queues.Unlock()
+	var some []segment.LSN
+	for _, level := range slices.Collect(q.Levels()) {
+		for next := from; next <= to; next = some[len(some)-1] + 1 {
+			if q.Deleted() {
+				return nil, refusal.Errorf(refusal.NotFound, "queue '%s' in vhost '%s' has just been deleted", q.Name, h.Host.Name)
+			}
+			var err error
+			if some, err = level.LiveIn(some[:0], next, to); err != nil {
+				return nil, fmt.Errorf("queue %q: %w", q.Name, err)
+			}
+			if len(some) == 0 {
+				break
+			}
+			h.Host.Queues.Unlock()
+			for _, lsn := range some {
+				all.Add(uint64(lsn))
+			}
+			h.Host.Queues.Lock()
+		}
+	}
+	return all, q.Err()
+}
+
+// Leaving is the messages that a seek or its undo removes from a queue.
+type Leaving struct {
+	Ranges []segment.Range // they cover no other record
+	Count  int
+	// Unacked counts the messages that should leave, but stay because a consumer, a move or the dead-letter worker has them.
+	Unacked int
+}
+
+// Older returns the messages of q before a record. The result holds for as long as q is frozen.
+func (h History) Older(q *queue.Queue, cut segment.LSN) (Leaving, error) {
+	return h.leaving(q, segment.Range{From: 1, To: cut - 1}, nil)
+}
+
+// Remaining returns the messages that a seek has restored and q still has. The result holds for as long as q is frozen.
+func (h History) Remaining(q *queue.Queue, of *Lost) (Leaving, error) {
+	if of.sought.IsEmpty() {
+		return Leaving{}, nil
+	}
+	return h.leaving(q, segment.Range{From: segment.LSN(of.sought.Minimum()), To: segment.LSN(of.sought.Maximum())}, &of.sought)
+}
+
+// leaving returns the messages of q within a range. If only is not nil, it leaves out all others.
+func (h History) leaving(q *queue.Queue, within segment.Range, only *roaring64.Bitmap) (l Leaving, err error) {
+	h.Host.Queues.Lock()
+	taken, err := q.Taken() // first: one that is requeued later stays too
+	h.Host.Queues.Unlock()
+	if err != nil {
+		return l, fmt.Errorf("queue %q: %w", q.Name, err)
+	}
+	all, err := h.live(q, within.From, within.To)
+	if err != nil {
+		return l, err
+	}
+	if only != nil {
+		all.And(only)
+	}
+	for _, lsn := range taken {
+		if all.CheckedRemove(uint64(lsn)) {
+			l.Unacked++
+		}
+	}
+	if l.Count = int(all.GetCardinality()); l.Count > MaxMessages {
+		return l, refusal.Errorf(refusal.Precondition, "cannot remove more than %d messages at once; seek to an earlier time first", MaxMessages)
+	}
+	for it := all.Iterator(); it.HasNext(); {
+		lsn := segment.LSN(it.Next())
+		if n := len(l.Ranges); n > 0 && l.Ranges[n-1].To+1 == lsn {
+			l.Ranges[n-1].To = lsn
+		} else {
+			l.Ranges = append(l.Ranges, segment.Range{From: lsn, To: lsn})
+		}
+	}
+	return l, nil
+}
+
+// skipped finds the messages that a seek has removed, and notes those that it has restored.
+func (h History) skipped(l *Loss) (*Lost, error) {
+	if l.Records.From < h.complete() { // compaction may have left only some records of its batch
+		return nil, refusal.Errorf(refusal.Precondition, "%s cannot be undone: it is no longer in the history. %s", l, h.reach())
+	}
+	found, removed, after := &Lost{}, roaring64.New(), *l
+	err := h.walk(l.Records.From+1, h.Log.Barrier(), func(r segment.Record, _ []segment.QueueID) error {
+		switch {
+		case r.Kind() == segment.KindRestore:
+			restore, err := r.Restore()
+			for m := range restore.Messages.All {
+				found.sought.Add(uint64(m.LSN))
+			}
+			after.Records.From = r.LSN()
+			return err
+		case r.Kind() == segment.KindSettle && r.SettleReason() == segment.SettleSeek:
+			settled, err := r.Settle()
+			for span := range settled.Ranges() {
+				removed.AddRange(uint64(span.From), uint64(span.To)+1)
+			}
+			return err
+		}
+		return errFound // the end of the batch
+	})
+	if err != nil && !errors.Is(err, errFound) {
+		return nil, err
+	}
+	found.Sought, found.Missing = int(found.sought.GetCardinality()), int(removed.GetCardinality())
+	span := segment.Range{From: l.Records.From}
+	if !removed.IsEmpty() {
+		span = segment.Range{From: segment.LSN(removed.Minimum()), To: segment.LSN(removed.Maximum())}
+	}
+	repeats, err := h.repeats(&after, span.From, l.Records.From, found)
+	if err != nil || removed.IsEmpty() {
+		return found, err
+	}
+	kept := h.Host.History()
+	err = h.messages(span.From, span.To, func(p *published) error {
+		if !removed.Contains(uint64(p.LSN)) || !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) {
+			return nil
+		}
+		found.Missing--
+		p.Redelivered = p.LSN <= l.Seek.Delivered
+		return found.add(p, repeats)
+	})
+	if found.Partial = found.Missing > 0; err == nil && found.Count+found.Repeats+found.Sought == 0 {
+		err = h.gone(l, span.From)
+	}
+	return found, err
+}

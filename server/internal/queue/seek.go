@@ -1,0 +1,78 @@
+package queue
+
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// A seek moves a queue to a time, by a restore and a removal in one batch of the log. Packages past and topology do that. The queue only
+// holds still meanwhile, and answers their questions.
+
+// SeekPhase is how far a seek has come.
+type SeekPhase uint8
+
+// The phases of a seek.
+const (
+	NotSeeking SeekPhase = iota
+	// Searching is like a pause: consumers get nothing.
+	Searching
+	// Frozen also keeps messages from being fetched, moved, expired or dropped, so that the log lists exactly those that the seek removes.
+	// It must be short, because a basic.get retries until it is over.
+	Frozen
+)
+
+// SetSeeking begins a phase of a seek.
+func (q *Queue) SetSeeking(phase SeekPhase) {
+	if q.seeking = phase; q.deleted {
+		return
+	}
+	q.OfferAgain() // declined messages are in flight, and would stay
+	q.agenda.schedule(q)
+	q.wake()
+}
+
+// DeliveredUpTo returns a record after which no message has been delivered. A restored message may have been, by another queue.
+func (q *Queue) DeliveredUpTo() segment.LSN { return max(q.reached(), q.Restored()) }
+
+// Taken returns the messages that a consumer, a move or the dead-letter worker has.
+func (q *Queue) Taken() (taken []segment.LSN, err error) {
+	if q.deleted {
+		return nil, nil
+	}
+	for l := range q.lanes.each {
+		for e, state := l.Seek(0, index.StateTaken); state != 0; e, state = l.Seek(e.LSN+1, index.StateTaken) {
+			taken = append(taken, e.LSN)
+		}
+	}
+	return taken, q.Err()
+}
+
+// ExpiredBy returns a function that reports whether a restored message would have expired by now. It may be called without the state lock.
+func (q *Queue) ExpiredBy(now int64) func(*segment.Restored) bool {
+	snapshot := &Queue{rules: q.rules}
+	return func(r *segment.Restored) bool {
+		m := messageOf(r)
+		deadline := snapshot.deadline(&m)
+		return deadline != 0 && deadline < now
+	}
+}
+
+// Fits reports whether the queue stays within its length limits if it gets more messages and loses those in some ranges.
+func (q *Queue) Fits(messages int, bytes int64, leaving []segment.Range) bool {
+	has, hasBytes := q.Length()
+	messages, bytes = messages+has, bytes+hasBytes
+	fits := func() bool {
+		return (q.rules.MaxLength < 0 || int64(messages) <= q.rules.MaxLength) && (q.rules.MaxBytes < 0 || bytes <= q.rules.MaxBytes)
+	}
+	for _, r := range leaving {
+		for lsn := r.From; lsn <= r.To; lsn++ {
+			if fits() {
+				return true
+			}
+			if _, e, state := q.lookup(lsn); state&limitedStates != 0 {
+				messages, bytes = messages-1, bytes-int64(e.Size)
+			}
+		}
+	}
+	return fits()
+}
