@@ -21,6 +21,7 @@ var manual = []struct{ page, transcripts string }{
 	{"docs/operations.md", "operate.txtar"},
 	{"docs/undo.md", "undo.txtar"},
 	{"docs/deduplication.md", "deduplication.txtar"},
+	{"docs/selectors.md", "selectors.txtar"},
 	{"docs/limits.md", "limits.txtar"},
 	{"docs/events.md", "events.txtar"},
 	{"docs/log-tools.md", "[lmr]*.txtar"},

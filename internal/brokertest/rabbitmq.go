@@ -25,7 +25,7 @@ type RabbitMQ struct {
 // rabbitMQPlugins lists the plugins whose exchanges and exchange types Millrace also provides.
 var rabbitMQPlugins = []string{
 	"rabbitmq_consistent_hash_exchange", "rabbitmq_random_exchange", "rabbitmq_sharding", "rabbitmq_recent_history_exchange",
-	"rabbitmq_federation", "rabbitmq_management", "rabbitmq_event_exchange",
+	"rabbitmq_federation", "rabbitmq_management", "rabbitmq_event_exchange", "rabbitmq_jms_topic_exchange",
 }
 
 // RabbitMQHome returns the folder of the RabbitMQ to compare with, or "" if none is installed. It prefers the

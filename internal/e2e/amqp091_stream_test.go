@@ -472,7 +472,7 @@ func TestExamplesOfPagesPrintWhatTheyShow(t *testing.T) {
 	if err := exec.Command(python, "-c", "import pika").Run(); err != nil {
 		t.Skip("python3-pika is not installed")
 	}
-	for _, name := range []string{"streams.md", "replay.md", "backfill.md"} {
+	for _, name := range []string{"streams.md", "replay.md", "backfill.md", "selectors.md"} {
 		page, err := os.ReadFile(filepath.Join("../../docs", name))
 		if err != nil {
 			t.Fatal(err)

@@ -165,6 +165,12 @@ func TestObjectMemoryMatchesTheHeap(t *testing.T) {
 			return c.BindQueue(exchange, "q", strings.ReplaceAll(key, "N", fmt.Sprint(i)), arguments(i))
 		}
 	}
+	selecting := func(text string) func(*client, int) error {
+		return func(c *client, i int) error {
+			c.durableExchange("x", router.Selector)
+			return c.BindQueue("x", "q", "", selects(strings.ReplaceAll(text, "#", fmt.Sprint(i))))
+		}
+	}
 	declare := func(arguments func(i int) amqp.Table) func(*client, int) error {
 		return func(c *client, i int) error {
 			_, err := c.DeclareQueue(topology.QueueDeclaration{Name: fmt.Sprint("orders.", i), Arguments: arguments(i)})
@@ -200,6 +206,8 @@ func TestObjectMemoryMatchesTheHeap(t *testing.T) {
 		"fanout bindings":    bind("amq.fanout", "key-N", none),
 		"topic bindings":     bind("amq.topic", "site.device.N.*", none),
 		"deep topic keys":    bind("amq.topic", "N"+strings.Repeat(".a", 100), none),
+		"selectors":          selecting("color = 'red' AND body.customer.id = #"),
+		"long selectors":     selecting(strings.Repeat("a+1+", 200) + "1 = #"),
 		"long value":         bind("amq.direct", "", long),
 		"headers":            bind("amq.headers", "", fields(func() any { return int32(1000) })),
 		"nested tables":      bind("amq.direct", "", fields(func() any { return []any{amqp.Table{"": nil}} })),

@@ -6,17 +6,34 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
+// turn counts the steps that the reader has spent on one consumer's selector since it last served the others.
+type turn struct{ work int }
+
+// turnWork is about a millisecond.
+const turnWork = 1 << 20
+
+func (t *turn) over() bool { return t.work >= turnWork }
+
+// matches evaluates s, which may be nil, and charges the turn for that and for reading the record.
+func (t *turn) matches(s *selector.Selector, record segment.Record) bool {
+	if s == nil {
+		return true
+	}
+	matches, work := message.Evaluate(s, record)
+	t.work += work + len(record.Payload())/4
+	return matches
+}
+
 // testSelector makes the choice for a consumer that takes messages from its queue by a selector. It stops early if the messages are
 // costly to test, so that other consumers get their turns.
 func (r *streamReader) testSelector(vh *VHost) {
 	s := r.choice.Consumer.Selector.(*selector.Selector)
 	r.wanted = r.wanted[:0]
-	for work := 0; len(r.wanted) < len(r.choice.Messages) && work < selector.MaxWork; {
+	var t turn
+	for len(r.wanted) < len(r.choice.Messages) && !t.over() {
 		matches := true // the delivery of a message that cannot be read reports the fault
 		_ = r.view.Read(r.choice.Messages[len(r.wanted)].LSN, func(record segment.Record) error {
-			var steps int
-			matches, steps = message.Evaluate(s, record)
-			work += steps
+			matches = t.matches(s, record)
 			return nil
 		})
 		r.wanted = append(r.wanted, matches)

@@ -144,28 +144,10 @@ func (r *streamReader) choose(vh *VHost) bool {
 	}
 	r.view.Release()
 	vh.Queues.Lock()
-	r.choice.Truncate(len(r.wanted))
+	r.choice.Keep(len(r.wanted))
 	r.choice.Choose(func(i int) bool { return r.wanted[i] })
 	vh.unlockState()
 	return true
-}
-
-// turn counts the steps that the reader has spent on one consumer's selector since it last served the others.
-type turn struct{ work int }
-
-// turnWork is about a millisecond.
-const turnWork = 1 << 20
-
-func (t *turn) over() bool { return t.work >= turnWork }
-
-// matches evaluates s, which may be nil, and charges the turn for that and for reading the record.
-func (t *turn) matches(s *selector.Selector, record segment.Record) bool {
-	if s == nil {
-		return true
-	}
-	matches, work := message.Evaluate(s, record)
-	t.work += work + len(record.Payload())/4
-	return matches
 }
 
 // wants reports whether a message passes a consumer's filter and selector. An unreadable message does, so that its sender reports the damage.

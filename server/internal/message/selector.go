@@ -7,14 +7,8 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// Matches reports whether s is true for a stored message. A nil selector matches every message.
-func Matches(s *selector.Selector, record segment.Record) bool {
-	matches, _ := Evaluate(s, record)
-	return matches
-}
-
-// Evaluate is like [Matches], and also returns the steps that it took, each about a nanosecond. A record that is not a message does
-// not match.
+// Evaluate reports whether s is true for a stored message, and the steps that it took, each about a nanosecond. A nil selector matches
+// every message. A record that is not a message does not match.
 func Evaluate(s *selector.Selector, record segment.Record) (matches bool, work int) {
 	if s == nil {
 		return true, 0

@@ -252,10 +252,12 @@ func gotDefinitions(r *run, f *facts) {
 	}
 	for _, b := range all.Bindings {
 		color, _ := b.Arguments["color"].(string)
+		selector, _ := b.Arguments["x-selector"].(string)
 		delete(b.Arguments, "color")
+		delete(b.Arguments, "x-selector")
 		f.add("binding", b.VHost, model.Binding{
 			Source: b.Source, Destination: b.Destination, ToExchange: b.Kind == "exchange", Key: b.Key, Color: color,
-			Marker: strings.Join(slices.Sorted(maps.Keys(b.Arguments)), " "),
+			Selector: selector, Marker: strings.Join(slices.Sorted(maps.Keys(b.Arguments)), " "),
 		})
 	}
 }
@@ -347,7 +349,9 @@ func describe(m *model.Message) string {
 
 // body returns a new body. Some are long, so that segments fill up and compaction sees mixed sizes.
 func (r *run) body() string {
-	r.messages++
+	if r.messages++; r.messages%3 == 0 {
+		return fmt.Sprintf(`{"order":{"id":%d,"even":%t}}`, r.messages, r.messages%2 == 0)
+	}
 	return fmt.Sprintf("m%d%s", r.messages, strings.Repeat(".", pick(r, 0, 0, 0, 10, 100, 300, 1500)))
 }
 

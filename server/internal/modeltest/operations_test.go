@@ -86,6 +86,7 @@ func operations() []operation {
 		{"history", "fill the history", 3, fillHistory},
 
 		{"streams", "read from an offset", 12, readStream},
+		{"streams", "read with a selector", 8, selectFromStream},
 		{"streams", "read from a stored position", 24, resumeStream},
 
 		{"MQTT", "connect", 18, connectDevice},

@@ -34,6 +34,25 @@ func resumeStream(r *run) {
 	r.readToEnd(h, q, tag, nil, from, next)
 }
 
+// selectFromStream reads the matching messages of a stream.
+func selectFromStream(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return isStream(q) && len(q.Entries) > 0 })
+	selector := pick(r, keys(model.Selectors)...)
+	r.plan("%s: read stream %s where %s", h.Name, q.Name, selector)
+	ch := r.newChannel(r.connection(h))
+	r.must(ch.Qos(1000, 0, false))
+	deliveries, err := ch.Consume(q.Name, "", false, false, false, false, amqp.Table{"x-stream-offset": "first", "x-selector": selector})
+	r.must(err)
+	for i, e := range q.Entries {
+		if model.Selectors[selector](e.Message) {
+			got := await(r, "a message of the stream", deliveries)
+			r.expect("offset", got.Headers["x-stream-offset"], q.First+i)
+			r.expectDelivery(got, model.Entry{Message: e.Message})
+		}
+	}
+	r.must(ch.Close())
+}
+
 // readToEnd reads a stream, and acknowledges the messages before an offset.
 func (r *run) readToEnd(h *model.Host, q *model.Queue, tag string, arguments amqp.Table, from model.Place, ackBefore int) {
 	ch := r.newChannel(r.connection(h))

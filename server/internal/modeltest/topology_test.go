@@ -98,7 +98,7 @@ func deleteQueue(r *run) {
 func declareExchange(r *run) {
 	h := r.host()
 	name := pickIf(r, exchangeNames, func(name string) bool { return h.Exchanges[name].Type == "" })
-	x := model.Exchange{Type: pick(r, "direct", "fanout", "topic", "headers"), Durable: !r.oneIn(4)}
+	x := model.Exchange{Type: pick(r, "direct", "fanout", "topic", "headers", "x-selector", "x-selector"), Durable: !r.oneIn(4)}
 	arguments := amqp.Table{}
 	if r.oneIn(4) {
 		x.Alternate = pick(r, exchangeNames...)
@@ -134,15 +134,20 @@ func (r *run) binding(h *model.Host, destination string) model.Binding {
 		b.Key = pick(r, routingKeys...)
 	case "headers":
 		b.Color = pick(r, colors...)
+	case "x-selector":
+		b.Selector = pick(r, keys(model.Selectors)...)
 	}
 	return b
 }
 
 func bindingArguments(b model.Binding) amqp.Table {
-	if b.Color == "" {
-		return amqp.Table{}
+	switch {
+	case b.Color != "":
+		return amqp.Table{"color": b.Color}
+	case b.Selector != "":
+		return amqp.Table{"x-selector": b.Selector}
 	}
-	return amqp.Table{"color": b.Color}
+	return amqp.Table{}
 }
 
 func bindQueue(r *run) {

@@ -154,10 +154,14 @@ func (q *Queue) fillChoice(choice *Choice) {
 	}
 }
 
-// Keep shortens a choice for a consumer of a queue to its first n messages. The others come again in a later choice.
+// Keep shortens a choice to its first n messages. The others come again in a later choice.
 func (c *Choice) Keep(n int) {
-	for i := n; i < len(c.Messages); i++ {
-		c.Consumer.selection.in(byte(c.offsets[i])).again.push(c.Messages[i].LSN, 0)
+	if s := c.Consumer.selection; s != nil {
+		for i := n; i < len(c.Messages); i++ {
+			s.in(byte(c.offsets[i])).again.push(c.Messages[i].LSN, 0)
+		}
+	} else if r := c.Consumer.Reading; n < len(c.Messages) { // on a stream
+		r.place, r.offset = index.ReadFrom(c.Messages[n].LSN), c.offsets[n]
 	}
 	c.Messages = c.Messages[:n]
 }

@@ -399,14 +399,6 @@ func (a *Agenda) TakeChoosing(choice *Choice) bool {
 	return false
 }
 
-// Truncate leaves the messages from index n on to the consumer's next choice.
-func (c *Choice) Truncate(n int) {
-	if r := c.Consumer.Reading; n < len(c.Messages) {
-		r.place, r.offset = index.ReadFrom(c.Messages[n].LSN), c.offsets[n]
-		c.Messages = c.Messages[:n]
-	}
-}
-
 // Choose tells a consumer which of the messages it wants.
 func (c *Choice) Choose(wants func(i int) bool) {
 	if c.Consumer.selection != nil {

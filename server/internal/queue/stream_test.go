@@ -244,3 +244,24 @@ func TestIndexTellsWhereMessagesWereLost(t *testing.T) {
 	want(t, "error", q.MarkLosses(func(lsn segment.LSN) bool { return lsn == 1 || lsn == 4 || lsn == 5 }), nil)
 	want(t, "marks", q.StreamState().Marks, []queue.Mark{{After: 3, First: 3}, {After: 6, First: 6}})
 }
+
+func TestAPlaceStaysBeforeMessagesThatAreBeingChosen(t *testing.T) {
+	f := newFixture(t)
+	q, out := f.stream(queue.NoRules), newOutlet()
+	s := queue.NewSession(1, out)
+	f.push(q, 4)
+	f.read(q, s, "c", 10, queue.Reading{Start: queue.StartFirst, Remembered: true, Selector: "any"})
+	var choice queue.Choice
+	want(t, "first choice", f.agenda.TakeChoosing(&choice), true)
+	choice.Keep(2)
+	choice.Choose(func(i int) bool { return i == 1 })
+	f.agenda.Dispatch(f.now)
+	want(t, "chosen", out.offsets(), " c:2=1")
+
+	want(t, "second choice", f.agenda.TakeChoosing(&choice), true)
+	f.settle(s, 1, false, queue.Acked)
+	want(t, "place", f.places(q), "map[c:2]")
+	choice.Choose(func(int) bool { return true })
+	f.agenda.Dispatch(f.now)
+	want(t, "the rest", out.offsets(), " c:3=2 c:4=3")
+}

@@ -1,6 +1,7 @@
 package amqp091
 
 import (
+	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -13,7 +14,7 @@ const (
 	transactionBytes = 8 << 10  // what a channel keeps between transactions
 	consumerBytes    = 512
 	observerBytes    = 160 << 10 // what a consumer that replays or browses has found ahead
-	filterBytes      = 32 << 10  // the same for a consumer that filters a stream
+	filterBytes      = 32 << 10  // the same for a consumer that has a stream filter or a selector
 )
 
 // readerStep is the step in which the reader's buffers are counted.
@@ -24,8 +25,12 @@ func consumerMemory(c *queue.Consumer) int {
 	switch {
 	case c.Arguments["x-replay-from"] != nil || c.Arguments["x-browse"] != nil:
 		bytes += observerBytes
-	case c.Arguments["x-stream-filter"] != nil:
+	case c.Arguments["x-stream-filter"] != nil || c.Arguments["x-selector"] != nil:
 		bytes += filterBytes
+	}
+	if text, ok := c.Arguments["x-selector"].(string); ok {
+		s, _ := selector.Parse(text) // the broker refuses an invalid one
+		bytes += int(s.Size())
 	}
 	return bytes
 }

@@ -18,6 +18,7 @@ type Binding struct {
 	ToExchange          bool
 	Key                 string
 	Color               string // the argument that a headers exchange compares; empty for none
+	Selector            string // a key of Selectors, for an exchange of type x-selector
 	Marker              string // the name of another argument, such as Backfill; empty for none
 }
 
@@ -91,6 +92,8 @@ func (b *Binding) matches(exchangeType string, m *Message) bool {
 		return slices.Contains(m.keys(), b.Key)
 	case "headers":
 		return b.Color == "" || b.Color == m.Color
+	case "x-selector":
+		return Selectors[b.Selector](m)
 	case "topic":
 		pattern := strings.Split(b.Key, ".")
 		// A level of an MQTT topic that has dots counts as one word, too.
