@@ -62,3 +62,26 @@ func TestConsistentHashOfAProperty(t *testing.T) {
 		t.Errorf("all %d ids went to %d queue", ids, used)
 	}
 }
+
+// 7.6: rabbitmq-jms-client puts an x-jms-topic exchange between the topic exchange and the queue of a subscriber with a selector.
+func TestJMSTopicSelectors(t *testing.T) {
+	t.Parallel()
+	c := brokertest.Shared(t).Connect(t)
+	topic, selecting := c.Exchange("topic", "topic", brokertest.ExchangeSpec{}), c.Exchange("jms", "x-jms-topic", brokertest.ExchangeSpec{})
+	q := c.Queue("q", brokertest.QueueSpec{})
+	c.Must(c.ExchangeBind(selecting, "news", topic, false, nil))
+	c.Bind(q, "news", selecting, amqp.Table{ // color LIKE 'r%' AND JMSPriority > 3
+		"rjms_erlang_selector": `{'and',{'like',{'ident',<<"color">>},<<"r%">>,'no_escape'},{'>',{'ident',<<"JMSPriority">>},3}}.`,
+		"rjms_version":         "2.9.0",
+	})
+	c.ConfirmMode()
+	for i, headers := range []amqp.Table{
+		{"color": "red", "JMSPriority": int32(4)},
+		{"color": "blue", "JMSPriority": int32(4)},
+		{"color": "red"},
+		{"color": "rose", "JMSPriority": int32(9)},
+	} {
+		c.SendConfirmed(topic, "news", amqp.Publishing{Headers: headers, Body: fmt.Append(nil, i)})
+	}
+	c.WantBodies(q, "0", "3")
+}
