@@ -125,6 +125,9 @@ func (g publishGate) AppendIf(batch *segment.Batch, may func() error, applied fu
 		if b.handover.closed.Load() {
 			return errHandedOver
 		}
+		if may == nil {
+			return nil
+		}
 		return may()
 	}, applied)
 	if errors.Is(err, errHandedOver) {
