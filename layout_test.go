@@ -78,7 +78,7 @@ var importTable = map[string]struct {
 	"tools/internal/search":            {ours: []string{"segment", "server/amqp", "server/mqtt", "tools/render"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"tools/archive":                    {ours: []string{"segment"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"tools/republish":                  {ours: []string{"server/client", "server/amqp", "segment", "tools/archive", "tools/wholefile"}},
-	"tools/operate":                    {ours: []string{"server/control", "tools/command", "tools/selection/timeflag", "tools/terminal", "tools/wholefile"}},
+	"tools/operate":                    {ours: []string{"server/control", "tools/command", "tools/selection", "tools/terminal", "tools/wholefile"}},
 	"tools/command":                    {ours: []string{"internal/spelling", "tools/terminal"}},
 	"tools/chaos":                      {ours: []string{"internal/smalldisk", "server/control", "server/mqtt", "wal", "segment"}},
 	"tools/terminal":                   {},
