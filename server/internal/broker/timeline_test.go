@@ -239,3 +239,22 @@ func TestFirstRequestHasRatesAndAnIdleQueueNone(t *testing.T) {
 		want(t, "rates after 20 idle seconds", ofQueue+ofHost, 0)
 	})
 }
+
+func TestTimelineDoesNotCountWaitingMessagesAsReadyAfterARestart(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := open(t)
+		c := f.client()
+		c.durable("q")
+		c.stage(c.ch, "", "q", amqp.Properties{DeliveryMode: amqp.Persistent, Headers: amqp.Table{"x-opt-delivery-delay": int64(3_600_000)}}, "later")
+		c.sendConfirmed("q", "now")
+		for _, end := range []func(){f.restart, func() { f.crash(loseIndex) }} {
+			end()
+			time.Sleep(10 * time.Second)
+			for name, h := range f.histories() {
+				depth, _ := h.At(h.Now)
+				want(t, "ready messages of the "+name, depth.Ready, 1)
+			}
+		}
+	})
+}

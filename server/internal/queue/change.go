@@ -130,6 +130,13 @@ func (q *Queue) BeginSampling() Depth {
 	return q.sampled
 }
 
+// EndReplay opens a change if the queue has waiting messages. Replayed samples count them as ready, and the next sample corrects that.
+func (q *Queue) EndReplay() {
+	if q.waits {
+		q.changing()
+	}
+}
+
 func (q *Queue) depth() Depth { return Depth{q.Ready(), q.Unsettled(), q.consumers} }
 
 // lastingDepth is the depth that the queue would have after a restart.

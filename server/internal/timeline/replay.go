@@ -52,6 +52,13 @@ func (r *Recorder) EndReplay() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.endStepLocked()
+	for _, h := range r.cfg.State.Hosts() {
+		h.Queues.Lock()
+		for _, q := range h.Queues.ByID {
+			q.EndReplay()
+		}
+		h.Queues.Unlock()
+	}
 }
 
 func (r *Recorder) endStepLocked() {
