@@ -94,6 +94,11 @@ func (b *Broker) AwaitsRepair(lsn segment.LSN) bool {
 	return b.cfg.Cluster != nil && b.reportFault(b.verify(lsn))
 }
 
+// mayBeReadLater reports whether reading a record has failed with an error that the disk or a repair may mend.
+func (b *Broker) mayBeReadLater(lsn segment.LSN, err error) bool {
+	return err != nil && (b.historyAwaitsRepair(lsn) || errors.Is(err, wal.ErrUnreadable))
+}
+
 // historyAwaitsRepair is AwaitsRepair for a record that the log may have given up.
 func (b *Broker) historyAwaitsRepair(lsn segment.LSN) bool {
 	if b.cfg.Cluster == nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// readKeys reads the groups or last-value keys that a queue lacks. It returns false when there is nothing to do. A message that cannot be
-// read gets no key, so that it replaces nothing and its delivery reports the fault.
+// readKeys reads the groups or last-value keys that a queue lacks. It returns false when there is nothing to do. A message that is
+// damaged for good gets NoKey, so that it replaces nothing and its delivery reports the fault.
 func (r *streamReader) readKeys(vh *VHost) bool {
 	var request queue.KeyRequest
 	vh.Queues.Lock()
@@ -19,10 +19,13 @@ func (r *streamReader) readKeys(vh *VHost) bool {
 	keys := make([]queue.Key, len(request.Messages))
 	for i, lsn := range request.Messages {
 		keys[i] = queue.NoKey
-		_ = r.view.Read(lsn, func(record segment.Record) error {
+		err := r.view.Read(lsn, func(record segment.Record) error {
 			keys[i] = state.KeyOf(record, request.Header)
 			return nil
 		})
+		if r.broker.mayBeReadLater(lsn, err) {
+			keys[i] = 0
+		}
 	}
 	r.view.Release()
 	vh.Queues.Lock()

@@ -30,16 +30,23 @@ func (r *streamReader) testSelector(vh *VHost) {
 	s := r.choice.Consumer.Selector.(*selector.Selector)
 	r.wanted = r.wanted[:0]
 	var t turn
+	retest := false
 	for len(r.wanted) < len(r.choice.Messages) && !t.over() {
-		matches := true // the delivery of a message that cannot be read reports the fault
-		_ = r.view.Read(r.choice.Messages[len(r.wanted)].LSN, func(record segment.Record) error {
+		lsn, matches := r.choice.Messages[len(r.wanted)].LSN, true // the delivery of a message that is damaged for good reports the fault
+		err := r.view.Read(lsn, func(record segment.Record) error {
 			matches = t.matches(s, record)
 			return nil
 		})
+		if r.broker.mayBeReadLater(lsn, err) {
+			matches, retest = false, true
+		}
 		r.wanted = append(r.wanted, matches)
 	}
 	r.view.Release()
 	vh.Queues.Lock()
+	if retest {
+		r.choice.Retest()
+	}
 	r.choice.Keep(len(r.wanted))
 	r.choice.Choose(func(i int) bool { return r.wanted[i] })
 	vh.unlockState()

@@ -92,7 +92,11 @@ func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query Wait
 	now := b.Now()
 	err = c.eachWaiting(ctx, name, query, func(q *queue.Queue, some []queue.Waiter) (bool, error) {
 		vh.Queues.Lock()
-		some = slices.DeleteFunc(some, func(w queue.Waiter) bool { return !q.BeginRelease(w, now) })
+		for i := range some {
+			if q.BeginRelease(&some[i], now) {
+				n++
+			}
+		}
 		vh.unlockState()
 		err := b.awaitSafeSettlements()
 		vh.Queues.Lock()
@@ -100,7 +104,6 @@ func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query Wait
 		for _, w := range some {
 			q.EndRelease(w)
 		}
-		n += len(some)
 		return true, err
 	})
 	if b.Now() == now { // what the caller publishes next must come behind the released messages

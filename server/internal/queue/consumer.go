@@ -16,7 +16,7 @@ type Consumer struct {
 	NoAck bool
 	// Exclusive: nobody else may consume. Quorum queues do not heed it (CONS-04).
 	Exclusive bool
-	// NeverFails: a delivery that returns to the queue does not count towards the delivery limit.
+	// NeverFails: a delivery that returns to the queue does not count towards the delivery limit, and no delivery is retried after a wait.
 	NeverFails bool
 	// Limit is the most unsettled deliveries the consumer may hold; 0 is no limit (QOS-02).
 	Limit int

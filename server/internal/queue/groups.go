@@ -24,6 +24,8 @@ type groups struct {
 	yielded bool // the last delivery passed over the group of the streak
 
 	owners *owners // nil until a consumer gets a message of a group
+	// awaiting has the heads that wait for a no-ack consumer that owns their groups.
+	awaiting map[*Consumer]*lsnHeap
 }
 
 type messageGroup struct {
@@ -190,6 +192,9 @@ func (q *Queue) oldestHead() (groupHead, error) {
 		}
 	}
 	for {
+		if len(all.awaiting) > 0 {
+			all.resumeOwners()
+		}
 		// A head ahead of the scan has come back from a retry, and older messages may not have been found yet.
 		if len(all.heads) > 0 && (all.heads[0].lsn < k.next || !q.mayScanGroups()) {
 			if head, err := q.popHead(); head.lane != nil || err != nil {
@@ -244,19 +249,22 @@ func (q *Queue) popHead() (groupHead, error) {
 	return groupHead{}, nil
 }
 
-// takeHead takes the next message that may be handed out, if accept agrees. Without one the lane is nil.
-func (q *Queue) takeHead(now int64, accept func(Key) bool) (groupHead, error) {
+// takeHead takes the next message that may be handed out and that accept agrees to. Without one the lane is nil. accept must keep the
+// heads that it refuses.
+func (q *Queue) takeHead(now int64, accept func(Key, segment.LSN) bool) (groupHead, error) {
 	for {
 		head, err := q.nextHead()
 		if head.lane == nil {
 			return head, err
 		}
-		if err = q.mayHandOut(head.lane, head.entry.LSN); err != nil || !accept(head.key) {
+		if err = q.mayHandOut(head.lane, head.entry.LSN); err != nil {
 			q.keepHead(&head)
 			return groupHead{}, err
 		}
-		if head.lane.Take(head.entry.Position); !q.diesAtItsTurn(head.lane, &head.entry, now) {
-			return head, nil
+		if accept(head.key, head.entry.LSN) {
+			if head.lane.Take(head.entry.Position); !q.diesAtItsTurn(head.lane, &head.entry, now) {
+				return head, nil
+			}
 		}
 		if !q.mayGoOn() {
 			return groupHead{}, ErrBusy
@@ -269,9 +277,10 @@ func (q *Queue) nextInGroups(now int64) (c *Consumer, l *lane, e index.Entry, er
 	if q.stalled = !q.anyCanTake(); q.stalled {
 		return nil, nil, e, nil
 	}
-	head, err := q.takeHead(now, func(key Key) bool {
-		c = q.ownerOf(key)
-		q.stalled = c == nil
+	head, err := q.takeHead(now, func(key Key, lsn segment.LSN) bool {
+		if c = q.ownerOf(key); c == nil {
+			q.keys.groups.awaitOwner(key, lsn)
+		}
 		return c != nil
 	})
 	return c, head.lane, head.entry, err

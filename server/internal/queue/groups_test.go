@@ -99,3 +99,60 @@ func TestGroupsStayWithinTheirMemoryLimit(t *testing.T) {
 	}
 	want(t, "delivered", len(out.take()), groups)
 }
+
+func TestStalledNoAckOwnerHoldsUpOnlyItsGroups(t *testing.T) {
+	f, slow, fast := newFixture(t), newOutlet(), newOutlet()
+	q, s := f.grouped(), queue.NewSession(1, slow)
+	slow.room = 2
+	owner := f.consume(q, queue.Consumer{Tag: "slow", Session: s, NoAck: true})
+	f.pushGroups(q, "ab")
+	f.consume(q, queue.Consumer{Tag: "fast", Session: queue.NewSession(2, fast), NoAck: true})
+	f.pushGroups(q, "abacc")
+	want(t, "the other consumer", fast.words(), "fast:6 fast:7")
+	slow.room = 1
+	s.Resume()
+	f.work(q)
+	want(t, "the owner", slow.words(), "slow:1 slow:2 slow:3")
+	owner.Cancel()
+	f.work(q)
+	want(t, "without the owner", fast.words(), "fast:4 fast:5")
+}
+
+// answerKeys answers all requests for keys with the same one.
+func (f *fixture) answerKeys(q *queue.Queue, key queue.Key) {
+	f.work(q)
+	var request queue.KeyRequest
+	for f.agenda.TakeKeyRequest(&request) {
+		request.Answer(slices.Repeat([]queue.Key{key}, len(request.Messages)))
+		f.work(q)
+	}
+}
+
+func TestUnreadableKeyIsAskedForAgain(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q := f.grouped()
+	f.push(q, 2)
+	f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, out)})
+	f.answerKeys(q, 0)
+	want(t, "without keys", out.words(), "")
+	f.now += 30_000
+	f.answerKeys(q, 'a')
+	want(t, "with keys", out.words(), "c:1")
+}
+
+func TestLastValueIsDeliveredWhileNewerOnesAwaitASync(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q := f.afterSync(func(r *queue.Rules) { r.KeyHeader = "key" })
+	f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, out)})
+	f.pushGroups(q, "aaa")
+	f.agenda.SyncedTo(2)
+	f.work(q)
+	want(t, "deliveries", out.words(), "c:2")
+}
+
+func TestLastValuesAreReplacedBeforeTheLimitDropsAny(t *testing.T) {
+	f := newFixture(t)
+	q := f.afterSync(func(r *queue.Rules) { r.KeyHeader, r.MaxLength = "key", 2 })
+	f.pushGroups(q, "abb")
+	want(t, "log", f.takeWritten(q), "replace 2-2")
+}

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"errors"
+
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/millrace-mq/millrace/index"
@@ -28,6 +30,7 @@ type keys struct {
 	rule      uint64      // the hash of the header's name
 	next      segment.LSN // the scan has passed all earlier messages
 	requested bool        // the scan waits for a KeyRequest
+	unread    bool        // the log could not be read for a KeyRequest, so the scan waits for a rescan
 	peak      int         // the most keys that a map has had
 	bytes     int64       // counted in Agenda.keyBytes
 
@@ -102,14 +105,19 @@ func (q *Queue) updateKeys() bool {
 	return true
 }
 
+var errKeyUnread = errors.New("the next message of the queue cannot be read from the disk")
+
 // scan returns the first message from a record on that is in one of the given states, with its key. The lane is nil if there is none. If
-// the scan cannot go on now, the error is ErrBusy or that of the index.
+// the scan cannot go on now, the error is ErrBusy, errKeyUnread or that of the index.
 func (q *Queue) scan(from segment.LSN, in index.States) (*lane, index.Entry, index.States, Key, error) {
 	l, e, state := q.seek(from, in)
 	if l == nil {
 		return nil, e, 0, 0, q.Err()
 	}
 	key := q.keyOf(l.entry(&e))
+	if key == 0 && q.keys.unread {
+		return nil, e, 0, 0, errKeyUnread
+	}
 	if key == 0 && !q.keys.requested {
 		q.keys.requested = true
 		q.agenda.keyless = append(q.agenda.keyless, keyless{q, e.LSN, in})
@@ -185,14 +193,19 @@ func (a *Agenda) TakeKeyRequest(r *KeyRequest) bool {
 	return true
 }
 
-// Answer gives the queue one key for each of the messages.
+// Answer gives the queue one key for each of the messages. It is 0 for a message that cannot be read now, which is asked for again later.
 func (r *KeyRequest) Answer(keys []Key) {
 	q := r.queue
 	if r.queue = nil; q.keys == nil {
 		return
 	}
 	for i, lsn := range r.Messages {
-		if l, e, _ := q.lookup(lsn); l != nil && r.Header == q.rules.KeyHeader {
+		switch l, e, _ := q.lookup(lsn); {
+		case l == nil || r.Header != q.rules.KeyHeader:
+		case keys[i] == 0:
+			q.keys.unread = true
+			q.rescanLater()
+		default:
 			l.SetKey(e.Position, q.keys.rule, uint64(keys[i]))
 		}
 	}

@@ -9,11 +9,18 @@ import (
 // has been delivered since.
 
 // dropReplaced drops the messages that newer ones have replaced. Nothing may be delivered after an error, which is that of scan.
+//
+// A message that waits for a sync replaces nothing yet, unless the queue needs the room. Otherwise a key that changes faster than the log
+// is synced would never be delivered.
 func (q *Queue) dropReplaced() error {
 	for k := q.keys; ; {
 		l, e, state, key, err := q.scan(k.next, index.StatesAll)
 		if l == nil {
 			return err
+		}
+		if q.rules.AfterSync && e.LSN > q.agenda.syncing.synced && !q.beyondLimits() {
+			q.awaitSync(e.LSN)
+			return nil
 		}
 		if k.next = e.LSN + 1; state == index.StateReady {
 			q.keepNewest(l.entry(&e), key)

@@ -204,7 +204,12 @@ func (q *Queue) SuspendDeaths() {
 func (q *Queue) ResumeDeaths() {
 	for lane := range q.lanes.each {
 		for e := range lane.Returned(1, ^segment.LSN(0)) {
-			if cause, dead := Returns(e.Returns).death(); dead && lane.Take(e.Position) {
+			cause, dead := Returns(e.Returns).death()
+			if !dead {
+				continue
+			}
+			if _, state := lane.Lookup(e.LSN); state&^index.StateTaken != 0 { // it may be in the state of its last retry
+				lane.take(e.Position, state)
 				q.deadLetters().waiting.add(deathKind{level: lane.Level(), cause: cause}, e.Position)
 				q.agenda.hasDeaths(q)
 			}

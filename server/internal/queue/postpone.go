@@ -14,15 +14,19 @@ const unreadWait = 30_000
 
 // postpone returns an entry that could not be read. No consumer has failed, so that does not count.
 func (q *Queue) postpone(e entry) {
-	const batchSpan = 1000 // ms
-	if q.deleted {
-		return
+	if !q.deleted {
+		q.rescanLater()
+		q.postponed[len(q.postponed)-1].list.add(deathKind{level: e.level}, e.position)
 	}
+}
+
+// rescanLater makes sure that a batch ends after unreadWait. Its end has groups and selectors look at all messages again.
+func (q *Queue) rescanLater() {
+	const batchSpan = 1000 // ms
 	until := q.agenda.now() + unreadWait
 	if n := len(q.postponed); n == 0 || until-q.postponed[n-1].until > batchSpan {
 		q.postponed = append(q.postponed, postponed{until: until})
 	}
-	q.postponed[len(q.postponed)-1].list.add(deathKind{level: e.level}, e.position)
 	q.agenda.schedule(q)
 }
 
@@ -31,9 +35,12 @@ func (q *Queue) endPostponed(now int64) {
 	ended := false
 	for len(q.postponed) > 0 && q.postponed[0].until <= now && q.mayGoOn() {
 		list := &q.postponed[0].list
-		kind, at := list.front()
-		q.lanes.of(kind.level).Requeue(at)
-		if list.drop(); list.count == 0 {
+		if list.count > 0 {
+			kind, at := list.front()
+			q.lanes.of(kind.level).Requeue(at)
+			list.drop()
+		}
+		if list.count == 0 {
 			q.postponed = q.postponed[1:]
 		}
 		ended = true

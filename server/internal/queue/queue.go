@@ -298,7 +298,7 @@ func (q *Queue) nextForGet(now int64) (l *lane, e index.Entry, err error) {
 		return nil, e, ErrBusy
 	}
 	if q.rules.Groups {
-		head, err := q.takeHead(now, func(Key) bool { return true })
+		head, err := q.takeHead(now, func(Key, segment.LSN) bool { return true })
 		return head.lane, head.entry, err
 	}
 	if l, err = q.front(); l == nil {
@@ -471,7 +471,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 		q.giveUp(e, CauseDeliveryLimit, by, what.Reason)
 		return
 	default:
-		what = q.returned(e, returns, failed)
+		what = q.returned(u, returns, failed)
 		q.log(e, what, by)
 	}
 	if what.Wait != 0 {

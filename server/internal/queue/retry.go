@@ -39,13 +39,13 @@ func (q *Queue) waitAfterReject(e *index.Entry, l *lane) segment.Wait {
 }
 
 // returned is the settlement of a requeued message with its new counts, which are 0 if the return is not counted.
-func (q *Queue) returned(e entry, returns uint32, failed bool) Settlement {
-	r, l := q.rules, q.lanes.of(e.level)
+func (q *Queue) returned(u *unsettled, returns uint32, failed bool) Settlement {
+	r, l := q.rules, q.lanes.of(u.entry.level)
 	atOnce := Settlement{Reason: segment.SettleReturn, Mark: returns}
-	if returns == 0 || r.RetryMin == 0 || failed && !r.RetryFailed || !failed && !r.RetryReturned {
+	if returns == 0 || r.RetryMin == 0 || !u.mayFail() || failed && !r.RetryFailed || !failed && !r.RetryReturned {
 		return atOnce
 	}
-	current, ok := l.Entry(e.position)
+	current, ok := l.Entry(u.entry.position)
 	if !ok {
 		return atOnce
 	}

@@ -166,6 +166,13 @@ func (c *Choice) Keep(n int) {
 	c.Messages = c.Messages[:n]
 }
 
+// Retest has a queue test all its messages again later, because one of this choice could not be read. Streams do not support it.
+func (c *Choice) Retest() {
+	if q := c.Consumer.queue; q != nil {
+		q.rescanLater()
+	}
+}
+
 // chooseMatches is Choose for a consumer with a selection.
 func (c *Choice) chooseMatches(wants func(i int) bool) {
 	s := c.Consumer.selection

@@ -79,3 +79,19 @@ func TestQueueWithGroupsRefusesSelectors(t *testing.T) {
 	err := f.grouped().Consume(&queue.Consumer{Session: queue.NewSession(1, newOutlet()), Selector: multipleOf(2)})
 	want(t, "error", err, queue.ErrSelectorWithGroups)
 }
+
+func TestUnreadableMessageIsTestedAgain(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q := f.durable()
+	f.push(q, 2)
+	f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, out), Selector: multipleOf(2)})
+	var choice queue.Choice
+	want(t, "a choice", f.agenda.TakeChoosing(&choice), true)
+	choice.Retest()
+	choice.Choose(func(int) bool { return false })
+	f.pass(q, 0)
+	want(t, "tested at once", f.testSelectors(), 0)
+	f.pass(q, 30_000)
+	f.testSelectors()
+	want(t, "deliveries", out.words(), "c:2")
+}

@@ -118,8 +118,11 @@ func (u *unsettled) outstanding() bool { return u.queue != nil && !u.reserved }
 
 // fails reports whether a return with this outcome counts towards the delivery limit.
 func (u *unsettled) fails(o Outcome) bool {
-	return (o == Failed || u.queue.rules.EveryReturnFails) && (u.consumer == nil || !u.consumer.NeverFails)
+	return (o == Failed || u.queue.rules.EveryReturnFails) && u.mayFail()
 }
+
+// mayFail reports whether delivery limits and retries apply to the delivery.
+func (u *unsettled) mayFail() bool { return u.consumer == nil || !u.consumer.NeverFails }
 
 // SetLimit sets the limit that all consumers of the channel share; 0 is none. It takes effect at once
 // (QOS-05).
@@ -233,7 +236,7 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 	case o == Acked:
 		q.countAcked(s)
 	case o != Rejected:
-	case !u.returned && q.retryRejected(u.entry, by, logged):
+	case !u.returned && u.mayFail() && q.retryRejected(u.entry, by, logged):
 		u.returned = true
 	case !q.rules.DeadLetters:
 		q.countDead(CauseRejected)

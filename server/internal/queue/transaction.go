@@ -86,7 +86,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 	cause := CauseRejected
 	switch o {
 	case Rejected:
-		if q.rules.RetryDelays == "" {
+		if q.rules.RetryDelays == "" || !u.mayFail() {
 			break
 		}
 		l := q.lanes.of(u.entry.level)
@@ -104,7 +104,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		}
 		returns := countReturn(u.fails(o))(current.Returns)
 		if !q.exhausted(returns, u.fails(o)) {
-			return q.returned(u.entry, returns, u.fails(o))
+			return q.returned(u, returns, u.fails(o))
 		}
 		cause = CauseDeliveryLimit
 	default:

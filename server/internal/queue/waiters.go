@@ -21,6 +21,8 @@ const (
 type Waiter struct {
 	LSN  segment.LSN
 	Wait segment.Wait
+
+	released entry // set by BeginRelease
 }
 
 // Waiters appends up to most messages after a record that wait for one of the given reasons, in log order.
@@ -30,7 +32,7 @@ func (q *Queue) Waiters(dst []Waiter, in WaitStates, after segment.LSN, most int
 		if l == nil {
 			break
 		}
-		dst, after = append(dst, Waiter{e.LSN, e.Wait}), e.LSN
+		dst, after = append(dst, Waiter{LSN: e.LSN, Wait: e.Wait}), e.LSN
 	}
 	return dst, q.Err()
 }
@@ -56,8 +58,8 @@ func (q *Queue) DropWaiter(w Waiter) bool {
 // BeginRelease puts into the journal that a message's wait ends now, and reports whether it still waited. A parked message starts its
 // retries over. The message is in flight until EndRelease, which should follow once the log has the release. Otherwise a crash could leave a
 // delivered message scheduled, and it would come again without the redelivered flag.
-func (q *Queue) BeginRelease(w Waiter, now int64) bool {
-	e, ok := q.stillWaits(w)
+func (q *Queue) BeginRelease(w *Waiter, now int64) bool {
+	e, ok := q.stillWaits(*w)
 	if !ok {
 		return false
 	}
@@ -70,12 +72,16 @@ func (q *Queue) BeginRelease(w Waiter, now int64) bool {
 	l.Unhold(e.position)
 	q.changing()
 	q.log(e, Settlement{Reason: segment.SettleWait, Wait: wait}, nil)
+	w.Wait, w.released = wait, e
 	return true
 }
 
-// EndRelease has the next dispatch make a released message ready.
+// EndRelease has the next dispatch make a message ready, if BeginRelease has released it.
 func (q *Queue) EndRelease(w Waiter) {
-	if l, e, state := q.lookup(w.LSN); !q.deleted && state == index.StateTaken {
-		q.startWait(l.entry(&e), e.Wait)
+	if w.released.lsn == 0 || q.deleted {
+		return
+	}
+	if _, _, state := q.lookup(w.LSN); state == index.StateTaken || q.Err() != nil {
+		q.startWait(w.released, w.Wait)
 	}
 }

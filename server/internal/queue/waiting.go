@@ -65,9 +65,13 @@ func (q *Queue) firstWait(l *lane, m *Message) segment.Wait {
 // schedules reports whether the queue heeds the due times of messages.
 func (q *Queue) schedules() bool { return q.stream == nil && q.rules.Holds == ForConsumers }
 
-// startWait makes an entry wait that is in flight.
+// startWait makes an entry wait that is in flight. If the index cannot be read, the entry is ready as soon as it can.
 func (q *Queue) startWait(e entry, w segment.Wait) {
 	l := q.lanes.of(e.level)
+	if _, ok := l.Entry(e.position); !ok {
+		q.putBack(e, true)
+		return
+	}
 	l.SetWait(e.position, w)
 	l.Hold(e.position)
 	q.waits = true

@@ -127,3 +127,32 @@ func TestLastRetryIsDeadLettered(t *testing.T) {
 	f.settle(s, 2, false, queue.Rejected)
 	want(t, "dead letters", f.carry(q), []segment.LSN{1})
 }
+
+func TestConsumerThatNeverFailsMakesNothingWait(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q := f.ruled(func(r *queue.Rules) {
+		r.RetryDelays = queue.MakeDelays([]int64{100})
+		r.CountsReturns, r.RetryMin, r.RetryReturned, r.RetryFailed = true, 100, true, true
+	})
+	s := queue.NewSession(1, out)
+	f.consume(q, queue.Consumer{Tag: "c", Session: s, NeverFails: true})
+	f.push(q, 1)
+	f.settle(s, 1, false, queue.Failed)
+	f.settle(s, 2, false, queue.Rejected)
+	want(t, "deliveries", out.words(), "c:1 c:1+")
+	want(t, "waiting", q.Waiting(), queue.Waiting{})
+}
+
+// After a restart, a message that died on its last retry is in the state of that retry.
+func TestDeathOfARetriedMessageIsResumed(t *testing.T) {
+	f := newFixture(t)
+	q := f.ruled(func(r *queue.Rules) { r.RetryDelays, r.DeadLetters = queue.MakeDelays([]int64{100}), true })
+	s := queue.NewSession(1, newOutlet())
+	f.consume(q, queue.Consumer{Tag: "c", Session: s})
+	f.push(q, 1)
+	f.settle(s, 1, false, queue.Rejected)
+	q.Marked(1, 1, queue.Settlement{Reason: segment.SettleDead, Mark: uint32(queue.CauseRejected) + 1})
+	q.ResumeDeaths()
+	want(t, "dead letters", f.carry(q), []segment.LSN{1})
+	want(t, "waiting", q.Waiting(), queue.Waiting{})
+}

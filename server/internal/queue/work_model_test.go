@@ -209,7 +209,7 @@ func (m *workModel) operate() string {
 		m.remove(j)
 		return fmt.Sprint("drop ", j.lsn)
 	}
-	want(m, "released", m.q.BeginRelease(found[0], m.now), true)
+	want(m, "released", m.q.BeginRelease(&found[0], m.now), true)
 	m.q.EndRelease(found[0])
 	if j.parked {
 		j.parked, j.attempts = false, 0

@@ -142,7 +142,7 @@ func (b *Batch) Queues(yield func(*queue.Queue) bool) {
 	}
 }
 
-// Stamp sets the time at which the messages enter their queues (TTL-01) and their delays begin.
+// Stamp sets the time at which the messages enter their queues (TTL-01).
 func (b *Batch) Stamp(now int64) {
 	b.Batch.SetTime(now)
 	for i := range b.publishes {
