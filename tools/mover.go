@@ -126,7 +126,7 @@ func (m *mover) requeue() {
 }
 
 func (m *mover) moveAll(ctx, work context.Context) error {
-	there, _, err := m.left()
+	there, _, err := m.left(false)
 	if err != nil {
 		return err
 	}
@@ -238,13 +238,13 @@ func (m *mover) ackBatch(ctx context.Context) error {
 // allEmpty reports whether nothing is left. While there are consumers, a message may be on its way and in no queue's count: so
 // they are cancelled before the count that decides.
 func (m *mover) allEmpty(ctx context.Context) (bool, error) {
-	if _, left, err := m.left(); left > 0 || err != nil {
+	if _, left, err := m.left(true); left > 0 || err != nil {
 		return false, err
 	}
 	if err := m.drain(ctx); err != nil {
 		return false, err
 	}
-	there, left, err := m.left()
+	there, left, err := m.left(true)
 	if left == 0 || err != nil {
 		return true, err
 	}
@@ -280,11 +280,12 @@ func (m *mover) cancel(late func(*archive.Message, uint64) error) error {
 	return nil
 }
 
-// left returns which of the queues are there, and how many messages they can deliver together. It fails if a paused queue has some.
-func (m *mover) left() (there []*amqp.QueueDeclareOk, messages uint64, err error) {
+// left returns which of the queues are there, and how many messages they can deliver together. It fails if a paused queue has some,
+// and at the end of a move also if only messages that wait are left.
+func (m *mover) left(atEnd bool) (there []*amqp.QueueDeclareOk, messages uint64, err error) {
 	var arguments amqp.Table
 	if m.asks.Transfers() {
-		arguments = amqp.Table{amqp.TransferSourceArgument: true}
+		arguments = amqp.Table{amqp.TransferSourceArgument: true, amqp.TransferEndArgument: atEnd}
 	}
 	for _, queue := range m.queues {
 		m.asks.SetTimeout(client.CallTimeout)

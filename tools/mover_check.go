@@ -24,7 +24,7 @@ func (m *mover) check(ctx context.Context, config client.Config) error {
 	if m.conn.Transfers() || m.force {
 		return nil
 	}
-	there, _, err := m.left()
+	there, _, err := m.left(false)
 	if err != nil {
 		return fmt.Errorf("%s: %w", m.from, err)
 	}

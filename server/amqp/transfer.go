@@ -9,6 +9,8 @@ const (
 	TransferArgument = "x-transfer"
 	// TransferSourceArgument is an argument of a passive queue.declare.
 	TransferSourceArgument = "x-transfer-source"
+	// TransferEndArgument is an argument of a passive queue.declare.
+	TransferEndArgument = "x-transfer-end"
 )
 
 // Ticket is the reserved first field of basic.publish. Brokers ignore it, unless both sides have [TransferProperty].

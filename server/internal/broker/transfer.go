@@ -83,3 +83,20 @@ func (c *Connection) CheckTransferSource(name string) error {
 	}
 	return nil
 }
+
+// CheckTransferEnd refuses a queue whose remaining messages wait, or are held back by one that does. A client that moves the messages would
+// otherwise take the queue for empty, or wait for them. Errors are *refusal.Error.
+func (c *Connection) CheckTransferEnd(name string) error {
+	vh := c.vhost
+	q := vh.QueueNamed(name)
+	if q == nil {
+		return nil
+	}
+	vh.Queues.Lock()
+	defer vh.Queues.Unlock()
+	if w := q.Waiting(); w.Total() > 0 && (q.Ready() == 0 || w.BlockedGroups > 0) {
+		return refusal.Errorf(refusal.Precondition, "queue '%s' still has %d scheduled, retrying or parked messages; "+
+			"move again later, or after 'millrace queue release'", name, w.Total())
+	}
+	return nil
+}

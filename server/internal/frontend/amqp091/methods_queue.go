@@ -23,6 +23,11 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 			return err
 		}
 	}
+	if m.Passive && m.Arguments[amqp.TransferEndArgument] == true {
+		if err := ch.conn.Client.CheckTransferEnd(found.Name); err != nil {
+			return err
+		}
+	}
 	ch.lastQueue = found.Name
 	ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{
 		Queue: found.Name, MessageCount: uint32(found.Ready), ConsumerCount: uint32(found.Consumers),
