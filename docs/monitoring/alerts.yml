@@ -84,7 +84,10 @@ groups:
           description: Run 'millrace log verify' and check the disk.
 
       - alert: MillraceQueueWithoutConsumers
-        expr: millrace_queue_messages{job="millrace"} > 1000 and millrace_queue_consumers{job="millrace"} == 0 and deriv(millrace_queue_messages{job="millrace"}[10m]) > 0
+        expr: >-
+          millrace_queue_messages{job="millrace"} - millrace_queue_messages_scheduled{job="millrace"} > 1000
+          and millrace_queue_consumers{job="millrace"} == 0
+          and deriv(millrace_queue_messages{job="millrace"}[10m]) - deriv(millrace_queue_messages_scheduled{job="millrace"}[10m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -92,7 +95,10 @@ groups:
           description: Start a consumer. If the messages are not needed, unbind the queue or set a message TTL.
 
       - alert: MillraceConsumersTooSlow
-        expr: millrace_queue_messages{job="millrace"} > 10000 and millrace_queue_consumers{job="millrace"} > 0 and deriv(millrace_queue_messages{job="millrace"}[10m]) > 1
+        expr: >-
+          millrace_queue_messages{job="millrace"} - millrace_queue_messages_scheduled{job="millrace"} > 10000
+          and millrace_queue_consumers{job="millrace"} > 0
+          and deriv(millrace_queue_messages{job="millrace"}[10m]) - deriv(millrace_queue_messages_scheduled{job="millrace"}[10m]) > 1
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -100,12 +106,25 @@ groups:
           description: Start more consumers, or raise their prefetch.
 
       - alert: MillraceMessageStuck
-        expr: millrace_queue_oldest_message_age_seconds{job="millrace"} > 3600 and millrace_queue_messages_unacked{job="millrace"} > 0
+        # A waiting message may be old on purpose.
+        expr: >-
+          millrace_queue_oldest_message_age_seconds{job="millrace"} > 3600 and millrace_queue_messages_unacked{job="millrace"} > 0
+          unless millrace_queue_messages_scheduled{job="millrace"} > 0
+          unless millrace_queue_messages_retrying{job="millrace"} > 0
+          unless millrace_queue_messages_parked{job="millrace"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "A message in {{ $labels.queue }} in {{ $labels.vhost }} is {{ $value | humanizeDuration }} old, although consumers are receiving messages"
           description: "'millrace queue show' lists the consumers with unacked messages. An old message also keeps log files on disk."
+
+      - alert: MillraceMessagesParked
+        expr: millrace_queue_messages_parked{job="millrace"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.queue }} in {{ $labels.vhost }} has {{ $value }} messages that failed their last retry"
+          description: "'millrace queue waiting' lists them. Fix the cause and use 'millrace queue release', or use 'millrace queue cancel'."
 
       - alert: MillraceUnroutable
         # An MQTT topic without subscribers is normal.

@@ -49,6 +49,7 @@ var clusterFeatures = map[string]func(*featureTrial) (check func()){
 	"TTL":              useTTL,
 	"streams":          useStreams,
 	"undo":             useUndo,
+	"waiting messages": useWaitingMessages,
 	"backfill":         useBackfill,
 	"users":            useUsers,
 	"policies":         usePolicies,
@@ -319,6 +320,27 @@ func useUndo(f *featureTrial) func() {
 		wantExactly(c, purged)
 		undo(purged)
 		wantExactly(c, purged, "3", "4")
+	}
+}
+
+func useWaitingMessages(f *featureTrial) func() {
+	c := f.connect()
+	q := filledQueue(c, "q", nil)
+	change := func(verb string, body map[string]any) {
+		f.request(http.MethodPost, body, "/api/queues/%s/%s/waiting/%s", "/", q, verb)
+	}
+	for _, id := range []string{"cancelled", "released", "later"} {
+		m := brokertest.Persistent(id)
+		m.MessageId, m.Headers = id, amqp.Table{"x-opt-delivery-delay": time.Hour.Milliseconds()}
+		c.SendConfirmed("", q, m)
+	}
+	change("cancel", map[string]any{"message_ids": []string{"cancelled"}})
+	change("release", map[string]any{"message_ids": []string{"released"}})
+	return func() {
+		c := f.connect()
+		wantExactly(c, q, "released")
+		change("release", map[string]any{"all": true})
+		wantExactly(c, q, "later")
 	}
 }
 

@@ -203,6 +203,25 @@ func (b *body) tags(name string) (tags []string) {
 	return tags
 }
 
+// list reads a list of strings or numbers, as text.
+func (b *body) list(name string) (all []string) {
+	items, ok := b.fields[name].([]any)
+	if !ok && b.has(name) {
+		b.wrong(name, "a list")
+	}
+	for _, item := range items {
+		switch v := item.(type) {
+		case string:
+			all = append(all, v)
+		case json.Number:
+			all = append(all, v.String())
+		default:
+			b.wrong(name, "a list of strings or numbers")
+		}
+	}
+	return all
+}
+
 // maxDepth is how deep arguments may be nested.
 const maxDepth = 64
 

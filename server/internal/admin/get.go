@@ -58,10 +58,7 @@ type fetch struct {
 }
 
 func getMessages(r *request) (any, error) {
-	if _, err := r.queue(); err != nil {
-		return nil, err
-	}
-	if err := r.mayUse(access.Read, access.Queue(r.names["queue"])); err != nil {
+	if err := r.mayReadQueue(); err != nil {
 		return nil, err
 	}
 	b, err := r.body()
@@ -93,11 +90,8 @@ func getMessages(r *request) (any, error) {
 }
 
 // write implements list. The answer ends only after the messages are settled.
-func (f *fetch) write(w http.ResponseWriter, r *request) error {
-	w.Header().Set("Content-Type", "application/json")
-	f.out = bufio.NewWriterSize(w, 32<<10)
-	_ = f.out.WriteByte('[')
-	err := r.connected(func(c *connection) error {
+func (f *fetch) write(w http.ResponseWriter, _ *request) error {
+	return f.writeArray(w, func(c *connection) error {
 		if f.browse {
 			return f.browseQueue(c)
 		}
@@ -108,7 +102,14 @@ func (f *fetch) write(w http.ResponseWriter, r *request) error {
 		c.session.Settle(0, 0, true, outcome)
 		return cmp.Or(err, c.Flush())
 	})
-	if err != nil {
+}
+
+// writeArray writes a JSON array of the messages that fill writes.
+func (f *fetch) writeArray(w http.ResponseWriter, fill func(*connection) error) error {
+	w.Header().Set("Content-Type", "application/json")
+	f.out = bufio.NewWriterSize(w, 32<<10)
+	_ = f.out.WriteByte('[')
+	if err := f.r.connected(fill); err != nil {
 		return err
 	}
 	_ = f.out.WriteByte(']')
@@ -145,7 +146,7 @@ func (f *fetch) take(c *connection) error {
 		c.deliveries = c.deliveries[:0]
 		err = out.View.Read(d.LSN, func(record segment.Record) error {
 			out.Trace(&d, record)
-			return f.writeMessage(record, d.Returns, object{"redelivered": d.Redelivered, "message_count": d.Remaining})
+			return f.writeMessage(record, &d, object{"redelivered": d.Redelivered, "message_count": d.Remaining})
 		})
 		out.Count(&d)
 		if err != nil {
@@ -159,34 +160,41 @@ func (f *fetch) take(c *connection) error {
 
 // browseQueue writes the first messages of the queue without taking them.
 func (f *fetch) browseQueue(c *connection) error {
-	name := f.r.names["queue"]
-	next, err := c.Browse(name)
+	next, err := c.Browse(f.r.names["queue"])
 	if err != nil {
 		return err
 	}
-	view := f.r.api.Broker.NewView()
 	var lsns []segment.LSN
 	for {
 		if lsns, err = next(lsns[:0]); len(lsns) == 0 {
 			return err
 		}
 		for _, lsn := range lsns {
-			if more, err := f.wantsMore(); !more {
+			if more, err := f.show(c, lsn, object{"record": lsn}); !more {
 				return err
-			}
-			if err := c.MayUse(access.Read, access.Queue(name)); err != nil {
-				return err
-			}
-			err := view.Read(lsn, func(record segment.Record) error { return f.writeMessage(record, 0, object{"record": lsn}) })
-			view.Release()
-			if err != nil && !errors.Is(err, wal.ErrGone) { // unless it has been consumed meanwhile
-				return f.readError(lsn, err)
 			}
 		}
 		if err != nil {
 			return err
 		}
 	}
+}
+
+// show writes a message that stays in its queue, together with the fields in o. It reports whether to go on with the next.
+func (f *fetch) show(c *connection, lsn segment.LSN, o object) (more bool, err error) {
+	if more, err := f.wantsMore(); !more {
+		return false, err
+	}
+	if err := c.MayUse(access.Read, access.Queue(f.r.names["queue"])); err != nil {
+		return false, err
+	}
+	view := f.r.api.Broker.NewView()
+	defer view.Release()
+	err = view.Read(lsn, func(record segment.Record) error { return f.writeMessage(record, &queue.Delivery{}, o) })
+	if err != nil && !errors.Is(err, wal.ErrGone) { // unless it has been consumed meanwhile
+		return false, f.readError(lsn, err)
+	}
+	return true, nil
 }
 
 // readError returns the error for a message that could not be read or written. If only this node's copy is damaged, a retry will reach
@@ -198,8 +206,8 @@ func (f *fetch) readError(lsn segment.LSN, err error) error {
 	return err
 }
 
-// writeMessage writes a message, together with the fields in o.
-func (f *fetch) writeMessage(record segment.Record, returns queue.Returns, o object) error {
+// writeMessage writes a message with the counts of its delivery, together with the fields in o.
+func (f *fetch) writeMessage(record segment.Record, d *queue.Delivery, o object) error {
 	m, err := message.Stored(record)
 	if err != nil {
 		return err
@@ -214,7 +222,7 @@ func (f *fetch) writeMessage(record segment.Record, returns queue.Returns, o obj
 	}
 	var fields []byte
 	err = f.r.memory.inTurn(func() (err error) {
-		fields, err = encodeFields(&m, returns, o)
+		fields, err = encodeFields(&m, d, o)
 		return err
 	})
 	if err != nil {
@@ -237,10 +245,13 @@ func (f *fetch) writeMessage(record segment.Record, returns queue.Returns, o obj
 }
 
 // encodeFields adds everything about a message but its payload to o, and encodes it.
-func encodeFields(m *message.Message, returns queue.Returns, o object) ([]byte, error) {
+func encodeFields(m *message.Message, d *queue.Delivery, o object) ([]byte, error) {
 	raw := m.VisibleHeader()
-	if returns > 0 {
-		raw = message.WithReturns(raw, returns.Acquisitions(), returns.Failures())
+	if d.Returns > 0 {
+		raw = message.WithReturns(raw, d.Returns.Acquisitions(), d.Returns.Failures())
+	}
+	if d.Retries > 0 {
+		raw = message.WithRetries(raw, d.Retries)
 	}
 	header, err := amqp.ParseHeader(raw)
 	if err != nil {

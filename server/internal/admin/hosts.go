@@ -60,6 +60,8 @@ var hostColumns = columns[virtualHost]{
 	"messages":                total("messages"), "messages_details": total("messages_details"),
 	"messages_ready": total("messages_ready"), "messages_ready_details": total("messages_ready_details"),
 	"messages_unacknowledged": total("messages_unacknowledged"), "messages_unacknowledged_details": total("messages_unacknowledged_details"),
+	"messages_delayed": total("messages_delayed"), "messages_scheduled": total("messages_scheduled"), "messages_retrying": total("messages_retrying"),
+	"messages_parked": total("messages_parked"), "blocked_groups": total("blocked_groups"),
 	"recv_oct": hostTraffic("recv_oct"), "recv_oct_details": hostTraffic("recv_oct_details"),
 	"send_oct": hostTraffic("send_oct"), "send_oct_details": hostTraffic("send_oct_details"),
 

@@ -56,7 +56,9 @@ func (r *request) messageStats(t *monitor.Trend) object {
 // queueTotals returns the message counts of virtual hosts, with samples for the group's time range.
 func (r *request) queueTotals(group string, t *monitor.Trend) object {
 	o := object{}
-	level(o, "messages", t.Now.Ready+t.Now.Unsettled, t.Before.Ready+t.Before.Unsettled, t.Span)
+	waiting := t.Now.Waiting.Total() // has no history, so it does not count towards the rate
+	addWaiting(o, t.Now.Waiting)
+	level(o, "messages", t.Now.Ready+t.Now.Unsettled+waiting, t.Before.Ready+t.Before.Unsettled+waiting, t.Span)
 	level(o, "messages_ready", t.Now.Ready, t.Before.Ready, t.Span)
 	level(o, "messages_unacknowledged", t.Now.Unsettled, t.Before.Unsettled, t.Span)
 	return r.overHosts(group, t, o)

@@ -37,7 +37,7 @@ func (b *Broker) begin() error {
 		b.recovery.Queues += len(vh.Queues.ByID) - len(vh.Topology.Holding)
 		for _, q := range vh.Queues.ByID {
 			if q.Rules().Holds.HasMessages() {
-				b.recovery.Messages += q.Ready()
+				b.recovery.Messages += q.Ready() + q.Waiting().Total()
 			}
 		}
 	}

@@ -36,5 +36,5 @@ func isFull(q *queue.Queue) bool {
 		return false
 	}
 	bytes, _ := q.Bytes()
-	return q.Ready()+q.Unsettled() >= mostMessages || bytes >= mostBytes
+	return q.Ready()+q.Unsettled()+q.Waiting().Total() >= mostMessages || bytes >= mostBytes
 }

@@ -3,6 +3,7 @@ package metrics_test
 import (
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"net"
 	"net/http"
@@ -46,7 +47,7 @@ func newFixture(t testing.TB) *fixture {
 		Broker: b, Monitor: m, Version: "1.2.3", MQTT: func() metrics.MQTT { return metrics.MQTT{} },
 	})}
 	f.api = admin.New(admin.Config{
-		Broker: b, Monitor: m, Metrics: f.metrics, Version: "1.2.3",
+		Broker: b, Monitor: m, Metrics: f.metrics, Version: "1.2.3", Logger: slog.New(slog.DiscardHandler),
 		Listeners: func() []admin.Listener { return []admin.Listener{{Protocol: "amqp", Address: &net.TCPAddr{}}} },
 	})
 	return f

@@ -44,3 +44,34 @@ func TestPerObjectSeriesHaveRabbitMQsLabels(t *testing.T) {
 		t.Errorf("%d metrics for another virtual host, want only the two that identify the broker", len(other))
 	}
 }
+
+func TestWaitingMessagesAreCounted(t *testing.T) {
+	f := newFixture(t)
+	f.do("PUT", "/api/queues/%2F/q", `{"arguments":{"x-retry-delays":"1h","x-message-groups":true}}`)
+	publish := func(headers string) {
+		f.do("POST", "/api/exchanges/%2F/amq.default/publish", `{"properties":{"headers":`+headers+`},"routing_key":"q","payload":"x","payload_encoding":"string"}`)
+	}
+	reject := func() {
+		f.do("POST", "/api/queues/%2F/q/get", `{"count":9,"ackmode":"reject_requeue_false","encoding":"auto"}`)
+	}
+	f.publish("q", 2)
+	reject()
+	f.do("POST", "/api/queues/%2F/q/waiting/release", `{"all":true}`)
+	publish(`{"x-group-id":"g"}`)
+	publish(`{"x-group-id":"g"}`)
+	reject()
+	for range 3 {
+		publish(`{"x-opt-delivery-delay":3600000}`)
+	}
+	all := f.read("/metrics")
+	for name, want := range map[string]float64{"messages_scheduled": 3, "messages_retrying": 1, "messages_parked": 2, "blocked_groups": 1} {
+		if total, one := f.value(all, "millrace_"+name), f.value(all, "millrace_queue_"+name, "vhost=/", "queue=q"); total != want || one != want {
+			t.Errorf("%s is %v in total and %v in the queue, want %v", name, total, one, want)
+		}
+	}
+	for name, want := range map[string]float64{"messages": 7, "messages_ready": 1, "messages_unacked": 0, "messages_unacked_bytes": 0} {
+		if got := f.value(all, "rabbitmq_queue_"+name); got != want {
+			t.Errorf("%s is %v, want %v", name, got, want)
+		}
+	}
+}

@@ -26,6 +26,7 @@ var scopedMetrics = []string{
 	"rabbitmq_identity_info", "rabbitmq_build_info", "rabbitmq_queues", "rabbitmq_consumers", "rabbitmq_connections", "rabbitmq_channels",
 	"rabbitmq_queue_messages_ready", "rabbitmq_queue_messages_unacked", "rabbitmq_queue_messages", "rabbitmq_queue_messages_bytes",
 	"rabbitmq_queue_consumers", "rabbitmq_queue_messages_ready_bytes", "rabbitmq_queue_messages_unacked_bytes",
+	"millrace_messages_scheduled", "millrace_messages_retrying", "millrace_messages_parked", "millrace_blocked_groups",
 }
 
 // identify returns a scrape that has only the names of the node and its cluster, and the cluster's status.

@@ -32,6 +32,7 @@ const (
 	SlowConsumers    = "slow-consumers"
 	NothingAcked     = "nothing-acked"
 	PoisonMessage    = "poison-message"
+	ParkedMessages   = "parked-messages"
 	UnroutableKeys   = "unroutable"
 	ConsumerTimeout  = "consumer-timeout"
 	BlockedPublisher = "blocked-publishers"
@@ -81,6 +82,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 		queues = m.Queues(pass)
 	}
 	all = append(all, growing(queues)...)
+	all = append(all, parked(queues)...)
 	all = append(all, m.unroutable(pass)...)
 	all = append(all, m.held(pass)...)
 	all = append(all, m.fullAccounts(pass)...)
@@ -146,6 +148,26 @@ func growing(all []Queue) []Finding {
 	return found
 }
 
+// parked finds queues with messages that wait for an operator, those with the most first.
+func parked(all []Queue) []Finding {
+	var queues []*Queue
+	for i := range all {
+		if all[i].Waiting.Parked > 0 {
+			queues = append(queues, &all[i])
+		}
+	}
+	slices.SortStableFunc(queues, func(a, b *Queue) int { return cmp.Compare(b.Waiting.Parked, a.Waiting.Parked) })
+	var found []Finding
+	for _, q := range queues {
+		found = append(found, Finding{
+			Kind: ParkedMessages, VHost: q.VHost, Queue: q.Name,
+			Text:   counted(uint64(q.Waiting.Parked)) + " parked after the last retry",
+			Advice: "inspect them with 'millrace queue waiting'; then use 'millrace queue release' or 'millrace queue cancel'",
+		})
+	}
+	return some(found)
+}
+
 // Rates returns the messages per second that enter the queue and that consumers finish. ok is false if no rate is known yet.
 func (q *Queue) Rates() (in, out float64, ok bool) {
 	a := &q.Activity
@@ -191,6 +213,12 @@ func (q *Queue) finding() (Finding, bool) {
 			Text:   fmt.Sprintf("%d ready, %d unacked; the consumers have stopped acking", q.Ready, q.Unsettled),
 			Advice: "find the stuck consumers with 'millrace consumer ls', then fix or restart them",
 		}, true
+	case grows && q.Unsettled == 0 && q.Waiting.BlockedGroups > 0: // the consumers are idle
+		return Finding{
+			Kind:   SlowConsumers,
+			Text:   fmt.Sprintf("%d ready; %.0f/s in, %.0f/s out; groups blocked by a retry: %d", q.Ready, in, out, q.Waiting.BlockedGroups),
+			Advice: "inspect the failing messages with 'millrace queue waiting'",
+		}, true
 	case q.Consumers > 0 && grows:
 		return Finding{
 			Kind:   SlowConsumers,
@@ -202,10 +230,10 @@ func (q *Queue) finding() (Finding, bool) {
 }
 
 // poisoned reports whether a message keeps being redelivered while nothing is acked. The messages of a consumer that has left
-// are redelivered too, but only once.
+// are redelivered too, but only once. Each retrying or parked message explains some redeliveries as well.
 func (q *Queue) poisoned() bool {
 	l := &q.Activity.Lately
-	return l.Acked == 0 && l.Redelivered >= poisonReturns*uint64(q.Unsettled+1)
+	return l.Acked == 0 && l.Redelivered >= poisonReturns*uint64(q.Unsettled+q.Waiting.Retrying+q.Waiting.Parked+1)
 }
 
 func (m *Monitor) unroutable(pass func(string) bool) []Finding {

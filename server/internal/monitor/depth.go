@@ -15,14 +15,15 @@ type Depth struct {
 	VHost, Name, Type           string
 	Capacity                    float64 // see [Queue.Capacity]
 	Ready, Unsettled, Consumers int
+	Waiting                     queue.Waiting
 	Bytes, ReadyBytes           int64 // of bodies
 	Oldest                      segment.LSN
 	Counts                      queue.Counts
 	Deduplicated                uint64
 }
 
-// Messages is how many the queue has.
-func (d *Depth) Messages() int { return d.Ready + d.Unsettled }
+// Messages returns the number of ready, unacked and waiting messages.
+func (d *Depth) Messages() int { return d.Ready + d.Unsettled + d.Waiting.Total() }
 
 // Depths yields the queues of the virtual hosts that pass. What it yields is overwritten by the next. The caller must be quick: the state
 // lock is held.
@@ -40,6 +41,7 @@ func (m *Monitor) Depths(pass func(vhost string) bool) iter.Seq[*Depth] {
 				}
 				d = Depth{
 					VHost: h.Name, Name: q.Name, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.Consumers(), Oldest: q.Oldest(), Counts: q.Counts(),
+					Waiting: q.Waiting(),
 				}
 				d.Bytes, d.ReadyBytes = q.Bytes()
 				d.Type, d.Capacity = q.Type(), capacity(d.Consumers, d.Ready > 0 && !q.Stream, func() queue.Activity { return q.Activity(now) })
@@ -54,11 +56,13 @@ func (m *Monitor) Depths(pass func(vhost string) bool) iter.Seq[*Depth] {
 
 // Survey is all queues at one look.
 type Survey struct {
-	Queues, Ready, Unsettled, Consumers int
-	Bytes, ReadyBytes                   int64
-	Memory                              int
-	Capacity                            float64
-	Notable                             []Depth // by virtual host and name
+	Queues, Consumers          int
+	Messages, Ready, Unsettled int
+	Waiting                    queue.Waiting
+	Bytes, ReadyBytes          int64
+	Memory                     int
+	Capacity                   float64
+	Notable                    []Depth // by virtual host and name
 }
 
 // Survey looks at the queues of the virtual hosts that pass. Those with the most messages are notable, and so are those with the
@@ -69,8 +73,10 @@ func (m *Monitor) Survey(pass func(vhost string) bool, most int) Survey {
 	old := ranking{most: most, of: func(d *Depth) uint64 { return -uint64(d.Oldest) }} // 0 without a message
 	for d := range m.Depths(pass) {
 		s.Queues++
+		s.Messages += d.Messages()
 		s.Ready += d.Ready
 		s.Unsettled += d.Unsettled
+		addWaiting(&s.Waiting, d.Waiting)
 		s.Consumers += d.Consumers
 		s.Bytes += d.Bytes
 		s.ReadyBytes += d.ReadyBytes

@@ -51,6 +51,9 @@ type Queue struct {
 	applied *applied         // made when it is wanted
 }
 
+// Messages returns the number of ready, unacked and waiting messages.
+func (q *Queue) Messages() int { return q.Ready + q.Unsettled + q.Waiting.Total() }
+
 // Queues returns the queues of the virtual hosts that pass, by host and name.
 func (m *Monitor) Queues(pass func(vhost string) bool) []Queue {
 	var all []Queue

@@ -51,6 +51,19 @@ func TestAdviceFitsTheQueue(t *testing.T) {
 	}
 }
 
+func TestRetriesAreNotBlamedOnConsumers(t *testing.T) {
+	q := look(0, 0, 1, queue.Counts{Delivered: 30, Redelivered: 20})
+	q.Waiting.Retrying = 10
+	if f, found := q.finding(); found {
+		t.Errorf("ten messages were retried twice: %+v", f)
+	}
+	q = look(5000, 0, 1, queue.Counts{Published: 5000})
+	q.Waiting = queue.Waiting{Retrying: 1, BlockedGroups: 1}
+	if f, _ := q.finding(); !strings.Contains(f.Advice, "queue waiting") {
+		t.Errorf("a blocked group grows: %+v", f)
+	}
+}
+
 func TestTimeUntilTheDiskIsFull(t *testing.T) {
 	var s diskSamples
 	start := time.Unix(0, 0)

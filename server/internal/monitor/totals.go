@@ -16,6 +16,7 @@ import (
 type Totals struct {
 	Queues, Exchanges, Consumers int
 	Ready, Unsettled             int
+	Waiting                      queue.Waiting
 	Bytes                        int64
 	Counts                       queue.Counts // of queues that are deleted too
 	Published                    broker.Published
@@ -27,9 +28,18 @@ func (t *Totals) add(o *Totals) {
 	t.Consumers += o.Consumers
 	t.Ready += o.Ready
 	t.Unsettled += o.Unsettled
+	addWaiting(&t.Waiting, o.Waiting)
 	t.Bytes += o.Bytes
 	t.Counts.Add(&o.Counts)
 	t.Published.Add(o.Published)
+}
+
+func addWaiting(sum *queue.Waiting, w queue.Waiting) {
+	sum.Scheduled += w.Scheduled
+	sum.Retrying += w.Retrying
+	sum.Parked += w.Parked
+	sum.Bytes += w.Bytes
+	sum.BlockedGroups += w.BlockedGroups
 }
 
 // Trend is the totals of some virtual hosts, now and Span milliseconds ago. Before has only the message counts.
@@ -69,6 +79,7 @@ func (m *Monitor) totalsOf(h *state.Host) Totals {
 		}
 		t.Ready += q.Ready()
 		t.Unsettled += q.Unsettled()
+		addWaiting(&t.Waiting, q.Waiting())
 		t.Consumers += q.Consumers()
 	}
 	h.Queues.Lock()

@@ -73,6 +73,7 @@ const tenantDefinitions = `{
 		{"vhost": "{vhost}", "name": "journal", "durable": true, "arguments": {"x-queue-type": "stream"}},
 		{"vhost": "{vhost}", "name": "secret-name", "durable": true},
 		{"vhost": "{vhost}", "name": "empty", "durable": true},
+		{"vhost": "{vhost}", "name": "scheduled", "durable": true},
 		{"vhost": "{vhost}", "name": "watched", "durable": true},
 		{"vhost": "{vhost}", "name": "mine", "durable": true}],
 	"bindings": [
@@ -107,6 +108,7 @@ func (b *broker) newTenant(t *testing.T, vhost string) *tenant {
 	v.owner.call(&amqp.ConfirmSelect{})
 	v.owner.publish("events", "plant.orders", secretBody, nil)
 	v.owner.publish("events", "plant.orders", secretBody, nil)
+	v.owner.publish("", "scheduled", secretBody, &amqp.Properties{Headers: amqp.Table{"x-opt-delivery-delay": (24 * time.Hour).Milliseconds()}})
 	v.owner.publish("mine", "plant.orders", "nothing secret", nil)
 	v.owner.mustWork()
 
@@ -223,7 +225,7 @@ func (v *tenant) snapshot(global bool) *snapshot {
 	for section, list := range definitions {
 		add(section, list)
 	}
-	add("contents", get("/api/queues/{vhost}?columns=name,messages,state"))
+	add("contents", get("/api/queues/{vhost}?columns=name,messages,messages_scheduled,state"))
 	add("retained", get("/api/mqtt-retained/{vhost}?columns=topic,record"))
 	add("subscriptions", get("/api/mqtt-subscriptions/{vhost}"))
 	if v.owner.roundTrip(); !v.owner.ended {

@@ -71,7 +71,7 @@ func (s *Server) SessionsIn(h *state.Host) []SessionView {
 	}
 	for q := range h.QueuesInTurn {
 		v := owner(q.Name)
-		v.Queue, v.Messages = max(v.Queue, q.Name), v.Messages+q.Ready()+q.Unsettled() // of two queues, qos1 is named
+		v.Queue, v.Messages = max(v.Queue, q.Name), v.Messages+q.Ready()+q.Unsettled()+q.Waiting().Total() // of two queues, qos1 is named
 	}
 	return all
 }

@@ -168,7 +168,7 @@ func (s *Server) sysCounts() map[string]uint64 {
 		}
 		for q := range h.QueuesInTurn {
 			if q.Rules().Holds.HasMessages() {
-				counts["messages/stored"] += uint64(q.Ready() + q.Unsettled())
+				counts["messages/stored"] += uint64(q.Ready() + q.Unsettled() + q.Waiting().Total())
 			}
 		}
 	}

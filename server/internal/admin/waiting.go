@@ -1,0 +1,174 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// waitStates names the reasons for which a message waits.
+var waitStates = map[string]broker.WaitState{"scheduled": broker.Scheduled, "retrying": broker.Retrying, "parked": broker.Parked}
+
+// defaultWaiting is how many waiting messages a request lists unless it gives a count.
+const defaultWaiting = 100
+
+// addWaiting adds the counts of waiting messages to the totals of virtual hosts. The names are those in [queueColumns].
+func addWaiting(o object, w queue.Waiting) {
+	o["messages_delayed"], o["messages_scheduled"], o["messages_retrying"] = w.Scheduled+w.Retrying, w.Scheduled, w.Retrying
+	o["messages_parked"], o["blocked_groups"] = w.Parked, w.BlockedGroups
+}
+
+// waitingQuery checks what a request selects. states is a comma-separated list; empty means all.
+func waitingQuery(states string, ids, records []string) (q broker.WaitingQuery, err error) {
+	switch {
+	case len(ids) > 0 && len(records) > 0:
+		return q, badRequest("specify either message ids or records, not both")
+	case len(ids)+len(records) > maxGot:
+		return q, badRequest(fmt.Sprintf("a request may name at most %d messages", maxGot))
+	case states == "":
+		states = "scheduled,retrying,parked"
+	}
+	for name := range strings.SplitSeq(states, ",") {
+		state, ok := waitStates[name]
+		if !ok {
+			return q, badRequest(fmt.Sprintf("state must be scheduled, retrying or parked, not %.100q", name))
+		}
+		q.States |= state
+	}
+	for _, id := range ids {
+		if id == "" || len(id) > 255 {
+			return q, badRequest("a message id must have from 1 to 255 bytes")
+		}
+	}
+	q.MessageIDs = ids
+	for _, text := range records {
+		n, err := strconv.ParseUint(text, 10, 63)
+		if err != nil || n == 0 {
+			return q, badRequest(fmt.Sprintf("%.100q is not a record number", text))
+		}
+		q.Records = append(q.Records, segment.LSN(n))
+	}
+	return q, nil
+}
+
+// mayReadQueue fails unless the queue in the path exists and the user may read it.
+func (r *request) mayReadQueue() error {
+	if _, err := r.queue(); err != nil {
+		return err
+	}
+	return r.mayUse(access.Read, access.Queue(r.names["queue"]))
+}
+
+// waitingList is an answer that lists waiting messages, with the fields that a get gives them.
+type waitingList struct {
+	fetch
+	query broker.WaitingQuery
+}
+
+func listWaiting(r *request) (any, error) {
+	if err := r.mayReadQueue(); err != nil {
+		return nil, err
+	}
+	given := r.URL.Query()
+	query, err := waitingQuery(strings.Join(given["state"], ","), given["message_id"], given["record"])
+	after, badAfter := wholeNumber(given, "after", 0)
+	count, badCount := wholeNumber(given, "count", defaultWaiting)
+	truncate, badTruncate := wholeNumber(given, "truncate", -1)
+	if err := firstOf(err, badAfter, badCount, badTruncate); err != nil {
+		return nil, err
+	}
+	if count < 1 || count > maxGot {
+		return nil, badRequest(fmt.Sprintf("count must be from 1 to %d, not %d", maxGot, count))
+	}
+	query.After = segment.LSN(after)
+	return &waitingList{fetch{count: int(count), truncate: truncate, r: r}, query}, r.memory.reserve(streamCost + count*entryCost)
+}
+
+// wholeNumber reads a query parameter that must not be negative.
+func wholeNumber(query url.Values, name string, missing int64) (int64, error) {
+	if !query.Has(name) {
+		return missing, nil
+	}
+	n, err := strconv.ParseUint(query.Get(name), 10, 63)
+	if err != nil {
+		return 0, badRequest(fmt.Sprintf("%s must be a whole number, not %.100q", name, query.Get(name)))
+	}
+	return int64(n), nil
+}
+
+// write implements list.
+func (l *waitingList) write(w http.ResponseWriter, r *request) error {
+	return l.writeArray(w, func(c *connection) error {
+		found, err := c.ListWaiting(r.Context(), r.names["queue"], l.query, l.count)
+		if err != nil {
+			return err
+		}
+		for _, m := range found {
+			if more, err := l.show(c, m.LSN, waitingFields(m)); !more {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func waitingFields(m broker.WaitingMessage) object {
+	o := object{"record": m.LSN, "retries": m.Attempts}
+	for name, state := range waitStates {
+		if state == m.State {
+			o["state"] = name
+		}
+	}
+	field := "due"
+	if m.State == broker.Parked {
+		field = "parked_at"
+	}
+	o[field] = time.UnixMilli(m.Until).UTC().Format("2006-01-02T15:04:05.000Z")
+	return o
+}
+
+func releaseWaiting(r *request) (any, error) {
+	return r.changeWaiting("released", (*broker.Connection).ReleaseWaiting)
+}
+
+func cancelWaiting(r *request) (any, error) {
+	return r.changeWaiting("cancelled", (*broker.Connection).DropWaiting)
+}
+
+// changeWaiting applies change to the messages that the body selects. The body must ask for all of them explicitly, so that a misspelt
+// field or an empty list selects none.
+func (r *request) changeWaiting(outcome string, change func(*broker.Connection, context.Context, string, broker.WaitingQuery) (int, error)) (any, error) {
+	if err := r.mayReadQueue(); err != nil {
+		return nil, err
+	}
+	b, err := r.body()
+	if err != nil {
+		return nil, err
+	}
+	ids, records, all := b.list("message_ids"), b.list("records"), b.flag("all", false)
+	query, err := waitingQuery(b.text("state"), ids, records)
+	if err := firstOf(b.fault, err); err != nil {
+		return nil, err
+	}
+	if all == (len(ids)+len(records) > 0) {
+		return nil, badRequest("specify exactly one of message_ids, records and all")
+	}
+	var n int
+	err = r.connected(func(c *connection) (err error) {
+		n, err = change(c.Connection, r.Context(), r.names["queue"], query)
+		return err
+	})
+	if n > 0 {
+		r.api.Logger.Info("waiting messages "+outcome, "count", n, "vhost", r.names["vhost"], "queue", r.names["queue"], "user", r.user.Name)
+	}
+	return object{outcome: n}, err
+}
