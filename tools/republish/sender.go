@@ -84,6 +84,7 @@ type Sender struct {
 	since    int       // messages since confirms were looked at
 	header   []byte    // memory of what is changed
 	cleaned  []byte
+	timed    []byte
 	result   Result
 
 	mu struct { // a leaf
@@ -184,7 +185,7 @@ func (s *Sender) Send(ctx context.Context, m *archive.Message) error {
 	return s.publish(ctx, m, &header, p)
 }
 
-// edit changes the content header as far as was asked for.
+// edit returns the content header to send.
 func (s *Sender) edit(m *archive.Message, header *amqp.Header) ([]byte, error) {
 	raw := m.Header
 	if s.config.WithoutUserID && header.Has(amqp.PropertyUserID) {
@@ -196,10 +197,16 @@ func (s *Sender) edit(m *archive.Message, header *amqp.Header) ([]byte, error) {
 		}
 		*header = without
 	}
+	var err error
+	if s.timed, err = keepDueTime(s.timed[:0], m, header); err != nil {
+		return nil, err
+	}
+	if len(s.timed) > 0 {
+		raw = s.timed
+	}
 	if !s.config.Stamp {
 		return raw, nil
 	}
-	var err error
 	s.header, err = stamp(s.header[:0], m, header)
 	return s.header, err
 }

@@ -28,7 +28,7 @@ func stamp(dst []byte, m *archive.Message, header *amqp.Header) ([]byte, error) 
 		table = amqp.AppendField(table, HeaderTime, m.Time.UTC().Format("2006-01-02T15:04:05.000Z07:00"))
 	}
 	if len(table) == len(before) { // nothing is known of it
-		return append(dst, m.Header...), nil
+		return append(dst, header.Raw...), nil
 	}
 	return header.AppendWithHeaders(dst, table), nil
 }

@@ -26,6 +26,7 @@ func (s *Session) PublishMoved(p *message.Message, to Address) (routed bool, err
 	if err != nil {
 		return false, err
 	}
+	p.KeepDeliveryTime()
 	s.number()
 	s.account(p, route)
 	if !route.Reached() {

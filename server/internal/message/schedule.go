@@ -36,6 +36,16 @@ func (m *Message) CheckSchedule() error {
 	return m.schedule(at, delay)
 }
 
+// KeepDeliveryTime sets Due for a message from another broker or an archive. Its delay has already begun there, so only a delivery time
+// counts, and an invalid one is ignored.
+func (m *Message) KeepDeliveryTime() {
+	m.Due = 0
+	table, _ := m.Header.Headers()
+	if at, found, _ := table.Lookup(headerDeliveryTime); found {
+		_ = m.schedule(at, amqp.Value{})
+	}
+}
+
 // schedule sets Due from the values of the two headers. A missing one is the zero Value.
 func (m *Message) schedule(at, delay amqp.Value) error {
 	ms, err := m.delayOf(at, delay)
