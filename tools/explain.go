@@ -23,8 +23,8 @@ func explainCommand() *cobra.Command {
 		Use:   "explain [LSN]",
 		Short: "show how a message was routed and what happened to it",
 		Long: `Show how a message was routed: its exchange, the bindings that matched at the time, and its queues. Then show what
-happened to it in each queue: which consumer acked, rejected or requeued it, and whether it expired, was dropped or
-was dead-lettered. Notes say where the log is incomplete.
+happened to it in each queue: which consumer acked, rejected or requeued it, why it waited, and whether it expired,
+was dropped or was dead-lettered. Notes say where the log is incomplete.
 
 Give the message's record number, which log search and log cat print, or its --message-id.`,
 		Example: `
@@ -160,6 +160,10 @@ type explanation struct {
 	deaths     map[segment.LSN]string // why it died, by successor
 	last       segment.LSN            // how far the log was read
 	end        time.Time
+
+	group   string // its x-group-id
+	retries groupRetries
+	holdUps []string // notes on retries that blocked its group
 }
 
 // origin is what a message was before it was dead-lettered, or held back; zero if it is not told.
@@ -178,9 +182,10 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 	}
 	p.begin(p.base(lsn) - 1) // a settlement may name a consumer of the file before its own
 	p.show(c, "follow", lsn)
-	e := &explanation{story: history.NewStory(lsn), deaths: make(map[segment.LSN]string)}
+	e := &explanation{story: history.NewStory(lsn), deaths: make(map[segment.LSN]string), retries: make(groupRetries)}
 	for (!e.story.Ended() || lsn < restored || e.duplicates.match != nil) && p.next() {
 		r := p.record()
+		e.noteGroupRetry(r)
 		if r.LSN() < lsn {
 			continue
 		}
@@ -211,6 +216,7 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 	}
 	e.names = p.topology
 	e.died(p)
+	e.findHoldUps(p)
 	return e, nil
 }
 
@@ -218,6 +224,7 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 func (e *explanation) begin(p *past) {
 	e.record, e.when, e.queues = bytes.Clone(p.record()), p.when, slices.Clone(p.queues)
 	e.host, _ = p.VHostName(e.record.VHost())
+	e.group = groupOf(e.record)
 	e.route, e.fault = p.topology.Explain(e.record)
 	e.old, e.stated = p.isOld(p.lsn()), p.stated
 	e.beginDuplicates(p)

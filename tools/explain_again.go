@@ -21,25 +21,29 @@ const (
 	fewConsumers = 3
 )
 
-// runs cuts what happened in a queue: returns that follow each other are one run if there are many, anything else is a run
-// of its own.
+// fewRetries are shown one by one.
+const fewRetries = 10
+
+// runs splits the events of a queue into lines. A long series of requeues and retries gives at most one run of each kind. Any other
+// event is a run of its own.
 func runs(events []history.Event, id segment.QueueID) (cut [][]history.Event) {
-	var returned []history.Event
+	var series []history.Event
 	flush := func() {
-		if len(returned) > fewReturns {
-			cut = append(cut, returned)
-		} else {
-			for i := range returned {
-				cut = append(cut, returned[i:i+1])
-			}
+		only := func(what history.Happening) []history.Event {
+			return slices.DeleteFunc(slices.Clone(series), func(e history.Event) bool { return e.What != what })
 		}
-		returned = nil
+		if returned, retries := only(history.Returned), only(history.Retrying); len(returned) > fewReturns || len(retries) > fewRetries {
+			cut = append(cut, slices.DeleteFunc([][]history.Event{returned, retries}, func(run []history.Event) bool { return len(run) == 0 })...)
+		} else {
+			cut = slices.AppendSeq(cut, slices.Chunk(series, 1))
+		}
+		series = nil
 	}
 	for _, event := range events {
 		switch {
 		case event.Queue != id:
-		case event.What == history.Returned:
-			returned = append(returned, event)
+		case event.What == history.Returned || event.What == history.Retrying:
+			series = append(series, event)
 		default:
 			flush()
 			cut = append(cut, []history.Event{event})

@@ -29,6 +29,7 @@ type (
 		Exchange   string      `json:"exchange"`
 		RoutingKey string      `json:"routing_key"`
 		MessageID  string      `json:"message_id,omitempty"`
+		Group      string      `json:"group,omitempty"`
 		Size       int         `json:"size"`
 		Queues     []string    `json:"queues"`
 		FromLSN    segment.LSN `json:"from_lsn,omitempty"` // what it was before
@@ -62,6 +63,8 @@ type (
 		Time      render.Time      `json:"time"`
 		Successor segment.LSN      `json:"successor,omitempty"`
 		Reason    string           `json:"reason,omitempty"` // of a death
+		Until     *render.Time     `json:"until,omitempty"`  // of a wait
+		Retries   int              `json:"retries,omitempty"`
 		Consumer  *explainConsumer `json:"consumer,omitempty"`
 		Seek      *history.Seek    `json:"seek,omitempty"`
 	}
@@ -113,7 +116,7 @@ func (e *explanation) message() explainMessage {
 	exchange, key := amqp.Keys(p.Keys).Split()
 	m := explainMessage{
 		Kind: "message", What: "message", LSN: e.record.LSN(), Time: render.Time{Time: e.when}, Exchange: string(exchange), RoutingKey: string(key), Size: len(p.Body),
-		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host,
+		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group,
 	}
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.MessageID = string(header.Shortstr(amqp.PropertyMessageID))
@@ -142,6 +145,9 @@ func (e *explanation) head(b *strings.Builder, out terminal.Terminal) {
 		m.Time.Format(render.TimeFormat), m.Exchange, m.RoutingKey, shownName(m.VHost), m.Size)
 	if m.MessageID != "" {
 		fmt.Fprintf(b, ", message-id %q", m.MessageID)
+	}
+	if m.Group != "" {
+		fmt.Fprintf(b, ", group %q", m.Group)
 	}
 	b.WriteByte('\n')
 	if m.FromLSN != 0 {
@@ -254,7 +260,9 @@ func (e *explanation) became(b *strings.Builder, out terminal.Terminal) {
 		for _, run := range runs(e.story.Events(), id) {
 			event := run[0]
 			text := e.eventText(event, out)
-			if len(run) > 1 {
+			if len(run) > 1 && event.What == history.Retrying {
+				text = retriesText(run, out)
+			} else if len(run) > 1 {
 				text = returnsText(run, out)
 			}
 			fmt.Fprintf(b, "    %s  %s  %s\n", event.Time.UTC().Format(render.TimeFormat), out.Paint(terminal.Dim, fmt.Sprintf("record %d", event.LSN)), text)
@@ -281,6 +289,12 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 		return "may have been delivered from here on"
 	case history.Returned:
 		return out.Paint(terminal.Yellow, "requeued") + strings.Replace(by, " by ", " from ", 1)
+	case history.Scheduled, history.Retrying, history.Parked, history.Released:
+		return waitText(event, by, out)
+	case history.Cancelled:
+		return out.Paint(terminal.Red, "cancelled") + " by an operator"
+	case history.Replaced:
+		return out.Paint(terminal.Red, "replaced") + " by a newer message with the same last-value key"
 	case history.Acked:
 		return out.Paint(terminal.Green, "acked") + by
 	case history.NoAcked:
@@ -352,6 +366,7 @@ func consumerText(c *history.Consumer) string {
 
 // notes say what the log does not tell.
 func (e *explanation) notes() (notes []string) {
+	notes = append(notes, e.holdUps...)
 	if e.old {
 		notes = append(notes, "its log file was compacted, so earlier events are gone. Only the queues that still held the message are shown.")
 	}
@@ -425,7 +440,10 @@ func (e *explanation) printJSON(out io.Writer) error {
 	for _, event := range e.story.Events() {
 		shown := explainEvent{
 			Kind: "event", What: "event", LSN: m.LSN, Queue: e.queueName(event.Queue), Event: string(event.What), At: event.LSN, Time: render.Time{Time: event.Time},
-			Successor: event.Successor, Reason: e.deaths[event.Successor], Seek: event.Seek,
+			Successor: event.Successor, Reason: e.deaths[event.Successor], Retries: event.Retries, Seek: event.Seek,
+		}
+		if !event.Until.IsZero() {
+			shown.Until = &render.Time{Time: event.Until}
 		}
 		if by := event.Consumer; by != nil {
 			peer, _ := by.Fields["peer"].(string)

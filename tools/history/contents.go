@@ -29,7 +29,7 @@ type Held struct {
 	// Published is how many messages came. Left is how many left it, by reason; of a queue that was deleted, and of
 	// transient messages, it is not all.
 	Published uint64
-	Left      [segment.SettleTransfer + 1]uint64
+	Left      [segment.SettleSeek + 1]uint64
 	// Horizon is up to which record messages may have been handed to a client.
 	Horizon segment.LSN
 

@@ -15,6 +15,10 @@ type Happening string
 const (
 	Published    Happening = "published"     // it came to the queue
 	Restored     Happening = "restored"      // it came to the queue later, or again: by an undo, a backfill, a rescue or a seek
+	Scheduled    Happening = "scheduled"     // it is not due yet
+	Retrying     Happening = "retry"         // it waits for its next attempt
+	Parked       Happening = "parked"        // it failed its last attempt, and waits for an operator
+	Released     Happening = "released"      // an operator ended its wait
 	HandedOut    Happening = "handed-out"    // it may have been handed to a client, from here on
 	Returned     Happening = "return"        // a consumer gave it back, or was gone
 	Acked        Happening = "ack"           // a consumer has acknowledged it
@@ -23,6 +27,8 @@ const (
 	Expired      Happening = "expire"        // its time to live was over
 	Purged       Happening = "purge"         // the queue was purged
 	Dropped      Happening = "drop"          // the queue was full, or nobody took the dead letter
+	Replaced     Happening = "replace"       // a newer message had the same last-value key
+	Cancelled    Happening = "cancel"        // an operator deleted it while it waited
 	Transferred  Happening = "transfer"      // it went on as another record: dead-lettered, or its delay was over
 	Skipped      Happening = "seek"          // a seek, or the undo of one, removed it
 	QueueDeleted Happening = "queue-deleted" // the queue went, and the message with it
@@ -41,6 +47,9 @@ type Event struct {
 	Consumer *Consumer
 	// Seek is the seek that restored or removed the message, if the log has it.
 	Seek *Seek
+	// Until and Retries are those of a [Wait].
+	Until   time.Time
+	Retries int
 }
 
 // Story gathers what became of one message. Make it with NewStory, and apply all records from the message's own on. One
@@ -102,7 +111,7 @@ func (s *Story) Apply(r segment.Record, when time.Time, queues []segment.QueueID
 	}
 	switch r.Kind() {
 	case segment.KindPublish:
-		return s.publish(e, r, queues)
+		return s.publish(e, r, queues, t)
 	case segment.KindSettle:
 		settled, err := r.Settle()
 		if err != nil {
@@ -115,6 +124,7 @@ func (s *Story) Apply(r segment.Record, when time.Time, queues []segment.QueueID
 			if m.LSN == s.lsn && !s.holds(restore.Queue) {
 				s.holding = append(s.holding, restore.Queue)
 				s.tell(e, Restored, restore.Queue)
+				s.schedule(e, m.Due, restore.Queue, t)
 			}
 		}
 		return err
@@ -130,7 +140,7 @@ func (s *Story) Apply(r segment.Record, when time.Time, queues []segment.QueueID
 	return nil
 }
 
-func (s *Story) publish(e Event, r segment.Record, queues []segment.QueueID) error {
+func (s *Story) publish(e Event, r segment.Record, queues []segment.QueueID, t *Topology) error {
 	p, err := r.Publish()
 	if err != nil {
 		return err
@@ -153,6 +163,7 @@ func (s *Story) publish(e Event, r segment.Record, queues []segment.QueueID) err
 	s.holding = slices.Clone(queues)
 	for _, id := range queues {
 		s.tell(e, Published, id)
+		s.schedule(e, p.Due(), id, t)
 	}
 	return nil
 }
@@ -188,6 +199,15 @@ func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *To
 	}
 	for at := range settled.Ranges() {
 		if at.From <= s.lsn && s.lsn <= at.To {
+			if settled.Reason == segment.SettleWait {
+				if settled.Mark != 0 { // a requeue with x-delayed-retry-type
+					s.tell(e, Returned, settled.Queue)
+				}
+				w := WaitOf(r, settled)
+				e.Until, e.Retries = w.Until, w.Retries
+				s.tell(e, w.What, settled.Queue)
+				return
+			}
 			if !settled.Reason.Removes() {
 				s.tell(e, Returned, settled.Queue)
 				return
@@ -227,7 +247,7 @@ func (s *Story) horizon(e Event, h segment.Horizon) {
 		s.events = slices.DeleteFunc(s.events, told)
 		return
 	}
-	if !slices.ContainsFunc(s.events, told) {
+	if !slices.ContainsFunc(s.events, told) && !s.isScheduled(h.Queue, e.Time) {
 		s.tell(e, HandedOut, h.Queue)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -139,6 +140,9 @@ func (r *Renderer) route(e *Entry, p *segment.Publish) {
 	if e.Record.Flags()&segment.FlagDeadLettered != 0 {
 		r.print(", dead-lettered")
 	}
+	if due := p.Due(); due != 0 {
+		r.print(", due " + time.UnixMilli(due).In(r.cfg.Zone).Format(TimeFormat))
+	}
 }
 
 func (r *Renderer) field(indent, name string, value any) {
@@ -203,6 +207,9 @@ func (r *Renderer) humanSettle(e *Entry) error {
 	if s.Reason == segment.SettleNoAck {
 		r.print(", automatically")
 	}
+	if s.Reason == segment.SettleWait {
+		r.humanWait(history.WaitOf(e.Record, &s))
+	}
 	if s.Consumer != 0 {
 		r.printf(", by consumer %d", s.Consumer)
 	}
@@ -211,6 +218,16 @@ func (r *Renderer) humanSettle(e *Entry) error {
 	}
 	r.print("\n")
 	return nil
+}
+
+func (r *Renderer) humanWait(w history.Wait) {
+	r.print(", " + string(w.What))
+	if w.What == history.Retrying && w.Retries > 0 {
+		r.printf(" %d", w.Retries)
+	}
+	if !w.Until.IsZero() {
+		r.print(", due " + w.Until.In(r.cfg.Zone).Format(TimeFormat))
+	}
 }
 
 func (r *Renderer) humanSet(e *Entry) error {

@@ -254,6 +254,9 @@ func (r *Renderer) fields(o *object, e *Entry) error {
 		if s.Successor != 0 {
 			o.number("successor", uint64(s.Successor))
 		}
+		if s.Reason == segment.SettleWait {
+			waitFields(o, history.WaitOf(record, &s))
+		}
 	case segment.KindRestore:
 		restore, err := record.Restore()
 		if err != nil {
@@ -299,6 +302,16 @@ func (r *Renderer) fields(o *object, e *Entry) error {
 	return nil
 }
 
+func waitFields(o *object, w history.Wait) {
+	o.text("wait", string(w.What))
+	if !w.Until.IsZero() {
+		o.time("due", w.Until)
+	}
+	if w.Retries > 0 {
+		o.number("retries", uint64(w.Retries))
+	}
+}
+
 func (r *Renderer) queueFields(o *object, id segment.QueueID) {
 	o.text("queue", r.queueName(id))
 	o.number("queue_id", uint64(id))
@@ -338,6 +351,9 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 	}
 	if e.Record.Flags()&segment.FlagUnroutable != 0 {
 		o.flag("unroutable")
+	}
+	if due := p.Due(); due != 0 {
+		o.time("due", time.UnixMilli(due))
 	}
 	o.nested("properties", func() {
 		for _, p := range properties {
