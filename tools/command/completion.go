@@ -46,6 +46,11 @@ func Choices(c *cobra.Command, flag string, words ...string) {
 	complete(c, flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
 }
 
+// Prefixes lets shells complete the beginning of a flag's value, such as KEY=.
+func Prefixes(c *cobra.Command, flag string, words ...string) {
+	complete(c, flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace))
+}
+
 // List lets shells complete a flag that takes a comma-separated list.
 func List(c *cobra.Command, flag string, words ...string) {
 	complete(c, flag, func(_ *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {

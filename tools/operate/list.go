@@ -85,12 +85,15 @@ func listerOf(use, short string, fetch func(context.Context, *api, list) ([]obje
 	})
 }
 
-// columnsFor omits the VHOST column if all rows have the same value.
+// columnsFor omits unused optional columns, and the VHOST column if all rows have the same value.
 func columnsFor(all []object, columns []column) []column {
-	for _, o := range all {
-		if o.text("vhost") != all[0].text("vhost") {
-			return columns
-		}
-	}
-	return slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c.title == "VHOST" })
+	oneVHost := !slices.ContainsFunc(all, func(o object) bool { return o.text("vhost") != all[0].text("vhost") })
+	return slices.DeleteFunc(withoutUnused(all, columns), func(c column) bool { return oneVHost && c.title == "VHOST" })
+}
+
+// withoutUnused returns a copy of columns without the optional ones that are empty or 0 in all rows.
+func withoutUnused(all []object, columns []column) []column {
+	return slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
+		return c.optional && !slices.ContainsFunc(all, func(o object) bool { return c.of(o) != "" && c.of(o) != "0" })
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -22,6 +23,18 @@ func policyKind(operator bool) string {
 		return "operator-policies"
 	}
 	return "policies"
+}
+
+// queueSettings are the common policy keys of queues, for shell completion. With the prefix x-, they are arguments.
+var queueSettings = strings.Fields(`dead-letter-exchange= dead-letter-routing-key= deduplicate-ids= delivery-limit= expires= last-value-key=
+	max-length= max-length-bytes= message-deduplication=true message-groups=true message-ttl= overflow=drop-head overflow=drop-lowest-priority
+	overflow=reject-publish overflow=reject-publish-dlx retry-delays=`)
+
+func settingCompletions(prefix string) (all []string) {
+	for _, setting := range queueSettings {
+		all = append(all, prefix+setting)
+	}
+	return all
 }
 
 func policyList() *cobra.Command {
@@ -61,8 +74,15 @@ func policySet() *cobra.Command {
 		Long: "Create or replace a policy for the queues or exchanges whose names match PATTERN, a regular expression. If this replaces a\n" +
 			"policy, its old settings are printed; they are not merged with the new ones.\n\n" +
 			"Common keys are message-ttl and expires (in milliseconds), max-length, max-length-bytes, overflow, dead-letter-exchange,\n" +
-			"dead-letter-routing-key, delivery-limit and alternate-exchange.",
+			"dead-letter-routing-key, delivery-limit and alternate-exchange. Work queues also have retry-delays, message-groups,\n" +
+			"last-value-key and deduplicate-ids; see 'millrace queue declare --help'.",
 		Example: "\n  millrace policy set short '^log\\.' max-length=1000 message-ttl=60000 --apply-to queues",
+	}
+	c.ValidArgsFunction = func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(args) < 2 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return settingCompletions(""), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	}
 	vhost := vhostFlag(c)
 	applyTo := c.Flags().String("apply-to", "all", "all, queues, exchanges, classic_queues, quorum_queues or streams")

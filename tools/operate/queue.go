@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -17,6 +18,8 @@ import (
 
 var queueTable = []column{
 	text("NAME", "name"), text("VHOST", "vhost"), text("TYPE", "type"), number("READY", "messages_ready"), number("UNACKED", "messages_unacknowledged"),
+	wide(optional(number("SCHEDULED", "messages_scheduled"))), wide(optional(number("RETRYING", "messages_retrying"))),
+	wide(optional(number("PARKED", "messages_parked"))),
 	number("CONSUMERS", "consumers"), rate("IN/S", "message_stats.publish_details.rate"), rate("OUT/S", "message_stats.deliver_get_details.rate"),
 	wide(text("STATE", "state")), wide(column{title: "FEATURES", of: featuresOf}), wide(column{title: "POLICY", of: policiesOf}),
 }
@@ -35,12 +38,18 @@ func featuresOf(q object) string {
 		{"DLX", "arguments.x-dead-letter-exchange"},
 		{"Pri", "arguments.x-max-priority"},
 		{"SAC", "arguments.x-single-active-consumer"},
+		{"Retry", "arguments.x-retry-delays"},
+		{"Grp", "arguments.x-message-groups"},
+		{"Grp", "arguments.message-groups"},
+		{"LV", "arguments.x-last-value-key"},
+		{"Dedup", "arguments.x-message-deduplication"},
+		{"Dedup", "arguments.x-deduplicate-ids"},
 	} {
 		if v := q.at(f[1]); v != nil && v != false {
 			found = append(found, f[0])
 		}
 	}
-	return strings.Join(found, ",")
+	return strings.Join(slices.Compact(found), ",")
 }
 
 // policiesOf names the policy and the operator policy that apply to a queue.
@@ -58,10 +67,12 @@ func policiesOf(q object) string {
 func queueCommands() []*cobra.Command {
 	ls := lister("ls", "list queues", "queues", queueTable...)
 	ls.Long = "List queues. The features are D durable, AD auto-delete, Excl exclusive, TTL message TTL, Exp expiry, Lim and LimB length\n" +
-		"limits, DLX dead-letter exchange, Pri priorities and SAC single active consumer."
+		"limits, DLX dead-letter exchange, Pri priorities, SAC single active consumer, Retry retry delays, Grp message groups,\n" +
+		"LV last value and Dedup deduplication. The columns SCHEDULED, RETRYING and PARKED appear if a queue has such messages."
 	ls.Example = "\n  millrace queue ls\n  millrace queue ls --sort messages -n 10"
 	return []*cobra.Command{
 		ls, queueShow(), queueDeclare(), queueDelete(), queuePurge(), queueGet(), queuePublish(), queueBrowse(), queueMove(), queueSeek(),
+		queueWaiting(), queueRelease(), queueCancel(),
 		queuePause("pause", "pause deliveries until the queue is resumed"), queuePause("resume", "resume deliveries from a paused queue"),
 	}
 }
@@ -69,10 +80,17 @@ func queueCommands() []*cobra.Command {
 func queueDeclare() *cobra.Command {
 	c := &cobra.Command{
 		Use: "declare NAME", Short: "declare a queue", Args: command.Args("NAME"),
+		Long: "Declare a queue. It takes RabbitMQ's arguments, and these for work queues:\n\n" +
+			"  x-retry-delays=500ms,10s,1m       retry a rejected message after each delay, then dead-letter or park it\n" +
+			"  x-message-groups=true             deliver messages with the same x-group-id header one at a time, in order\n" +
+			"  x-last-value-key=HEADER           keep only the newest ready message for each value of this header\n" +
+			"  x-overflow=drop-lowest-priority   when the queue is full, drop the messages with the lowest priority\n" +
+			"  x-deduplicate-ids=1h              drop a message whose id the queue has received within this time",
 		Example: "\n  millrace queue declare billing\n  millrace queue declare billing --type quorum --argument x-max-length=1000",
 	}
 	vhost := vhostFlag(c)
 	given := argumentFlag(c)
+	command.Prefixes(c, "argument", settingCompletions("x-")...)
 	kind := c.Flags().String("type", "", "queue type: classic, quorum or stream")
 	transient := c.Flags().Bool("transient", false, "do not keep the queue across broker restarts")
 	autoDelete := c.Flags().Bool("auto-delete", false, "delete the queue when its last consumer leaves")
@@ -89,7 +107,7 @@ func queueDeclare() *cobra.Command {
 }
 
 func queuePurge() *cobra.Command {
-	c := &cobra.Command{Use: "purge NAME", Short: "delete all ready messages; 'millrace undo' restores them", Args: command.Args("NAME")}
+	c := &cobra.Command{Use: "purge NAME", Short: "delete all ready and waiting messages; 'millrace undo' restores them", Args: command.Args("NAME")}
 	vhost := vhostFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		var q object
@@ -99,7 +117,7 @@ func queuePurge() *cobra.Command {
 		if err := a.do(ctx, http.MethodDelete, path("queues", *vhost, args[0], "contents"), nil, nil); err != nil {
 			return err
 		}
-		fmt.Fprintf(c.OutOrStdout(), "%s purged\n", messages(int(q.number("messages_ready"))))
+		fmt.Fprintf(c.OutOrStdout(), "%s purged\n", messages(int(q.number("messages_ready"))+waitingIn(q)))
 		return nil
 	})
 }
@@ -144,7 +162,7 @@ func queueGet() *cobra.Command {
 func queueBrowse() *cobra.Command {
 	c := &cobra.Command{
 		Use: "browse NAME", Short: "show a queue's messages without consuming them", Args: command.Args("NAME"),
-		Long:    "Show the messages of a queue or stream in order, including unacked ones. Browsing does not consume messages.",
+		Long:    "Show the messages of a queue or stream in order, including unacked and waiting ones. Browsing does not consume messages.",
 		Example: "\n  millrace queue browse billing -n 5",
 	}
 	vhost, asJSON := vhostFlag(c), jsonFlag(c)
@@ -192,6 +210,7 @@ func queuePublish() *cobra.Command {
 	vhost := vhostFlag(c)
 	exchange := c.Flags().String("exchange", "", "publish to this exchange, with NAME as the routing key")
 	id := c.Flags().String("message-id", "", "give the message this `id`")
+	priority := c.Flags().Uint8("priority", 0, "give the message this `priority`")
 	pairs := c.Flags().StringArray("header", nil, "header as `KEY=VALUE`; VALUE is read as JSON if possible; can be repeated")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		headers, err := arguments(*pairs)
@@ -204,6 +223,9 @@ func queuePublish() *cobra.Command {
 		}
 		if *id != "" {
 			properties["message_id"] = *id
+		}
+		if c.Flags().Changed("priority") {
+			properties["priority"] = *priority
 		}
 		var body []byte
 		if len(args) == 2 {

@@ -61,6 +61,17 @@ func describe(q object, past *chart) string {
 	}
 	line(depth, "%s, %s", messages(int(q.number("messages_ready"))), size(q.number("message_bytes_ready")))
 	line("unacked", "%s", messages(int(q.number("messages_unacknowledged"))))
+	for _, state := range waitStates {
+		if n := int(q.number("messages_" + state)); n > 0 {
+			line(state, "%s", messages(n))
+		}
+	}
+	if n := int(q.number("blocked_groups")); n > 0 {
+		line("blocked", "%s", count(n, "group"))
+	}
+	if n := int(q.number("messages_deduplicated")); n > 0 {
+		line("deduplicated", "%s since startup", messages(n))
+	}
 	if q.at("message_stats") != nil {
 		line("rates", "%s/s in, %s/s out, %s/s acked", q.rate("message_stats.publish"), q.rate("message_stats.deliver_get"), q.rate("message_stats.ack"))
 	}

@@ -49,7 +49,7 @@ func statusText(o, n object) string {
 	if summary := clusterSummary(o); summary != "" {
 		line("cluster", "%s", summary)
 	}
-	line("messages", "%.0f ready, %.0f unacked", o.number("queue_totals.messages_ready"), o.number("queue_totals.messages_unacknowledged"))
+	line("messages", "%s", depthText(o))
 	line("rates", "%s published, %s delivered, %s acked per second", o.rate("message_stats.publish"), o.rate("message_stats.deliver_get"), o.rate("message_stats.ack"))
 	var totals []string
 	for _, kind := range []string{"queue", "exchange", "connection", "channel", "consumer"} {

@@ -16,10 +16,11 @@ import (
 
 // column describes a column of a table.
 type column struct {
-	title string
-	of    func(object) string
-	right bool // right-aligned, and never truncated
-	extra bool // omitted if the terminal is too narrow
+	title    string
+	of       func(object) string
+	right    bool // right-aligned, and never truncated
+	extra    bool // omitted if the terminal is too narrow
+	optional bool // omitted if it is empty or 0 in all rows
 }
 
 func text(title, path string) column {
@@ -87,6 +88,8 @@ func messages(n int) string { return count(n, "message") }
 
 func wide(c column) column { c.extra = true; return c }
 
+func optional(c column) column { c.optional = true; return c }
+
 // gap separates columns.
 const gap = "  "
 
@@ -108,7 +111,7 @@ func print(out io.Writer, asJSON bool, all []object, columns ...column) error {
 	return err
 }
 
-// tabulate fits a table into width, which is unlimited if 0. It first omits optional columns, then truncates the widest texts.
+// tabulate fits a table into width, which is unlimited if 0. It first omits extra columns, then truncates the widest texts.
 func tabulate(all []object, columns []column, width int) string {
 	rows := make([][]string, len(all)+1)
 	for _, c := range columns {

@@ -205,8 +205,7 @@ var connectionTable = []column{
 // screen is the text of the whole screen.
 func (t *top) screen() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%.0f ready, %.0f unacked; %s/s in, %s/s out\n", t.overview.number("queue_totals.messages_ready"),
-		t.overview.number("queue_totals.messages_unacknowledged"), t.overview.rate("message_stats.publish"), t.overview.rate("message_stats.deliver_get"))
+	fmt.Fprintf(&b, "%s; %s/s in, %s/s out\n", depthText(t.overview), t.overview.rate("message_stats.publish"), t.overview.rate("message_stats.deliver_get"))
 	switch {
 	case t.failed != nil:
 		b.WriteString(terminal.Safe(t.failed.Error()) + "\n")
@@ -221,7 +220,7 @@ func (t *top) screen() string {
 		b.WriteString(t.opened + "\nEsc back, q quit\n")
 		return cut(b.String(), t.width, t.height)
 	}
-	columns := queueTable
+	columns := withoutUnused(t.rows, queueTable)
 	if t.connections {
 		columns = connectionTable
 	}
