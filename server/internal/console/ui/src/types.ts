@@ -19,6 +19,9 @@ export interface Totals {
   messages: number;
   messages_ready: number;
   messages_unacknowledged: number;
+  messages_scheduled: number;
+  messages_retrying: number;
+  messages_parked: number;
 }
 
 export interface Overview {
@@ -159,6 +162,8 @@ export interface Consumer {
 export interface Queue extends QueueRow {
   effective_policy_definition?: Record<string, unknown>;
   message_bytes: number;
+  blocked_groups: number;
+  messages_deduplicated?: number;
   consumer_details: Consumer[];
   millrace: {
     oldest_message_age?: number;
@@ -167,6 +172,16 @@ export interface Queue extends QueueRow {
     dead_letter_exchange?: string;
     dead_letter_routing_key?: string;
   };
+}
+
+export type WaitState = 'scheduled' | 'retrying' | 'parked';
+
+export interface WaitingMessage extends Message {
+  record: number;
+  state: WaitState;
+  retries: number;
+  due?: string;
+  parked_at?: string;
 }
 
 export interface Exchange {

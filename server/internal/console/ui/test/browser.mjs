@@ -15,6 +15,7 @@ import routing from './steps/routing.mjs';
 import scale from './steps/scale.mjs';
 import search from './steps/search.mjs';
 import traffic from './steps/traffic.mjs';
+import waiting from './steps/waiting.mjs';
 
 const [program] = process.argv.slice(2);
 if (!program) throw new Error('usage: node test/browser.mjs PROGRAM');
@@ -23,6 +24,7 @@ const test = await openConsole(program);
 try {
   await login(test);
   await queues(test);
+  await waiting(test);
   await beginGrowth(test);
   await routing(test);
   await admin(test);

@@ -81,7 +81,7 @@ function NewExchange({ onClose }: { onClose: () => void }) {
           label="Type"
           name="type"
           value="topic"
-          options={['direct', 'fanout', 'topic', 'headers', 'x-consistent-hash', 'x-random']}
+          options={['direct', 'fanout', 'topic', 'headers', 'x-consistent-hash', 'x-random', 'x-selector']}
         />
       </div>
       <Field label="Alternate exchange" name="alternate" hint="Receives the messages that match no binding." />

@@ -28,7 +28,8 @@ const spans: [since: string, text: string][] = [
 const kinds: [kind: string, text: string][] = [
   ['publish', 'Messages'],
   ['unroutable', 'Unroutable messages'],
-  ['ack,requeue,reject,expire,drop,seek,dead-letter', 'Acks, rejects and drops'],
+  ['ack,requeue,reject,expire,drop,replace,cancel,seek,dead-letter', 'Acks, rejects and drops'],
+  ['wait', 'Retries and releases'],
   ['purge', 'Purges'],
   ['topology', 'Definition changes'],
   [all, 'All records'],

@@ -12,6 +12,7 @@ import { Empty, Head, Panel } from '../parts/panel';
 import { Rows } from '../parts/rows';
 import { Spark } from '../parts/spark';
 import { Name, visible } from '../parts/text';
+import { waitingIn } from '../parts/waiting';
 import { href, setQuery, tried } from '../route';
 import { mayMonitor, mayReadLog, useScope } from '../scope';
 import type { Finding, Node, Overview, QueueDepth, VHost } from '../types';
@@ -45,6 +46,7 @@ export function OverviewPage() {
         </Tile>
         <Tile label="Ready" value={brief(totals?.messages_ready ?? 0)} spark={spark('ready', 'in')}>
           {objects && `in ${counted(objects.queues, 'queue')}`}
+          {totals && waitingIn(totals) > 0 && `; ${brief(waitingIn(totals))} more waiting`}
         </Tile>
         <Tile label="Unacked" value={brief(totals?.messages_unacknowledged ?? 0)} spark={spark('unacked', 'out')}>
           held by consumers

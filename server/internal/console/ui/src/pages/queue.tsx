@@ -18,6 +18,7 @@ import { ReplayDialog } from '../parts/replay';
 import { lastLoss, UndoDialog } from '../parts/restore';
 import { SeekDialog } from '../parts/seek';
 import { Name, visible } from '../parts/text';
+import { Waiting, waitingIn, waitingTexts } from '../parts/waiting';
 import { go, href, setQuery, useRoute } from '../route';
 import { mayReadLog, useScope } from '../scope';
 import type { Queue } from '../types';
@@ -84,6 +85,7 @@ function QueueNow({ vhost, name, history }: Props & { history: History }) {
             pick={readsLog ? { hint: 'Click the chart to see the queue at that time.', open: openMoment } : undefined}
           />
           {queue && <Messages vhost={vhost} name={name} ready={queue.messages_ready} />}
+          {queue && waitingIn(queue) > 0 && <Waiting address={address} queue={queue} />}
         </div>
         <div class="grid">
           <Panel title="Now" note={readsLog && <a href={`${href('log')}?queue=${encodeURIComponent(name)}`}>Show in the log</a>}>
@@ -99,7 +101,11 @@ function QueueNow({ vhost, name, history }: Props & { history: History }) {
 }
 
 const depthOf = (queue: Queue) =>
-  `${count(queue.messages_ready)} ${queue.type === 'stream' ? 'stored' : 'ready'}, ${count(queue.messages_unacknowledged)} unacked`;
+  [
+    `${count(queue.messages_ready)} ${queue.type === 'stream' ? 'stored' : 'ready'}`,
+    `${count(queue.messages_unacknowledged)} unacked`,
+    ...waitingTexts(queue),
+  ].join(', ');
 
 function factsOf({ millrace: own, message_stats: stats, ...queue }: Queue): Fact[] {
   const settings = { ...queue.effective_policy_definition, ...queue.arguments };
@@ -109,6 +115,8 @@ function factsOf({ millrace: own, message_stats: stats, ...queue }: Queue): Fact
     ['Oldest message', own.oldest_message_age !== undefined && duration(own.oldest_message_age)],
     ['Empty in', queue.type !== 'stream' && own.empty_in_seconds !== undefined && duration(own.empty_in_seconds)],
     ['First message requeued', !!own.head_message_returns && counted(own.head_message_returns, 'time')],
+    ['Blocked groups', queue.blocked_groups > 0 && count(queue.blocked_groups)],
+    ['Deduplicated', !!queue.messages_deduplicated && `${counted(queue.messages_deduplicated, 'message')} since startup`],
     ['Size', size(queue.message_bytes)],
     ['Virtual host', <Name key="vhost" of={queue.vhost} />],
     ['Dead-letter exchange', own.dead_letter_exchange !== undefined && <Name of={own.dead_letter_exchange} empty="(default)" />],
@@ -175,12 +183,12 @@ function Actions({ queue, address }: { queue: Queue; address: string }) {
       {action === 'purge' && (
         <Dialog
           title={`Purge ${visible(name)}?`}
-          submit={`Purge ${counted(queue.messages_ready, 'message')}`}
+          submit={`Purge ${counted(queue.messages_ready + waitingIn(queue), 'message')}`}
           danger
           onClose={close}
           act={purge}
         >
-          <p>This removes all ready messages. Unacked messages are not affected.</p>
+          <p>This removes all ready, scheduled, retrying and parked messages. Unacked messages are not affected.</p>
         </Dialog>
       )}
       {action === 'delete' && (

@@ -1,12 +1,13 @@
 import { useState } from 'preact/hooks';
 import { create, path } from '../api';
 import { count, outRate, perSecond } from '../format';
-import { Dialog, Field, HostField, table } from '../parts/dialog';
+import { Checkbox, Dialog, Field, HostField, table } from '../parts/dialog';
 import { QueueFeatures, StateChip } from '../parts/features';
 import { Head } from '../parts/panel';
 import { Spark } from '../parts/spark';
 import { type Column, Filter, LiveTable, vhostColumn } from '../parts/table';
 import { Name } from '../parts/text';
+import { waitingIn, waitingTexts } from '../parts/waiting';
 import { go, href, setQuery, useRoute } from '../route';
 import { listOf, useScope } from '../scope';
 import type { QueueRow } from '../types';
@@ -14,6 +15,7 @@ import type { QueueRow } from '../types';
 const fields = [
   'name,vhost,type,state,durable,auto_delete,exclusive,arguments,policy,operator_policy',
   'consumers,messages,messages_ready,messages_unacknowledged,messages_details,message_stats',
+  'messages_scheduled,messages_retrying,messages_parked',
 ].join();
 
 const trendSeconds = 600;
@@ -50,6 +52,13 @@ const columns: Column<QueueRow>[] = [
     sort: 'messages_unacknowledged',
     cell: (queue) => count(queue.messages_unacknowledged),
   },
+  {
+    title: 'Waiting',
+    num: true,
+    width: 84,
+    extra: true,
+    cell: (queue) => <span title={waitingTexts(queue).join(', ')}>{count(waitingIn(queue))}</span>,
+  },
   { title: 'Last 10 min', width: 100, extra: true, cell: (queue) => <Trend of={queue} /> },
   {
     title: 'In/s',
@@ -75,6 +84,9 @@ const orders: [order: string, text: string][] = [
   ['messages_details.rate', 'Fastest growing'],
   ['messages_ready', 'Most ready'],
   ['messages_unacknowledged', 'Most unacked'],
+  ['messages_scheduled', 'Most scheduled'],
+  ['messages_retrying', 'Most retrying'],
+  ['messages_parked', 'Most parked'],
   ['message_stats.publish_details.rate', 'Highest publish rate'],
 ];
 
@@ -120,17 +132,31 @@ export function Queues() {
 }
 
 /** argumentsOf turns the fields of the dialog into queue arguments. Empty fields are left out. */
-function argumentsOf({ type, ttl, maxLength, deadLetter, maxAge, maxBytes, more }: Record<string, string>) {
+function argumentsOf(fields: Record<string, string>) {
+  const { type, ttl, maxLength, overflow, deadLetter, retryDelays, lastValue, ids, groups, maxAge, maxBytes, more } = fields;
   return {
     ...table(more, 'Arguments'),
     ...(type && { 'x-queue-type': type }),
     ...(ttl && { 'x-message-ttl': Math.round(Number(ttl) * 1000) }),
     ...(maxLength && { 'x-max-length': Number(maxLength) }),
     ...(deadLetter && { 'x-dead-letter-exchange': deadLetter }),
+    ...(overflow && { 'x-overflow': overflow }),
+    ...(retryDelays && { 'x-retry-delays': retryDelays }),
+    ...(lastValue && { 'x-last-value-key': lastValue }),
+    ...(ids && { 'x-deduplicate-ids': ids }),
+    ...(groups && { 'x-message-groups': true }),
     ...(maxAge && { 'x-max-age': maxAge }),
     ...(maxBytes && { 'x-max-length-bytes': Number(maxBytes) }),
   };
 }
+
+const overflows: (string | [string, string])[] = [
+  ['', 'default'],
+  'drop-head',
+  'drop-lowest-priority',
+  'reject-publish',
+  'reject-publish-dlx',
+];
 
 function NewQueue({ onClose }: { onClose: () => void }) {
   const [type, setType] = useState('');
@@ -158,7 +184,16 @@ function NewQueue({ onClose }: { onClose: () => void }) {
             <Field label="Message TTL (seconds)" name="ttl" type="number" />
             <Field label="Max length (messages)" name="maxLength" type="number" />
           </div>
-          <Field label="Dead-letter exchange" name="deadLetter" />
+          <div class="fields">
+            <Field label="Dead-letter exchange" name="deadLetter" />
+            <Field label="Overflow" name="overflow" options={overflows} />
+          </div>
+          <div class="fields">
+            <Field label="Retry delays" name="retryDelays" hint="For example 500ms,10s,1m." />
+            <Field label="Deduplicate IDs for" name="ids" hint="For example 1h." />
+          </div>
+          <Field label="Last-value header" name="lastValue" hint="Keeps only the newest ready message for each value." />
+          <Checkbox name="groups">Message groups: deliver messages with the same x-group-id one at a time</Checkbox>
         </>
       )}
       <Field label="Other arguments" name="more" rows={2} mono hint={'JSON, for example {"x-max-length-bytes": 1000000}'} />

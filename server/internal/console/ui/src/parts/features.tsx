@@ -1,9 +1,10 @@
 // The chips that describe a queue or an exchange.
+import { count } from '../format';
 import type { Exchange, QueueRow } from '../types';
 import { Chip } from './panel';
 import { visible } from './text';
 
-/** argumentLabels has RabbitMQ's abbreviations, by queue argument without its prefix x-. */
+/** argumentLabels has abbreviations, RabbitMQ's where it has one, by queue argument without its prefix x-. */
 const argumentLabels: Record<string, string> = {
   'message-ttl': 'TTL',
   expires: 'Exp',
@@ -16,6 +17,11 @@ const argumentLabels: Record<string, string> = {
   'delivery-limit': 'Dlv',
   'max-priority': 'Pri',
   'single-active-consumer': 'SAC',
+  'retry-delays': 'Retry',
+  'message-groups': 'Grp',
+  'last-value-key': 'LV',
+  'message-deduplication': 'Dedup',
+  'deduplicate-ids': 'Dedup IDs',
 };
 
 const growingRate = 100 / 60; // messages per second
@@ -24,6 +30,7 @@ const growingRate = 100 / 60; // messages per second
 export function StateChip({ of }: { of: QueueRow }) {
   if (of.state === 'paused') return <Chip>paused</Chip>;
   if (of.type === 'stream') return null;
+  if (of.messages_parked > 0) return <Chip kind="warn">{count(of.messages_parked)} parked</Chip>;
   if (of.messages_details.rate >= growingRate) return <Chip kind="warn">growing</Chip>;
   return of.messages_ready > 0 && of.consumers === 0 ? <Chip kind="bad">no consumers</Chip> : null;
 }
@@ -37,14 +44,15 @@ const PolicyChip = ({ name, operator }: { name: string | null | undefined; opera
   ) : null;
 
 export function QueueFeatures({ of }: { of: QueueRow }) {
-  const present = Object.entries(argumentLabels).filter(([key]) => (of.arguments[`x-${key}`] ?? false) !== false);
+  const given: Record<string, unknown> = { 'x-message-groups': of.arguments['message-groups'], ...of.arguments };
+  const present = Object.entries(argumentLabels).filter(([key]) => (given[`x-${key}`] ?? false) !== false);
   return (
     <span class="features">
       {of.durable && <Chip title="Durable">D</Chip>}
       {of.auto_delete && <Chip title="Auto-delete">AD</Chip>}
       {of.exclusive && <Chip title="Exclusive">Excl</Chip>}
       {present.map(([key, label]) => (
-        <Chip key={key} title={visible(`x-${key}: ${of.arguments[`x-${key}`]}`)}>
+        <Chip key={key} title={visible(`x-${key}: ${given[`x-${key}`]}`)}>
           {label}
         </Chip>
       ))}

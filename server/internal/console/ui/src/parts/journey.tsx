@@ -2,7 +2,7 @@ import type { ComponentChildren } from 'preact';
 import { count } from '../format';
 import { timeOf, useLog } from '../log';
 import { Empty } from './panel';
-import { Name } from './text';
+import { Name, visible } from './text';
 
 interface Matched {
   key: string;
@@ -29,6 +29,8 @@ type Line =
       time: string;
       successor?: number;
       reason?: string;
+      until?: string;
+      retries?: number;
       consumer?: Consumer;
       seek?: { to: string; by: string; undo?: boolean };
     }
@@ -47,6 +49,12 @@ const happenings: Record<string, [text: string, mood: string]> = {
   seek: ['removed', 'bad'],
   restored: ['restored to the queue', ''],
   drop: ['dropped (queue full, or dead letter unroutable)', 'bad'],
+  scheduled: ['scheduled', ''],
+  retry: ['waits for a retry', 'bad'],
+  parked: ['parked after its last retry', 'bad'],
+  released: ['released by an operator', ''],
+  cancel: ['cancelled by an operator', 'bad'],
+  replace: ['replaced by a newer message with the same key', ''],
   transfer: ['dead-lettered', 'bad'],
   'queue-deleted': ['deleted with the queue', 'bad'],
   restart: ['lost in a restart (transient message)', 'bad'],
@@ -95,6 +103,8 @@ function stopOf(line: Line, i: number, onRecord: (record: number) => void): Comp
             <Name of={line.queue} />
           </b>
           : {text}
+          {line.until && ` until ${timeOf(line.until)}`}
+          {!!line.retries && ` (retry ${line.retries})`}
           {line.reason && `, ${line.reason}`}
           {line.seek && (
             <p>
@@ -123,7 +133,7 @@ function stopOf(line: Line, i: number, onRecord: (record: number) => void): Comp
         </Stop>
       ) : null;
     case 'note':
-      return <Stop key={i}>{line.note}</Stop>;
+      return <Stop key={i}>{visible(line.note)}</Stop>;
   }
 }
 
