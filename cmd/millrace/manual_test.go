@@ -22,6 +22,7 @@ var manual = []struct{ page, transcripts string }{
 	{"docs/undo.md", "undo.txtar"},
 	{"docs/deduplication.md", "deduplication.txtar"},
 	{"docs/selectors.md", "selectors.txtar"},
+	{"docs/work-queues.md", "work_queues.txtar"},
 	{"docs/limits.md", "limits.txtar"},
 	{"docs/events.md", "events.txtar"},
 	{"docs/log-tools.md", "[lmr]*.txtar"},
