@@ -155,6 +155,18 @@ func TestEachQueueAndExchangeDecidesForItself(t *testing.T) {
 	want(t, "after an unroutable attempt", c.empty("plain"), "c")
 }
 
+func TestBackfillDoesNotBringADuplicateBack(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	c := f.client()
+	c.deduplicating("q", byIDs)
+	c.durableBound("amq.fanout", "other", "")
+	c.sendKeys("", "q", "a")
+	f.succeeds(c.BindQueue("amq.fanout", "q", "", amqp.Table{"x-backfill-from": "first"})) // the next batch is routed again
+	c.sendKeys("amq.fanout", "", "a")
+	want(t, "stored", c.empty("q"), "a")
+}
+
 func TestRacingConnectionsStoreOneCopy(t *testing.T) {
 	t.Parallel()
 	const n = 300

@@ -355,6 +355,15 @@ func (b *Batch) spareDuplicatesLocked(h *Host, p *message.Message) map[*queue.Qu
 // HasDuplicates reports whether Commit has dropped a message, or some of its queues.
 func (b *Batch) HasDuplicates() bool { return b.claims != nil && len(b.claims.dropped) > 0 }
 
+// isDuplicateIn reports whether a queue has dropped the message at a place.
+func (b *Batch) isDuplicateIn(place int, q *queue.Queue) bool {
+	if !b.HasDuplicates() {
+		return false
+	}
+	d := b.claims.dropped[int32(place)]
+	return d != nil && slices.Contains(d.queues, q)
+}
+
 func (b *Batch) stagedClaims() int {
 	if b.claims == nil {
 		return 0

@@ -52,7 +52,7 @@ func (b *Batch) reroute(h *Host) {
 		}
 		now, _, _ = h.Topology.Router.Route(now[:0], inquiry.About(&m), &scratch) // a failed routing adds no queues
 		for _, q := range now {
-			if h.Topology.rebound[q] > since && !slices.Contains(p.queues, q) && !(b.refused && q.Rejects()) && !m.InCircle(q.Name) {
+			if h.Topology.rebound[q] > since && !slices.Contains(p.queues, q) && !b.isDuplicateIn(i, q) && !(b.refused && q.Rejects()) && !m.InCircle(q.Name) {
 				p.queues, added = append(slices.Clip(p.queues), q), true
 			}
 		}
