@@ -98,7 +98,7 @@ func deleteQueue(r *run) {
 func declareExchange(r *run) {
 	h := r.host()
 	name := pickIf(r, exchangeNames, func(name string) bool { return h.Exchanges[name].Type == "" })
-	x := model.Exchange{Type: pick(r, "direct", "fanout", "topic", "headers", "x-selector", "x-selector"), Durable: !r.oneIn(4)}
+	x := model.Exchange{Type: pick(r, "direct", "fanout", "topic", "headers", "x-selector"), Durable: !r.oneIn(4)}
 	arguments := amqp.Table{}
 	if r.oneIn(4) {
 		x.Alternate = pick(r, exchangeNames...)
