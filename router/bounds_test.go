@@ -50,7 +50,7 @@ func TestNothingStaysAfterRemoval(t *testing.T) {
 	r := New[int]()
 	for round := range 3 {
 		for i, kind := range Types() {
-			e := Exchange{Name: fmt.Sprint("x", i), Type: kind, Arguments: map[string]any{"x-delayed-type": ConsistentHash}}
+			e := Exchange{Name: fmt.Sprint("x", i), Type: kind, Arguments: map[string]any{"x-delayed-type": ConsistentHash, "x-cache-size": int32(1)}}
 			if _, err := r.Declare(e); err != nil {
 				t.Fatal(err)
 			}

@@ -34,6 +34,9 @@ func declaration(name, kind string) router.Exchange {
 	if kind == router.DelayedMessage {
 		e.Arguments = args{"x-delayed-type": router.Topic}
 	}
+	if kind == router.MessageDeduplication {
+		e.Arguments = args{"x-cache-size": int32(1)}
+	}
 	return e
 }
 
