@@ -56,6 +56,8 @@ func (h *heldCounts) count(in States) (entries int, bytes int64) {
 type heldSlots struct {
 	heldCounts
 	slots [heldStates]*[chunkSlots / 64]uint64 // nil = none
+	// wakes has, for each word of the bitmaps, a time before which none of its waits ends. It spares Wake most slots if times are scattered.
+	wakes [chunkSlots / 64]int64
 }
 
 // word returns one word of the bitmap of the entries in some states.
@@ -169,7 +171,7 @@ func (q *Queue) hold(c *chunk, slot int) {
 	}
 	q.setState(c, slot, c.page.entries[slot].size, state)
 	if held := c.page.optional.held; state&statesTimed != 0 {
-		held.wake = min(held.wake, w.Until())
+		held.wake, held.wakes[slot>>6] = min(held.wake, w.Until()), min(held.wakes[slot>>6], w.Until())
 		q.waits.wake = min(q.waits.wake, w.Until())
 	}
 }

@@ -19,7 +19,10 @@ type Woken struct {
 }
 
 func (w Woken) compare(other Woken) int {
-	return cmp.Or(cmp.Compare(w.Wait.Until(), other.Wait.Until()), cmp.Compare(w.LSN, other.LSN))
+	if at, others := w.Wait.Until(), other.Wait.Until(); at != others {
+		return cmp.Compare(at, others)
+	}
+	return cmp.Compare(w.LSN, other.LSN)
 }
 
 // wakeSearch looks for the waits that end first. However many have ended, it keeps fewer than three times wakeAtOnce.
@@ -74,6 +77,7 @@ func (q *Queue) Wake(now int64) []Woken {
 	for _, c := range s.visited {
 		if held := c.page.held(); held != nil && s.cutoff != noDeadline {
 			held.wake = min(held.wake, max(c.wake, s.cutoff))
+			clear(held.wakes[:])
 		}
 	}
 	q.waits.wake = noDeadline
@@ -131,19 +135,29 @@ func (s *wakeSearch) look(c *chunk) {
 	held := c.page.held()
 	held.wake = noDeadline
 	for w := range c.page.live {
-		for rest := held.word(w, statesTimed); rest != 0; rest &= rest - 1 {
-			slot := w<<6 + bits.TrailingZeros64(rest)
-			switch wait := c.page.wait(slot); {
-			case wait.Until() > s.now:
-				held.wake = min(held.wake, wait.Until())
-			case wait.Until() <= s.cutoff:
-				s.found = append(s.found, Woken{c.lsn(slot), c.position(slot), wait, c, c.page.entries[slot].size})
-			}
+		if held.wakes[w] <= s.now {
+			held.wakes[w] = s.lookAtWord(c, w, held.word(w, statesTimed))
 		}
+		held.wake = min(held.wake, held.wakes[w])
 	}
 	if len(s.found) >= 2*wakeAtOnce {
 		s.trim()
 	}
+}
+
+// lookAtWord collects the ended waits among some slots of one word, and returns when the first of the others ends.
+func (s *wakeSearch) lookAtWord(c *chunk, w int, slots uint64) int64 {
+	next, waits := int64(noDeadline), c.page.waits()
+	for ; slots != 0; slots &= slots - 1 {
+		slot := w<<6 + bits.TrailingZeros64(slots)
+		switch until := waits[slot].Until(); {
+		case until > s.now:
+			next = min(next, until)
+		case until <= s.cutoff:
+			s.found = append(s.found, Woken{c.lsn(slot), c.position(slot), waits[slot], c, c.page.entries[slot].size})
+		}
+	}
+	return next
 }
 
 // trim sorts the found entries and keeps the first wakeAtOnce.
