@@ -294,7 +294,7 @@ func stateOf(q *history.Queue, held *history.Held, last history.Moment) queueSta
 		Left: make(map[string]uint64),
 	}
 	s.Oldest, s.Newest = held.Ends()
-	for reason, n := range held.Left {
+	for reason, n := range held.AllLeft() {
 		if n > 0 {
 			s.Left[segment.SettleReason(reason).String()] = n
 		}

@@ -26,13 +26,13 @@ type Contents struct {
 // Held is what a queue holds, and what went through it in the records that were applied.
 type Held struct {
 	ID segment.QueueID
-	// Published is how many messages came. Left is how many left it, by reason; of a queue that was deleted, and of
-	// transient messages, it is not all.
+	// Published counts the messages that entered the queue. Left counts those that left it for the first few reasons: see [Held.AllLeft].
 	Published uint64
-	Left      [segment.SettleSeek + 1]uint64
+	Left      [segment.SettleTransfer + 1]uint64
 	// Horizon is up to which record messages may have been handed to a client.
 	Horizon segment.LSN
 
+	left     [segment.SettleSeek + 1]uint64
 	lsns     roaring64.Bitmap
 	sizes    *sizes
 	restored segment.LSN // the newest message that was restored
@@ -162,10 +162,14 @@ func (h *Held) settle(s *segment.Settle) {
 		left += h.between(at.From, at.To)
 		h.lsns.RemoveRange(uint64(at.From), uint64(at.To)+1)
 	}
-	if int(s.Reason) < len(h.Left) {
-		h.Left[s.Reason] += left
+	if int(s.Reason) < len(h.left) {
+		h.left[s.Reason] += left
+		copy(h.Left[:], h.left[:])
 	}
 }
+
+// AllLeft returns how many messages left the queue, indexed by settle reason. Transient messages and those of a deleted queue may be missing.
+func (h *Held) AllLeft() []uint64 { return h.left[:] }
 
 // between counts the entries from one record to another.
 func (h *Held) between(from, to segment.LSN) uint64 {
