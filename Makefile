@@ -210,6 +210,10 @@ bench-workloads: build ## CPU a message of W1 to W10 beside commit BASE: what is
 bench-cluster: build ## three nodes on this machine: throughput beside RabbitMQ, fail-over, catching up, elections, idle CPU; ARGS="-only failover"
 	go run ./benchmarks/cluster $(ARGS)
 
+.PHONY: bench-work-queues
+bench-work-queues: build ## scheduling, retries, deduplication, groups and selectors: CPU time, memory and delays; ARGS="-only cpu"
+	go run ./benchmarks/workqueues $(ARGS)
+
 .PHONY: operators
 operators: ## what an operator who looks at a busy broker costs it, beside 10,000 queues and 1,000 connections: 3 minutes
 	go test -count 1 -timeout 20m -v -run '^TestOperatorsWhoLookCostLittle$$' ./internal/e2e -args -operators $(ARGS)

@@ -31,13 +31,13 @@ func (b *bench) catchUp(ctx context.Context) error {
 			return err
 		}
 	}
-	b.table(fmt.Sprintf("A follower returns after missing %d messages of 1 KiB", b.behind), "load", "messages/s meanwhile", "seconds", "MB/s")
+	b.Table(fmt.Sprintf("A follower returns after missing %d messages of 1 KiB", b.behind), "load", "messages/s meanwhile", "seconds", "MB/s")
 	for i, name := range []string{"paced", "full"} {
 		r := results[i]
-		b.row(name, fmt.Sprintf("%.0f", float64(r.arrived)/r.took.Seconds()), fmt.Sprintf("%.1f", r.took.Seconds()), fmt.Sprintf("%.0f", r.megabytesPerSecond()))
+		b.Row(name, fmt.Sprintf("%.0f", float64(r.arrived)/r.took.Seconds()), fmt.Sprintf("%.1f", r.took.Seconds()), fmt.Sprintf("%.0f", r.megabytesPerSecond()))
 	}
 	slower := min(results[0].megabytesPerSecond(), results[1].megabytesPerSecond())
-	b.target(slower >= 200, "%.0f MB/s under the load that slows it more; the target is 200", slower)
+	b.Target(slower >= 200, "%.0f MB/s under the load that slows it more; the target is 200", slower)
 	return nil
 }
 

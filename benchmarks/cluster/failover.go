@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
@@ -40,11 +41,11 @@ func (b *bench) failover(ctx context.Context) error {
 	if len(times) == 0 {
 		return err
 	}
-	seconds := func(percent int) string { return fmt.Sprintf("%.2f s", percentile(times, percent).Seconds()) }
-	b.table("From kill -9 of the leader to a client's next confirm", "messages queued", "rounds", "median", "p95", "max")
-	b.row(fmt.Sprint(b.queued), fmt.Sprint(len(times)), seconds(50), seconds(95), seconds(100))
-	b.target(percentile(times, 95) < time.Second, "p95 is %s; the target is under 1 s", seconds(95))
-	b.target(percentile(times, 100) < 2*time.Second, "the maximum is %s; the target is under 2 s", seconds(100))
+	seconds := func(percent int) string { return fmt.Sprintf("%.2f s", scorecard.Percentile(times, percent).Seconds()) }
+	b.Table("From kill -9 of the leader to a client's next confirm", "messages queued", "rounds", "median", "p95", "max")
+	b.Row(fmt.Sprint(b.queued), fmt.Sprint(len(times)), seconds(50), seconds(95), seconds(100))
+	b.Target(scorecard.Percentile(times, 95) < time.Second, "p95 is %s; the target is under 1 s", seconds(95))
+	b.Target(scorecard.Percentile(times, 100) < 2*time.Second, "the maximum is %s; the target is under 2 s", seconds(100))
 	return err
 }
 

@@ -21,6 +21,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/benchmarks/scratch"
 )
 
@@ -40,8 +41,8 @@ type bench struct {
 	runTime, loadTime, idleTime                    time.Duration
 	withRabbitMQ                                   bool
 
-	out, progress io.Writer
-	missed        bool
+	scorecard.Card
+	progress io.Writer
 }
 
 // part is one measurement, which -only selects by name.
@@ -70,7 +71,7 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
-	b := &bench{out: out, progress: errOut}
+	b := &bench{Card: scorecard.Card{Out: out}, progress: errOut}
 	if !b.parse(args) {
 		return exitFailed
 	}
@@ -87,7 +88,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 		}
 		fmt.Fprintf(errOut, "%s took %v\n", p.name, time.Since(began).Round(time.Second))
 	}
-	if code == 0 && b.missed {
+	if code == 0 && b.Missed {
 		return exitMissed
 	}
 	return code

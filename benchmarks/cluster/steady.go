@@ -45,9 +45,9 @@ func (b *bench) elections(ctx context.Context) error {
 			return err
 		}
 		took, elections := time.Since(began), last-first.Term
-		b.table(fmt.Sprintf("Full load beside %d processes that only compute", runtime.NumCPU()), "duration", "messages/s", "elections")
-		b.row(took.Round(time.Second).String(), fmt.Sprintf("%.0f", float64(messages)/took.Seconds()), fmt.Sprint(elections))
-		b.target(elections == 0, "%d elections; the target is none", elections)
+		b.Table(fmt.Sprintf("Full load beside %d processes that only compute", runtime.NumCPU()), "duration", "messages/s", "elections")
+		b.Row(took.Round(time.Second).String(), fmt.Sprintf("%.0f", float64(messages)/took.Seconds()), fmt.Sprint(elections))
+		b.Target(elections == 0, "%d elections; the target is none", elections)
 		return nil
 	})
 }
@@ -91,9 +91,9 @@ func (b *bench) idle(ctx context.Context) error {
 			percent := 100 * used.Seconds() / b.idleTime.Seconds()
 			cells, most = append(cells, fmt.Sprintf("%.2f %%", percent)), max(most, percent)
 		}
-		b.table("Share of one CPU that an idle node uses", "duration", "leader", "follower 1", "follower 2")
-		b.row(cells...)
-		b.target(most < 1, "the busiest node uses %.2f %%; the target is under 1 %%", most)
+		b.Table("Share of one CPU that an idle node uses", "duration", "leader", "follower 1", "follower 2")
+		b.Row(cells...)
+		b.Target(most < 1, "the busiest node uses %.2f %%; the target is under 1 %%", most)
 		return nil
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/benchmarks/contender"
 	"github.com/millrace-mq/millrace/benchmarks/load"
+	"github.com/millrace-mq/millrace/benchmarks/scorecard"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
@@ -90,16 +91,16 @@ func (b *bench) throughput(ctx context.Context) (err error) {
 		}
 	}
 	b.reportThroughput(setups)
-	fmt.Fprintf(b.out, "\nThrough a follower: %.0f %% of the rate at the leader\n", 100*relay.rate()/leader.rate())
-	b.target(leader.rate() >= single.rate()/4, "%.0f %% of a single node's rate; the target is 25 %%", 100*leader.rate()/single.rate())
+	fmt.Fprintf(b.Out, "\nThrough a follower: %.0f %% of the rate at the leader\n", 100*relay.rate()/leader.rate())
+	b.Target(leader.rate() >= single.rate()/4, "%.0f %% of a single node's rate; the target is 25 %%", 100*leader.rate()/single.rate())
 	if rabbit != nil {
-		b.target(leader.rate() >= 15*rabbit.rate(), "%.1f times RabbitMQ's rate; the target is 15", leader.rate()/rabbit.rate())
+		b.Target(leader.rate() >= 15*rabbit.rate(), "%.1f times RabbitMQ's rate; the target is 15", leader.rate()/rabbit.rate())
 	}
 	return nil
 }
 
 func (b *bench) reportThroughput(setups []*setup) {
-	b.table(fmt.Sprintf("Confirmed and consumed messages of 1 KiB: the median of %d runs of %v", b.rounds, b.runTime),
+	b.Table(fmt.Sprintf("Confirmed and consumed messages of 1 KiB: the median of %d runs of %v", b.rounds, b.runTime),
 		"", "messages/s", "slowest to fastest run", "CPU µs per message: leader + followers", "lone confirm in ms, p50 / p99")
 	for _, s := range setups {
 		middle := s.median()
@@ -111,9 +112,9 @@ func (b *bench) reportThroughput(setups []*setup) {
 		for _, one := range s.samples {
 			p50, p99 = append(p50, one.lone.Confirm.P50.Seconds()*1000), append(p99, one.lone.Confirm.P99.Seconds()*1000)
 		}
-		b.row(s.name, fmt.Sprintf("%.0f", s.rate()),
+		b.Row(s.name, fmt.Sprintf("%.0f", s.rate()),
 			fmt.Sprintf("%.0f to %.0f", s.samples[0].full.DeliverRate(), s.samples[len(s.samples)-1].full.DeliverRate()),
-			strings.Join(cpu, " + "), fmt.Sprintf("%.2f / %.2f", percentile(p50, 50), percentile(p99, 50)))
+			strings.Join(cpu, " + "), fmt.Sprintf("%.2f / %.2f", scorecard.Percentile(p50, 50), scorecard.Percentile(p99, 50)))
 	}
 }
 

@@ -14,29 +14,34 @@ import (
 // consumer takes messages from one queue until it is cancelled. All of it is owned by the goroutine that
 // reads its link.
 type consumer struct {
-	link      *link
-	channel   uint16
-	queue     string
-	autoAck   bool
-	arguments amqp.Table
-	ackEvery  int
-	timed     bool // stamps tell when messages were due
-	progress  *progress
-	number    int // of the queue
-	tally     *tally
-	got       *atomic.Uint64 // of the tally
+	link         *link
+	channel      uint16
+	queue        string
+	autoAck      bool
+	arguments    amqp.Table
+	ackEvery     int
+	ackAfterRead bool
+	rejectEvery  int
+	timed        bool // stamps tell when messages were due
+	progress     *progress
+	number       int // of the queue
+	tally        *tally
+	got          *atomic.Uint64 // of the tally
 	// published, if it is not nil, is how many messages were published: the consumer keeps in step with it
 	// until the measurement ends, so that the backlog stays.
 	published func() uint64
 	pace      pacer // of what it takes; interval 0: as it comes
 
-	ledger   *ledger
-	tag      uint64 // of the last delivery
-	unacked  int    // deliveries since the last acknowledgement staged
-	missing  uint64 // octets of a body that are still to come
-	head     []byte // the stamp's octets that have come
-	headRoom [stampSize]byte
-	fresh    int64 // deliveries of this read that count as progress
+	ledger    *ledger
+	tag       uint64 // of the last delivery
+	complete  uint64 // the tag of the last message that has arrived completely and was not rejected
+	rejecting bool   // the message that is arriving has been rejected
+	firsts    int    // deliveries without the redelivered flag, if some are rejected
+	unacked   int    // deliveries since the last acknowledgement staged
+	missing   uint64 // octets of a body that are still to come
+	head      []byte // the stamp's octets that have come
+	headRoom  [stampSize]byte
+	fresh     int64 // deliveries of this read that count as progress
 }
 
 // consumerTag names the one consumer of a channel.
@@ -46,6 +51,7 @@ const consumerTag = "bench"
 func newConsumer(l *link, channel uint16, w *Workload, queue int, progress *progress, tally *tally) (*consumer, error) {
 	c := &consumer{
 		link: l, channel: channel, queue: w.queueName(queue), autoAck: w.AutoAck, arguments: w.ConsumerArguments, ackEvery: w.AckEvery,
+		ackAfterRead: w.AckAfterRead, rejectEvery: w.RejectEvery,
 		timed: w.latency() && l.recorder != nil, progress: progress, ledger: newLedger(w),
 		number: queue, tally: tally, got: tally.consumer(queue),
 		pace: pacer{start: l.clock.now(), interval: w.consumerInterval()},
@@ -90,6 +96,9 @@ func (c *consumer) frame(f amqp.Frame) error {
 func (c *consumer) method(f amqp.Frame) error {
 	switch amqp.PeekMethod(f.Payload) {
 	case amqp.BasicDeliverID:
+		if c.rejectEvery > 0 {
+			return c.rejectSome(f.Payload)
+		}
 		tag, err := peekDeliveryTag(f.Payload)
 		c.tag = tag
 		return err
@@ -110,8 +119,28 @@ func (c *consumer) method(f amqp.Frame) error {
 	return nil
 }
 
-// message takes note of a message that has come completely.
+// rejectSome handles a basic.deliver, and stages a rejection if one is due.
+func (c *consumer) rejectSome(payload []byte) error {
+	var d amqp.BasicDeliver
+	if err := d.Decode(payload); err != nil {
+		return err
+	}
+	if !d.Redelivered {
+		c.firsts++
+	}
+	if c.rejecting = !d.Redelivered && c.firsts%c.rejectEvery == 0; c.rejecting {
+		c.link.out = amqp.AppendMethod(c.link.out, c.channel, &amqp.BasicReject{DeliveryTag: d.DeliveryTag})
+	}
+	c.tag = d.DeliveryTag
+	return nil
+}
+
+// message records a message that has arrived completely.
 func (c *consumer) message() {
+	if c.rejecting {
+		return
+	}
+	c.complete = c.tag
 	c.ledger.messages++
 	fresh := true
 	if c.ledger.stamped {
@@ -132,9 +161,16 @@ func (c *consumer) message() {
 	}
 }
 
+// flush stages the acknowledgement that is due at the end of a read.
+func (c *consumer) flush() {
+	if c.ackAfterRead && c.unacked > 0 {
+		c.acknowledge()
+	}
+}
+
 // acknowledge stages an acknowledgement of all deliveries so far.
 func (c *consumer) acknowledge() {
-	ack := amqp.BasicAck{DeliveryTag: c.tag, Multiple: true}
+	ack := amqp.BasicAck{DeliveryTag: c.complete, Multiple: true}
 	start := len(c.link.out)
 	c.link.out = amqp.EndFrame(ack.Append(amqp.BeginFrame(c.link.out, amqp.FrameMethod, c.channel)), start)
 	c.unacked = 0

@@ -153,6 +153,11 @@ func (l *link) handleInput() (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	for _, e := range l.ends {
+		if c, ok := e.(*consumer); ok {
+			c.flush()
+		}
+	}
 	if len(l.out) > 0 {
 		err = l.conn.Write(l.out)
 		l.out = l.out[:0]

@@ -1,6 +1,10 @@
 package load
 
-import "github.com/millrace-mq/millrace/server/amqp"
+import (
+	"maps"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+)
 
 // magazine holds a producer's messages encoded for the wire, over and over: sending needs neither
 // encoding nor copying, only a new stamp in each body. Its slots are used in turn; their number is a
@@ -10,11 +14,11 @@ type magazine struct {
 	slots   []slot
 	next    int // the slot of the next message
 	stamped bool
+	label   *Label // nil for none
 }
 
-// slot is where a message and its body begin and the message ends. The stamp's octets lie together:
-// they are in the body's first frame.
-type slot struct{ start, body, end int }
+// slot has the offsets of a message's start, label, body and end. The stamp's bytes are contiguous, in the body's first frame.
+type slot struct{ start, label, body, end int }
 
 const (
 	// magazineSize is large enough that one write carries many messages, small enough to stay in a cache.
@@ -34,26 +38,43 @@ func newMagazine(w *Workload, routes []route, channel uint16, first uint64, fram
 	for typical := w.Size.Mean() + around; count*typical < most || !w.Size.fixed() && count < sizedSlots; {
 		count += len(routes)
 	}
-	m := &magazine{stamped: w.stamped(), slots: make([]slot, 0, count), next: int(first % uint64(count))}
+	m := &magazine{stamped: w.stamped(), label: w.Label, slots: make([]slot, 0, count), next: int(first % uint64(count))}
 	content := make([]byte, w.Size.most())
 	for i := range content { // not all zeros, for brokers that compress
 		content[i] = byte(i*7 + i>>8)
 	}
 	for i, size := range w.Size.sample(count) {
 		r := routes[i%len(routes)]
-		properties := amqp.Properties{Headers: r.headers}
-		if w.Persistent {
-			properties.DeliveryMode = amqp.Persistent
-		}
+		properties := w.properties(r)
 		header := amqp.AppendHeader(nil, uint64(size), &properties)
 		s := slot{start: len(m.buf)}
 		m.buf = amqp.AppendMethod(m.buf, channel, &amqp.BasicPublish{Keys: amqp.MakeKeys(w.exchangeName(), r.key)})
+		if w.Label != nil {
+			s.label = len(m.buf) + amqp.FrameHeadSize + w.Label.offsetIn(header)
+		}
 		s.body = len(m.buf) + len(header) + amqp.FrameOverhead + amqp.FrameHeadSize
 		m.buf = amqp.AppendContent(m.buf, channel, header, content[:size], frameMax)
 		s.end = len(m.buf)
 		m.slots = append(m.slots, s)
 	}
 	return m
+}
+
+// properties returns the properties of the messages that take a route.
+func (w *Workload) properties(r route) amqp.Properties {
+	p := amqp.Properties{Headers: amqp.Table{}}
+	maps.Copy(p.Headers, r.headers)
+	maps.Copy(p.Headers, w.Headers)
+	if w.Persistent {
+		p.DeliveryMode = amqp.Persistent
+	}
+	if w.Label != nil {
+		w.Label.reserve(&p)
+	}
+	if len(p.Headers) == 0 {
+		p.Headers = nil
+	}
+	return p
 }
 
 // take returns the next messages as they go to the wire, and how many they are: at most limit, and as
@@ -65,6 +86,11 @@ func (m *magazine) take(limit int, stamps func(i int) stamp) (octets []byte, n i
 	if m.stamped {
 		for i := range n {
 			stamps(i).put(m.buf[m.slots[first+i].body:])
+		}
+	}
+	if m.label != nil {
+		for i := range n {
+			m.label.put(m.buf[m.slots[first+i].label:], stamps(i).sequence)
 		}
 	}
 	octets = m.buf[m.slots[first].start:m.slots[first+n-1].end]

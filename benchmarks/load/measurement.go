@@ -118,6 +118,9 @@ func (m *Measurement) audit() Faults {
 	if len(m.Workload.discarding()) > 0 {
 		faults.Lost = 0
 	}
+	if m.Workload.Unordered {
+		faults.Reordered = 0
+	}
 	return faults
 }
 

@@ -46,8 +46,8 @@ func (w *Workload) bindings() []binding {
 		}
 		for i := range n {
 			b := binding{queue: i % w.Queues, key: w.bindingKey(i)}
-			if w.Exchange == ExchangeHeaders {
-				b.arguments, b.key = amqp.Table{"x-match": "all", itemHeader: b.key}, ""
+			if w.routesByHeader() {
+				b.arguments, b.key = w.matchItem(b.key), ""
 			}
 			all = append(all, b)
 		}
@@ -64,12 +64,20 @@ func (w *Workload) idleBindings() []binding {
 		switch w.Exchange {
 		case ExchangeTopic:
 			b.key = "*." + key + ".#"
-		case ExchangeHeaders:
-			b.arguments, b.key = amqp.Table{"x-match": "all", itemHeader: key}, ""
+		case ExchangeHeaders, ExchangeSelector:
+			b.arguments, b.key = w.matchItem(key), ""
 		}
 		all[i] = b
 	}
 	return all
+}
+
+// matchItem returns the arguments of a binding for the messages whose item header has a value.
+func (w *Workload) matchItem(value string) amqp.Table {
+	if w.Exchange == ExchangeSelector {
+		return amqp.Table{"x-selector": itemHeader + " = '" + value + "'"}
+	}
+	return amqp.Table{"x-match": "all", itemHeader: value}
 }
 
 func (w *Workload) bindingKey(i int) string {
@@ -147,7 +155,7 @@ func (w *Workload) routesMadeUp() []route {
 		switch w.Exchange {
 		case ExchangeTopic:
 			r.key = fmt.Sprintf("region%d.item%d.price", i/w.Bindings, n)
-		case ExchangeHeaders:
+		case ExchangeHeaders, ExchangeSelector:
 			r.headers, r.key = amqp.Table{itemHeader: r.key}, ""
 		}
 		routes = append(routes, r)
@@ -170,7 +178,7 @@ func (w *Workload) routesByKey() []route {
 				r.queues = append(r.queues, b.queue)
 			}
 		}
-		if w.Exchange == ExchangeHeaders {
+		if w.routesByHeader() {
 			r.headers, r.key = amqp.Table{itemHeader: key}, ""
 		}
 		routes = append(routes, r)

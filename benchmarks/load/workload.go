@@ -30,6 +30,8 @@ type Workload struct {
 
 	Size       Sizes
 	Persistent bool
+	Headers    amqp.Table // the same in every message
+	Label      *Label     // nil for none
 	// Window is how many publishes of a producer may be unconfirmed; 0 asks for no confirms.
 	Window int
 	// Batches has a producer wait for all confirms each time that it has sent a window.
@@ -65,6 +67,12 @@ type Workload struct {
 	AutoAck  bool
 	Prefetch int // 0 is no limit
 	AckEvery int
+	// AckAfterRead also acknowledges whatever each read has brought. A queue with message groups may send no more until then.
+	AckAfterRead bool
+	// RejectEvery rejects every nth message on its first delivery, without requeue; 0 rejects none. The queue must retry them.
+	RejectEvery int
+	// Unordered says that the queues may reorder a producer's messages, so that is no fault.
+	Unordered bool
 	// ConsumerRate is how many deliveries are taken in a second, by all consumers together; 0 is as fast as they come.
 	// With a prefetch limit the broker keeps the rest, without one it fills the sockets.
 	ConsumerRate int
@@ -94,11 +102,12 @@ type ExchangeKind string
 
 // The kinds of exchange.
 const (
-	ExchangeDefault ExchangeKind = "default" // straight to a queue by its name
-	ExchangeDirect  ExchangeKind = "direct"  // by equal keys
-	ExchangeFanout  ExchangeKind = "fanout"  // to all queues
-	ExchangeTopic   ExchangeKind = "topic"   // by patterns
-	ExchangeHeaders ExchangeKind = "headers" // by a header of the message
+	ExchangeDefault  ExchangeKind = "default"    // straight to a queue by its name
+	ExchangeDirect   ExchangeKind = "direct"     // by equal keys
+	ExchangeFanout   ExchangeKind = "fanout"     // to all queues
+	ExchangeTopic    ExchangeKind = "topic"      // by patterns
+	ExchangeHeaders  ExchangeKind = "headers"    // by a header of the message
+	ExchangeSelector ExchangeKind = "x-selector" // by a selector on that header
 )
 
 const (
@@ -194,7 +203,12 @@ func (w *Workload) latency() bool { return (w.Rate > 0 || w.Latency) && w.Mode !
 
 // keyed says whether bindings of the exchange are looked through.
 func (w *Workload) keyed() bool {
-	return w.Exchange == ExchangeDirect || w.Exchange == ExchangeTopic || w.Exchange == ExchangeHeaders
+	return w.Exchange == ExchangeDirect || w.Exchange == ExchangeTopic || w.routesByHeader()
+}
+
+// routesByHeader reports whether the exchange routes by a header instead of the routing key.
+func (w *Workload) routesByHeader() bool {
+	return w.Exchange == ExchangeHeaders || w.Exchange == ExchangeSelector
 }
 
 // stamped says whether bodies have room for who sent them.
@@ -216,6 +230,9 @@ func (w *Workload) Unchecked() []string {
 		reasons = append(reasons, fmt.Sprintf("messages are only counted: bodies under %d bytes have no room for a sequence number", stampSize))
 	case w.Consumers > w.Queues:
 		reasons = append(reasons, "order is checked per consumer, not across the consumers of a queue")
+	}
+	if w.Unordered {
+		reasons = append(reasons, "order is not checked")
 	}
 	if names := w.discarding(); len(names) > 0 {
 		reasons = append(reasons, "losses are not faults: the queues drop messages because of "+strings.Join(names, ", "))

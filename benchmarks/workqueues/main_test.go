@@ -1,0 +1,39 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+func TestMain(m *testing.M) { os.Exit(brokertest.Main(m)) }
+
+// Targets may be missed at these sizes, but each run must get all its messages.
+func TestEveryPartRunsAtASmallSize(t *testing.T) {
+	brokertest.NeedsProcess(t)
+	var out, errOut strings.Builder
+	args := []string{"-millrace", brokertest.Binary(t), "-data", t.TempDir(), "-rounds", "1", "-messages", "2000", "-backlog", "100000", "-watch", "50ms"}
+	if code := run(t.Context(), args, &out, &errOut); code == exitFailed {
+		t.Fatalf("exit code %d\n%s%s", code, &out, &errOut)
+	}
+	if verdicts := strings.Count(out.String(), "\nmet: ") + strings.Count(out.String(), "\nMISSED: "); verdicts != len(parts) {
+		t.Errorf("%d verdicts for %d parts:\n%s", verdicts, len(parts), &out)
+	}
+}
+
+func TestBadFlagsAreRefusedBeforeAnythingStarts(t *testing.T) {
+	for args, want := range map[string]string{
+		"-only cpu,speed":            `unknown part "speed"`,
+		"-rounds 0":                  "must be positive",
+		"-backlog 10":                "must be at least 100000",
+		"-millrace amqp://127.0.0.1": "must be the path of an executable",
+		"cpu":                        `unexpected argument "cpu"`,
+	} {
+		var out, errOut strings.Builder
+		if code := run(t.Context(), strings.Fields(args), &out, &errOut); code != exitFailed || out.Len() > 0 || !strings.Contains(errOut.String(), want) {
+			t.Errorf("%s: exit code %d, stdout %q, stderr %q", args, code, &out, &errOut)
+		}
+	}
+}
