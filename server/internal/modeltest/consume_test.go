@@ -31,6 +31,7 @@ func (r *run) expectDelivery(got amqp.Delivery, want model.Entry) {
 		r.expect("redelivered flag of "+label(want.Body), got.Redelivered, want.Delivered)
 	}
 	r.expect("x-delivery-count of "+label(want.Body), cmp.Or(got.Headers["x-delivery-count"], any(0)), want.Failures)
+	r.expect("x-retry-count of "+label(want.Body), cmp.Or(got.Headers["x-retry-count"], any(0)), want.Retries)
 }
 
 // receiveAMQP waits for the deliveries to consumers. The queues' counts show any others.
@@ -69,7 +70,8 @@ func get(r *run) {
 		at, channels = 0, []*model.Channel{q.OpenChannel(0)}
 	}
 	c := channels[at]
-	want, _ := c.Get()
+	want, found := c.Get()
+	r.skipUnless(found)
 	r.plan("%s: get %s from %s on channel %d", h.Name, label(want.Body), q.Name, c.ID)
 	rd := r.reader(h, c)
 	rd.tags[want.Seq] = r.getOne(rd.Channel, q.Name, false, want, true)
@@ -79,10 +81,14 @@ func consume(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return readable(q) && q.Consumers() == 0 })
 	c := q.OpenChannel(pick(r, 1, 2, 5))
 	r.plan("%s: consume from %s on channel %d with prefetch %d", h.Name, q.Name, c.ID, c.Prefetch)
+	r.subscribe(h, c, nil)
+}
+
+func (r *run) subscribe(h *model.Host, c *model.Channel, arguments amqp.Table) {
 	rd := r.reader(h, c)
 	r.must(rd.Qos(c.Prefetch, 0, false))
 	var err error
-	rd.deliveries, err = rd.Consume(q.Name, "", false, false, false, false, nil)
+	rd.deliveries, err = rd.Consume(c.Queue.Name, "", false, false, false, false, arguments)
 	r.must(err)
 }
 
@@ -115,7 +121,8 @@ func (r *run) sendVerdict(ch *amqp.Channel, tag uint64, multiple bool, verdict m
 func settleInTransaction(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return readable(q) && len(q.Ready()) > 0 })
 	c, verdict := q.OpenChannel(0), pick(r, model.Ack, model.Reject, model.Fail, model.Fail)
-	want, _ := c.Get()
+	want, found := c.Get()
+	r.skipUnless(found)
 	c.Commit(want.Seq, verdict)
 	c.Close()
 	r.plan("%s: get %s from %s, %s in a transaction", h.Name, label(want.Body), q.Name, verdict)

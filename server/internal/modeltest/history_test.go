@@ -13,7 +13,7 @@ import (
 func shared(q *model.Queue) bool { return !q.Exclusive && q.Type != model.Stream }
 
 func purge(r *run) {
-	h, q := r.queue(func(q *model.Queue) bool { return shared(q) && len(q.Entries) > 0 })
+	h, q := r.queue(func(q *model.Queue) bool { return shared(q) && len(q.All()) > 0 })
 	want, byAPI := q.Purge(), r.oneIn(3)
 	r.plan("%s: purge %s", h.Name, q.Name)
 	if byAPI {
@@ -66,9 +66,9 @@ func backfill(r *run) {
 
 func (r *run) backfillFromRecord(h *model.Host, b model.Binding) {
 	q := pickIf(r, model.Sorted(h.Queues), func(q *model.Queue) bool { return !q.Exclusive })
-	at := slices.IndexFunc(q.Entries, func(e model.Entry) bool { return r.m.Remembers(e.Seq) && len(e.Deaths) == 0 })
+	at := slices.IndexFunc(q.All(), func(e model.Entry) bool { return r.m.Remembers(e.Seq) && len(e.Deaths) == 0 })
 	r.skipUnless(at >= 0)
-	from := q.Entries[at]
+	from := q.All()[at]
 	b.Marker = model.Backfill
 	accepted := h.Bind(b, from.Seq)
 	r.plan("%s: bind %+v from the record of %s in %s", h.Name, b, label(from.Body), q.Name)

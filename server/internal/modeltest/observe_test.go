@@ -2,6 +2,7 @@ package modeltest
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -78,7 +79,7 @@ func (r *run) compareAll(m *model.Broker) string {
 	}
 	for _, h := range model.Sorted(m.Hosts) {
 		for _, q := range model.Sorted(h.Queues) {
-			if len(q.Entries) == 0 {
+			if len(q.All()) == 0 {
 				continue // its counts are right
 			}
 			if text := r.compareMessages(m, model.QueueName{Host: h.Name, Queue: q.Name}); text != "" {
@@ -118,7 +119,8 @@ func wantQueues(m *model.Broker, f *facts) {
 				state = "paused"
 			}
 			f.add(h.Name, q.Name, q.Type, state, "durable", q.Durable, "auto-delete", q.AutoDelete, "exclusive", q.Exclusive, q.Arguments,
-				"policies", q.Policy(h.Policies), q.Policy(h.OperatorPolicies), "ready", ready, "unacked", len(q.Entries)-ready, "consumers", q.Consumers())
+				"policies", q.Policy(h.Policies), q.Policy(h.OperatorPolicies), "ready", ready, "unacked", len(q.Entries)-ready, "consumers", q.Consumers(),
+				"waiting", len(q.WaitingFor(model.Scheduled)), len(q.WaitingFor(model.Retrying)), len(q.WaitingFor(model.Parked)))
 		}
 	}
 }
@@ -132,14 +134,18 @@ func gotQueues(r *run, f *facts) {
 		Arguments                        object
 		Ready                            int `json:"messages_ready"`
 		Unacked                          int `json:"messages_unacknowledged"`
+		Scheduled                        int `json:"messages_scheduled"`
+		Retrying                         int `json:"messages_retrying"`
+		Parked                           int `json:"messages_parked"`
 		Consumers                        int
 	}
 	r.call("GET", "queues?columns=vhost,name,type,state,policy,operator_policy,durable,exclusive,auto_delete,arguments,"+
-		"messages_ready,messages_unacknowledged,consumers", nil, &queues)
+		"messages_ready,messages_unacknowledged,messages_scheduled,messages_retrying,messages_parked,consumers", nil, &queues)
 	for _, q := range queues {
 		delete(q.Arguments, "x-queue-type")
 		f.add(q.VHost, q.Name, q.Type, q.State, "durable", q.Durable, "auto-delete", q.AutoDelete, "exclusive", q.Exclusive, q.Arguments,
-			"policies", q.Policy, q.OperatorPolicy, "ready", q.Ready, "unacked", q.Unacked, "consumers", q.Consumers)
+			"policies", q.Policy, q.OperatorPolicy, "ready", q.Ready, "unacked", q.Unacked, "consumers", q.Consumers,
+			"waiting", q.Scheduled, q.Retrying, q.Parked)
 	}
 }
 
@@ -285,9 +291,14 @@ type browsed struct {
 	}
 }
 
+func (b *browsed) message() *model.Message {
+	return received(b.Exchange, b.Key, b.Payload, b.Properties.Mode, b.Properties.Priority, b.Properties.Headers)
+}
+
 // headers are those that the model knows.
 type headers struct {
 	Color  string
+	Group  string `json:"x-group-id"`
 	CC     []string
 	Deaths []model.Death `json:"x-death"`
 }
@@ -297,7 +308,7 @@ func (r *run) browse(name model.QueueName) (messages []browsed, refusal string) 
 	return messages, refusal
 }
 
-// compareMessages compares the messages of a queue, unacked ones included. Of an exclusive queue the API shows only counts.
+// compareMessages compares the messages of a queue, unacked and waiting ones included. Of an exclusive queue the API shows only counts.
 func (r *run) compareMessages(m *model.Broker, name model.QueueName) string {
 	h := m.Hosts[name.Host]
 	if h == nil || h.Queues[name.Queue] == nil || h.Queues[name.Queue].Exclusive {
@@ -307,19 +318,21 @@ func (r *run) compareMessages(m *model.Broker, name model.QueueName) string {
 	if refusal != "" {
 		return refusal
 	}
+	q := h.Queues[name.Queue]
 	var got, want []string
 	for _, b := range messages {
-		got = append(got, describe(received(b.Exchange, b.Key, b.Payload, b.Properties.Mode, b.Properties.Priority, b.Properties.Headers)))
+		got = append(got, describe(b.message()))
 	}
-	for _, e := range h.Queues[name.Queue].Entries {
+	for _, e := range q.All() {
 		want = append(want, describe(e.Message))
 	}
-	return difference(fmt.Sprintf("the messages of %s %s", name.Host, name.Queue), got, want)
+	return cmp.Or(difference(fmt.Sprintf("the messages of %s %s", name.Host, name.Queue), got, want), r.compareWaiting(name, q))
 }
 
 func received(exchange, key, body string, mode, priority int, h headers) *model.Message {
 	return &model.Message{
 		Exchange: exchange, Key: key, Body: body, Persistent: mode == 2, Priority: priority, Color: h.Color, CC: strings.Join(h.CC, " "), Deaths: h.Deaths,
+		Group: h.Group,
 	}
 }
 
@@ -343,6 +356,7 @@ func describe(m *model.Message) string {
 	add(!m.Persistent, " transient")
 	add(m.Priority != 0, " priority ", m.Priority)
 	add(m.Color != "", " ", m.Color)
+	add(m.Group != "", " of ", m.Group)
 	add(len(m.Deaths) > 0, " died ", m.Deaths)
 	return text
 }

@@ -75,6 +75,11 @@ func operations() []operation {
 		{"consuming", "reconnect", 2, reconnect},
 		{"consuming", "pause or resume", 3, pause},
 
+		{"work queues", "publish jobs", 24, publishJobs},
+		{"work queues", "fail a job", 40, failJob},
+		{"work queues", "consume with a selector", 5, consumeWithSelector},
+		{"work queues", "release or cancel waiting messages", 40, endWaits},
+
 		{"history", "purge", 12, purge},
 		{"history", "undo", 30, undo},
 		{"history", "backfill", 14, backfill},

@@ -26,7 +26,9 @@ func setPolicy(r *run) {
 	case r.oneIn(5):
 		p.ApplyTo, p.Definition["max-length-bytes"] = "streams", pick(r, 600, 5000)
 	default:
-		r.addLimits(p.Definition, "")
+		if r.addLimits(p.Definition, ""); r.oneIn(2) {
+			r.addWorkSettings(p.Definition, "", "")
+		}
 	}
 	if p.ApplyTo == "" {
 		p.ApplyTo = "queues"

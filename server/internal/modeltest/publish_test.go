@@ -11,6 +11,9 @@ import (
 // message makes a message for an exchange that exists.
 func (r *run) message(h *model.Host) model.Message {
 	m := model.Message{Body: r.body(), Persistent: !r.oneIn(5), Priority: pick(r, 0, 0, 0, 2, 7), Color: pick(r, colors...), Expires: r.oneIn(25)}
+	if m.Group = pick(r, groups...); r.oneIn(10) {
+		m.Schedule = pick(r, schedules...)
+	}
 	choices := queueNames
 	if r.oneIn(2) {
 		m.Exchange, choices = r.exchange(h), routingKeys
@@ -22,10 +25,14 @@ func (r *run) message(h *model.Host) model.Message {
 }
 
 func describeNew(m *model.Message) string {
-	if m.Expires {
-		return describe(m) + " that expires at once"
+	text := describe(m)
+	if m.Schedule != "" {
+		text += " due " + string(m.Schedule)
 	}
-	return describe(m)
+	if m.Expires {
+		text += " that expires at once"
+	}
+	return text
 }
 
 func publishing(m *model.Message) amqp.Publishing {
@@ -42,6 +49,7 @@ func publishing(m *model.Message) amqp.Publishing {
 	if m.CC != "" {
 		p.Headers["CC"] = []any{m.CC}
 	}
+	addWorkHeaders(&p, m)
 	return p
 }
 

@@ -55,7 +55,7 @@ func (r *run) unflushed() string {
 func (r *run) calm(crash bool) {
 	for _, h := range model.Sorted(r.m.Hosts) {
 		for _, c := range model.Sorted(h.Channels) {
-			if !crash && h.Channels[c.ID] != nil && len(c.Held) > 0 && c.Queue.Drops() {
+			if !crash && h.Channels[c.ID] != nil && len(c.Held) > 0 && c.Queue.NoticesRequeues() {
 				r.closeChannel(h, c)
 				r.check()
 			}
@@ -170,7 +170,7 @@ func killBeforeAnswer(r *run) {
 		r.skipUnless(s.Connection == nil || s.Connection.Will == nil)
 	}
 	plain := func(q *model.Queue) bool {
-		return readable(q) && q.Durable && !q.Drops() && q.Consumers() == 0 && len(q.Ready()) == len(q.Entries)
+		return readable(q) && q.Durable && !q.Drops() && !q.Reorders() && q.Consumers() == 0 && len(q.Ready()) == len(q.Entries)
 	}
 	without := r.m.Clone()
 	without.Restart(true)

@@ -48,7 +48,9 @@ func declareQueue(r *run) {
 		d.Durable, d.Exclusive = false, true
 	}
 	if d.Type != model.Stream && !d.Exclusive {
-		r.addLimits(d.Arguments, "x-")
+		if r.addLimits(d.Arguments, "x-"); r.oneIn(2) {
+			r.addWorkSettings(d.Arguments, "x-", d.Type)
+		}
 		if r.oneIn(8) {
 			d.Arguments[model.Backfill] = "first"
 		}
@@ -71,7 +73,7 @@ func (r *run) addLimits(to model.Table, prefix string) {
 			to[prefix+"overflow"] = "reject-publish"
 		}
 	} else if r.oneIn(6) {
-		to[prefix+"message-ttl"] = pick(r, 1, 86_400_000)
+		to[prefix+"message-ttl"] = pick(r, 1, day)
 	}
 	switch pick(r, "none", "none", "queue", "queue", "exchange") {
 	case "queue":
@@ -83,7 +85,7 @@ func (r *run) addLimits(to model.Table, prefix string) {
 
 func deleteQueue(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return ofAMQP(q) || !q.Exclusive })
-	ready, byAPI := len(q.Ready()), !q.Exclusive && r.oneIn(3)
+	want, byAPI := len(q.Ready())+len(q.Waiting), !q.Exclusive && r.oneIn(3)
 	q.Delete()
 	r.plan("%s: delete queue %s", h.Name, q.Name)
 	if byAPI {
@@ -92,7 +94,7 @@ func deleteQueue(r *run) {
 	}
 	n, err := r.channel(h).QueueDelete(q.Name, false, false, false)
 	r.must(err)
-	r.expect("deleted messages", n, ready)
+	r.expect("deleted messages", n, want)
 }
 
 func declareExchange(r *run) {

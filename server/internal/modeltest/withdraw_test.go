@@ -25,6 +25,7 @@ func (r *run) planWithdrawal(h *model.Host, user string) (withdraw func()) {
 func withdrawFromConsumer(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return readable(q) && !q.Exclusive && !q.AutoDelete && q.Consumers() == 0 })
 	user, c := r.user(), q.OpenChannel(0)
+	r.skipUnless(!q.Delays(model.Requeue) && !q.Delays(model.Fail))
 	want, found := c.Get()
 	c.Settle(c.Held, model.Requeue)
 	c.Close()

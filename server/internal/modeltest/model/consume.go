@@ -1,13 +1,17 @@
 package model
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // Channel is an AMQP channel that reads one queue. A queue has at most one consumer.
 type Channel struct {
 	ID       Seq
 	Queue    *Queue
-	Prefetch int   // of its consumer; 0 if it has none
-	Held     []Seq // its unacked messages, in the order of their tags
+	Prefetch int    // of its consumer; 0 if it has none
+	Selector string // the only color that its consumer takes; empty for all
+	Held     []Seq  // its unacked messages, in the order of their tags
 }
 
 // Delivery is a message that somebody receives.
@@ -41,29 +45,26 @@ func (q *Queue) OpenChannel(prefetch int) *Channel {
 
 // Take removes the next message, as basic.get does without an acknowledgement.
 func (q *Queue) Take() (e Entry, ok bool) {
-	ready := q.Ready()
-	if len(ready) == 0 {
-		return e, false
+	if e, ok = q.next(""); ok {
+		q.remove(e.Seq)
 	}
-	q.remove(ready[0].Seq)
-	return ready[0], true
+	return e, ok
 }
 
 // Get gives the channel the next message, as basic.get does.
 func (c *Channel) Get() (e Entry, ok bool) {
-	ready := c.Queue.Ready()
-	if len(ready) == 0 {
-		return e, false
+	if e, ok = c.Queue.next(""); ok {
+		c.Held = append(c.Held, e.Seq)
+		c.Queue.hold(e.Seq)
 	}
-	c.Held = append(c.Held, ready[0].Seq)
-	return c.Queue.hold(ready[0].Seq), true
+	return e, ok
 }
 
 // hold makes a message unacked, and returns it as it is delivered.
 func (q *Queue) hold(seq Seq) Entry {
 	e := q.entry(seq)
 	before := *e
-	e.held, e.Delivered = true, true
+	e.held, e.Delivered, e.rested = true, true, false
 	return before
 }
 
@@ -87,21 +88,26 @@ func (q *Queue) settle(seq Seq, v Verdict) {
 	q.host.broker.effects.Unsynced = true
 	e := q.entry(seq)
 	e.held = false
-	if v == Fail && q.Type == Quorum {
+	if v == Fail && (q.Type == Quorum || q.Delays(Fail) || q.Delays(Requeue)) {
 		e.Failures++
 	}
 	switch {
 	case v == Ack:
 		q.remove(seq)
 	case v == Reject:
-		q.die(*e, "rejected")
+		q.reject(*e)
 	case e.Failures > q.deliveryLimit():
 		q.host.unspecifiedIf(v != Fail, "a lowered delivery limit applies at some later time")
 		q.die(*e, "delivery_limit")
+	case q.Delays(v):
+		q.postpone(*e, Retrying)
 	}
 }
 
 func (q *Queue) deliveryLimit() int {
+	if q.Type != Quorum {
+		return math.MaxInt
+	}
 	if limit, ok := q.number("delivery-limit"); ok {
 		return limit
 	}

@@ -9,7 +9,7 @@ import (
 // Import loads the exported definitions of a virtual host, which may be another one. It adds what is missing and replaces policies.
 // It backfills nothing.
 func (h *Host) Import(from *Host) {
-	empty := !slices.ContainsFunc(Sorted(h.Queues), func(q *Queue) bool { return len(q.Entries) > 0 })
+	empty := !slices.ContainsFunc(Sorted(h.Queues), func(q *Queue) bool { return len(q.All()) > 0 })
 	merge := func(to, from map[string]Policy) {
 		for name, p := range from {
 			// The broker sets one policy after the other, and each takes effect at once.

@@ -145,7 +145,7 @@ func (m *Message) related(other *Message) bool {
 	return m == other || m.isCopyOf(other) || other.isCopyOf(m)
 }
 
-// restore puts older messages in their places. Their delivery counts start again.
+// restore puts older messages in their places. Their delivery and retry counts start again.
 func (q *Queue) restore(entries []Entry) {
 	for _, e := range entries {
 		q.insert(Entry{Message: e.Message, Delivered: e.Delivered, MayBeFlagged: true, restored: true})

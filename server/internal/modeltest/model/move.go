@@ -14,6 +14,7 @@ type Destination struct {
 // Move moves up to count ready messages. It returns how many have moved, and how many stay untouched because they reach no other queue, or a full one.
 func (q *Queue) Move(to Destination, count int) (moved, left int) {
 	h, ready := q.host, q.Ready()
+	h.unspecifiedIf(q.Reorders() && len(q.All()) > 1, "a move may ignore groups and due times")
 	for _, e := range ready[:min(count, len(ready))] {
 		m := *e.Message
 		m.Exchange, m.Topic, m.original, m.moved, m.uncertain = to.Exchange, "", e.Message, true, m.CC != ""

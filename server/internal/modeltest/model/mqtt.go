@@ -89,6 +89,7 @@ func (s *Session) Disconnect(lost bool) {
 			s.host.unspecifiedIf(slices.Contains(q.subscribers(), s), "a will may be sent to the connection that is ending")
 		}
 	}
+	s.host.unspecifiedIf(s.holds() && (s.queue.Delays(Fail) || s.queue.Delays(Requeue)), "the end of an MQTT connection may delay a retry")
 	if s.Connection = nil; s.queue != nil {
 		s.queue.release()
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Table is the arguments of a queue, without "x-queue-type", or the definition of a policy. It is immutable, and holds only strings
-// and ints.
+// Table is the arguments of a queue, without "x-queue-type", or the definition of a policy. It is immutable, and holds only strings,
+// ints and bools.
 type Table map[string]any
 
 // Policy is a policy or an operator policy that applies to queues.
@@ -76,10 +76,10 @@ func (q *Queue) number(key string) (least int, ok bool) {
 	return least, ok
 }
 
-// text returns another setting. The argument wins, except for the overflow of a quorum queue (POL-03).
+// text returns another setting. The argument wins, except for delayed retry and the overflow of a quorum queue (POL-03).
 func (q *Queue) text(key string) (value string, ok bool) {
 	first, second, _ := q.sources(key)
-	if q.Type == Quorum && key == "overflow" {
+	if q.Type == Quorum && key == "overflow" || key == "delayed-retry-type" {
 		first, second = second, first
 	}
 	if value, ok = first.(string); !ok {

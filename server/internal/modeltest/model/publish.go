@@ -8,11 +8,13 @@ type Message struct {
 	CC            string // a second routing key; empty for none
 	Body          string
 	Persistent    bool
-	Priority      int    // 0 for none
-	Color         string // a header; empty for none
-	Expires       bool   // at once
-	Topic         string // as an MQTT client wrote it; empty if the message came another way
-	QoS           int    // with Topic
+	Priority      int      // 0 for none
+	Color         string   // a header; empty for none
+	Group         string   // empty for none
+	Schedule      Schedule // empty for none
+	Expires       bool     // at once
+	Topic         string   // as an MQTT client wrote it; empty if the message came another way
+	QoS           int      // with Topic
 	Deaths        []Death
 
 	Seq       Seq

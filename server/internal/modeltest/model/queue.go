@@ -27,7 +27,8 @@ type Declaration struct {
 // Queue is a queue or a stream.
 type Queue struct {
 	Declaration
-	Entries []Entry // in the order of delivery, unacked ones too
+	Entries []Entry // ready and unacked, by priority and then in log order
+	Waiting []Entry // scheduled, retrying and parked, in log order
 	Paused  bool
 	First   int              // the offset of a stream's first entry
 	Places  map[string]Place // of a stream's consumers, by tag
@@ -43,12 +44,17 @@ type Queue struct {
 // Entry is a message in a queue.
 type Entry struct {
 	*Message
-	Failures int // deliveries that count towards a quorum queue's limit
+	Failures int       // failed deliveries, if the queue counts them: for a delivery limit or delayed retry
+	Retries  int       // the steps of x-retry-delays that it has used
+	State    WaitState // empty unless it waits
 	// Delivered reports that the message must have the flag redelivered, and MayBeFlagged that it may (guarantee 9).
 	Delivered, MayBeFlagged bool
 
-	held     bool // unacked
-	restored bool
+	held         bool // unacked
+	restored     bool
+	rested       bool // it was ready before the current change
+	due          Seq  // when it was released, if it was scheduled
+	mayIgnoreDue bool // the queue has ignored due times since then
 }
 
 // DeclareQueue creates a queue whose name is free.
@@ -66,7 +72,7 @@ func (h *Host) DeclareQueue(d Declaration) *Queue {
 // Delete deletes the queue, with its bindings and the channels that read it.
 func (q *Queue) Delete() *Loss {
 	h := q.host
-	loss := h.addLoss(Deletion, q, q.Entries)
+	loss := h.addLoss(Deletion, q, q.All())
 	loss.Final = q.Exclusive
 	h.Bindings = slices.DeleteFunc(h.Bindings, func(b Binding) bool {
 		own := !b.ToExchange && b.Destination == q.Name
@@ -88,18 +94,19 @@ func (q *Queue) Delete() *Loss {
 	return loss
 }
 
-// Purge removes the ready messages and returns their number.
+// Purge removes the ready and waiting messages and returns their number.
 func (q *Queue) Purge() int {
-	ready := q.Ready()
-	if len(ready) > 0 {
-		q.host.addLoss(Purge, q, ready)
+	purged := append(q.Ready(), q.Waiting...)
+	if len(purged) > 0 {
+		q.host.addLoss(Purge, q, purged)
+		q.Waiting = nil
 		q.Entries = slices.DeleteFunc(q.Entries, func(e Entry) bool { return !e.held })
 		q.touch()
 	}
-	return len(ready)
+	return len(purged)
 }
 
-// Ready returns the entries that wait for a consumer, in the order of delivery.
+// Ready returns the entries that wait for a consumer.
 func (q *Queue) Ready() []Entry {
 	return slices.DeleteFunc(slices.Clone(q.Entries), func(e Entry) bool { return e.held })
 }
@@ -113,15 +120,32 @@ func (q *Queue) rank(m *Message) int {
 	return min(m.Priority, highest)
 }
 
-// insert puts an entry in its place, unless the queue has the message.
+// insert adds a message that the queue does not have.
 func (q *Queue) insert(e Entry) {
-	at, found := slices.BinarySearchFunc(q.Entries, e, func(a, b Entry) int {
-		return cmp.Or(q.rank(b.Message)-q.rank(a.Message), int(a.Seq-b.Seq))
-	})
-	q.host.unspecifiedIf(found, "a message is restored to a queue that has it")
-	q.Entries = slices.Insert(q.Entries, at, e)
+	q.host.unspecifiedIf(q.entry(e.Seq) != nil || q.isWaiting(e.Seq), "a message is restored to a queue that has it")
+	if q.scheduled(e.Message) {
+		q.wait(e, Scheduled)
+	} else {
+		q.place(e)
+	}
 	q.had = append(q.had, arrival{e.Message, q.host.broker.next(), e.restored})
 	q.touch()
+}
+
+// compare orders entries by priority, and then as in the log.
+func (q *Queue) compare(a, b Entry) int {
+	return cmp.Or(q.rank(b.Message)-q.rank(a.Message), bySeq(a, b))
+}
+
+// All returns the ready, unacked and waiting messages, as browsing shows them.
+func (q *Queue) All() []Entry {
+	return slices.SortedFunc(slices.Values(slices.Concat(q.Entries, q.Waiting)), q.compare)
+}
+
+// place puts an entry among the ready ones.
+func (q *Queue) place(e Entry) {
+	at, _ := slices.BinarySearchFunc(q.Entries, e, q.compare)
+	q.Entries = slices.Insert(q.Entries, at, e)
 }
 
 // entry returns the entry of a message, or nil.
@@ -134,7 +158,8 @@ func (q *Queue) entry(seq Seq) *Entry {
 
 // remove removes a message without waiting for a sync, so a crash may bring it back (guarantee 8).
 func (q *Queue) remove(seq Seq) {
-	q.Entries = slices.DeleteFunc(q.Entries, func(e Entry) bool { return e.Seq == seq })
+	is := func(e Entry) bool { return e.Seq == seq }
+	q.Entries, q.Waiting = slices.DeleteFunc(q.Entries, is), slices.DeleteFunc(q.Waiting, is)
 	q.host.broker.effects.Unsynced = true
 	q.touch()
 }
@@ -155,23 +180,33 @@ func (q *Queue) rejects() bool {
 // admits reports whether the queue takes n more messages (LEN-03).
 func (q *Queue) admits(n int) bool { return n == 0 || !q.rejects() || !q.exceeds(n) }
 
-// exceeds reports whether the queue would be too long with n more ready messages (LEN-01).
+// exceeds reports whether the queue would be too long with n more messages (LEN-01).
 func (q *Queue) exceeds(n int) bool {
 	most, limited := q.number("max-length")
-	return limited && len(q.Ready())+n > most
+	return limited && countForLimits(q.All())+n > most
+}
+
+// countForLimits returns the number of entries that are ready or scheduled.
+func countForLimits(entries []Entry) (n int) {
+	for _, e := range entries {
+		if !e.held && (e.State == "" || e.State == Scheduled) {
+			n++
+		}
+	}
+	return n
 }
 
 // expires reports whether a message's time is over as soon as it is ready. The model has no clock, so a TTL is either that short or
-// longer than any test.
+// longer than any test. That of a scheduled message counts from its due time, even if it is released earlier.
 func (q *Queue) expires(m *Message) bool {
 	ttl, ok := q.number("message-ttl")
-	return q.Type != Stream && (m.Expires || ok && ttl <= 1)
+	return q.Type != Stream && !q.scheduled(m) && (m.Expires || ok && ttl <= 1)
 }
 
-// Drops reports whether the queue gives up messages by itself: by a length limit or a TTL.
+// Drops reports whether the queue gives up messages by itself: by a length limit, a TTL or a last-value key.
 func (q *Queue) Drops() bool {
 	_, limited := q.number("max-length")
-	return limited || q.expires(&Message{})
+	return limited || q.expires(&Message{}) || q.keepsLastValue()
 }
 
 // dispatch delivers ready messages, and gives up those that may not wait.
@@ -183,20 +218,27 @@ func (q *Queue) dispatch() {
 	h := q.host
 	_, limited := q.number("max-length")
 	_, letters := q.text("dead-letter-exchange")
+	q.dropReplaced()
 	expired := 0
 	for _, e := range q.Ready() {
 		h.unspecifiedIf(e.Failures > q.deliveryLimit(), "a lowered delivery limit applies at some later time")
-		switch {
-		case q.expires(e.Message):
+		h.unspecifiedIf(e.due != 0 && q.expires(&Message{}), "a new TTL may count from a release")
+		if q.expires(e.Message) {
 			expired++
 			h.unspecifiedIf(limited || q.receiver() != nil || letters && expired > 1, "expiry races with something else")
 			q.die(e, "expired")
-		case q.receiver() != nil:
-			h.unspecifiedIf(q.exceeds(0) && !q.rejects(), "a length limit races with a delivery")
-			q.receiver()(e.Seq)
 		}
 	}
-	for q.exceeds(0) && !q.rejects() {
-		q.die(q.Ready()[0], "maxlen") // LEN-02
+	for q.receiver() != nil {
+		e, ok := q.next(q.selector())
+		if !ok {
+			break
+		}
+		h.unspecifiedIf(q.exceeds(0) && !q.rejects(), "a length limit races with a delivery")
+		q.receiver()(e.Seq)
 	}
+	for q.exceeds(0) && !q.rejects() {
+		q.die(q.overflow(), "maxlen")
+	}
+	q.noteOrder()
 }

@@ -14,7 +14,7 @@ func (b *Broker) Restart(crash bool) {
 
 func (h *Host) restart(crash bool) {
 	for _, c := range h.Channels {
-		h.unspecifiedIf(!crash && len(c.Held) > 0 && c.Queue.Drops(), "a clean stop may requeue messages before it ends")
+		h.unspecifiedIf(!crash && len(c.Held) > 0 && c.Queue.NoticesRequeues(), "a clean stop may requeue messages before it ends")
 	}
 	clear(h.Channels)
 	for _, name := range slices.Sorted(maps.Keys(h.Exchanges)) {
@@ -25,7 +25,7 @@ func (h *Host) restart(crash bool) {
 	var wills []*Connection
 	for _, s := range Sorted(h.Sessions) {
 		if c := s.Connection; c != nil {
-			h.unspecifiedIf(!crash && s.queue != nil && s.queue.Drops(), "a clean stop may requeue messages before it ends")
+			h.unspecifiedIf(!crash && s.queue != nil && s.queue.NoticesRequeues(), "a clean stop may requeue messages before it ends")
 			s.Connection = nil
 			if c.Will != nil {
 				reachesGroup := slices.ContainsFunc(h.route(c.Will), func(q *Queue) bool { return q.OfMQTT() && q.session == nil })
@@ -65,10 +65,14 @@ func (q *Queue) restart(crash bool) {
 		q.Delete().Final = true
 		return
 	}
-	q.Entries = slices.DeleteFunc(q.Entries, func(e Entry) bool { return !q.keeps(e.Message) })
+	lost := func(e Entry) bool { return !q.keeps(e.Message) }
+	q.Entries, q.Waiting = slices.DeleteFunc(q.Entries, lost), slices.DeleteFunc(q.Waiting, lost)
 	q.release()
 	for i := range q.Entries {
 		q.Entries[i].MayBeFlagged = true
+	}
+	for i := range q.Waiting {
+		q.Waiting[i].MayBeFlagged = true
 	}
 	if crash {
 		q.doubtPlaces()

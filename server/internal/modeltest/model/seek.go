@@ -13,8 +13,8 @@ func (q *Queue) Seek(after Seq) (restored, removed int, ok bool) {
 		return 0, 0, false
 	}
 	h.unspecifiedIf(!h.broker.Remembers(max(after, q.oldest())), "the history may not reach back to the time of a seek")
-	leaving := slices.DeleteFunc(slices.Clone(q.Entries), func(e Entry) bool { return e.held || e.Seq > after })
-	newer := slices.DeleteFunc(slices.Clone(q.Entries), func(e Entry) bool { return e.Seq <= after })
+	leaving := slices.DeleteFunc(q.All(), func(e Entry) bool { return e.held || e.Seq > after })
+	newer := slices.DeleteFunc(q.All(), func(e Entry) bool { return e.Seq <= after })
 	var returning []Entry
 	for _, a := range slices.SortedFunc(slices.Values(q.had), func(a, b arrival) int { return cmp.Compare(a.message.Seq, b.message.Seq) }) {
 		m := a.message
@@ -26,7 +26,7 @@ func (q *Queue) Seek(after Seq) (restored, removed int, ok bool) {
 		shared := q.OfMQTT() && q.session == nil // its members get no DUP flag
 		returning = append(returning, Entry{Message: m, Delivered: !shared})
 	}
-	if len(returning) > 0 && q.exceeds(len(returning)-len(leaving)) {
+	if len(returning) > 0 && q.exceeds(len(returning)-countForLimits(leaving)) {
 		return 0, 0, false
 	}
 	if len(returning)+len(leaving) > 0 {
@@ -48,9 +48,10 @@ func (q *Queue) oldest() Seq {
 }
 
 func (q *Queue) reposition(returning, leaving []Entry) {
-	q.Entries = slices.DeleteFunc(q.Entries, func(e Entry) bool {
+	leaves := func(e Entry) bool {
 		return slices.ContainsFunc(leaving, func(other Entry) bool { return other.Message == e.Message })
-	})
+	}
+	q.Entries, q.Waiting = slices.DeleteFunc(q.Entries, leaves), slices.DeleteFunc(q.Waiting, leaves)
 	q.restore(returning)
 	q.touch()
 }
@@ -58,8 +59,10 @@ func (q *Queue) reposition(returning, leaving []Entry) {
 // undoSeek restores lost messages, and removes those that the seek has restored unless they are unacked. The queue then counts as not
 // having received them by that seek.
 func (q *Queue) undoSeek(l *Loss, lost []Entry) (ok bool) {
-	leaving := slices.DeleteFunc(slices.Clone(l.sought), func(e Entry) bool { return q.entry(e.Seq) == nil || q.entry(e.Seq).held })
-	if len(lost) > 0 && q.rejects() && q.exceeds(len(lost)-len(leaving)) {
+	leaving := slices.DeleteFunc(q.All(), func(e Entry) bool {
+		return e.held || !slices.ContainsFunc(l.sought, func(sought Entry) bool { return sought.Seq == e.Seq })
+	})
+	if len(lost) > 0 && q.rejects() && q.exceeds(len(lost)-countForLimits(leaving)) {
 		return false
 	}
 	for _, e := range leaving {

@@ -136,6 +136,7 @@ func (h *Host) declareAgain(deleted *Queue) *Queue {
 // withdraw removes a dead letter from the queues that still have it. Streams keep theirs.
 func (h *Host) withdraw(letter *Message) {
 	for _, q := range Sorted(h.Queues) {
+		h.unspecifiedIf(q.isWaiting(letter.Seq), "a dead letter is waiting")
 		if e := q.entry(letter.Seq); e != nil && q.Type != Stream {
 			h.unspecifiedIf(e.held, "a dead letter is unacked")
 			q.remove(letter.Seq)

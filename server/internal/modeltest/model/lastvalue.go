@@ -1,0 +1,28 @@
+package model
+
+import "slices"
+
+// keepsLastValue reports whether the queue has a last-value key, which is always the color. Groups override it.
+func (q *Queue) keepsLastValue() bool {
+	_, ok := q.text("last-value-key")
+	return ok && !q.Grouped()
+}
+
+// dropReplaced drops each ready message that has a newer ready one of its color.
+func (q *Queue) dropReplaced() {
+	if !q.keepsLastValue() {
+		return
+	}
+	ready := q.Ready()
+	for _, e := range ready {
+		newer := slices.DeleteFunc(slices.Clone(ready), func(other Entry) bool { return other.Color != e.Color || other.Seq <= e.Seq })
+		if e.Color == "" || len(newer) == 0 {
+			continue
+		}
+		// Messages that become ready together need not do so at the same instant.
+		certain := slices.ContainsFunc(newer, func(other Entry) bool { return other.rested })
+		expires := q.expires(e.Message) || slices.ContainsFunc(newer, func(other Entry) bool { return q.expires(other.Message) })
+		q.host.unspecifiedIf(expires || q.exceeds(0) && !q.rejects() || !certain && q.receiver() != nil, "a replacement races with something else")
+		q.remove(e.Seq)
+	}
+}

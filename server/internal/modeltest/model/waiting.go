@@ -1,0 +1,114 @@
+package model
+
+import (
+	"slices"
+	"strings"
+)
+
+// WaitState is the reason why a message waits, as the API names it. The model has no clock, so only an operator ends a wait.
+type WaitState string
+
+// The reasons to wait.
+const (
+	Scheduled WaitState = "scheduled"
+	Retrying  WaitState = "retrying"
+	Parked    WaitState = "parked"
+)
+
+// Schedule is how a publisher asks for a later delivery.
+type Schedule string
+
+// The schedules. A time overrides a delay, so only Overdue is delivered at once.
+const (
+	AfterADay Schedule = "after a day"
+	Tomorrow  Schedule = "tomorrow"
+	Overdue   Schedule = "after a day, but yesterday"
+)
+
+// scheduled reports whether a message waits when it enters a queue. Streams ignore a schedule, and copies are not scheduled again.
+func (q *Queue) scheduled(m *Message) bool {
+	return m.Schedule != "" && m.Schedule != Overdue && m.original == nil && q.Type != Stream
+}
+
+// WaitingFor returns the messages that wait for a reason, in log order.
+func (q *Queue) WaitingFor(state WaitState) []Entry {
+	return slices.DeleteFunc(slices.Clone(q.Waiting), func(e Entry) bool { return e.State != state })
+}
+
+func (q *Queue) isWaiting(seq Seq) bool {
+	return slices.ContainsFunc(q.Waiting, func(e Entry) bool { return e.Seq == seq })
+}
+
+// wait adds an entry to the waiting ones.
+func (q *Queue) wait(e Entry, state WaitState) {
+	e.State = state
+	q.Waiting = append(q.Waiting, e)
+	slices.SortFunc(q.Waiting, bySeq)
+}
+
+// postpone makes a message wait that a consumer has settled.
+func (q *Queue) postpone(e Entry, state WaitState) {
+	q.remove(e.Seq)
+	q.wait(e, state)
+}
+
+// reject retries a rejected message if it has steps left. Otherwise it is dead-lettered, or parked if it would be lost.
+func (q *Queue) reject(e Entry) {
+	steps, retries := q.text("retry-delays")
+	_, letters := q.text("dead-letter-exchange")
+	switch {
+	case retries && e.Retries <= strings.Count(steps, ","):
+		e.Retries++
+		q.postpone(e, Retrying)
+	case retries && !letters:
+		q.postpone(e, Parked)
+	default:
+		q.die(e, "rejected")
+	}
+}
+
+// Delays reports whether a requeued message waits before it is ready again (QQ-07).
+func (q *Queue) Delays(v Verdict) bool {
+	kind, _ := q.text("delayed-retry-type")
+	return kind == "all" || kind == "failed" && v == Fail || kind == "returned" && v == Requeue
+}
+
+// NoticesRequeues reports whether a requeue may do more than make a message ready.
+func (q *Queue) NoticesRequeues() bool { return q.Drops() || q.Delays(Fail) || q.Delays(Requeue) }
+
+// Cancel deletes the chosen waiting messages and returns them.
+func (q *Queue) Cancel(chosen func(Entry) bool) (taken []Entry) {
+	q.Waiting = slices.DeleteFunc(q.Waiting, func(e Entry) bool {
+		if chosen(e) {
+			taken = append(taken, e)
+		}
+		return chosen(e)
+	})
+	q.touch()
+	return taken
+}
+
+// Release makes the chosen waiting messages ready and returns them as they were. A scheduled one is due now, and a parked one gets all
+// its retries again.
+func (q *Queue) Release(chosen func(Entry) bool) []Entry {
+	taken, now := q.Cancel(chosen), q.host.broker.next()
+	for _, e := range taken {
+		switch e.State {
+		case Scheduled:
+			e.due = now
+		case Parked:
+			e.Retries = 0
+		}
+		e.State = ""
+		q.place(e)
+	}
+	return taken
+}
+
+// IsWorkQueue reports whether the queue has retries, groups, a last-value key or overflow by priority.
+func (q *Queue) IsWorkQueue() bool {
+	_, retries := q.text("retry-delays")
+	_, delays := q.text("delayed-retry-type")
+	overflow, _ := q.text("overflow")
+	return retries || delays || q.Grouped() || q.keepsLastValue() || overflow == "drop-lowest-priority"
+}
