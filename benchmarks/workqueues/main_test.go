@@ -6,20 +6,23 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/testsize"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m)) }
 
 // Targets may be missed at these sizes, but each run must get all its messages.
-func TestEveryPartRunsAtASmallSize(t *testing.T) {
+func TestPartsRunAtASmallSize(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	var out, errOut strings.Builder
 	args := []string{"-millrace", brokertest.Binary(t), "-data", t.TempDir(), "-rounds", "1", "-messages", "2000", "-backlog", "100000", "-watch", "50ms"}
+	only, match := testsize.Pick("cpu", "cpu,selector", "cpu,memory,due,selector"), testsize.Pick("retry", "retry", "")
+	args = append(args, "-only", only, "-match", match)
 	if code := run(t.Context(), args, &out, &errOut); code == exitFailed {
 		t.Fatalf("exit code %d\n%s%s", code, &out, &errOut)
 	}
-	if verdicts := strings.Count(out.String(), "\nmet: ") + strings.Count(out.String(), "\nMISSED: "); verdicts != len(parts) {
-		t.Errorf("%d verdicts for %d parts:\n%s", verdicts, len(parts), &out)
+	if verdicts := strings.Count(out.String(), "\nmet: ") + strings.Count(out.String(), "\nMISSED: "); verdicts != strings.Count(only, ",")+1 {
+		t.Errorf("%d verdicts for the parts %s:\n%s", verdicts, only, &out)
 	}
 }
 
