@@ -64,6 +64,7 @@ func operations() []operation {
 
 		{"publishing", "publish with a confirm", 50, publish},
 		{"publishing", "publish in a transaction", 20, transact},
+		{"publishing", "publish a duplicate", 16, publishAgain},
 		{"publishing", "route by content", 12, routeByContent},
 
 		{"consuming", "get without an ack", 8, take},

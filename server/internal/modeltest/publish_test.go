@@ -14,6 +14,9 @@ func (r *run) message(h *model.Host) model.Message {
 	if m.Group = pick(r, groups...); r.oneIn(10) {
 		m.Schedule = pick(r, schedules...)
 	}
+	if m.Identity = r.identity(); m.Schedule != "" {
+		m.ID = "" // it has an id of its own
+	}
 	choices := queueNames
 	if r.oneIn(2) {
 		m.Exchange, choices = r.exchange(h), routingKeys
@@ -25,7 +28,7 @@ func (r *run) message(h *model.Host) model.Message {
 }
 
 func describeNew(m *model.Message) string {
-	text := describe(m)
+	text := describe(m) + describeIdentity(m.Identity)
 	if m.Schedule != "" {
 		text += " due " + string(m.Schedule)
 	}
@@ -50,6 +53,7 @@ func publishing(m *model.Message) amqp.Publishing {
 		p.Headers["CC"] = []any{m.CC}
 	}
 	addWorkHeaders(&p, m)
+	addIdentity(&p, m.Identity)
 	return p
 }
 

@@ -55,6 +55,7 @@ func declareQueue(r *run) {
 			d.Arguments[model.Backfill] = "first"
 		}
 	}
+	r.addDeduplication(&d)
 	h.DeclareQueue(d)
 	r.plan("%s: declare %+v", h.Name, d)
 	arguments := amqp.Table(maps.Clone(d.Arguments))

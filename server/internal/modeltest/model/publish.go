@@ -16,6 +16,7 @@ type Message struct {
 	Topic         string   // as an MQTT client wrote it; empty if the message came another way
 	QoS           int      // with Topic
 	Deaths        []Death
+	Identity
 
 	Seq       Seq
 	original  *Message // of a dead letter or a moved message
@@ -40,21 +41,28 @@ type Outcome struct {
 // Publish publishes a message. Queues that have room take it even if others refuse.
 func (h *Host) Publish(m Message) Outcome {
 	queues := h.route(&m)
-	open := slices.DeleteFunc(slices.Clone(queues), func(q *Queue) bool { return !q.admits(1) })
+	fresh := slices.DeleteFunc(slices.Clone(queues), func(q *Queue) bool { return q.isDuplicate(&m, nil) })
+	open := slices.DeleteFunc(slices.Clone(fresh), func(q *Queue) bool { return !q.admits(1) })
 	m.uncertain = m.uncertain || len(open) < len(queues)
 	stored := h.store(m, open)
+	for _, q := range open {
+		q.remember(stored)
+	}
 	if len(queues) == 0 {
 		h.keepUnroutable(stored)
 	}
-	return Outcome{Routed: len(queues) > 0, Refused: len(open) < len(queues), Stored: len(open) > 0}
+	return Outcome{Routed: len(queues) > 0, Refused: len(open) < len(fresh), Stored: len(open) > 0}
 }
 
 // Commit publishes the messages of a transaction. If a queue refuses one, it publishes none and returns false (TX-04).
 func (h *Host) Commit(messages []Message) bool {
-	added := map[*Queue]int{}
+	staged := map[*Queue]window{}
 	for i := range messages {
 		for _, q := range h.route(&messages[i]) {
-			if added[q]++; !q.admits(added[q]) {
+			if q.isDuplicate(&messages[i], staged[q]) {
+				continue
+			}
+			if staged[q] = append(staged[q], sighting{Identity: messages[i].Identity}); !q.admits(len(staged[q])) {
 				return false
 			}
 		}

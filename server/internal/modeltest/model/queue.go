@@ -39,6 +39,10 @@ type Queue struct {
 	lineage    []Seq     // the declarations of the queues that it continues by an undo, and its own
 	had        []arrival // all messages that those have had
 	rejections *Loss     // the series that the next rejection continues
+
+	seen         window
+	identities   []Identity // all that it has seen
+	cacheInDoubt bool
 }
 
 // Entry is a message in a queue.

@@ -68,6 +68,7 @@ func (q *Queue) restart(crash bool) {
 	lost := func(e Entry) bool { return !q.keeps(e.Message) }
 	q.Entries, q.Waiting = slices.DeleteFunc(q.Entries, lost), slices.DeleteFunc(q.Waiting, lost)
 	q.release()
+	q.forgetTransientKeys()
 	for i := range q.Entries {
 		q.Entries[i].MayBeFlagged = true
 	}

@@ -1,0 +1,64 @@
+package model
+
+import "slices"
+
+// Identity is what a publisher says so that duplicates are recognized. Zero fields are absent.
+type Identity struct {
+	ID, Header string
+	Sequence   int // of the only producer
+}
+
+// window holds the identities of the messages that clients have stored in a queue, oldest first. No lifetime ends during a test.
+type window []sighting
+
+type sighting struct {
+	Identity
+	kept bool // across a restart
+}
+
+// cache returns the sightings that count for x-cache-size.
+func (q *Queue) cache(seen window) window {
+	size, _ := q.Arguments["x-cache-size"].(int)
+	cached := slices.DeleteFunc(slices.Clone(seen), func(s sighting) bool { return s.Header == "" })
+	return cached[max(len(cached)-size, 0):]
+}
+
+// isDuplicate reports whether the queue drops a message that follows the staged messages of its transaction.
+func (q *Queue) isDuplicate(m *Message, staged window) bool {
+	seen := slices.Concat(q.seen, staged)
+	if slices.ContainsFunc(seen, func(s sighting) bool {
+		return m.Sequence != 0 && s.Sequence == m.Sequence || m.ID != "" && s.ID == m.ID && q.Arguments["x-deduplicate-ids"] != nil
+	}) {
+		return true
+	}
+	if m.Header == "" || q.Arguments["x-message-deduplication"] == nil {
+		return false
+	}
+	sameHeader := func(s sighting) bool { return s.Header == m.Header }
+	if q.Arguments["x-cache-size"] != nil {
+		q.host.unspecifiedIf(q.cacheInDoubt, "keys that transient messages had evicted may be back")
+		return slices.ContainsFunc(q.cache(seen), sameHeader)
+	}
+	return slices.ContainsFunc(staged, sameHeader) || slices.ContainsFunc(slices.Concat(q.Entries, q.Waiting), func(e Entry) bool {
+		same := e.Header == m.Header && e.original == nil
+		q.host.unspecifiedIf(same && e.restored, "the key of a restored message may be known")
+		return same
+	})
+}
+
+// remember notes a message that a client has stored in the queue.
+func (q *Queue) remember(m *Message) {
+	if m.Identity != (Identity{}) {
+		q.seen, q.identities = append(q.seen, sighting{m.Identity, q.keeps(m)}), append(q.identities, m.Identity)
+	}
+}
+
+// forgetTransientKeys is the part of a restart that concerns the window.
+func (q *Queue) forgetTransientKeys() {
+	lost := func(s sighting) bool { return !s.kept }
+	q.cacheInDoubt = q.cacheInDoubt || slices.ContainsFunc(q.cache(q.seen), lost)
+	q.seen = slices.DeleteFunc(q.seen, lost)
+}
+
+// Identities returns those of the messages that clients have stored in the queue, lost ones included.
+func (q *Queue) Identities() []Identity { return q.identities }
