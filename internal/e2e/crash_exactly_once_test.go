@@ -99,13 +99,20 @@ func (v *victim) declare(t *testing.T, name string, args amqp.Table) {
 func (v *victim) round(t *testing.T, fault func(), clients ...func(ch *amqp.Channel, reached func()) error) {
 	url, due := v.url(), make(chan bool, 1)
 	reached := sync.OnceFunc(func() { due <- true })
-	var running sync.WaitGroup
+	var running, connecting sync.WaitGroup
+	connecting.Add(len(clients))
 	for _, client := range clients {
 		running.Go(func() {
+			connected := sync.OnceFunc(connecting.Done)
 			defer reached()
-			_ = v.session(url, func(ch *amqp.Channel) error { return client(ch, reached) }) // the fault ends it
+			defer connected()
+			_ = v.session(url, func(ch *amqp.Channel) error { // the fault ends it
+				connected()
+				return client(ch, reached)
+			})
 		})
 	}
+	connecting.Wait() // a client that connected later would escape the fault
 	brokertest.Await(t, "the clients' progress", due)
 	fault()
 	running.Wait()

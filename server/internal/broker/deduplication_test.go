@@ -189,6 +189,32 @@ func TestRacingConnectionsStoreOneCopy(t *testing.T) {
 	want(t, "duplicates", f.duplicatesOf("q"), 3*n)
 }
 
+func TestPersistentMessageIsNoDuplicateOfATransientOne(t *testing.T) {
+	queues := map[string]amqp.Table{"ids": byIDs, "cache": byCache(9), "queued": byQueued, "producer": nil}
+	afterEach(t, func(f *fixture, c *client) {
+		for name, arguments := range queues {
+			c.deduplicating(name, arguments)
+			for _, key := range []string{"one batch", "several"} {
+				p := keyed(key)
+				if arguments == nil {
+					p.Headers = amqp.Table{"x-producer": key, "x-sequence": int64(1)}
+				}
+				for _, p.DeliveryMode = range []uint8{1, 1, amqp.Persistent, amqp.Persistent, 1} {
+					if c.stage(c.ch, "", name, p, fmt.Sprint(p.DeliveryMode)); key == "several" {
+						c.flush()
+					}
+				}
+				c.flush()
+			}
+			want(f, "duplicates in "+name, f.duplicatesOf(name), 6)
+		}
+	}, func(f *fixture, c *client) {
+		for name := range queues {
+			want(f, name, c.empty(name), "2 2")
+		}
+	})
+}
+
 func TestDuplicateIsConfirmedOnceItsOriginalIsSafe(t *testing.T) {
 	t.Parallel()
 	f := open(t)

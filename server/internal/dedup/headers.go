@@ -44,7 +44,11 @@ const (
 )
 
 func (w *headers) Has(k Key, now int64, pending int) bool {
-	h, ok := w.byKey[k.Fingerprint]
+	return w.has(k.Fingerprint, now, pending) || k.Transient && w.has(k.stored(), now, pending)
+}
+
+func (w *headers) has(f Fingerprint, now int64, pending int) bool {
+	h, ok := w.byKey[f]
 	if size := w.size(); !ok || size > 0 && w.added-h.number+uint64(pending) >= uint64(size) {
 		return false
 	}
@@ -80,8 +84,8 @@ func (w *headers) Add(r *Record, lsn segment.LSN, at int64) {
 		} else if k.Value > 0 {
 			h.end = at + k.Value
 		}
-		w.byKey[k.Fingerprint] = h
-		w.order = append(w.order, arrival{k.Fingerprint, w.added, record})
+		w.byKey[k.stored()] = h
+		w.order = append(w.order, arrival{k.stored(), w.added, record})
 	}
 	w.peak, w.pause = max(w.peak, len(w.byKey)), 0
 	if size := w.size(); size > 0 {

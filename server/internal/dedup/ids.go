@@ -25,13 +25,17 @@ type ids struct {
 func newIDs(release func(segment.LSN)) *ids { return &ids{release: release, seed: rand.Uint64() | 1} }
 
 // find returns the slot for a key, without its expiry, and the shard where it belongs.
-func (w *ids) find(f *Fingerprint) (slot, *shard) {
+func (w *ids) find(f Fingerprint) (slot, *shard) {
 	hash := binary.LittleEndian.Uint64(f[:]) * w.seed
 	return slot{high: uint32(hash >> 32), low: uint32(hash), extra: binary.LittleEndian.Uint16(f[8:])}, w.root.leaf(hash)
 }
 
 func (w *ids) Has(k Key, now int64, _ int) bool {
-	e, s := w.find(&k.Fingerprint)
+	return w.has(k.Fingerprint, now) || k.Transient && w.has(k.stored(), now)
+}
+
+func (w *ids) has(f Fingerprint, now int64) bool {
+	e, s := w.find(f)
 	i, found := s.search(e)
 	return found && s.expiry(s.slots[i]) > now
 }
@@ -42,7 +46,7 @@ func (w *ids) Add(r *Record, lsn segment.LSN, at int64) {
 	expires := at + r.Lifetime
 	for i := range r.Keys {
 		for {
-			e, s := w.find(&r.Keys[i].Fingerprint)
+			e, s := w.find(r.Keys[i].stored())
 			if s.insert(e, expires, at) {
 				break
 			}

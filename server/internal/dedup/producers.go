@@ -38,7 +38,7 @@ func (p *producer) bytes() int64 {
 
 func (w *producers) Has(k Key, now int64, _ int) bool {
 	p := w.byName[k.Fingerprint]
-	return p != nil && p.expires > now && (p.kept.has(k.Value) || p.transient.has(k.Value))
+	return p != nil && p.expires > now && (p.kept.has(k.Value) || k.Transient && p.transient.has(k.Value))
 }
 
 func (w *producers) Grows(k Key) bool { return w.byName[k.Fingerprint] == nil }

@@ -37,12 +37,21 @@ func Sum(value []byte) Fingerprint {
 // Key identifies a message.
 type Key struct {
 	Fingerprint Fingerprint
-	// Transient says that a restart loses the message. Its key is not logged, so that the message can be sent again.
+	// Transient says that a restart loses the message. Its key is not logged, so that the message can be sent again. It makes no duplicate
+	// of a message that is not transient, whose confirm would promise more than the original keeps.
 	Transient bool
 	// Distance is the number of records from the message to the Record. It is used by ByQueuedHeader.
 	Distance uint32
 	// Value is the sequence number with ByProducer. With ByCachedHeader it is the key's lifetime, or 0 for no limit.
 	Value int64
+}
+
+// stored returns the fingerprint under which a table has the key. Transient keys differ in one bit.
+func (k Key) stored() Fingerprint {
+	if k.Transient {
+		k.Fingerprint[len(k.Fingerprint)-1] ^= 1
+	}
+	return k.Fingerprint
 }
 
 // Window holds the keys of one queue or exchange under one rule.

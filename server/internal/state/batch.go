@@ -57,7 +57,7 @@ func (b *Batch) Publish(h *Host, p *message.Message, r *Route) (transient bool) 
 	b.publishes = append(b.publishes, publish{r.Queues, QueueMessage(p, size, transient)})
 	b.indexBytes += indexBytes(p, r)
 	if b.identified(p) {
-		b.stageClaims(r, transient)
+		b.stageClaims(p, r)
 	}
 	if p.StateKey != "" {
 		b.states = append(b.states, stateChange{place: len(b.publishes) - 1, key: p.StateKey})

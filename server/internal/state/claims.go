@@ -38,16 +38,28 @@ type claim struct {
 	void bool
 }
 
+// setTransient notes whether a restart loses the claim's message on a route.
+func (c *claim) setTransient(p *message.Message, r *Route) {
+	if c.ofExchange() {
+		c.key.Transient = !c.scope.Durable || r.loses(p)
+	} else {
+		c.key.Transient = !c.scope.Durable || p.Header.DeliveryMode != amqp.Persistent && !c.scope.Quorum && !c.scope.Stream
+	}
+}
+
+func (c *claim) ofExchange() bool { return c.scope != c.guards[0] }
+
 // claimKey is what equal claims share.
 type claimKey struct {
 	scope       segment.QueueID
 	sequence    int64
 	fingerprint dedup.Fingerprint
 	rule        dedup.Rule
+	transient   bool
 }
 
 func (c *claim) equality() claimKey {
-	k := claimKey{scope: c.scope.ID, fingerprint: c.key.Fingerprint, rule: c.rule}
+	k := claimKey{scope: c.scope.ID, fingerprint: c.key.Fingerprint, rule: c.rule, transient: c.key.Transient}
 	if c.rule == dedup.ByProducer {
 		k.sequence = c.key.Value
 	}
@@ -150,6 +162,9 @@ func (b *Batch) identify(h *Host, p *message.Message, r *Route) error {
 			return err
 		}
 	}
+	for i := range c.next {
+		c.next[i].setTransient(p, r)
+	}
 	if len(c.next) > 0 {
 		c.nextOf, c.nextRoute = p, r
 	}
@@ -218,7 +233,7 @@ func (b *Batch) checkRoom(h *Host) error {
 }
 
 // stageClaims gives the message that was just published the claims that remain on its final route.
-func (b *Batch) stageClaims(r *Route, transient bool) {
+func (b *Batch) stageClaims(p *message.Message, r *Route) {
 	cs := b.claims
 	place := int32(len(b.publishes) - 1)
 	refused := len(r.Clients()) < len(cs.nextRoute.Clients())
@@ -226,12 +241,8 @@ func (b *Batch) stageClaims(r *Route, transient bool) {
 		if refused && !slices.ContainsFunc(c.guards, r.Holds) || !r.Reached() {
 			continue
 		}
-		c.place = place
-		if c.scope == c.guards[0] {
-			c.key.Transient = !c.scope.Durable || b.publishes[place].message.Transient && !c.scope.Quorum && !c.scope.Stream
-		} else { // an exchange
-			c.key.Transient, c.probe = transient || !c.scope.Durable, refused
-		}
+		c.place, c.probe = place, refused && c.ofExchange()
+		c.setTransient(p, r)
 		cs.staged = append(cs.staged, c)
 	}
 	cs.nextOf = nil
@@ -290,7 +301,14 @@ func (cs *claims) known(h *Host, c *claim, now int64) bool {
 	if c.rule == dedup.ByCachedHeader {
 		pending, size = cs.cached[c.scope], int(c.scope.Deduplication().CacheSize)
 	}
-	if number, ok := cs.granted[c.equality()]; ok {
+	key := c.equality()
+	number, ok := cs.granted[key]
+	if key.transient = false; c.key.Transient { // a persistent original will do too
+		if other, found := cs.granted[key]; found {
+			number, ok = max(number, other), true
+		}
+	}
+	if ok {
 		return size == 0 || pending-number < size
 	}
 	w := h.windows.byID[c.windowID]

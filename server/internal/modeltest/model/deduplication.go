@@ -26,21 +26,22 @@ func (q *Queue) cache(seen window) window {
 // isDuplicate reports whether the queue drops a message that follows the staged messages of its transaction.
 func (q *Queue) isDuplicate(m *Message, staged window) bool {
 	seen := slices.Concat(q.seen, staged)
+	counts := func(kept bool) bool { return kept || !q.keeps(m) } // a transient original does not stand for a persistent message
 	if slices.ContainsFunc(seen, func(s sighting) bool {
-		return m.Sequence != 0 && s.Sequence == m.Sequence || m.ID != "" && s.ID == m.ID && q.Arguments["x-deduplicate-ids"] != nil
+		return counts(s.kept) && (m.Sequence != 0 && s.Sequence == m.Sequence || m.ID != "" && s.ID == m.ID && q.Arguments["x-deduplicate-ids"] != nil)
 	}) {
 		return true
 	}
 	if m.Header == "" || q.Arguments["x-message-deduplication"] == nil {
 		return false
 	}
-	sameHeader := func(s sighting) bool { return s.Header == m.Header }
+	sameHeader := func(s sighting) bool { return s.Header == m.Header && counts(s.kept) }
 	if q.Arguments["x-cache-size"] != nil {
 		q.host.unspecifiedIf(q.cacheInDoubt, "keys that transient messages had evicted may be back")
 		return slices.ContainsFunc(q.cache(seen), sameHeader)
 	}
 	return slices.ContainsFunc(staged, sameHeader) || slices.ContainsFunc(slices.Concat(q.Entries, q.Waiting), func(e Entry) bool {
-		same := e.Header == m.Header && e.original == nil
+		same := e.Header == m.Header && e.original == nil && counts(q.keeps(e.Message))
 		q.host.unspecifiedIf(same && e.restored, "the key of a restored message may be known")
 		return same
 	})

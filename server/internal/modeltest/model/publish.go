@@ -62,7 +62,7 @@ func (h *Host) Commit(messages []Message) bool {
 			if q.isDuplicate(&messages[i], staged[q]) {
 				continue
 			}
-			if staged[q] = append(staged[q], sighting{Identity: messages[i].Identity}); !q.admits(len(staged[q])) {
+			if staged[q] = append(staged[q], sighting{messages[i].Identity, q.keeps(&messages[i])}); !q.admits(len(staged[q])) {
 				return false
 			}
 		}
