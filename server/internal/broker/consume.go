@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"errors"
+	"time"
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -175,6 +176,10 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 		}
 		if errors.Is(err, queue.ErrBusy) && !vh.broker.stopping.Load() {
 			continue // others have had the lock
+		}
+		if errors.Is(err, queue.ErrFrozen) && !vh.broker.stopping.Load() {
+			time.Sleep(time.Millisecond) // the seek needs the locks
+			continue
 		}
 		if errors.Is(err, queue.ErrNotSynced) {
 			// Nothing that is in the queue now is above the log's last record. The wait ends with the next sync or

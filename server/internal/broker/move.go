@@ -227,6 +227,9 @@ func (m *mover) read(view *wal.View, lsn segment.LSN) (p message.Message, found 
 		now := vh.broker.Now()
 		vh.Queues.Lock()
 		movable, err := m.source.Movable(lsn, now), m.source.Err()
+		if m.source.Frozen() {
+			err = refusal.Errorf(refusal.Precondition, "a seek is changing queue '%s' in vhost '%s'; move again when it is done", m.source.Name, vh.Name)
+		}
 		vh.Queues.Unlock()
 		if !movable {
 			return p, false, err

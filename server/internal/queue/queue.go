@@ -263,7 +263,7 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 		return false, ErrSingleActive
 	}
 	if q.seeking == Frozen {
-		return false, ErrBusy
+		return false, ErrFrozen
 	}
 	q.Use(now)
 	q.agenda.turn = turn

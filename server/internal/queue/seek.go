@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"errors"
+
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -17,9 +19,14 @@ const (
 	// Searching is like a pause: consumers get nothing.
 	Searching
 	// Frozen also keeps messages from being fetched, moved, expired or dropped, so that the log lists exactly those that the seek removes.
-	// It must be short, because a basic.get retries until it is over.
 	Frozen
 )
+
+// ErrFrozen is returned for a get while the queue is Frozen. The caller should try again soon.
+var ErrFrozen = errors.New("a seek is changing the queue")
+
+// Frozen reports whether a seek is in that phase.
+func (q *Queue) Frozen() bool { return q.seeking == Frozen }
 
 // SetSeeking begins a phase of a seek.
 func (q *Queue) SetSeeking(phase SeekPhase) {
