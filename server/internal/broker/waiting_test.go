@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -184,4 +185,17 @@ func TestConsumerGetsWhatItsSelectorMatches(t *testing.T) {
 	c.sendWith("q", "black", amqp.Table{"color": "black"})
 	want(t, "selected later", c.received(1), "black")
 	want(t, "left", c.drain("q"), "blue")
+}
+
+func TestPolicyWithGroupsCancelsConsumersWithSelectors(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	c := f.client()
+	c.durable("q")
+	c.consume("q", queue.Consumer{Tag: "selects", Arguments: amqp.Table{"x-selector": "color = 'red'"}})
+	c.consume("q", queue.Consumer{Tag: "plain"})
+	f.policy("^q$", amqp.Table{"message-groups": true})
+	c.sink.await(t, "the cancellation", func() bool { return slices.Equal(c.sink.mu.cancels, []string{"1:selects"}) })
+	c.sendWith("q", "red", amqp.Table{"color": "red", "x-group-id": "a"})
+	want(t, "delivered", c.received(1), "red")
 }

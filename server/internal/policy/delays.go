@@ -26,7 +26,7 @@ func ParseDelays(text string) ([]time.Duration, error) {
 	return steps, nil
 }
 
-const delaysExpected = `expected a list such as "500ms,10s,1m" (units ms, s, m, h, d; 1ms to 3650d)`
+const delaysExpected = `expected a string such as "500ms,10s,1m" (units ms, s, m, h, d; 1ms to 3650d)`
 
 // parseDelay reads a duration as Go writes it, or a number of days.
 func parseDelay(text string) (time.Duration, bool) {

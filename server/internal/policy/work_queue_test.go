@@ -23,7 +23,7 @@ func TestRetryDelaysAreParsed(t *testing.T) {
 
 func TestWorkQueueRefusalsSayWhatWouldWork(t *testing.T) {
 	for advice, args := range map[string]amqp.Table{
-		`step 2 is not a delay; expected a list such as "500ms,10s,1m"`: {"x-retry-delays": "1s,5"},
+		`step 2 is not a delay; expected a string such as "500ms,10s,1m"`: {"x-retry-delays": "1s,5"},
 		`such as "500ms,10s,1m" (units`:                                 {"x-retry-delays": int64(5)},
 		"expected true or false":                                        {"message-groups": "yes"},
 		"expected the name of a header":                                 {"x-last-value-key": ""},

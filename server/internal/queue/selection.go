@@ -63,6 +63,17 @@ func (s *selection) rewind() {
 	}
 }
 
+// CancelSelecting cancels the consumers that have selectors, and returns them. Call it when a queue gets groups, which exclude selectors.
+// An auto-delete queue stays, because its consumers did not choose to leave.
+func (q *Queue) CancelSelecting() []*Consumer {
+	cancelled, orphaned := slices.Clone(q.selecting), q.agenda.orphaned
+	for _, c := range cancelled {
+		c.Cancel()
+	}
+	q.agenda.orphaned = orphaned
+	return cancelled
+}
+
 // serveSelecting hands matching messages to the consumers with selectors. It reports whether one waits for the horizon.
 func (q *Queue) serveSelecting(now, expiry int64) (waits bool) {
 	var served *Consumer
@@ -98,7 +109,7 @@ func (q *Queue) serveMatches(c *Consumer, now, expiry int64) (waits bool) {
 		if l.Err() != nil {
 			break
 		}
-		if state != index.StateReady || q.rules.Groups && q.keyOf(l.entry(&e)) != NoKey || q.declinedBy(c, e.LSN) {
+		if state != index.StateReady || q.declinedBy(c, e.LSN) {
 			matches.pop()
 			continue
 		}

@@ -107,6 +107,9 @@ func (h *Host) applyToQueues(queues []*queue.Queue, at int64) {
 			q.SetRules(rules[i], at)
 			q.NotePolicy()
 			h.reviewWindowsLocked(q)
+			if rules[i].Groups {
+				h.leader.Cancelled(q, q.CancelSelecting())
+			}
 		}
 	}
 	h.Unlock() // drops, expires and delivers messages by the new rules

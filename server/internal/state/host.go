@@ -68,7 +68,7 @@ type Host struct {
 type Leader interface {
 	// Unlock makes any deliveries that have become possible, and releases the state lock.
 	Unlock()
-	// Cancelled receives the consumers of a deleted queue. The state lock is held.
+	// Cancelled receives the consumers that a queue has ended, by its deletion or by new rules. The state lock is held.
 	Cancelled(of *queue.Queue, consumers []*queue.Consumer)
 	// ClientState receives each change of client state: the record that now holds the key's value, or 0. The state lock is held.
 	ClientState(key string, lsn segment.LSN)
