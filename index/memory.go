@@ -66,6 +66,17 @@ func (p *Pager) Add(q *Queue) {
 	q.store = &p.source
 }
 
+// roomForWaits returns how many chunks a queue may keep because their waits end soon. p may be nil.
+func (p *Pager) roomForWaits() int {
+	const chunkBytes = 16 * chunkSlots // entries and waits
+	if p != nil && p.Limit != nil {
+		if limit := p.Limit(); limit > 0 {
+			return int(min(limit/2/chunkBytes, mostKeptSoon))
+		}
+	}
+	return mostKeptSoon
+}
+
 // note records that a chunk was paged in, and drops the entries that were paged in first if they exceed the bound.
 func (p *Pager) note(q *Queue, c *chunk) {
 	if p == nil || p.Limit == nil {

@@ -13,6 +13,13 @@ const keepTouched = 4
 // keepTouchedWaiting replaces keepTouched while entries wait. Their waits end in any order, and each then needs its chunk three times.
 const keepTouchedWaiting = 128
 
+// If the waits of many chunks end in turn, a queue would read a chunk for each entry. So it keeps the chunks that it will soon need again.
+const (
+	neededSoon    = 5000 // ms until the next wait of the chunk ends
+	reloadedOften = 4    // times that a chunk has been read while it has due entries
+	mostKeptSoon  = 4096 // chunks of a queue, 256 MiB; the queue's Pager may permit fewer
+)
+
 // sealIdle is the number of slots from which on an idle queue's open chunk is sealed.
 const sealIdle = 256
 
@@ -42,6 +49,9 @@ func (q *Queue) load(c *chunk) bool {
 	}
 	if !listed {
 		q.resident = append(q.resident, c)
+	}
+	if held := c.page.held(); held != nil {
+		held.loads++
 	}
 	q.clock++
 	c.touched = q.clock
@@ -93,13 +103,27 @@ func (s *Store) TakeReadFailed() bool { return s.readFailed.Swap(false) }
 
 // trim pages out chunks that are stored and not in use.
 func (q *Queue) trim() {
-	committed, keep := q.store.committed.Load(), uint32(keepTouched)
+	committed, keep, room := q.store.committed.Load(), uint32(keepTouched), 0
 	if n, _ := q.Waiting(statesTimed | StateDue); n > 0 {
-		keep = keepTouchedWaiting
+		keep, room = keepTouchedWaiting, q.store.pager.roomForWaits()
 	}
 	q.evict(func(c *chunk) bool {
+		if room > 0 && q.needsSoon(c) {
+			room--
+			return false
+		}
 		return c != q.cursor && c != q.recent && q.clock-c.touched >= keep && c.stored(committed)
 	})
+}
+
+// needsSoon reports whether a loaded chunk has been read for its waits, and would soon be read again.
+func (q *Queue) needsSoon(c *chunk) bool {
+	held := c.page.held()
+	if held == nil || held.loads == 0 || !c.loaded() {
+		return false
+	}
+	due, _ := held.count(StateDue)
+	return c.wakeTime() <= q.waits.wokenAt+neededSoon || due > 0 && held.loads >= reloadedOften
 }
 
 // pageOutIdle pages out all stored chunks of a queue that did not change since the last

@@ -62,6 +62,27 @@ func TestStoredBacklogIsPagedOut(t *testing.T) {
 	}
 }
 
+func TestChunksStayResidentOnlyIfTheirWaitsEndSoon(t *testing.T) {
+	t.Parallel()
+	const chunks = 2 * keepTouchedWaiting
+	for gap, kept := range map[int64]bool{neededSoon: true, 2 * neededSoon: false} {
+		s := openStore(t, t.TempDir())
+		q := s.NewQueue(1)
+		for i := range int64(chunks * chunkSlots) {
+			q.Push(Item{LSN: segment.LSN(1 + i), Size: 10, Wait: segment.NewWait(segment.WaitScheduled, 1+i%chunkSlots*gap)})
+		}
+		checkpoint(t, s, 1, q)
+		checkpoint(t, s, 1, q)
+		woken := 0
+		for range chunks {
+			woken += len(q.Wake(1))
+		}
+		if n := pages(q); woken != chunks || (n == chunks) != kept {
+			t.Errorf("with waits %d ms apart, %d have ended and %d of %d pages are resident", gap, woken, n, chunks)
+		}
+	}
+}
+
 func TestUnstoredChunksStayResident(t *testing.T) {
 	t.Parallel()
 	s := openStore(t, t.TempDir())

@@ -58,6 +58,7 @@ type heldSlots struct {
 	slots [heldStates]*[chunkSlots / 64]uint64 // nil = none
 	// wakes has, for each word of the bitmaps, a time before which none of its waits ends. It spares Wake most slots if times are scattered.
 	wakes [chunkSlots / 64]int64
+	loads int // how often the chunk has been paged in
 }
 
 // word returns one word of the bitmap of the entries in some states.
@@ -74,6 +75,7 @@ func (h *heldSlots) word(w int, in States) (word uint64) {
 type waits struct {
 	heldCounts
 	latestDue int64 // see LatestDue
+	wokenAt   int64 // when Wake last began a search
 	// notDeliveredAfter is when HoldWaiting was called. An entry that is scheduled for a later time was not delivered before.
 	notDeliveredAfter int64
 	search            *wakeSearch // nil unless Wake has more to do

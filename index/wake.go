@@ -65,7 +65,7 @@ func (q *Queue) Wake(now int64) []Woken {
 		return nil
 	}
 	if q.waits.search == nil {
-		q.waits.search = q.beginWake(now)
+		q.waits.search, q.waits.wokenAt = q.beginWake(now), now
 	}
 	s := q.waits.search
 	if !q.continueWake(s) {
