@@ -24,7 +24,11 @@ func (b *bench) memory(ctx context.Context) error {
 		{"ordinary messages", b.backlog, func(*load.Workload) {}},
 		{"scheduled, after a day", b.backlog, delayed(24*time.Hour, 24*time.Hour)},
 		{"scheduled, at random within 30 days", b.backlog, delayed(time.Hour, 30*24*time.Hour)},
-		{"ids in the deduplication window", b.backlog, deduplicatedByID},
+		{"ids in the deduplication window, messages queued", b.backlog, deduplicatedByID},
+		{"ids in the deduplication window, messages consumed", b.backlog, func(w *load.Workload) {
+			deduplicatedByID(w)
+			w.Mode = load.ModeFlow
+		}},
 		{"groups of two messages, then drained", 2 * groups, func(w *load.Workload) {
 			grouped(groups)(w)
 			w.Mode = load.ModeBacklog

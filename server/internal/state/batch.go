@@ -204,6 +204,9 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 				q.PushKeyed(p.message, KeyOf(b.Record(i), header))
 			}
 		}
+		if p.message.Due != 0 {
+			h.countScheduledLocked(len(p.queues))
+		}
 		c.Time = max(c.Time, p.message.Time)
 	}
 	for i := range b.states {

@@ -33,6 +33,8 @@ type indexMemory struct {
 	checkAt  atomic.Int64 // the estimate at which CheckIndex has work
 	full     atomic.Bool
 
+	scheduled int // entries with due times since the last request for a checkpoint; guarded by the state lock
+
 	checking   sync.Mutex // taken before the append lock
 	measuredAt int64      // in ms; guarded by checking
 }
@@ -43,6 +45,15 @@ func indexBytes(p *message.Message, r *Route) int64 {
 		return laneBytes * int64(len(r.Queues))
 	}
 	return entryBytes * int64(len(r.Queues))
+}
+
+// countScheduledLocked asks for an early checkpoint after many scheduled entries. They take twice the memory of others until they are stored.
+func (h *Host) countScheduledLocked(entries int) {
+	const checkpointAfter = 1 << 20
+	if h.index.scheduled += entries; h.index.scheduled >= checkpointAfter {
+		h.index.scheduled = 0
+		h.of.CheckpointWanted.Store(true)
+	}
 }
 
 // IndexBytes estimates the memory that the batch's messages will take in their queues, and their keys.
