@@ -15,6 +15,10 @@ type Evaluator[M Message] struct {
 	free       int // steps that it was charged for fields that an earlier evaluation had read
 	evaluation int // counts the calls of Matches
 	memo       []bodyField
+
+	// The header that was last compared with a literal. The bindings of an exchange mostly test the same one.
+	header      string
+	headerValue Value
 }
 
 // bodyField is a field that was read from the body.
@@ -27,7 +31,7 @@ type bodyField struct {
 
 // Reset makes e ready for another message.
 func (e *Evaluator[M]) Reset(m M) {
-	e.Message = m
+	e.Message, e.header, e.headerValue = m, "", Value{}
 	e.forget()
 }
 
@@ -38,7 +42,26 @@ func (e *Evaluator[M]) forget() {
 
 // Matches reports whether s is true for the message. Earlier calls have no effect on the result.
 func (e *Evaluator[M]) Matches(s *Selector) bool {
-	return e.evaluate(s).isTrue()
+	if s == nil || !s.root.comparesHeader() {
+		return e.evaluate(s).isTrue()
+	}
+	name, literal := s.root.args[0].field.header, &s.root.args[1].value
+	e.left, e.free = MaxWork-nodeCost-len(literal.text)/bytesPerStep, 0
+	if name != e.header {
+		var work int
+		e.headerValue, work = e.Message.Header(name)
+		e.header, e.left = name, e.left-work
+	}
+	return equal(e.headerValue, *literal)
+}
+
+// comparesHeader reports whether n has the form header = literal.
+func (n *node) comparesHeader() bool {
+	if n.op != opEqual || n.args[0].op != opField || n.args[1].op != opLiteral {
+		return false
+	}
+	f := n.args[0].field
+	return f.header != "" && f.path == nil && f.property == noProperty
 }
 
 // Work returns the steps that the last call of Matches took. A step takes about a nanosecond.

@@ -51,6 +51,8 @@ func outcomeOf(s *Selector, err error, m *testMessage) outcome {
 	}
 	e := Evaluator[*testMessage]{Message: m}
 	switch v := e.evaluate(s); {
+	case e.Matches(s) != v.isTrue():
+		return "Matches disagrees"
 	case v.IsNull():
 		return unknown
 	case v.isTrue():
