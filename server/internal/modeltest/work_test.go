@@ -1,6 +1,7 @@
 package modeltest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -129,7 +130,8 @@ func endWaits(r *run) {
 		request, chosen = object{}, func(e model.Entry) bool { return e.Seq == one.Seq }
 	case "id":
 		r.skipUnless(one.Schedule != "")
-		request, chosen = object{"message_ids": []string{label(one.Body)}}, func(e model.Entry) bool { return e.Body == one.Body }
+		idOf := func(e model.Entry) string { return cmp.Or(e.ID, label(e.Body)) }
+		request, chosen = object{"message_ids": []string{idOf(one)}}, func(e model.Entry) bool { return idOf(e) == idOf(one) }
 	}
 	action, end := "release", q.Release
 	if r.oneIn(5) {
