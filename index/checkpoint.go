@@ -125,7 +125,7 @@ func (c *Checkpoint) Queue(q *Queue) {
 		forgotten: len(q.deletedChunks),
 		meta: meta{
 			last: q.last, horizon: q.horizon, redeliveredTo: q.redeliveredTo, next: q.next,
-			chunks: uint64(len(q.chunks)), live: uint64(q.live), liveBytes: uint64(q.liveBytes), latestDue: uint64(q.LatestDue()),
+			chunks: uint64(len(q.chunks)), live: uint64(q.live), liveBytes: uint64(q.liveBytes), latestDue: q.storedLatestDue(),
 		},
 	})
 	q.dirty = false

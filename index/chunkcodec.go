@@ -323,7 +323,7 @@ type meta struct {
 	chunks        uint64
 	live          uint64
 	liveBytes     uint64
-	latestDue     uint64 // stored only if it is not 0
+	latestDue     uint64 // at least 1 if an entry may have a wait; otherwise 0, which is not stored
 }
 
 func (m *meta) each(fn func(*uint64)) {

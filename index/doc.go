@@ -107,6 +107,7 @@
 //
 //	value   = version:1 payload crc:4      CRC32C over key, version, payload
 //	meta    = last horizon redeliveredTo next chunks live liveBytes [latestDue]
+//	          latestDue is missing if no entry has a wait
 //	dir     = base last-base lowest-base n live transient liveBytes least flags
 //	          least: earliest deadline, 0 = none; flags: 1 bitmaps are stored
 //	entries = base n flags size0 (lsn delta, zigzag size delta) * (n-1) deadlines waits keys

@@ -104,6 +104,14 @@ func (q *Queue) LatestDue() int64 {
 	return q.waits.latestDue
 }
 
+// storedLatestDue returns LatestDue for a checkpoint, in which 0 says that no entry has a wait.
+func (q *Queue) storedLatestDue() uint64 {
+	if q.waits == nil || q.live == 0 {
+		return 0
+	}
+	return uint64(max(q.waits.latestDue, 1))
+}
+
 // SetWait replaces the wait of a live entry, and leaves its state as it is.
 func (q *Queue) SetWait(p Position, w segment.Wait) {
 	if c, slot := q.locate(p); c != nil && testBit(c.page.live, slot) {
@@ -253,9 +261,12 @@ func (q *Queue) UnholdAll() {
 	q.rewind()
 }
 
-// HoldWaiting calls Hold for every entry with a wait, and reports whether there is one. Call it after Recover, with the current time.
-// It reads the chunks that are stored with bitmaps.
+// HoldWaiting calls Hold for every entry with a wait, and reports whether there may be one. Call it after Recover, with the current time.
+// In a queue that has had a wait, it reads the chunks that are stored with bitmaps.
 func (q *Queue) HoldWaiting(now int64) bool {
+	if q.waits == nil {
+		return false
+	}
 	for _, c := range q.chunks {
 		if !c.loaded() && !c.hasBitmaps || !q.touch(c) || c.page.waits() == nil {
 			continue
@@ -266,10 +277,8 @@ func (q *Queue) HoldWaiting(now int64) bool {
 			}
 		}
 	}
-	if q.waits != nil {
-		q.waits.notDeliveredAfter = now
-	}
-	return q.waits != nil
+	q.waits.notDeliveredAfter = now
+	return true
 }
 
 // neverDelivered reports whether a wait proves that its entry was not delivered before the last restart, whatever the horizon says.
