@@ -24,14 +24,14 @@ func TestRetryDelaysAreParsed(t *testing.T) {
 func TestWorkQueueRefusalsSayWhatWouldWork(t *testing.T) {
 	for advice, args := range map[string]amqp.Table{
 		`step 2 is not a delay; expected a string such as "500ms,10s,1m"`: {"x-retry-delays": "1s,5"},
-		`such as "500ms,10s,1m" (units`:                                 {"x-retry-delays": int64(5)},
-		"expected true or false":                                        {"message-groups": "yes"},
-		"expected the name of a header":                                 {"x-last-value-key": ""},
-		"contradicts message-groups":                                    {"x-message-groups": true, "message-groups": false},
-		"use a queue for each priority":                                 {"x-message-groups": true, "x-max-priority": int64(3)},
-		"cannot have x-last-value-key":                                  {"message-groups": true, "x-last-value-key": "k"},
-		"add x-max-priority":                                            {"x-overflow": "drop-lowest-priority"},
-		"use a classic or quorum queue":                                 {"x-queue-type": "stream", "x-retry-delays": "1s"},
+		`such as "500ms,10s,1m" (units`:                                   {"x-retry-delays": int64(5)},
+		"expected true or false":                                          {"message-groups": "yes"},
+		"expected the name of a header":                                   {"x-last-value-key": ""},
+		"contradicts message-groups":                                      {"x-message-groups": true, "message-groups": false},
+		"use a queue for each priority":                                   {"x-message-groups": true, "x-max-priority": int64(3)},
+		"cannot have x-last-value-key":                                    {"message-groups": true, "x-last-value-key": "k"},
+		"add x-max-priority":                                              {"x-overflow": "drop-lowest-priority"},
+		"use a classic or quorum queue":                                   {"x-queue-type": "stream", "x-retry-delays": "1s"},
 	} {
 		if _, err := policy.ParseQueue(policy.Queue{Name: "q", Durable: true}, args); err == nil || !strings.Contains(err.Error(), advice) {
 			t.Errorf("%v: got %v, want %q", args, err, advice)
