@@ -81,5 +81,10 @@ func TestDelayedRetry(t *testing.T) {
 	c.WantBodies(soon, "m")
 	c.Disconnect()
 	b = b.Restart(t)
-	b.Connect(t).WantBodies(q, "m") // ready after the restart
+	c = b.Connect(t)
+	if n := c.Ready(q); n != 0 {
+		t.Errorf("%d messages are ready after a restart, before their delay has passed", n)
+	}
+	b.Operate(t, "queue", "release", q, "--all")
+	c.WantBodies(q, "m")
 }
