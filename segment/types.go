@@ -77,6 +77,8 @@ const (
 	FlagMoved Flags = 8
 	// FlagSuccessor marks a settle that names the publish that its entry went on as.
 	FlagSuccessor Flags = 16
+	// FlagAMQP1 marks a publish that came by AMQP 1.0: the broker wrote its x-amqp-1.0 headers. In a settle the same bit is FlagSuccessor.
+	FlagAMQP1 Flags = 16
 	// FlagNative marks a message with a header that holds what it says in its own protocol. Clients of AMQP 0-9-1 must not see it.
 	FlagNative Flags = 32
 	// FlagUnroutable marks a message that no binding matched.
