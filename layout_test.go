@@ -86,6 +86,7 @@ var importTable = map[string]struct {
 	"benchmarks":                       {ours: []string{"tools/command", "tools/terminal", "server/client", "server/amqp", "server/mqtt"}},
 	"internal/schema":                  {ours: []string{"router", "server/amqp"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/routingkey":              {ours: []string{"segment", "server/amqp"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
+	"internal/amqp1":                   {forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/selector":                {forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/msgfield":                {ours: []string{"internal/selector", "segment", "server/amqp"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/spelling":                {forbidden: []string{"os", "net", "time", "sync", "context"}},
