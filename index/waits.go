@@ -186,6 +186,15 @@ func (q *Queue) hold(c *chunk, slot int) {
 	}
 }
 
+// MakeDue puts a ready entry back into StateDue.
+func (q *Queue) MakeDue(p Position) {
+	if c, slot := q.locate(p); c != nil && testBit(c.page.ready, slot) {
+		var e Entry
+		q.take(&e, c, slot)
+		q.setState(c, slot, e.Size, StateDue)
+	}
+}
+
 // Unhold puts an entry that waits or is due into StateTaken.
 func (q *Queue) Unhold(p Position) {
 	if c, slot := q.locate(p); c != nil {

@@ -80,7 +80,9 @@ func (q *Queue) OfferAgain() {
 	}
 	for aside := &q.declines.aside; aside.count > 0; aside.drop() {
 		kind, at := aside.front()
-		q.lanes.of(kind.level).PutBack(at)
+		l := q.lanes.of(kind.level)
+		q.retractDue(l)
+		l.PutBack(at)
 	}
 	q.rescan()
 	q.declines = nil

@@ -130,7 +130,8 @@ func (q *Queue) scan(from segment.LSN, in index.States) (*lane, index.Entry, ind
 
 // makeReady returns an entry that is in flight, waits or is due to its place. seen sets its redelivered flag.
 func (q *Queue) makeReady(e entry, seen bool) {
-	if lane := q.lanes.of(e.level); seen {
+	lane := q.lanes.of(e.level)
+	if q.retractDue(lane); seen {
 		lane.Requeue(e.position)
 	} else {
 		lane.PutBack(e.position)

@@ -37,7 +37,9 @@ func (q *Queue) endPostponed(now int64) {
 		list := &q.postponed[0].list
 		if list.count > 0 {
 			kind, at := list.front()
-			q.lanes.of(kind.level).Requeue(at)
+			l := q.lanes.of(kind.level)
+			q.retractDue(l)
+			l.Requeue(at)
 			list.drop()
 		}
 		if list.count == 0 {

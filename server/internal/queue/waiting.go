@@ -116,25 +116,48 @@ func (q *Queue) endWaits(now int64) {
 	q.admitDue()
 }
 
-// admitDue makes the first due message of each lane ready if no other comes before it. A queue that does not deliver from its head has
-// no use for that order, and makes all of them ready.
+// ordersByDueTime reports whether due messages take turns. A queue that does not deliver from its head has no use for that order.
+func (q *Queue) ordersByDueTime() bool { return q.keys == nil && len(q.selecting) == 0 }
+
+// admitDue makes the first due message of each lane ready if no other comes before it. The message stays on the list until it is taken,
+// so that retractDue can find it. A queue that does not order by due time makes all of them ready.
 func (q *Queue) admitDue() {
-	all := q.keys != nil || len(q.selecting) > 0
+	inTurns := q.ordersByDueTime()
 	for l := range q.lanes.each {
-		for l.due != nil && (!all || l.Ready() == 0 || q.mayGoOn()) {
+		for l.due != nil && (inTurns || l.Ready() == 0 || q.mayGoOn()) {
 			e, state := l.Lookup(l.due.front())
-			if l.Err() != nil || state == index.StateDue && !all && !l.comesFirst(&e) {
+			if l.Err() != nil || inTurns && admitted(&e, state) {
+				break
+			}
+			if inTurns && state == index.StateDue {
+				if l.comesFirst(&e) {
+					q.makeReady(l.entry(&e), false)
+				}
 				break
 			}
 			if l.due.pop(); l.due.empty() {
 				l.due = nil
 			}
 			if state == index.StateDue {
-				if q.makeReady(l.entry(&e), false); !all {
-					break
-				}
+				q.makeReady(l.entry(&e), false)
 			}
 		}
+	}
+}
+
+// admitted reports whether admitDue has made the first entry of a due list ready.
+func admitted(e *index.Entry, state index.States) bool {
+	return state == index.StateReady && e.Wait.Kind() == segment.WaitScheduled
+}
+
+// retractDue undoes admitDue for a lane. Call it before a message returns to the lane, because that message may have the earlier turn.
+// A dispatch must follow.
+func (q *Queue) retractDue(l *lane) {
+	if l.due == nil || !q.ordersByDueTime() {
+		return
+	}
+	if e, state := l.Lookup(l.due.front()); admitted(&e, state) {
+		l.MakeDue(e.Position)
 	}
 }
 

@@ -49,6 +49,25 @@ func TestScheduledMessagesTakeTheirTurnsByDueTime(t *testing.T) {
 	want(t, "deliveries", out.words(), "c:3 c:2 c:4 c:5 c:1 c:6")
 }
 
+func TestReturningMessageKeepsItsTurnBeforeADueOne(t *testing.T) {
+	for name, outcome := range map[string]queue.Outcome{"requeued": queue.Returned, "retried": queue.Rejected} {
+		t.Run(name, func(t *testing.T) {
+			f, out := newFixture(t), newOutlet()
+			q := f.ruled(func(r *queue.Rules) { r.RetryDelays = queue.MakeDelays([]int64{10}) })
+			f.schedule(q, 100, 100, 0)
+			s := queue.NewSession(1, out)
+			found, err := f.get(q, s, false)
+			want(t, "get", found && err == nil, true)
+			f.pass(q, 100)
+			f.settle(s, out.take()[0].Tag, false, outcome)
+			f.pass(q, 20)
+			wantCounts(t, q, 3, 0)
+			f.consume(q, queue.Consumer{Tag: "c", Session: s})
+			want(t, "deliveries", out.words(), "c:3+ c:1 c:2")
+		})
+	}
+}
+
 func TestManyScheduledMessagesComeInOrderAndNeverEarly(t *testing.T) {
 	const messages = 40_000
 	for name, spread := range map[string]int64{"all at once": 1, "scattered": 1000} {
