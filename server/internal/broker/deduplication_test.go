@@ -215,6 +215,21 @@ func TestPersistentMessageIsNoDuplicateOfATransientOne(t *testing.T) {
 	})
 }
 
+func TestDeliveryModeDoesNotMatterInAQueueThatIsNotDurable(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	c := f.client()
+	for name, arguments := range map[string]amqp.Table{"ids": byIDs, "cache": byCache(9), "queued": byQueued} {
+		c.queue(topology.QueueDeclaration{Name: name, Arguments: arguments})
+		p := keyed("key")
+		for _, p.DeliveryMode = range []uint8{1, amqp.Persistent} {
+			c.stage(c.ch, "", name, p, fmt.Sprint(p.DeliveryMode))
+			c.flush()
+		}
+		want(t, name, c.empty(name), "1")
+	}
+}
+
 func TestDuplicateIsConfirmedOnceItsOriginalIsSafe(t *testing.T) {
 	t.Parallel()
 	f := open(t)

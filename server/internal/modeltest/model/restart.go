@@ -82,8 +82,8 @@ func (q *Queue) restart(crash bool) {
 	}
 }
 
-// keeps reports whether a message in this durable queue survives a restart (PUB-10).
-func (q *Queue) keeps(m *Message) bool { return m.Persistent || q.Type != Classic }
+// keeps reports whether a message in this queue survives a restart (PUB-10).
+func (q *Queue) keeps(m *Message) bool { return q.Durable && (m.Persistent || q.Type != Classic) }
 
 // release makes all unacked messages ready, without counting a failure.
 func (q *Queue) release() {
