@@ -46,6 +46,7 @@ func (q *Queue) OpenChannel(prefetch int) *Channel {
 // Take removes the next message, as basic.get does without an acknowledgement.
 func (q *Queue) Take() (e Entry, ok bool) {
 	if e, ok = q.next(""); ok {
+		q.hold(e.Seq)
 		q.remove(e.Seq)
 	}
 	return e, ok
@@ -65,6 +66,7 @@ func (q *Queue) hold(seq Seq) Entry {
 	e := q.entry(seq)
 	before := *e
 	e.held, e.Delivered, e.rested = true, true, false
+	q.delivered = append(q.delivered, seq)
 	return before
 }
 

@@ -38,6 +38,7 @@ type Queue struct {
 	session    *Session  // whose own queue it is or was
 	lineage    []Seq     // the declarations of the queues that it continues by an undo, and its own
 	had        []arrival // all messages that those have had
+	delivered  []Seq     // those of them that a consumer has seen
 	rejections *Loss     // the series that the next rejection continues
 
 	seen         window

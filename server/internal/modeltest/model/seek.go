@@ -24,7 +24,7 @@ func (q *Queue) Seek(after Seq) (restored, removed int, ok bool) {
 		h.unspecifiedIf(m.uncertain, "the history may not have a message")
 		h.unspecifiedIf(q.expires(m), "a seek races with a TTL")
 		shared := q.OfMQTT() && q.session == nil // its members get no DUP flag
-		returning = append(returning, Entry{Message: m, Delivered: !shared})
+		returning = append(returning, Entry{Message: m, Delivered: !shared && slices.Contains(q.delivered, m.Seq)})
 	}
 	if len(returning) > 0 && q.exceeds(len(returning)-countForLimits(leaving)) {
 		return 0, 0, false

@@ -95,6 +95,7 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 	}
 	if kind == Deletion {
 		q.lineage, q.had = slices.Concat(q.lineage, l.Queue.lineage), slices.Concat(q.had, l.Queue.had)
+		q.delivered = slices.Concat(q.delivered, l.Queue.delivered)
 	}
 	for _, b := range l.bindings {
 		if force || l.bindsAgain(h, b) {
