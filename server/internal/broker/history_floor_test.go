@@ -263,6 +263,54 @@ func TestRestoresStopAtTheFloorEvenIfTheLogHasMore(t *testing.T) {
 	want(t, "rescued", c.drain("rescued"), "above")
 }
 
+func TestUndoInAClusterRestoresNothingThatFollowersMayLack(t *testing.T) {
+	t.Parallel()
+	quorum := topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-queue-type": "quorum"}}
+	durable, transient := topology.QueueDeclaration{Name: "q", Durable: true}, topology.QueueDeclaration{Name: "q"}
+	for name, test := range map[string]struct {
+		before, after topology.QueueDeclaration
+		alone, purge  bool
+		want          string
+	}{
+		"classic to quorum":          {before: durable, after: quorum, want: "persistent recent"},
+		"purged, classic to quorum":  {before: durable, after: quorum, purge: true, want: "persistent recent"},
+		"not durable to durable":     {before: transient, after: durable, want: "transient recent"},
+		"same type":                  {before: durable, after: durable, want: "transient persistent recent"},
+		"a single node restores all": {before: durable, after: quorum, alone: true, want: "transient persistent recent"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var f *fixture
+			if test.alone {
+				f = openWith(t, shortHistory)
+			} else {
+				f, _ = lead(t, shortHistory)
+			}
+			c := f.client()
+			c.queue(test.before)
+			c.sendTransient("q", "transient")
+			c.send("q", "persistent")
+			f.outliveHistory()
+			c.sendTransient("q", "recent")
+			if test.purge {
+				c.purge("q")
+			}
+			_, err := c.DeleteQueue("q", false, false)
+			want(t, "delete", err, nil)
+			c.queue(test.after)
+			u, err := c.Undo(past.Query{Queue: "q"}, false)
+			if err == nil && test.purge {
+				u, err = c.Undo(past.Query{Queue: "q", Kind: past.Purge}, false)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			want(t, "restored", c.empty("q"), test.want)
+			want(t, "missing", u.Missing, 3-len(strings.Fields(test.want)))
+		})
+	}
+}
+
 func TestFloorRestsWhileHistoryIsKeptAndWhenIdle(t *testing.T) {
 	t.Parallel()
 	f := openWith(t, shortHistory)

@@ -38,6 +38,7 @@ func undo(r *run) {
 func (r *run) undo(h *model.Host, name string, kind model.LossKind) {
 	r.skipUnless(h.Queues[name] == nil || !h.Queues[name].Exclusive)
 	force := r.oneIn(4)
+	r.m.Replicated = r.cluster != nil || r.replica != nil
 	want, accepted := h.Undo(name, kind, force)
 	r.plan("%s: undo the last %s of %s, force %t", h.Name, kind, name, force)
 	var reply struct{ Messages int }

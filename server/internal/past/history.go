@@ -30,6 +30,8 @@ type History struct {
 	Meter *Meter
 	// Damaged, if set, is called when a search meets damaged records. If it returns an error, that replaces the refusal.
 	Damaged func(error) error
+	// Replicated says that other nodes have copies of the log, which they compact by themselves.
+	Replicated bool
 }
 
 // Complete returns the record from which on the log has all that was written, and when that was. It is not below floor. A restore

@@ -50,6 +50,27 @@ func (found *Lost) add(p *published, repeats *repeats) error {
 	return p.addTo(&found.Messages)
 }
 
+// restorable returns a function that reports whether every node still has a message of a loss. into is the queue that would get it, or
+// nil if the undo declares the queue again.
+//
+// A follower's queue takes only the messages that outlast a restart. The follower may discard the others as soon as the floor has passed
+// them, before their removal holds them. That matters only if into would keep such a message.
+func (h History) restorable(l *Loss, into *queue.Queue) func(*published) bool {
+	kept := h.Host.History()
+	toOtherQueue := h.Replicated && into != nil && into.ID != l.Queue.ID
+	return func(p *published) bool {
+		if toOtherQueue && keeps(&into.Declaration, p) && !keeps(&l.Queue, p) {
+			return p.LSN >= kept.Floor
+		}
+		return kept.Covers(segment.Range{From: p.LSN, To: p.LSN})
+	}
+}
+
+// keeps reports whether a message outlasts a restart in a queue.
+func keeps(d *queue.Declaration, p *published) bool {
+	return d.Durable && (!p.Transient || d.Quorum || d.Stream)
+}
+
 // Lost finds the messages of a loss that the history still has. If there are none, only a deletion can be undone: it brings the queue back.
 func (h History) Lost(l *Loss) (*Lost, error) {
 	switch l.Kind {
@@ -62,13 +83,14 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, missing, kept := &Lost{}, removal.Messages, h.Host.History()
+	found, missing := &Lost{}, removal.Messages
 	repeats, err := h.repeats(l, removal.First(), l.Records.From, found)
 	if err != nil {
 		return nil, err
 	}
+	restorable := h.restorable(l, found.Into)
 	err = h.messages(removal.First(), l.Records.To, func(p *published) error {
-		if !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) { // other nodes may lack it
+		if !restorable(p) {
 			return nil
 		}
 		routed := slices.Contains(p.queues, l.Queue.ID)
@@ -128,6 +150,7 @@ func (h History) rejected(l *Loss) (*Lost, error) {
 	if err != nil {
 		return nil, err
 	}
+	restorable := h.restorable(l, found.Into)
 	err = h.messages(first, l.Records.To, func(p *published) error {
 		at := uint64(p.LSN)
 		// The letter of a message that is gone is all that is left of it, so it stays. So does that of a message that is left out.
@@ -139,7 +162,8 @@ func (h History) rejected(l *Loss) (*Lost, error) {
 		if !spanned.Contains(at) || p.LSN > l.restored && !slices.Contains(p.queues, l.Queue.ID) {
 			return nil
 		}
-		if !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) {
+		if !restorable(p) {
+			covered = false
 			return nil
 		}
 		ends.Remove(at)

@@ -234,9 +234,9 @@ func (h History) skipped(l *Loss) (*Lost, error) {
 	if err != nil || removed.IsEmpty() {
 		return found, err
 	}
-	kept := h.Host.History()
+	restorable := h.restorable(l, found.Into)
 	err = h.messages(span.From, span.To, func(p *published) error {
-		if !removed.Contains(uint64(p.LSN)) || !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) {
+		if !removed.Contains(uint64(p.LSN)) || !restorable(p) {
 			return nil
 		}
 		found.Missing--

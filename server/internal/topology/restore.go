@@ -18,7 +18,8 @@ import (
 //  4. with the topology lock held, one batch makes the restore and the bindings that belong to it (restoreLocked, commit).
 
 func (h *Host) history() past.History {
-	return past.History{Log: h.of.cfg.Log(), Host: h.Host, Stop: h.of.cfg.Stop, Damaged: h.of.reportDamage}
+	cfg := &h.of.cfg
+	return past.History{Log: cfg.Log(), Host: h.Host, Stop: cfg.Stop, Damaged: h.of.reportDamage, Replicated: cfg.Term.Cluster() != nil}
 }
 
 // reportDamage tells the cluster that a search met damaged records. If other nodes have sound copies, the client should try there.

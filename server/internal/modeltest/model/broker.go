@@ -10,6 +10,8 @@ import (
 type Broker struct {
 	Hosts map[string]*Host
 	Users map[string]User
+	// Replicated says that another node follows the log.
+	Replicated bool
 
 	now       Seq
 	forgotten Seq // events up to here may have left the history

@@ -83,6 +83,10 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 		h.unspecifiedIf(!maps.Equal(q.session.Subscriptions, l.Queue.session.Subscriptions), "a filter may get two bindings")
 	}
 	lost := slices.DeleteFunc(slices.Clone(l.entries), func(e Entry) bool { return l.cameBack(e.Message, q) })
+	for _, e := range lost {
+		onlyOnLeader := h.broker.Replicated && q.keeps(e.Message) && !l.Queue.keeps(e.Message)
+		h.unspecifiedIf(onlyOnLeader && !h.broker.Remembers(e.Seq), "the followers' history may not have a transient message")
+	}
 	if kind == Seek {
 		if !q.undoSeek(l, lost) {
 			return 0, false
