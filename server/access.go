@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -46,14 +47,32 @@ func (c *Config) loopbackUsers() []string {
 
 // sasl lists the login mechanisms. EXTERNAL is offered only on ports that verify client certificates.
 func (c Config) sasl() access.SASL {
-	s := access.SASL{Certificate: c.certificateName()}
+	s := access.SASL{Certificate: c.certificateName(), Anonymous: c.AMQP1.anonymous()}
 	for _, name := range c.Mechanisms {
 		s.Mechanisms = append(s.Mechanisms, access.Mechanism(strings.ToUpper(name)))
 	}
 	if len(s.Mechanisms) == 0 {
-		s.Mechanisms = []access.Mechanism{access.Plain, access.AMQPlain, access.External}
+		s.Mechanisms = []access.Mechanism{access.Plain, access.AMQPlain, access.External, access.Anonymous}
+	}
+	if c.AMQP1.NoAnonymous {
+		s.Mechanisms = withoutMechanism(s.Mechanisms, access.Anonymous)
 	}
 	return s
+}
+
+// saslWithout is sasl for a protocol whose clients do not need one of the mechanisms.
+func (c Config) saslWithout(unneeded access.Mechanism) access.SASL {
+	s := c.sasl()
+	s.Mechanisms = withoutMechanism(s.Mechanisms, unneeded)
+	return s
+}
+
+// withoutMechanism removes a mechanism unless it is the only one, because an empty list would select the defaults.
+func withoutMechanism(all []access.Mechanism, m access.Mechanism) []access.Mechanism {
+	if others := slices.DeleteFunc(slices.Clone(all), func(one access.Mechanism) bool { return one == m }); len(others) > 0 {
+		return others
+	}
+	return all
 }
 
 // certificateName says which field of a client certificate is the user name.

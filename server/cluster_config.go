@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -101,7 +102,7 @@ func (c Config) validateCluster() error {
 // sharedSettings returns the settings that should be equal on all nodes, by flag name, because clients would otherwise notice which node
 // leads. It leaves out secrets, and the settings that depend on the machine.
 func (c *Config) sharedSettings() map[string]string {
-	m := &c.MQTT
+	a, m := &c.AMQP1, &c.MQTT
 	shown := make(map[string]string)
 	for name, value := range map[string]any{
 		"max-connections": c.Limits.Connections, "max-channels": c.Limits.Channels, "max-consumers-per-channel": c.Limits.ConsumersPerChannel,
@@ -113,6 +114,12 @@ func (c *Config) sharedSettings() map[string]string {
 		"auth": c.Logins.Backends, "loopback-users": c.loopbackUsers(), "login-wait": c.LoginWait,
 		"tls-cert-name": c.CertificateName, "tls-cert-san-type": c.CertificateSANType, "tls-cert-san-index": c.CertificateSANIndex,
 		"auth-mechanisms": c.Mechanisms, "default-queue-type": c.DefaultQueueType, "http-path-prefix": c.pathPrefix(),
+
+		"default-vhost": c.First.access().VHost.Name, "amqp1-anonymous-user": cmp.Or(a.anonymous().Name, "none"),
+		"amqp1-max-sessions": a.MaxSessions, "amqp1-max-links": a.MaxLinks, "amqp1-link-credit": a.LinkCredit,
+		"amqp1-incoming-window": a.IncomingWindow, "amqp1-max-frame-size": a.MaxFrameSize, "amqp1-transaction-timeout": a.TransactionTimeout,
+		"amqp1-durable-default": a.DurableDefault, "amqp1-address-v1": !a.NoV1Addresses, "amqp1-auto-create-queues": !a.NoAutoCreate,
+		"amqp1-advertise-prefixes": a.AdvertisePrefixes, "amqp1-sections-in-headers": !a.OmitSections,
 
 		"mqtt-vhost": m.VHost, "mqtt-no-anonymous": m.NoAnonymous, "mqtt-anonymous-user": m.AnonymousUser, "mqtt-cert-login": m.CertificateLogin,
 		"mqtt-cert-client-id": m.ClientIDFrom, "mqtt-plain-user-names": m.PlainUserNames, "mqtt-session-expiry": m.MaxSessionExpiry,

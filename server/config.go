@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/policy"
@@ -43,6 +44,8 @@ type Config struct {
 	HTTPS TLSConfig
 	// HTTPPathPrefix is the path below which the management API and the console are served, such as /mq.
 	HTTPPathPrefix string
+	// AMQP1 holds the settings of AMQP 1.0.
+	AMQP1 AMQP1Config
 	// MQTT holds the MQTT ports and settings.
 	MQTT MQTTConfig
 	// Cluster makes the server one node of several.
@@ -60,9 +63,11 @@ type Config struct {
 	// and its position among the names of that type.
 	CertificateSANType  string
 	CertificateSANIndex int
-	// Mechanisms are the SASL mechanisms for AMQP clients; empty means PLAIN, AMQPLAIN and EXTERNAL.
+	// Mechanisms are the SASL mechanisms for AMQP clients; empty means PLAIN, AMQPLAIN, EXTERNAL and ANONYMOUS. Unless it is the only
+	// one, AMQPLAIN is not offered to AMQP 1.0 clients, nor ANONYMOUS to AMQP 0-9-1 clients.
 	Mechanisms []string
-	// First is the user created in a data folder that has none; empty fields default to those of guest (AUTH-06).
+	// First is the user created in a data folder that has none; empty fields default to those of guest (AUTH-06). Its virtual
+	// host is also that of AMQP 1.0 clients that name none.
 	First FirstStart
 	// LoopbackUsers may connect from this machine only. Nil means guest; an empty list restricts no user.
 	LoopbackUsers []string
@@ -130,7 +135,7 @@ func (c Config) Validate() error {
 	if c.Data == "" {
 		faults = append(faults, errors.New("no data folder is set"))
 	}
-	faults = append(faults, c.validateAddresses(), c.mqtt().Validate(), c.validateAccess(), c.validateCluster(), c.pathPrefix().validate())
+	faults = append(faults, c.validateAddresses(), c.AMQP1.Validate(), c.mqtt().Validate(), c.validateAccess(), c.validateCluster(), c.pathPrefix().validate())
 	if _, ok := policy.ParseType(c.DefaultQueueType); !ok {
 		faults = append(faults, fmt.Errorf("unknown default queue type %q; use classic, quorum or stream", c.DefaultQueueType))
 	}
@@ -199,10 +204,10 @@ func (c Config) validateAddresses() error {
 	return errors.Join(faults...)
 }
 
-// amqp returns the settings of the AMQP front end.
+// amqp returns the settings of the AMQP 0-9-1 front end.
 func (c Config) amqp() amqp091.Config {
 	cfg := amqp091.Config{
-		MaxMessageSize: uint64(c.MaxMessageSize), Heartbeat: c.Heartbeat, Version: c.Version, SASL: c.sasl(),
+		MaxMessageSize: uint64(c.MaxMessageSize), Heartbeat: c.Heartbeat, Version: c.Version, SASL: c.saslWithout(access.Anonymous),
 	}.WithDefaults()
 	if c.NoHeartbeat {
 		cfg.Heartbeat = 0

@@ -16,6 +16,9 @@ var live = []string{
 	"max-connections", "max-channels", "max-consumers-per-channel", "max-queues", "max-exchanges", "memory-limit", "disk-free-limit",
 	"max-message-size", "heartbeat", "stall-timeout", "definitions", "definitions-strict", "tls-cert", "tls-key", "tls-ca", "tls-cert-name", "log-level",
 	"https-cert", "https-key", "https-ca",
+	"amqp1-anonymous-user", "amqp1-anonymous-pass", "amqp1-max-sessions", "amqp1-max-links", "amqp1-link-credit", "amqp1-incoming-window",
+	"amqp1-max-frame-size", "amqp1-transaction-timeout", "amqp1-durable-default", "amqp1-address-v1", "amqp1-auto-create-queues",
+	"amqp1-advertise-prefixes", "amqp1-sections-in-headers",
 }
 
 // reloader reloads the settings on SIGHUP. Only the goroutine that waits for the signal uses it.

@@ -21,6 +21,7 @@ import (
 type serveFlags struct {
 	flags               *pflag.FlagSet
 	cfg                 server.Config
+	amqp1               amqp1Flags
 	http, mqtt, sync    string
 	logLevel, logFormat string
 	// As flags, 0 disables these; in server.Config, 0 selects the default.
@@ -40,6 +41,7 @@ func (f *serveFlags) declare(flags *pflag.FlagSet) {
 	f.cluster(flags)
 	f.alarms(flags)
 	f.clients(flags)
+	f.amqp1.declare(flags)
 	flags.StringVar(&f.cfg.Definitions, "definitions", "",
 		"definitions `file` in RabbitMQ's export format, or a folder of such files; applied at startup and on SIGHUP")
 	flags.BoolVar(&f.cfg.DefinitionsStrict, "definitions-strict", false,
@@ -113,8 +115,9 @@ func (f *serveFlags) access(flags *pflag.FlagSet) {
 	flags.StringVar(&first.User, "default-user", "guest", "`name` of the administrator created on the first start")
 	flags.StringVar(&first.Password, "default-pass", "",
 		"`password` of the default user, guest if not set; use MILLRACE_DEFAULT_PASS to keep it out of the process list")
-	flags.StringVar(&first.VHost, "default-vhost", "/", "virtual host created on the first start, with full permissions for the default user")
-	flags.StringSliceVar(&f.cfg.Mechanisms, "auth-mechanisms", []string{"PLAIN", "AMQPLAIN", "EXTERNAL"}, "SASL `mechanisms` offered to AMQP clients; EXTERNAL only on ports that verify client certificates")
+	flags.StringVar(&first.VHost, "default-vhost", "/", "virtual host created on the first start, with full permissions for the default user; also used by AMQP 1.0 clients that name none")
+	flags.StringSliceVar(&f.cfg.Mechanisms, "auth-mechanisms", []string{"PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS"},
+		"SASL `mechanisms` offered to AMQP clients; EXTERNAL only on ports that verify client certificates, ANONYMOUS only for AMQP 1.0")
 	flags.StringSliceVar(&f.cfg.LoopbackUsers, "loopback-users", []string{"guest"},
 		"`users` who may connect only from localhost, comma-separated, or none")
 }
@@ -196,6 +199,7 @@ func (f *serveFlags) config() (server.Config, error) {
 	cfg.MQTT.WillGrace = cmp.Or(cfg.MQTT.WillGrace, -1)
 	cfg.MQTT.TopicAliases, cfg.MQTT.SysInterval = cmp.Or(cfg.MQTT.TopicAliases, -1), cmp.Or(cfg.MQTT.SysInterval, -1)
 	var faults []error
+	cfg.AMQP1, faults = f.amqp1.config(f.flags)
 	for _, d := range []struct {
 		flag  string
 		given time.Duration

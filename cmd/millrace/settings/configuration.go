@@ -96,6 +96,15 @@ func (r *reading) take(l line) error {
 	case l.warning != "":
 		r.note(l, "%s", l.warning)
 	}
+	r.give(l, flag, value)
+	if second := alsoSets[strings.ToLower(l.key)]; r.flags.Lookup(second) != nil {
+		r.give(l, second, l.value)
+	}
+	return nil
+}
+
+// give records that a line sets a flag.
+func (r *reading) give(l line, flag, value string) {
 	s := Setting{flag, value, l.place()}
 	if !strings.EqualFold(l.key, flag) {
 		s.From.Key = l.key
@@ -104,7 +113,6 @@ func (r *reading) take(l line) error {
 		r.note(l, "replaces line %d", before.From.Line)
 	}
 	r.set[flag], r.given = s, append(r.given, s)
-	return nil
 }
 
 // takeUnsupported handles a line that sets no flag.

@@ -53,14 +53,14 @@ func noAnonymous(l line, f file) (string, error) {
 
 // mechanisms lists the SASL mechanisms that both brokers have.
 func mechanisms(l line, f file) (string, error) {
-	supported := []string{"PLAIN", "AMQPLAIN", "EXTERNAL"}
+	supported := []string{"PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS"}
 	all, _ := listOf("auth_mechanisms.*")(l, f)
 	list := slices.DeleteFunc(distinct(strings.Split(strings.ToUpper(all), ",")), func(name string) bool { return !slices.Contains(supported, name) })
 	switch {
 	case len(list) == 0:
-		return "", errNotAllowed(l.value, "PLAIN, AMQPLAIN or EXTERNAL")
+		return "", errNotAllowed(l.value, "PLAIN, AMQPLAIN, EXTERNAL or ANONYMOUS")
 	case !slices.Contains(supported, strings.ToUpper(l.value)):
-		return "", ignore("only PLAIN, AMQPLAIN and EXTERNAL are supported")
+		return "", ignore("only PLAIN, AMQPLAIN, EXTERNAL and ANONYMOUS are supported")
 	}
 	return strings.Join(list, ","), nil
 }

@@ -16,9 +16,8 @@ var ignored = []struct {
 		"cluster_*", "mirroring_*", "net_ticktime", "distribution.*", "delegate_count", "queue_master_locator", "queue_leader_locator",
 		"mnesia_*", "khepri_*", "node_tags.*", "log.mirroring.*", "log.ra.*",
 	}, "it applies to RabbitMQ clusters only"},
-	{[]string{
-		"stomp.*", "web_stomp.*", "stream.*", "amqp1_0.*", "session_max_per_connection", "link_max_per_session",
-	}, "Millrace supports only AMQP 0-9-1 and MQTT"},
+	{[]string{"stomp.*", "web_stomp.*", "stream.*"}, "Millrace supports only AMQP and MQTT"},
+	{[]string{"amqp1_0.*"}, "it belongs to RabbitMQ 3's plugin; use anonymous_login_user, default_vhost and the amqp1-… settings"},
 	{[]string{"web_mqtt.ssl.*file"}, "AMQP and MQTT ports share the certificates of ssl_options"},
 	{[]string{"web_mqtt.proxy_protocol"}, "mqtt.proxy_protocol applies to all MQTT ports"},
 	{[]string{"mqtt.*", "web_mqtt.*"}, "Millrace has no such MQTT setting"},
@@ -39,7 +38,7 @@ var ignored = []struct {
 	{[]string{"management.*", "management_agent.*", "collect_statistics*", "prometheus.*"}, "Millrace has no such management or metrics setting"},
 	{[]string{"log.*"}, "the log goes to stderr and has one level"},
 	{[]string{
-		"frame_max", "initial_frame_max", "channel_max", "tcp_listen_options*", "handshake_timeout", "ssl_handshake_timeout", "reverse_dns_lookups",
+		"initial_frame_max", "channel_max", "tcp_listen_options*", "handshake_timeout", "ssl_handshake_timeout", "reverse_dns_lookups",
 		"consumer_disconnected_timeout", "runtime_parameters.*", "message_interceptors.*", "event_exchange.*", "motd_file", "product.*",
 		"ssl_options", "trust_store.*", "shovel.*", "federation.*", "max_channels_per_connection", "amqp10_client.*", "amqp_client.*", "channel_interceptor.*",
 		"exchange_types.*", "queue_types.*", "tracing.*", "vhost_max",
