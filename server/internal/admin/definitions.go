@@ -18,6 +18,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // export is a definitions file that is being written.
@@ -113,16 +114,16 @@ func exportContents(h *state.Host, s *access.State, add func(list string, o obje
 			})
 		}
 	}
-	exclusive := make(map[string]bool)
+	temporary := make(map[string]bool) // queues that end with their clients
 	for name, q := range i.Queues() {
-		if q.Exclusive {
-			exclusive[name] = true
+		if q.Exclusive || topology.IsTransientSubscription(&q.Declaration) {
+			temporary[name] = true
 		} else {
 			add("queues", exportedQueue(q))
 		}
 	}
 	for b := range i.Bindings() {
-		if b.DestinationKind == router.ToExchange || !exclusive[b.Destination] {
+		if b.DestinationKind == router.ToExchange || !temporary[b.Destination] {
 			add("bindings", object{
 				"source": b.Source, "destination": b.Destination, "destination_type": b.DestinationKind.String(), "routing_key": b.Key,
 				"arguments": amqp.Table(b.Arguments),

@@ -156,7 +156,7 @@ type Broker struct {
 	stopOnce         sync.Once
 	stopping         atomic.Bool       // set by Stop
 	stateWatchers    [256]StateWatcher // by key prefix
-	topologyWatcher  atomic.Pointer[TopologyWatcher]
+	topologyWatchers atomic.Pointer[[]TopologyWatcher]
 
 	connected  connected
 	logins     loginCounts

@@ -24,6 +24,9 @@ func (c *Connection) Consume(name string, consumer *queue.Consumer, started func
 	consumer.Gate = c.gate()
 	for {
 		generation, err := c.mayRead(name)
+		if err == nil {
+			err = c.maySubscribe(c.Permits, consumer)
+		}
 		if err != nil {
 			return err
 		}

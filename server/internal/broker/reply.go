@@ -130,6 +130,12 @@ func (c *Connection) awaitsReply(p *message.Message) bool {
 	return c.vhost.serving.replies[string(p.Keys.RoutingKey())] != nil
 }
 
+// AwaitsReplies reports whether name is the reply address of a requester that is still there.
+func (vh *VHost) AwaitsReplies(name string) bool {
+	_, known := vh.replyQueue(name)
+	return known && name != ReplyTo
+}
+
 // replyQueue answers questions about the pseudo queue and the names that stand for requesters (REPLY-05).
 // known says that the name is one of these.
 func (vh *VHost) replyQueue(name string) (info topology.QueueInfo, known bool) {

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // This file decides who receives messages: see "Permissions" in the package comment.
@@ -48,6 +49,23 @@ func (c *Connection) mayRead(queue string) (generation uint64, err error) {
 		err = c.MayStay()
 	}
 	return generation, err
+}
+
+// The arguments of a consumer whose queue the broker has bound for it. It lasts only while its user may read that topic of that exchange.
+const (
+	SubscribedExchange = "x-subscription-exchange"
+	SubscribedKey      = "x-subscription-key"
+)
+
+// maySubscribe refuses a consumer with [SubscribedExchange] whose user may not read its topic. No lock may be held.
+func (c *Connection) maySubscribe(permits *access.Cache, consumer *queue.Consumer) error {
+	exchange, ok := consumer.Arguments[SubscribedExchange].(string)
+	if !ok {
+		return nil
+	}
+	key, _ := consumer.Arguments[SubscribedKey].(string)
+	caller := topology.Caller{Host: c.vhost.Host, Permits: permits}
+	return caller.MayReadFrom(exchange, key)
 }
 
 // accessIsAt reports whether access has not changed since mayRead.
@@ -122,6 +140,9 @@ func (c *Connection) review() {
 			why := barred
 			if why == nil {
 				why, _ = errors.AsType[*refusal.Error](permits.Check(access.Read, access.Queue(consumer.QueueName())))
+			}
+			if why == nil {
+				why, _ = errors.AsType[*refusal.Error](c.maySubscribe(permits, consumer))
 			}
 			if why != nil {
 				c.revoke(consumer, why, !ended)

@@ -8,7 +8,6 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -89,9 +88,8 @@ func (c *Connection) route(p *message.Message, copies [][]byte) (*state.Route, e
 		return nil, err
 	}
 	i := &r.inquiry
-	if decision.Internal { // EXCH-09
-		return nil, refusal.Errorf(refusal.Forbidden,
-			"cannot publish to internal exchange '%s' in vhost '%s'", i.Message.Exchange, c.vhost.Name)
+	if decision.Internal {
+		return nil, c.vhost.InternalExchange(string(i.Message.Exchange))
 	}
 	if x := r.exchange; x == nil || r.exchangeAt != generation || x.name != string(i.Message.Exchange) {
 		r.exchange, r.exchangeAt = c.vhost.countsOf(string(i.Message.Exchange)), generation

@@ -14,17 +14,39 @@ type TopologyWatcher struct {
 	HostDeleted func(*VHost)
 }
 
-// WatchTopology sets the watcher.
-func (b *Broker) WatchTopology(w TopologyWatcher) { b.topologyWatcher.Store(&w) }
+// WatchTopology adds a watcher. Either of its functions may be nil.
+func (b *Broker) WatchTopology(w TopologyWatcher) {
+	for {
+		old, all := b.topologyWatchers.Load(), []TopologyWatcher{w}
+		if old != nil {
+			all = append(all, *old...)
+		}
+		if b.topologyWatchers.CompareAndSwap(old, &all) {
+			return
+		}
+	}
+}
+
+func (b *Broker) watchers() []TopologyWatcher {
+	if all := b.topologyWatchers.Load(); all != nil {
+		return *all
+	}
+	return nil
+}
 
 func (b *Broker) queueChanged(h *state.Host, d *queue.Declaration) {
-	if w := b.topologyWatcher.Load(); w != nil {
-		w.QueueChanged(h.Leader().(*VHost), d)
+	for _, w := range b.watchers() {
+		if w.QueueChanged != nil {
+			w.QueueChanged(h.Leader().(*VHost), d)
+		}
 	}
 }
 
 func (b *Broker) hostsDeleted(hosts []*state.Host) {
-	if w := b.topologyWatcher.Load(); w != nil {
+	for _, w := range b.watchers() {
+		if w.HostDeleted == nil {
+			continue
+		}
 		for _, h := range hosts {
 			w.HostDeleted(h.Leader().(*VHost))
 		}

@@ -62,6 +62,11 @@ func (h *Host) NoExchange(name string) *refusal.Error {
 	return refusal.Errorf(refusal.NotFound, "no exchange '%s' in vhost '%s'", name, h.Name)
 }
 
+// InternalExchange refuses a publisher of an internal exchange (EXCH-09).
+func (h *Host) InternalExchange(name string) *refusal.Error {
+	return refusal.Errorf(refusal.Forbidden, "cannot publish to internal exchange '%s' in vhost '%s'", name, h.Name)
+}
+
 // inequivalent words a redeclaration that does not fit (EXCH-06, QUEUE-08).
 func (h *Host) inequivalent(kind, name string, m router.Mismatch) *refusal.Error {
 	return refusal.Errorf(refusal.Precondition,
@@ -76,7 +81,7 @@ func (h *Host) locked(name string) *refusal.Error {
 			"connection or the exclusive property value does not match that of the original declaration.", name, h.Name)
 }
 
-// reservedQueue is the answer to a declaration of a name that the broker keeps to itself (QUEUE-05).
-func reservedQueue(name string) *refusal.Error {
+// ReservedQueue refuses the declaration of a name that belongs to the broker (QUEUE-05).
+func ReservedQueue(name string) *refusal.Error {
 	return refusal.Errorf(refusal.Forbidden, "queue name '%s' contains reserved prefix 'amq.*'", name)
 }

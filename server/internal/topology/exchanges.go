@@ -152,15 +152,22 @@ func (c *Caller) bind(b router.Binding) error {
 // checkBindLocked refuses a binding that cannot be made, and reports whether it is there already.
 func (c *Caller) checkBindLocked(b *router.Binding) (exists bool, err error) {
 	exists, err = c.Host.Topology.Router.CheckBind(*b)
-	// The router accepts such a binding, because older logs and definitions may have one.
-	if source, _ := c.Host.Topology.Router.Exchange(b.Source); err == nil && !exists && source.IgnoresSelector(b) {
-		return false, refusal.Errorf(refusal.Precondition,
-			"invalid arg '%s' for binding from exchange '%s' of type %s: use an exchange of type %s", router.SelectorArgument, b.Source, source.Type, router.Selector)
+	if source, _ := c.Host.Topology.Router.Exchange(b.Source); err == nil && !exists {
+		err = checkSelectorApplies(&source, b)
 	}
 	if err == nil && b.DestinationKind == router.ToQueue {
 		err = c.checkExclusive(b.Destination)
 	}
 	return exists, err
+}
+
+// checkSelectorApplies refuses a selector that would have no effect. The router accepts it, because older logs and definitions may have one.
+func checkSelectorApplies(source *router.Exchange, b *router.Binding) error {
+	if !source.IgnoresSelector(b) {
+		return nil
+	}
+	return refusal.Errorf(refusal.Precondition,
+		"invalid arg '%s' for binding from exchange '%s' of type %s: use an exchange of type %s", router.SelectorArgument, b.Source, source.Type, router.Selector)
 }
 
 // unbind takes a binding of either kind away (EXCH-22, QUEUE-16).

@@ -21,8 +21,8 @@ func (c *Caller) mayDeclareQueue(d *QueueDeclaration) error {
 		return c.Permits.CheckAny(access.Queue(d.Name))
 	}
 	err := c.MayUse(access.Configure, access.Queue(d.Name))
-	if err != nil && state.IsReserved(d.Name) && !d.generated {
-		return reservedQueue(d.Name) // nobody may
+	if err != nil && state.IsReserved(d.Name) && !d.Generated {
+		return ReservedQueue(d.Name) // nobody may
 	}
 	return err
 }
@@ -103,21 +103,29 @@ func (c *Caller) mayBind(b *router.Binding) error {
 	if err := c.MayUse(access.Write, destination); err != nil {
 		return err
 	}
-	if b.Source == "" || destination == access.Exchange("") {
-		return c.Host.bindingError(router.ErrDefaultExchange, b)
+	if destination == access.Exchange("") {
+		return c.Host.routerError(router.ErrDefaultExchange)
 	}
-	if err := c.MayUse(access.Read, access.Exchange(b.Source)); err != nil {
+	return c.MayReadFrom(b.Source, b.Key)
+}
+
+// MayReadFrom refuses a binding key of an exchange whose messages the client may not have. No lock may be held.
+func (c *Caller) MayReadFrom(exchange, key string) error {
+	if exchange == "" {
+		return c.Host.routerError(router.ErrDefaultExchange)
+	}
+	if err := c.MayUse(access.Read, access.Exchange(exchange)); err != nil {
 		return err
 	}
-	if b.Source == router.EventExchange && c.Host.Name == router.EventVHost {
-		if err := c.Permits.CheckEvents(b.Source); err != nil {
+	if exchange == router.EventExchange && c.Host.Name == router.EventVHost {
+		if err := c.Permits.CheckEvents(exchange); err != nil {
 			return err
 		}
 	}
-	if !c.RestrictsTopics(b.Source) {
+	if !c.RestrictsTopics(exchange) {
 		return nil
 	}
-	return c.Permits.CheckTopic(access.Read, b.Source, b.Key)
+	return c.Permits.CheckTopic(access.Read, exchange, key)
 }
 
 // RestrictsTopics reports whether not every topic of an exchange is the client's. Only topic exchanges have

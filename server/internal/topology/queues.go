@@ -18,13 +18,13 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// QueueDeclaration is queue.declare's wish.
+// QueueDeclaration describes the queue that a client asks for.
 type QueueDeclaration struct {
 	Name                                    string
 	Passive, Durable, Exclusive, AutoDelete bool
 	Arguments                               amqp.Table
-
-	generated bool // the broker made the name
+	// Generated means that the broker chose Name, which may then have the reserved prefix. An empty Name is generated too.
+	Generated bool
 }
 
 // QueueInfo is what queue.declare-ok tells (QUEUE-06).
@@ -36,15 +36,24 @@ type QueueInfo struct {
 // DeclareQueue makes a queue, or checks that an equivalent one exists. Errors are *refusal.Error unless the
 // log fails.
 func (c *Caller) DeclareQueue(d QueueDeclaration) (QueueInfo, error) {
+	q, _, err := c.EnsureQueue(d)
+	if err != nil {
+		return QueueInfo{}, err
+	}
+	return c.Host.InfoOf(q), nil
+}
+
+// EnsureQueue is like DeclareQueue, but returns the queue and whether it is new.
+func (c *Caller) EnsureQueue(d QueueDeclaration) (q *queue.Queue, created bool, err error) {
 	h := c.Host
 	d.Name = router.CleanName(d.Name)
 	if d.Name == "" && !d.Passive {
 		if err := d.generateName(h.Name); err != nil {
-			return QueueInfo{}, err
+			return nil, false, err
 		}
 	}
 	if err := c.mayDeclareQueue(&d); err != nil {
-		return QueueInfo{}, err
+		return nil, false, err
 	}
 	if d.Exclusive {
 		d.Durable = false // it ends with its connection (QUEUE-10)
@@ -52,7 +61,6 @@ func (c *Caller) DeclareQueue(d QueueDeclaration) (QueueInfo, error) {
 	h.Topology.Lock()
 	q, exists := h.Topology.Router.Queue(d.Name)
 	var lsn segment.LSN
-	var err error
 	switch {
 	case exists:
 		if err = c.redeclare(q, d); err == nil {
@@ -65,17 +73,22 @@ func (c *Caller) DeclareQueue(d QueueDeclaration) (QueueInfo, error) {
 	}
 	h.Topology.Unlock()
 	if err != nil {
-		return QueueInfo{}, err
+		return nil, false, err
 	}
 	if lsn == 0 {
 		lsn = segment.LSN(q.ID) // somebody else's declaration may not be on disk yet
 	}
 	if err := h.of.settle(q.Durable, lsn); err != nil {
-		return QueueInfo{}, err
+		return nil, false, err
 	}
+	return q, !exists, nil
+}
+
+// InfoOf counts a queue's ready messages and its consumers.
+func (h *Host) InfoOf(q *queue.Queue) QueueInfo {
 	h.lockSettled(q)
 	defer h.Queues.Unlock()
-	return QueueInfo{Name: d.Name, Ready: q.Ready(), Consumers: q.Consumers()}, nil
+	return QueueInfo{Name: q.Name, Ready: q.Ready(), Consumers: q.Consumers()}
 }
 
 // lockSettled takes the state lock when the queue has given up all messages that it should: many may have expired at
@@ -89,17 +102,18 @@ func (h *Host) lockSettled(q *queue.Queue) {
 	}
 }
 
-func (c *Caller) createQueueLocked(d QueueDeclaration) (*queue.Queue, segment.LSN, error) {
+// createQueueLocked commits a new queue in one batch with further changes.
+func (c *Caller) createQueueLocked(d QueueDeclaration, with ...*state.Change) (*queue.Queue, segment.LSN, error) {
 	h := c.Host
-	if state.IsReserved(d.Name) && !d.generated {
-		return nil, 0, reservedQueue(d.Name)
+	if state.IsReserved(d.Name) && !d.Generated {
+		return nil, 0, ReservedQueue(d.Name)
 	}
 	if err := c.mayCreateQueue(&d); err != nil {
 		return nil, 0, err
 	}
 	who := c.Permits.Subject()
 	declaration := queue.Declaration{
-		Name: d.Name, Durable: d.Durable, Exclusive: d.Exclusive, AutoDelete: d.AutoDelete, ServerNamed: d.generated,
+		Name: d.Name, Durable: d.Durable, Exclusive: d.Exclusive, AutoDelete: d.AutoDelete, ServerNamed: d.Generated,
 		Arguments: d.Arguments, User: who.User, UserBackend: who.Backend, UserID: who.ID,
 	}
 	if d.Exclusive {
@@ -113,7 +127,7 @@ func (c *Caller) createQueueLocked(d QueueDeclaration) (*queue.Queue, segment.LS
 			return nil, 0, err
 		}
 	}
-	lsn, err := h.commit(&state.Change{Op: schema.DeclareQueue, Queue: declaration, By: c.author()})
+	lsn, err := h.commit(append([]*state.Change{{Op: schema.DeclareQueue, Queue: declaration, By: c.author()}}, with...)...)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -374,7 +388,7 @@ func (d *QueueDeclaration) generateName(vhost string) error {
 	if !prefix.OK {
 		prefix.Value = state.GeneratedPrefix
 	}
-	d.Name, d.generated = prefix.Value+RandomName(), true
+	d.Name, d.Generated = prefix.Value+RandomName(), true
 	return nil
 }
 
