@@ -94,6 +94,8 @@ var importTable = map[string]struct {
 	"internal/certfile":                {ours: []string{"internal/textfile"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/trim":                    {forbidden: []string{"os", "net"}},
 	"internal/smalldisk":               {forbidden: []string{"net"}},
+	"internal/amqp1test":               {ours: []string{"internal/amqp1"}},
+	"server/internal/servertest":       {ours: []string{"internal/amqp1test", "server"}},
 	"internal/brokertest":              {},
 	"server/internal/modeltest":        {forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"server/internal/permtest":         {},
