@@ -9,7 +9,7 @@ func (r *Router[Q]) CheckBind(b Binding) (exists bool, err error) {
 	if x.binding(b.identity()) != nil {
 		return true, nil
 	}
-	return false, x.matcher.check(&b)
+	return false, x.check(&b)
 }
 
 // Bind adds a binding; one that is there already is left alone (EXCH-20). A missing source is
@@ -23,7 +23,7 @@ func (r *Router[Q]) Bind(b Binding) (added bool, err error) {
 	if x.binding(id) != nil {
 		return false, nil
 	}
-	if err := x.matcher.check(&b); err != nil {
+	if err := x.check(&b); err != nil {
 		return false, err
 	}
 	if old := x.bindings[id]; old != nil { // to a queue or exchange of the same name, which was unlinked

@@ -66,6 +66,7 @@ func (i identity) compare(other identity) int {
 // target is the end of a binding as routing needs it, small and without indirection.
 type target[Q comparable] struct {
 	id       uint32       // of the vertex: dense, reused
+	guard    uint32       // of the binding, or 0. If it has one, exchange is its source: see guard
 	exchange *exchange[Q] // nil when the target is a queue
 	queue    Q
 }
@@ -105,8 +106,9 @@ type binding[Q comparable] struct {
 	arguments   string // those of declared in canonical form
 	source      *exchange[Q]
 	destination *vertex[Q]
-	incomingPos int32 // in destination.incoming
-	bucketPos   int32 // in the bucket its matcher put it into
+	incomingPos int32  // in destination.incoming
+	bucketPos   int32  // in the bucket its matcher put it into
+	guard       uint32 // in source.guards, from 1; 0 if it has none
 	// waiting for another one to the same destination to go: see consistentMatcher. Snapshots read it without a lock.
 	waiting atomic.Bool
 }
@@ -127,7 +129,7 @@ func (k *bucket[Q]) empty() bool { return len(k.bindings) == 0 }
 func (k *bucket[Q]) add(b *binding[Q]) {
 	b.bucketPos = int32(len(k.bindings))
 	k.bindings = append(k.bindings, b)
-	k.targets = append(k.targets, b.destination.self)
+	k.targets = append(k.targets, b.target())
 }
 
 // remove moves the last binding into the gap: a bucket has no order, and one with 10,000 bindings

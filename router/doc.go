@@ -35,6 +35,7 @@
 //     patterns, however many are '#'. A long walk releases the lock periodically (Message.Pause).
 //   - Headers bindings are indexed by header. A message is compared only with bindings that share a header with it.
 //   - x-selector and x-jms-topic evaluate every binding, and also pause. The body is scanned once for each distinct field.
+//   - The filters of an AMQP 1.0 subscription are evaluated only if its binding matches otherwise: see guard.go.
 //   - x-consistent-hash visits every destination. x-modulus-hash and the random types visit only the chosen one.
 //
 // # Example

@@ -94,9 +94,10 @@ type exchange[Q comparable] struct {
 	bindings  map[identity]*binding[Q]
 	peak      int // of bindings: see without
 	matcher   matcher[Q]
-	filter    *Filter // nil unless it drops duplicates
-	chooses   bool    // among its bindings: see Exchange.Chooses
-	live      int     // bindings whose destination is there; right for auto-delete exchanges only
+	guards    *guards[Q] // nil unless a binding has one
+	filter    *Filter    // nil unless it drops duplicates
+	chooses   bool       // among its bindings: see Exchange.Chooses
+	live      int        // bindings whose destination is there; right for auto-delete exchanges only
 }
 
 // heedsUnlinked reports whether the exchange must know at once that a binding's destination is gone.

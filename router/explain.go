@@ -103,7 +103,7 @@ func (e *explainer[Q]) ask(x *exchange[Q], at *Step) ([]Binding, error) {
 	s.begin(nil, e.message, e.router.ids.limit)
 	s.avoid(e.router.unlinked)
 	visit := s.visit
-	x.matcher.match(s)
+	s.match(x)
 	_, out, err := s.end(nil, false)
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (e *explainer[Q]) ask(x *exchange[Q], at *Step) ([]Binding, error) {
 	var found []*binding[Q]
 	for _, b := range x.bindings {
 		// Matched destinations are marked. Of several bindings to one destination, not all need have matched.
-		if at.Chance || s.marks[b.destination.self.id] == visit && e.took(x, matcher, b) {
+		if at.Chance || s.marks[b.destination.self.id] == visit && e.took(x, matcher, b) && b.passesGuard(e.message) {
 			found = append(found, b)
 		}
 	}

@@ -1,6 +1,10 @@
 package router
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/millrace-mq/millrace/internal/selector"
+)
 
 // Footprint is an estimate of the memory that objects need, in bytes. It depends only on their values, so it is the same after a restart.
 type Footprint struct {
@@ -45,6 +49,9 @@ func (r *Router[Q]) BindFootprint(b *Binding) Footprint {
 		kind = routesAs(x.declared.Type, x.declared.Arguments)
 	}
 	f := b.footprint(kind)
+	if s, _, _ := selector.FromArguments(b.Arguments); s != nil {
+		f.Heap += guardBytes + s.Size()
+	}
 	switch kind {
 	case Topic:
 		f.Heap += int64(strings.Count(b.Key, ".")+1)*(nodeBytes+wordBytes) + int64(len(b.Key))
@@ -69,6 +76,7 @@ func (b *Binding) footprint(kind string) Footprint {
 // match adds a binding to its source's matcher, and to the footprint.
 func (r *Router[Q]) match(b *binding[Q]) {
 	before := matcherBytes[Q](b.source.matcher)
+	r.footprint.Heap += b.addGuard()
 	b.source.matcher.add(b)
 	r.footprint = r.footprint.Plus(b.footprint())
 	r.footprint.Heap += matcherBytes[Q](b.source.matcher) - before
@@ -78,6 +86,7 @@ func (r *Router[Q]) match(b *binding[Q]) {
 func (r *Router[Q]) unmatch(b *binding[Q]) {
 	before := matcherBytes[Q](b.source.matcher)
 	b.source.matcher.remove(b)
+	r.footprint.Heap -= b.removeGuard()
 	r.footprint = r.footprint.Minus(b.footprint())
 	r.footprint.Heap += matcherBytes[Q](b.source.matcher) - before
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/selector"
 )
 
 // argMatch is the binding argument that chooses how headers are matched.
@@ -70,7 +72,7 @@ func (m *headersMatcher[Q]) add(b *binding[Q]) {
 	made := &rule{any: strings.HasPrefix(mode, "any"), position: len(m.rules)}
 	for name, value := range b.declared.Arguments {
 		// HEADERS-02: x-match is never matched, other x-… only on demand.
-		if name == argMatch || !withX && strings.HasPrefix(name, "x-") {
+		if name == argMatch || selector.IsArgument(name) || !withX && strings.HasPrefix(name, "x-") {
 			continue
 		}
 		made.conditions = append(made.conditions, condition{name: name, want: normal(value), at: unfiled})

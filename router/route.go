@@ -90,9 +90,10 @@ type Scratch[Q comparable] struct {
 	kept        Kept                                 // stays until the next Route
 	err         error
 
-	walk   topicWalk
-	found  []int // positions of bindings that headers or selectors match
-	worked int   // since the last Pause
+	walk    topicWalk
+	found   []int    // positions of bindings that headers or selectors match
+	guarded []uint32 // the guards of the targets that the exchange at work has offered
+	worked  int      // since the last Pause
 }
 
 // Route appends to dst the queues that m goes to, each at most once (ROUTE-01), and returns the
@@ -116,7 +117,7 @@ func (r *Router[Q]) Route(dst []Q, m *Message, s *Scratch[Q]) ([]Q, Outcome, err
 	for i := 0; s.err == nil && (i < len(s.frontier) || len(s.postponed) > 0 && s.resume(len(dst))); i++ {
 		at := s.frontier[i]
 		s.matched = false
-		at.matcher.match(s)
+		s.match(at)
 		// A match counts even if it adds nothing: an exchange all of whose targets were seen before has routed the
 		// message (ROUTE-03).
 		if !s.matched && at.alternate != "" {
@@ -130,6 +131,13 @@ func (r *Router[Q]) Route(dst []Q, m *Message, s *Scratch[Q]) ([]Q, Outcome, err
 		r.markings.give(borrowed)
 	}
 	return s.end(dst, x.declared.Internal)
+}
+
+// match takes the targets of one exchange.
+func (s *Scratch[Q]) match(x *exchange[Q]) {
+	if x.matcher.match(s); len(s.guarded) > 0 {
+		s.testGuards(x)
+	}
 }
 
 func (s *Scratch[Q]) begin(dst []Q, m *Message, ids uint32) {
@@ -224,12 +232,15 @@ func (s *Scratch[Q]) take(targets []target[Q]) {
 	if len(targets) == 0 || s.unlinked && !s.anyLinked(targets) {
 		return
 	}
-	s.matched = true
 	marks, visit, queues, fingerprint := s.marks, s.visit, s.queues, s.fingerprint
 	for i := range targets {
 		t := &targets[i]
 		if t.exchange != nil {
-			s.reach(t.exchange)
+			if t.guard != 0 {
+				s.guarded = append(s.guarded, t.guard)
+			} else {
+				s.reach(t.exchange)
+			}
 			continue
 		}
 		if marks[t.id] >= visit {
@@ -240,6 +251,7 @@ func (s *Scratch[Q]) take(targets []target[Q]) {
 		fingerprint = (fingerprint ^ uint64(t.id)) * fingerprintPrime
 	}
 	s.queues, s.fingerprint = queues, fingerprint
+	s.matched = s.matched || len(s.guarded) == 0 || s.anyUnguarded(targets)
 }
 
 // anyLinked reports whether one of the targets is still there.

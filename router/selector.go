@@ -41,7 +41,7 @@ func selectorOf(kind string, b *Binding) (*selector.Selector, error) {
 	}
 	if !present {
 		for _, other := range slices.Sorted(maps.Keys(b.Arguments)) {
-			if strings.Contains(strings.ToLower(other), "select") { // a misspelling must not deliver everything
+			if strings.Contains(strings.ToLower(other), "select") && !selector.IsArgument(other) { // a misspelling must not deliver everything
 				return nil, refuse("it is missing; rename the argument %q", other)
 			}
 		}
@@ -92,14 +92,8 @@ func (m *selectorMatcher[Q]) remove(b *binding[Q]) {
 func (m *selectorMatcher[Q]) match(s *Scratch[Q]) {
 	s.dependOn(OnMessage)
 	s.found = s.found[:0]
-	if len(m.selectors) == 0 {
-		return
-	}
-	if s.content.Message == nil {
-		s.content.Message = s.message.content()
-	}
 	for i, condition := range m.selectors {
-		if s.content.Matches(condition) {
+		if s.satisfies(condition) {
 			s.found = append(s.found, i)
 			s.take(m.targets[i : i+1])
 		}
@@ -107,6 +101,14 @@ func (m *selectorMatcher[Q]) match(s *Scratch[Q]) {
 			return
 		}
 	}
+}
+
+// satisfies reports whether a selector is true for the message at work.
+func (s *Scratch[Q]) satisfies(condition *selector.Selector) bool {
+	if s.content.Message == nil {
+		s.content.Message = s.message.content()
+	}
+	return s.content.Matches(condition)
 }
 
 func (m *Message) content() selector.Message {
@@ -121,4 +123,5 @@ type noContent struct{}
 
 func (noContent) Header(string) (selector.Value, int)              { return selector.Value{}, 0 }
 func (noContent) Property(selector.Property) (selector.Value, int) { return selector.Value{}, 0 }
+func (noContent) ApplicationProperty(string) (selector.Value, int) { return selector.Value{}, 0 }
 func (noContent) Body() []byte                                     { return nil }

@@ -25,6 +25,8 @@ func (c *content) Header(name string) (selector.Value, int) {
 	return selector.String(c.color), 0
 }
 
+func (c *content) ApplicationProperty(name string) (selector.Value, int) { return c.Header(name) }
+
 func (c *content) Property(selector.Property) (selector.Value, int) { return selector.Value{}, 0 }
 
 func (c *content) Body() []byte {

@@ -14,6 +14,9 @@ const fieldCost = 16
 
 // Message is a [selector.Message]. It borrows from the arguments of [New].
 type Message struct {
+	Now      int64 // for UTC(), in milliseconds since 1970; 0 if unknown
+	Failures int64 // earlier deliveries that failed
+
 	keys   amqp.Keys
 	header amqp.Header
 	native bool
@@ -42,6 +45,9 @@ func (m Message) Header(name string) (v selector.Value, work int) {
 	}
 	return valueOf(found), work
 }
+
+// ApplicationProperty returns a header that an AMQP 1.0 consumer would get as an application property.
+func (m Message) ApplicationProperty(name string) (v selector.Value, work int) { return m.Header(name) }
 
 func valueOf(v amqp.Value) selector.Value {
 	switch v.Type {
@@ -77,6 +83,7 @@ var shortStrings = [...]amqp.Property{
 	selector.CorrelationID: amqp.PropertyCorrelationID, selector.ReplyTo: amqp.PropertyReplyTo,
 	selector.Expiration: amqp.PropertyExpiration, selector.MessageID: amqp.PropertyMessageID, selector.Type: amqp.PropertyType,
 	selector.UserID: amqp.PropertyUserID, selector.AppID: amqp.PropertyAppID, selector.ClusterID: amqp.PropertyClusterID,
+	selector.JMSMessageID: amqp.PropertyMessageID, selector.JMSCorrelationID: amqp.PropertyCorrelationID, selector.JMSType: amqp.PropertyType,
 }
 
 // Property returns a property.
@@ -101,8 +108,10 @@ func (m Message) Property(p selector.Property) (v selector.Value, work int) {
 		if v, work = m.Header("x-group-id"); v.IsNull() {
 			v, _ = m.Property(selector.AppID) // as RabbitMQ shows it to AMQP 1.0
 		}
-	case p == selector.DeliveryCount: // a stored message does not know of its deliveries
-		v = selector.Int(1)
+	case p == selector.DeliveryCount:
+		v = selector.Int(m.Failures + 1)
+	case p == selector.Now && m.Now != 0:
+		v = selector.Int(m.Now)
 	case int(p) < len(shortStrings) && shortStrings[p] != 0 && h.Has(shortStrings[p]):
 		v = selector.String(h.Shortstr(shortStrings[p]))
 	}

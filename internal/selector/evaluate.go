@@ -1,5 +1,7 @@
 package selector
 
+import "bytes"
+
 const (
 	nodeCost     = 16 // steps for each operator and operand
 	bytesPerStep = 16 // in vectorized searches and comparisons
@@ -61,7 +63,7 @@ func (n *node) comparesHeader() bool {
 		return false
 	}
 	f := n.args[0].field
-	return f.header != "" && f.path == nil && f.property == noProperty
+	return f.header != "" && f.path == nil && f.property == noProperty && !f.application
 }
 
 // Work returns the steps that the last call of Matches took. A step takes about a nanosecond.
@@ -98,7 +100,11 @@ func (e *Evaluator[M]) value(n *node) Value {
 	case opLiteral:
 		return n.value
 	case opField:
-		return e.field(n.field)
+		v := e.field(n.field)
+		if v.kind == kindBinary && n.field.binaryIsText {
+			v.kind = kindString
+		}
+		return v
 	case opAnd, opOr:
 		return e.junction(n.args, n.op == opOr)
 	}
@@ -106,6 +112,8 @@ func (e *Evaluator[M]) value(n *node) Value {
 	switch {
 	case n.op == opIsNull:
 		return Bool(first.IsNull())
+	case n.op == opExists:
+		return Bool(!first.IsNull() || first.bits != 0)
 	case first.IsNull():
 		return first
 	}
@@ -126,6 +134,9 @@ func (e *Evaluator[M]) value(n *node) Value {
 		return calculate(n.op, first, second)
 	}
 	e.left -= min(len(first.text), len(second.text)) / bytesPerStep
+	if n.ordersText && first.kind == kindString && second.kind == kindString {
+		first, second = Int(int64(bytes.Compare(first.text, second.text))), Int(0)
+	}
 	return compare(n.op, first, second)
 }
 
@@ -142,9 +153,10 @@ func (e *Evaluator[M]) junction(operands []*node, decisive bool) Value {
 	return result
 }
 
-func (e *Evaluator[M]) in(v Value, literals []*node) bool {
-	for _, l := range literals {
-		if e.left -= nodeCost; equal(v, l.value) {
+func (e *Evaluator[M]) in(v Value, list []*node) bool {
+	for _, n := range list {
+		item := e.value(n)
+		if e.left -= min(len(v.text), len(item.text)) / bytesPerStep; equal(v, item) {
 			return true
 		}
 	}
@@ -166,7 +178,13 @@ func (e *Evaluator[M]) field(f *field) Value {
 		return e.bodyField(f)
 	}
 	if f.header != "" || f.property == noProperty {
-		v, work := e.Message.Header(f.header)
+		var v Value
+		var work int
+		if f.application {
+			v, work = e.Message.ApplicationProperty(f.header)
+		} else {
+			v, work = e.Message.Header(f.header)
+		}
 		if e.left -= work; !v.IsNull() || f.property == noProperty {
 			return v
 		}
@@ -188,6 +206,10 @@ func (e *Evaluator[M]) property(p Property) Value {
 			return persistent
 		}
 		return nonPersistent
+	case jmsMessageIDText:
+		v := shownID(e.property(JMSMessageID))
+		e.left -= len(v.text) / bytesPerStep
+		return v
 	}
 	v, work := e.Message.Property(p)
 	e.left -= work

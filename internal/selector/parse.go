@@ -1,16 +1,32 @@
 package selector
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 )
 
 // Parse parses a selector. It returns nil for a blank text. Errors are of type *[Error].
-func Parse(text string) (*Selector, error) {
-	if len(text) > MaxLength {
+func Parse(text string) (*Selector, error) { return parse(text, dialectNative) }
+
+// ParseJMS is Parse for the selector of an AMQP 1.0 link. It sees messages as a consumer of that protocol does, and a name without a
+// prefix is only an application property or a field of JMS: a JMS program may call its own properties type or priority.
+func ParseJMS(text string) (*Selector, error) { return parse(text, dialectJMS) }
+
+// dialect is a variant of the language.
+type dialect uint8
+
+const (
+	dialectNative dialect = iota
+	dialectJMS
+	dialectSQL
+)
+
+func parse(text string, d dialect) (*Selector, error) {
+	if len(text) > MaxLength && d != dialectSQL {
 		return nil, errorAt(text, MaxLength, "the selector has %d bytes; the limit is %d", len(text), MaxLength)
 	}
-	p := parser{scanner: scanner{text: text}}
+	p := parser{scanner: scanner{text: text, dialect: d}}
 	if p.next(); p.tok.kind == tokenEnd && p.err == nil {
 		return nil, nil
 	}
@@ -125,6 +141,9 @@ func (p *parser) predicate() *node {
 			right := p.sum()
 			return apply(op, comparedWith(right, left), comparedWith(left, right))
 		}
+		if p.dialect == dialectSQL {
+			return p.sqlOrder(op, left, from)
+		}
 		p.require(kindInt, left, from)
 		return apply(op, left, p.typed(kindInt, p.sum))
 	}
@@ -133,8 +152,14 @@ func (p *parser) predicate() *node {
 	n := left
 	switch {
 	case is:
-		p.expect("NULL")
+		if p.expect("NULL"); p.dialect == dialectSQL && left.op != opField {
+			p.fail(from, "IS NULL works only on names")
+		}
 		n = apply(opIsNull, left)
+	case p.tok.kind == tokenName && strings.EqualFold(p.text[p.tok.from:p.tok.to], "BETWEEN"):
+		p.fail(p.tok.from, "a SQL filter has no BETWEEN; write n >= 1 AND n <= 5")
+	case p.dialect == dialectSQL && p.accept("IN"):
+		n = p.sqlIn(left)
 	case p.accept("BETWEEN"):
 		p.require(kindInt, left, from)
 		return p.between(left, negated)
@@ -158,7 +183,7 @@ func comparedWith(other, n *node) *node {
 	if other.op != opField || n.value.kind != kindString {
 		return n
 	}
-	if name := other.field.header; name != "JMSMessageID" && name != "JMSCorrelationID" {
+	if p := other.field.property; p != JMSMessageID && p != JMSCorrelationID {
 		return n
 	}
 	return literal(String([]byte(storedID(string(n.value.text)))))
@@ -189,6 +214,9 @@ func (p *parser) in(left *node) *node {
 
 func (p *parser) like(left *node) *node {
 	at := p.tok.from
+	if p.dialect == dialectJMS && left.op == opField && left.field.property == JMSMessageID {
+		left.field.property = jmsMessageIDText // a pattern such as 'ID:%' has no stored form
+	}
 	text, escape := string(comparedWith(left, p.string()).value.text), ""
 	if p.accept("ESCAPE") {
 		at = p.tok.from
@@ -251,16 +279,19 @@ func (p *parser) operand() *node {
 		p.expected("a name, a number or a string in single quotes")
 	}
 	if p.next(); t.kind == tokenName && p.tok.symbol == "(" {
-		p.fail(t.from, "a selector cannot call functions")
+		return p.call(t)
 	}
 	return n
 }
 
 // field resolves an identifier.
 func (p *parser) field(t token) *field {
-	prefix, rest := t.name[0].key, t.name[1:]
+	if p.dialect == dialectSQL {
+		return p.sqlField(t)
+	}
+	prefix, rest, jms := t.name[0].key, t.name[1:], p.dialect == dialectJMS
 	if len(rest) == 0 {
-		return plainField(prefix)
+		return plainField(prefix, jms)
 	}
 	if prefix == "body" {
 		var key []byte
@@ -280,14 +311,16 @@ func (p *parser) field(t token) *field {
 	case "headers":
 		return &field{header: name}
 	case "amqp", "properties":
-		property, ok := amqpNames[name]
-		if !ok || prefix != "amqp" {
-			property = propertyNames[name]
+		property := propertyNames[name]
+		if prefix == "amqp" && jms {
+			property = cmp.Or(amqpNamesInJMS[name], amqpNames[name], property)
+		} else if prefix == "amqp" {
+			property = cmp.Or(amqpNames[name], property)
 		}
 		if property == noProperty {
 			p.fail(t.from, "unknown property %s; use one such as content_type, message_id or priority", excerpt(name))
 		}
 		return &field{property: property}
 	}
-	return &field{header: prefix + "." + name}
+	return &field{header: prefix + "." + name, application: jms}
 }

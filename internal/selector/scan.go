@@ -43,10 +43,12 @@ var (
 
 // scanner splits a selector into tokens. After the first error it returns only tokenEnd, which ends every loop of the parser.
 type scanner struct {
-	text string
-	pos  int
-	tok  token
-	err  *Error
+	text    string
+	dialect dialect
+	pos     int
+	tok     token
+	tokens  int // read so far, in the SQL dialect
+	err     *Error
 }
 
 func (s *scanner) fail(offset int, format string, args ...any) {
@@ -64,24 +66,30 @@ func (s *scanner) next() {
 	r, _ := utf8.DecodeRuneInString(rest)
 	switch {
 	case rest == "":
+	case s.dialect == dialectSQL && s.sqlToken(&t):
 	case r == '\'':
 		t.kind, t.value = tokenLiteral, String([]byte(s.quoted("'")))
 	case isDigit(r) || r == '.' && len(rest) > 1 && isDigit(rune(rest[1])):
 		t.kind, t.value = tokenLiteral, s.number()
 	case r == '"' || startsName(r):
 		t.kind, t.name = tokenName, s.name()
-		word := s.text[t.from:s.pos]
-		for _, keyword := range keywords {
-			if len(word) == len(keyword) && strings.EqualFold(word, keyword) {
-				t.kind, t.symbol = tokenSymbol, keyword
-			}
-		}
+		s.markKeyword(&t)
 	default:
 		t.kind, t.symbol = tokenSymbol, s.symbol(r)
 	}
 	if s.err == nil {
 		t.to = s.pos
 		s.tok = t
+	}
+}
+
+// markKeyword turns the name that has just been read into a symbol if it is a keyword.
+func (s *scanner) markKeyword(t *token) {
+	word := s.text[t.from:s.pos]
+	for _, keyword := range keywords {
+		if len(word) == len(keyword) && strings.EqualFold(word, keyword) {
+			t.kind, t.symbol = tokenSymbol, keyword
+		}
 	}
 }
 
@@ -117,7 +125,11 @@ func (s *scanner) symbol(first rune) string {
 			return symbol
 		}
 	}
-	s.fail(s.pos, "unexpected character %q; put strings in single quotes and unusual names in double quotes", first)
+	around := "double quotes"
+	if s.dialect == dialectSQL {
+		around = "brackets"
+	}
+	s.fail(s.pos, "unexpected character %q; put strings in single quotes and unusual names in %s", first, around)
 	return ""
 }
 
@@ -178,9 +190,13 @@ func (s *scanner) number() Value {
 		s.skip(inNumber)
 		text = strings.ToLower(s.text[from:s.pos])
 	}
-	v, ok := parseNumber(text)
+	parse, examples := parseNumber, "57, 0x39, 071, 7.5 or 7E3"
+	if s.dialect == dialectSQL {
+		parse, examples = parseDecimal, "57, 7.5 or 7.5E3"
+	}
+	v, ok := parse(text)
 	if !ok {
-		s.fail(from, "%s is not a valid number; write 57, 0x39, 071, 7.5 or 7E3", excerpt(s.text[from:s.pos]))
+		s.fail(from, "%s is not a valid number; write %s", excerpt(s.text[from:s.pos]), examples)
 	}
 	return v
 }

@@ -7,7 +7,7 @@ import (
 
 // The limits of a selector.
 const (
-	// MaxLength is the most bytes in a selector.
+	// MaxLength is the most bytes in a selector, and the most characters in a SQL filter.
 	MaxLength = 4096
 	// MaxDepth is how deeply parentheses, NOT and signs may nest.
 	MaxDepth = 64
@@ -72,6 +72,7 @@ const (
 	opIn
 	opLike
 	opIsNull
+	opExists
 	opNot
 	opAnd
 	opOr
@@ -79,11 +80,12 @@ const (
 
 // node is an expression.
 type node struct {
-	op      operator
-	args    []*node
-	value   Value   // of opLiteral
-	field   *field  // of opField
-	pattern pattern // of opLike
+	op         operator
+	ordersText bool // a comparison also orders strings
+	args       []*node
+	value      Value   // of opLiteral
+	field      *field  // of opField
+	pattern    pattern // of opLike
 }
 
 func apply(op operator, args ...*node) *node { return &node{op: op, args: args} }

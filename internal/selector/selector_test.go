@@ -13,9 +13,10 @@ type testMessage struct {
 	body       []byte
 }
 
-func (m *testMessage) Header(name string) (Value, int)  { return m.headers[name], 0 }
-func (m *testMessage) Property(p Property) (Value, int) { return m.properties[p], 0 }
-func (m *testMessage) Body() []byte                     { return m.body }
+func (m *testMessage) Header(name string) (Value, int)              { return m.headers[name], 0 }
+func (m *testMessage) Property(p Property) (Value, int)             { return m.properties[p], 0 }
+func (m *testMessage) ApplicationProperty(name string) (Value, int) { return m.headers[name], 0 }
+func (m *testMessage) Body() []byte                                 { return m.body }
 
 func str(s string) Value { return String([]byte(s)) }
 
@@ -26,11 +27,12 @@ var sample = &testMessage{
 		"pct": str("50%"), "uni": str("héllo"), "ln": str("a\nb"), "empty": str(""),
 		"max": Int(math.MaxInt64), "min": Int(math.MinInt64), "nan": Float(math.NaN()), "list": Opaque(),
 		"my-header": Int(1), `a"b`: Int(2), "a.b": Int(3), "$größe_1": Int(4), "and": Int(5), "body": Int(6),
-		"user_id": str("header"), "JMSXUserID": str("header"),
+		"user_id": str("header"), "JMSXUserID": str("header"), "void": Void(), "raw": Binary([]byte("ab")), "a[b] c": Int(7),
 	},
 	properties: map[Property]Value{
 		Type: str("ty"), DeliveryMode: Int(2), UserID: str("alice"), MessageID: str("m1"), CorrelationID: str("urn:uuid:12"),
-		CreationTime: Int(5000),
+		CreationTime: Int(5000), JMSType: str("ty"), JMSMessageID: str("m1"), JMSCorrelationID: str("urn:uuid:12"),
+		Subject: str("news"), TypedMessageID: Binary([]byte{0xab, 1}), Now: Int(6000), Origin: str("here"),
 	},
 	body: []byte(`{"skip": [{"a": "}\"]"}, 1], "customer": {"country": "DE", "vip": true, "note": null, "first-name": "Zo\u00eb"},
 		"total": 12.5, "id": 9007199254740993, "items": [{"n": 1}, {"n": -2}], "in": 1e3, "\u0061": 1, "a": 2}`),
@@ -314,10 +316,13 @@ func FuzzSelector(f *testing.F) {
 	for _, c := range terms {
 		f.Add(c.text, []byte{})
 	}
+	f.Add(`[a[[b]] c] IN (0xAB, "x", UTC()) OR EXISTS(p.to) AND h.priority != 4`, []byte{})
 	f.Fuzz(func(t *testing.T, text string, body []byte) {
 		m := &testMessage{headers: sample.headers, properties: sample.properties, body: body}
-		if s, err := ParseErlang(text); err == nil {
-			outcomeOf(s, nil, m) // must not panic
+		for _, parse := range []func(string) (*Selector, error){ParseErlang, ParseJMS, ParseSQL} {
+			if s, err := parse(text); err == nil {
+				outcomeOf(s, nil, m) // must not panic
+			}
 		}
 		s, err := Parse(text)
 		if e, ok := errors.AsType[*Error](err); err != nil && (!ok || e.Position < 1 || e.Position > len(text)+1) {

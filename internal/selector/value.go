@@ -13,6 +13,7 @@ const (
 	kindInt
 	kindFloat
 	kindString
+	kindBinary
 	kindOpaque
 	kindMismatch // the result of arithmetic on something other than a number
 )
@@ -41,7 +42,13 @@ func Float(f float64) Value { return Value{kind: kindFloat, bits: math.Float64bi
 // String returns a string that borrows text.
 func String(text []byte) Value { return Value{kind: kindString, text: text} }
 
-// Opaque returns a value that is not NULL and equals nothing, such as a list or binary data.
+// Binary returns binary data or a UUID, and borrows data. The SQL dialect compares it as a string; otherwise it is like [Opaque].
+func Binary(data []byte) Value { return Value{kind: kindBinary, text: data} }
+
+// Void returns the NULL of a field that is present, which only EXISTS tells from that of a missing field.
+func Void() Value { return Value{bits: 1} }
+
+// Opaque returns a value that is not NULL and equals nothing, such as a list.
 func Opaque() Value { return Value{kind: kindOpaque} }
 
 // IsNull reports whether v is NULL.

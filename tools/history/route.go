@@ -19,11 +19,11 @@ import (
 // were full, and where a dead letter would have gone round in a circle. An error is router.NoExchange, or says what of
 // the header cannot be decoded.
 func (t *Topology) Route(host uint32, exchange, key []byte, header *amqp.Header) (router.Explanation[*Queue], error) {
-	return t.route(host, exchange, amqp.MakeKeys(string(exchange), string(key)), header, 0, nil)
+	return t.route(host, exchange, amqp.MakeKeys(string(exchange), string(key)), header, 0, nil, 0)
 }
 
 // route explains the way from exchange on, which for a forwarded message is not the exchange in its keys.
-func (t *Topology) route(host uint32, exchange []byte, keys amqp.Keys, header *amqp.Header, flags segment.Flags, body []byte) (router.Explanation[*Queue], error) {
+func (t *Topology) route(host uint32, exchange []byte, keys amqp.Keys, header *amqp.Header, flags segment.Flags, body []byte, now int64) (router.Explanation[*Queue], error) {
 	v := t.hosts[host]
 	if v == nil {
 		return router.Explanation[*Queue]{}, fmt.Errorf("virtual host %d not found", host)
@@ -40,7 +40,11 @@ func (t *Topology) route(host uint32, exchange []byte, keys amqp.Keys, header *a
 		return value.Data, ok, err
 	}
 	m.Property = func(name string) ([]byte, bool) { return property(header, name) }
-	m.Content = func() selector.Message { return msgfield.New(keys, header, flags, body) }
+	m.Content = func() selector.Message {
+		fields := msgfield.New(keys, header, flags, body)
+		fields.Now = now
+		return fields
+	}
 	m.Delayed = func() (bool, error) {
 		value, ok, err := table.Lookup("x-delay")
 		if !ok || err != nil {
@@ -75,7 +79,7 @@ func (t *Topology) Explain(r segment.Record) (router.Explanation[*Queue], error)
 	} else if MovedDirectly(r) {
 		return router.Explanation[*Queue]{}, nil
 	}
-	return t.route(r.VHost(), exchange, amqp.Keys(p.Keys), &header, r.Flags(), p.Body)
+	return t.route(r.VHost(), exchange, amqp.Keys(p.Keys), &header, r.Flags(), p.Body, r.Time())
 }
 
 // MovedDirectly reports whether a record is of a message that a move or a replay put into a queue without routing it.

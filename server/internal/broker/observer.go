@@ -92,7 +92,7 @@ func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Messa
 
 func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
 	synced := r.broker.term.Safe()
-	var t turn
+	t := turn{now: r.broker.Now()}
 	for looked := 0; looked < lookedAtOnce && len(dst) < foundAtOnce && !t.over(); looked++ {
 		switch {
 		case p.until != 0 && p.next > p.until:
@@ -121,7 +121,7 @@ func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Messa
 			for _, id := range p.queues {
 				if slices.Contains(p.lineage, id) {
 					m, err := messageOf(record)
-					if err == nil && t.matches(p.selector, record) {
+					if err == nil && t.matches(p.selector, record, 0) {
 						dst = append(dst, m)
 					}
 					return err
@@ -169,7 +169,7 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 	if some[len(some)-1] > r.broker.readableTo() { // they are ascending
 		return dst, true, nil
 	}
-	var t turn
+	t := turn{now: r.broker.Now()}
 	for _, lsn := range some {
 		if t.over() {
 			break
@@ -177,7 +177,7 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 		b.rest = b.rest[1:]
 		err := r.view.Read(lsn, func(record segment.Record) error {
 			m, err := messageOf(record)
-			if err == nil && t.matches(b.selector, record) {
+			if err == nil && t.matches(b.selector, record, 0) {
 				dst = append(dst, m)
 			}
 			return err

@@ -7,7 +7,10 @@ import (
 )
 
 // turn counts the steps that the reader has spent on one consumer's selector since it last served the others.
-type turn struct{ work int }
+type turn struct {
+	work int
+	now  int64 // when it began, in ms
+}
 
 // turnWork is about a millisecond.
 const turnWork = 1 << 20
@@ -15,11 +18,11 @@ const turnWork = 1 << 20
 func (t *turn) over() bool { return t.work >= turnWork }
 
 // matches evaluates s, which may be nil, and charges the turn for that and for reading the record.
-func (t *turn) matches(s *selector.Selector, record segment.Record) bool {
+func (t *turn) matches(s *selector.Selector, record segment.Record, failures int64) bool {
 	if s == nil {
 		return true
 	}
-	matches, work := message.Evaluate(s, record)
+	matches, work := message.Evaluate(s, record, t.now, failures)
 	t.work += work + len(record.Payload())/4
 	return matches
 }
@@ -29,12 +32,12 @@ func (t *turn) matches(s *selector.Selector, record segment.Record) bool {
 func (r *streamReader) testSelector(vh *VHost) {
 	s := r.choice.Consumer.Selector.(*selector.Selector)
 	r.wanted = r.wanted[:0]
-	var t turn
+	t := turn{now: r.broker.Now()}
 	retest := false
 	for len(r.wanted) < len(r.choice.Messages) && !t.over() {
 		lsn, matches := r.choice.Messages[len(r.wanted)].LSN, true // the delivery of a message that is damaged for good reports the fault
 		err := r.view.Read(lsn, func(record segment.Record) error {
-			matches = t.matches(s, record)
+			matches = t.matches(s, record, r.choice.Failures(len(r.wanted)))
 			return nil
 		})
 		if r.broker.mayBeReadLater(lsn, err) {

@@ -136,7 +136,7 @@ func (r *streamReader) choose(vh *VHost) bool {
 		return true
 	}
 	r.wanted = r.wanted[:0]
-	var t turn
+	t := turn{now: r.broker.Now()}
 	for _, m := range r.choice.Messages {
 		if r.wanted = append(r.wanted, r.wants(m.LSN, reading, &t)); t.over() {
 			break
@@ -167,7 +167,7 @@ func (r *streamReader) wants(lsn segment.LSN, of *queue.Reading, t *turn) bool {
 			wanted = ok && slices.Contains(of.Filter, value) || !ok && of.Unfiltered
 		}
 		s, _ := of.Selector.(*selector.Selector)
-		wanted = wanted && t.matches(s, record)
+		wanted = wanted && t.matches(s, record, 0)
 		return nil
 	})
 	return wanted

@@ -9,7 +9,9 @@ import (
 
 // Evaluate reports whether s is true for a stored message, and the steps that it took, each about a nanosecond. A nil selector matches
 // every message. A record that is not a message does not match.
-func Evaluate(s *selector.Selector, record segment.Record) (matches bool, work int) {
+//
+// now is in milliseconds since 1970, and failures counts the earlier deliveries that failed.
+func Evaluate(s *selector.Selector, record segment.Record, now, failures int64) (matches bool, work int) {
 	if s == nil {
 		return true, 0
 	}
@@ -22,6 +24,7 @@ func Evaluate(s *selector.Selector, record segment.Record) (matches bool, work i
 		return false, 0
 	}
 	e := selector.Evaluator[msgfield.Message]{Message: msgfield.New(amqp.Keys(stored.Keys), &header, record.Flags(), stored.Body)}
+	e.Message.Now, e.Message.Failures = now, failures
 	return e.Matches(s), e.Work()
 }
 
@@ -37,10 +40,16 @@ func (m *Message) Content() selector.Message {
 type content struct{ m *Message }
 
 func (c content) fields() msgfield.Message {
-	return msgfield.New(c.m.Keys, &c.m.Header, c.m.Flags, nil)
+	m := msgfield.New(c.m.Keys, &c.m.Header, c.m.Flags, nil)
+	m.Now = c.m.Time
+	return m
 }
 
 func (c content) Header(name string) (selector.Value, int) { return c.fields().Header(name) }
+
+func (c content) ApplicationProperty(name string) (selector.Value, int) {
+	return c.fields().ApplicationProperty(name)
+}
 
 func (c content) Property(p selector.Property) (selector.Value, int) { return c.fields().Property(p) }
 

@@ -53,7 +53,7 @@ func TestSelectorsSeeHeadersAndPropertiesWithoutAllocating(t *testing.T) {
 			t.Fatal(err)
 		}
 		matches := false
-		if n := testing.AllocsPerRun(10, func() { matches, _ = message.Evaluate(s, c.record) }); !matches || n != 0 {
+		if n := testing.AllocsPerRun(10, func() { matches, _ = message.Evaluate(s, c.record, 0, 0) }); !matches || n != 0 {
 			t.Errorf("%s: %v, with %v allocations", c.text, matches, n)
 		}
 	}
@@ -67,7 +67,7 @@ func BenchmarkEvaluate(b *testing.B) {
 			s, _ := selector.Parse(text)
 			b.ReportAllocs()
 			for b.Loop() {
-				if matches, _ := message.Evaluate(s, record); s == nil || !matches {
+				if matches, _ := message.Evaluate(s, record, 0, 0); s == nil || !matches {
 					b.Fatal("no match")
 				}
 			}

@@ -46,7 +46,7 @@ type Consumer struct {
 	Browse     bool
 	// Transfer is x-transfer, also ours: the consumer moves or copies messages to another broker.
 	Transfer bool
-	// Selector is x-selector. It is nil if the argument is absent or blank.
+	// Selector joins x-selector and the filters of an AMQP 1.0 link. It is nil if they are absent or blank.
 	Selector *selector.Selector
 }
 
@@ -57,6 +57,9 @@ type consumerArgument struct {
 	types types
 	set   func(c *Consumer, value any) (reason string)
 }
+
+// OffsetTimeArgument is x-stream-offset for a time in milliseconds since 1970, which a timestamp of AMQP 0-9-1 cannot hold.
+const OffsetTimeArgument = "x-amqp1-offset-time"
 
 // consumerArguments are all of them, in the order in which they are checked (CONS-05). Read only.
 var consumerArguments = []consumerArgument{
@@ -69,6 +72,7 @@ var consumerArguments = []consumerArgument{
 	{amqp.TransferArgument, onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.Transfer })},
 	{"x-selector", everywhere, setSelector},
 	{"x-stream-offset", onStream, setOffset},
+	{OffsetTimeArgument, onStream, setOffsetTime},
 	{"x-stream-filter", onStream, setFilter},
 	{"x-stream-match-unfiltered", onStream, setMatchUnfiltered},
 }
@@ -96,7 +100,20 @@ func ParseConsumer(q Queue, s Settings, args amqp.Table) (Consumer, error) {
 			return Consumer{}, q.wrongType(a.name, s.Type)
 		}
 	}
+	filters, name, err := selector.FromArguments(args)
+	if err != nil {
+		return Consumer{}, q.invalid(name, err.Error())
+	}
+	c.Selector = selector.And(c.Selector, filters)
 	return c, nil
+}
+
+// ConsumerSelector returns the Selector that ParseConsumer would, for a caller that needs its size first. It ignores invalid arguments.
+func ConsumerSelector(args amqp.Table) *selector.Selector {
+	text, _ := args["x-selector"].(string)
+	own, _ := selector.Parse(text)
+	filters, _, _ := selector.FromArguments(args)
+	return selector.And(own, filters)
 }
 
 func setPriority(c *Consumer, value any) string {
@@ -171,6 +188,15 @@ func setOffset(c *Consumer, value any) string {
 		return "{invalid_stream_offset_arg,{" + amqp.TypeName(value) + "," + term(value) + "}}"
 	}
 	c.Offset = offset
+	return ""
+}
+
+func setOffsetTime(c *Consumer, value any) string {
+	ms, ok := amqp.Int(value)
+	if !ok {
+		return notInteger(value)
+	}
+	c.Offset = StreamOffset{Kind: FromTime, Time: time.UnixMilli(ms)}
 	return ""
 }
 

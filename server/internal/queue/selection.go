@@ -22,7 +22,7 @@ type selection struct {
 type place struct {
 	next    segment.LSN // the first message that has not been tested
 	again   lsnHeap     // have become ready behind next
-	matches lsnHeap     // may have been taken since
+	matches lsnHeap     // may have been taken since. Their keys are their failed deliveries when they were tested
 }
 
 // mostAgain bounds the messages that wait to be tested again. Beyond it, the place moves back instead.
@@ -109,7 +109,8 @@ func (q *Queue) serveMatches(c *Consumer, now, expiry int64) (waits bool) {
 		if l.Err() != nil {
 			break
 		}
-		if state != index.StateReady || q.declinedBy(c, e.LSN) {
+		// A message that has failed since is tested again, because a selector can ask for the count.
+		if state != index.StateReady || (*matches)[0].key != Key(failures(e.Returns)) || q.declinedBy(c, e.LSN) {
 			matches.pop()
 			continue
 		}
@@ -141,7 +142,7 @@ func (q *Queue) nextMatch(s *selection) (first *lane, untested bool) {
 func (q *Queue) fillChoice(choice *Choice) {
 	add := func(l *lane, e *index.Entry) {
 		choice.Messages = append(choice.Messages, Message{LSN: e.LSN, Size: e.Size})
-		choice.offsets = append(choice.offsets, uint64(l.Level()))
+		choice.offsets = append(choice.offsets, uint64(l.Level())|uint64(failures(e.Returns))<<8)
 	}
 	for l := range q.lanes.each {
 		p := choice.Consumer.selection.in(l.Level())
@@ -164,6 +165,9 @@ func (q *Queue) fillChoice(choice *Choice) {
 		}
 	}
 }
+
+// Failures returns how many deliveries of Messages[i] have failed. Streams do not support it.
+func (c *Choice) Failures(i int) int64 { return int64(c.offsets[i] >> 8) }
 
 // Keep shortens a choice to its first n messages. The others come again in a later choice.
 func (c *Choice) Keep(n int) {
@@ -189,7 +193,7 @@ func (c *Choice) chooseMatches(wants func(i int) bool) {
 	s := c.Consumer.selection
 	for i, m := range c.Messages {
 		if wants(i) {
-			s.in(byte(c.offsets[i])).matches.push(m.LSN, 0)
+			s.in(byte(c.offsets[i])).matches.push(m.LSN, Key(c.Failures(i)))
 		}
 	}
 	if s.choosing, s.fresh = false, true; c.Consumer.queue != nil {

@@ -1,9 +1,9 @@
 package amqp091
 
 import (
-	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -22,17 +22,14 @@ const readerStep = 8 << 10
 
 func consumerMemory(c *queue.Consumer) int {
 	bytes := consumerBytes + len(c.Tag) + tableMemory(c.Arguments)
+	s := policy.ConsumerSelector(c.Arguments)
 	switch {
 	case c.Arguments["x-replay-from"] != nil || c.Arguments["x-browse"] != nil:
 		bytes += observerBytes
-	case c.Arguments["x-stream-filter"] != nil || c.Arguments["x-selector"] != nil:
+	case c.Arguments["x-stream-filter"] != nil || s != nil:
 		bytes += filterBytes
 	}
-	if text, ok := c.Arguments["x-selector"].(string); ok {
-		s, _ := selector.Parse(text) // the broker refuses an invalid one
-		bytes += int(s.Size())
-	}
-	return bytes
+	return bytes + int(s.Size())
 }
 
 // reserveMemory takes memory for something that lasts until the channel closes, or until releaseMemory.
