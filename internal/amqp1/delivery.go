@@ -1,5 +1,8 @@
 package amqp1
 
+// maxTagSize is the standard's limit for a delivery tag.
+const maxTagSize = 32
+
 // Transfer carries a message, or a part of one.
 type Transfer struct {
 	Handle             uint32
@@ -40,7 +43,9 @@ func (t *Transfer) Append(dst []byte) []byte {
 func (t *Transfer) decode(f *fields) {
 	t.Handle = f.neededUint("handle")
 	t.DeliveryID = f.optionalUint("delivery-id")
-	t.DeliveryTag = f.binary("delivery-tag")
+	if t.DeliveryTag = f.binary("delivery-tag"); len(t.DeliveryTag) > maxTagSize {
+		f.fail(Errorf(InvalidField, "the delivery-tag has %d bytes; the limit is %d", len(t.DeliveryTag), maxTagSize))
+	}
 	t.MessageFormat = f.optionalUint("message-format")
 	t.Settled = f.optionalBool("settled")
 	t.More = f.bool("more")
