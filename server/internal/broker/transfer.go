@@ -18,6 +18,7 @@ func (s *Session) PublishMoved(p *message.Message, to Address) (routed bool, err
 			return false, err
 		}
 	}
+	p.Adopt()
 	_, copiesErr := c.carbonCopies(p) // they are not followed, but BCC must stay hidden
 	route, err := c.routeMoved(p, to)
 	if err == nil {

@@ -15,7 +15,7 @@ const (
 )
 
 // hidden are the flags of messages with headers that clients of AMQP 0-9-1 must not see.
-const hidden = segment.FlagBlindCopies | segment.FlagNative
+const hidden = segment.FlagBlindCopies | segment.FlagNative | segment.FlagAMQP1
 
 // HasHidden reports whether a message has headers that clients of AMQP 0-9-1 must not see.
 func HasHidden(flags segment.Flags) bool { return flags&hidden != 0 }
@@ -34,21 +34,28 @@ func Visible(raw []byte, flags segment.Flags) []byte {
 		return raw
 	}
 	table, _ := header.Headers()
-	var names []string
+	names := make([]string, 0, 10)
+	if flags&segment.FlagAMQP1 != 0 {
+		names = append(names, storedHeaders...)
+	}
 	if flags&segment.FlagBlindCopies != 0 {
 		names = append(names, HeaderBlindCopies)
 	}
 	if flags&segment.FlagNative != 0 {
 		names = append(names, headerNative)
 	}
-	rest, err := table.AppendWithout(nil, names...)
+	rest, err := table.AppendWithout(make([]byte, 0, 512), names...)
 	if err != nil {
 		return raw
 	}
-	if len(rest) == 0 && flags&segment.FlagNative != 0 {
-		return header.AppendWithout(nil, amqp.PropertyHeaders)
+	if flags&segment.FlagAMQP1 != 0 {
+		rest = appendShown(rest, &header)
 	}
-	return header.AppendWithHeaders(nil, rest)
+	visible := make([]byte, 0, len(raw)-len(table)+len(rest)+4)
+	if len(rest) == 0 && flags&(segment.FlagNative|segment.FlagAMQP1) != 0 {
+		return header.AppendWithout(visible, amqp.PropertyHeaders)
+	}
+	return header.AppendWithHeaders(visible, rest)
 }
 
 // Copies returns the further routing keys of a message that was checked before, first those of its CC

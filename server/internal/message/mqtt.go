@@ -5,10 +5,11 @@ import (
 	"encoding/binary"
 	"slices"
 	"strconv"
-	"strings"
 	"unicode/utf8"
 
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/routingkey"
+	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -34,6 +35,8 @@ type MQTT struct {
 	Origin uint64
 	// Properties are those of MQTT 5.0, without topic aliases and subscription identifiers.
 	Properties mqtt.Properties
+	// Payload is set by Read. It is the stored body, unless that is a simple value of AMQP 1.0.
+	Payload []byte
 
 	topic, converted []byte // scratch
 }
@@ -183,7 +186,7 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 		return false
 	}
 	m.QoS, m.Retain, m.Exact, m.Origin, m.Properties, m.Verbatim = 0, false, false, 0, nil, nil
-	if header.DeliveryMode == amqp.Persistent {
+	if m.Payload = p.Body; header.DeliveryMode == amqp.Persistent {
 		m.QoS = 1
 	}
 	waited := max(0, now-r.Time())
@@ -200,8 +203,13 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 	} else if bytes.IndexByte(key, '/') >= 0 && bytes.IndexByte(key, '.') >= 0 {
 		m.Verbatim = key
 	}
+	var value wire.Kind
+	var response []byte
+	if r.Flags()&segment.FlagAMQP1 != 0 {
+		value, response = m.readValue(&header), responseTopic(&header, amqp.Keys(p.Keys))
+	}
 	if properties && header.Flags&^(amqp.PropertyDeliveryMode|amqp.PropertyPriority) != 0 {
-		m.convert(&header, waited)
+		m.convert(&header, waited, value, response)
 	}
 	return true
 }
@@ -259,8 +267,8 @@ func (m *MQTT) readNative(data []byte, header *amqp.Header, waited int64, proper
 	return true
 }
 
-// convert makes properties of those of AMQP 0-9-1.
-func (m *MQTT) convert(h *amqp.Header, waited int64) {
+// convert makes properties of those of AMQP 0-9-1. A message from AMQP 1.0 may also have a value for its body, and a response topic.
+func (m *MQTT) convert(h *amqp.Header, waited int64, value wire.Kind, response []byte) {
 	p := mqtt.Properties(m.converted[:0])
 	if ms := ExpirationOf(h); ms >= 0 {
 		p = p.AppendNumber(mqtt.MessageExpiry, uint32(max(1, (ms-waited+999)/1000)))
@@ -270,7 +278,12 @@ func (m *MQTT) convert(h *amqp.Header, waited int64) {
 			p = p.AppendText(id, value)
 		}
 	}
-	if h.Has(amqp.PropertyContentType) {
+	if value == wire.KindString {
+		p = p.AppendNumber(mqtt.PayloadFormat, 1)
+	}
+	if value == wire.KindDescribed {
+		text(mqtt.ContentType, []byte(encodedContentType))
+	} else if h.Has(amqp.PropertyContentType) {
 		text(mqtt.ContentType, h.Shortstr(amqp.PropertyContentType))
 	}
 	correlated := h.Has(amqp.PropertyCorrelationID)
@@ -278,12 +291,15 @@ func (m *MQTT) convert(h *amqp.Header, waited int64) {
 		p = p.AppendText(mqtt.CorrelationData, h.Shortstr(amqp.PropertyCorrelationID))
 	}
 	table, _ := h.Headers()
-	answered := false
+	answered := response != nil
+	if answered {
+		p = p.AppendText(mqtt.ResponseTopic, response)
+	}
 	for s := table.Scan(); s.Next(); {
 		value, ok := plainText(s.Value())
 		name := string(s.Key())
 		switch {
-		case !ok || len(value) > 1<<16-1 || strings.HasPrefix(name, "x-first-death-") || strings.HasPrefix(name, "x-last-death-"):
+		case !ok || len(value) > 1<<16-1 || isDeathSummary(s.Key()) || sections.IsHeader(s.Key()):
 		case name == routingkey.TopicHeader && m.Exact:
 		case name == headerReplyToTopic:
 			if topic := replyTopic(value); !answered && ValidTopic(topic) {

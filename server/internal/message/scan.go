@@ -1,15 +1,17 @@
 package message
 
+import "github.com/millrace-mq/millrace/internal/sections"
+
 // ScanHeaders makes the one pass over a new message's headers that every publish pays for. It sets Sequenced, clears Due, and reports
 // whether the message needs [Message.CheckSchedule], and whether its CC and BCC headers must be read. That reading reports a malformed
-// table.
+// table. A message in the stored form of AMQP 1.0 is adopted: see [Message.Adopt].
 func (m *Message) ScanHeaders() (scheduled, copies bool) {
 	m.Due, m.Sequenced = 0, false
 	table, ok := m.Header.Headers()
 	if !ok {
 		return false, false
 	}
-	s := table.Scan()
+	s, stored := table.Scan(), false
 	for s.Next() {
 		switch string(s.Key()) {
 		case HeaderCopies, HeaderBlindCopies:
@@ -18,7 +20,12 @@ func (m *Message) ScanHeaders() (scheduled, copies bool) {
 			scheduled = true
 		case HeaderSequence:
 			m.Sequenced = true
+		case sections.HeaderShown:
+			stored = true
 		}
+	}
+	if stored {
+		m.Adopt()
 	}
 	return scheduled, copies || s.Err() != nil
 }

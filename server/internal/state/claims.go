@@ -150,7 +150,7 @@ func (b *Batch) identify(h *Host, p *message.Message, r *Route) error {
 	for i, q := range r.Clients() {
 		d, guards := q.Deduplication(), r.Queues[i:i+1]
 		if d.IDs > 0 {
-			if text := p.Header.Shortstr(amqp.PropertyMessageID); len(text) > 0 {
+			if text := p.ID(); len(text) > 0 {
 				c.next = append(c.next, claim{windowID: windowID{q, dedup.ByMessageID}, key: dedup.Key{Fingerprint: id.of(text)}, guards: guards})
 			}
 		}

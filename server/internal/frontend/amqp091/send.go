@@ -48,7 +48,7 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	buf = amqp.EndFrame(buf, start)
 	header := p.Header
 	if message.HasHidden(record.Flags()) {
-		header = message.Visible(header, record.Flags())
+		header = c.visible(d, header, record.Flags())
 	}
 	if d.Returns > 0 {
 		header = c.withReturns(d, header)
@@ -69,6 +69,23 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 		body = body[n:]
 	}
 	return nil
+}
+
+// visible returns a content header as the consumer may see it. One that moves messages to another broker gets all sections of AMQP 1.0.
+func (c *conn) visible(d *queue.Delivery, header []byte, flags segment.Flags) []byte {
+	if d.Consumer != nil && d.Consumer.Transfers {
+		return message.Visible(header, flags&^segment.FlagAMQP1)
+	}
+	return c.fit(message.Visible(header, flags), flags)
+}
+
+// fit shortens the content header of a message from AMQP 1.0 to one frame, with room for the headers that a delivery adds.
+func (c *conn) fit(header []byte, flags segment.Flags) []byte {
+	const added = 128
+	if limit := amqp.MaxBody(c.frameMax) - added; flags&segment.FlagAMQP1 != 0 && len(header) > limit {
+		return message.Fit(header, limit)
+	}
+	return header
 }
 
 // withReturns adds the delivery counts, or the offset in a stream, to a content header.
@@ -136,10 +153,11 @@ func (c *conn) Content(channel uint16, p *message.Message) []byte {
 
 // appendContent appends the content frames of a message that is not in the log.
 func (c *conn) appendContent(dst []byte, channel uint16, p *message.Message) []byte {
+	header := c.fit(p.VisibleHeader(), p.Flags)
 	if len(p.Body) == 1 { // as every large body is
-		return amqp.AppendContent(dst, channel, p.VisibleHeader(), p.Body[0], c.frameMax)
+		return amqp.AppendContent(dst, channel, header, p.Body[0], c.frameMax)
 	}
-	return amqp.AppendContent(dst, channel, p.VisibleHeader(), bytes.Join(p.Body, nil), c.frameMax)
+	return amqp.AppendContent(dst, channel, header, bytes.Join(p.Body, nil), c.frameMax)
 }
 
 // Cancel implements [broker.Sink].

@@ -203,7 +203,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		}
 		m.Properties = w.properties
 	}
-	if !c.fits(m, len(p.Body)) {
+	if !c.fits(m, len(w.terms.Payload)) {
 		if c.drop("the message exceeds the client's maximum packet size", m.Topic); d != nil && !d.Consumer.NoAck {
 			c.Client.SettleNow(c.channel, []queue.Tag{d.Tag}, queue.Rejected) // a policy may dead-letter it
 		}
@@ -221,7 +221,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		w.needs = max(w.needs, r.LSN())
 	}
 	if m.QoS == 2 && d != nil && d.Consumer.Tag != "" {
-		if err := w.claim(m, p.Body, d); err != nil {
+		if err := w.claim(m, w.terms.Payload, d); err != nil {
 			why := &ending{code: mqtt.ImplementationError, text: err.Error()}
 			if fault := quotaError(err); fault != nil {
 				why.code = fault.Code
@@ -234,13 +234,13 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		w.Trace(d, r)
 	}
 	c.server.sent.packets.Add(1)
-	c.server.sent.message(len(p.Body))
-	if c.named != nil && c.fits(m, len(p.Body)+aliasSize) {
+	c.server.sent.message(len(w.terms.Payload))
+	if c.named != nil && c.fits(m, len(w.terms.Payload)+aliasSize) {
 		w.properties = append(w.properties[:0], m.Properties...)
 		m.Topic, m.Properties = c.named.name(m.Topic, w.properties)
 	}
-	w.Buf = mqtt.AppendPublishHead(w.Buf, c.version, m, len(p.Body))
-	w.gather(p.Body, d)
+	w.Buf = mqtt.AppendPublishHead(w.Buf, c.version, m, len(w.terms.Payload))
+	w.gather(w.terms.Payload, d)
 	return true
 }
 

@@ -1,0 +1,6 @@
+// Package sections finds the AMQP 1.0 sections in a stored message, and turns them into values that people can read. The broker and the
+// log tools share it. docs/format.md describes the stored form.
+//
+//	stored := sections.In(table)
+//	shown := stored.Show() // {"properties": {"subject": "order"}, …}
+package sections

@@ -1,0 +1,102 @@
+package message
+
+import (
+	"bytes"
+	"encoding/hex"
+	"math"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// The beginnings of addresses (A1-ADDR-01, A1-ADDR-02).
+const (
+	queuesPrefix    = "/queues/"
+	exchangesPrefix = "/exchanges/"
+)
+
+// topicExchange is the exchange of addresses that name only a topic.
+const topicExchange = "amq.topic"
+
+// appendQueueName appends the name in an address /queues/q. It reports false for any other address.
+func appendQueueName(dst, address []byte) (_ []byte, ok bool) {
+	escaped, ok := bytes.CutPrefix(address, []byte(queuesPrefix))
+	if !ok || len(escaped) == 0 || len(escaped) > 3*math.MaxUint8 {
+		return dst, false
+	}
+	appended, ok := appendUnescaped(dst, escaped)
+	return appended, ok && len(appended)-len(dst) <= math.MaxUint8
+}
+
+// appendUnescaped undoes percent-encoding. It reports false if an escape is broken.
+func appendUnescaped(dst, text []byte) (_ []byte, ok bool) {
+	for {
+		i := bytes.IndexByte(text, '%')
+		if i < 0 {
+			return append(dst, text...), true
+		}
+		if i+3 > len(text) {
+			return dst, false
+		}
+		var err error
+		if dst, err = hex.AppendDecode(append(dst, text[:i]...), text[i+1:i+3]); err != nil {
+			return dst, false
+		}
+		text = text[i+3:]
+	}
+}
+
+// appendEscaped percent-encodes all but the unreserved characters of RFC 3986.
+func appendEscaped(dst, text []byte) []byte {
+	const digits = "0123456789ABCDEF"
+	for _, c := range text {
+		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' || c == '.' || c == '_' || c == '~' {
+			dst = append(dst, c)
+		} else {
+			dst = append(dst, '%', digits[c>>4], digits[c&15])
+		}
+	}
+	return dst
+}
+
+// splitAddress returns the exchange and the routing key that an address names, still escaped. A bare name has neither.
+func splitAddress(address []byte) (exchange, key []byte, ok bool) {
+	for _, prefix := range [...]string{queuesPrefix, "/queue/", "/amq/queue/", "queue://"} {
+		if hasPrefix(address, prefix) {
+			return nil, address[len(prefix):], true
+		}
+	}
+	for _, prefix := range [...]string{exchangesPrefix, "/exchange/"} {
+		if hasPrefix(address, prefix) {
+			exchange, key, _ = bytes.Cut(address[len(prefix):], []byte("/"))
+			return exchange, key, true
+		}
+	}
+	for _, prefix := range [...]string{"/topic/", "topic://"} {
+		if hasPrefix(address, prefix) {
+			return topicExchangeName, address[len(prefix):], true
+		}
+	}
+	return nil, nil, false
+}
+
+var topicExchangeName = []byte(topicExchange)
+
+// isAddressOf reports whether an address says no more than a message's exchange and routing key.
+func isAddressOf(address []byte, keys amqp.Keys) bool {
+	exchange, key := keys.Split()
+	named, namedKey, ok := splitAddress(address)
+	if !ok {
+		return bytes.Equal(address, key) && (len(exchange) == 0 || string(exchange) == topicExchange)
+	}
+	return isEscaped(named, exchange) && isEscaped(namedKey, key)
+}
+
+// isEscaped reports whether escaped is text, with or without percent-encoding.
+func isEscaped(escaped, text []byte) bool {
+	if len(escaped) <= len(text) || len(escaped) > 3*len(text) {
+		return bytes.Equal(escaped, text)
+	}
+	var buffer [3 * math.MaxUint8]byte
+	plain, ok := appendUnescaped(buffer[:0], escaped)
+	return ok && bytes.Equal(plain, text)
+}

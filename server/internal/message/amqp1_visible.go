@@ -1,0 +1,77 @@
+package message
+
+import (
+	"bytes"
+
+	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// storedHeaders are the headers of the stored form of AMQP 1.0.
+var storedHeaders = []string{
+	sections.HeaderShown, sections.HeaderProperties, sections.HeaderApplication, sections.HeaderAnnotations, sections.HeaderFraming,
+	sections.HeaderFooter, sections.HeaderOrigin, sections.HeaderFailures,
+}
+
+// appendShown appends the headers with the sections that consumers of AMQP 0-9-1 get (A1-CONV-14). If the conversion loses nothing, there
+// are none. Otherwise there are also those without which a client could not pass on the bare message byte for byte.
+func appendShown(dst []byte, h *amqp.Header) []byte {
+	table, _ := h.Headers()
+	s := sections.In(table)
+	if s.Shown == 0 {
+		return dst
+	}
+	if len(s.Properties) > 0 && s.Shown&sections.Properties == 0 || len(s.Application) > 0 && s.Shown&sections.Application == 0 {
+		var a AMQP1
+		back, _ := a.convert(nil, h, 0, false)
+		if !bytes.Equal(back.Properties, s.Properties) {
+			s.Shown |= sections.Properties
+		}
+		// Many clients do not keep the order of headers.
+		if items := s.Application.Content().Items(); items.Len() > 2 || !bytes.Equal(back.Application, s.Application) {
+			s.Shown |= sections.Application
+		}
+	}
+	show := func(which sections.Set, name string, section []byte) {
+		if s.Shown&which != 0 && len(section) > 0 {
+			dst = sections.AppendBytes(dst, name, 'x', section)
+		}
+	}
+	show(sections.Annotations, sections.HeaderAnnotations, s.Annotations)
+	show(sections.Properties, sections.HeaderProperties, s.Properties)
+	show(sections.Application, sections.HeaderApplication, s.Application)
+	show(sections.Footer, sections.HeaderFooter, s.Footer)
+	if s.HasFraming {
+		dst = sections.AppendBytes(dst, sections.HeaderFraming, 'x', s.Framing)
+	}
+	return dst
+}
+
+// Fit returns a content header of at most limit bytes, by leaving out headers that do not fit. AMQP 1.0 allows properties of any size, but
+// a client of AMQP 0-9-1 closes its connection if a content header exceeds a frame.
+func Fit(raw []byte, limit int) []byte {
+	h, err := amqp.ParseHeader(raw)
+	if err != nil || len(raw) <= limit {
+		return raw
+	}
+	table, _ := h.Headers()
+	room := limit - (len(raw) - len(table))
+	var fields []byte
+	for s := table.Scan(); s.Next(); {
+		name, v := s.Key(), s.Value()
+		var field []byte
+		switch v.Type {
+		case 'S', 'x', 'A', 'F':
+			if len(v.Data) > room-len(fields) {
+				continue
+			}
+			field = sections.AppendBytes(fields, name, v.Type, v.Data)
+		default:
+			field = append(append(append(append(fields, byte(len(name))), name...), v.Type), v.Data...)
+		}
+		if len(field) <= room {
+			fields = field
+		}
+	}
+	return h.AppendWithHeaders(nil, fields)
+}
