@@ -22,6 +22,7 @@ type chart struct {
 	From, To                int64
 	Times                   []int64
 	Ready, Unacked, In, Out []float64
+	Waiting                 []float64 // empty from an older broker
 	Marks                   []struct {
 		At         int64
 		Kind, Text string
@@ -50,6 +51,9 @@ func (c *chart) describe(line func(name, format string, args ...any)) {
 	depth := slices.Clone(c.Ready)
 	for i, unacked := range c.Unacked {
 		depth[i] += unacked
+	}
+	for i, waiting := range c.Waiting[:min(n, len(c.Waiting))] {
+		depth[i] += waiting
 	}
 	deepest, in, out := slices.Max(depth), slices.Max(c.In), slices.Max(c.Out)
 	line("depth, "+c.over.name, "%s  peak %.0f", c.sparkline(depth, deepest), deepest)

@@ -18,6 +18,7 @@ type chart struct {
 	Times     []int64     `json:"times"`
 	Ready     []int64     `json:"ready"`
 	Unacked   []int64     `json:"unacked"`
+	Waiting   []int64     `json:"waiting"`
 	Consumers []int64     `json:"consumers"`
 	In        []float64   `json:"in"` // messages per second in the step that ends at the point
 	Out       []float64   `json:"out"`
@@ -89,7 +90,7 @@ func (c *chart) addPoint(past *timeline.History, t int64) {
 	events.Sub(&earlier)
 	rate := func(n int64) float64 { return math.Round(float64(n)*1000/float64(c.Step)*1e4) / 1e4 }
 	c.Times, c.Ready, c.Unacked = append(c.Times, t), append(c.Ready, depth.Ready), append(c.Unacked, depth.Unacked)
-	c.Consumers = append(c.Consumers, depth.Consumers)
+	c.Waiting, c.Consumers = append(c.Waiting, depth.Waiting), append(c.Consumers, depth.Consumers)
 	c.In, c.Out = append(c.In, rate(events[timeline.Entered])), append(c.Out, rate(events.Consumed()))
 }
 
@@ -137,7 +138,7 @@ func deepestQueues(r *request, at string) (any, error) {
 	}
 	queues := make([]object, len(deepest))
 	for i, q := range deepest {
-		queues[i] = object{"vhost": q.VHost, "name": q.Name, "ready": q.Ready, "unacked": q.Unacked}
+		queues[i] = object{"vhost": q.VHost, "name": q.Name, "ready": q.Ready, "unacked": q.Unacked, "waiting": q.Waiting}
 	}
 	return object{"at": t, "queues": queues}, nil
 }

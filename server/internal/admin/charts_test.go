@@ -11,6 +11,7 @@ import (
 type chart struct {
 	From, To, Step int64
 	Times, Ready   []int64
+	Waiting        []int64
 	In             []float64
 	Marks          []struct{ Kind, Text string }
 }
@@ -43,7 +44,7 @@ func TestChartsAndSamplesShowWhatHappenedBeforeTheFirstRequest(t *testing.T) {
 				}
 			}
 		}
-		if got := fmt.Sprint(get[object](f, fmt.Sprint("/api/charts?at=", full))["queues"]); got != "[map[name:q ready:20 unacked:0 vhost:/]]" {
+		if got := fmt.Sprint(get[object](f, fmt.Sprint("/api/charts?at=", full))["queues"]); got != "[map[name:q ready:20 unacked:0 vhost:/ waiting:0]]" {
 			t.Errorf("deepest queues: %s", got)
 		}
 
@@ -80,6 +81,27 @@ func TestAQueueAtItsLengthLimitDoesNotGrow(t *testing.T) {
 		in := q["message_stats"].(object)["publish_details"].(object)["rate"].(float64)
 		if growth := q["messages_details"].(object)["rate"]; growth != 0.0 || in < 0.7 {
 			t.Errorf("growth %v/s with %v/s in", growth, in)
+		}
+	})
+}
+
+func TestChartsShowWaitingMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.want(201, "PUT", "/api/queues/%2F/q", `{"durable":true}`)
+		time.Sleep(time.Second)
+		for _, delay := range []int{10_000, 3_600_000, 3_600_000} {
+			f.want(200, "POST", "/api/exchanges/%2F/amq.default/publish", fmt.Sprintf(
+				`{"properties":{"headers":{"x-opt-delivery-delay":%d}},"routing_key":"q","payload":"x","payload_encoding":"string"}`, delay))
+		}
+		time.Sleep(20 * time.Second)
+		f.want(200, "POST", "/api/queues/%2F/q/waiting/cancel", `{"all":true}`)
+		time.Sleep(5 * time.Second)
+		for _, path := range []string{"/api/charts", "/api/charts/%2F/q"} {
+			c := get[chart](f, path)
+			if got, want := fmt.Sprint(c.Waiting, c.Ready), "[0 0 3 3 2 2 0 0] [0 0 0 0 1 1 1 1]"; got != want {
+				t.Errorf("%s: waiting and ready are %s, want %s", path, got, want)
+			}
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 // recordedGauges and recordedCounters say how the timeline gives the API's numbers. "publish" differs between queues and virtual hosts.
 var (
 	recordedGauges = map[string]func(timeline.Depth) int64{
-		"messages":                func(d timeline.Depth) int64 { return d.Ready + d.Unacked },
+		"messages":                timeline.Depth.Messages,
 		"messages_ready":          func(d timeline.Depth) int64 { return d.Ready },
 		"messages_unacknowledged": func(d timeline.Depth) int64 { return d.Unacked },
 	}

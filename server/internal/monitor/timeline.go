@@ -43,13 +43,13 @@ func (m *Monitor) DeepestAt(ctx context.Context, pass func(vhost string) bool, t
 			if err = cmp.Or(err, ctx.Err()); err != nil {
 				return nil, err
 			}
-			if d, _ := past.At(t); t >= past.Begin && d.Ready+d.Unacked > 0 {
+			if d, _ := past.At(t); t >= past.Begin && d.Messages() > 0 {
 				all = append(all, PastDepth{h.Name, q.Name, d})
 			}
 		}
 	}
 	slices.SortFunc(all, func(a, b PastDepth) int {
-		return cmp.Or(cmp.Compare(b.Ready+b.Unacked, a.Ready+a.Unacked), cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(b.Messages(), a.Messages()), cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
 	})
 	return all[:min(n, len(all))], nil
 }

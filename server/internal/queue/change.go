@@ -1,9 +1,12 @@
 package queue
 
-import "github.com/millrace-mq/millrace/segment"
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
 
 // Depth is what a queue holds at one moment.
-type Depth struct{ Ready, Unsettled, Consumers int }
+type Depth struct{ Ready, Unsettled, Consumers, Waiting int }
 
 // Change is what has happened in a queue since its last sample. The queue opens one with its first event and puts it on the agenda, so
 // a sampler does no work for idle queues. Guarded by the state lock until it is closed.
@@ -137,7 +140,10 @@ func (q *Queue) EndReplay() {
 	}
 }
 
-func (q *Queue) depth() Depth { return Depth{q.Ready(), q.Unsettled(), q.consumers} }
+func (q *Queue) depth() Depth {
+	waiting, _ := q.count(index.StatesWaiting)
+	return Depth{q.Ready(), q.Unsettled(), q.consumers, waiting}
+}
 
 // lastingDepth is the depth that the queue would have after a restart.
 func (q *Queue) lastingDepth() (d Depth) {

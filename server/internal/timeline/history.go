@@ -61,7 +61,7 @@ func (s *series) at(t int64) (Depth, Events) {
 		events[kind] += part(n)
 	}
 	d := span.After.minus(span.Before)
-	return span.Before.plus(Depth{part(d.Ready), part(d.Unacked), part(d.Consumers)}), events
+	return span.Before.plus(Depth{part(d.Ready), part(d.Unacked), part(d.Consumers), part(d.Waiting)}), events
 }
 
 // firstStart returns the time of the first start between from and to, or 0.

@@ -55,19 +55,22 @@ func (e *Events) Sub(o *Events) {
 
 func (e *Events) hasMark() bool { return e[Purged]|e[Joined]|e[Left]|e[Policies]|e[Starts] != 0 }
 
-// Depth is what one or several queues hold.
-type Depth struct{ Ready, Unacked, Consumers int64 }
+// Depth is what one or several queues hold. Waiting messages are scheduled, retrying or parked.
+type Depth struct{ Ready, Unacked, Consumers, Waiting int64 }
+
+// Messages returns the number of all messages.
+func (d Depth) Messages() int64 { return d.Ready + d.Unacked + d.Waiting }
 
 func depthOf(d queue.Depth) Depth {
-	return Depth{int64(d.Ready), int64(d.Unsettled), int64(d.Consumers)}
+	return Depth{int64(d.Ready), int64(d.Unsettled), int64(d.Consumers), int64(d.Waiting)}
 }
 
 func (d Depth) plus(o Depth) Depth {
-	return Depth{d.Ready + o.Ready, d.Unacked + o.Unacked, d.Consumers + o.Consumers}
+	return Depth{d.Ready + o.Ready, d.Unacked + o.Unacked, d.Consumers + o.Consumers, d.Waiting + o.Waiting}
 }
 
 func (d Depth) minus(o Depth) Depth {
-	return Depth{d.Ready - o.Ready, d.Unacked - o.Unacked, d.Consumers - o.Consumers}
+	return Depth{d.Ready - o.Ready, d.Unacked - o.Unacked, d.Consumers - o.Consumers, d.Waiting - o.Waiting}
 }
 
 // Span is a time in which something happened. Within it, all numbers are taken to have changed steadily.
@@ -104,14 +107,15 @@ func (s *Span) extend(next *Span) {
 	s.Events.Add(&next.Events)
 }
 
-const spanNumbers = 6 + eventKinds
+const spanNumbers = 8 + eventKinds
 
-// numbers lists the depths and events in the order of the encoding.
+// numbers lists the depths and events in the order of the encoding. New numbers, events too, must come last.
 func (s *Span) numbers() (all [spanNumbers]*int64) {
 	n := copy(all[:], []*int64{&s.Before.Ready, &s.After.Ready, &s.Before.Unacked, &s.After.Unacked, &s.Before.Consumers, &s.After.Consumers})
 	for i := range s.Events {
 		all[n+i] = &s.Events[i]
 	}
+	all[n+len(s.Events)], all[n+len(s.Events)+1] = &s.Before.Waiting, &s.After.Waiting
 	return all
 }
 

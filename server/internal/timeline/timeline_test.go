@@ -13,7 +13,7 @@ import (
 const epoch = 1_800_000_000_000
 
 func FuzzDecodeSpans(f *testing.F) {
-	s := Span{From: epoch, To: epoch + 5, Before: Depth{1, 2, 3}, After: Depth{Ready: 1 << 40}, Events: Events{Entered: 7, Starts: 1}}
+	s := Span{From: epoch, To: epoch + 5, Before: Depth{1, 2, 3, 4}, After: Depth{Ready: 1 << 40}, Events: Events{Entered: 7, Starts: 1}}
 	f.Add(s.appendTo(s.appendTo(nil)))
 	f.Add([]byte{1, 1, 0xff, 0xff, 0xff, 0x7f})
 	f.Fuzz(func(t *testing.T, value []byte) {
@@ -34,7 +34,7 @@ func FuzzDecodeSpans(f *testing.F) {
 
 func TestHistoryBetweenAndWithinSpans(t *testing.T) {
 	h := History{parts: []series{newSeries([]Span{
-		{From: 10, To: 20, After: Depth{100, 0, 2}, Events: Events{Entered: 100}},
+		{From: 10, To: 20, After: Depth{100, 0, 2, 6}, Events: Events{Entered: 100}},
 		{From: 50, To: 60, Before: Depth{Ready: 40}, After: Depth{Ready: 50}, Events: Events{Entered: 10}},
 	}, []start{{30, 31}})}}
 	for _, want := range []struct {
@@ -42,8 +42,8 @@ func TestHistoryBetweenAndWithinSpans(t *testing.T) {
 		depth       Depth
 	}{
 		{5, 0, Depth{}},
-		{15, 50, Depth{50, 0, 1}},
-		{29, 100, Depth{100, 0, 2}},
+		{15, 50, Depth{50, 0, 1, 3}},
+		{29, 100, Depth{100, 0, 2, 6}},
 		{30, 100, Depth{Ready: 40}}, // the restart ended the consumers and removed transient messages
 		{55, 105, Depth{Ready: 45}},
 		{99, 110, Depth{Ready: 50}},
@@ -79,7 +79,7 @@ func TestBusyQueueKeepsAWeekInItsShare(t *testing.T) {
 		for end := now + MaxAge + 5*hour; now < end; {
 			length := min(Resolution(end-now), 5*minute)
 			in, out := 500+random.Int64N(500), random.Int64N(500)
-			s.add(o, &Span{now, now + length, Depth{depth, 9, 2}, Depth{depth + in - out, 9, 2}, Events{Entered: in, Delivered: out, Acked: out}})
+			s.add(o, &Span{now, now + length, Depth{depth, 9, 2, 0}, Depth{depth + in - out, 9, 2, 0}, Events{Entered: in, Delivered: out, Acked: out}})
 			now, depth, entered = now+length, depth+in-out, entered+in
 			s.store(1, now, diskBudget/test.queues)
 			older, recent := o.keys()
