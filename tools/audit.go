@@ -23,8 +23,8 @@ func AuditCommand() *cobra.Command {
 		Use:   "audit",
 		Short: "list purges, deletions and changes to users, permissions and policies",
 		Long: `List purges, deletions and changes to users, permissions and policies, oldest first, with the user and address
-that made each one. The list comes from the log, so --retain-bytes and --retain-time of millrace serve limit its age.
-The broker can be running.`,
+that made each one. Waiting messages that were released or cancelled are listed too. The list comes from the log, so
+--retain-bytes and --retain-time of millrace serve limit its age. The broker can be running.`,
 		Example: "\n  millrace audit --since 2d\n  millrace audit --json | jq 'select(.by == \"ann\")'",
 		GroupID: command.GroupHistory,
 	}
@@ -103,7 +103,7 @@ func deedOf(t amqp.Table) deed {
 		d.Detail = "pattern " + pattern
 	}
 	switch d.Did {
-	case schema.PurgeQueue:
+	case schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		n, _ := amqp.Int(t["messages"])
 		d.Detail = counted(uint64(n), "message")
 	case schema.RestoreQueue:

@@ -45,7 +45,9 @@ const (
 	DeleteQueue     = "queue.delete"
 	PauseQueue      = "queue.pause"
 	ResumeQueue     = "queue.resume"
-	PurgeQueue      = "queue.purge" // history only: the messages leave through settle records
+	PurgeQueue      = "queue.purge"     // history only: the messages leave through settle records
+	ReleaseWaiting  = "waiting.release" // history only, like the next one
+	CancelWaiting   = "waiting.cancel"
 	RestoreQueue    = "queue.restore"
 	Bind            = "bind"
 	Unbind          = "unbind"
@@ -88,6 +90,8 @@ var Operations = map[string]Operation{
 	PauseQueue:      {VHost, true},
 	ResumeQueue:     {VHost, true},
 	PurgeQueue:      {VHost, false},
+	ReleaseWaiting:  {VHost, false},
+	CancelWaiting:   {VHost, false},
 	RestoreQueue:    {VHost, true},
 	Bind:            {VHost, true},
 	Unbind:          {VHost, true},

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
@@ -44,6 +45,16 @@ var operationCases = []operationCase{
 	{schema.PauseQueue, func(c *client) error { return c.PauseQueue("q", true) }},
 	{schema.ResumeQueue, func(c *client) error { return c.PauseQueue("q", false) }},
 	{schema.PurgeQueue, func(c *client) error { _, err := c.Purge("q"); return err }},
+	{schema.ReleaseWaiting, func(c *client) error {
+		c.sendWith("q", "released", delayedBy(time.Hour))
+		c.releaseWaiting("q", "released")
+		return nil
+	}},
+	{schema.CancelWaiting, func(c *client) error {
+		c.sendWith("q", "cancelled", delayedBy(time.Hour))
+		_, err := c.DropWaiting(c.f.Context(), "q", broker.WaitingQuery{States: anyWait})
+		return err
+	}},
 	{schema.PutPolicy, func(c *client) error {
 		return c.SetPolicy(policy.Policy{Name: "p", Pattern: "^q$", Definition: map[string]any{"max-length": int64(5)}})
 	}},

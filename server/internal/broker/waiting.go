@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -70,7 +71,9 @@ func (c *Connection) ListWaiting(ctx context.Context, name string, query Waiting
 // DropWaiting removes messages from their queue, and returns how many. The count is valid with an error too.
 func (c *Connection) DropWaiting(ctx context.Context, name string, query WaitingQuery) (n int, err error) {
 	vh := c.vhost
+	var from *queue.Queue
 	err = c.eachWaiting(ctx, name, query, func(q *queue.Queue, some []queue.Waiter) (bool, error) {
+		from = q
 		vh.Queues.Lock()
 		defer vh.unlockState()
 		for _, w := range some {
@@ -80,6 +83,9 @@ func (c *Connection) DropWaiting(ctx context.Context, name string, query Waiting
 		}
 		return true, nil
 	})
+	if n > 0 {
+		c.LogWaiting(schema.CancelWaiting, from, n)
+	}
 	if err != nil {
 		return n, err
 	}
@@ -90,7 +96,9 @@ func (c *Connection) DropWaiting(ctx context.Context, name string, query Waiting
 func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query WaitingQuery) (n int, err error) {
 	vh, b := c.vhost, c.vhost.broker
 	now := b.Now()
+	var from *queue.Queue
 	err = c.eachWaiting(ctx, name, query, func(q *queue.Queue, some []queue.Waiter) (bool, error) {
+		from = q
 		vh.Queues.Lock()
 		for i := range some {
 			if q.BeginRelease(&some[i], now) {
@@ -106,6 +114,9 @@ func (c *Connection) ReleaseWaiting(ctx context.Context, name string, query Wait
 		}
 		return true, err
 	})
+	if n > 0 {
+		c.LogWaiting(schema.ReleaseWaiting, from, n)
+	}
 	if b.Now() == now { // what the caller publishes next must come behind the released messages
 		time.Sleep(time.Millisecond)
 	}

@@ -63,7 +63,7 @@ func (h *Host) CheckGrowth(changes ...*Change) error {
 		case schema.DeclareHolding:
 			holding += cost(holdingFootprint(HoldingKey{c.Queue.Name, c.holds}))
 		case schema.DeleteExchange, schema.DeleteQueue, schema.Unbind, schema.DeletePolicy,
-			schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.RestoreQueue:
+			schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.RestoreQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		default:
 			return fmt.Errorf("operation %q has no estimate of its memory", c.Op)
 		}

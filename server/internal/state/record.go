@@ -33,10 +33,10 @@ type Change struct {
 	paused bool
 	// Stream is the changed part of a stream's state, or all of it in a snapshot.
 	Stream *queue.StreamState
-	// By is the author. The log records it for deletions, purges and policies; events report it for all changes.
+	// By is the author. The log records it for deletions, purges, releases, cancellations and policies; events report it for all changes.
 	By access.Author
-	// Purged is the number of messages that a purge removed.
-	Purged int
+	// Messages is the number of messages that were purged, released or cancelled.
+	Messages int
 	// Removal lists the messages that a purge or a deletion removed, as [queue.Queue.Removal] does; nil if unknown.
 	Removal []byte
 	// Restore is set for [schema.RestoreQueue].
@@ -75,11 +75,11 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = c.appendStream(dst)
 	case schema.RestoreQueue:
 		dst = c.appendRestore(dst)
-	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue:
+	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		dst = c.By.AppendTo(dst)
 		dst = c.appendID(dst)
-		if c.Op == schema.PurgeQueue {
-			dst = amqp.AppendInt64Field(dst, "messages", int64(c.Purged))
+		if c.Op == schema.PurgeQueue || c.Op == schema.ReleaseWaiting || c.Op == schema.CancelWaiting {
+			dst = amqp.AppendInt64Field(dst, "messages", int64(c.Messages))
 		}
 		dst = amqp.AppendTextField(dst, "name", c.Queue.Name)
 		dst = c.appendOperation(dst)
@@ -179,7 +179,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 		}
 		c.Op, c.horizon = schema.DeclareQueue, segment.LSN(f.OptionalInt("horizon"))
 		c.untimed, c.paused = schema.Optional[bool](f, "untimed"), schema.Optional[bool](f, "paused")
-	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue:
+	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		c.Queue.Name, c.Queue.ID = f.Text("name"), segment.QueueID(f.OptionalInt("id"))
 		if removed, ok := t["removed"].(string); ok {
 			c.Removal = []byte(removed)

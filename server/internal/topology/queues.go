@@ -272,13 +272,25 @@ func (c *Caller) logPurge(q *queue.Queue, n int, removal []byte) {
 	h := c.Host
 	h.Topology.Lock()
 	defer h.Topology.Unlock()
-	_, err := h.commit(&state.Change{Op: schema.PurgeQueue, Queue: q.Declaration, Purged: n, Removal: removal, By: c.author()})
+	_, err := h.commit(&state.Change{Op: schema.PurgeQueue, Queue: q.Declaration, Messages: n, Removal: removal, By: c.author()})
 	if err != nil && !errors.Is(err, group.ErrNotLeader) {
 		h.of.cfg.Logger.Warn("purge not recorded; it cannot be undone", "queue", q.Name, "vhost", h.Name, "user", c.author().User, "error", err)
 	}
 }
 
-// PauseQueue has a queue's consumers get nothing, or something again. That outlasts a restart.
+// LogWaiting records who released or cancelled n waiting messages; op says which. Only the audit trail needs that, so an error is only
+// logged.
+func (c *Caller) LogWaiting(op string, q *queue.Queue, n int) {
+	h := c.Host
+	h.Topology.Lock()
+	defer h.Topology.Unlock()
+	_, err := h.commit(&state.Change{Op: op, Queue: q.Declaration, Messages: n, By: c.author()})
+	if err != nil && !errors.Is(err, group.ErrNotLeader) {
+		h.of.cfg.Logger.Warn(op+" not recorded in the audit trail", "queue", q.Name, "vhost", h.Name, "user", c.author().User, "error", err)
+	}
+}
+
+// PauseQueue stops or resumes the deliveries to a queue's consumers. A pause survives a restart.
 func (c *Caller) PauseQueue(name string, paused bool) error {
 	h := c.Host
 	name = router.CleanName(name)
