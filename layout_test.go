@@ -104,6 +104,9 @@ var importTable = map[string]struct {
 	"internal/testsize":                {forbidden: []string{"net", "time"}},
 	"cmd/millrace/settings":            {ours: []string{"internal/spelling", "internal/textfile", "tools/command", "tools/terminal"}, forbidden: []string{"os", "time", "sync", "context"}},
 	"cmd/millrace":                     {ours: []string{"cmd/millrace/settings", "internal/trim", "server", "server/control", "tools", "tools/command", "tools/operate", "benchmarks", "wal"}},
+
+	"server/internal/frontend/amqp1/filter": {ours: []string{"internal/amqp1", "internal/selector", "server/internal/policy", "server/amqp"}, forbidden: []string{"os", "net", "sync", "context"}},
+	"server/internal/frontend/amqp1/node":   {ours: []string{"internal/amqp1", "server/internal/frontend/amqp1/filter", "server/internal/broker", "server/internal/topology", "server/internal/state", "server/internal/message", "server/internal/queue", "server/internal/access", "server/internal/refusal", "server/amqp", "router", "wal"}, forbidden: []string{"os", "net", "time", "context"}},
 }
 
 func TestPackagesImportOnlyWhatStandsBelowThem(t *testing.T) {

@@ -1,0 +1,71 @@
+package node
+
+import (
+	"errors"
+	"strings"
+	"unicode"
+
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+const diskFull = "the broker's disk is full; the operation was not stored"
+
+var conditions = map[refusal.Cause]wire.Symbol{
+	refusal.NotFound:       wire.NotFound,
+	refusal.Forbidden:      wire.UnauthorizedAccess,
+	refusal.Locked:         wire.ResourceLocked,
+	refusal.Precondition:   wire.PreconditionFailed,
+	refusal.NotAllowed:     wire.UnauthorizedAccess,
+	refusal.NotImplemented: wire.NotImplemented,
+	refusal.Malformed:      wire.DecodeError,
+	refusal.Broken:         wire.InternalError,
+	refusal.Gone:           wire.ConnectionForced,
+}
+
+// Condition returns the error that a client gets for err, or nil if err is an internal error.
+func Condition(err error) *wire.Error {
+	if e, ok := errors.AsType[*wire.Error](err); ok {
+		return e
+	}
+	if errors.Is(err, wal.ErrFull) {
+		return &wire.Error{Condition: wire.ResourceLimitExceeded, Description: diskFull}
+	}
+	why, ok := errors.AsType[*refusal.Error](err)
+	if !ok {
+		return nil
+	}
+	condition := conditions[why.Cause]
+	// The causes follow AMQP 0-9-1's reply codes. Where 1.0 differs, only the text tells the cases apart.
+	switch {
+	case why.Limit:
+		condition = wire.ResourceLimitExceeded
+	case why == broker.LoginExpired, why.Cause == refusal.Precondition && strings.HasPrefix(why.Text, "user_id property set to"): // A1-ERR-01
+		condition = wire.UnauthorizedAccess
+	case why.Cause == refusal.Precondition && (strings.HasPrefix(why.Text, "invalid header") || strings.HasPrefix(why.Text, "invalid message")):
+		condition = wire.InvalidField // A1-ADDR-09, A1-DELAY-01
+	case why.Cause == refusal.Forbidden && strings.HasSuffix(why.Text, "' in exclusive use"): // A1-ERR-07
+		condition = wire.ResourceLocked
+	}
+	return &wire.Error{Condition: condition, Description: oneLine(why.Text)}
+}
+
+// oneLine makes text that includes a client's input fit for a description: valid UTF-8 without control characters.
+func oneLine(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, text)
+}
+
+// excerpt returns as much of a client's input as an error may repeat.
+func excerpt(text string) string {
+	if len(text) > maxName {
+		text = text[:maxName] + "..."
+	}
+	return oneLine(text)
+}
