@@ -3,7 +3,10 @@ package msgfield
 import (
 	"encoding/binary"
 	"math"
+	"strings"
 
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/internal/selector"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -19,35 +22,44 @@ type Message struct {
 
 	keys   amqp.Keys
 	header amqp.Header
-	native bool
+	flags  segment.Flags
 	body   []byte
 }
 
 // New returns the message with these parts.
 func New(keys amqp.Keys, header *amqp.Header, flags segment.Flags, body []byte) Message {
-	return Message{keys: keys, header: *header, native: flags&segment.FlagNative != 0, body: body}
+	return Message{keys: keys, header: *header, flags: flags, body: body}
 }
 
 // Body returns the body.
 func (m Message) Body() []byte { return m.body }
 
-// Header returns a header. Headers that consumers never see are NULL.
+func (m *Message) isNative() bool { return m.flags&segment.FlagNative != 0 }
+
+// Header returns a header, or the application property that it stands for. Headers that consumers never see are NULL.
 func (m Message) Header(name string) (v selector.Value, work int) {
-	if m.native && name == "x-native" || !m.native && name == "BCC" {
-		return v, 0
+	if m.isAMQP1() {
+		if own := m.entry(sections.HeaderApplication, wire.CodeApplicationProperties, name, &work); own != nil {
+			return sectionValue(own), work
+		}
 	}
+	if m.isNative() && name == "x-native" || !m.isNative() && name == "BCC" || m.isAMQP1() && strings.HasPrefix(name, sections.Prefix) {
+		return v, work
+	}
+	v = valueOf(m.lookup(name, &work))
+	return v, work
+}
+
+// lookup returns a field of the headers table, and adds its steps to work. The zero Value stands for a missing one.
+func (m *Message) lookup(name string, work *int) (found amqp.Value) {
 	table, _ := m.header.Headers()
-	var found amqp.Value
-	for s := table.Scan(); s.Next(); work += fieldCost {
+	for s := table.Scan(); s.Next(); *work += fieldCost {
 		if string(s.Key()) == name { // the last one counts (WIRE-12)
 			found = s.Value()
 		}
 	}
-	return valueOf(found), work
+	return found
 }
-
-// ApplicationProperty returns a header that an AMQP 1.0 consumer would get as an application property.
-func (m Message) ApplicationProperty(name string) (v selector.Value, work int) { return m.Header(name) }
 
 func valueOf(v amqp.Value) selector.Value {
 	switch v.Type {
@@ -83,11 +95,22 @@ var shortStrings = [...]amqp.Property{
 	selector.CorrelationID: amqp.PropertyCorrelationID, selector.ReplyTo: amqp.PropertyReplyTo,
 	selector.Expiration: amqp.PropertyExpiration, selector.MessageID: amqp.PropertyMessageID, selector.Type: amqp.PropertyType,
 	selector.UserID: amqp.PropertyUserID, selector.AppID: amqp.PropertyAppID, selector.ClusterID: amqp.PropertyClusterID,
-	selector.JMSMessageID: amqp.PropertyMessageID, selector.JMSCorrelationID: amqp.PropertyCorrelationID, selector.JMSType: amqp.PropertyType,
 }
 
 // Property returns a property.
 func (m Message) Property(p selector.Property) (v selector.Value, work int) {
+	if m.isAMQP1() {
+		if v = m.ownProperty(p, &work); v.IsNull() {
+			v = m.basicProperty(p, &work)
+		}
+	} else if v = m.basicProperty(p, &work); v.IsNull() {
+		v = m.ownProperty(p, &work)
+	}
+	return v, work
+}
+
+// basicProperty returns a property as far as it does not come from the properties section of AMQP 1.0.
+func (m *Message) basicProperty(p selector.Property, work *int) (v selector.Value) {
 	h := &m.header
 	switch {
 	case p == selector.Exchange:
@@ -105,15 +128,29 @@ func (m Message) Property(p selector.Property) (v selector.Value, work int) {
 			v = scaled(uint64(t), 1000)
 		}
 	case p == selector.GroupID:
-		if v, work = m.Header("x-group-id"); v.IsNull() {
-			v, _ = m.Property(selector.AppID) // as RabbitMQ shows it to AMQP 1.0
+		if v = valueOf(m.lookup("x-group-id", work)); v.IsNull() {
+			v = m.basicProperty(selector.AppID, work) // as RabbitMQ shows it to AMQP 1.0
 		}
 	case p == selector.DeliveryCount:
-		v = selector.Int(m.Failures + 1)
+		var before int64 // it was dead-lettered
+		if m.isAMQP1() {
+			before, _ = m.lookup(sections.HeaderFailures, work).Int()
+		}
+		v = selector.Int(before + m.Failures + 1)
 	case p == selector.Now && m.Now != 0:
 		v = selector.Int(m.Now)
+	case p == selector.Origin && m.isAMQP1():
+		v = valueOf(m.lookup(sections.HeaderOrigin, work))
+	case p == selector.JMSType:
+		v = m.jmsType(work)
+	case p == selector.ReplyAddress:
+		v = m.replyAddress(work)
+	case p == selector.TypedMessageID || p == selector.JMSMessageID:
+		v = m.convertedID(amqp.PropertyMessageID, "x-message-id", p == selector.JMSMessageID, work)
+	case p == selector.TypedCorrelationID || p == selector.JMSCorrelationID:
+		v = m.convertedID(amqp.PropertyCorrelationID, "x-correlation-id", p == selector.JMSCorrelationID, work)
 	case int(p) < len(shortStrings) && shortStrings[p] != 0 && h.Has(shortStrings[p]):
 		v = selector.String(h.Shortstr(shortStrings[p]))
 	}
-	return v, work
+	return v
 }

@@ -217,10 +217,14 @@ var expressions = []struct {
 }
 
 func TestExpressions(t *testing.T) {
-	for _, c := range expressions {
+	const ofJMS = 70 // the first expressions use nothing that differs between the dialects
+	for i, c := range expressions {
 		s, err := Parse(c.text)
 		if got := outcomeOf(s, err, sample); got != c.want {
 			t.Errorf("%s is %s, want %s (error: %v)", c.text, got, c.want, err)
+		}
+		if s, err = ParseJMS(c.text); i < ofJMS && outcomeOf(s, err, sample) != c.want {
+			t.Errorf("%s is not %s for JMS (error: %v)", c.text, c.want, err)
 		}
 	}
 }

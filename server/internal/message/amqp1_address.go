@@ -45,19 +45,6 @@ func appendUnescaped(dst, text []byte) (_ []byte, ok bool) {
 	}
 }
 
-// appendEscaped percent-encodes all but the unreserved characters of RFC 3986.
-func appendEscaped(dst, text []byte) []byte {
-	const digits = "0123456789ABCDEF"
-	for _, c := range text {
-		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' || c == '.' || c == '_' || c == '~' {
-			dst = append(dst, c)
-		} else {
-			dst = append(dst, '%', digits[c>>4], digits[c&15])
-		}
-	}
-	return dst
-}
-
 // splitAddress returns the exchange and the routing key that an address names, still escaped. A bare name has neither.
 func splitAddress(address []byte) (exchange, key []byte, ok bool) {
 	for _, prefix := range [...]string{queuesPrefix, "/queue/", "/amq/queue/", "queue://"} {

@@ -1,8 +1,6 @@
 package message
 
 import (
-	"bytes"
-	"encoding/hex"
 	"math"
 	"unicode/utf8"
 
@@ -11,9 +9,6 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
-
-// uuidPrefix begins an id that stands for a UUID.
-const uuidPrefix = "urn:uuid:"
 
 // sectionsOf returns the sections of a message that did not come by AMQP 1.0, and whether its body consists of sections. The result
 // borrows from h and a.
@@ -50,7 +45,7 @@ func (a *AMQP1) convert(keys amqp.Keys, h *amqp.Header, flags segment.Flags, enc
 		return s, false
 	}
 	f := foreign{
-		flags: flags, textLimit: maxText,
+		flags: flags, textLimit: sections.MaxText,
 		annotations: beginMap(a.annotations[:0], wire.CodeMessageAnnotations),
 		application: beginMap(a.application[:0], wire.CodeApplicationProperties),
 	}
@@ -58,10 +53,10 @@ func (a *AMQP1) convert(keys amqp.Keys, h *amqp.Header, flags segment.Flags, enc
 		f.textLimit = math.MaxInt // user properties are always text
 	}
 	if f.hasType = h.Has(amqp.PropertyType) && !encoded; f.hasType {
-		f.annotations.buf = appendText(f.annotations.symbol(annotationType), h.Shortstr(amqp.PropertyType), maxText)
+		f.annotations.buf = appendText(f.annotations.symbol(annotationType), h.Shortstr(amqp.PropertyType), sections.MaxText)
 	}
 	if f.hasClusterID = h.Has(amqp.PropertyClusterID); f.hasClusterID {
-		f.annotations.buf = appendText(f.annotations.symbol(annotationClusterID), h.Shortstr(amqp.PropertyClusterID), maxText)
+		f.annotations.buf = appendText(f.annotations.symbol(annotationClusterID), h.Shortstr(amqp.PropertyClusterID), sections.MaxText)
 	}
 	table, _ := h.Headers()
 	for fields := table.Scan(); fields.Next(); {
@@ -183,13 +178,12 @@ func (a *AMQP1) convertProperties(keys amqp.Keys, h *amqp.Header, f *foreign) wi
 		set(wire.UserID, wire.AppendBinary(text, h.UserID()))
 	}
 	var address [64]byte
-	switch queue := h.ReplyTo(); {
-	case hasPrefix(queue, exchangesPrefix) && utf8.Valid(queue): // the conversion from AMQP 1.0 has left it unchanged
-		set(wire.ReplyTo, wire.AppendString(text, queue))
-	case len(queue) > 0:
-		set(wire.ReplyTo, wire.AppendString(text, appendEscaped(append(address[:0], queuesPrefix...), queue)))
-	case native && f.replyToTopic.Type == 'S':
-		set(wire.ReplyTo, wire.AppendString(text, appendTopicAddress(address[:0], keys, f.flags, f.replyToTopic.Data)))
+	var topic []byte
+	if native {
+		topic, _ = f.replyToTopic.Longstr()
+	}
+	if replyTo := sections.AppendReplyAddress(address[:0], h.ReplyTo(), topic, keys, f.flags); len(replyTo) > 0 {
+		set(wire.ReplyTo, wire.AppendString(text, replyTo))
 	}
 	if name := h.Shortstr(amqp.PropertyContentType); name != nil && isASCII(name) {
 		set(wire.ContentType, wire.AppendSymbol(text, name))
@@ -227,29 +221,12 @@ func appendID(dst, property []byte, header amqp.Value, isBinary bool) []byte {
 	case property == nil:
 		return appendText(dst, header.Data, math.MaxInt)
 	}
-	if appended, ok := appendUUID(dst, property); ok {
+	const uuidConstructor = 0x98
+	if appended, ok := sections.AppendParsedUUID(append(dst, uuidConstructor), property); ok {
 		return appended
 	}
 	if isBinary || !utf8.Valid(property) {
 		return wire.AppendBinary(dst, property)
 	}
 	return wire.AppendString(dst, property)
-}
-
-// appendUUID appends the UUID of an id that has the form urn:uuid:….
-func appendUUID(dst, id []byte) (_ []byte, ok bool) {
-	const constructor, length = 0x98, 36
-	text, ok := bytes.CutPrefix(id, []byte(uuidPrefix))
-	if !ok || len(text) != length {
-		return dst, false
-	}
-	dst = append(dst, constructor)
-	for _, digits := range [...]int{8, 4, 4, 4, 12} {
-		var err error
-		if dst, err = hex.AppendDecode(dst, text[:digits]); err != nil || len(text) > digits && text[digits] != '-' {
-			return dst, false
-		}
-		text = text[min(digits+1, len(text)):]
-	}
-	return dst, true
 }

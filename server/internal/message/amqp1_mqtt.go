@@ -6,22 +6,11 @@ import (
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/sections"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
 // encodedContentType is the content type of a payload that consists of sections of AMQP 1.0. It is RabbitMQ's.
 const encodedContentType = "message/vnd.rabbitmq.amqp"
-
-// appendTopicAddress appends the address that leads to the response topic of a message from MQTT. key is the topic's routing key.
-func appendTopicAddress(dst []byte, keys amqp.Keys, flags segment.Flags, key []byte) []byte {
-	exchange := keys.Exchange()
-	if len(exchange) == 0 || flags&(segment.FlagDeadLettered|segment.FlagMoved) != 0 { // it no longer names the exchange of MQTT
-		exchange = topicExchangeName
-	}
-	dst = appendEscaped(append(dst, exchangesPrefix...), exchange)
-	return appendEscaped(append(dst, '/'), key)
-}
 
 // readValue replaces the payload of a message from AMQP 1.0 by the content of its value section, if that is simple. It returns the kind of
 // the value: string for all text, binary, or described if the payload stays encoded. It returns 0 for data sections.

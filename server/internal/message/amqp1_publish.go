@@ -200,7 +200,7 @@ func (c *conversion) id(v wire.Value, header string) []byte {
 		}
 		c.buf = sections.AppendBytes(c.buf, header, 'S', v.Data())
 	case wire.KindUUID:
-		return c.note(sections.AppendUUID(append(c.text, uuidPrefix...), v.Data()))
+		return c.note(sections.AppendUUID(append(c.text, sections.UUIDPrefix...), v.Data()))
 	case wire.KindUlong:
 		n, _ := v.Uint()
 		return c.note(strconv.AppendUint(c.text, n, 10))

@@ -1,12 +1,8 @@
 package message
 
 import (
-	"bytes"
 	"encoding/binary"
 	"math"
-	"strconv"
-	"strings"
-	"unicode/utf8"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/sections"
@@ -20,8 +16,6 @@ const (
 	maxNested = 64 << 10
 	// maxNestedItems bounds the items of all such values in a message. Size alone does not: an array of nulls takes no space.
 	maxNestedItems = 1 << 16
-	// maxText is the length of the longest header that becomes a string, not a binary (A1-CONV-27).
-	maxText = 4096
 	// maxFieldDepth leaves room for the section and x-opt-headers around a header's value.
 	maxFieldDepth = wire.MaxDepth - 4
 )
@@ -169,7 +163,7 @@ func MapOf(table amqp.Table) wire.Map {
 
 // appendText appends a string, or a binary if the data is not text of at most limit bytes.
 func appendText(dst, data []byte, limit int) []byte {
-	if len(data) <= limit && utf8.Valid(data) && bytes.IndexByte(data, 0) < 0 {
+	if sections.IsText(data, limit) {
 		return wire.AppendString(dst, data)
 	}
 	return wire.AppendBinary(dst, data)
@@ -197,7 +191,7 @@ func appendValue(dst []byte, v amqp.Value, textLimit, depth int) (_ []byte, ok b
 	case 'T':
 		return wire.AppendTimestamp(dst, milliseconds(binary.BigEndian.Uint64(v.Data))), true
 	case 'D':
-		return wire.AppendString(dst, decimalText(v.Data[0], binary.BigEndian.Uint32(v.Data[1:]))), true
+		return wire.AppendString(dst, sections.DecimalText(v.Data[0], binary.BigEndian.Uint32(v.Data[1:]))), true
 	case 'A', 'F':
 		if depth >= maxFieldDepth {
 			return dst, false
@@ -232,14 +226,3 @@ func appendNested(dst []byte, v amqp.Value, textLimit, depth int) (_ []byte, ok 
 }
 
 func milliseconds(seconds uint64) int64 { return int64(min(seconds, math.MaxInt64/1000)) * 1000 }
-
-// decimalText returns value divided by ten to the power of scale, exactly.
-func decimalText(scale uint8, value uint32) string {
-	digits := strconv.FormatUint(uint64(value), 10)
-	if scale == 0 {
-		return digits
-	}
-	digits = strings.Repeat("0", max(0, int(scale)+1-len(digits))) + digits
-	point := len(digits) - int(scale)
-	return digits[:point] + "." + digits[point:]
-}
