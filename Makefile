@@ -188,6 +188,10 @@ bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in t
 	go test -count 1 -timeout 8h -v -run '^TestBrokersAreCompared$$' ./internal/e2e -args -compare -compare.suite $(SUITE) -- \
 		--out docs/$(SUITE) --note "commit $$(git rev-parse --short HEAD)" $(ARGS)
 
+.PHONY: bench-amqp1
+bench-amqp1: ## CPU time per persistent message over AMQP 1.0 and 0-9-1, on Millrace and on RabbitMQ 4 if installed, into docs/amqp1: 2 minutes
+	$(MAKE) bench-compare SUITE=amqp1 ARGS="--rounds 3 --run-time 3s $(ARGS)"
+
 # What it takes is bounded in benchmarks/figures/measure.go. Data is below TMPDIR, which must not be a memory file system.
 .PHONY: figures
 figures: build ## measure all that docs/performance.md shows and write it there: 35 minutes on a quiet machine; ARGS="-only limit,parts"

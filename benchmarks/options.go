@@ -33,7 +33,7 @@ type output struct {
 	force bool // replace files in which there is something
 }
 
-const measureText = `Benchmark an AMQP 0-9-1 or MQTT broker, with a predefined workload or one that you set up with flags.
+const measureText = `Benchmark an AMQP 0-9-1, AMQP 1.0 or MQTT broker, with a predefined workload or one that you set up with flags.
 
 The default workload runs for 10 s with one producer, one queue and one consumer. It sends transient 1 KiB messages through
 the default exchange, with a prefetch count of 1,000 and one ack per 100 messages.
@@ -50,6 +50,7 @@ const measureExample = `
   millrace bench --url amqp://host --exchange topic --bindings 1000 --queues 10 --consumers 10
   millrace bench --url amqp://host --queue-arg x-queue-type=quorum --persistent --window 100
   millrace bench --url amqp://host --publish-only --messages 1000000 && millrace bench --url amqp://host --consume-only
+  millrace bench --protocol amqp1 --persistent --window 1000 --url amqp://host
   millrace bench --protocol mqtt --qos 1 --consumers 100 --url mqtt://host
   millrace bench --workload W3,W9                    named ones; all for every one; flags change them`
 
@@ -75,6 +76,7 @@ func declareOptions(flags *pflag.FlagSet) (resolve func() (options, error), data
 	return func() (options, error) {
 		var err error
 		o.workloads, err = load.workloads(*names, *url == "")
+		o.workloads = o.protocol.adapt(o.workloads, slices.Contains(*names, "all"))
 		faults := []error{err, o.protocol.validate(flags), o.locate(*url, *pids, trust)}
 		o.settings.MQTT = o.protocol.name == protocolMQTT
 		for i := range o.workloads {
@@ -167,13 +169,13 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 	return f
 }
 
-// workloads are those that are named, or one of the flags' own making, as the flags change them. "all" includes
-// the TLS workloads only if allTLS is set: with --url, the scheme decides for every workload whether TLS is used.
-func (f *loadFlags) workloads(names []string, allTLS bool) ([]load.Workload, error) {
+// workloads returns the named workloads, or the default one, as the flags change them. "all" includes the variants for TLS and
+// AMQP 1.0 only with a temporary broker. With --url, the scheme and --protocol decide for every workload.
+func (f *loadFlags) workloads(names []string, temporary bool) ([]load.Workload, error) {
 	var chosen []load.Workload
 	for _, name := range names {
 		if name == "all" {
-			chosen = append(chosen, slices.DeleteFunc(load.Catalogue(), func(w load.Workload) bool { return w.TLS && !allTLS })...)
+			chosen = append(chosen, slices.DeleteFunc(load.Catalogue(), func(w load.Workload) bool { return (w.TLS || w.AMQP1) && !temporary })...)
 			continue
 		}
 		w, ok := load.Find(name)

@@ -38,6 +38,7 @@ var steps = []step{
 	{"machine", (*figures).machine},
 	{"latency", (*figures).latency},
 	{"ordinary", (*figures).ordinary},
+	{"amqp1", (*figures).amqp1},
 	{"scaling", (*figures).scaling},
 	{"neighbours", (*figures).neighbours},
 	{"restarts", (*figures).restarts},

@@ -71,6 +71,9 @@ func (f *figures) ordinary(ctx context.Context) (string, error) {
 	return f.besideOthers(ctx, "ordinary", ordinaryScale)
 }
 
+// amqp1 measures one workload over both versions of AMQP.
+func (f *figures) amqp1(ctx context.Context) (string, error) { return f.besideOthers(ctx, "amqp1", 1) }
+
 // besideOthers runs a suite on Millrace, and on RabbitMQ and LavinMQ if they are installed.
 func (f *figures) besideOthers(ctx context.Context, suite string, scale float64) (string, error) {
 	folder, err := filepath.Abs(filepath.Join(f.reports, suite))

@@ -20,11 +20,12 @@ func TestGeneratorAllocatesNothing(t *testing.T) {
 	defer far.Close()
 	source := &memory{Conn: near}
 	conn := client.NewConn(source, client.MaxFrame, readSize)
-	l := &link{conn: conn, clock: newClock(), recorder: newRecorder(0)}
+	l := newLink091(conn)
+	l.clock, l.recorder = newClock(), newRecorder(0)
 	tally := newTally(1, l.clock)
 	c := &consumer{link: l, channel: client.FirstChannel, ackEvery: w.AckEvery, timed: true, progress: newProgress(), ledger: newLedger(&w), tally: tally, got: tally.consumer(0)}
 	p := &producer{link: l, window: 1000, timed: true, sentAt: make([]time.Duration, 1000), clock: l.clock, moved: make(chan struct{}, 1)}
-	p.magazine = newMagazine(&w, w.routing().of(0), client.FirstChannel, 0, client.MaxFrame)
+	p.magazine = newMagazine(&w, w.routing().of(0), 0, encode091(&w, client.FirstChannel, client.MaxFrame))
 	p.confirms = client.NewConfirms(w.Window)
 	p.confirms.Each = func(publish uint64) { l.recorder.confirmLocked(p.sentTime(publish), l.now) }
 	l.ends = []end{c}
@@ -118,8 +119,9 @@ func BenchmarkGenerator(b *testing.B) {
 	go discard(far)
 	source := &memory{Conn: near}
 	conn := client.NewConn(source, client.MaxFrame, readSize)
-	l := &link{conn: conn, clock: newClock()}
-	magazine := newMagazine(&w, w.routing().of(0), client.FirstChannel, 0, client.MaxFrame)
+	l := newLink091(conn)
+	l.clock = newClock()
+	magazine := newMagazine(&w, w.routing().of(0), 0, encode091(&w, client.FirstChannel, client.MaxFrame))
 	const batch = 500
 	b.Run("publish", func(b *testing.B) {
 		sent := uint64(0)

@@ -67,7 +67,9 @@ func Catalogue() []Workload {
 			all = append(all, w)
 		}
 	}
-	return all
+	w := all[slices.IndexFunc(all, func(w Workload) bool { return w.ID == "W3" })]
+	w.ID, w.Name, w.Summary, w.AMQP1 = "W3A", w.Name+"-amqp1", w.Summary+", over AMQP 1.0", true
+	return append(all, w)
 }
 
 // Find returns the workload of that name or id. Each of two ids finds one that has both.

@@ -21,9 +21,11 @@ const (
 // dial connects, logs in and opens the first channel. The connection is one of so many.
 // When the context ends, so does the connection.
 func dial(ctx context.Context, a client.Address, of int) (*client.Conn, error) {
-	size := min(max(allReadSizes/of, leastReadSize), readSize)
-	return client.Dial(ctx, a, client.Config{Product: Product, ReadSize: size})
+	return client.Dial(ctx, a, client.Config{Product: Product, ReadSize: readSizeOf(of)})
 }
+
+// readSizeOf returns the size of the read buffer for each of n connections.
+func readSizeOf(n int) int { return min(max(allReadSizes/n, leastReadSize), readSize) }
 
 // call sends a method and takes its answer, which a broker that has died never gives.
 func call(c *client.Conn, m amqp.Method, answer amqp.MethodID) (amqp.Method, error) {

@@ -1,14 +1,11 @@
 package load
 
 import (
-	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // consumer takes messages from one queue until it is cancelled. All of it is owned by the goroutine that
@@ -44,95 +41,21 @@ type consumer struct {
 	fresh     int64 // deliveries of this read that count as progress
 }
 
-// consumerTag names the one consumer of a channel.
-const consumerTag = "bench"
-
 // newConsumer makes a consumer that begins with subscribe.
-func newConsumer(l *link, channel uint16, w *Workload, queue int, progress *progress, tally *tally) (*consumer, error) {
+func newConsumer(l *link, w *Workload, queue int, progress *progress, tally *tally) (*consumer, error) {
 	c := &consumer{
-		link: l, channel: channel, queue: w.queueName(queue), autoAck: w.AutoAck, arguments: w.ConsumerArguments, ackEvery: w.AckEvery,
+		link: l, channel: l.nextChannel(), queue: w.queueName(queue), autoAck: w.AutoAck, arguments: w.ConsumerArguments, ackEvery: w.AckEvery,
 		ackAfterRead: w.AckAfterRead, rejectEvery: w.RejectEvery,
 		timed: w.latency() && l.recorder != nil, progress: progress, ledger: newLedger(w),
 		number: queue, tally: tally, got: tally.consumer(queue),
 		pace: pacer{start: l.clock.now(), interval: w.consumerInterval()},
 	}
-	if !w.AutoAck && w.Prefetch > 0 {
-		if _, err := l.call(channel, &amqp.BasicQos{PrefetchCount: uint16(w.Prefetch)}, amqp.BasicQosOkID); err != nil {
-			return nil, err
-		}
+	if err := l.protocol.openConsumer(c, w); err != nil {
+		return nil, err
 	}
+	l.ends = append(l.ends, c)
 	l.consuming++
 	return c, nil
-}
-
-func (c *consumer) frame(f amqp.Frame) error {
-	switch f.Type {
-	case amqp.FrameMethod:
-		return c.method(f)
-	case amqp.FrameHeader:
-		size, err := peekBodySize(f.Payload)
-		if err != nil {
-			return err
-		}
-		c.missing, c.head = size, c.headRoom[:0]
-		if c.missing == 0 {
-			c.message()
-		}
-	case amqp.FrameBody:
-		if uint64(len(f.Payload)) > c.missing {
-			return errors.New("a body is longer than its header says")
-		}
-		if room := stampSize - len(c.head); room > 0 {
-			c.head = append(c.head, f.Payload[:min(room, len(f.Payload))]...)
-		}
-		c.missing -= uint64(len(f.Payload))
-		if c.missing == 0 {
-			c.message()
-		}
-	}
-	return nil
-}
-
-func (c *consumer) method(f amqp.Frame) error {
-	switch amqp.PeekMethod(f.Payload) {
-	case amqp.BasicDeliverID:
-		if c.rejectEvery > 0 {
-			return c.rejectSome(f.Payload)
-		}
-		tag, err := peekDeliveryTag(f.Payload)
-		c.tag = tag
-		return err
-	case amqp.BasicCancelID:
-		if c.arguments["x-browse"] != nil { // it has seen all
-			return nil
-		}
-	case amqp.BasicCancelOkID:
-		if c.unacked > 0 {
-			c.acknowledge()
-		}
-		c.link.leave()
-		return nil
-	}
-	if err := client.CloseOf(f); err != nil {
-		return fmt.Errorf("consumer of %s: %w", c.queue, err)
-	}
-	return nil
-}
-
-// rejectSome handles a basic.deliver, and stages a rejection if one is due.
-func (c *consumer) rejectSome(payload []byte) error {
-	var d amqp.BasicDeliver
-	if err := d.Decode(payload); err != nil {
-		return err
-	}
-	if !d.Redelivered {
-		c.firsts++
-	}
-	if c.rejecting = !d.Redelivered && c.firsts%c.rejectEvery == 0; c.rejecting {
-		c.link.out = amqp.AppendMethod(c.link.out, c.channel, &amqp.BasicReject{DeliveryTag: d.DeliveryTag})
-	}
-	c.tag = d.DeliveryTag
-	return nil
 }
 
 // message records a message that has arrived completely.
@@ -170,9 +93,7 @@ func (c *consumer) flush() {
 
 // acknowledge stages an acknowledgement of all deliveries so far.
 func (c *consumer) acknowledge() {
-	ack := amqp.BasicAck{DeliveryTag: c.complete, Multiple: true}
-	start := len(c.link.out)
-	c.link.out = amqp.EndFrame(ack.Append(amqp.BeginFrame(c.link.out, amqp.FrameMethod, c.channel)), start)
+	c.link.protocol.acknowledge(c)
 	c.unacked = 0
 }
 

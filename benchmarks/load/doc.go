@@ -1,8 +1,8 @@
 // Package load generates load on a broker and reports rates, latencies, the broker's cost and any faults.
 //
-// A [Measurement] runs a [Workload] over TCP or TLS; [MQTT] does the same job for that protocol. The generator has its
-// own client so that it costs far less than a broker. It encodes a message once and only restamps it, parses input in
-// place, and does not allocate per message. Its cost is still reported beside the broker's.
+// A [Measurement] runs a [Workload] with AMQP 0-9-1 or 1.0, over TCP or TLS; [MQTT] does the same job for that protocol.
+// The generator has its own client so that it costs far less than a broker. It encodes a message once and only restamps it,
+// parses input in place, and does not allocate per message. Its cost is still reported beside the broker's.
 //
 // Results from a broker that loses messages are worthless, so every run is checked. Each body carries its producer and
 // sequence number. A lost, duplicated, reordered or misrouted message is a fault. [Workload.Unchecked] lists the checks

@@ -20,7 +20,7 @@ func TestEachMessageGetsItsOwnLabel(t *testing.T) {
 	} {
 		w := Base()
 		w.Headers, w.Label = amqp.Table{"a": "b"}, &c.label
-		m := newMagazine(&w, w.routing().of(0), client.FirstChannel, 0, client.MaxFrame)
+		m := newMagazine(&w, w.routing().of(0), 0, encode091(&w, client.FirstChannel, client.MaxFrame))
 		sent, _ := m.take(3, func(i int) stamp { return stamp{sequence: uint64(20 + i)} })
 		if n := bytes.Count(sent, amqp.AppendHeader(nil, 1<<10, &c.want)); n != 1 {
 			t.Errorf("%s: %d of 3 messages have the properties of message 21", name, n)

@@ -5,92 +5,67 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync"
 	"syscall"
 	"time"
-
-	"github.com/millrace-mq/millrace/server/amqp"
-	"github.com/millrace-mq/millrace/server/client"
 )
 
 // link is a connection with the producers and consumers that use it, each by a channel of its own.
 type link struct {
 	// Immutable.
-	conn     *client.Conn
+	conn     socket
+	protocol protocol
 	ends     []end     // channel n is that of ends[n-1]
 	recorder *recorder // nil when nobody measures latency
 	clock    clock
 	deaf     bool // nothing is read once it runs
 
-	// Owned by the reading goroutine.
+	// The reading goroutine holds mu from handling a read until it has written the answers.
+	mu sync.Mutex
+
+	// Owned by the reading goroutine, except that wind may use them under mu.
 	now       time.Duration // of the last read, when latency is measured
 	out       []byte        // staged acknowledgements
 	consuming int           // consumers that have not ended
 }
 
+// socket is the part of a connection that does not depend on the protocol.
+type socket interface {
+	Write(frames []byte) error
+	Fill() error
+	SetTimeout(time.Duration)
+	HangUp()
+}
+
+// protocol is a link's version of AMQP.
+type protocol interface {
+	// openConsumer and openProducer open the channel of a new end.
+	openConsumer(c *consumer, w *Workload) error
+	openProducer(p *producer, w *Workload, routes []route) error
+	// subscribe asks for the deliveries of all consumers at once, and subscribed waits until all have begun. If they began one after
+	// another, the first would have the queue to itself for a while.
+	subscribe() error
+	subscribed() error
+	// frames handles the frames that have been read; done is the end of the connection. The link's recorder is locked.
+	frames() (done bool, err error)
+	// acknowledge stages an acknowledgement of all of a consumer's deliveries so far.
+	acknowledge(c *consumer)
+	// conclude asks the broker to close a producer's channel.
+	conclude(p *producer) error
+	// wind ends the consumers, acknowledges what they have received, and closes the connection. It runs beside the reader.
+	wind() error
+}
+
 // end is what uses a channel. The reading goroutine calls it.
 type end interface {
-	// frame takes a frame of its channel; the link's recorder is locked.
-	frame(f amqp.Frame) error
 	// turn is called when all has been handled that one read brought.
 	turn()
 	// lost is called when nothing will be read any more.
 	lost()
 }
 
-// open opens the channel of one more end.
-func (l *link) open(make func(channel uint16) (end, error)) error {
-	channel := uint16(len(l.ends) + 1)
-	if channel > client.FirstChannel {
-		if _, err := l.call(channel, &amqp.ChannelOpen{}, amqp.ChannelOpenOkID); err != nil {
-			return err
-		}
-	}
-	e, err := make(channel)
-	if err != nil {
-		return err
-	}
-	l.ends = append(l.ends, e)
-	return nil
-}
-
-// call is for the time before run: what comes for other channels meanwhile goes there.
-func (l *link) call(channel uint16, m amqp.Method, answer amqp.MethodID) (amqp.Method, error) {
-	l.conn.SetTimeout(client.CallTimeout)
-	defer l.conn.SetTimeout(0)
-	if err := l.conn.Send(channel, m); err != nil {
-		return nil, fmt.Errorf("%v: %w", m.ID(), err)
-	}
-	got, err := l.await(answer)
-	if err != nil {
-		return nil, fmt.Errorf("%v: %w", m.ID(), err)
-	}
-	return got, nil
-}
-
-func (l *link) await(answer amqp.MethodID) (amqp.Method, error) {
-	return l.conn.Await(answer, func(f amqp.Frame) error {
-		l.lock()
-		defer l.unlock()
-		_, err := l.frame(f)
-		return err
-	})
-}
-
-// subscribe asks for the deliveries of all consumers at once, and subscribed waits until all are granted. One after another
-// the first would have the queue to itself for a while.
-func (l *link) subscribe() error {
-	var out []byte
-	for i, e := range l.ends {
-		if c, ok := e.(*consumer); ok {
-			out = amqp.AppendMethod(out, uint16(i+1), &amqp.BasicConsume{Queue: c.queue, ConsumerTag: consumerTag, NoAck: c.autoAck, Arguments: c.arguments})
-		}
-	}
-	if len(out) == 0 {
-		return nil
-	}
-	l.conn.SetTimeout(client.CallTimeout)
-	return l.conn.Write(out)
-}
+// nextChannel returns the channel of the next end.
+func (l *link) nextChannel() uint16 { return uint16(len(l.ends) + 1) }
 
 // countEarly enters deliveries that came while others had not begun yet: they are no part of a comparison.
 func (l *link) countEarly() {
@@ -99,16 +74,6 @@ func (l *link) countEarly() {
 			c.count()
 		}
 	}
-}
-
-func (l *link) subscribed() error {
-	defer l.conn.SetTimeout(0)
-	for range l.consuming {
-		if _, err := l.await(amqp.BasicConsumeOkID); err != nil {
-			return fmt.Errorf("%v: %w", amqp.BasicConsumeID, err)
-		}
-	}
-	return nil
 }
 
 // run reads until the connection has been closed in good order, which wind asks for.
@@ -147,8 +112,20 @@ func (l *link) receive() error {
 
 // handleInput handles what was read, and acknowledges it with one write.
 func (l *link) handleInput() (done bool, err error) {
+	if done, err = l.answer(); err != nil {
+		return false, err
+	}
+	for _, e := range l.ends {
+		e.turn()
+	}
+	return done, nil
+}
+
+func (l *link) answer() (done bool, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.lock()
-	done, err = l.frames()
+	done, err = l.protocol.frames()
 	l.unlock()
 	if err != nil {
 		return false, err
@@ -158,14 +135,16 @@ func (l *link) handleInput() (done bool, err error) {
 			c.flush()
 		}
 	}
+	return done, l.send()
+}
+
+// send writes the staged frames.
+func (l *link) send() (err error) {
 	if len(l.out) > 0 {
 		err = l.conn.Write(l.out)
 		l.out = l.out[:0]
 	}
-	for _, e := range l.ends {
-		e.turn()
-	}
-	return done, err
+	return err
 }
 
 func (l *link) lock() {
@@ -178,59 +157,6 @@ func (l *link) lock() {
 func (l *link) unlock() {
 	if l.recorder != nil {
 		l.recorder.mu.Unlock()
-	}
-}
-
-func (l *link) frames() (done bool, err error) {
-	for {
-		f, ok, err := l.conn.Next()
-		if err != nil || !ok {
-			return false, err
-		}
-		if done, err := l.frame(f); done || err != nil {
-			return done, err
-		}
-	}
-}
-
-// frame hands a frame to whose it is; done is the end of the connection.
-func (l *link) frame(f amqp.Frame) (done bool, err error) {
-	if f.Channel == 0 {
-		return f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) == amqp.ConnectionCloseOkID, client.CloseOf(f)
-	}
-	if int(f.Channel) > len(l.ends) {
-		if err := client.CloseOf(f); err != nil {
-			return false, err
-		}
-		return false, fmt.Errorf("a frame for channel %d, which is not open", f.Channel)
-	}
-	return false, l.ends[f.Channel-1].frame(f)
-}
-
-// wind ends the link in good order from outside: consumers are cancelled, what was delivered until then
-// is acknowledged, and the connection is closed.
-func (l *link) wind() error {
-	l.conn.SetTimeout(client.CallTimeout)
-	consumers := 0
-	for i, e := range l.ends {
-		if _, ok := e.(*consumer); !ok {
-			continue
-		}
-		consumers++
-		if err := l.conn.Send(uint16(i+1), &amqp.BasicCancel{ConsumerTag: consumerTag}); err != nil {
-			return err
-		}
-	}
-	if consumers > 0 {
-		return nil // the last one to end says goodbye
-	}
-	return l.conn.Send(0, client.Goodbye())
-}
-
-// leave is called by each consumer that has ended.
-func (l *link) leave() {
-	if l.consuming--; l.consuming == 0 {
-		l.out = amqp.AppendMethod(l.out, 0, client.Goodbye())
 	}
 }
 

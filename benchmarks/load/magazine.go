@@ -1,6 +1,7 @@
 package load
 
 import (
+	"encoding/binary"
 	"maps"
 
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -15,10 +16,23 @@ type magazine struct {
 	next    int // the slot of the next message
 	stamped bool
 	label   *Label // nil for none
+
+	// In AMQP 1.0, messages and frames are counted from 0 on each session.
+	taken, frames uint32
+	mostFrames    uint32 // of one message
 }
 
 // slot has the offsets of a message's start, label, body and end. The stamp's bytes are contiguous, in the body's first frame.
-type slot struct{ start, label, body, end int }
+type slot struct {
+	start, label, body, end int
+
+	// Only for AMQP 1.0.
+	id, tag int // offsets of four bytes each
+	frames  uint32
+}
+
+// encoder appends the frames of a message. It returns the offsets of its parts in the result; the caller sets start and end.
+type encoder func(dst []byte, r route, body []byte) ([]byte, slot)
 
 const (
 	// magazineSize is large enough that one write carries many messages, small enough to stay in a cache.
@@ -30,8 +44,8 @@ const (
 	sizedSlots = 256
 )
 
-// newMagazine fills a magazine for a channel. Its first message is the producer's number first.
-func newMagazine(w *Workload, routes []route, channel uint16, first uint64, frameMax uint32) *magazine {
+// newMagazine fills a magazine. Its first message is the producer's number first.
+func newMagazine(w *Workload, routes []route, first uint64, encode encoder) *magazine {
 	most := min(max(allMagazines/w.Producers, leastMagazine), magazineSize)
 	count := len(routes)
 	const around = 80 // what method, header and frames take
@@ -44,17 +58,9 @@ func newMagazine(w *Workload, routes []route, channel uint16, first uint64, fram
 		content[i] = byte(i*7 + i>>8)
 	}
 	for i, size := range w.Size.sample(count) {
-		r := routes[i%len(routes)]
-		properties := w.properties(r)
-		header := amqp.AppendHeader(nil, uint64(size), &properties)
-		s := slot{start: len(m.buf)}
-		m.buf = amqp.AppendMethod(m.buf, channel, &amqp.BasicPublish{Keys: amqp.MakeKeys(w.exchangeName(), r.key)})
-		if w.Label != nil {
-			s.label = len(m.buf) + amqp.FrameHeadSize + w.Label.offsetIn(header)
-		}
-		s.body = len(m.buf) + len(header) + amqp.FrameOverhead + amqp.FrameHeadSize
-		m.buf = amqp.AppendContent(m.buf, channel, header, content[:size], frameMax)
-		s.end = len(m.buf)
+		buf, s := encode(m.buf, routes[i%len(routes)], content[:size])
+		s.start, s.end = len(m.buf), len(buf)
+		m.buf, m.mostFrames = buf, max(m.mostFrames, s.frames)
 		m.slots = append(m.slots, s)
 	}
 	return m
@@ -93,7 +99,21 @@ func (m *magazine) take(limit int, stamps func(i int) stamp) (octets []byte, n i
 			m.label.put(m.buf[m.slots[first+i].label:], stamps(i).sequence)
 		}
 	}
+	if m.mostFrames > 0 {
+		m.number(m.slots[first : first+n])
+	}
 	octets = m.buf[m.slots[first].start:m.slots[first+n-1].end]
 	m.next = (first + n) % len(m.slots)
 	return octets, n
+}
+
+// number gives the next transfers their delivery ids and tags.
+func (m *magazine) number(slots []slot) {
+	for i := range slots {
+		s := &slots[i]
+		binary.BigEndian.PutUint32(m.buf[s.id:], m.taken)
+		binary.BigEndian.PutUint32(m.buf[s.tag:], m.taken)
+		m.taken++
+		m.frames += s.frames
+	}
 }

@@ -238,13 +238,13 @@ func (m *Measurement) dial(ctx context.Context, count int) error {
 				if failed.Load() {
 					continue
 				}
-				conn, err := dial(ctx, m.Address, count)
+				l, err := m.dialLink(ctx, count)
 				if err != nil {
 					faults[i] = err
 					failed.Store(true)
 					continue
 				}
-				links[i] = &link{conn: conn, clock: m.clock}
+				links[i], l.clock = l, m.clock
 				if len(m.recorders) > 0 {
 					links[i].recorder = m.recorders[i%len(m.recorders)]
 				}
@@ -266,11 +266,23 @@ func (m *Measurement) dial(ctx context.Context, count int) error {
 	return nil
 }
 
+// dialLink opens one of count connections.
+func (m *Measurement) dialLink(ctx context.Context, count int) (*link, error) {
+	if m.Workload.AMQP1 {
+		return dialLink1(ctx, m.Address, count)
+	}
+	conn, err := dial(ctx, m.Address, count)
+	if err != nil {
+		return nil, err
+	}
+	return newLink091(conn), nil
+}
+
 // subscribe begins all consumers at the same time, as nearly as can be.
 func (m *Measurement) subscribe() error {
-	for _, begin := range []func(*link) error{(*link).subscribe, (*link).subscribed} {
+	for _, begin := range []func(protocol) error{protocol.subscribe, protocol.subscribed} {
 		for _, l := range m.links {
-			if err := begin(l); err != nil {
+			if err := begin(l.protocol); err != nil {
 				return err
 			}
 		}
@@ -279,18 +291,16 @@ func (m *Measurement) subscribe() error {
 }
 
 func (m *Measurement) openConsumer(l *link, queue int) error {
-	return l.open(func(channel uint16) (end, error) {
-		c, err := newConsumer(l, channel, &m.Workload, queue, m.progress, m.tally)
-		if err != nil {
-			return nil, fmt.Errorf("consumer of %s: %w", m.Workload.queueName(queue), err)
-		}
-		if m.Workload.Prefill > 0 {
-			c.published = m.toDeliver
-		}
-		l.deaf = m.Workload.StopReading
-		m.byQueue[queue] = append(m.byQueue[queue], c.ledger)
-		return c, nil
-	})
+	c, err := newConsumer(l, &m.Workload, queue, m.progress, m.tally)
+	if err != nil {
+		return fmt.Errorf("consumer of %s: %w", m.Workload.queueName(queue), err)
+	}
+	if m.Workload.Prefill > 0 {
+		c.published = m.toDeliver
+	}
+	l.deaf = m.Workload.StopReading
+	m.byQueue[queue] = append(m.byQueue[queue], c.ledger)
+	return nil
 }
 
 // toDeliver is how many deliveries what is published in this phase makes. The producers are all there when it runs.
@@ -302,17 +312,15 @@ func (m *Measurement) toDeliver() (sum uint64) {
 }
 
 func (m *Measurement) openProducer(l *link, number int, share uint64) error {
-	return l.open(func(channel uint16) (end, error) {
-		p, err := newProducer(l, channel, &m.Workload, m.routing.of(number), number, m.published.sent[number], share)
-		if err != nil {
-			return nil, fmt.Errorf("producer %d: %w", number, err)
-		}
-		m.producers = append(m.producers, p)
-		routes := m.routing.of(number)
-		m.tally.feeds(routes)
-		p.last = func() { m.tally.ended(routes, p.first+p.sent.Load()) }
-		return p, nil
-	})
+	routes := m.routing.of(number)
+	p, err := newProducer(l, &m.Workload, routes, number, m.published.sent[number], share)
+	if err != nil {
+		return fmt.Errorf("producer %d: %w", number, err)
+	}
+	m.producers = append(m.producers, p)
+	m.tally.feeds(routes)
+	p.last = func() { m.tally.ended(routes, p.first+p.sent.Load()) }
+	return nil
 }
 
 // resident is the memory of the broker now, if anybody knows it.

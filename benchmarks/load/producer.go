@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -27,6 +26,7 @@ type producer struct {
 	timed   bool  // latency is measured
 	clock   clock
 	wake    chan struct{} // somebody else tells when a message is due; nil: it sleeps itself
+	credit  *credit       // nil in AMQP 0-9-1
 	last    func()        // is called when all is sent, confirmed or not; it may be nil
 
 	// Owned by the sender.
@@ -44,7 +44,7 @@ type producer struct {
 
 	sent      atomic.Uint64 // set by the sender before it writes
 	confirmed atomic.Uint64 // the floor of confirms; set by the reader
-	moved     chan struct{} // confirmed has moved; closed when the reader or the channel has ended
+	moved     chan struct{} // confirmed or credit has moved; closed when the reader or the channel has ended
 	ended     atomic.Bool   // the channel was closed in good order
 }
 
@@ -58,24 +58,24 @@ type timing struct {
 // unlimited is a total that is not known yet.
 const unlimited = math.MaxUint64
 
-// newProducer opens confirms if the workload has them. It has share messages to send.
-func newProducer(l *link, channel uint16, w *Workload, routes []route, number int, first, share uint64) (*producer, error) {
+// newProducer opens a channel, with confirms if the workload has them. The producer has share messages to send.
+func newProducer(l *link, w *Workload, routes []route, number int, first, share uint64) (*producer, error) {
 	p := &producer{
-		link: l, channel: channel, number: uint16(number), first: first, window: uint64(w.Window), batches: w.Batches, share: share,
-		timed: w.latency() && l.recorder != nil, clock: l.clock,
-		magazine: newMagazine(w, routes, channel, first, l.conn.FrameMax()),
-		moved:    make(chan struct{}, 1),
+		link: l, channel: l.nextChannel(), number: uint16(number), first: first, window: uint64(w.Window), batches: w.Batches, share: share,
+		timed: w.latency() && l.recorder != nil, clock: l.clock, moved: make(chan struct{}, 1),
 	}
-	if w.Window == 0 {
-		return p, nil
+	if w.Window > 0 {
+		p.confirms = client.NewConfirms(w.Window)
 	}
-	p.confirms = client.NewConfirms(w.Window)
-	if p.timed {
+	if w.Window > 0 && p.timed {
 		p.sentAt = make([]time.Duration, w.Window)
 		p.confirms.Each = func(publish uint64) { p.link.recorder.confirmLocked(p.sentTime(publish), p.link.now) }
 	}
-	_, err := l.call(channel, &amqp.ConfirmSelect{}, amqp.ConfirmSelectOkID)
-	return p, err
+	if err := l.protocol.openProducer(p, w, routes); err != nil {
+		return nil, err
+	}
+	l.ends = append(l.ends, p)
+	return p, nil
 }
 
 // schedule tells a producer, before it runs, when what happens.
@@ -149,6 +149,11 @@ func (p *producer) allowance(sent uint64) (uint64, error) {
 			return 0, p.wait()
 		}
 	}
+	if p.credit != nil {
+		if limit = min(limit, p.credit.room(p.magazine)); limit == 0 {
+			return 0, p.wait()
+		}
+	}
 	if p.pace.interval == 0 && p.total != unlimited && !p.timed {
 		return limit, nil
 	}
@@ -199,7 +204,7 @@ func (p *producer) rest(d time.Duration) error {
 	}
 }
 
-// wait waits until confirmed has moved.
+// wait waits until confirmed or credit has moved.
 func (p *producer) wait() error {
 	if _, open := <-p.moved; !open {
 		return errLinkLost
@@ -209,7 +214,7 @@ func (p *producer) wait() error {
 
 // conclude closes the channel and waits for the answer.
 func (p *producer) conclude() error {
-	if err := p.link.conn.Send(p.channel, &amqp.ChannelClose{ReplyCode: amqp.ReplySuccess, ReplyText: "done"}); err != nil {
+	if err := p.link.protocol.conclude(p); err != nil {
 		return err
 	}
 	for range p.moved { // it ends when the channel has
@@ -248,38 +253,6 @@ func (p *producer) sentTime(publish uint64) time.Duration {
 	return p.sentAt[publish%p.window]
 }
 
-func (p *producer) frame(f amqp.Frame) error {
-	if f.Type != amqp.FrameMethod {
-		return nil
-	}
-	switch amqp.PeekMethod(f.Payload) {
-	case amqp.BasicAckID:
-		var ack amqp.BasicAck
-		if err := ack.Decode(f.Payload); err != nil {
-			return err
-		}
-		return p.settle(ack.DeliveryTag, ack.Multiple)
-	case amqp.BasicNackID:
-		var nack amqp.BasicNack
-		if err := nack.Decode(f.Payload); err != nil {
-			return err
-		}
-		p.refused++
-		if nack.Multiple {
-			p.refused += max(nack.DeliveryTag, p.confirms.Floor()+1) - p.confirms.Floor() - 1
-		}
-		return p.settle(nack.DeliveryTag, nack.Multiple)
-	case amqp.ChannelCloseOkID:
-		p.ended.Store(true)
-		close(p.moved)
-		return nil
-	}
-	if err := client.CloseOf(f); err != nil {
-		return fmt.Errorf("producer %d: %w", p.number, err)
-	}
-	return nil
-}
-
 func (p *producer) settle(tag uint64, multiple bool) error {
 	if p.window == 0 {
 		return errors.New("received a confirm, but confirms are not enabled")
@@ -292,6 +265,11 @@ func (p *producer) turn() {
 		return
 	}
 	p.confirmed.Store(p.confirms.Floor())
+	p.notify()
+}
+
+// notify wakes the sender.
+func (p *producer) notify() {
 	select {
 	case p.moved <- struct{}{}:
 	default: // it has not seen the last move yet

@@ -143,7 +143,7 @@ func (m *Measurement) wind(r *running, failed error) error {
 			l.conn.HangUp()
 			continue
 		}
-		if windErr := l.wind(); windErr != nil {
+		if windErr := l.protocol.wind(); windErr != nil {
 			err = windErr
 			l.conn.HangUp()
 		}

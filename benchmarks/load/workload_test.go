@@ -66,7 +66,7 @@ func TestMagazineEncodesWhatTheWorkloadSays(t *testing.T) {
 		w := Workload{Name: "test", Exchange: ExchangeDefault, Size: Bytes(size), Persistent: true, Producers: 1, Queues: 3}
 		routes := w.routing().of(0)
 		const first = 1001 // another one sent a thousand before
-		m := newMagazine(&w, routes, client.FirstChannel, first, frameMax)
+		m := newMagazine(&w, routes, first, encode091(&w, client.FirstChannel, frameMax))
 		next := uint64(first)
 		for next < first+1000 {
 			octets, n := m.take(7, func(i int) stamp { return stamp{producer: 5, sequence: next + uint64(i)} })

@@ -25,7 +25,7 @@ type Case struct {
 }
 
 // All returns the suites.
-func All() []Suite { return []Suite{Compare(), Ordinary(), Scaling(), Neighbours()} }
+func All() []Suite { return []Suite{Compare(), Ordinary(), AMQP1(), Scaling(), Neighbours()} }
 
 // Find returns the suite of that name.
 func Find(name string) (Suite, error) {
@@ -37,11 +37,13 @@ func Find(name string) (Suite, error) {
 	return all[i], nil
 }
 
-// Compare is the catalogue of workloads, as it is.
+// Compare is the catalogue of workloads, without those for AMQP 1.0, which not every broker speaks.
 func Compare() Suite {
-	s := Suite{Name: "compare", Summary: "every named workload: rate, CPU time, latency and memory"}
+	s := Suite{Name: "compare", Summary: "every named workload for AMQP 0-9-1: rate, CPU time, latency and memory"}
 	for _, w := range load.Catalogue() {
-		s.Cases = append(s.Cases, Case{Workload: w})
+		if !w.AMQP1 {
+			s.Cases = append(s.Cases, Case{Workload: w})
+		}
 	}
 	return s
 }

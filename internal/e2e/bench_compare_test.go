@@ -31,7 +31,10 @@ func TestBrokersAreCompared(t *testing.T) {
 	authority := brokertest.NewAuthority(t)
 	cert, key := authority.ServerFiles(t)
 	args = append(args, "--tls-ca", authority.Write(t, "ca.pem", "CERTIFICATE", authority.Certificate.Raw))
-	if home := brokertest.RabbitMQHome(); home == "" {
+	needsAMQP1 := *benchSuite == "amqp1"
+	if needsAMQP1 && brokertest.RabbitMQ4Home() == "" {
+		fmt.Fprintln(t.Output(), "RabbitMQ 4 is not installed (see CONTRIBUTING.md), and is not measured")
+	} else if home := brokertest.RabbitMQHome(); home == "" {
 		fmt.Fprintln(t.Output(), "rabbitmq-server is not installed (see CONTRIBUTING.md), and is not measured")
 	} else {
 		tlsPort := brokertest.FreePort(t)
@@ -41,7 +44,9 @@ func TestBrokersAreCompared(t *testing.T) {
 		awaitPort(t, tlsPort)
 		args = append(args, againstFlags(&r.OtherBroker, "rabbitmq", tlsPort)...)
 	}
-	if _, err := exec.LookPath("lavinmq"); err != nil {
+	if needsAMQP1 {
+		fmt.Fprintln(t.Output(), "LavinMQ does not speak AMQP 1.0, and is not measured")
+	} else if _, err := exec.LookPath("lavinmq"); err != nil {
 		fmt.Fprintln(t.Output(), "lavinmq is not on the PATH, and is not measured")
 	} else {
 		tlsPort := brokertest.FreePort(t)

@@ -26,7 +26,7 @@ type Config struct {
 func Dial(ctx context.Context, a Address, config Config) (*Conn, error) {
 	soon, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	nc, err := connect(soon, a)
+	nc, err := Connect(soon, a)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", a.Host, err)
 	}
@@ -64,7 +64,8 @@ func (c *Conn) Identity() string {
 	return name
 }
 
-func connect(ctx context.Context, a Address) (net.Conn, error) {
+// Connect opens a TCP or TLS connection, and sends nothing.
+func Connect(ctx context.Context, a Address) (net.Conn, error) {
 	nc, err := (&net.Dialer{}).DialContext(ctx, "tcp", a.Host)
 	if err != nil || a.TLS == nil {
 		return nc, err

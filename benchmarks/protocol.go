@@ -15,8 +15,9 @@ import (
 
 // The values of --protocol.
 const (
-	protocolAMQP = "amqp"
-	protocolMQTT = "mqtt"
+	protocolAMQP  = "amqp"
+	protocolAMQP1 = "amqp1"
+	protocolMQTT  = "mqtt"
 )
 
 // notForMQTT are the flags of loads that MQTT has no word for.
@@ -32,19 +33,19 @@ type protocol struct {
 }
 
 func (p *protocol) declare(flags *pflag.FlagSet) {
-	flags.StringVar(&p.name, "protocol", protocolAMQP, "amqp or mqtt; with mqtt, --queues counts topics, and each consumer subscribes to one")
+	flags.StringVar(&p.name, "protocol", protocolAMQP, "amqp (0-9-1), amqp1 (1.0) or mqtt; with mqtt, --queues counts topics, and each consumer subscribes to one")
 	flags.Uint8Var(&p.qos, "qos", 0, "MQTT QoS: 0, 1 or 2")
 }
 
 func (p *protocol) validate(flags *pflag.FlagSet) error {
 	switch {
-	case p.name != protocolAMQP && p.name != protocolMQTT:
-		return fmt.Errorf("--protocol must be amqp or mqtt, not %q", p.name)
-	case p.name == protocolAMQP && flags.Changed("qos"):
+	case p.name != protocolAMQP && p.name != protocolAMQP1 && p.name != protocolMQTT:
+		return fmt.Errorf("--protocol must be amqp, amqp1 or mqtt, not %q", p.name)
+	case p.name != protocolMQTT && flags.Changed("qos"):
 		return errors.New("--qos requires --protocol mqtt")
 	case p.qos > 2:
 		return fmt.Errorf("--qos must be 0, 1 or 2, not %d", p.qos)
-	case p.name == protocolAMQP:
+	case p.name != protocolMQTT:
 		return nil
 	}
 	var faults []error
@@ -54,6 +55,20 @@ func (p *protocol) validate(flags *pflag.FlagSet) error {
 		}
 	})
 	return errors.Join(faults...)
+}
+
+// adapt returns the workloads for this protocol. With all set, those that do not suit AMQP 1.0 are left out.
+func (p *protocol) adapt(workloads []load.Workload, all bool) []load.Workload {
+	if p.name != protocolAMQP1 {
+		return workloads
+	}
+	if all {
+		workloads = slices.DeleteFunc(workloads, func(w load.Workload) bool { return w.AMQP1 || w.Mode == load.ModeDeclare })
+	}
+	for i := range workloads {
+		workloads[i].AMQP1 = true
+	}
+	return workloads
 }
 
 // parseURL reads the URL of a broker. For MQTT it is mqtt://user:password@host:port or mqtts://…; without a user nobody logs in.

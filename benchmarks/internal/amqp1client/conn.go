@@ -1,0 +1,267 @@
+package amqp1client
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/amqp1"
+)
+
+const (
+	// maxFrame is the largest frame that the client sends or accepts.
+	maxFrame = 128 << 10
+	// Window is the size of the client's session windows. It is never reached.
+	Window = math.MaxInt32
+)
+
+// Config says how to log in.
+type Config struct {
+	User, Password string
+	VHost          string // empty for the broker's default
+	Product        string // may be empty
+	// Timeout limits how long the broker may be silent while the client waits for it.
+	Timeout time.Duration
+	// ReadSize is the first size of the read buffer, which grows to what a frame needs.
+	ReadSize int
+}
+
+// Conn is a connection. One goroutine reads from it at a time. Several may write whole frames.
+type Conn struct {
+	// FrameMax and ChannelMax are the limits that both sides accept.
+	FrameMax   int
+	ChannelMax uint16
+
+	socket    net.Conn
+	timeout   time.Duration
+	heartbeat *time.Timer // nil if the broker needs none
+
+	// Owned by the reading goroutine.
+	buf        []byte
+	start, end int // what has been read and not parsed
+}
+
+// Open logs in with SASL PLAIN and opens the connection. It closes the socket if it fails.
+func Open(socket net.Conn, cfg Config) (*Conn, error) {
+	c := &Conn{socket: socket, timeout: cfg.Timeout, buf: make([]byte, cfg.ReadSize)}
+	err := c.logIn(cfg)
+	if err == nil {
+		err = c.open(cfg)
+	}
+	if err != nil {
+		c.HangUp()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *Conn) logIn(cfg Config) error {
+	if err := c.exchangeHeaders(amqp1.HeaderSASL); err != nil {
+		return err
+	}
+	if _, err := await[*amqp1.SASLMechanisms](c); err != nil {
+		return err
+	}
+	if err := c.Send(0, &amqp1.SASLInit{Mechanism: "PLAIN", InitialResponse: []byte("\x00" + cfg.User + "\x00" + cfg.Password)}); err != nil {
+		return err
+	}
+	outcome, err := await[*amqp1.SASLOutcome](c)
+	if err == nil && outcome.Result != amqp1.SASLOK {
+		return amqp1.Errorf(amqp1.UnauthorizedAccess, "the login of user %s was refused", cfg.User)
+	}
+	return err
+}
+
+func (c *Conn) exchangeHeaders(header string) error {
+	err := c.Write([]byte(header))
+	for err == nil && c.end-c.start < len(header) {
+		err = c.fillSoon()
+	}
+	if errors.Is(err, io.EOF) || err == nil && string(c.buf[c.start:][:len(header)]) != header {
+		return errors.New("the server does not speak AMQP 1.0")
+	}
+	c.start += len(header)
+	return err
+}
+
+func (c *Conn) open(cfg Config) error {
+	if err := c.exchangeHeaders(amqp1.HeaderAMQP); err != nil {
+		return err
+	}
+	open := &amqp1.Open{ContainerID: rand.Text(), MaxFrameSize: amqp1.Some[uint32](maxFrame)}
+	if cfg.VHost != "" {
+		open.Hostname = "vhost:" + cfg.VHost
+	}
+	if cfg.Product != "" {
+		open.Properties = amqp1.Map{{Key: amqp1.Symbol("product"), Value: cfg.Product}}
+	}
+	if err := c.Send(0, open); err != nil {
+		return err
+	}
+	answer, err := await[*amqp1.Open](c)
+	if err != nil {
+		return err
+	}
+	if _, refused := answer.Properties.Get("amqp:connection-establishment-failed"); refused {
+		_, err = await[*amqp1.Open](c) // returns the error of the close that follows
+		return err
+	}
+	c.FrameMax = int(max(min(answer.MaxFrameSize.Or(maxFrame), maxFrame), amqp1.MinMaxFrameSize))
+	c.ChannelMax = answer.ChannelMax.Or(math.MaxUint16)
+	if answer.IdleTimeOut > 0 {
+		c.sendHeartbeats(time.Duration(answer.IdleTimeOut) * time.Millisecond / 2)
+	}
+	return nil
+}
+
+func (c *Conn) sendHeartbeats(interval time.Duration) {
+	c.heartbeat = time.AfterFunc(math.MaxInt64, func() {
+		if c.Write(amqp1.AppendHeartbeat(nil)) == nil {
+			c.heartbeat.Reset(interval)
+		}
+	})
+	c.heartbeat.Reset(interval)
+}
+
+// SetTimeout limits how long reads and writes may take from now on; 0 is no limit.
+func (c *Conn) SetTimeout(d time.Duration) {
+	var deadline time.Time
+	if d > 0 {
+		deadline = time.Now().Add(d)
+	}
+	_ = c.socket.SetDeadline(deadline) // a closed socket fails when it is used
+}
+
+// Write writes whole frames.
+func (c *Conn) Write(frames []byte) error {
+	_, err := c.socket.Write(frames)
+	return err
+}
+
+// Send writes one frame.
+func (c *Conn) Send(channel uint16, p amqp1.Performative) error {
+	return c.Write(amqp1.AppendFrame(nil, channel, p))
+}
+
+// Next returns the next frame in the read buffer that is not a heartbeat, if there is a whole one. It is valid until the next read.
+func (c *Conn) Next() (f amqp1.Frame, ok bool, err error) {
+	for {
+		f, n, err := amqp1.ParseFrame(c.buf[c.start:c.end], maxFrame)
+		if c.start += n; n == 0 || len(f.Body) > 0 {
+			return f, n > 0, err
+		}
+	}
+}
+
+// Fill reads once. It follows a Next that found no frame and no error.
+func (c *Conn) Fill() error {
+	c.end = copy(c.buf, c.buf[c.start:c.end])
+	c.start = 0
+	if c.end == len(c.buf) {
+		c.buf = append(c.buf, make([]byte, len(c.buf))...)
+	}
+	n, err := c.socket.Read(c.buf[c.end:])
+	if c.end += n; n > 0 {
+		return nil // an error comes again
+	}
+	return err
+}
+
+// fillSoon is Fill with a timeout.
+func (c *Conn) fillSoon() error {
+	_ = c.socket.SetReadDeadline(time.Now().Add(c.timeout))
+	defer func() { _ = c.socket.SetReadDeadline(time.Time{}) }()
+	return c.Fill()
+}
+
+// Read waits for the next frame.
+func (c *Conn) Read() (amqp1.Frame, error) {
+	for {
+		f, ok, err := c.Next()
+		if ok || err != nil {
+			return f, err
+		}
+		if err := c.fillSoon(); err != nil {
+			return f, err
+		}
+	}
+}
+
+// await reads the next frame, which must be a P.
+func await[P amqp1.Performative](c *Conn) (want P, err error) {
+	f, err := c.Read()
+	if err != nil {
+		return want, err
+	}
+	p, _, err := amqp1.Decode(f.Body)
+	if err != nil {
+		return want, err
+	}
+	if want, ok := p.(P); ok {
+		return want, nil
+	}
+	return want, Unexpected(p)
+}
+
+// Unexpected returns the error for a frame that the client has not asked for. It wraps the broker's reason, if there is one.
+func Unexpected(p amqp1.Performative) error {
+	var reason *amqp1.Error
+	switch p := p.(type) {
+	case *amqp1.Close:
+		reason = p.Error
+	case *amqp1.End:
+		reason = p.Error
+	case *amqp1.Detach:
+		reason = p.Error
+	}
+	if reason == nil {
+		return fmt.Errorf("the broker sent an unexpected %v", p.Code())
+	}
+	return fmt.Errorf("the broker sent %v: %w", p.Code(), reason)
+}
+
+// HangUp closes the socket. Any goroutine may call it.
+func (c *Conn) HangUp() {
+	if c.heartbeat != nil {
+		c.heartbeat.Stop()
+	}
+	_ = c.socket.Close() // nothing could be done about an error
+}
+
+// AppendTransfers appends the frames of a delivery, and returns their number. All but the first have only the handle of t.
+func (c *Conn) AppendTransfers(dst []byte, channel uint16, t amqp1.Transfer, message []byte) (_ []byte, frames uint32) {
+	for more := true; more; frames++ {
+		start := len(dst)
+		t.More = true
+		room := c.FrameMax - (len(t.Append(amqp1.BeginFrame(dst, channel))) - start)
+		piece := message[:min(room, len(message))]
+		message = message[len(piece):]
+		more = len(message) > 0
+		t.More = more
+		dst = amqp1.EndFrame(append(t.Append(amqp1.BeginFrame(dst, channel)), piece...), start, 0)
+		t = amqp1.Transfer{Handle: t.Handle}
+	}
+	return dst, frames
+}
+
+// QueueAddress returns the address of a queue.
+func QueueAddress(queue string) string { return "/queues/" + escape(queue) }
+
+// Address returns the address for messages to an exchange with a routing key. The empty exchange is the default one.
+func Address(exchange, key string) string {
+	switch {
+	case exchange == "":
+		return QueueAddress(key)
+	case key == "":
+		return "/exchanges/" + escape(exchange)
+	}
+	return "/exchanges/" + escape(exchange) + "/" + escape(key)
+}
+
+func escape(part string) string { return strings.ReplaceAll(url.QueryEscape(part), "+", "%20") }

@@ -1,0 +1,272 @@
+package load
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+)
+
+// link091 speaks AMQP 0-9-1 for a link.
+type link091 struct {
+	*link
+	conn *client.Conn
+}
+
+func newLink091(conn *client.Conn) *link {
+	l := &link{conn: conn}
+	l.protocol = &link091{l, conn}
+	return l
+}
+
+// openChannel opens a channel, unless the login has.
+func (l *link091) openChannel(channel uint16) (err error) {
+	if channel > client.FirstChannel {
+		_, err = l.call(channel, &amqp.ChannelOpen{}, amqp.ChannelOpenOkID)
+	}
+	return err
+}
+
+func (l *link091) openConsumer(c *consumer, w *Workload) error {
+	err := l.openChannel(c.channel)
+	if err == nil && !w.AutoAck && w.Prefetch > 0 {
+		_, err = l.call(c.channel, &amqp.BasicQos{PrefetchCount: uint16(w.Prefetch)}, amqp.BasicQosOkID)
+	}
+	return err
+}
+
+func (l *link091) openProducer(p *producer, w *Workload, routes []route) error {
+	p.magazine = newMagazine(w, routes, p.first, encode091(w, p.channel, l.conn.FrameMax()))
+	err := l.openChannel(p.channel)
+	if err == nil && w.Window > 0 {
+		_, err = l.call(p.channel, &amqp.ConfirmSelect{}, amqp.ConfirmSelectOkID)
+	}
+	return err
+}
+
+// encode091 returns the encoder of a channel's publishes.
+func encode091(w *Workload, channel uint16, frameMax uint32) encoder {
+	return func(dst []byte, r route, body []byte) ([]byte, slot) {
+		properties := w.properties(r)
+		header := amqp.AppendHeader(nil, uint64(len(body)), &properties)
+		var s slot
+		dst = amqp.AppendMethod(dst, channel, &amqp.BasicPublish{Keys: amqp.MakeKeys(w.exchangeName(), r.key)})
+		if w.Label != nil {
+			s.label = len(dst) + amqp.FrameHeadSize + w.Label.offsetIn(header)
+		}
+		s.body = len(dst) + len(header) + amqp.FrameOverhead + amqp.FrameHeadSize
+		return amqp.AppendContent(dst, channel, header, body, frameMax), s
+	}
+}
+
+// call is for the time before run: what comes for other channels meanwhile goes there.
+func (l *link091) call(channel uint16, m amqp.Method, answer amqp.MethodID) (amqp.Method, error) {
+	l.conn.SetTimeout(client.CallTimeout)
+	defer l.conn.SetTimeout(0)
+	if err := l.conn.Send(channel, m); err != nil {
+		return nil, fmt.Errorf("%v: %w", m.ID(), err)
+	}
+	got, err := l.await(answer)
+	if err != nil {
+		return nil, fmt.Errorf("%v: %w", m.ID(), err)
+	}
+	return got, nil
+}
+
+func (l *link091) await(answer amqp.MethodID) (amqp.Method, error) {
+	return l.conn.Await(answer, func(f amqp.Frame) error {
+		l.lock()
+		defer l.unlock()
+		_, err := l.frame(f)
+		return err
+	})
+}
+
+func (l *link091) subscribe() error {
+	var out []byte
+	for i, e := range l.ends {
+		if c, ok := e.(*consumer); ok {
+			out = amqp.AppendMethod(out, uint16(i+1), &amqp.BasicConsume{Queue: c.queue, ConsumerTag: consumerTag, NoAck: c.autoAck, Arguments: c.arguments})
+		}
+	}
+	if len(out) == 0 {
+		return nil
+	}
+	l.conn.SetTimeout(client.CallTimeout)
+	return l.conn.Write(out)
+}
+
+func (l *link091) subscribed() error {
+	defer l.conn.SetTimeout(0)
+	for range l.consuming {
+		if _, err := l.await(amqp.BasicConsumeOkID); err != nil {
+			return fmt.Errorf("%v: %w", amqp.BasicConsumeID, err)
+		}
+	}
+	return nil
+}
+
+func (l *link091) frames() (done bool, err error) {
+	for {
+		f, ok, err := l.conn.Next()
+		if err != nil || !ok {
+			return false, err
+		}
+		if done, err := l.frame(f); done || err != nil {
+			return done, err
+		}
+	}
+}
+
+// end091 is an end that takes frames of AMQP 0-9-1. The link's recorder is locked meanwhile.
+type end091 interface{ frame(f amqp.Frame) error }
+
+// frame hands a frame to whose it is; done is the end of the connection.
+func (l *link091) frame(f amqp.Frame) (done bool, err error) {
+	if f.Channel == 0 {
+		return f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) == amqp.ConnectionCloseOkID, client.CloseOf(f)
+	}
+	if int(f.Channel) > len(l.ends) {
+		if err := client.CloseOf(f); err != nil {
+			return false, err
+		}
+		return false, fmt.Errorf("a frame for channel %d, which is not open", f.Channel)
+	}
+	return false, l.ends[f.Channel-1].(end091).frame(f)
+}
+
+func (l *link091) wind() error {
+	l.conn.SetTimeout(client.CallTimeout)
+	consumers := 0
+	for i, e := range l.ends {
+		if _, ok := e.(*consumer); !ok {
+			continue
+		}
+		consumers++
+		if err := l.conn.Send(uint16(i+1), &amqp.BasicCancel{ConsumerTag: consumerTag}); err != nil {
+			return err
+		}
+	}
+	if consumers > 0 {
+		return nil // the last one to end says goodbye
+	}
+	return l.conn.Send(0, client.Goodbye())
+}
+
+func (l *link091) acknowledge(c *consumer) {
+	ack := amqp.BasicAck{DeliveryTag: c.complete, Multiple: true}
+	start := len(l.out)
+	l.out = amqp.EndFrame(ack.Append(amqp.BeginFrame(l.out, amqp.FrameMethod, c.channel)), start)
+}
+
+func (l *link091) conclude(p *producer) error {
+	return l.conn.Send(p.channel, &amqp.ChannelClose{ReplyCode: amqp.ReplySuccess, ReplyText: "done"})
+}
+
+// consumerTag names the one consumer of a channel.
+const consumerTag = "bench"
+
+func (c *consumer) frame(f amqp.Frame) error {
+	switch f.Type {
+	case amqp.FrameMethod:
+		return c.method(f)
+	case amqp.FrameHeader:
+		size, err := peekBodySize(f.Payload)
+		if err != nil {
+			return err
+		}
+		c.missing, c.head = size, c.headRoom[:0]
+		if c.missing == 0 {
+			c.message()
+		}
+	case amqp.FrameBody:
+		if uint64(len(f.Payload)) > c.missing {
+			return errors.New("a body is longer than its header says")
+		}
+		if room := stampSize - len(c.head); room > 0 {
+			c.head = append(c.head, f.Payload[:min(room, len(f.Payload))]...)
+		}
+		c.missing -= uint64(len(f.Payload))
+		if c.missing == 0 {
+			c.message()
+		}
+	}
+	return nil
+}
+
+func (c *consumer) method(f amqp.Frame) error {
+	switch amqp.PeekMethod(f.Payload) {
+	case amqp.BasicDeliverID:
+		if c.rejectEvery > 0 {
+			return c.rejectSome(f.Payload)
+		}
+		tag, err := peekDeliveryTag(f.Payload)
+		c.tag = tag
+		return err
+	case amqp.BasicCancelID:
+		if c.arguments["x-browse"] != nil { // it has seen all
+			return nil
+		}
+	case amqp.BasicCancelOkID:
+		if c.unacked > 0 {
+			c.acknowledge()
+		}
+		if c.link.consuming--; c.link.consuming == 0 {
+			c.link.out = amqp.AppendMethod(c.link.out, 0, client.Goodbye())
+		}
+		return nil
+	}
+	if err := client.CloseOf(f); err != nil {
+		return fmt.Errorf("consumer of %s: %w", c.queue, err)
+	}
+	return nil
+}
+
+// rejectSome handles a basic.deliver, and stages a rejection if one is due.
+func (c *consumer) rejectSome(payload []byte) error {
+	var d amqp.BasicDeliver
+	if err := d.Decode(payload); err != nil {
+		return err
+	}
+	if !d.Redelivered {
+		c.firsts++
+	}
+	if c.rejecting = !d.Redelivered && c.firsts%c.rejectEvery == 0; c.rejecting {
+		c.link.out = amqp.AppendMethod(c.link.out, c.channel, &amqp.BasicReject{DeliveryTag: d.DeliveryTag})
+	}
+	c.tag = d.DeliveryTag
+	return nil
+}
+
+func (p *producer) frame(f amqp.Frame) error {
+	if f.Type != amqp.FrameMethod {
+		return nil
+	}
+	switch amqp.PeekMethod(f.Payload) {
+	case amqp.BasicAckID:
+		var ack amqp.BasicAck
+		if err := ack.Decode(f.Payload); err != nil {
+			return err
+		}
+		return p.settle(ack.DeliveryTag, ack.Multiple)
+	case amqp.BasicNackID:
+		var nack amqp.BasicNack
+		if err := nack.Decode(f.Payload); err != nil {
+			return err
+		}
+		p.refused++
+		if nack.Multiple {
+			p.refused += max(nack.DeliveryTag, p.confirms.Floor()+1) - p.confirms.Floor() - 1
+		}
+		return p.settle(nack.DeliveryTag, nack.Multiple)
+	case amqp.ChannelCloseOkID:
+		p.ended.Store(true)
+		close(p.moved)
+		return nil
+	}
+	if err := client.CloseOf(f); err != nil {
+		return fmt.Errorf("producer %d: %w", p.number, err)
+	}
+	return nil
+}
