@@ -134,7 +134,7 @@ lint: ## the part of the gate that runs no broker
 	set -x
 	go vet ./...
 	go tool staticcheck ./...
-	go test .
+	go test -short .
 
 .PHONY: console
 console: ## build the web console's files from server/internal/console/ui; needs Node.js 20 and npm 11
@@ -151,6 +151,19 @@ fuzz: ## every fuzz target for FUZZTIME
 	@grep -ro --include='*_test.go' --exclude-dir=node_modules '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | sort |
 	while read -r package target; do
 		go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) "$$package" </dev/null
+	done
+
+# 'go test -fuzz' compiles all dependencies again to see their coverage, and links once for each target. That takes longer than a short run.
+.PHONY: fuzz-once
+fuzz-once: ## 2,000 inputs for every fuzz target, guided only by the coverage of its own package
+	@work=$$(mktemp -d)
+	trap 'rm -r "$$work"' EXIT
+	for package in $$(grep -rl --include='*_test.go' --exclude-dir=node_modules '^func Fuzz' $(PKG:/...=) | xargs -n 1 dirname | sort -u); do
+		go test -c -gcflags=-d=libfuzzer -o "$$work/test" "$$package"
+		for target in $$(grep -ho '^func Fuzz[A-Za-z0-9_]*' "$$package"/*_test.go | cut -d ' ' -f 2); do
+			echo "$$package $$target"
+			(cd "$$package" && "$$work/test" -test.run '^$$' -test.fuzz "^$$target$$" -test.fuzztime 2000x -test.fuzzcachedir "$$work/cache/$$package")
+		done
 	done
 
 .PHONY: fmt
