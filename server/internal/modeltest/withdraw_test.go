@@ -26,7 +26,11 @@ func withdrawFromConsumer(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return readable(q) && !q.Exclusive && !q.AutoDelete && q.Consumers() == 0 })
 	user, c := r.user(), q.OpenChannel(0)
 	r.skipUnless(!q.Delays(model.Requeue) && !q.Delays(model.Fail))
-	want, found := c.Get()
+	var want model.Entry
+	found := false
+	if !q.Paused {
+		want, found = c.Get()
+	}
 	c.Settle(c.Held, model.Requeue)
 	c.Close()
 	withdraw := r.planWithdrawal(h, user)
