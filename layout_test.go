@@ -95,7 +95,7 @@ var importTable = map[string]struct {
 	"internal/textfile":                {forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/certfile":                {ours: []string{"internal/textfile"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/trim":                    {forbidden: []string{"os", "net"}},
-	"internal/smalldisk":               {forbidden: []string{"net"}},
+	"internal/smalldisk":               {ours: []string{"internal/testsize"}, forbidden: []string{"net"}},
 	"internal/amqp1test":               {ours: []string{"internal/amqp1"}},
 	"server/internal/servertest":       {ours: []string{"internal/amqp1test", "server"}},
 	"internal/brokertest":              {},

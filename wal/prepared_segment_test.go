@@ -66,7 +66,7 @@ func locked() bool {
 
 // However long the topology snapshot, a segment's start writes a bounded number of bytes while appends wait.
 func TestLongCatalogueIsNotWrittenWhileAppendsWait(t *testing.T) {
-	for _, records := range []int{2, 60} { // half a segment, and many of them
+	for _, records := range []int{2, testsize.Pick(12, 60, 60)} { // half a segment, and many of them
 		t.Run(fmt.Sprint(records), func(t *testing.T) {
 			var written atomic.Int64
 			disk := unsyncedDisk()

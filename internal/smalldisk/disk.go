@@ -3,6 +3,8 @@ package smalldisk
 import (
 	"errors"
 	"testing"
+
+	"github.com/millrace-mq/millrace/internal/testsize"
 )
 
 // Disk is a mounted file system of its own for one test. Its methods are those of [Volume], and end the test if they fail.
@@ -19,9 +21,9 @@ func Each(t *testing.T, test func(t *testing.T, disk *Disk)) {
 	EachOf(t, []Kind{Ext4, XFS, Btrfs}, test)
 }
 
-// EachOf is Each with kinds of the caller's choice.
+// EachOf is Each with kinds of the caller's choice. The smallest size of test run takes only the first kind.
 func EachOf(t *testing.T, kinds []Kind, test func(t *testing.T, disk *Disk)) {
-	for _, kind := range kinds {
+	for _, kind := range testsize.Pick(kinds[:1], kinds, kinds) {
 		t.Run(kind.Name, func(t *testing.T) { test(t, New(t, kind)) })
 	}
 }

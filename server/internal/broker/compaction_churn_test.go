@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -89,7 +90,7 @@ func TestLogDoesNotGrowByWhatCameAndWentBesideAnOldMessage(t *testing.T) {
 					}
 				}
 			}
-			segments(30)
+			segments(testsize.Pick(12, 30, 30))
 			f.pass()
 			// A topology snapshot comes when 32 times its size has been appended, and what is told since the last one stays.
 			if records, bytes := f.kept(); bytes > 256<<10 {
