@@ -1,9 +1,12 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -20,7 +23,11 @@ func (s *Session) admit(p *message.Message, r *state.Route) *state.Route {
 		return r
 	}
 	if s.confirming {
-		s.singly = append(s.singly, singleConfirm{seq: s.published, awaits: s.awaits, refused: true, staged: c.batch.Messages()})
+		one := singleConfirm{seq: s.published, awaits: s.awaits, refused: true, staged: c.batch.Messages()}
+		if i := slices.IndexFunc(r.Queues, func(q *queue.Queue) bool { return !open.Holds(q) }); i >= 0 {
+			one.full = r.Queues[i].Name
+		}
+		s.singly = append(s.singly, one)
 	}
 	if p.Flags&segment.FlagMoved != 0 { // it stays at its source, so each attempt would add a dead letter
 		return open
@@ -35,6 +42,9 @@ func (s *Session) admit(p *message.Message, r *state.Route) *state.Route {
 	}
 	return open
 }
+
+// RefusedBy returns the name of a queue that refused the last message, which must have been [Session.Refused].
+func (s *Session) RefusedBy() string { return s.singly[len(s.singly)-1].full }
 
 // AcceptPartial has the last message, which was [Session.Refused], confirmed after all if anything of it is stored: for other queues,
 // as a dead letter or as client state. It reports whether that is so.

@@ -108,9 +108,12 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 	if c.Transfers = said.Transfer; c.Transfers {
 		c.Patience = -1 // it waits as long as its destination blocks publishers
 	}
-	if q.Stream {
+	switch {
+	case q.Stream:
 		c.Reading, err = vh.reading(q, c, &said)
-	} else {
+	case c.Browses:
+		c.Reading = &queue.Reading{Finder: &browser{host: vh, queue: q, selector: said.Selector, follows: c, seen: queue.Following{}}}
+	default:
 		c.Reading, err = vh.observing(q, &said)
 	}
 	return err

@@ -26,6 +26,9 @@ type finder interface {
 // errSeen ends an observer: it has seen all.
 var errSeen = errors.New("no more messages")
 
+// errCaughtUp says that a browser has seen all for now. Its queue asks for it again.
+var errCaughtUp = errors.New("no more messages yet")
+
 // So many messages are found at once, and so many records are looked at for them before others have their turn.
 const (
 	foundAtOnce  = 2048
@@ -148,6 +151,8 @@ type browser struct {
 	queue    *queue.Queue
 	selector *selector.Selector // nil takes every message
 	far      queue.Browsing
+	follows  *queue.Consumer // set if it is shown only ready messages, and stays for later ones; seen then replaces far
+	seen     queue.Following
 	lsns     []segment.LSN // scratch, and those that are still to be looked at
 	rest     []segment.LSN
 }
@@ -155,18 +160,12 @@ type browser struct {
 func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
 	defer r.view.Release()
 	if len(b.rest) == 0 {
-		b.host.Queues.Lock()
-		b.lsns, err = b.queue.Browse(b.lsns[:0], &b.far)
-		b.host.Queues.Unlock()
-		if b.rest = b.lsns; err != nil || len(b.rest) == 0 {
-			if err == nil {
-				err = errSeen
-			}
+		if err := b.refill(); err != nil {
 			return dst, false, err
 		}
 	}
 	some := b.rest[:min(foundAtOnce, len(b.rest))]
-	if some[len(some)-1] > r.broker.readableTo() { // they are ascending
+	if slices.Max(some) > r.broker.readableTo() {
 		return dst, true, nil
 	}
 	t := turn{now: r.broker.Now()}
@@ -190,6 +189,23 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 		}
 	}
 	return dst, false, nil
+}
+
+// refill takes the next messages to look at from the queue.
+func (b *browser) refill() (err error) {
+	end := errSeen
+	b.host.Queues.Lock()
+	if b.follows != nil {
+		end = errCaughtUp
+		b.lsns, err = b.follows.Follow(b.lsns[:0], b.seen, foundAtOnce)
+	} else {
+		b.lsns, err = b.queue.Browse(b.lsns[:0], &b.far)
+	}
+	b.host.unlockState()
+	if b.rest = b.lsns; err == nil && len(b.rest) == 0 {
+		return end
+	}
+	return err
 }
 
 // Browse returns a function that appends the next messages of a queue, as [queue.Queue.Browse] does. Errors are *refusal.Error.
@@ -260,7 +276,9 @@ func (r *streamReader) observe() (more bool) {
 			continue
 		}
 		if len(found) == 0 {
-			o.host.endObserver(c, err)
+			if !errors.Is(err, errCaughtUp) {
+				o.host.endObserver(c, err)
+			}
 			continue
 		}
 		o.host.Queues.Lock() // an error comes again with the next call of find

@@ -23,10 +23,14 @@ func (vh *VHost) look(now int64) int64 {
 }
 
 // overdueLocked tells a client that it took too long: its channel ends, or with a quorum queue its consumer
-// (chapter 26).
+// (chapter 26). A consumer that uses credit loses only the delivery.
 func (vh *VHost) overdueLocked(o queue.Overdue) {
 	s := o.Session
 	sink := s.Outlet().(*Connection).sink
+	if o.Consumer.UsesCredit() {
+		sink.(Creditor).TakenBack(s, o.Tag)
+		return
+	}
 	if o.Consumer != nil {
 		vh.broker.logger.Warn("consumer cancelled: delivery acknowledgement timed out",
 			"vhost", vh.Name, "queue", o.Consumer.Queue().Name, "consumer", o.Consumer.Tag, "timeout_ms", o.Patience)

@@ -18,6 +18,7 @@ type stagedSettle struct {
 	session  *Session
 	tag      queue.Tag
 	multiple bool
+	lenient  bool // an unknown tag is ignored
 	outcome  queue.Outcome
 	request  uint32
 }
@@ -55,7 +56,7 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 		}
 	}
 	if err == nil {
-		err = c.checkUser(p)
+		err = c.CheckUser(p)
 	}
 	if err == nil && toMQTT {
 		route, err = c.addTopicRoute(p, route)
@@ -115,9 +116,8 @@ func (s *Session) stage(p *message.Message, r *state.Route) {
 		s.shown.uncommitted.Add(1)
 		return
 	}
-	if !c.batch.Publish(c.host, p, r) {
-		c.batch.Durable = c.batch.Durable || s.confirming
-		s.awaits = c.batch.Messages()
+	if !c.batch.Publish(c.host, p, r) && s.confirming {
+		c.batch.Durable, s.awaits = true, c.batch.Messages()
 	}
 }
 
@@ -172,7 +172,7 @@ func (c *Connection) Full() bool { return c.batch.Len() > maxBatchBytes || c.bat
 // own name for it, which a [SettleError] tells.
 func (s *Session) Settle(request uint32, tag queue.Tag, multiple bool, o queue.Outcome) {
 	s.settles++
-	s.connection.settles = append(s.connection.settles, stagedSettle{s, tag, multiple, o, request})
+	s.connection.settles = append(s.connection.settles, stagedSettle{session: s, tag: tag, multiple: multiple, outcome: o, request: request})
 }
 
 // HasSettles reports whether settlements of this channel are staged. One of them may fail and close the
@@ -324,7 +324,7 @@ func (c *Connection) settleLocked(now int64) error {
 		if failed.has(s.session.Number) {
 			continue
 		}
-		if err := s.session.settleLocked(&s, now); err != nil {
+		if err := s.session.settleLocked(&s, now); err != nil && !s.lenient {
 			failed = append(failed, SettleError{
 				s.session.Number, s.request, refusal.Errorf(refusal.Precondition, "unknown delivery tag %d", s.tag),
 			})

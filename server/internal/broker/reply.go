@@ -57,6 +57,9 @@ func (s *Session) ConsumeReplies(consumer *queue.Consumer, started func()) error
 	return nil
 }
 
+// ReplyName returns the name by which replies reach the channel. It is valid from the call of started in [Session.ConsumeReplies].
+func (s *Session) ReplyName() string { return s.replies.name }
+
 // CancelReplies ends the channel's consumer of the pseudo queue if it has this tag.
 func (s *Session) CancelReplies(tag string) {
 	s.connection.vhost.Queues.Lock()

@@ -67,7 +67,8 @@ type singleConfirm struct {
 	awaits   int    // as Session.awaits was then
 	returned []byte // what is sent before the confirm (PUB-05); nil once it was, or if it was refused
 	refused  bool
-	staged   int // of a refused message: how many messages the batch had before it
+	full     string // the first queue that refused it
+	staged   int    // of a refused message: how many messages the batch had before it
 }
 
 // OpenSession adds a channel to the connection. Errors are *refusal.Error.

@@ -23,6 +23,7 @@ const generatedTag = "amq.ctag-"
 // reading is what a consumer of a stream asks for. Errors are *refusal.Error unless the log cannot be read.
 func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consumer) (*queue.Reading, error) {
 	switch {
+	case c.UsesCredit():
 	case c.NoAck: // STR-02
 		return nil, refusal.Errorf(refusal.NotImplemented, "automatic acknowledgement not supported by stream queues queue '%s' in vhost '%s'", q.Name, vh.Name)
 	case c.Limit == 0:
@@ -33,7 +34,7 @@ func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consume
 		r.Selector = said.Selector
 	}
 	_, asked := c.Arguments["x-stream-offset"]
-	r.Remembered = !asked && !strings.HasPrefix(c.Tag, generatedTag)
+	r.Remembered = !asked && !c.UsesCredit() && !strings.HasPrefix(c.Tag, generatedTag)
 	var err error
 	switch offset := &said.Offset; offset.Kind {
 	case policy.FromFirst:

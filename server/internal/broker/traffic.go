@@ -38,6 +38,8 @@ func (vh *VHost) Traffic() (now, before TrafficCounts, span int64) {
 func protocolOf(f *Facts) queue.Protocol {
 	if f != nil {
 		switch f.Protocol {
+		case "AMQP 1-0":
+			return queue.AMQP10
 		case "MQTT 3-1", "MQTT 3-1-0":
 			return queue.MQTT310
 		case "MQTT 3-1-1":

@@ -43,12 +43,16 @@ func (s *Session) Uncommitted() int {
 	if s.tx == nil {
 		return 0
 	}
+	return s.tx.memory()
+}
+
+func (tx *transaction) memory() int {
 	const each = 128 // of a message, besides its record
-	size := each * (s.tx.batch.Messages() + len(s.tx.replies))
-	if s.tx.batch.Messages() > 0 {
-		size += s.tx.batch.Len() + s.tx.batch.IndexBytes()
+	size := each * (tx.batch.Messages() + len(tx.replies))
+	if tx.batch.Messages() > 0 {
+		size += tx.batch.Len() + tx.batch.IndexBytes()
 	}
-	return size + len(s.tx.written.keys) + s.tx.replyBytes
+	return size + len(tx.written.keys) + tx.replyBytes
 }
 
 func (s *Session) resetTx() {

@@ -117,6 +117,9 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	}
 	clear(vh.serving.touched)
 	vh.serving.touched = vh.serving.touched[:0]
+	for _, report := range s.Agenda.TakeCreditReports() {
+		report.Consumer.Session.Outlet().(*Connection).sink.(Creditor).ReportCredit(report)
+	}
 	journal, deaths, untimed := s.Agenda.HasJournal(), s.Agenda.HasDeaths(), s.Agenda.HasUntimed()
 	reading, urgent := s.Agenda.HasReading(), s.Agenda.TakeUrgent()
 	next, timed := s.Agenda.NextTime()

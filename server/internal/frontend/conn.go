@@ -71,6 +71,7 @@ type Conn struct {
 
 // reading holds the reader's state that an idle connection does not need.
 type reading struct {
+	successor  Handler   // see HandOver
 	deadline   time.Time // the read deadline that applies unless the reader is woken
 	stalledAt  uint64    // input offset of the incomplete frame at the last stall check, or 0
 	source     string    // [Origin.Source]
@@ -106,6 +107,18 @@ func (c *Conn) Open(cfg *Config, nc net.Conn, h Handler) {
 	}
 	c.socket.init(c.net)
 	cfg.Group.add(c)
+}
+
+// HandOver gives the connection to another protocol of the same port, once its first bytes have told which. The first handler still gets
+// the calls of Woken. The caller must have called Handshake, and must not call Shrink.
+func (c *Conn) HandOver(h Handler) { c.successor = h }
+
+// protocol returns the handler for the reader's calls.
+func (c *Conn) protocol() Handler {
+	if c.reading != nil && c.successor != nil {
+		return c.successor
+	}
+	return c.handler
 }
 
 // Facts implements [broker.Sink]. The protocol completes them before it calls [Conn.Connect].

@@ -68,6 +68,15 @@ func (o *Outbox) Add(encode func(dst []byte) []byte) { o.update(func() { o.mu.ad
 // for the outbox's lock.
 func (o *Outbox) AddEncoded(frames []byte) { o.update(func() { o.mu.addEncoded(frames) }) }
 
+// AddCall has the writer's own goroutine call f when it has gathered all earlier items. That serves frames whose content depends on what
+// was sent before them.
+func (o *Outbox) AddCall(f func(*Output)) {
+	o.update(func() {
+		o.mu.addItem(isCall)
+		o.mu.calls = append(o.mu.calls, f)
+	})
+}
+
 // AddCancel adds a notice that a consumer has ended.
 func (o *Outbox) AddCancel(encode func(dst []byte) []byte) {
 	o.update(func() { o.targetLocked(&o.mu.cancels).add(encode) })
@@ -170,7 +179,7 @@ func (o *Outbox) takeLocked(out *sequence) {
 func (o *Outbox) takeFew(out *sequence, deliveries bool) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.mu.items) > InlineItems || len(o.mu.frames) > SpliceFrom || len(o.mu.blocks) > 0 || o.mu.closed {
+	if len(o.mu.items) > InlineItems || len(o.mu.frames) > SpliceFrom || len(o.mu.blocks)+len(o.mu.calls) > 0 || o.mu.closed {
 		return false
 	}
 	for i := range o.mu.items {

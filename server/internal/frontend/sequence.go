@@ -12,15 +12,19 @@ type sequence struct {
 	frames     []byte
 	blocks     [][]byte
 	blockBytes int
+	calls      []func(*Output)
 }
 
-// item is a delivery if frames is 0, the next block if it is isBlock, and otherwise that many bytes of frames.
+// item is a delivery if frames is 0, the next block or call if it is isBlock or isCall, and otherwise that many bytes of frames.
 type item struct {
 	frames   int
 	delivery queue.Delivery
 }
 
-const isBlock = -1
+const (
+	isBlock = -1
+	isCall  = -2
+)
 
 func (s *sequence) add(encode func(dst []byte) []byte) {
 	before := len(s.frames)
@@ -48,7 +52,7 @@ func (s *sequence) addItem(frames int) {
 	}
 }
 
-// moveFrom appends the items of other, which must hold no deliveries, and empties it.
+// moveFrom appends the items of other, which must hold no deliveries or calls, and empties it.
 func (s *sequence) moveFrom(other *sequence) {
 	s.frames = append(s.frames, other.frames...)
 	for _, it := range other.items {
@@ -71,5 +75,7 @@ func (s *sequence) reset() {
 	}
 	clear(s.items)
 	clear(s.blocks)
+	clear(s.calls)
+	s.calls = s.calls[:0]
 	s.items, s.frames, s.blocks, s.blockBytes = s.items[:0], s.frames[:0], s.blocks[:0], 0
 }

@@ -108,5 +108,5 @@ func (c *Conn) SetBlocked(by alarm.Set) {
 	} else {
 		c.Logger().Info("connection is unblocked")
 	}
-	c.handler.Blocked(by)
+	c.protocol().Blocked(by)
 }

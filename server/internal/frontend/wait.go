@@ -85,14 +85,14 @@ func (c *Conn) readError(err error) error {
 // Wait waits without reading until event is ready, the timeout passes or the reader is woken. It returns an error if
 // the connection must end. event may be nil.
 func (c *Conn) Wait(event <-chan struct{}, timeout time.Duration) error {
-	if err := c.handler.Paused(); err != nil {
+	if err := c.protocol().Paused(); err != nil {
 		return err
 	}
 	c.sleep(event, timeout)
 	if err := c.Interrupted(); err != nil {
 		return err
 	}
-	return c.handler.Resumed()
+	return c.protocol().Resumed()
 }
 
 // Pause waits without reading for all of d, unless the connection must end.

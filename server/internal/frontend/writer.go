@@ -38,6 +38,7 @@ type Writer struct {
 	next   int      // index of the item to encode next
 	frames []byte   // the rest of taken.frames
 	blocks [][]byte // the rest of taken.blocks
+	calls  int      // how many of taken.calls were made
 	fault  int      // 1 + the index of the item whose first read faulted
 	inline bool     // SendNow is encoding, and must not block in a write
 	resume bool     // SendNow has left it to Run to resume the consumers
@@ -134,7 +135,7 @@ func (w *Writer) sendInline(deliveries bool) bool {
 
 // encodeAll encodes the items taken from the outbox, and writes whenever the buffer is full.
 func (w *Writer) encodeAll() {
-	w.next, w.frames, w.blocks, w.fault = 0, w.taken.frames, w.taken.blocks, 0
+	w.next, w.frames, w.blocks, w.calls, w.fault = 0, w.taken.frames, w.taken.blocks, 0, 0
 	for w.next < len(w.taken.items) {
 		w.encode()
 	}
@@ -166,6 +167,9 @@ func (w *Writer) encode() {
 		case it.frames == isBlock:
 			o.Splice(w.blocks[0], nil)
 			w.blocks = w.blocks[1:]
+		case it.frames == isCall:
+			w.taken.calls[w.calls](o)
+			w.calls++
 		default:
 			w.finishDelivery(&it.delivery, w.delivery(&it.delivery))
 		}

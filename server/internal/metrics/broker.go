@@ -13,7 +13,10 @@ import (
 )
 
 // protocols are RabbitMQ's values for the label protocol.
-var protocols = [queue.Protocols]string{queue.AMQP091: "amqp091", queue.MQTT310: "mqtt310", queue.MQTT311: "mqtt311", queue.MQTT50: "mqtt50"}
+var protocols = [queue.Protocols]string{
+	queue.AMQP091: "amqp091", queue.MQTT310: "mqtt310", queue.MQTT311: "mqtt311", queue.MQTT50: "mqtt50",
+	queue.AMQP10: "amqp10",
+}
 
 func truth(yes bool) float64 {
 	if yes {

@@ -42,6 +42,9 @@ type Agenda struct {
 	choosing []*Consumer // want some messages only, which must be found in the log
 	shedding []*Queue    // streams: see shed.go
 
+	draining map[*Queue][]*Consumer // see credit.go
+	reports  []CreditReport
+
 	totals    ByType // of all queues, deleted ones too
 	consumers [Protocols]int
 	rules     *Rules // that were set last: see share

@@ -30,12 +30,17 @@ type Consumer struct {
 	Gate Gate
 	// Selector, unless nil, says which messages the consumer wants. Only the owner can evaluate it: see [Agenda.TakeChoosing].
 	Selector any
+	// Browses: the consumer is shown the ready messages, later ones too, and takes none.
+	Browses bool
+	// Link is the front end's own.
+	Link any
 
 	name      string       // of the queue that it was made for; immutable from then on
 	queue     *Queue       // nil once it is cancelled or its queue deleted
 	ref       *ConsumerRef // nil if the log is told nothing of the queue
 	unsettled int
 	ration    *ration    // nil: it gets what it can take
+	credit    *Credit    // nil unless it uses credit
 	selection *selection // nil unless it has a selector and takes messages from its queue
 }
 
@@ -172,6 +177,9 @@ func (c *Consumer) Cancel() {
 	if q == nil {
 		return
 	}
+	if c.credit != nil && c.credit.Drain {
+		q.stopDraining(func(other *Consumer) bool { return other == c })
+	}
 	switch {
 	case q.stream != nil:
 		q.leave(c)
@@ -194,6 +202,7 @@ func (c *Consumer) Cancel() {
 		q.active = nil
 		if q.consumers > 0 { // the first that registered of those with the highest priority (SAC-01)
 			q.active = q.levels[0].consumers[0]
+			q.reportActivity(q.active)
 		}
 	}
 	if q.rules.SingleActive || q.gated {
@@ -250,7 +259,9 @@ func (q *Queue) activeNow() *Consumer {
 		if q.active.unsettled > 0 {
 			return nil
 		}
+		former := q.active
 		q.active = best
+		q.reportActivity(former, best)
 	}
 	return q.active
 }
@@ -265,6 +276,9 @@ func (c *Consumer) canTake() bool {
 	}
 	// QOS-03: both limits must permit. Who does not acknowledge uses up nothing of the shared one, but waits as well (QOS-04).
 	if s.limit > 0 && s.consumed >= s.limit && c.shares() {
+		return false
+	}
+	if c.credit != nil && (c.credit.usedUp() || s.stalled.Load()) {
 		return false
 	}
 	return !c.ration.usedUp() && !s.recovers && s.outlet.Room()

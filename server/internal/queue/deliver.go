@@ -13,6 +13,7 @@ func (q *Queue) deliver(now int64) {
 	}
 	if q.stream != nil {
 		q.deliverStream(now)
+		q.finishDrains(false, now)
 		return
 	}
 	if q.left {
@@ -27,8 +28,9 @@ func (q *Queue) deliver(now int64) {
 		return
 	}
 	q.over = q.over && q.rules.limited() && !q.shorten()
+	waits := true
 	if !q.over {
-		waits := q.handOut(now)
+		waits = q.handOut(now)
 		q.syncing = q.syncing && waits
 		q.expire(now)
 		// After the hand-out: what a consumer takes at once is not dropped (LEN-05).
@@ -40,6 +42,7 @@ func (q *Queue) deliver(now int64) {
 	if len(q.observers) > 0 {
 		q.serveObservers(now)
 	}
+	q.finishDrains(waits, now)
 	q.agenda.setTimer(q)
 }
 
@@ -94,6 +97,10 @@ func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 			} else if c == nil {
 				return q.gated
 			}
+		}
+		if !c.credit.fits(e.Size) {
+			q.makeReady(l.entry(&e), false)
+			continue
 		}
 		q.send(c, l, &e, now)
 		if messages == 0 {
@@ -174,10 +181,7 @@ func (q *Queue) mayHandOut(l *lane, lsn segment.LSN) error {
 func (q *Queue) send(c *Consumer, l *lane, e *index.Entry, now int64) {
 	tag := q.hand(c.Session, c, l, e, c.NoAck, now)
 	c.Session.outlet.Deliver(delivery(c.Session, c, tag, e))
-	if c.ration != nil {
-		c.ration.messages--
-		c.ration.bytes -= int64(e.Size)
-	}
+	c.spend(e.Size)
 }
 
 func delivery(s *Session, c *Consumer, tag Tag, e *index.Entry) Delivery {

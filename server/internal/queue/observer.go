@@ -3,6 +3,7 @@ package queue
 import (
 	"slices"
 
+	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -31,6 +32,9 @@ func (q *Queue) serveObservers(now int64) {
 		q.awaitSync(last)
 	}
 	for _, c := range q.observers {
+		if r := c.Reading; r.caughtUp && r.newest != q.lanes.lastPushed() {
+			r.caughtUp, r.waits = false, true
+		}
 		if c.Reading.waits && q.show(c, now) {
 			q.agenda.schedule(q)
 		}
@@ -47,13 +51,17 @@ func (q *Queue) show(c *Consumer, now int64) bool {
 		}
 		if len(r.chosen) == 0 {
 			r.waits = false
-			if !r.choosing {
+			if !r.choosing && !r.caughtUp {
 				r.choosing = true
 				q.agenda.choosing = append(q.agenda.choosing, c)
 			}
 			return false
 		}
 		m := r.chosen[0]
+		if !c.credit.fits(m.Size) {
+			r.waits = false
+			return false
+		}
 		r.chosen = r.chosen[1:]
 		q.handCopy(c, &m, uint64(m.LSN), now)
 		bytes += int(m.Size)
@@ -102,6 +110,39 @@ func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
 			return dst, nil
 		}
 		b.lanes = b.lanes[1:]
+	}
+	return dst, nil
+}
+
+// Following is how far a consumer that [Consumer.Browses] has come: the next message to look at, by level.
+type Following map[byte]segment.LSN
+
+// Follow appends up to most ready messages that a browser has not seen, in the order in which they would be delivered. If there are
+// none, the browser is not asked for again until a message arrives. The state lock is held.
+func (c *Consumer) Follow(dst []segment.LSN, seen Following, most int) ([]segment.LSN, error) {
+	q, r := c.queue, c.Reading
+	if q == nil {
+		return dst, nil
+	}
+	now := q.agenda.now()
+	for l := range q.lanes.each {
+		for len(dst) < most {
+			e, state := l.Seek(seen[l.Level()], index.StateReady|index.StateDue)
+			if state == 0 {
+				break
+			}
+			if _, dead := Returns(e.Returns).death(); !dead && (e.Deadline == 0 || e.Deadline >= now) {
+				dst = append(dst, e.LSN)
+			}
+			seen[l.Level()] = e.LSN + 1
+		}
+		if err := l.Err(); err != nil {
+			return dst, err
+		}
+	}
+	if len(dst) == 0 {
+		r.choosing, r.caughtUp, r.newest = false, true, q.lanes.lastPushed()
+		q.agenda.schedule(q) // a drain may wait for this
 	}
 	return dst, nil
 }

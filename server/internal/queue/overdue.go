@@ -19,10 +19,11 @@ const (
 
 // Overdue is a delivery that was not settled in time. If Consumer is nil, its channel must be closed.
 // Otherwise it was of a quorum queue: the subscription has been ended, and everything that it held has gone
-// back.
+// back. A consumer that uses credit goes on, and only the delivery with the Tag has gone back.
 type Overdue struct {
 	Session  *Session
 	Consumer *Consumer
+	Tag      Tag
 	Patience int64 // that was at an end, in milliseconds
 }
 
@@ -117,8 +118,11 @@ func (s *Session) lookAt(u *unsettled, now int64, late func(Overdue)) int64 {
 	case patience <= 0:
 	case u.since+patience > now:
 		return u.since + patience
+	case u.consumer.UsesCredit():
+		late(Overdue{Session: s, Consumer: u.consumer, Tag: u.tag, Patience: patience})
+		s.held.one(u.tag, false, func(u *unsettled) { u.giveBack(s, Returned) })
 	case u.queue.Quorum && u.consumer == nil: // by basic.get
-		s.held.one(u.tag, false, func(u *unsettled) { u.giveBack(s) })
+		s.held.one(u.tag, false, func(u *unsettled) { u.giveBack(s, Failed) })
 	case u.queue.Quorum:
 		if u.consumer.queue != nil {
 			late(Overdue{Session: s, Consumer: u.consumer, Patience: patience})
@@ -143,7 +147,7 @@ func (s *Session) takeBack(most *int) {
 	h.lateTo, more = h.behind(h.lateTo, *most, func(u *unsettled) {
 		*most--
 		if u.consumer == h.late {
-			u.giveBack(s)
+			u.giveBack(s, Failed)
 		}
 	})
 	if !more {
@@ -170,10 +174,10 @@ func (u *unsettled) patience() int64 {
 	return u.queue.rules.Patience
 }
 
-// giveBack returns a delivery to its queue as if it had failed.
-func (u *unsettled) giveBack(s *Session) {
+// giveBack returns a delivery to its queue. The channel may still settle it, without effect.
+func (u *unsettled) giveBack(s *Session, o Outcome) {
 	if !u.returned {
 		u.returned = true
-		u.queue.requeue(u, Failed, s.refOf(u.queue, u.consumer), &unlogged)
+		u.queue.requeue(u, o, s.refOf(u.queue, u.consumer), &unlogged)
 	}
 }

@@ -393,6 +393,7 @@ func (q *Queue) Delete() []*Consumer {
 	}
 	consumers = append(consumers, q.observers...)
 	q.observers = nil
+	delete(q.agenda.draining, q)
 	for _, c := range consumers {
 		c.queue = nil
 		c.Session.forget(c)
@@ -460,7 +461,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	q.changing()
 	e := u.entry
 	lane, failed, returns := q.lanes.of(e.level), u.fails(o), uint32(0)
-	counts := q.rules.CountsReturns && o != Interrupted
+	counts := q.countsReturns(u) && o != Interrupted
 	if counts {
 		returns = lane.CountReturn(e.position, countReturn(failed))
 	}
@@ -481,6 +482,11 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	q.makeReady(e, true)
 	q.agenda.schedule(q) // it may have to expire, or be one too many (ACK-08)
 	q.wake()
+}
+
+// countsReturns reports whether a return of the delivery is counted.
+func (q *Queue) countsReturns(u *unsettled) bool {
+	return q.rules.CountsReturns || u.consumer.UsesCredit()
 }
 
 // wake says that a consumer may be able to take a message again.

@@ -117,6 +117,9 @@ func (q *Queue) serveMatches(c *Consumer, now, expiry int64) (waits bool) {
 		if err := q.mayHandOut(l, e.LSN); err != nil {
 			return err == ErrBehindHorizon // see handOutAny for why a sync does not count
 		}
+		if !c.credit.fits(e.Size) {
+			break
+		}
 		matches.pop()
 		if l.Take(e.Position); !q.diesAtItsTurn(l, &e, expiry) {
 			q.send(c, l, &e, now)

@@ -3,6 +3,7 @@ package queue
 import (
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -88,6 +89,8 @@ type Session struct {
 	closed    bool
 	recovers  bool // some of what it holds has returned, the rest will: it gets nothing until then
 
+	stalled atomic.Bool // see SetStalled
+
 	counts Counts // without Published, which the broker counts
 
 	getters map[*Queue]*ConsumerRef // the durable queues that basic.get took something of, and how the log names the channel
@@ -130,6 +133,10 @@ func (s *Session) SetLimit(limit int) {
 	s.limit = limit
 	s.Resume()
 }
+
+// SetStalled stops or allows deliveries to the consumers that use credit, while the client takes nothing more on this channel. It needs no
+// lock. Resume must follow the end of a stall.
+func (s *Session) SetStalled(stalled bool) { s.stalled.Store(stalled) }
 
 // Resume says that the channel may be able to take deliveries again.
 func (s *Session) Resume() {

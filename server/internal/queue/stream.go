@@ -131,6 +131,10 @@ type Reading struct {
 	// its tag does: libraries requeue what they have fetched ahead when a subscription ends.
 	givenBack uint64
 
+	// caughtUp says that a browser has been shown all that was ready when newest was the queue's newest message.
+	caughtUp bool
+	newest   segment.LSN
+
 	choosing bool      // somebody looks through messages
 	chosen   []Message // that it wants and has not got yet: their LSNs and sizes
 	offsets  []uint64  // of these; while choosing, of the first message under examination
@@ -282,7 +286,12 @@ func (q *Queue) serve(c *Consumer, end segment.LSN, now int64) {
 			r.waits = false
 			return
 		}
+		place, before, chosen, offsets := r.place, r.offset, r.chosen, r.offsets
 		m, offset, ok := q.nextOf(r, end)
+		if ok && !c.credit.fits(m.Size) {
+			r.place, r.offset, r.chosen, r.offsets, r.waits = place, before, chosen, offsets, false
+			return
+		}
 		if !ok {
 			switch {
 			case r.choosing:
@@ -312,10 +321,7 @@ func (q *Queue) handCopy(c *Consumer, m *Message, offset uint64, now int64) {
 	d := Delivery{Session: c.Session, Consumer: c, Tag: tag, LSN: m.LSN, Size: m.Size}
 	d.setOffset(offset)
 	c.Session.outlet.Deliver(d)
-	if c.ration != nil {
-		c.ration.messages--
-		c.ration.bytes -= int64(m.Size)
-	}
+	c.spend(m.Size)
 }
 
 // nextOf takes the next message for a consumer.

@@ -20,6 +20,7 @@ const (
 	MQTT310
 	MQTT311
 	MQTT50
+	AMQP10
 	Protocols
 )
 

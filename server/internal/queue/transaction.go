@@ -99,7 +99,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		}
 	case Returned, Failed:
 		current, ok := q.lanes.of(u.entry.level).Entry(u.entry.position)
-		if !ok || !q.rules.CountsReturns || u.consumer != nil && u.consumer.Transfers {
+		if !ok || !q.countsReturns(u) || u.consumer != nil && u.consumer.Transfers {
 			return Settlement{}
 		}
 		returns := countReturn(u.fails(o))(current.Returns)

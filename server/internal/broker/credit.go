@@ -1,0 +1,45 @@
+package broker
+
+import (
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// Creditor is a [Sink] whose consumers use credit: see [queue.Consumer.UseCredit]. Its methods are called with the state lock held.
+type Creditor interface {
+	// ReportCredit queues a report behind the deliveries that the sink has been given.
+	ReportCredit(queue.CreditReport)
+	// TakenBack says that a delivery was not settled in time and has returned to its queue. Settling it has no effect.
+	TakenBack(*queue.Session, queue.Tag)
+}
+
+// ChangeCredit calls change with a consumer's credit, under the state lock, and makes the deliveries that the result allows. If report is
+// true, the sink is told the credit that is left after them. A drain is always reported when it ends. Staged work should be flushed first.
+func (c *Connection) ChangeCredit(consumer *queue.Consumer, report bool, change func(*queue.Credit)) {
+	vh := c.vhost
+	vh.Queues.Lock()
+	credit := consumer.Credit()
+	if change(&credit); credit.Drain { // a drain must find every message that has been confirmed
+		vh.Queues.Agenda.SyncedTo(vh.broker.term.Safe())
+	}
+	consumer.SetCredit(credit)
+	if report {
+		vh.unlockState()
+		vh.Queues.Lock()
+		consumer.ReportCredit()
+	}
+	vh.unlockAndSend(vh.broker.Now(), true)
+}
+
+// Pending is [queue.Session.AppendPending] for a caller without the state lock. It includes deliveries whose settlement is only staged.
+func (s *Session) Pending(dst []queue.Pending, from, to queue.Tag, most int) []queue.Pending {
+	s.connection.vhost.Queues.Lock()
+	defer s.connection.vhost.Queues.Unlock()
+	return s.AppendPending(dst, from, to, most)
+}
+
+// Deleted reports whether a queue has been deleted.
+func (c *Connection) Deleted(q *queue.Queue) bool {
+	c.vhost.Queues.Lock()
+	defer c.vhost.Queues.Unlock()
+	return q.Deleted()
+}

@@ -1,0 +1,66 @@
+package broker
+
+import (
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// In AMQP 0-9-1, confirms and transactions are modes of a channel. This file serves protocols that choose for each message.
+
+// PublishConfirmed is [Session.Publish] for a message that is confirmed, or is not.
+func (s *Session) PublishConfirmed(p *message.Message, confirmed bool) (routed bool, err error) {
+	if s.confirming != confirmed {
+		s.connection.publishing.Load().book() // under the mode that those messages had
+		s.confirming = confirmed
+		s.shown.confirming.Store(confirmed)
+	}
+	return s.Publish(p)
+}
+
+// Transaction is one of any number of transactions of a session. The zero value is empty. Dropping it is a rollback.
+type Transaction struct {
+	transaction
+	settlements []stagedSettle
+}
+
+// PublishIn is [Session.Publish] for a message that takes effect when tx is committed.
+func (s *Session) PublishIn(tx *Transaction, p *message.Message) (routed bool, err error) {
+	s.tx = &tx.transaction
+	defer func() { s.tx = nil }()
+	return s.PublishConfirmed(p, false)
+}
+
+// Settle notes the outcome of a delivery. The delivery stays outstanding until the commit, which ignores it if it is not by then.
+func (tx *Transaction) Settle(tag queue.Tag, o queue.Outcome) {
+	tx.settlements = append(tx.settlements, stagedSettle{tag: tag, outcome: o})
+}
+
+// Memory estimates the bytes that the transaction holds.
+func (tx *Transaction) Memory() int {
+	const perSettlement = 32
+	return tx.memory() + perSettlement*len(tx.settlements)
+}
+
+// CommitTransaction is [Session.Commit] for tx. After a refusal, its deliveries are outstanding.
+func (s *Session) CommitTransaction(tx *Transaction) error {
+	s.tx = &tx.transaction
+	defer func() { s.tx = nil }()
+	s.connection.vhost.Queues.Lock()
+	for _, settlement := range tx.settlements {
+		_ = s.Reserve(settlement.tag, false, settlement.outcome) // see Transaction.Settle
+	}
+	s.connection.vhost.Queues.Unlock()
+	tx.settlements = nil
+	return s.Commit()
+}
+
+// Discard forgets what tx holds.
+func (s *Session) Discard(tx *Transaction) {
+	*tx = Transaction{}
+	s.shown.uncommitted.Store(0)
+}
+
+// SettleIfPending is [Session.Settle] for one delivery, which is ignored if the session does not hold it.
+func (s *Session) SettleIfPending(tag queue.Tag, o queue.Outcome) {
+	s.connection.settles = append(s.connection.settles, stagedSettle{session: s, tag: tag, outcome: o, lenient: true})
+}

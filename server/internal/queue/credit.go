@@ -1,0 +1,161 @@
+package queue
+
+import (
+	"math"
+	"slices"
+)
+
+// Credit is what a consumer may still receive. Unlike a prefetch limit, it does not return when deliveries are settled: the client grants
+// more.
+type Credit struct {
+	// Messages may be negative, if the client has lowered its grant below what was already on the way.
+	Messages int64
+	// Bytes counts bodies. A message is delivered only if it fits.
+	Bytes int64
+	// Used counts the messages that were delivered or given up by a drain.
+	Used uint64
+	// Drain gives up the rest of the credit as soon as the queue has nothing more for the consumer.
+	Drain bool
+
+	tooLarge bool // the next message did not fit
+}
+
+// Unlimited is an amount of credit that is never used up.
+const Unlimited = math.MaxInt64
+
+// CreditReport tells a client about its consumer's credit. It must reach the client after the deliveries that were made before it.
+type CreditReport struct {
+	Consumer  *Consumer
+	Credit    Credit
+	Available int  // ready messages
+	Drained   bool // a drain has just ended
+	Active    bool // see [Consumer.Active]
+}
+
+// UseCredit makes a new consumer wait for credit. Its returns are counted in every type of queue, because clients that grant credit
+// expect a delivery count.
+func (c *Consumer) UseCredit() { c.credit = &Credit{Bytes: Unlimited} }
+
+// UsesCredit reports whether UseCredit was called.
+func (c *Consumer) UsesCredit() bool { return c != nil && c.credit != nil }
+
+// Credit returns the credit of a consumer that uses it.
+func (c *Consumer) Credit() Credit { return *c.credit }
+
+// SetCredit replaces the credit of a consumer that uses it. A drain takes effect with the next dispatch.
+func (c *Consumer) SetCredit(credit Credit) {
+	q, drained := c.queue, c.credit.Drain
+	credit.tooLarge = false
+	if *c.credit = credit; q == nil {
+		return
+	}
+	if credit.Drain && !drained {
+		if q.agenda.draining == nil {
+			q.agenda.draining = make(map[*Queue][]*Consumer)
+		}
+		q.agenda.draining[q] = append(q.agenda.draining[q], c)
+	} else if drained && !credit.Drain {
+		q.stopDraining(func(other *Consumer) bool { return other == c })
+	}
+	if c.wake(); credit.Drain {
+		q.agenda.schedule(q)
+	}
+}
+
+// ReportCredit has a report made: see [Agenda.TakeCreditReports].
+func (c *Consumer) ReportCredit() {
+	if c.queue != nil {
+		c.queue.report(c, false)
+	}
+}
+
+func (q *Queue) report(c *Consumer, drained bool) {
+	q.agenda.reports = append(q.agenda.reports, CreditReport{c, *c.credit, q.Ready(), drained, c.Active()})
+}
+
+// reportActivity tells consumers that use credit that they have become the single active one, or have stopped being that.
+func (q *Queue) reportActivity(consumers ...*Consumer) {
+	for _, c := range consumers {
+		if q.Quorum && q.rules.SingleActive && c.UsesCredit() {
+			q.report(c, false)
+		}
+	}
+}
+
+// TakeCreditReports returns the reports that were made since the last call, in order.
+func (a *Agenda) TakeCreditReports() (reports []CreditReport) {
+	reports, a.reports = a.reports, nil
+	return reports
+}
+
+func (c *Credit) usedUp() bool { return c != nil && (c.Messages <= 0 || c.tooLarge) }
+
+// fits reports whether a message fits the credit. If not, the consumer gets nothing until its credit is set again, so that it misses none.
+func (c *Credit) fits(size uint32) bool {
+	if c == nil {
+		return true
+	}
+	c.tooLarge = int64(size) > c.Bytes
+	return !c.tooLarge
+}
+
+// spend charges a delivery to the consumer's ration and credit.
+func (c *Consumer) spend(size uint32) {
+	if c.ration != nil {
+		c.ration.messages--
+		c.ration.bytes -= int64(size)
+	}
+	if c.credit == nil {
+		return
+	}
+	if c.credit.Used++; c.credit.Messages != Unlimited {
+		c.credit.Messages--
+	}
+	if c.credit.Bytes != Unlimited {
+		c.credit.Bytes -= int64(size)
+	}
+}
+
+// finishDrains ends the drains of the consumers for which the queue has nothing more. It follows a hand-out; waits is its result.
+func (q *Queue) finishDrains(waits bool, now int64) {
+	if len(q.agenda.draining) == 0 {
+		return
+	}
+	q.stopDraining(func(c *Consumer) bool {
+		credit := c.credit
+		if !credit.usedUp() && !q.hasNothingFor(c, waits, now) {
+			return false
+		}
+		if credit.Messages > 0 && credit.Messages != Unlimited {
+			credit.Used += uint64(credit.Messages)
+		}
+		credit.Messages, credit.Drain = 0, false
+		q.report(c, true)
+		return true
+	})
+}
+
+// stopDraining removes the consumers for which done is true from those that drain.
+func (q *Queue) stopDraining(done func(*Consumer) bool) {
+	if rest := slices.DeleteFunc(q.agenda.draining[q], done); len(rest) > 0 {
+		q.agenda.draining[q] = rest
+	} else {
+		delete(q.agenda.draining, q)
+	}
+}
+
+// hasNothingFor reports whether a consumer has been given all that it can get now. If it returns false, the queue is dispatched again
+// when that may have changed.
+func (q *Queue) hasNothingFor(c *Consumer, waits bool, now int64) bool {
+	switch r := c.Reading; {
+	case q.stream != nil:
+		return q.paused.Load() || slices.Contains(q.stream.ended, c)
+	case r != nil:
+		return r.caughtUp && len(r.chosen) == 0
+	case q.paused.Load() || !c.Active() || q.Ready() == 0:
+		return true
+	case c.selection != nil && (c.selection.choosing || !c.admitted(now)):
+		return false
+	}
+	return !waits && c.canTake()
+}
