@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
 )
 
 // AMQP1Config holds the settings that only AMQP 1.0 has. It shares its ports and all other settings with AMQP 0-9-1.
@@ -80,4 +82,20 @@ func (c Config) amqp1SASL() access.SASL {
 	order := []access.Mechanism{access.External, access.Plain, access.AMQPlain, access.Anonymous}
 	slices.SortFunc(s.Mechanisms, func(a, b access.Mechanism) int { return slices.Index(order, a) - slices.Index(order, b) })
 	return s
+}
+
+// amqp1 returns the settings of AMQP 1.0 connections.
+func (c Config) amqp1() amqp1.Config {
+	a := &c.AMQP1
+	cfg := amqp1.Config{
+		SessionMax: a.MaxSessions, LinkMax: a.MaxLinks, LinkCredit: uint32(a.LinkCredit), IncomingWindow: uint32(a.IncomingWindow),
+		FrameMax: uint32(a.MaxFrameSize), Heartbeat: c.Heartbeat, TransactionTimeout: a.TransactionTimeout,
+		MaxMessageSize: uint64(c.MaxMessageSize), SASL: c.amqp1SASL(), VHost: c.First.access().VHost.Name, Version: c.Version,
+		Nodes:          node.Config{NoV1Addresses: a.NoV1Addresses, NoAutoCreate: a.NoAutoCreate},
+		DurableDefault: a.DurableDefault, OmitSections: a.OmitSections, AdvertisePrefixes: a.AdvertisePrefixes,
+	}
+	if c.NoHeartbeat {
+		cfg.Heartbeat = -1
+	}
+	return cfg.WithDefaults()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -28,6 +29,7 @@ type term struct {
 	// Immutable once the term is open.
 	server  *Server
 	broker  *broker.Broker
+	amqp1   *amqp1.Server
 	mqtt    *mqtt.Server
 	conns   *frontend.Group
 	api     *admin.API
@@ -46,6 +48,7 @@ type term struct {
 		sync.Mutex
 		front  *frontend.Config // for new connections
 		amqp   amqp091.Config   // for new AMQP connections
+		amqp1  amqp1.Config     // likewise
 		closed bool             // nothing enters any more
 	}
 }
@@ -85,6 +88,7 @@ func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) e
 	if err != nil {
 		return nil, errors.Join(err, t.broker.Close())
 	}
+	t.amqp1 = amqp1.New(t.broker)
 	t.cutOff, t.cut = context.WithCancel(context.Background())
 	t.configureClients(cfg)
 	t.openAPI(cfg)
@@ -121,7 +125,7 @@ func (t *term) configureClients(cfg *Config) {
 	front.StallTimeout, front.ProxiesListed = cmp.Or(cfg.StallTimeout, front.StallTimeout), t.server.proxiesListed()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.front, t.mu.amqp = &front, cfg.amqp()
+	t.mu.front, t.mu.amqp, t.mu.amqp1 = &front, cfg.amqp(), cfg.amqp1()
 }
 
 // reconfigure applies the settings that can change, unless the term is closing.
@@ -167,7 +171,16 @@ func (t *term) serveAMQP(front *frontend.Config, kind access.Listener, conn net.
 	cfg := t.mu.amqp
 	t.mu.Unlock()
 	cfg.Listener = kind
+	cfg.AMQP1 = func(conn *frontend.Conn, in frontend.Input) { t.serveAMQP1(kind, conn, in) }
 	amqp091.Serve(front, cfg, conn)
+}
+
+func (t *term) serveAMQP1(kind access.Listener, conn *frontend.Conn, in frontend.Input) {
+	t.mu.Lock()
+	cfg := t.mu.amqp1
+	t.mu.Unlock()
+	cfg.Listener = kind
+	t.amqp1.Serve(cfg, conn, in)
 }
 
 // answer has one of the term's handlers answer a request. It returns false, and does nothing, if the term is closing.

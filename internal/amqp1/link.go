@@ -44,6 +44,9 @@ type Attach struct {
 	OfferedCapabilities  []Symbol
 	DesiredCapabilities  []Symbol
 	Properties           Map
+
+	// Identified says that the name, handle and role were decoded, even if a later field is invalid. It is not encoded.
+	Identified bool
 }
 
 // Code implements [Performative].
@@ -77,6 +80,7 @@ func (a *Attach) decode(f *fields) {
 	a.Handle = f.neededUint("handle")
 	f.need("role")
 	a.Role = Role(f.bool("role"))
+	a.Identified = f.err == nil
 	a.SenderSettleMode = SenderSettleMode(f.choice("snd-settle-mode", uint8(Mixed)).Or(uint8(Mixed)))
 	a.ReceiverSettleMode = ReceiverSettleMode(f.choice("rcv-settle-mode", uint8(Second)).Value)
 	a.Source = f.source()

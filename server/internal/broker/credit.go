@@ -9,7 +9,7 @@ type Creditor interface {
 	// ReportCredit queues a report behind the deliveries that the sink has been given.
 	ReportCredit(queue.CreditReport)
 	// TakenBack says that a delivery was not settled in time and has returned to its queue. Settling it has no effect.
-	TakenBack(*queue.Session, queue.Tag)
+	TakenBack(*queue.Consumer, queue.Tag)
 }
 
 // ChangeCredit calls change with a consumer's credit, under the state lock, and makes the deliveries that the result allows. If report is
@@ -42,4 +42,11 @@ func (c *Connection) Deleted(q *queue.Queue) bool {
 	c.vhost.Queues.Lock()
 	defer c.vhost.Queues.Unlock()
 	return q.Deleted()
+}
+
+// CountUnsettled returns how many deliveries the session holds. Any goroutine may call it.
+func (s *Session) CountUnsettled() int {
+	s.connection.vhost.Queues.Lock()
+	defer s.connection.vhost.Queues.Unlock()
+	return s.Unsettled()
 }

@@ -29,8 +29,9 @@ type Link struct {
 	Unconfirmed int
 
 	// Of an outgoing link.
-	Queue   string
-	Filters []Filter
+	Queue    string
+	Filters  []Filter
+	TimedOut bool // the last delivery that exceeded the consumer timeout is still not settled
 }
 
 // Filter is a filter of a link's source that is in force. Its descriptor and value have the Go types of package amqp1.

@@ -28,7 +28,7 @@ func (vh *VHost) overdueLocked(o queue.Overdue) {
 	s := o.Session
 	sink := s.Outlet().(*Connection).sink
 	if o.Consumer.UsesCredit() {
-		sink.(Creditor).TakenBack(s, o.Tag)
+		sink.(Creditor).TakenBack(o.Consumer, o.Tag)
 		return
 	}
 	if o.Consumer != nil {

@@ -74,8 +74,8 @@ func (c *Connection) mayWriteTopics(p *message.Message, copies [][]byte) error {
 	return nil
 }
 
-// CheckUser refuses another user's id (PUB-06). Errors are *refusal.Error.
-func (c *Connection) CheckUser(p *message.Message) error {
+// checkUser refuses another user's id (PUB-06). Errors are *refusal.Error.
+func (c *Connection) checkUser(p *message.Message) error {
 	h := &p.Header
 	if !h.Has(amqp.PropertyUserID) || string(h.UserID()) == c.user.Name {
 		return nil

@@ -56,7 +56,7 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 		}
 	}
 	if err == nil {
-		err = c.CheckUser(p)
+		err = c.checkUser(p)
 	}
 	if err == nil && toMQTT {
 		route, err = c.addTopicRoute(p, route)

@@ -64,3 +64,10 @@ func (s *Session) Discard(tx *Transaction) {
 func (s *Session) SettleIfPending(tag queue.Tag, o queue.Outcome) {
 	s.connection.settles = append(s.connection.settles, stagedSettle{session: s, tag: tag, outcome: o, lenient: true})
 }
+
+// Unreserve makes the deliveries of a transaction outstanding again, after CommitTransaction has failed and is not called again.
+func (s *Session) Unreserve() {
+	s.connection.vhost.Queues.Lock()
+	defer s.connection.vhost.Queues.Unlock()
+	s.Session.Rollback()
+}

@@ -22,7 +22,7 @@ func (s *Session) PublishMoved(p *message.Message, to Address) (routed bool, err
 	_, copiesErr := c.carbonCopies(p) // they are not followed, but BCC must stay hidden
 	route, err := c.routeMoved(p, to)
 	if err == nil {
-		err = cmp.Or(p.CheckExpiration(), copiesErr, c.CheckUser(p))
+		err = cmp.Or(p.CheckExpiration(), copiesErr, c.checkUser(p))
 	}
 	if err != nil {
 		return false, err

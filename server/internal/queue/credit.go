@@ -76,10 +76,15 @@ func (q *Queue) report(c *Consumer, drained bool) {
 // reportActivity tells consumers that use credit that they have become the single active one, or have stopped being that.
 func (q *Queue) reportActivity(consumers ...*Consumer) {
 	for _, c := range consumers {
-		if q.Quorum && q.rules.SingleActive && c.UsesCredit() {
+		if c.ReportsActivity() {
 			q.report(c, false)
 		}
 	}
+}
+
+// ReportsActivity reports whether the consumer uses credit and competes to be the single active one of a quorum queue.
+func (c *Consumer) ReportsActivity() bool {
+	return c.credit != nil && c.Reading == nil && c.queue.Quorum && c.queue.rules.SingleActive
 }
 
 // TakeCreditReports returns the reports that were made since the last call, in order.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
 // Config configures the server. Zero values select the defaults in [Config.WithDefaults].
@@ -25,6 +26,8 @@ type Config struct {
 	HandshakeTimeout time.Duration
 	// Version is shown to clients.
 	Version string
+	// AMQP1, unless nil, serves the clients that do not ask for AMQP 0-9-1. It takes over the connection and the bytes that have been read.
+	AMQP1 func(*frontend.Conn, frontend.Input)
 }
 
 // WithDefaults returns the configuration with defaults in place of zero values.

@@ -90,6 +90,14 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 	c := &conn{cfg: cfg, channels: make(map[uint16]*channel), frameMax: initialFrameMax, channelMax: cfg.ChannelMax, expectsReply: true}
 	c.Facts().Protocol = "AMQP 0-9-1"
 	c.Open(front, nc, c)
+	err := c.Handshake(cfg.HandshakeTimeout) // HDR-05
+	if err == nil && cfg.AMQP1 != nil {
+		var other bool
+		if other, err = c.speaksOther(); other {
+			cfg.AMQP1(&c.Conn, c.in)
+			return
+		}
+	}
 	c.out.Init(&c.Conn, c)
 	written := make(chan struct{})
 	go func() {
@@ -99,7 +107,9 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 		}
 	}()
 
-	err := c.Handshake(cfg.HandshakeTimeout) // HDR-05
+	if err == nil && len(c.in.Unread()) > 0 {
+		err = c.handleInput()
+	}
 	if err == nil {
 		err = c.read()
 	}

@@ -1,6 +1,7 @@
 package amqp091
 
 import (
+	"bytes"
 	"errors"
 	"time"
 
@@ -8,6 +9,22 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
+
+// speaksOther reads the protocol header without consuming it, and reports whether AMQP 1.0 must answer it. That is so for every header
+// except a version of AMQP 0-9 or 0-8 (A1-HDR-02).
+func (c *conn) speaksOther() (other bool, err error) {
+	protocol, n := amqp.ParseProtocolHeader(nil)
+	for ; n == 0; protocol, n = amqp.ParseProtocolHeader(c.in.Unread()) {
+		if err := c.in.Fill(&c.Conn); err != nil && !errors.Is(err, frontend.ErrWoken) {
+			return false, err
+		}
+	}
+	switch protocol {
+	case amqp.ProtocolAMQP091, amqp.ProtocolAMQP09, amqp.ProtocolAMQP08, amqp.ProtocolTLS:
+		return false, nil
+	}
+	return !bytes.HasPrefix(c.in.Unread(), []byte(amqp.ProtocolHeader[:7])), nil
+}
 
 // protocolHeader handles the first eight bytes; done is false until all of them have arrived.
 func (c *conn) protocolHeader() (done bool, err error) {

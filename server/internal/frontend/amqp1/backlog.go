@@ -1,0 +1,102 @@
+package amqp1
+
+import (
+	"slices"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// The backlog of a session holds copies of the messages for which the client's window has no room. The session is stalled in the broker
+// meanwhile, so the backlog gets no more than was already on its way to the writer.
+
+// waiting is a message in the backlog, or a frame that must follow the messages before it.
+type waiting struct {
+	link    *link
+	tag     queue.Tag // 0 if the message is settled
+	message []byte    // what is left of it
+	id      uint32
+	begun   bool // some of it has been sent, with id
+	then    func(*output)
+}
+
+// waitingBytes estimates the memory of an entry besides its message.
+const waitingBytes = 96
+
+// hold adds to the backlog.
+func (s *session) hold(w waiting) {
+	g := &s.sending
+	if g.closed {
+		return
+	}
+	g.backlog = append(g.backlog, w)
+	g.bytes += waitingBytes + len(w.message)
+	if s.recountBacklog(); g.stalled.Swap(true) {
+		return
+	}
+	if s.SetStalled(true); g.room() > 0 {
+		s.conn.out.AddCall(s.sendBacklog)
+	}
+}
+
+func (s *session) recountBacklog() {
+	if bytes := s.sending.bytes &^ (countStep - 1); bytes != s.sending.counted {
+		s.conn.Client.Recount(&s.sending.counted, bytes)
+	}
+}
+
+// holds reports whether the backlog has something of a link.
+func (g *sending) holds(l *link) bool {
+	return slices.ContainsFunc(g.backlog, func(w waiting) bool { return w.link == l })
+}
+
+// sendBacklog sends as much of the backlog as the window takes.
+func (s *session) sendBacklog(out *output) {
+	g := &s.sending
+	for len(g.backlog) > 0 && s.sendWaiting(out, &g.backlog[0]) {
+		g.bytes -= waitingBytes
+		g.backlog[0] = waiting{}
+		g.backlog = g.backlog[1:]
+	}
+	if s.recountBacklog(); len(g.backlog) == 0 && g.stalled.Swap(false) {
+		g.backlog = nil
+		s.SetStalled(false)
+		s.conn.Client.Resume()
+	}
+}
+
+// sendWaiting sends as much of w as the window takes, and reports whether that was all.
+func (s *session) sendWaiting(out *output, w *waiting) (done bool) {
+	g := &s.sending
+	if w.then != nil {
+		w.then(out)
+		return true
+	}
+	room := g.room()
+	if room == 0 {
+		return false
+	}
+	if !w.begun {
+		w.id, w.begun = g.ids.next(), true
+		s.began(w.link, w.tag)
+	}
+	m := parts{1: w.message}
+	g.transfers.Add(s.appendTransfers(out, w.link, w.id, &m, nil, room))
+	g.bytes -= len(w.message) - len(m[1])
+	w.message = m[1]
+	return len(w.message) == 0
+}
+
+// dropBacklog forgets the backlog of a link that has stopped. Its unsettled messages are back in their queue.
+func (s *session) dropBacklog(out *output, l *link) {
+	g := &s.sending
+	g.backlog = slices.DeleteFunc(g.backlog, func(w waiting) bool {
+		if w.link == l {
+			g.bytes -= waitingBytes + len(w.message)
+		}
+		return w.link == l
+	})
+	s.sendBacklog(out)
+}
+
+// close makes the session send nothing more. The backlogs of its links have been dropped.
+func (g *sending) close(*output) { g.closed = true }

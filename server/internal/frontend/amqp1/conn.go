@@ -1,0 +1,270 @@
+package amqp1
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// conn is one connection.
+type conn struct {
+	*frontend.Conn
+	server   *Server // immutable
+	cfg      Config  // immutable
+	out      frontend.Writer
+	requests requests
+	unqueued atomic.Int64 // bytes of direct replies and management responses in the outbox
+
+	// mu guards what other goroutines read: the sessions and their links. Only the reader changes them, so it reads without the lock.
+	mu struct {
+		sync.Mutex
+		sessions map[uint16]*session
+	}
+
+	// Negotiated. The reader sets them before the first session.
+	frameMax, peerFrameMax uint32
+	channelMax             uint16
+
+	in        frontend.Input
+	state     state
+	mechanism wire.Symbol // while a challenge waits for its response
+	login     access.Login
+	nodes     *node.Client
+	recent    *session  // the session used last, nil or in sessions
+	now       int64     // when the current buffer was read, in ms
+	deadline  time.Time // the read deadline last set by extendDeadline
+	answered  bool      // the last read had a frame that gets an answer
+	mustPay   bool      // the rate limits must be checked before the next frame
+	leaving   bool      // the connection is ending, and waits for nothing more
+
+	confirming []*session // have publishes that the next flush confirms
+	settles    int        // staged
+	publishers int        // links
+	partial    int        // links with an incomplete message
+	held       int        // bytes in incomplete messages and open transactions
+	counted    int        // bytes of the reader's buffers that count as the connection's memory
+	inAlarm    int        // bytes published since an alarm began
+
+	// The reader's scratch.
+	inbound     message.AMQP1
+	transfer    wire.Transfer
+	disposition wire.Disposition
+	sections    wire.Sections
+	ready       message.Message
+	pending     []queue.Pending
+
+	// The writer's scratch.
+	outbound message.AMQP1
+	head     []byte
+}
+
+// state is a stage in the life of a connection.
+type state uint8
+
+const (
+	awaitSASLHeader state = iota
+	awaitSASLInit
+	awaitSASLResponse
+	awaitHeader
+	awaitOpen
+	running
+	closing // close was sent; only the client's close matters
+	lost    // close was sent, and the start of the next frame is unknown
+)
+
+const (
+	// initialFrameMax limits frames before open (A1-FRAME-03).
+	initialFrameMax = 8192
+	// largestFrame limits the frames that are sent, whatever the client takes.
+	largestFrame = 1 << 20
+)
+
+// read reads and handles frames until the connection ends.
+func (c *conn) read() error {
+	for err := c.handleInput(); ; err = c.readOnce() {
+		if err == nil && c.state == running {
+			err = c.finishInput()
+		}
+		if err != nil {
+			err = c.fail(err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (c *conn) readOnce() error {
+	err := c.in.Fill(c.Conn)
+	if errors.Is(err, frontend.ErrWoken) {
+		return c.checkStalls()
+	}
+	if err != nil {
+		return err
+	}
+	if c.now = c.Config.Broker.Now(); c.answered {
+		c.answered = false
+		c.QuickAck()
+	}
+	if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
+		c.restartClock()
+	}
+	c.extendDeadline()
+	return c.handleInput()
+}
+
+// handleInput handles the frames that have been read.
+func (c *conn) handleInput() error {
+	for c.state != lost {
+		if c.state == awaitSASLHeader || c.state == awaitHeader {
+			if done, err := c.protocolHeader(); err != nil || !done {
+				return err
+			}
+		}
+		f, n, err := wire.ParseFrame(c.in.Unread(), c.frameMax)
+		if err == nil && n == 0 {
+			c.in.Expect(uint64(wire.FrameSize(c.in.Unread())))
+			return nil
+		}
+		if err == nil {
+			c.in.Advance(n)
+			err = c.frame(f)
+		}
+		if err == nil && c.state == running {
+			err = c.afterFrame()
+		}
+		if err != nil {
+			if err = c.fail(err); err != nil {
+				return err
+			}
+			if n == 0 {
+				c.state = lost
+			}
+		}
+	}
+	return frontend.ErrEnd
+}
+
+// afterFrame keeps the staged work small, and makes a publisher wait that must.
+func (c *conn) afterFrame() error {
+	if c.Client.Full() || c.settles >= settlesAtOnce {
+		if err := c.flush(); err != nil {
+			return err
+		}
+	}
+	if c.mustPay {
+		return c.keepToRate()
+	}
+	return nil
+}
+
+// finishInput does what is due once for each read.
+func (c *conn) finishInput() error {
+	if err := c.flush(); err != nil {
+		return err
+	}
+	c.ready, c.sections, c.transfer, c.disposition = message.Message{}, wire.Sections{}, wire.Transfer{}, wire.Disposition{} // they point into the buffer
+	c.Client.Handled()
+	if err := c.keepToRate(); err != nil {
+		return err
+	}
+	if err := c.checkAlarms(); err != nil {
+		return err
+	}
+	if err := c.out.AwaitDrain(c.Conn); err != nil {
+		return err
+	}
+	if c.partial+len(c.in.Unread()) > 0 {
+		c.ExpectMore()
+	}
+	if c.recount(); c.deadline.IsZero() {
+		c.extendDeadline()
+	}
+	return c.handleRequests()
+}
+
+// frame handles one frame.
+func (c *conn) frame(f wire.Frame) error {
+	if (f.Type == wire.FrameSASL) != (c.state < awaitHeader) {
+		return wire.Errorf(wire.FramingError, "a frame of type %d is not expected here", f.Type)
+	}
+	if len(f.Body) == 0 {
+		return nil
+	}
+	body, err := wire.ParseBody(f.Body)
+	switch {
+	case c.state == closing && body.Code == wire.CodeClose:
+		return frontend.ErrEnd
+	case c.state == closing:
+		return nil
+	case err != nil:
+		return err
+	case c.state != running || body.Code < wire.CodeAttach || body.Code > wire.CodeEnd:
+		return c.connectionFrame(f, &body)
+	}
+	s, err := c.session(f.Channel)
+	if err != nil {
+		return err
+	}
+	return s.frame(&body, len(f.Body))
+}
+
+// connectionFrame handles a frame that belongs to no session.
+func (c *conn) connectionFrame(f wire.Frame, body *wire.Body) error {
+	p, err := body.Performative()
+	if err != nil {
+		return err
+	}
+	c.answered = true
+	switch p := p.(type) {
+	case *wire.SASLInit:
+		if c.state == awaitSASLInit {
+			return c.saslInit(p)
+		}
+	case *wire.SASLResponse:
+		if c.state == awaitSASLResponse {
+			return c.authenticate(p.Response)
+		}
+	case *wire.Open:
+		if c.state == awaitOpen {
+			return c.open(p, len(f.Body))
+		}
+	case *wire.Begin:
+		if c.state == running {
+			return c.begin(f.Channel, p)
+		}
+	case *wire.Close:
+		if c.state == running {
+			return c.closedByClient(p)
+		}
+	}
+	return wire.Errorf(wire.IllegalState, "%s is not expected here", body.Code)
+}
+
+// send adds a frame to the outbox.
+func (c *conn) send(channel uint16, p wire.Performative) {
+	c.out.Add(func(dst []byte) []byte { return wire.AppendFrame(dst, channel, p) })
+}
+
+// flush passes the staged work to the broker.
+func (c *conn) flush() error {
+	for _, s := range c.confirming {
+		s.awaitStaged()
+	}
+	clear(c.confirming)
+	c.confirming, c.settles = c.confirming[:0], 0
+	err := c.Client.Flush()
+	if errors.Is(err, wal.ErrFull) {
+		err = c.awaitRoom(c.Client.Flush)
+	}
+	return err
+}

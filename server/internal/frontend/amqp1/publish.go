@@ -1,0 +1,130 @@
+package amqp1
+
+import (
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
+)
+
+// outcome is what a publisher is told about a message.
+type outcome struct {
+	code wire.Code
+	why  *wire.Error // of a rejection
+}
+
+var (
+	accepted = outcome{code: wire.CodeAccepted}
+	released = outcome{code: wire.CodeReleased}
+)
+
+// receive handles a complete message.
+func (l *link) receive(payload []byte) error {
+	c, p := l.session.conn, l.publisher
+	var tx *transaction
+	if id := p.delivery.txnID; id != nil && p.target != nil {
+		var why *wire.Error
+		if tx, why = l.session.transactions.open(id); why != nil {
+			return l.fail(why)
+		}
+	}
+	if err := c.sections.Parse(payload); err != nil {
+		return l.reject(tx, err)
+	}
+	switch {
+	case p.coordinator:
+		return l.control(&c.sections)
+	case p.target == nil:
+		return l.manage(&c.sections)
+	case c.Facts().Blocked.Load():
+		c.inAlarm += len(payload)
+	}
+	return l.publish(tx, len(payload))
+}
+
+// publish stages the message in c.sections, which has the given size. tx is its transaction, or nil.
+func (l *link) publish(tx *transaction, size int) error {
+	s, c, d := l.session, l.session.conn, &l.publisher.delivery
+	route, err := l.publisher.target.Route(&c.sections)
+	if err == nil {
+		err = c.inbound.Message(&c.ready, &c.sections, route.Keys, route.Origin, c.now)
+	}
+	if err != nil {
+		return l.reject(tx, err)
+	}
+	var routed bool
+	if tx != nil {
+		routed, err = s.publishIn(tx, size)
+	} else {
+		routed, err = s.PublishConfirmed(&c.ready, !d.settled)
+	}
+	if err != nil {
+		return l.refuse(tx, err)
+	}
+	c.mustPay = c.Spend(int(c.ready.Header.BodySize)) || c.mustPay
+	result := accepted
+	if !routed && !route.Topic { // A1-OUT-02, A1-JMS-11
+		result = released
+	}
+	switch {
+	case d.settled:
+	case tx != nil:
+		l.answer(tx, result)
+	case s.Refused():
+		s.stageConfirm(l, queueFull(s.RefusedBy(), c))
+	default:
+		s.stageConfirm(l, result)
+	}
+	return nil
+}
+
+// queueFull is the outcome of a message that a queue has refused (A1-OUT-03).
+func queueFull(queue string, c *conn) outcome {
+	why := wire.Errorf(wire.ResourceLimitExceeded, "queue '%s' exceeded maximum length", queue)
+	why.Info = wire.Map{{Key: wire.Symbol("queue"), Value: queue}, {Key: wire.Symbol("reason"), Value: wire.Symbol("maxlen")}}
+	return outcome{wire.CodeRejected, c.shorten(why)}
+}
+
+// refuse handles the broker's refusal of a message. What would hold for every message of a link with an address ends that link.
+func (l *link) refuse(tx *transaction, err error) error {
+	why := node.Condition(err)
+	if l.publisher.target.Anonymous || why == nil || why.Condition != wire.NotFound && why.Condition != wire.UnauthorizedAccess {
+		return l.reject(tx, err)
+	}
+	if why.Condition == wire.NotFound && !l.publisher.delivery.settled { // A1-ADDR-08
+		l.answer(tx, released)
+	}
+	tx.spoil(why)
+	return l.fail(why)
+}
+
+// reject tells the client that its message was not taken. A settled one can only be refused by ending the link (A1-ANON-04).
+func (l *link) reject(tx *transaction, err error) error {
+	d, why := &l.publisher.delivery, node.Condition(err)
+	switch {
+	case why == nil:
+		return err
+	case !d.settled:
+		l.answer(tx, outcome{wire.CodeRejected, l.session.conn.shorten(why)})
+		return nil
+	}
+	tx.spoil(why) // A1-TX-13
+	named := *why
+	if named.Info == nil && d.tag != nil {
+		named.Info = wire.Map{{Key: wire.Symbol("delivery-tag"), Value: d.tag}}
+	}
+	return l.fail(&named)
+}
+
+// answer sends the outcome of the current delivery now. It promises nothing about the log.
+func (l *link) answer(tx *transaction, result outcome) {
+	state := wire.State{Code: result.code, Error: result.why}
+	if tx != nil {
+		state.TxnID = tx.id[:]
+	}
+	l.answerWith(state)
+}
+
+func (l *link) answerWith(state wire.State) {
+	if d := &l.publisher.delivery; !d.settled {
+		l.session.conn.send(l.session.channel, &wire.Disposition{Role: wire.Receiver, First: d.id, Settled: !d.second, State: state})
+	}
+}

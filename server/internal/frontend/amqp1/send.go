@@ -1,0 +1,223 @@
+package amqp1
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"sync/atomic"
+
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// output is what the writer gathers. A function that takes one runs on the writer.
+type output = frontend.Output
+
+// sending is the outgoing half of a session. The writer owns it, except that other goroutines read the atomic fields.
+type sending struct {
+	transfers atomic.Uint64 // frames so far
+	limit     atomic.Uint64 // the number of frames at which the client's window is closed; the reader writes it
+	stalled   atomic.Bool   // backlog is not empty
+	ids       ids
+
+	backlog []waiting
+	bytes   int  // of the messages in backlog
+	counted int  // as the connection's memory
+	closed  bool // the session has ended
+}
+
+// room returns how many frames the client's window takes.
+func (g *sending) room() uint64 {
+	sent, limit := g.transfers.Load(), g.limit.Load()
+	return limit - min(sent, limit)
+}
+
+// setRemoteWindow records the client's incoming window (A1-SESS-06). It returns false if next is ahead of the transfers that were sent.
+func (s *session) setRemoteWindow(next, window uint32) bool {
+	g := &s.sending
+	sent := g.transfers.Load()
+	behind := int32(uint32(sent) - next)
+	if behind < 0 {
+		return false
+	}
+	end := sent + uint64(window)
+	if g.limit.Store(end - min(uint64(behind), end)); g.stalled.Load() { // hold checks the limit after it has set the flag
+		s.conn.out.AddCall(s.sendBacklog)
+	}
+	return true
+}
+
+// appendFlow completes f with the session's state, and appends it.
+func (s *session) appendFlow(out *output, f *wire.Flow) {
+	granted := s.granted.Load()
+	f.NextIncomingID, f.IncomingWindow = wire.Some(uint32(granted>>32)), uint32(granted)
+	f.NextOutgoingID, f.OutgoingWindow = uint32(s.sending.transfers.Load()), math.MaxUint32
+	if !s.sending.closed {
+		out.Buf = wire.AppendFrame(out.Buf, s.channel, f)
+	}
+}
+
+var _ interface {
+	broker.Sink
+	broker.Sender
+	frontend.Encoder
+} = (*conn)(nil)
+
+// Deliver implements [broker.Sink].
+func (c *conn) Deliver(ds []queue.Delivery) { c.out.Deliver(ds) }
+
+// SendLater implements [broker.Sender].
+func (c *conn) SendLater() { c.out.SendLater() }
+
+// SendNow implements [broker.Sender].
+func (c *conn) SendNow(syncer bool) { c.out.SendNow(syncer) }
+
+// AppendHeartbeat implements [frontend.Encoder].
+func (c *conn) AppendHeartbeat(dst []byte) []byte { return wire.AppendHeartbeat(dst) }
+
+// AppendUndelivered implements [frontend.Encoder]. The client notices nothing.
+func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {
+	linkOf(d.Consumer).skip()
+	return dst
+}
+
+// skip notes that a delivery was not sent, and so has used no credit.
+func (l *link) skip() {
+	l.consumer.unsent.Add(1)
+	l.session.conn.request(l.refund)
+}
+
+// tooLarge reports whether a message exceeds the client's max-message-size.
+func (l *link) tooLarge(size int) bool {
+	return l.maxMessageSize != 0 && uint64(size) > l.maxMessageSize
+}
+
+// AppendDelivery implements [frontend.Encoder]. Reading the record may fault, and the writer then calls it again. So it changes the
+// session only after its last read.
+func (c *conn) AppendDelivery(out *output, d *queue.Delivery, record segment.Record) error {
+	l := linkOf(d.Consumer)
+	s, tag := l.session, d.Tag
+	if d.Consumer.NoAck {
+		tag = 0
+	} else if l.stopped.Load() { // the message is back in its queue
+		return nil
+	}
+	p, err := record.Publish()
+	if err != nil {
+		return err
+	}
+	facts := l.consumer.describe(d)
+	facts.Time = record.Time()
+	head, body, tail, err := c.outbound.Encode(c.head[:0], amqp.Keys(p.Keys), p.Header, p.Body, record.Flags(), &facts)
+	if cap(head) <= keepHead {
+		c.head = head
+	}
+	m := parts{head, body, tail}
+	switch size := m.size(); {
+	case err != nil || l.tooLarge(size):
+		l.giveUp(d, size, err)
+	case len(s.sending.backlog) > 0 || s.sending.room() < c.framesFor(size):
+		s.hold(waiting{link: l, tag: tag, message: slices.Concat(head, body, tail)})
+	default:
+		id := s.sending.ids.next()
+		frames := s.appendTransfers(out, l, id, &m, d, math.MaxUint64)
+		s.began(l, tag)
+		s.sending.transfers.Add(frames)
+	}
+	return nil
+}
+
+// keepHead is the largest buffer that the writer keeps for the sections before a body.
+const keepHead = 16 << 10
+
+// describe returns what a message's header and annotations say about its delivery.
+func (k *consumer) describe(d *queue.Delivery) (facts message.Delivered) {
+	if offset, copied := d.Offset(); copied {
+		return message.Delivered{First: true, Offset: offset, HasOffset: k.source.Stream}
+	}
+	facts = message.Delivered{
+		Count: uint32(d.Returns.Failures()), Acquired: d.Returns.Acquisitions(), Retries: d.Retries, First: !d.Redelivered, Quorum: k.source.Quorum,
+	}
+	if d.Redelivered && d.Returns == 0 { // after a restart, or a return that was not counted (A1-OUT-21)
+		facts.Count = 1
+	}
+	return facts
+}
+
+// giveUp rejects a delivery that the link cannot carry (A1-XFER-07). err is nil if it is too large.
+func (l *link) giveUp(d *queue.Delivery, size int, err error) {
+	s, c, tag := l.session, l.session.conn, d.Tag
+	if err == nil {
+		err = wire.Errorf(wire.MessageSizeExceeded, "message size %d is larger than the link's max-message-size %d", size, l.maxMessageSize)
+	}
+	c.Logger().Warn("message rejected: it cannot be sent on this link", "queue", l.consumer.source.Queue, "record", d.LSN, "error", err)
+	c.request(func() error {
+		c.Client.SettleNow(s.Session, []queue.Tag{tag}, queue.Rejected)
+		return nil
+	})
+	l.skip()
+}
+
+// sendUnqueued sends a settled message that is in no queue.
+func (s *session) sendUnqueued(out *output, l *link, message []byte) {
+	if !l.stopped.Load() {
+		s.hold(waiting{link: l, message: message})
+		s.sendBacklog(out)
+	}
+}
+
+// began counts a message whose first transfer is gathered. tag is 0 if it is settled.
+func (s *session) began(l *link, tag queue.Tag) {
+	l.count.Add(1)
+	if s.sending.ids.assign(tag) {
+		s.conn.request(s.pruneIDs)
+	}
+}
+
+// parts is what is left to send of a message: the sections before its body, the body, and the rest.
+type parts [3][]byte
+
+func (m *parts) size() int { return len(m[0]) + len(m[1]) + len(m[2]) }
+
+// transferOverhead is the most that a frame with a transfer takes besides its payload.
+const transferOverhead = 35
+
+// framesFor returns at least the number of transfers that a message takes.
+func (c *conn) framesFor(size int) uint64 {
+	return 1 + uint64(size)/uint64(c.peerFrameMax-transferOverhead)
+}
+
+// appendTransfers appends up to most transfers of a message, and returns how many. It leaves in m what they did not take. d is the delivery
+// whose record holds the body, or nil.
+func (s *session) appendTransfers(out *output, l *link, id uint32, m *parts, d *queue.Delivery, most uint64) (frames uint64) {
+	var tag [4]byte
+	binary.BigEndian.PutUint32(tag[:], id)
+	t := wire.Transfer{
+		Handle: l.handle, DeliveryID: wire.Some(id), DeliveryTag: tag[:], MessageFormat: wire.Some[uint32](0),
+		Settled: wire.Some(l.settleMode == wire.Settled), More: true,
+	}
+	splice := out.ShouldSplice(len(m[1]))
+	for ; t.More && frames < most; frames++ {
+		start := len(out.Buf)
+		buf := t.Append(wire.BeginFrame(out.Buf, s.channel))
+		n := min(m.size(), int(s.conn.peerFrameMax)-(len(buf)-start))
+		if t.More = n < m.size(); !t.More {
+			wire.SetLastTransfer(buf)
+		}
+		out.Buf = wire.EndFrame(buf, start, n)
+		for i := range m {
+			piece := m[i][:min(n, len(m[i]))]
+			if m[i], n = m[i][len(piece):], n-len(piece); i == 1 && splice && len(piece) >= frontend.SpliceFrom {
+				out.Splice(piece, d)
+			} else {
+				out.Buf = append(out.Buf, piece...)
+			}
+		}
+	}
+	return frames
+}

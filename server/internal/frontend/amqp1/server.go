@@ -1,0 +1,56 @@
+package amqp1
+
+import (
+	"sync"
+
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
+	"github.com/millrace-mq/millrace/server/internal/message"
+)
+
+// Server holds what the connections of one broker share. It is safe for concurrent use.
+type Server struct {
+	broker *broker.Broker
+	nodes  *node.Registry
+
+	mu struct {
+		sync.Mutex
+		publishers map[*conn]struct{} // are woken when the alarms change
+		unwatch    chan struct{}      // stops the goroutine that does so
+	}
+}
+
+// New returns a server for b. It must be called before b serves clients.
+func New(b *broker.Broker) *Server {
+	s := &Server{broker: b, nodes: node.New(b)}
+	s.mu.publishers = make(map[*conn]struct{})
+	return s
+}
+
+// Serve speaks AMQP 1.0 on a connection whose transport has finished its handshake. in holds the bytes that have been read, from the protocol
+// header on. Serve closes the connection, and returns when both of its goroutines have ended.
+func (s *Server) Serve(cfg Config, front *frontend.Conn, in frontend.Input) {
+	c := &conn{Conn: front, server: s, cfg: cfg, in: in, frameMax: initialFrameMax, peerFrameMax: wire.MinMaxFrameSize}
+	c.mu.sessions = make(map[uint16]*session)
+	c.inbound = message.AMQP1{DurableDefault: cfg.DurableDefault, OmitSections: cfg.OmitSections}
+	c.outbound = c.inbound
+	c.Facts().Protocol = "AMQP 1-0"
+	c.HandOver(c)
+	c.out.Init(c.Conn, c)
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		if c.out.Run(); c.Client != nil {
+			c.Client.Gone()
+		}
+	}()
+
+	c.end(c.read())
+	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last frames
+	c.out.Close()
+	<-written
+	c.CloseWrite()
+	c.Linger(c.lingerTime(), nil)
+}
