@@ -47,6 +47,7 @@ func (h *Host) settle() {
 				_, limited := q.number("max-length")
 				before, again := sources[q]
 				h.unspecifiedIf(again && (before != source || limited || q.Consumers() > 0), "dead letters race with each other")
+				h.unspecifiedIf(q.hasSelected() && (q.Drops() || q.prioritized()), "a dead letter races with a selector's search")
 				sources[q] = source
 			}
 		}

@@ -48,9 +48,8 @@ func (q *Queue) Move(to Destination, count int) (moved, left int) {
 // noticesBatches reports whether it matters if the next message comes together with the previous ones, or after the queue has dispatched them.
 func (q *Queue) noticesBatches() bool {
 	_, letters := q.text("dead-letter-exchange")
-	prioritized := q.Type == Quorum || q.Arguments["x-max-priority"] != nil
 	if q.receiver() != nil {
-		return prioritized || q.exceeds(1)
+		return q.prioritized() || q.exceeds(1)
 	}
-	return q.exceeds(1) && !q.rejects() && (prioritized || letters)
+	return q.exceeds(1) && !q.rejects() && (q.prioritized() || letters)
 }

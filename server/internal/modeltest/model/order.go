@@ -31,6 +31,12 @@ func (q *Queue) selector() string {
 	return ""
 }
 
+// hasSelected reports whether the current change gives a message to the queue's consumer with a selector. The search for it takes time,
+// and the message is ready until then.
+func (q *Queue) hasSelected() bool {
+	return q.selector() != "" && slices.ContainsFunc(q.host.broker.effects.Deliveries, func(d Delivery) bool { return d.Channel == q.consumer().ID })
+}
+
 // next returns the message that a taker gets. A color other than "" is the one that its selector asks for.
 func (q *Queue) next(color string) (e Entry, ok bool) {
 	ready := slices.DeleteFunc(q.Ready(), func(e Entry) bool { return color != "" && e.Color != color })

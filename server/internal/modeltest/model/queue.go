@@ -116,6 +116,8 @@ func (q *Queue) Ready() []Entry {
 	return slices.DeleteFunc(slices.Clone(q.Entries), func(e Entry) bool { return e.held })
 }
 
+func (q *Queue) prioritized() bool { return q.Type == Quorum || q.Arguments["x-max-priority"] != nil }
+
 // rank is the priority that a message has in this queue (PRIO-01, PRIO-03).
 func (q *Queue) rank(m *Message) int {
 	if q.Type == Quorum {
