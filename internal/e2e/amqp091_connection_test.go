@@ -135,13 +135,17 @@ func TestUnknownVhostIsRefused(t *testing.T) {
 	brokertest.WantError(t, err, 530, "NOT_ALLOWED - vhost nope not found")
 }
 
-// HDR-02, HDR-04
+// HDR-03, HDR-04
 func TestStrangerIsToldTheProtocolVersion(t *testing.T) {
 	t.Parallel()
 	b := brokertest.New(t)
 	for name, greeting := range map[string]string{
-		"other version": "AMQP\x00\x02\x00\x00",
-		"HTTP":          "GET / HTTP/1.1\r\n\r\n",
+		"other version":    "AMQP\x00\x02\x00\x00",
+		"HTTP":             "GET / HTTP/1.1\r\n\r\n",
+		"0-8":              "AMQP\x01\x01\x08\x00",
+		"1.0 without SASL": "AMQP\x00\x01\x00\x00",
+		"1.0 with TLS":     "AMQP\x02\x01\x00\x00",
+		"zeroes":           "\x00\x00\x00\x00\x00\x00\x00\x00",
 	} {
 		t.Run(name, func(t *testing.T) {
 			conn, err := net.DialTimeout("tcp", b.Address(t), brokertest.Timeout)
@@ -155,7 +159,7 @@ func TestStrangerIsToldTheProtocolVersion(t *testing.T) {
 			}
 			// A reset may follow the header: the server closes without reading the remaining input.
 			answer := make([]byte, 8)
-			if _, err := io.ReadFull(conn, answer); err != nil || string(answer) != "AMQP\x00\x00\x09\x01" {
+			if _, err := io.ReadFull(conn, answer); err != nil || string(answer) != "AMQP\x03\x01\x00\x00" {
 				t.Fatalf("answer %q, %v", answer, err)
 			}
 			if n, err := conn.Read(answer); err == nil {

@@ -115,11 +115,11 @@ func torturesOfHandshake() []torture {
 		return inTurn(sendRaw(amqp.ProtocolHeader), sendMethods(0, methods...))
 	}
 	return []torture{
-		{name: "version that does not exist", bare: true, do: sendRaw("AMQP\x09\x09\x09\x09"), want: ending{kind: headerAndHangsUp}, rabbit4: ending{kind: hangsUp}},
-		{name: "version 0-10", bare: true, do: sendRaw("AMQP\x01\x01\x00\x0a"), want: ending{kind: headerAndHangsUp}, rabbit4: ending{kind: hangsUp}},
-		{name: "HTTP", bare: true, do: sendRaw("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"), want: ending{kind: headerAndHangsUp}, rabbit4: ending{kind: hangsUp}},
-		{name: "TLS", bare: true, do: sendRaw("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), want: ending{kind: headerAndHangsUp}, rabbit4: ending{kind: hangsUp}},
-		{name: "eight zeros", bare: true, do: sendRaw(strings.Repeat("\x00", 8)), want: ending{kind: headerAndHangsUp}, rabbit4: ending{kind: hangsUp}},
+		{name: "version that does not exist", bare: true, do: sendRaw("AMQP\x09\x09\x09\x09"), want: ending{kind: headerAndHangsUp}},
+		{name: "version 0-10", bare: true, do: sendRaw("AMQP\x01\x01\x00\x0a"), want: ending{kind: headerAndHangsUp}},
+		{name: "HTTP", bare: true, do: sendRaw("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"), want: ending{kind: headerAndHangsUp}},
+		{name: "TLS", bare: true, do: sendRaw("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), want: ending{kind: headerAndHangsUp}},
+		{name: "eight zeros", bare: true, do: sendRaw(strings.Repeat("\x00", 8)), want: ending{kind: headerAndHangsUp}},
 		{
 			name: "tune-ok with more channels", bare: true, do: tune(3000, 131072), rabbit: ending{kind: hangsUp}, why: whyHandshake,
 			want: connection(530, amqp.ConnectionTuneOkID, "negotiated channel_max = 3000 is higher than the maximum allowed value (2047)"),

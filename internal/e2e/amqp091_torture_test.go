@@ -322,7 +322,7 @@ var errHeader = errors.New("protocol header")
 
 func (p *rawPeer) frame() (amqp.Frame, error) {
 	for {
-		if string(p.received) == amqp.ProtocolHeader {
+		if got := string(p.received); got == amqp.ProtocolHeader || got == "AMQP\x03\x01\x00\x00" {
 			return amqp.Frame{}, errHeader
 		}
 		f, n, err := amqp.ParseFrame(p.received, 0)

@@ -91,9 +91,9 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 	c.Facts().Protocol = "AMQP 0-9-1"
 	c.Open(front, nc, c)
 	err := c.Handshake(cfg.HandshakeTimeout) // HDR-05
-	if err == nil && cfg.AMQP1 != nil {
+	if err == nil {
 		var other bool
-		if other, err = c.speaksOther(); other {
+		if other, err = c.speaksOther(); other && cfg.AMQP1 != nil {
 			cfg.AMQP1(&c.Conn, c.in)
 			return
 		}
@@ -107,7 +107,7 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 		}
 	}()
 
-	if err == nil && len(c.in.Unread()) > 0 {
+	if err == nil {
 		err = c.handleInput()
 	}
 	if err == nil {

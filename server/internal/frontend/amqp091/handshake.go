@@ -20,8 +20,15 @@ func (c *conn) speaksOther() (other bool, err error) {
 		}
 	}
 	switch protocol {
-	case amqp.ProtocolAMQP091, amqp.ProtocolAMQP09, amqp.ProtocolAMQP08, amqp.ProtocolTLS:
+	case amqp.ProtocolAMQP091, amqp.ProtocolAMQP09, amqp.ProtocolAMQP08:
 		return false, nil
+	case amqp.ProtocolAMQP10SASL:
+	case amqp.ProtocolTLS:
+		c.Logger().Warn("a TLS client connected to a port without TLS")
+	case amqp.ProtocolAMQP10:
+		c.Logger().Warn("an AMQP 1.0 client connected without SASL; enable SASL in the client")
+	default:
+		c.Logger().Warn("client does not speak AMQP 0-9-1", "speaks", protocol.String())
 	}
 	return !bytes.HasPrefix(c.in.Unread(), []byte(amqp.ProtocolHeader[:7])), nil
 }
@@ -48,12 +55,7 @@ func (c *conn) protocolHeader() (done bool, err error) {
 		c.state = awaitStartOk
 		return true, nil
 	}
-	if protocol == amqp.ProtocolTLS {
-		c.Logger().Warn("a TLS client connected to a port without TLS")
-	} else {
-		c.Logger().Warn("client does not speak AMQP 0-9-1", "speaks", protocol.String())
-	}
-	c.out.Add(func(dst []byte) []byte { return append(dst, amqp.ProtocolHeader...) }) // HDR-02, HDR-04
+	c.out.Add(func(dst []byte) []byte { return append(dst, amqp.ProtocolHeader...) }) // HDR-02
 	return false, frontend.ErrEnd
 }
 

@@ -38,7 +38,9 @@ func (c *conn) protocolHeader() (done bool, err error) {
 	}
 	c.out.Add(func(dst []byte) []byte { return append(dst, want...) }) // A1-HDR-01, A1-HDR-02
 	if string(got[:len(want)]) != want {
-		c.Logger().Warn("client sent an unexpected protocol header", "header", fmt.Sprintf("%q", got[:len(want)]))
+		if c.state == awaitHeader { // the caller of Serve has logged the first one
+			c.Logger().Warn("client sent an unexpected protocol header after SASL", "header", fmt.Sprintf("%q", got[:len(want)]))
+		}
 		return false, frontend.ErrEnd
 	}
 	c.in.Advance(len(want))
