@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
@@ -61,6 +62,11 @@ func (s *brokerSource) each(ctx context.Context, fn func(*archive.Message) error
 	pass := func(m *archive.Message) error {
 		if m.Queues = []string{s.queue}; m.Exchange == "" {
 			m.Flags = segment.FlagMoved // it may have been, and then its key does not name the queue
+		}
+		if header, err := amqp.ParseHeader(m.Header); err == nil {
+			if table, _ := header.Headers(); sections.In(table).Marked {
+				m.Flags |= segment.FlagAMQP1
+			}
 		}
 		return fn(m)
 	}

@@ -2,5 +2,5 @@
 // log tools share it. docs/format.md describes the stored form.
 //
 //	stored := sections.In(table)
-//	shown := stored.Show() // {"properties": {"subject": "order"}, …}
+//	shown := sections.Show(&header) // {"properties": {"subject": "order"}}
 package sections

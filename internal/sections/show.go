@@ -5,11 +5,12 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -18,32 +19,65 @@ import (
 // maxShown is the size of the largest value that is decoded for display. Decoded values take many times their size.
 const maxShown = 1 << 20
 
-// Show returns the sections under the keys message_annotations, properties, application_properties and footer. It leaves out those that
-// are empty or do not decode. Times and UUIDs are text.
-func (s Stored) Show() amqp.Table {
+// ShownAs is the name of the header under which tools show the result of [Show].
+const ShownAs = "x-amqp-1.0"
+
+// Show returns what the sections of a stored message say beyond its other headers and properties. The keys are message_annotations,
+// properties, application_properties and footer, as far as there is anything to show. Times and UUIDs are text.
+func Show(h *amqp.Header) amqp.Table {
+	table, _ := h.Headers()
+	s := In(table)
 	s.Check()
+	headers, _ := table.Decode()
 	shown := amqp.Table{}
-	for name, section := range map[string]wire.Value{
-		"message_annotations": s.Annotations, "application_properties": s.Application, "footer": s.Footer,
-	} {
-		if table, _ := show(section.Content()).(amqp.Table); len(table) > 0 {
-			shown[name] = table
+	add := func(name string, entries, known amqp.Table) {
+		maps.DeleteFunc(entries, func(key string, value any) bool {
+			other, found := known[key]
+			return found && reflect.DeepEqual(value, other)
+		})
+		if len(entries) > 0 {
+			shown[name] = entries
 		}
 	}
+	add("message_annotations", showMap(s.Annotations), headers)
+	add("application_properties", showMap(s.Application), headers)
+	add("footer", showMap(s.Footer), nil)
+
 	fields, _ := show(s.Properties.Content()).([]any)
-	properties := amqp.Table{}
+	properties, known := amqp.Table{}, amqp.Table{}
 	for i, field := range fields[:min(len(fields), len(wire.PropertyNames))] {
-		if name, ok := field.([]byte); ok && i == wire.UserID && utf8.Valid(name) {
-			field = string(name)
+		if user, ok := field.([]byte); ok && i == wire.UserID {
+			field = string(user)
 		}
+		name := strings.ReplaceAll(wire.PropertyNames[i], "-", "_")
 		if field != nil {
-			properties[strings.ReplaceAll(wire.PropertyNames[i], "-", "_")] = field
+			properties[name] = field
+		}
+		if p := counterparts[i]; p != 0 && h.Has(p) {
+			known[name] = string(h.Shortstr(p))
 		}
 	}
-	if len(properties) > 0 {
-		shown["properties"] = properties
-	}
+	add("properties", properties, known)
 	return shown
+}
+
+// counterparts holds the properties of AMQP 0-9-1 that have the name of a field of the properties section.
+var counterparts = [len(wire.PropertyNames)]amqp.Property{
+	wire.MessageID: amqp.PropertyMessageID, wire.UserID: amqp.PropertyUserID, wire.ReplyTo: amqp.PropertyReplyTo,
+	wire.CorrelationID: amqp.PropertyCorrelationID, wire.ContentType: amqp.PropertyContentType, wire.ContentEncoding: amqp.PropertyContentEncoding,
+}
+
+// Replace replaces the stored form in the decoded headers of h by the result of [Show].
+func Replace(headers amqp.Table, h *amqp.Header) {
+	maps.DeleteFunc(headers, func(name string, _ any) bool { return strings.HasPrefix(name, Prefix) })
+	if shown := Show(h); len(shown) > 0 {
+		headers[ShownAs] = shown
+	}
+}
+
+func showMap(section wire.Value) amqp.Table {
+	table, _ := show(section.Content()).(amqp.Table)
+	return table
 }
 
 // Body is the body of a message that has a value section or sequence sections.
@@ -65,7 +99,6 @@ func BodyOf(h *amqp.Header, body []byte) (Body, bool) {
 		return Body{}, false
 	}
 	b := Body{Section: s.BodyCode.String()}
-	var content any
 	if s.BodyCode == wire.CodeValue {
 		v := wire.Value(body).Content()
 		if k := v.Kind(); k == wire.KindString || k == wire.KindSymbol || k == wire.KindBinary {
@@ -81,6 +114,7 @@ func BodyOf(h *amqp.Header, body []byte) (Body, bool) {
 	if err != nil {
 		return Body{}, false
 	}
+	var content any
 	if all := readable(decoded).([]any); s.BodyCode == wire.CodeValue {
 		content = all[0]
 	} else {

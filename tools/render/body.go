@@ -15,6 +15,7 @@ import (
 	"github.com/klauspost/compress/zlib"
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -24,6 +25,8 @@ type body struct {
 	data []byte // borrowed from the record or the decoders, until the next one
 	json bool   // with decoding: data are JSON, as its content type says
 	note string // what could not be done; empty if all is well
+	// section names the section of AMQP 1.0 whose content data is, unless that is a data section.
+	section string
 }
 
 // bodies decodes. Its decoders and memory are used again.
@@ -37,13 +40,20 @@ type bodies struct {
 // errLimit says that a decoded body is longer than it may be.
 var errLimit = errors.New("longer than the limit")
 
-func (r *Renderer) body(p *segment.Publish) body {
-	if !r.cfg.Decode {
+// body returns a message's body as it is shown. JSON shows a value of AMQP 1.0 even without decoding, because no reader could use its bytes.
+func (r *Renderer) body(p *segment.Publish, flags segment.Flags) body {
+	if !r.cfg.Decode && (r.cfg.Format != JSON || flags&segment.FlagAMQP1 == 0) {
 		return body{data: p.Body}
 	}
 	header, err := amqp.ParseHeader(p.Header)
 	if err != nil {
 		return body{data: p.Body, note: "not decoded: " + err.Error()}
+	}
+	if value, ok := sections.BodyOf(&header, p.Body); ok {
+		return body{data: value.Data, json: value.JSON, section: value.Section}
+	}
+	if !r.cfg.Decode {
+		return body{data: p.Body}
 	}
 	contentType, contentEncoding := string(header.Shortstr(amqp.PropertyContentType)), string(header.Shortstr(amqp.PropertyContentEncoding))
 	out := r.bodies.unpack(contentEncoding, p.Body)
@@ -152,9 +162,12 @@ func isJSON(contentType string) bool {
 // BodyDecoder makes bodies searchable. The zero value is ready for use, by one goroutine.
 type BodyDecoder struct{ bodies bodies }
 
-// Decode decompresses up to 16 MiB of a body and converts UTF-16 to UTF-8. Any other body is returned as it is, without allocating. The
-// result is valid until the next call.
+// Decode decompresses up to 16 MiB of a body and converts UTF-16 to UTF-8. A value of AMQP 1.0 becomes text or JSON. Any other body is
+// returned as it is, without allocating. The result is valid until the next call.
 func (d *BodyDecoder) Decode(header *amqp.Header, data []byte) []byte {
+	if value, ok := sections.BodyOf(header, data); ok {
+		return value.Data
+	}
 	contentType, encoding := header.Shortstr(amqp.PropertyContentType), header.Shortstr(amqp.PropertyContentEncoding)
 	if len(encoding) > 0 && !bytes.EqualFold(encoding, []byte("utf-8")) {
 		d.bodies.limit = defaultMaxDecoded

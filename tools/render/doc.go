@@ -15,7 +15,8 @@
 //
 //	publish      exchange, routing_key, queues (names, or # and an id), properties, size (of the body, in bytes);
 //	             transient, dead_lettered and unroutable, if true; one of body (text), body_base64 (not UTF-8) or
-//	             json (a decoded body); body_note, if the body is undecodable, truncated or in an undeclared character set
+//	             json (a decoded body); body_note, if the body is undecodable, truncated or in an undeclared character set;
+//	             for AMQP 1.0 protocol, and body_section if the body is an amqp-value or an amqp-sequence
 //	settle       queue, queue_id, reason, ranges (pairs of first and last LSN), span (LSNs in the ranges, including
 //	             those of other queues); consumer and successor, if set
 //	horizon      queue, queue_id, to
@@ -27,8 +28,8 @@
 // Properties use AMQP's names with underscores: content_type, content_encoding, headers, delivery_mode, priority,
 // correlation_id, reply_to, expiration, message_id, timestamp, type, user_id, app_id, cluster_id. Absent ones are
 // omitted. In headers, integers, floats and decimals are numbers, timestamps have the format of time, and void is null.
-// NaN and infinities are strings. Byte arrays, and names or strings that are not UTF-8, become {"base64": "…"}. Password
-// hashes are never printed. An undecodable payload gives the fields error and payload_base64.
+// NaN and infinities are strings. Byte arrays, and names or strings that are not UTF-8, become {"base64": "…"}. The sections
+// of AMQP 1.0 are in the header x-amqp-1.0: see package sections. Password hashes are never printed. An undecodable payload gives the fields error and payload_base64.
 //
 //	r := render.New(os.Stdout, render.Config{Format: render.JSON, Decode: true})
 //	err := r.Write(render.Entry{Record: cursor.Record(), Time: when, Queues: queues})

@@ -94,7 +94,7 @@ func (r *Renderer) humanPublish(e *Entry) error {
 	if err != nil {
 		return err
 	}
-	properties, err := decodeProperties(p.Header)
+	properties, err := decodeProperties(p.Header, e.Record.Flags())
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (r *Renderer) humanPublish(e *Entry) error {
 			r.field("      ", key, headers[key])
 		}
 	}
-	r.humanBody(&p)
+	r.humanBody(&p, e.Record.Flags())
 	return nil
 }
 
@@ -134,6 +134,9 @@ func (r *Renderer) route(e *Entry, p *segment.Publish) {
 		r.print(safe(r.queueName(id)))
 	}
 	r.print("; " + bytesText(len(p.Body)))
+	if e.Record.Flags()&segment.FlagAMQP1 != 0 {
+		r.print(", AMQP 1.0")
+	}
 	if e.Record.Flags()&segment.FlagTransient != 0 {
 		r.print(", transient")
 	}
@@ -153,8 +156,8 @@ func (r *Renderer) field(indent, name string, value any) {
 	r.print("\n")
 }
 
-func (r *Renderer) humanBody(p *segment.Publish) {
-	b := r.body(p)
+func (r *Renderer) humanBody(p *segment.Publish, flags segment.Flags) {
+	b := r.body(p, flags)
 	if b.note != "" {
 		r.printf("    (%s)\n", safe(b.note))
 	}
@@ -281,7 +284,7 @@ func (r *Renderer) hex(e *Entry) {
 	octets := e.Record.Payload()
 	if p, err := e.Record.Publish(); err == nil {
 		r.route(e, &p)
-		b := r.body(&p)
+		b := r.body(&p, e.Record.Flags())
 		if octets = b.data; b.note != "" {
 			r.printf(" (%s)", safe(b.note))
 		}

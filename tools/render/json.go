@@ -334,7 +334,7 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 	if err != nil {
 		return err
 	}
-	properties, err := decodeProperties(p.Header)
+	properties, err := decodeProperties(p.Header, e.Record.Flags())
 	if err != nil {
 		return err
 	}
@@ -352,6 +352,9 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 	if e.Record.Flags()&segment.FlagUnroutable != 0 {
 		o.flag("unroutable")
 	}
+	if e.Record.Flags()&segment.FlagAMQP1 != 0 {
+		o.text("protocol", "amqp-1.0")
+	}
 	if due := p.Due(); due != 0 {
 		o.time("due", time.UnixMilli(due))
 	}
@@ -362,7 +365,10 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 		}
 	})
 	o.number("size", uint64(len(p.Body)))
-	b := r.body(&p)
+	b := r.body(&p, e.Record.Flags())
+	if b.section != "" {
+		o.text("body_section", b.section)
+	}
 	switch {
 	case b.json:
 		o.key("json")

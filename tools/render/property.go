@@ -1,6 +1,7 @@
 package render
 
 import (
+	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -11,8 +12,8 @@ type property struct {
 	value any // as in a field table
 }
 
-// decodeProperties returns the properties that are there, in the order of the protocol.
-func decodeProperties(raw []byte) ([]property, error) {
+// decodeProperties returns the properties that are there, in the order of the protocol. The sections of AMQP 1.0 are made readable.
+func decodeProperties(raw []byte, flags segment.Flags) ([]property, error) {
 	header, err := amqp.ParseHeader(raw)
 	if err != nil {
 		return nil, err
@@ -20,6 +21,11 @@ func decodeProperties(raw []byte) ([]property, error) {
 	p, err := header.Properties()
 	if err != nil {
 		return nil, err
+	}
+	if flags&segment.FlagAMQP1 != 0 && p.Headers != nil {
+		if sections.Replace(p.Headers, &header); len(p.Headers) == 0 {
+			header.Flags &^= amqp.PropertyHeaders
+		}
 	}
 	found := make([]property, 0, 14)
 	for _, known := range [...]struct {
@@ -52,7 +58,7 @@ func decodeProperties(raw []byte) ([]property, error) {
 // PropertiesJSON returns the properties of a publish record as the JSON format shows them. With asDelivered it omits the headers that
 // consumers do not get.
 func PropertiesJSON(p *segment.Publish, flags segment.Flags, asDelivered bool) ([]byte, error) {
-	properties, err := decodeProperties(p.Header)
+	properties, err := decodeProperties(p.Header, flags)
 	if err != nil {
 		return nil, err
 	}

@@ -128,7 +128,7 @@ func (r *Renderer) raw(e *Entry) {
 	if err != nil { // another kind
 		return
 	}
-	b := r.body(&p)
+	b := r.body(&p, e.Record.Flags())
 	if r.cfg.Terminal {
 		for line := range strings.Lines(string(b.data)) {
 			text := strings.TrimSuffix(line, "\n")

@@ -10,6 +10,7 @@ import (
 	"github.com/expr-lang/expr/ast"
 	"github.com/expr-lang/expr/vm"
 
+	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -127,14 +128,14 @@ func (e *expression) message(f *Filter, r segment.Record, p *segment.Publish, wh
 	if e.asks["queues"] {
 		env.Queues = f.queueNames(queues)
 	}
-	if e.asks["body"] {
-		env.Body = string(p.Body)
-	}
 	env.Transient = r.Flags()&segment.FlagTransient != 0
 	env.DeadLettered = r.Flags()&segment.FlagDeadLettered != 0
 	header, err := amqp.ParseHeader(p.Header)
+	if e.asks["body"] {
+		env.Body = bodyText(&header, p.Body)
+	}
 	if err == nil {
-		err = e.properties(&env, &header)
+		err = e.properties(&env, &header, r.Flags())
 	}
 	if err != nil {
 		e.fault(err)
@@ -143,13 +144,24 @@ func (e *expression) message(f *Filter, r segment.Record, p *segment.Publish, wh
 	return e.holds(f, &env)
 }
 
-func (e *expression) properties(env *fields, h *amqp.Header) error {
+// bodyText returns a body, or the text of a value of AMQP 1.0.
+func bodyText(h *amqp.Header, body []byte) string {
+	if value, ok := sections.BodyOf(h, body); ok {
+		return string(value.Data)
+	}
+	return string(body)
+}
+
+func (e *expression) properties(env *fields, h *amqp.Header, flags segment.Flags) error {
 	env.DeliveryMode, env.Priority = int(h.DeliveryMode), int(h.Priority)
 	if e.asks["headers"] {
 		table, _ := h.Headers()
 		headers, err := table.Decode()
 		if err != nil {
 			return err
+		}
+		if flags&segment.FlagAMQP1 != 0 {
+			sections.Replace(headers, h)
 		}
 		env.Headers = plain(headers)
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -212,6 +213,15 @@ func (f *fetch) writeMessage(record segment.Record, d *queue.Delivery, o object)
 	if err != nil {
 		return err
 	}
+	var value sections.Body // of a message from AMQP 1.0
+	if m.Flags&segment.FlagAMQP1 != 0 && !f.base64 {
+		if err := f.r.memory.inTurn(func() error { value, _ = sections.BodyOf(&m.Header, m.Body[0]); return nil }); err != nil {
+			return err
+		}
+	}
+	if value.Section != "" {
+		m.Body[0], o["payload_section"] = value.Data, value.Section
+	}
 	payload := m.Body[0]
 	if f.truncate >= 0 && int64(len(payload)) > f.truncate {
 		payload = payload[:f.truncate]
@@ -261,11 +271,28 @@ func encodeFields(m *message.Message, d *queue.Delivery, o object) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
+	if m.Flags&segment.FlagAMQP1 != 0 {
+		showSections(&p, &m.Header, o["payload_section"] != nil)
+	}
 	exchange, key := m.Keys.Split()
 	o["payload_bytes"], o["exchange"], o["routing_key"] = m.Size(), string(exchange), strings.ToValidUTF8(string(key), "�")
 	o["properties"] = propertiesObject(&p)
 	defer clear(o) // decoded headers are much larger than encoded ones
 	return json.Marshal(o)
+}
+
+// showSections makes the properties of a message from AMQP 1.0 readable. decoded says that the payload is the content of the body's
+// sections, so the type must not announce the sections themselves.
+func showSections(p *amqp.Properties, stored *amqp.Header, decoded bool) {
+	if decoded {
+		p.Type = ""
+	}
+	if p.Headers == nil {
+		p.Headers = amqp.Table{}
+	}
+	if sections.Replace(p.Headers, stored); len(p.Headers) == 0 {
+		p.Headers = nil
+	}
 }
 
 // writePayload writes the contents of a JSON string: valid UTF-8 as text, or anything in base64.

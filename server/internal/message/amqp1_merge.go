@@ -31,8 +31,8 @@ func merge(claimed, current sections.Stored, keys amqp.Keys, flags segment.Flags
 	own := sections.In(table) // without the broker's annotations
 	base, _ := a.convert(keys, &p.Header, flags&segment.FlagDeadLettered, encoded)
 
-	m := merger{base: entriesOf(&base), current: entriesOf(&current)}
-	m.removes = claimed.Marked || m.agreesSomewhere()
+	m := merger{base: entriesOf(&base), current: entriesOf(&current), stored: claimed.Marked}
+	m.removes = m.stored || m.agreesSomewhere()
 	merged := sections.Stored{Footer: claimed.Footer, Properties: m.properties(own.Properties)}
 	placed := make(map[string]bool)
 	application := m.keep(own.Application, wire.CodeApplicationProperties, placed)
@@ -58,6 +58,12 @@ func entriesOf(s *sections.Stored) entries {
 			e.named[string(key.Data())] = value
 		}
 	}
+	for it := e.named[annotationHeaders].Items(); it.Len() > 0; { // lists and maps that may have been application properties
+		key, value := it.Next(), it.Next()
+		if name, ok := key.Text(); ok && !isExtension(name) && e.named[string(name)] == nil {
+			e.named[string(name)] = value
+		}
+	}
 	return e
 }
 
@@ -65,6 +71,7 @@ type merger struct {
 	base, current entries
 	// removes says that a value missing from current has been removed. It is false if a client has sent sections without their conversion.
 	removes bool
+	stored  bool // the message comes in the stored form
 }
 
 func (m *merger) agreesSomewhere() bool {
@@ -114,6 +121,10 @@ func (m *merger) keep(own wire.Value, code wire.Code, placed map[string]bool) ed
 		key, value := it.Next(), it.Next()
 		if name, ok := key.Text(); ok && (code == wire.CodeApplicationProperties || isExtension(name)) {
 			placed[string(name)] = true
+			if code == wire.CodeApplicationProperties && m.editedByBroker(name) {
+				w.add(key, value)
+				continue
+			}
 			if current := m.current.named[string(name)]; m.changed(m.base.named[string(name)], current) {
 				value, w.edited = current, true
 			}
@@ -123,6 +134,11 @@ func (m *merger) keep(own wire.Value, code wire.Code, placed map[string]bool) ed
 		}
 	}
 	return w
+}
+
+// editedByBroker reports whether a change to a header is a broker's, which must not alter the bare message.
+func (m *merger) editedByBroker(name []byte) bool {
+	return string(name) == headerDeaths || m.stored && isExtension(name)
 }
 
 // addNew completes a section with the entries that the client has added. It returns own if nothing has changed.

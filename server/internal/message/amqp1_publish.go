@@ -118,8 +118,11 @@ func (c *conversion) headers(keys amqp.Keys) error {
 	for it := c.stored.Application.Content().Items(); it.Len() > 0; {
 		key, value := it.Next(), it.Next()
 		name, ok := key.Text()
-		if !ok || !c.header(name, value) || isExtension(name) { // an x- header would come back as an annotation
+		if !ok || !c.header(name, value) {
 			c.lost |= sections.Application
+		}
+		if isExtension(name) || value.Kind() >= wire.KindList { // the header would come back as an annotation
+			c.lost |= sections.Application | sections.Annotations
 		}
 	}
 	if footer := c.stored.Footer.Content().Items(); footer.Len() > 0 {
@@ -225,6 +228,9 @@ func (c *conversion) annotation(name []byte, v wire.Value) error {
 		c.kind = c.short(v, sections.Annotations)
 	case annotationClusterID:
 		c.clusterID = c.short(v, sections.Annotations)
+	case headerMessageID, headerCorrelationID, HeaderGroupID: // the header would come back as a field of the properties
+		c.header(name, v)
+		exact = false
 	case annotationHeaders: // A1-CONV-28
 		exact = v.Kind() == wire.KindMap
 		for it := v.Items(); v.Kind() == wire.KindMap && it.Len() > 0; {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"strconv"
 
+	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -41,12 +42,17 @@ func (t *Term) headers(header *amqp.Header, flags segment.Flags) {
 		switch {
 		case flags&segment.FlagNative != 0 && string(s.Key()) == "x-native":
 			t.userProperties(s.Value().Data, table)
+		case flags&segment.FlagAMQP1 != 0 && sections.IsHeader(s.Key()):
 		case flags&segment.FlagBlindCopies != 0 && t.options.SkipBlindCopies && string(s.Key()) == "BCC":
 		default:
 			t.name(s.Key())
 			t.path = append(t.path[:0], s.Key()...)
 			t.header(s.Value(), 0)
 		}
+	}
+	if flags&segment.FlagAMQP1 != 0 && (t.report || !t.complete()) {
+		t.path = append(t.path[:0], sections.ShownAs...)
+		t.header(amqp.Value{Type: 'F', Data: sections.Show(header).Raw()}, 0)
 	}
 }
 
