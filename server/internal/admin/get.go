@@ -257,6 +257,9 @@ func (f *fetch) writeMessage(record segment.Record, d *queue.Delivery, o object)
 // encodeFields adds everything about a message but its payload to o, and encodes it.
 func encodeFields(m *message.Message, d *queue.Delivery, o object) ([]byte, error) {
 	raw := m.VisibleHeader()
+	if d.Annotations != nil {
+		raw = message.WithAnnotations(raw, d.Annotations.Encoded)
+	}
 	if d.Returns > 0 {
 		raw = message.WithReturns(raw, d.Returns.Acquisitions(), d.Returns.Failures())
 	}

@@ -37,6 +37,8 @@ type Session struct {
 	settles  int             // staged settlements of this channel
 	reserves bool            // in client.reserving
 	tx       *transaction
+	// droppedAnnotations: Annotate has logged that it dropped some.
+	droppedAnnotations bool
 
 	// Guarded by the state lock; written by the connection's reader only.
 	replies replyConsumer

@@ -240,6 +240,13 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 
 // letter turns a dead message into its dead letter, and finds the letter's way.
 func (w *Worker) letter(h *state.Host, d *queue.Death, dead *message.Message, rules *queue.Rules, now time.Time) (*state.Route, error) {
+	failures := d.Failures
+	if d.Cause == queue.CauseRejected { // A1-OUT-11
+		failures++
+	}
+	if err := dead.Annotate(d.Annotations.Bytes(), failures); err != nil {
+		return nil, err
+	}
 	letter, err := message.NewDeadLetter(dead, d.Queue.Name, d.Cause.String(), destination(rules), now)
 	if err != nil {
 		return nil, err

@@ -54,7 +54,7 @@ func (a *AMQP1) Encode(dst []byte, keys amqp.Keys, header, body []byte, flags se
 	if ms := ExpirationOf(&h); ms >= 0 {
 		first.TTL = wire.Some(uint32(min(ms, math.MaxUint32)))
 	}
-	dst = appendAnnotations(first.Append(dst), keys, table, s.Annotations, flags, d)
+	dst = appendAnnotations(first.Append(dst), keys, table, &s, flags, d)
 	dst = append(append(dst, s.Properties...), s.Application...)
 
 	switch {
@@ -68,11 +68,12 @@ func (a *AMQP1) Encode(dst []byte, keys amqp.Keys, header, body []byte, flags se
 }
 
 // appendAnnotations appends the message annotations of a delivery: the message's own, and the broker's (A1-ANN-01 to A1-ANN-07).
-func appendAnnotations(dst []byte, keys amqp.Keys, table amqp.RawTable, own wire.Value, flags segment.Flags, d *Delivered) []byte {
+func appendAnnotations(dst []byte, keys amqp.Keys, table amqp.RawTable, s *sections.Stored, flags segment.Flags, d *Delivered) []byte {
 	w := beginMap(dst, wire.CodeMessageAnnotations)
 	exchange, key := keys.Split()
 	w.buf = appendText(w.symbol(annotationExchange), exchange, math.MaxUint8)
 	w.buf = appendText(w.symbol(annotationRoutingKey), key, math.MaxUint8)
+	own := s.Annotations
 	if len(d.Annotations) > 0 {
 		own = overlay(own, d.Annotations)
 	}
@@ -90,8 +91,8 @@ func appendAnnotations(dst []byte, keys amqp.Keys, table amqp.RawTable, own wire
 		}
 		w.addDeaths(table, died)
 	}
-	if d.Quorum && d.Count > 0 { // A1-OUT-30
-		w.buf = wire.AppendLong(w.symbol(headerDeliveryCount), int64(d.Count))
+	if count := d.Count + s.Failures; d.Quorum && count > 0 { // A1-OUT-30
+		w.buf = wire.AppendLong(w.symbol(headerDeliveryCount), int64(count))
 	}
 	if d.Quorum && d.Acquired > 0 {
 		w.buf = wire.AppendLong(w.symbol(headerAcquiredCount), d.Acquired)

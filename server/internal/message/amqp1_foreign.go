@@ -214,12 +214,13 @@ func (a *AMQP1) convertProperties(keys amqp.Keys, h *amqp.Header, f *foreign) wi
 // data is binary.
 func appendID(dst, property []byte, header amqp.Value, isBinary bool) []byte {
 	switch {
-	case property == nil && header.Type != 'S' && header.Type != 'x':
-		return dst
-	case property == nil && (isBinary || header.Type == 'x' || len(header.Data) <= math.MaxUint8): // a short string would be in the property
+	case property != nil:
+	case header.Type == 'x' || header.Type == 'S' && isBinary:
 		return wire.AppendBinary(dst, header.Data)
-	case property == nil:
+	case header.Type == 'S' && len(header.Data) > math.MaxUint8: // a short string would be in the property
 		return appendText(dst, header.Data, math.MaxInt)
+	default:
+		return dst
 	}
 	const uuidConstructor = 0x98
 	if appended, ok := sections.AppendParsedUUID(append(dst, uuidConstructor), property); ok {

@@ -195,10 +195,12 @@ func (c *conversion) readProperties(keys amqp.Keys) error {
 
 // id returns the text of a message-id or a correlation-id. If it has none that fits the property, id appends a header instead.
 func (c *conversion) id(v wire.Value, header string) []byte {
-	switch kind := v.Kind(); kind {
+	switch v.Kind() {
 	case wire.KindNull:
-	case wire.KindString, wire.KindSymbol, wire.KindBinary:
-		if kind != wire.KindBinary && len(v.Data()) <= math.MaxUint8 {
+	case wire.KindBinary:
+		c.buf = sections.AppendBytes(c.buf, header, 'x', v.Data())
+	case wire.KindString, wire.KindSymbol:
+		if len(v.Data()) <= math.MaxUint8 {
 			return v.Data()
 		}
 		c.buf = sections.AppendBytes(c.buf, header, 'S', v.Data())
@@ -228,7 +230,9 @@ func (c *conversion) annotation(name []byte, v wire.Value) error {
 		c.kind = c.short(v, sections.Annotations)
 	case annotationClusterID:
 		c.clusterID = c.short(v, sections.Annotations)
-	case headerMessageID, headerCorrelationID, HeaderGroupID: // the header would come back as a field of the properties
+	case headerMessageID, headerCorrelationID: // a long one would come back as a field of the properties
+		exact = c.header(name, v) && len(v.Data()) <= math.MaxUint8
+	case HeaderGroupID: // so would this
 		c.header(name, v)
 		exact = false
 	case annotationHeaders: // A1-CONV-28

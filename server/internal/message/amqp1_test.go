@@ -300,3 +300,30 @@ func TestMQTTForConsumersOfAMQP1(t *testing.T) {
 	same(t, "application properties", decodeMap(got.ApplicationProperties), map[string]any{"CC": "someone"})
 	same(t, "annotations", got.annotations(), map[string]any{"x-own": "v", "x-reply-to-topic": "re.ply"})
 }
+
+func TestAnnotationsOfOutcomes(t *testing.T) {
+	added := message.AddAnnotations(nil, wire.Encode(symbols("x-why", "first", "x-kept", int32(1))))
+	added = message.AddAnnotations(added, wire.Encode(symbols("x-why", "second", "x-cc", wire.List{"k"}, "x-opt-deaths", "forged", "x-native", "")))
+	want := map[string]any{"x-own": true, "x-kept": int32(1), "x-why": "second"}
+	for _, m := range []*message.Message{
+		store(t, annotations("x-own", true, "x-why", "publisher"), data("x")),
+		publish(t, amqp.Properties{Headers: amqp.Table{"x-own": true, "x-why": "publisher"}}, nil),
+	} {
+		got := deliver(t, m, message.Delivered{Annotations: added})
+		same(t, "annotations", got.annotations(), want)
+		same(t, "headers", decodeHeader(t, message.WithAnnotations(m.VisibleHeader(), added)).Headers, want)
+
+		if err := m.Annotate(added, 2); err != nil {
+			t.Fatal(err)
+		}
+		got = deliver(t, m, message.Delivered{Count: 1})
+		same(t, "annotations of the dead letter", got.annotations(), want)
+		same(t, "headers of the dead letter", visible(t, m).Headers, want)
+		if m.Flags&segment.FlagAMQP1 != 0 {
+			same(t, "count", got.header.DeliveryCount, 3)
+		}
+	}
+	for due, want := range map[any]int64{int64(2000): 2000, wire.Timestamp(2000): 2000, int64(1000): 0, "soon": 0, int64(math.MaxInt64): 315360001000} {
+		same(t, "due", message.DueOf(wire.Encode(symbols("x-opt-delivery-time", due)), 1000), want)
+	}
+}

@@ -59,20 +59,21 @@ func Fit(raw []byte, limit int) []byte {
 	room := limit - (len(raw) - len(table))
 	var fields []byte
 	for s := table.Scan(); s.Next(); {
-		name, v := s.Key(), s.Value()
-		var field []byte
-		switch v.Type {
-		case 'S', 'x', 'A', 'F':
-			if len(v.Data) > room-len(fields) {
-				continue
-			}
-			field = sections.AppendBytes(fields, name, v.Type, v.Data)
-		default:
-			field = append(append(append(append(fields, byte(len(name))), name...), v.Type), v.Data...)
+		if len(s.Value().Data) > room-len(fields) {
+			continue
 		}
-		if len(field) <= room {
-			fields = field
+		if longer := appendField(fields, s.Key(), s.Value()); len(longer) <= room {
+			fields = longer
 		}
 	}
 	return h.AppendWithHeaders(nil, fields)
+}
+
+// appendField appends a field that a scanner has found.
+func appendField(table, name []byte, v amqp.Value) []byte {
+	switch v.Type {
+	case 'S', 'x', 'A', 'F':
+		return sections.AppendBytes(table, name, v.Type, v.Data)
+	}
+	return append(append(append(append(table, byte(len(name))), name...), v.Type), v.Data...)
 }

@@ -298,6 +298,9 @@ func (m *MQTT) convert(h *amqp.Header, waited int64, value wire.Kind, response [
 	for s := table.Scan(); s.Next(); {
 		value, ok := plainText(s.Value())
 		name := string(s.Key())
+		if name == headerCorrelationID && s.Value().Type == 'x' { // a binary correlation-id of AMQP 1.0
+			value, ok = s.Value().Data, true
+		}
 		switch {
 		case !ok || len(value) > 1<<16-1 || isDeathSummary(s.Key()) || sections.IsHeader(s.Key()):
 		case name == routingkey.TopicHeader && m.Exact:

@@ -11,6 +11,8 @@ import (
 //
 // The zero Agenda is ready for use. Guarded by the virtual host's state lock, like the queues.
 type Agenda struct {
+	annotations int // the memory of all queues' annotations
+
 	// OnChange, if set, is called when a [Change] is opened and there was none. It must not block.
 	OnChange func()
 	// Now, if set, returns the time in ms at which a message begins to wait. Otherwise that is the time of the last dispatch.

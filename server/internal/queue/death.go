@@ -13,6 +13,10 @@ type Death struct {
 	LSN   segment.LSN
 	Cause Cause
 	By    *ConsumerRef // who had it, nil if nobody had
+	// Failures counts the deliveries that failed before, as far as the queue still knows. Annotations may be nil.
+	Failures    int64
+	Annotations *Annotations
+
 	entry entry
 }
 

@@ -179,35 +179,30 @@ func (q *Queue) mayHandOut(l *lane, lsn segment.LSN) error {
 
 // send delivers a message that has been taken to a consumer.
 func (q *Queue) send(c *Consumer, l *lane, e *index.Entry, now int64) {
-	tag := q.hand(c.Session, c, l, e, c.NoAck, now)
-	c.Session.outlet.Deliver(delivery(c.Session, c, tag, e))
+	c.Session.outlet.Deliver(q.hand(c.Session, c, l, e, c.NoAck, now))
 	c.spend(e.Size)
-}
-
-func delivery(s *Session, c *Consumer, tag Tag, e *index.Entry) Delivery {
-	return Delivery{
-		Session: s, Consumer: c, Tag: tag,
-		LSN: e.LSN, Size: e.Size, Returns: Returns(e.Returns), Retries: e.Wait.Attempts(), Redelivered: e.Redelivered,
-	}
 }
 
 // hand gives the entry to a channel: a tag, and unless it is settled by being sent, a place among the
 // channel's unsettled deliveries.
-func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck bool, now int64) Tag {
+func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck bool, now int64) Delivery {
 	if c != nil && c.Transfers && !noAck {
 		e.Returns, e.Wait = 0, 0 // the counts would become headers of the moved message
 	} else {
 		l.reached = max(l.reached, e.LSN)
 	}
-	tag := s.NextTag()
+	d := Delivery{
+		Session: s, Consumer: c, Tag: s.NextTag(), Annotations: q.annotationsOf(e.LSN),
+		LSN: e.LSN, Size: e.Size, Returns: Returns(e.Returns), Retries: e.Wait.Attempts(), Redelivered: e.Redelivered,
+	}
 	q.countHanded(s, c == nil, noAck, e.Redelivered)
 	if c == nil {
 		s.beginGetting(q)
 	}
 	if noAck {
 		q.settle(l.entry(e), segment.SettleNoAck, s.refOf(q, c))
-		return tag
+		return d
 	}
-	s.hold(unsettled{tag: tag, queue: q, consumer: c, entry: l.entry(e), since: now})
-	return tag
+	s.hold(unsettled{tag: d.Tag, queue: q, consumer: c, entry: l.entry(e), since: now})
+	return d
 }

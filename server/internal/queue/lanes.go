@@ -230,6 +230,7 @@ func (q *Queue) Settled(from, to segment.LSN) {
 	for lane := range q.lanes.each {
 		lane.SettleRange(from, to)
 	}
+	q.forgetAnnotationsIn(from, to)
 	if q.keys != nil && q.keys.started() {
 		q.rescan()
 	}

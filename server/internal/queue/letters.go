@@ -130,7 +130,11 @@ func (q *Queue) takeDeaths(dst []Death, most int) []Death {
 		list.drop()
 		l.taken++
 		if ok {
-			dst = append(dst, Death{Queue: q, LSN: e.LSN, Cause: kind.cause, By: kind.by, entry: lane.entry(&e)})
+			d := Death{Queue: q, LSN: e.LSN, Cause: kind.cause, By: kind.by, Annotations: q.annotationsOf(e.LSN), entry: lane.entry(&e)}
+			if _, marked := Returns(e.Returns).death(); !marked {
+				d.Failures = failures(e.Returns)
+			}
+			dst = append(dst, d)
 		}
 	}
 	switch {

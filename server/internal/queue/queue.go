@@ -122,6 +122,8 @@ type Queue struct {
 
 	declines *declines // nil unless a consumer has declined a message
 
+	annotated *annotated // nil unless a consumer has annotated a message
+
 	scheduled, journaled, unsynced bool // on the agenda's lists
 
 	paused  atomic.Bool // consumers get nothing; for who writes a topology snapshot too
@@ -280,8 +282,7 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 		}
 		return false, err
 	}
-	tag := q.hand(s, nil, l, &e, noAck, now)
-	d := delivery(s, nil, tag, &e)
+	d := q.hand(s, nil, l, &e, noAck, now)
 	d.Remaining = uint32(q.Ready())
 	s.outlet.Deliver(d)
 	return true, nil
@@ -334,6 +335,7 @@ func (q *Queue) Purge() int {
 			}
 		})
 	}
+	q.sweepAnnotations()
 	n := before - q.lanes.ready()
 	q.changing().Purged += uint64(n)
 	if n > 0 && q.Durable {
@@ -383,6 +385,7 @@ func (q *Queue) purgeSingly(l *lane) {
 func (q *Queue) Delete() []*Consumer {
 	q.closeDeleted()
 	q.deleted = true
+	q.sweepAnnotations()
 	q.agenda.setTimer(q) // nothing of it is waited for
 	var consumers []*Consumer
 	for _, l := range q.levels {
@@ -412,6 +415,7 @@ func (q *Queue) Delete() []*Consumer {
 func (q *Queue) settle(e entry, reason segment.SettleReason, by *ConsumerRef) {
 	q.changing()
 	q.forgetDeclines(e.lsn)
+	q.forgetAnnotations(e.lsn)
 	if q.keys != nil {
 		q.leaveKeys(e)
 	}
@@ -441,6 +445,7 @@ func (q *Queue) Discard(lsn segment.LSN) {
 func (q *Queue) forget(e entry) {
 	q.changing()
 	q.forgetDeclines(e.lsn)
+	q.forgetAnnotations(e.lsn)
 	q.leaveKeys(e)
 	if !q.deleted {
 		q.lanes.of(e.level).Settle(e.position)
@@ -475,7 +480,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 		what = q.returned(u, returns, failed)
 		q.log(e, what, by)
 	}
-	if what.Wait != 0 {
+	if q.forgetDue(e.lsn); what.Wait != 0 {
 		q.startWait(e, what.Wait)
 		return
 	}

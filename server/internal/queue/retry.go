@@ -42,7 +42,11 @@ func (q *Queue) waitAfterReject(e *index.Entry, l *lane) segment.Wait {
 func (q *Queue) returned(u *unsettled, returns uint32, failed bool) Settlement {
 	r, l := q.rules, q.lanes.of(u.entry.level)
 	atOnce := Settlement{Reason: segment.SettleReturn, Mark: returns}
-	if returns == 0 || r.RetryMin == 0 || !u.mayFail() || failed && !r.RetryFailed || !failed && !r.RetryReturned {
+	var asked int64 // the delay that the consumer wants (A1-OUT-17)
+	if due := q.dueAgain(u.entry.lsn); due != 0 {
+		asked = due - q.agenda.now()
+	}
+	if asked <= 0 && (returns == 0 || r.RetryMin == 0 || !u.mayFail() || failed && !r.RetryFailed || !failed && !r.RetryReturned) {
 		return atOnce
 	}
 	current, ok := l.Entry(u.entry.position)
@@ -52,6 +56,9 @@ func (q *Queue) returned(u *unsettled, returns uint32, failed bool) Settlement {
 	delay := r.RetryMin * Returns(returns).Acquisitions() // far from an overflow: see Rules
 	if r.RetryMax > 0 {
 		delay = min(delay, r.RetryMax)
+	}
+	if asked > 0 {
+		delay = asked
 	}
 	return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: q.retryAfter(delay, current.Wait.Attempts(), &current, l)}
 }

@@ -15,6 +15,7 @@ type Tag uint64
 type Delivery struct {
 	Session     *Session
 	Consumer    *Consumer
+	Annotations *Annotations // nil unless a consumer has annotated the message
 	Tag         Tag
 	LSN         segment.LSN
 	Size        uint32  // of the body, in bytes

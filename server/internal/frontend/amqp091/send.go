@@ -50,6 +50,9 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	if message.HasHidden(record.Flags()) {
 		header = c.visible(d, header, record.Flags())
 	}
+	if d.Annotations != nil && (d.Consumer == nil || !d.Consumer.Transfers) {
+		header = c.fit(message.WithAnnotations(header, d.Annotations.Encoded), segment.FlagAMQP1)
+	}
 	if d.Returns > 0 {
 		header = c.withReturns(d, header)
 	}

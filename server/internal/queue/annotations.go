@@ -1,0 +1,152 @@
+package queue
+
+import "github.com/millrace-mq/millrace/segment"
+
+// A consumer may annotate a message that it returns or rejects (A1-OUT-16), and may say when it is to be delivered again (A1-OUT-17).
+// Annotations are kept in memory until the message leaves its queue, so a restart loses them. The time becomes a wait, which is logged.
+
+// Annotations is what consumers have added to a message. The queue does not read it. It never changes.
+type Annotations struct{ Encoded []byte }
+
+const (
+	// MaxAnnotations is the most bytes of annotations on one message.
+	MaxAnnotations = 64 << 10
+	// MaxAllAnnotations is the most memory that the annotations of a virtual host may take.
+	MaxAllAnnotations = 16 << 20
+	// annotationsOverhead estimates the memory of a message's annotations beyond their bytes.
+	annotationsOverhead = 96
+)
+
+func (a *Annotations) memory() int {
+	if a == nil {
+		return 0
+	}
+	return len(a.Encoded) + annotationsOverhead
+}
+
+// annotated holds what consumers have said about the messages of a queue.
+type annotated struct {
+	of  map[segment.LSN]*Annotations
+	due map[segment.LSN]int64 // of deliveries that are about to return
+}
+
+// Annotate replaces the annotations of a delivery that is about to be settled by what edit makes of them. Unless due is 0, a return of the
+// delivery makes the message wait until then. If the result exceeds a limit, the former annotations stay and Annotate reports false. A
+// delivery that is not outstanding, or is from a stream, is ignored.
+func (s *Session) Annotate(tag Tag, edit func(encoded []byte) []byte, due int64) (kept bool) {
+	var q *Queue
+	var lsn segment.LSN
+	s.held.one(tag, false, func(u *unsettled) {
+		if !u.returned && !u.queue.deleted {
+			q, lsn = u.queue, u.entry.lsn
+		}
+	})
+	if q == nil {
+		return true
+	}
+	if q.annotated == nil {
+		q.annotated = &annotated{of: make(map[segment.LSN]*Annotations), due: make(map[segment.LSN]int64)}
+	}
+	if due != 0 {
+		q.annotated.due[lsn] = due
+	}
+	former := q.annotated.of[lsn]
+	next := &Annotations{edit(former.Bytes())}
+	grown := next.memory() - former.memory()
+	if len(next.Encoded) > MaxAnnotations || q.agenda.annotations+grown > MaxAllAnnotations {
+		q.trimAnnotated()
+		return false
+	}
+	q.annotated.of[lsn] = next
+	q.agenda.annotations += grown
+	return true
+}
+
+// Bytes returns the encoded annotations. a may be nil.
+func (a *Annotations) Bytes() []byte {
+	if a == nil {
+		return nil
+	}
+	return a.Encoded
+}
+
+// AnnotationBytes returns the memory that the annotations of the virtual host's messages take.
+func (a *Agenda) AnnotationBytes() int { return a.annotations }
+
+func (q *Queue) annotationsOf(lsn segment.LSN) *Annotations {
+	if q.annotated == nil {
+		return nil
+	}
+	return q.annotated.of[lsn]
+}
+
+// dueAgain returns the time before which a consumer does not want a returning message to be delivered, or 0.
+func (q *Queue) dueAgain(lsn segment.LSN) int64 {
+	if q.annotated == nil {
+		return 0
+	}
+	return q.annotated.due[lsn]
+}
+
+// forgetDue is called for a delivery that has returned.
+func (q *Queue) forgetDue(lsn segment.LSN) {
+	if q.annotated != nil {
+		delete(q.annotated.due, lsn)
+		q.trimAnnotated()
+	}
+}
+
+// forgetAnnotations is called for an entry that leaves the queue.
+func (q *Queue) forgetAnnotations(lsn segment.LSN) {
+	if q.annotated != nil {
+		q.agenda.annotations -= q.annotated.of[lsn].memory()
+		delete(q.annotated.of, lsn)
+		q.forgetDue(lsn)
+	}
+}
+
+// forgetAnnotationsIn is forgetAnnotations for a range of records.
+func (q *Queue) forgetAnnotationsIn(from, to segment.LSN) {
+	if q.annotated == nil {
+		return
+	}
+	if to-from < segment.LSN(len(q.annotated.of)) {
+		for i := range to - from + 1 {
+			q.forgetAnnotations(from + i)
+		}
+		return
+	}
+	for lsn := range q.annotated.of {
+		if from <= lsn && lsn <= to {
+			q.forgetAnnotations(lsn)
+		}
+	}
+}
+
+// sweepAnnotations forgets the annotations of the messages that are gone, after a purge or the queue's deletion.
+func (q *Queue) sweepAnnotations() {
+	if q.annotated == nil {
+		return
+	}
+	for lsn := range q.annotated.of {
+		held := false
+		for l := range q.lanes.each {
+			if !q.deleted && !held {
+				_, held = l.Find(lsn)
+			}
+		}
+		if !held {
+			q.forgetAnnotations(lsn)
+		}
+	}
+	if q.deleted {
+		q.annotated = nil
+	}
+}
+
+// trimAnnotated releases the maps once they are empty, because a map does not shrink.
+func (q *Queue) trimAnnotated() {
+	if len(q.annotated.of)+len(q.annotated.due) == 0 {
+		q.annotated = nil
+	}
+}
