@@ -66,6 +66,8 @@ type conversion struct {
 	stored sections.Stored
 	lost   sections.Set // the sections of which the conversion loses something
 
+	idInHeader bool // a message-id or correlation-id has become a header
+
 	buf   []byte
 	flags amqp.Property
 	text  []byte // holds the values below that had to be converted
@@ -198,12 +200,12 @@ func (c *conversion) id(v wire.Value, header string) []byte {
 	switch v.Kind() {
 	case wire.KindNull:
 	case wire.KindBinary:
-		c.buf = sections.AppendBytes(c.buf, header, 'x', v.Data())
+		c.buf, c.idInHeader = sections.AppendBytes(c.buf, header, 'x', v.Data()), true
 	case wire.KindString, wire.KindSymbol:
 		if len(v.Data()) <= math.MaxUint8 {
 			return v.Data()
 		}
-		c.buf = sections.AppendBytes(c.buf, header, 'S', v.Data())
+		c.buf, c.idInHeader = sections.AppendBytes(c.buf, header, 'S', v.Data()), true
 	case wire.KindUUID:
 		return c.note(sections.AppendUUID(append(c.text, sections.UUIDPrefix...), v.Data()))
 	case wire.KindUlong:
@@ -230,8 +232,8 @@ func (c *conversion) annotation(name []byte, v wire.Value) error {
 		c.kind = c.short(v, sections.Annotations)
 	case annotationClusterID:
 		c.clusterID = c.short(v, sections.Annotations)
-	case headerMessageID, headerCorrelationID: // a long one would come back as a field of the properties
-		exact = c.header(name, v) && len(v.Data()) <= math.MaxUint8
+	case headerMessageID, headerCorrelationID: // it may hide an id, or come back as one
+		exact = c.header(name, v) && len(v.Data()) <= math.MaxUint8 && !c.idInHeader
 	case HeaderGroupID: // so would this
 		c.header(name, v)
 		exact = false

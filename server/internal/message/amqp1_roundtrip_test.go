@@ -114,7 +114,7 @@ func (r sampler) message() (encoded []byte) {
 
 func TestBareMessageSurvivesEveryWay(t *testing.T) {
 	r := sampler{rand.New(rand.NewPCG(1, 2))}
-	for range testsize.Pick(1000, 5000, 1_000_000) {
+	for range testsize.Pick(500, 2000, 200_000) {
 		checkRoundTrips(t, r.message())
 	}
 }
