@@ -6,17 +6,63 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Annotate adds the annotations of an outcome, a map of AMQP 1.0, to a delivery's message: see [queue.Session.Annotate]. It takes effect at
-// once, and the delivery's settlement must follow.
-func (s *Session) Annotate(tag queue.Tag, annotations wire.Value) {
-	vh := s.connection.vhost
-	due := message.DueOf(annotations, vh.broker.Now())
-	vh.Queues.Lock()
-	kept := s.Session.Annotate(tag, func(former []byte) []byte { return message.AddAnnotations(former, annotations) }, due)
-	vh.Queues.Unlock()
-	if !kept && !s.droppedAnnotations {
-		s.droppedAnnotations = true
-		vh.broker.logger.Warn("annotations of an outcome were dropped: too many bytes; the outcome itself applies",
-			"vhost", vh.Name, "user", s.connection.user.Name, "limit_per_message", queue.MaxAnnotations, "limit_per_vhost", queue.MaxAllAnnotations)
+// Annotations are those of one outcome, which may cover many deliveries (A1-OUT-16, A1-OUT-17).
+type Annotations struct {
+	section []byte // nil if there is nothing to add, or a limit has been reached
+	due     int64
+}
+
+// AnnotationsOf reads the map of annotations in an outcome. It returns nil if there are none.
+func (s *Session) AnnotationsOf(entries wire.Value, o queue.Outcome) *Annotations {
+	if items := entries.Items(); items.Len() == 0 {
+		return nil
 	}
+	a := &Annotations{section: message.OutcomeAnnotations(entries)}
+	if o != queue.Rejected {
+		a.due = message.DueOf(entries, s.connection.vhost.broker.Now())
+	}
+	return a
+}
+
+// Annotate adds annotations to the message of a delivery: see [queue.Session.Annotate]. The delivery's settlement must follow. a may be nil.
+func (s *Session) Annotate(tag queue.Tag, a *Annotations) {
+	if a == nil {
+		return
+	}
+	var edit func([]byte) []byte
+	if len(a.section) > 0 {
+		edit = func(former []byte) []byte { return message.AddAnnotations(former, a.section) }
+	}
+	vh := s.connection.vhost
+	vh.Queues.Lock()
+	kept := s.Session.Annotate(tag, edit, a.due)
+	vh.Queues.Unlock()
+	if kept {
+		return
+	}
+	a.section = nil // a range of deliveries must not repeat the work in vain
+	if !s.droppedAnnotations {
+		s.droppedAnnotations = true
+		vh.broker.logger.Warn("annotations of an outcome were dropped because they exceed a limit; the outcome itself applies",
+			"vhost", vh.Name, "user", s.connection.user.Name, "bytes_per_message", queue.MaxAnnotations, "bytes_per_vhost", queue.MaxAllAnnotations)
+	}
+}
+
+// annotatedTag is a delivery that a transaction annotates when it is committed.
+type annotatedTag struct {
+	tag         queue.Tag
+	annotations *Annotations
+}
+
+// Annotate is [Session.Annotate] for a delivery that tx settles.
+func (tx *Transaction) Annotate(tag queue.Tag, a *Annotations) {
+	if a == nil {
+		return
+	}
+	const perTag = 16
+	if n := len(tx.annotated); n == 0 || tx.annotated[n-1].annotations != a {
+		tx.annotatedBytes += len(a.section)
+	}
+	tx.annotated = append(tx.annotated, annotatedTag{tag, a})
+	tx.annotatedBytes += perTag
 }

@@ -21,6 +21,9 @@ func (s *Session) PublishConfirmed(p *message.Message, confirmed bool) (routed b
 type Transaction struct {
 	transaction
 	settlements []stagedSettle
+
+	annotated      []annotatedTag
+	annotatedBytes int
 }
 
 // PublishIn is [Session.Publish] for a message that takes effect when tx is committed.
@@ -38,19 +41,22 @@ func (tx *Transaction) Settle(tag queue.Tag, o queue.Outcome) {
 // Memory estimates the bytes that the transaction holds.
 func (tx *Transaction) Memory() int {
 	const perSettlement = 32
-	return tx.memory() + perSettlement*len(tx.settlements)
+	return tx.memory() + perSettlement*len(tx.settlements) + tx.annotatedBytes
 }
 
 // CommitTransaction is [Session.Commit] for tx. After a refusal, its deliveries are outstanding.
 func (s *Session) CommitTransaction(tx *Transaction) error {
 	s.tx = &tx.transaction
 	defer func() { s.tx = nil }()
+	for _, a := range tx.annotated {
+		s.Annotate(a.tag, a.annotations)
+	}
 	s.connection.vhost.Queues.Lock()
 	for _, settlement := range tx.settlements {
 		_ = s.Reserve(settlement.tag, false, settlement.outcome) // see Transaction.Settle
 	}
 	s.connection.vhost.Queues.Unlock()
-	tx.settlements = nil
+	tx.settlements, tx.annotated, tx.annotatedBytes = nil, nil, 0
 	return s.Commit()
 }
 

@@ -24,7 +24,7 @@ type Delivered struct {
 
 	// Time is that of the record, or 0. It gives the milliseconds of a dead letter's last death.
 	Time int64
-	// Annotations are those that consumers have added in outcomes: see [AddAnnotations].
+	// Annotations are those that consumers have added in outcomes: see [OutcomeAnnotations].
 	Annotations wire.Value
 }
 
@@ -75,7 +75,7 @@ func appendAnnotations(dst []byte, keys amqp.Keys, table amqp.RawTable, s *secti
 	w.buf = appendText(w.symbol(annotationRoutingKey), key, math.MaxUint8)
 	own := s.Annotations
 	if len(d.Annotations) > 0 {
-		own = overlay(own, d.Annotations)
+		own = AddAnnotations(own, d.Annotations)
 	}
 	republished := flags&(segment.FlagDeadLettered|segment.FlagForwarded|segment.FlagMoved) != 0
 	for it := own.Content().Items(); it.Len() > 0; {

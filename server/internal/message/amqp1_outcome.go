@@ -10,12 +10,12 @@ import (
 
 // A consumer may add annotations to a message in a modified outcome (A1-OUT-16). Its queue keeps them as a section of message annotations.
 
-// AddAnnotations returns a section with the annotations of former and those of an outcome's map, which win. It leaves out those that are
-// the broker's, or that would change a message's properties or routing.
-func AddAnnotations(former []byte, added wire.Value) []byte {
+// OutcomeAnnotations returns a section with the annotations in an outcome's map. It leaves out those that are the broker's, or that would
+// change a message's properties or routing.
+func OutcomeAnnotations(added wire.Value) []byte {
 	section := append(wire.AppendDescriptor(nil, wire.CodeMessageAnnotations), added...)
 	_, validTime := added.Lookup(headerDeliveryTime).Int()
-	return overlay(former, withoutKeys(section, func(name []byte) bool {
+	return withoutKeys(section, func(name []byte) bool {
 		switch string(name) {
 		case annotationCopies, annotationHeaders, headerDeaths, headerNative, headerDeliveryDelay, routingkey.TopicHeader:
 			return true
@@ -23,7 +23,7 @@ func AddAnnotations(former []byte, added wire.Value) []byte {
 			return !validTime
 		}
 		return isBrokers(name) || hasPrefix(name, "x-basic-") || sections.IsHeader(name)
-	}))
+	})
 }
 
 // DueOf returns the time before which an outcome's annotations ask that the message not be delivered again, or 0 (A1-OUT-17). It is at most
@@ -35,8 +35,8 @@ func DueOf(added wire.Value, now int64) int64 {
 	return 0
 }
 
-// overlay returns a section with the annotations of top, and those of base that top does not have.
-func overlay(base, top wire.Value) wire.Value {
+// AddAnnotations returns a section with the annotations of top, and those of base that top does not have. base may be empty.
+func AddAnnotations(base, top wire.Value) wire.Value {
 	replaced := make(map[string]bool)
 	for it := top.Content().Items(); it.Len() > 0; it.Next() {
 		replaced[string(it.Next().Data())] = true
@@ -53,7 +53,7 @@ func overlay(base, top wire.Value) wire.Value {
 	return w.end()
 }
 
-// WithAnnotations returns a copy of a content header with the headers that a result of [AddAnnotations] converts to. A header that cannot
+// WithAnnotations returns a copy of a content header with the headers that the annotations of outcomes convert to. A header that cannot
 // be read is returned as it is.
 func WithAnnotations(raw, annotations []byte) []byte {
 	h, err := amqp.ParseHeader(raw)
@@ -78,7 +78,7 @@ func WithAnnotations(raw, annotations []byte) []byte {
 	return h.AppendWithHeaders(nil, append(fields, c.buf...))
 }
 
-// Annotate prepares a message for [NewDeadLetter]. It adds a result of [AddAnnotations], which may be nil. A message from AMQP 1.0 also
+// Annotate prepares a message for [NewDeadLetter]. It adds the annotations of outcomes, if any. A message from AMQP 1.0 also
 // keeps the number of its failed deliveries (A1-MSG-10).
 func (m *Message) Annotate(annotations []byte, failures int64) (err error) {
 	if len(annotations) > 0 {
@@ -92,7 +92,7 @@ func (m *Message) Annotate(annotations []byte, failures int64) (err error) {
 	table, _ := m.Header.Headers()
 	s := sections.In(table)
 	if s.Failures += uint32(failures); len(annotations) > 0 {
-		s.Annotations = overlay(s.Annotations, annotations)
+		s.Annotations = AddAnnotations(s.Annotations, annotations)
 	}
 	fields, err := table.AppendWithout(nil, storedHeaders...)
 	if err == nil {

@@ -302,8 +302,8 @@ func TestMQTTForConsumersOfAMQP1(t *testing.T) {
 }
 
 func TestAnnotationsOfOutcomes(t *testing.T) {
-	added := message.AddAnnotations(nil, wire.Encode(symbols("x-why", "first", "x-kept", int32(1))))
-	added = message.AddAnnotations(added, wire.Encode(symbols("x-why", "second", "x-cc", wire.List{"k"}, "x-opt-deaths", "forged", "x-native", "")))
+	added := message.OutcomeAnnotations(wire.Encode(symbols("x-why", "first", "x-kept", int32(1))))
+	added = message.AddAnnotations(added, message.OutcomeAnnotations(wire.Encode(symbols("x-why", "second", "x-cc", wire.List{"k"}, "x-opt-deaths", "", "x-native", ""))))
 	want := map[string]any{"x-own": true, "x-kept": int32(1), "x-why": "second"}
 	for _, m := range []*message.Message{
 		store(t, annotations("x-own", true, "x-why", "publisher"), data("x")),

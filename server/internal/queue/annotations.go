@@ -30,9 +30,9 @@ type annotated struct {
 	due map[segment.LSN]int64 // of deliveries that are about to return
 }
 
-// Annotate replaces the annotations of a delivery that is about to be settled by what edit makes of them. Unless due is 0, a return of the
-// delivery makes the message wait until then. If the result exceeds a limit, the former annotations stay and Annotate reports false. A
-// delivery that is not outstanding, or is from a stream, is ignored.
+// Annotate replaces the annotations of a delivery that is about to be settled by what edit makes of them, unless edit is nil. Unless due is
+// 0, a return of the delivery makes the message wait until then. If the result exceeds a limit, the former annotations stay and Annotate
+// reports false. A delivery that is not outstanding, or is from a stream, is ignored.
 func (s *Session) Annotate(tag Tag, edit func(encoded []byte) []byte, due int64) (kept bool) {
 	var q *Queue
 	var lsn segment.LSN
@@ -41,7 +41,7 @@ func (s *Session) Annotate(tag Tag, edit func(encoded []byte) []byte, due int64)
 			q, lsn = u.queue, u.entry.lsn
 		}
 	})
-	if q == nil {
+	if q == nil || edit == nil && due == 0 {
 		return true
 	}
 	if q.annotated == nil {
@@ -49,6 +49,9 @@ func (s *Session) Annotate(tag Tag, edit func(encoded []byte) []byte, due int64)
 	}
 	if due != 0 {
 		q.annotated.due[lsn] = due
+	}
+	if edit == nil {
+		return true
 	}
 	former := q.annotated.of[lsn]
 	next := &Annotations{edit(former.Bytes())}

@@ -70,7 +70,7 @@ func TestConsumerChoosesWhenAMessageReturns(t *testing.T) {
 	q, s := f.durable(), queue.NewSession(1, out)
 	f.consume(q, queue.Consumer{Tag: "c", Session: s})
 	f.push(q, 1)
-	s.Annotate(out.take()[0].Tag, adding(""), f.now+1000)
+	s.Annotate(out.take()[0].Tag, nil, f.now+1000)
 	f.settle(s, 1, false, queue.Returned)
 	want(t, "log", f.takeTold(q), "c: wait 1-1")
 	for _, step := range []struct {

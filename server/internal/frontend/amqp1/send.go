@@ -142,6 +142,7 @@ func (k *consumer) describe(d *queue.Delivery) (facts message.Delivered) {
 	}
 	facts = message.Delivered{
 		Count: uint32(d.Returns.Failures()), Acquired: d.Returns.Acquisitions(), Retries: d.Retries, First: !d.Redelivered, Quorum: k.source.Quorum,
+		Annotations: d.Annotations.Bytes(),
 	}
 	if d.Redelivered && d.Returns == 0 { // after a restart, or a return that was not counted (A1-OUT-21)
 		facts.Count = 1

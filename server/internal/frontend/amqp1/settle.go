@@ -41,8 +41,10 @@ func (s *session) disposition(d *wire.Disposition) error {
 	if d.State.InTransaction() {
 		return s.settleIn(d, spans)
 	}
+	annotations := s.AnnotationsOf(d.State.Annotations, o)
 	for _, p := range spans {
 		if p.first == p.last && stated && !s.transactions.holds(p.first) { // as most clients do
+			s.Annotate(p.first, annotations)
 			s.settle(p.first, o)
 			continue
 		}
@@ -51,6 +53,7 @@ func (s *session) disposition(d *wire.Disposition) error {
 				o = linkOf(held.Consumer).consumer.unstated
 			}
 			if !s.transactions.holds(held.Tag) {
+				s.Annotate(held.Tag, annotations)
 				s.settle(held.Tag, o)
 			}
 		})

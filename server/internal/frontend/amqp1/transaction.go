@@ -161,6 +161,7 @@ func (s *session) settleIn(d *wire.Disposition, spans []span) error {
 	t, why := ts.open(d.State.TxnID)
 	o, stated := outcomeOf(&d.State)
 	s.conn.flushSettles() // a delivery that was settled before cannot be enlisted
+	annotations := s.AnnotationsOf(d.State.Annotations, o)
 	var errant []*link
 	for _, p := range spans {
 		s.eachPending(p.first, p.last, func(held queue.Pending) {
@@ -173,6 +174,7 @@ func (s *session) settleIn(d *wire.Disposition, spans []span) error {
 				}
 				e = &enlistment{held, t, d.State.Code, d.Settled}
 				t.enlistments, ts.enlisted[held.Tag] = append(t.enlistments, e), e
+				t.Annotate(held.Tag, annotations)
 				t.Settle(held.Tag, o)
 			case !slices.Contains(errant, l):
 				errant = append(errant, l)
