@@ -31,6 +31,7 @@ type flow struct {
 	confirmed, rolledBack roaring.Bitmap
 	delivered             roaring.Bitmap
 	unflagged             roaring.Bitmap // delivered without the redelivered flag
+	consumed              roaring.Bitmap // accepted in a committed transaction
 	newest                message        // the delivered message with the highest number
 	redelivered           uint64
 }
@@ -104,6 +105,13 @@ func (f *flow) rollBack(s sending) {
 	f.rolledBack.Add(s.number)
 }
 
+// consume records that a committed transaction has accepted a message.
+func (f *flow) consume(m message) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.consumed.Add(m.number)
+}
+
 // deliver records a delivery. Streams and MQTT with QoS 2 may deliver a message only once, so their consumers never set redelivered.
 func (f *flow) deliver(m message, redelivered bool) error {
 	f.mu.Lock()
@@ -113,6 +121,8 @@ func (f *flow) deliver(m message, redelivered bool) error {
 		return fmt.Errorf("%v was delivered, but never published", m)
 	case f.rolledBack.Contains(m.number):
 		return fmt.Errorf("%v was delivered, but its transaction was not committed", m)
+	case f.consumed.Contains(m.number):
+		return fmt.Errorf("%v was delivered again after a committed transaction had accepted it", m)
 	case !redelivered && !f.unflagged.CheckedAdd(m.number):
 		return fmt.Errorf("%v is doubled: it was delivered twice as a new message", m)
 	case !f.delivered.CheckedAdd(m.number):
@@ -144,7 +154,7 @@ func (f *flow) barrier() barrier {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, set := range []*roaring.Bitmap{&f.confirmed, &f.delivered, &f.unflagged} {
+	for _, set := range []*roaring.Bitmap{&f.confirmed, &f.delivered, &f.unflagged, &f.consumed} {
 		set.RunOptimize()
 	}
 	if b.sent = f.sent; !f.transient {

@@ -52,6 +52,14 @@ func TestOnlyOneDeliveryMayLackTheRedeliveredFlag(t *testing.T) {
 	wantError(t, f.deliver(m, false), "doubled")
 }
 
+func TestAMessageAcceptedInATransactionMustNotReturn(t *testing.T) {
+	f := &flow{name: "f"}
+	m := sendThree(t, f)[0]
+	wantError(t, f.deliver(m, false), "")
+	f.consume(m)
+	wantError(t, f.deliver(m, true), "delivered again")
+}
+
 func TestOnlyAnUnconfirmedMessageOfAnEarlierConnectionMayComeLate(t *testing.T) {
 	f, via := &flow{name: "f"}, new(node)
 	confirmed, abandoned, overtaken, newest := f.send(via, 1), f.send(via, 1), f.send(via, 2), f.send(via, 2)

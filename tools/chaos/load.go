@@ -64,6 +64,17 @@ func (l *load) start(ctx context.Context, rate int) {
 		client("consumer of "+queue, amqp, l.nodes, l.consumer(queue))
 	}
 
+	// AMQP 1.0 shares a queue with 0-9-1 in each direction.
+	client("amqp1", amqp, l.nodes, l.publisher1(add("amqp1", false), "amqp1"))
+	client("amqp1-to-classic", amqp, l.nodes, l.publisher1(add("amqp1-to-classic", false), "classic"))
+	client("amqp091-to-amqp1", amqp, l.nodes, l.publisher(add("amqp091-to-amqp1", false), "amqp1"))
+	left, right = add("tx1-left", false), add("tx1-right", false)
+	left.twin, right.twin = right, left
+	client("amqp1 transactions", amqp, l.nodes, l.transactor1(left, right))
+	client("consumer of amqp1", amqp, l.nodes, l.consumer1("amqp1", false))
+	client("consumer of "+left.name, amqp, l.nodes, l.consumer1(left.name, true))
+	client("consumer of "+right.name, amqp, l.nodes, l.consumer(right.name))
+
 	subscribed := new(atomic.Bool)
 	client("mqtt", mqtt, l.nodes, l.mqttPublisher(add("mqtt", false), subscribed))
 	client("mqtt subscriber", mqtt, l.nodes, l.mqttSubscriber(subscribed))
@@ -107,6 +118,17 @@ func (l *load) deliver(m message, redelivered bool) {
 	for _, f := range l.flows {
 		if f.name == m.flow {
 			l.check(f.deliver(m, redelivered))
+		}
+	}
+}
+
+// consume records that a committed transaction has accepted messages.
+func (l *load) consume(messages []message) {
+	for _, m := range messages {
+		for _, f := range l.flows {
+			if f.name == m.flow {
+				f.consume(m)
+			}
 		}
 	}
 }
