@@ -46,7 +46,9 @@ type protocol interface {
 	subscribe(prefetch int) [][]byte
 	// publish encodes the nth message of a connection, counted from 1. The message is persistent and asks for a confirm.
 	publish(n int, body string) []byte
-	ack(tag uint64) []byte
+	ack(tag uint64, prefetch int) []byte
+	// closesWindow reports whether the server blocks a publisher by telling it to stop, instead of reading no more from it.
+	closesWindow() bool
 
 	// read decodes the server's next frame or packet and records it in c.
 	read(c *client) error
@@ -57,6 +59,7 @@ type protocol interface {
 
 var protocols = map[string]protocol{
 	"AMQP 0-9-1": amqpProtocol{},
+	"AMQP 1.0":   amqp1Protocol{},
 	"MQTT 3.1.1": mqttProtocol{mqtt.V311},
 	"MQTT 5.0":   mqttProtocol{mqtt.V5},
 }
@@ -125,6 +128,14 @@ type client struct {
 	conn      net.Conn
 	in        *bufio.Reader
 	published int
+	prefetch  int
+	partial   []byte // of a delivery that has several frames
+
+	window struct {
+		sync.Mutex
+		closed bool
+		held   []byte // messages that wait for it to open
+	}
 
 	paused     sync.Mutex // held while the client must not read
 	replies    chan struct{}
@@ -206,7 +217,34 @@ func (c *client) send(bodies ...string) {
 		c.published++
 		data = append(data, c.protocol.publish(c.published, body)...)
 	}
-	c.write(data)
+	c.window.Lock()
+	defer c.window.Unlock()
+	if c.window.closed {
+		c.window.held = append(c.window.held, data...)
+	} else {
+		c.write(data)
+	}
+}
+
+// setWindow records whether the server takes messages, and sends those that have waited.
+func (c *client) setWindow(open bool) (err error) {
+	c.window.Lock()
+	defer c.window.Unlock()
+	if c.window.closed = !open; open && c.window.held != nil {
+		_, err = c.conn.Write(c.window.held)
+		c.window.held = nil
+	}
+	return err
+}
+
+// awaitBlock waits until the client knows that it is blocked, if its protocol relies on that.
+func (c *client) awaitBlock() {
+	c.t.Helper()
+	brokertest.EventuallyWithin(c.t, timeout, "the window is closed", func() bool {
+		c.window.Lock()
+		defer c.window.Unlock()
+		return c.window.closed || !c.protocol.closesWindow()
+	})
 }
 
 // publish publishes messages and waits for their confirms.
@@ -254,7 +292,7 @@ func (c *client) receive(bodies ...string) {
 		if got.body != want {
 			c.t.Fatalf("received %.20q (%d bytes), want %.20q (%d bytes)", got.body, len(got.body), want, len(want))
 		}
-		c.write(c.protocol.ack(got.tag))
+		c.write(c.protocol.ack(got.tag, c.prefetch))
 	}
 }
 
@@ -330,7 +368,9 @@ func (amqpProtocol) publish(_ int, body string) []byte {
 	return amqp.AppendContent(method(1, &amqp.BasicPublish{Keys: amqp.MakeKeys(exchange, topic)}), 1, header, []byte(body), frameMax)
 }
 
-func (amqpProtocol) ack(tag uint64) []byte { return method(1, &amqp.BasicAck{DeliveryTag: tag}) }
+func (amqpProtocol) closesWindow() bool { return false }
+
+func (amqpProtocol) ack(tag uint64, _ int) []byte { return method(1, &amqp.BasicAck{DeliveryTag: tag}) }
 
 func (amqpProtocol) read(c *client) error {
 	payload, err := readFrame(c.in)
@@ -426,7 +466,9 @@ func (p mqttProtocol) publish(n int, body string) []byte {
 	return mqtt.AppendPublish(nil, p.version, &mqtt.Publish{QoS: 1, ID: uint16(n), Topic: []byte(topic), Payload: []byte(body)})
 }
 
-func (p mqttProtocol) ack(tag uint64) []byte {
+func (mqttProtocol) closesWindow() bool { return false }
+
+func (p mqttProtocol) ack(tag uint64, _ int) []byte {
 	return mqtt.AppendAck(nil, p.version, mqtt.Ack{Type: mqtt.PUBACK, ID: uint16(tag)})
 }
 

@@ -150,8 +150,9 @@ func diskAlarm(t *testing.T, f *fixture) {
 	f.limitDisk(hugeDisk)
 	f.awaitDiskAlarm()
 
-	publisher.send("first") // AMQP accepts the message that gets a connection blocked
+	publisher.send("first") // AMQP 0-9-1 accepts the message that gets a connection blocked
 	f.awaitConnections("blocked", "running")
+	publisher.awaitBlock()
 	publisher.send("second")
 	consumer.receive(backlog...)
 	f.awaitConnections("blocked", "running")
@@ -298,7 +299,8 @@ func start(t *testing.T, cfg server.Config, p protocol, tr transport) *fixture {
 func (f *fixture) subscribe() *client {
 	f.t.Helper()
 	c := f.connect(subscriberID)
-	c.call(f.protocol.subscribe(cmp.Or(f.cfg.MQTT.Prefetch, 100)))
+	c.prefetch = cmp.Or(f.cfg.MQTT.Prefetch, 100)
+	c.call(f.protocol.subscribe(c.prefetch))
 	return c
 }
 
