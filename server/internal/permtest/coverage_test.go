@@ -99,6 +99,24 @@ func TestEveryAMQPMethodHasARowOrAReason(t *testing.T) {
 	}
 }
 
+// The table of AMQP 1.0's management node lists each path, followed by its methods.
+func TestEveryManagementRequestHasARow(t *testing.T) {
+	rows, path, found := covered(), "", 0
+	for _, text := range stringLiterals(t, "../frontend/amqp1/node/management.go") {
+		switch {
+		case strings.HasPrefix(text, "/"):
+			path = text
+		case slices.Contains([]string{"GET", "PUT", "POST", "DELETE"}, text):
+			if found++; !rows["AMQP 1.0 management "+text+" "+path] {
+				t.Errorf("%s %s has no row in rows_amqp1_test.go", text, path)
+			}
+		}
+	}
+	if found == 0 {
+		t.Fatal("the source has no table of requests")
+	}
+}
+
 func TestEveryMQTTPacketHasARowOrAReason(t *testing.T) {
 	rows := covered()
 	for packet := mqtt.Type(1); packet < 1<<4; packet++ { // the type has four bits, and 0 is reserved

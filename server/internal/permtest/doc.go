@@ -1,7 +1,8 @@
 // Package permtest holds the permission matrix. It has only tests.
 //
-// A row is a way to read, write or change something: an AMQP method, an MQTT packet, a listener or an HTTP route. A column is a kind of
-// user. Each cell plays the row as that user against a tenant with planted secrets, on a server in the test's own process.
+// A row is a way to read, write or change something: an AMQP method or performative, an MQTT packet, a listener or an HTTP route.
+// A column is a kind of user. Each cell plays the row as that user against a tenant with planted secrets, on a server in the
+// test's own process.
 //
 //	go test ./server/internal/permtest -run 'TestMatrix/narrow_patterns/basic.get'
 //

@@ -1,6 +1,7 @@
 package permtest
 
 import (
+	"github.com/millrace-mq/millrace/internal/amqp1test"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -12,6 +13,14 @@ func listenerRows() []row {
 			conn := c.amqpOver(listener)
 			c.begin()
 			conn.call(&amqp.BasicGet{Queue: []byte("orders"), NoAck: true})
+		}}
+	}
+	overAMQP1 := func(listener string) row {
+		return row{name: "listener " + listener + ": AMQP 1.0", needs: read, effect: shows(secretBody), readOnly: true, play: func(c *cell) {
+			conn := c.amqp1Over(listener)
+			c.begin()
+			conn.consume(amqp1test.From(ordersAddress), 1) // the message returns when the connection ends
+			c.expect(conn, secretBody)
 		}}
 	}
 	overMQTT := func(listener string) row {
@@ -44,6 +53,9 @@ func listenerRows() []row {
 		overAMQP("amqp/ssl"),
 		overAMQP("http/web-amqp"),
 		overAMQP("https/web-amqp"),
+		overAMQP1("amqp/ssl"),
+		overAMQP1("http/web-amqp"),
+		overAMQP1("https/web-amqp"),
 		overMQTT("mqtt"),
 		overMQTT("mqtt/ssl"),
 		overMQTT("http/web-mqtt"),
