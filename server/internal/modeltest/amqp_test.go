@@ -105,6 +105,7 @@ func (r *run) dropObsoleteClients() {
 			delete(r.readers, id)
 		}
 	}
+	r.dropObsoleteReceivers()
 	r.dropObsoleteDevices()
 }
 

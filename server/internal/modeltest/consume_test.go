@@ -94,7 +94,7 @@ func (r *run) subscribe(h *model.Host, c *model.Channel, arguments amqp.Table) {
 
 func settle(r *run) {
 	h := r.host()
-	c := pickIf(r, model.Sorted(h.Channels), func(c *model.Channel) bool { return len(c.Held) > 0 })
+	c := pickIf(r, model.Sorted(h.Channels), func(c *model.Channel) bool { return !isLink(c) && holds(c) })
 	verdict, last := pick(r, model.Ack, model.Reject, model.Reject, model.Requeue, model.Fail, model.Fail), r.rand.IntN(len(c.Held))
 	messages, multiple := c.Held[last:last+1], verdict != model.Fail && r.oneIn(3)
 	if multiple {
@@ -138,6 +138,10 @@ func closeChannel(r *run) {
 }
 
 func (r *run) closeChannel(h *model.Host, c *model.Channel) {
+	if isLink(c) {
+		r.detach(h, c, "suspend")
+		return
+	}
 	c.Close()
 	r.plan("%s: close channel %d of %s", h.Name, c.ID, c.Queue.Name)
 	r.must(r.readers[c.ID].Close())

@@ -49,6 +49,7 @@ func (r *run) check() {
 	r.feedFollower()
 	r.dropObsoleteClients()
 	r.receiveAMQP(effects.Deliveries)
+	r.receiveAMQP1(effects.Deliveries)
 	r.receiveMQTT(effects.Deliveries)
 	// A message stays visible in one queue until the next has it. So following the model's order leaves none on its way.
 	for _, name := range effects.Touched {

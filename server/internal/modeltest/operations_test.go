@@ -103,6 +103,16 @@ func operations() []operation {
 		{"MQTT", "publish over MQTT", 36, publishMQTT},
 		{"MQTT", "repeat and release a message of QoS 2", 12, releaseQoS2},
 
+		{"AMQP 1.0", "transfer a message", 40, publishAMQP1},
+		{"AMQP 1.0", "attach a consumer", 14, attachConsumer},
+		{"AMQP 1.0", "grant credit or drain", 24, grantCredit},
+		{"AMQP 1.0", "send a disposition", 50, dispose},
+		{"AMQP 1.0", "detach or lose a consumer", 10, detachConsumer},
+		{"AMQP 1.0", "transfer and settle in a transaction", 20, transactAMQP1},
+		{"AMQP 1.0", "browse", 12, browseAMQP1},
+		{"AMQP 1.0", "subscribe durably", 8, subscribeDurably},
+		{"AMQP 1.0", "end a durable subscription", 6, unsubscribeDurably},
+
 		{"restarts", "stop and start", 2, restart},
 		{"restarts", "kill right after an answer", 4, killAfterAnswer},
 		{"restarts", "kill before an answer", 3, killBeforeAnswer},

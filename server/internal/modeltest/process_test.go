@@ -110,6 +110,10 @@ func (r *run) expectClosing() {
 	for _, d := range r.devices {
 		go d.closeWithBroker()
 	}
+	for c := range r.peers {
+		go closeWithBroker(c)
+	}
+	clear(r.peers)
 }
 
 func (r *run) kill() {
@@ -164,6 +168,10 @@ func (r *run) closeClients() {
 	for _, d := range r.devices {
 		_ = d.socket.Close()
 	}
+	for c := range r.peers {
+		r.cut(c)
+	}
+	clear(r.receivers)
 	clear(r.connections)
 	clear(r.readers)
 	clear(r.devices)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/amqp1test"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 
@@ -49,10 +50,12 @@ type run struct {
 	moments   []moment // for seeks
 
 	process
-	cluster     *cluster               // nil on a single node
-	replica     *replica               // nil without a follower
-	connections map[string]*connection // by virtual host
-	readers     map[model.Seq]*reader  // by the model's channel
+	cluster     *cluster                 // nil on a single node
+	replica     *replica                 // nil without a follower
+	connections map[string]*connection   // by virtual host
+	readers     map[model.Seq]*reader    // by the model's channel
+	receivers   map[model.Seq]*receiver  // the same for AMQP 1.0
+	peers       map[*amqp1test.Conn]bool // the open connections of AMQP 1.0
 	devices     map[deviceName]*device
 }
 
@@ -76,6 +79,7 @@ func newRun(c config) *run {
 		config: c, rand: rand.New(rand.NewPCG(c.seed, 0)), played: map[string]int{}, unspecified: map[string]int{},
 		m: model.New(), saved: model.New(),
 		checked: map[string][]string{}, connections: map[string]*connection{}, readers: map[model.Seq]*reader{}, devices: map[deviceName]*device{},
+		receivers: map[model.Seq]*receiver{}, peers: map[*amqp1test.Conn]bool{},
 	}
 	// Each seed favours some subjects. An even mix would rarely get deep into any.
 	factors := map[string]int{}

@@ -12,6 +12,7 @@ type Channel struct {
 	Prefetch int    // of its consumer; 0 if it has none
 	Selector string // the only color that its consumer takes; empty for all
 	Held     []Seq  // its unacked messages, in the order of their tags
+	Link     *Link  // nil unless it is of AMQP 1.0
 }
 
 // Delivery is a message that somebody receives.
@@ -74,7 +75,7 @@ func (q *Queue) hold(seq Seq) Entry {
 func (c *Channel) Settle(messages []Seq, v Verdict) {
 	for _, seq := range slices.Clone(messages) {
 		c.Held = slices.DeleteFunc(c.Held, func(held Seq) bool { return held == seq })
-		c.Queue.settle(seq, v)
+		c.Queue.settle(seq, v, c.Link != nil)
 	}
 }
 
@@ -86,11 +87,12 @@ func (c *Channel) Commit(seq Seq, v Verdict) {
 	h.broker.effects.Unsynced = before || len(h.deaths) > 0 // a dead letter is routed later
 }
 
-func (q *Queue) settle(seq Seq, v Verdict) {
+// settle settles a message. A failure on an AMQP 1.0 link counts in every type of queue (A1-OUT-30).
+func (q *Queue) settle(seq Seq, v Verdict, onLink bool) {
 	q.host.broker.effects.Unsynced = true
 	e := q.entry(seq)
 	e.held = false
-	if v == Fail && (q.Type == Quorum || q.Delays(Fail) || q.Delays(Requeue)) {
+	if v == Fail && (onLink || q.Type == Quorum || q.Delays(Fail) || q.Delays(Requeue)) {
 		e.Failures++
 	}
 	switch {
@@ -117,11 +119,13 @@ func (q *Queue) deliveryLimit() int {
 }
 
 // Close closes the channel. Its messages return, and an auto-delete queue goes with its consumer.
-func (c *Channel) Close() {
+func (c *Channel) Close() { c.end(Fail) }
+
+func (c *Channel) end(v Verdict) {
 	q := c.Queue
 	deletes := q.AutoDelete && c.Prefetch > 0
 	q.host.unspecifiedIf(deletes && len(c.Held) > 0 && q.Drops(), "a deletion races with a drop")
-	c.Settle(c.Held, Fail)
+	c.Settle(c.Held, v)
 	delete(q.host.Channels, c.ID)
 	if deletes {
 		q.host.broker.effects.Unsynced = true
@@ -151,8 +155,9 @@ func (q *Queue) receiver() func(Seq) {
 	h, c := q.host, q.consumer()
 	switch {
 	case q.Paused:
-	case c != nil && len(c.Held) < c.Prefetch:
+	case c != nil && len(c.Held) < c.Prefetch && (c.Link == nil || c.Link.Credit > 0):
 		return func(seq Seq) {
+			c.Link.spend()
 			c.Held = append(c.Held, seq)
 			h.deliver(Delivery{Entry: q.hold(seq), Channel: c.ID})
 		}

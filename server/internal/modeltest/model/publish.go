@@ -15,6 +15,7 @@ type Message struct {
 	Expires       bool     // at once
 	Topic         string   // as an MQTT client wrote it; empty if the message came another way
 	QoS           int      // with Topic
+	Bare          string   // the bare message and footer, as an AMQP 1.0 client encoded them; empty if it came another way
 	Deaths        []Death
 	Identity
 

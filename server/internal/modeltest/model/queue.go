@@ -247,5 +247,6 @@ func (q *Queue) dispatch() {
 	for q.exceeds(0) && !q.rejects() {
 		q.die(q.overflow(), "maxlen")
 	}
+	q.endDrain()
 	q.noteOrder()
 }
