@@ -92,7 +92,7 @@ func (c *conn) explain(err error) *wire.Error {
 		return errShutdown
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.state == running:
 		return errIdle
-	case broken || frontend.IsEnd(err) || c.state < awaitOpen:
+	case broken || errors.Is(err, io.EOF) || frontend.IsEnd(err) || c.state < awaitOpen:
 		return nil
 	case errors.Is(err, broker.ErrNotLeader) || c.Config.Broker.HandingOver(): // the next leader may succeed
 		return errShutdown
