@@ -32,7 +32,8 @@ const (
 // headerMessageID holds a message-id that is binary or too long for the property.
 const headerMessageID = "x-message-id"
 
-// AMQP1 converts messages of AMQP 1.0 to and from the stored form. The zero value is ready for use, by one goroutine.
+// AMQP1 converts messages of AMQP 1.0 to and from the stored form. The zero value is ready for use, by one goroutine. Its settings must not
+// change once it is in use.
 type AMQP1 struct {
 	// DurableDefault makes a message durable if its header does not say (A1-HEAD-01).
 	DurableDefault bool
@@ -42,6 +43,9 @@ type AMQP1 struct {
 	// Scratch memory: a content header, values on their way into a property, and the sections made from a content header.
 	header, text                         []byte
 	annotations, properties, application []byte
+
+	published lastPublished
+	delivered lastDelivered
 }
 
 // maxScratch is the size of the largest buffer that is kept for the next message.
@@ -79,6 +83,16 @@ func isBrokers(name []byte) bool {
 // mayBeHeader reports whether a key of a section can name a header. Some names would change how the message is routed or stored.
 func mayBeHeader(name []byte) bool {
 	return len(name) <= math.MaxUint8 && string(name) != HeaderCopies && string(name) != HeaderBlindCopies && !sections.IsHeader(name)
+}
+
+// appendStored appends the headers of the stored form. A message whose body is encoded gets the mark of that form even without sections,
+// so that it is still known to be from AMQP 1.0 after an import.
+func appendStored(table []byte, s *sections.Stored, encoded bool) []byte {
+	appended := s.AppendTo(table)
+	if encoded && len(appended) == len(table) {
+		return amqp.AppendField(table, sections.HeaderShown, uint8(0))
+	}
+	return appended
 }
 
 // mapWriter appends a section that holds a map.

@@ -39,7 +39,9 @@ func (a *AMQP1) Encode(dst []byte, keys amqp.Keys, header, body []byte, flags se
 	var s sections.Stored
 	var encoded bool // the body consists of sections
 	if flags&segment.FlagAMQP1 != 0 {
-		s = sections.In(table)
+		if len(table) > 0 {
+			s = sections.In(table)
+		}
 		encoded = !s.HasFraming && h.Has(amqp.PropertyType) && string(h.Shortstr(amqp.PropertyType)) == sections.EncodedBody
 	} else {
 		s, encoded = a.sectionsOf(keys, &h, body, flags)
@@ -54,7 +56,15 @@ func (a *AMQP1) Encode(dst []byte, keys amqp.Keys, header, body []byte, flags se
 	if ms := ExpirationOf(&h); ms >= 0 {
 		first.TTL = wire.Some(uint32(min(ms, math.MaxUint32)))
 	}
-	dst = appendAnnotations(first.Append(dst), keys, table, &s, flags, d)
+	usual := flags&republished == 0 && len(d.Annotations) == 0 && !d.HasOffset && first.DeliveryCount == 0 && d.Acquired == 0 && d.Retries == 0
+	if last := &a.delivered; usual && last.matches(&first, keys, s.Annotations) {
+		dst = append(dst, last.encoded...)
+	} else {
+		start := len(dst)
+		if dst = appendAnnotations(first.Append(dst), keys, table, &s, flags, d); usual {
+			last.set(&first, keys, s.Annotations, dst[start:])
+		}
+	}
 	dst = append(append(dst, s.Properties...), s.Application...)
 
 	switch {
@@ -67,6 +77,9 @@ func (a *AMQP1) Encode(dst []byte, keys amqp.Keys, header, body []byte, flags se
 	return dst, body, s.Footer, nil
 }
 
+// republished are the flags of a message that the broker has published again, and whose headers it may have edited.
+const republished = segment.FlagDeadLettered | segment.FlagForwarded | segment.FlagMoved
+
 // appendAnnotations appends the message annotations of a delivery: the message's own, and the broker's (A1-ANN-01 to A1-ANN-07).
 func appendAnnotations(dst []byte, keys amqp.Keys, table amqp.RawTable, s *sections.Stored, flags segment.Flags, d *Delivered) []byte {
 	w := beginMap(dst, wire.CodeMessageAnnotations)
@@ -77,10 +90,9 @@ func appendAnnotations(dst []byte, keys amqp.Keys, table amqp.RawTable, s *secti
 	if len(d.Annotations) > 0 {
 		own = AddAnnotations(own, d.Annotations)
 	}
-	republished := flags&(segment.FlagDeadLettered|segment.FlagForwarded|segment.FlagMoved) != 0
 	for it := own.Content().Items(); it.Len() > 0; {
 		key, value := it.Next(), it.Next()
-		if !republished || !w.addEdited(key, table) {
+		if flags&republished == 0 || !w.addEdited(key, table) {
 			w.add(key, value)
 		}
 	}

@@ -228,7 +228,7 @@ func (m *Message) Adopt() {
 		s.Framing, s.HasFraming = appendDataHead(nil, len(body)), true
 	}
 	s.Origin, s.Shown = claimed.Origin, claimed.Shown
-	if header, err := amqp.ParseHeader(m.Header.AppendWithHeaders(nil, s.AppendTo(fields))); err == nil {
+	if header, err := amqp.ParseHeader(m.Header.AppendWithHeaders(nil, appendStored(fields, &s, encoded))); err == nil {
 		m.Header = header
 		m.Flags |= segment.FlagAMQP1
 	}

@@ -16,15 +16,39 @@ import (
 // origin is empty, it is stored in [HeaderOrigin]. Errors are *wire.Error.
 func (a *AMQP1) Message(p *Message, s *wire.Sections, keys amqp.Keys, origin string, now int64) error {
 	*p = Message{Keys: keys, Body: p.Body[:0], Time: now, Flags: segment.FlagAMQP1}
-	var head wire.Header
-	if err := head.Decode(s.Header); err != nil {
+	last := &a.published
+	if err := last.decode(s.Header); err != nil {
 		return err
 	}
+	payload, plain := plainPayload(s)
+	if plain = plain && origin == ""; plain && last.plain.Raw != nil {
+		p.Header, p.Body = last.plain, append(p.Body, payload)
+		p.Header.BodySize = uint64(len(payload))
+		binary.BigEndian.PutUint64(p.Header.Raw[bodySizeAt:], p.Header.BodySize)
+		return nil
+	}
+	if err := a.convertSections(p, s, &last.head, origin); err != nil {
+		return err
+	}
+	if plain {
+		last.plain = p.Header
+		last.plain.Raw = append(last.buffer[:0], p.Header.Raw...)
+	}
+	return nil
+}
+
+// Where the body size and the property flags are in a content header.
+const bodySizeAt, flagsAt = 4, 12
+
+// convertSections sets the header and the body of p.
+func (a *AMQP1) convertSections(p *Message, s *wire.Sections, head *wire.Header, origin string) error {
 	c := conversion{text: a.text[:0], stored: sections.Stored{
 		Annotations: s.MessageAnnotations, Properties: s.Properties, Application: s.ApplicationProperties, Footer: s.Footer,
 	}}
-	if err := c.fields.Decode(s.Properties); err != nil {
-		return err
+	if len(s.Properties) > 0 {
+		if err := c.fields.Decode(s.Properties); err != nil {
+			return err
+		}
 	}
 	c.buf = append(a.header[:0], 0, byte(amqp.ClassBasic), 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 	c.shortText(amqp.PropertyContentType, c.fields[wire.ContentType])
@@ -32,7 +56,7 @@ func (a *AMQP1) Message(p *Message, s *wire.Sections, keys amqp.Keys, origin str
 
 	c.buf = append(c.buf, 0, 0, 0, 0)
 	table := len(c.buf)
-	if err := c.headers(keys); err != nil {
+	if err := c.headers(p.Keys); err != nil {
 		return err
 	}
 	c.body(p, s)
@@ -42,16 +66,16 @@ func (a *AMQP1) Message(p *Message, s *wire.Sections, keys amqp.Keys, origin str
 	if origin != "" {
 		c.stored.Origin = c.note(append(c.text, origin...))
 	}
-	if c.buf = c.stored.AppendTo(c.buf); len(c.buf) == table {
+	if c.buf = appendStored(c.buf, &c.stored, string(c.kind) == sections.EncodedBody); len(c.buf) == table {
 		c.buf = c.buf[:table-4]
 	} else {
 		c.flags |= amqp.PropertyHeaders
 		binary.BigEndian.PutUint32(c.buf[table-4:], uint32(len(c.buf)-table))
 	}
 
-	c.rest(&head, head.Durable || a.DurableDefault && !head.HasDurable)
-	binary.BigEndian.PutUint64(c.buf[4:], uint64(p.Size()))
-	binary.BigEndian.PutUint16(c.buf[12:], uint16(c.flags))
+	c.rest(head, head.Durable || a.DurableDefault && !head.HasDurable)
+	binary.BigEndian.PutUint64(c.buf[bodySizeAt:], uint64(p.Size()))
+	binary.BigEndian.PutUint16(c.buf[flagsAt:], uint16(c.flags))
 	keep(&a.header, c.buf)
 	keep(&a.text, c.text)
 	var err error
@@ -127,8 +151,11 @@ func (c *conversion) headers(keys amqp.Keys) error {
 			c.lost |= sections.Application | sections.Annotations
 		}
 	}
-	if footer := c.stored.Footer.Content().Items(); footer.Len() > 0 {
+	if len(c.stored.Footer) > 0 {
 		c.lost |= sections.Footer
+	}
+	if len(c.stored.Annotations) == 0 {
+		return nil
 	}
 	forged := false
 	for it := c.stored.Annotations.Content().Items(); it.Len() > 0; {

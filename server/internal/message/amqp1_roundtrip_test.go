@@ -2,6 +2,7 @@ package message_test
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -12,6 +13,7 @@ import (
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/internal/testsize"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
 )
@@ -37,6 +39,9 @@ func checkRoundTrips(t *testing.T, encoded []byte) {
 		imported := &message.Message{Keys: stored.Keys, Header: stored.Header, Body: stored.Body}
 		imported.ScanHeaders()
 		check("from an archive", imported)
+		if sent.BodyCode == wire.CodeValue && imported.Flags&segment.FlagAMQP1 == 0 {
+			t.Fatalf("after an import of %x, MQTT and the tools would not decode the body", encoded)
+		}
 		if !bytes.Equal(imported.VisibleHeader(), stored.VisibleHeader()) && stored == m && len(sent.MessageAnnotations) == 0 {
 			t.Fatalf("an import of %x has changed what consumers of AMQP 0-9-1 get", encoded)
 		}
@@ -119,6 +124,34 @@ func TestBareMessageSurvivesEveryWay(t *testing.T) {
 	}
 }
 
+func TestEarlierMessagesDoNotAffectAConversion(t *testing.T) {
+	r := sampler{rand.New(rand.NewPCG(5, 6))}
+	part := func(parts ...[]byte) []byte { return parts[r.IntN(len(parts))] }
+	ttl := wire.Header{Durable: true, Priority: wire.Some[uint8](1), TTL: wire.Some[uint32](math.MaxUint32)}
+	var reader, writer message.AMQP1
+	for range 2000 {
+		encoded := slices.Concat(
+			part(nil, ttl.Append(nil), ttl.Append(nil), section(wire.CodeHeader, wire.List{"malformed"})),
+			part(nil, nil, nil, annotations("x-a", r.IntN(2) == 0)), part(nil, nil, nil, fields{wire.MessageID: "id"}.section()),
+			part(nil, data("a"), data(strings.Repeat("b", 256)), []byte{0, 0x53, 0x75, 0xb0, 0, 0, 0, 1, 'c'}))
+		var s wire.Sections
+		_ = s.Parse(encoded)
+		keys, origin := amqp.MakeKeys("", r.pick("a", "a", "b").(string)), r.pick("", "", "origin").(string)
+		d := r.pick(message.Delivered{}, message.Delivered{First: true}, message.Delivered{First: true, HasOffset: true}).(message.Delivered)
+		convert := func(reader, writer *message.AMQP1) string {
+			var m message.Message
+			if err := reader.Message(&m, &s, keys, origin, 0); err != nil {
+				return err.Error()
+			}
+			head, _, _, err := writer.Encode(nil, keys, m.Header.Raw, m.Body[0], m.Flags, &d)
+			return fmt.Sprint(m.Header, m.Body, head, err)
+		}
+		if got, want := convert(&reader, &writer), convert(new(message.AMQP1), new(message.AMQP1)); got != want {
+			t.Fatalf("%x:\n got %s\nwant %s", encoded, got, want)
+		}
+	}
+}
+
 // FuzzAMQP1 reads its input as a message of AMQP 1.0, and as what a client of AMQP 0-9-1 may put into headers.
 func FuzzAMQP1(f *testing.F) {
 	r := sampler{rand.New(rand.NewPCG(3, 4))}
@@ -166,7 +199,7 @@ func hotPaths(t testing.TB) map[string]func() {
 	var s wire.Sections
 	var p message.Message
 	var head []byte
-	encoded := usual()
+	encoded, plain := usual(), slices.Concat(long((&wire.Header{Durable: true}).Append(nil)), data(strings.Repeat("x", 1024)))
 	stored := store(t, encoded)
 	foreign := publish(t, visible(t, stored), stored.Body[0])
 	encode := func(m *message.Message) func() {
@@ -174,12 +207,17 @@ func hotPaths(t testing.TB) map[string]func() {
 			head, _, _, _ = a.Encode(head[:0], m.Keys, m.Header.Raw, m.Body[0], m.Flags, &message.Delivered{First: true})
 		}
 	}
-	return map[string]func(){
-		"publish": func() {
+	decode := func(encoded []byte) func() {
+		return func() {
 			if s.Parse(encoded) != nil || a.Message(&p, &s, toQueue, "", 0) != nil {
 				t.Fatal("the message is refused")
 			}
-		},
+		}
+	}
+	return map[string]func(){
+		"publish":            decode(encoded),
+		"publish-plain":      decode(plain),
+		"deliver-plain":      encode(store(t, plain)),
 		"deliver":            encode(stored),
 		"deliver-from-0-9-1": encode(foreign),
 	}

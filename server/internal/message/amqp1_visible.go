@@ -21,7 +21,6 @@ func appendShown(dst []byte, h *amqp.Header) []byte {
 	if s.Shown == 0 {
 		return dst
 	}
-	s.Shown |= sections.Footer // even an empty one
 	if len(s.Properties) > 0 && s.Shown&sections.Properties == 0 || len(s.Application) > 0 && s.Shown&sections.Application == 0 {
 		var a AMQP1
 		back, _ := a.convert(nil, h, 0, false)
