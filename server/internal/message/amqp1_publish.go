@@ -91,6 +91,7 @@ type conversion struct {
 	lost   sections.Set // the sections of which the conversion loses something
 
 	idInHeader bool // a message-id or correlation-id has become a header
+	fromJMS    bool
 
 	buf   []byte
 	flags amqp.Property
@@ -160,7 +161,9 @@ func (c *conversion) headers(keys amqp.Keys) error {
 	forged := false
 	for it := c.stored.Annotations.Content().Items(); it.Len() > 0; {
 		key, value := it.Next(), it.Next()
-		if name, _ := key.Text(); isBrokers(name) {
+		name, _ := key.Text()
+		c.fromJMS = c.fromJMS || string(name) == "x-opt-jms-msg-type"
+		if isBrokers(name) {
 			forged = true
 		} else if err := c.annotation(name, value); err != nil {
 			return err
@@ -362,8 +365,10 @@ func (c *conversion) rest(head *wire.Header, durable bool) {
 		mode = amqp.Persistent
 	}
 	c.buf, c.flags = append(c.buf, mode), c.flags|amqp.PropertyDeliveryMode
-	if head.Priority.Set {
-		c.buf, c.flags = append(c.buf, head.Priority.Value), c.flags|amqp.PropertyPriority
+	// JMS clients omit their default priority. A classic queue would take that for 0, and deliver priorities 1 to 3 first.
+	if head.Priority.Set || c.fromJMS {
+		const defaultPriority = 4
+		c.buf, c.flags = append(c.buf, head.Priority.Or(defaultPriority)), c.flags|amqp.PropertyPriority
 	}
 	c.property(amqp.PropertyCorrelationID, c.correlationID)
 	c.property(amqp.PropertyReplyTo, c.replyTo)
