@@ -1,0 +1,33 @@
+// Package jms has a test that replays what Apache Qpid JMS sent to the broker, and compares the broker's answers with those that the
+// client accepted. The test needs no Java.
+//
+// Each file in testdata is the transcript of one method of Scenarios.java. To record them again, unpack a release of Qpid JMS and run
+//
+//	go test ./tools/clients/jms -jms.classpath '/path/to/apache-qpid-jms/lib/*'
+//
+// A proxy then writes down the frames between Java and a new broker, and a transcript is saved if its scenario succeeds.
+//
+// # Transcripts
+//
+// A line is a frame: the number of the connection, a dot, the channel, ">" from the client or "<" from the broker, and the frame's values.
+//
+//	1.1 > detach(handle=0 closed=true)
+//
+// The client's lines encode to exactly the bytes that it sent.
+//
+//	7  "text"  :symbol  b"binary"     uint, string, symbol, binary
+//	int(-1)  ubyte(2)  double(2.5)    the other numbers
+//	[a b]  {key=value}  <:a :b>       list, map, array of symbols
+//	attach(name="n" handle=0)         a described list, without its null fields
+//	data(b"abc")  described(:d "v")   other described values
+//	+[a b]  +header(durable=true)     the 32-bit encoding where the 8-bit one would do
+//	timestamp(@+25)                   25 ms after the scenario began
+//	${1}                              the first transaction id or random name that the broker generated
+//
+// The broker's lines lack the fields that are false or depend on timing or the build, and have one disposition for each delivery.
+//
+// # Replay
+//
+// The test sends a client's line when all broker's lines above it have arrived. The broker's frames must keep their order within a link,
+// but not between links.
+package jms
