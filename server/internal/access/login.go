@@ -24,7 +24,7 @@ type Credentials struct {
 	CertificateVerified bool
 	// Bearer means that Password is a token that names the user. Backends that check passwords refuse it.
 	Bearer bool
-	// Protocol is amqp091, mqtt or http, as RabbitMQ counts logins. Peer is the client's address without the port.
+	// Protocol is amqp091, amqp10, mqtt or http, as RabbitMQ counts logins. Peer is the client's address without the port.
 	Protocol, Peer string
 	// VHost is the virtual host, if it is known at the login: for MQTT, and for API requests that name one. ClientID is an MQTT client's.
 	VHost, ClientID string

@@ -46,7 +46,7 @@ func (r *request) connectionDetails(c *monitor.Connection) object {
 	return o
 }
 
-// clientName returns the name that the client gave its connection, or its MQTT client id.
+// clientName returns the name that the client gave its connection, or else its MQTT client id or AMQP 1.0 container id.
 func clientName(c *monitor.Connection) string {
 	name, _ := c.Properties["connection_name"].(string)
 	return strings.ToValidUTF8(cmp.Or(name, c.ClientID), "�")
@@ -83,6 +83,12 @@ var connectionColumns = columns[monitor.Connection]{
 	"user_provided_name": func(_ *request, c *monitor.Connection) any {
 		if name, ok := c.Properties["connection_name"].(string); ok {
 			return strings.ToValidUTF8(name, "�")
+		}
+		return absent{}
+	},
+	"container_id": func(_ *request, c *monitor.Connection) any {
+		if id, ok := c.ContainerID(); ok {
+			return id
 		}
 		return absent{}
 	},

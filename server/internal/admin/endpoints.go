@@ -96,6 +96,7 @@ func endpoints() []endpoint {
 		{get, "/api/connections/{connection}", management, "Show a connection", showConnection},
 		{remove, "/api/connections/{connection}", management, "Close a connection, as its user or an administrator; the client receives the X-Reason header", closeConnection},
 		{get, "/api/connections/{connection}/channels", management, "List the channels of a connection", listChannels},
+		{get, "/api/connections/{connection}/sessions", management, "List the sessions of an AMQP 1.0 connection, with their links", listSessions},
 		{get, "/api/channels", management, "List channels", listChannels},
 		{get, "/api/vhosts/{vhost}/channels", inside, "List the channels in a virtual host", listChannels},
 		{get, "/api/channels/{channel}", management, "Show a channel", showChannel},

@@ -52,6 +52,9 @@ func (c *Connection) tellOpened() {
 	e, certificate := f.Encryption(), f.Certificate()
 	t["ssl_protocol"], t["ssl_cipher"], t["ssl_hash"], t["ssl_key_exchange"] = e.Protocol, e.Cipher, e.Hash, e.KeyExchange
 	t["peer_cert_subject"], t["peer_cert_issuer"], t["peer_cert_validity"] = certificate.Subject, certificate.Issuer, certificate.Validity
+	if id, ok := f.ContainerID(); ok {
+		t["container_id"] = id
+	}
 	f.identify(t)
 	c.tell("connection.created", t)
 }

@@ -18,7 +18,7 @@ type Facts struct {
 	Protocol   string     // as RabbitMQ names it: AMQP 0-9-1
 	Mechanism  string     // login mechanism
 	Properties amqp.Table // client properties
-	ClientID   string     // client identifier, in protocols that have one instead of properties (MQTT)
+	ClientID   string     // MQTT's client identifier, or the container id of AMQP 1.0
 	ChannelMax int
 	FrameMax   uint32
 	Heartbeat  time.Duration
@@ -61,10 +61,18 @@ func (f *Facts) Name() string { return f.Peer + " -> " + f.Local }
 
 // ClientProperties returns the properties that the client announced.
 func (f *Facts) ClientProperties() amqp.Table {
-	if f.Properties == nil && f.ClientID != "" {
+	if _, isAMQP1 := f.ContainerID(); f.Properties == nil && f.ClientID != "" && !isAMQP1 {
 		return amqp.Table{"client_id": f.ClientID}
 	}
 	return f.Properties
+}
+
+// ContainerID returns the container id of an AMQP 1.0 client. ok is false for other protocols.
+func (f *Facts) ContainerID() (id string, ok bool) {
+	if protocolOf(f) != queue.AMQP10 {
+		return "", false
+	}
+	return f.ClientID, true
 }
 
 // Facts returns the connection's description, or nil for an internal connection.

@@ -12,7 +12,7 @@ import (
 
 // LoginCount counts the logins of a protocol since the start or the last reset.
 type LoginCount struct {
-	Protocol          string // amqp091 or http
+	Protocol          string // amqp091, amqp10, mqtt or http
 	Succeeded, Failed uint64
 }
 

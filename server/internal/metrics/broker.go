@@ -72,7 +72,7 @@ func delivered(read func(*queue.Counts) uint64) func(*scrape) []*dto.Metric {
 			}
 			add(&s.counts.Queues.Classic, "classic")
 			add(&s.counts.Queues.Quorum, "quorum")
-			if p == queue.AMQP091 {
+			if p == queue.AMQP091 || p == queue.AMQP10 {
 				add(&s.counts.Queues.Stream, "stream")
 			}
 		}
@@ -141,7 +141,7 @@ var identityMetrics = []metric{
 
 // globalMetrics are by protocol or queue type.
 var globalMetrics = []metric{
-	{heading{"", "rabbitmq_global_publishers", "Open channels and MQTT connections that have published.", gauge}, byProtocol(func(s *scrape, p queue.Protocol) float64 { return float64(s.clients.Publishers[p]) })},
+	{heading{"", "rabbitmq_global_publishers", "Open channels, AMQP 1.0 sessions and MQTT connections that have published.", gauge}, byProtocol(func(s *scrape, p queue.Protocol) float64 { return float64(s.clients.Publishers[p]) })},
 	{heading{"", "rabbitmq_global_consumers", "Consumers.", gauge}, byProtocol(func(s *scrape, p queue.Protocol) float64 { return float64(s.clients.Consumers[p]) })},
 	{heading{"", "rabbitmq_global_messages_received_total", "Messages published.", counter}, published(func(p *broker.Published) uint64 { return p.Messages })},
 	{heading{"", "rabbitmq_global_messages_received_confirm_total", "Messages published with publisher confirms.", counter}, published(func(p *broker.Published) uint64 { return p.Awaited })},

@@ -25,6 +25,7 @@ type scrape struct {
 	counts    broker.Counts
 	clients   broker.Clients
 	channels  monitor.ChannelTotals
+	links     monitor.LinkTotals
 	node      monitor.Node
 	churn     broker.Churn
 	history   broker.HistoryCounts

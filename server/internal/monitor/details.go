@@ -26,13 +26,13 @@ func (m *Monitor) Flows(pass func(vhost string) bool) (all []Flow) {
 	return all
 }
 
-// ChannelTotals are sums over all open AMQP channels.
+// ChannelTotals are sums over all open AMQP 0-9-1 channels and AMQP 1.0 sessions.
 type ChannelTotals struct{ Unconfirmed, Uncommitted, UncommittedAcks, Prefetch, SharedPrefetch int }
 
 // ChannelTotals adds up the channels. It skips MQTT connections, which have no channels in RabbitMQ and may be very many.
 func (m *Monitor) ChannelTotals() (t ChannelTotals) {
 	for _, c := range m.broker.Connections() {
-		if c.CountedAs() != queue.AMQP091 {
+		if p := c.CountedAs(); p != queue.AMQP091 && p != queue.AMQP10 {
 			continue
 		}
 		for _, s := range c.Sessions() {
@@ -41,6 +41,22 @@ func (m *Monitor) ChannelTotals() (t ChannelTotals) {
 			t.UncommittedAcks += s.UncommittedAcks
 			t.Prefetch += s.Prefetch
 			t.SharedPrefetch += s.SharedPrefetch
+		}
+	}
+	return t
+}
+
+// LinkTotals counts the sessions and links of AMQP 1.0.
+type LinkTotals struct{ Sessions, Incoming, Outgoing int }
+
+// LinkTotals adds up the sessions and links of all connections.
+func (m *Monitor) LinkTotals() (t LinkTotals) {
+	for _, c := range m.broker.Connections() {
+		sessions, _ := c.Links()
+		t.Sessions += len(sessions)
+		for _, s := range sessions {
+			t.Incoming += len(s.Incoming)
+			t.Outgoing += len(s.Outgoing)
 		}
 	}
 	return t

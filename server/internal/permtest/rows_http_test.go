@@ -6,6 +6,9 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+
+	"github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/amqp1test"
 )
 
 // routeRows are the routes of the management API. See [route] for the notation.
@@ -75,6 +78,7 @@ func routeRows() []row {
 		route("GET /api/connections/{connection}", seeConnections, connections),
 		route("DELETE /api/connections/{connection}", closeConnections, changes),
 		route("GET /api/connections/{connection}/channels", seeConnections, answers),
+		route("GET /api/connections/{connection=amqp1}/sessions", seeConnections, names).after((*tenant).attachOwnersLink),
 		route("GET /api/channels", seeConnections, shows(`"consumer_count":1`)),
 		route("GET /api/vhosts/{vhost}/channels", seeConnections, shows(`"consumer_count":1`)),
 		route("GET /api/channels/{channel}", seeConnections, names),
@@ -292,6 +296,8 @@ func (c *cell) fill(text string) string {
 	switch name, value := parts[1], parts[2]; {
 	case value == "owner":
 		return c.ownerName
+	case value == "amqp1":
+		return url.PathEscape(c.connectionWith("container_id", secretConnection))
 	case value != "":
 		return value
 	case name == "connection":
@@ -314,18 +320,28 @@ func (c *cell) fill(text string) string {
 
 // ownersConnection returns the broker's name for the owner's connection.
 func (v *tenant) ownersConnection() string {
-	var all []struct {
-		Name     string
-		Provided string `json:"user_provided_name"`
-	}
-	check(v.t, json.Unmarshal(v.admin("GET /api/vhosts/{vhost}/connections?columns=name,user_provided_name", nil), &all))
+	return v.connectionWith("user_provided_name", secretConnection)
+}
+
+// connectionWith returns the broker's name for the connection that has a value in a field.
+func (v *tenant) connectionWith(field, value string) string {
+	var all []map[string]string
+	check(v.t, json.Unmarshal(v.admin("GET /api/vhosts/{vhost}/connections?columns=name,"+field, nil), &all))
 	for _, c := range all {
-		if c.Provided == secretConnection {
-			return c.Name
+		if c[field] == value {
+			return c["name"]
 		}
 	}
 	v.t.Fatal("the owner is not connected")
 	return ""
+}
+
+// attachOwnersLink opens an AMQP 1.0 connection of the owner, with a link that has a secret name.
+func (v *tenant) attachOwnersLink() {
+	login := amqp1test.Options{User: v.ownerName, Password: password, VHost: v.vhost, Open: amqp1.Open{ContainerID: secretConnection}}
+	link := amqp1test.To("/queues/orders")
+	link.Name = secretName
+	amqp1test.Connect(v.t, v.dial(v.t, "amqp"), login).Begin().Attach(link)
 }
 
 // live is a row that follows a path as events. change puts laterSecret into its answer.
