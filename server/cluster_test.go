@@ -20,6 +20,7 @@ import (
 	"github.com/pires/go-proxyproto"
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/control"
@@ -114,7 +115,24 @@ func TestAFollowerRelaysItsClients(t *testing.T) {
 			listed.Name = fmt.Sprint(conn.LocalAddr(), " -> ", conn.RemoteAddr())
 			return errors.Join(roundTrip(conn), wantListed(leader, listed))
 		})
+
+		run("AMQP 1.0 over "+name, func(t *testing.T, _, follower *node) error {
+			c, mechanism := via.greet(t, follower.running), amqp1.Symbol("ANONYMOUS")
+			defer c.Cut()
+			if via.tls != nil {
+				mechanism = "EXTERNAL"
+			}
+			if err := openWith(c, mechanism); err != nil {
+				return err
+			}
+			return echoAMQP1(c)
+		})
 	}
+
+	t.Run("AMQP 1.0 at a change of leader", func(t *testing.T) {
+		all.changeLeaderUnderAMQP1(t, true)
+		all.changeLeaderUnderAMQP1(t, false)
+	})
 
 	run("the node's certificate logs nobody in", func(t *testing.T, _, follower *node) error {
 		anonymous := client.Clone()
@@ -323,12 +341,15 @@ func TestANodeWithoutALeaderHoldsItsClients(t *testing.T) {
 	}
 	began := time.Now()
 	held, _ := transport{}.dial(t, alone.running)
+	heldAMQP1 := transport{}.greet(t, alone.running)
+	heldAMQP1.Raw([]byte(amqp1.HeaderSASL))
 	if err := alone.ask.Request("GET", "/api/queues", nil, nil); err == nil || !strings.Contains(err.Error(), "no_leader") {
 		t.Errorf("a request for the leader: %v", err)
 	}
 	if _, err := held.Read(make([]byte, 1)); err != io.EOF || time.Since(began) < 5*time.Second {
 		t.Errorf("the client got %v after %v", err, time.Since(began))
 	}
+	heldAMQP1.ExpectHangUp()
 
 	all[0].start(t)
 	all[2].start(t)

@@ -266,6 +266,7 @@ func TestAMQPWebSocketChecksOriginsAndEchoesSubprotocols(t *testing.T) {
 		status              int
 	}{
 		{open, "https://other.example", "amqp", http.StatusSwitchingProtocols},
+		{open, "", "AMQPWSB10", http.StatusSwitchingProtocols},
 		{restricted, "https://shop.example", "binary", http.StatusSwitchingProtocols},
 		{restricted, "https://pasted.example", "amqp", http.StatusSwitchingProtocols},
 		{restricted, "", "", http.StatusSwitchingProtocols},

@@ -17,7 +17,7 @@ import (
 // webSocketServer serves AMQP or MQTT over WebSocket, at any path. Without a list of origins any page may connect: permissions depend on
 // the login inside the protocol, not on cookies. A client certificate is the exception, because a browser may send one on its own.
 func (s *Server) webSocketServer(l *listener) *http.Server {
-	options := &websocket.AcceptOptions{Subprotocols: []string{"amqp", "binary"}, InsecureSkipVerify: true} // upgrade checks the origin
+	options := &websocket.AcceptOptions{Subprotocols: []string{"amqp", "AMQPWSB10", "binary"}, InsecureSkipVerify: true} // upgrade checks the origin
 	if l.service == serviceMQTT {
 		options.Subprotocols = []string{"mqtt", "mqttv3.1"}
 	}
