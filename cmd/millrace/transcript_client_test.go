@@ -3,10 +3,14 @@ package main_test
 import (
 	"context"
 	"errors"
+	"net"
+	"net/url"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/amqp1test"
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
@@ -68,3 +72,30 @@ func publishConfirmed(ch *amqp.Channel, exchange, key string) error {
 		return errors.New("the publish was nacked")
 	}
 }
+
+// linksCommand opens an AMQP 1.0 connection with the given container id. It has a publisher, and a consumer with a selector that holds one message.
+func linksCommand(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 1 {
+		ts.Fatalf("usage: links CONTAINER")
+	}
+	broker, err := url.Parse(ts.Getenv("URL"))
+	ts.Check(err)
+	socket, err := net.Dial("tcp", broker.Host)
+	ts.Check(err)
+	ts.Defer(func() { socket.Close() })
+	s := amqp1test.Connect(scriptFailures{ts}, socket, amqp1test.Options{Open: amqp1.Open{ContainerID: args[0]}, KeepAlive: true}).
+		BeginWith(amqp1.Begin{IncomingWindow: 5000, OutgoingWindow: 5000})
+	to, from := amqp1test.To("orders"), amqp1test.From("/queues/orders")
+	to.Name, from.Name = "checkout", "worker"
+	from.Source.Filter = amqp1test.Symbols("jms-selector", amqp1.Described{Descriptor: amqp1.Symbol("apache.org:selector-filter:string"), Value: "region = 'eu'"})
+	s.Attach(to).Publish(amqp1test.Message{Application: amqp1test.Strings("region", "eu"), Data: "order"}.Encode())
+	consumer := s.Attach(from)
+	consumer.Credit(100)
+	consumer.Receive()
+	s.Sync()
+}
+
+// scriptFailures implements [amqp1test.T].
+type scriptFailures struct{ *testscript.TestScript }
+
+func (scriptFailures) Helper() {}

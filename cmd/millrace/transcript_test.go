@@ -65,6 +65,7 @@ func TestTranscripts(t *testing.T) {
 			"like":   like,
 			"broker": brokerCommand,
 			"client": clientCommand,
+			"links":  linksCommand,
 			"mklog": func(ts *testscript.TestScript, neg bool, args []string) {
 				if neg || len(args) != 2 || scenarios[args[0]] == nil {
 					ts.Fatalf("usage: mklog SCENARIO DIR, with a scenario of scenario_test.go")

@@ -101,7 +101,7 @@ func TestRabbitmqctlIsAsScriptsKnowIt(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"ping": "Ping succeeded\nexit code 00", "check_running": "fully booted and running\nexit code 00", "check_local_alarms": "reported no local alarms\nexit code 00",
-		"check_port_listener 1": "exit code 69", "status": "exit code 00", "listeners": "protocol: amqp, purpose: AMQP 0-9-1\nexit code 00",
+		"check_port_listener 1": "exit code 69", "status": "exit code 00", "listeners": "protocol: amqp, purpose: AMQP 0-9-1 and AMQP 1.0\nexit code 00",
 	} {
 		got := seen(exec.Command(brokertest.Binary(t), append([]string{"rabbitmq-diagnostics", "-q", "--data", b.Dir}, strings.Fields(line)...)...))
 		if !strings.HasSuffix(got, want) {

@@ -20,7 +20,7 @@ func Commands() []*cobra.Command {
 		noun("queue", "manage queues and their messages", queueCommands()...),
 		noun("exchange", "list, declare and delete exchanges", exchangeCommands()...),
 		noun("binding", "list, add and delete bindings", bindingCommands()...),
-		noun("connection", "list and close connections", connectionCommands()...),
+		noun("connection", "list, show and close connections", connectionCommands()...),
 		noun("consumer", "list consumers", consumerList()),
 		noun("mqtt", "manage MQTT sessions, subscriptions and retained messages", mqttCommands()...),
 		noun("user", "manage users, their passwords and their tags", userCommands()...),

@@ -21,9 +21,9 @@ var connectionState = column{title: "STATE", of: func(o object) string {
 	return o.text("state")
 }}
 
-// connectionClient is the name that a client has given its connection, or its MQTT client id.
+// connectionClient is the name that a client has given its connection, or else its container id or MQTT client id.
 var connectionClient = column{title: "CLIENT", of: func(o object) string {
-	return cmp.Or(o.text("user_provided_name"), o.text("client_properties.client_id"))
+	return cmp.Or(o.text("user_provided_name"), o.text("container_id"), o.text("client_properties.client_id"))
 }}
 
 func connectionCommands() []*cobra.Command {
@@ -31,6 +31,7 @@ func connectionCommands() []*cobra.Command {
 		listerOf("ls", "list connections", listConnections, text("NAME", "name"), text("VHOST", "vhost"), text("USER", "user"), connectionState,
 			connectionClient, protocolColumn, keepAliveColumn, wide(number("CHANNELS", "channels")), wide(rate("B/S IN", "recv_oct_details.rate")),
 			wide(rate("B/S OUT", "send_oct_details.rate")), wide(text("PRODUCT", "client_properties.product"))),
+		connectionShow(),
 		connectionClose(),
 	}
 }

@@ -21,6 +21,9 @@ var (
 		if version, ok := strings.CutPrefix(o.text("protocol"), "MQTT "); ok {
 			return "MQTT " + strings.ReplaceAll(version, "-", ".")
 		}
+		if isAMQP1(o) {
+			return "AMQP 1.0"
+		}
 		return o.text("protocol")
 	}}
 	keepAliveColumn = column{title: "KEEP-ALIVE", right: true, of: func(o object) string {

@@ -257,7 +257,7 @@ func (c *ctl) table(all []object, standard ...string) error {
 // otherFields are valid in RabbitMQ but may be missing here. Their cells are empty.
 var otherFields = strings.Fields(`owner_pid exclusive_consumer_pid slave_pids synchronised_slave_pids mirror_pids synchronised_mirror_pids disk_reads disk_writes
 	messages_ready_ram messages_unacknowledged_ram messages_persistent message_bytes_persistent open_files policy operator_policy leader members online
-	idle_since message_stats owner_pid_details user_provided_name client_properties connected_at last_blocked_by last_blocked_age`)
+	idle_since message_stats owner_pid_details user_provided_name client_properties container_id connected_at last_blocked_by last_blocked_age`)
 
 // unknownFields returns the fields that no object has. A misspelt one would look like an empty column.
 func unknownFields(all []object, fields []string) (unknown []string) {

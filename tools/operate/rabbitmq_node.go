@@ -131,7 +131,9 @@ func listeners(c *ctl) error {
 	if err := c.get(&overview, "overview"); err != nil {
 		return err
 	}
-	purposes := map[string]string{"amqp": "AMQP 0-9-1", "amqp/ssl": "AMQP 0-9-1 over TLS", "http": "HTTP API", "https": "HTTP API over TLS"}
+	purposes := map[string]string{
+		"amqp": "AMQP 0-9-1 and AMQP 1.0", "amqp/ssl": "AMQP 0-9-1 and AMQP 1.0 over TLS", "http": "HTTP API", "https": "HTTP API over TLS",
+	}
 	all, _ := overview.at("listeners").([]any)
 	for _, one := range all {
 		l, _ := one.(map[string]any)
