@@ -80,7 +80,16 @@ func (q *Queue) nextOfGroups(ready []Entry) (e Entry, ok bool) {
 	if ready = slices.DeleteFunc(ready, func(e Entry) bool { return busy[e.Group] }); len(ready) == 0 {
 		return e, false
 	}
-	return slices.MinFunc(ready, bySeq), true
+	e = slices.MinFunc(ready, bySeq)
+	others := slices.ContainsFunc(ready, func(other Entry) bool { return other.Group != e.Group })
+	q.host.unspecifiedIf(others && q.awaitsDeadLetter(e.Group), "other groups may pass one that waits for its dead letter")
+	return e, true
+}
+
+// awaitsDeadLetter reports whether a message of a group has yet to be dead-lettered. It holds the group until then.
+func (q *Queue) awaitsDeadLetter(group string) bool {
+	_, letters := q.text("dead-letter-exchange")
+	return letters && group != "" && slices.ContainsFunc(q.host.deaths, func(d death) bool { return d.queue == q && d.message.Group == group })
 }
 
 // noteOrder runs after each dispatch, and records what makes later orders uncertain.
