@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
@@ -180,7 +181,21 @@ func (t *term) serveAMQP1(kind access.Listener, conn *frontend.Conn, in frontend
 	cfg := t.mu.amqp1
 	t.mu.Unlock()
 	cfg.Listener = kind
+	if m, ok := t.server.role.(*member); ok {
+		cfg.Nodes.Members = m.nodeNames
+	}
 	t.amqp1.Serve(cfg, conn, in)
+}
+
+// nodeNames returns the names of the nodes that have joined the cluster, as clients see them.
+func (m *member) nodeNames() (names []string) {
+	status := m.node.Status()
+	for _, p := range monitor.Peers(&status) {
+		if p.Role != cluster.RoleJoining {
+			names = append(names, monitor.NodePrefix+p.Name)
+		}
+	}
+	return names
 }
 
 // answer has one of the term's handlers answer a request. It returns false, and does nothing, if the term is closing.

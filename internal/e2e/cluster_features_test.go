@@ -55,6 +55,7 @@ var clusterFeatures = map[string]func(*featureTrial) (check func()){
 	"policies":         usePolicies,
 	"backup":           useBackup,
 	"transient queues": useTransientQueues,
+	"subscriptions":    useSubscriptions,
 }
 
 // tryFeatures uses all features, changes the leader and checks them. It also reports whether the machine was so busy that another

@@ -77,6 +77,7 @@ func (c *Caller) subscribeLocked(s *Subscription, b *router.Binding, subscribers
 			return nil, 0, err
 		}
 		if h.Topology.Router.HasBinding(*b) {
+			h.use(q) // so that it does not expire before its consumer starts
 			return q, 0, nil
 		}
 	}

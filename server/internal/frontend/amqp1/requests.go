@@ -67,9 +67,9 @@ func (c *conn) Cancel(channel uint16, tag string) {
 
 // Revoke implements [broker.Revoker].
 func (c *conn) Revoke(channel uint16, tag string) bool {
-	c.endConsumer(channel, tag, func(k *consumer) *wire.Error {
-		return wire.Errorf(wire.UnauthorizedAccess, "read access to queue '%s' in vhost '%s' refused for user '%s'",
-			k.source.Queue, c.Client.VHost().Name, c.Client.User().Name)
+	c.endConsumer(channel, tag, func(k *consumer) *wire.Error { // A1-ERR-19. A subscriber may have lost its topic, not its queue.
+		return wire.Errorf(wire.DetachForced, "read access to '%s' in vhost '%s' was withdrawn from user '%s'",
+			k.source.Terminus.Address, c.Client.VHost().Name, c.Client.User().Name)
 	})
 	return true
 }

@@ -105,7 +105,7 @@ func parseV1(text string, topic bool) (a address, err error) {
 	}
 	if topic {
 		a = address{exchange: topicExchange, key: decode(text)}
-		return a, checkKey(a.key)
+		return a, checkName(a.key)
 	}
 	a = address{queue: decode(text), creates: true}
 	return a, checkName(a.queue)

@@ -47,7 +47,7 @@ func TestBadAddressesAreRefused(t *testing.T) {
 		"/", "/foo/bar", "/queues", "/queues/", "/queues/%", "/queues/%zz", "/queues/%ff", "/queues/a%0Ab", "/queues/" + long,
 		"/exchanges/", "/exchanges//k", "/exchanges/amq.default", "/exchanges/amq.default/k", "/exchanges/x/k/l", "/exchanges/x/" + long,
 		"/exchange/", "/exchange/x/k/l", "/exchange/x/" + long, "/exchange/a\nb/k", "/queue/", "/queue/a/b", "/amq/queue/", "/topic/" + long,
-		"queue://", "a\rb", long, "/management", "$management",
+		"queue://", "/topic/", "a\rb", long, "/management", "$management",
 	} {
 		if got, err := parseAddress(text, false, &Config{}); err == nil {
 			t.Errorf("%q: got %+v, want an error", text, got)

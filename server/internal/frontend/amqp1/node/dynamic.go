@@ -19,28 +19,33 @@ type temporary struct {
 
 // createTemporary creates the node that a dynamic terminus asks for, and returns the terminus for the answer.
 func (c *Client) createTemporary(asked *wire.Terminus, link string) (t temporary, answer wire.Terminus, err error) {
-	answer = wire.Terminus{Dynamic: true, ExpiryPolicy: "link-detach", Capabilities: among(asked, kindCapabilities...)}
-	mode := modeMove
 	if has(asked, topicCapabilities...) {
-		t.topic, mode = dynamicPrefix+topology.RandomName(), modeCopy // a container id could bring dots and wildcards into the key
+		t.topic = dynamicPrefix + topology.RandomName() // a container id could bring dots and wildcards into the key
 		c.registry.addTopic(name{c.vhost, t.topic})
+		answer = dynamicTerminus(modeCopy, among(asked, topicCapabilities...)...)
 		answer.Address = exchangeAddress(topicExchange, t.topic)
-	} else {
-		t.queue, _, err = c.conn.EnsureQueue(topology.QueueDeclaration{Name: temporaryQueueName(c.container.id, link), Generated: true, Exclusive: true})
-		if err != nil {
-			return temporary{}, answer, err
-		}
-		answer.Address = QueueAddress(t.queue.Name)
+		return t, answer, nil
 	}
-	answer.DynamicNodeProperties = wire.Map{
-		{Key: wire.Symbol("lifetime-policy"), Value: wire.Described{Descriptor: deleteOnClose, Value: wire.List{}}},
-		{Key: wire.Symbol("supported-dist-modes"), Value: wire.Array{mode}},
+	t.queue, _, err = c.conn.EnsureQueue(topology.QueueDeclaration{Name: temporaryQueueName(c.container.id, link), Generated: true, Exclusive: true})
+	if err != nil {
+		return t, answer, err
 	}
+	answer = dynamicTerminus(modeMove, among(asked, queueCapabilities...)...)
+	answer.Address = QueueAddress(t.queue.Name)
 	return t, answer, nil
 }
 
-// deleteOnClose is the descriptor of the only lifetime policy.
-const deleteOnClose uint64 = 0x2b
+// dynamicTerminus describes a node that ends with its link, whatever lifetime the client asked for.
+func dynamicTerminus(mode wire.Symbol, capabilities ...wire.Symbol) wire.Terminus {
+	const deleteOnClose uint64 = 0x2b
+	return wire.Terminus{
+		Dynamic: true, ExpiryPolicy: "link-detach", Capabilities: capabilities,
+		DynamicNodeProperties: wire.Map{
+			{Key: wire.Symbol("lifetime-policy"), Value: wire.Described{Descriptor: deleteOnClose, Value: wire.List{}}},
+			{Key: wire.Symbol("supported-dist-modes"), Value: wire.Array{mode}},
+		},
+	}
+}
 
 // temporaryQueueName returns a new name that tells operators whose queue it is, if there is room for that (A1-DYN-01).
 func temporaryQueueName(container, link string) string {

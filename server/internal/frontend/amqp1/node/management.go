@@ -18,10 +18,9 @@ const maxRequestBody = 256 << 10
 
 // request is a request to the management node (A1-MGMT-02).
 type request struct {
-	method string
-	name   string // the variable segment of the path, still percent-encoded
-	query  string
-	body   any
+	name  string // the variable segment of the path, still percent-encoded
+	query string
+	body  any
 }
 
 // handler serves one method of one path. The body of a response is a value for [wire.Append].
@@ -51,12 +50,12 @@ func failf(status int, format string, args ...any) error {
 
 // Manage serves a request to the management node and returns the encoded response. A refused request has a response too, so an error must
 // end the connection. A change is safe before its response is returned, as for a declaration in AMQP 0-9-1.
-func (c *Client) Manage(request *wire.Sections) (response []byte, err error) {
+func (c *Client) Manage(s *wire.Sections) (response []byte, err error) {
 	var asked wire.Properties
 	var status int
 	var body any
-	if err = asked.Decode(request.Properties); err == nil {
-		status, body, err = c.serve(&asked, request)
+	if err = asked.Decode(s.Properties); err == nil {
+		status, body, err = c.serve(&asked, s)
 	} else {
 		err = failf(400, "%v", err)
 	}
@@ -79,8 +78,8 @@ func (c *Client) serve(p *wire.Properties, s *wire.Sections) (status int, body a
 	if !hasTo || !hasMethod {
 		return 0, nil, failf(400, "a request needs a path in 'to' and a method in 'subject'")
 	}
-	r := request{method: string(method)}
 	path, query, _ := strings.Cut(string(to), "?")
+	r := request{query: query}
 	methods := paths[path]
 	if segments := strings.SplitN(path, "/", 4); len(segments) > 2 && segments[1] != "auth" {
 		r.name, segments[2] = segments[2], "*"
@@ -89,9 +88,9 @@ func (c *Client) serve(p *wire.Properties, s *wire.Sections) (status int, body a
 	switch {
 	case methods == nil:
 		return 0, nil, failf(404, "unknown path '%s'; there are /queues/:queue, /exchanges/:exchange, /bindings and /auth/tokens", excerpt(path))
-	case methods[r.method] == nil:
+	case methods[string(method)] == nil:
 		return 0, nil, failf(405, "method '%s' is not allowed for '%s'; use %s",
-			excerpt(r.method), excerpt(path), strings.Join(slices.Sorted(maps.Keys(methods)), " or "))
+			excerpt(string(method)), excerpt(path), strings.Join(slices.Sorted(maps.Keys(methods)), " or "))
 	case len(s.Body) > maxRequestBody:
 		return 0, nil, failf(400, "the body of a request must not be larger than %d bytes", maxRequestBody)
 	case s.BodyCount > 0 && s.BodyCode != wire.CodeValue:
@@ -100,8 +99,7 @@ func (c *Client) serve(p *wire.Properties, s *wire.Sections) (status int, body a
 	if r.body, err = wire.Value(s.Body).Content().Decode(); err != nil {
 		return 0, nil, failf(400, "%v", err)
 	}
-	r.query = query
-	return methods[r.method](c, &r)
+	return methods[string(method)](c, &r)
 }
 
 // failureOf returns the response to an error, or nil if the error ends the connection.

@@ -22,7 +22,7 @@ func (c *Client) getQueue(r *request) (int, any, error) {
 		if !c.vhost.AwaitsReplies(name) {
 			return 0, nil, c.vhost.NoQueue(name)
 		}
-		return 200, c.describe(&queue.Declaration{Name: name, Exclusive: true, AutoDelete: true}, topology.QueueInfo{Consumers: 1}), nil
+		return 200, c.describe(&queue.Declaration{Name: name, AutoDelete: true}, topology.QueueInfo{Consumers: 1}), nil
 	}
 	if err := c.conn.Permits.CheckAny(access.Queue(name)); err != nil {
 		return 0, nil, err

@@ -86,10 +86,10 @@ func (s *Source) openDynamic(a *wire.Attach) (err error) {
 		return err
 	case has(asked, capVolatileQueue): // A1-DYN-04
 		if a.SenderSettleMode != wire.Settled {
-			return wire.Errorf(wire.InvalidField, "direct replies cannot be acknowledged; attach with snd-settle-mode settled")
+			return wire.Errorf(wire.NotImplemented, "direct replies cannot be acknowledged; attach with snd-settle-mode settled")
 		}
 		s.Replies = true
-		s.Terminus.Terminus = wire.Terminus{Dynamic: true, ExpiryPolicy: "link-detach", Capabilities: []wire.Symbol{capVolatileQueue}}
+		s.Terminus.Terminus = dynamicTerminus(modeMove, capVolatileQueue)
 		s.Terminus.DistributionMode = modeMove
 		return nil
 	case len(asked.Capabilities) > 0 && !has(asked, kindCapabilities...) && !slices.Contains(asked.Capabilities, capSelector): // A1-ERR-06

@@ -135,7 +135,7 @@ func TestRepliesGoToARequesterThatIsThere(t *testing.T) {
 	f := start(t)
 	p := f.connect("app")
 	asked := &wire.Attach{Source: &wire.Source{Terminus: dynamic(capVolatileQueue)}}
-	f.refused(errorOf(p.attach(asked)), wire.InvalidField, "snd-settle-mode")
+	f.refused(errorOf(p.attach(asked)), wire.NotImplemented, "snd-settle-mode")
 	asked.SenderSettleMode = wire.Settled
 	l, err := p.attach(asked)
 	f.must(err)
