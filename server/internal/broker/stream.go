@@ -165,7 +165,7 @@ func (r *streamReader) wants(lsn segment.LSN, of *queue.Reading, t *turn) bool {
 		}
 		if of.Filter != nil {
 			value, ok := message.FilterValue(&header)
-			wanted = ok && slices.Contains(of.Filter, value) || !ok && of.Unfiltered
+			wanted = ok && slices.Contains(of.Filter, value) || value == "" && of.Unfiltered // as in RabbitMQ, an empty value is none
 		}
 		s, _ := of.Selector.(*selector.Selector)
 		wanted = wanted && t.matches(s, record, 0)

@@ -141,7 +141,7 @@ func TestStreamFilters(t *testing.T) {
 	_, s := start(t)
 	q := s.Conn.DeclareQueue("s", amqp1test.Strings("x-queue-type", "stream"))
 	sender := s.Sender(q)
-	for i, value := range []any{"a", "b", nil, "a", "c", "b"} {
+	for i, value := range []any{"a", "b", nil, "a", "", "b"} {
 		m := amqp1test.Message{Application: amqp1test.Strings("x", int32(i)), Data: fmt.Sprint(i)}
 		if value != nil {
 			m.Annotations = amqp1test.Symbols("x-stream-filter-value", value)
