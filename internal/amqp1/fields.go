@@ -138,8 +138,9 @@ func (f *fields) prose(name string) string {
 	return strings.ToValidUTF8(string(f.next(name, KindString).Data()), "?")
 }
 
+// decode converts a field. Its receiver may keep the result, so a few bytes must not stand for a large array.
 func (f *fields) decode(v Value) any {
-	result, err := v.Decode()
+	result, err := decode(v, 256)
 	f.fail(err)
 	return result
 }

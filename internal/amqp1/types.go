@@ -51,21 +51,19 @@ func Text(v any) (text string, ok bool) {
 }
 
 // Decode converts the value to its Go type. The result borrows nothing.
-func (v Value) Decode() (any, error) {
-	d := decoder{emptyItems: maxEmptyItems}
-	return d.decode(v)
-}
+func (v Value) Decode() (any, error) { return decode(v, maxEmptyItems) }
 
-// decoder converts values. Its limit applies to all of them together.
+// decoder converts a value. It counts down the items without data that its arrays may still have.
 type decoder struct{ emptyItems int }
 
-func (d *decoder) decode(v Value) (any, error) {
+func decode(v Value, emptyItems int) (any, error) {
 	if err := v.Check(); err != nil {
 		return nil, err
 	}
+	d := decoder{emptyItems}
 	result := d.value(v)
 	if d.emptyItems < 0 {
-		return nil, Errorf(DecodeError, "arrays without data have more than %d items", maxEmptyItems)
+		return nil, Errorf(DecodeError, "arrays without data have more than %d items", emptyItems)
 	}
 	return result, nil
 }

@@ -61,6 +61,9 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	if err == nil && toMQTT {
 		route, err = c.addTopicRoute(p, route)
 	}
+	if err == nil && s.tx != nil && s.tx.answers {
+		err = c.checkRoom(p, route)
+	}
 	if err == nil {
 		err = s.batch().Identify(c.host, p, route)
 	}

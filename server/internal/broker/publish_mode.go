@@ -1,8 +1,11 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // In AMQP 0-9-1, confirms and transactions are modes of a channel. This file serves protocols that choose for each message.
@@ -26,11 +29,33 @@ type Transaction struct {
 	annotatedBytes int
 }
 
-// PublishIn is [Session.Publish] for a message that takes effect when tx is committed.
+// PublishIn is [Session.Publish] for a message that takes effect when tx is committed. The error is a [QueueFull] if one of its
+// queues would refuse it now.
 func (s *Session) PublishIn(tx *Transaction, p *message.Message) (routed bool, err error) {
-	s.tx = &tx.transaction
+	s.tx, tx.answers = &tx.transaction, true
 	defer func() { s.tx = nil }()
 	return s.PublishConfirmed(p, false)
+}
+
+// QueueFull is the name of a queue that has no room for a message.
+type QueueFull string
+
+// Error implements error.
+func (name QueueFull) Error() string { return "queue '" + string(name) + "' exceeded maximum length" }
+
+// checkRoom returns a QueueFull if a queue of the route would refuse the message now.
+func (c *Connection) checkRoom(p *message.Message, r *state.Route) error {
+	if !slices.ContainsFunc(r.Queues, (*queue.Queue).Rejects) {
+		return nil
+	}
+	c.vhost.Queues.Lock()
+	defer c.vhost.Queues.Unlock()
+	for _, q := range r.Queues {
+		if !q.Admits(1, int64(p.Size())) {
+			return QueueFull(q.Name)
+		}
+	}
+	return nil
 }
 
 // Settle notes the outcome of a delivery. The delivery stays outstanding until the commit, which ignores it if it is not by then.

@@ -20,6 +20,7 @@ type transaction struct {
 	replies    []*message.Message // answers that no queue and no log holds (REPLY-03)
 	replyBytes int
 	written    written
+	answers    bool // each publish gets an answer, so one for a queue that is full already can be refused by itself
 	logged     bool // the batch has the reserved settlements: a commit has been refused by a full disk
 }
 

@@ -68,14 +68,13 @@ func (l *link) openConsumer(a, answer *wire.Attach) error {
 	if l.address = answer.Source.Address; !c.fits(answer) {
 		return errAttachTooLarge
 	}
-	switch {
-	case source.Replies:
+	if source.Replies {
 		err = l.consumeReplies(answer.Source)
-	case source.Queue != "":
-		err = l.consume(a.Properties)
+	} else if source.Queue != "" {
+		return l.consume(a.Properties, answer)
 	}
 	if err == nil {
-		c.send(s.channel, answer) // nothing is delivered before the first flow
+		c.send(s.channel, answer)
 	}
 	return err
 }
@@ -94,8 +93,8 @@ func (k *consumer) agreeOnOutcomes(asked *wire.Source) *wire.Source {
 	return &source
 }
 
-// consume starts the link's consumer in the broker.
-func (l *link) consume(properties wire.Map) error {
+// consume starts the link's consumer in the broker, and sends the answer before anything else of the link can be sent.
+func (l *link) consume(properties wire.Map, answer *wire.Attach) error {
 	s, c, k := l.session, l.session.conn, l.consumer
 	arguments := amqp.Table{}
 	maps.Copy(arguments, k.source.Arguments)
@@ -120,6 +119,7 @@ func (l *link) consume(properties wire.Map) error {
 	return c.Client.Consume(k.source.Queue, started, func() {
 		k.Consumer, k.queue = started, started.Queue()
 		k.singleActive = started.ReportsActivity()
+		c.send(s.channel, answer)
 	})
 }
 

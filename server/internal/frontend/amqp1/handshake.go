@@ -144,7 +144,7 @@ func shownProperties(properties wire.Map) amqp.Table {
 		case wire.Map:
 			shown[key] = shownProperties(v)
 		default:
-			shown[key] = fmt.Sprintf("%.256v", v)
+			shown[key] = fmt.Sprintf("%.256s", fmt.Sprint(v))
 		}
 	}
 	return shown

@@ -1,7 +1,10 @@
 package amqp1
 
 import (
+	"errors"
+
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
 )
 
@@ -69,22 +72,24 @@ func (l *link) publish(tx *transaction, size int) error {
 	case tx != nil:
 		l.answer(tx, result)
 	case s.Refused():
-		s.stageConfirm(l, queueFull(s.RefusedBy(), c))
+		s.stageConfirm(l, outcome{wire.CodeRejected, c.shorten(queueFull(broker.QueueFull(s.RefusedBy())))})
 	default:
 		s.stageConfirm(l, result)
 	}
 	return nil
 }
 
-// queueFull is the outcome of a message that a queue has refused (A1-OUT-03).
-func queueFull(queue string, c *conn) outcome {
-	why := wire.Errorf(wire.ResourceLimitExceeded, "queue '%s' exceeded maximum length", queue)
-	why.Info = wire.Map{{Key: wire.Symbol("queue"), Value: queue}, {Key: wire.Symbol("reason"), Value: wire.Symbol("maxlen")}}
-	return outcome{wire.CodeRejected, c.shorten(why)}
+// queueFull is the error for a message that a queue has refused (A1-OUT-03).
+func queueFull(queue broker.QueueFull) *wire.Error {
+	info := wire.Map{{Key: wire.Symbol("queue"), Value: string(queue)}, {Key: wire.Symbol("reason"), Value: wire.Symbol("maxlen")}}
+	return &wire.Error{Condition: wire.ResourceLimitExceeded, Description: queue.Error(), Info: info}
 }
 
 // refuse handles the broker's refusal of a message. What would hold for every message of a link with an address ends that link.
 func (l *link) refuse(tx *transaction, err error) error {
+	if queue, full := errors.AsType[broker.QueueFull](err); full {
+		return l.reject(tx, queueFull(queue))
+	}
 	why := node.Condition(err)
 	if l.publisher.target.Anonymous || why == nil || why.Condition != wire.NotFound && why.Condition != wire.UnauthorizedAccess {
 		return l.reject(tx, err)
