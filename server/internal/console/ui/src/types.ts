@@ -99,6 +99,7 @@ export interface Samples {
   times: number[];
   ready: number[];
   unacked: number[];
+  waiting: number[]; // scheduled, retrying and parked
   consumers: number[];
   in: number[]; // messages per second in the step that ends at that time
   out: number[];
@@ -117,6 +118,7 @@ export interface QueueDepth {
   name: string;
   ready: number;
   unacked: number;
+  waiting: number;
 }
 
 /** Page is a part of a list, sorted and filtered by the broker. */
@@ -254,7 +256,35 @@ export interface Connection {
   recv_oct_details: Rate;
   send_oct_details: Rate;
   client_properties?: Record<string, unknown>;
+  container_id?: string;
   timeout: number;
+}
+
+/** SessionLinks is a session of AMQP 1.0. The client publishes on incoming links, and consumes on outgoing ones. */
+export interface SessionLinks {
+  channel_number: number;
+  incoming_links: IncomingLink[];
+  outgoing_links: OutgoingLink[];
+}
+
+interface Link {
+  handle: number;
+  link_name: string;
+  credit: number;
+}
+
+export interface IncomingLink extends Link {
+  target_address: string | null;
+  snd_settle_mode: string;
+  unconfirmed_messages: number;
+}
+
+export interface OutgoingLink extends Link {
+  source_address: string | null;
+  queue_name: string;
+  send_settled: boolean;
+  consumer_timeout: boolean;
+  filter: { name: string; value: unknown }[];
 }
 
 export interface Channel {

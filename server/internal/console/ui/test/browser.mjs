@@ -4,6 +4,7 @@
 import { openConsole } from './page.mjs';
 import accessibility from './steps/accessibility.mjs';
 import admin from './steps/admin.mjs';
+import amqp1 from './steps/amqp1.mjs';
 import history, { beginGrowth, continueGrowth } from './steps/history.mjs';
 import layout from './steps/layout.mjs';
 import login from './steps/login.mjs';
@@ -31,6 +32,7 @@ try {
   await traffic(test);
   await accessibility(test);
   await mqtt(test);
+  await amqp1(test);
   await continueGrowth(test);
   await layout(test);
   await outages(test);

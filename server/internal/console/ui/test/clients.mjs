@@ -1,4 +1,4 @@
-// Minimal AMQP 0-9-1 and MQTT 3.1.1 clients, for what the HTTP API cannot create: named connections, consumers and sessions.
+// Minimal AMQP 0-9-1, AMQP 1.0 and MQTT 3.1.1 clients, for what the HTTP API cannot create: named connections, consumers and sessions.
 import { once } from 'node:events';
 import { connect } from 'node:net';
 
@@ -81,6 +81,36 @@ export async function amqpClient(address, name, { user = 'guest', password = 'gu
       socket.end(method(connection, 50, u16(200), shortString(''), u32(0)));
     },
   };
+}
+
+/** amqp1Client attaches a sender and a receiver with a selector to a queue, which that creates. It does not read the answers. */
+export function amqp1Client(address, containerID, queue) {
+  const [none, yes, no, zero, one] = [[0x40], [0x41], [0x42], [0x43], [0x52, 1]];
+  const string = (text) => join([0xa1], shortString(text));
+  const symbol = (text) => join([0xa3], shortString(text));
+  const compound = (code, ...items) => join([code], longString(join(u32(items.length), ...items)));
+  const composite = (code, ...fields) => join([0, 0x53, code], compound(0xd0, ...fields));
+  const frame1 = (type, body) => join(u32(8 + body.length), [2, type, 0, 0], body);
+  const filter = compound(
+    0xd1,
+    symbol('jms-selector'),
+    join([0], symbol('apache.org:selector-filter:string'), string("region = 'eu'")),
+  );
+  const source = composite(0x28, string(queue), none, none, none, none, none, none, filter);
+
+  const [host, port] = address.split(':');
+  const socket = connect(Number(port), host).resume();
+  socket.on('error', () => {}); // the broker has stopped
+  socket.write(join('AMQP', [3, 1, 0, 0], frame1(1, composite(0x41, symbol('ANONYMOUS'))), 'AMQP', [0, 1, 0, 0]));
+  for (const performative of [
+    composite(0x10, string(containerID)),
+    composite(0x11, none, zero, one, one),
+    composite(0x12, string('<b>sender'), zero, no, none, none, none, composite(0x29, string(queue))),
+    composite(0x12, string('receiver'), one, yes, none, none, source),
+  ]) {
+    socket.write(frame1(0, performative));
+  }
+  return { close: () => socket.end(frame1(0, composite(0x18))) };
 }
 
 /** mqttClient connects with a persistent session. */

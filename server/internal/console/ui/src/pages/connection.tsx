@@ -9,7 +9,8 @@ import { Name, visible } from '../parts/text';
 import { go, href } from '../route';
 import type { Channel, Connection, Subscription } from '../types';
 import { ChannelMode, channelRate } from './channels';
-import { ConnectionState, clientID, displayName, isMQTT, keepAliveOf, protocolOf } from './connections';
+import { Links } from './connection_links';
+import { ConnectionState, clientID, displayName, isAMQP1, isMQTT, keepAliveOf, protocolOf } from './connections';
 
 export function ConnectionPage({ name }: { name: string }) {
   const address = `/api/connections${path(name)}`;
@@ -37,11 +38,16 @@ export function ConnectionPage({ name }: { name: string }) {
         </button>
       </Head>
       <div class="grid two">
-        {isMQTT(connection) ? <Subscriptions of={connection} /> : <ChannelList from={`${address}/channels`} />}
+        {isMQTT(connection) ? (
+          <Subscriptions of={connection} />
+        ) : (
+          <ChannelList from={`${address}/channels`} noun={isAMQP1(connection) ? 'Session' : 'Channel'} />
+        )}
         <Panel title="Client">
           <Facts of={factsOf(connection)} />
         </Panel>
       </div>
+      {isAMQP1(connection) && <Links from={`${address}/sessions`} vhost={connection.vhost} />}
       {closing && (
         <Dialog title="Close the connection?" submit="Close" danger onClose={() => setClosing(false)} act={close}>
           <p>Its unacked messages will be requeued. Most clients reconnect automatically.</p>
@@ -58,6 +64,7 @@ function factsOf(connection: Connection): Fact[] {
   );
   return [
     ['Client ID', visible(clientID(connection))],
+    ['Container ID', visible(connection.container_id ?? '')],
     ['Protocol', protocolOf(connection)],
     [isMQTT(connection) ? 'Keep-alive' : 'Heartbeat', keepAliveOf(connection)],
     ['From', `${connection.peer_host}:${connection.peer_port}`],
@@ -70,12 +77,12 @@ function factsOf(connection: Connection): Fact[] {
   ];
 }
 
-function ChannelList({ from }: { from: string }) {
+function ChannelList({ from, noun }: { from: string; noun: 'Channel' | 'Session' }) {
   const { body: channels } = useLive<Channel[]>(from);
   return (
-    <Panel title="Channels" note={channels?.length}>
+    <Panel title={`${noun}s`} note={channels?.length}>
       {channels?.length === 0 ? (
-        <Empty>No open channels.</Empty>
+        <Empty>No open {noun.toLowerCase()}s.</Empty>
       ) : (
         <Rows
           stacks
@@ -83,10 +90,10 @@ function ChannelList({ from }: { from: string }) {
           id={({ number }) => number}
           columns={[
             {
-              title: 'Channel',
+              title: noun,
               cell: (channel) => (
                 <span class="named">
-                  <a class="name" href={href('channels', channel.name)} aria-label={`Channel ${channel.number}`}>
+                  <a class="name" href={href('channels', channel.name)} aria-label={`${noun} ${channel.number}`}>
                     {channel.number}
                   </a>
                   <ChannelMode of={channel} />

@@ -8,21 +8,24 @@ import { useScope } from '../scope';
 import type { Connection } from '../types';
 
 const fields = [
-  'name,user_provided_name,client_properties.client_id,state,protocol,timeout,peer_host,user,vhost,channels',
+  'name,user_provided_name,client_properties.client_id,container_id,state,protocol,timeout,peer_host,user,vhost,channels',
   'recv_oct_details,send_oct_details,connected_at',
 ].join();
 
 export const isMQTT = ({ protocol }: Connection) => protocol.includes('MQTT');
 
+export const isAMQP1 = ({ protocol }: Connection) => protocol === 'AMQP 1-0';
+
 export const clientID = (connection: Connection) =>
   isMQTT(connection) ? `${connection.client_properties?.client_id ?? ''}` : '';
 
 /** displayName prefers the name that the client chose to the broker's "host:port -> host:port". */
-export const displayName = (connection: Connection) => clientID(connection) || connection.user_provided_name || connection.name;
+export const displayName = (connection: Connection) =>
+  clientID(connection) || connection.user_provided_name || connection.container_id || connection.name;
 
-/** protocolOf writes MQTT versions as their users do: the API's "MQTT 3-1-1" becomes "MQTT 3.1.1". */
+/** protocolOf writes versions as their users do: the API's "MQTT 3-1-1" becomes "MQTT 3.1.1". */
 export const protocolOf = (connection: Connection) =>
-  isMQTT(connection) ? connection.protocol.replaceAll('-', '.') : connection.protocol;
+  isMQTT(connection) || isAMQP1(connection) ? connection.protocol.replaceAll('-', '.') : connection.protocol;
 
 /** keepAliveOf is the MQTT keep-alive or the AMQP heartbeat. */
 export const keepAliveOf = ({ timeout }: Connection) => (timeout ? `${count(timeout)} s` : 'off');

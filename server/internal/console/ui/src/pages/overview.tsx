@@ -137,6 +137,7 @@ function DeepestQueues({ at }: { at: number }) {
             },
             { title: 'Ready', num: true, cell: ({ ready }) => count(ready) },
             { title: 'Unacked', num: true, cell: ({ unacked }) => count(unacked) },
+            { title: 'Waiting', num: true, wide: true, cell: ({ waiting }) => count(waiting) },
           ]}
         />
       )}

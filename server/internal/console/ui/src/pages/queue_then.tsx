@@ -98,7 +98,7 @@ export function QueueThen({ vhost, name, at, history }: Props) {
 /** sampledDepth is the depth that the chart shows for a moment, if the chart covers it. */
 function sampledDepth(samples: Samples | undefined, moment: number | undefined): number | undefined {
   const i = samples && moment !== undefined ? nearestSample(samples, moment) : undefined;
-  return i === undefined ? undefined : (samples?.ready[i] ?? 0) + (samples?.unacked[i] ?? 0);
+  return i === undefined ? undefined : (samples?.ready[i] ?? 0) + (samples?.unacked[i] ?? 0) + (samples?.waiting[i] ?? 0);
 }
 
 const barOf = ({ time, messages }: Depth) => ({

@@ -67,6 +67,7 @@ function seriesOf(samples: Samples, subject: Props['subject']): { depth: Series[
     depth: [
       { label: subject === 'stream' ? 'stored' : 'ready', color: 'in', values: samples.ready, text: count },
       { label: 'unacked', color: 'out', values: samples.unacked, text: count },
+      ...(samples.waiting.some((n) => n > 0) ? [{ label: 'waiting', color: 'warn', values: samples.waiting, text: count }] : []),
     ],
     rates: [
       // A message that is routed to three queues counts three times, so this is not the publish rate.
