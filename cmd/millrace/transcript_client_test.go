@@ -73,10 +73,10 @@ func publishConfirmed(ch *amqp.Channel, exchange, key string) error {
 	}
 }
 
-// linksCommand opens an AMQP 1.0 connection with the given container id. It has a publisher, and a consumer with a selector that holds one message.
+// linksCommand opens an AMQP 1.0 connection with a publisher, and a consumer with a selector that holds one message.
 func linksCommand(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 1 {
-		ts.Fatalf("usage: links CONTAINER")
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: links CONTAINER QUEUE")
 	}
 	broker, err := url.Parse(ts.Getenv("URL"))
 	ts.Check(err)
@@ -85,7 +85,7 @@ func linksCommand(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Defer(func() { socket.Close() })
 	s := amqp1test.Connect(scriptFailures{ts}, socket, amqp1test.Options{Open: amqp1.Open{ContainerID: args[0]}, KeepAlive: true}).
 		BeginWith(amqp1.Begin{IncomingWindow: 5000, OutgoingWindow: 5000})
-	to, from := amqp1test.To("orders"), amqp1test.From("/queues/orders")
+	to, from := amqp1test.To(args[1]), amqp1test.From(amqp1test.Queue(args[1]))
 	to.Name, from.Name = "checkout", "worker"
 	from.Source.Filter = amqp1test.Symbols("jms-selector", amqp1.Described{Descriptor: amqp1.Symbol("apache.org:selector-filter:string"), Value: "region = 'eu'"})
 	s.Attach(to).Publish(amqp1test.Message{Application: amqp1test.Strings("region", "eu"), Data: "order"}.Encode())
