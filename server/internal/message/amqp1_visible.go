@@ -3,6 +3,7 @@ package message
 import (
 	"bytes"
 
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -24,7 +25,8 @@ func appendShown(dst []byte, h *amqp.Header) []byte {
 	if len(s.Properties) > 0 && s.Shown&sections.Properties == 0 || len(s.Application) > 0 && s.Shown&sections.Application == 0 {
 		var a AMQP1
 		back, _ := a.convert(nil, h, 0, false)
-		if !bytes.Equal(back.Properties, s.Properties) {
+		// A merge cannot tell whether a header such as x-group-id came from the properties or from a section that is shown.
+		if !bytes.Equal(back.Properties, s.Properties) || namesAField(s.Annotations) || namesAField(s.Application) {
 			s.Shown |= sections.Properties
 		}
 		// Many clients do not keep the order of headers.
@@ -45,6 +47,12 @@ func appendShown(dst []byte, h *amqp.Header) []byte {
 		dst = sections.AppendBytes(dst, sections.HeaderFraming, 'x', s.Framing)
 	}
 	return dst
+}
+
+// namesAField reports whether a section has a key whose header stands for a field of the properties.
+func namesAField(section wire.Value) bool {
+	entries := section.Content()
+	return entries.Lookup(HeaderGroupID) != nil || entries.Lookup(headerMessageID) != nil || entries.Lookup(headerCorrelationID) != nil
 }
 
 // Fit returns a content header of at most limit bytes, by leaving out headers that do not fit. AMQP 1.0 allows properties of any size, but
