@@ -181,6 +181,7 @@ func TestInvalidPerformativesAreRefused(t *testing.T) {
 		composite(0x10, "\xff"), attachOf(composite(0x28, "\xff"), nil), // A1-TYPE-37
 		composite(0x10, "c", Value(unhex("c00105"))),
 		attachOf(Described{uint64(0x28), "q"}, nil),
+		composite(0x18, composite(0x1d, Symbol("e"), nil, Map{{Symbol("nulls"), make(Array, 1000)}})),
 	} {
 		wantRefused(t, encoded, DecodeError)
 	}

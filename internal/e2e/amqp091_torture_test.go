@@ -20,6 +20,7 @@ import (
 
 	stock "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/amqp1test"
 	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -40,6 +41,8 @@ type torture struct {
 	rabbit4 ending
 	why     string
 	once    bool // slow, so it runs only in the first round
+	// amqp1 makes it a case of AMQP 1.0, which checks the response itself.
+	amqp1 func(s *amqp1test.Session, sender, receiver *amqp1test.Link)
 }
 
 // ending is the outcome of a torture for the connection.
@@ -94,7 +97,7 @@ func (e ending) matches(want ending) bool {
 // remain.
 func TestTorture(t *testing.T) {
 	b := brokertest.New(t, "--max-message-size", "1MiB")
-	cases := tortures()
+	cases := append(tortures(), amqp1Tortures()...)
 	rounds := *tortureRounds
 	if b.External() {
 		rounds = 1
@@ -146,6 +149,10 @@ func TestTorture(t *testing.T) {
 
 // run runs the case and checks its ending.
 func (c *torture) run(t *testing.T, b *brokertest.Broker) {
+	if c.amqp1 != nil {
+		c.runAMQP1(t, b)
+		return
+	}
 	p, err := dialRaw(b)
 	if err == nil && !c.bare {
 		err = p.handshake()
