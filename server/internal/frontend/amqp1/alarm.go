@@ -46,10 +46,13 @@ func (c *conn) noticeAlarms() {
 
 // checkAlarms is noticeAlarms, and stops reading a client that goes on publishing.
 func (c *conn) checkAlarms() error {
-	if c.noticeAlarms(); c.inAlarm > alarmTolerance {
-		return c.AwaitAlarms()
+	if c.noticeAlarms(); c.inAlarm <= alarmTolerance {
+		return nil
 	}
-	return nil
+	if err := c.flush(); err != nil { // deferred publishes keep an alarm of their own
+		return err
+	}
+	return c.AwaitAlarms()
 }
 
 // Blocked implements [frontend.Handler].

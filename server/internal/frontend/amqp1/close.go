@@ -70,6 +70,7 @@ func (c *conn) fail(err error) error {
 		failed := wire.Map{{Key: wire.Symbol("amqp:connection-establishment-failed"), Value: true}}
 		c.send(0, &wire.Open{ContainerID: c.Config.Broker.NodeName(), Properties: failed})
 	}
+	c.silent.Store(true)
 	c.send(0, &wire.Close{Error: c.shorten(why)})
 	if c.state = closing; !opened || why == errIdle {
 		return frontend.ErrEnd
@@ -92,7 +93,7 @@ func (c *conn) explain(err error) *wire.Error {
 		return errShutdown
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.state == running:
 		return errIdle
-	case broken || errors.Is(err, io.EOF) || frontend.IsEnd(err) || c.state < awaitOpen:
+	case broken || c.readFailed || frontend.IsEnd(err) || c.state < awaitOpen:
 		return nil
 	case errors.Is(err, broker.ErrNotLeader) || c.Config.Broker.HandingOver(): // the next leader may succeed
 		return errShutdown
@@ -166,7 +167,7 @@ func (c *conn) release(how ending) {
 		}
 		c.dropSession(s)
 	}
-	if err != nil && !errors.Is(err, broker.ErrNotLeader) {
+	if err != nil && !errors.Is(err, broker.ErrNotLeader) && !errors.Is(err, wal.ErrFull) { // nothing that these lose was confirmed
 		c.Logger().Error("the connection's last operations were not stored", "error", err)
 	}
 	if c.nodes != nil {

@@ -12,7 +12,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // conn is one connection.
@@ -22,6 +21,7 @@ type conn struct {
 	cfg      Config  // immutable
 	out      frontend.Writer
 	requests requests
+	silent   atomic.Bool  // close was sent, and not even heartbeats may follow
 	unqueued atomic.Int64 // bytes of direct replies and management responses in the outbox
 
 	// mu guards what other goroutines read: the sessions and their links. Only the reader changes them, so it reads without the lock.
@@ -34,19 +34,21 @@ type conn struct {
 	frameMax, peerFrameMax uint32
 	channelMax             uint16
 
-	in        frontend.Input
-	state     state
-	mechanism wire.Symbol // while a challenge waits for its response
-	login     access.Login
-	nodes     *node.Client
-	recent    *session  // the session used last, nil or in sessions
-	now       int64     // when the current buffer was read, in ms
-	deadline  time.Time // the read deadline last set by extendDeadline
-	answered  bool      // the last read had a frame that gets an answer
-	mustPay   bool      // the rate limits must be checked before the next frame
-	leaving   bool      // the connection is ending, and waits for nothing more
+	in         frontend.Input
+	state      state
+	mechanism  wire.Symbol // while a challenge waits for its response
+	login      access.Login
+	nodes      *node.Client
+	recent     *session  // the session used last, nil or in sessions
+	now        int64     // when the current buffer was read, in ms
+	deadline   time.Time // the read deadline last set by extendDeadline
+	answered   bool      // the last read had a frame that gets an answer
+	mustPay    bool      // the rate limits must be checked before the next frame
+	readFailed bool      // the transport has returned an error, which is no fault of the broker
+	leaving    bool      // the connection is ending, and waits for nothing more
 
 	confirming []*session // have publishes that the next flush confirms
+	deferred   *deferral  // nil unless the log has refused the staged publishes
 	settles    int        // staged
 	publishers int        // links
 	partial    int        // links with an incomplete message
@@ -109,6 +111,7 @@ func (c *conn) readOnce() error {
 		return c.checkStalls()
 	}
 	if err != nil {
+		c.readFailed = true
 		return err
 	}
 	if c.now = c.Config.Broker.Now(); c.answered {
@@ -157,7 +160,7 @@ func (c *conn) handleInput() error {
 // afterFrame keeps the staged work small, and makes a publisher wait that must.
 func (c *conn) afterFrame() error {
 	if c.Client.Full() || c.settles >= settlesAtOnce {
-		if err := c.flush(); err != nil {
+		if err := c.tryFlush(); err != nil {
 			return err
 		}
 	}
@@ -169,7 +172,7 @@ func (c *conn) afterFrame() error {
 
 // finishInput does what is due once for each read.
 func (c *conn) finishInput() error {
-	if err := c.flush(); err != nil {
+	if err := c.tryFlush(); err != nil {
 		return err
 	}
 	c.ready, c.sections, c.transfer, c.disposition = message.Message{}, wire.Sections{}, wire.Transfer{}, wire.Disposition{} // they point into the buffer
@@ -253,18 +256,4 @@ func (c *conn) connectionFrame(f wire.Frame, body *wire.Body) error {
 // send adds a frame to the outbox.
 func (c *conn) send(channel uint16, p wire.Performative) {
 	c.out.Add(func(dst []byte) []byte { return wire.AppendFrame(dst, channel, p) })
-}
-
-// flush passes the staged work to the broker.
-func (c *conn) flush() error {
-	for _, s := range c.confirming {
-		s.awaitStaged()
-	}
-	clear(c.confirming)
-	c.confirming, c.settles = c.confirming[:0], 0
-	err := c.Client.Flush()
-	if errors.Is(err, wal.ErrFull) {
-		err = c.awaitRoom(c.Client.Flush)
-	}
-	return err
 }

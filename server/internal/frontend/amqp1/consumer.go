@@ -31,6 +31,7 @@ type consumer struct {
 
 	granted   bool   // a flow has arrived
 	draining  bool   // the last flow asked for a drain
+	cancelled bool   // in the broker
 	responses uint32 // from the management node so far
 }
 
@@ -141,11 +142,20 @@ func (s *session) countConsumers() (n int) {
 func (l *link) stopConsumer() {
 	s, c := l.session, l.session.conn
 	if l.consumer.Consumer != nil {
-		c.Client.CancelConsumer(l.consumer.Consumer)
+		c.Client.ChangeCredit(l.consumer.Consumer, false, func(credit *queue.Credit) { credit.Messages, credit.Drain = 0, false })
 	} else if s.replies == l {
 		l.stopReplies()
 	}
 	c.out.AddCall(func(out *output) { s.dropBacklog(out, l) })
+}
+
+// cancel ends the consumer of a link that has been stopped. Its deliveries must have been returned first, or the next single active
+// consumer would get later messages before them.
+func (l *link) cancel() {
+	if k := l.consumer; k != nil && k.Consumer != nil && !k.cancelled {
+		k.cancelled = true
+		l.session.conn.Client.CancelConsumer(k.Consumer)
+	}
 }
 
 // consumerFlow handles a grant of credit (A1-CRED-01). Sequence numbers compare only within 2³¹, so more credit than that is cut.

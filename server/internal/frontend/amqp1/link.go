@@ -43,7 +43,10 @@ func (s *session) attach(a *wire.Attach, size int, invalid error) error {
 	case s.links[a.Handle] != nil:
 		return s.fail(wire.Errorf(wire.HandleInUse, "handle %d is in use", a.Handle))
 	}
-	answer := &wire.Attach{Name: a.Name, Handle: a.Handle, Role: !a.Role, SenderSettleMode: a.SenderSettleMode, ReceiverSettleMode: a.ReceiverSettleMode}
+	answer := &wire.Attach{ // a refusal must not repeat a mode that is invalid
+		Name: a.Name, Handle: a.Handle, Role: !a.Role,
+		SenderSettleMode: min(a.SenderSettleMode, wire.Mixed), ReceiverSettleMode: min(a.ReceiverSettleMode, wire.Second),
+	}
 	if a.Role == wire.Receiver {
 		answer.InitialDeliveryCount = wire.Some[uint32](0)
 	}
@@ -177,7 +180,7 @@ func (l *link) stop() {
 
 // close releases the node of a link that has been stopped.
 func (l *link) close(unsubscribe bool) (err error) {
-	switch {
+	switch l.cancel(); {
 	case l.closed:
 	case l.publisher != nil && l.publisher.target != nil:
 		l.publisher.target.Close()

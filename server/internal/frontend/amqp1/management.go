@@ -41,7 +41,7 @@ func (l *link) manage(request *wire.Sections) error {
 	case c.unqueued.Load() > maxUnqueued:
 		return l.fail(wire.Errorf(wire.ResourceLimitExceeded, "the client has left more than %d bytes of responses unread", maxUnqueued))
 	}
-	if err := c.flush(); err != nil {
+	if err := c.tryFlush(); err != nil {
 		return err
 	}
 	c.answered = true

@@ -38,7 +38,7 @@ func (c *conn) recount() {
 	if c.readerMemory() == c.counted {
 		return
 	}
-	if !c.Client.HasSpareMemory() {
+	if !c.Client.HasSpareMemory() && c.deferred == nil {
 		c.in.Shrink()
 		c.Client.FreeBatch()
 	}

@@ -135,7 +135,7 @@ func (s *session) transfer(t *wire.Transfer, payload []byte) error {
 		}
 		err = l.receive(p.partial.B)
 		if err == nil && p.reserved > frontend.LargeMessage { // the reservation covers the copy in the batch too
-			err = s.conn.flush()
+			err = s.conn.tryFlush()
 		}
 	default:
 		err = l.receive(payload)

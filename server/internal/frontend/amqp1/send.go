@@ -78,7 +78,12 @@ func (c *conn) SendLater() { c.out.SendLater() }
 func (c *conn) SendNow(syncer bool) { c.out.SendNow(syncer) }
 
 // AppendHeartbeat implements [frontend.Encoder].
-func (c *conn) AppendHeartbeat(dst []byte) []byte { return wire.AppendHeartbeat(dst) }
+func (c *conn) AppendHeartbeat(dst []byte) []byte {
+	if c.silent.Load() {
+		return dst
+	}
+	return wire.AppendHeartbeat(dst)
+}
 
 // AppendUndelivered implements [frontend.Encoder]. The client notices nothing.
 func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {

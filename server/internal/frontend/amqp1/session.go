@@ -143,7 +143,11 @@ func (s *session) frame(body *wire.Body, size int) error {
 		return s.disposition(&c.disposition)
 	}
 	p, invalid := body.Performative()
-	if err := c.flush(); err != nil { // the other frames see the effects of staged work
+	flush := c.tryFlush
+	if body.Code == wire.CodeDetach || body.Code == wire.CodeEnd { // their answers follow the outcomes of all publishes
+		flush = c.flush
+	}
+	if err := flush(); err != nil { // the other frames see the effects of staged work
 		return err
 	}
 	if attach, ok := p.(*wire.Attach); ok && (invalid == nil || isInvalidField(invalid) && attach.Identified) {
@@ -215,6 +219,9 @@ func (s *session) release(how ending) (err error) {
 			return linkOf(consumer).consumer.lost, true
 		})
 	}
+	for _, l := range s.links {
+		l.cancel()
+	}
 	s.dropTransactions()
 	s.Close()
 	for _, l := range s.links {
@@ -251,6 +258,9 @@ func (s *session) flow(f *wire.Flow) error {
 		return err
 	case l.stopped.Load():
 	case l.consumer != nil:
+		if id, _ := f.Properties.Get("txn-id"); id != nil { // A1-TX-11
+			return l.fail(wire.Errorf(wire.NotImplemented, "transactional acquisition is not supported; settle the deliveries in the transaction instead"))
+		}
 		l.consumerFlow(f)
 	default:
 		l.publisherFlow(f)

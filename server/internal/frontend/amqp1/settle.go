@@ -61,7 +61,7 @@ func (s *session) disposition(d *wire.Disposition) error {
 	if d.Settled {
 		return nil
 	}
-	if err := s.conn.flush(); err != nil { // the client forgets the deliveries when it sees the answer (A1-OUT-32)
+	if err := s.conn.tryFlush(); err != nil { // the client forgets the deliveries when it sees the answer (A1-OUT-32)
 		return err
 	}
 	s.conn.send(s.channel, &wire.Disposition{Role: wire.Sender, First: d.First, Last: d.Last, Settled: true, State: wire.State{Code: d.State.Code}})
