@@ -1,8 +1,10 @@
 package millrace_test
 
 import (
+	"fmt"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -18,7 +20,7 @@ func TestEverySupportedClauseIsTested(t *testing.T) {
 	clause := regexp.MustCompile(`\b[A-Z]+-[0-9]{2}\b`)
 	for _, f := range goFiles(t) {
 		if f.test && f.path != "internal/e2e/compat_differences_test.go" { // which lists differences and tests no clause
-			for _, id := range clause.FindAllString(string(f.text), -1) {
+			for _, id := range clause.FindAllString(amqp1Rule.ReplaceAllString(string(f.text), ""), -1) {
 				cited[id] = true
 			}
 		}
@@ -31,5 +33,37 @@ func TestEverySupportedClauseIsTested(t *testing.T) {
 		if !cited[row[1]] && !strings.HasPrefix(row[2], "Not supported") {
 			t.Errorf("%s says that %s is supported, but no test cites it", page, row[1])
 		}
+	}
+}
+
+// amqp1Rule matches the citation of a rule of AMQP 1.0. The page explains it without the prefix.
+var amqp1Rule = regexp.MustCompile(`A1-([A-Z][A-Z0-9]*-[0-9]{2})\b`)
+
+// Every rule of AMQP 1.0 that the code cites must have a row, and a test must cite a rule of every row.
+func TestRulesOfAMQP1AreExplainedAndTested(t *testing.T) {
+	const page = "docs/conformance-amqp-1-0.md"
+	rules := regexp.MustCompile(`([A-Z][A-Z0-9]*)-([0-9]{2})(?: to ([0-9]{2}))?`)
+	rowOf, untested := map[string]string{}, map[string]bool{}
+	for _, row := range regexp.MustCompile(`(?m)^\| [A-Z][^|]*`).FindAllString(read(t, page), -1) {
+		untested[row] = true
+		for _, m := range rules.FindAllStringSubmatch(row, -1) {
+			first, _ := strconv.Atoi(m[2])
+			last, _ := strconv.Atoi(m[3])
+			for n := first; n <= max(first, last); n++ {
+				rowOf[fmt.Sprintf("%s-%02d", m[1], n)] = row
+			}
+		}
+	}
+	for _, f := range goFiles(t) {
+		for _, m := range amqp1Rule.FindAllStringSubmatch(string(f.text), -1) {
+			if row, ok := rowOf[m[1]]; !ok {
+				t.Errorf("%s cites %s, which %s does not explain", f.path, m[0], page)
+			} else if f.test {
+				delete(untested, row)
+			}
+		}
+	}
+	for row := range untested {
+		t.Errorf("no test cites a rule in the row %q of %s", row, page)
 	}
 }

@@ -239,7 +239,7 @@ func TestEveryClauseCitedIsExplained(t *testing.T) {
 			if !number.Match(line) {
 				continue
 			}
-			for _, id := range clause.FindAllString(string(line), -1) {
+			for _, id := range clause.FindAllString(amqp1Rule.ReplaceAllString(string(line), ""), -1) {
 				if !explained[id] {
 					t.Errorf("%s cites %s, which %s does not explain", f.path, id, page)
 					explained[id] = true // once is enough
