@@ -81,8 +81,12 @@ func (r *run) expectHistory(got amqp1.Header, want model.Entry) {
 	if want.Delivered || !want.MayBeFlagged {
 		r.expect("first-acquirer of "+label(want.Body), got.FirstAcquirer, !want.Delivered && len(want.Deaths) == 0)
 	}
-	// A message that was handed out before without being counted may count as having failed once.
-	uncounted := want.Failures == 0 && (want.Delivered || want.MayBeFlagged)
+	if want.Bare != "" && len(want.Deaths) > 0 { // it also has the failures in its earlier queues, which the model does not keep
+		r.expect("delivery-count of "+label(want.Body)+" is too low", int(got.DeliveryCount) < want.Failures, false)
+		return
+	}
+	// A message that was handed out before a restart, or returned by another protocol, may count as having failed once.
+	uncounted := want.Failures == 0 && (want.Delivered && !want.ReturnedByLink || want.MayBeFlagged)
 	if !uncounted || got.DeliveryCount != 1 {
 		r.expect("delivery-count of "+label(want.Body), got.DeliveryCount, want.Failures)
 	}
@@ -127,9 +131,10 @@ func (r *run) expectOutcome(got amqp1.State, want model.Outcome) {
 }
 
 func attachConsumer(r *run) {
-	h, q := r.queue(unconsumed)
+	mayBeEmpty := r.oneIn(3)
+	h, q := r.queue(func(q *model.Queue) bool { return unconsumed(q) && (mayBeEmpty || len(q.Ready()) > 0) })
 	c := q.Attach()
-	if c.Link.Credit = pick(r, 0, 1, 2, 5); !q.Grouped() && r.oneIn(4) {
+	if c.Link.Credit = pick(r, 0, 1, 2, 5, 5); !q.Grouped() && r.oneIn(4) {
 		c.Selector = pick(r, "red", "blue")
 	}
 	a := amqp1test.From(amqp1test.Queue(q.Name))

@@ -104,9 +104,9 @@ func operations() []operation {
 		{"MQTT", "repeat and release a message of QoS 2", 12, releaseQoS2},
 
 		{"AMQP 1.0", "transfer a message", 40, publishAMQP1},
-		{"AMQP 1.0", "attach a consumer", 14, attachConsumer},
+		{"AMQP 1.0", "attach a consumer", 20, attachConsumer},
 		{"AMQP 1.0", "grant credit or drain", 24, grantCredit},
-		{"AMQP 1.0", "send a disposition", 50, dispose},
+		{"AMQP 1.0", "send a disposition", 70, dispose},
 		{"AMQP 1.0", "detach or lose a consumer", 10, detachConsumer},
 		{"AMQP 1.0", "transfer and settle in a transaction", 20, transactAMQP1},
 		{"AMQP 1.0", "browse", 12, browseAMQP1},

@@ -91,7 +91,7 @@ func (c *Channel) Commit(seq Seq, v Verdict) {
 func (q *Queue) settle(seq Seq, v Verdict, onLink bool) {
 	q.host.broker.effects.Unsynced = true
 	e := q.entry(seq)
-	e.held = false
+	e.held, e.ReturnedByLink = false, e.ReturnedByLink || onLink && v != Reject
 	if v == Fail && (onLink || q.Type == Quorum || q.Delays(Fail) || q.Delays(Requeue)) {
 		e.Failures++
 	}

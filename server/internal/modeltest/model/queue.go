@@ -54,6 +54,7 @@ type Entry struct {
 	State    WaitState // empty unless it waits
 	// Delivered reports that the message must have the flag redelivered, and MayBeFlagged that it may (guarantee 9).
 	Delivered, MayBeFlagged bool
+	ReturnedByLink          bool // by an AMQP 1.0 consumer, so its count of failures is exact
 
 	held         bool // unacked
 	restored     bool
