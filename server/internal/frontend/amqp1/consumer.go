@@ -33,6 +33,8 @@ type consumer struct {
 	draining  bool   // the last flow asked for a drain
 	cancelled bool   // in the broker
 	responses uint32 // from the management node so far
+
+	early func() error // handles a request to that node which has overtaken the first flow
 }
 
 func linkOf(c *queue.Consumer) *link { return c.Link.(*link) }

@@ -1,6 +1,9 @@
 package amqp1
 
 import (
+	"slices"
+	"time"
+
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 )
 
@@ -27,6 +30,41 @@ func (l *link) openResponses(a, answer *wire.Attach) error {
 	}
 	l.session.conn.send(l.session.channel, answer)
 	return nil
+}
+
+// How long a request may wait for the first flow of its pair, and how large it may be.
+const (
+	earlyRequestWait = time.Second
+	maxEarlyRequest  = 8 << 10
+)
+
+// awaitFirstFlow holds a request that has overtaken the first flow of its pair, and reports whether it did. RabbitMQ's Go client sends the
+// two from different goroutines, and waits for ever if the request is refused.
+func (l *link) awaitFirstFlow(payload []byte) bool {
+	to := l.pair()
+	if to == nil || to.consumer.granted || to.consumer.early != nil || l.settleMode != wire.Settled || len(payload) > maxEarlyRequest {
+		return false
+	}
+	payload = slices.Clone(payload)
+	to.consumer.early = func() error {
+		if l.stopped.Load() {
+			return nil
+		}
+		var request wire.Sections
+		_ = request.Parse(payload) // it was parsed when it arrived
+		return l.manage(&request)
+	}
+	time.AfterFunc(earlyRequestWait, func() { l.session.conn.request(to.consumer.resumeRequest) })
+	return true
+}
+
+// resumeRequest handles the request that awaitFirstFlow has held, if there is one.
+func (k *consumer) resumeRequest() error {
+	handle := k.early
+	if k.early = nil; handle == nil {
+		return nil
+	}
+	return handle()
 }
 
 // manage answers a request.

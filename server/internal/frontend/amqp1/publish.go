@@ -36,6 +36,9 @@ func (l *link) receive(payload []byte) error {
 	case p.coordinator:
 		return l.control(&c.sections)
 	case p.target == nil:
+		if l.awaitFirstFlow(payload) {
+			return nil
+		}
 		return l.manage(&c.sections)
 	case c.Facts().Blocked.Load():
 		c.inAlarm += len(payload)

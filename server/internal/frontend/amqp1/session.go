@@ -262,6 +262,7 @@ func (s *session) flow(f *wire.Flow) error {
 			return l.fail(wire.Errorf(wire.NotImplemented, "transactional acquisition is not supported; settle the deliveries in the transaction instead"))
 		}
 		l.consumerFlow(f)
+		return l.consumer.resumeRequest()
 	default:
 		l.publisherFlow(f)
 	}

@@ -282,3 +282,19 @@ func TestAVirtualHostIsDeletedWithItsLinks(t *testing.T) {
 		c.ExpectClose(wire.ConnectionForced)
 	}
 }
+
+func TestFirstManagementRequestMayOvertakeItsCredit(t *testing.T) {
+	c := serve(t).Connect(t, amqp1test.Options{})
+	request := amqp1test.Request("id", "PUT", "/queues/q", wire.Map{})
+	never := c.Begin().Management()
+	never.Requests.Send(request)
+	never.Requests.ExpectDetach(wire.PreconditionFailed)
+
+	late := c.Begin().Management()
+	late.Requests.Send(request)
+	if status := late.Responses.Take().Property(wire.Subject); status != "201" { // the first request had no effect
+		t.Errorf("status %v", status)
+	}
+	late.Requests.Send(request)
+	late.Requests.ExpectDetach(wire.PreconditionFailed)
+}
