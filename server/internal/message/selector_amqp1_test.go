@@ -139,10 +139,14 @@ func TestSelectorsSeeOtherProtocolsAsTheyConvert(t *testing.T) {
 				"p.message_id = 0xAB000000000000000000000000000001 AND p.correlation_id = 0x01 AND p.creation_time = 12000 AND h.priority = 7",
 			},
 		}},
-		{storedBasic(t, &amqp.Properties{Headers: amqp.Table{"x-reply-to-topic": "a.b", "CC": "user", "x-native": "\x00\x00"}}, segment.FlagNative),
-			selectorCases{sql: []string{"p.reply_to = '/exchanges/amq.topic/a.b' AND CC = 'user' AND [x-native] IS NULL"}}},
-		{storedBasic(t, &amqp.Properties{Headers: amqp.Table{"x-amqp-1.0-properties": properties, "x-amqp-1.0-app-properties": []byte{0, 0x53}}}, 0),
-			selectorCases{sql: []string{"p.subject = 'passed on' AND a IS NULL"}}},
+		{
+			storedBasic(t, &amqp.Properties{Headers: amqp.Table{"x-reply-to-topic": "a.b", "CC": "user", "x-native": "\x00\x00"}}, segment.FlagNative),
+			selectorCases{sql: []string{"p.reply_to = '/exchanges/amq.topic/a.b' AND CC = 'user' AND [x-native] IS NULL"}},
+		},
+		{
+			storedBasic(t, &amqp.Properties{Headers: amqp.Table{"x-amqp-1.0-properties": properties, "x-amqp-1.0-app-properties": []byte{0, 0x53}}}, 0),
+			selectorCases{sql: []string{"p.subject = 'passed on' AND a IS NULL"}},
+		},
 	} {
 		c.check(t, c.m)
 		head, _, _, err := new(message.AMQP1).Encode(nil, c.m.Keys, c.m.Header.Raw, nil, c.m.Flags, &message.Delivered{})

@@ -166,8 +166,14 @@ func (c *conn) answerOpen(sole bool) *wire.Open {
 		properties = append(properties, [2]string{"queue-prefix", "/queues/"}, [2]string{"topic-prefix", "/exchanges/amq.topic/"})
 	}
 	properties = append(properties, [][2]string{
-		{"broker", "Millrace"}, {"broker_version", c.cfg.Version}, {"cluster_name", open.ContainerID}, {"node", b.NodeName()},
-		{"sync", b.SyncLevel()}, {"platform", "Go"}, {"copyright", "The Millrace authors"}, {"information", "Licensed under the Apache License 2.0"},
+		{"broker", "Millrace"},
+		{"broker_version", c.cfg.Version},
+		{"cluster_name", open.ContainerID},
+		{"node", b.NodeName()},
+		{"sync", b.SyncLevel()},
+		{"platform", "Go"},
+		{"copyright", "The Millrace authors"},
+		{"information", "Licensed under the Apache License 2.0"},
 	}...)
 	for _, p := range properties {
 		open.Properties = append(open.Properties, wire.Entry{Key: wire.Symbol(p[0]), Value: p[1]})

@@ -91,7 +91,13 @@ func TestPropertyFilters(t *testing.T) {
 	}
 	values := []any{
 		"[a]", true, "", int8(-3), "p.to", uint64(math.MaxUint64), "min", int64(math.MinInt64), "f", float32(1.1), "inf", math.Inf(-1),
-		"char", wire.Char('\''), "id", id, "raw", []byte{0xff}, "empty", []byte{}, "money", wire.Decimal{1, 2, 3, 4}, "void", nil,
+		"char", wire.Char('\''), "id", id, "raw",
+		[]byte{0xff},
+		"empty",
+		[]byte{},
+		"money",
+		wire.Decimal{1, 2, 3, 4},
+		"void", nil,
 		"time", wire.Timestamp(1), "name", wire.Symbol("&x"),
 	}
 	s.Sender(q).Publish(amqp1test.Data("bare"),

@@ -28,8 +28,9 @@ func streamValues(value any) wire.Entry { return named("rabbitmq:stream-filter",
 func unfiltered(value any) wire.Entry   { return named("rabbitmq:stream-match-unfiltered", value) }
 func sql(text any) wire.Entry           { return coded("sql-filter", 0x120, text) }
 func jms(text any) wire.Entry           { return coded("jms-selector", 0x468c_0000_0004, text) }
-func noLocal() wire.Entry               { return coded("no-local", 0x468c_0000_0003, "NoLocalFilter{}") }
-func bindingKey(key any) wire.Entry     { return named("apache.org:legacy-amqp-topic-binding:string", key) }
+func noLocal() wire.Entry { return coded("no-local", 0x468c_0000_0003, "NoLocalFilter{}") }
+
+func bindingKey(key any) wire.Entry { return named("apache.org:legacy-amqp-topic-binding:string", key) }
 
 func properties(pairs ...any) wire.Entry {
 	return named("amqp:properties-filter", amqp1test.Symbols(pairs...))
@@ -49,27 +50,37 @@ func TestParse(t *testing.T) {
 		"unknown": {filter.Stream, nil, wire.Map{named("what", 1), coded("x", 7, 1), {Key: wire.Symbol("amqp:sql-filter"), Value: "a"}}, nil},
 		"blank":   {filter.Queue, wire.Map{jms(" "), sql("")}, nil, nil},
 		"not for queues": {
-			filter.Queue, wire.Map{jms("a")}, wire.Map{offset("x"), streamValues("a"), unfiltered(true), noLocal(), bindingKey("k")},
+			filter.Queue,
+			wire.Map{jms("a")},
+			wire.Map{offset("x"), streamValues("a"), unfiltered(true), noLocal(), bindingKey("k")},
 			amqp.Table{selectorArgument: "a"},
 		},
 		"stream": {
-			filter.Stream, wire.Map{offset(uint64(math.MaxUint64)), streamValues(wire.Array{"a", "b"}), unfiltered(true)}, wire.Map{offset("first")},
+			filter.Stream,
+			wire.Map{offset(uint64(math.MaxUint64)), streamValues(wire.Array{"a", "b"}), unfiltered(true)},
+			wire.Map{offset("first")},
 			amqp.Table{"x-stream-offset": int64(math.MaxInt64), "x-stream-filter": []any{"a", "b"}, "x-stream-match-unfiltered": true},
 		},
 		"undescribed": {
 			filter.Stream, wire.Map{{Key: wire.Symbol("rabbitmq:stream-offset-spec"), Value: "1h"}}, nil, amqp.Table{"x-stream-offset": "1h"},
 		},
 		"two selectors": {
-			filter.Queue, wire.Map{jms("a OR b"), named("apache.org:selector-filter:string", "c")}, nil,
+			filter.Queue,
+			wire.Map{jms("a OR b"), named("apache.org:selector-filter:string", "c")},
+			nil,
 			amqp.Table{selectorArgument: "(a OR b) AND (c)"},
 		},
 		"SQL first": {filter.Queue, wire.Map{sql("a")}, wire.Map{properties("to", "x"), application("b", true)}, amqp.Table{sqlArgument: "a"}},
 		"SQL last": {
-			filter.Queue, wire.Map{application("b", true, "a", nil), properties("to", "x")}, wire.Map{sql("a"), properties("subject", "y")},
+			filter.Queue,
+			wire.Map{application("b", true, "a", nil), properties("to", "x")},
+			wire.Map{sql("a"), properties("subject", "y")},
 			amqp.Table{sqlArgument: "p.to = 'x' AND EXISTS([a]) AND [b] = true"},
 		},
 		"subscription": {
-			filter.Subscription, wire.Map{jms("a"), noLocal(), properties("to", "x"), application("a", nil, "b", true)}, wire.Map{offset("first")},
+			filter.Subscription,
+			wire.Map{jms("a"), noLocal(), properties("to", "x"), application("a", nil, "b", true)},
+			wire.Map{offset("first")},
 			amqp.Table{selectorArgument: "a", "x-amqp1-no-local": "me", sqlArgument: "p.to = 'x' AND EXISTS([a]) AND [b] = true"},
 		},
 	} {
