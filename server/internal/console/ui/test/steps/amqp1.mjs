@@ -1,7 +1,7 @@
 // AMQP 1.0 connections, with their sessions and links.
 import { amqp1Client } from '../clients.mjs';
 
-export default async function ({ step, broker, region, row, open, heading, seen, accessible }) {
+export default async function ({ step, broker, api, region, row, open, heading, seen, accessible }) {
   await step('shows the sessions and links of an AMQP 1.0 connection', async () => {
     const client = amqp1Client(broker.amqp, '<i>billing', 'invoices');
     try {
@@ -21,5 +21,7 @@ export default async function ({ step, broker, region, row, open, heading, seen,
     } finally {
       client.close();
     }
+    await open('connections');
+    await api('DELETE', '/api/queues/%2F/invoices');
   });
 }
