@@ -109,7 +109,8 @@ var (
 	linkColumns = []column{
 		number("SESSION", "session"), number("LINK", "handle"), text("ROLE", "role"), text("ADDRESS", "address"),
 		optional(text("QUEUE", "queue_name")), number("CREDIT", "credit"), optional(number("UNCONFIRMED", "unconfirmed_messages")),
-		{title: "FILTER", of: filterText, optional: true}, wide(text("NAME", "link_name")),
+		{title: "FILTER", of: filterText, optional: true},
+		wide(text("NAME", "link_name")),
 	}
 )
 
