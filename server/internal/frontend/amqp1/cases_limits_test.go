@@ -190,6 +190,27 @@ func TestFullDiskDoesNotStopConsumersOfTheConnection(t *testing.T) { // A1-CONN-
 	f.wantContents(q, large("c")+"c", "d", "e")
 }
 
+func TestAlarmOfAFullDiskEndsWithItsPublisher(t *testing.T) { // A1-CONN-13
+	const segment = 64 << 10
+	f := setUpOwn(t, server.Config{SegmentSize: segment})
+	large := strings.Repeat("x", segment+1)
+	f.publish(q, large, large)
+	c := f.connect()
+	l := c.Begin().Sender(q)
+	transfer := l.First()
+	f.limitDisk(math.MaxInt64)
+	l.Session.Transfer(transfer, peer.Data(large+"never accepted"))
+	l.Session.Sync()
+	c.Cut()
+	brokertest.Eventually(t, "the connection ends", func() bool {
+		var connections []struct{}
+		f.API(t, "GET", "connections", nil, &connections)
+		return len(connections) == 2
+	})
+	f.limitDisk(0)
+	f.wantAlive(f.session)
+}
+
 func TestStalledInput(t *testing.T) {
 	f := setUpOwn(t, server.Config{StallTimeout: 500 * time.Millisecond})
 	l := f.session.Sender(q)
