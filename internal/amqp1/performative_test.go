@@ -65,7 +65,7 @@ var performatives = []struct {
 			otherMap, true, Some[uint32](5), 6,
 			[]Symbol{"a"},
 			[]Symbol{"b"},
-			someMap,
+			someMap, true,
 		},
 	},
 	{
@@ -155,7 +155,7 @@ func TestEachFieldIsChecked(t *testing.T) { // A1-TYPE-34, A1-TYPE-36
 }
 
 func TestTrailingFieldsAreLeftOut(t *testing.T) { // A1-TYPE-34
-	wantDecoded(t, composite(0x12, "n", uint32(0), false), &Attach{Name: "n", SenderSettleMode: Mixed})
+	wantDecoded(t, composite(0x12, "n", uint32(0), false), &Attach{Name: "n", SenderSettleMode: Mixed, Identified: true})
 	if got, want := (&Detach{}).Append(nil), unhex("005316 c00201 43"); !bytes.Equal(got, want) {
 		t.Errorf("detach is %x, want %x", got, want)
 	}
@@ -201,7 +201,7 @@ func TestInvalidTextOfAnErrorIsRepaired(t *testing.T) {
 }
 
 func TestCoordinatorIsATarget(t *testing.T) {
-	a := &Attach{Name: "n", Role: Receiver, SenderSettleMode: Mixed, Target: &Target{Terminus{Capabilities: []Symbol{"c"}}, true}}
+	a := &Attach{Name: "n", Role: Receiver, SenderSettleMode: Mixed, Target: &Target{Terminus{Capabilities: []Symbol{"c"}}, true}, Identified: true}
 	wantDecoded(t, attachOf(nil, composite(0x30, Symbol("c"))), a)
 	wantDecoded(t, Value(a.Append(nil)), a)
 }
