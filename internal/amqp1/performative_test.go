@@ -280,7 +280,7 @@ var conversation = []struct {
 			"005329c01001 a10d2f7175657565732f68656c6c6f 40 40 43",
 		&Attach{
 			Name: "s", SenderSettleMode: Mixed, Source: &Source{}, Target: &Target{Terminus: Terminus{Address: "/queues/hello"}},
-			InitialDeliveryCount: Some[uint32](0),
+			InitialDeliveryCount: Some[uint32](0), Identified: true,
 		},
 		false, "",
 	},

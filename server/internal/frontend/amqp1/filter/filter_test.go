@@ -28,7 +28,7 @@ func streamValues(value any) wire.Entry { return named("rabbitmq:stream-filter",
 func unfiltered(value any) wire.Entry   { return named("rabbitmq:stream-match-unfiltered", value) }
 func sql(text any) wire.Entry           { return coded("sql-filter", 0x120, text) }
 func jms(text any) wire.Entry           { return coded("jms-selector", 0x468c_0000_0004, text) }
-func noLocal() wire.Entry { return coded("no-local", 0x468c_0000_0003, "NoLocalFilter{}") }
+func noLocal() wire.Entry               { return coded("no-local", 0x468c_0000_0003, "NoLocalFilter{}") }
 
 func bindingKey(key any) wire.Entry { return named("apache.org:legacy-amqp-topic-binding:string", key) }
 
