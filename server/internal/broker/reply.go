@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/router"
@@ -32,53 +33,71 @@ func (c *Connection) DeclareQueue(d topology.QueueDeclaration) (topology.QueueIn
 	return c.Caller.DeclareQueue(d)
 }
 
-// ConsumeReplies starts the channel's consumer of the pseudo queue. started is called when it is
-// certain. Errors are *refusal.Error.
+// ConsumeReplies is [Session.AddReplyConsumer] for AMQP 0-9-1, which allows one such consumer on a channel.
 func (s *Session) ConsumeReplies(consumer *queue.Consumer, started func()) error {
+	if consumer.NoAck && len(s.replies) > 0 { // only this goroutine writes it
+		return refusal.Errorf(refusal.Precondition, "reply consumer already set")
+	}
+	return s.AddReplyConsumer(consumer, func(string) { started() })
+}
+
+// AddReplyConsumer starts a consumer of the pseudo queue. Before any reply, it calls started with the name by which replies reach the
+// consumer. Errors are *refusal.Error.
+func (s *Session) AddReplyConsumer(consumer *queue.Consumer, started func(name string)) error {
 	if err := s.connection.MayStay(); err != nil { // as in RabbitMQ, no read permission is needed
 		return err
 	}
+	if !consumer.NoAck {
+		return refusal.Errorf(refusal.Precondition, "reply consumer cannot acknowledge")
+	}
+	// Two parts, as RabbitMQ's has them: some programs take it apart.
+	name := replyPrefix + topology.RandomName() + "." + topology.RandomName()
 	vh := s.connection.vhost
 	vh.Queues.Lock()
 	defer vh.Queues.Unlock()
-	switch {
-	case !consumer.NoAck:
-		return refusal.Errorf(refusal.Precondition, "reply consumer cannot acknowledge")
-	case s.replies.name != "":
-		return refusal.Errorf(refusal.Precondition, "reply consumer already set")
-	}
-	// Two parts, as RabbitMQ's has them: some programs take it apart.
-	s.replies = replyConsumer{name: replyPrefix + topology.RandomName() + "." + topology.RandomName(), tag: consumer.Tag}
+	s.replies = append(s.replies, replyConsumer{name, consumer.Tag})
 	if vh.serving.replies == nil {
 		vh.serving.replies = make(map[string]*Session)
 	}
-	vh.serving.replies[s.replies.name] = s
-	started()
+	vh.serving.replies[name] = s
+	started(name)
 	return nil
 }
 
-// ReplyName returns the name by which replies reach the channel. It is valid from the call of started in [Session.ConsumeReplies].
-func (s *Session) ReplyName() string { return s.replies.name }
-
-// CancelReplies ends the channel's consumer of the pseudo queue if it has this tag.
+// CancelReplies ends the channel's consumer of the pseudo queue that has this tag, if there is one.
 func (s *Session) CancelReplies(tag string) {
 	s.connection.vhost.Queues.Lock()
 	defer s.connection.vhost.Queues.Unlock()
-	if s.replies.tag == tag {
-		s.endRepliesLocked()
+	if i := s.replyConsumerLocked(tag); i >= 0 {
+		delete(s.connection.vhost.serving.replies, s.replies[i].name)
+		s.replies = slices.Delete(s.replies, i, i+1)
 	}
 }
 
-// ConsumesReplies reports whether the channel's consumer of the pseudo queue has this tag.
+// ConsumesReplies reports whether the channel has a consumer of the pseudo queue with this tag.
 func (s *Session) ConsumesReplies(tag string) bool {
 	s.connection.vhost.Queues.Lock()
 	defer s.connection.vhost.Queues.Unlock()
-	return s.replies.name != "" && s.replies.tag == tag
+	return s.replyConsumerLocked(tag) >= 0
+}
+
+func (s *Session) replyConsumerLocked(tag string) int {
+	return slices.IndexFunc(s.replies, func(r replyConsumer) bool { return r.tag == tag })
 }
 
 func (s *Session) endRepliesLocked() {
-	delete(s.connection.vhost.serving.replies, s.replies.name)
-	s.replies = replyConsumer{}
+	s.stopRepliesLocked()
+	s.replies = nil
+}
+
+// stopRepliesLocked makes the channel's reply names unknown, and reports whether any was known.
+func (s *Session) stopRepliesLocked() (stopped bool) {
+	known := s.connection.vhost.serving.replies
+	for _, r := range s.replies {
+		stopped = stopped || known[r.name] == s
+		delete(known, r.name)
+	}
+	return stopped
 }
 
 // rewriteReplyTo puts the requester's own name into a request (REPLY-02).
@@ -86,11 +105,11 @@ func (s *Session) rewriteReplyTo(p *message.Message) error {
 	if string(p.Header.ReplyTo()) != ReplyTo {
 		return nil
 	}
-	if s.replies.name == "" { // only this goroutine writes it
+	if len(s.replies) == 0 { // only this goroutine writes it
 		return refusal.Errorf(refusal.Precondition, "fast reply consumer does not exist")
 	}
 	var err error
-	p.Header, err = amqp.ParseHeader(p.Header.AppendWithShortstr(nil, amqp.PropertyReplyTo, s.replies.name))
+	p.Header, err = amqp.ParseHeader(p.Header.AppendWithShortstr(nil, amqp.PropertyReplyTo, s.replies[0].name))
 	return err
 }
 
@@ -122,7 +141,8 @@ func (c *Connection) reply(p *message.Message) (routed bool) {
 	if vh.serving.replies[string(p.Keys.RoutingKey())] != requester {
 		return false
 	}
-	requester.connection.sink.(Replier).Reply(requester.Number, requester.replies.tag, requester.Session.NextTag(), p.Keys, content)
+	i := slices.IndexFunc(requester.replies, func(r replyConsumer) bool { return r.name == string(p.Keys.RoutingKey()) })
+	requester.connection.sink.(Replier).Reply(requester.Number, requester.replies[i].tag, requester.Session.NextTag(), p.Keys, content)
 	return true
 }
 

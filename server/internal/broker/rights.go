@@ -174,7 +174,7 @@ func (c *Connection) receivers() (consumers []*queue.Consumer, requesters []*Ses
 	c.vhost.Queues.Lock()
 	defer c.vhost.Queues.Unlock()
 	for _, s := range c.sessions {
-		if consumers = append(consumers, s.Consumers()...); s.replies.name != "" {
+		if consumers = append(consumers, s.Consumers()...); len(s.replies) > 0 {
 			requesters = append(requesters, s)
 		}
 	}
@@ -211,10 +211,7 @@ func (c *Connection) revokeReplies(requesters []*Session, why *refusal.Error, te
 	vh.Queues.Lock()
 	defer vh.Queues.Unlock()
 	for _, s := range requesters {
-		if vh.serving.replies[s.replies.name] != s {
-			continue
-		}
-		if delete(vh.serving.replies, s.replies.name); tell {
+		if s.stopRepliesLocked() && tell {
 			c.sink.CloseSession(s.Session, why)
 		}
 	}

@@ -41,7 +41,7 @@ type Session struct {
 	droppedAnnotations bool
 
 	// Guarded by the state lock; written by the connection's reader only.
-	replies replyConsumer
+	replies []replyConsumer
 
 	// Guarded by client.confirms.
 	confirms struct {

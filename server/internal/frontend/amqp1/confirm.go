@@ -15,6 +15,7 @@ type confirms struct {
 	mu struct {
 		sync.Mutex
 		waiting []run
+		replies []heldReply
 	}
 }
 
@@ -80,7 +81,8 @@ func (s *session) awaitConfirms() error {
 
 // Confirm implements [broker.Sink]. An accepted outcome is a promise: the broker calls this only after the sync of the messages up to seq.
 func (c *conn) Confirm(channel uint16, seq uint64, _ bool) {
-	f := &c.sessionOn(channel).confirms
+	s := c.sessionOn(channel)
+	f := &s.confirms
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c.out.AddConfirm(func(dst []byte) []byte {
@@ -97,6 +99,7 @@ func (c *conn) Confirm(channel uint16, seq uint64, _ bool) {
 		f.mu.waiting = slices.Delete(f.mu.waiting, 0, len(f.mu.waiting)-len(rest))
 		return dst
 	})
+	s.scheduleRepliesLocked(seq)
 }
 
 // cutRun takes from the front of runs the longest run of publishes up to seq that one disposition can cover.

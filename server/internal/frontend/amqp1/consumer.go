@@ -145,7 +145,7 @@ func (l *link) stopConsumer() {
 	s, c := l.session, l.session.conn
 	if l.consumer.Consumer != nil {
 		c.Client.ChangeCredit(l.consumer.Consumer, false, func(credit *queue.Credit) { credit.Messages, credit.Drain = 0, false })
-	} else if s.replies == l {
+	} else if s.replies[l.tag()] == l {
 		l.stopReplies()
 	}
 	c.out.AddCall(func(out *output) { s.dropBacklog(out, l) })

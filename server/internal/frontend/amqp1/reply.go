@@ -1,6 +1,10 @@
 package amqp1
 
 import (
+	"math"
+	"slices"
+	"time"
+
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -13,25 +17,56 @@ import (
 
 var _ broker.Replier = (*conn)(nil)
 
-// consumeReplies makes the link receive the session's direct replies, and gives source their address.
+// consumeReplies makes the link receive direct replies, and gives source their address.
 func (l *link) consumeReplies(source *wire.Source) error {
 	s := l.session
-	return s.ConsumeReplies(&queue.Consumer{Tag: l.tag(), NoAck: l.settleMode == wire.Settled}, func() {
-		source.Address = node.QueueAddress(s.ReplyName())
+	return s.AddReplyConsumer(&queue.Consumer{Tag: l.tag(), NoAck: l.settleMode == wire.Settled}, func(name string) {
+		source.Address = node.QueueAddress(name)
 		l.address = source.Address
-		s.setReplies(l)
+		s.conn.mu.Lock()
+		defer s.conn.mu.Unlock()
+		if s.replies == nil {
+			s.replies = make(map[string]*link)
+		}
+		s.replies[l.tag()] = l
 	})
 }
 
 func (l *link) stopReplies() {
-	l.session.CancelReplies(l.tag())
-	l.session.setReplies(nil)
+	s := l.session
+	s.CancelReplies(l.tag())
+	s.conn.mu.Lock()
+	delete(s.replies, l.tag())
+	s.conn.mu.Unlock()
+	s.sendReplies(math.MaxUint64) // none may follow the detach
 }
 
-func (s *session) setReplies(l *link) {
-	s.conn.mu.Lock()
-	defer s.conn.mu.Unlock()
-	s.replies = l
+// heldReply is a reply that waits for the confirm of the publish numbered after.
+type heldReply struct {
+	after uint64
+	send  func(*output)
+}
+
+// replyGap separates a held reply from the disposition that it waited for. Go clients handle the two in different goroutines, so the order
+// on the wire is not enough: without the gap, RabbitMQ's client lost four replies in five.
+const replyGap = 2 * time.Millisecond
+
+// scheduleRepliesLocked is called when the publishes up to seq have their dispositions. The caller holds s.confirms.mu.
+func (s *session) scheduleRepliesLocked(seq uint64) {
+	if held := s.confirms.mu.replies; len(held) > 0 && held[0].after <= seq {
+		time.AfterFunc(replyGap, func() { s.sendReplies(seq) })
+	}
+}
+
+// sendReplies sends the replies that waited for confirms up to seq.
+func (s *session) sendReplies(seq uint64) {
+	s.confirms.mu.Lock()
+	defer s.confirms.mu.Unlock()
+	held, n := &s.confirms.mu.replies, 0
+	for ; n < len(*held) && (*held)[n].after <= seq; n++ {
+		s.conn.out.AddCall((*held)[n].send)
+	}
+	*held = slices.Delete(*held, 0, n)
 }
 
 // Content implements [broker.Replier]. It returns nil for a message that cannot be converted.
@@ -45,20 +80,34 @@ func (c *conn) Content(_ uint16, p *message.Message) []byte {
 	return append(append(head, body...), tail...)
 }
 
-// Reply implements [broker.Replier].
-func (c *conn) Reply(channel uint16, _ string, _ queue.Tag, _ amqp.Keys, content []byte) {
+// Reply implements [broker.Replier]. A reply waits for the dispositions of the session's earlier publishes. A request is delivered before
+// its sync, so the reply is often first; RabbitMQ's Go client drops a reply that precedes the outcome of its request.
+func (c *conn) Reply(channel uint16, tag string, _ queue.Tag, _ amqp.Keys, content []byte) {
 	c.mu.Lock()
-	l := c.mu.sessions[channel].replies
+	s := c.mu.sessions[channel]
+	l := s.replies[tag]
 	c.mu.Unlock()
 	if content == nil || !c.admitUnqueued(len(content)) {
 		return
 	}
-	c.out.AddCall(func(out *output) {
+	send := func(out *output) {
 		c.unqueued.Add(-int64(len(content)))
-		if s := l.session; l.credit() > 0 && s.sending.room() > 0 && !l.tooLarge(len(content)) {
+		if l.credit() > 0 && s.sending.room() > 0 && !l.tooLarge(len(content)) {
 			s.sendUnqueued(out, l, content)
 		}
-	})
+	}
+	f := &s.confirms
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch waiting, held := f.mu.waiting, f.mu.replies; {
+	case len(waiting) > 0:
+		last := waiting[len(waiting)-1]
+		f.mu.replies = append(held, heldReply{last.seq + uint64(last.n) - 1, send})
+	case len(held) > 0: // replies keep their order
+		f.mu.replies = append(held, heldReply{held[len(held)-1].after, send})
+	default:
+		c.out.AddCall(send)
+	}
 }
 
 // admitUnqueued counts a message for the outbox that is in no queue. It returns false if the client has left too many unread.

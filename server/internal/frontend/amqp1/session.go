@@ -20,7 +20,7 @@ type session struct {
 	handleMax uint32 // immutable
 
 	links   map[uint32]*link // guarded by conn.mu
-	replies *link            // for direct replies, or nil; guarded by conn.mu
+	replies map[string]*link // the links for direct replies, by tag; guarded by conn.mu
 	recent  *link            // the link used last, nil or in links
 	ended   bool             // end was sent; everything but the client's end is discarded (A1-SESS-10)
 
