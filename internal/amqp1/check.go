@@ -3,6 +3,9 @@ package amqp1
 // maxEmptyItems bounds the items of arrays that have no data, such as an array of nulls. Their count is not bounded by the input.
 const maxEmptyItems = 1 << 16
 
+// maxSharedDescriptor bounds the descriptor of an array's items. It is sent once, but whoever walks the items meets it in each.
+const maxSharedDescriptor = 256
+
 // Check verifies the structure of everything that the value contains. It takes time in proportion to the value's size.
 func (v Value) Check() error { return v.check(0) }
 
@@ -39,11 +42,6 @@ func checkData(c byte, data []byte, depth int) error {
 	if err != nil {
 		return err
 	}
-	for _, descriptor := range a.descriptors {
-		if err := descriptor.check(depth + 1); err != nil {
-			return err
-		}
-	}
 	depth += 1 + len(a.descriptors)
 	for a.count > 0 && !a.empty() {
 		item, err := a.next()
@@ -76,7 +74,9 @@ func parseArray(c byte, data []byte, depth int) (a array, err error) {
 			return a, errDepth
 		}
 		var descriptor Value
-		descriptor, rest, err = Split(rest[1:])
+		if descriptor, rest, err = Split(rest[1:]); err == nil && (descriptor.Kind() >= KindList || len(descriptor) > maxSharedDescriptor) {
+			err = Errorf(DecodeError, "the descriptor of an array's items must be a simple value of at most %d bytes", maxSharedDescriptor)
+		}
 		a.descriptors = append(a.descriptors, descriptor)
 	}
 	switch {

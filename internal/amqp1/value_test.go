@@ -211,6 +211,7 @@ var malformed = map[string]string{
 	"a huge size":                   "d0 ffffffff 00000001 40",
 	"an array without constructor":  "e0 01 01",
 	"an array of an unknown type":   "e0 03 01 ff 00",
+	"an array described by a list":  "e0 04 00 00 45 40",
 	"an array with only descriptor": "e0 03 00 00 44",
 	"an array with too much data":   "e0 04 01 50 00 00",
 	"an array with too little data": "e0 05 02 60 0000 00",

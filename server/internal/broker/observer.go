@@ -160,7 +160,7 @@ type browser struct {
 func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Message, waits bool, err error) {
 	defer r.view.Release()
 	if len(b.rest) == 0 {
-		if err := b.refill(); err != nil {
+		if err := b.refill(); err != nil || len(b.rest) == 0 {
 			return dst, false, err
 		}
 	}
@@ -193,18 +193,17 @@ func (b *browser) find(dst []queue.Message, r *streamReader) (found []queue.Mess
 
 // refill takes the next messages to look at from the queue.
 func (b *browser) refill() (err error) {
-	end := errSeen
 	b.host.Queues.Lock()
+	defer b.host.unlockState()
 	if b.follows != nil {
-		end = errCaughtUp
-		b.lsns, err = b.follows.Follow(b.lsns[:0], b.seen, foundAtOnce)
-	} else {
-		b.lsns, err = b.queue.Browse(b.lsns[:0], &b.far)
+		var caughtUp bool
+		if b.lsns, caughtUp, err = b.follows.Follow(b.lsns[:0], b.seen, foundAtOnce); caughtUp {
+			err = errCaughtUp
+		}
+	} else if b.lsns, err = b.queue.Browse(b.lsns[:0], &b.far); err == nil && len(b.lsns) == 0 {
+		err = errSeen
 	}
-	b.host.unlockState()
-	if b.rest = b.lsns; err == nil && len(b.rest) == 0 {
-		return end
-	}
+	b.rest = b.lsns
 	return err
 }
 

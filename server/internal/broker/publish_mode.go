@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -77,11 +78,16 @@ func (s *Session) CommitTransaction(tx *Transaction) error {
 		s.Annotate(a.tag, a.annotations)
 	}
 	s.connection.vhost.Queues.Lock()
+	lost := false
 	for _, settlement := range tx.settlements {
+		lost = lost || s.TakenBack(settlement.tag)
 		_ = s.Reserve(settlement.tag, false, settlement.outcome) // see Transaction.Settle
 	}
 	s.connection.vhost.Queues.Unlock()
-	tx.settlements, tx.annotated, tx.annotatedBytes = nil, nil, 0
+	if tx.settlements, tx.annotated, tx.annotatedBytes = nil, nil, 0; lost { // another consumer may do the same work
+		s.Rollback()
+		return refusal.Errorf(refusal.Precondition, "a delivery that it settles has gone back to its queue, after the consumer timeout or a loss of permission")
+	}
 	return s.Commit()
 }
 

@@ -123,7 +123,7 @@ func (c *Consumer) spend(size uint32) {
 
 // finishDrains ends the drains of the consumers for which the queue has nothing more. It follows a hand-out; waits is its result.
 func (q *Queue) finishDrains(waits bool, now int64) {
-	if len(q.agenda.draining) == 0 {
+	if !q.isDraining() {
 		return
 	}
 	q.stopDraining(func(c *Consumer) bool {
@@ -139,6 +139,8 @@ func (q *Queue) finishDrains(waits bool, now int64) {
 		return true
 	})
 }
+
+func (q *Queue) isDraining() bool { return len(q.agenda.draining) > 0 && q.agenda.draining[q] != nil }
 
 // stopDraining removes the consumers for which done is true from those that drain.
 func (q *Queue) stopDraining(done func(*Consumer) bool) {

@@ -33,7 +33,7 @@ func (f *fixture) reports() string {
 // follow does what the broker does for browsers.
 func (f *fixture) follow(seen queue.Following) {
 	for choice := new(queue.Choice); f.agenda.TakeChoosing(choice); f.dispatch() {
-		lsns, err := choice.Consumer.Follow(nil, seen, 2)
+		lsns, _, err := choice.Consumer.Follow(nil, seen, 2)
 		want(f, "error", err, nil)
 		var found []queue.Message
 		for _, lsn := range lsns {
@@ -125,6 +125,21 @@ func TestDrainWaitsWhileReadyMessagesCannotBeSent(t *testing.T) { // A1-CRED-03
 	s.Resume()
 	f.dispatch()
 	want(t, "deliveries", out.words(), "c:1 c:2")
+	want(t, "reports", f.reports(), "c used 5 drained true active true")
+}
+
+func TestDrainEndsIfTheQueueIsEmptiedWhileItWaits(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q, s := f.durable(), queue.NewSession(1, out)
+	f.push(q, 1)
+	c := f.consumeOnCredit(q, queue.Consumer{Tag: "c", Session: s})
+	s.SetStalled(true)
+	f.grant(c, 5, queue.Unlimited, true)
+	found, _ := f.get(q, s, true)
+	want(t, "found", found, true)
+	s.SetStalled(false)
+	s.Resume()
+	f.dispatch()
 	want(t, "reports", f.reports(), "c used 5 drained true active true")
 }
 

@@ -117,16 +117,16 @@ func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
 // Following is how far a consumer that [Consumer.Browses] has come: the next message to look at, by level.
 type Following map[byte]segment.LSN
 
-// Follow appends up to most ready messages that a browser has not seen, in the order in which they would be delivered. If there are
-// none, the browser is not asked for again until a message arrives. The state lock is held.
-func (c *Consumer) Follow(dst []segment.LSN, seen Following, most int) ([]segment.LSN, error) {
+// Follow looks at up to most messages that a browser has not seen, and appends those that could be delivered, in that order. If there
+// were none to look at, the browser has caught up, and is not asked for again until a message arrives. The state lock is held.
+func (c *Consumer) Follow(dst []segment.LSN, seen Following, most int) (_ []segment.LSN, caughtUp bool, err error) {
 	q, r := c.queue, c.Reading
 	if q == nil {
-		return dst, nil
+		return dst, true, nil
 	}
-	now := q.agenda.now()
+	now, looked := q.agenda.now(), 0
 	for l := range q.lanes.each {
-		for len(dst) < most {
+		for ; looked < most; looked++ {
 			e, state := l.Seek(seen[l.Level()], index.StateReady|index.StateDue)
 			if state == 0 {
 				break
@@ -137,12 +137,12 @@ func (c *Consumer) Follow(dst []segment.LSN, seen Following, most int) ([]segmen
 			seen[l.Level()] = e.LSN + 1
 		}
 		if err := l.Err(); err != nil {
-			return dst, err
+			return dst, false, err
 		}
 	}
-	if len(dst) == 0 {
+	if looked == 0 {
 		r.choosing, r.caughtUp, r.newest = false, true, q.lanes.lastPushed()
 		q.agenda.schedule(q) // a drain may wait for this
 	}
-	return dst, nil
+	return dst, looked == 0, nil
 }

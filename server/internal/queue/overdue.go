@@ -69,15 +69,19 @@ func (s *Session) look(now, least int64, late func(Overdue), most *int) (next in
 		if s.takeBack(most); *most <= 0 {
 			return now
 		}
-		if next = s.find(now, least, late); s.held.late == nil {
+		if next = s.find(now, least, late, most); *most <= 0 {
+			return now
+		}
+		if s.held.late == nil {
 			return next
 		}
 	}
 }
 
-// find looks for what is overdue, until a consumer turns out to be late.
-func (s *Session) find(now, least int64, late func(Overdue)) (next int64) {
+// find looks for what is overdue, until a consumer turns out to be late or most has been counted down.
+func (s *Session) find(now, least int64, late func(Overdue), most *int) (next int64) {
 	next = now + least
+	goesOn := func() bool { return !s.doomed && s.held.late == nil && *most > 0 }
 	for _, p := range s.held.old {
 		i := p.nextWaiting(0)
 		if i >= p.n {
@@ -93,23 +97,23 @@ func (s *Session) find(now, least int64, late func(Overdue)) (next int64) {
 			next = min(next, since+patience)
 			continue
 		}
-		for ; i < p.n && !s.doomed && s.held.late == nil; i = p.nextWaiting(i + 1) {
+		for ; i < p.n && goesOn(); i = p.nextWaiting(i + 1) {
 			u := p.unpack(i)
-			next = min(next, s.lookAt(&u, now, late))
+			next = min(next, s.lookAt(&u, now, late, most))
 		}
 	}
-	for i := 0; i < s.held.recent.len() && !s.doomed && s.held.late == nil; i++ {
+	for i := 0; i < s.held.recent.len() && goesOn(); i++ {
 		u := s.held.recent.at(i)
 		if u.since+least > now {
 			return min(next, u.since+least)
 		}
-		next = min(next, s.lookAt(u, now, late))
+		next = min(next, s.lookAt(u, now, late, most))
 	}
 	return next
 }
 
 // lookAt returns when a delivery is overdue, if it is not yet; the end of time if it will not be.
-func (s *Session) lookAt(u *unsettled, now int64, late func(Overdue)) int64 {
+func (s *Session) lookAt(u *unsettled, now int64, late func(Overdue), most *int) int64 {
 	if !u.outstanding() || u.returned {
 		return math.MaxInt64
 	}
@@ -119,6 +123,7 @@ func (s *Session) lookAt(u *unsettled, now int64, late func(Overdue)) int64 {
 	case u.since+patience > now:
 		return u.since + patience
 	case u.consumer.UsesCredit():
+		*most--
 		late(Overdue{Session: s, Consumer: u.consumer, Tag: u.tag, Patience: patience})
 		s.held.one(u.tag, false, func(u *unsettled) { u.giveBack(s, Returned) })
 	case u.queue.Quorum && u.consumer == nil: // by basic.get

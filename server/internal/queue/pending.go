@@ -36,3 +36,9 @@ func (s *Session) AppendPending(dst []Pending, from, to Tag, most int) []Pending
 	}
 	return dst
 }
+
+// TakenBack reports whether a delivery that can be settled has gone back to its queue, so that settling it has no effect.
+func (s *Session) TakenBack(tag Tag) (back bool) {
+	s.held.one(tag, false, func(u *unsettled) { back = u.returned && (u.consumer == nil || u.consumer.Reading == nil) })
+	return back
+}

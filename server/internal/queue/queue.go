@@ -498,7 +498,7 @@ func (q *Queue) countsReturns(u *unsettled) bool {
 func (q *Queue) wake() {
 	stalled := q.stalled
 	q.stalled = false
-	if q.consumers > 0 && q.lanes.first() != nil {
+	if q.consumers > 0 && (q.lanes.first() != nil || q.isDraining()) {
 		if stalled {
 			q.agenda.woken++
 		}

@@ -17,6 +17,8 @@ type waiting struct {
 	id      uint32
 	begun   bool // some of it has been sent, with id
 	then    func(*output)
+	// unqueued is the entry's share of conn.unqueued.
+	unqueued int
 }
 
 // waitingBytes estimates the memory of an entry besides its message.
@@ -29,6 +31,7 @@ func (s *session) hold(w waiting) {
 		return
 	}
 	g.backlog = append(g.backlog, w)
+	s.conn.unqueued.Add(int64(w.unqueued))
 	g.bytes += waitingBytes + len(w.message)
 	if s.recountBacklog(); g.stalled.Swap(true) {
 		return
@@ -44,16 +47,27 @@ func (s *session) recountBacklog() {
 	}
 }
 
-// holds reports whether the backlog has something of a link.
-func (g *sending) holds(l *link) bool {
-	return slices.ContainsFunc(g.backlog, func(w waiting) bool { return w.link == l })
+// behindBacklog calls send once the link has no more messages in the backlog. It replaces an earlier function that waits at that place.
+func (s *session) behindBacklog(out *output, l *link, send func(*output)) {
+	for i, w := range slices.Backward(s.sending.backlog) {
+		switch {
+		case w.link != l:
+			continue
+		case w.then != nil:
+			s.sending.backlog[i].then = send
+		default:
+			s.hold(waiting{link: l, then: send})
+		}
+		return
+	}
+	send(out)
 }
 
 // sendBacklog sends as much of the backlog as the window takes.
 func (s *session) sendBacklog(out *output) {
 	g := &s.sending
 	for len(g.backlog) > 0 && s.sendWaiting(out, &g.backlog[0]) {
-		g.bytes -= waitingBytes
+		s.uncount(&g.backlog[0])
 		g.backlog[0] = waiting{}
 		g.backlog = g.backlog[1:]
 	}
@@ -88,14 +102,32 @@ func (s *session) sendWaiting(out *output, w *waiting) (done bool) {
 
 // dropBacklog forgets the backlog of a link that has stopped. Its unsettled messages are back in their queue.
 func (s *session) dropBacklog(out *output, l *link) {
-	g := &s.sending
-	g.backlog = slices.DeleteFunc(g.backlog, func(w waiting) bool {
-		if w.link == l {
-			g.bytes -= waitingBytes + len(w.message)
+	n := s.dropWaiting(out, func(w *waiting) bool { return w.link == l })
+	if k := l.consumer.Consumer; n > 0 && k != nil && k.NoAck {
+		s.conn.Logger().Warn("settled messages dropped: their link ended while its session's window was closed", "queue", k.QueueName(), "count", n)
+	}
+}
+
+// dropWaiting removes entries from the backlog, and returns how many were messages.
+func (s *session) dropWaiting(out *output, drop func(*waiting) bool) (messages int) {
+	kept := s.sending.backlog[:0]
+	for i := range s.sending.backlog {
+		if w := &s.sending.backlog[i]; !drop(w) {
+			kept = append(kept, *w)
+		} else if s.uncount(w); w.then == nil {
+			messages++
 		}
-		return w.link == l
-	})
+	}
+	clear(s.sending.backlog[len(kept):])
+	s.sending.backlog = kept
 	s.sendBacklog(out)
+	return messages
+}
+
+// uncount takes an entry that leaves the backlog out of the accounts.
+func (s *session) uncount(w *waiting) {
+	s.sending.bytes -= waitingBytes + len(w.message)
+	s.conn.unqueued.Add(-int64(w.unqueued))
 }
 
 // close makes the session send nothing more. The backlogs of its links have been dropped.

@@ -257,3 +257,30 @@ func TestDelayRunsFromTheSendInATransaction(t *testing.T) { // A1-DELAY-05
 	x.commit()
 	f.wantBodies(f.session.Receiver(q).Drain(5), "due")
 }
+
+func TestCommitFailsIfAMessageEndedWithItsLink(t *testing.T) { // A1-TX-08, A1-TX-13
+	f := setUp(t)
+	x, l := f.transaction(), f.session.Sender(q)
+	f.wantOutcome(x.publish(q, "1"), wire.CodeAccepted)
+	transfer := l.First()
+	transfer.State, transfer.Resume = wire.State{TxnID: x.id}, true
+	f.session.Transfer(transfer, peer.Data("2"))
+	l.ExpectDetach(wire.NotImplemented)
+	x.wantCommitRejected(wire.TransactionRollback)
+	f.wantContents(q)
+}
+
+func TestCommitFailsIfItsDeliveryTimedOutBeforeItWasSettled(t *testing.T) { // A1-TX-08, A1-OUT-20
+	f := setUp(t)
+	f.publish(q, "input")
+	attach := peer.From(q)
+	attach.Properties = peer.Symbols("rabbitmq:consumer-timeout", uint32(1))
+	other, x := f.declare("other"), f.transaction()
+	d := f.receive(f.session.Attach(attach), "input")[0]
+	f.wantReady(q, 1)
+	x.settle(d, wire.State{Code: wire.CodeAccepted})
+	f.wantOutcome(x.publish(other, "output"), wire.CodeAccepted)
+	x.wantCommitRejected(wire.TransactionRollback)
+	f.wantContents(other)
+	f.wantContents(q, "input")
+}

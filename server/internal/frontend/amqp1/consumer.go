@@ -224,8 +224,8 @@ func (l *link) report(r *queue.CreditReport) {
 	s.conn.out.AddCall(func(out *output) {
 		switch {
 		case l.stopped.Load():
-		case r.Drained && s.sending.holds(l):
-			s.hold(waiting{link: l, then: send})
+		case r.Drained:
+			s.behindBacklog(out, l, send)
 		default:
 			send(out)
 		}

@@ -21,6 +21,7 @@ type deferral struct {
 func (c *conn) flush() error {
 	err := c.flushOnce()
 	if errors.Is(err, wal.ErrFull) {
+		c.flushSettles() // they may be what makes room
 		err = c.awaitRoom(c.Client.Flush)
 	}
 	c.endDeferral()

@@ -139,15 +139,18 @@ func (l *link) fail(why *wire.Error) error {
 		return nil
 	}
 	c.Logger().Warn("detaching link", "channel", l.session.channel, "link", l.name, "error", why)
-	if err := c.flush(); err != nil {
-		return err
-	}
 	return l.end(true, false, why)
 }
 
-// end ends the link and sends a detach. unsubscribe says that a durable subscription ends with it. Staged work must have been flushed.
+// end ends the link and sends a detach. unsubscribe says that a durable subscription ends with it.
 func (l *link) end(closed, unsubscribe bool, why *wire.Error) error {
-	s := l.session
+	s, flush := l.session, l.session.conn.tryFlush
+	if l.publisher != nil && l.publisher.target != nil { // the detach follows the outcomes of its publishes
+		flush = s.conn.flush
+	}
+	if err := flush(); err != nil {
+		return err
+	}
 	l.stop()
 	if p := l.publisher; p != nil && p.unconfirmed.Load() > 0 {
 		if err := s.awaitConfirms(); err != nil {
@@ -156,7 +159,9 @@ func (l *link) end(closed, unsubscribe bool, why *wire.Error) error {
 	}
 	s.rollBack(func(t *transaction) bool { return t.coordinator == l })
 	if l.consumer != nil && l.consumer.Consumer != nil { // A1-LINK-11
-		s.settleAll(func(of *queue.Consumer) (queue.Outcome, bool) { return queue.Returned, of == l.consumer.Consumer })
+		s.settleAll(func(held queue.Pending) (queue.Outcome, bool) {
+			return queue.Returned, held.Consumer == l.consumer.Consumer
+		})
 	}
 	if err := l.close(unsubscribe); why == nil {
 		if why = node.Condition(err); why == nil && err != nil {

@@ -71,6 +71,9 @@ func (l *link) openPublisher(a, answer *wire.Attach) (err error) {
 }
 
 func (l *link) stopPublisher() {
+	if p := l.publisher; p.partial != nil {
+		l.session.transactions.dropMessage(p.delivery.txnID)
+	}
 	l.dropPartial()
 	l.session.countPublisher(l.publisher, -1)
 }
@@ -117,13 +120,11 @@ func (s *session) transfer(t *wire.Transfer, payload []byte) error {
 		return s.fail(wire.Errorf(wire.WindowViolation, "a transfer exceeds the session's incoming window"))
 	}
 	l, err := s.link(t.Handle)
-	switch {
-	case l == nil || l.stopped.Load():
+	if l == nil {
 		return err
-	case l.publisher == nil:
-		return l.fail(wire.Errorf(wire.IllegalState, "a transfer arrived on a link on which the client receives"))
 	}
 	if why := l.checkTransfer(t, len(payload)); why != nil {
+		s.transactions.dropMessage(t.State.TxnID)
 		return l.fail(why)
 	}
 	p := l.publisher
@@ -159,9 +160,19 @@ func (l *link) failUnlessFatal(err error) error {
 	return err
 }
 
+// errDetached is the fault of a transfer that has crossed the server's detach. The client is not told again.
+var errDetached = wire.Errorf(wire.DetachForced, "the link is detached")
+
 // checkTransfer checks a transfer with a payload of the given size, and notes what it says about its delivery.
 func (l *link) checkTransfer(t *wire.Transfer, size int) *wire.Error {
-	p, d := l.publisher, &l.publisher.delivery
+	p := l.publisher
+	switch {
+	case l.stopped.Load():
+		return errDetached
+	case p == nil:
+		return wire.Errorf(wire.IllegalState, "a transfer arrived on a link on which the client receives")
+	}
+	d := &p.delivery
 	switch {
 	case t.Resume:
 		return wire.Errorf(wire.NotImplemented, "link recovery is not supported")

@@ -103,12 +103,14 @@ func (c *conn) CloseSession(closed *queue.Session, why *refusal.Error) {
 func (c *conn) TakenBack(of *queue.Consumer, tag queue.Tag) {
 	l := linkOf(of)
 	l.consumer.timedOut.Store(uint64(tag))
-	c.request(func() error {
+	c.out.AddCall(func(out *output) {
 		s := l.session
-		s.transactions.lose(tag)
-		if id, sent := s.sending.ids.idOf(tag); sent && !l.stopped.Load() {
-			c.send(s.channel, &wire.Disposition{Role: wire.Sender, First: id, State: wire.State{Code: wire.CodeReleased}})
+		switch id, sent := s.sending.ids.idOf(tag); {
+		case l.stopped.Load():
+		case sent:
+			out.Buf = wire.AppendFrame(out.Buf, s.channel, &wire.Disposition{Role: wire.Sender, First: id, State: wire.State{Code: wire.CodeReleased}})
+		case s.dropWaiting(out, func(w *waiting) bool { return w.tag == tag }) > 0:
+			l.skip()
 		}
-		return nil
 	})
 }

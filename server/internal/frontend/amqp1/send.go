@@ -172,7 +172,7 @@ func (l *link) giveUp(d *queue.Delivery, size int, err error) {
 // sendUnqueued sends a settled message that is in no queue.
 func (s *session) sendUnqueued(out *output, l *link, message []byte) {
 	if !l.stopped.Load() {
-		s.hold(waiting{link: l, message: message})
+		s.hold(waiting{link: l, message: message, unqueued: len(message)})
 		s.sendBacklog(out)
 	}
 }

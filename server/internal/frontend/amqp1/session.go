@@ -144,7 +144,7 @@ func (s *session) frame(body *wire.Body, size int) error {
 	}
 	p, invalid := body.Performative()
 	flush := c.tryFlush
-	if body.Code == wire.CodeDetach || body.Code == wire.CodeEnd { // their answers follow the outcomes of all publishes
+	if body.Code == wire.CodeEnd { // its answer follows the outcomes of all publishes
 		flush = c.flush
 	}
 	if err := flush(); err != nil { // the other frames see the effects of staged work
@@ -212,11 +212,11 @@ func (s *session) release(how ending) (err error) {
 	}
 	if b := c.Config.Broker; !c.Stopping() && !b.HandingOver() { // otherwise the broker returns the deliveries without counting them
 		s.rollBack(func(*transaction) bool { return true })
-		s.settleAll(func(consumer *queue.Consumer) (queue.Outcome, bool) {
-			if how == endedByClient {
+		s.settleAll(func(held queue.Pending) (queue.Outcome, bool) {
+			if _, sent := s.sending.ids.idOf(held.Tag); how == endedByClient || !sent {
 				return queue.Returned, true
 			}
-			return linkOf(consumer).consumer.lost, true
+			return linkOf(held.Consumer).consumer.lost, true
 		})
 	}
 	for _, l := range s.links {

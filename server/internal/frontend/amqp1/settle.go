@@ -100,10 +100,10 @@ func (s *session) eachPending(first, last queue.Tag, do func(queue.Pending)) {
 	}
 }
 
-// settleAll settles the deliveries of the consumers for which choose returns true, except those that a transaction has settled.
-func (s *session) settleAll(choose func(*queue.Consumer) (queue.Outcome, bool)) {
+// settleAll settles the deliveries for which choose returns true, except those that a transaction has settled.
+func (s *session) settleAll(choose func(queue.Pending) (queue.Outcome, bool)) {
 	s.eachPending(1, math.MaxUint64, func(held queue.Pending) {
-		if o, ok := choose(held.Consumer); ok && !s.transactions.holds(held.Tag) {
+		if o, ok := choose(held); ok && !s.transactions.holds(held.Tag) {
 			s.settle(held.Tag, o)
 		}
 	})

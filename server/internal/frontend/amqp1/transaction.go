@@ -33,14 +33,14 @@ type transaction struct {
 	enlistments []*enlistment
 	timer       *time.Timer // nil without a time-out
 	failed      *wire.Error // why it cannot be committed, or nil
-	held        int         // its share of conn.held
-	counted     int         // as the connection's memory
+	publishes   bool
+	held        int // its share of conn.held
+	counted     int // as the connection's memory
 }
 
 // enlistment is the outcome of a delivery in a transaction.
 type enlistment struct {
 	queue.Pending
-	in      *transaction
 	code    wire.Code
 	settled bool // by the client, which then holds the delivery no longer
 }
@@ -80,10 +80,18 @@ func (ts *transactions) holds(tag queue.Tag) bool {
 	return len(ts.enlisted) > 0 && ts.enlisted[tag] != nil
 }
 
-// spoil makes the commit of t fail, because a part of it has failed without an outcome that says so. t may be nil.
+// spoil makes the commit of t fail, because a part of it has failed without an outcome that says so. Either may be nil.
 func (t *transaction) spoil(why *wire.Error) {
-	if t != nil && t.failed == nil {
+	if t != nil && why != nil && t.failed == nil {
 		t.failed = wire.Errorf(wire.TransactionRollback, "%s", why.Description)
+	}
+}
+
+// dropMessage spoils the transaction with an id, if there is one, because a message of it ends with its link.
+func (ts *transactions) dropMessage(id []byte) {
+	if id != nil {
+		t, _ := ts.find(id)
+		t.spoil(wire.Errorf(wire.TransactionRollback, "a message of the transaction was dropped, because its link was detached"))
 	}
 }
 
@@ -142,6 +150,7 @@ func (s *session) publishIn(t *transaction, size int) (routed bool, err error) {
 	if err := s.conn.checkHeld(size); err != nil {
 		return false, err
 	}
+	t.publishes = true
 	routed, err = s.PublishIn(&t.Transaction, &s.conn.ready)
 	s.recountTransaction(t)
 	return routed, err
@@ -172,10 +181,16 @@ func (s *session) settleIn(d *wire.Disposition, spans []span) error {
 				if !stated {
 					o = l.consumer.unstated
 				}
-				e = &enlistment{held, t, d.State.Code, d.Settled}
+				e = &enlistment{held, d.State.Code, d.Settled}
 				t.enlistments, ts.enlisted[held.Tag] = append(t.enlistments, e), e
-				t.Annotate(held.Tag, annotations)
-				t.Settle(held.Tag, o)
+				if t.failed == nil {
+					t.Annotate(held.Tag, annotations)
+					t.Settle(held.Tag, o)
+				}
+				if len(d.State.Annotations) > 0 {
+					s.recountTransaction(t)
+					t.spoil(node.Condition(s.conn.checkHeld(0)))
+				}
 			case !slices.Contains(errant, l):
 				errant = append(errant, l)
 			}
@@ -197,7 +212,11 @@ func (l *link) discharge(request *wire.Control) error {
 	if t == nil {
 		return l.reject(nil, why)
 	}
-	if err := c.flush(); err != nil {
+	flush := c.tryFlush // settlements must get through while the disk is full
+	if t.publishes && !request.Fail {
+		flush = c.flush
+	}
+	if err := flush(); err != nil {
 		return err
 	}
 	if why = t.failed; why == nil && !request.Fail {
@@ -284,12 +303,5 @@ func (s *session) rollBack(choose func(*transaction) bool) {
 func (s *session) dropTransactions() {
 	for _, t := range s.transactions.byID {
 		s.forget(t)
-	}
-}
-
-// lose spoils the transaction that has settled a delivery which has now timed out. Its commit could no longer consume the message.
-func (ts *transactions) lose(tag queue.Tag) {
-	if e := ts.enlisted[tag]; e != nil {
-		e.in.spoil(wire.Errorf(wire.TransactionRollback, "a delivery that the transaction settles has exceeded the consumer timeout"))
 	}
 }
