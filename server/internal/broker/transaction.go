@@ -76,6 +76,9 @@ func (s *Session) SelectTx() error {
 // Transactional reports whether SelectTx was called.
 func (s *Session) Transactional() bool { return s.tx != nil }
 
+// ErrTransactionOverflows refuses a commit for which a queue has no room. Its text is RabbitMQ's. It must not be modified.
+var ErrTransactionOverflows = &refusal.Error{Cause: refusal.Precondition, Text: "partial tx completion"}
+
 // Commit makes what the channel has published and settled since the last commit take effect, as one. It
 // returns when the log is synced as far as the promise of commit-ok asks. What the connection has staged
 // must have been flushed. wal.ErrFull means that there is no room for it: nothing has taken effect, and Commit
@@ -88,7 +91,7 @@ func (s *Session) Commit() error {
 	}
 	if !tx.logged && tx.batch.Refused(c.host) { // TX-04: nothing of it is applied
 		s.Rollback()
-		return refusal.Errorf(refusal.Precondition, "partial tx completion")
+		return ErrTransactionOverflows
 	}
 	if err := s.commit(); err != nil {
 		if tx.logged = errors.Is(err, wal.ErrFull); !tx.logged {

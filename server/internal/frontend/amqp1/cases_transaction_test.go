@@ -284,3 +284,17 @@ func TestCommitFailsIfItsDeliveryTimedOutBeforeItWasSettled(t *testing.T) { // A
 	f.wantContents(other)
 	f.wantContents(q, "input")
 }
+
+// Qpid JMS does not wait for the outcomes of a transacted session's messages, so only the commit can tell its user.
+func TestCommitFailsIfAJMSMessageWasNotAccepted(t *testing.T) { // A1-TX-06
+	f := setUp(t)
+	full := f.declare("full", "x-max-length", int64(0), "x-overflow", "reject-publish")
+	message := slices.Concat(peer.Section(wire.CodeMessageAnnotations, peer.Symbols("x-opt-jms-dest", int8(0))), peer.Section(wire.CodeValue, "2"))
+	for address, outcome := range map[string]wire.Code{full: wire.CodeRejected, "/exchanges/amq.direct/none": wire.CodeReleased} {
+		x, l := f.transaction(), f.session.Sender(address)
+		f.wantOutcome(x.publish(q, "1"), wire.CodeAccepted)
+		f.want("outcome", l.Outcome(l.SendIn(x.id, message)).Code, outcome)
+		x.wantCommitRejected(wire.TransactionRollback)
+	}
+	f.wantContents(q)
+}

@@ -1,6 +1,7 @@
 package amqp1
 
 import (
+	"cmp"
 	"errors"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
@@ -122,11 +123,17 @@ func (l *link) reject(tx *transaction, err error) error {
 	return l.fail(&named)
 }
 
+var errUnrouted = wire.Errorf(wire.NotFound, "a message reached no queue")
+
 // answer sends the outcome of the current delivery now. It promises nothing about the log.
 func (l *link) answer(tx *transaction, result outcome) {
 	state := wire.State{Code: result.code, Error: result.why}
 	if tx != nil {
 		state.TxnID = tx.id[:]
+	}
+	// A client is expected to look at the outcome before it commits (A1-TX-06). JMS clients send in a transaction without waiting.
+	if tx != nil && result != accepted && l.session.conn.sections.MessageAnnotations.Content().Lookup("x-opt-jms-dest") != nil {
+		tx.spoil(cmp.Or(result.why, errUnrouted))
 	}
 	l.answerWith(state)
 }

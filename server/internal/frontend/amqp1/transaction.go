@@ -83,7 +83,7 @@ func (ts *transactions) holds(tag queue.Tag) bool {
 // spoil makes the commit of t fail, because a part of it has failed without an outcome that says so. Either may be nil.
 func (t *transaction) spoil(why *wire.Error) {
 	if t != nil && why != nil && t.failed == nil {
-		t.failed = wire.Errorf(wire.TransactionRollback, "%s", why.Description)
+		t.failed = wire.Errorf(wire.TransactionRollback, "the transaction was rolled back: %s", why.Description)
 	}
 }
 
@@ -91,7 +91,7 @@ func (t *transaction) spoil(why *wire.Error) {
 func (ts *transactions) dropMessage(id []byte) {
 	if id != nil {
 		t, _ := ts.find(id)
-		t.spoil(wire.Errorf(wire.TransactionRollback, "a message of the transaction was dropped, because its link was detached"))
+		t.spoil(wire.Errorf(wire.TransactionRollback, "one of its messages was dropped, because its link was detached"))
 	}
 }
 
@@ -244,7 +244,11 @@ func (s *session) commit(t *transaction) (why *wire.Error, err error) {
 		err = c.awaitRoom(commit)
 	}
 	if _, refused := errors.AsType[*refusal.Error](err); refused && c.Interrupted() == nil {
-		return wire.Errorf(wire.TransactionRollback, "the transaction was rolled back: %s", node.Condition(err).Description), nil
+		reason := node.Condition(err).Description
+		if errors.Is(err, broker.ErrTransactionOverflows) {
+			reason = "a queue with reject-publish has no room for its messages"
+		}
+		return wire.Errorf(wire.TransactionRollback, "the transaction was rolled back: %s", reason), nil
 	}
 	if err != nil {
 		s.Unreserve()
