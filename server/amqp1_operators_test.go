@@ -120,7 +120,7 @@ func TestOperatorsSeeSessionsAndLinks(t *testing.T) { // A1-SET-20, A1-SET-21, A
 	if status, body := s.request("DELETE", billing, guest); status != http.StatusNoContent {
 		t.Fatalf("close: %d %s", status, body)
 	}
-	if told := c.ExpectClose(amqp1.ConnectionForced); !strings.Contains(told.Description, "Closed via management plugin") {
+	if told := c.ExpectClose(amqp1.ConnectionForced); !strings.Contains(told.Description, "Connection forced: Closed via management plugin") {
 		t.Errorf("the client is told %q", told.Description)
 	}
 	wantJSON("/api/connections", `[]`)

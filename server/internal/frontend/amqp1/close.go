@@ -28,11 +28,11 @@ var (
 
 // CloseConnection implements [broker.Sink].
 func (c *conn) CloseConnection(why *refusal.Error) {
-	condition := wire.ConnectionForced
+	condition, text := wire.ConnectionForced, "Connection forced: "+why.Text // the beginning is RabbitMQ's
 	if why == broker.LoginExpired {
-		condition = wire.UnauthorizedAccess
+		condition, text = wire.UnauthorizedAccess, why.Text
 	}
-	c.Interrupt(&wire.Error{Condition: condition, Description: why.Text})
+	c.Interrupt(&wire.Error{Condition: condition, Description: text})
 }
 
 // refusedOpen gives the broker's refusal of a connection its condition (A1-ERR-01, A1-ERR-03).
