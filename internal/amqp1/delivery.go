@@ -90,7 +90,3 @@ func (d *Disposition) decode(f *fields) {
 	d.State = f.state("state")
 	d.Batchable = f.bool("batchable")
 }
-
-// SetLastTransfer clears the field more of the transfer with which dst ends. That must be its last field. A sender can so learn how much
-// payload fits a frame before it knows whether more will follow.
-func SetLastTransfer(dst []byte) { dst[len(dst)-1] = typeFalse }

@@ -104,6 +104,9 @@ func ParseBody(body []byte) (b Body, err error) {
 
 // Transfer decodes a transfer into t.
 func (b *Body) Transfer(t *Transfer) error {
+	if t.decodePlain(b.list) {
+		return nil
+	}
 	f := fieldsOf(CodeTransfer, b.list)
 	t.decode(&f)
 	return f.end()

@@ -128,6 +128,9 @@ func length(b []byte, depth int) (int, error) {
 		return 1 + n, err
 	case depth >= MaxDepth:
 		return 0, errDepth
+	case len(b) > 3 && b[1] == typeSmallUlong && b[3] != typeDescribed: // a performative or a section
+		n, err := dataLength(b[3], b[4:])
+		return 4 + n, err
 	}
 	descriptor, err := length(b[1:], depth+1)
 	if err != nil {

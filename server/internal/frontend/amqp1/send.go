@@ -1,7 +1,6 @@
 package amqp1
 
 import (
-	"encoding/binary"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -190,32 +189,22 @@ type parts [3][]byte
 
 func (m *parts) size() int { return len(m[0]) + len(m[1]) + len(m[2]) }
 
-// transferOverhead is the most that a frame with a transfer takes besides its payload.
-const transferOverhead = 35
-
 // framesFor returns at least the number of transfers that a message takes.
 func (c *conn) framesFor(size int) uint64 {
-	return 1 + uint64(size)/uint64(c.peerFrameMax-transferOverhead)
+	if size < int(c.peerFrameMax-wire.MaxTransferSize) { // saves the division
+		return 1
+	}
+	return 1 + uint64(size)/uint64(c.peerFrameMax-wire.MaxTransferSize)
 }
 
 // appendTransfers appends up to most transfers of a message, and returns how many. It leaves in m what they did not take. d is the delivery
 // whose record holds the body, or nil.
 func (s *session) appendTransfers(out *output, l *link, id uint32, m *parts, d *queue.Delivery, most uint64) (frames uint64) {
-	var tag [4]byte
-	binary.BigEndian.PutUint32(tag[:], id)
-	t := wire.Transfer{
-		Handle: l.handle, DeliveryID: wire.Some(id), DeliveryTag: tag[:], MessageFormat: wire.Some[uint32](0),
-		Settled: wire.Some(l.settleMode == wire.Settled), More: true,
-	}
 	splice := out.ShouldSplice(len(m[1]))
-	for ; t.More && frames < most; frames++ {
-		start := len(out.Buf)
-		buf := t.Append(wire.BeginFrame(out.Buf, s.channel))
-		n := min(m.size(), int(s.conn.peerFrameMax)-(len(buf)-start))
-		if t.More = n < m.size(); !t.More {
-			wire.SetLastTransfer(buf)
-		}
-		out.Buf = wire.EndFrame(buf, start, n)
+	for left := m.size(); left > 0 && frames < most; frames++ {
+		var n int
+		out.Buf, n = wire.AppendTransfer(out.Buf, s.channel, l.handle, id, l.settleMode == wire.Settled, left, int(s.conn.peerFrameMax))
+		left -= n
 		for i := range m {
 			piece := m[i][:min(n, len(m[i]))]
 			if m[i], n = m[i][len(piece):], n-len(piece); i == 1 && splice && len(piece) >= frontend.SpliceFrom {
