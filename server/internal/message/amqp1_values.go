@@ -14,8 +14,9 @@ import (
 const (
 	// maxNested is the size of the largest list, map or array that becomes a header.
 	maxNested = 64 << 10
-	// maxNestedItems bounds the items of all such values in a message. Size alone does not: an array of nulls takes no space.
-	maxNestedItems = 1 << 16
+	// maxNestedItems bounds the items of all such values in a message. Size alone does not: an array of nulls takes no space. The Go
+	// client of AMQP 0-9-1 closes its connection for a table or an array with more.
+	maxNestedItems = 8192
 	// maxFieldDepth leaves room for the section and x-opt-headers around a header's value.
 	maxFieldDepth = wire.MaxDepth - 4
 )
