@@ -278,7 +278,7 @@ func (c *Consumer) canTake() bool {
 	if s.limit > 0 && s.consumed >= s.limit && c.shares() {
 		return false
 	}
-	if c.credit != nil && (c.credit.usedUp() || s.stalled.Load()) {
+	if c.credit != nil && (c.credit.usedUp() || s.stalled.Load() || c.NoAck && c.Reading == nil && !s.Window.hasRoom()) {
 		return false
 	}
 	return !c.ration.usedUp() && !s.recovers && s.outlet.Room()

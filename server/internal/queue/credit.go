@@ -113,6 +113,7 @@ func (c *Consumer) spend(size uint32) {
 	if c.credit == nil {
 		return
 	}
+	c.Session.Window.claim(size)
 	if c.credit.Used++; c.credit.Messages != Unlimited {
 		c.credit.Messages--
 	}

@@ -78,6 +78,8 @@ type Session struct {
 	Protocol Protocol
 	// User is whom the log names as the one who settles. Immutable.
 	User *User
+	// Window is used by protocols that have one.
+	Window Window
 
 	outlet    Outlet
 	last      Tag

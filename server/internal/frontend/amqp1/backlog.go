@@ -94,7 +94,9 @@ func (s *session) sendWaiting(out *output, w *waiting) (done bool) {
 		s.began(w.link, w.tag)
 	}
 	m := parts{1: w.message}
-	g.transfers.Add(s.appendTransfers(out, w.link, w.id, &m, nil, room))
+	frames := s.appendTransfers(out, w.link, w.id, &m, nil, room)
+	g.transfers.Add(frames)
+	s.extendWindow(-int64(frames))
 	g.bytes -= len(w.message) - len(m[1])
 	w.message = m[1]
 	return len(w.message) == 0

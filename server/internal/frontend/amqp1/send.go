@@ -45,10 +45,18 @@ func (s *session) setRemoteWindow(next, window uint32) bool {
 		return false
 	}
 	end := sent + uint64(window)
-	if g.limit.Store(end - min(uint64(behind), end)); g.stalled.Load() { // hold checks the limit after it has set the flag
+	end -= min(uint64(behind), end)
+	if s.extendWindow(int64(end - g.limit.Swap(end))); g.stalled.Load() { // hold checks the limit after it has set the flag
 		s.conn.out.AddCall(s.sendBacklog)
 	}
 	return true
+}
+
+// extendWindow corrects the broker's idea of the client's window: see [queue.Window]. The reader or the writer calls it.
+func (s *session) extendWindow(frames int64) {
+	if frames != 0 && s.Window.Extend(frames) {
+		s.conn.out.AddCall(func(*output) { s.conn.Client.Resume() })
+	}
 }
 
 // appendFlow completes f with the session's state, and appends it.
@@ -86,7 +94,9 @@ func (c *conn) AppendHeartbeat(dst []byte) []byte {
 
 // AppendUndelivered implements [frontend.Encoder]. The client notices nothing.
 func (c *conn) AppendUndelivered(dst []byte, d *queue.Delivery) []byte {
-	linkOf(d.Consumer).skip()
+	l := linkOf(d.Consumer)
+	l.skip()
+	l.session.extendWindow(d.Session.Window.Claim(d.Size))
 	return dst
 }
 
@@ -105,10 +115,11 @@ func (l *link) tooLarge(size int) bool {
 // session only after its last read.
 func (c *conn) AppendDelivery(out *output, d *queue.Delivery, record segment.Record) error {
 	l := linkOf(d.Consumer)
-	s, tag := l.session, d.Tag
+	s, tag, claimed := l.session, d.Tag, d.Session.Window.Claim(d.Size)
 	if d.Consumer.NoAck {
 		tag = 0
 	} else if l.stopped.Load() { // the message is back in its queue
+		s.extendWindow(claimed)
 		return nil
 	}
 	p, err := record.Publish()
@@ -132,7 +143,9 @@ func (c *conn) AppendDelivery(out *output, d *queue.Delivery, record segment.Rec
 		frames := s.appendTransfers(out, l, id, &m, d, math.MaxUint64)
 		s.began(l, tag)
 		s.sending.transfers.Add(frames)
+		claimed -= int64(frames)
 	}
+	s.extendWindow(claimed)
 	return nil
 }
 

@@ -100,7 +100,10 @@ func (c *conn) begin(channel uint16, begin *wire.Begin) error {
 	c.mu.Lock()
 	c.mu.sessions[channel] = s
 	c.mu.Unlock()
-	if err != nil && refused == nil {
+	if err == nil {
+		s.Window.FrameSize = c.peerFrameMax
+		s.extendWindow(int64(begin.IncomingWindow))
+	} else if refused == nil {
 		return err
 	}
 	c.send(channel, &wire.Begin{
