@@ -51,7 +51,7 @@ func (a *AMQP1) Encode(dst []byte, keys amqp.Keys, header, body []byte, flags se
 		Durable:       h.DeliveryMode == amqp.Persistent,
 		Priority:      wire.Optional[uint8]{Value: h.Priority, Set: h.Has(amqp.PropertyPriority)},
 		FirstAcquirer: d.First && flags&segment.FlagDeadLettered == 0,
-		DeliveryCount: d.Count + s.Failures,
+		DeliveryCount: d.Count + uint32(d.Retries) + s.Failures, // each retry follows a rejection
 	}
 	if ms := ExpirationOf(&h); ms >= 0 {
 		first.TTL = wire.Some(uint32(min(ms, math.MaxUint32)))

@@ -165,7 +165,7 @@ func TestEncodedBodyMustHoldOnlyABody(t *testing.T) {
 func TestDeliveryAddsItsCounts(t *testing.T) {
 	m := store(t, annotations("x-delivery-count", int64(99), "x-opt-deaths", "forged", "x-own", wire.Symbol("s")))
 	got := deliver(t, m, message.Delivered{Count: 2, Quorum: true, Acquired: 3, Retries: 1, HasOffset: true})
-	same(t, "count", got.header.DeliveryCount, 2)
+	same(t, "count", got.header.DeliveryCount, 3)
 	same(t, "annotations", got.annotations(), map[string]any{
 		"x-own": wire.Symbol("s"), "x-delivery-count": int64(2), "x-acquired-count": int64(3), "x-retry-count": int64(1), "x-stream-offset": int64(0),
 	})

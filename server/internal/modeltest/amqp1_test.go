@@ -86,9 +86,9 @@ func (r *run) expectHistory(got amqp1.Header, want model.Entry) {
 		return
 	}
 	// A message that was handed out before a restart, or returned by another protocol, may count as having failed once.
-	uncounted := want.Failures == 0 && (want.Delivered && !want.ReturnedByLink || want.MayBeFlagged)
+	uncounted := want.Failures+want.Retries == 0 && (want.Delivered && !want.ReturnedByLink || want.MayBeFlagged)
 	if !uncounted || got.DeliveryCount != 1 {
-		r.expect("delivery-count of "+label(want.Body), got.DeliveryCount, want.Failures)
+		r.expect("delivery-count of "+label(want.Body), got.DeliveryCount, want.Failures+want.Retries)
 	}
 }
 

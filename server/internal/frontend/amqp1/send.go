@@ -158,7 +158,7 @@ func (k *consumer) describe(d *queue.Delivery) (facts message.Delivered) {
 		return message.Delivered{First: true, Offset: offset, HasOffset: k.source.Stream}
 	}
 	facts = message.Delivered{
-		Count: uint32(d.Returns.Failures()) + uint32(d.Retries), Acquired: d.Returns.Acquisitions(), Retries: d.Retries, First: !d.Redelivered, Quorum: k.source.Quorum,
+		Count: uint32(d.Returns.Failures()), Acquired: d.Returns.Acquisitions(), Retries: d.Retries, First: !d.Redelivered, Quorum: k.source.Quorum,
 		Annotations: d.Annotations.Bytes(),
 	}
 	if d.Redelivered && d.Returns == 0 && d.Retries == 0 { // after a restart, or a return that was not counted (A1-OUT-21)
