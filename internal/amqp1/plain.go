@@ -17,7 +17,7 @@ func (t *Transfer) decodePlain(list Value) bool {
 	}
 	handle, b := cutUint(b)
 	id, b := cutUint(b)
-	if len(b) < 2 || b[0] != typeBinary8 || len(b) < 2+int(b[1]) {
+	if len(b) < 2 || b[0] != typeBinary8 || b[1] > maxTagSize || len(b) < 2+int(b[1]) {
 		return false
 	}
 	end := 2 + int(b[1])

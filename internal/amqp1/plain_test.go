@@ -44,3 +44,16 @@ func TestPlainTransfersAgreeWithTheGeneralCode(t *testing.T) {
 		t.Errorf("only %d transfers were plain", plain)
 	}
 }
+
+func TestPlainTransferWithALongTagIsRefused(t *testing.T) {
+	for size, valid := range map[int]bool{maxTagSize: true, maxTagSize + 1: false} {
+		sent := Transfer{DeliveryID: Some[uint32](1), DeliveryTag: make([]byte, size), MessageFormat: Some[uint32](0)}
+		body, err := ParseBody(sent.Append(nil))
+		if err == nil {
+			err = body.Transfer(new(Transfer))
+		}
+		if (err == nil) != valid {
+			t.Errorf("a tag of %d bytes gives the error %v", size, err)
+		}
+	}
+}
