@@ -3,7 +3,7 @@ package amqp1
 // maxEmptyItems bounds the items of arrays that have no data, such as an array of nulls. Their count is not bounded by the input.
 const maxEmptyItems = 1 << 16
 
-// maxSharedDescriptor bounds the descriptor of an array's items. It is sent once, but whoever walks the items meets it in each.
+// maxSharedDescriptor bounds the descriptor of an array's items. It is encoded once, but repeated in every decoded item.
 const maxSharedDescriptor = 256
 
 // Check verifies the structure of everything that the value contains. It takes time in proportion to the value's size.

@@ -10,7 +10,7 @@ import (
 	. "github.com/millrace-mq/millrace/internal/amqp1"
 )
 
-// FuzzDecode reads its input as a frame, a frame's body, a message and a value. What can be decoded must survive a round trip.
+// FuzzDecode reads its input as a frame, a frame's body, a message and a value. Valid input must survive a round trip.
 func FuzzDecode(f *testing.F) {
 	for _, c := range values {
 		f.Add(unhex(c.encodings[len(c.encodings)-1]))

@@ -11,8 +11,8 @@ import (
 const (
 	// maxThrottle bounds the delay of one read, which may hold acks or requests that others wait for.
 	maxThrottle = time.Second
-	// retryInterval is how often a waiting connection checks for a changed rate limit or for room in the log.
-	retryInterval = 250 * time.Millisecond
+	// RetryInterval is how often a waiting connection checks for a changed rate limit or for room in the log.
+	RetryInterval = 250 * time.Millisecond
 	// alarmInterval is how often a blocked connection calls its handler, which may check for a hang-up.
 	alarmInterval = time.Second
 )
@@ -56,7 +56,7 @@ func (c *Conn) KeepRate(flush func() error) error {
 	}
 	err := flush()
 	for until := time.Now().Add(wait); err == nil && wait > 0 && c.Client.StillHeld(); wait = time.Until(until) {
-		now, step := c.Config.Broker.Now(), min(wait, retryInterval)
+		now, step := c.Config.Broker.Now(), min(wait, RetryInterval)
 		c.Client.HeldBack(now + step.Milliseconds())
 		if limit := c.Client.HeldBackBy(now); limit != c.loggedRate { // once, not for each message
 			c.loggedRate = limit
@@ -88,7 +88,7 @@ func (c *Conn) AwaitRoom(retry func() error) error {
 	defer c.Config.Alarms.Full()()
 	c.SetBlocked(c.Config.Alarms.Active())
 	for {
-		if err := c.Wait(nil, retryInterval); err != nil {
+		if err := c.Wait(nil, RetryInterval); err != nil {
 			c.Client.Drop()
 			return err
 		}

@@ -22,7 +22,7 @@ func (c *Caller) mayDeclareQueue(d *QueueDeclaration) error {
 	}
 	err := c.MayUse(access.Configure, access.Queue(d.Name))
 	if err != nil && state.IsReserved(d.Name) && !d.Generated {
-		return ReservedQueue(d.Name) // nobody may
+		return ReservedQueue(d.Name) // no permission would allow this name
 	}
 	return err
 }

@@ -5,11 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/wal"
 )
-
-// retryInterval is how often tryFlush offers a batch to a log that had no room for it.
-const retryInterval = 250 * time.Millisecond
 
 // deferral is the state of publishes that stay staged because the log has no room for them.
 type deferral struct {
@@ -40,7 +38,7 @@ func (c *conn) tryFlush() error {
 			c.deferred = &deferral{clearAlarm: c.Config.Alarms.Full()}
 		}
 		d := c.deferred
-		time.AfterFunc(retryInterval, func() {
+		time.AfterFunc(frontend.RetryInterval, func() {
 			d.due.Store(true)
 			c.Wake()
 		})

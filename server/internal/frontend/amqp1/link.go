@@ -79,12 +79,15 @@ func (s *session) attach(a *wire.Attach, size int, invalid error) error {
 	return nil
 }
 
-var errAttachTooLarge = wire.Errorf(wire.FrameSizeTooSmall, "the answer to the attach does not fit the client's max-frame-size")
+var (
+	errAttachTooLarge = wire.Errorf(wire.FrameSizeTooSmall, "the answer to the attach does not fit the client's max-frame-size")
+	errNoRecovery     = wire.Errorf(wire.NotImplemented, "link recovery is not supported")
+)
 
 // open connects the link to its node, and sends the answer unless it returns an error.
 func (l *link) open(a, answer *wire.Attach, size int) error {
 	if len(a.Unsettled) > 0 || a.IncompleteUnsettled { // A1-LINK-15
-		return wire.Errorf(wire.NotImplemented, "link recovery is not supported")
+		return errNoRecovery
 	}
 	if err := l.reserve(decodedFactor * size); err != nil {
 		return err

@@ -21,7 +21,7 @@ func partialPool(size int) *bytebufferpool.Pool { return &partialPools[bits.Len(
 func (l *link) keep(payload []byte) error {
 	p, c := l.publisher, l.session.conn
 	if p.checked = false; p.partial == nil {
-		p.delivery.tag, p.delivery.txnID = bytes.Clone(p.delivery.tag[:min(len(p.delivery.tag), maxTag)]), bytes.Clone(p.delivery.txnID[:min(len(p.delivery.txnID), maxTag)])
+		p.delivery.tag, p.delivery.txnID = bytes.Clone(p.delivery.tag), bytes.Clone(p.delivery.txnID[:min(len(p.delivery.txnID), maxTxnID)])
 		p.partial = partialPool(0).Get()
 		c.partial++
 	}
@@ -38,8 +38,8 @@ func (l *link) keep(payload []byte) error {
 	return nil
 }
 
-// maxTag is the size of the longest delivery tag or transaction id that the standard allows.
-const maxTag = 32
+// maxTxnID is the size of the longest transaction id that the standard allows. The codec limits delivery tags.
+const maxTxnID = 32
 
 // grow moves the incomplete message to a buffer of the given size. Earlier messages are confirmed while it waits for memory.
 func (l *link) grow(size int) (err error) {

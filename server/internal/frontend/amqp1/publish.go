@@ -89,7 +89,7 @@ func queueFull(queue broker.QueueFull) *wire.Error {
 	return &wire.Error{Condition: wire.ResourceLimitExceeded, Description: queue.Error(), Info: info}
 }
 
-// refuse handles the broker's refusal of a message. What would hold for every message of a link with an address ends that link.
+// refuse handles the broker's refusal of a message. If the link has a fixed address, a missing exchange or permission detaches it.
 func (l *link) refuse(tx *transaction, err error) error {
 	if queue, full := errors.AsType[broker.QueueFull](err); full {
 		return l.reject(tx, queueFull(queue))

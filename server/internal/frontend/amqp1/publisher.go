@@ -175,7 +175,7 @@ func (l *link) checkTransfer(t *wire.Transfer, size int) *wire.Error {
 	d := &p.delivery
 	switch {
 	case t.Resume:
-		return wire.Errorf(wire.NotImplemented, "link recovery is not supported")
+		return errNoRecovery
 	case p.partial != nil:
 		if size += p.partial.Len(); t.DeliveryID.Or(d.id) != d.id {
 			return wire.Errorf(wire.InvalidField, "delivery %d began before delivery %d was complete", t.DeliveryID.Value, d.id)

@@ -13,7 +13,7 @@ import (
 )
 
 // requests holds the work that other goroutines leave to the reader, because it owns the sessions and links. There is at most one for
-// each link, session, transaction or delivery, which bounds the list. What a request concerns may have ended by the time it is handled.
+// each link, session, transaction or delivery, which bounds the list. A request must allow for its link or session having ended.
 type requests struct {
 	any  atomic.Bool
 	mu   sync.Mutex
