@@ -38,6 +38,7 @@ var importTable = map[string]struct {
 	"server/internal/refusal":          {forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"server/internal/budget":           {ours: []string{"server/internal/refusal"}, forbidden: []string{"os", "net", "time", "context"}},
 	"server/internal/dedup":            {ours: []string{"segment"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
+	"server/internal/xa":               {forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"server/pattern":                   {forbidden: []string{"os", "net", "sync", "context"}},
 	"server/internal/policy":           {ours: []string{"internal/selector", "internal/schema", "server/internal/refusal", "router", "server/amqp", "server/pattern"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"server/internal/access":           {ours: []string{"internal/schema", "server/internal/refusal", "server/amqp", "server/pattern"}, forbidden: []string{"os", "net", "context"}},
