@@ -99,6 +99,7 @@ var importTable = map[string]struct {
 	"internal/trim":                    {forbidden: []string{"os", "net"}},
 	"internal/smalldisk":               {ours: []string{"internal/testsize"}, forbidden: []string{"net"}},
 	"internal/amqp1test":               {ours: []string{"internal/amqp1"}},
+	"internal/amqp010test":             {ours: []string{"internal/amqp010"}},
 	"server/internal/servertest":       {ours: []string{"internal/amqp1test", "server"}},
 	"internal/brokertest":              {},
 	"server/internal/modeltest":        {forbidden: []string{"os", "net", "time", "sync", "context"}},
