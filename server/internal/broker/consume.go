@@ -137,22 +137,33 @@ func (c *Connection) Ended(consumer *queue.Consumer) bool {
 
 // Take delivers one message of a queue to a basic.get (CONS-11). found is false when the queue is empty.
 func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err error) {
+	err = c.get(router.CleanName(name), func(q *queue.Queue) (err error) {
+		if found, err = q.Take(s.Session, noAck, c.vhost.broker.Now()); found && c.Traced() {
+			c.traces.noteGot(s.Session, q.Name)
+		}
+		return err
+	})
+	return found, err
+}
+
+// get calls take with a queue that the user may read, under the state lock. If take returns one of the errors by which [queue.Queue.Take]
+// asks for another try, get waits as needed and calls it again.
+func (c *Connection) get(name string, take func(*queue.Queue) error) error {
 	vh := c.vhost
-	name = router.CleanName(name)
 	for {
 		generation, err := c.mayRead(name)
 		if err != nil {
-			return false, err
+			return err
 		}
 		vh.Topology.RLock()
 		q, err := c.FindLocked(name)
 		if err != nil {
 			vh.Topology.RUnlock()
-			return false, err
+			return err
 		}
 		if q.Stream { // STR-06
 			vh.Topology.RUnlock()
-			return false, refusal.Errorf(refusal.NotImplemented, "basic.get not supported by stream queues queue '%s' in vhost '%s'", name, vh.Name)
+			return refusal.Errorf(refusal.NotImplemented, "basic.get not supported by stream queues queue '%s' in vhost '%s'", name, vh.Name)
 		}
 		written := vh.broker.journal.nextWrite()
 		vh.Queues.Lock()
@@ -165,19 +176,16 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 			vh.Queues.Unlock()
 			vh.Topology.RUnlock()
 			if err := wait(); err != nil {
-				return false, err
+				return err
 			}
 			continue
 		}
 		vh.Queues.Agenda.SyncedTo(vh.broker.term.Safe())
-		found, err := q.Take(s.Session, noAck, vh.broker.Now())
-		if found && c.Traced() {
-			c.traces.noteGot(s.Session, q.Name)
-		}
+		err = take(q)
 		vh.unlockState()
 		vh.Topology.RUnlock()
 		if errors.Is(err, queue.ErrSingleActive) { // SAC-04
-			return false, refusal.Errorf(refusal.Locked, "cannot obtain access to locked queue '%s' in vhost '%s'. "+
+			return refusal.Errorf(refusal.Locked, "cannot obtain access to locked queue '%s' in vhost '%s'. "+
 				"basic.get operations are not supported by quorum queues with single active consumer", name, vh.Name)
 		}
 		if errors.Is(err, queue.ErrBusy) && !vh.broker.stopping.Load() {
@@ -191,20 +199,20 @@ func (c *Connection) Take(name string, s *Session, noAck bool) (found bool, err 
 			// Nothing that is in the queue now is above the log's last record. The wait ends with the next sync or
 			// with the term, so that Stop need not end it.
 			if err := vh.broker.term.AwaitSafe(vh.broker.log.Last()); err != nil {
-				return false, err
+				return err
 			}
 			continue
 		}
 		if !errors.Is(err, queue.ErrBehindHorizon) {
-			return found, err
+			return err
 		}
 		if err := vh.broker.journal.Err(); err != nil {
-			return false, err // the horizon will not rise any more
+			return err // the horizon will not rise any more
 		}
 		select { // the journal writer was woken by unlockState
 		case <-written:
 		case <-vh.broker.stop:
-			return false, store.ErrStopped
+			return store.ErrStopped
 		}
 	}
 }

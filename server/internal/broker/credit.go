@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -49,4 +50,26 @@ func (s *Session) CountUnsettled() int {
 	s.connection.vhost.Queues.Lock()
 	defer s.connection.vhost.Queues.Unlock()
 	return s.Unsettled()
+}
+
+// measure finds the sizes of the next messages for a consumer that counts bytes as sent. It returns false when there is nothing to do.
+func (r *streamReader) measure(vh *VHost) bool {
+	vh.Queues.Lock()
+	ok := vh.Queues.Agenda.TakeSizeRequest(&r.sizes)
+	vh.Queues.Unlock()
+	if !ok {
+		return false
+	}
+	for i := range r.sizes.Messages {
+		m := &r.sizes.Messages[i]
+		_ = r.view.Read(m.LSN, func(record segment.Record) error { // the delivery of an unreadable message reports the fault
+			m.Size = r.sizes.Measure(record)
+			return nil
+		})
+	}
+	r.view.Release()
+	vh.Queues.Lock()
+	r.sizes.Answer()
+	vh.unlockState()
+	return true
 }

@@ -79,6 +79,7 @@ type streamReader struct {
 
 	// Owned by the goroutine.
 	choice queue.Choice
+	sizes  queue.SizeRequest
 	wanted []bool
 	view   *wal.View
 
@@ -106,6 +107,7 @@ func (r *streamReader) run(stop <-chan struct{}) {
 			more = false
 			for vh := range r.broker.hosts {
 				more = r.choose(vh) || more
+				more = r.measure(vh) || more
 				more = r.shed(vh) || more
 				more = r.readKeys(vh) || more
 			}

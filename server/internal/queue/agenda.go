@@ -41,8 +41,9 @@ type Agenda struct {
 	timers   timers
 	syncing  syncing // see synced.go
 
-	choosing []*Consumer // want some messages only, which must be found in the log
-	shedding []*Queue    // streams: see shed.go
+	choosing  []*Consumer // want some messages only, which must be found in the log
+	measuring []*Consumer // see sent_size.go
+	shedding  []*Queue    // streams: see shed.go
 
 	draining map[*Queue][]*Consumer // see credit.go
 	reports  []CreditReport

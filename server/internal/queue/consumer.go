@@ -32,6 +32,10 @@ type Consumer struct {
 	Selector any
 	// Browses: the consumer is shown the ready messages, later ones too, and takes none.
 	Browses bool
+	// Acquires: the browser may take the messages that it is shown. See [Queue.Acquire].
+	Acquires bool
+	// OwnsGroups: the consumer may hold several messages of a group at a time. See kept_groups.go.
+	OwnsGroups bool
 	// Link is the front end's own.
 	Link any
 
@@ -42,6 +46,8 @@ type Consumer struct {
 	ration    *ration    // nil: it gets what it can take
 	credit    *Credit    // nil unless it uses credit
 	selection *selection // nil unless it has a selector and takes messages from its queue
+	sizes     *sentSizes // nil unless its credit counts bytes as sent
+	acquiring *acquiring // nil unless it browses and acquires
 }
 
 // ration is what a consumer may still get before it is told to go on.

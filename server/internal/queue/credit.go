@@ -3,6 +3,8 @@ package queue
 import (
 	"math"
 	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // Credit is what a consumer may still receive. Unlike a prefetch limit, it does not return when deliveries are settled: the client grants
@@ -10,14 +12,14 @@ import (
 type Credit struct {
 	// Messages may be negative, if the client has lowered its grant below what was already on the way.
 	Messages int64
-	// Bytes counts bodies. A message is delivered only if it fits.
+	// Bytes counts bodies, but see [Consumer.UseSentCredit]. A message is delivered only if it fits.
 	Bytes int64
 	// Used counts the messages that were delivered or given up by a drain.
 	Used uint64
 	// Drain gives up the rest of the credit as soon as the queue has nothing more for the consumer.
 	Drain bool
 
-	tooLarge bool // the next message did not fit
+	tooLarge bool // the next message did not fit, or must be measured first
 }
 
 // Unlimited is an amount of credit that is never used up.
@@ -96,16 +98,21 @@ func (a *Agenda) TakeCreditReports() (reports []CreditReport) {
 func (c *Credit) usedUp() bool { return c != nil && (c.Messages <= 0 || c.tooLarge) }
 
 // fits reports whether a message fits the credit. If not, the consumer gets nothing until its credit is set again, so that it misses none.
-func (c *Credit) fits(size uint32) bool {
-	if c == nil {
-		return true
+func (c *Consumer) fits(lsn segment.LSN, size uint32) bool {
+	return c.credit == nil || c.credit.Bytes == Unlimited || c.fitsBytes(lsn, size)
+}
+
+func (c *Consumer) fitsBytes(lsn segment.LSN, size uint32) bool {
+	cost, known := c.cost(lsn, size)
+	if !known {
+		c.requestSize(lsn)
 	}
-	c.tooLarge = int64(size) > c.Bytes
-	return !c.tooLarge
+	c.credit.tooLarge = !known || cost > c.credit.Bytes
+	return !c.credit.tooLarge
 }
 
 // spend charges a delivery to the consumer's ration and credit.
-func (c *Consumer) spend(size uint32) {
+func (c *Consumer) spend(lsn segment.LSN, size uint32) {
 	if c.ration != nil {
 		c.ration.messages--
 		c.ration.bytes -= int64(size)
@@ -118,7 +125,8 @@ func (c *Consumer) spend(size uint32) {
 		c.credit.Messages--
 	}
 	if c.credit.Bytes != Unlimited {
-		c.credit.Bytes -= int64(size)
+		cost, _ := c.cost(lsn, size)
+		c.credit.Bytes -= cost
 	}
 }
 
@@ -129,7 +137,7 @@ func (q *Queue) finishDrains(waits bool, now int64) {
 	}
 	q.stopDraining(func(c *Consumer) bool {
 		credit := c.credit
-		if !credit.usedUp() && !q.hasNothingFor(c, waits, now) {
+		if c.awaitsSize() || !credit.usedUp() && !q.hasNothingFor(c, waits, now) {
 			return false
 		}
 		if credit.Messages > 0 && credit.Messages != Unlimited {
@@ -159,7 +167,7 @@ func (q *Queue) hasNothingFor(c *Consumer, waits bool, now int64) bool {
 	case q.stream != nil:
 		return q.paused.Load() || slices.Contains(q.stream.ended, c)
 	case r != nil:
-		return r.caughtUp && len(r.chosen) == 0
+		return r.caughtUp && len(r.chosen) == 0 && (c.acquiring == nil || len(c.acquiring.again) == 0)
 	case q.paused.Load() || !c.Active() || q.Ready() == 0:
 		return true
 	case c.selection != nil && (c.selection.choosing || !c.admitted(now)):

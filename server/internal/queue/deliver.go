@@ -98,7 +98,7 @@ func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 				return q.gated
 			}
 		}
-		if !c.credit.fits(e.Size) {
+		if !c.fits(e.LSN, e.Size) {
 			q.makeReady(l.entry(&e), false)
 			continue
 		}
@@ -180,7 +180,10 @@ func (q *Queue) mayHandOut(l *lane, lsn segment.LSN) error {
 // send delivers a message that has been taken to a consumer.
 func (q *Queue) send(c *Consumer, l *lane, e *index.Entry, now int64) {
 	c.Session.outlet.Deliver(q.hand(c.Session, c, l, e, c.NoAck, now))
-	c.spend(e.Size)
+	c.spend(e.LSN, e.Size)
+	if c.OwnsGroups && q.rules.Groups && !c.NoAck {
+		q.keepGroup(c, l.entry(e))
+	}
 }
 
 // hand gives the entry to a channel: a tag, and unless it is settled by being sent, a place among the

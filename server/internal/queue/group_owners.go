@@ -32,8 +32,7 @@ func (q *Queue) ownerOf(key Key) *Consumer {
 }
 
 // awaitOwner sets a head aside until the owner of its group can take it, so that it holds up no other consumer's groups.
-func (g *groups) awaitOwner(key Key, lsn segment.LSN) {
-	owner := *g.owners.slot(key)
+func (g *groups) awaitOwner(owner *Consumer, key Key, lsn segment.LSN) {
 	if g.awaiting[owner] == nil {
 		if g.awaiting == nil {
 			g.awaiting = make(map[*Consumer]*lsnHeap)
@@ -74,10 +73,12 @@ func (q *Queue) anyCanTake() bool {
 
 // shareGroups is called after a consumer has come or gone. It frees the slots of those that are gone, and those beyond a fair share.
 func (q *Queue) shareGroups() {
-	if q.keys == nil || q.keys.groups == nil || q.keys.groups.owners == nil {
+	if q.keys == nil || q.keys.groups == nil {
 		return
 	}
-	q.keys.groups.resumeOwners()
+	if q.keys.groups.resumeOwners(); q.keys.groups.owners == nil {
+		return
+	}
 	slots, used := q.keys.groups.owners, 0
 	for i, owner := range slots {
 		if owner != nil && owner.queue != nil {

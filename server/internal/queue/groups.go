@@ -7,6 +7,7 @@ import (
 
 // In a queue with groups, one message of a group is unsettled or waiting for a retry at a time: the group's head. Handing a consumer
 // several would be faster, but a retry of the first could not hold back the others. The oldest head that is ready is delivered next.
+// kept_groups.go has an exception.
 //
 // The queue scans only as far as it must to find such a message, and notes the messages that it passes in their groups. They stay ready in
 // the index, where they expire, are moved or are dropped like any others. So each is checked again when its turn comes.
@@ -24,8 +25,10 @@ type groups struct {
 	yielded bool // the last delivery passed over the group of the streak
 
 	owners *owners // nil until a consumer gets a message of a group
-	// awaiting has the heads that wait for a no-ack consumer that owns their groups.
+	// awaiting has the heads that wait for the consumer that owns their groups.
 	awaiting map[*Consumer]*lsnHeap
+
+	kept keptGroups
 }
 
 type messageGroup struct {
@@ -119,7 +122,7 @@ func (r *groupRest) pop() segment.LSN {
 // readyInGroup is called for a message that has become ready.
 func (q *Queue) readyInGroup(e entry) {
 	key := q.keyOf(e)
-	if key == 0 && e.lsn < q.keys.next { // the index has lost it
+	if q.endKeeping(key, e.lsn); key == 0 && e.lsn < q.keys.next { // the index has lost it
 		q.rescan()
 	} else if e.lsn < q.keys.next || q.keys.groups.byKey[key].head == e.lsn {
 		q.join(key, e.lsn, false)
@@ -182,13 +185,9 @@ func (q *Queue) keepHead(h *groupHead) { q.keys.groups.heads.push(h.entry.LSN, h
 // oldestHead removes the oldest deliverable message from the heads, and scans if they have none.
 func (q *Queue) oldestHead() (groupHead, error) {
 	k, all := q.keys, q.keys.groups
-	for !all.foundBusy {
-		l, e, _, key, err := q.scan(all.busyFrom, holdingStates)
-		if all.foundBusy = l == nil && err == nil; err != nil {
+	if !all.foundBusy {
+		if err := q.findBusyGroups(); err != nil {
 			return groupHead{}, err
-		} else if l != nil {
-			all.busyFrom = e.LSN + 1
-			q.join(key, e.LSN, true)
 		}
 	}
 	for {
@@ -205,18 +204,44 @@ func (q *Queue) oldestHead() (groupHead, error) {
 		if !q.mayScanGroups() {
 			return groupHead{}, nil
 		}
-		l, e, state, key, err := q.scan(k.next, index.StatesAll)
-		switch {
-		case l != nil:
-			if k.next = e.LSN + 1; state == index.StateReady && all.byKey[key].head != e.LSN {
-				q.join(key, e.LSN, false)
-			}
+		switch found, err := q.scanNextInGroups(); {
+		case found:
 		case err != nil || len(all.heads) == 0:
 			return groupHead{}, err
 		default:
 			k.next = q.lanes.lastPushed() + 1
 		}
 	}
+}
+
+// findBusyGroups notes the messages that hold their groups already. Errors are those of scan.
+func (q *Queue) findBusyGroups() error {
+	for all := q.keys.groups; !all.foundBusy; {
+		l, e, state, key, err := q.scan(all.busyFrom, holdingStates)
+		switch {
+		case err != nil:
+			return err
+		case l == nil:
+			all.foundBusy, all.kept.former = true, nil
+		default:
+			if all.busyFrom = e.LSN + 1; state != index.StateTaken || !q.noteKept(all.kept.former[e.LSN], key, e.LSN) {
+				q.join(key, e.LSN, true)
+			}
+		}
+	}
+	return nil
+}
+
+// scanNextInGroups moves the scan past one message, and reports whether there was one. Errors are those of scan.
+func (q *Queue) scanNextInGroups() (found bool, err error) {
+	l, e, state, key, err := q.scan(q.keys.next, index.StatesAll)
+	if l == nil {
+		return false, err
+	}
+	if q.keys.next = e.LSN + 1; state == index.StateReady && q.keys.groups.byKey[key].head != e.LSN {
+		q.join(key, e.LSN, false)
+	}
+	return true, nil
 }
 
 // mayScanGroups reports whether there is memory for the scan to go on. Without it, later groups wait until earlier ones have advanced.
@@ -277,9 +302,13 @@ func (q *Queue) nextInGroups(now int64) (c *Consumer, l *lane, e index.Entry, er
 	if q.stalled = !q.anyCanTake(); q.stalled {
 		return nil, nil, e, nil
 	}
+	q.keys.groups.restorePassed()
 	head, err := q.takeHead(now, func(key Key, lsn segment.LSN) bool {
-		if c = q.ownerOf(key); c == nil {
-			q.keys.groups.awaitOwner(key, lsn)
+		all := q.keys.groups
+		if g, kept := all.kept.byKey[key]; kept {
+			c = q.ownerOfKept(g.owner, key, lsn)
+		} else if c = q.ownerOf(key); c == nil {
+			all.awaitOwner(*all.owners.slot(key), key, lsn)
 		}
 		return c != nil
 	})

@@ -76,6 +76,7 @@ func (q *Queue) rescan() {
 		q.keys.groups = &groups{}
 		if old != nil && old.groups != nil {
 			q.keys.groups.owners = old.groups.owners
+			q.keys.groups.kept = old.groups.kept.afterRescan()
 		}
 	}
 	q.agenda.schedule(q)
@@ -133,6 +134,7 @@ func (q *Queue) makeReady(e entry, seen bool) {
 	lane := q.lanes.of(e.level)
 	if q.retractDue(lane); seen {
 		lane.Requeue(e.position)
+		q.offerToBrowsers(e)
 	} else {
 		lane.PutBack(e.position)
 	}
@@ -154,6 +156,7 @@ func (q *Queue) leaveKeys(e entry) {
 		return
 	}
 	if key := q.keyOf(e); key > NoKey && q.keys.groups != nil {
+		q.endKeeping(key, e.lsn)
 		q.leaveGroup(key, e.lsn)
 	} else if q.keys.newest[key] == e.lsn {
 		delete(q.keys.newest, key)

@@ -14,6 +14,9 @@ import (
 // observe starts an observer.
 func (q *Queue) observe(c *Consumer) {
 	c.queue, c.name = q, q.Name
+	if c.Browses && c.Acquires {
+		c.acquiring = &acquiring{queue: q}
+	}
 	q.observers = append(q.observers, c)
 	c.Session.consumers = append(c.Session.consumers, c)
 	q.readOn(c)
@@ -49,24 +52,34 @@ func (q *Queue) show(c *Consumer, now int64) bool {
 			r.waits = false
 			return false
 		}
-		if len(r.chosen) == 0 {
+		size, shown := q.showNext(c, now)
+		if !shown {
 			r.waits = false
-			if !r.choosing && !r.caughtUp {
+			if len(r.chosen) == 0 && !r.choosing && !r.caughtUp {
 				r.choosing = true
 				q.agenda.choosing = append(q.agenda.choosing, c)
 			}
 			return false
 		}
-		m := r.chosen[0]
-		if !c.credit.fits(m.Size) {
-			r.waits = false
-			return false
-		}
-		r.chosen = r.chosen[1:]
-		q.handCopy(c, &m, uint64(m.LSN), now)
-		bytes += int(m.Size)
+		bytes += int(size)
 	}
 	return true
+}
+
+// showNext hands an observer the next message that was found for it, and returns its size. It returns false if there is none, or if that
+// message does not fit the credit.
+func (q *Queue) showNext(c *Consumer, now int64) (size uint32, shown bool) {
+	if c.acquiring != nil {
+		return q.showReady(c, now)
+	}
+	r := c.Reading
+	if len(r.chosen) == 0 || !c.fits(r.chosen[0].LSN, r.chosen[0].Size) {
+		return 0, false
+	}
+	m := r.chosen[0]
+	r.chosen = r.chosen[1:]
+	q.handCopy(c, &m, uint64(m.LSN), now)
+	return m.Size, true
 }
 
 // Show gives an observer messages that were found for it.
@@ -124,6 +137,9 @@ func (c *Consumer) Follow(dst []segment.LSN, seen Following, most int) (_ []segm
 	if q == nil {
 		return dst, true, nil
 	}
+	if c.acquiring != nil {
+		c.acquiring.seen = seen
+	}
 	now, looked := q.agenda.now(), 0
 	for l := range q.lanes.each {
 		for ; looked < most; looked++ {
@@ -131,7 +147,7 @@ func (c *Consumer) Follow(dst []segment.LSN, seen Following, most int) (_ []segm
 			if state == 0 {
 				break
 			}
-			if _, dead := Returns(e.Returns).death(); !dead && (e.Deadline == 0 || e.Deadline >= now) {
+			if isAlive(&e, now) {
 				dst = append(dst, e.LSN)
 			}
 			seen[l.Level()] = e.LSN + 1

@@ -264,14 +264,8 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 	if q.Quorum && q.rules.SingleActive {
 		return false, ErrSingleActive
 	}
-	if q.seeking == Frozen {
-		return false, ErrFrozen
-	}
-	q.Use(now)
-	q.agenda.turn = turn
-	if q.waits {
-		q.endWaits(now)
-		q.agenda.schedule(q)
+	if err := q.beginGet(now); err != nil {
+		return false, err
 	}
 	l, e, err := q.nextForGet(now)
 	if l == nil {
@@ -288,18 +282,40 @@ func (q *Queue) Take(s *Session, noAck bool, now int64) (bool, error) {
 	return true, nil
 }
 
-// nextForGet is next for a basic.get.
-func (q *Queue) nextForGet(now int64) (l *lane, e index.Entry, err error) {
+// beginGet starts the turn of a get.
+func (q *Queue) beginGet(now int64) error {
+	if q.seeking == Frozen {
+		return ErrFrozen
+	}
+	q.Use(now)
+	q.agenda.turn = turn
+	if q.waits {
+		q.endWaits(now)
+		q.agenda.schedule(q)
+	}
+	return nil
+}
+
+// dropBeforeGet drops the messages that were replaced or exceed a limit, so that a get does not take them.
+func (q *Queue) dropBeforeGet() error {
 	if q.keys != nil && q.keys.groups == nil {
 		if err := q.dropReplaced(); err != nil {
-			return nil, e, err
+			return err
 		}
 	}
 	if q.over && q.rules.limited() && !q.shorten() {
-		return nil, e, ErrBusy
+		return ErrBusy
+	}
+	return nil
+}
+
+// nextForGet is next for a basic.get.
+func (q *Queue) nextForGet(now int64) (l *lane, e index.Entry, err error) {
+	if err := q.dropBeforeGet(); err != nil {
+		return nil, e, err
 	}
 	if q.rules.Groups {
-		head, err := q.takeHead(now, func(Key, segment.LSN) bool { return true })
+		head, err := q.takeHead(now, q.isFreeForGet)
 		return head.lane, head.entry, err
 	}
 	if l, err = q.front(); l == nil {

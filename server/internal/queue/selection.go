@@ -117,7 +117,7 @@ func (q *Queue) serveMatches(c *Consumer, now, expiry int64) (waits bool) {
 		if err := q.mayHandOut(l, e.LSN); err != nil {
 			return err == ErrBehindHorizon // see handOutAny for why a sync does not count
 		}
-		if !c.credit.fits(e.Size) {
+		if !c.fits(e.LSN, e.Size) {
 			break
 		}
 		matches.pop()

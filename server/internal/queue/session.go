@@ -48,6 +48,7 @@ const (
 	Unread                     // the disk did not give it: back to the queue, to be tried again later
 	Shown                      // an operator only looked at it: back to the queue as redelivered, but no delivery is counted
 	Interrupted                // the broker stops: back to the queue without being counted, as after a crash
+	Released                   // back to the queue as it was: it is neither marked as redelivered nor counted
 )
 
 // reason is what the log says of an entry that left its queue so.
@@ -263,6 +264,9 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 		q.requeue(u, o, by, logged)
 	case o == Shown:
 		q.putBack(u.entry, true)
+	case o == Released:
+		q.putBack(u.entry, false)
+		q.offerToBrowsers(u.entry)
 	case o == Unread:
 		q.postpone(u.entry)
 	case o == Rejected && q.rules.DeadLetters:

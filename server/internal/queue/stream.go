@@ -288,7 +288,7 @@ func (q *Queue) serve(c *Consumer, end segment.LSN, now int64) {
 		}
 		place, before, chosen, offsets := r.place, r.offset, r.chosen, r.offsets
 		m, offset, ok := q.nextOf(r, end)
-		if ok && !c.credit.fits(m.Size) {
+		if ok && !c.fits(m.LSN, m.Size) {
 			r.place, r.offset, r.chosen, r.offsets, r.waits = place, before, chosen, offsets, false
 			return
 		}
@@ -312,6 +312,12 @@ func (q *Queue) serve(c *Consumer, end segment.LSN, now int64) {
 
 // handCopy delivers a message that stays where it is.
 func (q *Queue) handCopy(c *Consumer, m *Message, offset uint64, now int64) {
+	c.Session.outlet.Deliver(q.copyFor(c, m, offset, now))
+	c.spend(m.LSN, m.Size)
+}
+
+// copyFor returns the delivery that handCopy makes.
+func (q *Queue) copyFor(c *Consumer, m *Message, offset uint64, now int64) Delivery {
 	tag := c.Session.NextTag()
 	q.countHanded(c.Session, false, c.NoAck, false)
 	if !c.NoAck {
@@ -320,8 +326,7 @@ func (q *Queue) handCopy(c *Consumer, m *Message, offset uint64, now int64) {
 	}
 	d := Delivery{Session: c.Session, Consumer: c, Tag: tag, LSN: m.LSN, Size: m.Size}
 	d.setOffset(offset)
-	c.Session.outlet.Deliver(d)
-	c.spend(m.Size)
+	return d
 }
 
 // nextOf takes the next message for a consumer.
@@ -366,8 +371,10 @@ type Choice struct {
 // chosenAtOnce is how many messages are looked through before others get the state lock.
 const chosenAtOnce = 512
 
-// HasReading reports whether TakeChoosing, TakeShedding or TakeKeyRequest has something: queues need to know what stands in the log.
-func (a *Agenda) HasReading() bool { return len(a.choosing)+len(a.shedding)+len(a.keyless) > 0 }
+// HasReading reports whether TakeChoosing, TakeShedding, TakeKeyRequest or TakeSizeRequest has something to be read from the log.
+func (a *Agenda) HasReading() bool {
+	return len(a.choosing)+len(a.shedding)+len(a.keyless)+len(a.measuring) > 0
+}
 
 // TakeChoosing gives a choice the next messages to look through, false if there are none. What the consumer does not want is to be
 // taken out of them; Choose must follow.
@@ -480,7 +487,7 @@ func (q *Queue) concludeRead(s *Session, u *unsettled, o Outcome) {
 		return
 	}
 	r.settled = true
-	if (o == Returned || o == Failed || o == Unread) && (r.givenBack == 0 || offset < r.givenBack) {
+	if (o == Returned || o == Released || o == Failed || o == Unread) && (r.givenBack == 0 || offset < r.givenBack) {
 		r.givenBack = offset + 1
 	}
 	q.notePlace(c)

@@ -97,6 +97,8 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		if wait := q.waitAfterReject(&current, l); wait != 0 {
 			return Settlement{Reason: segment.SettleWait, Wait: wait}
 		}
+	case Released:
+		return Settlement{}
 	case Returned, Failed:
 		current, ok := q.lanes.of(u.entry.level).Entry(u.entry.position)
 		if !ok || !q.countsReturns(u) || u.consumer != nil && u.consumer.Transfers {

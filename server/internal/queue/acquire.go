@@ -1,0 +1,142 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// A browser that [Consumer.Acquires] may take a message that it was shown. That is a get of a given message: the session then holds it
+// like any delivery. Such a browser is shown a message only while it is ready.
+//
+// Once it has acquired a message, the browser is in effect a consumer that selects for itself. So it is also shown the messages that return
+// to the queue behind its place. A browser that only looks sees each message at most once.
+
+// acquiring is the state of a browser that acquires.
+type acquiring struct {
+	queue *Queue    // unlike Consumer.queue it outlasts the subscription
+	seen  Following // nil until it has looked at the queue
+	takes bool      // it has acquired a message
+	again lsnHeap   // have returned behind its place
+}
+
+// Browsed returns the queue from which the consumer acquires messages, even after its subscription has ended. It is nil for other
+// consumers, and for a stream. It needs no lock.
+func (c *Consumer) Browsed() *Queue {
+	if c.acquiring == nil {
+		return nil
+	}
+	return c.acquiring.queue
+}
+
+// Acquire takes ready messages for the session of a browser, wherever they stand, and makes no deliveries. It appends one tag for each
+// message, which is 0 if the message cannot be had. After an error, which is one of Take's, the caller may go on with the remaining messages.
+func (q *Queue) Acquire(tags []Tag, c *Consumer, lsns []segment.LSN, noAck bool, now int64) ([]Tag, error) {
+	if q.deleted || q.exclusive != nil || q.rules.SingleActive && q.consumers > 0 {
+		return append(tags, make([]Tag, len(lsns))...), nil
+	}
+	if err := q.beginGet(now); err != nil {
+		return tags, err
+	}
+	q.agenda.schedule(q) // a due message may have its turn now, and a busy queue must go on
+	if err := q.dropBeforeGet(); err != nil {
+		return tags, err
+	}
+	for _, lsn := range lsns {
+		if !q.mayGoOn() {
+			return tags, ErrBusy
+		}
+		tag, err := q.acquire(c, lsn, noAck, now)
+		if err != nil {
+			return tags, err
+		}
+		tags = append(tags, tag)
+	}
+	return tags, nil
+}
+
+func (q *Queue) acquire(c *Consumer, lsn segment.LSN, noAck bool, now int64) (Tag, error) {
+	l, e, state := q.lookup(lsn)
+	if state&(index.StateReady|index.StateDue) == 0 {
+		return 0, q.Err()
+	}
+	if err := q.mayHandOut(l, lsn); err != nil {
+		return 0, err
+	}
+	if q.rules.Groups {
+		if next, err := q.isNextInGroup(c.Session, l.entry(&e)); !next {
+			return 0, err
+		}
+	}
+	if l.take(e.Position, state); q.diesAtItsTurn(l, &e, now) {
+		return 0, nil
+	}
+	c.acquiring.takes = true
+	tag := q.hand(c.Session, nil, l, &e, noAck, now).Tag
+	if q.rules.Groups {
+		if !noAck {
+			q.keepGroup(c, l.entry(&e))
+		}
+		q.dropStaleHeads()
+	}
+	return tag, nil
+}
+
+// offerToBrowsers is called for a message that has returned from a consumer.
+func (q *Queue) offerToBrowsers(e entry) {
+	for _, c := range q.observers {
+		a := c.acquiring
+		if a == nil || !a.takes || c.Selector != nil {
+			continue
+		}
+		if e.lsn < a.seen[e.level] {
+			a.again.push(e.lsn, 0)
+		}
+		if len(a.again) > mostAgain {
+			a.again, c.Reading.chosen = nil, nil
+			clear(a.seen)
+		}
+		c.Reading.caughtUp = false
+		q.readOn(c)
+	}
+}
+
+// showReady is showNext for a browser that acquires. It skips the messages that are no longer ready.
+func (q *Queue) showReady(c *Consumer, now int64) (size uint32, shown bool) {
+	r, a := c.Reading, c.acquiring
+	for len(a.again)+len(r.chosen) > 0 {
+		var lsn segment.LSN
+		if len(a.again) > 0 {
+			lsn = a.again[0].lsn
+		} else {
+			lsn = r.chosen[0].LSN
+		}
+		_, e, state := q.lookup(lsn)
+		shown = state&(index.StateReady|index.StateDue) != 0 && isAlive(&e, now)
+		if shown && !c.fits(lsn, e.Size) {
+			break
+		}
+		if len(a.again) == 0 {
+			r.chosen = r.chosen[1:]
+		}
+		for len(a.again) > 0 && a.again[0].lsn == lsn {
+			a.again.pop()
+			r.chosen = slices.DeleteFunc(r.chosen, func(m Message) bool { return m.LSN == lsn })
+		}
+		if shown {
+			d := q.copyFor(c, &Message{LSN: lsn, Size: e.Size}, uint64(lsn), now)
+			d.Redelivered = e.Redelivered
+			c.Session.outlet.Deliver(d)
+			c.spend(lsn, e.Size)
+			return e.Size, true
+		}
+	}
+	return 0, false
+}
+
+// isAlive reports whether an entry has neither died nor expired.
+func isAlive(e *index.Entry, now int64) bool {
+	_, dead := Returns(e.Returns).death()
+	return !dead && (e.Deadline == 0 || e.Deadline >= now)
+}

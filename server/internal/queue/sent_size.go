@@ -1,0 +1,108 @@
+package queue
+
+import (
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Some protocols count byte credit in what they send, headers included. The index knows only the size of a body, so the owner measures the
+// next messages in the log, without the state lock: see [Agenda.TakeSizeRequest]. The messages stay ready meanwhile, and other consumers may
+// take them first. Nothing is measured while the byte credit is unlimited, as it is for most clients.
+
+// sentSizes is the state of a consumer that counts bytes as sent.
+type sentSizes struct {
+	measure func(segment.Record) uint32
+	known   map[segment.LSN]uint32
+	awaited segment.LSN // the message for which a SizeRequest is due; 0 if none is
+}
+
+// A request measures up to measuredAtOnce messages, and a consumer remembers about mostSizes results.
+const (
+	measuredAtOnce = 64
+	mostSizes      = 4 * measuredAtOnce
+)
+
+// UseSentCredit is like UseCredit, but the consumer starts without byte credit too, and a message costs as many bytes as measure says.
+// measure is called by another goroutine, and must always give the same result for one record.
+func (c *Consumer) UseSentCredit(measure func(segment.Record) uint32) {
+	c.credit, c.sizes = &Credit{}, &sentSizes{measure: measure}
+}
+
+// cost returns the byte credit that a message takes. ok is false if the message must be measured first.
+func (c *Consumer) cost(lsn segment.LSN, body uint32) (bytes int64, ok bool) {
+	if c.sizes == nil || int64(body) > c.credit.Bytes { // more than the body would not fit either
+		return int64(body), true
+	}
+	size, ok := c.sizes.known[lsn]
+	return int64(size), ok
+}
+
+// requestSize has a message measured, unless the consumer already waits for another.
+func (c *Consumer) requestSize(lsn segment.LSN) {
+	if !c.awaitsSize() {
+		c.sizes.awaited = lsn
+		c.queue.agenda.measuring = append(c.queue.agenda.measuring, c)
+	}
+}
+
+func (c *Consumer) awaitsSize() bool { return c.sizes != nil && c.sizes.awaited != 0 }
+
+// SizeRequest is some messages that must be measured for a consumer.
+type SizeRequest struct {
+	Measure func(segment.Record) uint32
+	// Messages have the sizes of their bodies. The owner replaces the size of each message that it can read.
+	Messages []Message
+
+	consumer *Consumer
+}
+
+// TakeSizeRequest fills in the next request, and reports whether there is one. [SizeRequest.Answer] must follow.
+func (a *Agenda) TakeSizeRequest(r *SizeRequest) bool {
+	for len(a.measuring) > 0 {
+		c := a.measuring[0]
+		if a.measuring[0], a.measuring = nil, a.measuring[1:]; c.queue != nil {
+			*r = SizeRequest{Measure: c.sizes.measure, Messages: c.queue.appendUpcoming(r.Messages[:0], c), consumer: c}
+			return true
+		}
+	}
+	return false
+}
+
+// appendUpcoming appends the message that a consumer waits for, if it is still there, and those that are likely to follow.
+func (q *Queue) appendUpcoming(dst []Message, c *Consumer) []Message {
+	from := c.sizes.awaited
+	if r := c.Reading; r != nil && len(r.chosen) > 0 && r.chosen[0].LSN == from {
+		return append(dst, r.chosen[:min(len(r.chosen), measuredAtOnce)]...)
+	}
+	if q.stream != nil {
+		for place := index.ReadFrom(from); len(dst) < measuredAtOnce; {
+			lsn, size, ok := q.lanes.base.Read(&place, q.stream.end)
+			if !ok {
+				break
+			}
+			dst = append(dst, Message{LSN: lsn, Size: size})
+		}
+		return dst
+	}
+	for l, e, state := q.lookup(from); state != 0 && len(dst) < measuredAtOnce; e, state = l.Seek(e.LSN+1, index.StateReady) {
+		dst = append(dst, Message{LSN: e.LSN, Size: e.Size})
+	}
+	return dst
+}
+
+// Answer gives the consumer the sizes.
+func (r *SizeRequest) Answer() {
+	c, s := r.consumer, r.consumer.sizes
+	if r.consumer = nil; c.queue == nil {
+		return
+	}
+	if s.known == nil || len(s.known) >= mostSizes {
+		s.known = make(map[segment.LSN]uint32)
+	}
+	for _, m := range r.Messages {
+		s.known[m.LSN] = m.Size
+	}
+	s.awaited, c.credit.tooLarge = 0, false
+	c.wake()
+	c.queue.agenda.schedule(c.queue) // a drain may wait for this
+}
