@@ -42,7 +42,8 @@ func (m *Message) converted(header amqp.Value, work *int) selector.Value {
 		return selector.String([]byte(sections.DecimalText(header.Data[0], binary.BigEndian.Uint32(header.Data[1:]))))
 	case 'S':
 		limit := sections.MaxText
-		if m.isNative() {
+		if len(header.Data) > limit && m.fromMQTT() {
+			*work += len(m.header.Raw)
 			limit = math.MaxInt
 		}
 		if *work += min(len(header.Data), limit); !sections.IsText(header.Data, limit) {
@@ -177,7 +178,9 @@ func (m *Message) convertedID(property amqp.Property, header string, forJMS bool
 func (m *Message) replyAddress(work *int) selector.Value {
 	var topic []byte
 	if m.isNative() {
-		topic, _ = m.lookup("x-reply-to-topic", work).Longstr()
+		if topic, _ = m.lookup("x-reply-to-topic", work).Longstr(); !m.fromMQTT() {
+			topic = nil
+		}
 	}
 	address := sections.AppendReplyAddress(nil, m.header.ReplyTo(), topic, m.keys, m.flags)
 	if *work += len(address); len(address) == 0 {

@@ -8,6 +8,7 @@ import (
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/internal/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -36,6 +37,8 @@ func (m Message) Body() []byte { return m.body }
 
 func (m *Message) isNative() bool { return m.flags&segment.FlagNative != 0 }
 
+func (m *Message) fromMQTT() bool { return xnative.FromMQTT(&m.header, m.flags) }
+
 // Header returns a header, or the application property that it stands for. Headers that consumers never see are NULL.
 func (m Message) Header(name string) (v selector.Value, work int) {
 	if m.isAMQP1() {
@@ -43,7 +46,7 @@ func (m Message) Header(name string) (v selector.Value, work int) {
 			return sectionValue(own), work
 		}
 	}
-	if m.isNative() && name == "x-native" || !m.isNative() && name == "BCC" || m.isAMQP1() && strings.HasPrefix(name, sections.Prefix) {
+	if m.isNative() && name == xnative.Name || !m.isNative() && name == "BCC" || m.isAMQP1() && strings.HasPrefix(name, sections.Prefix) {
 		return v, work
 	}
 	v = valueOf(m.lookup(name, &work))

@@ -1,9 +1,9 @@
 package routingkey
 
 import (
-	"encoding/binary"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -15,9 +15,9 @@ func Further(h *amqp.Header, flags segment.Flags, key []byte) (keys [][]byte) {
 	if !ok {
 		return nil
 	}
-	if flags&segment.FlagNative != 0 { // in other protocols CC and BCC mean nothing
+	if xnative.FromMQTT(h, flags) {
 		// A dead letter or a moved message may have been given another key. Its topic does not route it then.
-		if topic := exactTopic(table); topic != "" && strings.ReplaceAll(topic, "/", ".") == string(key) {
+		if topic := exactTopic(h); topic != "" && strings.ReplaceAll(topic, "/", ".") == string(key) {
 			return [][]byte{[]byte(OfFilter(topic))}
 		}
 		return nil
@@ -25,7 +25,8 @@ func Further(h *amqp.Header, flags segment.Flags, key []byte) (keys [][]byte) {
 	if topic := HeaderTopic(h, key); topic != nil {
 		keys = append(keys, []byte(OfFilter(string(topic))))
 	}
-	if flags&segment.FlagMoved != 0 { // those queues got their copies when it was first published
+	// In other protocols CC and BCC mean nothing, and for a moved message those queues got their copies when it was first published.
+	if flags&(segment.FlagNative|segment.FlagMoved) != 0 {
 		return keys
 	}
 	for _, name := range [...]string{"CC", "BCC"} { // CC-01
@@ -40,14 +41,10 @@ func Further(h *amqp.Header, flags segment.Flags, key []byte) (keys [][]byte) {
 }
 
 // exactTopic returns the topic that a message from MQTT carries if its routing key is ambiguous. docs/format.md has the layout.
-func exactTopic(table amqp.RawTable) string {
+func exactTopic(h *amqp.Header) string {
 	const hasTopic, hasOrigin, originSize = 8, 16, 8
-	value, _, _ := table.Lookup("x-native")
-	data, _ := value.Longstr()
-	if len(data) < 2 {
-		return ""
-	}
-	at := 2 + int(binary.BigEndian.Uint16(data))
+	_, data, _ := xnative.Of(h, segment.FlagNative)
+	at := 0
 	if at >= len(data) || data[at]&hasTopic == 0 {
 		return ""
 	}

@@ -2,6 +2,7 @@ package render
 
 import (
 	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/internal/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -71,7 +72,7 @@ func PropertiesJSON(p *segment.Publish, flags segment.Flags, asDelivered bool) (
 				delete(headers, "BCC")
 			}
 			if flags&segment.FlagNative != 0 {
-				delete(headers, "x-native")
+				delete(headers, xnative.Name)
 			}
 		}
 		o.key(p.name)

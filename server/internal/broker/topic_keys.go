@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -18,7 +17,7 @@ import (
 // mayNameTopic reports whether a message goes to the MQTT exchange and does not already carry an exact topic.
 func (c *Connection) mayNameTopic(p *message.Message) bool {
 	exchange := p.Keys.Exchange()
-	return len(exchange) > 0 && string(exchange) == c.vhost.broker.state.Control.TopicExchange() && p.Flags&segment.FlagNative == 0
+	return len(exchange) > 0 && string(exchange) == c.vhost.broker.state.Control.TopicExchange() && !p.FromMQTT()
 }
 
 // useTopicHeader routes and authorizes a message with a topic header like one that an MQTT client published to that topic.

@@ -6,6 +6,7 @@ import (
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/internal/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -45,11 +46,11 @@ func (a *AMQP1) convert(keys amqp.Keys, h *amqp.Header, flags segment.Flags, enc
 		return s, false
 	}
 	f := foreign{
-		flags: flags, textLimit: sections.MaxText,
+		flags: flags, fromMQTT: xnative.FromMQTT(h, flags), textLimit: sections.MaxText,
 		annotations: beginMap(a.annotations[:0], wire.CodeMessageAnnotations),
 		application: beginMap(a.application[:0], wire.CodeApplicationProperties),
 	}
-	if flags&segment.FlagNative != 0 {
+	if f.fromMQTT {
 		f.textLimit = math.MaxInt // user properties are always text
 	}
 	if f.hasType = h.Has(amqp.PropertyType) && !encoded; f.hasType {
@@ -73,6 +74,7 @@ func (a *AMQP1) convert(keys amqp.Keys, h *amqp.Header, flags segment.Flags, enc
 // foreign sorts the headers of one message into sections.
 type foreign struct {
 	flags                 segment.Flags
+	fromMQTT              bool
 	textLimit             int
 	hasType, hasClusterID bool
 
@@ -171,15 +173,14 @@ func (a *AMQP1) convertProperties(keys amqp.Keys, h *amqp.Header, f *foreign) wi
 	set := func(field int, appended []byte) {
 		text, p[field], start = appended, appended[start:], len(appended)
 	}
-	native := f.flags&segment.FlagNative != 0
 	set(wire.MessageID, appendID(text, h.Shortstr(amqp.PropertyMessageID), f.messageID, false))
-	set(wire.CorrelationID, appendID(text, h.Shortstr(amqp.PropertyCorrelationID), f.correlationID, native))
+	set(wire.CorrelationID, appendID(text, h.Shortstr(amqp.PropertyCorrelationID), f.correlationID, f.fromMQTT))
 	if h.Has(amqp.PropertyUserID) {
 		set(wire.UserID, wire.AppendBinary(text, h.UserID()))
 	}
 	var address [64]byte
 	var topic []byte
-	if native {
+	if f.fromMQTT {
 		topic, _ = f.replyToTopic.Longstr()
 	}
 	if replyTo := sections.AppendReplyAddress(address[:0], h.ReplyTo(), topic, keys, f.flags); len(replyTo) > 0 {

@@ -40,7 +40,7 @@ func NewDeadLetter(dead *Message, name, cause string, to Destination, now time.T
 		if letter.headers, err = raw.Decode(); err != nil {
 			return nil, err
 		}
-		if letter.Copies, letter.visible, err = Copies(&header); err != nil {
+		if letter.Copies, letter.visible, err = Copies(&header); err != nil || dead.Flags&segment.FlagNative != 0 { // see RoutedCopies
 			letter.Copies, letter.visible = nil, 0
 		}
 	}
@@ -51,9 +51,11 @@ func NewDeadLetter(dead *Message, name, cause string, to Destination, now time.T
 	key := string(dead.Keys.RoutingKey())
 	if to.KeySet {
 		key = to.Key
+		letter.Copies = nil
+	}
+	if _, from010 := hasNative010(&header, dead.Flags); to.KeySet && !from010 {
 		delete(letter.headers, HeaderCopies) // DLX-03
 		delete(letter.headers, HeaderBlindCopies)
-		letter.Copies = nil
 	}
 	header, err := amqp.ParseHeader(header.AppendWithHeaders(nil, letter.encoded()))
 	if err != nil {

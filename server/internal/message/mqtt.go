@@ -10,6 +10,7 @@ import (
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/routingkey"
 	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/internal/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -48,6 +49,7 @@ const (
 	nativeTopic   = 8  // the topic follows, for the routing key does not say it
 	nativeOrigin  = 16 // eight bytes follow
 	nativePresent = 32 // properties follow
+	// 64 is xnative.AMQP010.
 )
 
 // RoutingKey appends the key that clients of AMQP know a topic by.
@@ -190,7 +192,8 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 		m.QoS = 1
 	}
 	waited := max(0, now-r.Time())
-	if native, ok := NativeOf(&header, r.Flags()); ok {
+	native, isNative := NativeOf(&header, r.Flags())
+	if isNative && !xnative.IsAMQP010(native.Data) {
 		m.readTopic(p)
 		return m.readNative(native.Data, &header, waited, properties)
 	}
@@ -206,10 +209,11 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 	var value wire.Kind
 	var response []byte
 	if r.Flags()&segment.FlagAMQP1 != 0 {
-		value, response = m.readValue(&header), responseTopic(&header, amqp.Keys(p.Keys))
+		m.Payload, value = simpleValue(&header, m.Payload)
+		response = responseTopic(&header, amqp.Keys(p.Keys))
 	}
 	if properties && header.Flags&^(amqp.PropertyDeliveryMode|amqp.PropertyPriority) != 0 {
-		m.convert(&header, waited, value, response)
+		m.convert(&header, waited, value, response, isNative)
 	}
 	return true
 }
@@ -268,7 +272,8 @@ func (m *MQTT) readNative(data []byte, header *amqp.Header, waited int64, proper
 }
 
 // convert makes properties of those of AMQP 0-9-1. A message from AMQP 1.0 may also have a value for its body, and a response topic.
-func (m *MQTT) convert(h *amqp.Header, waited int64, value wire.Kind, response []byte) {
+// isNative says that x-native is the broker's header.
+func (m *MQTT) convert(h *amqp.Header, waited int64, value wire.Kind, response []byte, isNative bool) {
 	p := mqtt.Properties(m.converted[:0])
 	if ms := ExpirationOf(h); ms >= 0 {
 		p = p.AppendNumber(mqtt.MessageExpiry, uint32(max(1, (ms-waited+999)/1000)))
@@ -303,7 +308,7 @@ func (m *MQTT) convert(h *amqp.Header, waited int64, value wire.Kind, response [
 		}
 		switch {
 		case !ok || len(value) > 1<<16-1 || isDeathSummary(s.Key()) || sections.IsHeader(s.Key()):
-		case name == routingkey.TopicHeader && m.Exact:
+		case name == routingkey.TopicHeader && m.Exact, name == headerNative && isNative:
 		case name == headerReplyToTopic:
 			if topic := replyTopic(value); !answered && ValidTopic(topic) {
 				p, answered = p.AppendText(mqtt.ResponseTopic, topic), true

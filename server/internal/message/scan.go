@@ -4,14 +4,14 @@ import "github.com/millrace-mq/millrace/internal/sections"
 
 // ScanHeaders makes the one pass over a new message's headers that every publish pays for. It sets Sequenced, clears Due, and reports
 // whether the message needs [Message.CheckSchedule], and whether its CC and BCC headers must be read. That reading reports a malformed
-// table. A message in the stored form of AMQP 1.0 is adopted: see [Message.Adopt].
+// table. A message in the stored form of AMQP 1.0 or 0-10 is adopted: see [Message.Adopt].
 func (m *Message) ScanHeaders() (scheduled, copies bool) {
 	m.Due, m.Sequenced = 0, false
 	table, ok := m.Header.Headers()
 	if !ok {
 		return false, false
 	}
-	s, stored := table.Scan(), false
+	s, stored, native := table.Scan(), false, false
 	for s.Next() {
 		switch string(s.Key()) {
 		case HeaderCopies, HeaderBlindCopies:
@@ -22,10 +22,15 @@ func (m *Message) ScanHeaders() (scheduled, copies bool) {
 			m.Sequenced = true
 		case sections.HeaderShown:
 			stored = true
+		case headerNative:
+			native = true
 		}
 	}
 	if stored {
 		m.Adopt()
+	}
+	if native {
+		m.adoptNative()
 	}
 	return scheduled, copies || s.Err() != nil
 }

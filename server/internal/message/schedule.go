@@ -3,7 +3,6 @@ package message
 import (
 	"strconv"
 
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
@@ -61,7 +60,7 @@ func (m *Message) delayOf(at, delay amqp.Value) (ms int64, err error) {
 		name, expected, value = headerDeliveryDelay, "an integer with milliseconds", delay
 	}
 	ms, ok := value.Int()
-	if text, isText := value.Longstr(); isText && m.Flags&segment.FlagNative != 0 { // MQTT's user properties can only be strings
+	if text, isText := value.Longstr(); isText && m.FromMQTT() { // MQTT's user properties can only be strings
 		ms, err = strconv.ParseInt(string(text), 10, 64)
 		ok = err == nil
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -77,7 +76,7 @@ func (r *reader) narrow(m *router.Message, p *published, exchange string) bool {
 	if !r.rights(exchange).someTopics {
 		return true
 	}
-	if p.message.Flags&segment.FlagNative != 0 && len(m.ExtraKeys) > 0 { // two spellings of one MQTT topic
+	if len(m.ExtraKeys) > 0 && p.message.FromMQTT() { // two spellings of one MQTT topic
 		if r.permits.Subject().ClientID != "" {
 			return r.mayReadTopic(exchange, string(m.ExtraKeys[0]))
 		}

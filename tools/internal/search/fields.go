@@ -2,10 +2,10 @@ package search
 
 import (
 	"bytes"
-	"encoding/binary"
 	"strconv"
 
 	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/internal/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -40,7 +40,7 @@ func (t *Term) headers(header *amqp.Header, flags segment.Flags) {
 	table, _ := header.Headers()
 	for s := table.Scan(); s.Next(); {
 		switch {
-		case flags&segment.FlagNative != 0 && string(s.Key()) == "x-native":
+		case flags&segment.FlagNative != 0 && string(s.Key()) == xnative.Name:
 			t.userProperties(s.Value().Data, table)
 		case flags&segment.FlagAMQP1 != 0 && sections.IsHeader(s.Key()):
 		case flags&segment.FlagBlindCopies != 0 && t.options.SkipBlindCopies && string(s.Key()) == "BCC":
@@ -128,11 +128,9 @@ func (t *Term) userProperties(native []byte, headers amqp.RawTable) {
 // mqttProperties returns the properties in the value of x-native. docs/format.md has the layout.
 func mqttProperties(native []byte) mqtt.Properties {
 	const hasTopic, hasOrigin, hasProperties, originSize = 8, 16, 32, 8
-	if len(native) < 2 {
-		return nil
-	}
-	at := 2 + int(binary.BigEndian.Uint16(native))
-	if at >= len(native) || native[at]&hasProperties == 0 {
+	_, native, _ = xnative.Split(native)
+	at := 0
+	if len(native) == 0 || xnative.IsAMQP010(native) || native[at]&hasProperties == 0 {
 		return nil
 	}
 	bits := native[at]

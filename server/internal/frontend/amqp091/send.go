@@ -74,18 +74,18 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	return nil
 }
 
-// visible returns a content header as the consumer may see it. One that moves messages to another broker gets all sections of AMQP 1.0.
+// visible returns a content header as the consumer may see it. One that moves messages to another broker gets what AMQP 1.0 and 0-10 need too.
 func (c *conn) visible(d *queue.Delivery, header []byte, flags segment.Flags) []byte {
 	if d.Consumer != nil && d.Consumer.Transfers {
-		return message.Visible(header, flags&^segment.FlagAMQP1)
+		return message.ForBroker(header, flags)
 	}
 	return c.fit(message.Visible(header, flags), flags)
 }
 
-// fit shortens the content header of a message from AMQP 1.0 to one frame, with room for the headers that a delivery adds.
+// fit shortens the content header of a message from another protocol to one frame, with room for the headers that a delivery adds.
 func (c *conn) fit(header []byte, flags segment.Flags) []byte {
 	const added = 128
-	if limit := amqp.MaxBody(c.frameMax) - added; flags&segment.FlagAMQP1 != 0 && len(header) > limit {
+	if limit := amqp.MaxBody(c.frameMax) - added; flags&(segment.FlagAMQP1|segment.FlagNative) != 0 && len(header) > limit {
 		return message.Fit(header, limit)
 	}
 	return header
