@@ -12,6 +12,11 @@ import (
 
 // begin prepares a recovered broker for clients. It logs the start and drops whatever does not survive a restart.
 func (b *Broker) begin() error {
+	for vh := range b.hosts { // first, because any change dispatches the queues
+		if err := vh.readHidden(vh.RecoverBranches); err != nil {
+			return err
+		}
+	}
 	if err := b.logStart(b.Now()); err != nil {
 		return err
 	}
@@ -26,7 +31,7 @@ func (b *Broker) begin() error {
 			return err
 		}
 		vh.Count()
-		if err := vh.readHiddenQueues(); err != nil {
+		if err := vh.readHidden(vh.RecoverClientState, vh.RecoverWindows); err != nil {
 			return err
 		}
 		vh.restartTimers(b.Now())
@@ -44,11 +49,13 @@ func (b *Broker) begin() error {
 	return nil
 }
 
-// readHiddenQueues rebuilds the map of client state keys and the deduplication windows.
-func (vh *VHost) readHiddenQueues() error {
+// recoverer rebuilds what a leader keeps in memory about one hidden queue: see [state.Host.RecoverClientState].
+type recoverer func(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error
+
+// readHidden lets recoverers read the log.
+func (vh *VHost) readHidden(recoverers ...recoverer) error {
 	b := vh.broker
 	view := b.NewView()
-	defer view.Release()
 	unread := func(lsn segment.LSN, err error) error {
 		switch {
 		case b.AwaitsRepair(lsn):
@@ -58,13 +65,16 @@ func (vh *VHost) readHiddenQueues() error {
 		}
 		return nil
 	}
-	if err := vh.RecoverClientState(view.Read, unread); err != nil {
-		return err
-	}
-	return vh.RecoverWindows(func(lsn segment.LSN, use func(segment.Record) error) error {
-		defer view.Release() // the keys may be spread over all files of the log
+	read := func(lsn segment.LSN, use func(segment.Record) error) error {
+		defer view.Release() // the records may be spread over all files of the log
 		return view.Read(lsn, use)
-	}, unread)
+	}
+	for _, rebuild := range recoverers {
+		if err := rebuild(read, unread); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // restartTimers starts the queues' timers and dead-lettering after a recovery. Messages that expired meanwhile are removed, but downtime

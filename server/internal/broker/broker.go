@@ -51,6 +51,13 @@ type Config struct {
 	// ConsumerTimeout is how long a consumer may take to settle a delivery, unless its queue overrides it: 30 minutes by default; negative
 	// disables it (CONS-12).
 	ConsumerTimeout time.Duration
+	// MaxBranches limits the open prepared transactions of each virtual host: 500,000 by default. MaxBranchMessages and MaxBranchBytes limit
+	// one of them: by default to 100,000 messages and acknowledgements, and to 128 MiB. They cannot exceed 1,000,000 and 512 MiB, because a
+	// commit is one batch of the log.
+	MaxBranches, MaxBranchMessages int
+	MaxBranchBytes                 int64
+	// OutcomeTime is how long the outcome of a transactional message is remembered: 24 hours by default.
+	OutcomeTime time.Duration
 	// HeavyRate limits all heavy publishers together, in bytes per second and CPU, while light publishers are active: 16 MiB by default;
 	// negative disables it.
 	HeavyRate int64
@@ -122,6 +129,14 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
+// branchLimits returns the limits of prepared transactions.
+func (c *Config) branchLimits() state.BranchLimits {
+	return state.BranchLimits{
+		Open: cmp.Or(c.MaxBranches, 500_000), Messages: min(cmp.Or(c.MaxBranchMessages, 100_000), 1_000_000),
+		Bytes: min(cmp.Or(c.MaxBranchBytes, 128<<20), 512<<20), OutcomeTime: cmp.Or(c.OutcomeTime, 24*time.Hour).Milliseconds(),
+	}
+}
+
 // Broker is a running broker. Safe for concurrent use, except that Close must be the last call.
 type Broker struct {
 	// Immutable after Open.
@@ -164,7 +179,9 @@ type Broker struct {
 	counted    counted
 	unroutable unroutableShare
 
-	stateReserve reserveShare // for [VHost.StoreState]
+	stateReserve  reserveShare // for [VHost.StoreState]
+	branchReserve reserveShare // for the decisions of branches
+	branchLimits  state.BranchLimits
 
 	broken chan struct{} // closed when the log has stopped
 	failed struct {
@@ -243,11 +260,13 @@ func (b *Broker) DefaultQueueType() policy.Type { return b.cfg.DefaultQueueType 
 func newBroker(cfg Config) *Broker {
 	b := &Broker{cfg: cfg, logger: cfg.Logger, stop: make(chan struct{}), broken: make(chan struct{})}
 	b.limits.Store(&cfg.Limits)
+	b.branchLimits = cfg.branchLimits()
 	b.state = state.New(state.Config{
 		LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins, ConsumerTimeout: cfg.ConsumerTimeout, EveryReturnFails: cfg.EveryReturnFails,
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,
 		InLog: func(r segment.Range) bool { return b.log.HasAny(r) }, MemoryLimit: func() int64 { return b.alarms.MemoryLimit() },
 		DefaultQueueType: cfg.DefaultQueueType, Clustered: cfg.Cluster != nil, Interrupted: func() error { return b.withTermError(nil) },
+		Branches: b.branchLimits,
 	})
 	b.syncedDispatcher = newSyncedDispatcher(b)
 	b.term = group.NewTerm(group.Config{

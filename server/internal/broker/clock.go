@@ -81,9 +81,13 @@ func (c *clock) tick(now int64) {
 		vh.Queues.Agenda.Tick(now)
 		expired, look := vh.Queues.Agenda.TakeExpired(), vh.Queues.Agenda.NextLook()
 		sweep := vh.SweepWindows(now)
+		forget := vh.SweepBranches(now)
 		vh.unlockStateAt(now) // says the next time
 		if sweep != 0 {
 			c.before(sweep)
+		}
+		if forget != 0 {
+			c.before(forget)
 		}
 		if look != 0 && look <= now {
 			look = vh.look(now)

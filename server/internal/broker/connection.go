@@ -137,6 +137,10 @@ type reader struct {
 	toSame     runToSame
 	runs       []runToSame // publishes that their queues have not counted by exchange yet
 	appended   segment.LSN // the last record of the last batch
+
+	steps     []numberedStep // of transactional messages
+	deciding  int            // how many of the batch's messages belong to decisions
+	heldStore *heldStore     // created on first use
 }
 
 // nothingPublished is the zero count shared by idle connections that have never published.

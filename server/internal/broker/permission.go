@@ -60,7 +60,7 @@ func (c *Connection) mayWriteTopics(p *message.Message, copies [][]byte) error {
 		return c.Permits.CheckTopic(access.Write, exchange, string(key))
 	}
 	if len(p.ExtraKeys) > 0 { // the exact topic
-		if err := c.mayWriteAsTopic(exchange, string(p.ExtraKeys[0])); err != nil {
+		if err := c.vhost.mayWriteAsTopic(c.Permits, exchange, string(p.ExtraKeys[0])); err != nil {
 			return err
 		}
 	} else if err := check(p.Keys.RoutingKey()); err != nil {

@@ -28,7 +28,10 @@ const maxBatchBytes = 1 << 20
 
 // Publish routes the message and stages it; it reaches the log with the next Flush. routed says whether
 // it reached a queue. Errors are *refusal.Error. The order of the checks is PUB-02's.
-func (s *Session) Publish(p *message.Message) (routed bool, err error) {
+func (s *Session) Publish(p *message.Message) (routed bool, err error) { return s.publish(p, nil) }
+
+// publish is Publish. If to is not nil, it gets the message in place of the queues.
+func (s *Session) publish(p *message.Message, to holder) (routed bool, err error) {
 	c := s.connection
 	copies, headersErr := c.checkHeaders(p)
 	toMQTT := c.mayNameTopic(p)
@@ -70,17 +73,14 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if to != nil {
+		return s.holdFor(to, p, route, copies)
+	}
 	if s.tx != nil {
 		s.tx.written.add(c.Permits, generation, p, copies)
 	}
 	s.number()
-	c.publishing.Load().count(s, c.routes.exchange, p.Header.BodySize, len(route.Queues))
-	if c.host.Traced() {
-		c.tracePublish(s, p, route)
-	}
-	if p.Time < c.vhost.destinations.until.Load() {
-		c.countDestinations(route)
-	}
+	s.countPublish(p, route)
 	if isReply(p.Keys) {
 		if s.tx != nil {
 			s.tx.reply(p)
@@ -101,6 +101,18 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) {
 	c.countSource(route)
 	s.stage(p, route)
 	return routed, nil
+}
+
+// countPublish counts and traces a publish that has passed all checks.
+func (s *Session) countPublish(p *message.Message, route *state.Route) {
+	c := s.connection
+	c.publishing.Load().count(s, c.routes.exchange, p.Header.BodySize, len(route.Queues))
+	if c.host.Traced() {
+		c.tracePublish(s, p, route)
+	}
+	if p.Time < c.vhost.destinations.until.Load() {
+		c.countDestinations(route)
+	}
 }
 
 // batch returns the batch that takes the session's publishes.
@@ -206,7 +218,7 @@ func (c *Connection) Flush() error {
 	}
 	durable := c.batch.Durable
 	c.batch.Durable = false // the sync is asked for below, perhaps for later
-	stored, err := c.batch.Commit(c.vhost.broker.publishLog, c.host)
+	stored, err := c.commitBatch()
 	if err != nil {
 		c.batch.Durable = c.batch.Durable || durable
 		if c.waited = errors.Is(err, wal.ErrFull); !c.waited {
@@ -366,6 +378,8 @@ func (e SettleErrors) has(channel uint16) bool {
 // sessions are not confirmed either, because a confirm covers all earlier numbers. The caller is about to close.
 func (c *Connection) Drop() {
 	c.batch.Reset()
+	clear(c.steps)
+	c.steps, c.deciding = c.steps[:0], 0
 	for _, s := range c.reserving { // the log has refused the batch
 		c.vhost.Queues.Lock()
 		s.Session.Rollback()

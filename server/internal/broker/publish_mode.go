@@ -39,10 +39,7 @@ func (s *Session) PublishIn(tx *Transaction, p *message.Message) (routed bool, e
 }
 
 // QueueFull is the name of a queue that has no room for a message.
-type QueueFull string
-
-// Error implements error.
-func (name QueueFull) Error() string { return "queue '" + string(name) + "' exceeded maximum length" }
+type QueueFull = state.QueueFull
 
 // checkRoom returns a QueueFull if a queue of the route would refuse the message now.
 func (c *Connection) checkRoom(p *message.Message, r *state.Route) error {
@@ -70,6 +67,10 @@ func (tx *Transaction) Memory() int {
 	return tx.memory() + perSettlement*len(tx.settlements) + tx.annotatedBytes
 }
 
+// errTakenBack refuses a transaction that settles a delivery which its session no longer has.
+var errTakenBack = refusal.Errorf(refusal.Precondition,
+	"a delivery that it settles has gone back to its queue, after the consumer timeout or a loss of permission")
+
 // CommitTransaction is [Session.Commit] for tx. After a refusal, its deliveries are outstanding.
 func (s *Session) CommitTransaction(tx *Transaction) error {
 	s.tx = &tx.transaction
@@ -86,7 +87,7 @@ func (s *Session) CommitTransaction(tx *Transaction) error {
 	s.connection.vhost.Queues.Unlock()
 	if tx.settlements, tx.annotated, tx.annotatedBytes = nil, nil, 0; lost { // another consumer may do the same work
 		s.Rollback()
-		return refusal.Errorf(refusal.Precondition, "a delivery that it settles has gone back to its queue, after the consumer timeout or a loss of permission")
+		return errTakenBack
 	}
 	return s.Commit()
 }

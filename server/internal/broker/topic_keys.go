@@ -39,7 +39,7 @@ func (c *Connection) addTopicRoute(p *message.Message, route *state.Route) (*sta
 	if err == nil && p.KeyMayBeTopic {
 		extended, err = c.withOtherQueues(p, extended, []byte(exact), message.RoutingKey(nil, topic))
 	}
-	if err != nil || extended == route || c.mayWriteAsTopic(string(exchange), exact) != nil {
+	if err != nil || extended == route || c.vhost.mayWriteAsTopic(c.Permits, string(exchange), exact) != nil {
 		return route, err
 	}
 	return extended, nil
@@ -88,14 +88,14 @@ func (c *Connection) withOtherQueues(p *message.Message, route *state.Route, key
 
 // mayWriteAsTopic checks that the user could publish to a topic as an MQTT client. A permission that excludes "secret.x" must not be
 // bypassed with "secret/x" or with a header.
-func (c *Connection) mayWriteAsTopic(exchange, exact string) error {
-	if !c.Permits.RestrictsAnyTopics() || !c.Permits.RestrictsTopics(exchange) {
+func (vh *VHost) mayWriteAsTopic(permits *access.Cache, exchange, exact string) error {
+	if !permits.RestrictsAnyTopics() || !permits.RestrictsTopics(exchange) {
 		return nil
 	}
-	who := c.Permits.Subject()
+	who := permits.Subject()
 	if who.Authority != nil || who.ClientID != "" {
-		return c.Permits.CheckTopic(access.Write, exchange, exact)
+		return permits.CheckTopic(access.Write, exchange, exact)
 	}
 	who.ClientID = access.NoClientID
-	return c.vhost.broker.Access().CheckTopic(who, access.Write, exchange, exact)
+	return vh.broker.Access().CheckTopic(who, access.Write, exchange, exact)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
 // written lists where a transaction has published, so that its commit can check the permissions again.
@@ -61,6 +62,12 @@ func (c *Connection) mayCommit(w *written) error {
 	if w.permits == c.Permits && w.generation == c.Permits.Generation() {
 		return nil
 	}
+	return w.check(c.vhost, c.Permits)
+}
+
+// check refuses unless permits allows all that was written. Errors are *refusal.Error.
+func (w *written) check(vh *VHost, permits *access.Cache) error {
+	caller := topology.Caller{Host: vh.Host, Permits: permits}
 	rest := w.keys
 	next := func() string {
 		size, n := binary.Uvarint(rest)
@@ -70,13 +77,13 @@ func (c *Connection) mayCommit(w *written) error {
 	}
 	for len(rest) > 0 {
 		exchange, key, topic := next(), next(), next()
-		err := c.MayUse(access.Write, access.Exchange(exchange))
+		err := permits.Check(access.Write, access.Exchange(exchange))
 		switch {
 		case err != nil:
 		case topic != "":
-			err = c.mayWriteAsTopic(exchange, topic)
-		case c.RestrictsTopics(exchange):
-			err = c.Permits.CheckTopic(access.Write, exchange, key)
+			err = vh.mayWriteAsTopic(permits, exchange, topic)
+		case caller.RestrictsTopics(exchange):
+			err = permits.CheckTopic(access.Write, exchange, key)
 		}
 		if err != nil {
 			return err

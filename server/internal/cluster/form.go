@@ -103,7 +103,7 @@ func (n *Node) form() (*memberState, error) {
 			return &memberState{Cluster: p.join, ID: newID(), Name: n.cfg.Name}, nil
 		case p.found:
 			s := &memberState{Cluster: newID().String(), ID: newID(), Name: n.cfg.Name, Term: baseTerm}
-			s.Membership = membership{Members: []member{{s.ID, s.Name, true}}, Level: 1, Unproven: !hasData && len(own.Peers) > 1}
+			s.Membership = membership{Members: []member{{s.ID, s.Name, true}}, Level: own.Level, Unproven: !hasData && len(own.Peers) > 1}
 			n.logger.Info("founding a cluster", "cluster", s.Cluster, "with_data", hasData)
 			return s, nil
 		default:

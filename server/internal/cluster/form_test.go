@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 func TestNoClusterIsFoundedWhileAPeerIsMissing(t *testing.T) {
@@ -170,20 +171,20 @@ func TestClusterGrowsToFiveNodes(t *testing.T) {
 func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 	running(t, func(s *sim) {
 		for _, m := range s.machines {
-			if pass(2 * time.Second); s.leader().status().FeatureLevel != 1 {
+			if pass(2 * time.Second); s.leader().status().FeatureLevel != group.LevelBranches {
 				t.Fatalf("the level has risen before the upgrade of %s", m.name)
 			}
 			m.stop()
-			m.level = 2
+			m.level = group.LevelBranches + 1
 			m.start()
 			s.awaitHealthy()
 			s.leader().send(m.name)
 		}
 		m := s.machines[0]
-		s.await("level 2", func() bool { return m.status().FeatureLevel == 2 })
+		s.await("the next level", func() bool { return m.status().FeatureLevel == m.level })
 		m.stop()
-		m.level = 1
-		s.wantError(m.launch(), "feature level 2", "upgrade")
+		m.level = group.LevelBranches
+		s.wantError(m.launch(), "feature level 3", "upgrade")
 		s.wantContents("a", "b", "c")
 	})
 }

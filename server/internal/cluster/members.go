@@ -11,11 +11,12 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 // featureLevel is the highest level that this build understands. A build that writes records which older ones would misread raises it,
 // and writes them only once the cluster has that level.
-const featureLevel = 1
+const featureLevel = group.LevelBranches
 
 // memberID is a raft id.
 type memberID uint64

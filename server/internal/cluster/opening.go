@@ -129,6 +129,13 @@ func (o *opening) Room() uint64 { return o.room.Load() }
 // Full implements group.Cluster.
 func (o *opening) Full() bool { return o.full.Load() }
 
+// Level implements group.Cluster.
+func (o *opening) Level() int {
+	o.replica.mu.Lock()
+	defer o.replica.mu.Unlock()
+	return o.replica.state.Membership.Level
+}
+
 // Damaged implements group.Cluster.
 func (o *opening) Damaged(err error) bool {
 	r := o.replica

@@ -5,6 +5,9 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
+// LevelBranches is the feature level from which on the log may have prepared transactions.
+const LevelBranches = 2
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.
@@ -21,6 +24,8 @@ type Cluster interface {
 	Room() uint64
 	// Full reports whether so many voters are short of disk space that the rest are no majority. It takes no lock.
 	Full() bool
+	// Level returns the feature level that all members understand. It never falls. The caller holds no lock.
+	Level() int
 
 	// Damaged reports that this node's copy of a record is damaged. The node then hands over and is repaired from the others. The caller
 	// must not log the record's removal, which would delete the sound copies too. Damaged returns false if the cluster has no other

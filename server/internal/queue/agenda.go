@@ -45,6 +45,8 @@ type Agenda struct {
 	measuring []*Consumer // see sent_size.go
 	shedding  []*Queue    // streams: see shed.go
 
+	promised map[*Queue]promise // see Queue.Promise
+
 	draining map[*Queue][]*Consumer // see credit.go
 	reports  []CreditReport
 

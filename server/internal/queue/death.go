@@ -203,13 +203,15 @@ func (q *Queue) beyondLimits() bool {
 }
 
 // Admits reports whether the queue takes so many more messages and bytes: one that rejects has limits that nothing may go
-// beyond (LEN-03).
+// beyond (LEN-03). The messages that it has been promised count too.
 func (q *Queue) Admits(messages int, bytes int64) bool {
 	r := q.rules
 	if !r.Rejects {
 		return true
 	}
 	has, hasBytes := q.Length()
+	promised := q.agenda.promised[q]
+	has, hasBytes = has+promised.messages, hasBytes+promised.bytes
 	return (r.MaxLength < 0 || int64(has+messages) <= r.MaxLength) && (r.MaxBytes < 0 || hasBytes+bytes <= r.MaxBytes)
 }
 

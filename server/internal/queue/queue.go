@@ -245,7 +245,7 @@ func (q *Queue) deadline(m *Message) int64 {
 	switch q.rules.Holds {
 	case ForLater:
 		return max(m.Time+m.Delay+1, 1) // the time was cut to milliseconds: never early
-	case ForHistory, ForClientState, ForKeys:
+	case ForHistory, ForClientState, ForKeys, ForBranches:
 		return 0
 	}
 	wait := m.Expiration

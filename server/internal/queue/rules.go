@@ -66,10 +66,11 @@ const (
 	ForHistory                    // the last messages are remembered
 	ForClientState                // what front ends have the virtual host keep for their clients
 	ForKeys                       // the keys by which duplicates are recognized
+	ForBranches                   // the records of prepared transactions
 )
 
 // HasMessages reports whether queues of this purpose hold messages, rather than the broker's own records.
-func (k HoldingPurpose) HasMessages() bool { return k != ForClientState && k != ForKeys }
+func (k HoldingPurpose) HasMessages() bool { return k < ForClientState }
 
 // NoRules is a queue that keeps every message until somebody takes it.
 var NoRules = Rules{TTL: -1, MaxLength: -1, MaxBytes: -1, DeliveryLimit: -1}
@@ -95,13 +96,15 @@ func (k HoldingPurpose) String() string {
 		return "client-state"
 	case ForKeys:
 		return "deduplication"
+	case ForBranches:
+		return "prepared transactions"
 	}
 	return "consumers"
 }
 
 // ParsePurpose reads the purpose of an exchange's own queue; false for any other text.
 func ParsePurpose(text string) (HoldingPurpose, bool) {
-	for _, k := range []HoldingPurpose{ForLater, ForHistory, ForClientState, ForKeys} {
+	for _, k := range []HoldingPurpose{ForLater, ForHistory, ForClientState, ForKeys, ForBranches} {
 		if k.String() == text {
 			return k, true
 		}

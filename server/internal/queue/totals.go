@@ -121,10 +121,14 @@ func (q *Queue) countNothing(s *Session) {
 }
 
 func (q *Queue) countAcked(s *Session) {
+	s.counts.Acked++
+	q.countAckedBy(s.Protocol)
+}
+
+func (q *Queue) countAckedBy(p Protocol) {
 	q.changing()
 	q.counts.Acked++
-	s.counts.Acked++
-	q.totals.ByProtocol[s.Protocol].Acked++
+	q.totals.ByProtocol[p].Acked++
 }
 
 func (q *Queue) countDead(cause Cause) {

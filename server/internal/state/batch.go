@@ -23,7 +23,8 @@ type Batch struct {
 	names     ConsumerNames
 	states    []stateChange
 	streamed  []streamed
-	claims    *claims // nil until a message has a key for deduplication
+	claims    *claims      // nil until a message has a key for deduplication
+	branches  *branchSteps // nil until it changes a branch
 
 	indexBytes int64 // estimated for the messages
 
@@ -128,6 +129,9 @@ func (b *Batch) Memory() int {
 	if b.claims != nil {
 		bytes += cap(b.claims.staged) * claimBytes
 	}
+	if b.branches != nil {
+		bytes += cap(b.branches.steps) * stepBytes
+	}
 	return bytes
 }
 
@@ -165,6 +169,11 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 			if h.rebinds.Load() != b.rebinds {
 				return errRebound
 			}
+			if b.BranchSteps() > 0 {
+				if err := b.checkBranches(h); err != nil {
+					return err
+				}
+			}
 			if b.stagedClaims() > 0 {
 				if err := b.checkClaims(h); err != nil {
 					return err
@@ -179,6 +188,9 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 			b.useOffsets(first)
 			if b.stagedClaims() > 0 {
 				h.windows.changes++
+			}
+			if b.BranchSteps() > 0 {
+				h.branches.changes++
 			}
 			h.holdSettledLocked(&b.Batch, len(b.publishes))
 		}
@@ -215,16 +227,24 @@ func (b *Batch) Commit(log Log, h *Host) (c Committed, err error) {
 	if b.stagedClaims() > 0 {
 		b.applyClaims(h)
 	}
+	if b.BranchSteps() > 0 {
+		b.applyBranches(h)
+	}
 	return c, nil
 }
 
-// append appends the batch, and routes it again if it has missed a binding.
-func (b *Batch) append(log Log, h *Host) (err error) {
-	for err = log.AppendIf(&b.Batch, b.may, b.applied); errors.Is(err, errRebound); {
-		b.reroute(h)
-		err = log.AppendIf(&b.Batch, b.may, b.applied)
+// append appends the batch. It routes it again if it has missed a binding, and drops the steps that have lost a race for their branch.
+func (b *Batch) append(log Log, h *Host) error {
+	for {
+		switch err := log.AppendIf(&b.Batch, b.may, b.applied); {
+		case err == nil:
+			return nil
+		case errors.Is(err, errRebound):
+			b.reroute(h)
+		case !errors.Is(err, ErrBranchChanged) || !b.dropLosers(h):
+			return err
+		}
 	}
-	return err
 }
 
 // keepPublishes is the largest capacity that Reset keeps: enough for a full batch of small messages.
@@ -245,6 +265,11 @@ func (b *Batch) Reset() {
 	if b.claims != nil {
 		if b.claims.reset(); cap(b.claims.staged) > keepPublishes {
 			b.claims = nil
+		}
+	}
+	if b.branches != nil {
+		if b.branches.reset(); cap(b.branches.steps)+cap(b.branches.messages) > keepSteps {
+			b.branches = nil
 		}
 	}
 	if cap(b.publishes) > keepPublishes {

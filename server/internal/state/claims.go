@@ -96,16 +96,21 @@ type duplicate struct {
 // next to be published; other messages are never dropped. Errors are *refusal.Error: a header makes no sense, or the virtual host has no
 // memory for another key.
 func (b *Batch) Identify(h *Host, p *message.Message, r *Route) error {
-	if b.claims != nil {
-		b.claims.nextOf = nil
-	}
-	if !p.Sequenced && r.filters == nil && !h.windows.wanted.Load() {
+	if !b.mayHaveKeys(h, p, r) {
 		return nil
 	}
 	if err := b.identify(h, p, r); err != nil || !b.identified(p) || !h.windows.full.Load() {
 		return err
 	}
 	return b.checkRoom(h)
+}
+
+// mayHaveKeys forgets the claims of the previous message, and reports whether p may have any.
+func (b *Batch) mayHaveKeys(h *Host, p *message.Message, r *Route) bool {
+	if b.claims != nil {
+		b.claims.nextOf = nil
+	}
+	return p.Sequenced || r.filters != nil || h.windows.wanted.Load()
 }
 
 // IdentifyDue is Identify for a message that an exchange has held until now. It has been confirmed, so nothing can refuse it.

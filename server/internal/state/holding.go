@@ -1,6 +1,8 @@
 package state
 
 import (
+	"sync/atomic"
+
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -83,6 +85,40 @@ func (h *Host) applyDeclareHolding(c *Change, lsn segment.LSN) error {
 		h.stateRoute.Store(route)
 	} else if key == keysKey {
 		h.windows.route.Store(h.RouteTo(q))
+	} else if key == branchesKey {
+		h.branches.route.Store(h.RouteTo(q))
+	}
+	return nil
+}
+
+// holdOnce declares a hidden queue of the default exchange, unless the route to it exists or the host has been deleted.
+func (h *Host) holdOnce(log Log, route *atomic.Pointer[Route], purpose queue.HoldingPurpose) error {
+	if route.Load() != nil {
+		return nil
+	}
+	h.Topology.Lock()
+	defer h.Topology.Unlock()
+	if route.Load() != nil || h.Topology.Deleted {
+		return nil
+	}
+	_, err := h.Commit(log, nil, &Change{Op: schema.DeclareHolding, holds: purpose})
+	return err
+}
+
+// eachEntry visits the records of a hidden queue in log order. visit may discard them. The state lock is held.
+func eachEntry(holder *queue.Queue, visit func(segment.LSN) error) (err error) {
+	var lsns []segment.LSN
+	for level := range holder.Levels() { // it has only one
+		for from := segment.LSN(1); ; from = lsns[len(lsns)-1] + 1 {
+			if lsns, err = level.LiveIn(lsns[:0], from, ^segment.LSN(0)); err != nil || len(lsns) == 0 {
+				return err
+			}
+			for _, lsn := range lsns {
+				if err := visit(lsn); err != nil {
+					return err
+				}
+			}
+		}
 	}
 	return nil
 }

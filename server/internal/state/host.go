@@ -41,6 +41,7 @@ type Host struct {
 
 	index     indexMemory
 	windows   windows
+	branches  branches
 	declarers declarers     // of the queues
 	rebinds   atomic.Uint64 // the number of the last Rebind; written with the topology lock held
 

@@ -61,4 +61,5 @@ func (h *Host) Empty() {
 	clear(h.Topology.Holding)
 	h.Queues.clients = clientState{}
 	h.closeWindowsLocked()
+	h.branches.close()
 }

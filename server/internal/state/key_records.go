@@ -62,7 +62,7 @@ var (
 
 // appendWithKeys appends a batch that has claims.
 func (b *Batch) appendWithKeys(log Log, h *Host) error {
-	if err := cmp.Or(b.Err(), h.holdKeys(log)); err != nil {
+	if err := cmp.Or(b.Err(), h.holdOnce(log, &h.windows.route, queue.ForKeys)); err != nil {
 		return err
 	}
 	if h.windows.route.Load() == nil { // the virtual host has been deleted
@@ -84,6 +84,14 @@ func (b *Batch) appendWithKeys(log Log, h *Host) error {
 		switch {
 		case errors.Is(err, errRebound):
 			b.reroute(h)
+		case errors.Is(err, ErrBranchChanged):
+			if !b.dropLosers(h) {
+				return err
+			}
+			if b.stagedClaims() == 0 {
+				b.claims.keyRecords.reset()
+				return b.append(log, h)
+			}
 		case !errors.Is(err, errDuplicate):
 			return err
 		}

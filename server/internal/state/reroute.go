@@ -76,6 +76,10 @@ func (b *Batch) rewrite(h *Host, n int) {
 			b.Append(r.Kind(), r.Flags(), r.VHost(), r.Time(), r.Payload())
 			continue
 		}
+		if b.branches != nil && b.branches.voiding[i] {
+			b.writeVoid(h, r.Time())
+			continue
+		}
 		if b.replaceDuplicate(h, i, r) {
 			continue
 		}

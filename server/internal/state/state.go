@@ -70,6 +70,7 @@ type Config struct {
 	DefaultQueueType policy.Type   // for virtual hosts that set none
 	EveryReturnFails bool          // see queue.Rules
 	SegmentSize      int64         // of the log
+	Branches         BranchLimits
 	Logger           *slog.Logger
 	// MemoryLimit returns the broker's current memory limit in bytes. Nil or 0 means no limit.
 	MemoryLimit func() int64

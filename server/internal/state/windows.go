@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/dedup"
 	"github.com/millrace-mq/millrace/server/internal/policy"
@@ -88,20 +87,6 @@ func deduplicationRules(s *policy.Deduplication) queue.Deduplication {
 		IDs: s.IDs.Value.Milliseconds(), ProducerTTL: s.ProducerTTL.Value.Milliseconds(),
 		Header: s.KeyHeader(), CacheSize: s.CacheSize.Value, CacheTTL: s.CacheTTL.Value.Milliseconds(),
 	}
-}
-
-// holdKeys declares the hidden queue, unless it exists or the host has been deleted.
-func (h *Host) holdKeys(log Log) error {
-	if h.windows.route.Load() != nil {
-		return nil
-	}
-	h.Topology.Lock()
-	defer h.Topology.Unlock()
-	if h.windows.route.Load() != nil || h.Topology.Deleted {
-		return nil
-	}
-	_, err := h.Commit(log, nil, &Change{Op: schema.DeclareHolding, holds: queue.ForKeys})
-	return err
 }
 
 // addKeysLocked adds a record to its window. If the record is logged, the hidden queue has it.
@@ -241,27 +226,18 @@ func (h *Host) readKeysLocked(holder *queue.Queue, read func(segment.LSN, func(s
 		}
 		return keys.Decode(p.Body)
 	}
-	var lsns []segment.LSN
-	for level := range holder.Levels() { // it has only one
-		for from := segment.LSN(1); ; from = lsns[len(lsns)-1] + 1 {
-			var err error
-			if lsns, err = level.LiveIn(lsns[:0], from, ^segment.LSN(0)); err != nil || len(lsns) == 0 {
+	return eachEntry(holder, func(lsn segment.LSN) error {
+		if err := read(lsn, decode); err != nil {
+			if err := unread(lsn, err); err != nil {
 				return err
 			}
-			for _, lsn := range lsns {
-				if err := read(lsn, decode); err != nil {
-					if err := unread(lsn, err); err != nil {
-						return err
-					}
-					h.of.cfg.Logger.Error("deduplication keys cannot be read and were discarded", "vhost", h.Name, "record", lsn, "error", err)
-					holder.Discard(lsn)
-				} else if scope := h.Queues.ByID[keys.Scope]; scope == nil {
-					holder.Discard(lsn)
-				} else {
-					h.addKeysLocked(windowID{scope, keys.Rule}, &keys, lsn, at)
-				}
-			}
+			h.of.cfg.Logger.Error("deduplication keys cannot be read and were discarded", "vhost", h.Name, "record", lsn, "error", err)
+			holder.Discard(lsn)
+		} else if scope := h.Queues.ByID[keys.Scope]; scope == nil {
+			holder.Discard(lsn)
+		} else {
+			h.addKeysLocked(windowID{scope, keys.Rule}, &keys, lsn, at)
 		}
-	}
-	return nil
+		return nil
+	})
 }

@@ -17,6 +17,8 @@ type Cluster struct {
 	Gate
 	// Alone makes Damaged return false, as in a cluster with one member.
 	Alone bool
+	// Outdated makes Level return 1, as in a cluster with a member of an older version.
+	Outdated bool
 	// OnAppend, if set, is called for each batch with the append lock held.
 	OnAppend func(wal.Stored)
 
@@ -79,6 +81,14 @@ func (c *Cluster) Leased() bool { return !c.unleased.Load() }
 
 // Full implements group.Cluster.
 func (c *Cluster) Full() bool { return c.full.Load() }
+
+// Level implements group.Cluster.
+func (c *Cluster) Level() int {
+	if c.Outdated {
+		return 1
+	}
+	return group.LevelBranches
+}
 
 // Room implements group.Cluster.
 func (c *Cluster) Room() uint64 {

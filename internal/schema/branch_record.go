@@ -1,0 +1,253 @@
+package schema
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+)
+
+// BranchPurpose is the purpose of the hidden queue that has a virtual host's branch records. Versions that do not know it quote it when
+// they refuse to start.
+const BranchPurpose = "prepared transactions"
+
+// BranchKind says what a branch record does.
+type BranchKind uint8
+
+// The kinds of branch records.
+const (
+	BranchPrepared   BranchKind = 1 + iota // opens an XA branch; its held messages follow in the same batch
+	BranchHeld                             // a message that waits for the outcome; it opens a transactional message's branch, or joins it
+	BranchChecked                          // the producer has been asked for the outcome
+	BranchCommitted                        // the copies of the held messages precede it in the same batch
+	BranchRolledBack                       // the held messages are dropped
+	BranchForgotten                        // an operator's outcome of an XA branch is no longer needed
+)
+
+// BranchVoid is the routing key of the transient, empty records in the queue of branch records. They mean nothing.
+const BranchVoid = "void"
+
+// String returns the routing key of such a record.
+func (k BranchKind) String() string {
+	if k < BranchPrepared || k > BranchForgotten {
+		return BranchVoid
+	}
+	return [...]string{"prepare", "held", "check", "commit", "rollback", "forget"}[k-BranchPrepared]
+}
+
+// BranchRecord is the body of a publish to the queue of branch records. docs/format.md has the layout.
+type BranchRecord struct {
+	Kind BranchKind
+	ID   BranchID
+
+	// User owns the branch. Decode sets it in a prepare, in an outcome, and in every record of a transactional message.
+	User BranchUser
+	// Accepted are the entries that a prepare takes from their queues.
+	Accepted []AcceptedEntry
+
+	HeldMessage
+
+	// Checks counts the check-backs so far, in a check and in an outcome.
+	Checks uint64
+
+	// An outcome describes the branch that it ends. First is the branch's first record. If that is in the same batch, the writer sets
+	// Back, the distance to it, instead.
+	First, Back           uint64
+	Began                 int64
+	Messages, Acks, Bytes uint64
+	// Operator is who decided, and Peer from where. Both are empty if the owner did.
+	Operator, Peer string
+}
+
+// AcceptedEntry is a message of a queue that a branch has acknowledged.
+type AcceptedEntry struct{ Queue, Record uint64 }
+
+// HeldMessage is a message as it was published and routed. After Decode, Keys, Header and Body borrow from the record.
+type HeldMessage struct {
+	CheckQueue string // where the producer wants to be asked
+	// Queues are the IDs of its queues, followed by those of the exchanges that delay or remember it.
+	Queues  []uint64
+	Filters []HeldFilter
+	Flags   uint8 // of its record
+	// Scheduled and Sequenced say that its headers have a delivery time or delay, and a producer's sequence number.
+	Scheduled, Sequenced bool
+	Keys, Header, Body   []byte
+}
+
+// HeldFilter is an exchange on a held message's way that drops duplicates.
+type HeldFilter struct {
+	Scope  uint64   // the ID of the queue that stands for the exchange
+	Entry  bool     // the routing began there
+	Behind []uint64 // the queues reached through it
+}
+
+// AppendTo appends the record, except for the Body of a held message, which is the rest of it.
+func (r *BranchRecord) AppendTo(dst []byte) []byte {
+	dst = appendText(append(dst, byte(r.Kind)), r.ID.key)
+	switch r.Kind {
+	case BranchPrepared:
+		dst = appendNumbers(r.appendUser(dst), uint64(len(r.Accepted)))
+		for _, a := range r.Accepted {
+			dst = appendNumbers(dst, a.Queue, a.Record)
+		}
+	case BranchHeld:
+		dst = appendNumbers(appendText(dst, r.CheckQueue), uint64(r.Flags), bit(r.Scheduled)|bit(r.Sequenced)<<1)
+		dst = appendNumbers(appendList(dst, r.Queues), uint64(len(r.Filters)))
+		for _, f := range r.Filters {
+			dst = appendList(appendNumbers(dst, f.Scope, bit(f.Entry)), f.Behind)
+		}
+		dst = appendText(appendText(dst, r.Keys), r.Header)
+	case BranchChecked:
+		dst = appendNumbers(dst, r.Checks)
+	case BranchCommitted, BranchRolledBack:
+		first := r.First << 1
+		if r.First == 0 {
+			first = r.Back<<1 | 1
+		}
+		dst = appendNumbers(r.appendUser(dst), first, uint64(r.Began), r.Messages, r.Acks, r.Bytes, r.Checks)
+		dst = appendText(appendText(dst, r.Operator), r.Peer)
+	}
+	return dst
+}
+
+// appendUser appends the owner, unless the ID names it.
+func (r *BranchRecord) appendUser(dst []byte) []byte {
+	if !r.ID.IsXA() {
+		return dst
+	}
+	return appendNumbers(appendText(appendText(dst, r.User.Name), r.User.Backend), r.User.ID)
+}
+
+func bit(set bool) uint64 {
+	if set {
+		return 1
+	}
+	return 0
+}
+
+func appendText[T string | []byte](dst []byte, text T) []byte {
+	return append(binary.AppendUvarint(dst, uint64(len(text))), text...)
+}
+
+func appendNumbers(dst []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		dst = binary.AppendUvarint(dst, n)
+	}
+	return dst
+}
+
+func appendList(dst []byte, numbers []uint64) []byte {
+	return appendNumbers(appendNumbers(dst, uint64(len(numbers))), numbers...)
+}
+
+var errBranchRecord = errors.New("malformed record of a prepared transaction")
+
+// Decode replaces r by the body of the publish with the given record number. It reuses the memory of Queues.
+func (r *BranchRecord) Decode(body []byte, record uint64) error {
+	d := branchDecoder{rest: body}
+	kind, key, id := BranchKind(d.number(uint64(BranchForgotten))), d.bytes(), r.ID
+	if id.key != string(key) {
+		id.key = string(key)
+	}
+	*r = BranchRecord{Kind: kind, ID: id, HeldMessage: HeldMessage{Queues: r.Queues[:0]}}
+	number, name, backend, _, ok := id.parts()
+	if !id.IsXA() {
+		r.User = BranchUser{name, backend, number}
+	}
+	switch kind {
+	case BranchPrepared:
+		r.decodeUser(&d)
+		for n := d.count(); n > 0 && !d.failed; n-- {
+			r.Accepted = append(r.Accepted, AcceptedEntry{d.number(math.MaxInt64), d.number(math.MaxInt64)})
+		}
+		ok = ok && id.IsXA()
+	case BranchHeld:
+		r.HeldMessage.decode(&d)
+	case BranchChecked:
+		r.Checks = d.number(math.MaxInt32)
+	case BranchCommitted, BranchRolledBack:
+		r.decodeOutcome(&d, record)
+	case BranchForgotten:
+	default:
+		ok = false
+	}
+	if !ok || d.failed || len(d.rest) > 0 {
+		return errBranchRecord
+	}
+	return nil
+}
+
+func (r *BranchRecord) decodeUser(d *branchDecoder) {
+	if r.ID.IsXA() {
+		r.User = BranchUser{string(d.bytes()), string(d.bytes()), d.number(math.MaxUint64)}
+	}
+}
+
+func (r *BranchRecord) decodeOutcome(d *branchDecoder, record uint64) {
+	r.decodeUser(d)
+	first := d.number(math.MaxUint64)
+	if r.First = first >> 1; first&1 != 0 {
+		r.First = record - r.First
+	}
+	d.failed = d.failed || r.First == 0 || r.First > record
+	r.Began = int64(d.number(math.MaxInt64))
+	r.Messages, r.Acks, r.Bytes, r.Checks = d.number(math.MaxInt32), d.number(math.MaxInt32), d.number(math.MaxInt64), d.number(math.MaxInt32)
+	r.Operator, r.Peer = string(d.bytes()), string(d.bytes())
+}
+
+func (m *HeldMessage) decode(d *branchDecoder) {
+	m.CheckQueue, m.Flags = string(d.bytes()), uint8(d.number(math.MaxUint8))
+	bits := d.number(3)
+	m.Scheduled, m.Sequenced = bits&1 != 0, bits&2 != 0
+	m.Queues = d.list(m.Queues)
+	for n := d.count(); n > 0 && !d.failed; n-- {
+		m.Filters = append(m.Filters, HeldFilter{d.number(math.MaxInt64), d.number(1) != 0, d.list(nil)})
+	}
+	m.Keys, m.Header = d.bytes(), d.bytes()
+	m.Body, d.rest = d.rest, nil
+	names := m.Keys
+	for range 2 { // the exchange and the routing key
+		if d.failed = d.failed || len(names) == 0 || int(names[0]) >= len(names); !d.failed {
+			names = names[1+int(names[0]):]
+		}
+	}
+	d.failed = d.failed || len(names) > 0
+}
+
+// branchDecoder reads the parts of a record. After a failure all of them are zero.
+type branchDecoder struct {
+	rest   []byte
+	failed bool
+}
+
+func (d *branchDecoder) number(most uint64) uint64 {
+	v, n := binary.Uvarint(d.rest)
+	if n <= 0 || v > most {
+		d.rest, d.failed = nil, true
+		return 0
+	}
+	d.rest = d.rest[n:]
+	return v
+}
+
+// count reads the number of the parts that follow. Each takes at least a byte.
+func (d *branchDecoder) count() int {
+	n := d.number(math.MaxInt32)
+	if n > uint64(len(d.rest)) {
+		d.rest, d.failed = nil, true
+		return 0
+	}
+	return int(n)
+}
+
+func (d *branchDecoder) bytes() (text []byte) {
+	n := d.count()
+	text, d.rest = d.rest[:n:n], d.rest[n:]
+	return text
+}
+
+func (d *branchDecoder) list(dst []uint64) []uint64 {
+	for n := d.count(); n > 0 && !d.failed; n-- {
+		dst = append(dst, d.number(math.MaxInt64))
+	}
+	return dst
+}

@@ -1,0 +1,94 @@
+package queue
+
+import (
+	"errors"
+
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// A branch of a distributed transaction outlives its sessions, and once it is prepared, the process too. The deliveries that it
+// acknowledges therefore leave their sessions. They stay in flight in their queues, where no rule and no operator touches them.
+
+// ErrTakenBack refuses to accept a delivery that has gone back to its queue.
+var ErrTakenBack = errors.New("the delivery has gone back to its queue")
+
+// Accepted is an entry that a branch has acknowledged. It is in flight until Finish or Return.
+type Accepted struct {
+	Queue *Queue
+	// By is the consumer that had it, or nil.
+	By *ConsumerRef
+
+	entry    entry
+	protocol Protocol
+}
+
+// Accept takes a delivery away from the session and gives its credit back. The Queue of the result is nil for a delivery that does not
+// remove its message, such as that of a stream. Errors are ErrUnknownTag and ErrTakenBack.
+func (s *Session) Accept(tag Tag) (a Accepted, err error) {
+	if s.TakenBack(tag) {
+		err = ErrTakenBack
+	}
+	if !s.held.one(tag, false, func(u *unsettled) {
+		if u.returned {
+			s.conclude(u, Acked, &unlogged)
+			return
+		}
+		a = Accepted{Queue: u.queue, By: s.refOf(u.queue, u.consumer), entry: u.entry, protocol: s.Protocol}
+		u.returned = true // so that only the credit changes
+		s.conclude(u, Returned, &unlogged)
+	}) {
+		return a, ErrUnknownTag
+	}
+	s.held.trim()
+	return a, err
+}
+
+// AcceptAgain takes a message for the branch that had it before a restart. It reports false if the queue does not have the message, or
+// cannot read its index: see [Queue.Err].
+func (q *Queue) AcceptAgain(lsn segment.LSN) (Accepted, bool) {
+	l, e, state := q.lookup(lsn)
+	if l == nil || state == index.StateTaken {
+		return Accepted{}, false
+	}
+	l.take(e.Position, state)
+	return Accepted{Queue: q, entry: l.entry(&e)}, true
+}
+
+// LSN returns the message's record.
+func (a *Accepted) LSN() segment.LSN { return a.entry.lsn }
+
+// Durable reports whether the entry outlasts a restart, so that the log must say when it leaves.
+func (a *Accepted) Durable() bool { return a.Queue.Durable && !a.entry.transient }
+
+// Finish removes the entry, after the log has taken the commit.
+func (a *Accepted) Finish() {
+	a.Queue.countAckedBy(a.protocol)
+	a.Queue.forget(a.entry)
+}
+
+// Return puts the entry back, as if its consumer had returned it.
+func (a *Accepted) Return() {
+	a.Queue.requeue(&unsettled{queue: a.Queue, entry: a.entry}, Returned, a.By, &unlogged)
+}
+
+// promise is what prepared branches will bring to a queue.
+type promise struct {
+	messages int
+	bytes    int64
+}
+
+// Promise keeps room for messages of prepared branches, because their commit cannot be refused: see [Queue.Admits]. Negative numbers give
+// the room back.
+func (q *Queue) Promise(messages int, bytes int64) {
+	a := q.agenda
+	p := a.promised[q]
+	if p.messages, p.bytes = p.messages+messages, p.bytes+bytes; p.messages == 0 {
+		delete(a.promised, q)
+		return
+	}
+	if a.promised == nil {
+		a.promised = make(map[*Queue]promise)
+	}
+	a.promised[q] = p
+}

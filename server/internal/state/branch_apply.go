@@ -1,0 +1,330 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// Estimates of memory, in bytes. Bodies and headers stay in the log.
+const (
+	branchBytes   = 224
+	heldBytes     = 160 // with a part of its route, which messages mostly share
+	acceptedBytes = 48
+)
+
+// Outcomes of transactional messages are forgotten early beyond this number, or beyond this part of the host's memory for objects.
+const (
+	maxOutcomes    = 200_000
+	outcomeDivisor = 4
+)
+
+// branchChange is what a branch record does to the table.
+type branchChange struct {
+	kind schema.BranchKind
+	id   BranchID
+	at   int64
+
+	held       heldMessage // without its LSN
+	bytes      int64       // of the held message, or of the branch that ends
+	checkQueue string
+	xa         *xaBranch // in a prepare; in the outcome of an XA branch it has only the user
+
+	// An outcome repeats these, because the branch's other records will be gone. A check has only checks.
+	record                 segment.LSN
+	began                  int64
+	messages, acks, checks int32
+	operator               string
+}
+
+func (h *Host) branchQueue() *queue.Queue { return h.branches.route.Load().Queues[0] }
+
+// applyBranch applies record lsn of the hidden queue. The state lock is held.
+func (h *Host) applyBranch(c *branchChange, lsn segment.LSN) {
+	t := &h.branches
+	br := t.find(c.id)
+	if br != nil && br.outcome != Undecided { // in a recovery, the log may not know yet that the outcome was forgotten
+		h.dropBranch(br)
+		br = nil
+	}
+	if br == nil && (c.kind == schema.BranchChecked || c.kind == schema.BranchForgotten) {
+		h.branchQueue().Discard(lsn)
+		return
+	}
+	if br == nil {
+		br = &branch{id: c.id, record: lsn, began: c.at}
+		if c.id.IsXA() {
+			br.xa = &xaBranch{}
+		}
+		if outcomeOf(c.kind) == Undecided {
+			t.mapOf(br).put(br)
+		}
+		t.charge(br, branchBytes+int64(c.id.Len()))
+	}
+	switch c.kind {
+	case schema.BranchPrepared:
+		br.xa, br.acks = c.xa, c.acks
+		t.charge(br, acceptedBytes*int64(c.acks))
+	case schema.BranchHeld:
+		t.hold(br, c, lsn)
+	case schema.BranchChecked:
+		if br.last != 0 {
+			h.branchQueue().Discard(br.last)
+		}
+		br.checks, br.last, br.at = c.checks, lsn, c.at
+	case schema.BranchForgotten: // an open branch has nothing to forget
+		h.branchQueue().Discard(lsn)
+	default:
+		h.endBranch(br, c, lsn)
+	}
+}
+
+func (t *branches) charge(br *branch, bytes int64) {
+	br.charged += bytes
+	t.uncharged += bytes
+}
+
+// hold adds a message to a branch, and keeps room for it in its queues.
+func (t *branches) hold(br *branch, c *branchChange, lsn segment.LSN) {
+	m := c.held
+	m.lsn = lsn
+	br.held, br.messages, br.bytes = append(br.held, m), br.messages+1, br.bytes+c.bytes
+	for _, q := range m.route.Clients() {
+		q.Promise(1, int64(m.size))
+	}
+	t.charge(br, heldBytes+16*int64(len(m.route.Queues)))
+	if br.checkQueue == "" && c.checkQueue != "" {
+		if c.checkQueue != t.checkQueue {
+			t.checkQueue = c.checkQueue
+		}
+		br.checkQueue = t.checkQueue
+		t.charge(br, int64(len(c.checkQueue)))
+	}
+}
+
+// endBranch applies an outcome. A commit's batch has already brought the copies to their queues.
+func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
+	t, holder, outcome := &h.branches, h.branchQueue(), outcomeOf(c.kind)
+	if br.xa != nil {
+		for i := range br.xa.accepted {
+			if a := &br.xa.accepted[i]; outcome == BranchCommitted {
+				a.Finish()
+			} else {
+				a.Return()
+			}
+		}
+		if br.record != lsn {
+			holder.Discard(br.record)
+		}
+	}
+	for _, m := range br.held {
+		holder.Discard(m.lsn)
+		for _, q := range m.route.Clients() {
+			q.Promise(-1, -int64(m.size))
+		}
+	}
+	h.dropBranch(br)
+	if br.xa != nil && c.operator == "" { // the coordinator knows the outcome
+		holder.Discard(lsn)
+		return
+	}
+	record := c.record
+	if record == 0 {
+		record = br.record
+	}
+	*br = branch{
+		id: br.id, record: record, began: c.began, xa: c.xa, bytes: c.bytes, messages: c.messages, acks: c.acks, checks: c.checks,
+		outcome: outcome, last: lsn, at: c.at, operator: c.operator,
+	}
+	t.mapOf(br).put(br)
+	if t.charge(br, branchBytes+int64(br.id.Len())); br.xa == nil {
+		t.outcomes, t.outcomeBytes = append(t.outcomes, br), t.outcomeBytes+br.charged
+	}
+}
+
+// dropBranch removes a branch from the table, with the record of its outcome or its last check-back.
+func (h *Host) dropBranch(br *branch) {
+	t := &h.branches
+	if br.last != 0 {
+		h.branchQueue().Discard(br.last)
+	}
+	m := t.mapOf(br)
+	if m.remove(br.id); m == &t.decided {
+		t.outcomeBytes -= br.charged
+	}
+	br.last = 0
+	t.charge(br, -br.charged)
+}
+
+// SweepBranches forgets a bounded number of the outcomes that are too old. It returns when to call it again, or 0. The state lock is held.
+func (h *Host) SweepBranches(now int64) (next int64) {
+	const atOnce = 4096
+	return h.forgetOutcomes(now, atOnce)
+}
+
+// forgetOutcomes forgets the outcomes that are too many, and up to most that are too old. It returns when the next is too old, or 0.
+func (h *Host) forgetOutcomes(now int64, most int) (next int64) {
+	t := &h.branches
+	if len(t.outcomes) > 0 {
+		_, limit := h.Memory.Objects.Usage()
+		next = h.forgetOutcomesBeyond(limit/outcomeDivisor, now, most)
+	}
+	if t.uncharged != 0 {
+		h.Memory.Objects.Add(t.uncharged)
+		t.uncharged = 0
+	}
+	return next
+}
+
+func (h *Host) forgetOutcomesBeyond(bytes, now int64, most int) (next int64) {
+	t := &h.branches
+	for ; len(t.outcomes) > 0; t.outcomes[0], t.outcomes = nil, t.outcomes[1:] {
+		br := t.outcomes[0]
+		if br.last == 0 { // a later record has replaced it
+			continue
+		}
+		if len(t.decided.byID) <= maxOutcomes && t.outcomeBytes <= bytes {
+			if end := br.at + h.of.cfg.Branches.OutcomeTime; end > now {
+				return max(end, now+sweepDelay)
+			}
+			if most--; most < 0 {
+				return now
+			}
+		}
+		h.dropBranch(br)
+	}
+	t.outcomes = nil
+	return 0
+}
+
+// settleBranches ends a series of calls to applyBranch.
+func (h *Host) settleBranches(now int64) {
+	if next := h.forgetOutcomes(now, 0); next != 0 {
+		h.leader.WakeAt(next)
+	}
+}
+
+// RecoverBranches builds the table from the hidden queue, and takes the accepted entries from their queues. Call it once, before any queue
+// is dispatched: the entries might expire. Its arguments are those of [Host.RecoverClientState].
+func (h *Host) RecoverBranches(read func(segment.LSN, func(segment.Record) error) error, unread func(segment.LSN, error) error) error {
+	if !h.HoldsBranches() {
+		return nil
+	}
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
+	r := branchReader{host: h, accepted: make(map[*xaBranch][]schema.AcceptedEntry)}
+	err := eachEntry(h.branchQueue(), func(lsn segment.LSN) error {
+		err := read(lsn, r.decode)
+		if err == nil {
+			h.applyBranch(&r.change, lsn)
+		} else if stays := unread(lsn, err); stays != nil {
+			return stays
+		} else {
+			h.of.cfg.Logger.Error("a record of a prepared transaction cannot be read and was discarded", "vhost", h.Name, "record", lsn, "error", err)
+			h.branchQueue().Discard(lsn)
+		}
+		return nil
+	})
+	if err == nil {
+		err = r.acceptAgain()
+	}
+	if err != nil {
+		return fmt.Errorf("prepared transactions of virtual host %q: %w", h.Name, err)
+	}
+	h.settleBranches(h.of.cfg.Now())
+	return nil
+}
+
+// branchReader turns records into changes.
+type branchReader struct {
+	host   *Host
+	record schema.BranchRecord
+	change branchChange
+	// accepted are taken only at the end: a branch that was rolled back may name the same entries as a later one.
+	accepted map[*xaBranch][]schema.AcceptedEntry
+
+	route    *Route // the last one without filters, of the queues routeIDs
+	routeIDs []uint64
+}
+
+func (r *branchReader) decode(record segment.Record) error {
+	if err := decodeBranchRecord(&r.record, record); err != nil {
+		return err
+	}
+	in := &r.record
+	r.change = branchChange{
+		kind: in.Kind, id: in.ID, at: record.Time(), bytes: int64(in.Bytes), checkQueue: in.CheckQueue, record: segment.LSN(in.First),
+		began: in.Began, messages: int32(in.Messages), acks: int32(in.Acks), checks: int32(in.Checks), operator: in.Operator,
+	}
+	c := &r.change
+	if in.ID.IsXA() {
+		c.xa = &xaBranch{user: access.Identity(in.User)}
+	}
+	switch in.Kind {
+	case schema.BranchPrepared:
+		r.accepted[c.xa], c.acks = in.Accepted, int32(len(in.Accepted))
+	case schema.BranchHeld:
+		c.held, c.bytes = heldMessage{route: r.routeOf(&in.HeldMessage), size: uint32(len(in.Body))}, int64(len(in.Header)+len(in.Body))
+	}
+	return nil
+}
+
+func decodeBranchRecord(into *schema.BranchRecord, record segment.Record) error {
+	p, err := record.Publish()
+	if err != nil {
+		return err
+	}
+	if err := into.Decode(p.Body, uint64(record.LSN())); err != nil {
+		return fmt.Errorf("record %d: %w: %w", record.LSN(), err, segment.ErrCorrupt)
+	}
+	return nil
+}
+
+// routeOf returns the route of a held message, without the queues that no longer exist.
+func (r *branchReader) routeOf(m *schema.HeldMessage) *Route {
+	if r.route != nil && len(m.Filters) == 0 && slices.Equal(m.Queues, r.routeIDs) {
+		return r.route
+	}
+	h := r.host
+	find := func(ids []uint64) (queues []*queue.Queue) {
+		for _, id := range ids {
+			if q := h.Queues.ByID[segment.QueueID(id)]; q != nil {
+				queues = append(queues, q)
+			}
+		}
+		return queues
+	}
+	route := h.routeByPurpose(find(m.Queues))
+	for _, f := range m.Filters {
+		if scope := h.Queues.ByID[segment.QueueID(f.Scope)]; scope != nil {
+			route.filters = append(route.filters, filter{exchange: scope.Name, scope: scope, behind: find(f.Behind), entry: f.Entry})
+		}
+	}
+	if len(m.Filters) == 0 {
+		r.route, r.routeIDs = route, append(r.routeIDs[:0], m.Queues...)
+	}
+	return route
+}
+
+// acceptAgain takes the entries of the open XA branches. Those that are missing were transient, or their queues have been deleted.
+func (r *branchReader) acceptAgain() error {
+	h := r.host
+	for _, br := range h.branches.xa.byID {
+		for _, entry := range r.accepted[br.xa] {
+			q := h.Queues.ByID[segment.QueueID(entry.Queue)]
+			if q == nil {
+				continue
+			}
+			if a, ok := q.AcceptAgain(segment.LSN(entry.Record)); ok {
+				br.xa.accepted = append(br.xa.accepted, a)
+			} else if err := q.Err(); err != nil {
+				return fmt.Errorf("queue %q: %w", q.Name, err)
+			}
+		}
+	}
+	return nil
+}

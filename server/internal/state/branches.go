@@ -1,0 +1,284 @@
+package state
+
+import (
+	"iter"
+	"slices"
+	"sync/atomic"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// A prepared branch holds messages and acknowledgements until its outcome is known. Its records are publishes to one hidden queue, so they
+// are synced, checkpointed, compacted, backed up and replicated like messages. A held message is wrapped in such a record, where nothing that
+// searches the log for an exchange's messages can find it. A commit publishes copies.
+//
+// Only a leader has the table of branches. It builds the table from the hidden queue when it starts, and takes the accepted entries from their
+// queues again. A branch ends with its outcome record. Its other records then leave the hidden queue, and the log learns of that later; the
+// outcome record never leaves before them. If a crash intervenes, the next start finds both, and ends the branch again.
+
+// branchesKey names the hidden queue.
+var branchesKey = HoldingKey{Exchange: "", Purpose: queue.ForBranches}
+
+// BranchID names a branch.
+type BranchID = schema.BranchID
+
+// BranchLimits bound the branches of each virtual host.
+type BranchLimits struct {
+	Open     int   // branches without an outcome, and XA branches whose outcome an operator has decided
+	Messages int   // messages and acknowledgements of one branch
+	Bytes    int64 // of one branch's messages, with their headers
+	// OutcomeTime is how long the outcome of a transactional message is remembered, in ms: see also maxOutcomes.
+	OutcomeTime int64
+}
+
+// Outcome is how a branch has ended.
+type Outcome uint8
+
+// The outcomes.
+const (
+	Undecided Outcome = iota
+	BranchCommitted
+	BranchRolledBack
+)
+
+// String returns the outcome as it fits into a sentence.
+func (o Outcome) String() string { return [...]string{"prepared", "committed", "rolled back"}[o] }
+
+// outcomeOf returns the outcome that a record decides, if any.
+func outcomeOf(kind schema.BranchKind) Outcome {
+	switch kind {
+	case schema.BranchCommitted:
+		return BranchCommitted
+	case schema.BranchRolledBack:
+		return BranchRolledBack
+	}
+	return Undecided
+}
+
+// BranchInfo describes a branch. Times are in ms.
+type BranchInfo struct {
+	ID   BranchID
+	User access.Identity
+	// Record is the branch's first record, and Time the time of that.
+	Record segment.LSN
+	Time   int64
+
+	Messages, Acks int
+	Bytes          int64 // of the messages, with their headers
+	// Queues are the sorted names of the queues that an undecided branch publishes to or acknowledges in. Listings leave them out.
+	Queues []string
+
+	// CheckQueue and CheckedAt, the time of the last check-back, are zero once there is an outcome.
+	CheckQueue string
+	Checks     int
+	CheckedAt  int64
+
+	Outcome   Outcome
+	DecidedAt int64
+	Operator  string // who decided; empty if the owner did
+}
+
+// branch is an entry of the table.
+type branch struct {
+	id     BranchID
+	record segment.LSN
+	began  int64
+
+	held []heldMessage // only appended to, so that a commit may read it without the lock
+	xa   *xaBranch     // nil for a transactional message
+
+	bytes                  int64
+	messages, acks, checks int32
+	outcome                Outcome
+	// last is the record of the outcome or of the last check-back, at its time.
+	last segment.LSN
+	at   int64
+
+	checkQueue, operator string
+	charged              int64 // to Memory.Objects
+}
+
+type xaBranch struct {
+	user     access.Identity
+	accepted []queue.Accepted
+}
+
+type heldMessage struct {
+	lsn   segment.LSN
+	route *Route
+	size  uint32 // of its body
+}
+
+// branches is a host's table.
+type branches struct {
+	route atomic.Pointer[Route] // to the hidden queue; nil until that is declared
+
+	// changes counts the batches that changed the table. It is written under the append lock and the state lock, and read under either.
+	changes uint64
+
+	// Guarded by the state lock.
+	xa, open, decided branchMap
+	outcomes          []*branch // those in decided, the oldest first, and some that have left it
+	outcomeBytes      int64     // charged for decided
+	uncharged         int64     // what Memory.Objects has not been told yet
+	checkQueue        string    // the last one, which most branches share
+}
+
+// branchMap is a part of the table. The zero value is empty.
+type branchMap struct {
+	byID map[BranchID]*branch
+	peak int
+}
+
+func (m *branchMap) put(br *branch) {
+	if m.byID == nil {
+		m.byID = make(map[BranchID]*branch)
+	}
+	m.byID[br.id] = br
+	m.peak = max(m.peak, len(m.byID))
+}
+
+// remove removes a branch. A map never shrinks, so remove lets go of a large one once it is empty.
+func (m *branchMap) remove(id BranchID) {
+	const small = 8 << 10
+	if delete(m.byID, id); len(m.byID) == 0 && m.peak > small {
+		*m = branchMap{}
+	}
+}
+
+func (t *branches) find(id BranchID) *branch {
+	if id.IsXA() {
+		return t.xa.byID[id]
+	}
+	if br := t.open.byID[id]; br != nil {
+		return br
+	}
+	return t.decided.byID[id]
+}
+
+// mapOf returns the map that has a branch.
+func (t *branches) mapOf(br *branch) *branchMap {
+	switch {
+	case br.xa != nil:
+		return &t.xa
+	case br.outcome == Undecided:
+		return &t.open
+	}
+	return &t.decided
+}
+
+// close frees the table of a deleted host.
+func (t *branches) close() {
+	t.xa, t.open, t.decided, t.outcomes, t.outcomeBytes = branchMap{}, branchMap{}, branchMap{}, nil, 0
+}
+
+func (br *branch) info() BranchInfo {
+	info := BranchInfo{
+		ID: br.id, Record: br.record, Time: br.began, Messages: int(br.messages), Acks: int(br.acks), Bytes: br.bytes,
+		CheckQueue: br.checkQueue, Checks: int(br.checks), Outcome: br.outcome, Operator: br.operator,
+	}
+	if br.xa != nil {
+		info.User = br.xa.user
+	} else {
+		user, _ := br.id.Message()
+		info.User = access.Identity(user)
+	}
+	if br.outcome == Undecided {
+		info.CheckedAt = br.at
+	} else {
+		info.DecidedAt = br.at
+	}
+	return info
+}
+
+// queueNames returns [BranchInfo.Queues].
+func (br *branch) queueNames() (names []string) {
+	seen := make(map[*queue.Queue]bool)
+	add := func(q *queue.Queue) {
+		if !seen[q] && !q.Deleted() {
+			seen[q], names = true, append(names, q.Name)
+		}
+	}
+	for i, m := range br.held {
+		if i == 0 || m.route != br.held[i-1].route {
+			for _, q := range m.route.Clients() {
+				add(q)
+			}
+		}
+	}
+	if br.xa != nil {
+		for i := range br.xa.accepted {
+			add(br.xa.accepted[i].Queue)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Branch describes a branch that is open, or whose outcome is remembered.
+func (h *Host) Branch(id BranchID) (BranchInfo, bool) {
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
+	br := h.branches.find(id)
+	if br == nil {
+		return BranchInfo{}, false
+	}
+	info := br.info()
+	info.Queues = br.queueNames()
+	return info, true
+}
+
+// BranchSet selects branches.
+type BranchSet uint8
+
+// The sets of branches, which can be combined.
+const (
+	XABranches      BranchSet = 1 << iota // prepared, or decided by an operator and not yet forgotten
+	OpenMessages                          // transactional messages without an outcome
+	DecidedMessages                       // those whose outcome is remembered
+)
+
+// Branches yields branches in no particular order. It holds no lock while the caller runs, so a branch that changes meanwhile may be left
+// out, or be yielded once for each set.
+func (h *Host) Branches(sets BranchSet) iter.Seq[BranchInfo] {
+	const atOnce = 256
+	return func(yield func(BranchInfo) bool) {
+		var some []BranchInfo
+		pass := func() bool {
+			h.Queues.Unlock()
+			all := some
+			some = some[:0]
+			return !slices.ContainsFunc(all, func(info BranchInfo) bool { return !yield(info) })
+		}
+		t := &h.branches
+		for i, m := range [...]*branchMap{&t.xa, &t.open, &t.decided} {
+			if sets&(1<<i) == 0 {
+				continue
+			}
+			h.Queues.Lock()
+			for _, br := range m.byID {
+				if some = append(some, br.info()); len(some) < atOnce {
+					continue
+				}
+				if !pass() {
+					return
+				}
+				h.Queues.Lock()
+			}
+			if !pass() {
+				return
+			}
+		}
+	}
+}
+
+// HoldsBranches reports whether the queue of branch records has been declared.
+func (h *Host) HoldsBranches() bool { return h.branches.route.Load() != nil }
+
+// HoldBranches declares that queue, unless it exists or the host has been deleted. From then on older versions refuse the data folder.
+func (h *Host) HoldBranches(log Log) error {
+	return h.holdOnce(log, &h.branches.route, queue.ForBranches)
+}
