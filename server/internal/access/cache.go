@@ -196,6 +196,14 @@ func (c *Cache) topicPermission(exchange string) *topicPermission {
 	return p
 }
 
+// UsesEverything reports whether the user is known to have permission to write to and read from every name and topic of the virtual host.
+// It never asks another authority.
+func (c *Cache) UsesEverything() bool {
+	c.refresh()
+	p := c.permission
+	return p != nil && !c.anyTopics && !p.converted() && slices.Contains(matchAll, p.Write) && slices.Contains(matchAll, p.Read)
+}
+
 // RestrictsAnyTopics reports whether there is an exchange for which RestrictsTopics says yes.
 func (c *Cache) RestrictsAnyTopics() bool {
 	c.refresh()

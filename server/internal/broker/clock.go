@@ -95,6 +95,7 @@ func (c *clock) tick(now int64) {
 		if look != 0 {
 			c.before(look)
 		}
+		vh.expireXA(now)
 		for _, q := range expired {
 			vh.DeleteIf(q, func() bool { return q.Consumers() == 0 })
 		}

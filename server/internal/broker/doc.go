@@ -16,7 +16,8 @@
 //  5. Leaf locks: a client's confirms, a connection's outbox, the set of connections, and last the pending events.
 //
 // None of these is held across an fsync, a socket write or a channel send. A restore calls store.Store.KeepHistory before all of them and
-// holds it across syncs; only checkpoints, compactions and other restores wait for that.
+// holds it across syncs; only checkpoints, compactions and other restores wait for that. The lock of an XA branch (xa_table.go) also comes
+// before all of them, and is not held across a sync.
 //
 // Append calls back with the append lock held, and the callback takes the state lock. The records are then applied under the state lock
 // alone. Messages therefore enter queues in log order while the next append is being written.

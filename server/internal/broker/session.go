@@ -37,6 +37,7 @@ type Session struct {
 	settles  int             // staged settlements of this channel
 	reserves bool            // in client.reserving
 	tx       *transaction
+	xa       *xaSession // nil before SelectXA
 	// droppedAnnotations: Annotate has logged that it dropped some.
 	droppedAnnotations bool
 
@@ -102,6 +103,7 @@ func (s *Session) SelectConfirms() error {
 // confirmed. What is staged must have been flushed.
 func (s *Session) Close() {
 	c := s.connection
+	s.leaveBranches()
 	c.publishing.Load().leave(s)
 	c.confirms.Lock()
 	s.confirms.closed = true

@@ -30,6 +30,7 @@ type VHost struct {
 	exchanges    exchanges
 	destinations destinations
 	stored       stored
+	xa           xaTable
 
 	serving struct { // guarded by the state lock
 		touched   []*Connection       // connections with deliveries to pass on

@@ -131,12 +131,18 @@ func (b Branch) Rollback() (Step, error) {
 // Refused replaces a step with [WritePrepare] or [WriteOnePhase] if the broker has refused the work, as it does for a full queue. After
 // a prepare the xid stays known, because the coordinator may go on to roll it back.
 func (b Branch) Refused(action Action) Step {
-	step := Step{Status: RolledBack, Action: Undo}
 	if action == WritePrepare {
-		b.State = RollbackOnly
-		step.Next = b
+		return b.Abort()
 	}
-	return step
+	return Step{Status: RolledBack, Action: Undo}
+}
+
+// Abort undoes the work of an unprepared branch at once, for a reason of the broker's. Its sessions stay in it.
+func (b Branch) Abort() Step {
+	if b.State == Open {
+		b.State = RollbackOnly
+	}
+	return Step{Next: b, Status: b.status(), Action: Undo}
 }
 
 // Forget drops an operator's outcome, which the coordinator has now seen.

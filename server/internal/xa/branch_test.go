@@ -43,6 +43,8 @@ func (p *player) play(command string) string {
 		step, err = b.End(link, has("fail"), has("suspend"))
 	case "lose":
 		step = b.Lose()
+	case "abort":
+		step = b.Abort()
 	case "prepare":
 		step, err = b.Prepare()
 	case "commit":
@@ -98,6 +100,7 @@ func TestStatesAndMistakes(t *testing.T) {
 		"lost session":             "start; start other join; lose other: rbrollback; end: rbrollback; commit one-phase: rbrollback undo" + gone,
 		"join after a failure":     "start; end fail: rbrollback; start other join: rbrollback; end other: wrong-state; rollback: ok undo",
 		"resume after a failure":   "start; end suspend; start other join; end other fail: rbrollback; start resume: rbrollback; rollback: ok undo",
+		"abort":                    "start; abort: rbrollback undo; rollback: wrong-state; end: rbrollback; rollback: ok undo" + gone,
 		"refused prepare":          "start; end; prepare refused: rbrollback undo; prepare: rbrollback; rollback: ok undo" + gone,
 		"refused one-phase commit": "start; end; commit one-phase refused: rbrollback undo" + gone,
 
