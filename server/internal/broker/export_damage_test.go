@@ -3,7 +3,7 @@ package broker
 import "github.com/millrace-mq/millrace/server/internal/queue"
 
 // RecoverClientStateAgain repeats the step of a start that reads client state.
-func (vh *VHost) RecoverClientStateAgain() error { return vh.readHiddenQueues() }
+func (vh *VHost) RecoverClientStateAgain() error { return vh.readHidden(vh.RecoverClientState) }
 
 // OldestSegment returns the segment that a stream would drop next.
 func (vh *VHost) OldestSegment(name string) queue.Shed {
