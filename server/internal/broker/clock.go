@@ -97,7 +97,7 @@ func (c *clock) tick(now int64) {
 		}
 		vh.expireXA(now)
 		for _, q := range expired {
-			vh.DeleteIf(q, func() bool { return q.Consumers() == 0 })
+			vh.DeleteExpired(q)
 		}
 	}
 }

@@ -83,8 +83,9 @@ type Connection struct {
 	*reader // owned by the connection's reader; nil while idle, see [Connection.Rest]
 
 	// Also owned by the connection's reader.
-	exclusive []*queue.Queue // to be deleted with the connection (QUEUE-10)
-	sweep     int            // length of exclusive at which deleted queues are pruned
+	exclusive []*queue.Queue          // to be deleted with the connection (QUEUE-10)
+	sweep     int                     // length of exclusive at which deleted queues are pruned
+	noLocal   func(*queue.Queue) bool // see SkipLocal; usually nil
 
 	// Guarded by the state lock of the virtual host.
 	pending      []queue.Delivery

@@ -91,6 +91,9 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	if routed = route.Reached(); !routed {
 		c.wentNowhere(p)
 	}
+	if c.noLocal != nil {
+		route = c.withoutLocal(route)
+	}
 	route = s.admit(p, route)
 	if p.StateKey != "" {
 		route = route.WithState(c.host)

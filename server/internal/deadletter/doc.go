@@ -8,5 +8,7 @@
 // The new record and the record that removes the message from its old queue are one batch in the log. So even after a
 // crash the message is in exactly one of the two places.
 //
+// The worker also empties a queue that dead-letters its messages when it is deleted: see [Worker.Evacuate].
+//
 // The [Worker] has the only goroutine; everything else runs in the caller's. Package broker documents the lock order.
 package deadletter

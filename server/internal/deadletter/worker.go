@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -36,15 +37,21 @@ type Worker struct {
 	cfg  Config
 	kick chan struct{} // capacity 1
 
+	requests struct {
+		sync.Mutex // a leaf lock
+		list       []*evacuation
+	}
+
 	// Owned by Run.
-	deaths  []queue.Death                 // being carried
-	held    map[*state.Host][]queue.Death // taken from their queues, and waiting for room in the host's index
-	batch   state.Batch
-	carried []queue.Death // of the batch, as the messages that it begins with
-	view    *wal.View
-	memory  []byte // of the message being carried
-	forward Forwarder
-	unread  int // so many could not be read from the disk this time
+	evacuations []*evacuation
+	deaths      []queue.Death                 // being carried
+	held        map[*state.Host][]queue.Death // taken from their queues, and waiting for room in the host's index
+	batch       state.Batch
+	carried     []queue.Death // of the batch, as the messages that it begins with
+	view        *wal.View
+	memory      []byte // of the message being carried
+	forward     Forwarder
+	unread      int // so many could not be read from the disk this time
 }
 
 const (
@@ -137,6 +144,8 @@ func (w *Worker) carryAll(stop <-chan struct{}) (refused bool) {
 			refused = refused || h.Queues.Agenda.HasRefused()
 			h.Queues.Unlock()
 		}
+		evacuates, waits := w.evacuateSome()
+		more, refused = more || evacuates, refused || waits
 	}
 	if cap(w.deaths) > keepDeaths {
 		w.deaths = nil
@@ -328,7 +337,7 @@ func (w *Worker) logTransfers(h *state.Host, now int64) {
 	defer h.Queues.Unlock()
 	for i := range w.carried {
 		d := &w.carried[i]
-		if !d.Queue.Durable {
+		if !d.Queue.Durable || d.Copied {
 			continue
 		}
 		w.batch.Settled(h, segment.SettleHead{

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -83,6 +84,7 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 	if err != nil {
 		return nil, err
 	}
+	removal.MinPriority = policy.MinPriority(l.Queue.Arguments)
 	found, missing := &Lost{}, removal.Messages
 	repeats, err := h.repeats(l, removal.First(), l.Records.From, found)
 	if err != nil {

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/router"
@@ -78,9 +79,9 @@ var arguments = append([]argument{
 
 // Arguments returns the names of those that mean something, to queues of any type.
 func Arguments() []string {
-	names := make([]string, len(arguments))
-	for i := range arguments {
-		names[i] = arguments[i].name
+	var names []string
+	for _, a := range slices.Concat(arguments, refinements) {
+		names = append(names, a.name)
 	}
 	return names
 }

@@ -46,6 +46,9 @@ func ParseQueue(q Queue, args amqp.Table) (Settings, error) {
 	if err := q.parseArguments(&s, args); err != nil {
 		return Settings{}, err
 	}
+	if err := q.parseRefinements(&s, args); err != nil {
+		return Settings{}, err
+	}
 	if err := q.checkProperties(t); err != nil {
 		return Settings{}, err
 	}

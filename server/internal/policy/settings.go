@@ -145,11 +145,15 @@ type Settings struct {
 
 	DeadLetterExchange   Optional[string] // the empty name is the default exchange
 	DeadLetterRoutingKey Optional[string]
+	// DeadLetterOnDelete: the queue's messages are dead-lettered when it is deleted.
+	DeadLetterOnDelete bool
 	// DeadLetterStrategy is of quorum queues.
 	DeadLetterStrategy Optional[DeadLetterStrategy]
 
 	// MaxPriority is the highest priority of a classic queue, 0 if it has no priorities.
-	MaxPriority          uint8
+	MaxPriority uint8
+	// MinPriority is the priority that lower ones count as.
+	MinPriority          uint8
 	SingleActiveConsumer bool
 	// DeliverAfterSync: a message is delivered only when the log is synced up to it. RabbitMQ has no such thing.
 	DeliverAfterSync bool
@@ -166,6 +170,8 @@ type Settings struct {
 	RetryDelays Optional[string]
 
 	MessageGroups Optional[bool]
+	// GroupHeader names the header that has a message's group, if that is not the usual one.
+	GroupHeader Optional[string]
 	// LastValueKey names a header. It has no effect with MessageGroups.
 	LastValueKey Optional[string]
 

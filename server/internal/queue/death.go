@@ -16,26 +16,40 @@ type Death struct {
 	// Failures counts the deliveries that failed before, as far as the queue still knows. Annotations may be nil.
 	Failures    int64
 	Annotations *Annotations
+	// Copied: somebody holds the message, so it stays in its queue. Only an [Evacuation] sets it.
+	Copied bool
 
-	entry entry
+	refused bool
+	entry   entry
 }
 
 // Bury makes the dead message leave its queue. The log knows it to be gone.
 func (d *Death) Bury() {
-	if d.Cause != CauseDue && d.Queue.rules.LettersSurely {
+	if d.Copied {
+		return
+	}
+	if d.Cause < CauseDue && d.Queue.rules.LettersSurely {
 		d.Queue.totals.Relieved++
 	}
 	d.Queue.forget(d.entry)
 }
 
-// Drop makes the dead message leave its queue when nobody wants it after all.
-func (d *Death) Drop() { d.Queue.settle(d.entry, d.Cause.reason(), d.By) }
+// Drop makes the dead message leave its queue when nobody wants it after all. A message of an evacuation leaves with its queue,
+// so that an undo of the deletion finds it.
+func (d *Death) Drop() {
+	if !d.stay() {
+		d.Queue.settle(d.entry, d.Cause.reason(), d.By)
+	}
+}
+
+// Refused reports whether Refuse was called.
+func (d *Death) Refused() bool { return d.refused }
 
 // Refuse leaves the dead message in its queue, to be tried again with [Agenda.RetryDeaths]: nobody takes it, and it may
 // not be lost (DLX-11), or it cannot be read now.
 func (d *Death) Refuse() {
 	q := d.Queue
-	if q.deleted {
+	if d.refused = true; q.deleted || d.stay() {
 		return
 	}
 	q.lanes.of(d.entry.level).Take(d.entry.position) // a delayed message that is due was still ready
@@ -49,7 +63,7 @@ func (d *Death) Refuse() {
 // Mark records the death in the log, so that the message is not delivered again after a restart. It has no effect on a message that has
 // left its queue.
 func (d *Death) Mark() {
-	if q := d.Queue; d.Cause != CauseDue && q.markDead(d.entry, d.Cause) {
+	if q := d.Queue; d.Cause != CauseDue && !d.stay() && q.markDead(d.entry, d.Cause) {
 		q.log(d.entry, deadOf(d.Cause), d.By)
 	}
 }
@@ -270,7 +284,7 @@ func (q *Queue) nextTime() int64 {
 	if q.waits {
 		at = earlier(at, q.nextWake())
 	}
-	if q.rules.Expires > 0 && q.consumers == 0 {
+	if q.rules.Expires > 0 && q.Unused() {
 		at = earlier(at, q.used+q.rules.Expires)
 	}
 	return at

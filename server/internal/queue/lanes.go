@@ -168,10 +168,12 @@ func (d *Declaration) normalPriority() byte {
 }
 
 // level returns the level of a message's lane: a priority above the highest counts as that one.
-func (q *Queue) level(m *Message) byte { return levelOf(m, q.rules.MaxPriority, q.normalPriority()) }
+func (q *Queue) level(m *Message) byte {
+	return levelOf(m, q.rules.MinPriority, q.rules.MaxPriority, q.normalPriority())
+}
 
-func levelOf(m *Message, highest, normal byte) byte {
-	if highest == 0 || !m.Prioritized {
+func levelOf(m *Message, lowest, highest, normal byte) byte {
+	if highest == 0 || !m.Prioritized || lowest > 0 && min(m.Priority, highest) <= lowest {
 		return 0
 	}
 	return min(m.Priority, highest) - normal

@@ -76,7 +76,8 @@ type Queue struct {
 	agenda *Agenda
 	stream *stream // nil for all other queues
 
-	observers []*Consumer // see observer.go
+	observers []*Consumer            // see observer.go
+	holder    atomic.Pointer[Holder] // written under the state lock
 
 	// replicated: it is of a type that RabbitMQ replicates. Such a queue keeps transient messages, and its consumers share no limit.
 	// Immutable.

@@ -15,6 +15,8 @@ type Removal struct {
 	Messages int
 	// AsOf is a record: all messages up to it had entered the queue.
 	AsOf segment.LSN
+	// MinPriority is that of the queue's rules. It is not encoded, so the caller sets it before it calls Has.
+	MinPriority byte
 
 	restored                    segment.LSN // up to here runs have no other records; above, none that were routed to their lane
 	maxPriority, normalPriority byte
@@ -113,7 +115,7 @@ func (r *Removal) Last() (last segment.LSN) {
 // Has reports whether a message is among them, and whether it may have been delivered. routed says that its record names the queue.
 func (r *Removal) Has(m *segment.Restored, routed bool) (has, delivered bool) {
 	message := messageOf(m)
-	l := r.lanes[levelOf(&message, r.maxPriority, r.normalPriority)]
+	l := r.lanes[levelOf(&message, r.MinPriority, r.maxPriority, r.normalPriority)]
 	if l == nil || !routed && m.LSN > r.restored {
 		return false, false
 	}

@@ -22,10 +22,14 @@ type Rules struct {
 	DeadLetterKeySet                  bool
 	// LettersSurely: a dead letter that nobody takes stays until somebody does (DLX-11).
 	LettersSurely bool
+	// LettersOnDelete: the messages are dead-lettered before the queue is deleted. See [Evacuation].
+	LettersOnDelete bool
 	// DeliveryLimit is how often a delivery may fail; negative is without end (QQ-03).
 	DeliveryLimit int64
 	// MaxPriority is the highest priority that messages can have, 0 if they have none (PRIO-01).
 	MaxPriority uint8
+	// MinPriority is the priority that lower ones count as.
+	MinPriority uint8
 	// CountsReturns: each return of a message is counted (QQ-02).
 	CountsReturns bool
 	// EveryReturnFails: whoever gives a message back has failed, not only who says so (QQ-04).
@@ -121,7 +125,8 @@ const (
 	CauseExpired
 	CauseMaxLength
 	CauseDeliveryLimit
-	CauseDue // no death at all: the delay of a message is over
+	CauseDue     // no death at all: the delay of a message is over
+	CauseDeleted // its queue is being deleted; the log never marks a message with this cause
 )
 
 // String returns the cause as x-death names it.
@@ -135,6 +140,8 @@ func (c Cause) String() string {
 		return "delivery_limit"
 	case CauseDue:
 		return "due"
+	case CauseDeleted:
+		return "deleted"
 	}
 	return "rejected"
 }

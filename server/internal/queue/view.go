@@ -28,6 +28,9 @@ func (q *Queue) View(now int64) View {
 		Waiting: q.Waiting(), Used: q.used, Activity: q.Activity(now), Paused: q.Paused(),
 		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, ExclusiveConsumer: q.exclusive,
 	}
+	if h := q.Holder(); h != nil { // operators see a held queue as exclusive
+		v.Exclusive, v.Owner = true, h.Owner
+	}
 	if q.rules.SingleActive {
 		v.ActiveConsumer = q.active
 	}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"strings"
@@ -134,13 +135,13 @@ func rules(s *policy.Settings) queue.Rules {
 	r.Rejects = s.Overflow.Value == policy.RejectPublish || s.Overflow.Value == policy.RejectPublishDLX
 	r.DropsLowest = s.Overflow.Value == policy.DropLowestPriority
 	r.LettersRejected = s.Overflow.Value == policy.RejectPublishDLX
-	r.DeadLetters = s.DeadLetterExchange.OK
+	r.DeadLetters, r.LettersOnDelete = s.DeadLetterExchange.OK, s.DeadLetterOnDelete
 	r.DeadLetterExchange = router.CleanName(s.DeadLetterExchange.Value)
 	r.DeadLetterKey, r.DeadLetterKeySet = s.DeadLetterRoutingKey.Value, s.DeadLetterRoutingKey.OK
 	r.Deduplication = deduplicationRules(&s.Deduplication)
 	r.SingleActive = s.SingleActiveConsumer
 	r.AfterSync = s.DeliverAfterSync
-	r.MaxPriority = s.MaxPriority
+	r.MinPriority, r.MaxPriority = s.MinPriority, s.MaxPriority
 	r.Patience = s.ConsumerTimeout.Value.Milliseconds()
 	if s.Type == policy.Stream {
 		r.MaxAge, r.SegmentBytes = s.MaxAge.Value.Milliseconds(), defaultSegmentBytes
@@ -159,7 +160,7 @@ func rules(s *policy.Settings) queue.Rules {
 	}
 	setRetries(&r, s)
 	if r.Groups, r.KeyHeader = s.MessageGroups.Value, s.LastValueKey.Value; r.Groups {
-		r.KeyHeader = message.HeaderGroupID
+		r.KeyHeader = cmp.Or(s.GroupHeader.Value, message.HeaderGroupID)
 	}
 	return r
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // QueueDeclaration describes the queue that a client asks for.
@@ -25,6 +24,10 @@ type QueueDeclaration struct {
 	Arguments                               amqp.Table
 	// Generated means that the broker chose Name, which may then have the reserved prefix. An empty Name is generated too.
 	Generated bool
+	// AcceptsAny means that an existing queue is not compared with the declaration, and may be another connection's.
+	AcceptsAny bool
+	// Holder, unless nil, gets the queue to itself, or the declaration fails. The caller must end the hold with [Host.EndHold].
+	Holder *queue.Holder
 }
 
 // QueueInfo is what queue.declare-ok tells (QUEUE-06).
@@ -43,7 +46,7 @@ func (c *Caller) DeclareQueue(d QueueDeclaration) (QueueInfo, error) {
 	return c.Host.InfoOf(q), nil
 }
 
-// EnsureQueue is like DeclareQueue, but returns the queue and whether it is new.
+// EnsureQueue is like DeclareQueue, but returns the queue and whether it is new. If a queue is returned with an error, the hold has begun.
 func (c *Caller) EnsureQueue(d QueueDeclaration) (q *queue.Queue, created bool, err error) {
 	h := c.Host
 	d.Name = router.CleanName(d.Name)
@@ -71,6 +74,9 @@ func (c *Caller) EnsureQueue(d QueueDeclaration) (q *queue.Queue, created bool, 
 	default:
 		q, lsn, err = c.createQueueLocked(d)
 	}
+	if err == nil {
+		err = h.hold(q, d.Holder)
+	}
 	h.Topology.Unlock()
 	if err != nil {
 		return nil, false, err
@@ -78,10 +84,7 @@ func (c *Caller) EnsureQueue(d QueueDeclaration) (q *queue.Queue, created bool, 
 	if lsn == 0 {
 		lsn = segment.LSN(q.ID) // somebody else's declaration may not be on disk yet
 	}
-	if err := h.of.settle(q.Durable, lsn); err != nil {
-		return nil, false, err
-	}
-	return q, !exists, nil
+	return q, !exists, h.of.settle(q.Durable, lsn)
 }
 
 // InfoOf counts a queue's ready messages and its consumers.
@@ -156,7 +159,10 @@ func (h *Host) checkQueue(d *queue.Declaration, wish policy.Queue) error {
 // redeclare checks a declaration of a queue that exists (QUEUE-07, QUEUE-08, QUEUE-09).
 func (c *Caller) redeclare(q *queue.Queue, d QueueDeclaration) error {
 	h := c.Host
-	if q.Exclusive && q.Owner != c.Owner || !d.Passive && d.Exclusive != q.Exclusive {
+	if d.AcceptsAny {
+		return nil
+	}
+	if q.Excludes(c.Owner) || !d.Passive && d.Exclusive != q.Exclusive {
 		return h.locked(q.Name)
 	}
 	if d.Passive {
@@ -200,7 +206,7 @@ func (c *Caller) FindLocked(name string) (*queue.Queue, error) {
 	if !ok {
 		return nil, c.Host.NoQueue(name)
 	}
-	if q.Exclusive && q.Owner != c.Owner {
+	if q.Excludes(c.Owner) {
 		return nil, c.Host.locked(name)
 	}
 	return q, nil
@@ -208,7 +214,7 @@ func (c *Caller) FindLocked(name string) (*queue.Queue, error) {
 
 // checkExclusive refuses another connection's exclusive queue; a missing queue is not its business.
 func (c *Caller) checkExclusive(name string) error {
-	if q, ok := c.Host.Topology.Router.Queue(name); ok && q.Exclusive && q.Owner != c.Owner {
+	if q, ok := c.Host.Topology.Router.Queue(name); ok && q.Excludes(c.Owner) {
 		return c.Host.locked(name)
 	}
 	return nil
@@ -343,52 +349,21 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' in use", name, h.Name)
 			case ifEmpty && n > 0:
 				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty", name, h.Name)
+			case q.NeedsEvacuation():
+				return errNeedsEvacuation
 			}
 			return nil
 		}, h.deletion(q, c.author()))
 	}
 	h.sweep()
 	h.Topology.Unlock()
+	if errors.Is(err, errNeedsEvacuation) {
+		lsn, err = c.awaitEvacuation(q)
+	}
 	if err != nil {
 		return 0, err
 	}
 	return n, h.of.settle(q.Durable, lsn)
-}
-
-// DeleteOrphans deletes the auto-delete queues whose last consumer has left (QUEUE-11). Consumers that leave because the broker stops do
-// not count: a clean stop keeps what a crash keeps.
-func (h *Host) DeleteOrphans() {
-	if h.of.stopping() {
-		return
-	}
-	h.Queues.Lock()
-	orphans := h.Queues.Agenda.TakeOrphaned()
-	h.Queues.Unlock()
-	for _, q := range orphans {
-		h.DeleteIf(q, func() bool { return q.Consumers() == 0 })
-	}
-}
-
-// DeleteIf deletes a queue unless that has happened already, or the condition, asked under the state
-// lock, does not hold any more.
-func (h *Host) DeleteIf(q *queue.Queue, condition func() bool) {
-	h.Topology.Lock()
-	defer h.Topology.Unlock()
-	h.Queues.Lock()
-	due := !q.Deleted() && condition()
-	h.Queues.Unlock()
-	if !due {
-		return
-	}
-	_, err := h.commit(h.deletion(q, access.Author{}))
-	h.sweep()
-	if errors.Is(err, wal.ErrFull) {
-		h.of.cfg.Alarms.Postpone(func() { h.DeleteIf(q, condition) })
-		return
-	}
-	if err != nil && !errors.Is(err, group.ErrNotLeader) {
-		h.of.cfg.Logger.Error("queue not deleted", "queue", q.Name, "vhost", h.Name, "error", err)
-	}
 }
 
 // generateName makes a name that nobody has used (QUEUE-01). Errors are *refusal.Error.

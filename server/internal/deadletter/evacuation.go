@@ -1,0 +1,89 @@
+package deadletter
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// ErrNotEvacuated means that a queue still has messages that its dead-letter exchange should have got.
+var ErrNotEvacuated = errors.New("some of its messages cannot be dead-lettered now")
+
+// evacuation is a request to dead-letter all messages of a queue.
+type evacuation struct {
+	queue.Evacuation
+	host *state.Host
+	then func(error)
+}
+
+// Evacuate has the worker dead-letter the messages of a queue that is about to be deleted. It does not wait. Afterwards the worker calls
+// then, without a lock and before it touches the queue again. A worker that stops first never calls it.
+func (w *Worker) Evacuate(h *state.Host, q *queue.Queue, then func(error)) {
+	w.requests.Lock()
+	w.requests.list = append(w.requests.list, &evacuation{Evacuation: queue.Evacuation{Queue: q}, host: h, then: then})
+	w.requests.Unlock()
+	w.Wake()
+}
+
+// evacuateSome advances each evacuation by one batch. more reports that one can go on at once, waits that one needs room in its index.
+func (w *Worker) evacuateSome() (more, waits bool) {
+	w.requests.Lock()
+	w.evacuations, w.requests.list = append(w.evacuations, w.requests.list...), nil
+	w.requests.Unlock()
+	var started []*queue.Queue // a second pass at the same time would copy the same messages
+	w.evacuations = slices.DeleteFunc(w.evacuations, func(v *evacuation) bool {
+		if !slices.Contains(w.cfg.State.Hosts(), v.host) {
+			v.then(nil)
+			return true
+		}
+		if slices.Contains(started, v.Queue) {
+			return false
+		}
+		if v.host.CheckIndex() {
+			waits = true
+			return false
+		}
+		over, err := w.evacuate(v)
+		if over {
+			v.then(err)
+		} else {
+			more, started = true, append(started, v.Queue)
+		}
+		return over
+	})
+	return more, waits
+}
+
+// evacuate dead-letters the next messages of an evacuation.
+func (w *Worker) evacuate(v *evacuation) (over bool, err error) {
+	h := v.host
+	if w.held[h] != nil { // some of them may be this queue's
+		return false, nil
+	}
+	h.Queues.Lock()
+	w.deaths, over, err = v.Take(w.deaths[:0])
+	h.Unlock()
+	defer clear(w.deaths)
+	now := time.UnixMilli(w.cfg.Now())
+	for i := range w.deaths {
+		d := &w.deaths[i]
+		if err != nil {
+			drop(h, d)
+			continue
+		}
+		if w.stage(h, d, now); d.Refused() {
+			err = ErrNotEvacuated
+		}
+		if err != nil || i == len(w.deaths)-1 || w.batch.Len() >= batchBytes || w.batch.Wide() {
+			staged := slices.Clone(w.carried)
+			if failed := w.flush(h, now); failed != nil {
+				markDeaths(h, staged)
+				err = failed
+			}
+		}
+	}
+	return over || err != nil, err
+}

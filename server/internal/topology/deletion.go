@@ -1,0 +1,111 @@
+package topology
+
+import (
+	"errors"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/deadletter"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// errNeedsEvacuation puts off the deletion of a queue until its messages have been dead-lettered.
+var errNeedsEvacuation = errors.New("queue has messages to dead-letter")
+
+// DeleteOrphans deletes the auto-delete queues whose last consumer has left (QUEUE-11). Consumers that leave because the broker stops do
+// not count: a clean stop keeps what a crash keeps.
+func (h *Host) DeleteOrphans() {
+	if h.of.stopping() {
+		return
+	}
+	h.Queues.Lock()
+	orphans := h.Queues.Agenda.TakeOrphaned()
+	h.Queues.Unlock()
+	for _, q := range orphans {
+		h.DeleteIf(q, q.Unused)
+	}
+}
+
+// DeleteExpired deletes a queue that has been unused for too long. It does not wait for messages that are dead-lettered first.
+func (h *Host) DeleteExpired(q *queue.Queue) { h.deleteIf(q, q.Unused) }
+
+// DeleteIf deletes a queue unless that has happened already, or the condition, asked under the state
+// lock, does not hold any more.
+func (h *Host) DeleteIf(q *queue.Queue, condition func() bool) {
+	if done := h.deleteIf(q, condition); done != nil {
+		select {
+		case <-done:
+		case <-h.of.cfg.Stop:
+		}
+	}
+}
+
+// deleteIf is DeleteIf without the wait for an evacuation. If it starts one, it returns a channel that is closed after the deletion.
+func (h *Host) deleteIf(q *queue.Queue, condition func() bool) <-chan struct{} {
+	h.Topology.Lock()
+	defer h.Topology.Unlock()
+	h.Queues.Lock()
+	due, evacuates := !q.Deleted() && condition(), q.NeedsEvacuation()
+	h.Queues.Unlock()
+	if !due {
+		return nil
+	}
+	report := func(err error) {
+		if errors.Is(err, wal.ErrFull) {
+			h.of.cfg.Alarms.Postpone(func() { h.deleteIf(q, condition) })
+		} else if err != nil && !errors.Is(err, group.ErrNotLeader) {
+			h.of.cfg.Logger.Error("queue not deleted", "queue", q.Name, "vhost", h.Name, "error", err)
+		}
+	}
+	if !evacuates {
+		_, err := h.commit(h.deletion(q, access.Author{}))
+		h.sweep()
+		report(err)
+		return nil
+	}
+	done := make(chan struct{})
+	h.evacuateAndDelete(q, access.Author{}, func(_ segment.LSN, err error) {
+		report(err)
+		close(done)
+	})
+	return done
+}
+
+// evacuateAndDelete has the dead-letter worker move a queue's messages, delete the queue and call then. The deletion follows the dead
+// letters in the log, so no crash keeps the one without the others.
+func (h *Host) evacuateAndDelete(q *queue.Queue, by access.Author, then func(deletion segment.LSN, err error)) {
+	h.of.cfg.Letters.Evacuate(h.Host, q, func(err error) {
+		var lsn segment.LSN
+		h.Topology.Lock()
+		if now, _ := h.Topology.Router.Queue(q.Name); now != q || h.Topology.Deleted { // somebody else was faster
+			lsn, err = h.of.cfg.Log().Last(), nil
+		} else if err == nil {
+			lsn, err = h.commit(h.deletion(q, by))
+			h.sweep()
+		}
+		h.Topology.Unlock()
+		if errors.Is(err, deadletter.ErrNotEvacuated) {
+			err = refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' is not deleted: %v; try again, or purge it first", q.Name, h.Name, err)
+		}
+		then(lsn, err)
+	})
+}
+
+// awaitEvacuation is evacuateAndDelete for a client, which waits. No lock may be held.
+func (c *Caller) awaitEvacuation(q *queue.Queue) (segment.LSN, error) {
+	var lsn segment.LSN
+	done := make(chan error, 1)
+	c.Host.evacuateAndDelete(q, c.author(), func(deletion segment.LSN, err error) {
+		lsn = deletion
+		done <- err
+	})
+	select {
+	case err := <-done:
+		return lsn, err
+	case <-c.Host.of.cfg.Stop:
+		return 0, refusal.Errorf(refusal.Gone, "the broker is stopping; queue '%s' in vhost '%s' may not have been deleted", q.Name, c.Host.Name)
+	}
+}

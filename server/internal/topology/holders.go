@@ -1,0 +1,26 @@
+package topology
+
+import "github.com/millrace-mq/millrace/server/internal/queue"
+
+// hold gives a queue to a holder, unless that is nil. The topology lock is held, so no consumer is about to start.
+func (h *Host) hold(q *queue.Queue, holder *queue.Holder) error {
+	if holder == nil {
+		return nil
+	}
+	h.Queues.Lock()
+	defer h.Unlock()
+	if !q.Hold(holder) {
+		return h.locked(q.Name)
+	}
+	return nil
+}
+
+// EndHold is called when a queue's holder ends. It deletes an auto-delete queue, except a durable one while the broker stops.
+func (h *Host) EndHold(q *queue.Queue) {
+	if q.AutoDelete && !(q.Durable && h.of.stopping()) {
+		h.DeleteIf(q, func() bool { return true })
+	}
+	h.Queues.Lock()
+	defer h.Unlock()
+	q.EndHold(h.of.cfg.Now())
+}
