@@ -110,7 +110,9 @@ var importTable = map[string]struct {
 	"cmd/millrace/settings":            {ours: []string{"internal/spelling", "internal/textfile", "tools/command", "tools/terminal"}, forbidden: []string{"os", "time", "sync", "context"}},
 	"cmd/millrace":                     {ours: []string{"cmd/millrace/settings", "internal/trim", "server", "server/control", "tools", "tools/command", "tools/operate", "benchmarks", "wal"}},
 
-	"server/internal/frontend/amqp1":        {ours: []string{"internal/amqp1", "internal/selector", "server/internal/frontend", "server/internal/frontend/amqp1/node", "server/internal/broker", "server/internal/message", "server/internal/policy", "server/internal/queue", "server/internal/access", "server/internal/alarm", "server/internal/refusal", "server/amqp", "segment", "wal"}},
+	"server/internal/frontend/amqp1":          {ours: []string{"internal/amqp1", "internal/selector", "server/internal/frontend", "server/internal/frontend/amqp1/node", "server/internal/broker", "server/internal/message", "server/internal/policy", "server/internal/queue", "server/internal/access", "server/internal/alarm", "server/internal/refusal", "server/amqp", "segment", "wal"}},
+	"server/internal/frontend/amqp010/entity": {ours: []string{"internal/amqp010", "server/internal/broker", "server/internal/topology", "server/internal/state", "server/internal/message", "server/internal/policy", "server/internal/queue", "server/internal/access", "server/internal/refusal", "server/amqp", "router", "wal"}, forbidden: []string{"os", "net", "time", "context"}},
+
 	"server/internal/frontend/amqp1/filter": {ours: []string{"internal/amqp1", "internal/selector", "server/internal/policy", "server/amqp"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"server/internal/frontend/amqp1/node":   {ours: []string{"internal/amqp1", "server/internal/frontend/amqp1/filter", "server/internal/broker", "server/internal/topology", "server/internal/state", "server/internal/message", "server/internal/queue", "server/internal/access", "server/internal/refusal", "server/amqp", "router", "wal"}, forbidden: []string{"os", "net", "time", "context"}},
 }

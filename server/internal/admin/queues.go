@@ -27,7 +27,7 @@ var queueColumns = columns[monitor.Queue]{
 	"type":        func(_ *request, q *monitor.Queue) any { return q.Type() },
 	"durable":     func(_ *request, q *monitor.Queue) any { return q.Durable },
 	"auto_delete": func(_ *request, q *monitor.Queue) any { return q.AutoDelete },
-	"exclusive":   func(_ *request, q *monitor.Queue) any { return q.Exclusive },
+	"exclusive":   func(_ *request, q *monitor.Queue) any { return q.Exclusive || q.ExclusiveTo != nil },
 	"arguments":   func(_ *request, q *monitor.Queue) any { return plainTable(q.Arguments) },
 	"node":        func(r *request, _ *monitor.Queue) any { return r.nodeName() },
 	"state": func(_ *request, q *monitor.Queue) any {

@@ -96,8 +96,6 @@ func (c *clock) tick(now int64) {
 			c.before(look)
 		}
 		vh.expireXA(now)
-		for _, q := range expired {
-			vh.DeleteExpired(q)
-		}
+		vh.DeleteUnused(expired)
 	}
 }

@@ -185,7 +185,7 @@ func (c *Connection) receivers() (consumers []*queue.Consumer, requesters []*Ses
 func (c *Connection) revoke(consumer *queue.Consumer, why *refusal.Error, tell bool) {
 	vh := c.vhost
 	vh.Queues.Lock()
-	defer vh.DeleteOrphans()
+	defer func() { vh.DeleteUnused(vh.TakeOrphans()) }()
 	defer vh.unlockState()
 	if consumer.Queue() == nil {
 		return

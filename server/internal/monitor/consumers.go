@@ -117,7 +117,7 @@ func capacity(consumers int, backlog bool, activity func() queue.Activity) float
 
 // OwnedBy returns the connection whose exclusive queue it is.
 func (q *Queue) OwnedBy() (Connection, bool) {
-	c, ok := q.Owner.(*broker.Connection)
+	c, ok := q.ExclusiveTo.(*broker.Connection)
 	if !ok || c.Facts() == nil {
 		return Connection{}, false
 	}

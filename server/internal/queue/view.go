@@ -17,6 +17,7 @@ type View struct {
 	Oldest                      segment.LSN // see [Queue.Oldest]
 	DeliveryLimit               int64       // see [Rules]
 	Deduplicated                uint64      // the duplicates that it has dropped since the broker started
+	ExclusiveTo                 Owner       // see [Queue.ExclusiveTo]
 	// The exclusive consumer and the single active consumer, or nil. Only their immutable fields may be read.
 	ExclusiveConsumer, ActiveConsumer *Consumer
 }
@@ -26,10 +27,7 @@ func (q *Queue) View(now int64) View {
 	v := View{
 		Declaration: q.Declaration, Ready: q.Ready(), Unsettled: q.Unsettled(), Consumers: q.consumers,
 		Waiting: q.Waiting(), Used: q.used, Activity: q.Activity(now), Paused: q.Paused(),
-		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, ExclusiveConsumer: q.exclusive,
-	}
-	if h := q.Holder(); h != nil { // operators see a held queue as exclusive
-		v.Exclusive, v.Owner = true, h.Owner
+		Oldest: q.Oldest(), DeliveryLimit: q.rules.DeliveryLimit, ExclusiveConsumer: q.exclusive, ExclusiveTo: q.ExclusiveTo(),
 	}
 	if q.rules.SingleActive {
 		v.ActiveConsumer = q.active

@@ -18,19 +18,28 @@ var errNeedsEvacuation = errors.New("queue has messages to dead-letter")
 // DeleteOrphans deletes the auto-delete queues whose last consumer has left (QUEUE-11). Consumers that leave because the broker stops do
 // not count: a clean stop keeps what a crash keeps.
 func (h *Host) DeleteOrphans() {
-	if h.of.stopping() {
-		return
-	}
-	h.Queues.Lock()
-	orphans := h.Queues.Agenda.TakeOrphaned()
-	h.Queues.Unlock()
-	for _, q := range orphans {
+	for _, q := range h.TakeOrphans() {
 		h.DeleteIf(q, q.Unused)
 	}
 }
 
-// DeleteExpired deletes a queue that has been unused for too long. It does not wait for messages that are dead-lettered first.
-func (h *Host) DeleteExpired(q *queue.Queue) { h.deleteIf(q, q.Unused) }
+// TakeOrphans returns the queues that DeleteOrphans would delete, for a caller that passes them to DeleteUnused.
+func (h *Host) TakeOrphans() []*queue.Queue {
+	if h.of.stopping() {
+		return nil
+	}
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
+	return h.Queues.Agenda.TakeOrphaned()
+}
+
+// DeleteUnused deletes those of the queues that are unused. It is for the broker's own goroutines, so it does not wait for a queue whose
+// messages are dead-lettered first.
+func (h *Host) DeleteUnused(queues []*queue.Queue) {
+	for _, q := range queues {
+		h.deleteIf(q, q.Unused)
+	}
+}
 
 // DeleteIf deletes a queue unless that has happened already, or the condition, asked under the state
 // lock, does not hold any more.
