@@ -130,12 +130,22 @@ func (vh *VHost) Decide(id BranchID, commit bool, by Decider) (info BranchInfo, 
 		} else if err != nil {
 			return BranchInfo{}, err
 		}
-		before.ID, before.Outcome, before.DecidedAt, before.Operator = id, RolledBack, d.Now, by.Operator
-		if before.CheckQueue, before.CheckedAt = "", 0; commit {
-			before.Outcome = Committed
-		}
-		return before, nil
+		return vh.decided(&before, &d), nil
 	}
+}
+
+// decided describes a branch after a decision. Of an XA branch that its owner has decided, the table has nothing.
+func (vh *VHost) decided(before *BranchInfo, d *state.Decision) BranchInfo {
+	info, ok := vh.Branch(d.ID)
+	if !ok || info.Outcome == Undecided {
+		info = *before
+		info.CheckQueue, info.CheckedAt, info.Outcome, info.DecidedAt, info.Operator = "", 0, RolledBack, d.Now, d.By.Operator
+		if d.Commit {
+			info.Outcome = Committed
+		}
+	}
+	info.Queues = before.Queues
+	return info
 }
 
 // Forget drops an operator's outcome of an XA branch, and returns once that is safe. Errors are those of Decide: Precondition means that

@@ -252,3 +252,8 @@ func (vh *VHost) CommitOnly(c *state.Change) error {
 	_, err := vh.Commit(vh.broker.term, nil, c)
 	return err
 }
+
+// StoreBatch appends a batch, and waits until it is safe.
+func (vh *VHost) StoreBatch(batch *state.Batch) error {
+	return vh.storeDecision(batch, vh.broker.Now())
+}

@@ -28,6 +28,17 @@ func publishToQ(c *client) error {
 	return c.Flush()
 }
 
+func holdInQ(c *client) { c.holdEach(c.durable("q"), "m") }
+
+func decideInQ(c *client) error {
+	_, err := c.VHost().Decide(branchID("m"), true, broker.Decider{})
+	return err
+}
+
+func stageDecisionInQ(c *client) error {
+	return errors.Join(c.ch.StageDecision(branchID("m"), true), c.Flush())
+}
+
 func confirmSent(c *client) bool  { return len(c.sink.confirms()) > 0 }
 func deliverySent(c *client) bool { return len(c.sink.take()) > 0 }
 
@@ -50,6 +61,28 @@ var promises = map[string]promise{
 	"commit": {
 		prepare: func(c *client) { c.durable("q"); want(c.f, "select", c.ch.SelectTx(), nil) },
 		request: func(c *client) error { c.stage(c.ch, "", "q", persistent, "m"); return c.ch.Commit() },
+	},
+	"prepare":          {prepare: declareQ(nil), request: func(c *client) error { return c.workOf("q", "m").Prepare(branchID("x"), branchOwner) }},
+	"one-phase commit": {prepare: declareQ(nil), request: func(c *client) error { return c.workOf("q", "m").Commit() }},
+	"decision":         {prepare: holdInQ, request: decideInQ},
+	"repeated decision": {
+		prepare: holdInQ,
+		request: func(c *client) error { return errors.Join(stageDecisionInQ(c), decideInQ(c)) },
+	},
+	"held message": {
+		func(c *client) { c.durable("q"); selectConfirms(c.f, c.ch) },
+		func(c *client) error {
+			return errors.Join(c.stageHeldAs("m", "", "q", amqp.Properties{}, "m"), c.Flush())
+		},
+		confirmSent,
+	},
+	"staged decision": {func(c *client) { holdInQ(c); selectConfirms(c.f, c.ch) }, stageDecisionInQ, confirmSent},
+	"repeated staged decision": {
+		holdInQ,
+		func(c *client) error {
+			return errors.Join(stageDecisionInQ(c), c.ch.SelectConfirms(), stageDecisionInQ(c))
+		},
+		confirmSent,
 	},
 	"declare": {request: func(c *client) error {
 		_, err := c.DeclareQueue(topology.QueueDeclaration{Name: "q", Durable: true})

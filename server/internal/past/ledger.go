@@ -27,6 +27,7 @@ type ledger struct {
 	sought    map[segment.LSN]*roaring64.Bitmap // what each seek has added to restored, by the seek's record
 	deleted   map[segment.QueueID]segment.LSN
 	continues map[segment.QueueID][]segment.QueueID // the queues whose deletion was undone into a queue
+	ackedLate map[segment.QueueID]*roaring64.Bitmap // what transactions have acknowledged after the deletion of its queue
 
 	from      segment.LSN             // the first record read
 	exchanges map[string]incarnations // those declared in the records read
@@ -41,7 +42,7 @@ func (h History) newLedger() *ledger {
 	return &ledger{
 		history: h, restored: map[segment.QueueID]*roaring64.Bitmap{}, deleted: map[segment.QueueID]segment.LSN{},
 		continues: map[segment.QueueID][]segment.QueueID{}, exchanges: map[string]incarnations{},
-		sought: map[segment.LSN]*roaring64.Bitmap{},
+		sought: map[segment.LSN]*roaring64.Bitmap{}, ackedLate: map[segment.QueueID]*roaring64.Bitmap{},
 	}
 }
 
@@ -62,6 +63,9 @@ func (l *ledger) read(from, to segment.LSN) error {
 			s, err := r.Settle()
 			if err == nil && s.Reason == segment.SettleSeek && batch.Cause == state.Undo {
 				l.takeBack(&s, batch.Undoes.From)
+			}
+			if err == nil && s.Reason == segment.SettleAck && l.deleted[s.Queue] != 0 {
+				return l.ackLate(&s)
 			}
 			if err == nil && s.Successor != 0 { // older versions wrote no other link
 				for span := range s.Ranges() {
@@ -84,6 +88,19 @@ func (l *ledger) read(from, to segment.LSN) error {
 		}
 		return nil
 	})
+}
+
+// ackLate notes an acknowledgement in a queue that has been deleted.
+func (l *ledger) ackLate(s *segment.Settle) error {
+	if l.ackedLate[s.Queue] == nil {
+		l.ackedLate[s.Queue] = roaring64.New()
+	}
+	size := 0
+	for span := range s.Ranges() {
+		l.ackedLate[s.Queue].AddRange(uint64(span.From), uint64(span.To)+1)
+		size += linkBytes
+	}
+	return l.history.Meter.add(size)
 }
 
 // link notes a copy, unless it is known. An original precedes its copy, so every chain of links ends.

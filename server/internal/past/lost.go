@@ -80,6 +80,10 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 	case Seek:
 		return h.skipped(l)
 	}
+	if id, ok := h.Host.BranchAccepting(l.Queue.ID); ok && l.Kind == Deletion { // its outcome says which messages were lost
+		return nil, refusal.Errorf(refusal.Precondition,
+			"%s cannot be undone yet: the prepared transaction %s has acknowledged some of its messages; commit it or roll it back first", l, id)
+	}
 	removal, err := queue.DecodeRemoval(l.removal)
 	if err != nil {
 		return nil, err
@@ -100,6 +104,9 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 			missing--
 			p.Redelivered = delivered || !routed // a restored message may have been delivered by a queue that this one continues
 		} else if late := routed && p.LSN > removal.AsOf; !late || l.Kind != Deletion {
+			return nil
+		}
+		if acked := repeats.ackedLate[l.Queue.ID]; l.Kind == Deletion && acked != nil && acked.Contains(uint64(p.LSN)) {
 			return nil
 		}
 		return found.add(p, repeats)

@@ -55,16 +55,24 @@ func (q *Queue) AcceptAgain(lsn segment.LSN) (Accepted, bool) {
 	return Accepted{Queue: q, entry: l.entry(&e)}, true
 }
 
+// AcceptedOfDeleted returns an entry of a queue that was deleted before a restart.
+func AcceptedOfDeleted(id segment.QueueID, lsn segment.LSN) Accepted {
+	return Accepted{Queue: &Queue{Declaration: Declaration{ID: id}, deleted: true}, entry: entry{lsn: lsn}}
+}
+
 // LSN returns the message's record.
 func (a *Accepted) LSN() segment.LSN { return a.entry.lsn }
 
-// Durable reports whether the entry outlasts a restart, so that the log must say when it leaves.
-func (a *Accepted) Durable() bool { return a.Queue.Durable && !a.entry.transient }
+// Logged reports whether the log must say that the entry was acknowledged: it would come back with a restart, or with the undo of its
+// queue's deletion.
+func (a *Accepted) Logged() bool { return a.Queue.deleted || a.Queue.Durable && !a.entry.transient }
 
 // Finish removes the entry, after the log has taken the commit.
 func (a *Accepted) Finish() {
-	a.Queue.countAckedBy(a.protocol)
-	a.Queue.forget(a.entry)
+	if q := a.Queue; !q.deleted {
+		q.countAckedBy(a.protocol)
+		q.forget(a.entry)
+	}
 }
 
 // Return puts the entry back, as if its consumer had returned it.

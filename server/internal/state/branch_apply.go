@@ -310,16 +310,15 @@ func (r *branchReader) routeOf(m *schema.HeldMessage) *Route {
 	return route
 }
 
-// acceptAgain takes the entries of the open XA branches. Those that are missing were transient, or their queues have been deleted.
+// acceptAgain takes the entries of the open XA branches. Those that are missing were transient.
 func (r *branchReader) acceptAgain() error {
 	h := r.host
 	for _, br := range h.branches.xa.byID {
 		for _, entry := range r.accepted[br.xa] {
 			q := h.Queues.ByID[segment.QueueID(entry.Queue)]
 			if q == nil {
-				continue
-			}
-			if a, ok := q.AcceptAgain(segment.LSN(entry.Record)); ok {
+				br.xa.accepted = append(br.xa.accepted, queue.AcceptedOfDeleted(segment.QueueID(entry.Queue), segment.LSN(entry.Record)))
+			} else if a, ok := q.AcceptAgain(segment.LSN(entry.Record)); ok {
 				br.xa.accepted = append(br.xa.accepted, a)
 			} else if err := q.Err(); err != nil {
 				return fmt.Errorf("queue %q: %w", q.Name, err)

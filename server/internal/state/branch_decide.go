@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -231,8 +230,7 @@ func (b *Batch) PublishCommitted(h *Host, p *message.Message, r *Route, now int6
 	b.Publish(h, p, r)
 }
 
-// SettleAccepted adds the acknowledgements of a branch that is committed, after all messages. It includes those of deleted queues, so
-// that undoing the deletion leaves their messages out.
+// SettleAccepted adds the acknowledgements of a branch that is committed, after all messages.
 func (b *Batch) SettleAccepted(h *Host, accepted []queue.Accepted, now int64) {
 	type source struct {
 		queue *queue.Queue
@@ -240,8 +238,10 @@ func (b *Batch) SettleAccepted(h *Host, accepted []queue.Accepted, now int64) {
 	}
 	lsns := make(map[source][]segment.LSN)
 	var order []source
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
 	for i := range accepted {
-		if a := &accepted[i]; a.Durable() {
+		if a := &accepted[i]; a.Logged() {
 			from := source{a.Queue, a.By}
 			if lsns[from] == nil {
 				order = append(order, from)
@@ -249,12 +249,10 @@ func (b *Batch) SettleAccepted(h *Host, accepted []queue.Accepted, now int64) {
 			lsns[from] = append(lsns[from], a.LSN())
 		}
 	}
-	h.Queues.Lock() // for the names
-	defer h.Queues.Unlock()
 	var ranges []segment.Range
 	for _, from := range order {
 		ranges = ranges[:0]
-		for _, lsn := range slices.SortedFunc(slices.Values(lsns[from]), cmp.Compare) {
+		for _, lsn := range slices.Sorted(slices.Values(lsns[from])) {
 			if last := len(ranges) - 1; last >= 0 && ranges[last].To+1 == lsn {
 				ranges[last].To = lsn
 			} else {

@@ -231,6 +231,18 @@ func (h *Host) Branch(id BranchID) (BranchInfo, bool) {
 	return info, true
 }
 
+// BranchAccepting returns an undecided branch that has acknowledged a message of a queue, which may have been deleted.
+func (h *Host) BranchAccepting(id segment.QueueID) (BranchID, bool) {
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
+	for _, br := range h.branches.xa.byID {
+		if slices.ContainsFunc(br.xa.accepted, func(a queue.Accepted) bool { return a.Queue.ID == id }) {
+			return br.id, true
+		}
+	}
+	return BranchID{}, false
+}
+
 // BranchSet selects branches.
 type BranchSet uint8
 
