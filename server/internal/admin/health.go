@@ -93,7 +93,7 @@ func checkPort(r *request) (any, error) {
 // protocolAliases are other names for the protocols of listeners.
 var protocolAliases = map[string]string{
 	"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp0-9-1": "amqp", "amqp0_9_1": "amqp", "amqps": "amqp/ssl", "tls": "amqp/ssl", "amqp/tls": "amqp/ssl",
-	"amqp10": "amqp", "amqp1.0": "amqp", "amqp1_0": "amqp",
+	"amqp10": "amqp", "amqp1.0": "amqp", "amqp1_0": "amqp", "amqp010": "amqp", "amqp0-10": "amqp",
 	"mqtt3.1": "mqtt", "mqtt3.1.1": "mqtt", "mqtt31": "mqtt", "mqtt311": "mqtt", "mqtts": "mqtt/ssl", "mqtt/tls": "mqtt/ssl",
 	"web-mqtt": "http/web-mqtt", "web_mqtt": "http/web-mqtt", "web-mqtt/tls": "https/web-mqtt", "web-mqtt/ssl": "https/web-mqtt",
 	"management": "http", "http_api": "http",

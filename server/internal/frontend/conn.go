@@ -60,6 +60,7 @@ type Conn struct {
 	*reading        // nil after Shrink, until the next SetReadDeadline
 	reasonSeen bool // Read ignores reason
 	stopSeen   bool // Read ignores stopping
+	leaving    bool // see Leave
 
 	woken    atomic.Bool // the read deadline must stay in the past
 	stopping atomic.Bool

@@ -10,7 +10,7 @@
 //
 // # Goroutines
 //
-// The package starts none. One goroutine at a time is a connection's reader: it owns the Conn and does all the
+// Only [Writer.Start] starts one. One goroutine at a time is a connection's reader: it owns the Conn and does all the
 // waiting. Other goroutines reach it through [Conn.Wake] and [Conn.Interrupt]. One goroutine at a time writes, through
 // an [Output]. [Writer] adds an outbox and a write loop to that. MQTT has its own outbox, because packet identifiers
 // decide its order and an idle device must not cost a goroutine.

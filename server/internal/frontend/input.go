@@ -13,6 +13,7 @@ type Input struct {
 	box        *[]byte // from the pool, kept so that Idle does not allocate
 	start, end int     // the bytes that are read and not yet handled
 	need       int     // size of the frame at start, if known
+	counted    int     // see Conn.Recount
 }
 
 const (

@@ -65,3 +65,37 @@ func (c *Conn) ReserveMessage(size int, beforeWait func() error) (bytes int, err
 	}
 	return bytes, err
 }
+
+// Estimates of what a consumer takes to find its messages.
+const (
+	observerBytes = 160 << 10 // what one that replays or browses has found ahead
+	filterBytes   = 32 << 10  // the same for one that has a filter or a selector
+)
+
+// SearchMemory estimates the memory of the messages that a consumer has found ahead, if it observes its queue or filters it.
+func SearchMemory(observes, filters bool) int {
+	switch {
+	case observes:
+		return observerBytes
+	case filters:
+		return filterBytes
+	}
+	return 0
+}
+
+// readerStep is the step in which the reader's buffers are counted.
+const readerStep = 8 << 10
+
+// Recount counts the reader's buffers after it has handled its input: in, the broker's batch, and the protocol's own bytes. While the
+// virtual host is short of memory, the reader keeps only the buffers that hold something.
+func (c *Conn) Recount(in *Input, own int) {
+	memory := func() int { return (in.Size() + c.Client.BatchMemory() + own) &^ (readerStep - 1) }
+	if memory() == in.counted {
+		return
+	}
+	if !c.Client.HasSpareMemory() {
+		in.Shrink()
+		c.Client.FreeBatch()
+	}
+	c.Client.Recount(&in.counted, memory())
+}

@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"errors"
+	"net"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/alarm"
@@ -67,6 +68,35 @@ func (c *Conn) KeepRate(flush func() error) error {
 	return err
 }
 
+// KeepRateToEnd is KeepRate for a protocol that loses no message which it has read. A client that has hung up is read to the end at the
+// allowed rate, and after a shutdown or a broken socket the rest of the buffer is handled at once. Only a full index cannot take that: the
+// connection then ends as it does during an alarm, and the rest is never confirmed.
+func (c *Conn) KeepRateToEnd(flush func() error) error {
+	if c.leaving {
+		return nil
+	}
+	err := c.KeepRate(flush)
+	if (errors.Is(err, ErrShutdown) || errors.Is(err, net.ErrClosed)) && !c.Client.IndexFull() {
+		return nil
+	}
+	return err
+}
+
+// CheckBlockedClient returns [ErrEnd] if a client has hung up while an alarm keeps it from being read.
+func (c *Conn) CheckBlockedClient() error {
+	if c.facts.Blocked.Load() && c.Config.Alarms.Active() != 0 && c.HungUp() {
+		c.Logger().Info("client disconnected while blocked")
+		return ErrEnd
+	}
+	return nil
+}
+
+// Leave says that the connection is ending: it no longer waits for a rate limit or for room in the log.
+func (c *Conn) Leave() { c.leaving = true }
+
+// Leaving reports whether Leave has been called.
+func (c *Conn) Leaving() bool { return c.leaving }
+
 // AwaitAlarms blocks the connection until no alarm is active (CONN-20, CONN-22). Deliveries, confirms and heartbeats
 // are still sent.
 func (c *Conn) AwaitAlarms() error {
@@ -85,6 +115,10 @@ func (c *Conn) AwaitAlarms() error {
 // connections meanwhile, and leaves this one blocked. If the connection must end first, the staged messages are
 // dropped: none of them was confirmed.
 func (c *Conn) AwaitRoom(retry func() error) error {
+	if c.leaving {
+		c.Client.Drop()
+		return wal.ErrFull
+	}
 	defer c.Config.Alarms.Full()()
 	c.SetBlocked(c.Config.Alarms.Active())
 	for {

@@ -55,6 +55,18 @@ func (w *Writer) Init(c *Conn, encoder Encoder) {
 // StartHeartbeats sends a heartbeat whenever nothing was written for the interval. It may be called once.
 func (w *Writer) StartHeartbeats(interval time.Duration) { w.heartbeat <- interval }
 
+// Start starts the goroutine that writes. The channel is closed when that has ended, and has told the broker that nothing more is sent.
+func (w *Writer) Start() (written <-chan struct{}) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if w.Run(); w.conn.Client != nil {
+			w.conn.Client.Gone()
+		}
+	}()
+	return done
+}
+
 // Run writes until the outbox is closed and empty.
 func (w *Writer) Run() {
 	debug.SetPanicOnFault(true) // see encode

@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // Flow counts the messages that clients have published to one queue through one exchange.
@@ -26,13 +25,13 @@ func (m *Monitor) Flows(pass func(vhost string) bool) (all []Flow) {
 	return all
 }
 
-// ChannelTotals are sums over all open AMQP 0-9-1 channels and AMQP 1.0 sessions.
+// ChannelTotals are sums over all open AMQP 0-9-1 channels and the sessions of AMQP 1.0 and 0-10.
 type ChannelTotals struct{ Unconfirmed, Uncommitted, UncommittedAcks, Prefetch, SharedPrefetch int }
 
 // ChannelTotals adds up the channels. It skips MQTT connections, which have no channels in RabbitMQ and may be very many.
 func (m *Monitor) ChannelTotals() (t ChannelTotals) {
 	for _, c := range m.broker.Connections() {
-		if p := c.CountedAs(); p != queue.AMQP091 && p != queue.AMQP10 {
+		if !c.CountedAs().IsAMQP() {
 			continue
 		}
 		for _, s := range c.Sessions() {

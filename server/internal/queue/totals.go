@@ -21,8 +21,12 @@ const (
 	MQTT311
 	MQTT50
 	AMQP10
+	AMQP010
 	Protocols
 )
+
+// IsAMQP reports whether the protocol is a version of AMQP.
+func (p Protocol) IsAMQP() bool { return p == AMQP091 || p == AMQP10 || p == AMQP010 }
 
 // Fate is what becomes of a message that dies.
 type Fate uint8

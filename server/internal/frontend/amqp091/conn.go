@@ -39,7 +39,6 @@ type conn struct {
 	mustBlock    bool // it published during an alarm, and must wait before the next frame (CONN-20)
 	mustPay      bool // it must check the rate limits before the next frame
 	awaitingRoom bool // it is waiting for room in the log
-	leaving      bool // it is ending, and does not wait any more
 	expectsReply bool // it has just sent a method that gets a reply
 	holding      bool // the outbox holds notices back
 	holdAgain    bool // it did so before the current wait
@@ -58,7 +57,6 @@ type conn struct {
 	partial    []*channel      // channels with a message that the current buffer did not complete
 	held       int             // bytes that channels hold for incomplete work; see hold
 	heldMemory int             // the memory that those bytes take
-	counted    int             // bytes of the reader's buffers that count as the connection's memory; see recount
 	returned   int             // bytes of returned messages that wait for their confirms; see sendReturns
 	ready      message.Message // reused for each publish
 }
@@ -99,13 +97,7 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 		}
 	}
 	c.out.Init(&c.Conn, c)
-	written := make(chan struct{})
-	go func() {
-		defer close(written)
-		if c.out.Run(); c.Client != nil {
-			c.Client.Gone()
-		}
-	}()
+	written := c.out.Start()
 
 	if err == nil {
 		err = c.handleInput()
@@ -243,7 +235,9 @@ func (c *conn) handleInput() error {
 		}
 	}
 	c.in.Expect(amqp.FrameSize(c.in.Unread()))
-	c.recount()
+	if c.state == running {
+		c.Recount(&c.in, c.heldMemory)
+	}
 	return nil
 }
 
@@ -455,7 +449,7 @@ func (c *conn) extendDeadline() {
 
 // end releases the connection's resources (ERR-08, ERR-09).
 func (c *conn) end(err error) {
-	c.leaving = true
+	c.Leave()
 	c.closeChannels()
 	var timeout net.Error
 	switch {

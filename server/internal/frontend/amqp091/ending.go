@@ -32,7 +32,7 @@ func (c *conn) publishesWithoutConfirms() bool {
 // closeForShutdown notifies the client of the shutdown (chapter 4.5) and waits for its reply. Input that has already arrived
 // still takes effect. why is the error that stopped the reader.
 func (c *conn) closeForShutdown(why error) error {
-	c.leaving = true
+	c.Leave()
 	c.BeginClose()
 	if c.state == running {
 		c.SetReadDeadline(time.Now().Add(time.Millisecond))

@@ -3,6 +3,7 @@ package amqp091
 import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
@@ -13,23 +14,13 @@ const (
 	channelBytes     = 3 << 10  // with its first deliveries and confirms
 	transactionBytes = 8 << 10  // what a channel keeps between transactions
 	consumerBytes    = 512
-	observerBytes    = 160 << 10 // what a consumer that replays or browses has found ahead
-	filterBytes      = 32 << 10  // the same for a consumer that has a stream filter or a selector
 )
 
-// readerStep is the step in which the reader's buffers are counted.
-const readerStep = 8 << 10
-
 func consumerMemory(c *queue.Consumer) int {
-	bytes := consumerBytes + len(c.Tag) + tableMemory(c.Arguments)
 	s := policy.ConsumerSelector(c.Arguments)
-	switch {
-	case c.Arguments["x-replay-from"] != nil || c.Arguments["x-browse"] != nil:
-		bytes += observerBytes
-	case c.Arguments["x-stream-filter"] != nil || s != nil:
-		bytes += filterBytes
-	}
-	return bytes + int(s.Size())
+	observes := c.Arguments["x-replay-from"] != nil || c.Arguments["x-browse"] != nil
+	search := frontend.SearchMemory(observes, c.Arguments["x-stream-filter"] != nil || s != nil)
+	return consumerBytes + len(c.Tag) + tableMemory(c.Arguments) + search + int(s.Size())
 }
 
 // reserveMemory takes memory for something that lasts until the channel closes, or until releaseMemory.
@@ -66,23 +57,6 @@ func (ch *channel) endContent() {
 		ch.content.reserved = 0
 	}
 	ch.content.reset()
-}
-
-// recount counts the reader's buffers after it has handled its input. While the virtual host is short of memory, the reader keeps only
-// the buffers that hold something.
-func (c *conn) recount() {
-	if c.state != running || c.readerMemory() == c.counted {
-		return
-	}
-	if !c.Client.HasSpareMemory() {
-		c.in.Shrink()
-		c.Client.FreeBatch()
-	}
-	c.Client.Recount(&c.counted, c.readerMemory())
-}
-
-func (c *conn) readerMemory() int {
-	return (c.in.Size() + c.Client.BatchMemory() + c.heldMemory) &^ (readerStep - 1)
 }
 
 // tableMemory estimates the memory of a decoded field table.

@@ -1,14 +1,11 @@
 package amqp091
 
 import (
-	"errors"
 	"net"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
-	"github.com/millrace-mq/millrace/server/internal/frontend"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // Paused implements [frontend.Handler]. Held notices must not wait for the reader.
@@ -26,9 +23,8 @@ func (c *conn) Resumed() error {
 	if c.restartClock(); c.holdAgain {
 		c.holdNotices()
 	}
-	if c.Facts().Blocked.Load() && c.Config.Alarms.Active() != 0 && c.HungUp() {
-		c.Logger().Info("client disconnected while blocked")
-		return frontend.ErrEnd
+	if err := c.CheckBlockedClient(); err != nil {
+		return err
 	}
 	if c.awaitingRoom { // closing a channel would flush again
 		return nil
@@ -65,10 +61,6 @@ func (c *conn) awaitAlarms() error {
 
 // awaitRoom retries an append for which the log had no room.
 func (c *conn) awaitRoom(retry func() error) error {
-	if c.leaving {
-		c.Client.Drop()
-		return wal.ErrFull
-	}
 	c.sendReturns() // their confirms may be far off
 	c.mustBlock, c.awaitingRoom = true, true
 	defer func() { c.awaitingRoom = false }()
@@ -84,16 +76,10 @@ func (c *conn) throttlePartial() error {
 	return c.afterFrame(nil)
 }
 
-// keepToRate waits for the rate limits. No message is lost: a client that has hung up is read to the end at the allowed
-// rate, and after a shutdown or a broken socket the rest of the buffer is handled at once. Only a full index cannot take that: the
-// connection then ends as it does during an alarm, and the rest is never confirmed.
+// keepToRate waits for the rate limits.
 func (c *conn) keepToRate() error {
-	if c.mustPay = false; c.state != running || c.leaving {
+	if c.mustPay = false; c.state != running {
 		return nil
 	}
-	err := c.KeepRate(c.flushStaged)
-	if (errors.Is(err, frontend.ErrShutdown) || errors.Is(err, net.ErrClosed)) && !c.Client.IndexFull() {
-		return nil
-	}
-	return err
+	return c.KeepRateToEnd(c.flushStaged)
 }

@@ -156,10 +156,10 @@ func (c *conn) lingerTime() time.Duration {
 
 // release ends all sessions and deletes the connection's exclusive queues. Publishes that were handled take effect.
 func (c *conn) release(how ending) {
-	if c.Client == nil || c.leaving {
+	if c.Client == nil || c.Leaving() {
 		return
 	}
-	c.leaving = true
+	c.Leave()
 	err := c.flush()
 	for _, s := range c.mu.sessions {
 		if !s.ended {

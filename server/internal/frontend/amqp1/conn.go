@@ -4,7 +4,6 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -20,7 +19,7 @@ type conn struct {
 	server   *Server // immutable
 	cfg      Config  // immutable
 	out      frontend.Writer
-	requests requests
+	requests frontend.Requests
 	silent   atomic.Bool  // close was sent, and not even heartbeats may follow
 	unqueued atomic.Int64 // bytes of direct replies and management responses in the outbox
 
@@ -39,13 +38,11 @@ type conn struct {
 	mechanism  wire.Symbol // while a challenge waits for its response
 	login      access.Login
 	nodes      *node.Client
-	recent     *session  // the session used last, nil or in sessions
-	now        int64     // when the current buffer was read, in ms
-	deadline   time.Time // the read deadline last set by extendDeadline
-	answered   bool      // the last read had a frame that gets an answer
-	mustPay    bool      // the rate limits must be checked before the next frame
-	readFailed bool      // the transport has returned an error, which is no fault of the broker
-	leaving    bool      // the connection is ending, and waits for nothing more
+	recent     *session // the session used last, nil or in sessions
+	now        int64    // when the current buffer was read, in ms
+	answered   bool     // the last read had a frame that gets an answer
+	mustPay    bool     // the rate limits must be checked before the next frame
+	readFailed bool     // the transport has returned an error, which is no fault of the broker
 
 	confirming []*session // have publishes that the next flush confirms
 	deferred   *deferral  // nil unless the log has refused the staged publishes
@@ -53,7 +50,6 @@ type conn struct {
 	publishers int        // links
 	partial    int        // links with an incomplete message
 	held       int        // bytes in incomplete messages and open transactions
-	counted    int        // bytes of the reader's buffers that count as the connection's memory
 	inAlarm    int        // bytes published since an alarm began
 
 	// The reader's scratch.
@@ -119,7 +115,7 @@ func (c *conn) readOnce() error {
 		c.QuickAck()
 	}
 	if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
-		c.restartClock()
+		c.now = c.Config.Broker.Now()
 	}
 	c.extendDeadline()
 	return c.handleInput()
@@ -165,7 +161,8 @@ func (c *conn) afterFrame() error {
 		}
 	}
 	if c.mustPay {
-		return c.keepToRate()
+		c.mustPay = false
+		return c.KeepRateToEnd(c.flush)
 	}
 	return nil
 }
@@ -177,7 +174,7 @@ func (c *conn) finishInput() error {
 	}
 	c.ready, c.sections, c.transfer, c.disposition = message.Message{}, wire.Sections{}, wire.Transfer{}, wire.Disposition{} // they point into the buffer
 	c.Client.Handled()
-	if err := c.keepToRate(); err != nil {
+	if err := c.KeepRateToEnd(c.flush); err != nil {
 		return err
 	}
 	if err := c.checkAlarms(); err != nil {
@@ -189,10 +186,8 @@ func (c *conn) finishInput() error {
 	if c.partial+len(c.in.Unread()) > 0 {
 		c.ExpectMore()
 	}
-	if c.recount(); c.deadline.IsZero() {
-		c.extendDeadline()
-	}
-	return c.handleRequests()
+	c.Recount(&c.in, 0)
+	return c.requests.Handle()
 }
 
 // frame handles one frame.

@@ -20,7 +20,7 @@ func (c *conn) flush() error {
 	err := c.flushOnce()
 	if errors.Is(err, wal.ErrFull) {
 		c.flushSettles() // they may be what makes room
-		err = c.awaitRoom(c.Client.Flush)
+		err = c.AwaitRoom(c.Client.Flush)
 	}
 	c.endDeferral()
 	return err

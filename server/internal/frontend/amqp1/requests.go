@@ -2,8 +2,6 @@ package amqp1
 
 import (
 	"strconv"
-	"sync"
-	"sync/atomic"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -12,43 +10,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
 
-// requests holds the work that other goroutines leave to the reader, because it owns the sessions and links. There is at most one for
-// each link, session, transaction or delivery, which bounds the list. A request must allow for its link or session having ended.
-type requests struct {
-	any  atomic.Bool
-	mu   sync.Mutex
-	list []func() error
-}
-
-// request has the reader call do. Any goroutine may call it, with any lock held.
-func (c *conn) request(do func() error) {
-	r := &c.requests
-	r.mu.Lock()
-	r.list = append(r.list, do)
-	first := !r.any.Swap(true)
-	r.mu.Unlock()
-	if first {
-		c.Wake()
-	}
-}
-
-func (c *conn) handleRequests() error {
-	r := &c.requests
-	if !r.any.Load() {
-		return nil
-	}
-	r.mu.Lock()
-	list := r.list
-	r.list = nil
-	r.any.Store(false)
-	r.mu.Unlock()
-	for _, do := range list {
-		if err := do(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// request has the reader call do. There is at most one request for each link, session, transaction or delivery.
+func (c *conn) request(do func() error) { c.requests.Add(c.Conn, do) }
 
 // gone detaches the link because its node has gone. Any goroutine may call it.
 func (l *link) gone(why *wire.Error) { l.session.conn.request(func() error { return l.fail(why) }) }

@@ -39,13 +39,7 @@ func (s *Server) Serve(cfg Config, front *frontend.Conn, in frontend.Input) {
 	c.Facts().Protocol = "AMQP 1-0"
 	c.HandOver(c)
 	c.out.Init(c.Conn, c)
-	written := make(chan struct{})
-	go func() {
-		defer close(written)
-		if c.out.Run(); c.Client != nil {
-			c.Client.Gone()
-		}
-	}()
+	written := c.out.Start()
 
 	c.end(c.read())
 	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last frames

@@ -241,7 +241,7 @@ func (s *session) commit(t *transaction) (why *wire.Error, err error) {
 	c := s.conn
 	commit := func() error { return s.CommitTransaction(&t.Transaction) }
 	if err = commit(); errors.Is(err, wal.ErrFull) {
-		err = c.awaitRoom(commit)
+		err = c.AwaitRoom(commit)
 	}
 	if _, refused := errors.AsType[*refusal.Error](err); refused && c.Interrupted() == nil {
 		reason := node.Condition(err).Description
