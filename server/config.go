@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/wal"
@@ -213,6 +214,15 @@ func (c Config) amqp() amqp091.Config {
 		cfg.Heartbeat = 0
 	}
 	return cfg
+}
+
+// amqp010 returns the settings of AMQP 0-10 connections. They log in as those of AMQP 1.0 do, and have the limits of AMQP 0-9-1.
+func (c Config) amqp010() amqp010.Config {
+	shared := c.amqp()
+	return amqp010.Config{
+		SessionMax: shared.ChannelMax, Heartbeat: shared.Heartbeat, MaxMessageSize: int(shared.MaxMessageSize), MaxHeld: shared.MaxHeld,
+		SASL: c.amqp1SASL(), VHost: c.First.access().VHost.Name, Version: c.Version,
+	}
 }
 
 const (

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
@@ -47,10 +48,11 @@ type term struct {
 
 	mu struct {
 		sync.Mutex
-		front  *frontend.Config // for new connections
-		amqp   amqp091.Config   // for new AMQP connections
-		amqp1  amqp1.Config     // likewise
-		closed bool             // nothing enters any more
+		front   *frontend.Config // for new connections
+		amqp    amqp091.Config   // for new AMQP connections
+		amqp1   amqp1.Config     // likewise
+		amqp010 amqp010.Config   // likewise
+		closed  bool             // nothing enters any more
 	}
 }
 
@@ -126,7 +128,7 @@ func (t *term) configureClients(cfg *Config) {
 	front.StallTimeout, front.ProxiesListed = cmp.Or(cfg.StallTimeout, front.StallTimeout), t.server.proxiesListed()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.mu.front, t.mu.amqp, t.mu.amqp1 = &front, cfg.amqp(), cfg.amqp1()
+	t.mu.front, t.mu.amqp, t.mu.amqp1, t.mu.amqp010 = &front, cfg.amqp(), cfg.amqp1(), cfg.amqp010()
 }
 
 // reconfigure applies the settings that can change, unless the term is closing.
@@ -173,7 +175,16 @@ func (t *term) serveAMQP(front *frontend.Config, kind access.Listener, conn net.
 	t.mu.Unlock()
 	cfg.Listener = kind
 	cfg.AMQP1 = func(conn *frontend.Conn, in frontend.Input) { t.serveAMQP1(kind, conn, in) }
+	cfg.AMQP010 = func(conn *frontend.Conn, in frontend.Input) { t.serveAMQP010(kind, conn, in) }
 	amqp091.Serve(front, cfg, conn)
+}
+
+func (t *term) serveAMQP010(kind access.Listener, conn *frontend.Conn, in frontend.Input) {
+	t.mu.Lock()
+	cfg := t.mu.amqp010
+	t.mu.Unlock()
+	cfg.Listener = kind
+	amqp010.Serve(cfg, conn, in)
 }
 
 func (t *term) serveAMQP1(kind access.Listener, conn *frontend.Conn, in frontend.Input) {

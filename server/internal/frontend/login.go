@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"time"
@@ -25,6 +26,14 @@ func (c *Conn) Handshake(timeout time.Duration) error {
 		return ErrEnd
 	}
 	return err
+}
+
+// WithoutOwnIdentity removes the authorization identity from a response of the mechanism PLAIN, if it only repeats the user's name.
+func WithoutOwnIdentity(mechanism string, response []byte) []byte {
+	if parts := bytes.SplitN(response, []byte{0}, 3); mechanism == string(access.Plain) && len(parts) == 3 && bytes.Equal(parts[0], parts[1]) {
+		return response[len(parts[0]):]
+	}
+	return response
 }
 
 // Login authenticates the client. invalid is the error from parsing the credentials, which counts as a failed login.

@@ -1,8 +1,11 @@
 package frontend
 
-import "time"
+import (
+	"time"
 
-import "github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/router"
+	"github.com/millrace-mq/millrace/server/internal/access"
+)
 
 // Estimates of the memory that every connection takes, apart from what its protocol adds.
 const (
@@ -99,3 +102,6 @@ func (c *Conn) Recount(in *Input, own int) {
 	}
 	c.Client.Recount(&in.counted, memory())
 }
+
+// TableMemory estimates the memory of a decoded field table.
+func TableMemory(t map[string]any) int { return int(router.TableFootprint(t).Heap) }

@@ -26,8 +26,9 @@ type Config struct {
 	HandshakeTimeout time.Duration
 	// Version is shown to clients.
 	Version string
-	// AMQP1, unless nil, serves the clients that do not ask for AMQP 0-9-1. It takes over the connection and the bytes that have been read.
-	AMQP1 func(*frontend.Conn, frontend.Input)
+	// AMQP010, unless nil, serves the clients that ask for AMQP 0-10, and AMQP1 all others that do not ask for AMQP 0-9-1. Each takes over
+	// the connection and the bytes that have been read.
+	AMQP010, AMQP1 func(*frontend.Conn, frontend.Input)
 }
 
 // WithDefaults returns the configuration with defaults in place of zero values.

@@ -90,9 +90,9 @@ func Serve(front *frontend.Config, cfg Config, nc net.Conn) {
 	c.Open(front, nc, c)
 	err := c.Handshake(cfg.HandshakeTimeout) // HDR-05
 	if err == nil {
-		var other bool
-		if other, err = c.speaksOther(); other && cfg.AMQP1 != nil {
-			cfg.AMQP1(&c.Conn, c.in)
+		var serve func(*frontend.Conn, frontend.Input)
+		if serve, err = c.speaksOther(); serve != nil {
+			serve(&c.Conn, c.in)
 			return
 		}
 	}

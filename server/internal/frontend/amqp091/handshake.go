@@ -5,23 +5,27 @@ import (
 	"errors"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
-// speaksOther reads the protocol header without consuming it, and reports whether AMQP 1.0 must answer it. That is so for every header
-// except a version of AMQP 0-9 or 0-8 (A1-HDR-02).
-func (c *conn) speaksOther() (other bool, err error) {
+// speaksOther reads the protocol header without consuming it, and returns the other front end that must answer it, or nil. AMQP 1.0 answers
+// every header except that of AMQP 0-10 and the versions of AMQP 0-9 or 0-8 (A1-HDR-02).
+func (c *conn) speaksOther() (serve func(*frontend.Conn, frontend.Input), err error) {
 	protocol, n := amqp.ParseProtocolHeader(nil)
 	for ; n == 0; protocol, n = amqp.ParseProtocolHeader(c.in.Unread()) {
 		if err := c.in.Fill(&c.Conn); err != nil && !errors.Is(err, frontend.ErrWoken) {
-			return false, err
+			return nil, err
 		}
+	}
+	if bytes.HasPrefix(c.in.Unread(), []byte(amqp010.ProtocolHeader)) {
+		return c.cfg.AMQP010, nil
 	}
 	switch protocol {
 	case amqp.ProtocolAMQP091, amqp.ProtocolAMQP09, amqp.ProtocolAMQP08:
-		return false, nil
+		return nil, nil
 	case amqp.ProtocolAMQP10SASL:
 	case amqp.ProtocolTLS:
 		c.Logger().Warn("a TLS client connected to a port without TLS")
@@ -30,7 +34,10 @@ func (c *conn) speaksOther() (other bool, err error) {
 	default:
 		c.Logger().Warn("client does not speak AMQP 0-9-1", "speaks", protocol.String())
 	}
-	return !bytes.HasPrefix(c.in.Unread(), []byte(amqp.ProtocolHeader[:7])), nil
+	if bytes.HasPrefix(c.in.Unread(), []byte(amqp.ProtocolHeader[:7])) {
+		return nil, nil
+	}
+	return c.cfg.AMQP1, nil
 }
 
 // protocolHeader handles the first eight bytes; done is false until all of them have arrived.
@@ -210,7 +217,7 @@ func (c *conn) openOk(m *amqp.ConnectionOpen) error {
 	if err := c.Connect(c.login, name, m.VirtualHost, c); err != nil {
 		return err
 	}
-	if err := c.Client.Reserve(connBytes + tableMemory(facts.Properties)); err != nil {
+	if err := c.Client.Reserve(connBytes + frontend.TableMemory(facts.Properties)); err != nil {
 		return err
 	}
 	c.Logger().Debug("connection open")

@@ -1,8 +1,6 @@
 package amqp091
 
 import (
-	"github.com/millrace-mq/millrace/router"
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -20,7 +18,7 @@ func consumerMemory(c *queue.Consumer) int {
 	s := policy.ConsumerSelector(c.Arguments)
 	observes := c.Arguments["x-replay-from"] != nil || c.Arguments["x-browse"] != nil
 	search := frontend.SearchMemory(observes, c.Arguments["x-stream-filter"] != nil || s != nil)
-	return consumerBytes + len(c.Tag) + tableMemory(c.Arguments) + search + int(s.Size())
+	return consumerBytes + len(c.Tag) + frontend.TableMemory(c.Arguments) + search + int(s.Size())
 }
 
 // reserveMemory takes memory for something that lasts until the channel closes, or until releaseMemory.
@@ -58,6 +56,3 @@ func (ch *channel) endContent() {
 	}
 	ch.content.reset()
 }
-
-// tableMemory estimates the memory of a decoded field table.
-func tableMemory(t amqp.Table) int { return int(router.TableFootprint(t).Heap) }

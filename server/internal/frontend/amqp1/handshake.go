@@ -1,7 +1,6 @@
 package amqp1
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -68,11 +67,8 @@ func (c *conn) saslInit(init *wire.SASLInit) error {
 
 func (c *conn) authenticate(response []byte) error {
 	facts := c.Facts()
-	if facts.Mechanism = string(c.mechanism); facts.Mechanism == string(access.Plain) {
-		if parts := bytes.SplitN(response, []byte{0}, 3); len(parts) == 3 && bytes.Equal(parts[0], parts[1]) {
-			response = response[len(parts[0]):] // an authorization identity may repeat the user's name
-		}
-	}
+	facts.Mechanism = string(c.mechanism)
+	response = frontend.WithoutOwnIdentity(facts.Mechanism, response)
 	credentials, err := c.cfg.SASL.Credentials(c.cfg.Listener, facts.Mechanism, string(response), facts.VerifiedCertificate())
 	credentials.Protocol = "amqp10"
 	if c.login, err = c.Login(credentials, err); errors.Is(err, frontend.ErrLoginRefused) {

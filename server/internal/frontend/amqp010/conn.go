@@ -1,0 +1,268 @@
+package amqp010
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// conn is one connection.
+type conn struct {
+	*frontend.Conn
+	cfg      Config        // immutable
+	drained  chan struct{} // signals the end of a message.flush; immutable
+	out      frontend.Writer
+	requests frontend.Requests
+	draining atomic.Bool // a message.flush has not ended yet
+	silent   atomic.Bool // close was sent, and not even heartbeats may follow
+
+	// mu guards the sessions, by channel. Only the reader changes the map, so it reads without the lock.
+	mu struct {
+		sync.Mutex
+		sessions map[uint16]*session
+	}
+
+	in         frontend.Input
+	assembler  wire.Assembler
+	state      state
+	login      access.Login
+	heartbeat  time.Duration
+	sessionMax int
+	names      map[string]struct{} // of the sessions that are attached
+	recent     *session            // the session used last, nil or in sessions
+	now        int64               // when the current buffer was read, in ms
+
+	answered   bool // the last read had a control or command that gets an answer
+	mustPay    bool // the rate limits must be checked before the next frame
+	mustBlock  bool // it has published during an alarm, and must wait before the next frame
+	readFailed bool // the transport has returned an error, which is no fault of the broker
+	checked    bool // no part of an incomplete command has arrived since the last check for stalls
+
+	executed []*session      // have commands that the next flush passes on for completion
+	refilled []*subscription // get credit back with the next flush
+	settles  int             // staged
+	held     int             // bytes in open transactions
+	reserved int             // bytes of client memory for incomplete commands that are large
+
+	// The reader's scratch.
+	inbound  message.AMQP010
+	transfer wire.MessageTransfer
+	ready    message.Message
+	body     [1][]byte
+	runs     []run
+
+	// The writer's scratch.
+	outbound message.AMQP010
+}
+
+// state is a stage in the life of a connection.
+type state uint8
+
+const (
+	awaitStartOK state = iota
+	awaitSecureOK
+	awaitTuneOK
+	awaitOpen
+	running
+	closing // close was sent; only close-ok matters
+	ended   // nothing more is read
+)
+
+// Serve speaks AMQP 0-10 on a connection whose transport has finished its handshake. in holds the bytes that have been read, which begin
+// with the protocol header of 0-10. Serve closes the connection, and returns when both of its goroutines have ended.
+func Serve(cfg Config, front *frontend.Conn, in frontend.Input) {
+	c := &conn{Conn: front, cfg: cfg, in: in, drained: make(chan struct{}, 1), names: make(map[string]struct{})}
+	c.mu.sessions = make(map[uint16]*session)
+	c.Facts().Protocol = "AMQP 0-10"
+	c.HandOver(c)
+	c.out.Init(c.Conn, c)
+	written := c.out.Start()
+
+	c.start()
+	c.end(c.read())
+	c.LimitWrites(frontend.LastWriteTimeout) // the outbox still holds the last frames
+	c.out.Close()
+	<-written
+	if c.CloseWrite(); c.state == running {
+		c.Close()
+	} else {
+		c.Linger(frontend.LingerTimeout, nil)
+	}
+}
+
+// read reads and handles frames until the connection ends.
+func (c *conn) read() error {
+	for err := c.handleInput(); ; err = c.readOnce() {
+		if err == nil && c.state == running {
+			err = c.finishInput()
+		}
+		if err != nil {
+			err = c.fail(err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (c *conn) readOnce() error {
+	err := c.in.Fill(c.Conn)
+	if errors.Is(err, frontend.ErrWoken) {
+		return c.checkStalls()
+	}
+	if err != nil {
+		c.readFailed = true
+		return err
+	}
+	if c.now = c.Config.Broker.Now(); c.answered {
+		c.answered = false
+		c.QuickAck()
+	}
+	if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
+		c.now = c.Config.Broker.Now()
+	}
+	c.extendDeadline()
+	return c.handleInput()
+}
+
+// handleInput handles the frames that have been read.
+func (c *conn) handleInput() error {
+	for {
+		a, n, err := c.assembler.Next(c.in.Unread())
+		if err != nil {
+			return &closeError{code: wire.CloseFramingError, text: err.Error(), final: true}
+		}
+		if n == 0 {
+			c.in.Expect(uint64(wire.FrameSize(c.in.Unread())))
+			return nil
+		}
+		if c.in.Advance(n); a != nil {
+			err = c.assembly(a)
+		} else {
+			c.checked = false
+		}
+		if err == nil && c.state == running {
+			err = c.afterFrame()
+		}
+		if err != nil {
+			if err = c.fail(err); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// assembly handles a complete control or command.
+func (c *conn) assembly(a *wire.Assembly) error {
+	if a.Type == wire.SegmentControl {
+		return c.control(a)
+	}
+	switch s := c.session(a.Channel); {
+	case c.state == closing:
+		return nil
+	case s == nil:
+		return framingError("%v on channel %d, which has no session", a.Code(), a.Channel)
+	case s.ended:
+		return nil
+	default:
+		return s.command(a)
+	}
+}
+
+// control handles a control of the connection or of a session.
+func (c *conn) control(a *wire.Assembly) error {
+	if a.TooLarge {
+		return framingError("%v is larger than %d bytes", a.Code(), c.assembler.MaxSegmentSize)
+	}
+	m, _, err := a.Decode()
+	switch {
+	case c.state == closing:
+		return c.controlWhileClosing(m)
+	case err != nil:
+		return framingError("%v", err)
+	case c.state == running && m.Code().Class() == wire.CodeSessionAttach.Class():
+		return c.sessionControl(a.Channel, m)
+	}
+	return c.connectionControl(m)
+}
+
+// afterFrame keeps the staged work small, and makes a publisher wait that must.
+func (c *conn) afterFrame() error {
+	if c.Client.Full() || c.mustBlock {
+		if err := c.flush(); err != nil {
+			return err
+		}
+	}
+	if err := c.reservePending(); err != nil {
+		return err
+	}
+	if c.mustPay {
+		c.mustPay = false
+		if err := c.KeepRateToEnd(c.flush); err != nil {
+			return err
+		}
+	}
+	if c.mustBlock {
+		c.mustBlock = false
+		return c.AwaitAlarms()
+	}
+	return nil
+}
+
+// finishInput does what is due once for each read.
+func (c *conn) finishInput() error {
+	if err := c.flush(); err != nil {
+		return err
+	}
+	c.ready, c.body[0] = message.Message{}, nil // they point into the buffer
+	c.Client.Handled()
+	if err := c.KeepRateToEnd(c.flush); err != nil {
+		return err
+	}
+	if err := c.requests.Handle(); err != nil {
+		return err
+	}
+	if err := c.afterFrame(); err != nil { // a flush may have waited for room
+		return err
+	}
+	pending := c.assembler.Pending()
+	if pending+len(c.in.Unread()) > 0 {
+		c.ExpectMore()
+	}
+	c.Recount(&c.in, c.held+max(pending-c.reserved, 0))
+	return c.out.AwaitDrain(c.Conn)
+}
+
+// flush passes the staged work to the broker. If the log has no room, it waits.
+func (c *conn) flush() error {
+	c.settles = 0
+	err := c.Client.Flush()
+	if errors.Is(err, wal.ErrFull) {
+		c.flushSettles() // they may be what makes room
+		err = c.awaitRoom(c.Client.Flush)
+	}
+	if err != nil {
+		return err
+	}
+	c.refill()
+	c.passOnExecuted()
+	return nil
+}
+
+// framer returns what frames the output of a channel.
+func (c *conn) framer(channel uint16) wire.Framer {
+	return wire.Framer{Channel: channel, MaxFrameSize: int(c.Facts().FrameMax)}
+}
+
+// send adds a control to the outbox.
+func (c *conn) send(channel uint16, m wire.Method) {
+	c.answered = true
+	c.out.Add(func(dst []byte) []byte { return c.framer(channel).Append(dst, m) })
+}

@@ -1,0 +1,155 @@
+package amqp010
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+)
+
+// Limits on the size of a control, a command or a message's header.
+const (
+	handshakeSegmentMax = 16 << 10
+	segmentMax          = 128 << 10
+)
+
+// start answers the protocol header.
+func (c *conn) start() {
+	c.in.Advance(len(wire.ProtocolHeader))
+	c.assembler = wire.Assembler{MaxFrameSize: handshakeSegmentMax, MaxSegmentSize: handshakeSegmentMax, MaxPending: handshakeSegmentMax}
+	c.Facts().FrameMax = wire.MinMaxFrameSize
+	b := c.Config.Broker
+	start := &wire.ConnectionStart{Locales: []string{"en_US"}, ServerProperties: wire.MapOf(map[string]any{
+		"product": "Millrace", "version": c.cfg.Version, "platform": "Go", "cluster_name": b.Access().ClusterName(), "sync": b.SyncLevel(),
+		"qpid.features": []any{"qpid.jms-selector"},
+	})}
+	for _, m := range c.cfg.SASL.Offered(c.cfg.Listener) {
+		start.Mechanisms = append(start.Mechanisms, string(m))
+	}
+	c.out.Add(func(dst []byte) []byte { return c.framer(0).Append(append(dst, wire.ProtocolHeader...), start) })
+}
+
+// connectionControl handles a control that belongs to no session.
+func (c *conn) connectionControl(m wire.Method) error {
+	switch m := m.(type) {
+	case *wire.ConnectionHeartbeat:
+		return nil
+	case *wire.ConnectionClose:
+		return c.closedByClient(m)
+	case *wire.ConnectionStartOK:
+		if c.state == awaitStartOK {
+			return c.startOK(m)
+		}
+	case *wire.ConnectionSecureOK:
+		if c.state == awaitSecureOK {
+			return c.authenticate(m.Response)
+		}
+	case *wire.ConnectionTuneOK:
+		if c.state == awaitTuneOK {
+			return c.tuneOK(m)
+		}
+	case *wire.ConnectionOpen:
+		if c.state == awaitOpen {
+			return c.open(m)
+		}
+	}
+	return framingError("%v is not expected here", m.Code())
+}
+
+func (c *conn) startOK(m *wire.ConnectionStartOK) error {
+	facts := c.Facts()
+	facts.Mechanism, facts.Properties = m.Mechanism, shownProperties(m.ClientProperties)
+	if len(m.Response) > 0 || m.Mechanism != string(access.Plain) {
+		return c.authenticate(m.Response)
+	}
+	c.send(0, &wire.ConnectionSecure{Challenge: []byte{}})
+	c.state = awaitSecureOK
+	return nil
+}
+
+// shownProperties converts a client's properties for operators.
+func shownProperties(properties wire.Map) amqp.Table {
+	shown := amqp.Table{}
+	for key, v := range properties.All() {
+		if shown[string(key)] = plain(v); shown[string(key)] == nil {
+			shown[string(key)] = fmt.Sprintf("%.256s", fmt.Sprint(v.Decode()))
+		}
+	}
+	return shown
+}
+
+// plain returns a value as a string or an int64, or nil if it is neither.
+func plain(v wire.Value) any {
+	if text, ok := v.Text(); ok {
+		return string(text)
+	}
+	if n, ok := v.Int(); ok {
+		return n
+	}
+	return nil
+}
+
+func (c *conn) authenticate(response []byte) error {
+	facts := c.Facts()
+	response = frontend.WithoutOwnIdentity(facts.Mechanism, response)
+	credentials, err := c.cfg.SASL.Credentials(c.cfg.Listener, facts.Mechanism, string(response), facts.VerifiedCertificate())
+	credentials.Protocol = "amqp010"
+	if c.login, err = c.Login(credentials, err); errors.Is(err, frontend.ErrLoginRefused) {
+		c.send(0, &wire.ConnectionClose{ReplyCode: wire.CloseForced, ReplyText: "Authentication failed"}) // Qpid's words
+	}
+	if err != nil {
+		return frontend.ErrEnd
+	}
+	c.send(0, &wire.ConnectionTune{
+		ChannelMax: uint16(c.cfg.SessionMax), MaxFrameSize: wire.MaxFrameSize, HeartbeatMax: uint16(c.cfg.Heartbeat / time.Second),
+	})
+	c.state = awaitTuneOK
+	return nil
+}
+
+// tuneOK takes the client's limits. It may leave out any of them.
+func (c *conn) tuneOK(m *wire.ConnectionTuneOK) error {
+	frameMax := cmp.Or(m.MaxFrameSize, wire.MaxFrameSize)
+	if frameMax < wire.MinMaxFrameSize {
+		return framingError("max-frame-size %d is lower than the minimum of %d", frameMax, wire.MinMaxFrameSize)
+	}
+	c.sessionMax = min(int(cmp.Or(m.ChannelMax, math.MaxUint16)), c.cfg.SessionMax)
+	c.heartbeat = time.Duration(m.Heartbeat) * time.Second
+	facts := c.Facts()
+	facts.ChannelMax, facts.FrameMax, facts.Heartbeat = c.sessionMax, uint32(frameMax), c.heartbeat
+	c.state = awaitOpen
+	return nil
+}
+
+func (c *conn) open(m *wire.ConnectionOpen) error {
+	facts := c.Facts()
+	name, _ := facts.Properties["connection_name"].(string)
+	err := c.Connect(c.login, name, cmp.Or(m.VirtualHost, c.cfg.VHost), c)
+	if err == nil {
+		err = c.Client.Reserve(connBytes + frontend.TableMemory(facts.Properties))
+	}
+	if refused, ok := errors.AsType[*refusal.Error](err); ok && !refused.Limit {
+		return &closeError{code: wire.CloseInvalidPath, text: refused.Text}
+	}
+	if err != nil {
+		return err
+	}
+	c.Logger().Debug("connection open")
+	c.send(0, &wire.ConnectionOpenOK{KnownHosts: []string{}})
+	if c.heartbeat > 0 {
+		c.out.StartHeartbeats(c.heartbeat / 2)
+	}
+	a := &c.assembler
+	a.MaxFrameSize, a.MaxSegmentSize, a.MaxBodySize, a.MaxPending = int(facts.FrameMax), segmentMax, c.cfg.MaxMessageSize, c.cfg.MaxHeld
+	c.state = running
+	c.SetReadDeadline(time.Time{})
+	c.extendDeadline()
+	return nil
+}

@@ -1,0 +1,58 @@
+package amqp010
+
+import (
+	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+)
+
+// transaction is the state of a session after tx.select.
+type transaction struct {
+	broker.Transaction
+	accepted []run // the client holds them again after a rollback
+	held     int   // its share of conn.held
+}
+
+var errNoTransaction = wire.Errorf(wire.IllegalState, "the session is not transactional; send tx.select first")
+
+func (s *session) txSelect() error {
+	if s.tx != nil {
+		return nil
+	}
+	if err := s.reserve(transactionBytes); err != nil {
+		return err
+	}
+	s.tx = &transaction{}
+	return nil
+}
+
+// txCommit returns after the sync of the transaction's batch, which justifies its completion.
+func (s *session) txCommit() error {
+	if s.tx == nil {
+		return errNoTransaction
+	}
+	if err := s.conn.retryIfFull(func() error { return s.CommitTransaction(&s.tx.Transaction) }); err != nil {
+		return err
+	}
+	s.tx.accepted = nil
+	return s.recountTx()
+}
+
+func (s *session) txRollback() error {
+	if s.tx == nil {
+		return errNoTransaction
+	}
+	s.Discard(&s.tx.Transaction)
+	s.hold(s.tx.accepted)
+	s.tx.accepted = nil
+	return s.recountTx()
+}
+
+// recountTx updates the bytes that the transaction holds, and refuses it if it has grown beyond the connection's limit.
+func (s *session) recountTx() error {
+	c, grown := s.conn, s.tx.Memory()+runBytes*len(s.tx.accepted)-s.tx.held
+	s.tx.held += grown
+	if c.held += grown; grown > 0 && c.held > c.cfg.MaxHeld {
+		return wire.Errorf(wire.ResourceLimitExceeded, "the connection's open transactions exceed %d bytes", c.cfg.MaxHeld)
+	}
+	return nil
+}
