@@ -11,10 +11,7 @@ func (s *session) command(a *wire.Assembly) error {
 		s.executed(sync)
 		return nil
 	}
-	if s.conn.Interrupted() != nil { // err may be the reason, and a refusal
-		return s.conn.Interrupted()
-	}
-	e := exception(err)
+	e := s.exception(err)
 	if e == nil {
 		return err
 	}

@@ -43,6 +43,7 @@ type conn struct {
 	mustPay    bool // the rate limits must be checked before the next frame
 	mustBlock  bool // it has published during an alarm, and must wait before the next frame
 	readFailed bool // the transport has returned an error, which is no fault of the broker
+	dropped    bool // the log has not taken a batch, so no session can go on
 	checked    bool // no part of an incomplete command has arrived since the last check for stalls
 
 	executed []*session      // have commands that the next flush passes on for completion
@@ -249,6 +250,7 @@ func (c *conn) flush() error {
 		err = c.awaitRoom(c.Client.Flush)
 	}
 	if err != nil {
+		c.dropped = true
 		return err
 	}
 	c.refill()

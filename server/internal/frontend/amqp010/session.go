@@ -133,7 +133,7 @@ func (s *session) detach() error {
 
 // fail ends the session with an exception. It returns err if that is not the session's alone, and must close the connection.
 func (s *session) fail(err error) error {
-	e := exception(err)
+	e := s.exception(err)
 	if e == nil {
 		return err
 	}
@@ -141,7 +141,10 @@ func (s *session) fail(err error) error {
 }
 
 // exception returns what to tell a session about an error, or nil if the error ends the connection.
-func exception(err error) *wire.ExecutionException {
+func (s *session) exception(err error) *wire.ExecutionException {
+	if s.conn.dropped || err == s.conn.Interrupted() { // these may be refusals too
+		return nil
+	}
 	if e, ok := errors.AsType[*wire.ExecutionException](err); ok {
 		return new(*e) // the caller completes it
 	}

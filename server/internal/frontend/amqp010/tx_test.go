@@ -1,0 +1,53 @@
+package amqp010_test
+
+import (
+	"testing"
+
+	wire "github.com/millrace-mq/millrace/internal/amqp010"
+	peer "github.com/millrace-mq/millrace/internal/amqp010test"
+	"github.com/millrace-mq/millrace/server"
+)
+
+// beginWork accepts the message "old" and publishes "new" in a transaction. It returns the id of the former.
+func (f *fixture) beginWork() uint32 {
+	f.Helper()
+	f.publish("old")
+	f.run(&wire.TxSelect{})
+	f.ok(f.s.Subscribe("q", "d", 1))
+	id := f.receive("old")[0]
+	f.ok(f.s.Accept(id))
+	f.publish("new")
+	f.wantReady()
+	return id
+}
+
+func TestCommitSurvivesARestart(t *testing.T) {
+	f := setUp(t, server.Config{})
+	f.beginWork()
+	f.run(&wire.TxCommit{})
+	f.publish("uncommitted")
+	f.restart()
+	f.wantReady("new")
+}
+
+func TestClientHoldsItsMessagesAfterARollback(t *testing.T) {
+	f := setUp(t, server.Config{})
+	id := f.beginWork()
+	f.run(&wire.TxRollback{}, &wire.TxCommit{})
+	f.wantReady()
+	f.run(&wire.MessageRelease{Transfers: wire.SetOf(id)}) // is not transactional
+	f.wantReady("old")
+}
+
+func TestEndOfTheSessionRollsBack(t *testing.T) {
+	f := setUp(t, server.Config{})
+	f.beginWork()
+	f.wantCode(f.s.Publish(peer.Persistent("missing", "q", "refused at once")), wire.NotFound)
+	f.wantReady("old")
+}
+
+func TestCommitAndRollbackNeedSelect(t *testing.T) {
+	f := setUp(t, server.Config{})
+	f.wantCode(f.attach(f.conn, "commit").Run(&wire.TxCommit{}), wire.IllegalState)
+	f.wantCode(f.attach(f.conn, "rollback").Run(&wire.TxRollback{}), wire.IllegalState)
+}
