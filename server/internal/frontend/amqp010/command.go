@@ -88,6 +88,8 @@ func (s *session) execute(m wire.Method) (wire.Struct, error) {
 		switch m.Code().Class() {
 		case wire.CodeExchangeDeclare.Class(), wire.CodeQueueDeclare.Class():
 			return s.executeOnEntity(m)
+		case wire.CodeDtxSelect.Class():
+			return s.dtx(m)
 		}
 	}
 	return nil, wire.Errorf(wire.NotImplemented, "%v is not implemented", m.Code())

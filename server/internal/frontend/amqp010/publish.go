@@ -37,6 +37,9 @@ func (s *session) publish(t *wire.MessageTransfer, a *wire.Assembly) error {
 // stage gives conn.ready to the broker. A message that reaches no queue is dropped without a word.
 func (s *session) stage() error {
 	m := &s.conn.ready
+	if s.InBranch() {
+		return s.PublishInBranch(m)
+	}
 	if s.tx != nil {
 		if _, err := s.PublishIn(&s.tx.Transaction, m); err != nil {
 			return err

@@ -26,6 +26,14 @@ func tags(runs []run) func(yield func(queue.Tag) bool) {
 
 func (s *session) accept(set wire.SequenceSet) error {
 	runs := s.take(&s.sending.acquired, set)
+	if s.InBranch() {
+		for tag := range tags(runs) {
+			if err := s.AcceptInBranch(tag); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	if s.tx == nil {
 		s.settle(runs, queue.Acked)
 		return nil
