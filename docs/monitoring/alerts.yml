@@ -128,7 +128,7 @@ groups:
 
       - alert: MillraceUnroutable
         # An MQTT topic without subscribers is normal.
-        expr: rate(rabbitmq_global_messages_unroutable_dropped_total{job="millrace",protocol=~"amqp091|amqp10"}[5m]) > 0
+        expr: rate(rabbitmq_global_messages_unroutable_dropped_total{job="millrace",protocol=~"amqp091|amqp010|amqp10"}[5m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
