@@ -115,9 +115,9 @@ func (f *serveFlags) access(flags *pflag.FlagSet) {
 	flags.StringVar(&first.User, "default-user", "guest", "`name` of the administrator created on the first start")
 	flags.StringVar(&first.Password, "default-pass", "",
 		"`password` of the default user, guest if not set; use MILLRACE_DEFAULT_PASS to keep it out of the process list")
-	flags.StringVar(&first.VHost, "default-vhost", "/", "virtual host created on the first start, with full permissions for the default user; also used by AMQP 1.0 clients that name none")
+	flags.StringVar(&first.VHost, "default-vhost", "/", "virtual host created on the first start, with full permissions for the default user; also used by AMQP 1.0 and 0-10 clients that name none")
 	flags.StringSliceVar(&f.cfg.Mechanisms, "auth-mechanisms", []string{"PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS"},
-		"SASL `mechanisms` offered to AMQP clients; EXTERNAL only on ports that verify client certificates, ANONYMOUS only for AMQP 1.0")
+		"SASL `mechanisms` offered to AMQP clients; EXTERNAL only on ports that verify client certificates, ANONYMOUS only for AMQP 1.0 and 0-10")
 	flags.StringSliceVar(&f.cfg.LoopbackUsers, "loopback-users", []string{"guest"},
 		"`users` who may connect only from localhost, comma-separated, or none")
 }

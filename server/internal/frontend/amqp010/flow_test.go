@@ -142,5 +142,5 @@ func TestJMSSelector(t *testing.T) {
 	f.grant(2, wire.Unlimited)
 	f.receive("red")
 	f.wantReady("blue")
-	f.wantCode(f.s.Run(selecting("invalid", "colour =")), wire.PreconditionFailed)
+	f.wantCode(f.s.Run(selecting("invalid", "colour =")), wire.InvalidArgument)
 }
