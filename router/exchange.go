@@ -61,6 +61,9 @@ const (
 	EventExchange = "amq.rabbitmq.event" // what happens in the broker, in EventVHost only
 )
 
+// TransactionExchange takes the decisions about transactional messages. It routes nothing, so no router has it.
+const TransactionExchange = "amq.transaction"
+
 // EventVHost is the vhost that has EventExchange.
 const EventVHost = "/"
 

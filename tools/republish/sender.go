@@ -292,6 +292,8 @@ func (s *Sender) toExchange(ctx context.Context, m *archive.Message, header *amq
 		return 0, err
 	}
 	switch {
+	case s.target.conn.Transfers() && namesTransaction(header): // a publish would be held until a decision that never comes
+		p.Ticket = amqp.TicketToExchange
 	case r.Exchange == nil && r.Key == nil && m.Flags&segment.FlagMoved == 0: // the publish is repeated, with its copies
 	case s.target.conn.Transfers():
 		p.Ticket = amqp.TicketToExchange

@@ -43,3 +43,11 @@ func copies(header *amqp.Header) bool {
 	}
 	return false
 }
+
+// namesTransaction reports whether a message has the header of transactional messages. A committed message has lost it, but check-backs,
+// messages from MQTT and messages from other brokers can have it.
+func namesTransaction(header *amqp.Header) bool {
+	table, _ := header.Headers()
+	_, found, _ := table.Lookup("x-transaction-id")
+	return found
+}

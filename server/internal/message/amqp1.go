@@ -127,9 +127,10 @@ func (w *mapWriter) end() []byte {
 	return wire.EndMap(w.buf, w.start, w.entries)
 }
 
-// withoutKeys returns a copy of a section of annotations without the entries whose key is dropped.
+// withoutKeys returns a copy of a section of annotations or application properties without the entries whose key is dropped.
 func withoutKeys(section wire.Value, dropped func(name []byte) bool) wire.Value {
-	w := beginMap(nil, wire.CodeMessageAnnotations)
+	code, _ := section.Code()
+	w := beginMap(nil, code)
 	for it := section.Content().Items(); it.Len() > 0; {
 		key, value := it.Next(), it.Next()
 		if name, _ := key.Text(); !dropped(name) {

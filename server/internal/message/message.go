@@ -34,6 +34,8 @@ type Message struct {
 
 	// Sequenced says that the headers may name a producer: see [ProducerOf].
 	Sequenced bool
+	// Transactional says that the headers have a transaction's id: see [Message.Transaction].
+	Transactional bool
 
 	// KeyMayBeTopic says that a person typed the routing key. On the MQTT exchange, a key with slashes then reaches all queues that the
 	// MQTT topic would reach, not only those of MQTT subscribers.

@@ -1,12 +1,15 @@
 package message
 
-import "github.com/millrace-mq/millrace/internal/sections"
+import (
+	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/internal/xnative"
+)
 
-// ScanHeaders makes the one pass over a new message's headers that every publish pays for. It sets Sequenced, clears Due, and reports
-// whether the message needs [Message.CheckSchedule], and whether its CC and BCC headers must be read. That reading reports a malformed
-// table. A message in the stored form of AMQP 1.0 or 0-10 is adopted: see [Message.Adopt].
+// ScanHeaders makes the one pass over a new message's headers that every publish pays for. It sets Sequenced and Transactional, clears
+// Due, and reports whether the message needs [Message.CheckSchedule], and whether its CC and BCC headers must be read. That reading reports
+// a malformed table. A message in the stored form of AMQP 1.0 or 0-10 is adopted: see [Message.Adopt].
 func (m *Message) ScanHeaders() (scheduled, copies bool) {
-	m.Due, m.Sequenced = 0, false
+	m.Due, m.Sequenced, m.Transactional = 0, false, false
 	table, ok := m.Header.Headers()
 	if !ok {
 		return false, false
@@ -20,6 +23,8 @@ func (m *Message) ScanHeaders() (scheduled, copies bool) {
 			scheduled = true
 		case HeaderSequence:
 			m.Sequenced = true
+		case HeaderTransactionID:
+			m.Transactional = !xnative.FromMQTT(&m.Header, m.Flags) // in MQTT it is an ordinary user property
 		case sections.HeaderShown:
 			stored = true
 		case headerNative:

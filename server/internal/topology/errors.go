@@ -26,6 +26,9 @@ func (h *Host) bindingError(err error, b *router.Binding) error {
 	if errors.Is(err, router.ErrDefaultExchange) || b.Source == "" {
 		return refusal.Errorf(refusal.Forbidden, "operation not permitted on the default exchange")
 	}
+	if missing, ok := errors.AsType[router.NoExchange](err); ok && missing.Name == router.TransactionExchange {
+		return refusal.Errorf(refusal.Forbidden, "exchange '%s' cannot be bound: it only takes decisions about transactions", missing.Name)
+	}
 	return h.routerError(err)
 }
 

@@ -41,7 +41,7 @@ func (c *Caller) DeclareExchange(d ExchangeDeclaration) error {
 func (c *Caller) declareExchangeLocked(x router.Exchange, passive bool) (segment.LSN, error) {
 	h := c.Host
 	if passive {
-		if _, ok := h.Topology.Router.Exchange(x.Name); !ok { // EXCH-07
+		if _, ok := h.Topology.Router.Exchange(x.Name); !ok && x.Name != router.TransactionExchange { // EXCH-07
 			return 0, router.NoExchange{Name: x.Name}
 		}
 		return 0, nil

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -96,6 +97,7 @@ func (c *Client) checkTarget(a *address) error {
 	c.vhost.Topology.RLock()
 	defer c.vhost.Topology.RUnlock()
 	switch x, ok := c.vhost.Topology.Router.Exchange(a.exchange); {
+	case a.exchange == router.TransactionExchange:
 	case !ok:
 		return c.vhost.NoExchange(a.exchange)
 	case x.Internal:
