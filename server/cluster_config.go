@@ -102,7 +102,7 @@ func (c Config) validateCluster() error {
 // sharedSettings returns the settings that should be equal on all nodes, by flag name, because clients would otherwise notice which node
 // leads. It leaves out secrets, and the settings that depend on the machine.
 func (c *Config) sharedSettings() map[string]string {
-	a, m := &c.AMQP1, &c.MQTT
+	a, m, t := &c.AMQP1, &c.MQTT, &c.Transactions
 	shown := make(map[string]string)
 	for name, value := range map[string]any{
 		"max-connections": c.Limits.Connections, "max-channels": c.Limits.Channels, "max-consumers-per-channel": c.Limits.ConsumersPerChannel,
@@ -110,6 +110,10 @@ func (c *Config) sharedSettings() map[string]string {
 		"heartbeat": c.Heartbeat, "stall-timeout": c.StallTimeout, "consumer-timeout": c.ConsumerTimeout, "quorum-nack-counts": c.NackCounts,
 		"segment-size": c.SegmentSize, "retain-bytes": c.RetainBytes, "retain-time": c.RetainTime, "keep-unroutable": c.KeepUnroutable,
 		"cluster-election-timeout": c.Cluster.ElectionTimeout,
+
+		"ignore-transaction-headers": t.IgnoreHeaders, "transaction-check-after": t.CheckAfter, "transaction-checks": t.Checks,
+		"transaction-outcome-time": t.OutcomeTime, "max-transactions": t.MaxOpen, "max-transaction-messages": t.MaxMessages,
+		"max-transaction-size": t.MaxSize,
 
 		"auth": c.Logins.Backends, "loopback-users": c.loopbackUsers(), "login-wait": c.LoginWait,
 		"tls-cert-name": c.CertificateName, "tls-cert-san-type": c.CertificateSANType, "tls-cert-san-index": c.CertificateSANIndex,

@@ -106,6 +106,8 @@ type Config struct {
 	DiskFreeLimit int64
 	// ConsumerTimeout is how long a consumer may take to settle a delivery, unless its queue sets another timeout; negative disables it.
 	ConsumerTimeout time.Duration
+	// Transactions has the settings of transactional messages and prepared transactions.
+	Transactions Transactions
 	// NackCounts counts a basic.nack that returns a message to a quorum queue towards the delivery limit, and so a
 	// basic.recover, as RabbitMQ 3.8 to 4.2 do (QQ-04).
 	NackCounts bool
@@ -158,7 +160,7 @@ func (c Config) Validate() error {
 	if c.DiskFreeLimit < 0 {
 		faults = append(faults, fmt.Errorf("free disk space limit %d is negative", c.DiskFreeLimit))
 	}
-	faults = append(faults, c.MemoryLimit.Validate())
+	faults = append(faults, c.MemoryLimit.Validate(), c.Transactions.Validate())
 	if _, ok := directWrites[c.DirectWrites]; !ok {
 		faults = append(faults, fmt.Errorf("unknown direct-writes mode %q; use auto, always or never", c.DirectWrites))
 	}

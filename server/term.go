@@ -59,6 +59,7 @@ type term struct {
 // broker returns the settings of the broker, except its login back ends.
 func (c *Config) broker() broker.Config {
 	queueType, _ := policy.ParseType(c.DefaultQueueType) // already validated
+	t := &c.Transactions
 	return broker.Config{
 		Data: c.Data, Sync: c.Sync, Direct: directWrites[c.DirectWrites], SegmentSize: c.SegmentSize, RetainBytes: c.RetainBytes,
 		RetainTime: c.RetainTime, CheckpointEvery: c.CheckpointEvery, Repair: c.Repair, Logger: c.Logger,
@@ -66,6 +67,8 @@ func (c *Config) broker() broker.Config {
 		EveryReturnFails: c.NackCounts, Alarms: alarm.Config{Memory: c.MemoryLimit, DiskFree: uint64(c.DiskFreeLimit)},
 		FirstStart: c.First.access(), LoopbackUsers: c.LoopbackUsers, Limits: access.NodeLimits(c.Limits),
 		LoginWait: c.LoginWait, Version: c.Version, DefaultQueueType: queueType,
+		IgnoreTransactionHeaders: t.IgnoreHeaders, CheckAfter: t.CheckAfter, Checks: t.Checks, OutcomeTime: t.OutcomeTime,
+		MaxBranches: t.MaxOpen, MaxBranchMessages: t.MaxMessages, MaxBranchBytes: t.MaxSize,
 	}
 }
 

@@ -41,6 +41,7 @@ func (f *serveFlags) declare(flags *pflag.FlagSet) {
 	f.cluster(flags)
 	f.alarms(flags)
 	f.clients(flags)
+	f.transactions(flags)
 	f.amqp1.declare(flags)
 	flags.StringVar(&f.cfg.Definitions, "definitions", "",
 		"definitions `file` in RabbitMQ's export format, or a folder of such files; applied at startup and on SIGHUP")
@@ -173,6 +174,20 @@ func (f *serveFlags) clients(flags *pflag.FlagSet) {
 		"close a connection that stops reading, or stops in the middle of a message, for this long; 0 disables it")
 }
 
+func (f *serveFlags) transactions(flags *pflag.FlagSet) {
+	t, usual := &f.cfg.Transactions, server.DefaultTransactions()
+	flags.DurationVar(&t.CheckAfter, "transaction-check-after", usual.CheckAfter,
+		"time before the first check-back of a transactional message; each further interval is twice as long, up to an hour")
+	flags.IntVar(&t.Checks, "transaction-checks", usual.Checks, "number of check-backs before a transactional message is left to an operator")
+	flags.DurationVar(&t.OutcomeTime, "transaction-outcome-time", usual.OutcomeTime,
+		"how long the outcome of a transactional message is remembered at most")
+	flags.IntVar(&t.MaxOpen, "max-transactions", usual.MaxOpen, "maximum number of open transactional messages and prepared XA branches per virtual host")
+	flags.IntVar(&t.MaxMessages, "max-transaction-messages", usual.MaxMessages,
+		"maximum number of messages and acks in one such transaction, up to 1000000")
+	flags.Var(sizeVar(&t.MaxSize, usual.MaxSize), "max-transaction-size", "maximum size of the messages in one such transaction, up to 512MiB")
+	flags.BoolVar(&t.IgnoreHeaders, "ignore-transaction-headers", false, "treat x-transaction-id as an ordinary header, which disables transactional messages")
+}
+
 // config returns the configuration that the flags describe, without a logger, or all its errors.
 func (f *serveFlags) config() (server.Config, error) {
 	cfg := f.cfg
@@ -211,6 +226,22 @@ func (f *serveFlags) config() (server.Config, error) {
 	} {
 		if *d.to = cmp.Or(d.given, -1); d.given < 0 {
 			faults = append(faults, fmt.Errorf("--%s %v is negative", d.flag, d.given))
+		}
+	}
+	t := &cfg.Transactions
+	for _, n := range []struct {
+		flag  string
+		given int64
+	}{
+		{"transaction-check-after", int64(t.CheckAfter)},
+		{"transaction-checks", int64(t.Checks)},
+		{"transaction-outcome-time", int64(t.OutcomeTime)},
+		{"max-transactions", int64(t.MaxOpen)},
+		{"max-transaction-messages", int64(t.MaxMessages)},
+		{"max-transaction-size", t.MaxSize},
+	} {
+		if n.given == 0 { // server.Config would take it for the default
+			faults = append(faults, fmt.Errorf("--%s must be more than 0", n.flag))
 		}
 	}
 	switch f.sync {

@@ -35,6 +35,9 @@ func (b *Broker) begin() error {
 			return err
 		}
 		vh.restartTimers(b.Now())
+		if vh.HoldsBranches() {
+			vh.checkBackAt(b.Now())
+		}
 		b.recovery.VHosts++
 		for range vh.Topology.Router.Exchanges() {
 			b.recovery.Exchanges++

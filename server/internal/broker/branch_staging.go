@@ -109,6 +109,7 @@ func (c *Connection) commitBatch() (stored state.Committed, err error) {
 	if err != nil {
 		return stored, err
 	}
+	c.awaitDecisions()
 	for _, n := range c.steps {
 		if c.batch.Lost(n.step) {
 			n.session.refuseLate(n.seq)

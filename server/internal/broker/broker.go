@@ -58,6 +58,11 @@ type Config struct {
 	MaxBranchBytes                 int64
 	// OutcomeTime is how long the outcome of a transactional message is remembered: 24 hours by default.
 	OutcomeTime time.Duration
+	// CheckAfter is the time before the first check-back of a transactional message, and Checks is their number: see check_schedule.go.
+	CheckAfter time.Duration
+	Checks     int
+	// IgnoreTransactionHeaders disables transactional messages.
+	IgnoreTransactionHeaders bool
 	// HeavyRate limits all heavy publishers together, in bytes per second and CPU, while light publishers are active: 16 MiB by default;
 	// negative disables it.
 	HeavyRate int64
@@ -129,11 +134,22 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
+// The defaults of the limits of prepared transactions, and the highest values.
+const (
+	DefaultMaxBranches       = 500_000
+	DefaultMaxBranchMessages = 100_000
+	DefaultMaxBranchBytes    = 128 << 20
+	DefaultOutcomeTime       = 24 * time.Hour
+
+	MostBranchMessages = 1_000_000
+	MostBranchBytes    = 512 << 20
+)
+
 // branchLimits returns the limits of prepared transactions.
 func (c *Config) branchLimits() state.BranchLimits {
 	return state.BranchLimits{
-		Open: cmp.Or(c.MaxBranches, 500_000), Messages: min(cmp.Or(c.MaxBranchMessages, 100_000), 1_000_000),
-		Bytes: min(cmp.Or(c.MaxBranchBytes, 128<<20), 512<<20), OutcomeTime: cmp.Or(c.OutcomeTime, 24*time.Hour).Milliseconds(),
+		Open: cmp.Or(c.MaxBranches, DefaultMaxBranches), Messages: min(cmp.Or(c.MaxBranchMessages, DefaultMaxBranchMessages), MostBranchMessages),
+		Bytes: min(cmp.Or(c.MaxBranchBytes, DefaultMaxBranchBytes), MostBranchBytes), OutcomeTime: cmp.Or(c.OutcomeTime, DefaultOutcomeTime).Milliseconds(),
 	}
 }
 
@@ -182,6 +198,7 @@ type Broker struct {
 	stateReserve  reserveShare // for [VHost.StoreState]
 	branchReserve reserveShare // for the decisions of branches
 	branchLimits  state.BranchLimits
+	checks        checkSchedule
 
 	broken chan struct{} // closed when the log has stopped
 	failed struct {
@@ -260,7 +277,7 @@ func (b *Broker) DefaultQueueType() policy.Type { return b.cfg.DefaultQueueType 
 func newBroker(cfg Config) *Broker {
 	b := &Broker{cfg: cfg, logger: cfg.Logger, stop: make(chan struct{}), broken: make(chan struct{})}
 	b.limits.Store(&cfg.Limits)
-	b.branchLimits = cfg.branchLimits()
+	b.branchLimits, b.checks = cfg.branchLimits(), cfg.checkSchedule()
 	b.state = state.New(state.Config{
 		LoopbackUsers: cfg.LoopbackUsers, Logins: cfg.Logins, ConsumerTimeout: cfg.ConsumerTimeout, EveryReturnFails: cfg.EveryReturnFails,
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,

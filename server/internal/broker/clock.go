@@ -89,6 +89,7 @@ func (c *clock) tick(now int64) {
 		if forget != 0 {
 			c.before(forget)
 		}
+		vh.tickCheckBacks(now)
 		if look != 0 && look <= now {
 			look = vh.look(now)
 		}

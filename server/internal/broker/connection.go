@@ -139,6 +139,8 @@ type reader struct {
 	runs       []runToSame // publishes that their queues have not counted by exchange yet
 	appended   segment.LSN // the last record of the last batch
 
+	transactional *transactional // created on first use
+
 	steps     []numberedStep // of transactional messages
 	deciding  int            // how many of the batch's messages belong to decisions
 	heldStore *heldStore     // created on first use

@@ -49,6 +49,8 @@
 //   - the TTL updater, which reads arrival times from the log when a queue's TTL changes, since queues store only deadlines;
 //   - the alarm watcher, which also retries work that a full disk postponed.
 //
+// The clock starts a short-lived one for each round of check-backs (check_backs.go).
+//
 // A cluster's leader has one more, which passes disk alarms between the broker and the cluster, and stops the others when the term ends.
 //
 // # Leading a cluster

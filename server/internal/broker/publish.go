@@ -34,6 +34,9 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) { return 
 func (s *Session) publish(p *message.Message, to holder) (routed bool, err error) {
 	c := s.connection
 	copies, headersErr := c.checkHeaders(p)
+	if p.Transactional && !c.vhost.broker.cfg.IgnoreTransactionHeaders {
+		return s.publishTransactional(p, to != nil || s.tx != nil)
+	}
 	toMQTT := c.mayNameTopic(p)
 	if toMQTT {
 		useTopicHeader(p)

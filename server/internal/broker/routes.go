@@ -134,6 +134,9 @@ func (c *Connection) decide(p *message.Message, key []byte, copies [][]byte) (de
 func (c *Connection) routeError(err error) error {
 	var noExchange router.NoExchange
 	if errors.As(err, &noExchange) { // PUB-01
+		if noExchange.Name == router.TransactionExchange {
+			return c.notADecision()
+		}
 		return c.vhost.NoExchange(noExchange.Name)
 	}
 	return message.Undecodable(err)

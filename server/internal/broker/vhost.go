@@ -31,6 +31,8 @@ type VHost struct {
 	destinations destinations
 	stored       stored
 	xa           xaTable
+	checkBacks   checkBacks
+	decisions    exchangeCounts // stands in for the exchange of transactions, which is not listed
 
 	serving struct { // guarded by the state lock
 		touched   []*Connection       // connections with deliveries to pass on

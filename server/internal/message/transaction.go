@@ -7,6 +7,7 @@ import (
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -50,6 +51,9 @@ func (m *Message) Transaction() (t Transaction, err error) {
 	}
 	return t, nil
 }
+
+// Decides reports whether the message is for the exchange that takes decisions.
+func (m *Message) Decides() bool { return string(m.Keys.Exchange()) == router.TransactionExchange }
 
 // idOf returns the text of an id, or nil. As in deduplication, an integer equals its decimal text.
 func idOf(value amqp.Value) []byte {

@@ -55,7 +55,7 @@ func TestOnlyAnIDOutsideMQTTMakesAMessageTransactional(t *testing.T) {
 		t.Error("a message without an id is transactional")
 	}
 	m := publish(t, amqp.Properties{Headers: amqp.Table{"x-transaction-id": "t"}}, nil)
-	m.Flags |= segment.FlagNative
+	m.Flags |= segment.FlagNative // without the mark of AMQP 0-10
 	if m.ScanHeaders(); m.Transactional {
 		t.Error("a message of MQTT is transactional")
 	}

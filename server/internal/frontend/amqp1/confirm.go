@@ -120,5 +120,27 @@ func cutRun(runs []run, seq uint64) (done run, rest []run) {
 	return done, runs
 }
 
-// Refuse implements [broker.Sink]. The message's run already has its outcome.
-func (c *conn) Refuse(channel uint16, seq uint64) { c.Confirm(channel, seq, false) }
+// overtaken is the outcome of a transactional message or a decision that seemed fine when it was staged.
+var overtaken = outcome{wire.CodeRejected, wire.Errorf(wire.PreconditionFailed, "another connection has changed the transaction meanwhile; send this again")}
+
+// Refuse implements [broker.Sink]. If a queue was full, the message's run already has its outcome.
+func (c *conn) Refuse(channel uint16, seq uint64) {
+	c.sessionOn(channel).confirms.reject(seq)
+	c.Confirm(channel, seq, false)
+}
+
+// reject makes sure that a publish is not accepted. All earlier ones have been confirmed.
+func (f *confirms) reject(seq uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	runs := f.mu.waiting
+	if len(runs) == 0 || runs[0].seq != seq || runs[0].outcome.code == wire.CodeRejected {
+		return
+	}
+	rest := runs[0]
+	runs[0].n, runs[0].outcome = 1, overtaken
+	if rest.n > 1 {
+		rest.seq, rest.id, rest.n = rest.seq+1, rest.id+1, rest.n-1
+		f.mu.waiting = slices.Insert(runs, 1, rest)
+	}
+}

@@ -90,12 +90,14 @@ func queueFull(queue broker.QueueFull) *wire.Error {
 }
 
 // refuse handles the broker's refusal of a message. If the link has a fixed address, a missing exchange or permission detaches it.
+// An unknown transaction does not.
 func (l *link) refuse(tx *transaction, err error) error {
 	if queue, full := errors.AsType[broker.QueueFull](err); full {
 		return l.reject(tx, queueFull(queue))
 	}
 	why := node.Condition(err)
-	if l.publisher.target.Anonymous || why == nil || why.Condition != wire.NotFound && why.Condition != wire.UnauthorizedAccess {
+	if l.publisher.target.Anonymous || why == nil || why.Condition == wire.NotFound && l.session.conn.ready.Decides() ||
+		why.Condition != wire.NotFound && why.Condition != wire.UnauthorizedAccess {
 		return l.reject(tx, err)
 	}
 	if why.Condition == wire.NotFound && !l.publisher.delivery.settled { // A1-ADDR-08
