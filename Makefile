@@ -229,7 +229,7 @@ bench-cluster: build ## three nodes on this machine: throughput beside RabbitMQ,
 	go run ./benchmarks/cluster $(ARGS)
 
 .PHONY: bench-work-queues
-bench-work-queues: build ## scheduling, retries, deduplication, groups and selectors: CPU time, memory and delays; ARGS="-only cpu"
+bench-work-queues: build ## scheduling, retries, deduplication, groups, selectors and transactional messages: CPU time, memory and delays; ARGS="-only cpu"
 	go run ./benchmarks/workqueues $(ARGS)
 
 .PHONY: operators

@@ -1,11 +1,11 @@
-// Command workqueues measures scheduled messages, retries, deduplication, message groups, selectors and last-value queues. It prints
-// Markdown tables, and each target as met or missed.
+// Command workqueues measures scheduled messages, retries, deduplication, message groups, selectors, last-value queues and transactional
+// messages. It prints Markdown tables, and each target as met or missed.
 //
 //	make bench-work-queues ARGS="-only cpu -match groups"
 //
 // docs/performance.md describes the method. The exit code is 1 if a target was missed, and 2 if a measurement failed.
 //
-// Each measurement has a broker process of its own. The selector part runs each of its consumers in a goroutine, and waits for them.
+// Each measurement has a broker process of its own. The selector and transactions parts run each consumer in a goroutine, and wait for them.
 package main
 
 import (
@@ -39,8 +39,8 @@ type bench struct {
 	data, match string
 	parts       []part
 
-	rounds, messages, backlog int
-	watch                     time.Duration
+	rounds, messages, backlog, open int
+	watch                           time.Duration
 
 	scorecard.Card
 }
@@ -56,6 +56,7 @@ var parts = []part{
 	{"memory", (*bench).memory},
 	{"due", (*bench).due},
 	{"selector", (*bench).selector},
+	{"transactions", (*bench).transactions},
 }
 
 func main() {
@@ -99,9 +100,10 @@ func (b *bench) parse(args []string, errOut io.Writer) (ok bool) {
 	millrace := flags.String("millrace", "bin/millrace", "executable to measure")
 	flags.StringVar(&b.match, "match", "", "cpu, memory, due: measure only the rows whose name contains this text")
 	flags.StringVar(&b.data, "data", "", "folder for the brokers' temporary data")
-	flags.IntVar(&b.rounds, "rounds", 5, "cpu: number of pairs of runs for each feature")
-	flags.IntVar(&b.messages, "messages", 500_000, "cpu: messages in each run")
+	flags.IntVar(&b.rounds, "rounds", 5, "cpu, transactions: number of pairs of runs for each feature")
+	flags.IntVar(&b.messages, "messages", 500_000, "cpu, transactions: messages in each run")
 	flags.IntVar(&b.backlog, "backlog", 10_000_000, "memory, due, selector: messages in the queue")
+	flags.IntVar(&b.open, "open", 100_000, "transactions: how many are left open")
 	flags.DurationVar(&b.watch, "watch", 10*time.Second, "due, selector: how long delays are measured")
 	if flags.Parse(args) != nil {
 		return false
@@ -117,7 +119,7 @@ func (b *bench) parse(args []string, errOut io.Writer) (ok bool) {
 			err = errors.Join(err, fmt.Errorf("unknown part %q; the parts are %s", name, strings.Join(names, ", ")))
 		}
 	}
-	if min(b.rounds, b.messages) <= 0 || b.watch <= 0 {
+	if min(b.rounds, b.messages, b.open) <= 0 || b.watch <= 0 {
 		err = errors.Join(err, errors.New("numbers and durations must be positive"))
 	}
 	if b.backlog < leastBacklog {

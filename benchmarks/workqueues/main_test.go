@@ -15,13 +15,14 @@ func TestMain(m *testing.M) { os.Exit(brokertest.Main(m)) }
 func TestPartsRunAtASmallSize(t *testing.T) {
 	brokertest.NeedsProcess(t)
 	var out, errOut strings.Builder
-	args := []string{"-millrace", brokertest.Binary(t), "-data", t.TempDir(), "-rounds", "1", "-messages", "2000", "-backlog", "100000", "-watch", "50ms"}
-	only, match := testsize.Pick("cpu", "cpu,selector", "cpu,memory,due,selector"), testsize.Pick("retry", "retry", "")
+	args := []string{"-millrace", brokertest.Binary(t), "-data", t.TempDir(), "-rounds", "1", "-messages", "2000", "-backlog", "100000", "-watch", "50ms", "-open", "1000"}
+	only, match := testsize.Pick("cpu,transactions", "cpu,selector,transactions", "cpu,memory,due,selector,transactions"), testsize.Pick("retry", "retry", "")
 	args = append(args, "-only", only, "-match", match)
 	if code := run(t.Context(), args, &out, &errOut); code == exitFailed {
 		t.Fatalf("exit code %d\n%s%s", code, &out, &errOut)
 	}
-	if verdicts := strings.Count(out.String(), "\nmet: ") + strings.Count(out.String(), "\nMISSED: "); verdicts != strings.Count(only, ",")+1 {
+	targets := strings.Count(only, ",") + 2 // transactions have two
+	if verdicts := strings.Count(out.String(), "\nmet: ") + strings.Count(out.String(), "\nMISSED: "); verdicts != targets {
 		t.Errorf("%d verdicts for the parts %s:\n%s", verdicts, only, &out)
 	}
 }
