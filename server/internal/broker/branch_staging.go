@@ -24,7 +24,11 @@ func (s *Session) holdFor(to holder, p *message.Message, r *state.Route, copies 
 	if isReply(p.Keys) {
 		return false, refusal.Errorf(refusal.Precondition, "a direct reply is never stored, so it cannot wait for the outcome of a transaction")
 	}
-	if err := to.hold(s, p, r, copies); err != nil {
+	held := r
+	if c := s.connection; c.noLocal != nil {
+		held = c.withoutLocal(r)
+	}
+	if err := to.hold(s, p, held, copies); err != nil {
 		return false, err
 	}
 	s.countPublish(p, r)
