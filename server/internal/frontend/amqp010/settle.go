@@ -41,7 +41,7 @@ func (s *session) accept(set wire.SequenceSet) error {
 	for tag := range tags(runs) {
 		s.tx.Settle(tag, queue.Acked)
 	}
-	s.tx.accepted = append(s.tx.accepted, runs...)
+	s.tx.accepted.insert(runs)
 	return s.recountTx()
 }
 
@@ -51,6 +51,14 @@ func (s *session) releaseMessages(m *wire.MessageRelease) {
 		outcome = queue.Returned
 	}
 	s.settle(s.take(&s.sending.acquired, m.Transfers), outcome)
+	if s.tx == nil {
+		return
+	}
+	if runs := s.take(&s.tx.accepted, m.Transfers); m.SetRedelivered {
+		s.tx.returned = append(s.tx.returned, runs...)
+	} else {
+		s.tx.released = append(s.tx.released, runs...)
+	}
 }
 
 func (s *session) reject(set wire.SequenceSet) {

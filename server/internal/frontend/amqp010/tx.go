@@ -3,13 +3,17 @@ package amqp010
 import (
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // transaction is the state of a session after tx.select.
 type transaction struct {
 	broker.Transaction
-	accepted []run // the client holds them again after a rollback
-	held     int   // its share of conn.held
+	accepted ledger // the client holds them again after a rollback
+	// These were accepted and then released, without and with set-redelivered. That takes effect only with a rollback. qpid.messaging
+	// releases its messages before it rolls back.
+	released, returned []run
+	held               int // its share of conn.held
 }
 
 var errNoTransaction = wire.Errorf(wire.IllegalState, "the session is not transactional; send tx.select first")
@@ -36,8 +40,7 @@ func (s *session) txCommit() error {
 	if err := s.conn.retryIfFull(func() error { return s.CommitTransaction(&s.tx.Transaction) }); err != nil {
 		return err
 	}
-	s.tx.accepted = nil
-	return s.recountTx()
+	return s.endTx()
 }
 
 func (s *session) txRollback() error {
@@ -46,13 +49,22 @@ func (s *session) txRollback() error {
 	}
 	s.Discard(&s.tx.Transaction)
 	s.hold(s.tx.accepted)
-	s.tx.accepted = nil
+	s.settle(s.tx.released, queue.Released)
+	s.settle(s.tx.returned, queue.Returned)
+	s.conn.flushSettles()
+	return s.endTx()
+}
+
+// endTx forgets the messages of a transaction that has its outcome.
+func (s *session) endTx() error {
+	s.tx.accepted, s.tx.released, s.tx.returned = nil, nil, nil
 	return s.recountTx()
 }
 
 // recountTx updates the bytes that the transaction holds, and refuses it if it has grown beyond the connection's limit.
 func (s *session) recountTx() error {
-	c, grown := s.conn, s.tx.Memory()+runBytes*len(s.tx.accepted)-s.tx.held
+	runs := len(s.tx.accepted) + len(s.tx.released) + len(s.tx.returned)
+	c, grown := s.conn, s.tx.Memory()+runBytes*runs-s.tx.held
 	s.tx.held += grown
 	if c.held += grown; grown > 0 && c.held > c.cfg.MaxHeld {
 		return wire.Errorf(wire.ResourceLimitExceeded, "the connection's open transactions exceed %d bytes", c.cfg.MaxHeld)

@@ -39,6 +39,18 @@ func TestClientHoldsItsMessagesAfterARollback(t *testing.T) {
 	f.wantReady("old")
 }
 
+func TestReleaseOfAnAcceptedMessageWaitsForTheOutcome(t *testing.T) {
+	for want, outcome := range map[string]wire.Method{"old": &wire.TxRollback{}, "new": &wire.TxCommit{}} {
+		t.Run(want, func(t *testing.T) {
+			f := setUp(t, server.Config{})
+			f.run(&wire.MessageRelease{Transfers: wire.SetOf(f.beginWork()), SetRedelivered: true})
+			f.wantReady()
+			f.run(outcome)
+			f.wantReady(want)
+		})
+	}
+}
+
 func TestEndOfTheSessionRollsBack(t *testing.T) {
 	f := setUp(t, server.Config{})
 	f.beginWork()
