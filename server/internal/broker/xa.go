@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -36,8 +37,6 @@ func (s *Session) StartBranch(id BranchID, join, resume bool) (xa.Status, error)
 		return 0, xa.ErrNotSelected
 	case s.xa.active != nil:
 		return 0, xa.ErrInAnotherBranch
-	case s.tx != nil:
-		return 0, xa.ErrLocal
 	}
 	return s.onBranch(id, func(br *xaBranch) (xa.Step, error) {
 		step, err := br.state.Start(s.xa.links[br], join, resume, br.vhost.broker.Now())
@@ -173,13 +172,13 @@ func (s *Session) SetBranchTimeout(id BranchID, seconds uint32) error {
 func (s *Session) BranchesInDoubt() ([]BranchID, error) {
 	type found struct {
 		id     BranchID
-		record uint64
+		record segment.LSN
 	}
 	c := s.connection
 	var all []found
 	for info := range c.vhost.Branches(XABranches) {
 		if c.mayUseBranchOf(info.User) {
-			all = append(all, found{info.ID, uint64(info.Record)})
+			all = append(all, found{info.ID, info.Record})
 		}
 	}
 	slices.SortFunc(all, func(a, b found) int { return cmp.Compare(a.record, b.record) })
