@@ -139,6 +139,20 @@ func TestDecidedTransactionsGetNoCheckBacks(t *testing.T) {
 	})
 }
 
+func TestDecisionsCountForTheirChannelAndForNoExchange(t *testing.T) {
+	withCheckBacks(t, broker.Config{}, func(t *testing.T, _ *fixture, c *client) {
+		selectConfirms(t, c.ch)
+		want(t, "rollback", c.answer("unknown", "rollback"), nil)
+		c.order("a", "")
+		want(t, "commit", c.answer("a", "commit"), nil)
+		want(t, "confirms", c.AwaitConfirms(), nil)
+		all, exchanges := c.Published(), c.VHost().Exchanges()
+		want(t, "published", []uint64{c.ch.CountPublished(), all.Messages, all.Awaited, all.Confirmed}, []uint64{3, 3, 3, 3})
+		want(t, "exchanges", len(exchanges), 1)
+		want(t, "to the default exchange", exchanges[""].Now.In, 1)
+	})
+}
+
 func TestCheckBacksContinueAfterARestart(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*fixture){
@@ -163,6 +177,18 @@ func TestCheckBacksContinueAfterARestart(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCheckBacksContinueOnTheNextLeader(t *testing.T) {
+	withCheckBacks(t, broker.Config{}, func(_ *testing.T, f *fixture, c *client) {
+		r := f.follow()
+		c.order("a", "checks")
+		c.wantCheckBackAfter(10*time.Second, "a:1")
+		due := f.broker.Now() + 20_000
+		r.compare()
+		leader := r.promote(broker.Clock{})
+		leader.client().wantCheckBackAfter(time.Duration(due-leader.broker.Now())*time.Millisecond, "a:2")
+	})
 }
 
 func TestOneRoundAsksAboutMoreThanABatch(t *testing.T) {

@@ -58,6 +58,7 @@ type publishCounts struct {
 	run                                 uint64 // so many were of this kind
 	messages, returned, dropped, routed uint64
 	sizes                               Sizes
+	decisions                           uint64 // of transactions; they belong to no exchange
 
 	// What the reader has booked. The lock is a leaf, and free unless somebody asks: so booking costs little, however many numbers
 	// there are.
@@ -89,6 +90,15 @@ func (p *publishCounts) count(s *Session, to *exchangeCounts, size uint64, queue
 	p.run++
 }
 
+// countDecision counts a decision as a publish of its session, because its confirm is counted too. Decisions alternate with messages, so
+// it leaves their run alone. unlisted stands in for an exchange if there is no run.
+func (p *publishCounts) countDecision(s *Session, unlisted *exchangeCounts) {
+	if p.alike.session != s {
+		p.begin(kindOf{session: s, exchange: unlisted})
+	}
+	p.decisions++
+}
+
 func (p *publishCounts) begin(next kindOf) {
 	if p.alike.session == next.session && p.alike.exchange == next.exchange {
 		p.endRun()
@@ -116,15 +126,17 @@ func (p *publishCounts) book() {
 	if p.run > 0 {
 		p.endRun()
 	}
-	if p.messages == 0 {
+	all := p.messages + p.decisions
+	if all == 0 {
 		return
 	}
+	p.sizes.Counts[0] += p.decisions
 	if p.returned|p.dropped > 0 {
 		p.dropped -= min(p.returned, p.dropped) // a message that is returned was counted as dropped first
 		p.alike.session.shown.returned.Add(p.returned)
 		p.alike.session.shown.dropped.Add(p.dropped)
 	}
-	if p.alike.session.shown.published.Add(p.messages) == p.messages {
+	if p.alike.session.shown.published.Add(all) == all {
 		p.publishers.Add(1)
 	}
 	b := &p.booked
@@ -138,7 +150,7 @@ func (p *publishCounts) book() {
 	b.of.Returned += p.returned
 	b.of.Dropped += p.dropped
 	if p.alike.session.confirming {
-		b.all.Awaited += p.messages
+		b.all.Awaited += all
 		b.of.Awaited += p.messages
 	}
 	b.all.Routed += p.routed
@@ -146,7 +158,7 @@ func (p *publishCounts) book() {
 	b.all.Dropped += p.dropped
 	b.all.Sizes.add(&p.sizes)
 	b.Unlock()
-	p.messages, p.returned, p.dropped, p.routed, p.sizes = 0, 0, 0, 0, Sizes{}
+	p.messages, p.decisions, p.returned, p.dropped, p.routed, p.sizes = 0, 0, 0, 0, 0, Sizes{}
 }
 
 // tellExchange has the counts of an exchange what was booked for it.

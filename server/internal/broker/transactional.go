@@ -88,7 +88,7 @@ func (s *Session) publishDecision(id BranchID, p *message.Message) error {
 		return err
 	}
 	c := s.connection
-	c.publishing.Load().count(s, &c.vhost.decisions, 0, 0) // its confirm is counted too
+	c.publishing.Load().countDecision(s, &c.vhost.decisions)
 	return nil
 }
 
