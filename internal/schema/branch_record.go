@@ -46,14 +46,17 @@ type BranchRecord struct {
 
 	HeldMessage
 
+	// Messages counts the branch's messages. In a prepare and a held record it is the number that the writer knew of, so that a reader
+	// can tell when records are missing.
+	Messages uint64
 	// Checks counts the check-backs so far, in a check and in an outcome.
 	Checks uint64
 
 	// An outcome describes the branch that it ends. First is the branch's first record. If that is in the same batch, the writer sets
 	// Back, the distance to it, instead.
-	First, Back           uint64
-	Began                 int64
-	Messages, Acks, Bytes uint64
+	First, Back uint64
+	Began       int64
+	Acks, Bytes uint64
 	// Operator is who decided, and Peer from where. Both are empty if the owner did.
 	Operator, Peer string
 }
@@ -85,12 +88,12 @@ func (r *BranchRecord) AppendTo(dst []byte) []byte {
 	dst = appendText(append(dst, byte(r.Kind)), r.ID.key)
 	switch r.Kind {
 	case BranchPrepared:
-		dst = appendNumbers(r.appendUser(dst), uint64(len(r.Accepted)))
+		dst = appendNumbers(r.appendUser(dst), r.Messages, uint64(len(r.Accepted)))
 		for _, a := range r.Accepted {
 			dst = appendNumbers(dst, a.Queue, a.Record)
 		}
 	case BranchHeld:
-		dst = appendNumbers(appendText(dst, r.CheckQueue), uint64(r.Flags), bit(r.Scheduled)|bit(r.Sequenced)<<1)
+		dst = appendNumbers(appendText(appendNumbers(dst, r.Messages), r.CheckQueue), uint64(r.Flags), bit(r.Scheduled)|bit(r.Sequenced)<<1)
 		dst = appendNumbers(appendList(dst, r.Queues), uint64(len(r.Filters)))
 		for _, f := range r.Filters {
 			dst = appendList(appendNumbers(dst, f.Scope, bit(f.Entry)), f.Behind)
@@ -141,13 +144,11 @@ func appendList(dst []byte, numbers []uint64) []byte {
 
 var errBranchRecord = errors.New("malformed record of a prepared transaction")
 
-// Decode replaces r by the body of the publish with the given record number. It reuses the memory of Queues.
+// Decode replaces r by the body of the publish with the given record number. It reuses the memory of Queues, and of an
+// ID and a CheckQueue that stay the same.
 func (r *BranchRecord) Decode(body []byte, record uint64) error {
 	d := branchDecoder{rest: body}
-	kind, key, id := BranchKind(d.number(uint64(BranchForgotten))), d.bytes(), r.ID
-	if id.key != string(key) {
-		id.key = string(key)
-	}
+	kind, id, checkQueue := BranchKind(d.number(uint64(BranchForgotten))), BranchID{d.text(r.ID.key)}, r.CheckQueue
 	*r = BranchRecord{Kind: kind, ID: id, HeldMessage: HeldMessage{Queues: r.Queues[:0]}}
 	number, name, backend, _, ok := id.parts()
 	if !id.IsXA() {
@@ -156,11 +157,13 @@ func (r *BranchRecord) Decode(body []byte, record uint64) error {
 	switch kind {
 	case BranchPrepared:
 		r.decodeUser(&d)
+		r.Messages = d.number(math.MaxInt32)
 		for n := d.count(); n > 0 && !d.failed; n-- {
 			r.Accepted = append(r.Accepted, AcceptedEntry{d.number(math.MaxInt64), d.number(math.MaxInt64)})
 		}
 		ok = ok && id.IsXA()
 	case BranchHeld:
+		r.Messages, r.CheckQueue = d.number(math.MaxInt32), d.text(checkQueue)
 		r.HeldMessage.decode(&d)
 	case BranchChecked:
 		r.Checks = d.number(math.MaxInt32)
@@ -195,7 +198,7 @@ func (r *BranchRecord) decodeOutcome(d *branchDecoder, record uint64) {
 }
 
 func (m *HeldMessage) decode(d *branchDecoder) {
-	m.CheckQueue, m.Flags = string(d.bytes()), uint8(d.number(math.MaxUint8))
+	m.Flags = uint8(d.number(math.MaxUint8))
 	bits := d.number(3)
 	m.Scheduled, m.Sequenced = bits&1 != 0, bits&2 != 0
 	m.Queues = d.list(m.Queues)
@@ -243,6 +246,14 @@ func (d *branchDecoder) bytes() (text []byte) {
 	n := d.count()
 	text, d.rest = d.rest[:n:n], d.rest[n:]
 	return text
+}
+
+// text reads a text, without allocating if it is the likely one.
+func (d *branchDecoder) text(likely string) string {
+	if text := d.bytes(); string(text) != likely {
+		return string(text)
+	}
+	return likely
 }
 
 func (d *branchDecoder) list(dst []uint64) []uint64 {

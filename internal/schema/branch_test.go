@@ -19,15 +19,15 @@ var branchRecords = []struct {
 	encoded string
 }{
 	{
-		schema.BranchRecord{Kind: schema.BranchPrepared, ID: xid, User: ann, Accepted: []schema.AcceptedEntry{{Queue: 3, Record: 9}}},
-		"\x01\x10x\x01\x06global\x00branch\x03ann\x06oauth2\x07\x01\x03\x09",
+		schema.BranchRecord{Kind: schema.BranchPrepared, ID: xid, User: ann, Messages: 2, Accepted: []schema.AcceptedEntry{{Queue: 3, Record: 9}}},
+		"\x01\x10x\x01\x06global\x00branch\x03ann\x06oauth2\x07\x02\x01\x03\x09",
 	},
 	{
-		schema.BranchRecord{Kind: schema.BranchHeld, ID: orderID, User: ann, HeldMessage: schema.HeldMessage{
+		schema.BranchRecord{Kind: schema.BranchHeld, ID: orderID, User: ann, Messages: 1, HeldMessage: schema.HeldMessage{
 			CheckQueue: "ask", Queues: []uint64{3, 4}, Filters: []schema.HeldFilter{{Scope: 5, Entry: true, Behind: []uint64{4}}},
 			Flags: 32, Sequenced: true, Keys: []byte("\x01x\x01k"), Header: []byte("header"), Body: []byte("body"),
 		}},
-		"\x02\x12m\x07\x03ann\x06oauth2order\x03ask\x20\x02\x02\x03\x04\x01\x05\x01\x01\x04\x04\x01x\x01k\x06headerbody",
+		"\x02\x12m\x07\x03ann\x06oauth2order\x01\x03ask\x20\x02\x02\x03\x04\x01\x05\x01\x01\x04\x04\x01x\x01k\x06headerbody",
 	},
 	{schema.BranchRecord{Kind: schema.BranchChecked, ID: orderID, User: ann, Checks: 2}, "\x03\x12m\x07\x03ann\x06oauth2order\x02"},
 	{

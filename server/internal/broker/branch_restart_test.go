@@ -272,6 +272,30 @@ func TestDamagedHeldMessageLeavesItsBranchOpen(t *testing.T) {
 	want(t, "messages", c.inOrder("q"), "intact to be damaged")
 }
 
+func TestBranchThatHasLostARecordIsNotCommitted(t *testing.T) {
+	t.Parallel()
+	for text, name := range map[string]string{"owner": "x", "last of x": "x", "first of m": "m"} {
+		for _, harm := range []func(string){func(string) {}, loseIndex} {
+			f := open(t)
+			c := f.client()
+			c.prepareAs("x", c.workOf(c.durable("q"), "first of x", "last of x"))
+			f.succeeds(c.stageHeldAs("m", "", "q", persistent, "first of m"), c.stageHeldAs("m", "", "q", persistent, "last of m"), c.Flush())
+			f.stop()
+			f.harm(text)
+			harm(f.cfg.Data)
+			b, err := broker.Open(f.cfg) // not the fixture's, which verifies the log
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = b.VHost("/").Decide(branchID(name), true, broker.Decider{})
+			wantError(t, err, refusal.Broken, fmt.Sprintf("transaction %s cannot be committed: damage to the log has taken some of its records; "+
+				"roll it back, or restore a backup", branchID(name)))
+			_, err = b.VHost("/").Decide(branchID(name), false, broker.Decider{})
+			f.succeeds(err, b.Close())
+		}
+	}
+}
+
 // Older versions refuse the queue's purpose, and quote it.
 func TestOnlyAFolderThatHasHadBranchesNamesThem(t *testing.T) {
 	t.Parallel()

@@ -290,6 +290,44 @@ func TestUndoOfADeletionRespectsTheOutcome(t *testing.T) {
 	}
 }
 
+func TestUndoneDeletionAndPurgeDoubleNothing(t *testing.T) {
+	t.Parallel()
+	f := openWith(t, broker.Config{RetainBytes: 1 << 20})
+	c := f.client()
+	c.send(c.durable("purged"), "accepted", "ready")
+	c.prepareAs("x", c.acceptNext(c.workOf(c.durable("deleted"), "held"), "purged", 1))
+	_, purged := c.Purge("purged")
+	_, deleted := c.DeleteQueue("deleted", false, false)
+	f.succeeds(purged, deleted)
+	for _, name := range []string{"purged", "deleted"} {
+		_, err := c.Undo(past.Query{Queue: name}, false)
+		f.succeeds(err)
+	}
+	want(t, "ready", c.ready("purged"), 1)
+	c.commitEach("x")
+	f.crash(loseIndex)
+	c = f.client()
+	want(t, "purged queue", c.inOrder("purged"), "ready")
+	want(t, "queue with a new ID", c.inOrder("deleted"), "")
+}
+
+func TestRollbackCountsAsAReturn(t *testing.T) {
+	t.Parallel()
+	for everyReturnFails, left := range map[bool]int{false: 1, true: 0} {
+		f := openWith(t, broker.Config{EveryReturnFails: everyReturnFails})
+		c := f.client()
+		c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(1)}})
+		c.send("q", "m")
+		for range 2 {
+			c.prepareAs("x", c.acceptNext(c.workOf("q"), "q", 1))
+			f.restart()
+			c = f.client()
+			c.rollBackEach("x")
+		}
+		want(t, "ready", c.ready("q"), left)
+	}
+}
+
 func TestDeletedVirtualHostDropsItsBranches(t *testing.T) {
 	t.Parallel()
 	f := open(t)

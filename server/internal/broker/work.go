@@ -116,7 +116,7 @@ func (w *Work) Prepare(id BranchID, user access.Identity) error {
 		if err := vh.holdBranches(); err != nil {
 			return err
 		}
-		if err := batch.Prepare(h, id, user, w.accepted, now); err != nil {
+		if err := batch.Prepare(h, id, user, w.accepted, len(w.messages), now); err != nil {
 			return err
 		}
 		for _, m := range w.messages {

@@ -12,7 +12,7 @@ import (
 
 // Estimates of memory, in bytes. Bodies and headers stay in the log.
 const (
-	branchBytes   = 224
+	branchBytes   = 256
 	heldBytes     = 160 // with a part of its route, which messages mostly share
 	acceptedBytes = 48
 )
@@ -34,7 +34,8 @@ type branchChange struct {
 	checkQueue string
 	xa         *xaBranch // in a prepare; in the outcome of an XA branch it has only the user
 
-	// An outcome repeats these, because the branch's other records will be gone. A check has only checks.
+	// An outcome repeats these, because the branch's other records will be gone. A check has only checks. In a recovery, a
+	// prepare and a held message have the messages that the branch must have at least.
 	record                 segment.LSN
 	began                  int64
 	messages, acks, checks int32
@@ -56,9 +57,9 @@ func (h *Host) applyBranch(c *branchChange, lsn segment.LSN) {
 		return
 	}
 	if br == nil {
-		br = &branch{id: c.id, record: lsn, began: c.at}
-		if c.id.IsXA() {
-			br.xa = &xaBranch{}
+		br = &branch{id: c.id, hash: hashOf(c.id), record: lsn, began: c.at}
+		if br.held = br.first[:0]; c.id.IsXA() {
+			br.xa, br.unprepared = &xaBranch{}, c.kind == schema.BranchHeld
 		}
 		if outcomeOf(c.kind) == Undecided {
 			t.mapOf(br).put(br)
@@ -67,7 +68,7 @@ func (h *Host) applyBranch(c *branchChange, lsn segment.LSN) {
 	}
 	switch c.kind {
 	case schema.BranchPrepared:
-		br.xa, br.acks = c.xa, c.acks
+		br.xa, br.acks, br.expected = c.xa, c.acks, c.messages
 		t.charge(br, acceptedBytes*int64(c.acks))
 	case schema.BranchHeld:
 		t.hold(br, c, lsn)
@@ -93,6 +94,7 @@ func (t *branches) hold(br *branch, c *branchChange, lsn segment.LSN) {
 	m := c.held
 	m.lsn = lsn
 	br.held, br.messages, br.bytes = append(br.held, m), br.messages+1, br.bytes+c.bytes
+	br.expected = max(br.expected, c.messages)
 	for _, q := range m.route.Clients() {
 		q.Promise(1, int64(m.size))
 	}
@@ -137,7 +139,7 @@ func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
 		record = br.record
 	}
 	*br = branch{
-		id: br.id, record: record, began: c.began, xa: c.xa, bytes: c.bytes, messages: c.messages, acks: c.acks, checks: c.checks,
+		id: br.id, hash: br.hash, record: record, began: c.began, xa: c.xa, bytes: c.bytes, messages: c.messages, acks: c.acks, checks: c.checks,
 		outcome: outcome, last: lsn, at: c.at, operator: c.operator,
 	}
 	t.mapOf(br).put(br)
@@ -153,7 +155,7 @@ func (h *Host) dropBranch(br *branch) {
 		h.branchQueue().Discard(br.last)
 	}
 	m := t.mapOf(br)
-	if m.remove(br.id); m == &t.decided {
+	if m.remove(br); m == &t.decided {
 		t.outcomeBytes -= br.charged
 	}
 	br.last = 0
@@ -187,7 +189,7 @@ func (h *Host) forgetOutcomesBeyond(bytes, now int64, most int) (next int64) {
 		if br.last == 0 { // a later record has replaced it
 			continue
 		}
-		if len(t.decided.byID) <= maxOutcomes && t.outcomeBytes <= bytes {
+		if t.decided.count <= maxOutcomes && t.outcomeBytes <= bytes {
 			if end := br.at + h.of.cfg.Branches.OutcomeTime; end > now {
 				return max(end, now+sweepDelay)
 			}
@@ -313,7 +315,7 @@ func (r *branchReader) routeOf(m *schema.HeldMessage) *Route {
 // acceptAgain takes the entries of the open XA branches. Those that are missing were transient.
 func (r *branchReader) acceptAgain() error {
 	h := r.host
-	for _, br := range h.branches.xa.byID {
+	for br := range h.branches.xa.all {
 		for _, entry := range r.accepted[br.xa] {
 			q := h.Queues.ByID[segment.QueueID(entry.Queue)]
 			if q == nil {

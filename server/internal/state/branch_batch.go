@@ -46,13 +46,14 @@ type stagedBranch struct {
 
 // branchSteps is a batch's part in the branches.
 type branchSteps struct {
-	steps   []branchStep
-	staged  map[BranchID]stagedBranch
-	opened  int    // branches that the steps add to the table
-	changes uint64 // the host's branches.changes when all steps were valid
-	exact   bool   // a lost race refuses the batch
-	room    bool   // the host had memory for more branches
-	voiding map[int]bool
+	steps    []branchStep
+	staged   map[BranchID]stagedBranch
+	opened   int    // branches that the steps add to the table
+	changes  uint64 // the host's branches.changes when all steps were valid
+	promised int32  // how many messages the branch of a prepare will have
+	exact    bool   // a lost race refuses the batch
+	room     bool   // the host had memory for more branches
+	voiding  map[int]bool
 
 	// Scratch.
 	record        schema.BranchRecord
@@ -77,7 +78,7 @@ func (s *branchSteps) reset() {
 	const keepBytes = 64 << 10
 	clear(s.steps)
 	clear(s.staged)
-	s.steps, s.opened, s.exact, s.room = s.steps[:0], 0, false, false
+	s.steps, s.opened, s.promised, s.exact, s.room = s.steps[:0], 0, 0, false, false
 	if cap(s.read) > keepBytes || cap(s.head) > keepBytes {
 		s.read, s.head, s.record = nil, nil, schema.BranchRecord{}
 	}

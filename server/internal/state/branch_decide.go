@@ -74,7 +74,7 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 	}
 	h.Queues.Lock()
 	v := b.viewLocked(h, d.ID)
-	before, stored := v.ended(), v.stored
+	before, stored, incomplete := v.ended(), v.stored, v.stored != nil && v.stored.incomplete()
 	var accepted []queue.Accepted
 	if before == Undecided {
 		accepted = b.describeLocked(h, &c, &v)
@@ -93,7 +93,11 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 		return nil
 	case before != Undecided:
 		return refusal.Errorf(refusal.Precondition, "transaction %s has already been %s", d.ID, before)
+	case d.Commit && incomplete:
+		return refusal.Errorf(refusal.Broken, "transaction %s cannot be committed: damage to the log has taken some of its records; "+
+			"roll it back, or restore a backup", d.ID)
 	case d.Commit:
+		s.record.ID = d.ID // so that decoding does not allocate it
 		if err := b.readHeld(store); err != nil {
 			if now, ok := h.Branch(d.ID); stored != nil && (!ok || now.Outcome != Undecided) { // its records may be gone
 				return b.Decide(h, d, store)

@@ -35,7 +35,7 @@ func (l *BranchLimits) Check(messages int, bytes int64) error {
 // mayGrowLocked refuses a step for which the host has no room.
 func (b *Batch) mayGrowLocked(h *Host, v *branchView) error {
 	s, t, most := b.branches, &h.branches, h.of.cfg.Branches.Open
-	if !v.known() && len(t.xa.byID)+len(t.open.byID)+s.opened >= most {
+	if !v.known() && t.xa.count+t.open.count+s.opened >= most {
 		return refusal.AtLimit(refusal.Precondition, "vhost '%s' has reached its limit of %d open transactions; commit or roll back some", h.Name, most)
 	}
 	if s.room { // a batch is small, so one check will do
@@ -48,9 +48,9 @@ func (b *Batch) mayGrowLocked(h *Host, v *branchView) error {
 	return nil
 }
 
-// Prepare opens an XA branch with the entries that it has accepted. Hold adds its messages. The batch becomes exact: see
+// Prepare opens an XA branch with the entries that it has accepted. Hold must add so many messages. The batch becomes exact: see
 // [ErrBranchChanged]. Once it is committed, the slice belongs to the branch. Errors are *refusal.Error.
-func (b *Batch) Prepare(h *Host, id BranchID, user access.Identity, accepted []queue.Accepted, now int64) error {
+func (b *Batch) Prepare(h *Host, id BranchID, user access.Identity, accepted []queue.Accepted, messages int, now int64) error {
 	h.Queues.Lock()
 	v := b.viewLocked(h, id)
 	err := b.mayGrowLocked(h, &v)
@@ -61,7 +61,8 @@ func (b *Batch) Prepare(h *Host, id BranchID, user access.Identity, accepted []q
 		return err
 	}
 	s := b.branches
-	s.exact, s.record.User = true, schema.BranchUser(user)
+	s.exact, s.promised = true, int32(messages)
+	s.record.User, s.record.Messages = schema.BranchUser(user), uint64(messages)
 	for i := range accepted {
 		a := &accepted[i]
 		a.By = nil // it would keep the consumer's connection in memory for as long as the branch is open
@@ -81,11 +82,13 @@ func (b *Batch) Hold(h *Host, id BranchID, checkQueue string, p *message.Message
 	h.Queues.Lock()
 	v := b.viewLocked(h, id)
 	err := b.mayHoldLocked(h, &c, &v)
+	before, _ := v.size()
 	h.Queues.Unlock()
 	if err != nil {
 		return err
 	}
 	b.expect(&c.held, 1)
+	b.branches.record.Messages = uint64(max(before+1, b.branches.promised))
 	m := &b.branches.record.HeldMessage
 	*m = schema.HeldMessage{
 		CheckQueue: checkQueue, Queues: appendIDs(m.Queues[:0], r.Queues), Flags: uint8(p.Flags), Scheduled: p.Due != 0, Sequenced: p.Sequenced,

@@ -87,12 +87,19 @@ type branch struct {
 	record segment.LSN
 	began  int64
 
-	held []heldMessage // only appended to, so that a commit may read it without the lock
-	xa   *xaBranch     // nil for a transactional message
+	hash uint64  // of id
+	next *branch // with the same hash in its map
+
+	held  []heldMessage
+	first [1]heldMessage // room for held: most branches have one message
+	xa    *xaBranch      // nil for a transactional message
 
 	bytes                  int64
 	messages, acks, checks int32
 	outcome                Outcome
+	// A recovery may find that records are missing: the prepare, or some of the expected messages.
+	unprepared bool
+	expected   int32
 	// last is the record of the outcome or of the last check-back, at its time.
 	last segment.LSN
 	at   int64
@@ -127,36 +134,15 @@ type branches struct {
 	checkQueue        string    // the last one, which most branches share
 }
 
-// branchMap is a part of the table. The zero value is empty.
-type branchMap struct {
-	byID map[BranchID]*branch
-	peak int
-}
-
-func (m *branchMap) put(br *branch) {
-	if m.byID == nil {
-		m.byID = make(map[BranchID]*branch)
-	}
-	m.byID[br.id] = br
-	m.peak = max(m.peak, len(m.byID))
-}
-
-// remove removes a branch. A map never shrinks, so remove lets go of a large one once it is empty.
-func (m *branchMap) remove(id BranchID) {
-	const small = 8 << 10
-	if delete(m.byID, id); len(m.byID) == 0 && m.peak > small {
-		*m = branchMap{}
-	}
-}
-
 func (t *branches) find(id BranchID) *branch {
+	hash := hashOf(id)
 	if id.IsXA() {
-		return t.xa.byID[id]
+		return t.xa.find(id, hash)
 	}
-	if br := t.open.byID[id]; br != nil {
+	if br := t.open.find(id, hash); br != nil {
 		return br
 	}
-	return t.decided.byID[id]
+	return t.decided.find(id, hash)
 }
 
 // mapOf returns the map that has a branch.
@@ -174,6 +160,9 @@ func (t *branches) mapOf(br *branch) *branchMap {
 func (t *branches) close() {
 	t.xa, t.open, t.decided, t.outcomes, t.outcomeBytes = branchMap{}, branchMap{}, branchMap{}, nil, 0
 }
+
+// incomplete reports whether damage has taken records of an open branch.
+func (br *branch) incomplete() bool { return br.unprepared || br.messages < br.expected }
 
 func (br *branch) info() BranchInfo {
 	info := BranchInfo{
@@ -235,7 +224,7 @@ func (h *Host) Branch(id BranchID) (BranchInfo, bool) {
 func (h *Host) BranchAccepting(id segment.QueueID) (BranchID, bool) {
 	h.Queues.Lock()
 	defer h.Queues.Unlock()
-	for _, br := range h.branches.xa.byID {
+	for br := range h.branches.xa.all {
 		if slices.ContainsFunc(br.xa.accepted, func(a queue.Accepted) bool { return a.Queue.ID == id }) {
 			return br.id, true
 		}
@@ -271,8 +260,11 @@ func (h *Host) Branches(sets BranchSet) iter.Seq[BranchInfo] {
 				continue
 			}
 			h.Queues.Lock()
-			for _, br := range m.byID {
-				if some = append(some, br.info()); len(some) < atOnce {
+			for _, br := range m.byHash {
+				for ; br != nil; br = br.next {
+					some = append(some, br.info())
+				}
+				if len(some) < atOnce {
 					continue
 				}
 				if !pass() {
