@@ -33,13 +33,16 @@ func (w *Worker) evacuateSome() (more, waits bool) {
 	w.requests.Lock()
 	w.evacuations, w.requests.list = append(w.evacuations, w.requests.list...), nil
 	w.requests.Unlock()
-	var started []*queue.Queue // a second pass at the same time would copy the same messages
+	if len(w.evacuations) == 0 {
+		return false, false
+	}
+	started := map[*queue.Queue]bool{} // a second pass at the same time would copy the same messages
 	w.evacuations = slices.DeleteFunc(w.evacuations, func(v *evacuation) bool {
 		if !slices.Contains(w.cfg.State.Hosts(), v.host) {
 			v.then(nil)
 			return true
 		}
-		if slices.Contains(started, v.Queue) {
+		if started[v.Queue] {
 			return false
 		}
 		if v.host.CheckIndex() {
@@ -50,7 +53,7 @@ func (w *Worker) evacuateSome() (more, waits bool) {
 		if over {
 			v.then(err)
 		} else {
-			more, started = true, append(started, v.Queue)
+			more, started[v.Queue] = true, true
 		}
 		return over
 	})
