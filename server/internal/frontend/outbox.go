@@ -70,8 +70,12 @@ func (o *Outbox) AddEncoded(frames []byte) { o.update(func() { o.mu.addEncoded(f
 
 // AddCall has the writer's own goroutine call f when it has gathered all earlier items. That serves frames whose content depends on what
 // was sent before them.
-func (o *Outbox) AddCall(f func(*Output)) {
+func (o *Outbox) AddCall(f func(*Output)) { o.AddEncodedThenCall(nil, f) }
+
+// AddEncodedThenCall is AddEncoded and AddCall with nothing between them.
+func (o *Outbox) AddEncodedThenCall(frames []byte, f func(*Output)) {
 	o.update(func() {
+		o.mu.addEncoded(frames)
 		o.mu.addItem(isCall)
 		o.mu.calls = append(o.mu.calls, f)
 	})

@@ -60,6 +60,7 @@ func (c *conn) fail(err error) error {
 	c.Logger().Log(context.Background(), level, "closing connection", "error", why)
 	opened := c.state == running
 	c.release()
+	c.assembler.MaxBodySize, c.assembler.MaxPending = 0, c.assembler.Pending()+segmentMax // commands are discarded from now on
 	c.silent.Store(true)
 	c.send(0, &wire.ConnectionClose{ReplyCode: why.code, ReplyText: shorten(why.text, math.MaxUint8)})
 	if c.state = closing; !opened || why.final {

@@ -130,6 +130,19 @@ func TestAcquireWithoutAcceptRemoves(t *testing.T) {
 	f.wantReady("1")
 }
 
+func TestOnlyTheLatestCancelledBrowsersCanAcquire(t *testing.T) {
+	f := setUp(t, server.Config{})
+	f.publish("1")
+	var ids []uint32
+	for range 5 {
+		f.subscribe(wire.AcceptExplicit, wire.NotAcquired)
+		f.grant(1, wire.Unlimited)
+		ids = append(ids, f.receive("1")...)
+		f.run(&wire.MessageCancel{Destination: "d"})
+	}
+	f.want("acquired", f.acquire(wire.SetOf(ids...)), wire.SetOf(ids[1]))
+}
+
 func TestJMSSelector(t *testing.T) {
 	f := setUp(t, server.Config{})
 	for _, colour := range []string{"blue", "red"} {

@@ -127,3 +127,14 @@ func (l *ledger) dropFirst() {
 		*l = (*l)[1:]
 	}
 }
+
+// dropAll forgets the transfers of a subscription, and returns their number.
+func (l *ledger) dropAll(u *subscription) (n int) {
+	*l = slices.DeleteFunc(*l, func(r run) bool {
+		if r.of == u {
+			n += int(r.n)
+		}
+		return r.of == u
+	})
+	return n
+}

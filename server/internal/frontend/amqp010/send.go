@@ -47,6 +47,22 @@ func (g *sending) close(client *broker.Connection) {
 	g.recountLocked(client)
 }
 
+// cancel drops the transfers that hold the credit of a subscription which has ended.
+func (g *sending) cancel(u *subscription) {
+	g.Lock()
+	defer g.Unlock()
+	u.cancelled = true
+	g.incomplete.dropAll(u)
+}
+
+// forget drops the transfers that a browser has shown.
+func (g *sending) forget(u *subscription) {
+	g.Lock()
+	defer g.Unlock()
+	u.forgotten = true
+	g.browses -= g.browsed.dropAll(u)
+}
+
 // take removes the transfers in a client's set from one of the session's ledgers. The result is valid until the next call.
 func (s *session) take(from *ledger, set wire.SequenceSet) []run {
 	const keep = 256
@@ -75,8 +91,7 @@ func (s *session) hold(runs []run) {
 
 // sendCommand sends a command that is not a transfer. Any goroutine may call it.
 func (s *session) sendCommand(m wire.Method) {
-	s.conn.out.AddCall(func(out *frontend.Output) {
-		out.Buf = s.framer.Append(out.Buf, m)
+	s.conn.out.AddEncodedThenCall(s.framer.Append(nil, m), func(*frontend.Output) {
 		s.sending.Lock()
 		s.sending.count++
 		s.sending.Unlock()
@@ -159,6 +174,7 @@ func (u *subscription) sent(d *queue.Delivery, size int) {
 		return
 	}
 	switch {
+	case u.forgotten:
 	case u.consumer.Browses:
 		if g.browsed.add(run{id: id, ref: uint64(d.LSN), of: u, n: 1}); g.browses < browsedMax {
 			g.browses++
@@ -168,10 +184,11 @@ func (u *subscription) sent(d *queue.Delivery, size int) {
 	case u.explicit:
 		g.acquired.add(run{id: id, ref: uint64(d.Tag), n: 1})
 	}
-	switch u.returns.Load() {
-	case returnsMessages:
+	switch returns := u.returns.Load(); {
+	case u.cancelled:
+	case returns == returnsMessages:
 		g.incomplete.add(run{id: id, ref: uint64(d.Tag), of: u, n: 1})
-	case returnsBytes:
+	case returns == returnsBytes:
 		g.incomplete.add(run{id: id, ref: uint64(d.Tag), of: u, n: 1, size: uint32(size)})
 	}
 	g.recountLocked(u.session.conn.Client)

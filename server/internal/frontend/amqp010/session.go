@@ -20,11 +20,12 @@ type session struct {
 
 	doomed atomic.Bool // another goroutine has asked for its end
 
-	ended         bool // all that is left is its channel, until the client says that it is detached
-	entities      *entity.Session
-	subscriptions map[string]*subscription // by destination
-	tx            *transaction             // nil without tx.select
-	reserved      int                      // bytes of the virtual host's client memory
+	ended          bool // all that is left is its channel, until the client says that it is detached
+	entities       *entity.Session
+	subscriptions  map[string]*subscription // by destination
+	formerBrowsers []*subscription          // cancelled; the oldest first
+	tx             *transaction             // nil without tx.select
+	reserved       int                      // bytes of the virtual host's client memory
 
 	completion completion
 	sending    sending
@@ -192,7 +193,7 @@ func (s *session) release() {
 	}
 	s.Session.Close()
 	s.entities.Close()
-	s.subscriptions, s.tx = nil, nil
+	s.subscriptions, s.formerBrowsers, s.tx = nil, nil, nil
 	s.sending.close(s.conn.Client)
 	s.unreserve(s.reserved)
 }

@@ -1,6 +1,7 @@
 package amqp010
 
 import (
+	"slices"
 	"sync/atomic"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
@@ -22,6 +23,8 @@ type subscription struct {
 	memory   int
 
 	returns atomic.Uint32 // what completing a transfer gives back; the writer reads it
+
+	cancelled, forgotten bool // see sending.cancel and sending.forget; guarded by the session's sending
 
 	mode     wire.FlowMode
 	since    queue.Tag // deliveries up to this one give nothing back
@@ -89,12 +92,23 @@ func (s *session) withSubscription(destination string, do func(*subscription) er
 	return wire.Errorf(wire.NotFound, "the session has no subscription with the destination '%s'", destination)
 }
 
+// formerBrowsersMax is for how many of a session's cancelled browsers the messages can still be acquired. Each keeps its memory.
+const formerBrowsersMax = 4
+
 // cancel ends the subscription. The client keeps the messages that it has acquired.
 func (u *subscription) cancel() error {
 	s := u.session
 	delete(s.subscriptions, u.consumer.Tag)
-	s.unreserve(u.memory)
 	s.conn.Client.CancelConsumer(u.consumer)
+	if s.sending.cancel(u); !u.consumer.Browses {
+		s.unreserve(u.memory)
+		return nil
+	}
+	if s.formerBrowsers = append(s.formerBrowsers, u); len(s.formerBrowsers) > formerBrowsersMax {
+		s.sending.forget(s.formerBrowsers[0])
+		s.unreserve(s.formerBrowsers[0].memory)
+		s.formerBrowsers = slices.Delete(s.formerBrowsers, 0, 1)
+	}
 	return nil
 }
 
