@@ -206,6 +206,10 @@ bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in t
 bench-amqp1: ## CPU time per persistent message over AMQP 1.0 and 0-9-1, on Millrace and on RabbitMQ 4 if installed, into docs/amqp1: 2 minutes
 	$(MAKE) bench-compare SUITE=amqp1 ARGS="--rounds 3 --run-time 3s $(ARGS)"
 
+.PHONY: bench-amqp010
+bench-amqp010: build ## CPU time per persistent message over AMQP 0-10 and 0-9-1, in alternating rounds: under a minute
+	bin/millrace bench run amqp010 --against millrace --rounds 5 --scale 0.6 $(ARGS)
+
 # What it takes is bounded in benchmarks/figures/measure.go. Data is below TMPDIR, which must not be a memory file system.
 .PHONY: figures
 figures: build ## measure all that docs/performance.md shows and write it there: 35 minutes on a quiet machine; ARGS="-only limit,parts"

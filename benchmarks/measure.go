@@ -20,7 +20,7 @@ func measureCommand() *cobra.Command {
 	resolve, data := declareOptions(c.Flags())
 	command.Folder(c, "data")
 	command.Choices(c, "sync", "disk", "os")
-	command.Choices(c, "protocol", protocolAMQP, protocolAMQP1, protocolMQTT)
+	command.Choices(c, "protocol", protocols...)
 	command.Choices(c, "exchange", "default", "direct", "fanout", "topic", "headers")
 	command.List(c, "workload", workloadNames()...)
 	c.Args = command.Args()

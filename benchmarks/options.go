@@ -33,7 +33,7 @@ type output struct {
 	force bool // replace files in which there is something
 }
 
-const measureText = `Benchmark an AMQP 0-9-1, AMQP 1.0 or MQTT broker, with a predefined workload or one that you set up with flags.
+const measureText = `Benchmark an AMQP 0-9-1, 1.0, 0-10 or MQTT broker, with a predefined workload or one that you set up with flags.
 
 The default workload runs for 10 s with one producer, one queue and one consumer. It sends transient 1 KiB messages through
 the default exchange, with a prefetch count of 1,000 and one ack per 100 messages.
@@ -170,12 +170,12 @@ func newLoadFlags(flags *pflag.FlagSet) *loadFlags {
 }
 
 // workloads returns the named workloads, or the default one, as the flags change them. "all" includes the variants for TLS and
-// AMQP 1.0 only with a temporary broker. With --url, the scheme and --protocol decide for every workload.
+// other versions of AMQP only with a temporary broker. With --url, the scheme and --protocol decide for every workload.
 func (f *loadFlags) workloads(names []string, temporary bool) ([]load.Workload, error) {
 	var chosen []load.Workload
 	for _, name := range names {
 		if name == "all" {
-			chosen = append(chosen, slices.DeleteFunc(load.Catalogue(), func(w load.Workload) bool { return (w.TLS || w.AMQP1) && !temporary })...)
+			chosen = append(chosen, slices.DeleteFunc(load.Catalogue(), func(w load.Workload) bool { return (w.TLS || !w.AMQP091()) && !temporary })...)
 			continue
 		}
 		w, ok := load.Find(name)

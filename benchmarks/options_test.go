@@ -87,10 +87,10 @@ func TestOptionsMakeAWorkloadOfTheirOwn(t *testing.T) {
 
 func TestAllWorkloadsFollowTheProtocol(t *testing.T) {
 	t.Parallel()
-	for _, protocol := range []string{protocolAMQP, protocolAMQP1} {
+	for _, protocol := range []string{protocolAMQP, protocolAMQP1, protocolAMQP010} {
 		for _, w := range parsed(t, "--workload", "all", "--url", "amqp://h", "--protocol", protocol).workloads {
-			if w.AMQP1 != (protocol == protocolAMQP1) || w.ID == "W3A" {
-				t.Errorf("--protocol %s runs %s with AMQP1 = %t", protocol, w.ID, w.AMQP1)
+			if w.AMQP1 != (protocol == protocolAMQP1) || w.AMQP010 != (protocol == protocolAMQP010) || w.ID == "W3A" || w.ID == "W3B" {
+				t.Errorf("--protocol %s runs %s with AMQP1 = %t and AMQP010 = %t", protocol, w.ID, w.AMQP1, w.AMQP010)
 			}
 		}
 	}
@@ -146,7 +146,7 @@ func TestOptionsForMQTT(t *testing.T) {
 		}
 	}
 	for args, want := range map[string]string{
-		"--protocol stomp":                    `--protocol must be amqp, amqp1 or mqtt, not "stomp"`,
+		"--protocol stomp":                    `--protocol must be amqp, amqp1, amqp010 or mqtt, not "stomp"`,
 		"--protocol amqp1 --qos 1":            "--qos requires --protocol mqtt",
 		"--protocol amqp1 --consumer-arg a=1": "--consumer-arg cannot be used with AMQP 1.0",
 		"--protocol amqp1 --workload W11":     "only declares queues, which is always done over AMQP 0-9-1",

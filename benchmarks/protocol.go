@@ -15,10 +15,13 @@ import (
 
 // The values of --protocol.
 const (
-	protocolAMQP  = "amqp"
-	protocolAMQP1 = "amqp1"
-	protocolMQTT  = "mqtt"
+	protocolAMQP    = "amqp"
+	protocolAMQP1   = "amqp1"
+	protocolAMQP010 = "amqp010"
+	protocolMQTT    = "mqtt"
 )
+
+var protocols = []string{protocolAMQP, protocolAMQP1, protocolAMQP010, protocolMQTT}
 
 // notForMQTT are the flags of loads that MQTT has no word for.
 var notForMQTT = []string{
@@ -33,14 +36,14 @@ type protocol struct {
 }
 
 func (p *protocol) declare(flags *pflag.FlagSet) {
-	flags.StringVar(&p.name, "protocol", protocolAMQP, "amqp (0-9-1), amqp1 (1.0) or mqtt; with mqtt, --queues counts topics, and each consumer subscribes to one")
+	flags.StringVar(&p.name, "protocol", protocolAMQP, "amqp (0-9-1), amqp1 (1.0), amqp010 (0-10) or mqtt; with mqtt, --queues counts topics, and each consumer subscribes to one")
 	flags.Uint8Var(&p.qos, "qos", 0, "MQTT QoS: 0, 1 or 2")
 }
 
 func (p *protocol) validate(flags *pflag.FlagSet) error {
 	switch {
-	case p.name != protocolAMQP && p.name != protocolAMQP1 && p.name != protocolMQTT:
-		return fmt.Errorf("--protocol must be amqp, amqp1 or mqtt, not %q", p.name)
+	case !slices.Contains(protocols, p.name):
+		return fmt.Errorf("--protocol must be amqp, amqp1, amqp010 or mqtt, not %q", p.name)
 	case p.name != protocolMQTT && flags.Changed("qos"):
 		return errors.New("--qos requires --protocol mqtt")
 	case p.qos > 2:
@@ -57,16 +60,16 @@ func (p *protocol) validate(flags *pflag.FlagSet) error {
 	return errors.Join(faults...)
 }
 
-// adapt returns the workloads for this protocol. With all set, those that do not suit AMQP 1.0 are left out.
+// adapt returns the workloads for this protocol. With all set, those that do not suit it are left out.
 func (p *protocol) adapt(workloads []load.Workload, all bool) []load.Workload {
-	if p.name != protocolAMQP1 {
+	if p.name != protocolAMQP1 && p.name != protocolAMQP010 {
 		return workloads
 	}
 	if all {
-		workloads = slices.DeleteFunc(workloads, func(w load.Workload) bool { return w.AMQP1 || w.Mode == load.ModeDeclare })
+		workloads = slices.DeleteFunc(workloads, func(w load.Workload) bool { return !w.AMQP091() || w.Mode == load.ModeDeclare })
 	}
 	for i := range workloads {
-		workloads[i].AMQP1 = true
+		workloads[i].AMQP1, workloads[i].AMQP010 = p.name == protocolAMQP1, p.name == protocolAMQP010
 	}
 	return workloads
 }

@@ -67,9 +67,11 @@ func Catalogue() []Workload {
 			all = append(all, w)
 		}
 	}
-	w := all[slices.IndexFunc(all, func(w Workload) bool { return w.ID == "W3" })]
-	w.ID, w.Name, w.Summary, w.AMQP1 = "W3A", w.Name+"-amqp1", w.Summary+", over AMQP 1.0", true
-	return append(all, w)
+	a := all[slices.IndexFunc(all, func(w Workload) bool { return w.ID == "W3" })]
+	b := a
+	a.ID, a.Name, a.Summary, a.AMQP1 = "W3A", a.Name+"-amqp1", a.Summary+", over AMQP 1.0", true
+	b.ID, b.Name, b.Summary, b.AMQP010 = "W3B", b.Name+"-amqp010", b.Summary+", over AMQP 0-10", true
+	return append(all, a, b)
 }
 
 // Find returns the workload of that name or id. Each of two ids finds one that has both.

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/millrace-mq/millrace/server/client"
 )
 
 // link is a connection with the producers and consumers that use it, each by a channel of its own.
@@ -63,6 +66,21 @@ type end interface {
 	// lost is called when nothing will be read any more.
 	lost()
 }
+
+// dialSocket connects to the broker. When the context ends, the socket is closed.
+func dialSocket(ctx context.Context, a client.Address) (net.Conn, error) {
+	soon, cancel := context.WithTimeout(ctx, client.CallTimeout)
+	defer cancel()
+	socket, err := client.Connect(soon, a)
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s: %w", a.Host, err)
+	}
+	context.AfterFunc(ctx, func() { _ = socket.Close() })
+	return socket, nil
+}
+
+// sessionName names the session or link on a channel, in the protocols that need a name.
+func sessionName(channel uint16) string { return fmt.Sprint("bench-", channel) }
 
 // nextChannel returns the channel of the next end.
 func (l *link) nextChannel() uint16 { return uint16(len(l.ends) + 1) }

@@ -28,13 +28,10 @@ type session1 interface {
 
 // dialLink1 opens one of count connections. When the context ends, so does the connection.
 func dialLink1(ctx context.Context, a client.Address, count int) (*link, error) {
-	soon, cancel := context.WithTimeout(ctx, client.CallTimeout)
-	defer cancel()
-	socket, err := client.Connect(soon, a)
+	socket, err := dialSocket(ctx, a)
 	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", a.Host, err)
+		return nil, err
 	}
-	context.AfterFunc(ctx, func() { _ = socket.Close() })
 	conn, err := amqp1client.Open(socket, amqp1client.Config{
 		User: a.User, Password: a.Password, VHost: a.VHost, Product: Product, Timeout: client.CallTimeout, ReadSize: readSizeOf(count),
 	})
@@ -52,7 +49,7 @@ func (l *link1) open(s session1, a *amqp1.Attach) error {
 		return fmt.Errorf("the broker allows %d sessions on a connection; raise --connections", len(l.sessions))
 	}
 	channel := uint16(len(l.sessions))
-	l.sessions, a.Name = append(l.sessions, s), fmt.Sprint("bench-", channel)
+	l.sessions, a.Name = append(l.sessions, s), sessionName(channel)
 	begin := &amqp1.Begin{IncomingWindow: amqp1client.Window, OutgoingWindow: amqp1client.Window}
 	err := l.conn.Write(amqp1.AppendFrame(amqp1.AppendFrame(nil, channel, begin), channel, a))
 	for err == nil && !s.attached() {

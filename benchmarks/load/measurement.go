@@ -271,6 +271,9 @@ func (m *Measurement) dialLink(ctx context.Context, count int) (*link, error) {
 	if m.Workload.AMQP1 {
 		return dialLink1(ctx, m.Address, count)
 	}
+	if m.Workload.AMQP010 {
+		return dialLink010(ctx, m.Address, count)
+	}
 	conn, err := dial(ctx, m.Address, count)
 	if err != nil {
 		return nil, err

@@ -45,7 +45,7 @@ func TestWorkloadsOfAllKinds(t *testing.T) {
 		{"own name", func(w *Workload) { w.QueueName, w.Queues, w.Consumers = "mine", 2, 2 }},
 	}
 	for _, test := range tests {
-		inBothProtocols(t, test.name, func(t *testing.T, w Workload) {
+		inEveryProtocol(t, test.name, func(t *testing.T, w Workload) {
 			w.Name, w.Messages = "kinds", 400
 			test.change(&w)
 			m := Measurement{Workload: w, Address: address}
@@ -64,12 +64,14 @@ func TestWorkloadsOfAllKinds(t *testing.T) {
 	}
 }
 
-// inBothProtocols runs a test with the base workload for AMQP 0-9-1, and then with that for 1.0.
-func inBothProtocols(t *testing.T, name string, test func(*testing.T, Workload)) {
+// inEveryProtocol runs a test with the base workload for each version of AMQP.
+func inEveryProtocol(t *testing.T, name string, test func(*testing.T, Workload)) {
 	w := Base()
 	t.Run(name, func(t *testing.T) { test(t, w) })
 	w.AMQP1 = true
 	t.Run(name+", AMQP 1.0", func(t *testing.T) { test(t, w) })
+	w.AMQP1, w.AMQP010 = false, true
+	t.Run(name+", AMQP 0-10", func(t *testing.T) { test(t, w) })
 }
 
 func TestTimeLimitsAndWarmUps(t *testing.T) {

@@ -26,7 +26,7 @@ type producer struct {
 	timed   bool  // latency is measured
 	clock   clock
 	wake    chan struct{} // somebody else tells when a message is due; nil: it sleeps itself
-	credit  *credit       // nil in AMQP 0-9-1
+	credit  *credit       // nil except in AMQP 1.0
 	last    func()        // is called when all is sent, confirmed or not; it may be nil
 
 	// Owned by the sender.

@@ -29,6 +29,8 @@ type Workload struct {
 	TLS bool
 	// AMQP1 makes producers and consumers speak AMQP 1.0. Queues are still declared, counted and deleted over AMQP 0-9-1.
 	AMQP1 bool
+	// AMQP010 does the same for AMQP 0-10.
+	AMQP010 bool
 
 	Size       Sizes
 	Persistent bool
@@ -181,9 +183,11 @@ func (w *Workload) contradictions() (faults []error) {
 		{w.produces() && w.latency() && w.Size.least() < stampSize, fmt.Sprintf("latency needs bodies of %d bytes or more", stampSize)},
 		{(w.ConsumerRate > 0 || w.StopReading) && w.Connections > 0, "--consumer-rate and --stop-reading cannot be used with shared connections"},
 		{w.StopReading && (w.Mode != ModeFlow || w.Prefill > 0), "--stop-reading requires concurrent publishing, and cannot be used with --prefill"},
-		{w.AMQP1 && w.Mode == ModeDeclare, "this workload only declares queues, which is always done over AMQP 0-9-1"},
+		{w.AMQP1 && w.AMQP010, "a workload cannot use both AMQP 1.0 and AMQP 0-10"},
+		{!w.AMQP091() && w.Mode == ModeDeclare, "this workload only declares queues, which is always done over AMQP 0-9-1"},
 		{w.AMQP1 && len(w.ConsumerArguments) > 0, "--consumer-arg cannot be used with AMQP 1.0, which has no basic.consume"},
-		{w.AMQP1 && (w.Label != nil || len(w.Headers) > 0 || w.RejectEvery > 0), "labels, headers and rejections require AMQP 0-9-1"},
+		{w.AMQP010 && len(w.ConsumerArguments) > 0, "--consumer-arg cannot be used with AMQP 0-10, which has no basic.consume"},
+		{!w.AMQP091() && (w.Label != nil || len(w.Headers) > 0 || w.RejectEvery > 0), "labels, headers and rejections require AMQP 0-9-1"},
 		{w.IdleBindings > 0 && !w.keyed(), "--idle-bindings requires a direct, topic or headers exchange"},
 		{len(w.BindingKeys) > 0 && !w.keyed(), "--binding-key requires a direct, topic or headers exchange"},
 		{w.Exchange == ExchangeDefault && len(w.RoutingKeys) > 0, "--routing-key cannot be used with the default exchange, which routes by queue name"},
@@ -300,3 +304,6 @@ func (w *Workload) exchangeName() string {
 	}
 	return "millrace-bench." + w.Name
 }
+
+// AMQP091 reports whether producers and consumers speak AMQP 0-9-1.
+func (w *Workload) AMQP091() bool { return !w.AMQP1 && !w.AMQP010 }

@@ -92,29 +92,38 @@ func Run(ctx context.Context, cfg Config) (*Outcome, error) {
 		return nil, err
 	}
 	gone := make([]bool, len(o.Brokers))
-	for _, c := range cfg.Suite.Cases {
+	together := 1
+	if cfg.Suite.Paired {
+		together = 2
+	}
+	for cases := range slices.Chunk(cfg.Suite.Cases, together) {
 		if !slices.Contains(gone, false) {
 			return o, errors.New("no broker is left to measure")
 		}
-		rows := o.rowsOf(c)
-		cases := cfg.prepare(ctx, c, gone, o, rows)
-		if ctx.Err() != nil {
+		if cfg.runInTurns(ctx, cases, gone, o); ctx.Err() != nil {
 			return o, context.Cause(ctx)
 		}
-		for round := range cfg.Rounds {
-			for i := range cfg.Contenders {
-				if gone[i] || cases[i] == nil {
-					continue
-				}
-				var unreachable *load.Unreachable
-				gone[i] = errors.As(cfg.take(ctx, *cases[i], i, round, o, rows), &unreachable)
-				if ctx.Err() != nil {
-					return o, context.Cause(ctx)
+	}
+	return o, nil
+}
+
+// runInTurns runs all rounds of the cases. Each round measures every case on every broker that has not gone.
+func (cfg *Config) runInTurns(ctx context.Context, cases []Case, gone []bool, o *Outcome) {
+	rows, prepared := make([][]*Row, len(cases)), make([][]*Case, len(cases))
+	for n, c := range cases {
+		rows[n] = o.rowsOf(c)
+		prepared[n] = cfg.prepare(ctx, c, gone, o, rows[n])
+	}
+	for round := range cfg.Rounds {
+		for n := range cases {
+			for i, c := range prepared[n] {
+				if ctx.Err() == nil && !gone[i] && c != nil {
+					var unreachable *load.Unreachable
+					gone[i] = errors.As(cfg.take(ctx, *c, i, round, o, rows[n]), &unreachable)
 				}
 			}
 		}
 	}
-	return o, nil
 }
 
 // prepare returns the case as each broker will run it, or nil for a broker that cannot run it. It records TLS ports

@@ -64,7 +64,11 @@ func (r *Report) compared(rows []*Row) []section {
 		},
 		{
 			title: "Cost of AMQP 1.0", text: "Each broker's CPU time over AMQP 1.0, divided by its own over AMQP 0-9-1.",
-			table: r.protocolCosts(rows),
+			table: r.protocolCosts(rows, "A"),
+		},
+		{
+			title: "Cost of AMQP 0-10", text: "Each broker's CPU time over AMQP 0-10, divided by its own over AMQP 0-9-1.",
+			table: r.protocolCosts(rows, "B"),
 		},
 		{
 			title: "Latency", text: "Milliseconds, p50 / p99 / p99.9, at a fixed rate (open loop), from each message's scheduled send time. Lower is better. No latency is shown if the broker could not keep up with the rate.",

@@ -13,6 +13,7 @@ import (
 type Suite struct {
 	Name, Summary string
 	Cases         []Case
+	Paired        bool // each two cases are compared with each other, so their rounds alternate
 }
 
 // Case is one workload, and its place on an axis if the suite varies something.
@@ -25,7 +26,9 @@ type Case struct {
 }
 
 // All returns the suites.
-func All() []Suite { return []Suite{Compare(), Ordinary(), AMQP1(), Scaling(), Neighbours()} }
+func All() []Suite {
+	return []Suite{Compare(), Ordinary(), AMQP1(), AMQP010(), Scaling(), Neighbours()}
+}
 
 // Find returns the suite of that name.
 func Find(name string) (Suite, error) {
@@ -37,11 +40,11 @@ func Find(name string) (Suite, error) {
 	return all[i], nil
 }
 
-// Compare is the catalogue of workloads, without those for AMQP 1.0, which not every broker speaks.
+// Compare is the catalogue of workloads, without those for AMQP 1.0 and 0-10, which not every broker speaks.
 func Compare() Suite {
 	s := Suite{Name: "compare", Summary: "every named workload for AMQP 0-9-1: rate, CPU time, latency and memory"}
 	for _, w := range load.Catalogue() {
-		if !w.AMQP1 {
+		if w.AMQP091() {
 			s.Cases = append(s.Cases, Case{Workload: w})
 		}
 	}

@@ -2,15 +2,14 @@ package amqp1client
 
 import (
 	"crypto/rand"
-	"errors"
 	"fmt"
-	"io"
 	"math"
 	"net"
 	"net/url"
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/benchmarks/internal/buffered"
 	"github.com/millrace-mq/millrace/internal/amqp1"
 )
 
@@ -34,22 +33,17 @@ type Config struct {
 
 // Conn is a connection. One goroutine reads from it at a time. Several may write whole frames.
 type Conn struct {
+	*buffered.Conn
 	// FrameMax and ChannelMax are the limits that both sides accept.
 	FrameMax   int
 	ChannelMax uint16
 
-	socket    net.Conn
-	timeout   time.Duration
 	heartbeat *time.Timer // nil if the broker needs none
-
-	// Owned by the reading goroutine.
-	buf        []byte
-	start, end int // what has been read and not parsed
 }
 
 // Open logs in with SASL PLAIN and opens the connection. It closes the socket if it fails.
 func Open(socket net.Conn, cfg Config) (*Conn, error) {
-	c := &Conn{socket: socket, timeout: cfg.Timeout, buf: make([]byte, cfg.ReadSize)}
+	c := &Conn{Conn: buffered.New(socket, cfg.ReadSize, cfg.Timeout)}
 	err := c.logIn(cfg)
 	if err == nil {
 		err = c.open(cfg)
@@ -62,7 +56,7 @@ func Open(socket net.Conn, cfg Config) (*Conn, error) {
 }
 
 func (c *Conn) logIn(cfg Config) error {
-	if err := c.exchangeHeaders(amqp1.HeaderSASL); err != nil {
+	if err := c.ExchangeHeaders(amqp1.HeaderSASL, "AMQP 1.0"); err != nil {
 		return err
 	}
 	if _, err := await[*amqp1.SASLMechanisms](c); err != nil {
@@ -78,20 +72,8 @@ func (c *Conn) logIn(cfg Config) error {
 	return err
 }
 
-func (c *Conn) exchangeHeaders(header string) error {
-	err := c.Write([]byte(header))
-	for err == nil && c.end-c.start < len(header) {
-		err = c.fillSoon()
-	}
-	if errors.Is(err, io.EOF) || err == nil && string(c.buf[c.start:][:len(header)]) != header {
-		return errors.New("the server does not speak AMQP 1.0")
-	}
-	c.start += len(header)
-	return err
-}
-
 func (c *Conn) open(cfg Config) error {
-	if err := c.exchangeHeaders(amqp1.HeaderAMQP); err != nil {
+	if err := c.ExchangeHeaders(amqp1.HeaderAMQP, "AMQP 1.0"); err != nil {
 		return err
 	}
 	open := &amqp1.Open{ContainerID: rand.Text(), MaxFrameSize: amqp1.Some[uint32](maxFrame)}
@@ -129,21 +111,6 @@ func (c *Conn) sendHeartbeats(interval time.Duration) {
 	c.heartbeat.Reset(interval)
 }
 
-// SetTimeout limits how long reads and writes may take from now on; 0 is no limit.
-func (c *Conn) SetTimeout(d time.Duration) {
-	var deadline time.Time
-	if d > 0 {
-		deadline = time.Now().Add(d)
-	}
-	_ = c.socket.SetDeadline(deadline) // a closed socket fails when it is used
-}
-
-// Write writes whole frames.
-func (c *Conn) Write(frames []byte) error {
-	_, err := c.socket.Write(frames)
-	return err
-}
-
 // Send writes one frame.
 func (c *Conn) Send(channel uint16, p amqp1.Performative) error {
 	return c.Write(amqp1.AppendFrame(nil, channel, p))
@@ -152,32 +119,11 @@ func (c *Conn) Send(channel uint16, p amqp1.Performative) error {
 // Next returns the next frame in the read buffer that is not a heartbeat, if there is a whole one. It is valid until the next read.
 func (c *Conn) Next() (f amqp1.Frame, ok bool, err error) {
 	for {
-		f, n, err := amqp1.ParseFrame(c.buf[c.start:c.end], maxFrame)
-		if c.start += n; n == 0 || len(f.Body) > 0 {
+		f, n, err := amqp1.ParseFrame(c.Unread(), maxFrame)
+		if c.Discard(n); n == 0 || len(f.Body) > 0 {
 			return f, n > 0, err
 		}
 	}
-}
-
-// Fill reads once. It follows a Next that found no frame and no error.
-func (c *Conn) Fill() error {
-	c.end = copy(c.buf, c.buf[c.start:c.end])
-	c.start = 0
-	if c.end == len(c.buf) {
-		c.buf = append(c.buf, make([]byte, len(c.buf))...)
-	}
-	n, err := c.socket.Read(c.buf[c.end:])
-	if c.end += n; n > 0 {
-		return nil // an error comes again
-	}
-	return err
-}
-
-// fillSoon is Fill with a timeout.
-func (c *Conn) fillSoon() error {
-	_ = c.socket.SetReadDeadline(time.Now().Add(c.timeout))
-	defer func() { _ = c.socket.SetReadDeadline(time.Time{}) }()
-	return c.Fill()
 }
 
 // Read waits for the next frame.
@@ -187,7 +133,7 @@ func (c *Conn) Read() (amqp1.Frame, error) {
 		if ok || err != nil {
 			return f, err
 		}
-		if err := c.fillSoon(); err != nil {
+		if err := c.FillSoon(); err != nil {
 			return f, err
 		}
 	}
@@ -231,7 +177,7 @@ func (c *Conn) HangUp() {
 	if c.heartbeat != nil {
 		c.heartbeat.Stop()
 	}
-	_ = c.socket.Close() // nothing could be done about an error
+	c.Conn.HangUp()
 }
 
 // AppendTransfers appends the frames of a delivery, and returns their number. All but the first have only the handle of t.
