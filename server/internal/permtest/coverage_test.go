@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
@@ -95,6 +96,17 @@ func TestEveryAMQPMethodHasARowOrAReason(t *testing.T) {
 			if known && !id.FromServer() && rows[id.String()] == (amqpWithoutRows[id] != "") {
 				t.Errorf("%s needs either a row or an entry in amqpWithoutRows", id)
 			}
+		}
+	}
+}
+
+func TestEveryAMQP010CommandHasARowOrAReason(t *testing.T) {
+	rows := covered()
+	for n := range 1 << 16 {
+		code := amqp010.Code(n)
+		known := strings.Contains(code.String(), ".") // other codes print as numbers
+		if known && !code.IsControl() && rows["AMQP 0-10 "+code.String()] == (amqp010WithoutRows[code] != "") {
+			t.Errorf("%s needs either a row or an entry in amqp010WithoutRows", code)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package permtest
 
 import (
+	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/amqp1test"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/mqtt"
@@ -20,6 +21,14 @@ func listenerRows() []row {
 			conn := c.amqp1Over(listener)
 			c.begin()
 			conn.consume(amqp1test.From(ordersAddress), 1) // the message returns when the connection ends
+			c.expect(conn, secretBody)
+		}}
+	}
+	overAMQP010 := func(listener string) row {
+		return row{name: "listener " + listener + ": AMQP 0-10", needs: read, effect: shows(secretBody), readOnly: true, play: func(c *cell) {
+			conn := c.amqp010Over(listener)
+			c.begin()
+			conn.subscribe(amqp010.MessageSubscribe{Queue: "orders"}, 1) // the message returns when the connection ends
 			c.expect(conn, secretBody)
 		}}
 	}
@@ -56,6 +65,9 @@ func listenerRows() []row {
 		overAMQP1("amqp/ssl"),
 		overAMQP1("http/web-amqp"),
 		overAMQP1("https/web-amqp"),
+		overAMQP010("amqp/ssl"),
+		overAMQP010("http/web-amqp"),
+		overAMQP010("https/web-amqp"),
 		overMQTT("mqtt"),
 		overMQTT("mqtt/ssl"),
 		overMQTT("http/web-mqtt"),

@@ -22,6 +22,7 @@ const (
 	impersonate
 
 	isOwner // is the user who opened the tenant's connections
+	byToken // has its permissions from a token
 
 	// These follow from the others: see [rights.implied].
 	anyPermission    // configure, write or read
@@ -33,6 +34,7 @@ const (
 	seePolicies      // the API shows the policies of the virtual host
 	seeBodies        // may read the tenant's messages, from a queue or from the log
 	searchBodies     // the API's search finds the tenant's messages
+	anyBranch        // may list, join and decide the XA branches of other users
 )
 
 const (
@@ -58,6 +60,7 @@ func (r rights) implied() rights {
 		closeConnections: r.has(manage|isOwner) || r.has(administer),
 		seePolicies:      r.has(makePolicies|enter) || r.has(administer),
 		seeBodies:        r.has(read) || r.has(administer),
+		anyBranch:        r.has(write|read|topics) && !r.has(byToken),
 		searchBodies:     r.has(manage|enter|read) || r.has(administer),
 	} {
 		if follows {
@@ -117,7 +120,7 @@ var kinds = []kind{
 	// The positive controls: every row works for at least one of these.
 	{name: "owner", rights: permitted | policymaker | isOwner, ownersName: true},
 	{name: "administrator", rights: everything, tags: allTags, permission: allNames},
-	{name: "token", rights: everything, scopes: allScopes},
+	{name: "token", rights: everything | byToken, scopes: allScopes},
 
 	{name: "no login", tags: allTags, permission: allNames, anonymous: true},
 	{name: "no rights", rights: logIn},
