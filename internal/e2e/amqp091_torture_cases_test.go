@@ -116,7 +116,7 @@ func torturesOfHandshake() []torture {
 	}
 	return []torture{
 		{name: "version that does not exist", bare: true, do: sendRaw("AMQP\x09\x09\x09\x09"), want: ending{kind: headerAndHangsUp}},
-		{name: "version 0-10", bare: true, do: sendRaw("AMQP\x01\x01\x00\x0a"), want: ending{kind: headerAndHangsUp}},
+		{name: "version 0-11", bare: true, do: sendRaw("AMQP\x01\x01\x00\x0b"), want: ending{kind: headerAndHangsUp}},
 		{name: "HTTP", bare: true, do: sendRaw("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"), want: ending{kind: headerAndHangsUp}},
 		{name: "TLS", bare: true, do: sendRaw("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), want: ending{kind: headerAndHangsUp}},
 		{name: "eight zeros", bare: true, do: sendRaw(strings.Repeat("\x00", 8)), want: ending{kind: headerAndHangsUp}},

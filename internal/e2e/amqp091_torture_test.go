@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,6 +21,7 @@ import (
 
 	stock "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/amqp010test"
 	"github.com/millrace-mq/millrace/internal/amqp1test"
 	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -43,6 +45,8 @@ type torture struct {
 	once    bool // slow, so it runs only in the first round
 	// amqp1 makes it a case of AMQP 1.0, which checks the response itself.
 	amqp1 func(s *amqp1test.Session, sender, receiver *amqp1test.Link)
+	// amqp010 makes it a case of AMQP 0-10, which returns an error if the response is wrong.
+	amqp010 func(s *amqp010test.Session, queue string) error
 }
 
 // ending is the outcome of a torture for the connection.
@@ -97,7 +101,7 @@ func (e ending) matches(want ending) bool {
 // remain.
 func TestTorture(t *testing.T) {
 	b := brokertest.New(t, "--max-message-size", "1MiB")
-	cases := append(tortures(), amqp1Tortures()...)
+	cases := slices.Concat(tortures(), amqp1Tortures(), amqp010Tortures())
 	rounds := *tortureRounds
 	if b.External() {
 		rounds = 1
@@ -151,6 +155,10 @@ func TestTorture(t *testing.T) {
 func (c *torture) run(t *testing.T, b *brokertest.Broker) {
 	if c.amqp1 != nil {
 		c.runAMQP1(t, b)
+		return
+	}
+	if c.amqp010 != nil {
+		c.runAMQP010(t, b)
 		return
 	}
 	p, err := dialRaw(b)
