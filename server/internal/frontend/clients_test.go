@@ -59,6 +59,7 @@ type protocol interface {
 
 var protocols = map[string]protocol{
 	"AMQP 0-9-1": amqpProtocol{},
+	"AMQP 0-10":  amqp010Protocol{},
 	"AMQP 1.0":   amqp1Protocol{},
 	"MQTT 3.1.1": mqttProtocol{mqtt.V311},
 	"MQTT 5.0":   mqttProtocol{mqtt.V5},
@@ -123,13 +124,14 @@ type delivery struct {
 
 // client is a connection without heartbeats that can misbehave. A goroutine reads from it until it closes.
 type client struct {
-	t         *testing.T
-	protocol  protocol
-	conn      net.Conn
-	in        *bufio.Reader
-	published int
-	prefetch  int
-	partial   []byte // of a delivery that has several frames
+	t          *testing.T
+	protocol   protocol
+	conn       net.Conn
+	in         *bufio.Reader
+	published  int
+	prefetch   int
+	partial    []byte // of a delivery that has several frames
+	session010 session010
 
 	window struct {
 		sync.Mutex
