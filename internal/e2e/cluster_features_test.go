@@ -56,6 +56,7 @@ var clusterFeatures = map[string]func(*featureTrial) (check func()){
 	"backup":           useBackup,
 	"transient queues": useTransientQueues,
 	"subscriptions":    useSubscriptions,
+	"amqp 0-10":        useAMQP010,
 }
 
 // tryFeatures uses all features, changes the leader and checks them. It also reports whether the machine was so busy that another

@@ -2,7 +2,9 @@ package amqp010_test
 
 import (
 	"errors"
+	"io"
 	"math"
+	"net/http"
 	"net/url"
 	"strings"
 	"testing"
@@ -41,6 +43,19 @@ func TestOperatorSeesAndClosesTheConnection(t *testing.T) {
 	f.server.API(t, "DELETE", "connections/"+url.PathEscape(connections[0].Name), nil, nil)
 	f.wantClose(f.s.AwaitEnd(), wire.CloseForced)
 	f.want("redelivered", f.wantReady("1")[0].Header.Delivery.Redelivered, true)
+}
+
+func TestMetricsHaveTheProtocol(t *testing.T) {
+	f := setUp(t, server.Config{})
+	f.publish("1", "2")
+	response, err := http.Get("http://guest:guest@" + f.server.HTTP + "/metrics")
+	f.ok(err)
+	defer response.Body.Close()
+	metrics, err := io.ReadAll(response.Body)
+	f.ok(err)
+	if want := `rabbitmq_global_messages_confirmed_total{protocol="amqp010"} 2`; !strings.Contains(string(metrics), want) {
+		t.Errorf("the metrics lack %s", want)
+	}
 }
 
 func TestSilentClientGetsHeartbeatsAndIsClosed(t *testing.T) {
