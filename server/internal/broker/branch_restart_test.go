@@ -154,6 +154,23 @@ func TestOutcomeRecordAloneEndsABranch(t *testing.T) {
 	want(t, "records", c.branchRecords(), 1)
 }
 
+func TestIDOfAForgottenOutcomeBeginsANewBranch(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	c := f.client()
+	c.holdEach(c.durable("q"), "m")
+	f.broker.StopWorkers() // the log does not learn that the outcome is forgotten
+	c.commitEach("m")
+	vh := c.VHost()
+	vh.Queues.Lock()
+	vh.SweepBranches(f.broker.Now() + 25*time.Hour.Milliseconds())
+	vh.Queues.Unlock()
+	c.holdEach("q", "m")
+	f.crash()
+	c = f.client()
+	want(t, "state", []any{c.branchTable(), c.branchRecords(), c.ready("q")}, []any{"m prepared 1+0", 1, 1})
+}
+
 func TestTornBatchLeavesNoPartOfAPrepareOrACommit(t *testing.T) {
 	t.Parallel()
 	for torn, expected := range map[string]string{"prepare": "; a; ", "commit": "x prepared 2+1; ; "} {

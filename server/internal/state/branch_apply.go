@@ -44,11 +44,11 @@ type branchChange struct {
 
 func (h *Host) branchQueue() *queue.Queue { return h.branches.route.Load().Queues[0] }
 
-// applyBranch applies record lsn of the hidden queue. The state lock is held.
+// applyBranch applies record lsn of the hidden queue. Its ID is not that of a decided transactional message. The state lock is held.
 func (h *Host) applyBranch(c *branchChange, lsn segment.LSN) {
 	t := &h.branches
-	br := t.find(c.id)
-	if br != nil && br.outcome != Undecided { // in a recovery, the log may not know yet that the outcome was forgotten
+	br := t.mapOf(c.id).byID[c.id]
+	if br != nil && br.outcome != Undecided { // an operator's outcome is forgotten
 		h.dropBranch(br)
 		br = nil
 	}
@@ -57,13 +57,11 @@ func (h *Host) applyBranch(c *branchChange, lsn segment.LSN) {
 		return
 	}
 	if br == nil {
-		br = &branch{id: c.id, hash: hashOf(c.id), record: lsn, began: c.at}
+		br = &branch{id: c.id, record: lsn, began: c.at}
 		if br.held = br.first[:0]; c.id.IsXA() {
 			br.xa, br.unprepared = &xaBranch{}, c.kind == schema.BranchHeld
 		}
-		if outcomeOf(c.kind) == Undecided {
-			t.mapOf(br).put(br)
-		}
+		t.mapOf(c.id).put(br)
 		t.charge(br, branchBytes+int64(c.id.Len()))
 	}
 	switch c.kind {
@@ -139,12 +137,13 @@ func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
 		record = br.record
 	}
 	*br = branch{
-		id: br.id, hash: br.hash, record: record, began: c.began, xa: c.xa, bytes: c.bytes, messages: c.messages, acks: c.acks, checks: c.checks,
+		id: br.id, record: record, began: c.began, xa: c.xa, bytes: c.bytes, messages: c.messages, acks: c.acks, checks: c.checks,
 		outcome: outcome, last: lsn, at: c.at, operator: c.operator,
 	}
-	t.mapOf(br).put(br)
 	if t.charge(br, branchBytes+int64(br.id.Len())); br.xa == nil {
-		t.outcomes, t.outcomeBytes = append(t.outcomes, br), t.outcomeBytes+br.charged
+		t.decided.add(br)
+	} else {
+		t.xa.put(br)
 	}
 }
 
@@ -154,11 +153,11 @@ func (h *Host) dropBranch(br *branch) {
 	if br.last != 0 {
 		h.branchQueue().Discard(br.last)
 	}
-	m := t.mapOf(br)
-	if m.remove(br); m == &t.decided {
-		t.outcomeBytes -= br.charged
+	if br.set() == DecidedMessages {
+		t.decided.bytes -= br.charged
+	} else {
+		t.mapOf(br.id).remove(br.id)
 	}
-	br.last = 0
 	t.charge(br, -br.charged)
 }
 
@@ -171,7 +170,7 @@ func (h *Host) SweepBranches(now int64) (next int64) {
 // forgetOutcomes forgets the outcomes that are too many, and up to most that are too old. It returns when the next is too old, or 0.
 func (h *Host) forgetOutcomes(now int64, most int) (next int64) {
 	t := &h.branches
-	if len(t.outcomes) > 0 {
+	if len(t.decided.all) > 0 {
 		_, limit := h.Memory.Objects.Usage()
 		next = h.forgetOutcomesBeyond(limit/outcomeDivisor, now, most)
 	}
@@ -183,13 +182,12 @@ func (h *Host) forgetOutcomes(now int64, most int) (next int64) {
 }
 
 func (h *Host) forgetOutcomesBeyond(bytes, now int64, most int) (next int64) {
-	t := &h.branches
-	for ; len(t.outcomes) > 0; t.outcomes[0], t.outcomes = nil, t.outcomes[1:] {
-		br := t.outcomes[0]
-		if br.last == 0 { // a later record has replaced it
+	for l := &h.branches.decided; len(l.all) > 0; l.removeOldest() {
+		br := l.all[0]
+		if br.dropped() {
 			continue
 		}
-		if t.decided.count <= maxOutcomes && t.outcomeBytes <= bytes {
+		if len(l.all) <= maxOutcomes && l.bytes <= bytes {
 			if end := br.at + h.of.cfg.Branches.OutcomeTime; end > now {
 				return max(end, now+sweepDelay)
 			}
@@ -199,7 +197,6 @@ func (h *Host) forgetOutcomesBeyond(bytes, now int64, most int) (next int64) {
 		}
 		h.dropBranch(br)
 	}
-	t.outcomes = nil
 	return 0
 }
 
@@ -222,6 +219,9 @@ func (h *Host) RecoverBranches(read func(segment.LSN, func(segment.Record) error
 	err := eachEntry(h.branchQueue(), func(lsn segment.LSN) error {
 		err := read(lsn, r.decode)
 		if err == nil {
+			if old := h.branches.decided.find(r.change.id); old != nil { // the log does not know yet that it was forgotten
+				h.dropBranch(old)
+			}
 			h.applyBranch(&r.change, lsn)
 		} else if stays := unread(lsn, err); stays != nil {
 			return stays
@@ -315,7 +315,7 @@ func (r *branchReader) routeOf(m *schema.HeldMessage) *Route {
 // acceptAgain takes the entries of the open XA branches. Those that are missing were transient.
 func (r *branchReader) acceptAgain() error {
 	h := r.host
-	for br := range h.branches.xa.all {
+	for _, br := range h.branches.xa.byID {
 		for _, entry := range r.accepted[br.xa] {
 			q := h.Queues.ByID[segment.QueueID(entry.Queue)]
 			if q == nil {

@@ -2,6 +2,7 @@ package state
 
 import (
 	"iter"
+	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -87,9 +88,6 @@ type branch struct {
 	record segment.LSN
 	began  int64
 
-	hash uint64  // of id
-	next *branch // with the same hash in its map
-
 	held  []heldMessage
 	first [1]heldMessage // room for held: most branches have one message
 	xa    *xaBranch      // nil for a transactional message
@@ -127,38 +125,63 @@ type branches struct {
 	changes uint64
 
 	// Guarded by the state lock.
-	xa, open, decided branchMap
-	outcomes          []*branch // those in decided, the oldest first, and some that have left it
-	outcomeBytes      int64     // charged for decided
-	uncharged         int64     // what Memory.Objects has not been told yet
-	checkQueue        string    // the last one, which most branches share
+	xa, open   branchMap
+	decided    outcomeList
+	uncharged  int64  // what Memory.Objects has not been told yet
+	checkQueue string // the last one, which most branches share
+}
+
+// branchMap is a part of the table. The zero value is empty.
+type branchMap struct {
+	byID map[BranchID]*branch
+	peak int
+}
+
+func (m *branchMap) put(br *branch) {
+	if m.byID == nil {
+		m.byID = make(map[BranchID]*branch)
+	}
+	m.byID[br.id] = br
+	m.peak = max(m.peak, len(m.byID))
+}
+
+// remove removes a branch. A map never shrinks, so remove lets go of a large one once it is empty.
+func (m *branchMap) remove(id BranchID) {
+	const small = 8 << 10
+	if delete(m.byID, id); len(m.byID) == 0 && m.peak > small {
+		*m = branchMap{}
+	}
+}
+
+// mapOf returns the map for an ID. It does not have the outcomes of transactional messages.
+func (t *branches) mapOf(id BranchID) *branchMap {
+	if id.IsXA() {
+		return &t.xa
+	}
+	return &t.open
 }
 
 func (t *branches) find(id BranchID) *branch {
-	hash := hashOf(id)
-	if id.IsXA() {
-		return t.xa.find(id, hash)
-	}
-	if br := t.open.find(id, hash); br != nil {
+	if br := t.mapOf(id).byID[id]; br != nil || id.IsXA() {
 		return br
 	}
-	return t.decided.find(id, hash)
-}
-
-// mapOf returns the map that has a branch.
-func (t *branches) mapOf(br *branch) *branchMap {
-	switch {
-	case br.xa != nil:
-		return &t.xa
-	case br.outcome == Undecided:
-		return &t.open
-	}
-	return &t.decided
+	return t.decided.find(id)
 }
 
 // close frees the table of a deleted host.
-func (t *branches) close() {
-	t.xa, t.open, t.decided, t.outcomes, t.outcomeBytes = branchMap{}, branchMap{}, branchMap{}, nil, 0
+func (t *branches) close() { t.xa, t.open, t.decided = branchMap{}, branchMap{}, outcomeList{} }
+
+// dropped reports whether the branch has left the table.
+func (br *branch) dropped() bool { return br.charged == 0 }
+
+func (br *branch) set() BranchSet {
+	switch {
+	case br.xa != nil:
+		return XABranches
+	case br.outcome == Undecided:
+		return OpenMessages
+	}
+	return DecidedMessages
 }
 
 // incomplete reports whether damage has taken records of an open branch.
@@ -224,7 +247,7 @@ func (h *Host) Branch(id BranchID) (BranchInfo, bool) {
 func (h *Host) BranchAccepting(id segment.QueueID) (BranchID, bool) {
 	h.Queues.Lock()
 	defer h.Queues.Unlock()
-	for br := range h.branches.xa.all {
+	for _, br := range h.branches.xa.byID {
 		if slices.ContainsFunc(br.xa.accepted, func(a queue.Accepted) bool { return a.Queue.ID == id }) {
 			return br.id, true
 		}
@@ -242,41 +265,44 @@ const (
 	DecidedMessages                       // those whose outcome is remembered
 )
 
-// Branches yields branches in no particular order. It holds no lock while the caller runs, so a branch that changes meanwhile may be left
-// out, or be yielded once for each set.
+// Branches yields branches in no particular order. It holds no lock while the caller runs, so a branch that begins or ends meanwhile may
+// be left out.
 func (h *Host) Branches(sets BranchSet) iter.Seq[BranchInfo] {
 	const atOnce = 256
 	return func(yield func(BranchInfo) bool) {
-		var some []BranchInfo
-		pass := func() bool {
-			h.Queues.Unlock()
-			all := some
-			some = some[:0]
-			return !slices.ContainsFunc(all, func(info BranchInfo) bool { return !yield(info) })
-		}
-		t := &h.branches
-		for i, m := range [...]*branchMap{&t.xa, &t.open, &t.decided} {
-			if sets&(1<<i) == 0 {
-				continue
-			}
+		var infos []BranchInfo
+		for some := range slices.Chunk(h.listBranches(sets), atOnce) {
+			infos = infos[:0]
 			h.Queues.Lock()
-			for _, br := range m.byHash {
-				for ; br != nil; br = br.next {
-					some = append(some, br.info())
+			for _, br := range some {
+				if !br.dropped() && br.set()&sets != 0 {
+					infos = append(infos, br.info())
 				}
-				if len(some) < atOnce {
-					continue
-				}
-				if !pass() {
+			}
+			h.Queues.Unlock()
+			for _, info := range infos {
+				if !yield(info) {
 					return
 				}
-				h.Queues.Lock()
-			}
-			if !pass() {
-				return
 			}
 		}
 	}
+}
+
+func (h *Host) listBranches(sets BranchSet) (all []*branch) {
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
+	t := &h.branches
+	if sets&DecidedMessages != 0 {
+		all = slices.Clone(t.decided.all)
+	}
+	if sets&XABranches != 0 {
+		all = slices.AppendSeq(all, maps.Values(t.xa.byID))
+	}
+	if sets&OpenMessages != 0 {
+		all = slices.AppendSeq(slices.Grow(all, len(t.open.byID)), maps.Values(t.open.byID))
+	}
+	return all
 }
 
 // HoldsBranches reports whether the queue of branch records has been declared.
