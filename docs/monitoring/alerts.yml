@@ -126,6 +126,14 @@ groups:
           summary: "{{ $labels.queue }} in {{ $labels.vhost }} has {{ $value }} messages that failed their last retry"
           description: "'millrace queue waiting' lists them. Fix the cause and use 'millrace queue release', or use 'millrace queue cancel'."
 
+      - alert: MillraceTransactionsOverdue
+        expr: millrace_transactions_overdue{job="millrace"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} prepared transactions of kind {{ $labels.kind }} in {{ $labels.vhost }} are overdue"
+          description: "'millrace transaction ls' lists them. Check the producer or the transaction manager before you decide them by hand."
+
       - alert: MillraceUnroutable
         # An MQTT topic without subscribers is normal.
         expr: rate(rabbitmq_global_messages_unroutable_dropped_total{job="millrace",protocol=~"amqp091|amqp010|amqp10"}[5m]) > 0

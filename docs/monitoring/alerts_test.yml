@@ -100,6 +100,7 @@ tests:
       - {series: 'millrace_queue_messages_unacked{job="millrace",instance="a",vhost="/",queue="later"}', values: '10x60'}
       - {series: 'millrace_queue_consumers{job="millrace",instance="a",vhost="/",queue="later"}', values: '1x60'}
       - {series: 'millrace_queue_oldest_message_age_seconds{job="millrace",instance="a",vhost="/",queue="later"}', values: '1200+60x60'}
+      - {series: 'millrace_transactions_overdue{job="millrace",instance="a",vhost="/",kind="xa"}', values: '0x20 1x40'}
       - {series: 'millrace_queue_messages_parked{job="millrace",instance="a",vhost="/",queue="failing"}', values: '0x20 1x40'}
       - {series: 'rabbitmq_global_messages_unroutable_dropped_total{job="millrace",instance="a",protocol="amqp091"}', values: '0x20 0+10x40'}
       - {series: 'rabbitmq_auth_attempts_failed_total{job="millrace",instance="a",protocol="amqp091"}', values: '0x20 0+120x40'}
@@ -115,6 +116,7 @@ tests:
           - {labels: '{alertname="MillraceConsumersTooSlow",queue="slow"}', value: 1}
           - {labels: '{alertname="MillraceMessageStuck",queue="slow"}', value: 1}
           - {labels: '{alertname="MillraceMessagesParked",queue="failing"}', value: 1}
+          - {labels: '{alertname="MillraceTransactionsOverdue"}', value: 1}
           - {labels: '{alertname="MillraceUnroutable"}', value: 1}
           - {labels: '{alertname="MillraceLoginsRefused"}', value: 1}
           - {labels: '{alertname="MillraceConnectionChurn"}', value: 1}

@@ -111,6 +111,12 @@ func endpoints() []endpoint {
 		{get, "/api/mqtt-retained/{vhost}", inside, "List the retained messages of a virtual host: topic, truncate (payload bytes, default 1024)", listMQTTRetained},
 		{remove, "/api/mqtt-retained/{vhost}", inside, "Delete retained messages: filter (or topic) or prefix; dry_run=true only counts them", deleteMQTTRetained},
 
+		{get, "/api/transactions", management, "List prepared transactions, oldest first: id, prefix, user, kind, state, after, count", listTransactions},
+		{get, "/api/transactions/{vhost}", inside, "List the prepared transactions of a virtual host: id, prefix, user, kind, state, after, count", listTransactions},
+		{get, "/api/transactions/{vhost}/{record}", inside, "Show a prepared transaction, with its queues", showTransaction},
+		{post, "/api/transactions/{vhost}/{record}/commit", administrator, "Commit a prepared transaction; 409 if it has been rolled back", commitTransaction},
+		{post, "/api/transactions/{vhost}/{record}/rollback", administrator, "Roll back a prepared transaction; 409 if it has been committed", rollBackTransaction},
+
 		{get, "/api/exchanges", management, "List exchanges", listExchanges},
 		{get, "/api/exchanges/{vhost}", inside, "List the exchanges in a virtual host", listExchanges},
 		{get, "/api/exchanges/{vhost}/{exchange}", inside, "Show an exchange", showExchange},

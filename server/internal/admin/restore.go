@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/past"
@@ -35,7 +34,7 @@ func undo(r *request) (any, error) {
 		return nil, err
 	}
 	answer := object{
-		"kind": u.Kind, "queue": u.Queue.Name, "record": u.Records.From, "time": time.UnixMilli(u.Time).UTC().Format("2006-01-02T15:04:05.000Z"),
+		"kind": u.Kind, "queue": u.Queue.Name, "record": u.Records.From, "time": timeText(u.Time),
 		"messages": u.Count, "bytes": u.Bytes, "declares_queue": u.Declares, "bindings": u.Bound, "bindings_left_out": u.Unbound,
 		"dead_letters": u.LettersFound, "dead_letters_left_out": u.LettersTaken, "partial": u.Partial, "messages_missing": u.Missing, "dry_run": dryRun,
 		"repeats_left_out": u.Repeats, "bindings_withheld": u.Withheld,

@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -132,7 +131,7 @@ func waitingFields(m broker.WaitingMessage) object {
 	if m.State == broker.Parked {
 		field = "parked_at"
 	}
-	o[field] = time.UnixMilli(m.Until).UTC().Format("2006-01-02T15:04:05.000Z")
+	o[field] = timeText(m.Until)
 	return o
 }
 

@@ -33,6 +33,8 @@ type scrape struct {
 	log       monitor.Log
 	mqtt      MQTT
 	memory    []monitor.HostMemory
+
+	transactions []monitor.HostTransactions
 }
 
 // page writes one metric at a time. After an error, which means that the client has disconnected, it does nothing.

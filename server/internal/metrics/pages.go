@@ -43,6 +43,7 @@ func (v view) identify(endpoint string) *scrape {
 func (v view) look(endpoint string) *scrape {
 	s := v.identify(endpoint)
 	s.queues, s.memory = v.Monitor.Survey(v.scope.VHost, notable), v.Monitor.Memory(v.scope.VHost)
+	s.transactions = v.Monitor.OpenTransactions(v.scope.VHost)
 	if !v.whole() {
 		for _, c := range v.connections() {
 			s.node.Connections++
@@ -88,6 +89,7 @@ func (v view) totals(p *page) {
 	v.sums(p, amqp1Metrics, s, all)
 	v.sums(p, mqttMetrics, s, all)
 	p.metrics(memoryMetrics, s, all)
+	p.metrics(transactionMetrics, s, all)
 	objects(p, queueColumns, isNotable, func() []observed { return v.observe(s.queues.Notable) }, queueLabels)
 	v.cluster(p, s)
 	v.runtime(p)
@@ -111,6 +113,7 @@ func (v view) perObject(p *page) {
 	v.sums(p, amqp1Metrics, s, each)
 	v.sums(p, mqttMetrics, s, each)
 	p.metrics(memoryMetrics, s, each)
+	p.metrics(transactionMetrics, s, each)
 	v.cluster(p, s)
 	v.runtime(p)
 }

@@ -42,6 +42,9 @@ const (
 	DiskFills        = "disk-fills"
 	DamagedRecords   = "damaged-records"
 	CertificateEnds  = "certificate-expires"
+
+	UnansweredTransactions = "unanswered-transactions"
+	InDoubtTransactions    = "in-doubt-transactions"
 )
 
 const (
@@ -83,6 +86,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	}
 	all = append(all, growing(queues)...)
 	all = append(all, parked(queues)...)
+	all = append(all, m.overdueTransactions(pass)...)
 	all = append(all, m.unroutable(pass)...)
 	all = append(all, m.held(pass)...)
 	all = append(all, m.fullAccounts(pass)...)

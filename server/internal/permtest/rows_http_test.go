@@ -304,6 +304,8 @@ func (c *cell) fill(text string) string {
 		return url.PathEscape(c.ownersConnection())
 	case name == "channel":
 		return url.PathEscape(c.ownersConnection() + " (1)")
+	case name == "record":
+		return c.ownersTransaction()
 	case name == "port":
 		return strings.TrimPrefix(c.addresses["amqp"], "127.0.0.1:")
 	default:

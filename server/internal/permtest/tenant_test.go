@@ -226,6 +226,7 @@ func (v *tenant) snapshot(global bool) *snapshot {
 		add(section, list)
 	}
 	add("contents", get("/api/queues/{vhost}?columns=name,messages,messages_scheduled,state"))
+	add("transactions", openTransactions(get("/api/transactions/{vhost}")))
 	add("retained", get("/api/mqtt-retained/{vhost}?columns=topic,record"))
 	add("subscriptions", get("/api/mqtt-subscriptions/{vhost}"))
 	if v.owner.roundTrip(); !v.owner.ended {

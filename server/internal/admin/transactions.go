@@ -1,0 +1,189 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// A path names a transaction by its first record. An id would not do: it may be binary, and may name another transaction by the time
+// the operator has decided.
+
+const (
+	defaultTransactions = 100
+	maxTransactions     = 10_000
+	allBranches         = broker.XABranches | broker.OpenMessages | broker.DecidedMessages
+)
+
+// transactionFields is a transaction in JSON.
+type transactionFields struct {
+	VHost      string      `json:"vhost"`
+	Record     segment.LSN `json:"record"`
+	ID         string      `json:"id"`
+	Kind       string      `json:"kind"`
+	User       string      `json:"user"`
+	State      string      `json:"state"`
+	PreparedAt string      `json:"prepared_at"`
+	Messages   int         `json:"messages"`
+	Acks       int         `json:"acks"`
+	Bytes      int64       `json:"bytes"`
+	Queues     []string    `json:"queues,omitempty"`
+	CheckQueue string      `json:"check_queue,omitempty"`
+	Checks     int         `json:"checks"`
+	NextCheck  string      `json:"next_check_at,omitempty"`
+	DecidedAt  string      `json:"decided_at,omitempty"`
+	DecidedBy  string      `json:"decided_by,omitempty"`
+}
+
+func (r *request) transactionFields(t monitor.Transaction) transactionFields {
+	f := transactionFields{
+		VHost: t.VHost, Record: t.Record, ID: t.ID.Text(), Kind: t.ID.Kind(), User: t.User.Name, State: t.State, PreparedAt: timeText(t.Time),
+		Messages: t.Messages, Acks: t.Acks, Bytes: t.Bytes, Queues: t.Queues, CheckQueue: t.CheckQueue, Checks: t.Checks,
+	}
+	if t.Outcome != broker.Undecided {
+		f.DecidedAt = timeText(t.DecidedAt)
+	} else if t.CheckQueue != "" {
+		if next := r.api.Broker.NextCheck(t.BranchInfo); next != 0 {
+			f.NextCheck = timeText(next)
+		}
+	}
+	if r.user.MayMonitor() { // others do not learn the names of administrators
+		f.DecidedBy = t.Operator
+	}
+	return f
+}
+
+// timeText formats a time in ms.
+func timeText(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
+
+// maySeeTransaction follows the rule for connections.
+func (r *request) maySeeTransaction(t *broker.BranchInfo) bool {
+	return r.user.MayMonitor() || t.User == r.user.Identity()
+}
+
+// transactionList is an answer with a page of transactions. It is a struct so that the general query parameters leave it alone.
+type transactionList struct {
+	Items []transactionFields `json:"items"`
+	Total int                 `json:"total"`
+	Next  segment.LSN         `json:"next,omitempty"`
+}
+
+func listTransactions(r *request) (any, error) {
+	given := r.URL.Query()
+	query, err := r.transactionQuery(given)
+	after, badAfter := wholeNumber(given, "after", 0)
+	count, badCount := wholeNumber(given, "count", defaultTransactions)
+	if err := firstOf(err, badAfter, badCount); err != nil {
+		return nil, err
+	}
+	if count < 1 || count > maxTransactions {
+		return nil, badRequest(fmt.Sprintf("count must be from 1 to %d, not %d", maxTransactions, count))
+	}
+	query.After, query.Count = segment.LSN(after), int(count)
+	page := r.api.Monitor.Transactions(query)
+	list := transactionList{Items: make([]transactionFields, len(page.Items)), Total: page.Total}
+	for i, t := range page.Items {
+		list.Items[i] = r.transactionFields(t)
+	}
+	if page.More {
+		list.Next = page.Items[len(page.Items)-1].Record
+	}
+	return list, nil
+}
+
+// transactionQuery reads the filters. Decided transactional messages are many and need nobody, so only an id or a state selects them.
+func (r *request) transactionQuery(given url.Values) (q monitor.TransactionQuery, err error) {
+	id, prefix, user, kind, wanted := given.Get("id"), given.Get("prefix"), given.Get("user"), given.Get("kind"), given.Get("state")
+	byID, byUser := given.Has("id"), given.Has("user")
+	if given.Has("state") && !slices.Contains([]string{monitor.Prepared, monitor.Unanswered, monitor.Committed, monitor.RolledBack}, wanted) {
+		return q, badRequest(fmt.Sprintf("state must be prepared, unanswered, committed or rolled-back, not %.100q", wanted))
+	}
+	if q.Sets = allBranches; !byID && wanted != monitor.Committed && wanted != monitor.RolledBack {
+		q.Sets &^= broker.DecidedMessages
+	}
+	switch {
+	case kind == "xa":
+		q.Sets = broker.XABranches
+	case kind == "message":
+		q.Sets &^= broker.XABranches
+	case given.Has("kind"):
+		return q, badRequest(fmt.Sprintf("kind must be message or xa, not %.100q", kind))
+	}
+	only, one := r.names["vhost"]
+	q.VHost = func(name string) bool { return (!one || name == only) && r.maySee(name) }
+	q.Match = func(t monitor.Transaction) bool {
+		return r.maySeeTransaction(&t.BranchInfo) && (wanted == "" || t.State == wanted) && (!byUser || t.User.Name == user) &&
+			(!byID || t.ID.Text() == id) && (prefix == "" || strings.HasPrefix(t.ID.Text(), prefix))
+	}
+	return q, nil
+}
+
+// transaction finds the transaction in the path.
+func (r *request) transaction() (*state.Host, broker.BranchInfo, error) {
+	record, err := strconv.ParseUint(r.names["record"], 10, 63)
+	if err != nil {
+		return nil, broker.BranchInfo{}, badRequest(fmt.Sprintf("%.100q is not a record number", r.names["record"]))
+	}
+	h, err := r.host()
+	if err != nil {
+		return nil, broker.BranchInfo{}, err
+	}
+	for listed := range h.Branches(allBranches) {
+		if listed.Record != segment.LSN(record) || !r.maySeeTransaction(&listed) {
+			continue
+		}
+		if info, ok := h.Branch(listed.ID); ok && info.Record == listed.Record { // with its queues
+			return h, info, nil
+		}
+	}
+	return nil, broker.BranchInfo{}, &failure{http.StatusNotFound, "not_found", fmt.Sprintf("no transaction with record %d in vhost '%s'", record, h.Name)}
+}
+
+func showTransaction(r *request) (any, error) {
+	h, info, err := r.transaction()
+	if err != nil {
+		return nil, err
+	}
+	return r.transactionFields(r.api.Monitor.Describe(h.Name, info)), nil
+}
+
+func commitTransaction(r *request) (any, error) { return r.decideTransaction(true) }
+
+func rollBackTransaction(r *request) (any, error) { return r.decideTransaction(false) }
+
+// decideTransaction answers when the outcome is safe: see [broker.VHost.Decide].
+func (r *request) decideTransaction(commit bool) (any, error) {
+	if !r.mayEnter(r.names["vhost"]) {
+		if _, err := r.host(); err != nil {
+			return nil, err
+		}
+		return nil, &failure{http.StatusUnauthorized, "not_authorised", "User not authorised to access virtual host"}
+	}
+	h, before, err := r.transaction()
+	if err != nil {
+		return nil, err
+	}
+	vh, ok := h.Leader().(*broker.VHost)
+	if !ok {
+		return nil, broker.ErrNotLeader
+	}
+	info, err := vh.Decide(before.ID, commit, broker.Decider{Operator: r.user.Name, Peer: r.peer(), Record: before.Record})
+	if err != nil && info.Record == before.Record && info.Outcome != broker.Undecided {
+		return nil, &failure{http.StatusConflict, "conflict", fmt.Sprintf("transaction %s has already been %s", info.ID.Text(), info.Outcome)}
+	} else if err != nil {
+		return nil, err
+	}
+	if before.Outcome == broker.Undecided {
+		r.api.Logger.Info("transaction "+info.Outcome.String(), "vhost", h.Name, "transaction", info.ID.Text(), "record", info.Record, "user", r.user.Name)
+	}
+	return r.transactionFields(r.api.Monitor.Describe(h.Name, info)), nil
+}

@@ -1,0 +1,44 @@
+package permtest
+
+import (
+	"encoding/json"
+	"strconv"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// transactionRouteRows are the routes for prepared transactions. Their ids are as private as the names of connections.
+func transactionRouteRows() []row {
+	rows := []row{
+		route("GET /api/transactions", seeConnections|seeHost, shows(secretConnection)),
+		route("GET /api/transactions/{vhost}", seeConnections|seeHost, shows(secretConnection)),
+		route("GET /api/transactions/{vhost}/{record}", seeConnections|seeHost, shows(secretConnection)),
+		route("POST /api/transactions/{vhost}/{record}/commit", administer|enter, changes),
+		route("POST /api/transactions/{vhost}/{record}/rollback", administer|enter, changes),
+	}
+	for i := range rows {
+		rows[i] = rows[i].after(func(v *tenant) {
+			v.owner.publish("", "orders", secretBody, &amqp.Properties{Headers: amqp.Table{"x-transaction-id": secretConnection}})
+			v.owner.mustWork()
+		})
+	}
+	return rows
+}
+
+// ownersTransaction returns the record of the transaction that these rows open.
+func (v *tenant) ownersTransaction() string {
+	var page struct{ Items []struct{ Record int } }
+	check(v.t, json.Unmarshal(v.admin("GET /api/transactions/{vhost}?id="+secretConnection, nil), &page))
+	if len(page.Items) != 1 {
+		v.t.Fatalf("the owner has %d transactions", len(page.Items))
+	}
+	return strconv.Itoa(page.Items[0].Record)
+}
+
+// openTransactions lists the ids in a page of transactions, for a snapshot.
+func openTransactions(page []byte) []byte {
+	var listed struct{ Items []struct{ ID string } }
+	_ = json.Unmarshal(page, &listed) // the virtual host may be gone
+	ids, _ := json.Marshal(listed.Items)
+	return ids
+}
