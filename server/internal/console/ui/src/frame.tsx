@@ -17,6 +17,7 @@ import { Policies } from './pages/policies';
 import { QueuePage } from './pages/queue';
 import { Queues } from './pages/queues';
 import { SearchPage } from './pages/search';
+import { Transactions } from './pages/transactions';
 import { Users } from './pages/users';
 import { notify, stopAll } from './parts/notice';
 import { Empty } from './parts/panel';
@@ -64,6 +65,7 @@ const places: Place[] = [
     page: ([name]) => (name ? <ChannelPage name={name} /> : <Channels />),
   },
   { name: 'mqtt', title: 'MQTT', page: ([list]) => <MQTTPage list={list || 'sessions'} /> },
+  { name: 'transactions', title: 'Transactions', page: () => <Transactions /> },
   { name: 'search', title: 'Search', page: () => <SearchPage /> },
   { name: 'log', title: 'Log', may: mayReadLog, page: () => <LogPage /> },
   { name: 'users', title: 'Users', may: mayAdminister, apart: true, page: () => <Users /> },

@@ -11,6 +11,8 @@ export interface LogRecord {
   vhost?: string;
   queue?: string;
   reason?: string;
+  step?: string; // of a transaction
+  transaction?: string;
   span?: number;
   exchange?: string;
   routing_key?: string;

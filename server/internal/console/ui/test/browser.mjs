@@ -16,6 +16,7 @@ import routing from './steps/routing.mjs';
 import scale from './steps/scale.mjs';
 import search from './steps/search.mjs';
 import traffic from './steps/traffic.mjs';
+import transactions from './steps/transactions.mjs';
 import waiting from './steps/waiting.mjs';
 
 const [program] = process.argv.slice(2);
@@ -26,6 +27,7 @@ try {
   await login(test);
   await queues(test);
   await waiting(test);
+  await transactions(test);
   await beginGrowth(test);
   await routing(test);
   await admin(test);

@@ -30,6 +30,7 @@ const kinds: [kind: string, text: string][] = [
   ['unroutable', 'Unroutable messages'],
   ['ack,requeue,reject,expire,drop,replace,cancel,seek,dead-letter', 'Acks, rejects and drops'],
   ['wait', 'Retries and releases'],
+  ['transaction', 'Prepared transactions'],
   ['purge', 'Purges'],
   ['topology', 'Definition changes'],
   [all, 'All records'],
@@ -111,19 +112,20 @@ export function LogPage() {
           <Panel
             title={`Record ${count(chosen)}`}
             note={
-              shown?.body !== undefined && (
+              shown?.kind === 'publish' &&
+              shown.body !== undefined && (
                 <button type="button" class="btn small" onClick={() => open('publish')}>
                   Publish again…
                 </button>
               )
             }
           >
-            {shown && shown.kind !== 'publish' ? (
+            {shown && shown.kind !== 'publish' && shown.step !== 'held' ? (
               <pre>{visible(JSON.stringify(shown.change ?? shown, null, 2)).replaceAll('␊', '\n')}</pre>
             ) : (
               <Journey of={chosen} onRecord={choose} />
             )}
-            {shown?.kind === 'publish' && <Content of={messageOf(shown)} />}
+            {(shown?.kind === 'publish' || shown?.step === 'held') && <Content of={messageOf(shown)} />}
           </Panel>
         )}
       </div>
@@ -215,7 +217,7 @@ function Records({ of, chosen, onChoose }: { of: LogRecord[]; chosen: number; on
         {
           title: 'Details',
           clip: true,
-          cell: ({ kind, exchange, routing_key: key = '', queues, change, reason }) =>
+          cell: ({ kind, exchange, routing_key: key = '', queues, change, reason, step, transaction = '' }) =>
             queues?.[0] === 'client state' && key.startsWith('\0') ? (
               <span class="dim">MQTT session state</span>
             ) : kind === 'publish' ? (
@@ -223,7 +225,7 @@ function Records({ of, chosen, onChoose }: { of: LogRecord[]; chosen: number; on
                 <span class="dim">{visible(exchange || '(default)')}</span> <Name of={key} empty="" mono />
               </>
             ) : (
-              visible(`${change?.op ?? reason ?? kind}`)
+              visible(step ? `${step} ${transaction}` : `${change?.op ?? reason ?? kind}`)
             ),
         },
         {

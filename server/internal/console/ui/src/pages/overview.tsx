@@ -163,6 +163,11 @@ function Attention({ of }: { of: Finding }) {
           Open
         </a>
       )}
+      {of.kind.endsWith('-transactions') && (
+        <a href={href('transactions')} aria-label="Open transactions">
+          Open
+        </a>
+      )}
       {of.exchange !== undefined && of.vhost && (
         <a href={tried(of.vhost, of.exchange, of.routing_key ?? '')} aria-label={`Test key ${of.routing_key}`}>
           Test key

@@ -19,7 +19,17 @@ interface Consumer {
 
 /** Line is a line of 'millrace log explain'. */
 type Line =
-  | { kind: 'message'; lsn: number; time: string; exchange: string; routing_key: string; queues: string[]; from_queue?: string }
+  | {
+      kind: 'message';
+      lsn: number;
+      time: string;
+      exchange: string;
+      routing_key: string;
+      queues: string[];
+      from_queue?: string;
+      held?: boolean;
+    }
+  | { kind: 'transaction'; lsn: number; transaction: string; step: string; time: string; by?: string }
   | { kind: 'step'; lsn: number; exchange: string; matched?: Matched[] }
   | {
       kind: 'event';
@@ -41,6 +51,8 @@ type Line =
 const happenings: Record<string, [text: string, mood: string]> = {
   'handed-out': ['may have been delivered', ''],
   return: ['requeued', 'bad'],
+  'prepared-ack': ['acked in a prepared transaction', ''],
+  'ack-rollback': ['requeued by a rollback', 'bad'],
   ack: ['acked', 'done'],
   'no-ack': ['delivered with auto-ack', 'done'],
   reject: ['rejected', 'bad'],
@@ -60,6 +72,15 @@ const happenings: Record<string, [text: string, mood: string]> = {
   restart: ['lost in a restart (transient message)', 'bad'],
 };
 
+/** steps are the same for the steps of a transaction. */
+const steps: typeof happenings = {
+  prepare: ['prepared', ''],
+  held: ['message held', ''],
+  check: ['check-back sent', ''],
+  commit: ['committed', 'done'],
+  rollback: ['rolled back', 'bad'],
+};
+
 /** Journey shows what happened to a message, including its dead letters. */
 export function Journey({ of, onRecord }: { of: number; onRecord: (record: number) => void }) {
   const { body: lines, fault } = useLog<Line>('explain', { record: `${of}`, follow: 'true' });
@@ -73,7 +94,7 @@ function stopOf(line: Line, i: number, onRecord: (record: number) => void): Comp
     case 'message':
       return (
         <Stop key={i} time={line.time}>
-          <b>{line.from_queue ? 'Dead letter' : 'Published'}</b> to{' '}
+          <b>{line.from_queue ? 'Dead letter' : line.held ? 'Sent in a transaction' : 'Published'}</b> to{' '}
           {line.exchange ? <Name of={line.exchange} /> : 'the default exchange'}
           <p>
             record {count(line.lsn)}, key <Name of={line.routing_key} mono />
@@ -120,6 +141,15 @@ function stopOf(line: Line, i: number, onRecord: (record: number) => void): Comp
               </button>
             </p>
           )}
+        </Stop>
+      );
+    }
+    case 'transaction': {
+      const [text, mood] = steps[line.step] ?? [line.step, ''];
+      return (
+        <Stop key={i} time={line.time} mood={mood}>
+          <b>Transaction</b> <Name of={line.transaction} mono />: {text}
+          {line.by && ` by ${visible(line.by)}`}
         </Stop>
       );
     }

@@ -1,0 +1,173 @@
+// Prepared transactions: transactional messages and XA branches.
+import { useState } from 'preact/hooks';
+import { path, send } from '../api';
+import { count, counted, dateTime, size } from '../format';
+import { Dialog } from '../parts/dialog';
+import { Chip, Empty, Facts, Head, Panel } from '../parts/panel';
+import { Action, Rows } from '../parts/rows';
+import { Filter } from '../parts/table';
+import { Name, visible } from '../parts/text';
+import { usePolled } from '../poll';
+import { setQuery, useRoute } from '../route';
+import { listOf, mayAdminister, useScope } from '../scope';
+
+const moods = { prepared: '', unanswered: 'warn', committed: 'ok', 'rolled-back': 'bad' } as const;
+
+interface Transaction {
+  vhost: string;
+  record: number;
+  id: string;
+  kind: 'message' | 'xa';
+  user: string;
+  state: keyof typeof moods;
+  prepared_at: string;
+  messages: number;
+  acks: number;
+  bytes: number;
+  queues?: string[]; // not in lists
+  check_queue?: string;
+  checks: number;
+  decided_by?: string;
+}
+
+interface Page {
+  items: Transaction[];
+  total: number;
+  next?: number;
+}
+
+type Verb = 'commit' | 'rollback';
+
+const pollDelay = 2000; // ms
+
+export function Transactions() {
+  const scope = useScope();
+  const { query } = useRoute();
+  const [prefix, state] = [query.get('name') ?? '', query.get('state') ?? ''];
+  const list = `${listOf('transactions', scope)}?${new URLSearchParams({ prefix, ...(state && { state }) })}`;
+  return (
+    <>
+      <Head title="Transactions">
+        <Filter label="Filter transactions" placeholder="ID begins with" />
+        <select
+          class="pick"
+          aria-label="State"
+          value={state}
+          onChange={(event) => setQuery({ state: event.currentTarget.value })}
+        >
+          <option value="">All states</option>
+          {Object.keys(moods).map((name) => (
+            <option key={name}>{name}</option>
+          ))}
+        </select>
+      </Head>
+      <List key={list} address={list} />
+    </>
+  );
+}
+
+function List({ address }: { address: string }) {
+  const scope = useScope();
+  const [starts, setStarts] = useState<number[]>([]); // the record before each page but the first
+  const [open, setOpen] = useState<{ of: Transaction; verb?: Verb }>();
+  const { body: page, failure } = usePolled<Page>(`${address}&after=${starts.at(-1) ?? 0}`, () => pollDelay);
+  const next = page?.next;
+  const actions = (of: Transaction) =>
+    mayAdminister(scope) &&
+    (of.state === 'prepared' || of.state === 'unanswered') && (
+      <>
+        <Action label={`Commit ${visible(of.id)}`} does={() => setOpen({ of, verb: 'commit' })}>
+          Commit
+        </Action>
+        <Action label={`Roll back ${visible(of.id)}`} does={() => setOpen({ of, verb: 'rollback' })} bad>
+          Roll back
+        </Action>
+      </>
+    );
+  return (
+    <Panel title="Prepared transactions" note={page && count(page.total)}>
+      {failure && <p class="fault">{failure.message}</p>}
+      {page?.items.length === 0 && <Empty>No transactions found.</Empty>}
+      {!!page?.items.length && (
+        <Rows
+          stacks
+          label="Prepared transactions"
+          of={page.items}
+          id={({ record }) => record}
+          columns={[
+            {
+              title: 'Record',
+              cell: (of) => (
+                <Action label={`Show record ${of.record}`} does={() => setOpen({ of })}>
+                  {count(of.record)}
+                </Action>
+              ),
+            },
+            { title: 'ID', clip: true, cell: ({ id }) => <Name of={id} mono /> },
+            { title: 'User', clip: true, cell: ({ user }) => <Name of={user} /> },
+            { title: 'State', cell: ({ state }) => <Chip kind={moods[state]}>{state}</Chip> },
+            { title: 'Prepared', wide: true, cell: (of) => dateTime(Date.parse(of.prepared_at)) },
+            { title: 'Messages', num: true, wide: true, cell: ({ messages }) => count(messages) },
+            { title: 'Actions', untitled: true, num: true, cell: actions },
+          ]}
+        />
+      )}
+      {(starts.length > 0 || next) && (
+        <div class="waiting">
+          <button type="button" class="btn" disabled={starts.length === 0} onClick={() => setStarts(starts.slice(0, -1))}>
+            Older
+          </button>
+          <button type="button" class="btn" disabled={!next} onClick={() => next && setStarts([...starts, next])}>
+            Newer
+          </button>
+        </div>
+      )}
+      {open?.verb && <Decide of={open.of} verb={open.verb} onClose={() => setOpen(undefined)} />}
+      {open && !open.verb && (
+        <Dialog title={`Record ${count(open.of.record)}`} onClose={() => setOpen(undefined)}>
+          <Details of={open.of} />
+        </Dialog>
+      )}
+    </Panel>
+  );
+}
+
+const addressOf = ({ vhost, record }: Transaction) => `/api/transactions${path(vhost, `${record}`)}`;
+
+function Details({ of: listed }: { of: Transaction }) {
+  const of = usePolled<Transaction>(addressOf(listed), () => undefined).body ?? listed;
+  return (
+    <Facts
+      of={[
+        ['ID', <Name of={of.id} mono />],
+        ['Kind', of.kind === 'xa' ? 'XA branch' : 'transactional message'],
+        ['Virtual host', <Name of={of.vhost} />],
+        ['User', <Name of={of.user} />],
+        ['Prepared', dateTime(Date.parse(of.prepared_at))],
+        ['Publishes', of.messages > 0 && `${counted(of.messages, 'message')}, ${size(of.bytes)}`],
+        ['Acks', of.acks > 0 && counted(of.acks, 'message')],
+        ['Queues', of.queues && <Name of={of.queues.join(', ')} />],
+        ['Check-backs', of.check_queue && `${count(of.checks)} sent to queue ${visible(of.check_queue)}`],
+        ['Decided by', of.decided_by && <Name of={of.decided_by} />],
+      ]}
+    />
+  );
+}
+
+function Decide({ of, verb, onClose }: { of: Transaction; verb: Verb; onClose: () => void }) {
+  const commits = verb === 'commit';
+  const text = commits ? 'Commit' : 'Roll back';
+  const decide = async () => {
+    await send('POST', `${addressOf(of)}/${verb}`);
+    return commits ? 'Transaction committed.' : 'Transaction rolled back.';
+  };
+  return (
+    <Dialog title={`${text} this transaction?`} submit={text} danger={!commits} act={decide} onClose={onClose}>
+      <Details of={of} />
+      <p>
+        {commits ? 'Its messages enter their queues.' : 'Its messages are dropped.'} This cannot be undone, so find out first what
+        the {of.kind === 'xa' ? 'transaction manager' : 'producer'} has decided.
+      </p>
+    </Dialog>
+  );
+}
