@@ -12,6 +12,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/selection"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -23,8 +24,9 @@ func AuditCommand() *cobra.Command {
 		Use:   "audit",
 		Short: "list purges, deletions and changes to users, permissions and policies",
 		Long: `List purges, deletions and changes to users, permissions and policies, oldest first, with the user and address
-that made each one. Waiting messages that were released or cancelled are listed too. The list comes from the log, so
---retain-bytes and --retain-time of millrace serve limit its age. The broker can be running.`,
+that made each one. Waiting messages that were released or cancelled are listed too, and transactions that were decided by
+hand. The list comes from the log, so --retain-bytes and --retain-time of millrace serve limit its age. The broker
+can be running.`,
 		Example: "\n  millrace audit --since 2d\n  millrace audit --json | jq 'select(.by == \"ann\")'",
 		GroupID: command.GroupHistory,
 	}
@@ -53,7 +55,7 @@ func audit(c *cobra.Command, data, since string, asJSON bool) error {
 		return err
 	}
 	defer p.close()
-	asked := selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String()}}
+	asked := selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), history.TransactionKind}}
 	filter, err := asked.Compile(time.Now(), p)
 	if err != nil {
 		return command.Usage(err)
@@ -63,21 +65,14 @@ func audit(c *cobra.Command, data, since string, asJSON bool) error {
 	encoder.SetEscapeHTML(false)
 	p.begin(filter.Start(p.reader.Find))
 	for p.next() {
-		r := p.record()
-		if r.Kind() != segment.KindTopology || !filter.Match(r, p.when, nil) {
+		if !filter.Match(p.record(), p.when, p.queues) {
 			continue
 		}
-		table, err := amqp.RawTable(r.Payload()).Decode()
-		by, _ := table["by"].(string)
-		if err != nil || by == "" {
+		d := p.deed()
+		if d.By == "" {
 			continue
 		}
-		host, _ := amqp.Int(table["vhost"])
-		d := deedOf(table)
-		d.LSN, d.Time, d.By = uint64(p.lsn()), render.Time{Time: p.when}, by
-		if name, ok := p.VHostName(uint32(host)); ok && d.VHost == "" && !strings.HasPrefix(d.Did, "vhost.") {
-			d.VHost = name
-		}
+		d.LSN, d.Time = uint64(p.lsn()), render.Time{Time: p.when}
 		if asJSON {
 			err = encoder.Encode(d)
 		} else {
@@ -88,6 +83,40 @@ func audit(c *cobra.Command, data, since string, asJSON bool) error {
 		}
 	}
 	return p.end(c)
+}
+
+// deed describes the current record, a change of the topology or a step of a transaction. By is empty unless it belongs in the list.
+func (p *past) deed() deed {
+	r := p.record()
+	if r.Kind() != segment.KindTopology {
+		return p.decision()
+	}
+	table, err := amqp.RawTable(r.Payload()).Decode()
+	if err != nil {
+		return deed{}
+	}
+	host, _ := amqp.Int(table["vhost"])
+	d := deedOf(table)
+	d.By, _ = table["by"].(string)
+	if name, ok := p.VHostName(uint32(host)); ok && d.VHost == "" && !strings.HasPrefix(d.Did, "vhost.") {
+		d.VHost = name
+	}
+	return d
+}
+
+// decision describes an operator's commit or rollback. It trusts only a known queue: a client's message may look like a decision.
+func (p *past) decision() deed {
+	b, err := history.ReadBranchRecord(p.record())
+	if err != nil || !b.IsOutcome() || p.topology.Queue(p.queues[0]) == nil {
+		return deed{}
+	}
+	d := deed{By: b.Operator, From: b.Peer, Did: "transaction." + b.Kind.String(), What: b.ID.Text()}
+	d.VHost, _ = p.VHostName(p.record().VHost())
+	d.Detail = fmt.Sprintf("prepared by %s in record %d, %s", b.User.Name, b.First, counted(b.Messages, "message"))
+	if b.Acks > 0 {
+		d.Detail += ", " + counted(b.Acks, "ack")
+	}
+	return d
 }
 
 // deedOf says what a change was about.

@@ -100,7 +100,14 @@ func (s *shown) see() error {
 
 func (s *shown) show(r segment.Record, when time.Time, queues []segment.QueueID) error {
 	host, _ := s.past.VHostName(r.VHost())
-	return s.renderer.Write(render.Entry{Record: r, Time: when, Queues: queues, VHostDeleted: s.past.former.count(r, host)})
+	return s.renderer.Write(render.Entry{
+		Record: r, Time: when, Queues: queues, VHostDeleted: s.past.former.count(r, host), Branch: s.past.IsBranchRecord(r, queues),
+	})
+}
+
+// IsBranchRecord lets a filter recognize the records of prepared transactions.
+func (p *past) IsBranchRecord(r segment.Record, queues []segment.QueueID) bool {
+	return p.topology.IsBranchRecord(r, queues)
 }
 
 // QueueName and VHostName know what things were called at the present record.

@@ -2,6 +2,7 @@ package tools
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -24,7 +25,8 @@ func explainCommand() *cobra.Command {
 		Short: "show how a message was routed and what happened to it",
 		Long: `Show how a message was routed: its exchange, the bindings that matched at the time, and its queues. Then show what
 happened to it in each queue: which consumer acked, rejected or requeued it, why it waited, and whether it expired,
-was dropped or was dead-lettered. Notes say where the log is incomplete.
+was dropped or was dead-lettered. For a message of a prepared transaction, also show the prepare and the outcome. Notes
+say where the log is incomplete.
 
 Give the message's record number, which log search and log cat print, or its --message-id.`,
 		Example: `
@@ -88,7 +90,7 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 		if err != nil {
 			return err
 		}
-		if asJSON || e.duplicates.note != nil || ways.isNew(e) {
+		if asJSON || e.duplicates.note != nil || e.onlyTransaction || ways.isNew(e) {
 			if i > 0 && !asJSON {
 				_, _ = io.WriteString(c.OutOrStdout(), "\n") // the next write tells
 			}
@@ -98,6 +100,11 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 		}
 		if !follow {
 			continue
+		}
+		for _, step := range e.transactionSteps() {
+			if step.Successor != 0 && !slices.Contains(todo, step.Successor) {
+				todo = append(todo, step.Successor)
+			}
 		}
 		for _, event := range e.story.Events() {
 			if event.Successor != 0 && !slices.Contains(todo, event.Successor) {
@@ -119,18 +126,26 @@ func (p *past) findID(c *cobra.Command, id string) (found []segment.LSN, err err
 	first := p.reader.First()
 	p.begin(first)
 	p.show(c, "search", first)
+	held := make(map[segment.LSN]bool)
 	for len(found) < mostOfID && p.next() {
 		r := p.record()
 		if r.Kind() != segment.KindPublish {
 			continue
 		}
 		publish, err := r.Publish()
+		if p.IsBranchRecord(r, p.queues) {
+			b, _ := history.ReadBranchRecord(r) // a malformed one has no message
+			publish, _, _ = b.Message()
+		}
 		if err != nil || !bytes.Contains(publish.Header, []byte(id)) {
 			continue
 		}
 		header, err := amqp.ParseHeader(publish.Header)
 		if err == nil && string(header.Shortstr(amqp.PropertyMessageID)) == id {
-			found = append(found, r.LSN())
+			if link, _ := publish.Link(); held[link.Original] { // the copy's explanation includes its transaction
+				found = slices.DeleteFunc(found, func(lsn segment.LSN) bool { return lsn == link.Original })
+			}
+			found, held[r.LSN()] = append(found, r.LSN()), p.IsBranchRecord(r, p.queues)
 		}
 	}
 	p.progress.Close()
@@ -146,6 +161,7 @@ func (p *past) findID(c *cobra.Command, id string) (found []segment.LSN, err err
 // explanation is what is known of a message.
 type explanation struct {
 	record     segment.Record
+	publish    segment.Publish // of the record, or the message that it holds
 	when       time.Time
 	host       string            // as of the record, because older versions reused ids
 	names      *history.Topology // as of the end
@@ -164,6 +180,10 @@ type explanation struct {
 	group   string // its x-group-id
 	retries groupRetries
 	holdUps []string // notes on retries that blocked its group
+
+	transaction     *transaction // nil if the record belongs to none
+	held            bool         // the record is a held message
+	onlyTransaction bool         // the record is a step of a transaction that holds no message
 }
 
 // origin is what a message was before it was dead-lettered, or held back; zero if it is not told.
@@ -191,7 +211,11 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 		}
 		if r.LSN() == lsn {
 			if r.Kind() != segment.KindPublish {
-				return nil, fmt.Errorf("record %d is not a message: its kind is %s; see 'millrace log cat --from %d --to %d'", lsn, history.KindOf(r), lsn, lsn)
+				return nil, errNoMessage(lsn, history.KindOf(r))
+			}
+			if p.IsBranchRecord(r, p.queues) {
+				defer p.progress.Close()
+				return e, cmp.Or(e.explainBranchRecord(p), p.ctx.Err())
 			}
 			e.begin(p)
 		} else if e.record == nil {
@@ -217,12 +241,18 @@ func explainOne(c *cobra.Command, p *past, lsn, restored segment.LSN) (*explanat
 	e.names = p.topology
 	e.died(p)
 	e.findHoldUps(p)
-	return e, nil
+	e.findTransaction(p)
+	return e, p.ctx.Err()
+}
+
+func errNoMessage(lsn segment.LSN, kind string) error {
+	return fmt.Errorf("record %d is not a message: its kind is %s; see 'millrace log cat --from %[1]d --to %[1]d'", lsn, kind)
 }
 
 // begin is called with the message.
 func (e *explanation) begin(p *past) {
 	e.record, e.when, e.queues = bytes.Clone(p.record()), p.when, slices.Clone(p.queues)
+	e.publish, _ = e.record.Publish() // it is one
 	e.host, _ = p.VHostName(e.record.VHost())
 	e.group = groupOf(e.record)
 	e.route, e.fault = p.topology.Explain(e.record)

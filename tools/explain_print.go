@@ -34,6 +34,7 @@ type (
 		Queues     []string    `json:"queues"`
 		FromLSN    segment.LSN `json:"from_lsn,omitempty"` // what it was before
 		FromQueue  string      `json:"from_queue,omitempty"`
+		Held       bool        `json:"held,omitempty"` // by a prepared transaction; Queues is where a commit sends it
 	}
 	explainStep struct {
 		Kind      string           `json:"kind"` // step
@@ -67,6 +68,8 @@ type (
 		Retries   int              `json:"retries,omitempty"`
 		Consumer  *explainConsumer `json:"consumer,omitempty"`
 		Seek      *history.Seek    `json:"seek,omitempty"`
+
+		Transaction string `json:"transaction,omitempty"`
 	}
 	explainConsumer struct {
 		Tag        string      `json:"tag"`
@@ -101,9 +104,13 @@ func (e *explanation) print(c *cobra.Command, asJSON bool) error {
 	}
 	out := terminal.Of(c.OutOrStdout())
 	var b strings.Builder
-	e.head(&b, out)
-	e.way(&b, out)
-	e.became(&b, out)
+	if !e.onlyTransaction {
+		e.head(&b, out)
+		e.way(&b, out)
+	}
+	if e.describeTransaction(&b, out); !e.held && !e.onlyTransaction {
+		e.became(&b, out)
+	}
 	for _, note := range e.notes() {
 		fmt.Fprintf(&b, "\n%s %s\n", out.Paint(terminal.Yellow, "Note:"), note)
 	}
@@ -112,11 +119,11 @@ func (e *explanation) print(c *cobra.Command, asJSON bool) error {
 }
 
 func (e *explanation) message() explainMessage {
-	p, _ := e.record.Publish() // it is one
+	p := &e.publish
 	exchange, key := amqp.Keys(p.Keys).Split()
 	m := explainMessage{
 		Kind: "message", What: "message", LSN: e.record.LSN(), Time: render.Time{Time: e.when}, Exchange: string(exchange), RoutingKey: string(key), Size: len(p.Body),
-		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group,
+		Queues: []string{}, FromLSN: e.origin.lsn, VHost: e.host, Group: e.group, Held: e.held,
 	}
 	if header, err := amqp.ParseHeader(p.Header); err == nil {
 		m.MessageID = string(header.Shortstr(amqp.PropertyMessageID))
@@ -140,8 +147,11 @@ func (e *explanation) queueName(id segment.QueueID) string {
 
 // head tells what the message is.
 func (e *explanation) head(b *strings.Builder, out terminal.Terminal) {
-	m := e.message()
-	fmt.Fprintf(b, "%s, %s: to exchange %q with key %q in vhost %s, %d bytes", out.Paint(terminal.Bold, fmt.Sprintf("Message %d", m.LSN)),
+	m, title := e.message(), "Message"
+	if m.Held {
+		title = "Held message"
+	}
+	fmt.Fprintf(b, "%s, %s: to exchange %q with key %q in vhost %s, %d bytes", out.Paint(terminal.Bold, fmt.Sprintf("%s %d", title, m.LSN)),
 		m.Time.Format(render.TimeFormat), m.Exchange, m.RoutingKey, shownName(m.VHost), m.Size)
 	if m.MessageID != "" {
 		fmt.Fprintf(b, ", message-id %q", m.MessageID)
@@ -291,6 +301,10 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 		return out.Paint(terminal.Yellow, "requeued") + strings.Replace(by, " by ", " from ", 1)
 	case history.Scheduled, history.Retrying, history.Parked, history.Released:
 		return waitText(event, by, out)
+	case history.PreparedAck:
+		return out.Paint(terminal.Yellow, "acked in prepared transaction") + " " + event.Transaction
+	case history.AckRolledBack:
+		return out.Paint(terminal.Yellow, "requeued") + " by the rollback of transaction " + event.Transaction
 	case history.Cancelled:
 		return out.Paint(terminal.Red, "cancelled") + " by an operator"
 	case history.Replaced:
@@ -366,6 +380,9 @@ func consumerText(c *history.Consumer) string {
 
 // notes say what the log does not tell.
 func (e *explanation) notes() (notes []string) {
+	if notes = e.transactionNotes(); e.onlyTransaction {
+		return notes
+	}
 	notes = append(notes, e.holdUps...)
 	if e.old {
 		notes = append(notes, "its log file was compacted, so earlier events are gone. Only the queues that still held the message are shown.")
@@ -412,11 +429,14 @@ func (e *explanation) notes() (notes []string) {
 func (e *explanation) printJSON(out io.Writer) error {
 	encoder := render.NewEncoder(out)
 	m := e.message()
-	err := encoder.Encode(m)
+	var err error
 	line := func(v any) {
 		if err == nil {
 			err = encoder.Encode(v)
 		}
+	}
+	if !e.onlyTransaction {
+		line(m)
 	}
 	if e.fault != nil {
 		line(explainNote{"note", "note", m.LSN, "the routing is unknown: " + e.fault.Error()})
@@ -437,10 +457,13 @@ func (e *explanation) printJSON(out io.Writer) error {
 		}
 		line(step)
 	}
+	for _, step := range e.transactionSteps() {
+		line(step)
+	}
 	for _, event := range e.story.Events() {
 		shown := explainEvent{
 			Kind: "event", What: "event", LSN: m.LSN, Queue: e.queueName(event.Queue), Event: string(event.What), At: event.LSN, Time: render.Time{Time: event.Time},
-			Successor: event.Successor, Reason: e.deaths[event.Successor], Retries: event.Retries, Seek: event.Seek,
+			Successor: event.Successor, Reason: e.deaths[event.Successor], Retries: event.Retries, Seek: event.Seek, Transaction: event.Transaction,
 		}
 		if !event.Until.IsZero() {
 			shown.Until = &render.Time{Time: event.Until}
@@ -452,7 +475,9 @@ func (e *explanation) printJSON(out io.Writer) error {
 		line(shown)
 	}
 	for _, id := range e.queues {
-		line(explainState{"state", "state", m.LSN, e.queueName(id), slices.Contains(e.story.Holding(), id), returns(e.story.Events(), id)})
+		if !e.held {
+			line(explainState{"state", "state", m.LSN, e.queueName(id), slices.Contains(e.story.Holding(), id), returns(e.story.Events(), id)})
+		}
 	}
 	for _, note := range e.notes() {
 		line(explainNote{"note", "note", m.LSN, note})

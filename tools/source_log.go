@@ -137,13 +137,14 @@ func (s *logSource) each(ctx context.Context, fn func(*archive.Message) error) e
 	return cmp.Or(s.filter.Err(), ctx.Err())
 }
 
-// isInternal reports whether the present record, a publish, stores an MQTT session, a will or deduplication keys. A retained message does not.
+// isInternal reports whether the present record, a publish, stores an MQTT session, a will, deduplication keys or a step of a prepared
+// transaction. A retained message does not.
 func (p *past) isInternal() bool {
 	if len(p.queues) != 1 || p.record().Flags()&segment.FlagNative != 0 {
 		return false
 	}
 	q := p.topology.Queue(p.queues[0])
-	return q != nil && (q.HoldsClientState() || q.HoldsKeys())
+	return q != nil && (q.HoldsClientState() || q.HoldsKeys()) || p.IsBranchRecord(p.record(), p.queues)
 }
 
 // eachHeld reads what the queues hold.

@@ -114,7 +114,7 @@ func stat(c *cobra.Command, data string, asked *selection.Selection, f statFlags
 		if filter.Match(p.record(), p.when, p.queues) {
 			host, _ := p.VHostName(p.record().VHost()) // now, because older versions reused ids
 			p.former.count(p.record(), host)
-			t.add(p.record(), host, p.when, p.queues, p.isInternal())
+			t.add(p, host)
 		}
 	}
 	if p.progress != nil {
@@ -211,16 +211,16 @@ func newTotals(f statFlags) *totals {
 	}
 }
 
-// add counts a record. MQTT session state is stored as a publish, but does not count as a message.
-func (t *totals) add(r segment.Record, host string, when time.Time, queues []segment.QueueID, isInternal bool) {
-	kind := r.Kind()
+// add counts the current record. MQTT session state and prepared transactions are stored as publishes, but do not count as messages.
+func (t *totals) add(log *past, host string) {
+	r, when, queues := log.record(), log.when, log.queues
 	t.records.add(len(r))
-	t.ofKind(r).add(len(r))
+	t.ofKind(r, log.IsBranchRecord(r, queues)).add(len(r))
 	if t.first == 0 {
 		t.first, t.from = r.LSN(), when
 	}
 	t.last, t.to = r.LSN(), when
-	if kind != segment.KindPublish || isInternal {
+	if r.Kind() != segment.KindPublish || log.isInternal() {
 		return
 	}
 	p, err := r.Publish()
@@ -245,9 +245,11 @@ func (t *totals) add(r segment.Record, host string, when time.Time, queues []seg
 	t.keys.add(host, prefixOf(key, t.flags.words), size)
 }
 
-func (t *totals) ofKind(r segment.Record) *count {
+func (t *totals) ofKind(r segment.Record, isBranch bool) *count {
 	name := r.Kind().String()
-	if !t.flags.asJSON {
+	if isBranch {
+		name = history.TransactionKind
+	} else if !t.flags.asJSON {
 		name = history.KindOf(r)
 	}
 	found := t.kinds[name]

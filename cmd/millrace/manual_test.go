@@ -23,6 +23,7 @@ var manual = []struct{ page, transcripts string }{
 	{"docs/deduplication.md", "deduplication.txtar"},
 	{"docs/selectors.md", "selectors.txtar"},
 	{"docs/work-queues.md", "work_queues.txtar"},
+	{"docs/transactions.md", "transactions.txtar"},
 	{"docs/amqp-1-0.md", "amqp1.txtar"},
 	{"docs/limits.md", "limits.txtar"},
 	{"docs/events.md", "events.txtar"},

@@ -24,9 +24,13 @@ func clientCommand(ts *testscript.TestScript, wantRefusal bool, args []string) {
 			return err
 		})
 	case len(args) == 5 && args[2] == "publish":
-		err = asClient(ts, args[0], args[1], func(ch *amqp.Channel) error { return publishConfirmed(ch, args[3], args[4]) })
+		err = asClient(ts, args[0], args[1], func(ch *amqp.Channel) error { return publishConfirmed(ch, args[3], args[4], nil) })
+	case len(args) == 5 && args[2] == "hold":
+		err = asClient(ts, args[0], args[1], func(ch *amqp.Channel) error {
+			return publishConfirmed(ch, "", args[3], amqp.Table{"x-transaction-id": args[4]})
+		})
 	default:
-		ts.Fatalf("usage: client USER PASSWORD consume QUEUE | publish EXCHANGE KEY")
+		ts.Fatalf("usage: client USER PASSWORD consume QUEUE | publish EXCHANGE KEY | hold QUEUE ID")
 	}
 	if !wantRefusal {
 		ts.Check(err)
@@ -51,12 +55,14 @@ func asClient(ts *testscript.TestScript, user, password string, do func(*amqp.Ch
 }
 
 // publishConfirmed returns the error with which the broker closes the channel, if it does.
-func publishConfirmed(ch *amqp.Channel, exchange, key string) error {
+func publishConfirmed(ch *amqp.Channel, exchange, key string, headers amqp.Table) error {
 	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 	if err := ch.Confirm(false); err != nil {
 		return err
 	}
-	confirm, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, brokertest.Persistent("hello"))
+	m := brokertest.Persistent("hello")
+	m.Headers = headers
+	confirm, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, m)
 	if err != nil {
 		return err
 	}

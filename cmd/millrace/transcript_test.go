@@ -34,7 +34,8 @@ var updateTranscripts = flag.Bool("update", false, "write what commands print in
 //	broker delete DIR QUEUE          deletes a queue, with what it holds
 //	broker stop DIR                  stops it, and expects that it stops cleanly
 //	broker kill DIR                  kills it
-//	client USER PASSWORD ACTION…     consume QUEUE, or publish EXCHANGE KEY; ! before it expects ACCESS_REFUSED
+//	client USER PASSWORD ACTION…     consume QUEUE, publish EXCHANGE KEY, or hold QUEUE ID; ! before it expects ACCESS_REFUSED
+//	prepare GLOBAL-ID FROM TO BODY   prepares an XA branch that acks a message of queue FROM, and publishes to queue TO
 //	rabbitmq                         runs a RabbitMQ; its URL is in $URL. The condition [rabbitmq] says that there is one
 //
 // 'go test ./cmd/millrace -run Transcripts -update' writes them anew; read the difference.
@@ -60,12 +61,13 @@ func TestTranscripts(t *testing.T) {
 			"rabbitmq": func(ts *testscript.TestScript, _ bool, _ []string) {
 				ts.Setenv("URL", brokertest.StartRabbitMQ(t, brokertest.RabbitMQHome()).URL)
 			},
-			"exits":  exits,
-			"damage": damage,
-			"like":   like,
-			"broker": brokerCommand,
-			"client": clientCommand,
-			"links":  linksCommand,
+			"exits":   exits,
+			"damage":  damage,
+			"like":    like,
+			"broker":  brokerCommand,
+			"client":  clientCommand,
+			"links":   linksCommand,
+			"prepare": prepareCommand,
 			"mklog": func(ts *testscript.TestScript, neg bool, args []string) {
 				if neg || len(args) != 2 || scenarios[args[0]] == nil {
 					ts.Fatalf("usage: mklog SCENARIO DIR, with a scenario of scenario_test.go")

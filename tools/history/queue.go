@@ -29,7 +29,8 @@ type Queue struct {
 	Quorum bool
 	// Stream says that it is a stream, which keeps them too.
 	Stream bool
-	// Keeps is what an exchange's own queue is for: "delayed", "history", "client-state" or "deduplication"; empty for all others.
+	// Keeps is what an exchange's own queue is for: "delayed", "history", "client-state", "deduplication" or "prepared
+	// transactions"; empty for all others.
 	Keeps string
 
 	// Declared is when, if the log still has that record; else its Time is zero and its LSN is the ID.
@@ -53,6 +54,9 @@ func (q *Queue) String() string {
 	}
 	if q.HoldsKeys() {
 		return "deduplication keys"
+	}
+	if q.HoldsBranches() {
+		return q.Keeps
 	}
 	if q.Keeps != "" {
 		return fmt.Sprintf("%s messages of exchange %s", q.Keeps, q.Name)

@@ -13,26 +13,28 @@ type Happening string
 
 // What happens to a message. Those from Acked to Skipped are the reasons of settlements.
 const (
-	Published    Happening = "published"     // it came to the queue
-	Restored     Happening = "restored"      // it came to the queue later, or again: by an undo, a backfill, a rescue or a seek
-	Scheduled    Happening = "scheduled"     // it is not due yet
-	Retrying     Happening = "retry"         // it waits for its next attempt
-	Parked       Happening = "parked"        // it failed its last attempt, and waits for an operator
-	Released     Happening = "released"      // an operator ended its wait
-	HandedOut    Happening = "handed-out"    // it may have been handed to a client, from here on
-	Returned     Happening = "return"        // a consumer gave it back, or was gone
-	Acked        Happening = "ack"           // a consumer has acknowledged it
-	NoAcked      Happening = "no-ack"        // it was handed to a consumer that acknowledges nothing
-	Rejected     Happening = "reject"        // a consumer refused it
-	Expired      Happening = "expire"        // its time to live was over
-	Purged       Happening = "purge"         // the queue was purged
-	Dropped      Happening = "drop"          // the queue was full, or nobody took the dead letter
-	Replaced     Happening = "replace"       // a newer message had the same last-value key
-	Cancelled    Happening = "cancel"        // an operator deleted it while it waited
-	Transferred  Happening = "transfer"      // it went on as another record: dead-lettered, or its delay was over
-	Skipped      Happening = "seek"          // a seek, or the undo of one, removed it
-	QueueDeleted Happening = "queue-deleted" // the queue went, and the message with it
-	Restarted    Happening = "restart"       // the broker started anew, and the message is transient
+	Published     Happening = "published"     // it came to the queue
+	Restored      Happening = "restored"      // it came to the queue later, or again: by an undo, a backfill, a rescue or a seek
+	Scheduled     Happening = "scheduled"     // it is not due yet
+	Retrying      Happening = "retry"         // it waits for its next attempt
+	Parked        Happening = "parked"        // it failed its last attempt, and waits for an operator
+	Released      Happening = "released"      // an operator ended its wait
+	HandedOut     Happening = "handed-out"    // it may have been handed to a client, from here on
+	Returned      Happening = "return"        // a consumer gave it back, or was gone
+	PreparedAck   Happening = "prepared-ack"  // a prepared transaction has acknowledged it, and keeps it until its outcome
+	AckRolledBack Happening = "ack-rollback"  // that transaction was rolled back
+	Acked         Happening = "ack"           // a consumer has acknowledged it
+	NoAcked       Happening = "no-ack"        // it was handed to a consumer that acknowledges nothing
+	Rejected      Happening = "reject"        // a consumer refused it
+	Expired       Happening = "expire"        // its time to live was over
+	Purged        Happening = "purge"         // the queue was purged
+	Dropped       Happening = "drop"          // the queue was full, or nobody took the dead letter
+	Replaced      Happening = "replace"       // a newer message had the same last-value key
+	Cancelled     Happening = "cancel"        // an operator deleted it while it waited
+	Transferred   Happening = "transfer"      // it went on as another record: dead-lettered, or its delay was over
+	Skipped       Happening = "seek"          // a seek, or the undo of one, removed it
+	QueueDeleted  Happening = "queue-deleted" // the queue went, and the message with it
+	Restarted     Happening = "restart"       // the broker started anew, and the message is transient
 )
 
 // Event is something that happened to a message in a queue.
@@ -50,6 +52,8 @@ type Event struct {
 	// Until and Retries are those of a [Wait].
 	Until   time.Time
 	Retries int
+	// Transaction is the id of the transaction with PreparedAck and AckRolledBack.
+	Transaction string
 }
 
 // Story gathers what became of one message. Make it with NewStory, and apply all records from the message's own on. One
@@ -60,6 +64,7 @@ type Story struct {
 	holding   []segment.QueueID
 	transient bool
 	found     bool
+	accepted  []acceptance
 
 	// What the dead are carried on as stands in the log right before the settlements that say so, in their order.
 	carried  []carried
@@ -111,6 +116,9 @@ func (s *Story) Apply(r segment.Record, when time.Time, queues []segment.QueueID
 	}
 	switch r.Kind() {
 	case segment.KindPublish:
+		if r.LSN() != s.lsn && t.IsBranchRecord(r, queues) {
+			return s.branch(e, r)
+		}
 		return s.publish(e, r, queues, t)
 	case segment.KindSettle:
 		settled, err := r.Settle()

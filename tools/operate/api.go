@@ -26,13 +26,16 @@ type target struct {
 }
 
 // targetFlags adds --data and --url to a command.
-func targetFlags(c *cobra.Command) *target {
-	t := &target{isLocal: func() bool { return c.Flags().Changed("data") }}
-	t.data = command.DataFlag(c, "data `folder` of a local broker")
-	c.Flags().StringVar(&t.url, "url", os.Getenv("MILLRACE_URL"),
+func targetFlags(c *cobra.Command) {
+	command.DataFlag(c, "data `folder` of a local broker")
+	c.Flags().String("url", os.Getenv("MILLRACE_URL"),
 		"URL of a remote broker, as in http://user:password@host:15672; set MILLRACE_URL instead to keep the password out of process lists")
 	c.Flags().Lookup("url").DefValue = ""
-	return t
+}
+
+// targetOf reads the flags of [targetFlags].
+func targetOf(c *cobra.Command) *target {
+	return &target{data: new(c.Flag("data").Value.String()), url: c.Flag("url").Value.String(), isLocal: func() bool { return c.Flags().Changed("data") }}
 }
 
 // api is a client of the management API.

@@ -22,6 +22,7 @@ func Commands() []*cobra.Command {
 		noun("binding", "list, add and delete bindings", bindingCommands()...),
 		noun("connection", "list, show and close connections", connectionCommands()...),
 		noun("consumer", "list consumers", consumerList()),
+		noun("transaction", "list, commit and roll back prepared transactions", transactionCommands()...),
 		noun("mqtt", "manage MQTT sessions, subscriptions and retained messages", mqttCommands()...),
 		noun("user", "manage users, their passwords and their tags", userCommands()...),
 		noun("permission", "manage users' permissions in virtual hosts", permissionCommands()...),
@@ -55,9 +56,9 @@ func noun(name, short string, verbs ...*cobra.Command) *cobra.Command {
 
 // run gives c the flags that select a broker, and makes it call do with that broker's API.
 func run(c *cobra.Command, do func(ctx context.Context, c *cobra.Command, a *api, args []string) error) *cobra.Command {
-	t := targetFlags(c)
+	targetFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		a, err := t.open()
+		a, err := targetOf(c).open()
 		if err != nil {
 			return err
 		}

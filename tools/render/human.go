@@ -34,7 +34,11 @@ func (r *Renderer) head(e *Entry) {
 	r.print("  ")
 	r.paint(terminal.Dim, e.Time.In(r.cfg.Zone).Format(TimeFormat))
 	r.print("  ")
-	r.paint(terminal.Cyan, history.KindOf(e.Record))
+	if e.Branch {
+		r.paint(terminal.Cyan, history.TransactionKind)
+	} else {
+		r.paint(terminal.Cyan, history.KindOf(e.Record))
+	}
 }
 
 func (r *Renderer) human(e *Entry) {
@@ -90,16 +94,24 @@ func (r *Renderer) human(e *Entry) {
 }
 
 func (r *Renderer) humanPublish(e *Entry) error {
+	if e.Branch {
+		return r.humanBranch(e)
+	}
 	p, err := e.Record.Publish()
 	if err != nil {
 		return err
 	}
-	properties, err := decodeProperties(p.Header, e.Record.Flags())
+	return r.humanMessage(e, &p, e.Record.Flags(), e.Queues)
+}
+
+// humanMessage prints a published or held message.
+func (r *Renderer) humanMessage(e *Entry, p *segment.Publish, flags segment.Flags, queues []segment.QueueID) error {
+	properties, err := decodeProperties(p.Header, flags)
 	if err != nil {
 		return err
 	}
-	showNative(properties, e.Record.Flags())
-	r.route(e, &p)
+	showNative(properties, flags)
+	r.route(e, p, flags, queues)
 	r.print("\n")
 	for _, property := range properties {
 		headers, ok := property.value.(amqp.Table)
@@ -112,35 +124,35 @@ func (r *Renderer) humanPublish(e *Entry) error {
 			r.field("      ", key, headers[key])
 		}
 	}
-	r.humanBody(&p, e.Record.Flags())
+	r.humanBody(p, flags)
 	return nil
 }
 
 // route prints from where a message came and where it went.
-func (r *Renderer) route(e *Entry, p *segment.Publish) {
+func (r *Renderer) route(e *Entry, p *segment.Publish, flags segment.Flags, queues []segment.QueueID) {
 	exchange, key := amqp.Keys(p.Keys).Split()
 	host := safe(r.vhostName(e.Record.VHost()))
 	if e.VHostDeleted {
 		host += " (deleted)"
 	}
 	r.printf("  vhost %s, exchange %s, key %s -> ", host, strconv.Quote(string(exchange)), strconv.Quote(string(key)))
-	if len(e.Queues) == 0 {
+	if len(queues) == 0 {
 		r.print("nowhere")
 	}
-	for i, id := range e.Queues {
+	for i, id := range queues {
 		if i > 0 {
 			r.print(", ")
 		}
 		r.print(safe(r.queueName(id)))
 	}
 	r.print("; " + bytesText(len(p.Body)))
-	if e.Record.Flags()&segment.FlagAMQP1 != 0 {
+	if flags&segment.FlagAMQP1 != 0 {
 		r.print(", AMQP 1.0")
 	}
-	if e.Record.Flags()&segment.FlagTransient != 0 {
+	if flags&segment.FlagTransient != 0 {
 		r.print(", transient")
 	}
-	if e.Record.Flags()&segment.FlagDeadLettered != 0 {
+	if flags&segment.FlagDeadLettered != 0 {
 		r.print(", dead-lettered")
 	}
 	if due := p.Due(); due != 0 {
@@ -283,7 +295,7 @@ func (r *Renderer) hex(e *Entry) {
 	r.head(e)
 	octets := e.Record.Payload()
 	if p, err := e.Record.Publish(); err == nil {
-		r.route(e, &p)
+		r.route(e, &p, e.Record.Flags(), e.Queues)
 		b := r.body(&p, e.Record.Flags())
 		if octets = b.data; b.note != "" {
 			r.printf(" (%s)", safe(b.note))

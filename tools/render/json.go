@@ -205,7 +205,11 @@ func (r *Renderer) json(e *Entry) {
 	record := e.Record
 	o.number("lsn", uint64(record.LSN()))
 	o.time("time", e.Time)
-	o.text("kind", record.Kind().String())
+	if e.Branch {
+		o.text("kind", history.TransactionKind)
+	} else {
+		o.text("kind", record.Kind().String())
+	}
 	if id := record.VHost(); id != 0 {
 		o.text("vhost", r.vhostName(id))
 	}
@@ -330,29 +334,37 @@ func (r *Renderer) queuesField(o *object, queues []segment.QueueID) {
 }
 
 func (r *Renderer) publishFields(o *object, e *Entry) error {
+	if e.Branch {
+		return r.branchFields(o, e)
+	}
 	p, err := e.Record.Publish()
 	if err != nil {
 		return err
 	}
-	properties, err := decodeProperties(p.Header, e.Record.Flags())
+	return r.messageFields(o, &p, e.Record.Flags(), e.Queues)
+}
+
+// messageFields appends a published or held message.
+func (r *Renderer) messageFields(o *object, p *segment.Publish, flags segment.Flags, queues []segment.QueueID) error {
+	properties, err := decodeProperties(p.Header, flags)
 	if err != nil {
 		return err
 	}
-	showNative(properties, e.Record.Flags())
+	showNative(properties, flags)
 	exchange, key := amqp.Keys(p.Keys).Split()
 	o.text("exchange", string(exchange))
 	o.text("routing_key", string(key))
-	r.queuesField(o, e.Queues)
-	if e.Record.Flags()&segment.FlagTransient != 0 {
+	r.queuesField(o, queues)
+	if flags&segment.FlagTransient != 0 {
 		o.flag("transient")
 	}
-	if e.Record.Flags()&segment.FlagDeadLettered != 0 {
+	if flags&segment.FlagDeadLettered != 0 {
 		o.flag("dead_lettered")
 	}
-	if e.Record.Flags()&segment.FlagUnroutable != 0 {
+	if flags&segment.FlagUnroutable != 0 {
 		o.flag("unroutable")
 	}
-	if e.Record.Flags()&segment.FlagAMQP1 != 0 {
+	if flags&segment.FlagAMQP1 != 0 {
 		o.text("protocol", "amqp-1.0")
 	}
 	if due := p.Due(); due != 0 {
@@ -365,7 +377,7 @@ func (r *Renderer) publishFields(o *object, e *Entry) error {
 		}
 	})
 	o.number("size", uint64(len(p.Body)))
-	b := r.body(&p, e.Record.Flags())
+	b := r.body(p, flags)
 	if b.section != "" {
 		o.text("body_section", b.section)
 	}

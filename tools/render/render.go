@@ -76,6 +76,8 @@ type Entry struct {
 	// VHostDeleted says that the record's virtual host was deleted, and that another has its name now.
 	VHostDeleted bool
 	Queues       []segment.QueueID // of a publish: where it went
+	// Branch says that the record belongs to a prepared transaction, although the log stores it as a publish.
+	Branch bool
 }
 
 // Renderer writes records to a stream.
@@ -125,7 +127,7 @@ func (r *Renderer) Write(e Entry) error {
 
 func (r *Renderer) raw(e *Entry) {
 	p, err := e.Record.Publish()
-	if err != nil { // another kind
+	if err != nil || e.Branch { // another kind
 		return
 	}
 	b := r.body(&p, e.Record.Flags())

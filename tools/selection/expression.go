@@ -100,8 +100,8 @@ func (n *names) Visit(node *ast.Node) {
 	}
 }
 
-func (e *expression) common(f *Filter, r segment.Record, when time.Time) fields {
-	env := fields{LSN: int(r.LSN()), Time: when, Kind: r.Kind().String()}
+func (e *expression) common(f *Filter, r segment.Record, kind string, when time.Time) fields {
+	env := fields{LSN: int(r.LSN()), Time: when, Kind: kind}
 	if e.asks["vhost"] {
 		env.VHost, _ = f.names.VHostName(r.VHost())
 	}
@@ -109,8 +109,8 @@ func (e *expression) common(f *Filter, r segment.Record, when time.Time) fields 
 }
 
 // other evaluates the expression for a record that is no message.
-func (e *expression) other(f *Filter, r segment.Record, when time.Time) bool {
-	env := e.common(f, r, when)
+func (e *expression) other(f *Filter, r segment.Record, kind string, when time.Time) bool {
+	env := e.common(f, r, kind, when)
 	if s, err := r.Settle(); err == nil {
 		env.Reason = s.Reason.String()
 		env.Queues = f.queueNames([]segment.QueueID{s.Queue})
@@ -121,8 +121,8 @@ func (e *expression) other(f *Filter, r segment.Record, when time.Time) bool {
 }
 
 // message evaluates the expression for a publish.
-func (e *expression) message(f *Filter, r segment.Record, p *segment.Publish, when time.Time, queues []segment.QueueID) bool {
-	env := e.common(f, r, when)
+func (e *expression) message(f *Filter, r segment.Record, kind string, p *segment.Publish, when time.Time, queues []segment.QueueID) bool {
+	env := e.common(f, r, kind, when)
 	exchange, key := amqp.Keys(p.Keys).Split()
 	env.Exchange, env.Key, env.Size = string(exchange), string(key), len(p.Body)
 	if e.asks["queues"] {

@@ -21,7 +21,8 @@ type Names interface {
 // Filter is a Selection ready for use.
 type Filter struct {
 	bounds
-	names Names
+	names    Names
+	branches branchNames // nil if names cannot tell
 
 	kinds      []history.Kind // none is all
 	vhosts     []string
@@ -48,6 +49,7 @@ type Filter struct {
 // are matched, and may become more meanwhile. An error names the flag and says what is wrong with it.
 func (s *Selection) Compile(now time.Time, names Names) (*Filter, error) {
 	f := &Filter{names: names, vhosts: s.VHosts, exchange: s.Exchange, unroutable: s.Unroutable, limit: s.Limit, patience: patience}
+	f.branches, _ = names.(branchNames)
 	var err error
 	if f.bounds, err = s.bounds(now); err != nil {
 		return nil, err
@@ -121,24 +123,25 @@ func (f *Filter) Failed() (uint64, error) {
 
 // Match reports whether a record is asked for, which the log took in at a time; queues are those of a publish.
 func (f *Filter) Match(r segment.Record, when time.Time, queues []segment.QueueID) bool {
-	kind, lsn := r.Kind(), r.LSN()
+	kind, lsn, isBranch := r.Kind(), r.LSN(), f.isBranchRecord(r, queues)
+	var matches bool
 	switch {
-	case f.Done() || f.messages && kind != segment.KindPublish || !f.ofKind(r),
+	case f.Done() || f.messages && kind != segment.KindPublish || !f.ofKind(r, isBranch),
 		lsn < f.from || f.Past(lsn, when) || when.Before(f.fromTime),
 		f.unroutable && r.Flags()&segment.FlagUnroutable == 0,
-		len(f.vhosts) > 0 && !f.ofVHost(r),
-		f.queues != nil && !f.ofQueue(r, queues):
-		return false
+		len(f.vhosts) > 0 && !f.ofVHost(r):
+	case isBranch:
+		matches = f.matchBranch(r, when, queues)
+	case f.queues != nil && !f.ofQueue(r, queues):
+	case kind == segment.KindPublish:
+		matches = f.matchPublish(r, when, queues)
+	default:
+		matches = f.where == nil || f.where.other(f, r, kind.String(), when)
 	}
-	if kind == segment.KindPublish {
-		if !f.matchPublish(r, when, queues) {
-			return false
-		}
-	} else if f.where != nil && !f.where.other(f, r, when) {
-		return false
+	if matches {
+		f.matched++
 	}
-	f.matched++
-	return true
+	return matches
 }
 
 func (f *Filter) matchPublish(r segment.Record, when time.Time, queues []segment.QueueID) bool {
@@ -146,18 +149,20 @@ func (f *Filter) matchPublish(r segment.Record, when time.Time, queues []segment
 		return true
 	}
 	p, err := r.Publish()
-	if err != nil {
-		return false
-	}
+	return err == nil && f.matchMessage(r.LSN(), &p, r.Flags()) && (f.where == nil || f.where.message(f, r, r.Kind().String(), &p, when, queues))
+}
+
+// matchMessage applies the tests that only a message can pass.
+func (f *Filter) matchMessage(lsn segment.LSN, p *segment.Publish, flags segment.Flags) bool {
 	switch {
-	case len(f.exchange) > 0 && !f.matchExchange(&p),
-		f.keys != nil && !f.keys.match(&p, r.Flags()),
+	case len(f.exchange) > 0 && !f.matchExchange(p),
+		f.keys != nil && !f.keys.match(p, flags),
 		len(f.headers) > 0 && !f.matchHeaders(p.Header),
 		len(f.body) > 0 && !bytes.Contains(p.Body, f.body),
-		f.bodyLike != nil && !f.matchBody(r.LSN(), p.Body):
+		f.bodyLike != nil && !f.matchBody(lsn, p.Body):
 		return false
 	}
-	return f.where == nil || f.where.message(f, r, &p, when, queues)
+	return true
 }
 
 // matchExchange tests the exchange that a message was published to, and the one that forwarded it.

@@ -15,8 +15,11 @@ func Kinds() []string {
 	for i := range history.Kinds {
 		names[i] = history.Kinds[i].Name
 	}
-	return names
+	return append(names, transactions.Name)
 }
+
+// transactions is a kind that no record has by itself: see [Filter.ofKind].
+var transactions = history.Kind{Name: history.TransactionKind}
 
 // formerKinds are the names that --kind had at first, which are those of the log and of JSON. They go on working.
 var formerKinds = []history.Kind{
@@ -28,7 +31,7 @@ var formerKinds = []history.Kind{
 
 // kinds reads what --kind says.
 func (s *Selection) kinds() (asked []history.Kind, err error) {
-	known := slices.Concat(history.Kinds, formerKinds)
+	known := slices.Concat(history.Kinds, formerKinds, []history.Kind{transactions})
 	for _, name := range s.Kinds {
 		i := slices.IndexFunc(known, func(k history.Kind) bool { return k.Name == name })
 		if i < 0 {
@@ -39,6 +42,11 @@ func (s *Selection) kinds() (asked []history.Kind, err error) {
 	return asked, nil
 }
 
-func (f *Filter) ofKind(r segment.Record) bool {
-	return len(f.kinds) == 0 || slices.ContainsFunc(f.kinds, func(k history.Kind) bool { return k.Has(r) })
+func (f *Filter) ofKind(r segment.Record, isBranch bool) bool {
+	return len(f.kinds) == 0 || slices.ContainsFunc(f.kinds, func(k history.Kind) bool {
+		if isBranch {
+			return k.Name == transactions.Name
+		}
+		return k.Has(r)
+	})
 }
