@@ -20,11 +20,14 @@ func transactionalRows() []row {
 		{name: "basic.publish: commit", needs: write, effect: changes, play: func(c *cell) {
 			conn := c.amqp()
 			conn.publish("", "orders", "forged", inTransaction("earlier"))
+			c.changed()
 			c.begin()
 			commit(conn, "earlier")
 		}},
 		{name: "basic.publish: commit of the owner's transaction", needs: write | isOwner, effect: changes, play: func(c *cell) {
 			c.owner.publish("", "orders", secretBody, inTransaction("owned"))
+			c.owner.mustWork()
+			c.changed()
 			conn := c.amqp()
 			c.begin()
 			commit(conn, "owned")
