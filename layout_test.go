@@ -93,7 +93,7 @@ var importTable = map[string]struct {
 	"internal/xnative":                 {ours: []string{"segment", "server/amqp"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/sections":                {ours: []string{"internal/amqp1", "segment", "server/amqp"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"internal/amqp1":                   {forbidden: []string{"os", "net", "time", "sync", "context"}},
-	"internal/amqp010":                 {forbidden: []string{"os", "net", "time", "sync", "context"}},
+	"internal/amqp010":                 {forbidden: []string{"os", "net", "time", "context"}},
 	"internal/selector":                {forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/msgfield":                {ours: []string{"internal/xnative", "internal/amqp1", "internal/sections", "internal/selector", "segment", "server/amqp"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/spelling":                {forbidden: []string{"os", "net", "time", "sync", "context"}},

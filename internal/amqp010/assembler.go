@@ -3,6 +3,8 @@ package amqp010
 import (
 	"errors"
 	"fmt"
+	"math/bits"
+	"sync"
 )
 
 // Assembly is a control or a command with all its segments.
@@ -38,6 +40,7 @@ type Assembler struct {
 	pending  int
 	spare    *partial // the last one completed, whose buffer is used again
 	result   Assembly
+	lent     *[]byte // the pooled buffer that result borrows from, or nil
 }
 
 type lane struct {
@@ -47,7 +50,8 @@ type lane struct {
 
 // partial is an incomplete assembly.
 type partial struct {
-	data      []byte // the segments, one after the other
+	data      []byte  // the segments, one after the other
+	pooled    *[]byte // the buffer that holds data, or nil if that is small
 	sizes     [SegmentBody + 1]int
 	seen      [SegmentBody + 1]bool
 	current   SegmentType
@@ -56,9 +60,35 @@ type partial struct {
 }
 
 const (
-	partialOverhead = 128 // counted as pending for each incomplete assembly, so that empty ones are bounded too
-	maxSpareSize    = 128 << 10
+	partialOverhead = 128      // counted as pending for each incomplete assembly, so that empty ones are bounded too
+	maxSpareSize    = 16 << 10 // larger buffers are pooled
 )
+
+// bufferPools has a pool for each size that is a power of two. Allocating the buffer of each large message would cost more than all other
+// work on it.
+var bufferPools [bits.UintSize]sync.Pool
+
+func recycle(buffer *[]byte) {
+	if buffer != nil {
+		bufferPools[bits.Len(uint(len(*buffer)-1))].Put(buffer)
+	}
+}
+
+// grow moves the data to a pooled buffer if it needs a large one for n more bytes.
+func (p *partial) grow(n int) {
+	size := len(p.data) + n
+	if size <= max(cap(p.data), maxSpareSize) {
+		return
+	}
+	class := bits.Len(uint(size - 1))
+	larger, ok := bufferPools[class].Get().(*[]byte)
+	if !ok {
+		larger = new(make([]byte, 1<<class))
+	}
+	p.data = append((*larger)[:0], p.data...)
+	recycle(p.pooled)
+	p.pooled = larger
+}
 
 var (
 	errNoAssembly = errors.New("a frame continues an assembly that has not begun")
@@ -72,6 +102,10 @@ func (a *Assembler) Pending() int { return a.pending }
 // Next consumes n bytes of whole frames from the start of input; n is 0 if the first frame is incomplete. It returns the assembly that
 // those frames complete, or nil. The assembly may borrow from input, and is valid until the next call. After an error, framing is lost.
 func (a *Assembler) Next(input []byte) (assembly *Assembly, n int, err error) {
+	if a.lent != nil {
+		recycle(a.lent)
+		a.lent, a.result = nil, Assembly{}
+	}
 	f, n, err := ParseFrame(input, a.MaxFrameSize)
 	if n == 0 {
 		return nil, 0, err
@@ -120,6 +154,7 @@ func (a *Assembler) add(f Frame) (*Assembly, error) {
 	last := f.Flags&(LastSegment|LastFrame) == LastSegment|LastFrame
 	var result *Assembly
 	if !p.discard {
+		p.grow(len(f.Payload))
 		p.data = append(p.data, f.Payload...)
 		p.sizes[f.Type] += len(f.Payload)
 		a.pending += len(f.Payload)
@@ -180,8 +215,8 @@ func (a *Assembler) complete(key lane, p *partial) *Assembly {
 		a.result.Header, a.result.Body = nil, nil
 	}
 	a.pending -= len(p.data)
-	if p.discard || cap(p.data) > maxSpareSize {
-		p.data = nil
+	if p.discard || p.pooled != nil {
+		a.lent, p.pooled, p.data = p.pooled, nil, nil
 	}
 	return &a.result
 }
