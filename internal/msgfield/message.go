@@ -145,7 +145,12 @@ func (m *Message) basicProperty(p selector.Property, work *int) (v selector.Valu
 	case p == selector.Origin && m.isAMQP1():
 		v = valueOf(m.lookup(sections.HeaderOrigin, work))
 	case p == selector.JMSType:
-		v = m.jmsType(work)
+		if v = m.jmsType(work); v.IsNull() && !m.isAMQP1() {
+			v = valueOf(m.lookup("x-jms-type", work)) // where Qpid's client of AMQP 0-10 puts it
+		}
+	case p == selector.JMSMessageID && m.isNative() && h.Has(amqp.PropertyMessageID) && !m.fromMQTT():
+		v = selector.String(append([]byte("ID:"), h.Shortstr(amqp.PropertyMessageID)...)) // as that client shows it
+		*work += len(h.Raw)
 	case p == selector.ReplyAddress:
 		v = m.replyAddress(work)
 	case p == selector.TypedMessageID || p == selector.JMSMessageID:

@@ -31,7 +31,7 @@ func hasNative010(h *amqp.Header, flags segment.Flags) (rest []byte, ok bool) {
 	return data[1:], true
 }
 
-// adoptNative makes a message that arrives in the stored form, from an archive or another broker, a message of AMQP 0-10 again.
+// adoptNative is Adopt for AMQP 0-10.
 func (m *Message) adoptNative() {
 	if m.Flags&(segment.FlagAMQP1|segment.FlagNative) != 0 {
 		return

@@ -201,9 +201,8 @@ func alike(a, b wire.Value) bool {
 	return isFloat && otherIsFloat && (x == y || math.IsNaN(x) && math.IsNaN(y))
 }
 
-// Adopt makes a message that arrives in the stored form, from an archive or another broker, a message of AMQP 1.0 again. Its sections are
-// checked and merged like those from any client. Other messages stay as they are.
-func (m *Message) Adopt() {
+// adoptSections is Adopt for AMQP 1.0. The sections are checked and merged like those from any client.
+func (m *Message) adoptSections() {
 	if m.Flags&(segment.FlagAMQP1|segment.FlagNative) != 0 {
 		return
 	}

@@ -14,7 +14,7 @@ func (m *Message) ScanHeaders() (scheduled, copies bool) {
 	if !ok {
 		return false, false
 	}
-	s, stored, native := table.Scan(), false, false
+	s, stored := table.Scan(), false
 	for s.Next() {
 		switch string(s.Key()) {
 		case HeaderCopies, HeaderBlindCopies:
@@ -25,17 +25,19 @@ func (m *Message) ScanHeaders() (scheduled, copies bool) {
 			m.Sequenced = true
 		case HeaderTransactionID:
 			m.Transactional = !xnative.FromMQTT(&m.Header, m.Flags) // in MQTT it is an ordinary user property
-		case sections.HeaderShown:
+		case sections.HeaderShown, headerNative:
 			stored = true
-		case headerNative:
-			native = true
 		}
 	}
 	if stored {
 		m.Adopt()
 	}
-	if native {
-		m.adoptNative()
-	}
 	return scheduled, copies || s.Err() != nil
+}
+
+// Adopt makes a message that arrives in the stored form, from an archive or another broker, a message of AMQP 1.0 or 0-10 again. Other
+// messages stay as they are.
+func (m *Message) Adopt() {
+	m.adoptSections()
+	m.adoptNative()
 }
