@@ -52,7 +52,9 @@ func (r *run) messageAMQP1(h *model.Host) model.Message {
 }
 
 // encodeAMQP1 puts a header and annotations before the bare message. The annotations are the headers x-… of AMQP 0-9-1.
-func encodeAMQP1(m *model.Message) []byte {
+func encodeAMQP1(m *model.Message) []byte { return encodeWithHeaders(m, publishing(m).Headers) }
+
+func encodeWithHeaders(m *model.Message, headers map[string]any) []byte {
 	head := amqp1test.Message{Header: &amqp1.Header{Durable: m.Persistent}}
 	if m.Priority != 0 {
 		head.Header.Priority = amqp1.Some(uint8(m.Priority))
@@ -63,7 +65,6 @@ func encodeAMQP1(m *model.Message) []byte {
 	if m.CC != "" {
 		head.Annotations = amqp1test.Symbols("x-cc", amqp1.List{m.CC})
 	}
-	headers := publishing(m).Headers
 	for _, name := range keys(headers) {
 		value := headers[name]
 		if n, ok := value.(int); ok {

@@ -25,6 +25,7 @@ var views = []view{
 	{"definitions", wantDefinitions, gotDefinitions},
 	{"queues", wantQueues, gotQueues},
 	{"charts", wantCharts, gotCharts},
+	{"transactions", wantBranches, gotBranches},
 }
 
 type facts []string

@@ -113,6 +113,17 @@ func operations() []operation {
 		{"AMQP 1.0", "subscribe durably", 8, subscribeDurably},
 		{"AMQP 1.0", "end a durable subscription", 6, unsubscribeDurably},
 
+		{"AMQP 0-10", "transfer a message over 0-10", 36, publishAMQP010},
+		{"AMQP 0-10", "fetch and settle", 36, fetchAMQP010},
+		{"AMQP 0-10", "browse and acquire", 30, acquireAMQP010},
+
+		{"transactions", "work in an XA branch", 36, workInBranch},
+		{"transactions", "complete a prepared XA branch", 14, completeBranch},
+		{"transactions", "recover", 5, recoverBranches},
+		{"transactions", "publish a transactional message", 30, publishHeld},
+		{"transactions", "decide a transactional message", 16, decideHeld},
+		{"transactions", "decide as an operator", 6, decideAsOperator},
+
 		{"restarts", "stop and start", 2, restart},
 		{"restarts", "kill right after an answer", 4, killAfterAnswer},
 		{"restarts", "kill before an answer", 3, killBeforeAnswer},

@@ -66,7 +66,11 @@ func publish(r *run) {
 }
 
 func (r *run) publishConfirmed(c *connection, m *model.Message, want model.Outcome) {
-	confirm, err := r.channelOf(c).PublishWithDeferredConfirm(m.Exchange, m.Key, true, false, publishing(m))
+	r.sendConfirmed(c, m, publishing(m), want)
+}
+
+func (r *run) sendConfirmed(c *connection, m *model.Message, p amqp.Publishing, want model.Outcome) {
+	confirm, err := r.channelOf(c).PublishWithDeferredConfirm(m.Exchange, m.Key, true, false, p)
 	r.must(err)
 	r.expect("nack", !confirm.Wait(), want.Refused)
 	if r.expect("routed", len(c.returns) == 0, want.Routed); !want.Routed { // PUB-05: a return comes before its confirm

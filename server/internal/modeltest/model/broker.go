@@ -44,6 +44,7 @@ type Host struct {
 	Channels         map[Seq]*Channel
 	Sessions         map[string]*Session
 	Retained         map[string]*Message
+	Branches         map[Seq]*Branch // open ones, and those whose outcome is remembered
 
 	broker     *Broker
 	log        []*Message
@@ -88,7 +89,7 @@ func (b *Broker) PutHost(name string, defaultType Type) {
 			Name: name, broker: b, Permissions: map[string]Permission{Admin: {".*", ".*", ".*"}},
 			Exchanges: map[string]Exchange{"amq.direct": {Type: "direct", Durable: true}, TopicExchange: {Type: "topic", Durable: true}},
 			Queues:    map[string]*Queue{}, Policies: map[string]Policy{}, OperatorPolicies: map[string]Policy{},
-			Channels: map[Seq]*Channel{}, Sessions: map[string]*Session{}, Retained: map[string]*Message{},
+			Channels: map[Seq]*Channel{}, Sessions: map[string]*Session{}, Retained: map[string]*Message{}, Branches: map[Seq]*Branch{},
 			declared: map[string]Seq{}, tenants: map[string]Seq{}, unroutable: map[Seq]bool{},
 		}
 	}

@@ -13,6 +13,8 @@ type Channel struct {
 	Selector string // the only color that its consumer takes; empty for all
 	Held     []Seq  // its unacked messages, in the order of their tags
 	Link     *Link  // nil unless it is of AMQP 1.0
+	// Subscribes says that it is a subscription of AMQP 0-10, whose failures count like those of a link.
+	Subscribes bool
 }
 
 // Delivery is a message that somebody receives.
@@ -75,7 +77,7 @@ func (q *Queue) hold(seq Seq) Entry {
 func (c *Channel) Settle(messages []Seq, v Verdict) {
 	for _, seq := range slices.Clone(messages) {
 		c.Held = slices.DeleteFunc(c.Held, func(held Seq) bool { return held == seq })
-		c.Queue.settle(seq, v, c.Link != nil)
+		c.Queue.settle(seq, v, c.Link != nil || c.Subscribes)
 	}
 }
 

@@ -57,6 +57,7 @@ type Entry struct {
 	ReturnedByLink          bool // by an AMQP 1.0 consumer, so its count of failures is exact
 
 	held         bool // unacked
+	branch       Seq  // that has accepted it, if it is held
 	restored     bool
 	rested       bool // it was ready before the current change
 	due          Seq  // when it was released, if it was scheduled
@@ -80,6 +81,7 @@ func (q *Queue) Delete() *Loss {
 	h := q.host
 	loss := h.addLoss(Deletion, q, q.All())
 	loss.Final = q.Exclusive
+	loss.uncertain = slices.ContainsFunc(q.Entries, func(e Entry) bool { return e.branch != 0 }) // it depends on their outcome
 	h.Bindings = slices.DeleteFunc(h.Bindings, func(b Binding) bool {
 		own := !b.ToExchange && b.Destination == q.Name
 		if own {
@@ -185,8 +187,8 @@ func (q *Queue) rejects() bool {
 	return overflow == "reject-publish"
 }
 
-// admits reports whether the queue takes n more messages (LEN-03).
-func (q *Queue) admits(n int) bool { return n == 0 || !q.rejects() || !q.exceeds(n) }
+// admits reports whether the queue takes n more messages (LEN-03). It keeps room for those of open branches.
+func (q *Queue) admits(n int) bool { return n == 0 || !q.rejects() || !q.exceeds(n+q.promised()) }
 
 // exceeds reports whether the queue would be too long with n more messages (LEN-01).
 func (q *Queue) exceeds(n int) bool {

@@ -85,9 +85,9 @@ func (q *Queue) restart(crash bool) {
 // keeps reports whether a message in this queue survives a restart (PUB-10).
 func (q *Queue) keeps(m *Message) bool { return q.Durable && (m.Persistent || q.Type != Classic) }
 
-// release makes all unacked messages ready, without counting a failure.
+// release makes all unacked messages ready, without counting a failure. Those of branches stay.
 func (q *Queue) release() {
 	for i := range q.Entries {
-		q.Entries[i].held = false
+		q.Entries[i].held = q.Entries[i].branch != 0
 	}
 }

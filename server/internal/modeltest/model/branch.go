@@ -1,0 +1,144 @@
+package model
+
+import "slices"
+
+// Branch is an XA branch, or a transactional message. Its messages were routed when they were published, and the entries that it has
+// accepted count as unacked.
+type Branch struct {
+	Seq        Seq
+	XA         bool
+	State      BranchState
+	ByOperator bool
+	Messages   int
+	Acks       int
+
+	host   *Host
+	held   []heldMessage
+	source *Queue // of its accepted entries
+}
+
+// BranchState is the state of a branch, as the API names it.
+type BranchState string
+
+// The states of a branch.
+const (
+	Prepared   BranchState = "prepared"
+	Committed  BranchState = "committed"
+	RolledBack BranchState = "rolled-back"
+)
+
+type heldMessage struct {
+	message *Message
+	queues  []*Queue
+}
+
+// NewBranch returns an empty branch. The broker knows it from its first message or its prepare on.
+func (h *Host) NewBranch(xa bool) *Branch {
+	return &Branch{Seq: h.broker.next(), XA: xa, State: Prepared, host: h}
+}
+
+// Hold adds a message to the branch. If one of its queues is full, no queue will get it.
+func (b *Branch) Hold(m Message) Outcome {
+	queues := b.host.route(&m)
+	if slices.ContainsFunc(queues, func(q *Queue) bool { return !q.admits(1) }) {
+		return Outcome{Routed: true, Refused: true}
+	}
+	b.held, b.Messages = append(b.held, heldMessage{&m, queues}), b.Messages+1
+	b.host.Branches[b.Seq] = b
+	return Outcome{Routed: len(queues) > 0, Stored: len(queues) > 0}
+}
+
+// Accept takes over the messages that a channel holds.
+func (b *Branch) Accept(c *Channel) {
+	for _, seq := range c.Held {
+		c.Queue.entry(seq).branch = b.Seq
+	}
+	b.source, b.Acks, c.Held = c.Queue, len(c.Held), nil
+}
+
+// Prepare prepares an XA branch with its messages. If a queue has no room for them, it rolls the branch back and returns false.
+func (b *Branch) Prepare(messages []Message) bool {
+	b.host.Branches[b.Seq] = b
+	for _, m := range messages {
+		if b.Hold(m).Refused {
+			b.Decide(false, false)
+			return false
+		}
+	}
+	return true
+}
+
+// CommitAtOnce commits an XA branch in one phase, which is like a local transaction. If a queue refuses a message, it returns false.
+func (b *Branch) CommitAtOnce(messages []Message) bool {
+	accepted := b.host.Commit(messages)
+	b.Decide(accepted, false)
+	return accepted
+}
+
+// Decide ends the branch. A commit is never refused, and gives its messages their places at the end of their queues. The broker remembers the
+// outcome, unless the coordinator of an XA branch has decided it.
+func (b *Branch) Decide(commit, byOperator bool) {
+	h, held := b.host, b.held
+	if b.held, b.State, b.ByOperator = nil, RolledBack, byOperator; commit {
+		b.State = Committed
+		for _, m := range held {
+			h.publishHeld(m)
+		}
+	}
+	for _, seq := range b.accepted() {
+		unsynced := h.broker.effects.Unsynced
+		if b.source.entry(seq).branch = 0; commit {
+			b.source.remove(seq)
+			h.broker.effects.Unsynced = unsynced // the commit's batch has it
+		} else {
+			b.source.settle(seq, Requeue, false)
+		}
+	}
+	if h.Branches[b.Seq] = b; b.XA && !byOperator {
+		b.Forget()
+	}
+}
+
+// Forget drops the outcome of an XA branch.
+func (b *Branch) Forget() { delete(b.host.Branches, b.Seq) }
+
+// accepted returns the entries that the branch still has. A restart takes the transient ones, and the deletion of their queue all.
+func (b *Branch) accepted() (entries []Seq) {
+	if b.source != nil && b.source.exists() {
+		for _, e := range b.source.Entries {
+			if e.branch == b.Seq {
+				entries = append(entries, e.Seq)
+			}
+		}
+	}
+	return entries
+}
+
+// exists reports whether the queue has not been deleted. A queue that takes its name, even by an undo, is another one.
+func (q *Queue) exists() bool { return q.host.Queues[q.Name] == q }
+
+// publishHeld brings a message to those of its queues that still exist. Only now can it be a duplicate.
+func (h *Host) publishHeld(held heldMessage) {
+	m := *held.message
+	queues := slices.DeleteFunc(slices.Clone(held.queues), func(q *Queue) bool { return !q.exists() || q.isDuplicate(&m, nil) })
+	m.uncertain = len(queues) < len(held.queues)
+	stored := h.store(m, queues)
+	for _, q := range queues {
+		q.remember(stored)
+	}
+	if len(held.queues) == 0 {
+		h.keepUnroutable(stored)
+	}
+}
+
+// promised returns how many messages open branches will bring to the queue.
+func (q *Queue) promised() (n int) {
+	for _, b := range q.host.Branches {
+		for _, m := range b.held {
+			if slices.Contains(m.queues, q) {
+				n++
+			}
+		}
+	}
+	return n
+}
