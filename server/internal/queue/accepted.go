@@ -51,6 +51,7 @@ func (q *Queue) AcceptAgain(lsn segment.LSN) (Accepted, bool) {
 	if l == nil || state == index.StateTaken {
 		return Accepted{}, false
 	}
+	q.changing()
 	l.take(e.Position, state)
 	return Accepted{Queue: q, entry: l.entry(&e)}, true
 }
