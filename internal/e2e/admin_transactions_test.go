@@ -16,6 +16,7 @@ func TestOnlyCommittedMessagesAreFoundAndReplayed(t *testing.T) {
 	t.Parallel()
 	b, api := startManaged(t)
 	c := b.Connect(t)
+	c.ConfirmMode()
 	c.Declare("orders", brokertest.QueueSpec{Durable: true})
 	c.Declare("again", brokertest.QueueSpec{Durable: true})
 	c.Declare("commit", brokertest.QueueSpec{Durable: true})
