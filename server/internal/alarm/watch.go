@@ -144,6 +144,14 @@ func (w *Watch) OwnDiskFull() bool {
 	return w.mu.low&Disk != 0 || w.mu.full > 0
 }
 
+// DiskLow reports whether the disk alarm has another reason than the callers of Full. Such a caller would wait for itself if it waited for
+// the end of the alarm.
+func (w *Watch) DiskLow() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.low&Disk != 0 || w.mu.peersFull
+}
+
 // Run looks until stop is closed, and calls looked, if not nil, after each look. looked reports whether anything happens that could
 // raise an alarm. If not, the next look comes later, or when Notice is called.
 func (w *Watch) Run(stop <-chan struct{}, looked func() (busy bool)) {

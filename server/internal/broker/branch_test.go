@@ -495,3 +495,20 @@ func BenchmarkHeldMessage(b *testing.B) {
 		})
 	}
 }
+
+// A front end raises the disk alarm while it repeats a command for which there was no room.
+func TestPrepareWaitsForDiskSpaceButNotForItself(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	c, alarms := f.client(), f.broker.Alarms()
+	c.send(c.durable("q"), "a")
+	alarms.SetPeersFull(true)
+	c.prepareAs("x1", c.acceptNext(c.VHost().NewWork(), "q", 1))
+	w := c.workOf("q", "b")
+	if err := w.Prepare(branchID("x2"), branchOwner); !errors.Is(err, wal.ErrFull) {
+		t.Fatalf("prepare: %v", err)
+	}
+	defer alarms.Full()()
+	alarms.SetPeersFull(false)
+	c.prepareAs("x2", w)
+}

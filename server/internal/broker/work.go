@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
-	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
@@ -110,7 +109,8 @@ func (w *Work) empty() { *w = Work{vhost: w.vhost} }
 func (w *Work) Prepare(id BranchID, user access.Identity) error {
 	vh, h := w.vhost, w.vhost.Host.Host
 	return w.store(func(batch *state.Batch, now int64) error {
-		if vh.broker.alarms.Active()&alarm.Disk != 0 { // the commit will need as much again, and must not be refused
+		// The commit will need as much again, and must not be refused. Acknowledgements alone make room.
+		if len(w.messages) > 0 && vh.broker.alarms.DiskLow() {
 			return wal.ErrFull
 		}
 		if err := vh.holdBranches(); err != nil {
