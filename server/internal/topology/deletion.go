@@ -15,6 +15,9 @@ import (
 // errNeedsEvacuation puts off the deletion of a queue until its messages have been dead-lettered.
 var errNeedsEvacuation = errors.New("queue has messages to dead-letter")
 
+// errInUseAgain ends the deletion of a queue that a client has begun to use while its messages were dead-lettered.
+var errInUseAgain = errors.New("queue is in use again")
+
 // DeleteOrphans deletes the auto-delete queues whose last consumer has left (QUEUE-11). Consumers that leave because the broker stops do
 // not count: a clean stop keeps what a crash keeps.
 func (h *Host) DeleteOrphans() {
@@ -76,21 +79,29 @@ func (h *Host) deleteIf(q *queue.Queue, condition func() bool) <-chan struct{} {
 		return nil
 	}
 	done := make(chan struct{})
-	h.evacuateAndDelete(q, access.Author{}, func(_ segment.LSN, err error) {
-		report(err)
+	h.evacuateAndDelete(q, access.Author{}, condition, func(_ segment.LSN, err error) {
+		if !errors.Is(err, errInUseAgain) {
+			report(err)
+		}
 		close(done)
 	})
 	return done
 }
 
 // evacuateAndDelete has the dead-letter worker move a queue's messages, delete the queue and call then. The deletion follows the dead
-// letters in the log, so no crash keeps the one without the others.
-func (h *Host) evacuateAndDelete(q *queue.Queue, by access.Author, then func(deletion segment.LSN, err error)) {
+// letters in the log, so no crash keeps the one without the others. The queue stays if the condition, asked under the state lock, no longer
+// holds by then.
+func (h *Host) evacuateAndDelete(q *queue.Queue, by access.Author, condition func() bool, then func(deletion segment.LSN, err error)) {
 	h.of.cfg.Letters.Evacuate(h.Host, q, func(err error) {
 		var lsn segment.LSN
 		h.Topology.Lock()
+		h.Queues.Lock()
+		due := condition()
+		h.Queues.Unlock()
 		if now, _ := h.Topology.Router.Queue(q.Name); now != q || h.Topology.Deleted { // somebody else was faster
 			lsn, err = h.of.cfg.Log().Last(), nil
+		} else if !due {
+			err = errInUseAgain
 		} else if err == nil {
 			lsn, err = h.commit(h.deletion(q, by))
 			h.sweep()
@@ -104,17 +115,30 @@ func (h *Host) evacuateAndDelete(q *queue.Queue, by access.Author, then func(del
 }
 
 // awaitEvacuation is evacuateAndDelete for a client, which waits. No lock may be held.
-func (c *Caller) awaitEvacuation(q *queue.Queue) (segment.LSN, error) {
+func (c *Caller) awaitEvacuation(q *queue.Queue, condition func() bool) (segment.LSN, error) {
 	var lsn segment.LSN
 	done := make(chan error, 1)
-	c.Host.evacuateAndDelete(q, c.author(), func(deletion segment.LSN, err error) {
+	c.Host.evacuateAndDelete(q, c.author(), condition, func(deletion segment.LSN, err error) {
 		lsn = deletion
 		done <- err
 	})
 	select {
 	case err := <-done:
+		if errors.Is(err, errInUseAgain) {
+			err = c.Host.queueInUse(q.Name)
+		}
 		return lsn, err
 	case <-c.Host.of.cfg.Stop:
 		return 0, refusal.Errorf(refusal.Gone, "the broker is stopping; queue '%s' in vhost '%s' may not have been deleted", q.Name, c.Host.Name)
 	}
+}
+
+func (h *Host) queueInUse(name string) error {
+	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' in use", name, h.Name)
+}
+
+func (h *Host) needsEvacuation(q *queue.Queue) bool {
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
+	return q.NeedsEvacuation()
 }

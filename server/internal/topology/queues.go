@@ -346,7 +346,7 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 			n = q.Ready() + q.Waiting().Total()
 			switch {
 			case ifUnused && q.Consumers() > 0:
-				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' in use", name, h.Name)
+				return h.queueInUse(name)
 			case ifEmpty && n > 0:
 				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty", name, h.Name)
 			case q.NeedsEvacuation():
@@ -358,7 +358,7 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 	h.sweep()
 	h.Topology.Unlock()
 	if errors.Is(err, errNeedsEvacuation) {
-		lsn, err = c.awaitEvacuation(q)
+		lsn, err = c.awaitEvacuation(q, func() bool { return !ifUnused || q.Consumers() == 0 })
 	}
 	if err != nil {
 		return 0, err

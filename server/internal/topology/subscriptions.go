@@ -2,6 +2,7 @@ package topology
 
 import (
 	"cmp"
+	"errors"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
@@ -93,6 +94,9 @@ func (c *Caller) subscribeLocked(s *Subscription, b *router.Binding, subscribers
 	case inUse:
 		return nil, 0, refusal.Errorf(refusal.Precondition,
 			"subscription '%s' in vhost '%s' is in use with another topic or selector; close its consumers to change it", s.Queue, h.Name)
+	case h.needsEvacuation(q):
+		return nil, 0, refusal.Errorf(refusal.Precondition,
+			"subscription '%s' in vhost '%s' has messages to dead-letter; unsubscribe first to change its topic or selector", s.Queue, h.Name)
 	default:
 		if _, err := h.commit(h.deletion(q, c.author())); err != nil {
 			return nil, 0, err
@@ -182,11 +186,16 @@ func (c *Caller) Unsubscribe(q *queue.Queue, subscribers Subscribers) error {
 	case now != q:
 	case h.subscribedLocked(q, subscribers):
 		err = h.subscriptionInUse(q.Name)
+	case h.needsEvacuation(q):
+		err = errNeedsEvacuation
 	default:
 		lsn, err = h.commit(h.deletion(q, c.author()))
 		h.sweep()
 	}
 	h.Topology.Unlock()
+	if errors.Is(err, errNeedsEvacuation) {
+		lsn, err = c.awaitEvacuation(q, func() bool { return q.Unused() && !subscribers.Joined(q) })
+	}
 	if err != nil {
 		return err
 	}
