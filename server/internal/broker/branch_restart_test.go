@@ -222,7 +222,6 @@ func TestNoRuleTouchesAcceptedEntries(t *testing.T) {
 		}},
 		"seek": {nil, func(c *client) {
 			c.send("q", "n")
-			time.Sleep(time.Second)
 			c.seek("q", time.Now())
 		}},
 		"move": {nil, func(c *client) {
@@ -241,6 +240,7 @@ func TestNoRuleTouchesAcceptedEntries(t *testing.T) {
 				record := f.broker.LastInLog()
 				c.prepareAs("x", c.acceptNext(c.workOf("q"), "q", 1))
 				for _, end := range []func(){f.restart, func() { f.crash(loseIndex) }, func() {}} {
+					time.Sleep(time.Millisecond) // so that a seek passes the entry
 					test.harm(c)
 					time.Sleep(2 * time.Minute)
 					want(t, "entry", c.entryState("q", record), "in flight")
