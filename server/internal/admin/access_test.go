@@ -47,7 +47,7 @@ func needs(method, path string) string {
 		return "policymaker"
 	case strings.HasPrefix(path, "/api/log/"), strings.HasPrefix(path, "/api/replay/"), strings.HasPrefix(path, "/api/undo/"), strings.HasPrefix(path, "/api/rescue/"): // messages of all virtual hosts
 		return "administrator"
-	case path == "/api/digest", strings.HasSuffix(path, "/seek"), strings.HasPrefix(path, "/api/cluster/"):
+	case path == "/api/digest", strings.HasSuffix(path, "/seek"), strings.HasPrefix(path, "/api/cluster/"), strings.HasPrefix(path, "/api/transactions/") && !reads:
 		return "administrator"
 	case path == "/api/cluster", strings.HasPrefix(path, "/api/nodes"), strings.HasPrefix(path, "/api/auth/attempts"), strings.HasPrefix(path, "/api/shovels"), strings.HasPrefix(path, "/api/federation-links"):
 		return "monitoring"
