@@ -90,7 +90,7 @@ func (a *api) findTransaction(ctx context.Context, vhost, id string, query url.V
 	}
 	var choices []string
 	for _, t := range page.Items {
-		choices = append(choices, fmt.Sprintf("record %.0f of user %q", t.number("record"), t.text("user")))
+		choices = append(choices, fmt.Sprintf("record %.0f of user %q (%s)", t.number("record"), t.text("user"), t.text("state")))
 	}
 	return 0, fmt.Errorf("%d transactions have the ID '%s'; choose one with --user or --record: %s", page.Total, terminal.Safe(id), strings.Join(choices, ", "))
 }

@@ -101,3 +101,6 @@ func (q *Queue) Promise(messages int, bytes int64) {
 	}
 	a.promised[q] = p
 }
+
+// Promised returns how many messages prepared branches hold for the queue.
+func (q *Queue) Promised() int { return q.agenda.promised[q].messages }

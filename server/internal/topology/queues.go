@@ -349,6 +349,8 @@ func (c *Caller) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, error) {
 				return h.queueInUse(name)
 			case ifEmpty && n > 0:
 				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty", name, h.Name)
+			case ifEmpty && q.Promised() > 0:
+				return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' not empty: open transactions hold messages for it", name, h.Name)
 			case q.NeedsEvacuation():
 				return errNeedsEvacuation
 			}

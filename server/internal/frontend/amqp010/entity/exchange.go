@@ -147,6 +147,9 @@ func (s *Session) visibleExchange(name string) (router.Exchange, bool) {
 	if name != "" && !s.maySee(access.Exchange(name)) {
 		return router.Exchange{}, false
 	}
+	if name == router.TransactionExchange { // no router has it, but clients query an address before they send to it
+		return router.Exchange{Name: name, Type: router.Direct, Durable: true}, true
+	}
 	return s.lookUpExchange(name)
 }
 
