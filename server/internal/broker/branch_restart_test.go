@@ -241,6 +241,7 @@ func TestNoRuleTouchesAcceptedEntries(t *testing.T) {
 				c.prepareAs("x", c.acceptNext(c.workOf("q"), "q", 1))
 				for _, end := range []func(){f.restart, func() { f.crash(loseIndex) }, func() {}} {
 					time.Sleep(time.Millisecond) // so that a seek passes the entry
+					synctest.Wait()
 					test.harm(c)
 					time.Sleep(2 * time.Minute)
 					want(t, "entry", c.entryState("q", record), "in flight")

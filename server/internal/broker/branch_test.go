@@ -126,6 +126,21 @@ func TestLoserOfARaceChangesNothing(t *testing.T) {
 	}
 }
 
+func TestNoMessageIsTheDuplicateOfACommitThatLoses(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	winner, loser := f.client(), f.client()
+	winner.deduplicating("q", byCache(10))
+	f.succeeds(winner.stageHeldAs("m", "", "q", keyed("k"), "held"), winner.Flush())
+	f.succeeds(winner.ch.StageDecision(branchID("m"), false), loser.ch.StageDecision(branchID("m"), true))
+	want(t, "full after the commit", loser.Full(), true)
+	f.succeeds(winner.Flush(), loser.Flush())
+	want(t, "full after the flush", loser.Full(), false)
+	loser.stage(loser.ch, "", "q", keyed("k"), "plain")
+	loser.flush()
+	want(t, "messages", winner.drain("q"), "plain")
+}
+
 func TestConcurrentDecisionsAgreeOnOneOutcome(t *testing.T) {
 	t.Parallel()
 	f := open(t)

@@ -186,8 +186,10 @@ func (s *Session) number() {
 	}
 }
 
-// Full reports whether so much is staged that it should be flushed now.
-func (c *Connection) Full() bool { return c.batch.Len() > maxBatchBytes || c.batch.Wide() }
+// Full reports whether the staged work must be flushed before the next publish.
+func (c *Connection) Full() bool {
+	return c.batch.Len() > maxBatchBytes || c.batch.Wide() || c.batch.MustEnd()
+}
 
 // Settle stages the outcome of a delivery; it takes effect with the next Flush or FlushSettles. request is the caller's
 // own name for it, which a [SettleError] tells.

@@ -53,6 +53,7 @@ type branchSteps struct {
 	promised int32  // how many messages the branch of a prepare will have
 	exact    bool   // a lost race refuses the batch
 	room     bool   // the host had memory for more branches
+	claimed  bool   // a commit has claimed keys for deduplication
 	voiding  map[int]bool
 
 	// Scratch.
@@ -79,6 +80,7 @@ func (s *branchSteps) reset() {
 	clear(s.steps)
 	clear(s.staged)
 	s.steps, s.opened, s.promised, s.exact, s.room = s.steps[:0], 0, 0, false, false
+	s.claimed = false
 	if cap(s.read) > keepBytes || cap(s.head) > keepBytes {
 		s.read, s.head, s.record = nil, nil, schema.BranchRecord{}
 	}
@@ -204,6 +206,10 @@ func (b *Batch) BranchSteps() int {
 	}
 	return len(b.branches.steps)
 }
+
+// MustEnd reports whether the batch must be committed before it takes another message. That is so once a commit has claimed keys for
+// deduplication: a later message could be dropped as its duplicate, and would be lost if the commit then lost a race.
+func (b *Batch) MustEnd() bool { return b.branches != nil && b.branches.claimed }
 
 // Lost reports whether Commit has left out a step, counted from 0, because another batch had changed its branch.
 func (b *Batch) Lost(step int) bool { return b.branches.steps[step].lost }

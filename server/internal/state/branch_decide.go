@@ -104,7 +104,9 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 			}
 			return err
 		}
+		claims := b.stagedClaims()
 		b.publishHeld(h, d.Now, store)
+		s.claimed = s.claimed || b.stagedClaims() > claims
 	}
 	for i := range s.messages {
 		b.expect(&s.messages[i].heldMessage, -1)
