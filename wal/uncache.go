@@ -48,6 +48,9 @@ func (l *Log) uncacheDrained(needed segment.LSN) {
 	defer l.retiring.Unlock()
 	for _, s := range l.list() {
 		read := s.readCold.Swap(0) > 0
+		if read && s.base >= needed {
+			s.readCold.Add(1) // a later call must know that it came from the disk
+		}
 		if s.old != nil || s.base >= needed || s.lastLSN() < l.drainedTo || !read && s.base >= l.drainedTo {
 			continue
 		}
