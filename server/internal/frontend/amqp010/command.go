@@ -26,7 +26,7 @@ func (s *session) decodeAndExecute(a *wire.Assembly) (sync bool, err error) {
 		return false, wire.Errorf(wire.ResourceLimitExceeded,
 			"%v is too large: a body may have %d bytes, and a header or a command %d", a.Code(), c.cfg.MaxMessageSize, segmentMax)
 	case a.IsTransfer():
-		if sync, err = a.DecodeTransfer(&c.transfer); err != nil {
+		if _, err = a.DecodeTransfer(&c.transfer); err != nil {
 			return false, framingError("%v", err)
 		}
 		return true, s.publish(&c.transfer, a) // completion is the publisher's confirm, so it is always reported
