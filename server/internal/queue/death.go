@@ -16,7 +16,7 @@ type Death struct {
 	// Failures counts the deliveries that failed before, as far as the queue still knows. Annotations may be nil.
 	Failures    int64
 	Annotations *Annotations
-	// Copied: somebody holds the message, so it stays in its queue. Only an [Evacuation] sets it.
+	// Copied is set if a consumer or a transaction holds the message, which then stays in its queue. Only an [Evacuation] sets it.
 	Copied bool
 
 	refused bool

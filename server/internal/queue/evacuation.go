@@ -7,7 +7,7 @@ import (
 
 // Evacuation is one pass over a queue that dead-letters its messages before it is deleted.
 //
-// A message that nobody holds moves like any dead letter. One that a consumer or a transaction holds is only copied, and leaves with the
+// A ready message moves like any dead letter. One that a consumer or a transaction holds is only copied, and leaves with the
 // queue. So if a crash or an error prevents the deletion, the holder's outcome still applies, and at worst the message exists twice.
 type Evacuation struct {
 	Queue *Queue

@@ -21,7 +21,7 @@ func (name QueueFull) Error() string { return "queue '" + string(name) + "' exce
 // HeldBytes returns what a message counts towards [BranchLimits.Bytes].
 func HeldBytes(p *message.Message) int64 { return int64(len(p.Header.Raw) + p.Size()) }
 
-// Check refuses a branch with so many messages and acknowledgements, and so many bytes. Errors are *refusal.Error.
+// Check refuses a branch that exceeds the limits. messages includes its acknowledgements. Errors are *refusal.Error.
 func (l *BranchLimits) Check(messages int, bytes int64) error {
 	if messages > l.Messages {
 		return refusal.AtLimit(refusal.Precondition, "a transaction can have at most %d messages and acknowledgements; split it, or raise the limit", l.Messages)
@@ -48,8 +48,8 @@ func (b *Batch) mayGrowLocked(h *Host, v *branchView) error {
 	return nil
 }
 
-// Prepare opens an XA branch with the entries that it has accepted. Hold must add so many messages. The batch becomes exact: see
-// [ErrBranchChanged]. Once it is committed, the slice belongs to the branch. Errors are *refusal.Error.
+// Prepare opens an XA branch with the entries that it has accepted. The caller must then call Hold for each of its messages.
+// The batch becomes exact: see [ErrBranchChanged]. Once it is committed, the slice belongs to the branch. Errors are *refusal.Error.
 func (b *Batch) Prepare(h *Host, id BranchID, user access.Identity, accepted []queue.Accepted, messages int, now int64) error {
 	h.Queues.Lock()
 	v := b.viewLocked(h, id)

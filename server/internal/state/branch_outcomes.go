@@ -7,8 +7,8 @@ import (
 
 // outcomeList has the decided transactional messages, the oldest first, and finds them by ID. The zero value is empty.
 //
-// Every message adds an outcome and removes an old one, and almost nobody asks for them. In a map each of these steps would wait for
-// memory. The list has hash chains instead, from newer to older outcomes. A chain ends where the list does, so a removal changes no chain.
+// Every message adds an outcome and removes an old one, and lookups rarely find one. In a map each of these steps would be a cache
+// miss. The list has hash chains instead, from newer to older outcomes. A chain ends where the list does, so a removal changes no chain.
 // New outcomes join their chains together, in a loop whose reads can overlap.
 type outcomeList struct {
 	all    []*branch     // includes those that a later record has replaced
