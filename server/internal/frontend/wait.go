@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"errors"
+	"net"
 	"os"
 	"time"
 )
@@ -145,4 +146,15 @@ func signal(c chan struct{}) {
 	case c <- struct{}{}:
 	default:
 	}
+}
+
+// Paused is the default of [Handler.Paused], for a protocol that holds nothing back. It lets new consumers have all their deliveries.
+func (c *Conn) Paused() error {
+	if c.Broken() {
+		return net.ErrClosed
+	}
+	if c.Client != nil {
+		c.Client.Handled()
+	}
+	return nil
 }

@@ -3,23 +3,11 @@ package amqp010
 import (
 	"errors"
 	"fmt"
-	"net"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/wal"
 )
-
-// Paused implements [frontend.Handler].
-func (c *conn) Paused() error {
-	if c.Broken() {
-		return net.ErrClosed
-	}
-	if c.Client != nil {
-		c.Client.Handled()
-	}
-	return nil
-}
 
 // Resumed implements [frontend.Handler].
 func (c *conn) Resumed() error {

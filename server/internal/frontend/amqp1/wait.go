@@ -1,22 +1,9 @@
 package amqp1
 
 import (
-	"net"
-
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
-
-// Paused implements [frontend.Handler].
-func (c *conn) Paused() error {
-	if c.Broken() {
-		return net.ErrClosed
-	}
-	if c.Client != nil {
-		c.Client.Handled()
-	}
-	return nil
-}
 
 // Resumed implements [frontend.Handler].
 func (c *conn) Resumed() error {
