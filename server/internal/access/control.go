@@ -12,15 +12,16 @@ type Config struct {
 	LoopbackUsers []string
 	// Steps are where users are looked for, in this order; none stands for the State alone.
 	Steps []Step
+	// TopicQueues are protected by topic permissions.
+	TopicQueues TopicQueues
 }
 
 // Control holds the present state. Any goroutine may read it; changing it is for one at a time.
 type Control struct {
 	// Immutable.
-	loopback map[string]bool
-	steps    []Step
-
-	topicQueues TopicQueues // immutable once clients are served
+	loopback    map[string]bool
+	steps       []Step
+	topicQueues TopicQueues
 
 	// The state is stored before the generation moves. So a reader that has seen a generation gets its state or a newer
 	// one.
@@ -30,7 +31,7 @@ type Control struct {
 
 // New returns a control of an empty state: nobody may do anything.
 func New(cfg Config) *Control {
-	c := &Control{loopback: make(map[string]bool, len(cfg.LoopbackUsers)), steps: cfg.Steps}
+	c := &Control{loopback: make(map[string]bool, len(cfg.LoopbackUsers)), steps: cfg.Steps, topicQueues: cfg.TopicQueues}
 	if len(c.steps) == 0 {
 		c.steps = []Step{{Name: "internal"}}
 	}

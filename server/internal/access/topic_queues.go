@@ -15,10 +15,7 @@ type TopicQueues struct {
 	Prefixes []string // of the queues' names
 }
 
-// SetTopicQueues must be called before clients are served.
-func (c *Control) SetTopicQueues(t TopicQueues) { c.topicQueues = t }
-
-// TopicExchange returns the exchange that was given to SetTopicQueues.
+// TopicExchange returns the exchange of the [TopicQueues].
 func (c *Control) TopicExchange() string { return c.topicQueues.Exchange }
 
 // IsTopicQueue reports whether a queue is one of the [TopicQueues].

@@ -5,11 +5,11 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
 func TestSlashesAreLiteralForRabbitMQsTools(t *testing.T) {
-	f := newFixture(t)
-	f.broker.Control().SetTopicQueues(access.TopicQueues{Exchange: "amq.topic"})
+	f := newFixtureWith(t, broker.Config{TopicQueues: access.TopicQueues{Exchange: "amq.topic"}})
 	f.want(201, "PUT", "/api/queues/%2F/q", `{}`)
 	f.want(201, "POST", "/api/bindings/%2F/e/amq.topic/q/q", `{"routing_key":"orders/eu"}`)
 	f.want(201, "POST", "/api/bindings/%2F/e/amq.topic/q/q", `{"routing_key":"a.b"}`)

@@ -81,6 +81,8 @@ type Config struct {
 	LoopbackUsers []string
 	// Logins are the login backends, in order. The default is the broker's own users.
 	Logins []access.Step
+	// TopicQueues are MQTT's queues. The broker's own workers check permissions for them as soon as it opens.
+	TopicQueues access.TopicQueues
 	// Version is recorded in the log at each start.
 	Version string
 	// Limits apply to the whole broker (LIM-03).
@@ -185,8 +187,8 @@ type Broker struct {
 	streamReader     *streamReader
 	stop             chan struct{} // closed by Stop
 	stopOnce         sync.Once
-	stopping         atomic.Bool       // set by Stop
-	stateWatchers    [256]StateWatcher // by key prefix
+	stopping         atomic.Bool                       // set by Stop
+	stateWatchers    [256]atomic.Pointer[StateWatcher] // by key prefix
 	topologyWatchers atomic.Pointer[[]TopologyWatcher]
 
 	connected  connected
@@ -283,7 +285,7 @@ func newBroker(cfg Config) *Broker {
 		SegmentSize: cfg.SegmentSize, Logger: cfg.Logger, Now: b.Now, Pause: func(f func(segment.LSN)) { b.log.BetweenAppends(f) }, NewLeader: b.newVHost,
 		InLog: func(r segment.Range) bool { return b.log.HasAny(r) }, MemoryLimit: func() int64 { return b.alarms.MemoryLimit() },
 		DefaultQueueType: cfg.DefaultQueueType, Clustered: cfg.Cluster != nil, Interrupted: func() error { return b.withTermError(nil) },
-		Branches: b.branchLimits,
+		Branches: b.branchLimits, TopicQueues: cfg.TopicQueues,
 	})
 	b.syncedDispatcher = newSyncedDispatcher(b)
 	b.term = group.NewTerm(group.Config{

@@ -18,15 +18,15 @@ import (
 // removed. Calls come in log order with the virtual host's state lock held, so the watcher must not block.
 type StateWatcher func(vh *VHost, key string, lsn segment.LSN)
 
-// WatchClientState sets the watcher for the keys with a registered prefix. It must be called before clients are served.
+// WatchClientState sets the watcher for the keys with a registered prefix. The watcher is not told of earlier changes.
 func (b *Broker) WatchClientState(prefix schema.KeyPrefix, w StateWatcher) {
-	b.stateWatchers[prefix] = w
+	b.stateWatchers[prefix].Store(&w)
 }
 
 // ClientState implements [state.Leader].
 func (vh *VHost) ClientState(key string, lsn segment.LSN) {
-	if w := vh.broker.stateWatchers[schema.PrefixOf(key)]; w != nil {
-		w(vh, key, lsn)
+	if w := vh.broker.stateWatchers[schema.PrefixOf(key)].Load(); w != nil {
+		(*w)(vh, key, lsn)
 	}
 }
 

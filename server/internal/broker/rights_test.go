@@ -257,8 +257,7 @@ func TestAnswersAboutTopicsAreCachedWithinALimit(t *testing.T) {
 }
 
 func TestCheckingATopicDoesNotAllocate(t *testing.T) {
-	f := open(t)
-	f.broker.Control().SetTopicQueues(access.TopicQueues{Exchange: "amq.topic"})
+	f := openWith(t, broker.Config{TopicQueues: access.TopicQueues{Exchange: "amq.topic"}})
 	ann, topic := f.as("ann", "", "", ".*"), []byte("a/b")
 	for _, read := range []string{".*", "^a"} {
 		f.change(permitAnnTopics("", read))
@@ -272,9 +271,8 @@ func TestCheckingATopicDoesNotAllocate(t *testing.T) {
 
 func TestADeclinedMessageWaitsForAnotherConsumer(t *testing.T) {
 	t.Parallel()
-	f := open(t)
+	f := openWith(t, broker.Config{TopicQueues: access.TopicQueues{Exchange: "amq.topic"}})
 	ann, other := f.as("ann", "", "", ".*"), f.client()
-	f.broker.Control().SetTopicQueues(access.TopicQueues{Exchange: "amq.topic"})
 	f.change(permitAnnTopics("", "^public"))
 	other.queue(topology.QueueDeclaration{Name: "q"})
 	decline := func(body string) {

@@ -66,6 +66,7 @@ type Config struct {
 
 	LoopbackUsers    []string
 	Logins           []access.Step
+	TopicQueues      access.TopicQueues
 	ConsumerTimeout  time.Duration // default for queues that set none
 	DefaultQueueType policy.Type   // for virtual hosts that set none
 	EveryReturnFails bool          // see queue.Rules
@@ -85,7 +86,7 @@ type Config struct {
 }
 
 func New(cfg Config) *State {
-	s := &State{cfg: cfg, Control: access.New(access.Config{LoopbackUsers: cfg.LoopbackUsers, Steps: cfg.Logins})}
+	s := &State{cfg: cfg, Control: access.New(access.Config{LoopbackUsers: cfg.LoopbackUsers, Steps: cfg.Logins, TopicQueues: cfg.TopicQueues})}
 	s.longRoutings = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
 	s.activity = make(chan struct{}, 1)
 	s.pools = newPools(cfg.MemoryLimit)

@@ -113,3 +113,8 @@ func (c Config) WithDefaults() Config {
 	}
 	return c
 }
+
+// TopicQueues describes the queues of sessions and shared subscriptions, for the broker's permission checks.
+func (c Config) TopicQueues() access.TopicQueues {
+	return access.TopicQueues{Exchange: c.WithDefaults().Exchange, Prefixes: []string{queuePrefix, groupPrefix}}
+}

@@ -49,7 +49,7 @@ func (s *timedSite) open(downtime time.Duration) {
 	s.ahead += downtime
 	ahead := s.ahead
 	b, err := broker.Open(broker.Config{
-		Data: s.data, SegmentSize: 1 << 20, Logins: s.logins, Replicate: grouptest.Lag(),
+		Data: s.data, SegmentSize: 1 << 20, Logins: s.logins, Replicate: grouptest.Lag(), TopicQueues: frontmqtt.Config{}.TopicQueues(),
 		Clock: broker.Clock{Wall: func() time.Time { return time.Now().Add(ahead) }},
 	})
 	s.check(err)

@@ -10,7 +10,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
@@ -53,7 +52,8 @@ type sessionKey struct {
 	name  string
 }
 
-// New returns a server, and loads the stored client state. It must be called before any client of any protocol is served.
+// New returns a server, and loads the stored client state. It must be called before any client of any protocol is served. The broker
+// must have been opened with [Config.TopicQueues].
 //
 // In a cluster it returns at once and loads in the background. Only MQTT clients and the methods that list or delete wait for that.
 func New(cfg Config, b *broker.Broker) (*Server, error) {
@@ -62,7 +62,6 @@ func New(cfg Config, b *broker.Broker) (*Server, error) {
 	s.sys.listeners, s.sys.loads, s.sys.madeAt = make(map[*conn]struct{}), make(map[string]*load), s.started
 	s.mu.sessions, s.mu.groups = make(map[sessionKey]*session), make(map[sessionKey]int)
 	b.WatchClientState(schema.MQTTRetained, func(vh *broker.VHost, key string, record segment.LSN) { s.topicsOf(vh).set(key, record) })
-	b.Control().SetTopicQueues(access.TopicQueues{Exchange: cfg.Exchange, Prefixes: []string{queuePrefix, groupPrefix}})
 	if cfg.Clustered {
 		go s.loadInBackground()
 		return s, nil
