@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -20,6 +21,9 @@ type RabbitMQ struct {
 	OtherBroker
 	API string // URL of the management API
 	Ctl string // the administration command
+
+	home string
+	port int
 }
 
 // rabbitMQPlugins lists the plugins whose exchanges and exchange types Millrace also provides.
@@ -90,6 +94,7 @@ func StartRabbitMQWith(t testing.TB, home, settings string, plugins ...string) *
 	t.Helper()
 	r := &RabbitMQ{OtherBroker: OtherBroker{Dir: t.TempDir()}}
 	port, management, distribution, epmd := FreePort(t), FreePort(t), FreePort(t), FreePort(t)
+	r.home, r.port = home, port
 	r.URL = fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)
 	r.API = fmt.Sprint("http://127.0.0.1:", management)
 	r.Write(t, "rabbitmq.conf", fmt.Sprintf("listeners.tcp.1 = 127.0.0.1:%d\nlog.file.level = warning\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\n%s",
@@ -123,11 +128,25 @@ func StartRabbitMQWith(t testing.TB, home, settings string, plugins ...string) *
 		}
 		return err == nil
 	})
-	r.Ended = r.Start(t, filepath.Join(home, "sbin", "rabbitmq-server"))
-	if err := r.AwaitReady(port); err != nil {
-		t.Fatalf("RabbitMQ of %s: %v\n%s", home, err, &r.Output)
+	if err := r.launch(t); err != nil {
+		t.Fatal(err)
 	}
 	return r
+}
+
+// launch starts the node on its folder and waits until it responds. The node is killed when the test ends.
+func (r *RabbitMQ) launch(t testing.TB) error {
+	r.Ended = r.Start(t, filepath.Join(r.home, "sbin", "rabbitmq-server"))
+	if err := r.AwaitReady(r.port); err != nil {
+		return fmt.Errorf("RabbitMQ of %s: %w\n%s", r.home, err, &r.Output)
+	}
+	return nil
+}
+
+// kill sends SIGKILL to the node, which must be running, and waits for it to exit. Its epmd keeps running.
+func (r *RabbitMQ) kill() {
+	_ = syscall.Kill(r.PIDs[len(r.PIDs)-1], syscall.SIGKILL)
+	<-r.Ended
 }
 
 // pluginsIn returns the rabbitMQPlugins that are installed in home.
