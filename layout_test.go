@@ -88,6 +88,7 @@ var importTable = map[string]struct {
 	"benchmarks/internal/amqp1client":  {ours: []string{"benchmarks/internal/buffered", "internal/amqp1"}},
 	"benchmarks/internal/buffered":     {},
 	"benchmarks":                       {ours: []string{"benchmarks/internal/amqp1client", "benchmarks/internal/buffered", "internal/amqp010", "internal/amqp1", "tools/command", "tools/terminal", "server/client", "server/amqp", "server/mqtt"}},
+	"internal/forward":                 {ours: []string{"server/client", "server/amqp"}, forbidden: []string{"os"}},
 	"internal/schema":                  {ours: []string{"router", "server/amqp"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/routingkey":              {ours: []string{"internal/xnative", "segment", "server/amqp"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"internal/xnative":                 {ours: []string{"segment", "server/amqp"}, forbidden: []string{"os", "net", "time", "sync", "context"}},

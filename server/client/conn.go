@@ -17,6 +17,7 @@ type Conn struct {
 	frameMax uint32
 	server   amqp.Table  // what the broker says of itself
 	release  func() bool // the context that it was made with ends it no longer; nil: there was none
+	pulse    *pulse      // nil: no heartbeats
 
 	// Owned by the reading goroutine.
 	buf        []byte
@@ -57,6 +58,11 @@ func (c *Conn) SetTimeout(d time.Duration) {
 	deadline := time.Time{}
 	if d > 0 {
 		deadline = time.Now().Add(d)
+	}
+	if c.pulse != nil {
+		c.pulse.mu.Lock()
+		defer c.pulse.mu.Unlock()
+		c.pulse.timed = d > 0
 	}
 	_ = c.net.SetDeadline(deadline) // a connection that is closed says so when it is used
 }
@@ -139,7 +145,7 @@ func (c *Conn) Fill() error {
 	if size := int(amqp.FrameSize(c.buf[:c.end])); size > len(c.buf) {
 		c.buf = append(c.buf, make([]byte, 2*size-len(c.buf))...)
 	}
-	n, err := c.net.Read(c.buf[c.end:])
+	n, err := c.read(c.buf[c.end:])
 	c.end += n
 	if n > 0 {
 		return nil // an error comes again
@@ -159,6 +165,9 @@ func (c *Conn) Close() error {
 func (c *Conn) HangUp() {
 	if c.release != nil {
 		c.release()
+	}
+	if c.pulse != nil {
+		c.pulse.stop()
 	}
 	_ = c.net.Close() // there is nothing to be done about it
 }

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -17,16 +19,26 @@ type Config struct {
 	Product  string // what the client calls itself
 	Name     string // of the connection; "" is none
 	ReadSize int    // of the read buffer in octets, which grows to what a frame needs; 0 is 256 KiB
+
+	// Heartbeat is the interval of heartbeats, in whole seconds; 0 is none. A read fails when the broker is silent for two intervals.
+	Heartbeat time.Duration
+	// External logs in by the TLS certificate instead of the password.
+	External bool
+	// Connect opens the connection, with TLS if the address has it; nil is [Connect].
+	Connect func(ctx context.Context, a Address) (net.Conn, error)
 }
 
 // Dial connects, logs in and opens [FirstChannel]. When the context ends, so does the connection.
 //
-// It agrees to no heartbeats: a broker under load is not to be declared dead by the one that loads it, and a peer that
+// By default it agrees to no heartbeats: a broker under load is not to be declared dead by the one that loads it, and a peer that
 // is gone is noticed by TCP.
 func Dial(ctx context.Context, a Address, config Config) (*Conn, error) {
 	soon, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	nc, err := Connect(soon, a)
+	if config.Connect == nil {
+		config.Connect = Connect
+	}
+	nc, err := config.Connect(soon, a)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", a.Host, err)
 	}
@@ -97,7 +109,8 @@ func (c *Conn) logIn(a Address, config Config) error {
 		}
 		c.frameMax = min(c.frameMax, tune.FrameMax)
 	}
-	if err := c.Send(0, &amqp.ConnectionTuneOk{ChannelMax: tune.ChannelMax, FrameMax: c.frameMax}); err != nil {
+	seconds := uint16(min(config.Heartbeat/time.Second, math.MaxUint16))
+	if err := c.Send(0, &amqp.ConnectionTuneOk{ChannelMax: tune.ChannelMax, FrameMax: c.frameMax, Heartbeat: seconds}); err != nil {
 		return err
 	}
 	if _, err := c.Call(0, &amqp.ConnectionOpen{VirtualHost: a.VHost}, amqp.ConnectionOpenOkID); err != nil {
@@ -107,6 +120,9 @@ func (c *Conn) logIn(a Address, config Config) error {
 		return err
 	}
 	c.SetTimeout(0)
+	if seconds > 0 {
+		c.startHeartbeats(time.Duration(seconds) * time.Second)
+	}
 	return nil
 }
 
@@ -120,6 +136,9 @@ func startOk(a Address, config Config) *amqp.ConnectionStartOk {
 	}
 	if config.Name != "" {
 		properties["connection_name"] = config.Name
+	}
+	if config.External {
+		return &amqp.ConnectionStartOk{ClientProperties: properties, Mechanism: "EXTERNAL", Locale: "en_US"}
 	}
 	return &amqp.ConnectionStartOk{
 		ClientProperties: properties, Mechanism: "PLAIN", Response: "\x00" + a.User + "\x00" + a.Password, Locale: "en_US",

@@ -12,7 +12,7 @@
 //	tag, err := p.Publish(ctx, client.Publishing{Keys: keys, Header: header, Body: body, Mandatory: true})
 //	err = p.Wait(ctx) // until every message is confirmed
 //
-// A [Conn] starts no goroutine. It allows one reader and several writers at a time. A [Publisher] takes over its
+// A [Conn] starts no goroutine, except for heartbeats. It allows one reader and several writers at a time. A [Publisher] takes over its
 // connection and reads from it in a goroutine, which Close waits for. Publish buffers or sends the message before it
 // returns, so the caller may reuse its slices. An error from the broker is a [*Closed] with the broker's code and text.
 package client

@@ -1,0 +1,61 @@
+package forward
+
+import (
+	"context"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// Message is a message in the form of AMQP 0-9-1. The engine reuses messages and their slices: append to m.Body[:0] and so on, and never
+// store a slice that something else uses.
+type Message struct {
+	Keys        amqp.Keys // exchange and routing key
+	Header      []byte    // payload of the content header's frame
+	Body        []byte
+	Redelivered bool
+	Consumer    []byte      // tag of the consumer that got it
+	Tag         uint64      // what its source calls it in Ack
+	Ticket      amqp.Ticket // for a destination with the transfer extension
+	Native      []byte      // the message as another protocol encodes it, if both ends speak that
+	Dropped     bool        // set by a hook: it is acknowledged in its turn, and never sent
+
+	spare []byte // in which the next header is built
+}
+
+// Source is where messages come from. One goroutine calls Receive while another calls Ack.
+type Source interface {
+	// Receive waits for the next message and fills in m, whose slices are empty. It fails once Close is called.
+	Receive(m *Message) error
+	// Ack acknowledges the message with this tag and all that were received before it.
+	Ack(tag uint64) error
+	// Close gives back what is not acknowledged, once the broker has handled all acknowledgements. It is called once, perhaps during
+	// Receive or Ack. It must return when the context of [OpenSource] ends.
+	Close()
+}
+
+// Destination is one connection to where messages go. One goroutine calls Send and Flush.
+type Destination interface {
+	// Send publishes a message, or buffers it. Sends are numbered from 1. It neither keeps nor changes m.
+	Send(m *Message) error
+	// Flush writes what Send has buffered.
+	Flush() error
+	// Close ends the connection. It is called once, perhaps during Send or Flush, which then fail. No feedback follows its return.
+	Close()
+}
+
+// Feedback is how a destination answers, from any goroutine. Its methods do not block.
+type Feedback interface {
+	// Settle gives the outcome of the sends numbered first to last, except for those that have one already. A nil refusal means that
+	// the broker has taken responsibility for them. Others are sent again.
+	Settle(first, last uint64, refusal error)
+	// Blocked reports why the broker takes no messages for now, or "" when it goes on.
+	Blocked(reason string)
+	// Fail reports that the connection is lost.
+	Fail(err error)
+}
+
+// OpenSource connects and starts to consume. The connection must end with ctx.
+type OpenSource func(ctx context.Context) (Source, error)
+
+// OpenDestination connects. The connection must end with ctx.
+type OpenDestination func(ctx context.Context, feedback Feedback) (Destination, error)

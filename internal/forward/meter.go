@@ -1,0 +1,92 @@
+package forward
+
+import (
+	"sync"
+	"time"
+)
+
+// State is how a link is doing.
+type State uint8
+
+// The states of a link.
+const (
+	Starting State = iota // it connects for the first time
+	Running
+	Stalled // the destination is connected, but blocks or refuses messages
+	Down    // an end cannot be reached
+)
+
+// Status is a link's state and counters at one moment.
+type Status struct {
+	State   State
+	Cause   string    // why it is stalled or down
+	Since   time.Time // when State last changed
+	Blocked bool      // the destination has blocked its publishers
+
+	Forwarded    int64 // messages that the destination has taken
+	Dropped      int64 // messages that a hook has dropped
+	Failures     int64 // lost connections and failed attempts to connect
+	Pending      int   // messages received and not yet acknowledged
+	PendingBytes int
+	Limited      bool  // SetLimit was called
+	Remaining    int64 // messages until the limit
+}
+
+// Meter holds the status of a link across calls of [Run]. The zero value is ready, and any goroutine may use it.
+type Meter struct {
+	mu     sync.Mutex // a leaf
+	status Status
+}
+
+// Status returns the current status.
+func (m *Meter) Status() Status {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.status
+}
+
+// SetLimit makes [Run] return nil once n more messages are acknowledged. Call it before Run or in [OpenSource]. Only the first call
+// counts, so a link that reconnects goes on where it was.
+func (m *Meter) SetLimit(n int64) {
+	m.update(func(s *Status) {
+		if !s.Limited {
+			s.Limited, s.Remaining = true, n
+		}
+	})
+}
+
+// Report sets the state and its cause, which may be nil. It is for links that do their work without [Run].
+func (m *Meter) Report(state State, cause error) {
+	m.update(func(s *Status) {
+		if s.State != state || s.Since.IsZero() {
+			s.State, s.Since = state, time.Now()
+		}
+		if s.Cause = ""; cause != nil {
+			s.Cause = cause.Error()
+		}
+	})
+}
+
+// Count adds to the messages that are forwarded and dropped, and takes them off the limit. It is for links that do their work
+// without [Run].
+func (m *Meter) Count(forwarded, dropped int64) {
+	m.update(func(s *Status) {
+		s.Forwarded += forwarded
+		s.Dropped += dropped
+		if s.Limited {
+			s.Remaining -= forwarded + dropped
+		}
+	})
+}
+
+// fail reports a lost connection, or a failed attempt to connect.
+func (m *Meter) fail(cause error) {
+	m.update(func(s *Status) { s.Failures++ })
+	m.Report(Down, cause)
+}
+
+func (m *Meter) update(change func(*Status)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	change(&m.status)
+}

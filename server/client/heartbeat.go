@@ -1,0 +1,63 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// pulse is the state of a connection's heartbeats.
+type pulse struct {
+	interval time.Duration
+	stopped  chan struct{}
+	stop     func()
+
+	mu    sync.Mutex // a leaf; held while the read deadline is set
+	timed bool       // SetTimeout has set a deadline, which reads leave alone
+}
+
+// startHeartbeats sends heartbeats until the connection ends, whether or not it is read.
+func (c *Conn) startHeartbeats(interval time.Duration) {
+	p := &pulse{interval: interval, stopped: make(chan struct{})}
+	p.stop = sync.OnceFunc(func() { close(p.stopped) })
+	c.pulse = p
+	go func() {
+		frame := amqp.AppendHeartbeat(nil)
+		ticker := time.NewTicker(interval / 2)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-p.stopped:
+				return
+			case <-ticker.C:
+			}
+			if err := c.Write(frame); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+				return // the reader learns of it too
+			}
+		}
+	}()
+}
+
+// read reads once. Only the time spent here counts as the broker's silence, so a caller may stop reading for as long as it likes.
+func (c *Conn) read(into []byte) (int, error) {
+	p := c.pulse
+	if p == nil {
+		return c.net.Read(into)
+	}
+	silent := time.Now().Add(2 * p.interval)
+	p.mu.Lock()
+	timed := p.timed
+	if !timed {
+		_ = c.net.SetReadDeadline(silent) // a connection that is closed says so when it is used
+	}
+	p.mu.Unlock()
+	n, err := c.net.Read(into)
+	if !timed && errors.Is(err, os.ErrDeadlineExceeded) && !time.Now().Before(silent) {
+		err = fmt.Errorf("the broker sent no heartbeat for %v", 2*p.interval)
+	}
+	return n, err
+}
