@@ -1,4 +1,4 @@
-// Package buffered gives the load generator's clients a socket whose input they parse in place. It runs no goroutines.
+// Package buffered gives clients a socket whose input they parse in place. It runs no goroutines.
 //
 //	conn := buffered.New(socket, 4096, time.Minute)
 //	err := conn.Fill()
