@@ -109,7 +109,9 @@ func (a *Agenda) Dispatch(now int64) {
 		q := a.dispatch[i]
 		q.scheduled = false
 		a.others = i+1 < len(a.dispatch)
-		q.deliver(now)
+		if q.deliver(now); q.demand != nil {
+			q.reviewDemand()
+		}
 	}
 	clear(a.dispatch)
 	a.dispatch = a.dispatch[:0]

@@ -196,6 +196,7 @@ func (c *Consumer) Cancel() {
 	c.queue = nil
 	c.Session.forget(c)
 	q.drop(c)
+	q.demandMayChange()
 	q.OfferAgain()
 	q.shareGroups()
 	if c.selection != nil {

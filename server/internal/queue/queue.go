@@ -125,6 +125,8 @@ type Queue struct {
 
 	annotated *annotated // nil unless a consumer has annotated a message
 
+	demand *demand // nil unless it is watched: see demand.go
+
 	scheduled, journaled, unsynced bool // on the agenda's lists
 
 	paused  atomic.Bool // consumers get nothing; for who writes a topology snapshot too
@@ -289,6 +291,7 @@ func (q *Queue) beginGet(now int64) error {
 		return ErrFrozen
 	}
 	q.Use(now)
+	q.demandMayChange()
 	q.agenda.turn = turn
 	if q.waits {
 		q.endWaits(now)
@@ -331,6 +334,7 @@ func (q *Queue) Pause(paused bool) {
 	if q.paused.Swap(paused) && !paused {
 		q.wake()
 	}
+	q.demandMayChange()
 }
 
 // Paused reports whether consumers get nothing. It may be asked without the state lock.
@@ -339,6 +343,7 @@ func (q *Queue) Paused() bool { return q.paused.Load() }
 // Purge settles every message that is ready or waits, and returns how many there were (QUEUE-14).
 func (q *Queue) Purge() int {
 	q.PreparePurge()
+	q.demandMayChange()
 	before := q.lanes.ready()
 	held, ok := q.heldByOthers()
 	for lane := range q.lanes.each {
@@ -402,6 +407,7 @@ func (q *Queue) purgeSingly(l *lane) {
 func (q *Queue) Delete() []*Consumer {
 	q.closeDeleted()
 	q.deleted = true
+	q.demandMayChange()
 	q.sweepAnnotations()
 	q.agenda.setTimer(q) // nothing of it is waited for
 	var consumers []*Consumer
@@ -515,7 +521,7 @@ func (q *Queue) countsReturns(u *unsettled) bool {
 func (q *Queue) wake() {
 	stalled := q.stalled
 	q.stalled = false
-	if q.consumers > 0 && (q.lanes.first() != nil || q.isDraining()) {
+	if q.consumers > 0 && (q.lanes.first() != nil || q.demand != nil || q.isDraining()) {
 		if stalled {
 			q.agenda.woken++
 		}

@@ -1,0 +1,88 @@
+package queue_test
+
+import (
+	"testing"
+
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// watchDemand returns a function that dispatches, and checks what the queue's watcher was told last.
+func (f *fixture) watchDemand(q *queue.Queue) (expect func(when string, wanted bool)) {
+	var told bool
+	q.WatchDemand(func(wanted bool) {
+		if wanted == told {
+			f.Errorf("the watcher was told %t again", wanted)
+		}
+		told = wanted
+	})
+	return func(when string, wanted bool) {
+		f.Helper()
+		f.dispatch()
+		want(f, "demand "+when, told, wanted)
+	}
+}
+
+func TestDemandNeedsAnEmptyQueueAndAConsumerWithRoom(t *testing.T) {
+	f := newFixture(t)
+	q, s := f.durable(), queue.NewSession(1, newOutlet())
+	expect := f.watchDemand(q)
+	expect("without consumers", false)
+	c := f.consume(q, queue.Consumer{Tag: "c", Session: s, Limit: 1})
+	expect("with a consumer", true)
+	f.push(q, 2)
+	expect("with a backlog", false)
+	f.settle(s, 1, false, queue.Acked)
+	expect("while the consumer is full", false)
+	f.settle(s, 2, false, queue.Acked)
+	expect("after the last ack", true)
+	q.Pause(true)
+	expect("while paused", false)
+	q.Pause(false)
+	expect("after the pause", true)
+	f.consume(q, queue.Consumer{Tag: "link", Session: s, ConsumerRules: queue.ConsumerRules{Priority: -1}})
+	c.Cancel()
+	expect("with only a link", false)
+	f.consume(q, queue.Consumer{Tag: "d", Session: s})
+	expect("with another consumer", true)
+	q.Delete()
+	expect("after the deletion", false)
+}
+
+func TestDemandFollowsCredit(t *testing.T) {
+	f := newFixture(t)
+	q := f.durable()
+	expect := f.watchDemand(q)
+	c := f.consumeOnCredit(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, newOutlet())})
+	expect("without credit", false)
+	f.grant(c, 1, queue.Unlimited, false)
+	expect("with credit", true)
+	f.grant(c, 0, queue.Unlimited, false)
+	expect("after the credit is withdrawn", false)
+}
+
+func TestMessagesThatNoSelectorWantsEndTheDemand(t *testing.T) {
+	f := newFixture(t)
+	q, s := f.durable(), queue.NewSession(1, newOutlet())
+	f.consume(q, queue.Consumer{Tag: "c", Session: s, Selector: multipleOf(1 << 20)})
+	expect := f.watchDemand(q)
+	expect("at first", true)
+	f.push(q, 1)
+	expect("with an unwanted message", false)
+	q.Purge()
+	expect("after a purge", true)
+	f.push(q, 1)
+	expect("with another", false)
+	if found, err := f.get(q, s, true); !found {
+		t.Fatal("the get found nothing:", err)
+	}
+	expect("after a get", true)
+}
+
+func TestStoppedDemandWatcherHearsNothing(t *testing.T) {
+	f := newFixture(t)
+	q := f.durable()
+	expect := f.watchDemand(q)
+	q.WatchDemand(func(bool) { t.Error("a stopped watcher was called") }).Stop()
+	f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, newOutlet())})
+	expect("for the other watcher", true)
+}
