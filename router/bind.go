@@ -39,6 +39,7 @@ func (r *Router[Q]) Bind(b Binding) (added bool, err error) {
 	r.match(made)
 	x.live++
 	r.listed.bindings.ReplaceOrInsert(made, struct{}{})
+	x.reportChange(made, true)
 	r.changed()
 	return true, nil
 }

@@ -3,8 +3,8 @@
 // A [Router] holds the exchanges, bindings and queue names of one virtual host. It supports the default, direct, fanout,
 // topic and headers exchanges, exchange-to-exchange bindings, alternate exchanges, and CC and BCC keys. It also has
 // RabbitMQ's plugin types: x-consistent-hash, x-modulus-hash, x-random, x-local-random, x-recent-history,
-// x-delayed-message and x-jms-topic. Its own type x-selector routes by content. Behaviour follows RabbitMQ, and comments
-// cite the clause that a line implements (ROUTE-01, TOPIC-03, …; chapter 7.6 covers the plugins).
+// x-delayed-message, x-jms-topic and x-federation-upstream. Its own type x-selector routes by content. Behaviour follows
+// RabbitMQ, and comments cite the clause that a line implements (ROUTE-01, TOPIC-03, …; chapter 7.6 covers the plugins).
 //
 // The package does no I/O and starts no goroutines. It knows nothing of protocols, storage, permissions, policies or
 // time. Router is generic over the caller's queue type.

@@ -18,7 +18,7 @@ const (
 	Selector = "x-selector"
 	// MessageDeduplication routes like a fanout. The router's owner gives it an [Exchange.Deduplication].
 	MessageDeduplication = "x-message-deduplication"
-	// FederationUpstream is what a RabbitMQ declares here that federates an exchange of ours: everything goes on to it.
+	// FederationUpstream is declared by a broker that federates an exchange from here. It is a fanout that stops loops: see [MaxHopsArgument].
 	FederationUpstream = "x-federation-upstream"
 )
 
@@ -101,6 +101,7 @@ type exchange[Q comparable] struct {
 	filter    *Filter    // nil unless it drops duplicates
 	chooses   bool       // among its bindings: see Exchange.Chooses
 	live      int        // bindings whose destination is there; right for auto-delete exchanges only
+	watchers  []Watcher
 }
 
 // heedsUnlinked reports whether the exchange must know at once that a binding's destination is gone.
@@ -156,8 +157,10 @@ func newMatcherOf[Q comparable](kind string, e *Exchange, ids *idPool) (matcher[
 	switch kind {
 	case Direct:
 		return &directMatcher[Q]{keys: make(map[string]*bucket[Q])}, nil
-	case Fanout, FederationUpstream, MessageDeduplication:
+	case Fanout, MessageDeduplication:
 		return &fanoutMatcher[Q]{}, nil
+	case FederationUpstream:
+		return newFederationMatcher[Q](e.Arguments), nil
 	case Topic:
 		return newTopicMatcher[Q](ids), nil
 	case Headers:

@@ -43,6 +43,7 @@ func (r *Router[Q]) removeBinding(b *binding[Q], out *removal[Q]) {
 	b.destination.detach(b)
 	r.listed.bindings.Delete(b)
 	r.unmatch(b)
+	x.reportChange(b, false)
 	if b.destination.linked(now) {
 		x.live--
 	}
@@ -61,6 +62,7 @@ func (r *Router[Q]) deleteExchange(x *exchange[Q], out *removal[Q]) {
 	delete(r.exchanges, x.declared.Name)
 	r.listed.exchanges.Delete(x.declared.Name)
 	r.footprint = r.footprint.Minus(x.declared.Footprint())
+	x.reportDeletion()
 	out.exchanges = append(out.exchanges, x.declared)
 	for _, b := range x.bindings {
 		r.removeBinding(b, out)

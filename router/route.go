@@ -35,6 +35,10 @@ type Message struct {
 	// x-delayed-message exchange asks. A message that is due must not have it.
 	Delayed func() (bool, error)
 
+	// Trail returns how many federation links the message has crossed, and whether it has been in a virtual host of a cluster. An
+	// x-federation-upstream exchange asks.
+	Trail func(cluster, vhost string) (hops int, visited bool)
+
 	// Pause is called now and then during a long routing, so that the caller can release the owner's lock for a moment. It
 	// reports whether the router is unchanged (see Generation); if not, Route returns ErrChanged. With nil the lock is never
 	// released.

@@ -30,6 +30,7 @@ func (r *Router[Q]) unlinkExchange(x *exchange[Q]) {
 	delete(r.exchanges, x.declared.Name)
 	r.listed.exchanges.Delete(x.declared.Name)
 	r.footprint = r.footprint.Minus(x.declared.Footprint())
+	x.reportDeletion()
 	r.unlink(&x.vertex)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/msgfield"
 	"github.com/millrace-mq/millrace/internal/routingkey"
 	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/internal/trail"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -40,6 +41,7 @@ func (t *Topology) route(host uint32, exchange []byte, keys amqp.Keys, header *a
 		return value.Data, ok, err
 	}
 	m.Property = func(name string) ([]byte, bool) { return property(header, name) }
+	m.Trail = func(cluster, vhost string) (int, bool) { return trail.Check(table, cluster, vhost) }
 	m.Content = func() selector.Message {
 		fields := msgfield.New(keys, header, flags, body)
 		fields.Now = now

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/millrace-mq/millrace/internal/selector"
+	"github.com/millrace-mq/millrace/internal/trail"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
@@ -26,7 +27,7 @@ type Inquiry struct {
 // Init makes the inquiry ready for its first message.
 func (i *Inquiry) Init() {
 	i.Message.Headers, i.Message.Header, i.Message.Property = i.headers, i.headerValue, i.property
-	i.Message.Content = i.content
+	i.Message.Content, i.Message.Trail = i.content, i.trail
 	i.pause = i.letOthersIn
 }
 
@@ -92,6 +93,12 @@ func (i *Inquiry) Delayed() (bool, error) {
 }
 
 func (i *Inquiry) content() selector.Message { return i.Subject.Content() }
+
+// trail reads where federation has brought the message from.
+func (i *Inquiry) trail(cluster, vhost string) (hops int, visited bool) {
+	headers, _ := i.Subject.Header.Headers()
+	return trail.Check(headers, cluster, vhost)
+}
 
 // headerValue finds one header for an exchange that hashes it.
 func (i *Inquiry) headerValue(name string) ([]byte, bool, error) {

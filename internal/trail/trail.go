@@ -1,0 +1,31 @@
+package trail
+
+import "github.com/millrace-mq/millrace/server/amqp"
+
+// Header is an array with one table for each link that a message has crossed, the latest first.
+const Header = "x-received-from"
+
+// The fields by which an entry names the broker that the message came from.
+const (
+	ClusterField = "cluster-name"
+	VHostField   = "vhost"
+)
+
+// Check returns how many links a message has crossed, and whether it has been in the given virtual host of the given cluster. A header
+// that is not an array counts as none, as in RabbitMQ.
+func Check(headers amqp.RawTable, cluster, vhost string) (hops int, visited bool) {
+	value, _, _ := headers.Lookup(Header) // a malformed table has no trail
+	entries, _ := value.Array()
+	for entries.Next() {
+		hops++
+		entry, _ := entries.Value().Table()
+		visited = visited || hasText(entry, ClusterField, cluster) && hasText(entry, VHostField, vhost)
+	}
+	return hops, visited
+}
+
+func hasText(entry amqp.RawTable, field, want string) bool {
+	value, _, _ := entry.Lookup(field)
+	text, ok := value.Longstr()
+	return ok && string(text) == want
+}
