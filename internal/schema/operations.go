@@ -38,6 +38,8 @@ const (
 	ClearTopicPermissions = "topic_permissions.clear"
 	SetParameter          = "parameter.set"
 	ClearParameter        = "parameter.clear"
+	SetVHostParameter     = "vhost_parameter.set"
+	ClearVHostParameter   = "vhost_parameter.clear"
 
 	DeclareExchange = "exchange.declare"
 	DeleteExchange  = "exchange.delete"
@@ -67,6 +69,9 @@ const (
 	StartConsumer = "consumer.start"
 )
 
+// SecretValue is the field of [SetVHostParameter] that holds the value, with its passwords. Tools must not show it.
+const SecretValue = "secret_value"
+
 // Operations holds every operation of a topology record, by name. Callers must not modify it.
 var Operations = map[string]Operation{
 	PutVHost:              {Broker, true},
@@ -82,6 +87,8 @@ var Operations = map[string]Operation{
 	ClearTopicPermissions: {Broker, true},
 	SetParameter:          {Broker, true},
 	ClearParameter:        {Broker, true},
+	SetVHostParameter:     {Broker, true},
+	ClearVHostParameter:   {Broker, true},
 
 	DeclareExchange: {VHost, true},
 	DeleteExchange:  {VHost, true},

@@ -16,7 +16,7 @@ var (
 
 // Change is one step from a state to another: PutVHost, DeleteVHost, SetVHostLimits, PutUser, DeleteUser,
 // SetUserLimits, SetPermission, ClearPermission, SetTopicPermission, ClearTopicPermission,
-// ClearTopicPermissions, SetParameter or ClearParameter.
+// ClearTopicPermissions, SetParameter, ClearParameter, SetVHostParameter or ClearVHostParameter.
 type Change interface {
 	// Op is the operation's name in the log.
 	Op() string
@@ -28,10 +28,10 @@ type Change interface {
 	encode(t amqp.Table)
 }
 
-// PutVHost creates a virtual host, or replaces its description. Limits and permissions stay.
+// PutVHost creates a virtual host, or replaces its description. Limits, permissions and parameters stay.
 type PutVHost struct{ VHost VHost }
 
-// DeleteVHost deletes a virtual host and all permissions in it.
+// DeleteVHost deletes a virtual host and all permissions and parameters in it.
 type DeleteVHost struct{ Name string }
 
 // SetVHostLimits replaces the limits of a virtual host; an empty set removes them.
@@ -114,7 +114,7 @@ func (c PutVHost) apply(d *draft) error {
 	}
 	next := &vhostEntry{vhost: c.VHost.clone()}
 	if known, ok := d.vhosts[c.VHost.Name]; ok {
-		next.limits = known.limits
+		next.limits, next.parameters = known.limits, known.parameters
 	}
 	d.changeVHosts()[c.VHost.Name] = next
 	return nil
@@ -133,7 +133,7 @@ func (c SetVHostLimits) apply(d *draft) error {
 		return err
 	}
 	if known, ok := d.vhosts[c.VHost]; ok {
-		d.changeVHosts()[c.VHost] = &vhostEntry{vhost: known.vhost, limits: maps.Clone(c.Limits)}
+		d.changeVHosts()[c.VHost] = &vhostEntry{vhost: known.vhost, limits: maps.Clone(c.Limits), parameters: known.parameters}
 	}
 	return nil
 }

@@ -22,6 +22,8 @@ func (ClearTopicPermission) Op() string  { return schema.ClearTopicPermission }
 func (ClearTopicPermissions) Op() string { return schema.ClearTopicPermissions }
 func (SetParameter) Op() string          { return schema.SetParameter }
 func (ClearParameter) Op() string        { return schema.ClearParameter }
+func (SetVHostParameter) Op() string     { return schema.SetVHostParameter }
+func (ClearVHostParameter) Op() string   { return schema.ClearVHostParameter }
 
 // Encode returns a change as a field table, as it stands in the log. Of the fields' names "vhost" is the
 // number of a virtual host, as in all records of the topology, and "vhost_name" its name.
@@ -141,6 +143,10 @@ func readChange(f *schema.Fields, op string) Change {
 		return SetParameter{Parameter{f.Text("name"), f.Text("value")}}
 	case schema.ClearParameter:
 		return ClearParameter{f.Text("name")}
+	case schema.SetVHostParameter:
+		return SetVHostParameter{readVHostParameter(f)}
+	case schema.ClearVHostParameter:
+		return ClearVHostParameter{VHost: f.Text("vhost_name"), Component: f.Text("component"), Name: f.Text("name")}
 	}
 	if f.Err == nil {
 		f.Err = fmt.Errorf("unknown operation %q; a newer millrace wrote it", op)

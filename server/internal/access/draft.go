@@ -44,7 +44,8 @@ type draft struct {
 	parameters map[string]string // replaced by each change
 
 	ownUsers, ownVHosts bool
-	owned               map[*account]bool // made by this draft
+	owned               map[*account]bool    // made by this draft
+	ownedVHosts         map[*vhostEntry]bool // whose parameters this draft has copied
 }
 
 func (d *draft) state() *State {
@@ -92,6 +93,24 @@ func (d *draft) changeVHosts() map[string]*vhostEntry {
 		}
 	}
 	return d.vhosts
+}
+
+// vhostParameters returns the parameters of a virtual host, to be changed. It returns nil if there is no such host.
+func (d *draft) vhostParameters(name string) map[parameterKey]VHostParameter {
+	entry, ok := d.vhosts[name]
+	if !ok {
+		return nil
+	}
+	if !d.ownedVHosts[entry] {
+		parameters := make(map[parameterKey]VHostParameter, len(entry.parameters)+1)
+		maps.Copy(parameters, entry.parameters)
+		entry = &vhostEntry{vhost: entry.vhost, limits: entry.limits, parameters: parameters}
+		if d.ownedVHosts == nil {
+			d.ownedVHosts = make(map[*vhostEntry]bool)
+		}
+		d.ownedVHosts[entry], d.changeVHosts()[name] = true, entry
+	}
+	return entry.parameters
 }
 
 // dropVHost takes all permissions in a virtual host away.

@@ -101,6 +101,10 @@ func ParseSavedLogin(fields []byte) (SavedLogin, error) {
 	if err != nil {
 		return SavedLogin{}, fmt.Errorf("saved login: %w", err)
 	}
+	return readSavedLogin(table)
+}
+
+func readSavedLogin(table amqp.Table) (SavedLogin, error) {
 	f := &schema.Fields{Table: table}
 	saved := SavedLogin{
 		Identity: Identity{Name: f.Text("user"), Backend: schema.Optional[string](f, "backend"), ID: uint64(schema.Optional[int64](f, "user_id"))},

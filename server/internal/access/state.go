@@ -28,8 +28,9 @@ type topicKey struct{ vhost, exchange string }
 
 // vhostEntry is all that is known of a virtual host. Immutable.
 type vhostEntry struct {
-	vhost  VHost
-	limits Limits
+	vhost      VHost
+	limits     Limits
+	parameters map[parameterKey]VHostParameter
 }
 
 // User finds a user.
@@ -175,6 +176,11 @@ func (s *State) Changes() iter.Seq[Change] {
 		}
 		for p := range s.Parameters() {
 			if !yield(SetParameter{p}) {
+				return
+			}
+		}
+		for p := range s.VHostParameters() {
+			if !yield(SetVHostParameter{p}) {
 				return
 			}
 		}

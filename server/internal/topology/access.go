@@ -3,6 +3,8 @@ package topology
 import (
 	"crypto/rand"
 	"fmt"
+	"math"
+	mathrand "math/rand/v2"
 	"slices"
 	"sync"
 
@@ -27,7 +29,7 @@ func (r *Registry) Access() *access.State { return r.cfg.State.Control.State() }
 
 // ChangeAccess makes changes that make sense one after the other, all or none, and returns when they are
 // safe. They count for open connections from now on (AUTH-04); those whose user or virtual host is deleted
-// are closed. A virtual host that is deleted takes its queues and exchanges along. Hosts and users get their ids
+// are closed. A virtual host that is deleted takes its queues and exchanges along. Hosts, users and parameters get their ids
 // here, whatever the changes say. Errors match access.ErrNoUser or access.ErrNoVHost, or are for operators.
 func (r *Registry) ChangeAccess(changes ...access.Change) error {
 	return r.ChangeAccessBy(access.Author{}, changes...)
@@ -57,6 +59,7 @@ func (r *Registry) changeAccessLocked(author access.Author, changes []access.Cha
 		return 0, err
 	}
 	r.planUsers(changes)
+	r.planParameters(changes)
 	before := r.cfg.State.Control.State()
 	next, err := before.ValidWith(changes...)
 	if err != nil {
@@ -160,6 +163,27 @@ func (r *Registry) planUsers(changes []access.Change) {
 		case access.DeleteUser:
 			delete(planned, c.Name)
 			deleted[c.Name] = true
+		}
+	}
+}
+
+// planParameters gives the parameters among changes their ids. An existing parameter keeps its id, and a new one gets a random one.
+func (r *Registry) planParameters(changes []access.Change) {
+	type key struct{ vhost, component, name string }
+	cleared, deletedHosts := make(map[key]bool), make(map[string]bool)
+	for i, c := range changes {
+		switch c := c.(type) {
+		case access.SetVHostParameter:
+			p := &c.Parameter
+			present, ok := r.Access().VHostParameter(p.VHost, p.Component, p.Name)
+			if p.ID = present.ID; !ok || cleared[key{p.VHost, p.Component, p.Name}] || deletedHosts[p.VHost] {
+				p.ID = 1 + mathrand.Uint64N(math.MaxInt64)
+			}
+			changes[i] = c
+		case access.ClearVHostParameter:
+			cleared[key{c.VHost, c.Component, c.Name}] = true
+		case access.DeleteVHost:
+			deletedHosts[c.Name] = true
 		}
 	}
 }

@@ -1,0 +1,46 @@
+package access
+
+import (
+	"fmt"
+	"time"
+)
+
+// AsOwner returns the login as the owner of a parameter. The rights of a token end with the token, because nobody could withdraw them
+// otherwise. An administrator is the exception, who could give a lasting user the same rights.
+func (l *Login) AsOwner() SavedLogin {
+	saved := l.Save()
+	if saved.Identity == (Identity{Name: OperatorName}) {
+		return SavedLogin{}
+	}
+	if l.MayAdminister() || l.Authority == nil {
+		saved.Expires = 0
+	}
+	return saved
+}
+
+// OwnerLogin returns the login with which a bridge enters a virtual host of this broker: its owner's, with the permissions that the owner
+// has now. The operator may do everything. An error names the owner and the cause. It may wait for a server, so no lock may be held.
+func (c *Control) OwnerLogin(owner SavedLogin, vhost string, now time.Time) (Login, error) {
+	if owner == (SavedLogin{}) {
+		return Login{User: User{Name: OperatorName, Tags: []string{TagAdministrator, TagImpersonator}}, Authority: unrestricted{}}, nil
+	}
+	if owner.Expired(now.UnixMilli()) {
+		return Login{}, fmt.Errorf("the token of its owner %q has expired; set the parameter again", owner.Name)
+	}
+	login, err := c.Resume(owner, vhost)
+	if err != nil {
+		return Login{}, fmt.Errorf("its owner %q cannot log in: %w", owner.Name, err)
+	}
+	if owner.Expires != 0 {
+		login.Expires = time.UnixMilli(owner.Expires)
+	}
+	return login, nil
+}
+
+// unrestricted is the operator's [Authority].
+type unrestricted struct{}
+
+func (unrestricted) MayEnter(string) bool                               { return true }
+func (unrestricted) Allows(string, Operation, Resource) bool            { return true }
+func (unrestricted) AllowsTopic(string, Operation, string, string) bool { return true }
+func (unrestricted) Generation() uint64                                 { return 0 }
