@@ -29,6 +29,9 @@ type Options struct {
 	Bytes    int           // no further message is read while this many bytes are held
 	Delay    time.Duration // the longest pause before the destination is tried again
 	Meter    *Meter        // may be nil
+	// Volatile says that the source's queue ends with its connection, as an exclusive queue does. All messages that are held then are
+	// still forwarded.
+	Volatile bool
 
 	// Rewrite is called once for each message, in order, and may be nil. It may change the message or set Dropped. An error ends Run.
 	Rewrite func(m *Message) error

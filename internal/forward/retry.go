@@ -13,7 +13,7 @@ const firstPause = 100 * time.Millisecond
 // Retry calls attempt until it returns nil or an error marked by [Final], or until ctx ends. It reports each failure to the meter, and
 // then pauses for longer each time, up to delay (0 is [DefaultDelay]).
 func Retry(ctx context.Context, meter *Meter, delay time.Duration, attempt func(ctx context.Context) error) error {
-	pauses := backoff{longest: cmp.Or(delay, DefaultDelay)}
+	pauses := backoff{first: firstPause, longest: cmp.Or(delay, DefaultDelay)}
 	for {
 		began := time.Now()
 		err := attempt(ctx)
@@ -49,13 +49,13 @@ func isFinal(err error) bool {
 }
 
 // backoff is a series of growing pauses.
-type backoff struct{ last, longest time.Duration }
+type backoff struct{ first, last, longest time.Duration }
 
 func (b *backoff) reset() { b.last = 0 }
 
 // wait makes the next pause, and reports whether ctx has outlasted it.
 func (b *backoff) wait(ctx context.Context) bool {
-	b.last = min(max(2*b.last, firstPause), b.longest)
+	b.last = min(max(2*b.last, b.first), b.longest)
 	timer := time.NewTimer(b.last)
 	defer timer.Stop()
 	select {

@@ -21,6 +21,16 @@ type PublisherConfig struct {
 	// Blocked is told when the broker stops taking messages, and why, and with "" when it goes on; it may be nil. The
 	// publisher's own goroutine calls it.
 	Blocked func(reason string)
+
+	// The following may be nil too, and are called by the same goroutine.
+
+	// ReturnedBody is told the body of the message that Returned was just told of, in parts that it borrows.
+	ReturnedBody func(part []byte)
+	// Settled is told each answer of the broker. It is for the publishes from first to last that had none before. With Settled, a
+	// refusal is the caller's matter: publishing goes on, and [Publisher.Confirmed] and [Publisher.Outcomes] take it for a confirm.
+	Settled func(first, last uint64, refused bool)
+	// Ended is told why the connection has ended, unless Close ended it in good order.
+	Ended func(err error)
 }
 
 // Publishing is a message to be published: octets as they are.

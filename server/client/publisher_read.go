@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"io"
 
@@ -25,6 +26,9 @@ func (p *Publisher) read() {
 				p.mu.err = err
 			}
 			p.mu.Unlock()
+			if p.config.Ended != nil {
+				p.config.Ended(err)
+			}
 		}
 		if done || err != nil {
 			return // what waits sees that nothing is read any more
@@ -46,6 +50,9 @@ func (p *Publisher) frames() (done bool, err error) {
 		if err != nil || !ok {
 			return false, err
 		}
+		if f.Type == amqp.FrameBody && p.config.ReturnedBody != nil {
+			p.config.ReturnedBody(f.Payload)
+		}
 		if f.Type != amqp.FrameMethod {
 			continue // content of what was returned, or a heartbeat
 		}
@@ -62,11 +69,14 @@ func (p *Publisher) method(f amqp.Frame) (done bool, err error) {
 		if err := ack.Decode(f.Payload); err != nil {
 			return false, err
 		}
-		return false, p.settle(ack.DeliveryTag, ack.Multiple)
+		return false, p.settle(ack, false)
 	case amqp.BasicNackID:
 		var nack amqp.BasicNack
 		if err := nack.Decode(f.Payload); err != nil {
 			return false, err
+		}
+		if p.config.Settled != nil {
+			return false, p.settle(amqp.BasicAck{DeliveryTag: nack.DeliveryTag, Multiple: nack.Multiple}, true)
 		}
 		return false, p.refuse(nack)
 	case amqp.BasicReturnID:
@@ -89,10 +99,18 @@ func (p *Publisher) method(f amqp.Frame) (done bool, err error) {
 	return false, nil
 }
 
-func (p *Publisher) settle(tag uint64, multiple bool) error {
+func (p *Publisher) settle(answer amqp.BasicAck, refused bool) error {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.mu.confirms.Settle(tag, multiple, p.mu.sent)
+	first, last := answer.DeliveryTag, cmp.Or(answer.DeliveryTag, p.mu.sent)
+	if answer.Multiple {
+		first = p.mu.confirms.Floor() + 1
+	}
+	err := p.mu.confirms.Settle(answer.DeliveryTag, answer.Multiple, p.mu.sent)
+	p.mu.Unlock()
+	if err == nil && p.config.Settled != nil {
+		p.config.Settled(first, last, refused)
+	}
+	return err
 }
 
 // refuse notes the first publish that the broker did not take: nothing is published behind it, so that it is not passed

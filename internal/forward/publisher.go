@@ -1,0 +1,79 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"hash/maphash"
+	"math"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/client"
+)
+
+var errNacked = errors.New("the broker refused a message (basic.nack): a queue is full, or the message could not be stored")
+
+// PublisherConfig is how a destination publishes.
+type PublisherConfig struct {
+	Mandatory bool // a message that reaches no queue counts as refused
+	NoConfirm bool // no outcomes are reported; for OnPublish and NoAck
+}
+
+// publisher is a [Destination] on an AMQP 0-9-1 connection.
+type publisher struct {
+	conn     *client.Conn
+	client   *client.Publisher
+	feedback Feedback
+	config   PublisherConfig
+	returns  returns
+}
+
+// Publish takes over a connection, also if it fails, and returns a destination that publishes on its first channel.
+func Publish(conn *client.Conn, feedback Feedback, config PublisherConfig) (Destination, error) {
+	config.Mandatory = config.Mandatory && !config.NoConfirm
+	p := &publisher{conn: conn, feedback: feedback, config: config}
+	p.returns.seed = maphash.MakeSeed()
+	conn.SetTimeout(client.CallTimeout)
+	var err error
+	p.client, err = client.NewPublisher(conn, client.PublisherConfig{
+		Window:   math.MaxUint16 + 1, // no less than the pump's
+		Returned: p.returns.begin, ReturnedBody: p.returns.add, Settled: p.settled, Blocked: feedback.Blocked, Ended: feedback.Fail,
+	})
+	if err != nil {
+		conn.HangUp()
+		return nil, err
+	}
+	conn.SetTimeout(0)
+	return p, nil
+}
+
+// Send implements [Destination].
+func (p *publisher) Send(m *Message) error {
+	if p.config.Mandatory {
+		p.returns.expect(m)
+	}
+	_, err := p.client.Publish(context.Background(), client.Publishing{
+		Keys: m.Keys, Header: m.Header, Body: m.Body, Mandatory: p.config.Mandatory, Ticket: m.Ticket,
+	})
+	return err
+}
+
+// Flush implements [Destination].
+func (p *publisher) Flush() error { return p.client.Flush() }
+
+// Close implements [Destination].
+func (p *publisher) Close() {
+	defer time.AfterFunc(farewell, p.conn.HangUp).Stop()
+	_ = p.client.Close() // what is not confirmed is sent again anyway
+}
+
+func (p *publisher) settled(first, last uint64, refused bool) {
+	if p.config.NoConfirm {
+		return
+	}
+	p.returns.settle(first, last, p.feedback)
+	var refusal error
+	if refused {
+		refusal = errNacked
+	}
+	p.feedback.Settle(first, last, refusal)
+}
