@@ -45,6 +45,7 @@ var importTable = map[string]struct {
 	"server/internal/access/oauth2":    {ours: []string{"server/internal/access", "internal/certfile", "internal/textfile"}},
 	"server/internal/access/httpauth":  {ours: []string{"server/internal/access"}, forbidden: []string{"os"}},
 	"server/internal/bridge/spec":      {ours: []string{"internal/spelling", "server/amqp"}, forbidden: []string{"os", "sync", "context"}},
+	"server/internal/bridge/amqp10":    {ours: []string{"internal/amqp1", "internal/amqp1client", "internal/forward", "server/amqp", "server/internal/bridge/spec", "server/internal/message"}},
 	"server/internal/definitions":      {ours: []string{"internal/spelling", "internal/textfile", "server/internal/policy", "server/internal/access", "server/internal/refusal", "server/amqp"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"server/internal/message":          {ours: []string{"internal/amqp010", "internal/xnative", "internal/amqp1", "internal/sections", "internal/msgfield", "internal/selector", "internal/routingkey", "server/internal/refusal", "router", "segment", "server/amqp", "server/mqtt"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"server/internal/state":            {ours: []string{"internal/trail", "server/internal/dedup", "internal/selector", "server/internal/refusal", "server/internal/budget", "internal/schema", "server/internal/message", "server/internal/queue", "server/internal/policy", "server/internal/access", "router", "index", "segment", "server/amqp"}, forbidden: []string{"os", "net", "context"}},

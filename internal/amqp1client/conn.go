@@ -6,6 +6,7 @@ import (
 	"math"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,14 +19,23 @@ const (
 	maxFrame = 128 << 10
 	// Window is the size of the client's session windows. It is never reached.
 	Window = math.MaxInt32
+	// minHeartbeat is the shortest interval of the client's heartbeats, whatever the broker asks for.
+	minHeartbeat = 10 * time.Millisecond
 )
+
+// plain is the only SASL mechanism that sends credentials.
+const plain = "PLAIN"
 
 // Config says how to log in.
 type Config struct {
+	Mechanisms     []string // of SASL; the first that the broker offers is used. None means PLAIN
 	User, Password string
 	VHost          string // empty for the broker's default
+	Hostname       string // what the open frame names unless VHost is set; may be empty
 	Product        string // may be empty
-	// Timeout limits how long the broker may be silent while the client waits for it.
+	// Heartbeat asks the broker to send a frame at least this often; 0 asks for none.
+	Heartbeat time.Duration
+	// Timeout limits how long the broker may be silent while the client waits for it; 0 is no limit.
 	Timeout time.Duration
 	// ReadSize is the first size of the read buffer, which grows to what a frame needs.
 	ReadSize int
@@ -41,7 +51,7 @@ type Conn struct {
 	heartbeat *time.Timer // nil if the broker needs none
 }
 
-// Open logs in with SASL PLAIN and opens the connection. It closes the socket if it fails.
+// Open logs in and opens the connection. It closes the socket if it fails.
 func Open(socket net.Conn, cfg Config) (*Conn, error) {
 	c := &Conn{Conn: buffered.New(socket, cfg.ReadSize, cfg.Timeout)}
 	err := c.logIn(cfg)
@@ -59,15 +69,29 @@ func (c *Conn) logIn(cfg Config) error {
 	if err := c.ExchangeHeaders(amqp1.HeaderSASL, "AMQP 1.0"); err != nil {
 		return err
 	}
-	if _, err := await[*amqp1.SASLMechanisms](c); err != nil {
+	offer, err := await[*amqp1.SASLMechanisms](c)
+	if err != nil {
 		return err
 	}
-	if err := c.Send(0, &amqp1.SASLInit{Mechanism: "PLAIN", InitialResponse: []byte("\x00" + cfg.User + "\x00" + cfg.Password)}); err != nil {
+	wanted := cfg.Mechanisms
+	if len(wanted) == 0 {
+		wanted = []string{plain}
+	}
+	i := slices.IndexFunc(wanted, func(name string) bool { return slices.Contains(offer.Mechanisms, amqp1.Symbol(name)) })
+	if i < 0 {
+		return amqp1.Errorf(amqp1.UnauthorizedAccess, "the broker does not offer the SASL mechanism %s", strings.Join(wanted, " or "))
+	}
+	first := &amqp1.SASLInit{Mechanism: amqp1.Symbol(wanted[i]), InitialResponse: []byte{}}
+	login := "with " + string(first.Mechanism)
+	if first.Mechanism == plain {
+		first.InitialResponse, login = []byte("\x00"+cfg.User+"\x00"+cfg.Password), "of user "+cfg.User
+	}
+	if err := c.Send(0, first); err != nil {
 		return err
 	}
 	outcome, err := await[*amqp1.SASLOutcome](c)
 	if err == nil && outcome.Result != amqp1.SASLOK {
-		return amqp1.Errorf(amqp1.UnauthorizedAccess, "the login of user %s was refused", cfg.User)
+		return amqp1.Errorf(amqp1.UnauthorizedAccess, "the login %s was refused", login)
 	}
 	return err
 }
@@ -76,7 +100,10 @@ func (c *Conn) open(cfg Config) error {
 	if err := c.ExchangeHeaders(amqp1.HeaderAMQP, "AMQP 1.0"); err != nil {
 		return err
 	}
-	open := &amqp1.Open{ContainerID: rand.Text(), MaxFrameSize: amqp1.Some[uint32](maxFrame)}
+	open := &amqp1.Open{
+		ContainerID: rand.Text(), Hostname: cfg.Hostname, MaxFrameSize: amqp1.Some[uint32](maxFrame),
+		IdleTimeOut: uint32(cfg.Heartbeat.Milliseconds()),
+	}
 	if cfg.VHost != "" {
 		open.Hostname = "vhost:" + cfg.VHost
 	}
@@ -97,7 +124,7 @@ func (c *Conn) open(cfg Config) error {
 	c.FrameMax = int(max(min(answer.MaxFrameSize.Or(maxFrame), maxFrame), amqp1.MinMaxFrameSize))
 	c.ChannelMax = answer.ChannelMax.Or(math.MaxUint16)
 	if answer.IdleTimeOut > 0 {
-		c.sendHeartbeats(time.Duration(answer.IdleTimeOut) * time.Millisecond / 2)
+		c.sendHeartbeats(max(time.Duration(answer.IdleTimeOut)*time.Millisecond/2, minHeartbeat))
 	}
 	return nil
 }

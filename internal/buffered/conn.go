@@ -71,8 +71,11 @@ func (c *Conn) Fill() error {
 	return err
 }
 
-// FillSoon is Fill with a timeout.
+// FillSoon is Fill with the timeout, unless that is 0.
 func (c *Conn) FillSoon() error {
+	if c.timeout == 0 {
+		return c.Fill()
+	}
 	_ = c.socket.SetReadDeadline(time.Now().Add(c.timeout))
 	defer func() { _ = c.socket.SetReadDeadline(time.Time{}) }()
 	return c.Fill()

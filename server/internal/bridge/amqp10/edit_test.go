@@ -1,0 +1,66 @@
+package amqp10
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+)
+
+func section(code wire.Code, content any) []byte {
+	return wire.Append(wire.AppendDescriptor(nil, code), content)
+}
+
+func annotations(code wire.Code, pairs ...any) []byte {
+	var m wire.Map
+	for pair := range slices.Chunk(pairs, 2) {
+		m = append(m, wire.Entry{Key: wire.Symbol(pair[0].(string)), Value: pair[1]})
+	}
+	return section(code, m)
+}
+
+func TestEditsReplaceEntriesAndKeepTheRest(t *testing.T) {
+	body := section(wire.CodeValue, "body")
+	properties := wire.Properties{wire.MessageID: wire.Encode(uint64(7)), wire.Subject: wire.Encode("old")}
+	message := slices.Concat(
+		annotations(wire.CodeDeliveryAnnotations, "x-hop", true),
+		annotations(wire.CodeMessageAnnotations, "x-cc", wire.List{"q"}, "x-a", "old", "x-b", "kept"), properties.Append(nil), body)
+	e := editor{Edits: EditsOf(&spec.Destination{
+		Properties:            amqp.Table{"subject": "new", "content_type": "a/b", "group_sequence": int64(3)},
+		ApplicationProperties: amqp.Table{"k": int64(1)}, MessageAnnotations: amqp.Table{"x-a": "new"}, AddForwardHeaders: true,
+	}, "feed", "edge")}
+	properties[wire.Subject], properties[wire.ContentType] = wire.Encode("new"), wire.Encode(wire.Symbol("a/b"))
+	properties[wire.GroupSequence] = wire.Encode(uint32(3))
+	want := slices.Concat(
+		annotations(wire.CodeMessageAnnotations, "x-b", "kept", "x-a", "new", "x-opt-shovel-name", "feed", "x-opt-shovel-type", "dynamic",
+			"x-opt-shovelled-by", "edge", "x-original-cc", wire.List{"q"}),
+		properties.Append(nil), section(wire.CodeApplicationProperties, wire.Map{{Key: "k", Value: int64(1)}}), body)
+	if got, err := e.apply(message); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("the edited message is\n%q, want\n%q; the error is %v", got, want, err)
+	}
+}
+
+// Whatever a broker sends, the editor and the conversions do not panic, and what they accept stays a valid message.
+func FuzzEditAndConvert(f *testing.F) {
+	f.Add(slices.Concat(annotations(wire.CodeMessageAnnotations, "x-cc", wire.List{"q"}, "x-routing-key", "k"), section(wire.CodeValue, "v")))
+	f.Add(slices.Concat(section(wire.CodeProperties, wire.List{"id", nil, nil, "subject"}), section(wire.CodeData, []byte("d"))))
+	f.Fuzz(func(t *testing.T, payload []byte) {
+		var s wire.Sections
+		e := editor{Edits: Edits{Timestamp: true, Properties: wire.Properties{wire.To: wire.Encode("to")}}}
+		if edited, err := e.apply(payload); err == nil && s.Parse(edited) != nil {
+			t.Errorf("the edited message %q is malformed", edited)
+		}
+		var c converter
+		var m forward.Message
+		if c.store(&m, payload) != nil {
+			return
+		}
+		if encoded, err := c.encode(&m); err != nil || s.Parse(encoded) != nil {
+			t.Errorf("the message comes back as %q, with the error %v", encoded, err)
+		}
+	})
+}
