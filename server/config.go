@@ -72,6 +72,9 @@ type Config struct {
 	First FirstStart
 	// LoopbackUsers may connect from this machine only. Nil means guest; an empty list restricts no user.
 	LoopbackUsers []string
+	// BridgeHosts are the hosts that shovels and federation links may connect to: names, patterns such as *.example.com, addresses and
+	// networks (CIDR), each with an optional port. Empty allows all, and the entry "none" allows none.
+	BridgeHosts []string
 	// Logins configures sources of users other than the broker's own.
 	Logins LoginConfig
 	// Limits apply to the whole broker (LIM-03).
@@ -174,7 +177,8 @@ var directWrites = map[string]wal.DirectWrites{"": wal.DirectAuto, "auto": wal.D
 // validateAddresses checks the form of every address, and that clients have a port to connect to.
 func (c Config) validateAddresses() error {
 	_, err := parseProxies(c.TrustedProxies)
-	faults := []error{err}
+	_, hostsErr := c.bridgeHosts()
+	faults := []error{err, hostsErr}
 	all := c.listeners()
 	if !slices.ContainsFunc(all, func(l listener) bool { return l.service == serviceAMQP || l.service == serviceMQTT && !l.optional }) {
 		all = slices.Insert(all, 0, listener{service: serviceAMQP}) // reported as an empty address

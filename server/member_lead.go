@@ -58,11 +58,13 @@ func (l leader) Serve() {
 	defer s.mu.Unlock()
 	l.term.reconfigure(s.config.Load()) // the settings may have changed since the term was opened
 	l.member.setServing(l.term)
+	l.term.bridges.Start()
 }
 
 // Drain implements cluster.Leader. New clients wait for the next leader.
 func (l leader) Drain(ctx context.Context) {
 	l.member.setServing(nil)
+	l.term.bridges.Stop(ctx) // first, because they need the broker to settle what is under way
 	l.term.broker.Drain(ctx)
 }
 
@@ -76,6 +78,7 @@ func (l leader) Close() error {
 		t.cut()
 		t.conns.Abort()
 	}).Stop()
+	t.bridges.Abort()
 	return t.close()
 }
 

@@ -2,8 +2,8 @@ package server
 
 import "math"
 
-// Reconfigure applies the settings that can change while the server runs: Limits, MemoryLimit and DiskFreeLimit; MaxMessageSize,
-// Heartbeat, StallTimeout, CertificateName and AMQP1 for new connections; and the names of the files that ReloadCertificates and
+// Reconfigure applies the settings that can change while the server runs: Limits, MemoryLimit, DiskFreeLimit and BridgeHosts;
+// MaxMessageSize, Heartbeat, StallTimeout, CertificateName and AMQP1 for new connections; and the names of the files that ReloadCertificates and
 // ReloadDefinitions read. Exceeding a new limit disconnects no client and deletes nothing. Reconfigure fails only if Validate does,
 // and then changes nothing.
 func (s *Server) Reconfigure(cfg Config) error {
@@ -23,6 +23,7 @@ func (s *Server) Reconfigure(cfg Config) error {
 	next.Limits, next.MemoryLimit, next.DiskFreeLimit = cfg.Limits, cfg.MemoryLimit, cfg.DiskFreeLimit
 	next.MaxMessageSize, next.Heartbeat, next.NoHeartbeat = cfg.MaxMessageSize, cfg.Heartbeat, cfg.NoHeartbeat
 	next.StallTimeout, next.CertificateName, next.AMQP1 = cfg.StallTimeout, cfg.CertificateName, cfg.AMQP1
+	next.BridgeHosts = cfg.BridgeHosts
 	s.setConfigLocked(&next)
 	s.role.reconfigure(&next)
 	return nil

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
@@ -34,6 +35,9 @@ func (n *single) open(cfg *Config) (err error) {
 		}
 		return file.applyFirst(t.define)
 	})
+	if err == nil {
+		n.term.bridges.Start()
+	}
 	return err
 }
 
@@ -92,6 +96,7 @@ func (n *single) close() error {
 		n.term.cancelLogins()
 		n.server.giveUp()
 	}).Stop()
+	n.term.bridges.Stop(context.Background())
 	err := n.term.close()
 	n.server.mu.clients.Wait()
 	return err

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
+	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
@@ -34,6 +35,7 @@ type term struct {
 	amqp1   *amqp1.Server
 	mqtt    *mqtt.Server
 	conns   *frontend.Group
+	bridges *bridge.Supervisor
 	api     *admin.API
 	metrics *metrics.Handler
 
@@ -88,6 +90,7 @@ func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) e
 	if t.broker, err = broker.Open(open); err != nil {
 		return nil, err
 	}
+	t.bridges = t.newBridges(cfg)
 	if err = prepare(t); err == nil {
 		t.mqtt, err = mqtt.New(cfg.mqtt(), t.broker)
 	}
@@ -140,6 +143,8 @@ func (t *term) reconfigure(cfg *Config) {
 		defer t.requests.Done()
 		t.broker.SetLimits(access.NodeLimits(cfg.Limits), cfg.MemoryLimit, uint64(cfg.DiskFreeLimit))
 		t.configureClients(cfg)
+		hosts, _ := cfg.bridgeHosts() // already validated
+		t.bridges.SetHosts(hosts)
 	}
 }
 
@@ -249,7 +254,7 @@ func (t *term) endRequests() {
 }
 
 // close notifies the clients, waits for their connections and requests to end, and closes the data folder. The caller must have called
-// refuse.
+// refuse, and stopped the bridges.
 func (t *term) close() error {
 	t.broker.Stop()
 	t.mqtt.Stop()

@@ -13,7 +13,7 @@ import (
 
 // live lists the settings that can change while the broker runs. server.Server.Reconfigure applies all of them except the log level.
 var live = []string{
-	"max-connections", "max-channels", "max-consumers-per-channel", "max-queues", "max-exchanges", "memory-limit", "disk-free-limit",
+	"max-connections", "max-channels", "max-consumers-per-channel", "max-queues", "max-exchanges", "memory-limit", "disk-free-limit", "bridge-hosts",
 	"max-message-size", "heartbeat", "stall-timeout", "definitions", "definitions-strict", "tls-cert", "tls-key", "tls-ca", "tls-cert-name", "log-level",
 	"https-cert", "https-key", "https-ca",
 	"amqp1-anonymous-user", "amqp1-anonymous-pass", "amqp1-max-sessions", "amqp1-max-links", "amqp1-link-credit", "amqp1-incoming-window",

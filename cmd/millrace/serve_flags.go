@@ -119,6 +119,8 @@ func (f *serveFlags) access(flags *pflag.FlagSet) {
 	flags.StringVar(&first.VHost, "default-vhost", "/", "virtual host created on the first start, with full permissions for the default user; also used by AMQP 1.0 and 0-10 clients that name none")
 	flags.StringSliceVar(&f.cfg.Mechanisms, "auth-mechanisms", []string{"PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS"},
 		"SASL `mechanisms` offered to AMQP clients; EXTERNAL only on ports that verify client certificates, ANONYMOUS only for AMQP 1.0 and 0-10")
+	flags.StringSliceVar(&f.cfg.BridgeHosts, "bridge-hosts", nil,
+		"`hosts` that shovels and federation may connect to, comma-separated: names, *.domain, addresses or networks, each with an optional :port, or none; default: all")
 	flags.StringSliceVar(&f.cfg.LoopbackUsers, "loopback-users", []string{"guest"},
 		"`users` who may connect only from localhost, comma-separated, or none")
 }

@@ -55,6 +55,16 @@ func (m *Message) PrependTable(name string, entry amqp.RawTable) error {
 	return m.EditHeaders(field, name)
 }
 
+// SetProperty sets one property to a value that is already encoded.
+func (m *Message) SetProperty(p amqp.Property, value []byte) error {
+	header, err := amqp.ParseHeader(m.Header)
+	if err != nil {
+		return fmt.Errorf("a message's properties: %w", err)
+	}
+	m.Header, m.spare = header.AppendWithEncoded(m.spare[:0], p, value), m.Header
+	return nil
+}
+
 // RemoveProperty removes one property, such as [amqp.PropertyUserID].
 func (m *Message) RemoveProperty(p amqp.Property) error {
 	header, err := amqp.ParseHeader(m.Header)

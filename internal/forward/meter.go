@@ -34,6 +34,9 @@ type Status struct {
 
 // Meter holds the status of a link across calls of [Run]. The zero value is ready, and any goroutine may use it.
 type Meter struct {
+	// Reported, unless nil, hears of each report. It must be set before the meter is used, and must not block.
+	Reported func(state State, cause string)
+
 	mu     sync.Mutex // a leaf
 	status Status
 }
@@ -57,6 +60,7 @@ func (m *Meter) SetLimit(n int64) {
 
 // Report sets the state and its cause, which may be nil. It is for links that do their work without [Run].
 func (m *Meter) Report(state State, cause error) {
+	var text string
 	m.update(func(s *Status) {
 		if s.State != state || s.Since.IsZero() {
 			s.State, s.Since = state, time.Now()
@@ -64,7 +68,11 @@ func (m *Meter) Report(state State, cause error) {
 		if s.Cause = ""; cause != nil {
 			s.Cause = cause.Error()
 		}
+		text = s.Cause
 	})
+	if m.Reported != nil {
+		m.Reported(state, text)
+	}
 }
 
 // Count adds to the messages that are forwarded and dropped, and takes them off the limit. It is for links that do their work

@@ -18,6 +18,12 @@ func (h *Header) AppendWithHeaders(dst []byte, table RawTable) []byte {
 	return append(dst, rest...)
 }
 
+// AppendWithEncoded appends to dst the payload with one property set to a value that is already encoded.
+func (h *Header) AppendWithEncoded(dst []byte, p Property, value []byte) []byte {
+	dst, rest := h.appendUpTo(dst, p, true)
+	return append(append(dst, value...), rest...)
+}
+
 // AppendWithout appends to dst the payload without a property.
 func (h *Header) AppendWithout(dst []byte, p Property) []byte {
 	dst, rest := h.appendUpTo(dst, p, false)

@@ -67,6 +67,19 @@ func (s *State) VHostParameter(vhost, component, name string) (VHostParameter, b
 	return VHostParameter{}, false
 }
 
+// ParametersIn yields the parameters of one component of a virtual host, in no order.
+func (s *State) ParametersIn(vhost, component string) iter.Seq[VHostParameter] {
+	return func(yield func(VHostParameter) bool) {
+		if d, ok := s.vhosts[vhost]; ok {
+			for key, p := range d.parameters {
+				if key.component == component && !yield(p) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // VHostParameters yields the parameters of all virtual hosts: host by host, component by component, name by name.
 func (s *State) VHostParameters() iter.Seq[VHostParameter] {
 	var all []VHostParameter

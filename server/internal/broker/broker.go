@@ -303,7 +303,7 @@ func newBroker(cfg Config) *Broker {
 	b.events = events.New(events.Config{Node: cfg.Node, State: b.state, Log: b.term, Now: b.Now, Logger: cfg.Logger})
 	b.registry = topology.New(topology.Config{
 		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart,
-		Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, QueueChanged: b.queueChanged, Stop: b.stop, Logger: cfg.Logger,
+		Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, Changed: b.topologyChanged, Stop: b.stop, Logger: cfg.Logger,
 		KeepHistory:  func() func() { return b.store.KeepHistory() },
 		AwaitJournal: func() error { _, err := b.store.AwaitSettlements(); return err },
 	})

@@ -122,6 +122,11 @@ func (b *Broker) accessChanged(before, after *access.State) {
 			c.offerAgain()
 		}
 	}
+	for _, w := range b.watchers() {
+		if w.AccessChanged != nil {
+			w.AccessChanged(before, after)
+		}
+	}
 }
 
 // review ends the consumers that the user may no longer have. Any goroutine may call it. It may wait for a login service, so no lock may

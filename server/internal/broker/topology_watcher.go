@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
@@ -12,9 +14,13 @@ type TopologyWatcher struct {
 	QueueChanged func(*VHost, *queue.Declaration)
 	// HostDeleted is called once [Broker.VHost] no longer finds the virtual host. QueueChanged is not called for its queues.
 	HostDeleted func(*VHost)
+	// Changed is called after each change of a virtual host's exchanges, queues, bindings or policies. The change is only borrowed.
+	Changed func(*VHost, *state.Change)
+	// AccessChanged is called after each change of users, permissions, parameters or the set of virtual hosts.
+	AccessChanged func(before, after *access.State)
 }
 
-// WatchTopology adds a watcher. Either of its functions may be nil.
+// WatchTopology adds a watcher. Any of its functions may be nil.
 func (b *Broker) WatchTopology(w TopologyWatcher) {
 	for {
 		old, all := b.topologyWatchers.Load(), []TopologyWatcher{w}
@@ -34,10 +40,13 @@ func (b *Broker) watchers() []TopologyWatcher {
 	return nil
 }
 
-func (b *Broker) queueChanged(h *state.Host, d *queue.Declaration) {
+func (b *Broker) topologyChanged(h *state.Host, c *state.Change) {
 	for _, w := range b.watchers() {
-		if w.QueueChanged != nil {
-			w.QueueChanged(h.Leader().(*VHost), d)
+		if w.QueueChanged != nil && (c.Op == schema.DeclareQueue || c.Op == schema.DeleteQueue) {
+			w.QueueChanged(h.Leader().(*VHost), &c.Queue)
+		}
+		if w.Changed != nil {
+			w.Changed(h.Leader().(*VHost), c)
 		}
 	}
 }

@@ -40,6 +40,9 @@ func WithoutOwnIdentity(mechanism string, response []byte) []byte {
 // To slow down password guessing, Login waits first if logins from the same address have failed, and delays a refusal
 // (ERR-10). It returns [ErrLoginRefused], or the error of an interrupted wait.
 func (c *Conn) Login(with access.Credentials, invalid error) (access.Login, error) {
+	if inside, ok := c.net.(*Inside); ok && inside.Login != nil {
+		return *inside.Login, nil
+	}
 	b, peer := c.Config.Broker, cmp.Or(c.source, c.facts.Peer)
 	if wait := b.LoginWait(peer); wait > 0 {
 		c.Logger().Info("login delayed after failed logins from the same address", "wait", wait)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pires/go-proxyproto"
 
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
@@ -27,6 +28,17 @@ type Relayed struct {
 	Origin Origin
 }
 
+// Inside is the broker's end of a socket pair whose other end is a bridge in this process.
+type Inside struct {
+	*net.UnixConn
+	// Name stands for the client's address.
+	Name string
+	// Loopback says whether the client counts as one on this machine.
+	Loopback bool
+	// Login, unless nil, is the client's user, whatever credentials it presents.
+	Login *access.Login
+}
+
 // Forwarder is a connection whose peer may be acting for a client elsewhere. Such a client is not local, whatever the peer's address.
 type Forwarder interface{ Forwarded() bool }
 
@@ -36,6 +48,10 @@ var errNoTLS = errors.New("a client connected to the TLS port without TLS")
 // Identify reads the PROXY header of a client's connection and completes its TLS handshake, unless that is done already. The caller
 // sets the deadline. The addresses are filled in after an error too. For proxiesListed see [Config].
 func Identify(nc net.Conn, proxiesListed bool) (o Origin, err error) {
+	if inside, ok := nc.(*Inside); ok {
+		o.Peer, o.Local, o.Source, o.Loopback = inside.Name, "internal", inside.Name, inside.Loopback
+		return o, nil
+	}
 	o.Peer, o.Loopback = nc.RemoteAddr().String(), isLoopback(nc.RemoteAddr())
 	o.Local = unique.Make(nc.LocalAddr().String()).Value() // one copy for the connections of a port
 	o.Source = o.Peer

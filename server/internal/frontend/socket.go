@@ -56,6 +56,9 @@ func (c *Conn) secure() *transport.TLS {
 }
 
 func (s *socket) init(nc net.Conn) {
+	if inside, ok := nc.(*Inside); ok {
+		s.raw, _ = inside.SyscallConn() // so that a blocked connection notices a hang-up
+	}
 	tcp, ok := layer[*net.TCPConn](nc)
 	if !ok {
 		return

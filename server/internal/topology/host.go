@@ -28,13 +28,12 @@ func (h *Host) commitIf(may func() error, changes ...*state.Change) (last segmen
 	if last, err = h.Commit(h.of.cfg.Term, may, changes...); err == nil {
 		events.Done()
 		for _, c := range changes {
+			h.of.cfg.Changed(h.Host, c)
 			switch c.Op {
 			case schema.DeclareQueue:
 				h.of.QueuesCreated.Add(1)
-				h.of.cfg.QueueChanged(h.Host, &c.Queue)
 			case schema.DeleteQueue:
 				h.of.QueuesDeleted.Add(1)
-				h.of.cfg.QueueChanged(h.Host, &c.Queue)
 			case schema.RestoreQueue:
 				h.of.Restored[c.Restore.Cause].Add(uint64(c.Restore.Messages.Count))
 			}

@@ -37,8 +37,8 @@ type Config struct {
 	Now func() int64
 	// AccessChanged is called without a lock after each change of access, before the change is reported as done.
 	AccessChanged func(before, after *access.State)
-	// QueueChanged is called after a queue was declared or deleted, with the topology lock held.
-	QueueChanged func(*state.Host, *queue.Declaration)
+	// Changed is called after each change of a virtual host's topology, with the topology lock held.
+	Changed func(*state.Host, *state.Change)
 	// Gone hears which users and virtual hosts have been deleted: their connections must end.
 	Gone   func(users map[string]bool, hosts []*state.Host)
 	Stop   <-chan struct{} // closed when the broker stops

@@ -33,7 +33,8 @@ type URI struct {
 	// Port is 5672, or 5671 with TLS, if the URI has none. It is 0 for this broker.
 	Port  int
 	VHost string
-	// User and Password are both "guest" if the URI has no credentials. They are empty for this broker, where a bridge acts as its owner.
+	// User and Password are both "guest" if the URI has no credentials. At this broker they are empty unless the URI has a password,
+	// and a bridge then acts as its owner.
 	User, Password string
 	// HasCredentials is true if the URI names a user. Otherwise AMQP 1.0 logs in anonymously.
 	HasCredentials bool
@@ -161,7 +162,7 @@ func (u *URI) readCredentials(text string) error {
 	if userErr != nil || passwordErr != nil {
 		return errors.New("write % as %25 in the user's name and password")
 	}
-	if u.IsLocal() {
+	if u.IsLocal() && !hasSecret {
 		return nil
 	}
 	u.User, u.Password, u.HasCredentials = "guest", "guest", text != ""

@@ -1,0 +1,111 @@
+package bridge
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+)
+
+// closeGrace is how long a link that is told to stop may keep its connections.
+const closeGrace = 3 * time.Second
+
+// Attempt is what a [Link] gets for one run. It is safe for concurrent use.
+type Attempt struct {
+	// Immutable.
+	supervisor *Supervisor
+	job        *job
+	owner      access.Login
+	lasting    context.Context // the attempt's connections close when it ends
+	end        func()
+
+	mu struct { // a leaf lock
+		sync.Mutex
+		dialled map[Side]target
+	}
+}
+
+// newAttempt fails if the link's owner may not have it run. Otherwise the caller must call end.
+func newAttempt(ctx context.Context, s *Supervisor, j *job) (*Attempt, error) {
+	owner, err := s.ownerOf(j.Plan)
+	if err != nil {
+		return nil, err
+	}
+	j.mu.Lock()
+	j.mu.owner, j.mu.warning = &owner, ""
+	j.mu.Unlock()
+	lasting, cancel := context.WithCancel(s.patient)
+	release := context.AfterFunc(ctx, func() { time.AfterFunc(closeGrace, cancel) })
+	a := &Attempt{supervisor: s, job: j, owner: owner, lasting: lasting, end: func() { release(); cancel() }}
+	a.mu.dialled = make(map[Side]target)
+	return a, nil
+}
+
+// ownerOf returns the login of a link's owner, who must still be allowed to create the link. It may wait for a login service.
+func (s *Supervisor) ownerOf(p *Plan) (access.Login, error) {
+	b := s.cfg.Broker
+	login, err := b.Control().OwnerLogin(p.Owner, p.VHost, time.Now())
+	switch {
+	case err != nil || login.MayAdminister():
+		return login, err
+	case !login.MaySetPolicies():
+		return login, fmt.Errorf("its owner %q no longer has the policymaker tag", login.Name)
+	case !login.MayEnter(b.Access(), p.VHost):
+		return login, fmt.Errorf("its owner %q may no longer access virtual host %q", login.Name, p.VHost)
+	}
+	return login, nil
+}
+
+// Owner returns the user as whom the link acts at this broker.
+func (a *Attempt) Owner() access.Login { return a.owner }
+
+// Meter returns the link's state and counters, which last from one attempt to the next.
+func (a *Attempt) Meter() *forward.Meter { return &a.job.meter }
+
+// Options returns the engine's options with the link's meter and delay.
+func (a *Attempt) Options(mode spec.AckMode, prefetch int) forward.Options {
+	return forward.Options{Ack: ackModes[mode], Prefetch: prefetch, Delay: a.job.ReconnectDelay, Meter: a.Meter()}
+}
+
+var ackModes = map[spec.AckMode]forward.AckMode{spec.OnConfirm: forward.OnConfirm, spec.OnPublish: forward.OnPublish, spec.NoAck: forward.NoAck}
+
+// Logger returns a logger that names the link.
+func (a *Attempt) Logger() *slog.Logger { return a.job.log.logger }
+
+// Warn sets a cause that is shown while the link runs, for a fault that does not stop it. An empty text clears it, and so does a new attempt.
+func (a *Attempt) Warn(text string) {
+	a.job.mu.Lock()
+	a.job.mu.warning = text
+	a.job.mu.Unlock()
+	if text != "" && a.job.log.noteWarning(text) {
+		a.Logger().Warn("bridge has a fault", "cause", text)
+	}
+}
+
+// SetBacklog reports how many messages wait at the source.
+func (a *Attempt) SetBacklog(messages int64) {
+	a.job.mu.Lock()
+	defer a.job.mu.Unlock()
+	a.job.mu.backlog = messages
+}
+
+// hostsStillAllowed reports whether the attempt could make its connections again.
+func (a *Attempt) hostsStillAllowed() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	hosts := a.supervisor.hosts.Load()
+	return !slices.ContainsFunc(slices.Collect(maps.Values(a.mu.dialled)), func(t target) bool { return !hosts.allows(t) })
+}
+
+// ownerStillAllowed reports whether the owner has the standing with which the attempt began. The front end sees to the permissions.
+func (a *Attempt) ownerStillAllowed() bool {
+	now, err := a.supervisor.ownerOf(a.job.Plan)
+	return err == nil && now.MayAdminister() == a.owner.MayAdminister() && now.MayImpersonate() == a.owner.MayImpersonate()
+}

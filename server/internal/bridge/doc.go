@@ -1,0 +1,14 @@
+// Package bridge runs shovels and federation links. It decides when a link runs and what it may connect to; package forward moves the
+// messages, and package spec reads the parameters.
+//
+//	s := bridge.New(bridge.Config{Broker: b, Serve: serve, Planners: []bridge.Planner{bridge.PlanShovels}, Logger: logger})
+//	s.Start()
+//	defer s.Stop(ctx)
+//
+// A bridge is a client. Its end in this broker is an ordinary connection over a socket pair, logged in as the user who set the parameter.
+// So permissions, limits, alarms and events apply to it with no code of their own.
+//
+// The [Supervisor] has one goroutine, which sleeps until parameters change, or the topology of a virtual host that federates. It then asks
+// its planners which links should run. Each link has a goroutine that makes one [Attempt] after the other. A supervisor belongs to a term,
+// so in a cluster only the leader has one.
+package bridge

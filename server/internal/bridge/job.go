@@ -1,0 +1,53 @@
+package bridge
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+)
+
+// job is a plan, and what is known of its link across attempts.
+type job struct {
+	*Plan
+	created time.Time
+	meter   forward.Meter
+	log     causeLog
+
+	mu struct { // a leaf lock
+		sync.Mutex
+		source, destination End
+		backlog             int64
+		warning             string
+		owner               *access.Login // as of the last attempt; nil before the first
+	}
+}
+
+func newJob(plan *Plan, logger *slog.Logger) *job {
+	j := &job{Plan: plan, created: time.Now()}
+	j.log.logger = logger.With("vhost", plan.VHost, "bridge", plan.Key.String())
+	j.meter.Reported = j.log.report
+	j.mu.source, j.mu.destination, j.mu.backlog = plan.Source, plan.Destination, Unknown
+	return j
+}
+
+// connected notes which alternative of an end is in use.
+func (j *job) connected(side Side, u spec.URI) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if side == Source {
+		j.mu.source = j.mu.source.at(u)
+	} else {
+		j.mu.destination = j.mu.destination.at(u)
+	}
+}
+
+// ends returns the source and the destination.
+func (j *job) ends() [2]End {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return [2]End{j.mu.source, j.mu.destination}
+}

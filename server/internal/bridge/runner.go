@@ -1,0 +1,170 @@
+package bridge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/internal/access"
+)
+
+// retireTimeout limits the time that a removed link takes to clean up at another broker.
+const retireTimeout = 10 * time.Second
+
+// runner runs the links of one key, one after the other.
+type runner struct {
+	// Immutable.
+	supervisor *Supervisor
+	key        Key
+
+	mu struct { // a leaf lock below the supervisor's
+		sync.Mutex
+		job       *job               // nil once the link is no longer wanted
+		interrupt context.CancelFunc // has the runner look at job again
+		attempt   *Attempt           // the one in progress, or nil
+	}
+}
+
+func newRunner(s *Supervisor, plan *Plan) *runner {
+	r := &runner{supervisor: s, key: plan.Key}
+	r.mu.interrupt = func() {}
+	r.want(plan)
+	return r
+}
+
+// want sets the plan, or removes the link if plan is nil.
+func (r *runner) want(plan *Plan) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch old := r.mu.job; {
+	case plan == nil && old == nil:
+		return
+	case plan == nil:
+		r.mu.job = nil
+	case old != nil && old.Version == plan.Version && old.Owner == plan.Owner && old.host == plan.host:
+		return
+	default:
+		r.mu.job = newJob(plan, r.supervisor.cfg.Logger)
+	}
+	r.mu.interrupt()
+}
+
+func (r *runner) wanted() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.job != nil
+}
+
+// restart reports whether the link is wanted.
+func (r *runner) restart() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.job != nil {
+		r.mu.interrupt()
+	}
+	return r.mu.job != nil
+}
+
+// review restarts the link unless its attempt may go on.
+func (r *runner) review(mayGoOn func(*Attempt) bool) {
+	r.mu.Lock()
+	a := r.mu.attempt
+	r.mu.Unlock()
+	if a != nil && !mayGoOn(a) {
+		r.restart()
+	}
+}
+
+func (r *runner) reviewOwner(before, after *access.State) {
+	r.review(func(a *Attempt) bool { return after.SameAccount(before, a.owner.Name) || a.ownerStillAllowed() })
+}
+
+func (r *runner) run() {
+	s := r.supervisor
+	var last *job // has run, and is not retired
+	for s.serving.Err() == nil {
+		ctx, interrupt := context.WithCancel(s.serving)
+		r.mu.Lock()
+		j := r.mu.job
+		r.mu.interrupt = interrupt
+		r.mu.Unlock()
+		switch {
+		case j != nil:
+			if j == last {
+				j.meter.Report(forward.Starting, nil)
+			}
+			r.serve(ctx, j)
+			<-ctx.Done()
+		case last != nil:
+			r.retire(last)
+		}
+		interrupt()
+		if last = j; j == nil && s.forget(r) {
+			return
+		}
+	}
+}
+
+// serve makes attempts until ctx ends, or the link does.
+func (r *runner) serve(ctx context.Context, j *job) {
+	_ = forward.Retry(ctx, &j.meter, j.ReconnectDelay, func(ctx context.Context) error { // the meter has the error
+		err := r.attempt(ctx, j, j.Link.Run)
+		if err != nil && j.ReconnectDelay == 0 {
+			return forward.Final(err)
+		}
+		return err
+	})
+}
+
+func (r *runner) retire(j *job) {
+	j.log.logger.Info("bridge removed")
+	if link, ok := j.Link.(Retirer); ok {
+		ctx, cancel := context.WithTimeout(r.supervisor.serving, retireTimeout)
+		defer cancel()
+		if err := r.attempt(ctx, j, link.Retire); err != nil {
+			j.log.logger.Warn("cannot clean up after a removed bridge", "error", err)
+		}
+	}
+}
+
+func (r *runner) attempt(ctx context.Context, j *job, f func(context.Context, *Attempt) error) error {
+	before := r.supervisor.cfg.Broker.Access()
+	a, err := newAttempt(ctx, r.supervisor, j)
+	if err != nil {
+		return err
+	}
+	defer a.end()
+	r.setAttempt(a)
+	defer r.setAttempt(nil)
+	r.reviewOwner(before, r.supervisor.cfg.Broker.Access()) // a change until now has not found the attempt
+	if expires := a.owner.Expires; !expires.IsZero() {
+		defer time.AfterFunc(time.Until(expires), func() { r.restart() }).Stop()
+	}
+	return r.supervisor.contain(func() error { return f(ctx, a) })
+}
+
+func (r *runner) setAttempt(a *Attempt) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.attempt = a
+}
+
+// errPanic is the cause that operators see for a panic.
+var errPanic = errors.New("internal error; the broker's log has the details")
+
+// contain calls f, and turns a panic into an error.
+func (s *Supervisor) contain(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			if text := fmt.Sprint(p); s.lastPanic.Swap(text) != text {
+				s.cfg.Logger.Error("panic in a bridge", "panic", text, "stack", string(debug.Stack()))
+			}
+			err = errPanic
+		}
+	}()
+	return f()
+}

@@ -1,0 +1,88 @@
+package bridge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+)
+
+// PlanShovels is the [Planner] of shovels.
+func PlanShovels(b *broker.Broker, vh *broker.VHost) (plans []Plan, follows bool) {
+	for p := range b.Access().ParametersIn(vh.Name, spec.ShovelComponent) {
+		plan := Plan{Key: Key{Kind: Shovel, VHost: p.VHost, Name: p.Name}, Version: fmt.Sprint(p.ID, " ", p.Value), Owner: p.Owner}
+		if settings, err := spec.ParseShovel(p.Value); err != nil {
+			plan.Link = invalidLink{err}
+		} else {
+			plan.Source, plan.Destination = describeEnd(&settings.Source.End), describeEnd(&settings.Destination.End)
+			plan.ReconnectDelay = settings.ReconnectDelay
+			plan.Link = &shovel{Shovel: settings, broker: b, host: vh, parameter: p}
+		}
+		plans = append(plans, plan)
+	}
+	return plans, false
+}
+
+// invalidLink stands for a parameter that another version has accepted.
+type invalidLink struct{ err error }
+
+// Run implements [Link].
+func (l invalidLink) Run(context.Context, *Attempt) error { return l.err }
+
+func describeEnd(e *spec.End) End {
+	return End{Protocol: string(e.Protocol), Queue: e.Queue, Exchange: e.Exchange, Key: e.Key, Address: e.Address}.at(e.URIs[0])
+}
+
+// shovel is the [Link] of a shovel.
+type shovel struct {
+	// Immutable.
+	spec.Shovel
+	broker    *broker.Broker
+	host      *broker.VHost
+	parameter access.VHostParameter
+}
+
+// Run implements [Link].
+func (s *shovel) Run(ctx context.Context, a *Attempt) error {
+	if after := s.Source.DeleteAfter; after.Counted {
+		a.Meter().SetLimit(after.Count)
+	}
+	if !finished(a.Meter()) {
+		if err := s.forward(ctx, a); err != nil || !finished(a.Meter()) {
+			return err
+		}
+	}
+	return s.deleteItself()
+}
+
+func finished(meter *forward.Meter) bool {
+	status := meter.Status()
+	return status.Limited && status.Remaining <= 0
+}
+
+// forward chooses the ends and the way between them, and runs the engine.
+func (s *shovel) forward(ctx context.Context, a *Attempt) error {
+	if s.Source.Protocol == spec.AMQP10 || s.Destination.Protocol == spec.AMQP10 {
+		return forward.Final(errors.New("AMQP 1.0 is not supported"))
+	}
+	source, destination := s.source091(a), s.destination091(a)
+	options := a.Options(s.AckMode, s.Source.Prefetch)
+	options.Rewrite = s.rewriter(a).rewrite
+	return forward.Run(ctx, source, destination, options)
+}
+
+func (s *shovel) deleteItself() error {
+	p := s.parameter
+	if now, _ := s.broker.Access().VHostParameter(p.VHost, p.Component, p.Name); now != p {
+		return nil // it was changed, and starts anew
+	}
+	err := s.broker.ChangeAccess(access.ClearVHostParameter{VHost: p.VHost, Component: p.Component, Name: p.Name, ID: p.ID})
+	if err != nil && !errors.Is(err, access.ErrNoParameter) {
+		return fmt.Errorf("delete the finished shovel: %w", err)
+	}
+	return nil
+}

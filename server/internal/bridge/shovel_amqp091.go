@@ -1,0 +1,85 @@
+package bridge
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+)
+
+// source091 returns the opener of a source that speaks AMQP 0-9-1.
+func (s *shovel) source091(a *Attempt) forward.OpenSource {
+	from := &s.Source
+	return func(ctx context.Context) (forward.Source, error) {
+		conn, err := a.Dial(ctx, Source, from.URIs)
+		if err != nil {
+			return nil, err
+		}
+		queue, err := declare(conn, &from.End, from.DeleteAfter.QueueLength)
+		if err != nil {
+			conn.HangUp()
+			return nil, fmt.Errorf("%s: %w", Source, err)
+		}
+		if from.DeleteAfter.QueueLength {
+			a.Meter().SetLimit(int64(queue.MessageCount))
+		}
+		consumer, err := forward.Consume(conn, forward.ConsumerConfig{
+			Queue: queue.Queue, Prefetch: from.Prefetch, NoAck: s.AckMode == spec.NoAck, Arguments: from.ConsumerArgs, Transfer: true,
+			Tag:     fmt.Sprintf("shovel-%x", s.parameter.ID), // a stream stores its offset under it
+			Backlog: a.SetBacklog,
+		})
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", Source, err)
+		}
+		return consumer, nil
+	}
+}
+
+// destination091 returns the opener of a destination that speaks AMQP 0-9-1.
+func (s *shovel) destination091(a *Attempt) forward.OpenDestination {
+	to := &s.Destination
+	return func(ctx context.Context, feedback forward.Feedback) (forward.Destination, error) {
+		conn, err := a.Dial(ctx, Destination, to.URIs)
+		if err != nil {
+			return nil, err
+		}
+		if to.Queue != "" {
+			if _, err := declare(conn, &to.End, false); err != nil {
+				conn.HangUp()
+				return nil, fmt.Errorf("%s: %w", Destination, err)
+			}
+		}
+		confirms := s.AckMode == spec.OnConfirm
+		return forward.Publish(conn, feedback, forward.PublisherConfig{Mandatory: confirms, NoConfirm: !confirms})
+	}
+}
+
+// declare makes sure that the queue of an end exists. For an exchange, it binds a queue that lasts as long as the connection. It asks
+// about a predeclared queue only if count is true, because RabbitMQ wants a permission for that.
+func declare(conn *client.Conn, end *spec.End, count bool) (*amqp.QueueDeclareOk, error) {
+	conn.SetTimeout(client.CallTimeout)
+	defer conn.SetTimeout(0)
+	ask := func(m *amqp.QueueDeclare) (*amqp.QueueDeclareOk, error) {
+		answer, err := conn.Ask(m, amqp.QueueDeclareOkID)
+		ok, _ := answer.(*amqp.QueueDeclareOk)
+		return ok, err
+	}
+	switch {
+	case end.Queue == "":
+		queue, err := ask(&amqp.QueueDeclare{Exclusive: true, Arguments: amqp.Table{"x-queue-type": "classic"}})
+		if err == nil {
+			_, err = conn.Ask(&amqp.QueueBind{Queue: queue.Queue, Exchange: end.Exchange, RoutingKey: end.Key}, amqp.QueueBindOkID)
+		}
+		return queue, err
+	case end.Predeclared && !count:
+		return &amqp.QueueDeclareOk{Queue: end.Queue}, nil
+	}
+	queue, err := ask(&amqp.QueueDeclare{Queue: end.Queue, Passive: true}) // an existing queue may have other arguments
+	if client.ClosedWith(err, amqp.NotFound) && !end.Predeclared {
+		return ask(&amqp.QueueDeclare{Queue: end.Queue, Durable: true, Arguments: end.QueueArgs})
+	}
+	return queue, err
+}

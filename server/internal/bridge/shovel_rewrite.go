@@ -1,0 +1,141 @@
+package bridge
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+)
+
+// The headers that a shovel may add.
+const (
+	forwardHeader   = "x-shovelled"
+	timestampHeader = "x-shovelled-timestamp"
+)
+
+// rewriter addresses a shovel's messages, and changes them as its settings ask. One goroutine uses it.
+type rewriter struct {
+	shovel  *shovel
+	attempt *Attempt
+	// onlyUser, unless empty, is the only user_id that the destination accepts.
+	onlyUser string
+
+	exchange, key []byte
+	ends          [2]End        // for which hop was made
+	hop           amqp.RawTable // the entry of forwardHeader
+	spare         []byte
+}
+
+func (s *shovel) rewriter(a *Attempt) *rewriter {
+	to := &s.Destination
+	r := &rewriter{shovel: s, attempt: a, exchange: []byte(to.Exchange), key: []byte(to.Key)}
+	if to.Queue != "" {
+		r.key = []byte(to.Queue)
+	}
+	asOwner := !slices.ContainsFunc(to.URIs, func(u spec.URI) bool { return !u.IsLocal() || u.HasCredentials })
+	if asOwner && !a.owner.MayImpersonate() {
+		r.onlyUser = a.owner.Name
+	}
+	return r
+}
+
+func (r *rewriter) rewrite(m *forward.Message) error {
+	to := &r.shovel.Destination
+	r.address(m)
+	if err := r.removeForeignUser(m); err != nil {
+		return err
+	}
+	if len(to.PublishProperties) > 0 {
+		if err := overwriteProperties(m, to.PublishProperties); err != nil {
+			return err
+		}
+	}
+	if to.AddForwardHeaders {
+		if err := m.PrependTable(forwardHeader, r.currentHop()); err != nil {
+			return err
+		}
+	}
+	if to.AddTimestampHeader {
+		r.spare = binary.BigEndian.AppendUint64(append(amqp.AppendShortstr(r.spare[:0], timestampHeader), 'l'), uint64(time.Now().Unix()))
+		return m.EditHeaders(r.spare, timestampHeader)
+	}
+	return nil
+}
+
+func (r *rewriter) address(m *forward.Message) {
+	to := &r.shovel.Destination
+	exchange, key := m.Keys.Exchange(), m.Keys.RoutingKey()
+	if to.Queue != "" || to.HasExchange {
+		exchange = r.exchange
+	}
+	if to.Queue != "" || to.HasKey {
+		key = r.key
+	}
+	m.SetKeys(exchange, key)
+	m.Ticket = amqp.TicketToExchange
+}
+
+// removeForeignUser removes a user_id that the owner may not claim. One such message would otherwise stop the shovel for good.
+func (r *rewriter) removeForeignUser(m *forward.Message) error {
+	if r.onlyUser == "" {
+		return nil
+	}
+	if header, err := amqp.ParseHeader(m.Header); err == nil && (!header.Has(amqp.PropertyUserID) || string(header.UserID()) == r.onlyUser) {
+		return nil
+	}
+	return m.RemoveProperty(amqp.PropertyUserID)
+}
+
+// currentHop describes the shovel with the URIs that are in use, as RabbitMQ does.
+func (r *rewriter) currentHop() amqp.RawTable {
+	j := r.attempt.job
+	if ends := j.ends(); r.hop == nil || ends != r.ends {
+		hop := amqp.Table{
+			"shovelled-by": r.shovel.broker.Access().ClusterName(), "shovel-type": "dynamic", "shovel-name": j.Name, "shovel-vhost": j.VHost,
+		}
+		for i, side := range []string{"src-", "dest-"} {
+			e := ends[i]
+			for name, value := range map[string]string{"uri": e.URI, "queue": e.Queue, "exchange": e.Exchange, "exchange-key": e.Key, "address": e.Address} {
+				if value != "" {
+					hop[side+name] = value
+				}
+			}
+		}
+		r.ends, r.hop = ends, hop.Raw()
+	}
+	return r.hop
+}
+
+// textProperties are the properties that are short strings, by their names in a shovel's settings.
+var textProperties = map[string]amqp.Property{
+	"content_type": amqp.PropertyContentType, "content_encoding": amqp.PropertyContentEncoding, "correlation_id": amqp.PropertyCorrelationID,
+	"reply_to": amqp.PropertyReplyTo, "expiration": amqp.PropertyExpiration, "message_id": amqp.PropertyMessageID, "type": amqp.PropertyType,
+	"user_id": amqp.PropertyUserID, "app_id": amqp.PropertyAppID, "cluster_id": amqp.PropertyClusterID,
+}
+
+// overwriteProperties sets properties as package spec has read them. The others keep their bytes.
+func overwriteProperties(m *forward.Message, properties amqp.Table) error {
+	var room [256]byte
+	for name, value := range properties {
+		p, encoded := textProperties[name], room[:0]
+		switch number, _ := value.(int64); name {
+		case "delivery_mode":
+			p, encoded = amqp.PropertyDeliveryMode, append(encoded, byte(number))
+		case "priority":
+			p, encoded = amqp.PropertyPriority, append(encoded, byte(number))
+		case "timestamp":
+			p, encoded = amqp.PropertyTimestamp, binary.BigEndian.AppendUint64(encoded, uint64(number))
+		default:
+			text, _ := value.(string)
+			encoded = amqp.AppendShortstr(encoded, text)
+		}
+		if err := m.SetProperty(p, encoded); err != nil {
+			return fmt.Errorf("set %s: %w", name, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,273 @@
+package bridge
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// Config is what a [Supervisor] needs.
+type Config struct {
+	Broker *broker.Broker
+	// Serve hands a connection to the broker's AMQP front end, and returns at once.
+	Serve func(net.Conn)
+	// Planners say which links should run.
+	Planners []Planner
+	Hosts    Hosts
+	Logger   *slog.Logger
+}
+
+// Supervisor keeps the links running that its planners ask for. It is safe for concurrent use.
+type Supervisor struct {
+	// Immutable.
+	cfg     Config
+	wake    chan struct{}   // capacity 1
+	serving context.Context // ends when the supervisor stops
+	stop    context.CancelFunc
+	patient context.Context // ends when the links' connections must close at once
+	abort   context.CancelFunc
+
+	workers     sync.WaitGroup
+	lastPanic   atomic.Value  // the text that was logged last
+	connections atomic.Uint64 // counts those to this broker, whose names must differ
+	hosts       atomic.Pointer[Hosts]
+	followed    sync.Map   // the set of each *broker.VHost whose topology matters
+	planning    sync.Mutex // held from taking the stale plans until the new ones apply; it comes before mu
+
+	mu struct { // a leaf lock: the broker's watchers take it
+		sync.Mutex
+		started  bool
+		allStale bool
+		stale    map[*broker.VHost]struct{}
+		runners  map[Key]*runner
+	}
+}
+
+// New returns a supervisor that runs nothing until Start is called. The caller must call Stop or Abort if it has called Start.
+func New(cfg Config) *Supervisor {
+	s := &Supervisor{cfg: cfg, wake: make(chan struct{}, 1)}
+	s.patient, s.abort = context.WithCancel(context.Background())
+	s.serving, s.stop = context.WithCancel(s.patient)
+	s.hosts.Store(&cfg.Hosts)
+	s.mu.stale, s.mu.runners = make(map[*broker.VHost]struct{}), make(map[Key]*runner)
+	return s
+}
+
+// Start starts the links, unless the supervisor has been stopped. It does not block.
+func (s *Supervisor) Start() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.started || s.serving.Err() != nil {
+		return
+	}
+	s.cfg.Broker.WatchTopology(broker.TopologyWatcher{Changed: s.topologyChanged, AccessChanged: s.accessChanged})
+	s.mu.started, s.mu.allStale = true, true
+	signal(s.wake)
+	s.workers.Go(s.run)
+}
+
+// Stop ends the links and waits for them. They may settle what is under way, for a short time and only until ctx ends.
+func (s *Supervisor) Stop(ctx context.Context) {
+	s.mu.Lock()
+	s.stop()
+	s.mu.Unlock()
+	defer s.abort()
+	defer context.AfterFunc(ctx, s.abort)()
+	s.workers.Wait()
+}
+
+// Abort is Stop without the time to settle.
+func (s *Supervisor) Abort() {
+	s.abort()
+	s.Stop(context.Background())
+}
+
+// Links describes the links, sorted by their keys.
+func (s *Supervisor) Links() []Status {
+	var all []Status
+	for _, r := range s.currentRunners() {
+		if status, ok := r.status(); ok {
+			all = append(all, status)
+		}
+	}
+	slices.SortFunc(all, func(a, b Status) int {
+		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind),
+			cmp.Compare(a.Local, b.Local), cmp.Compare(a.Remote, b.Remote))
+	})
+	return all
+}
+
+// Restart has a link close its connections and start again. It reports whether there is such a link.
+func (s *Supervisor) Restart(key Key) bool {
+	s.replan()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.mu.runners[key]
+	return r != nil && r.restart()
+}
+
+// SetHosts changes the hosts that links may dial, and ends the connections to others.
+func (s *Supervisor) SetHosts(h Hosts) {
+	if old := s.hosts.Swap(&h); old.restricted != h.restricted || !slices.Equal(old.rules, h.rules) {
+		for _, r := range s.runners() {
+			r.review((*Attempt).hostsStillAllowed)
+		}
+	}
+}
+
+// currentRunners returns the runners after all changes that have been answered.
+func (s *Supervisor) currentRunners() []*runner {
+	s.replan()
+	return s.runners()
+}
+
+func (s *Supervisor) runners() []*runner {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.mu.runners))
+}
+
+func (s *Supervisor) topologyChanged(vh *broker.VHost, c *state.Change) {
+	if _, ok := s.followed.Load(vh); !ok || c.Op == schema.Bind { // after an unbind, an exchange may have deleted itself
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.stale[vh] = struct{}{}
+	signal(s.wake)
+}
+
+func (s *Supervisor) accessChanged(before, after *access.State) {
+	for _, r := range s.runners() {
+		r.reviewOwner(before, after)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.allStale = true
+	signal(s.wake)
+}
+
+// restShare is how many times longer the supervisor rests than it has planned. A burst of declarations then costs little.
+const restShare = 10
+
+func (s *Supervisor) run() {
+	for {
+		select {
+		case <-s.serving.Done():
+			return
+		case <-s.wake:
+		}
+		start := time.Now()
+		s.replan()
+		select {
+		case <-s.serving.Done():
+		case <-time.After(min(restShare*time.Since(start), time.Second)):
+		}
+	}
+}
+
+// replan brings the runners of the virtual hosts that have changed into line with their plans.
+func (s *Supervisor) replan() {
+	s.planning.Lock()
+	defer s.planning.Unlock()
+	s.mu.Lock()
+	all, stale := s.mu.allStale, maps.Clone(s.mu.stale)
+	s.mu.allStale = false
+	clear(s.mu.stale)
+	s.mu.Unlock()
+	if !all && len(stale) == 0 {
+		return
+	}
+
+	wanted, planned, present := make(map[Key]*Plan), make(map[string]bool), make(map[*broker.VHost]bool)
+	for _, h := range s.cfg.Broker.Hosts() {
+		vh := h.Leader().(*broker.VHost)
+		present[vh] = true
+		if _, isStale := stale[vh]; all || isStale {
+			planned[vh.Name] = s.plan(vh, wanted)
+		}
+	}
+	for vh := range s.followed.Range {
+		if !present[vh.(*broker.VHost)] {
+			s.followed.Delete(vh)
+		}
+	}
+	s.apply(wanted, func(vhost string) bool {
+		done, tried := planned[vhost]
+		return done || all && !tried // the host was deleted
+	})
+}
+
+// plan adds the plans of a virtual host to wanted. It returns false if a planner has panicked.
+func (s *Supervisor) plan(vh *broker.VHost, wanted map[Key]*Plan) bool {
+	s.followed.Store(vh, nil) // first, so that no change is missed
+	followed := false
+	err := s.contain(func() error {
+		for _, planner := range s.cfg.Planners {
+			plans, follows := planner(s.cfg.Broker, vh)
+			followed = followed || follows
+			for _, p := range plans {
+				p.host = vh
+				wanted[p.Key] = &p
+			}
+		}
+		return nil
+	})
+	if err == nil && !followed {
+		s.followed.Delete(vh)
+	}
+	return err == nil
+}
+
+// apply starts or changes the wanted links, and removes the others of the virtual hosts that were planned.
+func (s *Supervisor) apply(wanted map[Key]*Plan, planned func(vhost string) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.serving.Err() != nil {
+		return
+	}
+	for key, r := range s.mu.runners {
+		if wanted[key] == nil && planned(key.VHost) {
+			r.want(nil)
+		}
+	}
+	for key, plan := range wanted {
+		if r := s.mu.runners[key]; r != nil {
+			r.want(plan)
+			continue
+		}
+		r := newRunner(s, plan)
+		s.mu.runners[key] = r
+		s.workers.Go(r.run)
+	}
+}
+
+// forget removes a runner that has ended, unless its link is wanted again.
+func (s *Supervisor) forget(r *runner) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.wanted() {
+		return false
+	}
+	delete(s.mu.runners, r.key)
+	return true
+}
+
+// signal sends on a channel of capacity 1, unless a signal is already pending.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

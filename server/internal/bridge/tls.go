@@ -1,0 +1,81 @@
+package bridge
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"os"
+
+	"github.com/millrace-mq/millrace/internal/certfile"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+)
+
+// maxCertificateFile is the size of the largest file that a URI may name, in bytes.
+const maxCertificateFile = 4 << 20
+
+// tlsConfig returns the settings for the options of a URI, which may be nil. It reads their files, so each connection uses the newest.
+func tlsConfig(o *spec.TLS) (*tls.Config, error) {
+	if o == nil {
+		return nil, nil
+	}
+	config := &tls.Config{ServerName: o.ServerName, InsecureSkipVerify: o.Insecure || o.SkipName}
+	if o.CAFile != "" {
+		authorities, err := readPEM(o.CAFile, certfile.Certificates)
+		if err != nil {
+			return nil, fmt.Errorf("cacertfile: %w", err)
+		}
+		config.RootCAs = x509.NewCertPool()
+		for _, authority := range authorities {
+			config.RootCAs.AddCert(authority)
+		}
+	}
+	if o.CertFile != "" {
+		own, err := readKeyPair(o.CertFile, o.KeyFile)
+		if err != nil {
+			return nil, fmt.Errorf("certfile and keyfile: %w", err)
+		}
+		config.Certificates = []tls.Certificate{own}
+	}
+	if o.SkipName && !o.Insecure {
+		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s.PeerCertificates, config.RootCAs) }
+	}
+	return config, nil
+}
+
+// verifyChain verifies a server's certificate, whatever name it has. The handshake has made sure that there is one.
+func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
+	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, c := range chain[1:] {
+		options.Intermediates.AddCert(c)
+	}
+	_, err := chain[0].Verify(options)
+	return err
+}
+
+func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	chain, err := readPEM(certFile, func(_ string, data []byte) ([]byte, error) { return data, nil })
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := readPEM(keyFile, certfile.Key)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(chain, key)
+}
+
+// readPEM decodes a file. It refuses pipes and devices, whose reading might never end.
+func readPEM[T any](name string, decode func(name string, data []byte) (T, error)) (none T, err error) {
+	info, err := os.Stat(name)
+	if err != nil {
+		return none, err
+	}
+	if !info.Mode().IsRegular() || info.Size() > maxCertificateFile {
+		return none, fmt.Errorf("%s is not a regular file of at most %d bytes", name, maxCertificateFile)
+	}
+	data, err := os.ReadFile(name)
+	if err != nil {
+		return none, err
+	}
+	return decode(name, data)
+}
