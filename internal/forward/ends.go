@@ -26,7 +26,8 @@ type Message struct {
 
 // Source is where messages come from. One goroutine calls Receive while another calls Ack.
 type Source interface {
-	// Receive waits for the next message and fills in m, whose slices are empty. It fails once Close is called.
+	// Receive waits for the next message and fills in m, whose slices are empty. It fails once Close is called. It returns
+	// [ErrDone] if no more will come.
 	Receive(m *Message) error
 	// Ack acknowledges the message with this tag and all that were received before it.
 	Ack(tag uint64) error

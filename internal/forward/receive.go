@@ -8,8 +8,8 @@ import (
 	"sync"
 )
 
-// errLimitReached is why a pump stops that has done all that was asked.
-var errLimitReached = errors.New("the limit of messages is reached")
+// ErrDone is returned by a [Source] that has no more messages. [Run] then forwards those that it holds, and returns nil.
+var ErrDone = errors.New("no more messages")
 
 // consume runs the source's side of the pump. It waits for the destination first: a message that is taken in vain counts towards the
 // source's delivery limit.
@@ -28,7 +28,7 @@ func (p *pump) consume(life context.Context, opener OpenSource) {
 	status := p.meter.Status()
 	p.mu.Lock()
 	if status.Limited {
-		p.endLocked(uint64(max(status.Remaining, 0)), errLimitReached)
+		p.endLocked(uint64(max(status.Remaining, 0)), ErrDone)
 	}
 	p.mu.consuming = true
 	p.reportLocked()
@@ -57,12 +57,12 @@ func (p *pump) receive(source Source) {
 		if s == nil {
 			return
 		}
-		if err := source.Receive(&s.Message); err != nil {
+		err := source.Receive(&s.Message)
+		if err != nil && err != ErrDone {
 			p.loseSource(err)
 			return
 		}
-		var err error
-		if p.options.Rewrite != nil {
+		if err == nil && p.options.Rewrite != nil {
 			err = p.options.Rewrite(&s.Message)
 		}
 		p.mu.Lock()

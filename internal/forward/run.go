@@ -41,7 +41,7 @@ func Run(ctx context.Context, source OpenSource, destination OpenDestination, op
 	defer time.AfterFunc(2*grace, endSource).Stop()
 	<-finished
 	p.meter.update(func(s *Status) { s.Pending, s.PendingBytes, s.Blocked = 0, 0, false })
-	if err := context.Cause(p.ctx); err != errLimitReached {
+	if err := context.Cause(p.ctx); err != ErrDone {
 		return err
 	}
 	return nil

@@ -55,16 +55,27 @@ func (c *Conn) Transfers() bool { return c.server[amqp.TransferProperty] == true
 
 // SetTimeout limits how long reads and writes may take from now on; 0 is no limit.
 func (c *Conn) SetTimeout(d time.Duration) {
-	deadline := time.Time{}
+	_ = c.net.SetWriteDeadline(deadline(d)) // a connection that is closed says so when it is used
+	c.SetReadTimeout(d)
+}
+
+// SetReadTimeout is SetTimeout for reads alone.
+func (c *Conn) SetReadTimeout(d time.Duration) {
+	if p := c.pulse; p != nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.timed = d > 0; !p.timed {
+			d = p.silence // for a read that is under way
+		}
+	}
+	_ = c.net.SetReadDeadline(deadline(d))
+}
+
+func deadline(d time.Duration) time.Time {
 	if d > 0 {
-		deadline = time.Now().Add(d)
+		return time.Now().Add(d)
 	}
-	if c.pulse != nil {
-		c.pulse.mu.Lock()
-		defer c.pulse.mu.Unlock()
-		c.pulse.timed = d > 0
-	}
-	_ = c.net.SetDeadline(deadline) // a connection that is closed says so when it is used
+	return time.Time{}
 }
 
 // Write writes whole frames.

@@ -12,9 +12,9 @@ import (
 
 // pulse is the state of a connection's heartbeats.
 type pulse struct {
-	interval time.Duration
-	stopped  chan struct{}
-	stop     func()
+	silence time.Duration // after which the broker counts as gone
+	stopped chan struct{}
+	stop    func()
 
 	mu    sync.Mutex // a leaf; held while the read deadline is set
 	timed bool       // SetTimeout has set a deadline, which reads leave alone
@@ -22,7 +22,7 @@ type pulse struct {
 
 // startHeartbeats sends heartbeats until the connection ends, whether or not it is read.
 func (c *Conn) startHeartbeats(interval time.Duration) {
-	p := &pulse{interval: interval, stopped: make(chan struct{})}
+	p := &pulse{silence: 2 * interval, stopped: make(chan struct{})}
 	p.stop = sync.OnceFunc(func() { close(p.stopped) })
 	c.pulse = p
 	go func() {
@@ -48,16 +48,18 @@ func (c *Conn) read(into []byte) (int, error) {
 	if p == nil {
 		return c.net.Read(into)
 	}
-	silent := time.Now().Add(2 * p.interval)
 	p.mu.Lock()
-	timed := p.timed
-	if !timed {
-		_ = c.net.SetReadDeadline(silent) // a connection that is closed says so when it is used
+	if !p.timed {
+		_ = c.net.SetReadDeadline(deadline(p.silence)) // a connection that is closed says so when it is used
 	}
 	p.mu.Unlock()
 	n, err := c.net.Read(into)
-	if !timed && errors.Is(err, os.ErrDeadlineExceeded) && !time.Now().Before(silent) {
-		err = fmt.Errorf("the broker sent no heartbeat for %v", 2*p.interval)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if !p.timed {
+			err = fmt.Errorf("the broker sent no heartbeat for %v", p.silence)
+		}
 	}
 	return n, err
 }
