@@ -66,12 +66,16 @@ func finished(meter *forward.Meter) bool {
 
 // forward chooses the ends and the way between them, and runs the engine.
 func (s *shovel) forward(ctx context.Context, a *Attempt) error {
-	if s.Source.Protocol == spec.AMQP10 || s.Destination.Protocol == spec.AMQP10 {
-		return forward.Final(errors.New("AMQP 1.0 is not supported"))
-	}
 	source, destination := s.source091(a), s.destination091(a)
 	options := a.Options(s.AckMode, s.Source.Prefetch)
-	options.Rewrite = s.rewriter(a).rewrite
+	if s.Source.Protocol == spec.AMQP10 {
+		source = s.source10(a)
+	}
+	if r := s.rewriter(a); s.Destination.Protocol == spec.AMQP10 {
+		destination = s.destination10(a, r.onlyUser)
+	} else {
+		options.Rewrite = r.rewrite
+	}
 	return forward.Run(ctx, source, destination, options)
 }
 

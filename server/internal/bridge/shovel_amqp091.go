@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/server/internal/bridge/amqp10"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
 
@@ -53,7 +54,11 @@ func (s *shovel) destination091(a *Attempt) forward.OpenDestination {
 			}
 		}
 		confirms := s.AckMode == spec.OnConfirm
-		return forward.Publish(conn, feedback, forward.PublisherConfig{Mandatory: confirms, NoConfirm: !confirms})
+		destination, err := forward.Publish(conn, feedback, forward.PublisherConfig{Mandatory: confirms, NoConfirm: !confirms})
+		if err == nil && !conn.Transfers() {
+			destination = amqp10.ForOtherBroker(destination, amqp.MaxBody(conn.FrameMax()))
+		}
+		return destination, err
 	}
 }
 

@@ -26,6 +26,8 @@ type Edits struct {
 	Application wire.Map        // with strings as keys
 	Annotations wire.Map        // with symbols as keys
 	Timestamp   bool            // adds the annotation x-opt-shovelled-timestamp, in milliseconds
+	// OnlyUser, unless empty, is the only user-id that the destination accepts. Any other is removed.
+	OnlyUser string
 }
 
 // EditsOf returns the edits that a shovel's settings ask for. The names are those of the shovel and of its broker's cluster.
@@ -104,22 +106,22 @@ func (e *editor) apply(payload []byte) ([]byte, error) {
 	return e.edited, nil
 }
 
-// properties returns the edited section, or nil if there are no edits.
+// properties returns the edited section, or nil if it stays as it is.
 func (e *editor) properties(section wire.Value) (wire.Value, error) {
 	var p wire.Properties
-	decoded := false
-	for i, v := range e.Properties {
-		if len(v) == 0 {
-			continue
-		}
-		if !decoded {
-			if err := p.Decode(section); err != nil {
-				return nil, err
-			}
-		}
-		p[i], decoded = v, true
+	if err := p.Decode(section); err != nil {
+		return nil, err
 	}
-	if !decoded {
+	edited := e.OnlyUser != "" && p[wire.UserID] != nil && string(p[wire.UserID].Data()) != e.OnlyUser
+	if edited {
+		p[wire.UserID] = nil
+	}
+	for i, v := range e.Properties {
+		if len(v) > 0 {
+			p[i], edited = v, true
+		}
+	}
+	if !edited {
 		return nil, nil
 	}
 	return p.Append(nil), nil

@@ -25,7 +25,7 @@ func annotations(code wire.Code, pairs ...any) []byte {
 
 func TestEditsReplaceEntriesAndKeepTheRest(t *testing.T) {
 	body := section(wire.CodeValue, "body")
-	properties := wire.Properties{wire.MessageID: wire.Encode(uint64(7)), wire.Subject: wire.Encode("old")}
+	properties := wire.Properties{wire.MessageID: wire.Encode(uint64(7)), wire.UserID: wire.Encode([]byte("bob")), wire.Subject: wire.Encode("old")}
 	message := slices.Concat(
 		annotations(wire.CodeDeliveryAnnotations, "x-hop", true),
 		annotations(wire.CodeMessageAnnotations, "x-cc", wire.List{"q"}, "x-a", "old", "x-b", "kept"), properties.Append(nil), body)
@@ -33,6 +33,7 @@ func TestEditsReplaceEntriesAndKeepTheRest(t *testing.T) {
 		Properties:            amqp.Table{"subject": "new", "content_type": "a/b", "group_sequence": int64(3)},
 		ApplicationProperties: amqp.Table{"k": int64(1)}, MessageAnnotations: amqp.Table{"x-a": "new"}, AddForwardHeaders: true,
 	}, "feed", "edge")}
+	e.OnlyUser, properties[wire.UserID] = "ann", nil
 	properties[wire.Subject], properties[wire.ContentType] = wire.Encode("new"), wire.Encode(wire.Symbol("a/b"))
 	properties[wire.GroupSequence] = wire.Encode(uint32(3))
 	want := slices.Concat(

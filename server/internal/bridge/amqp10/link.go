@@ -71,13 +71,20 @@ func loginOf(u spec.URI) amqp1client.Config {
 	login := amqp1client.Config{
 		Mechanisms: slices.DeleteFunc(slices.Clone(u.Mechanisms), func(name string) bool { return name == spec.AMQPlain }),
 		User:       u.User, Password: u.Password, Hostname: cmp.Or(u.Hostname, u.Host), Product: "Millrace shovel",
-		Heartbeat: u.Heartbeat, Timeout: missedHeartbeats * u.Heartbeat, ReadSize: readSize,
+		ReadSize: readSize,
 	}
-	if len(u.Mechanisms) == 0 && !u.HasCredentials {
+	if u.Heartbeat > 0 && !u.IsLocal() {
+		login.Heartbeat = max(u.Heartbeat, time.Second)
+		login.Timeout = missedHeartbeats * login.Heartbeat
+	}
+	switch {
+	case u.IsLocal(): // the broker knows who the link's owner is, so any mechanism will do
+		login.Mechanisms = []string{spec.Plain, spec.Anonymous, spec.External}
+	case len(u.Mechanisms) == 0 && !u.HasCredentials:
 		login.Mechanisms = []string{spec.Anonymous}
 	}
 	// Only RabbitMQ and Millrace understand vhost:NAME. Other brokers expect their host's name, so the default is not spelled out.
-	if u.Hostname == "" && (u.VHost != "/" || u.IsLocal()) {
+	if u.NamesVHost() || u.IsLocal() {
 		login.VHost = u.VHost
 	}
 	return login

@@ -40,7 +40,7 @@ type URI struct {
 	HasCredentials bool
 	// Mechanisms are the SASL mechanisms to try, in this order (auth_mechanism, sasl). None leaves the choice to the protocol.
 	Mechanisms []string
-	// Hostname is for the open frame of AMQP 1.0 (hostname). If it is empty, the bridge derives one from VHost.
+	// Hostname is for the open frame of AMQP 1.0 (hostname). It is empty if the option names the virtual host instead.
 	Hostname string
 
 	Heartbeat         time.Duration // 0 asks for none
@@ -50,7 +50,8 @@ type URI struct {
 	// TLS is nil unless the scheme is amqps.
 	TLS *TLS
 
-	shown string
+	shown      string
+	namesVHost bool
 }
 
 // TLS holds the options of an amqps URI.
@@ -68,6 +69,9 @@ type TLS struct {
 
 // IsLocal reports whether the URI stands for this broker.
 func (u URI) IsLocal() bool { return u.Host == "" }
+
+// NamesVHost reports whether the URI names its virtual host, in the path or as hostname=vhost:NAME.
+func (u URI) NamesVHost() bool { return u.namesVHost }
 
 // Address returns host:port.
 func (u URI) Address() string { return net.JoinHostPort(u.Host, strconv.Itoa(u.Port)) }
@@ -185,7 +189,7 @@ func (u *URI) readVHost(path, defaultVHost string) (err error) {
 	if len(u.VHost) > maxName {
 		return fmt.Errorf("the virtual host is longer than %d bytes", maxName)
 	}
-	if u.VHost == "" {
+	if u.namesVHost = u.VHost != ""; !u.namesVHost {
 		u.VHost = defaultVHost
 	}
 	return nil
@@ -237,7 +241,11 @@ func (u *URI) setOption(tls *TLS, name, value string) (err error) {
 	case "auth_mechanism", "sasl":
 		return u.addMechanism(name, value)
 	case "hostname":
-		u.Hostname = value
+		if vhost, named := strings.CutPrefix(value, "vhost:"); !named {
+			u.Hostname = value
+		} else if u.VHost, u.namesVHost = vhost, true; vhost == "" || len(vhost) > maxName {
+			return fmt.Errorf("option hostname must name a virtual host of 1 to %d bytes", maxName)
+		}
 	case "cacertfile":
 		tls.CAFile = value
 	case "certfile":

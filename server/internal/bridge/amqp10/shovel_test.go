@@ -1,0 +1,215 @@
+package amqp10_test
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/internal/servertest"
+)
+
+type object = map[string]any
+
+// site is a broker with a client.
+type site struct {
+	*servertest.Server
+	client  *amqp1test.Conn
+	session *amqp1test.Session
+}
+
+func startSite(t *testing.T) site {
+	s := site{Server: servertest.Start(t, server.Config{})}
+	s.client = s.Connect(t, amqp1test.Options{})
+	s.session = s.client.Begin()
+	return s
+}
+
+func (s site) uri() string { return "amqp://guest:guest@" + s.AMQP }
+
+// end returns the keys of a shovel for one of its ends, which is a queue.
+func end(side, protocol, uri, queue string) object {
+	if protocol == "amqp10" {
+		return object{side + "-protocol": protocol, side + "-uri": uri, side + "-address": amqp1test.Queue(queue)}
+	}
+	return object{side + "-protocol": protocol, side + "-uri": uri, side + "-queue": queue}
+}
+
+// addShovel adds a shovel with the keys of all parts, and returns a function that deletes it.
+func (s site) addShovel(t *testing.T, name string, parts ...object) (remove func()) {
+	t.Helper()
+	value := object{"reconnect-delay": 1}
+	for _, part := range parts {
+		maps.Copy(value, part)
+	}
+	path := "parameters/shovel/%2F/" + name
+	s.API(t, http.MethodPut, path, object{"value": value}, nil)
+	return func() { s.API(t, http.MethodDelete, path, nil, nil) }
+}
+
+// await asks the API until its answer contains want.
+func (s site) await(t *testing.T, path, want string) {
+	t.Helper()
+	var answer any
+	for deadline, tick := time.Now().Add(30*time.Second), time.Tick(10*time.Millisecond); time.Now().Before(deadline); <-tick {
+		if s.API(t, http.MethodGet, path, nil, &answer); strings.Contains(fmt.Sprint(answer), want) {
+			return
+		}
+	}
+	t.Fatalf("%s gives %v, want %q in it", path, answer, want)
+}
+
+// samples are messages that a conversion to AMQP 0-9-1 alone would change.
+var samples = [][]byte{
+	amqp1test.Data("plain"),
+	amqp1test.Data(strings.Repeat("several frames ", 30_000)),
+	amqp1test.Message{
+		Header:      &wire.Header{Durable: true, Priority: wire.Some[uint8](7)},
+		Annotations: amqp1test.Symbols("x-own", wire.Symbol("a"), "x-number", uint16(3)),
+		Properties:  map[int]any{wire.MessageID: wire.UUID{1}, wire.Subject: "subject", wire.CreationTime: wire.Timestamp(1234567)},
+		Application: amqp1test.Strings("z", uint64(1), "a", wire.Char('c'), "m", wire.Timestamp(5)),
+		Value:       wire.List{"a", int8(1)},
+	}.Encode(),
+	slices.Concat(amqp1test.Data("one"), amqp1test.Section(wire.CodeData, []byte("two")),
+		amqp1test.Section(wire.CodeFooter, amqp1test.Symbols("x-sum", []byte{1, 2}))),
+}
+
+func TestEveryPairOfProtocolsKeepsSectionsAndOrder(t *testing.T) {
+	t.Parallel()
+	here, there := startSite(t), startSite(t)
+	type place struct {
+		site
+		name, uri string
+	}
+	local, remote := place{here, "local", "amqp://"}, place{there, "remote", there.uri()}
+	for _, protocols := range [][2]string{{"amqp10", "amqp10"}, {"amqp10", "amqp091"}, {"amqp091", "amqp10"}} {
+		for _, places := range [][2]place{{local, remote}, {remote, local}} {
+			from, to := places[0], places[1]
+			name := strings.Join([]string{from.name, protocols[0], "to", protocols[1]}, "-")
+			source := from.client.DeclareQueue(name, nil)
+			out := to.session.Receiver(to.client.DeclareQueue(name, nil))
+			from.session.Sender(source).Publish(samples...)
+			remove := here.addShovel(t, name, end("src", protocols[0], from.uri, name), end("dest", protocols[1], to.uri, name),
+				object{"src-prefetch-count": 2})
+			for i, sample := range samples {
+				var want wire.Sections
+				var head wire.Header
+				if want.Parse(sample) != nil || head.Decode(want.Header) != nil {
+					t.Fatalf("sample %d is malformed", i)
+				}
+				d := out.Take()
+				if !bytes.Equal(d.Bare(), slices.Concat(want.Properties, want.ApplicationProperties, want.Body)) ||
+					!bytes.Equal(d.Sections.Footer, want.Footer) || !d.Header.Durable || d.Header.Priority != head.Priority {
+					t.Errorf("%s: message %d arrives as %.300q", name, i, d.Payload)
+				}
+				for it := want.MessageAnnotations.Content().Items(); it.Len() > 0; {
+					if key, value := it.Next(), it.Next(); !bytes.Contains(d.Sections.MessageAnnotations, slices.Concat(key, value)) {
+						t.Errorf("%s: message %d has lost the annotation %s", name, i, key.Data())
+					}
+				}
+				d.Accept()
+			}
+			from.await(t, "queues/%2F/"+name, " messages:0 ")
+			remove()
+		}
+	}
+}
+
+func TestEveryAckModeMovesMoreThanTheCredit(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	var messages [][]byte
+	for i := range 1500 {
+		messages = append(messages, amqp1test.Data(strconv.Itoa(i)))
+	}
+	for _, mode := range []string{"on-confirm", "on-publish", "no-ack"} {
+		s.session.Sender(s.client.DeclareQueue(mode, nil)).Publish(messages...)
+		out := s.session.Receiver(s.client.DeclareQueue(mode+"-out", nil))
+		s.addShovel(t, mode, end("src", "amqp10", s.uri(), mode), end("dest", "amqp10", s.uri(), mode+"-out"),
+			object{"ack-mode": mode, "src-prefetch-count": 200})
+		out.Credit(uint32(len(messages)))
+		for i := range messages {
+			if got := out.Receive().Body(); got != strconv.Itoa(i) {
+				t.Fatalf("%s: message %d is %q", mode, i, got)
+			}
+		}
+		s.await(t, "queues/%2F/"+mode, " messages:0 ")
+	}
+}
+
+func TestUnroutableAndRejectedMessagesWaitAtNoCostToTheDeliveryLimit(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	source := s.client.DeclareQueue("in", amqp1test.Strings("x-queue-type", "quorum", "x-delivery-limit", int64(0)))
+	s.session.Sender(source).Publish(amqp1test.Data("a"), amqp1test.Data("b"))
+	add := func() func() {
+		return s.addShovel(t, "s", end("src", "amqp10", "amqp://", "in"),
+			object{"dest-protocol": "amqp10", "dest-uri": "amqp://", "dest-address": "/exchanges/amq.direct/k"})
+	}
+	remove := add()
+	s.await(t, "bridges", "reaches no queue")
+	remove()
+	s.await(t, "queues/%2F/in", " messages_ready:2 ")
+
+	add()
+	target := s.client.DeclareQueue("out", amqp1test.Strings("x-max-length", int64(1), "x-overflow", "reject-publish"))
+	s.client.Bind("out", "amq.direct", "k")
+	s.await(t, "bridges", "rejected a message")
+	out := s.session.Receiver(target)
+	for _, want := range []string{"a", "b"} {
+		d := out.Take()
+		if d.Accept(); d.Body() != want {
+			t.Errorf("got %q, want %q", d.Body(), want)
+		}
+	}
+}
+
+func TestShovelEditsMessagesAndDeletesItself(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	s.API(t, http.MethodPut, "vhosts/shop", nil, nil)
+	s.API(t, http.MethodPut, "permissions/shop/guest", object{"configure": ".*", "write": ".*", "read": ".*"}, nil)
+	shop := s.Connect(t, amqp1test.Options{VHost: "shop"})
+	out := shop.Begin().Receiver(shop.DeclareQueue("q", nil))
+	in := s.session.Sender(s.client.DeclareQueue("q", nil))
+	for i, uri := range []string{s.uri() + "/shop", s.uri() + "?hostname=vhost:shop", "amqp:///shop", "amqp://?hostname=vhost:shop"} {
+		in.Publish(amqp1test.Data("m"), amqp1test.Data("m"))
+		s.addShovel(t, "once", end("src", "amqp10", "amqp://", "q"), end("dest", "amqp10", uri, "q"), object{
+			"src-delete-after": 1, "dest-add-forward-headers": true, "dest-add-timestamp-header": true, "dest-properties": object{"subject": "s"},
+			"dest-application-properties": object{"k": "v"}, "dest-message-annotations": object{"x-a": "b"},
+		})
+		d := out.Take()
+		if d.Property(wire.Subject) != "s" || d.Application("k") != "v" || d.Annotation("x-a") != "b" ||
+			d.Annotation("x-opt-shovel-name") != "once" || d.Annotation("x-opt-shovelled-timestamp") == nil {
+			t.Errorf("through %s the message arrives as %q", uri, d.Payload)
+		}
+		s.await(t, "parameters/shovel", "[]")
+		s.await(t, "queues/%2F/q", fmt.Sprintf(" messages_ready:%d ", i+1))
+	}
+}
+
+func TestRefusalsAreShownWithoutThePassword(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	s.client.DeclareQueue("q", nil)
+	for _, c := range []struct{ uri, queue, cause string }{
+		{"amqp://ann:hunter2@" + s.AMQP, "q2", "the login of user ann was refused"},
+		{s.uri() + "?sasl=external", "q2", "does not offer the SASL mechanism EXTERNAL"},
+		{s.uri(), "missing", "amqp:not-found"},
+	} {
+		s.addShovel(t, "s", end("src", "amqp10", c.uri, c.queue), end("dest", "amqp10", "amqp://", "q"))
+		s.await(t, "bridges", c.cause)
+		var status any
+		if s.API(t, http.MethodGet, "bridges", nil, &status); strings.Contains(fmt.Sprint(status), "hunter2") {
+			t.Errorf("the status shows the password: %v", status)
+		}
+	}
+}

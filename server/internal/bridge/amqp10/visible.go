@@ -1,0 +1,33 @@
+package amqp10
+
+import (
+	"bytes"
+
+	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/internal/sections"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/message"
+)
+
+// ForOtherBroker wraps a destination of AMQP 0-9-1 that is not Millrace. It gets messages of AMQP 1.0 as a consumer of AMQP 0-9-1 would,
+// not in the stored form, and with content headers of at most maxHeader bytes.
+func ForOtherBroker(d forward.Destination, maxHeader int) forward.Destination {
+	return visible{d, maxHeader}
+}
+
+type visible struct {
+	forward.Destination
+	maxHeader int
+}
+
+// Send implements [forward.Destination].
+func (v visible) Send(m *forward.Message) error {
+	if !bytes.Contains(m.Header, []byte(sections.HeaderShown)) { // much quicker than the lookup
+		return v.Destination.Send(m)
+	}
+	shown := *m
+	if _, stored := m.Lookup(sections.HeaderShown); stored {
+		shown.Header = message.Fit(message.Visible(m.Header, segment.FlagAMQP1), v.maxHeader)
+	}
+	return v.Destination.Send(&shown)
+}
