@@ -28,6 +28,8 @@ var durableQueues = map[string]amqp.Table{
 	"quorum":       {"x-single-active-consumer": true, "x-queue-type": "quorum", "x-delivery-limit": 1_000_000},
 	"tx-left":      {"x-single-active-consumer": true},
 	"tx-right":     {"x-single-active-consumer": true, "x-queue-type": "quorum", "x-delivery-limit": 1_000_000},
+	"held-left":    {"x-single-active-consumer": true},
+	"held-right":   {"x-single-active-consumer": true, "x-queue-type": "quorum", "x-delivery-limit": 1_000_000},
 	"amqp1":        {"x-single-active-consumer": true, "x-queue-type": "quorum", "x-delivery-limit": 1_000_000},
 	"tx1-left":     {"x-single-active-consumer": true},
 	"tx1-right":    {"x-single-active-consumer": true},

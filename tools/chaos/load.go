@@ -64,6 +64,12 @@ func (l *load) start(ctx context.Context, rate int) {
 		client("consumer of "+queue, amqp, l.nodes, l.consumer(queue))
 	}
 
+	left, right = add("held-left", false), add("held-right", false)
+	left.twin, right.twin = right, left
+	client("transactional messages", amqp, l.nodes, l.holder(left, right))
+	client("consumer of "+left.name, amqp, l.nodes, l.consumer(left.name))
+	client("consumer of "+right.name, amqp, l.nodes, l.consumer(right.name))
+
 	// AMQP 1.0 shares a queue with 0-9-1 in each direction.
 	client("amqp1", amqp, l.nodes, l.publisher1(add("amqp1", false), "amqp1"))
 	client("amqp1-to-classic", amqp, l.nodes, l.publisher1(add("amqp1-to-classic", false), "classic"))
