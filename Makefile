@@ -89,10 +89,11 @@ race: ## the tests of every package with the race detector, except internal/e2e,
 # The packages whose goroutines share state. 'make e2e' runs the others with the race detector, as part of the broker.
 CONCURRENT = ./server/internal/broker ./server/internal/frontend/... ./server ./wal $(addprefix ./server/internal/,cluster admin group peer relay transport)
 
-# The skipped test only measures the heap, on one goroutine and while no other test runs.
+# These tests only check sizes, with much data. The race detector makes them the slowest of all, and 'make test' runs them anyway.
+SIZE_TESTS = ObjectMemoryMatchesTheHeap|OpenBranchesFitTheirAccount|FollowerDiskAndMemoryStayBounded|JournalOfManyQueuesIsWrittenInPieces|TimelineOfMoreQueues
 .PHONY: race-core
 race-core: ## the part of 'make race' that CI has time for: the log, the broker, its front ends and the cluster
-	MILLRACE_QUICK=1 RAPID_CHECKS=20 go test $(TESTFLAGS) $(OVERLAP) -skip '^TestObjectMemoryMatchesTheHeap$$' $(CONCURRENT)
+	MILLRACE_QUICK=1 RAPID_CHECKS=20 go test $(TESTFLAGS) $(OVERLAP) -skip '^Test($(SIZE_TESTS))' $(CONCURRENT)
 
 # The fixtures of these packages take their group from grouptest.Lag.
 .PHONY: lagging

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/server"
 )
 
@@ -52,12 +54,11 @@ func TestEveryProtocol(t *testing.T) {
 		{"shutdown while blocked", server.Config{DiskFreeLimit: hugeDisk}, shutdownWhileBlocked},
 	}
 	transports := []transport{overTCP, overProxy, overTLS, overProxyTLS, overWebSocket}
-	if testing.Short() {
-		transports = transports[:1]
-	}
-	for _, scenario := range scenarios {
-		for name, p := range protocols {
-			for _, tr := range transports {
+	for i, scenario := range scenarios {
+		for j, name := range slices.Sorted(maps.Keys(protocols)) {
+			// A quick run rotates the transports, so each protocol still meets all of them.
+			p, one := protocols[name], []transport{transports[(i+j)%len(transports)]}
+			for _, tr := range testsize.Pick(one, transports, transports) {
 				t.Run(fmt.Sprintf("%s/%s/%s", scenario.name, name, tr), func(t *testing.T) {
 					t.Parallel()
 					scenario.run(t, start(t, scenario.cfg, p, tr))
