@@ -8,6 +8,7 @@ type BasicPublish struct {
 	Mandatory bool // return what reaches no queue
 	Immediate bool // refused, as by RabbitMQ
 	Ticket    Ticket
+	Stamp     Stamp // only if the broker has OnceProperty
 }
 
 // ID returns BasicPublishID.
@@ -18,7 +19,7 @@ func (m *BasicPublish) Append(dst []byte) []byte {
 	dst = appendMethodID(dst, m.ID())
 	dst = binary.BigEndian.AppendUint16(dst, uint16(m.Ticket))
 	dst = m.Keys.append(dst)
-	return appendBits(dst, m.Mandatory, m.Immediate)
+	return m.Stamp.append(appendBits(dst, m.Mandatory, m.Immediate))
 }
 
 // Decode decodes the payload of a METHOD frame that PeekMethod found to be of this method. Keys is borrowed from it.
@@ -34,6 +35,7 @@ func (m *BasicPublish) decode(d *decoder) {
 	bits := d.uint8()
 	m.Mandatory = bits&1 != 0
 	m.Immediate = bits&(1<<1) != 0
+	m.Stamp = d.stamp()
 }
 
 // BasicReturn returns a mandatory message that reached no queue; its content follows. Keys is borrowed.
@@ -73,6 +75,7 @@ type BasicDeliver struct {
 	DeliveryTag uint64
 	Redelivered bool
 	Keys        Keys
+	Origin      Origin // only for a consumer with OriginArgument
 }
 
 // ID returns BasicDeliverID.
@@ -80,7 +83,7 @@ func (*BasicDeliver) ID() MethodID { return BasicDeliverID }
 
 // Append appends the payload of the METHOD frame.
 func (m *BasicDeliver) Append(dst []byte) []byte {
-	return AppendDeliver(dst, m.ConsumerTag, m.DeliveryTag, m.Redelivered, m.Keys)
+	return m.Origin.Append(AppendDeliver(dst, m.ConsumerTag, m.DeliveryTag, m.Redelivered, m.Keys))
 }
 
 // Decode decodes the payload of a METHOD frame that PeekMethod found to be of this method. ConsumerTag and Keys are
@@ -96,6 +99,7 @@ func (m *BasicDeliver) decode(d *decoder) {
 	m.DeliveryTag = d.uint64()
 	m.Redelivered = d.bit()
 	m.Keys = d.keys()
+	m.Origin = d.origin()
 }
 
 // BasicGet asks for one message. Queue is borrowed.

@@ -23,11 +23,10 @@ func (s *Session) admit(p *message.Message, r *state.Route) *state.Route {
 		return r
 	}
 	if s.confirming {
-		one := singleConfirm{seq: s.published, awaits: s.awaits, refused: true, staged: c.batch.Messages()}
+		s.refuse()
 		if i := slices.IndexFunc(r.Queues, func(q *queue.Queue) bool { return !open.Holds(q) }); i >= 0 {
-			one.full = r.Queues[i].Name
+			s.singly[len(s.singly)-1].full = r.Queues[i].Name
 		}
-		s.singly = append(s.singly, one)
 	}
 	if p.Flags&segment.FlagMoved != 0 { // it stays at its source, so each attempt would add a dead letter
 		return open
@@ -41,6 +40,12 @@ func (s *Session) admit(p *message.Message, r *state.Route) *state.Route {
 		}
 	}
 	return open
+}
+
+// refuse has the last publish nacked.
+func (s *Session) refuse() {
+	s.declined = s.published
+	s.singly = append(s.singly, singleConfirm{seq: s.published, awaits: s.awaits, refused: true, staged: s.connection.batch.Messages()})
 }
 
 // RefusedBy returns the name of a queue that refused the last message, which must have been [Session.Refused].

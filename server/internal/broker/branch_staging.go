@@ -105,7 +105,9 @@ func (s *Session) numberStep() {
 
 // commitBatch brings the connection's batch to the log, as [state.Batch.Commit] does.
 func (c *Connection) commitBatch() (stored state.Committed, err error) {
-	if c.deciding > 0 && c.deciding == c.batch.Messages() {
+	if c.borrowed.pending() {
+		stored, err = c.borrowed.commit()
+	} else if c.deciding > 0 && c.deciding == c.batch.Messages() {
 		stored, err = c.vhost.commitDecisions(&c.batch)
 	} else {
 		stored, err = c.batch.Commit(c.vhost.broker.publishLog, c.host)

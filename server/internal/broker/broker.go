@@ -167,6 +167,7 @@ type Broker struct {
 	registry *topology.Registry // changes the topology and the users
 	recovery Recovery
 
+	lenders     lenders
 	publishLog  state.Log // for clients' publishes: the term, or in a cluster a publishGate
 	handover    handover
 	clusterNews chan struct{} // capacity 1; wakes watchCluster

@@ -140,6 +140,7 @@ type reader struct {
 	appended   segment.LSN // the last record of the last batch
 
 	transactional *transactional // created on first use
+	borrowed      *borrowed      // created on first use
 
 	steps     []numberedStep // of transactional messages
 	deciding  int            // how many of the batch's messages belong to decisions

@@ -76,6 +76,9 @@ func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, gen
 	case err != nil:
 		return err
 	}
+	if consumer.Transfers {
+		c.giveOriginsLocked(q, consumer)
+	}
 	started()
 	vh.tellConsuming(consumer)
 	consumer.Ration()

@@ -386,6 +386,9 @@ func (e SettleErrors) has(channel uint16) bool {
 // sessions are not confirmed either, because a confirm covers all earlier numbers. The caller is about to close.
 func (c *Connection) Drop() {
 	c.batch.Reset()
+	if c.borrowed.pending() {
+		c.borrowed.end()
+	}
 	clear(c.steps)
 	c.steps, c.deciding = c.steps[:0], 0
 	for _, s := range c.reserving { // the log has refused the batch

@@ -29,6 +29,7 @@ type Session struct {
 	// Owned by the connection's reader.
 	confirming bool
 	published  uint64 // sequence number of the last publish (CONF-02)
+	declined   uint64 // that of the last one that its publisher has to send again: see [amqp.Stamp]
 	// awaits is the place in the staged batch of the last publish that must be synced, plus one; 0 is none.
 	awaits   int
 	touched  bool            // in client.published
@@ -38,6 +39,7 @@ type Session struct {
 	reserves bool            // in client.reserving
 	tx       *transaction
 	xa       *xaSession // nil before SelectXA
+	lender   *lender    // nil unless a consumer has asked for origins
 	// droppedAnnotations: Annotate has logged that it dropped some.
 	droppedAnnotations bool
 
@@ -128,6 +130,9 @@ func (s *Session) Close() {
 		c.countUnackedLocked()
 	}
 	c.vhost.unlockState()
+	if s.lender != nil { // only now: a publish that does not find the channel relies on its deliveries having returned
+		c.vhost.broker.lenders.remove(s.lender.token)
+	}
 	if i >= 0 {
 		c.vhost.broker.connected.leaveSession(c)
 		s.tellClosed(consumers)

@@ -8,14 +8,27 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // PublishMoved is [Session.Publish] for a message that a client brings from another broker or from an archive.
 func (s *Session) PublishMoved(p *message.Message, to Address) (routed bool, err error) {
+	route, err := s.routeTransferred(p, to)
+	if err != nil || !s.countTransferred(p, route) {
+		return false, err
+	}
+	if route = s.admit(p, route); len(route.Queues) > 0 {
+		s.stage(p, route)
+	}
+	return true, nil
+}
+
+// routeTransferred checks such a message, and finds its queues. Errors are *refusal.Error.
+func (s *Session) routeTransferred(p *message.Message, to Address) (*state.Route, error) {
 	c := s.connection
 	if to.Queue != "" && to.Key != to.Queue {
 		if err := c.mayChooseKeys(router.CleanName(to.Queue)); err != nil {
-			return false, err
+			return nil, err
 		}
 	}
 	p.Adopt()
@@ -25,19 +38,20 @@ func (s *Session) PublishMoved(p *message.Message, to Address) (routed bool, err
 		err = cmp.Or(p.CheckExpiration(), copiesErr, c.checkUser(p))
 	}
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	p.KeepDeliveryTime()
+	return route, nil
+}
+
+// countTransferred numbers and counts a message that has passed all checks, and reports whether it reaches a queue.
+func (s *Session) countTransferred(p *message.Message, route *state.Route) (routed bool) {
 	s.number()
 	s.account(p, route)
-	if !route.Reached() {
-		c.wentNowhere(p)
-		return false, nil
+	if routed = route.Reached(); !routed {
+		s.connection.wentNowhere(p)
 	}
-	if route = s.admit(p, route); len(route.Queues) > 0 {
-		s.stage(p, route)
-	}
-	return true, nil
+	return routed
 }
 
 // mayChooseKeys refuses to give a queue messages with any routing key. A client could do that with a binding, so it needs the same

@@ -34,6 +34,8 @@ type Message struct {
 
 	// Sequenced says that the headers may name a producer: see [ProducerOf].
 	Sequenced bool
+	// Numbered says that a producer and a sequence number came beside the message, which is checked although it is moved.
+	Numbered bool
 	// Transactional says that the headers have a transaction's id: see [Message.Transaction].
 	Transactional bool
 

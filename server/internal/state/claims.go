@@ -120,7 +120,36 @@ func (b *Batch) IdentifyDue(h *Host, p *message.Message, r *Route) {
 }
 
 func (b *Batch) identified(p *message.Message) bool {
-	return b.claims != nil && b.claims.nextOf == p && p.Flags&(segment.FlagMoved|segment.FlagDeadLettered) == 0
+	return b.claims != nil && b.claims.nextOf == p && (p.Numbered || p.Flags&(segment.FlagMoved|segment.FlagDeadLettered) == 0)
+}
+
+// IdentifyNumbered is Identify for a moved message whose producer and sequence number come beside it. Its headers are not read. The queues
+// in which exchanges hold messages check it too, because nothing tells the number later.
+func (b *Batch) IdentifyNumbered(h *Host, p *message.Message, r *Route, producer []byte, sequence int64) error {
+	c := b.beginClaims()
+	if !r.Reached() {
+		return nil
+	}
+	key := dedup.Key{Fingerprint: dedup.Sum(producer), Value: sequence}
+	for i, q := range r.Queues {
+		c.next = append(c.next, claim{windowID: windowID{q, dedup.ByProducer}, key: key, guards: r.Queues[i : i+1]})
+		c.next[i].setTransient(p, r)
+	}
+	p.Numbered, c.nextOf, c.nextRoute = true, p, r
+	if !h.windows.full.Load() {
+		return nil
+	}
+	return b.checkRoom(h)
+}
+
+// beginClaims forgets the claims of the previous message.
+func (b *Batch) beginClaims() *claims {
+	if b.claims == nil {
+		b.claims = &claims{granted: make(map[claimKey]int), cached: make(map[*queue.Queue]int), dropped: make(map[int32]*duplicate)}
+	}
+	c := b.claims
+	c.next, c.nextOf = c.next[:0], nil
+	return c
 }
 
 func (b *Batch) identify(h *Host, p *message.Message, r *Route) error {
@@ -135,11 +164,7 @@ func (b *Batch) identify(h *Host, p *message.Message, r *Route) error {
 	if producer.Name == nil && r.filters == nil && !slices.ContainsFunc(r.Clients(), deduplicates) {
 		return nil
 	}
-	if b.claims == nil {
-		b.claims = &claims{granted: make(map[claimKey]int), cached: make(map[*queue.Queue]int), dropped: make(map[int32]*duplicate)}
-	}
-	c := b.claims
-	c.next, c.nextOf = c.next[:0], nil
+	c := b.beginClaims()
 	for i := range r.filters {
 		f := &r.filters[i]
 		if f.entry && p.Flags&segment.FlagForwarded != 0 {

@@ -248,6 +248,8 @@ func (ch *channel) publishContent() (err error) {
 	var routed bool
 	if ch.conn.features.tickets && ch.content.method.Ticket != 0 {
 		routed, err = ch.publishMoved(p, ch.content.method.Ticket)
+	} else if ch.content.method.Stamp.Present() {
+		err = amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "a stamp without a ticket")
 	} else {
 		routed, err = ch.Publish(p)
 	}
@@ -260,13 +262,19 @@ func (ch *channel) publishContent() (err error) {
 // publishMoved publishes a message of the transfer extension.
 func (ch *channel) publishMoved(p *message.Message, ticket amqp.Ticket) (routed bool, err error) {
 	name, key := p.Keys.Split()
+	to := broker.Address{Key: string(key)}
 	switch ticket {
 	case amqp.TicketToQueue:
-		return ch.PublishMoved(p, broker.Address{Queue: string(name), Key: string(key)})
+		to.Queue = string(name)
 	case amqp.TicketToExchange:
-		return ch.PublishMoved(p, broker.Address{Exchange: string(name), Key: string(key)})
+		to.Exchange = string(name)
+	default:
+		return false, amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "ticket=%d", ticket)
 	}
-	return false, amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "ticket=%d", ticket)
+	if m := &ch.content.method; m.Stamp.Present() {
+		return ch.PublishStamped(p, to, &m.Stamp, m.Mandatory)
+	}
+	return ch.PublishMoved(p, to)
 }
 
 // returnUnroutable returns an unroutable message to its publisher (PUB-04): with its confirm (PUB-05), when the transaction

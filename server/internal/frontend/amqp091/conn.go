@@ -283,7 +283,7 @@ func (c *conn) handleSettleErrors(err error) error {
 	}
 	var failed broker.SettleErrors
 	if !errors.As(err, &failed) {
-		return err
+		return asReplyError(err, amqp.BasicPublishID) // a queue of a move has been deleted
 	}
 	for _, f := range failed {
 		if err := c.closeChannel(&channelError{channel: f.Channel, err: replyError(f.Err, amqp.MethodID(f.Request))}); err != nil {

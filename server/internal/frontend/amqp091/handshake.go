@@ -56,7 +56,8 @@ func (c *conn) protocolHeader() (done bool, err error) {
 		if c.old = protocol == amqp.ProtocolAMQP08; c.old {
 			start.VersionMajor, start.VersionMinor = 8, 0
 			start.ServerProperties["capabilities"] = amqp.Table{} // capabilities postdate 0-8 and use a type that its clients cannot read
-			delete(start.ServerProperties, amqp.TransferProperty) // a boolean too
+			delete(start.ServerProperties, amqp.TransferProperty) // booleans too
+			delete(start.ServerProperties, amqp.OnceProperty)
 		}
 		c.send(0, start)
 		c.state = awaitStartOk
@@ -89,6 +90,7 @@ func (c *conn) serverProperties() amqp.Table {
 		"sync":           c.Config.Broker.SyncLevel(), // the durability that a confirm guarantees
 
 		amqp.TransferProperty: true,
+		amqp.OnceProperty:     true,
 	}
 }
 

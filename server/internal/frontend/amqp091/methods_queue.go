@@ -28,6 +28,12 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 			return err
 		}
 	}
+	if m.Passive && m.Arguments[amqp.SettledArgument] == true {
+		// The answer is a promise like a confirm: it stands on the sync of the acknowledgements that came before.
+		if err := ch.conn.Config.Broker.AwaitSettlements(); err != nil {
+			return err
+		}
+	}
 	ch.lastQueue = found.Name
 	ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{
 		Queue: found.Name, MessageCount: uint32(found.Ready), ConsumerCount: uint32(found.Consumers),

@@ -41,6 +41,10 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	buf := amqp.BeginFrame(out.Buf, amqp.FrameMethod, channel)
 	if d.Consumer != nil {
 		buf = amqp.AppendDeliver(buf, d.Consumer.Tag, uint64(d.Tag), d.Redelivered, p.Keys)
+		if origins, ok := d.Consumer.Link.(*broker.Origins); ok {
+			origin := origins.Of(record, p.Header, p.Body)
+			buf = origin.Append(buf)
+		}
 	} else {
 		getOk := amqp.BasicGetOk{DeliveryTag: uint64(d.Tag), Redelivered: d.Redelivered, Keys: p.Keys, MessageCount: uint32(d.Remaining)}
 		buf = getOk.Append(buf)

@@ -1,0 +1,95 @@
+package amqp
+
+import "encoding/binary"
+
+// These additions to the transfer extension let a client forward each message exactly once. docs/moving.md describes them.
+const (
+	// OnceProperty is true in the server's properties if it has them.
+	OnceProperty = "millrace_once"
+	// OriginArgument is an argument of basic.consume, beside [TransferArgument]. It asks for the [Origin] of each delivery.
+	OriginArgument = "x-transfer-origin"
+	// SettledArgument is an argument of a passive queue.declare. The answer waits until all earlier acknowledgements are safe.
+	SettledArgument = "x-transfer-settled"
+)
+
+// Token is an opaque name.
+type Token [16]byte
+
+// Origin follows the fields of basic.deliver, unless it is zero.
+type Origin struct {
+	// Message is the same each time that a queue delivers a message, until the queue has an undo or a seek. No other message has it.
+	Message Token
+	// Channel names the channel that holds the delivery, for [StampSettles]. It is a secret.
+	Channel Token
+}
+
+const originSize = 2 * len(Token{})
+
+// Append appends the origin to the payload of basic.deliver.
+func (o *Origin) Append(dst []byte) []byte {
+	if *o == (Origin{}) {
+		return dst
+	}
+	return append(append(dst, o.Message[:]...), o.Channel[:]...)
+}
+
+func (d *decoder) origin() (o Origin) {
+	if rest := d.buf[d.off:]; len(rest) == originSize {
+		if o = (Origin{Token(rest), Token(rest[len(Token{}):])}); o != (Origin{}) {
+			d.off = len(d.buf)
+		}
+	}
+	return o
+}
+
+// StampKind says what the name and the number of a [Stamp] are.
+type StampKind uint8
+
+// The kinds of stamps.
+const (
+	// StampNumbered has a producer and a sequence number, which are not stored with the message. Each queue drops a pair that it knows.
+	StampNumbered StampKind = 1
+	// StampSettles has the [Origin.Channel] and the tag of a delivery of the same broker. The publish and the removal of that message are
+	// one batch of the log. Nothing is stored if the channel no longer has the message.
+	StampSettles StampKind = 2
+)
+
+// Stamp follows the fields of a basic.publish with a [Ticket], unless it is zero.
+type Stamp struct {
+	Number uint64
+	Name   Token
+	Kind   StampKind // 0 if there are no name and number
+	// Follows has the message refused if the channel's previous one was refused or returned, so that it cannot overtake that one.
+	Follows bool
+}
+
+const (
+	stampSize    = 1 + len(Token{}) + 8
+	stampFollows = 0x80
+)
+
+// Present reports whether the stamp says anything.
+func (s *Stamp) Present() bool { return s.Kind != 0 || s.Follows }
+
+func (s *Stamp) append(dst []byte) []byte {
+	if !s.Present() {
+		return dst
+	}
+	first := byte(s.Kind)
+	if s.Follows {
+		first |= stampFollows
+	}
+	return binary.BigEndian.AppendUint64(append(append(dst, first), s.Name[:]...), s.Number)
+}
+
+func (d *decoder) stamp() Stamp {
+	rest := d.buf[d.off:]
+	if len(rest) != stampSize || rest[0] == 0 {
+		return Stamp{}
+	}
+	d.off = len(d.buf)
+	return Stamp{
+		Kind: StampKind(rest[0] &^ stampFollows), Follows: rest[0]&stampFollows != 0,
+		Name: Token(rest[1:]), Number: binary.BigEndian.Uint64(rest[stampSize-8:]),
+	}
+}

@@ -1,0 +1,183 @@
+package broker
+
+import (
+	"math"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/state"
+)
+
+// PublishStamped is [Session.PublishMoved] for a message with an [amqp.Stamp]. mandatory says that the publisher will send the message
+// again if it reaches no queue.
+func (s *Session) PublishStamped(p *message.Message, to Address, stamp *amqp.Stamp, mandatory bool) (routed bool, err error) {
+	c := s.connection
+	if !s.confirming || stamp.Kind > amqp.StampSettles || stamp.Number > math.MaxInt64 {
+		return false, refusal.Errorf(refusal.Precondition, "a stamp needs publisher confirms, a known kind and a number below 2^63")
+	}
+	if stamp.Follows && s.published > 0 && s.declined == s.published {
+		s.number()
+		s.refuse()
+		return true, nil
+	}
+	route, err := s.routeTransferred(p, to)
+	var from *lender
+	if err == nil && stamp.Kind == amqp.StampSettles {
+		from, err = c.findLender(stamp.Name)
+	} else if err == nil && stamp.Kind == amqp.StampNumbered {
+		err = c.batch.IdentifyNumbered(c.host, p, route, stamp.Name[:], int64(stamp.Number))
+	}
+	if err != nil {
+		return false, err
+	}
+	if routed = s.countTransferred(p, route); !routed {
+		if mandatory {
+			s.declined = s.published
+		}
+	} else if stamp.Kind == amqp.StampSettles {
+		s.stageBorrowed(p, route, from, queue.Tag(stamp.Number))
+	} else if route = s.admit(p, route); len(route.Queues) > 0 {
+		s.stage(p, route)
+	}
+	return routed, nil
+}
+
+// borrowed holds the entries that leave their queues with a connection's next batch. The connection's reader owns it.
+type borrowed struct {
+	to      *Connection
+	from    *lender // nil while there are none
+	entries []queue.Accepted
+	tags    []queue.Tag // of the entries; emptied when the log has the batch
+	logged  bool        // the batch has their settlements, and a full disk has refused it
+}
+
+// findLender returns the channel that a stamp names, or nil if it has ended. Errors are *refusal.Error.
+func (c *Connection) findLender(token amqp.Token) (*lender, error) {
+	if b := c.borrowed; b != nil && b.from != nil && b.from.token == token {
+		return b.from, nil
+	}
+	found, ours := c.vhost.broker.lenders.find(token)
+	if !ours {
+		return nil, refusal.Errorf(refusal.Precondition, "the stamp names a delivery of another broker")
+	}
+	return found, nil
+}
+
+// stageBorrowed stages a message in place of a delivery, for all queues on its route or for none.
+//
+// If the channel no longer has the message, it has been moved before or has returned to its queue. The publish is then confirmed and not
+// stored. That is safe, because an acknowledgement of that delivery removes nothing.
+func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *lender, tag queue.Tag) {
+	c := s.connection
+	if from == nil {
+		return
+	}
+	if c.borrowed == nil {
+		c.borrowed = &borrowed{to: c}
+	}
+	b, source := c.borrowed, from.session.connection.vhost
+	if _, complete := c.batch.Admitted(c.host, route, p); !complete || b.from != nil && b.from != from {
+		s.refuse()
+		return
+	}
+	source.Queues.Lock()
+	if from.borrower != nil && from.borrower != c { // its batch may still fail, and give the delivery back
+		source.Queues.Unlock()
+		s.refuse()
+		return
+	}
+	entry, lent := from.session.Lend(tag)
+	if lent {
+		from.borrower = c
+	}
+	source.Queues.Unlock()
+	if !lent {
+		return
+	}
+	if source == c.vhost {
+		p.Link.Original = entry.LSN()
+	} else {
+		entry.By = nil // the batch would name the consumer under the wrong state lock
+	}
+	b.from, b.entries, b.tags = from, append(b.entries, entry), append(b.tags, tag)
+	s.stage(p, route)
+}
+
+func (b *borrowed) pending() bool { return b != nil && b.from != nil }
+
+func (b *borrowed) source() *VHost { return b.from.session.connection.vhost }
+
+// commit is [state.Batch.Commit] for the connection's batch, with the settlements of the entries.
+func (b *borrowed) commit() (state.Committed, error) {
+	c := b.to
+	if !b.logged {
+		c.batch.SettleAccepted(b.source().Host.Host, b.entries, c.vhost.broker.Now())
+		b.logged = true
+	}
+	return c.batch.Commit(b, c.host)
+}
+
+// AppendIf implements [state.Log]. The entries leave under the append lock, so no checkpoint sees half of a move between virtual hosts.
+func (b *borrowed) AppendIf(batch *segment.Batch, may func() error, applied func(first segment.LSN)) error {
+	c, source := b.to, b.source()
+	if batch != &c.batch.Batch { // it declares a hidden queue
+		return c.vhost.broker.publishLog.AppendIf(batch, may, applied)
+	}
+	return c.vhost.broker.publishLog.AppendIf(batch, func() error {
+		if err := b.checkQueues(); err != nil {
+			return err
+		}
+		return may()
+	}, func(first segment.LSN) {
+		source.Queues.Lock()
+		for i := range b.entries {
+			b.entries[i].Remove()
+		}
+		b.tags = b.tags[:0]
+		source.Queues.Unlock()
+		applied(first)
+	})
+}
+
+// checkQueues refuses the batch if one of its queues has been deleted, which would drop messages after they have left the source. The
+// append lock is held, which deletions need too.
+func (b *borrowed) checkQueues() error {
+	if err := b.to.vhost.allExist(b.to.batch.Queues); err != nil {
+		return err
+	}
+	return b.source().allExist(func(yield func(*queue.Queue) bool) {
+		for i := range b.entries {
+			if !yield(b.entries[i].Queue) {
+				return
+			}
+		}
+	})
+}
+
+// allExist returns a *refusal.Error if one of the queues has been deleted.
+func (vh *VHost) allExist(queues func(yield func(*queue.Queue) bool)) error {
+	vh.Queues.Lock()
+	defer vh.Queues.Unlock()
+	for q := range queues {
+		if q.Deleted() {
+			return vh.NoQueue(q.Name)
+		}
+	}
+	return nil
+}
+
+// end gives the entries back unless the log has taken the batch, and lets their queues deliver. No lock is held.
+func (b *borrowed) end() {
+	source := b.source()
+	source.Queues.Lock()
+	for i, tag := range b.tags {
+		b.from.session.Regain(tag, &b.entries[i])
+	}
+	b.from.borrower = nil
+	source.unlockState()
+	clear(b.entries)
+	*b = borrowed{to: b.to, entries: b.entries[:0], tags: b.tags[:0]}
+}
