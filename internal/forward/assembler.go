@@ -63,7 +63,7 @@ func (a *Assembler) begin(method []byte, m *Message) error {
 			return err
 		}
 		m.Keys, m.Tag, m.Redelivered = append(m.Keys, got.Keys...), got.DeliveryTag, got.Redelivered
-		m.Consumer = append(m.Consumer, got.ConsumerTag...)
+		m.Consumer, m.Origin = append(m.Consumer, got.ConsumerTag...), got.Origin
 	case amqp.BasicGetOkID:
 		var got amqp.BasicGetOk
 		if err := got.Decode(method); err != nil {

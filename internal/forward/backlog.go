@@ -9,14 +9,14 @@ type slot struct {
 
 // footprint is how much memory a message occupies.
 func (m *Message) footprint() int {
-	return cap(m.Keys) + cap(m.Header) + cap(m.Body) + cap(m.Consumer) + cap(m.Native) + cap(m.Origin) + cap(m.Stamp) + cap(m.spare)
+	return cap(m.Keys) + cap(m.Header) + cap(m.Body) + cap(m.Consumer) + cap(m.Native) + cap(m.spare)
 }
 
 // Reset empties the message and keeps its memory.
 func (m *Message) Reset() {
 	*m = Message{
 		Keys: m.Keys[:0], Header: m.Header[:0], Body: m.Body[:0], Consumer: m.Consumer[:0],
-		Native: m.Native[:0], Origin: m.Origin[:0], Stamp: m.Stamp[:0], spare: m.spare[:0],
+		Native: m.Native[:0], spare: m.spare[:0],
 	}
 }
 

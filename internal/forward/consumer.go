@@ -18,6 +18,8 @@ import (
 const (
 	// MaxBody is the size of the largest message that a [Consumer] takes. No RabbitMQ can be set to take a larger one.
 	MaxBody = 512 << 20
+	// MaxOriginPrefetch limits the prefetch at a broker that tells origins. Sequence numbers that are in flight must be close together.
+	MaxOriginPrefetch = 2500
 	// backlogChannel is where the queue's length is asked for, so that a refusal does not end the consumer.
 	backlogChannel = client.FirstChannel + 1
 	backlogEvery   = 2 * time.Second
@@ -33,7 +35,7 @@ type ConsumerConfig struct {
 	NoAck     bool
 	Exclusive bool
 	Arguments amqp.Table
-	Transfer  bool // adds amqp.TransferArgument if the broker has the extension
+	Transfer  bool // adds amqp.TransferArgument and amqp.OriginArgument if the broker has them
 	Paused    bool // nothing is consumed before Resume
 
 	// Backlog is told how many messages are ready in the queue, every few seconds while messages flow and once after that. It may be nil.
@@ -55,6 +57,11 @@ type Consumer struct {
 	ask   atomic.Pointer[time.Timer] // set while a question for the queue's length is due
 	ack   []byte                     // owned by the caller of Ack
 
+	syncs struct { // a leaf
+		sync.Mutex
+		unanswered []func() // oldest first
+	}
+
 	mu struct { // held across a write, which keeps the methods in the order of the calls
 		sync.Mutex
 		paused bool
@@ -69,6 +76,9 @@ func Consume(conn *client.Conn, config ConsumerConfig) (*Consumer, error) {
 	}}
 	if config.Transfer && conn.Transfers() {
 		c.consume.Arguments = amqp.Table{amqp.TransferArgument: true}
+		if conn.Stamps() && !config.NoAck {
+			c.consume.Arguments[amqp.OriginArgument], config.Prefetch = true, min(config.Prefetch, MaxOriginPrefetch)
+		}
 		maps.Copy(c.consume.Arguments, config.Arguments)
 	}
 	c.mu.paused = config.Paused
@@ -150,6 +160,8 @@ func (c *Consumer) read(m *Message) error {
 			c.answered(f)
 		case f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) == amqp.ConnectionCloseOkID:
 			err = errClosed
+		case f.Type == amqp.FrameMethod && amqp.PeekMethod(f.Payload) == amqp.QueueDeclareOkID:
+			c.synced()
 		default:
 			if err = client.CloseOf(f); err != nil || f.Channel != client.FirstChannel {
 				break
@@ -199,6 +211,25 @@ func (c *Consumer) Ack(tag uint64) error {
 	c.ack = amqp.BeginFrame(c.ack[:0], amqp.FrameMethod, client.FirstChannel)
 	c.ack = amqp.EndFrame((&amqp.BasicAck{DeliveryTag: tag, Multiple: true}).Append(c.ack), 0)
 	return c.conn.Write(c.ack)
+}
+
+// Sync asks a broker that tells origins to make the acknowledgements so far safe. Receive calls done when it has. Only the caller of Ack may
+// call Sync.
+func (c *Consumer) Sync(done func()) error {
+	c.syncs.Lock()
+	c.syncs.unanswered = append(c.syncs.unanswered, done)
+	c.syncs.Unlock()
+	return c.conn.Send(client.FirstChannel, &amqp.QueueDeclare{Passive: true, Arguments: amqp.Table{amqp.SettledArgument: true}})
+}
+
+func (c *Consumer) synced() {
+	done := func() {}
+	c.syncs.Lock()
+	if len(c.syncs.unanswered) > 0 {
+		done, c.syncs.unanswered = c.syncs.unanswered[0], c.syncs.unanswered[1:]
+	}
+	c.syncs.Unlock()
+	done()
 }
 
 // Close implements [Source].

@@ -17,8 +17,8 @@ type Message struct {
 	Tag         uint64      // what its source calls it in Ack
 	Ticket      amqp.Ticket // for a destination with the transfer extension
 	Native      []byte      // the message as another protocol encodes it, if both ends speak that
-	Origin      []byte      // where a Millrace source has the message, for exactly-once delivery
-	Stamp       []byte      // by which a Millrace destination knows the message again
+	Origin      amqp.Origin // zero unless the source is a Millrace that tells it
+	Stamp       amqp.Stamp  // for a Millrace as the destination; it needs a Ticket
 	Dropped     bool        // set by a hook: it is acknowledged in its turn, and never sent
 
 	spare []byte // in which the next header is built

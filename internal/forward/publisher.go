@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 )
 
@@ -25,12 +26,14 @@ type publisher struct {
 	feedback Feedback
 	config   PublisherConfig
 	returns  returns
+	stamps   bool   // the broker takes them
+	lastTag  uint64 // of the message that was sent last
 }
 
 // Publish takes over a connection, also if it fails, and returns a destination that publishes on its first channel.
 func Publish(conn *client.Conn, feedback Feedback, config PublisherConfig) (Destination, error) {
 	config.Mandatory = config.Mandatory && !config.NoConfirm
-	p := &publisher{conn: conn, feedback: feedback, config: config}
+	p := &publisher{conn: conn, feedback: feedback, config: config, stamps: conn.Stamps() && !config.NoConfirm}
 	p.returns.seed = maphash.MakeSeed()
 	conn.SetTimeout(client.CallTimeout)
 	var err error
@@ -51,8 +54,13 @@ func (p *publisher) Send(m *Message) error {
 	if p.config.Mandatory {
 		p.returns.expect(m)
 	}
+	var stamp amqp.Stamp
+	if p.stamps && m.Ticket != 0 {
+		stamp = m.Stamp
+		stamp.Follows, p.lastTag = m.Tag > p.lastTag, m.Tag // a message that is sent again has no higher tag
+	}
 	_, err := p.client.Publish(context.Background(), client.Publishing{
-		Keys: m.Keys, Header: m.Header, Body: m.Body, Mandatory: p.config.Mandatory, Ticket: m.Ticket,
+		Keys: m.Keys, Header: m.Header, Body: m.Body, Mandatory: p.config.Mandatory, Ticket: m.Ticket, Stamp: stamp,
 	})
 	return err
 }

@@ -8,7 +8,7 @@ const (
 	OnceProperty = "millrace_once"
 	// OriginArgument is an argument of basic.consume, beside [TransferArgument]. It asks for the [Origin] of each delivery.
 	OriginArgument = "x-transfer-origin"
-	// SettledArgument is an argument of a passive queue.declare. The answer waits until all earlier acknowledgements are safe.
+	// SettledArgument is an argument of a passive queue.declare, whose queue is ignored. The answer waits until all earlier acknowledgements are safe.
 	SettledArgument = "x-transfer-settled"
 )
 

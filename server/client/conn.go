@@ -53,6 +53,9 @@ func (c *Conn) Server() amqp.Table { return c.server }
 // Transfers reports whether the broker has Millrace's transfer extension: see [amqp.TransferProperty].
 func (c *Conn) Transfers() bool { return c.server[amqp.TransferProperty] == true }
 
+// Stamps reports whether the broker tells origins and takes stamps: see [amqp.OnceProperty].
+func (c *Conn) Stamps() bool { return c.server[amqp.OnceProperty] == true }
+
 // SetTimeout limits how long reads and writes may take from now on; 0 is no limit.
 func (c *Conn) SetTimeout(d time.Duration) {
 	_ = c.net.SetWriteDeadline(deadline(d)) // a connection that is closed says so when it is used

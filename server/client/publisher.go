@@ -40,6 +40,7 @@ type Publishing struct {
 	Body      []byte      // as long as the header says
 	Mandatory bool        // it comes back when it reaches no queue
 	Ticket    amqp.Ticket // only if the broker [Conn.Transfers]
+	Stamp     amqp.Stamp  // only with a ticket, and if the broker takes [Conn.Stamps]
 }
 
 // Publisher publishes on a connection of its own, with confirms. One goroutine calls its methods.
@@ -100,7 +101,7 @@ func (p *Publisher) Publish(ctx context.Context, m Publishing) (uint64, error) {
 	}
 	start := len(p.out)
 	p.out = amqp.BeginFrame(p.out, amqp.FrameMethod, FirstChannel)
-	p.out = (&amqp.BasicPublish{Keys: m.Keys, Mandatory: m.Mandatory, Ticket: m.Ticket}).Append(p.out)
+	p.out = (&amqp.BasicPublish{Keys: m.Keys, Mandatory: m.Mandatory, Ticket: m.Ticket, Stamp: m.Stamp}).Append(p.out)
 	p.out = amqp.EndFrame(p.out, start)
 	p.out = amqp.AppendContent(p.out, FirstChannel, m.Header, m.Body, p.conn.FrameMax())
 	p.staged++

@@ -247,6 +247,9 @@ func (c *Connection) Own(q *queue.Queue) {
 // must already be closed.
 func (c *Connection) Close() {
 	defer c.vhost.broker.connected.leave(c)
+	if c.reader != nil && c.borrowed.pending() { // another connection waits for them
+		c.Drop()
+	}
 	for _, q := range c.exclusive {
 		c.vhost.DeleteIf(q, func() bool { return true })
 	}

@@ -55,6 +55,12 @@ func (l *lenders) find(token amqp.Token) (found *lender, ours bool) {
 	return l.byToken[token], l.byToken != nil && [6]byte(token[:]) == l.prefix
 }
 
+// Holds reports whether an origin is that of a delivery of this broker.
+func (b *Broker) Holds(o *amqp.Origin) bool {
+	_, ours := b.lenders.find(o.Channel)
+	return ours
+}
+
 // Origins makes the [amqp.Origin] of a consumer's deliveries. It is the consumer's Link. Any goroutine may use it.
 type Origins struct {
 	queue   *queue.Queue

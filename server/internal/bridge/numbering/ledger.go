@@ -8,10 +8,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/dedup"
 )
 
-// MaxPrefetch is the most messages that a link should have in flight. With more, the ledger would often need a new producer, and each
-// costs the destination memory for a day.
-const MaxPrefetch = 2500
-
 // limits are a ledger's constants. Tests make them small.
 type limits struct {
 	spread    uint64 // of the stored numbers of one producer
@@ -36,7 +32,8 @@ type Change struct {
 	Value []byte
 }
 
-// Ledger numbers the deliveries of one connection to a source, whose tags rise.
+// Ledger numbers the deliveries of one connection to a source, whose tags rise. With more than a few thousand in flight it often needs a new
+// producer, and each costs the destination memory for a day.
 type Ledger struct {
 	limits
 	random func() amqp.Token

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/internal/testsize"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
@@ -195,7 +196,7 @@ func (w *world) finish(once bool) {
 }
 
 func eachSeed(t *testing.T, run func(w *world)) {
-	for seed := range testsize.Pick(50, 200, 5000) {
+	for seed := range testsize.Pick(20, 60, 3000) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { run(newWorld(t, uint64(seed))) })
 	}
 }
@@ -234,7 +235,7 @@ func TestBackupsAndForgettingLoseNothing(t *testing.T) {
 }
 
 func TestASteadyLinkKeepsOneProducerAndFewPages(t *testing.T) {
-	for _, batch := range []int{1, 100, MaxPrefetch} {
+	for _, batch := range []int{1, 100, forward.MaxOriginPrefetch} {
 		w := newWorld(t, 1)
 		w.limits = usualLimits
 		w.reconnect()

@@ -6,6 +6,9 @@ import (
 )
 
 func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
+	if m.Passive && m.Arguments[amqp.SettledArgument] == true {
+		return ch.awaitSettlements(m)
+	}
 	found, err := ch.conn.Client.DeclareQueue(topology.QueueDeclaration{
 		Name: m.Queue, Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive,
 		AutoDelete: m.AutoDelete, Arguments: m.Arguments,
@@ -28,17 +31,21 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 			return err
 		}
 	}
-	if m.Passive && m.Arguments[amqp.SettledArgument] == true {
-		// The answer is a promise like a confirm: it stands on the sync of the acknowledgements that came before.
-		if err := ch.conn.Config.Broker.AwaitSettlements(); err != nil {
-			return err
-		}
-	}
 	ch.lastQueue = found.Name
 	ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{
 		Queue: found.Name, MessageCount: uint32(found.Ready), ConsumerCount: uint32(found.Consumers),
 	})
 	return nil
+}
+
+// awaitSettlements answers a declaration with [amqp.SettledArgument].
+func (ch *channel) awaitSettlements(m *amqp.QueueDeclare) error {
+	// The answer is a promise like a confirm: it stands on the sync of the acknowledgements that came before.
+	err := ch.conn.Config.Broker.AwaitSettlements()
+	if err == nil {
+		ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{})
+	}
+	return err
 }
 
 // queueName resolves an empty name to the last queue declared on the channel (QUEUE-02).
