@@ -139,13 +139,16 @@ func (c *Consumer) Receive(m *Message) error {
 	case closed.What == "channel":
 		c.shut.Store(true)
 	default:
-		return fmt.Errorf("the broker cancelled the consumer of queue %q, which was probably deleted", c.consume.Queue)
+		return fmt.Errorf("%w of queue %q, which was probably deleted", ErrCancelled, c.consume.Queue)
 	}
 	if err == io.EOF {
 		return errors.New("the broker disconnected without closing the connection")
 	}
 	return err
 }
+
+// ErrCancelled matches the error of a consumer that its broker has ended.
+var ErrCancelled = errors.New("the broker cancelled the consumer")
 
 var errClosed = errors.New("the connection is closed")
 

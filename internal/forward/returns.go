@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"slices"
@@ -8,6 +9,9 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 )
+
+// ErrUnroutable matches the refusal of a mandatory message that the broker has returned.
+var ErrUnroutable = errors.New("a message reached no queue")
 
 // returns finds out which publishes came back. A broker returns a message without its number, and then confirms it like any other.
 //
@@ -60,7 +64,7 @@ func (r *returns) begin(keys amqp.Keys, code amqp.ReplyCode, text string) {
 	r.matchLocked()
 	r.mu.Unlock()
 	r.start(&r.hash, keys)
-	r.reason = fmt.Errorf("a message reached no queue: exchange %q, routing key %q (%d %s)", keys.Exchange(), keys.RoutingKey(), code, text)
+	r.reason = fmt.Errorf("%w: exchange %q, routing key %q (%d %s)", ErrUnroutable, keys.Exchange(), keys.RoutingKey(), code, text)
 }
 
 // add takes a part of the returned body.

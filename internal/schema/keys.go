@@ -12,13 +12,21 @@ const (
 	MQTTReceived KeyPrefix = 'i' // a packet identifier that the client chose
 	MQTTReleased KeyPrefix = 'o' // a packet identifier that the broker chose
 	MQTTClaimed  KeyPrefix = 'm' // a PUBLISH packet of a shared subscription, by its identifier
+
+	ShovelProgress KeyPrefix = 'p' // how many messages a shovel has left to move, and its offset in a stream
 )
 
 // MQTT is the owner of the MQTT front end's prefixes.
 const MQTT = "mqtt"
 
+// Bridge is the owner of the prefixes of shovels and federation.
+const Bridge = "bridge"
+
 // owners does not compile if a letter is used twice.
-var owners = [256]string{MQTTRetained: MQTT, MQTTSession: MQTT, MQTTGroups: MQTT, MQTTReceived: MQTT, MQTTReleased: MQTT, MQTTClaimed: MQTT}
+var owners = [256]string{
+	MQTTRetained: MQTT, MQTTSession: MQTT, MQTTGroups: MQTT, MQTTReceived: MQTT, MQTTReleased: MQTT, MQTTClaimed: MQTT,
+	ShovelProgress: Bridge,
+}
 
 // PrefixOf returns the prefix of a key.
 func PrefixOf(key string) KeyPrefix {

@@ -14,8 +14,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
 
-// closeGrace is how long a link that is told to stop may keep its connections.
-const closeGrace = 3 * time.Second
+// closeGrace is how long a link that is told to stop may keep its connections. The engine gives up sooner by itself.
+const closeGrace = 5 * time.Second
 
 // Attempt is what a [Link] gets for one run. It is safe for concurrent use.
 type Attempt struct {

@@ -51,7 +51,7 @@ func TryEach[T any](ctx context.Context, side Side, uris []spec.URI, open func(s
 			return opened, err
 		}
 		if all == nil {
-			all = fmt.Errorf("%s: %w", side, err)
+			all = err
 		} else {
 			all = fmt.Errorf("%w; %w", all, err)
 		}

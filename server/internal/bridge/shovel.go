@@ -48,16 +48,29 @@ type shovel struct {
 
 // Run implements [Link].
 func (s *shovel) Run(ctx context.Context, a *Attempt) error {
+	progress, err := s.loadProgress(a)
+	if err != nil {
+		return err
+	}
 	if after := s.Source.DeleteAfter; after.Counted {
-		a.Meter().SetLimit(after.Count)
+		progress.limit(after.Count)
 	}
 	if !finished(a.Meter()) {
-		if err := s.forward(ctx, a); err != nil || !finished(a.Meter()) {
+		err := s.forward(ctx, a, progress)
+		if progress.store(); !finished(a.Meter()) {
 			return err
 		}
 	}
 	return s.deleteItself()
 }
+
+// Retire implements [Retirer].
+func (s *shovel) Retire(_ context.Context, a *Attempt) error {
+	return s.host.StoreState(broker.StateChange{Key: progressKey(a.job.Key)})
+}
+
+// namesOffset reports whether the settings say where to begin in a stream.
+func (s *shovel) namesOffset() bool { return s.Source.ConsumerArgs[streamOffset] != nil }
 
 func finished(meter *forward.Meter) bool {
 	status := meter.Status()
@@ -65,9 +78,10 @@ func finished(meter *forward.Meter) bool {
 }
 
 // forward chooses the ends and the way between them, and runs the engine.
-func (s *shovel) forward(ctx context.Context, a *Attempt) error {
-	source, destination := s.source091(a), s.destination091(a)
+func (s *shovel) forward(ctx context.Context, a *Attempt, progress *progress) error {
+	source, destination := s.source091(a, progress), s.destination091(a)
 	options := a.Options(s.AckMode, s.Source.Prefetch)
+	options.Volatile = s.Source.HasExchange
 	if s.Source.Protocol == spec.AMQP10 {
 		source = s.source10(a)
 	}
@@ -76,7 +90,7 @@ func (s *shovel) forward(ctx context.Context, a *Attempt) error {
 	} else {
 		options.Rewrite = r.rewrite
 	}
-	return forward.Run(ctx, source, destination, options)
+	return forward.Run(ctx, progress.track(source, s.namesOffset() && s.AckMode != spec.NoAck), destination, options)
 }
 
 func (s *shovel) deleteItself() error {

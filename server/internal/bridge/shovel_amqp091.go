@@ -3,6 +3,7 @@ package bridge
 import (
 	"context"
 	"fmt"
+	"maps"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -12,31 +13,47 @@ import (
 )
 
 // source091 returns the opener of a source that speaks AMQP 0-9-1.
-func (s *shovel) source091(a *Attempt) forward.OpenSource {
+func (s *shovel) source091(a *Attempt, progress *progress) forward.OpenSource {
 	from := &s.Source
-	return func(ctx context.Context) (forward.Source, error) {
-		conn, err := a.Dial(ctx, Source, from.URIs)
-		if err != nil {
-			return nil, err
-		}
-		queue, err := declare(conn, &from.End, from.DeleteAfter.QueueLength)
-		if err != nil {
-			conn.HangUp()
-			return nil, fmt.Errorf("%s: %w", Source, err)
-		}
-		if from.DeleteAfter.QueueLength {
-			a.Meter().SetLimit(int64(queue.MessageCount))
-		}
-		consumer, err := forward.Consume(conn, forward.ConsumerConfig{
-			Queue: queue.Queue, Prefetch: from.Prefetch, NoAck: s.AckMode == spec.NoAck, Arguments: from.ConsumerArgs, Transfer: true,
-			Tag:     fmt.Sprintf("shovel-%x", s.parameter.ID), // a stream stores its offset under it
-			Backlog: a.SetBacklog,
-		})
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", Source, err)
-		}
-		return consumer, nil
+	config := forward.ConsumerConfig{
+		Tag:      fmt.Sprintf("shovel-%x", s.parameter.ID), // a stream stores its offset under it
+		Prefetch: from.Prefetch, NoAck: s.AckMode == spec.NoAck, Arguments: maps.Clone(from.ConsumerArgs),
 	}
+	if offset := progress.offset(); offset != Unknown {
+		config.Arguments[streamOffset] = offset
+	}
+	return func(ctx context.Context) (forward.Source, error) {
+		if !s.namesOffset() {
+			ofQueue := config
+			ofQueue.Transfer, ofQueue.Backlog = true, a.SetBacklog
+			source, err := s.consume(ctx, a, progress, ofQueue)
+			if !client.ClosedWith(err, amqp.PreconditionFailed) { // which is how a stream refuses a transfer
+				return source, err
+			}
+		}
+		return s.consume(ctx, a, progress, config)
+	}
+}
+
+func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, config forward.ConsumerConfig) (forward.Source, error) {
+	from := &s.Source
+	conn, err := a.Dial(ctx, Source, from.URIs)
+	if err != nil {
+		return nil, err
+	}
+	queue, err := declare(conn, &from.End, from.DeleteAfter.QueueLength)
+	if err != nil {
+		conn.HangUp()
+		return nil, err
+	}
+	if config.Queue = queue.Queue; from.DeleteAfter.QueueLength {
+		progress.limit(int64(queue.MessageCount))
+	}
+	consumer, err := forward.Consume(conn, config)
+	if err != nil {
+		return nil, err
+	}
+	return consumer, nil
 }
 
 // destination091 returns the opener of a destination that speaks AMQP 0-9-1.
@@ -50,15 +67,18 @@ func (s *shovel) destination091(a *Attempt) forward.OpenDestination {
 		if to.Queue != "" {
 			if _, err := declare(conn, &to.End, false); err != nil {
 				conn.HangUp()
-				return nil, fmt.Errorf("%s: %w", Destination, err)
+				return nil, err
 			}
 		}
-		confirms := s.AckMode == spec.OnConfirm
-		destination, err := forward.Publish(conn, feedback, forward.PublisherConfig{Mandatory: confirms, NoConfirm: !confirms})
-		if err == nil && !conn.Transfers() {
-			destination = amqp10.ForOtherBroker(destination, amqp.MaxBody(conn.FrameMax()))
+		r := &redeclaring{Feedback: feedback}
+		if to.Queue != "" && !to.Predeclared {
+			feedback = r
 		}
-		return destination, err
+		r.Destination, err = forward.Publish(conn, feedback, forward.PublisherConfig{Mandatory: true, NoConfirm: s.AckMode != spec.OnConfirm})
+		if err == nil && !conn.Transfers() {
+			return amqp10.ForOtherBroker(r, amqp.MaxBody(conn.FrameMax())), nil
+		}
+		return r, err
 	}
 }
 

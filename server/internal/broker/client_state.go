@@ -97,6 +97,24 @@ func (vh *VHost) StoreState(changes ...StateChange) error {
 	return nil
 }
 
+// LoadState returns the value under a key, or nil. The caller must be the only one that changes the key.
+func (vh *VHost) LoadState(key string) (value []byte, err error) {
+	vh.Queues.Lock()
+	record := vh.StateRecord(key)
+	vh.Queues.Unlock()
+	if record == 0 {
+		return nil, nil
+	}
+	view := vh.broker.NewView()
+	defer view.Release()
+	err = view.Read(record, func(r segment.Record) error {
+		_, borrowed, _, err := state.StateValue(r)
+		value = slices.Clone(borrowed)
+		return err
+	})
+	return value, err
+}
+
 // safeSettle is a settlement staged by SettleSafely.
 type safeSettle struct {
 	session *Session
