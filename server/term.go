@@ -107,11 +107,12 @@ func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) e
 // openAPI creates the management API and the metrics.
 func (t *term) openAPI(cfg *Config) {
 	s, m := t.server, monitor.New(t.broker)
+	m.WatchBridges(t.bridges.Links)
 	numbers := metrics.Config{Broker: t.broker, Monitor: m, Version: cfg.Version, MQTT: t.countMQTT, PerObject: cfg.MetricsPerObject}
 	api := admin.Config{
 		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool,
 		Version: cfg.Version, Logger: cfg.Logger, Admitted: admitRequest, Definitions: t.configuredDefinitions,
-		PathPrefix: string(cfg.pathPrefix()),
+		PathPrefix: string(cfg.pathPrefix()), RestartBridge: t.bridges.Restart,
 	}
 	if in, ok := s.role.(*member); ok {
 		numbers.Cluster, api.Cluster, api.SessionKeys = in.node, in.node, in.sessionKeys

@@ -9,8 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
+	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/rogpeppe/go-internal/testscript"
@@ -26,10 +29,11 @@ var updateTranscripts = flag.Bool("update", false, "write what commands print in
 //
 //	millrace ARG…                    runs millrace; ! before it expects that it fails
 //	exits CODE millrace ARG…         runs it and expects the exit code
+//	until REGEXP millrace ARG…       runs it again until it prints a match
 //	mklog SCENARIO DIR               makes a data folder, the same in each run (scenario_test.go)
 //	like FILE                        compares what was printed with a file, but for numbers
 //	damage FILE TEXT                 changes the last place of a file that says TEXT
-//	broker start DIR [FLAG…]         runs a broker; its URL is in $URL
+//	broker start DIR [FLAG…]         runs a broker; its URL is in $URL, and its host and port in $ADDRESS
 //	broker publish DIR QUEUE BODY…   declares a durable queue and publishes persistent messages to it
 //	broker delete DIR QUEUE          deletes a queue, with what it holds
 //	broker stop DIR                  stops it, and expects that it stops cleanly
@@ -62,6 +66,7 @@ func TestTranscripts(t *testing.T) {
 				ts.Setenv("URL", brokertest.StartRabbitMQ(t, brokertest.RabbitMQHome()).URL)
 			},
 			"exits":   exits,
+			"until":   until,
 			"damage":  damage,
 			"like":    like,
 			"broker":  brokerCommand,
@@ -76,6 +81,25 @@ func TestTranscripts(t *testing.T) {
 			},
 		},
 	})
+}
+
+func until(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 2 {
+		ts.Fatalf("usage: until REGEXP COMMAND ARG…")
+	}
+	want, err := regexp.Compile(args[0])
+	ts.Check(err)
+	again, timeout := time.Tick(50*time.Millisecond), time.After(30*time.Second)
+	for {
+		if ts.Check(ts.Exec(args[1], args[2:]...)); want.MatchString(ts.ReadFile("stdout")) {
+			return
+		}
+		select {
+		case <-again:
+		case <-timeout:
+			ts.Fatalf("the output never matched %s", want)
+		}
+	}
 }
 
 func exits(ts *testscript.TestScript, neg bool, args []string) {
@@ -123,6 +147,8 @@ func brokerCommand(ts *testscript.TestScript, neg bool, args []string) {
 	if args[0] == "start" {
 		brokers[dir] = startForScript(ts, dir, args[2:])
 		ts.Setenv("URL", brokers[dir].URL)
+		_, address, _ := strings.Cut(brokers[dir].URL, "@")
+		ts.Setenv("ADDRESS", strings.TrimSuffix(address, "/"))
 		return
 	}
 	b := brokers[dir]

@@ -134,6 +134,25 @@ groups:
           summary: "{{ $value }} prepared transactions of kind {{ $labels.kind }} in {{ $labels.vhost }} are overdue"
           description: "'millrace transaction ls' lists them. Check the producer or the transaction manager before you decide them by hand."
 
+      - alert: MillraceBridgeDown
+        expr: millrace_bridge_up{job="millrace"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Bridge {{ $labels.name }} in {{ $labels.vhost }} is not forwarding messages"
+          description: "'millrace bridge ls' shows the cause. Messages wait at the source."
+
+      - alert: MillraceBridgeBehind
+        expr: >
+          millrace_bridge_messages_backlog{job="millrace",kind!="queue"} > 1000
+          and deriv(millrace_bridge_messages_backlog{job="millrace"}[10m]) > 0
+          and millrace_bridge_up{job="millrace"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Bridge {{ $labels.name }} in {{ $labels.vhost }} is falling behind"
+          description: Raise its prefetch count if the network has a long round trip. Otherwise check the bandwidth and the destination's disk.
+
       - alert: MillraceUnroutable
         # An MQTT topic without subscribers is normal.
         expr: rate(rabbitmq_global_messages_unroutable_dropped_total{job="millrace",protocol=~"amqp091|amqp010|amqp10"}[5m]) > 0

@@ -138,6 +138,22 @@ tests:
         eval_time: 60m
         exp_samples: [{value: 0}]
 
+  - name: bridges that are down, falling behind, or catching up
+    interval: 1m
+    input_series:
+      - {series: 'millrace_bridge_up{job="millrace",kind="shovel",name="down"}', values: '0x60'}
+      - {series: 'millrace_bridge_messages_backlog{job="millrace",kind="shovel",name="down"}', values: '0+500x60'}
+      - {series: 'millrace_bridge_up{job="millrace",kind="shovel",name="slow"}', values: '1x60'}
+      - {series: 'millrace_bridge_messages_backlog{job="millrace",kind="shovel",name="slow"}', values: '0+500x60'}
+      - {series: 'millrace_bridge_up{job="millrace",kind="shovel",name="recovering"}', values: '0x2 1x57'}
+      - {series: 'millrace_bridge_messages_backlog{job="millrace",kind="shovel",name="recovering"}', values: '90000-500x60'}
+    promql_expr_test:
+      - expr: count by (alertname, name) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="MillraceBridgeDown",name="down"}', value: 1}
+          - {labels: '{alertname="MillraceBridgeBehind",name="slow"}', value: 1}
+
   # The leader is a. Node b falls behind while its disk fills, and c is cut off.
   - name: a cluster in trouble
     interval: 1m

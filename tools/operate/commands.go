@@ -29,6 +29,7 @@ func Commands() []*cobra.Command {
 		noun("topic-permission", "restrict the routing keys and MQTT topics that users may use", topicPermissionCommands()...),
 		noun("vhost", "manage virtual hosts", vhostCommands()...),
 		noun("policy", "manage policies and operator policies", policyCommands()...),
+		noun("bridge", "manage shovels and federation, which link brokers", bridgeCommands()...),
 		noun("limits", "manage the limits of virtual hosts and users", limitCommands()...),
 		noun("context", "save the URLs of remote brokers and switch between them", contextCommands()...),
 		noun("definitions", "export and import users, queues, exchanges and other definitions", definitionsCommands()...),

@@ -52,6 +52,8 @@ var nouns = map[string]string{
 // vhostIn returns the virtual host that a path refers to, if any.
 func vhostIn(names []string) (string, bool) {
 	switch names[0] {
+	case "parameters": // the component comes first
+		names = names[1:]
 	case "users", "user-limits", "connections", "cluster", "health":
 		return "", false
 	}

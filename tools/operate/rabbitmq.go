@@ -65,7 +65,7 @@ type ctl struct {
 		vhost, formatter, user, applyTo, unit string
 		timeout                               string
 		priority, within                      int
-		quiet, silent, noHeaders              bool
+		quiet, silent, noHeaders, onlyDown    bool
 		ifEmpty, ifUnused, global, minimal    bool
 	}
 	streams command.Streams
@@ -134,6 +134,7 @@ func (c *ctl) declare(f *pflag.FlagSet) {
 	f.BoolVarP(&c.flags.ifEmpty, "if-empty", "e", false, "")
 	f.BoolVarP(&c.flags.ifUnused, "if-unused", "u", false, "")
 	f.BoolVar(&c.flags.global, "global", false, "")
+	f.BoolVar(&c.flags.onlyDown, "only-down", false, "")
 	f.BoolVarP(&c.flags.minimal, "minimal", "m", false, "")
 	f.BoolP("enabled", "E", false, "")
 	f.BoolP("verbose", "v", false, "")

@@ -12,8 +12,10 @@ const pluginsProgram = "rabbitmq-plugins"
 // builtIn are the plugins whose features Millrace includes.
 var builtIn = []string{
 	"rabbitmq_amqp1_0", "rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
+	"rabbitmq_exchange_federation", "rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_federation_prometheus",
 	"rabbitmq_jms_topic_exchange", "rabbitmq_management", "rabbitmq_management_agent",
-	"rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_recent_history_exchange", "rabbitmq_sharding", "rabbitmq_web_dispatch",
+	"rabbitmq_prometheus", "rabbitmq_queue_federation", "rabbitmq_random_exchange", "rabbitmq_recent_history_exchange", "rabbitmq_sharding",
+	"rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_shovel_prometheus", "rabbitmq_web_dispatch",
 }
 
 var ctlPlugins = []ctlCommand{

@@ -122,18 +122,30 @@ func userDelete() *cobra.Command {
 
 // readPassword prompts on a terminal, without echo. Otherwise it reads the first line of stdin.
 func readPassword(c *cobra.Command, user string) (string, error) {
-	if in, ok := c.InOrStdin().(*os.File); ok && term.IsTerminal(int(in.Fd())) {
+	if isPrompt(c) {
 		fmt.Fprintf(c.ErrOrStderr(), "Password for %s: ", user)
-		password, err := term.ReadPassword(int(in.Fd()))
+		password, err := term.ReadPassword(int(c.InOrStdin().(*os.File).Fd()))
 		fmt.Fprintln(c.ErrOrStderr())
 		return string(password), err
 	}
-	line, err := bufio.NewReader(c.InOrStdin()).ReadString('\n')
+	line, err := firstLine(c.InOrStdin())
+	if err == nil && line == "" {
+		err = command.Usagef("expected a password on stdin")
+	}
+	return line, err
+}
+
+// isPrompt reports whether stdin is a terminal.
+func isPrompt(c *cobra.Command) bool {
+	in, ok := c.InOrStdin().(*os.File)
+	return ok && term.IsTerminal(int(in.Fd()))
+}
+
+// firstLine returns a line without its ending.
+func firstLine(in io.Reader) (string, error) {
+	line, err := bufio.NewReader(in).ReadString('\n')
 	if err != nil && err != io.EOF {
 		return "", err
 	}
-	if line = strings.TrimRight(line, "\r\n"); line == "" {
-		return "", command.Usagef("expected a password on stdin")
-	}
-	return line, nil
+	return strings.TrimRight(line, "\r\n"), nil
 }

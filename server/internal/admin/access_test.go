@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
 // whoMay is which of the users below may use an endpoint, by what the API's own description says that it needs. What is meant is
@@ -18,6 +19,8 @@ var whoMay = map[string]string{
 	"policymaker":   "policymaker admin",
 	"monitoring":    "monitor admin",
 	"administrator": "admin",
+
+	"monitoring or policymaker": "policymaker monitor admin",
 }
 
 var (
@@ -49,6 +52,10 @@ func needs(method, path string) string {
 		return "administrator"
 	case path == "/api/digest", strings.HasSuffix(path, "/seek"), strings.HasPrefix(path, "/api/cluster/"), strings.HasPrefix(path, "/api/transactions/") && !reads:
 		return "administrator"
+	case strings.HasPrefix(path, "/api/bridges"), strings.HasSuffix(path, "/restart"):
+		return "monitoring or policymaker"
+	case strings.HasPrefix(path, "/api/shovels") && !reads:
+		return "policymaker"
 	case path == "/api/cluster", strings.HasPrefix(path, "/api/nodes"), strings.HasPrefix(path, "/api/auth/attempts"), strings.HasPrefix(path, "/api/shovels"), strings.HasPrefix(path, "/api/federation-links"):
 		return "monitoring"
 	case strings.HasPrefix(path, "/api/users"), strings.HasPrefix(path, "/api/permissions"), strings.HasPrefix(path, "/api/topic-permissions"),
@@ -82,7 +89,7 @@ func TestWhoMayUseWhat(t *testing.T) {
 			Needs string `json:"x-needs"`
 		}
 	}
-	names := strings.NewReplacer("{vhost}", "%2F", "{name}", "x", "{node}", "nothing", "{", "", "}", "")
+	names := strings.NewReplacer("{vhost}", "%2F", "{name}", "x", "{link}/{node}", "link/"+broker.NodeName, "{node}", "nothing", "{", "", "}", "")
 	asked := 0
 	for path, methods := range get[description](f, "/api/openapi.json").Paths {
 		for method, e := range methods {

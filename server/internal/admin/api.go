@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
@@ -31,6 +32,8 @@ type Config struct {
 	MQTT    *mqtt.Server // nil has no sessions
 	Metrics Metrics      // nil serves none
 	Cluster Cluster      // nil on a single node
+	// RestartBridge restarts one of the links that Monitor shows, and reports whether it still exists.
+	RestartBridge func(bridge.Key) bool
 	// SessionKeys returns the secrets from which the keys of the console's cookies are derived, so that all nodes of a cluster accept
 	// them. The first secret makes new cookies. If it is nil, a random key is used, and sessions end with the API.
 	SessionKeys func() [][]byte
@@ -352,6 +355,7 @@ const (
 	inside                    // and access to the path's virtual host; the tag monitoring is enough to read
 	policymaker               // the tag policymaker, and access to the path's virtual host
 	monitoring                // the tag monitoring
+	bridging                  // the tag monitoring or policymaker, and access as for inside
 	administrator             // the tag administrator
 	public                    // no login
 )
@@ -369,7 +373,7 @@ func (r *request) check(n need) *failure {
 		return refuse("Not administrator user")
 	case n == monitoring && !u.MayMonitor():
 		return refuse("Not monitor user")
-	case n == policymaker && !u.MaySetPolicies():
+	case n == policymaker && !u.MaySetPolicies(), n == bridging && !u.MaySetPolicies() && !u.MayMonitor():
 		return refuse("Not policy maker user")
 	}
 	if node, ok := r.names["node"]; ok && r.path != nodePath && r.path != memberPath && node != r.nodeName() {

@@ -14,7 +14,9 @@ import (
 // maxProcesses is Erlang's default limit, against which tools compare proc_used.
 const maxProcesses = 1 << 20
 
-var enabledPlugins = []string{"rabbitmq_management"}
+var enabledPlugins = []string{
+	"rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_management", "rabbitmq_shovel", "rabbitmq_shovel_management",
+}
 
 // nodes lists the leader first, because tools take the first entry for the broker.
 func nodes(r *request) (any, error) {

@@ -47,7 +47,9 @@ func openAPI(r *request) (any, error) {
 
 // String says who may use an endpoint.
 func (n need) String() string {
-	return [...]string{"management", "management, and permission in the virtual host", "policymaker", "monitoring", "administrator", "no login"}[n]
+	return [...]string{
+		"management", "management, and permission in the virtual host", "policymaker", "monitoring", "monitoring or policymaker", "administrator", "no login",
+	}[n]
 }
 
 // page is an answer in HTML.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -151,6 +152,9 @@ func (r *request) listeners() (listeners, contexts []object) {
 // attention lists the problems that an operator should look at. RabbitMQ has no such endpoint.
 func attention(r *request) (any, error) {
 	found := r.api.Monitor.Attention(r.Context(), r.maySee, r.user.MayMonitor(), r.api.Certificates())
+	if r.check(bridging) == nil { // causes name other hosts
+		found = append(found, monitor.BridgeFindings(r.api.Monitor.MeasuredBridges(r.Context(), r.maySee), time.Now())...)
+	}
 	if r.api.Cluster != nil && r.user.MayMonitor() {
 		found = monitor.UrgentFirst(append(monitor.ClusterFindings(&r.cluster().Status), found...))
 	}
@@ -162,6 +166,9 @@ func attention(r *request) (any, error) {
 		}
 		if f.Node != "" {
 			o["node"] = f.Node
+		}
+		if f.Bridge != "" {
+			o["bridge"] = f.Bridge
 		}
 		if f.Queue != "" {
 			o["queue"] = f.Queue

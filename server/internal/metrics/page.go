@@ -35,6 +35,7 @@ type scrape struct {
 	memory    []monitor.HostMemory
 
 	transactions []monitor.HostTransactions
+	bridges      []monitor.Bridge
 }
 
 // page writes one metric at a time. After an error, which means that the client has disconnected, it does nothing.

@@ -43,7 +43,7 @@ func (v view) identify(endpoint string) *scrape {
 func (v view) look(endpoint string) *scrape {
 	s := v.identify(endpoint)
 	s.queues, s.memory = v.Monitor.Survey(v.scope.VHost, notable), v.Monitor.Memory(v.scope.VHost)
-	s.transactions = v.Monitor.OpenTransactions(v.scope.VHost)
+	s.transactions, s.bridges = v.Monitor.OpenTransactions(v.scope.VHost), v.Monitor.Bridges(v.scope.VHost)
 	if !v.whole() {
 		for _, c := range v.connections() {
 			s.node.Connections++
@@ -90,6 +90,7 @@ func (v view) totals(p *page) {
 	v.sums(p, mqttMetrics, s, all)
 	p.metrics(memoryMetrics, s, all)
 	p.metrics(transactionMetrics, s, all)
+	p.metrics(bridgeMetrics, s, all)
 	objects(p, queueColumns, isNotable, func() []observed { return v.observe(s.queues.Notable) }, queueLabels)
 	v.cluster(p, s)
 	v.runtime(p)
@@ -114,6 +115,7 @@ func (v view) perObject(p *page) {
 	v.sums(p, mqttMetrics, s, each)
 	p.metrics(memoryMetrics, s, each)
 	p.metrics(transactionMetrics, s, each)
+	p.metrics(bridgeMetrics, s, each)
 	v.cluster(p, s)
 	v.runtime(p)
 }

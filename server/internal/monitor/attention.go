@@ -20,6 +20,7 @@ type Finding struct {
 	VHost  string // empty if it concerns no virtual host
 	Queue  string // empty if it concerns no queue
 	Node   string // the node of a cluster that it is about
+	Bridge string // the shovel or upstream that it is about
 	// Exchange and Key are those of messages that reached no queue, with UnroutableKeys. The default exchange has no name.
 	Exchange, Key string
 	Text          string // the problem
@@ -45,6 +46,11 @@ const (
 
 	UnansweredTransactions = "unanswered-transactions"
 	InDoubtTransactions    = "in-doubt-transactions"
+
+	BridgeDown    = "bridge-down"
+	BridgeStalled = "bridge-stalled"
+	BridgeFault   = "bridge-fault"
+	BridgeBehind  = "bridge-behind"
 )
 
 const (
@@ -78,10 +84,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	if slices.ContainsFunc(queues, func(q Queue) bool {
 		return q.Activity.Span == 0 && q.Activity.Total.Published > 0 && q.Ready+q.Unsettled > 0
 	}) {
-		select { // nobody has looked before, so nobody knows what grows
-		case <-time.After(firstLook):
-		case <-ctx.Done():
-		}
+		awaitSecondLook(ctx)
 		queues = m.Queues(pass)
 	}
 	all = append(all, growing(queues)...)
@@ -94,6 +97,14 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 		all = append(all, m.machine(certificates)...)
 	}
 	return UrgentFirst(all)
+}
+
+// awaitSecondLook waits until counters that were sampled for the first time can give a rate.
+func awaitSecondLook(ctx context.Context) {
+	select {
+	case <-time.After(firstLook):
+	case <-ctx.Done():
+	}
 }
 
 // UrgentFirst sorts findings in place and returns them.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -17,6 +18,7 @@ const RabbitMQVersion = "4.1.0"
 type Monitor struct {
 	broker *broker.Broker
 	start  time.Time
+	links  func() []bridge.Status // nil if there are none
 
 	samples struct {
 		sync.Mutex
@@ -24,6 +26,7 @@ type Monitor struct {
 		disk  diskSamples
 	}
 	history    history
+	bridges    bridgeSamples
 	timestamps timestamps
 	churn      struct {
 		sync.Mutex

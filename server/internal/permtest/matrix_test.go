@@ -50,7 +50,8 @@ var (
 func shows(text string) effect { return effect{shows: text, silent: true} }
 
 func allRows() []row {
-	return slices.Concat(routeRows(), transactionRouteRows(), webRows(), amqpRows(), amqp1Rows(), amqp010Rows(), transactionalRows(), mqttRows(), listenerRows())
+	return slices.Concat(routeRows(), transactionRouteRows(), bridgeStatusRows(), webRows(),
+		amqpRows(), amqp1Rows(), amqp010Rows(), transactionalRows(), mqttRows(), listenerRows())
 }
 
 func TestMatrix(t *testing.T) {

@@ -211,10 +211,6 @@ func routeRows() []row {
 		route("PUT /api/global-parameters/{parameter=cluster_name}", administer, changes, `{"value": "{owner}"}`),
 		route("PUT /api/global-parameters/{parameter=mqtt_port_to_vhost_mapping}", administer, changes, `{"value": {"1": "{vhost}"}}`),
 		route("PUT /api/global-parameters/{parameter=mqtt_default_vhosts}", administer, changes, `{"value": {"CN=meter": "{vhost}"}}`),
-		route("GET /api/shovels", monitor, answers),
-		route("GET /api/shovels/{vhost}", monitor, answers),
-		route("GET /api/federation-links", monitor, answers),
-		route("GET /api/federation-links/{vhost}", monitor, answers),
 		route("DELETE /api/reset", administer, answers),
 		route("DELETE /api/reset/{node}", administer, answers),
 		route("POST /api/rebalance/queues", administer, answers),
@@ -306,6 +302,8 @@ func (c *cell) fill(text string) string {
 		return url.PathEscape(c.ownersConnection() + " (1)")
 	case name == "record":
 		return c.ownersTransaction()
+	case name == "link":
+		return c.federationLink()
 	case name == "port":
 		return strings.TrimPrefix(c.addresses["amqp"], "127.0.0.1:")
 	default:

@@ -32,6 +32,7 @@ const (
 	seeConnections   // the API shows the owner's connections
 	closeConnections // the API closes the owner's connections
 	seePolicies      // the API shows the policies of the virtual host
+	seeBridges       // the API shows the bridges of the virtual host
 	seeBodies        // may read the tenant's messages, from a queue or from the log
 	searchBodies     // the API's search finds the tenant's messages
 	anyBranch        // may list, join and decide the XA branches of other users
@@ -59,6 +60,7 @@ func (r rights) implied() rights {
 		seeConnections:   r.has(manage|isOwner) || r.has(monitor),
 		closeConnections: r.has(manage|isOwner) || r.has(administer),
 		seePolicies:      r.has(makePolicies|enter) || r.has(administer),
+		seeBridges:       r.has(makePolicies|enter) || r.has(monitor),
 		seeBodies:        r.has(read) || r.has(administer),
 		anyBranch:        r.has(write|read|topics) && !r.has(byToken),
 		searchBodies:     r.has(manage|enter|read) || r.has(administer),

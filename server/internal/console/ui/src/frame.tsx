@@ -4,6 +4,7 @@ import { logOut, reason } from './api';
 import { brief } from './format';
 import { forget, useLive } from './live';
 import { Logo } from './logo';
+import { Bridges } from './pages/bridges';
 import { ChannelPage, Channels } from './pages/channels';
 import { ConnectionPage } from './pages/connection';
 import { Connections } from './pages/connections';
@@ -23,7 +24,7 @@ import { notify, stopAll } from './parts/notice';
 import { Empty } from './parts/panel';
 import { visible } from './parts/text';
 import { href, type Route, useRoute } from './route';
-import { mayAdminister, mayMonitor, mayReadLog, maySetPolicies, type Scope, ScopeContext } from './scope';
+import { mayAdminister, mayMonitor, mayReadLog, maySeeBridges, maySetPolicies, type Scope, ScopeContext } from './scope';
 import { Search } from './search';
 import { applyTheme, next, type Theme } from './theme';
 import type { Overview, VHost } from './types';
@@ -70,6 +71,7 @@ const places: Place[] = [
   { name: 'log', title: 'Log', may: mayReadLog, page: () => <LogPage /> },
   { name: 'users', title: 'Users', may: mayAdminister, apart: true, page: () => <Users /> },
   { name: 'policies', title: 'Policies', may: maySetPolicies, page: () => <Policies /> },
+  { name: 'bridges', title: 'Bridges', may: maySeeBridges, page: () => <Bridges /> },
   { name: 'nodes', title: 'Node', may: mayMonitor, page: () => <NodePage /> },
 ];
 

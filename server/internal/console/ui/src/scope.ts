@@ -18,6 +18,7 @@ export const mayAdminister = (scope: Scope) => any(scope, 'administrator');
 export const mayMonitor = (scope: Scope) => any(scope, 'administrator', 'monitoring');
 export const mayReadLog = mayAdminister; // the log has the messages of all virtual hosts
 export const maySetPolicies = (scope: Scope) => any(scope, 'administrator', 'policymaker');
+export const maySeeBridges = (scope: Scope) => mayMonitor(scope) || maySetPolicies(scope);
 
 /** listOf returns the API path of a list, for the selected virtual host or for all. */
 export const listOf = (what: string, { vhost }: Scope): string => `/api/${what}${vhost ? path(vhost) : ''}`;

@@ -335,3 +335,26 @@ export interface VHost extends Totals {
   description: string;
   message_stats: Stats;
 }
+
+export interface BridgeEnd {
+  uri?: string; // without user and password; absent for this broker and virtual host
+  queue?: string;
+  exchange?: string;
+  key?: string;
+  address?: string;
+}
+
+/** Bridge is a shovel, a link of an upstream, or an upstream without links. */
+export interface Bridge {
+  vhost: string;
+  name: string;
+  kind: 'shovel' | 'upstream';
+  id?: string;
+  state: 'starting' | 'running' | 'stalled' | 'down' | 'unused';
+  cause?: string;
+  since?: string;
+  from: BridgeEnd;
+  to: BridgeEnd;
+  forwarded_details?: { rate: number };
+  backlog?: number;
+}

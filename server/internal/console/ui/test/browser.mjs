@@ -5,6 +5,7 @@ import { openConsole } from './page.mjs';
 import accessibility from './steps/accessibility.mjs';
 import admin from './steps/admin.mjs';
 import amqp1 from './steps/amqp1.mjs';
+import bridges from './steps/bridges.mjs';
 import history, { beginGrowth, continueGrowth } from './steps/history.mjs';
 import layout from './steps/layout.mjs';
 import login from './steps/login.mjs';
@@ -28,6 +29,7 @@ try {
   await queues(test);
   await waiting(test);
   await transactions(test);
+  await bridges(test);
   await beginGrowth(test);
   await routing(test);
   await admin(test);

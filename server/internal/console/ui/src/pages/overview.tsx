@@ -168,6 +168,11 @@ function Attention({ of }: { of: Finding }) {
           Open
         </a>
       )}
+      {of.kind.startsWith('bridge-') && (
+        <a href={href('bridges')} aria-label="Open bridges">
+          Open
+        </a>
+      )}
       {of.exchange !== undefined && of.vhost && (
         <a href={tried(of.vhost, of.exchange, of.routing_key ?? '')} aria-label={`Test key ${of.routing_key}`}>
           Test key

@@ -29,6 +29,8 @@ export default async function ({ step, page, broker, api, dialog, button, region
     await api('POST', `/api/bindings/${vhost}/e/${exchange}/q/${queue}`, { routing_key: key });
     await api('PUT', `/api/policies/${vhost}/${policy}`, { pattern: queue, definition: { 'dead-letter-routing-key': key } });
     await api('PUT', `/api/operator-policies/${vhost}/${policy}`, { pattern: queue, definition: { 'max-length': 10 } });
+    const upstream = { uri: `amqp://${broker.amqp}/${vhost}` };
+    await api('PUT', `/api/parameters/federation-upstream/${vhost}/${name('upstream')}`, { value: upstream });
     const client = await amqpClient(broker.amqp, name('connection'), { user, password: 'secret', vhost });
     await client.consume(queue, { tag: name('tag'), prefetch: 1, perSecond: 0 });
     for (const routingKey of [key, key, name('unroutable')]) client.publish(exchange, routingKey, name('body'));
@@ -67,6 +69,8 @@ export default async function ({ step, page, broker, api, dialog, button, region
       ['users', 'vhostWWW'],
       ['users', 'userWWW', dialogOf(/^Add permissions for userWWW/)],
       ['policies', 'max-length: 10'],
+      ['bridges', 'upstreamWWW'],
+      ['bridges', 'upstreamWWW', dialogOf('New shovel')],
       ['nodes', 'vhostWWW', dialogOf(/^Delete vhostWWW/)],
     ];
     const problems = [];

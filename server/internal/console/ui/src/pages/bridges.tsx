@@ -1,0 +1,144 @@
+import { useState } from 'preact/hooks';
+import { path, reason, send } from '../api';
+import { count, dateTime, perSecond } from '../format';
+import { refresh, useLive } from '../live';
+import { deleteBridge, ShovelDialog, UpstreamDialog } from '../parts/bridge_dialogs';
+import { DeleteDialog } from '../parts/dialog';
+import { notify } from '../parts/notice';
+import { Chip, Empty, Head, Panel } from '../parts/panel';
+import { Action, Rows } from '../parts/rows';
+import { Name, visible } from '../parts/text';
+import { listOf, maySetPolicies, useScope } from '../scope';
+import type { Bridge, BridgeEnd } from '../types';
+
+const moods = { running: 'ok', starting: '', unused: '', stalled: 'warn', down: 'bad' } as const;
+
+export function Bridges() {
+  const scope = useScope();
+  const { body: bridges, failure } = useLive<Bridge[]>(listOf('bridges', scope));
+  const [creating, setCreating] = useState<Bridge['kind']>();
+  const close = () => setCreating(undefined);
+  return (
+    <>
+      <Head title="Bridges">
+        {maySetPolicies(scope) && (
+          <>
+            <button type="button" class="btn" onClick={() => setCreating('upstream')}>
+              New upstream
+            </button>
+            <button type="button" class="btn primary" onClick={() => setCreating('shovel')}>
+              New shovel
+            </button>
+          </>
+        )}
+      </Head>
+      {failure && <p class="fault">{failure.message}</p>}
+      <BridgeList
+        title="Shovels"
+        of={bridges?.filter(({ kind }) => kind === 'shovel')}
+        empty="No shovels. A shovel moves messages from a queue to a queue or exchange, on this broker or another."
+      />
+      <BridgeList
+        title="Federation"
+        of={bridges?.filter(({ kind }) => kind === 'upstream')}
+        empty="No upstreams. A federated exchange or queue also gets messages from its counterpart on another broker."
+      />
+      {creating === 'shovel' && <ShovelDialog onClose={close} />}
+      {creating === 'upstream' && <UpstreamDialog onClose={close} />}
+    </>
+  );
+}
+
+async function restart({ vhost, kind, name }: Bridge) {
+  try {
+    await send('POST', `/api/bridges${path(vhost, kind, name)}/restart`);
+    notify(`Restarted ${visible(name)}.`);
+    refresh();
+  } catch (failed) {
+    notify({ text: `Restart failed: ${reason(failed)}.`, bad: true });
+  }
+}
+
+function BridgeList({ title, of, empty }: { title: string; of: Bridge[] | undefined; empty: string }) {
+  const scope = useScope();
+  const [deleting, setDeleting] = useState<Bridge>();
+  const actions = (bridge: Bridge) => (
+    <>
+      {bridge.state !== 'unused' && (
+        <Action label={`Restart ${visible(bridge.name)}`} does={() => restart(bridge)}>
+          Restart
+        </Action>
+      )}
+      <Action label={`Delete ${visible(bridge.name)}`} does={() => setDeleting(bridge)} bad>
+        Delete
+      </Action>
+    </>
+  );
+  return (
+    <Panel title={title} note={of?.length}>
+      {of?.length === 0 && <Empty>{empty}</Empty>}
+      {!!of?.length && (
+        <Rows
+          stacks
+          label={title}
+          of={of}
+          id={({ vhost, name, id }) => path(vhost, name, id ?? '')}
+          columns={[
+            {
+              title: 'Name',
+              class: 'several',
+              clip: true,
+              cell: ({ name, vhost }) => (
+                <div>
+                  <p class="name">
+                    <Name of={name} />
+                  </p>
+                  {scope.hosts.length > 1 && !scope.vhost && <p class="dim">{visible(vhost)}</p>}
+                </div>
+              ),
+            },
+            { title: 'From', class: 'several', clip: true, cell: ({ from }) => <End of={from} /> },
+            { title: 'To', class: 'several', clip: true, cell: ({ to }) => <End of={to} /> },
+            { title: 'State', class: 'several', clip: true, cell: (bridge) => <State of={bridge} /> },
+            { title: 'Rate /s', num: true, cell: (bridge) => perSecond(bridge.forwarded_details?.rate) },
+            { title: 'Backlog', num: true, cell: ({ backlog }) => count(backlog) },
+            { title: 'Actions', untitled: true, num: true, cell: (bridge) => maySetPolicies(scope) && actions(bridge) },
+          ]}
+        />
+      )}
+      {deleting && (
+        <DeleteDialog name={deleting.name} onClose={() => setDeleting(undefined)} remove={() => deleteBridge(deleting)}>
+          <p>
+            {deleting.kind === 'shovel'
+              ? 'Messages that it has not forwarded stay in its source queue.'
+              : 'All links of this upstream stop, and the policies that were created with it are deleted.'}
+          </p>
+        </DeleteDialog>
+      )}
+    </Panel>
+  );
+}
+
+function End({ of }: { of: BridgeEnd }) {
+  const parts = (['queue', 'exchange', 'key', 'address'] as const).filter((part) => of[part]);
+  const what = visible(parts.map((part) => `${part} ${of[part]}`).join(', '));
+  return (
+    <div>
+      <p title={what}>{what}</p>
+      <p class="dim" title={of.uri}>
+        {visible(of.uri ?? (what && 'this broker'))}
+      </p>
+    </div>
+  );
+}
+
+const State = ({ of }: { of: Bridge }) => (
+  <div>
+    <p>
+      <Chip kind={moods[of.state]} title={of.since ? `since ${dateTime(Date.parse(of.since))}` : ''}>
+        {of.state}
+      </Chip>
+    </p>
+    {of.cause && <p class="hint">{visible(of.cause)}</p>}
+  </div>
+);

@@ -1,0 +1,141 @@
+import { useState } from 'preact/hooks';
+import { create, Failure, path, reason, send } from '../api';
+import type { Bridge, Policy } from '../types';
+import { Dialog, Field, HostField, table } from './dialog';
+
+type Fields = Record<string, string>;
+
+const components = { shovel: 'shovel', upstream: 'federation-upstream' };
+const parameter = (kind: Bridge['kind'], vhost: string, name: string) => `/api/parameters${path(components[kind], vhost, name)}`;
+
+/** An upstream is turned on by a policy for each of these. They have the same names as with 'millrace bridge add upstream'. */
+const targets = ['exchanges', 'queues'];
+const policy = (vhost: string, name: string, target: string) => `/api/policies${path(vhost, `federate-${name}-${target}`)}`;
+
+/** withPassword puts a password into a URI that names a user. */
+function withPassword(uri: string, password: string | undefined): string {
+  if (!password) return uri;
+  const [, start, rest] = uri.match(/^(\w+:\/\/[^:@/]+)(@.*)$/) ?? [];
+  if (!start) throw new Error('A password needs a URI with a user and no password, as in amqps://user@host/vhost.');
+  return `${start}:${encodeURIComponent(password)}${rest}`;
+}
+
+const Login = ({ prefix, label, hint }: { prefix: string; label: string; hint?: string }) => (
+  <div class="fields">
+    <Field
+      label={`${label} URI`}
+      name={`${prefix}-uri`}
+      mono
+      required={!hint}
+      hint={`For example amqps://user@host/vhost. ${hint ?? ''}`}
+    />
+    <Field label={`${label} password`} name={`${prefix}-password`} type="password" />
+  </div>
+);
+
+const Settings = ({ hint }: { hint: string }) => (
+  <Field label="Other settings" name="settings" rows={2} mono hint={`A JSON object. Common keys: ${hint}.`} />
+);
+
+const kindsOfEnd: [string, string][] = [
+  ['queue', 'Queue'],
+  ['exchange', 'Exchange'],
+  ['address', 'AMQP 1.0 address'],
+];
+
+function EndFields({ prefix, label }: { prefix: string; label: string }) {
+  const [kind, setKind] = useState('queue');
+  return (
+    <>
+      <div class="fields">
+        <Field label={`${label} type`} name={`${prefix}-kind`} value={kind} options={kindsOfEnd} onInput={setKind} />
+        <Field label={`${label} name`} name={`${prefix}-name`} required />
+        {kind === 'exchange' && <Field label={`${label} routing key`} name={`${prefix}-key`} />}
+      </div>
+      <Login prefix={prefix} label={label} hint="Leave it empty for this broker." />
+    </>
+  );
+}
+
+/** endOf returns the keys of a shovel's source or destination. */
+function endOf(fields: Fields, prefix: string) {
+  const [kind, name, key, uri, password] = ['kind', 'name', 'key', 'uri', 'password'].map((part) => fields[`${prefix}-${part}`]);
+  return {
+    [`${prefix}-uri`]: withPassword(uri || `amqp://${path(fields.vhost ?? '/')}`, password),
+    [`${prefix}-protocol`]: kind === 'address' ? 'amqp10' : undefined,
+    [`${prefix}-${kind}`]: name,
+    [`${prefix}-exchange-key`]: key || undefined,
+  };
+}
+
+export function ShovelDialog({ onClose }: { onClose: () => void }) {
+  const save = async (fields: Fields) => {
+    const { name = '', vhost = '/', settings } = fields;
+    const value = { ...endOf(fields, 'src'), ...endOf(fields, 'dest'), ...table(settings, 'Other settings') };
+    await create(parameter('shovel', vhost, name), `Shovel "${name}"`, { value });
+    return 'Shovel created.';
+  };
+  return (
+    <Dialog title="New shovel" submit="Create" act={save} onClose={onClose}>
+      <div class="fields">
+        <Field label="Name" name="name" required />
+        <HostField />
+      </div>
+      <EndFields prefix="src" label="Source" />
+      <EndFields prefix="dest" label="Destination" />
+      <Settings hint="src-prefetch-count, reconnect-delay, ack-mode, src-delete-after" />
+    </Dialog>
+  );
+}
+
+export function UpstreamDialog({ onClose }: { onClose: () => void }) {
+  const save = async (fields: Fields) => {
+    const { name = '', vhost = '/', settings } = fields;
+    const uri = withPassword(fields['upstream-uri'] ?? '', fields['upstream-password']);
+    const value = { uri, ...table(settings, 'Other settings') };
+    await create(parameter('upstream', vhost, name), `Upstream "${name}"`, { value });
+    try {
+      for (const target of targets.filter((target) => fields[target])) {
+        const definition = { 'federation-upstream': name };
+        await send('PUT', policy(vhost, name, target), { pattern: fields[target], 'apply-to': target, definition });
+      }
+    } catch (failed) {
+      await deleteBridge({ kind: 'upstream', vhost, name }); // so that the corrected form can be sent again
+      throw new Error(`The policy was refused: ${reason(failed)}`);
+    }
+    return 'Upstream created.';
+  };
+  return (
+    <Dialog title="New upstream" submit="Create" act={save} onClose={onClose}>
+      <div class="fields">
+        <Field label="Name" name="name" required />
+        <HostField />
+      </div>
+      <Login prefix="upstream" label="Upstream" />
+      <div class="fields">
+        <Field label="Federate exchanges" name="exchanges" mono hint="A regular expression for names." />
+        <Field label="Federate queues" name="queues" mono hint="A regular expression for names." />
+      </div>
+      <p class="hint">
+        Each expression becomes a policy, and only one policy applies to an exchange or queue. If it has one already, add the key
+        federation-upstream to that instead.
+      </p>
+      <Settings hint="max-hops, prefetch-count, expires, message-ttl" />
+    </Dialog>
+  );
+}
+
+/** deleteBridge also deletes the policies of an upstream, unless they have been given other settings. */
+export async function deleteBridge({ kind, vhost, name }: Pick<Bridge, 'kind' | 'vhost' | 'name'>): Promise<string> {
+  for (const target of kind === 'upstream' ? targets : []) {
+    try {
+      const found = await send<Policy>('GET', policy(vhost, name, target));
+      if (JSON.stringify(found?.definition) === JSON.stringify({ 'federation-upstream': name }))
+        await send('DELETE', policy(vhost, name, target));
+    } catch (failed) {
+      if (!(failed instanceof Failure) || failed.status !== 404) throw failed;
+    }
+  }
+  await send('DELETE', parameter(kind, vhost, name));
+  return kind === 'shovel' ? 'Shovel deleted.' : 'Upstream deleted.';
+}

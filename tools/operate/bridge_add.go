@@ -1,0 +1,254 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/tools/command"
+)
+
+// shovelEnd holds the flags of a shovel's source or destination.
+type shovelEnd struct {
+	flag, prefix                                     string // of its flags, and of its keys
+	uri, passwordFile, queue, exchange, key, address string
+}
+
+func shovelEndFlags(c *cobra.Command, flag, prefix, role string) *shovelEnd {
+	e, f := &shovelEnd{flag: flag, prefix: prefix}, c.Flags()
+	f.StringVar(&e.uri, flag, "", "`URI` of the "+role+" broker, as in amqps://user@host/vhost; by default this broker and virtual host")
+	f.StringVar(&e.passwordFile, flag+"-password-file", "", "read the password for --"+flag+" from this `file`; - is stdin or a prompt")
+	f.StringVar(&e.queue, flag+"-queue", "", role+" `queue`; declared if it is missing")
+	f.StringVar(&e.exchange, flag+"-exchange", "", role+" `exchange`, instead of a queue")
+	f.StringVar(&e.key, flag+"-key", "", "routing `key` for --"+flag+"-exchange")
+	f.StringVar(&e.address, flag+"-address", "", role+" `address` in AMQP 1.0, instead of a queue")
+	return e
+}
+
+// addTo sets the keys of the end in a shovel's definition.
+func (e *shovelEnd) addTo(value object, c *cobra.Command, vhost string) (err error) {
+	given := 0
+	for suffix, name := range map[string]string{"-queue": e.queue, "-exchange": e.exchange, "-address": e.address} {
+		if c.Flags().Changed(e.flag + suffix) { // the default exchange has an empty name
+			value[e.prefix+suffix] = name
+			given++
+		}
+	}
+	if given != 1 {
+		return command.Usagef("give one of --%[1]s-queue, --%[1]s-exchange and --%[1]s-address", e.flag)
+	}
+	if c.Flags().Changed(e.flag + "-key") {
+		if !c.Flags().Changed(e.flag + "-exchange") {
+			return command.Usagef("--%[1]s-key needs --%[1]s-exchange", e.flag)
+		}
+		value[e.prefix+"-exchange-key"] = e.key
+	}
+	if e.address != "" {
+		value[e.prefix+"-protocol"] = "amqp10"
+	}
+	if e.uri == "" {
+		e.uri = "amqp:///" + url.PathEscape(vhost)
+	}
+	value[e.prefix+"-uri"], err = withPassword(c, e.uri, e.passwordFile)
+	return err
+}
+
+// withPassword puts the password from a file, if one is named, into a URI. Its errors do not quote the URI.
+func withPassword(c *cobra.Command, uri, file string) (string, error) {
+	if file == "" {
+		return uri, nil
+	}
+	u, err := url.Parse(uri)
+	if err != nil || u.User.Username() == "" {
+		return "", command.Usagef("a password file needs a URI with a user, as in amqps://user@host/vhost")
+	}
+	if _, has := u.User.Password(); has {
+		return "", command.Usagef("give the password in the URI or in a file, not in both")
+	}
+	var password string
+	if file == "-" {
+		password, err = readPassword(c, u.User.Username()+" at "+u.Host)
+	} else {
+		password, err = passwordIn(file)
+	}
+	u.User = url.UserPassword(u.User.Username(), password)
+	return u.String(), err
+}
+
+// passwordIn returns the first line of a file.
+func passwordIn(file string) (string, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	line, err := firstLine(f)
+	if err == nil && line == "" {
+		err = fmt.Errorf("%s has no password in its first line", file)
+	}
+	return line, err
+}
+
+// bridgeFlags holds the flags that shovels and upstreams share.
+type bridgeFlags struct {
+	vhost   *string
+	pairs   *[]string
+	replace *bool
+}
+
+// addBridgeFlags declares them. keys are offered by shell completion.
+func addBridgeFlags(c *cobra.Command, keys string) bridgeFlags {
+	f := bridgeFlags{
+		vhost:   vhostFlag(c),
+		pairs:   c.Flags().StringArray("set", nil, "any other setting as `KEY=VALUE`; can be repeated"),
+		replace: c.Flags().Bool("replace", false, "replace a bridge of this kind and name; its settings are not kept"),
+	}
+	command.Prefixes(c, "set", strings.Fields(keys)...)
+	return f
+}
+
+// put adds the settings of --set to a definition, and stores it.
+func (f bridgeFlags) put(ctx context.Context, a *api, kind, name string, value object) error {
+	settings, err := arguments(*f.pairs)
+	if err != nil {
+		return err
+	}
+	maps.Copy(value, settings)
+	at := bridgePath(kind, *f.vhost, name)
+	if previous, err := a.find(ctx, at); err != nil {
+		return err
+	} else if previous != nil && !*f.replace {
+		return fmt.Errorf("%s %q already exists; add --replace to change it", kind, name)
+	}
+	return a.do(ctx, http.MethodPut, at, object{"value": value}, nil)
+}
+
+func shovelAdd() *cobra.Command {
+	c := &cobra.Command{
+		Use: "shovel NAME", Short: "move messages from a queue to a queue or exchange, on any broker", Args: command.Args("NAME"),
+		Long: "Add a shovel, which keeps moving messages from a source to a destination. Each end is on this broker unless it has a URI.\n" +
+			"A message leaves the source only when the destination has confirmed it. 'millrace bridge ls' shows whether it runs.\n\n" +
+			"--set takes the keys of RabbitMQ's dynamic shovels, such as src-prefetch-count, reconnect-delay, ack-mode and\n" +
+			"src-delete-after. A password file keeps the password out of process lists and the shell's history.",
+		Example: "\n  millrace bridge add shovel orders-to-cloud --from-queue orders --to-queue orders \\\n" +
+			"      --to amqps://edge@cloud.example.com/shop --to-password-file cloud.txt\n" +
+			"  millrace bridge add shovel drain --from-queue old --to-exchange shop --to-key order.new --set src-delete-after=queue-length",
+	}
+	from, to := shovelEndFlags(c, "from", "src", "source"), shovelEndFlags(c, "to", "dest", "destination")
+	flags := addBridgeFlags(c, `ack-mode=on-confirm ack-mode=on-publish ack-mode=no-ack dest-add-forward-headers=true dest-add-timestamp-header=true
+		dest-predeclared=true dest-publish-properties= dest-queue-args= reconnect-delay= src-consumer-args= src-delete-after=
+		src-predeclared=true src-prefetch-count= src-queue-args=`)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+		if from.passwordFile == "-" && to.passwordFile == "-" && !isPrompt(c) {
+			return command.Usagef("only one password can come from stdin")
+		}
+		value := object{}
+		for _, end := range []*shovelEnd{from, to} {
+			if err := end.addTo(value, c, *flags.vhost); err != nil {
+				return err
+			}
+		}
+		return flags.put(ctx, a, shovel, args[0], value)
+	})
+}
+
+// federated are the targets of an upstream's policies, and the flags that give their patterns.
+var federated = []string{"exchanges", "queues"}
+
+func federationPolicy(name, target string) string { return "federate-" + name + "-" + target }
+
+func upstreamAdd() *cobra.Command {
+	c := &cobra.Command{
+		Use: "upstream NAME URI", Short: "federate exchanges or queues with those of another broker", Args: command.Args("NAME", "URI"),
+		Long: "Add a federation upstream. A federated exchange also gets the messages that are published to the upstream's exchange of\n" +
+			"the same name. A federated queue fetches messages from the upstream's queue while its own consumers are idle.\n\n" +
+			"--exchanges and --queues set the policies federate-NAME-exchanges and federate-NAME-queues, which turn federation on.\n" +
+			"Only one policy applies to an exchange or queue. If it has one already, add federation-upstream=NAME to that instead.\n\n" +
+			"--set takes the keys of RabbitMQ's upstreams, such as max-hops, prefetch-count, expires and message-ttl.",
+		Example: "\n  millrace bridge add upstream paris amqps://berlin@paris.example.com/shop --password-file paris.txt --exchanges '^events$'",
+	}
+	passwordFile := c.Flags().String("password-file", "", "read the URI's password from this `file`; - is stdin or a prompt")
+	for _, target := range federated {
+		c.Flags().String(target, "", "federate the "+target+" whose names match this regular `expression`")
+	}
+	flags := addBridgeFlags(c, `ack-mode=on-confirm ack-mode=on-publish ack-mode=no-ack consumer-tag= exchange= expires= max-hops= message-ttl=
+		prefetch-count= queue= queue-type= reconnect-delay= resource-cleanup-mode=never trust-user-id=true`)
+	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+		uri, err := withPassword(c, args[1], *passwordFile)
+		if err == nil {
+			err = flags.put(ctx, a, upstream, args[0], object{"uri": uri})
+		}
+		for _, target := range federated {
+			if err == nil && c.Flags().Changed(target) {
+				err = a.federate(ctx, c, *flags.vhost, args[0], target)
+			}
+		}
+		return err
+	})
+}
+
+// federate sets the policy that applies an upstream to exchanges or queues.
+func (a *api) federate(ctx context.Context, c *cobra.Command, vhost, name, target string) error {
+	policy, pattern := federationPolicy(name, target), c.Flag(target).Value.String()
+	var before, after []object
+	policies := path(target, vhost) + "?columns=name,policy"
+	if err := a.do(ctx, http.MethodGet, policies, nil, &before); err != nil {
+		return err
+	}
+	next := object{"pattern": pattern, "apply-to": target, "definition": object{"federation-upstream": name}}
+	err := a.do(ctx, http.MethodPut, path("policies", vhost, policy), next, nil)
+	if answer, ok := errors.AsType[*refused](err); ok {
+		return fmt.Errorf("the upstream was added, but not its policy; repeat the command with --replace: %s", plainReason(answer.reason, "policy"))
+	}
+	if err == nil {
+		err = a.do(ctx, http.MethodGet, policies, nil, &after)
+	}
+	if err != nil {
+		return err
+	}
+	reportFederated(c, name, target, before, after)
+	return nil
+}
+
+// reportFederated warns if an upstream's new policy applies to nothing, or has taken the place of other policies.
+func reportFederated(c *cobra.Command, name, target string, before, after []object) {
+	policy, previous := federationPolicy(name, target), make(map[string]string)
+	for _, o := range before {
+		previous[o.text("name")] = o.text("policy")
+	}
+	applies, displaced := 0, make(map[string]int)
+	for _, o := range after {
+		if o.text("policy") != policy {
+			continue
+		}
+		applies++
+		if other := previous[o.text("name")]; other != "" && other != policy {
+			displaced[other]++
+		}
+	}
+	if applies == 0 {
+		note(c, "Policy %q applies to no %s yet: none match, or other policies take precedence.", policy, target)
+	}
+	for _, other := range slices.Sorted(maps.Keys(displaced)) {
+		note(c, "warning: policy %q has displaced policy %q on %s. To have both, delete it and add federation-upstream=%s to %[2]q.",
+			policy, other, count(displaced[other], strings.TrimSuffix(target, "s")), name)
+	}
+}
+
+// dropFederationPolicy deletes a policy that federate has set, unless it has been given other settings since.
+func (a *api) dropFederationPolicy(ctx context.Context, vhost, name, target string) error {
+	at := path("policies", vhost, federationPolicy(name, target))
+	p, err := a.find(ctx, at)
+	if err != nil || compact(p["definition"]) != compact(object{"federation-upstream": name}) {
+		return err
+	}
+	return a.do(ctx, http.MethodDelete, at, nil, nil)
+}

@@ -1,0 +1,136 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace-mq/millrace/tools/command"
+	"github.com/millrace-mq/millrace/tools/terminal"
+)
+
+// The kinds of bridges.
+const (
+	shovel   = "shovel"
+	upstream = "upstream"
+)
+
+// bridgePath returns the path of the parameter that defines a bridge.
+func bridgePath(kind, vhost, name string) string {
+	if kind == upstream {
+		return path("parameters", "federation-upstream", vhost, name)
+	}
+	return path("parameters", "shovel", vhost, name)
+}
+
+func bridgeCommands() []*cobra.Command {
+	return []*cobra.Command{bridgeList(), noun("add", "add a shovel or a federation upstream", shovelAdd(), upstreamAdd()), bridgeRestart(), bridgeDelete()}
+}
+
+func bridgeList() *cobra.Command {
+	backlog := column{title: "BACKLOG", right: true, of: text("", "backlog").of}
+	c := lister("ls", "list shovels and federation links", "bridges",
+		text("NAME", "name"), text("VHOST", "vhost"), wide(text("KIND", "kind")), text("STATE", "state"), bridgeEnd("FROM", "from"), bridgeEnd("TO", "to"),
+		wide(number("FORWARDED", "forwarded")), rate("RATE", "forwarded_details.rate"), backlog, optional(text("CAUSE", "cause")))
+	c.Long = "List shovels and federation links. An upstream has a row for each exchange or queue that it feeds, or one with the state\n" +
+		"'unused' if no policy applies it to any. RATE is in messages per second. BACKLOG is the number of messages that wait at\n" +
+		"the source, if that is known. URIs are shown without user and password."
+	return c
+}
+
+// bridgeEnd is a column for the source or the destination.
+func bridgeEnd(title, end string) column {
+	return column{title: title, of: func(o object) string {
+		var words []string
+		for _, part := range []string{"queue", "exchange", "key", "address"} {
+			if name := o.text(end + "." + part); name != "" {
+				words = append(words, part, name)
+			}
+		}
+		if uri := o.text(end + ".uri"); uri != "" && len(words) > 0 {
+			words = append(words, "at", uri)
+		} else if uri != "" {
+			words = append(words, uri)
+		}
+		return strings.Join(words, " ")
+	}}
+}
+
+func bridgeRestart() *cobra.Command {
+	return onBridge(&cobra.Command{
+		Use: "restart NAME", Short: "reconnect a shovel, or all links of an upstream",
+		Long:    "Reconnect a shovel, or all links of an upstream, at once. A bridge that is down also retries by itself.",
+		Example: "\n  millrace bridge restart orders-to-cloud",
+	}, func(ctx context.Context, a *api, kind, vhost, name string) error {
+		return a.do(ctx, http.MethodPost, path("bridges", vhost, kind, name, "restart"), nil, nil)
+	})
+}
+
+func bridgeDelete() *cobra.Command {
+	return onBridge(&cobra.Command{
+		Use: "delete NAME", Short: "delete a shovel or an upstream",
+		Long: "Delete a shovel, or an upstream with the policies that 'millrace bridge add upstream' made for it. Messages that a shovel\n" +
+			"has not forwarded stay in its source queue.",
+		Example: "\n  millrace bridge delete orders-to-cloud",
+	}, func(ctx context.Context, a *api, kind, vhost, name string) error {
+		if kind == upstream { // policies first, so that the command can be repeated after a failure
+			for _, target := range federated {
+				if err := a.dropFederationPolicy(ctx, vhost, name, target); err != nil {
+					return err
+				}
+			}
+		}
+		return a.do(ctx, http.MethodDelete, bridgePath(kind, vhost, name), nil, nil)
+	})
+}
+
+// onBridge makes c call do for the bridge that its argument names.
+func onBridge(c *cobra.Command, do func(ctx context.Context, a *api, kind, vhost, name string) error) *cobra.Command {
+	c.Args, c.ValidArgsFunction = command.Args("NAME"), completeBridge
+	vhost := vhostFlag(c)
+	wanted := c.Flags().String("kind", "", "shovel or upstream, if both have this name")
+	command.Choices(c, "kind", shovel, upstream)
+	return run(c, func(ctx context.Context, _ *cobra.Command, a *api, args []string) error {
+		if *wanted != "" && *wanted != shovel && *wanted != upstream {
+			return command.Usagef("--kind must be shovel or upstream, not %q", *wanted)
+		}
+		all, err := list{vhost: *vhost}.get(ctx, a, "bridges")
+		if err != nil {
+			return err
+		}
+		kind := ""
+		for _, b := range all {
+			if b.text("name") != args[0] || *wanted != "" && b.text("kind") != *wanted {
+				continue
+			}
+			if kind != "" && kind != b.text("kind") {
+				return command.Usagef("%q is both a shovel and an upstream; choose one with --kind", args[0])
+			}
+			kind = b.text("kind")
+		}
+		if kind == "" {
+			return fmt.Errorf("%s %q not found in vhost %q", cmp.Or(*wanted, "bridge"), args[0], *vhost)
+		}
+		return do(ctx, a, kind, *vhost, args[0])
+	})
+}
+
+func completeBridge(c *cobra.Command, args []string, begun string) (names []string, _ cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
+	defer cancel()
+	if a, err := targetOf(c).open(); err == nil && len(args) == 0 {
+		all, _ := list{vhost: c.Flag("vhost").Value.String()}.get(ctx, a, "bridges") // a shell cannot show an error
+		for _, b := range all {
+			if strings.HasPrefix(b.text("name"), begun) {
+				names = append(names, terminal.Safe(b.text("name")))
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
+}
