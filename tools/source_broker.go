@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -36,7 +37,7 @@ func (s *brokerSource) open(ctx context.Context, force bool) (err error) {
 	if s.conn, err = client.Dial(ctx, s.address, client.Config{Product: product, Name: product}); err != nil {
 		return err
 	}
-	s.in = incoming{conn: s.conn, vhost: s.address.VHost}
+	s.in = incoming{conn: s.conn}
 	if err = s.count(); err == nil && s.ready > 0 && !s.conn.Transfers() && !force {
 		err = fmt.Errorf("%s: this broker cannot show its %s without delivering them, and a quorum queue drops messages at its delivery limit; "+
 			"use --force if the queue has no delivery limit, or its messages are well below it", s, counted(uint64(s.ready), "message"))
@@ -59,8 +60,9 @@ func (s *brokerSource) count() error {
 
 // each can be called only once, after open.
 func (s *brokerSource) each(ctx context.Context, fn func(*archive.Message) error) (err error) {
-	pass := func(m *archive.Message) error {
-		if m.Queues = []string{s.queue}; m.Exchange == "" {
+	pass := func(got *forward.Message) error {
+		m := archived(got, s.address.VHost, s.queue)
+		if m.Exchange == "" {
 			m.Flags = segment.FlagMoved // it may have been, and then its key does not name the queue
 		}
 		if header, err := amqp.ParseHeader(m.Header); err == nil {
@@ -82,7 +84,7 @@ func (s *brokerSource) each(ctx context.Context, fn func(*archive.Message) error
 }
 
 // browse reads copies of the messages, until the broker says that they are all.
-func (s *brokerSource) browse(fn func(*archive.Message) error) error {
+func (s *brokerSource) browse(fn func(*forward.Message) error) error {
 	out := amqp.AppendMethod(nil, client.FirstChannel, &amqp.BasicQos{PrefetchCount: 2 * fetched})
 	out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicConsume{
 		Queue: s.queue, ConsumerTag: s.queue, NoWait: true, Arguments: amqp.Table{"x-browse": true, amqp.TransferArgument: true},
@@ -93,14 +95,15 @@ func (s *brokerSource) browse(fn func(*archive.Message) error) error {
 	}
 	for s.in.ended == 0 {
 		s.conn.SetTimeout(client.CallTimeout)
-		m, tag, err := s.in.next(true)
-		if err == nil && m != nil && tag%fetched == 0 {
-			err = s.conn.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: tag, Multiple: true}) // only makes room for more
+		m := new(forward.Message)
+		got, err := s.in.next(m)
+		if got && m.Tag%fetched == 0 {
+			err = s.conn.Send(client.FirstChannel, &amqp.BasicAck{DeliveryTag: m.Tag, Multiple: true}) // only makes room for more
 		}
 		if err != nil {
 			return fmt.Errorf("queue %s: %w", s.queue, err)
 		}
-		if m == nil {
+		if !got {
 			continue
 		}
 		if err := fn(m); err != nil {
@@ -112,7 +115,7 @@ func (s *brokerSource) browse(fn func(*archive.Message) error) error {
 
 // fetchAll takes the messages and requeues them. Where brokers make a difference, a nack is not a failed delivery, but the end of the
 // connection is.
-func (s *brokerSource) fetchAll(fn func(*archive.Message) error) (err error) {
+func (s *brokerSource) fetchAll(fn func(*forward.Message) error) (err error) {
 	for left, empty := s.ready, false; left > 0 && !empty && err == nil; left -= fetched {
 		empty, err = s.fetch(min(left, fetched), fn)
 	}
@@ -128,7 +131,7 @@ func (s *brokerSource) fetchAll(fn func(*archive.Message) error) (err error) {
 }
 
 // fetch asks for n messages, and takes the answers. empty says that the queue had fewer.
-func (s *brokerSource) fetch(n int, fn func(*archive.Message) error) (empty bool, err error) {
+func (s *brokerSource) fetch(n int, fn func(*forward.Message) error) (empty bool, err error) {
 	var out []byte
 	for range n {
 		out = amqp.AppendMethod(out, client.FirstChannel, &amqp.BasicGet{Queue: []byte(s.queue)})
@@ -139,11 +142,12 @@ func (s *brokerSource) fetch(n int, fn func(*archive.Message) error) (empty bool
 	}
 	for answers := 0; answers < n; answers++ {
 		s.conn.SetTimeout(client.CallTimeout)
-		m, _, err := s.in.next(true)
+		m := new(forward.Message)
+		got, err := s.in.next(m)
 		if err != nil {
 			return false, fmt.Errorf("queue %s: %w", s.queue, err)
 		}
-		if m == nil {
+		if !got {
 			empty = true
 			continue
 		}

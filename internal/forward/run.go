@@ -12,8 +12,8 @@ import (
 // grace is how long messages on their way may take to be confirmed when a link stops, and then to be acknowledged.
 const grace = 2 * time.Second
 
-// Run forwards messages until the source or a hook fails, the meter's limit is reached (it then returns nil), or ctx ends. It tries the
-// destination again by itself. When ctx ends, messages on their way get a moment to be confirmed and acknowledged.
+// Run forwards messages until the source or a hook fails, or ctx ends. It returns nil at the meter's limit, and after [ErrDone]. It
+// tries the destination again by itself. When ctx ends, messages on their way get a moment to be confirmed and acknowledged.
 //
 // A source may give up while the destination refuses messages, for example at its consumer timeout. Consuming again would then cost
 // each message one more delivery, again and again. So Run goes on trying the oldest message alone, and returns once that is taken.
