@@ -62,6 +62,9 @@ func (r *request) setPolicyOf(b *body, name string, operator bool) error {
 	if b.fault != nil {
 		return b.fault
 	}
+	if key, _ := policy.Federation(p.Definition); key != "" && !r.user.MayAdminister() {
+		p.Author = policy.Author(r.user.Identity())
+	}
 	c, err := r.caller(r.names["vhost"])
 	if err != nil {
 		return err

@@ -59,10 +59,10 @@ var keys = withDeduplication(map[string]key{
 	keyAlternateExchange: {0, false, "alternate exchange name", name(func(*Settings) *Optional[string] { return new(Optional[string]) })},
 	keyDelayedMessage:    {0, false, "delayed message value", boolean(func(*Settings, bool) {})},
 
-	// For others to read in Applied.Definition.
-	"federation-upstream":         {everywhere, false, "federation upstream name", text(anyText)},
-	"federation-upstream-set":     {everywhere, false, "federation upstream set name", text(anyText)},
-	"federation-upstream-pattern": {everywhere, false, "federation upstream pattern name", text(anyText)},
+	// Package federation reads these in Applied.Definition.
+	KeyUpstream:        {everywhere, false, "federation upstream name", text(anyText)},
+	KeyUpstreamSet:     {everywhere, false, "federation upstream set name", text(anyText)},
+	KeyUpstreamPattern: {everywhere, false, "federation upstream pattern; expected a regular expression", text(upstreamPattern)},
 
 	// Without effect here.
 	"member-placement-tag":          {onQuorum, true, "member-placement-tag value. Must be a non-empty string", text(notEmpty)},
@@ -115,8 +115,7 @@ func invalidDefinition(definition amqp.Table, operator bool) string {
 		if reason := k.set(&scratch, value); reason != "" {
 			return fmt.Sprintf("%s is not a valid %s", term(value), k.noun)
 		}
-		switch name {
-		case "federation-upstream", "federation-upstream-set", "federation-upstream-pattern":
+		if slices.Contains(federationKeys[:], name) {
 			if federated++; federated > 1 {
 				return "cannot specify federation-upstream, federation-upstream-set and federation-upstream-pattern together"
 			}

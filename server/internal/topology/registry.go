@@ -103,6 +103,13 @@ func (c *Caller) AwaitSyncs() error {
 	return c.settle(true, owed)
 }
 
+// WithoutSync makes or removes a binding without a wait for the disk. The caller must not tell the client that it is done.
+func (c *Caller) WithoutSync(change func() error) error {
+	c.putsOff = true
+	defer func() { c.putsOff, c.owed = false, 0 }()
+	return change()
+}
+
 // settle is [Registry.settle], unless that is put off.
 func (c *Caller) settle(durable bool, lsn segment.LSN) error {
 	if !c.putsOff {

@@ -1,6 +1,7 @@
 package amqp091
 
 import (
+	"github.com/millrace-mq/millrace/internal/trail"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
@@ -26,7 +27,9 @@ func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
 }
 
 func (ch *channel) exchangeBind(m *amqp.ExchangeBind) error {
-	err := ch.conn.Client.BindExchange(m.Source, m.Destination, m.RoutingKey, m.Arguments)
+	err := ch.changeBinding(m.NoWait, m.Arguments, func() error {
+		return ch.conn.Client.BindExchange(m.Source, m.Destination, m.RoutingKey, m.Arguments)
+	})
 	if err != nil {
 		return err
 	}
@@ -35,10 +38,21 @@ func (ch *channel) exchangeBind(m *amqp.ExchangeBind) error {
 }
 
 func (ch *channel) exchangeUnbind(m *amqp.ExchangeUnbind) error {
-	err := ch.conn.Client.UnbindExchange(m.Source, m.Destination, m.RoutingKey, m.Arguments)
+	err := ch.changeBinding(m.NoWait, m.Arguments, func() error {
+		return ch.conn.Client.UnbindExchange(m.Source, m.Destination, m.RoutingKey, m.Arguments)
+	})
 	if err != nil {
 		return err
 	}
 	ch.replyUnless(m.NoWait, &amqp.ExchangeUnbindOk{})
 	return nil
+}
+
+// changeBinding does not wait for the disk if a federation link asks for no answer. A link may send 100,000 bindings at once, and it sends
+// them all again after a crash.
+func (ch *channel) changeBinding(noWait bool, arguments amqp.Table, change func() error) error {
+	if _, federated := arguments[trail.BindingArgument]; federated && noWait {
+		return ch.conn.Client.WithoutSync(change)
+	}
+	return change()
 }
