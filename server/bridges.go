@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
+	"github.com/millrace-mq/millrace/server/internal/bridge/federation"
 )
 
 // bridgeHosts returns the hosts that bridges may dial.
@@ -22,7 +23,7 @@ func (t *term) newBridges(cfg *Config) *bridge.Supervisor {
 	hosts, _ := cfg.bridgeHosts() // already validated
 	return bridge.New(bridge.Config{
 		Broker: t.broker, Serve: t.serveBridge, Hosts: hosts, Logger: t.server.logger,
-		Planners: []bridge.Planner{bridge.PlanShovels},
+		Planners: []bridge.Planner{bridge.PlanShovels, federation.Plan},
 	})
 }
 

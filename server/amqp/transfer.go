@@ -21,3 +21,6 @@ const (
 	TicketToQueue    Ticket = 1 // the exchange field names a queue
 	TicketToExchange Ticket = 2
 )
+
+// TicketFederated is [TicketToExchange] for a message that is new to the broker, so its CC and BCC headers are followed.
+const TicketFederated Ticket = 3

@@ -63,7 +63,8 @@ func (r *request) setPolicyOf(b *body, name string, operator bool) error {
 		return b.fault
 	}
 	if key, _ := policy.Federation(p.Definition); key != "" && !r.user.MayAdminister() {
-		p.Author = policy.Author(r.user.Identity())
+		author := r.user.Save()
+		p.Author = string(author.AppendTo(nil))
 	}
 	c, err := r.caller(r.names["vhost"])
 	if err != nil {

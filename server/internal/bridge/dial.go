@@ -24,18 +24,21 @@ const readSize = 64 << 10
 // Dial connects to the first of the alternatives that lets the link log in with AMQP 0-9-1. The connection ends with ctx, or with the
 // attempt.
 func (a *Attempt) Dial(ctx context.Context, side Side, uris []spec.URI) (*client.Conn, error) {
-	return TryEach(ctx, side, uris, func(u spec.URI) (*client.Conn, error) {
-		address := client.Address{Host: "this broker", User: u.User, Password: u.Password, VHost: u.VHost}
-		config := client.Config{
-			Product: "Millrace", Name: a.job.Key.String(), ReadSize: readSize,
-			Connect: func(ctx context.Context, _ client.Address) (net.Conn, error) { return a.Connect(ctx, side, u) },
-		}
-		if !u.IsLocal() {
-			address.Host, config.Heartbeat = u.Address(), (u.Heartbeat + time.Second - 1).Truncate(time.Second)
-			config.External = len(u.Mechanisms) > 0 && u.Mechanisms[0] == spec.External
-		}
-		return client.Dial(ctx, address, config)
-	})
+	return TryEach(ctx, side, uris, func(u spec.URI) (*client.Conn, error) { return a.DialOne(ctx, side, u) })
+}
+
+// DialOne is Dial for one of the alternatives. Its error does not name the side.
+func (a *Attempt) DialOne(ctx context.Context, side Side, u spec.URI) (*client.Conn, error) {
+	address := client.Address{Host: "this broker", User: u.User, Password: u.Password, VHost: u.VHost}
+	config := client.Config{
+		Product: "Millrace", Name: a.job.Key.String(), ReadSize: readSize,
+		Connect: func(ctx context.Context, _ client.Address) (net.Conn, error) { return a.Connect(ctx, side, u) },
+	}
+	if !u.IsLocal() {
+		address.Host, config.Heartbeat = u.Address(), (u.Heartbeat + time.Second - 1).Truncate(time.Second)
+		config.External = len(u.Mechanisms) > 0 && u.Mechanisms[0] == spec.External
+	}
+	return client.Dial(ctx, address, config)
 }
 
 // DialLocal is Dial for the link's own virtual host.

@@ -39,9 +39,9 @@ func (j *job) connected(side Side, u spec.URI) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if side == Source {
-		j.mu.source = j.mu.source.at(u)
+		j.mu.source = j.mu.source.At(u)
 	} else {
-		j.mu.destination = j.mu.destination.at(u)
+		j.mu.destination = j.mu.destination.At(u)
 	}
 }
 

@@ -70,6 +70,12 @@ type Link interface {
 	Run(ctx context.Context, a *Attempt) error
 }
 
+// Failing is a [Link] that cannot run.
+type Failing struct{ Cause error }
+
+// Run implements [Link].
+func (f Failing) Run(context.Context, *Attempt) error { return f.Cause }
+
 // Retirer is a [Link] that leaves something at another broker.
 type Retirer interface {
 	// Retire removes that. It is called once, after the last Run, when no plan has the link's key any more. It is not called for a restart, a

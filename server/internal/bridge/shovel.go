@@ -16,7 +16,7 @@ func PlanShovels(b *broker.Broker, vh *broker.VHost) (plans []Plan, follows bool
 	for p := range b.Access().ParametersIn(vh.Name, spec.ShovelComponent) {
 		plan := Plan{Key: Key{Kind: Shovel, VHost: p.VHost, Name: p.Name}, Version: fmt.Sprint(p.ID, " ", p.Value), Owner: p.Owner}
 		if settings, err := spec.ParseShovel(p.Value); err != nil {
-			plan.Link = invalidLink{err}
+			plan.Link = Failing{err} // another version has accepted it
 		} else {
 			plan.Source, plan.Destination = describeEnd(&settings.Source.End), describeEnd(&settings.Destination.End)
 			plan.ReconnectDelay = settings.ReconnectDelay
@@ -27,14 +27,8 @@ func PlanShovels(b *broker.Broker, vh *broker.VHost) (plans []Plan, follows bool
 	return plans, false
 }
 
-// invalidLink stands for a parameter that another version has accepted.
-type invalidLink struct{ err error }
-
-// Run implements [Link].
-func (l invalidLink) Run(context.Context, *Attempt) error { return l.err }
-
 func describeEnd(e *spec.End) End {
-	return End{Protocol: string(e.Protocol), Queue: e.Queue, Exchange: e.Exchange, Key: e.Key, Address: e.Address}.at(e.URIs[0])
+	return End{Protocol: string(e.Protocol), Queue: e.Queue, Exchange: e.Exchange, Key: e.Key, Address: e.Address}.At(e.URIs[0])
 }
 
 // shovel is the [Link] of a shovel.

@@ -43,8 +43,8 @@ type End struct {
 	Queue, Exchange, Key, Address string
 }
 
-// at returns the end at one of its alternatives.
-func (e End) at(u spec.URI) End {
+// At returns the end at one of its alternatives.
+func (e End) At(u spec.URI) End {
 	if e.URI, e.VHost = cmp.Or(u.String(), e.URI), ""; u.IsLocal() {
 		e.VHost = u.VHost
 	}

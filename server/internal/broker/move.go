@@ -19,6 +19,8 @@ import (
 // both cases. Its CC and BCC headers stay, but are not followed: those queues got their copies when it was first published.
 type Address struct {
 	Queue, Exchange, Key string
+	// Federated has CC and BCC followed after all, since the message has not been in this broker.
+	Federated bool
 }
 
 // Addresser returns the address of a message, or false if it has none.
@@ -26,7 +28,13 @@ type Addresser func(*message.Message) (Address, bool)
 
 // routeMoved checks the client's permissions, finds the queues at an address, and sets the message's keys. Errors are *refusal.Error.
 func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, error) {
-	p.Flags |= segment.FlagMoved
+	var copies [][]byte
+	if to.Federated {
+		copies, _ = c.carbonCopies(p) // the caller has the error
+	}
+	if len(copies) == 0 { // the flag tells readers of the log that no copies were made
+		p.Flags |= segment.FlagMoved
+	}
 	if to.Queue != "" {
 		p.Keys = amqp.MakeKeys("", to.Queue)
 	} else {
@@ -48,7 +56,7 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 	if to.Queue != "" && route.Reached() {
 		p.Keys = amqp.MakeKeys("", to.Key)
 	}
-	return route, c.mayWriteTopics(p, nil)
+	return route, c.mayWriteTopics(p, copies)
 }
 
 // MoveResult counts the messages of a move or a replay.

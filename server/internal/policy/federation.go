@@ -14,13 +14,6 @@ const (
 
 var federationKeys = [...]string{KeyUpstream, KeyUpstreamSet, KeyUpstreamPattern}
 
-// Author identifies a user, with the fields of access.Identity.
-type Author struct {
-	Name    string
-	Backend string
-	ID      uint64
-}
-
 // Federation returns the key by which a definition turns federation on, and its value. The key is empty if there is none.
 func Federation(definition amqp.Table) (key, value string) {
 	for _, key := range federationKeys {

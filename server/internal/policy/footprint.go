@@ -31,7 +31,7 @@ func (p Policy) CheckPatternSize() error {
 
 // Footprint estimates the memory that the policy takes in a Set.
 func (p Policy) Footprint() router.Footprint {
-	own := router.Footprint{Heap: policyBytes + int64(len(p.Name)) + pattern.Size(p.Pattern, math.MaxInt64), Data: int64(len(p.Name) + len(p.Pattern))}
+	own := router.Footprint{Heap: policyBytes + int64(len(p.Name)) + pattern.Size(p.Pattern, math.MaxInt64), Data: int64(len(p.Name) + len(p.Pattern) + len(p.Author))}
 	return own.Plus(router.TableFootprint(p.Definition))
 }
 

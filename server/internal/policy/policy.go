@@ -59,9 +59,9 @@ type Policy struct {
 	Definition amqp.Table
 	// Operator policies are a list of their own, with fewer keys, and limit what the others grant.
 	Operator bool
-	// Author is the user who set a policy that federates, since its links may do no more than that user. It is zero for other policies, and
-	// for those of administrators and definitions files.
-	Author Author
+	// Author is the encoded access.SavedLogin of the user who set a policy that federates: its links may do no more than that user. It is
+	// empty for other policies, and for those of administrators and definitions files.
+	Author string
 }
 
 // Invalid says what is wrong with a policy, in the words of the management API.
@@ -97,8 +97,8 @@ func (p Policy) Table() amqp.Table {
 		"name": p.Name, "pattern": p.Pattern, "apply_to": string(p.ApplyTo), "priority": p.Priority,
 		"definition": p.Definition, "operator": p.Operator,
 	}
-	if a := p.Author; a != (Author{}) {
-		t["author"], t["author_backend"], t["author_id"] = a.Name, a.Backend, int64(a.ID)
+	if p.Author != "" {
+		t["author"] = []byte(p.Author)
 	}
 	return t
 }
@@ -109,7 +109,7 @@ func FromTable(vhost string, t amqp.Table) (Policy, error) {
 	p := Policy{
 		VHost: vhost, Name: f.Text("name"), Pattern: f.Text("pattern"), ApplyTo: ApplyTo(f.Text("apply_to")), Priority: f.Int("priority"),
 		Definition: schema.Field[amqp.Table](f, "definition"), Operator: f.Flag("operator"),
-		Author: Author{schema.Optional[string](f, "author"), schema.Optional[string](f, "author_backend"), uint64(f.OptionalInt("author_id"))},
+		Author: string(schema.Optional[[]byte](f, "author")),
 	}
 	if f.Err != nil {
 		return Policy{}, fmt.Errorf("policy %q: %w", p.Name, f.Err)

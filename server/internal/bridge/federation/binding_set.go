@@ -107,4 +107,3 @@ func (s *bindingSet) argumentsOf(b *neededBinding, letter string) amqp.Table {
 	}}, earlier...)
 	return arguments
 }
-

@@ -149,7 +149,7 @@ func (f *fields) end(side string) End {
 	}
 	if e.Protocol == Local {
 		for i, u := range e.URIs { // RabbitMQ reads only the virtual host
-			e.URIs[i] = localURI(u.VHost)
+			e.URIs[i] = LocalURI(u.VHost)
 		}
 	}
 	return e

@@ -286,8 +286,8 @@ func (u *URI) addMechanism(option, value string) error {
 	return nil
 }
 
-// localURI returns the URI of a virtual host of this broker.
-func localURI(vhost string) URI {
+// LocalURI returns the URI of a virtual host of this broker.
+func LocalURI(vhost string) URI {
 	u := URI{VHost: vhost, Heartbeat: DefaultHeartbeat, ConnectionTimeout: DefaultConnectionTimeout, shown: "amqp://"}
 	if vhost != "/" {
 		u.shown += "/" + url.PathEscape(vhost)

@@ -1,0 +1,23 @@
+// Package federation links exchanges and queues to those of upstream brokers, as RabbitMQ's plugin does.
+//
+// [Plan] reads a virtual host's upstreams, sets and policies, and tells package bridge which links should run. That package starts, retries
+// and stops them, and package forward moves the messages. Nothing here is stored: a link finds out at its upstream where it left off.
+//
+//	supervisor := bridge.New(bridge.Config{Planners: []bridge.Planner{federation.Plan}, …})
+//
+// # Exchanges
+//
+// The link of an exchange is a client of its upstream. There it has a durable queue, and an internal exchange that leads to the queue. It
+// binds the internal exchange to the upstream exchange once for each distinct local binding, so only wanted messages travel. The router
+// reports each change of a local binding, so a change costs the same however many bindings there are.
+//
+// The header x-received-from stops a message after max-hops links, or when it comes back. The argument x-bound-from does the same for a
+// binding that a broker passes on from its own downstream.
+//
+// An attempt runs one goroutine besides those of package forward. It keeps the bindings up to date, on a connection of its own.
+//
+// # Permissions
+//
+// A link logs in to this broker as the owner of its upstream. But a policy chooses the exchanges and queues, and a set can change their
+// names at the upstream. So the users who set those need the same permissions themselves: see delegate.go.
+package federation

@@ -1,0 +1,87 @@
+package federation
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/server/internal/bridge"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+)
+
+// Limits of one virtual host. A single policy can ask for a link for each queue and upstream, and each link has up to three connections.
+const (
+	maxRunning = 1000
+	maxListed  = 10_000 // the links between the two limits are shown as down
+)
+
+// Plan is the [bridge.Planner] of federation.
+func Plan(b *broker.Broker, vh *broker.VHost) (plans []bridge.Plan, follows bool) {
+	u := readUpstreams(b.Access(), vh.Name)
+	if len(u.all) == 0 {
+		return nil, false
+	}
+	inventory := vh.Inventory()
+	for w := range wantedLinks(vh.Host.Host, &inventory, u) {
+		if w.Kind == bridge.FederatedQueue {
+			continue
+		}
+		p := link{w, b, vh}.plan()
+		if len(plans) >= maxRunning {
+			p.Version, p.ReconnectDelay = "", 0
+			p.Link = bridge.Failing{Cause: fmt.Errorf("the virtual host has more than %d federation links, which is the limit", maxRunning)}
+		}
+		if plans = append(plans, p); len(plans) == maxListed {
+			break
+		}
+	}
+	return plans, true
+}
+
+// link is what the links of exchanges and of queues have in common. It is immutable.
+type link struct {
+	wanted
+	broker *broker.Broker
+	host   *broker.VHost
+}
+
+func (l link) plan() bridge.Plan {
+	source, destination := bridge.End{Protocol: string(spec.AMQP091)}, bridge.End{Protocol: string(spec.AMQP091)}
+	source.Exchange, destination.Exchange = l.Remote, l.Local
+	return bridge.Plan{
+		Key: l.Key, Owner: l.parameter.Owner, ReconnectDelay: l.upstream.ReconnectDelay,
+		Version: fmt.Sprint(l.version, l.exchange.Type, l.exchange.Arguments, l.checkDelegates(false)), // the link restarts when a delegate loses or gains a permission
+		Source:  source.At(l.upstream.URIs[0]), Destination: destination.At(spec.LocalURI(l.VHost)),
+		Link: exchangeLink{l},
+	}
+}
+
+// checkDelegates refuses a link that would give a user more than the user's own permissions. Only an attempt may wait for the server of an
+// external backend, so the planner leaves such users out.
+func (l link) checkDelegates(external bool) error {
+	for _, d := range l.delegates {
+		if !external && d.user.Backend != "" {
+			continue
+		}
+		if err := d.mayRun(l.broker.Control(), l.wanted); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dialUpstream connects to the first of the upstream's URIs that works, and returns that too.
+func (l link) dialUpstream(ctx context.Context, a *bridge.Attempt) (conn *client.Conn, uri spec.URI, err error) {
+	conn, err = bridge.TryEach(ctx, bridge.Source, l.upstream.URIs, func(u spec.URI) (*client.Conn, error) {
+		uri = u
+		return a.DialOne(ctx, bridge.Source, u)
+	})
+	return conn, uri, err
+}
+
+// clusterOf returns the cluster name of the broker at the other end, or "" if it gives none.
+func clusterOf(conn *client.Conn) string {
+	name, _ := conn.Server()["cluster_name"].(string)
+	return name
+}
