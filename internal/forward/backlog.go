@@ -1,10 +1,13 @@
 package forward
 
+import "time"
+
 // slot is a message that the pump holds.
 type slot struct {
 	Message
-	size  int  // as counted in backlog.bytes
-	taken bool // by the destination, or dropped
+	size    int // as counted in backlog.bytes
+	arrived time.Time
+	taken   bool // by the destination, or dropped
 }
 
 // footprint is how much memory a message occupies.
@@ -26,6 +29,7 @@ type backlog struct {
 	head, tail uint64 // numbers of the oldest message, and of the next to come
 	bytes      int
 	maxBytes   int
+	lastWait   time.Duration // how long the last released message was held
 
 	free      []*slot
 	freeBytes int
@@ -42,6 +46,14 @@ func (b *backlog) at(n uint64) *slot { return b.ring[n%uint64(len(b.ring))] }
 func (b *backlog) len() int { return int(b.tail - b.head) }
 
 func (b *backlog) full() bool { return b.len() == len(b.ring) || b.bytes >= b.maxBytes }
+
+// waited is how long the oldest message has been held, or the one before it if that is longer.
+func (b *backlog) waited() time.Duration {
+	if b.len() == 0 {
+		return b.lastWait
+	}
+	return max(b.lastWait, time.Since(b.at(b.head).arrived))
+}
 
 // untaken returns the number of the first message from n on that the destination has not taken, or tail.
 func (b *backlog) untaken(n uint64) uint64 {
@@ -64,7 +76,7 @@ func (b *backlog) empty() *slot {
 }
 
 func (b *backlog) push(s *slot) {
-	s.size, s.taken = s.footprint(), false
+	s.size, s.arrived, s.taken = s.footprint(), time.Now(), false
 	b.ring[b.tail%uint64(len(b.ring))] = s
 	b.tail++
 	b.bytes += s.size

@@ -79,14 +79,15 @@ func (w *world) do(change func()) {
 // inlet is a connection to the source.
 type inlet struct {
 	*world
-	cursor  int
-	unacked []int
-	tag     uint64 // of the last delivery
-	err     error
+	prefetch int
+	cursor   int
+	unacked  []int
+	tag      uint64 // of the last delivery
+	err      error
 }
 
 func (w *world) openSource(context.Context) (Source, error) {
-	in := &inlet{world: w}
+	in := &inlet{world: w, prefetch: w.meter.Prefetch(w.options.Prefetch)}
 	w.do(func() { w.inlet, w.consumers = in, w.consumers+1 })
 	return in, nil
 }
@@ -98,7 +99,7 @@ func (in *inlet) Receive(m *Message) error {
 		for in.cursor < len(in.acked) && in.acked[in.cursor] {
 			in.cursor++
 		}
-		if in.cursor == len(in.acked) || len(in.unacked) == in.options.Prefetch {
+		if in.cursor == len(in.acked) || len(in.unacked) == in.prefetch {
 			continue
 		}
 		n := in.cursor

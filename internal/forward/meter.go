@@ -39,6 +39,10 @@ type Meter struct {
 
 	mu     sync.Mutex // a leaf
 	status Status
+	// returned counts down the messages that went back to the source after a long wait, and narrowed says that the source now delivers
+	// them one at a time. See Prefetch.
+	returned int64
+	narrowed bool
 }
 
 // Status returns the current status.
@@ -81,6 +85,7 @@ func (m *Meter) Count(forwarded, dropped int64) {
 	m.update(func(s *Status) {
 		s.Forwarded += forwarded
 		s.Dropped += dropped
+		m.returned = max(m.returned-forwarded-dropped, 0)
 		if s.Limited {
 			s.Remaining -= forwarded + dropped
 		}

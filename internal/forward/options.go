@@ -25,7 +25,7 @@ const (
 // Options is how [Run] works. The zero value is usable.
 type Options struct {
 	Ack      AckMode
-	Prefetch int           // messages held at most; give the source the same number
+	Prefetch int           // messages held at most; give the source the same number, through Meter.Prefetch
 	Bytes    int           // no further message is read while this many bytes are held
 	Delay    time.Duration // the longest pause before the destination is tried again
 	Meter    *Meter        // may be nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 )
 
 // ErrDone is returned by a [Source] that has no more messages. [Run] then forwards those that it holds, and returns nil.
@@ -25,11 +26,8 @@ func (p *pump) consume(life context.Context, opener OpenSource) {
 		p.stop(fmt.Errorf("source: %w", err))
 		return
 	}
-	status := p.meter.Status()
 	p.mu.Lock()
-	if status.Limited {
-		p.endLocked(uint64(max(status.Remaining, 0)), ErrDone)
-	}
+	p.endOfSourceLocked()
 	p.mu.consuming = true
 	p.reportLocked()
 	p.mu.Unlock()
@@ -138,16 +136,21 @@ func (p *pump) acknowledge(source Source) {
 func (p *pump) release() (tag uint64, forwarded, dropped int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	var arrived time.Time
 	for held := &p.mu.held; held.len() > 0; held.pop() {
 		s := held.at(held.head)
 		if !s.taken || s == p.mu.sending {
 			break
 		}
+		arrived = s.arrived
 		if tag = s.Tag; s.Dropped {
 			dropped++
 		} else {
 			forwarded++
 		}
+	}
+	if !arrived.IsZero() {
+		p.mu.held.lastWait = time.Since(arrived)
 	}
 	p.countHeldLocked()
 	p.mayReceive.wake()
@@ -170,6 +173,7 @@ func (p *pump) loseSource(err error) {
 		return
 	}
 	p.mu.lost = true
+	p.noteReturnedLocked()
 	switch oldest := p.mu.held.untaken(0); {
 	case p.volatile():
 		p.endLocked(p.mu.held.tail, err)

@@ -164,6 +164,32 @@ func TestAConsumerTimeoutCostsOneDeliveryHoweverLongTheTroubleLasts(t *testing.T
 	}
 }
 
+func TestASlowDestinationDoesNotWearOutThePrefetchedMessages(t *testing.T) {
+	inWorld(t, 300, func(t *testing.T, w *world) {
+		room := 0
+		w.answer = func(*outlet, int) error {
+			if room == 0 {
+				return errFull
+			}
+			room--
+			return nil
+		}
+		w.start()
+		for range 15 { // the destination takes three messages in each consumer timeout
+			pass(time.Minute)
+			w.do(func() { w.inlet.err = errors.New("consumer timeout") })
+			pass(time.Second)
+			w.do(func() { room = 3 })
+		}
+		w.do(func() { w.answer = nil })
+		pass(time.Minute)
+		w.wantAllMoved(15, 3)
+		if w.inlet.prefetch != w.options.Prefetch {
+			t.Errorf("the prefetch count stays at %d", w.inlet.prefetch)
+		}
+	})
+}
+
 func TestAFullQueueGetsOneMessageAtATimeUntilItHasRoom(t *testing.T) {
 	inWorld(t, 5000, func(t *testing.T, w *world) {
 		tries, full, widest := 0, true, 0
@@ -379,7 +405,7 @@ func TestNothingIsLostUnderRandomFaults(t *testing.T) {
 				if seed%2 == 1 {
 					slices.Sort(w.stored)
 				}
-				deliveries := 1 + *sourceCuts
+				deliveries := 1 + 2**sourceCuts // a cut may narrow the prefetch, and restoring it takes a connection
 				w.mu.Unlock()
 				w.wantAllMoved(100_000, deliveries)
 			})
