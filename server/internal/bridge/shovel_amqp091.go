@@ -17,7 +17,7 @@ func (s *shovel) source091(a *Attempt, progress *progress) forward.OpenSource {
 	from := &s.Source
 	config := forward.ConsumerConfig{
 		Tag:      fmt.Sprintf("shovel-%x", s.parameter.ID), // a stream stores its offset under it
-		Prefetch: from.Prefetch, NoAck: s.AckMode == spec.NoAck, Arguments: maps.Clone(from.ConsumerArgs),
+		Prefetch: a.Meter().Prefetch(from.Prefetch), NoAck: s.AckMode == spec.NoAck, Arguments: maps.Clone(from.ConsumerArgs),
 	}
 	if offset := progress.offset(); offset != Unknown {
 		config.Arguments[streamOffset] = offset

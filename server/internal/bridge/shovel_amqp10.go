@@ -12,7 +12,7 @@ import (
 // source10 returns the opener of a source that speaks AMQP 1.0.
 func (s *shovel) source10(a *Attempt) forward.OpenSource {
 	config := amqp10.SourceConfig{
-		Address: s.Source.Address, Prefetch: s.Source.Prefetch, Settled: s.AckMode == spec.NoAck, MaxSize: forward.MaxBody,
+		Address: s.Source.Address, Prefetch: a.Meter().Prefetch(s.Source.Prefetch), Settled: s.AckMode == spec.NoAck, MaxSize: forward.MaxBody,
 		Native: s.Destination.Protocol == spec.AMQP10,
 	}
 	return func(ctx context.Context) (forward.Source, error) {

@@ -33,7 +33,7 @@ func (p exchangePump) openSource(ctx context.Context) (forward.Source, error) {
 		return nil, err
 	}
 	consumer, err := forward.Consume(conn, forward.ConsumerConfig{
-		Queue: p.queue, Tag: cmp.Or(p.upstream.ConsumerTag, "federation-link"), Prefetch: p.upstream.Prefetch,
+		Queue: p.queue, Tag: cmp.Or(p.upstream.ConsumerTag, "federation-link"), Prefetch: p.attempt.Meter().Prefetch(p.upstream.Prefetch),
 		NoAck: p.upstream.AckMode == spec.NoAck, Transfer: true, Backlog: p.attempt.SetBacklog,
 	})
 	if err != nil {
