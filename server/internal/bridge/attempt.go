@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
@@ -25,6 +26,8 @@ type Attempt struct {
 	owner      access.Login
 	lasting    context.Context // the attempt's connections close when it ends
 	end        func()
+
+	localDestination atomic.Bool // the last connection to the destination is one inside the process
 
 	mu struct { // a leaf lock
 		sync.Mutex

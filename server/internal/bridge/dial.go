@@ -73,7 +73,9 @@ func (a *Attempt) Connect(ctx context.Context, side Side, u spec.URI) (nc net.Co
 	if err != nil {
 		return nil, err
 	}
-	a.job.connected(side, u)
+	if a.job.connected(side, u); side == Destination {
+		a.localDestination.Store(u.IsLocal())
+	}
 	return &attemptConn{Conn: nc, release: context.AfterFunc(a.lasting, func() { hangUp(nc) })}, nil
 }
 

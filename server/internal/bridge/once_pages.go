@@ -16,7 +16,7 @@ import (
 // name. The calls for one link do not overlap.
 type pages struct {
 	mu     sync.Mutex            // a leaf lock
-	byLink map[string]*linkPages // by the id of the link's key
+	byLink map[string]*linkPages // by the id of the link's key; find makes it
 }
 
 type linkPages struct {
@@ -24,8 +24,13 @@ type linkPages struct {
 	keys map[string]struct{}
 }
 
-// find notes the pages that the log has. It is called once, before any link runs.
-func (p *pages) find(b *broker.Broker) {
+// find notes the pages that the log has for the wanted links, and removes the others. Only its first call, which comes before any link
+// runs, has an effect.
+func (p *pages) find(b *broker.Broker, wanted map[Key]*Plan) (err error) {
+	if p.byLink != nil {
+		return nil
+	}
+	p.byLink = make(map[string]*linkPages)
 	for _, h := range b.Hosts() {
 		vh := h.Leader().(*broker.VHost)
 		vh.Queues.Lock()
@@ -37,14 +42,19 @@ func (p *pages) find(b *broker.Broker) {
 		}
 		vh.Queues.Unlock()
 	}
+	unwanted := maps.Clone(p.byLink)
+	for key := range wanted {
+		delete(unwanted, key.ID())
+	}
+	for id := range unwanted {
+		err = cmp.Or(err, p.remove(id))
+	}
+	return err
 }
 
 func (p *pages) of(vh *broker.VHost, id string) *linkPages {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.byLink == nil {
-		p.byLink = make(map[string]*linkPages)
-	}
 	if l := p.byLink[id]; l == nil || l.host != vh { // a deleted virtual host has taken its pages along
 		p.byLink[id] = &linkPages{vh, make(map[string]struct{})}
 	}
@@ -97,25 +107,18 @@ func (l *linkPages) store(batch []broker.StateChange) error {
 	return nil
 }
 
-// remove removes the pages of the links that are gone. If the log does not take that, the next start finds them again.
-func (p *pages) remove(gone func(id string) bool) error {
-	var removed []*linkPages
+// remove removes the pages of a link that is gone. If the log does not take that, the next start finds them again.
+func (p *pages) remove(id string) error {
 	p.mu.Lock()
-	maps.DeleteFunc(p.byLink, func(id string, l *linkPages) bool {
-		if !gone(id) {
-			return false
-		}
-		removed = append(removed, l)
-		return true
-	})
+	l := p.byLink[id]
+	delete(p.byLink, id)
 	p.mu.Unlock()
-	var err error
-	for _, l := range removed {
-		batch := make([]broker.StateChange, 0, len(l.keys))
-		for key := range l.keys {
-			batch = append(batch, broker.StateChange{Key: key})
-		}
-		err = cmp.Or(err, l.store(batch))
+	if l == nil {
+		return nil
 	}
-	return err
+	batch := make([]broker.StateChange, 0, len(l.keys))
+	for key := range l.keys {
+		batch = append(batch, broker.StateChange{Key: key})
+	}
+	return l.host.StoreState(batch...)
 }

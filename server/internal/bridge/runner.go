@@ -122,6 +122,9 @@ func (r *runner) serve(ctx context.Context, j *job) {
 
 func (r *runner) retire(j *job) {
 	j.log.logger.Info("bridge removed")
+	if err := r.supervisor.pages.remove(r.key.ID()); err != nil {
+		j.log.logger.Warn("cannot remove the sequence numbers of a removed bridge", "error", err)
+	}
 	if link, ok := j.Link.(Retirer); ok {
 		ctx, cancel := context.WithTimeout(r.supervisor.serving, retireTimeout)
 		defer cancel()

@@ -41,6 +41,7 @@ type Supervisor struct {
 	workers     sync.WaitGroup
 	lastPanic   atomic.Value  // the text that was logged last
 	connections atomic.Uint64 // counts those to this broker, whose names must differ
+	pages       pages
 	hosts       atomic.Pointer[Hosts]
 	followed    sync.Map   // the set of each *broker.VHost whose topology matters
 	planning    sync.Mutex // held from taking the stale plans until the new ones apply; it comes before mu
@@ -202,6 +203,9 @@ func (s *Supervisor) replan() {
 		if !present[vh.(*broker.VHost)] {
 			s.followed.Delete(vh)
 		}
+	}
+	if err := s.pages.find(s.cfg.Broker, wanted); err != nil {
+		s.cfg.Logger.Warn("cannot remove the sequence numbers of deleted bridges", "error", err)
 	}
 	s.apply(wanted, func(vhost string) bool {
 		done, tried := planned[vhost]

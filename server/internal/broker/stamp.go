@@ -97,10 +97,10 @@ func (s *Session) stageBorrowed(p *message.Message, route *state.Route, from *le
 	if !lent {
 		return
 	}
-	if source == c.vhost {
-		p.Link.Original = entry.LSN()
-	} else {
+	if source != c.vhost {
 		entry.By = nil // the batch would name the consumer under the wrong state lock
+	} else if p.Flags&segment.FlagMoved != 0 {
+		p.Link.Original = entry.LSN()
 	}
 	b.from, b.entries, b.tags = from, append(b.entries, entry), append(b.tags, tag)
 	s.stage(p, route)

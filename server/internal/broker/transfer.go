@@ -31,6 +31,7 @@ func (s *Session) routeTransferred(p *message.Message, to Address) (*state.Route
 			return nil, err
 		}
 	}
+	s.batch().Unidentify()
 	p.Adopt()
 	_, copiesErr := c.carbonCopies(p) // they are not followed, but BCC must stay hidden
 	route, err := c.routeMoved(p, to)

@@ -105,11 +105,16 @@ func (b *Batch) Identify(h *Host, p *message.Message, r *Route) error {
 	return b.checkRoom(h)
 }
 
-// mayHaveKeys forgets the claims of the previous message, and reports whether p may have any.
-func (b *Batch) mayHaveKeys(h *Host, p *message.Message, r *Route) bool {
+// Unidentify forgets the keys of a message that was identified but not published. The next message may be in the same memory.
+func (b *Batch) Unidentify() {
 	if b.claims != nil {
 		b.claims.nextOf = nil
 	}
+}
+
+// mayHaveKeys forgets the claims of the previous message, and reports whether p may have any.
+func (b *Batch) mayHaveKeys(h *Host, p *message.Message, r *Route) bool {
+	b.Unidentify()
 	return p.Sequenced || r.filters != nil || h.windows.wanted.Load()
 }
 
