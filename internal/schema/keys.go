@@ -14,6 +14,7 @@ const (
 	MQTTClaimed  KeyPrefix = 'm' // a PUBLISH packet of a shared subscription, by its identifier
 
 	ShovelProgress KeyPrefix = 'p' // how many messages a shovel has left to move, and its offset in a stream
+	BridgeNumbers  KeyPrefix = 'n' // a page of the sequence numbers that a link has given to messages
 )
 
 // MQTT is the owner of the MQTT front end's prefixes.
@@ -25,7 +26,7 @@ const Bridge = "bridge"
 // owners does not compile if a letter is used twice.
 var owners = [256]string{
 	MQTTRetained: MQTT, MQTTSession: MQTT, MQTTGroups: MQTT, MQTTReceived: MQTT, MQTTReleased: MQTT, MQTTClaimed: MQTT,
-	ShovelProgress: Bridge,
+	ShovelProgress: Bridge, BridgeNumbers: Bridge,
 }
 
 // PrefixOf returns the prefix of a key.

@@ -39,6 +39,7 @@ func parts(rounds int) []part {
 		test("kill -9", "Crash", 1, []string{black}, n("crash.rounds", rounds)),
 		test("kill -9, MQTT", "Crash|Kills", 1, []string{mqtt}, n("crash.rounds", rounds)),
 		test("prepared transactions", "BranchesAreWhole", 1, []string{black}, n("branch.kills", 5*rounds), n("branch.changes", (rounds+1)/2)),
+		test("bridges", "BridgeDoublesNothing", 1, []string{black}, n("bridge.faults", rounds)),
 		test("power cuts", "PowerCuts", 1, []string{broker}, n("power.cuts", 10*rounds)),
 		test("power cuts of log and index", "PowerCut|CrashAt|CrashBetween", again, []string{"./wal", "./index", broker}),
 		test("torn tails", "Torn", again, []string{"./segment", "./wal"}),

@@ -83,6 +83,7 @@ func (s *shovel) forward(ctx context.Context, a *Attempt, progress *progress) er
 		destination = s.destination10(a, r.onlyUser)
 	} else {
 		options.Rewrite = r.rewrite
+		source, destination = a.ExactlyOnce(source, destination, &options)
 	}
 	return forward.Run(ctx, progress.track(source, s.namesOffset() && s.AckMode != spec.NoAck), destination, options)
 }

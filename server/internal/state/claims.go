@@ -36,6 +36,8 @@ type claim struct {
 	probe bool
 	// void: the message is a duplicate, for this window or for all that it guards.
 	void bool
+	// numbered: the key came beside the message, and is in none of its headers.
+	numbered bool
 }
 
 // setTransient notes whether a restart loses the claim's message on a route.
@@ -87,7 +89,7 @@ type claims struct {
 // duplicate describes a message that has lost queues.
 type duplicate struct {
 	queues []*queue.Queue
-	by     windowID // the first window that knew it
+	by     claim // the first that was known
 	// replaced: the message has lost all its queues, and a note stands in its place.
 	replaced bool
 }
@@ -137,7 +139,7 @@ func (b *Batch) IdentifyNumbered(h *Host, p *message.Message, r *Route, producer
 	}
 	key := dedup.Key{Fingerprint: dedup.Sum(producer), Value: sequence}
 	for i, q := range r.Queues {
-		c.next = append(c.next, claim{windowID: windowID{q, dedup.ByProducer}, key: key, guards: r.Queues[i : i+1]})
+		c.next = append(c.next, claim{windowID: windowID{q, dedup.ByProducer}, key: key, guards: r.Queues[i : i+1], numbered: true})
 		c.next[i].setTransient(p, r)
 	}
 	p.Numbered, c.nextOf, c.nextRoute = true, p, r
@@ -304,10 +306,10 @@ func (b *Batch) decideLocked(h *Host, now int64) (found bool) {
 	return found
 }
 
-// verdict says which queues do not get a message, and which window decided that first.
+// verdict says which queues do not get a message, and which claim decided that first.
 type verdict struct {
 	queues map[*queue.Queue]bool
-	by     windowID
+	by     claim
 }
 
 // check voids the claims of one message that are known, or that guard nothing any more. It returns nil if none is known.
@@ -318,7 +320,7 @@ func (cs *claims) check(h *Host, one []claim, now int64) (gone *verdict) {
 			continue
 		}
 		if gone == nil {
-			gone = &verdict{make(map[*queue.Queue]bool), c.windowID}
+			gone = &verdict{make(map[*queue.Queue]bool), *c}
 		}
 		for _, q := range c.guards {
 			gone.queues[q] = true

@@ -197,9 +197,11 @@ func (b *Batch) writeNote(h *Host, original segment.Record, d *duplicate) {
 			by[name], _ = value.Decode()
 		}
 	}
-	switch d.by.rule {
-	case dedup.ByMessageID:
-	case dedup.ByProducer:
+	switch {
+	case d.by.numbered:
+		by["bridge-sequence"] = d.by.key.Value
+	case d.by.rule == dedup.ByMessageID:
+	case d.by.rule == dedup.ByProducer:
 		copyHeader(message.HeaderProducer)
 		copyHeader(message.HeaderSequence)
 	default:
