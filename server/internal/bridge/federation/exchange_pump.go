@@ -24,7 +24,8 @@ type exchangePump struct {
 func (p exchangePump) run(ctx context.Context) error {
 	options := p.attempt.Options(p.upstream.AckMode, p.upstream.Prefetch)
 	options.Rewrite = p.rewriter()
-	return forward.Run(ctx, p.openSource, p.openDestination, options)
+	source, destination := p.attempt.ExactlyOnce(p.openSource, p.openDestination, &options)
+	return forward.Run(ctx, source, destination, options)
 }
 
 func (p exchangePump) openSource(ctx context.Context) (forward.Source, error) {
