@@ -418,7 +418,7 @@ func (w *world) injectFaults(r *rand.Rand, refusals bool) (sourceCuts *int) {
 	sourceCuts = new(int)
 	w.options.Prefetch, w.options.Bytes = 1+r.IntN(60), 100+r.IntN(5000)
 	if r.IntN(2) == 0 {
-		w.options.Prepare = func(context.Context, []*Message) error { time.Sleep(time.Millisecond); return nil }
+		w.options.Prepare = func(context.Context, []*Message) error { time.Sleep(time.Millisecond); return nil } // pause: in fake time
 	}
 	w.size = func(n int) int { return 8 + n*37%300 }
 	w.latency = func() time.Duration { return time.Duration(r.IntN(5000)) * time.Microsecond }
