@@ -45,11 +45,15 @@ const FeatureWholeState uint64 = 1 << 4
 // have records of the kind KindMembers. A writer that does not know the bit would append records that the other members lack.
 const FeatureReplicated uint64 = 1 << 5
 
+// FeatureBridges is the required feature bit of a file, of either kind, whose records may describe shovels and federation. A reader that
+// does not know the bit would drop them, and its tools would print their passwords.
+const FeatureBridges uint64 = 1 << 6
+
 // The required feature bits that this build sets in every segment and in every old-generation file. It also understands
 // FeatureContinues, in a segment FeatureReplicated, and in an old-generation file FeatureMessagesOnly.
 const (
-	RequiredInSegments = SegmentFeatures | FeatureWholeState
-	RequiredInOldFiles = OldFeatures | FeatureWholeState
+	RequiredInSegments = SegmentFeatures | FeatureWholeState | FeatureBridges
+	RequiredInOldFiles = OldFeatures | FeatureWholeState | FeatureBridges
 )
 
 // The required feature bits of files without FeatureWholeState.

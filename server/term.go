@@ -112,7 +112,7 @@ func (t *term) openAPI(cfg *Config) {
 	api := admin.Config{
 		Broker: t.broker, Monitor: m, MQTT: t.mqtt, Listeners: s.openPorts, Certificates: s.shownCertificates, LogTool: cfg.LogTool,
 		Version: cfg.Version, Logger: cfg.Logger, Admitted: admitRequest, Definitions: t.configuredDefinitions,
-		PathPrefix: string(cfg.pathPrefix()), RestartBridge: t.bridges.Restart,
+		PathPrefix: string(cfg.pathPrefix()), RestartBridge: t.bridges.Restart, CheckBridgeHosts: t.bridges.CheckHosts,
 	}
 	if in, ok := s.role.(*member); ok {
 		numbers.Cluster, api.Cluster, api.SessionKeys = in.node, in.node, in.sessionKeys

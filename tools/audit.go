@@ -143,6 +143,8 @@ func deedOf(t amqp.Table) deed {
 		}
 	case schema.SetPermission:
 		d.Detail = fmt.Sprintf("configure %q, write %q, read %q", text("configure"), text("write"), text("read"))
+	case schema.SetVHostParameter, schema.ClearVHostParameter:
+		d.Detail = text("component")
 	case schema.PutUser:
 		tags, _ := t["tags"].([]any)
 		d.Detail = "tags " + strings.Trim(fmt.Sprint(tags...), "[]")

@@ -156,11 +156,18 @@ func commandsOf(program string) []ctlCommand {
 	return ctlCommands
 }
 
-// expand fills in arguments ($1, $2, …), the virtual host ($p), the node that is asked ($n) and its leader ($l).
+// expand fills in arguments ($1, $2, …), a parameter's value ($v), the virtual host ($p), the node that is asked ($n) and its leader ($l).
 func (c *ctl) expand(text string) string {
 	if strings.Contains(text, "$n") || strings.Contains(text, "$l") {
 		own, leader := c.nodeNames()
 		text = strings.NewReplacer("$n", own, "$l", leader).Replace(text)
+	}
+	if strings.Contains(text, "$v") {
+		value := c.args[len(c.args)-1]
+		if strings.Contains(value, "@") || strings.Contains(value, "password") { // a bridge's URI may hold a password, and scripts log their output
+			value = "(hidden)"
+		}
+		text = strings.ReplaceAll(text, "$v", value)
 	}
 	text = strings.ReplaceAll(text, "$p", c.flags.vhost)
 	for i, arg := range c.args {

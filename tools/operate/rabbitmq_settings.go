@@ -8,14 +8,14 @@ import (
 // ctlSettings are the commands for runtime settings and diagnostics.
 var ctlSettings = []ctlCommand{
 	{
-		"set_parameter", "<component> <name> <value>", "limits set, policy set --operator", `Setting runtime parameter "$2" for component "$1" to "$3" in vhost "$p" ...`,
+		"set_parameter", "<component> <name> <value>", "bridge add, limits set, policy set --operator", `Setting runtime parameter "$2" for component "$1" to "$v" in vhost "$p" ...`,
 		inWords(changing(http.MethodPut, "/api/parameters/$1/$p/$2", valueAt(2))),
 	},
 	{
-		"clear_parameter", "<component> <name>", "limits clear, policy delete --operator", `Clearing runtime parameter "$2" for component "$1" on vhost "$p" ...`,
+		"clear_parameter", "<component> <name>", "bridge delete, limits clear, policy delete --operator", `Clearing runtime parameter "$2" for component "$1" on vhost "$p" ...`,
 		missing(changing(http.MethodDelete, "/api/parameters/$1/$p/$2", nil), codeUnavailable, "Parameter does not exist"),
 	},
-	{"list_parameters", "", "limits ls, policy ls", "Listing runtime parameters for vhost \"$p\" ...", listParametersOfHost},
+	{"list_parameters", "", "bridge ls, limits ls, policy ls", "Listing runtime parameters for vhost \"$p\" ...", listParametersOfHost},
 	{"set_global_parameter", "<name> <value>", "definitions import", `Setting global runtime parameter "$1" to "$2" ...`, changing(http.MethodPut, "/api/global-parameters/$1", valueAt(1))},
 	{
 		"clear_global_parameter", "<name>", "definitions import", `Clearing global runtime parameter "$1" ...`,

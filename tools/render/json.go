@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -405,8 +406,10 @@ func decodeChange(payload []byte) (amqp.Table, error) {
 	change, err := amqp.RawTable(payload).Decode()
 	if err == nil {
 		delete(change, "removed") // packed numbers, for an undo
-		if _, secret := change["password_hash"]; secret {
-			change["password_hash"] = "hidden"
+		for _, secret := range []string{"password_hash", schema.SecretValue} {
+			if _, ok := change[secret]; ok {
+				change[secret] = "hidden"
+			}
 		}
 	}
 	return change, err

@@ -1,6 +1,9 @@
 package access
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // Identity tells users apart; a name alone does not. Two logins are of the same user if their identities are equal.
 type Identity struct {
@@ -16,6 +19,9 @@ func (l *Login) Identity() Identity { return Identity{Name: l.Name, Backend: l.B
 
 // Identity returns the subject's user.
 func (s Subject) Identity() Identity { return Identity{Name: s.User, Backend: s.Backend, ID: s.ID} }
+
+// NoUser is a [User.ID] that no user ever has.
+const NoUser = math.MaxInt64
 
 // OperatorName stands for the owner of the data folder where a user is named.
 const OperatorName = "(operator)"

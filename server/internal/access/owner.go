@@ -2,8 +2,15 @@ package access
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
+
+// FullSaver is a [Saver] whose Save keeps only the rights to write.
+type FullSaver interface {
+	// SaveAll is Save with the rights to read and to configure too.
+	SaveAll() string
+}
 
 // AsOwner returns the login as the owner of a parameter. The rights of a token end with the token, because nobody could withdraw them
 // otherwise. An administrator is the exception, who could give a lasting user the same rights.
@@ -11,6 +18,12 @@ func (l *Login) AsOwner() SavedLogin {
 	saved := l.Save()
 	if saved.Identity == (Identity{Name: OperatorName}) {
 		return SavedLogin{}
+	}
+	if l.Backend != "" {
+		saved.Tags = strings.Join(l.Tags, ",")
+	}
+	if a, ok := l.Authority.(FullSaver); ok {
+		saved.Rights = a.SaveAll()
 	}
 	if l.MayAdminister() || l.Authority == nil {
 		saved.Expires = 0
@@ -30,6 +43,9 @@ func (c *Control) OwnerLogin(owner SavedLogin, vhost string, now time.Time) (Log
 	login, err := c.Resume(owner, vhost)
 	if err != nil {
 		return Login{}, fmt.Errorf("its owner %q cannot log in: %w", owner.Name, err)
+	}
+	if owner.Backend != "" {
+		login.Tags = ParseTags(owner.Tags)
 	}
 	if owner.Expires != 0 {
 		login.Expires = time.UnixMilli(owner.Expires)

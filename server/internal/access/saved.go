@@ -16,6 +16,8 @@ type SavedLogin struct {
 	Expires int64
 	// Rights is the result of [Saver.Save].
 	Rights string
+	// Tags, with commas between them, are kept only for an owner of a parameter whom another back end knows.
+	Tags string
 }
 
 // Saver is an [Authority] that its back end can make again.
@@ -88,6 +90,9 @@ func (s *SavedLogin) AppendTo(dst []byte) []byte {
 	if s.Rights != "" {
 		dst = amqp.AppendTextField(dst, "rights", s.Rights)
 	}
+	if s.Tags != "" {
+		dst = amqp.AppendTextField(dst, "tags", s.Tags)
+	}
 	dst = amqp.AppendTextField(dst, "user", s.Name)
 	if s.ID != 0 {
 		dst = amqp.AppendInt64Field(dst, "user_id", int64(s.ID))
@@ -108,7 +113,7 @@ func readSavedLogin(table amqp.Table) (SavedLogin, error) {
 	f := &schema.Fields{Table: table}
 	saved := SavedLogin{
 		Identity: Identity{Name: f.Text("user"), Backend: schema.Optional[string](f, "backend"), ID: uint64(schema.Optional[int64](f, "user_id"))},
-		Expires:  schema.Optional[int64](f, "expires"), Rights: schema.Optional[string](f, "rights"),
+		Expires:  schema.Optional[int64](f, "expires"), Rights: schema.Optional[string](f, "rights"), Tags: schema.Optional[string](f, "tags"),
 	}
 	if f.Err != nil {
 		return SavedLogin{}, fmt.Errorf("saved login: %w", f.Err)

@@ -80,16 +80,28 @@ func (s *State) ParametersIn(vhost, component string) iter.Seq[VHostParameter] {
 	}
 }
 
-// VHostParameters yields the parameters of all virtual hosts: host by host, component by component, name by name.
-func (s *State) VHostParameters() iter.Seq[VHostParameter] {
+// SortedParameters yields the parameters of a virtual host, by component and name.
+func (s *State) SortedParameters(vhost string) iter.Seq[VHostParameter] {
 	var all []VHostParameter
-	for _, d := range s.vhosts {
-		all = slices.AppendSeq(all, maps.Values(d.parameters))
+	if d, ok := s.vhosts[vhost]; ok {
+		all = slices.SortedFunc(maps.Values(d.parameters), func(a, b VHostParameter) int {
+			return cmp.Or(cmp.Compare(a.Component, b.Component), cmp.Compare(a.Name, b.Name))
+		})
 	}
-	slices.SortFunc(all, func(a, b VHostParameter) int {
-		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Name, b.Name))
-	})
 	return slices.Values(all)
+}
+
+// VHostParameters yields the parameters of all virtual hosts, host by host.
+func (s *State) VHostParameters() iter.Seq[VHostParameter] {
+	return func(yield func(VHostParameter) bool) {
+		for _, vhost := range slices.Sorted(maps.Keys(s.vhosts)) {
+			for p := range s.SortedParameters(vhost) {
+				if !yield(p) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // SetVHostParameter creates a parameter of a virtual host, or replaces its value and owner.

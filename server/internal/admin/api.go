@@ -17,6 +17,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
@@ -44,6 +45,8 @@ type Config struct {
 	Certificates func() []monitor.Certificate
 	// Definitions returns the configured definitions file as it was last read, or nil. It may itself be nil.
 	Definitions func() *definitions.Definitions
+	// CheckBridgeHosts refuses URIs whose hosts bridges may not dial. If it is nil, they may dial all.
+	CheckBridgeHosts func(...spec.URI) error
 	// PathPrefix is the path below which clients see the API, without a final slash. Requests arrive without it.
 	PathPrefix string
 	// LogTool reads the log; nil if nobody can.

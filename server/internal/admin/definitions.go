@@ -107,6 +107,9 @@ func exportContents(h *state.Host, s *access.State, add func(list string, o obje
 	for _, p := range i.Policies.List(true) {
 		add("parameters", object{"component": operatorPolicies, "name": p.Name, "value": definitions.Export(exportedPolicy(p))})
 	}
+	for p := range s.SortedParameters(h.Name) {
+		add("parameters", exportedBridge(s, p))
+	}
 	for x := range i.Exchanges() {
 		if x.Name != "" && !state.IsReserved(x.Name) {
 			add("exchanges", object{
@@ -196,6 +199,9 @@ func (r *request) importInto(vhost string) (any, error) {
 		return nil, err
 	}
 	d, err := definitions.ParseInto(vhost, "definitions", data)
+	if err == nil {
+		err = r.api.checkImportedBridges(d)
+	}
 	if err == nil {
 		r.changed, err = accessChanges(d), r.api.Broker.ApplyDefinitions(d, nil)
 	}

@@ -57,7 +57,7 @@ func (r *request) topologyRevert(d *definitions.Definitions) string {
 	case "DELETE /api/bindings/{vhost}/e/{exchange}/{kind}/{destination}/{binding}":
 		return r.bindingRevert(d)
 	}
-	if name := cmp.Or(r.names["policy"], r.names["parameter"]); name != "" && r.names["component"] != hostLimits {
+	if name := cmp.Or(r.names["policy"], r.names["parameter"]); name != "" && cmp.Or(r.names["component"], operatorPolicies) == operatorPolicies {
 		return r.policyRevert(d, name, r.path != "/api/policies/{vhost}/{policy}")
 	}
 	return ""
@@ -104,7 +104,7 @@ func (r *request) bindingRevert(d *definitions.Definitions) string {
 	return ""
 }
 
-// accessChanges names the users, permissions and virtual hosts that an import sets.
+// accessChanges names the users, permissions, virtual hosts and bridges that an import sets.
 func accessChanges(d *definitions.Definitions) (changes []access.Change) {
 	for _, u := range d.Users {
 		changes = append(changes, access.PutUser{User: u.User}, access.SetUserLimits{User: u.Name})
@@ -117,6 +117,9 @@ func accessChanges(d *definitions.Definitions) (changes []access.Change) {
 	}
 	for _, v := range d.VHosts {
 		changes = append(changes, access.PutVHost{VHost: access.VHost{Name: v.Name}})
+	}
+	for _, b := range d.Bridges {
+		changes = append(changes, access.SetVHostParameter{Parameter: b.VHostParameter})
 	}
 	return changes
 }

@@ -205,7 +205,7 @@ func endpoints() []endpoint {
 		{put, "/api/operator-policies/{vhost}/{policy}", administrator, "Set an operator policy", putOperatorPolicy},
 		{remove, "/api/operator-policies/{vhost}/{policy}", administrator, "Delete an operator policy", deleteOperatorPolicy},
 
-		{get, "/api/parameters", policymaker, "List runtime parameters; the components are vhost-limits and operator_policy", listParameters},
+		{get, "/api/parameters", policymaker, "List runtime parameters; the components are shovel, federation-upstream, federation-upstream-set, vhost-limits and operator_policy", listParameters},
 		{get, "/api/parameters/{component}", policymaker, "List the parameters of a component", listParameters},
 		{get, "/api/parameters/{component}/{vhost}", policymaker, "List the parameters of a component in a virtual host", listParameters},
 		{get, "/api/parameters/{component}/{vhost}/{parameter}", policymaker, "Show a parameter", showParameter},

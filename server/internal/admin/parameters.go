@@ -6,11 +6,11 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
-// RabbitMQ configures plugins such as shovels and federation with parameters. Millrace has only the two components below, which also have
-// endpoints of their own.
+// The components of parameters, besides those of bridges. These two also have endpoints of their own.
 const (
 	hostLimits       = "vhost-limits"
 	hostLimitsName   = "limits" // the only one that the component has
@@ -20,7 +20,7 @@ const (
 // parameters are those that the path asks for.
 func (r *request) parameters() []object {
 	all := []object{}
-	add := func(vhost, component, name string, value object) {
+	add := func(vhost, component, name string, value any) {
 		if wanted, ok := r.names["component"]; ok && wanted != component {
 			return
 		}
@@ -39,6 +39,9 @@ func (r *request) parameters() []object {
 		}
 		for _, p := range r.api.Broker.In(h).Policies(true) {
 			add(h.Name, operatorPolicies, p.Name, policyValue(p))
+		}
+		for p := range s.SortedParameters(h.Name) {
+			add(h.Name, p.Component, p.Name, r.shownValue(p))
 		}
 	}
 	return all
@@ -78,6 +81,9 @@ func (r *request) parameterBody() (*body, error) {
 }
 
 func putParameter(r *request) (any, error) {
+	if spec.IsComponent(r.names["component"]) {
+		return putBridgeParameter(r)
+	}
 	if failed := r.mayChangeParameters(); failed != nil {
 		return nil, failed
 	}
@@ -103,6 +109,9 @@ func putParameter(r *request) (any, error) {
 }
 
 func clearParameter(r *request) (any, error) {
+	if spec.IsComponent(r.names["component"]) {
+		return clearBridgeParameter(r)
+	}
 	if _, err := showParameter(r); err != nil {
 		return nil, err
 	}
@@ -125,7 +134,7 @@ func (r *request) mayChangeParameters() error {
 		}
 		return nil
 	}
-	return badRequest("Validation failed\n\ncomponent " + r.names["component"] + " not found\n")
+	return invalidParameter(fmt.Errorf("component %s not found", r.names["component"]))
 }
 
 // Global parameters are shared by all virtual hosts. The broker itself uses the cluster's name and the parameters of MQTT.

@@ -16,7 +16,7 @@ import (
 
 // featureLevel is the highest level that this build understands. A build that writes records which older ones would misread raises it,
 // and writes them only once the cluster has that level.
-const featureLevel = group.LevelBranches
+const featureLevel = group.LevelBridges
 
 // memberID is a raft id.
 type memberID uint64

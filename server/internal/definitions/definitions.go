@@ -25,6 +25,9 @@ type Definitions struct {
 	Bindings  []Binding
 	// Parameters are the global parameters.
 	Parameters []Parameter
+	// Bridges are the shovels, federation upstreams and sets of upstreams. BadBridges lists the malformed ones, which are also in Skipped.
+	Bridges    []Bridge
+	BadBridges Faults
 	// Notes lists the first few harmless fields that were ignored, and counts the rest.
 	Notes []string
 	// Skipped lists the definitions that will not be applied.

@@ -16,7 +16,7 @@
 // [Export] is the inverse for single objects. It adds a field with the values that JSON cannot express.
 //
 // Unknown keys are noted and ignored, because other versions write some. A key that resembles a known key is reported as
-// skipped, and so are features that Millrace lacks, such as shovels and plugin settings. Unless the caller is strict, the
+// skipped, and so are features that Millrace lacks, such as the settings of plugins. Unless the caller is strict, the
 // broker starts without them, so that exports from working brokers load unchanged. Duplicate keys, and definitions that
 // RabbitMQ also rejects, are errors.
 package definitions

@@ -20,6 +20,8 @@ func Merge(files []*Definitions) *Definitions {
 		d.Queues = append(d.Queues, f.Queues...)
 		d.Bindings = append(d.Bindings, f.Bindings...)
 		d.Parameters = append(d.Parameters, f.Parameters...)
+		d.Bridges = append(d.Bridges, f.Bridges...)
+		d.BadBridges.Join(&f.BadBridges)
 		d.Notes = append(d.Notes, f.Notes...)
 		d.Skipped.Join(&f.Skipped)
 	}
@@ -31,6 +33,7 @@ func Merge(files []*Definitions) *Definitions {
 	d.TopicPermissions = unique(d.TopicPermissions, func(p *TopicPermission) key { return key{p.VHost, p.User, p.Exchange} }, keepLast)
 	d.Policies = unique(d.Policies, func(p *Policy) key { return key{p.VHost, p.Name, p.Operator} }, keepLast)
 	d.Parameters = unique(d.Parameters, func(p *Parameter) key { return key{p.Name} }, keepLast)
+	d.Bridges = unique(d.Bridges, func(b *Bridge) key { return key{b.VHost, b.Component, b.Name} }, keepLast)
 	d.Exchanges = unique(d.Exchanges, func(x *Exchange) key { return key{x.VHost, x.Name} }, keepFirst)
 	d.Queues = unique(d.Queues, func(q *Queue) key { return key{q.VHost, q.Name} }, keepFirst)
 	return d

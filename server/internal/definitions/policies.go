@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 )
 
@@ -118,9 +119,12 @@ func (d *Definitions) readParameters(r *record) {
 			inner.reportUnknown()
 		case vhostLimits:
 			d.readVHostLimits(value, vhost)
+		case spec.ShovelComponent, spec.UpstreamComponent, spec.UpstreamSetComponent:
+			d.readBridge(item, value, access.VHostParameter{VHost: vhost, Component: component, Name: name})
 		case "", "exchange-delete-in-progress", "imported_definition_hash_value": // RabbitMQ's notes to itself
 		default:
-			item.fields["component"].unknown(component, []string{operatorPolicy, vhostLimits},
+			item.fields["component"].unknown(component,
+				[]string{operatorPolicy, vhostLimits, spec.ShovelComponent, spec.UpstreamComponent, spec.UpstreamSetComponent},
 				fmt.Sprintf("Millrace does not support %s; %q is not created", component, name))
 		}
 	}

@@ -74,6 +74,10 @@ func (d *Definitions) reverts(x *accessIndex, s *access.State, c access.Change) 
 		return d.revertsParameter(s, c.Parameter.Name)
 	case access.ClearParameter:
 		return d.revertsParameter(s, c.Name)
+	case access.SetVHostParameter:
+		return d.revertsBridge(s, c.Parameter.VHost, c.Parameter.Component, c.Parameter.Name)
+	case access.ClearVHostParameter:
+		return d.revertsBridge(s, c.VHost, c.Component, c.Name)
 	}
 	return ""
 }

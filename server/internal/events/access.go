@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
 
 // ChangedAccess tells of changes of users, virtual hosts and permissions. before is what there was.
@@ -59,6 +60,11 @@ func (p *Publisher) ofAccess(before *access.State, change access.Change, by acce
 		return one("parameter.set", amqp.Table{"component": "global", "name": c.Parameter.Name, "value": withoutSecrets(c.Parameter.Name, c.Parameter.Value)})
 	case access.ClearParameter:
 		return one("parameter.cleared", amqp.Table{"component": "global", "name": c.Name})
+	case access.SetVHostParameter:
+		p := c.Parameter
+		return one("parameter.set", amqp.Table{"vhost": p.VHost, "component": p.Component, "name": p.Name, "value": spec.Redact(p.Value)})
+	case access.ClearVHostParameter:
+		return one("parameter.cleared", amqp.Table{"vhost": c.VHost, "component": c.Component, "name": c.Name})
 	}
 	return nil
 }

@@ -3,8 +3,6 @@ package topology
 import (
 	"crypto/rand"
 	"fmt"
-	"math"
-	mathrand "math/rand/v2"
 	"slices"
 	"sync"
 
@@ -39,6 +37,9 @@ func (r *Registry) ChangeAccess(changes ...access.Change) error {
 func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change) error {
 	if len(changes) == 0 {
 		return nil
+	}
+	if err := r.checkLevel(changes); err != nil {
+		return err
 	}
 	r.write.Lock()
 	before := r.Access()
@@ -163,27 +164,6 @@ func (r *Registry) planUsers(changes []access.Change) {
 		case access.DeleteUser:
 			delete(planned, c.Name)
 			deleted[c.Name] = true
-		}
-	}
-}
-
-// planParameters gives the parameters among changes their ids. An existing parameter keeps its id, and a new one gets a random one.
-func (r *Registry) planParameters(changes []access.Change) {
-	type key struct{ vhost, component, name string }
-	cleared, deletedHosts := make(map[key]bool), make(map[string]bool)
-	for i, c := range changes {
-		switch c := c.(type) {
-		case access.SetVHostParameter:
-			p := &c.Parameter
-			present, ok := r.Access().VHostParameter(p.VHost, p.Component, p.Name)
-			if p.ID = present.ID; !ok || cleared[key{p.VHost, p.Component, p.Name}] || deletedHosts[p.VHost] {
-				p.ID = 1 + mathrand.Uint64N(math.MaxInt64)
-			}
-			changes[i] = c
-		case access.ClearVHostParameter:
-			cleared[key{c.VHost, c.Component, c.Name}] = true
-		case access.DeleteVHost:
-			deletedHosts[c.Name] = true
 		}
 	}
 }

@@ -19,8 +19,8 @@ import (
 )
 
 // ApplyDefinitions creates and updates what d defines, and returns when that is on disk. Existing queues and exchanges are kept, even if
-// d defines them differently. previous is the last version of the same file, or nil: users, permissions, limits and policies that only
-// it has are removed. Unsupported definitions are skipped and logged, or are errors if d is strict.
+// d defines them differently. previous is the last version of the same file, or nil: users, permissions, limits, policies and bridges that
+// only it has are removed. Unsupported definitions are skipped and logged, or are errors if d is strict.
 //
 // Everything is validated first, so a *definitions.Faults means that nothing has changed. Memory limits are checked batch by batch, so a
 // *refusal.Error may leave d partly applied. Calls must not overlap.
@@ -40,6 +40,7 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 			r.dryRun(&faults, &skipped, defs, r.cfg.State.DefaultTypeIn(next, defs.name))
 		}
 	}
+	withBridges := r.checkBridges(&faults, &skipped, d, previous, next)
 	if d.Strict {
 		faults.Join(&skipped)
 	}
@@ -59,6 +60,13 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	done := len(changes)
 	for _, defs := range hosts {
 		n, err := r.define(defs, d.Configured)
+		if err != nil {
+			return err
+		}
+		done += n
+	}
+	if withBridges {
+		n, err := r.defineBridges(d, previous)
 		if err != nil {
 			return err
 		}
@@ -129,6 +137,9 @@ func checkNames(faults *definitions.Faults, d *definitions.Definitions, next *ac
 	}
 	for _, p := range d.Policies {
 		vhost(p.Where, p.VHost)
+	}
+	for _, b := range d.Bridges {
+		vhost(b.Where, b.VHost)
 	}
 	for _, x := range d.Exchanges {
 		vhost(x.Where, x.VHost)

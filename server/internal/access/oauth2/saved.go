@@ -3,6 +3,7 @@ package oauth2
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -11,7 +12,8 @@ import (
 // tokenRights is the authority of a token. It implements [access.Saver].
 type tokenRights struct {
 	*grantSet
-	saved string // the write scopes and the claims that they use, encoded like a URL query
+	saved   string // the write scopes and the claims that they use, encoded like a URL query
+	saveAll func() string
 }
 
 // The keys in tokenRights.saved.
@@ -23,11 +25,20 @@ const (
 // Save implements [access.Saver].
 func (r tokenRights) Save() string { return r.saved }
 
-// saveWriteScopes encodes the scopes that permit writing, without their prefix.
-func saveWriteScopes(scopes []string, prefix string, claim func(string) (string, bool)) string {
+// SaveAll implements [access.FullSaver].
+func (r tokenRights) SaveAll() string { return r.saveAll() }
+
+func newTokenRights(grants *grantSet, scopes []string, prefix string, claim func(string) (string, bool)) tokenRights {
+	return tokenRights{grants, saveScopes(scopes, prefix, claim, "write:"), func() string {
+		return saveScopes(scopes, prefix, claim, "configure:", "write:", "read:")
+	}}
+}
+
+// saveScopes encodes the scopes of some kinds, without their prefix.
+func saveScopes(scopes []string, prefix string, claim func(string) (string, bool), kinds ...string) string {
 	saved := url.Values{}
 	for _, s := range scopes {
-		if strings.HasPrefix(s, prefix+"write:") {
+		if slices.ContainsFunc(kinds, func(kind string) bool { return strings.HasPrefix(s, prefix+kind) }) {
 			saved.Add(savedScope, s[len(prefix):])
 		}
 	}

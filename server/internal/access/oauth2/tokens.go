@@ -79,7 +79,7 @@ func (t *Tokens) Authenticate(with access.Credentials) (access.Login, error) {
 	grants := parseScopes(scopes, r.scopePrefix(), c.text)
 	login := access.Login{
 		User:      access.User{Name: c.user(r.UserClaims), Tags: grants.Tags},
-		Authority: tokenRights{grants, saveWriteScopes(scopes, r.scopePrefix(), c.text)}, Expires: c.Expiry.Time(),
+		Authority: newTokenRights(grants, scopes, r.scopePrefix(), c.text), Expires: c.Expiry.Time(),
 	}
 	login.Renew = func(secret string) (access.Login, error) {
 		next, err := t.Authenticate(access.Credentials{Password: secret})

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -19,6 +20,14 @@ func IsComponent(name string) bool {
 
 // Check reads the value of a parameter in a virtual host, and returns all URIs in it.
 func Check(component, vhost, name, value string) ([]URI, error) {
+	uris, err := urisOf(component, vhost, name, value)
+	if slices.ContainsFunc(uris, func(u URI) bool { return u.Password == Hidden || u.TLS != nil && u.TLS.KeyPassword == Hidden }) {
+		return nil, errors.New("a URI has " + Hidden + " in place of a hidden password; write the password")
+	}
+	return uris, err
+}
+
+func urisOf(component, vhost, name, value string) ([]URI, error) {
 	switch component {
 	case ShovelComponent:
 		s, err := ParseShovel(value)

@@ -225,13 +225,13 @@ func (f *fields) flatTable(key string) amqp.Table {
 // feedsItself reports whether the shovel would publish straight into the queue that it consumes. It cannot see a loop through bindings,
 // or through two names of one host.
 func (s *Shovel) feedsItself() bool {
-	from := s.Source.queueName()
-	sameTarget := from != "" && from == s.Destination.queueName() || s.Source.Address != "" && s.Source.Address == s.Destination.Address
+	from := s.Source.QueueName()
+	sameTarget := from != "" && from == s.Destination.QueueName() || s.Source.Address != "" && s.Source.Address == s.Destination.Address
 	return sameTarget && slices.ContainsFunc(s.Source.URIs, func(u URI) bool { return slices.ContainsFunc(s.Destination.URIs, u.samePlace) })
 }
 
-// queueName returns the queue that an end names, directly or through the default exchange or an address. It is empty if there is none.
-func (e *End) queueName() string {
+// QueueName returns the queue that an end names, directly or through the default exchange or an address. It is empty if there is none.
+func (e *End) QueueName() string {
 	if e.HasExchange && e.Exchange == "" {
 		return e.Key
 	}

@@ -73,6 +73,9 @@ func (u URI) IsLocal() bool { return u.Host == "" }
 // NamesVHost reports whether the URI names its virtual host, in the path or as hostname=vhost:NAME.
 func (u URI) NamesVHost() bool { return u.namesVHost }
 
+// ActsAsOwner reports whether a bridge enters this broker as its owner, because the URI has no login of its own.
+func (u URI) ActsAsOwner() bool { return u.IsLocal() && !u.HasCredentials }
+
 // Address returns host:port.
 func (u URI) Address() string { return net.JoinHostPort(u.Host, strconv.Itoa(u.Port)) }
 

@@ -87,7 +87,7 @@ func (c *Cluster) Level() int {
 	if c.Outdated {
 		return 1
 	}
-	return group.LevelBranches
+	return group.LevelBridges
 }
 
 // Room implements group.Cluster.

@@ -1,0 +1,162 @@
+package admin
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+	"github.com/millrace-mq/millrace/server/internal/definitions"
+)
+
+// shownValue returns the value of a bridge's parameter. Only its owner and administrators see the passwords.
+func (r *request) shownValue(p access.VHostParameter) json.RawMessage {
+	if r.user.MayAdminister() || p.Owner.Identity == r.user.Identity() {
+		return json.RawMessage(p.Value)
+	}
+	return json.RawMessage(spec.Redact(p.Value))
+}
+
+// putBridgeParameter sets a shovel, an upstream or a set of upstreams. The user becomes its owner.
+func putBridgeParameter(r *request) (any, error) {
+	b, err := r.body()
+	if err != nil {
+		return nil, err
+	}
+	if b.need("value"); b.fault != nil {
+		return nil, b.fault
+	}
+	value, err := json.Marshal(b.fields["value"])
+	if err != nil {
+		return nil, err
+	}
+	p := access.VHostParameter{
+		VHost: r.names["vhost"], Component: r.names["component"], Name: r.names["parameter"], Value: string(value), Owner: r.user.AsOwner(),
+	}
+	if err := r.checkBridge(p); err != nil {
+		return nil, err
+	}
+	_, existed := r.api.Broker.Access().VHostParameter(p.VHost, p.Component, p.Name)
+	return done{created: !existed}, r.changeChecked(access.SetVHostParameter{Parameter: p})
+}
+
+func clearBridgeParameter(r *request) (any, error) {
+	err := r.change(access.ClearVHostParameter{VHost: r.names["vhost"], Component: r.names["component"], Name: r.names["parameter"]})
+	if errors.Is(err, access.ErrNoParameter) {
+		return nil, notFound
+	}
+	return done{}, err
+}
+
+// invalidParameter is a refusal in RabbitMQ's format.
+func invalidParameter(cause error) error {
+	return badRequest("Validation failed\n\n" + cause.Error() + "\n")
+}
+
+// checkBridge refuses a malformed parameter, and one that asks for more than the user may do. A running bridge is checked again like any
+// client, so this only makes the refusal prompt.
+func (r *request) checkBridge(p access.VHostParameter) error {
+	uris, err := spec.Check(p.Component, p.VHost, p.Name, p.Value)
+	if err != nil {
+		return invalidParameter(err)
+	}
+	for _, u := range uris {
+		if err := r.checkURI(u); err != nil {
+			return invalidParameter(err)
+		}
+	}
+	if p.Component != spec.ShovelComponent {
+		return nil // what a link of an upstream touches depends on the policies
+	}
+	s, _ := spec.ParseShovel(p.Value) // Check has read it
+	if err := r.checkLocalEnd(&s.Source.End, access.Read); err != nil {
+		return err
+	}
+	return r.checkLocalEnd(&s.Destination.End, access.Write)
+}
+
+func (r *request) checkURI(u spec.URI) error {
+	if u.ActsAsOwner() {
+		if _, exists := r.api.Broker.Access().VHost(u.VHost); !exists || !r.mayEnter(u.VHost) {
+			return fmt.Errorf("user %q may not connect to vhost %q", r.user.Name, u.VHost)
+		}
+		return nil
+	}
+	if u.NamesFiles() && !r.user.MayAdminister() {
+		return errors.New("only an administrator may name the broker's files in a URI: cacertfile, certfile and keyfile")
+	}
+	return r.api.checkBridgeHosts(u)
+}
+
+func (a *API) checkBridgeHosts(uris ...spec.URI) error {
+	if a.CheckBridgeHosts == nil {
+		return nil
+	}
+	return a.CheckBridgeHosts(uris...)
+}
+
+// checkLocalEnd refuses a shovel's end in this broker if the user may not read from it, or write to it.
+func (r *request) checkLocalEnd(e *spec.End, o access.Operation) error {
+	for _, u := range e.URIs {
+		if !u.ActsAsOwner() {
+			continue
+		}
+		permits := r.permits(u.VHost)
+		var err error
+		switch queue := e.QueueName(); {
+		case queue != "" && o == access.Read:
+			err = permits.Check(o, access.Queue(queue))
+		case queue != "":
+			err = permits.Check(o, access.Exchange(""))
+		case e.HasExchange:
+			err = permits.Check(o, access.Exchange(e.Exchange))
+		}
+		if err == nil && e.Queue != "" && !e.Predeclared && !r.queueExists(u.VHost, e.Queue) {
+			err = permits.Check(access.Configure, access.Queue(e.Queue))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *request) queueExists(vhost, name string) bool {
+	h := r.api.Monitor.Host(vhost)
+	if h == nil {
+		return false
+	}
+	h.Topology.RLock()
+	defer h.Topology.RUnlock()
+	_, ok := h.Topology.Router.Queue(name)
+	return ok
+}
+
+// checkImportedBridges refuses an import with a bridge that is malformed or may not reach its host.
+func (a *API) checkImportedBridges(d *definitions.Definitions) error {
+	var faults definitions.Faults
+	faults.Join(&d.BadBridges)
+	for _, b := range d.Bridges {
+		if err := a.checkBridgeHosts(b.URIs...); err != nil {
+			faults.Add(b.Where, "%s", err)
+		}
+	}
+	return faults.Err()
+}
+
+// exportedBridge has the passwords, and the owner: without one, an import would give the bridge every permission.
+func exportedBridge(s *access.State, p access.VHostParameter) object {
+	o := object{"component": p.Component, "name": p.Name, "value": json.RawMessage(p.Value)}
+	if p.Owner == (access.SavedLogin{}) {
+		return o
+	}
+	owner := object{"name": p.Owner.Name}
+	if p.Owner.Backend != "" {
+		owner["backend"], owner["tags"], owner["rights"], owner["expires"] = p.Owner.Backend, p.Owner.Tags, p.Owner.Rights, p.Owner.Expires
+	} else if _, exists := s.UserOf(p.Owner.Identity); !exists {
+		owner["deleted"] = true
+	}
+	o["owner"] = owner
+	return o
+}

@@ -1,0 +1,101 @@
+package definitions
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+)
+
+// Bridge is a defined shovel, federation upstream or set of upstreams. It is valid. Its owner has no user id; see [Bridge.In].
+type Bridge struct {
+	Where
+	access.VHostParameter
+	// URIs are those in the value.
+	URIs []spec.URI
+	// OwnerDeleted means that the owner was not the user who now has the name.
+	OwnerDeleted bool
+}
+
+// In returns the parameter as it is to be set in a state, and whether that would change it. A parameter whose value stays keeps its owner,
+// unless the file names one.
+func (b *Bridge) In(s *access.State) (p access.VHostParameter, changes bool) {
+	p = b.VHostParameter
+	present, exists := s.VHostParameter(p.VHost, p.Component, p.Name)
+	if p.Owner.Name != "" && p.Owner.Backend == "" {
+		p.Owner.ID = access.NoUser
+		if user, ok := s.User(p.Owner.Name); ok && !b.OwnerDeleted {
+			p.Owner.ID = user.ID
+		}
+	}
+	return p, !exists || present.Value != p.Value || p.Owner.Name != "" && p.Owner != present.Owner
+}
+
+// readBridge reads a parameter of one of package spec's components. A malformed one is skipped, so that a broker still starts with a file
+// whose bridges earlier versions ignored.
+func (d *Definitions) readBridge(item *record, value place, p access.VHostParameter) {
+	p.Value = value.canonicalJSON(p.Component != spec.UpstreamSetComponent)
+	b := Bridge{Where: item.where(), VHostParameter: p}
+	if m, ok := item.field("owner"); ok && m.is(object) {
+		b.readOwner(m.record())
+	}
+	var err error
+	if b.URIs, err = spec.Check(p.Component, p.VHost, p.Name, p.Value); err == nil {
+		_, err = new(access.State).With(access.SetVHostParameter{Parameter: p})
+		err = errors.Unwrap(err)
+	}
+	if err != nil {
+		value.skip("%s %.255q is not created: %s", p.Component, p.Name, err)
+		d.BadBridges.Add(value.where(), "%s", err)
+		return
+	}
+	d.Bridges = append(d.Bridges, b)
+}
+
+func (b *Bridge) readOwner(r *record) {
+	if b.Owner.Name = r.name("name"); b.Owner.Name == "" && r.hasNoFaults() {
+		r.fault("the owner's name is empty")
+	}
+	b.OwnerDeleted = r.flag("deleted", false)
+	b.Owner.Backend, _ = r.optionalText("backend")
+	b.Owner.Tags, _ = r.optionalText("tags")
+	b.Owner.Rights, _ = r.optionalText("rights")
+	if m, ok := r.field("expires"); ok {
+		if b.Owner.Expires, ok = m.value.integer(); !ok {
+			m.fault("expected an integer")
+		}
+	}
+	r.reportUnknown()
+}
+
+// canonicalJSON returns the value with its keys in order, as the API stores it. An object may be written as a list of pairs.
+func (p place) canonicalJSON(isObject bool) string {
+	var v any
+	if _, pairs := p.value.pairs(); pairs && isObject {
+		v = p.table()
+	} else {
+		decoder := json.NewDecoder(strings.NewReader(p.json()))
+		decoder.UseNumber()
+		_ = decoder.Decode(&v) // the document was scanned
+	}
+	text, _ := json.Marshal(v) // it came from JSON
+	return string(text)
+}
+
+func (d *Definitions) revertsBridge(s *access.State, vhost, component, name string) string {
+	at := slices.IndexFunc(d.Bridges, func(b Bridge) bool { return b.VHost == vhost && b.Component == component && b.Name == name })
+	if at < 0 {
+		return ""
+	}
+	if _, exists := s.VHostParameter(vhost, component, name); !exists {
+		return fmt.Sprintf("recreate %s %q", component, name)
+	}
+	if _, changes := d.Bridges[at].In(s); changes {
+		return fmt.Sprintf("reset %s %q", component, name)
+	}
+	return ""
+}

@@ -1,0 +1,105 @@
+package topology
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+)
+
+type parameterName struct{ vhost, component, name string }
+
+// planParameters gives the parameters among changes their ids. An existing parameter keeps its id, and a new one gets a random one.
+func (r *Registry) planParameters(changes []access.Change) {
+	cleared, deletedHosts := make(map[parameterName]bool), make(map[string]bool)
+	for i, c := range changes {
+		switch c := c.(type) {
+		case access.SetVHostParameter:
+			p := &c.Parameter
+			present, ok := r.Access().VHostParameter(p.VHost, p.Component, p.Name)
+			if p.ID = present.ID; !ok || cleared[parameterName{p.VHost, p.Component, p.Name}] || deletedHosts[p.VHost] {
+				p.ID = 1 + rand.Uint64N(math.MaxInt64)
+			}
+			changes[i] = c
+		case access.ClearVHostParameter:
+			cleared[parameterName{c.VHost, c.Component, c.Name}] = true
+		case access.DeleteVHost:
+			deletedHosts[c.Name] = true
+		}
+	}
+}
+
+// checkLevel refuses parameters of virtual hosts while a node of the cluster could not read their records. No lock may be held.
+func (r *Registry) checkLevel(changes []access.Change) error {
+	sets := slices.ContainsFunc(changes, func(c access.Change) bool { _, ok := c.(access.SetVHostParameter); return ok })
+	if cluster := r.cfg.Term.Cluster(); sets && cluster != nil && cluster.Level() < group.LevelBridges {
+		return refusal.Errorf(refusal.Precondition,
+			"shovels and federation need the cluster's feature level %d; upgrade and start all nodes", group.LevelBridges)
+	}
+	return nil
+}
+
+// planBridges returns the changes that give s the bridges of d, and remove those that only previous has.
+func planBridges(s *access.State, d, previous *definitions.Definitions) []access.Change {
+	var removals, changes []access.Change
+	defined := make(map[parameterName]bool)
+	for i := range d.Bridges {
+		p, differs := d.Bridges[i].In(s)
+		if defined[parameterName{p.VHost, p.Component, p.Name}] = true; differs {
+			changes = append(changes, access.SetVHostParameter{Parameter: p})
+		}
+	}
+	if previous == nil {
+		return changes
+	}
+	for _, b := range previous.Bridges {
+		if _, exists := s.VHostParameter(b.VHost, b.Component, b.Name); exists && !defined[parameterName{b.VHost, b.Component, b.Name}] {
+			removals = append(removals, access.ClearVHostParameter{VHost: b.VHost, Component: b.Component, Name: b.Name})
+		}
+	}
+	return append(removals, changes...) // removals make room
+}
+
+// checkBridges reports whether the bridges of d can be applied to next, and adds the cause to faults if not. A configured file must not
+// keep a cluster from serving while it is upgraded, so its bridges are skipped then.
+func (r *Registry) checkBridges(faults, skipped *definitions.Faults, d, previous *definitions.Definitions, next *access.State) bool {
+	changes := planBridges(next, d, previous)
+	if len(d.Bridges) == 0 || faults.Err() != nil {
+		return true
+	}
+	last := d.Bridges[len(d.Bridges)-1].Where
+	if _, err := next.ValidWith(changes...); err != nil {
+		faults.Add(last, "%s", err)
+		return false
+	}
+	if err := r.checkLevel(changes); err != nil {
+		if d.Configured {
+			faults = skipped
+		}
+		faults.Add(last, "%s", textOf(err))
+		return false
+	}
+	return true
+}
+
+// defineBridges applies the bridges of d and returns the number of changes. It comes after the queues, or a shovel would declare them first,
+// without their arguments.
+func (r *Registry) defineBridges(d, previous *definitions.Definitions) (int, error) {
+	changes := planBridges(r.Access(), d, previous)
+	if err := r.ChangeAccess(changes...); err != nil {
+		return 0, err
+	}
+	for _, c := range changes {
+		switch c := c.(type) {
+		case access.SetVHostParameter:
+			r.cfg.Logger.Info("definitions: "+c.Parameter.Component+" set", "name", c.Parameter.Name, "vhost", c.Parameter.VHost)
+		case access.ClearVHostParameter:
+			r.cfg.Logger.Info("definitions: "+c.Component+" deleted", "name", c.Name, "vhost", c.VHost)
+		}
+	}
+	return len(changes), nil
+}
