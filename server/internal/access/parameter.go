@@ -61,7 +61,7 @@ func (s *State) Parameter(name string) (Parameter, bool) {
 	return Parameter{name, value}, ok
 }
 
-// DefaultClusterName is the cluster's name until somebody sets one.
+// DefaultClusterName is the name of a cluster without the parameter [ClusterName], such as one that an earlier version created.
 const DefaultClusterName = "millrace"
 
 // ClusterName is what the cluster is called.

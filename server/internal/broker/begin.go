@@ -20,6 +20,9 @@ func (b *Broker) begin() error {
 	if err := b.logStart(b.Now()); err != nil {
 		return err
 	}
+	if err := b.registry.NameNewCluster(b.cfg.NewClusterName); err != nil {
+		return err
+	}
 	if !b.cfg.NoFirstStart {
 		if err := b.registry.FirstStart(); err != nil {
 			return err

@@ -77,6 +77,8 @@ type Config struct {
 	FirstStart access.FirstStart
 	// NoFirstStart skips that user, because the caller is about to import users.
 	NoFirstStart bool
+	// NewClusterName becomes the cluster name of a new data folder. If it is empty, the folder has access.DefaultClusterName.
+	NewClusterName string
 	// LoopbackUsers may connect only from this machine. nil means guest; an empty list restricts no one.
 	LoopbackUsers []string
 	// Logins are the login backends, in order. The default is the broker's own users.

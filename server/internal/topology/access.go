@@ -2,6 +2,7 @@ package topology
 
 import (
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
@@ -166,6 +167,16 @@ func (r *Registry) planUsers(changes []access.Change) {
 			deleted[c.Name] = true
 		}
 	}
+}
+
+// NameNewCluster logs the cluster's name if the data folder has never had a name, a user or a virtual host. Folders of earlier versions
+// keep the name that their clients know. It is called before FirstStart.
+func (r *Registry) NameNewCluster(name string) error {
+	if _, named := r.Access().Parameter(access.ClusterName); name == "" || named || r.cfg.State.Used != (state.Used{}) {
+		return nil
+	}
+	value, _ := json.Marshal(name) // a string
+	return r.ChangeAccess(access.SetParameter{Parameter: access.Parameter{Name: access.ClusterName, Value: string(value)}})
 }
 
 // FirstStart creates the configured first user if there is no user (AUTH-06). Guest, whom no operator has asked for, is created only in
