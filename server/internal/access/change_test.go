@@ -56,6 +56,13 @@ func drawChange(t *rapid.T) access.Change {
 	case 10:
 		value := rapid.SampledFrom([]string{`"a"`, `"b"`}).Draw(t, "value")
 		return access.SetParameter{Parameter: access.Parameter{Name: name("parameter", access.ClusterName, "x"), Value: value}}
+	case 12:
+		owner := access.SavedLogin{Identity: access.Identity{Name: name("owner", "", "ann")}}
+		return access.SetVHostParameter{Parameter: access.VHostParameter{
+			VHost: vhost(), Component: "shovel", Name: name("parameter", "a", "b"), Value: name("value", "1", "{}"), ID: 7, Owner: owner,
+		}}
+	case 13:
+		return access.ClearVHostParameter{VHost: vhost(), Component: "shovel", Name: name("parameter", "a", "b")}
 	case 11:
 		return access.ClearParameter{Name: name("parameter", access.ClusterName, "x")}
 	}

@@ -188,6 +188,9 @@ func wantDefinitions(m *model.Broker, f *facts) {
 		for name, p := range h.OperatorPolicies {
 			f.add("operator_policy", h.Name, name, p)
 		}
+		for name, p := range h.Parameters {
+			f.add(name.Component, h.Name, name.Name, p)
+		}
 		for name, x := range h.Exchanges {
 			if !strings.HasPrefix(name, "amq.") {
 				f.add("exchange", h.Name, name, x)
@@ -224,7 +227,11 @@ func gotDefinitions(r *run, f *facts) {
 		Parameters []struct {
 			named
 			Component string
-			Value     model.Policy
+			Value     json.RawMessage
+			Owner     struct {
+				Name    string
+				Deleted bool
+			}
 		}
 		Exchanges []struct {
 			named
@@ -252,7 +259,15 @@ func gotDefinitions(r *run, f *facts) {
 		f.add("policy", p.VHost, p.Name, p.Policy)
 	}
 	for _, p := range all.Parameters {
-		f.add(p.Component, p.VHost, p.Name, p.Value)
+		if _, ofBridge := parameterValues[p.Component]; ofBridge {
+			f.add(p.Component, p.VHost, p.Name, model.Parameter{Value: string(p.Value), Owner: p.Owner.Name, OwnerDeleted: p.Owner.Deleted})
+			continue
+		}
+		var policy model.Policy
+		decoder := json.NewDecoder(bytes.NewReader(p.Value))
+		decoder.UseNumber()
+		r.must(decoder.Decode(&policy))
+		f.add(p.Component, p.VHost, p.Name, policy)
 	}
 	for _, x := range all.Exchanges {
 		x.Alternate = x.Arguments["alternate-exchange"]

@@ -59,6 +59,8 @@ func operations() []operation {
 
 		{"policies", "set a policy", 10, setPolicy},
 		{"policies", "delete a policy", 8, deletePolicy},
+		{"policies", "set a shovel or an upstream", 8, setParameter},
+		{"policies", "clear a shovel or an upstream", 4, clearParameter},
 		{"policies", "export definitions", 3, exportDefinitions},
 		{"policies", "import definitions", 6, importDefinitions},
 

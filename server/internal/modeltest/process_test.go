@@ -213,6 +213,10 @@ func path(parts ...string) string {
 
 // request asks the API, and decodes the answer into reply unless that is nil. It returns the broker's refusal, or "" on success.
 func (r *run) request(method, path string, body, reply any) (refusal string) {
+	return r.requestAs(model.Admin, method, path, body, reply)
+}
+
+func (r *run) requestAs(user, method, path string, body, reply any) (refusal string) {
 	var content io.Reader
 	if body != nil {
 		encoded, err := json.Marshal(body)
@@ -221,7 +225,7 @@ func (r *run) request(method, path string, body, reply any) (refusal string) {
 	}
 	request, err := http.NewRequest(method, r.entry().api+"/api/"+path, content)
 	r.must(err)
-	request.SetBasicAuth(model.Admin, model.Admin)
+	request.SetBasicAuth(user, r.m.Users[user].Password)
 	request.Header.Set("Content-Type", "application/json")
 	response, err := r.client.Do(request)
 	r.must(err)

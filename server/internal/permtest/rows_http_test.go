@@ -14,9 +14,11 @@ import (
 // routeRows are the routes of the management API. See [route] for the notation.
 func routeRows() []row {
 	const (
-		use        = manage | enter // the virtual host; its patterns apply too
-		message    = `{"properties": {}, "routing_key": "plant.orders", "payload": "forged", "payload_encoding": "string"}`
-		policy     = `{"pattern": "orders", "definition": {"max-length": 1}}`
+		use     = manage | enter // the virtual host; its patterns apply too
+		message = `{"properties": {}, "routing_key": "plant.orders", "payload": "forged", "payload_encoding": "string"}`
+		policy  = `{"pattern": "orders", "definition": {"max-length": 1}}`
+		// The shovel's queue and exchange do not exist, so it changes nothing more.
+		shovel     = `{"value": {"src-uri": "amqp:///{vhost}", "src-queue": "absent", "src-predeclared": true, "dest-uri": "amqp:///{vhost}", "dest-exchange": "absent"}}`
 		everyQueue = `{"queues": [{"vhost": "{vhost}", "name": "new", "durable": true}]}`
 	)
 	names, users, hashes, connections := shows(secretName), shows(secretUser), shows(secretHash), shows(secretConnection)
@@ -203,6 +205,12 @@ func routeRows() []row {
 		route("PUT /api/parameters/{component}/{vhost}/{parameter=rule}", administer|enter, changes, `{"value": `+policy+`}`),
 		route("PUT /api/parameters/{component=vhost-limits}/{vhost}/{parameter=limits}", administer|enter, changes, `{"value": {"max-queues": 1}}`),
 		route("DELETE /api/parameters/{component}/{vhost}/{parameter=rule}", administer|enter, changes),
+		route("GET /api/parameters/{component=federation-upstream}/{vhost}/{parameter=unused}", seePolicies, names),
+		route("GET /api/parameters/{component=federation-upstream}/{vhost}", administer|enter, shows(secretBridge)),
+		route("PUT /api/parameters/{component=federation-upstream}/{vhost}/{parameter=unused}", makePolicies|enter, changes, `{"value": {"uri": "amqp://"}}`),
+		route("PUT /api/parameters/{component=federation-upstream-set}/{vhost}/{parameter=some}", makePolicies|enter, changes, `{"value": []}`),
+		route("PUT /api/parameters/{component=shovel}/{vhost}/{parameter=new}", makePolicies|enter|read|write, changes, shovel),
+		route("DELETE /api/parameters/{component=federation-upstream}/{vhost}/{parameter=unused}", makePolicies|enter, changes),
 		route("GET /api/global-parameters", makePolicies, answers),
 		route("GET /api/global-parameters/{parameter=note}", makePolicies, answers),
 		route("PUT /api/global-parameters/{parameter=note}", makePolicies, changes, `{"value": "forged"}`),

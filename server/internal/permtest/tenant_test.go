@@ -23,6 +23,7 @@ const (
 	secretName       = "secret-name"       // in the names, keys and arguments of its objects
 	secretConnection = "secret-connection" // the name that the owner gives its connection
 	secretUser       = "secret-user"       // begins the name of a user who never logs in
+	secretBridge     = "secret-bridge"     // the password in its upstream, which the operator has set
 	// laterSecret is sent by a row after the user has lost its rights.
 	laterSecret = "secret-later"
 )
@@ -37,6 +38,7 @@ var secretHash = func() string {
 // secrets maps each secret to the rights that a user needs to see it, in any answer to any row.
 var secrets = map[string]rights{
 	secretBody: seeBodies, secretName: seeNames, secretConnection: seeConnections, secretUser: administer, secretHash: administer,
+	secretBridge: administer,
 }
 
 // The tenant's MQTT client is away, and a message waits in its session. The same message is retained.
@@ -61,6 +63,7 @@ const tenantDefinitions = `{
 	"global_parameters": [{"name": "note", "value": "a note"}],
 	"parameters": [
 		{"vhost": "{vhost}", "component": "vhost-limits", "name": "limits", "value": {"max-queues": 987}},
+		{"vhost": "{vhost}", "component": "federation-upstream", "name": "unused", "value": {"uri": "amqp://secret-name:secret-bridge@"}},
 		{"vhost": "{vhost}", "component": "operator_policy", "name": "rule",
 			"value": {"pattern": "secret-name", "definition": {"max-length": 99}, "apply-to": "queues"}}],
 	"policies": [{"vhost": "{vhost}", "name": "rule", "pattern": "secret-name", "definition": {"max-length": 99}, "apply-to": "queues"}],

@@ -105,7 +105,7 @@ func ParseURI(text, defaultVHost string) (URI, error) {
 	}
 	rest, query, _ := strings.Cut(rest, "?")
 	authority, path, hasPath := strings.Cut(rest, "/")
-	if strings.Contains(path, "@") || strings.Contains(query, "@") && !strings.Contains(authority, "@") {
+	if strings.Contains(path+query, "@") { // or a piece of a password would pass for the host
 		return URI{}, errors.New("write / as %2F and ? as %3F in a password, and @ as %40 after the host")
 	}
 	at := strings.LastIndexByte(authority, '@')

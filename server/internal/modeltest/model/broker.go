@@ -41,6 +41,7 @@ type Host struct {
 	Queues           map[string]*Queue
 	Policies         map[string]Policy
 	OperatorPolicies map[string]Policy
+	Parameters       map[ParameterName]Parameter
 	Channels         map[Seq]*Channel
 	Sessions         map[string]*Session
 	Retained         map[string]*Message
@@ -88,7 +89,7 @@ func (b *Broker) PutHost(name string, defaultType Type) {
 		b.Hosts[name] = &Host{
 			Name: name, broker: b, Permissions: map[string]Permission{Admin: {".*", ".*", ".*"}},
 			Exchanges: map[string]Exchange{"amq.direct": {Type: "direct", Durable: true}, TopicExchange: {Type: "topic", Durable: true}},
-			Queues:    map[string]*Queue{}, Policies: map[string]Policy{}, OperatorPolicies: map[string]Policy{},
+			Queues:    map[string]*Queue{}, Policies: map[string]Policy{}, OperatorPolicies: map[string]Policy{}, Parameters: map[ParameterName]Parameter{},
 			Channels: map[Seq]*Channel{}, Sessions: map[string]*Session{}, Retained: map[string]*Message{}, Branches: map[Seq]*Branch{},
 			declared: map[string]Seq{}, tenants: map[string]Seq{}, unroutable: map[Seq]bool{},
 		}
@@ -99,11 +100,15 @@ func (b *Broker) PutHost(name string, defaultType Type) {
 // DeleteHost deletes a virtual host with its history. A later one of the same name inherits nothing.
 func (b *Broker) DeleteHost(name string) { delete(b.Hosts, name) }
 
-// DeleteUser deletes a user with all permissions.
+// DeleteUser deletes a user with all permissions. A later user of the same name does not own the user's parameters.
 func (b *Broker) DeleteUser(name string) {
 	delete(b.Users, name)
 	for _, h := range b.Hosts {
 		delete(h.Permissions, name)
+		for key, p := range h.Parameters {
+			p.OwnerDeleted = p.OwnerDeleted || p.Owner == name
+			h.Parameters[key] = p
+		}
 	}
 }
 

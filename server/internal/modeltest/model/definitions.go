@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Import loads the exported definitions of a virtual host, which may be another one. It adds what is missing and replaces policies.
-// It backfills nothing.
+// Import loads the exported definitions of a virtual host, which may be another one. It adds what is missing and replaces policies
+// and parameters. It backfills nothing.
 func (h *Host) Import(from *Host) {
 	empty := !slices.ContainsFunc(Sorted(h.Queues), func(q *Queue) bool { return len(q.All()) > 0 })
 	merge := func(to, from map[string]Policy) {
@@ -18,6 +18,7 @@ func (h *Host) Import(from *Host) {
 		}
 	}
 	h.unspecifiedIf(!empty && len(from.Policies) > 0 && len(from.OperatorPolicies) > 0, "the order of imported policies matters")
+	h.importParameters(from)
 	merge(h.Policies, from.Policies)
 	merge(h.OperatorPolicies, from.OperatorPolicies)
 	for _, q := range Sorted(h.Queues) {
