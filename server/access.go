@@ -1,17 +1,21 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// FirstStart describes the first user of a data folder: an administrator with full access to one virtual host.
+// FirstStart describes a new data folder. Its first user is an administrator with full access to one virtual host.
 type FirstStart struct {
 	User, Password, VHost string
+	// ClusterName is what the broker or cluster is called. The default is random, because federation tells brokers apart by their names.
+	ClusterName string
 }
 
 // Limits apply to the whole broker. Zero means no limit.
@@ -21,6 +25,10 @@ type Limits struct {
 	ConsumersPerChannel int
 	Queues              int
 	Exchanges           int
+}
+
+func (f FirstStart) clusterName() string {
+	return cmp.Or(f.ClusterName, fmt.Sprintf("%s-%08x", access.DefaultClusterName, rand.Uint32()))
 }
 
 func (f FirstStart) access() access.FirstStart {

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"sync"
@@ -69,8 +67,7 @@ func (c *Config) broker() broker.Config {
 		RetainTime: c.RetainTime, CheckpointEvery: c.CheckpointEvery, Repair: c.Repair, Logger: c.Logger,
 		ConsumerTimeout: c.ConsumerTimeout, HeavyRate: c.HeavyRate, KeepUnroutable: c.KeepUnroutable, SyncGather: c.SyncGather,
 		EveryReturnFails: c.NackCounts, Alarms: alarm.Config{Memory: c.MemoryLimit, DiskFree: uint64(c.DiskFreeLimit)},
-		NewClusterName: fmt.Sprintf("%s-%08x", access.DefaultClusterName, rand.Uint32()), // federation tells brokers apart by their names
-		FirstStart:     c.First.access(), LoopbackUsers: c.LoopbackUsers, Limits: access.NodeLimits(c.Limits),
+		FirstStart: c.First.access(), NewClusterName: c.First.clusterName(), LoopbackUsers: c.LoopbackUsers, Limits: access.NodeLimits(c.Limits),
 		LoginWait: c.LoginWait, Version: c.Version, DefaultQueueType: queueType, TopicQueues: c.mqtt().TopicQueues(),
 		IgnoreTransactionHeaders: t.IgnoreHeaders, CheckAfter: t.CheckAfter, Checks: t.Checks, OutcomeTime: t.OutcomeTime,
 		MaxBranches: t.MaxOpen, MaxBranchMessages: t.MaxMessages, MaxBranchBytes: t.MaxSize,

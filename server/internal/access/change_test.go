@@ -27,7 +27,7 @@ func drawChange(t *rapid.T) access.Change {
 	limits := func(of ...access.Limit) access.Limits {
 		return rapid.MapOfN(rapid.SampledFrom(of), rapid.Int64Range(-1, 1<<40), 0, 2).Draw(t, "limits")
 	}
-	switch rapid.IntRange(0, 12).Draw(t, "change") {
+	switch rapid.IntRange(0, 14).Draw(t, "change") {
 	case 0:
 		return access.DeleteVHost{Name: vhost()}
 	case 1:

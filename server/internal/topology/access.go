@@ -172,7 +172,8 @@ func (r *Registry) planUsers(changes []access.Change) {
 // NameNewCluster logs the cluster's name if the data folder has never had a name, a user or a virtual host. Folders of earlier versions
 // keep the name that their clients know. It is called before FirstStart.
 func (r *Registry) NameNewCluster(name string) error {
-	if _, named := r.Access().Parameter(access.ClusterName); name == "" || named || r.cfg.State.Used != (state.Used{}) {
+	_, named := r.Access().Parameter(access.ClusterName)
+	if named || name == "" || name == access.DefaultClusterName || r.cfg.State.Used != (state.Used{}) {
 		return nil
 	}
 	value, _ := json.Marshal(name) // a string
