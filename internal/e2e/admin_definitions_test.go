@@ -87,7 +87,7 @@ func TestSkippedDefinitionsAreNamedOrRefused(t *testing.T) {
 			{"vhost":"/","source":"y","destination":"reply.1","destination_type":"queue","routing_key":""}]}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wanted := []string{"is not created: dest-uri is required", `did you mean \"auto_delete\"?`, "unknown exchange type 'x-lvc'", "no queue 'reply.1'"}
+	wanted := []string{"is not created: src-queue or src-exchange is required", `did you mean \"auto_delete\"?`, "unknown exchange type 'x-lvc'", "no queue 'reply.1'"}
 	b := brokertest.Start(t, t.TempDir(), "--definitions", file)
 	c := b.Connect(t)
 	c.Send("y", "", "m")
@@ -99,7 +99,7 @@ func TestSkippedDefinitionsAreNamedOrRefused(t *testing.T) {
 	}
 	args := brokertest.ServeArgs(t.TempDir(), "--definitions", file, "--definitions-strict", "--log-level", "error")
 	out, err := exec.Command(brokertest.Binary(t), args...).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "is not created: dest-uri is required") {
+	if err == nil || !strings.Contains(string(out), "is not created: src-queue or src-exchange is required") {
 		t.Errorf("strict: got %v, %s", err, out)
 	}
 }

@@ -22,7 +22,7 @@ const (
 	upstreamBody  = `{"value":` + upstreamValue + `}`
 )
 
-func (f *fixture) wantText(status int, method, path, body, part string) {
+func (f *fixture) wantAnswer(status int, method, path, body, part string) {
 	f.Helper()
 	if text := f.want(status, method, path, body); !strings.Contains(text, part) {
 		f.Errorf("%s %s %.200s: %.300s, want %s", method, path, body, text, part)
@@ -40,14 +40,14 @@ func TestOnlyTheOwnerAndAdministratorsReadABridgesPassword(t *testing.T) {
 	f.addUser("bob", []string{"policymaker", "monitoring"}, "/")
 	f.user = "ann"
 	f.want(201, "PUT", upstreamPath, upstreamBody)
-	f.wantText(200, "GET", upstreamPath, "", upstreamValue)
+	f.wantAnswer(200, "GET", upstreamPath, "", upstreamValue)
 	f.user = "guest"
-	f.wantText(200, "GET", "/api/parameters", "", upstreamValue)
+	f.wantAnswer(200, "GET", "/api/parameters", "", upstreamValue)
 	f.want(204, "DELETE", "/api/users/ann", "")
 	f.addUser("ann", []string{"policymaker"}, "/")
 	for _, f.user = range []string{"ann", "bob"} {
-		f.wantText(200, "GET", "/api/parameters", "", "amqp://ann:****@cloud.invalid")
-		f.wantText(400, "PUT", upstreamPath, f.want(200, "GET", upstreamPath, ""), "write the password")
+		f.wantAnswer(200, "GET", "/api/parameters", "", "amqp://ann:****@cloud.invalid")
+		f.wantAnswer(400, "PUT", upstreamPath, f.want(200, "GET", upstreamPath, ""), "write the password")
 	}
 }
 
@@ -100,13 +100,13 @@ func TestABridgeNeedsItsUsersPermissions(t *testing.T) {
 		{400, "read.old", "amqp://", `"dest-queue":"read.old"`, "the same queue"},
 	} {
 		body := fmt.Sprintf(`{"value":{"src-uri":"amqp://","src-queue":%q,"dest-uri":%q,%s}}`, c.from, c.to, c.target)
-		f.wantText(c.status, "PUT", fmt.Sprint("/api/parameters/shovel/%2F/s", i), body, c.part)
+		f.wantAnswer(c.status, "PUT", fmt.Sprint("/api/parameters/shovel/%2F/s", i), body, c.part)
 	}
 	f.user = "guest"
 	f.want(201, "PUT", upstreamPath, `{"value":{"uri":"amqps://cloud.invalid?certfile=c.pem"}}`)
 	const file = `{"parameters":[{"component":"federation-upstream","name":"new","value":{"uri":%q}}]}`
-	f.wantText(400, "POST", "/api/definitions/%2F", fmt.Sprintf(file, "amqp://banned.invalid"), "not this host")
-	f.wantText(400, "POST", "/api/definitions/%2F", fmt.Sprintf(file, "cloud.invalid"), "not a valid URI")
+	f.wantAnswer(400, "POST", "/api/definitions/%2F", fmt.Sprintf(file, "amqp://banned.invalid"), "not this host")
+	f.wantAnswer(400, "POST", "/api/definitions/%2F", fmt.Sprintf(file, "cloud.invalid"), "not a valid URI")
 	if got := len(slices.Collect(f.broker.Access().VHostParameters())); got != 3 {
 		t.Errorf("%d parameters", got)
 	}
@@ -114,7 +114,7 @@ func TestABridgeNeedsItsUsersPermissions(t *testing.T) {
 
 func TestParametersAreLimitedInSizeAndNumber(t *testing.T) {
 	f := newFixture(t)
-	f.wantText(400, "PUT", upstreamPath, `{"value":{"uri":"amqp://a:`+strings.Repeat("p", access.MaxVHostParameterSize)+`@h"}}`, "larger than 16384 bytes")
+	f.wantAnswer(400, "PUT", upstreamPath, `{"value":{"uri":"amqp://a:`+strings.Repeat("p", access.MaxVHostParameterSize)+`@h"}}`, "larger than 16384 bytes")
 	file := func(n int) string {
 		var sets []string
 		for i := range n {
@@ -122,10 +122,10 @@ func TestParametersAreLimitedInSizeAndNumber(t *testing.T) {
 		}
 		return `{"queues":[{"name":"q"}],"parameters":[` + strings.Join(sets, ",") + `]}`
 	}
-	f.wantText(400, "POST", "/api/definitions/%2F", file(access.MaxVHostParameters+1), "which is the limit")
+	f.wantAnswer(400, "POST", "/api/definitions/%2F", file(access.MaxVHostParameters+1), "which is the limit")
 	f.want(404, "GET", "/api/queues/%2F/q", "")
 	f.want(204, "POST", "/api/definitions/%2F", file(access.MaxVHostParameters))
-	f.wantText(400, "PUT", upstreamPath, upstreamBody, "which is the limit")
+	f.wantAnswer(400, "PUT", upstreamPath, upstreamBody, "which is the limit")
 	f.want(204, "PUT", "/api/parameters/federation-upstream-set/%2F/s0", `{"value":[{"upstream":"up"}]}`)
 }
 
@@ -186,6 +186,6 @@ func TestADefinitionsFileOwnsTheBridgesThatItNames(t *testing.T) {
 
 func TestBridgesWaitForTheClustersFeatureLevel(t *testing.T) {
 	f := newFixtureWith(t, broker.Config{Cluster: &grouptest.Cluster{Outdated: true}})
-	f.wantText(400, "PUT", upstreamPath, upstreamBody, "feature level 3")
-	f.wantText(400, "POST", "/api/definitions/%2F", `{"parameters":[{"component":"federation-upstream-set","name":"s","value":[]}]}`, "feature level 3")
+	f.wantAnswer(400, "PUT", upstreamPath, upstreamBody, "feature level 3")
+	f.wantAnswer(400, "POST", "/api/definitions/%2F", `{"parameters":[{"component":"federation-upstream-set","name":"s","value":[]}]}`, "feature level 3")
 }

@@ -138,9 +138,6 @@ func checkNames(faults *definitions.Faults, d *definitions.Definitions, next *ac
 	for _, p := range d.Policies {
 		vhost(p.Where, p.VHost)
 	}
-	for _, b := range d.Bridges {
-		vhost(b.Where, b.VHost)
-	}
 	for _, x := range d.Exchanges {
 		vhost(x.Where, x.VHost)
 	}

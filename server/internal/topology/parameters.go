@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"cmp"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -49,7 +51,8 @@ func planBridges(s *access.State, d, previous *definitions.Definitions) []access
 	defined := make(map[parameterName]bool)
 	for i := range d.Bridges {
 		p, differs := d.Bridges[i].In(s)
-		if defined[parameterName{p.VHost, p.Component, p.Name}] = true; differs {
+		defined[parameterName{p.VHost, p.Component, p.Name}] = true
+		if _, hostExists := s.VHost(p.VHost); hostExists && differs {
 			changes = append(changes, access.SetVHostParameter{Parameter: p})
 		}
 	}
@@ -64,26 +67,26 @@ func planBridges(s *access.State, d, previous *definitions.Definitions) []access
 	return append(removals, changes...) // removals make room
 }
 
-// checkBridges reports whether the bridges of d can be applied to next, and adds the cause to faults if not. A configured file must not
-// keep a cluster from serving while it is upgraded, so its bridges are skipped then.
+// checkBridges reports whether the bridges of d can be applied to next, and adds the causes to faults. Those of a configured file are
+// skipped instead: earlier versions ignored its bridges, and a cluster must serve while it is upgraded.
 func (r *Registry) checkBridges(faults, skipped *definitions.Faults, d, previous *definitions.Definitions, next *access.State) bool {
-	changes := planBridges(next, d, previous)
-	if len(d.Bridges) == 0 || faults.Err() != nil {
+	if len(d.Bridges) == 0 {
 		return true
 	}
-	last := d.Bridges[len(d.Bridges)-1].Where
-	if _, err := next.ValidWith(changes...); err != nil {
-		faults.Add(last, "%s", err)
-		return false
+	if d.Configured {
+		faults = skipped
 	}
-	if err := r.checkLevel(changes); err != nil {
-		if d.Configured {
-			faults = skipped
+	for _, b := range d.Bridges {
+		if _, ok := next.VHost(b.VHost); !ok {
+			faults.Add(b.Where, `virtual host %q not found; add it to "vhosts"`, b.VHost)
 		}
-		faults.Add(last, "%s", textOf(err))
-		return false
 	}
-	return true
+	changes := planBridges(next, d, previous)
+	_, err := next.ValidWith(changes...)
+	if err = cmp.Or(errors.Unwrap(err), r.checkLevel(changes)); err != nil {
+		faults.Add(d.Bridges[0].Where, "no shovel or upstream is changed: %s", textOf(err))
+	}
+	return err == nil
 }
 
 // defineBridges applies the bridges of d and returns the number of changes. It comes after the queues, or a shovel would declare them first,
