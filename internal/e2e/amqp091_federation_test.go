@@ -13,19 +13,24 @@ import (
 )
 
 // EXCH-01: the declarations and bindings that RabbitMQ makes when it federates a Millrace exchange.
-func TestExchangeForFederationPassesEverythingOn(t *testing.T) {
+func TestExchangeForFederationStopsLoops(t *testing.T) {
 	t.Parallel()
 	c := brokertest.New(t).Connect(t)
 	upstream := c.Exchange("upstream", "topic", brokertest.ExchangeSpec{Durable: true})
 	link := c.Exchange("link", "x-federation-upstream", brokertest.ExchangeSpec{Durable: true, AutoDelete: true, Internal: true, Args: amqp.Table{
-		"x-max-hops": int64(1), "x-downstream-name": "elsewhere", "x-downstream-vhost": "/", "x-internal-purpose": "federation",
+		"x-max-hops": int64(2), "x-downstream-name": "elsewhere", "x-downstream-vhost": "/", "x-internal-purpose": "federation",
 	}})
 	q := c.Queue("link", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-internal-purpose": "federation"}})
 	c.Bind(q, "", link, nil)
 	c.Must(c.ExchangeBind(link, "a.#", upstream, false, nil))
 	c.SendAll(upstream, "a.b", "1", "2")
 	c.Send(upstream, "b", "not bound")
-	c.WantBodies(q, "1", "2")
+	from := func(cluster string) amqp.Table { return amqp.Table{"cluster-name": cluster, "vhost": "/"} }
+	for body, trail := range map[string][]any{"3": {from("other")}, "returning": {from("elsewhere")}, "too far": {from("other"), from("third")}} {
+		c.SendMessage(upstream, "a.b", amqp.Publishing{Body: []byte(body), Headers: amqp.Table{"x-received-from": trail}})
+	}
+	c.Send(upstream, "a.b", "4")
+	c.WantBodies(q, "1", "2", "3", "4")
 }
 
 // testFederation makes a real RabbitMQ federate a Millrace exchange.
