@@ -22,5 +22,6 @@ const (
 	TicketToExchange Ticket = 2
 )
 
-// TicketFederated is [TicketToExchange] for a message that is new to the broker, so its CC and BCC headers are followed.
+// TicketFederated is [TicketToExchange] for a message that is new to the broker, so its CC and BCC headers are followed, and
+// queues and exchanges deduplicate it.
 const TicketFederated Ticket = 3

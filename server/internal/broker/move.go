@@ -19,7 +19,7 @@ import (
 // both cases. Its CC and BCC headers stay, but are not followed: those queues got their copies when it was first published.
 type Address struct {
 	Queue, Exchange, Key string
-	// Federated has CC and BCC followed after all, since the message has not been in this broker.
+	// Federated says that the message is new to this broker. Its CC and BCC are then followed after all, and it is deduplicated.
 	Federated bool
 }
 

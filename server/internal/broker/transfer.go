@@ -38,6 +38,9 @@ func (s *Session) routeTransferred(p *message.Message, to Address) (*state.Route
 	if err == nil {
 		err = cmp.Or(p.CheckExpiration(), copiesErr, c.checkUser(p))
 	}
+	if err == nil && to.Federated {
+		err = s.batch().IdentifyFederated(c.host, p, route)
+	}
 	if err != nil {
 		return nil, err
 	}

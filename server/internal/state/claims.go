@@ -127,20 +127,33 @@ func (b *Batch) IdentifyDue(h *Host, p *message.Message, r *Route) {
 }
 
 func (b *Batch) identified(p *message.Message) bool {
-	return b.claims != nil && b.claims.nextOf == p && (p.Numbered || p.Flags&(segment.FlagMoved|segment.FlagDeadLettered) == 0)
+	return b.claims != nil && b.claims.nextOf == p && (p.Numbered || p.Federated || p.Flags&(segment.FlagMoved|segment.FlagDeadLettered) == 0)
 }
 
-// IdentifyNumbered is Identify for a moved message whose producer and sequence number come beside it. Its headers are not read. The queues
-// in which exchanges hold messages check it too, because nothing tells the number later.
+// IdentifyFederated is Identify for a message that a federation link brings. A bad header must not block the link, so such a message is not
+// deduplicated. Nor are sequence numbers in headers checked: the link may send refused messages again after later ones.
+func (b *Batch) IdentifyFederated(h *Host, p *message.Message, r *Route) error {
+	p.Federated, p.Sequenced = true, false
+	if !b.mayHaveKeys(h, p, r) || b.identify(h, p, r) != nil || !b.identified(p) || !h.windows.full.Load() {
+		return nil
+	}
+	return b.checkRoom(h)
+}
+
+// IdentifyNumbered is Identify for a moved message whose producer and sequence number come beside it. It reads no headers, but keeps what
+// IdentifyFederated has found. The queues in which exchanges hold messages check it too, because nothing tells the number later.
 func (b *Batch) IdentifyNumbered(h *Host, p *message.Message, r *Route, producer []byte, sequence int64) error {
-	c := b.beginClaims()
+	if !p.Federated || !b.identified(p) {
+		b.beginClaims()
+	}
+	c := b.claims
 	if !r.Reached() {
 		return nil
 	}
 	key := dedup.Key{Fingerprint: dedup.Sum(producer), Value: sequence}
 	for i, q := range r.Queues {
 		c.next = append(c.next, claim{windowID: windowID{q, dedup.ByProducer}, key: key, guards: r.Queues[i : i+1], numbered: true})
-		c.next[i].setTransient(p, r)
+		c.next[len(c.next)-1].setTransient(p, r)
 	}
 	p.Numbered, c.nextOf, c.nextRoute = true, p, r
 	if !h.windows.full.Load() {
