@@ -25,7 +25,7 @@ func TestExchangeGetsWhatItsBindingsAskFor(t *testing.T) {
 	up.publish("b", "unwanted")
 	up.SendConfirmed("x", "a.1", amqp.Publishing{Body: []byte("1"), UserId: "guest", Headers: amqp.Table{"own": "kept"}})
 	up.SendConfirmed("x", "b", amqp.Publishing{Body: []byte("2"), Headers: amqp.Table{"CC": []any{"a.2"}}})
-	up.SendConfirmed("x", "b", amqp.Publishing{Body: []byte("3"), Headers: amqp.Table{"BCC": []any{"a.3"}}})
+	up.SendConfirmed("x", "a.3", amqp.Publishing{Body: []byte("3"), Headers: amqp.Table{"BCC": []any{"hidden"}}})
 	got := down.wantOnly("q", "1", "2", "3")
 	want := amqp.Table{"own": "kept", "x-received-from": []any{amqp.Table{
 		"uri": "amqp://" + up.AMQP, "exchange": "x", "redelivered": false, "cluster-name": "up", "vhost": "/",

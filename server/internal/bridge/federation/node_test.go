@@ -82,7 +82,7 @@ type linkStatus struct {
 func (n *node) links() (links []linkStatus) {
 	n.T.Helper()
 	n.API(n.T, "GET", "bridges", nil, &links)
-	return links
+	return slices.DeleteFunc(links, func(l linkStatus) bool { return l.State == "unused" })
 }
 
 // await polls until got returns want.
