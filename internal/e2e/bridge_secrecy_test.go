@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -18,8 +19,10 @@ func TestBridgePasswordsShowNowhere(t *testing.T) {
 	const password = "planted-4f1c"
 	site := brokertest.StartSite(t, nil, "--log-level", "debug")
 	b := site.Millrace
+	hexColumns := regexp.MustCompile(`\|\n\s*[0-9a-f ]+\|`) // between two lines of text in a hex dump
 	check := func(what, text, has string) {
 		t.Helper()
+		text = hexColumns.ReplaceAllString(text, "")
 		if at := strings.Index(text, password); at >= 0 {
 			t.Errorf("%s shows the password: %.300s", what, text[max(0, at-200):])
 		} else if !strings.Contains(text, has) {
@@ -82,7 +85,7 @@ func TestBridgePasswordsShowNowhere(t *testing.T) {
 	}
 	run("vhost_parameter.set mover in vhost /, shovel", "audit", "--since", "1h")
 	run("mover", "audit", "--json")
-	for format, has := range map[string]string{"human": "vhost_parameter.set", "json": "vhost_parameter.set", "raw": "moved", "hex": ""} {
+	for format, has := range map[string]string{"human": "vhost_parameter.set", "json": "vhost_parameter.set", "raw": "moved", "hex": "vhost_parameter.set"} {
 		run(has, "log", "cat", "--output", format)
 		run(has, "log", "tail", "--lines", "1000", "--output", format)
 	}

@@ -89,7 +89,7 @@ func (r *Renderer) human(e *Entry) {
 	}
 	if err != nil {
 		r.printf("  malformed: %s\n", safe(err.Error()))
-		r.dump(e.Record.Payload(), "    ")
+		r.dump(maskedPayload(e.Record), "    ")
 	}
 }
 
@@ -293,7 +293,7 @@ func (r *Renderer) change(change amqp.Table) {
 
 func (r *Renderer) hex(e *Entry) {
 	r.head(e)
-	octets := e.Record.Payload()
+	octets := maskedPayload(e.Record)
 	if p, err := e.Record.Publish(); err == nil {
 		r.route(e, &p, e.Record.Flags(), e.Queues)
 		b := r.body(&p, e.Record.Flags())

@@ -11,7 +11,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/history"
@@ -221,7 +220,7 @@ func (r *Renderer) json(e *Entry) {
 	if err := r.fields(o, e); err != nil {
 		o.text("error", err.Error())
 		o.key("payload_base64")
-		o.buffer = appendBase64(o.buffer, record.Payload())
+		o.buffer = appendBase64(o.buffer, maskedPayload(record))
 	}
 	o.close()
 	r.buffer = append(o.buffer, '\n')
@@ -406,7 +405,7 @@ func decodeChange(payload []byte) (amqp.Table, error) {
 	change, err := amqp.RawTable(payload).Decode()
 	if err == nil {
 		delete(change, "removed") // packed numbers, for an undo
-		for _, secret := range []string{"password_hash", schema.SecretValue} {
+		for _, secret := range secretFields {
 			if _, ok := change[secret]; ok {
 				change[secret] = "hidden"
 			}

@@ -206,7 +206,7 @@ func routeRows() []row {
 		route("PUT /api/parameters/{component=vhost-limits}/{vhost}/{parameter=limits}", administer|enter, changes, `{"value": {"max-queues": 1}}`),
 		route("DELETE /api/parameters/{component}/{vhost}/{parameter=rule}", administer|enter, changes),
 		route("GET /api/parameters/{component=federation-upstream}/{vhost}/{parameter=unused}", seePolicies, names),
-		route("GET /api/parameters/{component=federation-upstream}/{vhost}", administer|enter, shows(secretBridge)),
+		route("GET /api/parameters/{component=federation-upstream}/{vhost}", administer, shows(secretBridge)),
 		route("PUT /api/parameters/{component=federation-upstream}/{vhost}/{parameter=unused}", makePolicies|enter, changes, `{"value": {"uri": "amqp://"}}`),
 		route("PUT /api/parameters/{component=federation-upstream-set}/{vhost}/{parameter=some}", makePolicies|enter, changes, `{"value": []}`),
 		route("PUT /api/parameters/{component=shovel}/{vhost}/{parameter=new}", makePolicies|enter|read|write, changes, shovel),

@@ -207,7 +207,7 @@ func (v *tenant) snapshot(global bool) *snapshot {
 			return
 		}
 		for _, e := range entries {
-			if line := section + " " + string(e); !belongsToActor(line) {
+			if line := section + " " + string(e); section == "parameters" || !belongsToActor(line) { // a parameter names its owner
 				s.lines = append(s.lines, line)
 			}
 		}
