@@ -50,7 +50,7 @@ func TestBridgesAreListedWithRabbitMQsFields(t *testing.T) {
 			"error":"refused","type":"exchange","exchange":"events","upstream_exchange":"news",` + place + `}]`,
 		"/api/federation-links/other/state/down":         `[]`,
 		"/api/federation-links/%2F?columns=queue,status": `[{"status":"error"},{"queue":"jobs","status":"running"}]`,
-		"/api/bridges?name=out&columns=state,cause,from,backlog": `[{"state":"stalled","cause":"low on disk","backlog":9,
+		"/api/bridges?name=out&columns=state,cause,from,backlog": `[{"state":"stalled","cause":"low on disk","backlog":11,
 			"from":{"protocol":"amqp091","queue":"q"}}]`,
 	} {
 		var wanted any

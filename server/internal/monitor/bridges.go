@@ -11,7 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
-// Bridge is a shovel or a federation link at one moment.
+// Bridge is a shovel or a federation link at one moment. Its Backlog includes the pending messages, or a stalled link would hide as
+// many as its prefetch count.
 type Bridge struct {
 	bridge.Status
 	// Measured is false until the link has been watched for long enough to have rates.
@@ -44,6 +45,9 @@ func (b *bridgeSamples) look(now int64, links func() []bridge.Status) []Bridge {
 	current := links()
 	all, kept := make([]Bridge, len(current)), make(map[bridge.Key]*bridgeSeries, len(current))
 	for i, l := range current {
+		if l.Backlog != bridge.Unknown {
+			l.Backlog += l.Pending
+		}
 		s := b.of[l.Key]
 		if s == nil || now-s.at > staleBridgeSample || l.Forwarded < s.last.forwarded { // a link that was made again counts from 0
 			s = &bridgeSeries{}

@@ -27,12 +27,12 @@ func bridgeStatusRows() []row {
 	return rows
 }
 
-// addFailingBridges adds a shovel and a federation link that read from a missing virtual host, so that they change nothing.
+// addFailingBridges adds a shovel and a federation link that change nothing, because they try TLS on the broker's plain port.
 func (v *tenant) addFailingBridges() {
-	const missing = "amqp:///missing-" + secretName
-	v.admin("PUT /api/parameters/shovel/{vhost}/mover", `{"value": {"src-uri": "`+missing+`", "src-queue": "q", "dest-uri": "`+missing+`",
+	uri := "amqps://" + v.addresses["amqp"] + "/" + secretName
+	v.admin("PUT /api/parameters/shovel/{vhost}/mover", `{"value": {"src-uri": "`+uri+`", "src-queue": "q", "dest-uri": "`+uri+`",
 		"dest-queue": "r", "reconnect-delay": 0}}`)
-	v.admin("PUT /api/parameters/federation-upstream/{vhost}/far", `{"value": {"uri": "`+missing+`", "reconnect-delay": 0}}`)
+	v.admin("PUT /api/parameters/federation-upstream/{vhost}/far", `{"value": {"uri": "`+uri+`", "reconnect-delay": 0}}`)
 	v.admin("PUT /api/policies/{vhost}/federate", `{"pattern": "^events$", "priority": 9, "definition": {"federation-upstream": "far"}}`)
 }
 
