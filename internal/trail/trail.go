@@ -22,12 +22,13 @@ func Check(headers amqp.RawTable, cluster, vhost string) (hops int, visited bool
 	for entries.Next() {
 		hops++
 		entry, _ := entries.Value().Table()
-		visited = visited || hasText(entry, ClusterField, cluster) && hasText(entry, VHostField, vhost)
+		visited = visited || HasText(entry, ClusterField, cluster) && HasText(entry, VHostField, vhost)
 	}
 	return hops, visited
 }
 
-func hasText(entry amqp.RawTable, field, want string) bool {
+// HasText reports whether a field of an entry is the given string.
+func HasText(entry amqp.RawTable, field, want string) bool {
 	value, _, _ := entry.Lookup(field)
 	text, ok := value.Longstr()
 	return ok && string(text) == want

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/amqp1test"
@@ -53,18 +52,6 @@ func (s site) addShovel(t *testing.T, name string, parts ...object) (remove func
 	path := "parameters/shovel/%2F/" + name
 	s.API(t, http.MethodPut, path, object{"value": value}, nil)
 	return func() { s.API(t, http.MethodDelete, path, nil, nil) }
-}
-
-// await asks the API until its answer contains want.
-func (s site) await(t *testing.T, path, want string) {
-	t.Helper()
-	var answer any
-	for deadline, tick := time.Now().Add(30*time.Second), time.Tick(10*time.Millisecond); time.Now().Before(deadline); <-tick {
-		if s.API(t, http.MethodGet, path, nil, &answer); strings.Contains(fmt.Sprint(answer), want) {
-			return
-		}
-	}
-	t.Fatalf("%s gives %v, want %q in it", path, answer, want)
 }
 
 // samples are messages that a conversion to AMQP 0-9-1 alone would change.
@@ -117,7 +104,7 @@ func TestEveryPairOfProtocolsKeepsSectionsAndOrder(t *testing.T) {
 				}
 				d.Accept()
 			}
-			from.await(t, "queues/%2F/"+name, " messages:0 ")
+			from.AwaitText(t, "queues/%2F/"+name, " messages:0 ")
 			remove()
 		}
 	}
@@ -141,7 +128,7 @@ func TestEveryAckModeMovesMoreThanTheCredit(t *testing.T) {
 				t.Fatalf("%s: message %d is %q", mode, i, got)
 			}
 		}
-		s.await(t, "queues/%2F/"+mode, " messages:0 ")
+		s.AwaitText(t, "queues/%2F/"+mode, " messages:0 ")
 	}
 }
 
@@ -155,14 +142,14 @@ func TestUnroutableAndRejectedMessagesWaitAtNoCostToTheDeliveryLimit(t *testing.
 			object{"dest-protocol": "amqp10", "dest-uri": "amqp://", "dest-address": "/exchanges/amq.direct/k"})
 	}
 	remove := add()
-	s.await(t, "bridges", "reaches no queue")
+	s.AwaitText(t, "bridges", "reaches no queue")
 	remove()
-	s.await(t, "queues/%2F/in", " messages_ready:2 ")
+	s.AwaitText(t, "queues/%2F/in", " messages_ready:2 ")
 
 	add()
 	target := s.client.DeclareQueue("out", amqp1test.Strings("x-max-length", int64(1), "x-overflow", "reject-publish"))
 	s.client.Bind("out", "amq.direct", "k")
-	s.await(t, "bridges", "rejected a message")
+	s.AwaitText(t, "bridges", "rejected a message")
 	out := s.session.Receiver(target)
 	for _, want := range []string{"a", "b"} {
 		d := out.Take()
@@ -191,8 +178,8 @@ func TestShovelEditsMessagesAndDeletesItself(t *testing.T) {
 			d.Annotation("x-opt-shovel-name") != "once" || d.Annotation("x-opt-shovelled-timestamp") == nil {
 			t.Errorf("through %s the message arrives as %q", uri, d.Payload)
 		}
-		s.await(t, "parameters/shovel", "[]")
-		s.await(t, "queues/%2F/q", fmt.Sprintf(" messages_ready:%d ", i+1))
+		s.AwaitText(t, "parameters/shovel", "[]")
+		s.AwaitText(t, "queues/%2F/q", fmt.Sprintf(" messages_ready:%d ", i+1))
 	}
 }
 
@@ -206,7 +193,7 @@ func TestRefusalsAreShownWithoutThePassword(t *testing.T) {
 		{s.uri(), "missing", "amqp:not-found"},
 	} {
 		s.addShovel(t, "s", end("src", "amqp10", c.uri, c.queue), end("dest", "amqp10", "amqp://", "q"))
-		s.await(t, "bridges", c.cause)
+		s.AwaitText(t, "bridges", c.cause)
 		var status any
 		if s.API(t, http.MethodGet, "bridges", nil, &status); strings.Contains(fmt.Sprint(status), "hunter2") {
 			t.Errorf("the status shows the password: %v", status)

@@ -125,16 +125,8 @@ func (l exchangeLink) ensureUpstreamExchange(s *site, uri spec.URI) error {
 	if exists, err := s.hasExchange(l.Remote); exists || err != nil {
 		return err
 	}
-	for _, d := range l.delegates {
-		if !uri.IsLocal() {
-			break
-		}
-		err := d.check(l.broker.Control(), uri.VHost, func(permits *access.Cache) error {
-			return permits.Check(access.Configure, access.Exchange(l.Remote))
-		})
-		if err != nil {
-			return err
-		}
+	if err := l.checkDeclaration(uri, access.Exchange(l.Remote)); err != nil {
+		return err
 	}
 	x := l.exchange
 	x.Name = l.Remote

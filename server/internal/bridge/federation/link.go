@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/broker"
@@ -24,9 +25,6 @@ func Plan(b *broker.Broker, vh *broker.VHost) (plans []bridge.Plan, follows bool
 	}
 	inventory := vh.Inventory()
 	for w := range wantedLinks(vh.Host.Host, &inventory, u) {
-		if w.Kind == bridge.FederatedQueue {
-			continue
-		}
 		p := link{w, b, vh}.plan()
 		if len(plans) >= maxRunning {
 			p.Version, p.ReconnectDelay = "", 0
@@ -47,14 +45,20 @@ type link struct {
 }
 
 func (l link) plan() bridge.Plan {
-	source, destination := bridge.End{Protocol: string(spec.AMQP091)}, bridge.End{Protocol: string(spec.AMQP091)}
-	source.Exchange, destination.Exchange = l.Remote, l.Local
-	return bridge.Plan{
+	end := bridge.End{Protocol: string(spec.AMQP091)}
+	p := bridge.Plan{
 		Key: l.Key, Owner: l.parameter.Owner, ReconnectDelay: l.upstream.ReconnectDelay,
-		Version: fmt.Sprint(l.version, l.exchange.Type, l.exchange.Arguments, l.checkDelegates(false)), // the link restarts when a delegate loses or gains a permission
-		Source:  source.At(l.upstream.URIs[0]), Destination: destination.At(spec.LocalURI(l.VHost)),
-		Link: exchangeLink{l},
+		Version: fmt.Sprint(l.version, l.checkDelegates(false)), // the link restarts when a delegate loses or gains a permission
+		Source:  end.At(l.upstream.URIs[0]), Destination: end.At(spec.LocalURI(l.VHost)),
 	}
+	if l.Kind == bridge.FederatedQueue {
+		p.Source.Queue, p.Destination.Queue, p.Link = l.Remote, l.Local, queueLink{l}
+		p.Version += fmt.Sprint(" ", l.queue.ID)
+	} else {
+		p.Source.Exchange, p.Destination.Exchange, p.Link = l.Remote, l.Local, exchangeLink{l}
+		p.Version += fmt.Sprint(" ", l.exchange.Type, l.exchange.Arguments)
+	}
+	return p
 }
 
 // checkDelegates refuses a link that would give a user more than the user's own permissions. Only an attempt may wait for the server of an
@@ -65,6 +69,19 @@ func (l link) checkDelegates(external bool) error {
 			continue
 		}
 		if err := d.mayRun(l.broker.Control(), l.wanted); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkDeclaration refuses to declare something at an upstream in this broker, unless the delegates may do that.
+func (l link) checkDeclaration(uri spec.URI, what access.Resource) error {
+	if !uri.IsLocal() {
+		return nil
+	}
+	for _, d := range l.delegates {
+		if err := d.check(l.broker.Control(), uri.VHost, func(permits *access.Cache) error { return permits.Check(access.Configure, what) }); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/policy"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
@@ -31,6 +32,7 @@ type wanted struct {
 	bridge.Key
 	*choice
 	exchange router.Exchange // the local one, of a federated exchange
+	queue    *queue.Queue    // the local one, of a federated queue
 }
 
 // upstreams holds the federation parameters of a virtual host.
@@ -118,11 +120,11 @@ func wantedLinks(h *state.Host, inventory *state.Inventory, u upstreams) iter.Se
 	}
 	return func(yield func(wanted) bool) {
 		seen := make(map[bridge.Key]bool)
-		offer := func(kind bridge.Kind, local string, chosen []choice, x router.Exchange) (more bool) {
+		offer := func(kind bridge.Kind, local string, chosen []choice, x router.Exchange, q *queue.Queue) (more bool) {
 			for i := range chosen {
 				c := &chosen[i]
 				key := bridge.Key{Kind: kind, VHost: h.Name, Name: c.parameter.Name, Local: local, Remote: c.remoteName(kind, local)}
-				if !seen[key] && !yield(wanted{key, c, x}) {
+				if !seen[key] && !yield(wanted{key, c, x, q}) {
 					return false
 				}
 				seen[key] = true
@@ -134,7 +136,7 @@ func wantedLinks(h *state.Host, inventory *state.Inventory, u upstreams) iter.Se
 				break
 			}
 			_, applied := inventory.Policies.EffectiveExchange(x.Name, x.Arguments) // none applies to the default exchange
-			if !x.Internal && !offer(bridge.FederatedExchange, x.Name, byPolicy[applied.Policy], x) {
+			if !x.Internal && !offer(bridge.FederatedExchange, x.Name, byPolicy[applied.Policy], x, nil) {
 				return
 			}
 		}
@@ -143,8 +145,9 @@ func wantedLinks(h *state.Host, inventory *state.Inventory, u upstreams) iter.Se
 				break
 			}
 			_, applied := inventory.SettingsOf(h, &q.Declaration)
-			if _, internal := q.Arguments[purposeArgument]; !internal && !q.Stream &&
-				!offer(bridge.FederatedQueue, name, byPolicy[applied.Policy], router.Exchange{}) {
+			// A stream's consumers take nothing away, and a name that the broker made means nothing at the upstream.
+			if _, internal := q.Arguments[purposeArgument]; !internal && !q.Stream && !q.ServerNamed &&
+				!offer(bridge.FederatedQueue, name, byPolicy[applied.Policy], router.Exchange{}, q) {
 				return
 			}
 		}
