@@ -1,0 +1,215 @@
+package bridge_test
+
+import (
+	"fmt"
+	"reflect"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server"
+)
+
+func TestShovelMovesMessagesInOrder(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	for i, c := range []struct {
+		from, to *site
+		settings object
+	}{
+		{near, near, object{}},
+		{near, near, object{"src-protocol": "local", "dest-protocol": "local", "src-prefetch-count": 1}},
+		{near, far, object{"dest-uri": far.uri("guest")}},
+		{far, near, object{"src-uri": far.uri("guest"), "ack-mode": "on-publish"}},
+		{far, far, object{"src-uri": far.uri("guest"), "dest-uri": far.uri("guest"), "ack-mode": "no-ack"}},
+	} {
+		from, to := fmt.Sprint("from", i), fmt.Sprint("to", i)
+		c.settings["src-queue"], c.settings["dest-queue"] = from, to
+		c.from.fill(from, numbered(20)...)
+		near.setShovel("guest", c.settings)
+		near.awaitForwarded(20)
+		c.to.take(to, numbered(20)...)
+		near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+		c.from.WantReady(from, 0)
+	}
+}
+
+func TestShovelDeclaresOnlyWhatIsMissing(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	s.setShovel("guest", object{"src-predeclared": true, "dest-queue-args": object{"x-queue-type": "quorum"}})
+	s.awaitCause("no queue 'from'")
+	s.Declare("from", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-max-priority": 3}})
+	s.setShovel("guest", object{"src-queue-args": object{"x-max-length": 1}})
+	s.awaitRunning()
+	var to struct {
+		Type    string
+		Durable bool
+	}
+	if s.API(t, "GET", "queues/%2F/to", nil, &to); to.Type != "quorum" || !to.Durable {
+		t.Errorf("the destination is %+v", to)
+	}
+}
+
+func TestShovelBetweenExchanges(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{DefaultQueueType: "quorum"})
+	s.fill("to")
+	s.Bind("to", "a.b", "amq.direct", nil)
+	settings := object{"src-queue": nil, "src-exchange": "amq.topic", "src-exchange-key": "a.*", "dest-queue": nil, "dest-exchange": "amq.direct"}
+	s.setShovel("guest", settings)
+	s.awaitRunning()
+	s.publish("amq.topic", "other", "not bound")
+	s.publish("amq.topic", "a.b", "keeps its key")
+	s.publish("amq.topic", "a.c", "waits for a binding")
+	s.take("to", "keeps its key")
+	s.awaitCause("reached no queue")
+	s.Bind("to", "a.c", "amq.direct", nil)
+	s.take("to", "waits for a binding")
+
+	settings["dest-exchange-key"] = "a.b"
+	s.setShovel("guest", settings)
+	s.awaitRunning()
+	s.publish("amq.topic", "a.d", "gets another key")
+	s.take("to", "gets another key")
+}
+
+func TestShovelAddsHeadersAndOverwritesProperties(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	near.API(t, "PUT", "cluster-name", object{"name": "near"}, nil)
+	near.fill("from")
+	near.SendConfirmed("", "from", amqp.Publishing{
+		Body: []byte("m"), AppId: "old", MessageId: "kept", Headers: amqp.Table{"mine": "kept", "x-shovelled": []any{amqp.Table{"shovel-name": "earlier"}}},
+	})
+	began := time.Now().Unix()
+	near.setShovel("guest", object{
+		"dest-uri": far.uri("guest"), "dest-add-forward-headers": true, "dest-add-timestamp-header": true,
+		"dest-publish-properties": object{"app_id": "new", "delivery_mode": 2, "priority": 4, "timestamp": 1234, "user_id": "guest"},
+	})
+	near.awaitForwarded(1)
+	m := far.Fetch("to")
+	if m.AppId != "new" || m.MessageId != "kept" || m.DeliveryMode != 2 || m.Priority != 4 || m.Timestamp.Unix() != 1234 || m.UserId != "guest" {
+		t.Errorf("properties: %+v", m)
+	}
+	if at, _ := m.Headers["x-shovelled-timestamp"].(int64); at < began || at > time.Now().Unix() {
+		t.Errorf("x-shovelled-timestamp is %v", m.Headers["x-shovelled-timestamp"])
+	}
+	delete(m.Headers, "x-shovelled-timestamp")
+	want := amqp.Table{"mine": "kept", "x-shovelled": []any{
+		amqp.Table{
+			"shovelled-by": "near", "shovel-type": "dynamic", "shovel-name": "s", "shovel-vhost": "/",
+			"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://" + far.AMQP, "dest-queue": "to",
+		},
+		amqp.Table{"shovel-name": "earlier"},
+	}}
+	if !reflect.DeepEqual(m.Headers, want) {
+		t.Errorf("headers:\n got %v\nwant %v", m.Headers, want)
+	}
+}
+
+func TestShovelKeepsAUserIDOnlyIfItsOwnerMayClaimIt(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	s.addUser("maker", "policymaker")
+	s.addUser("actor", "policymaker,impersonator")
+	for owner, want := range map[string]string{"guest": "guest", "actor": "guest", "maker": ""} {
+		s.fill(owner)
+		s.SendConfirmed("", owner, amqp.Publishing{UserId: "guest"})
+		s.setShovel(owner, object{"src-queue": owner})
+		s.awaitForwarded(1)
+		if got := s.Fetch("to").UserId; got != want {
+			t.Errorf("a shovel of %s gives user_id %q, want %q", owner, got, want)
+		}
+	}
+}
+
+func TestShovelDeletesItself(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	s.fill("from", numbered(5)...)
+	s.fill("to")
+	for _, c := range []struct {
+		after any
+		moved int
+	}{{0, 0}, {2, 2}, {"queue-length", 5}, {"queue-length", 5}} {
+		s.setShovel("guest", object{"src-delete-after": c.after})
+		s.awaitGone()
+		s.WantReady("to", c.moved)
+		s.WantReady("from", 5-c.moved)
+	}
+	s.take("to", numbered(5)...)
+}
+
+func TestShovelKeepsItsCountAcrossARestart(t *testing.T) {
+	t.Parallel()
+	for _, after := range []any{5, "queue-length"} {
+		s := newSite(t, server.Config{})
+		s.fill("from", numbered(5)...)
+		s.fill("to")
+		s.API(t, "PUT", "policies/%2F/full", object{"pattern": "^to$", "definition": object{"max-length": 3, "overflow": "reject-publish"}}, nil)
+		s.setShovel("guest", object{"src-delete-after": after})
+		s.awaitForwarded(3)
+		s.fill("from", "later", "later", "later")
+		s = s.restart()
+		s.API(t, "DELETE", "policies/%2F/full", nil, nil)
+		s.awaitGone()
+		s.WantReady("to", 5)
+		s.WantReady("from", 3)
+	}
+}
+
+func TestShovelGoesOnInAStream(t *testing.T) {
+	t.Parallel()
+	for name, arguments := range map[string]any{"from the first": object{"x-stream-offset": "first"}, "from the next": nil} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, server.Config{})
+			_, err := s.QueueDeclare("from", true, false, false, false, amqp.Table{"x-queue-type": "stream"})
+			s.Must(err)
+			s.publish("", "from", "before")
+			s.setShovel("guest", object{"src-consumer-args": arguments})
+			if s.awaitRunning(); arguments != nil {
+				s.take("to", "before")
+			}
+			s.publish("", "from", "one")
+			s.take("to", "one")
+			s.WantReady("to", 0) // so that the broker has read the acknowledgement
+			s = s.restart()
+			s.publish("", "from", "two")
+			s.take("to", "two")
+		})
+	}
+}
+
+func TestShovelDeclaresDeletedQueuesAgain(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	s.setShovel("guest", nil)
+	s.awaitRunning()
+	s.API(t, "DELETE", "queues/%2F/to", nil, nil)
+	s.fill("from", numbered(50)...)
+	s.awaitForwarded(50)
+	s.take("to", numbered(50)...)
+
+	s.API(t, "DELETE", "queues/%2F/from", nil, nil)
+	s.fill("from", "in the new source")
+	s.take("to", "in the new source")
+}
+
+func TestACleanStopDoublesNothing(t *testing.T) {
+	t.Parallel()
+	const messages = 3000
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	near.fill("from", numbered(messages)...)
+	far.fill("to")
+	// The ends of AMQP 1.0 number no messages, so only the stop keeps them from being sent again.
+	near.setShovel("guest", object{
+		"src-prefetch-count": 20, "dest-uri": far.uri("guest"), "dest-protocol": "amqp10", "dest-queue": nil, "dest-address": "/queues/to",
+	})
+	near.awaitThat("the first messages", func(b shown) bool { return b.Forwarded > 0 })
+	near = near.restart()
+	near.fill("from", "last")
+	far.NewConsumer("to", brokertest.ConsumerSpec{}).WantBodies(append(numbered(messages), "last")...)
+}
