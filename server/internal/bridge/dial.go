@@ -24,7 +24,7 @@ const readSize = 64 << 10
 // Dial connects to the first of the alternatives that lets the link log in with AMQP 0-9-1. The connection ends with ctx, or with the
 // attempt.
 func (a *Attempt) Dial(ctx context.Context, side Side, uris []spec.URI) (*client.Conn, error) {
-	return TryEach(ctx, side, uris, func(u spec.URI) (*client.Conn, error) { return a.DialOne(ctx, side, u) })
+	return TryEach(ctx, uris, func(u spec.URI) (*client.Conn, error) { return a.DialOne(ctx, side, u) })
 }
 
 // DialOne is Dial for one of the alternatives. Its error does not name the side.
@@ -47,7 +47,7 @@ func (a *Attempt) DialLocal(ctx context.Context, side Side) (*client.Conn, error
 }
 
 // TryEach calls open for one alternative after the other, until it succeeds. Its error has the causes of all.
-func TryEach[T any](ctx context.Context, side Side, uris []spec.URI, open func(spec.URI) (T, error)) (opened T, err error) {
+func TryEach[T any](ctx context.Context, uris []spec.URI, open func(spec.URI) (T, error)) (opened T, err error) {
 	var all error
 	for _, u := range uris {
 		if opened, err = open(u); err == nil || ctx.Err() != nil {

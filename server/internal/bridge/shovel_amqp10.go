@@ -16,7 +16,7 @@ func (s *shovel) source10(a *Attempt) forward.OpenSource {
 		Native: s.Destination.Protocol == spec.AMQP10,
 	}
 	return func(ctx context.Context) (forward.Source, error) {
-		return TryEach(ctx, Source, s.Source.URIs, func(u spec.URI) (forward.Source, error) {
+		return TryEach(ctx, s.Source.URIs, func(u spec.URI) (forward.Source, error) {
 			socket, err := a.Connect(ctx, Source, u)
 			if err != nil {
 				return nil, err
@@ -35,7 +35,7 @@ func (s *shovel) destination10(a *Attempt, onlyUser string) forward.OpenDestinat
 	}
 	config.Edits.OnlyUser = onlyUser
 	return func(ctx context.Context, feedback forward.Feedback) (forward.Destination, error) {
-		return TryEach(ctx, Destination, to.URIs, func(u spec.URI) (forward.Destination, error) {
+		return TryEach(ctx, to.URIs, func(u spec.URI) (forward.Destination, error) {
 			socket, err := a.Connect(ctx, Destination, u)
 			if err != nil {
 				return nil, err

@@ -90,7 +90,7 @@ func (l link) checkDeclaration(uri spec.URI, what access.Resource) error {
 
 // dialUpstream connects to the first of the upstream's URIs that works, and returns that too.
 func (l link) dialUpstream(ctx context.Context, a *bridge.Attempt) (conn *client.Conn, uri spec.URI, err error) {
-	conn, err = bridge.TryEach(ctx, bridge.Source, l.upstream.URIs, func(u spec.URI) (*client.Conn, error) {
+	conn, err = bridge.TryEach(ctx, l.upstream.URIs, func(u spec.URI) (*client.Conn, error) {
 		uri = u
 		return a.DialOne(ctx, bridge.Source, u)
 	})
