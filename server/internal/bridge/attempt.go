@@ -53,17 +53,11 @@ func newAttempt(ctx context.Context, s *Supervisor, j *job) (*Attempt, error) {
 
 // ownerOf returns the login of a link's owner, who must still be allowed to create the link. It may wait for a login service.
 func (s *Supervisor) ownerOf(p *Plan) (access.Login, error) {
-	b := s.cfg.Broker
-	login, err := b.Control().OwnerLogin(p.Owner, p.VHost, time.Now())
-	switch {
-	case err != nil || login.MayAdminister():
-		return login, err
-	case !login.MaySetPolicies():
-		return login, fmt.Errorf("its owner %q no longer has the policymaker tag", login.Name)
-	case !login.MayEnter(b.Access(), p.VHost):
-		return login, fmt.Errorf("its owner %q may no longer access virtual host %q", login.Name, p.VHost)
+	login, err := s.cfg.Broker.Control().OwnerLogin(p.Owner, p.VHost, time.Now())
+	if err == nil && !login.MaySetPolicies() {
+		err = fmt.Errorf("its owner %q no longer has the policymaker tag", login.Name)
 	}
-	return login, nil
+	return login, err
 }
 
 // Owner returns the user as whom the link acts at this broker.

@@ -7,11 +7,11 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server"
-	"github.com/millrace-mq/millrace/server/internal/servertest"
 )
 
 // wantConnectionsOf waits until the shovel's two connections are listed for a user.
@@ -35,7 +35,7 @@ func TestShovelStopsAndResumesWithItsOwnersRights(t *testing.T) {
 	for cause, withdraw := range map[string]func(){
 		"read access to queue 'from'": func() { s.permit("maker", ".*", "^$") },
 		"write access to exchange":    func() { s.permit("maker", "^$", ".*") },
-		"may no longer access":        func() { s.API(t, "DELETE", "permissions/%2F/maker", nil, nil) },
+		"no access to virtual host":   func() { s.API(t, "DELETE", "permissions/%2F/maker", nil, nil) },
 		"the policymaker tag":         func() { s.addUser("maker", "management") },
 	} {
 		withdraw()
@@ -93,14 +93,20 @@ func TestALocalURIWithAPasswordLogsIn(t *testing.T) {
 	s.wantConnectionsOf("worker")
 }
 
-func TestALocalEndNeedsNoPasswordMechanism(t *testing.T) {
+func TestALocalEndNeedsNoPortAndNoPassword(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, server.Config{})
 	s.fill("from", "m")
 	s.Must(s.Stop())
 	cfg := s.Server.Config
-	cfg.Mechanisms = []string{"ANONYMOUS"}
-	s = &site{Server: servertest.Start(t, cfg), Client: s.Client, t: t}
+	cfg.Listen, cfg.Mechanisms = "", []string{"ANONYMOUS"}
+	onlyMQTT, err := server.Open(cfg)
+	s.Must(err)
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = onlyMQTT.Serve() })
+	defer serving.Wait()
+	defer func() { s.Must(onlyMQTT.Shutdown()) }()
+	s.HTTP = onlyMQTT.HTTPAddr().String()
 	s.setShovel("guest", nil)
 	s.awaitForwarded(1)
 }
