@@ -3,6 +3,7 @@ package bridge
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -78,7 +79,10 @@ func (o *once) prepare(_ context.Context, batch []*forward.Message) error {
 	}
 
 	o.mu.Lock()
-	o.mu.ledger = ledger
+	if o.mu.ledger = ledger; ledger.Full() {
+		o.mu.Unlock()
+		return errors.New("source: the broker does not confirm that its acknowledgements are safe")
+	}
 	for _, m := range batch {
 		if !m.Dropped {
 			m.Stamp = ledger.Number(m.Origin.Message, m.Tag)

@@ -26,6 +26,9 @@ var usualLimits = limits{
 	origins: 128 << 10, pages: 16 << 10, age: 48 * time.Hour,
 }
 
+// maxDeliveries is several times what is in flight, or waits to be safe, at full speed.
+const maxDeliveries = 32 << 10
+
 // Change stores a page under a name, or removes it if Value is nil.
 type Change struct {
 	Name  string
@@ -95,6 +98,9 @@ func (l *Ledger) Number(origin amqp.Token, tag uint64) amqp.Stamp {
 	l.deliveries = append(l.deliveries, delivery{at, tag})
 	return amqp.Stamp{Kind: amqp.StampNumbered, Name: at.page.producer, Number: at.page.first + uint64(at.index)}
 }
+
+// Full reports whether the source has left more deliveries unsettled than a working one does. The ledger must not be used any more then.
+func (l *Ledger) Full() bool { return len(l.deliveries) > maxDeliveries }
 
 // pageWithRoom returns the page for the next number.
 func (l *Ledger) pageWithRoom() *page {

@@ -251,9 +251,19 @@ func TestASteadyLinkKeepsOneProducerAndFewPages(t *testing.T) {
 				t.Fatalf("batches of %d: %d pages are stored", batch, len(w.pages))
 			}
 		}
-		if w.ledger.producer != first {
-			t.Errorf("batches of %d: the producer has changed", batch)
+		if w.ledger.producer != first || w.ledger.Full() {
+			t.Errorf("batches of %d: the producer has changed, or the ledger is full", batch)
 		}
+	}
+}
+
+func TestASourceThatSettlesNothingFillsTheLedger(t *testing.T) {
+	w := newWorld(t, 1)
+	w.reconnect()
+	w.publish(maxDeliveries + 1)
+	w.deliver(maxDeliveries+1, false)
+	if w.ledger.Acked(w.tag); !w.ledger.Full() {
+		t.Error("the ledger is not full")
 	}
 }
 
