@@ -65,9 +65,6 @@ func (p *publisher) Send(m *Message) error {
 	return err
 }
 
-// Stamps reports whether the broker gets the stamps of messages.
-func (p *publisher) Stamps() bool { return p.stamps }
-
 // Flush implements [Destination].
 func (p *publisher) Flush() error { return p.client.Flush() }
 

@@ -27,7 +27,9 @@ type Attempt struct {
 	lasting    context.Context // the attempt's connections close when it ends
 	end        func()
 
-	localDestination atomic.Bool // the last connection to the destination is one inside the process
+	// Of the last connection to the destination.
+	localDestination  atomic.Bool // it is one inside the process
+	destinationStamps atomic.Bool // see [client.Conn.Stamps]
 
 	mu struct { // a leaf lock
 		sync.Mutex

@@ -38,7 +38,11 @@ func (a *Attempt) DialOne(ctx context.Context, side Side, u spec.URI) (*client.C
 		address.Host, config.Heartbeat = u.Address(), (u.Heartbeat + time.Second - 1).Truncate(time.Second)
 		config.External = len(u.Mechanisms) > 0 && u.Mechanisms[0] == spec.External
 	}
-	return client.Dial(ctx, address, config)
+	conn, err := client.Dial(ctx, address, config)
+	if err == nil && side == Destination {
+		a.destinationStamps.Store(conn.Stamps())
+	}
+	return conn, err
 }
 
 // DialLocal is Dial for the link's own virtual host.

@@ -14,7 +14,7 @@ import (
 )
 
 // ExactlyOnce wraps the openers of one call of [forward.Run], and sets the Prepare of its options. The source must be a
-// [forward.Consumer] with Transfer, the destination must come from [forward.Publish], and messages need a ticket.
+// [forward.Consumer] with Transfer, the destination must be [forward.Publish] on a connection from [Attempt.Dial], and messages need a ticket.
 //
 // If both ends are this broker, each publish then names the delivery that it settles. If one is another Millrace, it has a sequence
 // number. With other ends or ack modes nothing changes.
@@ -35,8 +35,7 @@ func (a *Attempt) ExactlyOnce(source forward.OpenSource, destination forward.Ope
 			if err != nil {
 				return nil, err
 			}
-			stamped, ok := opened.(interface{ Stamps() bool })
-			o.stamps = ok && stamped.Stamps()
+			o.stamps = a.destinationStamps.Load()
 			o.toHere = o.stamps && a.localDestination.Load()
 			return onceDestination{opened, o}, nil
 		}
