@@ -37,6 +37,11 @@ var durableQueues = map[string]amqp.Table{
 	"dead-letters": {"x-single-active-consumer": true},
 	backlogQueue:   {"x-single-active-consumer": true, "x-message-ttl": longTTL.Milliseconds()},
 	streamQueue:    {"x-queue-type": "stream", "x-max-length-bytes": 4 << 20, "x-stream-max-segment-size-bytes": 128 << 10},
+
+	localShovel:              nil,
+	remoteShovel:             {"x-queue-type": "quorum"},
+	localShovel + shovelled:  {"x-single-active-consumer": true},
+	remoteShovel + shovelled: {"x-single-active-consumer": true},
 }
 
 // openChannel logs in and opens a channel. Closing conn ends the library's goroutines.

@@ -70,6 +70,11 @@ func (l *load) start(ctx context.Context, rate int) {
 	client("consumer of "+left.name, amqp, l.nodes, l.consumer(left.name))
 	client("consumer of "+right.name, amqp, l.nodes, l.consumer(right.name))
 
+	for _, name := range []string{localShovel, remoteShovel} {
+		client(name, amqp, l.nodes, l.publisher(add(name, false), name))
+		client("consumer of "+name+shovelled, amqp, l.nodes, l.consumer(name+shovelled))
+	}
+
 	// AMQP 1.0 shares a queue with 0-9-1 in each direction.
 	client("amqp1", amqp, l.nodes, l.publisher1(add("amqp1", false), "amqp1"))
 	client("amqp1-to-classic", amqp, l.nodes, l.publisher1(add("amqp1-to-classic", false), "classic"))

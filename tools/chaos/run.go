@@ -83,6 +83,7 @@ func (r *run) play(chosen []fault) {
 	r.start(r.nodes...)
 	r.awaitHealthy()
 	r.await("the queues to be declared", func(context.Context) error { return declareQueues(r.leader) })
+	r.await("the shovels to be created", func(ctx context.Context) error { return createShovels(ctx, r.leader, r.nodes) })
 	ctx, stopLoad := context.WithCancel(r.ctx)
 	defer stopLoad()
 	r.load.start(ctx, r.rate)
