@@ -3,6 +3,7 @@ package amqp10
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
@@ -42,6 +43,32 @@ func TestEditsReplaceEntriesAndKeepTheRest(t *testing.T) {
 		properties.Append(nil), section(wire.CodeApplicationProperties, wire.Map{{Key: "k", Value: int64(1)}}), body)
 	if got, err := e.apply(message); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("the edited message is\n%q, want\n%q; the error is %v", got, want, err)
+	}
+}
+
+// lastSent is a destination that keeps the header of the last message.
+type lastSent struct {
+	forward.Destination
+	header []byte
+}
+
+func (d *lastSent) Send(m *forward.Message) error {
+	d.header = m.Header
+	return nil
+}
+
+func TestOtherBrokersDoNotGetTheStoredForm(t *testing.T) {
+	var m forward.Message
+	properties := wire.Map{{Key: "short", Value: "v"}, {Key: "long", Value: strings.Repeat("v", 1000)}}
+	if err := new(converter).store(&m, section(wire.CodeApplicationProperties, properties)); err != nil {
+		t.Fatal(err)
+	}
+	stored, d := bytes.Clone(m.Header), new(lastSent)
+	if err := ForOtherBroker(d, 500).Send(&m); err != nil || !bytes.Equal(m.Header, stored) {
+		t.Fatalf("the message was changed, or not sent: %v", err)
+	}
+	if len(d.header) > 500 || !bytes.Contains(d.header, []byte("short")) || bytes.Contains(d.header, []byte("x-amqp-1.0-")) {
+		t.Errorf("the header is %q", d.header)
 	}
 }
 

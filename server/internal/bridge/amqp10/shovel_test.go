@@ -2,6 +2,8 @@ package amqp10_test
 
 import (
 	"bytes"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"fmt"
 	"maps"
 	"net/http"
@@ -12,6 +14,7 @@ import (
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server"
 	"github.com/millrace-mq/millrace/server/internal/servertest"
 )
@@ -25,8 +28,8 @@ type site struct {
 	session *amqp1test.Session
 }
 
-func startSite(t *testing.T) site {
-	s := site{Server: servertest.Start(t, server.Config{})}
+func startSite(t *testing.T, cfg server.Config) site {
+	s := site{Server: servertest.Start(t, cfg)}
 	s.client = s.Connect(t, amqp1test.Options{})
 	s.session = s.client.Begin()
 	return s
@@ -71,7 +74,7 @@ var samples = [][]byte{
 
 func TestEveryPairOfProtocolsKeepsSectionsAndOrder(t *testing.T) {
 	t.Parallel()
-	here, there := startSite(t), startSite(t)
+	here, there := startSite(t, server.Config{}), startSite(t, server.Config{})
 	type place struct {
 		site
 		name, uri string
@@ -112,7 +115,7 @@ func TestEveryPairOfProtocolsKeepsSectionsAndOrder(t *testing.T) {
 
 func TestEveryAckModeMovesMoreThanTheCredit(t *testing.T) {
 	t.Parallel()
-	s := startSite(t)
+	s := startSite(t, server.Config{})
 	var messages [][]byte
 	for i := range 1500 {
 		messages = append(messages, amqp1test.Data(strconv.Itoa(i)))
@@ -134,7 +137,7 @@ func TestEveryAckModeMovesMoreThanTheCredit(t *testing.T) {
 
 func TestUnroutableAndRejectedMessagesWaitAtNoCostToTheDeliveryLimit(t *testing.T) {
 	t.Parallel()
-	s := startSite(t)
+	s := startSite(t, server.Config{})
 	source := s.client.DeclareQueue("in", amqp1test.Strings("x-queue-type", "quorum", "x-delivery-limit", int64(0)))
 	s.session.Sender(source).Publish(amqp1test.Data("a"), amqp1test.Data("b"))
 	add := func() func() {
@@ -161,7 +164,7 @@ func TestUnroutableAndRejectedMessagesWaitAtNoCostToTheDeliveryLimit(t *testing.
 
 func TestShovelEditsMessagesAndDeletesItself(t *testing.T) {
 	t.Parallel()
-	s := startSite(t)
+	s := startSite(t, server.Config{})
 	s.API(t, http.MethodPut, "vhosts/shop", nil, nil)
 	s.API(t, http.MethodPut, "permissions/shop/guest", object{"configure": ".*", "write": ".*", "read": ".*"}, nil)
 	shop := s.Connect(t, amqp1test.Options{VHost: "shop"})
@@ -183,9 +186,31 @@ func TestShovelEditsMessagesAndDeletesItself(t *testing.T) {
 	}
 }
 
+func TestShovelLogsInWithItsCertificate(t *testing.T) {
+	t.Parallel()
+	authority := brokertest.NewAuthority(t)
+	files := server.TLSConfig{AuthorityFile: authority.Write(t, "ca.pem", "CERTIFICATE", authority.Certificate.Raw), Verify: server.VerifyPeer}
+	files.CertificateFile, files.KeyFile = authority.ServerFiles(t)
+	s := startSite(t, server.Config{TLSListen: "127.0.0.1:0", TLS: files, CertificateName: "common_name"})
+	own := authority.ClientConfig(t, &pkix.Name{CommonName: "guest"}).Certificates[0]
+	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	uri := fmt.Sprintf("amqps://%s?sasl=external&cacertfile=%s&certfile=%s&keyfile=%s", s.TLSAddr(), files.AuthorityFile,
+		authority.Write(t, "own.pem", "CERTIFICATE", own.Certificate[0]), authority.Write(t, "own.key", "PRIVATE KEY", key))
+	s.session.Sender(s.client.DeclareQueue("in", nil)).Publish(samples[1])
+	out := s.session.Receiver(s.client.DeclareQueue("out", nil))
+	s.addShovel(t, "s", end("src", "amqp10", uri, "in"), end("dest", "amqp10", uri, "out"))
+	if d := out.Take(); !bytes.HasSuffix(samples[1], d.Bare()) {
+		t.Errorf("the message arrives as %.300q", d.Payload)
+	}
+	s.AwaitText(t, "connections", "auth_mechanism:EXTERNAL")
+}
+
 func TestRefusalsAreShownWithoutThePassword(t *testing.T) {
 	t.Parallel()
-	s := startSite(t)
+	s := startSite(t, server.Config{})
 	s.client.DeclareQueue("q", nil)
 	for _, c := range []struct{ uri, queue, cause string }{
 		{"amqp://ann:hunter2@" + s.AMQP, "q2", "the login of user ann was refused"},

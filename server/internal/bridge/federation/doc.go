@@ -16,6 +16,11 @@
 //
 // An attempt runs one goroutine besides those of package forward. It keeps the bindings up to date, on a connection of its own.
 //
+// # Queues
+//
+// The link of a queue competes for the upstream queue's messages, as a consumer of low priority. It consumes only while the local queue is
+// empty and has a consumer with room. The queue reports each change of that, and one goroutine of the attempt starts or cancels the consumer.
+//
 // # Permissions
 //
 // A link logs in to this broker as the owner of its upstream. But a policy chooses the exchanges and queues, and a set can change their
