@@ -14,6 +14,7 @@ PKG       = ./...
 CRASH     = 200
 CHAOS     = 5m
 SUITE     = compare
+PART      =
 ARGS      =
 
 # Packages whose tests build a binary. Go's test cache cannot see that binary, so they run with -count=1.
@@ -207,6 +208,10 @@ bench-compare: ## workloads on Millrace, RabbitMQ and LavinMQ if installed, in t
 bench-amqp1: ## CPU time per persistent message over AMQP 1.0 and 0-9-1, on Millrace and on RabbitMQ 4 if installed, into docs/amqp1: 2 minutes
 	$(MAKE) bench-compare SUITE=amqp1 ARGS="--rounds 3 --run-time 3s $(ARGS)"
 
+.PHONY: bench-shovel
+bench-shovel: ## rate and CPU time of a shovel with persistent 1 KiB messages, beside that of RabbitMQ 4; ARGS="-shovels.quorum"
+	go test -count 1 -timeout 1h -v -run '^TestShovelsAreCompared$$' ./internal/e2e -args -shovels -bridges.messages 200000 $(ARGS)
+
 .PHONY: bench-amqp010
 bench-amqp010: build ## CPU time per persistent message over AMQP 0-10 and 0-9-1, in alternating rounds: under a minute
 	bin/millrace bench run amqp010 --against millrace --rounds 5 --scale 0.6 $(ARGS)
@@ -266,6 +271,10 @@ compat: ## the scenarios of the tests on Millrace and on RabbitMQ, and what diff
 compat-rabbitmq: ## the second half of compat: the scenarios on RabbitMQ only
 	go test -count 1 -timeout 20m -v -run '^TestScenariosOnRabbitMQ$$' ./internal/e2e -args -compat $(ARGS)
 	go test -count 1 -run '^TestTranscripts$$/rabbitmq' ./cmd/millrace -args -compat
+
+.PHONY: bridges
+bridges: ## shovels and federation with RabbitMQ 4, through kills and cut connections; PART=ring runs one part
+	go test -count 1 -timeout 1h -v -run '^TestBridgesWithRabbitMQ$$/$(PART)' ./internal/e2e -args -bridges $(ARGS)
 
 .PHONY: clients
 clients: ## stock clients of other languages against a broker

@@ -5,7 +5,8 @@
 //	access_    users, login services, tokens
 //	admin_     the HTTP API, operator commands, policies, limits, metrics
 //	amqp091_   AMQP 0-9-1 through a stock client
-//	bench_     millrace bench
+//	bench_     millrace bench, and measurements beside other brokers
+//	bridge_    shovels and federation
 //	compat_    the comparison with RabbitMQ
 //	crash_     kills, damaged files, full disks, I/O errors
 //	log_       the tools that read, copy and repair a log

@@ -9,12 +9,12 @@ import (
 )
 
 var (
-	update       = flag.Bool("update", false, "record RabbitMQ's events, API answers and metrics in testdata again")
+	update       = flag.Bool("update", false, "record RabbitMQ's events, API answers, metrics and export in testdata again")
 	releaseBuild = flag.Bool("release", false, "build the binary as a release is built; flags that start a measurement imply it")
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	brokertest.ReleaseBuild = *releaseBuild || *scaleFull || *benchCompare || *operators || *scrapes
+	brokertest.ReleaseBuild = *releaseBuild || *scaleFull || *benchCompare || *benchShovels || *operators || *scrapes
 	os.Exit(brokertest.Main(m))
 }
