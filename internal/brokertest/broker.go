@@ -34,6 +34,7 @@ type Broker struct {
 	Exited chan struct{} // closed when the process has ended
 
 	binary string // differs from Cmd.Path if a wrapper started the process
+	isSite bool   // it has no Cmd, but ends with the test
 }
 
 var listening = regexp.MustCompile(`listening (?:with TLS )?on (127\.0\.0\.\d+:\d+)`)

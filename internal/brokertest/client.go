@@ -122,7 +122,7 @@ func (c *Chan) Exchange(word, kind string, spec ExchangeSpec) string {
 
 // AtEnd registers a cleanup that undoes a declaration if the broker outlives the test.
 func (c *Chan) AtEnd(undo func(*amqp.Channel)) {
-	if !c.broker.External() {
+	if !c.broker.External() || c.broker.isSite {
 		return
 	}
 	url := c.broker.URL

@@ -21,6 +21,8 @@
 //	old.Start(t)
 //	cluster.AwaitReady(t)
 //
+// A test of a bridge starts each end as a [Site], and puts a [Proxy] between them.
+//
 // A test that needs no flags and no process of its own uses [Shared]. With -short, tests that start a process are skipped.
 //
 // If MILLRACE_TEST_URL is set, [New] and [Shared] return the broker at that URL, such as a RabbitMQ, and tests that

@@ -99,7 +99,7 @@ func (s *Site) URL(vhost string) string {
 // Connect opens a connection to a virtual host. It is closed when the test ends.
 func (s *Site) Connect(t testing.TB, vhost string) *Client {
 	t.Helper()
-	return (&Broker{URL: s.URL(vhost)}).Connect(t)
+	return (&Broker{URL: s.URL(vhost), isSite: true}).Connect(t)
 }
 
 // Request calls the management API as guest. Body and reply are JSON, and may be nil. Any status but a success is an error.

@@ -92,7 +92,7 @@ func useExportedLinks(t *testing.T, hq, shop *brokertest.Client) {
 	wantEachOnce(hq, "returns", count, size)
 	awaitRoute(hq, "catalog", "price.tea", shop, "prices")
 	fillNumbered(hq, "catalog", "price.tea", count, size)
-	wantOneHop(t, wantEachOnce(shop, "prices", count, size), "exchange", "catalog")
+	wantOneHop(t, wantEachOnce(shop, "prices", count, size), "vhost", "hq")
 	fillNumbered(hq, "", "jobs", count, size)
 	wantOneHop(t, wantEachOnce(shop, "jobs", count, size), "queue", "jobs")
 }
