@@ -36,6 +36,7 @@ func TestBridgesWithRabbitMQ(t *testing.T) {
 	rabbitMQ := brokertest.StartRabbitMQSite(t, needsRabbitMQ4(t), a)
 	caFile := a.Write(t, "ca.pem", "CERTIFICATE", a.Certificate.Raw)
 	t.Run("export", func(t *testing.T) { testFreshExport(t, rabbitMQ) })
+	t.Run("manual", func(t *testing.T) { testBridgesPage(t, rabbitMQ) })
 	for _, part := range []struct {
 		name string
 		test func(brokerPair, *testing.T)
