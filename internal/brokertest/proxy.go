@@ -23,7 +23,8 @@ type Proxy struct {
 
 	mu       sync.Mutex
 	changed  sync.Cond
-	open     map[net.Conn]bool // both sides of each connection
+	open     map[net.Conn]bool // both sides of each connection; true for the client's
+	silent   []net.Conn        // connections to the target that CutClients has left open
 	budget   int               // bytes that may still pass, in both directions together
 	refusing bool
 	accepted int
@@ -77,6 +78,25 @@ func (p *Proxy) Cut() {
 	for conn := range p.open {
 		_ = conn.Close()
 	}
+	for _, conn := range p.silent {
+		_ = conn.Close()
+	}
+	clear(p.open)
+	p.silent = nil
+	p.changed.Broadcast()
+}
+
+// CutClients is like Cut, but the target does not notice it until the next Cut.
+func (p *Proxy) CutClients() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for conn, isClient := range p.open {
+		if isClient {
+			_ = conn.Close()
+		} else {
+			p.silent = append(p.silent, conn)
+		}
+	}
 	clear(p.open)
 	p.changed.Broadcast()
 }
@@ -116,7 +136,7 @@ func (p *Proxy) connect(client net.Conn) {
 		}
 		return
 	}
-	p.open[client], p.open[server] = true, true
+	p.open[client], p.open[server] = true, false
 	p.running.Go(func() { p.forward(client, server) })
 	p.running.Go(func() { p.forward(server, client) })
 }
@@ -126,7 +146,9 @@ func (p *Proxy) forward(from, to net.Conn) {
 	defer func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		_, _ = from.Close(), to.Close()
+		if p.isOpenLocked(from) {
+			_, _ = from.Close(), to.Close()
+		}
 		delete(p.open, from)
 		delete(p.open, to)
 		p.changed.Broadcast()
@@ -152,13 +174,18 @@ func (p *Proxy) forward(from, to net.Conn) {
 func (p *Proxy) admit(from net.Conn, n int) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for p.budget == 0 && p.open[from] {
+	for p.budget == 0 && p.isOpenLocked(from) {
 		p.changed.Wait()
 	}
-	if !p.open[from] {
+	if !p.isOpenLocked(from) {
 		return 0
 	}
 	n = min(n, p.budget)
 	p.budget -= n
 	return n
+}
+
+func (p *Proxy) isOpenLocked(conn net.Conn) bool {
+	_, open := p.open[conn]
+	return open
 }

@@ -69,7 +69,7 @@ func wantFirstArrivals(c *brokertest.Client, queue string, count, size int) (dup
 		case err != nil || len(last.Body) != size || last.DeliveryMode != amqp.Persistent:
 			c.T.Fatalf("queue %s: in place of message %d: %+v", queue, next, last)
 		case i > next:
-			c.T.Fatalf("queue %s: message %d arrived before message %d", queue, i, next)
+			c.T.Fatalf("queue %s: message %d arrived before message %d, which is late or lost", queue, i, next)
 		case i < next:
 			duplicates++
 		default:

@@ -45,6 +45,7 @@ func TestBridgesWithRabbitMQ(t *testing.T) {
 		{"queues", brokerPair.testFederatedQueues},
 		{"ring", brokerPair.testRing},
 		{"limit", brokerPair.testDeliveryLimit},
+		{"requeue", func(p brokerPair, t *testing.T) { p.testLateRequeue(t, p.rabbitMQ) }},
 		{"faults", brokerPair.testFaults},
 	} {
 		t.Run(part.name, func(t *testing.T) {

@@ -43,6 +43,9 @@ type Meter struct {
 	// them one at a time. See Prefetch.
 	returned int64
 	narrowed bool
+	// See AwaitOldConsumer and AwaitRequeue.
+	rivals     rivalry
+	sourceLost time.Time
 }
 
 // Status returns the current status.

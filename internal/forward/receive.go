@@ -173,6 +173,7 @@ func (p *pump) loseSource(err error) {
 		return
 	}
 	p.mu.lost = true
+	p.meter.update(func(*Status) { p.meter.sourceLost = time.Now() })
 	p.noteReturnedLocked()
 	switch oldest := p.mu.held.untaken(0); {
 	case p.volatile():

@@ -42,6 +42,9 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 		return nil, err
 	}
 	queue, err := declare(conn, &from.End, from.DeleteAfter.QueueLength)
+	if err == nil && config.Transfer && !config.NoAck && from.Queue != "" && !from.URIs[0].IsLocal() {
+		err = a.Meter().AwaitOldConsumer(ctx, conn, from.Queue)
+	}
 	if err != nil {
 		conn.HangUp()
 		return nil, err

@@ -16,6 +16,9 @@ func (s *shovel) source10(a *Attempt) forward.OpenSource {
 		Native: s.Destination.Protocol == spec.AMQP10,
 	}
 	return func(ctx context.Context) (forward.Source, error) {
+		if err := a.Meter().AwaitRequeue(ctx, s.ReconnectDelay); err != nil {
+			return nil, err
+		}
 		return TryEach(ctx, s.Source.URIs, func(u spec.URI) (forward.Source, error) {
 			socket, err := a.Connect(ctx, Source, u)
 			if err != nil {
