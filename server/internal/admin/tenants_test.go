@@ -9,7 +9,7 @@ func TestRefusalsDoNotTellWhichVirtualHostsExist(t *testing.T) {
 	f := newFixture(t)
 	f.want(201, "PUT", "/api/vhosts/secret", "")
 	f.addUser("ann", []string{"policymaker"}, "/")
-	names := strings.NewReplacer("{", "", "}", "")
+	names := strings.NewReplacer("{node}", "millrace@localhost", "{", "", "}", "")
 	f.user = "ann"
 	for path, methods := range get[struct{ Paths map[string]object }](f, "/api/openapi.json").Paths {
 		for method := range methods {
