@@ -17,7 +17,7 @@ func Further(h *amqp.Header, flags segment.Flags, key []byte) (keys [][]byte) {
 	}
 	if xnative.FromMQTT(h, flags) {
 		// A dead letter or a moved message may have been given another key. Its topic does not route it then.
-		if topic := exactTopic(h); topic != "" && strings.ReplaceAll(topic, "/", ".") == string(key) {
+		if topic := ExactTopic(h); topic != "" && strings.ReplaceAll(topic, "/", ".") == string(key) {
 			return [][]byte{[]byte(OfFilter(topic))}
 		}
 		return nil
@@ -40,8 +40,8 @@ func Further(h *amqp.Header, flags segment.Flags, key []byte) (keys [][]byte) {
 	return keys
 }
 
-// exactTopic returns the topic that a message from MQTT carries if its routing key is ambiguous. docs/format.md has the layout.
-func exactTopic(h *amqp.Header) string {
+// ExactTopic returns the topic that a message from MQTT carries if its routing key is ambiguous. docs/format.md has the layout.
+func ExactTopic(h *amqp.Header) string {
 	const hasTopic, hasOrigin, originSize = 8, 16, 8
 	_, data, _ := xnative.Of(h, segment.FlagNative)
 	at := 0

@@ -2,6 +2,7 @@ package message
 
 import (
 	"github.com/millrace-mq/millrace/internal/amqp010"
+	"github.com/millrace-mq/millrace/internal/routingkey"
 	"github.com/millrace-mq/millrace/internal/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -43,10 +44,20 @@ func (m *Message) adoptNative() {
 }
 
 // ForBroker is like [Visible], for a consumer that moves the message to another broker. It keeps what that broker needs to give clients of
-// AMQP 1.0 and 0-10 the message as it was published.
+// AMQP 1.0 and 0-10 the message as it was published. An MQTT topic that the routing key cannot express goes into a header.
 func ForBroker(raw []byte, flags segment.Flags) []byte {
-	if h, err := amqp.ParseHeader(raw); err == nil && !xnative.FromMQTT(&h, flags) {
+	var topic string
+	if h, err := amqp.ParseHeader(raw); err == nil && xnative.FromMQTT(&h, flags) {
+		topic = routingkey.ExactTopic(&h)
+	} else if err == nil {
 		flags &^= segment.FlagNative
 	}
-	return Visible(raw, flags&^segment.FlagAMQP1)
+	visible := Visible(raw, flags&^segment.FlagAMQP1)
+	if topic == "" {
+		return visible
+	}
+	if named, ok := amqp.AppendWithFields(nil, visible, amqp.AppendTextField(nil, routingkey.TopicHeader, topic), routingkey.TopicHeader); ok {
+		return named
+	}
+	return visible
 }

@@ -1,0 +1,90 @@
+package federation_test
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+// topicPair starts two brokers, of which the second federates amq.topic from the first. The function waits for a binding at the first.
+func topicPair(t *testing.T) (up, down *node, awaitBinding func()) {
+	t.Helper()
+	up, down = startNode(t, "up"), startNode(t, "down")
+	down.upstream("u", up.AMQP, nil)
+	down.put("policies/%2F/p", object{"pattern": `^amq\.topic$`, "definition": object{"federation-upstream": "u"}})
+	return up, down, func() {
+		brokertest.Eventually(t, "binding", func() bool {
+			var bindings []object
+			up.API(t, "GET", "exchanges/%2F/amq.topic/bindings/source", nil, &bindings)
+			return len(bindings) == 1
+		})
+	}
+}
+
+// connectMQTT returns a function that sends a packet, and checks the bytes that arrive next.
+func (n *node) connectMQTT() (exchange func(send []byte, want string)) {
+	n.T.Helper()
+	plain, _, _ := n.MQTTAddrs()
+	conn, err := net.Dial("tcp", plain[0].String())
+	n.Must(err)
+	n.T.Cleanup(func() { _ = conn.Close() })
+	exchange = func(send []byte, want string) {
+		n.T.Helper()
+		n.Must(conn.SetDeadline(time.Now().Add(brokertest.Timeout)))
+		_, err := conn.Write(send)
+		n.Must(err)
+		got := make([]byte, len(want))
+		if _, err := io.ReadFull(conn, got); err != nil || string(got) != want {
+			n.T.Fatalf("got %q, %v; want %q", got, err, want)
+		}
+	}
+	exchange(mqtt.AppendConnect(nil, &mqtt.Connect{Version: mqtt.V311, Clean: true, ClientID: []byte("c")}), "\x20\x02\x00\x00")
+	return exchange
+}
+
+func TestMQTTSubscriberGetsTopicsOfTheUpstream(t *testing.T) {
+	t.Parallel()
+	up, down, awaitBinding := topicPair(t)
+	subscriber, publisher := down.connectMQTT(), up.connectMQTT()
+	subscribe := &mqtt.Subscribe{ID: 1, Filters: []mqtt.Filter{{Name: []byte("room/+/heat")}}}
+	subscriber(mqtt.AppendSubscribe(nil, mqtt.V311, mqtt.SUBSCRIBE, subscribe), "\x90\x03\x00\x01\x00")
+	awaitBinding()
+	for _, topic := range []string{"room/1/heat", "room/1.5/heat"} {
+		packet := mqtt.AppendPublish(nil, mqtt.V311, &mqtt.Publish{Topic: []byte(topic), Payload: []byte("21")})
+		publisher(packet, "")
+		subscriber(nil, string(packet))
+	}
+}
+
+func TestAMQP10SubscriberGetsTheBareMessageUnchanged(t *testing.T) {
+	t.Parallel()
+	up, down, awaitBinding := topicPair(t)
+	const address = "/exchanges/amq.topic/news"
+	receiver := down.Endpoints.Connect(t, amqp1test.Options{}).Begin().Receiver(address)
+	awaitBinding()
+	sent := amqp1test.Message{
+		Properties: map[int]any{amqp1.MessageID: amqp1.UUID{1}, amqp1.Subject: "s"}, Application: amqp1test.Strings("n", uint16(1)), Value: "text",
+	}.Encode()
+	up.Endpoints.Connect(t, amqp1test.Options{}).Begin().Sender(address).Publish(sent)
+	if got := receiver.Take().Bare(); !bytes.Equal(got, sent) {
+		t.Errorf("got % x, want % x", got, sent)
+	}
+}
+
+func TestCommittedTransactionalMessageIsNotHeldAgain(t *testing.T) {
+	t.Parallel()
+	up, down := pair(t, nil)
+	id := amqp.Table{"x-transaction-id": "t"}
+	up.SendConfirmed("x", "a.1", amqp.Publishing{Body: []byte("1"), Headers: id})
+	up.SendConfirmed("amq.transaction", "commit", amqp.Publishing{Headers: id})
+	down.wantOnly("q", "1")
+}
