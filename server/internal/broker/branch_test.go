@@ -281,6 +281,20 @@ func TestHistoryShowsOnlyCommittedMessages(t *testing.T) {
 	}
 }
 
+func TestBindingWithARestoreGetsNoMessageThatWasHeldBefore(t *testing.T) {
+	t.Parallel()
+	f := openWith(t, broker.Config{RetainBytes: 1 << 20})
+	c, other := f.client(), f.client()
+	c.durableBound("amq.fanout", "q", "")
+	for _, name := range []string{"own", "other"} {
+		f.succeeds(c.stageHeldAs(name, "amq.fanout", "", persistent, name), c.Flush())
+	}
+	f.succeeds(c.BindQueue("amq.fanout", c.durable("backfilled"), "", amqp.Table{"x-backfill-from": "first"}))
+	c.commitEach("own")
+	other.commitEach("other")
+	want(t, "messages", []string{c.inOrder("q"), c.inOrder("backfilled")}, []string{"own other", ""})
+}
+
 func TestUndoOfADeletionRespectsTheOutcome(t *testing.T) {
 	t.Parallel()
 	for _, restarts := range []bool{false, true} {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"sort"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
@@ -178,6 +179,16 @@ func (b *Batch) addStep(h *Host, c *branchChange, v *branchView, from int, body 
 	s.record.Keys, s.record.Header, s.record.Body, s.record.Accepted = nil, nil, nil, nil
 	s.steps = append(s.steps, branchStep{branchChange: *c, from: from, place: len(b.publishes) - 1})
 	s.note(len(s.steps)-1, v)
+}
+
+// inBranchStep reports whether the record at a place belongs to one of the batch's steps.
+func (b *Batch) inBranchStep(place int) bool {
+	if b.branches == nil {
+		return false
+	}
+	steps := b.branches.steps
+	i := sort.Search(len(steps), func(i int) bool { return steps[i].place >= place })
+	return i < len(steps) && steps[i].from <= place
 }
 
 // addRepeat adds a void record for a decision that has been made before. A confirm that waits for that record waits for the decision too.

@@ -45,6 +45,9 @@ func (b *Batch) reroute(h *Host) {
 	var now []*queue.Queue
 	added := false
 	for i := range b.publishes {
+		if b.inBranchStep(i) { // it keeps the queues for which it was held, whichever batch commits it
+			continue
+		}
 		p := &b.publishes[i]
 		m, err := message.AsRouted(b.Record(i))
 		if err != nil || len(m.RoutedFrom()) == 0 { // the default exchange has no bindings
