@@ -24,8 +24,6 @@ type Config struct {
 	Heartbeat time.Duration
 	// External logs in by the TLS certificate instead of the password.
 	External bool
-	// Connect opens the connection, with TLS if the address has it; nil is [Connect].
-	Connect func(ctx context.Context, a Address) (net.Conn, error)
 }
 
 // Dial connects, logs in and opens [FirstChannel]. When the context ends, so does the connection.
@@ -33,12 +31,14 @@ type Config struct {
 // By default it agrees to no heartbeats: a broker under load is not to be declared dead by the one that loads it, and a peer that
 // is gone is noticed by TCP.
 func Dial(ctx context.Context, a Address, config Config) (*Conn, error) {
+	return DialWith(ctx, a, config, Connect)
+}
+
+// DialWith is [Dial] with a function that takes the place of [Connect].
+func DialWith(ctx context.Context, a Address, config Config, connect func(context.Context, Address) (net.Conn, error)) (*Conn, error) {
 	soon, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	if config.Connect == nil {
-		config.Connect = Connect
-	}
-	nc, err := config.Connect(soon, a)
+	nc, err := connect(soon, a)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", a.Host, err)
 	}

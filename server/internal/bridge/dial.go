@@ -30,15 +30,14 @@ func (a *Attempt) Dial(ctx context.Context, side Side, uris []spec.URI) (*client
 // DialOne is Dial for one of the alternatives. Its error does not name the side.
 func (a *Attempt) DialOne(ctx context.Context, side Side, u spec.URI) (*client.Conn, error) {
 	address := client.Address{Host: "this broker", User: u.User, Password: u.Password, VHost: u.VHost}
-	config := client.Config{
-		Product: "Millrace", Name: a.job.Key.String(), ReadSize: readSize,
-		Connect: func(ctx context.Context, _ client.Address) (net.Conn, error) { return a.Connect(ctx, side, u) },
-	}
+	config := client.Config{Product: "Millrace", Name: a.job.Key.String(), ReadSize: readSize}
 	if !u.IsLocal() {
 		address.Host, config.Heartbeat = u.Address(), (u.Heartbeat + time.Second - 1).Truncate(time.Second)
 		config.External = len(u.Mechanisms) > 0 && u.Mechanisms[0] == spec.External
 	}
-	conn, err := client.Dial(ctx, address, config)
+	conn, err := client.DialWith(ctx, address, config, func(ctx context.Context, _ client.Address) (net.Conn, error) {
+		return a.Connect(ctx, side, u)
+	})
 	if err == nil && side == Destination {
 		a.destinationStamps.Store(conn.Stamps())
 	}
