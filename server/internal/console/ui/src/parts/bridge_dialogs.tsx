@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { create, Failure, path, reason, send } from '../api';
+import { create, Failure, path, reason, send, warnings } from '../api';
 import type { Bridge, Policy } from '../types';
 import { Dialog, Field, HostField, table } from './dialog';
 
@@ -10,7 +10,8 @@ const parameter = (kind: Bridge['kind'], vhost: string, name: string) => `/api/p
 
 /** An upstream is turned on by a policy for each of these. They have the same names as with 'millrace bridge add upstream'. */
 const targets = ['exchanges', 'queues'];
-const policy = (vhost: string, name: string, target: string) => `/api/policies${path(vhost, `federate-${name}-${target}`)}`;
+const policyName = (name: string, target: string) => `federate-${name}-${target}`;
+const policy = (vhost: string, name: string, target: string) => `/api/policies${path(vhost, policyName(name, target))}`;
 
 /** withPassword puts a password into a URI that names a user. */
 function withPassword(uri: string, password: string | undefined): string {
@@ -88,21 +89,44 @@ export function ShovelDialog({ onClose }: { onClose: () => void }) {
   );
 }
 
+/** appliedPolicies returns the policy of each exchange or queue. */
+async function appliedPolicies(vhost: string, target: string): Promise<Map<string, string | undefined>> {
+  const all = await send<{ name: string; policy?: string }[]>('GET', `/api${path(target, vhost)}?columns=name,policy`);
+  return new Map(all?.map((one) => [one.name, one.policy]));
+}
+
+/** federate sets a policy of an upstream. It returns a warning for each policy whose place that has taken. */
+async function federate(vhost: string, name: string, target: string, pattern: string): Promise<string[]> {
+  const own = policyName(name, target);
+  const before = await appliedPolicies(vhost, target);
+  await send('PUT', policy(vhost, name, target), { pattern, 'apply-to': target, definition: { 'federation-upstream': name } });
+  const after = await appliedPolicies(vhost, target);
+  const displaced = new Set(
+    [...before].filter(([one, was]) => was && was !== own && after.get(one) === own).map(([, was]) => was),
+  );
+  return [...displaced].map(
+    (other) =>
+      `policy "${own}" has displaced policy "${other}". To have both, delete it and add federation-upstream=${name} to "${other}"`,
+  );
+}
+
 export function UpstreamDialog({ onClose }: { onClose: () => void }) {
   const save = async (fields: Fields) => {
     const { name = '', vhost = '/', settings } = fields;
     const uri = withPassword(fields['upstream-uri'] ?? '', fields['upstream-password']);
     const value = { uri, ...table(settings, 'Other settings') };
     await create(parameter('upstream', vhost, name), `Upstream "${name}"`, { value });
+    const displaced: string[] = [];
     try {
-      for (const target of targets.filter((target) => fields[target])) {
-        const definition = { 'federation-upstream': name };
-        await send('PUT', policy(vhost, name, target), { pattern: fields[target], 'apply-to': target, definition });
+      for (const target of targets) {
+        const pattern = fields[target];
+        if (pattern) displaced.push(...(await federate(vhost, name, target, pattern)));
       }
     } catch (failed) {
       await deleteBridge({ kind: 'upstream', vhost, name }); // so that the corrected form can be sent again
       throw new Error(`The policy was refused: ${reason(failed)}`);
     }
+    if (displaced.length > 0) warnings.show(displaced.join('; '));
     return 'Upstream created.';
   };
   return (

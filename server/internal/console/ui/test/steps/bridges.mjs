@@ -47,6 +47,11 @@ export default async function ({ step, page, broker, api, dialog, button, field,
 
   await step('adds an upstream with its policy, and deletes both', async () => {
     await api('PUT', '/api/exchanges/%2F/federated', { type: 'fanout' });
+    await api('PUT', '/api/policies/%2F/weaker', {
+      pattern: '^federated$',
+      priority: -1,
+      definition: { 'alternate-exchange': 'x' },
+    });
     await button('New upstream').click();
     await fill({
       Name: 'near',
@@ -59,6 +64,9 @@ export default async function ({ step, page, broker, api, dialog, button, field,
     await seen('The policy was refused', dialog);
     await fill({ 'Federate exchanges': '^federated$' });
     await button('Create', dialog).click();
+    await seen('has displaced policy "weaker"');
+    await button('Dismiss').click();
+    await api('DELETE', '/api/policies/%2F/weaker');
     await seen('exchange federated', region('Federation'));
     await seen(/^running$/, region('Federation'));
     await remove('near');
