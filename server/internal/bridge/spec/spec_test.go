@@ -54,7 +54,7 @@ func TestURIsAreReadAsRabbitMQReadsThem(t *testing.T) {
 func TestOptionsOfAURI(t *testing.T) {
 	u := uri(t, "amqps://h?heartbeat=3&connection_timeout=250&frame_max=8192&auth_mechanism=external&auth_mechanism=plain&hostname=vhost:a"+
 		"&cacertfile=/a%20b&certfile=/c&keyfile=/k&password=p&verify=verify_none&server_name_indication=other&fail_if_no_peer_cert=true")
-	want(t, "numbers", []any{u.Heartbeat, u.ConnectionTimeout, u.FrameMax}, []any{3 * time.Second, 250 * time.Millisecond, 8192})
+	want(t, "numbers", []any{u.Heartbeat, u.ConnectionTimeout}, []any{3 * time.Second, 250 * time.Millisecond})
 	want(t, "login", append(u.Mechanisms, u.VHost, u.Hostname), []string{spec.External, spec.Plain, "a", ""})
 	want(t, "hostname", uri(t, "amqp://h?hostname=other").Hostname, "other")
 	want(t, "TLS", *u.TLS, spec.TLS{CAFile: "/a b", CertFile: "/c", KeyFile: "/k", KeyPassword: "p", Insecure: true, ServerName: "other"})

@@ -27,9 +27,6 @@ type Upstream struct {
 	QueueType           string
 	// KeepResources leaves that queue in place when the link is removed (resource-cleanup-mode never).
 	KeepResources bool
-
-	BindNoWait    bool
-	SingleChannel bool // channel-use-mode single
 }
 
 // AllUpstreams is the name of the set that holds every upstream of a virtual host.
@@ -108,16 +105,16 @@ func defaultUpstream() Upstream {
 func (f *fields) upstream(u Upstream) Upstream {
 	u.Exchange, u.Queue, u.ConsumerTag = f.name("exchange", u.Exchange), f.name("queue", u.Queue), f.name("consumer-tag", u.ConsumerTag)
 	u.Prefetch, u.ReconnectDelay, u.AckMode = f.prefetch(u.Prefetch, "prefetch-count"), f.reconnectDelay(u.ReconnectDelay), f.ackMode(u.AckMode)
-	u.TrustUserID, u.BindNoWait = f.flag(u.TrustUserID, "trust-user-id"), f.flag(u.BindNoWait, "bind-nowait")
+	u.TrustUserID = f.flag(u.TrustUserID, "trust-user-id")
 	u.MaxHops = int(f.number(int64(u.MaxHops), 1, math.MaxInt16, "max-hops"))
 	u.Expires, u.MessageTTL = f.number(u.Expires, 1, math.MaxInt64, "expires"), f.number(u.MessageTTL, 0, math.MaxInt64, "message-ttl")
 	u.QueueType = choice(f, "queue-type", u.QueueType, "classic", "quorum")
 	if mode := choice(f, "resource-cleanup-mode", "", "default", "never"); mode != "" {
 		u.KeepResources = mode == "never"
 	}
-	if mode := choice(f, "channel-use-mode", "", "multiple", "single"); mode != "" {
-		u.SingleChannel = mode == "single"
-	}
-	f.text("ha-policy", "") // RabbitMQ 3 exports it; it was for mirrored queues
+	// These have no effect. RabbitMQ 3 exports ha-policy, which was for mirrored queues.
+	f.flag(false, "bind-nowait")
+	choice(f, "channel-use-mode", "", "multiple", "single")
+	f.text("ha-policy", "")
 	return u
 }

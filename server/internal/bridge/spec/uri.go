@@ -45,7 +45,6 @@ type URI struct {
 
 	Heartbeat         time.Duration // 0 asks for none
 	ConnectionTimeout time.Duration
-	FrameMax          int // 0 leaves it to the other side
 
 	// TLS is nil unless the scheme is amqps.
 	TLS *TLS
@@ -57,7 +56,7 @@ type URI struct {
 // TLS holds the options of an amqps URI.
 type TLS struct {
 	CAFile, CertFile, KeyFile string
-	// KeyPassword decrypts KeyFile (password).
+	// KeyPassword is RabbitMQ's password for KeyFile. Encrypted keys are not supported, but it is kept secret.
 	KeyPassword string
 	// Insecure accepts any certificate (verify=verify_none).
 	Insecure bool
@@ -237,8 +236,6 @@ func (u *URI) setOption(tls *TLS, name, value string) (err error) {
 		if ms := number(math.MaxInt32); ms > 0 {
 			u.ConnectionTimeout = time.Duration(ms) * time.Millisecond
 		}
-	case "frame_max", "max_frame_size":
-		u.FrameMax = number(math.MaxInt32)
 	case "idle_time_out":
 		u.Heartbeat = time.Duration(number(math.MaxInt32)) * time.Millisecond / 2
 	case "auth_mechanism", "sasl":
@@ -265,7 +262,7 @@ func (u *URI) setOption(tls *TLS, name, value string) (err error) {
 		if tls.SkipName = value == "disable"; !tls.SkipName && value != "" {
 			tls.ServerName = value
 		}
-	case "channel_max", "depth", "transfer_limit_margin":
+	case "channel_max", "frame_max", "max_frame_size", "depth", "transfer_limit_margin":
 		number(math.MaxInt32)
 	case "", "fail_if_no_peer_cert", "versions", "customize_hostname_check": // a bridge has no use for these
 	default:
