@@ -122,8 +122,8 @@ func (b *Bridge) finding(now time.Time) (Finding, bool) {
 		}, true
 	case b.Cause != "":
 		return Finding{
-			Kind: BridgeFault, Text: name + " may be missing messages: " + b.Cause,
-			Advice: "check the permissions of its user at the other broker; then run 'millrace bridge restart'",
+			Kind: BridgeFault, Text: name + " has a fault: " + b.Cause,
+			Advice: "correct that at the other broker, where the link's user may lack a permission; then run 'millrace bridge restart'",
 		}, true
 	case b.Kind == bridge.FederatedQueue: // it takes only what local consumers ask for, so a backlog is no fault of the link
 		return Finding{}, false

@@ -25,7 +25,7 @@ func TestBridgesThatNeedAttention(t *testing.T) {
 		{queue, bridge.Down, bridge.Unknown, 0, `bridge-down: the link of queue "jobs" to upstream "paris" has been down for 1m30s: why`},
 		{shovel, bridge.Stalled, 0, 0, `bridge-stalled: shovel "out" has been stalled for 1m30s: why`},
 		{exchange, bridge.Running, 500, 20, `bridge-behind: the link of exchange "events" to upstream "paris" is falling behind: 500 waiting; 30/s in, 10/s forwarded`},
-		{exchange, bridge.Running, 0, 0, `bridge-fault: the link of exchange "events" to upstream "paris" may be missing messages: why`},
+		{exchange, bridge.Running, 0, 0, `bridge-fault: the link of exchange "events" to upstream "paris" has a fault: why`},
 		{shovel, bridge.Running, 1_000_000, -10, ""}, // it is catching up
 		{shovel, bridge.Running, 99, 20, ""},
 		{shovel, bridge.Running, 500, 1, ""},
