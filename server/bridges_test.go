@@ -3,6 +3,7 @@ package server_test
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
@@ -49,5 +50,64 @@ func TestAShovelRunsOnceAndFollowsTheLeader(t *testing.T) {
 			}
 			return err
 		})
+	}
+}
+
+func TestFederationRunsOnceAndFollowsTheLeader(t *testing.T) {
+	t.Parallel()
+	all := newNodes(t, server.Config{}).start(t)
+	outside := start(t, server.Config{})
+	uri := "amqp://guest:guest@" + outside.Addr().String()
+	client := (&brokertest.Broker{URL: uri}).Connect(t)
+	client.Declare("back", brokertest.QueueSpec{Durable: true})
+	client.Declare("jobs", brokertest.QueueSpec{Durable: true})
+
+	// A shovel returns what the federated queue gets, from its own upstream and through the federated exchange.
+	type object = map[string]any
+	definitions := object{
+		"queues":   []object{{"name": "jobs", "durable": true}},
+		"bindings": []object{{"source": "amq.fanout", "destination": "jobs", "destination_type": "queue", "routing_key": ""}},
+		"policies": []object{{"name": "p", "pattern": "^(jobs|amq.fanout)$", "definition": object{"federation-upstream": "u"}}},
+		"parameters": []object{
+			{"component": "federation-upstream", "name": "u", "value": object{"uri": uri, "reconnect-delay": 1}},
+			{"component": "shovel", "name": "s", "value": object{
+				"src-uri": "amqp://", "src-queue": "jobs", "dest-uri": uri, "dest-queue": "back", "reconnect-delay": 1,
+			}},
+		},
+	}
+	eventually(t, func() error {
+		_, follower, _ := all.await(t)
+		return follower.ask.Request("POST", "/api/definitions/%2F", definitions, nil)
+	})
+	eventually(t, func() error {
+		var links []struct{ Status string }
+		_, follower, _ := all.await(t)
+		err := follower.ask.Request("GET", "/api/federation-links", nil, &links)
+		if err == nil && fmt.Sprint(links) != "[{running} {running}]" {
+			return fmt.Errorf("the links are %v", links)
+		}
+		return err
+	})
+
+	arrivals := client.NewConsumer("back", brokertest.ConsumerSpec{})
+	for round := range 3 {
+		for i := range 100 {
+			client.SendMessage("amq.fanout", "", brokertest.Persistent(fmt.Sprint("exchange ", round*100+i)))
+			client.SendMessage("", "jobs", brokertest.Persistent(fmt.Sprint("queue ", round*100+i)))
+		}
+		switch leader, _, _ := all.await(t); round {
+		case 1:
+			all.transfer(t)
+		case 2:
+			leader.stop()
+		}
+		next := map[string]int{"exchange": round * 100, "queue": round * 100}
+		for range 200 {
+			way, number, _ := strings.Cut(string(arrivals.Next().Body), " ")
+			if number != strconv.Itoa(next[way]) {
+				t.Fatalf("message %s came through the %s in place of %d", number, way, next[way])
+			}
+			next[way]++
+		}
 	}
 }
