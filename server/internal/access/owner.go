@@ -12,8 +12,8 @@ type FullSaver interface {
 	SaveAll() string
 }
 
-// AsOwner returns the login as the owner of a parameter. The rights of a token end with the token, because nobody could withdraw them
-// otherwise. An administrator is the exception, who could give a lasting user the same rights.
+// AsOwner returns the login as the owner of a parameter or a policy. The rights of a token end with the token, because nobody could
+// withdraw them otherwise. An administrator is the exception, who could give a lasting user the same rights.
 func (l *Login) AsOwner() SavedLogin {
 	saved := l.Save()
 	if saved.Identity == (Identity{Name: OperatorName}) {
@@ -38,7 +38,7 @@ func (c *Control) OwnerLogin(owner SavedLogin, vhost string, now time.Time) (Log
 		return Login{User: User{Name: OperatorName, Tags: []string{TagAdministrator, TagImpersonator}}, Authority: unrestricted{}}, nil
 	}
 	if owner.Expired(now.UnixMilli()) {
-		return Login{}, fmt.Errorf("the token of its owner %q has expired; set the parameter again", owner.Name)
+		return Login{}, fmt.Errorf("the token of its owner %q has expired; set it again with a new token", owner.Name)
 	}
 	login, err := c.Resume(owner, vhost)
 	if err != nil {

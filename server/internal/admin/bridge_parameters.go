@@ -145,18 +145,11 @@ func (a *API) checkImportedBridges(d *definitions.Definitions) error {
 	return faults.Err()
 }
 
-// exportedBridge has the passwords, and the owner: without one, an import would give the bridge every permission.
+// exportedBridge has the passwords.
 func exportedBridge(s *access.State, p access.VHostParameter) object {
 	o := object{"component": p.Component, "name": p.Name, "value": json.RawMessage(p.Value)}
-	if p.Owner == (access.SavedLogin{}) {
-		return o
+	if p.Owner != (access.SavedLogin{}) {
+		o["owner"] = definitions.ExportOwner(s, p.Owner)
 	}
-	owner := object{"name": p.Owner.Name}
-	if p.Owner.Backend != "" {
-		owner["backend"], owner["tags"], owner["rights"], owner["expires"] = p.Owner.Backend, p.Owner.Tags, p.Owner.Rights, p.Owner.Expires
-	} else if _, exists := s.UserOf(p.Owner.Identity); !exists {
-		owner["deleted"] = true
-	}
-	o["owner"] = owner
 	return o
 }

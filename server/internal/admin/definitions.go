@@ -102,6 +102,10 @@ func exportContents(h *state.Host, s *access.State, add func(list string, o obje
 	for _, p := range i.Policies.List(false) {
 		o := exportedPolicy(p)
 		o["name"] = p.Name
+		if p.Author != "" {
+			author, _ := access.ParseSavedLogin([]byte(p.Author)) // a damaged one has no name, which an import refuses
+			o["owner"] = definitions.ExportOwner(s, author)
+		}
 		add("policies", o)
 	}
 	for _, p := range i.Policies.List(true) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"reflect"
 	"slices"
 
 	"github.com/millrace-mq/millrace/router"
@@ -73,10 +72,11 @@ func (r *request) policyRevert(d *definitions.Definitions, name string, operator
 	}
 	h.Topology.RLock()
 	defer h.Topology.RUnlock()
-	switch present, exists := h.Topology.Policies.Policy(name, operator); {
-	case !exists:
+	present, exists := h.Topology.Policies.Policy(name, operator)
+	if !exists {
 		return fmt.Sprintf("recreate policy %q", name)
-	case !reflect.DeepEqual(present, d.Policies[at].Policy):
+	}
+	if _, changes := d.Policies[at].In(r.api.Broker.Access(), present); changes {
 		return fmt.Sprintf("reset policy %q", name)
 	}
 	return ""

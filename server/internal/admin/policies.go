@@ -63,7 +63,7 @@ func (r *request) setPolicyOf(b *body, name string, operator bool) error {
 		return b.fault
 	}
 	if key, _ := policy.Federation(p.Definition); key != "" && !r.user.MayAdminister() {
-		author := r.user.Save()
+		author := r.user.AsOwner()
 		p.Author = string(author.AppendTo(nil))
 	}
 	c, err := r.caller(r.names["vhost"])

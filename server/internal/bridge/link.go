@@ -53,6 +53,8 @@ type Plan struct {
 	Version string
 	// Owner is the user whose rights the link has at this broker. The zero value is the operator, who has all rights.
 	Owner access.SavedLogin
+	// Expires, unless it is zero, is when a permission ends that the link itself checks. The supervisor then restarts the link.
+	Expires time.Time
 	// Source and Destination describe the ends until they are connected.
 	Source, Destination End
 	// ReconnectDelay is the longest wait between attempts. With 0, a link that has failed stays down until it is restarted.

@@ -147,6 +147,9 @@ func (r *runner) attempt(ctx context.Context, j *job, f func(context.Context, *A
 	if expires := a.owner.Expires; !expires.IsZero() {
 		defer time.AfterFunc(time.Until(expires), func() { r.restart() }).Stop()
 	}
+	if left := time.Until(j.Expires); left > 0 {
+		defer time.AfterFunc(left, func() { r.restart() }).Stop()
+	}
 	return r.supervisor.contain(func() error { return f(ctx, a) })
 }
 

@@ -11,14 +11,14 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
 
-// Bridge is a defined shovel, federation upstream or set of upstreams. It is valid. Its owner has no user id; see [Bridge.In].
+// Bridge is a defined shovel, federation upstream or set of upstreams. It is valid. [Bridge.In] gives the parameter its owner.
 type Bridge struct {
 	Where
 	access.VHostParameter
 	// URIs are those in the value.
 	URIs []spec.URI
-	// OwnerDeleted means that the owner was not the user who now has the name.
-	OwnerDeleted bool
+
+	owner owner
 }
 
 // In returns the parameter as it is to be set in a state, and whether that would change it. A parameter whose value stays keeps its owner,
@@ -26,23 +26,15 @@ type Bridge struct {
 func (b *Bridge) In(s *access.State) (p access.VHostParameter, changes bool) {
 	p = b.VHostParameter
 	present, exists := s.VHostParameter(p.VHost, p.Component, p.Name)
-	if p.Owner.Name != "" && p.Owner.Backend == "" {
-		p.Owner.ID = access.NoUser
-		if user, ok := s.User(p.Owner.Name); ok && !b.OwnerDeleted {
-			p.Owner.ID = user.ID
-		}
-	}
-	return p, !exists || present.Value != p.Value || p.Owner.Name != "" && p.Owner != present.Owner
+	p.Owner = b.owner.in(s)
+	return p, !exists || present.Value != p.Value || b.owner.isNamed() && p.Owner != present.Owner
 }
 
 // readBridge reads a parameter of one of package spec's components. A malformed one is skipped, so that a broker still starts with a file
 // whose bridges earlier versions ignored.
 func (d *Definitions) readBridge(item *record, value place, p access.VHostParameter) {
 	p.Value = value.canonicalJSON(p.Component != spec.UpstreamSetComponent)
-	b := Bridge{Where: item.where(), VHostParameter: p}
-	if m, ok := item.field("owner"); ok && m.is(object) {
-		b.readOwner(m.record())
-	}
+	b := Bridge{Where: item.where(), VHostParameter: p, owner: readOwner(item)}
 	var err error
 	if b.URIs, err = spec.Check(p.Component, p.VHost, p.Name, p.Value); err == nil {
 		_, err = new(access.State).With(access.SetVHostParameter{Parameter: p})
@@ -54,22 +46,6 @@ func (d *Definitions) readBridge(item *record, value place, p access.VHostParame
 		return
 	}
 	d.Bridges = append(d.Bridges, b)
-}
-
-func (b *Bridge) readOwner(r *record) {
-	if b.Owner.Name = r.name("name"); b.Owner.Name == "" && r.hasNoFaults() {
-		r.fault("the owner's name is empty")
-	}
-	b.OwnerDeleted = r.flag("deleted", false)
-	b.Owner.Backend, _ = r.optionalText("backend")
-	b.Owner.Tags, _ = r.optionalText("tags")
-	b.Owner.Rights, _ = r.optionalText("rights")
-	if m, ok := r.field("expires"); ok {
-		if b.Owner.Expires, ok = m.value.integer(); !ok {
-			m.fault("expected an integer")
-		}
-	}
-	r.reportUnknown()
 }
 
 // canonicalJSON returns the value with its keys in order, as the API stores it. An object may be written as a list of pairs.

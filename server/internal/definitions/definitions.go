@@ -122,6 +122,8 @@ type TopicPermission struct {
 type Policy struct {
 	Where
 	policy.Policy
+
+	author owner
 }
 
 // Exchange is a defined exchange.

@@ -3,12 +3,26 @@ package definitions
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 )
+
+// In returns the policy as it is to be set, and whether that would change present, the policy of its name or else the zero value. A policy
+// whose settings stay keeps its author, unless the file names one.
+func (p *Policy) In(s *access.State, present policy.Policy) (next policy.Policy, changes bool) {
+	next = p.Policy
+	if p.author.isNamed() {
+		author := p.author.in(s)
+		next.Author = string(author.AppendTo(nil))
+	} else {
+		present.Author = ""
+	}
+	return next, !reflect.DeepEqual(present, next)
+}
 
 func (d *Definitions) readPolicies(r *record) {
 	seen := make(seen)
@@ -32,6 +46,7 @@ func (d *Definitions) readPolicy(r *record, p policy.Policy) {
 			m.fault("expected an integer")
 		}
 	}
+	author := readOwner(r)
 	m, ok := r.required("definition")
 	if !ok {
 		return
@@ -43,7 +58,7 @@ func (d *Definitions) readPolicy(r *record, p policy.Policy) {
 	if r.hasNoFaults() {
 		r.checkPolicy(p, m)
 	}
-	d.Policies = append(d.Policies, Policy{r.where(), p})
+	d.Policies = append(d.Policies, Policy{r.where(), p, author})
 }
 
 // dropUnsupported removes unknown keys, such as those of plugins, from a policy. It reports whether none are left.

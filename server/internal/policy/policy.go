@@ -60,7 +60,7 @@ type Policy struct {
 	// Operator policies are a list of their own, with fewer keys, and limit what the others grant.
 	Operator bool
 	// Author is the encoded access.SavedLogin of the user who set a policy that federates: its links may do no more than that user. It is
-	// empty for other policies, and for those of administrators and definitions files.
+	// empty for other policies, for those of administrators, and for definitions that name no owner.
 	Author string
 }
 

@@ -3,7 +3,6 @@ package topology
 import (
 	"errors"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -323,8 +322,9 @@ func (h *Host) defineAll(defs *hostDefinitions) (done int, last segment.LSN, bou
 func (h *Host) policyChangesLocked(defs *hostDefinitions) []*state.Change {
 	var changes []*state.Change
 	for i := range defs.policies {
-		p := defs.policies[i].Policy
-		if present, ok := h.Topology.Policies.Policy(p.Name, p.Operator); !ok || !reflect.DeepEqual(present, p) {
+		defined := &defs.policies[i]
+		present, _ := h.Topology.Policies.Policy(defined.Name, defined.Operator)
+		if p, differs := defined.In(h.of.Access(), present); differs {
 			changes = append(changes, &state.Change{Op: schema.PutPolicy, Policy: p})
 			h.of.cfg.Logger.Info("definitions: policy set", "policy", p.Name, "vhost", h.Name, "operator", p.Operator)
 		}

@@ -3,6 +3,7 @@ package federation
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -50,6 +51,11 @@ func (l link) plan() bridge.Plan {
 		Key: l.Key, Owner: l.parameter.Owner, ReconnectDelay: l.upstream.ReconnectDelay,
 		Version: fmt.Sprint(l.version, l.checkDelegates(false)), // the link restarts when a delegate loses or gains a permission
 		Source:  end.At(l.upstream.URIs[0]), Destination: end.At(spec.LocalURI(l.VHost)),
+	}
+	for _, d := range l.delegates {
+		if expires := time.UnixMilli(d.user.Expires); d.user.Expires != 0 && (p.Expires.IsZero() || expires.Before(p.Expires)) {
+			p.Expires = expires
+		}
 	}
 	if l.Kind == bridge.FederatedQueue {
 		p.Source.Queue, p.Destination.Queue, p.Link = l.Remote, l.Local, queueLink{l}

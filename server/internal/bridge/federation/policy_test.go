@@ -2,10 +2,12 @@ package federation_test
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
@@ -98,9 +100,60 @@ func TestPolicyGivesItsAuthorNoMoreThanTheAuthorHas(t *testing.T) {
 	n = nodeOf(t, n.Restart(t))
 	n.wantLink("down", "read access to exchange 'x' in vhost 'private' refused for user 'maker'")
 
+	// Neither an export nor a file without owners lifts the limit.
+	var export object
+	n.API(t, "GET", "definitions", nil, &export)
+	n.drop("policies/%2F/p")
+	n.API(t, "POST", "definitions", export, nil)
+	n.wantLink("down", "read access to exchange 'x' in vhost 'private' refused for user 'maker'")
+	n.API(t, "POST", "definitions/%2F", object{"policies": []object{{"name": "p", "pattern": "^x$", "definition": object{"federation-upstream": "u"}}}}, nil)
+	n.wantLink("down", "read access to exchange 'x' in vhost 'private' refused for user 'maker'")
+
 	// An administrator's policy does not lend its rights to the owner of a set either.
 	grant("private", "", "", "x")
 	n.put("policies/%2F/p", object{"pattern": "^x$", "definition": object{"federation-upstream-set": "s"}})
 	putAs(n, "maker", "parameters/federation-upstream-set/%2F/s", `{"value":[{"upstream":"u","exchange":"secret"}]}`)
 	n.wantLink("down", "upstream set 's': read access to exchange 'secret' in vhost 'private' refused for user 'maker'")
+}
+
+func TestALinkEndsWithTheLoginOfItsPolicysAuthor(t *testing.T) {
+	t.Parallel()
+	_, down := pair(t, nil)
+	down.put("users/maker", object{"password": "maker", "tags": "policymaker"})
+	down.put("permissions/%2F/maker", object{"configure": ".*", "write": ".*", "read": ".*"})
+	down.API(t, "POST", "definitions/%2F", object{"policies": []object{{
+		"name": "federate", "pattern": "^x$", "definition": object{"federation-upstream": "u"},
+		"owner": object{"name": "maker", "expires": time.Now().Add(time.Second).UnixMilli()},
+	}}}, nil)
+	down.wantLink("down", `policy 'federate': the token of its owner "maker" has expired`)
+}
+
+func TestLinksBeyondTheLimitAreDown(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "here")
+	closed, err := net.Listen("tcp", "127.0.0.1:0")
+	n.Must(err)
+	n.Must(closed.Close())
+	n.upstream("u", closed.Addr().String(), object{"reconnect-delay": 0, "resource-cleanup-mode": "never"})
+	var exchanges []object
+	for i := range 1002 {
+		exchanges = append(exchanges, object{"name": fmt.Sprintf("x%04d", i), "type": "fanout", "durable": true})
+	}
+	n.API(t, "POST", "definitions/%2F", object{"exchanges": exchanges}, nil)
+	n.put("policies/%2F/p", object{"pattern": "^x", "definition": object{"federation-upstream": "u"}})
+	refused := func() string {
+		var links []struct{ Exchange, Error string }
+		n.API(t, "GET", "federation-links", nil, &links)
+		var names []string
+		for _, l := range links {
+			if strings.Contains(l.Error, "more than 1000 federation links") {
+				names = append(names, l.Exchange)
+			}
+		}
+		slices.Sort(names)
+		return fmt.Sprint(len(links), names)
+	}
+	await(t, "links beyond the limit", "1002 [x1000 x1001]", refused)
+	n.drop("exchanges/%2F/x0000")
+	await(t, "links beyond the limit", "1001 [x1001]", refused)
 }
