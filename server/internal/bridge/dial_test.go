@@ -109,6 +109,11 @@ func TestALocalEndNeedsNoPortAndNoPassword(t *testing.T) {
 	s.HTTP = onlyMQTT.HTTPAddr().String()
 	s.setShovel("guest", nil)
 	s.awaitForwarded(1)
+
+	// A URI with a login of its own must not fall back to the anonymous user, who is guest.
+	s.addUser("maker", "policymaker")
+	s.setShovel("maker", object{"src-protocol": "amqp10", "src-uri": "amqp://nobody:wrong@", "src-queue": nil, "src-address": "/queues/from"})
+	s.awaitCause("does not offer the SASL mechanism PLAIN")
 }
 
 func TestAPolicymakerCannotBorrowTheLoopbackAddress(t *testing.T) {

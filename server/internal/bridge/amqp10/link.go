@@ -78,7 +78,7 @@ func loginOf(u spec.URI) amqp1client.Config {
 		login.Timeout = missedHeartbeats * login.Heartbeat
 	}
 	switch {
-	case u.IsLocal(): // the broker knows who the link's owner is, so any mechanism will do
+	case u.ActsAsOwner(): // the broker knows who the link's owner is, so any mechanism will do
 		login.Mechanisms = []string{spec.Plain, spec.Anonymous, spec.External}
 	case len(u.Mechanisms) == 0 && !u.HasCredentials:
 		login.Mechanisms = []string{spec.Anonymous}
