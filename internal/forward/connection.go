@@ -163,7 +163,7 @@ func (c *connection) launchLocked(s *slot) {
 		return
 	}
 	if c.heardAt = time.Now(); c.watchdog == nil {
-		c.watchdog = time.AfterFunc(patience, c.watch)
+		c.watchdog = time.AfterFunc(patience, c.pump.guarded(c.watch))
 	}
 }
 
@@ -257,4 +257,9 @@ func (c *connection) Blocked(reason string) {
 }
 
 // Fail implements [Feedback].
-func (c *connection) Fail(err error) { c.fail(err) }
+func (c *connection) Fail(err error) {
+	if _, panicked := errors.AsType[*PanicError](err); panicked {
+		c.pump.crash(err)
+	}
+	c.fail(err)
+}

@@ -47,7 +47,7 @@ func (c *connection) run(life context.Context, opener OpenDestination, connected
 	if err != nil {
 		return err
 	}
-	closeOnce := sync.OnceFunc(destination.Close)
+	closeOnce := sync.OnceFunc(p.guarded(destination.Close))
 	defer closeOnce()
 	defer context.AfterFunc(life, func() { c.Fail(life.Err()) })()
 	defer context.AfterFunc(c.ctx, closeOnce)() // ends a Send that is stuck

@@ -78,10 +78,16 @@ func (p *publisher) settled(first, last uint64, refused bool) {
 	if p.config.NoConfirm {
 		return
 	}
-	p.returns.settle(first, last, p.feedback)
 	var refusal error
 	if refused {
 		refusal = errNacked
 	}
-	p.feedback.Settle(first, last, refusal)
+	err := Contain(func() error {
+		p.returns.settle(first, last, p.feedback)
+		p.feedback.Settle(first, last, refusal)
+		return nil
+	})
+	if err != nil {
+		p.feedback.Fail(err)
+	}
 }

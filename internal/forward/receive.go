@@ -34,11 +34,11 @@ func (p *pump) consume(life context.Context, opener OpenSource) {
 
 	var running sync.WaitGroup
 	acknowledged := make(chan struct{})
-	running.Go(func() { p.receive(source) })
-	running.Go(func() {
+	running.Go(p.guarded(func() { p.receive(source) }))
+	running.Go(p.guarded(func() {
 		defer close(acknowledged)
 		p.acknowledge(source)
-	})
+	}))
 	select {
 	case <-acknowledged:
 	case <-p.abandoned:

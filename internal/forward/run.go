@@ -29,8 +29,8 @@ func Run(ctx context.Context, source OpenSource, destination OpenDestination, op
 
 	var running sync.WaitGroup
 	finished := make(chan struct{})
-	running.Go(func() { p.deliver(destinationLife, destination) })
-	running.Go(func() { p.consume(sourceLife, source) })
+	running.Go(p.guarded(func() { p.deliver(destinationLife, destination) }))
+	running.Go(p.guarded(func() { p.consume(sourceLife, source) }))
 	go func() {
 		running.Wait()
 		close(finished)
@@ -39,12 +39,32 @@ func Run(ctx context.Context, source OpenSource, destination OpenDestination, op
 	<-p.ctx.Done()
 	defer time.AfterFunc(grace, endDestination).Stop()
 	defer time.AfterFunc(2*grace, endSource).Stop()
-	<-finished
+	err := p.await(finished)
 	p.meter.update(func(s *Status) { s.Pending, s.PendingBytes, s.Blocked = 0, 0, false })
-	if err := context.Cause(p.ctx); err != ErrDone {
+	if err != ErrDone {
 		return err
 	}
 	return nil
+}
+
+// await waits for the goroutines of a pump that has stopped, and returns its result. After a panic the wait is limited, as the pump's lock
+// may never be released.
+func (p *pump) await(finished <-chan struct{}) error {
+	select {
+	case err := <-p.crashed:
+		select {
+		case <-finished:
+		case <-time.After(3 * grace):
+		}
+		return err
+	case <-finished:
+	}
+	select {
+	case err := <-p.crashed:
+		return err
+	default:
+		return context.Cause(p.ctx)
+	}
 }
 
 // pump is the state of one Run. Messages are numbered from 0 in the order of their arrival.
@@ -59,6 +79,7 @@ type pump struct {
 	connected chan struct{} // closed when the destination is first open
 	delivered chan struct{} // closed when no message can be confirmed any more
 	abandoned chan struct{} // closed when the source is lost but the pump goes on
+	crashed   chan error    // has room for the first panic
 
 	mayReceive, maySend, mayAck signal
 
@@ -84,7 +105,7 @@ func newPump(ctx context.Context, options Options) *pump {
 	options.Delay = cmp.Or(max(options.Delay, 0), DefaultDelay)
 	p := &pump{
 		options: options, meter: cmp.Or(options.Meter, new(Meter)),
-		connected: make(chan struct{}), delivered: make(chan struct{}), abandoned: make(chan struct{}),
+		connected: make(chan struct{}), delivered: make(chan struct{}), abandoned: make(chan struct{}), crashed: make(chan error, 1),
 		mayReceive: make(signal, 1), maySend: make(signal, 1), mayAck: make(signal, 1),
 	}
 	p.ctx, p.stop = context.WithCancelCause(ctx)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -162,15 +161,15 @@ func (r *runner) setAttempt(a *Attempt) {
 // errPanic is the cause that operators see for a panic.
 var errPanic = errors.New("internal error; the broker's log has the details")
 
-// contain calls f, and turns a panic into an error.
-func (s *Supervisor) contain(f func() error) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			if text := fmt.Sprint(p); s.lastPanic.Swap(text) != text {
-				s.cfg.Logger.Error("panic in a bridge", "panic", text, "stack", string(debug.Stack()))
-			}
-			err = errPanic
-		}
-	}()
-	return f()
+// contain calls f, and logs a panic, which may also be that of one of the engine's goroutines.
+func (s *Supervisor) contain(f func() error) error {
+	err := forward.Contain(f)
+	p, panicked := errors.AsType[*forward.PanicError](err)
+	if !panicked {
+		return err
+	}
+	if text := fmt.Sprint(p.Value); s.lastPanic.Swap(text) != text {
+		s.cfg.Logger.Error("panic in a bridge", "panic", text, "stack", string(p.Stack))
+	}
+	return errPanic
 }

@@ -166,7 +166,7 @@ func (d *destination) awaitFlow() error {
 func (d *destination) read() {
 	defer close(d.done)
 	for d.err == nil {
-		d.err = d.readFrame()
+		d.err = forward.Contain(d.readFrame)
 	}
 	d.mu.Lock()
 	closing := d.mu.closing
