@@ -10,6 +10,8 @@ const (
 	OriginArgument = "x-transfer-origin"
 	// SettledArgument is an argument of a passive queue.declare, whose queue is ignored. The answer waits until all earlier acknowledgements are safe.
 	SettledArgument = "x-transfer-settled"
+	// RewindArgument is an argument of basic.consume. If the stream ends before the consumer's offset, it is read from its first message.
+	RewindArgument = "x-transfer-rewind"
 )
 
 // Token is an opaque name.

@@ -19,9 +19,7 @@ func (s *shovel) source091(a *Attempt, progress *progress) forward.OpenSource {
 		Tag:      fmt.Sprintf("shovel-%x", s.parameter.ID), // a stream stores its offset under it
 		Prefetch: a.Meter().Prefetch(from.Prefetch), NoAck: s.AckMode == spec.NoAck, Arguments: maps.Clone(from.ConsumerArgs),
 	}
-	if offset := progress.offset(); offset != Unknown {
-		config.Arguments[streamOffset] = offset
-	}
+	progress.place().resume(config.Arguments)
 	return func(ctx context.Context) (forward.Source, error) {
 		if !s.namesOffset() {
 			ofQueue := config

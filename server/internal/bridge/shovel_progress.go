@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -14,9 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
-
-// streamOffset is an argument of a stream's consumer, and a header of its messages.
-const streamOffset = "x-stream-offset"
 
 // progress is how far a shovel has come. It is stored for the shovels that would otherwise begin anew after a restart: those that delete
 // themselves, and those that name an offset in a stream. A crash may lose the last step, whose messages are then moved or counted again.
@@ -30,15 +26,15 @@ type progress struct {
 
 	mu struct { // held while the progress is stored
 		sync.Mutex
-		stored     []byte
-		nextOffset int64 // or Unknown
+		stored []byte
+		place  streamPlace
 	}
 }
 
-// The layout of the stored value: the version, the remaining messages and the next offset.
+// The layout of the stored value: the version, the remaining messages, and the offset and checksum of the place.
 const (
 	versionSize  = 8
-	progressSize = versionSize + 8 + 8
+	progressSize = versionSize + 8 + 8 + 4
 )
 
 func progressKey(k Key) string { return schema.ShovelProgress.Key(k.ID()) }
@@ -47,14 +43,15 @@ func progressKey(k Key) string { return schema.ShovelProgress.Key(k.ID()) }
 func (s *shovel) loadProgress(a *Attempt) (*progress, error) {
 	version := sha256.Sum256([]byte(a.job.Version))
 	p := &progress{host: s.host, key: progressKey(a.job.Key), version: version[:versionSize], meter: a.Meter(), remaining: math.MaxInt64}
-	p.mu.nextOffset = Unknown
+	p.mu.place = noPlace
 	value, err := s.host.LoadState(p.key)
 	if err != nil {
 		return nil, fmt.Errorf("read the shovel's progress: %w", err)
 	}
 	if len(value) == progressSize && bytes.HasPrefix(value, p.version) {
 		p.remaining = int64(binary.BigEndian.Uint64(value[versionSize:]) & math.MaxInt64)
-		p.mu.stored, p.mu.nextOffset = value, int64(binary.BigEndian.Uint64(value[versionSize+8:]))
+		p.mu.stored = value
+		p.mu.place = streamPlace{int64(binary.BigEndian.Uint64(value[versionSize+8:])), binary.BigEndian.Uint32(value[versionSize+16:])}
 	}
 	return p, nil
 }
@@ -62,17 +59,16 @@ func (s *shovel) loadProgress(a *Attempt) (*progress, error) {
 // limit has the shovel move that many messages, or what was left of them at its last stop. Only a link's first call counts.
 func (p *progress) limit(messages int64) { p.meter.SetLimit(min(messages, p.remaining)) }
 
-// offset returns where to go on in the stream, or Unknown.
-func (p *progress) offset() int64 {
+func (p *progress) place() streamPlace {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.nextOffset
+	return p.mu.place
 }
 
-func (p *progress) setOffset(next int64) {
+func (p *progress) setPlace(place streamPlace) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.nextOffset = next
+	p.mu.place = place
 }
 
 // store logs the progress if it has changed. After a failure, such as a full disk, the next call tries again.
@@ -83,10 +79,11 @@ func (p *progress) store() {
 	if status := p.meter.Status(); status.Limited {
 		remaining = max(status.Remaining, 0)
 	}
-	if p.mu.stored == nil && remaining == math.MaxInt64 && p.mu.nextOffset == Unknown {
+	if p.mu.stored == nil && remaining == math.MaxInt64 && p.mu.place == noPlace {
 		return
 	}
-	value := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(bytes.Clone(p.version), uint64(remaining)), uint64(p.mu.nextOffset))
+	value := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(bytes.Clone(p.version), uint64(remaining)), uint64(p.mu.place.offset))
+	value = binary.BigEndian.AppendUint32(value, p.mu.place.sum)
 	if !bytes.Equal(value, p.mu.stored) && p.host.StoreState(broker.StateChange{Key: p.key, Value: value}) == nil {
 		p.mu.stored = value
 	}
@@ -100,56 +97,21 @@ func (p *progress) track(open forward.OpenSource, offsets bool) forward.OpenSour
 			return source, err
 		}
 		p.store()
-		return &trackedSource{Source: source, progress: p, offsets: offsets}, nil
+		if source = (trackedSource{source, p}); offsets {
+			source = &streamSource{Source: source, progress: p, expected: p.place()}
+		}
+		return source, nil
 	}
 }
 
-// trackedSource is a source that keeps a shovel's progress up to date.
+// trackedSource is a source that stores a shovel's progress.
 type trackedSource struct {
 	forward.Source
 	progress *progress
-	offsets  bool
-
-	mu struct { // comes before the lock of the progress
-		sync.Mutex
-		unacked []position // at most the prefetch count
-	}
 }
 
-// position is where a delivery is in its stream.
-type position struct {
-	tag    uint64
-	offset int64
-}
-
-// Receive implements [forward.Source].
-func (s *trackedSource) Receive(m *forward.Message) error {
-	err := s.Source.Receive(m)
-	if !s.offsets {
-		return err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if errors.Is(err, forward.ErrCancelled) { // a new stream of the same name has other offsets
-		s.mu.unacked = nil
-		s.progress.setOffset(Unknown)
-	}
-	if value, found := m.Lookup(streamOffset); err == nil && found {
-		if offset, ok := value.Int(); ok {
-			s.mu.unacked = append(s.mu.unacked, position{m.Tag, offset})
-		}
-	}
-	return err
-}
-
-// Ack implements [forward.Source]. The destination has taken the messages, so they need not be read again.
-func (s *trackedSource) Ack(tag uint64) error {
-	s.mu.Lock()
-	for ; len(s.mu.unacked) > 0 && s.mu.unacked[0].tag <= tag; s.mu.unacked = s.mu.unacked[1:] {
-		s.progress.setOffset(s.mu.unacked[0].offset + 1)
-	}
-	s.mu.Unlock()
-	err := s.Source.Ack(tag)
-	s.progress.store()
-	return err
+// Ack implements [forward.Source].
+func (s trackedSource) Ack(tag uint64) error {
+	defer s.progress.store()
+	return s.Source.Ack(tag)
 }

@@ -183,6 +183,35 @@ func TestShovelGoesOnInAStream(t *testing.T) {
 	}
 }
 
+func TestShovelReadsAReplacedStreamFromItsStart(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	s.addUser("maker", "policymaker")
+	makeStream := func(bodies ...string) {
+		_, err := s.QueueDeclare("from", true, false, false, false, amqp.Table{"x-queue-type": "stream"})
+		s.Must(err)
+		s.publish("", "from", bodies...)
+	}
+	makeStream("a", "b", "c")
+	s.setShovel("maker", object{"src-consumer-args": object{"x-stream-offset": 1}, "src-prefetch-count": 1})
+	forwarded := 2
+	s.awaitForwarded(forwarded)
+	s.take("to", "b", "c")
+	for _, bodies := range [][]string{{"longer", "than", "the", "first"}, {"shorter"}, {"as long"}} {
+		s.API(t, "PUT", "users/maker", object{"password": "maker", "tags": ""}, nil)
+		s.awaitCause("policymaker")
+		s.API(t, "DELETE", "queues/%2F/from", nil, nil)
+		makeStream(bodies...)
+		s.addUser("maker", "policymaker")
+		s.take("to", bodies...)
+		forwarded += len(bodies)
+		s.awaitForwarded(forwarded)
+	}
+	s = s.restart()
+	s.publish("", "from", "in the same stream")
+	s.take("to", "in the same stream")
+}
+
 func TestShovelDeclaresDeletedQueuesAgain(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, server.Config{})

@@ -42,7 +42,7 @@ func (vh *VHost) reading(q *queue.Queue, c *queue.Consumer, said *policy.Consume
 	case policy.FromLast:
 		r.Start = queue.StartLast
 	case policy.FromNumber:
-		r.Start, r.Offset = queue.StartOffset, offset.Number
+		r.Start, r.Offset, r.Rewinds = queue.StartOffset, offset.Number, c.Arguments[amqp.RewindArgument] == true
 	case policy.FromTime:
 		r.Start = queue.StartRecord
 		r.Record, err = vh.broker.log.FindExactly(offset.Time)

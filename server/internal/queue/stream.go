@@ -109,6 +109,8 @@ type Reading struct {
 	Start  StartKind
 	Offset uint64
 	Record segment.LSN
+	// Rewinds: a stream that ends before Offset is read from its oldest message, not from the next to come.
+	Rewinds bool
 	// Remembered: the log remembers the consumer's place by its tag, from where the next one of this tag goes on.
 	Remembered bool
 	// Filter names the messages that the consumer wants, nil if it wants all, and Unfiltered says that it wants those too that have no
@@ -161,7 +163,9 @@ func (q *Queue) begin(c *Consumer) error {
 			from = entries.Last()
 		}
 	case StartOffset:
-		from, err = q.recordAt(r.Offset)
+		if from, err = q.recordAt(r.Offset); r.Rewinds && from > entries.Last() {
+			from = s.After + 1
+		}
 	case StartRecord:
 		from = min(max(r.Record, s.After+1), from)
 	}
