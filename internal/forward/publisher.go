@@ -26,14 +26,14 @@ type publisher struct {
 	feedback Feedback
 	config   PublisherConfig
 	returns  returns
-	stamps   bool   // the broker takes them
+	current  bool   // the broker takes stamps and all tickets
 	lastTag  uint64 // of the message that was sent last
 }
 
 // Publish takes over a connection, also if it fails, and returns a destination that publishes on its first channel.
 func Publish(conn *client.Conn, feedback Feedback, config PublisherConfig) (Destination, error) {
 	config.Mandatory = config.Mandatory && !config.NoConfirm
-	p := &publisher{conn: conn, feedback: feedback, config: config, stamps: conn.Stamps() && !config.NoConfirm}
+	p := &publisher{conn: conn, feedback: feedback, config: config, current: conn.Stamps()}
 	p.returns.seed = maphash.MakeSeed()
 	conn.SetTimeout(client.CallTimeout)
 	var err error
@@ -55,12 +55,16 @@ func (p *publisher) Send(m *Message) error {
 		p.returns.expect(m)
 	}
 	var stamp amqp.Stamp
-	if p.stamps && m.Ticket != 0 {
+	if p.current && !p.config.NoConfirm && m.Ticket != 0 {
 		stamp = m.Stamp
 		stamp.Follows, p.lastTag = m.Tag > p.lastTag, m.Tag // a message that is sent again has no higher tag
 	}
+	ticket := m.Ticket
+	if ticket == amqp.TicketShovelled && !p.current {
+		ticket = amqp.TicketToExchange
+	}
 	_, err := p.client.Publish(context.Background(), client.Publishing{
-		Keys: m.Keys, Header: m.Header, Body: m.Body, Mandatory: p.config.Mandatory, Ticket: m.Ticket, Stamp: stamp,
+		Keys: m.Keys, Header: m.Header, Body: m.Body, Mandatory: p.config.Mandatory, Ticket: ticket, Stamp: stamp,
 	})
 	return err
 }

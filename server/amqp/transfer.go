@@ -25,3 +25,6 @@ const (
 // TicketFederated is [TicketToExchange] for a message that is new to the broker, so its CC and BCC headers are followed, and
 // queues and exchanges deduplicate it.
 const TicketFederated Ticket = 3
+
+// TicketShovelled is [TicketToExchange] for a message that queues and exchanges deduplicate. The broker must have [OnceProperty].
+const TicketShovelled Ticket = 4

@@ -24,6 +24,7 @@ type rewriter struct {
 	// onlyUser, unless empty, is the only user_id that the destination accepts.
 	onlyUser string
 
+	ticket        amqp.Ticket
 	exchange, key []byte
 	ends          [2]End        // for which hop was made
 	hop           amqp.RawTable // the entry of forwardHeader
@@ -36,11 +37,24 @@ func (s *shovel) rewriter(a *Attempt) *rewriter {
 	if to.Queue != "" {
 		r.key = []byte(to.Queue)
 	}
+	// Within a virtual host a shovel is a move. It may bring a dead letter back to a queue that still knows its id, and would drop it.
+	if r.ticket = amqp.TicketShovelled; s.staysInVHost() {
+		r.ticket = amqp.TicketToExchange
+	}
 	asOwner := !slices.ContainsFunc(to.URIs, func(u spec.URI) bool { return !u.IsLocal() || u.HasCredentials })
 	if asOwner && !a.owner.MayImpersonate() {
 		r.onlyUser = a.owner.Name
 	}
 	return r
+}
+
+// staysInVHost reports whether the URIs of both ends may name the same virtual host of the same broker.
+func (s *shovel) staysInVHost() bool {
+	return slices.ContainsFunc(s.Source.URIs, func(from spec.URI) bool {
+		return slices.ContainsFunc(s.Destination.URIs, func(to spec.URI) bool {
+			return from.VHost == to.VHost && from.IsLocal() == to.IsLocal() && (from.IsLocal() || from.Address() == to.Address())
+		})
+	})
 }
 
 func (r *rewriter) rewrite(m *forward.Message) error {
@@ -76,7 +90,7 @@ func (r *rewriter) address(m *forward.Message) {
 		key = r.key
 	}
 	m.SetKeys(exchange, key)
-	m.Ticket = amqp.TicketToExchange
+	m.Ticket = r.ticket
 }
 
 // removeForeignUser removes a user_id that the owner may not claim. One such message would otherwise stop the shovel for good.

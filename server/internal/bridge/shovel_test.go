@@ -126,6 +126,41 @@ func TestShovelKeepsAUserIDOnlyIfItsOwnerMayClaimIt(t *testing.T) {
 	}
 }
 
+func TestADestinationDeduplicatesWhatComesFromAnotherVHost(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	near.API(t, "PUT", "vhosts/other", nil, nil)
+	near.API(t, "PUT", "permissions/other/guest", object{"configure": ".*", "write": ".*", "read": ".*"}, nil)
+	other := &site{Server: near.Server, t: t, Client: (&brokertest.Broker{URL: near.uri("guest") + "/other"}).Connect(t)}
+	other.ConfirmMode()
+	for i, c := range []struct {
+		to   *site
+		uri  string
+		want []string
+	}{
+		{far, far.uri("guest"), []string{"a", "b"}},
+		{other, "amqp:///other", []string{"a", "b"}},
+		{near, "amqp://", []string{"a", "a", "b"}},
+	} {
+		from, to := fmt.Sprint("from", i), fmt.Sprint("to", i)
+		near.fill(from)
+		c.to.fill("copies")
+		for _, id := range []string{"a", "a", "b"} {
+			m := amqp.Publishing{MessageId: id, Body: []byte(id)}
+			if c.to != near {
+				m.Headers = amqp.Table{"CC": []any{"copies"}}
+			}
+			near.SendConfirmed("", from, m)
+		}
+		near.setShovel("guest", object{"src-queue": from, "dest-uri": c.uri, "dest-queue": to, "dest-queue-args": object{"x-deduplicate-ids": "1h"}})
+		near.awaitForwarded(3)
+		c.to.take(to, c.want...)
+		c.to.WantReady("copies", 0)
+		near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+		near.WantReady(from, 0)
+	}
+}
+
 func TestShovelDeletesItself(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, server.Config{})

@@ -19,8 +19,10 @@ import (
 // both cases. Its CC and BCC headers stay, but are not followed: those queues got their copies when it was first published.
 type Address struct {
 	Queue, Exchange, Key string
-	// Federated says that the message is new to this broker. Its CC and BCC are then followed after all, and it is deduplicated.
-	Federated bool
+	// Bridged says that the message is new to the virtual host, so it is deduplicated.
+	Bridged bool
+	// FollowsCopies has its CC and BCC followed after all.
+	FollowsCopies bool
 }
 
 // Addresser returns the address of a message, or false if it has none.
@@ -29,7 +31,7 @@ type Addresser func(*message.Message) (Address, bool)
 // routeMoved checks the client's permissions, finds the queues at an address, and sets the message's keys. Errors are *refusal.Error.
 func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, error) {
 	var copies [][]byte
-	if to.Federated {
+	if to.FollowsCopies {
 		copies, _ = c.carbonCopies(p) // the caller has the error
 	}
 	if len(copies) == 0 { // the flag tells readers of the log that no copies were made

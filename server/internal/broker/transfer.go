@@ -38,8 +38,8 @@ func (s *Session) routeTransferred(p *message.Message, to Address) (*state.Route
 	if err == nil {
 		err = cmp.Or(p.CheckExpiration(), copiesErr, c.checkUser(p))
 	}
-	if err == nil && to.Federated {
-		err = s.batch().IdentifyFederated(c.host, p, route)
+	if err == nil && to.Bridged {
+		err = s.batch().IdentifyBridged(c.host, p, route)
 	}
 	if err != nil {
 		return nil, err

@@ -36,8 +36,8 @@ type Message struct {
 	Sequenced bool
 	// Numbered says that a producer and a sequence number came beside the message, which is checked although it is moved.
 	Numbered bool
-	// Federated says that a federation link has brought the message, which is deduplicated although it is moved.
-	Federated bool
+	// Bridged says that a bridge has brought the message, which is deduplicated although it is moved.
+	Bridged bool
 	// Transactional says that the headers have a transaction's id: see [Message.Transaction].
 	Transactional bool
 

@@ -127,13 +127,13 @@ func (b *Batch) IdentifyDue(h *Host, p *message.Message, r *Route) {
 }
 
 func (b *Batch) identified(p *message.Message) bool {
-	return b.claims != nil && b.claims.nextOf == p && (p.Numbered || p.Federated || p.Flags&(segment.FlagMoved|segment.FlagDeadLettered) == 0)
+	return b.claims != nil && b.claims.nextOf == p && (p.Numbered || p.Bridged || p.Flags&(segment.FlagMoved|segment.FlagDeadLettered) == 0)
 }
 
-// IdentifyFederated is Identify for a message that a federation link brings. A bad header must not block the link, so such a message is not
+// IdentifyBridged is Identify for a message that a bridge brings. A bad header must not block the link, so such a message is not
 // deduplicated. Nor are sequence numbers in headers checked: the link may send refused messages again after later ones.
-func (b *Batch) IdentifyFederated(h *Host, p *message.Message, r *Route) error {
-	p.Federated, p.Sequenced = true, false
+func (b *Batch) IdentifyBridged(h *Host, p *message.Message, r *Route) error {
+	p.Bridged, p.Sequenced = true, false
 	if !b.mayHaveKeys(h, p, r) || b.identify(h, p, r) != nil || !b.identified(p) || !h.windows.full.Load() {
 		return nil
 	}
@@ -141,9 +141,9 @@ func (b *Batch) IdentifyFederated(h *Host, p *message.Message, r *Route) error {
 }
 
 // IdentifyNumbered is Identify for a moved message whose producer and sequence number come beside it. It reads no headers, but keeps what
-// IdentifyFederated has found. The queues in which exchanges hold messages check it too, because nothing tells the number later.
+// IdentifyBridged has found. The queues in which exchanges hold messages check it too, because nothing tells the number later.
 func (b *Batch) IdentifyNumbered(h *Host, p *message.Message, r *Route, producer []byte, sequence int64) error {
-	if !p.Federated || !b.identified(p) {
+	if !p.Bridged || !b.identified(p) {
 		b.beginClaims()
 	}
 	c := b.claims

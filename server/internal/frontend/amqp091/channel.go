@@ -266,8 +266,8 @@ func (ch *channel) publishMoved(p *message.Message, ticket amqp.Ticket) (routed 
 	switch ticket {
 	case amqp.TicketToQueue:
 		to.Queue = string(name)
-	case amqp.TicketToExchange, amqp.TicketFederated:
-		to.Exchange, to.Federated = string(name), ticket == amqp.TicketFederated
+	case amqp.TicketToExchange, amqp.TicketFederated, amqp.TicketShovelled:
+		to.Exchange, to.Bridged, to.FollowsCopies = string(name), ticket != amqp.TicketToExchange, ticket == amqp.TicketFederated
 	default:
 		return false, amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "ticket=%d", ticket)
 	}
