@@ -1,6 +1,7 @@
 package amqp1client
 
 import (
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"math"
@@ -37,6 +38,8 @@ type Config struct {
 	Heartbeat time.Duration
 	// Timeout limits how long the broker may be silent while the client waits for it; 0 is no limit.
 	Timeout time.Duration
+	// FrameMax lowers the size of frames from 128 KiB, but not below what AMQP needs; 0 leaves it.
+	FrameMax uint32
 	// ReadSize is the first size of the read buffer, which grows to what a frame needs.
 	ReadSize int
 }
@@ -100,8 +103,9 @@ func (c *Conn) open(cfg Config) error {
 	if err := c.ExchangeHeaders(amqp1.HeaderAMQP, "AMQP 1.0"); err != nil {
 		return err
 	}
+	frameMax := max(min(cmp.Or(cfg.FrameMax, maxFrame), maxFrame), amqp1.MinMaxFrameSize)
 	open := &amqp1.Open{
-		ContainerID: rand.Text(), Hostname: cfg.Hostname, MaxFrameSize: amqp1.Some[uint32](maxFrame),
+		ContainerID: rand.Text(), Hostname: cfg.Hostname, MaxFrameSize: amqp1.Some(frameMax),
 		IdleTimeOut: uint32(cfg.Heartbeat.Milliseconds()),
 	}
 	if cfg.VHost != "" {
@@ -121,7 +125,7 @@ func (c *Conn) open(cfg Config) error {
 		_, err = await[*amqp1.Open](c) // returns the error of the close that follows
 		return err
 	}
-	c.FrameMax = int(max(min(answer.MaxFrameSize.Or(maxFrame), maxFrame), amqp1.MinMaxFrameSize))
+	c.FrameMax = int(max(min(answer.MaxFrameSize.Or(frameMax), frameMax), amqp1.MinMaxFrameSize))
 	c.ChannelMax = answer.ChannelMax.Or(math.MaxUint16)
 	if answer.IdleTimeOut > 0 {
 		c.sendHeartbeats(max(time.Duration(answer.IdleTimeOut)*time.Millisecond/2, minHeartbeat))

@@ -18,6 +18,9 @@ import (
 const (
 	// MaxBody is the size of the largest message that a [Consumer] takes. No RabbitMQ can be set to take a larger one.
 	MaxBody = 512 << 20
+	// maxHeader is the size of the largest content header that a [Consumer] takes. One that was converted from another protocol may exceed
+	// a frame, and the destination may still take it.
+	maxHeader = 16 << 20
 	// MaxOriginPrefetch limits the prefetch at a broker that tells origins. Sequence numbers that are in flight must be close together.
 	MaxOriginPrefetch = 2500
 	// backlogChannel is where the queue's length is asked for, so that a refusal does not end the consumer.
@@ -82,6 +85,7 @@ func Consume(conn *client.Conn, config ConsumerConfig) (*Consumer, error) {
 		maps.Copy(c.consume.Arguments, config.Arguments)
 	}
 	c.mu.paused = config.Paused
+	conn.AcceptFrames(maxHeader)
 	if err := c.start(cmp.Or(config.Prefetch, DefaultPrefetch)); err != nil {
 		c.Close()
 		return nil, err

@@ -3,6 +3,7 @@ package forward
 import (
 	"context"
 	"errors"
+	"fmt"
 	"hash/maphash"
 	"math"
 	"time"
@@ -51,6 +52,10 @@ func Publish(conn *client.Conn, feedback Feedback, config PublisherConfig) (Dest
 
 // Send implements [Destination].
 func (p *publisher) Send(m *Message) error {
+	if limit := p.conn.FrameMax(); uint64(len(m.Header)) > uint64(limit) { // the broker would close the connection
+		return fmt.Errorf("a message's properties and headers have %d bytes, and must fit into one AMQP 0-9-1 frame of %d; "+
+			"remove the message from its source, or use a shovel with dest-protocol amqp10", len(m.Header), limit)
+	}
 	if p.config.Mandatory {
 		p.returns.expect(m)
 	}

@@ -20,6 +20,7 @@ type Conn struct {
 	pulse    *pulse      // nil: no heartbeats
 
 	// Owned by the reading goroutine.
+	readMax    uint32 // the largest frame that is accepted
 	buf        []byte
 	start, end int // what is read and not parsed yet
 }
@@ -41,11 +42,14 @@ func NewConn(nc net.Conn, frameMax uint32, readSize int) *Conn {
 	if readSize == 0 {
 		readSize = usualReadSize
 	}
-	return &Conn{net: nc, frameMax: frameMax, buf: make([]byte, readSize)}
+	return &Conn{net: nc, frameMax: frameMax, readMax: frameMax, buf: make([]byte, readSize)}
 }
 
 // FrameMax is the limit of a frame that both sides agreed to.
 func (c *Conn) FrameMax() uint32 { return c.frameMax }
+
+// AcceptFrames lets the broker send frames of up to limit octets, whatever was agreed. Brokers never split a content header.
+func (c *Conn) AcceptFrames(limit uint32) { c.readMax = limit }
 
 // Server is what the broker says of itself; it is not to be changed.
 func (c *Conn) Server() amqp.Table { return c.server }
@@ -147,7 +151,7 @@ func (c *Conn) Await(answer amqp.MethodID, other func(amqp.Frame) error) (amqp.M
 // Next parses the next frame of the read buffer; it is valid until Fill is called. ok says whether the
 // buffer has a whole one.
 func (c *Conn) Next() (f amqp.Frame, ok bool, err error) {
-	f, n, err := amqp.ParseFrame(c.buf[c.start:c.end], c.frameMax)
+	f, n, err := amqp.ParseFrame(c.buf[c.start:c.end], c.readMax)
 	c.start += n
 	return f, n > 0, err
 }

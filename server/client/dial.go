@@ -22,6 +22,8 @@ type Config struct {
 
 	// Heartbeat is the interval of heartbeats, in whole seconds; 0 is none. A read fails when the broker is silent for two intervals.
 	Heartbeat time.Duration
+	// FrameMax lowers the size of frames from [MaxFrame], but not below what AMQP needs; 0 leaves it.
+	FrameMax uint32
 	// External logs in by the TLS certificate instead of the password.
 	External bool
 }
@@ -109,6 +111,10 @@ func (c *Conn) logIn(a Address, config Config) error {
 		}
 		c.frameMax = min(c.frameMax, tune.FrameMax)
 	}
+	if config.FrameMax != 0 {
+		c.frameMax = min(c.frameMax, max(config.FrameMax, amqp.MinFrameMax))
+	}
+	c.readMax = c.frameMax
 	seconds := uint16(min(config.Heartbeat/time.Second, math.MaxUint16))
 	if err := c.Send(0, &amqp.ConnectionTuneOk{ChannelMax: tune.ChannelMax, FrameMax: c.frameMax, Heartbeat: seconds}); err != nil {
 		return err

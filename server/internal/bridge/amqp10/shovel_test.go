@@ -113,6 +113,45 @@ func TestEveryPairOfProtocolsKeepsSectionsAndOrder(t *testing.T) {
 	}
 }
 
+func TestPropertiesBeyondAFrameNeedADestinationOfAMQP10(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, server.Config{})
+	value := strings.Repeat("v", 200_000)
+	large := amqp1test.Message{Application: amqp1test.Strings("k", value), Value: "large"}.Encode()
+	for _, protocol := range []string{"amqp091", "amqp10"} {
+		s.session.Sender(s.client.DeclareQueue(protocol, nil)).Publish(amqp1test.Data("small"), large)
+		out := s.session.Receiver(s.client.DeclareQueue(protocol+"-out", nil))
+		source := end("src", protocol, "amqp://", protocol)
+		remove := s.addShovel(t, "s", source, end("dest", "amqp091", "amqp://", protocol+"-out"))
+		if got := out.Take().Body(); got != "small" {
+			t.Errorf("from %s, the first message is %.20q", protocol, got)
+		}
+		s.AwaitText(t, "bridges", "must fit into one AMQP 0-9-1 frame")
+		s.AwaitText(t, "queues/%2F/"+protocol, " messages:1 ")
+		remove()
+		remove = s.addShovel(t, "s", source, end("dest", "amqp10", "amqp://", protocol+"-out"))
+		if d := out.Take(); d.Application("k") != value {
+			t.Errorf("from %s, the second message is %.100q", protocol, d.Payload)
+		}
+		remove()
+	}
+}
+
+func TestTheURISetsTheFrameSize(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, server.Config{})
+	for protocol, size := range map[string]string{"amqp091": "8200", "amqp10": "8300"} {
+		uri := s.uri() + "?frame_max=" + size
+		s.session.Sender(s.client.DeclareQueue(protocol, nil)).Publish(samples[1])
+		out := s.session.Receiver(s.client.DeclareQueue(protocol+"-out", nil))
+		s.addShovel(t, protocol, end("src", protocol, uri, protocol), end("dest", protocol, uri, protocol+"-out"))
+		if d := out.Take(); !bytes.HasSuffix(samples[1], d.Bare()) {
+			t.Errorf("over %s the message arrives as %.300q", protocol, d.Payload)
+		}
+		s.AwaitText(t, "connections", "frame_max:"+size)
+	}
+}
+
 func TestEveryAckModeMovesMoreThanTheCredit(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, server.Config{})
