@@ -30,7 +30,7 @@ func (a *Attempt) Dial(ctx context.Context, side Side, uris []spec.URI) (*client
 // DialOne is Dial for one of the alternatives. Its error does not name the side.
 func (a *Attempt) DialOne(ctx context.Context, side Side, u spec.URI) (*client.Conn, error) {
 	address := client.Address{Host: "this broker", User: u.User, Password: u.Password, VHost: u.VHost}
-	config := client.Config{Product: "Millrace", Name: a.job.Key.String(), ReadSize: readSize, FrameMax: uint32(u.FrameMax)}
+	config := client.Config{Product: "Millrace", Name: a.job.Key.String(), ReadSize: readSize, FrameMax: u.FrameMax}
 	if !u.IsLocal() {
 		address.Host, config.Heartbeat = u.Address(), (u.Heartbeat + time.Second - 1).Truncate(time.Second)
 		config.External = len(u.Mechanisms) > 0 && u.Mechanisms[0] == spec.External

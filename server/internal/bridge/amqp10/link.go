@@ -71,7 +71,7 @@ func loginOf(u spec.URI) amqp1client.Config {
 	login := amqp1client.Config{
 		Mechanisms: slices.DeleteFunc(slices.Clone(u.Mechanisms), func(name string) bool { return name == spec.AMQPlain }),
 		User:       u.User, Password: u.Password, Hostname: cmp.Or(u.Hostname, u.Host), Product: "Millrace shovel",
-		ReadSize: readSize, FrameMax: uint32(u.FrameMax),
+		ReadSize: readSize, FrameMax: u.FrameMax,
 	}
 	if u.Heartbeat > 0 && !u.IsLocal() {
 		login.Heartbeat = max(u.Heartbeat, time.Second)

@@ -45,6 +45,7 @@ type URI struct {
 
 	Heartbeat         time.Duration // 0 asks for none
 	ConnectionTimeout time.Duration
+	FrameMax          uint32 // 0 is the usual size
 
 	// TLS is nil unless the scheme is amqps.
 	TLS *TLS
@@ -236,6 +237,8 @@ func (u *URI) setOption(tls *TLS, name, value string) (err error) {
 		if ms := number(math.MaxInt32); ms > 0 {
 			u.ConnectionTimeout = time.Duration(ms) * time.Millisecond
 		}
+	case "frame_max", "max_frame_size":
+		u.FrameMax = uint32(number(math.MaxInt32))
 	case "idle_time_out":
 		u.Heartbeat = time.Duration(number(math.MaxInt32)) * time.Millisecond / 2
 	case "auth_mechanism", "sasl":
@@ -262,7 +265,7 @@ func (u *URI) setOption(tls *TLS, name, value string) (err error) {
 		if tls.SkipName = value == "disable"; !tls.SkipName && value != "" {
 			tls.ServerName = value
 		}
-	case "channel_max", "frame_max", "max_frame_size", "depth", "transfer_limit_margin":
+	case "channel_max", "depth", "transfer_limit_margin":
 		number(math.MaxInt32)
 	case "", "fail_if_no_peer_cert", "versions", "customize_hostname_check": // a bridge has no use for these
 	default:
