@@ -22,6 +22,7 @@ type progress struct {
 	key       string
 	version   []byte // of the shovel's settings; the progress of others does not count
 	meter     *forward.Meter
+	warn      func(text string)
 	remaining int64 // as it was loaded, or the most that there can be
 
 	mu struct { // held while the progress is stored
@@ -42,7 +43,7 @@ func progressKey(k Key) string { return schema.ShovelProgress.Key(k.ID()) }
 // loadProgress reads what earlier attempts have stored.
 func (s *shovel) loadProgress(a *Attempt) (*progress, error) {
 	version := sha256.Sum256([]byte(a.job.Version))
-	p := &progress{host: s.host, key: progressKey(a.job.Key), version: version[:versionSize], meter: a.Meter(), remaining: math.MaxInt64}
+	p := &progress{host: s.host, key: progressKey(a.job.Key), version: version[:versionSize], meter: a.Meter(), warn: a.Warn, remaining: math.MaxInt64}
 	p.mu.place = noPlace
 	value, err := s.host.LoadState(p.key)
 	if err != nil {

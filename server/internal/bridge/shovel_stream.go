@@ -4,6 +4,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"sync"
+	"time"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -26,6 +27,12 @@ var (
 )
 
 var errPlaceLost = errors.New("the stream no longer has the message that was forwarded last, so it will be read from its start")
+
+// RabbitMQ delivers nothing from a stream that ends before the place. A slow stream looks the same, so the shovel only warns.
+const (
+	placeTimeout = 10 * time.Second
+	placeWarning = "the stream has not reached the offset that was forwarded last; if it is a new stream, delete the shovel and add it again"
+)
 
 // placeOf returns noPlace for a message without an offset. The checksum leaves out the headers table, which brokers add to.
 func placeOf(m *forward.Message) streamPlace {
@@ -99,6 +106,12 @@ func (s *streamSource) skipForwarded(m *forward.Message) error {
 		return nil
 	}
 	defer m.Reset()
+	warning := time.AfterFunc(placeTimeout, func() { s.progress.warn(placeWarning) })
+	defer func() {
+		if !warning.Stop() {
+			s.progress.warn("")
+		}
+	}()
 	if err := s.Source.Receive(m); err != nil {
 		return err
 	}
