@@ -171,7 +171,8 @@ func upstreamAdd() *cobra.Command {
 		Long: "Add a federation upstream. A federated exchange also gets the messages that are published to the upstream's exchange of\n" +
 			"the same name. A federated queue fetches messages from the upstream's queue while its own consumers are idle.\n\n" +
 			"--exchanges and --queues set the policies federate-NAME-exchanges and federate-NAME-queues, which turn federation on.\n" +
-			"Only one policy applies to an exchange or queue. If it has one already, add federation-upstream=NAME to that instead.\n\n" +
+			"Only one policy applies to an exchange or queue. If it has one already, add federation-upstream=NAME to that instead;\n" +
+			"for several upstreams, use federation-upstream-pattern. With --replace, either flag replaces both policies.\n\n" +
 			"--set takes the keys of RabbitMQ's upstreams, such as max-hops, prefetch-count, expires and message-ttl.",
 		Example: "\n  millrace bridge add upstream paris amqps://berlin@paris.example.com/shop --password-file paris.txt --exchanges '^events$'",
 	}
@@ -187,8 +188,12 @@ func upstreamAdd() *cobra.Command {
 			err = flags.put(ctx, a, upstream, args[0], object{"uri": uri})
 		}
 		for _, target := range federated {
-			if err == nil && c.Flags().Changed(target) {
+			switch {
+			case err != nil:
+			case c.Flags().Changed(target):
 				err = a.federate(ctx, c, *flags.vhost, args[0], target)
+			case *flags.replace && (c.Flags().Changed("exchanges") || c.Flags().Changed("queues")):
+				err = a.dropFederationPolicy(ctx, *flags.vhost, args[0], target)
 			}
 		}
 		return err
@@ -238,7 +243,8 @@ func reportFederated(c *cobra.Command, name, target string, before, after []obje
 		note(c, "Policy %q applies to no %s yet: none match, or other policies take precedence.", policy, target)
 	}
 	for _, other := range slices.Sorted(maps.Keys(displaced)) {
-		note(c, "warning: policy %q has displaced policy %q on %s. To have both, delete it and add federation-upstream=%s to %[2]q.",
+		note(c, "warning: policy %q has displaced policy %q on %s. To have both, delete it and add federation-upstream=%s to %[2]q, "+
+			"or federation-upstream-pattern if that has an upstream already.",
 			policy, other, count(displaced[other], strings.TrimSuffix(target, "s")), name)
 	}
 }

@@ -75,17 +75,17 @@ func bridgeDelete() *cobra.Command {
 	return onBridge(&cobra.Command{
 		Use: "delete NAME", Short: "delete a shovel or an upstream",
 		Long: "Delete a shovel, or an upstream with the policies that 'millrace bridge add upstream' made for it. Messages that a shovel\n" +
-			"has not forwarded stay in its source queue.",
+			"has not forwarded stay in its source queue. Those that wait at an upstream for a federated exchange are deleted.",
 		Example: "\n  millrace bridge delete orders-to-cloud",
 	}, func(ctx context.Context, a *api, kind, vhost, name string) error {
-		if kind == upstream { // policies first, so that the command can be repeated after a failure
-			for _, target := range federated {
-				if err := a.dropFederationPolicy(ctx, vhost, name, target); err != nil {
-					return err
-				}
+		// The upstream goes first: a link that loses only its policy leaves its backlog at the other broker.
+		err := a.do(ctx, http.MethodDelete, bridgePath(kind, vhost, name), nil, nil)
+		for _, target := range federated {
+			if err == nil && kind == upstream {
+				err = a.dropFederationPolicy(ctx, vhost, name, target)
 			}
 		}
-		return a.do(ctx, http.MethodDelete, bridgePath(kind, vhost, name), nil, nil)
+		return err
 	})
 }
 

@@ -66,7 +66,21 @@ func (l exchangeLink) Retire(ctx context.Context, a *bridge.Attempt) error {
 		return err
 	}
 	defer s.close()
-	return s.remove()
+	return s.remove(l.lostOnlyItsPolicy())
+}
+
+// lostOnlyItsPolicy reports whether the link's upstream and exchange still exist. Its end may then be an accident, such as a new policy
+// with a higher priority.
+func (l exchangeLink) lostOnlyItsPolicy() bool {
+	p := l.parameter
+	if _, ok := l.broker.Access().VHostParameter(p.VHost, p.Component, p.Name); !ok {
+		return false
+	}
+	topology := &l.host.Host.Host.Topology
+	topology.RLock()
+	defer topology.RUnlock()
+	_, ok := topology.Router.Exchange(l.Local)
+	return ok
 }
 
 // farewell is how long a site's connection outlasts its context, so that it can close in good order.

@@ -245,6 +245,23 @@ func TestRemovedLinkCleansUp(t *testing.T) {
 	down.wantOnly("q", "kept")
 }
 
+func TestDisplacedPolicyKeepsTheBacklog(t *testing.T) {
+	t.Parallel()
+	up, down := startNode(t, "up"), startNode(t, "down")
+	down.upstream("u", up.AMQP, nil)
+	down.federate("direct", nil)
+	down.subscribe("q", "k")
+	down.put("policies/%2F/full", object{"pattern": "^q$", "definition": object{"max-length": 0, "overflow": "reject-publish"}})
+	up.wantBound("down B k")
+	up.publish("k", "1")
+	down.wantLink("stalled", "refused")
+	down.put("policies/%2F/other", object{"pattern": "^x$", "priority": 9, "definition": object{"alternate-exchange": "amq.fanout"}})
+	up.wantLeft("down")
+	down.drop("policies/%2F/full")
+	down.drop("policies/%2F/other")
+	down.wantOnly("q", "1")
+}
+
 func TestLinkRepairsWhatIsDeletedUpstream(t *testing.T) {
 	t.Parallel()
 	up, down := pair(t, nil)

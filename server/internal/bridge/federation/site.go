@@ -175,13 +175,25 @@ func (s *site) deleteExchange(letter string) error {
 	return err
 }
 
-// remove deletes the queue with its messages, and the internal exchanges.
-func (s *site) remove() error {
+// remove deletes the internal exchanges and the queue. With keepMessages a queue that has some stays, and the error says so.
+func (s *site) remove(keepMessages bool) error {
 	if err := s.checkQueueUnused(); err != nil {
 		return err
 	}
-	if _, err := s.ask(&amqp.QueueDelete{Queue: s.queue}, amqp.QueueDeleteOkID); err != nil {
+	if err := errors.Join(s.deleteExchange(letterA), s.deleteExchange(letterB)); err != nil {
 		return err
 	}
-	return errors.Join(s.deleteExchange(letterA), s.deleteExchange(letterB))
+	if keepMessages { // RabbitMQ's quorum queues do not support if-empty
+		answer, err := s.ask(&amqp.QueueDeclare{Queue: s.queue, Passive: true}, amqp.QueueDeclareOkID)
+		if client.ClosedWith(err, amqp.NotFound) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if n := answer.(*amqp.QueueDeclareOk).MessageCount; n > 0 {
+			return fmt.Errorf("queue '%s' at the upstream is kept, because it has %d messages; federate the exchange again, or delete the queue", s.queue, n)
+		}
+	}
+	_, err := s.ask(&amqp.QueueDelete{Queue: s.queue}, amqp.QueueDeleteOkID)
+	return err
 }

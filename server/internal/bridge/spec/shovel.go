@@ -114,6 +114,8 @@ func ParseShovel(value string) (Shovel, error) {
 	}
 	if s.feedsItself() {
 		f.fault("the source and the destination are the same queue")
+	} else if s.echoes() {
+		f.fault("the source and the destination are the same exchange; give the destination another routing key")
 	}
 	if err := f.finish(); err != nil {
 		return Shovel{}, err
@@ -227,7 +229,18 @@ func (f *fields) flatTable(key string) amqp.Table {
 func (s *Shovel) feedsItself() bool {
 	from := s.Source.QueueName()
 	sameTarget := from != "" && from == s.Destination.QueueName() || s.Source.Address != "" && s.Source.Address == s.Destination.Address
-	return sameTarget && slices.ContainsFunc(s.Source.URIs, func(u URI) bool { return slices.ContainsFunc(s.Destination.URIs, u.samePlace) })
+	return sameTarget && s.staysInPlace()
+}
+
+// echoes reports whether the shovel would publish each message of an exchange to that exchange again, with the same routing key.
+func (s *Shovel) echoes() bool {
+	from, to := &s.Source, &s.Destination
+	return from.HasExchange && to.HasExchange && from.Exchange == to.Exchange && !to.HasKey && s.staysInPlace()
+}
+
+// staysInPlace reports whether both ends may be in the same virtual host of the same broker.
+func (s *Shovel) staysInPlace() bool {
+	return slices.ContainsFunc(s.Source.URIs, func(u URI) bool { return slices.ContainsFunc(s.Destination.URIs, u.samePlace) })
 }
 
 // QueueName returns the queue that an end names, directly or through the default exchange or an address. It is empty if there is none.

@@ -126,6 +126,7 @@ var refusals = [][3]string{
 	{"shovel", `{` + ends + `, "amqp://a:$@h": 1}`, "a key is unknown"},
 	{"shovel", `{` + ends + `, "src-queue": "q", "src-exchange": "x"}`, "cannot both be given"},
 	{"shovel", `{` + ends + `, "src-queue": "q", "dest-queue": "q"}`, "the same queue"},
+	{"shovel", `{` + ends + `, "src-exchange": "x", "dest-exchange": "x"}`, "the same exchange"},
 	{"shovel", `{` + ends + `, "src-queue": "q", "dest-exchange": "", "dest-exchange-key": "q"}`, "the same queue"},
 	{"shovel", `{` + ends + `, "src-queue": "q", "dest-protocol": "amqp10", "dest-address": "/queues/q"}`, "the same queue"},
 	{"shovel", `{"src-uri": "amqp://a:$@H", "dest-uri": ["amqp://", "amqp://h:5672/%2F"], "src-queue": "q", "dest-queue": "q"}`, "the same queue"},
