@@ -88,7 +88,7 @@ race: ## the tests of every package with the race detector, except internal/e2e,
 	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
 
 # The packages whose goroutines share state. 'make e2e' runs the others with the race detector, as part of the broker.
-CONCURRENT = ./server/internal/broker ./server/internal/frontend/... ./server ./wal $(addprefix ./server/internal/,cluster admin group peer relay transport)
+CONCURRENT = ./server/internal/broker ./server/internal/frontend/... ./server/internal/bridge/... ./internal/forward ./server ./wal $(addprefix ./server/internal/,cluster admin group peer relay transport)
 
 # These tests only check sizes, with much data. The race detector makes them the slowest of all, and 'make test' runs them anyway.
 SIZE_TESTS = ObjectMemoryMatchesTheHeap|OpenBranchesFitTheirAccount|FollowerDiskAndMemoryStayBounded|JournalOfManyQueuesIsWrittenInPieces|TimelineOfMoreQueues
