@@ -96,6 +96,8 @@ func TestNothingStaysAfterRemoval(t *testing.T) {
 				empty = len(m.keys) == 0
 			case *fanoutMatcher[int]:
 				empty = m.empty()
+			case *federationMatcher[int]:
+				empty = m.empty()
 			case *topicMatcher[int]:
 				empty = m.root.useless() && len(m.words) == 0
 			case *selectorMatcher[int]:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -63,20 +64,22 @@ func (c *client) header(d queue.Delivery, name string) any {
 
 func TestDelayedMessagesComeInTheOrderInWhichTheyAreDue(t *testing.T) {
 	t.Parallel()
-	f := open(t)
-	c := f.client()
-	c.delayedExchange("later", "direct", "q", "k")
-	c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
-	for _, m := range []struct {
-		body  string
-		delay int
-	}{{"slow", 60}, {"quick", 20}, {"middle", 40}, {"at once", 0}} {
-		if !c.stage(c.ch, "later", "k", delay(m.delay, nil), m.body) {
-			t.Errorf("%s counts as unroutable", m.body)
+	synctest.Test(t, func(t *testing.T) {
+		f := open(t)
+		c := f.client()
+		c.delayedExchange("later", "direct", "q", "k")
+		c.consume("q", queue.Consumer{Tag: "c", NoAck: true})
+		for _, m := range []struct {
+			body  string
+			delay int
+		}{{"slow", 60}, {"quick", 20}, {"middle", 40}, {"at once", 0}} {
+			if !c.stage(c.ch, "later", "k", delay(m.delay, nil), m.body) {
+				t.Errorf("%s counts as unroutable", m.body)
+			}
 		}
-	}
-	c.flush()
-	want(t, "deliveries", c.received(4), "at once quick middle slow")
+		c.flush()
+		want(t, "deliveries", c.received(4), "at once quick middle slow")
+	})
 }
 
 func TestDelayedMessageTellsThatItWasDelayed(t *testing.T) {

@@ -28,6 +28,8 @@ var operationCases = []operationCase{
 	accessCase(access.ClearTopicPermission{User: "ann", VHost: "v", Exchange: "a"}),
 	accessCase(access.ClearTopicPermissions{User: "ann", VHost: "v"}),
 	accessCase(access.ClearPermission{User: "ann", VHost: "v"}),
+	accessCase(access.SetVHostParameter{Parameter: access.VHostParameter{VHost: "v", Component: "shovel", Name: "s", Value: "{}"}}),
+	accessCase(access.ClearVHostParameter{VHost: "v", Component: "shovel", Name: "s"}),
 	accessCase(access.DeleteUser{Name: "ann"}),
 	accessCase(access.DeleteVHost{Name: "v"}),
 	accessCase(access.SetParameter{Parameter: access.Parameter{Name: "p", Value: `"value"`}}),
