@@ -53,6 +53,10 @@ func Publish(conn *client.Conn, feedback Feedback, config PublisherConfig) (Dest
 // Send implements [Destination].
 func (p *publisher) Send(m *Message) error {
 	if limit := p.conn.FrameMax(); uint64(len(m.Header)) > uint64(limit) { // the broker would close the connection
+		// The error ends the connection, and earlier messages without a confirm would be sent again.
+		ctx, cancel := context.WithTimeout(context.Background(), client.CallTimeout)
+		defer cancel()
+		_ = p.client.Wait(ctx) // the feedback gets the outcomes
 		return fmt.Errorf("a message's properties and headers have %d bytes, and must fit into one AMQP 0-9-1 frame of %d; "+
 			"remove the message from its source, or use a shovel with dest-protocol amqp10", len(m.Header), limit)
 	}
