@@ -48,7 +48,7 @@ func (c *Cursor) Next() bool {
 		if s := c.view.current; s == nil || c.next > s.lastLSN() {
 			// One lease at a time: a cursor over the whole log must not keep all of its files from being recycled.
 			c.view.Release()
-			c.files.releaseRead() // the page releaser does not run before Start
+			c.files.tryReleaseRead() // the page releaser does not run before Start
 		}
 		if next := c.nextKept(); next > c.next {
 			c.next = next

@@ -49,6 +49,19 @@ func (l *Log) releasePages() {
 func (f *fileList) releaseRead() {
 	f.retiring.Lock()
 	defer f.retiring.Unlock()
+	f.releaseReadLocked()
+}
+
+// tryReleaseRead is releaseRead for a reader, which must not wait: compaction and retirement hold the lock while they sync. Pages that
+// it leaves are released by a later call.
+func (f *fileList) tryReleaseRead() {
+	if f.retiring.TryLock() {
+		defer f.retiring.Unlock()
+		f.releaseReadLocked()
+	}
+}
+
+func (f *fileList) releaseReadLocked() {
 	for _, s := range f.list() {
 		if !s.wasRead.Load() || !s.mapping.Acquire() {
 			continue

@@ -83,3 +83,19 @@ func residentBelow(t *testing.T, dir string) (bytes int64) {
 	}
 	return bytes
 }
+
+func TestCursorDoesNotWaitForACompaction(t *testing.T) {
+	l := openLog(t, Config{Dir: t.TempDir(), SegmentSize: 1 << 20})
+	var batch segment.Batch
+	fillBatch(&batch, 1, 1024, make([]byte, 1024))
+	if err := l.Append(&batch, nil); err != nil {
+		t.Fatal(err)
+	}
+	l.retiring.Lock() // as a compaction does while it syncs
+	defer l.retiring.Unlock()
+	c := l.Cursor(l.First())
+	defer c.Close()
+	if !c.Next() {
+		t.Fatalf("no record: %v", c.Err())
+	}
+}
