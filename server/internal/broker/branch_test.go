@@ -396,6 +396,17 @@ func TestPrepareChecksPermissionsAgain(t *testing.T) {
 	want(t, "messages", owner.drain("q"), "a+ early")
 }
 
+func TestPrepareChecksThePermissionToAcceptAgain(t *testing.T) {
+	t.Parallel()
+	f := open(t)
+	owner, ann := f.client(), f.as("ann", ".*", ".*", ".*")
+	owner.send(owner.durable("q"), "a")
+	work := ann.acceptNext(ann.workOf("q"), "q", 1)
+	f.change(permitAnn(".*", "^other"))
+	wantError(t, work.Prepare(branchID("x"), branchOwner), refusal.Forbidden, "read access to queue 'q' in vhost '/' refused for user 'ann'")
+	want(t, "messages", owner.drain("q"), "a+")
+}
+
 func TestBranchesAreLimited(t *testing.T) {
 	t.Parallel()
 	f := openWith(t, broker.Config{MaxBranches: 3, MaxBranchMessages: 2, MaxBranchBytes: 100})

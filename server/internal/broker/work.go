@@ -22,7 +22,13 @@ type Work struct {
 	bytes    int64                      // of the messages, by state.HeldBytes
 	memory   int                        // of the messages and their publishers
 	written  map[*access.Login]*written // where each login has published
+	read     map[readQueue]struct{}     // where each login has accepted
 	spoiled  error                      // why it can only be rolled back
+}
+
+type readQueue struct {
+	by   *access.Login
+	name string
 }
 
 type routedMessage struct {
@@ -84,7 +90,10 @@ func (s *Session) AcceptInto(w *Work, tag queue.Tag) error {
 	case err != nil:
 		return refusal.Errorf(refusal.Precondition, "unknown delivery tag %d", tag)
 	case a.Queue != nil:
-		w.accepted = append(w.accepted, a)
+		if w.read == nil {
+			w.read = make(map[readQueue]struct{})
+		}
+		w.accepted, w.read[readQueue{s.connection.login.Load(), a.Queue.Name}] = append(w.accepted, a), struct{}{}
 	}
 	return nil
 }
@@ -189,19 +198,28 @@ func (w *Work) fail(err error) error {
 	return err
 }
 
-// mayCommit refuses work with a message that its publisher may no longer publish. The publisher's connection may be gone.
+// mayCommit refuses work that its users may no longer publish or accept. Their connections may be gone.
 func (w *Work) mayCommit() error {
 	if w.spoiled != nil {
 		return w.spoiled
 	}
-	b := w.vhost.broker
 	for login, written := range w.written {
-		if !login.Expires.IsZero() && !time.Now().Before(login.Expires) {
-			return LoginExpired
+		if err := w.check(login, func(permits *access.Cache) error { return written.check(w.vhost, permits) }); err != nil {
+			return err
 		}
-		if err := written.check(w.vhost, access.NewCache(b.state.Control, login.In(w.vhost.Name))); err != nil {
+	}
+	for q := range w.read {
+		if err := w.check(q.by, func(permits *access.Cache) error { return permits.Check(access.Read, access.Queue(q.name)) }); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// check calls may with the current permissions of a login, unless that has expired.
+func (w *Work) check(login *access.Login, may func(*access.Cache) error) error {
+	if !login.Expires.IsZero() && !time.Now().Before(login.Expires) {
+		return LoginExpired
+	}
+	return may(access.NewCache(w.vhost.broker.state.Control, login.In(w.vhost.Name)))
 }
