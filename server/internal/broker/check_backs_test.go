@@ -24,6 +24,7 @@ func withCheckBacks(t *testing.T, cfg broker.Config, test func(t *testing.T, f *
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cfg.Checks, cfg.Alarms = cmp.Or(cfg.Checks, 3), alarm.Config{Every: time.Hour}
+		cfg.Replicate = func(committed func()) { go committed() } // the times are exact, so MILLRACE_LAG must not add to them
 		f := openWith(t, cfg)
 		c := f.client()
 		c.durable("orders")
