@@ -81,7 +81,8 @@ func (amqp1Protocol) read(c *client) error {
 	}
 	switch p := p.(type) {
 	case *amqp1.Flow:
-		return c.setWindow(p.IncomingWindow > 0)
+		c.credited = c.credited || p.LinkCredit.Or(0) > 0
+		return c.setWindow(c.credited && p.IncomingWindow > 0)
 	case *amqp1.Disposition:
 		if p.State.Code != amqp1.CodeAccepted {
 			return unexpected(p)

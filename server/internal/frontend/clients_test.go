@@ -131,6 +131,7 @@ type client struct {
 	published  int
 	prefetch   int
 	partial    []byte // of a delivery that has several frames
+	credited   bool   // an AMQP 1.0 link has had credit
 	session010 session010
 
 	window struct {
@@ -163,6 +164,7 @@ func (f *fixture) connect(id string) *client {
 		replies: make(chan struct{}, unread), deliveries: make(chan delivery, unread), closed: make(chan struct{}),
 		confirms: make(chan struct{}, 1),
 	}
+	_, c.window.closed = f.protocol.(amqp1Protocol) // a link begins without credit
 	go func() {
 		defer close(c.closed)
 		defer socket.Close()
