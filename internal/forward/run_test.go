@@ -14,7 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/testsize"
 )
 
-// inWorld runs a test in fake time, with a source of so many messages.
+// inWorld runs a test in fake time, with the given number of messages at the source.
 func inWorld(t *testing.T, messages int, test func(t *testing.T, w *world)) {
 	synctest.Test(t, func(t *testing.T) { test(t, newWorld(t, messages)) })
 }

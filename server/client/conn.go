@@ -48,7 +48,7 @@ func NewConn(nc net.Conn, frameMax uint32, readSize int) *Conn {
 // FrameMax is the limit of a frame that both sides agreed to.
 func (c *Conn) FrameMax() uint32 { return c.frameMax }
 
-// AcceptFrames lets the broker send frames of up to limit octets, whatever was agreed. Brokers never split a content header.
+// AcceptFrames lets the broker send frames of up to limit bytes, even above the negotiated size. Brokers never split a content header.
 func (c *Conn) AcceptFrames(limit uint32) { c.readMax = limit }
 
 // Server is what the broker says of itself; it is not to be changed.

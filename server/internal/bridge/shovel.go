@@ -91,7 +91,7 @@ func (s *shovel) forward(ctx context.Context, a *Attempt, progress *progress) er
 func (s *shovel) deleteItself() error {
 	p := s.parameter
 	if now, _ := s.broker.Access().VHostParameter(p.VHost, p.Component, p.Name); now != p {
-		return nil // it was changed, and starts anew
+		return nil // the parameter has changed, so the supervisor restarts the shovel
 	}
 	err := s.broker.ChangeAccess(access.ClearVHostParameter{VHost: p.VHost, Component: p.Component, Name: p.Name, ID: p.ID})
 	if err != nil && !errors.Is(err, access.ErrNoParameter) {

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
-// progress is how far a shovel has come. It is stored for the shovels that would otherwise begin anew after a restart: those that delete
+// progress is the position of a shovel. It is stored for the shovels that would otherwise start over after a restart: those that delete
 // themselves, and those that name an offset in a stream. A crash may lose the last step, whose messages are then moved or counted again.
 type progress struct {
 	// Immutable.

@@ -77,7 +77,7 @@ func (m *Monitor) Bridges(pass func(vhost string) bool) []Bridge {
 	return slices.DeleteFunc(m.bridges.look(m.broker.Now(), m.links), func(b Bridge) bool { return !pass(b.VHost) })
 }
 
-// MeasuredBridges is like Bridges, but takes a second to measure the rates of busy links that nobody has asked about lately.
+// MeasuredBridges is like Bridges, but takes a second to measure the rates of busy links that have no recent sample.
 func (m *Monitor) MeasuredBridges(ctx context.Context, pass func(vhost string) bool) []Bridge {
 	all := m.Bridges(pass)
 	if !slices.ContainsFunc(all, func(b Bridge) bool { return !b.Measured && b.State == bridge.Running && b.Forwarded > 0 }) {

@@ -25,7 +25,7 @@ type frame struct {
 	payload []byte
 }
 
-// startPeer returns the socket of a broker that accepts a login and a link. Its window is so many frames of the smallest size.
+// startPeer returns the socket of a broker that accepts a login and a link. Its incoming window counts frames of the minimum size.
 func startPeer(t *testing.T, window uint32) (*peer, net.Conn) {
 	ours, theirs := net.Pipe()
 	p := &peer{T: t, socket: ours, frames: make(chan frame, 1000)}
