@@ -20,6 +20,8 @@ type Config struct {
 	Name string
 	// Peers has the names of all nodes. The one whose name sorts first founds the cluster, unless another has data.
 	Peers []string
+	// Group is the number of the raft group of which this is a replica.
+	Group int
 	// Dial connects to a peer and proves both nodes' names, within a time limit of its own. The peer passes its end to [Node.Serve].
 	Dial func(ctx context.Context, peer string) (net.Conn, error)
 	// ElectionTimeout is DefaultElectionTimeout if zero.

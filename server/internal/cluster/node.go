@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"slices"
 	"sync"
@@ -248,7 +247,10 @@ func (n *Node) setReplica(r *replica) {
 // greeting returns what this node says of itself.
 func (n *Node) greeting(purpose string) greeting {
 	n.mu.Lock()
-	g := greeting{For: purpose, Peers: n.cfg.Peers, Cluster: n.mu.cluster, Member: n.mu.cluster != "", HasData: n.mu.hasData, Level: n.cfg.level}
+	g := greeting{
+		For: purpose, Group: n.cfg.Group, Peers: n.cfg.Peers, Cluster: n.mu.cluster, Member: n.mu.cluster != "", HasData: n.mu.hasData,
+		Level: n.cfg.level,
+	}
 	r := n.mu.replica
 	n.mu.Unlock()
 	if r != nil {
@@ -273,31 +275,12 @@ func (n *Node) dial(ctx context.Context, peer, purpose string) (c *conn, theirs 
 	if err = c.writeJSON(n.greeting(purpose)); err == nil {
 		err = c.readJSON(&theirs)
 	}
+	if err == nil && theirs.Group != n.cfg.Group {
+		err = fmt.Errorf("group %d has answered for group %d", theirs.Group, n.cfg.Group)
+	}
 	if err != nil {
 		c.close()
 		return nil, theirs, fmt.Errorf("no greeting: %w", err)
 	}
 	return c, theirs, nil
-}
-
-// Serve handles a connection that a peer has made with its Config.Dial, and closes it.
-func (n *Node) Serve(peer string, raw net.Conn) {
-	c := newConn(n.ctx, raw)
-	defer c.close()
-	late := time.AfterFunc(greetingTimeout, func() { raw.Close() })
-	var theirs greeting
-	r := n.replica() // before the greeting, so that a later replica gets nothing that was meant for this one
-	if err := c.readJSON(&theirs); err != nil || theirs.Group != 0 {
-		return
-	}
-	own := n.greeting("")
-	if err := c.writeJSON(own); !late.Stop() || err != nil {
-		return
-	}
-	switch {
-	case own.HasData && !own.Member && r == nil && theirs.HasData && !theirs.Member: // the peer ends, and so cannot be asked
-		n.cancel(errTwoFolders(slices.Sorted(slices.Values([]string{n.cfg.Name, peer}))))
-	case r != nil && theirs.Cluster == r.cluster && theirs.ID != 0:
-		r.serve(peer, &theirs, c)
-	}
 }

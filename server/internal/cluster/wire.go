@@ -45,7 +45,7 @@ const (
 // greeting introduces a node.
 type greeting struct {
 	For string `json:"for,omitempty"`
-	// Group names the raft group. There is only group 0.
+	// Group names the raft group.
 	Group int      `json:"group"`
 	Peers []string `json:"peers"` // sorted
 
