@@ -53,6 +53,10 @@ func (n *Node) ServeIncoming(in *Incoming) {
 		in.conn.Close()
 		return
 	}
+	if in.theirs.For == forTrunk {
+		n.cfg.Hub.serveTrunk(n.ctx, in)
+		return
+	}
 	r := n.replica() // before the greeting, so that a later replica gets nothing that was meant for this one
 	own, theirs := n.greeting(""), &in.theirs
 	defer in.conn.close()

@@ -46,30 +46,25 @@ func (r *replica) startTimeLocked() time.Time {
 
 func (r *replica) tickLength() time.Duration { return r.cfg.ElectionTimeout / electionTicks }
 
-// tickAll is the ticker's goroutine.
-func (r *replica) tickAll() {
-	ticker := time.NewTicker(r.tickLength())
-	defer ticker.Stop()
-	for reported := (time.Time{}); ; {
-		select {
-		case <-r.ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		r.mu.Lock()
+// tickLocked advances raft's clock. number counts the hub's ticks.
+func (r *replica) tickLocked(number int64) {
+	defer r.ticking.Store(false)
+	r.beat = false
+	r.driveLocked(input{}, func() { r.raft.Tick() })
+	if r.beat && number%heartbeatTicks != 0 && len(r.cfg.Hub.all()) > 1 { // the next heartbeat comes early, with those of the other groups
 		r.driveLocked(input{}, func() { r.raft.Tick() })
-		if r.lead != 0 {
-			r.ledAt = time.Now()
-		} else if time.Since(r.ledAt) > 2*r.cfg.ElectionTimeout { // not at once: a few late heartbeats must not close the relayed clients
-			r.node.setLeader("", r.term)
-		}
-		if o := r.leading; o != nil {
-			o.renewLocked() // the voters may have changed
-		}
-		if time.Since(reported) >= reportEvery {
-			reported = time.Now()
-			r.reportLocked()
-		}
-		r.unlock()
+	}
+	if r.lead != 0 {
+		r.ledAt = time.Now()
+	} else if time.Since(r.ledAt) > 2*r.cfg.ElectionTimeout { // not at once: a few late heartbeats must not close the relayed clients
+		r.node.setLeader("", r.term)
+	}
+	if o := r.leading; o != nil {
+		o.renewLocked() // the voters may have changed
+	}
+	if number >= r.nextReport {
+		every := int64((reportEvery + r.tickLength() - 1) / r.tickLength())
+		r.nextReport = number - number%every + every
+		r.reportLocked()
 	}
 }

@@ -26,6 +26,8 @@ type Config struct {
 	Dial func(ctx context.Context, peer string) (net.Conn, error)
 	// ElectionTimeout is DefaultElectionTimeout if zero.
 	ElectionTimeout time.Duration
+	// Hub is shared by the replicas of all groups in this process. With nil the node has one of its own.
+	Hub *Hub
 
 	// Follower names the data folder, and configures it for the time in which the node does not lead.
 	Follower follower.Config

@@ -54,7 +54,7 @@ const slowestCopy = 5 << 20
 // sendCopy makes a copy, sends it, and waits until the follower has installed it.
 func (s *sender) sendCopy() (head copyHead, err error) {
 	r := s.opening.replica
-	c, err := r.dial(s.ctx, s.link.id, s.link.name, forCopy)
+	c, _, err := r.dial(s.ctx, s.link.id, s.link.name, forCopy)
 	if err != nil {
 		return head, err
 	}

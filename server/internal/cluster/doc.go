@@ -40,8 +40,9 @@
 //
 // # Goroutines and locks
 //
-// A [Node] has one goroutine, which forms or joins the cluster and then runs a replica. A replica has a ticker, a writer that does all
-// of raft's disk work in order, and a goroutine for each connection. A leader adds one for its broker, one for the membership and a sender
+// A [Node] has one goroutine, which forms or joins the cluster and then runs a replica. The [Hub] ticks for all replicas of the process.
+// A replica has a writer that does all of raft's disk work in order, one for what the hub must not wait for, and one for each connection.
+// A leader adds one for its broker, one for the membership and a sender
 // for each follower. Raft has no goroutine: the caller that gives it a message also passes on what it produces.
 //
 // The replica's mutex ranks below the log's append lock. It is never held across disk or network I/O, so heartbeats and elections go on

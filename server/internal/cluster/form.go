@@ -184,7 +184,7 @@ func (r *replica) watch() {
 		if empty {
 			pause = probePause
 		}
-		if !sleep(r.ctx, pause) {
+		if !r.rest(pause) {
 			return
 		}
 	}

@@ -90,6 +90,9 @@ func (c Config) withDefaults() Config {
 	if c.Settings == nil {
 		c.Settings = func() map[string]string { return nil }
 	}
+	if c.Hub == nil {
+		c.Hub = new(Hub)
+	}
 	if c.Wall == nil {
 		c.Wall = time.Now
 	}
@@ -249,7 +252,7 @@ func (n *Node) greeting(purpose string) greeting {
 	n.mu.Lock()
 	g := greeting{
 		For: purpose, Group: n.cfg.Group, Peers: n.cfg.Peers, Cluster: n.mu.cluster, Member: n.mu.cluster != "", HasData: n.mu.hasData,
-		Level: n.cfg.level,
+		Level: n.cfg.level, Hub: true,
 	}
 	r := n.mu.replica
 	n.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -21,6 +22,8 @@ type peer struct {
 	cancel context.CancelFunc
 	frames chan []byte // raft copes with the loss of those that do not fit
 
+	sharing atomic.Pointer[conn] // the control connection to the peer, while it is up and the peer has a hub
+
 	// Guarded by the replica's mutex.
 	connections int                // control connections from the peer
 	endEntries  context.CancelFunc // ends its newest connection for entries
@@ -33,6 +36,14 @@ type peer struct {
 	movedAt     time.Time // when it last synced more, or had all
 	clock       clock
 	report      report
+	trunk       *trunk // nil until it is needed
+	told        told
+}
+
+// told says which settings a peer was last sent, and on which connection.
+type told struct {
+	conn     *conn
+	settings *map[string]string
 }
 
 // peerLocked returns a peer, and starts its goroutine if it is new.
@@ -74,20 +85,25 @@ func (r *replica) sendLocked(m *pb.Message, stamp time.Duration) {
 	id := memberID(m.GetTo())
 	if name := r.nameLocked(id); name != "" {
 		now, inherited := r.nowLocked()
-		r.peerLocked(id, name).send(messageFrame(envelope{stamp: stamp, now: now, inherited: inherited, synced: r.synced.Last}, m))
+		p, env := r.peerLocked(id, name), envelope{stamp: stamp, now: now, inherited: inherited, synced: r.synced.Last}
+		if !isBeat(m) || !r.shareLocked(p, frameBeat, appendBeat(make([]byte, 0, beatSize), env, m)) {
+			p.send(messageFrame(env, m))
+		}
 	}
 }
 
-func (p *peer) send(frame []byte) {
+func (p *peer) send(frame []byte) (queued bool) {
 	select {
 	case p.frames <- frame:
+		return true
 	default:
+		return false
 	}
 }
 
 // sendFrames is a peer's goroutine.
 func (r *replica) sendFrames(p *peer) {
-	l := link{replica: r, id: p.id, name: p.name, purpose: forControl}
+	l := link{replica: r, id: p.id, name: p.name, purpose: forControl, sharing: &p.sharing}
 	defer l.close()
 	var out []byte
 	for failed := false; ; {
@@ -115,9 +131,10 @@ type link struct {
 	id      memberID
 	name    string
 	purpose string
+	sharing *atomic.Pointer[conn] // see peer.sharing; nil for entries
 
 	conn     *conn
-	broken   chan struct{} // closed when the peer has closed conn
+	broken   <-chan struct{} // closed when the peer has closed conn
 	failedAt time.Time
 }
 
@@ -145,19 +162,30 @@ func (l *link) connect(ctx context.Context) error {
 	if time.Since(l.failedAt) < l.replica.tickLength() {
 		return errPause
 	}
-	c, err := l.replica.dial(ctx, l.id, l.name, l.purpose)
+	c, hasHub, err := l.replica.dial(ctx, l.id, l.name, l.purpose)
 	if err != nil {
 		l.failedAt = time.Now()
 		return err
 	}
+	if l.sharing != nil && hasHub {
+		l.sharing.Store(c)
+	}
+	l.conn, l.broken = c, c.watchEnd(l.sharing)
+	return nil
+}
+
+// watchEnd returns a channel that is closed when a connection on which the peer sends nothing has ended. Without this, the first write
+// after the peer's restart would be lost. It clears holder first, unless that is nil.
+func (c *conn) watchEnd(holder *atomic.Pointer[conn]) <-chan struct{} {
 	broken := make(chan struct{})
-	l.conn, l.broken = c, broken
-	go func() { // the peer sends nothing; without this, the first write after its restart would be lost
+	go func() {
 		defer close(broken)
 		_, _ = c.in.ReadByte()
-		c.close()
+		if c.close(); holder != nil {
+			holder.Store(nil)
+		}
 	}()
-	return nil
+	return broken
 }
 
 func (l *link) close() {
@@ -169,11 +197,11 @@ func (l *link) close() {
 }
 
 // dial connects to a member. It fails if the name now belongs to another id, so that an emptied node gets nothing meant for its old one.
-func (r *replica) dial(ctx context.Context, id memberID, name, purpose string) (*conn, error) {
+func (r *replica) dial(ctx context.Context, id memberID, name, purpose string) (_ *conn, hasHub bool, _ error) {
 	c, theirs, err := r.node.dial(ctx, name, purpose)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, false, err
 	case theirs.Cluster == r.cluster && slices.Contains(theirs.Removed, r.id):
 		r.cancel(errRemoved)
 		err = errRemoved
@@ -185,9 +213,9 @@ func (r *replica) dial(ctx context.Context, id memberID, name, purpose string) (
 	}
 	if err != nil {
 		c.close()
-		return nil, err
+		return nil, false, err
 	}
-	return c, nil
+	return c, theirs.Hub, nil
 }
 
 // noteStranger logs, at most once a minute, that a peer belongs to another cluster.

@@ -60,7 +60,9 @@ func (r *replica) receiveControl(p *peer, c *conn) (err error) {
 		case kind == frameReport:
 			var got report
 			if err = json.Unmarshal(payload, &got); err == nil {
-				r.receiveReport(p, &got)
+				r.mu.Lock()
+				r.receiveReportLocked(p, &got)
+				r.mu.Unlock()
 			}
 		}
 	}
@@ -79,6 +81,11 @@ func (r *replica) receiveMessage(p *peer, payload []byte) error {
 	}
 	r.mu.Lock()
 	defer r.unlock()
+	r.receiveMessageLocked(p, env, m)
+	return nil
+}
+
+func (r *replica) receiveMessageLocked(p *peer, env envelope, m *pb.Message) {
 	p.heardAt = time.Now()
 	if env.synced != p.synced || env.synced >= r.written.Last {
 		p.synced, p.movedAt = env.synced, p.heardAt
@@ -89,7 +96,7 @@ func (r *replica) receiveMessage(p *peer, payload []byte) error {
 		// A heartbeat's commit index is at most what this node has said that it has.
 		if m.GetCommit() > r.storage.last && m.GetCommit() > r.commit {
 			r.cancel(&damageError{lost: true, error: fmt.Errorf("the log ends with entry %d, but this node had synced entry %d", r.storage.last, m.GetCommit())})
-			return nil
+			return
 		}
 		if env.inherited {
 			r.clock = p.clock
@@ -98,10 +105,9 @@ func (r *replica) receiveMessage(p *peer, payload []byte) error {
 		p.answered = max(p.answered, env.stamp)
 		r.leading.renewLocked()
 	case (kind == pb.MsgVote || kind == pb.MsgPreVote) && time.Since(r.started) < r.cfg.ElectionTimeout && len(m.Context) == 0:
-		return nil // before its restart this node may have renewed a lease
+		return // before its restart this node may have renewed a lease
 	}
 	r.stepLocked(m, input{stamp: env.stamp, acked: accepts(m)})
-	return nil
 }
 
 // frame is a received frame of entries.

@@ -35,6 +35,11 @@ type replica struct {
 	cancel  context.CancelCauseFunc
 	workers sync.WaitGroup // see spawnLocked
 
+	hub         *hubRun     // set once, before the replica's goroutines start
+	visits      chan func() // see visit
+	wakeVisitor chan struct{}
+	ticking     atomic.Bool // a tick is under way
+
 	wakeWriter chan struct{}
 	receiving  sync.Mutex // held while a copy is received
 
@@ -53,6 +58,11 @@ type replica struct {
 	peers   map[memberID]*peer
 	view    leaderView
 	own     report
+
+	settings   *map[string]string // those in own
+	visited    bool               // the hub is visiting
+	beat       bool               // raft has sent a heartbeat in this tick
+	nextReport int64              // the number of the tick
 
 	caughtUp   bool      // as of the last leader's view
 	stalled    bool      // the writer waits for disk space
@@ -104,6 +114,7 @@ func newReplica(n *Node, s *memberState) *replica {
 	r := &replica{
 		node: n, cfg: &n.cfg, logger: n.logger, id: s.ID, cluster: s.Cluster, state: *s, term: s.Term,
 		wakeWriter: make(chan struct{}, 1), peers: make(map[memberID]*peer),
+		visits: make(chan func(), 64), wakeVisitor: make(chan struct{}, 1),
 	}
 	r.ctx, r.cancel = context.WithCancelCause(n.ctx)
 	return r
@@ -159,7 +170,10 @@ func (r *replica) startRaft() (err error) {
 		r.driveLocked(input{}, func() { _ = r.raft.Campaign() })
 	}
 	r.node.setReplica(r)
-	r.spawnLocked(r.tickAll)
+	if r.raft != nil { // not after a panic
+		r.cfg.Hub.attach(r)
+	}
+	r.spawnLocked(r.finishVisits)
 	r.spawnLocked(r.watch)
 	r.spawnLocked(r.measure)
 	return nil
@@ -235,7 +249,7 @@ func (r *replica) noteRoleLocked() {
 	if r.lead == r.id && r.leading == nil {
 		r.leading = r.newOpening(r.term)
 	}
-	if r.lead != 0 || deposed { // see tickAll for a follower that has lost its leader
+	if r.lead != 0 || deposed { // see tickLocked for a follower that has lost its leader
 		r.node.setLeader(r.nameLocked(r.lead), r.term)
 	}
 }
@@ -260,6 +274,7 @@ func (r *replica) routeLocked(m *pb.Message, in input) {
 			r.leading.senderLocked(memberID(m.GetTo())).addLocked(m)
 		}
 	case pb.MsgHeartbeat:
+		r.beat = true
 		r.sendLocked(m, time.Since(r.started))
 	default:
 		r.sendLocked(m, in.stamp)

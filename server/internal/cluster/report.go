@@ -2,11 +2,10 @@ package cluster
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -34,16 +33,17 @@ type leaderView struct {
 }
 
 const (
-	reportEvery = 500 * time.Millisecond
+	reportEvery  = 500 * time.Millisecond
+	measureEvery = time.Second
 	// settleTime is how long the nodes may take to connect to one that has started.
 	settleTime = 3 * time.Second
 )
 
 // measure keeps r.own up to date. It has a goroutine of its own, because a hung disk may block the question for its free space.
 func (r *replica) measure() {
-	for ok := true; ok; ok = sleep(r.ctx, time.Second) {
-		own := report{Version: r.cfg.Version, Level: r.cfg.level, Settings: map[string]string{"cluster-peers": strings.Join(r.cfg.Peers, ",")}}
-		maps.Copy(own.Settings, r.cfg.Settings())
+	for ok := true; ok; ok = r.rest(measureEvery) {
+		settings := r.cfg.Hub.readSettings(r.cfg)
+		own := report{Version: r.cfg.Version, Level: r.cfg.level, Settings: *settings}
 		free, err := r.cfg.Follower.Disk.Free(r.node.folder.join(logDir))
 		if err != nil { // a node without data has no log yet
 			free, err = r.cfg.Follower.Disk.Free(r.node.folder.path)
@@ -51,7 +51,7 @@ func (r *replica) measure() {
 		own.DiskFree, own.DiskFull = free, err == nil && free < r.cfg.DiskFree()
 		keep := r.keepFree()
 		r.mu.Lock()
-		r.own = own
+		r.own, r.settings = own, settings
 		if o := r.opening; o != nil && o.follower != nil {
 			o.log.SetKeepFree(keep) // the limit may have been reloaded
 		}
@@ -77,10 +77,33 @@ func (r *replica) reportLocked() {
 		o.checkFitLocked()
 		signal(o.wakeManager)
 	}
-	frame := jsonFrame(frameReport, &own)
+	r.sendReportLocked(&own)
+}
+
+// sendReportLocked sends a report to all members. The settings are most of it, so a peer that has them gets the rest on the trunk.
+func (r *replica) sendReportLocked(own *report) {
+	var whole, brief []byte
 	for _, m := range r.state.Membership.Members {
-		if m.ID != r.id {
-			r.peerLocked(m.ID, m.Name).send(frame)
+		if m.ID == r.id {
+			continue
+		}
+		p := r.peerLocked(m.ID, m.Name)
+		now := told{p.sharing.Load(), r.settings}
+		if p.told == now && r.sharesLocked(p) {
+			if brief == nil {
+				rest := *own
+				rest.Settings = nil
+				brief, _ = json.Marshal(&rest) // a plain struct
+			}
+			if r.shareLocked(p, frameReport, brief) {
+				continue
+			}
+		}
+		if whole == nil {
+			whole = jsonFrame(frameReport, own)
+		}
+		if p.send(whole) {
+			p.told = now
 		}
 	}
 }
@@ -119,9 +142,7 @@ func (r *replica) whyUnreachableLocked(p *peer) string {
 	return ""
 }
 
-func (r *replica) receiveReport(p *peer, got *report) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (r *replica) receiveReportLocked(p *peer, got *report) {
 	p.heardAt, p.report = time.Now(), *got
 	if got.Members != nil && p.id == r.lead {
 		r.view = leaderView{p.id, got.Members}

@@ -35,6 +35,8 @@ type sim struct {
 	pipes map[net.Conn][2]string
 	log   strings.Builder
 	conns sync.WaitGroup
+
+	writes atomic.Int64 // of dialers
 }
 
 // machine is one node's folder, settings and disk. Tests change the settings while it is stopped.
@@ -45,10 +47,12 @@ type machine struct {
 	segmentSize int64
 	level       int
 	clockError  time.Duration
+	hub         *cluster.Hub
 
 	node    atomic.Pointer[cluster.Node]
 	serving atomic.Pointer[server]
 
+	setting       atomic.Int64
 	full, failing atomic.Bool
 	hung          atomic.Pointer[chan struct{}] // syncs wait until it is closed
 }
@@ -210,7 +214,7 @@ func (m *machine) dial(_ context.Context, name string) (net.Conn, error) {
 		defer s.mu.Unlock()
 		delete(s.pipes, far)
 	})
-	return near, nil
+	return countedConn{near, &s.writes}, nil
 }
 
 func (m *machine) logger() *slog.Logger {
@@ -262,6 +266,7 @@ func (m *machine) launch() error {
 	cfg := m.brokerConfig()
 	node, err := cluster.Start(cluster.Config{
 		Name: m.name, Peers: m.peers, Dial: m.dial, Wall: m.wall, Logger: cfg.Logger, DiskFree: func() uint64 { return cfg.Alarms.DiskFree },
+		Hub: m.hub, Settings: m.shownSettings,
 		Follower: follower.Config{
 			Data: m.data, SegmentSize: m.segmentSize, CheckpointEvery: time.Second,
 			Logger: cfg.Logger, Disk: cfg.Disk, IndexFS: cfg.IndexFS,

@@ -26,6 +26,7 @@ const (
 	frameReport  byte = 'R' // a report, as JSON
 	frameMessage byte = 'M' // an envelope and a raft message
 	frameEntries byte = 'E' // an appendHead, then batches, each after a batchHead
+	frameBeat    byte = 'B' // a heartbeat or its answer, on a trunk
 
 	frameHeader   = 5
 	maxSmallFrame = 16 << 20 // the head of a copy lists all files
@@ -40,6 +41,7 @@ const (
 	forControl = "control"
 	forEntries = "entries"
 	forCopy    = "copy"
+	forTrunk   = "trunk" // shared by all groups; each payload begins with an address
 )
 
 // greeting introduces a node.
@@ -48,6 +50,8 @@ type greeting struct {
 	// Group names the raft group.
 	Group int      `json:"group"`
 	Peers []string `json:"peers"` // sorted
+	// Hub says that the node accepts a trunk.
+	Hub bool `json:"hub,omitempty"`
 
 	// Cluster and ID are set by a member, and by a node that asks to become one.
 	Cluster string     `json:"cluster,omitempty"`
@@ -159,6 +163,53 @@ func decodeMessage(p []byte) (envelope, *pb.Message, error) {
 		return envelope{}, nil, errFrame
 	}
 	return envelope{stamp: time.Duration(word(p, 0)), now: int64(word(p, 1)), synced: segment.LSN(word(p, 2)), inherited: p[24] != 0}, m, nil
+}
+
+// address says whom a frame on a trunk is from and for.
+type address struct {
+	group    uint64
+	from, to memberID
+}
+
+const (
+	addressSize = 24
+	beatSize    = 48
+
+	flagInherited = 1
+	flagAnswer    = 2
+)
+
+func (a address) appendTo(dst []byte) []byte {
+	return appendWords(dst, a.group, uint64(a.from), uint64(a.to))
+}
+
+func decodeAddress(p []byte) (a address, rest []byte, err error) {
+	if len(p) < addressSize {
+		return a, nil, errFrame
+	}
+	return address{word(p, 0), memberID(word(p, 1)), memberID(word(p, 2))}, p[addressSize:], nil
+}
+
+// isBeat reports whether appendBeat can encode a message.
+func isBeat(m *pb.Message) bool {
+	return (m.GetType() == pb.MsgHeartbeat || m.GetType() == pb.MsgHeartbeatResp) && len(m.Context) == 0
+}
+
+func appendBeat(dst []byte, env envelope, m *pb.Message) []byte {
+	flags := flag(env.inherited, flagInherited) | flag(m.GetType() == pb.MsgHeartbeatResp, flagAnswer)
+	return appendWords(dst, uint64(env.stamp), uint64(env.now), uint64(env.synced), m.GetTerm(), m.GetCommit(), uint64(flags))
+}
+
+func decodeBeat(a address, p []byte) (envelope, *pb.Message, error) {
+	if len(p) != beatSize {
+		return envelope{}, nil, errFrame
+	}
+	kind, flags := pb.MsgHeartbeat, word(p, 5)
+	if flags&flagAnswer != 0 {
+		kind = pb.MsgHeartbeatResp
+	}
+	env := envelope{stamp: time.Duration(word(p, 0)), now: int64(word(p, 1)), synced: segment.LSN(word(p, 2)), inherited: flags&flagInherited != 0}
+	return env, &pb.Message{Type: &kind, From: new(uint64(a.from)), To: new(uint64(a.to)), Term: new(word(p, 3)), Commit: new(word(p, 4))}, nil
 }
 
 // appendHead is a raft MsgApp without its entries. Their terms and indexes are in the batch headers.

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
@@ -46,7 +47,14 @@ func FuzzDecode(f *testing.F) {
 	f.Add(entries)
 	f.Add(slot)
 	f.Add(messageFrame(envelope{stamp: 1}, &pb.Message{Type: pb.MsgHeartbeat.Enum()})[frameHeader:])
+	f.Add(appendBeat(address{1, 2, 3}.appendTo(nil), envelope{stamp: 1, inherited: true}, &pb.Message{Term: new(uint64(4))}))
 	f.Fuzz(func(t *testing.T, p []byte) {
+		a, rest, _ := decodeAddress(p)
+		if env, m, err := decodeBeat(a, rest); err == nil {
+			if again, same, err := decodeBeat(a, appendBeat(nil, env, m)); err != nil || again != env || !isBeat(m) || !proto.Equal(m, same) {
+				t.Errorf("%+v and %v became %+v and %v: %v", env, m, again, same, err)
+			}
+		}
 		if m, batches, err := decodeEntries(p); err == nil && len(batches) > 0 {
 			if err := new(storage).append(m.Entries); err != nil || len(batches) != len(m.Entries) {
 				t.Errorf("%d batches for %d entries: %v", len(batches), len(m.Entries), err)

@@ -86,6 +86,22 @@ func (c *conn) Write(p []byte) (int, error) {
 	return n, c.cause(err)
 }
 
+// TryWrite is [transport.TLS.TryWrite].
+func (c *conn) TryWrite(p []byte) (n, unsent int) {
+	if !c.writeMu.TryLock() {
+		return 0, 0
+	}
+	defer c.writeMu.Unlock()
+	return c.tls.TryWrite(p)
+}
+
+// Flush sends what TryWrite has left.
+func (c *conn) Flush() error {
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
+	return c.cause(c.tls.Flush())
+}
+
 // CloseWrite makes the other node read io.EOF after all that has been written.
 //
 // Neither it nor Close sends TLS's close_notify, which would wait for a peer that does not read. Raft's messages state their lengths.

@@ -42,8 +42,8 @@ type Config struct {
 
 // Network is a node's cluster port and its connections. Its methods may be called from any goroutine.
 //
-// A connection of the service Raft batches its reads and writes, has the method CloseWrite, and never blocks in Close. One of another
-// service is a *transport.TLS directly over a *net.TCPConn. Its certificate is the other node's, never a relayed client's.
+// A connection of the service Raft batches its reads and writes, has the methods CloseWrite, TryWrite and Flush, and never blocks in Close.
+// One of another service is a *transport.TLS directly over a *net.TCPConn. Its certificate is the other node's, never a relayed client's.
 type Network struct {
 	name     string
 	peers    []Address
