@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/peer"
 	"github.com/millrace-mq/millrace/wal"
 )
@@ -27,6 +28,11 @@ type ClusterConfig struct {
 	Listen string
 	// ElectionTimeout is how long a follower waits for its leader, at least, before it calls an election. The default is 300 ms.
 	ElectionTimeout time.Duration
+	// Groups is the number of raft groups, over which the virtual hosts are spread. The default is 1. It can only grow.
+	Groups int
+	// RebalanceAfter is how long one of several groups must be healthy before its leadership returns to the preferred node. The default is
+	// a minute; negative means never.
+	RebalanceAfter time.Duration
 }
 
 // minElectionTimeout leaves time for several heartbeats.
@@ -77,6 +83,9 @@ func (c Config) validateCluster() error {
 		if c.Cluster.SecretFile != "" || c.Cluster.Listen != "" || c.Cluster.NodeName != "" {
 			return errors.New("--node-name, --cluster-secret-file and --cluster-listen need --cluster-peers")
 		}
+		if c.Cluster.Groups > 1 {
+			return errors.New("--cluster-groups needs --cluster-peers")
+		}
 		return nil
 	}
 	_, _, err := c.Cluster.parse()
@@ -89,6 +98,9 @@ func (c Config) validateCluster() error {
 	}
 	if timeout := c.Cluster.ElectionTimeout; timeout != 0 && timeout < minElectionTimeout {
 		faults = append(faults, fmt.Errorf("election timeout %v is less than %v", timeout, minElectionTimeout))
+	}
+	if n := c.Cluster.Groups; n < 0 || n > groupdir.Max {
+		faults = append(faults, fmt.Errorf("--cluster-groups %d is not between 1 and %d", n, groupdir.Max))
 	}
 	if c.Sync == wal.SyncOS {
 		faults = append(faults, errors.New("--sync os cannot be used in a cluster: a confirm means that a majority has the message on disk"))

@@ -6,22 +6,26 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/admin"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/directory"
 	"github.com/millrace-mq/millrace/server/internal/follower"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/peer"
 	"github.com/millrace-mq/millrace/server/internal/relay"
+	"github.com/millrace-mq/millrace/server/internal/replicas"
 )
 
-// member is the role of a server in a cluster. While it leads, it serves its own clients and those of the other nodes. Otherwise it
-// relays its clients to the leader.
+// member is the role of a server in a cluster. For each raft group that it leads, it serves its own clients and those of the other
+// nodes. It relays its other clients to the leaders of their groups.
 type member struct {
 	// Immutable once opened is closed.
 	server     *Server
@@ -29,12 +33,15 @@ type member struct {
 	version    string
 	secretFile string
 	network    *peer.Network
-	node       *cluster.Node
+	groups     *replicas.Set
+	directory  *directory.View
 	relay      *relay.Relay
 	api        *admin.NodeAPI   // answers without a broker
 	metrics    *metrics.Handler // likewise
 	requests   *connQueue       // connections on which other nodes relay requests
 	http       *http.Server     // serves those
+	// nodeRequests answers the requests of other nodes that need no leader. Their paths begin with /cluster/.
+	nodeRequests http.ServeMux
 
 	secrets atomic.Pointer[[][]byte]
 	opened  chan struct{} // closed when open has succeeded
@@ -47,8 +54,7 @@ type member struct {
 
 	mu struct {
 		sync.Mutex
-		term    *term         // the one that serves, or nil
-		changed chan struct{} // closed and replaced when term changes
+		serving [groupdir.Max]serving
 		failure error
 		warned  time.Time // of clients that have found no leader
 	}
@@ -60,7 +66,9 @@ const followerWriteBuffer = 8 << 20
 func newMember(s *Server) *member {
 	m := &member{server: s, opened: make(chan struct{}), defined: make(chan struct{}), broken: make(chan struct{}), requests: newConnQueue()}
 	m.running, m.stop = context.WithCancel(context.Background())
-	m.mu.changed = make(chan struct{})
+	for i := range m.mu.serving {
+		m.mu.serving[i].changed = make(chan struct{})
+	}
 	return m
 }
 
@@ -83,7 +91,7 @@ func (m *member) open(cfg *Config) error {
 	if m.network, err = peer.Listen(peer.Config{Name: name, Peers: peers, Secrets: secrets, Listen: cfg.Cluster.Listen, Logger: s.logger}); err != nil {
 		return err
 	}
-	m.node, err = cluster.Start(cluster.Config{
+	node := cluster.Config{
 		Name: name, Peers: namesOf(peers), Dial: m.dialer(peer.Raft), ElectionTimeout: cfg.Cluster.ElectionTimeout,
 		Follower: follower.Config{
 			Data: cfg.Data, SegmentSize: cfg.SegmentSize, CheckpointEvery: cfg.CheckpointEvery,
@@ -91,8 +99,9 @@ func (m *member) open(cfg *Config) error {
 			LoopbackUsers: cfg.loopbackUsers(), Logins: logins, Logger: s.logger,
 		},
 		DiskFree: func() uint64 { return uint64(s.config.Load().DiskFreeLimit) },
-		Lead:     m.lead, Version: cfg.Version, Settings: func() map[string]string { return s.config.Load().sharedSettings() }, Logger: s.logger,
-	})
+		Version:  cfg.Version, Settings: func() map[string]string { return s.config.Load().sharedSettings() }, Logger: s.logger,
+	}
+	m.groups, err = replicas.Start(replicas.Config{Node: node, Groups: cfg.Cluster.Groups, RebalanceAfter: cfg.Cluster.RebalanceAfter, Lead: m.lead})
 	if err != nil {
 		return errors.Join(err, m.network.Close())
 	}
@@ -101,11 +110,14 @@ func (m *member) open(cfg *Config) error {
 			"nodes", len(peers))
 	}
 	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Client), DialHTTP: m.dialer(peer.HTTP), Logger: s.logger})
+	m.openDirectory(cfg, namesOf(peers), logins)
+	m.nodeRequests.HandleFunc("POST "+callPath+"{group}", m.serveCall)
 	m.openAPI(cfg)
 	close(m.opened)
 	m.workers.Go(func() { m.network.Serve(m.servePeer) })
 	m.workers.Go(func() { _ = m.http.Serve(m.requests) }) // fails only once it is closed
 	m.workers.Go(m.watchNode)
+	m.workers.Go(m.shareDirectory)
 	if cfg.Definitions == "" {
 		close(m.defined)
 	} else {
@@ -122,7 +134,7 @@ func (m *member) dialer(service peer.Service) func(context.Context, string) (net
 func (m *member) servePeer(from string, service peer.Service, conn net.Conn) {
 	switch service {
 	case peer.Raft:
-		m.node.Serve(from, conn)
+		m.groups.Serve(from, conn)
 	case peer.Client:
 		m.serveRelayed(from, conn)
 	case peer.HTTP:
@@ -135,7 +147,7 @@ func (m *member) servePeer(from string, service peer.Service, conn net.Conn) {
 // watchNode reports the failure of the node.
 func (m *member) watchNode() {
 	select {
-	case <-m.node.Failed():
+	case <-m.groups.Failed():
 		m.fail(nil) // Stop returns the cause
 	case <-m.running.Done():
 	}
@@ -161,7 +173,7 @@ func (m *member) operator() control.Operator {
 }
 
 func (m *member) reconfigure(cfg *Config) {
-	if t, _ := m.serving(); t != nil {
+	for _, t := range m.terms() {
 		t.reconfigure(cfg)
 	}
 }
@@ -170,7 +182,7 @@ func (m *member) whyNotReady() string {
 	switch {
 	case isClosed(m.broken):
 		return "the node has failed"
-	case !m.node.Status().Ready:
+	case !m.groups.Status().Ready:
 		return "waiting for the cluster; 'millrace cluster status' says why"
 	case !isClosed(m.defined):
 		return "applying the definitions"
@@ -179,14 +191,14 @@ func (m *member) whyNotReady() string {
 }
 
 func (m *member) whyNotLeader() string {
-	if t, _ := m.serving(); t == nil || !t.broker.Leads() {
+	if !slices.ContainsFunc(m.terms(), func(t *term) bool { return t.broker.Leads() }) {
 		return "not the leader"
 	}
 	return ""
 }
 
 func (m *member) whyNotStop() string {
-	if !isClosed(m.opened) || !m.node.Status().MayStop {
+	if !isClosed(m.opened) || !m.groups.Status().MayStop {
 		return "the other nodes are not known to be a majority that has caught up"
 	}
 	return ""
@@ -198,7 +210,7 @@ func (m *member) endRequests() {}
 // close hands leadership over if this node leads, and closes the data folder and all connections.
 func (m *member) close() error {
 	m.stop()
-	err := m.node.Stop()
+	err := m.groups.Stop()
 	m.relay.Close()
 	m.http.Close()
 	m.requests.Close()

@@ -19,22 +19,22 @@ const (
 	retryLeader = 50 * time.Millisecond
 )
 
-// reachLeader offers something to the leader until it is taken, and reports whether it was before ctx ended. It calls local while this
+// reachLeader offers something to a group's leader until it is taken, and reports whether it was before ctx ended. It calls local while this
 // node serves, and remote while another one leads. Without remote it gives up as soon as this node does not lead.
-func (m *member) reachLeader(ctx context.Context, local func(*term) bool, remote func(relay.Leader) bool) bool {
+func (m *member) reachLeader(ctx context.Context, group int, local func(*term) bool, remote func(relay.Leader) bool) bool {
 	for ctx.Err() == nil {
-		t, termChanged := m.serving()
+		t, termChanged := m.serving(group)
 		if t != nil && local(t) {
 			return true
 		}
-		name, leaderChanged := m.node.Leader()
+		name, leaderChanged := m.groups.Leader(group)
 		var retry <-chan time.Time
 		switch {
 		case name == m.name:
 		case remote == nil:
 			return false
 		case name == "":
-		case remote(relay.Leader{Name: name, Changed: leaderChanged}):
+		case remote(relay.Leader{Name: name, Group: group, Changed: leaderChanged}):
 			return true
 		default:
 			retry = time.After(retryLeader)
@@ -52,10 +52,10 @@ func (m *member) reachLeader(ctx context.Context, local func(*term) bool, remote
 }
 
 // admit is reachLeader for a client, which must not be served before this node's definitions are applied.
-func (m *member) admit(ctx context.Context, local func(*term) bool, remote func(relay.Leader) bool) bool {
+func (m *member) admit(ctx context.Context, group int, local func(*term) bool, remote func(relay.Leader) bool) bool {
 	select {
 	case <-m.defined:
-		return m.reachLeader(ctx, local, remote)
+		return m.reachLeader(ctx, group, local, remote)
 	case <-ctx.Done():
 	case <-m.running.Done():
 	}
@@ -79,7 +79,7 @@ func (m *member) serve(l *listener, conn net.Conn) {
 // place finds the broker for a new client: a term of this node, whose clients it has then entered, or a link to the leader. It returns
 // neither if the client must be turned away.
 func (m *member) place(of service, kind access.Listener, conn net.Conn) (own *term, link *relay.Link) {
-	if t, _ := m.serving(); t != nil && isClosed(m.defined) && t.enter(&t.clients) {
+	if t, _ := m.serving(0); t != nil && isClosed(m.defined) && t.enter(&t.clients) {
 		return t, nil
 	}
 	s := m.server
@@ -97,7 +97,7 @@ func (m *member) place(of service, kind access.Listener, conn net.Conn) (own *te
 	ctx, cancel := context.WithTimeout(m.running, holdClient)
 	defer cancel()
 	s.lobby.OnDisplace(conn, cancel)
-	placed := m.admit(ctx, enterClients(&own), func(to relay.Leader) bool {
+	placed := m.admit(ctx, 0, enterClients(&own), func(to relay.Leader) bool {
 		link, err = m.relay.Connect(ctx, to, client)
 		return err == nil
 	})
@@ -181,6 +181,6 @@ func (m *member) placeRelayed(from string, conn net.Conn) (t *term, client relay
 		s.logger.Debug("relayed connection refused", "node", from, "error", err)
 		return nil, client
 	}
-	m.admit(ctx, enterClients(&t), nil)
+	m.admit(ctx, client.Group, enterClients(&t), nil)
 	return t, client
 }

@@ -63,7 +63,7 @@ func (m *member) define(next, previous *reading) (err error) {
 		err = m.sendDefinitions(definitionsChange{next, previous}, to)
 		return err != errNoLeader
 	}
-	if !m.reachLeader(ctx, local, remote) {
+	if !m.reachLeader(ctx, 0, local, remote) {
 		return errNoLeader
 	}
 	return err

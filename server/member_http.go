@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,9 +21,9 @@ const holdRequest = 2 * time.Second
 // openAPI creates the handlers that need no broker, and the server for the requests that other nodes relay.
 func (m *member) openAPI(cfg *Config) {
 	s := m.server
-	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.node, Access: m.node.Access, Version: cfg.Version})
+	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.groups.Node(0), Access: m.groups.Node(0).Access, Version: cfg.Version})
 	m.api = admin.NewNodeAPI(admin.NodeConfig{
-		Cluster: m.node, Access: m.node.Access, LoginWait: cfg.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics, Admitted: admitRequest,
+		Cluster: m.groups.Node(0), Access: m.groups.Node(0).Access, LoginWait: cfg.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics, Admitted: admitRequest,
 		Listeners: s.openPorts, Certificates: s.shownCertificates, Version: cfg.Version, Logger: s.logger,
 		PathPrefix: string(cfg.pathPrefix()),
 	})
@@ -35,7 +36,7 @@ func (m *member) openAPI(cfg *Config) {
 }
 
 func (m *member) serveMetrics(w http.ResponseWriter, r *http.Request) {
-	if t, _ := m.serving(); t == nil || !t.answer(t.metrics, w, r) {
+	if t, _ := m.serving(0); t == nil || !t.answer(t.metrics, w, r) {
 		m.metrics.ServeHTTP(w, r)
 	}
 }
@@ -53,7 +54,7 @@ func (m *member) serveOperator(w http.ResponseWriter, r *http.Request) {
 func (m *member) route(w http.ResponseWriter, r *http.Request, client relay.Client, own http.Handler) {
 	local := func(t *term) bool { return t.answerAPI(client.Protocol, w, r) }
 	if m.api.Answers(r) {
-		if t, _ := m.serving(); t == nil || !local(t) {
+		if t, _ := m.serving(0); t == nil || !local(t) {
 			own.ServeHTTP(w, r)
 		}
 		return
@@ -63,7 +64,7 @@ func (m *member) route(w http.ResponseWriter, r *http.Request, client relay.Clie
 	request := relay.Request{Request: r, Client: client, OutlastsLeader: admin.IsTransfer(r)}
 	request.Succeeded = func() { admitRequest(r) } // until serveHTTP returns
 	var err error
-	taken := m.admit(ctx, local, func(to relay.Leader) bool {
+	taken := m.admit(ctx, 0, local, func(to relay.Leader) bool {
 		err = m.relay.Forward(w, request, to)
 		if errors.Is(err, relay.ErrRepeatable) {
 			err = nil
@@ -103,13 +104,17 @@ func (m *member) serveRelayedRequest(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+	if _, pattern := m.nodeRequests.Handler(r); client.Protocol == relay.Operator && strings.Contains(pattern, "/cluster/") {
+		m.nodeRequests.ServeHTTP(w, r)
+		return
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), holdRequest)
 	defer cancel()
 	local := func(t *term) bool { return t.answerAPI(client.Protocol, w, r) }
 	if client.Protocol == relay.Operator && r.URL.Path == definitionsPath {
 		local = func(t *term) bool { return t.answer(http.HandlerFunc(t.serveDefinitions), w, r) }
 	}
-	if !m.admit(ctx, local, nil) {
+	if !m.admit(ctx, client.Group, local, nil) {
 		relay.Refuse(w)
 	}
 }

@@ -2,8 +2,10 @@ package server
 
 import (
 	"context"
+	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
@@ -14,19 +16,25 @@ const closeGrace = 100 * time.Millisecond
 
 // leader is a term as the cluster sees it.
 type leader struct {
-	member *member
-	term   *term
+	member   *member
+	term     *term
+	starting *sync.WaitGroup // the goroutine of Serve, which ends with the term at the latest
 }
 
-// lead opens the data folder as a broker.
-func (m *member) lead(takeover cluster.Takeover) (cluster.Leader, error) {
+// lead opens a group's folder as a broker.
+func (m *member) lead(group int, takeover cluster.Takeover) (cluster.Leader, error) {
 	<-m.opened
 	s, cfg := m.server, m.server.config.Load()
 	open := cfg.broker()
 	open.Cluster, open.Node, open.Clock.Start = takeover.Cluster, m.name, takeover.Now
 	open.NoFirstStart = !takeover.Founding || s.definitions.hasUsers
+	open.Groups = ownGroup{m, group}
+	if group != 0 { // its users and its name come from the directory
+		open.Data, open.Logger = groupdir.Path(cfg.Data, group), s.logger.With("group", group)
+		open.NoFirstStart, open.NewClusterName = true, ""
+	}
 	t, err := s.openTerm(cfg, open, func(t *term) error {
-		if isClosed(m.defined) { // otherwise the warnings follow the definitions, which may remove their cause
+		if group == 0 && isClosed(m.defined) { // otherwise the warnings follow the definitions, which may remove their cause
 			t.logAccessWarnings()
 		}
 		return nil
@@ -34,36 +42,66 @@ func (m *member) lead(takeover cluster.Takeover) (cluster.Leader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return leader{m, t}, nil
+	return leader{m, t, new(sync.WaitGroup)}, nil
 }
 
-// serving returns the term that serves, or nil, and a channel that is closed when that changes.
-func (m *member) serving() (*term, <-chan struct{}) {
+// serving says which term of this node serves a group.
+type serving struct {
+	term    *term         // nil if there is none
+	changed chan struct{} // closed and replaced when term changes
+}
+
+// serving returns the term that serves a group, or nil, and a channel that is closed when that changes.
+func (m *member) serving(group int) (*term, <-chan struct{}) {
+	if group < 0 || group >= groupdir.Max {
+		return nil, nil
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.mu.term, m.mu.changed
+	return m.mu.serving[group].term, m.mu.serving[group].changed
 }
 
-func (m *member) setServing(t *term) {
+// terms returns the terms that serve, in the order of their groups.
+func (m *member) terms() (all []*term) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	close(m.mu.changed)
-	m.mu.term, m.mu.changed = t, make(chan struct{})
+	for _, s := range &m.mu.serving {
+		if s.term != nil {
+			all = append(all, s.term)
+		}
+	}
+	return all
 }
 
-// Serve implements cluster.Leader.
+func (m *member) setServing(group int, t *term) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	close(m.mu.serving[group].changed)
+	m.mu.serving[group] = serving{t, make(chan struct{})}
+}
+
+// Serve implements cluster.Leader. Clients are admitted once the group has the newest directory.
 func (l leader) Serve() {
+	l.starting.Go(func() {
+		if l.member.joinDirectory(l.term) == nil {
+			l.admitClients()
+		}
+	})
+}
+
+func (l leader) admitClients() {
 	s := l.member.server
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l.term.reconfigure(s.config.Load()) // the settings may have changed since the term was opened
-	l.member.setServing(l.term)
+	l.member.setServing(l.term.group, l.term)
 	l.term.bridges.Start()
 }
 
 // Drain implements cluster.Leader. New clients wait for the next leader.
 func (l leader) Drain(ctx context.Context) {
-	l.member.setServing(nil)
+	l.starting.Wait()
+	l.member.setServing(l.term.group, nil)
 	l.term.bridges.Stop(ctx) // first, because they need the broker to settle what is under way
 	l.term.broker.Drain(ctx)
 }
@@ -71,7 +109,8 @@ func (l leader) Drain(ctx context.Context) {
 // Close implements cluster.Leader.
 func (l leader) Close() error {
 	t := l.term
-	l.member.setServing(nil)
+	l.starting.Wait()
+	l.member.setServing(t.group, nil)
 	t.refuse()
 	t.cancelLogins()
 	defer time.AfterFunc(closeGrace, func() {
@@ -95,14 +134,14 @@ type memberFolder struct{ member *member }
 
 // Backup implements folder.
 func (f memberFolder) Backup(ctx context.Context, to string) (store.Backup, error) {
-	return f.member.node.Backup(ctx, to)
+	return f.member.groups.Node(0).Backup(ctx, to)
 }
 
 // CopyIndex implements folder.
 func (f memberFolder) CopyIndex(name string) error {
-	if t, _ := f.member.serving(); t != nil && t.enter(&t.requests) {
+	if t, _ := f.member.serving(0); t != nil && t.enter(&t.requests) {
 		defer t.requests.Done()
 		return t.broker.CopyIndex(name)
 	}
-	return f.member.node.CopyIndex(name)
+	return f.member.groups.Node(0).CopyIndex(name)
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
@@ -26,6 +27,10 @@ func (n *single) open(cfg *Config) (err error) {
 	if cluster.IsMember(cfg.Data) {
 		return fmt.Errorf("%s belongs to a cluster node: start it with --cluster-peers and --cluster-secret-file. "+
 			"If the other nodes are lost, use 'millrace cluster recover' to run it standalone", cfg.Data)
+	}
+	if groups, _ := groupdir.List(cfg.Data); len(groups) > 1 { // an unreadable folder fails below
+		return fmt.Errorf("%s holds several raft groups: start it with --cluster-peers, which may name this node alone, "+
+			"and --cluster-secret-file", cfg.Data)
 	}
 	file, open := n.server.definitions, cfg.broker()
 	open.NoFirstStart, n.version = file.hasUsers, cfg.Version // AUTH-06

@@ -27,10 +27,11 @@ import (
 )
 
 // term is a broker with everything that belongs to it. A single node has one for its whole life. A member of a cluster has a new one
-// each time that it leads, and none in between.
+// each time that it leads a group, and none in between.
 type term struct {
 	// Immutable once the term is open.
 	server  *Server
+	group   int // the raft group; 0 on a single node
 	broker  *broker.Broker
 	amqp1   *amqp1.Server
 	mqtt    *mqtt.Server
@@ -77,6 +78,9 @@ func (c *Config) broker() broker.Config {
 // openTerm opens the data folder as a broker. prepare runs before the MQTT sessions are loaded.
 func (s *Server) openTerm(cfg *Config, open broker.Config, prepare func(*term) error) (_ *term, err error) {
 	t := &term{server: s, conns: &frontend.Group{Lobby: &s.lobby}}
+	if open.Groups != nil {
+		t.group = open.Groups.Own()
+	}
 	logins, cancel := context.WithCancel(context.Background())
 	t.cancelLogins = cancel
 	defer func() {
@@ -115,7 +119,7 @@ func (t *term) openAPI(cfg *Config) {
 		PathPrefix: string(cfg.pathPrefix()), RestartBridge: t.bridges.Restart, CheckBridgeHosts: t.bridges.CheckHosts,
 	}
 	if in, ok := s.role.(*member); ok {
-		numbers.Cluster, api.Cluster, api.SessionKeys = in.node, in.node, in.sessionKeys
+		numbers.Cluster, api.Cluster, api.SessionKeys = in.groups.Node(0), in.groups.Node(0), in.sessionKeys
 	}
 	t.metrics = metrics.New(numbers)
 	api.Metrics = t.metrics
@@ -209,7 +213,7 @@ func (t *term) serveAMQP1(kind access.Listener, conn *frontend.Conn, in frontend
 
 // nodeNames returns the names of the nodes that have joined the cluster, as clients see them.
 func (m *member) nodeNames() (names []string) {
-	status := m.node.Status()
+	status := m.groups.Status()
 	for _, p := range monitor.Peers(&status) {
 		if p.Role != cluster.RoleJoining {
 			names = append(names, monitor.NodePrefix+p.Name)

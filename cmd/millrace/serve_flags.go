@@ -25,8 +25,8 @@ type serveFlags struct {
 	http, mqtt, sync    string
 	logLevel, logFormat string
 	// As flags, 0 disables these; in server.Config, 0 selects the default.
-	consumerTimeout, loginWait, stallTimeout time.Duration
-	heavyRate                                int64
+	consumerTimeout, loginWait, stallTimeout, rebalanceAfter time.Duration
+	heavyRate                                                int64
 }
 
 func (f *serveFlags) declare(flags *pflag.FlagSet) {
@@ -225,6 +225,7 @@ func (f *serveFlags) config() (server.Config, error) {
 		{"login-wait", f.loginWait, &cfg.LoginWait},
 		{"stall-timeout", f.stallTimeout, &cfg.StallTimeout},
 		{"consumer-timeout", f.consumerTimeout, &cfg.ConsumerTimeout},
+		{"cluster-rebalance-after", f.rebalanceAfter, &cfg.Cluster.RebalanceAfter},
 	} {
 		if *d.to = cmp.Or(d.given, -1); d.given < 0 {
 			faults = append(faults, fmt.Errorf("--%s %v is negative", d.flag, d.given))

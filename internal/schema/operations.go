@@ -40,6 +40,7 @@ const (
 	ClearParameter        = "parameter.clear"
 	SetVHostParameter     = "vhost_parameter.set"
 	ClearVHostParameter   = "vhost_parameter.clear"
+	NoteDirectory         = "directory.note" // the revision of the directory that a raft group has copied
 
 	DeclareExchange = "exchange.declare"
 	DeleteExchange  = "exchange.delete"
@@ -89,6 +90,7 @@ var Operations = map[string]Operation{
 	ClearParameter:        {Broker, true},
 	SetVHostParameter:     {Broker, true},
 	ClearVHostParameter:   {Broker, true},
+	NoteDirectory:         {Broker, true},
 
 	DeclareExchange: {VHost, true},
 	DeleteExchange:  {VHost, true},

@@ -16,7 +16,7 @@ var (
 
 // Change is one step from a state to another: PutVHost, DeleteVHost, SetVHostLimits, PutUser, DeleteUser,
 // SetUserLimits, SetPermission, ClearPermission, SetTopicPermission, ClearTopicPermission,
-// ClearTopicPermissions, SetParameter, ClearParameter, SetVHostParameter or ClearVHostParameter.
+// ClearTopicPermissions, SetParameter, ClearParameter, SetVHostParameter, ClearVHostParameter or NoteDirectory.
 type Change interface {
 	// Op is the operation's name in the log.
 	Op() string

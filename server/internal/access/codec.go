@@ -24,6 +24,7 @@ func (SetParameter) Op() string          { return schema.SetParameter }
 func (ClearParameter) Op() string        { return schema.ClearParameter }
 func (SetVHostParameter) Op() string     { return schema.SetVHostParameter }
 func (ClearVHostParameter) Op() string   { return schema.ClearVHostParameter }
+func (NoteDirectory) Op() string         { return schema.NoteDirectory }
 
 // Encode returns a change as a field table, as it stands in the log. Of the fields' names "vhost" is the
 // number of a virtual host, as in all records of the topology, and "vhost_name" its name.
@@ -38,6 +39,9 @@ func (c PutVHost) encode(t amqp.Table) {
 	t["description"], t["default_queue_type"] = c.VHost.Description, c.VHost.DefaultQueueType
 	t["tags"] = encodeTags(c.VHost.Tags)
 	t["tracing"], t["protected"] = c.VHost.Tracing, c.VHost.Protected
+	if c.VHost.Group != 0 || c.VHost.Remote {
+		t["group"], t["remote"] = int64(c.VHost.Group), c.VHost.Remote
+	}
 }
 
 func (c DeleteVHost) encode(t amqp.Table) { t["name"] = c.Name }
@@ -113,6 +117,7 @@ func readChange(f *schema.Fields, op string) Change {
 			Name: name, ID: uint32(id), Description: schema.Optional[string](f, "description"),
 			DefaultQueueType: schema.Optional[string](f, "default_queue_type"), Tags: readTags(f),
 			Tracing: schema.Optional[bool](f, "tracing"), Protected: schema.Optional[bool](f, "protected"),
+			Group: int(schema.Optional[int64](f, "group")), Remote: schema.Optional[bool](f, "remote"),
 		}}
 	case schema.DeleteVHost:
 		return DeleteVHost{f.Text("name")}
@@ -146,7 +151,9 @@ func readChange(f *schema.Fields, op string) Change {
 	case schema.SetVHostParameter:
 		return SetVHostParameter{readVHostParameter(f)}
 	case schema.ClearVHostParameter:
-		return ClearVHostParameter{VHost: f.Text("vhost_name"), Component: f.Text("component"), Name: f.Text("name")}
+		return ClearVHostParameter{f.Text("vhost_name"), f.Text("component"), f.Text("name"), uint64(schema.Optional[int64](f, "parameter_id"))}
+	case schema.NoteDirectory:
+		return NoteDirectory{Revision{f.Text("cluster"), uint64(f.Int("record"))}}
 	}
 	if f.Err == nil {
 		f.Err = fmt.Errorf("unknown operation %q; a newer millrace wrote it", op)

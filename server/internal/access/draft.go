@@ -11,7 +11,7 @@ import (
 // Nothing else is an error, so that a log can be replayed over a state which has some of its effects
 // already. A change of something that does not exist has no effect; ValidWith finds these.
 func (s *State) With(changes ...Change) (*State, error) {
-	d := draft{users: s.users, vhosts: s.vhosts, parameters: s.parameters}
+	d := draft{users: s.users, vhosts: s.vhosts, parameters: s.parameters, revision: s.revision}
 	for _, c := range changes {
 		if err := c.apply(&d); err != nil {
 			return nil, fmt.Errorf("%s: %w", c.Op(), err)
@@ -23,7 +23,7 @@ func (s *State) With(changes ...Change) (*State, error) {
 // ValidWith is With for new changes, which are validated: the user or virtual host of each must exist after the
 // changes before it. If not, the error matches ErrNoUser or ErrNoVHost.
 func (s *State) ValidWith(changes ...Change) (*State, error) {
-	d := draft{users: s.users, vhosts: s.vhosts, parameters: s.parameters}
+	d := draft{users: s.users, vhosts: s.vhosts, parameters: s.parameters, revision: s.revision}
 	for _, c := range changes {
 		err := c.validate(d.state())
 		if err == nil {
@@ -42,6 +42,7 @@ type draft struct {
 	vhosts map[string]*vhostEntry
 
 	parameters map[string]string // replaced by each change
+	revision   Revision
 
 	ownUsers, ownVHosts bool
 	owned               map[*account]bool    // made by this draft
@@ -49,7 +50,7 @@ type draft struct {
 }
 
 func (d *draft) state() *State {
-	return &State{users: d.users, vhosts: d.vhosts, parameters: d.parameters}
+	return &State{users: d.users, vhosts: d.vhosts, parameters: d.parameters, revision: d.revision}
 }
 
 // account returns a user's account to be changed, or nil.

@@ -14,6 +14,7 @@ type State struct {
 	vhosts map[string]*vhostEntry
 
 	parameters map[string]string // JSON by name
+	revision   Revision
 }
 
 // account is all that is known of a user. Immutable, once the draft that made it has become a state.
@@ -183,6 +184,9 @@ func (s *State) Changes() iter.Seq[Change] {
 			if !yield(SetVHostParameter{p}) {
 				return
 			}
+		}
+		if s.revision != (Revision{}) {
+			yield(NoteDirectory{s.revision})
 		}
 	}
 }

@@ -21,7 +21,14 @@ type VHost struct {
 	// Protected hosts are not to be deleted before the protection is lifted. Operators are told so by
 	// their tools; a change that deletes the host is not refused.
 	Protected bool
+	// Group is the raft group that holds the host's queues. It never changes.
+	Group int
+	// Remote says that the host belongs to another group than this State does. The broker sets it.
+	Remote bool
 }
+
+// AnyGroup as the Group of a new virtual host lets the broker choose the group with the fewest hosts.
+const AnyGroup = -1
 
 // maxVHostName is the longest name that connection.open carries.
 const maxVHostName = 255
@@ -34,6 +41,11 @@ func (v VHost) check() error {
 		return fmt.Errorf("virtual host name %.300q is not UTF-8 text of at most %d bytes", v.Name, maxVHostName)
 	}
 	return nil
+}
+
+func (v *VHost) equal(w *VHost) bool {
+	return v.Name == w.Name && v.ID == w.ID && v.Description == w.Description && slices.Equal(v.Tags, w.Tags) &&
+		v.DefaultQueueType == w.DefaultQueueType && v.Tracing == w.Tracing && v.Protected == w.Protected && v.Group == w.Group && v.Remote == w.Remote
 }
 
 func (v VHost) clone() VHost {

@@ -162,6 +162,9 @@ func (c SetVHostParameter) encode(t amqp.Table) {
 
 func (c ClearVHostParameter) encode(t amqp.Table) {
 	t["vhost_name"], t["component"], t["name"] = c.VHost, c.Component, c.Name
+	if c.ID != 0 {
+		t["parameter_id"] = int64(c.ID)
+	}
 }
 
 func readVHostParameter(f *schema.Fields) VHostParameter {

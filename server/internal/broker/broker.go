@@ -100,6 +100,8 @@ type Config struct {
 	IndexFS vfs.FS
 	// Cluster connects a leader to the other nodes; nil is a single node.
 	Cluster group.Cluster
+	// Groups connects a leader to the other raft groups; nil is a single node.
+	Groups topology.Groups
 	// Node is the node's name in its cluster. Clients see it as millrace@NAME; without one they see millrace@localhost.
 	Node string
 	// Replicate makes records safe later than the log does. Tests use it to hold promises back.
@@ -306,7 +308,7 @@ func newBroker(cfg Config) *Broker {
 	b.events = events.New(events.Config{Node: cfg.Node, State: b.state, Log: b.term, Now: b.Now, Logger: cfg.Logger})
 	b.registry = topology.New(topology.Config{
 		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart,
-		Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, Changed: b.topologyChanged, Stop: b.stop, Logger: cfg.Logger,
+		Groups: cfg.Groups, Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, Changed: b.topologyChanged, Stop: b.stop, Logger: cfg.Logger,
 		KeepHistory:  func() func() { return b.store.KeepHistory() },
 		AwaitJournal: func() error { _, err := b.store.AwaitSettlements(); return err },
 	})

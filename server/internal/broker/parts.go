@@ -39,6 +39,22 @@ func (b *Broker) ApplyDefinitions(d, previous *definitions.Definitions) error {
 	return b.registry.ApplyDefinitions(d, previous)
 }
 
+// DefinePart calls [topology.Registry.DefinePart].
+func (b *Broker) DefinePart(p *definitions.Part) (definitions.Outcome, error) {
+	return b.registry.DefinePart(p)
+}
+
+// SafeAccess calls [topology.Registry.SafeAccess].
+func (b *Broker) SafeAccess() (*access.State, segment.LSN, error) { return b.registry.SafeAccess() }
+
+// CopyDirectory calls [topology.Registry.CopyDirectory].
+func (b *Broker) CopyDirectory(directory *access.State) error {
+	return b.registry.CopyDirectory(directory)
+}
+
+// TermEnded is closed when the broker may append no more.
+func (b *Broker) TermEnded() <-chan struct{} { return b.term.Done() }
+
 // Log returns the log, for monitoring. Front ends use Synced and AwaitSafe instead.
 func (b *Broker) Log() *wal.Log { return b.log }
 

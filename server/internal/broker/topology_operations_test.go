@@ -18,6 +18,7 @@ import (
 
 // operationCases causes each topology operation. The cases run in order, on one data folder.
 var operationCases = []operationCase{
+	accessCase(access.NoteDirectory{Revision: access.Revision{Cluster: "c", Record: 7}}),
 	accessCase(host("v")),
 	accessCase(access.SetVHostLimits{VHost: "v", Limits: access.Limits{access.MaxQueues: 2}}),
 	accessCase(access.PutUser{User: access.User{Name: "ann", Hashing: access.SHA256}}),

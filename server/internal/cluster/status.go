@@ -45,6 +45,26 @@ type Status struct {
 	// Members has the members, and the configured peers that have not joined, ordered by name. A name appears twice while an emptied
 	// node replaces its former self.
 	Members []MemberStatus `json:"members"`
+	// Groups describes all raft groups if there are several. The other fields are then those of group 0, except that MayFail, Ready,
+	// MayStop and Waiting cover all groups.
+	Groups []GroupStatus `json:"groups,omitempty"`
+}
+
+// GroupStatus describes one of several raft groups.
+type GroupStatus struct {
+	Group int `json:"group"`
+	// Leader is empty if the node knows none. Preferred is the node to which the leadership returns.
+	Leader    string `json:"leader"`
+	Preferred string `json:"preferred"`
+	Term      uint64 `json:"term"`
+	// Committed is the last committed record, or 0 if this node has no replica.
+	Committed uint64 `json:"committed"`
+	// MayFail is how many more of its voters may fail. It is -1 while there is no leader.
+	MayFail int `json:"may_fail"`
+	// Waiting says why the group does not serve or is not in its place, or is empty.
+	Waiting string `json:"waiting,omitempty"`
+	// Members has the replicas, ordered by name.
+	Members []MemberStatus `json:"members"`
 }
 
 // MemberStatus describes one node.

@@ -39,6 +39,8 @@ type Definitions struct {
 	Configured bool
 	// Report, if set by the caller, receives the changes to users once they are applied.
 	Report func([]UserChange)
+
+	sources []Source
 }
 
 // User is a defined user.
@@ -67,6 +69,8 @@ type VHost struct {
 	Tags               []string
 	DefaultQueueType   *string
 	Tracing, Protected *bool
+	// Group is the raft group for a new host. It is ignored if the cluster has no such group.
+	Group *int
 	// OnlyUnset keeps the settings that the host already has. It is true for the target of a single virtual host's export.
 	OnlyUnset bool
 }
@@ -167,6 +171,7 @@ func Parse(file string, data []byte) (*Definitions, error) { return ParseInto(""
 // ParseInto is like Parse, but puts the file's policies, parameters, exchanges, queues and bindings into one virtual host, and ignores
 // everything outside virtual hosts. If vhost is empty, it is the same as Parse.
 func ParseInto(vhost, file string, data []byte) (*Definitions, error) {
+	source := Source{vhost, file, data}
 	data = textfile.Decode(data)
 	d := &document{file: file, data: data, into: vhost}
 	root, at, err := scan(data)
@@ -175,7 +180,7 @@ func ParseInto(vhost, file string, data []byte) (*Definitions, error) {
 		top.fault("%s", err)
 		return nil, &d.faults
 	}
-	defs := &Definitions{File: file}
+	defs := &Definitions{File: file, sources: []Source{source}}
 	top := place{document: d, value: &root}
 	if !top.is(object) {
 		return nil, &d.faults

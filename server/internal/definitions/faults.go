@@ -19,6 +19,7 @@ const maxFaultsKept = 10_000
 type fault struct {
 	where Where
 	text  string
+	whole bool // text begins with its place
 }
 
 // maxFaultsShown bounds the faults in an error, and the notes. More skipped definitions are listed, because they will be missing in the
@@ -45,7 +46,10 @@ func (e *Faults) format(most int) []string {
 	sorted := slices.SortedStableFunc(slices.Values(e.list), func(a, b fault) int { return cmp.Compare(a.where.at, b.where.at) })
 	var lines []string
 	for _, f := range sorted[:min(len(sorted), most)] {
-		lines = append(lines, f.where.String()+": "+f.text)
+		if !f.whole {
+			f.text = f.where.String() + ": " + f.text
+		}
+		lines = append(lines, f.text)
 	}
 	if more := e.count - most; more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more", more))
@@ -64,8 +68,16 @@ func (e *Faults) Err() error {
 // Add adds a fault of something that stands in a file.
 func (e *Faults) Add(where Where, format string, args ...any) {
 	if e.count++; len(e.list) < maxFaultsKept {
-		e.list = append(e.list, fault{where, fmt.Sprintf(format, args...)})
+		e.list = append(e.list, fault{where: where, text: fmt.Sprintf(format, args...)})
 	}
+}
+
+// AddLines adds the faults that [Faults.Lines] has returned on another node.
+func (e *Faults) AddLines(lines []string) {
+	for _, text := range lines {
+		e.list = append(e.list, fault{text: text, whole: true})
+	}
+	e.count += len(lines)
 }
 
 // Where is a place in a file. Line and column are computed when it is printed.

@@ -24,6 +24,7 @@ func Merge(files []*Definitions) *Definitions {
 		d.BadBridges.Join(&f.BadBridges)
 		d.Notes = append(d.Notes, f.Notes...)
 		d.Skipped.Join(&f.Skipped)
+		d.sources = append(d.sources, f.sources...)
 	}
 	type key [3]any
 	d.Users = unique(d.Users, func(u *User) key { return key{u.Name} }, mergeUser)
@@ -69,6 +70,7 @@ func mergeVHost(earlier, later VHost) VHost {
 	}
 	later.Description = cmp.Or(later.Description, earlier.Description)
 	later.DefaultQueueType = cmp.Or(later.DefaultQueueType, earlier.DefaultQueueType)
+	later.Group = cmp.Or(later.Group, earlier.Group)
 	later.Tracing = cmp.Or(later.Tracing, earlier.Tracing)
 	later.Protected = cmp.Or(later.Protected, earlier.Protected)
 	if later.Tags == nil {

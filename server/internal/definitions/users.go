@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -15,6 +16,7 @@ func (d *Definitions) readVHosts(r *record) {
 	for item := range each(r, "vhosts") {
 		v := VHost{Where: item.where(), Name: item.text("name")}
 		v.describe(item)
+		v.readGroup(item)
 		item.markKnown("cluster_state")
 		if item.repeats(seen, v.Name) {
 			continue
@@ -43,6 +45,18 @@ func (v *VHost) describe(r *record) {
 		metadata := m.record()
 		v.readSettings(metadata)
 		metadata.reportUnknown()
+	}
+}
+
+func (v *VHost) readGroup(r *record) {
+	m, ok := r.field("group")
+	if !ok {
+		return
+	}
+	if n, err := strconv.ParseUint(m.value.text, 10, 16); err == nil {
+		v.Group = new(int(n))
+	} else {
+		m.fault("expected the number of a group, such as 0")
 	}
 }
 

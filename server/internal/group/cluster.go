@@ -11,6 +11,9 @@ const LevelBranches = 2
 // LevelBridges is the feature level from which on the log may have parameters of virtual hosts, and the records of bridges.
 const LevelBridges = 3
 
+// LevelGroups is the feature level from which on a cluster may have several raft groups.
+const LevelGroups = 4
+
 // Cluster connects a term to the other nodes. The cluster moves the term's Safe with [Term.Commit], and ends the term.
 type Cluster interface {
 	// Member returns the value for the log's Config.Member.

@@ -31,6 +31,8 @@ type Client struct {
 	Protocol Protocol
 	// AskedForCertificate says that the client's port asks for client certificates.
 	AskedForCertificate bool
+	// Group is the raft group whose leader is wanted. The relay sets it from [Leader.Group].
+	Group int
 }
 
 // maxDescription bounds an encoded Client, most of which is the certificate.
@@ -39,6 +41,7 @@ const maxDescription = 96 << 10
 // description is a Client on the wire. Unknown fields are ignored, so nodes of different versions understand each other.
 type description struct {
 	Protocol Protocol        `json:"protocol"`
+	Group    int             `json:"group,omitempty"`
 	Peer     string          `json:"peer"`
 	Local    string          `json:"local"`
 	Source   string          `json:"source"`
@@ -56,7 +59,7 @@ type tlsDescription struct {
 
 func (c *Client) encode() []byte {
 	d := description{Protocol: c.Protocol, Peer: c.Peer, Local: c.Local, Source: c.Source, Loopback: c.Loopback, Asked: c.AskedForCertificate}
-	if c.TLS != nil {
+	if d.Group = c.Group; c.TLS != nil {
 		d.TLS = &tlsDescription{Version: c.TLS.Version, CipherSuite: c.TLS.CipherSuite}
 		if len(c.TLS.PeerCertificates) > 0 {
 			d.TLS.Certificate, d.TLS.Verified = c.TLS.PeerCertificates[0].Raw, c.VerifiedCertificate() != nil
@@ -71,7 +74,7 @@ func decode(text []byte) (c Client, err error) {
 	if err := json.Unmarshal(text, &d); err != nil {
 		return Client{}, fmt.Errorf("description of a client: %w", err)
 	}
-	c.Protocol, c.AskedForCertificate = d.Protocol, d.Asked
+	c.Protocol, c.AskedForCertificate, c.Group = d.Protocol, d.Asked, d.Group
 	c.Peer, c.Local, c.Source, c.Loopback = d.Peer, d.Local, d.Source, d.Loopback
 	if d.TLS == nil {
 		return c, nil

@@ -195,6 +195,7 @@ func (r *Relay) requestContext(in Request, to Leader) (_ context.Context, done f
 
 // address directs a request to the leader. Its Host header stays.
 func address(out *http.Request, from Client, to Leader) {
+	from.Group = to.Group
 	out.URL.Scheme, out.URL.Host = "http", hex.EncodeToString([]byte(to.Name))
 	out.Header.Set(clientHeader, base64.StdEncoding.EncodeToString(from.encode()))
 	// With one of these the transport would repeat a change after a broken connection.

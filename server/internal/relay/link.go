@@ -19,6 +19,7 @@ type Link struct {
 // Connect offers a client to the leader, and waits until its broker takes the client, ctx ends or the leader changes. Unless it fails,
 // the caller must call [Link.Copy].
 func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error) {
+	c.Group = to.Group
 	leads := r.whileLeading(to)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

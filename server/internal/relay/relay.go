@@ -19,7 +19,9 @@ type Config struct {
 // Leader is another node for as long as it leads.
 type Leader struct {
 	Name string
-	// Changed is closed when the leader or its term changes.
+	// Group is the raft group that it leads.
+	Group int
+	// Changed is closed when the leader or its term changes. It is nil for a request to a node in any role.
 	Changed <-chan struct{}
 }
 
@@ -36,14 +38,14 @@ type Relay struct {
 
 	mu struct {
 		sync.Mutex
-		changed <-chan struct{} // of the leader that was used last
-		leads   context.Context // ends when changed is closed
+		leads map[<-chan struct{}]context.Context // by Leader.Changed; each ends when its channel is closed
 	}
 }
 
 // New returns a relay.
 func New(cfg Config) *Relay {
 	r := &Relay{cfg: cfg}
+	r.mu.leads = make(map[<-chan struct{}]context.Context)
 	r.open, r.close = context.WithCancel(context.Background())
 	r.transport = r.newTransport()
 	return r
@@ -61,22 +63,25 @@ func (r *Relay) Close() {
 func (r *Relay) whileLeading(to Leader) context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.open.Err() != nil {
+	if r.open.Err() != nil || to.Changed == nil {
 		return r.open
 	}
-	if r.mu.leads == nil || r.mu.changed != to.Changed {
+	if r.mu.leads[to.Changed] == nil {
 		leads, cancel := context.WithCancel(r.open)
-		r.mu.changed, r.mu.leads = to.Changed, leads
+		r.mu.leads[to.Changed] = leads
 		r.watchers.Go(func() {
 			select {
 			case <-to.Changed:
 			case <-r.open.Done():
 			}
 			cancel()
+			r.mu.Lock()
+			delete(r.mu.leads, to.Changed)
+			r.mu.Unlock()
 			r.transport.CloseIdleConnections()
 		})
 	}
-	return r.mu.leads
+	return r.mu.leads[to.Changed]
 }
 
 // afterChange calls f once changeGrace has passed after leads has ended. f may still be called after stop.

@@ -12,6 +12,9 @@ func (s *State) ApplyHost(c access.Change) {
 	s.Used.note(c)
 	switch c := c.(type) {
 	case access.PutVHost:
+		if c.VHost.Remote {
+			return
+		}
 		if s.host(c.VHost.ID) == nil {
 			s.add(c.VHost.ID, c.VHost.Name)
 		}

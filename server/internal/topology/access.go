@@ -13,8 +13,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
-// accessWrite is for one change of users, permissions or virtual hosts at a time. Its lock comes before all
-// others.
+// accessWrite serializes the changes of users, permissions and virtual hosts. Its lock comes before all others.
 type accessWrite struct {
 	sync.Mutex
 	batch segment.Batch
@@ -34,54 +33,65 @@ func (r *Registry) ChangeAccess(changes ...access.Change) error {
 	return r.ChangeAccessBy(access.Author{}, changes...)
 }
 
-// ChangeAccessBy is ChangeAccess with who asked for it.
+// ChangeAccessBy is ChangeAccess with the author of the changes. In a cluster it also waits until the other groups hold them.
 func (r *Registry) ChangeAccessBy(author access.Author, changes ...access.Change) error {
 	if len(changes) == 0 {
 		return nil
 	}
+	if !r.isDirectory() {
+		return r.cfg.Groups.Forward(author, changes)
+	}
 	if err := r.checkLevel(changes); err != nil {
 		return err
 	}
+	groups := r.countGroups(changes)
 	r.write.Lock()
 	before := r.Access()
-	lsn, err := r.changeAccessLocked(author, slices.Clone(changes))
+	lsn, err := r.changeAccessLocked(author, slices.Clone(changes), groups)
 	after := r.Access()
 	r.write.Unlock()
 	if err != nil {
 		return err
 	}
 	r.cfg.AccessChanged(before, after)
-	// Whoever asked is told that it is done: that stands on this sync.
-	return r.settle(true, lsn)
+	// The caller is told that the change is done, which this sync justifies.
+	if err := r.settle(true, lsn); err != nil || r.cfg.Groups == nil {
+		return err
+	}
+	return r.cfg.Groups.Spread(after, lsn)
 }
 
-func (r *Registry) changeAccessLocked(author access.Author, changes []access.Change) (segment.LSN, error) {
-	doomed, err := r.planHosts(changes)
-	if err != nil {
+func (r *Registry) changeAccessLocked(author access.Author, changes []access.Change, groups int) (segment.LSN, error) {
+	if err := r.planHosts(changes, groups); err != nil {
 		return 0, err
 	}
 	r.planUsers(changes)
 	r.planParameters(changes)
-	before := r.cfg.State.Control.State()
-	next, err := before.ValidWith(changes...)
+	next, err := r.Access().ValidWith(changes...)
 	if err != nil {
 		return 0, err
 	}
+	return r.logAccessLocked(author, changes, next)
+}
+
+// logAccessLocked logs and applies changes that have their ids. next is the state after them.
+func (r *Registry) logAccessLocked(author access.Author, changes []access.Change, next *access.State) (segment.LSN, error) {
+	before, deleted := r.Access(), r.deletedHosts(changes)
 	batch, now := &r.write.batch, r.cfg.Now()
 	batch.Reset()
 	batch.Vital = true
 	for _, c := range changes {
 		var vhost uint32
-		if put, ok := c.(access.PutVHost); ok {
+		if put, ok := c.(access.PutVHost); ok && !put.VHost.Remote {
 			vhost = put.VHost.ID
 		}
 		batch.Append(segment.KindTopology, 0, vhost, now, access.EncodeBy(c, author).Raw())
 	}
-	for _, h := range doomed {
+	for _, h := range deleted {
 		h.Topology.Lock()
 	}
 	var lsn segment.LSN
-	err = r.cfg.Term.AppendIf(batch, nil, func(first segment.LSN) {
+	err := r.cfg.Term.AppendIf(batch, nil, func(first segment.LSN) {
 		lsn = first + segment.LSN(len(changes)-1)
 		for _, c := range changes {
 			r.cfg.State.ApplyHost(c)
@@ -89,9 +99,9 @@ func (r *Registry) changeAccessLocked(author access.Author, changes []access.Cha
 		}
 		r.cfg.State.Control.Publish(next)
 	})
-	for _, h := range doomed {
+	for _, h := range deleted {
 		if err == nil {
-			h.Empty() // behind the append lock: it may be much
+			h.Empty() // without the append lock, because it may take long
 		}
 		h.Topology.Unlock()
 	}
@@ -105,41 +115,54 @@ func (r *Registry) changeAccessLocked(author access.Author, changes []access.Cha
 			users[c.Name] = true
 		}
 	}
-	if len(users) > 0 || len(doomed) > 0 {
-		r.cfg.Gone(users, doomed)
+	if len(users) > 0 || len(deleted) > 0 {
+		r.cfg.Gone(users, deleted)
 	}
 	return lsn, nil
 }
 
-// planHosts gives the virtual hosts among changes their numbers, and returns those that will be deleted.
-func (r *Registry) planHosts(changes []access.Change) (doomed []*state.Host, err error) {
-	numbers := make(map[string]uint32)
-	for _, h := range r.cfg.State.Hosts() {
-		numbers[h.Name] = h.ID
+// deletedHosts returns the virtual hosts of this group that the changes delete.
+func (r *Registry) deletedHosts(changes []access.Change) (deleted []*state.Host) {
+	for _, c := range changes {
+		if c, ok := c.(access.DeleteVHost); ok {
+			if h := r.host(c.Name); h != nil && !slices.Contains(deleted, h.Host) {
+				deleted = append(deleted, h.Host)
+			}
+		}
+	}
+	return deleted
+}
+
+// planHosts gives the virtual hosts among changes their ids and groups. An existing host keeps both.
+func (r *Registry) planHosts(changes []access.Change, groups int) (err error) {
+	hosts := make(map[string]access.VHost)
+	for v := range r.Access().VHosts() {
+		hosts[v.Name] = v
 	}
 	last := r.cfg.State.Used.LastHost
 	for i, c := range changes {
 		switch c := c.(type) {
 		case access.PutVHost:
-			if t := c.VHost.DefaultQueueType; t != "" {
-				if _, ok := policy.ParseType(t); !ok {
-					return nil, fmt.Errorf("virtual host %q: unsupported default queue type %q", c.VHost.Name, t)
+			v := &c.VHost
+			if _, ok := policy.ParseType(v.DefaultQueueType); !ok && v.DefaultQueueType != "" {
+				return fmt.Errorf("virtual host %q: unsupported default queue type %q", v.Name, v.DefaultQueueType)
+			}
+			placed, exists := hosts[v.Name]
+			if !exists {
+				if placed.Group, err = chooseGroup(v, hosts, groups); err != nil {
+					return err
 				}
-			}
-			if numbers[c.VHost.Name] == 0 {
 				last++
-				numbers[c.VHost.Name] = last
+				placed.ID = last
+				hosts[v.Name] = placed
 			}
-			c.VHost.ID = numbers[c.VHost.Name]
+			v.ID, v.Group, v.Remote = placed.ID, placed.Group, placed.Group != 0
 			changes[i] = c
 		case access.DeleteVHost:
-			if h := r.host(c.Name); h != nil && !slices.Contains(doomed, h.Host) {
-				doomed = append(doomed, h.Host)
-			}
-			delete(numbers, c.Name)
+			delete(hosts, c.Name)
 		}
 	}
-	return doomed, nil
+	return nil
 }
 
 // planUsers gives the users among changes their ids. An existing user keeps its id, and a new one gets an id that was never used.

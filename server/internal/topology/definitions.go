@@ -22,7 +22,7 @@ import (
 // only it has are removed. Unsupported definitions are skipped and logged, or are errors if d is strict.
 //
 // Everything is validated first, so a *definitions.Faults means that nothing has changed. Memory limits are checked batch by batch, so a
-// *refusal.Error may leave d partly applied. Calls must not overlap.
+// *refusal.Error may leave d partly applied. Calls must not overlap. In a cluster, only group 0 may be called.
 func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error {
 	r.write.Lock()
 	before, firstUsers := r.Access(), !r.cfg.State.Used.Users
@@ -35,9 +35,12 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	checkNames(&faults, d, next)
 	hosts := hostsOf(d, previous)
 	for _, defs := range hosts {
-		if _, ok := next.VHost(defs.name); ok {
+		if _, ok := next.VHost(defs.name); ok && !isRemote(before, defs.name) {
 			r.dryRun(&faults, &skipped, defs, r.cfg.State.DefaultTypeIn(next, defs.name))
 		}
+	}
+	if err := r.checkRemote(&faults, &skipped, r.remoteParts(d, previous, hosts, before, next)); err != nil {
+		return err
 	}
 	withBridges := r.checkBridges(&faults, &skipped, d, previous, next)
 	if d.Strict {
@@ -56,7 +59,11 @@ func (r *Registry) ApplyDefinitions(d, previous *definitions.Definitions) error 
 	for _, w := range next.Warnings() {
 		r.cfg.Logger.Warn(w.Text, "vhost", w.VHost, "users", w.Users)
 	}
-	done := len(changes)
+	done, err := r.defineRemote(r.remoteParts(d, previous, hosts, r.Access(), next))
+	if err != nil {
+		return err
+	}
+	done += len(changes)
 	for _, defs := range hosts {
 		n, err := r.define(defs, d.Configured)
 		if err != nil {
@@ -256,7 +263,7 @@ func textOf(err error) string {
 func (r *Registry) define(defs *hostDefinitions, unlimited bool) (int, error) {
 	h := r.host(defs.name)
 	if h == nil {
-		return 0, nil // only policies to drop, and they went with it
+		return 0, nil // it is in another group, or was deleted with the policies that were to be dropped
 	}
 	h.unlimited = unlimited
 	done, lsn, bound, err := h.defineAll(defs)
@@ -271,7 +278,7 @@ func (r *Registry) define(defs *hostDefinitions, unlimited bool) (int, error) {
 			return 0, err
 		}
 	}
-	return done, r.settle(true, lsn) // who waits for the definitions waits for this sync
+	return done, r.settle(true, lsn) // the answer to an import stands on this sync
 }
 
 // defineAll is define without the wait for the sync. It returns the number of changes, the last record, and the new bindings.

@@ -14,7 +14,7 @@ import (
 // (CONN-15). Permissions for missing users or virtual hosts are skipped.
 func (r *Registry) planAccess(d, previous *definitions.Definitions, skipped *definitions.Faults) ([]access.Change, *access.State, error) {
 	a := &accessPlan{state: r.Access(), users: make(map[string]bool)}
-	a.hosts(d, r.cfg.FirstStart.VHost)
+	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d))
 	if err := a.putUsers(d); err != nil {
 		return nil, nil, err
 	}
@@ -28,6 +28,14 @@ func (r *Registry) planAccess(d, previous *definitions.Definitions, skipped *def
 	return a.changes, next, err
 }
 
+// groupsFor returns the number of groups if d asks for one of them.
+func (r *Registry) groupsFor(d *definitions.Definitions) int {
+	if r.cfg.Groups == nil || !slices.ContainsFunc(d.VHosts, func(v definitions.VHost) bool { return v.Group != nil }) {
+		return 1
+	}
+	return r.cfg.Groups.Count()
+}
+
 type accessPlan struct {
 	state   *access.State
 	changes []access.Change
@@ -36,7 +44,7 @@ type accessPlan struct {
 
 func (a *accessPlan) add(c access.Change) { a.changes = append(a.changes, c) }
 
-func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost) {
+func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, groups int) {
 	known := false
 	for range a.state.VHosts() {
 		known = true
@@ -47,6 +55,12 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost) {
 	for i := range d.VHosts {
 		v := &d.VHosts[i]
 		present, ok := a.state.VHost(v.Name)
+		if !ok {
+			present.Group = access.AnyGroup
+			if v.Group != nil && *v.Group < groups { // an export must also fit a cluster with fewer groups
+				present.Group = *v.Group
+			}
+		}
 		if !ok || v.Changes(present) {
 			a.add(access.PutVHost{VHost: v.ApplyTo(present)})
 		}

@@ -20,6 +20,8 @@ type Config struct {
 	State *state.State
 	Log   func() *wal.Log // which may not be open when the registry is made
 	Term  *group.Term     // for all appends and waits
+	// Groups is nil on a single node.
+	Groups Groups
 	// Letters tells new bindings what their exchange remembers.
 	Letters *deadletter.Worker
 	// Alarms has what a full disk has put off done later.

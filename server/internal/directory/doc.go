@@ -1,0 +1,19 @@
+// Package directory gives each node of a cluster the users, permissions and virtual hosts that group 0 has committed, and has the node's
+// leaders copy them into their groups. It is idle while the cluster has one group.
+//
+// A node's [View] is the newest revision that it has heard of. It is kept in memory only, because every group's log has a copy: each new
+// leader offers its copy, and nodes pass a newer revision on to all others. So the directory is known, also after a restart of all nodes,
+// as long as any group has a leader. Only committed revisions are offered, so none is ever taken back.
+//
+// # Withdrawing a right
+//
+// Group 0's leader answers a change after [View.Spread], which waits for every node that answers and every node that leads a group. A
+// node answers once its leaders have committed their copies. A new leader calls [View.Refresh] and [View.Follow] before it serves, and so
+// either hears of the change or is waited for.
+//
+// A group that is cut off from all nodes that know of a change goes on serving with the old directory, until the partition ends.
+//
+// # Goroutines
+//
+// [View.Run] has a goroutine for each other node, which sleeps while that node is up to date. Follow starts one for each leader.
+package directory

@@ -1,0 +1,2 @@
+// Package replicas runs a node's replicas of all raft groups, and knows who leads each group.
+package replicas

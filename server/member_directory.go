@@ -1,0 +1,123 @@
+package server
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/directory"
+	"github.com/millrace-mq/millrace/server/internal/relay"
+)
+
+// directoryPath is where nodes exchange revisions of the directory.
+const directoryPath = "/cluster/directory"
+
+const (
+	// spreadTimeout is how long a change of access waits for the other groups. It outlasts the lease of a leader that is cut off.
+	spreadTimeout = 10 * time.Second
+	// refreshTimeout is how long a new leader waits for nodes that do not answer, if group 0's leader is among them.
+	refreshTimeout = 500 * time.Millisecond
+)
+
+// openDirectory creates the node's view of the directory.
+func (m *member) openDirectory(cfg *Config, peers []string, logins []access.Step) {
+	m.directory = directory.New(directory.Config{
+		Peers:   slices.DeleteFunc(slices.Clone(peers), func(name string) bool { return name == m.name }),
+		Cluster: m.clusterID, Ask: m.askForDirectory, Logger: m.server.logger,
+		Access: access.Config{LoopbackUsers: cfg.loopbackUsers(), Steps: logins},
+	})
+	m.nodeRequests.HandleFunc("POST "+directoryPath, m.serveDirectory)
+}
+
+func (m *member) clusterID() string { return m.groups.Node(0).Status().Cluster }
+
+// shareDirectory exchanges the directory with the other nodes once there are several groups. Before, they may be of a version without it.
+func (m *member) shareDirectory() {
+	pause := time.Second
+	if m.server.config.Load().Cluster.Groups > 1 {
+		pause = retryLeader
+	}
+	for m.groups.Count() == 1 {
+		select {
+		case <-m.running.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+	m.directory.Run(m.running)
+}
+
+func (m *member) askForDirectory(ctx context.Context, node string, message []byte) ([]byte, error) {
+	return m.post(ctx, relay.Leader{Name: node}, directoryPath+"?from="+url.QueryEscape(m.name), message)
+}
+
+func (m *member) serveDirectory(w http.ResponseWriter, r *http.Request) {
+	message, err := io.ReadAll(r.Body)
+	if err == nil {
+		message, err = m.directory.Answer(r.Context(), r.URL.Query().Get("from"), message)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	_, _ = w.Write(message) // if the other node has gone, it asks again
+}
+
+// joinDirectory brings a new term and the node's view of the directory up to date with each other, before the term serves. It fails
+// if the term ends first.
+func (m *member) joinDirectory(t *term) error {
+	if t.group == 0 {
+		s, lsn, err := t.broker.SafeAccess()
+		if err == nil {
+			m.directory.Offer(m.revisionAt(s, lsn))
+		}
+		return err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	t.clients.Go(func() {
+		defer cancel()
+		<-t.broker.TermEnded()
+	})
+	m.directory.Offer(t.broker.Access())
+	if first, _ := m.serving(0); first == nil || !first.broker.Leads() {
+		decisive, _ := m.groups.Leader(0)
+		refreshing, stop := context.WithTimeout(ctx, refreshTimeout)
+		m.directory.Refresh(refreshing, decisive)
+		stop()
+	}
+	wait, err := m.directory.Follow(ctx, t.broker.CopyDirectory)
+	t.clients.Go(wait)
+	return err
+}
+
+// revisionAt marks group 0's state as the directory after a record.
+func (m *member) revisionAt(s *access.State, lsn segment.LSN) *access.State {
+	s, _ = s.With(access.NoteDirectory{Revision: access.Revision{Cluster: m.clusterID(), Record: uint64(lsn)}}) // cannot fail
+	return s
+}
+
+// Spread implements topology.Groups.
+func (g ownGroup) Spread(s *access.State, lsn segment.LSN) error {
+	m := g.member
+	s = m.revisionAt(s, lsn)
+	if m.directory.Offer(s); m.groups.Count() == 1 { // in this order, so that a group that is formed meanwhile gets the change
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(m.running, spreadTimeout)
+	defer cancel()
+	return m.directory.Spread(ctx, s, m.leadsAnyGroup)
+}
+
+func (m *member) leadsAnyGroup(node string) bool {
+	for group := range m.groups.Count() {
+		if leader, _ := m.groups.Leader(group); leader == node {
+			return true
+		}
+	}
+	return false
+}
