@@ -17,7 +17,7 @@ import (
 // ClusterTimeout is how long a test waits for a cluster to form, elect a leader or catch up. That may take several elections.
 const ClusterTimeout = 90 * time.Second
 
-// Cluster is three broker processes on 127.0.0.1 to 127.0.0.3. Use it from one goroutine at a time.
+// Cluster is several broker processes on 127.0.0.1, 127.0.0.2 and so on. Use it from one goroutine at a time.
 //
 // A busy machine can cause an election at any moment, so a node that was the leader may no longer be.
 type Cluster struct {
@@ -36,10 +36,16 @@ func StartCluster(t testing.TB, flags ...string) *Cluster {
 // stopped and their logs verified.
 func NewCluster(t testing.TB, flags ...string) *Cluster {
 	t.Helper()
+	return NewClusterOf(t, 3, flags...)
+}
+
+// NewClusterOf is NewCluster with any number of nodes.
+func NewClusterOf(t testing.TB, size int, flags ...string) *Cluster {
+	t.Helper()
 	NeedsProcess(t)
 	c, root, secret := &Cluster{}, t.TempDir(), NewSecretFile(t)
 	var peers []string
-	for i := 1; i <= 3; i++ {
+	for i := 1; i <= size; i++ {
 		n := &Node{
 			Name: fmt.Sprint("127.0.0.", i), Dir: filepath.Join(root, fmt.Sprint(i)), SecretFile: secret,
 			Flags: slices.Clone(flags),

@@ -23,6 +23,7 @@ type ClusterStatus struct {
 	MayStop                     bool   `json:"may_stop"`
 	LeaderChanges               uint64 `json:"leader_changes"`
 	Members                     []MemberStatus
+	Groups                      []GroupStatus
 }
 
 // MemberStatus is one member in a [ClusterStatus].
