@@ -11,9 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/directory"
+	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/relay"
@@ -41,35 +43,50 @@ func (g ownGroup) Count() int {
 
 // Forward implements topology.Groups.
 func (g ownGroup) Forward(author access.Author, changes []access.Change) error {
-	_, err := g.member.call(0, &call{Author: author, Changes: directory.Encode(changes)})
+	_, err := g.member.call(0, &call{Author: author, Changes: directory.Encode(changes)}, holdClient)
 	return err
 }
 
 // Define implements topology.Groups.
 func (g ownGroup) Define(group int, part *definitions.Part) (definitions.Outcome, error) {
-	return g.member.call(group, &call{Part: part})
+	reply, err := g.member.call(group, &call{Part: part}, holdClient)
+	return reply.Outcome, err
+}
+
+// exportEvents sends events to the group that has the event exchange. They are lost if it has no leader.
+func (m *member) exportEvents(exported []events.Exported) (heard bool, err error) {
+	group, _ := m.directory.GroupOf(router.EventVHost)
+	reply, err := m.call(group, &call{Events: exported}, retryLeader)
+	return reply.Heard, err
 }
 
 // callPath, followed by the number of a group, is where a node posts a call to that group's leader.
 const callPath = "/cluster/call/"
 
-// call is a request from one group to the leader of another: a part of some definitions, or else changes of access.
+// call is a request from one group to the leader of another: a part of some definitions, events, or else changes of access.
 type call struct {
 	Part    *definitions.Part `json:"part,omitempty"`
+	Events  []events.Exported `json:"events,omitempty"`
 	Author  access.Author     `json:"author"`
 	Changes [][]byte          `json:"changes,omitempty"`
 }
 
-// callResult is the answer to a call.
-type callResult struct {
+// callReply is what a call returns: the outcome of a part, or whether events were heard.
+type callReply struct {
 	Outcome definitions.Outcome `json:"outcome"`
-	Error   string              `json:"error,omitempty"`
-	Refusal *refusal.Error      `json:"refusal,omitempty"`
-	Matches string              `json:"matches,omitempty"` // the text of the one of knownErrors that the error matches
+	Heard   bool                `json:"heard,omitempty"`
+}
+
+// callResult is a reply and an error on their way to another node.
+type callResult struct {
+	callReply
+	Error   string         `json:"error,omitempty"`
+	Refusal *refusal.Error `json:"refusal,omitempty"`
+	Matches string         `json:"matches,omitempty"` // the text of the one of knownErrors that the error matches
 }
 
 // knownErrors keep their identity on the way to another node.
-var knownErrors = []error{access.ErrNoUser, access.ErrNoVHost, access.ErrNoParameter, group.ErrNotLeader, directory.ErrNotHeld}
+var knownErrors = []error{access.ErrNoUser, access.ErrNoVHost, access.ErrNoParameter, group.ErrNotLeader, directory.ErrNotHeld, directory.ErrMissingGroup}
 
 // matchingError has a text of its own, and matches another error.
 type matchingError struct {
@@ -80,8 +97,8 @@ type matchingError struct {
 func (e matchingError) Error() string { return e.text }
 func (e matchingError) Unwrap() error { return e.matches }
 
-func resultOf(outcome definitions.Outcome, err error) callResult {
-	result := callResult{Outcome: outcome}
+func resultOf(reply callReply, err error) callResult {
+	result := callResult{callReply: reply}
 	if err == nil {
 		return result
 	}
@@ -110,47 +127,62 @@ func (r *callResult) err() error {
 	return errors.New(r.Error)
 }
 
-// call has the leader of a group make a call. The error matches group.ErrNotLeader if none was reached, or the outcome is unknown.
-func (m *member) call(number int, c *call) (outcome definitions.Outcome, err error) {
-	ctx, cancel := context.WithTimeout(m.running, holdClient)
+// call has the leader of a group make a call, and waits at most hold for there to be one. The error matches directory.ErrMissingGroup
+// if none has answered.
+func (m *member) call(number int, c *call, hold time.Duration) (reply callReply, err error) {
+	ctx, cancel := context.WithTimeout(m.running, hold)
 	defer cancel()
+	lasting, stop := context.WithTimeout(m.running, callTimeout(c))
+	defer stop()
 	local := func(t *term) bool {
 		if !t.enter(&t.requests) {
 			return false
 		}
 		defer t.requests.Done()
-		outcome, err = t.call(c)
+		reply, err = t.call(c)
 		return true
 	}
 	remote := func(to relay.Leader) bool {
 		body, _ := json.Marshal(c) // strings and bytes
 		var result callResult
-		if body, err = m.post(m.running, to, callPath+strconv.Itoa(number), body); err == nil {
+		if body, err = m.post(lasting, to, callPath+strconv.Itoa(number), body); err == nil {
 			err = json.Unmarshal(body, &result)
 		}
 		if err != nil {
 			return false // repeating a call is harmless, though a deletion may then find nothing
 		}
-		outcome, err = result.Outcome, result.err()
+		reply, err = result.callReply, result.err()
 		return true
 	}
 	if !m.reachLeader(ctx, number, local, remote) {
-		return outcome, matchingError{fmt.Sprintf("group %d has no leader; see 'millrace cluster status'", number), group.ErrNotLeader}
+		return reply, fmt.Errorf("%w for group %d; see 'millrace cluster status'", directory.ErrMissingGroup, number)
 	}
-	return outcome, err
+	return reply, err
 }
 
-func (t *term) call(c *call) (definitions.Outcome, error) {
-	if c.Part != nil {
+// callTimeout limits a call to another node. A broker that closes waits for its last events, so they get little time.
+func callTimeout(c *call) time.Duration {
+	if c.Events != nil {
+		return 500 * time.Millisecond
+	}
+	return 10 * time.Minute
+}
+
+func (t *term) call(c *call) (reply callReply, err error) {
+	switch {
+	case c.Part != nil:
 		t.defining.Lock()
 		defer t.defining.Unlock()
-		return t.broker.DefinePart(c.Part)
+		reply.Outcome, err = t.broker.DefinePart(c.Part)
+	case c.Events != nil:
+		reply.Heard, err = t.broker.ImportEvents(c.Events)
+	default:
+		var changes []access.Change
+		if changes, err = directory.Decode(c.Changes); err == nil {
+			err = t.broker.ChangeAccessBy(c.Author, changes...)
+		}
 	}
-	changes, err := directory.Decode(c.Changes)
-	if err == nil {
-		err = t.broker.ChangeAccessBy(c.Author, changes...)
-	}
-	return definitions.Outcome{}, err
+	return reply, err
 }
 
 // serveCall is the leader's side of call. It does not wait for this node's definitions, which may themselves wait for the call.

@@ -7,8 +7,10 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+	"sync"
 
 	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/directory"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/relay"
 )
@@ -28,14 +30,18 @@ var errNoLeader = errors.New("no leader is available; see 'millrace cluster stat
 type invalidDefinitions struct{ error }
 
 // defineFirst has the leader apply the definitions of the start, however long it takes to find one. As on a single node, faults in the
-// file end the server.
+// file end the server. With several groups, clients wait for one attempt only, so that a group without a leader does not stop the others.
 func (m *member) defineFirst() {
-	err := errNoLeader
-	for errors.Is(err, errNoLeader) {
+	admit := sync.OnceFunc(func() { close(m.defined) })
+	err := m.server.definitions.applyFirst(m.define)
+	for ; errors.Is(err, errNoLeader); err = m.server.definitions.applyFirst(m.define) {
 		if m.running.Err() != nil {
 			return
 		}
-		err = m.server.definitions.applyFirst(m.define)
+		if !isClosed(m.defined) && m.directory.Control() != nil && m.groups.Count() > 1 {
+			m.server.logger.Warn("definitions not applied yet, because a group has no leader; the other groups serve meanwhile")
+			admit()
+		}
 	}
 	if _, invalid := errors.AsType[invalidDefinitions](err); invalid {
 		m.fail(err)
@@ -44,7 +50,7 @@ func (m *member) defineFirst() {
 	if err != nil {
 		m.server.logger.Error("definitions not applied; SIGHUP tries again", "error", err)
 	}
-	close(m.defined)
+	admit()
 }
 
 // define repeats an attempt that a change of leader has interrupted, since applying definitions twice is harmless.
@@ -75,7 +81,8 @@ func (t *term) defineInCluster(next, previous *reading) error {
 	if _, faulty := errors.AsType[*definitions.Faults](err); faulty {
 		return invalidDefinitions{err}
 	}
-	if errors.Is(err, group.ErrNotLeader) || err != nil && t.closing() {
+	if errors.Is(err, group.ErrNotLeader) || errors.Is(err, directory.ErrMissingGroup) || errors.Is(err, directory.ErrNotHeld) ||
+		err != nil && t.closing() {
 		return errNoLeader
 	}
 	return err

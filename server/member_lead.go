@@ -28,7 +28,7 @@ func (m *member) lead(group int, takeover cluster.Takeover) (cluster.Leader, err
 	open := cfg.broker()
 	open.Cluster, open.Node, open.Clock.Start = takeover.Cluster, m.name, takeover.Now
 	open.NoFirstStart = !takeover.Founding || s.definitions.hasUsers
-	open.Groups = ownGroup{m, group}
+	open.Groups, open.ExportEvents = ownGroup{m, group}, m.exportEvents
 	if group != 0 { // its users and its name come from the directory
 		open.Data, open.Logger = groupdir.Path(cfg.Data, group), s.logger.With("group", group)
 		open.NoFirstStart, open.NewClusterName = true, ""

@@ -102,6 +102,8 @@ type Config struct {
 	Cluster group.Cluster
 	// Groups connects a leader to the other raft groups; nil is a single node.
 	Groups topology.Groups
+	// ExportEvents calls [Broker.ImportEvents] in the group that has the event exchange. It is nil on a single node.
+	ExportEvents func([]events.Exported) (heard bool, err error)
 	// Node is the node's name in its cluster. Clients see it as millrace@NAME; without one they see millrace@localhost.
 	Node string
 	// Replicate makes records safe later than the log does. Tests use it to hold promises back.
@@ -305,7 +307,7 @@ func newBroker(cfg Config) *Broker {
 	b.letters = deadletter.New(deadletter.Config{
 		State: b.state, Log: b.patient, NewView: b.NewView, Now: b.Now, Logger: b.logger, KeepsUnroutable: b.keepsDue, AwaitsRepair: b.AwaitsRepair,
 	})
-	b.events = events.New(events.Config{Node: cfg.Node, State: b.state, Log: b.term, Now: b.Now, Logger: cfg.Logger})
+	b.events = events.New(events.Config{Node: cfg.Node, State: b.state, Log: b.term, Now: b.Now, Export: cfg.ExportEvents, Logger: cfg.Logger})
 	b.registry = topology.New(topology.Config{
 		State: b.state, Log: func() *wal.Log { return b.log }, Letters: b.letters, Events: b.events, Alarms: b.alarms, Limits: &b.limits, FirstStart: cfg.FirstStart,
 		Groups: cfg.Groups, Term: b.term, Now: b.Now, Gone: b.closeGone, AccessChanged: b.accessChanged, Changed: b.topologyChanged, Stop: b.stop, Logger: cfg.Logger,

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/store"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -51,6 +52,9 @@ func (b *Broker) SafeAccess() (*access.State, segment.LSN, error) { return b.reg
 func (b *Broker) CopyDirectory(directory *access.State) error {
 	return b.registry.CopyDirectory(directory)
 }
+
+// ImportEvents calls [events.Publisher.Import].
+func (b *Broker) ImportEvents(e []events.Exported) (heard bool, err error) { return b.events.Import(e) }
 
 // TermEnded is closed when the broker may append no more.
 func (b *Broker) TermEnded() <-chan struct{} { return b.term.Done() }

@@ -167,8 +167,12 @@ func (v *View) heldLocked(r access.Revision) bool {
 	return true
 }
 
-// ErrNotHeld is matched by the error of [View.Spread].
-var ErrNotHeld = errors.New("the change is stored, but is not yet in force in all groups")
+var (
+	// ErrNotHeld is matched by the error of [View.Spread].
+	ErrNotHeld = errors.New("the change is stored, but is not yet in force in all groups")
+	// ErrMissingGroup is matched by the error of a change that needs another group, whose leader did not answer.
+	ErrMissingGroup = errors.New("no leader answers")
+)
 
 // Spread offers a committed revision, and waits until it is held by all groups on this node, on the nodes that answer, and on the nodes
 // for which leads is true. leads is called with a lock held, and must not call the view.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace-mq/millrace/router"
@@ -32,20 +33,23 @@ type Event struct {
 
 // Config says whose events they are.
 type Config struct {
-	Node   string // the node's name in its cluster, or empty
-	State  *state.State
-	Log    state.Log
-	Now    func() int64 // in ms
+	Node  string // the node's name in its cluster, or empty
+	State *state.State
+	Log   state.Log
+	Now   func() int64 // in ms
+	// Export passes events to [Publisher.Import] in the raft group that has the event exchange. It is nil on a single node.
+	Export func([]Exported) (heard bool, err error)
 	Logger *slog.Logger
 }
 
 // Publisher publishes events. Tell and Heard are safe for concurrent use.
 type Publisher struct {
-	cfg  Config
-	node string
-	kick chan struct{} // capacity 1
+	cfg   Config
+	node  string
+	kick  chan struct{} // capacity 1
+	muted atomic.Bool   // see muteFor
 
-	// Its lock is a leaf: events are told of with any other held.
+	// Its lock is a leaf, because Tell is called with any other lock held.
 	waiting struct {
 		sync.Mutex
 		events  []Event
@@ -53,7 +57,7 @@ type Publisher struct {
 		dropped uint64 // since the start, traces too
 	}
 
-	// Owned by Run, and then by who calls Publish.
+	// Owned by Run, and then by the caller of Publish.
 	batch    state.Batch
 	routes   deadletter.Forwarder
 	reported uint64    // dropped ones that have been reported
@@ -82,8 +86,8 @@ func New(cfg Config) *Publisher {
 // Node returns the name that events and traces give the node.
 func (p *Publisher) Node() string { return p.node }
 
-// Heard reports whether anybody is bound to hear of events: one atomic load.
-func (p *Publisher) Heard() bool { return p.cfg.State.EventHost() != nil }
+// Heard reports whether anything may be bound to the event exchange. It takes no lock.
+func (p *Publisher) Heard() bool { return p.cfg.State.EventHost() != nil || p.exports() }
 
 // Tell has events published soon. It never waits.
 func (p *Publisher) Tell(events ...Event) {
@@ -158,6 +162,8 @@ func (p *Publisher) Publish() {
 			}
 		}
 		p.flush(host)
+	} else if p.exports() {
+		p.export(events)
 	}
 	p.report()
 }

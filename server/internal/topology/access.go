@@ -108,7 +108,9 @@ func (r *Registry) logAccessLocked(author access.Author, changes []access.Change
 	if err != nil {
 		return 0, fmt.Errorf("change users or permissions: %w", err)
 	}
-	r.cfg.Events.ChangedAccess(before, changes, author)
+	if r.isDirectory() { // a copy would repeat the events, without their author
+		r.cfg.Events.ChangedAccess(before, changes, author)
+	}
 	users := make(map[string]bool)
 	for _, c := range changes {
 		if c, ok := c.(access.DeleteUser); ok {

@@ -1,0 +1,141 @@
+package broker_test
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+)
+
+// linkedGroup connects one of several brokers to the others, as a cluster would.
+type linkedGroup struct {
+	number int
+	all    *[]*fixture
+}
+
+// openGroups opens three groups. The first has the default user and virtual host.
+func openGroups(t *testing.T) []*fixture {
+	var all []*fixture
+	for i := range 3 {
+		all = append(all, openWith(t, broker.Config{Groups: linkedGroup{i, &all}, NoFirstStart: i > 0}))
+	}
+	return all
+}
+
+func (g linkedGroup) Own() int   { return g.number }
+func (g linkedGroup) Count() int { return len(*g.all) }
+
+func (g linkedGroup) Forward(author access.Author, changes []access.Change) error {
+	return (*g.all)[0].broker.ChangeAccessBy(author, changes...)
+}
+
+func (g linkedGroup) Spread(s *access.State, lsn segment.LSN) error {
+	s, err := s.With(access.NoteDirectory{Revision: access.Revision{Cluster: "id", Record: uint64(lsn)}})
+	for i := 1; i < len(*g.all) && err == nil; i++ {
+		err = (*g.all)[i].broker.CopyDirectory(s)
+	}
+	return err
+}
+
+func (g linkedGroup) Define(group int, part *definitions.Part) (definitions.Outcome, error) {
+	var sent definitions.Part
+	text, err := json.Marshal(part)
+	if err := errors.Join(err, json.Unmarshal(text, &sent)); err != nil {
+		return definitions.Outcome{}, err
+	}
+	return (*g.all)[group].broker.DefinePart(&sent)
+}
+
+func hostIn(name string, group int) []access.Change {
+	return []access.Change{
+		access.PutVHost{VHost: access.VHost{Name: name, Group: group}},
+		access.SetPermission{Permission: access.Permission{User: "guest", VHost: name, Configure: ".*", Write: ".*", Read: ".*"}},
+	}
+}
+
+// placement lists the virtual hosts of each group.
+func placement(groups []*fixture) string {
+	var all []string
+	for _, f := range groups {
+		var names []string
+		for _, h := range f.broker.Hosts() {
+			names = append(names, h.Name)
+		}
+		all = append(all, strings.Join(names, ","))
+	}
+	return strings.Join(all, " ")
+}
+
+func TestNewVirtualHostGoesToTheEmptiestOrTheNamedGroup(t *testing.T) {
+	t.Parallel()
+	groups := openGroups(t)
+	groups[0].change(hostIn("named", 1)...)
+	groups[2].change(append(hostIn("a", access.AnyGroup), hostIn("b", access.AnyGroup)...)...)
+	groups[0].change(hostIn("named", 2)...) // an existing host stays
+	want(t, "placement", placement(groups), "/,b named a")
+	wantError(t, groups[0].broker.ChangeAccess(hostIn("c", 3)...), refusal.Precondition, "there is no group 3; the highest is 2 (see --cluster-groups)")
+}
+
+func TestGroupReplaysItsCopyOfTheDirectory(t *testing.T) {
+	t.Parallel()
+	groups := openGroups(t)
+	groups[0].change(hostIn("v", 1)...)
+	f := groups[1]
+	c := f.clientOf(f.user("guest", "guest"), "v")
+	c.durable("q")
+	c.sendConfirmed("q", "kept")
+	older := f.broker.Access()
+	groups[0].change(hostIn("w", 2)...)
+	before := tell(f.broker.Access())
+	for _, reopen := range []func(){func() { f.crash() }, f.restart, func() { f.crash(loseIndex) }} {
+		reopen()
+		if err := f.broker.CopyDirectory(older); err != nil {
+			t.Fatal(err)
+		}
+		want(t, "access", tell(f.broker.Access()), before)
+		want(t, "placement", placement(groups), "/ v w")
+		want(t, "messages", f.clientOf(f.user("guest", "guest"), "v").ready("q"), 1)
+	}
+	_, err := f.broker.Connect(f.user("guest", "guest"), "w", newSink(f.broker))
+	wantError(t, err, refusal.NotAllowed, "vhost w not found")
+
+	groups[0].change(append([]access.Change{access.DeleteVHost{Name: "v"}}, hostIn("v", 1)...)...)
+	want(t, "the new host has the old one's queue", f.clientOf(f.user("guest", "guest"), "v").exists("q"), false)
+}
+
+func TestDefinitionsReachAllGroupsOrNone(t *testing.T) {
+	t.Parallel()
+	groups := openGroups(t)
+	groups[0].change(hostIn("old", 1)...)
+	apply := func(text string) error {
+		d, err := definitions.Parse("file", []byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.Strict = true
+		return groups[0].broker.ApplyDefinitions(d, nil)
+	}
+	const file = `{"vhosts": [{"name": "new", "group": 2}, {"name": "far", "group": 9}],
+		"queues": [{"vhost": "old", "name": "q", "durable": true}, {"vhost": "new", "name": "q", "durable": true}],
+		"bindings": [{"vhost": "old", "source": "SOURCE", "destination": "q", "destination_type": "queue", "routing_key": ""}]}`
+	err := apply(file)
+	if _, faulty := errors.AsType[*definitions.Faults](err); !faulty || !strings.HasPrefix(err.Error(), "file:3:") {
+		t.Errorf("a binding from a missing exchange: error %v", err)
+	}
+	want(t, "placement after a fault", placement(groups), "/ old ")
+	if err := apply(strings.Replace(file, "SOURCE", "amq.topic", 1)); err != nil {
+		t.Fatal(err)
+	}
+	want(t, "placement", placement(groups), "/,far old new")
+	groups[0].change(hostIn("new", access.AnyGroup)...)
+	for group, host := range map[int]string{1: "old", 2: "new"} {
+		f := groups[group]
+		want(t, "queue in "+host, f.clientOf(f.user("guest", "guest"), host).exists("q"), true)
+	}
+}
