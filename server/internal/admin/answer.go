@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/directory"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -212,6 +213,8 @@ func (a *API) failureOf(r *request, err error) *failure {
 		return &failure{http.StatusBadRequest, "bad_request", "vhost_or_user_not_found"}
 	case errors.Is(err, topology.ErrNoPolicy):
 		return notFound
+	case errors.Is(err, directory.ErrMissingGroup), errors.Is(err, directory.ErrNotHeld):
+		return &failure{http.StatusServiceUnavailable, "group_missing", err.Error()}
 	case errors.Is(err, broker.ErrNotLeader), a.Broker != nil && a.Broker.HandingOver():
 		return &failure{http.StatusServiceUnavailable, "leader_changed", "the cluster's leader is changing; the request may or may not have taken effect"}
 	case errors.Is(err, wal.ErrFull):
