@@ -18,7 +18,7 @@ type selection struct {
 	fresh    bool            // that Choice has just been made, so its messages go out before the next is asked for
 }
 
-// place is how far a consumer has come in a lane.
+// place is how far a consumer has come in a lane. Again and matches have only messages behind next, or those would overtake untested ones.
 type place struct {
 	next    segment.LSN // the first message that has not been tested
 	again   lsnHeap     // have become ready behind next
@@ -59,7 +59,7 @@ func (p *place) oldest() segment.LSN {
 // rewind has all messages tested again.
 func (s *selection) rewind() {
 	for _, p := range s.places {
-		p.next, p.again = 0, nil
+		*p = place{}
 	}
 }
 
@@ -176,7 +176,9 @@ func (c *Choice) Failures(i int) int64 { return int64(c.offsets[i] >> 8) }
 func (c *Choice) Keep(n int) {
 	if s := c.Consumer.selection; s != nil {
 		for i := n; i < len(c.Messages); i++ {
-			s.in(byte(c.offsets[i])).again.push(c.Messages[i].LSN, 0)
+			if p, lsn := s.in(byte(c.offsets[i])), c.Messages[i].LSN; lsn < p.next { // the place may have moved back meanwhile
+				p.again.push(lsn, 0)
+			}
 		}
 	} else if r := c.Consumer.Reading; n < len(c.Messages) { // on a stream
 		r.place, r.offset = index.ReadFrom(c.Messages[n].LSN), c.offsets[n]
@@ -195,8 +197,8 @@ func (c *Choice) Retest() {
 func (c *Choice) chooseMatches(wants func(i int) bool) {
 	s := c.Consumer.selection
 	for i, m := range c.Messages {
-		if wants(i) {
-			s.in(byte(c.offsets[i])).matches.push(m.LSN, Key(c.Failures(i)))
+		if p := s.in(byte(c.offsets[i])); wants(i) && m.LSN < p.next { // the place may have moved back meanwhile
+			p.matches.push(m.LSN, Key(c.Failures(i)))
 		}
 	}
 	if s.choosing, s.fresh = false, true; c.Consumer.queue != nil {

@@ -95,3 +95,44 @@ func TestUnreadableMessageIsTestedAgain(t *testing.T) {
 	f.testSelectors()
 	want(t, "deliveries", out.words(), "c:2")
 }
+
+// restore puts an older message back.
+func (f *fixture) restore(q *queue.Queue, lsn segment.LSN) {
+	f.Helper()
+	var list segment.RestoreList
+	list.Add(segment.Restored{LSN: lsn, Time: f.now, Expiration: -1})
+	want(f, "error", q.PrepareRestore(&list), nil)
+	q.Restore(&list)
+	f.dispatch()
+}
+
+func TestRestoredMessagePrecedesMatchesThatWereFoundEarlier(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q, s := f.durable(), queue.NewSession(1, out)
+	f.last = 1
+	f.push(q, 2)
+	f.consume(q, queue.Consumer{Tag: "c", Session: s, Selector: multipleOf(1), Limit: 1})
+	f.testSelectors()
+	f.restore(q, 1)
+	for tag := range queue.Tag(2) {
+		f.settle(s, tag+1, false, queue.Acked)
+		f.testSelectors()
+	}
+	want(t, "deliveries", out.words(), "c:2 c:1 c:3")
+}
+
+func TestRestoredMessagePrecedesThoseThatAreBeingTested(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q := f.durable()
+	f.last = 1
+	f.push(q, 2)
+	f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, out), Selector: multipleOf(1)})
+	var choice queue.Choice
+	want(t, "a choice", f.agenda.TakeChoosing(&choice), true)
+	f.restore(q, 1)
+	choice.Keep(1)
+	choice.Choose(func(int) bool { return true })
+	f.dispatch()
+	want(t, "tested again", f.testSelectors(), 3)
+	want(t, "deliveries", out.words(), "c:1 c:2 c:3")
+}
