@@ -268,3 +268,19 @@ func TestQueuesOfAllHostsFollowTheSync(t *testing.T) {
 	want(t, "in the one", here.received(3), "m m m")
 	want(t, "in the other", there.received(3), "m m m")
 }
+
+func TestConfirmedMessageIsNotOvertakenByALowerPriority(t *testing.T) {
+	t.Parallel()
+	f, _ := openSlow(t, wal.SyncDisk)
+	c := f.client()
+	c.queue(topology.QueueDeclaration{Name: "q", Arguments: amqp.Table{"x-deliver-after-sync": true, "x-max-priority": int64(9)}})
+	c.durable("other")
+	c.send("q", "low")
+	c.sendConfirmed("other", "a")
+	want(t, "a get, which tells the queues what is synced", c.drain("other"), "a")
+	c.stage(c.ch, "", "q", amqp.Properties{Priority: 5}, "high")
+	c.flush()
+	c.sendConfirmed("other", "b")
+	c.consume("q", queue.Consumer{Tag: "c"})
+	want(t, "deliveries", c.received(2), "high low")
+}

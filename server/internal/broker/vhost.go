@@ -103,6 +103,7 @@ func (vh *VHost) unlockAndSend(now int64, free bool) {
 	if b := vh.broker; !b.stopping.Load() && !b.state.Replaying() && (b.cfg.Cluster == nil || vh.leasedLocked()) {
 		// Nothing is delivered during a replay or a shutdown. In a shutdown, a message requeued by one connection must not go to another
 		// that is about to close, because its acknowledgement may be on the way.
+		s.Agenda.SyncedTo(b.term.Safe()) // first, or a confirmed message would count as not there yet, and a lower priority would pass it
 		s.Agenda.Dispatch(now)
 		if s.Agenda.AwaitsSync() > 0 {
 			vh.dispatchSyncedLocked(now)
