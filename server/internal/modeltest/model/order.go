@@ -57,7 +57,7 @@ func (q *Queue) next(color string) (e Entry, ok bool) {
 	}
 	e = first(func(e Entry) Seq { return max(e.Seq, e.due) })
 	other := first(func(e Entry) Seq {
-		if e.Delivered || e.mayIgnoreDue {
+		if e.Delivered || e.mayIgnoreDue || e.restored {
 			return e.Seq
 		}
 		return max(e.Seq, e.due)
