@@ -45,12 +45,12 @@ var durableQueues = map[string]amqp.Table{
 }
 
 // openChannel logs in and opens a channel. Closing conn ends the library's goroutines.
-func openChannel(conn net.Conn, queue string) (*amqp.Channel, error) {
+func (l *load) openChannel(conn net.Conn, queue string) (*amqp.Channel, error) {
 	timeout := time.AfterFunc(loginTimeout, func() { conn.Close() })
 	defer timeout.Stop()
 	c, err := amqp.Open(conn, amqp.Config{
 		SASL:  []amqp.Authentication{&amqp.PlainAuth{Username: user, Password: password}},
-		Vhost: "/", Locale: "en_US", Heartbeat: 2 * time.Second,
+		Vhost: l.vhost, Locale: "en_US", Heartbeat: 2 * time.Second,
 	})
 	if err != nil {
 		return nil, err
@@ -63,13 +63,13 @@ func openChannel(conn net.Conn, queue string) (*amqp.Channel, error) {
 }
 
 // declareQueues declares the durable queues through a node.
-func declareQueues(via *node) error {
+func (l *load) declareQueues(via *node) error {
 	conn, err := net.DialTimeout("tcp", via.amqp, loginTimeout)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	ch, err := openChannel(conn, "")
+	ch, err := l.openChannel(conn, "")
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (l *load) publisher(f *flow, queue string) session {
 		*amqp.DeferredConfirmation
 	}
 	return func(ctx context.Context, conn net.Conn, via *node, count uint32) error {
-		ch, err := openChannel(conn, queue)
+		ch, err := l.openChannel(conn, queue)
 		if err != nil {
 			return err
 		}
@@ -145,7 +145,7 @@ func (l *load) publisher(f *flow, queue string) session {
 // transactor sends two flows to the queues of their names, in transactions. It rolls some back.
 func (l *load) transactor(left, right *flow) session {
 	return func(ctx context.Context, conn net.Conn, via *node, count uint32) error {
-		ch, err := openChannel(conn, "")
+		ch, err := l.openChannel(conn, "")
 		if err != nil {
 			return err
 		}
@@ -191,7 +191,7 @@ func (l *load) transactor(left, right *flow) session {
 func (l *load) consumer(queue string) session {
 	var stream streamLedger
 	return func(ctx context.Context, conn net.Conn, _ *node, _ uint32) error {
-		ch, err := openChannel(conn, queue)
+		ch, err := l.openChannel(conn, queue)
 		if err != nil {
 			return err
 		}
@@ -210,7 +210,7 @@ func (l *load) consumer(queue string) session {
 		}
 		deliveries, err := ch.Consume(queue, "", false, false, false, false, arguments)
 		if refusal := new(amqp.Error); errors.As(err, &refusal) && refusal.Code == amqp.NotFound && queue != scratchQueue {
-			l.fail(fmt.Errorf("%w: queue %s is gone: %w", errLost, queue, err))
+			l.reportGone(fmt.Sprintf("queue %s (%v)", queue, err))
 		}
 		if err != nil {
 			return err

@@ -50,11 +50,12 @@ func (l *load) overAMQP1(work func(c client1, via *node, count uint32)) session 
 		defer c.Cut()
 		c.Timeout = time.Hour // a broker that sends heartbeats may take its time
 		err := c.Try(func() {
-			c.Handshake(amqp1test.Options{User: user, Password: password, KeepAlive: true, Open: amqp1.Open{IdleTimeOut: uint32(idleTimeout.Milliseconds())}})
+			open := amqp1.Open{IdleTimeOut: uint32(idleTimeout.Milliseconds())}
+			c.Handshake(amqp1test.Options{User: user, Password: password, VHost: l.vhost, KeepAlive: true, Open: open})
 			work(client1{c.Begin(), ctx}, via, count)
 		})
 		if refusal, ok := errors.AsType[*amqp1.Error](err); ok && refusal.Condition == amqp1.NotFound {
-			l.fail(fmt.Errorf("%w: a queue is gone: %w", errLost, err))
+			l.reportGone(fmt.Sprintf("a queue (%v)", err))
 		}
 		if err == nil && c.Closed != nil && c.Closed.Error != nil {
 			return c.Closed.Error

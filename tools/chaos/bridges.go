@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 )
 
 // Each shovel has a flow, which is published to the queue of its name and consumed from that name with shovelled appended. Both promise to
@@ -14,16 +15,16 @@ const (
 	shovelled    = "-out"
 )
 
-// createShovels creates the shovels through the leader. The queues have been declared.
-func createShovels(ctx context.Context, leader *node, nodes []*node) error {
-	remote := ""
-	for _, n := range nodes {
-		remote += fmt.Sprintf(`,"amqp://%s:%s@%s/%%2F?heartbeat=2&connection_timeout=2000"`, user, password, n.amqp)
+// createShovels creates the shovels through a node. The queues have been declared.
+func (l *load) createShovels(ctx context.Context, via *node) error {
+	remote, vhost := "", url.PathEscape(l.vhost)
+	for _, n := range l.nodes {
+		remote += fmt.Sprintf(`,"amqp://%s:%s@%s/%s?heartbeat=2&connection_timeout=2000"`, user, password, n.amqp, vhost)
 	}
 	for name, to := range map[string]string{localShovel: `"amqp://"`, remoteShovel: "[" + remote[1:] + "]"} {
 		value := fmt.Sprintf(`{"value": {"src-uri": "amqp://", "src-queue": %q, "dest-uri": %s, "dest-queue": %q, "reconnect-delay": 1}}`,
 			name, to, name+shovelled)
-		if _, err := leader.request(ctx, http.MethodPut, "/api/parameters/shovel/%2F/"+name, value); err != nil {
+		if _, err := via.request(ctx, http.MethodPut, "/api/parameters/shovel/"+vhost+"/"+name, value); err != nil {
 			return err
 		}
 	}

@@ -7,69 +7,30 @@ import (
 	"hash/crc32"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// awaitHealthy waits until all nodes agree on a leader, are voters, and have committed what the leader had when it was first asked.
-func (r *run) awaitHealthy() {
-	began := time.Now()
-	var term, target uint64
-	r.await("three voters that have caught up", func(ctx context.Context) error {
-		views := make([]status, len(r.nodes))
-		for i, n := range r.nodes {
-			var err error
-			if views[i], err = n.status(ctx); err != nil {
-				return fmt.Errorf("node %s: %w", n, err)
-			}
-		}
-		leader := slices.IndexFunc(views, func(s status) bool { return s.Role == "leader" })
-		if leader < 0 {
-			return fmt.Errorf("no node leads: %+v", views)
-		}
-		lead := views[leader]
-		if lead.Term != term {
-			term, target = lead.Term, lead.Committed
-		}
-		committed := lead.Committed
-		for i, s := range views {
-			if !s.Ready || s.Term != term || s.Leader != lead.Leader || i != leader && s.Role != "follower" || s.Committed < target {
-				return fmt.Errorf("node %s is behind record %d of term %d, or not ready: %+v", r.nodes[i], target, term, s)
-			}
-			if r.id == "" {
-				r.id = s.Cluster
-			} else if s.Cluster != r.id {
-				r.fail(fmt.Errorf("node %s is in cluster %s, want %s", r.nodes[i], s.Cluster, r.id))
-			}
-			committed = min(committed, s.Committed)
-		}
-		for _, m := range lead.Members {
-			if len(lead.Members) != len(r.nodes) || !m.Up || !m.CaughtUp || m.Role != "leader" && m.Role != "follower" {
-				return fmt.Errorf("the leader reports %+v", lead.Members)
-			}
-		}
-		r.leader, r.committed = r.nodes[leader], committed
-		r.totals.current.recovery = max(r.totals.current.recovery, time.Since(began))
-		return nil
-	})
-}
-
-// awaitService waits until the cluster confirms a new durable message, although a fault lasts.
+// awaitService waits until each virtual host confirms a new durable message, although a fault lasts.
 func (r *run) awaitService() {
 	began := time.Now()
-	var barriers []barrier
-	for _, f := range r.load.flows {
-		if !f.transient {
-			barriers = append(barriers, f.barrier())
+	barriers := map[*load][]barrier{}
+	for _, l := range r.loads {
+		for _, f := range l.flows {
+			if !f.transient {
+				barriers[l] = append(barriers[l], f.barrier())
+			}
 		}
 	}
 	r.await("a confirm from the majority", func(context.Context) error {
-		if !slices.ContainsFunc(barriers, barrier.confirmedSince) {
-			return errors.New("no publisher got one")
+		for _, l := range r.loads {
+			if !slices.ContainsFunc(barriers[l], barrier.confirmedSince) {
+				return fmt.Errorf("no publisher of %s in group %d got one", l.vhost, l.group)
+			}
 		}
 		r.totals.current.outage = max(r.totals.current.outage, time.Since(began))
 		return nil
@@ -78,20 +39,22 @@ func (r *run) awaitService() {
 
 // checkFlows waits until every flow has had a new message confirmed and delivered, and checks that no older one is missing.
 func (r *run) checkFlows(withBacklog bool) {
-	r.load.drain.Store(withBacklog)
-	defer r.load.drain.Store(false)
 	var barriers []barrier
-	for _, f := range r.load.flows {
-		if withBacklog || f != r.load.backlog {
-			barriers = append(barriers, f.barrier())
+	for _, l := range r.loads {
+		l.drain.Store(withBacklog)
+		defer l.drain.Store(false)
+		for _, f := range l.flows {
+			if withBacklog || f != l.backlog {
+				barriers = append(barriers, f.barrier())
+			}
 		}
 	}
 	r.await("all clients to be served", func(context.Context) (err error) {
 		for _, b := range barriers {
 			if !b.confirmedSince() {
-				err = errors.Join(err, fmt.Errorf("%s gets no confirm", b.flow.name))
+				err = errors.Join(err, fmt.Errorf("%s gets no confirm", b.flow))
 			} else if !b.deliveredSince() {
-				err = errors.Join(err, fmt.Errorf("%s is not delivered", b.flow.name))
+				err = errors.Join(err, fmt.Errorf("%s is not delivered", b.flow))
 			}
 		}
 		return err
@@ -105,52 +68,81 @@ func (r *run) checkFlows(withBacklog bool) {
 		}
 		return all
 	}
-	if r.load.backlog.unordered.Load() {
+	if slices.ContainsFunc(barriers, func(b barrier) bool { return b.flow.unordered.Load() }) {
 		r.await("the messages that were overtaken", func(context.Context) error { return check() })
 	} else {
 		r.do(check)
 	}
 }
 
-// damagedFolder is where a node moves its log when it is damaged or has diverged.
-func damagedFolder(n *node) string { return filepath.Join(n.data, "damaged") }
+// damagedFolder is where a replica moves its log when it is damaged or has diverged.
+const damagedFolder = "damaged"
 
-// checkUndamaged fails if a node has replaced itself from the others. Clients do not notice that, so it could hide a bug.
-func checkUndamaged(n *node) error {
-	if _, err := os.Stat(damagedFolder(n)); err == nil {
-		return fmt.Errorf("node %s set its log aside, although no bit was flipped", n)
+// checkUndamaged fails if a node has replaced a replica from the others. Clients do not notice that, so it could hide a bug.
+func (r *run) checkUndamaged(n *node) error {
+	for group := range r.groups {
+		if _, err := os.Stat(n.folder(group, damagedFolder)); err == nil {
+			return fmt.Errorf("node %s set its log of group %d aside, although no bit was flipped", n, group)
+		}
 	}
 	return nil
 }
 
-// verify runs `millrace log verify` on a stopped node.
+// verify runs `millrace log verify` on each replica of a stopped node.
 func (r *run) verify(n *node) error {
 	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 	defer cancel()
-	if out, err := exec.CommandContext(ctx, r.program, "log", "verify", "--data", n.data).CombinedOutput(); err != nil {
-		return fmt.Errorf("log verify on node %s: %w\n%s", n, err, out)
+	for group, p := range r.placed {
+		if !slices.Contains(p.replicas(), n) {
+			continue
+		}
+		args := []string{"log", "verify", "--data", n.data}
+		if r.groups > 1 {
+			args = append(args, "--group", fmt.Sprint(group))
+		}
+		if out, err := exec.CommandContext(ctx, r.program, args...).CombinedOutput(); err != nil {
+			return fmt.Errorf("log verify of group %d on node %s: %w\n%s", group, n, err, out)
+		}
 	}
 	return nil
 }
 
-// compareLogs checks that each committed record is equal on all nodes that have it. A running node may replace its files at any moment,
+// checkNoLeftovers fails if a node keeps the log of a replica that has moved away.
+func (r *run) checkNoLeftovers(n *node) error {
+	groups, err := groupdir.List(n.data)
+	for _, group := range groups {
+		if _, err := os.Stat(n.folder(group, "log")); err == nil && !slices.Contains(r.placed[group].replicas(), n) {
+			return fmt.Errorf("node %s still has a log of group %d", n, group)
+		}
+	}
+	return err
+}
+
+// compareLogs checks that each committed record is equal on all replicas that have it. A running node may replace its files at any moment,
 // so a failure to read counts only if the nodes are stopped.
-func (r *run) compareLogs(stopped bool) error {
+func (r *run) compareLogs(stopped bool) (err error) {
+	for group := range r.placed {
+		err = errors.Join(err, r.compareLogsOf(group, stopped))
+	}
+	return err
+}
+
+func (r *run) compareLogsOf(group int, stopped bool) error {
 	type copyOf struct {
 		node *node
 		sum  uint32
 	}
 	first := map[segment.LSN]copyOf{}
-	for _, n := range r.nodes {
-		sums, err := recordSums(n.logFolder(), segment.LSN(r.committed))
+	for _, n := range r.placed[group].replicas() {
+		sums, err := recordSums(n.folder(group, "log"), segment.LSN(r.placed[group].committed))
 		if err != nil && stopped {
-			return fmt.Errorf("read the log of node %s: %w", n, err)
+			return fmt.Errorf("read the log of group %d on node %s: %w", group, n, err)
 		}
 		for lsn, sum := range sums {
 			if other, ok := first[lsn]; !ok {
 				first[lsn] = copyOf{n, sum}
 			} else if other.sum != sum {
-				return fmt.Errorf("committed record %d differs between nodes %s and %s", lsn, other.node, n)
+				return fmt.Errorf("committed record %d of group %d differs between nodes %s and %s", lsn, group, other.node, n)
 			} else {
 				r.totals.compared++
 			}

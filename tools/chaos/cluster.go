@@ -15,10 +15,19 @@ import (
 	"github.com/millrace-mq/millrace/internal/smalldisk"
 )
 
-// cluster is the three nodes with their network and disks.
+const (
+	// voters is the number of voters in each group.
+	voters    = 3
+	maxGroups = 16
+	// rebalanceAfter is short, so that leaders also return to their preferred nodes in the middle of faults.
+	rebalanceAfter = 3 * time.Second
+)
+
+// cluster is the nodes with their network and disks.
 type cluster struct {
 	work, program string
-	nodes         []*node
+	all           []*node
+	members       []*node  // all but the removed nodes
 	network       *network // nil on loopback
 	has           feature
 }
@@ -30,6 +39,8 @@ const (
 	namespaces feature = 1 << iota
 	disks
 	clocks
+	severalGroups
+	spareNodes // more nodes than a group has voters
 )
 
 // setUp prepares the nodes, and starts none. isolated says that the process has new namespaces. The caller calls close, also after an error.
@@ -37,6 +48,10 @@ func (c *cluster) setUp(o options, isolated bool) (err error) {
 	if c.program = o.binary; c.program == "" {
 		c.program = filepath.Join(c.work, "millrace")
 		c.has |= clocks
+	}
+	c.work = filepath.Join(c.work, fmt.Sprintf("%d-nodes", o.nodes))
+	if err := os.Mkdir(c.work, 0o700); err != nil {
+		return err
 	}
 	if isolated {
 		if c.network, err = newNetwork(); err != nil {
@@ -52,22 +67,26 @@ func (c *cluster) setUp(o options, isolated bool) (err error) {
 		c.has |= disks
 	}
 	var peers []string
-	for i, p := range profiles {
-		base := filepath.Join(c.work, p.name)
-		n := &node{name: p.name, host: fmt.Sprintf("127.0.77.%d", i+1), data: base + ".data", clock: base + ".clock", log: &logFile{path: base + ".log"}}
-		c.nodes = append(c.nodes, n)
-		if err := errors.Join(c.connect(n), c.mount(n, p.disk)); err != nil {
+	for i := range o.nodes {
+		name := string(rune('a' + i))
+		base := filepath.Join(c.work, name)
+		n := &node{name: name, host: fmt.Sprintf("127.0.77.%d", i+1), data: base + ".data", clock: base + ".clock", log: &logFile{path: base + ".log"}}
+		c.all, c.members = append(c.all, n), append(c.members, n)
+		if err := errors.Join(c.connect(n), c.mount(n, profiles[i%len(profiles)].disk)); err != nil {
 			return err
 		}
 		peers = append(peers, n.name+"="+n.peer)
 	}
 	secret := filepath.Join(c.work, "secret")
-	for i, n := range c.nodes {
+	for i, n := range c.all {
 		n.command = append([]string{
 			c.program, "serve", "--data", n.data, "--listen", n.amqp, "--mqtt", n.mqtt, "--http", "none",
 			"--cluster-peers", strings.Join(peers, ","), "--node-name", n.name, "--cluster-secret-file", secret,
 			"--default-user", user, "--default-pass", password,
-		}, strings.Fields(profiles[i].flags)...)
+		}, strings.Fields(profiles[i%len(profiles)].flags)...)
+		if o.groups > 1 {
+			n.command = append(n.command, "--cluster-groups", fmt.Sprint(o.groups), "--cluster-rebalance-after", rebalanceAfter.String())
+		}
 	}
 	return os.WriteFile(secret, []byte(rand.Text()+rand.Text()+"\n"), 0o600)
 }
@@ -116,7 +135,7 @@ func (c *cluster) mount(n *node, kind smalldisk.Kind) error {
 
 // halt ends all brokers with a signal, and kills those that are still there after a while.
 func (c *cluster) halt(s syscall.Signal) (err error) {
-	for _, n := range c.nodes {
+	for _, n := range c.all {
 		n.signal(s)
 		n.signal(syscall.SIGCONT)
 		if n.frozen {
@@ -124,7 +143,7 @@ func (c *cluster) halt(s syscall.Signal) (err error) {
 			err = errors.Join(err, n.disk.Thaw())
 		}
 	}
-	for _, n := range c.nodes {
+	for _, n := range c.all {
 		if p := n.process; p != nil {
 			kill := time.AfterFunc(10*time.Second, func() { _ = p.cmd.Process.Kill() })
 			_, _ = n.wait(context.Background()) // it fails only with its context
@@ -136,7 +155,7 @@ func (c *cluster) halt(s syscall.Signal) (err error) {
 
 func (c *cluster) close() error {
 	err := c.halt(syscall.SIGKILL)
-	for _, n := range c.nodes {
+	for _, n := range c.all {
 		if n.disk != nil {
 			err = errors.Join(err, n.disk.Close(), os.RemoveAll(filepath.Dir(n.disk.Folder)))
 		}
@@ -147,10 +166,10 @@ func (c *cluster) close() error {
 	return err
 }
 
-// others returns all nodes but one.
+// others returns all members but one.
 func (c *cluster) others(but *node) []*node {
 	var others []*node
-	for _, n := range c.nodes {
+	for _, n := range c.members {
 		if n != but {
 			others = append(others, n)
 		}

@@ -1,9 +1,11 @@
 // Command chaos checks that a cluster keeps its promises under faults. `make chaos` runs it, and CONTRIBUTING.md lists its faults and checks.
 //
-// It starts three broker processes, each in a network namespace and on a small disk of its own, and keeps them under a steady load. A
-// round injects one fault and heals it. It then waits until all nodes are voters and have caught up, and until every publisher's next
+// It starts several broker processes, each in a network namespace and on a small disk of its own, and keeps them under a steady load. A
+// round injects one fault and heals it. It then waits until all replicas have caught up, and until every publisher's next
 // message has been confirmed and delivered. Queues deliver in order, so an older confirmed message that is still missing then is lost.
 // No check depends on speed, except that each wait ends after -timeout.
+//
+// With several groups, each has a virtual host with the same queues and clients, and a round aims its fault at the voters of one group.
 //
 // The first violation ends the run with exit code 1, and keeps the nodes' logs and data folders.
 //

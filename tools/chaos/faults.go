@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"syscall"
 	"time"
 )
@@ -15,7 +14,7 @@ type fault struct {
 	inject  func(*run, roles)
 }
 
-// roles are the nodes at the beginning of a round. The two followers are in random order.
+// roles are the voters of the round's group at its beginning. The two followers are in random order.
 type roles struct{ leader, follower, other *node }
 
 var faults = []fault{
@@ -103,14 +102,14 @@ var faults = []fault{
 		r.outlast()
 	}},
 	{name: "power cut of all nodes", needs: disks, inject: func(r *run, n roles) {
-		r.cutPower(r.nodes...)
+		r.cutPower(r.members...)
 	}},
 	{name: "power cut of all, leader stays off", needs: disks, inject: func(r *run, n roles) {
-		r.cutPower(r.nodes...)
+		r.cutPower(r.members...)
 		if r.network != nil {
 			r.do(r.network.heal)
 		}
-		r.start(n.follower, n.other) // these two alone must have all that was confirmed
+		r.start(r.others(n.leader)...) // the two followers alone must have all that was confirmed
 		r.outlast()
 	}},
 	{name: "full disk", needs: disks, inject: func(r *run, n roles) {
@@ -133,7 +132,7 @@ var faults = []fault{
 	{name: "emptied disk", inject: func(r *run, n roles) {
 		victim := r.victim(n)
 		r.kill(victim)
-		r.remove(victim, "")
+		r.erase(victim, victim.data)
 		if r.rand.IntN(2) == 0 { // interrupt its joining
 			r.start(victim)
 			r.pause(0, time.Second)
@@ -145,16 +144,16 @@ var faults = []fault{
 	{name: "deleted index", inject: func(r *run, n roles) {
 		victim := r.victim(n)
 		r.kill(victim)
-		r.remove(victim, "index")
+		r.erase(victim, victim.folder(r.target, "index"))
 		r.heal()
 		r.readBacklogFrom(victim)
 	}},
 
 	{name: "clock jump on all nodes", needs: clocks, inject: func(r *run, n roles) {
-		r.setClocks(r.dayEitherWay(), r.nodes...)
+		r.setClocks(r.dayEitherWay(), r.members...)
 		r.pause(500*time.Millisecond, 1500*time.Millisecond)
 		r.readBacklogFrom(n.follower)
-		r.setClocks(0, r.nodes...)
+		r.setClocks(0, r.members...)
 	}},
 	{name: "clock jump on one node, restarts", needs: clocks, inject: func(r *run, n roles) {
 		victim := r.victim(n)
@@ -162,11 +161,42 @@ var faults = []fault{
 		if r.rand.IntN(2) == 0 {
 			r.kill(victim)
 		} else {
-			r.kill(r.nodes...)
+			r.kill(r.members...)
 		}
 		r.heal()
 		r.readBacklogFrom(victim)
 		r.setClocks(0, victim)
+	}},
+
+	// A removed node stays away in the following rounds, until it is added again.
+	{name: "removal of a live node", needs: severalGroups | spareNodes, inject: func(r *run, n roles) {
+		r.keepSpareNode()
+		r.removeNode(r.victim(n))
+	}},
+	{name: "removal of a dead node", needs: severalGroups | spareNodes, inject: func(r *run, n roles) {
+		victim := r.victim(n)
+		r.keepSpareNode()
+		r.kill(victim)
+		r.awaitService()
+		r.removeNode(victim)
+	}},
+	{name: "empty nodes join", needs: severalGroups | spareNodes, inject: func(r *run, n roles) {
+		if len(r.members) == len(r.all) {
+			r.removeNode(r.victim(n))
+			r.awaitHealthy()
+		}
+		r.addNodes()
+		if r.rand.IntN(2) == 0 { // interrupt the moves of replicas
+			r.pause(0, 2*rebalanceAfter)
+			r.kill(r.anyOf(r.members...))
+		}
+	}},
+	{name: "virtual host made again elsewhere", needs: severalGroups, inject: func(r *run, n roles) {
+		r.checkFlows(true)
+		if r.rand.IntN(2) == 0 { // this node returns with a directory that names the former group
+			r.kill(r.victim(n))
+		}
+		r.recreateHost()
 	}},
 }
 
@@ -188,9 +218,11 @@ func damageLog(r *run, n roles) {
 	if r.rand.IntN(2) == 0 {
 		r.kill(victim)
 	}
-	for _, f := range r.load.flows {
-		f.unordered.Store(true)
-		defer f.unordered.Store(false)
+	for _, l := range r.loads {
+		for _, f := range l.flows {
+			f.unordered.Store(l.group == r.target)
+			defer f.unordered.Store(false)
+		}
 	}
 	r.flipBits(victim)
 	r.heal()
@@ -200,9 +232,9 @@ func damageLog(r *run, n roles) {
 	// Damage that nobody has read may still be there. With the next fault it would make two lost disks, so do what an operator does.
 	r.terminate(victim)
 	if r.ok() && r.verify(victim) != nil {
-		r.remove(victim, "")
+		r.erase(victim, victim.data)
 	}
-	r.do(func() error { return os.RemoveAll(damagedFolder(victim)) })
+	r.erase(victim, victim.folder(r.target, damagedFolder))
 	r.heal()
 	r.checkFlows(true)
 }
@@ -220,9 +252,12 @@ func (r *run) outlast() {
 	r.pause(0, 3*time.Second)
 }
 
-// withoutMajority checks for a while that no node confirms anything.
+// withoutMajority checks for a while that no node confirms anything in the round's group.
 func (r *run) withoutMajority() {
-	r.expectNoConfirms(r.nodes...)
+	r.periods++
+	for _, n := range r.members {
+		n.minority[r.target].Store(r.periods)
+	}
 	r.pause(time.Second, 3*time.Second)
 }
 

@@ -10,7 +10,10 @@ import (
 	"github.com/RoaringBitmap/roaring/v2"
 )
 
-var errLost = errors.New("confirmed messages are lost")
+var (
+	errLost    = errors.New("confirmed messages are lost")
+	errForeign = errors.New("a message has reached another virtual host")
+)
 
 // maxAhead is how many confirmed messages of a flow may wait for their delivery. It bounds the queues, and keeps a stream's retention from
 // removing messages that were not read yet.
@@ -20,6 +23,8 @@ const maxAhead = 2000
 // message, so only the cluster can double one. Any goroutine may use a flow.
 type flow struct {
 	name      string
+	host      string // the tag of its load
+	group     int
 	transient bool  // its messages may be lost, and their confirms need no majority
 	twin      *flow // gets a message of the same number in each transaction
 
@@ -38,7 +43,7 @@ type flow struct {
 
 // message identifies a message. Its body begins with these fields.
 type message struct {
-	flow       string
+	flow, host string
 	number     uint32
 	connection uint32 // counts the publisher's connections
 }
@@ -48,7 +53,7 @@ const bodyPrefix = "chaos-message "
 
 // body returns the message's body. Most have a few hundred bytes, and a few are larger than some segments.
 func (m message) body() []byte {
-	head := fmt.Sprintf("%s%s %d %d ", bodyPrefix, m.flow, m.number, m.connection)
+	head := fmt.Sprintf("%s%s %s %d %d ", bodyPrefix, m.flow, m.host, m.number, m.connection)
 	size := int(m.number * 7919 % 800)
 	if m.number%997 == 0 {
 		size = 150 << 10
@@ -58,13 +63,18 @@ func (m message) body() []byte {
 
 func parseMessage(body []byte) (m message, err error) {
 	head := string(body[:min(len(body), 100)])
-	if _, err := fmt.Sscanf(head, bodyPrefix+"%s %d %d", &m.flow, &m.number, &m.connection); err != nil || string(m.body()) != string(body) {
+	_, err = fmt.Sscanf(head, bodyPrefix+"%s %s %d %d", &m.flow, &m.host, &m.number, &m.connection)
+	if err != nil || string(m.body()) != string(body) {
 		return m, fmt.Errorf("a delivered body of %d bytes was never published: %q", len(body), head)
 	}
 	return m, nil
 }
 
-func (m message) String() string { return fmt.Sprintf("message %d of %s", m.number, m.flow) }
+func (m message) String() string {
+	return fmt.Sprintf("message %d of %s in %s", m.number, m.flow, m.host)
+}
+
+func (f *flow) String() string { return f.name + " in " + f.host }
 
 // sending is a message that waits for its confirm.
 type sending struct {
@@ -78,7 +88,7 @@ func (f *flow) send(via *node, connection uint32) sending {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.sent++
-	return sending{message{f.name, f.sent, connection}, via, via.minority.Load()}
+	return sending{message{f.name, f.host, f.sent, connection}, via, via.minority[f.group].Load()}
 }
 
 // full reports whether the publisher must wait for the consumer.
@@ -92,7 +102,7 @@ func (f *flow) confirm(s sending) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.confirmed.Add(s.number)
-	if !f.transient && s.minority != 0 && s.minority == s.via.minority.Load() {
+	if !f.transient && s.minority != 0 && s.minority == s.via.minority[f.group].Load() {
 		return fmt.Errorf("confirm without a majority: %v was sent to node %s and confirmed while that node had none", s.message, s.via)
 	}
 	return nil
@@ -185,10 +195,10 @@ func (b barrier) check() (lost uint64, err error) {
 	defer f.mu.Unlock()
 	if missing := roaring.AndNot(b.owed, &f.delivered); !missing.IsEmpty() {
 		lost = missing.GetCardinality()
-		return lost, fmt.Errorf("%w: %d of %s, between %d and %d", errLost, lost, f.name, missing.Minimum(), missing.Maximum())
+		return lost, fmt.Errorf("%w: %d of %s, between %d and %d", errLost, lost, f, missing.Minimum(), missing.Maximum())
 	}
 	if missing := roaring.AndNot(b.half, &f.delivered); !missing.IsEmpty() {
-		return 0, fmt.Errorf("transaction %d is not atomic: it reached %s, but not %s", missing.Minimum(), f.twin.name, f.name)
+		return 0, fmt.Errorf("transaction %d is not atomic: it reached %s, but not %s", missing.Minimum(), f.twin, f)
 	}
 	return 0, nil
 }

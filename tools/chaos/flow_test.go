@@ -86,11 +86,11 @@ func TestTransactionsAreAllOrNothing(t *testing.T) {
 func TestAConfirmIsWrongOnlyWithinOnePeriodWithoutMajority(t *testing.T) {
 	f, via := &flow{name: "f"}, new(node)
 	before := f.send(via, 1)
-	via.minority.Store(1)
+	via.minority[0].Store(1)
 	during, late := f.send(via, 1), f.send(via, 1)
 	wantError(t, f.confirm(before), "")
 	wantError(t, f.confirm(during), "without a majority")
-	via.minority.Store(2)
+	via.minority[0].Store(2)
 	wantError(t, f.confirm(late), "")
 }
 
@@ -110,7 +110,7 @@ func TestStreamOffsetsMayNotChangeOrSkip(t *testing.T) {
 }
 
 func TestAChangedBodyIsNoticed(t *testing.T) {
-	want := message{"f", 7, 2}
+	want := message{"f", "/", 7, 2}
 	body := want.body()
 	if got, err := parseMessage(body); got != want || err != nil {
 		t.Errorf("got %v and error %v, want %v", got, err, want)

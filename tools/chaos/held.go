@@ -24,7 +24,7 @@ func (l *load) holder(left, right *flow) session {
 	flows := [2]*flow{left, right}
 	var open *heldTransaction
 	return func(ctx context.Context, conn net.Conn, via *node, count uint32) error {
-		ch, err := openChannel(conn, "")
+		ch, err := l.openChannel(conn, "")
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -18,16 +19,23 @@ const (
 	loginTimeout = 10 * time.Second
 )
 
-// load is the clients. They reconnect until their context ends.
+// load is the clients of one virtual host. They reconnect until stop is called. All hosts have the same queues and MQTT client ids.
 type load struct {
+	vhost string
+	group int
+	// tag is in each message. A host that is deleted and made again gets another tag.
+	tag string
+
 	nodes   []*node
 	log     *logFile
 	fail    func(error)
+	cancel  context.CancelFunc
 	perTick float64 // messages of one flow
 
 	flows   []*flow
 	backlog *flow
 	drain   atomic.Bool // the backlog's consumer is to run
+	deleted atomic.Bool // the host's deletion has begun, so its queues and sessions may be gone
 	clients sync.WaitGroup
 }
 
@@ -35,9 +43,10 @@ type load struct {
 type session func(ctx context.Context, conn net.Conn, via *node, count uint32) error
 
 // start starts the clients. The queues have been declared.
-func (l *load) start(ctx context.Context, rate int) {
+func (l *load) start(ctx context.Context, rate float64) {
+	ctx, l.cancel = context.WithCancel(ctx)
 	add := func(name string, transient bool) *flow {
-		l.flows = append(l.flows, &flow{name: name, transient: transient})
+		l.flows = append(l.flows, &flow{name: name, host: l.tag, group: l.group, transient: transient})
 		return l.flows[len(l.flows)-1]
 	}
 	var clients []func()
@@ -90,10 +99,16 @@ func (l *load) start(ctx context.Context, rate int) {
 	client("mqtt", mqtt, l.nodes, l.mqttPublisher(add("mqtt", false), subscribed))
 	client("mqtt subscriber", mqtt, l.nodes, l.mqttSubscriber(subscribed))
 
-	l.perTick = float64(rate) * tick.Seconds() / float64(len(l.flows))
+	l.perTick = rate * tick.Seconds() / float64(len(l.flows))
 	for _, run := range clients {
 		l.clients.Go(run)
 	}
+}
+
+// stop ends the clients and waits for them.
+func (l *load) stop() {
+	l.cancel()
+	l.clients.Wait()
 }
 
 // reconnect runs one session after the other, each with a random one of the nodes.
@@ -101,16 +116,19 @@ func (l *load) reconnect(ctx context.Context, name string, address func(*node) s
 	dialer := net.Dialer{Timeout: loginTimeout}
 	for count := uint32(1); sleep(ctx, tick+rand.N(tick)); count++ {
 		via := nodes[rand.N(len(nodes))]
+		for via.removed.Load() { // at least three nodes are members
+			via = l.nodes[rand.N(len(l.nodes))]
+		}
 		conn, err := dialer.DialContext(ctx, "tcp", address(via))
 		if err != nil {
 			continue
 		}
-		l.log.note("%s: connection %d to node %s begins", name, count, via)
+		l.log.note("%s in %s: connection %d to node %s begins", name, l.tag, count, via)
 		stop := context.AfterFunc(ctx, func() { conn.Close() })
 		err = s(ctx, conn, via, count)
 		stop()
 		conn.Close()
-		l.log.note("%s: connection %d to node %s ends: %v", name, count, via, err)
+		l.log.note("%s in %s: connection %d to node %s ends: %v", name, l.tag, count, via, err)
 	}
 }
 
@@ -124,8 +142,19 @@ func (l *load) check(err error) {
 	}
 }
 
+// reportGone ends the run because a queue or session is missing, unless the host is being deleted.
+func (l *load) reportGone(what string) {
+	if !l.deleted.Load() {
+		l.fail(fmt.Errorf("%w: %s is gone from %s", errLost, what, l.tag))
+	}
+}
+
 // deliver records a delivery in the ledger of its flow.
 func (l *load) deliver(m message, redelivered bool) {
+	if m.host != l.tag {
+		l.fail(fmt.Errorf("%w: a client of %s got %v", errForeign, l.tag, m))
+		return
+	}
 	for _, f := range l.flows {
 		if f.name == m.flow {
 			l.check(f.deliver(m, redelivered))

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -10,6 +11,8 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -21,9 +24,32 @@ const workVariable = "CHAOS_WORK"
 type options struct {
 	duration, timeout   time.Duration
 	seed                uint64
-	rate                int
+	rate, nodes, groups int
 	binary, keep, fault string
 	loopback, control   bool
+}
+
+// shapes returns the options of each cluster that the command runs.
+func (o options) shapes() ([]options, error) {
+	small, large := o, o
+	small.nodes, small.groups, large.nodes, large.groups = 3, 1, 5, 4
+	if o.nodes == 0 && o.groups == 0 {
+		switch chosen, _, err := chooseFaults(small, namespaces|disks|clocks); {
+		case err != nil:
+			return nil, err
+		case o.control:
+			return []options{small}, nil
+		case len(chosen) == 0:
+			return []options{large}, nil
+		}
+		small.duration, large.duration = o.duration/2, o.duration/2
+		return []options{small, large}, nil
+	}
+	o.nodes, o.groups = cmp.Or(o.nodes, voters), cmp.Or(o.groups, 1)
+	if o.nodes < voters || o.nodes > 7 || o.groups < 1 || o.groups > maxGroups || o.nodes > voters && o.groups == 1 {
+		return nil, fmt.Errorf("-nodes is 3 to 7 and -groups 1 to %d, and more than 3 nodes need several groups", maxGroups)
+	}
+	return []options{o}, nil
 }
 
 func main() {
@@ -32,6 +58,8 @@ func main() {
 	flag.DurationVar(&o.timeout, "timeout", 2*time.Minute, "how long the cluster may take for each step, such as catching up")
 	flag.Uint64Var(&o.seed, "seed", 0, "seed that chooses the faults; 0 picks one")
 	flag.IntVar(&o.rate, "rate", 500, "messages per second, of all publishers together")
+	flag.IntVar(&o.nodes, "nodes", 0, "number of nodes, 3 to 7; without it and -groups, 3 nodes with 1 group and 5 with 4 share the time")
+	flag.IntVar(&o.groups, "groups", 0, "number of groups, 1 to 16; more than 3 nodes need several")
 	flag.StringVar(&o.binary, "binary", "", "broker to test, without clock jumps; by default this checkout is built")
 	flag.StringVar(&o.keep, "keep", os.TempDir(), "folder below which the run works, and keeps logs and data after a failure")
 	flag.StringVar(&o.fault, "fault", "", "inject only the faults whose names match this regular expression")
@@ -40,6 +68,10 @@ func main() {
 	flag.Parse()
 	if flag.NArg() > 0 || o.rate < 1 || o.duration <= 0 || o.timeout <= 0 || o.control && o.binary != "" {
 		fmt.Fprintln(os.Stderr, "chaos: rate and times are above 0, -control builds its own binary, and there are no arguments")
+		os.Exit(2)
+	}
+	if _, err := o.shapes(); err != nil {
+		fmt.Fprintln(os.Stderr, "chaos:", err)
 		os.Exit(2)
 	}
 	if o.seed == 0 {
@@ -72,7 +104,7 @@ type exitCode int
 
 func (c exitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 
-// launch makes the work folder, builds the broker, and runs the rounds in new namespaces if it can.
+// launch makes the work folder, builds the broker, and runs one cluster after the other.
 func launch(ctx context.Context, o options) error {
 	parent, err := filepath.Abs(o.keep)
 	if err != nil {
@@ -95,6 +127,17 @@ func launch(ctx context.Context, o options) error {
 			return err
 		}
 	}
+	shapes, err := o.shapes()
+	for _, shape := range shapes {
+		if err == nil {
+			err = launchCluster(ctx, shape, work)
+		}
+	}
+	return err
+}
+
+// launchCluster runs the rounds in new namespaces if it can.
+func launchCluster(ctx context.Context, o options, work string) error {
 	if o.loopback {
 		return runIn(ctx, o, work, false)
 	}
@@ -103,13 +146,15 @@ func launch(ctx context.Context, o options) error {
 		return runIn(ctx, o, work, false)
 	}
 
-	inner := exec.CommandContext(ctx, "/proc/self/exe", os.Args[1:]...)
+	shape := fmt.Sprintf("-nodes=%d -groups=%d -duration=%v -seed=%d", o.nodes, o.groups, o.duration, o.seed)
+	inner := exec.CommandContext(ctx, "/proc/self/exe", slices.Concat(os.Args[1:], strings.Fields(shape))...)
 	inner.Env = append(os.Environ(), workVariable+"="+work)
 	inner.Stdout, inner.Stderr = os.Stdout, os.Stderr
 	inner.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGTERM}
 	inner.Cancel = func() error { return inner.Process.Signal(syscall.SIGTERM) }
 	var exit *exec.ExitError
-	if err = inner.Run(); errors.As(err, &exit) && exit.Exited() {
+	err := inner.Run()
+	if errors.As(err, &exit) && exit.Exited() {
 		return exitCode(exit.ExitCode())
 	}
 	return err

@@ -30,9 +30,13 @@ type mqttConn struct {
 // connectMQTT logs in. known says that the client has had a CONNACK before, so its session must be present.
 func (l *load) connectMQTT(conn net.Conn, id string, known *bool) (*mqttConn, error) {
 	c := &mqttConn{Conn: conn, heard: time.Now().Add(loginTimeout - mqttSilence), pinged: time.Now().Add(loginTimeout)}
+	login := user
+	if l.vhost != defaultHost {
+		login = l.vhost + ":" + user
+	}
 	c.out = mqtt.AppendConnect(nil, &mqtt.Connect{
 		Version: mqttVersion, KeepAlive: 10, ClientID: []byte(id),
-		HasUser: true, User: []byte(user), HasPassword: true, Password: []byte(password),
+		HasUser: true, User: []byte(login), HasPassword: true, Password: []byte(password),
 	})
 	p, _, err := c.next(time.Now().Add(loginTimeout))
 	if err != nil || p.Type != mqtt.CONNACK {
@@ -43,7 +47,7 @@ func (l *load) connectMQTT(conn net.Conn, id string, known *bool) (*mqttConn, er
 		return nil, errors.Join(fmt.Errorf("CONNACK: %v", ack.Code), err)
 	}
 	if *known && !ack.SessionPresent {
-		l.fail(fmt.Errorf("%w: the MQTT session of %s is gone", errLost, id))
+		l.reportGone("the MQTT session of " + id)
 	}
 	*known, c.pinged = true, time.Now()
 	return c, nil

@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/smalldisk"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/wal"
@@ -26,15 +27,14 @@ import (
 // The login of all clients. The user guest would be admitted only from a node's own namespace.
 const user, password = "chaos", "chaos"
 
-// profiles make the nodes differ. Small segments and a short history cause many rotations, compactions and snapshots.
+// profiles make the nodes differ, in turn. Small segments and a short history cause many rotations, compactions and snapshots.
 var profiles = []struct {
-	name  string
 	disk  smalldisk.Kind
 	flags string
 }{
-	{"a", smalldisk.Ext4, "--segment-size 128KiB --retain-bytes 512KiB --checkpoint-every 1s --disk-free-limit 16MiB"},
-	{"b", smalldisk.XFS, "--segment-size 256KiB --retain-bytes 2MiB --checkpoint-every 5s --disk-free-limit 8MiB --direct-writes always"},
-	{"c", smalldisk.Ext4, "--segment-size 1MiB --retain-bytes 1MiB --checkpoint-every 2s --disk-free-limit 0 --direct-writes never"},
+	{smalldisk.Ext4, "--segment-size 128KiB --retain-bytes 512KiB --checkpoint-every 1s --disk-free-limit 16MiB"},
+	{smalldisk.XFS, "--segment-size 256KiB --retain-bytes 2MiB --checkpoint-every 5s --disk-free-limit 8MiB --direct-writes always"},
+	{smalldisk.Ext4, "--segment-size 1MiB --retain-bytes 1MiB --checkpoint-every 2s --disk-free-limit 0 --direct-writes never"},
 }
 
 var crashLine = regexp.MustCompile(`^panic: |^fatal error: |DATA RACE|internal error`)
@@ -58,8 +58,9 @@ type node struct {
 	process *process // nil while the node is down
 	frozen  bool     // its disk hangs
 
-	// minority is not 0 while the node cannot reach a majority that can sync. Each such period has another value.
-	minority atomic.Uint64
+	removed atomic.Bool // it is not a member, so clients avoid it
+	// minority is not 0 for a group while the node cannot reach a majority of it that can sync. Each such period has another value.
+	minority [maxGroups]atomic.Uint64
 }
 
 // process is one run of a node's broker.
@@ -155,26 +156,41 @@ func (n *node) memory() int64 {
 	return kilobytes << 10
 }
 
-func (n *node) logFolder() string { return filepath.Join(n.data, "log") }
+// folder returns the path of a part of the node's replica of a group.
+func (n *node) folder(group int, part string) string {
+	return filepath.Join(groupdir.Path(n.data, group), part)
+}
 
 // status is the part of GET /api/cluster that the checks use.
 type status struct {
-	Cluster, Role, Leader, Waiting string
-	Term, Committed                uint64
-	Ready                          bool
-	Members                        []struct {
-		Name, Role string
-		Up         bool
-		CaughtUp   bool `json:"caught_up"`
-	}
+	groupStatus      // of group 0
+	Cluster, Waiting string
+	Ready            bool
+	Groups           []groupStatus
 }
 
+type groupStatus struct {
+	Leader          string
+	Term, Committed uint64
+	Members         []memberStatus
+}
+
+type memberStatus struct {
+	Name, Role string
+	Up         bool
+	CaughtUp   bool `json:"caught_up"`
+}
+
+// status returns the node's view. It lists a single group too.
 func (n *node) status(ctx context.Context) (s status, err error) {
 	body, err := n.request(ctx, http.MethodGet, "/api/cluster", "")
 	if err != nil {
 		return s, err
 	}
-	return s, json.Unmarshal(body, &s)
+	if err = json.Unmarshal(body, &s); len(s.Groups) == 0 {
+		s.Groups = []groupStatus{s.groupStatus}
+	}
+	return s, err
 }
 
 // request sends a request to the node's control socket, which also answers while the node knows no users.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -27,7 +28,7 @@ type totals struct {
 type faultTotals struct {
 	rounds   int
 	outage   time.Duration // the longest time from the fault to a confirm
-	recovery time.Duration // the longest time from its end to three voters that have caught up
+	recovery time.Duration // the longest time from its end until all replicas have caught up
 }
 
 func (t *totals) begin(fault string) {
@@ -65,10 +66,10 @@ func (r *run) report(out io.Writer, skipped []string) {
 		}
 	}
 	var redelivered uint64
-	for _, f := range r.load.flows {
+	for _, f := range r.allFlows() {
 		redelivered += f.redelivered
 	}
-	fmt.Fprintf(out, "\n%d rounds in %v, seed %d\n", r.rounds, time.Since(r.began).Round(time.Second), r.seed)
+	fmt.Fprintf(out, "\n%d rounds in %v with %s\n", r.rounds, time.Since(r.began).Round(time.Second), r.repeat())
 	fmt.Fprintf(out, "%d deliveries repeated, %d copies of records compared; a node used at most %d MiB of memory and %d MiB of disk\n",
 		redelivered, r.totals.compared, r.totals.memory>>20, r.totals.disk>>20)
 	fmt.Fprintf(out, "durable messages confirmed: %d, lost: %d\n", r.confirmed(), r.totals.lost)
@@ -77,9 +78,17 @@ func (r *run) report(out io.Writer, skipped []string) {
 	}
 }
 
+// allFlows returns the flows of all virtual hosts, including the deleted ones.
+func (r *run) allFlows() (flows []*flow) {
+	for _, l := range slices.Concat(r.loads, r.deleted) {
+		flows = append(flows, l.flows...)
+	}
+	return flows
+}
+
 // confirmed counts the durable messages that were confirmed. The clients have ended.
 func (r *run) confirmed() (n uint64) {
-	for _, f := range r.load.flows {
+	for _, f := range r.allFlows() {
 		if !f.transient {
 			n += f.confirmed.GetCardinality()
 		}
@@ -103,18 +112,20 @@ func (r *run) conclude(failure error, interrupted bool) error {
 		return nil
 	}
 
-	verdict := fmt.Sprintf("FAILED in round %d of seed %d: %v\n", r.rounds, r.seed, failure)
-	err := os.WriteFile(filepath.Join(r.work, failureFile), []byte(verdict), 0o644)
-	for _, n := range r.nodes {
+	verdict := fmt.Sprintf("FAILED in round %d of %s: %v\n", r.rounds, r.repeat(), failure)
+	err := os.WriteFile(filepath.Join(filepath.Dir(r.work), failureFile), []byte(verdict), 0o644)
+	for _, n := range r.all {
 		text, _ := os.ReadFile(n.log.path)
 		lines := strings.SplitAfter(string(text), "\n")
 		fmt.Printf("\n== the end of node %s's log\n%s", n, strings.Join(lines[max(0, len(lines)-30):], ""))
 	}
 	err = errors.Join(err, r.halt(syscall.SIGQUIT)) // which adds the stacks of all goroutines to the logs
-	for _, n := range r.nodes {
+	for _, n := range r.all {
 		if n.disk != nil {
 			// A disk that was made to fail can be read only after it has been mounted again.
-			err = errors.Join(err, n.disk.Remount(), exec.Command("cp", "-a", n.data, filepath.Join(r.work, n.name+".data")).Run())
+			if err = errors.Join(err, n.disk.Remount()); !n.removed.Load() {
+				err = errors.Join(err, exec.Command("cp", "-a", n.data, filepath.Join(r.work, n.name+".data")).Run())
+			}
 		}
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,17 +20,19 @@ type run struct {
 	cluster
 	ctx  context.Context
 	fail context.CancelCauseFunc
-	load *load
 
-	began  time.Time
-	rounds int
-	rand   *rand.Rand // of the round
-	leader *node      // as of the last awaitHealthy
-	// committed is the last record that all nodes had committed at the last awaitHealthy.
-	committed uint64
-	id        string // of the cluster
-	periods   uint64 // counts the values of node.minority
-	totals    totals
+	clientLog *logFile
+	loads     []*load // one for each virtual host; with several groups the last is that of roamingHost
+	deleted   []*load // of the virtual hosts that were deleted
+
+	began   time.Time
+	rounds  int
+	rand    *rand.Rand  // of the round
+	target  int         // the group at which the round aims
+	placed  []placement // of each group, as of the last awaitHealthy
+	id      string      // of the cluster
+	periods uint64      // counts the values of node.minority
+	totals  totals
 }
 
 // runIn plays the rounds in the work folder and prints the result. isolated says that the process has new namespaces.
@@ -50,14 +53,21 @@ func runIn(interrupted context.Context, o options, work string, isolated bool) (
 	}
 
 	r.began = time.Now()
-	fmt.Printf("seed %d, %d messages/s for %v, logs in %s\n", o.seed, o.rate, o.duration, work)
-	r.load = &load{nodes: r.nodes, log: &logFile{path: filepath.Join(work, "clients.log")}, fail: r.fail}
+	fmt.Printf("%s, %d messages/s for %v, logs in %s\n", o.repeat(), o.rate, o.duration, r.work)
+	r.clientLog = &logFile{path: filepath.Join(r.work, "clients.log")}
 	r.play(chosen)
 	failure := context.Cause(r.ctx)
 	r.fail(nil)
-	r.load.clients.Wait()
+	for _, l := range r.loads {
+		l.stop()
+	}
 	r.report(os.Stdout, skipped)
 	return r.conclude(failure, interrupted.Err() != nil)
+}
+
+// repeat returns the flags that repeat a run's faults.
+func (o options) repeat() string {
+	return fmt.Sprintf("-nodes %d -groups %d -seed %d", o.nodes, o.groups, o.seed)
 }
 
 // chooseFaults returns the faults to inject, and the names of those that the machine cannot do.
@@ -66,10 +76,18 @@ func chooseFaults(o options, has feature) (chosen []fault, skipped []string, err
 	if err != nil {
 		return nil, nil, fmt.Errorf("-fault: %w", err)
 	}
+	var shape feature
+	if o.groups > 1 {
+		shape |= severalGroups
+	}
+	if o.nodes > voters {
+		shape |= spareNodes
+	}
 	for _, f := range faults {
 		switch {
+		case f.needs&(severalGroups|spareNodes)&^shape != 0:
 		case !pattern.MatchString(f.name) || o.control && o.fault == "" && !f.control:
-		case f.needs&^has != 0:
+		case f.needs&^(has|shape) != 0:
 			skipped = append(skipped, f.name)
 		default:
 			chosen = append(chosen, f)
@@ -80,13 +98,9 @@ func chooseFaults(o options, has feature) (chosen []fault, skipped []string, err
 
 // play forms the cluster, plays the rounds and makes the last checks.
 func (r *run) play(chosen []fault) {
-	r.start(r.nodes...)
+	r.start(r.members...)
 	r.awaitHealthy()
-	r.await("the queues to be declared", func(context.Context) error { return declareQueues(r.leader) })
-	r.await("the shovels to be created", func(ctx context.Context) error { return createShovels(ctx, r.leader, r.nodes) })
-	ctx, stopLoad := context.WithCancel(r.ctx)
-	defer stopLoad()
-	r.load.start(ctx, r.rate)
+	r.addHosts()
 	r.checkFlows(false)
 
 	// Each fault has its turn before any comes again.
@@ -96,18 +110,23 @@ func (r *run) play(chosen []fault) {
 		if len(deck) == 0 {
 			deck = slices.Clone(chosen)
 			order.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+			if r.rounds == 0 { // even a short run must see nodes leave and join
+				slices.SortStableFunc(deck, func(a, b fault) int { return cmp.Compare(b.needs&severalGroups, a.needs&severalGroups) })
+			}
 		}
 		r.round(deck[0])
 		deck = deck[1:]
 	}
 
 	r.checkFlows(true)
-	stopLoad()
-	r.awaitHealthy()
-	if r.ok() {
-		r.terminate(append(r.others(r.leader), r.leader)...)
+	for _, l := range r.loads {
+		l.stop()
 	}
-	for _, n := range r.nodes {
+	r.awaitEven()
+	if r.ok() {
+		r.terminate(append(r.others(r.leader(0)), r.leader(0))...)
+	}
+	for _, n := range r.members {
 		r.do(func() error { return r.verify(n) })
 	}
 	r.do(func() error { return r.compareLogs(true) })
@@ -118,22 +137,27 @@ func (r *run) round(f fault) {
 	r.rounds++
 	r.rand = rand.New(rand.NewPCG(r.seed, uint64(r.rounds)))
 	r.totals.begin(f.name)
-	fmt.Printf("%7v  round %d: %s (%s leads)\n", time.Since(r.began).Round(time.Second), r.rounds, f.name, r.leader)
-	r.note("round %d: %s", r.rounds, f.name)
+	aim := ""
+	if r.groups > 1 {
+		r.target = r.rand.IntN(r.groups)
+		aim = fmt.Sprintf(" group %d of %v", r.target, r.placed)
+	}
+	leader := r.leader(r.target)
+	r.print("round %d: %s (%s leads%s)", r.rounds, f.name, leader, aim)
 
 	r.pause(0, time.Second)
-	followers := r.others(r.leader)
+	followers := slices.Clone(r.placed[r.target].followers)
 	if r.rand.IntN(2) == 0 {
 		slices.Reverse(followers)
 	}
-	f.inject(r, roles{leader: r.leader, follower: followers[0], other: followers[1]})
+	f.inject(r, roles{leader: leader, follower: followers[0], other: followers[1]})
 	r.heal()
 	r.awaitHealthy()
 	r.checkFlows(r.rand.IntN(10) == 0)
 	r.awaitHealthy()
 	r.do(func() error { return r.compareLogs(false) })
-	for _, n := range r.nodes {
-		r.do(func() error { return checkUndamaged(n) })
+	for _, n := range r.members {
+		r.do(func() error { return r.checkUndamaged(n) })
 		r.totals.measure(n)
 	}
 }
@@ -155,10 +179,16 @@ func (r *run) note(format string, args ...any) {
 	if !r.ok() {
 		return
 	}
-	r.load.log.note(format, args...)
-	for _, n := range r.nodes {
+	r.clientLog.note(format, args...)
+	for _, n := range r.members {
 		n.log.note(format, args...)
 	}
+}
+
+// print writes a line to the output and to all logs.
+func (r *run) print(format string, args ...any) {
+	fmt.Printf("%7v  %s\n", time.Since(r.began).Round(time.Second), fmt.Sprintf(format, args...))
+	r.note(format, args...)
 }
 
 // pause waits for a random time.
@@ -166,16 +196,24 @@ func (r *run) pause(least, most time.Duration) {
 	sleep(r.ctx, least+time.Duration(r.rand.Int64N(int64(most-least))))
 }
 
+// slow is the time after which a wait prints its reason, and then prints it again.
+const slow = 10 * time.Second
+
 // await tries until attempt succeeds. The run fails if that takes longer than the timeout.
 func (r *run) await(what string, attempt func(context.Context) error) {
 	r.do(func() error {
-		for deadline := time.Now().Add(r.timeout); ; {
+		for began, next := time.Now(), slow; ; {
 			err := attempt(r.ctx)
 			if err == nil {
 				return nil
 			}
-			if time.Now().After(deadline) || !sleep(r.ctx, tick) {
-				return fmt.Errorf("waited %v for %s: %s", r.timeout, what, strings.ReplaceAll(err.Error(), "\n", "; "))
+			waited, why := time.Since(began), strings.ReplaceAll(err.Error(), "\n", "; ")
+			if waited > r.timeout || !sleep(r.ctx, tick) {
+				return fmt.Errorf("waited %v for %s: %s", r.timeout, what, why)
+			}
+			if waited > next {
+				r.print("  slow: %v so far for %s: %.300s", waited.Round(time.Second), what, why)
+				next = waited + slow
 			}
 		}
 	})

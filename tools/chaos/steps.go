@@ -75,14 +75,18 @@ func (r *run) terminate(nodes ...*node) {
 	}
 }
 
-// transfer makes a node the leader.
+// transfer makes a node the leader of the round's group.
 func (r *run) transfer(to *node) {
 	r.note("transfer to node %s", to)
 	r.await("node "+to.name+" to take over", func(ctx context.Context) error {
-		if r.awaitHealthy(); r.leader == to {
+		if r.awaitHealthy(); r.leader(r.target) == to {
 			return nil
 		}
-		_, err := r.leader.request(ctx, http.MethodPost, "/api/cluster/transfer", fmt.Sprintf(`{"node": %q}`, to))
+		body := fmt.Sprintf(`{"node": %q}`, to)
+		if r.target > 0 {
+			body = fmt.Sprintf(`{"node": %q, "group": %d}`, to, r.target)
+		}
+		_, err := r.leader(r.target).request(ctx, http.MethodPost, "/api/cluster/transfer", body)
 		return err
 	})
 }
@@ -94,17 +98,17 @@ func (r *run) cut(links ...link) {
 
 func (l link) String() string { return l.from.name + ">" + l.to.name }
 
-// isolate cuts a node off from both others.
+// isolate cuts a node off from all others.
 func (r *run) isolate(n *node) {
 	r.cut(between(n, r.others(n)...)...)
 	r.expectNoConfirms(n)
 }
 
-// expectNoConfirms declares that the nodes have no majority until the next heal.
-func (r *run) expectNoConfirms(nodes ...*node) {
+// expectNoConfirms declares that a node reaches no majority of any group until the next heal.
+func (r *run) expectNoConfirms(n *node) {
 	r.periods++
-	for _, n := range nodes {
-		n.minority.Store(r.periods)
+	for group := range r.groups {
+		n.minority[group].Store(r.periods)
 	}
 }
 
@@ -132,20 +136,20 @@ func (r *run) freeze(nodes ...*node) {
 	})
 }
 
-// remove deletes a part of a stopped node's data folder, or with "" all of it.
-func (r *run) remove(n *node, part string) {
-	r.each("delete data/"+part, []*node{n}, func(n *node) error { return os.RemoveAll(filepath.Join(n.data, part)) })
+// erase deletes a stopped node's data folder, or a path in it.
+func (r *run) erase(n *node, path string) {
+	r.each("delete "+path, []*node{n}, func(*node) error { return os.RemoveAll(path) })
 }
 
 func (r *run) setClocks(offset time.Duration, nodes ...*node) {
 	r.each("set the clock's offset to "+offset.String(), nodes, func(n *node) error { return n.setClock(offset) })
 }
 
-// flipBits flips a few bits in one of a node's segments.
+// flipBits flips a few bits in one of a node's segments of the round's group.
 func (r *run) flipBits(n *node) {
 	random := rand.New(rand.NewPCG(r.rand.Uint64(), 0)) // the number of attempts must not change the round's later choices
 	r.await("a segment with messages", func(context.Context) error {
-		names, _ := filepath.Glob(filepath.Join(n.logFolder(), "[0-9]*.seg"))
+		names, _ := filepath.Glob(filepath.Join(n.folder(r.target, "log"), "[0-9]*.seg"))
 		if len(names) == 0 {
 			return errors.New("there is none")
 		}
@@ -178,16 +182,18 @@ func (r *run) flipBits(n *node) {
 	})
 }
 
-// heal ends partitions, pauses and hanging disks, and starts the nodes that are down.
+// heal ends partitions, pauses and hanging disks, and starts the members that are down.
 func (r *run) heal() {
 	r.note("heal")
-	for _, n := range r.nodes {
-		n.minority.Store(0)
+	for _, n := range r.members {
+		for group := range r.groups {
+			n.minority[group].Store(0)
+		}
 	}
 	if r.network != nil {
 		r.do(r.network.heal)
 	}
-	for _, n := range r.nodes {
+	for _, n := range r.members {
 		if n.frozen && r.ok() {
 			n.frozen = false
 			r.do(n.disk.Thaw)

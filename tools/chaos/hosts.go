@@ -1,0 +1,81 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+const (
+	defaultHost = "/"
+	// roamingHost shares a group with another host. A fault deletes it, and makes it again in another group.
+	roamingHost = "roaming"
+)
+
+// addHosts starts the load of one virtual host in each group, and with several groups that of roamingHost.
+func (r *run) addHosts() {
+	r.addHost(defaultHost, 0)
+	for group := 1; group < r.groups; group++ {
+		r.addHost(fmt.Sprint("host-", group), group)
+	}
+	if r.groups > 1 {
+		r.addHost(roamingHost, r.groups-1)
+	}
+}
+
+// addHost creates a virtual host with its queues and shovels, and starts its clients.
+func (r *run) addHost(name string, group int) {
+	l := &load{vhost: name, group: group, tag: name, nodes: r.all, log: r.clientLog, fail: r.fail}
+	if name == roamingHost {
+		l.tag = fmt.Sprint(name, "-", len(r.deleted)+1)
+	}
+	via := r.runningNode()
+	r.note("create %s in group %d through node %s", l.tag, group, via)
+	if name != defaultHost {
+		r.await("virtual host "+name+" to be created", func(ctx context.Context) error { return l.createHost(ctx, via) })
+	}
+	r.await("the queues of "+name+" to be declared", func(context.Context) error { return l.declareQueues(via) })
+	r.await("the shovels of "+name+" to be created", func(ctx context.Context) error { return l.createShovels(ctx, via) })
+	hosts := 1
+	if r.groups > 1 {
+		hosts = r.groups + 1
+	}
+	l.start(r.ctx, float64(r.rate)/float64(hosts))
+	r.loads = append(r.loads, l)
+}
+
+// createHost creates the virtual host, checks its group, and lets the clients' user in.
+func (l *load) createHost(ctx context.Context, via *node) error {
+	if _, err := via.request(ctx, http.MethodPut, "/api/vhosts/"+l.vhost, fmt.Sprintf(`{"group": %d}`, l.group)); err != nil {
+		return err
+	}
+	body, err := via.request(ctx, http.MethodGet, "/api/vhosts/"+l.vhost, "")
+	if err != nil {
+		return err
+	}
+	var host struct{ Group int }
+	if err := json.Unmarshal(body, &host); err != nil || host.Group != l.group {
+		return fmt.Errorf("want group %d, got %s", l.group, body)
+	}
+	_, err = via.request(ctx, http.MethodPut, "/api/permissions/"+l.vhost+"/"+user, `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	return err
+}
+
+// recreateHost deletes roamingHost while its clients work, and makes it again in another group. No former message may appear there.
+func (r *run) recreateHost() {
+	former, via := r.loads[len(r.loads)-1], r.runningNode()
+	r.note("delete %s through node %s", former.tag, via)
+	former.deleted.Store(true)
+	r.await("virtual host "+roamingHost+" to be deleted", func(ctx context.Context) error {
+		_, err := via.request(ctx, http.MethodDelete, "/api/vhosts/"+roamingHost, "")
+		if err != nil && strings.Contains(err.Error(), "404 Not Found") { // an earlier attempt has succeeded without an answer
+			return nil
+		}
+		return err
+	})
+	former.stop()
+	r.loads, r.deleted = r.loads[:len(r.loads)-1], append(r.deleted, former)
+	r.addHost(roamingHost, (former.group+1+r.rand.IntN(r.groups-1))%r.groups)
+}

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+)
+
+// The steps by which nodes leave and join.
+
+// removeNode removes a running or stopped member from the cluster, and empties its data folder. A running node must exit by itself.
+func (r *run) removeNode(victim *node) {
+	if !r.ok() {
+		return
+	}
+	r.note("remove node %s", victim)
+	running, via := victim.process != nil, r.anyOf(r.others(victim)...)
+	if running {
+		victim.process.expected.Store(true)
+	}
+	r.await("node "+victim.name+" to be removed", func(ctx context.Context) error {
+		_, err := via.request(ctx, http.MethodDelete, "/api/cluster/members/"+victim.name, "")
+		if err == nil {
+			return nil
+		}
+		s, statusErr := via.status(ctx)
+		switch {
+		case statusErr != nil || s.Leader == "":
+		case s.Leader == victim.name: // the leader of group 0 cannot be removed
+			_, statusErr = via.request(ctx, http.MethodPost, "/api/cluster/transfer", "")
+		case !slices.ContainsFunc(s.Members, func(m memberStatus) bool { return m.Name == victim.name && m.Role != "joining" }):
+			return nil // an earlier attempt has succeeded without an answer
+		}
+		return errors.Join(err, statusErr)
+	})
+	if running {
+		r.awaitExit(victim, 1)
+	}
+	victim.removed.Store(true)
+	r.members = r.others(victim)
+	r.erase(victim, victim.data)
+	r.awaitService()
+}
+
+// addNodes starts all removed nodes, whose data folders are empty.
+func (r *run) addNodes() {
+	r.members = slices.Clone(r.all)
+	for _, n := range r.all {
+		if n.removed.Swap(false) {
+			r.start(n)
+		}
+	}
+}
+
+// keepSpareNode adds nodes if a removal would leave too few for a group.
+func (r *run) keepSpareNode() {
+	if len(r.members) == voters {
+		r.addNodes()
+		r.awaitHealthy()
+	}
+}
+
+// runningNode picks a member that runs.
+func (r *run) runningNode() *node {
+	running := slices.DeleteFunc(slices.Clone(r.members), func(n *node) bool { return n.process == nil })
+	if len(running) == 0 { // the run has failed, so no step will use the node
+		return r.members[0]
+	}
+	return running[r.rounds%len(running)]
+}
