@@ -238,6 +238,10 @@ bench-workloads: build ## CPU a message of W1 to W10 beside commit BASE: what is
 bench-cluster: build ## three nodes on this machine: throughput beside RabbitMQ, fail-over, catching up, elections, idle CPU; ARGS="-only failover"
 	go run ./benchmarks/cluster $(ARGS)
 
+.PHONY: bench-groups
+bench-groups: build ## CPU time and disk bytes per node for the same load on 3, 5 and 7 nodes with 22 groups: 8 minutes; ARGS="-groups-rounds 1"
+	go run ./benchmarks/cluster -only groups $(ARGS)
+
 .PHONY: bench-work-queues
 bench-work-queues: build ## scheduling, retries, deduplication, groups, selectors and transactional messages: CPU time, memory and delays; ARGS="-only cpu"
 	go run ./benchmarks/workqueues $(ARGS)

@@ -89,7 +89,7 @@ var importTable = map[string]struct {
 	"tools/republish":                  {ours: []string{"server/client", "server/amqp", "segment", "tools/archive", "tools/wholefile"}},
 	"tools/operate":                    {ours: []string{"server/control", "tools/command", "tools/selection", "tools/terminal", "tools/wholefile"}},
 	"tools/command":                    {ours: []string{"internal/spelling", "tools/terminal"}},
-	"tools/chaos":                      {ours: []string{"internal/amqp1", "internal/amqp1test", "internal/smalldisk", "server/control", "server/mqtt", "wal", "segment"}},
+	"tools/chaos":                      {ours: []string{"internal/amqp1", "internal/amqp1test", "internal/groupdir", "internal/smalldisk", "server/control", "server/mqtt", "wal", "segment"}},
 	"tools/terminal":                   {},
 	"tools/wholefile":                  {forbidden: []string{"net", "time"}},
 	"internal/amqp1client":             {ours: []string{"internal/buffered", "internal/amqp1"}},

@@ -1,11 +1,13 @@
 // Command cluster measures a cluster of three nodes on this machine: throughput beside a single node and RabbitMQ's quorum queues,
-// fail-over time, catching up, elections under load, and idle CPU time. It prints Markdown tables, and each target as met or missed.
+// fail-over time, catching up, elections under load, and idle CPU time. It also measures how several groups spread the work over 3, 5
+// and 7 nodes. It prints Markdown tables, and each target as met or missed.
 //
 //	make bench-cluster ARGS="-only failover -failovers 20"
 //
 // docs/performance.md describes the method. The exit code is 1 if a target was missed, and 2 if a measurement failed.
 //
-// Each broker process has a goroutine that waits for it to exit. The catch-up part runs its load in one more.
+// Each broker process has a goroutine that waits for it to exit. The catch-up part runs its load in one more, and the groups part in two
+// for each virtual host.
 package main
 
 import (
@@ -41,6 +43,9 @@ type bench struct {
 	runTime, loadTime, idleTime                    time.Duration
 	withRabbitMQ                                   bool
 
+	groupsRate, groupsRounds int
+	groupsTime               time.Duration
+
 	scorecard.Card
 	progress io.Writer
 }
@@ -57,6 +62,7 @@ var parts = []part{
 	{"catchup", (*bench).catchUp},
 	{"elections", (*bench).elections},
 	{"idle", (*bench).idle},
+	{"groups", (*bench).groups},
 }
 
 func main() {
@@ -115,6 +121,9 @@ func (b *bench) parse(args []string) (ok bool) {
 	flags.IntVar(&b.catchUpRate, "catchup-rate", 20_000, "catchup: messages per second of the paced load")
 	flags.DurationVar(&b.loadTime, "load-time", 10*time.Minute, "elections: duration of the load")
 	flags.DurationVar(&b.idleTime, "idle-time", time.Minute, "idle: duration of the measurement")
+	flags.IntVar(&b.groupsRate, "groups-rate", 21_000, "groups: messages per second, of all publishers together")
+	flags.IntVar(&b.groupsRounds, "groups-rounds", 3, "groups: number of rounds, in which the sizes take turns")
+	flags.DurationVar(&b.groupsTime, "groups-time", 15*time.Second, "groups: duration of each load")
 	if flags.Parse(args) != nil {
 		return false
 	}
@@ -127,7 +136,8 @@ func (b *bench) parse(args []string) (ok bool) {
 			err = errors.Join(err, fmt.Errorf("unknown part %q; the parts are %s", name, strings.Join(names, ", ")))
 		}
 	}
-	if min(b.rounds, b.failovers, b.queued, b.behind, b.catchUpRate) <= 0 || min(b.runTime, b.loadTime, b.idleTime) <= 0 {
+	if min(b.rounds, b.failovers, b.queued, b.behind, b.catchUpRate, b.groupsRate, b.groupsRounds) <= 0 ||
+		min(b.runTime, b.loadTime, b.idleTime, b.groupsTime) <= 0 {
 		err = errors.Join(err, errors.New("numbers and durations must be positive"))
 	}
 	if flags.NArg() > 0 {

@@ -19,7 +19,7 @@ import (
 	"github.com/millrace-mq/millrace/server/client"
 )
 
-// cluster is three Millrace nodes on 127.0.0.1 to 127.0.0.3, with default settings.
+// cluster is Millrace nodes on 127.0.0.1, 127.0.0.2 and so on.
 type cluster struct {
 	folder *scratch.Folder
 	nodes  []*node
@@ -40,6 +40,13 @@ type status struct {
 	Ready           bool
 	Waiting         string
 	Members         []member
+	Groups          []groupStatus
+}
+
+type groupStatus struct {
+	Leader, Preferred string
+	Term              uint64
+	Members           []member
 }
 
 type member struct {
@@ -48,8 +55,19 @@ type member struct {
 	CaughtUp   bool `json:"caught_up"`
 }
 
-// withCluster starts a cluster, calls use once it is ready, and then kills it and deletes its data.
-func (b *bench) withCluster(ctx context.Context, flags []string, use func(c *cluster, leader *node) error) (err error) {
+// withCluster starts three nodes, calls use once they are ready, and then kills them and deletes their data.
+func (b *bench) withCluster(ctx context.Context, flags []string, use func(c *cluster, leader *node) error) error {
+	return b.withNodes(3, flags, func(c *cluster) error {
+		leader, err := c.awaitReady(ctx)
+		if err != nil {
+			return err
+		}
+		return use(c, leader)
+	})
+}
+
+// withNodes is like withCluster for any number of nodes, but does not wait for them.
+func (b *bench) withNodes(count int, flags []string, use func(*cluster) error) (err error) {
 	c := &cluster{}
 	if c.folder, err = scratch.Make(b.data, scratch.Bench); err != nil {
 		return err
@@ -63,7 +81,7 @@ func (b *bench) withCluster(ctx context.Context, flags []string, use func(c *clu
 		}
 		err = errors.Join(err, c.folder.Remove())
 	}()
-	if err := c.configure(b.millrace, slices.Concat(flags, b.serveFlags)); err != nil {
+	if err := c.configure(b.millrace, count, slices.Concat(flags, b.serveFlags)); err != nil {
 		return err
 	}
 	for _, n := range c.nodes {
@@ -71,14 +89,10 @@ func (b *bench) withCluster(ctx context.Context, flags []string, use func(c *clu
 			return err
 		}
 	}
-	leader, err := c.awaitReady(ctx)
-	if err != nil {
-		return err
-	}
-	return use(c, leader)
+	return use(c)
 }
 
-func (c *cluster) configure(executable string, flags []string) error {
+func (c *cluster) configure(executable string, count int, flags []string) error {
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // it never fails
 	secretFile := filepath.Join(c.folder.Path, "secret")
@@ -86,7 +100,7 @@ func (c *cluster) configure(executable string, flags []string) error {
 		return err
 	}
 	var peers []string
-	for i := 1; i <= 3; i++ {
+	for i := 1; i <= count; i++ {
 		n := &node{name: fmt.Sprint("127.0.0.", i)}
 		ports, err := freePorts(n.name, 3)
 		if err != nil {
