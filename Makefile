@@ -12,7 +12,7 @@ ROUNDS    = 10
 BENCH     = .
 PKG       = ./...
 CRASH     = 200
-CHAOS     = 5m
+CHAOS     = 4m30s
 SUITE     = compare
 PART      =
 ARGS      =
@@ -259,7 +259,7 @@ crash: ## kills, power cuts, flipped bytes, lost files, full disks, uses after r
 	go run ./tools/crash -rounds $(CRASH) $(ARGS)
 
 .PHONY: chaos
-chaos: ## three nodes under load, with kills, partitions, disk faults and clock jumps for CHAOS; ARGS are more flags, such as -seed
+chaos: ## 3 nodes, then 5 with 4 groups, under load with kills, partitions, disk faults and clock jumps for CHAOS; ARGS are more flags, such as -seed
 	go run ./tools/chaos -duration $(CHAOS) $(ARGS)
 
 .PHONY: chaos-control
