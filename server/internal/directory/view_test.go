@@ -90,7 +90,10 @@ func (n *network) spread(s *access.State, leaders ...string) error {
 }
 
 // settle lets all retries happen.
-func settle() { <-time.After(5 * time.Second) }
+func settle() {
+	time.Sleep(5 * time.Second)
+	synctest.Wait()
+}
 
 // revision returns a directory with the virtual hosts h1 to hN, each in the group of its number.
 func revision(cluster string, n int) *access.State {
@@ -114,7 +117,7 @@ func slowGroup(t *testing.T, v *View) (holds func() uint64) {
 	var mu sync.Mutex
 	var record uint64
 	wait, err := v.Follow(t.Context(), func(s *access.State) error {
-		<-time.After(3 * time.Second)
+		<-time.After(3 * time.Second) // pause: the callers are in a synctest bubble
 		mu.Lock()
 		defer mu.Unlock()
 		record = s.Revision().Record

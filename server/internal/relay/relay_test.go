@@ -140,7 +140,7 @@ func newLinked(t *testing.T) *linked {
 	l := &linked{client, leader, make(chan struct{}), make(chan struct{})}
 	check(t, Welcome(leader))
 	r := newRelay(t, func(context.Context, string) (net.Conn, error) { return toLeader, nil })
-	link, err := r.Connect(t.Context(), Leader{"a", l.changed}, Client{Protocol: AMQP})
+	link, err := r.Connect(t.Context(), Leader{Name: "a", Changed: l.changed}, Client{Protocol: AMQP})
 	check(t, err)
 	_, err = ReadPreamble(leader)
 	check(t, err)
@@ -205,7 +205,7 @@ func TestAChangeOfLeaderEndsTheWaitForAWelcome(t *testing.T) {
 		close(changed)
 	}()
 	r := newRelay(t, func(context.Context, string) (net.Conn, error) { return toLeader, nil })
-	if _, err := r.Connect(t.Context(), Leader{"a", changed}, Client{Protocol: AMQP}); !errors.Is(err, context.Canceled) {
+	if _, err := r.Connect(t.Context(), Leader{Name: "a", Changed: changed}, Client{Protocol: AMQP}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
 }
