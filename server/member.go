@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/http"
 	"slices"
@@ -61,7 +62,13 @@ type member struct {
 }
 
 // followerWriteBuffer is small, because a follower reads each batch only once, right after it has written it.
-const followerWriteBuffer = 8 << 20
+func (c *Config) followerWriteBuffer() int64 {
+	const most = 8 << 20
+	if c.Cluster.Groups <= 1 {
+		return most
+	}
+	return min(broker.WriteBuffer(int64(min(c.MemoryLimit.InBytes(), math.MaxInt64)), c.Cluster.Groups), most)
+}
 
 func newMember(s *Server) *member {
 	m := &member{server: s, opened: make(chan struct{}), defined: make(chan struct{}), broken: make(chan struct{}), requests: newConnQueue()}
@@ -92,10 +99,10 @@ func (m *member) open(cfg *Config) error {
 		return err
 	}
 	node := cluster.Config{
-		Name: name, Peers: namesOf(peers), Dial: m.dialer(peer.Raft), ElectionTimeout: cfg.Cluster.ElectionTimeout,
+		Name: name, Peers: namesOf(peers), Dial: m.dialer(peer.Raft), ElectionTimeout: cfg.Cluster.ElectionTimeout, Hub: new(cluster.Hub),
 		Follower: follower.Config{
 			Data: cfg.Data, SegmentSize: cfg.SegmentSize, CheckpointEvery: cfg.CheckpointEvery,
-			Direct: directWrites[cfg.DirectWrites], WriteBuffer: followerWriteBuffer,
+			Direct: directWrites[cfg.DirectWrites], WriteBuffer: cfg.followerWriteBuffer(),
 			LoopbackUsers: cfg.loopbackUsers(), Logins: logins, Logger: s.logger,
 		},
 		DiskFree: func() uint64 { return uint64(s.config.Load().DiskFreeLimit) },

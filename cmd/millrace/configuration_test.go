@@ -177,6 +177,17 @@ func TestHangupTakesOverWhatCanChange(t *testing.T) {
 	}
 }
 
+func TestManyGroupsHaveSmallerLogFilesByDefault(t *testing.T) {
+	for args, want := range map[string]int64{
+		"--cluster-groups 1": 64 << 20, "--cluster-groups 4": 64 << 20, "--cluster-groups 5": 32 << 20, "--cluster-groups 8": 32 << 20,
+		"--cluster-groups 9": 16 << 20, "--cluster-groups 64": 16 << 20, "--cluster-groups 64 --segment-size 64MiB": 64 << 20,
+	} {
+		if got, err := main.SegmentSizeFor(strings.Fields(args)...); err != nil || got != want {
+			t.Errorf("%s: %d bytes and %v, want %d", args, got, err, want)
+		}
+	}
+}
+
 func TestLogCanBeJSON(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)

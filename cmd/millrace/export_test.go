@@ -28,3 +28,13 @@ func Configure(path string) (effective *pflag.FlagSet, notes []string, err error
 	c, err := configure(pflag.NewFlagSet("serve", pflag.ContinueOnError), path)
 	return c.flags, c.notes, err
 }
+
+// SegmentSizeFor returns the size of the log's files that follows from some flags of serve.
+func SegmentSizeFor(args ...string) (int64, error) {
+	var f serveFlags
+	if err := f.newSet().Parse(args); err != nil {
+		return 0, err
+	}
+	cfg, _ := f.config() // a cluster's other flags are missing
+	return cfg.SegmentSize, nil
+}

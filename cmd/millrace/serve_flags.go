@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -209,6 +210,9 @@ func (f *serveFlags) config() (server.Config, error) {
 	}
 	if slices.Equal(cfg.LoopbackUsers, []string{"none"}) {
 		cfg.LoopbackUsers = []string{}
+	}
+	if groups := cfg.Cluster.Groups; groups > 4 && !f.flags.Changed("segment-size") { // each group reserves four files, even while idle
+		cfg.SegmentSize = max(16<<20, int64(256<<20)>>bits.Len(uint(groups-1)))
 	}
 	cfg.NoHeartbeat = cfg.Heartbeat == 0
 	cfg.HeavyRate = cmp.Or(f.heavyRate, -1)

@@ -35,6 +35,8 @@ type Config struct {
 	SyncGather time.Duration
 	// Direct says when the log bypasses the page cache.
 	Direct wal.DirectWrites
+	// Logs is how many logs of the process share the memory for write buffers; 0 means 1.
+	Logs int
 	// SegmentSize is the size of the log's files in bytes: 64 MiB by default.
 	SegmentSize int64
 	// RetainBytes and RetainTime keep recent history, including consumed messages, if disk space allows. 0 keeps none.
@@ -117,6 +119,11 @@ type Config struct {
 // writeBufferShare bounds the log's write buffer by a fraction of the memory limit at the start. The buffer is not part of Go's heap, so it
 // comes out of the memory that the limit leaves to the kernel.
 const writeBufferShare = 12
+
+// WriteBuffer returns the most bytes for the write buffer of one of a process's logs. A memory limit of 0 is none.
+func WriteBuffer(memoryLimit int64, logs int) int64 {
+	return cmp.Or(min(memoryLimit/writeBufferShare/int64(max(logs, 1)), wal.DefaultWriteBuffer), wal.DefaultWriteBuffer)
+}
 
 func (c Config) withDefaults() Config {
 	c.SegmentSize = cmp.Or(c.SegmentSize, 64<<20)
@@ -323,7 +330,7 @@ func newBroker(cfg Config) *Broker {
 		Publishes: publishesOf,
 		Log: wal.Config{
 			Sync: cfg.Sync, KeepFree: cfg.Alarms.DiskFree, Disk: cfg.Disk, OnSegment: b.alarms.Notice, OnSynced: b.logSynced, OnFailure: b.logFailed,
-			Direct: cfg.Direct, WriteBuffer: min(b.alarms.MemoryLimit()/writeBufferShare, wal.DefaultWriteBuffer),
+			Direct: cfg.Direct, WriteBuffer: WriteBuffer(b.alarms.MemoryLimit(), cfg.Logs),
 		},
 	})
 	b.connected.init()
