@@ -22,6 +22,12 @@ func (h *Host) restart(crash bool) {
 			h.DeleteExchange(name) // guarantee 11
 		}
 	}
+	var reached []*Queue // by wills, before any session has ended
+	for _, s := range h.Sessions {
+		if c := s.Connection; c != nil && c.Will != nil {
+			reached = append(reached, h.route(c.Will)...)
+		}
+	}
 	var wills []*Connection
 	for _, s := range Sorted(h.Sessions) {
 		if c := s.Connection; c != nil {
@@ -37,6 +43,8 @@ func (h *Host) restart(crash bool) {
 			s.end()
 		}
 	}
+	endedGroup := func(q *Queue) bool { return q.OfMQTT() && q.session == nil && h.Queues[q.Name] != q }
+	h.unspecifiedIf(slices.ContainsFunc(reached, endedGroup), "a will may reach a shared queue before that ends with another session")
 	for _, q := range Sorted(h.Queues) {
 		q.restart(crash)
 	}
