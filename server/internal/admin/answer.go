@@ -104,8 +104,9 @@ type encoded []byte
 // run calls an endpoint and prepares its answer. A GET request does that in a turn, and then reserves the memory that its answer holds
 // until the client has read it.
 func (r *request) run(e *route) (v any, err error) {
+	serve, asks := r.handler(e)
 	prepare := func() error {
-		if v, err = e.serve(r); err != nil {
+		if v, err = serve(r); err != nil {
 			return err
 		}
 		if e.method == get {
@@ -114,7 +115,7 @@ func (r *request) run(e *route) (v any, err error) {
 			}
 		}
 		switch answer := v.(type) {
-		case done, page, *failure, list, transfer:
+		case done, page, *failure, list, transfer, encoded:
 		case selection:
 			v, err = answer.selectFor(r)
 		default:
@@ -126,7 +127,7 @@ func (r *request) run(e *route) (v any, err error) {
 		}
 		return err
 	}
-	if e.method == get {
+	if e.method == get && !asks { // the groups need the turns
 		err = r.memory.inTurn(prepare)
 	} else {
 		err = prepare()

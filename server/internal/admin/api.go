@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,9 @@ type Config struct {
 	MQTT    *mqtt.Server // nil has no sessions
 	Metrics Metrics      // nil serves none
 	Cluster Cluster      // nil on a single node
+	// Groups reaches all groups of a cluster, and Group is that of Broker. Groups is nil on a single node.
+	Groups Groups
+	Group  int
 	// RestartBridge restarts one of the links that Monitor shows, and reports whether it still exists.
 	RestartBridge func(bridge.Key) bool
 	// SessionKeys returns the secrets from which the keys of the console's cookies are derived, so that all nodes of a cluster accept
@@ -64,13 +68,14 @@ type Listener struct {
 // API serves the management API. Safe for concurrent use.
 type API struct {
 	Config
-	users    users
-	routes   []route
-	origins  *http.CrossOriginProtection
-	sessions sessions
-	memory   *memory
-	logins   chan struct{} // one for each that is being checked
-	logTools chan struct{} // one for each that runs
+	users     users
+	directory func() *access.State // may return nil without a broker
+	routes    []route
+	origins   *http.CrossOriginProtection
+	sessions  sessions
+	memory    *memory
+	logins    chan struct{} // one for each that is being checked
+	logTools  chan struct{} // one for each that runs
 	// restrictedSearches admits one search at a time by users who are not administrators, so that they cannot occupy all logTools.
 	restrictedSearches chan struct{}
 	waitingSearches    atomic.Int32
@@ -89,7 +94,11 @@ type users interface {
 }
 
 // New returns the API of a broker.
-func New(cfg Config) *API { return newAPI(cfg, cfg.Broker, cfg.Broker.Alarms().MemoryLimit) }
+func New(cfg Config) *API {
+	a := newAPI(cfg, cfg.Broker, cfg.Broker.Alarms().MemoryLimit)
+	a.directory = cfg.Broker.Access
+	return a
+}
 
 // newAPI also serves [NodeAPI], whose Config has no Broker.
 func newAPI(cfg Config, u users, memoryLimit func() int64) *API {
@@ -113,7 +122,13 @@ type request struct {
 	// entered caches mayEnter: a list may ask for each of 100,000 queues.
 	entered map[string]bool
 	view    *clusterView    // caches cluster
+	ownView *clusterView    // caches replicas
 	changed []access.Change // made by the request
+
+	scope   scope
+	header  http.Header // of the answer
+	parts   []*part     // asked of the groups
+	missing []int       // the groups that have not answered
 
 	rights   *rights // nil for the operator, and without a broker
 	memory   *claim  // nil for the operator
@@ -193,6 +208,9 @@ const maxLogins = 64
 // logIn authenticates a request. A session is never delayed, because its user has logged in before.
 func (a *API) logIn(r *http.Request, with access.Credentials, inSession bool) (access.Login, error) {
 	client := clientOf(r)
+	if isPart(r) {
+		return a.Broker.Control().Authenticate(with, client.Loopback)
+	}
 	if !inSession && !a.awaitLogin(r.Context(), client.Peer) {
 		return access.Login{}, r.Context().Err()
 	}
@@ -252,7 +270,11 @@ var operator = access.User{Name: access.OperatorName, Tags: []string{access.TagA
 
 func (a *API) serve(out http.ResponseWriter, r *request) {
 	w := &response{ResponseWriter: out}
+	r.header = w.Header()
 	defer func() {
+		for _, p := range r.parts {
+			p.close()
+		}
 		fault := recover()
 		if fault == nil {
 			return
@@ -296,7 +318,7 @@ func (a *API) serve(out http.ResponseWriter, r *request) {
 				names[part] = router.CleanName(name) // as declared (EXCH-05)
 			}
 		}
-		r.names, r.path = names, e.path
+		r.names, r.path, r.scope = names, e.path, e.scope
 		if failed := r.check(e.need); failed != nil {
 			reply(w, failed)
 			return
@@ -379,8 +401,8 @@ func (r *request) check(n need) *failure {
 	case n == policymaker && !u.MaySetPolicies(), n == bridging && !u.MaySetPolicies() && !u.MayMonitor():
 		return refuse("Not policy maker user")
 	}
-	if node, ok := r.names["node"]; ok && r.path != nodePath && r.path != memberPath && node != r.nodeName() {
-		return notFound // only those two endpoints know other nodes
+	if node, ok := r.names["node"]; ok && !r.knowsNode(node) {
+		return notFound
 	}
 	vhost, ok := r.names["vhost"]
 	if !ok || n == administrator {
@@ -398,6 +420,14 @@ func (r *request) check(n need) *failure {
 		return errNoVHost
 	}
 	return notFound
+}
+
+// knowsNode reports whether the endpoint answers for a node. With several groups any node may lead one, and its groups answer.
+func (r *request) knowsNode(name string) bool {
+	if r.path == nodePath || r.path == memberPath || name == r.nodeName() {
+		return true
+	}
+	return r.api.hasGroups() && r.scope.at == atAny && !isPart(r.Request) && slices.Contains(r.cluster().members, name)
 }
 
 // host is the virtual host in the path. It may have been deleted since check.

@@ -42,6 +42,9 @@ func putBridgeParameter(r *request) (any, error) {
 }
 
 func clearBridgeParameter(r *request) (any, error) {
+	if _, ok := r.api.Broker.Access().VHostParameter(r.names["vhost"], r.names["component"], r.names["parameter"]); !ok {
+		return nil, notFound // a refusal by another group's leader arrives only as text
+	}
 	err := r.change(access.ClearVHostParameter{VHost: r.names["vhost"], Component: r.names["component"], Name: r.names["parameter"]})
 	if errors.Is(err, access.ErrNoParameter) {
 		return nil, notFound
@@ -112,7 +115,7 @@ func (r *request) checkLocalEnd(e *spec.End, o access.Operation) error {
 		case e.HasExchange:
 			err = permits.Check(o, access.Exchange(e.Exchange))
 		}
-		if err == nil && e.Queue != "" && !e.Predeclared && !r.queueExists(u.VHost, e.Queue) {
+		if err == nil && e.Queue != "" && !e.Predeclared && r.lacksQueue(u.VHost, e.Queue) {
 			err = permits.Check(access.Configure, access.Queue(e.Queue))
 		}
 		if err != nil {
@@ -122,15 +125,17 @@ func (r *request) checkLocalEnd(e *spec.End, o access.Operation) error {
 	return nil
 }
 
-func (r *request) queueExists(vhost, name string) bool {
+// lacksQueue reports whether a queue is known not to exist. The queues of other groups are unknown.
+func (r *request) lacksQueue(vhost, name string) bool {
 	h := r.api.Monitor.Host(vhost)
 	if h == nil {
-		return false
+		v, _ := r.api.Broker.Access().VHost(vhost)
+		return !v.Remote
 	}
 	h.Topology.RLock()
 	defer h.Topology.RUnlock()
 	_, ok := h.Topology.Router.Queue(name)
-	return ok
+	return !ok
 }
 
 // checkImportedBridges refuses an import with a bridge that is malformed or may not reach its host.

@@ -39,6 +39,9 @@ func listBridges(r *request) (any, error) {
 		if p.Component != spec.UpstreamComponent || linked[[2]string{p.VHost, p.Name}] || !r.seesVHost(p.VHost) {
 			continue
 		}
+		if v, _ := r.api.Broker.Access().VHost(p.VHost); v.Remote { // its own group lists it
+			continue
+		}
 		from := object{}
 		if u, err := spec.ParseUpstream(p.VHost, p.Value); err == nil {
 			from["uri"] = u.URIs[0].String()

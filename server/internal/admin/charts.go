@@ -126,13 +126,15 @@ func countOf(n int64, noun string) string {
 	return fmt.Sprintf("%d %s", n, noun)
 }
 
+// deepestListed is how many of the deepest queues are listed.
+const deepestListed = 20
+
 func deepestQueues(r *request, at string) (any, error) {
-	const listed = 20
 	t, err := strconv.ParseInt(at, 10, 64)
 	if err != nil || t < 0 {
 		return nil, badRequest("at must be a time in milliseconds since 1970")
 	}
-	deepest, err := r.api.Monitor.DeepestAt(r.Context(), r.seesVHost, t, listed)
+	deepest, err := r.api.Monitor.DeepestAt(r.Context(), r.seesVHost, t, deepestListed)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
-// Cluster is the part of a [cluster.Node] that the API uses.
+// Cluster is the part of a [cluster.Node] that the API uses. Its status covers all groups, and Transfer is that of the API's own.
 type Cluster interface {
 	monitor.Cluster
 	Transfer(ctx context.Context, to string) error
@@ -45,12 +45,16 @@ func (r *request) cluster() *clusterView {
 	if r.view != nil {
 		return r.view
 	}
-	v := &clusterView{members: []string{}, online: []string{}}
 	if r.api.Cluster != nil {
-		v.Status = r.api.Cluster.Status()
+		r.view = newClusterView(r.api.Cluster.Status())
 	} else {
-		v.Status = r.api.singleNodeStatus()
+		r.view = newClusterView(r.api.singleNodeStatus())
 	}
+	return r.view
+}
+
+func newClusterView(s cluster.Status) *clusterView {
+	v := &clusterView{Status: s, members: []string{}, online: []string{}}
 	v.joined = slices.DeleteFunc(monitor.Peers(&v.Status), func(m cluster.MemberStatus) bool { return m.Role == cluster.RoleJoining })
 	for _, m := range v.joined {
 		v.members = append(v.members, monitor.NodePrefix+m.Name)
@@ -58,7 +62,6 @@ func (r *request) cluster() *clusterView {
 			v.online = append(v.online, monitor.NodePrefix+m.Name)
 		}
 	}
-	r.view = v
 	return v
 }
 
@@ -86,8 +89,29 @@ func (r *request) nodeName() string {
 func showCluster(r *request) (any, error) {
 	return struct {
 		cluster.Status
-		PID int `json:"pid"`
-	}{r.cluster().Status, os.Getpid()}, nil
+		Groups []placement `json:"groups,omitempty"`
+		PID    int         `json:"pid"`
+	}{r.cluster().Status, r.placements(), os.Getpid()}, nil
+}
+
+// placement is a group with its virtual hosts, which the node knows even if the group has no leader.
+type placement struct {
+	cluster.GroupStatus
+	VHosts []string `json:"vhosts"`
+}
+
+func (r *request) placements() (all []placement) {
+	for _, g := range r.cluster().Groups {
+		all = append(all, placement{g, []string{}})
+	}
+	if s := r.api.directory(); s != nil && all != nil {
+		for v := range s.VHosts() {
+			if v.Group < len(all) {
+				all[v.Group].VHosts = append(all[v.Group].VHosts, v.Name)
+			}
+		}
+	}
+	return all
 }
 
 func removeMember(r *request) (any, error) {

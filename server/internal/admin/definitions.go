@@ -24,10 +24,13 @@ import (
 // export is a definitions file that is being written.
 type export object
 
+// contentLists are the lists of an export that have the contents of virtual hosts.
+var contentLists = []string{"parameters", "policies", "exchanges", "queues", "bindings"}
+
 // newExport returns an export with empty lists.
 func (r *request) newExport(lists ...string) export {
 	e := export{"rabbit_version": rabbitmqVersion, "rabbitmq_version": rabbitmqVersion, "product_name": "Millrace", "product_version": r.api.Version}
-	for _, name := range append(lists, "parameters", "policies", "exchanges", "queues", "bindings") {
+	for _, name := range append(lists, contentLists...) {
 		e[name] = []object{}
 	}
 	return e
@@ -39,23 +42,13 @@ func (e export) add(list string, o object) {
 
 // exportAll exports the definitions of the whole broker (DEF-01, DEF-02).
 func exportAll(r *request) (any, error) {
-	s, e := r.api.Broker.Access(), r.newExport("users", "vhosts", "permissions", "topic_permissions")
-	globals := r.globals(s)
-	slices.SortFunc(globals, func(a, b object) int { return strings.Compare(a["name"].(string), b["name"].(string)) })
-	e["global_parameters"] = globals
-	for u := range s.Users() {
-		e.add("users", r.userObject(s, u))
-	}
-	for v := range s.VHosts() {
-		o := exportedSettings(r.withDefaultType(v))
-		o["name"] = v.Name
-		e.add("vhosts", o)
-	}
-	for p := range s.Permissions() {
-		e.add("permissions", permissionObject(p))
-	}
-	for p := range s.TopicPermissions() {
-		e.add("topic_permissions", object{"user": p.User, "vhost": p.VHost, "exchange": p.Exchange, "write": p.Write, "read": p.Read})
+	s, e := r.api.Broker.Access(), export{}
+	if isPart(r.Request) {
+		for _, name := range contentLists {
+			e[name] = []object{}
+		}
+	} else {
+		e = r.exportDirectory(s)
 	}
 	hosts := slices.SortedFunc(slices.Values(r.api.Broker.Hosts()), func(a, b *state.Host) int { return strings.Compare(a.Name, b.Name) })
 	for _, h := range hosts {
@@ -65,6 +58,31 @@ func exportAll(r *request) (any, error) {
 		})
 	}
 	return object(e), nil
+}
+
+// exportDirectory exports the users, the virtual hosts without their contents, and the global parameters.
+func (r *request) exportDirectory(s *access.State) export {
+	e := r.newExport("users", "vhosts", "permissions", "topic_permissions")
+	globals := r.globals(s)
+	slices.SortFunc(globals, func(a, b object) int { return strings.Compare(a["name"].(string), b["name"].(string)) })
+	e["global_parameters"] = globals
+	for u := range s.Users() {
+		e.add("users", r.userObject(s, u))
+	}
+	for v := range s.VHosts() {
+		o := exportedSettings(r.withDefaultType(v))
+		if o["name"] = v.Name; r.api.hasGroups() {
+			o["group"] = v.Group
+		}
+		e.add("vhosts", o)
+	}
+	for p := range s.Permissions() {
+		e.add("permissions", permissionObject(p))
+	}
+	for p := range s.TopicPermissions() {
+		e.add("topic_permissions", object{"user": p.User, "vhost": p.VHost, "exchange": p.Exchange, "write": p.Write, "read": p.Read})
+	}
+	return e
 }
 
 // exportHost exports one virtual host. The objects do not name it, so they can be imported into another (DEF-03).
@@ -191,8 +209,8 @@ func importAll(r *request) (any, error) { return r.importInto("") }
 
 // importHost imports into the virtual host in the path, whichever hosts the file names.
 func importHost(r *request) (any, error) {
-	if _, err := r.host(); err != nil {
-		return nil, err
+	if _, ok := r.api.Broker.Access().VHost(r.names["vhost"]); !ok {
+		return nil, notFound
 	}
 	return r.importInto(r.names["vhost"])
 }

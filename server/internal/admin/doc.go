@@ -12,6 +12,10 @@
 // In a cluster only the leader has a broker, and so an [API]. The other nodes relay most requests to it, and answer the rest with a
 // [NodeAPI]. A transfer of leadership outlives the API that authorized it: see [Defer].
 //
+// A cluster may have several groups, each with its own leader and API. The table gives every endpoint a scope (scope.go), by which a
+// [Router] picks the group. For lists and totals, the API that is asked logs the user in, asks all groups with the same credentials
+// (parts.go), and merges their answers (merge*.go).
+//
 // For the web console, session.go handles logins, live.go streams updates and log.go reads the log.
 //
 // Objects are JSON with RabbitMQ's field names. A response without a body has status 201 if it created something,

@@ -46,6 +46,9 @@ func checkAlarms(r *request) (any, error) {
 			all = append(all, object{"node": monitor.NodePrefix + m.Name, "resource": "disk"})
 		}
 	}
+	if isPart(r.Request) {
+		return listOf(all), nil
+	}
 	return reportAlarms(r, all)
 }
 
@@ -130,9 +133,14 @@ func checkClusterSize(r *request) (any, error) {
 	return checkFine(r)
 }
 
-// checkLeaders covers all queues at once, because they share one leader.
+// checkLeaders covers all queues of a group at once, because they share its leader.
 func checkLeaders(r *request) (any, error) {
-	if r.cluster().Leader == "" {
+	_, oneHost := r.names["vhost"]
+	if groups := r.leaderless(); len(groups) > 0 && !oneHost {
+		r.setMissing(groups)
+		return unhealthy(unavailable(groups), object{"queues": []object{}, "groups": groups})
+	}
+	if r.replicas().Leader == "" {
 		return unhealthy("the cluster has no leader, so no queue has one", object{"queues": []object{}})
 	}
 	return checkFine(r)
@@ -176,6 +184,10 @@ func checkQuorumCritical(r *request) (any, error) {
 	case r.cluster().MayStop:
 		return checkFine(r)
 	}
+	if len(r.cluster().Groups) > 0 {
+		return unhealthy("The queues of a group would lose their quorum if this node is shut down: too few of its other replicas are up and caught up",
+			object{"queues": []object{}})
+	}
 	return unhealthy("All queues would lose their quorum if this node is shut down: too few other nodes are up and caught up", object{"queues": []object{}})
 }
 
@@ -191,5 +203,10 @@ func checkConnectionLimit(r *request) (any, error) {
 	if r.user.MayMonitor() {
 		counts["connections"], counts["limit"] = open, limit
 	}
-	return unhealthy("node connection limit is reached", counts)
+	const reason = "node connection limit is reached"
+	if isPart(r.Request) { // a group that answers 503 counts as missing
+		counts["reason"] = reason
+		return counts, nil
+	}
+	return unhealthy(reason, counts)
 }

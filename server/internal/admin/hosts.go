@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -43,8 +45,26 @@ func hostTraffic(name string) func(*request, *virtualHost) any {
 	}
 }
 
+// hostSettings are the columns that are not statistics.
+var hostSettings = []string{
+	"name", "description", "tags", "default_queue_type", "metadata", "tracing", "protected_from_deletion", "cluster_state", "group",
+}
+
 func (r *request) hostColumns() columns[virtualHost] {
-	return hostColumns.unlessStatsDisabled(r, "name", "description", "tags", "default_queue_type", "metadata", "tracing", "protected_from_deletion", "cluster_state")
+	all := hostColumns.unlessStatsDisabled(r, hostSettings...)
+	if !isPart(r.Request) {
+		return all
+	}
+	known := make(columns[virtualHost], len(all)) // the statistics of a missing group are unknown, not 0
+	for name, get := range all {
+		known[name] = func(r *request, v *virtualHost) any {
+			if v.Remote && !slices.Contains(hostSettings, name) {
+				return absent{}
+			}
+			return get(r, v)
+		}
+	}
+	return known
 }
 
 var hostColumns = columns[virtualHost]{
@@ -55,9 +75,15 @@ var hostColumns = columns[virtualHost]{
 	"metadata":                func(r *request, v *virtualHost) any { return metadata(r.withDefaultType(v.VHost)) },
 	"tracing":                 func(_ *request, v *virtualHost) any { return v.Tracing },
 	"protected_from_deletion": func(_ *request, v *virtualHost) any { return v.Protected },
-	"cluster_state":           func(r *request, _ *virtualHost) any { return r.nodeStates() },
-	"message_stats":           func(r *request, v *virtualHost) any { return r.messageStats(v.totals(r)) },
-	"messages":                total("messages"), "messages_details": total("messages_details"),
+	"cluster_state":           func(r *request, v *virtualHost) any { return r.nodeStates(&v.VHost) },
+	"group": func(r *request, v *virtualHost) any {
+		if !r.api.hasGroups() {
+			return absent{}
+		}
+		return v.Group
+	},
+	"message_stats": func(r *request, v *virtualHost) any { return r.messageStats(v.totals(r)) },
+	"messages":      total("messages"), "messages_details": total("messages_details"),
 	"messages_ready": total("messages_ready"), "messages_ready_details": total("messages_ready_details"),
 	"messages_unacknowledged": total("messages_unacknowledged"), "messages_unacknowledged_details": total("messages_unacknowledged_details"),
 	"messages_delayed": total("messages_delayed"), "messages_scheduled": total("messages_scheduled"), "messages_retrying": total("messages_retrying"),
@@ -107,8 +133,9 @@ func metadata(v access.VHost) object {
 
 func listHosts(r *request) (any, error) {
 	var all []virtualHost
+	standsIn := missingIn(r.Header)
 	for v := range r.api.Broker.Access().VHosts() {
-		if r.maySee(v.Name) {
+		if r.listsHost(&v, standsIn) && r.maySee(v.Name) {
 			all = append(all, virtualHost{VHost: v})
 		}
 	}
@@ -146,8 +173,8 @@ func putHost(r *request) (any, error) {
 	}
 	v.Tracing = b.flag("tracing", v.Tracing)
 	v.Protected = b.flag("protected_from_deletion", v.Protected)
-	if b.fault != nil {
-		return nil, b.fault
+	if v.Group, err = r.groupOfHost(b, v, existed); b.fault != nil || err != nil {
+		return nil, firstOf(b.fault, err)
 	}
 	changes := []access.Change{access.PutVHost{VHost: v}}
 	if _, known := r.api.Broker.Access().UserOf(r.user.Identity()); known && !existed { // as in RabbitMQ, its creator may use it
@@ -157,6 +184,20 @@ func putHost(r *request) (any, error) {
 		return nil, badRequest(r.inWords(err))
 	}
 	return done{created: !existed}, r.change(changes...)
+}
+
+// groupOfHost returns the group that a request gives a virtual host.
+func (r *request) groupOfHost(b *body, v access.VHost, existed bool) (int, error) {
+	switch group := b.number("group", int64(v.Group)); {
+	case existed && group != int64(v.Group):
+		return 0, badRequest(fmt.Sprintf("virtual host '%s' is in group %d, and cannot move to another", v.Name, v.Group))
+	case existed:
+		return v.Group, nil
+	case !b.has("group") && r.api.hasGroups():
+		return access.AnyGroup, nil
+	default:
+		return int(group), r.api.checkGroup(group)
+	}
 }
 
 func (r *request) namedHost() (access.VHost, error) {

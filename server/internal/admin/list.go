@@ -147,18 +147,32 @@ func (l listing[T]) selectFor(r *request) (list, error) {
 	if err != nil {
 		return nil, err
 	}
+	cost := func() int64 { return streamCost + int64(cap(all))*(int64(reflect.TypeFor[T]().Size())+entryCost) }
+	if rows, ok := r.wantedRows(); ok {
+		head := rowsHead{total, len(all), min(rows, len(all))}
+		if rows < len(all) {
+			all = slices.Clone(all[:rows])
+		}
+		return groupRows[T]{listPage[T]{all, l.columns, wanted, nil}, head}, r.memory.reserve(cost())
+	}
 	var page object
 	if query.Has("page") {
 		n, size, err := pageOf(query, len(all))
 		if err != nil {
 			return nil, err
 		}
-		page = object{"total_count": total, "filtered_count": len(all), "page": n, "page_size": size, "page_count": (len(all) + size - 1) / size}
+		page = pageObject(n, size, total, len(all))
 		all = slices.Clone(all[(n-1)*size : min(n*size, len(all))]) // frees the other pages
-		page["item_count"] = len(all)
 	}
-	size := int64(cap(all)) * (int64(reflect.TypeFor[T]().Size()) + entryCost)
-	return listPage[T]{all, l.columns, wanted, page}, r.memory.reserve(streamCost + size)
+	return listPage[T]{all, l.columns, wanted, page}, r.memory.reserve(cost())
+}
+
+// pageObject describes page n of the filtered objects.
+func pageObject(n, size, total, filtered int) object {
+	return object{
+		"total_count": total, "filtered_count": filtered, "page": n, "page_size": size, "page_count": (filtered + size - 1) / size,
+		"item_count": min(size, filtered-(n-1)*size),
+	}
 }
 
 // wantedColumns reads the parameter columns. nil means all.
@@ -217,24 +231,20 @@ func (r *request) narrow(answer any) (any, error) {
 
 // write implements list.
 func (l listPage[T]) write(w http.ResponseWriter, r *request) error {
-	w.Header().Set("Content-Type", "application/json")
-	out := bufio.NewWriterSize(w, 32<<10) // keeps its first error
-	end := "]"
-	if l.page != nil {
-		head, err := json.Marshal(l.page)
-		if err != nil {
-			return err
-		}
-		_, _ = out.Write(head[:len(head)-1])
-		_, _ = out.WriteString(`,"items":`)
-		end = "]}"
+	out, err := beginList(w, l.page)
+	if err != nil {
+		return err
 	}
-	_ = out.WriteByte('[')
+	if err := l.each(r, out.add); err != nil {
+		return err
+	}
+	return out.end()
+}
+
+// each encodes one object at a time, and passes it to write.
+func (l listPage[T]) each(r *request, write func(i int, one []byte) error) error {
 	largest := streamCost / 2
 	for i := range l.all {
-		if i > 0 {
-			_ = out.WriteByte(',')
-		}
 		var one []byte
 		err := r.memory.inTurn(func() (err error) {
 			if one, err = json.Marshal(l.columns.object(r, &l.all[i], l.wanted)); err == nil && len(one) > largest {
@@ -242,15 +252,48 @@ func (l listPage[T]) write(w http.ResponseWriter, r *request) error {
 			}
 			return err
 		})
+		if err == nil {
+			err = write(i, one)
+		}
 		if err != nil {
 			return err
 		}
-		if _, err := out.Write(one); err != nil {
-			return err
-		}
 	}
-	_, _ = out.WriteString(end)
-	return out.Flush()
+	return nil
+}
+
+// listWriter writes a JSON array, alone or as the items of a page.
+type listWriter struct {
+	out  *bufio.Writer // keeps its first error
+	last string
+}
+
+func beginList(w http.ResponseWriter, page object) (listWriter, error) {
+	w.Header().Set("Content-Type", "application/json")
+	l := listWriter{bufio.NewWriterSize(w, 32<<10), "]"}
+	if page != nil {
+		head, err := json.Marshal(page)
+		if err != nil {
+			return l, err
+		}
+		_, _ = l.out.Write(head[:len(head)-1])
+		_, _ = l.out.WriteString(`,"items":`)
+		l.last = "]}"
+	}
+	return l, l.out.WriteByte('[')
+}
+
+func (l listWriter) add(i int, one []byte) error {
+	if i > 0 {
+		_ = l.out.WriteByte(',')
+	}
+	_, err := l.out.Write(one)
+	return err
+}
+
+func (l listWriter) end() error {
+	_, _ = l.out.WriteString(l.last)
+	return l.out.Flush()
 }
 
 // named returns the objects whose name contains a text, or matches an expression.
@@ -344,6 +387,9 @@ func compare(a, b any) int {
 
 func numeric(v any) (float64, bool) {
 	switch v := v.(type) {
+	case json.Number:
+		n, err := v.Float64()
+		return n, err == nil
 	case int:
 		return float64(v), true
 	case int64:

@@ -33,9 +33,10 @@ type stream struct{ asked []*url.URL }
 
 // event is the data of one event.
 type event struct {
-	Get    int             `json:"get"` // which of the requests, from 0
-	Status int             `json:"status"`
-	Body   json.RawMessage `json:"body"`
+	Get     int             `json:"get"` // which of the requests, from 0
+	Status  int             `json:"status"`
+	Body    json.RawMessage `json:"body"`
+	Missing []int           `json:"missing_groups,omitempty"`
 }
 
 func live(r *request) (any, error) {
@@ -75,7 +76,7 @@ func (s stream) write(w http.ResponseWriter, r *request) error {
 			e := r.evaluate(ctx, u, memory)
 			e.Get = i
 			var err error
-			if sum := maphash.Bytes(seed, e.Body) + uint64(e.Status); first || sent[i] != sum {
+			if sum := maphash.Bytes(seed, e.Body) + maphash.String(seed, groupList(e.Missing)) + uint64(e.Status); first || sent[i] != sum {
 				sent[i], err = sum, e.send(w)
 			}
 			if memory.release(); err != nil {
@@ -111,10 +112,10 @@ func (e *event) send(w http.ResponseWriter) error {
 // evaluate answers a GET request as if the user had sent it. The caller releases memory when it has sent the event.
 func (r *request) evaluate(ctx context.Context, u *url.URL, memory *claim) event {
 	inner := (&http.Request{Method: get, URL: u, Header: http.Header{}, Body: http.NoBody, Host: r.Host}).WithContext(ctx)
-	inner.Header.Set("X-Requested-With", r.Header.Get("X-Requested-With")) // see typesTopics
+	copyPassedHeaders(inner.Header, r.Header) // for the other groups, and for typesTopics
 	answer := kept{header: http.Header{}, status: http.StatusOK, memory: memory}
 	r.api.serve(&answer, &request{Request: inner, api: r.api, user: r.user, client: r.client, local: r.local, rights: r.rights, memory: memory, live: true})
-	e := event{Status: answer.status, Body: bytes.TrimSpace(answer.body.Bytes())}
+	e := event{Status: answer.status, Body: bytes.TrimSpace(answer.body.Bytes()), Missing: missingIn(answer.header)}
 	if !json.Valid(e.Body) { // empty, a page for people, or cut off
 		e.Status, e.Body = http.StatusNotAcceptable, json.RawMessage(`{"error":"not_acceptable","reason":"the response is not JSON, or exceeds the size limit of an event or the HTTP API memory limit"}`)
 	}

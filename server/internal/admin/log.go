@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -43,9 +44,13 @@ func readLog(r *request) (any, error) {
 	if !known || r.api.LogTool == nil {
 		return nil, notFound
 	}
+	query, err := r.groupOfLog()
+	if err != nil {
+		return nil, err
+	}
 	args := []string{name}
 	var argument []string
-	for flag, values := range r.URL.Query() {
+	for flag, values := range query {
 		switch {
 		case flag == c.argument && flag != "" && len(values) == 1:
 			argument = []string{"--", values[0]}
@@ -53,6 +58,7 @@ func readLog(r *request) (any, error) {
 			for _, value := range values {
 				args = append(args, "--"+flag+"="+value)
 			}
+		case flag == "vhost" && r.api.hasGroups(): // it has selected the group
 		default:
 			return nil, badRequest(fmt.Sprintf("%s does not accept the parameter %.100q", name, flag))
 		}
@@ -68,6 +74,9 @@ func (a *API) runLogTool(ctx context.Context, out io.Writer, args ...string) err
 		return ctx.Err()
 	}
 	defer func() { <-a.logTools }()
+	if a.hasGroups() {
+		args = slices.Insert(slices.Clone(args), 1, "--group="+strconv.Itoa(a.Group))
+	}
 	return a.LogTool(ctx, out, args...)
 }
 

@@ -41,6 +41,12 @@ func NewNodeAPI(cfg NodeConfig) *NodeAPI {
 		Cluster: cfg.Cluster, SessionKeys: cfg.SessionKeys, Metrics: cfg.Metrics, Admitted: cfg.Admitted, PathPrefix: cfg.PathPrefix,
 		Listeners: cfg.Listeners, Certificates: cfg.Certificates, Version: cfg.Version, Logger: cfg.Logger,
 	}, &nodeUsers{control: cfg.Access, failures: backoff.Logins{Longest: cfg.LoginWait}}, func() int64 { return minPool * poolDivisor })
+	a.directory = func() *access.State {
+		if control := cfg.Access(); control != nil {
+			return control.State()
+		}
+		return nil
+	}
 	a.routes = slices.DeleteFunc(a.routes, func(e route) bool { return !isAboutNode(e.path) && !slices.Contains(leaderFirst, e.path) })
 	return &NodeAPI{a}
 }
@@ -74,8 +80,11 @@ func (n *NodeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) { n.api.Serv
 // Operator returns the same API without a login, for the owner of the data folder.
 func (n *NodeAPI) Operator() http.Handler { return n.api.Operator() }
 
-// noLeader is the answer to a request that needs a broker.
+// noLeader is the answer to a request that needs a broker. With several groups, the caller of the API has set MissingHeader.
 func (r *request) noLeader() *failure {
+	if r.missing = missingIn(r.header); len(r.missing) > 0 {
+		return &failure{http.StatusServiceUnavailable, "no_leader", unavailable(r.missing)}
+	}
 	s := r.cluster()
 	reason := "this node has no leader"
 	if s.Leader != "" {

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"strconv"
 
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/alarm"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/monitor"
@@ -30,6 +31,9 @@ func nodes(r *request) (any, error) {
 }
 
 func node(r *request) (any, error) {
+	if isPart(r.Request) { // see mergeNodes
+		return nodes(r)
+	}
 	if r.names["node"] == r.nodeName() {
 		return r.node(), nil
 	}
@@ -64,14 +68,17 @@ func applications(version string) []object {
 	return []object{{"name": "millrace", "description": "Millrace", "version": version}}
 }
 
-// nodeStates is the state of a virtual host on each node. Every node that is up has all of them.
-func (r *request) nodeStates() object {
-	states := object{}
-	for _, name := range r.cluster().members {
+// nodeStates is the state of a virtual host on each node of its group. It is remote if this group stands in for one that is missing.
+func (r *request) nodeStates(v *access.VHost) object {
+	states, replicas, up := object{}, r.replicas(), "running"
+	if v.Remote {
+		replicas, up = newClusterView(monitor.OfGroup(&r.cluster().Status, v.Group)), "stopped"
+	}
+	for _, name := range replicas.members {
 		states[name] = "nodedown"
 	}
-	for _, name := range r.cluster().online {
-		states[name] = "running"
+	for _, name := range replicas.online {
+		states[name] = up
 	}
 	return states
 }

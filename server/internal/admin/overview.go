@@ -102,11 +102,20 @@ func overview(r *request) (any, error) {
 		o["churn_rates"] = churnRates(r.api.Monitor.Churn())
 		o["listeners"], o["contexts"] = r.listeners()
 		if r.api.Cluster != nil {
-			s := r.cluster()
-			o["millrace_cluster"] = object{"leader": s.Node, "nodes": len(s.members), "running": len(s.online), "may_fail": s.MayFail}
+			o["millrace_cluster"] = r.clusterSummary()
 		}
 	}
 	return o, nil
+}
+
+// clusterSummary names the leader of group 0, and counts the groups if there are several.
+func (r *request) clusterSummary() object {
+	s := r.cluster()
+	o := object{"leader": s.Node, "nodes": len(s.members), "running": len(s.online), "may_fail": s.MayFail}
+	if len(s.Groups) > 0 {
+		o["leader"], o["groups"] = s.Leader, len(s.Groups)
+	}
+	return o
 }
 
 // clusterTags returns the global parameter cluster_tags, if it is an object.
@@ -155,30 +164,36 @@ func attention(r *request) (any, error) {
 	if r.check(bridging) == nil { // causes name other hosts
 		found = append(found, monitor.BridgeFindings(r.api.Monitor.MeasuredBridges(r.Context(), r.maySee), time.Now())...)
 	}
-	if r.api.Cluster != nil && r.user.MayMonitor() {
+	if isPart(r.Request) && r.user.MayMonitor() {
+		found = monitor.GroupFindings(&r.cluster().Status, r.api.Group, found)
+	} else if r.api.Cluster != nil && r.user.MayMonitor() {
 		found = monitor.UrgentFirst(append(monitor.ClusterFindings(&r.cluster().Status), found...))
 	}
 	all := []object{}
 	for _, f := range found {
-		o := object{"kind": f.Kind, "urgent": f.Urgent, "text": f.Text, "advice": f.Advice}
-		if f.VHost != "" {
-			o["vhost"] = f.VHost
-		}
-		if f.Node != "" {
-			o["node"] = f.Node
-		}
-		if f.Bridge != "" {
-			o["bridge"] = f.Bridge
-		}
-		if f.Queue != "" {
-			o["queue"] = f.Queue
-		}
-		if f.Kind == monitor.UnroutableKeys && f.VHost != "" { // not the one that counts others
-			o["exchange"], o["routing_key"] = f.Exchange, strings.ToValidUTF8(f.Key, "�")
-		}
-		all = append(all, o)
+		all = append(all, findingObject(f))
 	}
 	return all, nil
+}
+
+func findingObject(f monitor.Finding) object {
+	o := object{"kind": f.Kind, "urgent": f.Urgent, "text": f.Text, "advice": f.Advice}
+	if f.VHost != "" {
+		o["vhost"] = f.VHost
+	}
+	if f.Node != "" {
+		o["node"] = f.Node
+	}
+	if f.Bridge != "" {
+		o["bridge"] = f.Bridge
+	}
+	if f.Queue != "" {
+		o["queue"] = f.Queue
+	}
+	if f.Kind == monitor.UnroutableKeys && f.VHost != "" { // not the one that counts others
+		o["exchange"], o["routing_key"] = f.Exchange, strings.ToValidUTF8(f.Key, "�")
+	}
+	return o
 }
 
 func hashPassword(r *request) (any, error) {

@@ -89,8 +89,8 @@ var queueColumns = columns[monitor.Queue]{
 	"garbage_collection":   func(*request, *monitor.Queue) any { return noGarbageCollection },
 	"reductions":           func(*request, *monitor.Queue) any { return 0 },
 	"leader":               func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.nodeName()) },
-	"members":              func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.cluster().members) },
-	"online":               func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.cluster().online) },
+	"members":              func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.replicas().members) },
+	"online":               func(r *request, q *monitor.Queue) any { return ofReplicated(q, r.replicas().online) },
 	"owner_pid_details": func(r *request, q *monitor.Queue) any {
 		c, ok := q.OwnedBy()
 		if !ok {

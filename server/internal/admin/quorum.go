@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/monitor"
 )
 
-// quorumStatus lists the replicas of a quorum queue. All queues share one log, so these are the nodes, and an index is a record number.
+// quorumStatus lists the replicas of a quorum queue. The queues of a group share its log, so an index is a record number.
 func quorumStatus(r *request) (any, error) {
 	q, err := r.queue()
 	if err != nil {
@@ -16,7 +16,7 @@ func quorumStatus(r *request) (any, error) {
 	if !q.Quorum {
 		return &failure{http.StatusServiceUnavailable, "", object{"status": "failed", "reason": "classic_queue_not_supported"}}, nil
 	}
-	s, all := r.cluster(), []object{}
+	s, all := r.replicas(), []object{}
 	for _, m := range s.joined {
 		state, membership := "follower", "voter"
 		switch {

@@ -35,8 +35,11 @@ func searchMessages(r *request) (any, error) {
 	if r.api.LogTool == nil {
 		return nil, notFound
 	}
-	query, admin := r.URL.Query(), r.user.Has(access.TagAdministrator)
-	text := query.Get("text")
+	query, err := r.groupOfLog()
+	if err != nil {
+		return nil, err
+	}
+	text, admin := query.Get("text"), r.user.Has(access.TagAdministrator)
 	if strings.TrimSpace(text) == "" {
 		return nil, badRequest("text is required")
 	}

@@ -41,12 +41,14 @@ func transferLeadership(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	to := b.text("node")
+	to, group := b.text("node"), b.number("group", 0)
 	switch {
 	case b.fault != nil:
 		return nil, b.fault
 	case r.api.Cluster == nil:
 		return nil, errSingleNode
+	case group != int64(r.api.Group):
+		return nil, firstOf(r.api.checkGroup(group), errOtherGroup)
 	}
 	return transfer{strings.TrimPrefix(to, monitor.NodePrefix)}, nil
 }
@@ -69,6 +71,11 @@ func (t transfer) run(w http.ResponseWriter, r *request) {
 		reply(w, changeFailure(err))
 		return
 	}
+	s := r.api.Cluster.Status()
+	answer := object{"leader": s.Leader}
+	if r.api.Group < len(s.Groups) {
+		answer = object{"leader": s.Groups[r.api.Group].Leader, "group": r.api.Group}
+	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(object{"leader": r.api.Cluster.Status().Leader}) // the client may have gone
+	_ = json.NewEncoder(w).Encode(answer) // the client may have gone
 }

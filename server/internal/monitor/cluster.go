@@ -24,6 +24,7 @@ const (
 	NodeDiskFull   = "node-disk-full"
 	SettingsDiffer = "settings-differ"
 	VersionsDiffer = "versions-differ"
+	GroupMissing   = "group-missing"
 )
 
 var processStart = time.Now()

@@ -1,0 +1,335 @@
+package admin
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"math"
+	"net/url"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/monitor"
+)
+
+// own returns the answer of this API's group, or the first if that is missing.
+func own[T any](r *request, all []answerFrom[T]) int {
+	return max(0, slices.IndexFunc(all, func(a answerFrom[T]) bool { return a.group == r.api.Group }))
+}
+
+// sum adds two decoded values: numbers, and objects and lists of them. Other values, and the times of samples, are those of a.
+func sum(a, b any) any {
+	switch x := a.(type) {
+	case nil:
+		return b
+	case json.Number:
+		y, _ := b.(json.Number)
+		m, errX := x.Int64()
+		n, errY := y.Int64()
+		if errX == nil && errY == nil {
+			return json.Number(strconv.FormatInt(m+n, 10))
+		}
+		u, _ := x.Float64()
+		v, _ := y.Float64()
+		return json.Number(strconv.FormatFloat(u+v, 'f', -1, 64))
+	case object:
+		y, _ := b.(object)
+		for name, v := range y {
+			if name != "timestamp" {
+				x[name] = sum(x[name], v)
+			}
+		}
+	case []any: // samples, newest first; the sum is known only as far back as both are
+		y, _ := b.([]any)
+		x = x[:min(len(x), len(y))]
+		for i := range x {
+			x[i] = sum(x[i], y[i])
+		}
+		return x
+	}
+	return a
+}
+
+// addFields adds the named fields that both objects have.
+func addFields(to, from object, names ...string) {
+	for _, name := range names {
+		if to[name] != nil && from[name] != nil {
+			to[name] = sum(to[name], from[name])
+		}
+	}
+}
+
+func mergeOverview(r *request) (any, error) {
+	all, err := gather[object](r, r.wholeQuery())
+	if err != nil {
+		return nil, err
+	}
+	base := all[own(r, all)]
+	for _, a := range all {
+		if a.group != base.group {
+			addFields(base.body, a.body, "message_stats", "queue_totals", "object_totals", "churn_rates")
+		}
+	}
+	return base.body, nil
+}
+
+// mergeNodes describes each node that leads a group as its own brokers see it.
+func mergeNodes(r *request) (any, error) {
+	all, err := gather[[]object](r, r.wholeQuery())
+	if err != nil {
+		return nil, err
+	}
+	counts := []string{"sockets_used"}
+	for name := range churnRates(r.api.Monitor.Churn()) {
+		counts = append(counts, name)
+	}
+	leaders := make(map[string]object)
+	for _, a := range all {
+		for _, o := range a.body[:min(1, len(a.body))] {
+			if name := fmt.Sprint(o["name"]); leaders[name] == nil {
+				leaders[name] = o
+			} else {
+				addFields(leaders[name], o, counts...)
+			}
+		}
+	}
+	nodes := all[own(r, all)].body
+	for i, o := range nodes {
+		if detailed := leaders[fmt.Sprint(o["name"])]; detailed != nil {
+			nodes[i] = detailed
+		}
+	}
+	name, one := r.names["node"]
+	if !one {
+		return nodes, nil
+	}
+	if i := slices.IndexFunc(nodes, func(o object) bool { return o["name"] == name }); i >= 0 {
+		return nodes[i], nil
+	}
+	return nil, notFound
+}
+
+// mergeLogins adds up the counts of the groups that a node leads.
+func mergeLogins(r *request) (any, error) {
+	all, err := gather[[]object](r, r.wholeQuery())
+	if err != nil {
+		return nil, err
+	}
+	rows, known := []object{}, make(map[string]object)
+	for _, a := range all {
+		for _, o := range a.body {
+			if key := fmt.Sprintf("%q %q %q", o["protocol"], o["remote_address"], o["username"]); known[key] == nil {
+				rows, known[key] = append(rows, o), o
+			} else {
+				addFields(known[key], o, "auth_attempts", "auth_attempts_failed", "auth_attempts_succeeded")
+			}
+		}
+	}
+	if strings.HasSuffix(r.path, "/source") {
+		return loginSources(rows), nil
+	}
+	return rows, nil
+}
+
+// mergeAttention lists a finding once if several groups report it, as they do for their nodes.
+func mergeAttention(r *request) (any, error) {
+	all, err := gather[[]object](r, r.wholeQuery())
+	if err != nil {
+		return nil, err
+	}
+	found, seen := []object{}, make(map[string]bool)
+	for _, group := range r.missing {
+		o := findingObject(monitor.MissingGroupFinding(group))
+		o["group"] = group
+		found = append(found, o)
+	}
+	for _, a := range all {
+		for _, o := range a.body {
+			about := o["text"]
+			if o["kind"] == monitor.LowMemory || o["kind"] == monitor.DiskFills { // each group has measured at another moment
+				about = nil
+			}
+			if key := fmt.Sprintf("%q %q %q %q %q %q", o["kind"], o["node"], o["vhost"], o["queue"], o["bridge"], about); !seen[key] {
+				found, seen[key] = append(found, o), true
+			}
+		}
+	}
+	slices.SortStableFunc(found, func(a, b object) int { return compare(b["urgent"], a["urgent"]) })
+	return found, nil
+}
+
+func mergeAlarms(r *request) (any, error) {
+	all, err := gather[[]object](r, r.wholeQuery())
+	if err != nil {
+		return nil, err
+	}
+	var alarms []object
+	for _, a := range all {
+		for _, o := range a.body {
+			if !slices.ContainsFunc(alarms, func(p object) bool { return p["node"] == o["node"] && p["resource"] == o["resource"] }) {
+				alarms = append(alarms, o)
+			}
+		}
+	}
+	return reportAlarms(r, alarms)
+}
+
+// mergeChecks fails a health check if any group does.
+func mergeChecks(r *request) (any, error) {
+	all, err := gather[object](r, r.wholeQuery())
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range all {
+		if a.body["status"] != "ok" {
+			return unhealthy(fmt.Sprint(a.body["reason"]), a.body)
+		}
+	}
+	return checkFine(r)
+}
+
+// mergeExport adds the contents of all virtual hosts to this group's copy of the directory.
+func mergeExport(r *request) (any, error) {
+	s := r.api.Broker.Access()
+	all, err := gather[map[string][]json.RawMessage](r, r.wholeQuery())
+	if err != nil {
+		return nil, err
+	}
+	if len(r.missing) > 0 {
+		return nil, r.errMissing()
+	}
+	e := r.exportDirectory(s)
+	for _, list := range contentLists {
+		byHost := make(map[string][]json.RawMessage)
+		for _, a := range all {
+			for _, item := range a.body[list] {
+				var in struct {
+					VHost string `json:"vhost"`
+				}
+				if err := json.Unmarshal(item, &in); err != nil {
+					return nil, err
+				}
+				byHost[in.VHost] = append(byHost[in.VHost], item)
+			}
+		}
+		items := []json.RawMessage{}
+		for v := range s.VHosts() { // leaves out a virtual host that was created meanwhile
+			items = append(items, byHost[v.Name]...)
+		}
+		e[list] = items
+	}
+	return object(e), nil
+}
+
+// cursorBits is how many bits of a merged list's cursor are a record number. The others are its group. The sum stays exact in JavaScript.
+const cursorBits = 47
+
+// mergeTransactions lists the transactions group by group, since record numbers order them only within one.
+func mergeTransactions(r *request) (any, error) {
+	after, badAfter := wholeNumber(r.URL.Query(), "after", 0)
+	count, badCount := wholeNumber(r.URL.Query(), "count", defaultTransactions)
+	if err := firstOf(badAfter, badCount); err != nil {
+		return nil, err
+	}
+	all, err := gather[transactionList](r, func(group int) url.Values {
+		query := r.URL.Query()
+		query.Set("after", strconv.FormatInt(max(0, after-int64(group)<<cursorBits), 10))
+		return query
+	})
+	if err != nil {
+		return nil, err
+	}
+	list := transactionList{Items: []transactionFields{}}
+	var last segment.LSN
+	for _, a := range all {
+		list.Total += a.body.Total
+		taken := a.body.Items[:min(len(a.body.Items), int(count)-len(list.Items))]
+		if list.Items = append(list.Items, taken...); len(taken) > 0 {
+			last = segment.LSN(a.group)<<cursorBits | taken[len(taken)-1].Record
+		}
+		if a.body.Next != 0 || len(taken) < len(a.body.Items) {
+			list.Next = last
+		}
+	}
+	return list, nil
+}
+
+func mergeCharts(r *request) (any, error) {
+	if r.URL.Query().Get("at") != "" {
+		return mergeDeepest(r)
+	}
+	all, err := gather[chart](r, r.wholeQuery())
+	if err != nil {
+		return nil, err
+	}
+	// The longest history has the longest step, and all the points that are needed.
+	base := slices.MaxFunc(all, func(a, b answerFrom[chart]) int {
+		return cmp.Or(cmp.Compare(a.body.Step, b.body.Step), cmp.Compare(len(a.body.Times), len(b.body.Times)))
+	})
+	c := &base.body
+	for _, a := range all {
+		if a.group != base.group {
+			c.add(&a.body)
+		}
+	}
+	slices.SortStableFunc(c.Marks, func(a, b chartMark) int { return cmp.Compare(a.At, b.At) })
+	return c, nil
+}
+
+// add adds a chart whose step is not longer. Its rates are averaged over each of c's steps.
+func (c *chart) add(o *chart) {
+	upTo := func(t int64) int { return sort.Search(len(o.Times), func(i int) bool { return o.Times[i] > t }) }
+	for i, t := range c.Times {
+		from, to := upTo(t-c.Step), upTo(t)
+		steps := float64(max(1, c.Step/max(1, o.Step)))
+		if i == len(c.Times)-1 { // the present, whatever the other node's clock says
+			from, to, steps = len(o.Times)-1, len(o.Times), 1
+		}
+		if to == 0 {
+			continue
+		}
+		c.Ready[i] += o.Ready[to-1]
+		c.Unacked[i] += o.Unacked[to-1]
+		c.Waiting[i] += o.Waiting[to-1]
+		c.Consumers[i] += o.Consumers[to-1]
+		for j := max(from, to-int(steps)); j < to; j++ {
+			c.In[i] += o.In[j] / steps
+			c.Out[i] += o.Out[j] / steps
+		}
+		c.In[i], c.Out[i] = math.Round(c.In[i]*1e4)/1e4, math.Round(c.Out[i]*1e4)/1e4
+	}
+	for _, m := range o.Marks {
+		if m.Kind != "start" || !slices.Contains(c.Marks, m) {
+			c.Marks = append(c.Marks, m)
+		}
+	}
+	c.Reconstructed = c.Reconstructed || o.Reconstructed
+}
+
+func mergeDeepest(r *request) (any, error) {
+	type depth struct {
+		VHost   string `json:"vhost"`
+		Name    string `json:"name"`
+		Ready   int64  `json:"ready"`
+		Unacked int64  `json:"unacked"`
+		Waiting int64  `json:"waiting"`
+	}
+	all, err := gather[struct {
+		At     int64
+		Queues []depth
+	}](r, r.wholeQuery())
+	if err != nil {
+		return nil, err
+	}
+	queues := []depth{}
+	for _, a := range all {
+		queues = append(queues, a.body.Queues...)
+	}
+	slices.SortStableFunc(queues, func(a, b depth) int {
+		return cmp.Or(cmp.Compare(b.Ready+b.Unacked+b.Waiting, a.Ready+a.Unacked+a.Waiting), cmp.Compare(a.VHost, b.VHost))
+	})
+	return object{"at": all[0].body.At, "queues": queues[:min(len(queues), deepestListed)]}, nil
+}

@@ -1,0 +1,198 @@
+package admin
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// maxSearchLine bounds a line of a group's search. Results have only the start of a body.
+const maxSearchLine = 8 << 20
+
+// mergedSearch searches the logs of all groups at once. Results are passed on as they arrive, so they are newest first only within a
+// group. Record numbers belong to a group, so lines have resume in place of next: the value of that parameter that continues the search.
+type mergedSearch struct {
+	limit int
+	// next has the record at which each unfinished group continues; 0 is the end of its log.
+	next     map[int]int64
+	percent  map[int]int64
+	searched map[int]int64
+	found    int
+}
+
+// searchLine is a line of a group's search. fields is nil after the group's last line, or if the line is malformed.
+type searchLine struct {
+	part   *part
+	fields map[string]json.RawMessage
+	known  struct {
+		Kind                         string
+		Reason                       any
+		LSN, Percent, Next, Searched int64
+	}
+}
+
+func mergeSearch(r *request) (any, error) {
+	query := r.URL.Query()
+	if r.api.LogTool == nil || len(query["vhost"]) == 1 { // that virtual host does not exist
+		return searchMessages(r)
+	}
+	if query.Has("from") || query.Has("to") {
+		return nil, badRequest("from and to are record numbers, so they need the parameter group or vhost")
+	}
+	s := &mergedSearch{next: make(map[int]int64), percent: make(map[int]int64), searched: make(map[int]int64)}
+	s.limit, _ = strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultSearchLimit))) // the groups refuse a wrong one
+	if !query.Has("resume") {
+		for group := range r.api.groupCount() {
+			s.next[group] = 0
+		}
+		return s, nil
+	}
+	for text := range strings.SplitSeq(query.Get("resume"), ",") {
+		var group int
+		var record int64
+		if _, err := fmt.Sscanf(text, "%d:%d", &group, &record); err != nil || record < 0 || r.api.checkGroup(int64(group)) != nil {
+			return nil, badRequest("resume must be copied from a line of an earlier search")
+		}
+		s.next[group] = record
+	}
+	return s, nil
+}
+
+// start asks the groups, and returns their lines and how many will end. A group may wait long for its turn to search.
+func (s *mergedSearch) start(ctx context.Context, r *request) (_ <-chan searchLine, running int) {
+	lines := make(chan searchLine)
+	for group, record := range s.next {
+		query := r.URL.Query()
+		query.Del("resume")
+		if record > 0 {
+			query.Set("to", strconv.FormatInt(record, 10))
+		}
+		p := r.ask(group, query, nil)
+		go func() {
+			in := bufio.NewScanner(p.in)
+			in.Buffer(nil, maxSearchLine)
+			for more := true; more; {
+				line := searchLine{part: p}
+				if more = in.Scan() && json.Unmarshal(in.Bytes(), &line.known) == nil; more {
+					more = json.Unmarshal(in.Bytes(), &line.fields) == nil && line.known.Kind != "end"
+				}
+				select {
+				case lines <- line:
+				case <-ctx.Done():
+					return
+				}
+			}
+		}()
+	}
+	return lines, len(s.next)
+}
+
+// write implements list.
+func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
+	if err := r.memory.reserve(int64(len(s.next)) * partCost); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer context.AfterFunc(r.api.streams, cancel)()
+	out := newLines(w)
+	defer out.end()
+	lines, running := s.start(ctx, r)
+	var faults []string
+	var progressed time.Time
+	for running > 0 && (s.found < s.limit || s.found == 0) {
+		var line searchLine
+		select {
+		case line = <-lines:
+		case <-ctx.Done():
+			out.begin()
+			return nil
+		}
+		group, known := line.part.group, &line.known
+		switch {
+		case line.fields == nil:
+			running--
+			r.missing = append(r.missing, group)
+		case line.part.status == http.StatusBadRequest && !out.begun:
+			return badRequest(fmt.Sprint(known.Reason))
+		case line.part.status != http.StatusOK || known.Kind == "error":
+			faults = append(faults, fmt.Sprintf("group %d: %v", group, known.Reason))
+		case known.Kind == "end":
+			running--
+			s.percent[group], s.searched[group] = 100, known.Searched
+			if s.continueAt(group, known.Next); known.Next == 0 {
+				delete(s.next, group)
+			}
+		case known.Kind == "progress":
+			s.percent[group], s.searched[group] = known.Percent, known.Searched
+			if s.continueAt(group, known.Next); time.Since(progressed) > searchProgressEvery {
+				progressed = time.Now()
+				out.tell(s.summary("progress"))
+			}
+		default:
+			s.found++
+			if s.continueAt(group, known.LSN-1); known.LSN <= 1 {
+				delete(s.next, group)
+			}
+			line.fields["group"], _ = json.Marshal(group) // a number
+			line.fields["resume"], _ = json.Marshal(s.resume())
+			out.tell(line.fields)
+		}
+	}
+	out.tell(s.summary("end"))
+	if slices.Sort(r.missing); len(faults) > 0 {
+		out.tell(object{"kind": "error", "reason": strings.Join(faults, "; "), "missing_groups": r.missing})
+	} else if len(r.missing) > 0 {
+		out.tell(object{"kind": "error", "reason": "the search is incomplete: " + unavailable(r.missing), "missing_groups": r.missing})
+	}
+	return nil
+}
+
+// searchProgressEvery is the least time between two progress lines, however many groups report.
+const searchProgressEvery = 100 * time.Millisecond
+
+// continueAt records that a group has been searched after a record. 0 says nothing.
+func (s *mergedSearch) continueAt(group int, record int64) {
+	if at, unfinished := s.next[group]; unfinished && record > 0 && (at == 0 || record < at) {
+		s.next[group] = record
+	}
+}
+
+func (s *mergedSearch) resume() string {
+	var texts []string
+	for _, group := range slices.Sorted(maps.Keys(s.next)) {
+		texts = append(texts, fmt.Sprintf("%d:%d", group, s.next[group]))
+	}
+	return strings.Join(texts, ",")
+}
+
+// summary is a progress line, or the last one.
+func (s *mergedSearch) summary(kind string) object {
+	o, percent, searched := object{"kind": kind}, int64(100), int64(0)
+	for group := range s.next {
+		percent = min(percent, s.percent[group])
+	}
+	for _, n := range s.searched {
+		searched += n
+	}
+	if kind == "end" {
+		o["found"] = s.found
+	} else {
+		o["percent"] = percent
+	}
+	if searched > 0 { // only administrators learn it
+		o["searched"] = searched
+	}
+	if len(s.next) > 0 {
+		o["resume"] = s.resume()
+	}
+	return o
+}
