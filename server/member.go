@@ -39,8 +39,9 @@ type member struct {
 	relay      *relay.Relay
 	api        *admin.NodeAPI   // answers without a broker
 	metrics    *metrics.Handler // likewise
-	requests   *connQueue       // connections on which other nodes relay requests
-	http       *http.Server     // serves those
+	leaders    *groupLeaders
+	requests   *connQueue   // connections on which other nodes relay requests
+	http       *http.Server // serves those
 	// nodeRequests answers the requests of other nodes that need no leader. Their paths begin with /cluster/.
 	nodeRequests http.ServeMux
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -21,10 +23,11 @@ const holdRequest = 2 * time.Second
 // openAPI creates the handlers that need no broker, and the server for the requests that other nodes relay.
 func (m *member) openAPI(cfg *Config) {
 	s := m.server
-	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.groups.Node(0), Access: m.groups.Node(0).Access, Version: cfg.Version})
+	m.leaders = &groupLeaders{member: m, router: admin.NewRouter()}
+	m.metrics = metrics.NewNode(metrics.NodeConfig{Cluster: m.groups, Access: m.access, Version: cfg.Version})
 	m.api = admin.NewNodeAPI(admin.NodeConfig{
-		Cluster: m.groups.Node(0), Access: m.groups.Node(0).Access, LoginWait: cfg.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics, Admitted: admitRequest,
-		Listeners: s.openPorts, Certificates: s.shownCertificates, Version: cfg.Version, Logger: s.logger,
+		Cluster: groupAPI{m.groups, 0}, Access: m.access, LoginWait: cfg.LoginWait, SessionKeys: m.sessionKeys, Metrics: m.metrics,
+		Admitted: admitRequest, Listeners: s.openPorts, Certificates: s.shownCertificates, Version: cfg.Version, Logger: s.logger,
 		PathPrefix: string(cfg.pathPrefix()),
 	})
 	m.http = s.httpServer(m.serveRelayedRequest)
@@ -36,45 +39,77 @@ func (m *member) openAPI(cfg *Config) {
 }
 
 func (m *member) serveMetrics(w http.ResponseWriter, r *http.Request) {
-	if t, _ := m.serving(0); t == nil || !t.answer(t.metrics, w, r) {
+	if !slices.ContainsFunc(m.terms(), func(t *term) bool { return t.answer(t.metrics, w, r) }) {
 		m.metrics.ServeHTTP(w, r)
 	}
 }
 
 func (m *member) serveAPI(w http.ResponseWriter, r *http.Request) {
-	m.route(w, r, relay.ClientOf(r), m.api)
+	m.route(w, r, relay.ClientOf(r))
 }
 
 // serveOperator answers a request to the control socket.
 func (m *member) serveOperator(w http.ResponseWriter, r *http.Request) {
-	m.route(w, r, relay.Client{Protocol: relay.Operator}, m.api.Operator())
+	m.route(w, r, relay.Client{Protocol: relay.Operator})
 }
 
-// route has the leader answer a request that this node has received. own answers those about the node, and all if there is no leader.
-func (m *member) route(w http.ResponseWriter, r *http.Request, client relay.Client, own http.Handler) {
-	local := func(t *term) bool { return t.answerAPI(client.Protocol, w, r) }
-	if m.api.Answers(r) {
-		if t, _ := m.serving(0); t == nil || !local(t) {
-			own.ServeHTTP(w, r)
+// route has a leader answer a request that this node has received. The node answers those about itself, and all if there is no leader.
+func (m *member) route(w http.ResponseWriter, r *http.Request, client relay.Client) {
+	switch {
+	case m.api.Answers(r):
+		if !slices.ContainsFunc(m.terms(), func(t *term) bool { return t.answerAPI(client, w, r) }) {
+			m.ownAPI(client).ServeHTTP(w, r)
 		}
-		return
+	case m.groups.Count() > 1:
+		m.routeTo(w, r, client, m.leaders.groupFor(r, m.directory.Control()))
+	default:
+		m.routeTo(w, r, client, 0)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), holdRequest)
-	defer cancel()
+}
+
+func (m *member) ownAPI(client relay.Client) http.Handler {
+	if client.Protocol == relay.Operator {
+		return m.api.Operator()
+	}
+	return m.api
+}
+
+// offerRequest offers a request to a group's leader until it is taken, or ctx ends. It calls refused, unless that is nil, each time that
+// another node has not taken the request. After an error nothing has been written.
+func (m *member) offerRequest(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, client relay.Client, group int, refused func(),
+) (taken bool, err error) {
 	request := relay.Request{Request: r, Client: client, OutlastsLeader: admin.IsTransfer(r)}
 	request.Succeeded = func() { admitRequest(r) } // until serveHTTP returns
-	var err error
-	taken := m.admit(ctx, 0, local, func(to relay.Leader) bool {
-		err = m.relay.Forward(w, request, to)
-		if errors.Is(err, relay.ErrRepeatable) {
-			err = nil
-			return false
+	taken = m.admit(ctx, group, func(t *term) bool { return m.answerInTerm(t, client, w, r) }, func(to relay.Leader) bool {
+		if err = m.relay.Forward(w, request, to); !errors.Is(err, relay.ErrRepeatable) {
+			return true
 		}
-		return true
+		if err = nil; refused != nil {
+			refused()
+		}
+		return false
 	})
+	return taken, err
+}
+
+// routeTo has the leader of a group, or of admin.AnyGroup, answer a request.
+func (m *member) routeTo(w http.ResponseWriter, r *http.Request, client relay.Client, group int) {
+	ctx, cancel := context.WithTimeout(r.Context(), holdRequest)
+	defer cancel()
+	var taken bool
+	var err error
+	if group == admin.AnyGroup {
+		taken, err = m.offerToAny(ctx, w, r, client)
+	} else {
+		taken, err = m.offerRequest(ctx, w, r, client, group, nil)
+	}
 	switch {
 	case !taken || errors.Is(err, relay.ErrNotLeading):
-		own.ServeHTTP(w, r)
+		if group != admin.AnyGroup && m.groups.Count() > 1 {
+			w.Header().Set(admin.MissingHeader, strconv.Itoa(group))
+		}
+		m.ownAPI(client).ServeHTTP(w, r)
 	case err != nil:
 		m.server.logger.Debug("relayed request failed", "peer", client.Peer, "error", err)
 		w.Header().Set("Content-Type", "application/json")
@@ -85,11 +120,27 @@ func (m *member) route(w http.ResponseWriter, r *http.Request, client relay.Clie
 	}
 }
 
+// answerInTerm is answerAPI, unless the term knows that the request belongs to another group. The node that has routed it may not have
+// learnt of a new virtual host yet.
+func (m *member) answerInTerm(t *term, client relay.Client, w http.ResponseWriter, r *http.Request) bool {
+	if m.groups.Count() > 1 && !client.Part && !client.Rerouted {
+		if group := m.leaders.groupFor(r, t.broker.Control()); group != admin.AnyGroup && group != t.group {
+			client.Rerouted = true
+			m.routeTo(w, r, client, group)
+			return true
+		}
+	}
+	return t.answerAPI(client, w, r)
+}
+
 // answerAPI is answer for the management API of a cluster. A transfer of leadership goes on after the request has left the term.
-func (t *term) answerAPI(as relay.Protocol, w http.ResponseWriter, r *http.Request) bool {
+func (t *term) answerAPI(client relay.Client, w http.ResponseWriter, r *http.Request) bool {
 	handler := http.Handler(t.api)
-	if as == relay.Operator {
+	if client.Protocol == relay.Operator {
 		handler = t.api.Operator()
+	}
+	if client.Part {
+		r = admin.AsPart(r)
 	}
 	r, finish := admin.Defer(r)
 	answered := t.answer(handler, w, r)
@@ -110,7 +161,7 @@ func (m *member) serveRelayedRequest(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), holdRequest)
 	defer cancel()
-	local := func(t *term) bool { return t.answerAPI(client.Protocol, w, r) }
+	local := func(t *term) bool { return m.answerInTerm(t, client, w, r) }
 	if client.Protocol == relay.Operator && r.URL.Path == definitionsPath {
 		local = func(t *term) bool { return t.answer(http.HandlerFunc(t.serveDefinitions), w, r) }
 	}

@@ -119,7 +119,8 @@ func (t *term) openAPI(cfg *Config) {
 		PathPrefix: string(cfg.pathPrefix()), RestartBridge: t.bridges.Restart, CheckBridgeHosts: t.bridges.CheckHosts,
 	}
 	if in, ok := s.role.(*member); ok {
-		numbers.Cluster, api.Cluster, api.SessionKeys = in.groups.Node(0), in.groups.Node(0), in.sessionKeys
+		numbers.Cluster, numbers.Groups, numbers.Group, numbers.WithOthers = in.groups, in.groups.Count, t.group, t.withOtherTerms
+		api.Cluster, api.Groups, api.Group, api.SessionKeys = groupAPI{in.groups, t.group}, in.leaders, t.group, in.sessionKeys
 	}
 	t.metrics = metrics.New(numbers)
 	api.Metrics = t.metrics

@@ -44,8 +44,10 @@ func mergeSearch(r *request) (any, error) {
 	if r.api.LogTool == nil || len(query["vhost"]) == 1 { // that virtual host does not exist
 		return searchMessages(r)
 	}
-	if query.Has("from") || query.Has("to") {
-		return nil, badRequest("from and to are record numbers, so they need the parameter group or vhost")
+	for _, text := range slices.Concat(query["from"], query["to"]) {
+		if _, err := strconv.ParseUint(text, 10, 64); err == nil {
+			return nil, badRequest("a record number in from or to needs the parameter group or vhost")
+		}
 	}
 	s := &mergedSearch{next: make(map[int]int64), percent: make(map[int]int64), searched: make(map[int]int64)}
 	s.limit, _ = strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultSearchLimit))) // the groups refuse a wrong one
@@ -82,7 +84,7 @@ func (s *mergedSearch) start(ctx context.Context, r *request) (_ <-chan searchLi
 			for more := true; more; {
 				line := searchLine{part: p}
 				if more = in.Scan() && json.Unmarshal(in.Bytes(), &line.known) == nil; more {
-					more = json.Unmarshal(in.Bytes(), &line.fields) == nil && line.known.Kind != "end"
+					more = json.Unmarshal(in.Bytes(), &line.fields) == nil
 				}
 				select {
 				case lines <- line:
@@ -106,6 +108,7 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 	out := newLines(w)
 	defer out.end()
 	lines, running := s.start(ctx, r)
+	ended := make(map[int]bool)
 	var faults []string
 	var progressed time.Time
 	for running > 0 && (s.found < s.limit || s.found == 0) {
@@ -119,14 +122,16 @@ func (s *mergedSearch) write(w http.ResponseWriter, r *request) error {
 		group, known := line.part.group, &line.known
 		switch {
 		case line.fields == nil:
-			running--
-			r.missing = append(r.missing, group)
+			if running--; !ended[group] {
+				r.missing = append(r.missing, group)
+			}
 		case line.part.status == http.StatusBadRequest && !out.begun:
 			return badRequest(fmt.Sprint(known.Reason))
 		case line.part.status != http.StatusOK || known.Kind == "error":
+			ended[group] = true
 			faults = append(faults, fmt.Sprintf("group %d: %v", group, known.Reason))
 		case known.Kind == "end":
-			running--
+			ended[group] = true
 			s.percent[group], s.searched[group] = 100, known.Searched
 			if s.continueAt(group, known.Next); known.Next == 0 {
 				delete(s.next, group)

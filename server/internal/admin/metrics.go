@@ -12,6 +12,8 @@ type Metrics interface {
 	http.Handler
 	// ServeScope serves those of a part of the broker.
 	ServeScope(http.ResponseWriter, *http.Request, *monitor.Scope)
+	// Size counts the objects in such a part. It writes nothing.
+	Size(http.ResponseWriter, *http.Request, *monitor.Scope) int64
 }
 
 // pageCost estimates the memory of a metrics page with its compressor, and seriesCost what each object adds.
@@ -26,10 +28,13 @@ type metricsPage struct{ scope *monitor.Scope }
 func (p metricsPage) write(w http.ResponseWriter, r *request) error {
 	if p.scope == nil {
 		r.api.Metrics.ServeHTTP(w, r.Request)
-	} else {
+		return nil
+	}
+	err := r.memory.inTurn(func() error { return r.memory.reserve(pageCost + r.api.Metrics.Size(w, r.Request, p.scope)*seriesCost) })
+	if err == nil {
 		r.api.Metrics.ServeScope(w, r.Request, p.scope)
 	}
-	return nil
+	return err
 }
 
 func metrics(r *request) (any, error) {
@@ -39,18 +44,5 @@ func metrics(r *request) (any, error) {
 	if r.user.MayMonitor() {
 		return metricsPage{}, nil
 	}
-	if r.api.Broker == nil { // so there are no objects to select
-		return metricsPage{&monitor.Scope{}}, r.memory.reserve(pageCost)
-	}
-	var objects int64
-	for _, h := range r.api.Broker.Hosts() {
-		if r.mayEnter(h.Name) {
-			objects += int64(h.QueueCount.Load()) + int64(h.ExchangeCount.Load())
-		}
-	}
-	for _, c := range r.connections() {
-		objects += 1 + int64(c.Channels)
-	}
-	scope := &monitor.Scope{VHost: r.mayEnter, Connection: r.seesConnection}
-	return metricsPage{scope}, r.memory.reserve(pageCost + objects*seriesCost)
+	return metricsPage{&monitor.Scope{VHost: r.mayEnter, Connection: r.seesConnection}}, nil
 }

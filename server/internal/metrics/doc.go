@@ -8,7 +8,8 @@
 //
 // [Handler.ServeScope] serves the same pages to a tenant: they have only its objects and their sums.
 //
-// In a cluster, only the leader has a broker. [NewNode] serves the pages of the other nodes.
+// In a cluster, only the leader has a broker. [NewNode] serves the pages of the other nodes. With several raft groups, a page joins
+// the brokers of all groups that its node leads (groups.go).
 //
 // The tables in broker.go, cluster.go, log.go and objects.go define the metrics. A page is written one metric at a time, so memory
 // use grows with the number of objects but not with the metrics per object. Counters are updated where events happen and

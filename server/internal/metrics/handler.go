@@ -25,6 +25,11 @@ type Config struct {
 	Version string
 	// MQTT looks at what is there for its clients.
 	MQTT func() MQTT
+	// Groups returns the number of raft groups, and Group is that of Broker. Groups is nil on a single node.
+	Groups func() int
+	Group  int
+	// WithOthers calls write with the handlers of the other groups that this node leads, and keeps their brokers open meanwhile.
+	WithOthers func(w http.ResponseWriter, r *http.Request, write func(others []*Handler))
 	// PerObject makes /metrics the same as /metrics/per-object.
 	PerObject bool
 }
@@ -67,21 +72,23 @@ func (h *Handler) ServeScope(w http.ResponseWriter, r *http.Request, scope *moni
 }
 
 func (h *Handler) serve(w http.ResponseWriter, r *http.Request, v view) {
-	var write func(*page)
+	var write func(view, *page)
+	withProcess := true
 	var err error
 	switch strings.TrimRight(r.URL.Path, "/") {
 	case "":
 		http.Redirect(w, r, "/metrics", http.StatusFound)
 		return
 	case "/metrics":
-		write = v.totals
+		write = view.totals
 		if h.PerObject {
-			write = v.perObject
+			write = view.perObject
 		}
 	case "/metrics/per-object":
-		write = v.perObject
+		write = view.perObject
 	case "/metrics/detailed":
-		write, err = v.detailed(r.URL.Query())
+		write, err = detailed(r.URL.Query())
+		withProcess = false
 	default:
 		http.Error(w, "not found; use /metrics, /metrics/per-object or /metrics/detailed", http.StatusNotFound)
 		return
@@ -107,7 +114,23 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, v view) {
 	control := http.NewResponseController(w)
 	_ = control.SetWriteDeadline(time.Now().Add(mostTime)) // a recorder of tests has none
 	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
-	send(w, r, write)
+	send(w, r, func(p *page) {
+		if h.leadsGroups() {
+			h.WithOthers(w, r, func(others []*Handler) {
+				views := []view{v}
+				for _, other := range others {
+					views = append(views, view{other, v.scope})
+				}
+				joined(p, views, write)
+			})
+		} else {
+			write(v, p)
+		}
+		if withProcess {
+			v.cluster(p)
+			v.runtime(p)
+		}
+	})
 }
 
 // send writes a page in the format and the encoding that a client asks for.

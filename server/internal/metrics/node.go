@@ -54,8 +54,4 @@ func (v view) withoutBroker(p *page, endpoint string, selected selection) {
 		}
 		return selected(m)
 	})
-	if selected == nil {
-		v.cluster(p, s)
-		v.runtime(p)
-	}
 }

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"errors"
 	"io"
 	"time"
 
@@ -43,10 +44,17 @@ type page struct {
 	to          io.Writer
 	openMetrics bool
 	err         error
+	// yield, if not nil, takes the metrics in place of to, including those without series.
+	yield func(*dto.MetricFamily) bool
 }
 
+var errStopped = errors.New("the page is no longer read")
+
 func (p *page) write(f *dto.MetricFamily) {
-	if p.err != nil || len(f.Metric) == 0 {
+	if p.yield != nil && p.err == nil && !p.yield(f) {
+		p.err = errStopped
+	}
+	if p.yield != nil || p.err != nil || len(f.Metric) == 0 {
 		return
 	}
 	// Both formats write a histogram in the same way, but for its limits: RabbitMQ's dashboards look for 100.0, not for 100.

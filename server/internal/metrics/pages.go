@@ -73,7 +73,7 @@ func (v view) sums(p *page, all []metric, s *scrape, selected selection) {
 	})
 }
 
-// totals is /metrics.
+// totals is /metrics, up to the metrics of the cluster.
 func (v view) totals(p *page) {
 	if v.Broker == nil {
 		v.withoutBroker(p, "aggregated", nil)
@@ -92,8 +92,6 @@ func (v view) totals(p *page) {
 	p.metrics(transactionMetrics, s, all)
 	p.metrics(bridgeMetrics, s, all)
 	objects(p, queueColumns, isNotable, func() []observed { return v.observe(s.queues.Notable) }, queueLabels)
-	v.cluster(p, s)
-	v.runtime(p)
 }
 
 // perObject is /metrics/per-object: the metrics of /metrics, with a series per object where there is one.
@@ -116,12 +114,10 @@ func (v view) perObject(p *page) {
 	p.metrics(memoryMetrics, s, each)
 	p.metrics(transactionMetrics, s, each)
 	p.metrics(bridgeMetrics, s, each)
-	v.cluster(p, s)
-	v.runtime(p)
 }
 
 // detailed is /metrics/detailed, with the requested families. As in RabbitMQ, an unknown family is empty.
-func (v view) detailed(query url.Values) (write func(*page), err error) {
+func detailed(query url.Values) (write func(view, *page), err error) {
 	wanted := make(map[string]bool)
 	for _, group := range query["family"] {
 		wanted[group] = true
@@ -131,7 +127,7 @@ func (v view) detailed(query url.Values) (write func(*page), err error) {
 		return nil, fmt.Errorf("queue is not a valid regular expression: %w", err)
 	}
 	selected, vhosts := byGroup(wanted), query["vhost"]
-	return func(p *page) {
+	return func(v view, p *page) {
 		if v.Broker == nil {
 			v.withoutBroker(p, "detailed", selected)
 			return
@@ -226,9 +222,11 @@ func (h *Handler) observe(queues []monitor.Depth) []observed {
 }
 
 // cluster writes the metrics of the cluster, if there is one.
-func (v view) cluster(p *page, s *scrape) {
-	if s.status != nil {
-		v.sums(p, clusterMetrics, s, func(m *heading) (string, bool) { return m.name, true })
+func (v view) cluster(p *page) {
+	if v.Cluster != nil {
+		s, all := &scrape{status: new(v.Cluster.Status())}, func(m *heading) (string, bool) { return m.name, true }
+		v.sums(p, clusterMetrics, s, all)
+		v.sums(p, groupMetrics, s, all)
 	}
 }
 

@@ -33,6 +33,10 @@ type Client struct {
 	AskedForCertificate bool
 	// Group is the raft group whose leader is wanted. The relay sets it from [Leader.Group].
 	Group int
+	// Part says that the API of another group has logged the client in, and asks for this group's part of an answer.
+	Part bool
+	// Rerouted says that a leader has passed the request on because it knew the virtual host's group better. That happens once at most.
+	Rerouted bool
 }
 
 // maxDescription bounds an encoded Client, most of which is the certificate.
@@ -42,6 +46,8 @@ const maxDescription = 96 << 10
 type description struct {
 	Protocol Protocol        `json:"protocol"`
 	Group    int             `json:"group,omitempty"`
+	Part     bool            `json:"part,omitempty"`
+	Rerouted bool            `json:"rerouted,omitempty"`
 	Peer     string          `json:"peer"`
 	Local    string          `json:"local"`
 	Source   string          `json:"source"`
@@ -59,6 +65,7 @@ type tlsDescription struct {
 
 func (c *Client) encode() []byte {
 	d := description{Protocol: c.Protocol, Peer: c.Peer, Local: c.Local, Source: c.Source, Loopback: c.Loopback, Asked: c.AskedForCertificate}
+	d.Part, d.Rerouted = c.Part, c.Rerouted
 	if d.Group = c.Group; c.TLS != nil {
 		d.TLS = &tlsDescription{Version: c.TLS.Version, CipherSuite: c.TLS.CipherSuite}
 		if len(c.TLS.PeerCertificates) > 0 {
@@ -75,6 +82,7 @@ func decode(text []byte) (c Client, err error) {
 		return Client{}, fmt.Errorf("description of a client: %w", err)
 	}
 	c.Protocol, c.AskedForCertificate, c.Group = d.Protocol, d.Asked, d.Group
+	c.Part, c.Rerouted = d.Part, d.Rerouted
 	c.Peer, c.Local, c.Source, c.Loopback = d.Peer, d.Local, d.Source, d.Loopback
 	if d.TLS == nil {
 		return c, nil
