@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
@@ -43,7 +44,8 @@ type api struct {
 	base     string
 	user     *url.Userinfo
 	http     http.Client
-	warnings io.Writer // receives the broker's warnings; nil discards them
+	warnings io.Writer    // receives the broker's warnings; nil discards them
+	missing  atomic.Value // the groups of the last warning that some are missing
 }
 
 // open selects the broker by --url, an explicit --data, the current context or the default data folder, in that order.
@@ -134,6 +136,7 @@ func (a *api) do(ctx context.Context, method, path string, in, out any) error {
 			fmt.Fprintln(a.warnings, "warning:", safeLines(warning))
 		}
 	}
+	a.warnOfMissingGroups(response)
 	answer, err := io.ReadAll(response.Body)
 	if err != nil {
 		return err

@@ -25,6 +25,7 @@ func clusterStatusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "show the nodes, their roles and their lag",
 		Long: "Show the nodes, their roles and their lag in records. Any node can answer, even without a leader.\n" +
+			"With several raft groups, also show each group's leader, replicas and virtual hosts.\n" +
 			"The exit code is 0 if the cluster can survive the failure of a node, and 1 otherwise.",
 		Example: "\n  millrace cluster status\n  millrace cluster status --url http://ann:secret@mq-1:15672",
 	}
@@ -102,7 +103,14 @@ func printCluster(out io.Writer, status object) error {
 	if err := print(out, false, members, memberTable...); err != nil {
 		return err
 	}
-	t, notes := terminal.Of(out), ""
+	t, groups, summary := terminal.Of(out), status.objects("groups"), redundancy
+	if len(groups) > 0 {
+		summary = groupRedundancy
+	}
+	notes, err := printPlacement(out, groups)
+	if err != nil {
+		return err
+	}
 	for _, m := range members {
 		if why := m.text("unreachable"); why != "" {
 			notes += terminal.Safe(fmt.Sprintf("Node %s is running, but %s.", m.text("name"), why)) + "\n"
@@ -114,7 +122,7 @@ func printCluster(out io.Writer, status object) error {
 	if waiting := status.text("waiting"); waiting != "" {
 		notes += terminal.Safe(fmt.Sprintf("Node %s is not ready: %s.", status.text("node"), strings.TrimSuffix(waiting, "."))) + "\n"
 	}
-	_, err := io.WriteString(out, t.Fold(notes+redundancy(int(status.number("may_fail")), t)+"\n"))
+	_, err = io.WriteString(out, t.Fold(notes+summary(int(status.number("may_fail")), t)+"\n"))
 	return err
 }
 
@@ -139,8 +147,12 @@ func transferCommand() *cobra.Command {
 		Example: "\n  millrace cluster transfer\n  millrace cluster transfer mq-2",
 	}
 	asJSON := jsonFlag(c)
+	group := c.Flags().Int("group", 0, "`number` of the raft group; only its clients are disconnected")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		request, answer := object{}, object{}
+		if c.Flags().Changed("group") {
+			request["group"] = *group
+		}
 		if len(args) == 1 {
 			request["node"] = args[0]
 		}
@@ -150,7 +162,11 @@ func transferCommand() *cobra.Command {
 		if *asJSON {
 			return print(c.OutOrStdout(), true, []object{answer})
 		}
-		_, err := fmt.Fprintf(c.OutOrStdout(), "Node %s is the leader.\n", terminal.Safe(answer.text("leader")))
+		of := ""
+		if answer.at("group") != nil {
+			of = fmt.Sprintf(" of group %.0f", answer.number("group"))
+		}
+		_, err := fmt.Fprintf(c.OutOrStdout(), "Node %s is the leader%s.\n", terminal.Safe(answer.text("leader")), of)
 		return err
 	})
 }

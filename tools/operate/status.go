@@ -73,8 +73,12 @@ func clusterSummary(overview object) string {
 	if overview.at("millrace_cluster") == nil {
 		return ""
 	}
-	return fmt.Sprintf("leader %s; %.0f of %.0f nodes are up, %.0f may fail", terminal.Safe(overview.text("millrace_cluster.leader")),
-		overview.number("millrace_cluster.running"), overview.number("millrace_cluster.nodes"), overview.number("millrace_cluster.may_fail"))
+	lead := "leader " + terminal.Safe(overview.text("millrace_cluster.leader"))
+	if groups := overview.number("millrace_cluster.groups"); groups > 1 {
+		lead = count(int(groups), "group")
+	}
+	return fmt.Sprintf("%s; %.0f of %.0f nodes are up, %.0f may fail", lead,
+		overview.number("millrace_cluster.running"), overview.number("millrace_cluster.nodes"), max(0, overview.number("millrace_cluster.may_fail")))
 }
 
 func findingsText(findings []object, t terminal.Terminal) string {

@@ -12,7 +12,8 @@ import (
 
 func vhostCommands() []*cobra.Command {
 	return []*cobra.Command{
-		listerOf("ls", "list virtual hosts", listVHosts, text("NAME", "name"), number("READY", "messages_ready"), number("UNACKED", "messages_unacknowledged"),
+		listerOf("ls", "list virtual hosts", listVHosts, text("NAME", "name"), optional(text("GROUP", "group")),
+			number("READY", "messages_ready"), number("UNACKED", "messages_unacknowledged"),
 			text("DEFAULT TYPE", "default_queue_type"), text("DESCRIPTION", "description")),
 		vhostAdd(), vhostTrace(), vhostDelete(),
 	}
@@ -34,6 +35,7 @@ func vhostAdd() *cobra.Command {
 		Example: "\n  millrace vhost add shop --description 'Orders and billing'",
 	}
 	description := c.Flags().String("description", "", "description shown in lists")
+	group := c.Flags().Int("group", 0, "`number` of the raft group that keeps the virtual host for good; by default the emptiest")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		at, next := path("vhosts", args[0]), object{}
 		previous, err := a.find(ctx, at)
@@ -43,10 +45,13 @@ func vhostAdd() *cobra.Command {
 		if c.Flags().Changed("description") {
 			next["description"] = *description
 		}
+		if c.Flags().Changed("group") {
+			next["group"] = *group
+		}
 		if err := a.do(ctx, http.MethodPut, at, next, nil); err != nil {
 			return err
 		}
-		if previous != nil && len(next) == 0 {
+		if previous != nil && next["description"] == nil {
 			note(c, "Virtual host %q already exists.", args[0])
 		} else {
 			reportReplaced(c, fmt.Sprintf("the description of virtual host %q", args[0]), previous, next, "description")

@@ -88,10 +88,10 @@ interface Props {
 export function Frame({ user, tags, fault, onLogOut }: Props) {
   const route = useRoute();
   const [chosen, choose] = useState(localStorage.getItem(vhostKey) ?? '');
-  const overview = useLive<Overview>('/api/overview').body;
+  const { body: overview, missing } = useLive<Overview>('/api/overview');
   const hosts = useLive<VHost[]>('/api/vhosts?columns=name').body?.map((host) => host.name) ?? [];
   const vhost = hosts.includes(chosen) ? chosen : '';
-  const scope: Scope = { user, tags, vhost, hosts };
+  const scope: Scope = { user, tags, vhost, hosts, groups: overview?.millrace_cluster?.groups ?? 1 };
   const place = placeOf(route);
   const titleOf = (p: Place) => (p.name === 'nodes' && overview?.millrace_cluster ? 'Cluster' : p.title);
   const title = place ? titleOf(place) : '';
@@ -164,6 +164,11 @@ export function Frame({ user, tags, fault, onLogOut }: Props) {
             </button>
           </div>
         </header>
+        {missing && (
+          <p class="fault" role="alert">
+            No answer from {missing.length > 1 ? 'groups' : 'group'} {missing.join(', ')}. Lists and totals are incomplete.
+          </p>
+        )}
         <main id="content" tabIndex={-1}>
           {!place && <Empty>Page not found.</Empty>}
           {place &&

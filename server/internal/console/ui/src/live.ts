@@ -6,6 +6,7 @@ interface Answer {
   readers: Set<() => void>;
   body?: unknown;
   failure?: Failure;
+  missing?: number[] | undefined; // the raft groups that the body lacks
 }
 
 const answers = new Map<string, Answer>();
@@ -69,9 +70,10 @@ async function open(): Promise<void> {
 }
 
 function take(data: string, gets: string[]): void {
-  const event = JSON.parse(data) as { get: number; status: number; body: unknown };
+  const event = JSON.parse(data) as { get: number; status: number; body: unknown; missing_groups?: number[] };
   const answer = answers.get(gets[event.get] ?? '');
   if (!answer) return;
+  answer.missing = event.missing_groups;
   if (event.status === 200) {
     answer.body = event.body;
     delete answer.failure;
@@ -98,6 +100,7 @@ function answerTo(get: string): Answer {
 export interface Live<T> {
   body: T | undefined;
   failure: Failure | undefined;
+  missing?: number[] | undefined;
 }
 
 /** useAllLive keeps the responses to GET requests up to date. Empty addresses are skipped. */
@@ -116,7 +119,7 @@ export function useAllLive<T>(gets: string[]): Live<T>[] {
   }, [gets.join('\n')]);
   return gets.map((get) => {
     const answer = answers.get(get);
-    return { body: answer?.body as T | undefined, failure: answer?.failure };
+    return { body: answer?.body as T | undefined, failure: answer?.failure, missing: answer?.missing };
   });
 }
 

@@ -22,6 +22,7 @@ export interface LogRecord {
   body?: string;
   body_base64?: string;
   change?: Record<string, unknown>;
+  group?: number; // in a search of several raft groups
 }
 
 /** linesOf yields the objects of a JSON lines response. It throws if the last line reports an error. */

@@ -8,9 +8,10 @@ export interface Scope {
   tags: string[];
   vhost: string; // empty for all virtual hosts
   hosts: string[];
+  groups: number; // raft groups, as far as the user can tell
 }
 
-export const ScopeContext = createContext<Scope>({ user: '', tags: [], vhost: '', hosts: [] });
+export const ScopeContext = createContext<Scope>({ user: '', tags: [], vhost: '', hosts: [], groups: 1 });
 export const useScope = () => useContext(ScopeContext);
 
 const any = (scope: Scope, ...tags: string[]) => tags.some((tag) => scope.tags.includes(tag));

@@ -31,7 +31,7 @@ export interface Overview {
   queue_totals: Totals;
   object_totals: { connections: number; channels: number; queues: number; exchanges: number; consumers: number };
   listeners?: { protocol: string; ip_address: string; port: number; tls: boolean }[];
-  millrace_cluster?: { leader: string; nodes: number; running: number; may_fail: number };
+  millrace_cluster?: { leader: string; nodes: number; running: number; may_fail: number; groups?: number };
 }
 
 export type Role = 'leader' | 'follower' | 'learner' | 'joining';
@@ -46,6 +46,15 @@ export interface ClusterStatus {
   may_fail: number;
   waiting?: string;
   members: Member[];
+  groups?: Group[]; // only if there are several
+}
+
+export interface Group {
+  group: number;
+  leader: string;
+  may_fail: number;
+  members: Member[];
+  vhosts: string[];
 }
 
 export interface Member {
@@ -333,6 +342,7 @@ export interface Policy {
 export interface VHost extends Totals {
   name: string;
   description: string;
+  group?: number;
   message_stats: Stats;
 }
 

@@ -48,13 +48,17 @@ interface Bar {
 
 export function LogPage() {
   const { query } = useRoute();
-  const { vhost } = useScope();
+  const { vhost: picked, groups } = useScope();
+  // Each raft group has a log. A link names its group, or a virtual host in it.
+  const group = groups > 1 ? (query.get('group') ?? '') : '';
+  const vhost = group ? '' : (groups > 1 && query.get('vhost')) || picked;
+  const log: Record<string, string> = groups > 1 ? { group, vhost } : {};
   const asked: Record<string, string> = { since: query.get('since') ?? '10m', kind: query.get('kind') ?? 'publish', vhost };
   for (const name of filters) asked[name] = query.get(name) ?? '';
   const flags = Object.fromEntries(Object.entries(asked).map(([name, value]) => [name, value === all ? '' : value]));
   if (asked.kind === 'unroutable') Object.assign(flags, { kind: 'publish', unroutable: 'true' });
-  const { body: newest, fault } = useLog<LogRecord>('tail', { ...flags, lines: `${mostFound}` });
-  const stat = useLog<Bar & { records: number }>('stat', { ...flags, by: 'time' }).body;
+  const { body: newest, fault } = useLog<LogRecord>('tail', { ...flags, group, lines: `${mostFound}` });
+  const stat = useLog<Bar & { records: number }>('stat', { ...flags, group, by: 'time' }).body;
   const records = newest?.toReversed();
   const total = stat?.[0]?.records ?? records?.length ?? 0;
   const [doing, open] = useState<'publish' | 'replay' | 'rescue'>();
@@ -62,12 +66,31 @@ export function LogPage() {
   const choose = (record: number) => setQuery({ record: `${record}` });
   const listed = records?.find(({ lsn }) => lsn === chosen);
   // A link may name a record that is not in the list.
-  const linked = useLog<LogRecord>('cat', chosen > 0 && !listed ? { from: `${chosen}`, to: `${chosen}` } : undefined).body;
+  const linked = useLog<LogRecord>(
+    'cat',
+    chosen > 0 && !listed ? { ...log, from: `${chosen}`, to: `${chosen}` } : undefined,
+  ).body;
   const shown = listed ?? linked?.[0];
   const text = asked.where || asked.body;
   return (
     <>
-      <Head title="Log" />
+      <Head title="Log">
+        {groups > 1 && (
+          <select
+            class="pick"
+            aria-label="Group"
+            value={group || (vhost ? '' : '0')}
+            onChange={(event) => setQuery({ group: event.currentTarget.value, record: '' })}
+          >
+            {vhost && <option value="">Group of {visible(vhost)}</option>}
+            {Array.from({ length: groups }, (_, n) => (
+              <option key={n} value={n}>
+                Group {n}
+              </option>
+            ))}
+          </select>
+        )}
+      </Head>
       <Filters asked={asked} />
       <div class="grid two">
         <Panel
@@ -123,7 +146,7 @@ export function LogPage() {
             {shown && shown.kind !== 'publish' && shown.step !== 'held' ? (
               <pre>{visible(JSON.stringify(shown.change ?? shown, null, 2)).replaceAll('␊', '\n')}</pre>
             ) : (
-              <Journey of={chosen} onRecord={choose} />
+              <Journey of={chosen} log={log} onRecord={choose} />
             )}
             {(shown?.kind === 'publish' || shown?.step === 'held') && <Content of={messageOf(shown)} />}
           </Panel>

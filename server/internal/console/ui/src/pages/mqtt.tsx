@@ -118,7 +118,14 @@ const lists: Record<string, { title: string; fields: string; columns: Column<Row
       { title: 'Size', num: true, wide: true, width: 100, cell: (row) => size(row.bytes) },
       { title: 'QoS', num: true, width: 56, wide: true, sort: 'qos', cell: (row) => row.qos },
       { title: 'Published', num: true, width: 140, extra: true, sort: 'published_at', cell: (row) => dateTime(row.published_at) },
-      { title: 'Record', num: true, extra: true, width: 130, sort: 'record', cell: (row) => <RecordLink of={row.record} /> },
+      {
+        title: 'Record',
+        num: true,
+        extra: true,
+        width: 130,
+        sort: 'record',
+        cell: (row) => <RecordLink of={row.record} vhost={row.vhost} />,
+      },
     ],
   },
 };
@@ -156,8 +163,10 @@ function PayloadDialog({ of: { vhost, topic }, onClose }: { of: Row; onClose: ()
   );
 }
 
-function RecordLink({ of }: { of: number }) {
-  return mayReadLog(useScope()) ? <a href={`${href('log')}?record=${of}`}>{count(of)}</a> : count(of);
+function RecordLink({ of, vhost }: { of: number; vhost: string }) {
+  const scope = useScope();
+  const inGroup = scope.groups > 1 ? `&vhost=${encodeURIComponent(vhost)}` : '';
+  return mayReadLog(scope) ? <a href={`${href('log')}?record=${of}${inGroup}`}>{count(of)}</a> : count(of);
 }
 
 /** remove deletes the rows of a list that a query selects, and returns the notice to show. */

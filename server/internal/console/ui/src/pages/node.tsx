@@ -76,8 +76,10 @@ function Broker({ node, overview }: { node: Node; overview: Overview }) {
 }
 
 function VirtualHosts() {
-  const may = mayAdminister(useScope());
-  const { body: hosts } = useLive<VHost[]>('/api/vhosts?columns=name,description,messages');
+  const scope = useScope();
+  const may = mayAdminister(scope);
+  const groups = Array.from({ length: scope.groups }, (_, group) => `${group}`);
+  const { body: hosts } = useLive<VHost[]>('/api/vhosts?columns=name,description,messages,group');
   const [creating, setCreating] = useState(false);
   const [deleting, setDeleting] = useState('');
   return (
@@ -105,7 +107,12 @@ function VirtualHosts() {
             wide: true,
             cell: ({ description }) => <Name of={description} empty="" />,
           },
-          { title: 'Messages', num: true, cell: ({ messages }) => counted(messages, 'message') },
+          ...(groups.length > 1 ? [{ title: 'Group', cell: ({ group }: VHost) => `group ${group}` }] : []),
+          {
+            title: 'Messages',
+            num: true,
+            cell: ({ messages }) => (messages === undefined ? 'unavailable' : counted(messages, 'message')),
+          },
           {
             title: 'Actions',
             num: true,
@@ -123,13 +130,19 @@ function VirtualHosts() {
           title="New virtual host"
           submit="Create"
           onClose={() => setCreating(false)}
-          act={async ({ name = '', description }) => {
-            await create(`/api/vhosts${path(name)}`, `Virtual host "${name}"`, { description });
+          act={async ({ name = '', description, group }) => {
+            await create(`/api/vhosts${path(name)}`, `Virtual host "${name}"`, {
+              description,
+              group: group ? Number(group) : undefined,
+            });
             return 'Virtual host created. You have full permissions in it.';
           }}
         >
           <Field label="Name" name="name" required />
           <Field label="Description" name="description" />
+          {groups.length > 1 && (
+            <Field label="Group" name="group" options={[['', 'The emptiest'], ...groups]} hint="It cannot be changed later." />
+          )}
         </Dialog>
       )}
       {deleting && (

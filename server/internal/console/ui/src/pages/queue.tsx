@@ -88,7 +88,16 @@ function QueueNow({ vhost, name, history }: Props & { history: History }) {
           {queue && waitingIn(queue) > 0 && <Waiting address={address} queue={queue} />}
         </div>
         <div class="grid">
-          <Panel title="Now" note={readsLog && <a href={`${href('log')}?queue=${encodeURIComponent(name)}`}>Show in the log</a>}>
+          <Panel
+            title="Now"
+            note={
+              readsLog && (
+                <a href={`${href('log')}?queue=${encodeURIComponent(name)}&vhost=${encodeURIComponent(vhost)}`}>
+                  Show in the log
+                </a>
+              )
+            }
+          >
             {queue ? <p class="depth">{depthOf(queue)}</p> : <Empty>Loading…</Empty>}
             {queue && <Facts of={factsOf(queue)} />}
           </Panel>

@@ -29,10 +29,11 @@ interface Result extends LogRecord {
 }
 
 /** Line is a line of /api/search. Only administrators get `searched`, and `next` before the end. */
-type Line =
+type Line = { resume?: string } & (
   | Result
   | { kind: 'progress'; percent: number; searched?: number; next?: number }
-  | { kind: 'end'; searched?: number; next?: number };
+  | { kind: 'end'; searched?: number; next?: number }
+);
 
 interface State {
   status: 'running' | 'stopped' | 'limited' | 'complete' | 'failed';
@@ -40,6 +41,7 @@ interface State {
   percent?: number | undefined; // undefined until the broker has started the search
   searched?: number | undefined;
   next?: number | undefined; // the record to resume from
+  cursor?: string | undefined; // takes the place of next in a search of several raft groups
   resumed?: boolean;
   fault?: string;
 }
@@ -60,15 +62,16 @@ const fieldNames: Record<string, string> = {
 export const searchFor = (query: Record<string, string>): string =>
   `${href('search')}?${new URLSearchParams(Object.entries(query).filter(([, value]) => value))}`;
 
-function advance(state: State, line: Line): State {
+function advance(earlier: State, line: Line): State {
+  const state = { ...earlier, cursor: line.resume };
   const before = (record: number | undefined) => (record && state.next ? Math.min(record, state.next) : (record ?? state.next));
   switch (line.kind) {
     case 'publish':
-      return { ...state, results: [...state.results, line], next: before(line.lsn - 1) };
+      return { ...state, results: [...state.results, line], next: line.group === undefined ? before(line.lsn - 1) : undefined };
     case 'progress':
       return { ...state, percent: line.percent, searched: line.searched, next: before(line.next) };
     case 'end':
-      return { ...state, status: line.next ? 'limited' : 'complete', searched: line.searched, next: line.next };
+      return { ...state, status: line.next || line.resume ? 'limited' : 'complete', searched: line.searched, next: line.next };
   }
 }
 
@@ -79,10 +82,17 @@ function useSearch(query: string) {
   const run = async (from: State) => {
     const mine = new AbortController();
     running.current = mine;
-    let now: State = { status: 'running', results: from.results, next: from.next, resumed: from.next !== undefined };
+    let now: State = {
+      status: 'running',
+      results: from.results,
+      next: from.next,
+      cursor: from.cursor,
+      resumed: (from.cursor ?? from.next) !== undefined,
+    };
     setState(now);
     try {
-      const response = await request('GET', `/api/search?${query}${now.next ? `&to=${now.next}` : ''}`, { signal: mine.signal });
+      const rest = now.cursor ? `&resume=${now.cursor}` : now.next ? `&to=${now.next}` : '';
+      const response = await request('GET', `/api/search?${query}${rest}`, { signal: mine.signal });
       for await (const line of linesOf<Line>(response)) {
         now = advance(now, line);
         setState(now);
@@ -148,7 +158,7 @@ export function SearchPage() {
           word; use "double quotes" for a phrase.
         </p>
       </form>
-      {filters.text && <Results key={`${round} ${asked}`} query={asked} chosen={Number(value('record'))} />}
+      {filters.text && <Results key={`${round} ${asked}`} query={asked} chosen={value('record')} />}
     </>
   );
 }
@@ -161,11 +171,14 @@ function summary({ status, results, percent, searched, resumed }: State): string
   return status === 'complete' && searched !== undefined && !resumed ? `${found}, ${count(searched)} searched` : found;
 }
 
-function Results({ query, chosen }: { query: string; chosen: number }) {
+/** idOf includes the raft group, since each numbers its own records. */
+const idOf = ({ group, lsn }: Result) => (group === undefined ? `${lsn}` : `${group}:${lsn}`);
+
+function Results({ query, chosen }: { query: string; chosen: string }) {
   const search = useSearch(query);
   const { status, results } = search;
   const shown =
-    results.find(({ lsn }) => lsn === chosen) ?? (status === 'complete' && results.length === 1 ? results[0] : undefined);
+    results.find((result) => idOf(result) === chosen) ?? (status === 'complete' && results.length === 1 ? results[0] : undefined);
   return (
     <div class={shown ? 'grid two' : 'grid'}>
       <Panel
@@ -186,26 +199,31 @@ function Results({ query, chosen }: { query: string; chosen: number }) {
         {status === 'complete' && results.length === 0 && (
           <Empty>No message matches. Consumed messages can be found only while the log retains them.</Empty>
         )}
-        {results.length > 0 && <ResultRows of={results} chosen={shown?.lsn ?? 0} />}
+        {results.length > 0 && <ResultRows of={results} chosen={shown ? idOf(shown) : ''} />}
       </Panel>
       {shown && <Details of={shown} />}
     </div>
   );
 }
 
-function ResultRows({ of, chosen }: { of: Result[]; chosen: number }) {
+function ResultRows({ of, chosen }: { of: Result[]; chosen: string }) {
   return (
     <Rows
       label="Results"
       of={of}
-      id={({ lsn }) => lsn}
-      chosen={({ lsn }) => lsn === chosen}
+      id={idOf}
+      chosen={(result) => idOf(result) === chosen}
       columns={[
         {
           title: 'Published',
-          cell: ({ lsn, time }) => (
-            <button type="button" class="link" aria-current={lsn === chosen} onClick={() => setQuery({ record: `${lsn}` })}>
-              {timeOf(time)}
+          cell: (result) => (
+            <button
+              type="button"
+              class="link"
+              aria-current={idOf(result) === chosen}
+              onClick={() => setQuery({ record: idOf(result) })}
+            >
+              {timeOf(result.time)}
             </button>
           ),
         },
@@ -243,13 +261,14 @@ function ResultRows({ of, chosen }: { of: Result[]; chosen: number }) {
 /** Details shows a message, and to administrators what happened to it. */
 function Details({ of }: { of: Result }) {
   const scope = useScope();
-  const inLog = (record: number) => `${href('log')}?${new URLSearchParams({ record: `${record}` })}`;
+  const log: Record<string, string> = scope.groups > 1 ? { vhost: of.vhost ?? '' } : {};
+  const inLog = (record: number) => `${href('log')}?${new URLSearchParams({ ...log, record: `${record}` })}`;
   return (
     <Panel title="Message" note={mayReadLog(scope) && <a href={inLog(of.lsn)}>Open in the log</a>}>
       <p class="hint">
         Virtual host <Name of={of.vhost ?? ''} />, routing key <Name of={of.routing_key ?? ''} mono />
       </p>
-      {mayReadLog(scope) && <Journey of={of.lsn} onRecord={(record) => go(inLog(record))} />}
+      {mayReadLog(scope) && <Journey of={of.lsn} log={log} onRecord={(record) => go(inLog(record))} />}
       <Content of={messageOf(of)} />
       {of.body_truncated && <p class="hint">Search results show the first 4 KiB of a body.</p>}
     </Panel>

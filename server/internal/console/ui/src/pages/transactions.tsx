@@ -93,7 +93,7 @@ function List({ address }: { address: string }) {
           stacks
           label="Prepared transactions"
           of={page.items}
-          id={({ record }) => record}
+          id={({ vhost, record }) => `${record} ${vhost}`}
           columns={[
             {
               title: 'Record',

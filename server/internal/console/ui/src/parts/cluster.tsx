@@ -1,6 +1,6 @@
 import { count, counted, size } from '../format';
 import { usePolled } from '../poll';
-import type { ClusterStatus, Member } from '../types';
+import type { ClusterStatus, Group, Member } from '../types';
 import { Chip, Panel } from './panel';
 import { Rows } from './rows';
 import { Name, visible } from './text';
@@ -45,10 +45,31 @@ export function ClusterPanel() {
           },
         ]}
       />
+      {status.groups && <Placement of={status.groups} />}
       <p class="text">
         Reported by node {visible(status.node)}, term {count(status.term)}. {visible(fault || (status.waiting ?? ''))}
       </p>
     </Panel>
+  );
+}
+
+/** Placement lists the raft groups. */
+function Placement({ of }: { of: Group[] }) {
+  const replica = ({ name, up, role }: Member) => (up && role !== 'learner' ? name : `${name} (${up ? role : 'down'})`);
+  return (
+    <Rows
+      stacks
+      label="Groups"
+      of={of}
+      id={({ group }) => group}
+      columns={[
+        { title: 'Group', class: 'name', cell: ({ group }) => `Group ${group}` },
+        { title: 'Leader', cell: ({ leader }) => visible(leader) || '–' },
+        { title: 'Replicas', cell: ({ members }) => visible((members ?? []).map(replica).join(', ')) },
+        { title: 'Virtual hosts', class: 'several', clip: true, cell: ({ vhosts }) => visible(vhosts.join(', ')) },
+        { title: 'State', cell: ({ may_fail }) => <MayFail nodes={may_fail} /> },
+      ]}
+    />
   );
 }
 

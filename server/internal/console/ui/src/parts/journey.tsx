@@ -81,9 +81,9 @@ const steps: typeof happenings = {
   rollback: ['rolled back', 'bad'],
 };
 
-/** Journey shows what happened to a message, including its dead letters. */
-export function Journey({ of, onRecord }: { of: number; onRecord: (record: number) => void }) {
-  const { body: lines, fault } = useLog<Line>('explain', { record: `${of}`, follow: 'true' });
+/** Journey shows what happened to a message, including its dead letters. log selects the raft group. */
+export function Journey({ of, log, onRecord }: { of: number; log: Record<string, string>; onRecord: (record: number) => void }) {
+  const { body: lines, fault } = useLog<Line>('explain', { ...log, record: `${of}`, follow: 'true' });
   if (fault) return <p class="fault">{fault}</p>;
   if (!lines) return <Empty>Reading the log…</Empty>;
   return <ol class="journey">{lines.map((line, i) => stopOf(line, i, onRecord))}</ol>;

@@ -1,6 +1,7 @@
 import { useState } from 'preact/hooks';
 import { count, counted, size } from '../format';
 import { timeOf, useLog } from '../log';
+import { useScope } from '../scope';
 import { Panel } from './panel';
 
 /** File is a line of 'millrace log ls'. The byte counts by use need a read of the whole log, so --quick omits them. */
@@ -20,8 +21,10 @@ const sum = (files: File[], of: (file: File) => number | undefined) => files.red
 /** LogFiles shows the files of the log, oldest first, and on request how their space is used. */
 export function LogFiles() {
   const [asked, ask] = useState(false);
-  const quick = useLog<File>('ls', { quick: 'true' });
-  const whole = useLog<File>('ls', asked ? { quick: 'false' } : undefined);
+  const { groups, vhost } = useScope();
+  const log = { vhost: groups > 1 ? vhost : '' }; // selects the raft group
+  const quick = useLog<File>('ls', { ...log, quick: 'true' });
+  const whole = useLog<File>('ls', asked ? { ...log, quick: 'false' } : undefined);
   const files = whole.body ?? quick.body ?? [];
   const fault = whole.fault || quick.fault;
   const known = files.some((file) => file.live_bytes !== undefined);

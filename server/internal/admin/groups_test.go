@@ -1,0 +1,171 @@
+package admin_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/metrics"
+)
+
+// fakeGroups has a broker for each group. Each knows only its own virtual hosts.
+type fakeGroups struct {
+	of     []*fixture
+	down   [3]atomic.Bool
+	asking sync.RWMutex // held for reading by the requests in progress
+	closed bool
+}
+
+func (g *fakeGroups) Count() int { return len(g.of) }
+
+func (g *fakeGroups) Ask(w http.ResponseWriter, r *http.Request, group int, _ bool) {
+	g.asking.RLock()
+	defer g.asking.RUnlock()
+	if !g.closed && !g.down[group].Load() {
+		g.of[group].api.ServeHTTP(w, admin.AsPart(r))
+	}
+}
+
+// newGroups spreads six virtual hosts over three groups. whole is one broker with all of them.
+func newGroups(t *testing.T) (g *fakeGroups, whole *fixture) {
+	g, whole = &fakeGroups{of: []*fixture{newFixture(t), newFixture(t), newFixture(t)}}, newFixture(t)
+	for _, f := range append(g.of, whole) {
+		f.want(http.StatusNoContent, "DELETE", "/api/vhosts/%2F", "")
+		f.addUser("tenant", []string{"management"})
+	}
+	for i, vhost := range []string{"a", "b", "c", "d", "e", "f"} {
+		for _, f := range []*fixture{g.of[i%3], whole} {
+			f.want(http.StatusCreated, "PUT", "/api/vhosts/"+vhost, "")
+			f.want(http.StatusCreated, "PUT", "/api/policies/"+vhost+"/p", `{"pattern":"x","definition":{"max-length":1}}`)
+			for n := range 3 {
+				f.want(http.StatusCreated, "PUT", fmt.Sprintf("/api/queues/%s/q%d", vhost, n), fmt.Sprintf(`{"arguments":{"x-max-length":%d}}`, 5+i*n%7))
+			}
+			f.want(http.StatusOK, "POST", "/api/exchanges/"+vhost+"/amq.default/publish", `{"properties":{},"routing_key":"q1","payload":"m","payload_encoding":"string"}`)
+			if i == 1 || i == 5 {
+				f.want(http.StatusCreated, "PUT", "/api/permissions/"+vhost+"/tenant", `{"configure":"","write":"","read":""}`)
+			}
+		}
+	}
+	for group, f := range g.of {
+		cfg := f.api.Config
+		cfg.Groups, cfg.Group = g, group
+		cfg.LogTool = func(_ context.Context, out io.Writer, args ...string) error {
+			_, err := fmt.Fprintf(out, "{\"kind\":\"publish\",\"lsn\":9,\"args\":%q}\n{\"kind\":\"end\"}\n", args[1])
+			return err
+		}
+		f.api = admin.New(cfg)
+		f.handler = f.api
+	}
+	t.Cleanup(func() {
+		g.asking.Lock()
+		defer g.asking.Unlock()
+		g.closed = true
+	})
+	return g, whole
+}
+
+func TestSeveralGroups(t *testing.T) {
+	g, whole := newGroups(t)
+	f := g.of[0]
+
+	t.Run("answers equal those of one broker", func(t *testing.T) {
+		const queues = "/api/queues?columns=vhost,name,messages&"
+		for _, user := range []string{"tenant", "guest"} {
+			f.user, whole.user = user, user
+			for _, path := range []string{
+				queues, queues + "sort_reverse=true", queues + "sort=name", queues + "sort=arguments.x-max-length&sort_reverse=true",
+				queues + "page=2&page_size=4&sort=messages", queues + "page=1&name=q2", queues + "page=3&page_size=7", queues + "page=9",
+				queues + "page=x", queues + "name=(&use_regex=true", queues + "page=1&name=none", "/api/bindings", "/api/policies",
+				"/api/exchanges?columns=vhost,name", "/api/connections", "/api/connections/none", "/api/transactions", "/api/charts?age=0",
+				"/api/overview?columns=object_totals,queue_totals.messages,message_stats.publish", "/api/health/checks/alarms",
+				"/api/health/checks/below-node-connection-limit", "/api/nodes?columns=name",
+			} {
+				got, want := f.ask("GET", path, ""), whole.ask("GET", path, "")
+				if got.Code != want.Code || got.Body.String() != want.Body.String() || got.Header().Get(admin.MissingHeader) != "" {
+					t.Errorf("%s, GET %s:\n got %d %.600s\nwant %d %.600s", user, path, got.Code, got.Body, want.Code, want.Body)
+				}
+			}
+		}
+		f.wantText(200, "/api/charts", `"ready":[`)
+		f.wantText(200, "/api/definitions", `"group":0`, `"vhost":"d"`)
+		f.wantText(200, "/api/search?text=m", `"args":"--group=1"`, `"group":2`, `"found":3`)
+		f.want(http.StatusNoContent, "DELETE", "/api/connections/username/tenant", "")
+		f.want(http.StatusBadRequest, "PUT", "/api/vhosts/a", `{"group":1}`)
+		f.want(http.StatusBadRequest, "PUT", "/api/vhosts/new", `{"group":3}`)
+	})
+
+	t.Run("a login counts once", func(t *testing.T) {
+		attempts := func() (n uint64) {
+			for _, f := range g.of {
+				for _, c := range f.broker.LoginCounts() {
+					n += c.Attempted()
+				}
+			}
+			return n
+		}
+		before := attempts()
+		f.user = "nobody"
+		f.wantText(401, "/api/queues")
+		f.user = "guest"
+		if f.wantText(200, "/api/queues"); attempts() != before+2 {
+			t.Errorf("two requests count as %d logins", attempts()-before)
+		}
+	})
+
+	t.Run("a missing group is named", func(t *testing.T) {
+		g.down[1].Store(true)
+		for _, path := range []string{"/api/queues", "/api/overview", "/api/attention", "/api/transactions", "/api/charts", "/api/vhosts"} {
+			if w := f.ask("GET", path, ""); w.Code != 200 || w.Header().Get(admin.MissingHeader) != "1" || strings.Contains(w.Body.String(), `"vhost":"b"`) {
+				t.Errorf("GET %s: %d %v %.300s", path, w.Code, w.Header(), w.Body)
+			}
+		}
+		f.wantText(200, "/api/attention", `"kind":"group-missing"`)
+		f.wantText(503, "/api/definitions", "group 1 has no leader")
+		f.wantText(200, "/api/search?text=m", `"missing_groups":[1]`, `"resume":"1:0"`)
+
+		server := httptest.NewServer(f.api)
+		defer server.Close()
+		answer, err := http.Get(strings.Replace(server.URL, "//", "//guest:guest@", 1) + "/api/live?get=/api/queues")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer answer.Body.Close()
+		if event, _ := bufio.NewReader(answer.Body).ReadString('\n'); !strings.Contains(event, `"vhost":"f"`) || !strings.Contains(event, `"missing_groups":[1]`) {
+			t.Errorf("event %.300s", event)
+		}
+	})
+
+	t.Run("a page of metrics has each series once", func(t *testing.T) {
+		var pages []*metrics.Handler
+		for group, f := range g.of {
+			pages = append(pages, metrics.New(metrics.Config{
+				Broker: f.broker, Monitor: f.api.Monitor, MQTT: func() metrics.MQTT { return metrics.MQTT{} }, Groups: g.Count, Group: group,
+				WithOthers: func(_ http.ResponseWriter, _ *http.Request, write func([]*metrics.Handler)) { write(pages[1:]) },
+			}))
+		}
+		for path, want := range map[string]string{
+			"/metrics": `rabbitmq_queues{raft_group="2"} 6`, "/metrics/per-object": `rabbitmq_queue_messages{vhost="e",queue="q1"} 1`,
+			"/metrics/detailed?family=node_metrics&family=queue_coarse_metrics": `rabbitmq_detailed_process_max_fds `,
+		} {
+			w := httptest.NewRecorder()
+			pages[0].ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+			var names []string
+			for line := range strings.Lines(w.Body.String()) {
+				names = append(names, line[:strings.LastIndex(line, " ")])
+			}
+			slices.Sort(names)
+			if n := len(names); len(slices.Compact(names)) != n || !strings.Contains(w.Body.String(), want) {
+				t.Errorf("%s has duplicates, or lacks %s", path, want)
+			}
+		}
+	})
+}
