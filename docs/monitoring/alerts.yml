@@ -182,12 +182,28 @@ groups:
   - name: millrace-cluster
     rules:
       - alert: MillraceNoLeader
-        expr: millrace_cluster_has_leader{job="millrace"} == 0
+        expr: millrace_cluster_has_leader{job="millrace"} == 0 unless on (job, instance) millrace_group_has_leader{job="millrace"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader and cannot serve clients"
           description: Start the other nodes, or repair the network. 'millrace cluster status' on this node shows what it is waiting for.
+
+      - alert: MillraceGroupNoLeader
+        expr: millrace_group_has_leader{job="millrace"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader of group {{ $labels.raft_group }}, so its virtual hosts are unavailable"
+          description: Start the nodes that have its replicas, or repair the network. 'millrace cluster status' lists them.
+
+      - alert: MillraceGroupLagging
+        expr: millrace_group_member_caught_up{job="millrace",raft_group!="0"} == 0 and millrace_group_member_up{job="millrace"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.member }} is falling behind the leader of group {{ $labels.raft_group }}"
+          description: Check its disk and its network.
 
       - alert: MillraceNoRedundancy
         expr: millrace_cluster_may_fail{job="millrace"} == 0 and on (job, instance) millrace_cluster_role{job="millrace",role="leader"} == 1

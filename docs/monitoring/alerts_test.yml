@@ -183,3 +183,19 @@ tests:
           - {labels: '{alertname="MillraceNodeDiskFull",instance="b"}', value: 1}
           - {labels: '{alertname="MillraceLeaderChanges",instance="a"}', value: 1}
           - {labels: '{alertname="MillraceSettingsDiffer",instance="a",member="b"}', value: 1}
+
+  # Group 0 has no leader. Node a leads group 1, in which b falls behind.
+  - name: several groups
+    interval: 1m
+    input_series:
+      - {series: 'millrace_cluster_has_leader{job="millrace",instance="a"}', values: '0x20'}
+      - {series: 'millrace_group_has_leader{job="millrace",instance="a",raft_group="0"}', values: '0x20'}
+      - {series: 'millrace_group_has_leader{job="millrace",instance="a",raft_group="1"}', values: '1x20'}
+      - {series: 'millrace_group_member_up{job="millrace",instance="a",raft_group="1",member="b"}', values: '1x20'}
+      - {series: 'millrace_group_member_caught_up{job="millrace",instance="a",raft_group="1",member="b"}', values: '0x20'}
+    promql_expr_test:
+      - expr: count by (alertname, raft_group) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="MillraceGroupNoLeader",raft_group="0"}', value: 1}
+          - {labels: '{alertname="MillraceGroupLagging",raft_group="1"}', value: 1}
