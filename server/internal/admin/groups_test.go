@@ -3,6 +3,7 @@ package admin_test
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,11 +14,15 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/admin"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 )
 
-// fakeGroups has a broker for each group. Each knows only its own virtual hosts.
+// fakeGroups has a broker for each group.
 type fakeGroups struct {
 	of     []*fixture
 	down   [3]atomic.Bool
@@ -35,26 +40,60 @@ func (g *fakeGroups) Ask(w http.ResponseWriter, r *http.Request, group int, _ bo
 	}
 }
 
+// linkedGroup copies the directory to the other brokers.
+type linkedGroup struct {
+	*fakeGroups
+	own int
+}
+
+func (g linkedGroup) Own() int { return g.own }
+
+func (g linkedGroup) Forward(by access.Author, changes []access.Change) error {
+	return g.of[0].broker.ChangeAccessBy(by, changes...)
+}
+
+func (g linkedGroup) Spread(s *access.State, lsn segment.LSN) error {
+	s, err := s.With(access.NoteDirectory{Revision: access.Revision{Cluster: "id", Record: uint64(lsn)}})
+	for i := 1; i < len(g.of) && err == nil; i++ {
+		err = g.of[i].broker.CopyDirectory(s)
+	}
+	return err
+}
+
+func (linkedGroup) Define(int, *definitions.Part) (definitions.Outcome, error) {
+	return definitions.Outcome{}, errors.ErrUnsupported
+}
+
 // newGroups spreads six virtual hosts over three groups. whole is one broker with all of them.
 func newGroups(t *testing.T) (g *fakeGroups, whole *fixture) {
-	g, whole = &fakeGroups{of: []*fixture{newFixture(t), newFixture(t), newFixture(t)}}, newFixture(t)
-	for _, f := range append(g.of, whole) {
+	g, whole = &fakeGroups{}, newFixture(t)
+	for group := range 3 {
+		g.of = append(g.of, newFixtureWith(t, broker.Config{Groups: linkedGroup{g, group}, NoFirstStart: group > 0}))
+	}
+	g.link(t)
+	for _, f := range []*fixture{g.of[0], whole} {
 		f.want(http.StatusNoContent, "DELETE", "/api/vhosts/%2F", "")
 		f.addUser("tenant", []string{"management"})
 	}
 	for i, vhost := range []string{"a", "b", "c", "d", "e", "f"} {
+		g.of[0].want(http.StatusCreated, "PUT", "/api/vhosts/"+vhost, fmt.Sprintf(`{"group":%d}`, i%3))
+		whole.want(http.StatusCreated, "PUT", "/api/vhosts/"+vhost, "")
 		for _, f := range []*fixture{g.of[i%3], whole} {
-			f.want(http.StatusCreated, "PUT", "/api/vhosts/"+vhost, "")
 			f.want(http.StatusCreated, "PUT", "/api/policies/"+vhost+"/p", `{"pattern":"x","definition":{"max-length":1}}`)
 			for n := range 3 {
 				f.want(http.StatusCreated, "PUT", fmt.Sprintf("/api/queues/%s/q%d", vhost, n), fmt.Sprintf(`{"arguments":{"x-max-length":%d}}`, 5+i*n%7))
 			}
 			f.want(http.StatusOK, "POST", "/api/exchanges/"+vhost+"/amq.default/publish", `{"properties":{},"routing_key":"q1","payload":"m","payload_encoding":"string"}`)
-			if i == 1 || i == 5 {
-				f.want(http.StatusCreated, "PUT", "/api/permissions/"+vhost+"/tenant", `{"configure":"","write":"","read":""}`)
-			}
 		}
 	}
+	for _, f := range []*fixture{g.of[0], whole} {
+		f.addUser("tenant", []string{"management"}, "b", "f")
+	}
+	return g, whole
+}
+
+// link gives each broker an API that knows the others.
+func (g *fakeGroups) link(t *testing.T) {
 	for group, f := range g.of {
 		cfg := f.api.Config
 		cfg.Groups, cfg.Group = g, group
@@ -70,7 +109,6 @@ func newGroups(t *testing.T) (g *fakeGroups, whole *fixture) {
 		defer g.asking.Unlock()
 		g.closed = true
 	})
-	return g, whole
 }
 
 func TestSeveralGroups(t *testing.T) {
@@ -87,7 +125,8 @@ func TestSeveralGroups(t *testing.T) {
 				queues + "page=x", queues + "name=(&use_regex=true", queues + "page=1&name=none", "/api/bindings", "/api/policies",
 				"/api/exchanges?columns=vhost,name", "/api/connections", "/api/connections/none", "/api/transactions", "/api/charts?age=0",
 				"/api/overview?columns=object_totals,queue_totals.messages,message_stats.publish", "/api/health/checks/alarms",
-				"/api/health/checks/below-node-connection-limit", "/api/nodes?columns=name",
+				"/api/health/checks/below-node-connection-limit", "/api/nodes?columns=name", "/api/vhosts?columns=name,messages",
+				"/api/vhosts?columns=name&sort_reverse=true&page=2&page_size=1",
 			} {
 				got, want := f.ask("GET", path, ""), whole.ask("GET", path, "")
 				if got.Code != want.Code || got.Body.String() != want.Body.String() || got.Header().Get(admin.MissingHeader) != "" {
@@ -96,7 +135,20 @@ func TestSeveralGroups(t *testing.T) {
 			}
 		}
 		f.wantText(200, "/api/charts", `"ready":[`)
-		f.wantText(200, "/api/definitions", `"group":0`, `"vhost":"d"`)
+		f.wantText(200, "/api/definitions", `"group":2`, `"vhost":"e"`)
+		f.wantText(503, "/api/queues/b", "other_group")
+		for path, want := range map[string]int{"/api/queues/c/q1": 2, "/api/log/tail?vhost=b": 1, "/api/search?vhost=e": 1} {
+			if got := admin.NewRouter().Group(httptest.NewRequest("GET", path, nil), f.broker.Access()); got != want {
+				t.Errorf("%s goes to group %d, want %d", path, got, want)
+			}
+		}
+		f.want(http.StatusCreated, "PUT", "/api/vhosts/placed", "")
+		f.want(http.StatusNoContent, "PUT", "/api/vhosts/b", `{"description":"changed"}`)
+		g.of[1].wantText(200, "/api/vhosts/b", `"group":1`, "changed", `"messages":1`)
+		g.of[1].want(http.StatusCreated, "PUT", "/api/parameters/federation-upstream/b/up", `{"value":{"uri":"amqp://"}}`)
+		if all := get[[]object](f, "/api/bridges"); len(all) != 1 {
+			t.Errorf("bridges %v", all)
+		}
 		f.wantText(200, "/api/search?text=m", `"args":"--group=1"`, `"group":2`, `"found":3`)
 		f.want(http.StatusNoContent, "DELETE", "/api/connections/username/tenant", "")
 		f.want(http.StatusBadRequest, "PUT", "/api/vhosts/a", `{"group":1}`)
@@ -128,19 +180,23 @@ func TestSeveralGroups(t *testing.T) {
 				t.Errorf("GET %s: %d %v %.300s", path, w.Code, w.Header(), w.Body)
 			}
 		}
+		f.wantText(200, "/api/vhosts?columns=name,messages", `{"messages":1,"name":"a"},{"name":"b"},{"messages":1,"name":"c"}`)
 		f.wantText(200, "/api/attention", `"kind":"group-missing"`)
 		f.wantText(503, "/api/definitions", "group 1 has no leader")
 		f.wantText(200, "/api/search?text=m", `"missing_groups":[1]`, `"resume":"1:0"`)
 
 		server := httptest.NewServer(f.api)
 		defer server.Close()
-		answer, err := http.Get(strings.Replace(server.URL, "//", "//guest:guest@", 1) + "/api/live?get=/api/queues")
+		answer, err := http.Get(strings.Replace(server.URL, "//", "//guest:guest@", 1) + "/api/live?get=/api/queues&get=/api/queues/c/q1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer answer.Body.Close()
-		if event, _ := bufio.NewReader(answer.Body).ReadString('\n'); !strings.Contains(event, `"vhost":"f"`) || !strings.Contains(event, `"missing_groups":[1]`) {
-			t.Errorf("event %.300s", event)
+		events := bufio.NewReader(answer.Body)
+		for _, want := range []string{`"missing_groups":[1]`, "", `"vhost":"c"`} { // an empty line ends an event
+			if line, _ := events.ReadString('\n'); !strings.Contains(line, want) {
+				t.Errorf("no %s in %.300s", want, line)
+			}
 		}
 	})
 
