@@ -22,6 +22,12 @@ type Config struct {
 	Peers []string
 	// Group is the number of the raft group of which this is a replica.
 	Group int
+	// Layout is the first layout of a replica of a group above 0, or nil. See [Node.Guide].
+	Layout *Layout
+	// Joins limits how many replicas that share it wait for their first copy, to its capacity. It may be nil.
+	Joins chan struct{}
+	// Changed is called when the leader, the members or the layout may have changed. It must not block or call the node. It may be nil.
+	Changed func()
 	// Dial connects to a peer and proves both nodes' names, within a time limit of its own. The peer passes its end to [Node.Serve].
 	Dial func(ctx context.Context, peer string) (net.Conn, error)
 	// ElectionTimeout is DefaultElectionTimeout if zero.

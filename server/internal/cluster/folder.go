@@ -21,6 +21,7 @@ const (
 	incomingLog   = "log/incoming"
 	incomingIndex = "index.incoming"
 	damagedDir    = "damaged"
+	afreshName    = "afresh" // an empty file that counts as data: see StartAfresh
 )
 
 // lock keeps other nodes out of the folder, also while its store is closed for a change of role.
@@ -59,7 +60,50 @@ func logFiles(dir string) (names []string, err error) {
 
 func (f folder) hasData() (bool, error) {
 	names, err := logFiles(f.join(logDir))
-	return len(names) > 0, err
+	_, absent := os.Lstat(f.join(afreshName))
+	return len(names) > 0 || absent == nil, err
+}
+
+// unmark removes the mark of StartAfresh.
+func (f folder) unmark() error { return os.RemoveAll(f.join(afreshName)) }
+
+// IsEmpty reports whether a folder has neither a member nor data.
+func IsEmpty(data string) bool {
+	hasData, err := folder{path: data}.hasData()
+	return err == nil && !hasData && !IsMember(data)
+}
+
+// StartAfresh lets an empty folder found its group again, as one with data would.
+func StartAfresh(data string) error {
+	f := folder{path: data}
+	lock, err := f.lock()
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if !IsEmpty(data) {
+		return fmt.Errorf("%s is not empty; nothing was changed", data)
+	}
+	return errors.Join(os.WriteFile(f.join(afreshName), nil, 0o640), syncDirs(data))
+}
+
+// Discard deletes the folder of a replica for which [HasLeft] holds. The member file says that it was removed, and goes last, so a start
+// after a crash comes to the same result.
+func Discard(data string) error {
+	entries, err := os.ReadDir(data)
+	for _, entry := range entries {
+		if entry.Name() != memberName {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(data, entry.Name())))
+		}
+	}
+	if err := errors.Join(err, syncDirs(data)); err != nil {
+		return err
+	}
+	if err := errors.Join(os.RemoveAll(filepath.Join(data, memberName)), syncDirs(data)); err != nil {
+		return err
+	}
+	_ = unix.Rmdir(data) // a mount point or a link stays
+	return nil
 }
 
 // discardIncoming removes a copy that was not installed.
@@ -129,7 +173,7 @@ func (f folder) setAside() error {
 	if err := errors.Join(os.RemoveAll(f.join(damagedDir)), os.MkdirAll(f.join(damagedDir, logDir), 0o750)); err != nil {
 		return err
 	}
-	if err := f.moveLog(f.join(damagedDir, logDir)); err != nil {
+	if err := errors.Join(f.unmark(), f.moveLog(f.join(damagedDir, logDir))); err != nil {
 		return err
 	}
 	if err := os.Rename(f.join(indexDir), f.join(damagedDir, indexDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -93,6 +93,9 @@ func (n *Node) form() (*memberState, error) {
 	n.mu.Lock()
 	n.mu.hasData = hasData
 	n.mu.Unlock()
+	if n.cfg.Group > 0 {
+		return n.formGroup(hasData)
+	}
 	for {
 		own := n.greeting(forProbe)
 		switch p := decide(n.cfg.Name, &own, n.probe("")); {
@@ -117,12 +120,14 @@ func (n *Node) form() (*memberState, error) {
 
 // probe asks all peers what they are. The answer of the cluster's leader, or with "" of any, ends the wait for the others: a silent peer must
 // not delay a join.
-func (n *Node) probe(cluster string) []answer {
+func (n *Node) probe(cluster string) []answer { return n.probeSome(n.others(false), cluster) }
+
+func (n *Node) probeSome(names []string, cluster string) []answer {
 	ctx, cancel := context.WithCancel(n.ctx)
 	defer cancel()
-	answers := make([]answer, 0, len(n.cfg.Peers))
+	answers := make([]answer, 0, len(names))
 	var asking sync.WaitGroup
-	for _, name := range n.cfg.Peers {
+	for _, name := range names {
 		if name == n.cfg.Name {
 			continue
 		}
@@ -133,7 +138,7 @@ func (n *Node) probe(cluster string) []answer {
 			if c, a.greeting, a.err = n.dial(ctx, name, forProbe); a.err == nil {
 				c.close()
 			}
-			if a.Leads && a.Cluster == cmp.Or(cluster, a.Cluster) && slices.Equal(a.Peers, n.cfg.Peers) {
+			if a.Leads && a.Cluster == cmp.Or(cluster, a.Cluster) && (n.cfg.Group > 0 || slices.Equal(a.Peers, n.cfg.Peers)) {
 				cancel()
 			}
 		})
@@ -178,7 +183,7 @@ func (r *replica) watch() {
 		case empty && time.Since(leaderless) > 4*patience: // the cluster may be gone
 			r.cancel(errStartOver)
 		case empty || time.Since(leaderless) > patience:
-			r.explain(r.node.probe(r.cluster), empty)
+			r.explain(r.node.probeSome(r.node.others(empty), r.cluster), empty)
 		}
 		pause := time.Second
 		if empty {
@@ -197,12 +202,13 @@ func (r *replica) explain(answers []answer, empty bool) {
 		switch {
 		case a.err != nil:
 			reasons = append(reasons, fmt.Sprintf("%s does not answer (%v)", a.name, a.err))
+		case !a.Member && r.cfg.Group > 0 && !slices.Contains(r.node.seats(), a.name):
 		case !a.Member:
 			reasons = append(reasons, a.name+" is not a member")
 			emptied++
 		case a.Cluster != r.cluster:
 			reasons = append(reasons, fmt.Sprintf("%s belongs to another cluster (%s, and this node to %s)", a.name, a.Cluster, r.cluster))
-		case slices.Contains(a.Removed, r.id):
+		case slices.Contains(a.Removed, r.id), r.lacks(&a.greeting):
 			r.cancel(errRemoved)
 		case a.Leads && empty:
 			return // the probe has asked it to add this node
@@ -211,7 +217,7 @@ func (r *replica) explain(answers []answer, empty bool) {
 			return
 		}
 	}
-	if 2*emptied >= len(r.cfg.Peers) {
+	if 2*emptied >= cmp.Or(len(r.node.seats()), len(r.cfg.Peers)) {
 		reasons = append(reasons, "if the data of the others is lost for good, see 'millrace cluster recover'")
 	}
 	r.node.setWaiting(strings.Join(reasons, "; "))

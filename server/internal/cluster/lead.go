@@ -80,7 +80,7 @@ func (o *opening) manage() {
 		}
 		_ = o.change(func() (change, error) { // it is tried again at the next report
 			joining := slices.Collect(maps.Values(o.joining))
-			if c, ok := r.state.Membership.nextChange(joining, o.conditionsLocked()); ok {
+			if c, ok := o.nextLocked(joining); ok {
 				signal(o.wakeManager)
 				return c, nil
 			}

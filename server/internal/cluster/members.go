@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -16,7 +17,7 @@ import (
 
 // featureLevel is the highest level that this build understands. A build that writes records which older ones would misread raises it,
 // and writes them only once the cluster has that level.
-const featureLevel = group.LevelBridges
+const featureLevel = group.LevelGroups
 
 // memberID is a raft id.
 type memberID uint64
@@ -42,6 +43,8 @@ type change struct {
 	ID    memberID `json:"id,omitempty"`
 	Name  string   `json:"name,omitempty"`
 	Level int      `json:"level,omitempty"`
+
+	layout *Layout // dropped once the change is applied
 }
 
 const (
@@ -49,14 +52,21 @@ const (
 	opPromote = "cluster.promote"
 	opRemove  = "cluster.remove"
 	opLevel   = "cluster.level"
+	opDemote  = "cluster.demote"
+	opLayout  = "cluster.layout"
 )
 
 var confChangeTypes = map[string]pb.ConfChangeType{
 	opAdd: pb.ConfChangeAddLearnerNode, opPromote: pb.ConfChangeAddNode, opRemove: pb.ConfChangeRemoveNode, opLevel: pb.ConfChangeUpdateNode,
+	opDemote: pb.ConfChangeAddLearnerNode, opLayout: pb.ConfChangeUpdateNode,
 }
 
 // payload encodes the change as a field table, which the log tools can print.
 func (c change) payload() []byte {
+	if c.Op == opLayout {
+		text, _ := json.Marshal(c.layout) // it has no field that could fail
+		return amqp.Table{"op": c.Op, "layout": string(text)}.Raw()
+	}
 	if c.Op == opLevel {
 		return amqp.Table{"op": c.Op, "level": int64(c.Level)}.Raw()
 	}
@@ -75,8 +85,15 @@ func decodeChange(index uint64, payload []byte) (change, error) {
 	id, _ := strconv.ParseUint(hex, 16, 63)
 	level, _ := amqp.Int(t["level"])
 	c.ID, c.Level = memberID(id), int(level)
-	if _, known := confChangeTypes[c.Op]; !known || (c.ID == 0) != (c.Op == opLevel) {
+	if _, known := confChangeTypes[c.Op]; !known || (c.ID == 0) != (c.Op == opLevel || c.Op == opLayout) {
 		return change{}, fmt.Errorf("change of members in entry %d: unknown operation %q on id %q", index, c.Op, hex)
+	}
+	if text, _ := t["layout"].(string); c.Op == opLayout {
+		c.layout = new(Layout)
+		if err := c.layout.UnmarshalJSON([]byte(text)); err != nil {
+			return change{}, fmt.Errorf("change of members in entry %d: %w", index, err)
+		}
+		c.layout.Index = index
 	}
 	return c, nil
 }
@@ -91,6 +108,8 @@ type membership struct {
 	Level   int      `json:"level"`
 	// Unproven is set in a cluster that was founded without data, until it has a second voter. It serves no clients before.
 	Unproven bool `json:"unproven,omitempty"`
+	// Layout is set in group 0 of a cluster with several groups.
+	Layout *Layout `json:"layout,omitempty"`
 	// Recent has the latest changes, for followers that still need their entries. Forgotten is the index of the newest that it lacks.
 	Recent    []change `json:"recent"`
 	Forgotten uint64   `json:"forgotten,omitempty"`
@@ -118,6 +137,10 @@ func (m membership) with(c change) membership {
 		m.Members = slices.Delete(m.Members, i, i+1)
 	case c.Op == opLevel:
 		m.Level = c.Level
+	case c.Op == opDemote && i >= 0:
+		m.Members[i].Voter = false
+	case c.Op == opLayout:
+		m.Layout, c.layout = c.layout, nil
 	}
 	if m.Recent = append(slices.Clip(m.Recent), c); len(m.Recent) > maxRecent {
 		m.Forgotten, m.Recent = m.Recent[0].Index, m.Recent[1:]
@@ -179,6 +202,11 @@ type condition struct {
 //
 // A seat's old id goes before the new one is promoted, so that one machine never has two votes. A voter that answers keeps its seat.
 func (m *membership) nextChange(joining []member, of func(memberID) condition) (change, bool) {
+	return m.nextChangeAmong(joining, of, func(member) bool { return true })
+}
+
+// nextChangeAmong is nextChange, but promotes only the learners for which seated is true.
+func (m *membership) nextChangeAmong(joining []member, of func(memberID) condition, seated func(member) bool) (change, bool) {
 	for _, j := range joining {
 		taken := slices.ContainsFunc(m.Members, func(x member) bool { return x.ID == j.ID || x.Name == j.Name && of(x.ID).up })
 		if taken || slices.Contains(m.removed(), j.ID) {
@@ -198,7 +226,7 @@ func (m *membership) nextChange(joining []member, of func(memberID) condition) (
 		case !of(learner.ID).caughtUp:
 		case former >= 0:
 			return change{Op: opRemove, ID: m.Members[former].ID, Name: learner.Name}, true
-		default:
+		case seated(learner):
 			return change{Op: opPromote, ID: learner.ID, Name: learner.Name}, true
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -25,7 +26,10 @@ type Node struct {
 	cancel context.CancelCauseFunc
 	done   chan struct{} // closed when the folder is closed
 	failed chan struct{}
-	err    error // set before done is closed
+	err    error         // set before done is closed
+	guided chan struct{} // signalled by Guide
+
+	hasTurn bool // the node's goroutine holds a place in cfg.Joins
 
 	// mu is a leaf lock.
 	mu struct {
@@ -33,6 +37,11 @@ type Node struct {
 		replica *replica // nil while the node forms a cluster, recovers or waits for a repair
 		cluster string   // set while the folder is a member's
 		hasData bool
+		founded bool
+		joined  bool
+
+		layout    *Layout
+		announced string // see Guide
 
 		leader  string
 		term    uint64
@@ -54,11 +63,15 @@ func Start(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg.withDefaults(), done: make(chan struct{}), failed: make(chan struct{})}
 	n.logger, n.folder = n.cfg.Logger, folder{cfg.Follower.Data, cfg.Follower.Disk}
 	n.mu.changed, n.mu.waiting = make(chan struct{}), "the data folder is being opened"
+	n.guided, n.mu.layout = make(chan struct{}, 1), cfg.Layout
 	lock, err := n.folder.lock()
 	if err != nil {
 		return nil, err
 	}
 	s, err := n.load()
+	if parent := filepath.Dir(n.folder.path); err == nil && cfg.Group > 0 { // lock may have made both
+		err = syncDirs(parent, filepath.Dir(parent))
+	}
 	if err != nil && !errors.Is(err, errMemberFile) {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -66,6 +79,7 @@ func Start(cfg Config) (*Node, error) {
 	go func() {
 		defer close(n.done)
 		defer lock.Close()
+		defer n.endTurn()
 		if err := n.run(s, err); !errors.Is(err, errStopped) {
 			n.err = err
 			n.cancel(err)
@@ -93,6 +107,9 @@ func (c Config) withDefaults() Config {
 	if c.Hub == nil {
 		c.Hub = new(Hub)
 	}
+	if c.Changed == nil {
+		c.Changed = func() {}
+	}
 	if c.Wall == nil {
 		c.Wall = time.Now
 	}
@@ -112,7 +129,7 @@ func (n *Node) load() (*memberState, error) {
 		hasData, err := n.folder.hasData()
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.mu.cluster, n.mu.hasData = "", hasData
+		n.mu.cluster, n.mu.hasData, n.mu.joined = "", hasData, true
 		return nil, errors.Join(err, n.folder.discardIncoming())
 	case s.Removed:
 		return nil, errRemoved
@@ -126,6 +143,7 @@ func (n *Node) load() (*memberState, error) {
 		}
 	}
 	n.setCluster(s.Cluster)
+	n.noteLayout(s.Membership.Layout)
 	return s, errors.Join(n.folder.discardIncoming(), os.RemoveAll(n.folder.join(store.Outgoing)))
 }
 
@@ -138,6 +156,7 @@ func (n *Node) run(s *memberState, err error) error {
 		if err == nil {
 			r := newReplica(n, s)
 			err, s = r.run(), &r.state
+			n.endTurn()
 		}
 		var damage *damageError
 		if errors.As(err, &damage) && damage.lost {
@@ -151,7 +170,9 @@ func (n *Node) run(s *memberState, err error) error {
 			err = context.Cause(n.ctx)
 		case errors.Is(err, errRemoved) && s != nil:
 			s.Removed = true
-			err = errors.Join(err, n.folder.save(s))
+			if failed := n.folder.save(s); failed != nil { // without the mark the folder must not be discarded
+				err = fmt.Errorf("%v: %w", err, failed)
+			}
 		case errors.Is(err, errMemberFile):
 			n.setCluster("unknown")
 			err = n.awaitRepair("", &damageError{error: err})
@@ -210,6 +231,7 @@ func (n *Node) setLeader(name string, term uint64) {
 		n.mu.waiting = ""
 	}
 	n.mu.leader = name
+	n.cfg.Changed()
 	close(n.mu.changed)
 	n.mu.changed = make(chan struct{})
 }
@@ -252,7 +274,7 @@ func (n *Node) greeting(purpose string) greeting {
 	n.mu.Lock()
 	g := greeting{
 		For: purpose, Group: n.cfg.Group, Peers: n.cfg.Peers, Cluster: n.mu.cluster, Member: n.mu.cluster != "", HasData: n.mu.hasData,
-		Level: n.cfg.level, Hub: true,
+		Level: n.cfg.level, Hub: true, Layout: n.mu.layout.Version(),
 	}
 	r := n.mu.replica
 	n.mu.Unlock()
@@ -262,6 +284,12 @@ func (n *Node) greeting(purpose string) greeting {
 		g.Cluster, g.ID, g.Leads, g.Removed = r.cluster, r.id, r.leading != nil && r.leading.leader != nil, r.state.Membership.removed()
 		if g.Member {
 			g.Level = r.state.Membership.Level
+		}
+		if m := &r.state.Membership; g.Layout != 0 { // changes are frequent enough for Removed to forget
+			g.Changed = m.index()
+			for _, x := range m.Members {
+				g.IDs = append(g.IDs, x.ID)
+			}
 		}
 	}
 	return g

@@ -175,6 +175,9 @@ func (r *replica) startRaft() (err error) {
 	}
 	r.spawnLocked(r.finishVisits)
 	r.spawnLocked(r.watch)
+	if r.cfg.Group > 0 || r.state.Membership.Layout != nil {
+		r.spawnLocked(r.favour)
+	}
 	r.spawnLocked(r.measure)
 	return nil
 }

@@ -119,7 +119,10 @@ func (r *replica) notePeersLocked() (unreachable map[memberID]string) {
 		if up == p.up && (!p.since.IsZero() || time.Since(r.started) < settleTime) {
 			continue
 		}
-		if p.up, p.since = up, time.Now(); up {
+		if p.up, p.since = up, time.Now(); r.cfg.Group > 0 { // group 0 has all nodes, and logs them
+			continue
+		}
+		if up {
 			r.logger.Info("a node is up", "node", p.name)
 		} else {
 			r.logger.Warn("a node is down", "node", p.name, "why", cmp.Or(unreachable[id], "nothing arrives from it"))

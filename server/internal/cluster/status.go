@@ -57,7 +57,7 @@ type GroupStatus struct {
 	Leader    string `json:"leader"`
 	Preferred string `json:"preferred"`
 	Term      uint64 `json:"term"`
-	// Committed is the last committed record, or 0 if this node has no replica.
+	// Committed is the last committed record, as its leader has announced it if this node has no replica.
 	Committed uint64 `json:"committed"`
 	// MayFail is how many more of its voters may fail. It is -1 while there is no leader.
 	MayFail int `json:"may_fail"`
@@ -105,7 +105,11 @@ func (n *Node) Status() Status {
 		r.describeLocked(&s)
 		r.mu.Unlock()
 	}
-	for _, name := range n.cfg.Peers {
+	expected := n.cfg.Peers
+	if n.cfg.Group > 0 {
+		expected = n.seats()
+	}
+	for _, name := range expected {
 		if !slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Name == name }) {
 			s.Members = append(s.Members, MemberStatus{Name: name, Role: RoleJoining, Up: name == n.cfg.Name})
 		}
@@ -132,7 +136,7 @@ func (r *replica) describeLocked(s *Status) {
 		s.Waiting = cmp.Or(s.Waiting, "a copy of the leader's data folder is on its way")
 	case r.state.Membership.Unproven:
 		s.Waiting = "the other nodes of the new cluster are joining"
-	case !r.caughtUp:
+	case !r.caughtUp && !r.learnsOnlyLocked():
 		s.Waiting = "this node is catching up"
 	default:
 		s.Ready, s.Waiting = true, ""

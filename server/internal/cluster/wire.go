@@ -61,6 +61,11 @@ type greeting struct {
 	Leads   bool       `json:"leads,omitempty"`
 	Level   int        `json:"level,omitempty"` // the cluster's for a member, and otherwise the build's
 	Removed []memberID `json:"removed,omitempty"`
+
+	// With several groups: the version of the node's layout, the index of its last change of members, and those members.
+	Layout  uint64     `json:"layout,omitempty"`
+	Changed uint64     `json:"changed,omitempty"`
+	IDs     []memberID `json:"ids,omitempty"`
 }
 
 const greetingTimeout = 3 * time.Second

@@ -104,10 +104,12 @@ func (r *replica) save(change func(*memberState)) error {
 			return err
 		}
 		r.node.setCluster(r.cluster)
+		r.node.endTurn()
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.state = next
+	r.node.noteLayout(next.Membership.Layout)
 	return nil
 }
 
@@ -329,6 +331,9 @@ func (r *replica) openFound() error {
 	}
 	if r.state.Origin == 0 {
 		if err := r.save(func(s *memberState) { s.Origin = o.log.Last() + 1 }); err != nil {
+			return err
+		}
+		if err := r.node.folder.unmark(); err != nil {
 			return err
 		}
 	}

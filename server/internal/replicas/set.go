@@ -1,10 +1,17 @@
 package replicas
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"log/slog"
 	"net"
+	"slices"
+	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 )
 
@@ -21,57 +28,255 @@ type Config struct {
 	Lead func(group int, takeover cluster.Takeover) (cluster.Leader, error)
 }
 
+// maxJoins is how many first copies a node receives at once.
+const maxJoins = 4
+
 // Set is a node's replicas. It is safe for concurrent use.
 type Set struct {
-	first *cluster.Node
+	// Immutable after Start.
+	cfg     Config
+	first   *cluster.Node
+	holds   int // one more than the highest group whose files the node had at its start
+	started time.Time
+	joins   chan struct{}
+	redial  map[string]chan struct{} // by peer
+
+	wake, wakeSteward chan struct{}
+	failed            chan struct{}
+
+	hosting     context.Context // ends when Stop begins
+	stopHosting context.CancelFunc
+	hosts       sync.WaitGroup
+	ctx         context.Context // ends when all replicas have stopped
+	cancel      context.CancelFunc
+	workers     sync.WaitGroup
+
+	// mu ranks above the locks of the nodes.
+	mu struct {
+		sync.Mutex
+		layout  *cluster.Layout // as the replicas were told
+		groups  [groupdir.Max]groupState
+		asked   bool // a peer has asked for news
+		own     *bulletin
+		revised chan struct{} // closed when own is replaced
+		heard   map[string]*bulletin
+		turned  chan struct{} // closed by each refresh
+		err     error
+	}
+}
+
+// groupState is what a node knows of a group.
+type groupState struct {
+	hosted bool          // a goroutine owns the folder
+	node   *cluster.Node // nil without a replica, and while it is started or deleted
+
+	leader  string
+	term    uint64
+	changed chan struct{}
+	known   bool // it has had a leader since the start
+
+	healthySince time.Time // of the preferred leader, while this node leads
 }
 
 // Start checks the data folder and returns. The replicas then run until Stop.
 func Start(cfg Config) (*Set, error) {
-	cfg.Node.Lead = func(takeover cluster.Takeover) (cluster.Leader, error) { return cfg.Lead(0, takeover) }
-	first, err := cluster.Start(cfg.Node)
-	if err != nil {
+	cfg.RebalanceAfter, cfg.Groups = cmp.Or(cfg.RebalanceAfter, time.Minute), max(cfg.Groups, 1)
+	cfg.Node.Logger = cmp.Or(cfg.Node.Logger, slog.New(slog.DiscardHandler))
+	cfg.Node.Hub = cmp.Or(cfg.Node.Hub, new(cluster.Hub))
+	s := &Set{
+		cfg: cfg, started: time.Now(), joins: make(chan struct{}, maxJoins), redial: make(map[string]chan struct{}),
+		wake: make(chan struct{}, 1), wakeSteward: make(chan struct{}, 1), failed: make(chan struct{}),
+	}
+	s.mu.own, s.mu.heard, s.mu.revised, s.mu.turned = new(bulletin), make(map[string]*bulletin), make(chan struct{}), make(chan struct{})
+	for g := range s.mu.groups {
+		s.mu.groups[g].changed = make(chan struct{})
+	}
+	for _, name := range cfg.Node.Peers {
+		if name != cfg.Node.Name {
+			s.redial[name] = make(chan struct{}, 1)
+		}
+	}
+	var err error
+	if s.first, err = cluster.Start(s.nodeConfig(0, nil)); err != nil {
 		return nil, err
 	}
-	return &Set{first: first}, nil
+	found, err := groupdir.List(cfg.Node.Follower.Data)
+	if err != nil {
+		return nil, errors.Join(err, s.first.Stop())
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.hosting, s.stopHosting = context.WithCancel(s.ctx)
+	found = slices.DeleteFunc(found, func(g int) bool { return g > 0 && cluster.IsEmpty(s.path(g)) })
+	s.holds = slices.Max(found) + 1
+	if count := max(s.Count(), s.holds); cfg.Groups < count {
+		cfg.Node.Logger.Warn("the number of groups never shrinks; raise --cluster-groups", "groups", count, "flag", cfg.Groups)
+	}
+	s.mu.Lock()
+	s.mu.layout, s.mu.groups[0].node = s.first.Layout(), s.first
+	for _, g := range found[1:] {
+		s.hostLocked(g)
+	}
+	s.mu.Unlock()
+	s.hosts.Go(func() { s.fail(s.await(s.first)) })
+	s.workers.Go(s.run)
+	return s, nil
 }
 
-// Stop ends all replicas, and returns the failure that has ended one, if any.
-func (s *Set) Stop() error { return s.first.Stop() }
+func (s *Set) path(group int) string { return groupdir.Path(s.cfg.Node.Follower.Data, group) }
+
+func (s *Set) nodeConfig(group int, layout *cluster.Layout) cluster.Config {
+	cfg := s.cfg.Node
+	cfg.Lead = func(takeover cluster.Takeover) (cluster.Leader, error) { return s.cfg.Lead(group, takeover) }
+	cfg.Changed = func() { signal(s.wake) }
+	if group > 0 {
+		cfg.Group, cfg.Layout, cfg.Joins, cfg.Follower.Data = group, layout, s.joins, s.path(group)
+		cfg.Logger = cfg.Logger.With("group", group)
+		cfg.Follower.Logger = cfg.Logger
+	}
+	return cfg
+}
+
+// await stops a replica once it has failed or the set stops.
+func (s *Set) await(node *cluster.Node) error {
+	select {
+	case <-node.Failed():
+	case <-s.hosting.Done():
+	}
+	return node.Stop()
+}
+
+// hostLocked runs a replica of a group above 0, and deletes its folder if it leaves the group.
+func (s *Set) hostLocked(group int) {
+	g, layout := &s.mu.groups[group], s.mu.layout
+	if g.hosted || s.hosting.Err() != nil {
+		return
+	}
+	g.hosted = true
+	set := func(node *cluster.Node, hosted bool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		g.node, g.hosted = node, hosted
+		signal(s.wake)
+	}
+	s.hosts.Go(func() {
+		node, err := cluster.Start(s.nodeConfig(group, layout))
+		if err == nil {
+			set(node, true)
+			err = s.await(node)
+			set(nil, true)
+		}
+		if cluster.HasLeft(err) {
+			s.cfg.Node.Logger.Info("this node no longer keeps the group, and deletes its folder", "group", group)
+			if err = cluster.Discard(s.path(group)); err == nil {
+				set(nil, false)
+			}
+		}
+		if err != nil {
+			s.fail(fmt.Errorf("group %d: %w", group, err))
+		}
+	})
+}
+
+// fail notes the first failure. It ignores nil.
+func (s *Set) fail(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil && s.mu.err == nil {
+		s.mu.err = err
+		close(s.failed)
+	}
+}
+
+// Stop ends all replicas, which hand over in parallel. It returns the failure that has ended one, if any.
+func (s *Set) Stop() error {
+	s.mu.Lock()
+	s.stopHosting()
+	s.mu.Unlock()
+	s.hosts.Wait()
+	s.cancel()
+	s.workers.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.err
+}
 
 // Failed is closed when a replica has ended by itself.
-func (s *Set) Failed() <-chan struct{} { return s.first.Failed() }
+func (s *Set) Failed() <-chan struct{} { return s.failed }
 
 // Serve handles a connection from another node, and closes it.
-func (s *Set) Serve(peer string, conn net.Conn) { s.first.Serve(peer, conn) }
+func (s *Set) Serve(peer string, conn net.Conn) {
+	in, err := cluster.Accept(s.ctx, peer, conn)
+	if err != nil {
+		return
+	}
+	if news := in.News(s.ctx); news != nil {
+		s.tell(peer, news)
+		return
+	}
+	if in.Group() < 0 || in.Group() >= groupdir.Max {
+		conn.Close()
+		return
+	}
+	s.mu.Lock()
+	g, layout := s.mu.groups[in.Group()], s.mu.layout
+	s.mu.Unlock()
+	switch {
+	case g.node != nil:
+		g.node.ServeIncoming(in)
+	case g.hosted: // it is not known what the folder holds
+		conn.Close()
+	default:
+		in.Decline(s.ctx, layout)
+	}
+}
 
 // Count returns the number of groups.
-func (s *Set) Count() int { return 1 }
-
-// AwaitGrowth waits for the groups that are being formed, or until ctx ends.
-func (s *Set) AwaitGrowth(context.Context) {}
+func (s *Set) Count() int { return s.first.Layout().Count() }
 
 // Node returns this node's replica of a group, or nil. There is always one of group 0.
 func (s *Set) Node(group int) *cluster.Node {
-	if group != 0 {
+	if group == 0 {
+		return s.first
+	}
+	if group < 0 || group >= groupdir.Max {
 		return nil
 	}
-	return s.first
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.groups[group].node
 }
 
 // Leader returns the name of a group's leader, or "". changed is closed when the leader or its term changes.
 func (s *Set) Leader(group int) (name string, changed <-chan struct{}) {
-	if group != 0 {
+	if group == 0 {
+		return s.first.Leader()
+	}
+	if group < 0 || group >= groupdir.Max {
 		return "", nil
 	}
-	return s.first.Leader()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.findLeaderLocked(group) // a term that has just begun to serve must not see its own change later
+	return s.mu.groups[group].leader, s.mu.groups[group].changed
 }
 
-// Status returns this node's view of the cluster.
-func (s *Set) Status() cluster.Status { return s.first.Status() }
-
 // Transfer hands the leadership of a group over. It must be called on that group's leader.
-func (s *Set) Transfer(ctx context.Context, _ int, to string) error { return s.first.Transfer(ctx, to) }
+func (s *Set) Transfer(ctx context.Context, group int, to string) error {
+	node := s.Node(group)
+	if node == nil {
+		return refuse("%s is not the leader of group %d", s.cfg.Node.Name, group)
+	}
+	return node.Transfer(ctx, to)
+}
 
-// Remove takes a node out of the cluster. It must be called on the leader of group 0.
-func (s *Set) Remove(ctx context.Context, name string) error { return s.first.Remove(ctx, name) }
+func refuse(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", cluster.ErrRefused, fmt.Sprintf(format, args...))
+}
+
+// signal sends on a channel of capacity 1, unless a signal is already pending.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,222 @@
+package replicas
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/cluster"
+)
+
+// bulletin is what a node tells all others. It is sent when it changes, and counts until its connection breaks or falls silent.
+type bulletin struct {
+	Cluster string `json:"cluster"` // group 0's id
+	// Asks is the node's Config.Groups, and Holds its Set.holds.
+	Asks  int                  `json:"asks"`
+	Holds int                  `json:"holds"`
+	Leads map[int]announcement `json:"leads,omitempty"`
+}
+
+// announcement is a leader's view of a group above 0.
+type announcement struct {
+	cluster.GroupStatus
+	Cluster string `json:"cluster"`
+	Formed  bool   `json:"formed"`
+}
+
+const (
+	// beat is the time between two signs of life, and between two checks of the groups that a node leads.
+	beat = time.Second
+	// lapse is how long a bulletin counts without a sign of life.
+	lapse = 3 * beat
+)
+
+// run is the set's goroutine. It does nothing before there is a sign of several groups.
+func (s *Set) run() {
+	for s.first.Layout() == nil && max(s.cfg.Groups, s.holds) == 1 && !s.wasAsked() {
+		select {
+		case <-s.wake:
+		case <-s.ctx.Done():
+			return
+		}
+	}
+	for peer := range s.redial {
+		s.workers.Go(func() { s.listen(peer) })
+	}
+	s.workers.Go(s.steward)
+	ticker := time.NewTicker(beat)
+	defer ticker.Stop()
+	for {
+		s.refresh()
+		select {
+		case <-s.wake:
+		case <-ticker.C:
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *Set) wasAsked() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.asked
+}
+
+// refresh starts the replicas that the layout asks for, finds the leaders, and revises this node's bulletin.
+func (s *Set) refresh() {
+	own := &bulletin{Cluster: s.first.ClusterID(), Asks: s.cfg.Groups, Holds: s.holds, Leads: make(map[int]announcement)}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.layout = s.first.Layout()
+	for group := range s.mu.groups {
+		g, place := &s.mu.groups[group], s.mu.layout.Place(group)
+		if group > 0 && slices.Contains(place.Seats, s.cfg.Node.Name) {
+			s.hostLocked(group)
+		}
+		if g.node == nil || g.node.Standing().Leader != s.cfg.Node.Name {
+			g.healthySince = time.Time{}
+			continue
+		}
+		status := g.node.Status()
+		s.rebalanceLocked(group, &status)
+		if group > 0 && status.Role == cluster.RoleLeader {
+			a := announcement{GroupStatus: summary(group, &status), Cluster: status.Cluster, Formed: status.Ready}
+			for i := range a.Members {
+				a.Members[i].DiskFree = 0 // it changes all the time, and group 0 reports it
+			}
+			own.Leads[group] = a
+		}
+	}
+	if !reflect.DeepEqual(own, s.mu.own) {
+		close(s.mu.revised)
+		s.mu.own, s.mu.revised = own, make(chan struct{})
+	}
+	for group := 1; group < len(s.mu.groups); group++ {
+		s.findLeaderLocked(group)
+		if node := s.mu.groups[group].node; node != nil {
+			a, _ := s.announcedLocked(group)
+			node.Guide(s.mu.layout, a.Leader)
+		}
+	}
+	close(s.mu.turned)
+	s.mu.turned = make(chan struct{})
+	signal(s.wakeSteward)
+}
+
+// rebalanceLocked returns the leadership of a group that this node leads to the preferred node, when that is due.
+func (s *Set) rebalanceLocked(group int, status *cluster.Status) {
+	g, seats := &s.mu.groups[group], s.mu.layout.Place(group).Seats
+	if seats == nil || !slices.ContainsFunc(status.Members, func(m cluster.MemberStatus) bool {
+		return m.Name == seats[0] && m.Role == cluster.RoleFollower && m.CaughtUp && !m.DiskFull && m.Unreachable == ""
+	}) {
+		g.healthySince = time.Time{}
+		return
+	}
+	g.healthySince = cmp.Or(g.healthySince, time.Now())
+	due := s.cfg.RebalanceAfter > 0 && time.Since(g.healthySince) >= s.cfg.RebalanceAfter
+	if (due || g.node.Standing().Founded) && g.node.Yield(seats[0]) {
+		g.healthySince = time.Time{}
+	}
+}
+
+// bulletinsLocked yields this node's bulletin, and those of the other nodes of its cluster.
+func (s *Set) bulletinsLocked(yield func(*bulletin) bool) {
+	if !yield(s.mu.own) {
+		return
+	}
+	for _, b := range s.mu.heard {
+		if b.Cluster == s.mu.own.Cluster && !yield(b) {
+			return
+		}
+	}
+}
+
+// announcedLocked returns the announcement with the latest term. One with another id than the layout's comes from a recovery, and counts
+// only if there is no other.
+func (s *Set) announcedLocked(group int) (best announcement, ok bool) {
+	id := s.mu.layout.Place(group).Cluster
+	for b := range s.bulletinsLocked {
+		a, leads := b.Leads[group]
+		if leads && (!ok || a.Cluster == best.Cluster && a.Term > best.Term || a.Cluster == id && best.Cluster != id) {
+			best, ok = a, true
+		}
+	}
+	return best, ok
+}
+
+// findLeaderLocked updates the leader of a group above 0, from this node's replica or from an announcement of a later term.
+func (s *Set) findLeaderLocked(group int) {
+	g := &s.mu.groups[group]
+	a, _ := s.announcedLocked(group)
+	if a.Leader == s.cfg.Node.Name { // the replica knows better
+		a = announcement{}
+	}
+	if g.node != nil {
+		if own := g.node.Standing(); own.Leader != "" && own.Term >= a.Term {
+			a.Leader, a.Term = own.Leader, own.Term
+		}
+	}
+	if a.Leader != g.leader || a.Term != g.term {
+		close(g.changed)
+		g.leader, g.term, g.changed, g.known = a.Leader, a.Term, make(chan struct{}), true
+	}
+}
+
+// tell sends this node's bulletins to a peer. A null says that the last one still holds.
+func (s *Set) tell(peer string, news *cluster.News) {
+	defer news.Close()
+	s.mu.Lock()
+	s.mu.asked = true
+	s.mu.Unlock()
+	signal(s.wake)
+	signal(s.redial[peer]) // it may just have started
+	for sent := (*bulletin)(nil); ; {
+		s.mu.Lock()
+		own, revised := s.mu.own, s.mu.revised
+		s.mu.Unlock()
+		next := own
+		if own == sent || own.Asks == 0 {
+			next = nil
+		}
+		if sent = own; news.Send(next) != nil {
+			return
+		}
+		select {
+		case <-revised:
+		case <-time.After(beat - time.Since(s.started)%beat): // with the set's other timers
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+// listen receives a peer's bulletins.
+func (s *Set) listen(peer string) {
+	note := func(b *bulletin) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.mu.heard[peer] = b; b == nil {
+			delete(s.mu.heard, peer)
+		}
+		signal(s.wake)
+	}
+	for {
+		if news, err := cluster.DialNews(s.ctx, &s.cfg.Node, peer); err == nil {
+			for b := (*bulletin)(nil); news.Receive(&b, lapse) == nil; b = nil {
+				if b != nil {
+					note(b)
+				}
+			}
+			news.Close()
+			note(nil)
+		}
+		select {
+		case <-s.redial[peer]:
+		case <-time.After(beat):
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}

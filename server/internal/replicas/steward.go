@@ -1,0 +1,228 @@
+package replicas
+
+import (
+	"context"
+	"reflect"
+	"slices"
+
+	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/placement"
+)
+
+// steward changes the layout while this node leads group 0. What fails is tried again after the next refresh.
+func (s *Set) steward() {
+	for {
+		select {
+		case <-s.wakeSteward:
+		case <-s.ctx.Done():
+			return
+		}
+		if s.first.Standing().Leader != s.cfg.Node.Name {
+			continue
+		}
+		layout, status := s.first.Layout(), s.first.Status()
+		if next := s.nextLayout(layout, &status); next != nil && !reflect.DeepEqual(next, layout) {
+			if s.first.SetLayout(next) == nil && next.Count() > layout.Count() {
+				s.cfg.Node.Logger.Info("the cluster has more groups", "groups", next.Count())
+			}
+		} else if layout != nil && layout.Leaving != "" && s.mayLeave(layout, &status) {
+			_ = s.first.Remove(s.ctx, layout.Leaving)
+		}
+	}
+}
+
+// target returns how many groups the nodes that are heard ask for, and whether those are all peers. Files of a group ask for it too.
+func (s *Set) target() (groups int, all bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	asks, holds, heard := s.cfg.Groups, s.holds, 1
+	for _, b := range s.mu.heard {
+		if b.Cluster == s.mu.own.Cluster {
+			asks, holds, heard = min(asks, b.Asks), max(holds, b.Holds), heard+1
+		}
+	}
+	return min(max(asks, holds), len(s.mu.groups)), heard == len(s.cfg.Node.Peers)
+}
+
+// nextLayout returns what the layout should be, or nil if the cluster should have none.
+func (s *Set) nextLayout(layout *cluster.Layout, status *cluster.Status) *cluster.Layout {
+	next := clone(layout)
+	if !isMember(status.Members, next.Leaving) {
+		next.Leaving = ""
+	}
+	var fit []string
+	agreed := true // all nodes can dial each other
+	for _, m := range status.Members {
+		if m.CaughtUp && m.Name != next.Leaving {
+			fit = append(fit, m.Name)
+			agreed = agreed && !slices.Contains(m.Differs, "cluster-peers")
+		}
+	}
+	count := layout.Count()
+	complete := !slices.ContainsFunc(s.cfg.Node.Peers, func(name string) bool { return !slices.Contains(fit, name) })
+	if target, all := s.target(); all && complete && agreed && status.FeatureLevel >= group.LevelGroups {
+		count = max(count, target)
+	}
+	if count == 1 {
+		return nil
+	}
+	if agreed {
+		next.Nodes = slices.Compact(slices.Sorted(slices.Values(append(next.Nodes, fit...))))
+	}
+	if count > layout.Count() || !slices.Equal(next.Nodes, layout.Nodes) {
+		s.plan(next, count)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for g := 1; g < count; g++ {
+		if a, ok := s.announcedLocked(g); ok && a.Formed && slices.Contains(next.Nodes, a.Leader) {
+			next.Groups[g].Cluster = a.Cluster
+		}
+	}
+	return next
+}
+
+func clone(layout *cluster.Layout) *cluster.Layout {
+	if layout == nil {
+		return new(cluster.Layout)
+	}
+	return &cluster.Layout{Index: layout.Index, Nodes: slices.Clone(layout.Nodes), Leaving: layout.Leaving, Groups: slices.Clone(layout.Groups)}
+}
+
+// plan places the groups on the layout's nodes. A first layout prefers this node, which leads, for group 0.
+func (s *Set) plan(layout *cluster.Layout, count int) {
+	var current [][]string
+	for _, p := range layout.Groups {
+		current = append(current, p.Seats)
+	}
+	if current == nil {
+		current = [][]string{{s.cfg.Node.Name}}
+	}
+	layout.Groups = append(layout.Groups, make([]cluster.Place, count-len(layout.Groups))...)
+	for g, seats := range placement.Plan(current, layout.Nodes, count) {
+		layout.Groups[g].Seats = seats
+	}
+}
+
+func votes(m cluster.MemberStatus) bool {
+	return m.Role == cluster.RoleLeader || m.Role == cluster.RoleFollower
+}
+
+func isMember(members []cluster.MemberStatus, name string) bool {
+	return slices.ContainsFunc(members, func(m cluster.MemberStatus) bool { return m.Name == name && m.Role != cluster.RoleJoining })
+}
+
+func isUp(members []cluster.MemberStatus, name string) bool {
+	return slices.ContainsFunc(members, func(m cluster.MemberStatus) bool { return m.Name == name && m.Up })
+}
+
+// needs reports whether the other voters that have caught up are no majority. With gone, the node's own vote no longer counts.
+func needs(members []cluster.MemberStatus, name string, gone bool) bool {
+	voters, good, voter := 0, 0, false
+	for _, m := range members {
+		switch {
+		case !votes(m):
+		case m.Name == name:
+			if voter = true; !gone {
+				voters++
+			}
+		case m.CaughtUp:
+			voters, good = voters+1, good+1
+		default:
+			voters++
+		}
+	}
+	return voter && good <= voters/2
+}
+
+// neededBy returns a group above 0 that may depend on a node, or 0. No group depends on a node that is down.
+func (s *Set) neededBy(layout *cluster.Layout, status *cluster.Status, name string, gone bool) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for g := 1; g < layout.Count() && isUp(status.Members, name); g++ {
+		if a, ok := s.announcedLocked(g); !ok || needs(a.Members, name, gone) {
+			return g
+		}
+	}
+	return 0
+}
+
+// mayLeave reports whether all groups go on without the node that is leaving.
+func (s *Set) mayLeave(layout *cluster.Layout, status *cluster.Status) bool {
+	return s.neededBy(layout, status, layout.Leaving, false) == 0
+}
+
+// Remove takes a node out of the cluster. It must be called on the leader of group 0. The node's seats go to others, and it stays a
+// member for as long as a group needs its vote. If ctx ends meanwhile, the removal goes on.
+func (s *Set) Remove(ctx context.Context, name string) error {
+	layout, status := s.first.Layout(), s.first.Status()
+	known := layout != nil && (isMember(status.Members, name) || slices.Contains(layout.Nodes, name))
+	if !known || status.Role != cluster.RoleLeader || name == s.cfg.Node.Name {
+		return s.first.Remove(ctx, name)
+	}
+	for layout.Leaving != name {
+		if layout.Leaving != "" {
+			return refuse("%s is still being removed", layout.Leaving)
+		}
+		if g := s.neededBy(layout, &status, name, true); g != 0 || needs(status.Members, name, true) {
+			return refuse("without %s, the nodes of group %d that are up would be no majority", name, g)
+		}
+		next := clone(layout)
+		next.Leaving, next.Nodes = name, slices.DeleteFunc(next.Nodes, func(n string) bool { return n == name })
+		if len(next.Nodes) == 0 {
+			return refuse("%s is the only node with seats", name)
+		}
+		s.plan(next, next.Count())
+		err := s.first.SetLayout(next)
+		if err == nil {
+			break
+		}
+		if layout = s.first.Layout(); layout.Index == next.Index {
+			return err
+		}
+	}
+	return s.until(ctx, func() bool { return s.first.Layout().Leaving != name })
+}
+
+// until checks a condition after each refresh.
+func (s *Set) until(ctx context.Context, holds func() bool) error {
+	for {
+		s.mu.Lock()
+		turned := s.mu.turned
+		s.mu.Unlock()
+		if holds() {
+			return nil
+		}
+		select {
+		case <-turned:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-s.hosting.Done():
+			return s.hosting.Err()
+		}
+	}
+}
+
+// AwaitGrowth waits for the groups that are being formed or are about to be, or until ctx ends.
+func (s *Set) AwaitGrowth(ctx context.Context) {
+	_ = s.until(ctx, func() bool { return s.whyGrowing() == "" }) // the caller has ctx
+}
+
+// whyGrowing says which growth is under way or about to begin, or returns "".
+func (s *Set) whyGrowing() string {
+	layout := s.first.Layout()
+	for g := 1; g < layout.Count(); g++ {
+		if layout.Groups[g].Cluster == "" {
+			return "the groups are being formed"
+		}
+	}
+	target, all := s.target()
+	if target <= layout.Count() || !all && (layout != nil || !s.first.Standing().Joined) {
+		return ""
+	}
+	if level := s.first.Status().FeatureLevel; level != 0 && level < group.LevelGroups {
+		return ""
+	}
+	return "the groups are formed once all nodes of --cluster-peers have joined"
+}
