@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/peer"
+	"github.com/millrace-mq/millrace/server/internal/replicas"
 )
 
 // NewClusterSecret returns a random secret for [ClusterConfig.SecretFile].
@@ -15,7 +16,13 @@ func IsClusterMember(data string) bool { return cluster.IsMember(data) }
 
 // RecoverCluster takes a stopped node's data folder out of its cluster. The folder can then found a new cluster, or run alone. It may lack
 // messages that the old cluster had confirmed.
-func RecoverCluster(data string) error { return cluster.Recover(data) }
+func RecoverCluster(data string) error { return replicas.RecoverAll(data) }
+
+// RecoverClusterGroup lets a stopped node found one raft group again from its replica, after the group has lost its majority. With empty,
+// the node must have no replica, and the group begins again without queues or messages.
+func RecoverClusterGroup(data string, group int, empty bool) error {
+	return replicas.Recover(data, group, empty)
+}
 
 // RefuseClusterMember returns an error for the data folder of a cluster's node. Tools call it before they append or remove records, which
 // would make that node's log differ from the others'.

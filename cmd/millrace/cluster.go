@@ -32,20 +32,39 @@ func recoverCommand() *cobra.Command {
 	}
 	data := command.DataFlag(c, "data `folder` of the stopped node")
 	accepted := c.Flags().Bool("accept-data-loss", false, "recover even though confirmed messages may be lost")
+	group := c.Flags().Int("group", 0, "recover only the raft group with this `number`; without it, all groups in the folder")
+	empty := c.Flags().Bool("empty", false, "with --group: start the group again without queues or messages, after losing all its replicas")
 	asJSON := c.Flags().Bool("json", false, "print JSON, one object per line")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if !server.IsClusterMember(*data) {
 			return fmt.Errorf("%s is not the data folder of a cluster node", *data)
 		}
+		one := c.Flags().Changed("group")
+		if *empty && !one {
+			return errors.New("nothing was changed; --empty needs --group")
+		}
 		if !*accepted {
 			fmt.Fprintln(c.ErrOrStderr(), recoverRisks)
 			return errors.New("nothing was changed; add --accept-data-loss to recover")
 		}
-		if err := server.RecoverCluster(*data); err != nil {
+		detach := server.RecoverCluster
+		if one {
+			detach = func(data string) error { return server.RecoverClusterGroup(data, *group, *empty) }
+		}
+		if err := detach(*data); err != nil {
 			return err
 		}
 		if *asJSON {
 			return json.NewEncoder(c.OutOrStdout()).Encode(map[string]string{"recovered": *data})
+		}
+		if one {
+			files := fmt.Sprintf("groups/%d", *group)
+			if *group == 0 {
+				files = "log, index and member"
+			}
+			_, err := fmt.Fprintf(c.OutOrStdout(), "%s will found group %d again. Stop the other nodes that keep the group, delete %s in their "+
+				"data folders, and start all nodes.\n", *data, *group, files)
+			return err
 		}
 		_, err := fmt.Fprintf(c.OutOrStdout(), "%s is detached from its cluster. To start a new one, empty the other nodes' data folders and start all nodes.\n"+
 			"Without --cluster-peers it runs standalone.\n", *data)

@@ -204,6 +204,31 @@ func Recover(data string) error {
 	return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(store.Outgoing)), os.Remove(f.join(memberName)), syncDirs(data))
 }
 
+// WhileStopped calls fn with a node's folder locked. It fails if the node runs.
+func WhileStopped(data string, fn func() error) error {
+	lock, err := folder{path: data}.lock()
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	return fn()
+}
+
+// CountGroups returns the number of groups that a stopped member knows of.
+func CountGroups(data string) (count int, err error) {
+	if !IsMember(data) {
+		return 0, fmt.Errorf("%s does not belong to a cluster", data)
+	}
+	err = WhileStopped(data, func() error {
+		s, err := folder{path: data}.load()
+		if s != nil {
+			count = s.Membership.Layout.Count()
+		}
+		return err
+	})
+	return count, err
+}
+
 func syncDirs(paths ...string) error {
 	for _, path := range paths {
 		dir, err := os.Open(path)

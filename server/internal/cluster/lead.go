@@ -71,7 +71,6 @@ func (r *replica) proven() bool {
 
 // manage adds, promotes and replaces members, and raises the feature level.
 func (o *opening) manage() {
-	r := o.replica
 	for {
 		select {
 		case <-o.serving.Done():

@@ -1,0 +1,57 @@
+package replicas
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/cluster"
+)
+
+// RecoverAll calls [cluster.Recover] for each group in a stopped node's folder. Group 0 goes last, so an interrupted call can be repeated.
+func RecoverAll(data string) error {
+	groups, err := groupdir.List(data)
+	if err != nil {
+		return err
+	}
+	if !cluster.IsMember(data) {
+		return cluster.Recover(data) // which refuses
+	}
+	err = cluster.WhileStopped(data, func() error {
+		for _, group := range slices.Backward(groups[1:]) {
+			if path := groupdir.Path(data, group); cluster.IsMember(path) {
+				if err := cluster.Recover(path); err != nil {
+					return fmt.Errorf("group %d: %w", group, err)
+				}
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return cluster.Recover(data)
+}
+
+// Recover lets a stopped node found one group again, from its own replica or with empty from nothing. The node does that once all other
+// nodes answer and have no replica of the group.
+func Recover(data string, group int, empty bool) error {
+	count, err := cluster.CountGroups(data)
+	switch {
+	case err != nil:
+		return err
+	case group < 0 || group >= count:
+		return fmt.Errorf("the cluster of %s has no group %d", data, group)
+	case group == 0 && empty:
+		return errors.New("group 0 cannot start empty, because it has the users and virtual hosts; restore a backup")
+	case group == 0:
+		return cluster.Recover(data)
+	}
+	return cluster.WhileStopped(data, func() error {
+		if empty {
+			return cluster.StartAfresh(groupdir.Path(data, group))
+		}
+		return cluster.Recover(groupdir.Path(data, group))
+	})
+}

@@ -1,0 +1,231 @@
+package replicas
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/groupdir"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/cluster"
+	"github.com/millrace-mq/millrace/server/internal/follower"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// sim is a cluster in a synctest bubble, with real brokers and folders.
+type sim struct {
+	*testing.T
+	dir    string
+	peers  []string
+	groups int
+
+	mu    sync.Mutex
+	sets  map[string]*Set
+	log   strings.Builder
+	conns sync.WaitGroup
+}
+
+func simulate(t *testing.T, peers string, groups int, test func(*sim)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &sim{T: t, dir: t.TempDir(), peers: strings.Split(peers, ""), groups: groups, sets: make(map[string]*Set)}
+		defer func() {
+			s.stop(s.peers...)
+			if s.conns.Wait(); t.Failed() {
+				t.Log(s.log.String())
+			}
+		}()
+		s.start(s.peers...)
+		test(s)
+	})
+}
+
+func (s *sim) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.log.Write(p)
+}
+
+func (s *sim) set(name string) *Set {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sets[name]
+}
+
+func (s *sim) must(err error) {
+	if s.Helper(); err != nil {
+		s.Fatal(err)
+	}
+}
+
+func (s *sim) path(name string, group int) string { return groupdir.Path(s.dir+"/"+name, group) }
+
+type leader struct{ *broker.Broker }
+
+func (leader) Serve() {}
+
+func (l leader) Close() error {
+	l.Stop()
+	return l.Broker.Close()
+}
+
+func (s *sim) start(names ...string) {
+	disk := wal.Disk{Datasync: func(*os.File) error { return nil }, Free: func(string) (uint64, error) { return 1 << 40, nil }}
+	for _, name := range names {
+		dial := func(_ context.Context, peer string) (net.Conn, error) {
+			set := s.set(peer)
+			if set == nil {
+				return nil, errors.New("unreachable")
+			}
+			near, far := net.Pipe()
+			s.conns.Go(func() { set.Serve(name, far) })
+			return near, nil
+		}
+		set, err := Start(Config{
+			Groups: s.groups, RebalanceAfter: 2 * time.Second,
+			Node: cluster.Config{
+				Name: name, Peers: s.peers, Dial: dial, Logger: slog.New(slog.NewTextHandler(s, nil)).With("on", name),
+				Follower: follower.Config{Data: s.path(name, 0), SegmentSize: 1 << 16, Disk: disk},
+			},
+			Lead: func(group int, t cluster.Takeover) (cluster.Leader, error) {
+				b, err := broker.Open(broker.Config{Data: s.path(name, group), SegmentSize: 1 << 16, Disk: disk, Cluster: t.Cluster, NoFirstStart: true})
+				return leader{b}, err
+			},
+		})
+		s.must(err)
+		s.mu.Lock()
+		s.sets[name] = set
+		s.mu.Unlock()
+	}
+}
+
+func (s *sim) stop(names ...string) {
+	for _, name := range names {
+		if set := s.set(name); set != nil {
+			if err := set.Stop(); err != nil && !cluster.HasLeft(err) {
+				s.Errorf("%s: %v", name, err)
+			}
+			s.mu.Lock()
+			delete(s.sets, name)
+			s.mu.Unlock()
+		}
+	}
+}
+
+func pass(d time.Duration) { time.Sleep(d) } // pause: the callers run in a bubble
+
+func (s *sim) await(check func() error) {
+	s.Helper()
+	for start := time.Now(); check() != nil; pass(100 * time.Millisecond) {
+		if time.Since(start) > time.Minute {
+			s.must(check())
+		}
+	}
+}
+
+// settle waits until all running nodes see all groups in their places, and have no other folders.
+func (s *sim) settle(groups int) {
+	s.Helper()
+	s.await(func() error {
+		for _, name := range s.peers {
+			set := s.set(name)
+			if set == nil {
+				continue
+			}
+			status := set.Status()
+			if !status.Ready || max(len(status.Groups), 1) != groups {
+				return fmt.Errorf("%s: %+v", name, status)
+			}
+			for i, g := range status.Groups {
+				leader, _ := set.Leader(i)
+				_, absent := os.Stat(s.path(name, i))
+				if g.Waiting != "" || g.MayFail != 1 || leader != g.Preferred || (absent == nil) != isMember(g.Members, name) {
+					return fmt.Errorf("%s: %+v, %v", name, g, absent)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+func TestGroupsFormAndMoveAsNodesLeaveAndJoin(t *testing.T) {
+	simulate(t, "abcde", 4, func(s *sim) {
+		s.settle(4)
+		s.must(s.set("a").Remove(s.Context(), "e"))
+		<-s.set("e").Failed()
+		s.stop("e")
+		s.settle(4)
+		s.stop("d")
+		pass(3 * time.Second)
+		if err := s.set("a").Remove(s.Context(), "c"); !errors.Is(err, cluster.ErrRefused) {
+			s.Fatalf("the removal of a node that a group needs: %v", err)
+		}
+		s.must(s.set("a").Remove(s.Context(), "d"))
+		s.settle(4)
+		s.must(errors.Join(os.RemoveAll(s.path("d", 0)), os.RemoveAll(s.path("e", 0))))
+		s.start("d", "e")
+		s.await(func() error {
+			if nodes := s.set("a").first.Layout().Nodes; len(nodes) != 5 {
+				return fmt.Errorf("the layout has the nodes %v", nodes)
+			}
+			return nil
+		})
+		s.settle(4)
+
+		layout := s.set("a").first.Layout()
+		group := slices.IndexFunc(layout.Groups, func(p cluster.Place) bool { return slices.Contains(p.Seats, "d") && slices.Contains(p.Seats, "e") })
+		s.stop(s.peers...)
+		s.start("d", "e") // group 0 has no majority
+		s.await(func() error {
+			if leader, _ := s.set("d").Leader(group); leader == "" || s.set("d").Status().Leader != "" {
+				return fmt.Errorf("group %d: %+v", group, s.set("d").Status())
+			}
+			return nil
+		})
+	})
+}
+
+func TestGrowthWaitsForAllNodesAndLostGroupIsNotFoundedAgain(t *testing.T) {
+	simulate(t, "abc", 1, func(s *sim) {
+		s.groups = 2
+		for _, name := range s.peers {
+			pass(2 * time.Second)
+			s.settle(1)
+			s.stop(name)
+			s.start(name)
+		}
+		s.settle(2)
+		s.stop(s.peers...)
+		for _, name := range s.peers {
+			s.must(os.RemoveAll(s.path(name, 1)))
+		}
+		s.start(s.peers...)
+		pass(10 * time.Second)
+		if g := s.set("a").Status().Groups[1]; g.Leader != "" || !strings.Contains(g.Waiting, "recover") {
+			s.Fatalf("the lost group has the status %+v", g)
+		}
+		s.stop("c")
+		s.must(Recover(s.path("c", 0), 1, true))
+		s.start("c")
+		s.settle(2)
+	})
+}
+
+func TestRecoveredFolderFoundsAllItsGroups(t *testing.T) {
+	simulate(t, "abc", 3, func(s *sim) {
+		s.settle(3)
+		s.stop(s.peers...)
+		s.must(errors.Join(RecoverAll(s.path("b", 0)), os.RemoveAll(s.path("a", 0)), os.RemoveAll(s.path("c", 0))))
+		s.groups, s.peers = 1, strings.Split("abcd", "")
+		s.start(s.peers...)
+		s.settle(3)
+	})
+}
