@@ -1,0 +1,69 @@
+package e2e_test
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+func TestOperatorsSeeAllGroupsAndThoseThatAreMissing(t *testing.T) {
+	t.Parallel()
+	c := brokertest.NewClusterOf(t, 5, "--cluster-groups", "3", "--cluster-rebalance-after", "0")
+	for _, n := range c.Nodes {
+		n.Launch(t)
+	}
+	voters := make([][]string, 3)
+	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "three groups with three voters", func() bool {
+		var status struct {
+			Groups []struct {
+				MayFail int `json:"may_fail"`
+				Members []struct{ Name, Role string }
+			}
+		}
+		if c.Nodes[0].Request(http.MethodGet, "/api/cluster", nil, &status) != nil || len(status.Groups) != len(voters) {
+			return false
+		}
+		for i, g := range status.Groups {
+			voters[i] = nil
+			for _, m := range g.Members {
+				if m.Role == "leader" || m.Role == "follower" {
+					voters[i] = append(voters[i], m.Name)
+				}
+			}
+			if g.MayFail != 1 || len(voters[i]) != 3 {
+				return false
+			}
+		}
+		return true
+	})
+	// Group 1 loses two voters, of which at most one votes in group 0.
+	inGroup0 := func(name string) int { return min(slices.Index(voters[0], name), 0) }
+	slices.SortFunc(voters[1], func(a, b string) int { return inGroup0(a) - inGroup0(b) })
+	stays := func(n *brokertest.Node) bool { return !slices.Contains(voters[1][:2], n.Name) }
+	v := &clusterViewer{T: t, node: c.Nodes[slices.IndexFunc(c.Nodes, stays)], client: http.Client{Timeout: brokertest.Timeout}}
+	defer v.client.CloseIdleConnections()
+	for group := range voters {
+		v.await(fmt.Sprintf("vhost add h%d --group %d", group, group), "exit code 0")
+		v.await(fmt.Sprintf("permission set guest -p h%d", group), "exit code 0")
+		v.await(fmt.Sprintf("queue declare q%d -p h%d", group, group), "exit code 0")
+	}
+	v.await("queue ls", "q0", "q1", "q2")
+	v.await("/api/vhosts/h2", `"group":2`)
+	v.await("cluster status", "exit code 0", "GROUP", "h1")
+
+	for _, n := range c.Nodes {
+		if !stays(n) {
+			n.Kill()
+		}
+	}
+	v.await("queue ls", "exit code 0", "q0", "the result is incomplete")
+	v.await("/api/queues/h1", "status 503", "group 1 has no leader")
+	v.await("/api/definitions", "status 503")
+	v.await("/api/attention", "group-missing")
+	v.await("/api/vhosts", `"name":"h1"`)
+	v.await("/metrics", `millrace_group_has_leader{raft_group="1"} 0`)
+	v.await("cluster status", "exit code 1", "no leader")
+}
