@@ -7,6 +7,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/federation"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/relay"
 )
 
 // bridgeHosts returns the hosts that bridges may dial.
@@ -29,6 +31,11 @@ func (t *term) newBridges(cfg *Config) *bridge.Supervisor {
 
 // serveBridge serves a bridge's connection to this broker in a new goroutine, or closes it if the term is closing.
 func (t *term) serveBridge(conn net.Conn) {
+	m, clustered := t.server.role.(*member)
+	if inside, ok := conn.(*frontend.Inside); ok && inside.Remote != nil && clustered {
+		m.passBridge(inside)
+		return
+	}
 	if !t.enter(&t.clients) {
 		conn.Close()
 		return
@@ -36,5 +43,29 @@ func (t *term) serveBridge(conn net.Conn) {
 	go func() {
 		defer t.clients.Done()
 		t.serve(serviceAMQP, access.ListenerTCP, conn)
+	}()
+}
+
+// passBridge gives a bridge's connection to the leader of another group, in a new goroutine. The bridge's own term does not wait for that
+// goroutine, which ends when the bridge hangs up.
+func (m *member) passBridge(conn *frontend.Inside) {
+	s := m.server
+	if !s.enter() {
+		conn.Close()
+		return
+	}
+	go func() {
+		defer s.mu.clients.Done()
+		client := relay.Client{Protocol: relay.AMQP, Owner: conn.Remote.Owner, VHost: conn.Remote.Name}
+		client.Origin, _ = frontend.Identify(conn, false) // it has no handshake that could fail
+		switch t, link := m.offer(conn.Remote.Group, client, conn); {
+		case t != nil:
+			defer t.clients.Done()
+			t.serve(serviceAMQP, access.ListenerTCP, conn)
+		case link != nil:
+			link.Copy(conn)
+		default:
+			conn.Close()
+		}
 	}()
 }

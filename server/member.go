@@ -21,6 +21,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/follower"
 	"github.com/millrace-mq/millrace/server/internal/metrics"
 	"github.com/millrace-mq/millrace/server/internal/peer"
+	"github.com/millrace-mq/millrace/server/internal/reception"
 	"github.com/millrace-mq/millrace/server/internal/relay"
 	"github.com/millrace-mq/millrace/server/internal/replicas"
 )
@@ -37,6 +38,7 @@ type member struct {
 	groups     *replicas.Set
 	directory  *directory.View
 	relay      *relay.Relay
+	desk       *reception.Desk  // used only with several groups
 	api        *admin.NodeAPI   // answers without a broker
 	metrics    *metrics.Handler // likewise
 	leaders    *groupLeaders
@@ -120,6 +122,7 @@ func (m *member) open(cfg *Config) error {
 	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Client), DialHTTP: m.dialer(peer.HTTP), Logger: s.logger})
 	m.openDirectory(cfg, namesOf(peers), logins)
 	m.nodeRequests.HandleFunc("POST "+callPath+"{group}", m.serveCall)
+	m.desk = m.newDesk(cfg)
 	m.openAPI(cfg)
 	close(m.opened)
 	m.workers.Go(func() { m.network.Serve(m.servePeer) })
@@ -218,6 +221,7 @@ func (m *member) endRequests() {}
 // close hands leadership over if this node leads, and closes the data folder and all connections.
 func (m *member) close() error {
 	m.stop()
+	m.desk.Stop()
 	err := m.groups.Stop()
 	m.relay.Close()
 	m.http.Close()

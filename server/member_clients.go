@@ -64,6 +64,10 @@ func (m *member) admit(ctx context.Context, group int, local func(*term) bool, r
 
 func (m *member) serve(l *listener, conn net.Conn) {
 	kind := m.server.accessKind(l)
+	if m.groups.Count() > 1 {
+		m.serveInGroup(l.service, kind, conn)
+		return
+	}
 	switch t, link := m.place(l.service, kind, conn); {
 	case t != nil:
 		defer t.clients.Done()
@@ -82,22 +86,31 @@ func (m *member) place(of service, kind access.Listener, conn net.Conn) (own *te
 	if t, _ := m.serving(0); t != nil && isClosed(m.defined) && t.enter(&t.clients) {
 		return t, nil
 	}
-	s := m.server
+	origin, ok := m.identify(conn)
+	if !ok {
+		return nil, nil
+	}
+	client := newClient(of, kind)
+	client.Origin = origin
+	return m.offer(0, client, conn)
+}
+
+// newClient describes a client of a port, except for its origin.
+func newClient(of service, kind access.Listener) relay.Client {
 	client := relay.Client{Protocol: relay.AMQP, AskedForCertificate: kind == access.ListenerTLSClients}
 	if of == serviceMQTT {
 		client.Protocol = relay.MQTT
 	}
-	var err error
-	if client.Origin, err = m.identify(conn); err != nil {
-		if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
-			s.logger.Info("connection lost", "peer", client.Peer, "error", err)
-		}
-		return nil, nil
-	}
+	return client
+}
+
+// offer is place for a client whose origin and group are known.
+func (m *member) offer(group int, client relay.Client, conn net.Conn) (own *term, link *relay.Link) {
 	ctx, cancel := context.WithTimeout(m.running, holdClient)
 	defer cancel()
-	s.lobby.OnDisplace(conn, cancel)
-	placed := m.admit(ctx, 0, enterClients(&own), func(to relay.Leader) bool {
+	m.server.lobby.OnDisplace(conn, cancel)
+	var err error
+	placed := m.admit(ctx, group, enterClients(&own), func(to relay.Leader) bool {
 		link, err = m.relay.Connect(ctx, to, client)
 		return err == nil
 	})
@@ -118,12 +131,16 @@ func enterClients(entered **term) func(*term) bool {
 	}
 }
 
-// identify completes the handshakes below a client's protocol.
-func (m *member) identify(conn net.Conn) (frontend.Origin, error) {
+// identify completes the handshakes below a client's protocol. It logs a failure.
+func (m *member) identify(conn net.Conn) (origin frontend.Origin, ok bool) {
 	abort := frontend.NewStream(conn).Abort
 	defer context.AfterFunc(m.running, abort)()
 	defer time.AfterFunc(headerTimeout, abort).Stop()
-	return frontend.Identify(conn, m.server.proxiesListed())
+	origin, err := frontend.Identify(conn, m.server.proxiesListed())
+	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
+		m.server.logger.Info("connection lost", "peer", origin.Peer, "error", err)
+	}
+	return origin, err == nil
 }
 
 // unplacedWarnEvery is the least time between two warnings about clients that have found no leader.
@@ -164,8 +181,18 @@ func (m *member) serveRelayed(from string, conn net.Conn) {
 	} else if client.TLS != nil {
 		kind = access.ListenerTLS
 	}
+	relayed := &frontend.Relayed{Conn: conn, Origin: client.Origin, Progress: client.Progress}
 	_ = relay.Welcome(conn) // the front end notices a broken connection
-	t.serve(of, kind, &frontend.Relayed{Conn: conn, Origin: client.Origin})
+	if client.Owner != nil {
+		login, err := t.broker.Control().OwnerLogin(*client.Owner, client.VHost, time.Now())
+		if err != nil {
+			m.server.logger.Warn("bridge refused", "node", from, "peer", client.Peer, "error", err)
+			m.server.turnAway(conn)
+			return
+		}
+		relayed.Login = &login
+	}
+	t.serve(of, kind, relayed)
 }
 
 // placeRelayed reads the preamble and waits for this node's broker. Unless it returns nil, it has entered the term's clients.

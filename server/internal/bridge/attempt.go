@@ -28,7 +28,7 @@ type Attempt struct {
 	end        func()
 
 	// Of the last connection to the destination.
-	localDestination  atomic.Bool // it is one inside the process
+	localDestination  atomic.Bool // it is one to the link's own broker
 	destinationStamps atomic.Bool // see [client.Conn.Stamps]
 
 	mu struct { // a leaf lock

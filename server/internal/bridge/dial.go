@@ -68,8 +68,9 @@ func TryEach[T any](ctx context.Context, uris []spec.URI, open func(spec.URI) (T
 // Connect opens a connection, with TLS if the URI asks for it, and sends nothing. ctx limits only the call; the connection is closed when
 // the attempt ends. At this broker the link is logged in as its owner whatever it presents, unless the URI has credentials.
 func (a *Attempt) Connect(ctx context.Context, side Side, u spec.URI) (nc net.Conn, err error) {
+	remote := a.remoteHost(u)
 	if u.IsLocal() {
-		nc, err = a.connectInside(side, u)
+		nc, err = a.connectInside(side, u, remote)
 	} else {
 		nc, err = a.connectOutside(ctx, side, u)
 	}
@@ -77,7 +78,7 @@ func (a *Attempt) Connect(ctx context.Context, side Side, u spec.URI) (nc net.Co
 		return nil, err
 	}
 	if a.job.connected(side, u); side == Destination {
-		a.localDestination.Store(u.IsLocal())
+		a.localDestination.Store(u.IsLocal() && remote == nil)
 	}
 	return &attemptConn{Conn: nc, release: context.AfterFunc(a.lasting, func() { hangUp(nc) })}, nil
 }
@@ -102,11 +103,26 @@ func hangUp(nc net.Conn) error {
 	return nc.Close()
 }
 
-func (a *Attempt) connectInside(side Side, u spec.URI) (net.Conn, error) {
+// remoteHost returns the virtual host of a local URI if it is in another raft group, or nil. That group is another broker with a log of
+// its own, so a message takes the same precautions as on the way to another cluster.
+func (a *Attempt) remoteHost(u spec.URI) *frontend.RemoteHost {
+	host, _ := a.supervisor.cfg.Broker.Access().VHost(u.VHost)
+	if !u.IsLocal() || !host.Remote {
+		return nil
+	}
+	remote := &frontend.RemoteHost{Group: host.Group, Name: host.Name}
+	if !u.HasCredentials {
+		remote.Owner = new(a.job.Owner)
+	}
+	return remote
+}
+
+func (a *Attempt) connectInside(side Side, u spec.URI, remote *frontend.RemoteHost) (net.Conn, error) {
 	s := a.supervisor
 	inside := &frontend.Inside{
 		Name:     fmt.Sprintf("%s, %s #%d", a.job.Key, side, s.connections.Add(1)),
 		Loopback: a.mayUseLoopback(u),
+		Remote:   remote,
 	}
 	if !u.HasCredentials {
 		login, err := s.cfg.Broker.Control().OwnerLogin(a.job.Owner, u.VHost, time.Now())

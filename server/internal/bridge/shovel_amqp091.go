@@ -40,7 +40,7 @@ func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, co
 		return nil, err
 	}
 	queue, err := declare(conn, &from.End, from.DeleteAfter.QueueLength)
-	if err == nil && config.Transfer && !config.NoAck && from.Queue != "" && !from.URIs[0].IsLocal() {
+	if err == nil && config.Transfer && !config.NoAck && from.Queue != "" && (!from.URIs[0].IsLocal() || a.remoteHost(from.URIs[0]) != nil) {
 		err = a.Meter().AwaitOldConsumer(ctx, conn, from.Queue)
 	}
 	if err != nil {

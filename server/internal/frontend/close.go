@@ -119,6 +119,9 @@ func (c *Conn) LimitWrites(timeout time.Duration) { c.net.SetWriteDeadline(time.
 
 // CloseWrite sends the end of the stream, if the transport can do so without closing.
 func (c *Conn) CloseWrite() {
+	if c.referred() {
+		return
+	}
 	if c.socket.direct {
 		_ = c.socket.tcp.CloseWrite()
 	} else if half, ok := c.net.(interface{ CloseWrite() error }); ok {
@@ -141,7 +144,12 @@ func (c *Conn) Reset() {
 // Linger discards input until the client hangs up, the timeout passes or the server shuts down. It then waits for
 // written, if not nil, and closes the connection. Closing a socket with unread input would reset it, and the client
 // could lose the last frame. Linger retains only the socket, so the Conn can be collected meanwhile.
+//
+// A referred connection stays open: see [Arrival].
 func (c *Conn) Linger(timeout time.Duration, written <-chan struct{}) {
+	if c.referred() && c.release() {
+		return
+	}
 	g, nc, tcp := c.Config.Group, c.net, c.socket.tcp
 	defer g.open.Done()
 	defer g.Lobby.leave(tcp)

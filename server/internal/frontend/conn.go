@@ -16,7 +16,9 @@ import (
 // Config holds what the connections of all protocols share. It must not change once a connection uses it.
 type Config struct {
 	Broker *broker.Broker
-	Group  *Group
+	// Reception is set instead of Broker and Alarms for connections that are only received. Each must be an [Arrival].
+	Reception *Reception
+	Group     *Group
 	// Alarms block connections that publish.
 	Alarms *alarm.Watch
 	Logger *slog.Logger
@@ -72,6 +74,7 @@ type Conn struct {
 
 // reading holds the reader's state that an idle connection does not need.
 type reading struct {
+	arrival    *Arrival  // nil unless another Conn or another node has a part in the handshake
 	successor  Handler   // see HandOver
 	deadline   time.Time // the read deadline that applies unless the reader is woken
 	stalledAt  uint64    // input offset of the incomplete frame at the last stall check, or 0
@@ -101,12 +104,21 @@ var (
 // Open starts to serve nc. The caller must finish with Close, Linger or Reset.
 func (c *Conn) Open(cfg *Config, nc net.Conn, h Handler) {
 	c.Config, c.net, c.handler = cfg, nc, h
-	if relayed, ok := nc.(*Relayed); ok {
-		c.net, c.facts.Identity, c.socket.relayed = relayed.Conn, relayed.Origin.Identity, true
+	drained := false
+	switch nc := nc.(type) {
+	case *Relayed:
+		c.net, c.facts.Identity, c.socket.relayed = nc.Conn, nc.Origin.Identity, true
 		c.SetReadDeadline(time.Time{})
-		c.source = relayed.Origin.Source
+		if c.source = nc.Origin.Source; nc.Progress != (Progress{}) || nc.Login != nil {
+			c.arrival = &Arrival{Progress: nc.Progress, login: nc.Login}
+		}
+	case *Arrival:
+		c.net, drained = nc.Conn, nc.drained
+		c.SetReadDeadline(time.Time{})
+		c.arrival = nc
 	}
 	c.socket.init(c.net)
+	c.socket.buffered = c.socket.buffered && !drained
 	cfg.Group.add(c)
 }
 

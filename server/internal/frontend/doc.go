@@ -25,6 +25,8 @@
 // A node that does not lead learns a client's [Origin] with [Identify], and passes its bytes on through two [Stream]s. The
 // leader opens a Conn on a [Relayed] connection.
 //
+// With several raft groups, the node that accepts a client first runs the handshake without a broker: see [Reception] and [Arrival].
+//
 // # Back-pressure
 //
 // The broker slows a publisher down by not reading, so the client waits in TCP. The reader waits while light

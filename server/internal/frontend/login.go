@@ -38,18 +38,24 @@ func WithoutOwnIdentity(mechanism string, response []byte) []byte {
 
 // Login authenticates the client. invalid is the error from parsing the credentials, which counts as a failed login.
 // To slow down password guessing, Login waits first if logins from the same address have failed, and delays a refusal
-// (ERR-10). It returns [ErrLoginRefused], or the error of an interrupted wait.
+// (ERR-10). It returns [ErrLoginRefused], or the error of an interrupted wait. A reception refers a client that it would refuse.
 func (c *Conn) Login(with access.Credentials, invalid error) (access.Login, error) {
 	if inside, ok := c.net.(*Inside); ok && inside.Login != nil {
 		return *inside.Login, nil
 	}
-	b, peer := c.Config.Broker, cmp.Or(c.source, c.facts.Peer)
-	if wait := b.LoginWait(peer); wait > 0 {
-		c.Logger().Info("login delayed after failed logins from the same address", "wait", wait)
-		if err := c.Pause(wait); err != nil {
-			return access.Login{}, err
+	if c.Config.Reception != nil {
+		return c.receiveLogin(with, invalid)
+	}
+	var waited time.Duration
+	if a := c.arrival; a != nil {
+		if a.login != nil {
+			return *a.login, nil
 		}
-		c.SetReadDeadline(c.deadline.Add(wait))
+		waited = a.Progress.Waited
+	}
+	b, peer := c.Config.Broker, cmp.Or(c.source, c.facts.Peer)
+	if err := c.delayLogin(b.LoginWait(peer) - waited); err != nil {
+		return access.Login{}, err
 	}
 	login, err := access.Login{}, invalid
 	if err == nil {
@@ -68,6 +74,19 @@ func (c *Conn) Login(with access.Credentials, invalid error) (access.Login, erro
 	return login, nil
 }
 
+// delayLogin waits, and adds that time to the handshake's timeout.
+func (c *Conn) delayLogin(wait time.Duration) error {
+	if wait <= 0 {
+		return nil
+	}
+	c.Logger().Info("login delayed after failed logins from the same address", "wait", wait)
+	if err := c.Pause(wait); err != nil {
+		return err
+	}
+	c.SetReadDeadline(c.deadline.Add(wait))
+	return nil
+}
+
 // DelayReply discards input until the delay has passed, the client hangs up or the connection is interrupted.
 func (c *Conn) DelayReply(delay time.Duration) {
 	if delay > 0 {
@@ -76,8 +95,16 @@ func (c *Conn) DelayReply(delay time.Duration) {
 	}
 }
 
-// Connect enters a virtual host and sets c.Client. name is the client's own name for the connection.
+// Connect enters a virtual host and sets c.Client. name is the client's own name for the connection. A reception refers the client
+// instead.
 func (c *Conn) Connect(login access.Login, name, vhost string, sink broker.Sink) error {
+	if c.Config.Reception != nil {
+		return c.Refer(vhost)
+	}
+	if host, _ := c.Config.Access().VHost(vhost); host.Remote { // the node that chose this broker was behind; the client may try again
+		c.Logger().Info("the client's virtual host is in another raft group", "vhost", vhost, "group", host.Group)
+		return broker.ErrNotLeader
+	}
 	user := broker.UserOf(login)
 	user.Peer, user.Connection, c.facts.Since = c.facts.Peer, name, time.Now()
 	client, err := c.Config.Broker.Connect(user, vhost, sink)

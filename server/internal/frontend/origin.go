@@ -26,6 +26,10 @@ type Origin struct {
 type Relayed struct {
 	net.Conn
 	Origin Origin
+	// Progress is that of the other node's reception. The bytes begin with the first that the client has sent.
+	Progress Progress
+	// Login is [Inside.Login] for a bridge on the other node.
+	Login *access.Login
 }
 
 // Inside is the broker's end of a socket pair whose other end is a bridge in this process.
@@ -37,6 +41,16 @@ type Inside struct {
 	Loopback bool
 	// Login, unless nil, is the client's user, whatever credentials it presents.
 	Login *access.Login
+	// Remote is nil unless the bridge wants a virtual host of another raft group.
+	Remote *RemoteHost
+}
+
+// RemoteHost is a virtual host of another raft group, with what its leader needs to make the same [Inside.Login].
+type RemoteHost struct {
+	Group int
+	Name  string
+	// Owner is nil if the bridge logs in with its credentials.
+	Owner *access.SavedLogin
 }
 
 // Forwarder is a connection whose peer may be acting for a client elsewhere. Such a client is not local, whatever the peer's address.

@@ -63,7 +63,7 @@ type splice struct {
 func (o *Output) Bind(c *Conn) {
 	o.uncount()
 	if o.conn, o.failed, o.sealed = c, false, 0; o.View == nil {
-		o.View = c.Config.Broker.NewView()
+		o.View = c.Config.newView()
 		o.send = func(fd uintptr) bool {
 			o.sent = transport.Send(fd, o.Buf)
 			return true

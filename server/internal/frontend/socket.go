@@ -86,6 +86,13 @@ const throttledRead = 64 << 10
 // Read waits for input and reads once. Besides I/O errors it returns [ErrWoken], the reason of an interrupt, or
 // [os.ErrDeadlineExceeded].
 func (c *Conn) Read(into ReadBuffer) (n int, err error) {
+	if c.arrival != nil && (len(c.arrival.Input) > 0 || c.Config.Reception != nil) {
+		return c.readArrival(into)
+	}
+	return c.readSocket(into)
+}
+
+func (c *Conn) readSocket(into ReadBuffer) (n int, err error) {
 	if s, secure := &c.socket, c.secure(); secure != nil || s.direct && !s.buffered && !c.throttled {
 		c.into, c.decrypt = into, secure
 		err = s.raw.Read(c.receive)

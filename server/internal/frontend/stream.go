@@ -50,7 +50,7 @@ func NewStream(nc net.Conn) *Stream {
 // Next waits for input and returns either bytes or an error. The bytes are valid until the next call of Next or Release.
 func (s *Stream) Next() ([]byte, error) {
 	s.Release()
-	if s.socket.raw == nil || s.secure == nil && (!s.socket.direct || s.socket.buffered) {
+	if _, inside := s.net.(*Inside); s.socket.raw == nil || s.secure == nil && !inside && (!s.socket.direct || s.socket.buffered) {
 		return s.readBlocking()
 	}
 	s.own = nil

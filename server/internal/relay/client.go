@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
+	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 )
 
@@ -37,6 +39,11 @@ type Client struct {
 	Part bool
 	// Rerouted says that a leader has passed the request on because it knew the virtual host's group better. That happens once at most.
 	Rerouted bool
+	// Progress says how much of the handshake the relaying node has answered.
+	Progress frontend.Progress
+	// Owner, unless nil, is the owner of a bridge, which is logged in to VHost as that user whatever credentials it presents.
+	Owner *access.SavedLogin
+	VHost string
 }
 
 // maxDescription bounds an encoded Client, most of which is the certificate.
@@ -54,6 +61,10 @@ type description struct {
 	Loopback bool            `json:"loopback,omitempty"`
 	Asked    bool            `json:"asked,omitempty"`
 	TLS      *tlsDescription `json:"tls,omitempty"`
+	Answers  int             `json:"answers,omitempty"`
+	Waited   time.Duration   `json:"waited,omitempty"`
+	Owner    []byte          `json:"owner,omitempty"` // bytes, because names need not be UTF-8
+	VHost    []byte          `json:"vhost,omitempty"`
 }
 
 type tlsDescription struct {
@@ -66,7 +77,11 @@ type tlsDescription struct {
 func (c *Client) encode() []byte {
 	d := description{Protocol: c.Protocol, Peer: c.Peer, Local: c.Local, Source: c.Source, Loopback: c.Loopback, Asked: c.AskedForCertificate}
 	d.Part, d.Rerouted = c.Part, c.Rerouted
-	if d.Group = c.Group; c.TLS != nil {
+	d.Group, d.Answers, d.Waited = c.Group, c.Progress.Answers, c.Progress.Waited
+	if c.Owner != nil {
+		d.Owner, d.VHost = c.Owner.AppendTo(nil), []byte(c.VHost)
+	}
+	if c.TLS != nil {
 		d.TLS = &tlsDescription{Version: c.TLS.Version, CipherSuite: c.TLS.CipherSuite}
 		if len(c.TLS.PeerCertificates) > 0 {
 			d.TLS.Certificate, d.TLS.Verified = c.TLS.PeerCertificates[0].Raw, c.VerifiedCertificate() != nil
@@ -84,6 +99,14 @@ func decode(text []byte) (c Client, err error) {
 	c.Protocol, c.AskedForCertificate, c.Group = d.Protocol, d.Asked, d.Group
 	c.Part, c.Rerouted = d.Part, d.Rerouted
 	c.Peer, c.Local, c.Source, c.Loopback = d.Peer, d.Local, d.Source, d.Loopback
+	c.Progress = frontend.Progress{Answers: d.Answers, Waited: d.Waited}
+	if len(d.Owner) > 0 {
+		owner, err := access.ParseSavedLogin(d.Owner)
+		if err != nil {
+			return Client{}, fmt.Errorf("owner of a bridge: %w", err)
+		}
+		c.Owner, c.VHost = &owner, string(d.VHost)
+	}
 	if d.TLS == nil {
 		return c, nil
 	}

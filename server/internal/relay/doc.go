@@ -11,6 +11,8 @@
 // then no byte of the client is read, so after a failure the caller may try another leader. [Link.Copy] then copies bytes both ways. It
 // holds one read at most in each direction, so back-pressure reaches the sender.
 //
+// With several raft groups the caller has read the start of the handshake in order to choose the leader, and gives it to [Link.Prepend].
+//
 // # HTTP
 //
 // Requests share connections, so [Relay.Forward] puts the description into a header of each request. The leader calls [Unwrap].

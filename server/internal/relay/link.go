@@ -14,6 +14,7 @@ type Link struct {
 	conn     net.Conn
 	protocol Protocol
 	leads    context.Context
+	first    []byte // see Prepend
 }
 
 // Connect offers a client to the leader, and waits until its broker takes the client, ctx ends or the leader changes. Unless it fails,
@@ -42,6 +43,9 @@ func (r *Relay) Connect(ctx context.Context, to Leader, c Client) (*Link, error)
 	return &Link{conn: conn, protocol: c.Protocol, leads: leads}, nil
 }
 
+// Prepend has Copy begin with bytes that have already been read from the client.
+func (l *Link) Prepend(input []byte) { l.first = input }
+
 // smallRead is the size below which a client may be waiting, by Nagle's algorithm, for the acknowledgement of what it has sent.
 const smallRead = 1 << 10
 
@@ -66,7 +70,7 @@ func (l *Link) Copy(conn net.Conn) {
 	uploaded := make(chan struct{})
 	go func() {
 		defer close(uploaded)
-		if up.run(abort) {
+		if l.sendFirst(leader) && up.run(abort) {
 			leader.CloseWrite()
 			return
 		}
@@ -86,6 +90,13 @@ func (l *Link) Copy(conn net.Conn) {
 		conn.Close()
 	}
 	<-uploaded
+}
+
+// sendFirst sends the bytes of Prepend, and reports whether it could.
+func (l *Link) sendFirst(leader *frontend.Stream) bool {
+	first := l.first
+	l.first = nil
+	return len(first) == 0 || leader.Write(first) == nil
 }
 
 // pump copies one direction of a link.

@@ -89,7 +89,7 @@ func (c *conn) explain(err error) *closeError {
 		return errSilence
 	case broken || c.readFailed || frontend.IsEnd(err):
 		return nil
-	case errors.Is(err, broker.ErrNotLeader) || c.Config.Broker.HandingOver(): // the next leader may succeed
+	case errors.Is(err, broker.ErrNotLeader) || c.Config.HandingOver(): // the next leader may succeed
 		return errShutdown
 	case errors.Is(err, wal.ErrFull):
 		return &closeError{code: wire.CloseForced, text: "the broker's disk is full; the operation was not stored"}

@@ -25,7 +25,10 @@ func (c *conn) start() {
 	c.in.Advance(len(wire.ProtocolHeader))
 	c.assembler = wire.Assembler{MaxFrameSize: handshakeSegmentMax, MaxSegmentSize: handshakeSegmentMax, MaxPending: handshakeSegmentMax}
 	c.Facts().FrameMax = wire.MinMaxFrameSize
-	b := c.Config.Broker
+	if !c.MustAnswer() {
+		return
+	}
+	b := c.Config
 	start := &wire.ConnectionStart{Locales: []string{"en_US"}, ServerProperties: wire.MapOf(map[string]any{
 		"product": "Millrace", "version": c.cfg.Version, "platform": "Go", "cluster_name": b.Access().ClusterName(), "sync": b.SyncLevel(),
 		"qpid.features": []any{"qpid.jms-selector"},
@@ -34,6 +37,13 @@ func (c *conn) start() {
 		start.Mechanisms = append(start.Mechanisms, string(m))
 	}
 	c.out.Add(func(dst []byte) []byte { return c.framer(0).Append(append(dst, wire.ProtocolHeader...), start) })
+}
+
+// answer sends a reply that lets the handshake go on, unless the client has had it.
+func (c *conn) answer(m wire.Method) {
+	if c.MustAnswer() {
+		c.send(0, m)
+	}
 }
 
 // connectionControl handles a control that belongs to no session.
@@ -69,7 +79,7 @@ func (c *conn) startOK(m *wire.ConnectionStartOK) error {
 	if len(m.Response) > 0 || m.Mechanism != string(access.Plain) {
 		return c.authenticate(m.Response)
 	}
-	c.send(0, &wire.ConnectionSecure{Challenge: []byte{}})
+	c.answer(&wire.ConnectionSecure{Challenge: []byte{}})
 	c.state = awaitSecureOK
 	return nil
 }
@@ -107,7 +117,7 @@ func (c *conn) authenticate(response []byte) error {
 	if err != nil {
 		return frontend.ErrEnd
 	}
-	c.send(0, &wire.ConnectionTune{
+	c.answer(&wire.ConnectionTune{
 		ChannelMax: uint16(c.cfg.SessionMax), MaxFrameSize: wire.MaxFrameSize, HeartbeatMax: uint16(c.cfg.Heartbeat / time.Second),
 	})
 	c.state = awaitTuneOK

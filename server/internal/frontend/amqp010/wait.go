@@ -11,7 +11,7 @@ import (
 
 // Resumed implements [frontend.Handler].
 func (c *conn) Resumed() error {
-	c.now = c.Config.Broker.Now()
+	c.now = c.Config.Now()
 	c.extendDeadline() // nothing was read meanwhile, so no heartbeat counts as missed
 	return c.CheckBlockedClient()
 }

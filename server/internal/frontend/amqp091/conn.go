@@ -135,7 +135,7 @@ func (c *conn) read() error {
 		err := c.in.Fill(&c.Conn)
 		switch {
 		case err == nil:
-			c.now = c.Config.Broker.Now()
+			c.now = c.Config.Now()
 			if c.expectsReply {
 				c.QuickAck()
 				c.expectsReply = c.state != running
@@ -340,7 +340,7 @@ func (c *conn) fail(err error) error {
 	case errors.As(err, &protocol):
 	case frontend.IsEnd(err) || c.state == closing:
 		return err
-	case errors.Is(err, broker.ErrNotLeader) || c.Config.Broker.HandingOver(): // the next leader may succeed
+	case errors.Is(err, broker.ErrNotLeader) || c.Config.HandingOver(): // the next leader may succeed
 		protocol = shutdown
 	case errors.Is(err, wal.ErrFull):
 		protocol = amqp.Errorf(amqp.ResourceError, 0, "the broker's disk is full; the operation was not stored")

@@ -59,12 +59,19 @@ func (c *conn) protocolHeader() (done bool, err error) {
 			delete(start.ServerProperties, amqp.TransferProperty) // booleans too
 			delete(start.ServerProperties, amqp.OnceProperty)
 		}
-		c.send(0, start)
+		c.answer(start)
 		c.state = awaitStartOk
 		return true, nil
 	}
 	c.out.Add(func(dst []byte) []byte { return append(dst, amqp.ProtocolHeader...) }) // HDR-02
 	return false, frontend.ErrEnd
+}
+
+// answer sends a reply that lets the handshake go on, unless the client has had it.
+func (c *conn) answer(m amqp.Method) {
+	if c.MustAnswer() {
+		c.send(0, m)
+	}
 }
 
 // serverProperties returns the properties for connection.start. Clients branch on them (CONN-02, CONN-03), hence the product name.
@@ -81,13 +88,13 @@ func (c *conn) serverProperties() amqp.Table {
 		"capabilities":   capabilities,
 		"product":        "RabbitMQ",
 		"version":        "4.1.0",
-		"cluster_name":   c.Config.Broker.Access().ClusterName(),
+		"cluster_name":   c.Config.Access().ClusterName(),
 		"platform":       "Go",
 		"copyright":      "The Millrace authors",
 		"information":    "Licensed under the Apache License 2.0",
 		"broker":         "Millrace",
 		"broker_version": c.cfg.Version,
-		"sync":           c.Config.Broker.SyncLevel(), // the durability that a confirm guarantees
+		"sync":           c.Config.SyncLevel(), // the durability that a confirm guarantees
 
 		amqp.TransferProperty: true,
 		amqp.OnceProperty:     true,
@@ -151,7 +158,7 @@ func (c *conn) startOk(m *amqp.ConnectionStartOk) error {
 	case err != nil:
 		return frontend.ErrEnd
 	}
-	c.send(0, &amqp.ConnectionTune{
+	c.answer(&amqp.ConnectionTune{
 		ChannelMax: uint16(c.cfg.ChannelMax), FrameMax: c.cfg.FrameMax, Heartbeat: uint16(c.cfg.Heartbeat / time.Second),
 	})
 	c.state = awaitTuneOk

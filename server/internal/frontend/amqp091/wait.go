@@ -33,7 +33,7 @@ func (c *conn) Resumed() error {
 }
 
 // restartClock is called after a wait. Nothing was read meanwhile, so no heartbeat counts as missed (CONN-18).
-func (c *conn) restartClock() { c.now, c.deadline = c.Config.Broker.Now(), time.Time{} }
+func (c *conn) restartClock() { c.now, c.deadline = c.Config.Now(), time.Time{} }
 
 // Blocked implements [frontend.Handler] (CONN-21).
 func (c *conn) Blocked(by alarm.Set) {

@@ -68,7 +68,7 @@ func (c *conn) fail(err error) error {
 	c.release(endedByServer)
 	if !opened { // A1-CONN-03
 		failed := wire.Map{{Key: wire.Symbol("amqp:connection-establishment-failed"), Value: true}}
-		c.send(0, &wire.Open{ContainerID: c.Config.Broker.NodeName(), Properties: failed})
+		c.send(0, &wire.Open{ContainerID: c.Config.NodeName(), Properties: failed})
 	}
 	c.silent.Store(true)
 	c.send(0, &wire.Close{Error: c.shorten(why)})
@@ -95,7 +95,7 @@ func (c *conn) explain(err error) *wire.Error {
 		return errIdle
 	case broken || c.readFailed || frontend.IsEnd(err) || c.state < awaitOpen:
 		return nil
-	case errors.Is(err, broker.ErrNotLeader) || c.Config.Broker.HandingOver(): // the next leader may succeed
+	case errors.Is(err, broker.ErrNotLeader) || c.Config.HandingOver(): // the next leader may succeed
 		return errShutdown
 	case errors.Is(err, wal.ErrFull):
 		return wire.Errorf(wire.ResourceLimitExceeded, "the broker's disk is full; the operation was not stored")

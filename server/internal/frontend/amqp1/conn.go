@@ -110,12 +110,12 @@ func (c *conn) readOnce() error {
 		c.readFailed = true
 		return err
 	}
-	if c.now = c.Config.Broker.Now(); c.answered {
+	if c.now = c.Config.Now(); c.answered {
 		c.answered = false
 		c.QuickAck()
 	}
 	if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
-		c.now = c.Config.Broker.Now()
+		c.now = c.Config.Now()
 	}
 	c.extendDeadline()
 	return c.handleInput()

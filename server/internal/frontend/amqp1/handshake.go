@@ -35,7 +35,9 @@ func (c *conn) protocolHeader() (done bool, err error) {
 	if len(got) < len(want) {
 		return false, nil
 	}
-	c.out.Add(func(dst []byte) []byte { return append(dst, want...) }) // A1-HDR-01, A1-HDR-02
+	if c.MustAnswer() {
+		c.out.Add(func(dst []byte) []byte { return append(dst, want...) }) // A1-HDR-01, A1-HDR-02
+	}
 	if string(got[:len(want)]) != want {
 		if c.state == awaitHeader { // the caller of Serve has logged the first one
 			c.Logger().Warn("client sent an unexpected protocol header after SASL", "header", fmt.Sprintf("%q", got[:len(want)]))
@@ -51,16 +53,23 @@ func (c *conn) protocolHeader() (done bool, err error) {
 	for _, m := range c.cfg.SASL.Offered(c.cfg.Listener) {
 		offer.Mechanisms = append(offer.Mechanisms, wire.Symbol(m))
 	}
-	c.send(0, &offer)
+	c.answer(&offer)
 	c.state = awaitSASLInit
 	return true, nil
+}
+
+// answer sends a reply that lets the handshake go on, unless the client has had it.
+func (c *conn) answer(p wire.Performative) {
+	if c.MustAnswer() {
+		c.send(0, p)
+	}
 }
 
 func (c *conn) saslInit(init *wire.SASLInit) error {
 	if c.mechanism = init.Mechanism; init.InitialResponse != nil || c.mechanism != wire.Symbol(access.Plain) {
 		return c.authenticate(init.InitialResponse)
 	}
-	c.send(0, &wire.SASLChallenge{}) // A1-SASL-02
+	c.answer(&wire.SASLChallenge{}) // A1-SASL-02
 	c.state = awaitSASLResponse
 	return nil
 }
@@ -72,12 +81,16 @@ func (c *conn) authenticate(response []byte) error {
 	credentials, err := c.cfg.SASL.Credentials(c.cfg.Listener, facts.Mechanism, string(response), facts.VerifiedCertificate())
 	credentials.Protocol = "amqp10"
 	if c.login, err = c.Login(credentials, err); errors.Is(err, frontend.ErrLoginRefused) {
+		if !c.MustAnswer() { // a reception has accepted the login, so the client waits for open
+			c.state = awaitOpen
+			return wire.Errorf(wire.UnauthorizedAccess, "%s", err)
+		}
 		c.send(0, &wire.SASLOutcome{Result: wire.SASLAuth})
 	}
 	if err != nil {
 		return frontend.ErrEnd
 	}
-	c.send(0, &wire.SASLOutcome{Result: wire.SASLOK})
+	c.answer(&wire.SASLOutcome{Result: wire.SASLOK})
 	c.state = awaitHeader
 	return nil
 }

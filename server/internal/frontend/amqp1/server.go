@@ -29,6 +29,9 @@ func New(b *broker.Broker) *Server {
 	return s
 }
 
+// Receive is [Server.Serve] for a connection at a [frontend.Reception], which ends before it needs anything of a server.
+func Receive(cfg Config, front *frontend.Conn, in frontend.Input) { new(Server).Serve(cfg, front, in) }
+
 // Serve speaks AMQP 1.0 on a connection whose transport has finished its handshake. in holds the bytes that have been read, from the protocol
 // header on. Serve closes the connection, and returns when both of its goroutines have ended.
 func (s *Server) Serve(cfg Config, front *frontend.Conn, in frontend.Input) {

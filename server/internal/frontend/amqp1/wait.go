@@ -7,7 +7,7 @@ import (
 
 // Resumed implements [frontend.Handler].
 func (c *conn) Resumed() error {
-	c.now = c.Config.Broker.Now()
+	c.now = c.Config.Now()
 	c.extendDeadline() // nothing was read meanwhile, so that time does not count as the client's silence
 	return c.CheckBlockedClient()
 }

@@ -115,7 +115,7 @@ func (c *conn) connect(p *mqtt.Connect) error {
 	}
 	facts := c.Facts()
 	facts.ClientID, facts.Heartbeat = id, time.Duration(c.grantedKeepAlive(p))*time.Second
-	with, vhost, err := c.credentials(p)
+	with, vhost, err := c.server.cfg.credentials(&c.Conn, p)
 	with.Protocol, with.VHost, with.ClientID = "mqtt", vhost, id
 	login, err := c.Login(with, err)
 	if errors.Is(err, frontend.ErrLoginRefused) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/mqtt"
 )
 
@@ -18,38 +19,37 @@ const (
 )
 
 // credentials returns the client's credentials: a name and password, a certificate, or the anonymous login.
-func (c *conn) credentials(p *mqtt.Connect) (with access.Credentials, vhost string, err error) {
-	cfg := &c.server.cfg
-	_, port, _ := net.SplitHostPort(c.Facts().Local)
-	vhost = cmp.Or(c.server.mappedVHost(vhostsByPort, port), cfg.VHost)
+func (c *Config) credentials(client *frontend.Conn, p *mqtt.Connect) (with access.Credentials, vhost string, err error) {
+	_, port, _ := net.SplitHostPort(client.Facts().Local)
+	vhost = cmp.Or(mappedVHost(client.Config, vhostsByPort, port), c.VHost)
 	name, password := string(p.User), string(p.Password)
-	switch certificate := c.Facts().VerifiedCertificate(); {
+	switch certificate := client.Facts().VerifiedCertificate(); {
 	case name != "" && password != "":
-		if at := strings.LastIndexByte(name, ':'); at >= 0 && !cfg.PlainUserNames { // vhost:user
+		if at := strings.LastIndexByte(name, ':'); at >= 0 && !c.PlainUserNames { // vhost:user
 			vhost, name = name[:at], name[at+1:]
 		}
 		return access.Credentials{Name: name, Password: password}, vhost, nil
 	case name != "" || password != "":
 		return access.Credentials{Name: name}, vhost, errors.New("user name or password is missing")
-	case certificate != nil && cfg.CertificateLogin:
+	case certificate != nil && c.CertificateLogin:
 		subject, _ := access.CertificateName{From: access.FromDistinguishedName}.Of(certificate)
-		name, err = cfg.Certificate.Of(certificate)
-		return access.Credentials{Name: name, CertificateVerified: true}, cmp.Or(c.server.mappedVHost(vhostsBySubject, subject), vhost), err
-	case cfg.Anonymous.Name == "":
+		name, err = c.Certificate.Of(certificate)
+		return access.Credentials{Name: name, CertificateVerified: true}, cmp.Or(mappedVHost(client.Config, vhostsBySubject, subject), vhost), err
+	case c.Anonymous.Name == "":
 		return with, vhost, errors.New("anonymous clients are not allowed")
 	}
-	return cfg.Anonymous, vhost, nil
+	return c.Anonymous, vhost, nil
 }
 
 // mappedVHost returns the virtual host that a global parameter maps key to, or "" if there is none.
-func (s *Server) mappedVHost(parameter, key string) string {
-	p, ok := s.broker.Access().Parameter(parameter)
+func mappedVHost(front *frontend.Config, parameter, key string) string {
+	p, ok := front.Access().Parameter(parameter)
 	if !ok {
 		return ""
 	}
 	var vhosts map[string]string
 	if err := json.Unmarshal([]byte(p.Value), &vhosts); err != nil {
-		s.logger.Warn("invalid global parameter: expected a JSON object with virtual host names as values", "name", parameter, "error", err)
+		front.Logger.Warn("invalid global parameter: expected a JSON object with virtual host names as values", "name", parameter, "error", err)
 	}
 	return vhosts[key]
 }

@@ -1,0 +1,78 @@
+package reception
+
+import (
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/access/backoff"
+	"github.com/millrace-mq/millrace/server/internal/frontend"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp010"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp091"
+	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1"
+	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
+)
+
+// Config holds what does not change while a node runs.
+type Config struct {
+	// Lobby counts the connections. A referred connection stays in it.
+	Lobby *frontend.Lobby
+	// NodeName and SyncLevel are those of [frontend.Reception], and ProxiesListed is that of [frontend.Config].
+	NodeName, SyncLevel string
+	ProxiesListed       bool
+	// LoginWait is [backoff.Logins.Longest].
+	LoginWait time.Duration
+	Logger    *slog.Logger
+}
+
+// Settings are those that a broker's front ends would have for a connection.
+type Settings struct {
+	// MQTT is nil for a port that serves AMQP. Otherwise the other fields are ignored.
+	MQTT     *mqtt.Config
+	Listener access.Listener
+	AMQP091  amqp091.Config
+	AMQP1    amqp1.Config
+	AMQP010  amqp010.Config
+}
+
+// Desk receives the clients of one node. It is safe for concurrent use.
+type Desk struct {
+	cfg      Config
+	conns    frontend.Group
+	failures backoff.Logins
+}
+
+// New returns a desk.
+func New(cfg Config) *Desk {
+	return &Desk{cfg: cfg, conns: frontend.Group{Lobby: cfg.Lobby}, failures: backoff.Logins{Longest: cfg.LoginWait}}
+}
+
+// Receive runs a client's handshake until a broker must take over. If it returns nil, it has closed the connection.
+func (d *Desk) Receive(directory *access.Control, s *Settings, conn net.Conn) *frontend.Arrival {
+	front := &frontend.Config{
+		Reception: &frontend.Reception{Control: directory, Failures: &d.failures, NodeName: d.cfg.NodeName, SyncLevel: d.cfg.SyncLevel},
+		Group:     &d.conns, Logger: d.cfg.Logger, ProxiesListed: d.cfg.ProxiesListed,
+		StallTimeout: -1, // the handshake has its own timeout
+	}
+	arrival := &frontend.Arrival{Conn: conn}
+	if s.MQTT != nil {
+		mqtt.Receive(front, s.MQTT, arrival)
+	} else {
+		receiveAMQP(front, *s, arrival)
+	}
+	if !arrival.Referred {
+		return nil
+	}
+	return arrival
+}
+
+func receiveAMQP(front *frontend.Config, s Settings, arrival *frontend.Arrival) {
+	s.AMQP091.Listener, s.AMQP1.Listener, s.AMQP010.Listener = s.Listener, s.Listener, s.Listener
+	s.AMQP091.AMQP1 = func(conn *frontend.Conn, in frontend.Input) { amqp1.Receive(s.AMQP1, conn, in) }
+	s.AMQP091.AMQP010 = func(conn *frontend.Conn, in frontend.Input) { amqp010.Serve(s.AMQP010, conn, in) }
+	amqp091.Serve(front, s.AMQP091, arrival)
+}
+
+// Stop ends the handshakes in progress, and later ones, as a broker's shutdown does. It does not wait.
+func (d *Desk) Stop() { d.conns.Stop() }
