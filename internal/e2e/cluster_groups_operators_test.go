@@ -53,6 +53,8 @@ func TestOperatorsSeeAllGroupsAndThoseThatAreMissing(t *testing.T) {
 	v.await("queue ls", "q0", "q1", "q2")
 	v.await("/api/vhosts/h2", `"group":2`)
 	v.await("cluster status", "exit code 0", "GROUP", "h1")
+	v.await("cluster transfer --group 2", "exit code 0", "is the leader of group 2")
+	v.await("/api/overview", "status 200", `"queues":3`, `"groups":3`)
 
 	for _, n := range c.Nodes {
 		if !stays(n) {

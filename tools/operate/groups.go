@@ -33,9 +33,12 @@ var placementTable = []column{
 		var names []string
 		for _, m := range g.objects("members") {
 			name := m.text("name")
-			if state := memberState(m); state != "up" && (g.text("leader") != "" || !m.flag("up")) { // without a leader, no node is behind
+			switch state := memberState(m); {
+			case !m.flag("up") && state != "unreachable": // a node without a replica may not know its id
+				name += " (down)"
+			case state != "up" && g.text("leader") != "": // without a leader, no node is behind
 				name += " (" + state + ")"
-			} else if m.text("role") == "learner" {
+			case m.text("role") == "learner":
 				name += " (learner)"
 			}
 			names = append(names, name)
@@ -84,4 +87,17 @@ func groupRedundancy(mayFail int, t terminal.Terminal) string {
 		return t.Paint(terminal.Red, "No redundancy: one more node failure may stop a group.")
 	}
 	return redundancy(mayFail, t)
+}
+
+// ifKnown leaves a count empty for a virtual host whose group has not answered.
+func ifKnown(title, path string) column {
+	c := number(title, path)
+	of := c.of
+	c.of = func(v object) string {
+		if v.at(path) == nil && v.at("group") != nil {
+			return ""
+		}
+		return of(v)
+	}
+	return c
 }

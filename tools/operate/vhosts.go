@@ -13,7 +13,7 @@ import (
 func vhostCommands() []*cobra.Command {
 	return []*cobra.Command{
 		listerOf("ls", "list virtual hosts", listVHosts, text("NAME", "name"), optional(text("GROUP", "group")),
-			number("READY", "messages_ready"), number("UNACKED", "messages_unacknowledged"),
+			ifKnown("READY", "messages_ready"), ifKnown("UNACKED", "messages_unacknowledged"),
 			text("DEFAULT TYPE", "default_queue_type"), text("DESCRIPTION", "description")),
 		vhostAdd(), vhostTrace(), vhostDelete(),
 	}
