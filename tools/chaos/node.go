@@ -163,14 +163,14 @@ func (n *node) folder(group int, part string) string {
 
 // status is the part of GET /api/cluster that the checks use.
 type status struct {
-	groupStatus      // of group 0
-	Cluster, Waiting string
-	Ready            bool
-	Groups           []groupStatus
+	groupStatus // of group 0
+	Cluster     string
+	Ready       bool
+	Groups      []groupStatus
 }
 
 type groupStatus struct {
-	Leader          string
+	Leader, Waiting string
 	Term, Committed uint64
 	Members         []memberStatus
 }

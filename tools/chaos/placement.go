@@ -79,6 +79,9 @@ func locate(members []*node, views map[*node]status, group int, first *mark) (p 
 	}
 	p.leader = members[leader]
 	lead := views[p.leader].Groups[group]
+	if lead.Waiting != "" {
+		return p, fmt.Errorf("%s: %+v", lead.Waiting, lead.Members)
+	}
 	if lead.Term != first.term {
 		*first = mark{lead.Term, lead.Committed}
 	}
