@@ -21,9 +21,10 @@ func (l *load) createShovels(ctx context.Context, via *node) error {
 	for _, n := range l.nodes {
 		remote += fmt.Sprintf(`,"amqp://%s:%s@%s/%s?heartbeat=2&connection_timeout=2000"`, user, password, n.amqp, vhost)
 	}
-	for name, to := range map[string]string{localShovel: `"amqp://"`, remoteShovel: "[" + remote[1:] + "]"} {
-		value := fmt.Sprintf(`{"value": {"src-uri": "amqp://", "src-queue": %q, "dest-uri": %s, "dest-queue": %q, "reconnect-delay": 1}}`,
-			name, to, name+shovelled)
+	local := `"amqp:///` + vhost + `"` // without a name it would be the virtual host "/", not that of the shovel
+	for name, to := range map[string]string{localShovel: local, remoteShovel: "[" + remote[1:] + "]"} {
+		value := fmt.Sprintf(`{"value": {"src-uri": %s, "src-queue": %q, "dest-uri": %s, "dest-queue": %q, "reconnect-delay": 1}}`,
+			local, name, to, name+shovelled)
 		if _, err := via.request(ctx, http.MethodPut, "/api/parameters/shovel/"+vhost+"/"+name, value); err != nil {
 			return err
 		}
