@@ -53,6 +53,9 @@ func TestOperatorsSeeAllGroupsAndThoseThatAreMissing(t *testing.T) {
 	v.await("queue ls", "q0", "q1", "q2")
 	v.await("/api/vhosts/h2", `"group":2`)
 	v.await("cluster status", "exit code 0", "GROUP", "h1")
+	v.await("/api/log/cat?group=2&kind=topology", "status 200", `"q2"`)
+	v.await("/api/log/queue?vhost=h1&name=q1", "status 200")
+	v.await("/api/search?text=nothing", "status 200", `{"found":0,"kind":"end"}`)
 	v.await("cluster transfer --group 2", "exit code 0", "is the leader of group 2")
 	v.await("/api/overview", "status 200", `"queues":3`, `"groups":3`)
 

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strconv"
 	"time"
 )
 
@@ -74,8 +73,8 @@ func (a *API) runLogTool(ctx context.Context, out io.Writer, args ...string) err
 		return ctx.Err()
 	}
 	defer func() { <-a.logTools }()
-	if a.hasGroups() {
-		args = slices.Insert(slices.Clone(args), 1, "--group="+strconv.Itoa(a.Group))
+	if a.hasGroups() { // a group's folder is a data folder of its own, and the last --data counts
+		args = slices.Insert(slices.Clone(args), 1, "--data="+a.Broker.Folder())
 	}
 	return a.LogTool(ctx, out, args...)
 }
