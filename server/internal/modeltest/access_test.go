@@ -14,18 +14,28 @@ var (
 )
 
 func putHost(r *run) {
-	name, defaultType := pick(r, hostNames...), pick(r, model.Classic, model.Classic, model.Quorum)
-	isNew := r.m.Hosts[name] == nil
-	r.m.PutHost(name, defaultType)
-	r.plan("put vhost %s with default queue type %s", name, defaultType)
-	r.call("PUT", path("vhosts", name), object{"default_queue_type": defaultType}, nil)
+	r.putHost(pick(r, hostNames...), pick(r, model.Classic, model.Classic, model.Quorum))
+}
+
+func (r *run) putHost(name string, defaultType model.Type) {
+	isNew, settings := r.m.Hosts[name] == nil, object{"default_queue_type": defaultType}
+	if r.m.PutHost(name, defaultType); isNew && r.groups != nil {
+		r.place(r.m.Hosts[name], settings)
+	}
+	r.sendHost(r.m.Hosts[name], settings, isNew)
+}
+
+func (r *run) sendHost(h *model.Host, settings object, isNew bool) {
+	r.plan("put vhost %s of group %d with %v", h.Name, h.Group, settings)
+	r.call("PUT", path("vhosts", h.Name), settings, nil)
 	if isNew {
-		r.putPermission(name, model.Admin, r.m.Hosts[name].Permissions[model.Admin])
+		r.putPermission(h.Name, model.Admin, h.Permissions[model.Admin])
 	}
 }
 
-func deleteHost(r *run) {
-	name := pick(r, keys(r.m.Hosts)...)
+func deleteHost(r *run) { r.deleteHost(pick(r, keys(r.m.Hosts)...)) }
+
+func (r *run) deleteHost(name string) {
 	r.m.DeleteHost(name)
 	r.plan("delete vhost %s", name)
 	r.call("DELETE", path("vhosts", name), nil, nil)

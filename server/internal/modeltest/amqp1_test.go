@@ -27,7 +27,7 @@ func (r *run) begin(h *model.Host) *amqp1test.Session {
 	socket, err := net.DialTimeout("tcp", r.entry().amqp, brokertest.Timeout)
 	r.must(err)
 	c := amqp1test.New(r, socket)
-	c.Timeout, r.peers[c] = r.timeout, true
+	c.Timeout, r.peers[c] = r.timeout, h.Name
 	c.Handshake(amqp1test.Options{VHost: h.Name, KeepAlive: true, Open: amqp1.Open{ContainerID: model.ContainerID, MaxFrameSize: amqp1.Some[uint32](1024)}})
 	return c.Begin()
 }

@@ -16,7 +16,7 @@ import (
 type cluster struct {
 	*brokertest.Cluster
 	t      testing.TB       // its Fatal ends the run, not the test
-	leader *brokertest.Node // nil during a planned change
+	leader *brokertest.Node // nil during a planned change. With several groups it is a node that clients use
 	term   uint64           // the leader's
 	lost   int              // how often the nodes had lost a leader when it took over
 	// spare is the follower that clients do not use, so that they notice nothing when it ends. Only this node is ever missing.
@@ -44,16 +44,27 @@ func (r *run) startCluster() {
 	t := runTest{r.clusterTest, r}
 	// The model has no clock, so a new leader must publish wills at once.
 	common := []string{"--segment-size", fmt.Sprint(segmentBytes), "--retain-bytes", fmt.Sprint(historyBytes), "--mqtt-will-grace", "0"}
+	if r.groupCount > 0 {
+		common = append(common, "--cluster-groups", fmt.Sprint(r.groupCount), "--cluster-rebalance-after", "0")
+		r.groups = &leadership{}
+	}
 	r.cluster = &cluster{Cluster: brokertest.NewCluster(t), t: t}
 	for i, n := range r.cluster.Nodes {
 		n.Binary, n.Dir, n.Flags = r.binary, r.newFolder(), slices.Concat(fixedFlags, common, settings[i], r.flags)
 	}
 	r.cluster.Start(t)
-	r.findLeader()
+	r.cluster.spare = r.cluster.Nodes[0]
+	if r.findLeader(); r.groups != nil {
+		r.startGroups()
+	}
 }
 
 // findLeader waits for the end of a planned change, and chooses the nodes that clients use.
 func (r *run) findLeader() {
+	if r.groups != nil {
+		r.findLeaders()
+		return
+	}
 	c := r.cluster
 	leader := c.AwaitReady(c.t)
 	followers := c.Others(leader)
@@ -69,19 +80,25 @@ func (r *run) findLeader() {
 	}
 }
 
-// giveUpLeader begins a planned change, and returns the node that has led until now.
+// giveUpLeader begins a planned change, and returns the node that has led until now. With several groups that is the spare.
 func (r *run) giveUpLeader() *brokertest.Node {
 	c := r.cluster
-	if !c.undisturbed() {
-		r.failf("node %s no longer leads in term %d", c.leader.Name, c.term)
+	if !r.undisturbed() {
+		r.failf("a leader has changed outside the plan")
 	}
 	leader := c.leader
-	c.leader = nil
+	if c.leader = nil; r.groups != nil {
+		return c.spare
+	}
 	return leader
 }
 
 // undisturbed reports whether the leader is still in the term that the last planned change began.
-func (c *cluster) undisturbed() bool {
+func (r *run) undisturbed() bool {
+	c := r.cluster
+	if r.groups != nil {
+		return r.groups.undisturbed(c)
+	}
 	status, err := c.leader.TryStatus()
 	return err == nil && status.Role == "leader" && status.Term == c.term
 }
@@ -101,13 +118,20 @@ func (r *run) disturbed() bool {
 	if c.leader == nil || slices.ContainsFunc(c.Active(), ended) || r.reportedError() {
 		return false
 	}
-	return !c.undisturbed() || c.lostLeaders() > c.lost
+	return !r.undisturbed() || c.lostLeaders() > c.lost
 }
 
 // unreplicated describes the records that a running node lacks.
 func (r *run) unreplicated() string {
 	c := r.cluster
-	for _, m := range c.leader.Status(c.t).Members {
+	if r.groups != nil {
+		return r.groups.unreplicated(c)
+	}
+	return c.lagging(c.leader.Status(c.t).Members)
+}
+
+func (c *cluster) lagging(members []brokertest.MemberStatus) string {
+	for _, m := range members {
 		if m.Lag > 0 && (m.Name != c.spare.Name || c.spare.Running()) {
 			return fmt.Sprintf("node %s lacks %d records", m.Name, m.Lag)
 		}
@@ -117,13 +141,15 @@ func (r *run) unreplicated() string {
 
 // finishCluster makes sure that even a short run has lost a disk and a leader, and then checks all data folders.
 func (r *run) finishCluster() {
-	for _, op := range clusterOperations() {
+	for _, op := range r.operationsOfCluster() {
 		essential := slices.Contains([]string{"transfer leadership", "kill the leader right after an answer", "empty a follower"}, op.name)
 		if essential && r.played[op.name] == 0 && r.attempt(op.play) {
 			r.played[op.name]++
 		}
 	}
-	r.attempt(startMissingNode)
+	if r.attempt(startMissingNode); r.groups != nil {
+		r.groups.ending = r.allGroups()
+	}
 	r.expectClosing()
 	r.giveUpLeader()
 	r.cluster.Stop(r.cluster.t)
@@ -146,7 +172,9 @@ func startMissingNode(r *run) {
 	c := r.cluster
 	r.skipUnless(!c.spare.Running())
 	r.plan("start the missing node")
-	c.Start(c.t)
+	if c.Start(c.t); r.groups != nil {
+		r.awaitGroups()
+	}
 }
 
 func endFollower(r *run) {

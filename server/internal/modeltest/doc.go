@@ -7,6 +7,7 @@
 //	go test -count=1 ./server/internal/modeltest -run 'TestModel$' -model.first 1 -model.seeds 1000
 //
 // TestModelOnACluster plays the same operations on three nodes. To the model, a change of leader is a restart.
+// TestModelOnSeveralGroups spreads the virtual hosts over three raft groups, and a change of leader restarts only those of its group.
 //
 // operations_test.go has the table of operations, and each subject has a file. CONTRIBUTING.md says how to add one.
 //

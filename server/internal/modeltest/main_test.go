@@ -43,6 +43,10 @@ func TestModelOnACluster(t *testing.T) {
 	playSeeds(t, testsize.Pick[uint64](1, 2, 200), config{clusterTest: t})
 }
 
+func TestModelOnSeveralGroups(t *testing.T) {
+	playSeeds(t, testsize.Pick[uint64](1, 1, 100), config{clusterTest: t, groupCount: 3})
+}
+
 // playSeeds plays seeds in parallel. The flags override their number.
 func playSeeds(t *testing.T, seeds uint64, c config) {
 	t.Parallel()

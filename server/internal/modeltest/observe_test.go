@@ -28,6 +28,14 @@ var views = []view{
 	{"transactions", wantBranches, gotBranches},
 }
 
+// views returns the views that the run compares.
+func (r *run) views() []view {
+	if r.groups != nil {
+		return append(slices.Clip(views), view{"placement", wantPlacement, gotPlacement})
+	}
+	return views
+}
+
 type facts []string
 
 func (f *facts) add(parts ...any) { *f = append(*f, strings.TrimSpace(fmt.Sprintln(parts...))) }
@@ -57,7 +65,7 @@ func (r *run) check() {
 		r.eventually(func() string { return r.compareMessages(r.m, name) })
 	}
 	delete(r.checked, "queues")
-	for _, v := range views {
+	for _, v := range r.views() {
 		want := collect(r.m, v.want)
 		if before, ok := r.checked[v.name]; !ok || !slices.Equal(before, want) {
 			r.eventually(func() string { return difference(v.name, collect(r, v.got), want) })
@@ -74,7 +82,7 @@ func (r *run) checkAll() {
 }
 
 func (r *run) compareAll(m *model.Broker) string {
-	for _, v := range views {
+	for _, v := range r.views() {
 		if text := difference(v.name, collect(r, v.got), collect(m, v.want)); text != "" {
 			return text
 		}

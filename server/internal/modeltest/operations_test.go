@@ -18,7 +18,14 @@ func (c config) operations() []operation {
 		return operations()
 	}
 	ofSingleNode := func(op operation) bool { return op.subject == "restarts" || op.subject == "follower" }
-	return append(slices.DeleteFunc(operations(), ofSingleNode), clusterOperations()...)
+	return append(slices.DeleteFunc(operations(), ofSingleNode), c.operationsOfCluster()...)
+}
+
+func (c config) operationsOfCluster() []operation {
+	if c.groupCount > 0 {
+		return groupOperations()
+	}
+	return clusterOperations()
 }
 
 // clusterOperations replace the restarts and the follower of a single node.

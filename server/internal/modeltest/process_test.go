@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"os/exec"
@@ -107,13 +108,17 @@ func (r *run) stop() {
 // expectClosing lets the clients close their sockets as soon as the broker closes its own.
 func (r *run) expectClosing() {
 	r.client.CloseIdleConnections()
-	for _, d := range r.devices {
-		go d.closeWithBroker()
+	for name, d := range r.devices {
+		if r.ends(name.host) {
+			go d.closeWithBroker()
+		}
 	}
-	for c := range r.peers {
-		go closeWithBroker(c)
+	for c, host := range r.peers {
+		if r.ends(host) {
+			go closeWithBroker(c)
+			delete(r.peers, c)
+		}
 	}
-	clear(r.peers)
 }
 
 func (r *run) kill() {
@@ -126,7 +131,7 @@ func (r *run) kill() {
 }
 
 func (r *run) ended() {
-	r.closeClients()
+	r.closeClients(r.ends)
 	if r.reportedError() {
 		r.failf("the broker has reported an error")
 	}
@@ -157,24 +162,31 @@ func (r *run) abandon() {
 	} else if r.broker != nil {
 		r.broker.Kill()
 	}
-	r.closeClients()
+	r.closeClients(func(string) bool { return true })
 }
 
-func (r *run) closeClients() {
+// closeClients closes the connections to some virtual hosts.
+func (r *run) closeClients(of func(host string) bool) {
 	r.client.CloseIdleConnections()
-	for _, c := range r.connections {
-		_ = c.socket.Close()
+	for host, c := range r.connections {
+		if of(host) {
+			_ = c.socket.Close()
+			delete(r.connections, host)
+		}
 	}
-	for _, d := range r.devices {
-		_ = d.socket.Close()
+	for name, d := range r.devices {
+		if of(name.host) {
+			_ = d.socket.Close()
+			delete(r.devices, name)
+		}
 	}
-	for c := range r.peers {
-		r.cut(c)
+	for c, host := range r.peers {
+		if of(host) {
+			r.cut(c)
+		}
 	}
-	clear(r.receivers)
-	clear(r.connections)
-	clear(r.readers)
-	clear(r.devices)
+	maps.DeleteFunc(r.receivers, func(_ model.Seq, rc *receiver) bool { return of(rc.host) })
+	maps.DeleteFunc(r.readers, func(_ model.Seq, rd *reader) bool { return of(rd.host) })
 }
 
 // output returns the end of each log.
@@ -235,6 +247,8 @@ func (r *run) requestAs(user, method, path string, body, reply any) (refusal str
 	switch {
 	case response.StatusCode >= http.StatusInternalServerError:
 		r.failf("%s %s: %s %s", method, path, response.Status, answer)
+	case response.Header.Get(missingHeader) != "":
+		r.failf("%s %s: the answer lacks the groups %s", method, path, response.Header.Get(missingHeader))
 	case response.StatusCode >= http.StatusBadRequest:
 		return fmt.Sprintf("%s %s: %s %s", method, path, response.Status, answer)
 	case reply != nil:

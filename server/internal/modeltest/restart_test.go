@@ -16,8 +16,12 @@ import (
 // for a loss.
 func (r *run) awaitLog() {
 	r.check()
-	if hosts := keys(r.m.Hosts); len(hosts) > 0 {
-		r.expectAccepted(r.request("POST", path("undo", hosts[0]), object{"queue": "none", "dry_run": true}, nil), false)
+	asked := map[int]bool{} // by group
+	for _, h := range model.Sorted(r.m.Hosts) {
+		if !asked[h.Group] {
+			asked[h.Group] = true
+			r.expectAccepted(r.request("POST", path("undo", h.Name), object{"queue": "none", "dry_run": true}, nil), false)
+		}
 	}
 	r.awaitFlush()
 }
@@ -54,6 +58,9 @@ func (r *run) unflushed() string {
 // calm disconnects the clients that would make the result of a restart unspecified. The others stay connected until the broker ends.
 func (r *run) calm(crash bool) {
 	for _, h := range model.Sorted(r.m.Hosts) {
+		if !r.ends(h.Name) {
+			continue
+		}
 		for _, c := range model.Sorted(h.Channels) {
 			if !crash && h.Channels[c.ID] != nil && len(c.Held) > 0 && c.Queue.NoticesRequeues() {
 				r.closeChannel(h, c)
@@ -71,7 +78,7 @@ func (r *run) calm(crash bool) {
 
 func (r *run) restartIsUnspecified(crash bool) bool {
 	trial := r.m.Clone()
-	trial.Restart(crash)
+	r.restartIn(trial, crash)
 	return trial.Settle().Unspecified != ""
 }
 
@@ -82,7 +89,7 @@ func (r *run) end(crash bool, then string) {
 	if crash {
 		r.awaitLog()
 	}
-	r.m.Restart(crash)
+	r.restartIn(r.m, crash)
 	if crash {
 		r.plan("kill -9, %s", then)
 		r.kill()
@@ -132,7 +139,7 @@ func (r *run) forgetHistory() {
 func backUpAndRestore(r *run) {
 	r.calm(true)
 	r.awaitLog()
-	r.m.Restart(true)
+	r.restartIn(r.m, true)
 	r.plan("backup, restore, start on the restored folder")
 	backup, restored := r.newFolder(), r.newFolder()
 	r.command("backup", backup, "--data", r.dir)
@@ -154,7 +161,7 @@ func killAfterAnswer(r *run) {
 	if r.pending.Unsynced || len(r.pending.Deliveries) > 0 {
 		r.awaitLog()
 	}
-	r.m.Restart(true)
+	r.restartIn(r.m, true)
 	r.plan("kill -9, start")
 	r.kill()
 	r.resume(r.dir)
@@ -166,6 +173,7 @@ func killBeforeAnswer(r *run) {
 	r.calm(true)
 	r.awaitLog()
 	h := r.host()
+	r.skipUnless(r.ends(h.Name))
 	for _, s := range h.Sessions {
 		r.skipUnless(s.Connection == nil || s.Connection.Will == nil)
 	}
@@ -173,12 +181,12 @@ func killBeforeAnswer(r *run) {
 		return readable(q) && q.Durable && !q.Drops() && !q.Reorders() && q.Consumers() == 0 && len(q.Ready()) == len(q.Entries)
 	}
 	without := r.m.Clone()
-	without.Restart(true)
+	r.restartIn(without, true)
 	effects := without.Settle()
 	r.skipUnless(effects.Unspecified == "" && len(effects.Touched) == 0) // nothing else may happen at the start
 	first, second := pickIf(r, model.Sorted(h.Queues), plain), pickIf(r, model.Sorted(h.Queues), plain)
 	change := pick(r, r.commitToBoth, r.ackFirst)(h, first, second)
-	r.m.Restart(true)
+	r.restartIn(r.m, true)
 	r.plan("%s: %s, kill -9 at once, start", h.Name, change.text)
 	change.send()
 	r.kill()

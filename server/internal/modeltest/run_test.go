@@ -23,6 +23,7 @@ type config struct {
 	timeout time.Duration
 
 	clusterTest testing.TB // the test that owns the cluster; nil plays on a single node
+	groupCount  int        // of the cluster, if it has several
 
 	// Control tests break a rule with these.
 	flags       []string
@@ -50,12 +51,13 @@ type run struct {
 	moments   []moment // for seeks
 
 	process
-	cluster     *cluster                 // nil on a single node
-	replica     *replica                 // nil without a follower
-	connections map[string]*connection   // by virtual host
-	readers     map[model.Seq]*reader    // by the model's channel
-	receivers   map[model.Seq]*receiver  // the same for AMQP 1.0
-	peers       map[*amqp1test.Conn]bool // the open connections of AMQP 1.0
+	cluster     *cluster                   // nil on a single node
+	groups      *leadership                // nil unless the cluster has several
+	replica     *replica                   // nil without a follower
+	connections map[string]*connection     // by virtual host
+	readers     map[model.Seq]*reader      // by the model's channel
+	receivers   map[model.Seq]*receiver    // the same for AMQP 1.0
+	peers       map[*amqp1test.Conn]string // the open connections of AMQP 1.0, and their virtual hosts
 	devices     map[deviceName]*device
 }
 
@@ -79,7 +81,7 @@ func newRun(c config) *run {
 		config: c, rand: rand.New(rand.NewPCG(c.seed, 0)), played: map[string]int{}, unspecified: map[string]int{},
 		m: model.New(), saved: model.New(),
 		checked: map[string][]string{}, connections: map[string]*connection{}, readers: map[model.Seq]*reader{}, devices: map[deviceName]*device{},
-		receivers: map[model.Seq]*receiver{}, peers: map[*amqp1test.Conn]bool{},
+		receivers: map[model.Seq]*receiver{}, peers: map[*amqp1test.Conn]string{},
 	}
 	// Each seed favours some subjects. An even mix would rarely get deep into any.
 	factors := map[string]int{}

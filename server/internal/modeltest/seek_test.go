@@ -1,6 +1,8 @@
 package modeltest
 
 import (
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
@@ -15,9 +17,9 @@ type moment struct {
 // noteTime adds a moment that a later seek may go to. The model has no clock, so the broker writes records until its time has moved on.
 func noteTime(r *run) {
 	r.plan("note the time as moment %d", r.m.Now())
-	first := r.writeTime()
+	first := slices.MaxFunc(r.writeTimes(), time.Time.Compare)
 	r.eventually(func() string {
-		if r.writeTime().Equal(first) {
+		if !slices.MinFunc(r.writeTimes(), time.Time.Compare).After(first) {
 			return "the broker's time stands still"
 		}
 		return ""
@@ -25,14 +27,21 @@ func noteTime(r *run) {
 	r.moments = append(r.moments, moment{r.m.Now(), first.Add(time.Millisecond)})
 }
 
-// writeTime appends a record, and returns its time.
-func (r *run) writeTime() time.Time {
+// writeTimes appends a record to the log of each group, and returns their times.
+func (r *run) writeTimes() (times []time.Time) {
 	r.call("PUT", "global-parameters/clock", object{"value": 1}, nil)
 	r.call("DELETE", "global-parameters/clock", nil, nil)
 	r.awaitFlush()
-	var last struct{ Time time.Time }
-	r.call("GET", "log/tail?lines=1&kind=topology", nil, &last)
-	return last.Time
+	for group := range max(r.groupCount, 1) {
+		var last struct{ Time time.Time }
+		query := "log/tail?lines=1&kind=topology"
+		if group > 0 {
+			query += fmt.Sprint("&group=", group)
+		}
+		r.call("GET", query, nil, &last)
+		times = append(times, last.Time)
+	}
+	return times
 }
 
 // seek moves a queue to a recent moment, to its beginning or to its end.

@@ -56,7 +56,7 @@ func allRows() []row {
 
 func TestMatrix(t *testing.T) {
 	rows := allRows()
-	if *throughRelay {
+	if *throughRelay || *onGroups {
 		rows = slices.DeleteFunc(rows, staysOnItsNode)
 	}
 	var columns sync.WaitGroup
@@ -65,14 +65,18 @@ func TestMatrix(t *testing.T) {
 			continue
 		}
 		// Columns wait for real time, so more of them run at once than t.Parallel would allow.
-		columns.Go(func() { t.Run(kinds[i].name, func(t *testing.T) { playColumn(t, &kinds[i], rows) }) })
+		columns.Go(func() {
+			t.Run(kinds[i].name, func(t *testing.T) {
+				var b *broker
+				busy(func() { b = startBroker(t) })
+				playColumn(t, b, &kinds[i], rows)
+			})
+		})
 	}
 	columns.Wait()
 }
 
-func playColumn(t *testing.T, k *kind, rows []row) {
-	var b *broker
-	busy(func() { b = startBroker(t) })
+func playColumn(t *testing.T, b *broker, k *kind, rows []row) {
 	var waiting []*row
 	shared := &player{broker: b, kind: k}
 	defer shared.close()

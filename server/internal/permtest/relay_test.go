@@ -21,21 +21,25 @@ func staysOnItsNode(r row) bool {
 	return r.effect.conflicts || names("/metrics") || names("/health/") || names("{node}")
 }
 
-// startFollower starts a cluster of two nodes, and returns the one that does not lead.
-func startFollower(t *testing.T, cfg server.Config) *server.Server {
+// startNodes starts the nodes a and b of a cluster, and returns them with their probes.
+func startNodes(t *testing.T, cfg server.Config) (nodes []*server.Server, probes []*brokertest.Node) {
 	t.Helper()
 	host := &brokertest.Node{Name: "127.0.0.1"}
-	cfg.Sync, cfg.Cluster = wal.SyncDisk, server.ClusterConfig{
-		Peers: fmt.Sprintf("a=%s,b=%s", host.FreeAddress(t), host.FreeAddress(t)), SecretFile: brokertest.NewSecretFile(t), ElectionTimeout: 3 * time.Second,
-	}
-	var nodes []*server.Server
-	var probes []*brokertest.Node
+	cfg.Sync, cfg.Cluster.ElectionTimeout = wal.SyncDisk, 3*time.Second
+	cfg.Cluster.Peers, cfg.Cluster.SecretFile = fmt.Sprintf("a=%s,b=%s", host.FreeAddress(t), host.FreeAddress(t)), brokertest.NewSecretFile(t)
 	for _, cfg.Cluster.NodeName = range []string{"a", "b"} {
 		cfg.Data = t.TempDir()
 		cfg.LogTool = logTool(cfg.Data)
 		s := serve(t, cfg)
 		nodes, probes = append(nodes, s), append(probes, &brokertest.Node{API: "http://" + s.HTTPAddr().String()})
 	}
+	return nodes, probes
+}
+
+// startFollower starts a cluster of two nodes, and returns the one that does not lead.
+func startFollower(t *testing.T, cfg server.Config) *server.Server {
+	t.Helper()
+	nodes, probes := startNodes(t, cfg)
 	var follower *server.Server
 	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "a ready cluster", func() bool {
 		for i := range probes {

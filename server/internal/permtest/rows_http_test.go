@@ -56,7 +56,7 @@ func routeRows() []row {
 		route("GET /api/log/{command=cat}?vhost={vhost}&kind=publish", administer, bodies),
 		route("GET /api/log/{command=queue}?vhost={vhost}&name=orders", administer, bodies),
 		route("GET /api/search?text=secret&vhost={vhost}&queue=orders", searchBodies, bodies),
-		route("GET /api/digest", administer, names),
+		route("GET /api/digest?vhost={vhost}", administer, names),
 		route("POST /api/replay/{vhost}", administer|read, bodies, `{"queue": "orders", "to_queue": "mine", "dry_run": true}`),
 		route("POST /api/replay/{vhost}", administer|read|write, changesSilently, `{"queue": "orders", "to_queue": "empty"}`),
 		route("POST /api/undo/{vhost}", administer|write, changes, `{"queue": "orders"}`).after(asRoot("DELETE /api/queues/{vhost}/orders/contents", "")),

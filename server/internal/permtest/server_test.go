@@ -44,9 +44,32 @@ type broker struct {
 	client    *http.Client
 	tokenKey  ed25519.PrivateKey
 	serial    atomic.Int64 // makes names unique
+	setup     setup
+	placed    atomic.Int64 // counts the virtual hosts that have been given a group
 }
 
+// setup is what the users connect to.
+type setup int
+
+const (
+	singleNode setup = iota
+	oneGroup
+	severalGroups
+)
+
+// startBroker starts the setup that the flags ask for.
 func startBroker(t *testing.T) *broker {
+	t.Helper()
+	switch {
+	case *onGroups:
+		return startBrokerOn(t, severalGroups)
+	case *throughRelay:
+		return startBrokerOn(t, oneGroup)
+	}
+	return startBrokerOn(t, singleNode)
+}
+
+func startBrokerOn(t *testing.T, on setup) *broker {
 	t.Helper()
 	authority := brokertest.NewAuthority(t)
 	flags := authority.ServerFlags(t)
@@ -69,13 +92,16 @@ func startBroker(t *testing.T) *broker {
 	cfg.LogTool = logTool(cfg.Data)
 	listenEverywhere(reflect.ValueOf(&cfg).Elem())
 	var s *server.Server
-	if *throughRelay {
-		s = startFollower(t, cfg)
-	} else {
+	switch on {
+	case singleNode:
 		s = serve(t, cfg)
+	case oneGroup:
+		s = startFollower(t, cfg)
+	case severalGroups:
+		s = startGroups(t, cfg)
 	}
 
-	b := &broker{addresses: map[string]string{"http": s.HTTPAddr().String()}, trust: authority.ClientConfig(t, nil), tokenKey: private}
+	b := &broker{addresses: map[string]string{"http": s.HTTPAddr().String()}, trust: authority.ClientConfig(t, nil), tokenKey: private, setup: on}
 	b.client = &http.Client{
 		Transport:     &http.Transport{TLSClientConfig: b.trust, DisableCompression: true, MaxIdleConnsPerHost: 8},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -93,7 +119,7 @@ func startBroker(t *testing.T) *broker {
 	for _, l := range overview.Listeners {
 		b.addresses[l.Protocol] = fmt.Sprint("127.0.0.1:", l.Port)
 	}
-	if *throughRelay {
+	if on != singleNode {
 		b.useAddressesOf(s)
 	}
 	return b

@@ -104,6 +104,9 @@ func (b *broker) newTenant(t *testing.T, vhost string) *tenant {
 	t.Helper()
 	n := b.serial.Add(1)
 	v := &tenant{broker: b, t: t, vhost: cmp.Or(vhost, fmt.Sprint("tenant-", n)), ownerName: fmt.Sprint("owner-", n), userName: fmt.Sprint(secretUser, n)}
+	if b.setup == severalGroups {
+		v.place()
+	}
 	v.admin("POST /api/definitions", tenantDefinitions)
 
 	v.owner = v.dialAMQP(&transcript{}, "amqp", v.ownerName, password, amqp.Table{"connection_name": secretConnection})

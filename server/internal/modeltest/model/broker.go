@@ -34,6 +34,7 @@ type Permission struct {
 // Host is a virtual host.
 type Host struct {
 	Name             string
+	Group            int // of raft
 	DefaultType      Type
 	Permissions      map[string]Permission
 	Exchanges        map[string]Exchange
@@ -95,6 +96,17 @@ func (b *Broker) PutHost(name string, defaultType Type) {
 		}
 	}
 	b.Hosts[name].DefaultType = defaultType
+}
+
+// EmptiestGroup returns the first group with the fewest virtual hosts, not counting the new one that needs a group.
+func (b *Broker) EmptiestGroup(groups int, added *Host) int {
+	counts := make([]int, groups)
+	for _, h := range b.Hosts {
+		if h != added {
+			counts[h.Group]++
+		}
+	}
+	return slices.Index(counts, slices.Min(counts))
 }
 
 // DeleteHost deletes a virtual host with its history. A later one of the same name inherits nothing.

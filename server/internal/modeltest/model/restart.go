@@ -8,11 +8,12 @@ import (
 // Restart stops the broker, cleanly or by a crash, and starts it again. The log must have all earlier changes.
 func (b *Broker) Restart(crash bool) {
 	for _, h := range Sorted(b.Hosts) {
-		h.restart(crash)
+		h.Restart(crash)
 	}
 }
 
-func (h *Host) restart(crash bool) {
+// Restart is [Broker.Restart] for one virtual host, whose group gets a new leader.
+func (h *Host) Restart(crash bool) {
 	for _, c := range h.Channels {
 		h.unspecifiedIf(!crash && len(c.Held) > 0 && c.Queue.NoticesRequeues(), "a clean stop may requeue messages before it ends")
 	}
