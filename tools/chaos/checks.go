@@ -96,10 +96,7 @@ func (r *run) verify(n *node) error {
 		if !slices.Contains(p.replicas(), n) {
 			continue
 		}
-		args := []string{"log", "verify", "--data", n.data}
-		if r.groups > 1 {
-			args = append(args, "--group", fmt.Sprint(group))
-		}
+		args := []string{"log", "verify", "--data", groupdir.Path(n.data, group)}
 		if out, err := exec.CommandContext(ctx, r.program, args...).CombinedOutput(); err != nil {
 			return fmt.Errorf("log verify of group %d on node %s: %w\n%s", group, n, err, out)
 		}

@@ -168,7 +168,7 @@ var faults = []fault{
 		r.setClocks(0, victim)
 	}},
 
-	// A removed node stays away in the following rounds, until it is added again.
+	// A removed node stays away for one fault of another kind, so that most faults meet all nodes.
 	{name: "removal of a live node", needs: severalGroups | spareNodes, inject: func(r *run, n roles) {
 		r.keepSpareNode()
 		r.removeNode(r.victim(n))

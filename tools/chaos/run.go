@@ -152,6 +152,10 @@ func (r *run) round(f fault) {
 	}
 	f.inject(r, roles{leader: leader, follower: followers[0], other: followers[1]})
 	r.heal()
+	if f.needs&spareNodes == 0 && len(r.members) < len(r.all) {
+		r.awaitHealthy()
+		r.addNodes()
+	}
 	r.awaitHealthy()
 	r.checkFlows(r.rand.IntN(10) == 0)
 	r.awaitHealthy()
