@@ -122,6 +122,7 @@ func (m *member) open(cfg *Config) error {
 	m.relay = relay.New(relay.Config{DialClient: m.dialer(peer.Client), DialHTTP: m.dialer(peer.HTTP), Logger: s.logger})
 	m.openDirectory(cfg, namesOf(peers), logins)
 	m.nodeRequests.HandleFunc("POST "+callPath+"{group}", m.serveCall)
+	m.nodeRequests.HandleFunc("POST "+backupPath+"{group}", m.serveBackup)
 	m.desk = m.newDesk(cfg)
 	m.openAPI(cfg)
 	close(m.opened)
@@ -180,7 +181,7 @@ func (m *member) failed() <-chan struct{} { return m.broken }
 func (m *member) recovery() broker.Recovery { return broker.Recovery{} }
 
 func (m *member) operator() control.Operator {
-	return operator{memberFolder{m}, m.version, http.HandlerFunc(m.serveOperator)}
+	return memberOperator{operator{memberFolder{m}, m.version, http.HandlerFunc(m.serveOperator)}, m}
 }
 
 func (m *member) reconfigure(cfg *Config) {

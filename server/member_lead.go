@@ -128,20 +128,3 @@ func (l leader) Backup(ctx context.Context, to string) (store.Backup, error) {
 
 // Now implements cluster.Leader.
 func (l leader) Now() int64 { return l.term.broker.Now() }
-
-// memberFolder is the data folder of a member in any role.
-type memberFolder struct{ member *member }
-
-// Backup implements folder.
-func (f memberFolder) Backup(ctx context.Context, to string) (store.Backup, error) {
-	return f.member.groups.Node(0).Backup(ctx, to)
-}
-
-// CopyIndex implements folder.
-func (f memberFolder) CopyIndex(name string) error {
-	if t, _ := f.member.serving(0); t != nil && t.enter(&t.requests) {
-		defer t.requests.Done()
-		return t.broker.CopyIndex(name)
-	}
-	return f.member.groups.Node(0).CopyIndex(name)
-}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/control"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
@@ -41,6 +42,13 @@ func (o operator) CopyIndex(name string) error {
 // BackupFolder makes a folder, given by its absolute path, which must be empty or missing, a copy of a data folder that
 // no broker runs on; what is there stays as it is. Errors are those of control.Operator.
 func BackupFolder(ctx context.Context, data, to, version string, logger *slog.Logger) (control.Backup, error) {
+	if groups, err := groupdir.List(data); err != nil {
+		return control.Backup{}, control.Refused(err)
+	} else if len(groups) > 1 {
+		return backupGroups(ctx, data, to, version, groups, func(group int, to string) (store.Backup, error) {
+			return store.BackupFolder(ctx, groupdir.Path(data, group), to, logger)
+		})
+	}
 	done, err := store.BackupFolder(ctx, data, to, logger)
 	return told(done, version, err)
 }

@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -39,6 +41,7 @@ can be running.`,
 
 // deed is a line of 'millrace audit --json'.
 type deed struct {
+	Group  *int        `json:"group,omitempty"` // whose record it is, if there are several
 	LSN    uint64      `json:"lsn"`
 	Time   render.Time `json:"time"`
 	By     string      `json:"by"`
@@ -49,40 +52,75 @@ type deed struct {
 	Detail string      `json:"detail,omitempty"`
 }
 
-func audit(c *cobra.Command, data, since string, asJSON bool) error {
-	p, err := openPast(c.Context(), data)
+// auditLog is the log of one group, with its next deed.
+type auditLog struct {
+	*past
+	filter *selection.Filter
+	group  *int // nil unless there are several
+	head   deed // By is empty at the end
+}
+
+// advance finds the next deed. The copies of access changes in groups above 0 have no author, so each change is listed once.
+func (l *auditLog) advance() {
+	for l.head = (deed{}); l.head.By == "" && l.next(); {
+		if l.filter.Match(l.record(), l.when, l.queues) {
+			l.head = l.deed()
+			l.head.Group, l.head.LSN, l.head.Time = l.group, uint64(l.lsn()), render.Time{Time: l.when}
+		}
+	}
+}
+
+func audit(c *cobra.Command, data, since string, asJSON bool) (failure error) {
+	groups, err := readGroups(c.Context(), data)
 	if err != nil {
 		return err
 	}
-	defer p.close()
-	asked := selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), history.TransactionKind}}
-	filter, err := asked.Compile(time.Now(), p)
-	if err != nil {
-		return command.Usage(err)
+	groups.tellMissing(c)
+	asked, now := selection.Selection{Since: since, Kinds: []string{segment.KindTopology.String(), history.TransactionKind}}, time.Now()
+	var logs []*auditLog
+	for _, n := range groups.present {
+		l := &auditLog{}
+		if l.past, err = openPast(c.Context(), groupdir.Path(data, n)); err != nil {
+			return err
+		}
+		defer l.close()
+		if l.filter, err = asked.Compile(now, l.past); err != nil {
+			return command.Usage(err)
+		}
+		if groups.several() {
+			l.group = &n
+		}
+		l.begin(l.filter.Start(l.reader.Find))
+		l.advance()
+		logs = append(logs, l)
 	}
 	out := c.OutOrStdout()
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
-	p.begin(filter.Start(p.reader.Find))
-	for p.next() {
-		if !filter.Match(p.record(), p.when, p.queues) {
-			continue
+	for {
+		var oldest *auditLog
+		for _, l := range logs {
+			if l.head.By != "" && (oldest == nil || l.when.Before(oldest.when)) {
+				oldest = l
+			}
 		}
-		d := p.deed()
-		if d.By == "" {
-			continue
+		if oldest == nil {
+			break
 		}
-		d.LSN, d.Time = uint64(p.lsn()), render.Time{Time: p.when}
 		if asJSON {
-			err = encoder.Encode(d)
+			err = encoder.Encode(oldest.head)
 		} else {
-			_, err = fmt.Fprintln(out, d.line())
+			_, err = fmt.Fprintln(out, oldest.head.line())
 		}
 		if err != nil {
 			return unlessClosed(err)
 		}
+		oldest.advance()
 	}
-	return p.end(c)
+	for _, l := range logs {
+		failure = cmp.Or(failure, l.end(c))
+	}
+	return failure
 }
 
 // deed describes the current record, a change of the topology or a step of a transaction. By is empty unless it belongs in the list.

@@ -37,8 +37,9 @@ The backup is complete when ` + manifestName + " exists.",
 	}
 	data, asJSON := dataFlag(c), jsonFlag(c)
 	force := forceFlag(c, "replace an earlier backup in DEST once the new one is finished")
+	partial := c.Flags().Bool("partial", false, "make the backup even if some raft groups are missing")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		b := backup{data: *data, to: args[0], offline: offline, command: c}
+		b := backup{data: *data, to: args[0], partial: *partial, offline: offline, command: c}
 		make := b.run
 		if *force {
 			make = b.replace
@@ -47,12 +48,13 @@ The backup is complete when ` + manifestName + " exists.",
 		if err != nil {
 			return err
 		}
+		m.tellMissing(c)
 		out := c.OutOrStdout()
 		if *asJSON {
 			return render.NewEncoder(out).Encode(m)
 		}
 		err = showf(out, "%s: records %d to %d in %d files, %d bytes\n", args[0], m.First, m.Last, len(m.Files), m.bytes())
-		return err
+		return errors.Join(err, m.showGroups(out))
 	}
 	return c
 }
@@ -60,6 +62,7 @@ The backup is complete when ` + manifestName + " exists.",
 // backup is one run of 'millrace backup'.
 type backup struct {
 	data, to string
+	partial  bool
 	offline  Offline
 	command  *cobra.Command
 }
@@ -100,6 +103,9 @@ func (b *backup) run(ctx context.Context) (m manifest, err error) {
 		return m, err
 	}
 	m = manifestOf(done, data)
+	if err := b.noteGroups(ctx, &m, done, to); err != nil {
+		return m, err
+	}
 	total, err := sizeOf(to)
 	if err != nil {
 		return m, err
@@ -160,7 +166,7 @@ func removeBackup(to string, existed bool) error {
 		return os.RemoveAll(to)
 	}
 	var errs []error
-	for _, name := range []string{"log", "index", manifestName + ".tmp", manifestName} {
+	for _, name := range []string{"log", "index", groupsOf(""), manifestName + ".tmp", manifestName} {
 		errs = append(errs, os.RemoveAll(filepath.Join(to, name)))
 	}
 	return errors.Join(errs...)

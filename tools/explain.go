@@ -153,7 +153,7 @@ func (p *past) findID(c *cobra.Command, id string) (found []segment.LSN, err err
 		return nil, err
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("message-id %q not found in the log; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id)
+		return nil, fmt.Errorf("message-id %q %w; unroutable messages may not be stored. 'millrace log search' also looks at other fields", id, errNoSuchMessage)
 	}
 	return found, nil
 }

@@ -189,7 +189,7 @@ func (k *known) hear(p *past) {
 		name, _ := change["name"].(string)
 		if err == nil && change["op"] == schema.DeclareExchange {
 			k.exchanges.add(name, host)
-		} else if err == nil && change["op"] == schema.PutVHost {
+		} else if err == nil && change["op"] == schema.PutVHost && change["remote"] != true {
 			k.hosts[name] = true
 		}
 	}

@@ -19,10 +19,10 @@ except for compact, rebuild-index and verify --repair, which need a stopped brok
 	}
 	for _, looks := range []*cobra.Command{searchCommand(), lsCommand(), statCommand(), catCommand(), tailCommand(), explainCommand(), queueCommand(), bindingsCommand()} {
 		command.OnlyLooks(looks)
-		c.AddCommand(looks)
+		c.AddCommand(acrossGroups(looks))
 	}
-	c.AddCommand(verifyCommand(offline))
-	c.AddCommand(compactCommand(offline), rebuildCommand(offline), exportCommand(), importCommand())
+	c.AddCommand(acrossGroups(verifyCommand(offline)))
+	c.AddCommand(acrossGroups(compactCommand(offline)), acrossGroups(rebuildCommand(offline)), acrossGroups(exportCommand()), importCommand())
 	return c
 }
 

@@ -20,8 +20,9 @@ import (
 // manifestName is the file that makes a folder a finished backup: it is written last.
 const manifestName = "millrace-backup.json"
 
-// manifestFormat is the version of what is written there.
-const manifestFormat = 1
+// manifestFormat is the newest version of what is written there. Only backups of several groups have it, so that older versions
+// refuse those.
+const manifestFormat = 2
 
 // manifest is what a finished backup says of itself.
 type manifest struct {
@@ -33,7 +34,10 @@ type manifest struct {
 	First   uint64      `json:"first"`    // record of the log
 	Last    uint64      `json:"last"`
 	Mark    uint64      `json:"index_mark"` // up to which record the index is complete; 0: there is none
-	Files   []backed    `json:"files"`
+	// With several groups, the records above are those of group 0.
+	Groups  []int    `json:"groups,omitempty"`
+	Missing []int    `json:"missing_groups,omitempty"`
+	Files   []backed `json:"files"`
 }
 
 // backed is a file of a backup.
@@ -45,7 +49,7 @@ type backed struct {
 
 func manifestOf(b control.Backup, data string) manifest {
 	return manifest{
-		Kind: "backup", Format: manifestFormat, Version: b.Version, Time: render.Time{Time: b.Time.UTC().Round(time.Millisecond)}, Data: data,
+		Kind: "backup", Format: 1, Version: b.Version, Time: render.Time{Time: b.Time.UTC().Round(time.Millisecond)}, Data: data,
 		First: b.First, Last: b.Last, Mark: b.Mark,
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/history"
 	"github.com/millrace-mq/millrace/tools/selection"
@@ -24,43 +25,37 @@ func selectionFlags(c *cobra.Command) *selection.Selection {
 
 func fieldList() string { return strings.Join(selection.Fields(), ", ") }
 
-// newest returns what existed at the end of the log that the command's --data says, nil if that cannot be read. It reads
-// no more than the catalogue that the last file begins with and what changed since.
-func newest(c *cobra.Command) *history.Topology {
-	p, err := openPast(c.Context(), c.Flag("data").Value.String())
-	if err != nil {
-		return nil // whoever presses tab does not want to hear of it
+// newest returns what exists in each group of the folder that the command's --data names. It skips logs that cannot be read.
+func newest(c *cobra.Command) (all []*history.Topology) {
+	data := c.Flag("data").Value.String()
+	groups, _ := groupdir.List(data) // completion reports no errors
+	for _, n := range groups {
+		if t := lastTopology(c.Context(), groupdir.Path(data, n)); t != nil {
+			all = append(all, t)
+		}
 	}
-	defer p.close()
-	p.begin(p.reader.Last())
-	for p.next() {
-	}
-	return p.topology
+	return all
 }
 
 // queueNames are the names of the queues that exist, in one virtual host or in all of them.
 func queueNames(c *cobra.Command, host string) (names []string) {
-	t := newest(c)
-	if t == nil {
-		return nil
-	}
-	for q := range t.Queues() {
-		if q.Exists() && q.Keeps == "" && (host == "" || q.Host == host) {
-			names = append(names, q.Name)
+	for _, t := range newest(c) {
+		for q := range t.Queues() {
+			if q.Exists() && q.Keeps == "" && (host == "" || q.Host == host) {
+				names = append(names, q.Name)
+			}
 		}
 	}
 	return sorted(names)
 }
 
 func exchangeNames(c *cobra.Command) (names []string) {
-	t := newest(c)
-	if t == nil {
-		return nil
-	}
-	for id := range t.VHosts() {
-		for x := range t.Router(id).Exchanges() {
-			if x.Name != "" {
-				names = append(names, x.Name)
+	for _, t := range newest(c) {
+		for id := range t.VHosts() {
+			for x := range t.Router(id).Exchanges() {
+				if x.Name != "" {
+					names = append(names, x.Name)
+				}
 			}
 		}
 	}
@@ -68,12 +63,10 @@ func exchangeNames(c *cobra.Command) (names []string) {
 }
 
 func vhostNames(c *cobra.Command) (names []string) {
-	t := newest(c)
-	if t == nil {
-		return nil
-	}
-	for _, name := range t.VHosts() {
-		names = append(names, name)
+	for _, t := range newest(c) {
+		for _, name := range t.VHosts() {
+			names = append(names, name)
+		}
 	}
 	return sorted(names)
 }

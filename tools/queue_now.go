@@ -172,7 +172,11 @@ func openIndex(c *cobra.Command, data string) (store *index.Store, release func(
 }
 
 func copiedIndex(c *cobra.Command, data string) (store *index.Store, release func(), err error) {
-	client, err := control.Dial(data)
+	root := data // has the socket
+	if above := filepath.Join(data, "..", ".."); filepath.Dir(data) == groupsOf(above) && exists(logOf(above)) {
+		root = above
+	}
+	client, err := control.Dial(root)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -185,6 +189,9 @@ func copiedIndex(c *cobra.Command, data string) (store *index.Store, release fun
 	name := fmt.Sprintf("look-%08x", rand.Uint32())
 	dir := filepath.Join(data, name)
 	remove := func() { _ = os.RemoveAll(dir) }
+	if name, err = filepath.Rel(root, dir); err != nil {
+		return nil, nil, err
+	}
 	if err := client.CopyIndex(c.Context(), name); err != nil {
 		if !errors.Is(err, control.ErrRefused) { // then nothing was made
 			remove()

@@ -88,7 +88,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 		}
 		return r.run(c)
 	}
-	return c
+	return acrossGroups(c)
 }
 
 // check looks at the flags, and chooses the source.

@@ -1,17 +1,20 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/render"
 	"github.com/millrace-mq/millrace/tools/terminal"
@@ -44,17 +47,25 @@ on the data folder.`,
 		if err != nil {
 			return err
 		}
+		m.tellMissing(c)
 		out := c.OutOrStdout()
 		if *asJSON {
 			err = render.NewEncoder(out).Encode(m)
 		} else {
 			err = showf(out, "%s: records %d to %d as of %s, %d bytes\n", *data, m.First, m.Last,
 				m.Time.Format(render.TimeFormat), m.bytes())
+			err = errors.Join(err, m.showGroups(out))
 		}
 		if err != nil {
 			return err
 		}
-		return r.verify()
+		err = r.verify(0)
+		for _, n := range m.Groups {
+			if n > 0 {
+				err = cmp.Or(r.verify(n), err)
+			}
+		}
+		return err
 	}
 	return c
 }
@@ -86,7 +97,7 @@ func (r *restore) run(ctx context.Context) (m manifest, err error) {
 			err = errors.Join(err, os.RemoveAll(r.data))
 			return
 		}
-		for _, name := range []string{"log", "index"} {
+		for _, name := range []string{"groups", "log", "index"} {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(r.data, name+unfinished)))
 		}
 	}()
@@ -95,7 +106,7 @@ func (r *restore) run(ctx context.Context) (m manifest, err error) {
 	folders := map[string]bool{}
 	for _, f := range m.Files {
 		top, rest, ok := strings.Cut(f.Name, "/")
-		if !ok || top != "log" && top != "index" {
+		if !ok || top != "log" && top != "index" && (top != "groups" || len(m.Groups) == 0) {
 			return m, fmt.Errorf("%s: %q does not belong in a data folder", filepath.Join(r.from, manifestName), f.Name)
 		}
 		path := filepath.Join(r.data, top+unfinished, filepath.FromSlash(rest))
@@ -109,8 +120,25 @@ func (r *restore) run(ctx context.Context) (m manifest, err error) {
 			return m, err
 		}
 	}
+	if len(m.Groups) > 0 {
+		parent := groupsOf(r.data) + unfinished
+		if err := os.MkdirAll(parent, 0o750); err != nil {
+			return m, err
+		}
+		folders[parent] = true
+		for _, n := range m.Groups {
+			if n > 0 {
+				folders[filepath.Join(parent, strconv.Itoa(n))] = true
+			}
+		}
+	}
 	for dir := range folders {
 		if err := syncFolder(dir); err != nil {
+			return m, err
+		}
+	}
+	if len(m.Groups) > 0 { // first, so that group 0 is never there without the others
+		if err := errors.Join(os.Rename(groupsOf(r.data)+unfinished, groupsOf(r.data)), syncFolder(r.data)); err != nil {
 			return m, err
 		}
 	}
@@ -180,8 +208,8 @@ func (r *restore) file(ctx context.Context, f backed, path string, progress *ter
 }
 
 // verify tells what was wrong with the log already when the backup was made.
-func (r *restore) verify() error {
-	report, err := wal.Verify(logOf(r.data))
+func (r *restore) verify(group int) error {
+	report, err := wal.Verify(logOf(groupdir.Path(r.data, group)))
 	if err != nil {
 		return err
 	}

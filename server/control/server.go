@@ -21,6 +21,10 @@ type Backup struct {
 	Last    uint64    `json:"last"`
 	Mark    uint64    `json:"index_mark"` // 0: there is no index
 	Time    time.Time `json:"time"`       // everything that was confirmed before is in it
+	// Groups is the number of raft groups, or 0 if there is only one. The records above are those of group 0. Groups that could not be
+	// copied have no folder in the backup, and Problems says why.
+	Groups   int    `json:"groups,omitempty"`
+	Problems string `json:"problems,omitempty"`
 }
 
 // Operator does what is asked for. Its methods may be called by several goroutines at a time. One that is an

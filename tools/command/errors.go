@@ -34,6 +34,9 @@ func Usage(err error) error {
 	return usageError{err}
 }
 
+// IsUsage reports whether an error is a usage error.
+func IsUsage(err error) bool { return errors.As(err, new(usageError)) }
+
 // Usagef formats a usage error.
 func Usagef(format string, args ...any) error { return Usage(fmt.Errorf(format, args...)) }
 

@@ -29,6 +29,8 @@ type Topology struct {
 	consumers map[segment.LSN]*Consumer
 	started   Moment
 	unknown   map[string]int
+	groups    map[string]int // of all virtual hosts, remote ones too
+	directory segment.LSN
 
 	at        Moment
 	deleted   []*Queue // by the last record
@@ -46,7 +48,7 @@ func NewTopology() *Topology {
 	return &Topology{
 		hosts: make(map[uint32]*vhost), hostNames: make(map[uint32]string), queues: make(map[segment.QueueID]*Queue),
 		byName: make(map[queueName][]*Queue), consumers: make(map[segment.LSN]*Consumer), unknown: make(map[string]int),
-		missed: true, untouched: true,
+		groups: make(map[string]int), missed: true, untouched: true,
 	}
 }
 
@@ -100,6 +102,7 @@ func (t *Topology) catalogue(r segment.Record) error {
 			}
 		}
 		clear(t.hosts)
+		clear(t.groups)
 	}
 	var faults []error
 	for raw, err := range Entries(r.Payload()) {
@@ -153,6 +156,8 @@ func (t *Topology) change(f *schema.Fields, lsn segment.LSN) error {
 			t.restored = max(t.restored, segment.LSN(f.Int("record")))
 		}
 	case schema.NoteUsed:
+	case schema.NoteDirectory:
+		t.directory = segment.LSN(f.Int("record"))
 	case schema.StartBroker:
 		t.started = t.at
 	case schema.StartConsumer:
@@ -179,12 +184,16 @@ func (t *Topology) createHost(f *schema.Fields) {
 	if f.Err != nil {
 		return
 	}
-	if t.hosts[id] == nil {
+	t.groups[name] = int(schema.Optional[int64](f, "group"))
+	if schema.Optional[bool](f, "remote") { // its queues are in another group's log
+		t.hostNames[id] = name
+	} else if t.hosts[id] == nil {
 		t.hosts[id], t.hostNames[id] = newVHost(t, id, name), name
 	}
 }
 
 func (t *Topology) deleteHost(name string) {
+	delete(t.groups, name)
 	for id, host := range t.hosts {
 		if host.name != name {
 			continue
@@ -278,6 +287,12 @@ func (t *Topology) VHosts() iter.Seq2[uint32, string] {
 		}
 	}
 }
+
+// HostGroups returns the raft group of each virtual host, including the hosts of other groups, which VHosts omits.
+func (t *Topology) HostGroups() map[string]int { return maps.Clone(t.groups) }
+
+// Directory is the record of group 0 up to which this group has copied the users and virtual hosts, or 0.
+func (t *Topology) Directory() segment.LSN { return t.directory }
 
 // QueueName returns what people call a queue; ok is false if it is not known.
 func (t *Topology) QueueName(id segment.QueueID) (name string, ok bool) {

@@ -180,6 +180,13 @@ func (r *Relay) Ask(in Request, to Leader) (status int, body []byte, err error) 
 	return answer.StatusCode, body, err
 }
 
+// Fetch sends a request of this node to any other, and returns the answer with its body unread. Only the request's context ends it.
+func (r *Relay) Fetch(in *http.Request, node string) (*http.Response, error) {
+	out := in.Clone(in.Context())
+	address(out, Client{Protocol: Operator}, Leader{Name: node})
+	return r.transport.RoundTrip(out)
+}
+
 func (r *Relay) requestContext(in Request, to Leader) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancel(in.Context())
 	leads := r.whileLeading(to)
