@@ -106,7 +106,7 @@ func hostName(group int) string { return fmt.Sprint("host-", group) }
 
 // addHosts creates a virtual host in each busy group.
 func (c *cluster) addHosts(ctx context.Context) error {
-	if _, err := c.awaitSettled(ctx); err != nil {
+	if _, err := c.awaitSettled(ctx, busyGroups+1); err != nil {
 		return err
 	}
 	for group := 1; group <= busyGroups; group++ {
@@ -144,9 +144,9 @@ type leadership struct {
 }
 
 // awaitSettled waits until each group has three voters and its preferred leader, and both are spread evenly. Nothing moves after that.
-func (c *cluster) awaitSettled(ctx context.Context) (leaders []leadership, err error) {
+func (c *cluster) awaitSettled(ctx context.Context, groups int) (leaders []leadership, err error) {
 	err = await(ctx, c.processes(), func() error {
-		leaders = make([]leadership, busyGroups+1)
+		leaders = make([]leadership, groups)
 		led, seats := make([]int, len(c.nodes)), make([]int, len(c.nodes))
 		for i, n := range c.nodes {
 			s, err := n.status()
@@ -184,7 +184,7 @@ func (c *cluster) awaitSettled(ctx context.Context) (leaders []leadership, err e
 
 // measureWork runs the load after a warm-up. It fails if a leader changes, or a message is lost.
 func (b *bench) measureWork(ctx context.Context, c *cluster, relayed bool) (w work, err error) {
-	leaders, err := c.awaitSettled(ctx)
+	leaders, err := c.awaitSettled(ctx, busyGroups+1)
 	if err != nil {
 		return w, err
 	}
@@ -223,7 +223,7 @@ func (b *bench) measureWork(ctx context.Context, c *cluster, relayed bool) (w wo
 		w.written = append(w.written, after[i]-before[i])
 	}
 
-	last, err := c.awaitSettled(ctx)
+	last, err := c.awaitSettled(ctx, busyGroups+1)
 	if err == nil && !slices.Equal(leaders, last) {
 		err = errors.New("a leader changed during the load")
 	}

@@ -62,6 +62,7 @@ var parts = []part{
 	{"catchup", (*bench).catchUp},
 	{"elections", (*bench).elections},
 	{"idle", (*bench).idle},
+	{"idle-groups", (*bench).idleGroups},
 	{"groups", (*bench).groups},
 }
 
@@ -120,7 +121,7 @@ func (b *bench) parse(args []string) (ok bool) {
 	flags.IntVar(&b.behind, "behind", 1_000_000, "catchup: messages of 1 KiB that the follower misses")
 	flags.IntVar(&b.catchUpRate, "catchup-rate", 20_000, "catchup: messages per second of the paced load")
 	flags.DurationVar(&b.loadTime, "load-time", 10*time.Minute, "elections: duration of the load")
-	flags.DurationVar(&b.idleTime, "idle-time", time.Minute, "idle: duration of the measurement")
+	flags.DurationVar(&b.idleTime, "idle-time", time.Minute, "idle, idle-groups: duration of the measurement")
 	flags.IntVar(&b.groupsRate, "groups-rate", 21_000, "groups: messages per second, of all publishers together")
 	flags.IntVar(&b.groupsRounds, "groups-rounds", 3, "groups: number of rounds, in which the sizes take turns")
 	flags.DurationVar(&b.groupsTime, "groups-time", 15*time.Second, "groups: duration of each load")
