@@ -149,7 +149,7 @@ func TestSeveralGroups(t *testing.T) {
 		if all := get[[]object](f, "/api/bridges"); len(all) != 1 {
 			t.Errorf("bridges %v", all)
 		}
-		f.wantText(200, "/api/search?text=m", "--data="+g.of[1].broker.Folder(), `"group":2`, `"found":3`)
+		f.wantText(200, "/api/search?text=m", "--group=1", `"group":2`, `"found":3`)
 		f.want(http.StatusNoContent, "DELETE", "/api/connections/username/tenant", "")
 		f.want(http.StatusBadRequest, "PUT", "/api/vhosts/a", `{"group":1}`)
 		f.want(http.StatusBadRequest, "PUT", "/api/vhosts/new", `{"group":3}`)

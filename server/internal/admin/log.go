@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -73,8 +74,8 @@ func (a *API) runLogTool(ctx context.Context, out io.Writer, args ...string) err
 		return ctx.Err()
 	}
 	defer func() { <-a.logTools }()
-	if a.hasGroups() { // a group's folder is a data folder of its own, and the last --data counts
-		args = slices.Insert(slices.Clone(args), 1, "--data="+a.Broker.Folder())
+	if a.hasGroups() {
+		args = slices.Insert(slices.Clone(args), 1, "--group="+strconv.Itoa(a.Group))
 	}
 	return a.LogTool(ctx, out, args...)
 }
