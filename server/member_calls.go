@@ -200,7 +200,7 @@ func (m *member) serveCall(w http.ResponseWriter, r *http.Request) {
 	}
 	result := resultOf(t.call(&c))
 	t.requests.Done()
-	_ = json.NewEncoder(w).Encode(result) // if the other node has gone, nobody needs it
+	_ = json.NewEncoder(w).Encode(result) // the other node may have disconnected
 }
 
 // post sends a request to a handler in another node's nodeRequests, and returns the body of a successful answer.

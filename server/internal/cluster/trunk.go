@@ -18,7 +18,7 @@ type trunk struct {
 	mu      sync.Mutex // a leaf lock
 	conn    *conn      // nil while there is none
 	pending []byte
-	writing bool // the goroutine has something to write, so nobody else may
+	writing bool // the goroutine has something to write, so other goroutines must not write
 }
 
 // maxPending bounds the frames that wait for a node that does not read.

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/placement"
 )
 
-// steward changes the layout while this node leads group 0. What fails is tried again after the next refresh.
+// steward changes the layout while this node leads group 0. It retries a failed change after the next refresh.
 func (s *Set) steward() {
 	for {
 		select {
