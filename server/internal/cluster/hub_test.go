@@ -36,10 +36,9 @@ func withHubs(t *testing.T, count int, test func(groups []*sim)) {
 		defer s.end()
 		for i, name := range names {
 			s.machines = append(s.machines, &machine{sim: s, name: name, data: t.TempDir(), peers: names, segmentSize: 1 << 15, hub: &hubs[i]})
-			s.machines[i].start()
 		}
+		s.startAll()
 		groups = append(groups, s)
-		s.awaitHealthy()
 		pass(time.Duration(len(groups)) * 50 * time.Millisecond) // so the groups are elected in odd and even ticks
 	}
 	test(groups)
