@@ -23,6 +23,7 @@ type place struct {
 	next    segment.LSN // the first message that has not been tested
 	again   lsnHeap     // have become ready behind next
 	matches lsnHeap     // may have been taken since. Their keys are their failed deliveries when they were tested
+	cut     bool        // the last choice had no room for all of again
 }
 
 // mostAgain bounds the messages that wait to be tested again. Beyond it, the place moves back instead.
@@ -54,6 +55,11 @@ func (p *place) oldest() segment.LSN {
 		return min(p.again[0].lsn, p.matches[0].lsn)
 	}
 	return p.again[0].lsn
+}
+
+// leftOutOlder reports whether the last choice had no room for a message that must precede the matches.
+func (p *place) leftOutOlder() bool {
+	return p.cut && len(p.again) > 0 && (len(p.matches) == 0 || p.again[0].lsn < p.matches[0].lsn)
 }
 
 // rewind has all messages tested again.
@@ -130,9 +136,11 @@ func (q *Queue) serveMatches(c *Consumer, now, expiry int64) (waits bool) {
 }
 
 // nextMatch returns the first lane with a match, or nil. untested reports whether a message that has not been tested may precede it.
+// It clears s.fresh if that message was already waiting when the last choice was made.
 func (q *Queue) nextMatch(s *selection) (first *lane, untested bool) {
 	for l := range q.lanes.each {
 		p := s.in(l.Level())
+		s.fresh = s.fresh && !p.leftOutOlder()
 		if untested = untested || len(p.again) > 0; len(p.matches) > 0 {
 			return l, untested
 		}
@@ -154,7 +162,7 @@ func (q *Queue) fillChoice(choice *Choice) {
 				add(l, &e)
 			}
 		}
-		if len(p.matches) > 0 {
+		if p.cut = len(p.again) > 0; len(p.matches) > 0 {
 			return
 		}
 		for len(choice.Messages) < chosenAtOnce {
@@ -178,6 +186,7 @@ func (c *Choice) Keep(n int) {
 		for i := n; i < len(c.Messages); i++ {
 			if p, lsn := s.in(byte(c.offsets[i])), c.Messages[i].LSN; lsn < p.next { // the place may have moved back meanwhile
 				p.again.push(lsn, 0)
+				p.cut = true
 			}
 		}
 	} else if r := c.Consumer.Reading; n < len(c.Messages) { // on a stream

@@ -1,6 +1,7 @@
 package queue_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -94,6 +95,19 @@ func TestUnreadableMessageIsTestedAgain(t *testing.T) {
 	f.pass(q, 30_000)
 	f.testSelectors()
 	want(t, "deliveries", out.words(), "c:2")
+}
+
+func TestRequeuedMessagesPrecedeANewerMatchHoweverManyTheyAre(t *testing.T) {
+	const count = 600 // more than one choice holds
+	f, out := newFixture(t), newOutlet()
+	q, s := f.durable(), queue.NewSession(1, out)
+	f.push(q, count+1)
+	f.consume(q, queue.Consumer{Tag: "c", Session: s, Selector: multipleOf(1), Limit: count})
+	f.testSelectors()
+	first := out.words()
+	f.settle(s, count, true, queue.Returned)
+	f.testSelectors()
+	want(t, "deliveries", strings.ReplaceAll(out.words(), "+", ""), first)
 }
 
 // restore puts an older message back.
