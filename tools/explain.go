@@ -116,7 +116,7 @@ func explain(c *cobra.Command, data string, lsn segment.LSN, id string, follow, 
 		ways.tell(c.OutOrStdout())
 	}
 	if len(todo) > mostExplained {
-		tell(c, "only %[2]d messages are shown; continue with 'millrace log explain %[1]d --follow'", todo[mostExplained], mostExplained)
+		tell(c, "only %d messages are shown; continue with 'millrace log explain %d --follow%s'", mostExplained, todo[mostExplained], groupOption(c))
 	}
 	return p.end(c)
 }

@@ -99,7 +99,8 @@ func acrossGroups(c *cobra.Command) *cobra.Command {
 		}
 		data := flag.String()
 		in := func(group int) error {
-			_ = flag.Set(groupdir.Path(data, group)) // it takes any text
+			_ = flag.Set(groupdir.Path(data, group))        // it takes any text
+			_ = c.Flags().Set("group", strconv.Itoa(group)) // for groupOption
 			return run(c, args)
 		}
 		if given(c, "group") {
@@ -129,6 +130,14 @@ func acrossGroups(c *cobra.Command) *cobra.Command {
 		return eachGroup(c, groups, in)
 	}
 	return c
+}
+
+// groupOption returns what a suggested command needs to read the same group as c: " --group N", or "" if there is only one.
+func groupOption(c *cobra.Command) string {
+	if !given(c, "group") {
+		return ""
+	}
+	return " --group " + c.Flag("group").Value.String()
 }
 
 func given(c *cobra.Command, flag string) bool { return c.Flags().Changed(flag) }

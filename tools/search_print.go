@@ -181,9 +181,9 @@ func (o *searchOutput) end(e searchEnd) error {
 	if e.Found == 0 {
 		return showf(out, "No match in %s.\n", counted(e.Searched, "message"))
 	}
-	more := ""
+	more, group := "", groupOption(o.command)
 	if e.Next != 0 {
-		more = fmt.Sprintf(" For older ones, add --to %d.", e.Next)
+		more = fmt.Sprintf(" For older ones, add --to %d%s.", e.Next, group)
 	}
-	return showf(out, "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow'.\n", counted(e.Found, "message"), more, o.newest)
+	return showf(out, "\nFound %s.%s To follow the newest, run 'millrace log explain %d --follow%s'.\n", counted(e.Found, "message"), more, o.newest, group)
 }
