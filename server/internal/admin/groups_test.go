@@ -3,6 +3,7 @@ package admin_test
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -222,6 +223,48 @@ func TestSeveralGroups(t *testing.T) {
 			if n := len(names); len(slices.Compact(names)) != n || !strings.Contains(w.Body.String(), want) {
 				t.Errorf("%s has duplicates, or lacks %s", path, want)
 			}
+		}
+	})
+}
+
+// cannedGroups is three groups that all give the same answer.
+type cannedGroups struct{ answer atomic.Pointer[string] }
+
+func (*cannedGroups) Count() int { return 3 }
+
+func (g *cannedGroups) Ask(w http.ResponseWriter, _ *http.Request, _ int, _ bool) {
+	_, _ = io.WriteString(w, *g.answer.Load()) // the API may stop reading
+}
+
+func FuzzAnswersOfGroups(f *testing.F) {
+	paths := []string{
+		"/api/queues?sort=name", "/api/queues?page=2&page_size=1", "/api/overview", "/api/nodes", "/api/attention", "/api/transactions",
+		"/api/charts", "/api/charts?at=1", "/api/definitions", "/api/health/checks/alarms", "/api/connections/c", "/api/auth/attempts/n",
+	}
+	for _, answer := range []string{
+		"{\"total\":1,\"filtered\":1,\"rows\":1}\n{\"sort\":\"q\",\"vhost\":\"v\"}\n{\"name\":\"q\"}\n", `{"filtered":-1,"rows":9}`, "null", "[null]",
+		`{"object_totals":{"queues":1,"samples":[{"timestamp":1}]}}`, `{"step":1,"times":[1,2],"ready":[1]}`, `{"items":[{}],"next":1}`,
+	} {
+		for i := range paths {
+			f.Add(uint8(i), answer)
+		}
+	}
+	broker, groups := newFixture(f), new(cannedGroups)
+	cfg := broker.api.Config
+	cfg.Groups = groups
+	api := admin.New(cfg)
+	f.Fuzz(func(t *testing.T, path uint8, answer string) {
+		groups.answer.Store(&answer)
+		defer func() {
+			if fault := recover(); fault != nil && fault != http.ErrAbortHandler { // that cuts off a list which has begun
+				panic(fault)
+			}
+		}()
+		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", paths[int(path)%len(paths)], nil)
+		r.RemoteAddr = broker.peer
+		r.SetBasicAuth("guest", "guest")
+		if api.ServeHTTP(w, r); w.Code == http.StatusInternalServerError || !json.Valid(w.Body.Bytes()) {
+			t.Errorf("GET %s: %d %.300s", r.URL, w.Code, w.Body)
 		}
 	})
 }

@@ -209,8 +209,8 @@ func mergeExport(r *request) (any, error) {
 				var in struct {
 					VHost string `json:"vhost"`
 				}
-				if err := json.Unmarshal(item, &in); err != nil {
-					return nil, err
+				if json.Unmarshal(item, &in) != nil {
+					return nil, errCutOff
 				}
 				byHost[in.VHost] = append(byHost[in.VHost], item)
 			}
@@ -265,6 +265,9 @@ func mergeCharts(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if slices.ContainsFunc(all, func(a answerFrom[chart]) bool { return !a.body.complete() }) {
+		return nil, errCutOff
+	}
 	// The longest history has the longest step, and all the points that are needed.
 	base := slices.MaxFunc(all, func(a, b answerFrom[chart]) int {
 		return cmp.Or(cmp.Compare(a.body.Step, b.body.Step), cmp.Compare(len(a.body.Times), len(b.body.Times)))
@@ -277,6 +280,12 @@ func mergeCharts(r *request) (any, error) {
 	}
 	slices.SortStableFunc(c.Marks, func(a, b chartMark) int { return cmp.Compare(a.At, b.At) })
 	return c, nil
+}
+
+// complete reports whether each series has a value for each time.
+func (c *chart) complete() bool {
+	lengths := []int{len(c.Times), len(c.Ready), len(c.Unacked), len(c.Waiting), len(c.Consumers), len(c.In), len(c.Out)}
+	return slices.Min(lengths) == slices.Max(lengths)
 }
 
 // add adds a chart whose step is not longer. Its rates are averaged over each of c's steps.
