@@ -2,6 +2,7 @@ package server
 
 import (
 	"archive/tar"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -140,9 +141,18 @@ func (o memberOperator) Backup(ctx context.Context, to string) (control.Backup, 
 	for i := range groups {
 		groups[i] = i
 	}
-	return backupGroups(ctx, data, to, o.version, groups, func(group int, to string) (store.Backup, error) {
-		return m.copyGroup(ctx, group, to)
+	var leaderless []int
+	done, err := backupGroups(ctx, data, to, o.version, groups, func(group int, to string) (store.Backup, error) {
+		b, err := m.copyFromLeader(ctx, group, to)
+		if err != nil {
+			if b, err = m.copyFromAny(ctx, group, to); err == nil {
+				leaderless = append(leaderless, group)
+			}
+		}
+		return b, err
 	})
+	done.Leaderless = slices.Sorted(slices.Values(leaderless))
+	return done, err
 }
 
 // memberFolder is the data folder of a member in any role.
@@ -181,14 +191,10 @@ func (m *member) backupReplica(ctx context.Context, group int, to string) (store
 	return store.Backup{}, errNoReplica
 }
 
-// copyGroup copies a group from its leader, which has all confirmed messages. If the group has none, any replica will do.
-func (m *member) copyGroup(ctx context.Context, group int, to string) (done store.Backup, err error) {
+// copyFromLeader copies a group from its leader, which has all confirmed messages.
+func (m *member) copyFromLeader(ctx context.Context, group int, to string) (done store.Backup, err error) {
 	from := func(node string) bool {
-		if node == m.name {
-			done, err = m.backupReplica(ctx, group, to)
-		} else if done, err = m.fetchGroup(ctx, node, group, to); err != nil {
-			err = errors.Join(fmt.Errorf("node %s: %w", node, err), os.RemoveAll(to))
-		}
+		done, err = m.copyFrom(ctx, node, group, to)
 		return err == nil
 	}
 	wait, cancel := context.WithTimeout(ctx, holdRequest)
@@ -196,9 +202,14 @@ func (m *member) copyGroup(ctx context.Context, group int, to string) (done stor
 	if m.reachLeader(wait, group, func(*term) bool { return from(m.name) }, func(l relay.Leader) bool { return from(l.Name) }) {
 		return done, nil
 	}
-	if leader, _ := m.groups.Leader(group); leader != "" && from(leader) {
-		return done, nil
+	if leader, _ := m.groups.Leader(group); leader != "" {
+		return m.copyFrom(ctx, leader, group, to)
 	}
+	return done, errNoLeader
+}
+
+// copyFromAny copies a group from the first node that has a replica.
+func (m *member) copyFromAny(ctx context.Context, group int, to string) (store.Backup, error) {
 	nodes := []string{m.name}
 	for _, other := range m.groups.Status().Members {
 		if !slices.Contains(nodes, other.Name) {
@@ -207,13 +218,23 @@ func (m *member) copyGroup(ctx context.Context, group int, to string) (done stor
 	}
 	var failures []error
 	for _, node := range nodes {
-		if from(node) {
-			m.server.logger.Warn("the backup of a group is not from its leader, and may lack recent messages", "group", group, "from", node)
+		done, err := m.copyFrom(ctx, node, group, to)
+		if err == nil {
 			return done, nil
 		}
 		failures = append(failures, err)
 	}
-	return done, errors.Join(failures...)
+	return store.Backup{}, errors.Join(failures...)
+}
+
+func (m *member) copyFrom(ctx context.Context, node string, group int, to string) (done store.Backup, err error) {
+	if node == m.name {
+		return m.backupReplica(ctx, group, to)
+	}
+	if done, err = m.fetchGroup(ctx, node, group, to); err != nil {
+		err = errors.Join(fmt.Errorf("node %s: %w", node, err), os.RemoveAll(to))
+	}
+	return done, err
 }
 
 // fetchGroup stores and verifies another node's copy of a group. After an error, the caller removes the folder.
@@ -232,8 +253,8 @@ func (m *member) fetchGroup(ctx context.Context, node string, group int, to stri
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(answer.Body, 1<<10)) // the status says enough
-		return done, fmt.Errorf("%s: %s", answer.Status, strings.TrimSpace(string(text)))
+		text, _ := io.ReadAll(io.LimitReader(answer.Body, 1<<10)) // a part says enough
+		return done, errors.New(cmp.Or(strings.TrimSpace(string(text)), answer.Status))
 	}
 	if err := json.Unmarshal([]byte(answer.Header.Get(backupHeader)), &done); err != nil {
 		return done, err

@@ -43,38 +43,41 @@ func (g ownGroup) Count() int {
 
 // Forward implements topology.Groups.
 func (g ownGroup) Forward(author access.Author, changes []access.Change) error {
-	_, err := g.member.call(0, &call{Author: author, Changes: directory.Encode(changes)}, holdClient)
+	_, err := g.member.call(g.member.running, 0, &call{Author: author, Changes: directory.Encode(changes)}, holdClient)
 	return err
 }
 
 // Define implements topology.Groups.
 func (g ownGroup) Define(group int, part *definitions.Part) (definitions.Outcome, error) {
-	reply, err := g.member.call(group, &call{Part: part}, holdClient)
+	reply, err := g.member.call(g.member.running, group, &call{Part: part}, holdClient)
 	return reply.Outcome, err
 }
 
 // exportEvents sends events to the group that has the event exchange. They are lost if it has no leader.
 func (m *member) exportEvents(exported []events.Exported) (heard bool, err error) {
 	group, _ := m.directory.GroupOf(router.EventVHost)
-	reply, err := m.call(group, &call{Events: exported}, retryLeader)
+	reply, err := m.call(m.running, group, &call{Events: exported}, retryLeader)
 	return reply.Heard, err
 }
 
 // callPath, followed by the number of a group, is where a node posts a call to that group's leader.
 const callPath = "/cluster/call/"
 
-// call is a request from one group to the leader of another: a part of some definitions, events, or else changes of access.
+// call is a request from one group to the leader of another: a part of some definitions, events, virtual hosts to reclaim, or else
+// changes of access.
 type call struct {
 	Part    *definitions.Part `json:"part,omitempty"`
 	Events  []events.Exported `json:"events,omitempty"`
+	Reclaim []access.VHost    `json:"reclaim,omitempty"`
 	Author  access.Author     `json:"author"`
 	Changes [][]byte          `json:"changes,omitempty"`
 }
 
-// callReply is what a call returns: the outcome of a part, or whether events were heard.
+// callReply is what a call returns: the outcome of a part, whether events were heard, or a revision that has the reclaimed hosts.
 type callReply struct {
-	Outcome definitions.Outcome `json:"outcome"`
-	Heard   bool                `json:"heard,omitempty"`
+	Outcome  definitions.Outcome `json:"outcome"`
+	Heard    bool                `json:"heard,omitempty"`
+	Revision access.Revision     `json:"revision,omitzero"`
 }
 
 // callResult is a reply and an error on their way to another node.
@@ -129,17 +132,17 @@ func (r *callResult) err() error {
 
 // call has the leader of a group make a call, and waits at most hold for there to be one. The error matches directory.ErrMissingGroup
 // if none has answered.
-func (m *member) call(number int, c *call, hold time.Duration) (reply callReply, err error) {
-	ctx, cancel := context.WithTimeout(m.running, hold)
-	defer cancel()
-	lasting, stop := context.WithTimeout(m.running, callTimeout(c))
+func (m *member) call(ctx context.Context, number int, c *call, hold time.Duration) (reply callReply, err error) {
+	lasting, stop := context.WithTimeout(ctx, callTimeout(c))
 	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, hold)
+	defer cancel()
 	local := func(t *term) bool {
 		if !t.enter(&t.requests) {
 			return false
 		}
 		defer t.requests.Done()
-		reply, err = t.call(c)
+		reply, err = m.answerCall(t, c)
 		return true
 	}
 	remote := func(to relay.Leader) bool {
@@ -168,7 +171,7 @@ func callTimeout(c *call) time.Duration {
 	return 10 * time.Minute
 }
 
-func (t *term) call(c *call) (reply callReply, err error) {
+func (m *member) answerCall(t *term, c *call) (reply callReply, err error) {
 	switch {
 	case c.Part != nil:
 		t.defining.Lock()
@@ -176,6 +179,10 @@ func (t *term) call(c *call) (reply callReply, err error) {
 		reply.Outcome, err = t.broker.DefinePart(c.Part)
 	case c.Events != nil:
 		reply.Heard, err = t.broker.ImportEvents(c.Events)
+	case c.Reclaim != nil:
+		if err = t.broker.ReclaimHosts(c.Reclaim); err == nil {
+			reply.Revision, err = m.offerDirectory(t)
+		}
 	default:
 		var changes []access.Change
 		if changes, err = directory.Decode(c.Changes); err == nil {
@@ -198,8 +205,10 @@ func (m *member) serveCall(w http.ResponseWriter, r *http.Request) {
 		relay.Refuse(w)
 		return
 	}
-	result := resultOf(t.call(&c))
-	t.requests.Done()
+	result := func() callResult {
+		defer t.requests.Done() // before the write, which may wait
+		return resultOf(m.answerCall(t, &c))
+	}()
 	_ = json.NewEncoder(w).Encode(result) // the other node may have disconnected
 }
 

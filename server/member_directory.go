@@ -34,22 +34,13 @@ func (m *member) openDirectory(cfg *Config, peers []string, logins []access.Step
 	m.nodeRequests.HandleFunc("POST "+directoryPath, m.serveDirectory)
 }
 
-func (m *member) clusterID() string { return m.groups.Node(0).Status().Cluster }
+func (m *member) clusterID() string { return m.groups.Node(0).ClusterID() }
 
 // shareDirectory exchanges the directory with the other nodes once there are several groups. Before, they may be of a version without it.
 func (m *member) shareDirectory() {
-	pause := time.Second
-	if m.server.config.Load().Cluster.Groups > 1 {
-		pause = retryLeader
+	if m.groups.AwaitSeveral(m.running) {
+		m.directory.Run(m.running)
 	}
-	for m.groups.Count() == 1 {
-		select {
-		case <-m.running.Done():
-			return
-		case <-time.After(pause):
-		}
-	}
-	m.directory.Run(m.running)
 }
 
 func (m *member) askForDirectory(ctx context.Context, node string, message []byte) ([]byte, error) {
@@ -72,10 +63,7 @@ func (m *member) serveDirectory(w http.ResponseWriter, r *http.Request) {
 // if the term ends first.
 func (m *member) joinDirectory(t *term) error {
 	if t.group == 0 {
-		s, lsn, err := t.broker.SafeAccess()
-		if err == nil {
-			m.directory.Offer(m.revisionAt(s, lsn))
-		}
+		_, err := m.offerDirectory(t)
 		return err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -90,9 +78,47 @@ func (m *member) joinDirectory(t *term) error {
 		m.directory.Refresh(refreshing, decisive)
 		stop()
 	}
+	if err := m.reclaimHosts(ctx, t); err != nil {
+		return err
+	}
 	wait, err := m.directory.Follow(ctx, t.broker.CopyDirectory)
 	t.clients.Go(wait)
 	return err
+}
+
+// offerDirectory gives the node's view what a term of group 0 has committed, and returns its revision.
+func (m *member) offerDirectory(t *term) (access.Revision, error) {
+	s, lsn, err := t.broker.SafeAccess()
+	if err != nil {
+		return access.Revision{}, err
+	}
+	s = m.revisionAt(s, lsn)
+	m.directory.Offer(s)
+	return s.Revision(), nil
+}
+
+// reclaimHosts keeps a group from deleting the virtual hosts that group 0 has lost in a recovery or a restore. It returns when the node's
+// view has them again, or with the error of ctx.
+func (m *member) reclaimHosts(ctx context.Context, t *term) error {
+	for attempts := 0; m.directory.Await(ctx, access.Revision{}); attempts++ {
+		lost := t.broker.Access().LostIn(m.directory.Control().State())
+		if len(lost) == 0 {
+			return nil
+		}
+		reply, err := m.call(ctx, 0, &call{Reclaim: lost}, holdClient)
+		if err == nil && m.directory.Await(ctx, reply.Revision) {
+			return nil
+		}
+		if ctx.Err() == nil && attempts%60 == 0 {
+			m.server.logger.Error("a group does not serve until group 0 has its virtual hosts again", "group", t.group, "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(time.Second):
+		}
+	}
+	return ctx.Err()
 }
 
 // revisionAt marks group 0's state as the directory after a record.

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"net"
-	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
@@ -68,9 +67,8 @@ func (m *member) receive(of service, kind access.Listener, conn net.Conn) (arriv
 
 // awaitDirectory returns this node's copy of the directory once it has the definitions of the start, or nil if the client has waited in vain.
 func (m *member) awaitDirectory(conn net.Conn) *access.Control {
-	known := func() bool { return isClosed(m.defined) && m.directory.Control() != nil }
-	if known() {
-		return m.directory.Control()
+	if known := m.directory.Control(); known != nil && isClosed(m.defined) {
+		return known
 	}
 	if _, ok := m.identify(conn); !ok {
 		return nil
@@ -78,17 +76,17 @@ func (m *member) awaitDirectory(conn net.Conn) *access.Control {
 	ctx, cancel := context.WithTimeout(m.running, holdClient)
 	defer cancel()
 	m.server.lobby.OnDisplace(conn, cancel)
-	for !known() {
-		select {
-		case <-time.After(retryLeader):
-		case <-ctx.Done():
-			if ctx.Err() == context.DeadlineExceeded {
-				m.warnUnplaced(conn.RemoteAddr().String(), nil)
-			}
-			return nil
+	select {
+	case <-m.defined:
+		if m.directory.Await(ctx, access.Revision{}) {
+			return m.directory.Control()
 		}
+	case <-ctx.Done():
 	}
-	return m.directory.Control()
+	if ctx.Err() == context.DeadlineExceeded {
+		m.warnUnplaced(conn.RemoteAddr().String(), nil)
+	}
+	return nil
 }
 
 // groupFor returns the group of a client's virtual host. If there is none, any leader can refuse the client, and one on this node is preferred.

@@ -33,15 +33,17 @@ func recoverCommand() *cobra.Command {
 	data := command.DataFlag(c, "data `folder` of the stopped node")
 	accepted := c.Flags().Bool("accept-data-loss", false, "recover even though confirmed messages may be lost")
 	group := c.Flags().Int("group", 0, "recover only the raft group with this `number`; without it, all groups in the folder")
-	empty := c.Flags().Bool("empty", false, "with --group: start the group again without queues or messages, after losing all its replicas")
+	empty := c.Flags().Bool("empty", false, "start the raft groups that the folder lacks, or that of --group, without queues or messages")
 	asJSON := c.Flags().Bool("json", false, "print JSON, one object per line")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if !server.IsClusterMember(*data) {
 			return fmt.Errorf("%s is not the data folder of a cluster node", *data)
 		}
 		one := c.Flags().Changed("group")
-		if *empty && !one {
-			return errors.New("nothing was changed; --empty needs --group")
+		lacking, groups := server.LackingGroups(*data)
+		if !one && len(lacking) > 0 && !*empty {
+			return fmt.Errorf("nothing was changed; %s has no copy of the raft groups %v, whose messages would be lost. Recover one group "+
+				"at a time with --group, or add --empty if all their replicas are gone", *data, lacking)
 		}
 		if !*accepted {
 			fmt.Fprintln(c.ErrOrStderr(), recoverRisks)
@@ -57,17 +59,19 @@ func recoverCommand() *cobra.Command {
 		if *asJSON {
 			return json.NewEncoder(c.OutOrStdout()).Encode(map[string]string{"recovered": *data})
 		}
-		if one {
-			files := fmt.Sprintf("groups/%d", *group)
-			if *group == 0 {
-				files = "log, index and member"
-			}
-			_, err := fmt.Fprintf(c.OutOrStdout(), "%s will found group %d again. Stop the other nodes that keep the group, delete %s in their "+
-				"data folders, and start all nodes.\n", *data, *group, files)
-			return err
+		next := "is detached from its cluster. To start a new one, empty the other nodes' data folders and start all nodes."
+		switch {
+		case one && *empty:
+			next = fmt.Sprintf("will found group %d again, without messages, unless another node has a copy. Start all nodes.", *group)
+		case one && *group == 0:
+			next = "will found group 0 again. Stop the other nodes, delete log, index and member in their data folders, and start all nodes."
+		case one:
+			next = fmt.Sprintf("will found group %d again. Stop the other nodes that keep the group, delete groups/%[1]d in their "+
+				"data folders, and start all nodes.", *group)
+		case groups == 1:
+			next += "\nWithout --cluster-peers it runs standalone."
 		}
-		_, err := fmt.Fprintf(c.OutOrStdout(), "%s is detached from its cluster. To start a new one, empty the other nodes' data folders and start all nodes.\n"+
-			"Without --cluster-peers it runs standalone.\n", *data)
+		_, err := fmt.Fprintln(c.OutOrStdout(), *data, next)
 		return err
 	}
 	return c

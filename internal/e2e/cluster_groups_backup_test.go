@@ -1,6 +1,8 @@
 package e2e_test
 
 import (
+	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -41,4 +43,34 @@ func TestBackupAndLogToolsCoverAllGroups(t *testing.T) {
 	for group := range count {
 		wantOwnMessage(t, restored.Nodes[group], hostOfGroup(group))
 	}
+}
+
+func TestRecoveredDirectoryKeepsTheVirtualHostsThatItMissed(t *testing.T) {
+	t.Parallel()
+	const count = 2
+	cluster := brokertest.StartGroups(t, 3, count, "--cluster-election-timeout", "2s")
+	stale := cluster.Nodes[2]
+	stale.Kill()
+	addGroupHosts(t, cluster.Nodes[0], count)
+	storeInHost(t, cluster.Nodes[0], hostOfGroup(1))
+	cluster.Kill()
+
+	if got := brokertest.Run(t, "cluster", "recover", "--group", "0", "--accept-data-loss", "--data", stale.Dir); got.Code != 0 {
+		t.Fatalf("cluster recover: %+v", got)
+	}
+	for _, n := range cluster.Nodes[:2] {
+		for _, name := range []string{"member", "log", "index"} {
+			if err := os.RemoveAll(filepath.Join(n.Dir, name)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for _, n := range cluster.Nodes {
+		n.Launch(t)
+	}
+	cluster.AwaitGroups(t, count)
+	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the reclaimed virtual host", func() bool {
+		return stale.Request(http.MethodPut, "/api/permissions/"+hostOfGroup(1)+"/guest", fullAccess, nil) == nil
+	})
+	wantOwnMessage(t, stale, hostOfGroup(1))
 }

@@ -244,6 +244,10 @@ func TestGroupsFailIndependently(t *testing.T) {
 	}
 	for _, n := range cluster.Active() {
 		wantOwnMessage(t, n, hostOfGroup(survivor))
+		brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "a ready node", func() bool { return n.Probe("ready") == nil })
+		if err := n.Request(http.MethodGet, "/api/health/checks/virtual-hosts", nil, nil); err == nil {
+			t.Errorf("node %s reports all virtual hosts as running", n.Name)
+		}
 	}
 	if err := cluster.Active()[0].Request(http.MethodPut, "/api/vhosts/new", nil, nil); err == nil || !strings.Contains(err.Error(), "503") {
 		t.Errorf("a change without group 0: error %v", err)
@@ -255,7 +259,7 @@ func TestRightsDefinitionsAndEventsCoverAllGroups(t *testing.T) {
 	const count = 3
 	file := filepath.Join(t.TempDir(), "definitions.json")
 	var hosts, queues, permissions []string
-	for _, vhost := range []string{"/", hostOfGroup(1), hostOfGroup(2)} {
+	for _, vhost := range []string{hostOfGroup(1), hostOfGroup(2), "/"} {
 		hosts = append(hosts, fmt.Sprintf(`{"name": %q}`, vhost))
 		queues = append(queues, fmt.Sprintf(`{"vhost": %q, "name": "defined", "durable": true}`, vhost))
 		for _, user := range []string{"guest", "ann"} {

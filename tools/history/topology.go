@@ -185,10 +185,11 @@ func (t *Topology) createHost(f *schema.Fields) {
 		return
 	}
 	t.groups[name] = int(schema.Optional[int64](f, "group"))
-	if schema.Optional[bool](f, "remote") { // its queues are in another group's log
-		t.hostNames[id] = name
-	} else if t.hosts[id] == nil {
-		t.hosts[id], t.hostNames[id] = newVHost(t, id, name), name
+	if t.hosts[id] != nil {
+		return
+	}
+	if t.hostNames[id] = name; !schema.Optional[bool](f, "remote") { // otherwise its queues are in another group's log
+		t.hosts[id] = newVHost(t, id, name)
 	}
 }
 

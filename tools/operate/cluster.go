@@ -143,11 +143,12 @@ func transferCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "transfer [NODE]", Short: "transfer leadership to another node", Args: command.Args("[NODE]"),
 		Long: "Transfer leadership to NODE, or to a node that the leader picks. All clients are disconnected, but no confirmed message\n" +
-			"or acknowledgement is lost. A leader does this automatically when it receives SIGTERM.",
+			"or acknowledgement is lost. A leader does this automatically when it receives SIGTERM.\n\n" +
+			"With several raft groups, only group 0 or that of --group is transferred, and only its clients are disconnected.",
 		Example: "\n  millrace cluster transfer\n  millrace cluster transfer mq-2",
 	}
 	asJSON := jsonFlag(c)
-	group := c.Flags().Int("group", 0, "`number` of the raft group; only its clients are disconnected")
+	group := c.Flags().Int("group", 0, "`number` of the raft group")
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
 		request, answer := object{}, object{}
 		if c.Flags().Changed("group") {
@@ -181,13 +182,19 @@ func removeNodeCommand() *cobra.Command {
 	}
 	asJSON := jsonFlag(c)
 	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
-		if err := a.do(ctx, http.MethodDelete, path("cluster", "members", args[0]), nil, nil); err != nil {
+		var unfinished []byte
+		if err := a.do(ctx, http.MethodDelete, path("cluster", "members", args[0]), nil, &unfinished); err != nil {
 			return err
 		}
-		if *asJSON {
-			return print(c.OutOrStdout(), true, []object{{"removed": args[0]}})
+		field, message := "removed", "Node %s was removed. Remove it from --cluster-peers on the other nodes.\n"
+		if len(unfinished) > 0 {
+			field = "leaving"
+			message = "Node %s is leaving, and exits when its replicas have been copied. Then remove it from --cluster-peers on the other nodes.\n"
 		}
-		_, err := fmt.Fprintf(c.OutOrStdout(), "Node %s was removed. Remove it from --cluster-peers on the other nodes.\n", terminal.Safe(args[0]))
+		if *asJSON {
+			return print(c.OutOrStdout(), true, []object{{field: args[0]}})
+		}
+		_, err := fmt.Fprintf(c.OutOrStdout(), message, terminal.Safe(args[0]))
 		return err
 	})
 }

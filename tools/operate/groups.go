@@ -36,6 +36,8 @@ var placementTable = []column{
 			switch state := memberState(m); {
 			case !m.flag("up") && state != "unreachable": // a node without a replica may not know its id
 				name += " (down)"
+			case g.text("leader") == "" && m.text("role") == "joining":
+				name += " (no copy)"
 			case state != "up" && g.text("leader") != "": // without a leader, no node is behind
 				name += " (" + state + ")"
 			case m.text("role") == "learner":

@@ -53,6 +53,26 @@ func (s *State) In(group int) *State {
 	return &next
 }
 
+// LostIn returns the virtual hosts of a group's state that a recovered or restored directory lacks. That directory may have lost the
+// records that created them, so their absence does not mean that they were deleted. A later host with the same name does mean that.
+func (s *State) LostIn(directory *State) (lost []VHost) {
+	if s.revision.Cluster == directory.revision.Cluster {
+		return nil
+	}
+	for v := range s.VHosts() {
+		if !v.Remote && !directory.HasOrReplaces(v) {
+			lost = append(lost, v)
+		}
+	}
+	return lost
+}
+
+// HasOrReplaces reports whether s has a virtual host, or a later one with its name.
+func (s *State) HasOrReplaces(v VHost) bool {
+	known, ok := s.VHost(v.Name)
+	return ok && (known.ID > v.ID || known.ID == v.ID && known.Group == v.Group)
+}
+
 // Diff returns the changes that turn from into to. A user, virtual host or parameter whose name now stands for another one is deleted
 // first, so that nothing of the old one passes to the new one.
 func Diff(from, to *State) []Change {

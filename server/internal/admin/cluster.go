@@ -122,7 +122,10 @@ func removeMember(r *request) (any, error) {
 	r.api.Logger.Info("node removal requested", "member", name, "user", r.user.Name)
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
-	if err := r.api.Cluster.Remove(ctx, name); err != nil {
+	switch err := r.api.Cluster.Remove(ctx, name); {
+	case errors.Is(err, cluster.ErrLeaving):
+		return object{"leaving": name}, nil
+	case err != nil:
 		return nil, changeFailure(err)
 	}
 	return done{}, nil

@@ -243,7 +243,7 @@ func endpoints() []endpoint {
 		{get, "/api/healthchecks/node/{node}", management, ofNode, "Same as /api/health/checks/local-alarms", checkLocalAlarms},
 		{get, "/api/health/checks/alarms", management, merged(mergeAlarms), "503 while an alarm is active on any node", checkAlarms},
 		{get, "/api/health/checks/local-alarms", management, ofNode, "503 while an alarm is active on this node", checkLocalAlarms},
-		{get, "/api/health/checks/virtual-hosts", management, ofNode, "Same as /api/health/checks/is-in-service", checkReady},
+		{get, "/api/health/checks/virtual-hosts", management, ofNode, "503 unless this node is ready, and all groups have a leader", checkHosts},
 		{get, "/api/health/checks/port-listener/{port}", management, ofNode, "503 unless the node listens on this port", checkPort},
 		{get, "/api/health/checks/protocol-listener/{protocol}", management, ofNode, "503 unless the node has a listener for each of these comma-separated protocols", checkProtocol},
 		{get, "/api/health/checks/certificate-expiration/{within}/{unit}", management, ofNode, "503 if a certificate expires within this many days, weeks, months or years", checkCertificates},

@@ -67,6 +67,15 @@ func checkReady(r *request) (any, error) {
 	return unhealthy(r.whyNotReady(), object{})
 }
 
+// checkHosts is checkReady, but also fails while a group's virtual hosts are unavailable.
+func checkHosts(r *request) (any, error) {
+	if groups := r.leaderless(); len(groups) > 0 {
+		r.setMissing(groups)
+		return unhealthy(unavailable(groups), object{"groups": groups})
+	}
+	return checkReady(r)
+}
+
 // whyNotReady gives the cause only to users with the tag monitoring, because it may have the addresses of other nodes.
 func (r *request) whyNotReady() string {
 	reason := "this node is not ready"

@@ -3,6 +3,7 @@ package broker_test
 import (
 	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -78,7 +79,7 @@ func TestNewVirtualHostGoesToTheEmptiestOrTheNamedGroup(t *testing.T) {
 	groups[0].change(hostIn("named", 1)...)
 	groups[2].change(append(hostIn("a", access.AnyGroup), hostIn("b", access.AnyGroup)...)...)
 	groups[0].change(hostIn("named", 2)...) // an existing host stays
-	want(t, "placement", placement(groups), "/,b named a")
+	want(t, "placement", placement(groups), "/ named,b a")
 	wantError(t, groups[0].broker.ChangeAccess(hostIn("c", 3)...), refusal.Precondition, "there is no group 3; the highest is 2 (see --cluster-groups)")
 }
 
@@ -109,6 +110,49 @@ func TestGroupReplaysItsCopyOfTheDirectory(t *testing.T) {
 	want(t, "the new host has the old one's queue", f.clientOf(f.user("guest", "guest"), "v").exists("q"), false)
 }
 
+func TestRecoveredDirectoryReclaimsTheHostsThatItHasLost(t *testing.T) {
+	t.Parallel()
+	groups := openGroups(t)
+	groups[0].change(append(hostIn("replaced", 1), hostIn("lost", 1)...)...)
+	f := groups[1]
+	c := f.clientOf(f.user("guest", "guest"), "lost")
+	c.durable("q")
+	c.sendConfirmed("q", "kept")
+
+	alone := []*fixture{nil, nil, nil}
+	recovered := openWith(t, broker.Config{Groups: unspread{linkedGroup{0, &alone}}})
+	directory := func() *access.State {
+		s, _ := recovered.broker.Access().With(access.NoteDirectory{Revision: access.Revision{Cluster: "new", Record: 1}})
+		return s
+	}
+	recovered.change(slices.Concat(hostIn("elsewhere", 2), hostIn("same id", 1), hostIn("replaced", 2))...)
+	lost := f.broker.Access().LostIn(directory())
+	if err := recovered.broker.ReclaimHosts(lost); err == nil || !strings.Contains(err.Error(), `"lost" of group 1 conflicts with "same id"`) {
+		t.Fatalf("two hosts with one id in one group: error %v", err)
+	}
+	recovered.change(access.DeleteVHost{Name: "same id"})
+	for range 2 { // the answer may get lost
+		if err := recovered.broker.ReclaimHosts(lost); err != nil {
+			t.Fatal(err)
+		}
+	}
+	recovered.change(hostIn("lost", 1)...)
+	recovered.crash(loseIndex)
+	if err := f.broker.CopyDirectory(directory()); err != nil {
+		t.Fatal(err)
+	}
+	want(t, "placement", placement([]*fixture{recovered, f}), "/ lost")
+	want(t, "messages", f.clientOf(f.user("guest", "guest"), "lost").ready("q"), 1)
+
+	recovered.change(access.DeleteVHost{Name: "lost"})
+	want(t, "hosts that a later deletion has lost", len(f.broker.Access().LostIn(directory())), 0)
+}
+
+// unspread is a directory whose changes reach no other group.
+type unspread struct{ linkedGroup }
+
+func (unspread) Spread(*access.State, segment.LSN) error { return nil }
+
 func TestDefinitionsReachAllGroupsOrNone(t *testing.T) {
 	t.Parallel()
 	groups := openGroups(t)
@@ -121,7 +165,7 @@ func TestDefinitionsReachAllGroupsOrNone(t *testing.T) {
 		d.Strict = true
 		return groups[0].broker.ApplyDefinitions(d, nil)
 	}
-	const file = `{"vhosts": [{"name": "new", "group": 2}, {"name": "far", "group": 9}],
+	const file = `{"vhosts": [{"name": "new", "group": 2}],
 		"queues": [{"vhost": "old", "name": "q", "durable": true}, {"vhost": "new", "name": "q", "durable": true}],
 		"bindings": [{"vhost": "old", "source": "SOURCE", "destination": "q", "destination_type": "queue", "routing_key": ""}]}`
 	err := apply(file)
@@ -132,7 +176,12 @@ func TestDefinitionsReachAllGroupsOrNone(t *testing.T) {
 	if err := apply(strings.Replace(file, "SOURCE", "amq.topic", 1)); err != nil {
 		t.Fatal(err)
 	}
-	want(t, "placement", placement(groups), "/,far old new")
+	want(t, "placement", placement(groups), "/ old new")
+	for host, warning := range map[string]string{"far": "the highest is 2", "old": "already in group 1"} {
+		if err := apply(`{"vhosts": [{"name": "` + host + `", "group": 9}]}`); err == nil || !strings.Contains(err.Error(), warning) {
+			t.Errorf("a group that %s cannot have: error %v", host, err)
+		}
+	}
 	groups[0].change(hostIn("new", access.AnyGroup)...)
 	for group, host := range map[int]string{1: "old", 2: "new"} {
 		f := groups[group]

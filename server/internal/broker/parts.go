@@ -53,6 +53,9 @@ func (b *Broker) CopyDirectory(directory *access.State) error {
 	return b.registry.CopyDirectory(directory)
 }
 
+// ReclaimHosts calls [topology.Registry.ReclaimHosts].
+func (b *Broker) ReclaimHosts(lost []access.VHost) error { return b.registry.ReclaimHosts(lost) }
+
 // ImportEvents calls [events.Publisher.Import].
 func (b *Broker) ImportEvents(e []events.Exported) (heard bool, err error) { return b.events.Import(e) }
 

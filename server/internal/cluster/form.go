@@ -218,9 +218,17 @@ func (r *replica) explain(answers []answer, empty bool) {
 		}
 	}
 	if 2*emptied >= cmp.Or(len(r.node.seats()), len(r.cfg.Peers)) {
-		reasons = append(reasons, "if the data of the others is lost for good, see 'millrace cluster recover'")
+		reasons = append(reasons, "if the data of the others is lost for good, see "+r.node.recoverCommand())
 	}
 	r.node.setWaiting(strings.Join(reasons, "; "))
+}
+
+// recoverCommand quotes the command that recovers this node's group, and no other.
+func (n *Node) recoverCommand() string {
+	if n.Layout() == nil {
+		return "'millrace cluster recover'"
+	}
+	return fmt.Sprintf("'millrace cluster recover --group %d'", n.cfg.Group)
 }
 
 // sleep returns false if ctx ends first.

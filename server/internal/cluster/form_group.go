@@ -37,7 +37,7 @@ func (n *Node) formGroup(hasData bool) (*memberState, error) {
 				pause = probePause
 			}
 		case place.Cluster != "":
-			p.waiting += "; if most of its replicas are lost for good, see 'millrace cluster recover --group'"
+			p.waiting += "; if most of its replicas are lost for good, see " + n.recoverCommand()
 		}
 		switch {
 		case p.refusal != nil:

@@ -20,6 +20,9 @@ type Layout struct {
 	Groups  []Place
 }
 
+// ErrLeaving says that a node's removal is committed as [Layout.Leaving], but has not finished.
+var ErrLeaving = errors.New("the node's replicas are still being copied")
+
 // Place is one group's part of a layout.
 type Place struct {
 	// Seats has the nodes that should vote, with the preferred leader first.

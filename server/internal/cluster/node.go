@@ -179,7 +179,7 @@ func (n *Node) run(s *memberState, err error) error {
 		case damage != nil && s.Membership.spare(func(m member) bool { return m.ID != s.ID }) >= 0:
 			err = n.awaitRepair(s.Cluster, damage)
 		case damage != nil:
-			err = fmt.Errorf("%w; the other members are no majority, so this node cannot be repaired from them: see 'millrace cluster recover'", err)
+			err = fmt.Errorf("%w; the other members are no majority, so this node cannot be repaired from them: see %s", err, n.recoverCommand())
 		}
 		if err != nil {
 			return err

@@ -34,6 +34,8 @@ type Status struct {
 	MayFail int `json:"may_fail"`
 	// Ready says that the node is a member, has caught up, and had a leader in the last five seconds.
 	Ready bool `json:"ready"`
+	// Leaderless says that the replica runs, and has had no leader for those five seconds.
+	Leaderless bool `json:"-"`
 	// MayStop says that the other voters are a majority, and have caught up.
 	MayStop bool `json:"may_stop"`
 	// Waiting says why the node is not ready, or is empty.
@@ -131,7 +133,7 @@ func (r *replica) describeLocked(s *Status) {
 	s.MayStop = spareVoters(s.Members, r.id.String()) >= 0 || s.Role == RoleLearner || s.Role == RoleJoining
 	switch {
 	case r.lead == 0 && time.Since(r.ledAt) > readyFor:
-		s.Waiting = cmp.Or(s.Waiting, "there is no leader")
+		s.Waiting, s.Leaderless = cmp.Or(s.Waiting, "there is no leader"), time.Since(r.started) > readyFor
 	case r.state.Origin == 0:
 		s.Waiting = cmp.Or(s.Waiting, "a copy of the leader's data folder is on its way")
 	case r.state.Membership.Unproven:

@@ -13,6 +13,11 @@
 //
 // A group that is cut off from all nodes that know of a change goes on serving with the old directory, until the partition ends.
 //
+// # After a recovery
+//
+// A recovered or restored group 0 has a new id, so its revisions replace all earlier ones, although it may have lost records. Before a
+// group follows it, the group's leader has it reclaim the virtual hosts that it lacks: see [access.State.LostIn].
+//
 // # Goroutines
 //
 // [View.Run] has a goroutine for each other node, which sleeps while that node is up to date. Follow starts one for each leader.

@@ -63,6 +63,11 @@ func (v *View) Control() *access.Control {
 	return v.control
 }
 
+// Await waits until the view has a revision, or any if r is zero. It returns false if ctx ends first.
+func (v *View) Await(ctx context.Context, r access.Revision) bool {
+	return v.await(ctx, func() bool { return v.Control() != nil && (r == access.Revision{} || v.revision().Covers(r)) })
+}
+
 // GroupOf returns the group of a virtual host.
 func (v *View) GroupOf(vhost string) (group int, ok bool) {
 	host, ok := v.control.State().VHost(vhost)

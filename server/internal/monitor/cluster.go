@@ -101,7 +101,8 @@ func memberFinding(m *cluster.MemberStatus) (Finding, bool) {
 		return f, false
 	case m.Role == cluster.RoleJoining:
 		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s has not joined the cluster", m.Name)
-		f.Advice = "start it with an empty data folder; if it is already running, its log says why it cannot join"
+		f.Advice = "start it with an empty data folder; if it is already running, its log says why it cannot join. " +
+			"If you have removed it, take it out of --cluster-peers"
 	case !m.Up:
 		f.Kind, f.Text = NodeDown, fmt.Sprintf("node %s is not responding", m.Name)
 		f.Advice = "start it, or check the network; if its disk is lost, start it with an empty data folder"

@@ -64,7 +64,7 @@ func (h History) findHost(entry []byte) error {
 		return err
 	}
 	c, err := access.Decode(t)
-	if put, ok := c.(access.PutVHost); ok && put.VHost.ID == h.Host.ID {
+	if put, ok := c.(access.PutVHost); ok && put.VHost.ID == h.Host.ID && !put.VHost.Remote {
 		return errFound
 	}
 	return err

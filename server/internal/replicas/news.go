@@ -16,6 +16,8 @@ type bulletin struct {
 	Asks  int                  `json:"asks"`
 	Holds int                  `json:"holds"`
 	Leads map[int]announcement `json:"leads,omitempty"`
+	// Keeps has the groups above 0 of which the node has a copy.
+	Keeps []int `json:"keeps,omitempty"`
 }
 
 // announcement is a leader's view of a group above 0.
@@ -74,6 +76,9 @@ func (s *Set) refresh() {
 		g, place := &s.mu.groups[group], s.mu.layout.Place(group)
 		if group > 0 && slices.Contains(place.Seats, s.cfg.Node.Name) {
 			s.hostLocked(group)
+		}
+		if group > 0 && g.node != nil && g.node.ClusterID() != "" {
+			own.Keeps = append(own.Keeps, group)
 		}
 		if g.node == nil || g.node.Standing().Leader != s.cfg.Node.Name {
 			g.healthySince = time.Time{}

@@ -34,6 +34,17 @@ func RecoverAll(data string) error {
 	return cluster.Recover(data)
 }
 
+// Lacking returns the groups of which a stopped node has no copy, and how many groups there are. A folder that cannot be read has one.
+func Lacking(data string) (groups []int, count int) {
+	count, _ = cluster.CountGroups(data) // RecoverAll reports the error, or copes with it
+	for group := 1; group < count; group++ {
+		if cluster.IsEmpty(groupdir.Path(data, group)) {
+			groups = append(groups, group)
+		}
+	}
+	return groups, max(count, 1)
+}
+
 // Recover lets a stopped node found one group again, from its own replica or with empty from nothing. The node does that once all other
 // nodes answer and have no replica of the group.
 func Recover(data string, group int, empty bool) error {
@@ -51,6 +62,9 @@ func Recover(data string, group int, empty bool) error {
 	return cluster.WhileStopped(data, func() error {
 		if empty {
 			return cluster.StartAfresh(groupdir.Path(data, group))
+		}
+		if !cluster.IsMember(groupdir.Path(data, group)) {
+			return fmt.Errorf("%s has no copy of group %d; while the nodes run, 'millrace cluster status' names those that have one", data, group)
 		}
 		return cluster.Recover(groupdir.Path(data, group))
 	})

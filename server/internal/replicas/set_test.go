@@ -159,8 +159,17 @@ func (s *sim) settle(groups int) {
 func TestGroupsFormAndMoveAsNodesLeaveAndJoin(t *testing.T) {
 	simulate(t, "abcde", 4, func(s *sim) {
 		s.settle(4)
-		s.must(s.set("a").Remove(s.Context(), "e"))
+		ended, cancel := context.WithCancel(s.Context())
+		cancel()
+		if err := s.set("a").Remove(ended, "e"); err != cluster.ErrLeaving {
+			s.Fatalf("a removal that nobody waits for: %v", err)
+		}
 		<-s.set("e").Failed()
+		for _, g := range s.set("a").Status().Groups {
+			if voters := voterNames(g.Members); len(voters) != 3 || slices.Contains(voters, "e") {
+				s.Errorf("e has left while group %d had the voters %v", g.Group, voters)
+			}
+		}
 		s.stop("e")
 		s.settle(4)
 		s.stop("d")
@@ -185,11 +194,40 @@ func TestGroupsFormAndMoveAsNodesLeaveAndJoin(t *testing.T) {
 		s.stop(s.peers...)
 		s.start("d", "e") // group 0 has no majority
 		s.await(func() error {
-			if leader, _ := s.set("d").Leader(group); leader == "" || s.set("d").Status().Leader != "" {
+			if leader, _ := s.set("d").Leader(group); leader == "" || s.set("d").Status().Leader != "" || !s.set("d").Status().Ready {
 				return fmt.Errorf("group %d: %+v", group, s.set("d").Status())
 			}
 			return nil
 		})
+		s.stop("e")
+		pass(10 * time.Second)
+		if status := s.set("d").Status(); status.Ready {
+			s.Errorf("a node is ready without any leader: %+v", status)
+		}
+	})
+}
+
+func TestEveryNodeNamesTheLastCopyOfAGroup(t *testing.T) {
+	simulate(t, "abcde", 4, func(s *sim) {
+		s.settle(4)
+		layout := s.set("a").first.Layout()
+		group := slices.IndexFunc(layout.Groups, func(p cluster.Place) bool { return slices.Contains(p.Seats, "d") && slices.Contains(p.Seats, "e") })
+		survivor := slices.Min(layout.Groups[group].Seats)
+		s.stop("d", "e")
+		pass(5 * time.Second)
+		s.must(errors.Join(s.set("a").Remove(s.Context(), "d"), s.set("a").Remove(s.Context(), "e")))
+		pass(20 * time.Second)
+		for _, name := range s.peers[:3] {
+			status := s.set(name).Status()
+			if g := status.Groups[group]; !status.Ready || g.Leader != "" || !strings.HasSuffix(g.Waiting, "with a copy: "+survivor) {
+				s.Errorf("node %s, with the last copy of group %d on %s: %+v", name, group, survivor, status)
+			}
+		}
+		other := s.peers[(slices.Index(s.peers, survivor)+1)%3]
+		s.stop(other, survivor)
+		if lacking, _ := Lacking(s.path(other, 0)); !slices.Contains(lacking, group) || Recover(s.path(other, 0), group, false) == nil {
+			s.Errorf("node %s lacks %v, or has recovered group %d without a copy", other, lacking, group)
+		}
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/cluster"
@@ -18,47 +19,27 @@ func summary(group int, s *cluster.Status) cluster.GroupStatus {
 	}
 }
 
-// Status returns this node's view of the cluster. With several groups, MayFail and MayStop cover them all. Ready covers those that count
-// on this node: a replica that is moving in or out, or a failure of other nodes' group, must not take it out of a load balancer.
+// Status returns this node's view of the cluster. With several groups, MayFail and MayStop cover them all.
+//
+// Ready covers the groups that have a leader and count on this node, and needs at least one leader. A replica that is moving in or out must
+// not take the node out of a load balancer, and neither must a failed group: the other groups still need it.
 func (s *Set) Status() cluster.Status {
 	status, layout := s.first.Status(), s.first.Layout()
-	wait := func(why string) {
-		if status.Ready && why != "" {
-			status.Ready, status.Waiting = false, why
-		}
-	}
 	if layout != nil {
 		status.Groups = []cluster.GroupStatus{summary(0, &status)}
 	}
-	wait(s.whyGrowing())
+	waiting, anyLeader := s.whyGrowing(), false
 	for group := 1; group < layout.Count(); group++ {
-		s.mu.Lock()
-		g := s.mu.groups[group]
-		a, announced := s.announcedLocked(group)
-		s.mu.Unlock()
-		view, own := a.GroupStatus, cluster.Status{MayStop: true}
-		if g.node != nil {
-			own = g.node.Status()
+		view, mayStop, why := s.groupStatus(group, layout.Groups[group].Seats)
+		if why != "" && waiting == "" {
+			waiting = fmt.Sprintf("group %d: %s", group, why)
 		}
-		seats := layout.Groups[group].Seats
-		switch {
-		case own.Ready && own.Leader != "" || !announced && g.node != nil:
-			view = summary(group, &own)
-		case !announced:
-			view = cluster.GroupStatus{Group: group, MayFail: -1, Waiting: "there is no leader"}
-			for _, name := range slices.Sorted(slices.Values(seats)) {
-				view.Members = append(view.Members, cluster.MemberStatus{Name: name, Role: cluster.RoleJoining, Up: isUp(status.Members, name)})
-			}
-		}
-		view.Members = slices.Clone(view.Members)
-		voters := voterNames(view.Members)
-		if slices.Contains(seats, status.Node) && !own.Ready && (len(voters) < len(seats) || slices.Contains(voters, status.Node)) {
-			wait(fmt.Sprintf("group %d: %s", group, cmp.Or(own.Waiting, "its replica is starting")))
-		} else if !g.known && time.Since(s.started) < firstNews {
-			wait(fmt.Sprintf("group %d: there is no leader", group))
-		}
-		status.MayStop, status.MayFail = status.MayStop && own.MayStop, min(status.MayFail, view.MayFail)
+		anyLeader = anyLeader || view.Leader != ""
+		status.MayStop, status.MayFail = status.MayStop && mayStop, min(status.MayFail, view.MayFail)
 		status.Groups = append(status.Groups, view)
+	}
+	if status.Ready || status.Leaderless && anyLeader {
+		status.Ready, status.Waiting = waiting == "", waiting
 	}
 	for i := range status.Groups {
 		view, seats := &status.Groups[i], layout.Groups[i].Seats
@@ -67,6 +48,63 @@ func (s *Set) Status() cluster.Status {
 		}
 	}
 	return status
+}
+
+// groupStatus describes a group above 0. notReady says why the node must wait for the group, or is empty.
+func (s *Set) groupStatus(group int, seats []string) (view cluster.GroupStatus, mayStop bool, notReady string) {
+	s.mu.Lock()
+	g := s.mu.groups[group]
+	a, announced := s.announcedLocked(group)
+	s.mu.Unlock()
+	own, name := cluster.Status{MayStop: true, MayFail: -1}, s.cfg.Node.Name
+	if g.node != nil {
+		own = g.node.Status()
+	}
+	if view = summary(group, &own); announced && (!own.Ready || own.Leader == "") {
+		view = a.GroupStatus
+		view.Members = slices.Clone(view.Members)
+	}
+	switch voters := voterNames(view.Members); {
+	case view.Leader == "":
+		if s.listCopies(&view, seats); !g.known && time.Since(s.started) < firstNews {
+			notReady = "there is no leader"
+		}
+	case slices.Contains(seats, name) && !own.Ready && (len(voters) < len(seats) || slices.Contains(voters, name)):
+		notReady = cmp.Or(own.Waiting, "its replica is starting")
+	}
+	return view, own.MayStop, notReady
+}
+
+// listCopies completes the view of a group without a leader from the bulletins. An operator who recovers the group must know where its
+// data is, and the seats may have moved to nodes that have none.
+func (s *Set) listCopies(view *cluster.GroupStatus, seats []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var keepers []string
+	for _, name := range slices.Sorted(slices.Values(s.cfg.Node.Peers)) {
+		b := s.mu.heard[name]
+		if name == s.cfg.Node.Name {
+			b = s.mu.own
+		}
+		keeps := b != nil && slices.Contains(b.Keeps, view.Group)
+		i := slices.IndexFunc(view.Members, func(m cluster.MemberStatus) bool { return m.Name == name })
+		if i < 0 && !keeps && !slices.Contains(seats, name) {
+			continue
+		}
+		if i < 0 {
+			i, view.Members = len(view.Members), append(view.Members, cluster.MemberStatus{Name: name, Role: cluster.RoleJoining})
+		}
+		switch m := &view.Members[i]; {
+		case keeps:
+			if keepers = append(keepers, name); m.Role == cluster.RoleJoining {
+				m.Role, m.Up = cluster.RoleFollower, true
+			}
+		case b != nil:
+			m.Role, m.Up = cluster.RoleJoining, true
+		}
+	}
+	slices.SortStableFunc(view.Members, func(a, b cluster.MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
+	view.Waiting = cmp.Or(view.Waiting, "there is no leader") + "; running nodes with a copy: " + cmp.Or(strings.Join(keepers, ", "), "none")
 }
 
 func voterNames(members []cluster.MemberStatus) (names []string) {

@@ -148,13 +148,30 @@ func (s *Set) neededBy(layout *cluster.Layout, status *cluster.Status, name stri
 	return 0
 }
 
-// mayLeave reports whether all groups go on without the node that is leaving.
+// mayLeave reports whether all groups go on without the node that is leaving. A node that is up stays until other nodes have replaced
+// its replicas, so that no group loses redundancy. It does not wait for a group with a seat on a node that is down.
 func (s *Set) mayLeave(layout *cluster.Layout, status *cluster.Status) bool {
-	return s.neededBy(layout, status, layout.Leaving, false) == 0
+	if s.neededBy(layout, status, layout.Leaving, false) != 0 {
+		return false
+	}
+	down := func(name string) bool { return !isUp(status.Members, name) }
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for g, place := range layout.Groups {
+		members := status.Members
+		if g > 0 {
+			a, _ := s.announcedLocked(g)
+			members = a.Members
+		}
+		if slices.Contains(voterNames(members), layout.Leaving) && !down(layout.Leaving) && !slices.ContainsFunc(place.Seats, down) {
+			return false
+		}
+	}
+	return true
 }
 
 // Remove takes a node out of the cluster. It must be called on the leader of group 0. The node's seats go to others, and it stays a
-// member for as long as a group needs its vote. If ctx ends meanwhile, the removal goes on.
+// member until they have their copies. If ctx ends meanwhile, the removal goes on, and the error is [cluster.ErrLeaving].
 func (s *Set) Remove(ctx context.Context, name string) error {
 	layout, status := s.first.Layout(), s.first.Status()
 	known := layout != nil && (isMember(status.Members, name) || slices.Contains(layout.Nodes, name))
@@ -182,7 +199,10 @@ func (s *Set) Remove(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	return s.until(ctx, func() bool { return s.first.Layout().Leaving != name })
+	if s.until(ctx, func() bool { return s.first.Layout().Leaving != name }) != nil {
+		return cluster.ErrLeaving
+	}
+	return nil
 }
 
 // until checks a condition after each refresh.
@@ -202,6 +222,11 @@ func (s *Set) until(ctx context.Context, holds func() bool) error {
 			return s.hosting.Err()
 		}
 	}
+}
+
+// AwaitSeveral waits until the cluster has several groups. It returns false if ctx ends or the set stops first.
+func (s *Set) AwaitSeveral(ctx context.Context) bool {
+	return s.until(ctx, func() bool { return s.Count() > 1 }) == nil
 }
 
 // AwaitGrowth waits for the groups that are being formed or are about to be, or until ctx ends.

@@ -14,7 +14,7 @@ import (
 // (CONN-15). Permissions for missing users or virtual hosts are skipped.
 func (r *Registry) planAccess(d, previous *definitions.Definitions, skipped *definitions.Faults) ([]access.Change, *access.State, error) {
 	a := &accessPlan{state: r.Access(), users: make(map[string]bool)}
-	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d))
+	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d), skipped)
 	if err := a.putUsers(d); err != nil {
 		return nil, nil, err
 	}
@@ -44,7 +44,7 @@ type accessPlan struct {
 
 func (a *accessPlan) add(c access.Change) { a.changes = append(a.changes, c) }
 
-func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, groups int) {
+func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, groups int, skipped *definitions.Faults) {
 	known := false
 	for range a.state.VHosts() {
 		known = true
@@ -57,9 +57,15 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 		present, ok := a.state.VHost(v.Name)
 		if !ok {
 			present.Group = access.AnyGroup
-			if v.Group != nil && *v.Group < groups { // an export must also fit a cluster with fewer groups
-				present.Group = *v.Group
-			}
+		}
+		switch { // only warnings, because an export must also fit a cluster with fewer groups
+		case v.Group == nil || *v.Group == present.Group:
+		case ok:
+			skipped.Add(v.Where, "group %d is ignored, because the virtual host is already in group %d", *v.Group, present.Group)
+		case *v.Group >= groups:
+			skipped.Add(v.Where, "group %d is ignored, because the highest is %d (see --cluster-groups)", *v.Group, groups-1)
+		default:
+			present.Group = *v.Group
 		}
 		if !ok || v.Changes(present) {
 			a.add(access.PutVHost{VHost: v.ApplyTo(present)})

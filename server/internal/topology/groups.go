@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -45,7 +46,8 @@ func chooseGroup(v *access.VHost, hosts map[string]access.VHost, groups int) (in
 				counts[h.Group]++
 			}
 		}
-		return slices.Index(counts, slices.Min(counts)), nil
+		// Group 0 loses a tie, because every node stores it.
+		return slices.Index(counts[1:], slices.Min(counts)) + 1, nil
 	}
 	if v.Group < 0 || v.Group >= groups {
 		return 0, refusal.Errorf(refusal.Precondition, "there is no group %d; the highest is %d (see --cluster-groups)", v.Group, groups-1)
@@ -59,6 +61,38 @@ func (r *Registry) SafeAccess() (*access.State, segment.LSN, error) {
 	s, lsn := r.Access(), r.cfg.Log().Last()
 	r.write.Unlock()
 	return s, lsn, r.cfg.Term.AwaitSafe(lsn)
+}
+
+// ReclaimHosts has group 0 list another group's virtual hosts again, with their ids: see [access.State.LostIn]. It waits neither for the
+// sync nor for the other groups, because that group copies nothing meanwhile.
+func (r *Registry) ReclaimHosts(lost []access.VHost) error {
+	r.write.Lock()
+	defer r.write.Unlock()
+	before := r.Access()
+	var changes []access.Change
+	var names []string
+	for _, v := range lost {
+		if before.HasOrReplaces(v) {
+			continue
+		}
+		for other := range before.VHosts() {
+			if other.Name == v.Name || other.ID == v.ID && other.Group == v.Group {
+				return fmt.Errorf("virtual host %q of group %d conflicts with %q in the recovered directory; "+
+					"delete the latter with 'millrace vhost delete', and the former returns with its messages", v.Name, v.Group, other.Name)
+			}
+		}
+		v.Remote = true
+		changes, names = append(changes, access.PutVHost{VHost: v}), append(names, v.Name)
+	}
+	after, err := before.ValidWith(changes...)
+	if err != nil || len(changes) == 0 {
+		return err
+	}
+	if _, err := r.logAccessLocked(access.Author{}, changes, after); err != nil {
+		return err
+	}
+	r.cfg.Logger.Warn("virtual hosts that the recovered directory lacked were added again; set their permissions", "vhosts", names)
+	return nil
 }
 
 // CopyDirectory makes this group's users, permissions and virtual hosts those of the directory, in one batch, and returns when that is

@@ -98,7 +98,7 @@ func (b *Broker) PutHost(name string, defaultType Type) {
 	b.Hosts[name].DefaultType = defaultType
 }
 
-// EmptiestGroup returns the first group with the fewest virtual hosts, not counting the new one that needs a group.
+// EmptiestGroup returns the first group with the fewest virtual hosts, not counting the new one that needs a group. Group 0 comes last.
 func (b *Broker) EmptiestGroup(groups int, added *Host) int {
 	counts := make([]int, groups)
 	for _, h := range b.Hosts {
@@ -106,7 +106,12 @@ func (b *Broker) EmptiestGroup(groups int, added *Host) int {
 			counts[h.Group]++
 		}
 	}
-	return slices.Index(counts, slices.Min(counts))
+	for group := 1; group < groups; group++ {
+		if counts[group] == slices.Min(counts) {
+			return group
+		}
+	}
+	return 0
 }
 
 // DeleteHost deletes a virtual host with its history. A later one of the same name inherits nothing.

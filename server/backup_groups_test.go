@@ -1,0 +1,45 @@
+package server
+
+import (
+	"archive/tar"
+	"bytes"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func FuzzReceiveFiles(f *testing.F) {
+	for _, name := range []string{"log/1.seg", "index/MANIFEST", "log/../../outside", "/log/x", "log/a/b", "member", "log/."} {
+		f.Add(name, byte(tar.TypeReg), 0)
+	}
+	f.Add("log/link", byte(tar.TypeSymlink), 0)
+	f.Add("log/cut", byte(tar.TypeReg), 1534)
+	f.Fuzz(func(t *testing.T, name string, kind byte, cut int) {
+		const content = "content"
+		var stream bytes.Buffer
+		files := tar.NewWriter(&stream)
+		if files.WriteHeader(&tar.Header{Name: name, Typeflag: kind, Size: int64(len(content)), Linkname: "elsewhere"}) != nil {
+			return
+		}
+		_, _ = files.Write([]byte(content)) // some kinds have no content
+		_ = files.Close()
+		stream.Truncate(stream.Len() - min(max(cut, 0), stream.Len()))
+
+		root := t.TempDir()
+		failure := receiveFiles(&stream, filepath.Join(root, "copy"), func() {})
+		err := fs.WalkDir(os.DirFS(root), ".", func(path string, entry fs.DirEntry, err error) error {
+			if err != nil || entry.IsDir() {
+				return err
+			}
+			got, err := os.ReadFile(filepath.Join(root, path))
+			if dir := filepath.Dir(path); dir != "copy/log" && dir != "copy/index" || failure == nil && string(got) != content {
+				t.Errorf("%s has %q after the error %v", path, got, failure)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	})
+}
