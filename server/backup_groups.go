@@ -141,17 +141,17 @@ func (o memberOperator) Backup(ctx context.Context, to string) (control.Backup, 
 	for i := range groups {
 		groups[i] = i
 	}
-	var leaderless []int
+	var leaderless []string
 	done, err := backupGroups(ctx, data, to, o.version, groups, func(group int, to string) (store.Backup, error) {
 		b, err := m.copyFromLeader(ctx, group, to)
 		if err != nil {
 			if b, err = m.copyFromAny(ctx, group, to); err == nil {
-				leaderless = append(leaderless, group)
+				leaderless = append(leaderless, strconv.Itoa(group))
 			}
 		}
 		return b, err
 	})
-	done.Leaderless = slices.Sorted(slices.Values(leaderless))
+	done.Leaderless = strings.Join(leaderless, ", ")
 	return done, err
 }
 

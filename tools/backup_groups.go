@@ -36,8 +36,8 @@ func (b *backup) noteGroups(ctx context.Context, m *manifest, done control.Backu
 		return fmt.Errorf("the backup would lack %s (%s); use --partial to accept that", groupNames(m.Missing),
 			cmp.Or(done.Problems, "not in this folder; a running node fetches them from the others"))
 	}
-	if len(done.Leaderless) > 0 {
-		tell(b.command, "not copied from a leader, so recent confirmed messages may be missing: %s", groupNames(done.Leaderless))
+	if done.Leaderless != "" {
+		tell(b.command, "these groups were not copied from a leader, and may lack recent confirmed messages: %s", done.Leaderless)
 	}
 	for _, n := range m.Groups[1:] {
 		if t := lastTopology(ctx, groupdir.Path(to, n)); t != nil && uint64(t.Directory()) > m.Last {

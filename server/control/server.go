@@ -25,8 +25,8 @@ type Backup struct {
 	// copied have no folder in the backup, and Problems says why.
 	Groups   int    `json:"groups,omitempty"`
 	Problems string `json:"problems,omitempty"`
-	// Leaderless has the groups that were not copied from their leaders, and may lack confirmed messages.
-	Leaderless []int `json:"leaderless,omitempty"`
+	// Leaderless lists the groups that were not copied from their leaders, as in "1, 3". They may lack confirmed messages.
+	Leaderless string `json:"leaderless,omitempty"`
 }
 
 // Operator does what is asked for. Its methods may be called by several goroutines at a time. One that is an
