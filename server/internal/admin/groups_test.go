@@ -260,11 +260,10 @@ func FuzzAnswersOfGroups(f *testing.F) {
 				panic(fault)
 			}
 		}()
-		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", paths[int(path)%len(paths)], nil)
-		r.RemoteAddr = broker.peer
-		r.SetBasicAuth("guest", "guest")
-		if api.ServeHTTP(w, r); w.Code == http.StatusInternalServerError || !json.Valid(w.Body.Bytes()) {
-			t.Errorf("GET %s: %d %.300s", r.URL, w.Code, w.Body)
+		client, target := &fixture{TB: t, handler: api, user: broker.user, peer: broker.peer}, paths[int(path)%len(paths)]
+		w := client.ask("GET", target, "")
+		if w.Code == http.StatusUnauthorized || w.Code == http.StatusInternalServerError || !json.Valid(w.Body.Bytes()) {
+			t.Errorf("GET %s: %d %.300s", target, w.Code, w.Body)
 		}
 	})
 }
