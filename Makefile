@@ -87,14 +87,13 @@ race: ## the tests of every package with the race detector, except internal/e2e,
 	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -vx "$$(go list -m)")
 	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
 
-# The packages whose goroutines share state. 'make e2e' runs the others with the race detector, as part of the broker.
-CONCURRENT = ./server/internal/broker ./server/internal/frontend/... ./server/internal/bridge/... ./internal/forward ./server ./wal $(addprefix ./server/internal/,cluster admin group peer relay transport)
+# The tests of these packages reach interleavings that black-box tests rarely do. 'make e2e-core' runs the other packages with the race
+# detector, as part of the broker.
+CONCURRENT = ./server $(addprefix ./server/internal/,cluster replicas directory group peer relay)
 
-# These tests only check sizes, with much data. The race detector makes them the slowest of all, and 'make test' runs them anyway.
-SIZE_TESTS = ObjectMemoryMatchesTheHeap|OpenBranchesFitTheirAccount|FollowerDiskAndMemoryStayBounded|JournalOfManyQueuesIsWrittenInPieces|TimelineOfMoreQueues
 .PHONY: race-core
-race-core: ## the part of 'make race' that CI has time for: the log, the broker, its front ends and the cluster
-	MILLRACE_QUICK=1 RAPID_CHECKS=20 go test $(TESTFLAGS) $(OVERLAP) -skip '^Test($(SIZE_TESTS))' $(CONCURRENT)
+race-core: ## the part of 'make race' that CI has time for: the server and the cluster
+	MILLRACE_QUICK=1 RAPID_CHECKS=20 go test $(TESTFLAGS) $(OVERLAP) $(CONCURRENT)
 
 # The fixtures of these packages take their group from grouptest.Lag.
 .PHONY: lagging
@@ -106,6 +105,14 @@ lagging: ## the quick tests of the broker, AMQP, MQTT's wills and restarts, and 
 .PHONY: e2e
 e2e: ## all black-box tests, with the race detector; ARGS are more flags of go test
 	go test $(TESTFLAGS) -count=1 -parallel 4 ./internal/e2e $(ARGS)
+
+# These black-box tests move so much data that they take a third of the time with the race detector. 'make crash' runs the second kind.
+BULK_TESTS  = ^Test(OffsetsOfAStreamOutlast|LookingIntoALogBeside|BackupUnderLoad|ScaleOfMessages|Replay|StreamGivesUp|DiskThatFails|MigrationFromAnother|LogQueueReadsALongLog)
+CRASH_TESTS = ^Test.*(Crash|BranchesAreWhole|BridgeDoublesNothing|FlippedBytes)
+.PHONY: e2e-core
+e2e-core: ## 'make e2e' as CI has time for: the largest tests run without the race detector, and those of 'make crash' are left out
+	go test $(TESTFLAGS) -count=1 -parallel 4 -skip '$(BULK_TESTS)|$(CRASH_TESTS)' ./internal/e2e
+	go test -timeout 20m -count=1 -parallel 4 -run '$(BULK_TESTS)' ./internal/e2e
 
 .PHONY: floods
 floods: ## flood a broker that has 256 MiB of memory, beside a client that must keep working; ARGS are more flags of go test
