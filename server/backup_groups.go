@@ -253,7 +253,7 @@ func (m *member) fetchGroup(ctx context.Context, node string, group int, to stri
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(answer.Body, 1<<10)) // a part says enough
+		text, _ := io.ReadAll(io.LimitReader(answer.Body, 1<<10)) // a partial message is still useful
 		return done, errors.New(cmp.Or(strings.TrimSpace(string(text)), answer.Status))
 	}
 	if err := json.Unmarshal([]byte(answer.Header.Get(backupHeader)), &done); err != nil {

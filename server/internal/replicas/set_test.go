@@ -162,7 +162,7 @@ func TestGroupsFormAndMoveAsNodesLeaveAndJoin(t *testing.T) {
 		ended, cancel := context.WithCancel(s.Context())
 		cancel()
 		if err := s.set("a").Remove(ended, "e"); err != cluster.ErrLeaving {
-			s.Fatalf("a removal that nobody waits for: %v", err)
+			s.Fatalf("Remove with a cancelled context returned %v, want ErrLeaving", err)
 		}
 		<-s.set("e").Failed()
 		for _, g := range s.set("a").Status().Groups {
