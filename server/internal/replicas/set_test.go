@@ -165,9 +165,13 @@ func TestGroupsFormAndMoveAsNodesLeaveAndJoin(t *testing.T) {
 			s.Fatalf("Remove with a cancelled context returned %v, want ErrLeaving", err)
 		}
 		<-s.set("e").Failed()
-		for _, g := range s.set("a").Status().Groups {
-			if voters := voterNames(g.Members); len(voters) != 3 || slices.Contains(voters, "e") {
-				s.Errorf("e has left while group %d had the voters %v", g.Group, voters)
+		for group := range 4 {
+			// A follower's view may be half a second old, so it is enough that one node has seen the change.
+			if !slices.ContainsFunc(s.peers[:4], func(name string) bool {
+				voters := voterNames(s.set(name).Status().Groups[group].Members)
+				return len(voters) == 3 && !slices.Contains(voters, "e")
+			}) {
+				s.Errorf("e has left before it was replaced in group %d: %+v", group, s.set("a").Status().Groups[group])
 			}
 		}
 		s.stop("e")

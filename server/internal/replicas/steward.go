@@ -155,15 +155,20 @@ func (s *Set) mayLeave(layout *cluster.Layout, status *cluster.Status) bool {
 		return false
 	}
 	down := func(name string) bool { return !isUp(status.Members, name) }
+	if down(layout.Leaving) {
+		return true
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for g, place := range layout.Groups {
 		members := status.Members
 		if g > 0 {
-			a, _ := s.announcedLocked(g)
-			members = a.Members
+			a, ok := s.announcedLocked(g)
+			if members = a.Members; !ok { // a handover has begun since neededBy
+				return false
+			}
 		}
-		if slices.Contains(voterNames(members), layout.Leaving) && !down(layout.Leaving) && !slices.ContainsFunc(place.Seats, down) {
+		if slices.Contains(voterNames(members), layout.Leaving) && !slices.ContainsFunc(place.Seats, down) {
 			return false
 		}
 	}
