@@ -46,14 +46,30 @@ func (r *replica) startTimeLocked() time.Time {
 
 func (r *replica) tickLength() time.Duration { return r.cfg.ElectionTimeout / electionTicks }
 
-// tickLocked advances raft's clock. number counts the hub's ticks.
-func (r *replica) tickLocked(number int64) {
+// tick is one of the hub's ticks.
+type tick struct {
+	number    int64
+	afterSkip bool // the hub has slept through the tick before
+}
+
+// tickLocked advances raft's clock.
+func (r *replica) tickLocked(t tick) {
 	defer r.ticking.Store(false)
-	r.beat = false
-	r.driveLocked(input{}, func() { r.raft.Tick() })
-	if r.beat && number%heartbeatTicks != 0 && len(r.cfg.Hub.all()) > 1 { // the next heartbeat comes early, with those of the other groups
-		r.driveLocked(input{}, func() { r.raft.Tick() })
+	advance := func() { r.driveLocked(input{}, func() { r.raft.Tick() }) }
+	var heardAt time.Time // from the leader, if that is another node
+	if p := r.peers[r.lead]; p != nil {
+		heardAt = p.heardAt
 	}
+	// A skipped tick must not count after a heartbeat that came later, or a follower could vote during its leader's lease.
+	if t.afterSkip && heardAt.Before(r.hub.timeOf(t.number-1)) {
+		advance()
+	}
+	r.beat = false
+	advance()
+	if r.beat && t.number%heartbeatTicks != 0 && len(r.cfg.Hub.all()) > 1 { // the next heartbeat comes early, with those of the other groups
+		advance()
+	}
+	r.steady.Store(r.lead == r.id && r.beat || time.Since(heardAt) < (heartbeatTicks+1)*r.tickLength())
 	if r.lead != 0 {
 		r.ledAt = time.Now()
 	} else if time.Since(r.ledAt) > 2*r.cfg.ElectionTimeout { // not at once: a few late heartbeats must not close the relayed clients
@@ -62,9 +78,9 @@ func (r *replica) tickLocked(number int64) {
 	if o := r.leading; o != nil {
 		o.renewLocked() // the voters may have changed
 	}
-	if number >= r.nextReport {
+	if t.number >= r.nextReport {
 		every := int64((reportEvery + r.tickLength() - 1) / r.tickLength())
-		r.nextReport = number - number%every + every
+		r.nextReport = t.number - t.number%every + every
 		r.reportLocked()
 	}
 }

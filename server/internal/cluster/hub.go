@@ -83,25 +83,36 @@ func (run *hubRun) stop() {
 	run.workers.Wait()
 }
 
-// tickAll is the hub's goroutine.
+// tickAll is the hub's goroutine. While all of several groups have a leader, it sleeps through the tick between two heartbeats.
 func (h *Hub) tickAll(run *hubRun) {
-	ticker := time.NewTicker(run.tick)
-	defer ticker.Stop()
-	for {
+	timer := time.NewTimer(run.tick)
+	defer timer.Stop()
+	for skip := false; ; {
 		select {
 		case <-run.ctx.Done():
 			return
-		case <-ticker.C:
+		case <-timer.C:
 		}
-		number := int64(time.Since(run.began) / run.tick)
-		for _, r := range h.all() {
+		all, t := h.all(), tick{number: int64(time.Since(run.began) / run.tick), afterSkip: skip}
+		skip = len(all) > 1 && t.number%heartbeatTicks == 0
+		for _, r := range all {
 			// Ticks must not pile up behind a held mutex. Many at once would let a follower vote during its leader's lease.
-			if r.hub == run && r.ticking.CompareAndSwap(false, true) && !r.visit(func() { r.tickLocked(number) }) {
+			if r.hub == run && r.ticking.CompareAndSwap(false, true) && !r.visit(func() { r.tickLocked(t) }) {
 				r.ticking.Store(false)
 			}
+			skip = skip && r.steady.Load()
 		}
 		run.flush()
+		if t.number++; skip {
+			t.number++
+		}
+		timer.Reset(time.Until(run.timeOf(t.number)))
 	}
+}
+
+// timeOf returns when a tick is due.
+func (run *hubRun) timeOf(number int64) time.Time {
+	return run.began.Add(time.Duration(number) * run.tick)
 }
 
 // visit calls fn with the replica's mutex held, and never waits. If the mutex is taken, it leaves fn to the replica's own goroutine, or

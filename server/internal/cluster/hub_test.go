@@ -96,6 +96,35 @@ func TestGroupsOfAHubFailAndRecoverAlone(t *testing.T) {
 	})
 }
 
+func TestSkippedTicksDoNotMoveElections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		withHubs(t, 2, func(groups []*sim) {
+			const tick, step = cluster.DefaultElectionTimeout / 6, 5 * time.Millisecond
+			s := groups[1]
+			for round := range 12 {
+				s.awaitHealthy()
+				pass(time.Second + time.Duration(round)*tick/3)
+				old := s.leader()
+				for _, g := range groups { // the trunks too
+					g.isolate(g.machines[slices.Index(s.machines, old)])
+				}
+				synctest.Wait()
+				heartbeat := old.node.Load().Answered()
+				for !slices.ContainsFunc(s.others(old), func(m *machine) bool { return m.status().Leader != old.name }) && time.Since(heartbeat) < time.Minute {
+					pass(step)
+				}
+				if waited := time.Since(heartbeat); waited < 5*tick || waited > 11*tick+step {
+					t.Errorf("round %d: an election began %v after the last heartbeat, want 5 to 11 ticks of %v", round, waited, tick)
+				}
+				s.await("another leader", func() bool { return s.leader() != old })
+				for _, g := range groups {
+					g.heal()
+				}
+			}
+		})
+	})
+}
+
 // Fake time stands still while a goroutine waits for a mutex, so this test uses real time.
 func TestHeldMutexDelaysNoOtherGroup(t *testing.T) {
 	withHubs(t, 2, func(groups []*sim) {

@@ -39,6 +39,7 @@ type replica struct {
 	visits      chan func() // see visit
 	wakeVisitor chan struct{}
 	ticking     atomic.Bool // a tick is under way
+	steady      atomic.Bool // neither a heartbeat nor an election is due at the next tick
 
 	wakeWriter chan struct{}
 	receiving  sync.Mutex // held while a copy is received

@@ -192,13 +192,14 @@ func (h *Hub) serveTrunk(ctx context.Context, in *Incoming) {
 		return
 	}
 	var visited *hubRun
+	last := make(lastReports)
 	for buf := []byte(nil); ; {
 		kind, payload, err := c.readFrame(buf)
 		if err != nil {
 			return
 		}
 		buf = payload
-		r, err := h.receive(in.peer, kind, payload)
+		r, err := h.receive(in.peer, kind, payload, last)
 		if err != nil {
 			return
 		}
@@ -211,9 +212,29 @@ func (h *Hub) serveTrunk(ctx context.Context, in *Incoming) {
 	}
 }
 
+// lastReports has the last report of each group on a trunk. An idle group repeats its report, which is then not decoded again.
+type lastReports map[uint64]decodedReport
+
+type decodedReport struct {
+	text   string
+	report *report // immutable
+}
+
+func (last lastReports) decode(group uint64, text []byte) (*report, error) {
+	if d, ok := last[group]; ok && d.text == string(text) {
+		return d.report, nil
+	}
+	got := new(report)
+	if err := json.Unmarshal(text, got); err != nil {
+		return nil, err
+	}
+	last[group] = decodedReport{string(text), got}
+	return got, nil
+}
+
 // receive gives a frame of a trunk to its replica, and returns that. It drops a frame for an id that this node does not have, so that an
 // emptied node gets nothing meant for its old one.
-func (h *Hub) receive(name string, kind byte, payload []byte) (*replica, error) {
+func (h *Hub) receive(name string, kind byte, payload []byte, last lastReports) (*replica, error) {
 	a, payload, err := decodeAddress(payload)
 	all := h.all()
 	i := slices.IndexFunc(all, func(r *replica) bool { return r.id == a.to && uint64(r.cfg.Group) == a.group })
@@ -230,11 +251,12 @@ func (h *Hub) receive(name string, kind byte, payload []byte) (*replica, error) 
 		}
 		take = func(p *peer) { r.receiveMessageLocked(p, env, m) }
 	case frameReport:
-		var got report
-		if err := json.Unmarshal(payload, &got); err != nil {
+		decoded, err := last.decode(a.group, payload)
+		if err != nil {
 			return nil, err
 		}
 		take = func(p *peer) {
+			got := *decoded
 			got.Settings = p.report.Settings
 			r.receiveReportLocked(p, &got)
 		}
