@@ -18,8 +18,9 @@ func IsClusterMember(data string) bool { return cluster.IsMember(data) }
 // messages that the old cluster had confirmed.
 func RecoverCluster(data string) error { return replicas.RecoverAll(data) }
 
-// LackingGroups returns the raft groups that would start empty after [RecoverCluster], and the number of all groups.
-func LackingGroups(data string) (groups []int, count int) { return replicas.Lacking(data) }
+// LackingGroups returns the raft groups that would start empty after [RecoverCluster], and the number of all groups. It fails if
+// damage has made that number unknown.
+func LackingGroups(data string) (groups []int, count int, err error) { return replicas.Lacking(data) }
 
 // RecoverClusterGroup lets a stopped node found one raft group again from its replica, after the group has lost its majority. With empty,
 // the node must have no replica, and the group begins again without queues or messages.

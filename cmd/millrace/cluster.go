@@ -40,7 +40,11 @@ func recoverCommand() *cobra.Command {
 			return fmt.Errorf("%s is not the data folder of a cluster node", *data)
 		}
 		one := c.Flags().Changed("group")
-		lacking, groups := server.LackingGroups(*data)
+		lacking, groups, err := server.LackingGroups(*data)
+		if !one && err != nil && !*empty {
+			return fmt.Errorf("nothing was changed; %w, so the folder may lack raft groups whose messages would be lost. Recover another "+
+				"node, or add --empty if all other replicas are gone", err)
+		}
 		if !one && len(lacking) > 0 && !*empty {
 			return fmt.Errorf("nothing was changed; %s has no copy of the raft groups %v, whose messages would be lost. Recover one group "+
 				"at a time with --group, or add --empty if all their replicas are gone", *data, lacking)
@@ -71,7 +75,7 @@ func recoverCommand() *cobra.Command {
 		case groups == 1:
 			next += "\nWithout --cluster-peers it runs standalone."
 		}
-		_, err := fmt.Fprintln(c.OutOrStdout(), *data, next)
+		_, err = fmt.Fprintln(c.OutOrStdout(), *data, next)
 		return err
 	}
 	return c

@@ -1,9 +1,11 @@
 package e2e_test
 
 import (
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -73,4 +75,48 @@ func TestRecoveredDirectoryKeepsTheVirtualHostsThatItMissed(t *testing.T) {
 		return stale.Request(http.MethodPut, "/api/permissions/"+hostOfGroup(1)+"/guest", fullAccess, nil) == nil
 	})
 	wantOwnMessage(t, stale, hostOfGroup(1))
+}
+
+func TestBridgesBackupAndRecoverNameAFailedGroup(t *testing.T) {
+	t.Parallel()
+	const count = 2
+	cluster := brokertest.StartGroups(t, 4, count, "--cluster-election-timeout", "1s", "--cluster-rebalance-after", "1s")
+	groups := awaitEvenSpread(t, cluster, count)
+	addGroupHosts(t, cluster.Nodes[0], count)
+	var outsider, keeper *brokertest.Node // they keep group 0's majority, and only keeper has group 1
+	for _, name := range votersOf(groups[0]) {
+		if slices.Contains(votersOf(groups[1]), name) {
+			keeper = cluster.Node(name)
+		} else {
+			outsider = cluster.Node(name)
+		}
+	}
+	untilAnswered(t, keeper, http.MethodPut, "/api/parameters/shovel/"+hostOfGroup(0)+"/push", map[string]any{"value": map[string]string{
+		"src-uri": "amqp:///" + hostOfGroup(0), "src-queue": "q", "dest-uri": "amqp:///" + hostOfGroup(1), "dest-queue": "q",
+	}}, nil)
+	for _, n := range cluster.Others(keeper) {
+		if n != outsider {
+			n.Kill()
+		}
+	}
+	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the shovel's error", func() bool {
+		var shovels any
+		err := keeper.Request(http.MethodGet, "/api/shovels/"+hostOfGroup(0), nil, &shovels)
+		return err == nil && strings.Contains(fmt.Sprint(shovels), "no leader is available for group 1")
+	})
+
+	got := brokertest.Run(t, "backup", filepath.Join(t.TempDir(), "backup"), "--data", outsider.Dir)
+	if got.Code != 0 || !strings.Contains(got.Stderr, "may lack recent confirmed messages: 1") {
+		t.Errorf("backup: %+v", got)
+	}
+
+	cluster.Kill()
+	brokertest.Run(t, "cluster", "recover", "--accept-data-loss", "--data", outsider.Dir).WantRefusal(t, 1, "no copy of the raft groups [1]")
+	if err := os.WriteFile(filepath.Join(keeper.Dir, "member"), []byte("damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	brokertest.Run(t, "cluster", "recover", "--accept-data-loss", "--data", keeper.Dir).WantRefusal(t, 1, "may lack raft groups")
+	if got := brokertest.Run(t, "cluster", "recover", "--empty", "--accept-data-loss", "--data", keeper.Dir); got.Code != 0 {
+		t.Errorf("cluster recover --empty: %+v", got)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -136,8 +137,26 @@ func (a *Attempt) connectInside(side Side, u spec.URI, remote *frontend.RemoteHo
 		return nil, err
 	}
 	inside.UnixConn = theirs
-	s.cfg.Serve(inside)
+	if s.cfg.Serve(inside); remote != nil {
+		return &groupConn{Conn: ours, group: remote.Group}, nil
+	}
 	return ours, nil
+}
+
+// groupConn is a connection to another raft group. The node closes it without an answer if it reaches no leader of that group.
+type groupConn struct {
+	net.Conn
+	group    int
+	answered bool
+}
+
+// Read implements net.Conn.
+func (c *groupConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.answered = c.answered || n > 0; !c.answered && (err == io.EOF || errors.Is(err, syscall.ECONNRESET)) {
+		err = fmt.Errorf("no leader is available for group %d; see 'millrace cluster status'", c.group)
+	}
+	return n, err
 }
 
 // socketPair returns two connected sockets. Unlike net.Pipe they have buffers, without which both ends could wait in a write.

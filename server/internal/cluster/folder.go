@@ -198,7 +198,7 @@ func Recover(data string) error {
 	if err == nil && s.Installing {
 		err = f.install(s)
 	}
-	if err != nil && !errors.Is(err, errMemberFile) {
+	if err != nil && !errors.Is(err, ErrMemberFile) {
 		return err
 	}
 	return errors.Join(f.discardIncoming(), os.RemoveAll(f.join(store.Outgoing)), os.Remove(f.join(memberName)), syncDirs(data))

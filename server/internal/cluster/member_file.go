@@ -49,8 +49,8 @@ type memberState struct {
 	Removed bool `json:"removed,omitempty"`
 }
 
-// errMemberFile marks a member file of which neither slot is sound.
-var errMemberFile = errors.New("both copies of its contents are damaged")
+// ErrMemberFile marks a member file of which neither slot is sound.
+var ErrMemberFile = errors.New("both copies of its contents are damaged")
 
 // IsMember reports whether a data folder belongs to a cluster. Such a folder must not be opened as a single node.
 func IsMember(data string) bool {
@@ -105,7 +105,7 @@ func (f folder) load() (*memberState, error) {
 			return &s, err
 		}
 	}
-	return nil, fmt.Errorf("%s: %w", f.join(memberName), errMemberFile)
+	return nil, fmt.Errorf("%s: %w", f.join(memberName), ErrMemberFile)
 }
 
 // save stores the state durably.

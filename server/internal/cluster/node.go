@@ -72,7 +72,7 @@ func Start(cfg Config) (*Node, error) {
 	if parent := filepath.Dir(n.folder.path); err == nil && cfg.Group > 0 { // lock may have made both
 		err = syncDirs(parent, filepath.Dir(parent))
 	}
-	if err != nil && !errors.Is(err, errMemberFile) {
+	if err != nil && !errors.Is(err, ErrMemberFile) {
 		return nil, errors.Join(err, lock.Close())
 	}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
@@ -173,7 +173,7 @@ func (n *Node) run(s *memberState, err error) error {
 			if failed := n.folder.save(s); failed != nil { // without the mark the folder must not be discarded
 				err = fmt.Errorf("%v: %w", err, failed)
 			}
-		case errors.Is(err, errMemberFile):
+		case errors.Is(err, ErrMemberFile):
 			n.setCluster("unknown")
 			err = n.awaitRepair("", &damageError{error: err})
 		case damage != nil && s.Membership.spare(func(m member) bool { return m.ID != s.ID }) >= 0:

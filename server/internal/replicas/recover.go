@@ -34,15 +34,19 @@ func RecoverAll(data string) error {
 	return cluster.Recover(data)
 }
 
-// Lacking returns the groups of which a stopped node has no copy, and how many groups there are. A folder that cannot be read has one.
-func Lacking(data string) (groups []int, count int) {
-	count, _ = cluster.CountGroups(data) // RecoverAll reports the error, or copes with it
+// Lacking returns the groups of which a stopped node has no copy, and how many groups there are. It fails only if the member file is
+// damaged and the folder has several groups, because their number is then unknown.
+func Lacking(data string) (groups []int, count int, err error) {
+	count, err = cluster.CountGroups(data) // RecoverAll reports the other errors
+	if found, _ := groupdir.List(data); errors.Is(err, cluster.ErrMemberFile) && len(found) > 1 {
+		return nil, 0, err
+	}
 	for group := 1; group < count; group++ {
 		if cluster.IsEmpty(groupdir.Path(data, group)) {
 			groups = append(groups, group)
 		}
 	}
-	return groups, max(count, 1)
+	return groups, max(count, 1), nil
 }
 
 // Recover lets a stopped node found one group again, from its own replica or with empty from nothing. The node does that once all other

@@ -229,7 +229,7 @@ func TestEveryNodeNamesTheLastCopyOfAGroup(t *testing.T) {
 		}
 		other := s.peers[(slices.Index(s.peers, survivor)+1)%3]
 		s.stop(other, survivor)
-		if lacking, _ := Lacking(s.path(other, 0)); !slices.Contains(lacking, group) || Recover(s.path(other, 0), group, false) == nil {
+		if lacking, _, _ := Lacking(s.path(other, 0)); !slices.Contains(lacking, group) || Recover(s.path(other, 0), group, false) == nil {
 			s.Errorf("node %s lacks %v, or has recovered group %d without a copy", other, lacking, group)
 		}
 	})
