@@ -56,12 +56,8 @@ type tick struct {
 func (r *replica) tickLocked(t tick) {
 	defer r.ticking.Store(false)
 	advance := func() { r.driveLocked(input{}, func() { r.raft.Tick() }) }
-	var heardAt time.Time // from the leader, if that is another node
-	if p := r.peers[r.lead]; p != nil {
-		heardAt = p.heardAt
-	}
 	// A skipped tick must not count after a heartbeat that came later, or a follower could vote during its leader's lease.
-	if t.afterSkip && heardAt.Before(r.hub.timeOf(t.number-1)) {
+	if t.afterSkip && r.beatAt.Before(r.hub.timeOf(t.number-1)) {
 		advance()
 	}
 	r.beat = false
@@ -69,7 +65,7 @@ func (r *replica) tickLocked(t tick) {
 	if r.beat && t.number%heartbeatTicks != 0 && len(r.cfg.Hub.all()) > 1 { // the next heartbeat comes early, with those of the other groups
 		advance()
 	}
-	r.steady.Store(r.lead == r.id && r.beat || time.Since(heardAt) < (heartbeatTicks+1)*r.tickLength())
+	r.steady.Store(r.beat || r.lead != r.id && time.Since(r.beatAt) < (heartbeatTicks+1)*r.tickLength())
 	if r.lead != 0 {
 		r.ledAt = time.Now()
 	} else if time.Since(r.ledAt) > 2*r.cfg.ElectionTimeout { // not at once: a few late heartbeats must not close the relayed clients

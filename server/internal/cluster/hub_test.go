@@ -105,10 +105,10 @@ func TestSkippedTicksDoNotMoveElections(t *testing.T) {
 				s.awaitHealthy()
 				pass(time.Second + time.Duration(round)*tick/3)
 				old := s.leader()
+				synctest.Wait()            // for the answers to a heartbeat of this instant
 				for _, g := range groups { // the trunks too
 					g.isolate(g.machines[slices.Index(s.machines, old)])
 				}
-				synctest.Wait()
 				heartbeat := old.node.Load().Answered()
 				for !slices.ContainsFunc(s.others(old), func(m *machine) bool { return m.status().Leader != old.name }) && time.Since(heartbeat) < time.Minute {
 					pass(step)

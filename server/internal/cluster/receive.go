@@ -99,7 +99,7 @@ func (r *replica) receiveMessageLocked(p *peer, env envelope, m *pb.Message) {
 			r.cancel(&damageError{lost: true, error: fmt.Errorf("the log ends with entry %d, but this node had synced entry %d", r.storage.last, m.GetCommit())})
 			return
 		}
-		if env.inherited {
+		if r.beatAt = p.heardAt; env.inherited {
 			r.clock = p.clock
 		}
 	case kind == pb.MsgHeartbeatResp && m.GetTerm() == r.term && r.leading != nil:

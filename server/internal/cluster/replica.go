@@ -63,6 +63,7 @@ type replica struct {
 	settings   *map[string]string // those in own
 	visited    bool               // the hub is visiting
 	beat       bool               // raft has sent a heartbeat in this tick
+	beatAt     time.Time          // when the last heartbeat of a leader arrived
 	nextReport int64              // the number of the tick
 
 	caughtUp   bool      // as of the last leader's view
