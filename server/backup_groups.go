@@ -55,7 +55,11 @@ func backupGroups(
 	}
 	var problems []string
 	for _, group := range groups[1:] {
-		if _, err := copyGroup(group, groupdir.Path(to, group)); err != nil {
+		b, err := copyGroup(group, groupdir.Path(to, group))
+		if err == nil && b.Last == 0 { // the node has not got its first copy
+			err = cmp.Or(os.RemoveAll(groupdir.Path(to, group)), errNoReplica)
+		}
+		if err != nil {
 			problems = append(problems, fmt.Sprintf("group %d: %v", group, err))
 		}
 		if err := ctx.Err(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,7 +37,7 @@ func readGroups(ctx context.Context, data string) (g folderGroups, err error) {
 	if g.present, err = groupdir.List(data); err != nil {
 		return g, err
 	}
-	g.present = slices.DeleteFunc(g.present, func(n int) bool { return n > 0 && !exists(logOf(groupdir.Path(data, n))) })
+	g.present = slices.DeleteFunc(g.present, func(n int) bool { return n > 0 && !hasSegments(groupdir.Path(data, n)) })
 	if t := lastTopology(ctx, data); t != nil { // otherwise the command reports what is wrong with group 0
 		g.ofHost = t.HostGroups()
 	}
@@ -59,6 +60,12 @@ func (g *folderGroups) tellMissing(c *cobra.Command) {
 
 // groupsOf is the folder that holds the groups above 0.
 func groupsOf(data string) string { return filepath.Dir(groupdir.Path(data, 1)) }
+
+// hasSegments reports whether a folder's log has files. That of a replica has none until its first copy is complete.
+func hasSegments(data string) bool {
+	names, _ := fs.Glob(os.DirFS(logOf(data)), "[0-9]*") // the pattern is valid
+	return len(names) > 0
+}
 
 func exists(path string) bool {
 	_, err := os.Lstat(path)

@@ -131,6 +131,13 @@ func (r *restore) run(ctx context.Context) (m manifest, err error) {
 				folders[filepath.Join(parent, strconv.Itoa(n))] = true
 			}
 		}
+		for _, n := range m.Missing { // without a folder, the highest group would not be formed
+			dir := filepath.Join(parent, strconv.Itoa(n))
+			if err := errors.Join(os.Mkdir(dir, 0o750), os.WriteFile(filepath.Join(dir, groupdir.Afresh), nil, 0o640)); err != nil {
+				return m, err
+			}
+			folders[dir] = true
+		}
 	}
 	for dir := range folders {
 		if err := syncFolder(dir); err != nil {

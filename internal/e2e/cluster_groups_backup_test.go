@@ -111,6 +111,20 @@ func TestBridgesBackupAndRecoverNameAFailedGroup(t *testing.T) {
 	}
 
 	cluster.Kill()
+	t.Log("a node that was stopped during its first copy of a group has a log without files")
+	if err := os.MkdirAll(filepath.Join(outsider.Dir, "groups", "1", "log"), 0o750); err != nil {
+		t.Fatal(err)
+	}
+	backup, restored := filepath.Join(t.TempDir(), "backup"), brokertest.NewClusterOf(t, 1, "--segment-size", "1MiB")
+	brokertest.Run(t, "backup", backup, "--data", outsider.Dir).WantRefusal(t, 1, "would lack group 1")
+	for _, args := range [][]string{{"backup", backup, "--partial", "--data", outsider.Dir}, {"restore", backup, "--data", restored.Nodes[0].Dir}} {
+		if got := brokertest.Run(t, args...); got.Code != 0 {
+			t.Fatalf("%s: %+v", args[0], got)
+		}
+	}
+	restored.Nodes[0].Launch(t)
+	storeInHost(t, restored.Nodes[0], hostOfGroup(1))
+
 	brokertest.Run(t, "cluster", "recover", "--accept-data-loss", "--data", outsider.Dir).WantRefusal(t, 1, "no copy of the raft groups [1]")
 	if err := os.WriteFile(filepath.Join(keeper.Dir, "member"), []byte("damaged"), 0o600); err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ import (
 
 func TestClientsReachTheirGroupThroughEveryNode(t *testing.T) {
 	t.Parallel()
-	c := brokertest.StartGroups(t, 3, 3, "--cluster-rebalance-after", "0")
+	c := brokertest.StartGroups(t, 3, 3, "--cluster-election-timeout", "2s", "--cluster-rebalance-after", "0")
 	put := func(t *testing.T, path string, body map[string]any) {
 		t.Helper()
 		if err := c.Nodes[0].Request("PUT", "/api/"+path, body, nil); err != nil {

@@ -14,6 +14,9 @@ const Max = 64
 
 const parent = "groups"
 
+// Afresh names an empty file in a group's folder. It counts as data, so the node founds the group without queues or messages.
+const Afresh = "afresh"
+
 // Path returns the folder of a group.
 func Path(data string, group int) string {
 	if group == 0 {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/internal/groupdir"
 	"github.com/millrace-mq/millrace/server/internal/store"
 )
 
@@ -21,7 +22,6 @@ const (
 	incomingLog   = "log/incoming"
 	incomingIndex = "index.incoming"
 	damagedDir    = "damaged"
-	afreshName    = "afresh" // an empty file that counts as data: see StartAfresh
 )
 
 // lock keeps other nodes out of the folder, also while its store is closed for a change of role.
@@ -60,12 +60,12 @@ func logFiles(dir string) (names []string, err error) {
 
 func (f folder) hasData() (bool, error) {
 	names, err := logFiles(f.join(logDir))
-	_, absent := os.Lstat(f.join(afreshName))
+	_, absent := os.Lstat(f.join(groupdir.Afresh))
 	return len(names) > 0 || absent == nil, err
 }
 
 // unmark removes the mark of StartAfresh.
-func (f folder) unmark() error { return os.RemoveAll(f.join(afreshName)) }
+func (f folder) unmark() error { return os.RemoveAll(f.join(groupdir.Afresh)) }
 
 // IsEmpty reports whether a folder has neither a member nor data.
 func IsEmpty(data string) bool {
@@ -84,7 +84,7 @@ func StartAfresh(data string) error {
 	if !IsEmpty(data) {
 		return fmt.Errorf("%s is not empty; nothing was changed", data)
 	}
-	return errors.Join(os.WriteFile(f.join(afreshName), nil, 0o640), syncDirs(data))
+	return errors.Join(os.WriteFile(f.join(groupdir.Afresh), nil, 0o640), syncDirs(data))
 }
 
 // Discard deletes the folder of a replica for which [HasLeft] holds. The member file says that it was removed, and goes last, so a start

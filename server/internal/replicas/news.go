@@ -71,7 +71,11 @@ func (s *Set) refresh() {
 	own := &bulletin{Cluster: s.first.ClusterID(), Asks: s.cfg.Groups, Holds: s.holds, Leads: make(map[int]announcement)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.layout = s.first.Layout()
+	layout := s.first.Layout()
+	if layout.Count() > s.mu.layout.Count() {
+		s.mu.grown = time.Now()
+	}
+	s.mu.layout = layout
 	for group := range s.mu.groups {
 		g, place := &s.mu.groups[group], s.mu.layout.Place(group)
 		if group > 0 && slices.Contains(place.Seats, s.cfg.Node.Name) {

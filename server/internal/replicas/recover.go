@@ -9,7 +9,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 )
 
-// RecoverAll calls [cluster.Recover] for each group in a stopped node's folder. Group 0 goes last, so an interrupted call can be repeated.
+// RecoverAll calls [cluster.Recover] for each group in a stopped node's folder, and lets the groups that it lacks start empty. Group 0
+// goes last, so an interrupted call can be repeated.
 func RecoverAll(data string) error {
 	groups, err := groupdir.List(data)
 	if err != nil {
@@ -18,7 +19,13 @@ func RecoverAll(data string) error {
 	if !cluster.IsMember(data) {
 		return cluster.Recover(data) // which refuses
 	}
+	lacking, _, _ := Lacking(data) // the caller has accepted that their number is unknown
 	err = cluster.WhileStopped(data, func() error {
+		for _, group := range lacking {
+			if err := cluster.StartAfresh(groupdir.Path(data, group)); err != nil {
+				return fmt.Errorf("group %d: %w", group, err)
+			}
+		}
 		for _, group := range slices.Backward(groups[1:]) {
 			if path := groupdir.Path(data, group); cluster.IsMember(path) {
 				if err := cluster.Recover(path); err != nil {

@@ -55,6 +55,7 @@ type Set struct {
 	mu struct {
 		sync.Mutex
 		layout  *cluster.Layout // as the replicas were told
+		grown   time.Time       // when layout last got more groups, or the start
 		groups  [groupdir.Max]groupState
 		asked   bool // a peer has asked for news
 		own     *bulletin
@@ -112,7 +113,7 @@ func Start(cfg Config) (*Set, error) {
 		cfg.Node.Logger.Warn("the number of groups never shrinks; raise --cluster-groups", "groups", count, "flag", cfg.Groups)
 	}
 	s.mu.Lock()
-	s.mu.layout, s.mu.groups[0].node = s.first.Layout(), s.first
+	s.mu.layout, s.mu.grown, s.mu.groups[0].node = s.first.Layout(), s.started, s.first
 	for _, g := range found[1:] {
 		s.hostLocked(g)
 	}

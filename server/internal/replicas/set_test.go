@@ -261,10 +261,32 @@ func TestGrowthWaitsForAllNodesAndLostGroupIsNotFoundedAgain(t *testing.T) {
 	})
 }
 
+func TestGroupThatCannotFormKeepsNoNodeUnready(t *testing.T) {
+	simulate(t, "abc", 2, func(s *sim) {
+		for start := time.Now(); s.set("a").Count() == 1 && time.Since(start) < time.Minute; {
+			pass(time.Millisecond)
+		}
+		founder := s.set("a").first.Layout().Groups[1].Seats[0]
+		s.stop(founder)
+		pass(formTime + 10*time.Second)
+		for _, name := range s.peers {
+			if name == founder {
+				continue
+			}
+			if status := s.set(name).Status(); !status.Ready || status.Groups[1].Leader != "" {
+				s.Errorf("want a ready node and group 1 without a leader, got %+v", status)
+			}
+		}
+		s.start(founder)
+		s.settle(2)
+	})
+}
+
 func TestRecoveredFolderFoundsAllItsGroups(t *testing.T) {
 	simulate(t, "abc", 3, func(s *sim) {
 		s.settle(3)
 		s.stop(s.peers...)
+		s.must(os.RemoveAll(s.path("b", 2))) // the highest group starts empty
 		s.must(errors.Join(RecoverAll(s.path("b", 0)), os.RemoveAll(s.path("a", 0)), os.RemoveAll(s.path("c", 0))))
 		s.groups, s.peers = 1, strings.Split("abcd", "")
 		s.start(s.peers...)

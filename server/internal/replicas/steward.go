@@ -4,6 +4,7 @@ import (
 	"context"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/cluster"
 	"github.com/millrace-mq/millrace/server/internal/group"
@@ -26,7 +27,7 @@ func (s *Set) steward() {
 			if s.first.SetLayout(next) == nil && next.Count() > layout.Count() {
 				s.cfg.Node.Logger.Info("the cluster has more groups", "groups", next.Count())
 			}
-		} else if layout != nil && layout.Leaving != "" && s.mayLeave(layout, &status) {
+		} else if layout != nil && layout.Leaving != "" && mayLeave(layout, s.views(layout, &status)) {
 			_ = s.first.Remove(s.ctx, layout.Leaving)
 		}
 	}
@@ -136,43 +137,49 @@ func needs(members []cluster.MemberStatus, name string, gone bool) bool {
 	return voter && good <= voters/2
 }
 
-// neededBy returns a group above 0 that may depend on a node, or 0. No group depends on a node that is down.
-func (s *Set) neededBy(layout *cluster.Layout, status *cluster.Status, name string, gone bool) int {
+// neededBy returns a group above 0 that may lose its majority without a node, or 0. No group depends on a node that is down.
+func (s *Set) neededBy(layout *cluster.Layout, status *cluster.Status, name string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for g := 1; g < layout.Count() && isUp(status.Members, name); g++ {
-		if a, ok := s.announcedLocked(g); !ok || needs(a.Members, name, gone) {
+		if a, ok := s.announcedLocked(g); !ok || needs(a.Members, name, true) {
 			return g
 		}
 	}
 	return 0
 }
 
-// mayLeave reports whether all groups go on without the node that is leaving. A node that is up stays until other nodes have replaced
-// its replicas, so that no group loses redundancy. It does not wait for a group with a seat on a node that is down.
-func (s *Set) mayLeave(layout *cluster.Layout, status *cluster.Status) bool {
-	if s.neededBy(layout, status, layout.Leaving, false) != 0 {
-		return false
+// mayLeave reports whether all groups go on without the node that is leaving. views has each group's members as its leader sees them, or
+// nil if it has no leader.
+//
+// A node that is up stays until other nodes have replaced its replicas, so that no group loses redundancy. It does not wait for a group
+// with a seat on a node that is down. A node is down only if no leader reaches it: one broken connection must not end its replicas.
+func mayLeave(layout *cluster.Layout, views [][]cluster.MemberStatus) bool {
+	down := func(name string) bool {
+		return !slices.ContainsFunc(views, func(members []cluster.MemberStatus) bool { return isUp(members, name) })
 	}
-	down := func(name string) bool { return !isUp(status.Members, name) }
 	if down(layout.Leaving) {
 		return true
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for g, place := range layout.Groups {
-		members := status.Members
-		if g > 0 {
-			a, ok := s.announcedLocked(g)
-			if members = a.Members; !ok { // a handover has begun since neededBy
-				return false
-			}
-		}
-		if slices.Contains(voterNames(members), layout.Leaving) && !slices.ContainsFunc(place.Seats, down) {
+	for g, members := range views {
+		if members == nil || needs(members, layout.Leaving, false) ||
+			slices.Contains(voterNames(members), layout.Leaving) && !slices.ContainsFunc(layout.Groups[g].Seats, down) {
 			return false
 		}
 	}
 	return true
+}
+
+// views returns the argument of mayLeave. status is that of group 0.
+func (s *Set) views(layout *cluster.Layout, status *cluster.Status) [][]cluster.MemberStatus {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	views := [][]cluster.MemberStatus{status.Members}
+	for g := 1; g < layout.Count(); g++ {
+		a, _ := s.announcedLocked(g)
+		views = append(views, a.Members)
+	}
+	return views
 }
 
 // Remove takes a node out of the cluster. It must be called on the leader of group 0. The node's seats go to others, and it stays a
@@ -187,7 +194,7 @@ func (s *Set) Remove(ctx context.Context, name string) error {
 		if layout.Leaving != "" {
 			return refuse("%s is still being removed", layout.Leaving)
 		}
-		if g := s.neededBy(layout, &status, name, true); g != 0 || needs(status.Members, name, true) {
+		if g := s.neededBy(layout, &status, name); g != 0 || needs(status.Members, name, true) {
 			return refuse("without %s, the nodes of group %d that are up would be no majority", name, g)
 		}
 		next := clone(layout)
@@ -239,10 +246,16 @@ func (s *Set) AwaitGrowth(ctx context.Context) {
 	_ = s.until(ctx, func() bool { return s.whyGrowing() == "" }) // the caller has ctx
 }
 
+// formTime is how long new groups may take to form. After that, one that has not formed counts as a group without a leader.
+const formTime = time.Minute
+
 // whyGrowing says which growth is under way or about to begin, or returns "".
 func (s *Set) whyGrowing() string {
 	layout := s.first.Layout()
-	for g := 1; g < layout.Count(); g++ {
+	s.mu.Lock()
+	recent := layout.Count() > s.mu.layout.Count() || time.Since(s.mu.grown) < formTime
+	s.mu.Unlock()
+	for g := 1; g < layout.Count() && recent; g++ {
 		if layout.Groups[g].Cluster == "" {
 			return "the groups are being formed"
 		}
