@@ -33,6 +33,7 @@ type member struct {
 	server     *Server
 	name       string
 	version    string
+	started    time.Time
 	secretFile string
 	network    *peer.Network
 	groups     *replicas.Set
@@ -88,7 +89,7 @@ func (m *member) open(cfg *Config) error {
 	if err != nil {
 		return err
 	}
-	m.name, m.version, m.secretFile = name, cfg.Version, cfg.Cluster.SecretFile
+	m.name, m.version, m.started, m.secretFile = name, cfg.Version, time.Now(), cfg.Cluster.SecretFile
 	secrets, err := peer.ReadSecrets(m.secretFile)
 	if err != nil {
 		return err

@@ -25,6 +25,7 @@ import (
 type ownGroup struct {
 	member *member
 	number int
+	ctx    context.Context // ends when the term closes, which must not wait for other groups
 }
 
 // growthTimeout is how long a new virtual host waits for groups that are being formed.
@@ -33,9 +34,17 @@ const growthTimeout = 30 * time.Second
 // Own implements topology.Groups.
 func (g ownGroup) Own() int { return g.number }
 
+// Cluster implements topology.Groups.
+func (g ownGroup) Cluster() string {
+	if g.member.groups.Count() == 1 {
+		return ""
+	}
+	return g.member.clusterID()
+}
+
 // Count implements topology.Groups.
 func (g ownGroup) Count() int {
-	ctx, cancel := context.WithTimeout(g.member.running, growthTimeout)
+	ctx, cancel := context.WithTimeout(g.ctx, growthTimeout)
 	defer cancel()
 	g.member.groups.AwaitGrowth(ctx)
 	return g.member.groups.Count()
@@ -43,13 +52,13 @@ func (g ownGroup) Count() int {
 
 // Forward implements topology.Groups.
 func (g ownGroup) Forward(author access.Author, changes []access.Change) error {
-	_, err := g.member.call(g.member.running, 0, &call{Author: author, Changes: directory.Encode(changes)}, holdClient)
+	_, err := g.member.call(g.ctx, 0, &call{Author: author, Changes: directory.Encode(changes)}, holdClient)
 	return err
 }
 
 // Define implements topology.Groups.
 func (g ownGroup) Define(group int, part *definitions.Part) (definitions.Outcome, error) {
-	reply, err := g.member.call(g.member.running, group, &call{Part: part}, holdClient)
+	reply, err := g.member.call(g.ctx, group, &call{Part: part}, holdClient)
 	return reply.Outcome, err
 }
 
@@ -63,14 +72,15 @@ func (m *member) exportEvents(exported []events.Exported) (heard bool, err error
 // callPath, followed by the number of a group, is where a node posts a call to that group's leader.
 const callPath = "/cluster/call/"
 
-// call is a request from one group to the leader of another: a part of some definitions, events, virtual hosts to reclaim, or else
-// changes of access.
+// call is a request from one group to the leader of another: a part of some definitions, events, virtual hosts to reclaim, the
+// directory's revision, or else changes of access.
 type call struct {
-	Part    *definitions.Part `json:"part,omitempty"`
-	Events  []events.Exported `json:"events,omitempty"`
-	Reclaim []access.VHost    `json:"reclaim,omitempty"`
-	Author  access.Author     `json:"author"`
-	Changes [][]byte          `json:"changes,omitempty"`
+	Part     *definitions.Part `json:"part,omitempty"`
+	Events   []events.Exported `json:"events,omitempty"`
+	Reclaim  []access.VHost    `json:"reclaim,omitempty"`
+	Revision bool              `json:"revision,omitempty"`
+	Author   access.Author     `json:"author"`
+	Changes  [][]byte          `json:"changes,omitempty"`
 }
 
 // callReply is what a call returns: the outcome of a part, whether events were heard, or a revision that has the reclaimed hosts.
@@ -179,6 +189,8 @@ func (m *member) answerCall(t *term, c *call) (reply callReply, err error) {
 		reply.Outcome, err = t.broker.DefinePart(c.Part)
 	case c.Events != nil:
 		reply.Heard, err = t.broker.ImportEvents(c.Events)
+	case c.Revision:
+		reply.Revision, err = m.offerDirectory(t)
 	case c.Reclaim != nil:
 		if err = t.broker.ReclaimHosts(c.Reclaim); err == nil {
 			reply.Revision, err = m.offerDirectory(t)

@@ -22,6 +22,8 @@ const (
 	spreadTimeout = 10 * time.Second
 	// refreshTimeout is how long a new leader waits for nodes that do not answer, if group 0's leader is among them.
 	refreshTimeout = 500 * time.Millisecond
+	// firstDirectory is how long after a node's start its new leaders wait for group 0.
+	firstDirectory = 5 * time.Second
 )
 
 // openDirectory creates the node's view of the directory.
@@ -73,6 +75,7 @@ func (m *member) joinDirectory(t *term) error {
 	})
 	m.directory.Offer(t.broker.Access())
 	if first, _ := m.serving(0); first == nil || !first.broker.Leads() {
+		m.awaitFirstDirectory(ctx)
 		decisive, _ := m.groups.Leader(0)
 		refreshing, stop := context.WithTimeout(ctx, refreshTimeout)
 		m.directory.Refresh(refreshing, decisive)
@@ -84,6 +87,16 @@ func (m *member) joinDirectory(t *term) error {
 	wait, err := m.directory.Follow(ctx, t.broker.CopyDirectory)
 	t.clients.Go(wait)
 	return err
+}
+
+// awaitFirstDirectory gives group 0 time to elect a leader after the node's start. If all nodes have restarted, a change that a group
+// has missed is in no node's view until then.
+func (m *member) awaitFirstDirectory(ctx context.Context) {
+	ctx, cancel := context.WithDeadline(ctx, m.started.Add(firstDirectory))
+	defer cancel()
+	if reply, err := m.call(ctx, 0, &call{Revision: true}, firstDirectory); err == nil {
+		m.directory.Await(ctx, reply.Revision)
+	}
 }
 
 // offerDirectory gives the node's view what a term of group 0 has committed, and returns its revision.
@@ -134,7 +147,7 @@ func (g ownGroup) Spread(s *access.State, lsn segment.LSN) error {
 	if m.directory.Offer(s); m.groups.Count() == 1 { // in this order, so that a group that is formed meanwhile gets the change
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(m.running, spreadTimeout)
+	ctx, cancel := context.WithTimeout(g.ctx, spreadTimeout)
 	defer cancel()
 	return m.directory.Spread(ctx, s, m.leadsAnyGroup)
 }

@@ -18,7 +18,8 @@ const closeGrace = 100 * time.Millisecond
 type leader struct {
 	member   *member
 	term     *term
-	starting *sync.WaitGroup // the goroutine of Serve, which ends with the term at the latest
+	starting *sync.WaitGroup    // the goroutine of Serve, which ends with the term at the latest
+	cancel   context.CancelFunc // ends the term's waits for other groups
 }
 
 // lead opens a group's folder as a broker.
@@ -28,7 +29,8 @@ func (m *member) lead(group int, takeover cluster.Takeover) (cluster.Leader, err
 	open := cfg.broker()
 	open.Cluster, open.Node, open.Clock.Start = takeover.Cluster, m.name, takeover.Now
 	open.NoFirstStart = !takeover.Founding || s.definitions.hasUsers
-	open.Groups, open.ExportEvents = ownGroup{m, group}, m.exportEvents
+	ctx, cancel := context.WithCancel(m.running)
+	open.Groups, open.ExportEvents = ownGroup{m, group, ctx}, m.exportEvents
 	if group != 0 { // its users and its name come from the directory
 		open.Data, open.Logger = groupdir.Path(cfg.Data, group), s.logger.With("group", group)
 		open.NoFirstStart, open.NewClusterName = true, ""
@@ -40,9 +42,10 @@ func (m *member) lead(group int, takeover cluster.Takeover) (cluster.Leader, err
 		return nil
 	})
 	if err != nil {
+		cancel()
 		return nil, err
 	}
-	return leader{m, t, new(sync.WaitGroup)}, nil
+	return leader{m, t, new(sync.WaitGroup), cancel}, nil
 }
 
 // serving says which term of this node serves a group.
@@ -109,6 +112,7 @@ func (l leader) Drain(ctx context.Context) {
 // Close implements cluster.Leader.
 func (l leader) Close() error {
 	t := l.term
+	l.cancel()
 	l.starting.Wait()
 	l.member.setServing(t.group, nil)
 	t.refuse()

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -237,6 +238,7 @@ func TestGroupsFailIndependently(t *testing.T) {
 		t.Fatalf("all groups are on the same nodes: %+v", groups)
 	}
 	cluster.Kill()
+	start := time.Now()
 	for _, n := range cluster.Nodes {
 		if !slices.Contains(down, n.Name) {
 			n.Launch(t)
@@ -244,6 +246,9 @@ func TestGroupsFailIndependently(t *testing.T) {
 	}
 	for _, n := range cluster.Active() {
 		wantOwnMessage(t, n, hostOfGroup(survivor))
+		if waited := time.Since(start); waited < 5*time.Second {
+			t.Errorf("the group served after %v, without waiting for the rights that only group 0 may know", waited)
+		}
 		brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "a ready node", func() bool { return n.Probe("ready") == nil })
 		if err := n.Request(http.MethodGet, "/api/health/checks/virtual-hosts", nil, nil); err == nil {
 			t.Errorf("node %s reports all virtual hosts as running", n.Name)

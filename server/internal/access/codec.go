@@ -42,6 +42,9 @@ func (c PutVHost) encode(t amqp.Table) {
 	if c.VHost.Group != 0 || c.VHost.Remote {
 		t["group"], t["remote"] = int64(c.VHost.Group), c.VHost.Remote
 	}
+	if c.VHost.Cluster != "" {
+		t["cluster"] = c.VHost.Cluster
+	}
 }
 
 func (c DeleteVHost) encode(t amqp.Table) { t["name"] = c.Name }
@@ -117,7 +120,7 @@ func readChange(f *schema.Fields, op string) Change {
 			Name: name, ID: uint32(id), Description: schema.Optional[string](f, "description"),
 			DefaultQueueType: schema.Optional[string](f, "default_queue_type"), Tags: readTags(f),
 			Tracing: schema.Optional[bool](f, "tracing"), Protected: schema.Optional[bool](f, "protected"),
-			Group: int(schema.Optional[int64](f, "group")), Remote: schema.Optional[bool](f, "remote"),
+			Group: int(schema.Optional[int64](f, "group")), Cluster: schema.Optional[string](f, "cluster"), Remote: schema.Optional[bool](f, "remote"),
 		}}
 	case schema.DeleteVHost:
 		return DeleteVHost{f.Text("name")}

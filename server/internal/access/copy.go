@@ -54,23 +54,25 @@ func (s *State) In(group int) *State {
 }
 
 // LostIn returns the virtual hosts of a group's state that a recovered or restored directory lacks. That directory may have lost the
-// records that created them, so their absence does not mean that they were deleted. A later host with the same name does mean that.
+// records that created them, so their absence does not mean that they were deleted. Only a later host with the same name means
+// that, and only if it was created before the recovery.
 func (s *State) LostIn(directory *State) (lost []VHost) {
 	if s.revision.Cluster == directory.revision.Cluster {
 		return nil
 	}
 	for v := range s.VHosts() {
-		if !v.Remote && !directory.HasOrReplaces(v) {
+		known, _ := directory.VHost(v.Name)
+		if replaced := known.ID > v.ID && known.Cluster == s.revision.Cluster; !v.Remote && !replaced && !directory.HasHost(v) {
 			lost = append(lost, v)
 		}
 	}
 	return lost
 }
 
-// HasOrReplaces reports whether s has a virtual host, or a later one with its name.
-func (s *State) HasOrReplaces(v VHost) bool {
+// HasHost reports whether s has a virtual host, and not merely one with its name.
+func (s *State) HasHost(v VHost) bool {
 	known, ok := s.VHost(v.Name)
-	return ok && (known.ID > v.ID || known.ID == v.ID && known.Group == v.Group)
+	return ok && known.ID == v.ID && known.Group == v.Group
 }
 
 // Diff returns the changes that turn from into to. A user, virtual host or parameter whose name now stands for another one is deleted

@@ -23,6 +23,8 @@ type VHost struct {
 	Protected bool
 	// Group is the raft group that holds the host's queues. It never changes.
 	Group int
+	// Cluster is the [Revision.Cluster] under which the host was created. It is empty if there was only one group.
+	Cluster string
 	// Remote says that the host belongs to another group than this State does. The broker sets it.
 	Remote bool
 }
@@ -45,7 +47,8 @@ func (v VHost) check() error {
 
 func (v *VHost) equal(w *VHost) bool {
 	return v.Name == w.Name && v.ID == w.ID && v.Description == w.Description && slices.Equal(v.Tags, w.Tags) &&
-		v.DefaultQueueType == w.DefaultQueueType && v.Tracing == w.Tracing && v.Protected == w.Protected && v.Group == w.Group && v.Remote == w.Remote
+		v.DefaultQueueType == w.DefaultQueueType && v.Tracing == w.Tracing && v.Protected == w.Protected &&
+		v.Group == w.Group && v.Cluster == w.Cluster && v.Remote == w.Remote
 }
 
 func (v VHost) clone() VHost {

@@ -47,7 +47,8 @@ type linkedGroup struct {
 	own int
 }
 
-func (g linkedGroup) Own() int { return g.own }
+func (g linkedGroup) Own() int      { return g.own }
+func (linkedGroup) Cluster() string { return "id" }
 
 func (g linkedGroup) Forward(by access.Author, changes []access.Change) error {
 	return g.of[0].broker.ChangeAccessBy(by, changes...)

@@ -29,8 +29,9 @@ func openGroups(t *testing.T) []*fixture {
 	return all
 }
 
-func (g linkedGroup) Own() int   { return g.number }
-func (g linkedGroup) Count() int { return len(*g.all) }
+func (g linkedGroup) Own() int      { return g.number }
+func (linkedGroup) Cluster() string { return "id" }
+func (g linkedGroup) Count() int    { return len(*g.all) }
 
 func (g linkedGroup) Forward(author access.Author, changes []access.Change) error {
 	return (*g.all)[0].broker.ChangeAccessBy(author, changes...)
@@ -120,17 +121,24 @@ func TestRecoveredDirectoryReclaimsTheHostsThatItHasLost(t *testing.T) {
 	c.sendConfirmed("q", "kept")
 
 	alone := []*fixture{nil, nil, nil}
-	recovered := openWith(t, broker.Config{Groups: unspread{linkedGroup{0, &alone}}})
+	cluster := "id"
+	recovered := openWith(t, broker.Config{Groups: unspread{linkedGroup{0, &alone}, &cluster}})
 	directory := func() *access.State {
 		s, _ := recovered.broker.Access().With(access.NoteDirectory{Revision: access.Revision{Cluster: "new", Record: 1}})
 		return s
 	}
 	recovered.change(slices.Concat(hostIn("elsewhere", 2), hostIn("same id", 1), hostIn("replaced", 2))...)
+	cluster = "new"
 	lost := f.broker.Access().LostIn(directory())
 	if err := recovered.broker.ReclaimHosts(lost); err == nil || !strings.Contains(err.Error(), `"lost" of group 1 conflicts with "same id"`) {
 		t.Fatalf("two hosts with one id in one group: error %v", err)
 	}
-	recovered.change(access.DeleteVHost{Name: "same id"})
+	recovered.change(append(hostIn("lost", 2), access.DeleteVHost{Name: "same id"})...)
+	lost = f.broker.Access().LostIn(directory())
+	if err := recovered.broker.ReclaimHosts(lost); err == nil || !strings.Contains(err.Error(), `"lost" of group 1 conflicts with "lost"`) {
+		t.Fatalf("a namesake that was created after the recovery: error %v", err)
+	}
+	recovered.change(access.DeleteVHost{Name: "lost"})
 	for range 2 { // the answer may get lost
 		if err := recovered.broker.ReclaimHosts(lost); err != nil {
 			t.Fatal(err)
@@ -149,8 +157,12 @@ func TestRecoveredDirectoryReclaimsTheHostsThatItHasLost(t *testing.T) {
 }
 
 // unspread is a directory whose changes reach no other group.
-type unspread struct{ linkedGroup }
+type unspread struct {
+	linkedGroup
+	cluster *string
+}
 
+func (g unspread) Cluster() string                       { return *g.cluster }
 func (unspread) Spread(*access.State, segment.LSN) error { return nil }
 
 func TestDefinitionsReachAllGroupsOrNone(t *testing.T) {

@@ -11,7 +11,8 @@
 // node answers once its leaders have committed their copies. A new leader calls [View.Refresh] and [View.Follow] before it serves, and so
 // either hears of the change or is waited for.
 //
-// A group that is cut off from all nodes that know of a change goes on serving with the old directory, until the partition ends.
+// A group that is cut off from all nodes that know of a change goes on serving with the old directory, until the partition ends. After a
+// restart of all nodes that holds until a group with the change has a leader, so the first leaders wait a few seconds for group 0.
 //
 // # After a recovery
 //

@@ -155,10 +155,10 @@ func (r *Registry) planHosts(changes []access.Change, groups int) (err error) {
 					return err
 				}
 				last++
-				placed.ID = last
+				placed.ID, placed.Cluster = last, r.clusterID()
 				hosts[v.Name] = placed
 			}
-			v.ID, v.Group, v.Remote = placed.ID, placed.Group, placed.Group != 0
+			v.ID, v.Group, v.Cluster, v.Remote = placed.ID, placed.Group, placed.Cluster, placed.Group != 0
 			changes[i] = c
 		case access.DeleteVHost:
 			delete(hosts, c.Name)
@@ -172,6 +172,9 @@ func (r *Registry) planUsers(changes []access.Change) {
 	var next uint64
 	if used := r.cfg.State.Used; used.Users {
 		next = used.LastUser + 1
+	}
+	if r.clusterID() != "" { // a recovered directory may have lost ids that other groups still have in wills and policies
+		next = max(next, uint64(r.cfg.Now()))
 	}
 	planned, deleted := make(map[string]uint64), make(map[string]bool)
 	for i, c := range changes {

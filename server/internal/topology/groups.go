@@ -11,10 +11,12 @@ import (
 )
 
 // Groups connects a broker to the other raft groups of its cluster. Group 0 is the directory: it decides all changes of access, and the
-// other groups copy them. The methods may wait for other nodes, so they are called without a lock.
+// other groups copy them. Most methods may wait for other nodes, and are called without a lock.
 type Groups interface {
 	// Own returns the number of the broker's group. It does not wait.
 	Own() int
+	// Cluster returns the id of group 0 if there are several groups, and otherwise "". It does not wait.
+	Cluster() string
 	// Count returns the number of groups that can take a new virtual host.
 	Count() int
 	// Forward has group 0 call [Registry.ChangeAccessBy].
@@ -27,6 +29,14 @@ type Groups interface {
 
 // isDirectory reports whether this broker decides changes of access.
 func (r *Registry) isDirectory() bool { return r.cfg.Groups == nil || r.cfg.Groups.Own() == 0 }
+
+// clusterID returns [Groups.Cluster].
+func (r *Registry) clusterID() string {
+	if r.cfg.Groups == nil {
+		return ""
+	}
+	return r.cfg.Groups.Cluster()
+}
 
 // countGroups returns the number of groups. It waits for groups that are being formed only if a change puts a virtual host.
 func (r *Registry) countGroups(changes []access.Change) int {
@@ -72,7 +82,7 @@ func (r *Registry) ReclaimHosts(lost []access.VHost) error {
 	var changes []access.Change
 	var names []string
 	for _, v := range lost {
-		if before.HasOrReplaces(v) {
+		if before.HasHost(v) {
 			continue
 		}
 		for other := range before.VHosts() {
