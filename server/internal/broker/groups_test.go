@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -154,6 +155,18 @@ func TestRecoveredDirectoryReclaimsTheHostsThatItHasLost(t *testing.T) {
 
 	recovered.change(access.DeleteVHost{Name: "lost"})
 	want(t, "hosts that a later deletion has lost", len(f.broker.Access().LostIn(directory())), 0)
+}
+
+func TestRecoveredDirectoryDoesNotReuseALostUserID(t *testing.T) {
+	t.Parallel()
+	original := openGroups(t)[0]
+	lost := original.putUserID("ann")
+	cfg := broker.Config{Groups: unspread{linkedGroup{0, new([]*fixture)}, new("new")}}
+	cfg.Clock.Start = time.UnixMilli(original.broker.Now()).Add(time.Second)
+	recovered := openWith(t, cfg)
+	if id := recovered.putUserID("ann"); id == lost {
+		t.Errorf("the new user has the lost one's id %d", id)
+	}
 }
 
 // unspread is a directory whose changes reach no other group.
