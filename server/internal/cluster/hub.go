@@ -103,10 +103,11 @@ func (h *Hub) tickAll(run *hubRun) {
 			skip = skip && r.steady.Load()
 		}
 		run.flush()
-		if t.number++; skip {
-			t.number++
+		next := t.number + 1
+		if skip {
+			next++
 		}
-		timer.Reset(time.Until(run.timeOf(t.number)))
+		timer.Reset(time.Until(run.timeOf(next)))
 	}
 }
 
