@@ -2,7 +2,6 @@ package wal
 
 import (
 	"log/slog"
-	"sync"
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -18,7 +17,7 @@ type fileList struct {
 
 	segments         atomic.Pointer[[]*segmentFile] // sorted by base, never changed; replaced by the owner, under its lock
 	last             atomic.Uint64                  // last record; moved by the owner
-	retiring         sync.Mutex                     // one Retire, release of pages or end of Compact at a time
+	retiring         longLock                       // one Retire, release of pages or end of Compact at a time
 	wakePageReleaser chan struct{}                  // nil = there is none
 	wakeUncacher     chan struct{}                  // asks the page releaser for uncacheDrained
 }

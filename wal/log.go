@@ -127,7 +127,7 @@ func Open(cfg Config) (*Log, error) {
 		failed:           make(chan error, 1),
 		compacting:       make(longLock, 1),
 	}
-	l.room.L = &l.mu
+	l.room.L, l.retiring = &l.mu, make(longLock, 1)
 	l.syncTimer = time.NewTimer(time.Hour)
 	l.syncTimer.Stop()
 	l.stats.opened = time.Now()
@@ -198,11 +198,21 @@ func (l *Log) release() {
 	l.dir.Close()
 }
 
-// longLock is a mutex that may be held across waits for timers. Fake time would stand still while a goroutine waits for a sync.Mutex.
+// longLock is a mutex that may be held across waits for timers or for a hung disk. Fake time would stand still while a goroutine waits
+// for a sync.Mutex.
 type longLock chan struct{}
 
 func (l longLock) Lock()   { l <- struct{}{} }
 func (l longLock) Unlock() { <-l }
+
+func (l longLock) TryLock() bool {
+	select {
+	case l <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
 
 func wake(c chan struct{}) {
 	select {

@@ -50,7 +50,7 @@ type readFile struct {
 // OpenReader opens the log in dir for reading. Faults lists the damage; an error means that the directory cannot be read.
 func OpenReader(dir string) (*Reader, error) {
 	r := &Reader{dir: dir}
-	r.reader, r.logger = r, slog.New(slog.DiscardHandler)
+	r.reader, r.logger, r.retiring = r, slog.New(slog.DiscardHandler), make(longLock, 1)
 	var err error
 	if r.cache, err = newBlockCache(); err != nil {
 		return nil, fmt.Errorf("read log: %w", err)
