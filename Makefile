@@ -106,8 +106,10 @@ lagging: ## the quick tests of the broker, AMQP, MQTT's wills and restarts, and 
 e2e: ## all black-box tests, with the race detector; ARGS are more flags of go test
 	go test $(TESTFLAGS) -count=1 -parallel 4 ./internal/e2e $(ARGS)
 
-# These black-box tests move so much data that they take a third of the time with the race detector. 'make crash' runs the second kind.
-BULK_TESTS  = ^Test(OffsetsOfAStreamOutlast|LookingIntoALogBeside|BackupUnderLoad|ScaleOfMessages|Replay|StreamGivesUp|DiskThatFails|MigrationFromAnother|LogQueueReadsALongLog)
+# These black-box tests move so much data, or start so many nodes, that they take almost half of the time with the race detector.
+# 'make crash' runs CRASH_TESTS.
+MANY_NODES  = SingleFolderGrows|GroupsFailIndependently|BackupAndLogTools|BridgesBackupAndRecover
+BULK_TESTS  = ^Test(OffsetsOfAStreamOutlast|LookingIntoALogBeside|BackupUnderLoad|ScaleOfMessages|Replay|StreamGivesUp|DiskThatFails|MigrationFromAnother|LogQueueReadsALongLog|$(MANY_NODES))
 CRASH_TESTS = ^Test.*(Crash|BranchesAreWhole|BridgeDoublesNothing|FlippedBytes)
 .PHONY: e2e-core
 e2e-core: ## 'make e2e' as CI has time for: the largest tests run without the race detector, and those of 'make crash' are left out
