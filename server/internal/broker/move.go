@@ -335,7 +335,8 @@ func (m *mover) logClaims(now int64) {
 	h := m.session.connection.host
 	h.Queues.Lock()
 	defer h.Queues.Unlock()
-	m.batch.Settled(h, segment.SettleHead{Time: now, Queue: m.source.ID, Reason: segment.SettleAck}, m.claims[0].By(), left)
+	head := segment.SettleHead{Time: now, Queue: m.source.ID, Reason: segment.SettleAck, Mark: segment.RemovedMoved.Mark()}
+	m.batch.Settled(h, head, m.claims[0].By(), left)
 }
 
 // AppendIf implements [state.Log]. It checks the queues once more under the append lock, which publishes and deletions need too:

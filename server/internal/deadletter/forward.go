@@ -14,6 +14,7 @@ import (
 type Forwarder struct {
 	state.Inquiry
 	scratch router.Scratch[*queue.Queue]
+	cycle   bool // the last route left out a queue to break a dead-letter cycle
 }
 
 // route finds the queues of a message that goes on from [message.Message.RoutedFrom], and notes how long it is held on the
@@ -23,7 +24,7 @@ func (f *Forwarder) route(h *state.Host, p *message.Message, due bool) (r *state
 		f.Init()
 	}
 	f.Message.Exchange, f.Message.Key, f.Message.ExtraKeys = p.RoutedFrom(), p.Keys.RoutingKey(), p.FurtherKeys()
-	f.Subject, f.Delay = p, 0
+	f.Subject, f.Delay, f.cycle = p, 0, false
 	f.Message.Delayed = f.Delayed
 	if due {
 		f.Message.Delayed = nil
@@ -54,7 +55,9 @@ func (f *Forwarder) letter(h *state.Host, l *message.DeadLetter) (*state.Route, 
 	if err != nil {
 		return nowhere(err)
 	}
-	return to.Without(h, func(q *queue.Queue) bool { return l.InCircle(q.Name) }), nil
+	open := to.Without(h, func(q *queue.Queue) bool { return l.InCircle(q.Name) })
+	f.cycle = open != to
+	return open, nil
 }
 
 // nowhere is the way of a message whose exchange is not there.

@@ -228,7 +228,7 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 	if err != nil {
 		w.cfg.Logger.Error("dead letter cannot be read from the log and was discarded; see 'millrace log verify'",
 			"lsn", d.LSN, "error", err)
-		drop(h, d)
+		dropFor(h, d, segment.RemovedDamaged)
 		return
 	}
 	if d.Cause == queue.CauseDue { // it reaches its queues for the first time
@@ -238,12 +238,15 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 	switch insists := rules.LettersSurely && d.Cause != queue.CauseDue; {
 	case insists && (!complete || !open.Reached()):
 		refuse(h, d)
-	case len(open.Queues) == 0 && (d.Cause != queue.CauseDue || !complete || !w.cfg.KeepsUnroutable(h, &dead)):
-		// The exchange is missing, no binding matches, all queues are full, or there is a cycle (DLX-02, DLX-08)
-		drop(h, d)
-	default:
+	case len(open.Queues) > 0 || d.Cause == queue.CauseDue && complete && w.cfg.KeepsUnroutable(h, &dead):
 		w.batch.Publish(h, &dead, open)
 		w.carried = append(w.carried, *d)
+	case !complete:
+		dropFor(h, d, segment.RemovedTargetFull)
+	case w.forward.cycle: // DLX-08
+		dropFor(h, d, segment.RemovedCycle)
+	default: // DLX-02
+		dropFor(h, d, segment.RemovedUnroutable)
 	}
 }
 
@@ -291,6 +294,12 @@ func refuse(h *state.Host, d *queue.Death) {
 func drop(h *state.Host, d *queue.Death) {
 	h.Queues.Lock()
 	d.Drop()
+	h.Unlock()
+}
+
+func dropFor(h *state.Host, d *queue.Death, cause segment.RemovalCause) {
+	h.Queues.Lock()
+	d.DropFor(cause)
 	h.Unlock()
 }
 

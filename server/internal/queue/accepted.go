@@ -72,7 +72,7 @@ func (a *Accepted) Logged() bool { return a.Queue.deleted || a.Queue.Durable && 
 func (a *Accepted) Finish() {
 	if q := a.Queue; !q.deleted {
 		q.countAckedBy(a.protocol)
-		q.forget(a.entry)
+		q.removeLogged(a.entry, segment.RemovedAcked)
 	}
 }
 

@@ -108,45 +108,6 @@ func (q *Queue) forgetAnnotations(lsn segment.LSN) {
 	}
 }
 
-// forgetAnnotationsIn is forgetAnnotations for a range of records.
-func (q *Queue) forgetAnnotationsIn(from, to segment.LSN) {
-	if q.annotated == nil {
-		return
-	}
-	if to-from < segment.LSN(len(q.annotated.of)) {
-		for i := range to - from + 1 {
-			q.forgetAnnotations(from + i)
-		}
-		return
-	}
-	for lsn := range q.annotated.of {
-		if from <= lsn && lsn <= to {
-			q.forgetAnnotations(lsn)
-		}
-	}
-}
-
-// sweepAnnotations forgets the annotations of the messages that are gone, after a purge or the queue's deletion.
-func (q *Queue) sweepAnnotations() {
-	if q.annotated == nil {
-		return
-	}
-	for lsn := range q.annotated.of {
-		held := false
-		for l := range q.lanes.each {
-			if !q.deleted && !held {
-				_, held = l.Find(lsn)
-			}
-		}
-		if !held {
-			q.forgetAnnotations(lsn)
-		}
-	}
-	if q.deleted {
-		q.annotated = nil
-	}
-}
-
 // trimAnnotated releases the maps once they are empty, because a map does not shrink.
 func (q *Queue) trimAnnotated() {
 	if len(q.annotated.of)+len(q.annotated.due) == 0 {

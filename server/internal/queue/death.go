@@ -31,14 +31,17 @@ func (d *Death) Bury() {
 	if d.Cause < CauseDue && d.Queue.rules.LettersSurely {
 		d.Queue.totals.Relieved++
 	}
-	d.Queue.forget(d.entry)
+	d.Queue.removeLogged(d.entry, segment.RemovedDeadLettered)
 }
 
-// Drop makes the dead message leave its queue when nobody wants it after all. A message of an evacuation leaves with its queue,
-// so that an undo of the deletion finds it.
-func (d *Death) Drop() {
-	if !d.stay() {
-		d.Queue.settle(d.entry, d.Cause.reason(), d.By)
+// Drop removes the dead message because its queue no longer has a dead-letter exchange.
+func (d *Death) Drop() { d.DropFor(d.Cause.removal()) }
+
+// DropFor removes a dead message that cannot go on. A message of an evacuation leaves with its queue instead, so that an undo of the
+// deletion finds it.
+func (d *Death) DropFor(cause segment.RemovalCause) {
+	if q := d.Queue; !d.stay() && q.removeLogged(d.entry, cause) {
+		q.log(d.entry, Settlement{Reason: d.Cause.removal().Reason(), Mark: cause.Mark()}, d.By)
 	}
 }
 
@@ -90,22 +93,24 @@ func (q *Queue) giveUp(e entry, cause Cause, by *ConsumerRef, logged segment.Set
 	case logged == segment.SettleDead:
 		q.markDead(e, cause)
 	case logged != 0 && !q.rules.DeadLetters:
-		q.forget(e)
+		q.removeLogged(e, cause.removal())
 		q.countDead(cause)
 		return
 	}
 	q.die(e, cause, by)
 }
 
-// reason is what the log says of an entry that left its queue so.
-func (c Cause) reason() segment.SettleReason {
+// removal returns the cause for an entry that dies and is not dead-lettered.
+func (c Cause) removal() segment.RemovalCause {
 	switch c {
 	case CauseExpired:
-		return segment.SettleExpire
+		return segment.RemovedExpired
 	case CauseMaxLength:
-		return segment.SettleDrop
+		return segment.RemovedMaxLength
+	case CauseDeliveryLimit:
+		return segment.RemovedDeliveryLimit
 	}
-	return segment.SettleReject
+	return segment.RemovedRejected
 }
 
 // die gives up a message that is in flight, and may have been with somebody.
@@ -119,7 +124,7 @@ func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 		q.agenda.many = q.agenda.many || l.waiting.count > manyLetters
 		q.agenda.hasDeaths(q)
 	default:
-		q.settle(e, cause.reason(), by)
+		q.remove(e, cause.removal(), by)
 	}
 	q.countDead(cause)
 }

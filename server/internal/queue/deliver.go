@@ -203,7 +203,7 @@ func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck boo
 		s.beginGetting(q)
 	}
 	if noAck {
-		q.settle(l.entry(e), segment.SettleNoAck, s.refOf(q, c))
+		q.remove(l.entry(e), segment.RemovedAutoAcked, s.refOf(q, c))
 		return d
 	}
 	s.hold(unsettled{tag: d.Tag, queue: q, consumer: c, entry: l.entry(e), since: now})

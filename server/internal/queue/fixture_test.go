@@ -265,6 +265,9 @@ func wantCounts(t testing.TB, q *queue.Queue, ready, unsettled int) {
 
 // check looks for faults in all of a queue's indexes.
 func check(q *queue.Queue) (faults []error) {
+	if err := queue.CheckInvariants(q); err != nil {
+		faults = append(faults, err)
+	}
 	for level := range q.Levels() {
 		faults = append(faults, level.Check()...)
 	}

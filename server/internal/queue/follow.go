@@ -15,7 +15,7 @@ func (q *Queue) takesAsTransient(transient bool) bool {
 // DropTransient removes the messages that do not outlast a restart. None may be in flight.
 func (q *Queue) DropTransient() {
 	if !q.Durable {
-		q.Settled(1, ^segment.LSN(0)-1)
+		q.Settled(1, lastLSN)
 	}
 	for l := range q.lanes.each {
 		l.Recover(true)

@@ -116,6 +116,7 @@ func (l *lanes) each(yield func(*lane) bool) {
 
 func (l *lanes) ready() int        { return sum(l, (*index.Queue).Ready) }
 func (l *lanes) inFlight() int     { return sum(l, (*index.Queue).InFlight) }
+func (l *lanes) live() int         { return l.ready() + l.inFlight() }
 func (l *lanes) readyBytes() int64 { return sum(l, (*index.Queue).ReadyBytes) }
 
 func sum[T int | int64](l *lanes, of func(*index.Queue) T) (n T) {
@@ -222,22 +223,4 @@ func (q *Queue) Levels() iter.Seq[*index.Queue] {
 			}
 		}
 	}
-}
-
-// Settled makes a range of records leave the queue that the log knows to have left it.
-func (q *Queue) Settled(from, to segment.LSN) {
-	if q.stream != nil {
-		q.keepOffsets(to)
-	}
-	for lane := range q.lanes.each {
-		lane.SettleRange(from, to)
-	}
-	q.forgetAnnotationsIn(from, to)
-	if q.keys != nil && q.keys.started() {
-		q.rescan()
-	}
-	if q.waits {
-		q.agenda.schedule(q)
-	}
-	q.changing()
 }

@@ -50,7 +50,7 @@ func (q *Queue) keepNewest(e entry, key Key) {
 		older, e = e, older
 	}
 	if k.newest[key] = e.lsn; older.lsn != 0 {
-		q.settle(older, segment.SettleReplace, nil)
+		q.remove(older, segment.RemovedReplaced, nil)
 	}
 	k.peak = max(k.peak, len(k.newest))
 }

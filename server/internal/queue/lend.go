@@ -1,5 +1,7 @@
 package queue
 
+import "github.com/millrace-mq/millrace/segment"
+
 // A client can move a message within the broker by publishing it and naming its delivery. The publish then borrows the entry from the
 // session that holds it, which may belong to another connection. The delivery stays there and keeps its credit, but settling it has no
 // effect on the queue any more.
@@ -22,4 +24,4 @@ func (s *Session) Regain(tag Tag, a *Accepted) {
 }
 
 // Remove removes a lent entry, after the log has taken its move. The session counts the acknowledgement when it comes.
-func (a *Accepted) Remove() { a.Queue.forget(a.entry) }
+func (a *Accepted) Remove() { a.Queue.removeLogged(a.entry, segment.RemovedAcked) }

@@ -66,7 +66,7 @@ func (c *Claim) By() *ConsumerRef { return c.session.refOf(c.queue, nil) }
 func (c *Claim) Finish() {
 	c.queue.countHanded(c.session, true, false, c.redelivered)
 	c.queue.countAcked(c.session)
-	c.queue.forget(c.entry)
+	c.queue.removeLogged(c.entry, segment.RemovedMoved)
 }
 
 // Release returns the message as it was.

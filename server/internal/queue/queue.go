@@ -2,7 +2,6 @@ package queue
 
 import (
 	"errors"
-	"slices"
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/index"
@@ -135,6 +134,8 @@ type Queue struct {
 	change  *Change           // nil if nothing has happened since the last sample
 	sampled Depth             // as of the last sample
 	sources []Source
+
+	removals removals // see remove.go
 
 	deduplication atomic.Pointer[Deduplication] // of the rules, for publishers that do not hold the state lock
 	duplicates    uint64                        // dropped since the start
@@ -340,75 +341,12 @@ func (q *Queue) Pause(paused bool) {
 // Paused reports whether consumers get nothing. It may be asked without the state lock.
 func (q *Queue) Paused() bool { return q.paused.Load() }
 
-// Purge settles every message that is ready or waits, and returns how many there were (QUEUE-14).
-func (q *Queue) Purge() int {
-	q.PreparePurge()
-	q.demandMayChange()
-	before := q.lanes.ready()
-	held, ok := q.heldByOthers()
-	for lane := range q.lanes.each {
-		if !ok || q.restoring {
-			q.purgeSingly(lane)
-			continue
-		}
-		lane.Purge(func(from, to segment.LSN) {
-			if q.Durable {
-				q.notePurged(from, to, held)
-			}
-		})
-	}
-	q.sweepAnnotations()
-	n := before - q.lanes.ready()
-	q.changing().Purged += uint64(n)
-	if n > 0 && q.Durable {
-		q.agenda.note(q)
-	}
-	return n
-}
-
-// heldByOthers returns what is in flight if there are several lanes, in its order: the ranges that a lane's index gives are free of
-// its own messages in flight, but not of those of other lanes. It is false if the index cannot be read.
-func (q *Queue) heldByOthers() (held []segment.LSN, ok bool) {
-	if q.lanes.more == nil || q.lanes.inFlight() == 0 || !q.Durable {
-		return nil, true
-	}
-	for lane := range q.lanes.each {
-		if held, ok = lane.Held(held); !ok {
-			return nil, false
-		}
-	}
-	slices.Sort(held)
-	return held, true
-}
-
-// notePurged notes for the log what a range has of purged messages.
-func (q *Queue) notePurged(from, to segment.LSN, held []segment.LSN) {
-	i, _ := slices.BinarySearch(held, from)
-	for ; i < len(held) && held[i] <= to; i++ {
-		if from < held[i] {
-			q.journal.addRange(from, held[i]-1, segment.SettlePurge)
-		}
-		from = held[i] + 1
-	}
-	if from <= to {
-		q.journal.addRange(from, to, segment.SettlePurge)
-	}
-}
-
-// purgeSingly purges a lane message by message.
-func (q *Queue) purgeSingly(l *lane) {
-	for e, ok := l.Next(); ok; e, ok = l.Next() {
-		q.settle(l.entry(&e), segment.SettlePurge, nil)
-	}
-}
-
 // Delete ends the queue: its consumers are removed and returned, its entries are forgotten, what is
 // still unsettled may be settled without effect (QUEUE-13).
 func (q *Queue) Delete() []*Consumer {
 	q.closeDeleted()
 	q.deleted = true
-	q.demandMayChange()
-	q.sweepAnnotations()
+	q.removeAll()
 	q.agenda.setTimer(q) // nothing of it is waited for
 	var consumers []*Consumer
 	for _, l := range q.levels {
@@ -425,53 +363,17 @@ func (q *Queue) Delete() []*Consumer {
 		c.Session.forget(c)
 	}
 	q.levels, q.consumers, q.exclusive, q.active = nil, 0, nil, nil
-	q.journal = journal{}
-	q.postponed, q.selecting, q.letters, q.declines = nil, nil, nil, nil
-	q.rescan()
+	q.selecting = nil
 	if q.stream != nil {
 		q.stream.able, q.stream.ended, q.stream.moved = nil, nil, nil
 	}
 	return consumers
 }
 
-// settle removes an entry for good and notes it for the log, with who had it.
-func (q *Queue) settle(e entry, reason segment.SettleReason, by *ConsumerRef) {
-	q.changing()
-	q.forgetDeclines(e.lsn)
-	q.forgetAnnotations(e.lsn)
-	if q.keys != nil {
-		q.leaveKeys(e)
-	}
-	if !q.deleted && q.lanes.of(e.level).Settle(e.position) {
-		q.log(e, Settlement{Reason: reason}, by)
-	}
-}
-
 // log notes a settlement for the log, if the queue is durable.
 func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
 	if q.Durable && q.journal.add(e, what, by, q.exactTo()) {
 		q.agenda.note(q)
-	}
-}
-
-// Discard removes a message that nobody has been given.
-func (q *Queue) Discard(lsn segment.LSN) {
-	for l := range q.lanes.each {
-		if p, ok := l.Find(lsn); ok {
-			q.settle(entry{position: p, lsn: lsn, level: l.Level()}, segment.SettleDrop, nil)
-			return
-		}
-	}
-}
-
-// forget removes an entry for good that the log knows to be gone.
-func (q *Queue) forget(e entry) {
-	q.changing()
-	q.forgetDeclines(e.lsn)
-	q.forgetAnnotations(e.lsn)
-	q.leaveKeys(e)
-	if !q.deleted {
-		q.lanes.of(e.level).Settle(e.position)
 	}
 }
 

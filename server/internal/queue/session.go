@@ -40,26 +40,32 @@ type Outcome uint8
 
 // The outcomes of a delivery.
 const (
-	Acked       Outcome = iota // done with it
-	Rejected                   // not wanted (ACK-05); it is tried again only if the queue has retry delays
-	Returned                   // back to the queue (ACK-04)
-	Failed                     // back to the queue too, but counts as a failure (QQ-04)
-	Lost                       // it is damaged in the log, so nobody will ever get it
-	Unread                     // the disk did not give it: back to the queue, to be tried again later
-	Shown                      // an operator only looked at it: back to the queue as redelivered, but no delivery is counted
-	Interrupted                // the broker stops: back to the queue without being counted, as after a crash
-	Released                   // back to the queue as it was: it is neither marked as redelivered nor counted
+	Acked         Outcome = iota // done with it
+	Rejected                     // not wanted (ACK-05); it is tried again only if the queue has retry delays
+	Returned                     // back to the queue (ACK-04)
+	Failed                       // back to the queue too, but counts as a failure (QQ-04)
+	Lost                         // it is damaged in the log, so nobody will ever get it
+	Unread                       // the disk did not give it: back to the queue, to be tried again later
+	Shown                        // an operator only looked at it: back to the queue as redelivered, but no delivery is counted
+	Interrupted                  // the broker stops: back to the queue without being counted, as after a crash
+	Released                     // back to the queue as it was: it is neither marked as redelivered nor counted
+	Filtered                     // not sent, because the subscriber that owns the queue does not want it; otherwise like Acked
+	Undeliverable                // it can never be sent to the subscriber that owns the queue; like Rejected, without retries
 )
 
-// reason is what the log says of an entry that left its queue so.
-func (o Outcome) reason() segment.SettleReason {
+// removal returns the cause for an entry that leaves its queue with this outcome.
+func (o Outcome) removal() segment.RemovalCause {
 	switch o {
 	case Rejected:
-		return segment.SettleReject
+		return segment.RemovedRejected
 	case Lost:
-		return segment.SettleDrop
+		return segment.RemovedDamaged
+	case Filtered:
+		return segment.RemovedFiltered
+	case Undeliverable:
+		return segment.RemovedUndeliverable
 	}
-	return segment.SettleAck
+	return segment.RemovedAcked
 }
 
 // User is who a connection speaks for.
@@ -244,10 +250,10 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 	q, c := u.queue, u.consumer
 	by := s.refOf(q, c)
 	switch {
-	case o == Acked:
+	case o == Acked || o == Filtered:
 		q.countAcked(s)
-	case o != Rejected:
-	case !u.returned && u.mayFail() && q.retryRejected(u.entry, by, logged):
+	case o != Rejected && o != Undeliverable:
+	case o == Rejected && !u.returned && u.mayFail() && q.retryRejected(u.entry, by, logged):
 		u.returned = true
 	case !q.rules.DeadLetters:
 		q.countDead(CauseRejected)
@@ -269,12 +275,12 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 		q.offerToBrowsers(u.entry)
 	case o == Unread:
 		q.postpone(u.entry)
-	case o == Rejected && q.rules.DeadLetters:
+	case (o == Rejected || o == Undeliverable) && q.rules.DeadLetters:
 		q.giveUp(u.entry, CauseRejected, by, logged.Reason)
 	case logged.Reason != 0 && logged.Reason.Removes():
-		q.forget(u.entry)
+		q.removeLogged(u.entry, o.removal())
 	default:
-		q.settle(u.entry, o.reason(), by)
+		q.remove(u.entry, o.removal(), by)
 	}
 	u.queue, u.consumer = nil, nil
 	if c == nil {

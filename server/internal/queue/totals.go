@@ -9,6 +9,7 @@ type Totals struct {
 	// Died counts messages that their queues gave up, by cause and fate; Relieved those of them that had to find another queue and did.
 	Died     [CauseDue][fates]uint64
 	Relieved uint64
+	Removed  Removed
 }
 
 // Protocol is a client's protocol, as far as metrics tell them apart.
@@ -45,6 +46,7 @@ func (t *Totals) Add(o *Totals) {
 	for p := range o.ByProtocol {
 		t.ByProtocol[p].Add(&o.ByProtocol[p])
 	}
+	t.Removed.Add(&o.Removed)
 	t.Relieved += o.Relieved
 	for cause := range o.Died {
 		for fate, n := range o.Died[cause] {

@@ -110,12 +110,12 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		}
 		cause = CauseDeliveryLimit
 	default:
-		return Settlement{Reason: o.reason()}
+		return removalOf(o.removal())
 	}
 	if q.rules.DeadLetters {
 		return deadOf(cause) // the entry leaves later, in one batch with its dead letter
 	}
-	return Settlement{Reason: cause.reason()}
+	return removalOf(cause.removal())
 }
 
 // Commit makes the reserved settlements take effect.

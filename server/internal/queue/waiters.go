@@ -49,7 +49,7 @@ func (q *Queue) stillWaits(w Waiter) (entry, bool) {
 func (q *Queue) DropWaiter(w Waiter) bool {
 	e, ok := q.stillWaits(w)
 	if ok {
-		q.settle(e, segment.SettleCancel, nil)
+		q.remove(e, segment.RemovedCancelled, nil)
 		q.agenda.schedule(q)
 	}
 	return ok

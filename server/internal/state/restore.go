@@ -68,7 +68,7 @@ func (r *Restore) appendRecords(b *segment.Batch, now int64, vhost uint32, q seg
 		b.AppendRestore(now, vhost, q, &r.Messages.Lists[i])
 	}
 	for other, ranges := range r.Leaving {
-		b.AppendSettle(now, vhost, other.ID, segment.SettleDrop, ranges)
+		b.AppendSettled(segment.SettleHead{Time: now, VHost: vhost, Queue: other.ID, Reason: segment.SettleDrop, Mark: segment.RemovedUndo.Mark()}, ranges)
 	}
 	if r.Seek != nil {
 		r.Seek.appendRecords(b, now, vhost, q)
@@ -79,7 +79,7 @@ func (r *Restore) appendRecords(b *segment.Batch, now int64, vhost uint32, q seg
 func (r *Restore) applyLocked(q *queue.Queue) {
 	if r.Seek != nil {
 		for _, gone := range r.Seek.Ranges {
-			q.Settled(gone.From, gone.To)
+			q.RemoveRange(gone.From, gone.To, segment.RemovedSeek)
 		}
 	}
 	for i := range r.Messages.Lists {
@@ -88,7 +88,7 @@ func (r *Restore) applyLocked(q *queue.Queue) {
 	for other, ranges := range r.Leaving {
 		for _, gone := range ranges {
 			if !other.Deleted() {
-				other.Settled(gone.From, gone.To)
+				other.RemoveRange(gone.From, gone.To, segment.RemovedUndo)
 			}
 		}
 	}

@@ -34,19 +34,19 @@ func (h *Host) ShedStream(log Log, q *queue.Queue, shed *queue.Shed) error {
 	if known, ok := h.Topology.Router.Queue(q.Name); !ok || known != q || h.Topology.Deleted {
 		return nil
 	}
-	now, reason := h.of.cfg.Now(), segment.SettleExpire
+	now, cause := h.of.cfg.Now(), segment.RemovedExpired
 	if shed.Over {
-		reason = segment.SettleDrop
+		cause = segment.RemovedMaxLength
 	}
 	batch := segment.Batch{Vital: true} // it frees disk space
 	gone := segment.Range{From: shed.From, To: shed.To}
-	batch.AppendSettled(segment.SettleHead{Time: now, VHost: h.ID, Queue: q.ID, Reason: reason}, []segment.Range{gone})
+	batch.AppendSettled(segment.SettleHead{Time: now, VHost: h.ID, Queue: q.ID, Reason: cause.Reason(), Mark: cause.Mark()}, []segment.Range{gone})
 	h.AppendStream(&batch, q, shed.After, now)
 	return log.AppendIf(&batch, nil, func(segment.LSN) {
 		h.Queues.Lock()
 		defer h.Queues.Unlock()
 		h.ChangeStream(q, shed.After)
-		q.Settled(gone.From, gone.To)
+		q.RemoveRange(gone.From, gone.To, cause)
 	})
 }
 

@@ -1,0 +1,42 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// CheckInvariants lets the model tests call checkInvariants after each step.
+var CheckInvariants = (*Queue).checkInvariants
+
+// checkInvariants reports the parts of the queue that still remember a message which has left.
+func (q *Queue) checkInvariants() error {
+	var faults []error
+	check := func(part string, lsns iter.Seq[segment.LSN]) {
+		for lsn := range lsns {
+			if q.deleted || !q.Has(lsn) {
+				faults = append(faults, fmt.Errorf("message %d has left the queue, but not its %s", lsn, part))
+			}
+		}
+	}
+	if q.declines != nil {
+		check("declines", maps.Keys(q.declines.by))
+	}
+	if q.annotated != nil {
+		check("annotations", maps.Keys(q.annotated.of))
+		check("requested delays", maps.Keys(q.annotated.due))
+	}
+	if q.keys != nil {
+		check("last values", maps.Values(q.keys.newest))
+	}
+	if q.deleted && (q.keys != nil || q.letters != nil || q.postponed != nil) {
+		faults = append(faults, errors.New("a deleted queue keeps keys, dead letters or postponed messages"))
+	}
+	if !q.deleted && q.Unsettled() < 0 {
+		faults = append(faults, errors.New("more messages wait than are in flight"))
+	}
+	return errors.Join(faults...)
+}

@@ -1,0 +1,179 @@
+package queue
+
+import "github.com/millrace-mq/millrace/segment"
+
+// Every message leaves its queue through this file, and countRemoved sees each with its cause. A part of the queue that remembers
+// messages must be notified in both removed and removedRange, and checked in checkInvariants.
+
+// lastLSN ends a range that has all records.
+const lastLSN = ^segment.LSN(0) - 1
+
+// removalOf returns what the log says of a removal.
+func removalOf(cause segment.RemovalCause) Settlement {
+	return Settlement{Reason: cause.Reason(), Mark: cause.Mark()}
+}
+
+// remove removes an entry and notes that for the log. by is the consumer that had it, or nil.
+func (q *Queue) remove(e entry, cause segment.RemovalCause, by *ConsumerRef) {
+	if q.removeLogged(e, cause) {
+		q.log(e, removalOf(cause), by)
+	}
+}
+
+// removeLogged removes an entry whose removal the caller logs. It reports whether the queue still had the entry.
+func (q *Queue) removeLogged(e entry, cause segment.RemovalCause) bool {
+	if q.deleted {
+		return false
+	}
+	q.removed(e) // first, because the index has the entry's key
+	if !q.lanes.of(e.level).Settle(e.position) {
+		return false
+	}
+	q.countRemoved(1, cause)
+	return true
+}
+
+// Discard removes one of the broker's own records from a holding queue.
+func (q *Queue) Discard(lsn segment.LSN) {
+	for l := range q.lanes.each {
+		if p, ok := l.Find(lsn); ok {
+			q.remove(entry{position: p, lsn: lsn, level: l.Level()}, segment.RemovedOther, nil)
+			return
+		}
+	}
+}
+
+// RemoveRange removes the messages within [from, to], after the caller has logged that.
+func (q *Queue) RemoveRange(from, to segment.LSN, cause segment.RemovalCause) {
+	before := q.lanes.live()
+	q.Settled(from, to)
+	q.countRemoved(before-q.lanes.live(), cause)
+}
+
+// Settled replays the removal of the messages within [from, to]. The broker that logged it has counted them.
+func (q *Queue) Settled(from, to segment.LSN) {
+	if q.stream != nil {
+		q.keepOffsets(to)
+	}
+	for lane := range q.lanes.each {
+		lane.SettleRange(from, to)
+	}
+	q.removedRange(from, to)
+}
+
+// removeReady removes all ready messages for a purge, and notes that for the log.
+func (q *Queue) removeReady() {
+	held, ok := q.heldByOthers()
+	for l := range q.lanes.each {
+		if !ok || q.restoring {
+			for e, more := l.Next(); more; e, more = l.Next() {
+				q.remove(l.entry(&e), segment.RemovedPurged, nil)
+			}
+			continue
+		}
+		before := l.Ready()
+		l.Purge(func(from, to segment.LSN) { q.notePurged(from, to, held) })
+		q.countRemoved(before-l.Ready(), segment.RemovedPurged)
+	}
+	q.removedRange(1, lastLSN)
+}
+
+// removeAll forgets the messages of a queue that has been deleted.
+func (q *Queue) removeAll() {
+	if q.agenda.dispatched != 0 { // a replay never dispatches
+		q.countRemoved(q.lanes.live(), segment.RemovedWithQueue)
+	}
+	q.removedRange(1, lastLSN)
+	q.journal, q.postponed, q.letters, q.declines, q.annotated = journal{}, nil, nil, nil, nil
+}
+
+// removed notifies the parts of the queue that an entry is leaving.
+func (q *Queue) removed(e entry) {
+	q.changing()
+	q.forgetDeclines(e.lsn)
+	q.forgetAnnotations(e.lsn)
+	if q.keys != nil {
+		q.leaveKeys(e)
+	}
+}
+
+// removedRange notifies the parts of the queue that some or all of the entries within [from, to] have left.
+func (q *Queue) removedRange(from, to segment.LSN) {
+	q.changing()
+	if q.declines != nil {
+		eachRemoved(q, q.declines.by, from, to, q.forgetDeclines)
+	}
+	if q.annotated != nil {
+		eachRemoved(q, q.annotated.of, from, to, q.forgetAnnotations)
+	}
+	if q.keys != nil && (q.keys.started() || q.deleted) {
+		q.rescan()
+	}
+	if q.waits {
+		q.agenda.schedule(q) // the next due message may have its turn
+	}
+	q.demandMayChange()
+}
+
+// eachRemoved calls forget for the keys of a map that are within [from, to] and no longer in the queue.
+func eachRemoved[V any](q *Queue, of map[segment.LSN]V, from, to segment.LSN, forget func(segment.LSN)) {
+	visit := func(lsn segment.LSN) {
+		if from <= lsn && lsn <= to && (q.deleted || !q.Has(lsn)) {
+			forget(lsn)
+		}
+	}
+	if to-from < segment.LSN(len(of)) {
+		for i := range to - from + 1 {
+			visit(from + i)
+		}
+		return
+	}
+	for lsn := range of {
+		visit(lsn)
+	}
+}
+
+// Removed counts the messages that have left, by cause.
+type Removed [segment.RemovalCauses]uint64
+
+// Add adds the counts of o.
+func (r *Removed) Add(o *Removed) {
+	for cause, n := range o {
+		r[cause] += n
+	}
+}
+
+// removals is a compact Removed. Most queues see only acknowledgements, and a broker can have a million queues.
+type removals struct {
+	acked, autoAcked uint64
+	others           *Removed // nil until there is one
+}
+
+func (q *Queue) countRemoved(messages int, cause segment.RemovalCause) {
+	// A delayed exchange's queue counts only the messages that it loses.
+	if holds := q.rules.Holds; messages == 0 || holds != ForConsumers && (holds != ForLater || cause == segment.RemovedDeadLettered) {
+		return
+	}
+	n, r := uint64(messages), &q.removals
+	switch q.totals.Removed[cause] += n; cause {
+	case segment.RemovedAcked:
+		r.acked += n
+	case segment.RemovedAutoAcked:
+		r.autoAcked += n
+	default:
+		if r.others == nil {
+			r.others = new(Removed)
+		}
+		r.others[cause] += n
+	}
+}
+
+// Removed returns how many messages have left the queue since the broker started.
+func (q *Queue) Removed() (all Removed) {
+	r := &q.removals
+	if r.others != nil {
+		all = *r.others
+	}
+	all[segment.RemovedAcked], all[segment.RemovedAutoAcked] = r.acked, r.autoAcked
+	return all
+}
