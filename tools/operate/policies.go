@@ -101,9 +101,19 @@ func policySet() *cobra.Command {
 		}
 		if err == nil {
 			reportReplaced(c, fmt.Sprintf("%s %q", nouns[kind], args[0]), previous, next, "pattern", "apply-to", "priority", "definition")
+			reportIgnoredLimit(c, definition, *applyTo)
 		}
 		return err
 	})
+}
+
+// reportIgnoredLimit tells the user if a policy passes over classic queues because it has a delivery limit.
+func reportIgnoredLimit(c *cobra.Command, definition object, applyTo string) {
+	coversClassic := applyTo == "all" || applyTo == "queues" || applyTo == "classic_queues"
+	if coversClassic && definition["delivery-limit"] != nil && definition["jms-destination"] != true {
+		note(c, "delivery-limit applies to quorum queues and JMS destinations. Other classic queues ignore this whole policy.")
+		note(c, "For JMS queues without the argument x-jms-destination, add jms-destination=true to the policy.")
+	}
 }
 
 func policyDelete() *cobra.Command {

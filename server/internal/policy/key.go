@@ -38,6 +38,7 @@ var keys = withDeduplication(map[string]key{
 	keyConsumerTimeout: {onClassic | onQuorum, true, "consumer timeout", duration(0, consumerTimeout)},
 
 	"deliver-after-sync": {onClassic | onQuorum, true, "deliver-after-sync value", boolean(setDeliverAfterSync)}, // ours
+	keyJMSDestination:    {onClassic | onQuorum, true, "jms-destination value; expected true or false", boolean(func(*Settings, bool) {})},
 
 	"dead-letter-exchange":    {onClassic | onQuorum, false, "dead letter exchange name", name(deadLetterExchange)},
 	"dead-letter-routing-key": {onClassic | onQuorum, false, "dead letter routing key", name(deadLetterRoutingKey)},

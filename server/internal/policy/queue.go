@@ -33,6 +33,7 @@ func ParseQueue(q Queue, args amqp.Table) (Settings, error) {
 		return Settings{}, err
 	}
 	s := Defaults(t)
+	s.JMSDestination = isJMSDestination(q.Name, args)
 	if q.ServerNamed {
 		if t != Classic { // QUEUE-04
 			return Settings{}, refuse("Cannot declare a server-named queue for type %s", t.module())

@@ -159,6 +159,8 @@ type Settings struct {
 	DeliverAfterSync bool
 	// DeliveryLimit is how many deliveries may fail (QQ-03), or NoLimit. It is OK when somebody asked for it.
 	DeliveryLimit Optional[int64]
+	// JMSDestination reports that a policy can give the queue a delivery limit even if it is classic.
+	JMSDestination bool
 	// ConsumerTimeout is how long a consumer may take to acknowledge; 0 is for ever.
 	ConsumerTimeout Optional[time.Duration]
 

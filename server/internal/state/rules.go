@@ -152,8 +152,10 @@ func rules(s *policy.Settings) queue.Rules {
 			r.MaxLength = math.MaxInt64 // a queue with a limit looks after its messages whenever some come
 		}
 	}
-	if s.Type == policy.Quorum {
+	if s.Type == policy.Quorum || s.DeliveryLimit.OK {
 		r.CountsReturns, r.DeliveryLimit = true, s.DeliveryLimit.Value
+	}
+	if s.Type == policy.Quorum {
 		r.MaxPriority = quorumMaxPriority
 		// DLX-11; a queue that gives up its oldest cannot insist.
 		r.LettersSurely = s.DeadLetterStrategy.Value == policy.AtLeastOnce && r.Rejects

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -19,6 +20,11 @@ const (
 	argSubscriptionAddress = "x-subscription-address"
 	argSubscriptionShared  = "x-subscription-shared"
 )
+
+// JMSQueueArguments returns the arguments of a queue that the broker declares because a link names it.
+func JMSQueueArguments() amqp.Table {
+	return amqp.Table{"x-queue-type": "classic", policy.ArgJMSDestination: true}
+}
 
 // Subscription is a classic queue with one binding, which the broker declares for a consumer of an exchange.
 type Subscription struct {
@@ -39,8 +45,8 @@ type Subscribers interface {
 }
 
 // Subscribe returns the queue of a subscription, which the caller has joined. It creates the queue and its binding in one batch if they
-// are missing. A subscription with another binding is replaced, unless it is in use. Errors are *refusal.Error unless the log fails; if a
-// queue is returned with one, the caller has joined it.
+// are missing. A subscription with another binding is replaced, unless it is in use or was prepared. Errors are *refusal.Error unless the
+// log fails; if a queue is returned with one, the caller has joined it.
 func (c *Caller) Subscribe(s Subscription, subscribers Subscribers) (*queue.Queue, error) {
 	h := c.Host
 	if err := c.MayUse(access.Configure, access.Queue(s.Queue)); err != nil {
@@ -88,9 +94,13 @@ func (c *Caller) subscribeLocked(s *Subscription, b *router.Binding, subscribers
 	bind := &state.Change{Op: schema.Bind, Binding: *b, By: c.author()}
 	switch {
 	case !exists:
-	case q.Arguments[argSubscriptionAddress] == s.Address && len(h.Topology.Router.SomeBindings(router.ToQueue, q.Name, 1)) == 0:
-		lsn, err := h.commit(bind) // its exchange was deleted and declared again, which must not cost its messages
+	case (IsPrepared(q) || q.Arguments[argSubscriptionAddress] == s.Address) && len(h.Topology.Router.SomeBindings(router.ToQueue, q.Name, 1)) == 0:
+		lsn, err := h.commit(bind) // it was never bound, or its exchange was deleted and declared again
 		return q, lsn, err
+	case IsPrepared(q):
+		return nil, 0, refusal.Errorf(refusal.Precondition,
+			"subscription '%s' in vhost '%s' was prepared with another topic or selector; unbind its queue to keep it, or unsubscribe to delete it",
+			s.Queue, h.Name)
 	case inUse:
 		return nil, 0, refusal.Errorf(refusal.Precondition,
 			"subscription '%s' in vhost '%s' is in use with another topic or selector; close its consumers to change it", s.Queue, h.Name)
@@ -110,6 +120,17 @@ func (c *Caller) subscribeLocked(s *Subscription, b *router.Binding, subscribers
 		Name: s.Queue, Durable: s.Durable, Exclusive: private, Generated: private,
 		Arguments: amqp.Table{"x-queue-type": "classic", argSubscriptionAddress: s.Address, argSubscriptionShared: s.Shared},
 	}, bind)
+}
+
+// IsPrepared reports whether a subscription's queue differs from those that Subscribe declares. The broker could not declare it again, so
+// it deletes such a queue only to unsubscribe.
+func IsPrepared(q *queue.Queue) bool {
+	for name := range q.Arguments {
+		if name != "x-queue-type" && name != argSubscriptionAddress && name != argSubscriptionShared {
+			return true
+		}
+	}
+	return q.Quorum || q.Stream || q.Arguments[argSubscriptionAddress] == nil
 }
 
 // subscribedLocked reports whether a subscription has consumers, of any protocol. The topology lock is held.

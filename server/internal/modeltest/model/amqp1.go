@@ -85,7 +85,9 @@ func (h *Host) SubscribeDurably(topic string) *Channel {
 	q := h.Queues[SubscriptionQueue]
 	if q != nil && !slices.Contains(h.Bindings, b) {
 		bound := slices.ContainsFunc(h.Bindings, func(b Binding) bool { return !b.ToExchange && b.Destination == q.Name })
-		if bound || q.Arguments["x-subscription-address"] != topic {
+		address, declaredByBroker := q.Arguments["x-subscription-address"]
+		h.unspecifiedIf(bound && !declaredByBroker, "the model has no refused links")
+		if bound || declaredByBroker && address != topic {
 			q.Delete()
 			q = nil
 		}

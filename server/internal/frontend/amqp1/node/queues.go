@@ -1,7 +1,6 @@
 package node
 
 import (
-	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -25,7 +24,7 @@ func (c *Client) findOrCreate(a *address) (*queue.Queue, error) {
 	if !a.creates || c.cfg.NoAutoCreate || state.IsReserved(a.queue) {
 		return nil, c.vhost.NoQueue(a.queue)
 	}
-	q, _, err := c.conn.EnsureQueue(topology.QueueDeclaration{Name: a.queue, Durable: true, Arguments: amqp.Table{argQueueType: "classic"}})
+	q, _, err := c.conn.EnsureQueue(topology.QueueDeclaration{Name: a.queue, Durable: true, Arguments: topology.JMSQueueArguments()})
 	if Condition(err) != nil {
 		if q := c.lookUp(a.queue); q != nil { // another client has just declared it differently
 			return q, nil

@@ -134,7 +134,7 @@ func (s *Source) leaveSubscription(closed bool) error {
 	r.leave(joined)
 	switch {
 	case !s.durable:
-		c.vhost.DeleteIf(joined, func() bool { return !r.Joined(joined) })
+		c.vhost.DeleteIf(joined, func() bool { return !r.Joined(joined) && !topology.IsPrepared(joined) })
 	case closed:
 		err := c.conn.Unsubscribe(joined, r)
 		if why, ok := errors.AsType[*refusal.Error](err); !ok || why.Cause != refusal.Locked { // else its other consumers keep it

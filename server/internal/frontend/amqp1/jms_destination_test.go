@@ -1,0 +1,71 @@
+package amqp1_test
+
+import (
+	"testing"
+	"time"
+
+	wire "github.com/millrace-mq/millrace/internal/amqp1"
+	peer "github.com/millrace-mq/millrace/internal/amqp1test"
+)
+
+func TestOnlyJMSDestinationsAmongClassicQueuesHaveADeliveryLimit(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		address         string
+		byPolicy, ended bool
+	}{
+		"queue": {"orders", false, true}, "subscription": {"topic://news", false, true},
+		"other queue": {"/queues/plain", false, false}, "named by the policy": {"/queues/plain", true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := setUp(t)
+			f.declare("plain", "x-queue-type", "classic")
+			definition := object{"delivery-limit": 1, "dead-letter-exchange": "", "dead-letter-routing-key": "q"}
+			if c.byPolicy {
+				definition["jms-destination"] = true
+			}
+			f.api("PUT", "policies/%s/poison", object{"pattern": "..", "apply-to": "queues", "definition": definition})
+			l := f.session.Receiver(c.address)
+			f.publish(c.address, "poison")
+			coordinator := f.session.Coordinator()
+			for range 2 {
+				id := coordinator.Declare()
+				l.Take().Settle(wire.State{Code: wire.CodeAccepted, TxnID: id})
+				coordinator.Discharge(id, true)
+			}
+			if f.want("the message has left", len(l.Drain(1)) == 0, c.ended); c.ended {
+				f.wantContents(q, "poison")
+			}
+		})
+	}
+}
+
+func TestPreparedSubscriptionIsNeverReplaced(t *testing.T) { // A1-SUB-06
+	t.Parallel()
+	for _, name := range []string{"jms.durable::news", "jms.shared::news"} {
+		t.Run(name, func(t *testing.T) {
+			f := setUp(t)
+			address := f.declare(name, "x-queue-type", "quorum")
+			f.publish(address, "before")
+			subscribe := func(topic string) wire.Attach {
+				a := peer.From(topic, "topic", "shared", "global")
+				if a.Name = "news"; name == "jms.durable::news" {
+					a.Source.Durable = 2
+				}
+				return a
+			}
+			f.session.Attach(subscribe("first")).Detach(false)
+			f.session.ExpectRefusal(subscribe("second"), wire.PreconditionFailed)
+			f.publish("topic://first", "after")
+			f.wantContents(address, "before", "after")
+		})
+	}
+}
+
+func TestDeadLetterDoesNotLookExpired(t *testing.T) { // A1-MSG-10
+	f := setUp(t)
+	properties := map[int]any{wire.AbsoluteExpiryTime: wire.Timestamp(time.Now().UnixMilli()), wire.GroupID: "g"}
+	f.send(f.deadLettering(), peer.Message{Header: &wire.Header{TTL: wire.Some[uint32](1)}, Properties: properties, Data: "m"}.Encode())
+	d := f.wantContents(q, "m")[0]
+	f.want("the properties", []any{d.Property(wire.AbsoluteExpiryTime), d.Property(wire.GroupID)}, []any{nil, "g"})
+}
