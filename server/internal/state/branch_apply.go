@@ -44,6 +44,9 @@ type branchChange struct {
 
 func (h *Host) branchQueue() *queue.Queue { return h.branches.route.Load().Queues[0] }
 
+// IsBranchQueue reports whether q is the hidden queue that holds the messages of prepared transactions.
+func (h *Host) IsBranchQueue(q *queue.Queue) bool { return h.HoldsBranches() && q == h.branchQueue() }
+
 // applyBranch applies record lsn of the hidden queue. Its ID is not that of a decided transactional message. The state lock is held.
 func (h *Host) applyBranch(c *branchChange, lsn segment.LSN) {
 	t := &h.branches
