@@ -18,11 +18,11 @@ import (
 type Proxy struct {
 	Address string // host:port on loopback
 
-	target  string
 	running sync.WaitGroup
 
 	mu       sync.Mutex
 	changed  sync.Cond
+	target   string
 	open     map[net.Conn]bool // both sides of each connection; true for the client's
 	silent   []net.Conn        // connections to the target that CutClients has left open
 	budget   int               // bytes that may still pass, in both directions together
@@ -54,6 +54,13 @@ func StartProxy(t testing.TB, target string) *Proxy {
 		p.running.Wait()
 	})
 	return p
+}
+
+// Redirect sends new connections to another address, or closes them at once if that is empty.
+func (p *Proxy) Redirect(target string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.target = target
 }
 
 // StallAfter lets this many more bytes pass, and holds back the rest.
@@ -125,7 +132,10 @@ func (p *Proxy) Accepted() int {
 }
 
 func (p *Proxy) connect(client net.Conn) {
-	server, err := net.DialTimeout("tcp", p.target, Timeout)
+	p.mu.Lock()
+	target := p.target
+	p.mu.Unlock()
+	server, err := net.DialTimeout("tcp", target, Timeout)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.accepted++

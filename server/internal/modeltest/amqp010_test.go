@@ -62,6 +62,7 @@ func publishAMQP010(r *run) {
 	want := h.Publish(m)
 	r.plan("%s: transfer %s over 0-10", h.Name, describeNew(&m))
 	r.transferAMQP010(h, encodeAMQP010(&m, publishing(&m).Headers), want)
+	r.confirmedIf(!want.Refused, m)
 }
 
 func (r *run) transferAMQP010(h *model.Host, m *amqp010test.Message, want model.Outcome) {
@@ -100,6 +101,7 @@ func (r *run) fetch(s *amqp010test.Session, queue string, want []model.Entry) (i
 	r.expect("fetched messages", len(got), len(want))
 	for i, d := range got {
 		r.expectTransfer(d, want[i])
+		r.ledger.Consume(label(string(d.Body)))
 		ids = ids.Add(d.ID)
 	}
 	return ids
@@ -134,6 +136,7 @@ func fetchAMQP010(r *run) {
 	c, taken := r.takeSome(q)
 	name, command := r.endAcquired(c, taken)
 	r.plan("%s: fetch %d from %s over 0-10, %s", h.Name, len(taken), q.Name, name)
+	r.noteVerdict(h, q, model.Verdict(name))
 	r.inSession(h, func(s *amqp010test.Session) {
 		if ids := r.fetch(s, q.Name, taken); command != nil {
 			r.must(s.Run(command(ids)))
@@ -150,6 +153,7 @@ func acquireAMQP010(r *run) {
 	c.Acquire(want.Seq)
 	name, command := r.endAcquired(c, []model.Entry{want})
 	r.plan("%s: browse %s over 0-10, acquire %s, %s", h.Name, q.Name, label(want.Body), name)
+	r.noteVerdict(h, q, model.Verdict(name))
 	r.inSession(h, func(s *amqp010test.Session) {
 		r.must(s.Run(
 			&amqp010.MessageSubscribe{Queue: q.Name, Destination: browser, AcquireMode: amqp010.NotAcquired},
@@ -176,6 +180,7 @@ func (r *run) findBrowsed(got []*amqp010test.Delivery, ready []model.Entry, want
 		at := max(0, slices.IndexFunc(got, func(d *amqp010test.Delivery) bool { return describe(r.receivedAMQP010(d)) == describe(e.Message) }))
 		if r.expect("browsed message", describe(r.receivedAMQP010(got[at])), describe(e.Message)); e.Seq == wanted.Seq {
 			id = got[at].ID
+			r.ledger.Consume(label(string(got[at].Body)))
 		}
 		got = slices.Delete(got, at, at+1)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/amqp1test"
 	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/conservation"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 
@@ -69,6 +70,7 @@ func (r *run) receiveAMQP1(deliveries []model.Delivery) {
 	for _, want := range deliveries {
 		if rc := r.receivers[want.Channel]; rc != nil {
 			got := rc.Receive()
+			r.ledger.Consume(label(got.Body()))
 			r.expectMessage(got, want.Message)
 			r.expectHistory(got.Header, want.Entry)
 			rc.ids[want.Seq] = got.ID
@@ -117,6 +119,7 @@ func publishAMQP1(r *run) {
 	}
 	link := s.Sender(address)
 	r.expectOutcome(link.Outcome(link.Send(encodeAMQP1(&m))), want)
+	r.confirmedIf(want.Routed && !want.Refused, m)
 	r.close(s)
 }
 
@@ -200,6 +203,7 @@ func dispose(r *run) {
 	from, to := rc.ids[c.Held[first]], rc.ids[c.Held[last]]
 	c.Settle(c.Held[first:last+1], verdict)
 	r.plan("%s: %s (%v) deliveries %d to %d of %s on link %d", h.Name, verdict, state.Code, from, to, c.Queue.Name, c.ID)
+	r.noteVerdict(h, c.Queue, verdict)
 	rc.Session.Settle(from, to, state)
 	rc.Session.Sync()
 }
@@ -216,6 +220,9 @@ func (r *run) detach(h *model.Host, c *model.Channel, how string) {
 		c.Detach(how == "close")
 	}
 	r.plan("%s: %s link %d of %s", h.Name, how, c.ID, c.Queue.Name)
+	if how == "close" && c.Queue.Name == model.SubscriptionQueue {
+		r.ledger.Ask(h.Name, c.Queue.Name, conservation.Deletion)
+	}
 	rc := r.receivers[c.ID]
 	delete(r.receivers, c.ID)
 	switch how {
@@ -260,9 +267,11 @@ func transactAMQP1(r *run) {
 	state.TxnID = coordinator.Declare()
 	for i := range t.Messages {
 		r.expectOutcome(link.Outcome(link.SendIn(state.TxnID, encodeAMQP1(&t.Messages[i]))), model.Outcome{Routed: routed[i]})
+		r.confirmedIf(commit && routed[i], t.Messages[i])
 	}
 	if t.Channel != nil {
 		id := r.receivers[t.Channel.ID].ids[t.Settles]
+		r.noteVerdict(h, t.Channel.Queue, t.Verdict)
 		s.Settle(id, id, state)
 	}
 	r.expectOutcome(coordinator.Discharge(state.TxnID, !commit), model.Outcome{Routed: true})
@@ -306,6 +315,8 @@ func subscribeDurably(r *run) {
 		r.skipUnless(q.Consumers() == 0)
 		if before, ok := q.Arguments["x-subscription-address"].(string); ok && !r.oneIn(4) {
 			topic = before
+		} else if ok {
+			r.ledger.Ask(h.Name, q.Name, conservation.Deletion) // in JMS, another topic replaces the subscription
 		}
 	}
 	c := h.SubscribeDurably(topic)
@@ -320,6 +331,7 @@ func unsubscribeDurably(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return q.Name == model.SubscriptionQueue && q.Consumers() == 0 })
 	q.Delete()
 	r.plan("%s: end the durable subscription", h.Name)
+	r.ledger.Ask(h.Name, q.Name, conservation.Deletion)
 	s := r.begin(h)
 	link := s.Attach(amqp1.Attach{Name: model.SubscriptionName, Role: amqp1.Receiver, Target: &amqp1.Target{}})
 	if topic, ok := q.Arguments["x-subscription-address"]; ok { // another user may have declared the queue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/amqp010test"
+	"github.com/millrace-mq/millrace/internal/conservation"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 
@@ -82,6 +83,8 @@ func workInBranch(r *run) {
 	r.inSession(h, func(s *amqp010test.Session) { // the branch has outlived its session
 		r.expectStatus(s, last, map[bool]amqp010.XAStatus{true: amqp010.XAOK, false: amqp010.XARolledBack}[accepted])
 	})
+	_, rolledBack := last.(*amqp010.DtxRollback)
+	r.confirmedIf(accepted && !rolledBack, messages...)
 }
 
 // completeBranch decides a prepared branch as its coordinator. If an operator has been quicker, it learns the outcome and forgets it.
@@ -99,6 +102,9 @@ func completeBranch(r *run) {
 		b.Forget()
 	}
 	r.plan("%s: %v of %s", h.Name, command.Code(), nameOf(b))
+	if !commit {
+		r.ledger.Ask(h.Name, "*", conservation.Rollback)
+	}
 	r.inSession(h, func(s *amqp010test.Session) {
 		if r.expectStatus(s, command, want); want != amqp010.XAOK {
 			r.must(s.Run(&amqp010.DtxForget{Xid: xidOf(b)}))
@@ -142,9 +148,11 @@ func publishHeld(r *run) {
 		s := r.begin(h)
 		link := s.Sender("")
 		r.expectOutcome(link.Outcome(link.Send(encodeWithHeaders(&m, p.Headers))), want)
+		r.confirmedIf(want.Routed && !want.Refused, m)
 		r.close(s)
 	default:
 		r.transferAMQP010(h, encodeAMQP010(&m, p.Headers), want)
+		r.confirmedIf(!want.Refused, m)
 	}
 }
 
@@ -157,6 +165,9 @@ func decideHeld(r *run) {
 		b.Decide(key == "commit", false)
 	}
 	r.plan("%s: %s of transaction %s, again %v", h.Name, key, nameOf(b), again)
+	if key == "rollback" {
+		r.ledger.Ask(h.Name, "*", conservation.Rollback)
+	}
 	ch := r.newChannel(r.connection(h))
 	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 	r.must(ch.Confirm(false))

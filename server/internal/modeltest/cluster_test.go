@@ -139,15 +139,19 @@ func (c *cluster) lagging(members []brokertest.MemberStatus) string {
 	return ""
 }
 
-// finishCluster makes sure that even a short run has lost a disk and a leader, and then checks all data folders.
-func (r *run) finishCluster() {
+// playEssentials makes sure that even a short run has lost a disk and a leader. All nodes run afterwards.
+func (r *run) playEssentials() {
 	for _, op := range r.operationsOfCluster() {
 		essential := slices.Contains([]string{"transfer leadership", "kill the leader right after an answer", "empty a follower"}, op.name)
 		if essential && r.played[op.name] == 0 && r.attempt(op.play) {
 			r.played[op.name]++
 		}
 	}
-	if r.attempt(startMissingNode); r.groups != nil {
+	r.attempt(startMissingNode)
+}
+
+func (r *run) shutDownCluster() {
+	if r.groups != nil {
 		r.groups.ending = r.allGroups()
 	}
 	r.expectClosing()

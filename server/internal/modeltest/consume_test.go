@@ -25,6 +25,7 @@ func (r *run) reader(h *model.Host, c *model.Channel) *reader {
 }
 
 func (r *run) expectDelivery(got amqp.Delivery, want model.Entry) {
+	r.ledger.Consume(label(string(got.Body)))
 	m := received(got.Exchange, got.RoutingKey, string(got.Body), int(got.DeliveryMode), int(got.Priority), r.headersOf(got.Headers))
 	r.expect("delivery", describe(m), describe(want.Message))
 	if want.Delivered || !want.MayBeFlagged {
@@ -103,6 +104,7 @@ func settle(r *run) {
 	rd, tag := r.readers[c.ID], r.readers[c.ID].tags[c.Held[last]]
 	c.Settle(messages, verdict)
 	r.plan("%s: %s tag %d, multiple %v, of %s on channel %d", h.Name, verdict, tag, multiple, c.Queue.Name, c.ID)
+	r.noteVerdict(h, c.Queue, verdict)
 	r.sendVerdict(rd.Channel, tag, multiple, verdict)
 	r.must(roundTrip(rd.Channel))
 }
@@ -127,6 +129,7 @@ func settleInTransaction(r *run) {
 	c.Close()
 	r.plan("%s: get %s from %s, %s in a transaction", h.Name, label(want.Body), q.Name, verdict)
 	ch := r.beginTransaction(h, nil)
+	r.noteVerdict(h, q, verdict)
 	r.sendVerdict(ch, r.getOne(ch, q.Name, false, want, true), false, verdict)
 	r.must(ch.TxCommit())
 	r.must(ch.Close())

@@ -32,6 +32,7 @@ func (r *run) dialDevice(name deviceName, c model.Connection) (present bool) {
 	r.must(err)
 	d := &device{run: r, socket: socket, version: mqtt.V311, lazy: c.Lazy}
 	r.devices[name] = d
+	r.noteSession(name, c)
 	p := mqtt.Connect{
 		Clean: c.CleanStart, ClientID: []byte(name.id), HasUser: true, User: []byte(name.host + ":" + model.Admin), HasPassword: true, Password: []byte(model.Admin),
 	}
@@ -106,6 +107,9 @@ func (d *device) receive(p mqtt.Packet) {
 	m, err := mqtt.ParsePublish(p, d.version)
 	d.run.must(err)
 	d.inbox = append(d.inbox, m)
+	if !m.Retain && (!d.lazy || m.QoS == 0) {
+		d.run.ledger.Consume(label(string(m.Payload)))
+	}
 	switch {
 	case d.lazy && !m.Retain:
 	case m.QoS == 1:

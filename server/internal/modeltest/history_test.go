@@ -6,6 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/conservation"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 
@@ -20,6 +21,7 @@ func purge(r *run) {
 		r.call("DELETE", path("queues", h.Name, q.Name, "contents"), nil, nil)
 		return
 	}
+	r.ledger.Ask(h.Name, q.Name, conservation.Purge)
 	n, err := r.channel(h).QueuePurge(q.Name, false)
 	r.must(err)
 	r.expect("purged messages", n, want)
@@ -121,16 +123,22 @@ func move(r *run) {
 	r.expect("moved and left", []int{reply.Moved, reply.Left}, []int{moved, left})
 }
 
+// fillerQueue gets the messages of fillHistory, which all have the same body.
+const fillerQueue = "traffic"
+
 // fillHistory writes more than the history holds, so that the broker compacts and deletes the older files.
 func fillHistory(r *run) {
-	const queue, size = "traffic", 15 << 10
+	const queue, size = fillerQueue, 15 << 10
 	h := r.host()
 	r.m.Forget(r.m.Now())
 	r.plan("%s: fill the history", h.Name)
 	ch := r.channel(h)
 	_, err := ch.QueueDeclare(queue, false, false, true, false, amqp.Table{"x-max-length": 0})
 	r.must(err)
-	for range historyBytes/size + 4 {
+	for i := range historyBytes/size + 4 {
+		if i%4 == 0 {
+			r.copyLogs()
+		}
 		r.publishConfirmed(r.connection(h), &model.Message{Key: queue, Body: strings.Repeat(".", size)}, model.Outcome{Routed: true})
 		r.feedFollower()
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/internal/conservation"
 	"github.com/millrace-mq/millrace/internal/testsize"
 )
 
@@ -52,8 +53,14 @@ func playSeeds(t *testing.T, seeds uint64, c config) {
 	t.Parallel()
 	c.binary, c.steps, c.timeout, seeds = binary(t), *stepCount, *timeout, cmp.Or(*seedCount, seeds)
 	var mu sync.Mutex
-	played, unspecified := map[string]int{}, map[string]int{}
+	played, unspecified, fates := map[string]int{}, map[string]int{}, map[conservation.Fate]int{}
 	t.Cleanup(func() {
+		for _, fate := range keys(fates) {
+			t.Logf("%7d messages: %s", fates[fate], fate)
+		}
+		if c.script != nil {
+			return
+		}
 		for _, op := range c.operations() {
 			t.Logf("%7d %s: %s", played[op.name], op.subject, op.name)
 			if played[op.name] == 0 && seeds*uint64(*stepCount) >= 50*defaultSteps && !t.Failed() {
@@ -80,6 +87,9 @@ func playSeeds(t *testing.T, seeds uint64, c config) {
 			for name, n := range r.played {
 				played[name] += n
 			}
+			for fate, n := range r.fates {
+				fates[fate] += n
+			}
 			for reason, n := range r.unspecified {
 				unspecified[reason] += n
 			}
@@ -89,7 +99,7 @@ func playSeeds(t *testing.T, seeds uint64, c config) {
 
 // playSeed plays one seed. A busy machine can cause an election that the model knows nothing of, and the seed then begins again.
 func playSeed(t *testing.T, c config, seed uint64) (*run, error) {
-	if c.seed = seed; c.clusterTest != nil {
+	if c.seed, c.test = seed, t; c.clusterTest != nil {
 		c.clusterTest = t
 	}
 	for range 3 {

@@ -56,6 +56,9 @@ func (r *run) check() {
 	effects := r.pending
 	r.pending, r.unchecked = model.Effects{}, false
 	r.feedFollower()
+	if len(r.log) >= r.copiedAt+historySteps/4 {
+		r.copyLogs()
+	}
 	r.dropObsoleteClients()
 	r.receiveAMQP(effects.Deliveries)
 	r.receiveAMQP1(effects.Deliveries)

@@ -58,7 +58,7 @@ func (r *run) startFirst() {
 	}
 	r.plan("serve %s", strings.Join(r.settings, " "))
 	r.start(r.newFolder())
-	if r.oneIn(2) && r.beforeStart == nil {
+	if r.oneIn(2) && r.beforeStart == nil && r.script == nil {
 		r.plan("start a follower on an empty folder")
 		r.follow(r.newFolder())
 	}
@@ -229,6 +229,7 @@ func (r *run) request(method, path string, body, reply any) (refusal string) {
 }
 
 func (r *run) requestAs(user, method, path string, body, reply any) (refusal string) {
+	r.noteRequest(method, path, body)
 	var content io.Reader
 	if body != nil {
 		encoded, err := json.Marshal(body)

@@ -73,6 +73,7 @@ func (r *run) sendConfirmed(c *connection, m *model.Message, p amqp.Publishing, 
 	confirm, err := r.channelOf(c).PublishWithDeferredConfirm(m.Exchange, m.Key, true, false, p)
 	r.must(err)
 	r.expect("nack", !confirm.Wait(), want.Refused)
+	r.confirmedIf(confirm.Acked() && len(c.returns) == 0 && m.Key != fillerQueue, *m)
 	if r.expect("routed", len(c.returns) == 0, want.Routed); !want.Routed { // PUB-05: a return comes before its confirm
 		r.expect("returned message", label(string((<-c.returns).Body)), label(m.Body))
 	}
@@ -90,6 +91,7 @@ func transact(r *run) {
 	ch := r.beginTransaction(h, messages)
 	if commits {
 		r.expectAccepted(r.refusal(ch.TxCommit(), amqp.PreconditionFailed), accepted)
+		r.confirmedIf(accepted, messages...)
 	} else {
 		r.must(ch.TxRollback())
 	}

@@ -121,6 +121,7 @@ func compact(r *run) {
 	r.end(r.oneIn(3), map[bool]string{false: "log compact, start", true: "log compact, delete the index, start"}[withoutIndex])
 	r.forgetHistory()
 	r.must(r.unfollow()) // it would need a new backup
+	r.copyLogs()
 	r.command("log", "compact", "--data", r.dir)
 	r.verify()
 	if withoutIndex {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/internal/conservation"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 
@@ -21,6 +22,8 @@ type config struct {
 	seed    uint64
 	steps   int
 	timeout time.Duration
+	script  func(*run) // plays instead of the random operations, without the model
+	test    testing.TB // owns what a script starts
 
 	clusterTest testing.TB // the test that owns the cluster; nil plays on a single node
 	groupCount  int        // of the cluster, if it has several
@@ -49,6 +52,10 @@ type run struct {
 	messages  int                 // how many bodies have been made
 	exported  *export
 	moments   []moment // for seeks
+
+	ledger   *conservation.Ledger
+	copiedAt int // the step at which the ledger last read the logs
+	fates    map[conservation.Fate]int
 
 	process
 	cluster     *cluster                   // nil on a single node
@@ -79,7 +86,7 @@ type (
 func newRun(c config) *run {
 	r := &run{
 		config: c, rand: rand.New(rand.NewPCG(c.seed, 0)), played: map[string]int{}, unspecified: map[string]int{},
-		m: model.New(), saved: model.New(),
+		m: model.New(), saved: model.New(), ledger: newLedger(), fates: map[conservation.Fate]int{},
 		checked: map[string][]string{}, connections: map[string]*connection{}, readers: map[model.Seq]*reader{}, devices: map[deviceName]*device{},
 		receivers: map[model.Seq]*receiver{}, peers: map[*amqp1test.Conn]string{},
 	}
@@ -119,7 +126,19 @@ func (r *run) play() (err error) {
 		}
 	})
 	defer r.watchdog.Stop()
-	r.startFirst()
+	if r.startFirst(); r.script != nil {
+		r.script(r)
+	} else {
+		r.playOperations()
+	}
+	if r.script != nil {
+		r.conserve()
+	}
+	r.shutDown()
+	return nil
+}
+
+func (r *run) playOperations() {
 	for range 4 {
 		r.attempt(declareQueue)
 		r.attempt(bindQueue)
@@ -131,12 +150,27 @@ func (r *run) play() (err error) {
 	}
 	r.checkAll()
 	if r.cluster != nil {
-		r.finishCluster()
-		return nil
+		r.playEssentials()
+	}
+	// The conservation check empties the queues. So half of the seeds verify their folders first, and the others check a broker whose
+	// state no restart has repaired.
+	if r.seed%2 == 0 {
+		r.shutDown()
+		if r.cluster != nil {
+			r.cluster.Start(r.cluster.t)
+		}
+		r.start(r.dir)
+	}
+}
+
+// shutDown stops the broker or the cluster, and checks the data folders.
+func (r *run) shutDown() {
+	if r.cluster != nil {
+		r.shutDownCluster()
+		return
 	}
 	r.stop()
 	r.verify()
-	return nil
 }
 
 func (r *run) choose(table []operation) operation {

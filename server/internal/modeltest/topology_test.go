@@ -6,6 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/conservation"
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 
@@ -93,6 +94,7 @@ func deleteQueue(r *run) {
 		r.call("DELETE", path("queues", h.Name, q.Name), nil, nil)
 		return
 	}
+	r.ledger.Ask(h.Name, q.Name, conservation.Deletion)
 	n, err := r.channel(h).QueueDelete(q.Name, false, false, false)
 	r.must(err)
 	r.expect("deleted messages", n, want)

@@ -96,6 +96,7 @@ func failJob(r *run) {
 	c.Close()
 	r.plan("%s: get %s from %s, %s", h.Name, label(want.Body), q.Name, verdict)
 	ch := r.newChannel(r.connection(h))
+	r.noteVerdict(h, q, verdict)
 	r.sendVerdict(ch, r.getOne(ch, q.Name, false, want, true), false, verdict)
 	r.must(ch.Close())
 }

@@ -1,0 +1,83 @@
+package conservation
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// Broker is the broker or cluster under test, as an administrator reaches it. The check tries again after any error.
+type Broker struct {
+	// Request sends a request to the management API, and returns the body of a successful response. The path is relative to /api/.
+	Request func(method, path, body string) ([]byte, error)
+	// Dial connects to a virtual host.
+	Dial func(vhost string) (*amqp.Connection, error)
+	// Dirs has a data folder for each raft group.
+	Dirs []string
+	// Timeout is how long the broker may take to come to rest.
+	Timeout time.Duration
+}
+
+const (
+	pollInterval = 25 * time.Millisecond
+	// quietPolls is for how many polls in a row the logs of a broker at rest do not grow.
+	quietPolls = 4
+	// loopPolls is the number of polls between two searches for a loop, while the logs grow.
+	loopPolls = 20
+)
+
+var errGrowing = errors.New("the broker does not come to rest: its log keeps growing")
+
+// Check drains the broker, waits until it is at rest, and accounts for each confirmed message. It returns how often each fate occurred.
+// The run's own clients must have left, but its bridges go on.
+func (l *Ledger) Check(ctx context.Context, b Broker) (fates map[Fate]int, err error) {
+	d := &drain{Broker: b, ledger: l, connections: map[string]*amqp.Connection{}, consumers: map[queueName]*amqp.Channel{}}
+	defer d.close()
+	err = l.await(ctx, b, d.step, func() (err error) {
+		fates, err = l.judge()
+		return err
+	})
+	return fates, err
+}
+
+// AwaitRest waits until the logs stop growing. It finds the loops that a willing consumer would end.
+func (l *Ledger) AwaitRest(ctx context.Context, b Broker) error {
+	nothing := func() error { return nil }
+	return l.await(ctx, b, nothing, nothing)
+}
+
+// await repeats step until that succeeds, the logs are quiet, and verdict succeeds too.
+func (l *Ledger) await(ctx context.Context, b Broker, step, verdict func() error) error {
+	// The timeout is counted in polls as well, so that it does not pass while this process is not running.
+	deadline, minPolls := time.Now().Add(b.Timeout), 2*loopPolls
+	for polls, quiet, before := 1, 0, 0; ; polls++ {
+		stepErr := step()
+		records, err := l.readLogs(b.Dirs)
+		if err == nil && records != before {
+			before, err = records, errGrowing
+		}
+		if quiet++; err != nil || stepErr != nil {
+			quiet = 0
+		}
+		switch late := polls > minPolls && time.Now().After(deadline); {
+		case quiet == 0 && late:
+			return errors.Join(stepErr, err, verdict())
+		case quiet == quietPolls:
+			if err := verdict(); err == nil || late {
+				return err
+			}
+			quiet = 0
+		case polls%loopPolls == 0:
+			if _, err := l.judge(); errors.Is(err, ErrLoop) {
+				return err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(pollInterval):
+		}
+	}
+}

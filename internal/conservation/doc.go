@@ -1,0 +1,27 @@
+// Package conservation checks that no confirmed message has disappeared, and that none loops. The model test and the chaos command
+// end each run with it.
+//
+// A [Ledger] has two accounts of a run. The clients enter which messages were confirmed and consumed, and which removals they asked for.
+// The log says which queues each message entered, and why it left them. Tests keep a short history, so the ledger copies the log as it grows.
+//
+//	l := conservation.NewLedger(nameOf)
+//	l.Confirm("m1")
+//	l.Ask("/", "orders", conservation.Purge)
+//	err := l.ReadLog(0, dir)       // before the history drops records
+//	fates, err := l.Check(ctx, b) // after the clients have left
+//
+// [Ledger.Check] commits open transactions, resumes queues, releases waiting messages, and consumes from every queue. Then:
+//
+//   - The broker comes to rest: its queues are empty, its logs stop growing, and no message was stored or consumed over and over.
+//   - Each confirmed message was consumed, can be rescued, or was removed for a cause that a user asked for.
+//   - That holds for each durable copy too, so a message that reached one queue does not excuse its loss in another.
+//   - Each ack in the log has a client that consumed the message, or a new copy that a move or a bridge has stored.
+//
+// A user asks for a removal with a command, with an argument of the queue, with a policy whose pattern matches, or with a property of the
+// message. The check predicts nothing: it does not know where a message should be routed, or which one a length limit should drop. That is
+// the model's job. The log need not say how a transient message leaves, so the check only requires that one was stored.
+//
+// A slow machine cannot fail the check before its timeout: it repeats until all rules hold, and counts repeats instead of timing them.
+//
+// Any goroutine may use a ledger. Check runs a goroutine for each consumer, and waits for them.
+package conservation

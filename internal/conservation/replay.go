@@ -1,0 +1,268 @@
+package conservation
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/history"
+)
+
+var removals = map[segment.SettleReason]Fate{
+	segment.SettleReject:  Rejection,
+	segment.SettleExpire:  Expiry,
+	segment.SettleDrop:    Overflow,
+	segment.SettleReplace: Replacement,
+	segment.SettlePurge:   Purge,
+	segment.SettleCancel:  Cancellation,
+	segment.SettleSeek:    Seek,
+}
+
+// replay follows the confirmed messages through one log, and enters what it finds in their accounts.
+type replay struct {
+	*audit
+	topology *history.Topology // as of the log's end, with the deleted queues
+	policies policies
+	stored   map[segment.LSN]entry
+	queued   map[segment.QueueID]map[segment.LSN]entry
+	held     map[branch][]*account
+}
+
+// entry is a copy of a confirmed message.
+type entry struct {
+	*account
+	persistent, hasTTL, wasParked bool
+}
+
+type branch struct {
+	vhost uint32
+	id    schema.BranchID
+}
+
+func nameOfQueue(q *history.Queue) queueName { return queueName{q.Host, q.Name} }
+
+func (a *audit) replay(log []record) error {
+	p := &replay{
+		audit: a, topology: history.NewTopology(),
+		stored: map[segment.LSN]entry{}, queued: map[segment.QueueID]map[segment.LSN]entry{}, held: map[branch][]*account{},
+	}
+	// The topology comes first, because a compacted log has messages before the snapshot that names their queues.
+	var last segment.LSN
+	for _, r := range log {
+		if r.LSN() != last+1 {
+			a.missed += int(r.LSN() - last - 1)
+			p.topology.Missed()
+		}
+		last = r.LSN()
+		if err := p.topology.Apply(r.Record, time.UnixMilli(r.Time())); err != nil {
+			return fmt.Errorf("record %d: %w", r.LSN(), err)
+		}
+	}
+	for i, r := range log {
+		if err := p.apply(r, log[:i]); err != nil {
+			return fmt.Errorf("record %d: %w", r.LSN(), err)
+		}
+	}
+	p.finish()
+	return nil
+}
+
+func (p *replay) apply(r record, earlier []record) error {
+	switch r.Kind() {
+	case segment.KindTopology:
+		return p.policies.apply(r.Record)
+	case segment.KindSettle:
+		return p.settle(r)
+	case segment.KindRestore:
+		restore, err := r.Restore()
+		for m := range restore.Messages.All {
+			p.enter(restore.Queue, m.LSN, r.LSN())
+		}
+		return err
+	case segment.KindPublish:
+		if p.topology.IsBranchRecord(r.Record, r.queues) {
+			return p.transact(r)
+		}
+		if note, ok := p.topology.DuplicateOf(r.Record, r.queues); ok {
+			p.deduplicate(&note, earlier)
+			return nil
+		}
+		return p.publish(r)
+	}
+	return nil
+}
+
+func (p *replay) publish(r record) error {
+	message, err := r.Publish()
+	a := p.accounts[p.nameOf(message.Body)]
+	if err != nil || a == nil {
+		return err
+	}
+	header, err := amqp.ParseHeader(message.Header)
+	if err != nil {
+		return err
+	}
+	p.stored[r.LSN()] = entry{
+		account: a, persistent: header.DeliveryMode == amqp.Persistent, hasTTL: len(header.Shortstr(amqp.PropertyExpiration)) > 0,
+	}
+	if r.Flags()&segment.FlagUnroutable != 0 {
+		a.fates = append(a.fates, Unroutable)
+	}
+	entered := false
+	for _, id := range r.queues {
+		entered = p.enter(id, r.LSN(), r.LSN()) || entered
+	}
+	if a.copies++; entered && r.Flags()&(segment.FlagDeadLettered|segment.FlagForwarded) == 0 {
+		a.arrivals++
+	}
+	return nil
+}
+
+// enter puts a message into a queue, and reports whether the check covers both.
+func (p *replay) enter(id segment.QueueID, message, at segment.LSN) bool {
+	q, e := p.topology.Queue(id), p.stored[message]
+	if e.account == nil || q == nil || q.Keeps != "" && q.Keeps != "delayed" {
+		return false
+	}
+	e.note(at, "enters", q)
+	if !q.Durable || !e.persistent && !q.Quorum && !q.Stream {
+		e.fates = append(e.fates, Transient)
+		return true
+	}
+	if p.queued[id] == nil {
+		p.queued[id] = map[segment.LSN]entry{}
+	}
+	p.queued[id][message] = e
+	return true
+}
+
+func (p *replay) settle(r record) error {
+	s, err := r.Settle()
+	if err != nil {
+		return err
+	}
+	q, entries := p.topology.Queue(s.Queue), p.queued[s.Queue]
+	for span := range s.Ranges() {
+		for lsn, e := range entries {
+			if lsn < span.From || lsn > span.To {
+				continue
+			}
+			e.note(r.LSN(), s.Reason.String()+" in", q)
+			if s.Reason.Removes() {
+				delete(entries, lsn)
+				p.leave(e, q, &s)
+			} else if s.Reason == segment.SettleWait && history.WaitOf(r.Record, &s).What == history.Parked {
+				e.wasParked = true
+				entries[lsn] = e
+			}
+		}
+	}
+	return nil
+}
+
+func (p *replay) leave(e entry, q *history.Queue, s *segment.Settle) {
+	switch {
+	case s.Reason == segment.SettleNoAck && p.askedLocked(nameOfQueue(q), AutoAck, e.name):
+		e.fates = append(e.fates, AutoAck)
+	case s.Reason == segment.SettleAck || s.Reason == segment.SettleNoAck:
+		e.acks++
+	case s.Reason == segment.SettleTransfer:
+		if p.stored[s.Successor].account != e.account {
+			e.faultf("was dead-lettered from %v without a new copy", nameOfQueue(q))
+		}
+	case s.Reason == segment.SettleDrop && p.askedLocked(nameOfQueue(q), Undo, e.name): // the undo of a rejection drops the dead letter
+		e.fates = append(e.fates, Undo)
+	default:
+		p.remove(e, q, removals[s.Reason])
+	}
+}
+
+// remove ends a copy, which is a fault unless a user has asked for that.
+func (p *replay) remove(e entry, q *history.Queue, removal Fate) {
+	name := nameOfQueue(q)
+	switch forbidden := p.forbidden[name]; {
+	case slices.Contains(forbidden, removal):
+		e.faultf("was %s in %v, and neither parked nor dead-lettered", removal, name)
+	case e.wasParked && len(forbidden) > 0 && (removal == Expiry || removal == Overflow):
+		e.faultf("was parked in %v, and then %s", name, removal)
+	case removal == Expiry && e.hasTTL, p.policies.askFor(removal, q), p.askedLocked(name, removal, e.name):
+		e.fates = append(e.fates, removal)
+	default:
+		e.faultf("was %s in %v, which no user asked for", removal, name)
+	}
+}
+
+// transact follows a prepared transaction. A commit ends no message: it must store new copies.
+func (p *replay) transact(r record) error {
+	b, err := history.ReadBranchRecord(r.Record)
+	if err != nil {
+		return err
+	}
+	id := branch{r.VHost(), b.ID}
+	if b.IsHeld() {
+		message, _, _ := b.Message()
+		if a := p.accounts[p.nameOf(message.Body)]; a != nil {
+			p.held[id] = append(p.held[id], a)
+		}
+	} else if b.IsOutcome() {
+		vhost, _ := p.topology.VHostName(id.vhost)
+		for _, a := range p.held[id] {
+			a.note(r.LSN(), b.Kind.String(), nil)
+			if b.Kind == schema.BranchRolledBack && p.askedLocked(queueName{VHost: vhost}, Rollback, a.name) {
+				a.fates = append(a.fates, Rollback)
+			}
+		}
+		delete(p.held, id)
+	}
+	return nil
+}
+
+// deduplicate excuses the messages that a duplicate's note may stand for. The note has no body, so these are all that have its key,
+// provided that another message had the key before.
+func (p *replay) deduplicate(note *history.Duplicate, earlier []record) {
+	keys := []string{note.MessageID}
+	for _, value := range note.Headers {
+		keys = append(keys, fmt.Sprint(value))
+	}
+	for _, a := range p.accounts {
+		isKey := func(key string) bool { return key != "" && slices.Contains(keys, key) }
+		isOriginal := func(r record) bool {
+			if r.Kind() != segment.KindPublish {
+				return false
+			}
+			message, _ := r.Publish() // apply has decoded it
+			return len(message.Body) > 0 && p.nameOf(message.Body) != a.name && history.DuplicatesOf(r.Record)(note)
+		}
+		if !a.mayBeDuplicate && slices.ContainsFunc(a.keys, isKey) {
+			a.mayBeDuplicate = slices.ContainsFunc(earlier, isOriginal)
+		}
+	}
+}
+
+// finish accounts for the copies that no record has removed.
+func (p *replay) finish() {
+	for id, entries := range p.queued {
+		q := p.topology.Queue(id)
+		for _, e := range entries {
+			switch {
+			case !q.Exists():
+				p.remove(e, q, Deletion)
+			case p.streamed[streamRead{nameOfQueue(q), e.name}]:
+				e.fates = append(e.fates, Consumed)
+			default:
+				e.faultf("is still in %v", nameOfQueue(q))
+			}
+		}
+	}
+	for id, accounts := range p.held {
+		vhost, _ := p.topology.VHostName(id.vhost)
+		for _, a := range accounts {
+			if p.askedLocked(queueName{VHost: vhost}, Deletion, a.name) {
+				a.fates = append(a.fates, Deletion)
+			}
+		}
+	}
+}
