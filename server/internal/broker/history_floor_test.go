@@ -138,6 +138,37 @@ func TestAcknowledgedMessagesAreNotHeld(t *testing.T) {
 	want(t, "first record", f.broker.FirstInLog(), f.broker.Store().History().Floor)
 }
 
+func TestEarlierRemovalDoesNotCutAnUndoShort(t *testing.T) {
+	t.Parallel()
+	for _, second := range []string{"small", "large"} {
+		t.Run(second, func(t *testing.T) {
+			t.Parallel()
+			f := openWith(t, shortHistory)
+			c := f.client()
+			c.durable("large")
+			c.durable("small")
+			const messages = 80
+			for range messages {
+				c.send("large", strings.Repeat("x", 12_000))
+				c.send("small", strings.Repeat("x", 4000))
+			}
+			f.outliveHistory()
+			c.purge("large")
+			f.pass()
+			first := f.broker.LastInLog()
+			f.traffic(250)
+			if second == "large" { // the same messages leave twice
+				c.undoLast("large", past.Purge)
+			}
+			c.purge(second)
+			for ; f.broker.Store().History().Floor <= first; f.pass() {
+				f.traffic(30)
+			}
+			want(t, "restored", c.undoLast(second, past.Purge).Count, messages)
+		})
+	}
+}
+
 func TestRepeatedRemovalsDoNotStopCompaction(t *testing.T) {
 	t.Parallel()
 	f := openWith(t, shortHistory)

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -15,8 +16,9 @@ import (
 type history struct {
 	sync.Mutex // a leaf, for readers that do not hold the append lock
 	History
-	unstored bool                        // it has changed since the last TakeView
-	purging  map[*segment.Range]struct{} // see BeginPurge
+	unstored       bool                        // it has changed since the last TakeView
+	purging        map[*segment.Range]struct{} // see BeginPurge
+	oldestRestored segment.LSN                 // see TakeOldestRestored
 }
 
 // History returns a copy of the applied history.
@@ -83,11 +85,44 @@ func (s *State) changeHistory(change func(*History)) {
 	s.Snapshot.history, s.Snapshot.stale = &s.history.History, true
 }
 
+// noteRestored notes a restore for TakeOldestRestored.
+func (s *State) noteRestored(m *Messages) {
+	if m.Count == 0 {
+		return
+	}
+	s.history.Lock()
+	defer s.history.Unlock()
+	first := m.Lists[0].Span().From
+	s.history.oldestRestored = min(first, cmp.Or(s.history.oldestRestored, first))
+}
+
+// TakeOldestRestored returns the oldest message that this leader has restored since the last call, or 0.
+func (s *State) TakeOldestRestored() (oldest segment.LSN) {
+	s.history.Lock()
+	defer s.history.Unlock()
+	oldest, s.history.oldestRestored = s.history.oldestRestored, 0
+	return oldest
+}
+
+// ErrHeldAgain refuses a floor: see [Floor.AsOf].
+var ErrHeldAgain = errors.New("messages were removed from a range that was about to be released")
+
+func (s *State) checkFloor(f Floor) error {
+	for _, hold := range s.History().Holds {
+		overlaps := func(r segment.Range) bool { return hold.From <= r.To && r.From <= hold.To }
+		if f.AsOf != 0 && hold.By > f.AsOf && slices.ContainsFunc(f.Released, overlaps) {
+			return ErrHeldAgain
+		}
+	}
+	return nil
+}
+
 // CommitFloor logs a decision to give history up, and applies it. Only a leader calls it.
 func (s *State) CommitFloor(log Log, f Floor) error {
 	batch := segment.Batch{Vital: true} // it frees disk space
 	batch.Append(segment.KindTopology, 0, 0, s.cfg.Now(), f.appendTo(nil))
-	err := log.AppendIf(&batch, nil, func(segment.LSN) { s.changeHistory(func(h *History) { h.Raise(f) }) })
+	may := func() error { return s.checkFloor(f) }
+	err := log.AppendIf(&batch, may, func(segment.LSN) { s.changeHistory(func(h *History) { h.Raise(f) }) })
 	if err != nil {
 		return fmt.Errorf("history floor: %w", err)
 	}

@@ -31,6 +31,8 @@ type Hold struct {
 type Floor struct {
 	Record   segment.LSN     // the new floor
 	Released []segment.Range // holds end here early; ascending and disjoint
+	// AsOf, unless 0, makes the decision void if a later record holds any of Released. It is not logged.
+	AsOf segment.LSN
 }
 
 // maxHolds bounds the size of a History, which every topology snapshot repeats.

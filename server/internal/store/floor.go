@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -34,8 +35,13 @@ func (s *Store) raiseFloor() (unlogged state.Floor) {
 	s.deciding.Lock()
 	defer s.deciding.Unlock()
 	s.floorDue.Store(false)
+	f, err := s.logFloor()
+	if errors.Is(err, state.ErrHeldAgain) {
+		clear(s.deadSince) // so that no file is overdue
+		f, err = s.logFloor()
+	}
 	// Any other error means that the log or the term has ended, which the caller's next wait reports.
-	if f, due := s.decideFloor(); due && errors.Is(s.CommitFloor(s.cfg.Term, f), wal.ErrFull) {
+	if errors.Is(err, wal.ErrFull) {
 		cluster := s.cfg.Term.Cluster()
 		if cluster == nil {
 			return f
@@ -43,6 +49,15 @@ func (s *Store) raiseFloor() (unlogged state.Floor) {
 		cluster.HandOver("its disk is full")
 	}
 	return unlogged
+}
+
+// logFloor decides on the floor, and logs it if it gives anything up. s.deciding is held.
+func (s *Store) logFloor() (state.Floor, error) {
+	f, due := s.decideFloor()
+	if !due {
+		return f, nil
+	}
+	return f, s.CommitFloor(s.cfg.Term, f)
 }
 
 // DiskIsLow asks for a checkpoint if there is history to give up. Call it after each check that finds the disk alarm on: publishers are
@@ -73,7 +88,8 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 	markKept(files, &kept)
 	// As long as whole files fit, it does not matter how much of them is live.
 	if f.Released = r.release(files, f.Record, true); len(f.Released) > 0 && r.allowsHolds() {
-		s.estimateDead(files, f.Record)
+		s.estimateDead(files)
+		f.AsOf = s.markOverdue(files, f.Record)
 		f.Released = r.release(files, f.Record, false)
 	} else {
 		clear(s.deadSince)
@@ -81,23 +97,53 @@ func (s *Store) decideFloor() (f state.Floor, due bool) {
 	return f, due || len(f.Released) > 0
 }
 
-// estimateDead estimates the space that each file would need without its holds, and marks those that are overdue.
-func (s *Store) estimateDead(files []logFile, floor segment.LSN) {
+// estimateDead estimates the space that each file would need without its holds.
+func (s *Store) estimateDead(files []logFile) {
 	s.estimateLive(files)
-	since := make(map[segment.LSN]segment.LSN)
 	for i := range files {
 		f := &files[i]
 		f.needed = int64(float64(f.size) * min(1, float64(f.estimate)/float64(max(f.raw, 1))))
-		if !f.kept || f.last >= floor || f.gain() == 0 {
+	}
+}
+
+// deadFile is a file that only holds keep from being compacted.
+type deadFile struct {
+	entries int64       // that queues have in it
+	since   segment.LSN // none has left after this record
+}
+
+// markOverdue marks the held files from which no message has left since before the floor. No undo needs such a file: a hold covers it
+// only because it lies between two removed messages. The result is for [state.Floor.AsOf].
+func (s *Store) markOverdue(files []logFile, floor segment.LSN) (asOf segment.LSN) {
+	isDead := func(f logFile) bool { return f.kept && f.last < floor && f.gain() > 0 }
+	before, restored, began := s.deadSince, s.TakeOldestRestored(), s.Log.Last()
+	s.deadSince = make(map[segment.LSN]deadFile)
+	first := slices.IndexFunc(files, isDead)
+	if first < 0 {
+		return 0
+	}
+	for files = files[first:]; !isDead(files[len(files)-1]); {
+		files = files[:len(files)-1]
+	}
+	shares, err := s.measureLive(files)
+	if err != nil { // it has marked the index as damaged
+		return 0
+	}
+	for i := range files {
+		f := &files[i]
+		if !isDead(*f) {
 			continue
 		}
-		at, ok := s.deadSince[f.first]
-		if !ok {
-			at = s.Log.Last()
+		dead, known := before[f.first]
+		// Messages that were restored and removed again leave the count as it was.
+		if !known || dead.entries != shares[i].Records || restored != 0 && restored <= f.last {
+			dead = deadFile{entries: shares[i].Records, since: s.Log.Last()}
 		}
-		since[f.first], f.overdue = at, at < floor
+		if s.deadSince[f.first], f.overdue = dead, dead.since < floor; f.overdue && dead.entries > 0 {
+			asOf = began
+		}
 	}
-	s.deadSince = since
+	return asOf
 }
 
 // markKept marks the files that must stay as they are.

@@ -21,7 +21,7 @@ type logFile struct {
 	messages    bool  // it has no topology records
 	continues   bool  // it does not begin with a topology snapshot
 	kept        bool  // the history covers some of it
-	overdue     bool  // holds alone have kept it since before the floor
+	overdue     bool  // it is held, but no message has left it since before the floor
 	newest      time.Time
 	suspicion   suspicion
 }

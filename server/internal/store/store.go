@@ -43,9 +43,9 @@ type Store struct {
 	compacting, checkpointing sync.Mutex
 
 	deciding sync.Mutex // held while the history floor is decided and logged; taken after those two
-	// deadSince has the log's last record as of when a file was first found to be kept only by holds, by the file's first record.
+	// deadSince has the files that are kept only by holds, by their first records.
 	// Guarded by deciding.
-	deadSince map[segment.LSN]segment.LSN
+	deadSince map[segment.LSN]deadFile
 	floorDue  atomic.Bool // see DiskIsLow
 }
 
