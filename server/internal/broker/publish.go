@@ -99,7 +99,9 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	}
 	route = s.admit(p, route)
 	if p.StateKey != "" {
-		route = route.WithState(c.host)
+		if route = route.WithState(c.host); !routed {
+			c.vhost.broker.markUnroutable(p)
+		}
 	}
 	if len(route.Queues) == 0 && (routed || !c.keepsUnroutable(p)) {
 		return routed, nil // CONF-04a: nobody needs it; confirmed with the batch

@@ -32,6 +32,17 @@ func (c *Connection) keepsUnroutable(p *message.Message) bool {
 	return b.earnUnroutable(exchange, p)
 }
 
+// markUnroutable lets a retained message that reaches no queue be rescued. The log has it in any case, so it needs no share.
+func (b *Broker) markUnroutable(p *message.Message) {
+	if !b.cfg.KeepUnroutable {
+		return
+	}
+	p.Flags |= segment.FlagUnroutable
+	b.unroutable.Lock()
+	defer b.unroutable.Unlock()
+	b.unroutable.kept++
+}
+
 // keepsDue is keepsUnroutable for a message whose delay is over.
 func (b *Broker) keepsDue(h *state.Host, p *message.Message) bool {
 	vh, ok := h.Leader().(*VHost)

@@ -91,7 +91,11 @@ func (b *Batch) rewrite(h *Host, n int) {
 		if !slices.Equal(route.Queues, p.queues) {
 			route = h.RouteTo(p.queues...)
 		}
-		transient := r.Flags()&(segment.FlagTransient|segment.FlagUnroutable) != 0 && route.loses(&m)
+		_, retained := slices.BinarySearchFunc(b.states, i, func(c stateChange, place int) int { return c.place - place })
+		if retained && len(p.queues) == 1 { // still only that of the client state
+			m.Flags |= r.Flags() & segment.FlagUnroutable
+		}
+		transient := r.Flags()&(segment.FlagTransient|segment.FlagUnroutable) != 0 && !retained && route.loses(&m)
 		p.message.Transient = QueueMessage(&m, b.write(h, &m, route, transient), transient).Transient
 	}
 }

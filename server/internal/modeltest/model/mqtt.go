@@ -52,7 +52,6 @@ func (m *Message) AsMQTT() (topic string, qos int) {
 
 // PublishMQTT publishes a message of FromTopic. A retained message without a body clears its topic.
 func (h *Host) PublishMQTT(m Message, retain bool) Outcome {
-	m.uncertain = m.uncertain || retain
 	outcome := h.Publish(m)
 	if retain {
 		h.unspecifiedIf(outcome.Refused, "a refused message may be retained")

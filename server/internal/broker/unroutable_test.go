@@ -1,0 +1,30 @@
+package broker_test
+
+import (
+	"testing"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/message"
+)
+
+func TestUnroutableRetainedMessageCanBeRescued(t *testing.T) {
+	c := withHistory(t)
+	want(t, "client state", c.VHost().HoldClientState(), nil)
+	for _, topic := range []string{"late", "early"} {
+		var m message.Message
+		terms := message.MQTT{QoS: 1, Retain: true, Topic: []byte(topic)}
+		want(t, "message", terms.Message(&m, "amq.topic", []byte(topic), c.f.broker.Now(), topic), nil)
+		_, err := c.ch.Publish(&m)
+		want(t, "publish", err, nil)
+	}
+	other := c.f.client() // its binding has the staged batch written again
+	want(t, "bind", other.BindQueue("amq.topic", other.durable("early"), "early", amqp.Table{"x-rescue": true}), nil)
+	c.flush()
+
+	c.durableBound("amq.topic", "q", "#")
+	c.rescueAll()
+	c.f.crash(c.f.verifies(), loseIndex)
+	c = c.f.client()
+	c.rescueAll()
+	want(t, "rescued", c.inOrder("q"), "late")
+}
