@@ -67,6 +67,7 @@ type ctl struct {
 		priority, within                      int
 		quiet, silent, noHeaders, onlyDown    bool
 		ifEmpty, ifUnused, global, minimal    bool
+		dryRun                                bool
 	}
 	streams command.Streams
 
@@ -116,6 +117,9 @@ func RabbitMQ(ctx context.Context, program string, streams command.Streams, args
 	if o.banner != "" && !c.flags.quiet && !c.flags.silent && c.flags.formatter != "json" {
 		fmt.Fprintln(streams.Out, safeLines(c.expand(o.banner)))
 	}
+	if c.flags.dryRun {
+		return 0
+	}
 	return c.exit(o.do(c))
 }
 
@@ -136,9 +140,10 @@ func (c *ctl) declare(f *pflag.FlagSet) {
 	f.BoolVar(&c.flags.global, "global", false, "")
 	f.BoolVar(&c.flags.onlyDown, "only-down", false, "")
 	f.BoolVarP(&c.flags.minimal, "minimal", "m", false, "")
+	f.BoolVar(&c.flags.dryRun, "dry-run", false, "")
 	f.BoolP("enabled", "E", false, "")
 	f.BoolP("verbose", "v", false, "")
-	for _, ignored := range []string{"longnames", "local", "online", "offline", "dry-run", "implicitly-enabled", "all", "ram", "disc", "errors-only"} {
+	for _, ignored := range []string{"longnames", "local", "online", "offline", "implicitly-enabled", "all", "ram", "disc", "errors-only"} {
 		f.Bool(ignored, false, "")
 	}
 	for _, ignored := range []string{"vhost-pattern", "queue-pattern", "membership"} {
