@@ -16,7 +16,8 @@ func queueSeek() *cobra.Command {
 	c := &cobra.Command{
 		Use: "seek NAME --to TIME", Short: "move a queue backwards or forwards in time; 'millrace undo' reverses it", Args: command.Args("NAME"),
 		Long: "Move a queue to a time. Messages that were published at or after that time return, even if they were consumed, and older\n" +
-			"ones are removed. Unacked messages stay with their consumers. Without --yes, this is a dry run.",
+			"ones are removed. A scheduled message counts from its due time. Unacked messages stay with their consumers.\n" +
+			"Without --yes, this is a dry run.",
 		Example: "\n  millrace queue seek billing --to 10m\n  millrace queue seek billing --to 2026-01-02T15:04:05.678Z --yes",
 	}
 	vhost, asJSON, yes := vhostFlag(c), jsonFlag(c), applyFlag(c)
@@ -57,6 +58,7 @@ func describeSeek(s object) []string {
 	lines := []string{head, toRestore(s), toRemove(s)}
 	return appendCounts(lines, s, [][2]string{
 		{"unacked_left_out", "older messages that stay because they are unacked"},
+		{"waiting_left_out", "older messages that stay because they are due, retried or parked after that time"},
 		{"repeats_left_out", "messages skipped because the queue would have them twice"},
 		{"expired_left_out", "messages skipped because they have expired"},
 	})

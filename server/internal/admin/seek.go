@@ -27,6 +27,7 @@ func seekQueue(r *request) (any, error) {
 	answer := object{
 		"queue": r.names["queue"], "to": state.SeekTime(to), "messages": s.Count, "bytes": s.Bytes, "messages_removed": s.Removed.Count,
 		"unacked_left_out": s.Removed.Unacked, "repeats_left_out": s.Repeats, "expired_left_out": s.Expired, "dry_run": dryRun,
+		"waiting_left_out": s.Removed.Waiting,
 	}
 	if s.Record != 0 {
 		answer["record"] = s.Record

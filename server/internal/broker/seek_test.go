@@ -203,7 +203,7 @@ func TestSeekMustFitTheLengthLimits(t *testing.T) {
 	}
 }
 
-func TestSeekRemovesOlderWaitingMessages(t *testing.T) {
+func TestSeekKeepsMessagesThatWaitForALaterTime(t *testing.T) {
 	c := withHistory(t)
 	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-retry-delays": "1d"}})
 	var at time.Time
@@ -221,13 +221,43 @@ func TestSeekRemovesOlderWaitingMessages(t *testing.T) {
 		}
 		return states
 	}
-	want(t, "seek", effectsOf(c.seek("q", at)), "+0 -2, 0 unacked, 0 repeats, 0 expired")
-	want(t, "after the seek", waiting(c), []broker.WaitState{broker.Retrying, broker.Scheduled})
+	want(t, "kept by a rewind", c.seek("q", at).Removed, past.Leaving{Waiting: 2})
+	want(t, "kept by a seek to now", c.seek("q", c.f.nextMillisecond()).Removed, past.Leaving{Waiting: 4})
+	want(t, "removed by a seek past their times", c.seek("q", farAhead).Removed.Count, 4)
 	c.undoLast("q", past.Seek)
 	c.f.crash(loseIndex)
 	c = c.f.client()
-	want(t, "after the undo", waiting(c), []broker.WaitState{broker.Scheduled, broker.Retrying, broker.Scheduled})
-	want(t, "ready", c.drain("q"), "retrying+")
+	want(t, "after the undo", waiting(c), []broker.WaitState{broker.Scheduled, broker.Scheduled})
+	want(t, "ready", c.drain("q"), "retrying+ retrying+")
+}
+
+// dueIn returns the properties of a scheduled message.
+func dueIn(delay time.Duration) amqp.Properties {
+	return amqp.Properties{DeliveryMode: amqp.Persistent, Headers: amqp.Table{"x-opt-delivery-delay": delay.Milliseconds()}}
+}
+
+func (c *client) cancelWaiting(name string) {
+	c.f.Helper()
+	_, err := c.DropWaiting(c.f.Context(), name, broker.WaitingQuery{States: broker.Scheduled | broker.Retrying | broker.Parked})
+	want(c.f, "cancel", err, nil)
+}
+
+func TestSeekAndBackfillCountAScheduledMessageFromItsDueTime(t *testing.T) {
+	c := withHistory(t)
+	c.durableBound("amq.fanout", "q", "")
+	c.post("", "q", dueIn(time.Hour), "cancelled before")
+	c.cancelWaiting("q")
+	c.post("amq.fanout", "", persistent, "old")
+	at := time.UnixMilli(c.f.broker.Now()).Add(time.Second).Truncate(time.Second)
+	c.post("amq.fanout", "", dueIn(time.Second), "due")
+	c.f.eventually("the due time", func() bool { return c.ready("q") == 2 })
+	c.eat("q", 2)
+
+	want(t, "seek", effectsOf(c.seek("q", at)), "+1 -0, 0 unacked, 0 repeats, 0 expired")
+	want(t, "second seek", c.seek("q", at).Record, 0)
+	want(t, "after the seek", c.inOrder("q"), "due")
+	want(t, "backfill", c.BindQueue("amq.fanout", c.durable("new"), "", amqp.Table{"x-backfill-from": amqp.Timestamp(at.Unix())}), nil)
+	want(t, "backfilled", c.inOrder("new"), "due")
 }
 
 func TestSeekRefusesAStream(t *testing.T) {

@@ -27,6 +27,7 @@ type Missed struct {
 	reader  *reader // nil in Finish
 	way     way
 	had     *received // nil before the first CatchUp
+	start   Start
 	next    segment.LSN
 	began   segment.LSN // the log's last record when the search began
 }
@@ -40,10 +41,15 @@ type pendingBinding struct {
 // other bindings, or if the exchange publishes its messages again.
 func Repeatable(x *router.Exchange) bool { return !x.Chooses() && x.History() == 0 }
 
-// Missed begins a search at a record: for all messages that the binding matches, or with the cause Rescue for unroutable ones. It finds
+// Missed begins a search: for all messages that the binding matches, or with the cause Rescue for unroutable ones. It finds
 // only those that permits allows its user to read.
-func (h History) Missed(q *queue.Queue, b router.Binding, from segment.LSN, cause state.Cause, permits *access.Cache) (*Missed, error) {
-	m := &Missed{history: h, cause: cause, queue: q, source: b.Source, reader: h.newReader(permits), next: from, began: h.Log.Barrier()}
+func (h History) Missed(q *queue.Queue, b router.Binding, start Start, cause state.Cause, permits *access.Cache) (*Missed, error) {
+	began := h.Log.Barrier()
+	from, err := h.oldest(start)
+	if err != nil {
+		return nil, err
+	}
+	m := &Missed{history: h, cause: cause, queue: q, source: b.Source, reader: h.newReader(permits), start: start, next: from, began: began}
 	m.way.delaying = make(map[segment.QueueID]bool)
 	delays := make(map[string]bool)
 	h.Host.Topology.RLock()
@@ -133,7 +139,7 @@ func (m *Missed) CatchUp() (records int, err error) {
 			m.source, m.history.Host.Name)
 	}
 	return int(m.next - from), m.history.messages(from, to, func(p *published) error {
-		if len(p.message.RoutedFrom()) == 0 || m.cause == state.Rescue && !ledger.waits(p) || ledger.orphaned(p) {
+		if !m.start.includes(p) || len(p.message.RoutedFrom()) == 0 || m.cause == state.Rescue && !ledger.waits(p) || ledger.orphaned(p) {
 			return nil
 		}
 		if !m.matches(p) || m.had.hasMessage(p) {

@@ -16,12 +16,12 @@ import (
 )
 
 // A seek cuts the log at a time. The queue loses its messages before the cut, and gets back those after it that have left. A message
-// counts by its own record even if a restore brought it later, because that record is its place in the queue.
+// counts by its own record even if a restore brought it later, because that record is its place in the queue. A message that waits
+// counts by the time of its wait: see due.go.
 
 // Sought is the result of a search for the messages that a seek restores.
 type Sought struct {
 	state.Messages
-	Cut segment.LSN // the first record at or after the time
 	// Repeats counts the messages that are skipped because the queue gets or has a copy or the original. Expired counts those that
 	// are skipped because their TTL is over.
 	Repeats, Expired int
@@ -29,12 +29,8 @@ type Sought struct {
 
 // Seek finds the messages that q has received from a time on and no longer has. now is in ms. Errors are *refusal.Error unless the log
 // fails.
-func (h History) Seek(q *queue.Queue, to time.Time, now int64) (*Sought, error) {
-	cut, err := h.Log.FindExactly(to)
-	if err != nil {
-		return nil, err
-	}
-	last, complete := h.Log.Barrier(), h.complete()
+func (h History) Seek(q *queue.Queue, c *Cut, now int64) (*Sought, error) {
+	to, cut, last, complete := c.time, c.record, h.Log.Barrier(), h.complete()
 	from := max(cut, complete)
 	live, err := h.live(q, min(cut, complete), last)
 	if err != nil {
@@ -55,24 +51,31 @@ func (h History) Seek(q *queue.Queue, to time.Time, now int64) (*Sought, error) 
 		return nil, err
 	}
 
-	live.RemoveRange(0, uint64(cut))
+	// Of the older records, those return that were scheduled at the cut, or came by a restore since and are due late enough.
+	gone := roaring64.Or(&had.records, &c.scheduled)
+	gone.AndNot(live)
+	gone.RemoveRange(0, uint64(complete))
+	start := Start{Record: from, Time: to.UnixMilli()}
+
 	has := ledger.received(nil) // after the seek
+	has.records.Or(roaring64.And(live, &c.scheduled))
+	live.RemoveRange(0, uint64(cut))
 	has.records.Or(live)
 	for _, link := range ledger.links {
 		if live.Contains(uint64(link.copy)) {
 			has.add(link.copy)
 		}
 	}
-	found, gone := &Sought{Cut: cut}, roaring64.AndNot(&had.records, live)
-	if gone.RemoveRange(0, uint64(from)); gone.IsEmpty() {
+	found := &Sought{}
+	if gone.IsEmpty() {
 		return found, nil
 	}
 	h.Host.Queues.Lock()
-	expired := q.ExpiredBy(now)
+	expired := q.Rules().ExpiredBy(now)
 	h.Host.Queues.Unlock()
 	return found, h.messages(segment.LSN(gone.Minimum()), segment.LSN(gone.Maximum()), func(p *published) error {
 		switch {
-		case !gone.Contains(uint64(p.LSN)):
+		case !gone.Contains(uint64(p.LSN)) || !start.includes(p):
 		case has.hasMessage(p):
 			found.Repeats++
 		case expired(&p.Restored):
@@ -149,11 +152,21 @@ type Leaving struct {
 	Count  int
 	// Unacked counts the messages that should leave, but stay because a consumer, a move or the dead-letter worker has them.
 	Unacked int
+	// Waiting counts the older messages that stay because they were due, retried or parked after the cut, or will be.
+	Waiting int
 }
 
-// Older returns the messages of q before a record. The result holds for as long as q is frozen.
-func (h History) Older(q *queue.Queue, cut segment.LSN) (Leaving, error) {
-	return h.leaving(q, segment.Range{From: 1, To: cut - 1}, nil)
+// Older returns the messages of q before a cut. The result holds for as long as q is frozen.
+func (h History) Older(q *queue.Queue, c *Cut) (Leaving, error) {
+	waiting := 0
+	l, err := h.leaving(q, segment.Range{From: 1, To: c.record - 1}, func(all *roaring64.Bitmap) error {
+		newer, err := h.waitingFrom(q, c, all)
+		all.AndNot(newer)
+		waiting = int(newer.GetCardinality())
+		return err
+	})
+	l.Waiting = waiting
+	return l, err
 }
 
 // Remaining returns the messages that a seek has restored and q still has. The result holds for as long as q is frozen.
@@ -161,11 +174,15 @@ func (h History) Remaining(q *queue.Queue, of *Lost) (Leaving, error) {
 	if of.sought.IsEmpty() {
 		return Leaving{}, nil
 	}
-	return h.leaving(q, segment.Range{From: segment.LSN(of.sought.Minimum()), To: segment.LSN(of.sought.Maximum())}, &of.sought)
+	within := segment.Range{From: segment.LSN(of.sought.Minimum()), To: segment.LSN(of.sought.Maximum())}
+	return h.leaving(q, within, func(all *roaring64.Bitmap) error {
+		all.And(&of.sought)
+		return nil
+	})
 }
 
-// leaving returns the messages of q within a range. If only is not nil, it leaves out all others.
-func (h History) leaving(q *queue.Queue, within segment.Range, only *roaring64.Bitmap) (l Leaving, err error) {
+// leaving returns the messages of q within a range. narrow removes those that are to stay.
+func (h History) leaving(q *queue.Queue, within segment.Range, narrow func(*roaring64.Bitmap) error) (l Leaving, err error) {
 	h.Host.Queues.Lock()
 	taken, err := q.Taken() // first: one that is requeued later stays too
 	h.Host.Queues.Unlock()
@@ -176,8 +193,8 @@ func (h History) leaving(q *queue.Queue, within segment.Range, only *roaring64.B
 	if err != nil {
 		return l, err
 	}
-	if only != nil {
-		all.And(only)
+	if err := narrow(all); err != nil {
+		return l, fmt.Errorf("queue %q: %w", q.Name, err)
 	}
 	for _, lsn := range taken {
 		if all.CheckedRemove(uint64(lsn)) {

@@ -54,13 +54,28 @@ func (q *Queue) Taken() (taken []segment.LSN, err error) {
 	return taken, q.Err()
 }
 
-// ExpiredBy returns a function that reports whether a restored message would have expired by now. It may be called without the state lock.
-func (q *Queue) ExpiredBy(now int64) func(*segment.Restored) bool {
-	snapshot := &Queue{rules: q.rules}
-	return func(r *segment.Restored) bool {
-		m := messageOf(r)
+// WaitsFrom reports whether a message is or was due, is to be retried, or was parked at or after a time in ms.
+func (q *Queue) WaitsFrom(lsn segment.LSN, at int64) bool {
+	if !q.waits {
+		return false
+	}
+	_, e, _ := q.lookup(lsn)
+	return e.Wait.Kind() != segment.WaitNone && e.Wait.Until() >= at
+}
+
+// IsReady reports whether the queue has a message, and could deliver it now.
+func (q *Queue) IsReady(lsn segment.LSN) bool {
+	_, _, state := q.lookup(lsn)
+	return state&(index.StateReady|index.StateDue) != 0
+}
+
+// ExpiredBy returns a function that reports whether a restored message would have expired by now under these rules.
+func (r Rules) ExpiredBy(now int64) func(*segment.Restored) bool {
+	snapshot := &Queue{rules: &r}
+	return func(restored *segment.Restored) bool {
+		m := messageOf(restored)
 		deadline := snapshot.deadline(&m)
-		return deadline != 0 && deadline < now
+		return deadline != 0 && deadline <= now
 	}
 }
 

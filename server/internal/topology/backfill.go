@@ -22,17 +22,24 @@ const (
 	argRescue   = "x-rescue"        // of a binding
 )
 
-// backfillFrom is the record that x-backfill-from names, at a time in ms. Errors are *refusal.Error.
-func (h *Host) backfillFrom(q *queue.Declaration, value any, now int64) (segment.LSN, error) {
+// backfillFrom is the start that x-backfill-from names, at a time in ms. Errors are *refusal.Error.
+func (h *Host) backfillFrom(q *queue.Declaration, value any, now int64) (from past.Start, err error) {
 	what := fmt.Sprintf("%s for queue '%s' in vhost '%s'", argBackfill, q.Name, h.Name)
 	asked, ok := policy.ParseLogPlace(value)
 	if !ok {
-		return 0, refusal.Errorf(refusal.Precondition, "%s: expected %s", what, policy.LogPlaces)
+		return from, refusal.Errorf(refusal.Precondition, "%s: expected %s", what, policy.LogPlaces)
 	}
 	if q.Stream {
-		return 0, h.noOlderMessages(q)
+		return from, h.noOlderMessages(q)
 	}
-	return past.Begin(h.of.cfg.Log(), h.History().Floor, asked, time.UnixMilli(now), 1, what)
+	switch asked.Kind {
+	case policy.FromTime:
+		from.Time = asked.Time.UnixMilli()
+	case policy.FromAge:
+		from.Time = now - asked.Age.Milliseconds()
+	}
+	from.Record, err = past.Begin(h.of.cfg.Log(), h.History().Floor, asked, time.UnixMilli(now), 1, what)
+	return from, err
 }
 
 func (h *Host) noOlderMessages(stream *queue.Declaration) error {
@@ -48,19 +55,19 @@ func reachesBack(b *router.Binding, q *queue.Queue) bool {
 // olderMessages tells which older messages a new binding asks for; the cause is empty for none. The queue's own argument counts for
 // as long as the history has the queue's declaration, and an age counts from that. A queue that an undo brought back goes by the oldest
 // declaration of its predecessors that the history has.
-func (h *Host) olderMessages(b *router.Binding, q *queue.Queue) (cause state.Cause, from segment.LSN, err error) {
+func (h *Host) olderMessages(b *router.Binding, q *queue.Queue) (cause state.Cause, from past.Start, err error) {
 	log := h.of.cfg.Log()
 	complete, _ := past.Complete(log, h.History().Floor)
 	rescue, isFlag := b.Arguments[argRescue].(bool)
 	switch own := b.Arguments[argBackfill]; {
 	case b.Arguments[argRescue] != nil && !isFlag:
-		return "", 0, refusal.Errorf(refusal.Precondition, "%s for queue '%s' in vhost '%s': expected true or false", argRescue, q.Name, h.Name)
+		return "", from, refusal.Errorf(refusal.Precondition, "%s for queue '%s' in vhost '%s': expected true or false", argRescue, q.Name, h.Name)
 	case rescue && own != nil:
-		return "", 0, refusal.Errorf(refusal.Precondition, "%s and %s cannot be used together", argRescue, argBackfill)
+		return "", from, refusal.Errorf(refusal.Precondition, "%s and %s cannot be used together", argRescue, argBackfill)
 	case rescue && q.Stream:
-		return "", 0, h.noOlderMessages(&q.Declaration)
+		return "", from, h.noOlderMessages(&q.Declaration)
 	case rescue:
-		return state.Rescue, complete, nil
+		return state.Rescue, past.Start{Record: complete}, nil
 	case own != nil:
 		from, err = h.backfillFrom(&q.Declaration, own, h.of.cfg.Now())
 	case q.Arguments[argBackfill] != nil && segment.LSN(q.ID) >= complete:
@@ -77,7 +84,7 @@ func (h *Host) olderMessages(b *router.Binding, q *queue.Queue) (cause state.Cau
 			return err
 		})
 	default:
-		return "", 0, nil
+		return "", from, nil
 	}
 	return state.Backfill, from, err
 }

@@ -30,16 +30,23 @@ func (c *Caller) Seek(name string, to time.Time, dryRun bool) (s Sought, err err
 		return s, err
 	}
 	defer h.of.cfg.KeepHistory()()
+	if err := h.of.cfg.AwaitJournal(); err != nil { // for scheduled messages that have just left
+		return s, err
+	}
+	cut, err := h.history().Cut(q, to)
+	if err != nil {
+		return s, err
+	}
 	if !dryRun {
 		// A message that was consumed during the search would be missing among those that return.
 		h.setSeeking(q, queue.Searching)
 		defer h.setSeeking(q, queue.NotSeeking)
 	}
-	if s.Sought, err = h.history().Seek(q, to, h.of.cfg.Now()); err != nil {
+	if s.Sought, err = h.history().Seek(q, cut, h.of.cfg.Now()); err != nil {
 		return s, err
 	}
 	restore := &state.Restore{Cause: state.Seek, Seek: &state.SeekDetails{To: state.SeekTime(to)}, Messages: &s.Messages}
-	s.Removed, s.Record, err = c.reposition(q, restore, dryRun, func() (past.Leaving, error) { return h.history().Older(q, s.Cut) })
+	s.Removed, s.Record, err = c.reposition(q, restore, dryRun, func() (past.Leaving, error) { return h.history().Older(q, cut) })
 	return s, err
 }
 
