@@ -82,6 +82,7 @@ func (s *Session) StageDecision(id BranchID, commit bool) error {
 	if err := c.heldStore.stage(&c.batch, &state.Decision{ID: id, Commit: commit, Now: c.vhost.broker.Now()}); err != nil {
 		return err
 	}
+	c.freeStagedKeys()
 	c.deciding += c.batch.Messages() - before
 	s.numberStep()
 	return nil

@@ -337,7 +337,7 @@ func TestUndoneDeletionAndPurgeDoubleNothing(t *testing.T) {
 	f.crash(loseIndex)
 	c = f.client()
 	want(t, "purged queue", c.inOrder("purged"), "ready")
-	want(t, "queue with a new ID", c.inOrder("deleted"), "")
+	want(t, "queue with a new ID", c.inOrder("deleted"), "held")
 }
 
 func TestRollbackCountsAsAReturn(t *testing.T) {

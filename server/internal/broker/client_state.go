@@ -145,6 +145,7 @@ func (c *Connection) logSafeSettles() {
 	clear(c.safely)
 	c.safely = c.safely[:0]
 	for _, s := range c.reserving {
+		s.freeReservedKeys(&c.batch)
 		s.logReserved(&c.batch)
 		if c.batch.Count() > 0 {
 			s.awaits, c.batch.Durable = c.batch.Count(), true

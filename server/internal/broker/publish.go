@@ -19,6 +19,7 @@ type stagedSettle struct {
 	tag      queue.Tag
 	multiple bool
 	lenient  bool // an unknown tag is ignored
+	keysFreed bool // see freeStagedKeys
 	outcome  queue.Outcome
 	request  uint32
 }
@@ -97,6 +98,9 @@ func (s *Session) publish(p *message.Message, to holder) (routed bool, err error
 	if c.noLocal != nil {
 		route = c.withoutLocal(route)
 	}
+	if len(c.settles) > 0 && s.tx == nil {
+		c.freeStagedKeys()
+	}
 	route = s.admit(p, route)
 	if p.StateKey != "" {
 		if route = route.WithState(c.host); !routed {
@@ -135,6 +139,7 @@ func (s *Session) batch() *state.Batch {
 func (s *Session) stage(p *message.Message, r *state.Route) {
 	c := s.connection
 	if s.tx != nil {
+		s.tx.batch.HeldSince(p, p.Time)
 		s.tx.batch.Publish(c.host, p, r)
 		s.shown.uncommitted.Add(1)
 		return

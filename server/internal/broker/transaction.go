@@ -89,6 +89,10 @@ func (s *Session) Commit() error {
 		s.Rollback()
 		return err
 	}
+	if !tx.logged && tx.batch.Messages() > 0 {
+		tx.batch.Redirect(c.host)
+		s.freeReservedKeys(&tx.batch)
+	}
 	if !tx.logged && tx.batch.Refused(c.host) { // TX-04: nothing of it is applied
 		s.Rollback()
 		return ErrTransactionOverflows

@@ -147,6 +147,8 @@ func (w *Work) Commit() error {
 				batch.PublishCommitted(h, m.Message, m.route, now)
 			}
 		}
+		batch.Redirect(h)
+		batch.FreeKeysOf(w.accepted)
 		if batch.Refused(h) {
 			return ErrTransactionOverflows
 		}

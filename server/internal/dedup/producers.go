@@ -28,17 +28,19 @@ type producers struct {
 type producer struct {
 	name            Fingerprint
 	expires         int64
-	kept, transient spans
+	kept, transient sequences
 	records         []segment.LSN // those that hold kept, ascending
 }
 
 func (p *producer) bytes() int64 {
-	return 176 + 16*int64(cap(p.kept)+cap(p.transient)) + 8*int64(cap(p.records))
+	return 208 + p.kept.bytes() + p.transient.bytes() + 8*int64(cap(p.records))
 }
 
-func (w *producers) Has(k Key, now int64, _ int) bool {
+func (w *producers) Has(k Key, now int64, _ int) bool { return w.has(k, now, 0) }
+
+func (w *producers) has(k Key, now, heldSince int64) bool {
 	p := w.byName[k.Fingerprint]
-	return p != nil && p.expires > now && (p.kept.has(k.Value) || k.Transient && p.transient.has(k.Value))
+	return p != nil && p.expires > now && (p.kept.has(k.Value, heldSince) || k.Transient && p.transient.has(k.Value, heldSince))
 }
 
 func (w *producers) Grows(k Key) bool { return w.byName[k.Fingerprint] == nil }
@@ -50,8 +52,8 @@ func Consolidate(window Window, r *Record, now int64) {
 	if !ok {
 		return
 	}
-	if p := w.byName[r.Keys[0].Fingerprint]; p != nil && p.expires > now && len(p.records) > 0 && 4*len(p.records) >= len(p.kept) && r.Logged() {
-		r.Seen, r.Replaces = append(r.Seen[:0], p.kept...), p.records[len(p.records)-1]
+	if p := w.byName[r.Keys[0].Fingerprint]; p != nil && p.expires > now && len(p.records) > 0 && 4*len(p.records) >= p.kept.size() && r.Logged() {
+		r.Seen, r.Replaces = p.kept.appendTo(r.Seen[:0]), p.records[len(p.records)-1]
 	}
 }
 
@@ -67,17 +69,15 @@ func (w *producers) Add(r *Record, lsn segment.LSN, at int64) {
 	}
 	if p.expires <= at {
 		w.releaseUpTo(p, lsn)
-		p.kept, p.transient = nil, nil
+		p.kept, p.transient = sequences{}, sequences{}
 	}
 	p.expires = max(p.expires, at+r.Lifetime)
-	for _, s := range r.Seen {
-		p.kept.add(s)
-	}
+	p.kept.addSeen(r, at)
 	for _, k := range r.Keys {
 		if k.Transient {
-			p.transient.add(Span{k.Value, k.Value})
+			p.transient.receive(Span{k.Value, k.Value}, at)
 		} else {
-			p.kept.add(Span{k.Value, k.Value})
+			p.kept.receive(Span{k.Value, k.Value}, at)
 		}
 	}
 	if w.releaseUpTo(p, r.Replaces); r.Logged() {
@@ -155,9 +155,5 @@ func (s *spans) add(added Span) {
 	for ; end < len(all) && all[end].From-1 <= added.To; end++ {
 		added = Span{min(added.From, all[end].From), max(added.To, all[end].To)}
 	}
-	if all = slices.Replace(all, first, end, added); len(all) > MaxGaps+1 {
-		all[1].From = all[0].From
-		all = all[1:]
-	}
-	*s = all
+	*s = slices.Replace(all, first, end, added)
 }

@@ -71,6 +71,30 @@ type Window interface {
 	Bytes() int64
 }
 
+// Check is what the broker knows of a message besides its key.
+type Check struct {
+	Now     int64
+	Pending int // see [Window.Has]
+	// HeldSince is when the message arrived, if the broker has held it since, and otherwise 0. Gaps that were closed meanwhile are open for it.
+	HeldSince int64
+	// Leaving are the messages that leave the queue as this one enters. Their keys are free with ByQueuedHeader.
+	Leaving map[segment.LSN]bool
+}
+
+// Duplicate is [Window.Has] with the exceptions of the check.
+func (c Check) Duplicate(window Window, k Key) bool {
+	switch w := window.(type) {
+	case *producers:
+		return w.has(k, c.Now, c.HeldSince)
+	case *headers:
+		if w.queued && len(c.Leaving) > 0 {
+			stays := func(f Fingerprint) bool { return w.has(f, c.Now, 0) && !c.Leaving[segment.LSN(w.byKey[f].end)] }
+			return stays(k.Fingerprint) || k.Transient && stays(k.stored())
+		}
+	}
+	return window.Has(k, c.Now, c.Pending)
+}
+
 // Owner is the queue or exchange of a window.
 type Owner interface {
 	// CacheSize returns how many keys ByCachedHeader keeps, or 0 for no limit.

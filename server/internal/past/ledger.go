@@ -21,13 +21,14 @@ type ledger struct {
 	// Restores up to this record are ignored.
 	restoresAfter segment.LSN
 
-	links     []link // ascending by copy
-	restored  map[segment.QueueID]*roaring64.Bitmap
-	rescued   roaring64.Bitmap
-	sought    map[segment.LSN]*roaring64.Bitmap // what each seek has added to restored, by the seek's record
-	deleted   map[segment.QueueID]segment.LSN
-	continues map[segment.QueueID][]segment.QueueID // the queues whose deletion was undone into a queue
-	ackedLate map[segment.QueueID]*roaring64.Bitmap // what transactions have acknowledged after the deletion of its queue
+	links        []link // ascending by copy
+	restored     map[segment.QueueID]*roaring64.Bitmap
+	rescued      roaring64.Bitmap
+	sought       map[segment.LSN]*roaring64.Bitmap // what each seek has added to restored, by the seek's record
+	deleted      map[segment.QueueID]segment.LSN
+	deletedNames map[segment.QueueID]string
+	continues    map[segment.QueueID][]segment.QueueID // the queues whose deletion was undone into a queue
+	ackedLate    map[segment.QueueID]*roaring64.Bitmap // what transactions have acknowledged after the deletion of its queue
 
 	from      segment.LSN             // the first record read
 	exchanges map[string]incarnations // those declared in the records read
@@ -41,7 +42,7 @@ type link struct{ copy, original segment.LSN }
 func (h History) newLedger() *ledger {
 	return &ledger{
 		history: h, restored: map[segment.QueueID]*roaring64.Bitmap{}, deleted: map[segment.QueueID]segment.LSN{},
-		continues: map[segment.QueueID][]segment.QueueID{}, exchanges: map[string]incarnations{},
+		continues: map[segment.QueueID][]segment.QueueID{}, exchanges: map[string]incarnations{}, deletedNames: map[segment.QueueID]string{},
 		sought: map[segment.LSN]*roaring64.Bitmap{}, ackedLate: map[segment.QueueID]*roaring64.Bitmap{},
 	}
 }
@@ -131,8 +132,8 @@ func (l *ledger) note(c *state.Change, at segment.LSN) (bytes int) {
 			l.bound[key] = at
 		}
 	case schema.DeleteQueue:
-		l.deleted[c.Queue.ID] = at
-		return deletionBytes
+		l.deleted[c.Queue.ID], l.deletedNames[c.Queue.ID] = at, c.Queue.Name
+		return 2*deletionBytes + len(c.Queue.Name)
 	case schema.RestoreQueue:
 		if c.Restore.Cause == state.Undo {
 			l.noteUndo(c.Queue.ID, c.Restore.Undoes.To)

@@ -111,6 +111,9 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 		}
 		return found.add(p, repeats)
 	})
+	if err == nil && l.Kind == Deletion {
+		err = h.addStranded(l, found, repeats)
+	}
 	found.Missing, found.Partial = missing, missing > 0
 	if err == nil && found.Partial && missing == removal.Messages && l.Kind != Deletion {
 		err = h.gone(l, removal.First())

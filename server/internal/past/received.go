@@ -48,7 +48,7 @@ func (l *ledger) addRouted(from, to segment.LSN, sets ...*received) error {
 		for _, id := range queues {
 			for _, r := range byQueue[id] {
 				// A message that was routed before a deletion and logged after it never entered the queue.
-				if deletion, deleted := l.deleted[id]; !deleted || record.LSN() < deletion {
+				if deletion, deleted := l.deleted[id]; (!deleted || record.LSN() < deletion) && !r.replacedBefore(id, record.LSN()) {
 					r.add(record.LSN())
 					added++
 				}
@@ -56,6 +56,11 @@ func (l *ledger) addRouted(from, to segment.LSN, sets ...*received) error {
 		}
 		return l.history.Meter.add(added) // about a byte each, in a bitmap
 	})
+}
+
+// replacedBefore reports whether the next queue of the lineage was declared before a record. That shows a deletion which is older than the ledger.
+func (r *received) replacedBefore(id segment.QueueID, lsn segment.LSN) bool {
+	return slices.ContainsFunc(r.lineage, func(next segment.QueueID) bool { return id < next && segment.LSN(next) < lsn })
 }
 
 func (r *received) add(lsn segment.LSN) {

@@ -32,14 +32,17 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 	defer view.Release()
 	ids := append([]segment.QueueID{l.Queue.ID}, l.predecessors...) // an earlier undo has kept the offsets too
 	s.Marks = nil
-	next := s.First
+	next, last := s.First, l.Records.To
 	for i := range messages.Lists {
 		list := &messages.Lists[i]
 		for m := range list.All {
 			if m.LSN <= s.After {
 				continue
 			}
-			offset, known := max(next, l.Stream.MarkBefore(m.LSN).First), missing == 0
+			offset, known := max(next, l.Stream.MarkBefore(m.LSN).First), missing == 0 || m.LSN > l.Records.To // a stranded message had none
+			if m.LSN > l.Records.To {
+				offset = max(offset, s.End.First, s.First+uint64(removal.Messages))
+			}
 			if !known { // only the record can tell
 				if err := view.Read(m.LSN, func(r segment.Record) error {
 					p, err := r.Publish()
@@ -59,12 +62,12 @@ func (h History) StreamState(l *Loss, messages *state.Messages) (queue.StreamSta
 			if offset != next || m.LSN == list.Span().From { // each list is a record, which may be lost alone
 				s.Marks = append(s.Marks, queue.Mark{After: m.LSN - 1, First: offset})
 			}
-			next = offset + 1
+			next, last = offset+1, max(last, m.LSN)
 		}
 		view.Release()
 	}
 	next = max(next, s.End.First, s.First+uint64(removal.Messages), l.Stream.MarkBefore(l.Records.To).First)
-	s.End = queue.Mark{After: l.Records.To, First: next}
+	s.End = queue.Mark{After: last, First: next}
 	s.Marks = append(s.Marks, s.End)
 	return s, nil
 }

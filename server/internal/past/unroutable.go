@@ -18,7 +18,7 @@ type Rescue struct {
 	Inherits func(q *queue.Queue, message segment.LSN) (bool, error)
 }
 
-// Unroutable is the messages that no binding matched and that have not been rescued.
+// Unroutable is the messages that no binding matched, or that are stranded, and that have not been rescued.
 type Unroutable struct {
 	ByQueue map[*queue.Queue]*state.Messages // that the present bindings give them to
 	Left    int                              // still reach no queue
@@ -37,12 +37,18 @@ func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 	found, total := s.found, 0
 	had := make(map[*queue.Queue]*received)
 	err := h.messages(from, last, func(p *published) (err error) {
-		if !ledger.waits(p) || !p.isWanted(r.Wanted) {
+		missed := ledger.missedQueues(p)
+		if !ledger.waits(p) && missed == nil || !p.isWanted(r.Wanted) {
 			return nil
 		}
 		var reached []*queue.Queue
 		if !ledger.orphaned(p) {
 			reached, err = s.receivers(p)
+		}
+		if missed != nil && err == nil {
+			if reached, err = s.replacements(p, reached, missed); len(reached) == 0 && len(missed) < len(p.queues) {
+				return err // other queues have it
+			}
 		}
 		if len(reached) == 0 || total+len(reached) > MaxMessages { // the next rescue takes the rest
 			found.Left++

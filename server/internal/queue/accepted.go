@@ -61,6 +61,11 @@ func AcceptedOfDeleted(id segment.QueueID, lsn segment.LSN) Accepted {
 	return Accepted{Queue: &Queue{Declaration: Declaration{ID: id}, deleted: true}, entry: entry{lsn: lsn}}
 }
 
+// DeletedQueue stands in for a queue that was deleted before a restart, on the route of a held message.
+func DeletedQueue(id segment.QueueID, agenda *Agenda) *Queue {
+	return &Queue{Declaration: Declaration{ID: id, Durable: true}, agenda: agenda, rules: &NoRules, deleted: true}
+}
+
 // LSN returns the message's record.
 func (a *Accepted) LSN() segment.LSN { return a.entry.lsn }
 

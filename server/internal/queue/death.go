@@ -121,6 +121,7 @@ func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 	case q.rules.DeadLetters:
 		l := q.deadLetters()
 		l.waiting.add(deathKind{by, e.level, cause}, e.position)
+		q.noteDying(e.lsn)
 		q.agenda.many = q.agenda.many || l.waiting.count > manyLetters
 		q.agenda.hasDeaths(q)
 	default:

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -12,8 +14,9 @@ import (
 // deadLetters is what of a queue waits for the worker.
 type deadLetters struct {
 	waiting deathList
-	due     bool             // messages that an exchange held are to go on
-	search  *index.DueSearch // for the next of them
+	dying   *roaring64.Bitmap // see noteDying
+	due     bool              // messages that an exchange held are to go on
+	search  *index.DueSearch  // for the next of them
 
 	refused  deathList // nobody took them: for the next round
 	again    int       // so many of them are to be tried again in this round

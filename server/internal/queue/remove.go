@@ -92,6 +92,9 @@ func (q *Queue) removed(e entry) {
 	q.changing()
 	q.forgetDeclines(e.lsn)
 	q.forgetAnnotations(e.lsn)
+	if dying := q.dying(); dying != nil {
+		dying.Remove(uint64(e.lsn))
+	}
 	if q.keys != nil {
 		q.leaveKeys(e)
 	}
@@ -100,6 +103,7 @@ func (q *Queue) removed(e entry) {
 // removedRange notifies the parts of the queue that some or all of the entries within [from, to] have left.
 func (q *Queue) removedRange(from, to segment.LSN) {
 	q.changing()
+	q.forgetDying(from, to)
 	if q.declines != nil {
 		eachRemoved(q, q.declines.by, from, to, q.forgetDeclines)
 	}

@@ -121,6 +121,7 @@ func (h *Host) applyDeleteQueue(d *queue.Declaration) {
 	h.declarers.remove(q.User)
 	h.releaseQueue(q)
 	delete(h.Topology.rebound, q)
+	h.successors.replace(q, nil)
 	h.Queues.Lock()
 	defer h.Unlock()
 	delete(h.Queues.ByID, q.ID)

@@ -254,6 +254,7 @@ type branchReader struct {
 
 	route    *Route // the last one without filters, of the queues routeIDs
 	routeIDs []uint64
+	deleted map[segment.QueueID]*queue.Queue
 }
 
 func (r *branchReader) decode(record segment.Record) error {
@@ -289,7 +290,7 @@ func decodeBranchRecord(into *schema.BranchRecord, record segment.Record) error 
 	return nil
 }
 
-// routeOf returns the route of a held message, without the queues that no longer exist.
+// routeOf returns the route of a held message. Deleted queues come first, because exchanges' own must come last.
 func (r *branchReader) routeOf(m *schema.HeldMessage) *Route {
 	if r.route != nil && len(m.Filters) == 0 && slices.Equal(m.Queues, r.routeIDs) {
 		return r.route
@@ -299,6 +300,8 @@ func (r *branchReader) routeOf(m *schema.HeldMessage) *Route {
 		for _, id := range ids {
 			if q := h.Queues.ByID[segment.QueueID(id)]; q != nil {
 				queues = append(queues, q)
+			} else {
+				queues = slices.Insert(queues, 0, r.deletedQueue(segment.QueueID(id)))
 			}
 		}
 		return queues
@@ -313,6 +316,17 @@ func (r *branchReader) routeOf(m *schema.HeldMessage) *Route {
 		r.route, r.routeIDs = route, append(r.routeIDs[:0], m.Queues...)
 	}
 	return route
+}
+
+// deletedQueue returns the one stand-in for a deleted queue.
+func (r *branchReader) deletedQueue(id segment.QueueID) *queue.Queue {
+	if r.deleted == nil {
+		r.deleted = make(map[segment.QueueID]*queue.Queue)
+	}
+	if r.deleted[id] == nil {
+		r.deleted[id] = queue.DeletedQueue(id, r.host.Queues.Agenda)
+	}
+	return r.deleted[id]
 }
 
 // acceptAgain takes the entries of the open XA branches. Those that are missing were transient.

@@ -62,7 +62,7 @@ func (h *Host) UnknownBranch(id BranchID) error {
 type heldCopy struct {
 	heldMessage
 	place, end int    // of its record: in the batch if it has no LSN yet, and in branchSteps.read
-	live       *Route // without deleted queues
+	live       *Route // see currentLocked
 }
 
 // Decide ends a branch. The owner may roll back a transactional message that is unknown, so that its message is refused if it comes late.
@@ -78,6 +78,11 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 	var accepted []queue.Accepted
 	if before == Undecided {
 		accepted = b.describeLocked(h, &c, &v)
+	}
+	if d.Commit {
+		for i := range b.branches.messages {
+			h.warnOfDeletedLocked(b.branches.messages[i].live.Queues)
+		}
 	}
 	c.record = v.record()
 	h.Queues.Unlock()
@@ -114,6 +119,7 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 	s.exact = s.exact || d.Exact
 	b.describeOutcome(&c, &v, d.By.Peer)
 	if b.addStep(h, &c, &v, from, nil); d.Commit && len(accepted) > 0 {
+		b.FreeKeysOf(accepted)
 		b.SettleAccepted(h, accepted, d.Now)
 	}
 	return nil
@@ -144,7 +150,7 @@ func (b *Batch) describeLocked(h *Host, c *branchChange, v *branchView) (accepte
 		if m := &s.messages[i]; i > 0 && m.route == s.messages[i-1].route {
 			m.live = s.messages[i-1].live
 		} else {
-			m.live = m.route.liveLocked(h)
+			m.live = m.route.currentLocked(h)
 		}
 	}
 	return accepted
@@ -200,6 +206,9 @@ func (s *branchSteps) unwrap(record segment.Record) error {
 		Keys: held.Keys, Header: header, Body: s.pieces, Flags: segment.Flags(held.Flags), Sequenced: held.Sequenced,
 		Expiration: message.ExpirationOf(&header),
 	}
+	if !s.record.ID.IsXA() { // the records of an XA branch have the time of the prepare
+		s.copy.Time = record.Time()
+	}
 	return err
 }
 
@@ -222,17 +231,16 @@ func (b *Batch) publishHeld(h *Host, now int64, store Store) {
 }
 
 // PublishCommitted adds a message whose transaction is committed now. Its time to live and its delays count from now, and only now can it
-// turn out to be a duplicate.
+// turn out to be a duplicate. p.Time is when it arrived, or 0 if that is unknown.
 func (b *Batch) PublishCommitted(h *Host, p *message.Message, r *Route, now int64) {
+	arrived := p.Time
 	if p.Time = now; p.Due != 0 {
 		_ = p.CheckSchedule() // its publish has checked the headers
 	}
 	if r.delaying > 0 {
 		p.Delay = message.DelayOf(&p.Header)
 	}
-	if b.mayHaveKeys(h, p, r) {
-		_ = b.identify(h, p, r) // a message with a bad header is not deduplicated
-	}
+	b.identifyHeld(h, p, r, arrived)
 	b.Publish(h, p, r)
 }
 

@@ -207,7 +207,7 @@ func (br *branch) info() BranchInfo {
 }
 
 // queueNames returns [BranchInfo.Queues].
-func (br *branch) queueNames() (names []string) {
+func (br *branch) queueNames(h *Host) (names []string) {
 	seen := make(map[*queue.Queue]bool)
 	add := func(q *queue.Queue) {
 		if !seen[q] && !q.Deleted() {
@@ -217,7 +217,7 @@ func (br *branch) queueNames() (names []string) {
 	for i, m := range br.held {
 		if i == 0 || m.route != br.held[i-1].route {
 			for _, q := range m.route.Clients() {
-				add(q)
+				add(h.successorLocked(q))
 			}
 		}
 	}
@@ -239,7 +239,7 @@ func (h *Host) Branch(id BranchID) (BranchInfo, bool) {
 		return BranchInfo{}, false
 	}
 	info := br.info()
-	info.Queues = br.queueNames()
+	info.Queues = br.queueNames(h)
 	return info, true
 }
 

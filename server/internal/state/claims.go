@@ -32,6 +32,8 @@ type claim struct {
 	key    dedup.Key
 	guards []*queue.Queue // the queues that do not get a duplicate; immutable
 	place  int32          // of the message in the batch
+	// heldSince is that of a [dedup.Check].
+	heldSince int64
 	// probe: a full queue has refused the message, so the publisher will send it again, and an exchange must not remember it.
 	probe bool
 	// void: the message is a duplicate, for this window or for all that it guards.
@@ -82,6 +84,9 @@ type claims struct {
 	granted map[claimKey]int
 	cached  map[*queue.Queue]int // how many keys each cache is granted
 
+	whileQueued bool                                  // a claim has the rule ByQueuedHeader
+	leaving     map[*queue.Queue]map[segment.LSN]bool // see FreeKey
+
 	dropped map[int32]*duplicate // by place
 	keyRecords
 }
@@ -123,7 +128,7 @@ func (b *Batch) mayHaveKeys(h *Host, p *message.Message, r *Route) bool {
 // IdentifyDue is Identify for a message that an exchange has held until now. It has been confirmed, so nothing can refuse it.
 func (b *Batch) IdentifyDue(h *Host, p *message.Message, r *Route) {
 	p.Sequenced = true
-	_ = b.identify(h, p, r) // a message with a bad header is not deduplicated
+	b.identifyHeld(h, p, r, longAgo) // a transaction may have held it before the exchange did
 }
 
 func (b *Batch) identified(p *message.Message) bool {
@@ -258,7 +263,7 @@ func (c *claims) claimHeader(table amqp.RawTable, scope *queue.Queue, guards []*
 		}
 		added.key.Value = cmp.Or(ttl, d.CacheTTL)
 	}
-	c.next = append(c.next, added)
+	c.next, c.whileQueued = append(c.next, added), c.whileQueued || added.rule == dedup.ByQueuedHeader
 	return nil
 }
 
@@ -362,7 +367,7 @@ func (cs *claims) known(h *Host, c *claim, now int64) bool {
 		return size == 0 || pending-number < size
 	}
 	w := h.windows.byID[c.windowID]
-	return w != nil && w.Has(c.key, now, pending)
+	return w != nil && dedup.Check{Now: now, Pending: pending, HeldSince: c.heldSince, Leaving: cs.leaving[c.scope]}.Duplicate(w.Window, c.key)
 }
 
 func (cs *claims) grant(c *claim) {
@@ -442,6 +447,7 @@ func (b *Batch) stagedClaims() int {
 func (cs *claims) reset() {
 	clear(cs.next[:cap(cs.next)])
 	cs.next, cs.nextOf, cs.nextRoute = cs.next[:0], nil, nil
+	cs.whileQueued, cs.leaving = false, nil
 	if len(cs.staged) == 0 {
 		return
 	}

@@ -39,11 +39,12 @@ type Host struct {
 		}
 	}
 
-	index     indexMemory
-	windows   windows
-	branches  branches
-	declarers declarers     // of the queues
-	rebinds   atomic.Uint64 // the number of the last Rebind; written with the topology lock held
+	index      indexMemory
+	windows    windows
+	branches   branches
+	successors successors
+	declarers  declarers     // of the queues
+	rebinds    atomic.Uint64 // the number of the last Rebind; written with the topology lock held
 
 	// Counts after the last topology change, for the broker-wide limits.
 	ExchangeCount, QueueCount atomic.Int64

@@ -98,6 +98,7 @@ func (h *Host) applyRestoreQueue(c *Change, lsn segment.LSN) {
 	if q, ok := h.Topology.Router.Queue(c.Queue.Name); ok && q.ID == c.Queue.ID {
 		q.RestoreLogged(cmp.Or(c.Restore.At, lsn))
 		if len(c.Restore.Predecessors) > 0 {
+			h.successors.replace(q, c.Restore.Predecessors)
 			q.Continue(c.Restore.Predecessors)
 		}
 	}

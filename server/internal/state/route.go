@@ -113,16 +113,6 @@ func (h *Host) routeByPurpose(queues []*queue.Queue) *Route {
 	return h.newRoute(queues, count[queue.ForLater], count[queue.ForHistory])
 }
 
-// liveLocked is the route without the queues that have been deleted. The state lock is held.
-func (r *Route) liveLocked(h *Host) *Route {
-	if !slices.ContainsFunc(r.Queues, (*queue.Queue).Deleted) {
-		return r
-	}
-	live := h.routeByPurpose(slices.DeleteFunc(slices.Clone(r.Queues), (*queue.Queue).Deleted))
-	live.filters = r.filters
-	return live
-}
-
 // WithState is the route of a message that the host keeps beside as state of a client.
 func (r *Route) WithState(h *Host) *Route {
 	if with := r.withState.Load(); with != nil {

@@ -55,6 +55,8 @@ type window struct {
 // scopeOwner implements dedup.Owner.
 type scopeOwner struct{ *queue.Queue }
 
+func (o scopeOwner) Contains(lsn segment.LSN) bool { return o.OccupiesKey(lsn) }
+
 func (o scopeOwner) CacheSize() int { return int(o.Deduplication().CacheSize) }
 
 // sweepDelay is the least time between two rounds of SweepWindows, in ms.

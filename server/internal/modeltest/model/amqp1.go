@@ -58,7 +58,7 @@ func (h *Host) Discharge(t Transaction, commit bool) (routed []bool) {
 		}
 	}
 	if commit {
-		h.Commit(t.Messages)
+		h.commitMessages(t)
 	}
 	switch {
 	case t.Channel == nil:

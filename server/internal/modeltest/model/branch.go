@@ -70,7 +70,9 @@ func (b *Branch) Prepare(messages []Message) bool {
 
 // CommitAtOnce commits an XA branch in one phase, which is like a local transaction. If a queue refuses a message, it returns false.
 func (b *Branch) CommitAtOnce(messages []Message) bool {
+	restore := b.source.freeKeys(b.accepted()...)
 	accepted := b.host.Commit(messages)
+	restore()
 	b.Decide(accepted, false)
 	return accepted
 }
@@ -81,9 +83,11 @@ func (b *Branch) Decide(commit, byOperator bool) {
 	h, held := b.host, b.held
 	if b.held, b.State, b.ByOperator = nil, RolledBack, byOperator; commit {
 		b.State = Committed
+		restore := b.source.freeKeys(b.accepted()...)
 		for _, m := range held {
 			h.publishHeld(m)
 		}
+		restore()
 	}
 	for _, seq := range b.accepted() {
 		unsynced := h.broker.effects.Unsynced
@@ -117,17 +121,40 @@ func (b *Branch) accepted() (entries []Seq) {
 // exists reports whether the queue has not been deleted. A queue that takes its name, even by an undo, is another one.
 func (q *Queue) exists() bool { return q.host.Queues[q.Name] == q }
 
-// publishHeld brings a message to those of its queues that still exist. Only now can it be a duplicate.
+// publishHeld brings a message to its queues, or to those that continue them. Only now can it be a duplicate.
 func (h *Host) publishHeld(held heldMessage) {
 	m := *held.message
-	queues := slices.DeleteFunc(slices.Clone(held.queues), func(q *Queue) bool { return !q.exists() || q.isDuplicate(&m, nil) })
+	var current []*Queue
+	for _, q := range held.queues {
+		if next := h.Queues[q.Name]; next != nil && slices.Contains(next.lineage, q.declared) {
+			q = next
+		}
+		current = append(current, q)
+	}
+	queues := slices.DeleteFunc(slices.Clone(current), func(q *Queue) bool { return !q.exists() || q.isDuplicate(&m, nil) })
 	m.uncertain = len(queues) < len(held.queues)
 	stored := h.store(m, queues)
 	for _, q := range queues {
 		q.remember(stored)
 	}
+	for _, q := range current {
+		if !q.exists() {
+			h.strand(stored, q)
+		}
+	}
 	if len(held.queues) == 0 {
 		h.keepUnroutable(stored)
+	}
+}
+
+// strand leaves a message for the undo of its queue's deletion. The message is uncertain, so the model does not say what a rescue does.
+func (h *Host) strand(m *Message, deleted *Queue) {
+	h.unroutable[m.Seq] = true
+	for _, l := range h.losses {
+		if l.Kind == Deletion && slices.Contains(l.Queue.lineage, deleted.declared) {
+			l.entries = append(l.entries, Entry{Message: m})
+			l.uncertain = l.uncertain || m.Schedule != ""
+		}
 	}
 }
 

@@ -41,10 +41,31 @@ func (q *Queue) isDuplicate(m *Message, staged window) bool {
 		return slices.ContainsFunc(q.cache(seen), sameHeader)
 	}
 	return slices.ContainsFunc(staged, sameHeader) || slices.ContainsFunc(slices.Concat(q.Entries, q.Waiting), func(e Entry) bool {
-		same := e.Header == m.Header && e.original == nil && counts(q.keeps(e.Message))
+		same := e.Header == m.Header && e.original == nil && !slices.Contains(q.leaving, e.Seq) && counts(q.keeps(e.Message))
 		q.host.unspecifiedIf(same && e.restored, "the key of a restored message may be known")
 		return same
 	})
+}
+
+// freeKeys frees the keys of entries that a commit is about to remove, until restore is called. q may be nil.
+func (q *Queue) freeKeys(entries ...Seq) (restore func()) {
+	if q == nil {
+		return func() {}
+	}
+	q.leaving = entries
+	return func() { q.leaving = nil }
+}
+
+// commitMessages publishes the messages of a transaction. One of them may take the key of the message that it acks.
+func (h *Host) commitMessages(t Transaction) {
+	if c := t.Channel; c != nil && t.Verdict == Ack {
+		defer c.Queue.freeKeys(t.Settles)()
+	} else if c != nil {
+		e := c.Queue.entry(t.Settles)
+		sameKey := func(m Message) bool { return e != nil && m.Header != "" && m.Header == e.Header }
+		h.unspecifiedIf(slices.ContainsFunc(t.Messages, sameKey), "a failure may free the key")
+	}
+	h.Commit(t.Messages)
 }
 
 // remember notes a message that a client has stored in the queue.

@@ -44,6 +44,7 @@ type Queue struct {
 	seen         window
 	identities   []Identity // all that it has seen
 	cacheInDoubt bool
+	leaving      []Seq // the entries that the current commit removes
 }
 
 // Entry is a message in a queue.

@@ -1,0 +1,30 @@
+package broker
+
+import "github.com/millrace-mq/millrace/server/internal/state"
+
+// Settlements take effect after the batch that they are flushed or committed with. The batch is told which deduplication keys they
+// free. Otherwise a job's next run would be dropped as a duplicate of the run that has just been acked.
+
+// freeReservedKeys tells a batch about the session's reserved settlements.
+func (s *Session) freeReservedKeys(batch *state.Batch) {
+	if batch.WantsFreedKeys() {
+		s.connection.vhost.Queues.Lock()
+		defer s.connection.vhost.Queues.Unlock()
+		s.KeysFreedByCommit(batch.FreeKey)
+	}
+}
+
+// freeStagedKeys tells the connection's batch about the settlements that were staged since the last call.
+func (c *Connection) freeStagedKeys() {
+	if !c.batch.WantsFreedKeys() {
+		return
+	}
+	c.vhost.Queues.Lock()
+	defer c.vhost.Queues.Unlock()
+	for i := len(c.settles) - 1; i >= 0; i-- {
+		s := &c.settles[i]
+		if s.session.tx == nil {
+			s.session.KeysFreedBy(s.tag, s.multiple, s.outcome, c.batch.FreeKey)
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package state
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+)
+
+// A transaction's message is routed when it is published, so its queue may be deleted before the commit. If the deletion has been
+// undone by then, the message goes to the restored queue. Otherwise its record names the deleted queue, where undo and rescue find it.
+
+// successors finds the queues that continue deleted ones.
+type successors struct {
+	byID     sync.Map // segment.QueueID to *queue.Queue
+	warnedAt int64    // guarded by the state lock
+}
+
+// warningPause is the least time between two warnings of a kind about one virtual host, in ms.
+const warningPause = 60_000
+
+// replace notes the predecessors that a queue is about to get.
+func (s *successors) replace(q *queue.Queue, predecessors []segment.QueueID) {
+	for _, id := range q.Predecessors() {
+		s.byID.CompareAndDelete(id, q)
+	}
+	for _, id := range predecessors {
+		s.byID.Store(id, q)
+	}
+}
+
+// successorLocked returns the queue that continues q, or else q. The state lock is held.
+func (h *Host) successorLocked(q *queue.Queue) *queue.Queue {
+	if q.Deleted() {
+		if next, ok := h.successors.byID.Load(q.ID); ok {
+			return next.(*queue.Queue)
+		}
+	}
+	return q
+}
+
+// successorsLocked returns a copy of queues with the successors in place of deleted ones. The state lock is held.
+func (h *Host) successorsLocked(queues []*queue.Queue) []*queue.Queue {
+	current := make([]*queue.Queue, len(queues))
+	for i, q := range queues {
+		current[i] = h.successorLocked(q)
+	}
+	return current
+}
+
+// currentLocked is the route with the successors in place of deleted queues. The state lock is held.
+func (r *Route) currentLocked(h *Host) *Route {
+	if !slices.ContainsFunc(r.Queues, (*queue.Queue).Deleted) {
+		return r
+	}
+	current := h.routeByPurpose(h.successorsLocked(r.Queues))
+	current.filters = slices.Clone(r.filters)
+	for i := range current.filters {
+		current.filters[i].behind = h.successorsLocked(r.filters[i].behind)
+	}
+	return current
+}
+
+// Redirect replaces the deleted queues of a transaction's messages by their successors. Call it at the commit, before Refused.
+func (b *Batch) Redirect(h *Host) {
+	h.Queues.Lock()
+	redirected := false
+	for i := range b.publishes {
+		if p := &b.publishes[i]; slices.ContainsFunc(p.queues, (*queue.Queue).Deleted) {
+			p.queues, redirected = h.successorsLocked(p.queues), true
+			h.warnOfDeletedLocked(p.queues)
+		}
+	}
+	for i := 0; redirected && i < b.stagedClaims(); i++ {
+		c := &b.claims.staged[i]
+		c.scope, c.guards = h.successorLocked(c.scope), h.successorsLocked(c.guards)
+	}
+	h.Queues.Unlock()
+	if redirected {
+		b.rewrite(h, b.Count())
+	}
+}
+
+// warnOfDeletedLocked tells the operator if a committed message misses a durable queue. The state lock is held.
+func (h *Host) warnOfDeletedLocked(queues []*queue.Queue) {
+	i := slices.IndexFunc(queues, func(q *queue.Queue) bool { return q.Deleted() && q.Durable })
+	if i < 0 {
+		return
+	}
+	if now := h.of.cfg.Now(); now-h.successors.warnedAt >= warningPause {
+		h.successors.warnedAt = now
+		h.of.cfg.Logger.Warn("a transaction was committed after its queue was deleted; use 'millrace undo', or declare the queue and use 'millrace rescue'",
+			"vhost", h.Name, "queue", queues[i].Name, "queue_id", queues[i].ID)
+	}
+}
