@@ -30,7 +30,7 @@ func (t *turn) matches(s *selector.Selector, record segment.Record, failures int
 // testSelector makes the choice for a consumer that takes messages from its queue by a selector. It stops early if the messages are
 // costly to test, so that other consumers get their turns.
 func (r *streamReader) testSelector(vh *VHost) {
-	s := r.choice.Consumer.Selector.(*selector.Selector)
+	s, _ := r.choice.Consumer.Selector.(*selector.Selector)
 	r.wanted = r.wanted[:0]
 	t := turn{now: r.broker.Now()}
 	retest := false

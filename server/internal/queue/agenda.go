@@ -20,9 +20,11 @@ type Agenda struct {
 	// KeyLimit, if set, returns the bytes that all queues may use for their groups; 0 is no limit.
 	KeyLimit func() int64
 
-	dispatched int64 // when, in ms
-	keyBytes   int64
-	keyless    []keyless // see keys.go
+	dispatched  int64 // when, in ms
+	keyBytes    int64
+	keyless     []keyless // see keys.go
+	ownerBytes  int64     // see group_owners.go
+	outOfMemory []*Queue  // their scans for groups wait for KeyLimit
 
 	changes []*Change
 	stamped int // how many of them have their time
@@ -105,7 +107,7 @@ func (a *Agenda) Dispatch(now int64) {
 	}
 	a.woken = 0
 	// Dispatching schedules nothing but the queue that is being dispatched, behind the others.
-	for i := 0; i < len(a.dispatch); i++ {
+	for i := 0; i < len(a.dispatch) || a.outOfMemory != nil && a.resumeScans(); i++ {
 		q := a.dispatch[i]
 		q.scheduled = false
 		a.others = i+1 < len(a.dispatch)

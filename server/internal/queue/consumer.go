@@ -48,6 +48,8 @@ type Consumer struct {
 	selection *selection // nil unless it has a selector and takes messages from its queue
 	sizes     *sentSizes // nil unless its credit counts bytes as sent
 	acquiring *acquiring // nil unless it browses and acquires
+	reserves  bool       // the last walk of the queue's line left it waiting for messages that it may want
+	idle      bool       // it was part of the queue's demand at the last review
 }
 
 // ration is what a consumer may still get before it is told to go on.
@@ -81,6 +83,8 @@ type ConsumerRules struct {
 	// Transfers: the consumer moves messages to another broker. It gets them as they are stored, and those that it does not ack
 	// return as they were (see move.go). An auto-delete queue outlives it.
 	Transfers bool
+	// Federates: the consumer is the link of a federated queue, and its arguments have that queue's demand.
+	Federates bool
 }
 
 // Queue is the queue consumed from, nil once the subscription has ended.
@@ -145,9 +149,11 @@ func (q *Queue) Consume(c *Consumer) error {
 		q.readOn(c)
 		return nil
 	}
+	if q.line != nil {
+		q.line.join(c)
+	}
 	if c.Selector != nil {
-		c.selection = &selection{places: make(map[byte]*place)}
-		q.selecting = append(q.selecting, c)
+		q.startSelecting(c)
 	}
 	q.shareGroups()
 	if q.Durable {
@@ -199,8 +205,8 @@ func (c *Consumer) Cancel() {
 	q.demandMayChange()
 	q.OfferAgain()
 	q.shareGroups()
-	if c.selection != nil {
-		q.selecting = slices.DeleteFunc(q.selecting, func(other *Consumer) bool { return other == c })
+	if q.line != nil {
+		q.leaveLine(c)
 	}
 	if q.exclusive == c {
 		q.exclusive = nil
@@ -260,9 +266,9 @@ func (q *Queue) pickActive() *Consumer {
 }
 
 // activeNow returns the single active consumer. That of a quorum queue gives way to one of a higher priority, and there is none until it
-// has settled what it holds (SAC-02).
+// has settled what it holds (SAC-02). A federation link gives way in any queue.
 func (q *Queue) activeNow() *Consumer {
-	if best := q.levels[0].consumers[0]; q.Quorum && best.Priority > q.active.Priority {
+	if best := q.levels[0].consumers[0]; (q.Quorum || q.active.Federates) && best.Priority > q.active.Priority {
 		if q.active.unsettled > 0 {
 			return nil
 		}
@@ -274,7 +280,7 @@ func (q *Queue) activeNow() *Consumer {
 }
 
 // takesAny reports whether the consumer can take a message that no selector has tested.
-func (c *Consumer) takesAny() bool { return c.selection == nil && c.canTake() }
+func (c *Consumer) takesAny() bool { return c.Selector == nil && c.canTake() }
 
 func (c *Consumer) canTake() bool {
 	s := c.Session

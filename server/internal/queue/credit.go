@@ -131,13 +131,13 @@ func (c *Consumer) spend(lsn segment.LSN, size uint32) {
 }
 
 // finishDrains ends the drains of the consumers for which the queue has nothing more. It follows a hand-out; waits is its result.
-func (q *Queue) finishDrains(waits bool, now int64) {
+func (q *Queue) finishDrains(waits bool) {
 	if !q.isDraining() {
 		return
 	}
 	q.stopDraining(func(c *Consumer) bool {
 		credit := c.credit
-		if c.awaitsSize() || !credit.usedUp() && !q.hasNothingFor(c, waits, now) {
+		if c.awaitsSize() || !credit.usedUp() && !q.hasNothingFor(c, waits) {
 			return false
 		}
 		if credit.Messages > 0 && credit.Messages != Unlimited {
@@ -162,7 +162,7 @@ func (q *Queue) stopDraining(done func(*Consumer) bool) {
 
 // hasNothingFor reports whether a consumer has been given all that it can get now. If it returns false, the queue is dispatched again
 // when that may have changed.
-func (q *Queue) hasNothingFor(c *Consumer, waits bool, now int64) bool {
+func (q *Queue) hasNothingFor(c *Consumer, waits bool) bool {
 	switch r := c.Reading; {
 	case q.stream != nil:
 		return q.paused.Load() || slices.Contains(q.stream.ended, c)
@@ -170,7 +170,7 @@ func (q *Queue) hasNothingFor(c *Consumer, waits bool, now int64) bool {
 		return r.caughtUp && len(r.chosen) == 0 && (c.acquiring == nil || len(c.acquiring.again) == 0)
 	case q.paused.Load() || !c.Active() || q.Ready() == 0:
 		return true
-	case c.selection != nil && (c.selection.choosing || !c.admitted(now)):
+	case q.isReserving(c):
 		return false
 	}
 	return !waits && c.canTake()

@@ -142,6 +142,9 @@ func (q *Queue) expire(now int64) {
 	if q.holdsExpiry() {
 		return
 	}
+	if q.grace != nil {
+		now = q.grace.earliestDeadline(now) - 1
+	}
 	for l := range q.lanes.each {
 		for at, ok := l.NextDeadline(); ok && at <= now; {
 			if q.letters.full() || !q.mayGoOn() {
@@ -176,7 +179,7 @@ func (q *Queue) Remembered() []segment.LSN {
 // (LEN-02), or the oldest of those that would be delivered last. It reports whether that is done: a turn may be over
 // before.
 func (q *Queue) shorten() bool {
-	for q.beyondLimits() {
+	for messages, bytes := q.spared(); q.exceedsLimitsBy(messages, bytes); {
 		if !q.mayGoOn() {
 			return false
 		}
@@ -216,11 +219,7 @@ func (q *Queue) Length() (messages int, bytes int64) {
 	return messages + q.lanes.ready(), bytes + q.lanes.readyBytes()
 }
 
-func (q *Queue) beyondLimits() bool {
-	r := q.rules
-	messages, bytes := q.Length()
-	return messages > 0 && (r.MaxLength >= 0 && int64(messages) > r.MaxLength || r.MaxBytes >= 0 && bytes > r.MaxBytes)
-}
+func (q *Queue) beyondLimits() bool { return q.exceedsLimitsBy(0, 0) }
 
 // Admits reports whether the queue takes so many more messages and bytes: one that rejects has limits that nothing may go
 // beyond (LEN-03). The messages that it has been promised count too.
@@ -281,7 +280,7 @@ func (q *Queue) nextTime() int64 {
 		return q.stream.nextTime()
 	}
 	at, ok := q.lanes.nextDeadline()
-	if !ok || q.holdsExpiry() || q.letters.waitedFor() {
+	if at = q.grace.expiryOf(at); !ok || q.holdsExpiry() || q.letters.waitedFor() {
 		at = 0
 	}
 	if len(q.postponed) > 0 {

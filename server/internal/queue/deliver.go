@@ -13,7 +13,7 @@ func (q *Queue) deliver(now int64) {
 	}
 	if q.stream != nil {
 		q.deliverStream(now)
-		q.finishDrains(false, now)
+		q.finishDrains(false)
 		return
 	}
 	if q.left {
@@ -32,7 +32,9 @@ func (q *Queue) deliver(now int64) {
 	if !q.over {
 		waits = q.handOut(now)
 		q.syncing = q.syncing && waits
-		q.expire(now)
+		if !waits || !q.scheduled { // otherwise the hand-out goes on in this dispatch
+			q.expire(now)
+		}
 		// After the hand-out: what a consumer takes at once is not dropped (LEN-05).
 		q.over = q.rules.limited() && !waits && !q.shorten()
 	}
@@ -42,28 +44,41 @@ func (q *Queue) deliver(now int64) {
 	if len(q.observers) > 0 {
 		q.serveObservers(now)
 	}
-	q.finishDrains(waits, now)
+	if q.finishDrains(waits); q.demand != nil {
+		q.demand.served = !waits
+	}
 	q.agenda.setTimer(q)
 }
 
 // handOut reports whether it waits for the horizon to rise, for a sync, or for its next turn: a consumer may then be able
 // to take more.
 func (q *Queue) handOut(now int64) (waits bool) {
-	expiry := now
+	expiry := q.grace.earliestDeadline(now)
 	if q.gated {
 		expiry, q.gated = 0, false // messages that waited for a gate do not expire before its consumer has had its turn
 	}
-	if q.paused.Load() || q.seeking != NotSeeking {
-		return false
+	reserved := lastLSN
+	switch {
+	case q.paused.Load() || q.seeking != NotSeeking:
+	case q.line != nil && !q.rules.Groups:
+		reserved, waits = q.handOutInLine(now, expiry)
+	default:
+		if waits = q.handOutAny(now, expiry); !q.rules.Groups || q.stalled || q.consumers == 0 {
+			break
+		}
+		if waits {
+			reserved = 0
+		} else if q.unsynced {
+			reserved = q.agenda.syncing.synced + 1
+		}
 	}
-	waits = q.handOutAny(now, expiry)
-	if len(q.selecting) > 0 {
-		waits = q.serveSelecting(now, expiry) || waits
+	if reserved != lastLSN || q.grace != nil {
+		q.setGrace(reserved, now)
 	}
 	return waits
 }
 
-// handOutAny is handOut for the consumers without a selector.
+// handOutAny is handOut for consumers without selectors.
 func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 	messages, bytes := 0, 0
 	for q.consumers > 0 {

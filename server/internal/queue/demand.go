@@ -1,46 +1,78 @@
 package queue
 
-import "slices"
+import (
+	"slices"
 
-// A queue has demand while it has no ready message, and a consumer of priority 0 or more could take one. A federated queue fetches
-// messages from other brokers only then. Links consume with priority -1, so two queues that are each other's upstream do not pass
-// messages back and forth.
+	"github.com/millrace-mq/millrace/index"
+)
+
+// A consumer is willing while it is active and has room. A message that its group does not hold back goes to a willing consumer that wants
+// it, of the highest priority that has one. A willing consumer for which the queue has nothing is idle, however many messages are ready.
+//
+// The idle consumers of priority 0 or more are the queue's demand, for which a federated queue fetches messages from other brokers. Links
+// consume with priority -1, so links alone pass no messages around.
 //
 // Whatever may change the demand schedules the queue, and the dispatch compares. A queue without watchers pays one test for nil. The one
 // change that goes unnoticed is that other queues use up a limit which the consumer shares with them. The next message corrects that.
 
+// willing reports whether one of the queue's consumers may be given a message.
+func (q *Queue) willing(c *Consumer) bool {
+	return (!q.rules.SingleActive || q.activeNow() == c) && c.canTake()
+}
+
+// Demand says which messages a queue could deliver at once. The zero value is no demand. Its slices are immutable.
+type Demand struct {
+	// Any is set if a consumer without a selector is idle.
+	Any bool
+	// Consumers otherwise has the idle consumers. If there are any, the willing links of downstream queues follow them.
+	Consumers []*Consumer
+	// Crowded is set if so many messages are ready that the queue should fetch only those that Consumers are certain to want.
+	Crowded bool
+	// Subscribed counts the consumers of priority 0 or more, idle or not, if there are Consumers.
+	Subscribed int
+	// Upstreams has the names of all watchers.
+	Upstreams []string
+}
+
+// Exists reports whether a consumer is idle.
+func (d *Demand) Exists() bool { return d.Any || len(d.Consumers) > 0 }
+
 // demand is the state of a queue whose demand is watched.
 type demand struct {
-	wanted   bool // what the watchers were told last
+	told     Demand
 	watchers []*DemandWatcher
+	served   bool        // the current dispatch has handed out all that it can
+	scratch  []*Consumer // empty
 }
 
 // DemandWatcher is told when a queue's demand changes.
 type DemandWatcher struct {
-	queue   *Queue
-	changed func(wanted bool)
+	queue    *Queue
+	upstream string
+	changed  func(Demand)
 }
 
-// WatchDemand calls changed whenever the queue's demand begins or ends, and at once if it has demand. changed runs under the state lock,
-// and must not block. A stream or a deleted queue never has demand.
-func (q *Queue) WatchDemand(changed func(wanted bool)) *DemandWatcher {
+// WatchDemand calls changed whenever the queue's demand changes, and with the next dispatch if it has demand. upstream names the queue from
+// which the caller fetches messages. changed runs under the state lock, and must not block. A stream or a deleted queue never has demand.
+func (q *Queue) WatchDemand(upstream string, changed func(Demand)) *DemandWatcher {
 	if q.demand == nil {
 		q.demand = &demand{}
 	}
-	q.reviewDemand()
-	w := &DemandWatcher{queue: q, changed: changed}
-	if q.demand.watchers = append(q.demand.watchers, w); q.demand.wanted {
-		changed(true)
-	}
+	w := &DemandWatcher{queue: q, upstream: upstream, changed: changed}
+	q.setWatchers(append(q.demand.watchers, w))
 	return w
 }
 
 // Stop ends the calls. It may be called once.
 func (w *DemandWatcher) Stop() {
-	d := w.queue.demand
-	if d.watchers = slices.DeleteFunc(d.watchers, func(other *DemandWatcher) bool { return other == w }); len(d.watchers) == 0 {
-		w.queue.demand = nil
+	w.queue.setWatchers(slices.DeleteFunc(w.queue.demand.watchers, func(other *DemandWatcher) bool { return other == w }))
+}
+
+func (q *Queue) setWatchers(watchers []*DemandWatcher) {
+	if q.demand.watchers, q.demand.told.Upstreams = watchers, nil; len(watchers) == 0 {
+		q.demand = nil
 	}
+	q.demandMayChange()
 }
 
 // demandMayChange has the next dispatch review the demand, if it is watched.
@@ -50,28 +82,85 @@ func (q *Queue) demandMayChange() {
 	}
 }
 
+// reviewDemand follows a dispatch.
 func (q *Queue) reviewDemand() {
-	if wanted := q.hasDemand(); wanted != q.demand.wanted {
-		q.demand.wanted = wanted
-		for _, w := range q.demand.watchers {
-			w.changed(wanted)
+	d := q.demand
+	served := d.served
+	if d.served = false; q.scheduled { // the dispatch is not over
+		return
+	}
+	now := q.findDemand(d.scratch, served)
+	d.scratch = now.Consumers[:0]
+	defer clear(now.Consumers)
+	newWatchers := d.told.Upstreams == nil && now.Exists()
+	if !newWatchers && now.Any == d.told.Any && now.Crowded == d.told.Crowded && now.Subscribed == d.told.Subscribed &&
+		slices.Equal(now.Consumers, d.told.Consumers) {
+		return
+	}
+	if now.Consumers, now.Upstreams = slices.Clone(now.Consumers), d.told.Upstreams; newWatchers {
+		for _, w := range d.watchers {
+			now.Upstreams = append(now.Upstreams, w.upstream)
 		}
+	}
+	d.told = now
+	for _, w := range d.watchers {
+		w.changed(now)
 	}
 }
 
-func (q *Queue) hasDemand() bool {
-	if q.consumers == 0 || q.Stream || q.paused.Load() || q.Ready() > 0 {
-		return false
+// findDemand returns the demand without its Upstreams, and uses an empty slice for its Consumers.
+func (q *Queue) findDemand(consumers []*Consumer, served bool) Demand {
+	if q.consumers == 0 || q.Stream || q.paused.Load() || q.seeking != NotSeeking || q.Err() != nil {
+		return Demand{}
 	}
+	empty, crowded, subscribed := q.Ready() == 0, q.crowded(), 0
 	for _, l := range q.levels {
-		if l.priority < 0 {
+		if l.priority >= 0 {
+			subscribed += len(l.consumers)
+		} else if len(consumers) == 0 {
 			break
 		}
 		for _, c := range l.consumers {
-			if c.Active() && c.canTake() {
-				return true
+			switch {
+			case l.priority < 0:
+				c.idle = c.Federates && q.willing(c)
+			case !q.willing(c) || c.Selector == nil && crowded:
+				c.idle = false
+			case served && q.isReserving(c): // undecided, as after each arrival; a change would restart the links' consumers
+			default:
+				c.idle = empty || served
+			}
+			if c.idle && c.Selector == nil && l.priority >= 0 {
+				return Demand{Any: true}
+			} else if c.idle {
+				consumers = append(consumers, c)
 			}
 		}
 	}
-	return false
+	if len(consumers) == 0 {
+		return Demand{}
+	}
+	return Demand{Consumers: consumers, Crowded: crowded, Subscribed: subscribed}
+}
+
+// A queue stops fetching in the hope of a deliverable message once it has this many that no selector wants, or that wait for their groups.
+const (
+	mostUnwanted = 1000
+	mostHeldBack = 10_000
+)
+
+// crowded reports whether the queue must not fetch messages that may stay in it.
+func (q *Queue) crowded() bool {
+	r, ready := q.rules, q.Ready()
+	messages, bytes := q.Length()
+	switch {
+	case ready == 0:
+		return false
+	case !r.Rejects && (r.MaxLength >= 0 && 2*int64(messages) > r.MaxLength || r.MaxBytes >= 0 && 2*bytes > r.MaxBytes):
+		return true // the limit would drop messages that are safe at the upstream; the other half is for those on their way
+	case !r.Groups:
+		return ready >= mostUnwanted
+	}
+	blocked, _ := q.count(index.StateRetryInGroup) // a retry can take days, and must not delay the groups behind it
+	return ready >= mostHeldBack && blocked == 0 || !q.mayScanGroups()
 }

@@ -2,12 +2,27 @@ package queue
 
 import "github.com/millrace-mq/millrace/segment"
 
-// owners remembers which consumer got the last message of a group, so that the next one goes there too. Groups share a fixed number of
-// slots. For a consumer that acks, this is only a preference. A no-ack consumer keeps its groups even while it cannot take a message,
-// because nothing tells when it is done with the last one.
-type owners [256]*Consumer
+// owners remembers which consumer got the last message of a group, so that the next one goes there too.
+type owners struct {
+	// slots are shared by all groups, and only a preference.
+	slots [256]*Consumer
+	// bound has the groups of no-ack consumers. Such a consumer keeps its groups even while it cannot take a message, because nothing tells
+	// when it is done with the last one. To bound the map, a group is released once its consumer has had many messages of other groups.
+	bound map[Key]binding
+	given map[*Consumer]uint64 // counts the messages of bound groups
+}
 
-func (o *owners) slot(key Key) **Consumer { return &o[key%Key(len(o))] }
+type binding struct {
+	owner *Consumer
+	last  uint64 // the owner's count at the group's last message
+}
+
+// A queue has at most mostBound bindings, or leastBound if its virtual host is short of memory.
+const (
+	mostBound    = 128 << 10
+	leastBound   = 2 << 10
+	bindingBytes = 48
+)
 
 // ownerOf returns the consumer for the next message of a group, or nil if that message must wait for its owner. Some consumer must be
 // able to take a message.
@@ -19,16 +34,50 @@ func (q *Queue) ownerOf(key Key) *Consumer {
 	if all.owners == nil {
 		all.owners = new(owners)
 	}
-	slot := all.owners.slot(key)
-	switch owner := *slot; {
-	case owner == nil:
-	case owner.canTake() && (owner.NoAck || owner.Priority == q.levels[0].priority):
-		return owner
-	case owner.NoAck:
+	o := all.owners
+	owner := o.bound[key].owner
+	if owner == nil {
+		slot := &o.slots[key%Key(len(o.slots))]
+		if c := *slot; c == nil || !c.canTake() || c.Priority != q.levels[0].priority {
+			*slot = q.pick()
+		}
+		owner = *slot
+	} else if !owner.canTake() {
 		return nil
 	}
-	*slot = q.pick()
-	return *slot
+	if owner != nil && owner.NoAck { // a session can stall at any time, without the lock
+		q.bindGroup(key, owner)
+	}
+	return owner
+}
+
+// bindGroup notes that a no-ack consumer gets a message of a group.
+func (q *Queue) bindGroup(key Key, c *Consumer) {
+	o, a := q.keys.groups.owners, q.agenda
+	if o.bound == nil {
+		o.bound, o.given = make(map[Key]binding), make(map[*Consumer]uint64)
+	}
+	before := len(o.bound)
+	o.given[c]++
+	if o.bound[key] = (binding{c, o.given[c]}); len(o.bound) == before {
+		return
+	}
+	if a.ownerBytes += bindingBytes; before >= mostBound || before >= leastBound && !a.withinKeyLimit(a.ownerBytes) {
+		recent := uint64(before / 2 / len(o.given))
+		q.keepBindings(func(b binding) bool { return o.given[b.owner]-b.last <= recent })
+	}
+}
+
+// keepBindings releases the groups for which keep is false.
+func (q *Queue) keepBindings(keep func(binding) bool) {
+	o, kept := q.keys.groups.owners, make(map[Key]binding) // maps never shrink
+	for key, b := range o.bound {
+		if keep(b) {
+			kept[key] = b
+		}
+	}
+	q.agenda.ownerBytes -= bindingBytes * int64(len(o.bound)-len(kept))
+	o.bound = kept
 }
 
 // awaitOwner sets a head aside until the owner of its group can take it, so that it holds up no other consumer's groups.
@@ -39,7 +88,11 @@ func (g *groups) awaitOwner(owner *Consumer, key Key, lsn segment.LSN) {
 		}
 		g.awaiting[owner] = new(lsnHeap)
 	}
-	g.awaiting[owner].push(lsn, key)
+	waiting := g.awaiting[owner]
+	if len(*waiting) > 2*len(g.byKey)+keptKeys { // most have expired or were dropped
+		waiting.keepOnly(func(head keyedLSN) bool { return g.byKey[head.key].head == head.lsn })
+	}
+	waiting.push(lsn, key)
 }
 
 // resumeOwners returns to the heads one message of each owner that can take one, and all messages of those that are gone.
@@ -71,7 +124,7 @@ func (q *Queue) anyCanTake() bool {
 	return false
 }
 
-// shareGroups is called after a consumer has come or gone. It frees the slots of those that are gone, and those beyond a fair share.
+// shareGroups is called after a consumer has come or gone. It frees the groups of those that are gone, and the slots beyond a fair share.
 func (q *Queue) shareGroups() {
 	if q.keys == nil || q.keys.groups == nil {
 		return
@@ -79,7 +132,14 @@ func (q *Queue) shareGroups() {
 	if q.keys.groups.resumeOwners(); q.keys.groups.owners == nil {
 		return
 	}
-	slots, used := q.keys.groups.owners, 0
+	o := q.keys.groups.owners
+	for c := range o.given {
+		if c.queue == nil {
+			delete(o.given, c)
+			q.keepBindings(func(b binding) bool { return b.owner != c })
+		}
+	}
+	slots, used := &o.slots, 0
 	for i, owner := range slots {
 		if owner != nil && owner.queue != nil {
 			used++
@@ -89,7 +149,7 @@ func (q *Queue) shareGroups() {
 	}
 	owned := make(map[*Consumer]int)
 	for i, owner := range slots {
-		if owner == nil || owner.NoAck {
+		if owner == nil {
 			continue
 		}
 		if owned[owner]++; (owned[owner]-1)*q.consumers >= used {

@@ -11,6 +11,7 @@ import (
 //
 // The queue scans only as far as it must to find such a message, and notes the messages that it passes in their groups. They stay ready in
 // the index, where they expire, are moved or are dropped like any others. So each is checked again when its turn comes.
+// group_rest.go keeps these lists small.
 
 // groups is the part of keys for a queue with groups.
 type groups struct {
@@ -20,6 +21,8 @@ type groups struct {
 	// Before its scan, the queue finds the messages that hold their groups already. It has passed those before busyFrom.
 	busyFrom  segment.LSN
 	foundBusy bool
+	// incomplete: a list that was cut has run out. Nothing is delivered before a rescan.
+	incomplete bool
 
 	streak  streak
 	yielded bool // the last delivery passed over the group of the streak
@@ -36,12 +39,6 @@ type messageGroup struct {
 	rest *groupRest // nil if the scan has passed no other message
 }
 
-// groupRest is the messages behind a group's head.
-type groupRest struct {
-	scanned lsnList // ascending
-	late    lsnHeap // became ready behind the scan, and are older than the head or the last of scanned
-}
-
 // streak counts how often in a row one group had the oldest deliverable message.
 type streak struct {
 	key    Key
@@ -54,7 +51,7 @@ const longStreak = 64
 // Estimates of memory, in bytes.
 const (
 	groupBytes     = 64
-	groupRestBytes = 80
+	groupRestBytes = 96
 	memberBytes    = 4
 )
 
@@ -71,6 +68,8 @@ func (q *Queue) join(key Key, lsn segment.LSN, holds bool) {
 		all.byKey[key] = messageGroup{head: lsn}
 		q.keys.peak = max(q.keys.peak, len(all.byKey))
 		q.chargeKeys(groupBytes)
+	case q.leavesUnlisted(g, lsn):
+		return
 	case lsn != g.head:
 		if g.rest == nil {
 			g.rest = new(groupRest)
@@ -103,22 +102,6 @@ func (q *Queue) holdsGroup(lsn segment.LSN) bool {
 	return state&holdingStates != 0
 }
 
-func (r *groupRest) add(lsn, head segment.LSN) {
-	if lsn > r.scanned.write && lsn > head {
-		r.scanned.push(lsn)
-	} else {
-		r.late.push(lsn, 0)
-	}
-}
-
-// pop removes the oldest message and returns it. There must be one.
-func (r *groupRest) pop() segment.LSN {
-	if len(r.late) > 0 && (r.scanned.empty() || r.late[0].lsn < r.scanned.front()) {
-		return r.late.pop().lsn
-	}
-	return r.scanned.pop()
-}
-
 // readyInGroup is called for a message that has become ready.
 func (q *Queue) readyInGroup(e entry) {
 	key := q.keyOf(e)
@@ -129,23 +112,20 @@ func (q *Queue) readyInGroup(e entry) {
 	}
 }
 
-// leaveGroup makes the next message the head of a group, if the given one is.
+// leaveGroup takes a message out of its group. If it was the head, the next message follows.
 func (q *Queue) leaveGroup(key Key, lsn segment.LSN) {
 	all := q.keys.groups
 	g := all.byKey[key]
 	switch {
 	case g.head != lsn:
+		q.leaveRest(key, g, lsn)
 		return
 	case g.rest == nil:
 		delete(all.byKey, key)
 		q.chargeKeys(-groupBytes)
 	default:
 		g.head = g.rest.pop()
-		if q.chargeKeys(-memberBytes); g.rest.scanned.empty() && len(g.rest.late) == 0 {
-			g.rest = nil
-			q.chargeKeys(-groupRestBytes)
-		}
-		all.byKey[key] = g
+		q.storeShortened(key, g, 1)
 		all.heads.push(g.head, key)
 	}
 	q.wake()
@@ -191,6 +171,10 @@ func (q *Queue) oldestHead() (groupHead, error) {
 		}
 	}
 	for {
+		if all.incomplete {
+			q.busy = true
+			return groupHead{}, ErrBusy
+		}
 		if len(all.awaiting) > 0 {
 			all.resumeOwners()
 		}
@@ -242,16 +226,6 @@ func (q *Queue) scanNextInGroups() (found bool, err error) {
 		q.join(key, e.LSN, false)
 	}
 	return true, nil
-}
-
-// mayScanGroups reports whether there is memory for the scan to go on. Without it, later groups wait until earlier ones have advanced.
-func (q *Queue) mayScanGroups() bool {
-	const least = 64 << 10 // bytes that a queue may use in any case
-	if q.keys.bytes < least || q.agenda.KeyLimit == nil {
-		return true
-	}
-	limit := q.agenda.KeyLimit()
-	return limit == 0 || q.agenda.keyBytes < limit
 }
 
 // popHead removes the oldest of the heads, and returns it if it is deliverable.
@@ -307,8 +281,10 @@ func (q *Queue) nextInGroups(now int64) (c *Consumer, l *lane, e index.Entry, er
 		all := q.keys.groups
 		if g, kept := all.kept.byKey[key]; kept {
 			c = q.ownerOfKept(g.owner, key, lsn)
-		} else if c = q.ownerOf(key); c == nil {
-			all.awaitOwner(*all.owners.slot(key), key, lsn)
+		} else if c = q.ownerOf(key); c == nil && all.owners != nil && all.owners.bound[key].owner != nil {
+			all.awaitOwner(all.owners.bound[key].owner, key, lsn)
+		} else if c == nil { // the last consumer with room has just stalled
+			all.kept.passed = append(all.kept.passed, keyedLSN{lsn, key})
 		}
 		return c != nil
 	})

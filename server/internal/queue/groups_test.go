@@ -156,3 +156,85 @@ func TestLastValuesAreReplacedBeforeTheLimitDropsAny(t *testing.T) {
 	f.pushGroups(q, "abb")
 	want(t, "log", f.takeWritten(q), "replace 2-2")
 }
+
+func TestNewNoAckConsumerGetsOnlyNewGroups(t *testing.T) {
+	f, first, second := newFixture(t), newOutlet(), newOutlet()
+	q := f.grouped()
+	push := func(from, count queue.Key) {
+		for key := range count {
+			f.pushKey(q, from+key)
+			f.dispatch()
+		}
+	}
+	f.consume(q, queue.Consumer{Tag: "first", Session: queue.NewSession(1, first), NoAck: true})
+	push(10_000, 140_000) // more than the queue remembers
+	push(2, 3000)
+	f.consume(q, queue.Consumer{Tag: "second", Session: queue.NewSession(2, second), NoAck: true})
+	push(2, 3000)
+	want(t, "groups that have moved", len(second.take()), 0)
+	if push(4000, 3000); len(second.deliveries) < 600 {
+		t.Errorf("the new consumer got %d of 3000 new groups", len(second.deliveries))
+	}
+}
+
+func TestStuckGroupLeavesMemoryForOthers(t *testing.T) {
+	const count = 40_000
+	for name, c := range map[string]struct{ maxLength, expiration, left int64 }{
+		"dropped":              {100, -1, 100},
+		"expired in between":   {-1, 1, count / 100},
+		"larger than the room": {-1, -1, count},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, out := newFixture(t), newOutlet()
+			f.agenda.KeyLimit = func() int64 { return 100 << 10 }
+			q := f.ruled(func(r *queue.Rules) { r.KeyHeader, r.Groups, r.MaxLength = "group", true, c.maxLength })
+			s := queue.NewSession(1, out)
+			f.consume(q, queue.Consumer{Tag: "c", Session: s})
+			f.pushGroups(q, "a")
+			for range count / 100 {
+				f.pushKey(q, 'a')
+				for range 99 {
+					f.last++
+					q.PushKeyed(queue.Message{LSN: f.last, Time: f.now, Expiration: c.expiration}, 'a')
+				}
+				f.dispatch()
+				f.pass(q, 1)
+			}
+			f.pushGroups(q, "b")
+			want(t, "deliveries", out.words(), "c:1 c:40002")
+			for range c.left {
+				f.settle(s, 0, true, queue.Acked)
+				f.work(q)
+			}
+			want(t, "the rest of the group", int64(len(out.deliveries)), c.left)
+			want(t, "in order", slices.IsSortedFunc(out.take(), func(a, b queue.Delivery) int { return int(a.LSN) - int(b.LSN) }), true)
+		})
+	}
+}
+
+func TestScanResumesWhenAnotherQueueFreesMemory(t *testing.T) {
+	f := newFixture(t)
+	f.agenda.KeyLimit = func() int64 { return 200 << 10 }
+	first, second := f.grouped(), f.grouped()
+	for _, q := range []*queue.Queue{first, second} {
+		for key := range queue.Key(3000) {
+			f.pushKey(q, 2+key)
+		}
+		f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, newOutlet())})
+	}
+	first.Delete()
+	f.work(second)
+	wantCounts(t, second, 0, 3000)
+}
+
+func TestClaimedMessageHoldsBackItsGroup(t *testing.T) {
+	f, out := newFixture(t), newOutlet()
+	q, s := f.grouped(), queue.NewSession(1, out)
+	f.consume(q, queue.Consumer{Tag: "c", Session: s, Limit: 1})
+	f.pushGroups(q, "baa")
+	claim, _ := q.Claim(queue.NewSession(2, out), 2, f.now)
+	f.settle(s, 1, false, queue.Acked)
+	claim.Release()
+	f.dispatch()
+	want(t, "deliveries", out.words(), "c:1 c:2")
+}

@@ -129,6 +129,10 @@ func (q *Queue) isNextInGroup(s *Session, e entry) (bool, error) {
 		return key == NoKey, nil
 	}
 	for {
+		if all.incomplete {
+			q.agenda.schedule(q)
+			return false, ErrBusy
+		}
 		g, known := all.byKey[key]
 		if !known || g.head == e.lsn {
 			return known, nil

@@ -67,6 +67,9 @@ func (q *Queue) rescan() {
 	old := q.keys
 	if old != nil {
 		q.agenda.keyBytes -= old.bytes
+		if g := old.groups; g != nil && g.owners != nil && (q.deleted || !q.rules.Groups) {
+			q.agenda.ownerBytes -= bindingBytes * int64(len(g.owners.bound))
+		}
 	}
 	if q.keys = nil; q.rules.KeyHeader == "" || q.deleted {
 		return
@@ -102,6 +105,8 @@ func (q *Queue) updateKeys() bool {
 		q.rescan()
 	} else if k.groups == nil {
 		return q.dropReplaced() == nil
+	} else if k.groups.incomplete {
+		q.rescan()
 	}
 	return true
 }

@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -68,4 +70,11 @@ func (h *lsnHeap) pop() keyedLSN {
 		*h = nil
 	}
 	return oldest
+}
+
+// keepOnly removes duplicates, and the records for which keep is false.
+func (h *lsnHeap) keepOnly(keep func(keyedLSN) bool) {
+	kept := slices.DeleteFunc(*h, func(m keyedLSN) bool { return !keep(m) })
+	slices.SortFunc(kept, func(a, b keyedLSN) int { return cmp.Compare(a.lsn, b.lsn) }) // a sorted slice is a heap
+	*h = slices.Compact(kept)
 }

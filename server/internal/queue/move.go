@@ -50,11 +50,37 @@ func (q *Queue) Claim(s *Session, lsn segment.LSN, now int64) (Claim, bool) {
 	if q.waits {
 		q.agenda.schedule(q) // the next due message has its turn
 	}
+	if q.rules.Groups {
+		q.holdGroup(c.entry)
+	}
+	q.demandMayChange()
 	q.Use(now)
 	s.beginGetting(q)
 	c.session = s
 	return c, true
 }
+
+// holdGroup makes a claimed message hold back its group, even if the scan has not found that yet. The move may fail.
+func (q *Queue) holdGroup(e entry) {
+	if key := q.keyOf(e); key > NoKey && q.keys.groups.byKey[key].head == 0 {
+		q.join(key, e.lsn, true)
+	}
+}
+
+// GroupHolders appends the next messages, from a record on, that hold back their groups: they are unsettled or wait for a retry.
+func (q *Queue) GroupHolders(dst []segment.LSN, from segment.LSN) ([]segment.LSN, error) {
+	for n := 0; n < chosenAtOnce && !q.deleted; n++ {
+		l, e, _ := q.seek(from, holdingStates)
+		if l == nil {
+			break
+		}
+		dst, from = append(dst, e.LSN), e.LSN+1
+	}
+	return dst, q.Err()
+}
+
+// HoldsGroup reports whether a message is one of the [Queue.GroupHolders].
+func (q *Queue) HoldsGroup(lsn segment.LSN) bool { return !q.deleted && q.holdsGroup(lsn) }
 
 // Durable reports whether the log must record that the message leaves.
 func (c *Claim) Durable() bool { return c.queue.Durable && !c.entry.transient }

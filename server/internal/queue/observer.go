@@ -93,8 +93,9 @@ func (c *Choice) Show(messages []Message) {
 
 // Browsing is how far somebody has gone through what is in a queue.
 type Browsing struct {
-	begun bool
-	lanes []browsedLane
+	begun  bool
+	lanes  []browsedLane
+	merged bool // groups ignore priorities, so lanes has one element for all
 }
 
 type browsedLane struct {
@@ -111,6 +112,12 @@ func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
 		for lane := range q.lanes.each {
 			b.lanes = append(b.lanes, browsedLane{level: lane.Level(), next: 1, last: lane.Last()})
 		}
+		if b.merged = q.rules.Groups && len(b.lanes) > 1; b.merged {
+			b.lanes = []browsedLane{{next: 1, last: q.lanes.lastPushed()}}
+		}
+	}
+	if b.merged {
+		return q.browseMerged(dst, &b.lanes[0])
 	}
 	for len(b.lanes) > 0 {
 		l, before := &b.lanes[0], len(dst)
@@ -125,6 +132,17 @@ func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
 		b.lanes = b.lanes[1:]
 	}
 	return dst, nil
+}
+
+func (q *Queue) browseMerged(dst []segment.LSN, all *browsedLane) ([]segment.LSN, error) {
+	for range chosenAtOnce {
+		l, e, _ := q.seek(all.next, index.StatesAll)
+		if l == nil || e.LSN > all.last {
+			break
+		}
+		dst, all.next = append(dst, e.LSN), e.LSN+1
+	}
+	return dst, q.Err()
 }
 
 // Following is how far a consumer that [Consumer.Browses] has come: the next message to look at, by level.

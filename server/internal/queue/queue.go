@@ -118,7 +118,9 @@ type Queue struct {
 	waits     bool        // messages may wait: see waiting.go
 	postponed []postponed // the earliest first
 	keys      *keys       // nil without a key header
-	selecting []*Consumer // those with selectors, the next in turn first
+	selecting []*Consumer // those with selections
+	line      *line       // nil if there are none
+	grace     *grace      // nil unless a consumer with room waits for the broker
 
 	declines *declines // nil unless a consumer has declined a message
 
@@ -363,7 +365,7 @@ func (q *Queue) Delete() []*Consumer {
 		c.Session.forget(c)
 	}
 	q.levels, q.consumers, q.exclusive, q.active = nil, 0, nil, nil
-	q.selecting = nil
+	q.selecting, q.line = nil, nil
 	if q.stream != nil {
 		q.stream.able, q.stream.ended, q.stream.moved = nil, nil, nil
 	}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace-mq/millrace/index"
@@ -8,19 +9,24 @@ import (
 )
 
 // A consumer with a selector has its own place in each lane. The owner tests the ready messages from there on against the log, some at a
-// time and without the state lock: see [Agenda.TakeChoosing]. The messages stay ready meanwhile, so other consumers are not held up, and may
-// take them first. A message that becomes ready behind the place is tested again.
+// time and without the state lock: see [Agenda.TakeChoosing]. The messages stay ready meanwhile, and line.go says who else may
+// take them. A message that becomes ready behind the place is tested again.
 
 // selection is the state of a consumer with a selector.
 type selection struct {
 	places   map[byte]*place // by level
 	choosing bool            // a Choice has been asked for
 	fresh    bool            // that Choice has just been made, so its messages go out before the next is asked for
+	costly   bool            // the last Choice was so slow that consumers of the same priority do not wait for the next
 }
+
+// fewTests is the number of messages that a selector must test in one turn of the owner, or it is costly.
+const fewTests = 16
 
 // place is how far a consumer has come in a lane. Again and matches have only messages behind next, or those would overtake untested ones.
 type place struct {
 	next    segment.LSN // the first message that has not been tested
+	testing segment.LSN // the oldest message of the open choice, or 0
 	again   lsnHeap     // have become ready behind next
 	matches lsnHeap     // may have been taken since. Their keys are their failed deliveries when they were tested
 	cut     bool        // the last choice had no room for all of again
@@ -45,7 +51,7 @@ func (s *selection) offer(e entry) {
 		return
 	}
 	if p.again.push(e.lsn, 0); len(p.again) > mostAgain {
-		*p = place{next: p.oldest()}
+		*p = place{next: p.oldest(), testing: p.testing}
 	}
 }
 
@@ -55,6 +61,21 @@ func (p *place) oldest() segment.LSN {
 		return min(p.again[0].lsn, p.matches[0].lsn)
 	}
 	return p.again[0].lsn
+}
+
+// firstOpen returns the oldest message of the lane that has matched or must be tested, or lastLSN. It need not be ready any more.
+func (p *place) firstOpen(l *lane) segment.LSN {
+	first := cmp.Or(p.testing, lastLSN)
+	if p.next <= l.Last() {
+		first = min(first, p.next)
+	}
+	if len(p.again) > 0 {
+		first = min(first, p.again[0].lsn)
+	}
+	if len(p.matches) > 0 {
+		first = min(first, p.matches[0].lsn)
+	}
+	return first
 }
 
 // leftOutOlder reports whether the last choice had no room for a message that must precede the matches.
@@ -73,6 +94,7 @@ func (s *selection) rewind() {
 // An auto-delete queue stays, because its consumers did not choose to leave.
 func (q *Queue) CancelSelecting() []*Consumer {
 	cancelled, orphaned := slices.Clone(q.selecting), q.agenda.orphaned
+	cancelled = slices.DeleteFunc(cancelled, func(c *Consumer) bool { return c.Selector == nil })
 	for _, c := range cancelled {
 		c.Cancel()
 	}
@@ -80,78 +102,57 @@ func (q *Queue) CancelSelecting() []*Consumer {
 	return cancelled
 }
 
-// serveSelecting hands matching messages to the consumers with selectors. It reports whether one waits for the horizon.
-func (q *Queue) serveSelecting(now, expiry int64) (waits bool) {
-	var served *Consumer
-	for _, c := range q.selecting {
-		if q.rules.SingleActive && q.activeNow() != c {
+// nextMatch is nextFor for a consumer with a selection. It asks for a choice if an untested message may come first.
+func (q *Queue) nextMatch(c *Consumer) (*lane, index.Entry) {
+	s, untested := c.selection, false
+	if s.choosing {
+		return nil, index.Entry{}
+	}
+	for l := range q.lanes.each {
+		p := s.in(l.Level())
+		e, found := q.firstMatch(c, l, p)
+		s.fresh = s.fresh && !p.leftOutOlder()
+		if untested = untested || len(p.again) > 0; !found {
+			untested = untested || p.next <= l.Last() && l.Ready() > 0
 			continue
 		}
-		last := c.Session.last
-		if waits = q.serveMatches(c, now, expiry) || waits; served == nil && c.Session.last != last {
-			served = c
-		}
-	}
-	if served != nil { // consumers with the same selector take turns
-		q.selecting = append(slices.DeleteFunc(q.selecting, func(c *Consumer) bool { return c == served }), served)
-	}
-	return waits
-}
-
-func (q *Queue) serveMatches(c *Consumer, now, expiry int64) (waits bool) {
-	s := c.selection
-	for !s.choosing && c.canTake() && c.admitted(now) {
-		l, untested := q.nextMatch(s)
-		if untested && (l == nil || !s.fresh) && q.Err() == nil {
-			s.choosing = true
-			q.agenda.choosing = append(q.agenda.choosing, c)
-		}
-		if l == nil || s.choosing {
-			q.stalled = false // new messages must be dispatched
+		if untested && !s.fresh {
 			break
 		}
-		matches := &s.in(l.Level()).matches
-		e, state := l.Lookup((*matches)[0].lsn)
+		if err := q.mayHandOut(l, e.LSN); err == nil {
+			return l, e
+		} else if err != ErrNotSynced { // a message that is not synced has not arrived, so lower lanes go on
+			break
+		}
+	}
+	if untested && q.Err() == nil {
+		s.choosing = true
+		q.line.choices++
+		q.agenda.choosing = append(q.agenda.choosing, c)
+	}
+	return nil, index.Entry{}
+}
+
+// firstMatch drops the outdated matches at the front of a place, and returns the next one.
+func (q *Queue) firstMatch(c *Consumer, l *lane, p *place) (e index.Entry, found bool) {
+	for ; len(p.matches) > 0; p.matches.pop() {
+		e, state := l.Lookup(p.matches[0].lsn)
 		if l.Err() != nil {
 			break
 		}
 		// A message that has failed since is tested again, because a selector can ask for the count.
-		if state != index.StateReady || (*matches)[0].key != Key(failures(e.Returns)) || q.declinedBy(c, e.LSN) {
-			matches.pop()
-			continue
-		}
-		if err := q.mayHandOut(l, e.LSN); err != nil {
-			return err == ErrBehindHorizon // see handOutAny for why a sync does not count
-		}
-		if !c.fits(e.LSN, e.Size) {
-			break
-		}
-		matches.pop()
-		if l.Take(e.Position); !q.diesAtItsTurn(l, &e, expiry) {
-			q.send(c, l, &e, now)
+		if state == index.StateReady && p.matches[0].key == Key(failures(e.Returns)) && !q.declinedBy(c, e.LSN) {
+			return e, true
 		}
 	}
-	s.fresh = false
-	return false
-}
-
-// nextMatch returns the first lane with a match, or nil. untested reports whether a message that has not been tested may precede it.
-// It clears s.fresh if that message was already waiting when the last choice was made.
-func (q *Queue) nextMatch(s *selection) (first *lane, untested bool) {
-	for l := range q.lanes.each {
-		p := s.in(l.Level())
-		s.fresh = s.fresh && !p.leftOutOlder()
-		if untested = untested || len(p.again) > 0; len(p.matches) > 0 {
-			return l, untested
-		}
-		untested = untested || p.next <= l.Last() && l.Ready() > 0
-	}
-	return nil, untested
+	return e, false
 }
 
 // fillChoice gives a choice the next messages that its consumer's selector must test.
 func (q *Queue) fillChoice(choice *Choice) {
 	add := func(l *lane, e *index.Entry) {
+		p := choice.Consumer.selection.in(l.Level())
+		p.testing = cmp.Or(p.testing, e.LSN)
 		choice.Messages = append(choice.Messages, Message{LSN: e.LSN, Size: e.Size})
 		choice.offsets = append(choice.offsets, uint64(l.Level())|uint64(failures(e.Returns))<<8)
 	}
@@ -163,7 +164,7 @@ func (q *Queue) fillChoice(choice *Choice) {
 			}
 		}
 		if p.cut = len(p.again) > 0; len(p.matches) > 0 {
-			return
+			continue
 		}
 		for len(choice.Messages) < chosenAtOnce {
 			e, state := l.Seek(p.next, index.StateReady)
@@ -183,6 +184,7 @@ func (c *Choice) Failures(i int) int64 { return int64(c.offsets[i] >> 8) }
 // Keep shortens a choice to its first n messages. The others come again in a later choice.
 func (c *Choice) Keep(n int) {
 	if s := c.Consumer.selection; s != nil {
+		s.costly = n < min(len(c.Messages), fewTests)
 		for i := n; i < len(c.Messages); i++ {
 			if p, lsn := s.in(byte(c.offsets[i])), c.Messages[i].LSN; lsn < p.next { // the place may have moved back meanwhile
 				p.again.push(lsn, 0)
@@ -210,7 +212,13 @@ func (c *Choice) chooseMatches(wants func(i int) bool) {
 			p.matches.push(m.LSN, Key(c.Failures(i)))
 		}
 	}
-	if s.choosing, s.fresh = false, true; c.Consumer.queue != nil {
-		c.Consumer.queue.agenda.schedule(c.Consumer.queue)
+	for _, p := range s.places {
+		p.testing = 0
+	}
+	s.choosing, s.fresh = false, true
+	if q := c.Consumer.queue; q != nil {
+		if q.line.choices--; q.line.choices == 0 {
+			q.agenda.schedule(q)
+		}
 	}
 }

@@ -17,7 +17,8 @@ func (f *fixture) testSelectors() (tested int) {
 	for f.agenda.TakeChoosing(&choice) {
 		tested += len(choice.Messages)
 		choice.Choose(func(i int) bool {
-			return choice.Messages[i].LSN%segment.LSN(choice.Consumer.Selector.(multipleOf)) == 0
+			n, selects := choice.Consumer.Selector.(multipleOf)
+			return !selects || choice.Messages[i].LSN%segment.LSN(n) == 0
 		})
 		f.dispatch()
 	}

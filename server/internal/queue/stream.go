@@ -385,7 +385,7 @@ func (a *Agenda) HasReading() bool {
 func (a *Agenda) TakeChoosing(choice *Choice) bool {
 	for len(a.choosing) > 0 {
 		c := a.choosing[0]
-		a.choosing = slices.Delete(a.choosing, 0, 1)
+		a.choosing[0], a.choosing = nil, a.choosing[1:]
 		if c.queue == nil {
 			continue
 		}

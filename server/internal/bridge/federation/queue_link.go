@@ -15,6 +15,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // linkPriority is that of a link's consumer. The upstream serves its own consumers first, and a link alone gives its queue no demand.
@@ -98,8 +99,8 @@ func (l queueLink) ensureUpstreamQueue(conn *client.Conn, uri spec.URI) error {
 func (l queueLink) followDemand(opened chan *forward.Consumer) (stop func()) {
 	var wanted atomic.Bool
 	changed := make(chan struct{}, 1) // changes that come faster than the upstream hears of them are merged
-	unwatch := l.host.WatchDemand(l.queue, func(now bool) {
-		wanted.Store(now)
+	unwatch := l.host.WatchDemand(l.queue, l.Remote, func(d queue.Demand) {
+		wanted.Store(d.Exists() && !d.Crowded)
 		select {
 		case changed <- struct{}{}:
 		default:

@@ -1,0 +1,135 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// groupRest is the messages behind a group's head.
+type groupRest struct {
+	scanned lsnList // ascending
+	late    lsnHeap // became ready behind the scan, and are older than the head or the last of scanned
+	size    int     // of both
+	gone    int     // about this many of them have left the queue
+	// cut: the messages after the last of scanned are not listed, to save memory. A rescan finds them when the list has run out.
+	cut bool
+}
+
+// largeGroup is the size from which a group's list is cut if memory is short.
+const largeGroup = 8 << 10
+
+func (r *groupRest) add(lsn, head segment.LSN) {
+	if r.size++; lsn > r.scanned.write && lsn > head {
+		r.scanned.push(lsn)
+	} else {
+		r.late.push(lsn, 0)
+	}
+}
+
+func (r *groupRest) lateIsFirst() bool {
+	return len(r.late) > 0 && (r.scanned.empty() || r.late[0].lsn < r.scanned.front())
+}
+
+// front returns the oldest message. There must be one.
+func (r *groupRest) front() segment.LSN {
+	if r.lateIsFirst() {
+		return r.late[0].lsn
+	}
+	return r.scanned.front()
+}
+
+// pop removes the oldest message and returns it. There must be one.
+func (r *groupRest) pop() segment.LSN {
+	if r.size--; r.lateIsFirst() {
+		return r.late.pop().lsn
+	}
+	return r.scanned.pop()
+}
+
+// keepOnly removes the messages for which keep is false.
+func (r *groupRest) keepOnly(keep func(segment.LSN) bool) {
+	old := r.scanned
+	r.late.keepOnly(func(m keyedLSN) bool { return keep(m.lsn) })
+	r.scanned, r.size, r.gone = lsnList{}, len(r.late), 0
+	for !old.empty() {
+		// The last one stays, because it tells where the list was cut.
+		if lsn := old.pop(); keep(lsn) || r.cut && old.empty() {
+			r.scanned.push(lsn)
+			r.size++
+		}
+	}
+	if r.scanned.empty() {
+		r.scanned = old
+	}
+}
+
+// leavesUnlisted reports whether a message that joins a group is left off its list. So large groups leave half of the memory to the others.
+func (q *Queue) leavesUnlisted(g messageGroup, lsn segment.LSN) bool {
+	r := g.rest
+	if r == nil || lsn <= r.scanned.write || lsn <= g.head {
+		return false
+	}
+	r.cut = r.cut || r.size >= largeGroup && !q.agenda.withinKeyLimit(2*q.agenda.keyBytes)
+	return r.cut
+}
+
+// leaveRest is called for a message that leaves the queue before its turn. A stuck group can lose any number of messages that way.
+func (q *Queue) leaveRest(key Key, g messageGroup, lsn segment.LSN) {
+	r := g.rest
+	if r == nil || lsn < r.front() || lsn > max(r.scanned.write, g.head) {
+		return
+	}
+	before := r.size
+	if lsn == r.front() {
+		r.pop()
+	} else if r.gone++; 2*r.gone > r.size {
+		r.keepOnly(func(other segment.LSN) bool { return other != lsn && (q.Has(other) || q.Err() != nil) })
+	}
+	q.storeShortened(key, g, before-r.size)
+}
+
+// storeShortened stores a group whose rest has lost n messages.
+func (q *Queue) storeShortened(key Key, g messageGroup, n int) {
+	all := q.keys.groups
+	if q.chargeKeys(-n * memberBytes); g.rest.size == 0 {
+		all.incomplete = all.incomplete || g.rest.cut
+		g.rest = nil
+		q.chargeKeys(-groupRestBytes)
+	}
+	all.byKey[key] = g
+}
+
+// withinKeyLimit reports whether the groups of all queues may use so many bytes.
+func (a *Agenda) withinKeyLimit(bytes int64) bool {
+	if a.KeyLimit == nil {
+		return true
+	}
+	limit := a.KeyLimit()
+	return limit == 0 || bytes < limit
+}
+
+// mayScanGroups reports whether there is memory for the scan to go on. If not, the queue is dispatched again when there is.
+func (q *Queue) mayScanGroups() bool {
+	const least = 64 << 10 // bytes that a queue may use in any case
+	a := q.agenda
+	if q.keys.bytes < least || a.withinKeyLimit(a.keyBytes) {
+		return true
+	}
+	if !slices.Contains(a.outOfMemory, q) {
+		a.outOfMemory = append(a.outOfMemory, q)
+	}
+	return false
+}
+
+// resumeScans schedules the queues whose scans have waited for memory, if there is some now. It reports whether it did.
+func (a *Agenda) resumeScans() bool {
+	if !a.withinKeyLimit(a.keyBytes) {
+		return false
+	}
+	for _, q := range a.outOfMemory {
+		a.schedule(q)
+	}
+	a.outOfMemory = nil
+	return true
+}
