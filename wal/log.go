@@ -2,6 +2,7 @@ package wal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -146,7 +147,12 @@ func Open(cfg Config) (*Log, error) {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
 	l.dir = dir
-	if err := l.recover(); err != nil {
+	if err = l.recover(); errors.Is(err, errStalePages) {
+		l.logger.Warn("an earlier write did not reach the disk; reading the end of the log again", "folder", cfg.Dir)
+		l.found = found{}
+		err = l.recover()
+	}
+	if err != nil {
 		l.release()
 		return nil, fmt.Errorf("open log %s: %w", cfg.Dir, err)
 	}

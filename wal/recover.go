@@ -75,6 +75,9 @@ func (l *Log) recover() error {
 		g = resolveOverlaps(candidates, l.cache.decoder)
 		l.found.newest = checkNewestFooter(g.kept)
 		scanUnsealed(g.kept)
+		if err := checkCachedTail(g.kept, l.found.newest); err != nil {
+			return err
+		}
 		end, err = findEnd(g.kept)
 		return err
 	}); err != nil {

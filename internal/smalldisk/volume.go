@@ -49,6 +49,7 @@ type Volume struct {
 	Folder string // where it is mounted, empty but for what mkfs makes
 
 	keeper *exec.Cmd // runs the script mounting
+	image  *os.File  // the device's contents
 	input  io.Closer
 	stderr strings.Builder
 }
@@ -86,10 +87,15 @@ func Mount(dir string, kind Kind) (*Volume, error) {
 	if err != nil {
 		return nil, err
 	}
+	if v.image, err = os.OpenFile(image, os.O_RDWR, 0); err != nil {
+		return nil, err
+	}
 	if err := v.keeper.Start(); err != nil {
+		v.image.Close()
 		return nil, err
 	}
 	if _, err := bufio.NewReader(output).ReadString('\n'); err != nil {
+		v.image.Close()
 		_ = v.keeper.Wait() // its output says more than its exit code
 		return nil, fmt.Errorf("%w: mount a small %s: %s", ErrUnavailable, kind.Name, strings.TrimSpace(v.stderr.String()))
 	}
@@ -98,6 +104,7 @@ func Mount(dir string, kind Kind) (*Volume, error) {
 
 // Close unmounts the file system. Its contents are gone.
 func (v *Volume) Close() error {
+	v.image.Close()
 	v.input.Close()
 	if err := v.keeper.Wait(); err != nil {
 		return fmt.Errorf("unmount the small %s: %w: %s", v.Name, err, v.stderr.String())
