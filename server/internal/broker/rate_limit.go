@@ -129,6 +129,7 @@ type pace struct {
 	generation      uint64 // generation of the access state that the limits came from
 	messages, bytes []*rateLimit
 	stored          *rateLimit // nil if there is no limit
+	ceiling         int64      // the end of its workerHeadroom; 0 unless it has published at that limit
 	unpaid          struct{ messages, bytes int64 }
 	portion         struct{ messages, bytes int64 }
 
@@ -158,6 +159,9 @@ func (p *pace) look(c *Connection, generation uint64) {
 		p.messages, p.bytes, p.stored = b.connected.rateLimitsOf(s, generation, who)
 	}
 	p.portion.messages, p.portion.bytes = portionOf(p.messages), portionOf(p.bytes)
+	if p.stored != nil {
+		p.portion.bytes = min(p.portion.bytes, storedPortion, p.stored.rate)
+	}
 }
 
 func portionOf(limits []*rateLimit) int64 {
@@ -190,9 +194,8 @@ func (c *Connection) Pay() time.Duration {
 	if p.unpaid.messages > 0 { // a connection that published nothing does not wait for the debt of others
 		pay(p.messages, p.unpaid.messages)
 		pay(p.bytes, p.unpaid.bytes)
-		if p.stored != nil && (c.vhost.full(p.stored) || c.vhost.stored.bytes.Add(p.unpaid.bytes) >= p.stored.rate) {
-			wait = forever
-			p.heldBy.Store(p.stored)
+		if p.stored != nil {
+			c.payStored(p.unpaid.bytes)
 		}
 		if wait < forever && c.IndexFull() {
 			wait = forever
@@ -210,7 +213,7 @@ func (c *Connection) StillHeld() bool {
 	if l != nil && l.name == access.MaxObjectMemory {
 		return c.host.CheckIndex()
 	}
-	return c.RateLimited() && (l == c.pace.stored && c.vhost.full(l) || slices.Contains(c.pace.messages, l) || slices.Contains(c.pace.bytes, l))
+	return c.RateLimited() && (slices.Contains(c.pace.messages, l) || slices.Contains(c.pace.bytes, l))
 }
 
 // HeldBack records that the connection is paused until the given time, in ms.

@@ -1,27 +1,90 @@
 package broker
 
-import "sync/atomic"
+import (
+	"math"
+	"slices"
+	"sync/atomic"
+)
 
-// storedLook is how often the bytes in a virtual host's queues are counted at most, in ms: with 100,000 queues it takes some ms.
-const storedLook = 1000
+// The limit max-stored-bytes stops publishes, and nothing else: acks and commits are what frees it. A connection that has published at
+// the limit therefore waits before its next publish, not after its last. Package frontend keeps reading it meanwhile.
+const (
+	// recountEvery is the shortest time between two counts of a virtual host's bytes, in ms. With 100,000 queues a count takes some ms.
+	recountEvery = 1000
+	// storedPortion is how many bytes a connection may publish between two checks of the limit.
+	storedPortion = 64 << 10
+	// workerHeadroom is how far a connection with unacked deliveries may grow a full virtual host. A worker acks a job only after it
+	// has published the result.
+	workerHeadroom = 1 << 20
+	// heldHeadroom is how many bytes of prepared transactions do not count for a connection that sends transactional messages. It may
+	// have to publish several before it can commit any.
+	heldHeadroom = 64 << 20
+)
 
-// stored is how much a virtual host's queues hold. It is counted by connections that publish there, and only where there is a limit
-// of it. Safe for concurrent use.
+// stored counts the bytes in a virtual host's queues. Publishing connections update it, and only under a limit. Safe for concurrent use.
 type stored struct {
-	looked atomic.Int64 // when it was counted, in ms
-	bytes  atomic.Int64 // then, and what was published since
+	countedAt atomic.Int64 // in ms
+	bytes     atomic.Int64 // the last count, plus the publishes since
+	held      atomic.Int64 // the part of the last count that prepared transactions hold
 }
 
-// full reports whether the queues of the virtual host hold as much as a limit allows.
-func (vh *VHost) full(limit *rateLimit) bool {
+// storedBytes estimates the size of the bodies in all queues.
+func (vh *VHost) storedBytes() int64 {
 	s, now := &vh.stored, vh.broker.Now()
-	if last := s.looked.Load(); now-last >= storedLook && s.looked.CompareAndSwap(last, now) {
-		sum := int64(0)
+	if last := s.countedAt.Load(); now-last >= recountEvery && s.countedAt.CompareAndSwap(last, now) {
+		var sum, held int64
 		for q := range vh.QueuesInTurn {
 			all, _ := q.Bytes()
-			sum += all
+			if sum += all; vh.IsBranchQueue(q) {
+				held = all
+			}
 		}
 		s.bytes.Store(sum)
+		s.held.Store(held)
 	}
-	return s.bytes.Load() >= limit.rate
+	return s.bytes.Load()
+}
+
+// payStored counts published bytes against max-stored-bytes.
+func (c *Connection) payStored(bytes int64) {
+	p := &c.pace
+	c.vhost.storedBytes()
+	if total := c.vhost.stored.bytes.Add(bytes); total >= p.stored.rate && p.ceiling == 0 {
+		p.ceiling = total + workerHeadroom
+	}
+}
+
+// StorageFull reports whether the connection's next publish must wait for max-stored-bytes. The decision of a transaction never waits.
+// Only the connection's reader may call it, with no lock held.
+func (c *Connection) StorageFull() bool { return c.pace.ceiling != 0 && c.checkStored() }
+
+func (c *Connection) checkStored() (full bool) {
+	p, bytes := &c.pace, c.vhost.storedBytes()
+	if c.RateLimited(); p.stored == nil || bytes < p.stored.rate {
+		p.ceiling = 0
+		return false
+	}
+	if bytes < p.ceiling && c.HasUnacked() {
+		return false
+	}
+	if c.reader != nil && c.transactional != nil && bytes-min(c.vhost.stored.held.Load(), heldHeadroom) < p.stored.rate {
+		return false
+	}
+	p.heldBy.Store(p.stored)
+	return true
+}
+
+// StorageRoom estimates how many bytes the virtual host can take before it reaches max-stored-bytes. The caller is as for StorageFull.
+func (c *Connection) StorageRoom() int64 {
+	if c.pace.stored == nil {
+		return math.MaxInt64
+	}
+	return c.pace.stored.rate - c.vhost.storedBytes()
+}
+
+// HasUnacked reports whether the client has deliveries to settle. The caller must hold no lock.
+func (c *Connection) HasUnacked() bool {
+	c.vhost.Queues.Lock()
+	defer c.vhost.Queues.Unlock()
+	return slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 })
 }

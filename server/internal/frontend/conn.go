@@ -74,15 +74,17 @@ type Conn struct {
 
 // reading holds the reader's state that an idle connection does not need.
 type reading struct {
-	arrival    *Arrival  // nil unless another Conn or another node has a part in the handshake
-	successor  Handler   // see HandOver
-	deadline   time.Time // the read deadline that applies unless the reader is woken
-	stalledAt  uint64    // input offset of the incomplete frame at the last stall check, or 0
-	source     string    // [Origin.Source]
-	loggedRate string    // the rate limit that was logged last
-	limited    bool      // a rate limit applies, as of the last read
-	throttled  bool      // the last read was throttled
-	waited     bool      // the reader has waited since the last stall check
+	arrival    *Arrival    // nil unless another Conn or another node has a part in the handshake
+	successor  Handler     // see HandOver
+	deadline   time.Time   // the read deadline that applies unless the reader is woken
+	stalledAt  uint64      // input offset of the incomplete frame at the last stall check, or 0
+	source     string      // [Origin.Source]
+	loggedRate string      // the rate limit that was logged last
+	limited    bool        // a rate limit applies, as of the last read
+	polling    atomic.Bool // PollStorage has set a timer, which clears this
+	postponed  *postponed  // nil unless frames wait for max-stored-bytes
+	throttled  bool        // the last read was throttled
+	waited     bool        // the reader has waited since the last stall check
 
 	// The current read of the socket.
 	receive func(fd uintptr) bool // created once, because each method value is an allocation

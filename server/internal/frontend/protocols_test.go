@@ -47,6 +47,7 @@ func TestEveryProtocol(t *testing.T) {
 		{"stalled consumer", server.Config{StallTimeout: stallTimeout}, stalledConsumer},
 		{"slow consumer", server.Config{MQTT: server.MQTTConfig{Prefetch: 2000}}, slowConsumer},
 		{"rate limit", server.Config{}, rateLimit},
+		{"storage limit", server.Config{}, storageLimit},
 		{"disk alarm", server.Config{MQTT: server.MQTTConfig{Prefetch: 1}}, diskAlarm},
 		{"full log", server.Config{}, fullLog},
 		{"tracing", server.Config{}, tracing},
@@ -141,6 +142,22 @@ func rateLimit(t *testing.T, f *fixture) {
 	}
 	consumer.receive(bodies...)
 	f.awaitQueue(0)
+}
+
+// At max-stored-bytes publishes wait, and all arrive in order once a consumer makes room.
+func storageLimit(t *testing.T, f *fixture) {
+	f.api("PUT", "vhost-limits/%2F/max-stored-bytes", object{"value": 1000}, nil)
+	consumer, publisher := f.subscribe(), f.connect("publisher")
+	large := strings.Repeat("m", 2000)
+	publisher.publish(large)
+	publisher.awaitBlock()
+	publisher.send("first", "second")
+	f.awaitConnections("flow", "running")
+	if publisher.allConfirmed() {
+		t.Error("a full virtual host confirmed a message")
+	}
+	consumer.receive(large, "first", "second")
+	publisher.awaitConfirms()
 }
 
 // While free disk space is below the limit, publishers are blocked and consumers go on.

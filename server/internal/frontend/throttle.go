@@ -57,15 +57,21 @@ func (c *Conn) KeepRate(flush func() error) error {
 	}
 	err := flush()
 	for until := time.Now().Add(wait); err == nil && wait > 0 && c.Client.StillHeld(); wait = time.Until(until) {
-		now, step := c.Config.Broker.Now(), min(wait, RetryInterval)
-		c.Client.HeldBack(now + step.Milliseconds())
-		if limit := c.Client.HeldBackBy(now); limit != c.loggedRate { // once, not for each message
-			c.loggedRate = limit
-			c.Logger().Info("connection throttled: it exceeds a publishing limit", "limit", limit)
-		}
+		step := min(wait, RetryInterval)
+		c.noteHeldBack(step)
 		err = c.Wait(nil, step)
 	}
 	return err
+}
+
+// noteHeldBack shows operators that a limit delays the connection for d.
+func (c *Conn) noteHeldBack(d time.Duration) {
+	now := c.Config.Broker.Now()
+	c.Client.HeldBack(now + d.Milliseconds())
+	if limit := c.Client.HeldBackBy(now); limit != c.loggedRate { // once, not for each message
+		c.loggedRate = limit
+		c.Logger().Info("connection throttled: it exceeds a publishing limit", "limit", limit)
+	}
 }
 
 // KeepRateToEnd is KeepRate for a protocol that loses no message which it has read. A client that has hung up is read to the end at the

@@ -116,9 +116,18 @@ func (c *conn) read() error {
 func (c *conn) readOnce() error {
 	err := c.in.Fill(c.Conn)
 	if errors.Is(err, frontend.ErrWoken) {
-		return c.checkStalls()
+		if err := c.checkStalls(); err != nil || c.PostponedBytes() == 0 {
+			return err
+		}
+		c.now = c.Config.Now()
+		return c.handleInput()
 	}
 	if err != nil {
+		if c.EndInput() {
+			if err := c.handleInput(); err != nil {
+				return err
+			}
+		}
 		c.readFailed = true
 		return err
 	}
@@ -136,7 +145,13 @@ func (c *conn) readOnce() error {
 // handleInput handles the frames that have been read.
 func (c *conn) handleInput() error {
 	for {
-		a, n, err := c.assembler.Next(c.in.Unread())
+		in, err := &c.in, error(nil)
+		if c.state == running && c.Postponing() {
+			if in, err = c.NextInput(in, c, c.flush); err != nil {
+				return err
+			}
+		}
+		a, n, err := c.assembler.Next(in.Unread())
 		if err != nil {
 			return &closeError{code: wire.CloseFramingError, text: err.Error(), final: true}
 		}
@@ -144,7 +159,7 @@ func (c *conn) handleInput() error {
 			c.in.Expect(uint64(wire.FrameSize(c.in.Unread())))
 			return nil
 		}
-		if c.in.Advance(n); a != nil {
+		if in.Advance(n); a != nil {
 			err = c.assembly(a)
 		} else {
 			c.checked = false
@@ -237,7 +252,7 @@ func (c *conn) finishInput() error {
 	if pending+len(c.in.Unread()) > 0 {
 		c.ExpectMore()
 	}
-	c.Recount(&c.in, c.held+max(pending-c.reserved, 0))
+	c.Recount(&c.in, c.held+c.PostponedBytes()+max(pending-c.reserved, 0))
 	return c.out.AwaitDrain(c.Conn)
 }
 

@@ -30,7 +30,7 @@ func (s *session) publish(t *wire.MessageTransfer, a *wire.Assembly) error {
 		p.accepts = p.accepts.Add(p.next)
 	}
 	c.mustPay = c.Spend(len(a.Body)) || c.mustPay
-	c.mustBlock = c.mustBlock || c.Config.Alarms.Active() != 0 // this message is taken, and later ones wait
+	c.mustBlock = c.mustBlock || c.Config.Alarms.Active() != 0 && !c.ready.Decides() // this message is taken, and later ones wait
 	return nil
 }
 

@@ -224,10 +224,10 @@ func (ch *channel) contentFrame(f amqp.Frame) error {
 	if err == nil && ch.content.reserved > 0 && !ch.closing { // the reservation covers the copy in the batch too
 		err = ch.conn.flushStaged()
 	}
-	ch.endContent()
-	if ch.conn.Config.Alarms.Active() != 0 {
-		ch.conn.mustBlock = true // CONN-20: this message is accepted, later ones wait
+	if ch.conn.Config.Alarms.Active() != 0 && !decides(&ch.content.method) {
+		ch.conn.mustBlock = true // CONN-20: this message is accepted, later ones wait. Decisions may be what ends the alarm
 	}
+	ch.endContent()
 	if err == nil && (ch.conn.Client.Full() || ch.conn.returned > frontend.MaxReplyBytes) {
 		err = ch.conn.flushStaged()
 		if ch.conn.returned > frontend.MaxReplyBytes { // limit the returns that wait for a sync

@@ -132,7 +132,7 @@ const (
 // read reads and handles frames, in any state, until the connection ends.
 func (c *conn) read() error {
 	for {
-		err := c.in.Fill(&c.Conn)
+		err, polled := c.in.Fill(&c.Conn), false
 		switch {
 		case err == nil:
 			c.now = c.Config.Now()
@@ -145,10 +145,16 @@ func (c *conn) read() error {
 			}
 			err = c.handleInput()
 		case errors.Is(err, frontend.ErrWoken):
-			err = c.afterFrame(c.handleRequests())
+			if err = c.afterFrame(c.handleRequests()); err == nil && c.PostponedBytes() > 0 {
+				c.now = c.Config.Now()
+				err = c.handleInput()
+				polled = true
+			}
 		default:
 			if forced, ok := errors.AsType[*amqp.Error](err); ok {
 				err = c.closeConnection(forced)
+			} else if c.EndInput() {
+				err = cmp.Or(c.handleInput(), err)
 			}
 		}
 		if c.releaseNotices(); err == nil && c.state == running {
@@ -157,7 +163,9 @@ func (c *conn) read() error {
 		if err != nil {
 			return err
 		}
-		c.extendDeadline()
+		if !polled || c.deadline.IsZero() { // a poll of the storage limit is no sign of life
+			c.extendDeadline()
+		}
 	}
 }
 
@@ -195,12 +203,18 @@ func (c *conn) handleInput() error {
 		if c.framingLost {
 			return c.discardUntilCloseOk()
 		}
-		f, n, err := amqp.ParseFrame(c.in.Unread(), c.frameMax)
+		in, err := &c.in, error(nil)
+		if c.state == running && c.Postponing() {
+			if in, err = c.NextInput(in, c, c.flushStaged); err != nil {
+				return c.fail(err)
+			}
+		}
+		f, n, err := amqp.ParseFrame(in.Unread(), c.frameMax)
 		if err == nil && n == 0 {
 			break
 		}
 		if err == nil {
-			c.in.Advance(n)
+			in.Advance(n)
 			err = c.frame(f)
 		} else {
 			c.framingLost = true
@@ -236,7 +250,7 @@ func (c *conn) handleInput() error {
 	}
 	c.in.Expect(amqp.FrameSize(c.in.Unread()))
 	if c.state == running {
-		c.Recount(&c.in, c.heldMemory)
+		c.Recount(&c.in, c.heldMemory+c.PostponedBytes())
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ const alarmTolerance = 32 << 20
 // countPublisher counts a link on which the client sends, as it begins (1) or ends (-1).
 func (s *session) countPublisher(p *publisher, change int) {
 	c, wasClosed := s.conn, s.windowClosed()
-	if p.target == nil {
+	if !p.stores() {
 		s.controls += change
 	} else {
 		s.publishers += change
@@ -58,13 +58,18 @@ func (c *conn) checkAlarms() error {
 // Blocked implements [frontend.Handler].
 func (c *conn) Blocked(alarm.Set) {
 	c.inAlarm = 0
+	c.renewCredit()
+}
+
+// renewCredit tells all publishers their current window and credit.
+func (c *conn) renewCredit() {
 	for _, s := range c.mu.sessions {
 		if s.publishers == 0 || s.ended {
 			continue
 		}
 		s.sendFlow(wire.Flow{})
 		for _, l := range s.links {
-			if !l.stopped.Load() && l.publisher != nil && l.publisher.target != nil {
+			if !l.stopped.Load() && l.publisher != nil && l.publisher.stores() {
 				l.grantCredit()
 			}
 		}

@@ -52,6 +52,9 @@ type conn struct {
 	held       int        // bytes in incomplete messages and open transactions
 	inAlarm    int        // bytes published since an alarm began
 
+	storageFull bool // max-stored-bytes withholds the publishers' credit
+	overLimit   int  // bytes published since
+
 	// The reader's scratch.
 	inbound     message.AMQP1
 	transfer    wire.Transfer
@@ -178,6 +181,9 @@ func (c *conn) finishInput() error {
 		return err
 	}
 	if err := c.checkAlarms(); err != nil {
+		return err
+	}
+	if err := c.checkStorage(); err != nil {
 		return err
 	}
 	if err := c.out.AwaitDrain(c.Conn); err != nil {

@@ -43,7 +43,10 @@ func (l *link) receive(payload []byte) error {
 		return l.manage(&c.sections)
 	case c.Facts().Blocked.Load():
 		c.inAlarm += len(payload)
+	case c.storageFull && p.stores():
+		c.overLimit += len(payload)
 	}
+	p.size = max(len(payload), p.size-p.size/8)
 	return l.publish(tx, len(payload))
 }
 

@@ -17,7 +17,9 @@ type publisher struct {
 	second      bool         // the client settles before the server does (A1-XFER-11)
 	unconfirmed atomic.Int32
 
-	credit uint32 // messages that the client may still send. During an alarm it is told 0
+	credit  uint32 // messages that the client may still send. During an alarm it is told 0
+	renewAt uint32 // the credit at which it is renewed
+	size    int    // of its larger recent messages
 
 	// The delivery that is being received.
 	delivery delivery
@@ -43,7 +45,7 @@ func (l *link) openPublisher(a, answer *wire.Attach) (err error) {
 	if a.Target == nil {
 		return wire.Errorf(wire.InvalidField, "a sender's attach must have a target")
 	}
-	p := &publisher{coordinator: a.Target.Coordinator, second: a.ReceiverSettleMode == wire.Second}
+	p := &publisher{size: assumedSize, coordinator: a.Target.Coordinator, second: a.ReceiverSettleMode == wire.Second}
 	switch {
 	case p.coordinator:
 		answer.Target, err = openCoordinator(a.Target)
@@ -83,20 +85,26 @@ func (l *link) fullCredit() uint32 {
 	if l.publisher.target == nil {
 		return controlCredit
 	}
-	return l.session.conn.cfg.LinkCredit
+	return l.creditForRoom(l.session.conn.cfg.LinkCredit)
 }
 
-// blocked reports whether an alarm withholds the publisher's credit.
+// stores reports whether the link's messages take space. Requests and decisions do not, and may free some.
+func (p *publisher) stores() bool { return p.target != nil && !p.target.Decides() }
+
+// blocked reports whether an alarm or max-stored-bytes withholds the publisher's credit.
 func (l *link) blocked() bool {
-	return l.publisher.target != nil && l.session.conn.Facts().Blocked.Load()
+	c := l.session.conn
+	return (c.storageFull || c.Facts().Blocked.Load()) && l.publisher.stores()
 }
 
-// grantCredit renews the publisher's credit, or withdraws it during an alarm.
+// grantCredit renews the publisher's credit, or withdraws it while the link is blocked.
 func (l *link) grantCredit() {
 	var credit uint32
 	if !l.blocked() {
 		credit = l.fullCredit()
-		l.publisher.credit = credit
+		p := l.publisher
+		p.credit = max(p.credit, credit) // messages may be on their way under a larger grant
+		p.renewAt = p.credit - (credit+1)/2
 	}
 	count := l.count.Load()
 	l.limit.Store(count + credit)
@@ -146,7 +154,7 @@ func (s *session) transfer(t *wire.Transfer, payload []byte) error {
 		return err
 	}
 	l.count.Add(1)
-	if p.credit--; p.credit <= l.fullCredit()/2 && !l.blocked() {
+	if p.credit--; p.credit <= p.renewAt && !l.blocked() {
 		l.grantCredit()
 	}
 	return nil

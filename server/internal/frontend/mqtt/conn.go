@@ -38,7 +38,7 @@ type conn struct {
 	lastInput      int64         // time of the latest input, in ms
 	named          *topicAliases // topic aliases that we assigned; nil if the client accepts none; owned by the writer
 	aliases        []string      // topic aliases that the client assigned
-	deferred       []byte        // publishes that wait for an alarm to clear
+	deferred       []byte        // publishes that wait for an alarm to clear, or for max-stored-bytes
 	published      *published
 	consumer       *queue.Consumer   // consumes from the session's queue
 	members        []*queue.Consumer // consumers of shared subscriptions, and of an imported session's second queue
@@ -168,20 +168,22 @@ func (c *conn) handleReadError(err error) error {
 		if c.CheckInput(len(c.in.kept)).Stalled {
 			return mqtt.Errorf(mqtt.QuotaExceeded, "timed out after %v waiting for the rest of a packet", c.Config.StallTimeout)
 		}
+		if len(c.deferred) > 0 {
+			return c.publishDeferred(false)
+		}
 		return nil
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		if c.Config.Alarms.Active() == 0 {
+			_ = c.finishDeferred() // err ends the connection in any case
+		}
 		return err
 	}
 	if c.Client == nil {
 		return fmt.Errorf("timed out waiting for CONNECT: %w", err)
 	}
 	if len(c.deferred) > 0 {
-		if c.Config.Alarms.Active() == 0 {
-			return c.publishDeferred()
-		}
-		c.SetReadDeadline(time.Now().Add(pollInterval))
-		return nil
+		return c.publishDeferred(false)
 	}
 	idle := time.Duration(c.server.broker.Now()-c.lastInput) * time.Millisecond
 	if c.keepAlive > 0 && idle >= c.keepAlive {
@@ -249,7 +251,7 @@ func (c *conn) packet(p mqtt.Packet, wire []byte) error {
 	}
 	switch p.Type {
 	case mqtt.PUBLISH:
-		if len(c.deferred) > 0 || c.Config.Alarms.Active() != 0 {
+		if len(c.deferred) > 0 || c.mustDefer() {
 			return c.deferPublish(wire)
 		}
 		return c.publish(p)
@@ -288,7 +290,7 @@ func (c *conn) disconnect(p mqtt.Packet) error {
 	if err != nil {
 		return err
 	}
-	if err := c.awaitAlarms(); err != nil { // earlier publishes still take effect
+	if err := c.finishDeferred(); err != nil { // earlier publishes still take effect
 		return err
 	}
 	if expiry, ok := d.Properties.Number(mqtt.SessionExpiry); ok {

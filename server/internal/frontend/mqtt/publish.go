@@ -4,7 +4,6 @@ import (
 	"errors"
 	"hash/fnv"
 	"slices"
-	"time"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/message"
@@ -422,59 +421,6 @@ func originOf(id string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(id))
 	return max(h.Sum64(), 1)
-}
-
-// During a memory or disk alarm, publishes are deferred but later packets are still handled: acks free up space, and a
-// client whose pings go unanswered would reconnect.
-
-// maxDeferred is how many bytes of publishes may be deferred before reading stops.
-const maxDeferred = 64 << 10
-
-// deferPublish keeps a publish for later; wire is the whole packet.
-func (c *conn) deferPublish(wire []byte) error {
-	if len(c.deferred) == 0 {
-		c.SetBlocked(c.Config.Alarms.Active())
-	}
-	c.deferred = append(c.deferred, wire...)
-	if len(c.deferred) > maxDeferred || len(c.deferred) > countStep && !c.Client.HasSpareMemory() {
-		return c.awaitAlarms()
-	}
-	c.SetReadDeadline(time.Now().Add(pollInterval))
-	return nil
-}
-
-// awaitAlarms blocks until the alarms clear, then handles the deferred publishes.
-func (c *conn) awaitAlarms() error {
-	if len(c.deferred) == 0 {
-		return nil
-	}
-	if err := c.flush(); err != nil {
-		return err
-	}
-	if err := c.AwaitAlarms(); err != nil {
-		return err
-	}
-	return c.publishDeferred()
-}
-
-// publishDeferred publishes the deferred packets. The caller has seen the alarms end.
-func (c *conn) publishDeferred() error {
-	rest := c.deferred
-	c.deferred = nil
-	c.SetBlocked(0)
-	c.lastInput = c.server.broker.Now()
-	for len(rest) > 0 {
-		p, n, err := mqtt.ParsePacket(rest, c.version, c.server.cfg.MaxPacket)
-		if err == nil {
-			err = c.publish(p)
-		}
-		if err != nil {
-			return err
-		}
-		rest = rest[n:]
-	}
-	c.SetReadDeadline(c.nextCheck())
-	return c.flush()
 }
 
 // keepToRate waits for the rate limits. An interrupt or a failed flush shows again at the next read or flush.

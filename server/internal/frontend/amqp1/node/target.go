@@ -27,6 +27,11 @@ type Target struct {
 	foundAt uint64 // 1 + the topology's generation when its queue was last found
 }
 
+// Decides reports whether the link carries only the decisions of transactional messages.
+func (t *Target) Decides() bool {
+	return !t.Anonymous && t.address.exchange == router.TransactionExchange
+}
+
 // Route says how to publish a message.
 type Route struct {
 	Keys   amqp.Keys // valid until the next call of [Target.Route]
