@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -38,13 +39,16 @@ type delivery struct {
 	unrouted  bool // messages that reach no queue are no failure
 	asJSON    bool
 	total     int64 // messages that will be sent; 0: not known
+
+	host        *string     // the virtual host of the messages, once one has been read
+	checkedUpTo segment.LSN // the last record of the rehearsal; the log may have grown since
 }
 
 // deliveryFlags gives a command the flags that say where messages go; the one for the broker has a name of its own.
 func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	d := &delivery{command: c}
 	f := c.Flags()
-	f.StringVar(&d.url, broker, localBroker, "send messages to this broker: amqp://user:password@host:port/vhost, or amqps:// for TLS")
+	f.StringVar(&d.url, broker, localBroker, "send messages to this broker: amqp://user:password@host:port/vhost, or amqps:// for TLS; without a vhost, messages stay in their own")
 	tlsFlags(c, &d.trust)
 	f.BoolVar(&d.published, "as-published", false, "send each message to its original exchange, with its original routing key")
 	f.BoolVar(&d.config.Route.Queues, "to-queues", false, "send each message directly to the queues that it was routed to")
@@ -148,14 +152,17 @@ func (d *delivery) run(ctx context.Context, what string) error {
 		return err
 	}
 	looked := false
-	err = d.source.each(ctx, func(m *archive.Message) error {
+	err = d.each(ctx, func(m *archive.Message) error {
+		if m.LSN > d.checkedUpTo {
+			return nil
+		}
+		if err := d.takeHost(m.VHost); err != nil {
+			return err
+		}
 		if !looked {
 			looked, unbound = true, d.source.unbound()
 		}
-		if d.archive != nil && d.archive.present > 1 { // each goes where it would alone
-			d.throughQueues(&d.archive.head)
-			sender.ToQueues(d.config.Route.Queues)
-		}
+		sender.ToQueues(d.config.Route.Queues)
 		return sender.Send(ctx, m)
 	})
 	result, finished := sender.Finish(ctx)

@@ -15,8 +15,9 @@ func importCommand() *cobra.Command {
 		Use:   "import FILE",
 		Short: "publish the messages of an archive",
 		Long: `Publish the messages of an archive from 'millrace log export' to Millrace or RabbitMQ, at full speed and with
-confirms. They are sent unchanged and in order to the virtual host in --url, and their TTL starts again. FILE can be
-- for standard input, or several archives joined with cat.
+confirms. They are sent unchanged and in order to their own virtual host, unless --url names another. Their TTL starts
+again. FILE can be - for standard input, or several archives joined with cat. All of it is checked before the first
+message is sent.
 
 An archive made with --held goes directly to the queues of the same names. Any other archive is published to the
 original exchanges with the original routing keys. The --to flags choose another target.
@@ -49,7 +50,10 @@ The exit code is 1 if any message was unroutable.`,
 		}
 		d.throughQueues(&s.head)
 		d.archive = s
-		d.source = oneHost{s}
+		d.source = s
+		if err := d.rehearse(c.Context(), func(*archive.Message) {}); err != nil {
+			return err
+		}
 		return d.run(c.Context(), "import")
 	}
 	return c

@@ -13,7 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/tools/command"
 	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/selection"
-	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
 // replay is what the flags of 'millrace replay' say.
@@ -29,6 +28,7 @@ type replay struct {
 	flatOut   bool
 	noHeaders bool
 	dryRun    bool
+	yes       bool
 }
 
 // ReplayCommand is 'millrace replay'.
@@ -40,6 +40,9 @@ func ReplayCommand() *cobra.Command {
 		Long: `Publish past messages again, with confirms, to Millrace or RabbitMQ. The source is a data folder (--data; its broker
 can be running), an archive (--archive), or a queue on a running broker (--from-url and --from-queue). Messages go to
 their original exchanges, to another exchange (--to-exchange), or directly to a queue (--to-queue).
+
+Messages stay in their virtual host unless --to-url names another; %2F names /. All are checked before the first is
+sent. At a terminal, the command then shows how many each queue will receive, and asks, unless you add --yes.
 
 Messages are sent at their original pace. --speed 10x is ten times faster, --rate sets a fixed publish rate, and
 --flat-out sends at full speed. Copies from a queue have no timestamps and are sent at full speed. After a stall of
@@ -74,6 +77,7 @@ towards a quorum queue's delivery limit. That needs --force, even with --dry-run
 	f.BoolVar(&r.flatOut, "flat-out", false, "send at full speed")
 	f.BoolVar(&r.noHeaders, "no-headers", false, "do not add the headers x-millrace-lsn and x-millrace-time")
 	f.BoolVar(&r.dryRun, "dry-run", false, "send nothing; show what would be sent, by exchange and queue")
+	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation at a terminal")
 	f.StringVar(&r.delivery.config.Progress, "progress-file", "", "save the progress in this `file`, so that the same command can resume")
 	f.BoolVar(&r.archive.damaged, "skip-damaged", false, "skip damaged parts of the archive")
 	r.asked = selectionFlags(c)
@@ -197,25 +201,62 @@ func (r *replay) run(c *cobra.Command) error {
 			return err
 		}
 		defer r.broker.conn.HangUp()
-	}
-	plan := newPlan(&d.config)
-	once := d.source == source(&r.broker) || r.archive.path == "-" // it cannot be read twice
-	if r.dryRun || !once && terminal.Of(c.ErrOrStderr()).IsTerminal() {
-		r.log.shown = "count"
-		if err := d.source.each(ctx, func(m *archive.Message) error {
-			if r.archive.present > 1 {
-				d.throughQueues(&r.archive.head)
-			}
-			return plan.add(m)
-		}); err != nil {
-			return errors.Join(err, d.source.finish())
+		if err := d.takeHost(r.broker.address.VHost); err != nil {
+			return err
 		}
-		r.log.shown = ""
-		d.total = int64(plan.totals.Messages)
+		if !r.dryRun {
+			d.source = &spooledSource{source: d.source}
+		}
 	}
-	if r.dryRun {
-		return errors.Join(plan.tell(c.OutOrStdout(), d), d.source.finish())
+	if hosts := r.asked.VHosts; len(hosts) == 1 && !namesHost(d.url) { // also if no message matches
+		d.config.Address.VHost = hosts[0]
 	}
-	d.source = oneHost{d.source}
+	if r.log.shown = "check"; r.dryRun {
+		return r.showPlan(c)
+	}
+	if err := r.prepare(c); err != nil {
+		return err
+	}
+	r.log.shown = ""
 	return d.run(ctx, "replay")
+}
+
+// showPlan is the dry run. It does not connect to the destination.
+func (r *replay) showPlan(c *cobra.Command) error {
+	d := r.delivery
+	plan, refusal := newPlan(&d.config), error(nil)
+	err := d.each(c.Context(), func(m *archive.Message) error {
+		if refusal == nil {
+			refusal = d.takeHost(m.VHost)
+		}
+		return plan.add(m)
+	})
+	if err == nil {
+		err = plan.tell(c.OutOrStdout(), d)
+	}
+	if refusal != nil {
+		tell(c, "this replay would be refused: %v", refusal)
+	}
+	return errors.Join(err, d.source.finish())
+}
+
+// prepare checks all messages, and asks for confirmation at a terminal.
+func (r *replay) prepare(c *cobra.Command) error {
+	d, ctx := r.delivery, c.Context()
+	if r.yes || d.asJSON || !interactive(c) {
+		return d.rehearse(ctx, func(*archive.Message) {})
+	}
+	f := &forecast{delivery: d, messages: map[string]int{}}
+	if d.source == source(&r.log) {
+		if err := f.loadTopology(ctx, r.log.data); err != nil {
+			return err
+		}
+	}
+	if err := d.rehearse(ctx, f.add); err != nil {
+		return err
+	}
+	if r.log.p != nil {
+		r.log.p.progress.Close()
+	}
+	return f.confirm(c)
 }

@@ -2,7 +2,6 @@ package tools
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,20 +82,4 @@ func remaining(s selection.Selection, to segment.LSN, messages uint64) (rest sel
 		s.Limit -= messages
 	}
 	return s, false
-}
-
-// oneHost is a source whose messages are all of one virtual host; a second one is an error, for they would be mixed.
-type oneHost struct{ source }
-
-func (o oneHost) each(ctx context.Context, fn func(*archive.Message) error) error {
-	first, known := "", false
-	return o.source.each(ctx, func(m *archive.Message) error {
-		if !known {
-			first, known = m.VHost, true
-		}
-		if m.VHost != first {
-			return fmt.Errorf("messages belong to several virtual hosts (%q, %q, …): choose one with --vhost", first, m.VHost)
-		}
-		return fn(m)
-	})
 }

@@ -45,22 +45,13 @@ type archiveSource struct {
 }
 
 // open reads the archive's head.
-func (s *archiveSource) open() error {
-	var in io.Reader = &patientReader{ctx: s.command.Context(), from: s.command.InOrStdin()}
-	if s.path != "-" {
-		if s.file != nil {
-			_ = s.file.Close() // it was only read
-		}
-		var err error
-		if s.file, err = os.Open(s.path); err != nil {
+func (s *archiveSource) open() (err error) {
+	if s.file == nil {
+		if s.file, err = openSeekable(s.command, s.path); err != nil {
 			return err
 		}
-		in = s.file
-	} else if s.reader != nil {
-		return errors.New("standard input can be read only once")
 	}
-	var err error
-	if s.reader, err = archive.NewReader(in); err != nil {
+	if s.reader, err = archive.NewReader(fromStart(s.file)); err != nil {
 		return fmt.Errorf("%s: %w", s.path, err)
 	}
 	s.head, s.present, s.opened = s.reader.Head(), 1, true

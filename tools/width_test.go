@@ -8,8 +8,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/tools"
 	"github.com/millrace-mq/millrace/tools/command"
@@ -19,35 +18,10 @@ import (
 func onTerminal(t *testing.T, args ...string) string {
 	t.Helper()
 	t.Setenv("NO_COLOR", "1")
-	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer master.Close()
-	fd := int(master.Fd())
-	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	if err == nil {
-		err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0)
-	}
-	if err == nil {
-		err = unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: 80})
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	screen, err := os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	shown := make(chan string)
-	go func() {
-		text, _ := io.ReadAll(master) // ends with an error when the terminal is closed
-		shown <- string(text)
-	}()
 	root := command.Root("test", tools.LogCommand(tools.Offline{}), tools.ReplayCommand(), tools.RestoreCommand(), tools.BackupCommand(tools.Offline{}))
-	command.Run(t.Context(), root, command.Streams{Out: screen, Err: io.Discard}, args)
-	screen.Close()
-	return strings.ReplaceAll(<-shown, "\r\n", "\n")
+	return brokertest.OnTerminal(t, "", func(screen *os.File) {
+		command.Run(t.Context(), root, command.Streams{Out: screen, Err: io.Discard}, args)
+	})
 }
 
 // On a terminal of 80 columns no line is longer; for a pipe they are as long as they are.

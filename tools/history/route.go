@@ -23,6 +23,15 @@ func (t *Topology) Route(host uint32, exchange, key []byte, header *amqp.Header)
 	return t.route(host, exchange, amqp.MakeKeys(string(exchange), string(key)), header, 0, nil, 0)
 }
 
+// RouteMessage is Route for a whole message, whose body and flags may matter too.
+func (t *Topology) RouteMessage(host uint32, keys amqp.Keys, rawHeader, body []byte, flags segment.Flags) (router.Explanation[*Queue], error) {
+	header, err := amqp.ParseHeader(rawHeader)
+	if err != nil {
+		return router.Explanation[*Queue]{}, err
+	}
+	return t.route(host, keys.Exchange(), keys, &header, flags, body, 0)
+}
+
 // route explains the way from exchange on, which for a forwarded message is not the exchange in its keys.
 func (t *Topology) route(host uint32, exchange []byte, keys amqp.Keys, header *amqp.Header, flags segment.Flags, body []byte, now int64) (router.Explanation[*Queue], error) {
 	v := t.hosts[host]

@@ -77,6 +77,7 @@ type Sender struct {
 	target    *target
 	publisher *client.Publisher
 	schedule  schedule
+	probed    map[probe]bool // see tryOut
 
 	waiting  []sent // for their confirm, in order
 	progress Progress
@@ -171,6 +172,10 @@ func (s *Sender) Send(ctx context.Context, m *archive.Message) error {
 	if err := s.rest(ctx, m.Time); err != nil {
 		return err
 	}
+	return s.prepareAndPublish(ctx, m)
+}
+
+func (s *Sender) prepareAndPublish(ctx context.Context, m *archive.Message) error {
 	header, err := amqp.ParseHeader(m.Header)
 	if err == nil && header.BodySize != uint64(len(m.Body)) {
 		err = fmt.Errorf("the header gives a body size of %d bytes, but the body has %d", header.BodySize, len(m.Body))
@@ -255,7 +260,7 @@ func (s *Sender) publish(ctx context.Context, m *archive.Message, header *amqp.H
 	default:
 		tag, err = s.toExchange(ctx, m, header, p)
 	}
-	if err != nil {
+	if err != nil || s.target.rehearsing {
 		return err
 	}
 	if tag == 0 {
@@ -271,7 +276,7 @@ func (s *Sender) publish(ctx context.Context, m *archive.Message, header *amqp.H
 }
 
 func (s *Sender) toQueue(ctx context.Context, name, key string, header *amqp.Header, p client.Publishing) (_ uint64, err error) {
-	if err := s.target.queue(name); err != nil {
+	if err := s.target.queue(name); err != nil || s.target.rehearsing && s.target.missing[name] {
 		return 0, err
 	}
 	if p.Keys, p.Ticket, err = s.target.keys(name, key, copies(header)); err != nil {
@@ -306,6 +311,9 @@ func (s *Sender) toExchange(ctx context.Context, m *archive.Message, header *amq
 }
 
 func (s *Sender) send(ctx context.Context, p client.Publishing) (uint64, error) {
+	if s.target.rehearsing {
+		return 0, s.tryOut(p)
+	}
 	tag, err := s.publisher.Publish(ctx, p)
 	if err != nil {
 		return 0, s.explain(err)

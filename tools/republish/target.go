@@ -35,11 +35,13 @@ type target struct {
 	conn    *client.Conn
 	known   map[string]bool // exchanges, and queues behind a NUL
 	// Queues that were missing are made as they were declared.
-	declared func(queue string) (archive.Declaration, bool)
-	made     map[string]map[string]bool // such queues, with the bindings that were tried
-	unbound  []Unbound
-	force    bool           // see Config
-	ways     map[string]way // by queue: see wayTo
+	declared   func(queue string) (archive.Declaration, bool)
+	made       map[string]map[string]bool // such queues, with the bindings that were tried
+	unbound    []Unbound
+	missing    map[string]bool // queues that a rehearsal did not find
+	rehearsing bool            // missing queues are not declared yet
+	force      bool            // see Config
+	ways       map[string]way  // by queue: see wayTo
 }
 
 // way is how messages get to one queue and no other.
@@ -53,7 +55,7 @@ type way struct {
 func (w way) temporary() bool { return w.ticket == 0 && w.exchange != "" }
 
 func newTarget(ctx context.Context, a client.Address, config client.Config, declare bool) (*target, error) {
-	t := &target{address: a, config: config, declare: declare, known: map[string]bool{"": true}, ways: map[string]way{}, made: map[string]map[string]bool{}}
+	t := &target{address: a, config: config, declare: declare, known: map[string]bool{"": true}, ways: map[string]way{}, missing: map[string]bool{}, made: map[string]map[string]bool{}}
 	var err error
 	t.conn, err = client.Dial(ctx, a, config)
 	return t, err
@@ -91,13 +93,17 @@ var errNoQueue = errors.New("no queue")
 
 // queue makes sure that a queue is there.
 func (t *target) queue(name string) error {
-	if t.known["\x00"+name] {
+	if t.known["\x00"+name] || t.rehearsing && t.missing[name] {
 		return nil
 	}
 	_, err := t.conn.Ask(&amqp.QueueDeclare{Queue: name, Passive: true}, amqp.QueueDeclareOkID)
 	if client.ClosedWith(err, amqp.NotFound) {
 		if !t.declare {
 			return fmt.Errorf("%w %q in virtual host %q of %s: declare it there, or use --declare", errNoQueue, name, t.address.VHost, t.address.Host)
+		}
+		if t.rehearsing {
+			t.missing[name] = true
+			return nil
 		}
 		err = t.make(name)
 	}

@@ -1,0 +1,90 @@
+package e2e_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+)
+
+// startWithJobs starts a broker whose virtual hosts staging and / have each consumed one message from their queue jobs.
+func startWithJobs(t *testing.T) (b *brokertest.Broker, staging, root *brokertest.Client) {
+	t.Parallel()
+	b = brokertest.Start(t, t.TempDir())
+	b.Operate(t, "vhost", "add", "staging")
+	b.Operate(t, "permission", "set", "guest", "-p", "staging")
+	staging, root = b.As("guest", "guest", "staging").Connect(t), b.Connect(t)
+	for _, c := range []*brokertest.Client{staging, root} {
+		c.ConfirmMode()
+		numbered(c.Chan, "jobs", 1)
+		taken(c.Chan, "jobs")
+	}
+	return b, staging, root
+}
+
+func replayTo(b *brokertest.Broker, url string, flags ...string) []string {
+	return append([]string{"replay", "--flat-out", "--data", b.Dir, "--to-url", url}, flags...)
+}
+
+func TestRefusedReplaySendsNothing(t *testing.T) {
+	b, _, root := startWithJobs(t)
+	refused := func(cause string, args ...string) {
+		t.Helper()
+		brokertest.Run(t, args...).WantRefusal(t, 1, cause)
+		root.WantReady("jobs", 0)
+	}
+	refused("several virtual hosts", replayTo(b, b.URL+"%2F")...)
+	if out := brokertest.Run(t, replayTo(b, b.URL, "--dry-run")...); !strings.Contains(out.Stderr, "would be refused") {
+		t.Errorf("the dry run does not warn: %+v", out)
+	}
+	archive := filepath.Join(t.TempDir(), "archive")
+	b.Operate(t, "log", "export", "-o", archive)
+	refused("several virtual hosts", "log", "import", archive, "--url", b.URL+"%2F")
+
+	root.Must(root.ExchangeDeclare("later", "fanout", true, false, false, false, nil))
+	root.Bind("jobs", "", "later", nil)
+	root.SendConfirmed("later", "", brokertest.Persistent("second"))
+	taken(root.Chan, "jobs")
+	b.Operate(t, "permission", "set", "guest", ".*", "amq.default", ".*")
+	refused("ACCESS_REFUSED", replayTo(b, b.URL, "--vhost", "/")...)
+	root.Must(root.ExchangeDelete("later", false, false))
+	refused(`no exchange "later"`, replayTo(b, b.URL, "--vhost", "/")...)
+}
+
+func TestReplayKeepsTheVirtualHostUnlessAnotherIsNamed(t *testing.T) {
+	b, staging, root := startWithJobs(t)
+	archive := filepath.Join(t.TempDir(), "archive")
+	b.Operate(t, "log", "export", "--vhost", "staging", "-o", archive)
+	for _, args := range [][]string{replayTo(b, b.URL, "--vhost", "staging"), {"log", "import", archive, "--url", b.URL}} {
+		if out := brokertest.Run(t, args...); out.Code != 0 {
+			t.Fatalf("%v: %+v", args, out)
+		}
+	}
+	staging.WantReady("jobs", 2)
+	root.WantReady("jobs", 0)
+	brokertest.Run(t, "log", "import", archive, "--url", b.URL+"%2F")
+	root.WantReady("jobs", 1)
+}
+
+func TestReplayAtATerminalNamesTheQueuesAndAsks(t *testing.T) {
+	b, _, c := startWithJobs(t)
+	c.Bind("jobs", "", "amq.fanout", nil)
+	c.SendConfirmed("amq.fanout", "", brokertest.Persistent("order"))
+	c.Bind(c.Declare("billing", brokertest.QueueSpec{Durable: true}), "", "amq.fanout", nil)
+	for sent, answer := range []string{"n\n", "y\n"} {
+		shown := brokertest.OnTerminal(t, answer, func(terminal *os.File) {
+			replay := exec.Command(brokertest.Binary(t), replayTo(b, b.URL, "--vhost", "/", "--queue", "jobs")...)
+			replay.Stdin, replay.Stdout, replay.Stderr = terminal, terminal, terminal
+			if err := replay.Run(); (err == nil) != (sent == 1) {
+				t.Errorf("after %q: %v", answer, err)
+			}
+		})
+		if !strings.Contains(shown, "1 message to queue billing\n  2 messages to queue jobs\n") {
+			t.Errorf("the terminal shows:\n%s", shown)
+		}
+		c.WantReady("billing", sent)
+	}
+}

@@ -1,0 +1,78 @@
+package tools
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+
+	"github.com/millrace-mq/millrace/tools/archive"
+	"github.com/millrace-mq/millrace/tools/republish"
+)
+
+// namesHost reports whether a broker's URL names a virtual host. A trailing slash does not: "/" is written as %2F.
+func namesHost(brokerURL string) bool {
+	u, err := url.Parse(brokerURL)
+	return err == nil && len(u.Path) > 1
+}
+
+// takeHost notes the virtual host of a message. It is the destination too, unless the user has named one. A second host is an error,
+// because tenants' messages would be mixed.
+func (d *delivery) takeHost(name string) error {
+	switch {
+	case d.host != nil && *d.host != name:
+		return fmt.Errorf("messages belong to several virtual hosts (%q, %q, …): choose one with --vhost", *d.host, name)
+	case d.host != nil || namesHost(d.url):
+	case name == "":
+		return errors.New("the virtual host of these messages is unknown: name the destination's in the URL, with %2F for /")
+	default:
+		d.config.Address.VHost = name
+	}
+	d.host = &name
+	return nil
+}
+
+// each is source.each, with the route set for the archive that a message comes from: each of several joined archives goes where it would
+// go alone.
+func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) error {
+	return d.source.each(ctx, func(m *archive.Message) error {
+		if d.archive != nil {
+			d.throughQueues(&d.archive.head)
+		}
+		return fn(m)
+	})
+}
+
+// rehearse reads all messages and checks them against the destination, so that a refusal comes before the first is sent. It passes each
+// to seen.
+func (d *delivery) rehearse(ctx context.Context, seen func(*archive.Message)) error {
+	var sender *republish.Sender
+	err := d.each(ctx, func(m *archive.Message) (err error) {
+		if err := d.takeHost(m.VHost); err != nil {
+			return err
+		}
+		if sender == nil {
+			config := d.config
+			config.Known = d.source.declaration
+			if sender, err = republish.Open(ctx, config); err != nil {
+				return err
+			}
+		}
+		if !d.config.LeavesOut(m) {
+			d.total++
+		}
+		seen(m)
+		d.checkedUpTo = max(d.checkedUpTo, m.LSN)
+		sender.ToQueues(d.config.Route.Queues)
+		return sender.Rehearse(ctx, m)
+	})
+	if sender != nil {
+		if closed := sender.Close(); err == nil {
+			err = closed
+		}
+	}
+	if err != nil {
+		_ = d.source.finish() // err says more
+	}
+	return err
+}
