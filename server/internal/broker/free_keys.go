@@ -21,9 +21,9 @@ func (c *Connection) freeStagedKeys() {
 	}
 	c.vhost.Queues.Lock()
 	defer c.vhost.Queues.Unlock()
-	for i := len(c.settles) - 1; i >= 0; i-- {
+	for i := len(c.settles) - 1; i >= 0 && !c.settles[i].keysFreed; i-- {
 		s := &c.settles[i]
-		if s.session.tx == nil {
+		if s.keysFreed = true; s.session.tx == nil {
 			s.session.KeysFreedBy(s.tag, s.multiple, s.outcome, c.batch.FreeKey)
 		}
 	}
