@@ -53,6 +53,7 @@ type releasedBroker struct {
 	*brokertest.Broker
 	t                  *testing.T
 	httpAddr, mqttAddr string
+	vhost              string         // of dialAdmin; "" means "/"
 	background         sync.WaitGroup // checks that must finish before the broker stops
 }
 
@@ -191,7 +192,7 @@ func (b *releasedBroker) dialAMQP(login, vhost string) releasedAMQP {
 	return releasedAMQP{ch, b.t, conn}
 }
 
-func (b *releasedBroker) dialAdmin() releasedAMQP { return b.dialAMQP("ann:secret", "") }
+func (b *releasedBroker) dialAdmin() releasedAMQP { return b.dialAMQP("ann:secret", b.vhost) }
 
 // declare declares a durable queue and returns its number of ready messages.
 func (c releasedAMQP) declare(queue string, args amqp.Table) int {

@@ -1,8 +1,11 @@
 package main_test
 
 import (
+	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/diff"
@@ -30,7 +33,137 @@ func TestReleasedFolderFoundsACluster(t *testing.T) {
 	if out := brokertest.RunBinary(t, binary, "cluster", "recover", "--accept-data-loss", "--data", heir.Dir); out.Code != 0 {
 		t.Fatalf("cluster recover: %+v", out)
 	}
-	if got := describeFolder(t, binary, heir.Dir, func(string) bool { return true }); got != string(want) {
+	if got := describeFolder(t, binary, heir.Dir, func(heading string) bool { return strings.Contains(string(want), heading) }); got != string(want) {
 		t.Errorf("the contents differ:\n%s", diff.Diff(name+".txt", want, "the copy", []byte(got)))
+	}
+}
+
+// releasedGroups is the number of raft groups of a released cluster. Group N has the virtual host group-N.
+const releasedGroups = 2
+
+// newReleasedCluster configures three nodes, with the folders in dir unless it is empty.
+func newReleasedCluster(t *testing.T, binary, dir string) *brokertest.Cluster {
+	c := brokertest.NewCluster(t, "--cluster-groups", fmt.Sprint(releasedGroups), "--segment-size", "256KiB", "--retain-time", century,
+		"--cluster-election-timeout", "3s") // an election would close the test's connections
+	for _, n := range c.Nodes {
+		n.Binary = binary
+		if dir != "" {
+			failOn(t, unpack(filepath.Join(dir, n.Name+".tar.gz"), n.Dir))
+		}
+	}
+	return c
+}
+
+// startHosts starts the nodes that are not running, waits until no leader will move, and returns a client for each virtual host.
+func startHosts(t *testing.T, c *brokertest.Cluster) (hosts []*releasedBroker) {
+	for _, n := range c.Nodes {
+		if !n.Running() {
+			n.Launch(t)
+		}
+	}
+	brokertest.EventuallyWithin(t, brokertest.ClusterTimeout, "the preferred leaders", func() bool {
+		hosts = nil
+		for _, g := range c.AwaitGroups(t, releasedGroups) {
+			if g.Preferred != "" && g.Leader != g.Preferred {
+				_ = c.Nodes[0].Request("POST", "/api/cluster/transfer", map[string]any{"group": g.Group, "node": g.Preferred}, nil) // the next round checks
+				return false
+			}
+			n := c.Node(g.Leader)
+			hosts = append(hosts, &releasedBroker{Broker: n.Broker, t: t, httpAddr: n.HTTP, vhost: fmt.Sprint("group-", g.Group)})
+		}
+		return true
+	})
+	return hosts
+}
+
+func describeHosts(hosts []*releasedBroker) string {
+	var text strings.Builder
+	printf := func(format string, args ...any) { fmt.Fprintf(&text, format+"\n", args...) }
+	for _, b := range hosts {
+		for _, section := range workSections {
+			printf("# %s: %s", b.vhost, section.name)
+			section.describe(b, printf)
+		}
+	}
+	return text.String()
+}
+
+// writeReleasedCluster records a cluster that was killed some time after a checkpoint.
+func writeReleasedCluster(t *testing.T, dir, binary string) {
+	failOn(t, os.MkdirAll(dir, 0o755))
+	c := newReleasedCluster(t, binary, "")
+	hosts := startHosts(t, c)
+	failOn(t, c.Nodes[0].Request("PUT", "/api/users/ann", map[string]string{"password": "secret", "tags": "administrator"}, nil))
+	for group, b := range hosts {
+		b.inHost(fmt.Sprintf(`PUT /api/vhosts/HOST {"group":%d}`, group), `PUT /api/permissions/HOST/ann {"configure":".*","write":".*","read":".*"}`)
+		for _, section := range workSections {
+			section.create(b)
+		}
+	}
+	c.Stop(t)
+	for _, b := range startHosts(t, c) {
+		for _, section := range workSections {
+			section.change(b)
+		}
+		b.dialAdmin().store("", "checks", "last") // its confirm commits all earlier records
+	}
+	c.Kill()
+	for _, n := range c.Nodes {
+		failOn(t, pack(n.Dir, filepath.Join(dir, n.Name+".tar.gz")))
+	}
+	failOn(t, os.WriteFile(filepath.Join(dir, "contents.txt"), []byte(describeHosts(startHosts(t, c))), 0o644))
+	c.Kill()
+}
+
+// TestReleasedClusterOpensWhole starts the current code on the folders of each released cluster, one of them without its indexes.
+// It also checks the commands, responses and metrics that only a cluster has.
+func TestReleasedClusterOpensWhole(t *testing.T) {
+	binary := currentBinary(t)
+	if name, released, ok := strings.Cut(*writeReleased, "="); ok {
+		writeReleasedCluster(t, filepath.Join(releasedFolders, name, "cluster"), released)
+	}
+	t.Parallel()
+	dirs, err := filepath.Glob(filepath.Join(releasedFolders, "*", "cluster"))
+	if err != nil || len(dirs) == 0 {
+		t.Fatalf("%d clusters, %v", len(dirs), err)
+	}
+	for _, dir := range dirs {
+		c := newReleasedCluster(t, binary, dir)
+		indexes, _ := filepath.Glob(filepath.Join(c.Nodes[0].Dir, "groups", "*", "index"))
+		for _, index := range append(indexes, filepath.Join(c.Nodes[0].Dir, "index")) {
+			failOn(t, os.RemoveAll(index))
+		}
+		if *upgradeFrom != "" {
+			upgradeNodeByNode(t, c, binary)
+		}
+		hosts := startHosts(t, c)
+		want, err := os.ReadFile(filepath.Join(dir, "contents.txt"))
+		failOn(t, err)
+		if got := describeHosts(hosts); got != string(want) {
+			t.Errorf("the contents differ:\n%s", diff.Diff(dir, want, "today", []byte(got)))
+		}
+
+		today, b := promises{}, hosts[0]
+		listFields(t, "json millrace cluster status", b.run("cluster status --json"), today.add)
+		for _, request := range []string{"GET /api/cluster", "GET /api/queues/quorum/group-0/parking/status"} {
+			listFields(t, "json "+request, b.api().must(request), today.add)
+		}
+		listMetrics(b, "/metrics", func(name string) bool { return strings.Contains(name, "cluster") || strings.Contains(name, "raft") }, today)
+		today.check(t, "cluster.txt")
+	}
+}
+
+var upgradeFrom = flag.String("released.upgrade", "", "start the released cluster with this `binary`, and upgrade it node by node")
+
+func upgradeNodeByNode(t *testing.T, c *brokertest.Cluster, binary string) {
+	for _, n := range c.Nodes {
+		n.Binary = *upgradeFrom
+	}
+	for _, n := range c.Nodes {
+		for _, b := range startHosts(t, c) {
+			b.dialAdmin().store("", "checks", "during the upgrade")
+		}
+		n.Binary = binary
+		n.Restart(t)
 	}
 }

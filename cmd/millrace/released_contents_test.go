@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -19,16 +20,18 @@ type printLine func(format string, args ...any)
 // releasedSections are the kinds of content that data folders have besides queues and exchanges. A folder is checked
 // for the sections that its description has, so a new kind of content needs a new section. One scene takes a
 // checkpoint between create and change.
-var releasedSections = []struct {
-	name           string
-	create, change func(*releasedBroker)
-	describe       func(*releasedBroker, printLine)
-}{
+var releasedSections = append([]releasedSection{
 	{"streams and stored offsets", createStreams, changeStreams, describeStreams},
 	{"undo and rescue", createRestores, changeRestores, describeRestores},
 	{"MQTT sessions", createSessions, changeSessions, describeSessions},
 	{"retained messages", createRetained, changeRetained, describeRetained},
 	{"users, permissions and policies made through the API", createAccess, changeAccess, describeAccess},
+}, workSections...)
+
+type releasedSection struct {
+	name           string
+	create, change func(*releasedBroker)
+	describe       func(*releasedBroker, printLine)
 }
 
 const releasedDefinitions = `{
@@ -74,6 +77,9 @@ var releasedExchanges = []struct {
 	{name: "delayed", kind: "x-delayed-message", binding: "k", key: "k", args: amqp.Table{"x-delayed-type": "direct"}},
 }
 
+// releasedDelay is the delay of a message in the delayed exchange.
+const releasedDelay = 30 * time.Second
+
 func createQueues(b *releasedBroker) {
 	t, c := b.t, b.dialAdmin()
 	for _, q := range releasedQueues {
@@ -101,7 +107,7 @@ func createQueues(b *releasedBroker) {
 	c.store("history", "", "remembered")
 	// This message is still delayed when the folder is packed, and overdue whenever a test opens the folder.
 	c.publish("delayed", "late", amqp.Publishing{
-		DeliveryMode: amqp.Persistent, Body: []byte("delayed"), Headers: amqp.Table{"x-delay": int32(30_000)},
+		DeliveryMode: amqp.Persistent, Body: []byte("delayed"), Headers: amqp.Table{"x-delay": int32(releasedDelay.Milliseconds())},
 	})
 	// No queue accepts the dead letter of stuck, so it returns to stuck after a restart.
 	for _, queue := range []string{"rejecting", "stuck"} {

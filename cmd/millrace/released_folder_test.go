@@ -160,7 +160,7 @@ func writeReleasedFolders(t *testing.T, to, binary string) {
 		write(t, binary, dir)
 		failOn(t, pack(dir, filepath.Join(to, name+".tar.gz")))
 	}
-	// Describing waits for a delayed message. In a second loop the delays of all folders overlap.
+	brokertest.LetRealTimePass(releasedDelay)
 	for name := range releasedScenes {
 		dir := filepath.Join(t.TempDir(), "data")
 		failOn(t, unpack(filepath.Join(to, name+".tar.gz"), dir))

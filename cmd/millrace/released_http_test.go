@@ -36,7 +36,12 @@ var releasedQueries = map[string][]string{
 	"/api/operator-policies/{}/{}":              {"/api/operator-policies/shop/ceiling"},
 	"/api/vhost-limits/{}":                      {"/api/vhost-limits/shop"},
 	"/api/parameters/{}/{}":                     {"/api/parameters/vhost-limits/shop"},
-	"/api/parameters/{}/{}/{}":                  {"/api/parameters/vhost-limits/shop/limits"},
+	"/api/parameters/{}/{}/{}":                  {"/api/parameters/vhost-limits/shop/limits", "/api/parameters/shovel/%2F/mail"},
+	"/api/queues/{}/{}/waiting":                 {"/api/queues/%2F/reminders/waiting", "/api/queues/%2F/retrying/waiting", "/api/queues/%2F/parking/waiting"},
+	"/api/queues/quorum/{}/{}/status":           {"/api/queues/quorum/%2F/quorum/status"},
+	"/api/shovels/vhost/{}/{}":                  {"/api/shovels/vhost/%2F/mail"},
+	"/api/search":                               {"/api/search?text=poison"},
+	"/api/digest":                               {}, // its status depends on whether the log is at rest
 }
 
 // releasedWrites are sent in order, after the GET requests. They cover every route with another method.
@@ -70,7 +75,24 @@ var releasedWrites = []string{
 	`DELETE /api/queues/%2F/q`,
 	`DELETE /api/exchanges/%2F/x`,
 
+	`POST /api/queues/%2F/reminders/waiting/release {"message_ids":["released"]}`,
+	`POST /api/queues/%2F/reminders/waiting/cancel {"message_ids":["cancelled"]}`,
+	`POST /api/queues/%2F/prices/seek {"to":"now"}`,
+	`POST /api/transactions/%2F/{record}/commit {}`,
+	`POST /api/transactions/%2F/{record}/rollback {}`,
+	`POST /api/bridges/%2F/shovel/mail/restart {}`,
+	`DELETE /api/shovels/vhost/%2F/mail/restart`,
+	`DELETE /api/shovels/vhost/%2F/mail`,
+	`DELETE /api/federation-links/vhost/%2F/unknown/{node}/restart`,
+	`DELETE /api/mqtt-sessions/%2F?client_id=legacy`,
+	`DELETE /api/mqtt-retained/%2F?topic=state/kept`,
+	`POST /api/cluster/transfer {}`,
+	`DELETE /api/cluster/members/unknown`,
+	`DELETE /api/reset`,
+	`DELETE /api/reset/{node}`,
+
 	`PUT /api/vhosts/v {}`,
+	`POST /api/vhosts/v/start/{node} {}`,
 	`POST /api/vhosts/v/deletion/protection {}`,
 	`DELETE /api/vhosts/v/deletion/protection`,
 	`PUT /api/vhost-limits/v/max-queues {"value":1}`,
@@ -137,7 +159,7 @@ func apiRequests(b *releasedBroker, api releasedAPI, found func(route string)) (
 			found(route)
 			switch {
 			case method != "get":
-				matches := regexp.MustCompile("^" + strings.ReplaceAll(route, "{}", "[^/ ]+") + "( |$)").MatchString
+				matches := regexp.MustCompile("^" + strings.ReplaceAll(route, "{}", "[^/ ]+") + "( |[?]|$)").MatchString
 				if *recordReleased && !slices.ContainsFunc(releasedWrites, matches) {
 					b.t.Errorf("releasedWrites has no request for %s", route)
 				}
@@ -157,7 +179,7 @@ func apiRequests(b *releasedBroker, api releasedAPI, found func(route string)) (
 var exampleNames = strings.NewReplacer(
 	"{vhost}", "%2F", "{name}", "shop", "{user}", "ann", "{queue}", "classic", "{exchange}", "direct", "{kind}", "q",
 	"{destination}", "classic", "{binding}", "k", "{component}", "vhost-limits", "{parameter}", "owner", "{password}", "secret",
-	"{protocol}", "amqp", "{within}", "1", "{unit}", "days",
+	"{protocol}", "amqp", "{within}", "1", "{unit}", "days", "{pattern}", "q",
 )
 
 // listResponses sends requests and lists the status of each response with addStatus, and its type and fields with addBody.
@@ -173,7 +195,7 @@ func listResponses(b *releasedBroker, api releasedAPI, prefix string, requests [
 	}
 	failOn(b.t, json.Unmarshal([]byte(api.must("GET /api/consumers")), &consumers))
 	_, port, _ := net.SplitHostPort(b.Address(b.t))
-	names := []string{"{node}", nodes[0].Name, "{port}", port}
+	names := []string{"{node}", nodes[0].Name, "{port}", port, "{record}", fmt.Sprint(openTransactions(b)[0].Record)}
 	for _, c := range consumers {
 		if c.Tag == "busy" {
 			names = append(names, "{connection}", url.PathEscape(c.Channel.Connection), "{channel}", url.PathEscape(c.Channel.Name))
@@ -200,6 +222,7 @@ var releasedFamilies = []string{
 	"connection_churn_metrics", "connection_coarse_metrics", "connection_metrics", "exchange_metrics",
 	"millrace_queue_metrics", "node_coarse_metrics", "node_metrics", "queue_coarse_metrics",
 	"queue_consumer_count", "queue_delivery_metrics", "queue_exchange_metrics", "queue_metrics",
+	"channel_queue_exchange_metrics", "exchange_bindings", "exchange_names", "vhost_status",
 }
 
 // TestReleasedMetricsStay checks the name, type and label names of every metric. It leaves out the metrics of the Go
@@ -214,33 +237,36 @@ func TestReleasedMetricsStay(t *testing.T) {
 		pages = append(pages, "/metrics/detailed?family="+family)
 	}
 	for _, page := range pages {
-		parser := expfmt.NewTextParser(model.UTF8Validation)
-		families, err := parser.TextToMetricFamilies(strings.NewReader(b.api().must("GET " + page)))
-		failOn(t, err)
-		for name, family := range families {
-			if strings.HasPrefix(name, "go_") || strings.HasPrefix(name, "process_") {
-				continue
-			}
-			for _, series := range family.GetMetric() {
-				var labels []string
-				for _, label := range series.GetLabel() {
-					labels = append(labels, label.GetName())
-				}
-				slices.Sort(labels)
-				for _, promised := range labelSets(labels) {
-					today.add("%s %s{%s} %s", page, name, strings.Join(promised, ","), strings.ToLower(family.GetType().String()))
-				}
-			}
-		}
+		listMetrics(b, page, func(name string) bool { return !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") }, today)
 	}
 	today.check(t, "metrics.txt")
 }
 
+// listMetrics lists the wanted metrics of a page.
+func listMetrics(b *releasedBroker, page string, wanted func(name string) bool, today promises) {
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(strings.NewReader(b.api().must("GET " + page)))
+	failOn(b.t, err)
+	for name, family := range families {
+		if !wanted(name) {
+			continue
+		}
+		for _, series := range family.GetMetric() {
+			var labels []string
+			for _, label := range series.GetLabel() {
+				labels = append(labels, label.GetName())
+			}
+			slices.Sort(labels)
+			for _, promised := range labelSets(labels) {
+				line := fmt.Sprintf("%s %s{%s} %s", page, name, strings.Join(promised, ","), strings.ToLower(family.GetType().String()))
+				today[line] = today[line] || len(promised) == len(labels)
+			}
+		}
+	}
+}
+
 // labelSets returns the promises that a series keeps. It may have gained labels since a release, but must not lose any.
 func labelSets(labels []string) [][]string {
-	if *recordReleased {
-		return [][]string{labels}
-	}
 	sets := [][]string{nil}
 	for _, label := range labels {
 		for _, set := range sets {

@@ -23,7 +23,8 @@ import (
 
 var recordReleased = flag.Bool("released.record", false, "add the current commands, routes, metrics and JSON fields to the released ones")
 
-// promises is a set of lines, each of which states one thing that programs may rely on.
+// promises is a set of lines, each of which states one thing that programs may rely on. A line is false if it only follows from
+// another, and need not be recorded.
 type promises map[string]bool
 
 func (p promises) add(format string, args ...any) {
@@ -39,11 +40,14 @@ func (p promises) check(t *testing.T, list string) {
 		failOn(t, err)
 	}
 	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSpace(line); !p[line] {
+		line = strings.TrimSpace(line)
+		if _, kept := p[line]; !kept {
 			t.Errorf("released, and gone or changed: %s%s", line, p.codeInstead(line))
 		}
+		p[line] = true
 	}
 	if *recordReleased && !t.Failed() {
+		maps.DeleteFunc(p, func(_ string, recorded bool) bool { return !recorded })
 		failOn(t, os.WriteFile(file, []byte(strings.Join(slices.Sorted(maps.Keys(p)), "\n")+"\n"), 0o644))
 	}
 }
@@ -150,6 +154,27 @@ var releasedLines = []string{
 	"user delete nobody --data LIVE",
 	"definitions export DIR/definitions.json --data LIVE",
 	"definitions import DIR/definitions.json --data LIVE",
+	"queue waiting retrying --json --data LIVE",
+	"queue release reminders --message-id released --json --data LIVE",
+	"queue cancel reminders --all --json --data LIVE",
+	"queue seek prices --to now --json --data LIVE",
+	"queue seek prices --to now --yes --json --data LIVE",
+	"transaction ls --json --data LIVE",
+	"transaction show open --json --data LIVE",
+	"transaction commit committed --data LIVE",
+	"transaction rollback rolled-back --data LIVE",
+	"transaction commit unknown --data LIVE",
+	"bridge ls --json --data LIVE",
+	"bridge restart mail --data LIVE",
+	"bridge delete mail --data LIVE",
+	"mqtt get-retained state/kept --data LIVE",
+	"cluster status --json --data LIVE",
+	"cluster secret DIR/secret",
+	"log cat --json --data DIR/work",
+	"log search poison --json --data DIR/work",
+	"log explain --message-id poison --json --data DIR/work",
+	"log explain --message-id committed --json --data DIR/work",
+	"log queue reminders --json --data DIR/work",
 	"backup DIR/live-backup --json --data LIVE",
 }
 
@@ -177,6 +202,9 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	dir := t.TempDir()
 	failOn(t, unpack(filepath.Join(releasedFolders, "f782ebe", "stopped.tar.gz"), dir))
 	b := startReleased(t, binary, dir, "--sync", "os")
+	for _, section := range workSections {
+		section.create(b)
+	}
 	c := b.dialAdmin()
 	c.awaitReady("late", 1)
 	c.store("direct", "k", "routed")
@@ -227,6 +255,7 @@ func releasedExamples(t *testing.T) string {
 	dir := t.TempDir()
 	for name, archive := range map[string]string{
 		"stopped": "ade636a/stopped", "killed": "ade636a/killed", "damaged": "ade636a/stopped", "full": "f782ebe/stopped",
+		"work": "894722e/stopped",
 	} {
 		failOn(t, unpack(filepath.Join(releasedFolders, archive+".tar.gz"), filepath.Join(dir, name)))
 	}
