@@ -287,6 +287,7 @@ func queueMove() *cobra.Command {
 		}
 		var done struct {
 			Moved, Left int
+			HeldBack    int `json:"held_back"`
 			Full        []string
 		}
 		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "move"), ask, &done); err != nil {
@@ -294,7 +295,13 @@ func queueMove() *cobra.Command {
 		}
 		fmt.Fprintf(c.OutOrStdout(), "%s moved\n", messages(done.Moved))
 		if done.Left > 0 {
-			fmt.Fprintf(c.ErrOrStderr(), "%s not moved: not accepted by any queue\n", messages(done.Left))
+			if refused := done.Left - done.HeldBack; refused > 0 {
+				fmt.Fprintf(c.ErrOrStderr(), "%s not moved: not accepted by any queue\n", messages(refused))
+			}
+			if done.HeldBack > 0 {
+				fmt.Fprintf(c.ErrOrStderr(), "%s not moved: an earlier message of the same group is unacked, retrying or not accepted; "+
+					"move again later, or after 'millrace queue release'\n", messages(done.HeldBack))
+			}
 			for _, name := range done.Full {
 				fmt.Fprintf(c.ErrOrStderr(), "queue %s is full\n", terminal.Safe(name))
 			}

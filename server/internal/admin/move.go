@@ -108,7 +108,10 @@ func moveMessages(r *request) (any, error) {
 		}
 		return nil, &f
 	}
-	answer := object{"moved": result.Moved, "left": result.Unrouted + result.Refused}
+	answer := object{"moved": result.Moved, "left": result.Unrouted + result.Refused + result.HeldBack}
+	if result.HeldBack > 0 {
+		answer["held_back"] = result.HeldBack
+	}
 	if len(result.Full) > 0 {
 		answer["full"] = result.Full
 	}

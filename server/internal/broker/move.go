@@ -66,6 +66,7 @@ type MoveResult struct {
 	Moved    int
 	Unrouted int      // had no address, or no queue at it
 	Refused  int      // were for one of the queues in Full
+	HeldBack int      // follow a message of their group that stays
 	Gone     int      // had left their queue, or the log
 	Full     []string // queues that refused a message
 }
@@ -78,7 +79,8 @@ type mover struct {
 	address Addresser
 	result  MoveResult
 	// full are the queues that have refused a message. They get no later ones, which would overtake it.
-	full []*queue.Queue
+	full    []*queue.Queue
+	staying stayingGroups
 
 	batch  state.Batch
 	claims []queue.Claim // of the batch's messages, if there is a source
@@ -93,7 +95,8 @@ var errDestinationChanged = errors.New("destination has changed")
 
 // Move moves the messages that are ready in a queue, in their order, until it has tried most of them. A message leaves the queue and
 // enters all queues at its address in one batch of the log. If any of them refuses, or there is none but the source, the message stays
-// untouched. proceed is called before each batch and ends the move with an error. The result is valid with an error too.
+// untouched, and so does the rest of its group.
+// proceed is called before each batch and ends the move with an error. The result is valid with an error too.
 func (s *Session) Move(name string, most int, to Addresser, proceed func() error) (MoveResult, error) {
 	vh := s.connection.vhost
 	source, err := s.connection.moveSource(router.CleanName(name))
@@ -101,6 +104,9 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 		return MoveResult{}, err
 	}
 	m := mover{session: s, source: source, address: to}
+	if err := m.findHeldGroups(); err != nil {
+		return m.result, err
+	}
 	var browsing queue.Browsing
 	var found, rest []segment.LSN
 	for r := &m.result; r.Moved+r.Unrouted+r.Refused < most; {
@@ -204,11 +210,16 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, r *MoveResult) error {
 	}
 	if !found {
 		r.Gone++
+		return m.passOver(view, lsn)
+	}
+	if m.staying.has(m.record) {
+		r.HeldBack++
 		return nil
 	}
 	to, known := m.address(&p)
 	if !known {
 		r.Unrouted++
+		m.staying.add(m.record)
 		return nil
 	}
 	p.Time = c.vhost.broker.Now()
@@ -218,10 +229,13 @@ func (m *mover) stage(view *wal.View, lsn segment.LSN, r *MoveResult) error {
 		return err
 	case !route.Without(c.host, func(q *queue.Queue) bool { return q == m.source }).Reached():
 		r.Unrouted++
+		m.staying.add(m.record)
 	case !m.admits(&p, route, r):
 		r.Refused++
+		m.staying.add(m.record)
 	case !m.claim(lsn, p.Time):
 		r.Gone++
+		return m.passOver(view, lsn)
 	default:
 		m.session.account(&p, route)
 		m.batch.Publish(c.host, &p, route)
