@@ -44,6 +44,7 @@ func (m *mover) open(ctx context.Context, to republish.Config) (err error) {
 	if m.conn, err = client.Dial(ctx, m.from, config); err != nil {
 		return err
 	}
+	m.conn.AcceptFrames(client.MaxReceivedHeader)
 	return m.check(ctx, config)
 }
 

@@ -37,7 +37,11 @@ func (d *moveDestination) Send(m *forward.Message) error {
 			return err
 		}
 	}
-	if err := d.sender.Send(d.ctx, archived(m, d.from.VHost, string(m.Consumer))); err != nil {
+	moved := archived(m, d.from.VHost, string(m.Consumer))
+	if d.conn.Transfers() { // Millrace delivers no message that still waits
+		moved.Released = moved.Queues
+	}
+	if err := d.sender.Send(d.ctx, moved); err != nil {
 		return forward.Final(err)
 	}
 	d.sent++

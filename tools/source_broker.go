@@ -37,6 +37,7 @@ func (s *brokerSource) open(ctx context.Context, force bool) (err error) {
 	if s.conn, err = client.Dial(ctx, s.address, client.Config{Product: product, Name: product}); err != nil {
 		return err
 	}
+	s.conn.AcceptFrames(client.MaxReceivedHeader)
 	s.in = incoming{conn: s.conn}
 	if err = s.count(); err == nil && s.ready > 0 && !s.conn.Transfers() && !force {
 		err = fmt.Errorf("%s: this broker cannot show its %s without delivering them, and a quorum queue drops messages at its delivery limit; "+

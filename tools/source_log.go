@@ -149,7 +149,7 @@ func (p *past) isInternal() bool {
 
 // eachHeld reads what the queues hold.
 func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*archive.Message) error) error {
-	queues, all := found.queues, found.all
+	all := found.all
 	if all.IsEmpty() {
 		return nil
 	}
@@ -164,8 +164,7 @@ func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*
 		if !all.Contains(uint64(lsn)) || !s.filter.Match(s.p.record(), s.p.when, s.p.queues) {
 			continue
 		}
-		here := func(id segment.QueueID) bool { return queues[id] != nil && queues[id].Contains(lsn) }
-		if err := s.give(fn, here); err != nil {
+		if err := s.give(fn, found); err != nil {
 			return err
 		}
 	}
@@ -176,6 +175,9 @@ func (s *logSource) eachHeld(ctx context.Context, found *heldMessages, fn func(*
 type heldMessages struct {
 	queues map[segment.QueueID]*history.Held
 	all    *roaring64.Bitmap
+	last   segment.LSN // the record as of which they were held
+
+	released map[segment.QueueID]*roaring64.Bitmap // nil until isReleased needs it
 }
 
 // contents reads the log up to the moment, and returns what the queues that are asked for held.
@@ -189,7 +191,7 @@ func (s *logSource) contents() (*heldMessages, error) {
 		return nil, err
 	}
 	s.declared = nil
-	found := &heldMessages{map[segment.QueueID]*history.Held{}, roaring64.New()}
+	found := &heldMessages{queues: map[segment.QueueID]*history.Held{}, all: roaring64.New(), last: last.LSN}
 	for _, q := range queues {
 		s.declared = append(s.declared, declarationOf(s.p.topology, q))
 		found.queues[q.ID] = contents.Queue(q.ID)
@@ -218,8 +220,8 @@ func (s *logSource) chosen(t *history.Topology, last history.Moment) (queues []*
 	return queues, nil
 }
 
-// give makes a message of the present record. Of its queues it names those that are wanted, nil for all.
-func (s *logSource) give(fn func(*archive.Message) error, wanted func(segment.QueueID) bool) error {
+// give makes a message of the present record. Of its queues it names those that held it, or all if held is nil.
+func (s *logSource) give(fn func(*archive.Message) error, held *heldMessages) error {
 	r := s.p.record()
 	publish, err := r.Publish()
 	if err != nil {
@@ -239,11 +241,14 @@ func (s *logSource) give(fn func(*archive.Message) error, wanted func(segment.Qu
 	s.host = m.VHost
 	s.p.former.count(r, m.VHost)
 	for _, id := range s.p.queues {
-		if wanted != nil && !wanted(id) {
+		if held != nil && (held.queues[id] == nil || !held.queues[id].Contains(m.LSN)) {
 			continue
 		}
 		if q := s.p.topology.Queue(id); q != nil && q.Keeps == "" { // an exchange's own queue has no name
 			m.Queues = append(m.Queues, q.Name)
+			if s.isReleased(&m, publish.Due(), id, held) {
+				m.Released = append(m.Released, q.Name)
+			}
 		}
 	}
 	return fn(&m)

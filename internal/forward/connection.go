@@ -19,6 +19,9 @@ const (
 	patience = 30 * time.Second
 )
 
+// ErrRejected matches the refusal of a message for what it contains.
+var ErrRejected = errors.New("the broker rejected a message")
+
 var errSilent = errors.New("destination: no message has been confirmed for " + patience.String())
 
 // connection is the account of what was sent on one connection to the destination. It is that connection's [Feedback].
@@ -191,6 +194,9 @@ func (c *connection) Settle(first, last uint64, refusal error) {
 	defer p.mu.Unlock()
 	if c.finished {
 		return
+	}
+	if errors.Is(refusal, ErrRejected) {
+		refusal = c.blameLocked(refusal)
 	}
 	size, settled := uint64(len(c.flight)), 0
 	for n := max(first, c.floor+1); n <= min(last, c.sent); n++ {

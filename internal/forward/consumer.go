@@ -18,9 +18,6 @@ import (
 const (
 	// MaxBody is the size of the largest message that a [Consumer] takes. No RabbitMQ can be set to take a larger one.
 	MaxBody = 512 << 20
-	// maxHeader is the size of the largest content header that a [Consumer] takes. One that was converted from another protocol may exceed
-	// a frame, and the destination may still take it.
-	maxHeader = 16 << 20
 	// MaxOriginPrefetch limits the prefetch at a broker that tells origins. Sequence numbers that are in flight must be close together.
 	MaxOriginPrefetch = 2500
 	// backlogChannel is where the queue's length is asked for, so that a refusal does not end the consumer.
@@ -47,9 +44,10 @@ type ConsumerConfig struct {
 
 // Consumer is a [Source] on an AMQP 0-9-1 connection.
 type Consumer struct {
-	conn    *client.Conn
-	consume amqp.BasicConsume
-	backlog func(messages int64)
+	conn      *client.Conn
+	consume   amqp.BasicConsume
+	backlog   func(messages int64)
+	transfers bool // the source is a queue of Millrace
 
 	reading   chan struct{} // a lock, which Receive and Close take to read; it guards the next two
 	assembler Assembler
@@ -77,15 +75,16 @@ func Consume(conn *client.Conn, config ConsumerConfig) (*Consumer, error) {
 		Queue: config.Queue, ConsumerTag: cmp.Or(config.Tag, "millrace"), NoAck: config.NoAck, Exclusive: config.Exclusive,
 		Arguments: config.Arguments,
 	}}
-	if config.Transfer && conn.Transfers() {
+	if c.transfers = config.Transfer && conn.Transfers(); c.transfers {
 		c.consume.Arguments = amqp.Table{amqp.TransferArgument: true}
 		if conn.Stamps() && !config.NoAck {
 			c.consume.Arguments[amqp.OriginArgument], config.Prefetch = true, min(config.Prefetch, MaxOriginPrefetch)
+			c.consume.Arguments[amqp.MovedArgument] = true
 		}
 		maps.Copy(c.consume.Arguments, config.Arguments)
 	}
 	c.mu.paused = config.Paused
-	conn.AcceptFrames(maxHeader)
+	conn.AcceptFrames(client.MaxReceivedHeader)
 	if err := c.start(cmp.Or(config.Prefetch, DefaultPrefetch)); err != nil {
 		c.Close()
 		return nil, err
@@ -133,6 +132,7 @@ func (c *Consumer) Receive(m *Message) error {
 	}
 	err := c.read(m)
 	if err == nil {
+		m.Due, m.Moved, m.Scope = c.transfers, m.Origin.Moved, m.Origin.Message
 		c.askLater()
 		return nil
 	}

@@ -57,7 +57,19 @@ func (c *connection) run(life context.Context, opener OpenDestination, connected
 	if err := c.send(destination); err != nil {
 		c.Fail(err)
 	}
-	return context.Cause(c.ctx)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return c.blameLocked(context.Cause(c.ctx))
+}
+
+// blameLocked adds to an error the message that is on its way, if there is only one. After a failure messages go one by one, so a message
+// that the broker cannot take is named by the second attempt at the latest.
+func (c *connection) blameLocked(err error) error {
+	describe, s := c.pump.options.Describe, c.flight[c.sent%uint64(len(c.flight))]
+	if err == nil || describe == nil || c.unsettled != 1 || s == nil {
+		return err
+	}
+	return fmt.Errorf("%s: %w", describe(&s.Message), err)
 }
 
 // send does what the connection's state asks for, until the connection fails or the pump has stopped and all outcomes are known.

@@ -15,6 +15,14 @@ func (m *Message) SetKeys(exchange, key []byte) {
 	m.Keys = append(m.Keys[:0], m.spare...)
 }
 
+// TreatAsCopy is for a message that a link takes from an exchange. That is the copy of a publish, so the destination deduplicates it like
+// one. A message that came to the exchange from a queue keeps its scope.
+func (m *Message) TreatAsCopy() {
+	if !m.Moved {
+		m.Scope = amqp.Token{}
+	}
+}
+
 // Lookup returns an entry of the headers table. The value is valid until the message is changed.
 func (m *Message) Lookup(name string) (value amqp.Value, found bool) {
 	header, err := amqp.ParseHeader(m.Header)

@@ -21,6 +21,14 @@ type Message struct {
 	Stamp       amqp.Stamp  // for a Millrace as the destination; it needs a Ticket
 	Dropped     bool        // set by a hook: it is acknowledged in its turn, and never sent
 
+	// Due says that a queue of Millrace has delivered the message, so it has finished waiting. Streams and RabbitMQ ignore schedules.
+	Due bool
+	// Moved is [amqp.Origin.Moved], from a source of either protocol.
+	Moved bool
+	// Scope, unless it is zero, limits deduplication at the destination: see [amqp.StampScope]. A source sets it to the message's origin,
+	// so that only a repeat of this very message is a duplicate.
+	Scope amqp.Token
+
 	spare []byte // in which the next header is built
 }
 

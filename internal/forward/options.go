@@ -29,9 +29,11 @@ type Options struct {
 	Bytes    int           // no further message is read while this many bytes are held
 	Delay    time.Duration // the longest pause before the destination is tried again
 	Meter    *Meter        // may be nil
-	// Volatile says that the source's queue ends with its connection, as an exclusive queue does. All messages that are held then are
-	// still forwarded.
-	Volatile bool
+	// Volatile reports whether the source's queue ends with its connection, as an exclusive queue does. All messages that are held then are
+	// still forwarded. It is called once the source is open, and may be nil.
+	Volatile func() bool
+	// Describe names the message at which a destination has failed. If it is nil, errors name none.
+	Describe func(m *Message) string
 
 	// Rewrite is called once for each message, in order, and may be nil. It may change the message or set Dropped. An error ends Run.
 	Rewrite func(m *Message) error

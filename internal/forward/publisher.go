@@ -27,14 +27,15 @@ type publisher struct {
 	feedback Feedback
 	config   PublisherConfig
 	returns  returns
-	current  bool   // the broker takes stamps and all tickets
+	current  bool   // the broker takes stamps and all kinds of tickets
+	bridges  bool   // it also takes their flags, and scopes
 	lastTag  uint64 // of the message that was sent last
 }
 
 // Publish takes over a connection, also if it fails, and returns a destination that publishes on its first channel.
 func Publish(conn *client.Conn, feedback Feedback, config PublisherConfig) (Destination, error) {
 	config.Mandatory = config.Mandatory && !config.NoConfirm
-	p := &publisher{conn: conn, feedback: feedback, config: config, current: conn.Stamps()}
+	p := &publisher{conn: conn, feedback: feedback, config: config, current: conn.Stamps(), bridges: conn.Bridges()}
 	p.returns.seed = maphash.MakeSeed()
 	conn.SetTimeout(client.CallTimeout)
 	var err error
@@ -52,13 +53,12 @@ func Publish(conn *client.Conn, feedback Feedback, config PublisherConfig) (Dest
 
 // Send implements [Destination].
 func (p *publisher) Send(m *Message) error {
-	if limit := p.conn.FrameMax(); uint64(len(m.Header)) > uint64(limit) { // the broker would close the connection
+	if err := p.conn.CheckHeader(m.Header); err != nil {
 		// The error ends the connection, and earlier messages without a confirm would be sent again.
 		ctx, cancel := context.WithTimeout(context.Background(), client.CallTimeout)
 		defer cancel()
 		_ = p.client.Wait(ctx) // the feedback gets the outcomes
-		return fmt.Errorf("a message's properties and headers have %d bytes, and must fit into one AMQP 0-9-1 frame of %d; "+
-			"remove the message from its source, or use a shovel with dest-protocol amqp10", len(m.Header), limit)
+		return fmt.Errorf("%w; remove the message from its source, or use a shovel with dest-protocol amqp10", err)
 	}
 	if p.config.Mandatory {
 		p.returns.expect(m)
@@ -68,14 +68,32 @@ func (p *publisher) Send(m *Message) error {
 		stamp = m.Stamp
 		stamp.Follows, p.lastTag = m.Tag > p.lastTag, m.Tag // a message that is sent again has no higher tag
 	}
-	ticket := m.Ticket
-	if ticket == amqp.TicketShovelled && !p.current {
-		ticket = amqp.TicketToExchange
-	}
+	ticket := p.ticket(m, &stamp)
 	_, err := p.client.Publish(context.Background(), client.Publishing{
 		Keys: m.Keys, Header: m.Header, Body: m.Body, Mandatory: p.config.Mandatory, Ticket: ticket, Stamp: stamp,
 	})
 	return err
+}
+
+// ticket returns as much of a message's ticket as the broker understands. It may put the message's scope into the stamp.
+func (p *publisher) ticket(m *Message, stamp *amqp.Stamp) amqp.Ticket {
+	ticket, scoped := m.Ticket, m.Scope != (amqp.Token{})
+	switch {
+	case ticket == 0:
+		return 0
+	case !p.bridges && ticket.Kind() == amqp.TicketShovelled && (!p.current || m.Due && scoped || ticket&amqp.TicketUnchecked != 0):
+		return amqp.TicketToExchange
+	case !p.bridges:
+		return ticket.Kind()
+	case scoped && stamp.Kind != 0: // the stamp already prevents repeats
+		ticket |= amqp.TicketUnchecked
+	case scoped:
+		stamp.Kind, stamp.Name = amqp.StampScope, m.Scope
+	}
+	if m.Due {
+		ticket |= amqp.TicketDue
+	}
+	return ticket
 }
 
 // Flush implements [Destination].

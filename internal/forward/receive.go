@@ -162,7 +162,9 @@ func (p *pump) countHeldLocked() {
 }
 
 // volatile reports whether the pump has the only copy of its messages once the source is lost.
-func (p *pump) volatile() bool { return p.options.Ack == NoAck || p.options.Volatile }
+func (p *pump) volatile() bool {
+	return p.options.Ack == NoAck || p.options.Volatile != nil && p.options.Volatile()
+}
 
 // loseSource decides what is still sent after the source has failed.
 func (p *pump) loseSource(err error) {

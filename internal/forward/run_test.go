@@ -382,7 +382,7 @@ func TestAStoppedLinkWaitsAMomentForConfirms(t *testing.T) {
 
 func TestMessagesOfAVolatileSourceOutliveIt(t *testing.T) {
 	inWorld(t, 40, func(t *testing.T, w *world) {
-		w.options.Volatile, w.answer = true, faults["refuses"].answer
+		w.options.Volatile, w.answer = func() bool { return true }, faults["refuses"].answer
 		w.start()
 		pass(time.Second)
 		w.do(func() { w.inlet.err, w.acked = errCut, slices.Repeat([]bool{true}, 40) })

@@ -13,7 +13,7 @@ const (
 	MQTTReleased KeyPrefix = 'o' // a packet identifier that the broker chose
 	MQTTClaimed  KeyPrefix = 'm' // a PUBLISH packet of a shared subscription, by its identifier
 
-	ShovelProgress KeyPrefix = 'p' // how many messages a shovel has left to move, and its offset in a stream
+	ShovelProgress KeyPrefix = 'p' // how many messages a shovel has left to move, and its offset in a stream; the names of links' own queues
 	BridgeNumbers  KeyPrefix = 'n' // a page of the sequence numbers that a link has given to messages
 )
 

@@ -56,7 +56,6 @@ func AppendParsedUUID(dst, id []byte) (_ []byte, ok bool) {
 // AppendReplyAddress appends the address for a message's reply_to (A1-CONV-22), or else for topic, the routing key of its MQTT response
 // topic. It appends nothing if both are empty.
 func AppendReplyAddress(dst, replyTo, topic []byte, keys amqp.Keys, flags segment.Flags) []byte {
-	const exchanges = "/exchanges/"
 	switch {
 	case bytes.HasPrefix(replyTo, []byte(exchanges)) && utf8.Valid(replyTo): // the conversion from AMQP 1.0 has left it unchanged
 		return append(dst, replyTo...)
@@ -69,8 +68,16 @@ func AppendReplyAddress(dst, replyTo, topic []byte, keys amqp.Keys, flags segmen
 	if len(exchange) == 0 || flags&(segment.FlagDeadLettered|segment.FlagMoved) != 0 { // it no longer names the exchange of MQTT
 		exchange = []byte("amq.topic")
 	}
+	return AppendExchangeAddress(dst, exchange, topic)
+}
+
+// exchanges begins the address of an exchange.
+const exchanges = "/exchanges/"
+
+// AppendExchangeAddress appends the address of an exchange with a routing key.
+func AppendExchangeAddress(dst, exchange, key []byte) []byte {
 	dst = appendEscaped(append(dst, exchanges...), exchange)
-	return appendEscaped(append(dst, '/'), topic)
+	return appendEscaped(append(dst, '/'), key)
 }
 
 // appendEscaped percent-encodes all but the unreserved characters of RFC 3986.

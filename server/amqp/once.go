@@ -23,6 +23,8 @@ type Origin struct {
 	Message Token
 	// Channel names the channel that holds the delivery, for [StampSettles]. It is a secret.
 	Channel Token
+	// Moved says that a move or dead-lettering brought the message to its queue, not a publisher. See [MovedArgument].
+	Moved bool
 }
 
 const originSize = 2 * len(Token{})
@@ -32,12 +34,15 @@ func (o *Origin) Append(dst []byte) []byte {
 	if *o == (Origin{}) {
 		return dst
 	}
-	return append(append(dst, o.Message[:]...), o.Channel[:]...)
+	if dst = append(append(dst, o.Message[:]...), o.Channel[:]...); o.Moved {
+		dst = append(dst, 1)
+	}
+	return dst
 }
 
 func (d *decoder) origin() (o Origin) {
-	if rest := d.buf[d.off:]; len(rest) == originSize {
-		if o = (Origin{Token(rest), Token(rest[len(Token{}):])}); o != (Origin{}) {
+	if rest := d.buf[d.off:]; len(rest) == originSize || len(rest) == originSize+1 && rest[originSize] == 1 {
+		if o = (Origin{Token(rest), Token(rest[len(Token{}):]), len(rest) > originSize}); o != (Origin{}) {
 			d.off = len(d.buf)
 		}
 	}

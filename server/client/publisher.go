@@ -87,6 +87,9 @@ func NewPublisher(conn *Conn, config PublisherConfig) (*Publisher, error) {
 	if _, err := conn.Call(FirstChannel, &amqp.ConfirmSelect{}, amqp.ConfirmSelectOkID); err != nil {
 		return nil, err
 	}
+	if conn.Bridges() {
+		conn.AcceptFrames(MaxReceivedHeader) // for returned messages
+	}
 	p := &Publisher{conn: conn, config: config, moved: make(chan struct{}, 1), ended: make(chan struct{})}
 	p.mu.confirms, p.mu.refused = NewConfirms(config.Window), math.MaxUint64
 	go p.read()

@@ -19,6 +19,8 @@ type Message struct {
 	Queues   []string      // that it went to, by name
 	Header   []byte        // payload of the content header's frame, as it was on the wire
 	Body     []byte
+	// Released names those of Queues in which the message does not wait, whatever its headers say.
+	Released []string
 }
 
 // The fields of a message, in the order in which they are written; docs/archive.md.
@@ -32,6 +34,7 @@ const (
 	messageQueue    protowire.Number = 7
 	messageHeader   protowire.Number = 8
 	messageBody     protowire.Number = 9
+	messageReleased protowire.Number = 10
 )
 
 // append appends the message's fields. What is zero or empty is left out.
@@ -47,7 +50,11 @@ func (m *Message) append(dst []byte) []byte {
 		dst = protowire.AppendString(dst, name)
 	}
 	dst = appendText(dst, messageHeader, m.Header)
-	return appendText(dst, messageBody, m.Body)
+	dst = appendText(dst, messageBody, m.Body)
+	for _, name := range m.Released {
+		dst = protowire.AppendString(protowire.AppendTag(dst, messageReleased, protowire.BytesType), name)
+	}
+	return dst
 }
 
 // size is about how many octets append appends, and no fewer.
@@ -55,6 +62,9 @@ func (m *Message) size() int {
 	const fields = 64 // tags, lengths and numbers
 	n := fields + len(m.VHost) + len(m.Exchange) + len(m.Key) + len(m.Header) + len(m.Body)
 	for _, name := range m.Queues {
+		n += len(name) + 8
+	}
+	for _, name := range m.Released {
 		n += len(name) + 8
 	}
 	return n
@@ -80,6 +90,8 @@ func (m *Message) decode(data []byte, known names) error {
 			m.Key = known.of(f.bytes())
 		case messageQueue:
 			m.Queues = append(m.Queues, known.of(f.bytes()))
+		case messageReleased:
+			m.Released = append(m.Released, known.of(f.bytes()))
 		case messageHeader:
 			m.Header = f.bytes()
 		case messageBody:

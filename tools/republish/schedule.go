@@ -2,6 +2,7 @@ package republish
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -37,4 +38,12 @@ func keepDueTime(dst []byte, m *archive.Message, header *amqp.Header) ([]byte, e
 	}
 	*header = parsed
 	return dst, nil
+}
+
+// withDue marks the ticket of a message that has finished waiting: in the given queue, or in all that it comes from.
+func (s *Sender) withDue(ticket amqp.Ticket, m *archive.Message, queue string) amqp.Ticket {
+	if ticket != 0 && len(m.Released) > 0 && (len(m.Released) >= len(m.Queues) || slices.Contains(m.Released, queue)) && s.target.conn.Bridges() {
+		return ticket | amqp.TicketDue
+	}
+	return ticket
 }

@@ -87,6 +87,7 @@ type Sender struct {
 	cleaned  []byte
 	timed    []byte
 	result   Result
+	largest  []largeMessage // see fit
 
 	mu struct { // a leaf
 		sync.Mutex
@@ -187,6 +188,9 @@ func (s *Sender) prepareAndPublish(ctx context.Context, m *archive.Message) erro
 	if p.Header, err = s.edit(m, &header); err != nil {
 		return fmt.Errorf("message of record %d: %w", m.LSN, err)
 	}
+	if p.Header, err = s.fit(m, p.Header); err != nil {
+		return err
+	}
 	return s.publish(ctx, m, &header, p)
 }
 
@@ -245,15 +249,15 @@ func (s *Sender) publish(ctx context.Context, m *archive.Message, header *amqp.H
 	switch {
 	case r.Queues:
 		for _, name := range m.Queues {
-			if tag, err = s.toQueue(ctx, name, m.Key, header, p); err != nil {
+			if tag, err = s.toQueue(ctx, name, m, header, p); err != nil {
 				return err
 			}
 		}
 	case r.Queue != "":
-		tag, err = s.toQueue(ctx, r.Queue, m.Key, header, p)
+		tag, err = s.toQueue(ctx, r.Queue, m, header, p)
 	case r.Exchange == nil && r.Key == nil && m.Exchange == "" && m.Flags&segment.FlagMoved != 0 && len(m.Queues) == 1:
 		// It was moved directly to its queue, which its key need not name.
-		if tag, err = s.toQueue(ctx, m.Queues[0], m.Key, header, p); errors.Is(err, errNoQueue) && !copies(header) {
+		if tag, err = s.toQueue(ctx, m.Queues[0], m, header, p); errors.Is(err, errNoQueue) && !copies(header) {
 			p.Keys = amqp.MakeKeys("", m.Queues[0]) // the broker returns it, like any other that reaches no queue
 			tag, err = s.send(ctx, p)
 		}
@@ -275,13 +279,14 @@ func (s *Sender) publish(ctx context.Context, m *archive.Message, header *amqp.H
 	return s.note(false)
 }
 
-func (s *Sender) toQueue(ctx context.Context, name, key string, header *amqp.Header, p client.Publishing) (_ uint64, err error) {
+func (s *Sender) toQueue(ctx context.Context, name string, m *archive.Message, header *amqp.Header, p client.Publishing) (_ uint64, err error) {
 	if err := s.target.queue(name); err != nil || s.target.rehearsing && s.target.missing[name] {
 		return 0, err
 	}
-	if p.Keys, p.Ticket, err = s.target.keys(name, key, copies(header)); err != nil {
+	if p.Keys, p.Ticket, err = s.target.keys(name, m.Key, copies(header)); err != nil {
 		return 0, err
 	}
+	p.Ticket = s.withDue(p.Ticket, m, name)
 	return s.send(ctx, p)
 }
 
@@ -306,7 +311,7 @@ func (s *Sender) toExchange(ctx context.Context, m *archive.Message, header *amq
 		return 0, fmt.Errorf("a message has a CC or BCC header, and %s would send copies to those keys again: use --to-queue, or --force to allow that",
 			s.config.Address.Host)
 	}
-	p.Keys = amqp.MakeKeys(exchange, key)
+	p.Keys, p.Ticket = amqp.MakeKeys(exchange, key), s.withDue(p.Ticket, m, "")
 	return s.send(ctx, p)
 }
 
@@ -370,6 +375,8 @@ func (s *Sender) explain(err error) error {
 	var closed *client.Closed
 	var refused *client.Refused
 	switch {
+	case errors.As(err, &closed) && s.tooLarge(closed.Text) != "":
+		return fmt.Errorf("%s: %w", s.tooLarge(closed.Text), err)
 	case errors.As(err, &closed) && closed.Code == amqp.PreconditionFailed:
 		return fmt.Errorf("%w; if user_id is the cause, log in as a user with the impersonator tag or use --without-user-id", err)
 	case errors.As(err, &refused):

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
 	"github.com/millrace-mq/millrace/server/internal/policy"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -141,7 +142,7 @@ func exportContents(h *state.Host, s *access.State, add func(list string, o obje
 	}
 	temporary := make(map[string]bool) // queues that end with their clients
 	for name, q := range i.Queues() {
-		if q.Exclusive || topology.IsTransientSubscription(&q.Declaration) {
+		if q.Exclusive || q.ServerNamed && q.Arguments[bridge.ShovelArgument] != nil || topology.IsTransientSubscription(&q.Declaration) {
 			temporary[name] = true
 		} else {
 			add("queues", exportedQueue(q))

@@ -39,6 +39,8 @@ const (
 	// maxGot is how many messages one request may get. It gets no further one after maxGotBytes.
 	maxGot      = 10_000
 	maxGotBytes = 64 << 20
+	// truncatedHeader is how much is shown of properties that are too large to be decoded.
+	truncatedHeader = 128 << 10
 	// payloadChunk is how much of a payload is encoded at once. It is a multiple of 3, so base64 pads only the last chunk.
 	payloadChunk = 6 << 10
 )
@@ -256,6 +258,13 @@ func (f *fetch) writeMessage(record segment.Record, d *queue.Delivery, o object)
 
 // encodeFields adds everything about a message but its payload to o, and encodes it.
 func encodeFields(m *message.Message, d *queue.Delivery, o object) ([]byte, error) {
+	if message.CheckHeaderSize(&m.Header) != nil { // earlier versions had no limit
+		shorter, err := amqp.ParseHeader(message.Fit(m.Header.Raw, truncatedHeader))
+		if err != nil {
+			return nil, err
+		}
+		m.Header, o["properties_truncated"] = shorter, true
+	}
 	raw := m.VisibleHeader()
 	if d.Annotations != nil {
 		raw = message.WithAnnotations(raw, d.Annotations.Encoded)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/amqp10"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
 
@@ -70,7 +71,7 @@ func (a *Attempt) Meter() *forward.Meter { return &a.job.meter }
 
 // Options returns the engine's options with the link's meter and delay.
 func (a *Attempt) Options(mode spec.AckMode, prefetch int) forward.Options {
-	return forward.Options{Ack: ackModes[mode], Prefetch: prefetch, Delay: a.job.ReconnectDelay, Meter: a.Meter()}
+	return forward.Options{Ack: ackModes[mode], Prefetch: prefetch, Delay: a.job.ReconnectDelay, Meter: a.Meter(), Describe: amqp10.Describe}
 }
 
 var ackModes = map[spec.AckMode]forward.AckMode{spec.OnConfirm: forward.OnConfirm, spec.OnPublish: forward.OnPublish, spec.NoAck: forward.NoAck}

@@ -95,11 +95,14 @@ func (r *runner) run() {
 		case j != nil:
 			if j == last {
 				j.meter.Report(forward.Starting, nil)
+			} else if last != nil {
+				r.changeShovel(last, j)
 			}
 			r.serve(ctx, j)
 			<-ctx.Done()
 		case last != nil:
 			r.retire(last)
+			r.finishShovel(ctx, last)
 		}
 		interrupt()
 		if last = j; j == nil && s.forget(r) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -38,12 +39,21 @@ type shovel struct {
 	broker    *broker.Broker
 	host      *broker.VHost
 	parameter access.VHostParameter
+
+	// Set whenever the source is opened.
+	fromExchange atomic.Bool
+	volatile     atomic.Bool // see [forward.Options]
+
+	queues []sourceQueue // as they are stored; owned by the current call of the supervisor
 }
 
 // Run implements [Link].
 func (s *shovel) Run(ctx context.Context, a *Attempt) error {
 	progress, err := s.loadProgress(a)
 	if err != nil {
+		return err
+	}
+	if s.queues, err = loadSourceQueues(s.host, sourceQueuesKey(a.job.Key)); err != nil {
 		return err
 	}
 	if after := s.Source.DeleteAfter; after.Counted {
@@ -59,8 +69,8 @@ func (s *shovel) Run(ctx context.Context, a *Attempt) error {
 }
 
 // Retire implements [Retirer].
-func (s *shovel) Retire(_ context.Context, a *Attempt) error {
-	return s.host.StoreState(broker.StateChange{Key: progressKey(a.job.Key)})
+func (s *shovel) Retire(ctx context.Context, a *Attempt) error {
+	return errors.Join(s.host.StoreState(broker.StateChange{Key: progressKey(a.job.Key)}), s.deleteSourceQueues(ctx, a))
 }
 
 // namesOffset reports whether the settings say where to begin in a stream.
@@ -75,12 +85,12 @@ func finished(meter *forward.Meter) bool {
 func (s *shovel) forward(ctx context.Context, a *Attempt, progress *progress) error {
 	source, destination := s.source091(a, progress), s.destination091(a)
 	options := a.Options(s.AckMode, s.Source.Prefetch)
-	options.Volatile = s.Source.HasExchange
+	options.Volatile = s.volatile.Load
 	if s.Source.Protocol == spec.AMQP10 {
 		source = s.source10(a)
 	}
 	if r := s.rewriter(a); s.Destination.Protocol == spec.AMQP10 {
-		destination = s.destination10(a, r.onlyUser)
+		destination, options.Rewrite = s.destination10(a, r.onlyUser), r.setScope
 	} else {
 		options.Rewrite = r.rewrite
 		source, destination = a.ExactlyOnce(source, destination, &options)

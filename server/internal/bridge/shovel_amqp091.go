@@ -35,13 +35,25 @@ func (s *shovel) source091(a *Attempt, progress *progress) forward.OpenSource {
 
 func (s *shovel) consume(ctx context.Context, a *Attempt, progress *progress, config forward.ConsumerConfig) (forward.Source, error) {
 	from := &s.Source
-	conn, err := a.Dial(ctx, Source, from.URIs)
+	var uri spec.URI
+	conn, err := TryEach(ctx, from.URIs, func(u spec.URI) (*client.Conn, error) {
+		uri = u
+		return a.DialOne(ctx, Source, u)
+	})
 	if err != nil {
 		return nil, err
 	}
-	queue, err := declare(conn, &from.End, from.DeleteAfter.QueueLength)
-	if err == nil && config.Transfer && !config.NoAck && from.Queue != "" && (!from.URIs[0].IsLocal() || a.remoteHost(from.URIs[0]) != nil) {
-		err = a.Meter().AwaitOldConsumer(ctx, conn, from.Queue)
+	var queue *amqp.QueueDeclareOk
+	keeps := from.Queue == "" && conn.Bridges() && s.broker.KeepsShovelQueues()
+	if keeps {
+		queue, err = s.bindSourceQueue(a, conn, uri, from.Exchange, from.Key)
+	} else {
+		queue, err = declare(conn, &from.End, from.DeleteAfter.QueueLength)
+	}
+	s.fromExchange.Store(from.Queue == "")
+	s.volatile.Store(from.Queue == "" && !keeps)
+	if err == nil && config.Transfer && !config.NoAck && !s.volatile.Load() && (!from.URIs[0].IsLocal() || a.remoteHost(from.URIs[0]) != nil) {
+		err = a.Meter().AwaitOldConsumer(ctx, conn, queue.Queue)
 	}
 	if err != nil {
 		conn.HangUp()
@@ -88,14 +100,9 @@ func (s *shovel) destination091(a *Attempt) forward.OpenDestination {
 func declare(conn *client.Conn, end *spec.End, count bool) (*amqp.QueueDeclareOk, error) {
 	conn.SetTimeout(client.CallTimeout)
 	defer conn.SetTimeout(0)
-	ask := func(m *amqp.QueueDeclare) (*amqp.QueueDeclareOk, error) {
-		answer, err := conn.Ask(m, amqp.QueueDeclareOkID)
-		ok, _ := answer.(*amqp.QueueDeclareOk)
-		return ok, err
-	}
 	switch {
 	case end.Queue == "":
-		queue, err := ask(&amqp.QueueDeclare{Exclusive: true, Arguments: amqp.Table{"x-queue-type": "classic"}})
+		queue, err := askQueue(conn, &amqp.QueueDeclare{Exclusive: true, Arguments: amqp.Table{"x-queue-type": "classic"}})
 		if err == nil {
 			_, err = conn.Ask(&amqp.QueueBind{Queue: queue.Queue, Exchange: end.Exchange, RoutingKey: end.Key}, amqp.QueueBindOkID)
 		}
@@ -103,9 +110,9 @@ func declare(conn *client.Conn, end *spec.End, count bool) (*amqp.QueueDeclareOk
 	case end.Predeclared && !count:
 		return &amqp.QueueDeclareOk{Queue: end.Queue}, nil
 	}
-	queue, err := ask(&amqp.QueueDeclare{Queue: end.Queue, Passive: true}) // an existing queue may have other arguments
+	queue, err := askQueue(conn, &amqp.QueueDeclare{Queue: end.Queue, Passive: true}) // an existing queue may have other arguments
 	if client.ClosedWith(err, amqp.NotFound) && !end.Predeclared {
-		return ask(&amqp.QueueDeclare{Queue: end.Queue, Durable: true, Arguments: end.QueueArgs})
+		return askQueue(conn, &amqp.QueueDeclare{Queue: end.Queue, Durable: true, Arguments: end.QueueArgs})
 	}
 	return queue, err
 }

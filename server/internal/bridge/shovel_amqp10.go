@@ -3,8 +3,11 @@ package bridge
 import (
 	"context"
 	"fmt"
+	"net/url"
 
 	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/server/internal/bridge/amqp10"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
@@ -20,14 +23,52 @@ func (s *shovel) source10(a *Attempt) forward.OpenSource {
 			return nil, err
 		}
 		return TryEach(ctx, s.Source.URIs, func(u spec.URI) (forward.Source, error) {
-			socket, err := a.Connect(ctx, Source, u)
-			if err != nil {
-				return nil, err
-			}
-			source, err := amqp10.Receive(ctx, socket, u, config)
-			return source, at(u, err)
+			return s.receive(ctx, a, u, config)
 		})
 	}
+}
+
+// receive opens a source. A subscription to an exchange would end with its connection, so at Millrace the shovel replaces it by a
+// [sourceQueue], which it manages over AMQP 0-9-1 on the same port.
+func (s *shovel) receive(ctx context.Context, a *Attempt, u spec.URI, config amqp10.SourceConfig) (forward.Source, error) {
+	attach := func() (forward.Source, error) {
+		socket, err := a.Connect(ctx, Source, u)
+		if err != nil {
+			return nil, err
+		}
+		source, err := amqp10.Receive(ctx, socket, u, config)
+		return source, at(u, err)
+	}
+	source, err := attach()
+	if err != nil {
+		return nil, err
+	}
+	subscription, subscribed := amqp10.SubscriptionOf(source)
+	s.fromExchange.Store(subscribed)
+	if s.volatile.Store(subscribed); !subscribed || !s.broker.KeepsShovelQueues() {
+		return source, nil
+	}
+	queue, err := s.replaceSubscription(ctx, a, u, subscription)
+	if client.ClosedWith(err, amqp.AccessRefused) && len(s.queues) == 0 {
+		a.Warn(fmt.Sprintf("scheduled messages will not survive a reconnect, because the shovel may not have a durable queue: %v", err))
+		return source, nil
+	}
+	if source.Close(); err != nil {
+		return nil, at(u, err)
+	}
+	s.volatile.Store(false)
+	config.Address = "/queues/" + url.PathEscape(queue.Queue)
+	return attach()
+}
+
+func (s *shovel) replaceSubscription(ctx context.Context, a *Attempt, u spec.URI, of amqp10.Subscription) (*amqp.QueueDeclareOk, error) {
+	u.VHost = of.VHost
+	conn, err := a.DialOne(ctx, Source, u)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return s.bindSourceQueue(a, conn, u, of.Exchange, of.Key)
 }
 
 // destination10 returns the opener of a destination that speaks AMQP 1.0. It makes the shovel's edits itself.

@@ -1,6 +1,8 @@
 package bridge
 
 import (
+	"cmp"
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -25,6 +27,7 @@ type rewriter struct {
 	onlyUser string
 
 	ticket        amqp.Ticket
+	scope         amqp.Token // of the messages whose source tells no origins
 	exchange, key []byte
 	ends          [2]End        // for which hop was made
 	hop           amqp.RawTable // the entry of forwardHeader
@@ -41,6 +44,8 @@ func (s *shovel) rewriter(a *Attempt) *rewriter {
 	if r.ticket = amqp.TicketShovelled; s.staysInVHost() {
 		r.ticket = amqp.TicketToExchange
 	}
+	sum := sha256.Sum256(fmt.Append(nil, a.job.ID(), " ", s.parameter.ID))
+	r.scope = amqp.Token(sum[:])
 	asOwner := !slices.ContainsFunc(to.URIs, func(u spec.URI) bool { return !u.IsLocal() || u.HasCredentials })
 	if asOwner && !a.owner.MayImpersonate() {
 		r.onlyUser = a.owner.Name
@@ -60,7 +65,7 @@ func (s *shovel) staysInVHost() bool {
 func (r *rewriter) rewrite(m *forward.Message) error {
 	to := &r.shovel.Destination
 	r.address(m)
-	if err := r.removeForeignUser(m); err != nil {
+	if err := cmp.Or(r.setScope(m), r.removeForeignUser(m)); err != nil {
 		return err
 	}
 	if len(to.PublishProperties) > 0 {
@@ -76,6 +81,21 @@ func (r *rewriter) rewrite(m *forward.Message) error {
 	if to.AddTimestampHeader {
 		r.spare = binary.BigEndian.AppendUint64(append(amqp.AppendShortstr(r.spare[:0], timestampHeader), 'l'), uint64(time.Now().Unix()))
 		return m.EditHeaders(r.spare, timestampHeader)
+	}
+	return nil
+}
+
+// setScope says which messages the destination may take m for a duplicate of. A message from a queue may be on its way back to a queue
+// that still knows its id, so it is never compared with what publishers sent there. The error is always nil.
+func (r *rewriter) setScope(m *forward.Message) error {
+	switch {
+	case r.shovel.fromExchange.Load():
+		m.TreatAsCopy()
+	case m.Scope != (amqp.Token{}):
+	case m.Due: // without acks there are no origins, and no repeats
+		m.Ticket |= amqp.TicketUnchecked
+	default:
+		m.Scope = r.scope
 	}
 	return nil
 }

@@ -126,7 +126,7 @@ func TestShovelKeepsAUserIDOnlyIfItsOwnerMayClaimIt(t *testing.T) {
 	}
 }
 
-func TestADestinationDeduplicatesWhatComesFromAnotherVHost(t *testing.T) {
+func TestADestinationDeduplicatesWhatComesFromAStreamOfAnotherVHost(t *testing.T) {
 	t.Parallel()
 	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
 	near.API(t, "PUT", "vhosts/other", nil, nil)
@@ -143,7 +143,7 @@ func TestADestinationDeduplicatesWhatComesFromAnotherVHost(t *testing.T) {
 		{near, "amqp://", []string{"a", "a", "b"}},
 	} {
 		from, to := fmt.Sprint("from", i), fmt.Sprint("to", i)
-		near.fill(from)
+		near.Declare(from, brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-queue-type": "stream"}})
 		c.to.fill("copies")
 		for _, id := range []string{"a", "a", "b"} {
 			m := amqp.Publishing{MessageId: id, Body: []byte(id)}
@@ -152,12 +152,14 @@ func TestADestinationDeduplicatesWhatComesFromAnotherVHost(t *testing.T) {
 			}
 			near.SendConfirmed("", from, m)
 		}
-		near.setShovel("guest", object{"src-queue": from, "dest-uri": c.uri, "dest-queue": to, "dest-queue-args": object{"x-deduplicate-ids": "1h"}})
+		near.setShovel("guest", object{
+			"src-queue": from, "src-consumer-args": object{"x-stream-offset": "first"},
+			"dest-uri": c.uri, "dest-queue": to, "dest-queue-args": object{"x-deduplicate-ids": "1h"},
+		})
 		near.awaitForwarded(3)
 		c.to.take(to, c.want...)
 		c.to.WantReady("copies", 0)
 		near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
-		near.WantReady(from, 0)
 	}
 }
 

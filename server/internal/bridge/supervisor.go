@@ -42,6 +42,8 @@ type Supervisor struct {
 	lastPanic   atomic.Value  // the text that was logged last
 	connections atomic.Uint64 // counts those to this broker, whose names must differ
 	pages       pages
+	cleanups    atomic.Int32 // deleted shovels that try to reach their sources
+	swept       sync.Once    // for abandonUnwanted
 	hosts       atomic.Pointer[Hosts]
 	followed    sync.Map   // the set of each *broker.VHost whose topology matters
 	planning    sync.Mutex // held from taking the stale plans until the new ones apply; it comes before mu
@@ -207,6 +209,7 @@ func (s *Supervisor) replan() {
 	if err := s.pages.find(s.cfg.Broker, wanted); err != nil {
 		s.cfg.Logger.Warn("cannot remove the sequence numbers of deleted bridges", "error", err)
 	}
+	s.swept.Do(s.abandonUnwanted)
 	s.apply(wanted, func(vhost string) bool {
 		done, tried := planned[vhost]
 		return done || all && !tried // the host was deleted

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -65,7 +66,11 @@ func (b *Broker) Holds(o *amqp.Origin) bool {
 type Origins struct {
 	queue   *queue.Queue
 	channel amqp.Token
+	moves   bool // the consumer understands [amqp.Origin.Moved]
 }
+
+// OriginsIn returns the origins of a queue's messages for a consumer whose deliveries no publish can name.
+func OriginsIn(q *queue.Queue) *Origins { return &Origins{queue: q, moves: true} }
 
 // giveOriginsLocked sets the Link of a consumer that asks for origins, if acknowledgements remove its messages. The state lock is held.
 func (c *Connection) giveOriginsLocked(q *queue.Queue, consumer *queue.Consumer) {
@@ -76,7 +81,7 @@ func (c *Connection) giveOriginsLocked(q *queue.Queue, consumer *queue.Consumer)
 	if s.lender == nil {
 		s.lender = c.vhost.broker.lenders.add(s)
 	}
-	consumer.Link = &Origins{queue: q, channel: s.lender.token}
+	consumer.Link = &Origins{queue: q, channel: s.lender.token, moves: consumer.Arguments[amqp.MovedArgument] == true}
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -92,5 +97,5 @@ func (o *Origins) Of(record segment.Record, header, body []byte) amqp.Origin {
 		binary.BigEndian.PutUint64(facts[8*i:], n)
 	}
 	sum := sha256.Sum256(facts[:])
-	return amqp.Origin{Message: amqp.Token(sum[:]), Channel: o.channel}
+	return amqp.Origin{Message: amqp.Token(sum[:]), Channel: o.channel, Moved: o.moves && message.WasMoved(header, record.Flags())}
 }

@@ -13,12 +13,16 @@ import (
 
 // PublishConfirmed is [Session.Publish] for a message that is confirmed, or is not.
 func (s *Session) PublishConfirmed(p *message.Message, confirmed bool) (routed bool, err error) {
+	s.setConfirming(confirmed)
+	return s.Publish(p)
+}
+
+func (s *Session) setConfirming(confirmed bool) {
 	if s.confirming != confirmed {
 		s.connection.publishing.Load().book() // under the mode that those messages had
 		s.confirming = confirmed
 		s.shown.confirming.Store(confirmed)
 	}
-	return s.Publish(p)
 }
 
 // Transaction is one of any number of transactions of a session. The zero value is empty. Dropping it is a rollback.

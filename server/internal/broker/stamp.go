@@ -13,15 +13,18 @@ import (
 
 // PublishStamped is [Session.PublishMoved] for a message with an [amqp.Stamp]. mandatory says that the publisher will send the message
 // again if it reaches no queue.
-func (s *Session) PublishStamped(p *message.Message, to Address, stamp *amqp.Stamp, mandatory bool) (routed bool, err error) {
+func (s *Session) PublishStamped(p *message.Message, to Transfer, stamp *amqp.Stamp, mandatory bool) (routed bool, err error) {
 	c := s.connection
-	if !s.confirming || stamp.Kind > amqp.StampSettles || stamp.Number > math.MaxInt64 {
+	if !s.confirming || stamp.Kind > amqp.StampScope || stamp.Number > math.MaxInt64 {
 		return false, refusal.Errorf(refusal.Precondition, "a stamp needs publisher confirms, a known kind and a number below 2^63")
 	}
 	if stamp.Follows && s.published > 0 && s.declined == s.published {
 		s.number()
 		s.refuse()
 		return true, nil
+	}
+	if stamp.Kind == amqp.StampScope {
+		to.Scope = stamp.Name
 	}
 	route, err := s.routeTransferred(p, to)
 	var from *lender

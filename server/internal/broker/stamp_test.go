@@ -41,7 +41,7 @@ func (c *client) holdAll(name string, n int) (all []held) {
 func (c *client) stageStamped(to broker.Address, properties amqp.Properties, body string, stamp amqp.Stamp) (routed bool) {
 	c.f.Helper()
 	selectConfirms(c.f, c.ch)
-	routed, err := c.ch.PublishStamped(publication("", "", properties, body), to, &stamp, true)
+	routed, err := c.ch.PublishStamped(publication("", "", properties, body), broker.Transfer{Address: to}, &stamp, true)
 	if err != nil {
 		c.f.Fatal(err)
 	}
@@ -159,13 +159,13 @@ func TestBadStampsAreRefused(t *testing.T) {
 	c := f.client()
 	c.durable("out")
 	publish := func(stamp amqp.Stamp) error {
-		_, err := c.ch.PublishStamped(publication("", "", persistent, "m"), toOut, &stamp, false)
+		_, err := c.ch.PublishStamped(publication("", "", persistent, "m"), broker.Transfer{Address: toOut}, &stamp, false)
 		return err
 	}
 	const needs = "a stamp needs publisher confirms, a known kind and a number below 2^63"
 	wantError(t, publish(amqp.Stamp{Kind: amqp.StampNumbered}), refusal.Precondition, needs)
 	selectConfirms(t, c.ch)
-	wantError(t, publish(amqp.Stamp{Kind: 3}), refusal.Precondition, needs)
+	wantError(t, publish(amqp.Stamp{Kind: 4}), refusal.Precondition, needs)
 	wantError(t, publish(amqp.Stamp{Kind: amqp.StampNumbered, Number: 1 << 63}), refusal.Precondition, needs)
 	wantError(t, publish(amqp.Stamp{Kind: amqp.StampSettles}), refusal.Precondition, "the stamp names a delivery of another broker")
 }

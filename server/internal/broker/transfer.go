@@ -11,8 +11,22 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
+// Transfer says where a message from another broker or an archive goes, and what has already happened to it.
+type Transfer struct {
+	Address
+	Ticket amqp.Ticket // only its flags count
+	Scope  amqp.Token  // see [amqp.StampScope]; zero for none
+}
+
+// PublishBridged is [Session.PublishConfirmed] for a message of a shovel that speaks AMQP 1.0.
+func (s *Session) PublishBridged(p *message.Message, flags amqp.Ticket, scope amqp.Token, confirmed bool) (routed bool, err error) {
+	s.setConfirming(confirmed)
+	exchange, key := p.Keys.Split()
+	return s.PublishMoved(p, Transfer{Address{Exchange: string(exchange), Key: string(key), Bridged: true, FollowsCopies: true}, flags, scope})
+}
+
 // PublishMoved is [Session.Publish] for a message that a client brings from another broker or from an archive.
-func (s *Session) PublishMoved(p *message.Message, to Address) (routed bool, err error) {
+func (s *Session) PublishMoved(p *message.Message, to Transfer) (routed bool, err error) {
 	route, err := s.routeTransferred(p, to)
 	if err != nil || !s.countTransferred(p, route) {
 		return false, err
@@ -24,7 +38,7 @@ func (s *Session) PublishMoved(p *message.Message, to Address) (routed bool, err
 }
 
 // routeTransferred checks such a message, and finds its queues. Errors are *refusal.Error.
-func (s *Session) routeTransferred(p *message.Message, to Address) (*state.Route, error) {
+func (s *Session) routeTransferred(p *message.Message, to Transfer) (*state.Route, error) {
 	c := s.connection
 	if to.Queue != "" && to.Key != to.Queue {
 		if err := c.mayChooseKeys(router.CleanName(to.Queue)); err != nil {
@@ -34,17 +48,17 @@ func (s *Session) routeTransferred(p *message.Message, to Address) (*state.Route
 	s.batch().Unidentify()
 	p.Adopt()
 	_, copiesErr := c.carbonCopies(p) // they are not followed, but BCC must stay hidden
-	route, err := c.routeMoved(p, to)
+	route, err := c.routeMoved(p, to.Address)
 	if err == nil {
 		err = cmp.Or(p.CheckExpiration(), copiesErr, c.checkUser(p))
 	}
-	if err == nil && to.Bridged {
-		err = s.batch().IdentifyBridged(c.host, p, route)
+	if err == nil && to.Bridged && to.Ticket&amqp.TicketUnchecked == 0 {
+		err = s.batch().IdentifyBridged(c.host, p, route, to.Scope)
 	}
 	if err != nil {
 		return nil, err
 	}
-	p.KeepDeliveryTime()
+	p.ScheduleTransferred(to.Ticket)
 	return route, nil
 }
 

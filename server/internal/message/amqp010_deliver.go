@@ -44,7 +44,7 @@ func (a *AMQP010) Deliver(record segment.Record, redelivered bool, now int64) (h
 	}
 	body = p.Body
 	if stored.Flags&^(amqp.PropertyDeliveryMode|amqp.PropertyPriority|amqp.PropertyExpiration|amqp.PropertyTimestamp) != 0 {
-		body = a.readProperties(&h, &stored, flags, body)
+		body = a.readProperties(&h, &stored, p.Keys, flags, body)
 	}
 	header = h.Append(a.segment[:0])
 	keep(&a.segment, header)
@@ -59,11 +59,11 @@ func SizeInAMQP010(record segment.Record) uint32 {
 }
 
 // readProperties fills in the message properties and what x-native says, and returns the body to send.
-func (a *AMQP010) readProperties(h *amqp010.Header, stored *amqp.Header, flags segment.Flags, body []byte) []byte {
+func (a *AMQP010) readProperties(h *amqp010.Header, stored *amqp.Header, keys amqp.Keys, flags segment.Flags, body []byte) []byte {
 	m := &h.Message
 	m.ContentType, m.ContentEncoding = stored.Shortstr(amqp.PropertyContentType), stored.Shortstr(amqp.PropertyContentEncoding)
 	m.CorrelationID, m.UserID = stored.Shortstr(amqp.PropertyCorrelationID), stored.Shortstr(amqp.PropertyUserID)
-	m.AppID, m.ReplyTo = stored.Shortstr(amqp.PropertyAppID), replyTo010(stored.ReplyTo())
+	m.AppID, m.ReplyTo = stored.Shortstr(amqp.PropertyAppID), replyTo010(stored, keys, flags)
 
 	var rest amqp010.Header
 	data, isNative := hasNative010(stored, flags)
@@ -127,21 +127,6 @@ func overlay(h, rest *amqp010.Header, flags segment.Flags) {
 	if m.AppID == nil {
 		m.AppID = restM.AppID
 	}
-}
-
-// replyTo010 converts the property reply_to. That names a queue, unless it is an exchange's address of AMQP 1.0.
-func replyTo010(address []byte) (to amqp010.Optional[amqp010.ReplyTo]) {
-	if hasPrefix(address, exchangesPrefix) {
-		exchange, key, _ := splitAddress(address)
-		exchange, validExchange := appendUnescaped(nil, exchange)
-		if key, validKey := appendUnescaped(nil, key); validExchange && validKey {
-			return amqp010.Some(amqp010.ReplyTo{Exchange: exchange, RoutingKey: key})
-		}
-	}
-	if len(address) == 0 {
-		return to
-	}
-	return amqp010.Some(amqp010.ReplyTo{RoutingKey: address})
 }
 
 // parseUUID reads the text of a UUID, with or without the prefix that the conversion from AMQP 1.0 gives it.

@@ -28,7 +28,7 @@ const (
 // the arguments and from a until it is published. Errors are *refusal.Error.
 func (a *AMQP010) Message(p *Message, destination, header []byte, body [][]byte, now int64) error {
 	if len(header) > maxHeader010 {
-		return headerTooLarge(len(header))
+		return headerTooLarge(len(header), maxHeader010)
 	}
 	var h amqp010.Header
 	if err := h.Decode(header); err != nil {
@@ -51,17 +51,13 @@ func (a *AMQP010) Message(p *Message, destination, header []byte, body [][]byte,
 		p.Flags |= segment.FlagNative
 	}
 	if len(raw) > maxHeader010 {
-		return headerTooLarge(len(raw))
+		return headerTooLarge(len(raw), maxHeader010)
 	}
 	var err error
 	if p.Header, err = amqp.ParseHeader(raw); err != nil {
 		return Undecodable(err)
 	}
 	return nil
-}
-
-func headerTooLarge(size int) error {
-	return refusal.Errorf(refusal.Precondition, "the properties and headers of the message take %d bytes; the limit is %d", size, maxHeader010)
 }
 
 // headerWriter appends the properties of a content header, which must come in their order.
@@ -111,7 +107,7 @@ func (a *AMQP010) contentHeader(h, rest *amqp010.Header, bodySize int) (raw []by
 	} else if len(to.RoutingKey) > 0 {
 		w.shortstr(amqp.PropertyReplyTo, to.RoutingKey)
 	}
-	if to := m.ReplyTo.Value; to.Exchange != nil || len(to.RoutingKey) == 0 || hasPrefix(to.RoutingKey, exchangesPrefix) {
+	if to := m.ReplyTo.Value; to.Exchange == nil || len(to.Exchange) > 0 || len(to.RoutingKey) == 0 || hasPrefix(to.RoutingKey, exchangesPrefix) {
 		restM.ReplyTo = m.ReplyTo
 	}
 	if d.TTL.Value > 0 {

@@ -85,7 +85,7 @@ func withHeaders010(headers map[string]any) *amqp010.Header {
 func usual010() *amqp010.Header {
 	h := withProperties(amqp010.MessageProperties{
 		MessageID: amqp010.Some(amqp010.UUID(selectedUUID)), CorrelationID: []byte("c"), ContentType: []byte("text/plain"),
-		ContentEncoding: []byte{}, UserID: []byte("u"), AppID: []byte("app"), ReplyTo: amqp010.Some(amqp010.ReplyTo{RoutingKey: []byte("a/b")}),
+		ContentEncoding: []byte{}, UserID: []byte("u"), AppID: []byte("app"), ReplyTo: amqp010.Some(amqp010.ReplyTo{Exchange: []byte{}, RoutingKey: []byte("a/b")}),
 		ApplicationHeaders: amqp010.MapOf(map[string]any{
 			"text": "é", "n": int64(-1), "small": uint8(3), "yes": true, "void": nil, "nested": map[string]any{"list": []any{1.5, "x"}},
 		}),
@@ -128,6 +128,7 @@ func TestAMQP010ConsumerGetsWhatWasPublished(t *testing.T) {
 		"empty map":        {withHeaders010(nil), false},
 		"unusual":          {unusual010(), true},
 		"empty properties": {withProperties(amqp010.MessageProperties{}), true},
+		"no exchange":      {withProperties(amqp010.MessageProperties{ReplyTo: amqp010.Some(amqp010.ReplyTo{RoutingKey: []byte("q")})}), true},
 		"empty key":        {&amqp010.Header{HasDelivery: true, Delivery: amqp010.DeliveryProperties{RoutingKey: []byte{}}}, true},
 		"ttl 0":            {&amqp010.Header{HasDelivery: true, Delivery: amqp010.DeliveryProperties{TTL: amqp010.Some[uint64](0)}}, true},
 		"large":            {withHeaders010(map[string]any{"text": strings.Repeat("x", 5000)}), true},
@@ -217,7 +218,7 @@ func TestMessagesOfOtherProtocolsForAMQP010(t *testing.T) {
 			m: storedBasic(t, &amqp.Properties{
 				MessageID: "order-1", Type: "created", ReplyTo: "answers", Headers: amqp.Table{"BCC": []any{"secret"}, "raw": "\xff", "x-native": "own"},
 			}, segment.FlagBlindCopies),
-			want: amqp010.MessageProperties{ReplyTo: amqp010.Some(amqp010.ReplyTo{RoutingKey: []byte("answers")}), ApplicationHeaders: amqp010.MapOf(map[string]any{
+			want: amqp010.MessageProperties{ReplyTo: amqp010.Some(amqp010.ReplyTo{Exchange: []byte{}, RoutingKey: []byte("answers")}), ApplicationHeaders: amqp010.MapOf(map[string]any{
 				"x-message-id": "order-1", "x-basic-type": "created", "x-native": "own", "raw": amqp010.Value{Type: amqp010.TypeVbin16, Data: []byte{0xff}},
 			})},
 		},

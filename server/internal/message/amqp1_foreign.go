@@ -183,7 +183,7 @@ func (a *AMQP1) convertProperties(keys amqp.Keys, h *amqp.Header, f *foreign) wi
 	if f.fromMQTT {
 		topic, _ = f.replyToTopic.Longstr()
 	}
-	if replyTo := sections.AppendReplyAddress(address[:0], h.ReplyTo(), topic, keys, f.flags); len(replyTo) > 0 {
+	if replyTo := sections.AppendReplyAddress(address[:0], replyAddress(h, f.flags), topic, keys, f.flags); len(replyTo) > 0 {
 		set(wire.ReplyTo, wire.AppendString(text, replyTo))
 	}
 	if name := h.Shortstr(amqp.PropertyContentType); name != nil && isASCII(name) {

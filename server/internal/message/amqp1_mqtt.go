@@ -7,9 +7,9 @@ import (
 // encodedContentType is the content type of a payload that consists of sections of AMQP 1.0. It is RabbitMQ's.
 const encodedContentType = "message/vnd.rabbitmq.amqp"
 
-// responseTopic returns the topic that the reply-to address of a message from AMQP 1.0 leads to, or nil.
-func responseTopic(h *amqp.Header, keys amqp.Keys) []byte {
-	exchange, key, ok := splitAddress(h.ReplyTo())
+// responseTopic returns the topic that a reply-to address of AMQP 1.0 leads to, or nil.
+func responseTopic(address []byte, keys amqp.Keys) []byte {
+	exchange, key, ok := splitAddress(address)
 	if !ok || len(exchange) == 0 || string(exchange) != topicExchange && !isEscaped(exchange, keys.Exchange()) {
 		return nil
 	}

@@ -210,7 +210,9 @@ func (m *MQTT) Read(p *segment.Publish, r segment.Record, now int64, properties 
 	var response []byte
 	if r.Flags()&segment.FlagAMQP1 != 0 {
 		m.Payload, value = simpleValue(&header, m.Payload)
-		response = responseTopic(&header, amqp.Keys(p.Keys))
+	}
+	if properties && r.Flags()&(segment.FlagAMQP1|segment.FlagNative) != 0 {
+		response = responseTopic(replyAddress(&header, r.Flags()), amqp.Keys(p.Keys))
 	}
 	if properties && header.Flags&^(amqp.PropertyDeliveryMode|amqp.PropertyPriority) != 0 {
 		m.convert(&header, waited, value, response, isNative)

@@ -35,10 +35,16 @@ func (m *Message) CheckSchedule() error {
 	return m.schedule(at, delay)
 }
 
-// KeepDeliveryTime sets Due for a message from another broker or an archive. Its delay has already begun there, so only a delivery time
-// counts, and an invalid one is ignored.
-func (m *Message) KeepDeliveryTime() {
-	m.Due = 0
+// ScheduleTransferred sets Due for a message from another broker or an archive. Unless its ticket says otherwise, its delay has already
+// begun there, so only a delivery time counts. An invalid header is ignored, because it must not block the messages behind this one.
+func (m *Message) ScheduleTransferred(ticket amqp.Ticket) {
+	if m.Due = 0; ticket&amqp.TicketDue != 0 {
+		return
+	}
+	if ticket&amqp.TicketScheduled != 0 {
+		_ = m.CheckSchedule()
+		return
+	}
 	table, _ := m.Header.Headers()
 	if at, found, _ := table.Lookup(headerDeliveryTime); found {
 		_ = m.schedule(at, amqp.Value{})

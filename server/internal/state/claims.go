@@ -137,9 +137,20 @@ func (b *Batch) identified(p *message.Message) bool {
 
 // IdentifyBridged is Identify for a message that a bridge brings. A bad header must not block the link, so such a message is not
 // deduplicated. Nor are sequence numbers in headers checked: the link may send refused messages again after later ones.
-func (b *Batch) IdentifyBridged(h *Host, p *message.Message, r *Route) error {
+//
+// A scope that is not zero becomes part of each key. A message that returns to its queue then does not meet the key that it left there.
+func (b *Batch) IdentifyBridged(h *Host, p *message.Message, r *Route, scope amqp.Token) error {
 	p.Bridged, p.Sequenced = true, false
-	if !b.mayHaveKeys(h, p, r) || b.identify(h, p, r) != nil || !b.identified(p) || !h.windows.full.Load() {
+	if !b.mayHaveKeys(h, p, r) || b.identify(h, p, r) != nil || !b.identified(p) {
+		return nil
+	}
+	if scope != (amqp.Token{}) {
+		for i := range b.claims.next {
+			key := &b.claims.next[i].key
+			key.Fingerprint = key.Fingerprint.Within(scope)
+		}
+	}
+	if !h.windows.full.Load() {
 		return nil
 	}
 	return b.checkRoom(h)

@@ -7,6 +7,7 @@ import (
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
@@ -37,6 +38,18 @@ func (c *converter) store(m *forward.Message, payload []byte) error {
 		m.Body = append(m.Body, piece...)
 	}
 	return nil
+}
+
+// Describe names a message of either protocol, for an error.
+func Describe(m *forward.Message) string {
+	if len(m.Native) == 0 {
+		return client.Describe(m.Keys.RoutingKey(), m.Header)
+	}
+	var stored forward.Message
+	if new(converter).store(&stored, m.Native) != nil {
+		return fmt.Sprintf("the message of %d bytes", len(m.Native))
+	}
+	return Describe(&stored)
 }
 
 // keysOf returns the exchange and the routing key that RabbitMQ and Millrace note in annotations. For other brokers the subject is the key.

@@ -85,6 +85,7 @@ func (d *destination) Send(m *forward.Message) (err error) {
 			return err
 		}
 	}
+	d.prepareHop(m)
 	if payload, err = d.editor.apply(payload); err != nil {
 		return err
 	}
@@ -238,10 +239,12 @@ func refusalOf(s *wire.State) error {
 		return nil
 	case s.Code == wire.CodeReleased:
 		return errors.New("the broker released a message: it reaches no queue")
-	case s.Code == wire.CodeRejected && s.Error != nil:
-		return fmt.Errorf("the broker rejected a message: %w", s.Error)
+	case s.Code == wire.CodeRejected && s.Error == nil:
+		return forward.ErrRejected
+	case s.Code == wire.CodeRejected && s.Error.Condition == wire.ResourceLimitExceeded: // the message is not at fault
+		return fmt.Errorf("%v: %w", forward.ErrRejected, s.Error)
 	case s.Code == wire.CodeRejected:
-		return errors.New("the broker rejected a message")
+		return fmt.Errorf("%w: %w", forward.ErrRejected, s.Error)
 	}
 	return errors.New("the broker settled a message without accepting it")
 }

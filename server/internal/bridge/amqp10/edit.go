@@ -74,6 +74,10 @@ type editor struct {
 	// followsCopies leaves x-cc in force. For a queue it is renamed: it would name other queues, perhaps the shovel's own source.
 	followsCopies bool
 
+	// For the next message.
+	hop         []byte // its section of delivery annotations, or nothing
+	unschedules bool   // its own schedule is removed
+
 	edited []byte
 }
 
@@ -90,17 +94,22 @@ func (e *editor) apply(payload []byte) ([]byte, error) {
 	if copies := s.MessageAnnotations.Content().Lookup(annotationCopies); copies != nil && !e.followsCopies {
 		annotations = append(annotations, wire.Entry{Key: wire.Symbol(annotationOriginalCopies), Value: copies}, wire.Entry{Key: annotationCopies})
 	}
+	for _, key := range scheduleKeys {
+		if e.unschedules && !e.sets(key) && s.MessageAnnotations.Content().Lookup(key) != nil {
+			annotations = append(annotations, wire.Entry{Key: key})
+		}
+	}
 	properties, err := e.properties(s.Properties)
 	if err != nil {
 		return nil, fmt.Errorf("a message is malformed: %w", err)
 	}
-	if len(annotations)+len(e.Application)+len(s.DeliveryAnnotations) == 0 && properties == nil {
+	if len(annotations)+len(e.Application)+len(s.DeliveryAnnotations)+len(e.hop) == 0 && properties == nil {
 		return payload, nil
 	}
 	if properties == nil {
 		properties = s.Properties
 	}
-	out := appendEdited(append(emptied(e.edited), s.Header...), wire.CodeMessageAnnotations, s.MessageAnnotations, annotations)
+	out := appendEdited(append(append(emptied(e.edited), s.Header...), e.hop...), wire.CodeMessageAnnotations, s.MessageAnnotations, annotations)
 	out = appendEdited(append(out, properties...), wire.CodeApplicationProperties, s.ApplicationProperties, e.Application)
 	e.edited = append(append(out, s.Body...), s.Footer...)
 	return e.edited, nil

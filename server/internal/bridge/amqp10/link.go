@@ -14,6 +14,7 @@ import (
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/amqp1client"
+	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 )
 
@@ -91,7 +92,7 @@ func loginOf(u spec.URI) amqp1client.Config {
 }
 
 func (l *link) open(a *wire.Attach) error {
-	a.Name = "shovel-" + rand.Text()
+	a.Name, a.DesiredCapabilities = "shovel-"+rand.Text(), []wire.Symbol{sections.HopCapability}
 	begin := &wire.Begin{IncomingWindow: amqp1client.Window, OutgoingWindow: amqp1client.Window}
 	if err := l.Write(wire.AppendFrame(wire.AppendFrame(nil, 0, begin), 0, a)); err != nil {
 		return err

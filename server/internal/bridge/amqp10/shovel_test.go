@@ -60,6 +60,7 @@ func (s site) addShovel(t *testing.T, name string, parts ...object) (remove func
 // samples are messages that a conversion to AMQP 0-9-1 alone would change.
 var samples = [][]byte{
 	amqp1test.Data("plain"),
+	amqp1test.Message{Application: amqp1test.Strings("stack", strings.Repeat("v", 2<<20-100)), Value: "beyond a frame"}.Encode(),
 	amqp1test.Data(strings.Repeat("several frames ", 30_000)),
 	amqp1test.Message{
 		Header:      &wire.Header{Durable: true, Priority: wire.Some[uint8](7)},
@@ -110,30 +111,6 @@ func TestEveryPairOfProtocolsKeepsSectionsAndOrder(t *testing.T) {
 			from.AwaitText(t, "queues/%2F/"+name, " messages:0 ")
 			remove()
 		}
-	}
-}
-
-func TestPropertiesBeyondAFrameNeedADestinationOfAMQP10(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, server.Config{})
-	value := strings.Repeat("v", 200_000)
-	large := amqp1test.Message{Application: amqp1test.Strings("k", value), Value: "large"}.Encode()
-	for _, protocol := range []string{"amqp091", "amqp10"} {
-		s.session.Sender(s.client.DeclareQueue(protocol, nil)).Publish(amqp1test.Data("small"), large)
-		out := s.session.Receiver(s.client.DeclareQueue(protocol+"-out", nil))
-		source := end("src", protocol, "amqp://", protocol)
-		remove := s.addShovel(t, "s", source, end("dest", "amqp091", "amqp://", protocol+"-out"))
-		if got := out.Take().Body(); got != "small" {
-			t.Errorf("from %s, the first message is %.20q", protocol, got)
-		}
-		s.AwaitText(t, "bridges", "must fit into one AMQP 0-9-1 frame")
-		s.AwaitText(t, "queues/%2F/"+protocol, " messages:1 ")
-		remove()
-		remove = s.addShovel(t, "s", source, end("dest", "amqp10", "amqp://", protocol+"-out"))
-		if d := out.Take(); d.Application("k") != value {
-			t.Errorf("from %s, the second message is %.100q", protocol, d.Payload)
-		}
-		remove()
 	}
 }
 

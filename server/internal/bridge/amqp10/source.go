@@ -83,6 +83,11 @@ func (s *source) Receive(m *forward.Message) (err error) {
 	if err != nil {
 		return err
 	}
+	if s.hasHops() && s.cfg.Native {
+		readHop(m, m.Native)
+	} else if s.hasHops() {
+		readHop(m, s.payload)
+	}
 	s.received++
 	if m.Tag = s.received; s.cfg.Settled {
 		return s.Ack(m.Tag) // which renews the credit

@@ -10,7 +10,7 @@ import (
 )
 
 // ForOtherBroker wraps a destination of AMQP 0-9-1 that is not Millrace. It gets messages of AMQP 1.0 as a consumer of AMQP 0-9-1 would,
-// not in the stored form, and with content headers of at most maxHeader bytes.
+// not in the stored form. A content header of more than maxHeader bytes loses what it has twice, but no property.
 func ForOtherBroker(d forward.Destination, maxHeader int) forward.Destination {
 	return visible{d, maxHeader}
 }
@@ -27,7 +27,9 @@ func (v visible) Send(m *forward.Message) error {
 	}
 	shown := *m
 	if _, stored := m.Lookup(sections.HeaderShown); stored {
-		shown.Header = message.Fit(message.Visible(m.Header, segment.FlagAMQP1), v.maxHeader)
+		if shown.Header = message.Visible(m.Header, segment.FlagAMQP1); len(shown.Header) > v.maxHeader {
+			shown.Header = sections.WithoutCopy(shown.Header, m.Header)
+		}
 	}
 	return v.Destination.Send(&shown)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
 // exchangeLink is the [bridge.Link] of a federated exchange.
@@ -56,6 +57,14 @@ func (l exchangeLink) Run(ctx context.Context, a *bridge.Attempt) error {
 
 // Retire implements [bridge.Retirer].
 func (l exchangeLink) Retire(ctx context.Context, a *bridge.Attempt) error {
+	err := l.removeSite(ctx, a)
+	if l.lostOnlyItsPolicy() && (err != nil || l.upstream.KeepResources) { // the link may return to its queue
+		return err
+	}
+	return errors.Join(err, l.host.StoreState(broker.StateChange{Key: l.queueKey()}))
+}
+
+func (l exchangeLink) removeSite(ctx context.Context, a *bridge.Attempt) error {
 	if l.upstream.KeepResources || l.checkDelegates(true) != nil {
 		return nil
 	}
@@ -96,10 +105,15 @@ func (l exchangeLink) connect(ctx context.Context, a *bridge.Attempt) (s *site, 
 	}
 	here := place{l.broker.Access().ClusterName(), l.VHost, l.Local}
 	there := place{clusterOf(conn), uri.VHost, l.Remote}
-	return &site{
+	s = &site{
 		conn: conn, queue: queueName(here, there),
 		bindings: bindingSet{local: here, upstream: there, maxHops: int64(l.upstream.MaxHops)},
-	}, uri, nil
+	}
+	if err := l.useFormerQueue(ctx, s); err != nil {
+		s.close()
+		return nil, uri, err
+	}
+	return s, uri, nil
 }
 
 // prepare makes the upstream send the wanted messages to the link's queue.
@@ -114,6 +128,9 @@ func (l exchangeLink) prepare(s *site, uri spec.URI) error {
 		return err
 	}
 	if err := s.declareQueue(l.queueArguments()); err != nil {
+		return err
+	}
+	if err := l.storeQueueName(s.queue); err != nil {
 		return err
 	}
 	return s.rebuild()

@@ -80,6 +80,7 @@ func (p exchangePump) rewriter() func(*forward.Message) error {
 		}
 		m.SetKeys(exchange, m.Keys.RoutingKey())
 		m.Ticket = amqp.TicketFederated
+		m.TreatAsCopy()
 		return m.PrependTable(trail.Header, entries[m.Redelivered])
 	}
 }

@@ -2,8 +2,10 @@ package federation_test
 
 import (
 	"fmt"
+	"net/url"
 	"reflect"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -359,4 +361,29 @@ func TestDownstreamDeduplicatesWhatTwoUpstreamsSend(t *testing.T) {
 		down.wantOnly("q", "1")
 	}
 	down.wantOnly("unique", "1")
+}
+
+func TestScheduledMessageOutlastsThePolicyAndTheClusterName(t *testing.T) {
+	t.Parallel()
+	up, down := pair(t, nil)
+	up.SendConfirmed("x", "a.1", amqp.Publishing{Body: []byte("1"), Headers: amqp.Table{"x-opt-delivery-time": time.Now().Add(time.Hour).UnixMilli()}})
+	down.drop("policies/%2F/federate")
+	up.wantLeft("down")
+	down.put("cluster-name", object{"name": "renamed"})
+	down.federate("topic", nil)
+	down.wantLink("running", "")
+	up.API(t, "POST", "queues/%2F/"+url.PathEscape("federation: x -> down")+"/waiting/release", object{"all": true}, nil)
+	down.wantOnly("q", "1")
+}
+
+func TestFederatedDeadLetterIsNoDuplicate(t *testing.T) {
+	t.Parallel()
+	up, down := pair(t, nil)
+	down.Declare("unique", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-deduplicate-ids": "1h"}})
+	down.Bind("unique", "a.#", "x", nil)
+	up.Declare("a.dies", brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-message-ttl": 0, "x-dead-letter-exchange": "x"}})
+	for _, exchange := range []string{"x", ""} {
+		up.SendConfirmed(exchange, "a.dies", amqp.Publishing{Body: []byte("1"), MessageId: "1"})
+		down.wantOnly("unique", "1")
+	}
 }

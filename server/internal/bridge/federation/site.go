@@ -86,14 +86,21 @@ func (s *site) declareExchange(x router.Exchange) error {
 	return err
 }
 
+// findQueue returns nil if the upstream has no such queue.
+func (s *site) findQueue(name string) (*amqp.QueueDeclareOk, error) {
+	answer, err := s.ask(&amqp.QueueDeclare{Queue: name, Passive: true}, amqp.QueueDeclareOkID)
+	if client.ClosedWith(err, amqp.NotFound) {
+		err = nil
+	}
+	queue, _ := answer.(*amqp.QueueDeclareOk)
+	return queue, err
+}
+
 // checkQueueUnused refuses a queue that another link consumes from: each of them would get only some of its messages. A queue that does
 // not exist is unused.
 func (s *site) checkQueueUnused() error {
-	answer, err := s.ask(&amqp.QueueDeclare{Queue: s.queue, Passive: true}, amqp.QueueDeclareOkID)
-	if client.ClosedWith(err, amqp.NotFound) {
-		return nil
-	}
-	if err == nil && answer.(*amqp.QueueDeclareOk).ConsumerCount > 0 {
+	queue, err := s.findQueue(s.queue)
+	if queue != nil && queue.ConsumerCount > 0 {
 		return fmt.Errorf("queue '%s' at the upstream already has a consumer: an earlier connection has not timed out yet, two upstreams lead to one broker, "+
 			"or another broker is also called '%s'", s.queue, s.bindings.local.cluster)
 	}
@@ -184,16 +191,18 @@ func (s *site) remove(keepMessages bool) error {
 		return err
 	}
 	if keepMessages { // RabbitMQ's quorum queues do not support if-empty
-		answer, err := s.ask(&amqp.QueueDeclare{Queue: s.queue, Passive: true}, amqp.QueueDeclareOkID)
-		if client.ClosedWith(err, amqp.NotFound) {
-			return nil
-		} else if err != nil {
+		queue, err := s.findQueue(s.queue)
+		if queue == nil {
 			return err
 		}
-		if n := answer.(*amqp.QueueDeclareOk).MessageCount; n > 0 {
+		if n := queue.MessageCount; n > 0 {
 			return fmt.Errorf("queue '%s' at the upstream is kept, because it has %d messages; federate the exchange again, or delete the queue", s.queue, n)
 		}
 	}
-	_, err := s.ask(&amqp.QueueDelete{Queue: s.queue}, amqp.QueueDeleteOkID)
+	// Millrace does not count scheduled messages as ready.
+	_, err := s.ask(&amqp.QueueDelete{Queue: s.queue, IfEmpty: keepMessages && s.conn.Transfers()}, amqp.QueueDeleteOkID)
+	if client.ClosedWith(err, amqp.PreconditionFailed) {
+		return fmt.Errorf("queue '%s' at the upstream is kept; federate the exchange again, or delete the queue: %w", s.queue, err)
+	}
 	return err
 }

@@ -245,6 +245,11 @@ func (ch *channel) publishContent() (err error) {
 	}
 	p := &ch.conn.ready
 	ch.content.publication(p, ch.conn.now)
+	if len(p.Header.Raw) > int(ch.conn.cfg.FrameMax) { // see parseLargeHeader
+		if err := message.CheckHeaderSize(&p.Header); err != nil {
+			return err
+		}
+	}
 	var routed bool
 	if ch.conn.features.tickets && ch.content.method.Ticket != 0 {
 		routed, err = ch.publishMoved(p, ch.content.method.Ticket)
@@ -262,12 +267,12 @@ func (ch *channel) publishContent() (err error) {
 // publishMoved publishes a message of the transfer extension.
 func (ch *channel) publishMoved(p *message.Message, ticket amqp.Ticket) (routed bool, err error) {
 	name, key := p.Keys.Split()
-	to := broker.Address{Key: string(key)}
-	switch ticket {
+	to := broker.Transfer{Address: broker.Address{Key: string(key)}, Ticket: ticket}
+	switch kind := ticket.Kind(); kind {
 	case amqp.TicketToQueue:
 		to.Queue = string(name)
 	case amqp.TicketToExchange, amqp.TicketFederated, amqp.TicketShovelled:
-		to.Exchange, to.Bridged, to.FollowsCopies = string(name), ticket != amqp.TicketToExchange, ticket == amqp.TicketFederated
+		to.Exchange, to.Bridged, to.FollowsCopies = string(name), kind != amqp.TicketToExchange, kind == amqp.TicketFederated
 	default:
 		return false, amqp.Errorf(amqp.NotImplemented, amqp.BasicPublishID, "ticket=%d", ticket)
 	}

@@ -210,6 +210,9 @@ func (c *conn) handleInput() error {
 			}
 		}
 		f, n, err := amqp.ParseFrame(in.Unread(), c.frameMax)
+		if err != nil {
+			f, n, err = c.parseLargeHeader(err)
+		}
 		if err == nil && n == 0 {
 			break
 		}

@@ -90,6 +90,16 @@ func (c *content) setHeader(payload []byte, maxSize uint64) (done bool, err erro
 	return c.missing == 0, nil
 }
 
+// parseLargeHeader parses the next frame again after the given error. A client that moves messages may exceed the frame size with a
+// content header, which cannot be split: other protocols allow larger properties.
+func (c *conn) parseLargeHeader(refused error) (amqp.Frame, int, error) {
+	unread := c.in.Unread()
+	if !c.features.tickets || c.state != running || amqp.FrameType(unread[0]) != amqp.FrameHeader {
+		return amqp.Frame{}, 0, refused
+	}
+	return amqp.ParseFrame(unread, max(c.frameMax, amqp.MaxTransferHeader))
+}
+
 // hardMaxMessageSize is the size limit regardless of configuration (WIRE-15).
 const hardMaxMessageSize = 512 << 20
 

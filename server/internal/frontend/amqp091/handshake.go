@@ -58,6 +58,7 @@ func (c *conn) protocolHeader() (done bool, err error) {
 			start.ServerProperties["capabilities"] = amqp.Table{} // capabilities postdate 0-8 and use a type that its clients cannot read
 			delete(start.ServerProperties, amqp.TransferProperty) // booleans too
 			delete(start.ServerProperties, amqp.OnceProperty)
+			delete(start.ServerProperties, amqp.BridgeProperty)
 		}
 		c.answer(start)
 		c.state = awaitStartOk
@@ -98,6 +99,7 @@ func (c *conn) serverProperties() amqp.Table {
 
 		amqp.TransferProperty: true,
 		amqp.OnceProperty:     true,
+		amqp.BridgeProperty:   true,
 	}
 }
 

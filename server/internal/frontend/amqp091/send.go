@@ -51,7 +51,7 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 	}
 	buf = amqp.EndFrame(buf, start)
 	header := p.Header
-	if message.HasHidden(record.Flags()) {
+	if message.HasHidden(record.Flags()) || c.exceedsAnyFrame(header) {
 		header = c.visible(d, header, record.Flags())
 	}
 	if d.Annotations != nil && (d.Consumer == nil || !d.Consumer.Transfers) {
@@ -89,10 +89,17 @@ func (c *conn) visible(d *queue.Delivery, header []byte, flags segment.Flags) []
 // fit shortens the content header of a message from another protocol to one frame, with room for the headers that a delivery adds.
 func (c *conn) fit(header []byte, flags segment.Flags) []byte {
 	const added = 128
-	if limit := amqp.MaxBody(c.frameMax) - added; flags&(segment.FlagAMQP1|segment.FlagNative) != 0 && len(header) > limit {
+	if limit := amqp.MaxBody(c.frameMax) - added; len(header) > limit && (flags&(segment.FlagAMQP1|segment.FlagNative) != 0 || c.exceedsAnyFrame(header)) {
 		return message.Fit(header, limit)
 	}
 	return header
+}
+
+// exceedsAnyFrame reports whether a content header is too large to be from a publisher of AMQP 0-9-1, even as a dead letter. A message of
+// MQTT that was moved here has no other sign of its protocol.
+func (c *conn) exceedsAnyFrame(header []byte) bool {
+	const deaths = 1 << 10
+	return len(header) > int(c.cfg.FrameMax)+deaths
 }
 
 // withReturns adds the delivery counts, or the offset in a stream, to a content header.

@@ -21,6 +21,7 @@ type consumer struct {
 	source          *node.Source // nil for the management node
 	queue           *queue.Queue
 	unstated, lost  queue.Outcome // of a delivery that is settled without a state, and of one whose connection is lost
+	bridged         bool          // the client is a shovel
 	singleActive    bool          // the client is told whether the consumer is the active one (A1-CRED-09)
 
 	// unsent is how far the broker's count of used credit is ahead of the link's delivery-count, because deliveries were skipped. The writer
@@ -68,6 +69,7 @@ func (l *link) openConsumer(a, answer *wire.Attach) error {
 	l.consumer = &consumer{source: source}
 	answer.Source = l.consumer.agreeOnOutcomes(&asked)
 	answer.OfferedCapabilities = append(offer(a, capabilityShared), capabilityFilters, capabilitySQL)
+	l.openBridgedConsumer(a, answer)
 	if l.address = answer.Source.Address; !c.fits(answer) {
 		return errAttachTooLarge
 	}

@@ -55,15 +55,23 @@ func (l *link) publish(tx *transaction, size int) error {
 	s, c, d := l.session, l.session.conn, &l.publisher.delivery
 	route, err := l.publisher.target.Route(&c.sections)
 	if err == nil {
+		err = l.checkSections()
+	}
+	if err == nil {
 		err = c.inbound.Message(&c.ready, &c.sections, route.Keys, route.Origin, c.now)
 	}
 	if err != nil {
 		return l.reject(tx, err)
 	}
 	var routed bool
-	if tx != nil {
+	switch {
+	case l.publisher.bridged && tx != nil:
+		err = wire.Errorf(wire.NotImplemented, "a shovel's link cannot use transactions")
+	case l.publisher.bridged:
+		routed, err = l.publishBridged()
+	case tx != nil:
 		routed, err = s.publishIn(tx, size)
-	} else {
+	default:
 		routed, err = s.PublishConfirmed(&c.ready, !d.settled)
 	}
 	if err != nil {

@@ -8,12 +8,14 @@ import (
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/server/internal/frontend"
 	"github.com/millrace-mq/millrace/server/internal/frontend/amqp1/node"
+	"github.com/millrace-mq/millrace/server/internal/message"
 )
 
 // publisher is the part of a link on which the client sends.
 type publisher struct {
 	target      *node.Target // nil for a coordinator and the management node; immutable
 	coordinator bool         // immutable
+	bridged     bool         // the client is a shovel; immutable
 	second      bool         // the client settles before the server does (A1-XFER-11)
 	unconfirmed atomic.Int32
 
@@ -60,6 +62,9 @@ func (l *link) openPublisher(a, answer *wire.Attach) (err error) {
 		return err
 	}
 	l.publisher, l.address, l.settleMode, l.maxMessageSize = p, answer.Target.Address, a.SenderSettleMode, c.cfg.MaxMessageSize
+	if p.bridged = p.target != nil && offerHops(a, answer); p.bridged {
+		l.maxMessageSize += uint64(message.BridgedSections.Bytes)
+	}
 	l.count.Store(a.InitialDeliveryCount.Value)
 	s.countPublisher(p, 1)
 	answer.Source, answer.MaxMessageSize = a.Source, l.maxMessageSize

@@ -129,6 +129,9 @@ func (c *conn) AppendDelivery(out *output, d *queue.Delivery, record segment.Rec
 	facts := l.consumer.describe(d)
 	facts.Time = record.Time()
 	head, body, tail, err := c.outbound.Encode(c.head[:0], amqp.Keys(p.Keys), p.Header, p.Body, record.Flags(), &facts)
+	if l.consumer.bridged && err == nil {
+		head = l.consumer.withHop(head, record, p.Header, p.Body)
+	}
 	if cap(head) <= keepHead {
 		c.head = head
 	}

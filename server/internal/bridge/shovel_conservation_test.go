@@ -1,0 +1,181 @@
+package bridge_test
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
+	"github.com/millrace-mq/millrace/server"
+)
+
+// eachWay calls f for each pair of protocols, and without acks. between returns the settings of such a shovel.
+func eachWay(f func(name string, between func(fromURI, from, toURI, to string) object)) {
+	for _, way := range [][3]string{
+		{"amqp091", "amqp091", "on-confirm"},
+		{"amqp091", "amqp10", "on-confirm"},
+		{"amqp10", "amqp091", "on-confirm"},
+		{"amqp10", "amqp10", "on-confirm"},
+		{"amqp091", "amqp091", "no-ack"},
+		{"amqp091", "amqp10", "no-ack"},
+		{"amqp091", "amqp091", "on-publish"},
+	} {
+		f(strings.Join(way[:], "-"), func(fromURI, from, toURI, to string) object {
+			settings := object{"src-uri": fromURI, "src-queue": from, "dest-uri": toURI, "dest-queue": to, "ack-mode": way[2]}
+			for i, side := range []string{"src-", "dest-"} {
+				if way[i] == "amqp10" {
+					maps.Copy(settings, object{side + "protocol": way[i], side + "address": fmt.Sprint("/queues/", settings[side+"queue"]), side + "queue": nil})
+				}
+			}
+			return settings
+		})
+	}
+}
+
+func scheduled(body, header string, value int64) amqp.Publishing {
+	m := brokertest.Persistent(body)
+	m.Headers = amqp.Table{header: value}
+	return m
+}
+
+func reminder() amqp.Publishing {
+	return scheduled("reminder", "x-opt-delivery-delay", time.Hour.Milliseconds())
+}
+
+func (s *site) release(queue string) {
+	s.t.Helper()
+	s.API(s.t, "POST", "queues/%2F/"+queue+"/waiting/release", object{"all": true}, nil)
+}
+
+// awaitOwnQueues waits until there are n queues that the broker has named.
+func (s *site) awaitOwnQueues(n int) (names []string) {
+	s.t.Helper()
+	brokertest.Eventually(s.t, fmt.Sprint(n, " queues of shovels"), func() bool {
+		var queues []struct{ Name string }
+		s.API(s.t, "GET", "queues", nil, &queues)
+		names = nil
+		for _, q := range queues {
+			if strings.HasPrefix(q.Name, "amq.") {
+				names = append(names, q.Name)
+			}
+		}
+		return len(names) == n
+	})
+	return names
+}
+
+func TestShovelledMessageDoesNotWaitAgain(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{Transactions: server.Transactions{IgnoreHeaders: true}}), newSite(t, server.Config{})
+	eachWay(func(q string, between func(_, _, _, _ string) object) {
+		near.fill(q)
+		far.fill(q)
+		near.SendConfirmed("", q, amqp.Publishing{Body: []byte("traced"), Headers: amqp.Table{"x-transaction-id": "1", "x-transaction-check": "c"}})
+		near.SendConfirmed("", q, reminder())
+		near.SendConfirmed("", q, scheduled("timed", "x-opt-delivery-time", time.Now().Add(2*time.Hour).UnixMilli()))
+		near.release(q)
+		near.setShovel("guest", between("amqp://", q, far.uri("guest"), q))
+		far.take(q, "traced", "reminder", "timed")
+	})
+}
+
+func TestShovelMayDelayByItsOwnSettings(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	s.fill("from", "later")
+	s.fill("to")
+	s.setShovel("guest", object{
+		"dest-protocol": "amqp10", "dest-queue": nil, "dest-address": "/queues/to", "dest-message-annotations": object{"x-opt-delivery-delay": 3_600_000},
+	})
+	s.AwaitText(t, "queues/%2F/to/waiting", "later")
+}
+
+func TestMessageThatIsShovelledBackIsNoDuplicate(t *testing.T) {
+	t.Parallel()
+	home, away := newSite(t, server.Config{}), newSite(t, server.Config{})
+	eachWay(func(q string, between func(_, _, _, _ string) object) {
+		for _, s := range []*site{home, away} {
+			s.Declare(q, brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-deduplicate-ids": "1d", "x-message-deduplication": true, "x-cache-size": 9}})
+		}
+		home.SendConfirmed("", q, amqp.Publishing{MessageId: "1", Headers: amqp.Table{"x-deduplication-header": "1", "x-producer": "p", "x-sequence": 1}})
+		for range 2 {
+			home.setShovel("guest", between("amqp://", q, away.uri("guest"), q))
+			home.awaitForwarded(1)
+			away.WantReady(q, 1)
+			home.setShovel("guest", between(away.uri("guest"), q, "amqp://", q))
+			home.awaitForwarded(1)
+			home.WantReady(q, 1)
+		}
+	})
+}
+
+func TestShovelFromAnExchangeKeepsScheduledMessages(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	for _, settings := range []object{
+		{"src-exchange": "amq.direct", "src-exchange-key": "k"}, {"src-protocol": "amqp10", "src-address": "/exchanges/amq.direct/k"},
+	} {
+		for uri, source := range map[string]**site{"amqp://": &near, far.uri("guest"): &far} {
+			settings["src-queue"], settings["src-uri"] = nil, uri
+			near.setShovel("guest", settings)
+			near.awaitRunning()
+			(*source).SendConfirmed("amq.direct", "k", reminder())
+			near = near.restart()
+			near.awaitRunning()
+			(*source).release((*source).awaitOwnQueues(1)[0])
+			near.take("to", "reminder")
+			var exported object
+			if (*source).API(t, "GET", "definitions", nil, &exported); strings.Contains(fmt.Sprint(exported), "amq.gen") {
+				t.Errorf("the shovel's queue is exported: %v", exported)
+			}
+			near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+			(*source).awaitOwnQueues(0)
+		}
+	}
+}
+
+func TestQueueOfAShovelFollowsItsSettingsAndOutlastsNoOwner(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	s.addUser("ann", "policymaker")
+	from := func(key string) {
+		s.setShovel("ann", object{"src-queue": nil, "src-exchange": "amq.direct", "src-exchange-key": key})
+		s.awaitRunning()
+	}
+	from("old")
+	s.SendConfirmed("amq.direct", "old", reminder())
+	from("new")
+	s.publish("amq.direct", "old", "unbound")
+	s.publish("amq.direct", "new", "bound")
+	s.take("to", "bound")
+	s.release(s.awaitOwnQueues(1)[0])
+	s.take("to", "reminder")
+	s.setShovel("ann", object{})
+	s.awaitOwnQueues(0)
+
+	from("new")
+	s.API(t, "DELETE", "users/ann", nil, nil)
+	s = s.restart()
+	s.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+	s.awaitOwnQueues(0)
+}
+
+func TestShovelNamesTheMessageThatItsDestinationCannotTake(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{MaxMessageSize: 1000})
+	eachWay(func(q string, between func(_, _, _, _ string) object) {
+		if !strings.HasSuffix(q, "on-confirm") {
+			return
+		}
+		near.fill(q, strings.Repeat("x", 1000))
+		far.fill(q)
+		near.SendConfirmed("", q, amqp.Publishing{MessageId: q, Body: make([]byte, 1001)})
+		near.setShovel("guest", between("amqp://", q, far.uri("guest"), q))
+		near.awaitCause(fmt.Sprintf("message-id %q", q))
+		far.WantReady(q, 1)
+	})
+}

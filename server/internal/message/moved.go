@@ -1,0 +1,25 @@
+package message
+
+import (
+	"github.com/millrace-mq/millrace/internal/trail"
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/amqp"
+)
+
+// WasMoved reports whether a stored message has come from another queue. Federation stores its copies of a publish with the same flag as a
+// move. They do not count, so that the copies from two paths are still duplicates of each other.
+func WasMoved(header []byte, flags segment.Flags) bool {
+	if flags&segment.FlagDeadLettered != 0 {
+		return true
+	}
+	if flags&segment.FlagMoved == 0 {
+		return false
+	}
+	h, err := amqp.ParseHeader(header)
+	if err != nil {
+		return false
+	}
+	table, _ := h.Headers()
+	_, federated, _ := table.Lookup(trail.Header)
+	return !federated
+}
