@@ -196,12 +196,12 @@ func TestAConsumerPausesResumesAndNoticesThatItsQueueIsDeleted(t *testing.T) {
 	if q := queue(); q.ConsumerCount != 0 || q.MessageCount != 10 {
 		t.Fatalf("before Resume: %+v", q)
 	}
-	s.check(errors.Join(c.Resume(), c.Resume()))
+	s.check(errors.Join(c.Resume(nil), c.Resume(nil)))
 	s.awaitForwarded(10)
 	s.check(errors.Join(c.Pause(), c.Pause()))
 	s.await("the pause", func(forward.Status) bool { return queue().ConsumerCount == 0 })
 	s.fill(7, 8)
-	s.check(c.Resume())
+	s.check(c.Resume(nil))
 	s.awaitForwarded(17)
 	s.ask(&amqp.QueueDelete{Queue: "from"}, amqp.QueueDeleteOkID)
 	if err := wait(); err == nil || !strings.Contains(err.Error(), `cancelled the consumer of queue "from"`) {

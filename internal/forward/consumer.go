@@ -110,8 +110,15 @@ func (c *Consumer) Pause() error {
 	return c.setPaused(true, &amqp.BasicCancel{ConsumerTag: c.consume.ConsumerTag})
 }
 
-// Resume undoes Pause. If the broker refuses, Receive fails.
-func (c *Consumer) Resume() error { return c.setPaused(false, &c.consume) }
+// Resume undoes Pause, and adds arguments to the configured ones until the next Pause. If the broker refuses, Receive fails.
+func (c *Consumer) Resume(arguments amqp.Table) error {
+	consume := c.consume
+	if len(arguments) > 0 {
+		consume.Arguments = maps.Clone(arguments)
+		maps.Copy(consume.Arguments, c.consume.Arguments)
+	}
+	return c.setPaused(false, &consume)
+}
 
 func (c *Consumer) setPaused(paused bool, method amqp.Method) error {
 	c.mu.Lock()

@@ -65,6 +65,9 @@ func (c *Connection) consumeLocked(q *queue.Queue, consumer *queue.Consumer, gen
 	if !c.accessIsAt(generation) { // the review of that change may have missed this consumer
 		return errAccessChanged
 	}
+	if consumer.Federates && q.Rules().Groups && consumer.Arguments[amqp.StrictDemandArgument] == false {
+		consumer.Selector = nil // groups exclude selectors, and the link has room for unwanted messages
+	}
 	switch err := q.Consume(consumer); {
 	case errors.Is(err, queue.ErrSharedLimit): // QOS-03
 		return refusal.Errorf(refusal.NotImplemented, "queue '%s' in vhost '%s' does not support global qos", name, vh.Name)
@@ -101,7 +104,7 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 	if err != nil {
 		return err
 	}
-	c.Priority = said.Priority
+	c.Priority, c.Federates = said.Priority, said.Federates
 	if said.Selector != nil {
 		c.Selector = said.Selector
 	}

@@ -46,6 +46,8 @@ type Consumer struct {
 	Browse     bool
 	// Transfer is x-transfer, also ours: the consumer moves or copies messages to another broker.
 	Transfer bool
+	// Federates is set if there is an [amqp.DemandArgument], which is then part of Selector.
+	Federates bool
 	// Selector joins x-selector and the filters of an AMQP 1.0 link. It is nil if they are absent or blank.
 	Selector *selector.Selector
 }
@@ -71,6 +73,7 @@ var consumerArguments = []consumerArgument{
 	{"x-browse", onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.Browse })},
 	{amqp.TransferArgument, onClassic | onQuorum, consumerFlag(func(c *Consumer) *bool { return &c.Transfer })},
 	{"x-selector", everywhere, setSelector},
+	{amqp.DemandArgument, onClassic | onQuorum, setDemand},
 	{"x-stream-offset", onStream, setOffset},
 	{OffsetTimeArgument, onStream, setOffsetTime},
 	{"x-stream-filter", onStream, setFilter},
@@ -113,7 +116,8 @@ func ConsumerSelector(args amqp.Table) *selector.Selector {
 	text, _ := args["x-selector"].(string)
 	own, _ := selector.Parse(text)
 	filters, _, _ := selector.FromArguments(args)
-	return selector.And(own, filters)
+	wanted, _ := demandSelector(args[amqp.DemandArgument])
+	return selector.And(selector.And(own, wanted), filters)
 }
 
 func setPriority(c *Consumer, value any) string {

@@ -18,8 +18,9 @@
 //
 // # Queues
 //
-// The link of a queue competes for the upstream queue's messages, as a consumer of low priority. It consumes only while the local queue is
-// empty and has a consumer with room. The queue reports each change of that, and one goroutine of the attempt starts or cancels the consumer.
+// The link of a queue competes for the upstream queue's messages, as a consumer of low priority. It consumes only while the local queue has
+// an idle consumer, and asks only for messages that such a consumer wants. The queue reports each change of its demand, and one goroutine of
+// the attempt starts or cancels the consumer.
 //
 // # Permissions
 //

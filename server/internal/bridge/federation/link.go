@@ -58,8 +58,9 @@ func (l link) plan() bridge.Plan {
 		}
 	}
 	if l.Kind == bridge.FederatedQueue {
-		p.Source.Queue, p.Destination.Queue, p.Link = l.Remote, l.Local, queueLink{l}
-		p.Version += fmt.Sprint(" ", l.queue.ID)
+		prefetch := l.queuePrefetch()
+		p.Source.Queue, p.Destination.Queue, p.Link = l.Remote, l.Local, queueLink{l, prefetch}
+		p.Version += fmt.Sprint(" ", l.queue.ID, " ", prefetch)
 	} else {
 		p.Source.Exchange, p.Destination.Exchange, p.Link = l.Remote, l.Local, exchangeLink{l}
 		p.Version += fmt.Sprint(" ", l.exchange.Type, l.exchange.Arguments)

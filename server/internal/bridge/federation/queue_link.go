@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"sync"
-	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/server/amqp"
@@ -15,7 +13,6 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
 // linkPriority is that of a link's consumer. The upstream serves its own consumers first, and a link alone gives its queue no demand.
@@ -23,29 +20,50 @@ const linkPriority = -1
 
 // queueLink is the [bridge.Link] of a federated queue. It consumes at the upstream only while the local queue has demand: see
 // queue.Queue.WatchDemand.
-type queueLink struct{ link }
+type queueLink struct {
+	link
+	prefetch int
+}
+
+// queuePrefetch returns the prefetch count for the link of a queue. It is small enough that the messages on their way fit under a length
+// limit that would drop them.
+func (l link) queuePrefetch() int {
+	l.host.Queues.Lock()
+	defer l.host.Queues.Unlock()
+	if r := l.queue.Rules(); r.MaxLength >= 0 && !r.Rejects {
+		return int(min(int64(cmp.Or(l.upstream.Prefetch, forward.DefaultPrefetch)), max(r.MaxLength/4, 1)))
+	}
+	return l.upstream.Prefetch
+}
 
 // Run implements [bridge.Link].
 func (l queueLink) Run(ctx context.Context, a *bridge.Attempt) error {
 	if err := l.checkDelegates(true); err != nil {
 		return err
 	}
-	opened := make(chan *forward.Consumer, 1) // the engine opens the source once
-	defer l.followDemand(opened)()
+	follower := newDemandFollower()
+	defer follower.stop()
 	rewriter := &queueRewriter{link: l.link}
-	options := a.Options(l.upstream.AckMode, l.upstream.Prefetch)
-	options.Rewrite = rewriter.rewrite
+	options := a.Options(l.upstream.AckMode, l.prefetch)
+	options.Rewrite = func(m *forward.Message) error {
+		err := rewriter.rewrite(m)
+		follower.noteArrival(rewriter.visits)
+		return err
+	}
 	source := func(ctx context.Context) (forward.Source, error) {
 		conn, uri, err := l.dialUpstream(ctx, a)
 		if err != nil {
 			return nil, err
 		}
 		rewriter.uri = uri.String()
-		consumer, err := l.consume(conn, uri, a.Meter().Prefetch(l.upstream.Prefetch))
+		consumer, err := l.consume(conn, uri, a.Meter().Prefetch(l.prefetch))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", bridge.Source, err)
 		}
-		opened <- consumer
+		follower.start(l.link, consumer, requester{ // the engine opens the source once
+			here: queueID(l.broker.Access().ClusterName(), l.VHost, l.Local), there: queueID(clusterOf(conn), uri.VHost, l.Remote),
+			selects: conn.Server()[amqp.BridgeProperty] == true, renames: l.Local != l.Remote, room: int(conn.FrameMax()) * 3 / 4,
+		})
 		return consumer, nil
 	}
 	destination := func(ctx context.Context, feedback forward.Feedback) (forward.Destination, error) {
@@ -92,38 +110,4 @@ func (l queueLink) ensureUpstreamQueue(conn *client.Conn, uri spec.URI) error {
 		Queue: l.Remote, Durable: l.queue.Durable, AutoDelete: l.queue.AutoDelete, Arguments: arguments,
 	}, amqp.QueueDeclareOkID)
 	return err
-}
-
-// followDemand starts a goroutine that resumes and pauses the consumer as the local queue's demand changes. The caller must close the
-// consumer before it calls stop.
-func (l queueLink) followDemand(opened chan *forward.Consumer) (stop func()) {
-	var wanted atomic.Bool
-	changed := make(chan struct{}, 1) // changes that come faster than the upstream hears of them are merged
-	unwatch := l.host.WatchDemand(l.queue, l.Remote, func(d queue.Demand) {
-		wanted.Store(d.Exists() && !d.Crowded)
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	})
-	var follower sync.WaitGroup
-	follower.Go(func() {
-		consumer, ok := <-opened
-		if !ok {
-			return
-		}
-		for range changed { // the engine learns of a failure when it receives
-			if wanted.Load() {
-				_ = consumer.Resume()
-			} else {
-				_ = consumer.Pause()
-			}
-		}
-	})
-	return func() {
-		unwatch()
-		close(opened)
-		close(changed)
-		follower.Wait()
-	}
 }

@@ -22,7 +22,8 @@ const visitsField = "visit-count"
 // queueRewriter addresses messages to a federated queue, and notes where they came from, as RabbitMQ does. One goroutine uses it.
 type queueRewriter struct {
 	link
-	uri string // of the upstream; set before the first message
+	uri    string // of the upstream; set before the first message
+	visits int64  // how often the last message has crossed the link
 
 	fields, entries []byte // scratch memory
 }
@@ -64,6 +65,7 @@ func (r *queueRewriter) trail(earlier amqp.Value, redelivered bool) []byte {
 			others = append(binary.BigEndian.AppendUint32(append(others, 'F'), uint32(len(entry))), entry...)
 		}
 	}
+	r.visits = visits
 	const head = 5 // a table's type and size
 	own := amqp.AppendField(append(r.entries[:0], 'F', 0, 0, 0, 0), "uri", r.uri)
 	own = amqp.AppendField(amqp.AppendField(amqp.AppendField(own, "queue", r.Remote), "redelivered", redelivered), visitsField, visits)
