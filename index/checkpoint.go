@@ -146,7 +146,7 @@ func (c *Checkpoint) chunk(from *chunk, committed uint64) {
 	// What was copied for a checkpoint that did not commit is copied again.
 	again := from.generation > committed
 	p := from.page
-	if from.live < from.n && p.deadlines() != nil {
+	if (from.live < from.n || p.waits() != nil) && p.deadlines() != nil {
 		from.tightenDeadlines() // the entry with the least deadline may be gone
 	}
 	to := chunkImage{

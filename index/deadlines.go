@@ -2,6 +2,7 @@ package index
 
 import (
 	"math/bits"
+	"slices"
 
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -103,6 +104,18 @@ func (q *Queue) setDeadline(c *chunk, slot int, deadline int64) {
 		c.leastDeadline = min(c.leastDeadline, deadline)
 		q.noteDeadline(c, slot, deadline)
 	}
+}
+
+// clearDeadline takes the deadline from a slot of a loaded chunk.
+func (q *Queue) clearDeadline(c *chunk, slot int) {
+	if deadlines := c.page.deadlines(); deadlines == nil || deadlines[slot] == 0 {
+		return
+	}
+	optional := c.page.optional
+	if c.generation != never && c.generation > q.store.committed.Load() { // a checkpoint may be reading them
+		optional.deadlines = slices.Clone(optional.deadlines)
+	}
+	optional.deadlines[slot] = 0
 }
 
 // noteDeadline updates the bounds for a slot that became ready; 0 and noDeadline are none.

@@ -36,6 +36,7 @@ func (q *Queue) Prepare(entries []Entry) bool {
 // Insert adds entries as Push does, each at the place of its LSN. They must ascend; their positions are ignored. An entry that is live
 // already stays as it is, which makes a replay idempotent. Positions of entries in flight stay valid. A failed read shows in Err.
 func (q *Queue) Insert(entries []Entry) {
+	q.discardReadySummary()
 	if len(entries) == 0 {
 		return
 	}

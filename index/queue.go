@@ -256,6 +256,9 @@ func (q *Queue) take(e *Entry, c *chunk, slot int) {
 	c.readyBytes -= int64(e.Size)
 	q.ready--
 	q.readyBytes -= int64(e.Size)
+	if q.waits != nil {
+		q.noteReady(c, slot, -1)
+	}
 }
 
 // Peek returns the entry that Next would take, and leaves it ready.
@@ -325,6 +328,9 @@ func (q *Queue) Settle(p Position) bool {
 		c.readyBytes -= size
 		q.ready--
 		q.readyBytes -= size
+		if q.waits != nil {
+			q.noteReady(c, slot, -1)
+		}
 	} else if c.page.optional != nil {
 		q.unhold(c, slot)
 	}
@@ -373,6 +379,9 @@ func (q *Queue) requeue(p Position, redelivered bool) {
 	q.ready++
 	q.readyBytes += size
 	q.dirty = true
+	if q.waits != nil {
+		q.noteReady(c, slot, 1)
+	}
 	if w := uint16(slot >> 6); q.cursor == nil || c.base < q.cursor.base || c == q.cursor && w < q.cursorWord {
 		q.cursor, q.cursorWord = c, w
 	}

@@ -9,6 +9,7 @@ import (
 // SettleRange removes every live entry whose LSN is within [from, to] and returns
 // how many there were. Chunks that are covered whole are not paged in.
 func (q *Queue) SettleRange(from, to segment.LSN) int {
+	q.discardReadySummary()
 	before := q.live
 	first := q.firstReaching(from)
 	if from > to || first == len(q.chunks) || q.chunks[first].base > to {
@@ -107,6 +108,7 @@ func (q *Queue) settleWord(c *chunk, w int, gone uint64) {
 // ascending order; report must not use the queue. A chunk is paged in only if some
 // of its entries are ready and some are in flight.
 func (q *Queue) Purge(report func(from, to segment.LSN)) int {
+	q.discardReadySummary()
 	before := q.ready
 	if before == 0 {
 		return 0

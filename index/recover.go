@@ -4,6 +4,7 @@ package index
 // and transient ones are removed. If the last run did not end cleanly, entries up to the horizon come back as
 // redelivered. It pages in only chunks of which some entries are transient and some are not.
 func (q *Queue) Recover(clean bool) {
+	q.discardReadySummary()
 	// The horizon may have been set ahead: entries that come after this
 	// recovery were handed to nobody.
 	if h := min(q.horizon, q.last); !clean && h > q.redeliveredTo {

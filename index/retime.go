@@ -63,7 +63,7 @@ func (q *Queue) retime(c *chunk, lsns []segment.LSN, deadlines []int64) {
 			continue
 		}
 		column[slot] = deadlines[i]
-		if at := deadlines[i]; at < 0 || at == noDeadline {
+		if at := deadlines[i]; at < 0 || at == noDeadline || c.page.wait(slot).Released() {
 			column[slot] = 0
 		}
 	}

@@ -79,6 +79,7 @@ type waits struct {
 	// notDeliveredAfter is when HoldWaiting was called. An entry that is scheduled for a later time was not delivered before.
 	notDeliveredAfter int64
 	search            *wakeSearch // nil unless Wake has more to do
+	ready             waitedReady
 }
 
 func (q *Queue) makeWaits() *waits {
@@ -154,6 +155,12 @@ func (q *Queue) setWait(c *chunk, slot int, w segment.Wait) {
 	optional := c.page.makeOptional()
 	if optional.waits == nil {
 		optional.waits = make([]segment.Wait, len(c.page.entries))
+	}
+	if w.Retried() && testBit(c.page.ready, slot) {
+		q.discardReadySummary()
+	}
+	if w.Released() {
+		q.clearDeadline(c, slot)
 	}
 	optional.waits[slot] = w
 	c.savedN, q.dirty = 0, true
@@ -267,6 +274,7 @@ func (q *Queue) UnholdAll() {
 		q.forgetHeld(c)
 		q.noteDeadline(c, 0, c.leastDeadline)
 	}
+	q.discardReadySummary()
 	q.rewind()
 }
 

@@ -22,7 +22,9 @@ const (
 	waitKindShift     = 43
 	waitAttemptsShift = waitKindShift + 3
 	waitRevisionShift = waitAttemptsShift + 8
-	maxWaitRevision   = 1<<9 - 1
+	maxWaitRevision   = 1<<8 - 1
+	// waitReleased is the highest bit of the revision, so a wait that has it replaces all that lack it.
+	waitReleased = 1 << (waitRevisionShift + 8)
 
 	// MaxWaitTime is the latest time that a Wait can hold, in the year 2248.
 	MaxWaitTime = 1<<waitKindShift - 1
@@ -35,8 +37,18 @@ func NewWait(kind WaitKind, until int64) Wait {
 
 // Next returns the Wait that replaces w.
 func (w Wait) Next(kind WaitKind, until int64, attempts uint8) Wait {
-	return NewWait(kind, until) | Wait(attempts)<<waitAttemptsShift | min(w.revision()+1, maxWaitRevision)<<waitRevisionShift
+	revision := min(w.revision()&maxWaitRevision+1, maxWaitRevision)
+	return NewWait(kind, until) | Wait(attempts)<<waitAttemptsShift | revision<<waitRevisionShift | w&waitReleased
 }
+
+// Release returns w with the mark that [Wait.Released] reports.
+func (w Wait) Release() Wait { return w | waitReleased }
+
+// Released reports whether an operator has ever released the entry after it had failed. Such an entry has no TTL.
+func (w Wait) Released() bool { return w&waitReleased != 0 }
+
+// Retried reports whether the entry has waited for a retry, or has been parked.
+func (w Wait) Retried() bool { return w.Kind() >= WaitRetry }
 
 // Kind returns the cause of the wait.
 func (w Wait) Kind() WaitKind { return WaitKind(w >> waitKindShift & 7) }

@@ -64,6 +64,7 @@ type (
 		Time      render.Time      `json:"time"`
 		Successor segment.LSN      `json:"successor,omitempty"`
 		Reason    string           `json:"reason,omitempty"` // of a death
+		Cause     string           `json:"cause,omitempty"`  // of a removal
 		Until     *render.Time     `json:"until,omitempty"`  // of a wait
 		Retries   int              `json:"retries,omitempty"`
 		Consumer  *explainConsumer `json:"consumer,omitempty"`
@@ -292,6 +293,9 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 	if event.Consumer != nil {
 		by = " by " + consumerText(event.Consumer)
 	}
+	if text := e.causeText(event, by, out); text != "" {
+		return text
+	}
 	switch event.What {
 	case history.Published:
 		return "published to the queue"
@@ -323,12 +327,10 @@ func (e *explanation) eventText(event history.Event, out terminal.Terminal) stri
 		return out.Paint(terminal.Red, "removed") + cmp.Or(bySeek(event.Seek), " by a seek")
 	case history.Purged:
 		return out.Paint(terminal.Red, "purged")
-	case history.Dropped:
+	case history.Dropped: // by a version that did not log the cause
 		return out.Paint(terminal.Red, "dropped") + ": the queue was full, the dead letter was unroutable, or its rejection was undone"
 	case history.Transferred:
 		return e.transferText(event, by, out)
-	case history.QueueDeleted:
-		return out.Paint(terminal.Red, "deleted") + " with the queue"
 	case history.Restarted:
 		return out.Paint(terminal.Red, "lost") + " in a broker restart because it was transient"
 	}
@@ -417,7 +419,7 @@ func (e *explanation) notes() (notes []string) {
 		if q == nil {
 			notes = append(notes, fmt.Sprintf("the name of queue %d is no longer in the log.", id))
 		} else {
-			notes = append(notes, fmt.Sprintf("queue %s does not survive a restart, so the log does not record when messages leave it.", shownName(q.Name)))
+			notes = append(notes, fmt.Sprintf("queue %s does not survive a restart, so the log does not record when messages are consumed from it.", shownName(q.Name)))
 		}
 	}
 	if told > few {
@@ -464,6 +466,9 @@ func (e *explanation) printJSON(out io.Writer) error {
 		shown := explainEvent{
 			Kind: "event", What: "event", LSN: m.LSN, Queue: e.queueName(event.Queue), Event: string(event.What), At: event.LSN, Time: render.Time{Time: event.Time},
 			Successor: event.Successor, Reason: e.deaths[event.Successor], Retries: event.Retries, Seek: event.Seek, Transaction: event.Transaction,
+		}
+		if event.Cause != segment.RemovedOther {
+			shown.Cause = event.Cause.String()
 		}
 		if !event.Until.IsZero() {
 			shown.Until = &render.Time{Time: event.Until}

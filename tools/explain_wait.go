@@ -20,6 +20,10 @@ func waitText(event history.Event, by string, out terminal.Terminal) string {
 		return out.Paint(terminal.Yellow, "scheduled") + " until " + until
 	case event.What == history.Released:
 		return out.Paint(terminal.Green, "released") + " by an operator"
+	case event.What == history.Parked && event.Retries == 0 && by != "": // after a requeue, which is an event of its own
+		return out.Paint(terminal.Red, "parked") + " at the delivery limit"
+	case event.What == history.Parked && by == "":
+		return out.Paint(terminal.Red, "parked") + " instead of being dropped by a TTL or a limit"
 	case event.What == history.Parked:
 		return fmt.Sprintf("rejected%s; %s after retry %d", by, out.Paint(terminal.Red, "parked"), event.Retries)
 	case event.Retries == 0: // after a requeue, which is an event of its own

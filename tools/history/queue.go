@@ -37,6 +37,8 @@ type Queue struct {
 	Declared Moment
 	// Deleted is when; its LSN is 0 while the queue exists.
 	Deleted Moment
+	// DeletedBy is the user who deleted it; empty if the broker did, or the log does not say.
+	DeletedBy string
 	// Bound are the bindings that led to the queue when it was deleted.
 	Bound []router.Binding
 }

@@ -45,6 +45,8 @@ type Event struct {
 	Queue segment.QueueID
 	// Successor is the record as which a transferred message went on; 0 if the log does not tell.
 	Successor segment.LSN
+	// Cause is why the message left the queue; [segment.RemovedOther] if it did not, or the log does not say.
+	Cause segment.RemovalCause
 	// Consumer is who, if the log tells.
 	Consumer *Consumer
 	// Seek is the seek that restored or removed the message, if the log has it.
@@ -208,7 +210,7 @@ func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *To
 	for at := range settled.Ranges() {
 		if at.From <= s.lsn && s.lsn <= at.To {
 			if settled.Reason == segment.SettleWait {
-				if settled.Mark != 0 { // a requeue with x-delayed-retry-type
+				if settled.Mark != 0 { // a requeue with x-delayed-retry-type, or at the delivery limit
 					s.tell(e, Returned, settled.Queue)
 				}
 				w := WaitOf(r, settled)
@@ -220,7 +222,7 @@ func (s *Story) settle(e Event, r segment.Record, settled *segment.Settle, t *To
 				s.tell(e, Returned, settled.Queue)
 				return
 			}
-			e.Successor = successor
+			e.Successor, e.Cause = successor, settled.Cause()
 			s.leave(e, Happening(settled.Reason.String()), settled.Queue)
 			return
 		}
@@ -284,6 +286,9 @@ func (s *Story) tell(e Event, what Happening, id segment.QueueID) {
 }
 
 func (s *Story) leave(e Event, what Happening, id segment.QueueID) {
+	if what == QueueDeleted {
+		e.Cause = segment.RemovedWithQueue
+	}
 	s.tell(e, what, id)
 	s.holding = slices.DeleteFunc(s.holding, func(have segment.QueueID) bool { return have == id })
 }

@@ -55,6 +55,9 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 		err = v.declareQueue(f, lsn)
 	case schema.DeleteQueue:
 		v.deleteQueue(f.Text("name"), segment.QueueID(f.Int("id")))
+		if q := v.topology.Queue(segment.QueueID(f.Int("id"))); q != nil {
+			q.DeletedBy = schema.Optional[string](f, "by")
+		}
 	case schema.DeclareHolding:
 		q := Queue{ID: readQueueID(f, lsn), VHost: v.id, Host: v.name, Name: f.Text("exchange"), Keeps: f.Text("keeps"), Durable: true}
 		if q.Declared.LSN = segment.LSN(q.ID); lsn != 0 {

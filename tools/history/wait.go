@@ -16,12 +16,14 @@ type Wait struct {
 // WaitOf interprets a settle record with the reason wait. An operator's release is logged as a wait that is already over.
 func WaitOf(r segment.Record, s *segment.Settle) Wait {
 	w := Wait{What: Retrying, Retries: int(s.Wait.Attempts())}
-	switch {
-	case s.Mark != 0: // the new delivery counts of a requeued message
+	if s.Mark != 0 { // the new delivery counts of a requeued message
 		w.Retries = 0
+	}
+	switch {
 	case s.Wait.Kind() == segment.WaitParked:
 		w.What = Parked
 		return w
+	case s.Mark != 0:
 	case s.Consumer == 0 && s.Wait.Until() <= r.Time():
 		return Wait{What: Released}
 	case s.Wait.Kind() == segment.WaitScheduled:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -72,6 +73,9 @@ func describe(q object, past *chart) string {
 	if n := int(q.number("messages_deduplicated")); n > 0 {
 		line("deduplicated", "%s since startup", messages(n))
 	}
+	if removed := removedText(q); removed != "" {
+		line("removed", "%s since startup", removed)
+	}
 	if q.at("message_stats") != nil {
 		line("rates", "%s/s in, %s/s out, %s/s acked", q.rate("message_stats.publish"), q.rate("message_stats.deliver_get"), q.rate("message_stats.ack"))
 	}
@@ -110,6 +114,16 @@ func describe(q object, past *chart) string {
 		title = ""
 	}
 	return b.String()
+}
+
+// removedText lists how many messages have left a queue, by cause.
+func removedText(q object) string {
+	byCause, _ := q.at("millrace.removed").(map[string]any)
+	var parts []string
+	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
+		parts = append(parts, fmt.Sprintf("%.0f %s", q.number("millrace.removed."+cause), cause))
+	}
+	return strings.Join(parts, ", ")
 }
 
 func deadLetterText(exchange, key string) string {

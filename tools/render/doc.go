@@ -18,7 +18,7 @@
 //	             json (a decoded body); body_note, if the body is undecodable, truncated or in an undeclared character set;
 //	             for AMQP 1.0 protocol, and body_section if the body is an amqp-value or an amqp-sequence
 //	settle       queue, queue_id, reason, ranges (pairs of first and last LSN), span (LSNs in the ranges, including
-//	             those of other queues); consumer and successor, if set
+//	             those of other queues); cause, consumer and successor, if set
 //	horizon      queue, queue_id, to
 //	restore      queue, queue_id, messages, from, to
 //	topology     change: its fields, with the operation in op; the same for consumer and start

@@ -222,6 +222,9 @@ func (r *Renderer) humanSettle(e *Entry) error {
 	if s.Reason == segment.SettleNoAck {
 		r.print(", automatically")
 	}
+	if s.Reason.Removes() && s.Mark != 0 {
+		r.print(", " + s.Cause().String())
+	}
 	if s.Reason == segment.SettleWait {
 		r.humanWait(history.WaitOf(e.Record, &s))
 	}

@@ -238,6 +238,9 @@ func (r *Renderer) fields(o *object, e *Entry) error {
 		}
 		r.queueFields(o, s.Queue)
 		o.text("reason", s.Reason.String())
+		if s.Reason.Removes() && s.Mark != 0 {
+			o.text("cause", s.Cause().String())
+		}
 		o.key("ranges")
 		o.buffer = append(o.buffer, '[')
 		span, first := uint64(0), true

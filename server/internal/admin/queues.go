@@ -193,7 +193,7 @@ func showQueue(r *request) (any, error) {
 		return nil, err
 	}
 	// Millrace's own fields.
-	own := object{"growth": q.Growth()}
+	own := object{"growth": q.Growth(), "removed": q.Removed()}
 	if !head.Oldest.IsZero() {
 		own["oldest_message_age"] = time.Since(head.Oldest).Seconds()
 	}

@@ -84,6 +84,9 @@ func (c *Connection) DropWaiting(ctx context.Context, name string, query Waiting
 		return true, nil
 	})
 	if n > 0 {
+		if settled := vh.broker.awaitSafeSettlements(); err == nil { // an undo takes the audit record as the end of this cancel
+			err = settled
+		}
 		c.LogWaiting(schema.CancelWaiting, from, n)
 	}
 	if err != nil {

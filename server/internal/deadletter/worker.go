@@ -346,7 +346,7 @@ func (w *Worker) logTransfers(h *state.Host, now int64) {
 	defer h.Queues.Unlock()
 	for i := range w.carried {
 		d := &w.carried[i]
-		if !d.Queue.Durable || d.Copied {
+		if !d.Queue.LogsLosses() || d.Copied {
 			continue
 		}
 		w.batch.Settled(h, segment.SettleHead{

@@ -97,6 +97,18 @@ func deadLettered(cause queue.Cause) func(*scrape) []*dto.Metric {
 	}
 }
 
+// removed counts the messages that have left queues of any type, by cause.
+func removed(s *scrape) (all []*dto.Metric) {
+	of := &s.counts.Queues
+	sum := of.Classic.Removed
+	sum.Add(&of.Quorum.Removed)
+	sum.Add(&of.Stream.Removed)
+	for cause, n := range sum.All {
+		all = append(all, series(float64(n), "cause", cause))
+	}
+	return all
+}
+
 // deliveryCounters are counted for each queue and each channel. The name follows rabbitmq_queue_ or rabbitmq_channel_.
 var deliveryCounters = []struct {
 	name, help string

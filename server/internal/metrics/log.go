@@ -51,6 +51,7 @@ var logMetrics = []metric{
 	{heading{"", "millrace_unroutable_kept_total", "Unroutable messages kept in the log for a rescue.", counter}, number(func(s *scrape) float64 { return float64(s.history.Kept) })},
 	{heading{"", "millrace_unroutable_omitted_total", "Unroutable messages not kept because they exceeded their share of the log.", counter}, number(func(s *scrape) float64 { return float64(s.history.Omitted) })},
 	{heading{"", "millrace_messages_deduplicated_total", "Messages dropped as duplicates.", counter}, number(func(s *scrape) float64 { return float64(s.history.Duplicates) })},
+	{heading{"", "millrace_messages_removed_total", "Messages that have left their queues, by cause.", counter}, removed},
 	{heading{"", "millrace_restored_messages_total", "Messages restored from the log to a queue.", counter}, func(s *scrape) []*dto.Metric {
 		h := &s.history
 		return []*dto.Metric{

@@ -216,7 +216,7 @@ func (v view) topology(p *page, selected selection, inHost func(string) bool) {
 func (h *Handler) observe(queues []monitor.Depth) []observed {
 	all := make([]observed, len(queues))
 	for i := range queues {
-		all[i] = observed{queues[i], h.Monitor.LagFrom(queues[i].Oldest), h.Monitor}
+		all[i] = observed{queues[i], h.Monitor.Lag(&queues[i]), h.Monitor}
 	}
 	return all
 }

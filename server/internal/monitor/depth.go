@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -18,6 +19,8 @@ type Depth struct {
 	Waiting                     queue.Waiting
 	Bytes, ReadyBytes           int64 // of bodies
 	Oldest                      segment.LSN
+	OldestDue                   segment.LSN // see [queue.Queue.OldestDue]
+	DueAt                       int64
 	Counts                      queue.Counts
 	Deduplicated                uint64
 }
@@ -45,6 +48,7 @@ func (m *Monitor) Depths(pass func(vhost string) bool) iter.Seq[*Depth] {
 				}
 				d.Bytes, d.ReadyBytes = q.Bytes()
 				d.Type, d.Capacity = q.Type(), capacity(d.Consumers, d.Ready > 0 && !q.Stream, func() queue.Activity { return q.Activity(now) })
+				d.OldestDue, d.DueAt = q.OldestDue()
 				d.Deduplicated = q.Deduplicated()
 				if !yield(&d) {
 					return
@@ -52,6 +56,17 @@ func (m *Monitor) Depths(pass func(vhost string) bool) iter.Seq[*Depth] {
 			}
 		}
 	}
+}
+
+// Lag measures the log from a queue's oldest message on. Its age counts a scheduled message from its due time.
+func (m *Monitor) Lag(d *Depth) Lag {
+	lag := m.LagFrom(d.Oldest)
+	if d.DueAt != 0 {
+		lag.Age = time.Duration(max(0, m.broker.Now()-d.DueAt)) * time.Millisecond
+	} else if d.OldestDue != d.Oldest {
+		lag.Age = m.LagFrom(d.OldestDue).Age
+	}
+	return lag
 }
 
 // Survey is all queues at one look.

@@ -10,7 +10,7 @@ import (
 
 // Head describes the messages at the head of a queue.
 type Head struct {
-	Oldest  time.Time // when the oldest ready or unacked message arrived; zero if there is none
+	Oldest  time.Time // when the oldest message arrived or became due; zero if there is none
 	Returns int64     // how often the next message was requeued, in queues that count it
 }
 
@@ -21,7 +21,8 @@ func (m *Monitor) Head(q *Queue) (Head, error) {
 		q.host.Queues.Unlock()
 		return Head{}, nil
 	}
-	next, oldest := q.live.Head()
+	next, _ := q.live.Head()
+	oldest, due := q.live.OldestDue()
 	q.host.Queues.Unlock()
 	h := Head{Returns: next.Returns.Acquisitions()}
 	if oldest == 0 {
@@ -30,13 +31,27 @@ func (m *Monitor) Head(q *Queue) (Head, error) {
 	view := m.broker.NewView()
 	defer view.Release()
 	err := view.Read(oldest, func(r segment.Record) error {
-		h.Oldest = time.UnixMilli(r.Time())
+		h.Oldest = time.UnixMilli(max(r.Time(), due))
 		return nil
 	})
 	if err != nil { // the message has just left, or is damaged
 		h.Oldest = time.Time{}
 	}
 	return h, nil
+}
+
+// Removed returns how many messages have left the queue since the broker started, for each cause that has occurred.
+func (q *Queue) Removed() map[string]uint64 {
+	q.host.Queues.Lock()
+	removed := q.live.Removed()
+	q.host.Queues.Unlock()
+	byCause := make(map[string]uint64)
+	for cause, n := range removed.All {
+		if n > 0 {
+			byCause[cause] = n
+		}
+	}
+	return byCause
 }
 
 // timestamps caches the timestamp properties of recently read records, so that polling a list of idle queues reads nothing from disk.

@@ -37,10 +37,22 @@ func (d *Death) Bury() {
 // Drop removes the dead message because its queue no longer has a dead-letter exchange.
 func (d *Death) Drop() { d.DropFor(d.Cause.removal()) }
 
-// DropFor removes a dead message that cannot go on. A message of an evacuation leaves with its queue instead, so that an undo of the
-// deletion finds it.
+// DropFor removes a dead message that cannot go on, unless its queue keeps failed messages. A message of an evacuation leaves with its
+// queue instead, so that an undo of the deletion finds it.
 func (d *Death) DropFor(cause segment.RemovalCause) {
-	if q := d.Queue; !d.stay() && q.removeLogged(d.entry, cause) {
+	q := d.Queue
+	if d.stay() {
+		return
+	}
+	if cause != segment.RemovedDamaged {
+		if parked, protected := q.park(d.entry, d.Cause, d.By); parked {
+			return
+		} else if protected {
+			d.Refuse()
+			return
+		}
+	}
+	if q.removeLogged(d.entry, cause) {
 		q.log(d.entry, Settlement{Reason: d.Cause.removal().Reason(), Mark: cause.Mark()}, d.By)
 	}
 }
@@ -125,6 +137,9 @@ func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 		q.agenda.many = q.agenda.many || l.waiting.count > manyLetters
 		q.agenda.hasDeaths(q)
 	default:
+		if parked, _ := q.park(e, cause, by); parked {
+			return
+		}
 		q.remove(e, cause.removal(), by)
 	}
 	q.countDead(cause)
@@ -190,33 +205,6 @@ func (q *Queue) shorten() bool {
 		q.die(l.entry(&e), CauseMaxLength, nil)
 	}
 	return true
-}
-
-// limitedStates are the states of the messages that count towards the length limits.
-const limitedStates = index.StateReady | index.StateDue | index.StateScheduled
-
-// takeExcess takes the message that shorten gives up next.
-func (q *Queue) takeExcess() (from *lane, e index.Entry, ok bool) {
-	for l := range q.lanes.each {
-		if waiting, _ := l.Waiting(limitedStates); l.Ready()+waiting > 0 {
-			if from = l; !q.rules.DropsLowest {
-				break
-			}
-		}
-	}
-	if !q.waits {
-		e, ok = from.Next()
-		return from, e, ok
-	}
-	e, state := from.Seek(0, limitedStates)
-	from.take(e.Position, state)
-	return from, e, state != 0
-}
-
-// Length returns the number and the bytes of the messages that count towards the length limits: the ready and the scheduled ones.
-func (q *Queue) Length() (messages int, bytes int64) {
-	messages, bytes = q.count(limitedStates)
-	return messages + q.lanes.ready(), bytes + q.lanes.readyBytes()
 }
 
 func (q *Queue) beyondLimits() bool { return q.exceedsLimitsBy(0, 0) }
@@ -289,7 +277,7 @@ func (q *Queue) nextTime() int64 {
 	if q.waits {
 		at = earlier(at, q.nextWake())
 	}
-	if q.rules.Expires > 0 && q.Unused() {
+	if q.mayExpire() {
 		at = earlier(at, q.used+q.rules.Expires)
 	}
 	return at

@@ -83,6 +83,7 @@ func (q *Queue) OfferAgain() {
 		l := q.lanes.of(kind.level)
 		q.retractDue(l)
 		l.PutBack(at)
+		q.listIfDue(l, at)
 	}
 	q.rescan()
 	q.declines = nil

@@ -132,7 +132,13 @@ func (q *Queue) handOutAny(now, expiry int64) (waits bool) {
 // whose time is over are given up (TTL-03). Without one the lane is nil.
 func (q *Queue) next(l *lane, now int64) (*lane, index.Entry, error) {
 	for {
-		e, ok := l.Next()
+		var e index.Entry
+		var ok bool
+		if q.line == nil {
+			e, ok = l.Next()
+		} else if e, ok = q.peekInTurn(l); ok {
+			l.Take(e.Position)
+		}
 		if !ok {
 			return nil, e, l.Err()
 		}
@@ -156,7 +162,7 @@ func (q *Queue) diesAtItsTurn(l *lane, e *index.Entry, now int64) bool {
 	case dead:
 	case e.Deadline != 0 && e.Deadline < now && !q.holdsExpiryOf(e):
 		cause = CauseExpired
-	case q.rules.DeliveryLimit >= 0 && failures(e.Returns) > q.rules.DeliveryLimit:
+	case q.rules.DeliveryLimit >= 0 && failures(e.Returns) > q.rules.DeliveryLimit && !e.Wait.Released():
 		cause = CauseDeliveryLimit
 	default:
 		return false

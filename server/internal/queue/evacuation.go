@@ -62,7 +62,11 @@ func (v *Evacuation) Take(dst []Death) (deaths []Death, over bool, err error) {
 // stay leaves a message of an evacuation in its queue, and reports false for any other death.
 func (d *Death) stay() bool {
 	if d.Cause == CauseDeleted && !d.Copied {
-		if _, _, state := d.Queue.lookup(d.LSN); state == index.StateTaken {
+		switch _, e, state := d.Queue.lookup(d.LSN); {
+		case state != index.StateTaken:
+		case e.Wait.Kind() != segment.WaitNone:
+			d.Queue.startWait(d.entry, e.Wait)
+		default:
 			d.Queue.putBack(d.entry, false)
 		}
 	}

@@ -3,15 +3,17 @@ package queue
 import (
 	"slices"
 
+	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
 
 // groupRest is the messages behind a group's head.
 type groupRest struct {
-	scanned lsnList // ascending
-	late    lsnHeap // became ready behind the scan, and are older than the head or the last of scanned
-	size    int     // of both
-	gone    int     // about this many of them have left the queue
+	scanned lsnList  // ascending
+	late    lsnHeap  // became ready behind the scan, and are older than the head or the last of scanned
+	due     deferred // taken from those two: see replaceHead
+	size    int      // of all three
+	gone    int      // about this many of them have left the queue
 	// cut: the messages after the last of scanned are not listed, to save memory. A rescan finds them when the list has run out.
 	cut bool
 }
@@ -27,20 +29,39 @@ func (r *groupRest) add(lsn, head segment.LSN) {
 	}
 }
 
+func (r *groupRest) addDue(e *index.Entry) {
+	if r.due.add(e, 0) {
+		r.size++
+	}
+}
+
+func (r *groupRest) popDue() segment.LSN {
+	r.size--
+	return r.due.pop().lsn
+}
+
+func (r *groupRest) onlyDue() bool { return r.size == len(r.due) }
+
 func (r *groupRest) lateIsFirst() bool {
 	return len(r.late) > 0 && (r.scanned.empty() || r.late[0].lsn < r.scanned.front())
 }
 
-// front returns the oldest message. There must be one.
+// front returns the oldest message; deferred ones come last. There must be one.
 func (r *groupRest) front() segment.LSN {
+	if r.onlyDue() {
+		return r.due[0].lsn
+	}
 	if r.lateIsFirst() {
 		return r.late[0].lsn
 	}
 	return r.scanned.front()
 }
 
-// pop removes the oldest message and returns it. There must be one.
+// pop removes the message at the front and returns it.
 func (r *groupRest) pop() segment.LSN {
+	if r.onlyDue() {
+		return r.popDue()
+	}
 	if r.size--; r.lateIsFirst() {
 		return r.late.pop().lsn
 	}
@@ -51,7 +72,8 @@ func (r *groupRest) pop() segment.LSN {
 func (r *groupRest) keepOnly(keep func(segment.LSN) bool) {
 	old := r.scanned
 	r.late.keepOnly(func(m keyedLSN) bool { return keep(m.lsn) })
-	r.scanned, r.size, r.gone = lsnList{}, len(r.late), 0
+	r.due = slices.DeleteFunc(r.due, func(m deferredMessage) bool { return !keep(m.lsn) })
+	r.scanned, r.size, r.gone = lsnList{}, len(r.late)+len(r.due), 0
 	for !old.empty() {
 		// The last one stays, because it tells where the list was cut.
 		if lsn := old.pop(); keep(lsn) || r.cut && old.empty() {

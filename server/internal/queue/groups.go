@@ -17,7 +17,8 @@ import (
 type groups struct {
 	byKey map[Key]messageGroup
 	// heads has the messages that may be deliverable: heads of groups, and messages without a group.
-	heads lsnHeap
+	heads    lsnHeap
+	dueHeads deferred // taken from heads: see earliestHead
 	// Before its scan, the queue finds the messages that hold their groups already. It has passed those before busyFrom.
 	busyFrom  segment.LSN
 	foundBusy bool
@@ -51,7 +52,7 @@ const longStreak = 64
 // Estimates of memory, in bytes.
 const (
 	groupBytes     = 64
-	groupRestBytes = 96
+	groupRestBytes = 120
 	memberBytes    = 4
 )
 
@@ -141,7 +142,7 @@ type groupHead struct {
 // nextHead finds the next message to deliver. The caller must take it, or call keepHead. Errors are those of scan.
 func (q *Queue) nextHead() (groupHead, error) {
 	all := q.keys.groups
-	oldest, err := q.oldestHead()
+	oldest, err := q.earliestHead()
 	if oldest.lane == nil || oldest.key == NoKey || oldest.key != all.streak.key {
 		all.streak, all.yielded = streak{key: oldest.key}, false
 		return oldest, err
@@ -150,7 +151,7 @@ func (q *Queue) nextHead() (groupHead, error) {
 		all.yielded = false
 		return oldest, nil
 	}
-	other, _ := q.oldestHead()
+	other, _ := q.earliestHead()
 	if other.lane == nil || other.entry.LSN == oldest.entry.LSN {
 		return oldest, nil
 	}
@@ -238,8 +239,16 @@ func (q *Queue) popHead() (groupHead, error) {
 	if state != index.StateReady && !q.mayGoOn() {
 		return groupHead{}, ErrBusy
 	}
-	switch head := all.heads.pop(); {
+	head := all.heads.pop()
+	if state == index.StateReady && head.key != NoKey && wasScheduled(&e) {
+		if err := q.scanToTurn(&e); err != nil {
+			all.heads.push(head.lsn, head.key)
+			return groupHead{}, err
+		}
+	}
+	switch {
 	case head.key != NoKey && all.byKey[head.key].head != head.lsn:
+	case state == index.StateReady && q.waits && q.replaceHead(head.key, &e):
 	case state == index.StateReady:
 		return groupHead{l, e, head.key}, nil
 	case state&holdingStates == 0 && head.key != NoKey:

@@ -60,7 +60,7 @@ func TestQueuesThatEndWithTheBrokerHaveNoHorizon(t *testing.T) {
 	q.Rest()
 	f.push(q, 1)
 	want(t, "purged", q.Purge(), 1)
-	want(t, "journal", f.takeWritten(q), "")
+	want(t, "journal", f.takeWritten(q), "reject 2-2")
 	if to, ok := q.NextHorizon(); ok {
 		t.Errorf("horizon %d", to)
 	}

@@ -39,7 +39,7 @@ type group struct {
 const maxReturns = 1 << 16
 
 // add notes a settled or returned entry and reports whether there is something to write. Transient entries need no
-// record (recovery drops them), but for a rejection, which can be undone. One that continues a run is taken along, which keeps the
+// record (recovery drops them), unless they are lost, which can be undone. One that continues a run is taken along, which keeps the
 // run whole.
 //
 // Neighbours in the queue make a range, whatever records of other queues lie between. Up to the record exactTo only neighbours in the
@@ -57,7 +57,7 @@ func (j *journal) add(e entry, what Settlement, by *ConsumerRef, exactTo segment
 			return true
 		}
 	}
-	if e.transient && what.Reason != segment.SettleReject {
+	if e.transient && !what.loses() {
 		return len(j.runs) > 0
 	}
 	if len(j.runs) >= maxReturns && (what.Reason == segment.SettleReturn || what.Reason == segment.SettleWait) {

@@ -143,6 +143,9 @@ func (q *Queue) makeReady(e entry, seen bool) {
 	} else {
 		lane.PutBack(e.position)
 	}
+	if q.waits {
+		q.listIfDue(lane, e.position)
+	}
 	for _, c := range q.selecting {
 		c.selection.offer(e)
 	}

@@ -23,7 +23,7 @@ type lane struct {
 	*index.Queue
 	at      segment.LSN // the lane's horizon: see type horizon
 	reached segment.LSN // the highest LSN handed out
-	due     *lsnList    // scheduled messages that are due, in that order; nil if there are none
+	due     *dueLists   // nil if no scheduled message is due
 }
 
 // take takes an entry that is ready, waits or is due, as its state says.

@@ -6,7 +6,7 @@ import (
 )
 
 // A queue with a last-value key keeps only the newest ready message of each key. keys.newest has that message for every key, or one that
-// has been delivered since.
+// has been delivered since. A scheduled message is as new as its due time.
 
 // dropReplaced drops the messages that newer ones have replaced. Nothing may be delivered after an error, which is that of scan.
 //
@@ -22,7 +22,7 @@ func (q *Queue) dropReplaced() error {
 			q.awaitSync(e.LSN)
 			return nil
 		}
-		if k.next = e.LSN + 1; state == index.StateReady {
+		if k.next = e.LSN + 1; state&(index.StateReady|index.StateDue) != 0 {
 			q.keepNewest(l.entry(&e), key)
 		}
 	}
@@ -42,12 +42,12 @@ func (q *Queue) keepNewest(e entry, key Key) {
 	}
 	var older entry
 	if lsn := k.newest[key]; lsn != 0 && lsn != e.lsn {
-		if l, other, state := q.lookup(lsn); state == index.StateReady {
+		if l, other, state := q.lookup(lsn); state&(index.StateReady|index.StateDue) != 0 {
 			older = l.entry(&other)
+			if this, _ := q.lanes.of(e.level).Entry(e.position); precedes(&this, &other) {
+				older, e = e, older
+			}
 		}
-	}
-	if older.lsn > e.lsn {
-		older, e = e, older
 	}
 	if k.newest[key] = e.lsn; older.lsn != 0 {
 		q.remove(older, segment.RemovedReplaced, nil)

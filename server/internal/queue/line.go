@@ -129,7 +129,7 @@ func (q *Queue) nextInLine(now int64) (*Consumer, *lane, index.Entry) {
 			n.reserve(c)
 		} else if c.fits(e.LSN, e.Size) {
 			if c.selection != nil {
-				c.selection.in(l.Level()).matches.pop()
+				c.selection.in(l.Level()).take(e.LSN)
 			}
 			return c, l, e
 		}
@@ -144,7 +144,7 @@ func (q *Queue) nextFor(c *Consumer) (*lane, index.Entry) {
 		if l == nil {
 			return nil, index.Entry{}
 		}
-		e, ok := l.Peek()
+		e, ok := q.peekInTurn(l)
 		if !ok {
 			return nil, e
 		}

@@ -258,17 +258,14 @@ func (o *sharedOutlet) Deliver(d queue.Delivery) {
 // is still there.
 func (m *model) checkJournal(t *rapid.T) {
 	for _, q := range m.queues {
-		if q.gone || !q.real.Durable {
-			if !q.real.Durable && len(m.settled[q.real.ID]) > 0 {
-				t.Fatalf("%s is not durable and has a journal", q.real.Name)
-			}
+		if q.gone {
 			continue
 		}
 		told := func(lsn segment.LSN) bool {
 			return slices.ContainsFunc(m.settled[q.real.ID], func(r segment.Range) bool { return r.From <= lsn && lsn <= r.To })
 		}
 		for lsn := range q.settled {
-			if !told(lsn) {
+			if q.real.Durable && !told(lsn) {
 				t.Fatalf("%s: message %d is gone and the log does not know", q.real.Name, lsn)
 			}
 		}

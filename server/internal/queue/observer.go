@@ -95,7 +95,8 @@ func (c *Choice) Show(messages []Message) {
 type Browsing struct {
 	begun  bool
 	lanes  []browsedLane
-	merged bool // groups ignore priorities, so lanes has one element for all
+	merged bool     // groups ignore priorities, so lanes has one element for all
+	due    deferred // see BrowseInTurn
 }
 
 type browsedLane struct {

@@ -40,6 +40,7 @@ func (q *Queue) endPostponed(now int64) {
 			l := q.lanes.of(kind.level)
 			q.retractDue(l)
 			l.Requeue(at)
+			q.listIfDue(l, at)
 			list.drop()
 		}
 		if list.count == 0 {

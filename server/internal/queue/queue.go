@@ -372,16 +372,16 @@ func (q *Queue) Delete() []*Consumer {
 	return consumers
 }
 
-// log notes a settlement for the log, if the queue is durable.
+// log notes a settlement for the log. Of a queue that is not durable, the log gets only what an undo needs.
 func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
-	if q.Durable && q.journal.add(e, what, by, q.exactTo()) {
+	if (q.Durable || what.loses() && q.LogsLosses()) && q.journal.add(e, what, by, q.exactTo()) {
 		q.agenda.note(q)
 	}
 }
 
-// exhausted reports whether a return that leaves these counts exceeds the delivery limit (QQ-03).
+// exhausted reports whether a return that leaves these counts makes its message die of the delivery limit (QQ-03).
 func (q *Queue) exhausted(returns uint32, failed bool) bool {
-	return failed && q.rules.DeliveryLimit >= 0 && failures(returns) > q.rules.DeliveryLimit
+	return failed && q.rules.DeliveryLimit >= 0 && failures(returns) > q.rules.DeliveryLimit && !q.rules.parks()
 }
 
 // requeue returns a delivery to its original position (ACK-04). by is the consumer that had it, and logged is what a transaction has

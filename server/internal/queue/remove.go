@@ -13,6 +13,18 @@ func removalOf(cause segment.RemovalCause) Settlement {
 	return Settlement{Reason: cause.Reason(), Mark: cause.Mark()}
 }
 
+// loses reports whether a settlement removes messages that no consumer has processed. The log has it even for transient messages.
+func (s Settlement) loses() bool {
+	switch s.Reason {
+	case segment.SettleAck, segment.SettleNoAck, segment.SettlePurge: // a purge lists its messages itself
+		return false
+	}
+	return s.Reason.Removes() && s != removalOf(segment.RemovedOther)
+}
+
+// LogsLosses reports whether the log records the messages that leave the queue unprocessed, so that they can be explained and restored.
+func (q *Queue) LogsLosses() bool { return q.Durable || !q.Exclusive && q.rules.Holds == ForConsumers }
+
 // remove removes an entry and notes that for the log. by is the consumer that had it, or nil.
 func (q *Queue) remove(e entry, cause segment.RemovalCause, by *ConsumerRef) {
 	if q.removeLogged(e, cause) {
@@ -144,6 +156,15 @@ type Removed [segment.RemovalCauses]uint64
 func (r *Removed) Add(o *Removed) {
 	for cause, n := range o {
 		r[cause] += n
+	}
+}
+
+// All yields the name and the count of each cause that a client's message can have.
+func (r *Removed) All(yield func(cause string, messages uint64) bool) {
+	for cause := segment.RemovedAcked; cause < segment.RemovalCauses; cause++ {
+		if !yield(cause.String(), r[cause]) {
+			return
+		}
 	}
 }
 

@@ -32,8 +32,8 @@ func (q *Queue) waitAfterReject(e *index.Entry, l *lane) segment.Wait {
 	switch {
 	case int(attempts) < steps.len():
 		return q.retryAfter(steps.at(int(attempts)), attempts+1, e, l)
-	case steps.len() > 0 && !q.rules.DeadLetters:
-		return e.Wait.Next(segment.WaitParked, q.agenda.now(), attempts)
+	case q.rules.parks():
+		return q.parkingWait(e)
 	}
 	return 0
 }
@@ -42,6 +42,11 @@ func (q *Queue) waitAfterReject(e *index.Entry, l *lane) segment.Wait {
 func (q *Queue) returned(u *unsettled, returns uint32, failed bool) Settlement {
 	r, l := q.rules, q.lanes.of(u.entry.level)
 	atOnce := Settlement{Reason: segment.SettleReturn, Mark: returns}
+	if failed && r.parks() {
+		if current, ok := l.Entry(u.entry.position); ok && q.parksAfterFailure(&current, returns) {
+			return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: q.parkingWait(&current)}
+		}
+	}
 	var asked int64 // the delay that the consumer wants (A1-OUT-17)
 	if due := q.dueAgain(u.entry.lsn); due != 0 {
 		asked = due - q.agenda.now()

@@ -91,7 +91,7 @@ func (q *Queue) Fits(messages int, bytes int64, leaving []segment.Range) bool {
 			if fits() {
 				return true
 			}
-			if _, e, state := q.lookup(lsn); state&limitedStates != 0 {
+			if _, e, state := q.lookup(lsn); q.countsForLength(&e, state) {
 				messages, bytes = messages-1, bytes-int64(e.Size)
 			}
 		}

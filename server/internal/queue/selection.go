@@ -30,6 +30,10 @@ type place struct {
 	again   lsnHeap     // have become ready behind next
 	matches lsnHeap     // may have been taken since. Their keys are their failed deliveries when they were tested
 	cut     bool        // the last choice had no room for all of again
+
+	due     deferred    // taken from matches
+	dueFrom segment.LSN // none of due is older
+	sawAll  bool        // the last choice reached the end of the lane, so no untested message precedes those of due
 }
 
 // mostAgain bounds the messages that wait to be tested again. Beyond it, the place moves back instead.
@@ -55,12 +59,19 @@ func (s *selection) offer(e entry) {
 	}
 }
 
-// oldest returns the oldest message that is in again or matches. again must not be empty.
+// oldest returns the oldest message that has matched or must be tested again, or lastLSN.
 func (p *place) oldest() segment.LSN {
-	if len(p.matches) > 0 {
-		return min(p.again[0].lsn, p.matches[0].lsn)
+	first := lastLSN
+	if len(p.again) > 0 {
+		first = p.again[0].lsn
 	}
-	return p.again[0].lsn
+	if len(p.matches) > 0 {
+		first = min(first, p.matches[0].lsn)
+	}
+	if len(p.due) > 0 {
+		first = min(first, p.dueFrom)
+	}
+	return first
 }
 
 // firstOpen returns the oldest message of the lane that has matched or must be tested, or lastLSN. It need not be ready any more.
@@ -69,13 +80,7 @@ func (p *place) firstOpen(l *lane) segment.LSN {
 	if p.next <= l.Last() {
 		first = min(first, p.next)
 	}
-	if len(p.again) > 0 {
-		first = min(first, p.again[0].lsn)
-	}
-	if len(p.matches) > 0 {
-		first = min(first, p.matches[0].lsn)
-	}
-	return first
+	return min(first, p.oldest())
 }
 
 // leftOutOlder reports whether the last choice had no room for a message that must precede the matches.
@@ -136,16 +141,39 @@ func (q *Queue) nextMatch(c *Consumer) (*lane, index.Entry) {
 // firstMatch drops the outdated matches at the front of a place, and returns the next one.
 func (q *Queue) firstMatch(c *Consumer, l *lane, p *place) (e index.Entry, found bool) {
 	for ; len(p.matches) > 0; p.matches.pop() {
-		e, state := l.Lookup(p.matches[0].lsn)
-		if l.Err() != nil {
+		if e, found = q.stillMatches(c, l, p.matches[0]); l.Err() != nil || found && (!wasScheduled(&e) || p.due.full()) {
 			break
 		}
-		// A message that has failed since is tested again, because a selector can ask for the count.
-		if state == index.StateReady && p.matches[0].key == Key(failures(e.Returns)) && !q.declinedBy(c, e.LSN) {
-			return e, true
+		if found {
+			if len(p.due) == 0 || e.LSN < p.dueFrom {
+				p.dueFrom = e.LSN
+			}
+			p.due.add(&e, p.matches[0].key)
+			found = false
 		}
 	}
-	return e, false
+	for ; len(p.due) > 0 && (found && p.due.precedes(&e) || !found && (p.sawAll || p.next > l.Last())); p.due.pop() {
+		if due, ok := q.stillMatches(c, l, keyedLSN{p.due[0].lsn, p.due[0].key}); ok || l.Err() != nil {
+			return due, ok
+		}
+	}
+	return e, found
+}
+
+// stillMatches reports whether a consumer can be given a message that has matched. One that has failed since is tested again, because a
+// selector can ask for the count.
+func (q *Queue) stillMatches(c *Consumer, l *lane, match keyedLSN) (index.Entry, bool) {
+	e, state := l.Lookup(match.lsn)
+	return e, state == index.StateReady && match.key == Key(failures(e.Returns)) && !q.declinedBy(c, e.LSN)
+}
+
+// take removes the match that firstMatch has returned.
+func (p *place) take(lsn segment.LSN) {
+	if len(p.due) > 0 && p.due[0].lsn == lsn {
+		p.due.pop()
+	} else {
+		p.matches.pop()
+	}
 }
 
 // fillChoice gives a choice the next messages that its consumer's selector must test.
@@ -163,13 +191,13 @@ func (q *Queue) fillChoice(choice *Choice) {
 				add(l, &e)
 			}
 		}
-		if p.cut = len(p.again) > 0; len(p.matches) > 0 {
+		if p.cut, p.sawAll = len(p.again) > 0, false; len(p.matches) > 0 {
 			continue
 		}
 		for len(choice.Messages) < chosenAtOnce {
 			e, state := l.Seek(p.next, index.StateReady)
 			if state == 0 {
-				p.next = l.Last() + 1 // after a failed read, Reread rewinds
+				p.next, p.sawAll = l.Last()+1, true // after a failed read, Reread rewinds
 				break
 			}
 			add(l, &e)

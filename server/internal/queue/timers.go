@@ -87,7 +87,7 @@ func (a *Agenda) Tick(now int64) {
 		}
 		q.expire(now)
 		q.demandMayChange()
-		if q.rules.Expires > 0 && q.Unused() && q.used+q.rules.Expires <= now && !q.deleted {
+		if q.mayExpire() && q.used+q.rules.Expires <= now && !q.deleted {
 			a.expired = append(a.expired, q)
 			q.used = now // should it not be deleted, it is asked again after another turn
 		}

@@ -74,6 +74,27 @@ func (q *Queue) Oldest() (oldest segment.LSN) {
 	return oldest
 }
 
+// OldestDue is Oldest for the age of a backlog, in which a scheduled message counts from its due time. due is that time in ms, or 0 if the
+// message was not scheduled.
+func (q *Queue) OldestDue() (lsn segment.LSN, due int64) {
+	if !q.waits {
+		return q.Oldest(), 0
+	}
+	l, oldest, _ := q.seek(0, index.StatesAll&^index.StateScheduled)
+	if l == nil {
+		return 0, 0
+	}
+	if wasScheduled(&oldest) {
+		if first, state := l.firstInTurn(false); state != 0 && precedes(&first, &oldest) {
+			oldest = first
+		}
+	}
+	if wasScheduled(&oldest) {
+		due = oldest.Wait.Until()
+	}
+	return oldest.LSN, due
+}
+
 // Held is a delivery that has not been settled for long.
 type Held struct {
 	Queue    *Queue

@@ -65,11 +65,14 @@ func (q *Queue) BeginRelease(w *Waiter, now int64) bool {
 	}
 	wait := w.Wait.Next(w.Wait.Kind(), now, w.Wait.Attempts())
 	if w.Wait.Kind() == segment.WaitParked {
-		wait = w.Wait.Next(segment.WaitRetry, now, 0)
+		wait = w.Wait.Next(segment.WaitRetry, now, 0).Release()
+	} else if w.Wait.Retried() && q.rules.parks() {
+		wait = wait.Release()
 	}
 	l := q.lanes.of(e.level)
 	l.SetWait(e.position, wait)
 	l.Unhold(e.position)
+	q.Use(now)
 	q.changing()
 	q.log(e, Settlement{Reason: segment.SettleWait, Wait: wait}, nil)
 	w.Wait, w.released = wait, e

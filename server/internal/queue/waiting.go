@@ -9,9 +9,7 @@ import (
 // unsettled. Its wait is in the log: in its own record if it is scheduled, and otherwise in a settle record. The end of a wait is not
 // logged, because it follows from the time.
 //
-// A retried message is ready again at its old place. A scheduled one takes its turn by its due time. Until that turn it is in its lane's
-// list of due messages, and counts as ready. To compare with it, the messages that arrive while others are scheduled keep their time
-// of arrival in the index. So the order is the same after a restart.
+// A retried message is ready again at its old place. A scheduled one takes its turn by its due time: see due.go.
 
 // Waiting counts the messages of a queue that wait.
 type Waiting struct {
@@ -52,11 +50,17 @@ func (q *Queue) count(in index.States) (messages int, bytes int64) {
 
 // firstWait returns the wait with which a message enters a lane.
 func (q *Queue) firstWait(l *lane, m *Message) segment.Wait {
+	latestDue := l.LatestDue()
+	if q.keys != nil && q.lanes.more != nil { // last values and groups compare messages of different priorities
+		for other := range q.lanes.each {
+			latestDue = max(latestDue, other.LatestDue())
+		}
+	}
 	switch {
 	case m.Due != 0 && q.schedules():
 		q.waits = true
 		return segment.NewWait(segment.WaitScheduled, m.Due)
-	case m.Time <= l.LatestDue() && l.LatestDue() != 0:
+	case m.Time <= latestDue && latestDue != 0:
 		return segment.NewWait(segment.WaitNone, m.Time)
 	}
 	return 0
@@ -97,16 +101,14 @@ func (q *Queue) endWaits(now int64) {
 	for l := range q.lanes.each {
 		woken := l.Wake(now)
 		for _, w := range woken {
-			if w.Wait.Kind() != segment.WaitScheduled {
-				q.makeReady(entry{position: w.Position, lsn: w.LSN, level: l.Level()}, true)
-				continue
+			if e := (entry{position: w.Position, lsn: w.LSN, level: l.Level()}); w.Wait.Kind() == segment.WaitScheduled {
+				q.fallDue(l, e, w.Wait.Until())
+			} else {
+				q.makeReady(e, true)
 			}
-			if l.due == nil {
-				l.due = new(lsnList)
-			}
-			l.due.push(w.LSN)
 		}
 		if q.agenda.turn -= len(woken); len(woken) > 0 {
+			q.Use(now) // x-expires counts from the end of the last wait
 			q.changing()
 		}
 		if at, ok := l.NextWake(); ok && at <= now {
@@ -114,65 +116,6 @@ func (q *Queue) endWaits(now int64) {
 		}
 	}
 	q.admitDue()
-}
-
-// ordersByDueTime reports whether due messages take turns. A queue that does not deliver from its head has no use for that order.
-func (q *Queue) ordersByDueTime() bool { return q.keys == nil && len(q.selecting) == 0 }
-
-// admitDue makes the first due message of each lane ready if no other comes before it. The message stays on the list until it is taken,
-// so that retractDue can find it. A queue that does not order by due time makes all of them ready.
-func (q *Queue) admitDue() {
-	inTurns := q.ordersByDueTime()
-	for l := range q.lanes.each {
-		for l.due != nil && (inTurns || l.Ready() == 0 || q.mayGoOn()) {
-			e, state := l.Lookup(l.due.front())
-			if l.Err() != nil || inTurns && admitted(&e, state) {
-				break
-			}
-			if inTurns && state == index.StateDue {
-				if l.comesFirst(&e) {
-					q.makeReady(l.entry(&e), false)
-				}
-				break
-			}
-			if l.due.pop(); l.due.empty() {
-				l.due = nil
-			}
-			if state == index.StateDue {
-				q.makeReady(l.entry(&e), false)
-			}
-		}
-	}
-}
-
-// admitted reports whether admitDue has made the first entry of a due list ready.
-func admitted(e *index.Entry, state index.States) bool {
-	return state == index.StateReady && e.Wait.Kind() == segment.WaitScheduled
-}
-
-// retractDue undoes admitDue for a lane. Call it before a message returns to the lane, because that message may have the earlier turn.
-// A dispatch must follow.
-func (q *Queue) retractDue(l *lane) {
-	if l.due == nil || !q.ordersByDueTime() {
-		return
-	}
-	if e, state := l.Lookup(l.due.front()); admitted(&e, state) {
-		l.MakeDue(e.Position)
-	}
-}
-
-// comesFirst reports whether a due entry precedes all ready ones.
-func (l *lane) comesFirst(due *index.Entry) bool {
-	head, ok := l.Peek()
-	switch {
-	case !ok:
-		return true
-	case head.LSN < due.LSN || head.Wait.Kind() > segment.WaitScheduled:
-		return false
-	case head.Wait == 0: // it arrived after all were due
-		return true
-	}
-	return due.Wait.Until() < head.Wait.Until()
 }
 
 // PreparePurge makes all messages ready that a purge removes: those that wait, and those that all consumers have declined. The purge

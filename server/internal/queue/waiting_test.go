@@ -107,11 +107,13 @@ func TestTTLCountsFromTheDueTime(t *testing.T) {
 	want(t, "log", f.takeWritten(q), "expire 1-3")
 }
 
-func TestScheduledMessagesCountTowardsLengthLimits(t *testing.T) {
+func TestScheduledMessagesCountTowardsLengthLimitsOnceDue(t *testing.T) {
 	f := newFixture(t)
 	q := f.ruled(func(r *queue.Rules) { r.MaxLength = 2 })
-	f.schedule(q, 100, 0, 100, 100)
-	want(t, "log", f.takeWritten(q), "drop 1-2")
+	f.schedule(q, 200, 100, 0, 0, 100)
+	want(t, "before they are due", f.takeWritten(q), "")
+	f.pass(q, 200)
+	want(t, "afterwards", f.takeWritten(q), "drop 3-4, drop 2-2")
 	refusing := f.ruled(func(r *queue.Rules) { r.MaxBytes, r.Rejects = 20, true })
 	f.schedule(refusing, 100, 100)
 	want(t, "admits", refusing.Admits(1, 1), false)

@@ -22,11 +22,17 @@ type job struct {
 	until    int64 // when its wait ends; 0 if it does not wait
 	retrying bool
 	parked   bool
+	retried  bool // it has ever been rejected
 	attempts uint8
 	tag      queue.Tag // 0 unless it is unsettled
 }
 
 func (j *job) ready() bool { return j.tag == 0 && j.until == 0 && !j.parked }
+
+// overtakes reports whether j has its turn before a job that was published earlier.
+func (j *job) overtakes(earlier *job) bool {
+	return earlier.late && !earlier.retried && (j.retried || j.turn < earlier.turn || j.turn == earlier.turn && !j.late)
+}
 
 // workModel plays random operations on a queue and on a list of jobs. It keeps a log, from which it can make the queue again.
 type workModel struct {
@@ -127,9 +133,6 @@ func (m *workModel) next() *job {
 	if len(ready) == 0 {
 		return nil
 	}
-	if m.rules.KeyHeader != "" {
-		return ready[0]
-	}
 	return slices.MinFunc(ready, func(a, b *job) int { return cmp.Compare(a.turn, b.turn) })
 }
 
@@ -144,13 +147,18 @@ func (m *workModel) get() string {
 	}
 	d := m.out.take()[0]
 	got := m.jobs[slices.IndexFunc(m.jobs, func(j *job) bool { return j.lsn == d.LSN })]
-	// The order is exact among the jobs that have not been delivered. One that has come back may pass a scheduled one.
-	exact := m.rules.KeyHeader != "" || !slices.ContainsFunc(m.jobs, func(j *job) bool { return j.ready() && j.turn == 0 })
-	if !got.ready() || exact && got != j && (m.rules.KeyHeader != "" || got.turn != j.turn) {
+	// The order is exact among the jobs that have not been retried. One that has may pass a scheduled one.
+	exact := !slices.ContainsFunc(m.jobs, func(j *job) bool { return j.ready() && j.retried })
+	if !got.ready() || exact && got != j && got.turn != j.turn {
 		m.Errorf("got %+v, want %+v", *got, *j)
 	}
+	if m.rules.Groups && got.key != queue.NoKey && slices.ContainsFunc(m.jobs, func(j *job) bool {
+		return j.key == got.key && (j.tag != 0 || j.retrying || j.ready() && !j.late && j.lsn < got.lsn)
+	}) {
+		m.Errorf("got %+v before its turn in its group", *got)
+	}
 	want(m, "retries", d.Retries, got.attempts)
-	got.tag, got.turn = d.Tag, 0
+	got.tag = d.Tag
 	return "get"
 }
 
@@ -189,7 +197,7 @@ func (m *workModel) settleOne() string {
 		j.parked = true
 	default:
 		j.until, j.retrying = m.now+retrySteps[j.attempts]+1, true
-		j.attempts++
+		j.attempts, j.retried = j.attempts+1, true
 	}
 	return fmt.Sprintf("outcome %d of %d", outcome, j.lsn)
 }
@@ -258,7 +266,11 @@ func (m *workModel) advance() {
 			j.until, j.retrying = 0, false
 		}
 		if j.ready() && j.key != queue.NoKey && m.rules.KeyHeader != "" && !m.rules.Groups {
-			m.remove(newest[j.key])
+			older := newest[j.key]
+			if older != nil && j.overtakes(older) {
+				older, j = j, older
+			}
+			m.remove(older)
 			newest[j.key] = j
 		}
 	}

@@ -1,0 +1,170 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// Groups, selectors and moves find their messages in log order. Each defers the due messages that it meets, until it finds a message
+// with a later turn or reaches the end.
+
+// deferred has due messages, sorted by their turns.
+type deferred []deferredMessage
+
+type deferredMessage struct {
+	dueTurn
+	key Key // as in the heap that it came from
+}
+
+// mostDeferred bounds each list. Beyond it the earliest listed message goes next, even if an unlisted one was due before.
+const mostDeferred = 16 << 10
+
+// add lists a message, and reports whether it was new.
+func (d *deferred) add(e *index.Entry, key Key) bool {
+	m := deferredMessage{turnOf(e), key}
+	i, found := slices.BinarySearchFunc(*d, m.dueTurn, deferredMessage.compare)
+	if found {
+		(*d)[i] = m
+	} else {
+		*d = slices.Insert(*d, i, m)
+	}
+	return !found
+}
+
+func (d *deferred) pop() deferredMessage {
+	first := (*d)[0]
+	if *d = (*d)[1:]; len(*d) == 0 {
+		*d = nil
+	}
+	return first
+}
+
+func (d deferred) full() bool { return len(d) >= mostDeferred }
+
+// precedes reports whether the list has a message with an earlier turn than e.
+func (d deferred) precedes(e *index.Entry) bool {
+	return len(d) > 0 && precedes(&index.Entry{LSN: d[0].lsn, Wait: segment.NewWait(segment.WaitScheduled, d[0].at)}, e)
+}
+
+// peekInTurn returns the next message of the lane that front has returned, for a consumer without a selector.
+func (q *Queue) peekInTurn(l *lane) (index.Entry, bool) {
+	if l.due != nil {
+		if e, state := l.firstInTurn(false); state == index.StateReady && q.mayHandOut(l, e.LSN) == nil {
+			return e, true
+		}
+	}
+	return l.Peek()
+}
+
+// earliestHead is oldestHead in the order of turns.
+func (q *Queue) earliestHead() (groupHead, error) {
+	for all := q.keys.groups; ; {
+		head, err := q.oldestHead()
+		switch {
+		case err != nil:
+			return head, err
+		case head.lane != nil && wasScheduled(&head.entry) && !all.dueHeads.full():
+			all.dueHeads.add(&head.entry, head.key)
+			continue
+		case len(all.dueHeads) == 0 || head.lane != nil && !all.dueHeads.precedes(&head.entry):
+			return head, nil
+		case head.lane != nil:
+			q.keepHead(&head)
+		}
+		due := all.dueHeads.pop()
+		if l, e, state := q.lookup(due.lsn); state == index.StateReady && (due.key == NoKey || all.byKey[due.key].head == due.lsn) {
+			return groupHead{l, e, due.key}, nil
+		}
+		all.heads.push(due.lsn, due.key) // popHead deals with outdated heads
+	}
+}
+
+// scanToTurn moves the scan of groups past all messages that may precede a due one. Errors are those of scan.
+func (q *Queue) scanToTurn(due *index.Entry) error {
+	for q.mayScanGroups() {
+		if l, e, _ := q.seek(q.keys.next, index.StatesAll); l == nil || !wasScheduled(&e) && precedes(due, &e) {
+			break
+		}
+		if found, err := q.scanNextInGroups(); !found {
+			return err
+		}
+	}
+	return nil
+}
+
+// replaceHead gives a group's turn to a member that precedes its ready head, and reports whether there is one.
+func (q *Queue) replaceHead(key Key, head *index.Entry) bool {
+	all := q.keys.groups
+	g := all.byKey[key]
+	r := g.rest
+	if r == nil || !wasScheduled(head) && !r.due.precedes(head) {
+		return false
+	}
+	before := r.size
+	if !wasScheduled(head) {
+		g.head = r.popDue()
+		r.add(head.LSN, g.head)
+	} else if r.addDue(head); q.deferMembers(r) {
+		g.head = r.pop()
+	} else {
+		g.head = r.popDue()
+	}
+	if q.storeShortened(key, g, before-r.size); g.head != head.LSN {
+		all.heads.push(g.head, key)
+	}
+	return g.head != head.LSN
+}
+
+// deferMembers defers the due messages at the front of a group's rest, and reports whether the next member precedes them all.
+func (q *Queue) deferMembers(r *groupRest) bool {
+	for !r.onlyDue() && !r.due.full() {
+		_, e, state := q.lookup(r.front())
+		switch {
+		case q.Err() != nil:
+			return false
+		case state == 0:
+			r.pop()
+		case wasScheduled(&e):
+			r.pop()
+			r.addDue(&e)
+		default:
+			return !r.due.precedes(&e)
+		}
+	}
+	return false
+}
+
+// BrowseInTurn is Browse, but due messages come where a consumer would get them.
+func (q *Queue) BrowseInTurn(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
+	if !q.waits {
+		return q.Browse(dst, b)
+	}
+	for before := len(dst); len(dst) == before; {
+		lanes := len(b.lanes)
+		found, err := q.Browse(nil, b)
+		for len(b.due) > 0 && (len(found) == 0 || len(b.lanes) != lanes) { // their lane has ended
+			dst = append(dst, b.due.pop().lsn)
+		}
+		if len(found) == 0 || err != nil {
+			return dst, err
+		}
+		for _, lsn := range found {
+			switch _, e, state := q.lookup(lsn); {
+			case state == index.StateScheduled:
+				dst = append(dst, lsn)
+			case wasScheduled(&e):
+				if b.due.add(&e, 0); b.due.full() {
+					dst = append(dst, b.due.pop().lsn)
+				}
+			default:
+				for b.due.precedes(&e) {
+					dst = append(dst, b.due.pop().lsn)
+				}
+				dst = append(dst, lsn)
+			}
+		}
+	}
+	return dst, nil
+}

@@ -1,0 +1,53 @@
+package queue
+
+import "github.com/millrace-mq/millrace/index"
+
+// limitedStates returns the states of the messages that count towards the length limits. A scheduled message counts from its due time.
+// A queue that refuses publishes keeps room for it, because it cannot refuse it then.
+func (q *Queue) limitedStates() index.States {
+	if q.rules.Rejects {
+		return index.StateReady | index.StateDue | index.StateScheduled
+	}
+	return index.StateReady | index.StateDue
+}
+
+// sparesRetried reports whether the length limits ignore retried messages even when they are ready.
+func (q *Queue) sparesRetried() bool { return q.waits && q.rules.parks() && q.rules.limited() }
+
+// Length returns the number and the bytes of the messages that count towards the length limits.
+func (q *Queue) Length() (messages int, bytes int64) {
+	messages, bytes = q.count(q.limitedStates())
+	if q.sparesRetried() {
+		for l := range q.lanes.each {
+			n, size := l.ReadyRetried()
+			messages, bytes = messages-n, bytes-size
+		}
+	}
+	return messages + q.lanes.ready(), bytes + q.lanes.readyBytes()
+}
+
+// countsForLength reports whether Length includes a message.
+func (q *Queue) countsForLength(e *index.Entry, state index.States) bool {
+	return state&q.limitedStates() != 0 && (!e.Wait.Retried() || !q.sparesRetried())
+}
+
+// takeExcess takes the message that shorten gives up next.
+func (q *Queue) takeExcess() (from *lane, e index.Entry, ok bool) {
+	var state index.States
+	for l := range q.lanes.each {
+		if !q.waits && !q.rules.DropsLowest && l.Ready() > 0 { // the common case needs no comparison
+			e, ok = l.Next()
+			return l, e, ok
+		}
+		if first, itsState := l.firstInTurn(q.sparesRetried()); itsState != 0 {
+			if from, e, state = l, first, itsState; !q.rules.DropsLowest {
+				break
+			}
+		}
+	}
+	if from == nil || q.Err() != nil {
+		return nil, e, false
+	}
+	from.take(e.Position, state)
+	return from, e, true
+}
