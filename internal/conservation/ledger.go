@@ -29,7 +29,7 @@ const (
 	Cancellation Fate = "cancelled"
 	Seek         Fate = "skipped by a seek"
 	Undo         Fate = "taken back by an undo"
-	Deletion     Fate = "deleted with its queue"
+	Deletion     Fate = "deleted" // with its queue
 	Rollback     Fate = "rolled back"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/tools/history"
 )
 
-var removals = map[segment.SettleReason]Fate{
+var causes = map[segment.SettleReason]Fate{
 	segment.SettleReject:  Rejection,
 	segment.SettleExpire:  Expiry,
 	segment.SettleDrop:    Overflow,
@@ -29,12 +29,29 @@ type replay struct {
 	stored   map[segment.LSN]entry
 	queued   map[segment.QueueID]map[segment.LSN]entry
 	held     map[branch][]*account
+	removed  []removal
+	restored map[place]segment.LSN // the last record that brought a copy back
 }
 
 // entry is a copy of a confirmed message.
 type entry struct {
 	*account
+	lsn                           segment.LSN
 	persistent, hasTTL, wasParked bool
+}
+
+// removal is the end of a copy that no consumer has taken.
+type removal struct {
+	entry
+	queue *history.Queue
+	cause Fate
+	at    segment.LSN
+}
+
+// place names a copy by its queue's name, because the undo of a deletion makes a new queue.
+type place struct {
+	queue queueName
+	lsn   segment.LSN
 }
 
 type branch struct {
@@ -46,7 +63,7 @@ func nameOfQueue(q *history.Queue) queueName { return queueName{q.Host, q.Name} 
 
 func (a *audit) replay(log []record) error {
 	p := &replay{
-		audit: a, topology: history.NewTopology(),
+		audit: a, topology: history.NewTopology(), restored: map[place]segment.LSN{},
 		stored: map[segment.LSN]entry{}, queued: map[segment.QueueID]map[segment.LSN]entry{}, held: map[branch][]*account{},
 	}
 	// The topology comes first, because a compacted log has messages before the snapshot that names their queues.
@@ -79,7 +96,9 @@ func (p *replay) apply(r record, earlier []record) error {
 	case segment.KindRestore:
 		restore, err := r.Restore()
 		for m := range restore.Messages.All {
-			p.enter(restore.Queue, m.LSN, r.LSN())
+			if p.enter(restore.Queue, m.LSN, r.LSN()) {
+				p.restored[place{nameOfQueue(p.topology.Queue(restore.Queue)), m.LSN}] = r.LSN()
+			}
 		}
 		return err
 	case segment.KindPublish:
@@ -106,7 +125,7 @@ func (p *replay) publish(r record) error {
 		return err
 	}
 	p.stored[r.LSN()] = entry{
-		account: a, persistent: header.DeliveryMode == amqp.Persistent, hasTTL: len(header.Shortstr(amqp.PropertyExpiration)) > 0,
+		account: a, lsn: r.LSN(), persistent: header.DeliveryMode == amqp.Persistent, hasTTL: len(header.Shortstr(amqp.PropertyExpiration)) > 0,
 	}
 	if r.Flags()&segment.FlagUnroutable != 0 {
 		a.fates = append(a.fates, Unroutable)
@@ -115,7 +134,7 @@ func (p *replay) publish(r record) error {
 	for _, id := range r.queues {
 		entered = p.enter(id, r.LSN(), r.LSN()) || entered
 	}
-	if a.copies++; entered && r.Flags()&(segment.FlagDeadLettered|segment.FlagForwarded) == 0 {
+	if a.copies++; entered {
 		a.arrivals++
 	}
 	return nil
@@ -153,7 +172,7 @@ func (p *replay) settle(r record) error {
 			e.note(r.LSN(), s.Reason.String()+" in", q)
 			if s.Reason.Removes() {
 				delete(entries, lsn)
-				p.leave(e, q, &s)
+				p.leave(e, q, &s, r.LSN())
 			} else if s.Reason == segment.SettleWait && history.WaitOf(r.Record, &s).What == history.Parked {
 				e.wasParked = true
 				entries[lsn] = e
@@ -163,35 +182,39 @@ func (p *replay) settle(r record) error {
 	return nil
 }
 
-func (p *replay) leave(e entry, q *history.Queue, s *segment.Settle) {
+func (p *replay) leave(e entry, q *history.Queue, s *segment.Settle, at segment.LSN) {
 	switch {
 	case s.Reason == segment.SettleNoAck && p.askedLocked(nameOfQueue(q), AutoAck, e.name):
 		e.fates = append(e.fates, AutoAck)
 	case s.Reason == segment.SettleAck || s.Reason == segment.SettleNoAck:
 		e.acks++
 	case s.Reason == segment.SettleTransfer:
-		if p.stored[s.Successor].account != e.account {
-			e.faultf("was dead-lettered from %v without a new copy", nameOfQueue(q))
+		if p.stored[s.Successor].account == e.account {
+			e.arrivals-- // that copy justifies no ack
+		} else if !e.mayBeDuplicate { // a delayed message is checked when it is due
+			e.faultf("was passed on from %v without a new copy", nameOfQueue(q))
 		}
 	case s.Reason == segment.SettleDrop && p.askedLocked(nameOfQueue(q), Undo, e.name): // the undo of a rejection drops the dead letter
 		e.fates = append(e.fates, Undo)
 	default:
-		p.remove(e, q, removals[s.Reason])
+		p.removed = append(p.removed, removal{e, q, causes[s.Reason], at})
 	}
 }
 
-// remove ends a copy, which is a fault unless a user has asked for that.
-func (p *replay) remove(e entry, q *history.Queue, removal Fate) {
-	name := nameOfQueue(q)
+// justify finds a fault unless a user has asked for a removal. A purge or deletion that was undone needs no request, so a client that
+// enters none demands a complete undo.
+func (p *replay) justify(r removal) {
+	name := nameOfQueue(r.queue)
 	switch forbidden := p.forbidden[name]; {
-	case slices.Contains(forbidden, removal):
-		e.faultf("was %s in %v, and neither parked nor dead-lettered", removal, name)
-	case e.wasParked && len(forbidden) > 0 && (removal == Expiry || removal == Overflow):
-		e.faultf("was parked in %v, and then %s", name, removal)
-	case removal == Expiry && e.hasTTL, p.policies.askFor(removal, q), p.askedLocked(name, removal, e.name):
-		e.fates = append(e.fates, removal)
+	case (r.cause == Purge || r.cause == Deletion) && p.restored[place{name, r.lsn}] > r.at:
+	case slices.Contains(forbidden, r.cause):
+		r.faultf("was %s in %v, and neither parked nor dead-lettered", r.cause, name)
+	case r.wasParked && len(forbidden) > 0 && (r.cause == Expiry || r.cause == Overflow):
+		r.faultf("was parked in %v, and then %s", name, r.cause)
+	case r.cause == Expiry && r.hasTTL, p.policies.askFor(r.cause, r.queue, r.at), p.askedLocked(name, r.cause, r.name):
+		r.fates = append(r.fates, r.cause)
 	default:
-		e.faultf("was %s in %v, which no user asked for", removal, name)
+		r.faultf("was %s in %v, which no user asked for", r.cause, name)
 	}
 }
 
@@ -242,20 +265,23 @@ func (p *replay) deduplicate(note *history.Duplicate, earlier []record) {
 	}
 }
 
-// finish accounts for the copies that no record has removed.
+// finish accounts for the copies that no record has removed, and judges the removals.
 func (p *replay) finish() {
 	for id, entries := range p.queued {
 		q := p.topology.Queue(id)
 		for _, e := range entries {
 			switch {
 			case !q.Exists():
-				p.remove(e, q, Deletion)
+				p.removed = append(p.removed, removal{e, q, Deletion, q.Deleted.LSN})
 			case p.streamed[streamRead{nameOfQueue(q), e.name}]:
 				e.fates = append(e.fates, Consumed)
 			default:
 				e.faultf("is still in %v", nameOfQueue(q))
 			}
 		}
+	}
+	for _, r := range p.removed {
+		p.justify(r)
 	}
 	for id, accounts := range p.held {
 		vhost, _ := p.topology.VHostName(id.vhost)

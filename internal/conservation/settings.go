@@ -21,6 +21,7 @@ var settingsFor = map[Fate][]string{
 
 // policy is a policy that a user has set at some time. It still counts after its deletion, because removals are logged in the background.
 type policy struct {
+	since      segment.LSN
 	vhost      uint32
 	pattern    *regexp.Regexp
 	definition amqp.Table
@@ -40,18 +41,18 @@ func (p *policies) apply(r segment.Record) error {
 	if err != nil {
 		return err
 	}
-	*p = append(*p, policy{r.VHost(), pattern, schema.Field[amqp.Table](f, "definition")})
+	*p = append(*p, policy{r.LSN(), r.VHost(), pattern, schema.Field[amqp.Table](f, "definition")})
 	return f.Err
 }
 
-// askFor reports whether a queue's declaration or one of the policies asks for a removal.
-func (p policies) askFor(removal Fate, q *history.Queue) bool {
+// askFor reports whether a queue's declaration or an earlier policy asks for a removal.
+func (p policies) askFor(removal Fate, q *history.Queue, at segment.LSN) bool {
 	if removal == Deletion && (q.AutoDelete || q.Exclusive) {
 		return true
 	}
 	return slices.ContainsFunc(settingsFor[removal], func(key string) bool {
 		return q.Arguments["x-"+key] != nil || slices.ContainsFunc(p, func(p policy) bool {
-			return p.vhost == q.VHost && p.definition[key] != nil && p.pattern.MatchString(q.Name)
+			return p.since < at && p.vhost == q.VHost && p.definition[key] != nil && p.pattern.MatchString(q.Name)
 		})
 	})
 }

@@ -15,6 +15,7 @@ import (
 const (
 	streamQueue  = "stream"
 	backlogQueue = "backlog" // drained only now and then
+	failingQueue = "failing" // its consumer rejects some messages until they are parked
 	scratchQueue = "scratch" // not durable, so its clients declare it on each connection
 )
 
@@ -35,6 +36,7 @@ var durableQueues = map[string]amqp.Table{
 	"tx1-right":    {"x-single-active-consumer": true},
 	"expiring":     {"x-message-ttl": 200, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead-letters"},
 	"dead-letters": {"x-single-active-consumer": true},
+	failingQueue:   {"x-single-active-consumer": true, "x-retry-delays": "100ms,1s"},
 	backlogQueue:   {"x-single-active-consumer": true, "x-message-ttl": longTTL.Milliseconds()},
 	streamQueue:    {"x-queue-type": "stream", "x-max-length-bytes": 4 << 20, "x-stream-max-segment-size-bytes": 128 << 10},
 
@@ -224,7 +226,11 @@ func (l *load) consumer(queue string) session {
 					return amqp.ErrClosed
 				}
 				l.check(l.record(d, queue, &stream))
-				unacked = d.DeliveryTag
+				if m, _ := parseMessage(d.Body); !m.isPoison() { // record has reported a bad body
+					unacked = d.DeliveryTag
+				} else if d.Reject(false) != nil {
+					conn.Close()
+				}
 			case <-ticks:
 				if unacked != 0 && ch.Ack(unacked, true) != nil || !wanted() {
 					conn.Close()

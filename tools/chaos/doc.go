@@ -5,6 +5,8 @@
 // message has been confirmed and delivered. Queues deliver in order, so an older confirmed message that is still missing then is lost.
 // No check depends on speed, except that each wait ends after -timeout.
 //
+// After the last round the clients leave, and package conservation accounts for the messages that are still queued or parked.
+//
 // With several groups, each has a virtual host with the same queues and clients, and a round aims its fault at the voters of one group.
 //
 // The first violation ends the run with exit code 1, and keeps the nodes' logs and data folders.

@@ -62,14 +62,14 @@ func (l *load) start(ctx context.Context, rate float64) {
 	}
 	client("transient", amqp, l.nodes, l.publisher(add("transient", true), "classic"))
 	client(scratchQueue, amqp, l.nodes, l.publisher(add(scratchQueue, true), scratchQueue))
-	for _, queue := range []string{"quorum", streamQueue, "expiring", backlogQueue} {
+	for _, queue := range []string{"quorum", streamQueue, "expiring", failingQueue, backlogQueue} {
 		client(queue, amqp, l.nodes, l.publisher(add(queue, false), queue))
 	}
 	l.backlog = l.flows[len(l.flows)-1]
 	left, right := add("tx-left", false), add("tx-right", false)
 	left.twin, right.twin = right, left
 	client("transactions", amqp, l.nodes, l.transactor(left, right))
-	for _, queue := range []string{"classic", scratchQueue, "quorum", streamQueue, "dead-letters", backlogQueue, left.name, right.name} {
+	for _, queue := range []string{"classic", scratchQueue, "quorum", streamQueue, "dead-letters", failingQueue, backlogQueue, left.name, right.name} {
 		client("consumer of "+queue, amqp, l.nodes, l.consumer(queue))
 	}
 

@@ -123,6 +123,7 @@ func (r *run) play(chosen []fault) {
 		l.stop()
 	}
 	r.awaitEven()
+	r.do(r.checkConservation)
 	if r.ok() {
 		r.terminate(append(r.others(r.leader(0)), r.leader(0))...)
 	}

@@ -77,6 +77,7 @@ func migrate(r *run) {
 	r.plan("export all definitions, import them on a new folder")
 	var file json.RawMessage
 	r.call("GET", "definitions", nil, &file)
+	r.conserve()
 	r.ledger = newLedger()
 	r.kill()
 	r.must(r.unfollow())

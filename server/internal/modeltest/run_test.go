@@ -131,9 +131,7 @@ func (r *run) play() (err error) {
 	} else {
 		r.playOperations()
 	}
-	if r.script != nil {
-		r.conserve()
-	}
+	r.conserve()
 	r.shutDown()
 	return nil
 }
