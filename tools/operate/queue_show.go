@@ -76,6 +76,10 @@ func describe(q object, past *chart) string {
 	if removed := removedText(q); removed != "" {
 		line("removed", "%s since startup", removed)
 	}
+	for _, w := range q.objects("millrace.warnings") {
+		line("warning", "%s", w.text("text"))
+		line("", "%s", w.text("advice"))
+	}
 	if q.at("message_stats") != nil {
 		line("rates", "%s/s in, %s/s out, %s/s acked", q.rate("message_stats.publish"), q.rate("message_stats.deliver_get"), q.rate("message_stats.ack"))
 	}

@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -15,7 +16,7 @@ func vhostCommands() []*cobra.Command {
 		listerOf("ls", "list virtual hosts", listVHosts, text("NAME", "name"), optional(text("GROUP", "group")),
 			ifKnown("READY", "messages_ready"), ifKnown("UNACKED", "messages_unacknowledged"),
 			text("DEFAULT TYPE", "default_queue_type"), text("DESCRIPTION", "description")),
-		vhostAdd(), vhostTrace(), vhostDelete(),
+		vhostAdd(), vhostTrace(), vhostIgnoreHeader(), vhostDelete(),
 	}
 }
 
@@ -77,6 +78,45 @@ func traceHost(ctx context.Context, a *api, name string, on bool) error {
 		return err
 	}
 	return a.do(ctx, http.MethodPut, path("vhosts", name), object{"tracing": on}, nil)
+}
+
+// headerSettings are the settings of a virtual host that turn headers off.
+var headerSettings = map[string]string{"x-transaction-id": "ignore_transaction_id", "x-producer": "ignore_sequence", "x-sequence": "ignore_sequence"}
+
+func vhostIgnoreHeader() *cobra.Command {
+	c := &cobra.Command{
+		Use: "ignore-header NAME HEADER", Short: "treat x-transaction-id or x-sequence as an ordinary header", Args: command.Args("NAME", "HEADER"),
+		Long: "Treat x-transaction-id, or x-producer with x-sequence, as ordinary headers in a virtual host.\n" +
+			"A message that also has x-transaction-check stays transactional.",
+		Example: "\n  millrace vhost ignore-header --release shop x-transaction-id\n  millrace vhost ignore-header --off shop x-sequence",
+	}
+	off := c.Flags().Bool("off", false, "give the header its effect again")
+	release := c.Flags().Bool("release", false, "also deliver the messages that x-transaction-id alone has held")
+	return run(c, func(ctx context.Context, c *cobra.Command, a *api, args []string) error {
+		at, setting := path("vhosts", args[0]), headerSettings[args[1]]
+		if setting == "" {
+			return command.Usagef("HEADER must be x-transaction-id, x-producer or x-sequence, not %q", args[1])
+		}
+		if *release && (*off || args[1] != "x-transaction-id") {
+			return command.Usagef("--release works only with x-transaction-id, and without --off")
+		}
+		var v, released object
+		if err := a.do(ctx, http.MethodGet, at, nil, &v); err != nil { // the PUT would create it
+			return err
+		}
+		if v[setting] == nil {
+			return errors.New("this broker cannot ignore headers; upgrade it")
+		}
+		// The setting comes first: a transactional message with the id of a released one would be refused.
+		if err := a.do(ctx, http.MethodPut, at, object{setting: !*off}, nil); err != nil || !*release {
+			return err
+		}
+		if err := a.do(ctx, http.MethodPost, path("transactions", args[0], "unchecked", "release"), nil, &released); err != nil {
+			return fmt.Errorf("the header is now ignored, but not all messages were released: %w", err)
+		}
+		_, err := fmt.Fprintf(c.OutOrStdout(), "Released %s\n", messages(int(released.number("messages"))))
+		return err
+	})
 }
 
 func vhostDelete() *cobra.Command {

@@ -42,6 +42,9 @@ func (c PutVHost) encode(t amqp.Table) {
 	if c.VHost.Group != 0 || c.VHost.Remote {
 		t["group"], t["remote"] = int64(c.VHost.Group), c.VHost.Remote
 	}
+	if ignores := c.VHost.Ignores; ignores != (IgnoredHeaders{}) {
+		t["ignore_transaction_id"], t["ignore_sequence"] = ignores.TransactionID, ignores.Sequence
+	}
 	if c.VHost.Cluster != "" {
 		t["cluster"] = c.VHost.Cluster
 	}
@@ -121,6 +124,7 @@ func readChange(f *schema.Fields, op string) Change {
 			DefaultQueueType: schema.Optional[string](f, "default_queue_type"), Tags: readTags(f),
 			Tracing: schema.Optional[bool](f, "tracing"), Protected: schema.Optional[bool](f, "protected"),
 			Group: int(schema.Optional[int64](f, "group")), Cluster: schema.Optional[string](f, "cluster"), Remote: schema.Optional[bool](f, "remote"),
+			Ignores: IgnoredHeaders{schema.Optional[bool](f, "ignore_transaction_id"), schema.Optional[bool](f, "ignore_sequence")},
 		}}
 	case schema.DeleteVHost:
 		return DeleteVHost{f.Text("name")}

@@ -21,12 +21,20 @@ type VHost struct {
 	// Protected hosts are not to be deleted before the protection is lifted. Operators are told so by
 	// their tools; a change that deletes the host is not refused.
 	Protected bool
+	// Ignores are the headers that have no effect in this host.
+	Ignores IgnoredHeaders
 	// Group is the raft group that holds the host's queues. It never changes.
 	Group int
 	// Cluster is the [Revision.Cluster] under which the host was created. It is empty if there was only one group.
 	Cluster string
 	// Remote says that the host belongs to another group than this State does. The broker sets it.
 	Remote bool
+}
+
+// IgnoredHeaders says which of the broker's headers are ordinary ones, because applications use the same names for their own purposes.
+type IgnoredHeaders struct {
+	TransactionID bool // x-transaction-id, unless the message has x-transaction-check or is a decision
+	Sequence      bool // x-producer with x-sequence
 }
 
 // AnyGroup as the Group of a new virtual host lets the broker choose the group with the fewest hosts.
@@ -48,7 +56,7 @@ func (v VHost) check() error {
 func (v *VHost) equal(w *VHost) bool {
 	return v.Name == w.Name && v.ID == w.ID && v.Description == w.Description && slices.Equal(v.Tags, w.Tags) &&
 		v.DefaultQueueType == w.DefaultQueueType && v.Tracing == w.Tracing && v.Protected == w.Protected &&
-		v.Group == w.Group && v.Cluster == w.Cluster && v.Remote == w.Remote
+		v.Group == w.Group && v.Cluster == w.Cluster && v.Remote == w.Remote && v.Ignores == w.Ignores
 }
 
 func (v VHost) clone() VHost {

@@ -106,6 +106,9 @@ func exportedSettings(v access.VHost) object {
 	if v.Protected {
 		meta["protected_from_deletion"] = true
 	}
+	if v.Ignores != (access.IgnoredHeaders{}) {
+		meta["ignore_transaction_id"], meta["ignore_sequence"] = v.Ignores.TransactionID, v.Ignores.Sequence
+	}
 	return object{
 		"description": v.Description, "tags": listOf(v.Tags), "default_queue_type": meta["default_queue_type"], "metadata": meta,
 		"limits": []object{}, "tracing": v.Tracing,

@@ -118,6 +118,7 @@ func endpoints() []endpoint {
 		{get, "/api/transactions", management, merged(mergeTransactions), "List prepared transactions, oldest first: id, prefix, user, kind, state, after, count", listTransactions},
 		{get, "/api/transactions/{vhost}", inside, ofHost, "List the prepared transactions of a virtual host: id, prefix, user, kind, state, after, count", listTransactions},
 		{get, "/api/transactions/{vhost}/{record}", inside, ofHost, "Show a prepared transaction, with its queues", showTransaction},
+		{post, "/api/transactions/{vhost}/unchecked/release", administrator, ofHost, "Commit all transactional messages that have no check queue", releaseUnchecked},
 		{post, "/api/transactions/{vhost}/{record}/commit", administrator, ofHost, "Commit a prepared transaction; 409 if it has been rolled back", commitTransaction},
 		{post, "/api/transactions/{vhost}/{record}/rollback", administrator, ofHost, "Roll back a prepared transaction; 409 if it has been committed", rollBackTransaction},
 
@@ -160,7 +161,7 @@ func endpoints() []endpoint {
 
 		{get, hostsPath, management, listed, "List virtual hosts", listHosts},
 		{get, "/api/vhosts/{vhost}", inside, ofHost, "Show a virtual host", showHost},
-		{put, "/api/vhosts/{name}", administrator, ofDirectory, "Create or update a virtual host: description, tags, default_queue_type, tracing, group", putHost},
+		{put, "/api/vhosts/{name}", administrator, ofDirectory, "Create or update a virtual host: description, tags, default_queue_type, tracing, ignore_transaction_id, ignore_sequence, group", putHost},
 		{remove, "/api/vhosts/{name}", administrator, ofDirectory, "Delete a virtual host and everything in it", deleteHost},
 		{post, "/api/vhosts/{name}/deletion/protection", administrator, ofDirectory, "Protect a virtual host from deletion", protectHost},
 		{remove, "/api/vhosts/{name}/deletion/protection", administrator, ofDirectory, "Remove the deletion protection of a virtual host", unprotectHost},

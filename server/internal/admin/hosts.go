@@ -48,6 +48,7 @@ func hostTraffic(name string) func(*request, *virtualHost) any {
 // hostSettings are the columns that are not statistics.
 var hostSettings = []string{
 	"name", "description", "tags", "default_queue_type", "metadata", "tracing", "protected_from_deletion", "cluster_state", "group",
+	"ignore_transaction_id", "ignore_sequence",
 }
 
 func (r *request) hostColumns() columns[virtualHost] {
@@ -75,6 +76,8 @@ var hostColumns = columns[virtualHost]{
 	"metadata":                func(r *request, v *virtualHost) any { return metadata(r.withDefaultType(v.VHost)) },
 	"tracing":                 func(_ *request, v *virtualHost) any { return v.Tracing },
 	"protected_from_deletion": func(_ *request, v *virtualHost) any { return v.Protected },
+	"ignore_transaction_id":   func(_ *request, v *virtualHost) any { return v.Ignores.TransactionID },
+	"ignore_sequence":         func(_ *request, v *virtualHost) any { return v.Ignores.Sequence },
 	"cluster_state":           func(r *request, v *virtualHost) any { return r.nodeStates(&v.VHost) },
 	"group": func(r *request, v *virtualHost) any {
 		if !r.api.hasGroups() {
@@ -173,6 +176,8 @@ func putHost(r *request) (any, error) {
 	}
 	v.Tracing = b.flag("tracing", v.Tracing)
 	v.Protected = b.flag("protected_from_deletion", v.Protected)
+	v.Ignores.TransactionID = b.flag("ignore_transaction_id", v.Ignores.TransactionID)
+	v.Ignores.Sequence = b.flag("ignore_sequence", v.Ignores.Sequence)
 	if v.Group, err = r.groupOfHost(b, v, existed); b.fault != nil || err != nil {
 		return nil, firstOf(b.fault, err)
 	}

@@ -206,6 +206,13 @@ func showQueue(r *request) (any, error) {
 	if to, key, ok := q.DeadLetters(); ok {
 		own["dead_letter_exchange"], own["dead_letter_routing_key"] = to, key
 	}
+	var warnings []object
+	for _, f := range r.api.Monitor.HeaderFindings(&q) {
+		warnings = append(warnings, object{"kind": f.Kind, "text": f.Text, "advice": f.Advice})
+	}
+	if warnings != nil {
+		own["warnings"] = warnings
+	}
 	o["millrace"] = own
 	return o, nil
 }

@@ -162,19 +162,13 @@ func rollBackTransaction(r *request) (any, error) { return r.decideTransaction(f
 
 // decideTransaction answers when the outcome is safe: see [broker.VHost.Decide].
 func (r *request) decideTransaction(commit bool) (any, error) {
-	if !r.mayEnter(r.names["vhost"]) {
-		if _, err := r.host(); err != nil {
-			return nil, err
-		}
-		return nil, &failure{http.StatusUnauthorized, "not_authorised", "User not authorised to access virtual host"}
+	vh, err := r.decidingHost()
+	if err != nil {
+		return nil, err
 	}
 	h, before, err := r.transaction()
 	if err != nil {
 		return nil, err
-	}
-	vh, ok := h.Leader().(*broker.VHost)
-	if !ok {
-		return nil, broker.ErrNotLeader
 	}
 	info, err := vh.Decide(before.ID, commit, broker.Decider{Operator: r.user.Name, Peer: r.peer(), Record: before.Record})
 	if err != nil && info.Record == before.Record && info.Outcome != broker.Undecided {
@@ -186,4 +180,32 @@ func (r *request) decideTransaction(commit bool) (any, error) {
 		r.api.Logger.Info("transaction "+info.Outcome.String(), "vhost", h.Name, "transaction", info.ID.Text(), "record", info.Record, "user", r.user.Name)
 	}
 	return r.transactionFields(r.api.Monitor.Describe(h.Name, info)), nil
+}
+
+// decidingHost returns the virtual host in the path, if the user may decide its transactions.
+func (r *request) decidingHost() (*broker.VHost, error) {
+	h, err := r.host()
+	if err != nil {
+		return nil, err
+	}
+	if !r.mayEnter(h.Name) {
+		return nil, &failure{http.StatusUnauthorized, "not_authorised", "User not authorised to access virtual host"}
+	}
+	vh, ok := h.Leader().(*broker.VHost)
+	if !ok {
+		return nil, broker.ErrNotLeader
+	}
+	return vh, nil
+}
+
+func releaseUnchecked(r *request) (any, error) {
+	vh, err := r.decidingHost()
+	if err != nil {
+		return nil, err
+	}
+	n, err := vh.ReleaseUnchecked(broker.Decider{Operator: r.user.Name, Peer: r.peer()})
+	if n > 0 {
+		r.api.Logger.Info("held messages released", "vhost", vh.Name, "messages", n, "user", r.user.Name)
+	}
+	return object{"messages": n}, err
 }

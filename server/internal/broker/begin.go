@@ -17,6 +17,9 @@ func (b *Broker) begin() error {
 			return err
 		}
 	}
+	if err := b.keepOldHeaders(); err != nil {
+		return err
+	}
 	if err := b.logStart(b.Now()); err != nil {
 		return err
 	}

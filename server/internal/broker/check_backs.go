@@ -61,6 +61,7 @@ func (vh *VHost) tickCheckBacks(now int64) {
 
 // checkBack runs a round.
 func (vh *VHost) checkBack() {
+	vh.warnOfTracing()
 	round := checkRound{vhost: vh, permitted: make(map[checkTarget]bool)}
 	if next := round.run(); next != 0 {
 		vh.checkBackAt(next)

@@ -15,13 +15,13 @@ import (
 )
 
 type stagedSettle struct {
-	session  *Session
-	tag      queue.Tag
-	multiple bool
-	lenient  bool // an unknown tag is ignored
+	session   *Session
+	tag       queue.Tag
+	multiple  bool
+	lenient   bool // an unknown tag is ignored
 	keysFreed bool // see freeStagedKeys
-	outcome  queue.Outcome
-	request  uint32
+	outcome   queue.Outcome
+	request   uint32
 }
 
 // maxBatchBytes is how large a batch may get before it is flushed early.
@@ -35,7 +35,7 @@ func (s *Session) Publish(p *message.Message) (routed bool, err error) { return 
 func (s *Session) publish(p *message.Message, to holder) (routed bool, err error) {
 	c := s.connection
 	copies, headersErr := c.checkHeaders(p)
-	if p.Transactional && !c.vhost.broker.cfg.IgnoreTransactionHeaders {
+	if p.Transactional && !c.vhost.ignoresID(p) {
 		return s.publishTransactional(p, to != nil || s.tx != nil)
 	}
 	toMQTT := c.mayNameTopic(p)

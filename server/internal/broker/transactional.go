@@ -7,6 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
+	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // This file turns the headers of transactional messages into the steps of branch_staging.go, for every protocol. check_backs.go asks
@@ -22,6 +23,7 @@ const (
 type transactional struct {
 	unmarker   message.Unmarker
 	checkQueue string // the last one, so that its name is not allocated again
+	unchecked  bool   // a held message in the batch has no check queue
 	firstHeld  int64  // the time of the first held message in the batch, in ms; 0 if there is none
 }
 
@@ -57,6 +59,7 @@ func (s *Session) publishTransactional(p *message.Message, nested bool) (routed 
 		routed, err = s.PublishHeld(id, checkQueue, p)
 	}
 	if p.Header = published; err == nil { // a returned message has all its headers
+		c.transactional.unchecked = c.transactional.unchecked || checkQueue == ""
 		c.transactional.firstHeld = cmp.Or(c.transactional.firstHeld, p.Time)
 	}
 	return routed, err
@@ -105,6 +108,9 @@ func (c *Connection) notADecision() error {
 func (c *Connection) awaitDecisions() {
 	if t := c.transactional; t != nil && t.firstHeld != 0 {
 		c.vhost.checkBackAt(t.firstHeld + c.vhost.broker.checks.interval(0))
-		t.firstHeld = 0
+		if t.unchecked && c.vhost.SuspectsTracing() {
+			c.vhost.checkBackAt(max(t.firstHeld+state.TracingAfter, c.vhost.nextTracingWarning.Load()))
+		}
+		t.firstHeld, t.unchecked = 0, false
 	}
 }

@@ -17,7 +17,8 @@ type VHost struct {
 	*topology.Host // its topology and queues
 	broker         *Broker
 
-	awaitsSync atomic.Bool // queues may wait for Safe or the lease: set under the state lock, for the synced dispatcher
+	nextTracingWarning atomic.Int64 // the earliest time for it, in ms
+	awaitsSync         atomic.Bool  // queues may wait for Safe or the lease: set under the state lock, for the synced dispatcher
 
 	connections struct {
 		sync.Mutex

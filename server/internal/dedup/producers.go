@@ -28,12 +28,13 @@ type producers struct {
 type producer struct {
 	name            Fingerprint
 	expires         int64
+	first           firstMessage
 	kept, transient sequences
 	records         []segment.LSN // those that hold kept, ascending
 }
 
 func (p *producer) bytes() int64 {
-	return 208 + p.kept.bytes() + p.transient.bytes() + 8*int64(cap(p.records))
+	return 224 + p.kept.bytes() + p.transient.bytes() + 8*int64(cap(p.records))
 }
 
 func (w *producers) Has(k Key, now int64, _ int) bool { return w.has(k, now, 0) }
@@ -70,6 +71,7 @@ func (w *producers) Add(r *Record, lsn segment.LSN, at int64) {
 	if p.expires <= at {
 		w.releaseUpTo(p, lsn)
 		p.kept, p.transient = sequences{}, sequences{}
+		p.first = firstOf(r)
 	}
 	p.expires = max(p.expires, at+r.Lifetime)
 	p.kept.addSeen(r, at)

@@ -69,6 +69,10 @@ type VHost struct {
 	Tags               []string
 	DefaultQueueType   *string
 	Tracing, Protected *bool
+	// IgnoreTransactionID and IgnoreSequence are the fields of [access.IgnoredHeaders].
+	IgnoreTransactionID, IgnoreSequence *bool
+	// FromRabbitMQ says that RabbitMQ exported the host, so its clients know no transactional messages.
+	FromRabbitMQ bool
 	// Group is the raft group for a new host. It is ignored if the cluster has no such group.
 	Group *int
 	// OnlyUnset keeps the settings that the host already has. It is true for the target of a single virtual host's export.
@@ -93,13 +97,19 @@ func (v *VHost) ApplyTo(present access.VHost) access.VHost {
 	if v.Protected != nil && (!v.OnlyUnset || !present.Protected) {
 		present.Protected = *v.Protected
 	}
+	if v.IgnoreTransactionID != nil && (!v.OnlyUnset || !present.Ignores.TransactionID) {
+		present.Ignores.TransactionID = *v.IgnoreTransactionID
+	}
+	if v.IgnoreSequence != nil && (!v.OnlyUnset || !present.Ignores.Sequence) {
+		present.Ignores.Sequence = *v.IgnoreSequence
+	}
 	return present
 }
 
 // Changes reports whether ApplyTo would change an existing host.
 func (v *VHost) Changes(present access.VHost) bool {
 	next := v.ApplyTo(present)
-	return next.Description != present.Description || !slices.Equal(next.Tags, present.Tags) ||
+	return next.Description != present.Description || !slices.Equal(next.Tags, present.Tags) || next.Ignores != present.Ignores ||
 		next.DefaultQueueType != present.DefaultQueueType || next.Tracing != present.Tracing || next.Protected != present.Protected
 }
 
@@ -186,9 +196,14 @@ func ParseInto(vhost, file string, data []byte) (*Definitions, error) {
 		return nil, &d.faults
 	}
 	r := top.record()
-	r.markKnown("rabbit_version", "rabbitmq_version", "product_version", "rabbitmq_definition_format", "original_cluster_name", "explanation")
+	r.markKnown("product_version", "rabbitmq_definition_format", "original_cluster_name", "explanation")
 	if product, ok := r.field("product_name"); ok {
-		d.exported = product.value.text == "Millrace"
+		d.exported, d.fromRabbitMQ = product.value.text == "Millrace", product.value.text == "RabbitMQ"
+	}
+	for _, name := range []string{"rabbit_version", "rabbitmq_version"} { // not every export names its product
+		if _, ok := r.field(name); ok {
+			d.fromRabbitMQ = !d.exported
+		}
 	}
 	if original, ok := r.field("original_vhost_name"); ok && original.is(text) {
 		d.origin = original.value.text

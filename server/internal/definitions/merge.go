@@ -65,7 +65,8 @@ func mergeUser(earlier, later User) User {
 }
 
 func mergeVHost(earlier, later VHost) VHost {
-	if later.OnlyUnset { // it only fills gaps
+	later.FromRabbitMQ = earlier.FromRabbitMQ // the first file creates the host
+	if later.OnlyUnset {                      // it only fills gaps
 		earlier, later = later, earlier
 	}
 	later.Description = cmp.Or(later.Description, earlier.Description)
@@ -73,6 +74,8 @@ func mergeVHost(earlier, later VHost) VHost {
 	later.Group = cmp.Or(later.Group, earlier.Group)
 	later.Tracing = cmp.Or(later.Tracing, earlier.Tracing)
 	later.Protected = cmp.Or(later.Protected, earlier.Protected)
+	later.IgnoreTransactionID = cmp.Or(later.IgnoreTransactionID, earlier.IgnoreTransactionID)
+	later.IgnoreSequence = cmp.Or(later.IgnoreSequence, earlier.IgnoreSequence)
 	if later.Tags == nil {
 		later.Tags = earlier.Tags
 	}

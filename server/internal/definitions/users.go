@@ -40,6 +40,7 @@ func (d *Definitions) readSingleVHost(r *record, name string) {
 
 // describe reads the settings of a virtual host. Those in its metadata take precedence.
 func (v *VHost) describe(r *record) {
+	v.FromRabbitMQ = r.document.fromRabbitMQ
 	v.readSettings(r)
 	if m, ok := r.field("metadata"); ok {
 		metadata := m.record()
@@ -66,6 +67,12 @@ func (v *VHost) readSettings(r *record) {
 	}
 	if m, ok := r.field("protected_from_deletion"); ok && m.is(boolean) {
 		v.Protected = new(m.value.text == "true")
+	}
+	if m, ok := r.field("ignore_transaction_id"); ok && m.is(boolean) {
+		v.IgnoreTransactionID = new(m.value.text == "true")
+	}
+	if m, ok := r.field("ignore_sequence"); ok && m.is(boolean) {
+		v.IgnoreSequence = new(m.value.text == "true")
 	}
 	if description, ok := r.optionalText("description"); ok {
 		v.Description = &description

@@ -2,6 +2,7 @@ package message
 
 import (
 	"math"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 
@@ -54,6 +55,27 @@ func (m *Message) Transaction() (t Transaction, err error) {
 
 // Decides reports whether the message is for the exchange that takes decisions.
 func (m *Message) Decides() bool { return string(m.Keys.Exchange()) == router.TransactionExchange }
+
+// HasOnlyID reports whether nothing but its id marks the message as part of a transaction.
+func (m *Message) HasOnlyID() bool {
+	table, _ := m.Header.Headers()
+	_, checked, _ := table.Lookup(HeaderTransactionCheck)
+	return !checked && !m.Decides()
+}
+
+// AddTransactionID gives a stored message the id back that [Unmarker.Unmark] has removed. In AMQP 1.0 it becomes a message annotation.
+func (m *Message) AddTransactionID(id string) {
+	table, _ := m.Header.Headers()
+	header, err := amqp.ParseHeader(m.Header.AppendWithHeaders(nil, amqp.AppendTextField(slices.Clone(table), HeaderTransactionID, id)))
+	if err != nil {
+		return // the message matters more than its id
+	}
+	if m.Header = header; m.Flags&segment.FlagAMQP1 != 0 {
+		m.Flags &^= segment.FlagAMQP1
+		m.adoptSections() // merges the header into the stored sections
+		m.Flags |= segment.FlagAMQP1
+	}
+}
 
 // idOf returns the text of an id, or nil. As in deduplication, an integer equals its decimal text.
 func idOf(value amqp.Value) []byte {

@@ -45,6 +45,8 @@ const (
 	CertificateEnds  = "certificate-expires"
 
 	UnansweredTransactions = "unanswered-transactions"
+	HeldByHeader           = "held-by-header"
+	SequenceRestarted      = "sequence-restarted"
 	InDoubtTransactions    = "in-doubt-transactions"
 
 	BridgeDown    = "bridge-down"
@@ -89,6 +91,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	}
 	all = append(all, growing(queues)...)
 	all = append(all, parked(queues)...)
+	all = append(all, m.misreadHeaders(pass)...)
 	all = append(all, m.overdueTransactions(pass)...)
 	all = append(all, m.unroutable(pass)...)
 	all = append(all, m.held(pass)...)

@@ -13,6 +13,7 @@ func transactionRouteRows() []row {
 		route("GET /api/transactions", seeConnections|seeHost, shows(secretConnection)),
 		route("GET /api/transactions/{vhost}", seeConnections|seeHost, shows(secretConnection)),
 		route("GET /api/transactions/{vhost}/{record}", seeConnections|seeHost, shows(secretConnection)),
+		route("POST /api/transactions/{vhost}/unchecked/release", administer|enter, changes),
 		route("POST /api/transactions/{vhost}/{record}/commit", administer|enter, changes),
 		route("POST /api/transactions/{vhost}/{record}/rollback", administer|enter, changes),
 	}

@@ -135,6 +135,9 @@ func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
 		holder.Discard(lsn)
 		return
 	}
+	if c.operator == "" {
+		t.sawDecision.Store(true)
+	}
 	record := c.record
 	if record == 0 {
 		record = br.record
@@ -254,7 +257,7 @@ type branchReader struct {
 
 	route    *Route // the last one without filters, of the queues routeIDs
 	routeIDs []uint64
-	deleted map[segment.QueueID]*queue.Queue
+	deleted  map[segment.QueueID]*queue.Queue
 }
 
 func (r *branchReader) decode(record segment.Record) error {

@@ -26,6 +26,8 @@ type Decision struct {
 	Commit bool
 	By     Decider
 	Now    int64
+	// KeepsID gives the messages of a commit their header x-transaction-id back.
+	KeepsID bool
 	// Exact makes the batch exact: see [ErrBranchChanged]. It is required for an XA branch, whose decision must also be the batch's last
 	// step. An exact batch gets no record for a decision that has been made before.
 	Exact bool
@@ -110,7 +112,7 @@ func (b *Batch) Decide(h *Host, d *Decision, store Store) error {
 			return err
 		}
 		claims := b.stagedClaims()
-		b.publishHeld(h, d.Now, store)
+		b.publishHeld(h, d, store)
 		s.claimed = s.claimed || b.stagedClaims() > claims
 	}
 	for i := range s.messages {
@@ -213,18 +215,22 @@ func (s *branchSteps) unwrap(record segment.Record) error {
 }
 
 // publishHeld adds copies of the messages that readHeld has read. It has left the first of them unwrapped.
-func (b *Batch) publishHeld(h *Host, now int64, store Store) {
+func (b *Batch) publishHeld(h *Host, d *Decision, store Store) {
 	s := b.branches
 	for i := range s.messages {
 		m, p := &s.messages[i], &s.copy
 		if i > 0 {
 			_ = s.unwrap(s.read[s.messages[i-1].end:m.end]) // readHeld has tried it
 		}
+		if d.KeepsID {
+			_, id := d.ID.Message()
+			p.AddTransactionID(id)
+		}
 		if p.Link.Original = m.lsn; s.record.Scheduled {
 			p.Due = 1
 		}
 		if len(m.live.Queues) > 0 || len(m.route.Queues) == 0 && len(s.record.Queues) == 0 && store.KeepsUnroutable(p) {
-			b.PublishCommitted(h, p, m.live, now)
+			b.PublishCommitted(h, p, m.live, d.Now)
 		}
 	}
 	s.copy = message.Message{}

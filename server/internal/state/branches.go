@@ -121,6 +121,9 @@ type heldMessage struct {
 type branches struct {
 	route atomic.Pointer[Route] // to the hidden queue; nil until that is declared
 
+	// sawDecision: a producer has decided a transactional message, since the start or in an outcome that the start found.
+	sawDecision atomic.Bool
+
 	// changes counts the batches that changed the table. It is written under the append lock and the state lock, and read under either.
 	changes uint64
 

@@ -191,7 +191,7 @@ func (b *Batch) beginClaims() *claims {
 func (b *Batch) identify(h *Host, p *message.Message, r *Route) error {
 	table, _ := p.Header.Headers()
 	var producer message.Producer
-	if p.Sequenced {
+	if p.Sequenced && !h.ignoresSequence.Load() {
 		var err error
 		if producer, err = message.ProducerOf(table); err != nil {
 			return err
@@ -324,6 +324,7 @@ func (b *Batch) decideLocked(h *Host, now int64) (found bool) {
 			n++
 		}
 		if gone := cs.check(h, rest[:n], now); gone != nil {
+			b.checkCountersLocked(h, rest[:n], now)
 			b.drop(rest[0].place, gone)
 			found = true
 		}

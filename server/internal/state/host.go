@@ -21,7 +21,7 @@ type Host struct {
 	of     *State
 	leader Leader
 
-	traced atomic.Bool // written under the same locks as State.Control
+	traced, ignoresTransactionID, ignoresSequence atomic.Bool // written under the same locks as State.Control
 
 	// Written with this lock and the log's append lock held, read under either.
 	Topology struct {
@@ -133,6 +133,9 @@ func NewRouter(vhost string) *router.Router[*queue.Queue] {
 
 // Traced reports whether publishes and deliveries are copied to amq.rabbitmq.trace.
 func (h *Host) Traced() bool { return h.traced.Load() }
+
+// IgnoresTransactionID reports whether x-transaction-id alone is an ordinary header.
+func (h *Host) IgnoresTransactionID() bool { return h.ignoresTransactionID.Load() }
 
 // Count updates the exchange and queue counts and the event host. The caller must be allowed to read the topology.
 func (h *Host) Count() {

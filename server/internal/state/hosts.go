@@ -18,7 +18,10 @@ func (s *State) ApplyHost(c access.Change) {
 		if s.host(c.VHost.ID) == nil {
 			s.add(c.VHost.ID, c.VHost.Name)
 		}
-		s.host(c.VHost.ID).traced.Store(c.VHost.Tracing)
+		h := s.host(c.VHost.ID)
+		h.traced.Store(c.VHost.Tracing)
+		h.ignoresTransactionID.Store(c.VHost.Ignores.TransactionID)
+		h.ignoresSequence.Store(c.VHost.Ignores.Sequence)
 	case access.DeleteVHost:
 		i := slices.IndexFunc(s.Hosts(), func(h *Host) bool { return h.Name == c.Name })
 		if i < 0 {

@@ -276,6 +276,7 @@ func (b *Batch) applyClaims(h *Host) {
 			holder.Push(queue.Message{LSN: lsn, Size: uint32(g.size), Time: cs.at, Expiration: -1})
 		}
 		h.addKeysLocked(g.windowID, &g.record, lsn, cs.at)
+		b.noteFirstMessageLocked(h, g)
 	}
 	for _, d := range cs.dropped {
 		h.of.Duplicates.Add(1)

@@ -35,6 +35,7 @@ type windows struct {
 	all       []*window // includes closed windows that still have records
 	swept     int       // how many of all the current round has visited
 	sweepAt   int64     // when the next round begins; 0 is never
+	warnedAt  int64     // of a restarted counter
 	recovered bool      // this is a leader, and byID is complete
 }
 
@@ -48,7 +49,8 @@ type windowID struct {
 type window struct {
 	dedup.Window
 	windowID
-	charged int64 // to Memory.Objects
+	restart *CounterRestart // the latest, or nil
+	charged int64           // to Memory.Objects
 	sweepAt int64
 }
 

@@ -13,7 +13,7 @@ import (
 // what only previous has, except virtual hosts, whose queues would be lost. A broker that would have no virtual host gets the default one
 // (CONN-15). Permissions for missing users or virtual hosts are skipped.
 func (r *Registry) planAccess(d, previous *definitions.Definitions, skipped *definitions.Faults) ([]access.Change, *access.State, error) {
-	a := &accessPlan{state: r.Access(), users: make(map[string]bool)}
+	a := &accessPlan{state: r.Access(), users: make(map[string]bool), canIgnoreHeaders: r.CanIgnoreHeaders()}
 	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d), skipped)
 	if err := a.putUsers(d); err != nil {
 		return nil, nil, err
@@ -40,6 +40,8 @@ type accessPlan struct {
 	state   *access.State
 	changes []access.Change
 	users   map[string]bool // of the file
+
+	canIgnoreHeaders bool
 }
 
 func (a *accessPlan) add(c access.Change) { a.changes = append(a.changes, c) }
@@ -57,6 +59,7 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 		present, ok := a.state.VHost(v.Name)
 		if !ok {
 			present.Group = access.AnyGroup
+			present.Ignores.TransactionID = v.FromRabbitMQ && a.canIgnoreHeaders
 		}
 		switch { // only warnings, because an export must also fit a cluster with fewer groups
 		case v.Group == nil || *v.Group == present.Group:

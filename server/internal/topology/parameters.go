@@ -35,8 +35,23 @@ func (r *Registry) planParameters(changes []access.Change) {
 	}
 }
 
-// checkLevel refuses parameters of virtual hosts while a node of the cluster could not read their records. No lock may be held.
+// CanIgnoreHeaders reports whether every node knows [access.IgnoredHeaders]. No lock may be held.
+func (r *Registry) CanIgnoreHeaders() bool {
+	cluster := r.cfg.Term.Cluster()
+	return cluster == nil || cluster.Level() >= group.LevelConservation
+}
+
+func ignoresHeaders(c access.Change) bool {
+	put, ok := c.(access.PutVHost)
+	return ok && put.VHost.Ignores != access.IgnoredHeaders{}
+}
+
+// checkLevel refuses parameters and header settings of virtual hosts while a node of the cluster could not read their records. No lock may be held.
 func (r *Registry) checkLevel(changes []access.Change) error {
+	if slices.ContainsFunc(changes, ignoresHeaders) && !r.CanIgnoreHeaders() {
+		return refusal.Errorf(refusal.Precondition,
+			"ignoring a header needs the cluster's feature level %d; upgrade and start all nodes", group.LevelConservation)
+	}
 	sets := slices.ContainsFunc(changes, func(c access.Change) bool { _, ok := c.(access.SetVHostParameter); return ok })
 	if cluster := r.cfg.Term.Cluster(); sets && cluster != nil && cluster.Level() < group.LevelBridges {
 		return refusal.Errorf(refusal.Precondition,

@@ -1,0 +1,111 @@
+package broker
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// x-transaction-id is also a common tracing header. A virtual host can therefore ignore it, and release what it has held because of it.
+
+// ignoresID reports whether a message's x-transaction-id is an ordinary header.
+func (vh *VHost) ignoresID(p *message.Message) bool {
+	return vh.broker.cfg.IgnoreTransactionHeaders || vh.IgnoresTransactionID() && p.HasOnlyID()
+}
+
+// keepOldHeaders makes the virtual hosts ignore x-transaction-id if the folder comes from a version without transactional messages. It must
+// log the first records of a start: any other record shows that a newer version has served the folder, even after a crash.
+func (b *Broker) keepOldHeaders() error {
+	if old, err := predatesTransactions(b.log); !old || err != nil || !b.registry.CanIgnoreHeaders() {
+		return err
+	}
+	if slices.ContainsFunc(b.Hosts(), (*state.Host).HoldsBranches) { // a file with a damaged header looks old too
+		return nil
+	}
+	var changes []access.Change
+	for v := range b.Access().VHosts() {
+		v.Ignores.TransactionID = true
+		changes = append(changes, access.PutVHost{VHost: v})
+	}
+	return b.registry.ChangeAccess(changes...)
+}
+
+// predatesTransactions reports whether the last broker that started on a log had no transactional messages. The releases without them are
+// those that reused ids.
+func predatesTransactions(log *wal.Log) (bool, error) {
+	var lastOld segment.LSN
+	for _, f := range log.Segments() {
+		if f.ReusedIDs {
+			lastOld = f.Last
+		}
+	}
+	if lastOld == 0 {
+		return false, nil
+	}
+	cursor := log.Cursor(lastOld + 1)
+	defer cursor.Close()
+	served := false
+	for !served && cursor.Next() {
+		if err := cursor.Use(func(r segment.Record) error {
+			served = r.Kind() != segment.KindTopologySnapshot && r.Kind() != segment.KindHorizon && r.Kind() != segment.KindMembers
+			return nil
+		}); err != nil {
+			return false, err
+		}
+		lastOld++
+		served = served || cursor.LSN() != lastOld // compaction has removed newer records
+	}
+	return !served, cursor.Err()
+}
+
+// warnOfTracing logs that messages seem to be held because of a tracing header. It runs with the rounds of check-backs.
+func (vh *VHost) warnOfTracing() {
+	const pause = 10 * 60 * 1000 // ms
+	now := vh.broker.Now()
+	if now < vh.nextTracingWarning.Load() {
+		return
+	}
+	if messages, next := vh.HeldByTracing(nil, now); messages > 0 {
+		vh.nextTracingWarning.Store(now + pause)
+		vh.broker.logger.Warn("messages with the header x-transaction-id are held, and no client commits them; if it is a tracing header, run '"+
+			vh.IgnoreCommand(message.HeaderTransactionID)+"'", "vhost", vh.Name, "messages", messages)
+	} else if next != 0 {
+		vh.checkBackAt(max(next, now+longestRoundGap))
+	}
+}
+
+// ReleaseUnchecked commits the transactional messages that have no check queue, oldest first and with their ids as headers. It returns how many
+// there were, once that is safe. A transaction that cannot be committed does not stop the others. Errors are those of [VHost.Decide].
+func (vh *VHost) ReleaseUnchecked(by Decider) (messages int, err error) {
+	open := slices.DeleteFunc(slices.Collect(vh.Branches(OpenMessages)), func(info BranchInfo) bool { return info.CheckQueue != "" })
+	slices.SortFunc(open, func(a, b BranchInfo) int { return cmp.Compare(a.Record, b.Record) })
+	store := vh.newHeldStore()
+	var batch state.Batch
+	for _, info := range open {
+		batch.Reset()
+		batch.Begin(vh.Host.Host)
+		by.Record = info.Record
+		d := state.Decision{ID: info.ID, Commit: true, KeepsID: true, By: by, Now: vh.broker.Now()}
+		if refused := store.stage(&batch, &d); refused != nil {
+			if now, ok := vh.Branch(info.ID); ok && now.Outcome == Undecided { // otherwise its producer was faster
+				err = cmp.Or(err, refused)
+			}
+			continue
+		}
+		if _, err := vh.commitDecisions(&batch); err != nil {
+			return messages, err
+		}
+		vh.unlockStateAt(d.Now)
+		if vh.CheckIndex(); !batch.Lost(0) {
+			messages += info.Messages
+		}
+	}
+	vh.nextTracingWarning.Store(0)
+	// The caller's answer is a promise. One sync covers all the commits.
+	return messages, cmp.Or(vh.broker.AwaitAllSafe(), err)
+}
