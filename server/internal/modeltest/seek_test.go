@@ -8,10 +8,10 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 
-// moment is a time of the broker that separates the model's events: those up to after are earlier, and all others are not.
+// moment is a time of the broker that separates the model's events: those up to After are earlier, and all others are not.
 type moment struct {
-	after model.Seq
-	time  time.Time
+	model.Moment
+	time time.Time
 }
 
 // noteTime adds a moment that a later seek may go to. The model has no clock, so the broker writes records until its time has moved on.
@@ -24,7 +24,7 @@ func noteTime(r *run) {
 		}
 		return ""
 	})
-	r.moments = append(r.moments, moment{r.m.Now(), first.Add(time.Millisecond)})
+	r.moments = append(r.moments, moment{r.m.Moment(), first.Add(time.Millisecond)})
 }
 
 // writeTimes appends a record to the log of each group, and returns their times.
@@ -47,12 +47,13 @@ func (r *run) writeTimes() (times []time.Time) {
 // seek moves a queue to a recent moment, to its beginning or to its end.
 func seek(r *run) {
 	h, q := r.queue(func(q *model.Queue) bool { return !q.Exclusive && (q.Type != model.Stream || r.oneIn(5)) })
-	to := pick(r, moment{0, time.UnixMilli(0)}, moment{r.m.Now(), time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)})
+	end := model.Moment{After: r.m.Now(), BeyondWaits: true}
+	to := pick(r, moment{time: time.UnixMilli(0)}, moment{end, time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)})
 	if len(r.moments) > 0 && !r.oneIn(4) {
 		to = pick(r, r.moments[max(len(r.moments)-3, 0):]...)
 	}
-	restored, removed, accepted := q.Seek(to.after)
-	r.plan("%s: seek %s to moment %d", h.Name, q.Name, to.after)
+	restored, removed, accepted := q.Seek(to.Moment)
+	r.plan("%s: seek %s to moment %d", h.Name, q.Name, to.After)
 	for _, dryRun := range []bool{true, false} {
 		var reply struct {
 			Messages int

@@ -61,6 +61,7 @@ type Entry struct {
 	branch       Seq  // that has accepted it, if it is held
 	restored     bool
 	rested       bool // it was ready before the current change
+	waited       Seq  // when it was last parked or released
 	due          Seq  // when it was released, if it was scheduled
 	mayIgnoreDue bool // the queue has ignored due times since then
 }

@@ -5,20 +5,57 @@ import (
 	"slices"
 )
 
-// Seek makes the queue hold the messages that it has received and that are newer than an event. Unacked messages stay as they are. It
+// Moment is a time to which a queue may seek.
+type Moment struct {
+	After       Seq  // the last event before it
+	BeyondWaits bool // it is so late that all waits end before it
+
+	scheduled map[Seq][]Entry // at that time, by the declarations of their queues
+}
+
+// Moment returns the present moment.
+func (b *Broker) Moment() Moment {
+	m := Moment{After: b.Now(), scheduled: map[Seq][]Entry{}}
+	for _, h := range b.Hosts {
+		for _, q := range h.Queues {
+			m.scheduled[q.declared] = q.WaitingFor(Scheduled)
+		}
+	}
+	return m
+}
+
+// precedes reports whether a message of a queue counts as newer than the moment: by its publish, or by the time of its wait.
+func (m Moment) precedes(e Entry) bool {
+	return e.Seq > m.After || !m.BeyondWaits && (e.State == Scheduled || e.State == Retrying || e.waited > m.After)
+}
+
+// returnsAt reports whether a seek wants a message that the queue has received. An older one must have been scheduled then, or since.
+func (q *Queue) returnsAt(to Moment, a arrival) bool {
+	m := a.message
+	if m.Seq > to.After || to.BeyondWaits || !q.scheduled(m) {
+		return m.Seq > to.After
+	}
+	if q.entry(m.Seq) != nil || q.isWaiting(m.Seq) {
+		return false
+	}
+	q.host.unspecifiedIf(!q.host.broker.Remembers(m.Seq) || !q.keeps(m) || len(q.lineage) > 1, "the history may not tell when a scheduled message left")
+	return a.seq > to.After || slices.ContainsFunc(to.scheduled[q.declared], func(e Entry) bool { return e.Message == m })
+}
+
+// Seek makes the queue hold the messages that it has received and that are newer than a moment. Unacked messages stay as they are. It
 // returns how many messages return and how many leave, or false if the broker refuses.
-func (q *Queue) Seek(after Seq) (restored, removed int, ok bool) {
-	h := q.host
+func (q *Queue) Seek(to Moment) (restored, removed int, ok bool) {
+	h, after := q.host, to.After
 	if q.Type == Stream {
 		return 0, 0, false
 	}
 	h.unspecifiedIf(!h.broker.Remembers(max(after, q.oldest())), "the history may not reach back to the time of a seek")
-	leaving := slices.DeleteFunc(q.All(), func(e Entry) bool { return e.held || e.Seq > after })
-	newer := slices.DeleteFunc(q.All(), func(e Entry) bool { return e.Seq <= after })
+	leaving := slices.DeleteFunc(q.All(), func(e Entry) bool { return e.held || to.precedes(e) })
+	newer := slices.DeleteFunc(q.All(), func(e Entry) bool { return !to.precedes(e) })
 	var returning []Entry
 	for _, a := range slices.SortedFunc(slices.Values(q.had), func(a, b arrival) int { return cmp.Compare(a.message.Seq, b.message.Seq) }) {
 		m := a.message
-		if m.Seq <= after || slices.ContainsFunc(slices.Concat(newer, returning), func(e Entry) bool { return e.related(m) }) {
+		if !q.returnsAt(to, a) || slices.ContainsFunc(slices.Concat(newer, returning), func(e Entry) bool { return e.related(m) }) {
 			continue
 		}
 		h.unspecifiedIf(m.uncertain, "the history may not have a message")

@@ -41,7 +41,9 @@ func (q *Queue) isWaiting(seq Seq) bool {
 
 // wait adds an entry to the waiting ones.
 func (q *Queue) wait(e Entry, state WaitState) {
-	e.State = state
+	if e.State = state; state == Parked {
+		e.waited = q.host.broker.next()
+	}
 	q.Waiting = append(q.Waiting, e)
 	slices.SortFunc(q.Waiting, bySeq)
 }
@@ -99,7 +101,7 @@ func (q *Queue) Release(chosen func(Entry) bool) []Entry {
 		case Parked:
 			e.Retries = 0
 		}
-		e.State = ""
+		e.State, e.waited = "", now
 		q.place(e)
 	}
 	return taken
