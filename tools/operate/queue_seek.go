@@ -27,8 +27,9 @@ func queueSeek() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		ask := object{"to": at.UnixMilli(), "to_text": *to, "dry_run": !*yes}
 		var answer object
-		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "seek"), object{"to": at.UnixMilli(), "dry_run": !*yes}, &answer); err != nil {
+		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "seek"), ask, &answer); err != nil {
 			return err
 		}
 		return printEffects(c, answer, describeSeek, *asJSON, *yes)
@@ -60,6 +61,7 @@ func describeSeek(s object) []string {
 		{"unacked_left_out", "older messages that stay because they are unacked"},
 		{"waiting_left_out", "older messages that stay because they are due, retried or parked after that time"},
 		{"repeats_left_out", "messages skipped because the queue would have them twice"},
+		{"messages_replaced", "further messages that newer last values replace at once"},
 		{"expired_left_out", "messages skipped because they have expired"},
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,20 +15,29 @@ import (
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
+// lossTitles has the kinds of losses, with the words that introduce each.
+var lossTitles = map[string]string{
+	"purge": "Purge of", "delete": "Deletion of", "reject": "Rejections in", "seek": "Seek of", "cancel": "Cancellation in",
+	"expire": "Expiry in", "drop": "Length-limit drops in", "replace": "Replacements in",
+}
+
+const lossKinds = "purge, delete, reject, seek, cancel, expire, drop or replace"
+
 func undoCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "undo [RECORD]", Short: "undo a purge, a queue deletion, a series of rejections or a seek", Args: command.Args("[RECORD]"),
-		Long: "Undo a purge, a queue deletion, a series of rejections or a seek. Specify its log record, or use --queue for a queue's\n" +
-			"latest one. The messages return to their original positions. Without --yes, this is a dry run.",
+		Use: "undo [RECORD]", Short: "undo a purge, a queue deletion or another loss of messages", Args: command.Args("[RECORD]"),
+		Long: "Undo a purge, a queue deletion, a seek, a cancellation, or a series of rejections, expiries, length-limit drops or\n" +
+			"last-value replacements. Specify its log record, or use --queue for a queue's latest one. The messages return to\n" +
+			"their original positions. Without --yes, this is a dry run.",
 		Example: "\n  millrace undo --queue billing\n  millrace undo --queue billing --kind purge --yes\n  millrace undo 1234 --yes",
 	}
-	queue := c.Flags().String("queue", "", "undo the latest operation on the queue with this `name`")
-	kind := c.Flags().String("kind", "", "undo only this `kind` of operation: purge, delete, reject or seek")
+	queue := c.Flags().String("queue", "", "undo the latest loss of the queue with this `name`")
+	kind := c.Flags().String("kind", "", "undo only this `kind`: "+lossKinds)
 	return restoring(c, "undo", describeUndo, func(args []string) (object, error) {
 		ask := object{"queue": *queue, "kind": *kind}
 		switch {
-		case !slices.Contains([]string{"", "purge", "delete", "reject", "seek"}, *kind):
-			return nil, command.Usagef("--kind must be purge, delete, reject or seek, not %q", *kind)
+		case *kind != "" && lossTitles[*kind] == "":
+			return nil, command.Usagef("--kind must be %s, not %q", lossKinds, *kind)
 		case len(args) == 0 && *queue == "":
 			return nil, command.Usagef("specify what to undo: a RECORD or --queue")
 		case len(args) == 0:
@@ -43,16 +53,15 @@ func undoCommand() *cobra.Command {
 }
 
 func describeUndo(u object) []string {
-	what := map[string]string{"purge": "Purge of", "delete": "Deletion of", "reject": "Rejections in", "seek": "Seek of"}[u.text("kind")]
 	lines := []string{
-		fmt.Sprintf("%s queue %s, record %.0f, %s", what, u.text("queue"), u.number("record"), u.text("time")),
+		fmt.Sprintf("%s queue %s, record %.0f, %s", lossTitles[u.text("kind")], u.text("queue"), u.number("record"), u.text("time")),
 		toRestore(u),
 	}
 	if u.text("kind") == "seek" {
 		lines = append(lines, toRemove(u))
 	}
 	switch missing := messages(int(u.number("messages_missing"))); {
-	case u.flag("partial") && u.text("kind") == "reject":
+	case u.flag("partial") && !slices.Contains([]string{"purge", "delete", "seek"}, u.text("kind")):
 		lines = append(lines, "  partial undo; no longer in the history: at least "+missing)
 	case u.flag("partial"):
 		lines = append(lines, "  partial undo; no longer in the history: "+missing)
@@ -60,7 +69,16 @@ func describeUndo(u object) []string {
 	if u.flag("declares_queue") {
 		lines = append(lines, "  to redeclare: the queue, with its arguments")
 	}
-	return appendCounts(lines, u, [][2]string{
+	if ms := u.number("queue_expires"); ms > 0 {
+		lines = append(lines, fmt.Sprintf("  the queue expires again if it is unused for %v", time.Duration(ms)*time.Millisecond))
+	}
+	if u.text("kind") == "expire" {
+		lines = append(lines, "  their TTL starts again")
+	}
+	lines = appendCounts(lines, u, [][2]string{
+		{"messages_expired", "further messages that expire at once (--kind expire then restores them with a new TTL)"},
+		{"messages_over_limit", "messages skipped because of the length limit (undo again when there is room)"},
+		{"messages_replaced", "messages skipped because newer last values replace them"},
 		{"repeats_left_out", "messages skipped because the queue has received them again"},
 		{"bindings", "bindings to restore"},
 		{"bindings_left_out", "bindings skipped because their exchange no longer exists"},
@@ -70,6 +88,14 @@ func describeUndo(u object) []string {
 		{"unacked_left_out", "messages restored by the seek that stay because they are unacked"},
 		{"consumed_left_out", "messages restored by the seek that have already left the queue"},
 	})
+	if others, _ := u.at("other_losses").([]any); len(others) > 0 && u.flag("dry_run") {
+		lines = append(lines, "Other recent losses of this queue:")
+		for _, one := range others {
+			l, _ := one.(map[string]any)
+			lines = append(lines, fmt.Sprintf("  %s, record %.0f, %s", l["kind"], l["record"], l["time"]))
+		}
+	}
+	return lines
 }
 
 func toRestore(answer object) string {
@@ -116,6 +142,11 @@ func describeRescue(r object) (lines []string) {
 		n, _ := queues[name].(float64)
 		lines = append(lines, fmt.Sprintf("to queue %s: %s", name, messages(int(n))))
 	}
+	lines = appendCounts(lines, r, [][2]string{
+		{"messages_expired", "further messages that expire at once ('undo --kind expire' restores them)"},
+		{"messages_over_limit", "messages that length limits drop unless consumers take them ('undo --kind drop' restores them)"},
+		{"messages_replaced", "further messages that newer last values replace at once"},
+	})
 	lines = append(lines, "still unroutable: "+messages(int(r.number("left"))))
 	if n := r.number("forbidden"); n > 0 {
 		lines = append(lines, fmt.Sprintf("  skipped because you have no read permission for their exchange or topic: %.0f", n))

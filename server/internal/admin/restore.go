@@ -2,7 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/millrace-mq/millrace/segment"
@@ -10,7 +9,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
-// undo reverses a purge, a queue's deletion, a series of rejections or a seek.
+// undo reverses a loss of messages.
 func undo(r *request) (any, error) {
 	c, b, err := r.restoring()
 	if err != nil {
@@ -26,8 +25,8 @@ func undo(r *request) (any, error) {
 		return nil, b.fault
 	case record < 0 || record == 0 && query.Queue == "":
 		return nil, badRequest("specify a queue or a record number")
-	case !slices.Contains([]past.Kind{"", past.Purge, past.Deletion, past.Rejection, past.Seek}, query.Kind):
-		return nil, badRequest(fmt.Sprintf("kind must be purge, delete, reject or seek, not %.100q", query.Kind))
+	case query.Kind != "" && !query.Kind.Valid():
+		return nil, badRequest(fmt.Sprintf("kind must be purge, delete, reject, seek, cancel, expire, drop or replace, not %.100q", query.Kind))
 	}
 	u, err := undo(query, dryRun)
 	if err != nil {
@@ -35,9 +34,17 @@ func undo(r *request) (any, error) {
 	}
 	answer := object{
 		"kind": u.Kind, "queue": u.Queue.Name, "record": u.Records.From, "time": timeText(u.Time),
-		"messages": u.Count, "bytes": u.Bytes, "declares_queue": u.Declares, "bindings": u.Bound, "bindings_left_out": u.Unbound,
+		"messages": u.Forecast.Staying, "bytes": u.Forecast.StayingBytes, "declares_queue": u.Declares, "bindings": u.Bound, "bindings_left_out": u.Unbound,
 		"dead_letters": u.LettersFound, "dead_letters_left_out": u.LettersTaken, "partial": u.Partial, "messages_missing": u.Missing, "dry_run": dryRun,
 		"repeats_left_out": u.Repeats, "bindings_withheld": u.Withheld,
+		"messages_expired": u.Forecast.Expired, "messages_replaced": u.Forecast.Replaced, "messages_over_limit": u.Forecast.NoRoom,
+	}
+	others := []object{}
+	for _, l := range u.Others {
+		others = append(others, object{"kind": l.Kind, "record": l.Records.From, "time": timeText(l.Time)})
+	}
+	if answer["other_losses"] = others; u.Expires > 0 {
+		answer["queue_expires"] = u.Expires
 	}
 	if u.Kind == past.Seek {
 		answer["to"], answer["messages_removed"], answer["unacked_left_out"] = u.Seek.To, u.Removed.Count, u.Removed.Unacked
@@ -52,32 +59,35 @@ func rescue(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	var asked topology.RescueRequest
 	matcher := func(field string) func([]byte, bool) bool {
 		given, wanted := b.has(field), b.text(field)
+		asked.Filters += fmt.Sprintf("%t %.256q ", given, wanted)
 		asTopic := strings.ReplaceAll(wanted, "/", ".")
 		return func(name []byte, mayBeTopic bool) bool {
 			return !given || string(name) == wanted || mayBeTopic && string(name) == asTopic
 		}
 	}
-	ofExchange, ofKey, dryRun := matcher("exchange"), matcher("routing_key"), b.flag("dry_run", false)
-	rescue := c.Rescue
-	if b.flag("force", false) {
-		rescue = c.ForceRescue
-	}
+	ofExchange, ofKey := matcher("exchange"), matcher("routing_key")
+	asked.Force, asked.DryRun = b.flag("force", false), b.flag("dry_run", false)
 	if b.fault != nil {
 		return nil, b.fault
 	}
-	found, err := rescue(func(exchange, key []byte) bool {
+	asked.Wanted = func(exchange, key []byte) bool {
 		return ofExchange(exchange, false) && ofKey(key, r.isMQTTExchange(string(exchange)))
-	}, dryRun)
+	}
+	found, err := c.RescueAsAsked(asked)
 	if err != nil {
 		return nil, err
 	}
-	queues := object{}
-	for q, messages := range found.ByQueue {
-		queues[q.Name] = messages.Count
+	queues, expired, replaced, overLimit := object{}, 0, 0, 0
+	for q, f := range found.Forecasts {
+		queues[q.Name], expired, replaced, overLimit = f.Staying, expired+f.Expired, replaced+f.Replaced, overLimit+f.NoRoom
 	}
-	return object{"queues": queues, "left": found.Left, "forbidden": found.Forbidden, "withheld": found.Withheld, "dry_run": dryRun}, nil
+	return object{
+		"queues": queues, "left": found.Left, "forbidden": found.Forbidden, "withheld": found.Withheld, "dry_run": asked.DryRun,
+		"messages_expired": expired, "messages_replaced": replaced, "messages_over_limit": overLimit,
+	}, nil
 }
 
 // restoring returns who asks for a restore, and for what.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -14,20 +15,21 @@ func seekQueue(r *request) (any, error) {
 	}
 	b.need("to")
 	to, dryRun := b.moment("to"), b.flag("dry_run", false)
+	asked := fmt.Sprintf("%.100s", b.text("to_text"))
 	if b.fault != nil {
 		return nil, b.fault
 	}
 	if _, err := r.queue(); err != nil {
 		return nil, err
 	}
-	s, err := c.Seek(r.names["queue"], to, dryRun)
+	s, err := c.SeekAsAsked(r.names["queue"], asked, to, dryRun)
 	if err != nil {
 		return nil, err
 	}
 	answer := object{
-		"queue": r.names["queue"], "to": state.SeekTime(to), "messages": s.Count, "bytes": s.Bytes, "messages_removed": s.Removed.Count,
-		"unacked_left_out": s.Removed.Unacked, "repeats_left_out": s.Repeats, "expired_left_out": s.Expired, "dry_run": dryRun,
-		"waiting_left_out": s.Removed.Waiting,
+		"queue": r.names["queue"], "to": state.SeekTime(s.To), "messages": s.Forecast.Staying, "bytes": s.Forecast.StayingBytes,
+		"unacked_left_out": s.Removed.Unacked, "repeats_left_out": s.Repeats, "expired_left_out": s.Expired + s.Forecast.Expired, "dry_run": dryRun,
+		"messages_removed": s.Removed.Count, "messages_replaced": s.Forecast.Replaced, "waiting_left_out": s.Removed.Waiting,
 	}
 	if s.Record != 0 {
 		answer["record"] = s.Record

@@ -383,7 +383,7 @@ func TestHostWithAReusedIDGetsNothingOfTheDeletedOne(t *testing.T) {
 	c.rescueAll()
 	want(t, "rescue", c.drain("rescued"), "own")
 	_, err := c.Undo(past.Query{Record: deletion}, true)
-	wantError(t, err, refusal.Precondition, fmt.Sprintf("record %d is not a purge, queue deletion or rejection in vhost 'b'", deletion))
+	wantError(t, err, refusal.Precondition, fmt.Sprintf("record %d is not a purge, queue deletion or rejection in vhost 'b', nor another loss", deletion))
 	if u, err := c.Undo(past.Query{Queue: "orders"}, true); err == nil {
 		t.Errorf("undo finds %s", u.Loss)
 	}

@@ -145,7 +145,7 @@ func TestRescueGivesNothingToAnotherUsersQueue(t *testing.T) {
 	found := admin.rescueAll()
 	want(t, "left and withheld", fmt.Sprint(found.Left, found.Withheld), "1 1")
 	want(t, "messages", fmt.Sprint(admin.ready("own"), admin.ready("taken"), admin.ready("new")), "1 0 1")
-	_, err := admin.ForceRescue(everyMessage, false)
+	_, err := admin.RescueAsAsked(topology.RescueRequest{Wanted: everyMessage, Force: true})
 	want(t, "forced", fmt.Sprint(admin.ready("taken"), err), fmt.Sprint(1, nil))
 }
 

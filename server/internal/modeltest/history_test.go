@@ -43,9 +43,22 @@ func (r *run) undo(h *model.Host, name string, kind model.LossKind) {
 	r.m.Replicated = r.cluster != nil || r.replica != nil
 	want, accepted := h.Undo(name, kind, force)
 	r.plan("%s: undo the last %s of %s, force %t", h.Name, kind, name, force)
-	var reply struct{ Messages int }
+	var reply struct {
+		Messages int
+		forecast
+	}
 	r.expectAccepted(r.request("POST", path("undo", h.Name), object{"queue": name, "kind": kind, "force": force}, &reply), accepted)
-	r.expect("messages of the undo", reply.Messages, want)
+	if kind == model.Seek { // other undos skip them
+		reply.Messages += reply.Replaced
+	}
+	r.expect("messages of the undo", reply.Messages+reply.Expired, want)
+}
+
+// forecast counts the messages of a restore that the queue's rules remove at once.
+type forecast struct {
+	Expired   int `json:"messages_expired"`
+	Replaced  int `json:"messages_replaced"`
+	OverLimit int `json:"messages_over_limit"`
 }
 
 // backfill makes a binding that asks for older messages: from the start, from the record of a message, or only unroutable ones.
@@ -97,9 +110,17 @@ func (r *run) rescue(h *model.Host, exchange, key string) {
 	force := r.oneIn(4)
 	want, accepted := h.Rescue(exchange, key, force)
 	r.plan("%s: rescue the messages to %q %q, force %t", h.Name, exchange, key, force)
-	var reply struct{ Queues map[string]int }
+	var reply struct {
+		Queues map[string]int
+		forecast
+	}
 	r.expectAccepted(r.request("POST", path("rescue", h.Name), object{"exchange": exchange, "routing_key": key, "force": force}, &reply), accepted)
-	r.expect("rescued messages", reply.Queues, want)
+	r.expect("queues of the rescue", len(reply.Queues), len(want))
+	leaving := 0
+	for name, n := range want {
+		leaving += n - reply.Queues[name]
+	}
+	r.expect("rescued messages that leave at once", reply.Expired+reply.Replaced+reply.OverLimit, leaving)
 }
 
 func move(r *run) {

@@ -56,10 +56,11 @@ func seek(r *run) {
 	r.plan("%s: seek %s to moment %d", h.Name, q.Name, to.After)
 	for _, dryRun := range []bool{true, false} {
 		var reply struct {
+			forecast
 			Messages int
 			Removed  int `json:"messages_removed"`
 		}
 		r.expectAccepted(r.request("POST", path("queues", h.Name, q.Name, "seek"), object{"to": to.time, "dry_run": dryRun}, &reply), accepted)
-		r.expect("restored and removed messages", []int{reply.Messages, reply.Removed}, []int{restored, removed})
+		r.expect("restored and removed messages", []int{reply.Messages + reply.Replaced, reply.Removed}, []int{restored, removed})
 	}
 }

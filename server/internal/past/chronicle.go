@@ -5,13 +5,13 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
-	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
-	"github.com/millrace-mq/millrace/wal"
 )
 
 // chronicle is the losses of the queues of one name, read from a place of the log on.
@@ -27,47 +27,35 @@ type chronicle struct {
 	stream     queue.StreamState
 	bindings   map[string]router.Binding
 	autoDelete map[string]router.Exchange
-	series     *Loss // of rejections, that may go on
+	series     map[seriesKey]*Loss // those that may go on
+	deletions  map[segment.QueueID]*Loss
+}
+
+type seriesKey struct {
+	queue segment.QueueID
+	kind  Kind
 }
 
 func (h History) chronicle(name string, from segment.LSN) (*chronicle, error) {
 	c := &chronicle{queue: queue.Declaration{Name: name}, bindings: map[string]router.Binding{}, autoDelete: map[string]router.Exchange{}}
+	c.series, c.deletions = make(map[seriesKey]*Loss), make(map[segment.QueueID]*Loss)
 	if q := h.Host.QueueNamed(name); q != nil { // the history may begin without a topology snapshot
-		c.queue.ID = q.ID
+		c.queue.ID, c.queue.Stream = q.ID, q.Stream
 	}
-	complete := h.complete() // before that, compaction has left some rejections and not others
+	complete := h.complete() // before that, compaction has left some settles and not others
 	view := h.Log.NewView()
 	defer view.Release()
 	return c, h.walk(from, h.Log.Last(), func(r segment.Record, _ []segment.QueueID) error {
 		if c.since == 0 && r.Kind() != segment.KindTopologySnapshot { // which may be older than its place
 			c.since = r.Time()
 		}
-		if _, ok := rejection(view, r, c.queue.ID); ok && r.LSN() >= complete {
-			c.reject(r)
+		if r.Kind() == segment.KindSettle && r.LSN() >= complete {
+			if s, err := r.Settle(); err == nil && c.hasSeries(s.Queue) {
+				c.extend(seriesKey{s.Queue, seriesKind(view, &s)}, r)
+			}
 		}
 		return h.changes(r, func(change *state.Change) { c.apply(change, r) }, name, "exchange.", "stream.")
 	})
-}
-
-// rejection decodes a record if it tells that consumers have rejected messages of a queue, or failed on them too often.
-func rejection(view *wal.View, r segment.Record, of segment.QueueID) (s segment.Settle, ok bool) {
-	if r.Kind() != segment.KindSettle {
-		return s, false
-	}
-	s, err := r.Settle()
-	if err != nil || s.Queue != of {
-		return s, false
-	}
-	if s.Reason != segment.SettleTransfer {
-		return s, s.Reason == segment.SettleReject
-	}
-	_ = view.Read(s.Successor, func(letter segment.Record) error { // it stands just before, so the walk tells of its damage
-		m, err := message.Stored(letter)
-		reason := message.DeathReason(&m.Header)
-		ok = reason == queue.CauseRejected.String() || reason == queue.CauseDeliveryLimit.String()
-		return err
-	})
-	return s, ok
 }
 
 func (c *chronicle) add(kind Kind, r segment.Record) *Loss {
@@ -76,11 +64,29 @@ func (c *chronicle) add(kind Kind, r segment.Record) *Loss {
 	return l
 }
 
-func (c *chronicle) reject(r segment.Record) {
-	if c.series == nil || r.Time()-c.series.until > seriesPause {
-		c.series = c.add(Rejection, r)
+// hasSeries reports whether a queue's settles belong in the chronicle. A stream's retention cannot be undone.
+func (c *chronicle) hasSeries(id segment.QueueID) bool {
+	if deletion := c.deletions[id]; deletion != nil {
+		return !deletion.Queue.Stream
 	}
-	c.series.Records.To, c.series.until = r.LSN(), r.Time()
+	return id == c.queue.ID && !c.queue.Stream
+}
+
+// extend adds a settle record to a series, unless its kind is empty. A queue's last settles may follow its deletion in the log.
+func (c *chronicle) extend(key seriesKey, r segment.Record) {
+	if key.kind == "" {
+		return
+	}
+	l := c.series[key]
+	if l == nil || r.Time()-l.until > seriesPause {
+		l = c.add(key.kind, r)
+		c.series[key], l.series = l, roaring64.New()
+	}
+	if d := c.deletions[key.queue]; d != nil {
+		l.Queue, l.restored, l.predecessors, l.before = d.Queue, d.restored, d.predecessors, d.Records.From
+	}
+	l.series.Add(uint64(r.LSN()))
+	l.Records.To, l.until = r.LSN(), r.Time()
 }
 
 // apply takes notice of a change. In a topology snapshot it only repeats what has happened before.
@@ -120,10 +126,15 @@ func (c *chronicle) applyToQueue(change *state.Change, r segment.Record) {
 	case schema.PurgeQueue:
 		l := c.add(Purge, r)
 		l.Queue.ID, l.removal = change.Queue.ID, change.Removal
+	case schema.CancelWaiting:
+		key := seriesKey{change.Queue.ID, Cancellation}
+		if l := c.series[key]; l != nil && r.Time()-l.until <= seriesPause {
+			l.endedBy = r.LSN()
+		}
+		delete(c.series, key)
 	case schema.DeleteQueue:
 		if happens {
 			c.deleted(c.add(Deletion, r), change)
-			c.series = nil
 		}
 		clear(c.bindings)
 		c.restored, c.continues, c.stream = 0, nil, queue.StreamState{}
@@ -136,8 +147,9 @@ func (c *chronicle) applyToQueue(change *state.Change, r segment.Record) {
 			l.Queue.ID, l.Seek = change.Queue.ID, change.Restore.Seek
 		}
 		if c.restored = change.Restore.At; happens {
-			c.restored, c.series = r.LSN(), nil
-			c.undo(change.Restore.Undoes, r.LSN())
+			c.restored = r.LSN()
+			clear(c.series)
+			c.undo(change.Restore, r.LSN())
 		}
 	}
 }
@@ -146,6 +158,7 @@ func (c *chronicle) deleted(l *Loss, change *state.Change) {
 	if !c.declared {
 		return
 	}
+	c.deletions[l.Queue.ID] = l
 	l.removal, l.Stream = change.Removal, c.stream
 	for _, key := range slices.Sorted(maps.Keys(c.bindings)) { // so those of one source follow each other
 		b := c.bindings[key]
@@ -156,45 +169,68 @@ func (c *chronicle) deleted(l *Loss, change *state.Change) {
 	}
 }
 
-// undo marks a loss as undone. What a series of rejections has before and behind the records stays a loss.
-func (c *chronicle) undo(records segment.Range, by segment.LSN) {
-	l := c.at(records.To)
-	if l == nil {
+// undo marks a loss as undone, unless the undo has left messages out. What a series has before and after the undone records stays a loss.
+func (c *chronicle) undo(restore *state.Restore, by segment.LSN) {
+	records := restore.Undoes
+	l := cmp.Or(c.at(records.From), c.at(records.To))
+	if l == nil || restore.Incomplete {
 		return
 	}
 	for _, rest := range []segment.Range{{From: l.Records.From, To: records.From - 1}, {From: records.To + 1, To: l.Records.To}} {
-		if other := *l; rest.From <= rest.To {
-			other.Records = rest
+		if other := *l; other.Narrow(rest) {
 			c.losses = append(c.losses, &other)
 		}
 	}
-	l.Records, l.undoneBy = records, by
+	l.Narrow(records)
+	l.undoneBy = by
 }
 
-// at is the loss that a record belongs to. A purge may stand in the midst of a series of rejections.
-func (c *chronicle) at(record segment.LSN) (found *Loss) {
+// at returns the loss that a record belongs to, or nil.
+func (c *chronicle) at(record segment.LSN) *Loss {
 	for _, l := range c.losses {
-		if l.Records.From <= record && record <= l.Records.To && (found == nil || l.Kind != Rejection) {
-			found = l
+		if record != 0 && (l.Records.From == record || l.endedBy == record || l.series != nil && l.series.Contains(uint64(record))) {
+			return l
 		}
 	}
-	return found
+	return nil
 }
 
 // find returns the loss that is asked for, nil if there is none. A purge has two records, in either order: the nearest counts.
 func (c *chronicle) find(q Query) (found *Loss) {
 	if q.Record != 0 && q.Kind != Purge {
-		if found = c.at(q.Record); found != nil {
-			found.Records.From = q.Record
+		if found = c.at(q.Record); found != nil && found.Kind != Cancellation { // one command is undone as a whole
+			found.Narrow(segment.Range{From: q.Record, To: found.Records.To})
 		}
 		return found
 	}
 	near := cmp.Or(q.Record, ^segment.LSN(0))
-	distance := func(l *Loss) segment.LSN { return max(near, l.Records.To) - min(near, l.Records.To) }
+	distance := func(l *Loss) segment.LSN { return max(near, l.place()) - min(near, l.place()) }
 	for _, l := range c.losses {
-		if cmp.Or(q.Kind, l.Kind) == l.Kind && (found == nil || distance(l) < distance(found)) {
+		// Replacing is a last-value queue's ordinary work.
+		if wanted := q.Kind == l.Kind || q.Kind == "" && l.Kind != Replacement; wanted && (found == nil || distance(l) < distance(found)) {
 			found = l
 		}
 	}
 	return found
+}
+
+// place is the record by which a loss is more or less recent. A TTL or a limit may remove messages all the time, and must not hide an
+// accident in between, so its series counts from its start.
+func (l *Loss) place() segment.LSN {
+	place := l.Records.To
+	if l.Kind == Expiry || l.Kind == Overflow || l.Kind == Replacement {
+		place = l.Records.From
+	}
+	if l.before != 0 {
+		return min(place, l.before-1)
+	}
+	return place
+}
+
+// others returns [Loss.Others] for a loss.
+func (c *chronicle) others(than *Loss) []*Loss {
+	const most = 5
+	others := slices.DeleteFunc(slices.Clone(c.losses), func(l *Loss) bool { return l == than || l.undoneBy != 0 })
+	slices.SortFunc(others, func(a, b *Loss) int { return cmp.Compare(b.Records.From, a.Records.From) })
+	return others[:min(len(others), most)]
 }

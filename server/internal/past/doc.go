@@ -13,6 +13,6 @@
 // (incarnations.go).
 //
 //	history := past.History{Log: log, Host: host, Stop: stop}
-//	loss, err := history.Loss(past.Query{Queue: "billing"}) // the last purge, deletion or series of rejections
+//	loss, err := history.Loss(past.Query{Queue: "billing"}) // the most recent one
 //	found, err := history.Lost(loss)
 package past

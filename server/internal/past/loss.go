@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/segment"
@@ -17,23 +19,32 @@ type Kind string
 
 // The kinds of losses that can be undone.
 const (
-	Purge     Kind = "purge"
-	Deletion  Kind = "delete"
-	Rejection Kind = "reject"
-	Seek      Kind = "seek"
+	Purge        Kind = "purge"
+	Deletion     Kind = "delete"
+	Rejection    Kind = "reject"
+	Seek         Kind = "seek"
+	Cancellation Kind = "cancel"
+	Expiry       Kind = "expire"
+	Overflow     Kind = "drop"
+	Replacement  Kind = "replace"
 )
 
-// seriesPause is the time without a rejection, in ms, that ends a series of them.
-const seriesPause = 60_000
+var nouns = map[Kind]string{
+	Purge: "purge", Deletion: "deletion", Rejection: "rejection", Seek: "seek", Cancellation: "cancellation", Expiry: "TTL expiry",
+	Overflow: "length-limit drop", Replacement: "replacement",
+}
 
-// Query names a loss: by one of its records, or as the last one of a queue. A series of rejections counts from that record on.
+// Valid reports whether k is one of the kinds.
+func (k Kind) Valid() bool { return nouns[k] != "" }
+
+// Query names a loss: by one of its records, or as the last one of a queue. A series counts from that record on.
 type Query struct {
 	Record segment.LSN
 	Queue  string
 	Kind   Kind // empty is any
 }
 
-// Loss is a purge, a deletion, a series of rejections or a seek.
+// Loss is a purge, a deletion, a seek or a series of removals.
 type Loss struct {
 	Kind    Kind
 	Records segment.Range // that tell of it
@@ -48,6 +59,12 @@ type Loss struct {
 
 	Seek *state.SeekDetails // nil for other kinds
 
+	// Others are a few more losses of the queue that the search has met and that have not been undone, newest first.
+	Others []*Loss
+
+	series   *roaring64.Bitmap // the settle records of a series; nil for other losses
+	before   segment.LSN       // the queue's deletion, if the series was logged after it
+	endedBy  segment.LSN       // the record that names who cancelled
 	removal  []byte
 	restored segment.LSN // the queue's last restore before it
 	until    int64       // the time of its last record
@@ -75,10 +92,22 @@ func (h History) Loss(q Query) (*Loss, error) {
 			return nil, err
 		}
 		loss := c.find(q)
-		if start == 0 || loss != nil && (loss.Kind != Rejection || q.Record != 0 || loss.Time-c.since > seriesPause) {
-			return loss, h.check(q, loss)
+		if start > 0 && !c.hasWhole(q, loss) {
+			continue
 		}
+		if loss == nil && q.Kind == "" {
+			loss = c.find(Query{Kind: Replacement})
+		}
+		if loss != nil {
+			loss.Others = c.others(loss)
+		}
+		return loss, h.check(q, loss)
 	}
+}
+
+// hasWhole reports whether a loss was found, and reading further back would not add to it.
+func (c *chronicle) hasWhole(q Query, l *Loss) bool {
+	return l != nil && (l.series == nil || q.Record != 0 && l.Kind != Cancellation || l.Time-c.since > seriesPause)
 }
 
 // starts are the record from which on the log has all changes of the topology, and the topology snapshots behind it.
@@ -101,21 +130,25 @@ func (h History) identify(q *Query) error {
 	}
 	var told Query
 	partOfSeek := false
+	view := h.Log.NewView()
+	defer view.Release()
 	err := h.walk(q.Record, q.Record, func(r segment.Record, _ []segment.QueueID) error {
 		if r.Kind() == segment.KindTopology {
-			return h.changes(r, func(c *state.Change) { told.Queue, told.Kind = c.Queue.Name, kindOf(c) }, "queue.")
+			return h.changes(r, func(c *state.Change) { told.Queue, told.Kind = c.Queue.Name, kindOf(c) }, "queue.", schema.CancelWaiting)
 		}
 		s, err := r.Settle()
 		if err != nil {
 			return nil // it is of another kind
 		}
 		partOfSeek = s.Reason == segment.SettleSeek
+		if told.Kind = seriesKind(view, &s); s.Reason == segment.SettlePurge {
+			told.Kind = Purge
+		}
 		h.Host.Queues.Lock()
 		defer h.Host.Queues.Unlock()
 		if told.Queue = q.Queue; h.Host.Queues.ByID[s.Queue] != nil {
 			told.Queue = h.Host.Queues.ByID[s.Queue].Name
 		}
-		told.Kind = map[segment.SettleReason]Kind{segment.SettlePurge: Purge, segment.SettleReject: Rejection, segment.SettleTransfer: Rejection}[s.Reason]
 		return nil
 	})
 	switch {
@@ -124,7 +157,7 @@ func (h History) identify(q *Query) error {
 	case told.Kind == "" && partOfSeek:
 		return refusal.Errorf(refusal.Precondition, "record %d only lists messages; specify the queue.restore record just before it", q.Record)
 	case told.Kind == "":
-		return refusal.Errorf(refusal.Precondition, "record %d is not a purge, queue deletion or rejection in vhost '%s'", q.Record, h.Host.Name)
+		return refusal.Errorf(refusal.Precondition, "record %d is not a purge, queue deletion or rejection in vhost '%s', nor another loss", q.Record, h.Host.Name)
 	case told.Queue == "":
 		return refusal.Errorf(refusal.Precondition, "the queue of record %d has been deleted; specify its name too", q.Record)
 	case cmp.Or(q.Queue, told.Queue) != told.Queue || cmp.Or(q.Kind, told.Kind) != told.Kind:
@@ -138,6 +171,8 @@ func kindOf(c *state.Change) Kind {
 	switch c.Op {
 	case schema.PurgeQueue:
 		return Purge
+	case schema.CancelWaiting:
+		return Cancellation
 	case schema.DeleteQueue:
 		return Deletion
 	case schema.RestoreQueue:
@@ -148,13 +183,14 @@ func kindOf(c *state.Change) Kind {
 	return ""
 }
 
-func (k Kind) noun() string {
-	return map[Kind]string{Purge: "purge", Deletion: "deletion", Rejection: "rejection", Seek: "seek", "": "purge, deletion or rejection"}[k]
-}
+func (k Kind) noun() string { return nouns[k] }
 
 // check refuses a loss that is missing or cannot be undone.
 func (h History) check(q Query, l *Loss) error {
 	switch {
+	case l == nil && q.Kind == "":
+		return refusal.Errorf(refusal.Precondition, "the log has no purge, deletion or rejection of queue '%s' in vhost '%s', nor another loss. %s",
+			q.Queue, h.Host.Name, h.reach())
 	case l == nil:
 		return refusal.Errorf(refusal.Precondition, "the log has no %s of queue '%s' in vhost '%s'. %s", q.Kind.noun(), q.Queue, h.Host.Name, h.reach())
 	case l.undoneBy != 0:

@@ -16,12 +16,13 @@ import (
 // Lost is the messages of a loss.
 type Lost struct {
 	state.Messages
-	// Letters are the dead letters of rejected messages that queues still have. LettersTaken is how many others there were.
+	// Letters are the dead letters that queues still have, and LettersTaken counts the others: see [History.FindLetters].
 	Letters                    map[*queue.Queue][]segment.Range
 	LettersFound, LettersTaken int
+	letters                    deadLetters
 
-	// Partial is true if messages of the loss have left the history, or may have. Missing counts them; for rejections it is a lower
-	// bound, because their records name only the first and the last message of a run.
+	// Partial is true if messages of the loss have left the history, or may have. Missing counts them; for a series it is a lower
+	// bound, because its records name only the first and the last message of a run.
 	Partial bool
 	Missing int
 
@@ -45,7 +46,6 @@ type Lost struct {
 func (found *Lost) add(p *published, repeats *repeats) error {
 	if repeats.has(p) {
 		found.Repeats++
-		repeats.leftOut.Add(uint64(p.LSN))
 		return nil
 	}
 	return p.addTo(&found.Messages)
@@ -74,10 +74,10 @@ func keeps(d *queue.Declaration, p *published) bool {
 
 // Lost finds the messages of a loss that the history still has. If there are none, only a deletion can be undone: it brings the queue back.
 func (h History) Lost(l *Loss) (*Lost, error) {
-	switch l.Kind {
-	case Rejection:
-		return h.rejected(l)
-	case Seek:
+	switch {
+	case l.series != nil:
+		return h.lostInSeries(l)
+	case l.Kind == Seek:
 		return h.skipped(l)
 	}
 	if id, ok := h.Host.BranchAccepting(l.Queue.ID); ok && l.Kind == Deletion { // its outcome says which messages were lost
@@ -123,89 +123,4 @@ func (h History) Lost(l *Loss) (*Lost, error) {
 
 func (h History) gone(l *Loss, oldest segment.LSN) error {
 	return refusal.Errorf(refusal.Precondition, "%s cannot be undone: its messages are no longer in the log (the oldest was record %d). %s", l, oldest, h.reach())
-}
-
-// rejected finds the messages of a series of rejections. Their ranges begin and end with a message, and may span records of other
-// queues: see package queue's journal.
-func (h History) rejected(l *Loss) (*Lost, error) {
-	var spanned, ends, letters roaring64.Bitmap
-	var originals []segment.LSN // of the letters, in their order
-	kept, covered := h.Host.History(), true
-	view := h.Log.NewView()
-	defer view.Release()
-	err := h.walk(l.Records.From, l.Records.To, func(r segment.Record, _ []segment.QueueID) error {
-		if s, ok := rejection(view, r, l.Queue.ID); ok {
-			for at := range s.Ranges() {
-				spanned.AddRange(uint64(at.From), uint64(at.To)+1)
-				ends.AddMany([]uint64{uint64(at.From), uint64(at.To)})
-				covered = covered && kept.CoversAll(at)
-				if s.Successor != 0 && letters.CheckedAdd(uint64(s.Successor)) {
-					originals = append(originals, at.From)
-				}
-			}
-		}
-		return nil
-	})
-	found := &Lost{Letters: make(map[*queue.Queue][]segment.Range)}
-	if err != nil {
-		return nil, err
-	}
-	first := l.Records.From
-	if !spanned.IsEmpty() {
-		first = segment.LSN(spanned.Minimum())
-	}
-	since := l.Records.From
-	if !letters.IsEmpty() { // a dead letter precedes the record of its rejection, and may have gone straight back to the queue
-		since = min(since, segment.LSN(letters.Minimum()))
-	}
-	repeats, err := h.repeats(l, first, since, found)
-	if err != nil {
-		return nil, err
-	}
-	restorable := h.restorable(l, found.Into)
-	err = h.messages(first, l.Records.To, func(p *published) error {
-		at := uint64(p.LSN)
-		// The letter of a message that is gone is all that is left of it, so it stays. So does that of a message that is left out.
-		if letters.Contains(at) {
-			if original := uint64(originals[letters.Rank(at)-1]); !ends.Contains(original) && !repeats.leftOut.Contains(original) {
-				h.findLetter(found, p, repeats.holders(p))
-			}
-		}
-		if !spanned.Contains(at) || p.LSN > l.restored && !slices.Contains(p.queues, l.Queue.ID) {
-			return nil
-		}
-		if !restorable(p) {
-			covered = false
-			return nil
-		}
-		ends.Remove(at)
-		p.Redelivered = true
-		return found.add(p, repeats)
-	})
-	found.Missing, found.Partial = int(ends.GetCardinality()), !ends.IsEmpty() || !covered
-	if err == nil && found.Count+found.Repeats == 0 && !ends.IsEmpty() {
-		err = h.gone(l, segment.LSN(ends.Minimum()))
-	}
-	return found, err
-}
-
-// findLetter notes which queues still have a dead letter. Streams keep theirs.
-func (h History) findLetter(found *Lost, letter *published, holders []segment.QueueID) {
-	h.Host.Queues.Lock()
-	defer h.Host.Queues.Unlock()
-	taken := len(letter.queues)
-	for _, id := range holders {
-		q := h.Host.Queues.ByID[id]
-		if q == nil || q.Stream || !q.Has(letter.LSN) {
-			continue
-		}
-		taken--
-		found.LettersFound++
-		if ranges := found.Letters[q]; ranges != nil && ranges[len(ranges)-1].To+1 == letter.LSN {
-			ranges[len(ranges)-1].To++
-		} else {
-			found.Letters[q] = append(ranges, segment.Range{From: letter.LSN, To: letter.LSN})
-		}
-	}
-	found.LettersTaken += max(taken, 0)
 }

@@ -3,8 +3,6 @@ package past
 import (
 	"slices"
 
-	"github.com/RoaringBitmap/roaring/v2/roaring64"
-
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -14,16 +12,15 @@ import (
 // exchange. An undo leaves them out.
 type repeats struct {
 	*ledger
-	kind Kind
+	inSeries bool
 	// Since the loss began, the queue got these by restores, and these in any way.
 	byRestore, all *received
-	leftOut        roaring64.Bitmap
 }
 
 // repeats prepares the search for a loss whose oldest message is record first. Messages routed from record since on have come back.
 // It sets what found says about the queue.
 func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repeats, error) {
-	r, last := &repeats{ledger: h.newLedger(), kind: l.Kind}, h.Log.Barrier()
+	r, last := &repeats{ledger: h.newLedger(), inSeries: l.series != nil}, h.Log.Barrier()
 	r.restoresAfter = l.Records.From
 	if err := r.read(min(first, l.Records.From), last); err != nil {
 		return nil, err
@@ -65,7 +62,7 @@ func (h History) predecessors(lineage []segment.QueueID, q *queue.Queue) []segme
 
 // has reports whether a lost message has come back.
 func (r *repeats) has(p *published) bool {
-	if r.kind == Rejection { // the message itself may have arrived during the series
+	if r.inSeries { // the message itself may have arrived during the series
 		return r.byRestore.has(p.LSN) || r.all.hasCopyOf(p.LSN)
 	}
 	return r.all.hasMessage(p)

@@ -24,6 +24,8 @@ type Unroutable struct {
 	Left    int                              // still reach no queue
 	// Of those left, the user may not read Forbidden, and Withheld were meant for a deleted queue whose name another user has taken.
 	Forbidden, Withheld int
+	// Forecasts is for the caller to fill in, for each queue of ByQueue.
+	Forecasts map[*queue.Queue]*Forecast
 }
 
 // Unroutable finds the messages of a rescue. A stream takes none: its offsets must not change.
@@ -118,15 +120,7 @@ func (u *Unroutable) dropRouted(ledger *ledger, from, to segment.LSN) error {
 	}
 	err := ledger.addRouted(from, to, slices.Collect(maps.Values(had))...)
 	for q, all := range u.ByQueue {
-		rest := new(state.Messages)
-		for i := range all.Lists {
-			for m := range all.Lists[i].All {
-				if !had[q].has(m.LSN) {
-					rest.Add(m)
-				}
-			}
-		}
-		u.ByQueue[q] = rest
+		all.Edit(func(m *segment.Restored) bool { return !had[q].has(m.LSN) })
 	}
 	return err
 }

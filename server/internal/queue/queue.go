@@ -99,6 +99,7 @@ type Queue struct {
 	restoring bool                              // see restore.go
 	restored  atomic.Uint64                     // written under the append lock
 	continues atomic.Pointer[[]segment.QueueID] // likewise; see Predecessors
+	renewal   atomic.Pointer[Renewal]           // likewise
 
 	journal journal
 	horizon horizon

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"slices"
+
 	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
@@ -49,7 +51,7 @@ func (q *Queue) PrepareRestore(messages *segment.RestoreList) error {
 	return q.Err()
 }
 
-// Restore adds older messages. Their time to live counts from when they were published.
+// Restore adds older messages. Their time to live counts from the time that the list gives them.
 func (q *Queue) Restore(messages *segment.RestoreList) {
 	q.byLane(messages, func(l *lane, entries []index.Entry) { l.Insert(entries) })
 	q.rescan()
@@ -80,8 +82,21 @@ func (q *Queue) byLane(messages *segment.RestoreList, do func(*lane, []index.Ent
 	}
 }
 
+// Limits reports whether a restored message counts towards the length limits at a time in ms.
+func (r *Rules) Limits(m *segment.Restored, now int64) bool { return r.Rejects || m.Due <= now }
+
+// Allows reports whether a length is within the limits.
+func (r *Rules) Allows(messages int, bytes int64) bool {
+	return (r.MaxLength < 0 || int64(messages) <= r.MaxLength) && (r.MaxBytes < 0 || bytes <= r.MaxBytes)
+}
+
 func messageOf(r *segment.Restored) Message {
 	return Message{LSN: r.LSN, Priority: r.Priority, Prioritized: r.Prioritized, Time: r.Time, Expiration: r.Expiration, Due: r.Due}
+}
+
+// hasUnloggedLoss reports whether the journal has removals that an undo may ask for. The log needs them even if the queue is deleted.
+func (q *Queue) hasUnloggedLoss() bool {
+	return q.schedules() && !q.Exclusive && slices.ContainsFunc(q.journal.groups, func(g group) bool { return g.what.loses() })
 }
 
 // Has reports whether a message is in the queue, ready or not.

@@ -92,7 +92,7 @@ func (s *State) noteRestored(m *Messages) {
 	}
 	s.history.Lock()
 	defer s.history.Unlock()
-	first := m.Lists[0].Span().From
+	first := m.Span().From
 	s.history.oldestRestored = min(first, cmp.Or(s.history.oldestRestored, first))
 }
 

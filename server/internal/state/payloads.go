@@ -57,7 +57,8 @@ func (v *View) Payloads(yield func(payload []byte)) {
 			untimed := h.staleRules || q.Untimed()
 			put(&Change{Op: schema.DeclareQueue, VHost: h.ID, Queue: q.Declaration, horizon: q.LoggedHorizon(), untimed: untimed, paused: q.Paused()})
 			if at := q.Restored(); at != 0 {
-				put(&Change{Op: schema.RestoreQueue, VHost: h.ID, Queue: q.Declaration, Restore: &Restore{At: at, Predecessors: q.Predecessors()}})
+				restore := &Restore{At: at, Predecessors: q.Predecessors(), Renewal: q.Renewal()}
+				put(&Change{Op: schema.RestoreQueue, VHost: h.ID, Queue: q.Declaration, Restore: restore})
 			}
 			if q.Stream {
 				chunk = appendStreamEntry(chunk, h.ID, q)

@@ -30,6 +30,10 @@ const (
 type Restore struct {
 	Cause  Cause
 	Undoes segment.Range // the records that an undo reverses
+	// Incomplete says that the undo has left out messages that the queue would not keep, so it can be repeated.
+	Incomplete bool
+	// Renewal is set for the undo of an expiry, and in a snapshot.
+	Renewal queue.Renewal
 	// At is the restore's record. It is set only in a snapshot, which has neither Cause nor Undoes.
 	At segment.LSN
 	// Predecessors, unless empty, replaces the queue's: see [queue.Queue.Predecessors]. The undo of a deletion sets it.
@@ -61,6 +65,37 @@ func (m *Messages) Add(one segment.Restored) {
 	m.Count++
 	m.Bytes += int64(one.Size)
 }
+
+// All yields the messages.
+func (m *Messages) All(yield func(segment.Restored) bool) {
+	for i := range m.Lists {
+		for one := range m.Lists[i].All {
+			if !yield(one) {
+				return
+			}
+		}
+	}
+}
+
+// Edit calls keep for each message, which may change it, and removes those for which it returns false.
+func (m *Messages) Edit(keep func(*segment.Restored) bool) {
+	var kept Messages
+	var one segment.Restored // escapes, so there is only one
+	for one = range m.All {
+		if keep(&one) {
+			kept.Add(one)
+		}
+	}
+	*m = kept
+}
+
+// Span returns the records from the first message to the last. There must be one.
+func (m *Messages) Span() segment.Range {
+	return segment.Range{From: m.Lists[0].Span().From, To: m.Lists[len(m.Lists)-1].Span().To}
+}
+
+// RulesOf returns the rules that a queue would have if it were declared now. The topology lock is held.
+func (h *Host) RulesOf(d *queue.Declaration) queue.Rules { return h.rulesOf(d) }
 
 // appendRecords adds the records that follow the batch's topology records.
 func (r *Restore) appendRecords(b *segment.Batch, now int64, vhost uint32, q segment.QueueID) {
@@ -97,6 +132,9 @@ func (r *Restore) applyLocked(q *queue.Queue) {
 func (h *Host) applyRestoreQueue(c *Change, lsn segment.LSN) {
 	if q, ok := h.Topology.Router.Queue(c.Queue.Name); ok && q.ID == c.Queue.ID {
 		q.RestoreLogged(cmp.Or(c.Restore.At, lsn))
+		if c.Restore.Renewal.Time != 0 {
+			q.Renew(c.Restore.Renewal)
+		}
 		if len(c.Restore.Predecessors) > 0 {
 			h.successors.replace(q, c.Restore.Predecessors)
 			q.Continue(c.Restore.Predecessors)
@@ -115,6 +153,12 @@ func (c *Change) appendRestore(dst []byte) []byte {
 	if r.Cause == Undo {
 		t["undoes"], t["undoes_to"] = int64(r.Undoes.From), int64(r.Undoes.To)
 	}
+	if r.Incomplete {
+		t["incomplete"] = true
+	}
+	if r.Renewal.Time != 0 {
+		t["renewed"], t["renewed_from"], t["renewed_to"] = r.Renewal.Time, int64(r.Renewal.From), int64(r.Renewal.To)
+	}
 	if r.Seek != nil {
 		r.Seek.addTo(t)
 	}
@@ -129,7 +173,10 @@ func (c *Change) appendRestore(dst []byte) []byte {
 }
 
 func readRestore(f *schema.Fields) *Restore {
-	r := &Restore{}
+	r := &Restore{Incomplete: schema.Optional[bool](f, "incomplete")}
+	if f.Has("renewed") {
+		r.Renewal.Time, r.Renewal.From, r.Renewal.To = f.Int("renewed"), segment.LSN(f.Int("renewed_from")), segment.LSN(f.Int("renewed_to"))
+	}
 	for _, value := range schema.Optional[[]any](f, "continues") {
 		id, ok := amqp.Int(value)
 		f.Require(ok && id > 0, "continues")

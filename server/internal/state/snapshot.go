@@ -159,7 +159,7 @@ func (c *Change) asEntry(lsn segment.LSN) Change {
 	entry := *c
 	entry.By, entry.Declarer, entry.Removal, entry.Undone = access.Author{}, access.Identity{}, nil, false // only the original record has these
 	if entry.Op == schema.RestoreQueue {
-		entry.Restore = &Restore{At: lsn, Predecessors: c.Restore.Predecessors}
+		entry.Restore = &Restore{At: lsn, Predecessors: c.Restore.Predecessors, Renewal: c.Restore.Renewal}
 	}
 	if entry.Queue.ID == 0 && (entry.Op == schema.DeclareQueue || entry.Op == schema.DeclareHolding) {
 		entry.Queue.ID = segment.QueueID(lsn) // implicit in the original record

@@ -52,6 +52,7 @@ type Registry struct {
 	cfg      Config
 	write    accessWrite
 	searches searches
+	dryRuns  dryRuns
 
 	QueuesCreated, QueuesDeleted atomic.Uint64                  // since the start
 	Restored                     map[state.Cause]*atomic.Uint64 // messages since the start; the map is immutable

@@ -15,32 +15,54 @@ import (
 // Rescue gives messages that no binding matched to the queues that they reach now, each once. wanted chooses among them. With dryRun
 // it only tells what it would do. Errors are *refusal.Error unless the log fails.
 func (c *Caller) Rescue(wanted func(exchange, key []byte) bool, dryRun bool) (*past.Unroutable, error) {
+	return c.RescueAsAsked(RescueRequest{Wanted: wanted, DryRun: dryRun})
+}
+
+// RescueRequest holds the options of a rescue.
+type RescueRequest struct {
+	Wanted  func(exchange, key []byte) bool
+	Filters string // stands for Wanted, to match a request with its dry run
+	// Force gives a message that was sent to a queue's name to whichever queue has that name now.
+	Force, DryRun bool
+}
+
+// RescueAsAsked is Rescue with all options.
+func (c *Caller) RescueAsAsked(asked RescueRequest) (*past.Unroutable, error) {
 	heirs := Heirs{caller: c, find: c.Host.history().Namesakes}
-	return c.rescue(past.Rescue{Wanted: wanted, Permits: c.Permits, Inherits: heirs.Inherits}, dryRun)
+	r := past.Rescue{Wanted: asked.Wanted, Permits: c.Permits, Inherits: heirs.Inherits}
+	if asked.Force {
+		r.Inherits = func(*queue.Queue, segment.LSN) (bool, error) { return true, nil }
+		asked.Filters += " force"
+	}
+	return c.rescue(r, asked.Filters, asked.DryRun)
 }
 
-// ForceRescue is Rescue, but gives a message that was sent to a queue's name to whichever queue has that name now.
-func (c *Caller) ForceRescue(wanted func(exchange, key []byte) bool, dryRun bool) (*past.Unroutable, error) {
-	always := func(*queue.Queue, segment.LSN) (bool, error) { return true, nil }
-	return c.rescue(past.Rescue{Wanted: wanted, Permits: c.Permits, Inherits: always}, dryRun)
-}
-
-func (c *Caller) rescue(r past.Rescue, dryRun bool) (*past.Unroutable, error) {
+func (c *Caller) rescue(r past.Rescue, filters string, dryRun bool) (*past.Unroutable, error) {
 	h := c.Host
 	defer h.of.cfg.KeepHistory()()
 	found, err := h.history().Unroutable(r)
 	if err != nil {
 		return nil, err
 	}
+	found.Forecasts = make(map[*queue.Queue]*past.Forecast)
 	for q, messages := range found.ByQueue {
 		if err := cmp.Or(c.MayUse(access.Write, access.Queue(q.Name)), h.admits(q, messages)); err != nil {
 			return nil, err
 		}
-	}
-	if dryRun || len(found.ByQueue) == 0 {
-		return found, nil
+		if found.Forecasts[q], err = h.history().Forecast(h.targetOf(q, nil), messages); err != nil {
+			return nil, err
+		}
 	}
 	queues := slices.SortedFunc(maps.Keys(found.ByQueue), func(a, b *queue.Queue) int { return cmp.Compare(a.ID, b.ID) })
+	if dryRun {
+		c.noteRescue(filters, queues)
+	}
+	if dryRun || len(queues) == 0 {
+		return found, nil
+	}
+	if err := c.keepToShownQueues(filters, queues); err != nil {
+		return nil, err
+	}
 	end, err := h.announce(queues...)
 	defer end()
 	changes := make([]*state.Change, len(queues))
@@ -55,5 +77,6 @@ func (c *Caller) rescue(r past.Rescue, dryRun bool) (*past.Unroutable, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.forgetDryRun(state.Rescue, filters)
 	return found, h.settleRestore()
 }

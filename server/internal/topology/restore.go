@@ -2,6 +2,7 @@ package topology
 
 import (
 	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/past"
@@ -41,6 +42,40 @@ func (h *Host) announce(queues ...*queue.Queue) (end func(), err error) {
 	}
 	tell((*queue.Queue).BeginRestore)
 	return func() { tell((*queue.Queue).EndRestore) }, h.of.cfg.AwaitJournal()
+}
+
+// targetOf returns the target of a restore: q, or if that is nil a queue that is yet to be declared. No lock may be held.
+func (h *Host) targetOf(q *queue.Queue, d *queue.Declaration) past.Target {
+	t := past.Target{Queue: q, Rules: queue.NoRules, Now: h.of.cfg.Now()}
+	if q != nil {
+		h.Queues.Lock()
+		defer h.Queues.Unlock()
+		t.Rules = q.Rules()
+	} else if !d.Stream { // whose limits are its retention
+		h.Topology.Lock()
+		defer h.Topology.Unlock()
+		t.Rules = h.RulesOf(d)
+	}
+	return t
+}
+
+// fits reports whether a queue stays within its length limits if it gets some messages and loses others.
+func (h *Host) fits(q *queue.Queue, m *state.Messages, leaving []segment.Range) bool {
+	h.Queues.Lock()
+	rules := q.Rules()
+	h.Queues.Unlock()
+	if rules.MaxLength < 0 && rules.MaxBytes < 0 {
+		return true
+	}
+	now, messages, bytes := h.of.cfg.Now(), 0, int64(0)
+	for one := range m.All {
+		if rules.Limits(&one, now) {
+			messages, bytes = messages+1, bytes+int64(one.Size)
+		}
+	}
+	h.Queues.Lock()
+	defer h.Queues.Unlock()
+	return messages == 0 || q.Deleted() || q.Fits(messages, bytes, leaving)
 }
 
 // admits refuses messages that a queue cannot take.

@@ -17,8 +17,10 @@ import (
 // Sought describes the effects of a seek.
 type Sought struct {
 	*past.Sought
-	Removed past.Leaving
-	Record  segment.LSN // of the seek; 0 after a dry run, or if there was nothing to change
+	To       time.Time
+	Forecast *past.Forecast
+	Removed  past.Leaving
+	Record   segment.LSN // of the seek; 0 after a dry run, or if there was nothing to change
 }
 
 // Seek moves a queue to a time: its older messages leave, and those that it has received since then return. Unacked messages stay with
@@ -45,6 +47,12 @@ func (c *Caller) Seek(name string, to time.Time, dryRun bool) (s Sought, err err
 	if s.Sought, err = h.history().Seek(q, cut, h.of.cfg.Now()); err != nil {
 		return s, err
 	}
+	t := h.targetOf(q, nil)
+	t.Rules.MaxLength, t.Rules.MaxBytes = -1, -1 // see checkRoom
+	if s.Forecast, err = h.history().Forecast(t, &s.Messages); err != nil {
+		return s, err
+	}
+	s.To = to
 	restore := &state.Restore{Cause: state.Seek, Seek: &state.SeekDetails{To: state.SeekTime(to)}, Messages: &s.Messages}
 	s.Removed, s.Record, err = c.reposition(q, restore, dryRun, func() (past.Leaving, error) { return h.history().Older(q, cut) })
 	return s, err
@@ -117,22 +125,22 @@ func (c *Caller) commitSeek(q *queue.Queue, r *state.Restore, leaving *past.Leav
 	return h.commit(&state.Change{Op: schema.RestoreQueue, Queue: q.Declaration, Restore: r, By: c.author()})
 }
 
-// checkRoom refuses a seek that would exceed a length limit: the queue would drop the oldest of the very messages that were asked for.
-// The undo of a seek is refused only if the queue rejects messages over its limits, like any other undo.
+// checkRoom refuses a seek, or its undo, that would exceed a length limit: the queue would drop the very messages that were asked for.
 func (h *Host) checkRoom(q *queue.Queue, r *state.Restore, leaving *past.Leaving) error {
+	m, advice := r.Messages, "choose a later time"
+	fits := h.fits(q, m, leaving.Ranges)
 	h.Queues.Lock()
 	defer h.Queues.Unlock()
-	m := r.Messages
 	switch {
 	case q.Deleted():
 		return h.NoQueue(q.Name)
-	case m.Count == 0 || r.Cause == state.Undo && !q.Rejects() || q.Fits(m.Count, m.Bytes, leaving.Ranges):
+	case fits:
 		return q.Err()
 	case r.Cause == state.Undo:
-		return h.noRoom(q, m)
+		advice = "consume some messages first"
 	}
 	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has no room for %d more messages (%d bytes); "+
-		"raise its length limits or choose a later time", q.Name, h.Name, m.Count, m.Bytes)
+		"raise its length limits or %s", q.Name, h.Name, m.Count, m.Bytes, advice)
 }
 
 func (h *Host) setSeeking(q *queue.Queue, phase queue.SeekPhase) {

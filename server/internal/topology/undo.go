@@ -24,9 +24,15 @@ type Undone struct {
 	Bound, Unbound, Withheld int
 	// Removed is the messages that a seek has restored and that leave again.
 	Removed past.Leaving
+	// Forecast counts the messages that stay in the queue, and the others.
+	Forecast *past.Forecast
+	// Expires is the x-expires of a queue that is declared again, in ms, or 0.
+	Expires int64
+
+	renewal queue.Renewal
 }
 
-// Undo reverses a purge, a queue's deletion, a series of rejections or a seek. With dryRun it only reports what it would do. Errors
+// Undo reverses a loss of messages. With dryRun it only reports what it would do. Errors
 // are *refusal.Error unless the log fails.
 func (c *Caller) Undo(query past.Query, dryRun bool) (Undone, error) {
 	return c.undo(query, dryRun, false)
@@ -40,51 +46,72 @@ func (c *Caller) ForceUndo(query past.Query, dryRun bool) (Undone, error) {
 func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error) {
 	h := c.Host
 	defer h.of.cfg.KeepHistory()()
-	if err := h.of.cfg.AwaitJournal(); err != nil { // for the last rejections
+	if err := h.of.cfg.AwaitJournal(); err != nil { // for the last removals
 		return u, err
 	}
 	if u.Loss, err = h.history().Loss(query); err != nil {
 		return u, err
 	}
-	if u.Lost, err = h.history().Lost(u.Loss); err != nil {
-		return u, err
-	}
-	q := u.Into
-	if err := c.mayUndo(&u, q); err != nil {
-		return u, err
-	}
-	if u.Kind == past.Seek {
-		err = c.undoSeek(&u, dryRun)
-		return u, err
-	}
-	if !force {
-		if err := c.checkHeir(&u); err != nil {
+	if !dryRun {
+		if err := c.keepToShownLoss(query, u.Loss); err != nil {
 			return u, err
 		}
-		c.withholdBindings(&u)
+	}
+	if err = c.reverse(&u, dryRun, force); err == nil {
+		c.noteUndo(query, u.Loss, dryRun)
+	}
+	return u, err
+}
+
+// reverse undoes u.Loss, and fills in the rest of u.
+func (c *Caller) reverse(u *Undone, dryRun, force bool) (err error) {
+	h := c.Host
+	if u.Lost, err = h.history().Lost(u.Loss); err != nil {
+		return err
+	}
+	q := u.Into
+	if err := c.mayUndo(u, q); err != nil {
+		return err
+	}
+	if err := h.fitUndo(u); err != nil {
+		return err
+	}
+	for other := range u.Letters {
+		if err := c.MayUse(access.Read, access.Queue(other.Name)); err != nil {
+			return err
+		}
+	}
+	if u.Kind == past.Seek {
+		return c.undoSeek(u, dryRun)
+	}
+	if !force {
+		if err := c.checkHeir(u); err != nil {
+			return err
+		}
+		c.withholdBindings(u)
 	}
 	if q == nil && u.Queue.Stream {
 		if u.Stream, err = h.history().StreamState(u.Loss, &u.Messages); err != nil {
-			return u, err
+			return err
 		}
 	}
 	if u.Declares = q == nil; !u.Declares {
 		end, err := h.announce(q)
 		defer end()
 		if err != nil {
-			return u, err
+			return err
 		}
 	}
 	h.Topology.Lock()
-	changes := c.bindAgainLocked(&u)
-	if err = h.checkUndoFitsLocked(&u, changes); err == nil && !dryRun {
-		err = c.undoLocked(&u, q, changes)
+	changes := c.bindAgainLocked(u)
+	if err = h.checkUndoFitsLocked(u, changes); err == nil && !dryRun {
+		err = c.undoLocked(u, q, changes)
 	}
 	h.Topology.Unlock()
 	if err != nil || dryRun {
-		return u, err
+		return err
 	}
-	return u, h.settleRestore()
+	return h.settleRestore()
 }
 
 // mayUndo refuses an undo. q is the queue that has the name now, nil if none has.
@@ -95,9 +122,6 @@ func (c *Caller) mayUndo(u *Undone, q *queue.Queue) error {
 	}
 	for _, x := range u.Exchanges {
 		err = cmp.Or(err, c.MayUse(access.Configure, access.Exchange(x.Name)))
-	}
-	for other := range u.Letters {
-		err = cmp.Or(err, c.MayUse(access.Read, access.Queue(other.Name)))
 	}
 	switch {
 	case err != nil:
@@ -196,6 +220,9 @@ func (c *Caller) undoLocked(u *Undone, q *queue.Queue, changes []*state.Change) 
 	if now, _ := h.Topology.Router.Queue(u.Queue.Name); now != q {
 		return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has just been declared or deleted; try again", u.Queue.Name, h.Name)
 	}
+	if err := h.checkStillFits(u); err != nil {
+		return err
+	}
 	if q == nil {
 		declaration := u.Queue
 		declaration.ID = 0
@@ -208,6 +235,7 @@ func (c *Caller) undoLocked(u *Undone, q *queue.Queue, changes []*state.Change) 
 	}
 	restore, err := c.restoreLocked(q, &state.Restore{
 		Cause: state.Undo, Undoes: u.Records, Predecessors: u.Predecessors, Messages: &u.Messages, Leaving: u.Letters,
+		Incomplete: u.Forecast.Replaced+u.Forecast.NoRoom > 0, Renewal: u.renewal,
 	})
 	if err == nil {
 		_, err = h.commit(append(changes, restore)...)

@@ -20,12 +20,14 @@ type death struct {
 	series  *Loss // nil unless it can be undone
 }
 
+var lossKinds = map[string]LossKind{"rejected": Rejection, "delivery_limit": Rejection, "expired": Expiry, "maxlen": Overflow}
+
 // die removes a message for a reason of DLX-01.
 func (q *Queue) die(e Entry, reason string) {
 	q.remove(e.Seq)
 	d := death{queue: q, message: e.Message, reason: reason}
-	if reason == "rejected" || reason == "delivery_limit" {
-		d.series = q.noteRejection(e)
+	if kind, ok := lossKinds[reason]; ok {
+		d.series = q.noteRemoval(kind, e)
 	}
 	q.host.deaths = append(q.host.deaths, d)
 }

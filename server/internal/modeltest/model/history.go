@@ -150,5 +150,5 @@ func (q *Queue) restore(entries []Entry) {
 	for _, e := range entries {
 		q.insert(Entry{Message: e.Message, Delivered: e.Delivered, MayBeFlagged: true, restored: true})
 	}
-	q.rejections = nil
+	clear(q.series)
 }

@@ -24,5 +24,6 @@ func (q *Queue) dropReplaced() {
 		expires := q.expires(e.Message) || slices.ContainsFunc(newer, func(other Entry) bool { return q.expires(other.Message) })
 		q.host.unspecifiedIf(expires || q.exceeds(0) && !q.rejects() || !certain && q.receiver() != nil, "a replacement races with something else")
 		q.remove(e.Seq)
+		q.noteRemoval(Replacement, e)
 	}
 }

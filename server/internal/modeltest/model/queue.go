@@ -33,13 +33,13 @@ type Queue struct {
 	First   int              // the offset of a stream's first entry
 	Places  map[string]Place // of a stream's consumers, by tag
 
-	host       *Host
-	declared   Seq
-	session    *Session  // whose own queue it is or was
-	lineage    []Seq     // the declarations of the queues that it continues by an undo, and its own
-	had        []arrival // all messages that those have had
-	delivered  []Seq     // those of them that a consumer has seen
-	rejections *Loss     // the series that the next rejection continues
+	host      *Host
+	declared  Seq
+	session   *Session           // whose own queue it is or was
+	lineage   []Seq              // the declarations of the queues that it continues by an undo, and its own
+	had       []arrival          // all messages that those have had
+	delivered []Seq              // those of them that a consumer has seen
+	series    map[LossKind]*Loss // that the next removal of their kind continues
 
 	seen         window
 	identities   []Identity // all that it has seen
@@ -72,7 +72,7 @@ func (h *Host) DeclareQueue(d Declaration) *Queue {
 		d.Type = h.DefaultType
 	}
 	d.Type = cmp.Or(d.Type, Classic)
-	q := &Queue{Declaration: d, host: h, declared: h.broker.next(), Places: map[string]Place{}}
+	q := &Queue{Declaration: d, host: h, declared: h.broker.next(), Places: map[string]Place{}, series: map[LossKind]*Loss{}}
 	q.lineage = []Seq{q.declared}
 	h.Queues[d.Name] = q
 	return q
@@ -91,9 +91,6 @@ func (q *Queue) Delete() *Loss {
 		}
 		return own
 	})
-	if q.rejections != nil {
-		q.rejections.uncertain = true // the last of them may not have reached the log
-	}
 	for id, c := range h.Channels {
 		if c.Queue == q {
 			delete(h.Channels, id)

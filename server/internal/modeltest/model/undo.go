@@ -10,13 +10,17 @@ type LossKind string
 
 // The kinds of losses, as the API names them.
 const (
-	Purge     LossKind = "purge"
-	Deletion  LossKind = "delete"
-	Rejection LossKind = "reject"
-	Seek      LossKind = "seek"
+	Purge        LossKind = "purge"
+	Deletion     LossKind = "delete"
+	Rejection    LossKind = "reject"
+	Seek         LossKind = "seek"
+	Cancellation LossKind = "cancel"
+	Expiry       LossKind = "expire"
+	Overflow     LossKind = "drop"
+	Replacement  LossKind = "replace"
 )
 
-// Loss is a purge, a deletion, a series of rejections or a seek.
+// Loss is a purge, a deletion, a seek or a series of removals.
 type Loss struct {
 	Kind  LossKind
 	Queue *Queue
@@ -24,10 +28,11 @@ type Loss struct {
 	seq       Seq
 	entries   []Entry
 	bindings  []Binding  // of a deleted queue
-	letters   []*Message // of rejected messages
-	sought    []Entry    // that a seek has restored
-	began     Seq        // of a seek, before it restored them
-	Final     bool       // it has been undone, or cannot be
+	letters   []*Message // of a series
+	inSeries  bool
+	sought    []Entry // that a seek has restored
+	began     Seq     // of a seek, before it restored them
+	Final     bool    // it has been undone, or cannot be
 	uncertain bool
 }
 
@@ -37,15 +42,16 @@ func (h *Host) addLoss(kind LossKind, q *Queue, entries []Entry) *Loss {
 	return l
 }
 
-// noteRejection adds a message to the queue's series of rejections, and returns the series. Only durable queues have one.
-func (q *Queue) noteRejection(e Entry) *Loss {
-	if !q.Durable {
+// noteRemoval adds a message to the queue's series of a kind, and returns the series. An exclusive queue has none.
+func (q *Queue) noteRemoval(kind LossKind, e Entry) *Loss {
+	if q.Exclusive {
 		return nil
 	}
-	if q.rejections == nil {
-		q.rejections = q.host.addLoss(Rejection, q, nil)
+	if q.series[kind] == nil {
+		q.series[kind] = q.host.addLoss(kind, q, nil)
 	}
-	l := q.rejections
+	l := q.series[kind]
+	l.inSeries = true
 	l.entries = append(l.entries, e)
 	l.uncertain = l.uncertain || !q.keeps(e.Message) // the log need not record what becomes of a transient message
 	return l
@@ -84,6 +90,7 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 	}
 	lost := slices.DeleteFunc(slices.Clone(l.entries), func(e Entry) bool { return l.cameBack(e.Message, q) })
 	for _, e := range lost {
+		h.unspecifiedIf(kind == Replacement && !h.broker.Remembers(e.Seq), "the history may not have a replaced message")
 		onlyOnLeader := h.broker.Replicated && q.keeps(e.Message) && !l.Queue.keeps(e.Message)
 		h.unspecifiedIf(onlyOnLeader && !h.broker.Remembers(e.Seq), "the followers' history may not have a transient message")
 	}
@@ -93,8 +100,11 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 		}
 		return len(lost), true
 	}
-	if !q.admits(len(lost)) {
-		h.unspecifiedIf(isNew, "the queue may stay although its messages are refused")
+	if !isNew && !q.admits(len(lost)) {
+		return 0, false
+	}
+	all := len(lost)
+	if lost = q.wouldKeep(lost); len(lost) == 0 && all > 0 && kind != Deletion {
 		return 0, false
 	}
 	if kind == Deletion {
@@ -112,14 +122,44 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 		}
 	}
 	q.restore(lost)
-	l.Final = true
+	l.Final = len(lost) == all
 	return len(lost), true
+}
+
+// wouldKeep returns the newest of some lost messages that no last value replaces and that fit the length limit.
+func (q *Queue) wouldKeep(lost []Entry) (kept []Entry) {
+	if q.Type == Stream {
+		return lost
+	}
+	values := q.Ready()
+	for _, e := range slices.Backward(slices.SortedFunc(slices.Values(lost), bySeq)) {
+		if q.keepsLastValue() && e.Color != "" && !q.scheduled(e.Message) {
+			if slices.ContainsFunc(values, func(other Entry) bool { return other.Color == e.Color && other.Seq > e.Seq }) {
+				continue
+			}
+			values = append(values, e)
+		}
+		if q.limited(e) == 0 || !q.exceeds(q.limited(kept...)+1) {
+			kept = slices.Insert(kept, 0, e)
+		}
+	}
+	return kept
+}
+
+// limited counts the messages of a restore that take room under a length limit.
+func (q *Queue) limited(restored ...Entry) (n int) {
+	for _, e := range restored {
+		if q.rejects() || !q.scheduled(e.Message) {
+			n++
+		}
+	}
+	return n
 }
 
 // cameBack reports whether a queue has received a lost message again, or a copy of it.
 func (l *Loss) cameBack(m *Message, q *Queue) bool {
 	return q.host.hasArrived(q.had, func(a arrival) bool {
-		if l.Kind == Rejection && !a.restored { // the message itself may have arrived during the series
+		if l.inSeries && !a.restored { // the message itself may have arrived during the series
 			return a.seq > l.seq && a.message.isCopyOf(m)
 		}
 		return a.seq > l.seq && a.message.related(m)

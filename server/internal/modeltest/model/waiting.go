@@ -79,7 +79,16 @@ func (q *Queue) Delays(v Verdict) bool {
 func (q *Queue) NoticesRequeues() bool { return q.Drops() || q.Delays(Fail) || q.Delays(Requeue) }
 
 // Cancel deletes the chosen waiting messages and returns them.
-func (q *Queue) Cancel(chosen func(Entry) bool) (taken []Entry) {
+func (q *Queue) Cancel(chosen func(Entry) bool) []Entry {
+	taken := q.takeWaiting(chosen)
+	for _, e := range taken {
+		q.noteRemoval(Cancellation, e)
+	}
+	delete(q.series, Cancellation)
+	return taken
+}
+
+func (q *Queue) takeWaiting(chosen func(Entry) bool) (taken []Entry) {
 	q.Waiting = slices.DeleteFunc(q.Waiting, func(e Entry) bool {
 		if chosen(e) {
 			taken = append(taken, e)
@@ -93,7 +102,7 @@ func (q *Queue) Cancel(chosen func(Entry) bool) (taken []Entry) {
 // Release makes the chosen waiting messages ready and returns them as they were. A scheduled one is due now, and a parked one gets all
 // its retries again.
 func (q *Queue) Release(chosen func(Entry) bool) []Entry {
-	taken, now := q.Cancel(chosen), q.host.broker.next()
+	taken, now := q.takeWaiting(chosen), q.host.broker.next()
 	for _, e := range taken {
 		switch e.State {
 		case Scheduled:

@@ -5,8 +5,15 @@ import { timeOf, useAnswer } from '../log';
 import { Checkbox, Dialog } from './dialog';
 import { visible } from './text';
 
+/** Forecast counts the messages of a restore that the queue's rules would remove at once. */
+interface Forecast {
+  messages_expired: number;
+  messages_over_limit: number;
+  messages_replaced: number;
+}
+
 /** Undone describes the effects of an undo. */
-interface Undone {
+interface Undone extends Forecast {
   kind: keyof typeof losses;
   record: number;
   time: string;
@@ -27,7 +34,16 @@ interface Undone {
   consumed_left_out?: number;
 }
 
-const losses = { purge: 'The purge', delete: 'The deletion', reject: 'The rejections', seek: 'The seek' };
+const losses = {
+  purge: 'The purge',
+  delete: 'The deletion',
+  reject: 'The rejections',
+  seek: 'The seek',
+  cancel: 'The cancellation',
+  expire: 'The TTL',
+  drop: 'The length limit',
+  replace: 'Newer last values',
+};
 
 /** lastLoss stands for a loss of any kind. */
 export const lastLoss = 'last';
@@ -48,7 +64,7 @@ const Force = ({ onChange }: { onChange: (force: boolean) => void }) => (
   </Checkbox>
 );
 
-/** UndoDialog shows the last purge, deletion, series of rejections or seek of a queue, and reverses it. */
+/** UndoDialog shows the last loss of a queue, and reverses it. */
 export function UndoDialog({ vhost, queue, kind, onClose }: { vhost: string; queue: string; kind: string; onClose: () => void }) {
   const address = `/api/undo${path(vhost)}`;
   const [force, setForce] = useState(false);
@@ -77,6 +93,11 @@ function submitText(plan: Undone | undefined): string {
 function effects(plan: Undone): string[] {
   return [
     `${losses[plan.kind]} at ${timeOf(plan.time)} removed ${counted(plan.messages, 'message')} (${size(plan.bytes)}). Undo restores the original order.`,
+    plan.kind === 'expire' && 'Their TTL starts again.',
+    plan.messages_expired && `${counted(plan.messages_expired, 'more message')} will expire at once.`,
+    plan.messages_over_limit &&
+      `${counted(plan.messages_over_limit, 'more message')} will be skipped: undo again when there is room.`,
+    plan.messages_replaced && `${counted(plan.messages_replaced, 'more message')} will be skipped: there are newer last values.`,
     plan.messages_removed && `${counted(plan.messages_removed, 'message')} that the seek restored will be removed again.`,
     plan.unacked_left_out && `${counted(plan.unacked_left_out, 'message')} that the seek restored will stay: unacked.`,
     plan.consumed_left_out && `${counted(plan.consumed_left_out, 'message')} that the seek restored already left the queue.`,
@@ -93,7 +114,7 @@ function effects(plan: Undone): string[] {
   ].filter((text) => typeof text === 'string');
 }
 
-interface Rescued {
+interface Rescued extends Forecast {
   queues: Record<string, number>;
   left: number;
   forbidden: number;
@@ -130,9 +151,12 @@ export function RescueDialog({ vhost, onClose }: { vhost: string; onClose: () =>
   );
 }
 
-function rescueEffects({ queues, left, forbidden, withheld }: Rescued): string[] {
+function rescueEffects({ queues, left, forbidden, withheld, ...plan }: Rescued): string[] {
   return [
     ...Object.entries(queues).map(([queue, n]) => `${counted(n, 'message')} to ${visible(queue)}`),
+    plan.messages_expired && `${counted(plan.messages_expired, 'more message')} will expire at once.`,
+    plan.messages_over_limit && `Length limits may drop ${counted(plan.messages_over_limit, 'message')}.`,
+    plan.messages_replaced && `Newer last values will replace ${counted(plan.messages_replaced, 'more message')}.`,
     `Still unroutable: ${counted(left, 'message')}.`,
     forbidden && `You lack read permission for the exchange or topic of ${counted(forbidden, 'message')}.`,
     withheld && `${counted(withheld, 'message')} will be skipped: another user has declared the queue again.`,

@@ -15,6 +15,7 @@ interface Sought {
   bytes: number;
   messages_removed: number;
   unacked_left_out: number;
+  waiting_left_out: number;
   repeats_left_out: number;
   expired_left_out: number;
 }
@@ -66,6 +67,7 @@ function effects(plan: Sought): string[] {
     `${counted(plan.messages, 'message')} (${size(plan.bytes)}) from ${timeOf(plan.to)} on will be restored.`,
     `${counted(plan.messages_removed, 'older message')} will be removed.`,
     plan.unacked_left_out && `${counted(plan.unacked_left_out, 'older message')} will stay: unacked.`,
+    plan.waiting_left_out && `${counted(plan.waiting_left_out, 'older message')} will stay: due, retried or parked later.`,
     plan.repeats_left_out && `${counted(plan.repeats_left_out, 'message')} will be skipped: the queue would have them twice.`,
     plan.expired_left_out && `${counted(plan.expired_left_out, 'message')} will be skipped: expired.`,
   ].filter((text) => typeof text === 'string');

@@ -1,0 +1,218 @@
+package broker_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/topology"
+)
+
+func (c *client) planUndo(name string) topology.Undone {
+	c.f.Helper()
+	u, err := c.Undo(past.Query{Queue: name}, true)
+	if err != nil {
+		c.f.Fatalf("dry run in %s: %v", name, err)
+	}
+	return u
+}
+
+func (c *client) wantUndoRefused(name, text string) {
+	c.f.Helper()
+	if _, err := c.Undo(past.Query{Queue: name}, false); err == nil || !strings.Contains(err.Error(), text) {
+		c.f.Errorf("undo in %s: got %v, want %q", name, err, text)
+	}
+}
+
+// sendStale publishes a message that arrived an hour ago.
+func (c *client) sendStale(name string, p amqp.Properties, body string) {
+	c.f.Helper()
+	m := publication("", name, p, body)
+	m.Time -= time.Hour.Milliseconds()
+	_, err := c.ch.Publish(m)
+	want(c.f, "publish", err, nil)
+	c.flush()
+}
+
+func TestUndoReversesTheLastCancellation(t *testing.T) {
+	t.Parallel()
+	for _, durable := range []bool{true, false} {
+		t.Run(fmt.Sprint("durable ", durable), func(t *testing.T) {
+			c := withHistory(t)
+			c.queue(topology.QueueDeclaration{Name: "q", Durable: durable})
+			c.send("q", "junk")
+			c.purge("q")
+			c.post("", "q", dueIn(time.Hour), "unwanted")
+			c.cancelWaiting("q")
+			first := c.f.broker.LastInLog()
+			c.post("", "q", amqp.Properties{Headers: dueIn(time.Hour).Headers}, "transient")
+			c.post("", "q", dueIn(time.Hour), "persistent")
+			c.cancelWaiting("q")
+
+			u := c.undoLast("q", "")
+			want(t, "kind, ready messages and other losses", []any{u.Kind, c.ready("q"), len(u.Others)}, []any{past.Cancellation, 0, 2})
+			c.wantUndoRefused("q", "already undone")
+			_, err := c.ReleaseWaiting(t.Context(), "q", broker.WaitingQuery{States: broker.Scheduled})
+			want(t, "release", err, nil)
+			want(t, "messages", c.inOrder("q"), "transient persistent")
+			if u, err = c.Undo(past.Query{Record: first}, false); err != nil || u.Count != 1 {
+				t.Errorf("undo by the operator's record: %+v, %v", u.Lost, err)
+			}
+		})
+	}
+}
+
+func TestUndoOfAnExpiryStartsTheTTLAgain(t *testing.T) {
+	t.Parallel()
+	for name, arguments := range map[string]amqp.Table{"dropped": nil, "dead-lettered": deadLetters, "unroutable": {"x-dead-letter-exchange": "missing"}} {
+		t.Run(name, func(t *testing.T) {
+			c := withHistory(t)
+			f := c.f
+			c.durableBound("amq.fanout", "dead", "")
+			c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: arguments})
+			c.sendStale("q", amqp.Properties{DeliveryMode: amqp.Persistent, Expiration: "600000"}, "m")
+			f.eventually("the expiry", func() bool { _, err := c.Undo(past.Query{Queue: "q"}, true); return err == nil })
+			want(t, "kind", c.undoLast("q", "").Kind, past.Expiry)
+			want(t, "ready and dead", []int{c.ready("q"), c.ready("dead")}, []int{1, 0})
+			f.restart()
+			f.crash(f.verifies(), loseIndex)
+
+			c = f.client()
+			host := c.VHost()
+			q := host.QueueNamed("q")
+			host.Queues.Lock()
+			q.Retime() // as after a change of policy
+			host.Unlock()
+			f.eventually("new deadlines", func() bool { return !q.Untimed() })
+			want(t, "messages", c.inOrder("q"), "m")
+		})
+	}
+}
+
+func TestUndoRestoresOnlyWhatFitsAndCanBeRepeated(t *testing.T) {
+	c := withHistory(t)
+	c.durableBound("amq.fanout", "dead", "")
+	c.deadLettering("q", "amq.fanout", amqp.Table{"x-max-length": int32(2)})
+	c.send("q", "a", "b", "c", "d", "e")
+	c.f.eventually("dead letters", func() bool { return c.ready("dead") == 3 })
+	c.wantUndoRefused("q", "no room")
+	c.eat("q", 1)
+	u := c.undoLast("q", "")
+	want(t, "restored, left out and still dead", []int{u.Count, u.Forecast.NoRoom, c.ready("dead")}, []int{1, 2, 2})
+	c.f.crash(loseIndex)
+	c = c.f.client()
+	want(t, "first part", c.inOrder("q"), "c e")
+	c.undoLast("q", past.Overflow)
+	want(t, "second part", c.inOrder("q"), "a b")
+	c.wantUndoRefused("q", "already undone")
+	c.wantUndoRefused("dead", "the log has no")
+}
+
+func TestUndoOfADeletionKeepsToTheLengthLimit(t *testing.T) {
+	t.Parallel()
+	for _, overflow := range []string{"drop-head", "reject-publish"} {
+		t.Run(overflow, func(t *testing.T) {
+			c := withHistory(t)
+			c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-max-length": int32(1), "x-overflow": overflow}})
+			c.send("q", "unacked")
+			c.drain("q")
+			c.send("q", "ready")
+			c.discardQueue("q")
+			for _, body := range []string{"ready", "unacked"} {
+				want(t, "dry run", c.planUndo("q").Forecast.Staying, 1)
+				c.undoLast("q", "")
+				want(t, "messages", c.inOrder("q"), body)
+			}
+		})
+	}
+}
+
+func TestUndoOfAReplacementWaitsForTheNewerValueToLeave(t *testing.T) {
+	c := withHistory(t)
+	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-last-value-key": "k"}})
+	for _, body := range []string{"old", "good", "bad"} {
+		c.post("", "q", amqp.Properties{DeliveryMode: amqp.Persistent, Headers: amqp.Table{"k": "v"}}, body)
+	}
+	c.wantUndoRefused("q", "would replace")
+	c.eat("q", 1)
+	want(t, "left out", c.undoLast("q", past.Replacement).Forecast.Replaced, 1)
+	want(t, "messages", c.inOrder("q"), "good")
+}
+
+func TestSteadyExpiryDoesNotHideAPurge(t *testing.T) {
+	c := withHistory(t)
+	stale := amqp.Properties{DeliveryMode: amqp.Persistent, Expiration: "1"}
+	c.sendStale(c.durable("q"), stale, "before")
+	c.send("q", "purged")
+	c.f.broker.FlushJournal()
+	c.purge("q")
+	c.sendStale("q", stale, "after")
+	want(t, "kind", c.planUndo("q").Kind, past.Purge)
+}
+
+func TestUndoKeepsToItsDryRun(t *testing.T) {
+	c := withHistory(t)
+	c.send(c.durable("q"), "purged")
+	c.purge("q")
+	c.planUndo("q")
+	reject := func(body string) {
+		c.send("q", body)
+		c.settleNext("q", queue.Rejected)
+	}
+	reject("shown")
+	c.wantUndoRefused("q", "the dry run showed")
+	c.planUndo("q")
+	reject("later")
+	for _, body := range []string{"shown", "later"} {
+		c.undoLast("q", "")
+		want(t, "messages", c.inOrder("q"), body)
+	}
+}
+
+func TestSeekKeepsToTheTimeOfItsDryRun(t *testing.T) {
+	c := withHistory(t)
+	seekToNow := func(dryRun bool) int {
+		s, err := c.SeekAsAsked("q", "now", c.f.nextMillisecond(), dryRun)
+		want(t, "seek", err, nil)
+		return s.Removed.Count
+	}
+	c.send(c.durable("q"), "shown")
+	seekToNow(true)
+	c.send("q", "later", "still later")
+	want(t, "removed after the dry run", seekToNow(false), 1)
+	want(t, "removed without one", seekToNow(false), 2)
+}
+
+func TestRescueKeepsToItsDryRun(t *testing.T) {
+	c := withHistory(t)
+	c.sendStale("q", amqp.Properties{Expiration: "1"}, "expired")
+	c.sendTransient("q", "fresh")
+	c.sendTransient("other", "m")
+	c.durable("q")
+	all := func(_, _ []byte) bool { return true }
+	found, err := c.Rescue(all, true)
+	want(t, "dry run", err, nil)
+	f := found.Forecasts[c.VHost().QueueNamed("q")]
+	want(t, "staying and expired", []int{f.Staying, f.Expired}, []int{1, 1})
+	c.durable("other")
+	if _, err := c.Rescue(all, false); err == nil || c.ready("q") != 0 {
+		t.Errorf("a rescue into a queue that the dry run did not show: %v", err)
+	}
+}
+
+func TestRemovalJustBeforeADeletionCanBeUndone(t *testing.T) {
+	c := withHistory(t)
+	for i := range 10 {
+		name := c.durable(fmt.Sprint("q", i))
+		c.send(name, "m")
+		c.settleNext(name, queue.Rejected)
+		c.discardQueue(name)
+		c.undoLast(name, past.Deletion)
+		want(t, "restored", c.undoLast(name, past.Rejection).Count, 1)
+	}
+}

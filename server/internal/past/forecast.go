@@ -1,0 +1,153 @@
+package past
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/state"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Forecast says what a queue's rules would do at once to restored messages.
+type Forecast struct {
+	Staying      int
+	StayingBytes int64
+	// The TTL of the Expired messages is over, the Replaced ones have a newer last value, and the length limits have NoRoom for the rest.
+	Expired, Replaced, NoRoom int
+
+	unfit roaring64.Bitmap // those that are replaced or have no room
+}
+
+// Target is the queue of a restore.
+type Target struct {
+	Queue *queue.Queue // nil if it is yet to be declared
+	Rules queue.Rules
+	Now   int64 // in ms
+}
+
+// Forecast applies a target's rules to messages. The newest get the room that is left, as in a queue that drops its head.
+func (h History) Forecast(t Target, messages *state.Messages) (*Forecast, error) {
+	values, err := h.lastValues(t)
+	if err != nil {
+		return nil, err
+	}
+	defer values.view.Release()
+	room := h.roomOf(t)
+	f, expired := &Forecast{}, t.Rules.ExpiredBy(t.Now)
+	var some []segment.Restored
+	for _, list := range slices.Backward(messages.Lists) {
+		some = slices.AppendSeq(some[:0], list.All)
+		for i := len(some) - 1; i >= 0; i-- {
+			m, replaced := &some[i], false
+			if m.Due <= t.Now {
+				if replaced, err = values.add(m.LSN); err != nil {
+					return nil, err
+				}
+			}
+			switch {
+			case replaced:
+				f.Replaced++
+				f.unfit.Add(uint64(m.LSN))
+			case !room.take(m):
+				f.NoRoom++
+				f.unfit.Add(uint64(m.LSN))
+			case expired(m):
+				f.Expired++
+			default:
+				f.Staying++
+				f.StayingBytes += int64(m.Size)
+			}
+		}
+	}
+	return f, nil
+}
+
+// LeaveOut removes the messages that would be replaced or have no room.
+func (f *Forecast) LeaveOut(messages *state.Messages) {
+	if !f.unfit.IsEmpty() {
+		messages.Edit(func(m *segment.Restored) bool { return !f.unfit.Contains(uint64(m.LSN)) })
+	}
+}
+
+// room is the length of a target, as it grows by a restore.
+type room struct {
+	Target
+	messages int
+	bytes    int64
+}
+
+func (h History) roomOf(t Target) *room {
+	r := &room{Target: t}
+	if t.Queue != nil {
+		h.Host.Queues.Lock()
+		defer h.Host.Queues.Unlock()
+		r.messages, r.bytes = t.Queue.Length()
+	}
+	return r
+}
+
+// take adds a message if it fits.
+func (r *room) take(m *segment.Restored) bool {
+	if !r.Rules.Limits(m, r.Now) {
+		return true
+	}
+	fits := r.Rules.Allows(r.messages+1, r.bytes+int64(m.Size))
+	if fits {
+		r.messages, r.bytes = r.messages+1, r.bytes+int64(m.Size)
+	}
+	return fits
+}
+
+// lastValues has the newest message of each last-value key. It reads the keys from the log, because the index learns some of them late.
+type lastValues struct {
+	view   *wal.View
+	header string // empty if the queue has no such key
+	newest map[queue.Key]segment.LSN
+}
+
+// lastValues returns those of a target's ready messages. The caller releases the view.
+func (h History) lastValues(t Target) (*lastValues, error) {
+	v := &lastValues{view: h.Log.NewView(), newest: make(map[queue.Key]segment.LSN)}
+	if !t.Rules.Groups {
+		v.header = t.Rules.KeyHeader
+	}
+	if v.header == "" || t.Queue == nil {
+		return v, nil
+	}
+	ready, err := h.live(t.Queue, 1, h.Log.Barrier())
+	if err == nil {
+		ready, err = h.choose(t.Queue, ready, t.Queue.IsReady)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer v.view.Release()
+	for it := ready.Iterator(); it.HasNext(); {
+		if _, err := v.add(segment.LSN(it.Next())); err != nil && !errors.Is(err, segment.ErrCorrupt) { // a damaged message has no key
+			return nil, err
+		}
+	}
+	return v, nil
+}
+
+// add adds a message, and reports whether a newer one has its key.
+func (v *lastValues) add(lsn segment.LSN) (replaced bool, err error) {
+	if v.header == "" {
+		return false, nil
+	}
+	err = v.view.Read(lsn, func(r segment.Record) error {
+		if key := state.KeyOf(r, v.header); key != queue.NoKey {
+			replaced, v.newest[key] = v.newest[key] > lsn, max(v.newest[key], lsn)
+		}
+		return nil
+	})
+	if err != nil {
+		return false, fmt.Errorf("last-value key of record %d: %w", lsn, err)
+	}
+	return replaced, nil
+}

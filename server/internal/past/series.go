@@ -1,0 +1,176 @@
+package past
+
+import (
+	"slices"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/message"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/wal"
+)
+
+// Messages that leave a queue one by one make a series, of one kind each. It ends with a pause, a restore or the queue's deletion. A
+// cancellation also ends with the record that names its operator.
+
+// seriesPause is the time without a removal, in ms, that ends a series.
+const seriesPause = 60_000
+
+// seriesKind returns the kind of series that a settle belongs to, or the empty kind. A dead letter counts by the reason of its death,
+// whether or not it reached a queue.
+func seriesKind(view *wal.View, s *segment.Settle) (kind Kind) {
+	switch s.Reason {
+	case segment.SettleReject:
+		return Rejection
+	case segment.SettleExpire:
+		return Expiry
+	case segment.SettleReplace:
+		return Replacement
+	case segment.SettleCancel:
+		return Cancellation
+	case segment.SettleDrop:
+		switch s.Cause() {
+		case segment.RemovedMaxLength, segment.RemovedUnroutable, segment.RemovedCycle, segment.RemovedTargetFull:
+			return Overflow
+		}
+	case segment.SettleTransfer:
+		_ = view.Read(s.Successor, func(letter segment.Record) error { // it stands just before, so the walk reports its damage
+			m, err := message.Stored(letter)
+			kind = deathKinds[message.DeathReason(&m.Header)]
+			return err
+		})
+	}
+	return kind
+}
+
+var deathKinds = map[string]Kind{
+	queue.CauseRejected.String(): Rejection, queue.CauseDeliveryLimit.String(): Rejection,
+	queue.CauseExpired.String(): Expiry, queue.CauseMaxLength.String(): Overflow,
+}
+
+// Narrow limits a series to its records within a range, and reports whether any are left. If not, or for another loss, it changes nothing.
+func (l *Loss) Narrow(to segment.Range) bool {
+	if l.series == nil {
+		return to.From <= l.Records.From && l.Records.To <= to.To
+	}
+	left := l.series.Clone()
+	left.RemoveRange(0, uint64(to.From))
+	if left.RemoveRange(uint64(to.To)+1, uint64(l.Records.To)+1); left.IsEmpty() {
+		return false
+	}
+	l.series, l.Records = left, segment.Range{From: segment.LSN(left.Minimum()), To: segment.LSN(left.Maximum())}
+	return true
+}
+
+// deadLetters are those of a series.
+type deadLetters struct {
+	records   roaring64.Bitmap
+	originals []segment.LSN // of the records, in their order
+	repeats   *repeats
+}
+
+// lostInSeries finds the messages of a series. Their ranges begin and end with a message, and may span records of other queues: see
+// package queue's journal.
+func (h History) lostInSeries(l *Loss) (*Lost, error) {
+	var spanned, ends roaring64.Bitmap
+	found, kept, covered := &Lost{}, h.Host.History(), true
+	letters := &found.letters
+	err := h.walk(l.Records.From, l.Records.To, func(r segment.Record, _ []segment.QueueID) error {
+		if !l.series.Contains(uint64(r.LSN())) {
+			return nil
+		}
+		s, err := r.Settle()
+		for at := range s.Ranges() {
+			spanned.AddRange(uint64(at.From), uint64(at.To)+1)
+			ends.AddMany([]uint64{uint64(at.From), uint64(at.To)})
+			covered = covered && kept.CoversAll(at)
+			if s.Successor != 0 && letters.records.CheckedAdd(uint64(s.Successor)) {
+				letters.originals = append(letters.originals, at.From)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	first, since := l.Records.From, l.Records.From
+	if !spanned.IsEmpty() {
+		first = segment.LSN(spanned.Minimum())
+	}
+	if !letters.records.IsEmpty() { // a dead letter precedes the record of its removal, and may have gone straight back to the queue
+		since = min(since, segment.LSN(letters.records.Minimum()))
+	}
+	if letters.repeats, err = h.repeats(l, first, since, found); err != nil {
+		return nil, err
+	}
+	restorable, delivered := h.restorable(l, found.Into), h.delivered(l, found.Into)
+	err = h.messages(first, l.Records.To, func(p *published) error {
+		if !spanned.Contains(uint64(p.LSN)) || p.LSN > l.restored && !slices.Contains(p.queues, l.Queue.ID) {
+			return nil
+		}
+		if !restorable(p) {
+			covered = false
+			return nil
+		}
+		ends.Remove(uint64(p.LSN))
+		p.Redelivered = p.LSN <= delivered
+		return found.add(p, letters.repeats)
+	})
+	found.Missing, found.Partial = int(ends.GetCardinality()), !ends.IsEmpty() || !covered
+	if err == nil && found.Count+found.Repeats == 0 && !ends.IsEmpty() {
+		err = h.gone(l, segment.LSN(ends.Minimum()))
+	}
+	return found, err
+}
+
+// delivered returns a record after which no message of a series has been delivered. q may be nil.
+func (h History) delivered(l *Loss, q *queue.Queue) segment.LSN {
+	if l.Kind == Rejection || q == nil || q.ID != l.Queue.ID {
+		return l.Records.To
+	}
+	h.Host.Queues.Lock()
+	defer h.Host.Queues.Unlock()
+	return q.DeliveredUpTo()
+}
+
+// FindLetters finds the dead letters of the messages that an undo restores. The letter of any other message is all that is left of it,
+// so it stays.
+func (h History) FindLetters(found *Lost) error {
+	letters := &found.letters
+	if letters.records.IsEmpty() {
+		return nil
+	}
+	var restored roaring64.Bitmap
+	for m := range found.All {
+		restored.Add(uint64(m.LSN))
+	}
+	found.Letters = make(map[*queue.Queue][]segment.Range)
+	return h.messages(segment.LSN(letters.records.Minimum()), segment.LSN(letters.records.Maximum()), func(p *published) error {
+		if at := uint64(p.LSN); letters.records.Contains(at) && restored.Contains(uint64(letters.originals[letters.records.Rank(at)-1])) {
+			h.findLetter(found, p, letters.repeats.holders(p))
+		}
+		return nil
+	})
+}
+
+// findLetter notes which queues still have a dead letter. Streams keep theirs.
+func (h History) findLetter(found *Lost, letter *published, holders []segment.QueueID) {
+	h.Host.Queues.Lock()
+	defer h.Host.Queues.Unlock()
+	taken := len(letter.queues)
+	for _, id := range holders {
+		q := h.Host.Queues.ByID[id]
+		if q == nil || q.Stream || !q.Has(letter.LSN) {
+			continue
+		}
+		taken--
+		found.LettersFound++
+		if ranges := found.Letters[q]; ranges != nil && ranges[len(ranges)-1].To+1 == letter.LSN {
+			ranges[len(ranges)-1].To++
+		} else {
+			found.Letters[q] = append(ranges, segment.Range{From: letter.LSN, To: letter.LSN})
+		}
+	}
+	found.LettersTaken += max(taken, 0)
+}

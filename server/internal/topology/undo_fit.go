@@ -1,0 +1,54 @@
+package topology
+
+import (
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/queue"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
+)
+
+// fitUndo leaves out the messages that the queue would drop at once for a length limit or a newer last value. They stay a loss, which can
+// be undone again later. A message whose TTL is over is restored: a queue that delays by dead-lettering must still pass it on.
+func (h *Host) fitUndo(u *Undone) (err error) {
+	t := h.targetOf(u.Into, &u.Queue)
+	if u.Into == nil {
+		u.Expires = t.Rules.Expires
+	}
+	switch u.Kind {
+	case past.Seek: // all must fit, in place of those that leave: see checkRoom
+		t.Rules.MaxLength, t.Rules.MaxBytes = -1, -1
+	case past.Expiry:
+		if cluster := h.of.cfg.Term.Cluster(); cluster != nil && cluster.Level() < group.LevelConservation {
+			return refusal.Errorf(refusal.Precondition, "undoing an expiry needs the cluster's feature level %d; upgrade and start all nodes", group.LevelConservation)
+		}
+		u.Edit(func(m *segment.Restored) bool {
+			m.Time = t.Now
+			return true
+		})
+	}
+	if u.Forecast, err = h.history().Forecast(t, &u.Messages); err != nil || u.Kind == past.Seek {
+		return err
+	}
+	u.Forecast.LeaveOut(&u.Messages)
+	switch f := u.Forecast; {
+	case u.Count > 0 && u.Kind == past.Expiry:
+		u.renewal = queue.Renewal{Range: u.Span(), Time: t.Now}
+	case u.Count > 0 || u.Kind == past.Deletion: // which also restores the queue and its bindings
+	case f.NoRoom > 0:
+		return refusal.Errorf(refusal.Precondition, "%s cannot be undone now: the queue has no room for its messages; "+
+			"raise the limits or consume some messages first", u.Loss)
+	case f.Replaced > 0:
+		return refusal.Errorf(refusal.Precondition, "%s cannot be undone now: newer messages in the queue would replace its messages; "+
+			"consume those or remove the last-value key first", u.Loss)
+	}
+	return h.history().FindLetters(u.Lost)
+}
+
+// checkStillFits refuses an undo if publishers have taken its room since fitUndo.
+func (h *Host) checkStillFits(u *Undone) error {
+	if u.Into == nil || h.fits(u.Into, &u.Messages, nil) {
+		return nil
+	}
+	return refusal.Errorf(refusal.Precondition, "queue '%s' in vhost '%s' has just filled up; try again", u.Queue.Name, h.Name)
+}
