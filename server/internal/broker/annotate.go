@@ -18,7 +18,7 @@ func (s *Session) AnnotationsOf(entries wire.Value, o queue.Outcome) *Annotation
 		return nil
 	}
 	a := &Annotations{section: message.OutcomeAnnotations(entries)}
-	if o != queue.Rejected {
+	if o != queue.Rejected && o != queue.Declined {
 		a.due = message.DueOf(entries, s.connection.vhost.broker.Now())
 	}
 	return a

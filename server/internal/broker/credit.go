@@ -9,7 +9,7 @@ import (
 type Creditor interface {
 	// ReportCredit queues a report behind the deliveries that the sink has been given.
 	ReportCredit(queue.CreditReport)
-	// TakenBack says that a delivery was not settled in time and has returned to its queue. Settling it has no effect.
+	// TakenBack says that a delivery was not settled in time and has returned to its queue. The consumer gets nothing until it is settled.
 	TakenBack(*queue.Consumer, queue.Tag)
 }
 

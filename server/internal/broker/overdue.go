@@ -28,6 +28,10 @@ func (vh *VHost) overdueLocked(o queue.Overdue) {
 	s := o.Session
 	sink := s.Outlet().(*Connection).sink
 	if o.Consumer.UsesCredit() {
+		if !o.Consumer.Late() {
+			vh.broker.logger.Warn("delivery acknowledgement timed out; the consumer gets no more messages until it catches up",
+				"vhost", vh.Name, "queue", o.Consumer.QueueName(), "consumer", o.Consumer.Tag, "timeout_ms", o.Patience)
+		}
 		sink.(Creditor).TakenBack(o.Consumer, o.Tag)
 		return
 	}

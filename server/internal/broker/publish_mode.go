@@ -85,6 +85,7 @@ func (s *Session) CommitTransaction(tx *Transaction) error {
 	s.connection.vhost.Queues.Lock()
 	lost := false
 	for _, settlement := range tx.settlements {
+		s.Reclaim(settlement.tag)
 		lost = lost || s.TakenBack(settlement.tag)
 		_ = s.Reserve(settlement.tag, false, settlement.outcome) // see Transaction.Settle
 	}

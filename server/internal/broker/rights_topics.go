@@ -127,11 +127,11 @@ func (c *Connection) MayMonitor() bool {
 func (c *Connection) Decline(d *queue.Delivery) {
 	c.vhost.Queues.Lock()
 	defer c.vhost.unlockState()
-	d.Session.Decline(d)
+	_ = d.Session.Settle(d.Tag, false, queue.Unsent) // it may have been requeued
 	// The user's rights may have changed since MayReceive, and offerAgain may have run already.
 	a, q := c.rights.topics.Load(), d.Consumer.Queue()
 	if q != nil && c.login.Load().Authority == nil && (a == nil || !c.accessIsAt(a.generation)) {
-		q.OfferAgain()
+		q.OfferAgain(d.Consumer)
 	}
 }
 
@@ -141,7 +141,7 @@ func (c *Connection) offerAgain() {
 	defer c.vhost.unlockState()
 	for _, s := range c.sessions {
 		for _, consumer := range s.Consumers() {
-			consumer.Queue().OfferAgain()
+			consumer.Queue().OfferAgain(consumer)
 		}
 	}
 }

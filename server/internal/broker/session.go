@@ -18,6 +18,8 @@ type Session struct {
 
 	// Prefetch is the limit of consumers that are started from now on (QOS-02). Written by the connection's reader only.
 	Prefetch atomic.Int32
+	// ClosedByClient is set by the connection's reader before Close, if the client has asked for that.
+	ClosedByClient bool
 	// shown is what operators see of the fields below.
 	shown struct {
 		confirming, transactional atomic.Bool
@@ -112,10 +114,11 @@ func (s *Session) Close() {
 	s.confirms.open = nil
 	c.confirms.Unlock()
 
-	outcome := queue.Failed
-	if b := c.vhost.broker; b.stopping.Load() || b.HandingOver() {
-		outcome = queue.Interrupted
+	outcome := queue.Abandoned
+	if s.ClosedByClient {
+		outcome = queue.Closed
 	}
+	outcome = c.vhost.broker.unlessInterrupted(outcome)
 	c.vhost.Queues.Lock()
 	consumers := len(s.Consumers())
 	c.vhost.tellCancelled(nil, s.Consumers())
@@ -138,6 +141,14 @@ func (s *Session) Close() {
 		s.tellClosed(consumers)
 	}
 	c.vhost.DeleteOrphans()
+}
+
+// unlessInterrupted returns o, or Interrupted if the broker is stopping or handing over, which is no failure of a consumer.
+func (b *Broker) unlessInterrupted(o queue.Outcome) queue.Outcome {
+	if b.stopping.Load() || b.HandingOver() {
+		return queue.Interrupted
+	}
+	return o
 }
 
 // SetLimit sets the prefetch limit that all consumers of the channel share (QOS-03).

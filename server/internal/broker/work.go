@@ -103,7 +103,7 @@ func (w *Work) Rollback() {
 	if len(w.accepted) > 0 {
 		w.vhost.Queues.Lock()
 		for i := range w.accepted {
-			w.accepted[i].Return()
+			w.accepted[i].Return(w.vhost.broker.unlessInterrupted(queue.Failed))
 		}
 		w.vhost.unlockState()
 	}

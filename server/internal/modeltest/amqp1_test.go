@@ -180,13 +180,13 @@ func grantCredit(r *run) {
 	r.expect("credit after the drain", rc.Remaining(), 0)
 }
 
-// outcome picks an outcome, and returns it with its effect (A1-OUT-10 to A1-OUT-15).
+// outcome picks an outcome, and returns it with its effect (A1-OUT-10 to A1-OUT-14).
 func (r *run) outcome() (model.Verdict, amqp1.State) {
 	switch verdict := pick(r, model.Ack, model.Reject, model.Requeue, model.Fail); verdict {
 	case model.Ack:
 		return verdict, amqp1.State{Code: amqp1.CodeAccepted}
 	case model.Reject:
-		return verdict, pick(r, amqp1.State{Code: amqp1.CodeRejected}, amqp1.State{Code: amqp1.CodeModified, UndeliverableHere: true})
+		return verdict, amqp1.State{Code: amqp1.CodeRejected}
 	case model.Requeue:
 		return verdict, amqp1.State{Code: pick(r, amqp1.CodeReleased, amqp1.CodeModified)}
 	default:
@@ -215,7 +215,7 @@ func detachConsumer(r *run) {
 
 func (r *run) detach(h *model.Host, c *model.Channel, how string) {
 	if how == "lose" {
-		c.Close() // A1-OUT-19
+		c.Lose() // A1-OUT-19
 	} else {
 		c.Detach(how == "close")
 	}

@@ -26,8 +26,9 @@ type Accepted struct {
 // Accept takes a delivery away from the session and gives its credit back. The Queue of the result is nil for a delivery that does not
 // remove its message, such as that of a stream. Errors are ErrUnknownTag and ErrTakenBack.
 func (s *Session) Accept(tag Tag) (a Accepted, err error) {
-	if s.TakenBack(tag) {
-		err = ErrTakenBack
+	if s.Reclaim(tag); s.TakenBack(tag) {
+		_ = s.Settle(tag, false, Untouched) // not an ack, because the branch cannot commit
+		return a, ErrTakenBack
 	}
 	if !s.held.one(tag, false, func(u *unsettled) {
 		if u.returned {
@@ -81,9 +82,9 @@ func (a *Accepted) Finish() {
 	}
 }
 
-// Return puts the entry back, as if its consumer had returned it.
-func (a *Accepted) Return() {
-	a.Queue.requeue(&unsettled{queue: a.Queue, entry: a.entry}, Returned, a.By, &unlogged)
+// Return puts the entry back, with the outcome Failed or Interrupted.
+func (a *Accepted) Return(o Outcome) {
+	a.Queue.requeue(&unsettled{queue: a.Queue, entry: a.entry}, o, a.By, &unlogged)
 }
 
 // promise is what prepared branches will bring to a queue.

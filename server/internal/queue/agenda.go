@@ -20,11 +20,12 @@ type Agenda struct {
 	// KeyLimit, if set, returns the bytes that all queues may use for their groups; 0 is no limit.
 	KeyLimit func() int64
 
-	dispatched  int64 // when, in ms
-	keyBytes    int64
-	keyless     []keyless // see keys.go
-	ownerBytes  int64     // see group_owners.go
-	outOfMemory []*Queue  // their scans for groups wait for KeyLimit
+	dispatched   int64 // when, in ms
+	declineMarks int   // of all queues
+	keyBytes     int64
+	keyless      []keyless // see keys.go
+	ownerBytes   int64     // see group_owners.go
+	outOfMemory  []*Queue  // their scans for groups wait for KeyLimit
 
 	changes []*Change
 	stamped int // how many of them have their time

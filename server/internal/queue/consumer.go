@@ -18,6 +18,8 @@ type Consumer struct {
 	Exclusive bool
 	// NeverFails: a delivery that returns to the queue does not count towards the delivery limit, and no delivery is retried after a wait.
 	NeverFails bool
+	// ReportsFailures: before the client closes, it settles the deliveries that its application has seen. The rest is prefetch.
+	ReportsFailures bool
 	// Limit is the most unsettled deliveries the consumer may hold; 0 is no limit (QOS-02).
 	Limit int
 	// Arguments of basic.consume, decoded.
@@ -43,9 +45,11 @@ type Consumer struct {
 	queue     *Queue       // nil once it is cancelled or its queue deleted
 	ref       *ConsumerRef // nil if the log is told nothing of the queue
 	unsettled int
+	late      int // of the unsettled deliveries, those that have timed out
+	progress  progress
 	ration    *ration    // nil: it gets what it can take
 	credit    *Credit    // nil unless it uses credit
-	selection *selection // nil unless it has a selector and takes messages from its queue
+	selection *selection // nil unless it takes messages from its queue, and has a selector or has declined one
 	sizes     *sentSizes // nil unless its credit counts bytes as sent
 	acquiring *acquiring // nil unless it browses and acquires
 	reserves  bool       // the last walk of the queue's line left it waiting for messages that it may want
@@ -131,7 +135,7 @@ func (q *Queue) Consume(c *Consumer) error {
 		q.exclusive = c
 	}
 	c.queue, c.name = q, q.Name
-	q.OfferAgain()
+	q.restoreAside()
 	q.agenda.watch(c.Patience)
 	i, found := slices.BinarySearchFunc(q.levels, c.Priority, func(l level, p int) int { return cmp.Compare(p, l.priority) })
 	if !found {
@@ -203,7 +207,7 @@ func (c *Consumer) Cancel() {
 	c.Session.forget(c)
 	q.drop(c)
 	q.demandMayChange()
-	q.OfferAgain()
+	q.OfferAgain(c)
 	q.shareGroups()
 	if q.line != nil {
 		q.leaveLine(c)
@@ -284,7 +288,7 @@ func (c *Consumer) takesAny() bool { return c.Selector == nil && c.canTake() }
 
 func (c *Consumer) canTake() bool {
 	s := c.Session
-	if c.Limit > 0 && c.unsettled >= c.Limit { // without acknowledgement nothing is unsettled
+	if c.late > 0 || c.Limit > 0 && c.unsettled >= c.Limit { // without acknowledgement nothing is unsettled
 		return false
 	}
 	// QOS-03: both limits must permit. Who does not acknowledge uses up nothing of the shared one, but waits as well (QOS-04).

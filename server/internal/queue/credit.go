@@ -168,7 +168,7 @@ func (q *Queue) hasNothingFor(c *Consumer, waits bool) bool {
 		return q.paused.Load() || slices.Contains(q.stream.ended, c)
 	case r != nil:
 		return r.caughtUp && len(r.chosen) == 0 && (c.acquiring == nil || len(c.acquiring.again) == 0)
-	case q.paused.Load() || !c.Active() || q.Ready() == 0:
+	case q.paused.Load() || !c.Active() || c.Late() || q.Ready() == 0:
 		return true
 	case q.isReserving(c):
 		return false

@@ -218,6 +218,7 @@ func (q *Queue) hand(s *Session, c *Consumer, l *lane, e *index.Entry, noAck boo
 	d := Delivery{
 		Session: s, Consumer: c, Tag: s.NextTag(), Annotations: q.annotationsOf(e.LSN),
 		LSN: e.LSN, Size: e.Size, Returns: Returns(e.Returns), Retries: e.Wait.Attempts(), Redelivered: e.Redelivered,
+		InDoubt: e.Redelivered && (e.Returns == 0 || e.LSN <= q.doubtedTo),
 	}
 	q.countHanded(s, c == nil, noAck, e.Redelivered)
 	if c == nil {

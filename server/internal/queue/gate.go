@@ -35,23 +35,17 @@ func (c *Consumer) TakeBack(after Tag, most int) (last Tag, more bool) {
 	})
 }
 
-// admit returns the consumer for an entry that has left its lane when it is c's turn. Without one, the entry is set aside if unwanted is
-// true, and otherwise waits in its lane.
+// admit returns c if it may be given an entry that has left its lane. Otherwise the entry is set aside if unwanted is true, or else waits
+// in its lane.
 func (q *Queue) admit(c *Consumer, e entry, now int64) (to *Consumer, unwanted bool) {
-	if q.declines != nil {
-		c, unwanted = q.redirect(c, e.lsn)
-	}
-	switch {
-	case unwanted:
+	if q.declinedBy(c, e.lsn) { // and so by all: see redirect
 		q.setAside(e)
 		return nil, true
-	case c == nil:
-		q.stalled = true
-	case c.admitted(now):
-		return c, false
-	default:
-		q.awaitGate(c)
 	}
+	if c.admitted(now) {
+		return c, false
+	}
+	q.awaitGate(c)
 	q.makeReady(e, false)
 	return nil, false
 }

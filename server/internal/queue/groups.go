@@ -295,6 +295,9 @@ func (q *Queue) nextInGroups(now int64) (c *Consumer, l *lane, e index.Entry, er
 		} else if c == nil { // the last consumer with room has just stalled
 			all.kept.passed = append(all.kept.passed, keyedLSN{lsn, key})
 		}
+		if c != nil && q.declinedBy(c, lsn) {
+			c = q.redirect(c, key, lsn)
+		}
 		return c != nil
 	})
 	return c, head.lane, head.entry, err

@@ -23,8 +23,19 @@ func (q *Queue) checkInvariants() error {
 		}
 	}
 	if q.declines != nil {
-		check("declines", maps.Keys(q.declines.by))
+		check("declines", func(yield func(segment.LSN) bool) {
+			for block, marks := range q.declines.blocks {
+				for _, m := range marks {
+					for lsn := block * blockSize; lsn < (block+1)*blockSize; lsn++ {
+						if m.records&bitOf(lsn) != 0 && !yield(lsn) {
+							return
+						}
+					}
+				}
+			}
+		})
 	}
+	check("late acks", maps.Keys(q.ackedLate))
 	if q.annotated != nil {
 		check("annotations", maps.Keys(q.annotated.of))
 		check("requested delays", maps.Keys(q.annotated.due))

@@ -19,13 +19,16 @@ const (
 
 // Overdue is a delivery that was not settled in time. If Consumer is nil, its channel must be closed.
 // Otherwise it was of a quorum queue: the subscription has been ended, and everything that it held has gone
-// back. A consumer that uses credit goes on, and only the delivery with the Tag has gone back.
+// back. A consumer that uses credit stays, and only the delivery with the Tag has gone back.
 type Overdue struct {
 	Session  *Session
 	Consumer *Consumer
 	Tag      Tag
 	Patience int64 // that was at an end, in milliseconds
 }
+
+// Late reports whether the consumer has yet to settle deliveries that have timed out.
+func (c *Consumer) Late() bool { return c.late > 0 }
 
 // watch notes how long somebody is ready to wait; 0 and less is for ever.
 func (a *Agenda) watch(patience int64) {
@@ -99,7 +102,7 @@ func (s *Session) find(now, least int64, late func(Overdue), most *int) (next in
 		}
 		for ; i < p.n && goesOn(); i = p.nextWaiting(i + 1) {
 			u := p.unpack(i)
-			next = min(next, s.lookAt(&u, now, late, most))
+			next = min(next, s.checkTimeout(&u, now, late, most))
 		}
 	}
 	for i := 0; i < s.held.recent.len() && goesOn(); i++ {
@@ -107,13 +110,13 @@ func (s *Session) find(now, least int64, late func(Overdue), most *int) (next in
 		if u.since+least > now {
 			return min(next, u.since+least)
 		}
-		next = min(next, s.lookAt(u, now, late, most))
+		next = min(next, s.checkTimeout(u, now, late, most))
 	}
 	return next
 }
 
-// lookAt returns when a delivery is overdue, if it is not yet; the end of time if it will not be.
-func (s *Session) lookAt(u *unsettled, now int64, late func(Overdue), most *int) int64 {
+// checkTimeout handles an overdue delivery, or returns its deadline. Without one, it returns math.MaxInt64.
+func (s *Session) checkTimeout(u *unsettled, now int64, late func(Overdue), most *int) int64 {
 	if !u.outstanding() || u.returned {
 		return math.MaxInt64
 	}
@@ -125,9 +128,9 @@ func (s *Session) lookAt(u *unsettled, now int64, late func(Overdue), most *int)
 	case u.consumer.UsesCredit():
 		*most--
 		late(Overdue{Session: s, Consumer: u.consumer, Tag: u.tag, Patience: patience})
-		s.held.one(u.tag, false, func(u *unsettled) { u.giveBack(s, Returned) })
+		s.held.one(u.tag, false, s.timeOut)
 	case u.queue.Quorum && u.consumer == nil: // by basic.get
-		s.held.one(u.tag, false, func(u *unsettled) { u.giveBack(s, Failed) })
+		s.held.one(u.tag, false, s.timeOut)
 	case u.queue.Quorum:
 		if u.consumer.queue != nil {
 			late(Overdue{Session: s, Consumer: u.consumer, Patience: patience})
@@ -141,8 +144,7 @@ func (s *Session) lookAt(u *unsettled, now int64, late func(Overdue), most *int)
 	return math.MaxInt64
 }
 
-// takeBack returns what a late consumer held, whose subscription has ended. The channel may still settle that, without
-// effect.
+// takeBack returns what a late consumer held, whose subscription has ended.
 func (s *Session) takeBack(most *int) {
 	h := &s.held
 	if h.late == nil {
@@ -152,7 +154,7 @@ func (s *Session) takeBack(most *int) {
 	h.lateTo, more = h.behind(h.lateTo, *most, func(u *unsettled) {
 		*most--
 		if u.consumer == h.late {
-			u.giveBack(s, Failed)
+			s.timeOut(u)
 		}
 	})
 	if !more {
@@ -177,12 +179,4 @@ func (u *unsettled) patience() int64 {
 		return u.consumer.Patience
 	}
 	return u.queue.rules.Patience
-}
-
-// giveBack returns a delivery to its queue. The channel may still settle it, without effect.
-func (u *unsettled) giveBack(s *Session, o Outcome) {
-	if !u.returned {
-		u.returned = true
-		u.queue.requeue(u, o, s.refOf(u.queue, u.consumer), &unlogged)
-	}
 }

@@ -265,6 +265,6 @@ func TestVeryManyOverdueDeliveriesGoBackInTurns(t *testing.T) {
 		}
 	}
 	want(t, "ended", strings.Join(ended, " "), "a b")
-	f.settle(s, 0, true, queue.Acked) // too late
-	wantCounts(t, q, n, 0)
+	f.settle(s, 0, true, queue.Acked) // late, but nobody else has them
+	wantCounts(t, q, 0, 0)
 }

@@ -20,7 +20,7 @@ type packed struct {
 
 	n, live int
 	// held says which are not settled. The others are rare, nil for none.
-	held, reserved, returned, transient bitmap
+	held, reserved, returned, late, transient bitmap
 }
 
 // packedSize is how many deliveries are packed at once.
@@ -166,6 +166,7 @@ func pack(d *deque, places []int) *packed {
 		p.held.set(i, true)
 		p.reserved.set(i, u.reserved)
 		p.returned.set(i, u.returned)
+		p.late.set(i, u.late)
 		p.transient.set(i, u.entry.transient)
 	}
 	return p
@@ -182,7 +183,7 @@ func (p *packed) unpack(i int) unsettled {
 		entry: entry{
 			position: index.Position(p.positions.at(i)), lsn: segment.LSN(p.lsns.at(i)), level: s.level, transient: p.transient.has(i),
 		},
-		reserved: p.reserved.has(i), returned: p.returned.has(i),
+		reserved: p.reserved.has(i), returned: p.returned.has(i), late: p.late.has(i),
 	}
 }
 
@@ -195,6 +196,7 @@ func (p *packed) store(i int, u *unsettled) {
 	}
 	p.reserved.set(i, u.reserved)
 	p.returned.set(i, u.returned)
+	p.late.set(i, u.late)
 }
 
 // find returns the place of a delivery that is not settled, or -1.

@@ -125,6 +125,10 @@ type Queue struct {
 
 	declines *declines // nil unless a consumer has declined a message
 
+	excused   []segment.LSN        // see failure.go
+	doubtedTo segment.LSN          // no later message was with a consumer that was lost or late, or was delivered before the start
+	ackedLate map[segment.LSN]bool // acked by a late consumer while another had them; they leave instead of returning
+
 	annotated *annotated // nil unless a consumer has annotated a message
 
 	demand *demand // nil unless it is watched: see demand.go
@@ -171,6 +175,7 @@ func (q *Queue) Recovered() error {
 			q.waits = true
 		}
 	}
+	q.doubtedTo = q.lanes.lastPushed()
 	q.rescan()
 	if q.stream != nil {
 		if err := q.findTail(); err != nil {
@@ -393,6 +398,10 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	}
 	q.changing()
 	e := u.entry
+	if q.ackedLate[e.lsn] && logged.Reason == 0 {
+		q.remove(e, segment.RemovedAcked, nil)
+		return
+	}
 	lane, failed, returns := q.lanes.of(e.level), u.fails(o), uint32(0)
 	counts := q.countsReturns(u) && o != Interrupted
 	if counts {
@@ -404,6 +413,8 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	case what.Reason != 0 || counts && q.exhausted(returns, failed):
 		q.giveUp(e, CauseDeliveryLimit, by, what.Reason)
 		return
+	case o == Untouched:
+		q.log(e, Settlement{Reason: segment.SettleReturn, Mark: returns}, by)
 	default:
 		what = q.returned(u, returns, failed)
 		q.log(e, what, by)

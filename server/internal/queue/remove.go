@@ -103,6 +103,9 @@ func (q *Queue) removeAll() {
 func (q *Queue) removed(e entry) {
 	q.changing()
 	q.forgetDeclines(e.lsn)
+	if q.ackedLate != nil {
+		q.forgetLateAck(e.lsn)
+	}
 	q.forgetAnnotations(e.lsn)
 	if dying := q.dying(); dying != nil {
 		dying.Remove(uint64(e.lsn))
@@ -117,7 +120,10 @@ func (q *Queue) removedRange(from, to segment.LSN) {
 	q.changing()
 	q.forgetDying(from, to)
 	if q.declines != nil {
-		eachRemoved(q, q.declines.by, from, to, q.forgetDeclines)
+		q.forgetRemovedDeclines(from, to)
+	}
+	if q.ackedLate != nil {
+		eachRemoved(q, q.ackedLate, from, to, q.forgetLateAck)
 	}
 	if q.annotated != nil {
 		eachRemoved(q, q.annotated.of, from, to, q.forgetAnnotations)

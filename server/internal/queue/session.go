@@ -23,6 +23,8 @@ type Delivery struct {
 	Returns     Returns // where they are counted (QQ-02)
 	Retries     uint8   // how many steps of Rules.RetryDelays the message has waited for
 	Redelivered bool
+	// InDoubt reports that an application may have processed the message, even if no delivery has failed.
+	InDoubt bool
 }
 
 // Outlet is a connection as a queue sees it. Both methods are called with the state lock held: they
@@ -51,7 +53,17 @@ const (
 	Released                     // back to the queue as it was: it is neither marked as redelivered nor counted
 	Filtered                     // not sent, because the subscriber that owns the queue does not want it; otherwise like Acked
 	Undeliverable                // it can never be sent to the subscriber that owns the queue; like Rejected, without retries
+	Untouched                    // back to the queue at once; it counts as a delivery, but never as a failure
+	Closed                       // the client closed in order without settling it; see failure.go
+	Abandoned                    // the client was lost or cut off before it settled it; likewise
+	Declined                     // the client cannot take it, but others may: see decline.go
+	Unsent                       // like Declined, but the broker has found that out, and has sent nothing
+	timedOut                     // the client did not settle it in time; likewise
 )
+
+func (o Outcome) requeues() bool {
+	return o == Returned || o == Failed || o == Untouched || o == Interrupted
+}
 
 // removal returns the cause for an entry that leaves its queue with this outcome.
 func (o Outcome) removal() segment.RemovalCause {
@@ -124,18 +136,11 @@ type unsettled struct {
 	since    int64 // when it was handed out, in ms
 	reserved bool  // settled by a transaction that is not committed yet
 	returned bool  // went back to its queue, which the client may not know: to settle it has no effect
+	late     bool  // returned by a timeout, so that an ack still counts: see late.go
 }
 
 // outstanding reports whether the delivery can be settled.
 func (u *unsettled) outstanding() bool { return u.queue != nil && !u.reserved }
-
-// fails reports whether a return with this outcome counts towards the delivery limit.
-func (u *unsettled) fails(o Outcome) bool {
-	return (o == Failed || u.queue.rules.EveryReturnFails) && u.mayFail()
-}
-
-// mayFail reports whether delivery limits and retries apply to the delivery.
-func (u *unsettled) mayFail() bool { return u.consumer == nil || !u.consumer.NeverFails }
 
 // SetLimit sets the limit that all consumers of the channel share; 0 is none. It takes effect at once
 // (QOS-05).
@@ -231,9 +236,10 @@ func (s *Session) RecoverUpTo(upTo Tag, most int) (more bool) {
 
 // Close ends the channel: its consumers are cancelled and what it holds returns to the queues (ERR-05),
 // also what an open transaction had settled (TX-03).
-func (s *Session) Close() { s.CloseSome(Failed, math.MaxInt) }
+func (s *Session) Close() { s.CloseSome(Abandoned, math.MaxInt) }
 
-// CloseSome is Close, but returns at most so many deliveries, with the outcome Failed or Interrupted. It reports whether there are more.
+// CloseSome is Close, but returns at most so many deliveries, with the outcome Closed, Abandoned or Interrupted. It reports whether there
+// are more.
 func (s *Session) CloseSome(o Outcome, most int) (more bool) {
 	if !s.closed {
 		s.closed, s.doomed = true, true
@@ -249,6 +255,9 @@ func (s *Session) CloseSome(o Outcome, most int) (more bool) {
 func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 	q, c := u.queue, u.consumer
 	by := s.refOf(q, c)
+	if o = s.judge(u, q.resolve(o)); u.late {
+		u.settleLate(o)
+	}
 	switch {
 	case o == Acked || o == Filtered:
 		q.countAcked(s)
@@ -264,10 +273,12 @@ func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 			q.concludeRead(s, u, o)
 			return
 		}
-	case (o == Returned || o == Failed || o == Interrupted) && c != nil && c.Transfers:
+	case o.requeues() && c != nil && c.Transfers:
 		q.putBack(u.entry, false)
-	case o == Returned || o == Failed || o == Interrupted:
+	case o.requeues():
 		q.requeue(u, o, by, logged)
+	case o == Declined || o == Unsent:
+		q.decline(u, o, by)
 	case o == Shown:
 		q.putBack(u.entry, true)
 	case o == Released:

@@ -491,7 +491,7 @@ func (q *Queue) concludeRead(s *Session, u *unsettled, o Outcome) {
 		return
 	}
 	r.settled = true
-	if (o == Returned || o == Released || o == Failed || o == Unread) && (r.givenBack == 0 || offset < r.givenBack) {
+	if (o == Returned || o == Released || o == Failed || o == Untouched || o == Unread) && (r.givenBack == 0 || offset < r.givenBack) {
 		r.givenBack = offset + 1
 	}
 	q.notePlace(c)

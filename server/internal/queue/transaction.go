@@ -48,6 +48,10 @@ func (s *Session) eachReserved(do func(r *reservation, u *unsettled)) {
 // Reserve notes a settlement for Commit, with the meaning of Settle's arguments and its errors.
 func (s *Session) Reserve(tag Tag, multiple bool, o Outcome) error {
 	reserve := func(u *unsettled) {
+		o := u.queue.resolve(o)
+		if o == Acked || o == Rejected {
+			u.reclaim()
+		}
 		u.reserved = true
 		s.reserved.add(u.tag, o, unlogged)
 	}
@@ -97,7 +101,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		if wait := q.waitAfterReject(&current, l); wait != 0 {
 			return Settlement{Reason: segment.SettleWait, Wait: wait}
 		}
-	case Released:
+	case Released, Declined:
 		return Settlement{}
 	case Returned, Failed:
 		current, ok := q.lanes.of(u.entry.level).Entry(u.entry.position)

@@ -121,7 +121,7 @@ func (q *Queue) endWaits(now int64) {
 // PreparePurge makes all messages ready that a purge removes: those that wait, and those that all consumers have declined. The purge
 // must follow before the state lock is released.
 func (q *Queue) PreparePurge() {
-	q.OfferAgain()
+	q.restoreAside()
 	if q.waits {
 		for l := range q.lanes.each {
 			l.UnholdAll()

@@ -117,7 +117,7 @@ func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
 			if a := &br.xa.accepted[i]; outcome == BranchCommitted {
 				a.Finish()
 			} else {
-				a.Return()
+				a.Return(queue.Failed)
 			}
 		}
 		if br.record != lsn {

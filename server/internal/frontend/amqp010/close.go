@@ -125,6 +125,9 @@ func (c *conn) closedByClient(m *wire.ConnectionClose) error {
 			return err
 		}
 	}
+	for _, s := range c.mu.sessions {
+		s.ClosedByClient = true
+	}
 	c.release()
 	c.silent.Store(true)
 	c.send(0, &wire.ConnectionCloseOK{})

@@ -124,6 +124,7 @@ func (s *session) control(m wire.Method) error {
 // detach ends the session at the client's request, and frees its channel.
 func (s *session) detach() error {
 	if !s.ended {
+		s.ClosedByClient = true
 		if err := s.finish(); err != nil {
 			return err
 		}

@@ -47,18 +47,20 @@ func (s *session) accept(set wire.SequenceSet) error {
 
 func (s *session) releaseMessages(m *wire.MessageRelease) {
 	outcome := queue.Released
-	if m.SetRedelivered {
+	switch {
+	case s.tx == nil && m.SetRedelivered:
 		outcome = queue.Returned
+	case s.tx == nil:
+	case !m.SetRedelivered:
+		s.tx.released = append(s.tx.released, s.take(&s.tx.accepted, m.Transfers)...)
+	default:
+		// This is part of a rollback, and may include prefetch. A client that accepts only when it commits does not say how far it got.
+		s.tx.returned = append(s.tx.returned, s.take(&s.tx.accepted, m.Transfers)...)
+		if outcome = queue.Abandoned; len(s.tx.returned) > 0 {
+			outcome = queue.Untouched
+		}
 	}
 	s.settle(s.take(&s.sending.acquired, m.Transfers), outcome)
-	if s.tx == nil {
-		return
-	}
-	if runs := s.take(&s.tx.accepted, m.Transfers); m.SetRedelivered {
-		s.tx.returned = append(s.tx.returned, runs...)
-	} else {
-		s.tx.released = append(s.tx.released, runs...)
-	}
 }
 
 func (s *session) reject(set wire.SequenceSet) {

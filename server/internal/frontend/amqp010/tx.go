@@ -50,7 +50,7 @@ func (s *session) txRollback() error {
 	s.Discard(&s.tx.Transaction)
 	s.hold(s.tx.accepted)
 	s.settle(s.tx.released, queue.Released)
-	s.settle(s.tx.returned, queue.Returned)
+	s.settle(s.tx.returned, queue.Failed)
 	s.conn.flushSettles()
 	return s.endTx()
 }

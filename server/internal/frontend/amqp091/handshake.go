@@ -123,6 +123,11 @@ func (c *conn) method(payload []byte) error {
 			return c.openOk(m)
 		}
 	case *amqp.ConnectionClose:
+		for _, ch := range c.channels {
+			if !ch.closing {
+				ch.ClosedByClient = true
+			}
+		}
 		c.closeChannels() // before the reply, so exclusive queue names are free when the client sees it (ERR-08)
 		c.out.SendNotices(c.holding)
 		c.send(0, c.forVersion(&amqp.ConnectionCloseOk{}))

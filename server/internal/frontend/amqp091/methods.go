@@ -71,6 +71,7 @@ func (ch *channel) replyUnless(noWait bool, m amqp.Method) {
 
 // close handles channel.close (ERR-06).
 func (ch *channel) close() error {
+	ch.ClosedByClient = true
 	ch.release()
 	ch.conn.dropChannel(ch.Number)
 	ch.conn.open--

@@ -12,7 +12,7 @@ import (
 // waiting is a message in the backlog, or a frame that must follow the messages before it.
 type waiting struct {
 	link    *link
-	tag     queue.Tag // 0 if the message is settled
+	tag     queue.Tag // 0 if the message has left its queue
 	message []byte    // what is left of it
 	id      uint32
 	begun   bool // some of it has been sent, with id
@@ -98,7 +98,9 @@ func (s *session) sendWaiting(out *output, w *waiting) (done bool) {
 	g.transfers.Add(frames)
 	s.extendWindow(-int64(frames))
 	g.bytes -= len(w.message) - len(m[1])
-	w.message = m[1]
+	if w.message = m[1]; len(w.message) == 0 {
+		s.finished(w.link, w.tag)
+	}
 	return len(w.message) == 0
 }
 

@@ -228,16 +228,13 @@ func TestT59ExpiredMessage(t *testing.T) { // A1-MSG-10
 	f.want("the ttl is set", d.Header.TTL.Set, false)
 }
 
-func TestReturnsWithoutFailureEscapeTheDeliveryLimit(t *testing.T) { // A1-OUT-12, A1-OUT-14, A1-OUT-18
+func TestReturnsWithoutFailureEscapeTheDeliveryLimit(t *testing.T) { // A1-OUT-12, A1-OUT-14
 	f := setUp(t)
 	address := f.deadLettering("x-queue-type", "quorum", "x-delivery-limit", int64(0))
 	f.publish(address, "m")
 	for _, giveBack := range []func(*peer.Delivery){
 		func(d *peer.Delivery) { d.Settle(released) },
 		func(d *peer.Delivery) { d.Settle(wire.State{Code: wire.CodeModified}) },
-		func(d *peer.Delivery) { d.Link.Detach(true) },
-		func(d *peer.Delivery) { d.Link.Session.End() },
-		func(d *peer.Delivery) { d.Link.Session.Conn.Close() },
 	} {
 		giveBack(f.connect().Begin().Receiver(address).Take())
 	}
@@ -288,8 +285,9 @@ func TestConsumerTimeoutReleasesTheDelivery(t *testing.T) { // A1-OUT-20, A1-LIN
 		got := f.session.AwaitDisposition()
 		f.want("the disposition", []any{got.First, got.State, got.Settled}, []any{d.ID, released, false})
 		f.wantReady(address, 1)
-		d.Accept() // too late
-		f.wantCount(l.Take(), 0)
+		f.wantBodies(l.Drain(1)) // nothing more until it settles
+		d.Settle(released)
+		f.wantCount(l.Take(), 1)
 	})
 }
 

@@ -270,18 +270,19 @@ func TestCommitFailsIfAMessageEndedWithItsLink(t *testing.T) { // A1-TX-08, A1-T
 	f.wantContents(q)
 }
 
-func TestCommitFailsIfItsDeliveryTimedOutBeforeItWasSettled(t *testing.T) { // A1-TX-08, A1-OUT-20
+func TestCommitFailsIfAnotherConsumerHasItsLateDelivery(t *testing.T) { // A1-TX-08, A1-OUT-20
 	f := setUp(t)
 	f.publish(q, "input")
 	attach := peer.From(q)
 	attach.Properties = peer.Symbols("rabbitmq:consumer-timeout", uint32(1))
 	other, x := f.declare("other"), f.transaction()
 	d := f.receive(f.session.Attach(attach), "input")[0]
-	f.wantReady(q, 1)
+	second := f.session.Receiver(q).Take()
 	x.settle(d, wire.State{Code: wire.CodeAccepted})
 	f.wantOutcome(x.publish(other, "output"), wire.CodeAccepted)
 	x.wantCommitRejected(wire.TransactionRollback)
 	f.wantContents(other)
+	second.Settle(released)
 	f.wantContents(q, "input")
 }
 

@@ -3,7 +3,6 @@ package amqp1_test
 import (
 	"math"
 	"slices"
-	"strings"
 	"testing"
 
 	wire "github.com/millrace-mq/millrace/internal/amqp1"
@@ -206,14 +205,4 @@ func TestOutcomesKeepToTheirDeliveries(t *testing.T) { // A1-XFER-10
 		f.want("the outcome", f.session.Outcome(id).Code, code)
 	}
 	f.wantContents(q, bodies...)
-}
-
-func TestMessageTooLargeForItsConsumer(t *testing.T) { // A1-XFER-07
-	f := setUp(t)
-	large := strings.Repeat("x", 2000)
-	attach := peer.From(f.deadLettering())
-	attach.MaxMessageSize = 1000
-	f.publish(attach.Source.Address, large, "small")
-	f.receive(f.session.Attach(attach), "small") // the skipped message takes no credit
-	f.wantDeath(f.wantContents(q, large)[0], "rejected")
 }

@@ -30,6 +30,8 @@ type consumer struct {
 
 	timedOut atomic.Uint64 // the tag of the last delivery that was not settled in time, or 0
 
+	declined bool // a message could not be sent, and that was logged; the writer owns it
+
 	granted   bool   // a flow has arrived
 	draining  bool   // the last flow asked for a drain
 	cancelled bool   // in the broker
@@ -117,8 +119,9 @@ func (l *link) consume(properties wire.Map, answer *wire.Attach) error {
 		return err
 	}
 	started := &queue.Consumer{
-		Tag: l.tag(), Session: s.Session.Session, NoAck: l.settleMode == wire.Settled, Exclusive: k.source.Exclusive,
+		Tag: l.tag(), Session: s.Session.Session, NoAck: l.settleMode == wire.Settled && !l.mayDecline(), Exclusive: k.source.Exclusive,
 		Browses: k.source.Browse, Arguments: arguments, Link: l,
+		ReportsFailures: k.unstated == queue.Failed && k.source.NamesJMSKind(), // the JMS mapping attaches with both
 	}
 	started.UseCredit()
 	return c.Client.Consume(k.source.Queue, started, func() {
@@ -126,6 +129,13 @@ func (l *link) consume(properties wire.Map, answer *wire.Attach) error {
 		k.singleActive = started.ReportsActivity()
 		c.send(s.channel, answer)
 	})
+}
+
+// mayDecline reports whether the link takes messages from a queue that may be too large for it. Even if it sends them settled, they must
+// stay in the queue until the writer has measured them.
+func (l *link) mayDecline() bool {
+	source := l.consumer.source
+	return l.tooLarge(math.MaxInt32) && !source.Browse && !source.Stream
 }
 
 // consumerProperties maps the properties of a link to the arguments of its consumer (A1-LINK-16).

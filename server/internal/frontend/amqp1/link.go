@@ -163,7 +163,11 @@ func (l *link) end(closed, unsubscribe bool, why *wire.Error) error {
 	s.rollBack(func(t *transaction) bool { return t.coordinator == l })
 	if l.consumer != nil && l.consumer.Consumer != nil { // A1-LINK-11
 		s.settleAll(func(held queue.Pending) (queue.Outcome, bool) {
-			return queue.Returned, held.Consumer == l.consumer.Consumer
+			o := queue.Untouched // the consumer is not at fault if the broker detaches it
+			if why == nil {
+				o = s.outcomeAtEnd(held, endedByClient)
+			}
+			return o, held.Consumer == l.consumer.Consumer
 		})
 	}
 	if err := l.close(unsubscribe); why == nil {

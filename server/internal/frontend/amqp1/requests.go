@@ -69,11 +69,12 @@ func (c *conn) TakenBack(of *queue.Consumer, tag queue.Tag) {
 	c.out.AddCall(func(out *output) {
 		s := l.session
 		switch id, sent := s.sending.ids.idOf(tag); {
-		case l.stopped.Load():
+		case l.stopped.Load(), sent && l.settleMode == wire.Settled:
 		case sent:
 			out.Buf = wire.AppendFrame(out.Buf, s.channel, &wire.Disposition{Role: wire.Sender, First: id, State: wire.State{Code: wire.CodeReleased}})
 		case s.dropWaiting(out, func(w *waiting) bool { return w.tag == tag }) > 0:
 			l.skip()
+			c.Client.SettleNow(s.Session, []queue.Tag{tag}, queue.Untouched) // the client cannot
 		}
 	})
 }

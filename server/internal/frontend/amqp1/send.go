@@ -138,13 +138,14 @@ func (c *conn) AppendDelivery(out *output, d *queue.Delivery, record segment.Rec
 	m := parts{head, body, tail}
 	switch size := m.size(); {
 	case err != nil || l.tooLarge(size):
-		l.giveUp(d, size, err)
+		l.decline(d, size, err)
 	case len(s.sending.backlog) > 0 || s.sending.room() < c.framesFor(size):
 		s.hold(waiting{link: l, tag: tag, message: slices.Concat(head, body, tail)})
 	default:
 		id := s.sending.ids.next()
 		frames := s.appendTransfers(out, l, id, &m, d, math.MaxUint64)
 		s.began(l, tag)
+		s.finished(l, tag)
 		s.sending.transfers.Add(frames)
 		claimed -= int64(frames)
 	}
@@ -164,23 +165,22 @@ func (k *consumer) describe(d *queue.Delivery) (facts message.Delivered) {
 		Count: uint32(d.Returns.Failures()), Acquired: d.Returns.Acquisitions(), Retries: d.Retries, First: !d.Redelivered, Quorum: k.source.Quorum,
 		Annotations: d.Annotations.Bytes(),
 	}
-	if d.Redelivered && d.Returns == 0 && d.Retries == 0 { // after a restart, or a return that was not counted (A1-OUT-21)
+	if d.InDoubt && facts.Count == 0 && d.Retries == 0 { // JMS recognizes a repeat only by the count (A1-OUT-21)
 		facts.Count = 1
 	}
 	return facts
 }
 
-// giveUp rejects a delivery that the link cannot carry (A1-XFER-07). err is nil if it is too large.
-func (l *link) giveUp(d *queue.Delivery, size int, err error) {
-	s, c, tag := l.session, l.session.conn, d.Tag
-	if err == nil {
-		err = wire.Errorf(wire.MessageSizeExceeded, "message size %d is larger than the link's max-message-size %d", size, l.maxMessageSize)
+// decline leaves a message that the link cannot carry to other consumers (A1-XFER-07). err is nil if it is too large.
+func (l *link) decline(d *queue.Delivery, size int, err error) {
+	s, c, k := l.session, l.session.conn, l.consumer
+	if !k.declined {
+		if k.declined = true; err == nil {
+			err = wire.Errorf(wire.MessageSizeExceeded, "message size %d is larger than the link's max-message-size %d", size, l.maxMessageSize)
+		}
+		c.Logger().Warn("messages that cannot be sent on this link stay in their queue", "link", l.name, "queue", k.source.Queue, "record", d.LSN, "error", err)
 	}
-	c.Logger().Warn("message rejected: it cannot be sent on this link", "queue", l.consumer.source.Queue, "record", d.LSN, "error", err)
-	c.request(func() error {
-		c.Client.SettleNow(s.Session, []queue.Tag{tag}, queue.Rejected)
-		return nil
-	})
+	c.Client.SettleNow(s.Session, []queue.Tag{d.Tag}, queue.Unsent)
 	l.skip()
 }
 
@@ -192,11 +192,18 @@ func (s *session) sendUnqueued(out *output, l *link, message []byte) {
 	}
 }
 
-// began counts a message whose first transfer is gathered. tag is 0 if it is settled.
+// began counts a message whose first transfer is gathered. tag is 0 if it has left its queue.
 func (s *session) began(l *link, tag queue.Tag) {
 	l.count.Add(1)
 	if s.sending.ids.assign(tag) {
 		s.conn.request(s.pruneIDs)
+	}
+}
+
+// finished is called when a message's last transfer is gathered. It acks one that is sent settled, but is still in its queue.
+func (s *session) finished(l *link, tag queue.Tag) {
+	if tag != 0 && l.settleMode == wire.Settled {
+		s.conn.Client.SettleNow(s.Session, []queue.Tag{tag}, queue.Acked)
 	}
 }
 

@@ -215,12 +215,7 @@ func (s *session) release(how ending) (err error) {
 	}
 	if b := c.Config.Broker; !c.Stopping() && !b.HandingOver() { // otherwise the broker returns the deliveries without counting them
 		s.rollBack(func(*transaction) bool { return true })
-		s.settleAll(func(held queue.Pending) (queue.Outcome, bool) {
-			if _, sent := s.sending.ids.idOf(held.Tag); how == endedByClient || !sent {
-				return queue.Returned, true
-			}
-			return linkOf(held.Consumer).consumer.lost, true
-		})
+		s.settleAll(func(held queue.Pending) (queue.Outcome, bool) { return s.outcomeAtEnd(held, how), true })
 	}
 	for _, l := range s.links {
 		l.cancel()

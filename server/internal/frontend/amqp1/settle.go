@@ -15,8 +15,10 @@ func outcomeOf(state *wire.State) (o queue.Outcome, ok bool) {
 	switch code := state.Code; {
 	case code == wire.CodeAccepted:
 		return queue.Acked, true
-	case code == wire.CodeRejected || code == wire.CodeModified && state.UndeliverableHere:
+	case code == wire.CodeRejected:
 		return queue.Rejected, true
+	case code == wire.CodeModified && state.UndeliverableHere:
+		return queue.Declined, true
 	case code == wire.CodeModified && state.DeliveryFailed:
 		return queue.Failed, true
 	case code == wire.CodeModified || code == wire.CodeReleased:
@@ -98,6 +100,20 @@ func (s *session) eachPending(first, last queue.Tag, do func(queue.Pending)) {
 			return
 		}
 	}
+}
+
+// outcomeAtEnd returns the outcome of a delivery that is unsettled when its link ends (A1-OUT-18, A1-OUT-19).
+func (s *session) outcomeAtEnd(held queue.Pending, how ending) queue.Outcome {
+	lost := linkOf(held.Consumer).consumer.lost
+	switch _, sent := s.sending.ids.idOf(held.Tag); {
+	case !sent || lost == queue.Returned:
+		return queue.Untouched
+	case how == endedByClient:
+		return queue.Closed
+	case lost == queue.Acked || lost == queue.Rejected || lost == queue.Declined:
+		return lost
+	}
+	return queue.Abandoned
 }
 
 // settleAll settles the deliveries for which choose returns true, except those that a transaction has settled.

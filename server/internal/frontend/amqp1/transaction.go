@@ -268,7 +268,7 @@ func (s *session) undo(t *transaction) {
 		if e.settled {
 			s.settle(e.Tag, queue.Failed)
 		} else if linkOf(e.Consumer).stopped.Load() && !s.ended {
-			s.settle(e.Tag, queue.Returned)
+			s.settle(e.Tag, queue.Untouched)
 		}
 	}
 	s.conn.flushSettles()

@@ -181,8 +181,8 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	now := c.server.broker.Now()
 	if !w.terms.Read(p, r, now, c.version == mqtt.V5) {
-		c.drop("the routing key is not a valid topic", w.terms.Topic)
-		return settle()
+		w.cannotSend(d, "the routing key is not a valid topic")
+		return true
 	}
 	qos, retain, wanted := w.subscribed(d, kept.of)
 	if !wanted {
@@ -204,9 +204,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 		m.Properties = w.properties
 	}
 	if !c.fits(m, len(w.terms.Payload)) {
-		if c.drop("the message exceeds the client's maximum packet size", m.Topic); d != nil && !d.Consumer.NoAck {
-			c.Client.SettleNow(c.channel, []queue.Tag{d.Tag}, queue.Rejected) // a policy may dead-letter it
-		}
+		w.cannotSend(d, "the message exceeds the client's maximum packet size")
 		return true
 	}
 	if m.QoS == 0 {
@@ -242,6 +240,19 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	w.Buf = mqtt.AppendPublishHead(w.Buf, c.version, m, len(w.terms.Payload))
 	w.gather(w.terms.Payload, d)
 	return true
+}
+
+// cannotSend disposes of a message that the client cannot be sent. A group's message stays for other consumers. MQTT requires a session
+// to discard its own, but a policy may dead-letter it.
+func (w *writer) cannotSend(d *queue.Delivery, why string) {
+	c, outcome := w.conn, queue.Unsent
+	if d == nil || d.Consumer.Tag == "" {
+		c.drop(why, w.terms.Topic)
+		outcome = queue.Undeliverable
+	}
+	if d != nil && !d.Consumer.NoAck {
+		c.Client.SettleNow(c.channel, []queue.Tag{d.Tag}, outcome)
+	}
 }
 
 // aliasSize is the most bytes that a topic alias adds to a packet.

@@ -33,9 +33,9 @@ func (q *Queue) endDrain() {
 	}
 }
 
-// Detach ends an AMQP 1.0 consumer in order, which counts no failure (A1-OUT-18). Closing its link also ends a subscription.
+// Detach ends an AMQP 1.0 consumer in order (A1-OUT-18). Closing its link also ends a subscription.
 func (c *Channel) Detach(closed bool) {
-	if c.end(Requeue); closed && c.Link.Subscribed {
+	if c.Close(); closed && c.Link.Subscribed {
 		c.Queue.Delete()
 	}
 }

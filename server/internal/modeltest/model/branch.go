@@ -95,7 +95,7 @@ func (b *Branch) Decide(commit, byOperator bool) {
 			b.source.remove(seq)
 			h.broker.effects.Unsynced = unsynced // the commit's batch has it
 		} else {
-			b.source.settle(seq, Requeue, false)
+			b.source.settle(seq, Fail, false)
 		}
 	}
 	if h.Branches[b.Seq] = b; b.XA && !byOperator {

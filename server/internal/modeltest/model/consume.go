@@ -15,6 +15,9 @@ type Channel struct {
 	Link     *Link  // nil unless it is of AMQP 1.0
 	// Subscribes says that it is a subscription of AMQP 0-10, whose failures count like those of a link.
 	Subscribes bool
+
+	finished   bool  // it has acked or rejected a message
+	prefetched []Seq // were behind the message that it last gave back
 }
 
 // Delivery is a message that somebody receives.
@@ -37,6 +40,8 @@ const (
 	Reject  Verdict = "reject"
 	Requeue Verdict = "nack with requeue"
 	Fail    Verdict = "reject with requeue"
+
+	untouched Verdict = "prefetched"
 )
 
 // OpenChannel opens a channel, with a consumer if prefetch is not 0.
@@ -67,6 +72,7 @@ func (c *Channel) Get() (e Entry, ok bool) {
 // hold makes a message unacked, and returns it as it is delivered.
 func (q *Queue) hold(seq Seq) Entry {
 	e := q.entry(seq)
+	e.ReturnedByLink = e.ReturnedByLink && !q.lostConsumer
 	before := *e
 	e.held, e.Delivered, e.rested = true, true, false
 	q.delivered = append(q.delivered, seq)
@@ -76,6 +82,7 @@ func (q *Queue) hold(seq Seq) Entry {
 // Settle settles some of the messages that the channel holds.
 func (c *Channel) Settle(messages []Seq, v Verdict) {
 	for _, seq := range slices.Clone(messages) {
+		c.noteProgress(seq, v)
 		c.Held = slices.DeleteFunc(c.Held, func(held Seq) bool { return held == seq })
 		c.Queue.settle(seq, v, c.Link != nil || c.Subscribes)
 	}
@@ -105,7 +112,7 @@ func (q *Queue) settle(seq Seq, v Verdict, onLink bool) {
 	case e.Failures > q.deliveryLimit():
 		q.host.unspecifiedIf(v != Fail, "a lowered delivery limit applies at some later time")
 		q.die(*e, "delivery_limit")
-	case q.Delays(v):
+	case v != untouched && q.Delays(v):
 		q.postpone(*e, Retrying)
 	}
 }
@@ -121,13 +128,16 @@ func (q *Queue) deliveryLimit() int {
 }
 
 // Close closes the channel. Its messages return, and an auto-delete queue goes with its consumer.
-func (c *Channel) Close() { c.end(Fail) }
+func (c *Channel) Close() { c.end(false) }
 
-func (c *Channel) end(v Verdict) {
+// Lose is Close for a channel whose connection is lost.
+func (c *Channel) Lose() { c.end(true) }
+
+func (c *Channel) end(lost bool) {
 	q := c.Queue
 	deletes := q.AutoDelete && c.Prefetch > 0
 	q.host.unspecifiedIf(deletes && len(c.Held) > 0 && q.Drops(), "a deletion races with a drop")
-	c.Settle(c.Held, v)
+	c.returnHeld(lost)
 	delete(q.host.Channels, c.ID)
 	if deletes {
 		q.host.broker.effects.Unsynced = true

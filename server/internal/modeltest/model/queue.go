@@ -41,6 +41,10 @@ type Queue struct {
 	delivered []Seq              // those of them that a consumer has seen
 	series    map[LossKind]*Loss // that the next removal of their kind continues
 
+	excused []Seq // were the oldest message of a consumer that closed, and did not fail
+	// lostConsumer reports that a consumer was lost with messages, so that later redeliveries may be marked as repeats.
+	lostConsumer bool
+
 	seen         window
 	identities   []Identity // all that it has seen
 	cacheInDoubt bool

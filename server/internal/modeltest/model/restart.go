@@ -77,6 +77,7 @@ func (q *Queue) restart(crash bool) {
 	lost := func(e Entry) bool { return !q.keeps(e.Message) }
 	q.Entries, q.Waiting = slices.DeleteFunc(q.Entries, lost), slices.DeleteFunc(q.Waiting, lost)
 	q.release()
+	q.excused = nil
 	q.forgetTransientKeys()
 	for i := range q.Entries {
 		q.Entries[i].MayBeFlagged = true

@@ -35,3 +35,6 @@ func among(t *wire.Terminus, known ...wire.Symbol) (found []wire.Symbol) {
 }
 
 func has(t *wire.Terminus, anyOf ...wire.Symbol) bool { return len(among(t, anyOf...)) > 0 }
+
+// NamesJMSKind reports whether the client has said that the source is a queue or a topic.
+func (s *Source) NamesJMSKind() bool { return has(&s.Terminus.Terminus, kindCapabilities...) }

@@ -1,0 +1,21 @@
+package mqtt_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/millrace-mq/millrace/server"
+	"github.com/millrace-mq/millrace/server/mqtt"
+)
+
+func TestGroupKeepsAMessageThatIsTooLargeForAMember(t *testing.T) {
+	s := newSite(t, server.Config{})
+	large := "t/" + strings.Repeat("x", 200)
+	small := client(t, s.address, mqtt.V5, "small", withNumber(mqtt.MaximumPacketSize, 100))
+	small.subscribe("$share/g/t/#:1")
+	s.send(large, "t/short")
+	small.expect("t/short=x/1")
+	other := client(t, s.address, mqtt.V5, "other")
+	other.subscribe("$share/g/t/#:1")
+	other.expect(large + "=x/1")
+}

@@ -1,0 +1,86 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/millrace-mq/millrace/segment"
+)
+
+// This file decides, for all protocols, when a delivery has failed and so counts towards the delivery limit (QQ-04). Front ends only say
+// what happened.
+//
+// A delivery has failed if its client says so, or stops while it works on it. The broker cannot see which message that is, and takes it to
+// be the consumer's oldest. The others are prefetch, and must not die with a poison message that is ahead of them.
+
+// progress is what a consumer's settlements tell about the deliveries that it still holds.
+type progress struct {
+	// The deliveries in (stoppedAt, prefetchedTo] are behind one that has gone back, and the consumer has finished none since.
+	stoppedAt, prefetchedTo Tag
+	finished                bool // it has acked or rejected a delivery
+}
+
+// fails reports whether a return with an outcome that judge has passed counts towards the delivery limit.
+func (u *unsettled) fails(o Outcome) bool {
+	if c := u.consumer; o == Returned && u.queue.rules.EveryReturnFails {
+		return c == nil || !c.NeverFails && c.Session.Protocol != AMQP10 // AMQP 1.0 clients release their prefetch
+	}
+	return o == Failed && u.mayFail()
+}
+
+// mayFail reports whether delivery limits and retries apply to the delivery.
+func (u *unsettled) mayFail() bool { return u.consumer == nil || !u.consumer.NeverFails }
+
+// judge turns Closed, Abandoned and timedOut into Failed or Untouched, and notes the consumer's progress. It must see the deliveries of a
+// consumer that stops in order, the oldest first.
+func (s *Session) judge(u *unsettled, o Outcome) Outcome {
+	switch c := u.consumer; {
+	case o == Closed || o == Abandoned || o == timedOut:
+		if o != Closed && !u.returned {
+			u.queue.doubtedTo = max(u.queue.doubtedTo, u.entry.lsn)
+		}
+		if s.wasWorkingOn(u, o) {
+			return Failed
+		}
+		return Untouched
+	case c == nil:
+	case o == Acked || o == Rejected:
+		c.progress = progress{finished: true}
+	case o == Returned || o == Failed:
+		c.progress.stoppedAt, c.progress.prefetchedTo = u.tag, s.last
+	}
+	return o
+}
+
+// wasWorkingOn reports whether a client is taken to have worked on a delivery when it stopped.
+func (s *Session) wasWorkingOn(u *unsettled, how Outcome) bool {
+	c := u.consumer
+	if c == nil { // a get has no prefetch
+		return true
+	}
+	p := &c.progress
+	prefetched := p.stoppedAt < u.tag && u.tag <= p.prefetchedTo
+	p.stoppedAt, p.prefetchedTo = u.tag, s.last
+	switch {
+	case prefetched || u.returned || c.late > 0 || how == Closed && c.ReportsFailures:
+		return false
+	case how == Abandoned || !p.finished:
+		return true
+	}
+	return !u.queue.excuse(u.entry.lsn) // the consumer may have stopped between two messages
+}
+
+// mostExcused is how many excused messages a queue remembers. They are first in line, so they soon leave or come up again.
+const mostExcused = 256
+
+// excuse reports whether a message gets the benefit of the doubt. It does so only once, or busy workers could pass a poison message around
+// for ever.
+func (q *Queue) excuse(lsn segment.LSN) bool {
+	if slices.Contains(q.excused, lsn) {
+		return false
+	}
+	if len(q.excused) == mostExcused {
+		q.excused = slices.Delete(q.excused, 0, 1)
+	}
+	q.excused = append(q.excused, lsn)
+	return true
+}
