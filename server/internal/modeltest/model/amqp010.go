@@ -13,5 +13,4 @@ func (c *Channel) Release(before Entry) {
 	c.Held = slices.DeleteFunc(c.Held, func(held Seq) bool { return held == before.Seq })
 	e := c.Queue.entry(before.Seq)
 	e.held, e.Delivered = false, before.Delivered
-	e.mayIgnoreDue = true
 }

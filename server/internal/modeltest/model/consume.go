@@ -109,7 +109,7 @@ func (q *Queue) settle(seq Seq, v Verdict, onLink bool) {
 		q.remove(seq)
 	case v == Reject:
 		q.reject(*e)
-	case e.Failures > q.deliveryLimit():
+	case q.exhausted(e):
 		q.host.unspecifiedIf(v != Fail, "a lowered delivery limit applies at some later time")
 		q.die(*e, "delivery_limit")
 	case v != untouched && q.Delays(v):

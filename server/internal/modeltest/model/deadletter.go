@@ -14,18 +14,23 @@ type Death struct {
 
 // death is a message that has left its queue and has not been dead-lettered yet.
 type death struct {
-	queue   *Queue
-	message *Message
-	reason  string
-	series  *Loss // nil unless it can be undone
+	queue     *Queue
+	message   *Message
+	reason    string
+	protected bool  // it stays in its queue if no other takes it
+	series    *Loss // nil unless it can be undone
 }
 
 var lossKinds = map[string]LossKind{"rejected": Rejection, "delivery_limit": Rejection, "expired": Expiry, "maxlen": Overflow}
 
 // die removes a message for a reason of DLX-01.
 func (q *Queue) die(e Entry, reason string) {
+	if _, letters := q.text("dead-letter-exchange"); !letters && q.protects(e, reason) {
+		q.postpone(e, Parked)
+		return
+	}
 	q.remove(e.Seq)
-	d := death{queue: q, message: e.Message, reason: reason}
+	d := death{queue: q, message: e.Message, reason: reason, protected: e.released || q.protects(e, reason)}
 	if kind, ok := lossKinds[reason]; ok {
 		d.series = q.noteRemoval(kind, e)
 	}
@@ -86,6 +91,8 @@ func (h *Host) deadLetter(d death) []*Queue {
 		if stored := h.store(letter, open); d.series != nil {
 			d.series.letters = append(d.series.letters, stored)
 		}
+	} else {
+		h.unspecifiedIf(d.protected, "a dead letter that goes nowhere is parked, or tried again if its death is in the log")
 	}
 	return routed
 }

@@ -15,8 +15,10 @@ func (q *Queue) dropReplaced() {
 	}
 	ready := q.Ready()
 	for _, e := range ready {
-		newer := slices.DeleteFunc(slices.Clone(ready), func(other Entry) bool { return other.Color != e.Color || other.Seq <= e.Seq })
-		if e.Color == "" || len(newer) == 0 {
+		newer := slices.DeleteFunc(slices.Clone(ready), func(other Entry) bool {
+			return other.Color != e.Color || e.Color == "" || other.Seq == e.Seq || q.first([]Entry{e, other}).Seq != e.Seq
+		})
+		if len(newer) == 0 {
 			continue
 		}
 		// Messages that become ready together need not do so at the same instant.

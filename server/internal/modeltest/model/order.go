@@ -18,11 +18,6 @@ func (q *Queue) Reorders() bool {
 	return q.Grouped() || slices.ContainsFunc(q.Entries, func(e Entry) bool { return e.due != 0 })
 }
 
-// ignoresDueTimes reports whether messages that were scheduled keep their places in the log.
-func (q *Queue) ignoresDueTimes() bool {
-	return q.Grouped() || q.keepsLastValue() || q.selector() != ""
-}
-
 // selector returns the color that the queue's consumer asks for, or "".
 func (q *Queue) selector() string {
 	if c := q.consumer(); c != nil {
@@ -47,25 +42,24 @@ func (q *Queue) next(color string) (e Entry, ok bool) {
 	if len(ready) == 0 {
 		return e, false
 	}
-	if q.ignoresDueTimes() {
-		return ready[0], true
-	}
-	first := func(place func(Entry) Seq) Entry {
-		return slices.MinFunc(ready, func(a, b Entry) int {
-			return cmp.Or(q.rank(b.Message)-q.rank(a.Message), int(place(a)-place(b)))
-		})
-	}
-	e = first(func(e Entry) Seq { return max(e.Seq, e.due) })
-	other := first(func(e Entry) Seq {
-		if e.Delivered || e.mayIgnoreDue || e.restored {
-			return e.Seq
-		}
-		return max(e.Seq, e.due)
-	})
-	q.host.unspecifiedIf(other.Seq != e.Seq, "a message that was scheduled may be back at its place in the log")
-	restored := slices.ContainsFunc(ready, func(e Entry) bool { return e.restored && e.due == 0 })
-	q.host.unspecifiedIf(restored && ready[0].Seq != e.Seq, "a restored message may come before or after one that was scheduled")
-	return e, true
+	return q.firstOfRank(ready, ready[0]), true
+}
+
+// byTurn orders entries as if a scheduled one had been published when it became due.
+func byTurn(a, b Entry) int { return cmp.Or(int(max(a.Seq, a.due)-max(b.Seq, b.due)), bySeq(a, b)) }
+
+// first returns the entry with the earliest turn.
+func (q *Queue) first(entries []Entry) Entry {
+	e := slices.MinFunc(entries, byTurn)
+	due := slices.ContainsFunc(entries, func(e Entry) bool { return e.due != 0 })
+	untimed := slices.ContainsFunc(entries, func(e Entry) bool { return e.retried || e.restored || q.rank(e.Message) != q.rank(entries[0].Message) })
+	q.host.unspecifiedIf(due && untimed && len(entries) > 1, "a retried or restored message, or one of another priority, may pass one that was scheduled")
+	return e
+}
+
+// firstOfRank is first among the entries that have the priority of like.
+func (q *Queue) firstOfRank(entries []Entry, like Entry) Entry {
+	return q.first(slices.DeleteFunc(slices.Clone(entries), func(e Entry) bool { return q.rank(e.Message) != q.rank(like.Message) }))
 }
 
 // nextOfGroups returns the oldest message whose group has no other one unacked or waiting for a retry. No test is long enough for a
@@ -80,7 +74,7 @@ func (q *Queue) nextOfGroups(ready []Entry) (e Entry, ok bool) {
 	if ready = slices.DeleteFunc(ready, func(e Entry) bool { return busy[e.Group] }); len(ready) == 0 {
 		return e, false
 	}
-	e = slices.MinFunc(ready, bySeq)
+	e = q.first(ready)
 	others := slices.ContainsFunc(ready, func(other Entry) bool { return other.Group != e.Group })
 	q.host.unspecifiedIf(others && q.awaitsDeadLetter(e.Group), "other groups may pass one that waits for its dead letter")
 	return e, true
@@ -96,14 +90,13 @@ func (q *Queue) awaitsDeadLetter(group string) bool {
 func (q *Queue) noteOrder() {
 	for i := range q.Entries {
 		e := &q.Entries[i]
-		e.mayIgnoreDue, e.rested = e.mayIgnoreDue || q.ignoresDueTimes(), !e.held
+		e.rested = !e.held
 	}
 }
 
 // overflow returns the message that a queue drops when it is too long (LEN-02).
 func (q *Queue) overflow() Entry {
-	scheduled := q.WaitingFor(Scheduled)
-	all := slices.SortedFunc(slices.Values(append(q.Ready(), scheduled...)), bySeq)
+	all := slices.DeleteFunc(q.Ready(), q.spares)
 	byRank := func(a, b Entry) int { return q.rank(a.Message) - q.rank(b.Message) }
 	highest, lowest := slices.MaxFunc(all, byRank), slices.MinFunc(all, byRank) // each is the oldest of its rank
 	q.host.unspecifiedIf(q.Grouped() && highest.Seq != lowest.Seq, "a length limit may heed the priorities that groups ignore")
@@ -111,6 +104,5 @@ func (q *Queue) overflow() Entry {
 	if policy, _ := q.text("overflow"); policy == "drop-lowest-priority" {
 		e = lowest
 	}
-	q.host.unspecifiedIf(e.due != 0 && len(all) > 1 && !q.ignoresDueTimes(), "a message that was scheduled may be as old as its due time")
-	return e
+	return q.firstOfRank(all, e)
 }

@@ -61,13 +61,14 @@ type Entry struct {
 	Delivered, MayBeFlagged bool
 	ReturnedByLink          bool // by an AMQP 1.0 consumer, so its count of failures is exact
 
-	held         bool // unacked
-	branch       Seq  // that has accepted it, if it is held
-	restored     bool
-	rested       bool // it was ready before the current change
-	waited       Seq  // when it was last parked or released
-	due          Seq  // when it was released, if it was scheduled
-	mayIgnoreDue bool // the queue has ignored due times since then
+	held     bool // unacked
+	branch   Seq  // that has accepted it, if it is held
+	restored bool
+	rested   bool // it was ready before the current change
+	waited   Seq  // when it was last parked or released
+	due      Seq  // when it was released, if it was scheduled
+	retried  bool // it has waited for a retry, or has been parked
+	released bool // by an operator after it had failed, so it has no TTL
 }
 
 // DeclareQueue creates a queue whose name is free.
@@ -196,13 +197,13 @@ func (q *Queue) admits(n int) bool { return n == 0 || !q.rejects() || !q.exceeds
 // exceeds reports whether the queue would be too long with n more messages (LEN-01).
 func (q *Queue) exceeds(n int) bool {
 	most, limited := q.number("max-length")
-	return limited && countForLimits(q.All())+n > most
+	return limited && q.countForLimits(q.All())+n > most
 }
 
-// countForLimits returns the number of entries that are ready or scheduled.
-func countForLimits(entries []Entry) (n int) {
+// countForLimits returns the number of entries that count towards a length limit.
+func (q *Queue) countForLimits(entries []Entry) (n int) {
 	for _, e := range entries {
-		if !e.held && (e.State == "" || e.State == Scheduled) {
+		if !e.held && (e.State == "" && !q.spares(e) || e.State == Scheduled && q.rejects()) {
 			n++
 		}
 	}
@@ -234,9 +235,9 @@ func (q *Queue) dispatch() {
 	q.dropReplaced()
 	expired := 0
 	for _, e := range q.Ready() {
-		h.unspecifiedIf(e.Failures > q.deliveryLimit(), "a lowered delivery limit applies at some later time")
+		h.unspecifiedIf(e.Failures > q.deliveryLimit() && !e.released, "a lowered delivery limit applies at some later time")
 		h.unspecifiedIf(e.due != 0 && q.expires(&Message{}), "a new TTL may count from a release")
-		if q.expires(e.Message) {
+		if !e.released && q.expires(e.Message) {
 			expired++
 			h.unspecifiedIf(limited || q.receiver() != nil || letters && expired > 1, "expiry races with something else")
 			q.die(e, "expired")

@@ -63,7 +63,7 @@ func (q *Queue) Seek(to Moment) (restored, removed int, ok bool) {
 		shared := q.OfMQTT() && q.session == nil // its members get no DUP flag
 		returning = append(returning, Entry{Message: m, Delivered: !shared && slices.Contains(q.delivered, m.Seq)})
 	}
-	if n := q.limited(returning...); n > 0 && q.exceeds(n-countForLimits(leaving)) {
+	if n := q.limited(returning...); n > 0 && q.exceeds(n-q.countForLimits(leaving)) {
 		return 0, 0, false
 	}
 	if len(returning)+len(leaving) > 0 {
@@ -99,7 +99,7 @@ func (q *Queue) undoSeek(l *Loss, lost []Entry) (ok bool) {
 	leaving := slices.DeleteFunc(q.All(), func(e Entry) bool {
 		return e.held || !slices.ContainsFunc(l.sought, func(sought Entry) bool { return sought.Seq == e.Seq })
 	})
-	if n := q.limited(lost...); n > 0 && q.exceeds(n-countForLimits(leaving)) {
+	if n := q.limited(lost...); n > 0 && q.exceeds(n-q.countForLimits(leaving)) {
 		return false
 	}
 	for _, e := range leaving {

@@ -51,18 +51,40 @@ func (q *Queue) wait(e Entry, state WaitState) {
 // postpone makes a message wait that a consumer has settled.
 func (q *Queue) postpone(e Entry, state WaitState) {
 	q.remove(e.Seq)
+	e.retried = true
 	q.wait(e, state)
+}
+
+// parks reports whether the queue has retries and no dead-letter exchange.
+func (q *Queue) parks() bool {
+	_, retries := q.text("retry-delays")
+	_, letters := q.text("dead-letter-exchange")
+	return retries && !letters
+}
+
+// protects reports whether a message that dies is parked unless another queue takes it.
+func (q *Queue) protects(e Entry, reason string) bool {
+	_, retries := q.text("retry-delays")
+	return e.released && reason != "rejected" || retries && (e.retried || reason == "delivery_limit")
+}
+
+// spares reports whether a length limit ignores a ready message.
+func (q *Queue) spares(e Entry) bool { return e.retried && q.parks() && !q.rejects() }
+
+// exhausted reports whether a requeued message has exceeded the delivery limit, which starts over with a release.
+func (q *Queue) exhausted(e *Entry) bool {
+	limit := q.deliveryLimit()
+	return e.Failures > limit && (!e.released || !q.parks() || e.Failures%(limit+1) == 0)
 }
 
 // reject retries a rejected message if it has steps left. Otherwise it is dead-lettered, or parked if it would be lost.
 func (q *Queue) reject(e Entry) {
 	steps, retries := q.text("retry-delays")
-	_, letters := q.text("dead-letter-exchange")
 	switch {
 	case retries && e.Retries <= strings.Count(steps, ","):
 		e.Retries++
 		q.postpone(e, Retrying)
-	case retries && !letters:
+	case q.parks():
 		q.postpone(e, Parked)
 	default:
 		q.die(e, "rejected")
@@ -108,7 +130,9 @@ func (q *Queue) Release(chosen func(Entry) bool) []Entry {
 		case Scheduled:
 			e.due = now
 		case Parked:
-			e.Retries = 0
+			e.Retries, e.released = 0, true
+		case Retrying:
+			e.released = e.released || q.parks()
 		}
 		e.State, e.waited = "", now
 		q.place(e)
