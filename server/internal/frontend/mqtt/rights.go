@@ -29,9 +29,7 @@ func (w *writer) withhold(d *queue.Delivery) {
 		w.conn.Client.Decline(d)
 		return
 	}
-	if !d.Consumer.NoAck {
-		w.settled = append(w.settled, d.Tag)
-	}
+	w.filtered = appendUnsettled(w.filtered, d)
 	w.conn.drop("the subscriber has no read permission for the topic", w.terms.Topic)
 }
 

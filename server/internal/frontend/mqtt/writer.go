@@ -23,10 +23,11 @@ type writer struct {
 	matched    []*subscription
 	ids        []uint32
 
-	settled []queue.Tag // deliveries to ack: sent with QoS 0, or not deliverable to the client
-	needs   segment.LSN // the gathered bytes may be sent once this record is safe
-	spliced int         // gathered bytes that are not in Buf
-	counted int32       // client memory in bytes; see buffers.go
+	settled  []queue.Tag // deliveries to ack: sent with QoS 0
+	filtered []queue.Tag // deliveries that the client does not want or may not read
+	needs    segment.LSN // the gathered bytes may be sent once this record is safe
+	spliced  int         // gathered bytes that are not in Buf
+	counted  int32       // client memory in bytes; see buffers.go
 }
 
 // writeSize is how much is gathered for one write, unless nothing more is waiting.
@@ -173,12 +174,6 @@ func (w *writer) delivery(d *queue.Delivery) bool {
 // false if an in-flight message must complete first, or the connection is closing.
 func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery, kept retained) bool {
 	c, m := w.conn, &w.publish
-	settle := func() bool { // no ack will come from the client
-		if d != nil && !d.Consumer.NoAck {
-			w.settled = append(w.settled, d.Tag)
-		}
-		return true
-	}
 	now := c.server.broker.Now()
 	if !w.terms.Read(p, r, now, c.version == mqtt.V5) {
 		w.cannotSend(d, "the routing key is not a valid topic")
@@ -186,7 +181,8 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	qos, retain, wanted := w.subscribed(d, kept.of)
 	if !wanted {
-		return settle()
+		w.filtered = appendUnsettled(w.filtered, d)
+		return true
 	}
 	if allowed, err := c.mayReceive(d, w.terms.Topic); err != nil {
 		c.out.halt()
@@ -209,7 +205,7 @@ func (w *writer) message(p *segment.Publish, r segment.Record, d *queue.Delivery
 	}
 	if m.QoS == 0 {
 		m.Dup = false
-		settle()
+		w.settled = appendUnsettled(w.settled, d)
 	} else if !w.number(m, r.LSN(), d, kept) {
 		return false
 	}
@@ -309,4 +305,16 @@ func (w *writer) settle() {
 		w.conn.Client.SettleNow(w.conn.channel, w.settled, queue.Acked)
 		w.settled = w.settled[:0]
 	}
+	if len(w.filtered) > 0 {
+		w.conn.Client.SettleNow(w.conn.channel, w.filtered, queue.Filtered)
+		w.filtered = w.filtered[:0]
+	}
+}
+
+// appendUnsettled appends the tag of a delivery whose queue waits for an outcome. d is nil for a retained message.
+func appendUnsettled(tags []queue.Tag, d *queue.Delivery) []queue.Tag {
+	if d == nil || d.Consumer.NoAck {
+		return tags
+	}
+	return append(tags, d.Tag)
 }
