@@ -171,8 +171,10 @@ func TestShovelNamesTheMessageThatItsDestinationCannotTake(t *testing.T) {
 		if !strings.HasSuffix(q, "on-confirm") {
 			return
 		}
-		near.fill(q, strings.Repeat("x", 1000))
-		far.fill(q)
+		// The refusal may cost the first message its confirm. Its repeat is a real duplicate.
+		far.Declare(q, brokertest.QueueSpec{Durable: true, Args: amqp.Table{"x-deduplicate-ids": "1d"}})
+		near.fill(q)
+		near.SendConfirmed("", q, amqp.Publishing{MessageId: "fits", Body: make([]byte, 1000), DeliveryMode: amqp.Persistent})
 		near.SendConfirmed("", q, amqp.Publishing{MessageId: q, Body: make([]byte, 1001)})
 		near.setShovel("guest", between("amqp://", q, far.uri("guest"), q))
 		near.awaitCause(fmt.Sprintf("message-id %q", q))

@@ -60,7 +60,6 @@ func (s site) addShovel(t *testing.T, name string, parts ...object) (remove func
 // samples are messages that a conversion to AMQP 0-9-1 alone would change.
 var samples = [][]byte{
 	amqp1test.Data("plain"),
-	amqp1test.Message{Application: amqp1test.Strings("stack", strings.Repeat("v", 2<<20-100)), Value: "beyond a frame"}.Encode(),
 	amqp1test.Data(strings.Repeat("several frames ", 30_000)),
 	amqp1test.Message{
 		Header:      &wire.Header{Durable: true, Priority: wire.Some[uint8](7)},
@@ -68,6 +67,9 @@ var samples = [][]byte{
 		Properties:  map[int]any{wire.MessageID: wire.UUID{1}, wire.Subject: "subject", wire.CreationTime: wire.Timestamp(1234567)},
 		Application: amqp1test.Strings("z", uint64(1), "a", wire.Char('c'), "m", wire.Timestamp(5)),
 		Value:       wire.List{"a", int8(1)},
+	}.Encode(),
+	amqp1test.Message{
+		Header: &wire.Header{Durable: true}, Application: amqp1test.Strings("stack", strings.Repeat("v", 2<<20-100)), Value: "beyond a frame",
 	}.Encode(),
 	slices.Concat(amqp1test.Data("one"), amqp1test.Section(wire.CodeData, []byte("two")),
 		amqp1test.Section(wire.CodeFooter, amqp1test.Symbols("x-sum", []byte{1, 2}))),
