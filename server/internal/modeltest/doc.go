@@ -9,8 +9,11 @@
 // TestModelOnACluster plays the same operations on three nodes. To the model, a change of leader is a restart.
 // TestModelOnSeveralGroups spreads the virtual hosts over three raft groups, and a change of leader restarts only those of its group.
 //
+// Every run ends with the check of package conservation. TestFeaturePairs has no model and relies on that check alone: its applications
+// run at once, with timers, bridges, and slow and failing consumers. It begins in pairs_test.go.
+//
 // operations_test.go has the table of operations, and each subject has a file. CONTRIBUTING.md says how to add one.
 //
-// A seed runs in one goroutine and does one thing at a time. Its random choices depend only on the model, never on the broker's
+// A seed of the model does one thing at a time. Its random choices depend only on the model, never on the broker's
 // answers or on timing, so the same seed always plays the same steps.
 package modeltest
