@@ -153,7 +153,11 @@ func (q *Queue) compare(a, b Entry) int {
 
 // All returns the ready, unacked and waiting messages, as browsing shows them.
 func (q *Queue) All() []Entry {
-	return slices.SortedFunc(slices.Values(slices.Concat(q.Entries, q.Waiting)), q.compare)
+	order := q.compare
+	if q.Grouped() { // groups ignore priorities
+		order = bySeq
+	}
+	return slices.SortedFunc(slices.Values(slices.Concat(q.Entries, q.Waiting)), order)
 }
 
 // place puts an entry among the ready ones.
