@@ -217,8 +217,9 @@ function Move({ address, ready, onClose }: { address: string; ready: number; onC
   const move = async (fields: Record<string, string>) => {
     const body = destinationOf(way, fields);
     if (fields.limit) body.count = Number(fields.limit);
-    const done = await send<{ moved: number; left: number }>('POST', `${address}/move`, body);
-    const left = done?.left ? ` ${counted(done.left, 'message')} stayed because no queue accepted them.` : '';
+    const done = await send<{ moved: number; left: number; held_back?: number }>('POST', `${address}/move`, body);
+    const why = done?.held_back ? 'they wait for their group, or no queue accepted them' : 'no queue accepted them';
+    const left = done?.left ? ` ${counted(done.left, 'message')} stayed because ${why}.` : '';
     return `${counted(done?.moved ?? 0, 'message')} moved.${left}`;
   };
   return (
