@@ -27,6 +27,9 @@ func (t *turn) matches(s *selector.Selector, record segment.Record, failures int
 	return matches
 }
 
+// untravelled matches the messages that have crossed no federation link.
+var untravelled, _ = selector.Parse(`"x-received-from" IS NULL`)
+
 // testSelector makes the choice for a consumer that takes messages from its queue by a selector. It stops early if the messages are
 // costly to test, so that other consumers get their turns.
 func (r *streamReader) testSelector(vh *VHost) {
@@ -37,7 +40,8 @@ func (r *streamReader) testSelector(vh *VHost) {
 	for len(r.wanted) < len(r.choice.Messages) && !t.over() {
 		lsn, matches := r.choice.Messages[len(r.wanted)].LSN, true // the delivery of a message that is damaged for good reports the fault
 		err := r.view.Read(lsn, func(record segment.Record) error {
-			matches = t.matches(s, record, r.choice.Failures(len(r.wanted)))
+			matches = t.matches(s, record, r.choice.Failures(len(r.wanted))) &&
+				(!r.choice.MayBounce(len(r.wanted)) || t.matches(untravelled, record, 0))
 			return nil
 		})
 		if r.broker.mayBeReadLater(lsn, err) {

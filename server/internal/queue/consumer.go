@@ -206,7 +206,9 @@ func (c *Consumer) Cancel() {
 	c.queue = nil
 	c.Session.forget(c)
 	q.drop(c)
-	q.demandMayChange()
+	if q.demand != nil || q.grace != nil {
+		q.agenda.schedule(q)
+	}
 	q.OfferAgain(c)
 	q.shareGroups()
 	if q.line != nil {

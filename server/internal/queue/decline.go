@@ -74,6 +74,9 @@ func (q *Queue) markDeclined(c *Consumer, lsn segment.LSN) bool {
 }
 
 func (q *Queue) declinedBy(c *Consumer, lsn segment.LSN) bool {
+	if q.rules.Groups && q.mayBounce(c, lsn) {
+		return true
+	}
 	return q.declines != nil &&
 		slices.ContainsFunc(q.declines.blocks[lsn/blockSize], func(m declineMark) bool { return m.by == c && m.records&bitOf(lsn) != 0 })
 }
@@ -140,7 +143,11 @@ func (q *Queue) OfferAgain(c *Consumer) {
 				return m.records
 			})
 		}
-		c.selection.rewind()
+		for _, other := range q.selecting {
+			if other == c || other.Federates { // see mayBounce
+				other.selection.rewind()
+			}
+		}
 		q.wake()
 	}
 	if q.restoreAside(); len(q.declines.blocks) == 0 {

@@ -72,6 +72,9 @@ func (q *Queue) handOut(now int64) (waits bool) {
 			reserved = q.agenda.syncing.synced + 1
 		}
 	}
+	if q.measures {
+		reserved = min(reserved, q.oldestUnmeasured())
+	}
 	if reserved != lastLSN || q.grace != nil {
 		q.setGrace(reserved, now)
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace-mq/millrace/index"
+	"github.com/millrace-mq/millrace/segment"
 )
 
 // A consumer is willing while it is active and has room. A message that its group does not hold back goes to a willing consumer that wants
@@ -69,6 +70,11 @@ func (w *DemandWatcher) Stop() {
 }
 
 func (q *Queue) setWatchers(watchers []*DemandWatcher) {
+	if q.declines != nil { // mayBounce may change
+		q.rescan()
+		q.restoreAside()
+		q.wake()
+	}
 	if q.demand.watchers, q.demand.told.Upstreams = watchers, nil; len(watchers) == 0 {
 		q.demand = nil
 	}
@@ -163,4 +169,11 @@ func (q *Queue) crowded() bool {
 	}
 	blocked, _ := q.count(index.StateRetryInGroup) // a retry can take days, and must not delay the groups behind it
 	return ready >= mostHeldBack && blocked == 0 || !q.mayScanGroups()
+}
+
+// mayBounce reports whether a message could go back and forth for ever if it were given to c. A consumer that has declined it is still idle,
+// so a federated queue fetches it back. A link therefore gets it only if it has crossed no link yet, or never if the queue has groups.
+func (q *Queue) mayBounce(c *Consumer, lsn segment.LSN) bool {
+	return c.Federates && q.demand != nil && q.declines != nil &&
+		slices.ContainsFunc(q.declines.blocks[lsn/blockSize], func(m declineMark) bool { return m.records&bitOf(lsn) != 0 })
 }

@@ -3,6 +3,7 @@ package queue_test
 import (
 	"testing"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -87,5 +88,21 @@ func TestQueuesThatTakeTurnsLoseNothingToTheRules(t *testing.T) {
 		}
 		f.dispatch()
 		wantCounts(t, first, 0, 200)
+	}
+}
+
+func TestMessageIsNotLostToTheRulesWhileItIsMeasured(t *testing.T) {
+	for name, rule := range keepingNothing {
+		f, out := newFixture(t), newOutlet()
+		q, c := f.ruled(rule), queue.Consumer{Tag: "c", Session: queue.NewSession(1, out)}
+		c.UseSentCredit(func(segment.Record) uint32 { return 1 })
+		f.consume(q, c).SetCredit(queue.Credit{Messages: 1, Bytes: 100})
+		f.push(q, 2)
+		f.pass(q, 10)
+		for request := new(queue.SizeRequest); f.agenda.TakeSizeRequest(request); f.dispatch() {
+			request.Answer()
+		}
+		want(t, name, out.words(), "c:1")
+		wantCounts(t, q, 0, 1)
 	}
 }

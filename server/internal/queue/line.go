@@ -148,7 +148,7 @@ func (q *Queue) nextFor(c *Consumer) (*lane, index.Entry) {
 		if !ok {
 			return nil, e
 		}
-		if !q.declinedBy(c, e.LSN) {
+		if !q.declinedBy(c, e.LSN) && !q.mayBounce(c, e.LSN) {
 			return l, e
 		}
 		q.startSelecting(c) // it needs its own place, to get past this message

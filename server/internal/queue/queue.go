@@ -89,11 +89,12 @@ type Queue struct {
 	active    *Consumer // whose turn it is where the rules want a single active one; nil without consumers
 	// stalled: no consumer could take a message when last asked; whatever may change that clears it.
 	// It keeps a publish to a queue with many busy consumers from asking each of them.
-	stalled bool
-	gated   bool   // the next message waits for a consumer's gate
-	syncing bool   // a consumer waits for the sync of the next message, so nothing expires: see Rules.SyncHoldsExpiry
-	served  uint64 // when it last delivered something, by Agenda.served
-	deleted bool
+	stalled  bool
+	gated    bool   // the next message waits for a consumer's gate
+	syncing  bool   // a consumer waits for the sync of the next message, so nothing expires: see Rules.SyncHoldsExpiry
+	served   uint64 // when it last delivered something, by Agenda.served
+	deleted  bool
+	measures bool // a consumer may wait for the size of a message: see sent_size.go
 
 	seeking   SeekPhase                         // see seek.go
 	restoring bool                              // see restore.go

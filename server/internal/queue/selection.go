@@ -28,7 +28,7 @@ type place struct {
 	next    segment.LSN // the first message that has not been tested
 	testing segment.LSN // the oldest message of the open choice, or 0
 	again   lsnHeap     // have become ready behind next
-	matches lsnHeap     // may have been taken since. Their keys are their failed deliveries when they were tested
+	matches lsnHeap     // may have been taken since. Each has the testKey with which it was tested
 	cut     bool        // the last choice had no room for all of again
 
 	due     deferred    // taken from matches
@@ -164,7 +164,7 @@ func (q *Queue) firstMatch(c *Consumer, l *lane, p *place) (e index.Entry, found
 // selector can ask for the count.
 func (q *Queue) stillMatches(c *Consumer, l *lane, match keyedLSN) (index.Entry, bool) {
 	e, state := l.Lookup(match.lsn)
-	return e, state == index.StateReady && match.key == Key(failures(e.Returns)) && !q.declinedBy(c, e.LSN)
+	return e, state == index.StateReady && match.key == q.testKey(c, &e) && !q.declinedBy(c, e.LSN)
 }
 
 // take removes the match that firstMatch has returned.
@@ -182,7 +182,7 @@ func (q *Queue) fillChoice(choice *Choice) {
 		p := choice.Consumer.selection.in(l.Level())
 		p.testing = cmp.Or(p.testing, e.LSN)
 		choice.Messages = append(choice.Messages, Message{LSN: e.LSN, Size: e.Size})
-		choice.offsets = append(choice.offsets, uint64(l.Level())|uint64(failures(e.Returns))<<8)
+		choice.offsets = append(choice.offsets, uint64(l.Level())|uint64(q.testKey(choice.Consumer, e))<<8)
 	}
 	for l := range q.lanes.each {
 		p := choice.Consumer.selection.in(l.Level())
@@ -207,7 +207,19 @@ func (q *Queue) fillChoice(choice *Choice) {
 }
 
 // Failures returns how many deliveries of Messages[i] have failed. Streams do not support it.
-func (c *Choice) Failures(i int) int64 { return int64(c.offsets[i] >> 8) }
+func (c *Choice) Failures(i int) int64 { return int64(c.offsets[i] >> 9) }
+
+// MayBounce reports whether Messages[i] must not match if it has crossed a federation link. Streams do not support it.
+func (c *Choice) MayBounce(i int) bool { return c.offsets[i]>>8&1 != 0 }
+
+// testKey returns the inputs of a message's test that can change: the failed deliveries, and mayBounce in the lowest bit.
+func (q *Queue) testKey(c *Consumer, e *index.Entry) Key {
+	key := Key(failures(e.Returns)) << 1
+	if q.mayBounce(c, e.LSN) {
+		key++
+	}
+	return key
+}
 
 // Keep shortens a choice to its first n messages. The others come again in a later choice.
 func (c *Choice) Keep(n int) {
@@ -237,7 +249,7 @@ func (c *Choice) chooseMatches(wants func(i int) bool) {
 	s := c.Consumer.selection
 	for i, m := range c.Messages {
 		if p := s.in(byte(c.offsets[i])); wants(i) && m.LSN < p.next { // the place may have moved back meanwhile
-			p.matches.push(m.LSN, Key(c.Failures(i)))
+			p.matches.push(m.LSN, Key(c.offsets[i]>>8))
 		}
 	}
 	for _, p := range s.places {

@@ -40,12 +40,26 @@ func (c *Consumer) cost(lsn segment.LSN, body uint32) (bytes int64, ok bool) {
 // requestSize has a message measured, unless the consumer already waits for another.
 func (c *Consumer) requestSize(lsn segment.LSN) {
 	if !c.awaitsSize() {
-		c.sizes.awaited = lsn
+		c.sizes.awaited, c.queue.measures = lsn, true
 		c.queue.agenda.measuring = append(c.queue.agenda.measuring, c)
 	}
 }
 
 func (c *Consumer) awaitsSize() bool { return c.sizes != nil && c.sizes.awaited != 0 }
+
+// oldestUnmeasured returns the oldest message for whose size a consumer waits, or lastLSN.
+func (q *Queue) oldestUnmeasured() segment.LSN {
+	oldest := lastLSN
+	for _, l := range q.levels {
+		for _, c := range l.consumers {
+			if c.awaitsSize() {
+				oldest = min(oldest, c.sizes.awaited)
+			}
+		}
+	}
+	q.measures = oldest != lastLSN
+	return oldest
+}
 
 // SizeRequest is some messages that must be measured for a consumer.
 type SizeRequest struct {

@@ -369,7 +369,7 @@ type Choice struct {
 	Consumer *Consumer
 	Messages []Message // their LSNs and sizes
 
-	offsets []uint64 // of the messages in a stream; otherwise their lanes' levels, and above that byte their failed deliveries
+	offsets []uint64 // of the messages in a stream; otherwise their lanes' levels, and above that byte their testKey
 }
 
 // chosenAtOnce is how many messages are looked through before others get the state lock.

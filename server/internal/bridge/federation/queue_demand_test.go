@@ -5,6 +5,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/millrace-mq/millrace/internal/amqp1"
+	"github.com/millrace-mq/millrace/internal/amqp1test"
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
@@ -136,4 +138,19 @@ func TestLinkFetchesLessForAQueueWithALengthLimit(t *testing.T) {
 	down.federateQueues(up.AMQP, nil)
 	down.selecting(nil)
 	up.AwaitText(t, "consumers", "prefetch_count:25 ")
+}
+
+func TestMessageThatAllDeclineComesToRest(t *testing.T) {
+	t.Parallel()
+	nodes := ring(t, "a", "b")
+	nodes[0].sendWith("color", "grey", 1)
+	for _, n := range nodes {
+		link := n.Endpoints.Connect(t, amqp1test.Options{}).Begin().Receiver("/queues/q")
+		link.Take().Settle(amqp1.State{Code: amqp1.CodeModified, UndeliverableHere: true})
+		n.wantCount("q", "messages_ready", 1)
+	}
+	nodes[0].wantCount("q", "consumers", 1)
+	next := nodes[0].selecting(nil)
+	nodes[1].sendWith("color", "red", 1)
+	next("red", 1)
 }
