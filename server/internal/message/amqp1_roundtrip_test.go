@@ -27,7 +27,13 @@ func checkRoundTrips(t *testing.T, encoded []byte) {
 	var sent wire.Sections
 	_ = sent.Parse(encoded)
 	check := func(way string, m *message.Message) {
-		if got := deliver(t, m, message.Delivered{}); !bytes.Equal(sealed(&got.Sections), sealed(&sent)) {
+		got, sent := deliver(t, m, message.Delivered{}), sent
+		var p wire.Properties
+		if m.Flags&segment.FlagDeadLettered != 0 && !bytes.Equal(got.Properties, sent.Properties) && p.Decode(sent.Properties) == nil {
+			p[wire.AbsoluteExpiryTime] = nil // a dead letter may lose that
+			sent.Properties = p.Append(nil)
+		}
+		if !bytes.Equal(sealed(&got.Sections), sealed(&sent)) {
 			t.Fatalf("%s:\nsent %x\n got %x\n all %x", way, sealed(&sent), sealed(&got.Sections), encoded)
 		}
 	}

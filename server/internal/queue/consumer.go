@@ -274,7 +274,10 @@ func (q *Queue) pickActive() *Consumer {
 // activeNow returns the single active consumer. That of a quorum queue gives way to one of a higher priority, and there is none until it
 // has settled what it holds (SAC-02). A federation link gives way in any queue.
 func (q *Queue) activeNow() *Consumer {
-	if best := q.levels[0].consumers[0]; (q.Quorum || q.active.Federates) && best.Priority > q.active.Priority {
+	if q.active.Late() && q.active.late == q.active.unsettled {
+		q.replaceLateActive()
+	}
+	if best := q.levels[0].consumers[0]; (q.Quorum || q.active.Federates) && best.Priority > q.active.Priority && !best.Late() {
 		if q.active.unsettled > 0 {
 			return nil
 		}

@@ -205,8 +205,9 @@ func TestConsumerWithCreditLosesOnlyTheOverdueDelivery(t *testing.T) { // A1-OUT
 	f.grant(f.consumeOnCredit(q, queue.Consumer{Tag: "c", Session: s}), 2, queue.Unlimited, false)
 	want(t, "at first", f.look(s), "")
 	want(t, "later", f.look(s), "c after 1000")
-	want(t, "deliveries", out.words(), "c:1 c:1+")
-	f.settle(s, 1, false, queue.Acked) // too late
+	want(t, "deliveries", out.words(), "c:1")
+	f.settle(s, 1, false, queue.Returned)
+	want(t, "after it has settled", out.words(), "c:1+")
 	wantCounts(t, q, 0, 1)
 }
 

@@ -83,3 +83,17 @@ func TestSlowConsumersDoNotPassMessagesAroundForEver(t *testing.T) { // CONS-12
 	wantCounts(t, q, 0, 0)
 	want(t, "journal", f.takeWritten(q), "ack 1-3")
 }
+
+func TestStandbyTakesOverFromALateSingleActiveConsumer(t *testing.T) { // CONS-12
+	f, out := newFixture(t), newOutlet()
+	q, r, s := f.durable(), queue.NoRules, queue.NewSession(1, out)
+	r.SingleActive, r.Patience = true, 1000
+	q.SetRules(r, f.now)
+	for _, tag := range []string{"late", "standby"} {
+		f.grant(f.consumeOnCredit(q, queue.Consumer{Tag: tag, Session: s}), 10, queue.Unlimited, false)
+	}
+	f.push(q, 1)
+	f.now += 1000
+	f.look(s)
+	want(t, "deliveries", out.words(), "late:1 standby:1+")
+}

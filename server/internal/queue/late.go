@@ -8,7 +8,8 @@ import (
 // A delivery that has timed out is late. Its message is back in the queue, but the client still has it and may settle it. Until then the
 // consumer gets nothing, because further deliveries would only wait behind the late ones and time out too.
 //
-// A late ack still removes the message. Otherwise a message that takes longer than the timeout would be processed for ever.
+// A late ack still removes the message. Otherwise a message that takes longer than the timeout would be processed for ever. If another
+// consumer has the message by then, that one decides, unless it times out too.
 
 // timeOut returns an overdue delivery to its queue.
 func (s *Session) timeOut(u *unsettled) {
@@ -70,6 +71,19 @@ func (u *unsettled) state() index.States {
 func (u *unsettled) endLateness() {
 	if u.late = false; u.consumer != nil {
 		u.consumer.late--
+	}
+}
+
+// replaceLateActive lets another consumer take over from a single active one whose deliveries have all timed out.
+func (q *Queue) replaceLateActive() {
+	for _, l := range q.levels {
+		for _, c := range l.consumers {
+			if former := q.active; !c.Late() {
+				q.active = c
+				q.reportActivity(former, c)
+				return
+			}
+		}
 	}
 }
 

@@ -128,7 +128,7 @@ type Queue struct {
 
 	excused   []segment.LSN        // see failure.go
 	doubtedTo segment.LSN          // no later message was with a consumer that was lost or late, or was delivered before the start
-	ackedLate map[segment.LSN]bool // acked by a late consumer while another had them; they leave instead of returning
+	ackedLate map[segment.LSN]bool // acked by a late consumer while another had them; they leave if that one is late too
 
 	annotated *annotated // nil unless a consumer has annotated a message
 
@@ -399,7 +399,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	}
 	q.changing()
 	e := u.entry
-	if q.ackedLate[e.lsn] && logged.Reason == 0 {
+	if u.late && q.ackedLate[e.lsn] {
 		q.remove(e, segment.RemovedAcked, nil)
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
@@ -32,6 +33,8 @@ type ruledConsumer struct {
 	limit, priority int
 	noAck           bool
 	holds           int
+	// The deliveries between these tags were behind the one that it last gave back.
+	gaveBack, prefetched queue.Tag
 }
 
 type ruledChannel struct {
@@ -172,8 +175,11 @@ func (m *ruledModel) catchUp(t *rapid.T) {
 func (m *ruledModel) conclude(ch *ruledChannel, tag queue.Tag, o queue.Outcome) {
 	message := ch.held[tag]
 	delete(ch.held, tag)
-	if message.consumer != nil {
-		message.consumer.holds--
+	if c := message.consumer; c != nil {
+		c.holds--
+		if c.gaveBack, c.prefetched = tag, 0; o == queue.Returned || o == queue.Failed {
+			c.prefetched = ch.last
+		}
 	}
 	message.holder, message.consumer = nil, nil
 	if o != queue.Returned && o != queue.Failed {
@@ -378,8 +384,12 @@ func (m *ruledModel) closeChannel(t *rapid.T) {
 	ch := pick(t, "channel", m.channels)
 	ch.real.Close()
 	m.cancelled(func(c *ruledConsumer) bool { return c.real.Session == ch.real })
-	for tag := range ch.held {
-		m.conclude(ch, tag, queue.Failed)
+	for _, tag := range slices.Sorted(maps.Keys(ch.held)) {
+		o := queue.Failed
+		if c := ch.held[tag].consumer; c != nil && c.gaveBack < tag && tag <= c.prefetched {
+			o = queue.Returned
+		}
+		m.conclude(ch, tag, o)
 	}
 	ch.real, ch.last = queue.NewSession(ch.real.Number, m.out), 0
 	m.catchUp(t)

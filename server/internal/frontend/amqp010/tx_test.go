@@ -51,6 +51,25 @@ func TestReleaseOfAnAcceptedMessageWaitsForTheOutcome(t *testing.T) {
 	}
 }
 
+func TestRollbackFailsTheFirstMessageButNoPrefetch(t *testing.T) {
+	for name, accepts := range map[string]bool{"accepted": true, "only released": false} {
+		t.Run(name, func(t *testing.T) {
+			f := setUp(t, server.Config{})
+			limit := map[string]any{"delivery-limit": 0, "jms-destination": true}
+			f.server.API(t, "PUT", "policies/%2F/poison", map[string]any{"pattern": "^q$", "definition": limit}, nil)
+			f.publish("poison", "prefetched")
+			f.run(&wire.TxSelect{})
+			f.ok(f.s.Subscribe("q", "d", 2))
+			ids := f.receive("poison", "prefetched")
+			if accepts {
+				f.ok(f.s.Accept(ids[0]))
+			}
+			f.run(&wire.MessageCancel{Destination: "d"}, &wire.MessageRelease{Transfers: wire.SetOf(ids...), SetRedelivered: true}, &wire.TxRollback{})
+			f.wantReady("prefetched")
+		})
+	}
+}
+
 func TestEndOfTheSessionRollsBack(t *testing.T) {
 	f := setUp(t, server.Config{})
 	f.beginWork()

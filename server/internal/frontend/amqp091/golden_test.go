@@ -181,8 +181,8 @@ var basicTranscripts = []transcript{
 		p.publish(1, "", "quorum", "forgotten too")
 		p.expectDeliveries(1, "c:1:forgotten too")
 		p.expect(1, &amqp.BasicCancel{ConsumerTag: "c", NoWait: true})
-		p.send(1, &amqp.BasicAck{DeliveryTag: 1})
-		p.get(1, "quorum")
+		p.send(1, &amqp.BasicAck{DeliveryTag: 1}, &amqp.BasicGet{Queue: []byte("quorum")})
+		p.expect(1, &amqp.BasicGetEmpty{}) // the late ack counts
 	}},
 	{"recover", "Everything unsettled is delivered again.", func(_ *server, p *peer) {
 		open(p)

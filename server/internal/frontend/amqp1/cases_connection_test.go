@@ -221,7 +221,7 @@ func TestT15CloseReturnsDeliveries(t *testing.T) { // A1-CONN-10, A1-SESS-09, A1
 	s := f.admin.Begin()
 	again := s.Receiver(q).Drain(1)
 	f.wantBodies(again, "m")
-	f.wantCount(again[0], 0)
+	f.wantCount(again[0], 1)
 	s.ExpectRefusal(peer.To("/queues/exclusive"), wire.NotFound)
 	f.conn.ExpectHangUp()
 }

@@ -51,7 +51,7 @@ func TestT27DetachIsAnsweredInKind(t *testing.T) { // A1-LINK-11, A1-LINK-12, A1
 	for _, closed := range []bool{true, false} {
 		l := f.deliver(q).Link
 		f.want("the consumer's detach", l.Detach(closed), &wire.Detach{Handle: l.Attached.Handle, Closed: closed})
-		f.wantCount(f.wantContents(q, "m")[0], 0)
+		f.wantCount(f.wantContents(q, "m")[0], 1)
 		f.want("closed", f.session.Sender(q).Detach(closed).Closed, closed)
 	}
 }

@@ -129,7 +129,7 @@ func TestEndFollowsTheOutcomes(t *testing.T) { // A1-SESS-09
 	f.wantOutcome(f.session.Outcome(id), wire.CodeAccepted)
 	f.session = f.conn.Begin()
 	f.wantContents(q, "whole")
-	f.wantCount(f.wantContents(held, "m")[0], 0)
+	f.wantCount(f.wantContents(held, "m")[0], 1)
 }
 
 func TestLimitsOfSessionsAndLinks(t *testing.T) { // A1-SESS-02, A1-SESS-11

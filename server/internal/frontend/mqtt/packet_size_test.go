@@ -13,9 +13,10 @@ func TestGroupKeepsAMessageThatIsTooLargeForAMember(t *testing.T) {
 	large := "t/" + strings.Repeat("x", 200)
 	small := client(t, s.address, mqtt.V5, "small", withNumber(mqtt.MaximumPacketSize, 100))
 	small.subscribe("$share/g/t/#:1")
-	s.send(large, "t/short")
-	small.expect("t/short=x/1")
 	other := client(t, s.address, mqtt.V5, "other")
 	other.subscribe("$share/g/t/#:1")
-	other.expect(large + "=x/1")
+	for range 3 { // the members take turns
+		s.send(large)
+		other.expect(large + "=x/1")
+	}
 }
