@@ -18,17 +18,17 @@ import (
 // lossTitles has the kinds of losses, with the words that introduce each.
 var lossTitles = map[string]string{
 	"purge": "Purge of", "delete": "Deletion of", "reject": "Rejections in", "seek": "Seek of", "cancel": "Cancellation in",
-	"expire": "Expiry in", "drop": "Length-limit drops in", "replace": "Replacements in",
+	"expire": "Expiry in", "drop": "Length-limit drops in", "replace": "Replacements in", "move": "Move from",
 }
 
-const lossKinds = "purge, delete, reject, seek, cancel, expire, drop or replace"
+const lossKinds = "purge, delete, reject, seek, cancel, move, expire, drop or replace"
 
 func undoCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "undo [RECORD]", Short: "undo a purge, a queue deletion or another loss of messages", Args: command.Args("[RECORD]"),
-		Long: "Undo a purge, a queue deletion, a seek, a cancellation, or a series of rejections, expiries, length-limit drops or\n" +
-			"last-value replacements. Specify its log record, or use --queue for a queue's latest one. The messages return to\n" +
-			"their original positions. Without --yes, this is a dry run.",
+		Long: "Undo a purge, a queue deletion, a seek, a cancellation, a move, or a series of rejections, expiries, length-limit\n" +
+			"drops or last-value replacements. Specify its log record, or use --queue for a queue's latest one. The messages\n" +
+			"return to their original positions. Without --yes, this is a dry run.",
 		Example: "\n  millrace undo --queue billing\n  millrace undo --queue billing --kind purge --yes\n  millrace undo 1234 --yes",
 	}
 	queue := c.Flags().String("queue", "", "undo the latest loss of the queue with this `name`")
@@ -72,8 +72,12 @@ func describeUndo(u object) []string {
 	if ms := u.number("queue_expires"); ms > 0 {
 		lines = append(lines, fmt.Sprintf("  the queue expires again if it is unused for %v", time.Duration(ms)*time.Millisecond))
 	}
-	if u.text("kind") == "expire" {
+	copies := "dead letters"
+	switch u.text("kind") {
+	case "expire":
 		lines = append(lines, "  their TTL starts again")
+	case "move":
+		copies = "moved copies"
 	}
 	lines = appendCounts(lines, u, [][2]string{
 		{"messages_expired", "further messages that expire at once (--kind expire then restores them with a new TTL)"},
@@ -83,8 +87,8 @@ func describeUndo(u object) []string {
 		{"bindings", "bindings to restore"},
 		{"bindings_left_out", "bindings skipped because their exchange no longer exists"},
 		{"bindings_withheld", "bindings skipped because another user has redeclared their exchange (--force restores them)"},
-		{"dead_letters", "dead letters to remove from their queues"},
-		{"dead_letters_left_out", "dead letters that were already consumed or remain in a stream"},
+		{"dead_letters", copies + " to remove from their queues"},
+		{"dead_letters_left_out", copies + " that were already consumed or remain in a stream"},
 		{"unacked_left_out", "messages restored by the seek that stay because they are unacked"},
 		{"consumed_left_out", "messages restored by the seek that have already left the queue"},
 	})

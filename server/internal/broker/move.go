@@ -336,7 +336,7 @@ func (m *mover) logClaims(now int64) {
 	var left []segment.Range
 	for i := range m.claims {
 		switch claim := &m.claims[i]; {
-		case !claim.Durable():
+		case !claim.Logged():
 		case len(left) > 0 && left[len(left)-1].To+1 == claim.LSN:
 			left[len(left)-1].To++
 		default:

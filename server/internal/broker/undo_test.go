@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/topology"
@@ -142,6 +143,22 @@ func TestUndoOfAReplacementWaitsForTheNewerValueToLeave(t *testing.T) {
 	c.eat("q", 1)
 	want(t, "left out", c.undoLast("q", past.Replacement).Forecast.Replaced, 1)
 	want(t, "messages", c.inOrder("q"), "good")
+}
+
+func TestUndoOfAMoveTakesItsCopiesBack(t *testing.T) {
+	c := withHistory(t)
+	c.durable("wrong")
+	c.durableBound("amq.fanout", "other", "")
+	c.durableBound("amq.fanout", "q", "")
+	c.post("amq.fanout", "", persistent, "shared")
+	c.sendTransient("q", "transient")
+	toWrong := func(*message.Message) (broker.Address, bool) { return broker.Address{Queue: "wrong"}, true }
+	for _, name := range []string{"other", "q"} {
+		_, err := c.ch.Move(name, 10, toWrong, func() error { return nil })
+		want(t, "move", err, nil)
+	}
+	want(t, "kind", c.undoLast("q", "").Kind, past.Move)
+	want(t, "messages", []string{c.inOrder("q"), c.inOrder("wrong")}, []string{"shared transient", "shared"})
 }
 
 func TestSteadyExpiryDoesNotHideAPurge(t *testing.T) {

@@ -27,11 +27,12 @@ const (
 	Expiry       Kind = "expire"
 	Overflow     Kind = "drop"
 	Replacement  Kind = "replace"
+	Move         Kind = "move"
 )
 
 var nouns = map[Kind]string{
 	Purge: "purge", Deletion: "deletion", Rejection: "rejection", Seek: "seek", Cancellation: "cancellation", Expiry: "TTL expiry",
-	Overflow: "length-limit drop", Replacement: "replacement",
+	Overflow: "length-limit drop", Replacement: "replacement", Move: "move",
 }
 
 // Valid reports whether k is one of the kinds.

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace-mq/millrace/wal"
 )
 
-// Messages that leave a queue one by one make a series, of one kind each. It ends with a pause, a restore or the queue's deletion. A
-// cancellation also ends with the record that names its operator.
+// Messages that leave a queue one by one make a series, of one kind each. It ends with a pause or a restore. A cancellation
+// also ends with the record that names its operator.
 
 // seriesPause is the time without a removal, in ms, that ends a series.
 const seriesPause = 60_000
@@ -29,6 +29,10 @@ func seriesKind(view *wal.View, s *segment.Settle) (kind Kind) {
 		return Replacement
 	case segment.SettleCancel:
 		return Cancellation
+	case segment.SettleAck:
+		if s.Mark == segment.RemovedMoved.Mark() {
+			return Move
+		}
 	case segment.SettleDrop:
 		switch s.Cause() {
 		case segment.RemovedMaxLength, segment.RemovedUnroutable, segment.RemovedCycle, segment.RemovedTargetFull:
@@ -63,7 +67,7 @@ func (l *Loss) Narrow(to segment.Range) bool {
 	return true
 }
 
-// deadLetters are those of a series.
+// deadLetters are those of a series. The copies that a move has made count as its dead letters.
 type deadLetters struct {
 	records   roaring64.Bitmap
 	originals []segment.LSN // of the records, in their order
@@ -91,6 +95,9 @@ func (h History) lostInSeries(l *Loss) (*Lost, error) {
 		}
 		return err
 	})
+	if err == nil && l.Kind == Move {
+		err = h.findMoved(l, letters)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -122,6 +129,33 @@ func (h History) lostInSeries(l *Loss) (*Lost, error) {
 		err = h.gone(l, segment.LSN(ends.Minimum()))
 	}
 	return found, err
+}
+
+// findMoved finds the copies of moved messages. Each batch of a move has its copies first, and then one settle.
+func (h History) findMoved(l *Loss, letters *deadLetters) error {
+	const batch = 1024 // records; more than a move writes at once
+	var copies []link  // since the last settle
+	return h.walk(max(l.Records.From, batch+1)-batch, l.Records.To, func(r segment.Record, _ []segment.QueueID) error {
+		switch {
+		case r.Kind() == segment.KindPublish && r.Flags()&segment.FlagMoved != 0:
+			m, err := message.AsRouted(r)
+			copies = append(copies[max(len(copies)-batch, 0):], link{r.LSN(), m.Link.Original})
+			return err
+		case l.series.Contains(uint64(r.LSN())):
+			s, err := r.Settle()
+			moved := 0
+			for span := range s.Ranges() {
+				moved += int(span.To-span.From) + 1
+			}
+			for _, c := range copies[max(len(copies)-moved, 0):] {
+				letters.records.Add(uint64(c.copy))
+				letters.originals = append(letters.originals, c.original)
+			}
+			copies = copies[:0]
+			return err
+		}
+		return nil
+	})
 }
 
 // delivered returns a record after which no message of a series has been delivered. q may be nil.

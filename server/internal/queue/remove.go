@@ -96,7 +96,10 @@ func (q *Queue) removeAll() {
 		q.countRemoved(q.lanes.live(), segment.RemovedWithQueue)
 	}
 	q.removedRange(1, lastLSN)
-	q.journal, q.postponed, q.letters, q.declines, q.annotated = journal{}, nil, nil, nil, nil
+	if !q.hasUnloggedLoss() {
+		q.journal = journal{}
+	}
+	q.postponed, q.letters, q.declines, q.annotated = nil, nil, nil, nil
 }
 
 // removed notifies the parts of the queue that an entry is leaving.

@@ -83,9 +83,7 @@ func (r Rules) ExpiredBy(now int64) func(*segment.Restored) bool {
 func (q *Queue) Fits(messages int, bytes int64, leaving []segment.Range) bool {
 	has, hasBytes := q.Length()
 	messages, bytes = messages+has, bytes+hasBytes
-	fits := func() bool {
-		return (q.rules.MaxLength < 0 || int64(messages) <= q.rules.MaxLength) && (q.rules.MaxBytes < 0 || bytes <= q.rules.MaxBytes)
-	}
+	fits := func() bool { return q.rules.Allows(messages, bytes) }
 	for _, r := range leaving {
 		for lsn := r.From; lsn <= r.To; lsn++ {
 			if fits() {

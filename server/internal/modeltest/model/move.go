@@ -37,7 +37,10 @@ func (q *Queue) Move(to Destination, count int) (moved, left int) {
 			left++
 			continue
 		}
-		h.store(m, queues)
+		series := q.noteRemoval(Move, e)
+		if stored := h.store(m, queues); series != nil {
+			series.letters = append(series.letters, stored)
+		}
 		q.Entries = slices.DeleteFunc(q.Entries, func(other Entry) bool { return other.Seq == e.Seq }) // synced with the copy
 		q.touch()
 		moved++

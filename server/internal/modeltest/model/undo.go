@@ -18,6 +18,7 @@ const (
 	Expiry       LossKind = "expire"
 	Overflow     LossKind = "drop"
 	Replacement  LossKind = "replace"
+	Move         LossKind = "move"
 )
 
 // Loss is a purge, a deletion, a seek or a series of removals.
@@ -90,7 +91,7 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 	}
 	lost := slices.DeleteFunc(slices.Clone(l.entries), func(e Entry) bool { return l.cameBack(e.Message, q) })
 	for _, e := range lost {
-		h.unspecifiedIf(kind == Replacement && !h.broker.Remembers(e.Seq), "the history may not have a replaced message")
+		h.unspecifiedIf((kind == Replacement || kind == Move) && !h.broker.Remembers(e.Seq), "the history may not have a replaced or moved message")
 		onlyOnLeader := h.broker.Replicated && q.keeps(e.Message) && !l.Queue.keeps(e.Message)
 		h.unspecifiedIf(onlyOnLeader && !h.broker.Remembers(e.Seq), "the followers' history may not have a transient message")
 	}

@@ -40,6 +40,7 @@ const losses = {
   reject: 'The rejections',
   seek: 'The seek',
   cancel: 'The cancellation',
+  move: 'The move',
   expire: 'The TTL',
   drop: 'The length limit',
   replace: 'Newer last values',
@@ -91,6 +92,7 @@ function submitText(plan: Undone | undefined): string {
 }
 
 function effects(plan: Undone): string[] {
+  const copy = plan.kind === 'move' ? 'moved message' : 'dead letter';
   return [
     `${losses[plan.kind]} at ${timeOf(plan.time)} removed ${counted(plan.messages, 'message')} (${size(plan.bytes)}). Undo restores the original order.`,
     plan.kind === 'expire' && 'Their TTL starts again.',
@@ -108,9 +110,9 @@ function effects(plan: Undone): string[] {
     plan.bindings_left_out && `${counted(plan.bindings_left_out, 'binding')} cannot be restored: the exchange was deleted.`,
     plan.bindings_withheld &&
       `${counted(plan.bindings_withheld, 'binding')} will be skipped: another user has declared the exchange again.`,
-    plan.dead_letters && `${counted(plan.dead_letters, 'dead letter')} will be removed.`,
+    plan.dead_letters && `${counted(plan.dead_letters, copy)} will be removed.`,
     plan.dead_letters_left_out &&
-      `${counted(plan.dead_letters_left_out, 'dead letter')} cannot be removed: already consumed, or in a stream.`,
+      `${counted(plan.dead_letters_left_out, copy)} cannot be removed: already consumed, or in a stream.`,
   ].filter((text) => typeof text === 'string');
 }
 
