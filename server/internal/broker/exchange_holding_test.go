@@ -82,6 +82,23 @@ func TestDelayedMessagesComeInTheOrderInWhichTheyAreDue(t *testing.T) {
 	})
 }
 
+func TestFullQueueTakesDelayedMessagesThatWereConfirmed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := open(t).client()
+		c.delayedExchange("later", "fanout", "roomy", "")
+		c.durableWith("full", amqp.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
+		c.bind("later", "full", "")
+		for _, body := range []string{"a", "b", "c"} {
+			c.stage(c.ch, "later", "", delay(20, nil), body)
+		}
+		c.flush()
+		c.consume("roomy", queue.Consumer{Tag: "c", NoAck: true})
+		want(t, "deliveries", c.received(3), "a b c")
+		want(t, "in the full queue", c.ready("full"), 3)
+	})
+}
+
 func TestDelayedMessageTellsThatItWasDelayed(t *testing.T) {
 	t.Parallel()
 	f := open(t)

@@ -231,14 +231,17 @@ func (w *Worker) stage(h *state.Host, d *queue.Death, now time.Time) {
 		dropFor(h, d, segment.RemovedDamaged)
 		return
 	}
-	if d.Cause == queue.CauseDue { // it reaches its queues for the first time
+	open, complete := to, true
+	if d.Cause == queue.CauseDue {
+		// It reaches its queues for the first time. A full queue takes it too, because it is too late for a nack (CONF-09).
 		w.batch.IdentifyDue(h, &dead, to)
+	} else {
+		open, complete = w.batch.Admitted(h, to, &dead)
 	}
-	open, complete := w.batch.Admitted(h, to, &dead)
 	switch insists := rules.LettersSurely && d.Cause != queue.CauseDue; {
 	case insists && (!complete || !open.Reached()):
 		refuse(h, d)
-	case len(open.Queues) > 0 || d.Cause == queue.CauseDue && complete && w.cfg.KeepsUnroutable(h, &dead):
+	case len(open.Queues) > 0 || d.Cause == queue.CauseDue && w.cfg.KeepsUnroutable(h, &dead):
 		w.batch.Publish(h, &dead, open)
 		w.carried = append(w.carried, *d)
 	case !complete:
