@@ -98,6 +98,8 @@ func (p *replay) apply(r record, earlier []record) error {
 		for m := range restore.Messages.All {
 			if p.enter(restore.Queue, m.LSN, r.LSN()) {
 				p.restored[place{nameOfQueue(p.topology.Queue(restore.Queue)), m.LSN}] = r.LSN()
+				a := p.stored[m.LSN].account
+				a.arrivals = max(a.arrivals, 1) // a rescued message arrives only now
 			}
 		}
 		return err
