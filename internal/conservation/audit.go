@@ -38,6 +38,7 @@ type account struct {
 	copies         int
 	arrivals       int // copies that a publisher, a move or a bridge has stored
 	acks           int
+	deletedWith    []queueName // without a request. The log omits the last acks before a deletion, so these may be acks
 	mayBeDuplicate bool
 	fates          []Fate
 	faults         []string
@@ -63,6 +64,9 @@ func (a *account) balance(consumed int) {
 	forwarded := max(a.arrivals-1, 0)
 	if consumed > 0 {
 		a.fates = append(a.fates, Consumed)
+	}
+	if len(a.deletedWith) > 0 && a.acks+len(a.deletedWith) > consumed+forwarded {
+		a.faultf("was deleted with %v, which no user asked for", a.deletedWith[0])
 	}
 	unexplained := a.acks > consumed+forwarded
 	switch {

@@ -215,6 +215,8 @@ func (p *replay) justify(r removal) {
 		r.faultf("was parked in %v, and then %s", name, r.cause)
 	case r.cause == Expiry && r.hasTTL, p.policies.askFor(r.cause, r.queue, r.at), p.askedLocked(name, r.cause, r.name):
 		r.fates = append(r.fates, r.cause)
+	case r.cause == Deletion:
+		r.deletedWith = append(r.deletedWith, name)
 	default:
 		r.faultf("was %s in %v, which no user asked for", r.cause, name)
 	}
