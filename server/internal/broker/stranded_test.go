@@ -87,3 +87,13 @@ func TestDelayedMessageIsRescuedIfItsQueueWasDeleted(t *testing.T) {
 		want(t, "messages", c.empty("orders"), "due")
 	})
 }
+
+func TestRescueGivesNoCommittedMessageToAnotherUsersQueue(t *testing.T) {
+	admin := withHistory(t)
+	ann, bob := admin.f.addTenant("ann", ".*"), admin.f.addTenant("bob", ".*")
+	ann.holdEach(ann.durable("q"), "held")
+	ann.discardQueue("q")
+	bob.durable("q")
+	ann.commitEach("held")
+	want(t, "withheld and ready", []int{admin.rescueAll().Withheld, admin.ready("q")}, []int{1, 0})
+}
