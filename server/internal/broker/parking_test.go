@@ -33,7 +33,7 @@ func TestReleasedMessageHasNoTTLAfterACrash(t *testing.T) {
 	c.sendWith("q", "untried", nil)
 	c.giveBack("q", queue.Rejected)
 	c.releaseWaiting("q", "released")
-	machine.slept.Store(int64(2 * time.Hour))
+	machine.set(2 * time.Hour)
 	f.crash()
 	want(t, "ready", f.client().drain("q"), "released+")
 }

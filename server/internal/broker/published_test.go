@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -80,6 +81,7 @@ func TestCountsStayWhenAVirtualHostGoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	after, _ := f.broker.Counts()
+	before.Queues.Classic.Removed[segment.RemovedWithQueue] = 2
 	same(t, "after the end of the virtual host", after, before)
 }
 

@@ -21,7 +21,7 @@ func (m *Monitor) Head(q *Queue) (Head, error) {
 		q.host.Queues.Unlock()
 		return Head{}, nil
 	}
-	next, _ := q.live.Head()
+	next := q.live.Head()
 	oldest, due := q.live.OldestDue()
 	q.host.Queues.Unlock()
 	h := Head{Returns: next.Returns.Acquisitions()}

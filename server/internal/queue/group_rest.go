@@ -68,6 +68,14 @@ func (r *groupRest) pop() segment.LSN {
 	return r.scanned.pop()
 }
 
+// popHead removes the message that stands for the group among the heads. Those are in log order, so it is the older candidate.
+func (r *groupRest) popHead() segment.LSN {
+	if len(r.due) > 0 && r.due[0].lsn < r.front() {
+		return r.popDue()
+	}
+	return r.pop()
+}
+
 // keepOnly removes the messages for which keep is false.
 func (r *groupRest) keepOnly(keep func(segment.LSN) bool) {
 	old := r.scanned

@@ -125,7 +125,7 @@ func (q *Queue) leaveGroup(key Key, lsn segment.LSN) {
 		delete(all.byKey, key)
 		q.chargeKeys(-groupBytes)
 	default:
-		g.head = g.rest.pop()
+		g.head = g.rest.popHead()
 		q.storeShortened(key, g, 1)
 		all.heads.push(g.head, key)
 	}

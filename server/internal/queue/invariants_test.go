@@ -6,6 +6,7 @@ import (
 	"iter"
 	"maps"
 
+	"github.com/millrace-mq/millrace/index"
 	"github.com/millrace-mq/millrace/segment"
 )
 
@@ -49,5 +50,31 @@ func (q *Queue) checkInvariants() error {
 	if !q.deleted && q.Unsettled() < 0 {
 		faults = append(faults, errors.New("more messages wait than are in flight"))
 	}
+	for l := range q.lanes.each {
+		if q.waits && !q.deleted {
+			faults = append(faults, l.checkWaited())
+		}
+	}
 	return errors.Join(faults...)
+}
+
+// checkWaited compares what a length limit knows about a lane with its entries.
+func (l *lane) checkWaited() error {
+	const states = index.StateReady | index.StateDue
+	var first index.Entry
+	retried := 0
+	for e, state := l.Seek(0, states); state != 0; e, state = l.Seek(e.LSN+1, states) {
+		if e.Wait.Retried() {
+			retried++
+		} else if first.LSN == 0 || precedes(&e, &first) {
+			first = e
+		}
+	}
+	if n, _ := l.ReadyRetried(); n != retried {
+		return fmt.Errorf("%d retried messages are ready, but %d are counted", retried, n)
+	}
+	if e, _ := l.firstInTurn(true); e.LSN != first.LSN && (e.LSN == 0 || e.Wait.Until() != first.Wait.Until()) {
+		return fmt.Errorf("message %d has the first turn, not %d", first.LSN, e.LSN)
+	}
+	return nil
 }

@@ -53,15 +53,14 @@ type Head struct {
 	Redelivered bool
 }
 
-// Head returns the next message that a consumer would get, and the oldest that the queue holds, be it with a consumer. Both are
-// zero if there is none. The state lock is held.
-func (q *Queue) Head() (next Head, oldest segment.LSN) {
+// Head returns the next message that a consumer would get. It is zero if there is none. The state lock is held.
+func (q *Queue) Head() (next Head) {
 	if l := q.lanes.first(); l != nil {
 		if e, ok := l.Peek(); ok {
 			next = Head{LSN: e.LSN, Returns: Returns(e.Returns), Redelivered: e.Redelivered}
 		}
 	}
-	return next, q.Oldest()
+	return next
 }
 
 // Oldest returns the oldest message that the queue holds, be it with a consumer; 0 if there is none. The state lock is held.
