@@ -71,6 +71,7 @@ func (a *account) balance(consumed int) {
 	unexplained := a.acks > consumed+forwarded
 	switch {
 	case len(a.faults) > 0 || !unexplained && len(a.fates) > 0:
+	case a.optional && a.copies == 0:
 	case a.mayBeDuplicate:
 		a.fates = append(a.fates, Duplicate)
 	case unexplained:

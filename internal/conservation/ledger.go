@@ -56,8 +56,9 @@ type streamRead struct {
 }
 
 type confirmation struct {
-	order int // how many messages were confirmed before
-	keys  []string
+	order    int // how many messages were confirmed before
+	keys     []string
+	optional bool
 }
 
 // request allows a removal.
@@ -80,7 +81,14 @@ func NewLedger(nameOf func(body []byte) string) *Ledger {
 func (l *Ledger) Confirm(message string, keys ...string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.confirmed[message] = confirmation{len(l.confirmed), keys}
+	l.confirmed[message] = confirmation{order: len(l.confirmed), keys: keys}
+}
+
+// Watch is [Ledger.Confirm] for a message that the log need not have. If the log has it, it is checked like any other.
+func (l *Ledger) Watch(message string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.confirmed[message] = confirmation{order: len(l.confirmed), optional: true}
 }
 
 // Consume records that a client has taken a message, which justifies one ack in the log.

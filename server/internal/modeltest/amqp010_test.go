@@ -62,7 +62,7 @@ func publishAMQP010(r *run) {
 	want := h.Publish(m)
 	r.plan("%s: transfer %s over 0-10", h.Name, describeNew(&m))
 	r.transferAMQP010(h, encodeAMQP010(&m, publishing(&m).Headers), want)
-	r.confirmedIf(!want.Refused, m)
+	r.acceptedIf(!want.Refused, h, m)
 }
 
 func (r *run) transferAMQP010(h *model.Host, m *amqp010test.Message, want model.Outcome) {

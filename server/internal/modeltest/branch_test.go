@@ -84,7 +84,7 @@ func workInBranch(r *run) {
 		r.expectStatus(s, last, map[bool]amqp010.XAStatus{true: amqp010.XAOK, false: amqp010.XARolledBack}[accepted])
 	})
 	_, rolledBack := last.(*amqp010.DtxRollback)
-	r.confirmedIf(accepted && !rolledBack, messages...)
+	r.acceptedIf(accepted && !rolledBack, h, messages...)
 }
 
 // completeBranch decides a prepared branch as its coordinator. If an operator has been quicker, it learns the outcome and forgets it.
@@ -152,7 +152,7 @@ func publishHeld(r *run) {
 		r.close(s)
 	default:
 		r.transferAMQP010(h, encodeAMQP010(&m, p.Headers), want)
-		r.confirmedIf(!want.Refused, m)
+		r.acceptedIf(!want.Refused, h, m)
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/modeltest/model"
 )
 
-// The ledger gets what clients have sent and received, and none of the model's predictions.
+// The ledger gets what clients have sent and received. The model only says whether a message has a route, where the
+// protocol does not.
 
 // wholeHistory lets the ledger read the log at the end.
 var wholeHistory = []string{"--segment-size", "1MiB", "--retain-bytes", "1GiB"}
@@ -23,11 +24,25 @@ func newLedger() *conservation.Ledger {
 	return conservation.NewLedger(func(body []byte) string { return label(string(body)) })
 }
 
-// confirmedIf enters messages in the ledger if the broker has confirmed them.
-func (r *run) confirmedIf(confirmed bool, messages ...model.Message) {
+// confirmedIf enters a routed message in the ledger if the broker has confirmed it.
+func (r *run) confirmedIf(confirmed bool, m model.Message) {
+	switch {
+	case !confirmed || m.Body == "":
+	case r.killFollows: // the record of a transient message or of a duplicate is not synced before the confirm
+		r.ledger.Watch(label(m.Body))
+	default:
+		r.ledger.Confirm(label(m.Body), m.ID, m.Header, fmt.Sprint(m.Sequence))
+	}
+}
+
+// acceptedIf is confirmedIf for an answer that does not say whether the messages were routed. The log keeps only a share of the
+// unroutable ones.
+func (r *run) acceptedIf(accepted bool, h *model.Host, messages ...model.Message) {
 	for _, m := range messages {
-		if confirmed && m.Body != "" {
-			r.ledger.Confirm(label(m.Body), m.ID, m.Header, fmt.Sprint(m.Sequence))
+		if h.Routes(m) {
+			r.confirmedIf(accepted, m)
+		} else if accepted && m.Body != "" {
+			r.ledger.Watch(label(m.Body))
 		}
 	}
 }

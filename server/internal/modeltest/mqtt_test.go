@@ -139,7 +139,7 @@ func publishMQTT(r *run) {
 			d.release(id)
 		}
 	}
-	r.confirmedIf(m.QoS > 0 && !closes && !want.Failed(), m)
+	r.acceptedIf(m.QoS > 0 && !closes && !want.Failed(), h, m)
 }
 
 // publishAnswer returns the code that a publisher gets, or that its connection is closed. See "Sessions" in docs/mqtt.md.

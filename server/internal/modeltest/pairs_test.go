@@ -101,6 +101,8 @@ func (r *run) interrupt(proxy *brokertest.Proxy) {
 		proxy.Cut()
 		return
 	}
+	r.call("PUT", "global-parameters/barrier", object{"value": 1}, nil) // syncs the notes of duplicates
+
 	proxy.Redirect("") // another process may get the port
 	if how == "stop" {
 		r.stop()

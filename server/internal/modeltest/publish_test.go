@@ -91,7 +91,7 @@ func transact(r *run) {
 	ch := r.beginTransaction(h, messages)
 	if commits {
 		r.expectAccepted(r.refusal(ch.TxCommit(), amqp.PreconditionFailed), accepted)
-		r.confirmedIf(accepted, messages...)
+		r.acceptedIf(accepted, h, messages...)
 	} else {
 		r.must(ch.TxRollback())
 	}

@@ -156,9 +156,11 @@ func killAfterAnswer(r *run) {
 	r.calm(true)
 	r.awaitLog()
 	others := slices.DeleteFunc(slices.Clone(r.table), func(op operation) bool { return op.subject == "restarts" || op.subject == "follower" })
+	r.killFollows = true
 	for !r.try(r.choose(others).play) {
 		r.awaitLog()
 	}
+	r.killFollows = false
 	if r.pending.Unsynced || len(r.pending.Deliveries) > 0 {
 		r.awaitLog()
 	}

@@ -53,9 +53,10 @@ type run struct {
 	exported  *export
 	moments   []moment // for seeks
 
-	ledger   *conservation.Ledger
-	copiedAt int // the step at which the ledger last read the logs
-	fates    map[conservation.Fate]int
+	ledger      *conservation.Ledger
+	copiedAt    int  // the step at which the ledger last read the logs
+	killFollows bool // right after the current operation
+	fates       map[conservation.Fate]int
 
 	process
 	cluster     *cluster                   // nil on a single node

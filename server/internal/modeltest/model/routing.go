@@ -113,3 +113,6 @@ func matchWords(pattern, words []string, one string) bool {
 	}
 	return len(words) > 0 && (pattern[0] == one || pattern[0] == words[0]) && matchWords(pattern[1:], words[1:], one)
 }
+
+// Routes reports whether a message would be routed to any queue.
+func (h *Host) Routes(m Message) bool { return len(h.route(&m)) > 0 }
