@@ -340,19 +340,17 @@ func TestUndoneDeletionAndPurgeDoubleNothing(t *testing.T) {
 	want(t, "queue with a new ID", c.inOrder("deleted"), "held")
 }
 
-func TestRollbackCountsAsAReturn(t *testing.T) {
+func TestRollbackCountsAsAFailure(t *testing.T) {
 	t.Parallel()
-	for everyReturnFails, left := range map[bool]int{false: 1, true: 0} {
-		f := openWith(t, broker.Config{EveryReturnFails: everyReturnFails})
-		c := f.client()
-		c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(1)}})
-		c.send("q", "m")
-		for range 2 {
-			c.prepareAs("x", c.acceptNext(c.workOf("q"), "q", 1))
-			f.restart()
-			c = f.client()
-			c.rollBackEach("x")
-		}
+	f := open(t)
+	c := f.client()
+	c.queue(topology.QueueDeclaration{Name: "q", Durable: true, Arguments: amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(1)}})
+	c.send("q", "m")
+	for _, left := range []int{1, 0} {
+		c.prepareAs("x", c.acceptNext(c.workOf("q"), "q", 1))
+		f.restart()
+		c = f.client()
+		c.rollBackEach("x")
 		want(t, "ready", c.ready("q"), left)
 	}
 }

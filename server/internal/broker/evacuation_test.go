@@ -56,9 +56,10 @@ func TestSubscriptionDoesNotEndWithoutItsEvacuation(t *testing.T) {
 	t.Parallel()
 	c := open(t).client()
 	q := c.evacuated()
+	c.f.succeeds(c.BindQueue("amq.topic", "q", "other", nil))
 	_, err := c.Subscribe(topology.Subscription{Queue: "q", Address: "a", Durable: true, Exchange: "amq.topic", Key: "k"}, noSubscribers{})
 	wantError(t, err, refusal.Precondition,
-		"subscription 'q' in vhost '/' has messages to dead-letter; unsubscribe first to change its topic or selector")
+		"subscription 'q' in vhost '/' was prepared with another topic or selector; unbind its queue to keep it, or unsubscribe to delete it")
 	c.f.succeeds(c.Unsubscribe(q, noSubscribers{}))
 	want(t, "the queue exists", c.exists("q"), false)
 	want(t, "moved", c.ready("rest"), 2)

@@ -94,7 +94,7 @@ func TestRebuiltIndexKeepsDeliveryCounts(t *testing.T) {
 	for got := 0; got < sent; {
 		got += len(strings.Fields(c.received(1)))
 	}
-	c.close() // each delivery fails
+	c.close() // each delivery is counted
 	f.restart()
 	f.restart()
 	f.stop()
@@ -117,8 +117,8 @@ func TestRebuiltIndexKeepsDeliveryCounts(t *testing.T) {
 	for got := 0; got < sent; {
 		c.sink.await(t, "deliveries", func() bool { return len(c.sink.mu.deliveries) > 0 })
 		for _, d := range c.sink.take() {
-			if got++; d.Returns.Failures() != 1 {
-				t.Fatalf("message %d has failed %d times", got, d.Returns.Failures())
+			if got++; d.Returns.Acquisitions() != 1 {
+				t.Fatalf("message %d has returned %d times", got, d.Returns.Acquisitions())
 			}
 			c.Sent(1, int64(d.Size))
 		}

@@ -277,6 +277,7 @@ func TestADeclinedMessageWaitsForAnotherConsumer(t *testing.T) {
 	other.queue(topology.QueueDeclaration{Name: "q"})
 	decline := func(body string) {
 		t.Helper()
+		ann.sink.await(t, "a delivery", func() bool { return len(ann.sink.mu.deliveries) > 0 })
 		ds := ann.sink.take()
 		want(t, "offered", ann.described(ds), body)
 		want(t, "error", second(ann.MayReceive("q", []byte("secret"))), nil)
@@ -289,14 +290,13 @@ func TestADeclinedMessageWaitsForAnotherConsumer(t *testing.T) {
 	want(t, "offered after all were declined", ann.received(0), "")
 
 	other.consume("q", queue.Consumer{Limit: 1})
-	want(t, "a new consumer", other.received(1), "1+")
-	decline("2+")
+	want(t, "a new consumer", other.received(1), "1")
 	want(t, "offered while the other consumer is busy", ann.received(0)+other.received(0), "")
 	other.ack(1, false)
-	want(t, "the other consumer", other.received(1), "2+")
+	want(t, "the other consumer", other.received(1), "2")
 
 	other.ch.Close()
-	decline("2+")
+	want(t, "ready", other.ready("q"), 1)
 	f.change(permitAnnTopics("", ".*"))
 	want(t, "with new rights", ann.received(1), "2+")
 }

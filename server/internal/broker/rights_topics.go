@@ -140,7 +140,7 @@ func (c *Connection) offerAgain() {
 	c.vhost.Queues.Lock()
 	defer c.vhost.unlockState()
 	for _, s := range c.sessions {
-		if s.Protocol.IsAMQP() { // its consumers decline for other reasons
+		if s.Protocol == queue.AMQP10 { // links decline for other reasons
 			continue
 		}
 		for _, consumer := range s.Consumers() {

@@ -104,9 +104,6 @@ func (c *Caller) subscribeLocked(s *Subscription, b *router.Binding, subscribers
 	case inUse:
 		return nil, 0, refusal.Errorf(refusal.Precondition,
 			"subscription '%s' in vhost '%s' is in use with another topic or selector; close its consumers to change it", s.Queue, h.Name)
-	case h.needsEvacuation(q):
-		return nil, 0, refusal.Errorf(refusal.Precondition,
-			"subscription '%s' in vhost '%s' has messages to dead-letter; unsubscribe first to change its topic or selector", s.Queue, h.Name)
 	default:
 		if _, err := h.commit(h.deletion(q, c.author())); err != nil {
 			return nil, 0, err
