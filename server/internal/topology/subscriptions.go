@@ -3,6 +3,7 @@ package topology
 import (
 	"cmp"
 	"errors"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
@@ -35,6 +36,7 @@ type Subscription struct {
 
 	Exchange, Key string
 	Arguments     amqp.Table // of the binding
+	KeyInAddress  bool       // the same address always means the same key
 }
 
 // Subscribers counts the consumers of subscriptions from the moment that they subscribe, which is before their queue knows them. Its
@@ -97,6 +99,9 @@ func (c *Caller) subscribeLocked(s *Subscription, b *router.Binding, subscribers
 	case (IsPrepared(q) || q.Arguments[argSubscriptionAddress] == s.Address) && len(h.Topology.Router.SomeBindings(router.ToQueue, q.Name, 1)) == 0:
 		lsn, err := h.commit(bind) // it was never bound, or its exchange was deleted and declared again
 		return q, lsn, err
+	case h.wasUnboundLocked(q, s):
+		lsn, err := h.commit(bind)
+		return q, lsn, err
 	case IsPrepared(q):
 		return nil, 0, refusal.Errorf(refusal.Precondition,
 			"subscription '%s' in vhost '%s' was prepared with another topic or selector; unbind its queue to keep it, or unsubscribe to delete it",
@@ -117,6 +122,15 @@ func (c *Caller) subscribeLocked(s *Subscription, b *router.Binding, subscribers
 		Name: s.Queue, Durable: s.Durable, Exclusive: private, Generated: private,
 		Arguments: amqp.Table{"x-queue-type": "classic", argSubscriptionAddress: s.Address, argSubscriptionShared: s.Shared},
 	}, bind)
+}
+
+// wasUnboundLocked reports whether a subscription has the consumer's topic, but has lost the binding for it. Its other bindings are then an
+// operator's, and no sign that the consumer wants a new subscription.
+func (h *Host) wasUnboundLocked(q *queue.Queue, s *Subscription) bool {
+	const most = 1000
+	isOwn := func(b router.Binding) bool { return b.Source == s.Exchange && b.Key == s.Key }
+	return s.KeyInAddress && q.Arguments[argSubscriptionAddress] == s.Address &&
+		!slices.ContainsFunc(h.Topology.Router.SomeBindings(router.ToQueue, q.Name, most), isOwn)
 }
 
 // IsPrepared reports whether a subscription's queue differs from those that Subscribe declares. The broker could not declare it again, so

@@ -62,6 +62,20 @@ func TestPreparedSubscriptionIsNeverReplaced(t *testing.T) { // A1-SUB-06
 	}
 }
 
+func TestSubscriptionWithTheSameTopicOutlastsAChangeOfItsBindings(t *testing.T) { // A1-SUB-06
+	t.Parallel()
+	const name = "jms.durable::news"
+	f, a := setUp(t), peer.From("first", "topic", "shared", "global")
+	a.Name, a.Source.Durable = "news", 2
+	f.session.Attach(a).Detach(false)
+	f.publish("topic://first", "before")
+	f.api("POST", "bindings/%s/e/amq.topic/q/"+name, object{"routing_key": "second"})
+	f.api("DELETE", "bindings/%s/e/amq.topic/q/"+name+"/first", nil)
+	f.session.Attach(a).Detach(false)
+	f.publish("topic://first", "after")
+	f.wantContents(peer.Queue(name), "before", "after")
+}
+
 func TestDeadLetterDoesNotLookExpired(t *testing.T) { // A1-MSG-10
 	f := setUp(t)
 	properties := map[int]any{wire.AbsoluteExpiryTime: wire.Timestamp(time.Now().UnixMilli()), wire.GroupID: "g"}

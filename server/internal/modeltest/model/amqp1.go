@@ -87,7 +87,11 @@ func (h *Host) SubscribeDurably(topic string) *Channel {
 		bound := slices.ContainsFunc(h.Bindings, func(b Binding) bool { return !b.ToExchange && b.Destination == q.Name })
 		address, declaredByBroker := q.Arguments["x-subscription-address"]
 		h.unspecifiedIf(bound && !declaredByBroker, "the model has no refused links")
-		if bound || declaredByBroker && address != topic {
+		sameKey := func(other Binding) bool {
+			return !other.ToExchange && other.Destination == q.Name && other.Source == b.Source && other.Key == topic
+		}
+		h.unspecifiedIf(slices.ContainsFunc(h.Bindings, sameKey), "a binding with other arguments looks like another selector")
+		if declaredByBroker && address != topic {
 			q.Delete()
 			q = nil
 		}

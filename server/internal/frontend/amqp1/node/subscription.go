@@ -57,7 +57,7 @@ func (s *Source) subscribe(a *wire.Attach, from *address, gone func(*wire.Error)
 	}
 	sub := topology.Subscription{
 		Address: s.Terminus.Address, Durable: s.Terminus.Durable != 0, Shared: has(asked, capShared),
-		Exchange: from.exchange, Key: from.key, Arguments: filters.Binding,
+		Exchange: from.exchange, Key: from.key, Arguments: filters.Binding, KeyInAddress: from.key != "" && !filters.HasBindingKey,
 	}
 	clientID := c.container.id
 	if has(asked, capGlobal) {
