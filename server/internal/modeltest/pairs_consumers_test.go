@@ -199,16 +199,14 @@ func (a *app) consumeMQTT() {
 	d.roundTrip()
 }
 
-// linger leaves consumers at both ends of a federation link. They settle nothing, and with selectors they want only some messages.
+// linger leaves consumers at both ends of a federated queue, and publishes a message that their selectors do not want.
 func (a *app) linger() {
-	if a.has(federated) && !a.isStream() && !(a.has(selecting) && a.has(grouped)) {
-		for _, host := range []string{nearHost, farHost} {
-			ch, _ := a.subscribe091(a.connection(&model.Host{Name: host}), amqp.Table{"x-consumer-timeout": day})
-			if a.has(selecting) {
-				_, err := ch.Consume(a.queue, "", false, false, false, false, amqp.Table{"x-selector": "color = 'green'"})
-				a.must(err)
-			}
-		}
-		a.publishSome()
+	if !a.has(federated) || a.isStream() || a.has(selecting) && a.has(grouped) {
+		return
 	}
+	for _, host := range []string{nearHost, farHost} {
+		a.subscribe091(a.connection(&model.Host{Name: host}), amqp.Table{"x-consumer-timeout": day})
+	}
+	m := model.Message{Key: a.queue, Body: a.id + "-unwanted", Color: "blue", Persistent: true}
+	a.publishConfirmed(a.connection(&model.Host{Name: farHost}), &m, model.Outcome{Routed: true})
 }

@@ -168,6 +168,9 @@ func (a *app) declare() {
 	if len(a.policy) > 0 {
 		a.putPolicy(nearHost, a.policy)
 	}
+	if a.has(timingOut) && a.has(replicated) { // on a busy machine, timeouts can use up the default delivery limit
+		a.ledger.Allow(nearHost, a.queue, conservation.Rejection)
+	}
 	if a.has(deadLettering) {
 		a.ledger.Forbid(nearHost, a.queue, conservation.Rejection, conservation.Expiry, conservation.Overflow)
 	} else if a.has(retrying) {

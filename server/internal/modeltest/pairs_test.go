@@ -88,9 +88,25 @@ func playPairs(r *run) {
 	r.interrupt(proxy)
 	r.plan("work again")
 	r.together(apps, (*app).work)
+	r.plan("drain the queues, since a backlog would keep the federation links idle")
+	_, err := r.ledger.Check(context.Background(), r.underTest())
+	r.must(err)
+	r.eventually(r.stoppedBridge)
 	r.plan("come to rest with consumers that want only some messages")
 	r.together(apps, (*app).linger)
 	r.must(r.ledger.AwaitRest(context.Background(), r.underTest()))
+}
+
+// stoppedBridge describes a bridge that does not run.
+func (r *run) stoppedBridge() string {
+	var bridges []struct{ VHost, Name, State, Cause string }
+	r.call("GET", "bridges", nil, &bridges)
+	for _, b := range bridges {
+		if b.State != "running" && b.State != "unused" { // streams are not federated
+			return fmt.Sprintf("a bridge does not run: %+v", b)
+		}
+	}
+	return ""
 }
 
 // interrupt cuts the connections of the bridges, and mostly ends the broker or the leader too.

@@ -36,7 +36,6 @@ func (q *Queue) hasSelected() bool {
 func (q *Queue) next(color string) (e Entry, ok bool) {
 	ready := slices.DeleteFunc(q.Ready(), func(e Entry) bool { return color != "" && e.Color != color })
 	if q.Grouped() {
-		q.host.unspecifiedIf(color != "", "a policy has given groups to a queue with a selector")
 		return q.nextOfGroups(ready)
 	}
 	if len(ready) == 0 {

@@ -236,6 +236,7 @@ func (q *Queue) dispatch() {
 	h := q.host
 	_, limited := q.number("max-length")
 	_, letters := q.text("dead-letter-exchange")
+	h.unspecifiedIf(q.Grouped() && q.selector() != "", "a policy has given groups to a queue with a selector")
 	q.dropReplaced()
 	expired := 0
 	for _, e := range q.Ready() {
