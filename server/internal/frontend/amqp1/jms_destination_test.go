@@ -63,7 +63,6 @@ func TestPreparedSubscriptionIsNeverReplaced(t *testing.T) { // A1-SUB-06
 }
 
 func TestSubscriptionWithTheSameTopicOutlastsAChangeOfItsBindings(t *testing.T) { // A1-SUB-06
-	t.Parallel()
 	const name = "jms.durable::news"
 	f, a := setUp(t), peer.From("first", "topic", "shared", "global")
 	a.Name, a.Source.Durable = "news", 2
