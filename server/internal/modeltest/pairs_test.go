@@ -3,6 +3,7 @@ package modeltest
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -24,6 +25,8 @@ const seedsForAllPairs = 16
 
 // The queues are in nearHost, and the other ends of their bridges in farHost.
 const nearHost, farHost = "/", "far"
+
+var onlyApp = flag.String("model.app", "", "the only application that TestFeaturePairs plays, such as app07")
 
 func TestFeaturePairs(t *testing.T) {
 	playSeeds(t, testsize.Pick[uint64](1, seedsForAllPairs, 400), config{script: playPairs, flags: wholeHistory})
@@ -74,7 +77,9 @@ func playPairs(r *run) {
 	proxy := brokertest.StartProxy(r.test, r.entry().amqp)
 	var apps []*app
 	for i, c := range combinations(r.seed) {
-		apps = append(apps, newApp(r, i, c, proxy.Address))
+		if a := newApp(r, i, c, proxy.Address); *onlyApp == "" || a.id == *onlyApp {
+			apps = append(apps, a)
+		}
 	}
 	defer func() {
 		for i, a := range apps {
