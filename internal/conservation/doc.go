@@ -19,7 +19,8 @@
 //
 // A user asks for a removal with a command, with an argument of the queue, with a policy whose pattern matches, or with a property of the
 // message. The check predicts nothing: it does not know where a message should be routed, or which one a length limit should drop. That is
-// the model's job. The log need not say how a transient message leaves, so the check only requires that one was stored.
+// the model's job. The log need not say how a transient message leaves, so the check only requires that one was stored. A policy
+// counts from when it is set until the end of the run.
 //
 // A slow machine cannot fail the check before its timeout: it repeats until all rules hold, and counts repeats instead of timing them.
 //

@@ -295,7 +295,12 @@ func browseAMQP1(r *run) {
 	want = slices.DeleteFunc(want, func(e model.Entry) bool { return color != "" && e.Color != color })
 	r.plan("%s: browse %s with the filters %v", h.Name, q.Name, a.Source.Filter)
 	s := r.begin(h)
-	got := s.Attach(a).Drain(1000)
+	link := s.Attach(a)
+	if isStream(q) { // a dead letter may not be synced yet, and a drain does not wait for it (guarantee 22)
+		link.Credit(1000)
+		link.Await("the stream's messages", func() bool { return len(link.Deliveries) >= len(want) })
+	}
+	got := link.Drain(1000)
 	r.expect("browsed messages", len(got), len(want))
 	for _, e := range want {
 		at := 0
