@@ -77,7 +77,7 @@ var releasedWrites = []string{
 
 	`POST /api/queues/%2F/reminders/waiting/release {"message_ids":["released"]}`,
 	`POST /api/queues/%2F/reminders/waiting/cancel {"message_ids":["cancelled"]}`,
-	`POST /api/queues/%2F/prices/seek {"to":"now"}`,
+	`POST /api/queues/%2F/prices/seek {"to":"2100-01-01T00:00:00Z"}`,
 	`POST /api/transactions/%2F/{record}/commit {}`,
 	`POST /api/transactions/%2F/{record}/rollback {}`,
 	`POST /api/bridges/%2F/shovel/mail/restart {}`,
@@ -85,7 +85,7 @@ var releasedWrites = []string{
 	`DELETE /api/shovels/vhost/%2F/mail`,
 	`DELETE /api/federation-links/vhost/%2F/unknown/{node}/restart`,
 	`DELETE /api/mqtt-sessions/%2F?client_id=legacy`,
-	`DELETE /api/mqtt-retained/%2F?topic=state/kept`,
+	`DELETE /api/mqtt-retained/%2F?filter=state/kept`,
 	`POST /api/cluster/transfer {}`,
 	`DELETE /api/cluster/members/unknown`,
 	`DELETE /api/reset`,
