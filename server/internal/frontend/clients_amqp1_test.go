@@ -81,7 +81,9 @@ func (amqp1Protocol) read(c *client) error {
 	}
 	switch p := p.(type) {
 	case *amqp1.Flow:
-		c.credited = c.credited || p.LinkCredit.Or(0) > 0
+		if p.LinkCredit.Set {
+			c.credited = p.LinkCredit.Value > 0
+		}
 		return c.setWindow(c.credited && p.IncomingWindow > 0)
 	case *amqp1.Disposition:
 		if p.State.Code != amqp1.CodeAccepted {

@@ -131,7 +131,7 @@ type client struct {
 	published  int
 	prefetch   int
 	partial    []byte // of a delivery that has several frames
-	credited   bool   // an AMQP 1.0 link has had credit
+	credited   bool   // an AMQP 1.0 link has credit
 	session010 session010
 
 	window struct {
