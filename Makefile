@@ -87,13 +87,15 @@ race: ## the tests of every package with the race detector, except internal/e2e,
 	go test $(TESTFLAGS) $(OVERLAP) $$(echo "$(IN_PROCESS)" | grep -vx "$$(go list -m)")
 	go test $(TESTFLAGS) $(OVERLAP) -count=1 ./cmd/millrace
 
-# The tests of these packages reach interleavings that black-box tests rarely do. 'make e2e-core' runs the other packages with the race
-# detector, as part of the broker.
-CONCURRENT = ./server $(addprefix ./server/internal/,cluster replicas directory group peer relay)
+# The packages whose goroutines share state. The tests of the server and the cluster start nodes, which -short would skip.
+CORE  = ./wal ./internal/forward $(addprefix ./server/internal/,broker store frontend/... bridge/...)
+NODES = ./server $(addprefix ./server/internal/,cluster replicas directory group peer relay)
 
 .PHONY: race-core
-race-core: ## the part of 'make race' that CI has time for: the server and the cluster
-	MILLRACE_QUICK=1 RAPID_CHECKS=20 go test $(TESTFLAGS) $(OVERLAP) $(CONCURRENT)
+race-core: ## the part of 'make race' that CI has time for: the log, the broker, front ends, bridges, the server and the cluster
+	export MILLRACE_QUICK=1 RAPID_CHECKS=20
+	go test $(TESTFLAGS) $(OVERLAP) -short $(CORE)
+	go test $(TESTFLAGS) $(OVERLAP) $(NODES)
 
 # The fixtures of these packages take their group from grouptest.Lag.
 .PHONY: lagging
@@ -106,15 +108,15 @@ lagging: ## the quick tests of the broker, AMQP, MQTT's wills and restarts, and 
 e2e: ## all black-box tests, with the race detector; ARGS are more flags of go test
 	go test $(TESTFLAGS) -count=1 -parallel 4 ./internal/e2e $(ARGS)
 
-# These black-box tests move so much data, or start so many nodes, that they take almost half of the time with the race detector.
-# 'make crash' runs CRASH_TESTS.
-MANY_NODES  = SingleFolderGrows|GroupsFailIndependently|BackupAndLogTools|BridgesBackupAndRecover
-BULK_TESTS  = ^Test(OffsetsOfAStreamOutlast|LookingIntoALogBeside|BackupUnderLoad|ScaleOfMessages|Replay|StreamGivesUp|DiskThatFails|MigrationFromAnother|LogQueueReadsALongLog|$(MANY_NODES))
-CRASH_TESTS = ^Test.*(Crash|BranchesAreWhole|BridgeDoublesNothing|FlippedBytes)
 .PHONY: e2e-core
-e2e-core: ## 'make e2e' as CI has time for: the largest tests run without the race detector, and those of 'make crash' are left out
-	go test $(TESTFLAGS) -count=1 -parallel 4 -skip '$(BULK_TESTS)|$(CRASH_TESTS)' ./internal/e2e
-	go test -timeout 20m -count=1 -parallel 4 -run '$(BULK_TESTS)' ./internal/e2e
+e2e-core: ## all black-box tests without the race detector, then those of smoke, torture and fail-over with it
+	go test -timeout 20m -count=1 -parallel 4 ./internal/e2e
+	MILLRACE_QUICK=1 go test $(TESTFLAGS) -count=1 -parallel 4 -run 'Smoke|Torture|OfLeader|^TestCluster.*MQTT' ./internal/e2e
+
+.PHONY: matrix-cluster
+matrix-cluster: ## the permission matrix through a follower, and on several raft groups
+	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/permtest -matrix.relay
+	go test -count=1 -timeout 30m -run '^TestMatrix$$' ./server/internal/permtest -matrix.groups
 
 .PHONY: floods
 floods: ## flood a broker that has 256 MiB of memory, beside a client that must keep working; ARGS are more flags of go test

@@ -14,7 +14,6 @@ import (
 func main() {
 	rounds := flag.Int("rounds", 200, "how much: rounds of kills and flips, a tenth of the cut points")
 	only := flag.String("part", "", "run only the parts whose names contain this")
-	without := flag.String("without", "", "leave out the parts whose names contain this")
 	special := flag.Bool("special", false, "leave out the parts that only repeat tests of make test and make race")
 	flag.Parse()
 	if *rounds < 1 || flag.NArg() > 0 {
@@ -22,7 +21,7 @@ func main() {
 		os.Exit(2)
 	}
 	chosen := slices.DeleteFunc(parts(*rounds), func(p part) bool {
-		return *special && !p.special || *without != "" && strings.Contains(p.name, *without)
+		return *special && !p.special
 	})
 	if !run(os.Stdout, chosen, *only) {
 		os.Exit(1)
