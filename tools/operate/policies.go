@@ -112,7 +112,7 @@ func reportIgnoredLimit(c *cobra.Command, definition object, applyTo string) {
 	coversClassic := applyTo == "all" || applyTo == "queues" || applyTo == "classic_queues"
 	if coversClassic && definition["delivery-limit"] != nil && definition["jms-destination"] != true {
 		note(c, "delivery-limit applies to quorum queues and JMS destinations. Other classic queues ignore this whole policy.")
-		note(c, "For JMS queues without the argument x-jms-destination, add jms-destination=true to the policy.")
+		note(c, "For JMS queues without the argument x-jms-destination, or if it also has a TTL or a length limit, add jms-destination=true to the policy.")
 	}
 }
 

@@ -23,9 +23,16 @@ func isJMSDestination(name string, args amqp.Table) bool {
 	return args[ArgJMSDestination] == true || slices.ContainsFunc(jmsPrefixes, func(p string) bool { return strings.HasPrefix(name, p) })
 }
 
+// backlogKeys remove messages that no consumer has seen.
+var backlogKeys = []string{"message-ttl", "expires", "max-length", "max-length-bytes", "last-value-key"}
+
 // fitsJMS reports whether a queue is a JMS destination that can have every key of the definition.
 func fitsJMS(definition amqp.Table, s *Settings) bool {
 	if s.Type != Classic || !s.JMSDestination && definition[keyJMSDestination] != true {
+		return false
+	}
+	// Earlier versions skipped such a policy, which may be meant for quorum queues. An upgrade must not expire or shorten a backlog.
+	if definition[keyJMSDestination] != true && slices.ContainsFunc(backlogKeys, func(key string) bool { return definition[key] != nil }) {
 		return false
 	}
 	rest := maps.Clone(definition)

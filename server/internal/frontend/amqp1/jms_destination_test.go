@@ -82,3 +82,13 @@ func TestDeadLetterDoesNotLookExpired(t *testing.T) { // A1-MSG-10
 	d := f.wantContents(q, "m")[0]
 	f.want("the properties", []any{d.Property(wire.AbsoluteExpiryTime), d.Property(wire.GroupID)}, []any{nil, "g"})
 }
+
+func TestPolicyForQuorumQueuesDoesNotShortenASubscription(t *testing.T) {
+	t.Parallel()
+	f := setUp(t)
+	f.api("PUT", "policies/%s/quorum", object{"pattern": "..", "apply-to": "queues", "definition": object{"delivery-limit": 5, "max-length": 1}})
+	l := f.session.Receiver("topic://news")
+	f.publish("topic://news", "first")
+	f.publish("topic://news", "second")
+	f.want("messages", len(l.Drain(2)), 2)
+}
