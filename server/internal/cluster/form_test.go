@@ -184,7 +184,7 @@ func TestFeatureLevelRisesWithTheLastUpgrade(t *testing.T) {
 		s.await("the next level", func() bool { return m.status().FeatureLevel == m.level })
 		m.stop()
 		m.level = group.LevelConservation
-		s.wantError(m.launch(), "feature level 5", "upgrade")
+		s.wantError(m.launch(), "feature level 6", "upgrade")
 		s.wantContents("a", "b", "c")
 	})
 }
