@@ -125,7 +125,7 @@ func TestDelayMayBeAnyNumber(t *testing.T) {
 	for _, delay := range []any{"3600000", 3600000.0, int64(1) << 40, "99999999999999999999"} {
 		send(delay)
 	}
-	for _, delay := range []any{"60", 40.9, "soon"} {
+	for _, delay := range []any{"soon", 40.9, "60"} { // in the order of their due times, however long staging takes
 		send(delay)
 	}
 	c.flush()
