@@ -84,7 +84,6 @@ func TestDeadLetterDoesNotLookExpired(t *testing.T) { // A1-MSG-10
 }
 
 func TestPolicyForQuorumQueuesDoesNotShortenASubscription(t *testing.T) {
-	t.Parallel()
 	f := setUp(t)
 	f.api("PUT", "policies/%s/quorum", object{"pattern": "..", "apply-to": "queues", "definition": object{"delivery-limit": 5, "max-length": 1}})
 	l := f.session.Receiver("topic://news")
