@@ -161,7 +161,7 @@ func killAfterAnswer(r *run) {
 		r.awaitLog()
 	}
 	r.killFollows = false
-	if r.pending.Unsynced || len(r.pending.Deliveries) > 0 {
+	if r.pending.Unsynced || len(r.pending.Deliveries) > 0 || !r.unchecked { // a check within the operation has cleared pending
 		r.awaitLog()
 	}
 	r.restartIn(r.m, true)
