@@ -64,8 +64,8 @@ type confirmation struct {
 // request allows a removal.
 type request struct {
 	queueName
-	before   int      // it covers the confirmations below this order
-	messages []string // nil for all
+	before   int // without messages, it covers the confirmations below this order
+	messages []string
 }
 
 // NewLedger returns an empty ledger. nameOf returns the unique name of the message that has a body.
@@ -79,16 +79,20 @@ func NewLedger(nameOf func(body []byte) string) *Ledger {
 // Confirm records that the broker has confirmed a message. Only such messages are checked. keys are the values, such as a message id,
 // by which its publisher allows it to be dropped as a duplicate.
 func (l *Ledger) Confirm(message string, keys ...string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.confirmed[message] = confirmation{order: len(l.confirmed), keys: keys}
+	l.enter(message, confirmation{keys: keys})
 }
 
 // Watch is [Ledger.Confirm] for a message that the log need not have. If the log has it, it is checked like any other.
-func (l *Ledger) Watch(message string) {
+func (l *Ledger) Watch(message string) { l.enter(message, confirmation{optional: true}) }
+
+func (l *Ledger) enter(message string, c confirmation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.confirmed[message] = confirmation{order: len(l.confirmed), optional: true}
+	c.order = len(l.confirmed)
+	if earlier, repeated := l.confirmed[message]; repeated {
+		c.order = earlier.order
+	}
+	l.confirmed[message] = c
 }
 
 // Consume records that a client has taken a message, which justifies one ack in the log.
@@ -125,6 +129,6 @@ func (l *Ledger) askedLocked(q queueName, removal Fate, message string) bool {
 	return slices.ContainsFunc(l.requests[removal], func(r request) bool {
 		prefix, isPrefix := strings.CutSuffix(r.Name, "*")
 		return r.VHost == q.VHost && (r.Name == q.Name || isPrefix && strings.HasPrefix(q.Name, prefix)) &&
-			l.confirmed[message].order < r.before && (r.messages == nil || slices.Contains(r.messages, message))
+			(r.messages == nil && l.confirmed[message].order < r.before || slices.Contains(r.messages, message))
 	})
 }

@@ -196,8 +196,10 @@ func (p *replay) leave(e entry, q *history.Queue, s *segment.Settle, at segment.
 		} else if !e.mayBeDuplicate { // a delayed message is checked when it is due
 			e.faultf("was passed on from %v without a new copy", nameOfQueue(q))
 		}
-	case s.Reason == segment.SettleDrop && p.askedLocked(nameOfQueue(q), Undo, e.name): // the undo of a rejection drops the dead letter
-		e.fates = append(e.fates, Undo)
+	case s.Cause() == segment.RemovedUndo:
+		p.removed = append(p.removed, removal{e, q, Undo, at})
+	case s.Cause() == segment.RemovedDamaged || s.Cause() == segment.RemovedOther: // a length limit must not excuse these drops
+		e.faultf("was dropped in %v with the cause %v", nameOfQueue(q), s.Cause())
 	default:
 		p.removed = append(p.removed, removal{e, q, causes[s.Reason], at})
 	}
