@@ -180,15 +180,17 @@ func grantCredit(r *run) {
 	r.expect("credit after the drain", rc.Remaining(), 0)
 }
 
-// outcome picks an outcome, and returns it with its effect (A1-OUT-10 to A1-OUT-14).
+// outcome picks an outcome, and returns it with its effect (A1-OUT-10 to A1-OUT-15).
 func (r *run) outcome() (model.Verdict, amqp1.State) {
-	switch verdict := pick(r, model.Ack, model.Reject, model.Requeue, model.Fail); verdict {
+	switch verdict := pick(r, model.Ack, model.Reject, model.Requeue, model.Fail, model.Decline); verdict {
 	case model.Ack:
 		return verdict, amqp1.State{Code: amqp1.CodeAccepted}
 	case model.Reject:
 		return verdict, amqp1.State{Code: amqp1.CodeRejected}
 	case model.Requeue:
 		return verdict, amqp1.State{Code: pick(r, amqp1.CodeReleased, amqp1.CodeModified)}
+	case model.Decline:
+		return verdict, amqp1.State{Code: amqp1.CodeModified, UndeliverableHere: true, DeliveryFailed: r.oneIn(2)}
 	default:
 		return verdict, amqp1.State{Code: amqp1.CodeModified, DeliveryFailed: true}
 	}

@@ -138,7 +138,15 @@ func publishHeld(r *run) {
 	}
 	version := pick(r, "0-9-1", "0-9-1", "1.0", "0-10")
 	m := map[string]func(*model.Host) model.Message{"0-9-1": r.message, "1.0": r.messageAMQP1, "0-10": r.messageAMQP010}[version](h)
-	want, p := b.Hold(m), publishing(&m)
+	r.sendHeld(h, b, m, version)
+}
+
+func (r *run) sendHeld(h *model.Host, b *model.Branch, m model.Message, version string) {
+	take := b.Hold
+	if h.Ignores.TransactionID {
+		take = h.Publish
+	}
+	want, p := take(m), publishing(&m)
 	p.Headers[transactionHeader] = nameOf(b)
 	r.plan("%s: publish %s over %s in transaction %s", h.Name, describeNew(&m), version, nameOf(b))
 	switch version {
@@ -183,13 +191,51 @@ func decideHeld(r *run) {
 
 func decideAsOperator(r *run) {
 	h, b := r.branch(isOpen)
-	action := pick(r, "commit", "rollback")
+	r.decideAsOperator(h, b, pick(r, "commit", "rollback"))
+}
+
+func (r *run) decideAsOperator(h *model.Host, b *model.Branch, action string) {
 	b.Decide(action == "commit", true)
 	r.plan("%s: %s of %s by an operator", h.Name, action, nameOf(b))
 	listed := r.listBranches()
 	at := slices.IndexFunc(listed, func(l listedBranch) bool { return branchName.FindString(l.ID) == nameOf(b) })
 	r.expect("the API lists "+nameOf(b), at >= 0, true)
 	r.call("POST", path("transactions", h.Name, fmt.Sprint(listed[at].Record), action), nil, nil)
+}
+
+func ignoreHeaders(r *run) {
+	h := r.host()
+	h.Ignores = model.IgnoredHeaders{TransactionID: !h.Ignores.TransactionID && r.oneIn(2), Sequence: r.oneIn(2)}
+	r.plan("%s: ignore the headers %+v", h.Name, h.Ignores)
+	r.call("PUT", path("vhosts", h.Name), h.Ignores, nil)
+}
+
+func releaseHeld(r *run) {
+	h, _ := r.branch(isOpen)
+	want := h.ReleaseHeld()
+	r.plan("%s: release all transactional messages", h.Name)
+	var reply struct{ Messages int }
+	r.call("POST", path("transactions", h.Name, "unchecked", "release"), nil, &reply)
+	r.expect("released messages", reply.Messages, want)
+}
+
+// rescueCommit replaces the queue of a transactional message, commits the message at any point after the deletion, and rescues it.
+func rescueCommit(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return slices.Contains(queueNames, q.Name) })
+	r.skipUnless(!h.Ignores.TransactionID)
+	b, m := h.NewBranch(false), r.message(h)
+	m.Exchange, m.Key, m.CC = "", q.Name, ""
+	r.sendHeld(h, b, m, "0-9-1")
+	r.check()
+	r.skipUnless(b.Messages > 0)
+	r.deleteQueue(h, q)
+	steps := []func(){func() { r.declareQueue(h, q.Name) }, func() { r.decideAsOperator(h, b, "commit") }}
+	for _, i := range r.rand.Perm(len(steps)) {
+		r.check()
+		steps[i]()
+	}
+	r.check()
+	r.rescue(h, "", q.Name)
 }
 
 // listedBranch is a branch as the API shows it.

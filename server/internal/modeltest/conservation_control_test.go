@@ -17,7 +17,7 @@ import (
 func playControl(t *testing.T, script func(*run, *model.Host)) error {
 	t.Parallel()
 	return newRun(config{
-		binary: binary(t), root: t.TempDir(), timeout: stepTimeout / 2, flags: wholeHistory,
+		binary: binary(t), root: t.TempDir(), timeout: stepTimeout / 4, flags: wholeHistory,
 		script: func(r *run) { script(r, r.m.Hosts["/"]) },
 	}).play()
 }
@@ -53,7 +53,7 @@ func TestConservationCheckNoticesLosses(t *testing.T) {
 		_, purgeErr := ch.QueuePurge("purged", false)
 		_, deleteErr := ch.QueueDelete("deleted", false, false, false)
 		r.must(errors.Join(purgeErr, deleteErr, get("rejected").Reject(false), get("acked").Ack(false), ch.TxCommit()))
-		r.timeout = time.Second // the log has everything
+		r.timeout = time.Second / 3 // the log has everything
 	})
 	if !errors.Is(err, conservation.ErrLost) {
 		t.Fatalf("got %v, want a loss", err)

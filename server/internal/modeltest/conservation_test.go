@@ -49,7 +49,7 @@ func (r *run) acceptedIf(accepted bool, h *model.Host, messages ...model.Message
 
 // noteVerdict enters a consumer's verdict in the ledger if it asks for a removal.
 func (r *run) noteVerdict(h *model.Host, q *model.Queue, verdict model.Verdict) {
-	if verdict == model.Reject {
+	if verdict == model.Reject || verdict == model.Decline && q.DeadLetters() {
 		r.ledger.Ask(h.Name, q.Name, conservation.Rejection)
 	}
 }
@@ -136,7 +136,7 @@ func (r *run) conserve() {
 
 func (r *run) underTest() conservation.Broker {
 	dial := func(host string) (*amqp.Connection, error) { return amqp.Dial(uri(r.entry().amqp, host)) }
-	return conservation.Broker{Request: r.tryRequest, Dial: dial, Dirs: r.dirs(), Timeout: r.timeout}
+	return conservation.Broker{Request: r.tryRequest, Dial: dial, Dirs: r.dirs(), Timeout: 3 * r.timeout} // a drain has many steps
 }
 
 func uri(address, host string) string {

@@ -124,7 +124,10 @@ func (r *run) rescue(h *model.Host, exchange, key string) {
 }
 
 func move(r *run) {
-	h, q := r.queue(func(q *model.Queue) bool { return shared(q) && len(q.Ready()) > 0 })
+	r.move(r.queue(func(q *model.Queue) bool { return shared(q) && len(q.Ready()) > 0 }))
+}
+
+func (r *run) move(h *model.Host, q *model.Queue) {
 	var to model.Destination
 	request := object{"count": pick(r, 1, 3, 50)}
 	switch way := pick(r, "to_queue", "to_queue", "to_exchange", "to_origin"); way {
@@ -137,11 +140,14 @@ func move(r *run) {
 	default:
 		to.Origin, request[way] = true, true
 	}
-	moved, left := q.Move(to, request["count"].(int))
+	moved, left, heldBack := q.Move(to, request["count"].(int))
 	r.plan("%s: move from %s %v", h.Name, q.Name, request)
-	var reply struct{ Moved, Left int }
+	var reply struct {
+		Moved, Left int
+		HeldBack    int `json:"held_back"`
+	}
 	r.call("POST", path("queues", h.Name, q.Name, "move"), request, &reply)
-	r.expect("moved and left", []int{reply.Moved, reply.Left}, []int{moved, left})
+	r.expect("moved, left and held back", []int{reply.Moved, reply.Left, reply.HeldBack}, []int{moved, left + heldBack, heldBack})
 }
 
 // fillerQueue gets the messages of fillHistory, which all have the same body.

@@ -189,7 +189,7 @@ func wantDefinitions(m *model.Broker, f *facts) {
 		f.add("user", name, u.Password, []string{u.Tag})
 	}
 	for _, h := range m.Hosts {
-		f.add("vhost", h.Name, h.DefaultType)
+		f.add("vhost", h.Name, h.DefaultType, h.Ignores)
 		for user, p := range h.Permissions {
 			f.add("permission", h.Name, user, p)
 		}
@@ -226,6 +226,7 @@ func gotDefinitions(r *run, f *facts) {
 		VHosts []struct {
 			Name        string
 			DefaultType string `json:"default_queue_type"`
+			Metadata    model.IgnoredHeaders
 		}
 		Permissions []struct {
 			VHost, User string
@@ -261,7 +262,7 @@ func gotDefinitions(r *run, f *facts) {
 		f.add("user", u.Name, passwordOf(u.Hash), u.Tags)
 	}
 	for _, h := range all.VHosts {
-		f.add("vhost", h.Name, h.DefaultType)
+		f.add("vhost", h.Name, h.DefaultType, h.Metadata)
 	}
 	for _, p := range all.Permissions {
 		f.add("permission", p.VHost, p.User, p.Permission)

@@ -89,6 +89,7 @@ func operations() []operation {
 		{"work queues", "fail a job", 40, failJob},
 		{"work queues", "consume with a selector", 5, consumeWithSelector},
 		{"work queues", "release or cancel waiting messages", 40, endWaits},
+		{"work queues", "move groups while a job is unacked", 24, moveGroups},
 
 		{"history", "purge", 12, purge},
 		{"history", "undo", 30, undo},
@@ -132,6 +133,9 @@ func operations() []operation {
 		{"transactions", "publish a transactional message", 30, publishHeld},
 		{"transactions", "decide a transactional message", 16, decideHeld},
 		{"transactions", "decide as an operator", 6, decideAsOperator},
+		{"transactions", "ignore or heed headers", 6, ignoreHeaders},
+		{"transactions", "release transactional messages", 6, releaseHeld},
+		{"transactions", "rescue a commit for a deleted queue", 4, rescueCommit},
 
 		{"restarts", "stop and start", 2, restart},
 		{"restarts", "kill right after an answer", 4, killAfterAnswer},

@@ -65,6 +65,7 @@ type app struct {
 	arguments amqp.Table
 	policy    object
 	bridges   []string
+	awaits    []func() // each waits for the confirm of a publish
 	open      []string // ids of undecided transactions
 	sent      []string // all messages
 	due       []string // those that need not wait until tomorrow

@@ -93,6 +93,9 @@ func playPairs(r *run) {
 	r.interrupt(proxy)
 	r.plan("work again")
 	r.together(apps, (*app).work)
+	if r.seed%4 == 1 { // it takes a second
+		r.fillHost(apps)
+	}
 	r.plan("drain the queues, since a backlog would keep the federation links idle")
 	_, err := r.ledger.Check(context.Background(), r.underTest())
 	r.must(err)
@@ -100,6 +103,17 @@ func playPairs(r *run) {
 	r.plan("come to rest with consumers that want only some messages")
 	r.together(apps, (*app).linger)
 	r.must(r.ledger.AwaitRest(context.Background(), r.underTest()))
+}
+
+// fillHost lets the applications and bridges work in a virtual host that is over max-stored-bytes, and then lifts the limit.
+func (r *run) fillHost(apps []*app) {
+	limit := path("vhost-limits", nearHost, "max-stored-bytes")
+	r.plan("work in a full virtual host")
+	r.call("PUT", limit, object{"value": 1}, nil)
+	r.together(apps, (*app).workWhileFull)
+	r.plan("lift the limit")
+	r.call("DELETE", limit, nil, nil)
+	r.together(apps, (*app).awaitConfirms)
 }
 
 // stoppedBridge describes a bridge that does not run.

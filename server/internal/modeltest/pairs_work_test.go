@@ -1,6 +1,7 @@
 package modeltest
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -35,6 +36,28 @@ func (a *app) work() {
 	if a.has(uniqueHeaders) && !a.isStream() && !a.has(timingOut) {
 		a.reschedule()
 	}
+}
+
+// workWhileFull consumes and commits while publishes of the same connection wait for max-stored-bytes.
+func (a *app) workWhileFull() {
+	a.sendSome()
+	a.visit()
+	a.sendSome()
+	for _, id := range a.open {
+		ch := a.newChannel(a.connection(&model.Host{Name: nearHost}))
+		a.must(ch.Confirm(false))
+		a.sendDecision(ch, id, "commit")
+	}
+	if a.isStream() || a.has(singleActive) || a.has(timingOut) {
+		return
+	}
+	ch := a.beginTransaction(&model.Host{Name: nearHost}, nil)
+	job, found, err := ch.Get(a.queue, false)
+	if a.must(err); found {
+		a.ledger.Consume(label(string(job.Body)))
+		a.must(job.Ack(false))
+	}
+	a.must(ch.TxCommit())
 }
 
 // newMessage returns a message, and the keys that it shares with others on purpose.
@@ -75,7 +98,11 @@ func (a *app) newMessage() (p amqp.Publishing, keys []string) {
 }
 
 func (a *app) publishSome() {
-	var awaits []func()
+	a.sendSome()
+	a.awaitConfirms()
+}
+
+func (a *app) sendSome() {
 	for range 5 {
 		p, keys := a.newMessage()
 		name, host, exchange := label(string(p.Body)), nearHost, a.id
@@ -88,7 +115,7 @@ func (a *app) publishSome() {
 		}
 		confirm, err := a.in(host).PublishWithDeferredConfirm(exchange, a.queue, false, false, p)
 		a.must(err)
-		awaits = append(awaits, func() {
+		a.awaits = append(a.awaits, func() {
 			if !confirm.Wait() {
 				a.expect("a nack without a length limit", !a.has(limited), false)
 			} else if a.ledger.Confirm(name, keys...); p.Headers[transactionHeader] != nil {
@@ -96,9 +123,13 @@ func (a *app) publishSome() {
 			}
 		})
 	}
-	for _, await := range awaits {
+}
+
+func (a *app) awaitConfirms() {
+	for _, await := range a.awaits {
 		await()
 	}
+	a.awaits = nil
 }
 
 // decide ends all open transactions but the newest.
@@ -108,11 +139,15 @@ func (a *app) decide() {
 		if decision == "rollback" {
 			a.ledger.Ask(nearHost, "*", conservation.Rollback, a.open[0])
 		}
-		p := amqp.Publishing{Headers: amqp.Table{transactionHeader: a.open[0]}}
-		confirm, err := a.in(nearHost).PublishWithDeferredConfirm("amq.transaction", decision, false, false, p)
-		a.must(err)
-		a.expect("confirm of the decision", confirm.Wait(), true)
+		a.sendDecision(a.in(nearHost), a.open[0], decision)
 	}
+}
+
+func (a *app) sendDecision(ch *amqp.Channel, id, decision string) {
+	p := amqp.Publishing{Headers: amqp.Table{transactionHeader: id}}
+	confirm, err := ch.PublishWithDeferredConfirm("amq.transaction", decision, false, false, p)
+	a.must(err)
+	a.expect("confirm of the decision", confirm.Wait(), true)
 }
 
 // reschedule acks a job and publishes its next run with the same key, in one transaction.
@@ -160,7 +195,7 @@ func (a *app) operate() {
 	}
 }
 
-// removeAndUndo asks the ledger for no purge or deletion, so the undo must restore every message.
+// removeAndUndo asks the ledger for no purge or deletion, so the undo must restore every message that it does not report as skipped.
 func (a *app) removeAndUndo() {
 	queue, kind := path("queues", nearHost, a.queue), pick(a.run, model.Purge, model.Deletion, model.Rejection)
 	if kind == model.Deletion && (a.has(federated) || a.has(overMQTT) || a.has(delayedRouting) || a.has(fedByExchange)) {
@@ -175,10 +210,16 @@ func (a *app) removeAndUndo() {
 	default:
 		a.ledger.Ask(nearHost, a.sideQueue(), conservation.Undo)
 	}
-	if _, err := a.tryRequest("POST", path("undo", nearHost), fmt.Sprintf(`{"queue": %q, "kind": %q}`, a.queue, kind)); kind == model.Deletion {
+	answer, err := a.tryRequest("POST", path("undo", nearHost), fmt.Sprintf(`{"queue": %q, "kind": %q}`, a.queue, kind))
+	var skipped forecast
+	if err == nil {
+		a.must(json.Unmarshal(answer, &skipped))
+	} else if kind == model.Deletion {
 		a.must(err)
-	} else if err != nil && kind == model.Purge && a.has(limited) { // new messages have taken the room
-		a.ledger.Ask(nearHost, a.queue, conservation.Purge)
+	}
+	// Messages that arrive meanwhile, or that were not ready before, can take the room or the key of others.
+	if kind != model.Rejection && (a.has(limited) || a.has(lastValue)) && (err != nil || skipped.OverLimit+skipped.Replaced > 0) {
+		a.ledger.Ask(nearHost, a.queue, map[model.LossKind]conservation.Fate{model.Purge: conservation.Purge, model.Deletion: conservation.Deletion}[kind])
 	}
 }
 

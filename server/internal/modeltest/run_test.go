@@ -46,6 +46,7 @@ type run struct {
 	m         *model.Broker
 	saved     *model.Broker // as of the last plan
 	marks     []model.Seq   // the model's time at each step
+	times     []time.Time   // the real time at each step
 	pending   model.Effects // planned and not checked yet
 	unchecked bool
 	checked   map[string][]string // the facts that each view had at its last check
@@ -77,6 +78,9 @@ const (
 )
 
 const stepTimeout = 3 * time.Minute
+
+// seriesGap is the pause that ends a series of removals.
+const seriesGap = time.Minute
 
 // failure and skipped are the panics that end a run and an operation.
 type (
@@ -223,6 +227,10 @@ func (r *run) plan(format string, args ...any) {
 	r.log = append(r.log, fmt.Sprintf("%d: ", len(r.log))+fmt.Sprintf(format, args...))
 	if r.marks = append(r.marks, r.m.Now()); len(r.marks) > historySteps {
 		r.m.Forget(r.marks[len(r.marks)-historySteps-1])
+	}
+	r.times = append(r.times, time.Now())
+	if recent := slices.IndexFunc(r.times, func(t time.Time) bool { return time.Since(t) < seriesGap/2 }); recent > 0 {
+		r.m.Aged = r.marks[recent-1]
 	}
 	r.saved, r.unchecked = r.m.Clone(), true
 	r.watchdog.Reset(stepTimeout)

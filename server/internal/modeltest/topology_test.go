@@ -26,7 +26,11 @@ func readable(q *model.Queue) bool { return ofAMQP(q) && q.Type != model.Stream 
 
 func declareQueue(r *run) {
 	h := r.host()
-	d := model.Declaration{Name: pickIf(r, queueNames, func(name string) bool { return h.Queues[name] == nil }), Durable: true, Arguments: model.Table{}}
+	r.declareQueue(h, pickIf(r, queueNames, func(name string) bool { return h.Queues[name] == nil }))
+}
+
+func (r *run) declareQueue(h *model.Host, name string) {
+	d := model.Declaration{Name: name, Durable: true, Arguments: model.Table{}}
 	switch pick(r, "default", "default", "classic", "priority", "quorum", "quorum", "stream", "stream", "transient", "auto-delete", "exclusive") {
 	case "classic":
 		d.Type = model.Classic
@@ -86,7 +90,10 @@ func (r *run) addLimits(to model.Table, prefix string) {
 }
 
 func deleteQueue(r *run) {
-	h, q := r.queue(func(q *model.Queue) bool { return ofAMQP(q) || !q.Exclusive })
+	r.deleteQueue(r.queue(func(q *model.Queue) bool { return ofAMQP(q) || !q.Exclusive }))
+}
+
+func (r *run) deleteQueue(h *model.Host, q *model.Queue) {
 	want, byAPI := len(q.Ready())+len(q.Waiting), !q.Exclusive && r.oneIn(3)
 	q.Delete()
 	r.plan("%s: delete queue %s", h.Name, q.Name)

@@ -71,8 +71,9 @@ func (r *run) workQueue(wanted func(*model.Queue) bool) (*model.Host, *model.Que
 func anyQueue(*model.Queue) bool { return true }
 
 // publishJobs publishes a few messages straight to a queue, one step for each.
-func publishJobs(r *run) {
-	h, q := r.workQueue(anyQueue)
+func publishJobs(r *run) { r.publishJobs(r.workQueue(anyQueue)) }
+
+func (r *run) publishJobs(h *model.Host, q *model.Queue) {
 	for range pick(r, 1, 2, 4) {
 		m := r.message(h)
 		m.Exchange, m.Key, m.CC = "", q.Name, ""
@@ -84,6 +85,19 @@ func publishJobs(r *run) {
 		r.publishConfirmed(r.connection(h), &m, want)
 		r.check()
 	}
+}
+
+// moveGroups moves messages while a consumer holds one of their groups.
+func moveGroups(r *run) {
+	h, q := r.queue(func(q *model.Queue) bool { return readable(q) && shared(q) && q.Grouped() })
+	if q.Consumers() == 0 {
+		c := q.OpenChannel(1)
+		r.plan("%s: consume from %s on channel %d with prefetch 1", h.Name, q.Name, c.ID)
+		r.subscribe(h, c, nil)
+		r.check()
+	}
+	r.publishJobs(h, q)
+	r.move(h, q)
 }
 
 // failJob gets a message and does not ack it.

@@ -33,6 +33,15 @@ func (q *Queue) endDrain() {
 	}
 }
 
+// decline returns the effect of undeliverable-here on some messages (A1-OUT-15).
+func (c *Channel) decline(messages []Seq) Verdict {
+	if c.Queue.DeadLetters() || c.Queue.parks() {
+		return Reject
+	}
+	c.declined = append(c.declined, messages...)
+	return untouched
+}
+
 // Detach ends an AMQP 1.0 consumer in order (A1-OUT-18). Closing its link also ends a subscription.
 func (c *Channel) Detach(closed bool) {
 	if c.Close(); closed && c.Link.Subscribed {

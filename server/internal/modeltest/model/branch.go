@@ -103,6 +103,20 @@ func (b *Branch) Decide(commit, byOperator bool) {
 	}
 }
 
+// ReleaseHeld commits all transactional messages as an operator, oldest first, and returns their number. None has a check queue.
+func (h *Host) ReleaseHeld() (messages int) {
+	open := slices.DeleteFunc(Sorted(h.Branches), func(b *Branch) bool { return b.XA || b.State != Prepared })
+	acts := func(q *Queue) bool { return !q.exists() || q.Drops() || q.Consumers() > 0 }
+	for i, b := range open {
+		for _, m := range b.held {
+			h.unspecifiedIf(i < len(open)-1 && (m.message.Expires || slices.ContainsFunc(m.queues, acts)), "a queue may dispatch between two commits")
+		}
+		messages += b.Messages
+		b.Decide(true, true)
+	}
+	return messages
+}
+
 // Forget drops the outcome of an XA branch.
 func (b *Branch) Forget() { delete(b.host.Branches, b.Seq) }
 
@@ -132,7 +146,8 @@ func (h *Host) publishHeld(held heldMessage) {
 		current = append(current, q)
 	}
 	queues := slices.DeleteFunc(slices.Clone(current), func(q *Queue) bool { return !q.exists() || q.isDuplicate(&m, nil) })
-	m.uncertain = len(queues) < len(held.queues)
+	onlyStranded := len(current) == 1 && !current[0].exists() && current[0].keeps(&m)
+	m.uncertain = len(queues) < len(held.queues) && !onlyStranded
 	stored := h.store(m, queues)
 	for _, q := range queues {
 		q.remember(stored)
@@ -147,15 +162,30 @@ func (h *Host) publishHeld(held heldMessage) {
 	}
 }
 
-// strand leaves a message for the undo of its queue's deletion. The message is uncertain, so the model does not say what a rescue does.
+// strand leaves a message for a rescue, or for the undo of its queue's deletion.
 func (h *Host) strand(m *Message, deleted *Queue) {
 	h.unroutable[m.Seq] = true
 	for _, l := range h.losses {
 		if l.Kind == Deletion && slices.Contains(l.Queue.lineage, deleted.declared) {
 			l.entries = append(l.entries, Entry{Message: m})
 			l.uncertain = l.uncertain || m.Schedule != ""
+			if !m.uncertain {
+				h.stranded[m.Seq] = l
+			}
 		}
 	}
+}
+
+// mayRescue reports whether a rescue gives the queue a message that routes there. A stranded one needs a queue that is newer than the deletion.
+func (q *Queue) mayRescue(m *Message) bool {
+	h := q.host
+	deletion := h.stranded[m.Seq]
+	if deletion == nil {
+		return true
+	}
+	h.unspecifiedIf(!h.broker.Remembers(deletion.seq), "the history may not have a deleted queue")
+	h.unspecifiedIf(q.Tenant != 0 || len(deletion.Queue.lineage) > 1, "the model does not know the heirs of a stranded message")
+	return q.declared > deletion.seq
 }
 
 // promised returns how many messages open branches will bring to the queue.

@@ -12,6 +12,8 @@ type Broker struct {
 	Users map[string]User
 	// Replicated says that another node follows the log.
 	Replicated bool
+	// Aged is the last event that may be a minute old. A gap of a minute splits a series of removals.
+	Aged Seq
 
 	now       Seq
 	forgotten Seq // events up to here may have left the history
@@ -36,6 +38,7 @@ type Host struct {
 	Name             string
 	Group            int // of raft
 	DefaultType      Type
+	Ignores          IgnoredHeaders
 	Permissions      map[string]Permission
 	Exchanges        map[string]Exchange
 	Bindings         []Binding
@@ -53,8 +56,15 @@ type Host struct {
 	declared   map[string]Seq // of exchanges
 	tenants    map[string]Seq // who declared them; 0 is Admin
 	unroutable map[Seq]bool   // messages that wait for a rescue
+	stranded   map[Seq]*Loss  // those of them that were committed after the deletion of their only queue
 	losses     []*Loss
 	deaths     []death // wait for Settle
+}
+
+// IgnoredHeaders says which headers have no effect in a virtual host.
+type IgnoredHeaders struct {
+	TransactionID bool `json:"ignore_transaction_id"`
+	Sequence      bool `json:"ignore_sequence"`
 }
 
 // Effects are the results of a change that the state does not show.
@@ -92,7 +102,7 @@ func (b *Broker) PutHost(name string, defaultType Type) {
 			Exchanges: map[string]Exchange{"amq.direct": {Type: "direct", Durable: true}, TopicExchange: {Type: "topic", Durable: true}},
 			Queues:    map[string]*Queue{}, Policies: map[string]Policy{}, OperatorPolicies: map[string]Policy{}, Parameters: map[ParameterName]Parameter{},
 			Channels: map[Seq]*Channel{}, Sessions: map[string]*Session{}, Retained: map[string]*Message{}, Branches: map[Seq]*Branch{},
-			declared: map[string]Seq{}, tenants: map[string]Seq{}, unroutable: map[Seq]bool{},
+			declared: map[string]Seq{}, tenants: map[string]Seq{}, unroutable: map[Seq]bool{}, stranded: map[Seq]*Loss{},
 		}
 	}
 	b.Hosts[name].DefaultType = defaultType

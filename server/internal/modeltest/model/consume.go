@@ -18,6 +18,7 @@ type Channel struct {
 
 	finished   bool  // it has acked or rejected a message
 	prefetched []Seq // were behind the message that it last gave back
+	declined   []Seq // are not delivered to it again
 }
 
 // Delivery is a message that somebody receives.
@@ -40,6 +41,7 @@ const (
 	Reject  Verdict = "reject"
 	Requeue Verdict = "nack with requeue"
 	Fail    Verdict = "reject with requeue"
+	Decline Verdict = "undeliverable here"
 
 	untouched Verdict = "prefetched"
 )
@@ -81,6 +83,9 @@ func (q *Queue) hold(seq Seq) Entry {
 
 // Settle settles some of the messages that the channel holds.
 func (c *Channel) Settle(messages []Seq, v Verdict) {
+	if v == Decline {
+		v = c.decline(messages)
+	}
 	for _, seq := range slices.Clone(messages) {
 		c.noteProgress(seq, v)
 		c.Held = slices.DeleteFunc(c.Held, func(held Seq) bool { return held == seq })

@@ -23,9 +23,15 @@ type death struct {
 
 var lossKinds = map[string]LossKind{"rejected": Rejection, "delivery_limit": Rejection, "expired": Expiry, "maxlen": Overflow}
 
+// DeadLetters reports whether the queue has a dead-letter exchange.
+func (q *Queue) DeadLetters() bool {
+	_, ok := q.text("dead-letter-exchange")
+	return ok
+}
+
 // die removes a message for a reason of DLX-01.
 func (q *Queue) die(e Entry, reason string) {
-	if _, letters := q.text("dead-letter-exchange"); !letters && q.protects(e, reason) {
+	if !q.DeadLetters() && q.protects(e, reason) {
 		q.postpone(e, Parked)
 		return
 	}

@@ -25,10 +25,10 @@ func (q *Queue) cache(seen window) window {
 
 // isDuplicate reports whether the queue drops a message that follows the staged messages of its transaction.
 func (q *Queue) isDuplicate(m *Message, staged window) bool {
-	seen := slices.Concat(q.seen, staged)
+	seen, sequenced := slices.Concat(q.seen, staged), m.Sequence != 0 && !q.host.Ignores.Sequence
 	counts := func(kept bool) bool { return kept || !q.keeps(m) } // a transient original does not stand for a persistent message
 	if slices.ContainsFunc(seen, func(s sighting) bool {
-		return counts(s.kept) && (m.Sequence != 0 && s.Sequence == m.Sequence || m.ID != "" && s.ID == m.ID && q.Arguments["x-deduplicate-ids"] != nil)
+		return counts(s.kept) && (sequenced && s.Sequence == m.Sequence || m.ID != "" && s.ID == m.ID && q.Arguments["x-deduplicate-ids"] != nil)
 	}) {
 		return true
 	}
@@ -70,8 +70,12 @@ func (h *Host) commitMessages(t Transaction) {
 
 // remember notes a message that a client has stored in the queue.
 func (q *Queue) remember(m *Message) {
+	s := sighting{m.Identity, q.keeps(m)}
+	if q.host.Ignores.Sequence {
+		s.Sequence = 0
+	}
 	if m.Identity != (Identity{}) {
-		q.seen, q.identities = append(q.seen, sighting{m.Identity, q.keeps(m)}), append(q.identities, m.Identity)
+		q.seen, q.identities = append(q.seen, s), append(q.identities, m.Identity)
 	}
 }
 

@@ -6,7 +6,7 @@ import "slices"
 func (c *Channel) noteProgress(seq Seq, v Verdict) {
 	if v == Ack || v == Reject {
 		c.finished, c.prefetched = true, nil
-	} else {
+	} else if v != untouched {
 		c.prefetched = slices.Clone(c.Held[slices.Index(c.Held, seq)+1:])
 	}
 }

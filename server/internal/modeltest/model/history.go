@@ -50,6 +50,7 @@ func (h *Host) Bind(b Binding, from Seq) bool {
 	missed := q.missed(func(m *Message) bool {
 		return m.Seq >= from && m.Exchange != "" && (b.Marker != Rescue || h.unroutable[m.Seq]) && len(h.routeBy(m, ways, false)) > 0
 	})
+	h.unspecifiedIf(slices.ContainsFunc(missed, func(e Entry) bool { return h.stranded[e.Seq] != nil }), "a binding may find a stranded message")
 	if !q.admits(len(missed)) {
 		return false
 	}
@@ -78,7 +79,7 @@ func (h *Host) Rescue(exchange, key string, force bool) (counts map[string]int, 
 		}
 		found[name] = q.missed(func(m *Message) bool {
 			wanted := h.unroutable[m.Seq] && m.Exchange == exchange && slices.Contains(m.keys(), key)
-			return wanted && slices.Contains(h.route(m), q) && (exchange != "" || force || q.inherits(m))
+			return wanted && slices.Contains(h.route(m), q) && q.mayRescue(m) && (exchange != "" || force || q.inherits(m))
 		})
 		if len(found[name]) > 0 {
 			counts[name] = len(found[name])

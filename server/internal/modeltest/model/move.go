@@ -12,10 +12,19 @@ type Destination struct {
 }
 
 // Move moves up to count ready messages. It returns how many have moved, and how many stay untouched because they reach no other queue, or a full one.
-func (q *Queue) Move(to Destination, count int) (moved, left int) {
-	h, ready := q.host, q.Ready()
-	h.unspecifiedIf(q.Reorders() && len(q.All()) > 1, "a move may ignore groups and due times")
-	for _, e := range ready[:min(count, len(ready))] {
+// heldBack more stay behind another message of their group.
+func (q *Queue) Move(to Destination, count int) (moved, left, heldBack int) {
+	h, ready, staying := q.host, q.Ready(), q.busyGroups()
+	for len(ready) > 0 && moved+left < count {
+		e := q.firstOfRank(ready, ready[0])
+		if q.Grouped() {
+			e = q.first(ready)
+		}
+		ready = slices.DeleteFunc(ready, func(other Entry) bool { return other.Seq == e.Seq })
+		if q.Grouped() && staying[e.Group] {
+			heldBack++
+			continue
+		}
 		m := *e.Message
 		m.Exchange, m.Topic, m.original, m.moved, m.uncertain = to.Exchange, "", e.Message, true, m.CC != ""
 		name := to.Queue
@@ -35,6 +44,7 @@ func (q *Queue) Move(to Destination, count int) (moved, left int) {
 		}
 		if len(queues) == 0 || queues[0] == q || slices.ContainsFunc(queues, func(other *Queue) bool { return !other.admits(1) }) {
 			left++
+			staying[e.Group] = e.Group != ""
 			continue
 		}
 		series := q.noteRemoval(Move, e)
@@ -45,7 +55,7 @@ func (q *Queue) Move(to Destination, count int) (moved, left int) {
 		q.touch()
 		moved++
 	}
-	return moved, left
+	return moved, left, heldBack
 }
 
 // noticesBatches reports whether it matters if the next message comes together with the previous ones, or after the queue has dispatched them.

@@ -26,15 +26,24 @@ func (q *Queue) selector() string {
 	return ""
 }
 
+// declined returns the messages that the queue's consumer has declined. It is nil unless the consumer has ever declined one.
+func (q *Queue) declined() []Seq {
+	if c := q.consumer(); c != nil {
+		return c.declined
+	}
+	return nil
+}
+
 // hasSelected reports whether the current change gives a message to the queue's consumer with a selector. The search for it takes time,
 // and the message is ready until then.
 func (q *Queue) hasSelected() bool {
-	return q.selector() != "" && slices.ContainsFunc(q.host.broker.effects.Deliveries, func(d Delivery) bool { return d.Channel == q.consumer().ID })
+	searches := q.selector() != "" || q.declined() != nil
+	return searches && slices.ContainsFunc(q.host.broker.effects.Deliveries, func(d Delivery) bool { return d.Channel == q.consumer().ID })
 }
 
 // next returns the message that a taker gets. A color other than "" is the one that its selector asks for.
-func (q *Queue) next(color string) (e Entry, ok bool) {
-	ready := slices.DeleteFunc(q.Ready(), func(e Entry) bool { return color != "" && e.Color != color })
+func (q *Queue) next(color string, declined ...Seq) (e Entry, ok bool) {
+	ready := slices.DeleteFunc(q.Ready(), func(e Entry) bool { return color != "" && e.Color != color || slices.Contains(declined, e.Seq) })
 	if q.Grouped() {
 		return q.nextOfGroups(ready)
 	}
@@ -64,12 +73,7 @@ func (q *Queue) firstOfRank(entries []Entry, like Entry) Entry {
 // nextOfGroups returns the oldest message whose group has no other one unacked or waiting for a retry. No test is long enough for a
 // group to give up its turn.
 func (q *Queue) nextOfGroups(ready []Entry) (e Entry, ok bool) {
-	busy := map[string]bool{}
-	for _, e := range q.All() {
-		if e.Group != "" && (e.held || e.State == Retrying) {
-			busy[e.Group] = true
-		}
-	}
+	busy := q.busyGroups()
 	if ready = slices.DeleteFunc(ready, func(e Entry) bool { return busy[e.Group] }); len(ready) == 0 {
 		return e, false
 	}
@@ -77,6 +81,17 @@ func (q *Queue) nextOfGroups(ready []Entry) (e Entry, ok bool) {
 	others := slices.ContainsFunc(ready, func(other Entry) bool { return other.Group != e.Group })
 	q.host.unspecifiedIf(others && q.awaitsDeadLetter(e.Group), "other groups may pass one that waits for its dead letter")
 	return e, true
+}
+
+// busyGroups returns the groups that have a message unacked or waiting for a retry.
+func (q *Queue) busyGroups() map[string]bool {
+	busy := map[string]bool{}
+	for _, e := range q.All() {
+		if e.Group != "" && (e.held || e.State == Retrying) {
+			busy[e.Group] = true
+		}
+	}
+	return busy
 }
 
 // awaitsDeadLetter reports whether a message of a group has yet to be dead-lettered. It holds the group until then.

@@ -137,6 +137,9 @@ func (q *Queue) rank(m *Message) int {
 // insert adds a message that the queue does not have.
 func (q *Queue) insert(e Entry) {
 	q.host.unspecifiedIf(q.entry(e.Seq) != nil || q.isWaiting(e.Seq), "a message is restored to a queue that has it")
+	if c := q.consumer(); c != nil {
+		c.declined = slices.DeleteFunc(c.declined, func(seq Seq) bool { return seq == e.Seq })
+	}
 	if q.scheduled(e.Message) {
 		q.wait(e, Scheduled)
 	} else {
@@ -237,6 +240,7 @@ func (q *Queue) dispatch() {
 	_, limited := q.number("max-length")
 	_, letters := q.text("dead-letter-exchange")
 	h.unspecifiedIf(q.Grouped() && q.selector() != "", "a policy has given groups to a queue with a selector")
+	h.unspecifiedIf(q.Grouped() && len(q.declined()) > 0, "the model does not set declined messages of groups aside")
 	q.dropReplaced()
 	expired := 0
 	for _, e := range q.Ready() {
@@ -249,7 +253,7 @@ func (q *Queue) dispatch() {
 		}
 	}
 	for q.receiver() != nil {
-		e, ok := q.next(q.selector())
+		e, ok := q.next(q.selector(), q.declined()...)
 		if !ok {
 			break
 		}

@@ -75,6 +75,7 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 		return 0, false
 	}
 	h.unspecifiedIf(l.uncertain || !h.broker.Remembers(l.seq), "the history may not have the loss")
+	h.unspecifiedIf(l.inSeries && len(l.entries) > 1 && l.seq <= h.broker.Aged, "a slow run may have split the series")
 	q := h.Queues[name]
 	continues := q != nil && slices.Contains(q.lineage, l.Queue.declared)
 	if l.Final || kind != Deletion && !continues || q != nil && q.Type == Stream {
@@ -120,6 +121,11 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 	for _, letter := range l.letters {
 		if slices.ContainsFunc(lost, func(e Entry) bool { return e.Message == letter.original }) {
 			h.withdraw(letter)
+		}
+	}
+	for _, e := range lost {
+		if h.stranded[e.Seq] != nil {
+			delete(h.unroutable, e.Seq)
 		}
 	}
 	q.restore(lost)
