@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/amqp1test"
+	"github.com/millrace-mq/millrace/internal/sections"
 )
 
 const (
@@ -30,19 +31,23 @@ func amqp1Rows() []row {
 
 func transferRows() []row {
 	type message = amqp1test.Message
-	to := amqp1test.To
+	to, copied := amqp1test.To, message{Annotations: amqp1test.Symbols("x-cc", amqp1.List{"plant.orders"})}
 	with := func(property int, value any) message { return message{Properties: map[int]any{property: value}} }
 	return []row{
 		attach("attach: publisher", write, answers, to(ordersKey)).leavesTenant(),
 		transfer("transfer: to a queue", write, to(ordersAddress), message{}),
 		transfer("transfer: to an exchange", write|topics, to(ordersKey), message{}),
 		transfer("transfer: key in the subject", write|topics, to("/exchange/events"), with(amqp1.Subject, "plant.orders")),
-		transfer("transfer: x-cc", write|topics, to("/exchanges/events/harmless"), message{Annotations: amqp1test.Symbols("x-cc", amqp1.List{"plant.orders"})}),
+		transfer("transfer: x-cc", write|topics, to("/exchanges/events/harmless"), copied),
 		transfer("transfer: to a JMS topic", write|topics, to("plant."+secretName, "topic"), message{}),
 		transfer("transfer: as another user", own|impersonate, to("/exchanges/mine"), with(amqp1.UserID, []byte(root))),
 		transfer("transfer: anonymous, to a queue", write, to(""), with(amqp1.To, ordersAddress)),
 		transfer("transfer: anonymous, to an exchange", write|topics, to(""), with(amqp1.To, ordersKey)),
 		transfer("transfer: anonymous, to a new queue", configure|write, to(""), with(amqp1.To, "new")),
+		transfer("transfer: bridge, to a queue", write, bridged(to(ordersAddress)), message{}),
+		transfer("transfer: bridge, to an exchange", write|topics, bridged(to(ordersKey)), message{}),
+		transfer("transfer: bridge, x-cc", write|topics, bridged(to("/exchanges/events/harmless")), copied),
+		transfer("transfer: bridge, as another user", own|impersonate, bridged(to("/exchanges/mine")), with(amqp1.UserID, []byte(root))),
 		{name: "transfer: settled, on a link that was used before", needs: write | topics, effect: changes, play: transferAgain},
 		{name: "transfer: direct reply", needs: write, effect: changes, play: sendReply1},
 		{name: "discharge: transfers", needs: write | topics, effect: changes, play: func(c *cell) {
@@ -72,6 +77,7 @@ func consumerRows() []row {
 	return []row{
 		receive("attach: consumer", read, from(ordersAddress)),
 		receive("attach: consumer of an MQTT session", read|topics, from(amqp1test.Queue(deviceQueue))),
+		receive("attach: consumer of a bridge", read, bridged(from(ordersAddress))),
 		receive("attach: browser", read, browser(ordersAddress)).leavesTenant(),
 		receive("attach: browser of an MQTT session", read|topics, browser(amqp1test.Queue(deviceQueue))).leavesTenant(),
 		receive("attach: stream", read, filtered("/queues/journal", "rabbitmq:stream-offset-spec", "first")).leavesTenant(),
@@ -103,6 +109,8 @@ func nodeRows() []row {
 		attach("attach: durable subscription", subscriber, changes, durable("new", "plant.#")),
 		receive("attach: the owner's subscription", subscriber, durable("owners", ownersTopic)).after(subscribeOwner),
 		attach("attach: the owner's subscription with another topic", subscriber, changes, durable("owners", "plant.other")).after(subscribeOwner),
+		attach("attach: prepared subscription", subscriber, changes, durable("prepared", "plant.#")).
+			after(asRoot("PUT /api/queues/{vhost}/jms.durable:"+containerID+":prepared", `{"durable": true}`)),
 		row{name: "detach: unsubscribe", needs: configure, effect: changes, play: func(c *cell) {
 			conn := c.amqp1()
 			link := conn.attach(lookup)
@@ -267,6 +275,12 @@ func acceptInTransaction(c *cell) {
 	conn.roundTrip()
 	c.begin()
 	commit()
+}
+
+// bridged returns an attach as a shovel of Millrace sends it.
+func bridged(a amqp1.Attach) amqp1.Attach {
+	a.DesiredCapabilities = []amqp1.Symbol{sections.HopCapability}
+	return a
 }
 
 // durable returns the attach of a durable subscriber, as JMS sends it.

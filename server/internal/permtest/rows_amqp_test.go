@@ -78,6 +78,8 @@ func amqpRows() []row {
 		consume("basic.consume: replay", "orders", amqp.Table{"x-replay-from": "1h"}),
 		consume("basic.consume: browse", "orders", amqp.Table{"x-browse": true}),
 		consume("basic.consume: transfer", "orders", amqp.Table{amqp.TransferArgument: true}),
+		consume("basic.consume: bridge", "orders",
+			amqp.Table{amqp.TransferArgument: true, amqp.OriginArgument: true, amqp.MovedArgument: true, amqp.DemandArgument: []any{amqp.Table{}}}),
 		openConsumer("basic.consume: open consumer", amqp.BasicConsume{Queue: "empty"}),
 		openConsumer("basic.consume: open consumer without acks", amqp.BasicConsume{Queue: "empty", NoAck: true}),
 		openConsumer("basic.consume: open stream consumer", amqp.BasicConsume{Queue: "journal", Arguments: amqp.Table{"x-stream-offset": "next"}}),
@@ -97,6 +99,7 @@ func amqpRows() []row {
 		publish("basic.publish: as another user", own|impersonate, 0, "mine", "", &amqp.Properties{UserID: root}),
 		publish("basic.publish: transfer to a queue", write, amqp.TicketToQueue, "orders", "any.key", nil),
 		publish("basic.publish: transfer to an exchange", write|topics, amqp.TicketToExchange, "events", "plant.orders", nil),
+		publish("basic.publish: transfer with flags", write, amqp.TicketToQueue|amqp.TicketDue|amqp.TicketUnchecked, "orders", "any.key", nil),
 		{name: "basic.publish: on a route that was used before", needs: write | topics, effect: changes, play: publishAgain},
 		{name: "basic.publish: direct reply", needs: write, effect: changes, play: sendReply},
 		{name: "tx.commit", needs: write | topics, effect: changes, play: func(c *cell) {

@@ -63,6 +63,11 @@ func routeRows() []row {
 		route("POST /api/queues/{vhost}/{queue}/seek", administer|read|write, changes, `{"to": "9999-01-01T00:00:00Z"}`),
 		route("POST /api/undo/{vhost}?of=seek", administer|read|write, changes, `{"queue": "orders", "kind": "seek"}`).
 			after(asRoot("POST /api/queues/{vhost}/orders/seek", `{"to": "9999-01-01T00:00:00Z"}`)),
+		route("POST /api/undo/{vhost}?of=cancel", administer|write, changes, `{"queue": "scheduled", "kind": "cancel"}`).
+			after(asRoot("POST /api/queues/{vhost}/scheduled/waiting/cancel", `{"all": true}`)),
+		route("POST /api/undo/{vhost}?of=move", administer|own|read, changes, `{"queue": "mine", "kind": "move"}`).
+			after(asRoot("POST /api/queues/{vhost}/mine/move", `{"to_queue": "orders"}`)),
+		route("POST /api/rescue/{vhost}?of=commit", administer|own|read|topics, changesSilently, `{}`).after(strandCommit),
 		route("POST /api/rescue/{vhost}", administer|read|write|topics, changesSilently, `{}`).
 			after(asRoot("POST /api/bindings/{vhost}/e/events/q/empty", `{"routing_key": "plant.lost"}`)).after(sendUnroutable),
 
@@ -150,6 +155,7 @@ func routeRows() []row {
 		route("GET /api/vhosts", seeHost, names),
 		route("GET /api/vhosts/{vhost}", seeHost, names),
 		route("PUT /api/vhosts/{name}", administer, changes, `{"tracing": true}`),
+		route("PUT /api/vhosts/{name}?of=headers", administer, changes, `{"ignore_transaction_id": true, "ignore_sequence": true}`),
 		route("DELETE /api/vhosts/{name}", administer, changes),
 		route("POST /api/vhosts/{name}/deletion/protection", administer, changes),
 		route("DELETE /api/vhosts/{name}/deletion/protection", administer, changes).after(asRoot("POST /api/vhosts/{vhost}/deletion/protection", "")),

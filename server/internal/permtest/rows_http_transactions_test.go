@@ -26,6 +26,18 @@ func transactionRouteRows() []row {
 	return rows
 }
 
+// strandCommit commits a secret after the deletion of its queue, and binds a new queue of the user in that one's place.
+func strandCommit(v *tenant) {
+	held := &amqp.Properties{Headers: amqp.Table{"x-transaction-id": "stranded"}}
+	v.owner.call(&amqp.QueueBind{Queue: "empty", Exchange: "events", RoutingKey: "plant.held"})
+	v.owner.publish("events", "plant.held", secretBody, held)
+	v.owner.call(&amqp.QueueDelete{Queue: "empty"})
+	v.owner.publish("amq.transaction", "commit", "", held)
+	v.owner.call(&amqp.QueueDeclare{Queue: "mine-new", Durable: true})
+	v.owner.call(&amqp.QueueBind{Queue: "mine-new", Exchange: "events", RoutingKey: "plant.held"})
+	v.owner.mustWork()
+}
+
 // ownersTransaction returns the record of the transaction that these rows open.
 func (v *tenant) ownersTransaction() string {
 	var page struct{ Items []struct{ Record int } }

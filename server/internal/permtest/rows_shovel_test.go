@@ -1,6 +1,7 @@
 package permtest
 
 import (
+	"bytes"
 	"encoding/json"
 	"slices"
 
@@ -19,7 +20,21 @@ func shovelRows() []row {
 		{name: "shovel: writes to an exchange", needs: makePolicies | own | write | topics, effect: changesSilently, readOnly: true, atExpiry: true, play: func(c *cell) {
 			c.sawChanges = c.shovel("mine", "orders", `"dest-exchange": "events", "dest-exchange-key": "plant.orders"`)
 		}},
+		{name: "shovel: binds to an exchange", needs: makePolicies | permitted, effect: changesSilently, readOnly: true, play: shovelFromExchange},
 	}
+}
+
+// shovelFromExchange sets a shovel that declares a durable queue, and binds it to the tenant's exchange.
+func shovelFromExchange(c *cell) {
+	defer c.changed()
+	c.begin()
+	set := c.fetch("http", c.expand("PUT /api/parameters/shovel/{vhost}/played"), c.expand(`{"value": {"src-uri": "amqp:///{vhost}",
+		"src-exchange": "events", "src-exchange-key": "plant.bridged", "dest-uri": "amqp:///{vhost}", "dest-exchange": "mine"}}`), c.basicAuth)
+	brokertest.Eventually(c.t, "the binding, or the shovel's failure", func() bool {
+		failed := set.StatusCode >= 300 || c.shovelHasFailed()
+		c.sawChanges = bytes.Contains(c.admin("GET /api/bindings/{vhost}", nil), []byte("plant.bridged"))
+		return c.sawChanges || failed && !c.allowed()
+	})
 }
 
 // shovel sets a shovel as the cell's user, and reports whether a message that is sent afterwards gets from one queue to the other.

@@ -17,6 +17,8 @@ func transactionalRows() []row {
 			conn.publish("events", "plant.orders", "forged", inTransaction("whole"))
 			commit(conn, "whole")
 		}},
+		publish("basic.publish: check queue", own|write, 0, "mine", "",
+			&amqp.Properties{Headers: amqp.Table{"x-transaction-id": "checked", "x-transaction-check": "orders"}}),
 		{name: "basic.publish: commit", needs: write, effect: changes, play: func(c *cell) {
 			conn := c.amqp()
 			conn.publish("", "orders", "forged", inTransaction("earlier"))
