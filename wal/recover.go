@@ -309,13 +309,19 @@ func (c *candidate) holdsOnlySnapshot() bool {
 	return c.scan.Count() > 0
 }
 
+// fileOf returns a segmentFile with the facts of a candidate's header.
+func (f *fileList) fileOf(c *candidate, mapping *segment.Mapping, size int64) *segmentFile {
+	features := c.header.Required
+	return &segmentFile{
+		path: c.path, base: c.base, epoch: c.header.Epoch, size: size, mapping: mapping, logger: f.logger,
+		continues: features&segment.FeatureContinues != 0, messagesOnly: features&segment.FeatureMessagesOnly != 0,
+		reusedIDs: features&segment.FeatureWholeState == 0,
+	}
+}
+
 // take makes a segmentFile of a candidate, with a lease of its own on the mapping.
 func (f *fileList) take(c *candidate) (*segmentFile, error) {
-	s := &segmentFile{
-		path: c.path, base: c.base, epoch: c.header.Epoch, size: c.size, mapping: c.mapping, logger: f.logger,
-		continues: c.header.Required&segment.FeatureContinues != 0, messagesOnly: c.header.Required&segment.FeatureMessagesOnly != 0,
-		reusedIDs: c.header.Required&segment.FeatureWholeState == 0,
-	}
+	s := f.fileOf(c, c.mapping, c.size)
 	if c.old != nil {
 		old := &oldFile{head: c.old.footer, cache: f.cache}
 		if c.checked {

@@ -204,10 +204,7 @@ func (l *Log) replaceSealed(c *candidate, file *os.File, size int64) error {
 		mapping.Release()
 		return fmt.Errorf("%s: footer just written: %w", c.path, err)
 	}
-	fresh := &segmentFile{
-		path: c.path, base: c.base, epoch: c.header.Epoch, size: size, mapping: mapping, logger: l.logger,
-		continues: c.header.Required&segment.FeatureContinues != 0, reusedIDs: c.header.Required&segment.FeatureWholeState == 0,
-	}
+	fresh := l.fileOf(c, mapping, size)
 	fresh.adoptFooter(places{footer: &footer, checked: true})
 	l.markRead(fresh)
 	l.mu.Lock()
