@@ -53,7 +53,7 @@ func (q *Queue) deliver(now int64) {
 // handOut reports whether it waits for the horizon to rise, for a sync, or for its next turn: a consumer may then be able
 // to take more.
 func (q *Queue) handOut(now int64) (waits bool) {
-	expiry := q.grace.earliestDeadline(now)
+	expiry, held := q.grace.earliestDeadline(now), q.gated || q.syncing
 	if q.gated {
 		expiry, q.gated = 0, false // messages that waited for a gate do not expire before its consumer has had its turn
 	}
@@ -75,8 +75,14 @@ func (q *Queue) handOut(now int64) (waits bool) {
 	if q.measures {
 		reserved = min(reserved, q.oldestUnmeasured())
 	}
+	if q.grace != nil && waits && q.scheduled { // the hand-out goes on in this dispatch
+		reserved = min(reserved, q.grace.from)
+	}
 	if reserved != lastLSN || q.grace != nil {
 		q.setGrace(reserved, now)
+	}
+	if held && q.measures { // the consumer's wait began before the measuring
+		q.grace.since = now - graceTime
 	}
 	return waits
 }

@@ -92,17 +92,40 @@ func TestQueuesThatTakeTurnsLoseNothingToTheRules(t *testing.T) {
 }
 
 func TestMessageIsNotLostToTheRulesWhileItIsMeasured(t *testing.T) {
+	t.Run("at once", func(t *testing.T) { testMeasuredMessageIsDelivered(t, false) })
+	t.Run("after a sync", func(t *testing.T) { testMeasuredMessageIsDelivered(t, true) })
+}
+
+func testMeasuredMessageIsDelivered(t *testing.T, afterSync bool) {
 	for name, rule := range keepingNothing {
 		f, out := newFixture(t), newOutlet()
-		q, c := f.ruled(rule), queue.Consumer{Tag: "c", Session: queue.NewSession(1, out)}
+		q := f.afterSync(rule, func(r *queue.Rules) { r.AfterSync, r.SyncHoldsExpiry = afterSync, afterSync })
+		c := queue.Consumer{Tag: "c", Session: queue.NewSession(1, out)}
 		c.UseSentCredit(func(segment.Record) uint32 { return 1 })
 		f.consume(q, c).SetCredit(queue.Credit{Messages: 1, Bytes: 100})
 		f.push(q, 2)
+		f.pass(q, 10)
+		f.agenda.SyncedTo(f.last)
 		f.pass(q, 10)
 		for request := new(queue.SizeRequest); f.agenda.TakeSizeRequest(request); f.dispatch() {
 			request.Answer()
 		}
 		want(t, name, out.words(), "c:1")
 		wantCounts(t, q, 0, 1)
+	}
+}
+
+func TestQueuesThatTakeTurnsDeliverDueMessagesWithTTLZero(t *testing.T) {
+	f := newFixture(t)
+	queues := []*queue.Queue{f.ruled(keepingNothing["TTL"]), f.ruled(keepingNothing["TTL"])}
+	for _, q := range queues {
+		f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, newOutlet())})
+		for range 200 {
+			f.schedule(q, 100)
+		}
+	}
+	for _, q := range queues {
+		f.pass(q, 103)
+		wantCounts(t, q, 0, 200)
 	}
 }
