@@ -120,3 +120,29 @@ func TestKeyIsFreeOnceItsMessageIsSettled(t *testing.T) {
 		})
 	}
 }
+
+func TestKeyIsFreeOnceItsMessageHasExpired(t *testing.T) {
+	for name, arguments := range map[string]amqp.Table{
+		"dropped":  {},
+		"retrying": {"x-retry-delays": "1h", "x-dead-letter-exchange": "amq.fanout"},
+		"dead letter without a destination": {
+			"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-exchange": "missing", "x-dead-letter-strategy": "at-least-once",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCheckBacks(t, broker.Config{}, func(t *testing.T, f *fixture, c *client) {
+				arguments["x-message-deduplication"], arguments["x-message-ttl"] = true, int32(2000)
+				c.deduplicating("jobs", arguments)
+				c.sendNow("", "jobs", keyed("key"), "first")
+				if name == "retrying" {
+					c.giveBack("jobs", queue.Rejected)
+				}
+				for _, body := range []string{"duplicate", "next"} {
+					elapse(1500 * time.Millisecond)
+					c.sendNow("", "jobs", keyed("key"), body)
+				}
+				want(t, "messages", f.client().empty("jobs"), "next")
+			})
+		})
+	}
+}

@@ -218,8 +218,7 @@ func (q *Queue) Admits(messages int, bytes int64) bool {
 	}
 	has, hasBytes := q.Length()
 	promised := q.agenda.promised[q]
-	has, hasBytes = has+promised.messages, hasBytes+promised.bytes
-	return (r.MaxLength < 0 || int64(has+messages) <= r.MaxLength) && (r.MaxBytes < 0 || hasBytes+bytes <= r.MaxBytes)
+	return r.Allows(has+promised.messages+messages, hasBytes+promised.bytes+bytes)
 }
 
 // SetRules changes what the queue does with its messages. now is in milliseconds.

@@ -15,7 +15,7 @@ import (
 // declines holds the declined messages of a queue.
 type declines struct {
 	blocks map[segment.LSN][]declineMark // by LSN / blockSize
-	aside  deathList                     // in flight, but held by nobody
+	aside  deathList                     // in flight, but with no consumer
 }
 
 // declineMark has a bit for each record of a block that a consumer has declined.

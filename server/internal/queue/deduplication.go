@@ -37,12 +37,6 @@ func (q *Queue) Deduplication() *Deduplication {
 // CountDuplicate counts a message that was dropped instead of entering the queue.
 func (q *Queue) CountDuplicate() { q.duplicates++ }
 
-// Contains reports whether a message is in the queue, in whatever state.
-func (q *Queue) Contains(lsn segment.LSN) bool {
-	l, _, _ := q.lookup(lsn)
-	return l != nil
-}
-
 // Deduplicated returns how many duplicates the queue has dropped since the broker started.
 func (q *Queue) Deduplicated() uint64 { return q.duplicates }
 
@@ -57,7 +51,7 @@ func (q *Queue) OccupiesKey(lsn segment.LSN) bool {
 		dying := q.dying()
 		return dying == nil || !dying.Contains(uint64(lsn))
 	}
-	return state&(index.StateReady|index.StateDue) == 0 || e.Deadline == 0 || e.Deadline >= q.agenda.now() || q.holdsExpiryOf(&e)
+	return state == index.StateParked || e.Deadline == 0 || e.Deadline >= q.agenda.now() || q.holdsExpiryOf(&e)
 }
 
 // dying returns the messages that noteDying has noted and that are still in the queue, or nil.
@@ -89,7 +83,7 @@ func (q *Queue) forgetDying(from, to segment.LSN) {
 	var left roaring64.Bitmap
 	it := dying.Iterator()
 	for it.AdvanceIfNeeded(uint64(from)); it.HasNext() && it.PeekNext() <= uint64(to); {
-		if lsn := it.Next(); !q.Contains(segment.LSN(lsn)) {
+		if lsn := it.Next(); !q.Has(segment.LSN(lsn)) {
 			left.Add(lsn)
 		}
 	}
@@ -121,7 +115,10 @@ func (s *Session) KeysFreedByCommit(yield func(*Queue, segment.LSN)) {
 
 func (u *unsettled) freesKey(o Outcome) bool {
 	q := u.queue
-	if u.returned || q.deleted || !q.rules.Deduplication.WhileQueued() {
+	if q.deleted || !q.rules.Deduplication.WhileQueued() {
+		return false
+	}
+	if o = q.resolve(o); u.returned && (o != Acked && o != Rejected || !u.reclaimable()) {
 		return false
 	}
 	reason := q.settlementOf(u, o).Reason

@@ -27,7 +27,7 @@ type Demand struct {
 	Any bool
 	// Consumers otherwise has the idle consumers. If there are any, the willing links of downstream queues follow them.
 	Consumers []*Consumer
-	// Crowded is set if so many messages are ready that the queue should fetch only those that Consumers are certain to want.
+	// Crowded is set if the queue has a backlog, and should fetch only messages that Consumers are certain to want.
 	Crowded bool
 	// Subscribed counts the consumers of priority 0 or more, idle or not, if there are Consumers.
 	Subscribed int

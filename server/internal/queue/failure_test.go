@@ -4,6 +4,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -96,4 +97,23 @@ func TestStandbyTakesOverFromALateSingleActiveConsumer(t *testing.T) { // CONS-1
 	f.now += 1000
 	f.look(s)
 	want(t, "deliveries", out.words(), "late:1 standby:1+")
+}
+
+func TestLateAckRemovesDueMessagesAndFreesTheirKeys(t *testing.T) { // CONS-12
+	f, s := newFixture(t), queue.NewSession(1, newOutlet())
+	q := f.ruled(func(r *queue.Rules) { r.Patience, r.Deduplication.Header = 1000, "key" })
+	freedBy := func(o queue.Outcome) (keys int) {
+		s.KeysFreedBy(0, true, o, func(*queue.Queue, segment.LSN) { keys++ })
+		return keys
+	}
+	f.grant(f.consumeOnCredit(q, queue.Consumer{Tag: "c", Session: s}), 10, queue.Unlimited, false)
+	f.schedule(q, 10, 10, 10)
+	f.pass(q, 10)
+	want(t, "keys freed by a return", freedBy(queue.Untouched), 0)
+	f.now += 1000
+	f.look(s)
+	wantCounts(t, q, 3, 0)
+	want(t, "keys freed by the ack", freedBy(queue.Acked), 3)
+	f.settle(s, 0, true, queue.Acked)
+	wantCounts(t, q, 0, 0)
 }

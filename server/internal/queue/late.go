@@ -42,14 +42,16 @@ func (s *Session) Reclaim(tag Tag) {
 	s.held.one(tag, false, func(u *unsettled) { u.reclaim() })
 }
 
+// reclaimable reports whether the delivery is late, and its message waits for another delivery.
+func (u *unsettled) reclaimable() bool {
+	return u.late && u.state()&(index.StateReady|index.StateDue|index.StatesRetrying) != 0
+}
+
 func (u *unsettled) reclaim() bool {
-	if !u.late {
+	if !u.reclaimable() {
 		return false
 	}
 	q, state := u.queue, u.state()
-	if state&(index.StateReady|index.StatesRetrying) == 0 {
-		return false
-	}
 	q.changing()
 	q.lanes.of(u.entry.level).take(u.entry.position, state)
 	q.agenda.schedule(q) // a due message may have its turn now

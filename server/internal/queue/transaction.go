@@ -101,8 +101,8 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		if wait := q.waitAfterReject(&current, l); wait != 0 {
 			return Settlement{Reason: segment.SettleWait, Wait: wait}
 		}
-	case Released, Declined:
-		return Settlement{}
+	case Acked, Lost, Filtered, Undeliverable:
+		return removalOf(o.removal())
 	case Returned, Failed:
 		current, ok := q.lanes.of(u.entry.level).Entry(u.entry.position)
 		if !ok || !q.countsReturns(u) || u.consumer != nil && u.consumer.Transfers {
@@ -114,7 +114,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 		}
 		cause = CauseDeliveryLimit
 	default:
-		return removalOf(o.removal())
+		return Settlement{}
 	}
 	if q.rules.DeadLetters {
 		return deadOf(cause) // the entry leaves later, in one batch with its dead letter
