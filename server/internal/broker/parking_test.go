@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 )
 
@@ -36,4 +37,29 @@ func TestReleasedMessageHasNoTTLAfterACrash(t *testing.T) {
 	machine.set(2 * time.Hour)
 	f.crash()
 	want(t, "ready", f.client().drain("q"), "released+")
+}
+
+func TestLoggedDeathIsParkedIfItsDeadLetterGoesNowhere(t *testing.T) {
+	afterEachRelocation(t, func(f *fixture, c *client) {
+		c.durableWith("q", amqp.Table{"x-retry-delays": "1h", "x-dead-letter-exchange": "missing"})
+		for _, body := range []string{"stays", "released"} {
+			c.sendWith("q", body, nil)
+			c.giveBack("q", queue.Rejected)
+			c.releaseWaiting("q", body)
+			f.succeeds(c.get("q"))
+			c.received(1)
+			var tx broker.Transaction
+			tx.Settle(c.ch.Last(), queue.Rejected)
+			f.succeeds(c.ch.CommitTransaction(&tx))
+			f.eventually("parking", func() bool { return strings.Contains(c.waiting("q"), body+":parked") })
+			f.traffic(300)
+		}
+		c.releaseWaiting("q", "released")
+		f.traffic(300)
+		f.pass()
+	}, func(f *fixture, c *client) {
+		want(f, "waiting", c.waiting("q"), "stays:parked:1:0h")
+		c.releaseWaiting("q", "stays")
+		want(f, "messages", c.inOrder("q"), "stays released")
+	})
 }

@@ -41,16 +41,8 @@ func (d *Death) Drop() { d.DropFor(d.Cause.removal()) }
 // queue instead, so that an undo of the deletion finds it.
 func (d *Death) DropFor(cause segment.RemovalCause) {
 	q := d.Queue
-	if d.stay() {
+	if d.stay() || cause != segment.RemovedDamaged && q.park(d.entry, d.Cause, d.By) {
 		return
-	}
-	if cause != segment.RemovedDamaged {
-		if parked, protected := q.park(d.entry, d.Cause, d.By); parked {
-			return
-		} else if protected {
-			d.Refuse()
-			return
-		}
 	}
 	if q.removeLogged(d.entry, cause) {
 		q.log(d.entry, Settlement{Reason: d.Cause.removal().Reason(), Mark: cause.Mark()}, d.By)
@@ -137,7 +129,7 @@ func (q *Queue) die(e entry, cause Cause, by *ConsumerRef) {
 		q.agenda.many = q.agenda.many || l.waiting.count > manyLetters
 		q.agenda.hasDeaths(q)
 	default:
-		if parked, _ := q.park(e, cause, by); parked {
+		if q.park(e, cause, by) {
 			return
 		}
 		q.remove(e, cause.removal(), by)

@@ -24,32 +24,45 @@ func (q *Queue) parkingWait(e *index.Entry) segment.Wait {
 	return e.Wait.Next(segment.WaitParked, q.agenda.now(), e.Wait.Attempts())
 }
 
-// parksAfterFailure reports whether a failed delivery that leaves these counts parks its message. The log only raises counts, so a
-// released message is parked at each multiple of its allowance.
-func (q *Queue) parksAfterFailure(e *index.Entry, returns uint32) bool {
+// exceedsDeliveryLimit reports whether a failed delivery that leaves these counts was the last one allowed. A release keeps the counts, so
+// a released message reaches the limit at each multiple of its allowance.
+func (q *Queue) exceedsDeliveryLimit(e entry, returns uint32) bool {
 	n, limit := failures(returns), q.rules.DeliveryLimit
-	return limit >= 0 && n > limit && (!e.Wait.Released() || n%(limit+1) == 0 || n == math.MaxUint16)
+	if limit < 0 || n <= limit {
+		return false
+	}
+	current, _ := q.lanes.of(e.level).Entry(e.position)
+	return !current.Wait.Released() || n%(limit+1) == 0 || n == math.MaxUint16
 }
 
-// park parks a dying entry if the queue protects it, and reports whether it did. The log cannot revive an entry that it has marked as
-// dead, so such an entry is reported as protected but is not parked.
-func (q *Queue) park(e entry, cause Cause, by *ConsumerRef) (parked, protected bool) {
+// park parks a dying entry if the queue protects it, and reports whether it did.
+func (q *Queue) park(e entry, cause Cause, by *ConsumerRef) bool {
 	if q.deleted || !q.waits && q.rules.RetryDelays == "" {
-		return false, false
+		return false
 	}
-	current, ok := q.lanes.of(e.level).Entry(e.position)
+	l := q.lanes.of(e.level)
+	current, ok := l.Entry(e.position)
 	if !ok || !q.protects(&current, cause) {
-		return false, false
+		return false
 	}
+	what := Settlement{Reason: segment.SettleWait, Wait: q.parkingWait(&current)}
 	if _, dead := Returns(current.Returns).death(); dead {
-		return false, true
+		what.Mark = l.CountReturn(e.position, revive)
 	}
-	wait := q.parkingWait(&current)
-	q.log(e, Settlement{Reason: segment.SettleWait, Wait: wait}, by)
+	if dying := q.dying(); dying != nil {
+		dying.Remove(uint64(e.lsn))
+	}
+	q.log(e, what, by)
 	q.forgetDue(e.lsn)
-	q.startWait(e, wait)
-	return true, true
+	q.startWait(e, what.Wait)
+	return true
 }
+
+// revive returns the counts of an entry that is parked after it was marked as dead. The mark has overwritten them, so they start over.
+func revive(uint32) uint32 { return countOther(0) }
+
+// revives reports whether a settlement takes back the mark of a death.
+func (s Settlement) revives() bool { return s.Wait.Kind() == segment.WaitParked && s.Mark == revive(0) }
 
 // mayExpire reports whether the time of x-expires is running. It stands still while the queue has messages that no consumer could have
 // taken yet.

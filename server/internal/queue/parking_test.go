@@ -107,6 +107,20 @@ func TestDeliveryLimitParksAndAReleaseStartsItOver(t *testing.T) {
 	wantCounts(t, q, 1, 0)
 }
 
+func TestReleaseStartsTheDeliveryLimitOverWithADeadLetterExchange(t *testing.T) {
+	f := newFixture(t)
+	q := f.parking(func(r *queue.Rules) { r.CountsReturns, r.DeliveryLimit, r.DeadLetters = true, 2, true })
+	f.push(q, 1)
+	for range 2 {
+		for range 3 {
+			f.attempt(q, queue.Failed)
+		}
+		f.agenda.TakeDeaths(nil, f.now)[0].DropFor(segment.RemovedUnroutable)
+		f.releaseParked(q)
+	}
+	wantCounts(t, q, 1, 0)
+}
+
 func TestLastRetryIsParkedIfItsDeadLetterGoesNowhere(t *testing.T) {
 	f := newFixture(t)
 	q := f.parking(func(r *queue.Rules) { r.DeadLetters = true })

@@ -387,8 +387,8 @@ func (q *Queue) log(e entry, what Settlement, by *ConsumerRef) {
 }
 
 // exhausted reports whether a return that leaves these counts makes its message die of the delivery limit (QQ-03).
-func (q *Queue) exhausted(returns uint32, failed bool) bool {
-	return failed && q.rules.DeliveryLimit >= 0 && failures(returns) > q.rules.DeliveryLimit && !q.rules.parks()
+func (q *Queue) exhausted(e entry, returns uint32, failed bool) bool {
+	return failed && !q.rules.parks() && q.exceedsDeliveryLimit(e, returns)
 }
 
 // requeue returns a delivery to its original position (ACK-04). by is the consumer that had it, and logged is what a transaction has
@@ -411,7 +411,7 @@ func (q *Queue) requeue(u *unsettled, o Outcome, by *ConsumerRef, logged *Settle
 	what := *logged
 	switch {
 	case what.Reason == segment.SettleReturn || what.Reason == segment.SettleWait:
-	case what.Reason != 0 || counts && q.exhausted(returns, failed):
+	case what.Reason != 0 || counts && q.exhausted(e, returns, failed):
 		q.giveUp(e, CauseDeliveryLimit, by, what.Reason)
 		return
 	case o == Untouched:

@@ -42,8 +42,8 @@ func (q *Queue) waitAfterReject(e *index.Entry, l *lane) segment.Wait {
 func (q *Queue) returned(u *unsettled, returns uint32, failed bool) Settlement {
 	r, l := q.rules, q.lanes.of(u.entry.level)
 	atOnce := Settlement{Reason: segment.SettleReturn, Mark: returns}
-	if failed && r.parks() {
-		if current, ok := l.Entry(u.entry.position); ok && q.parksAfterFailure(&current, returns) {
+	if failed && r.parks() && q.exceedsDeliveryLimit(u.entry, returns) {
+		if current, ok := l.Entry(u.entry.position); ok {
 			return Settlement{Reason: segment.SettleWait, Mark: returns, Wait: q.parkingWait(&current)}
 		}
 	}

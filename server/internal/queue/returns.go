@@ -100,7 +100,9 @@ func (f Settlement) returns() Returns {
 // Marked applies a settle record that removes nothing to the entries within [from, to].
 func (q *Queue) Marked(from, to segment.LSN, f Settlement) {
 	for l := range q.lanes.each {
-		if r := f.returns(); r != 0 {
+		if f.revives() {
+			l.MergeReturns(from, to, revive)
+		} else if r := f.returns(); r != 0 {
 			l.MergeReturns(from, to, r.Merge)
 		}
 		if f.Wait != 0 {
@@ -114,7 +116,7 @@ func (q *Queue) Marked(from, to segment.LSN, f Settlement) {
 func (q *Queue) NeedsMark(from, to segment.LSN, f Settlement) bool {
 	for l := range q.lanes.each {
 		for e := range l.Returned(from, to) {
-			if Returns(e.Returns) == f.returns() {
+			if Returns(e.Returns) == f.returns() || f.revives() { // an older file may still have the death
 				return true
 			}
 		}

@@ -109,7 +109,7 @@ func (q *Queue) settlementOf(u *unsettled, o Outcome) Settlement {
 			return Settlement{}
 		}
 		returns := countReturn(u.fails(o))(current.Returns)
-		if !q.exhausted(returns, u.fails(o)) {
+		if !q.exhausted(u.entry, returns, u.fails(o)) {
 			return q.returned(u, returns, u.fails(o))
 		}
 		cause = CauseDeliveryLimit

@@ -98,7 +98,7 @@ func (h *Host) deadLetter(d death) []*Queue {
 			d.series.letters = append(d.series.letters, stored)
 		}
 	} else {
-		h.unspecifiedIf(d.protected, "a dead letter that goes nowhere is parked, or tried again if its death is in the log")
+		h.unspecifiedIf(d.protected, "a dead letter that goes nowhere is parked, and its counts start over if its death is in the log")
 	}
 	return routed
 }

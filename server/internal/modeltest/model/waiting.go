@@ -74,7 +74,7 @@ func (q *Queue) spares(e Entry) bool { return e.retried && q.parks() && !q.rejec
 // exhausted reports whether a requeued message has exceeded the delivery limit, which starts over with a release.
 func (q *Queue) exhausted(e *Entry) bool {
 	limit := q.deliveryLimit()
-	return e.Failures > limit && (!e.released || !q.parks() || e.Failures%(limit+1) == 0)
+	return e.Failures > limit && (!e.released || e.Failures%(limit+1) == 0)
 }
 
 // reject retries a rejected message if it has steps left. Otherwise it is dead-lettered, or parked if it would be lost.
