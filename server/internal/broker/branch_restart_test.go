@@ -168,7 +168,7 @@ func TestIDOfAForgottenOutcomeBeginsANewBranch(t *testing.T) {
 	c.holdEach("q", "m")
 	f.crash()
 	c = f.client()
-	want(t, "state", []any{c.branchTable(), c.branchRecords(), c.ready("q")}, []any{"m prepared 1+0", 1, 1})
+	want(t, "state", []any{c.branchTable(), c.branchRecords(), c.ready("q")}, []any{"m prepared 1+0", 2, 1}) // with the last decision
 }
 
 func TestTornBatchLeavesNoPartOfAPrepareOrACommit(t *testing.T) {

@@ -442,7 +442,7 @@ func TestOutcomesAreForgottenInTime(t *testing.T) {
 		f.restart()
 		c = f.client()
 		time.Sleep(6 * time.Minute)
-		want(t, "later", []any{c.branchTable(), c.branchRecords(), f.objectMemory()}, []any{"x prepared 1+0", 2, before})
+		want(t, "later", []any{c.branchTable(), c.branchRecords(), f.objectMemory()}, []any{"x prepared 1+0", 3, before}) // with the last decision
 	})
 }
 

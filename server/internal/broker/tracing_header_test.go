@@ -38,12 +38,15 @@ func TestTracingHeaderIsLoggedAndItsMessagesAreReleased(t *testing.T) {
 }
 
 func TestHostWithDecisionsSuspectsNoTracingHeader(t *testing.T) {
-	withCheckBacks(t, broker.Config{}, func(t *testing.T, f *fixture, c *client) {
+	withCheckBacks(t, broker.Config{OutcomeTime: time.Second}, func(t *testing.T, f *fixture, c *client) {
 		c.order("decided", "")
 		c.order("slow", "")
 		f.succeeds(c.answer("decided", "commit"))
-		f.restart()
-		elapse(time.Minute)
+		for range 2 {
+			elapse(time.Minute)
+			f.crash(loseIndex)
+		}
+		f.client().order("decided", "") // the id is free again
 		n, _ := f.host().HeldByTracing(nil, f.broker.Now())
 		want(t, "suspected", n, 0)
 	})

@@ -136,6 +136,10 @@ func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
 		return
 	}
 	if c.operator == "" {
+		if t.lastDecisionForgotten {
+			holder.Discard(t.lastDecision)
+		}
+		t.lastDecision, t.lastDecisionForgotten = lsn, false
 		t.sawDecision.Store(true)
 	}
 	record := c.record
@@ -156,7 +160,11 @@ func (h *Host) endBranch(br *branch, c *branchChange, lsn segment.LSN) {
 // dropBranch removes a branch from the table, with the record of its outcome or its last check-back.
 func (h *Host) dropBranch(br *branch) {
 	t := &h.branches
-	if br.last != 0 {
+	switch br.last {
+	case 0:
+	case t.lastDecision:
+		t.lastDecisionForgotten = true
+	default:
 		h.branchQueue().Discard(br.last)
 	}
 	if br.set() == DecidedMessages {
@@ -243,7 +251,9 @@ func (h *Host) RecoverBranches(read func(segment.LSN, func(segment.Record) error
 	if err != nil {
 		return fmt.Errorf("prepared transactions of virtual host %q: %w", h.Name, err)
 	}
-	h.settleBranches(h.of.cfg.Now())
+	now := h.of.cfg.Now()
+	h.SweepBranches(now) // the outcome of lastDecision may have been forgotten long ago
+	h.settleBranches(now)
 	return nil
 }
 

@@ -121,7 +121,7 @@ type heldMessage struct {
 type branches struct {
 	route atomic.Pointer[Route] // to the hidden queue; nil until that is declared
 
-	// sawDecision: a producer has decided a transactional message, since the start or in an outcome that the start found.
+	// sawDecision: a producer has decided a transactional message. A start learns that from lastDecision.
 	sawDecision atomic.Bool
 
 	// changes counts the batches that changed the table. It is written under the append lock and the state lock, and read under either.
@@ -132,6 +132,9 @@ type branches struct {
 	decided    outcomeList
 	uncharged  int64  // what Memory.Objects has not been told yet
 	checkQueue string // the last one, which most branches share
+	// lastDecision is the record of a producer's latest decision. It stays in the hidden queue even when its outcome is forgotten.
+	lastDecision          segment.LSN
+	lastDecisionForgotten bool
 }
 
 // branchMap is a part of the table. The zero value is empty.

@@ -37,7 +37,7 @@ func (h *Host) IgnoreCommand(header string) string {
 	return fmt.Sprintf("millrace vhost ignore-header%s %s %s", flags, name, header)
 }
 
-// SuspectsTracing reports whether nobody seems to decide transactional messages that have no check queue.
+// SuspectsTracing reports whether no client seems to decide transactional messages that have no check queue.
 func (h *Host) SuspectsTracing() bool {
 	return !h.branches.sawDecision.Load() || h.IgnoresTransactionID()
 }
