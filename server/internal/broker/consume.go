@@ -118,7 +118,7 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 	case q.Stream:
 		c.Reading, err = vh.reading(q, c, &said)
 	case c.Browses:
-		c.Reading = &queue.Reading{Finder: &browser{host: vh, queue: q, selector: said.Selector, follows: c, seen: queue.Following{}}}
+		c.Reading = &queue.Reading{Finder: &browser{host: vh, queue: q, selector: said.Selector, follows: c}}
 	default:
 		c.Reading, err = vh.observing(q, &said)
 	}

@@ -113,7 +113,7 @@ func (s *Session) Move(name string, most int, to Addresser, proceed func() error
 		if len(rest) == 0 {
 			vh.Queues.Lock()
 			if err = vh.NoQueue(source.Name); !source.Deleted() {
-				found, err = source.BrowseInTurn(found[:0], &browsing)
+				found, err = source.Browse(found[:0], &browsing)
 			}
 			vh.Queues.Unlock()
 			if rest = found; err != nil {

@@ -29,7 +29,7 @@ var errSeen = errors.New("no more messages")
 // errCaughtUp says that a browser has seen all for now. Its queue asks for it again.
 var errCaughtUp = errors.New("no more messages yet")
 
-// So many messages are found at once, and so many records are looked at for them before others have their turn.
+// The most messages that are found, and the most records that are read, in one turn of an observer.
 const (
 	foundAtOnce  = 2048
 	lookedAtOnce = 16 << 10
@@ -47,17 +47,26 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 	}
 	// Nothing was routed to the queue before its declaration, or that of its oldest predecessor.
 	lineage := append(slices.Clone(q.Predecessors()), q.ID)
-	from, err := past.Begin(vh.broker.log, vh.broker.replayFloor(), said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now()), segment.LSN(lineage[0]),
+	asked, now := said.ReplayFrom.Value, time.UnixMilli(vh.broker.Now())
+	from, err := past.Begin(vh.broker.log, vh.broker.replayFloor(), asked, now, segment.LSN(lineage[0]),
 		fmt.Sprintf("x-replay-from for queue '%s' in vhost '%s'", q.Name, vh.Name))
 	if err != nil {
 		return nil, err
 	}
 	last := vh.broker.log.Barrier() // what came up to here is replayed, what comes later is live
 	vh.broker.log.SyncSoon()        // only what is synced is replayed
-	r := &replay{
-		lineage: lineage, next: from, cursor: vh.broker.log.Cursor(from), selector: said.Selector,
-		anywhere: said.ReplayFrom.Value.Kind == policy.FromFirst,
+	r := &replay{lineage: lineage, start: past.Start{Record: from}, selector: said.Selector, anywhere: asked.Kind == policy.FromFirst}
+	switch asked.Kind {
+	case policy.FromTime:
+		r.start.Time = asked.Time.UnixMilli()
+	case policy.FromAge:
+		r.start.Time = now.Add(-asked.Age).UnixMilli()
 	}
+	if r.start.Time > 0 {
+		whole, _ := past.Complete(vh.broker.log, vh.broker.replayFloor())
+		from = min(from, max(whole, segment.LSN(lineage[0])))
+	}
+	r.next, r.cursor = from, vh.broker.log.Cursor(from)
 	if said.ReplayEnds {
 		r.until = last
 	}
@@ -67,6 +76,7 @@ func (vh *VHost) observing(q *queue.Queue, said *policy.Consumer) (*queue.Readin
 // replay finds what was routed to a queue, and then what is. It is one walk through the log, so there is no seam between the two.
 type replay struct {
 	lineage  []segment.QueueID // the queue and its predecessors, ascending
+	start    past.Start        // of the records before it, only messages count that are due at its time or later
 	next     segment.LSN
 	until    segment.LSN // 0: it goes on
 	cursor   *wal.Cursor
@@ -88,6 +98,12 @@ func (p *replay) find(dst []queue.Message, r *streamReader) (found []queue.Messa
 	if p.anywhere && len(found) == 0 && errors.Is(p.failed, wal.ErrGone) {
 		whole, _ := past.Complete(r.broker.log, r.broker.replayFloor())
 		p.next, p.cursor, p.failed = max(whole, p.next), r.broker.log.Cursor(max(whole, p.next)), nil
+	}
+	if p.failed != nil && p.next < p.start.Record && !errors.Is(p.failed, errSeen) && !errors.Is(p.failed, ErrNotLeader) {
+		// Records that are missing or damaged before the start must not end the replay.
+		whole, _ := past.Complete(r.broker.log, r.broker.replayFloor())
+		p.next = min(max(whole, p.next+1), p.start.Record)
+		p.cursor, p.failed = r.broker.log.Cursor(p.next), nil
 	}
 	p.anywhere = p.anywhere && len(found) == 0
 	return found, waits, p.failed
@@ -113,8 +129,8 @@ func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Messa
 		case p.cursor.LSN() != p.next:
 			return dst, false, fmt.Errorf("records %d to %d: %w", p.next, p.cursor.LSN()-1, wal.ErrGone)
 		}
-		p.next++
 		if p.cursor.Record().Kind() != segment.KindPublish {
+			p.next++
 			continue
 		}
 		err := p.cursor.Use(func(record segment.Record) (err error) {
@@ -124,7 +140,7 @@ func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Messa
 			for _, id := range p.queues {
 				if slices.Contains(p.lineage, id) {
 					m, err := messageOf(record)
-					if err == nil && t.matches(p.selector, record, 0) {
+					if err == nil && (m.LSN >= p.start.Record || m.Due >= p.start.Time) && t.matches(p.selector, record, 0) {
 						dst = append(dst, m)
 					}
 					return err
@@ -133,8 +149,9 @@ func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Messa
 			return nil
 		})
 		if err != nil {
-			return dst, false, fmt.Errorf("record %d: %w", p.next-1, err)
+			return dst, false, fmt.Errorf("record %d: %w", p.next, err)
 		}
+		p.next++
 	}
 	return dst, false, nil
 }
@@ -142,7 +159,7 @@ func (p *replay) walk(dst []queue.Message, r *streamReader) (found []queue.Messa
 // messageOf is what a queue is told of a message that it does not get.
 func messageOf(record segment.Record) (queue.Message, error) {
 	p, err := record.Publish()
-	return queue.Message{LSN: record.LSN(), Size: uint32(len(p.Body))}, err
+	return queue.Message{LSN: record.LSN(), Size: uint32(len(p.Body)), Due: p.Due()}, err
 }
 
 // browser finds what is in a queue.
@@ -151,9 +168,8 @@ type browser struct {
 	queue    *queue.Queue
 	selector *selector.Selector // nil takes every message
 	far      queue.Browsing
-	follows  *queue.Consumer // set if it is shown only ready messages, and stays for later ones; seen then replaces far
-	seen     queue.Following
-	lsns     []segment.LSN // scratch, and those that are still to be looked at
+	follows  *queue.Consumer // set if it is shown only ready messages, and stays for later ones; far is then unused
+	lsns     []segment.LSN   // scratch, and those that are still to be looked at
 	rest     []segment.LSN
 }
 
@@ -197,7 +213,7 @@ func (b *browser) refill() (err error) {
 	defer b.host.unlockState()
 	if b.follows != nil {
 		var caughtUp bool
-		if b.lsns, caughtUp, err = b.follows.Follow(b.lsns[:0], b.seen, foundAtOnce); caughtUp {
+		if b.lsns, caughtUp, err = b.follows.Follow(b.lsns[:0], foundAtOnce); caughtUp {
 			err = errCaughtUp
 		}
 	} else if b.lsns, err = b.queue.Browse(b.lsns[:0], &b.far); err == nil && len(b.lsns) == 0 {
@@ -225,8 +241,8 @@ func (c *Connection) Browse(name string) (next func(dst []segment.LSN) ([]segmen
 		vh.Queues.Lock()
 		found, err := q.Browse(dst, far)
 		vh.Queues.Unlock()
-		if n := len(found); n > len(dst) && found[n-1] > vh.broker.readableTo() {
-			if err := vh.broker.term.AwaitSafe(found[n-1]); err != nil {
+		if added := found[len(dst):]; len(added) > 0 && slices.Max(added) > vh.broker.readableTo() {
+			if err := vh.broker.term.AwaitSafe(slices.Max(added)); err != nil {
 				return dst, err
 			}
 		}

@@ -88,7 +88,7 @@ func (r *run) backfillFromRecord(h *model.Host, b model.Binding) {
 	b.Marker = model.Backfill
 	accepted := h.Bind(b, from.Seq)
 	r.plan("%s: bind %+v from the record of %s in %s", h.Name, b, label(from.Body), q.Name)
-	messages, refusal := r.browse(model.QueueName{Host: h.Name, Queue: q.Name})
+	messages, refusal := r.browse(model.QueueName{Host: h.Name, Queue: q.Name}, q)
 	r.expectAccepted(refusal, true)
 	arguments := bindingArguments(b)
 	arguments[model.Backfill] = messages[at].Record

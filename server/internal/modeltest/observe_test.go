@@ -332,8 +332,11 @@ type headers struct {
 	Deaths []model.Death `json:"x-death"`
 }
 
-func (r *run) browse(name model.QueueName) (messages []browsed, refusal string) {
+func (r *run) browse(name model.QueueName, q *model.Queue) (messages []browsed, refusal string) {
 	refusal = r.request("POST", path("queues", name.Host, name.Queue, "get"), object{"count": 1000, "encoding": "auto", "ackmode": "browse"}, &messages)
+	if q.HasDue() { // see [model.Queue.All]
+		slices.SortFunc(messages, func(a, b browsed) int { return cmp.Compare(a.Record, b.Record) })
+	}
 	return messages, refusal
 }
 
@@ -343,11 +346,11 @@ func (r *run) compareMessages(m *model.Broker, name model.QueueName) string {
 	if h == nil || h.Queues[name.Queue] == nil || h.Queues[name.Queue].Exclusive {
 		return ""
 	}
-	messages, refusal := r.browse(name)
+	q := h.Queues[name.Queue]
+	messages, refusal := r.browse(name, q)
 	if refusal != "" {
 		return refusal
 	}
-	q := h.Queues[name.Queue]
 	var got, want []string
 	for _, b := range messages {
 		got = append(got, describe(b.message()))

@@ -15,10 +15,9 @@ import (
 
 // acquiring is the state of a browser that acquires.
 type acquiring struct {
-	queue *Queue    // unlike Consumer.queue it outlasts the subscription
-	seen  Following // nil until it has looked at the queue
-	takes bool      // it has acquired a message
-	again lsnHeap   // have returned behind its place
+	queue *Queue  // unlike Consumer.queue it outlasts the subscription
+	takes bool    // it has acquired a message
+	again lsnHeap // have returned behind its place
 }
 
 // Browsed returns the queue from which the consumer acquires messages, even after its subscription has ended. It is nil for other
@@ -90,12 +89,12 @@ func (q *Queue) offerToBrowsers(e entry) {
 		if a == nil || !a.takes || c.Selector != nil {
 			continue
 		}
-		if e.lsn < a.seen[e.level] {
+		if e.lsn < c.following[e.level].next {
 			a.again.push(e.lsn, 0)
 		}
 		if len(a.again) > mostAgain {
 			a.again, c.Reading.chosen = nil, nil
-			clear(a.seen)
+			clear(c.following)
 		}
 		c.Reading.caughtUp = false
 		q.readOn(c)

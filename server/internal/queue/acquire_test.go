@@ -106,35 +106,35 @@ func TestAcquireFollowsTheRulesOfTheQueue(t *testing.T) {
 }
 
 func TestBrowserIsNotShownAMessageThatWasTakenAfterItWasFound(t *testing.T) {
-	f, out, seen := newFixture(t), newOutlet(), queue.Following{}
+	f, out := newFixture(t), newOutlet()
 	q := f.durable()
 	f.push(q, 3)
 	b := f.acquirer(q, queue.NewSession(1, out))
 	f.grant(b, 1, queue.Unlimited, false)
-	f.follow(seen) // finds two
+	f.follow() // finds two
 	other := queue.NewSession(2, out)
 	f.acquire(f.acquirer(q, other), 2, 3)
 	f.settle(other, 2, false, queue.Returned)
 	f.grant(b, 10, queue.Unlimited, true)
-	f.follow(seen)
+	f.follow()
 	want(t, "deliveries", out.words(), "b:1 b:3+")
 	want(t, "reports", f.reports(), "b used 11 drained true active true")
 }
 
 func TestOnlyABrowserThatHasAcquiredSeesReturnedMessagesAgain(t *testing.T) {
-	f, out, seen := newFixture(t), newOutlet(), queue.Following{}
+	f, out := newFixture(t), newOutlet()
 	q, s, other := f.durable(), queue.NewSession(1, out), queue.NewSession(2, newOutlet())
 	f.push(q, 3)
 	b, rival := f.acquirer(q, s), f.acquirer(q, other)
 	f.grant(b, 100, queue.Unlimited, false)
-	f.follow(seen)
+	f.follow()
 	want(t, "at first", out.words(), "b:1 b:2 b:3")
 	f.settle(other, f.acquire(rival, 1)[0], false, queue.Returned)
-	f.follow(seen)
+	f.follow()
 	want(t, "while it only looks", out.words(), "")
 	f.settle(s, f.acquire(b, 2)[0], false, queue.Released)
 	f.settle(other, f.acquire(rival, 3)[0], false, queue.Returned)
-	f.follow(seen)
+	f.follow()
 	want(t, "after it has acquired", out.words(), "b:2 b:3+")
 }
 

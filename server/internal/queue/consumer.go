@@ -51,6 +51,7 @@ type Consumer struct {
 	credit    *Credit    // nil unless it uses credit
 	selection *selection // nil unless it takes messages from its queue, and has a selector or has declined one
 	sizes     *sentSizes // nil unless its credit counts bytes as sent
+	following following  // nil unless it browses
 	acquiring *acquiring // nil unless it browses and acquires
 	reserves  bool       // the last walk of the queue's line left it waiting for messages that it may want
 	idle      bool       // it was part of the queue's demand at the last review

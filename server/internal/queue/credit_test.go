@@ -31,9 +31,12 @@ func (f *fixture) reports() string {
 }
 
 // follow does what the broker does for browsers.
-func (f *fixture) follow(seen queue.Following) {
+func (f *fixture) follow() {
 	for choice := new(queue.Choice); f.agenda.TakeChoosing(choice); f.dispatch() {
-		lsns, _, err := choice.Consumer.Follow(nil, seen, 2)
+		lsns, caughtUp, err := choice.Consumer.Follow(nil, 2)
+		for len(lsns) == 0 && !caughtUp && err == nil {
+			lsns, caughtUp, err = choice.Consumer.Follow(nil, 2)
+		}
 		want(f, "error", err, nil)
 		var found []queue.Message
 		for _, lsn := range lsns {
@@ -78,13 +81,13 @@ func TestByteCreditIsNeverExceededAndSkipsNothing(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, out, seen := newFixture(t), newOutlet(), queue.Following{}
+			f, out := newFixture(t), newOutlet()
 			q, consumer := start(f, queue.Consumer{Tag: "c", Session: queue.NewSession(1, out)})
 			f.push(q, 5)
 			c := f.consumeOnCredit(q, consumer)
 			grant := func(bytes int64, drain bool) string {
 				if f.grant(c, 10, bytes, drain); c.Browses {
-					f.follow(seen)
+					f.follow()
 				} else {
 					f.testSelectors()
 				}
@@ -172,17 +175,17 @@ func TestDrainThatIsWithdrawnOrCancelledIsNotReported(t *testing.T) {
 }
 
 func TestBrowserIsShownReadyMessagesOnce(t *testing.T) { // A1-BRW-01, A1-BRW-03
-	f, out, seen := newFixture(t), newOutlet(), queue.Following{}
+	f, out := newFixture(t), newOutlet()
 	q, s := f.durable(), queue.NewSession(1, out)
 	f.push(q, 3)
 	f.schedule(q, 100)
 	f.consume(q, queue.Consumer{Tag: "worker", Session: s, Limit: 1})
 	b := f.consumeOnCredit(q, queue.Consumer{Tag: "b", Session: s, NoAck: true, Browses: true, Reading: &queue.Reading{}})
 	f.grant(b, 10, queue.Unlimited, false)
-	f.follow(seen)
+	f.follow()
 	want(t, "deliveries", out.words(), "worker:1 b:2 b:3")
 	f.push(q, 1)
-	f.follow(seen)
+	f.follow()
 	want(t, "after another message", out.words(), "b:5")
 	want(t, "ready", q.Ready(), 3)
 }

@@ -142,6 +142,7 @@ func (q *Queue) fallDue(l *lane, e entry, at int64) {
 		q.retractDue(l)
 	}
 	l.due.pending.add(dueTurn{at, e.lsn})
+	q.offerDueToBrowsers(e, at)
 	if q.consumers > 0 { // the timer is always a little late, which must not let the message expire (TTL-04)
 		q.setGrace(0, at)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace-mq/millrace/segment"
 )
 
-// Groups, selectors and moves find their messages in log order. Each defers the due messages that it meets, until it finds a message
+// Groups, selectors and browsers find their messages in log order. Each defers the due messages that it meets, until it finds a message
 // with a later turn or reaches the end.
 
 // deferred has due messages, sorted by their turns.
@@ -136,14 +136,15 @@ func (q *Queue) deferMembers(r *groupRest) bool {
 	return false
 }
 
-// BrowseInTurn is Browse, but due messages come where a consumer would get them.
-func (q *Queue) BrowseInTurn(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
+// Browse appends the next messages of those that were in the queue at its first call, and none at the end. They come in the order of
+// delivery, with unsettled and waiting ones in between. The state lock is held.
+func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
 	if !q.waits {
-		return q.Browse(dst, b)
+		return q.browseByRecord(dst, b)
 	}
 	for before := len(dst); len(dst) == before; {
 		lanes := len(b.lanes)
-		found, err := q.Browse(nil, b)
+		found, err := q.browseByRecord(nil, b)
 		for len(b.due) > 0 && (len(found) == 0 || len(b.lanes) != lanes) { // their lane has ended
 			dst = append(dst, b.due.pop().lsn)
 		}

@@ -72,12 +72,29 @@ func TestGroupsSelectorsAndMovesGoByDueTime(t *testing.T) {
 				f.pass(q, 200)
 				f.scheduleKeyed(q, 0)
 			}
-			moved, err := q.BrowseInTurn(nil, &queue.Browsing{})
+			moved, err := q.Browse(nil, &queue.Browsing{})
 			want(t, "error", err, nil)
 			want(t, "order of a move", moved, []segment.LSN{3, 2, 4, 5, 1, 6})
 			f.consume(q, queue.Consumer{Tag: "c", Session: queue.NewSession(1, out), Selector: selector, NoAck: true})
 			f.testSelectors()
 			want(t, "deliveries", out.words(), "c:3 c:2 c:4 c:5 c:1 c:6")
 		})
+	}
+}
+
+func TestBrowserIsShownScheduledMessagesWhenTheyAreDue(t *testing.T) {
+	for _, acquires := range []bool{false, true} {
+		f, out := newFixture(t), newOutlet()
+		q := f.durable()
+		f.schedule(q, 300, 100, 0, 50)
+		f.pass(q, 200)
+		f.schedule(q, 0, 200)
+		b := queue.Consumer{Tag: "b", Session: queue.NewSession(1, out), NoAck: true, Browses: true, Acquires: acquires, Reading: &queue.Reading{}}
+		f.grant(f.consumeOnCredit(q, b), 10, queue.Unlimited, false)
+		for _, shown := range []string{"b:3 b:4 b:2 b:5", "b:1", "b:6"} {
+			f.follow()
+			want(t, "shown", out.words(), shown)
+			f.pass(q, 100)
+		}
 	}
 }

@@ -8,12 +8,15 @@ import (
 )
 
 // A queue that is no stream can be read without being changed, too. Its consumer is an observer then: it is shown what the log has of
-// the queue's past, or what is in the queue. Observers take nothing from consumers and count for none of the queue's rules. Who reads
-// the log finds the messages: see [Agenda.TakeChoosing].
+// the queue's past, or what is in the queue. Observers take nothing from consumers and count for none of the queue's rules. The broker
+// finds their messages in the log: see [Agenda.TakeChoosing].
 
 // observe starts an observer.
 func (q *Queue) observe(c *Consumer) {
 	c.queue, c.name = q, q.Name
+	if c.Browses {
+		c.following = following{}
+	}
 	if c.Browses && c.Acquires {
 		c.acquiring = &acquiring{queue: q}
 	}
@@ -91,12 +94,12 @@ func (c *Choice) Show(messages []Message) {
 	}
 }
 
-// Browsing is how far somebody has gone through what is in a queue.
+// Browsing is the position of one pass through a queue.
 type Browsing struct {
 	begun  bool
 	lanes  []browsedLane
 	merged bool     // groups ignore priorities, so lanes has one element for all
-	due    deferred // see BrowseInTurn
+	due    deferred // passed, but not appended yet
 }
 
 type browsedLane struct {
@@ -105,9 +108,8 @@ type browsedLane struct {
 	last  segment.LSN
 }
 
-// Browse appends the next messages of those that were in the queue when it was called first, be they with a consumer, in the order in
-// which they would be delivered; none if that is all. The state lock is held.
-func (q *Queue) Browse(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
+// browseByRecord is Browse without regard to due times.
+func (q *Queue) browseByRecord(dst []segment.LSN, b *Browsing) ([]segment.LSN, error) {
 	if !b.begun {
 		b.begun = true
 		for lane := range q.lanes.each {
@@ -146,31 +148,72 @@ func (q *Queue) browseMerged(dst []segment.LSN, all *browsedLane) ([]segment.LSN
 	return dst, q.Err()
 }
 
-// Following is how far a consumer that [Consumer.Browses] has come: the next message to look at, by level.
-type Following map[byte]segment.LSN
+// following is how far a consumer that [Consumer.Browses] has come, by level.
+type following map[byte]followedLane
+
+type followedLane struct {
+	next segment.LSN // the next message to look at
+	due  deferred    // before next, and not shown yet
+}
+
+// advance looks at one message and returns it. The state is 0 if it has left or comes later. more is false at the end of the lane.
+func (f *followedLane) advance(l *lane) (e index.Entry, state index.States, more bool) {
+	const shown = index.StateReady | index.StateDue
+	e, state = l.Seek(f.next, shown)
+	switch {
+	case len(f.due) > 0 && (state == 0 || f.due.full() || !wasScheduled(&e) && f.due.precedes(&e)):
+		e, state = l.Lookup(f.due.pop().lsn)
+		return e, state & shown, true
+	case state == 0:
+		return e, 0, false
+	case wasScheduled(&e):
+		f.due.add(&e, 0)
+		state = 0
+	}
+	f.next = e.LSN + 1
+	return e, state, true
+}
+
+// offerDueToBrowsers shows browsers a message that has become due, as if it had just arrived. A browser that is too far behind misses it,
+// or starts again if it acquires messages.
+func (q *Queue) offerDueToBrowsers(e entry, at int64) {
+	for _, c := range q.observers {
+		if !c.Browses {
+			continue
+		}
+		f := c.following[e.level]
+		switch {
+		case e.lsn >= f.next:
+		case len(f.due) < 2*mostDeferred:
+			f.due.add(&index.Entry{LSN: e.lsn, Wait: segment.NewWait(segment.WaitScheduled, at)}, 0)
+		case c.Acquires:
+			f = followedLane{}
+		}
+		c.following[e.level], c.Reading.caughtUp = f, false
+		q.readOn(c)
+	}
+}
 
 // Follow looks at up to most messages that a browser has not seen, and appends those that could be delivered, in that order. If there
 // were none to look at, the browser has caught up, and is not asked for again until a message arrives. The state lock is held.
-func (c *Consumer) Follow(dst []segment.LSN, seen Following, most int) (_ []segment.LSN, caughtUp bool, err error) {
+func (c *Consumer) Follow(dst []segment.LSN, most int) (_ []segment.LSN, caughtUp bool, err error) {
 	q, r := c.queue, c.Reading
 	if q == nil {
 		return dst, true, nil
 	}
-	if c.acquiring != nil {
-		c.acquiring.seen = seen
-	}
 	now, looked := q.agenda.now(), 0
 	for l := range q.lanes.each {
+		f := c.following[l.Level()]
 		for ; looked < most; looked++ {
-			e, state := l.Seek(seen[l.Level()], index.StateReady|index.StateDue)
-			if state == 0 {
+			e, state, more := f.advance(l)
+			if !more {
 				break
 			}
-			if isAlive(&e, now) {
+			if state != 0 && isAlive(&e, now) {
 				dst = append(dst, e.LSN)
 			}
-			seen[l.Level()] = e.LSN + 1
 		}
+		c.following[l.Level()] = f
 		if err := l.Err(); err != nil {
 			return dst, false, err
 		}

@@ -36,7 +36,7 @@ func TestByteCreditCountsWhatIsSent(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, out, seen := newFixture(t), newOutlet(), queue.Following{}
+			f, out := newFixture(t), newOutlet()
 			consumer := queue.Consumer{Tag: "c", Session: queue.NewSession(1, out)}
 			consumer.UseSentCredit(nil)
 			q := start(f, &consumer)
@@ -46,7 +46,7 @@ func TestByteCreditCountsWhatIsSent(t *testing.T) {
 				f.grant(c, 10, bytes, drain)
 				for range 4 {
 					if f.measure(); c.Browses {
-						f.follow(seen)
+						f.follow()
 					} else {
 						f.testSelectors()
 					}

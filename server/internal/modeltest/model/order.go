@@ -14,8 +14,11 @@ func (q *Queue) Grouped() bool {
 }
 
 // Reorders reports whether the order of delivery may differ from that of Entries.
-func (q *Queue) Reorders() bool {
-	return q.Grouped() || slices.ContainsFunc(q.Entries, func(e Entry) bool { return e.due != 0 })
+func (q *Queue) Reorders() bool { return q.Grouped() || q.HasDue() }
+
+// HasDue reports whether a scheduled message has become due.
+func (q *Queue) HasDue() bool {
+	return slices.ContainsFunc(q.Entries, func(e Entry) bool { return e.due != 0 })
 }
 
 // selector returns the color that the queue's consumer asks for, or "".

@@ -154,10 +154,10 @@ func (q *Queue) compare(a, b Entry) int {
 	return cmp.Or(q.rank(b.Message)-q.rank(a.Message), bySeq(a, b))
 }
 
-// All returns the ready, unacked and waiting messages, as browsing shows them.
+// All returns the ready, unacked and waiting messages, as browsing shows them. With due messages, they are in log order instead.
 func (q *Queue) All() []Entry {
 	order := q.compare
-	if q.Grouped() { // groups ignore priorities
+	if q.Reorders() { // groups ignore priorities
 		order = bySeq
 	}
 	return slices.SortedFunc(slices.Values(slices.Concat(q.Entries, q.Waiting)), order)
