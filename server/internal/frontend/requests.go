@@ -24,7 +24,8 @@ func (r *Requests) Add(c *Conn, do func() error) {
 	}
 }
 
-// Handle makes the calls that are waiting, up to the first error.
+// Handle makes the calls that are waiting, up to the first error. The reader must also call it between a read and its frames: a read can
+// miss the wake-up, and the client may have sent those frames after the request, such as a commit after its permission was withdrawn.
 func (r *Requests) Handle() error {
 	if !r.any.Load() {
 		return nil

@@ -138,7 +138,11 @@ func (c *conn) readOnce() error {
 	if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
 		c.now = c.Config.Now()
 	}
-	c.extendDeadline()
+	if c.extendDeadline(); c.state == running {
+		if err := c.requests.Handle(); err != nil {
+			return err
+		}
+	}
 	return c.handleInput()
 }
 

@@ -25,7 +25,7 @@ type conn struct {
 	cfg      Config // immutable
 	out      frontend.Writer
 	scratch  []byte // for a header with a stream offset; owned by the goroutine that writes
-	requests closeRequests
+	requests frontend.Requests
 
 	in       frontend.Input
 	state    state
@@ -143,7 +143,9 @@ func (c *conn) read() error {
 			if c.state == running && c.Throttle(len(c.in.Unread()), c.now) {
 				c.restartClock()
 			}
-			err = c.handleInput()
+			if err = c.afterFrame(c.requests.Handle()); err == nil {
+				err = c.handleInput()
+			}
 		case errors.Is(err, frontend.ErrWoken):
 			if err = c.afterFrame(c.handleRequests()); err == nil && c.PostponedBytes() > 0 {
 				c.now = c.Config.Now()

@@ -95,3 +95,22 @@ func TestWakeThatComesLateEndsNothing(t *testing.T) {
 		})
 	}
 }
+
+// noDeadlines is a connection whose reads miss every wake-up.
+type noDeadlines struct{ net.Conn }
+
+func (noDeadlines) SetReadDeadline(time.Time) error { return nil }
+
+func TestChannelIsClosedBeforeLaterInputIsHandled(t *testing.T) {
+	inFakeTime(t, func(t *testing.T, s *server) {
+		mine, theirs := net.Pipe()
+		p := s.speak(t, mine, noDeadlines{theirs})
+		p.handshake()
+		p.openChannel(1)
+		synctest.Wait()
+		sink := amqp091.Sinks(&s.stopper)[0]
+		sink.CloseSession(amqp091.ChannelOf(sink, 1), refusal.Errorf(refusal.Precondition, "too late"))
+		p.raw(encode(1, &amqp.TxSelect{}))
+		p.expectChannelClose(1, closed{amqp.PreconditionFailed, 0, "too late"})
+	})
+}

@@ -1,25 +1,10 @@
 package amqp091
 
 import (
-	"sync"
-
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/refusal"
 )
-
-// closeRequests holds the channels that other goroutines want closed. Only the reader can close one, because it owns
-// them. The broker asks once for each channel, which bounds the list.
-type closeRequests struct {
-	sync.Mutex
-	list []closeRequest
-}
-
-// closeRequest names a channel by its session: the number may be reused before the reader sees the request.
-type closeRequest struct {
-	session *queue.Session
-	err     *amqp.Error
-}
 
 // CloseConnection implements [broker.Sink].
 func (c *conn) CloseConnection(why *refusal.Error) { c.Interrupt(replyError(why, 0)) }
@@ -30,29 +15,24 @@ func (c *conn) Revoke(channel uint16, consumer string) bool {
 	return c.features.cancelNotify
 }
 
-// CloseSession implements [broker.Sink].
+// CloseSession implements [broker.Sink]. The channel's number may be reused before the reader sees the request.
 func (c *conn) CloseSession(s *queue.Session, why *refusal.Error) {
-	c.requests.Lock()
-	c.requests.list = append(c.requests.list, closeRequest{s, replyError(why, 0)})
-	c.requests.Unlock()
-	c.Wake()
+	c.requests.Add(&c.Conn, func() error {
+		ch, err := c.channels[s.Number], replyError(why, 0)
+		switch {
+		case ch == nil || ch.Session.Session != s:
+			return nil
+		case err.Code.Connection():
+			return err
+		}
+		return c.closeChannel(&channelError{ch.Number, err})
+	})
 }
 
 // handleRequests closes the requested channels and checks for stalls. The reader calls it when it may have been woken.
 func (c *conn) handleRequests() error {
-	c.requests.Lock()
-	requests := c.requests.list
-	c.requests.list = nil
-	c.requests.Unlock()
-	for _, r := range requests {
-		if ch := c.channels[r.session.Number]; ch != nil && ch.Session.Session == r.session {
-			if r.err.Code.Connection() {
-				return r.err
-			}
-			if err := c.closeChannel(&channelError{ch.Number, r.err}); err != nil {
-				return err
-			}
-		}
+	if err := c.requests.Handle(); err != nil {
+		return err
 	}
 	return c.checkStalls()
 }
