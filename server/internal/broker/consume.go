@@ -129,7 +129,7 @@ func (vh *VHost) readArguments(q *queue.Queue, c *queue.Consumer) error {
 func (c *Connection) CancelConsumer(consumer *queue.Consumer) {
 	c.vhost.Queues.Lock()
 	c.vhost.tellCancelled(nil, []*queue.Consumer{consumer})
-	consumer.Cancel()
+	consumer.CancelByClient()
 	c.vhost.unlockState()
 	c.vhost.DeleteOrphans()
 }

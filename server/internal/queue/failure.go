@@ -17,6 +17,31 @@ type progress struct {
 	// The deliveries in (stoppedAt, prefetchedTo] are behind one that has gone back, and the consumer has finished none since.
 	stoppedAt, prefetchedTo Tag
 	finished                bool // it has acked or rejected a delivery
+	oldestAtCancel          Tag  // see CancelByClient
+}
+
+// CancelByClient is Cancel at the client's request. Libraries for AMQP 0-9-1 then reject the prefetch, which the application has never seen.
+func (c *Consumer) CancelByClient() {
+	const mostSearched = 16 << 10
+	if c.queue != nil && c.queue.rules.CountsReturns && c.unsettled > 0 && c.Session.Protocol == AMQP091 {
+		c.Session.held.behind(0, mostSearched, func(u *unsettled) {
+			if u.consumer == c && c.progress.oldestAtCancel == 0 {
+				c.progress.oldestAtCancel = u.tag
+			}
+		})
+	}
+	c.Cancel()
+}
+
+// afterCancel treats a failure that a cancelled consumer reports like the close of its channel: only the oldest delivery can fail.
+func (u *unsettled) afterCancel(o Outcome) Outcome {
+	switch c := u.consumer; {
+	case c == nil || c.progress.oldestAtCancel == 0 || !u.fails(o):
+		return o
+	case u.tag == c.progress.oldestAtCancel:
+		return Closed
+	}
+	return Untouched
 }
 
 // fails reports whether a return with an outcome that judge has passed counts towards the delivery limit.
@@ -44,7 +69,7 @@ func (s *Session) judge(u *unsettled, o Outcome) Outcome {
 		return Untouched
 	case c == nil:
 	case o == Acked || o == Rejected:
-		c.progress = progress{finished: true}
+		c.progress.stoppedAt, c.progress.prefetchedTo, c.progress.finished = 0, 0, true
 	case o == Returned || o == Failed:
 		c.progress.stoppedAt, c.progress.prefetchedTo = u.tag, s.last
 	}

@@ -255,6 +255,9 @@ func (s *Session) CloseSome(o Outcome, most int) (more bool) {
 func (s *Session) conclude(u *unsettled, o Outcome, logged *Settlement) {
 	q, c := u.queue, u.consumer
 	by := s.refOf(q, c)
+	if o != Acked && logged == &unlogged {
+		o = u.afterCancel(o)
+	}
 	if o = s.judge(u, q.resolve(o)); u.late {
 		u.settleLate(o)
 	}

@@ -163,7 +163,7 @@ func (ch *channel) handle(f amqp.Frame) error {
 		ch.Settle(uint32(m.ID()), queue.Tag(m.DeliveryTag), m.Multiple, outcome(m.Requeue, queue.Returned))
 		return nil
 	case *amqp.BasicReject:
-		ch.Settle(uint32(m.ID()), queue.Tag(m.DeliveryTag), false, outcome(m.Requeue, queue.Failed))
+		ch.reject(m)
 		return nil
 	}
 	ch.conn.expectsReply = true

@@ -35,6 +35,7 @@ type conn struct {
 	open     int      // channels that count against channelMax: those not waiting for close-ok
 	login    access.Login
 	features features
+	rejects  waitingRejects
 
 	mustBlock    bool // it published during an alarm, and must wait before the next frame (CONN-20)
 	mustPay      bool // it must check the rate limits before the next frame
@@ -80,6 +81,7 @@ type features struct {
 	authClose    bool // authentication_failure_close
 	blocked      bool // connection.blocked
 	tickets      bool // see [amqp.TransferProperty]
+	rejectsFirst bool // see rejects.go
 }
 
 // Serve speaks AMQP 0-9-1 on nc until the connection ends, and closes it. It returns when both of the connection's
@@ -280,6 +282,7 @@ func (c *conn) afterFrame(err error) error {
 // first, even if they cannot be confirmed yet.
 func (c *conn) flush() error {
 	c.sendReturns()
+	c.rejects.stage()
 	return c.flushStaged()
 }
 
@@ -319,6 +322,11 @@ func (c *conn) frame(f amqp.Frame) error {
 	}
 	if f.Type == amqp.FrameHeartbeat {
 		return nil
+	}
+	if c.rejects.channel != nil {
+		if err := c.rejects.before(f); err != nil {
+			return err
+		}
 	}
 	if f.Channel == 0 {
 		if f.Type != amqp.FrameMethod {

@@ -96,11 +96,15 @@ func (ch *channel) countConsumers() int {
 	return n
 }
 
-func (ch *channel) basicCancel(m *amqp.BasicCancel) error {
-	if consumer := ch.consumers[m.ConsumerTag]; consumer != nil {
-		ch.forgetConsumer(m.ConsumerTag)
+func (ch *channel) cancelConsumer(tag string) {
+	if consumer := ch.consumers[tag]; consumer != nil {
+		ch.forgetConsumer(tag)
 		ch.conn.Client.CancelConsumer(consumer)
 	}
+}
+
+func (ch *channel) basicCancel(m *amqp.BasicCancel) error {
+	ch.cancelConsumer(m.ConsumerTag)
 	ch.CancelReplies(m.ConsumerTag)
 	ch.replyUnless(m.NoWait, &amqp.BasicCancelOk{ConsumerTag: m.ConsumerTag}) // also for an unknown tag (CONS-06)
 	return nil
