@@ -202,7 +202,7 @@ func listResponses(b *releasedBroker, api releasedAPI, prefix string, requests [
 		}
 	}
 	// Which kinds of records are the last ten of the log is no promise, so more are read.
-	fill := strings.NewReplacer(append(names, "/api/log/tail", "/api/log/tail?lines=100")...)
+	fill := strings.NewReplacer(append(names, "/api/log/tail", "/api/log/tail?lines=10000")...)
 	for _, request := range requests {
 		status, contentType, body := api.do(fill.Replace(request))
 		name := prefix + strings.Join(strings.Fields(request)[:2], " ")
