@@ -5,7 +5,10 @@ SHELL := /bin/bash
 .ONESHELL:
 .SUFFIXES:
 
-# The race detector needs cgo and a C compiler; the binary needs neither.
+# Only the race detector needs cgo. Without it, tests use the same allocator and zstd as a release, and link in half the time.
+export CGO_ENABLED = 0
+race race-core e2e e2e-core bench-once compat: CGO_ENABLED = 1
+
 TESTFLAGS = -race -timeout 20m
 FUZZTIME  = 2000x
 ROUNDS    = 10
@@ -35,7 +38,7 @@ help: ## list the targets
 # a compiler that collects its garbage later.
 .PHONY: build
 build: ## build ./bin/millrace
-	GOGC=300 CGO_ENABLED=0 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags=-w -o bin/millrace ./cmd/millrace
+	GOGC=300 go build -trimpath -pgo cmd/millrace/broker.pgo -gcflags=all=-dwarf=false -ldflags=-w -o bin/millrace ./cmd/millrace
 
 # The file is not named default.pgo: then 'go test' would compile everything twice.
 .PHONY: profile
@@ -110,7 +113,7 @@ e2e: ## all black-box tests, with the race detector; ARGS are more flags of go t
 
 .PHONY: e2e-core
 e2e-core: ## all black-box tests without the race detector, then those of smoke, torture and fail-over with it
-	go test -timeout 20m -count=1 -parallel 4 ./internal/e2e
+	CGO_ENABLED=0 go test -timeout 20m -count=1 -parallel 4 ./internal/e2e
 	MILLRACE_QUICK=1 go test $(TESTFLAGS) -count=1 -parallel 4 -run 'Smoke|Torture|OfLeader|^TestCluster.*MQTT' ./internal/e2e
 
 .PHONY: matrix-cluster

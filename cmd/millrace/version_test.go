@@ -32,7 +32,7 @@ func TestVersionIsTheSameEverywhere(t *testing.T) {
 	t.Parallel()
 	brokertest.NeedsProcess(t)
 	linked := filepath.Join(t.TempDir(), "millrace")
-	if out, err := exec.Command("go", "build", "-ldflags", "-X main.version=7.8.9", "-o", linked, ".").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags", "-w -X main.version=7.8.9", "-o", linked, ".").CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
 	for _, path := range []string{brokertest.Binary(t), linked} {

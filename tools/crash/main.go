@@ -37,7 +37,11 @@ func run(out io.Writer, parts []part, only string) bool {
 		}
 		fmt.Fprintf(out, "== %s: go %s\n", p.name, strings.Join(p.args, " "))
 		start := time.Now()
-		text, err := exec.Command("go", p.args...).CombinedOutput()
+		cmd := exec.Command("go", p.args...)
+		if slices.Contains(p.args, "-race") {
+			cmd.Env = append(os.Environ(), "CGO_ENABLED=1")
+		}
+		text, err := cmd.CombinedOutput()
 		o := judge(p.name, string(text), err)
 		o.took = time.Since(start)
 		if o.fault != "" {
