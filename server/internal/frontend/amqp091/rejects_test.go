@@ -22,8 +22,8 @@ func TestPrefetchThatIsRejectedAroundACancelHasNotFailed(t *testing.T) { // QQ-0
 		"fails all jobs":     {[]amqp.Method{reject(1), reject(2), reject(3)}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFakeTime(t, func(t *testing.T, s *server) {
-				p, login := s.dial(t), plain("guest", "guest")
+			synctest.Test(t, func(t *testing.T) {
+				p, login := newOwnServer(t).dial(t), plain("guest", "guest")
 				login.ClientProperties = amqp.Table{"product": "Pika Python Client Library"}
 				p.handshakeWith(login, amqp.ConnectionTuneOk{ChannelMax: 10, FrameMax: 4096})
 				p.openChannel(1)
