@@ -43,29 +43,21 @@ func (f *Forwarder) route(h *state.Host, p *message.Message, due bool) (r *state
 // Route finds the way of a message that the broker publishes: without queues if its exchange is not there.
 func (f *Forwarder) Route(h *state.Host, p *message.Message) (*state.Route, error) {
 	to, err := f.route(h, p, false)
-	if err != nil {
-		return nowhere(err)
-	}
-	return to, nil
-}
-
-// letter finds the way of a dead letter.
-func (f *Forwarder) letter(h *state.Host, l *message.DeadLetter) (*state.Route, error) {
-	to, err := f.route(h, &l.Message, false)
-	if err != nil {
-		return nowhere(err)
-	}
-	open := to.Without(h, func(q *queue.Queue) bool { return l.InCircle(q.Name) })
-	f.cycle = open != to
-	return open, nil
-}
-
-// nowhere is the way of a message whose exchange is not there.
-func nowhere(err error) (*state.Route, error) {
 	if _, missing := errors.AsType[router.NoExchange](err); missing {
 		return &state.Route{}, nil
 	}
-	return nil, err
+	return to, err
+}
+
+// letter routes a dead letter. It is unroutable if its exchange is missing, or cannot decode its headers.
+func (f *Forwarder) letter(h *state.Host, l *message.DeadLetter) *state.Route {
+	to, err := f.route(h, &l.Message, false)
+	if err != nil {
+		return &state.Route{}
+	}
+	open := to.Without(h, func(q *queue.Queue) bool { return l.InCircle(q.Name) })
+	f.cycle = open != to
+	return open
 }
 
 // destination is where a queue of these rules sends its dead messages.

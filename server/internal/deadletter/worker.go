@@ -267,7 +267,7 @@ func (w *Worker) letter(h *state.Host, d *queue.Death, dead *message.Message, ru
 		return nil, err
 	}
 	*dead = letter.Message
-	return w.forward.letter(h, letter)
+	return w.forward.letter(h, letter), nil
 }
 
 // release turns a message that an exchange held into one that goes on from there, and finds its way.
@@ -282,7 +282,7 @@ func (w *Worker) release(h *state.Host, d *queue.Death, held *message.Message, n
 	}
 	to, err := w.forward.route(h, held, true)
 	if err != nil {
-		return nowhere(err)
+		return &state.Route{}, nil // unroutable, like a dead letter
 	}
 	return to, nil
 }

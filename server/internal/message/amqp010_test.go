@@ -274,7 +274,7 @@ func TestAMQP010DeadLetterKeepsItsTypesAndStopsExpiring(t *testing.T) {
 		h := unusual010()
 		h.Delivery.TTL, h.Delivery.Expiration = amqp010.Some[uint64](5), amqp010.Some[uint64](99)
 		letter, err := message.NewDeadLetter(stored010(t, h), "q", "expired", to, time.UnixMilli(published010))
-		if err != nil || len(letter.Copies) > 0 {
+		if err != nil || len(letter.Message.FurtherKeys()) > 0 {
 			t.Fatal(err, letter)
 		}
 		got, _ := delivered010(t, &letter.Message, 0)

@@ -1,14 +1,16 @@
 package message
 
 import (
-	"maps"
+	"encoding/binary"
+	"slices"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/sections"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 )
 
-// headerDeaths is the header that tells of a message's deaths, the newest first.
+// headerDeaths is the header that lists a message's deaths, the newest first.
 const headerDeaths = "x-death"
 
 // Rejected is the cause of death that a client has decided upon.
@@ -24,150 +26,167 @@ type Destination struct {
 // DeadLetter is a dead message as it is published again.
 type DeadLetter struct {
 	Message Message
-	headers amqp.Table
-	Copies  [][]byte // further routing keys, first the visible ones
-	visible int
-	cause   string
+	deaths  amqp.Value // its x-death header
 }
 
-// NewDeadLetter makes the message that one becomes which dies in a queue of that name (DLX-02 to DLX-07).
-// What it says is borrowed from the dead one.
+// The headers that summarize the first and the last death (DLX-07), in the order of the values in NewDeadLetter.
+var (
+	firstDeath = [...]string{"x-first-death-exchange", "x-first-death-queue", "x-first-death-reason"}
+	lastDeath  = [...]string{"x-last-death-exchange", "x-last-death-queue", "x-last-death-reason"}
+)
+
+// NewDeadLetter returns the dead letter of a message that dies in the named queue (DLX-02 to DLX-07). It borrows the body.
+//
+// The other headers are copied as bytes. A publish does not check nested values, so they may not be decodable.
 func NewDeadLetter(dead *Message, name, cause string, to Destination, now time.Time) (*DeadLetter, error) {
-	header := dead.Header
-	letter := &DeadLetter{headers: amqp.Table{}, cause: cause}
-	if raw, ok := header.Headers(); ok {
-		var err error
-		if letter.headers, err = raw.Decode(); err != nil {
-			return nil, err
+	_, from010 := hasNative010(&dead.Header, dead.Flags)
+	table, _ := dead.Header.Headers()
+	var (
+		memory   [2 << 10]byte
+		fields   = memory[:0]
+		earlier  amqp.Value
+		copies   amqp.Value
+		hasFirst [len(firstDeath)]bool
+	)
+	if dead.Flags&segment.FlagDeadLettered != 0 { // a publisher's own deaths mean nothing (DLX-09)
+		earlier, _, _ = table.Lookup(headerDeaths)
+	}
+	s := table.Scan()
+	for s.Next() {
+		keep := true
+		switch key := s.Key(); string(key) {
+		case headerDeaths, lastDeath[0], lastDeath[1], lastDeath[2]:
+			keep = false
+		case firstDeath[0], firstDeath[1], firstDeath[2]:
+			keep = len(earlier.Data) > 0
+			hasFirst[slices.Index(firstDeath[:], string(key))] = keep
+		case HeaderCopies, HeaderBlindCopies:
+			if string(key) == HeaderCopies && dead.Flags&segment.FlagNative == 0 { // see RoutedCopies
+				copies = s.Value()
+			}
+			keep = !to.KeySet || from010 // DLX-03
 		}
-		if letter.Copies, letter.visible, err = Copies(&header); err != nil || dead.Flags&segment.FlagNative != 0 { // see RoutedCopies
-			letter.Copies, letter.visible = nil, 0
+		if keep {
+			fields = appendField(fields, s.Key(), s.Value())
 		}
 	}
-	if dead.Flags&segment.FlagDeadLettered == 0 {
-		delete(letter.headers, headerDeaths) // a publisher's own means nothing (DLX-09)
+	if err := s.Err(); err != nil {
+		return nil, err
 	}
-	letter.bury(dead.Keys, &header, name)
-	key := string(dead.Keys.RoutingKey())
-	if to.KeySet {
-		key = to.Key
-		letter.Copies = nil
+	deaths := withDeath(earlier, dead, copies, name, cause)
+	fields = sections.AppendBytes(fields, headerDeaths, deaths.Type, deaths.Data)
+	values := [...]string{string(dead.Keys.Exchange()), name, cause}
+	for i, value := range values {
+		if !hasFirst[i] {
+			fields = amqp.AppendTextField(fields, firstDeath[i], value)
+		}
 	}
-	if _, from010 := hasNative010(&header, dead.Flags); to.KeySet && !from010 {
-		delete(letter.headers, HeaderCopies) // DLX-03
-		delete(letter.headers, HeaderBlindCopies)
+	for i, value := range values {
+		fields = amqp.AppendTextField(fields, lastDeath[i], value)
 	}
-	header, err := amqp.ParseHeader(header.AppendWithHeaders(nil, letter.encoded()))
+
+	raw := make([]byte, 0, len(dead.Header.Raw)-len(table)+4+len(fields))
+	header, err := amqp.ParseHeader(dead.Header.AppendWithHeaders(raw, fields))
+	if err == nil && header.Has(amqp.PropertyExpiration) {
+		header, err = amqp.ParseHeader(header.AppendWithout(make([]byte, 0, len(header.Raw)), amqp.PropertyExpiration))
+	}
 	if err != nil {
 		return nil, err
 	}
-	if header.Has(amqp.PropertyExpiration) {
-		if header, err = amqp.ParseHeader(header.AppendWithout(nil, amqp.PropertyExpiration)); err != nil {
-			return nil, err
-		}
+	key := to.Key
+	if !to.KeySet {
+		key = string(dead.Keys.RoutingKey())
 	}
-	letter.Message = Message{
+	return &DeadLetter{deaths: deaths, Message: Message{
 		Keys: amqp.MakeKeys(to.Exchange, key), Header: header, Body: dead.Body, Link: segment.Link{Original: dead.Link.Original},
 		Time: now.UnixMilli(), Expiration: -1, Flags: segment.FlagDeadLettered | dead.Flags&hidden,
-	}
-	return letter, nil
+	}}, nil
 }
 
-// bury writes the death into the headers (DLX-05 to DLX-07). When it was is a time of day there, not the broker's time.
-func (l *DeadLetter) bury(keys amqp.Keys, header *amqp.Header, name string) {
-	cause, exchange := l.cause, string(keys.Exchange())
-	deaths, _ := l.headers[headerDeaths].([]any)
-	entry := amqp.Table{
-		"count": int64(1), "reason": cause, "queue": name, "time": amqp.Timestamp(time.Now().Unix()), "exchange": exchange,
-	}
-	routing := []any{string(keys.RoutingKey())}
-	for _, copied := range l.Copies[:l.visible] {
-		routing = append(routing, string(copied))
-	}
-	entry["routing-keys"] = routing
-	if header.Has(amqp.PropertyExpiration) {
-		entry["original-expiration"] = string(header.Expiration())
-	}
-	rest := make([]any, 0, len(deaths)+1)
-	for _, one := range deaths {
-		known, ok := one.(amqp.Table)
-		if ok && known["queue"] == name && known["reason"] == cause {
-			count, _ := amqp.Int(known["count"])
-			entry = maps.Clone(known)
-			entry["count"] = count + 1
-			continue
-		}
-		rest = append(rest, one)
-	}
-	l.headers[headerDeaths] = append([]any{entry}, rest...)
-	for what, value := range map[string]string{"reason": cause, "queue": name, "exchange": exchange} {
-		if _, ok := l.headers["x-first-death-"+what]; !ok || len(deaths) == 0 { // a publisher's own means nothing
-			l.headers["x-first-death-"+what] = value
-		}
-		l.headers["x-last-death-"+what] = value
-	}
-}
-
-// deathFields are what an entry of x-death holds, in the order in which RabbitMQ writes it (DLX-06). Programs should look for
-// names, but some take what stands where.
-var deathFields = []string{"count", "reason", "queue", "time", "exchange", "routing-keys", "original-expiration"}
-
-// encoded is the headers as they are published.
-func (l *DeadLetter) encoded() amqp.RawTable {
-	headers := maps.Clone(l.headers)
-	deaths, _ := headers[headerDeaths].([]any)
-	ordered := make([]any, len(deaths))
-	for i, one := range deaths {
-		ordered[i] = one
-		if death, ok := one.(amqp.Table); ok {
-			var entry amqp.RawTable
-			for _, name := range deathFields {
-				if value, ok := death[name]; ok {
-					entry = amqp.AppendField(entry, name, value)
-				}
-			}
-			ordered[i] = entry
+// withDeath returns the earlier deaths with one more. Each queue and cause has one entry, and the latest comes first (DLX-05).
+func withDeath(earlier amqp.Value, dead *Message, copies amqp.Value, name, cause string) amqp.Value {
+	var memory [2][256]byte
+	entry, others := memory[0][:0], memory[1][:0]
+	for deaths, _ := earlier.Array(); deaths.Next(); {
+		switch known, ok := deaths.Value().Table(); {
+		case !ok:
+		case hasText(known, "queue", name) && hasText(known, "reason", cause):
+			value, _, _ := known.Lookup("count")
+			count, _ := value.Int()
+			entry, _ = known.AppendWithout(amqp.AppendInt64Field(entry[:0], "count", count+1), "count")
+		default:
+			others = known.Append(append(others, 'F'))
 		}
 	}
-	headers[headerDeaths] = ordered
-	return headers.Raw()
+	if len(entry) == 0 {
+		entry = appendDeath(entry, dead, copies, name, cause)
+	}
+	all := append(make([]byte, 0, 5+len(entry)+len(others)), 'F')
+	return amqp.Value{Type: 'A', Data: append(amqp.RawTable(entry).Append(all), others...)}
 }
 
-// InCircle reports whether the message died in that queue before, without a client's rejection being part
-// of the circle (DLX-08).
-func (l *DeadLetter) InCircle(queue string) bool {
-	if l.cause == Rejected {
-		return false
+// appendDeath appends the fields of a new entry. Some programs rely on their order, which is RabbitMQ's (DLX-06).
+func appendDeath(dst []byte, dead *Message, copies amqp.Value, name, cause string) []byte {
+	var memory [64]byte
+	keys := appendArrayText(memory[:0], dead.Keys.RoutingKey())
+	for more, _ := copies.Array(); more.Next(); {
+		if key, ok := more.Value().Longstr(); ok {
+			keys = appendArrayText(keys, key)
+		}
 	}
-	deaths, _ := l.headers[headerDeaths].([]any)
-	return circle(deaths, queue)
+	dst = amqp.AppendInt64Field(dst, "count", 1)
+	dst = amqp.AppendTextField(dst, "reason", cause)
+	dst = amqp.AppendTextField(dst, "queue", name)
+	dst = append(amqp.AppendShortstr(dst, "time"), 'T')
+	dst = binary.BigEndian.AppendUint64(dst, uint64(time.Now().Unix())) // the time of day, not the broker's time
+	dst = sections.AppendBytes(dst, "exchange", 'S', dead.Keys.Exchange())
+	dst = sections.AppendBytes(dst, "routing-keys", 'A', keys)
+	if dead.Header.Has(amqp.PropertyExpiration) {
+		dst = sections.AppendBytes(dst, "original-expiration", 'S', dead.Header.Expiration())
+	}
+	return dst
 }
+
+func appendArrayText(array, text []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(append(array, 'S'), uint32(len(text))), text...)
+}
+
+// hasText reports whether a field of the table has that text.
+func hasText(table amqp.RawTable, field, text string) bool {
+	for s := table.Scan(); s.Next(); {
+		if string(s.Key()) == field {
+			return string(s.Value().Data) == text
+		}
+	}
+	return false
+}
+
+// InCircle reports whether the message died in that queue before, and no client has rejected it since (DLX-08).
+func (l *DeadLetter) InCircle(queue string) bool { return circle(l.deaths, queue) }
 
 // InCircle is [DeadLetter.InCircle] for a message as it is stored. It is false for all but dead letters.
 func (m *Message) InCircle(queue string) bool {
 	if m.Flags&segment.FlagDeadLettered == 0 {
 		return false
 	}
-	raw, _ := m.Header.Headers()
-	headers, _ := raw.Decode() // the broker has encoded them
-	deaths, _ := headers[headerDeaths].([]any)
+	table, _ := m.Header.Headers()
+	deaths, _, _ := table.Lookup(headerDeaths)
 	return circle(deaths, queue)
 }
 
-func circle(deaths []any, queueName string) bool {
-	for _, one := range deaths {
-		death, _ := one.(amqp.Table)
-		if death["reason"] == Rejected {
+func circle(header amqp.Value, queue string) bool {
+	for deaths, _ := header.Array(); deaths.Next(); {
+		switch death, _ := deaths.Value().Table(); {
+		case hasText(death, "reason", Rejected):
 			return false
-		}
-		if death["queue"] == queueName {
+		case hasText(death, "queue", queue):
 			return true
 		}
 	}
 	return false
 }
 
-// DeathReason is why a dead letter died last, as its x-death header says; empty if that does not tell.
+// DeathReason returns the latest reason in the x-death header, or "".
 func DeathReason(h *amqp.Header) string {
 	headers, _ := h.Headers()
 	value, _, _ := headers.Lookup("x-death")

@@ -34,16 +34,16 @@ func Delay(h *amqp.Header) (ms int64, err error) {
 
 // NegateDelay marks a message as one that was held (chapter 7.6).
 func NegateDelay(h *amqp.Header) error {
-	raw, _ := h.Headers()
-	table, err := raw.Decode()
+	table, _ := h.Headers()
+	value, _, err := table.Lookup(headerDelay)
 	if err != nil {
 		return err
 	}
-	delay, ok := amqp.Int(table[headerDelay])
+	delay, ok := value.Int()
 	if !ok {
 		delay = DelayOf(h)
 	}
-	table[headerDelay] = -delay
-	*h, err = amqp.ParseHeader(h.AppendWithHeaders(nil, table.Raw()))
+	fields, _ := table.AppendWithout(nil, headerDelay) // Lookup has scanned the table
+	*h, err = amqp.ParseHeader(h.AppendWithHeaders(nil, amqp.AppendInt64Field(fields, headerDelay, -delay)))
 	return err
 }
