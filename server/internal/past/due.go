@@ -30,7 +30,7 @@ func (h History) oldest(s Start) (segment.LSN, error) {
 	if s.Time <= 0 {
 		return oldest, nil
 	}
-	err := h.walkBefore(1, s.Record, func(r segment.Record, _ []segment.QueueID) error {
+	err := h.walkBefore(1, s, func(r segment.Record, _ []segment.QueueID) error {
 		if !dueFrom(r, s.Time) {
 			return nil
 		}
@@ -49,12 +49,14 @@ func dueFrom(r segment.Record, at int64) bool {
 	return err == nil && p.Due() >= max(at, 1)
 }
 
-// walkBefore is walk for the history before a selection. It skips damaged records: starting after them must remain a way around them.
-func (h History) walkBefore(from, selection segment.LSN, visit func(segment.Record, []segment.QueueID) error) error {
-	if from = max(from, h.complete()); from >= selection {
-		return nil
+// walkBefore is walk for the history before a start, from the first message that may be due after it. It skips damaged records:
+// starting after them must remain a way around them.
+func (h History) walkBefore(from segment.LSN, s Start, visit func(segment.Record, []segment.QueueID) error) error {
+	first, err := h.firstDue(s.Time, s.Record)
+	if from = max(from, first, h.complete()); err != nil || from >= s.Record {
+		return err
 	}
-	err := h.walk(from, selection-1, visit)
+	err = h.walk(from, s.Record-1, visit)
 	if _, damaged := errors.AsType[*refusal.Error](err); damaged || errors.Is(err, errFound) {
 		return nil
 	}
@@ -77,7 +79,7 @@ func (h History) Cut(q *queue.Queue, at time.Time) (c *Cut, err error) {
 	}
 	lineage := append(slices.Clone(q.Predecessors()), q.ID)
 	own := func(id segment.QueueID) bool { return slices.Contains(lineage, id) }
-	return c, h.walkBefore(segment.LSN(lineage[0]), c.record, func(r segment.Record, queues []segment.QueueID) error {
+	return c, h.walkBefore(segment.LSN(lineage[0]), Start{c.record, at.UnixMilli()}, func(r segment.Record, queues []segment.QueueID) error {
 		switch {
 		case slices.ContainsFunc(queues, own) && dueFrom(r, at.UnixMilli()):
 			c.scheduled.Add(uint64(r.LSN()))

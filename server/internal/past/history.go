@@ -32,6 +32,8 @@ type History struct {
 	Damaged func(error) error
 	// Replicated says that other nodes have copies of the log, which they compact by themselves.
 	Replicated bool
+	// Schedules is required for a seek or a backfill.
+	Schedules *Schedules
 }
 
 // Complete returns the record from which on the log has all that was written, and when that was. It is not below floor. A restore

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/deadletter"
 	"github.com/millrace-mq/millrace/server/internal/events"
 	"github.com/millrace-mq/millrace/server/internal/group"
+	"github.com/millrace-mq/millrace/server/internal/past"
 	"github.com/millrace-mq/millrace/server/internal/queue"
 	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/wal"
@@ -49,10 +50,11 @@ type Config struct {
 
 // Registry is what can be declared in a broker, and by whom. Safe for concurrent use.
 type Registry struct {
-	cfg      Config
-	write    accessWrite
-	searches searches
-	dryRuns  dryRuns
+	cfg       Config
+	write     accessWrite
+	searches  searches
+	dryRuns   dryRuns
+	schedules past.Schedules // guarded by Config.KeepHistory
 
 	QueuesCreated, QueuesDeleted atomic.Uint64                  // since the start
 	Restored                     map[state.Cause]*atomic.Uint64 // messages since the start; the map is immutable

@@ -20,7 +20,10 @@ import (
 
 func (h *Host) history() past.History {
 	cfg := &h.of.cfg
-	return past.History{Log: cfg.Log(), Host: h.Host, Stop: cfg.Stop, Damaged: h.of.reportDamage, Replicated: cfg.Term.Cluster() != nil}
+	return past.History{
+		Log: cfg.Log(), Host: h.Host, Stop: cfg.Stop, Damaged: h.of.reportDamage, Replicated: cfg.Term.Cluster() != nil,
+		Schedules: &h.of.schedules,
+	}
 }
 
 // reportDamage tells the cluster that a search met damaged records. If other nodes have sound copies, the client should try there.
@@ -116,7 +119,7 @@ func (h *Host) prepareRestore(q *queue.Queue, m *state.Messages) (err error) {
 	return err
 }
 
-// settleRestore waits until a restore is safe. Who is told that it is made relies on this sync, which covers the messages too.
+// settleRestore waits until a restore is safe. The answer to the client relies on this sync, which covers the messages too.
 func (h *Host) settleRestore() error { return h.of.settle(true, h.of.cfg.Log().Last()) }
 
 // deletion is the change that deletes a queue, with what an undo needs to know. An exclusive queue cannot come back.
