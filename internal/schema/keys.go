@@ -42,3 +42,6 @@ func (p KeyPrefix) Owner() string { return owners[p] }
 
 // Key returns the key for a name under the prefix, which must not be MQTTRetained.
 func (p KeyPrefix) Key(name string) string { return string([]byte{0, byte(p)}) + name }
+
+// MQTTQueuePrefix begins the name of an MQTT session's queue.
+const MQTTQueuePrefix = "mqtt-subscription-"

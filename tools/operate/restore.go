@@ -156,7 +156,7 @@ func describeRescue(r object) (lines []string) {
 		lines = append(lines, fmt.Sprintf("  skipped because you have no read permission for their exchange or topic: %.0f", n))
 	}
 	if n := r.number("withheld"); n > 0 {
-		lines = append(lines, fmt.Sprintf("  skipped because another user has redeclared their deleted queue (--force delivers them): %.0f", n))
+		lines = append(lines, fmt.Sprintf("  skipped because another user has redeclared their deleted queue or exchange (--force delivers them): %.0f", n))
 	}
 	return lines
 }

@@ -97,3 +97,84 @@ func TestRescueGivesNoCommittedMessageToAnotherUsersQueue(t *testing.T) {
 	ann.commitEach("held")
 	want(t, "withheld and ready", []int{admin.rescueAll().Withheld, admin.ready("q")}, []int{1, 0})
 }
+
+func TestCommitIsRescuedIfTheDeletionOfItsQueueIsOlderThanTheHistory(t *testing.T) {
+	t.Parallel()
+	f := openWith(t, shortHistory)
+	c := f.client()
+	c.holdEach(c.durable("q"), "held")
+	c.discardQueue("q")
+	f.outliveHistory()
+	c.commitEach("held")
+	c.durable("q")
+	c.rescueAll()
+	want(t, "messages", c.empty("q"), "held")
+	want(t, "a further rescue", len(c.rescueAll().ByQueue), 0)
+}
+
+// delayInto declares the delayed auto-delete exchange "later", and binds a queue to it.
+func (c *client) delayInto(name string) {
+	c.exchange(topology.ExchangeDeclaration{
+		Name: "later", Type: "x-delayed-message", Durable: true, AutoDelete: true, Arguments: amqp.Table{"x-delayed-type": "fanout"},
+	})
+	c.bind("later", name, "")
+}
+
+func withXDelay(d time.Duration) amqp.Properties {
+	return amqp.Properties{DeliveryMode: amqp.Persistent, Headers: amqp.Table{"x-delay": d.Milliseconds()}}
+}
+
+func TestMessagesOfADeletedDelayedExchangeAreRescuedAndWaitOn(t *testing.T) {
+	for name, remove := range map[string]func(*client) error{
+		"deletion":    func(c *client) error { return c.DeleteExchange("later", false) },
+		"auto-delete": func(c *client) error { return c.UnbindQueue("later", "orders", "", nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCheckBacks(t, broker.Config{RetainBytes: 1 << 20}, func(t *testing.T, f *fixture, c *client) {
+				c.delayInto("orders")
+				c.post("later", "", withXDelay(5*time.Second), "waits")
+				c.post("later", "", withXDelay(time.Millisecond), "passed")
+				f.succeeds(c.stageHeldAs("t", "later", "", withXDelay(5*time.Second), "committed"), c.Flush())
+				elapse(time.Second)
+				f.succeeds(remove(c))
+				c.commitEach("t")
+				want(t, "left without the exchange", c.rescueAll().Left, 2)
+				c.delayInto(c.durable("new"))
+				c.rescueAll()
+				f.crash(f.verifies(), loseIndex)
+				c = f.client()
+				want(t, "ready before the delay ends", c.ready("new"), 0)
+				elapse(6 * time.Second)
+				want(t, "messages", c.empty("new"), "waits committed")
+				again := c.rescueAll()
+				want(t, "a further rescue", []int{len(again.ByQueue), again.Left}, []int{0, 0})
+			})
+		})
+	}
+}
+
+func TestDelayedMessageOlderThanTheHistoryIsRescued(t *testing.T) {
+	t.Parallel()
+	f := openWith(t, shortHistory)
+	c := f.client()
+	c.delayInto(c.durable("q"))
+	c.post("later", "", withXDelay(time.Hour), "old")
+	f.outliveHistory()
+	c.discardQueue("q")
+	f.pass()
+	f.restart()
+	c = f.client()
+	c.undoLast("q", past.Deletion)
+	want(t, "queues", len(c.rescueAll().ByQueue), 1)
+}
+
+func TestRescueGivesNoDelayedMessageToAnotherUsersExchange(t *testing.T) {
+	admin := withHistory(t)
+	ann, bob := admin.f.addTenant("ann", ".*"), admin.f.addTenant("bob", ".*")
+	ann.delayInto(ann.durable("a"))
+	ann.post("later", "", withXDelay(time.Hour), "secret")
+	ann.discardQueue("a")
+	bob.delayInto(bob.durable("b"))
+	found := admin.rescueAll()
+	want(t, "withheld and queues", []int{found.Withheld, len(found.ByQueue)}, []int{1, 0})
+}

@@ -22,7 +22,9 @@ func TestUnroutableRetainedMessageCanBeRescued(t *testing.T) {
 	c.flush()
 
 	c.durableBound("amq.topic", "q", "#")
+	c.durableBound("amq.topic", "mqtt-subscription-aqos1", "#")
 	c.rescueAll()
+	want(t, "repeats for an MQTT subscriber", c.ready("mqtt-subscription-aqos1"), 0)
 	c.f.crash(c.f.verifies(), loseIndex)
 	c = c.f.client()
 	c.rescueAll()

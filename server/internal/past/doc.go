@@ -10,7 +10,7 @@
 // queue that an undo brought back names its predecessors: see ledger.go and received.go.
 //
 // A search finds only messages that its user may read (reader.go), and none of a deleted exchange for a new one of the same name
-// (incarnations.go).
+// (incarnations.go), except those that were still delayed (abandoned.go).
 //
 //	history := past.History{Log: log, Host: host, Stop: stop}
 //	loss, err := history.Loss(past.Query{Queue: "billing"}) // the most recent one

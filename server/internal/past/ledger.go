@@ -29,6 +29,7 @@ type ledger struct {
 	deletedNames map[segment.QueueID]string
 	continues    map[segment.QueueID][]segment.QueueID // the queues whose deletion was undone into a queue
 	ackedLate    map[segment.QueueID]*roaring64.Bitmap // what transactions have acknowledged after the deletion of its queue
+	delays       map[segment.QueueID]*deletedDelay     // nil except in a rescue
 
 	from      segment.LSN             // the first record read
 	exchanges map[string]incarnations // those declared in the records read
@@ -82,7 +83,7 @@ func (l *ledger) read(from, to segment.LSN) error {
 					batch = *c.Restore
 					batch.At = r.LSN()
 				}
-			}, schema.RestoreQueue, schema.DeleteQueue, schema.DeclareExchange, router.ToExchange.String())
+			}, schema.RestoreQueue, schema.DeleteQueue, schema.PurgeQueue, schema.DeclareExchange, router.ToExchange.String())
 			return cmp.Or(err, l.history.Meter.add(size))
 		case segment.KindRestore:
 			return l.restore(r, &batch)
@@ -134,6 +135,8 @@ func (l *ledger) note(c *state.Change, at segment.LSN) (bytes int) {
 	case schema.DeleteQueue:
 		l.deleted[c.Queue.ID], l.deletedNames[c.Queue.ID] = at, c.Queue.Name
 		return 2*deletionBytes + len(c.Queue.Name)
+	case schema.PurgeQueue:
+		l.noteDeletedDelay(c, at)
 	case schema.RestoreQueue:
 		if c.Restore.Cause == state.Undo {
 			l.noteUndo(c.Queue.ID, c.Restore.Undoes.To)

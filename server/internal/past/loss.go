@@ -130,12 +130,14 @@ func (h History) identify(q *Query) error {
 		return refusal.Errorf(refusal.Precondition, "record %d is not in the log. %s, up to record %d", q.Record, h.reach(), h.Log.Last())
 	}
 	var told Query
-	partOfSeek := false
+	partOfSeek, delayed := false, ""
 	view := h.Log.NewView()
 	defer view.Release()
 	err := h.walk(q.Record, q.Record, func(r segment.Record, _ []segment.QueueID) error {
 		if r.Kind() == segment.KindTopology {
-			return h.changes(r, func(c *state.Change) { told.Queue, told.Kind = c.Queue.Name, kindOf(c) }, "queue.", schema.CancelWaiting)
+			return h.changes(r, func(c *state.Change) {
+				told.Queue, told.Kind, delayed = c.Queue.Name, kindOf(c), c.Exchange.Name
+			}, "queue.", schema.CancelWaiting)
 		}
 		s, err := r.Settle()
 		if err != nil {
@@ -159,6 +161,9 @@ func (h History) identify(q *Query) error {
 		return refusal.Errorf(refusal.Precondition, "record %d only lists messages; specify the queue.restore record just before it", q.Record)
 	case told.Kind == "":
 		return refusal.Errorf(refusal.Precondition, "record %d is not a purge, queue deletion or rejection in vhost '%s', nor another loss", q.Record, h.Host.Name)
+	case delayed != "":
+		return refusal.Errorf(refusal.Precondition, "record %d lists the delayed messages of the deleted exchange '%s'; "+
+			"declare and bind it again, then run 'millrace rescue'", q.Record, delayed)
 	case told.Queue == "":
 		return refusal.Errorf(refusal.Precondition, "the queue of record %d has been deleted; specify its name too", q.Record)
 	case cmp.Or(q.Queue, told.Queue) != told.Queue || cmp.Or(q.Kind, told.Kind) != told.Kind:

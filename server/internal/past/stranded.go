@@ -42,7 +42,7 @@ func (l *ledger) missedQueues(p *published) (missed []missedQueue) {
 		switch deletion, known := l.deleted[id]; {
 		case known && deletion < p.LSN && !l.restoredFor(id, p.LSN):
 			missed = append(missed, missedQueue{id, l.deletedNames[id], deletion})
-		case !known && heldForLong && !l.history.hasQueue(id):
+		case !known && heldForLong && l.delays[id] == nil && !l.history.hasQueue(id):
 			missed = append(missed, missedQueue{id: id, deleted: held})
 		}
 	}

@@ -3,7 +3,9 @@ package past
 import (
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -16,45 +18,42 @@ type Rescue struct {
 	Permits *access.Cache // of the user, who must be allowed to read the messages
 	// Inherits reports whether a queue may have a message that was sent to its name before it was declared.
 	Inherits func(q *queue.Queue, message segment.LSN) (bool, error)
+	// Succeeds reports whether an exchange may have the messages of a deleted one, given the users who declared them.
+	Succeeds func(now, before access.Identity) bool
 }
 
-// Unroutable is the messages that no binding matched, or that are stranded, and that have not been rescued.
+// Unroutable is the messages that no binding matched, or that are stranded or abandoned, and that have not been rescued.
 type Unroutable struct {
 	ByQueue map[*queue.Queue]*state.Messages // that the present bindings give them to
 	Left    int                              // still reach no queue
-	// Of those left, the user may not read Forbidden, and Withheld were meant for a deleted queue whose name another user has taken.
+	// Of those left, the user may not read Forbidden, and Withheld were meant for a deleted queue or exchange whose name another user has taken.
 	Forbidden, Withheld int
 	// Forecasts is for the caller to fill in, for each queue of ByQueue.
 	Forecasts map[*queue.Queue]*Forecast
 }
 
-// Unroutable finds the messages of a rescue. A stream takes none: its offsets must not change.
+// Unroutable finds the messages of a rescue.
 func (h History) Unroutable(r Rescue) (*Unroutable, error) {
 	from := h.complete()
 	ledger, last := h.newLedger(), h.Log.Barrier()
+	ledger.delays = make(map[segment.QueueID]*deletedDelay)
 	if err := ledger.read(from, last); err != nil {
 		return nil, err
 	}
 	s := rescuer{Rescue: r, host: h.Host, reader: h.newReader(r.Permits), found: &Unroutable{ByQueue: make(map[*queue.Queue]*state.Messages)}}
-	found, total := s.found, 0
+	found, total, kept := s.found, 0, h.Host.History()
 	had := make(map[*queue.Queue]*received)
-	err := h.messages(from, last, func(p *published) (err error) {
-		missed := ledger.missedQueues(p)
-		if !ledger.waits(p) && missed == nil || !p.isWanted(r.Wanted) {
+	err := h.messages(ledger.oldestAbandoned(), last, func(p *published) error {
+		if p.LSN < from && !kept.Covers(segment.Range{From: p.LSN, To: p.LSN}) {
 			return nil
 		}
-		var reached []*queue.Queue
-		if !ledger.orphaned(p) {
-			reached, err = s.receivers(p)
-		}
-		if missed != nil && err == nil {
-			if reached, err = s.replacements(p, reached, missed); len(reached) == 0 && len(missed) < len(p.queues) {
-				return err // other queues have it
-			}
+		reached, needed, err := s.queuesFor(p, ledger)
+		if err != nil || !needed {
+			return err
 		}
 		if len(reached) == 0 || total+len(reached) > MaxMessages { // the next rescue takes the rest
 			found.Left++
-			return err
+			return nil
 		}
 		for _, q := range reached {
 			if had[q] == nil {
@@ -84,16 +83,47 @@ type rescuer struct {
 	found  *Unroutable
 }
 
-// receivers returns the queues that get a message, valid until the next call. It counts the messages that it holds back.
-func (s *rescuer) receivers(p *published) ([]*queue.Queue, error) {
-	m, exchange := s.way.question(p), string(p.message.RoutedFrom())
-	// Nobody can read from the default exchange, so no permission is asked for it.
+// queuesFor returns the queues that get a message, and whether the message needs a rescue.
+func (s *rescuer) queuesFor(p *published, l *ledger) (reached []*queue.Queue, needed bool, err error) {
+	if delays := l.abandonedIn(p); delays != nil && p.isWanted(s.Wanted) {
+		reached, err = s.resume(p, delays, l)
+		return reached, true, err
+	}
+	if p.LSN < l.from {
+		return nil, false, nil
+	}
+	missed := l.missedQueues(p)
+	if !l.waits(p) && missed == nil || !p.isWanted(s.Wanted) {
+		return nil, false, nil
+	}
+	if !l.orphaned(p) {
+		reached, err = s.receivers(p, string(p.message.RoutedFrom()))
+	}
+	if missed == nil || err != nil {
+		return reached, true, err
+	}
+	reached, err = s.replacements(p, reached, missed)
+	return reached, len(reached) > 0 || len(missed) == len(p.queues), err // otherwise other queues have it
+}
+
+// rescuableInto reports whether a rescue may give a message to a queue. A stream's offsets must not change. An MQTT session got the
+// retained messages when it subscribed, so a rescued one would be a repeat, or would overwrite a newer value.
+func (p *published) rescuableInto(q *queue.Queue) bool {
+	retained := p.unroutable && len(p.queues) > 0 // it is in the hidden queue for client state
+	return !q.Stream && !(retained && strings.HasPrefix(q.Name, schema.MQTTQueuePrefix))
+}
+
+// receivers returns the queues that get a message from an exchange, valid until the next call. It counts the messages that it holds back.
+func (s *rescuer) receivers(p *published, exchange string) ([]*queue.Queue, error) {
+	m := s.way.question(p)
+	m.Exchange = []byte(exchange)
+	// The default exchange cannot be bound, so it has no read permission.
 	if exchange != "" && !(s.reader.rights(exchange).readable && s.reader.narrow(m, p, exchange)) {
 		s.found.Forbidden++
 		return nil, nil
 	}
 	s.host.Topology.RLock()
-	reached := slices.DeleteFunc(s.way.route(m, s.host.Topology.Router), func(q *queue.Queue) bool { return q.Stream })
+	reached := slices.DeleteFunc(s.way.route(m, s.host.Topology.Router), func(q *queue.Queue) bool { return !p.rescuableInto(q) })
 	s.host.Topology.RUnlock()
 	if exchange != "" || len(reached) == 0 {
 		return reached, nil

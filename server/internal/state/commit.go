@@ -14,8 +14,9 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	s.batch.Reset()
 	s.batch.Vital = true
 	now := h.of.cfg.Now()
+	var delayed abandoned
 	for _, c := range changes {
-		c.VHost = h.ID
+		c.VHost, c.abandoned = h.ID, &delayed
 		h.prepare(c)
 		s.encoded = c.AppendTo(s.encoded[:0])
 		s.batch.Append(segment.KindTopology, 0, h.ID, now, s.encoded)
@@ -45,6 +46,10 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 		}
 		h.Unlock()
 		s.batch.Reset()
+	}
+	if delayed.purges != nil {
+		purged, _ := delayed.commit(h, log) // the changes stand in any case, and the caller's wait reports a failed log
+		last = max(last, purged)
 	}
 	return last, nil
 }

@@ -125,7 +125,7 @@ func eachEntry(holder *queue.Queue, visit func(segment.LSN) error) (err error) {
 
 // dropHolding deletes the holding queues of deleted exchanges. It must follow every operation that can delete an exchange, and is
 // given the number of exchanges before that operation.
-func (h *Host) dropHolding(exchanges int) {
+func (h *Host) dropHolding(exchanges int, c *Change, lsn segment.LSN) {
 	if h.Topology.Router.CountExchanges() == exchanges {
 		return
 	}
@@ -136,10 +136,36 @@ func (h *Host) dropHolding(exchanges int) {
 		delete(h.Topology.Holding, key)
 		h.charge(holdingFootprint(key), router.Footprint{})
 		h.Queues.Lock()
+		if c.abandoned != nil && key.Purpose == queue.ForLater {
+			c.abandoned.addLocked(h, q, lsn)
+		}
 		delete(h.Queues.ByID, q.ID)
 		q.Delete()
 		h.reviewWindowsLocked(q)
 		h.Unlock()
 		h.of.drop(q.ID)
 	}
+}
+
+// abandoned lists the messages that were waiting in the delayed exchanges that a batch deletes. The leader logs each list as a purge of the
+// holding queue, which keeps the messages in the history for a rescue. The purges follow in a second batch, because only applying the
+// first shows which auto-delete exchanges go.
+type abandoned struct {
+	purges []*Change
+	ends   []func() // see BeginPurge
+}
+
+// addLocked adds a holding queue that is about to be deleted. It adds an empty one too: a transaction may still commit messages for it.
+func (a *abandoned) addLocked(h *Host, q *queue.Queue, deletion segment.LSN) {
+	purge := &Change{Op: schema.PurgeQueue, Messages: q.Ready() + q.Unsettled(), Removal: q.Removal(true, deletion)}
+	purge.Queue.ID, purge.Exchange.Name = q.ID, q.Name
+	a.purges, a.ends = append(a.purges, purge), append(a.ends, h.BeginPurge(purge.Removal))
+}
+
+func (a *abandoned) commit(h *Host, log Log) (segment.LSN, error) {
+	last, err := h.Commit(log, nil, a.purges...)
+	for _, end := range a.ends {
+		end()
+	}
+	return last, err
 }

@@ -46,7 +46,8 @@ type Change struct {
 	// Declarer is the user who declares an exchange, unless that is an administrator. Only the original record has it.
 	Declarer access.Identity
 
-	prepared prepared
+	prepared  prepared
+	abandoned *abandoned // nil unless this node commits the change
 }
 
 // AppendTo appends the payload of a topology record: an AMQP table with its fields sorted by name. It repeats the virtual host's id,
@@ -77,6 +78,9 @@ func (c *Change) AppendTo(dst []byte) []byte {
 		dst = c.appendRestore(dst)
 	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		dst = c.By.AppendTo(dst)
+		if c.Op == schema.PurgeQueue && c.Exchange.Name != "" {
+			dst = amqp.AppendTextField(dst, "exchange", c.Exchange.Name)
+		}
 		dst = c.appendID(dst)
 		if c.Op == schema.PurgeQueue || c.Op == schema.ReleaseWaiting || c.Op == schema.CancelWaiting {
 			dst = amqp.AppendInt64Field(dst, "messages", int64(c.Messages))
@@ -181,6 +185,7 @@ func DecodeChange(t amqp.Table) (Change, error) {
 		c.untimed, c.paused = schema.Optional[bool](f, "untimed"), schema.Optional[bool](f, "paused")
 	case schema.DeleteQueue, schema.PauseQueue, schema.ResumeQueue, schema.PurgeQueue, schema.ReleaseWaiting, schema.CancelWaiting:
 		c.Queue.Name, c.Queue.ID = f.Text("name"), segment.QueueID(f.OptionalInt("id"))
+		c.Exchange.Name = schema.Optional[string](f, "exchange")
 		if removed, ok := t["removed"].(string); ok {
 			c.Removal = []byte(removed)
 		}

@@ -29,9 +29,10 @@ type RescueRequest struct {
 // RescueAsAsked is Rescue with all options.
 func (c *Caller) RescueAsAsked(asked RescueRequest) (*past.Unroutable, error) {
 	heirs := Heirs{caller: c, find: c.Host.history().Namesakes}
-	r := past.Rescue{Wanted: asked.Wanted, Permits: c.Permits, Inherits: heirs.Inherits}
+	r := past.Rescue{Wanted: asked.Wanted, Permits: c.Permits, Inherits: heirs.Inherits, Succeeds: c.succeeds}
 	if asked.Force {
 		r.Inherits = func(*queue.Queue, segment.LSN) (bool, error) { return true, nil }
+		r.Succeeds = func(_, _ access.Identity) bool { return true }
 		asked.Filters += " force"
 	}
 	return c.rescue(r, asked.Filters, asked.DryRun)

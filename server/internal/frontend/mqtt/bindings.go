@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/message"
@@ -12,7 +13,7 @@ import (
 
 // Queue names, as in RabbitMQ.
 const (
-	queuePrefix  = "mqtt-subscription-"
+	queuePrefix  = schema.MQTTQueuePrefix
 	storedSuffix = "qos1"
 	simpleSuffix = "qos0" // for a session that ends with its connection and first subscribed with QoS 0
 	groupPrefix  = "mqtt-shared-"

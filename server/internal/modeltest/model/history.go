@@ -2,6 +2,7 @@ package model
 
 import (
 	"slices"
+	"strings"
 )
 
 // The arguments with which a binding asks for older messages.
@@ -78,6 +79,9 @@ func (h *Host) Rescue(exchange, key string, force bool) (counts map[string]int, 
 			continue
 		}
 		found[name] = q.missed(func(m *Message) bool {
+			if m.retained && strings.HasPrefix(name, "mqtt-subscription-") {
+				return false
+			}
 			wanted := h.unroutable[m.Seq] && m.Exchange == exchange && slices.Contains(m.keys(), key)
 			return wanted && slices.Contains(h.route(m), q) && q.mayRescue(m) && (exchange != "" || force || q.inherits(m))
 		})

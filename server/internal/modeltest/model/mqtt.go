@@ -55,6 +55,7 @@ func (h *Host) PublishMQTT(m Message, retain bool) Outcome {
 	outcome := h.Publish(m)
 	if retain {
 		h.unspecifiedIf(outcome.Refused, "a refused message may be retained")
+		h.log[len(h.log)-1].retained = m.Body != ""
 		if h.Retained[m.Topic] = h.log[len(h.log)-1]; m.Body == "" {
 			delete(h.Retained, m.Topic)
 		}

@@ -22,7 +22,8 @@ type Message struct {
 	Seq       Seq
 	original  *Message // of a dead letter or a moved message
 	moved     bool     // its CC header is not followed
-	uncertain bool     // whether a backfill or rescue finds it is unspecified
+	retained  bool
+	uncertain bool // whether a backfill or rescue finds it is unspecified
 }
 
 func (m *Message) keys() []string {
