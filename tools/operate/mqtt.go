@@ -168,10 +168,12 @@ func mqttDeleter(c *cobra.Command, list, parameter, item, name string) *cobra.Co
 		} else {
 			fmt.Fprintf(c.OutOrStdout(), "%d %ss %s\n", deleted, item, verb)
 		}
+		skipped := int(answer.number("skipped"))
+		noteSkipped(c, skipped, item)
 		if refused := int(answer.number("refused")); refused > 0 {
 			return fmt.Errorf("no permission to delete %d more", refused)
 		}
-		if deleted == 0 {
+		if deleted+skipped == 0 {
 			fmt.Fprintf(c.ErrOrStderr(), "nothing matches in virtual host %q; use --vhost to select another\n", *vhost)
 		}
 		return nil

@@ -48,10 +48,10 @@ func (d *queueDeletion) run(ctx context.Context, c *cobra.Command, a *api, names
 	if err != nil {
 		return err
 	}
+	if names, err = d.keepToDryRun(ctx, c, a, queues); err != nil {
+		return err
+	}
 	if d.yes {
-		for _, q := range queues {
-			names = append(names, q.text("name"))
-		}
 		return d.deleteAll(ctx, c, a, names)
 	}
 	if len(queues) == 0 {
@@ -76,6 +76,36 @@ func (d *queueDeletion) matching(ctx context.Context, a *api) ([]object, error) 
 	return slices.DeleteFunc(all, func(q object) bool {
 		return !pattern.MatchString(q.text("name")) || d.ifEmpty && q.number("messages") > 0 || d.ifUnused && q.number("consumers") > 0
 	}), err
+}
+
+// keepToDryRun has the broker remember the queues of a dry run. With --yes it returns those that the dry run showed, or all if there was none.
+func (d *queueDeletion) keepToDryRun(ctx context.Context, c *cobra.Command, a *api, queues []object) (names []string, err error) {
+	for _, q := range queues {
+		names = append(names, q.text("name"))
+	}
+	var answer struct {
+		Queues  []string
+		Skipped int
+	}
+	err = a.do(ctx, http.MethodPost, path("queue-matches", *d.vhost), object{"match": d.match, "queues": names, "dry_run": !d.yes}, &answer)
+	if r, ok := errors.AsType[*refused](err); ok {
+		switch r.status {
+		case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusUnauthorized: // an older broker, or a user who may only list
+			return names, nil
+		case http.StatusRequestEntityTooLarge:
+			note(c, "Too many queues match for the broker to remember a dry run; --yes deletes all matches.")
+			return names, nil
+		}
+	}
+	noteSkipped(c, answer.Skipped, "queue")
+	return answer.Queues, err
+}
+
+// noteSkipped reports the matches that a deletion leaves out.
+func noteSkipped(c *cobra.Command, n int, item string) {
+	if n > 0 {
+		note(c, "Skipped %s that the dry run did not show. Repeat the command to delete all matches.", count(n, item))
+	}
 }
 
 func (d *queueDeletion) deleteOne(ctx context.Context, a *api, name string) error {

@@ -113,7 +113,7 @@ func endpoints() []endpoint {
 		{get, "/api/mqtt-subscriptions/{vhost}", inside, ofHost, "List the MQTT subscriptions of a virtual host", listMQTTSubscriptions},
 		{get, "/api/mqtt-retained", management, listed, "List retained messages: topic, truncate (payload bytes, default 1024)", listMQTTRetained},
 		{get, "/api/mqtt-retained/{vhost}", inside, ofHost, "List the retained messages of a virtual host: topic, truncate (payload bytes, default 1024)", listMQTTRetained},
-		{remove, "/api/mqtt-retained/{vhost}", inside, ofHost, "Delete retained messages: filter (or topic) or prefix; dry_run=true only counts them", deleteMQTTRetained},
+		{remove, "/api/mqtt-retained/{vhost}", inside, ofHost, "Delete retained messages: filter (a topic or a topic filter) or prefix; dry_run=true only counts them", deleteMQTTRetained},
 
 		{get, "/api/transactions", management, merged(mergeTransactions), "List prepared transactions, oldest first: id, prefix, user, kind, state, after, count", listTransactions},
 		{get, "/api/transactions/{vhost}", inside, ofHost, "List the prepared transactions of a virtual host: id, prefix, user, kind, state, after, count", listTransactions},
@@ -140,6 +140,7 @@ func endpoints() []endpoint {
 		{put, "/api/queues/{vhost}/{queue}", inside, ofHost, "Declare a queue: durable, auto_delete, arguments", declareQueue},
 		{remove, "/api/queues/{vhost}/{queue}", inside, ofHost, "Delete a queue; if-empty=true fails if it has messages, if-unused=true if it has consumers", deleteQueue},
 		{get, "/api/queues/{vhost}/{queue}/bindings", inside, ofHost, "List the bindings to a queue", bindingsToQueue},
+		{post, "/api/queue-matches/{vhost}", inside, ofHost, "Remember the queues of a dry run, or return those of the given queues that it had: match, queues, dry_run", matchQueues},
 		{remove, "/api/queues/{vhost}/{queue}/contents", inside, ofHost, "Purge a queue", purgeQueue},
 		{post, "/api/queues/{vhost}/{queue}/get", inside, ofHost, "Get or browse messages: count, ackmode, encoding, truncate", getMessages},
 		{post, "/api/queues/{vhost}/{queue}/seek", administrator, ofHost, "Move a queue backwards or forwards to a time: to, to_text, dry_run", seekQueue},

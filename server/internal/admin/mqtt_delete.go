@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"fmt"
+
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/frontend/mqtt"
 	"github.com/millrace-mq/millrace/server/internal/state"
@@ -17,23 +19,32 @@ func deleteMQTTRetained(r *request) (any, error) {
 
 // deleteFromMQTT deletes what the query selects, by the given parameter or by prefix. It fails if the user may delete none of that.
 func deleteFromMQTT(r *request, parameter, what string, remove func(*mqtt.Server, *state.Host, mqtt.Deletion) (mqtt.Deleted, error)) (any, error) {
-	h, err := r.host()
+	c, err := r.caller(r.names["vhost"])
 	if err != nil || r.api.MQTT == nil {
 		return nil, notFound
 	}
-	query := r.URL.Query()
+	h, query := c.Host.Host, r.URL.Query()
 	if query.Has(parameter) == query.Has("prefix") {
 		return nil, badRequest("specify either " + parameter + " or prefix")
 	}
 	d := mqtt.Deletion{
-		Name: query.Get(parameter) + query.Get("prefix"), Prefix: query.Has("prefix"), Permits: r.permits(h.Name), DryRun: isTrue(query, "dry_run"),
+		Name: query.Get(parameter) + query.Get("prefix"), Prefix: query.Has("prefix"), Permits: c.Permits, DryRun: isTrue(query, "dry_run"),
 	}
+	bulk := c.BeginBulkDeletion(fmt.Sprintln(what, d.Prefix, d.Name), d.DryRun)
+	d.Includes = bulk.Includes
 	result, err := remove(r.api.MQTT, h, d)
+	if err == nil {
+		bulk.Finish()
+	}
 	switch {
 	case result.Count == 0 && result.Refused > 0 && err == nil:
 		err = result.Refusal
 	case result.Count > 0 && !d.DryRun:
 		r.api.Logger.Info("MQTT "+what+" deleted", "count", result.Count, "vhost", h.Name, "user", r.user.Name, "selected by", r.URL.RawQuery)
 	}
-	return map[string]int{"deleted": result.Count, "refused": result.Refused}, err
+	answer := map[string]int{"deleted": result.Count, "refused": result.Refused}
+	if bulk.Skipped > 0 {
+		answer["skipped"] = bulk.Skipped
+	}
+	return answer, err
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"crypto/rand"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
@@ -291,6 +292,21 @@ func deleteQueue(r *request) (any, error) {
 	query := r.URL.Query()
 	_, err = c.DeleteQueue(r.names["queue"], isTrue(query, "if-unused"), isTrue(query, "if-empty"))
 	return done{}, err
+}
+
+// matchQueues holds 'millrace queue delete --match' to its dry run. It deletes nothing.
+func matchQueues(r *request) (any, error) {
+	c, b, err := r.callerAndBody()
+	if err != nil {
+		return nil, err
+	}
+	bulk, names := c.BeginBulkDeletion("queues "+b.text("match"), b.flag("dry_run", false)), b.list("queues")
+	if b.fault != nil {
+		return nil, b.fault
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return c.Host.QueueNamed(name) == nil || !bulk.Includes(name) })
+	bulk.Finish()
+	return object{"queues": listOf(names), "skipped": bulk.Skipped}, nil
 }
 
 func isTrue(query url.Values, name string) bool { return query.Get(name) == "true" }

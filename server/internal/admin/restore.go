@@ -11,7 +11,7 @@ import (
 
 // undo reverses a loss of messages.
 func undo(r *request) (any, error) {
-	c, b, err := r.restoring()
+	c, b, err := r.callerAndBody()
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func undo(r *request) (any, error) {
 
 // rescue gives unroutable messages to the queues that they reach now.
 func rescue(r *request) (any, error) {
-	c, b, err := r.restoring()
+	c, b, err := r.callerAndBody()
 	if err != nil {
 		return nil, err
 	}
@@ -90,8 +90,8 @@ func rescue(r *request) (any, error) {
 	}, nil
 }
 
-// restoring returns who asks for a restore, and for what.
-func (r *request) restoring() (*topology.Caller, *body, error) {
+// callerAndBody returns the request's user in the virtual host of its path, and its body.
+func (r *request) callerAndBody() (*topology.Caller, *body, error) {
 	c, err := r.caller(r.names["vhost"])
 	if err != nil {
 		return nil, nil, err

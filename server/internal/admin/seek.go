@@ -9,7 +9,7 @@ import (
 
 // seekQueue moves a queue backwards or forwards to a time.
 func seekQueue(r *request) (any, error) {
-	c, b, err := r.restoring()
+	c, b, err := r.callerAndBody()
 	if err != nil {
 		return nil, err
 	}

@@ -140,6 +140,7 @@ func routeRows() []row {
 		route("POST /api/queues/{vhost}/{queue}/move", use|own|read, changes, `{"to_exchange": "mine"}`),
 		route("POST /api/queues/{vhost}/{queue=mine}/move", use|own|write, changes, `{"to_queue": "orders"}`),
 		route("POST /api/queues/{vhost}/{queue=mine}/move", use|own|write|topics, changes, `{"to_exchange": "events"}`),
+		route("POST /api/queue-matches/{vhost}", use, answers, `{"match": "^none$"}`),
 		route("POST /api/queues/{vhost}/{queue}/actions", use, answers, `{"action": "sync"}`),
 		route("GET /api/queues/quorum/{vhost}/{queue=replicated}/status", seeHost, answers).
 			after(asRoot("PUT /api/queues/{vhost}/replicated", `{"arguments": {"x-queue-type": "quorum"}}`)),

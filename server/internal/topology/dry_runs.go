@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -20,6 +21,8 @@ import (
 const (
 	dryRunLife = 15 * 60_000 // ms
 	maxDryRuns = 1024
+	// maxDeletionRuns is the limit for one user in one virtual host. Deletions need no administrator, and their lists can be long.
+	maxDeletionRuns = 8
 )
 
 // dryRuns has the recent dry runs. The zero value is empty.
@@ -32,7 +35,7 @@ type dryRunKey struct {
 	host    uint32
 	user    string
 	cause   state.Cause
-	subject string // a queue, or the filters of a rescue
+	subject string // a queue, or the filters of a rescue or a deletion
 }
 
 type dryRun struct {
@@ -48,6 +51,7 @@ type dryRun struct {
 	to    time.Time
 
 	queues []segment.QueueID // of a rescue, ascending
+	names  []uint64          // of a deletion: their hashes, ascending
 }
 
 func (c *Caller) dryRunKey(cause state.Cause, subject string) dryRunKey {
@@ -63,14 +67,21 @@ func (c *Caller) noteDryRun(cause state.Cause, subject string, run dryRun) {
 	if all.byKey == nil {
 		all.byKey = make(map[dryRunKey]dryRun)
 	}
-	if len(all.byKey) >= maxDryRuns {
-		oldest := run.at
-		for _, other := range all.byKey {
-			oldest = min(oldest, other.at)
-		}
-		maps.DeleteFunc(all.byKey, func(_ dryRunKey, other dryRun) bool { return other.at == oldest })
+	key := c.dryRunKey(cause, subject)
+	maps.DeleteFunc(all.byKey, func(k dryRunKey, other dryRun) bool { return k == key || run.at-other.at > dryRunLife })
+	if cause == bulkDeletion {
+		all.makeRoomLocked(maxDeletionRuns, func(k dryRunKey) bool { return k.host == key.host && k.user == key.user && k.cause == cause })
 	}
-	all.byKey[c.dryRunKey(cause, subject)] = run
+	all.makeRoomLocked(maxDryRuns, func(dryRunKey) bool { return true })
+	all.byKey[key] = run
+}
+
+// makeRoomLocked forgets the oldest of the matching dry runs if their number has reached a limit.
+func (d *dryRuns) makeRoomLocked(limit int, matches func(dryRunKey) bool) {
+	keys := slices.DeleteFunc(slices.Collect(maps.Keys(d.byKey)), func(k dryRunKey) bool { return !matches(k) })
+	if len(keys) >= limit {
+		delete(d.byKey, slices.MinFunc(keys, func(a, b dryRunKey) int { return cmp.Compare(d.byKey[a].at, d.byKey[b].at) }))
+	}
 }
 
 func (c *Caller) lastDryRun(cause state.Cause, subject string) (dryRun, bool) {

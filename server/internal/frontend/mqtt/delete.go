@@ -22,6 +22,8 @@ type Deletion struct {
 	Permits *access.Cache
 	// DryRun only counts.
 	DryRun bool
+	// Includes, if set, is asked about each permitted match, and can leave it out.
+	Includes func(name string) bool
 }
 
 // Deleted is the result of a [Deletion].
@@ -68,6 +70,9 @@ func (s *Server) DeleteRetained(h *state.Host, d Deletion) (result Deleted, err 
 			if restricted && !result.allowed(d.Permits.CheckTopic(access.Write, s.cfg.Exchange, message.BindingKey(m.Topic))) {
 				continue
 			}
+			if !d.includes(m.Topic) {
+				continue
+			}
 			if result.Count++; !d.DryRun {
 				vh.DropState(m.Topic, 0) // tombstones would need disk space for every topic
 			}
@@ -82,6 +87,8 @@ func (s *Server) DeleteRetained(h *state.Host, d Deletion) (result Deleted, err 
 func (d *Deletion) selects(name string) bool {
 	return name == d.Name || d.Prefix && strings.HasPrefix(name, d.Name)
 }
+
+func (d *Deletion) includes(name string) bool { return d.Includes == nil || d.Includes(name) }
 
 var deletedByOperator = &ending{code: mqtt.AdministrativeAction, text: "the session was deleted by an operator"}
 
@@ -100,7 +107,7 @@ func (s *Server) DeleteSessions(h *state.Host, d Deletion) (result Deleted, err 
 		}
 	})
 	for _, id := range selected {
-		if result.allowed(mayDeleteSession(d.Permits, vh, id)) {
+		if result.allowed(mayDeleteSession(d.Permits, vh, id)) && d.includes(id) {
 			ids = append(ids, id)
 		}
 	}

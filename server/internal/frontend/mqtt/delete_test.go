@@ -156,3 +156,13 @@ func TestRetainedMessagesAreListedWithTheirPayload(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletionOfRetainedMessagesKeepsToItsDryRun(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, server.Config{})
+	device := client(t, s.address, mqtt.V5, "device")
+	device.retain("a/old")
+	s.deletes("guest", "mqtt-retained/%2F?prefix=a&dry_run=true", `200 {"deleted":1,`)
+	device.retain("a/new")
+	s.deletes("guest", "mqtt-retained/%2F?prefix=a", `200 {"deleted":1,"refused":0,"skipped":1}`)
+}
