@@ -66,6 +66,8 @@ func deletionText(q *history.Queue) string {
 		return ", which was auto-delete"
 	case q.Arguments["x-expires"] != nil:
 		return ", which had x-expires"
+	case q.ExpiryPolicy != "":
+		return ", which had an expiry from policy " + shownName(q.ExpiryPolicy)
 	case !q.Durable:
 		return ", which was not durable"
 	}

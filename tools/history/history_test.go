@@ -342,3 +342,18 @@ func BenchmarkFold(b *testing.B) {
 		}
 	}
 }
+
+func TestADeletedQueueNamesThePolicyThatLetItExpire(t *testing.T) {
+	l := newLog(t)
+	l.catalogue(host())
+	for _, scope := range []string{"exchanges", "queues"} {
+		l.change(amqp.Table{"op": "policy.put", "vhost": int64(1), "policy": amqp.Table{
+			"name": scope, "pattern": "^q$", "apply_to": scope, "priority": int64(0), "operator": false, "definition": amqp.Table{"expires": int64(1)},
+		}})
+	}
+	id := l.change(queueOf("q", 0, true))
+	l.change(amqp.Table{"op": "queue.delete", "vhost": int64(1), "name": "q", "id": int64(id), "removed": ""})
+	if got := l.topology.Queue(segment.QueueID(id)).ExpiryPolicy; got != "queues" {
+		t.Errorf("the policy is %q", got)
+	}
+}

@@ -11,13 +11,14 @@ import (
 	"github.com/millrace-mq/millrace/server/pattern"
 )
 
-// policies are what a virtual host's policies say of exchanges, all that routing depends on.
+// policies are those of a virtual host that affect routing or let queues expire.
 type policies struct {
 	lists [2][]policy // the users', the operators'; in the order of precedence
 }
 
 type policy struct {
 	name       string
+	scope      string
 	priority   int64
 	pattern    *pattern.Pattern
 	definition amqp.Table
@@ -39,7 +40,7 @@ func (p *policies) put(t amqp.Table) error {
 		return fieldError(&f)
 	}
 	p.remove(made.name, operator)
-	if scope != "" && scope != "all" && scope != "exchanges" {
+	if made.scope = cmp.Or(scope, "all"); !made.covers("exchanges") && made.definition["expires"] == nil {
 		return nil
 	}
 	var err error
@@ -63,7 +64,7 @@ func (p *policies) remove(name string, operator bool) {
 // delay. What an operator says goes first (POL-03).
 func (p *policies) exchange(name string) (alternate string, delays bool) {
 	for _, list := range p.lists {
-		at := slices.IndexFunc(list, func(have policy) bool { return have.pattern.Match(name) })
+		at := slices.IndexFunc(list, func(have policy) bool { return have.covers("exchanges") && have.pattern.Match(name) })
 		if at < 0 {
 			continue
 		}
@@ -75,4 +76,24 @@ func (p *policies) exchange(name string) (alternate string, delays bool) {
 		}
 	}
 	return alternate, delays
+}
+
+func (p *policy) covers(scopes ...string) bool {
+	return p.scope == "all" || slices.Contains(scopes, p.scope)
+}
+
+// expiring returns the name of the first policy that matches a queue and sets expires, or "".
+func (p *policies) expiring(q *Queue) string {
+	kind := "classic_queues"
+	if q.Quorum {
+		kind = "quorum_queues"
+	}
+	for _, list := range slices.Backward(p.lists[:]) {
+		for _, have := range list {
+			if have.definition["expires"] != nil && have.covers("queues", kind) && have.pattern.Match(q.Name) {
+				return have.name
+			}
+		}
+	}
+	return ""
 }

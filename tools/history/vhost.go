@@ -56,7 +56,9 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 	case schema.DeleteQueue:
 		v.deleteQueue(f.Text("name"), segment.QueueID(f.Int("id")))
 		if q := v.topology.Queue(segment.QueueID(f.Int("id"))); q != nil {
-			q.DeletedBy = schema.Optional[string](f, "by")
+			if q.DeletedBy = schema.Optional[string](f, "by"); q.DeletedBy == "" && f.Has("removed") { // a restart lists no messages
+				q.ExpiryPolicy = v.policies.expiring(q)
+			}
 		}
 	case schema.DeclareHolding:
 		q := Queue{ID: readQueueID(f, lsn), VHost: v.id, Host: v.name, Name: f.Text("exchange"), Keeps: f.Text("keeps"), Durable: true}
