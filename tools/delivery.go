@@ -99,8 +99,16 @@ func (d *delivery) check() error {
 	}
 	var err error
 	d.config.Address, err = client.ParseURL(d.url, d.trust)
-	d.config.Product = product
+	d.config.Product, d.config.Blocked = product, d.tellBlocked
 	return command.Usage(err)
+}
+
+func (d *delivery) tellBlocked(reason string) {
+	if reason != "" {
+		tell(d.command, "the broker is blocking publishers (%s); waiting", reason)
+	} else {
+		tell(d.command, "the broker has unblocked publishers")
+	}
 }
 
 // target words where messages go.
@@ -138,13 +146,6 @@ func (d *delivery) run(ctx context.Context, what string) error {
 	progress := terminal.NewProgress(errOut, what, total, terminal.Messages)
 	defer progress.Close()
 	d.config.Confirmed = progress.Add
-	d.config.Blocked = func(reason string) {
-		if reason != "" {
-			tell(d.command, "the broker is blocking publishers (%s); waiting", reason)
-		} else {
-			tell(d.command, "the broker has unblocked publishers")
-		}
-	}
 	d.config.Known = d.source.declaration
 	var unbound []republish.Unbound // of queues that are there before anything is sent
 	sender, err := republish.Open(ctx, d.config)

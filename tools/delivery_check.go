@@ -1,11 +1,13 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/url"
 
+	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/republish"
 )
@@ -43,36 +45,58 @@ func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) er
 	})
 }
 
+// rehearsal checks messages against the destination. It connects at the first message, which may decide the virtual host.
+type rehearsal struct {
+	*delivery
+	sender *republish.Sender
+}
+
+func (r *rehearsal) add(ctx context.Context, m *archive.Message) (err error) {
+	if err := r.takeHost(m.VHost); err != nil {
+		return err
+	}
+	if r.sender == nil {
+		config := r.config
+		config.Known = r.source.declaration
+		if r.sender, err = republish.Open(ctx, config); err != nil {
+			return err
+		}
+	}
+	r.sender.ToQueues(r.config.Route.Queues)
+	return r.sender.Rehearse(ctx, m)
+}
+
+// finish completes the checks unless err has ended them, disconnects, and returns the first error.
+func (r *rehearsal) finish(ctx context.Context, err error) error {
+	if r.sender == nil {
+		return err
+	}
+	if err == nil {
+		err = r.sender.EndRehearsal(ctx)
+	}
+	return cmp.Or(err, r.sender.Close())
+}
+
 // rehearse reads all messages and checks them against the destination, so that a refusal comes before the first is sent. It passes each
 // to seen.
 func (d *delivery) rehearse(ctx context.Context, seen func(*archive.Message)) error {
-	var sender *republish.Sender
-	err := d.each(ctx, func(m *archive.Message) (err error) {
-		if err := d.takeHost(m.VHost); err != nil {
+	r := rehearsal{delivery: d}
+	err := d.each(ctx, func(m *archive.Message) error {
+		if err := r.add(ctx, m); err != nil {
 			return err
-		}
-		if sender == nil {
-			config := d.config
-			config.Known = d.source.declaration
-			if sender, err = republish.Open(ctx, config); err != nil {
-				return err
-			}
 		}
 		if !d.config.LeavesOut(m) {
 			d.total++
 		}
 		seen(m)
 		d.checkedUpTo = max(d.checkedUpTo, m.LSN)
-		sender.ToQueues(d.config.Route.Queues)
-		return sender.Rehearse(ctx, m)
+		return nil
 	})
-	if sender != nil {
-		if closed := sender.Close(); err == nil {
-			err = closed
-		}
-	}
-	if err != nil {
+	if err = r.finish(ctx, err); err != nil {
 		_ = d.source.finish() // err says more
+	}
+	if _, refused := errors.AsType[*client.Closed](err); refused && r.sender != nil {
+		return fmt.Errorf("nothing was sent: %w", err)
 	}
 	return err
 }

@@ -1,7 +1,9 @@
 package tools
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -46,7 +48,7 @@ sent. At a terminal, the command then shows how many each queue will receive, an
 
 Messages are sent at their original pace. --speed 10x is ten times faster, --rate sets a fixed publish rate, and
 --flat-out sends at full speed. Copies from a queue have no timestamps and are sent at full speed. After a stall of
-more than a second, the replay does not speed up to catch up. --dry-run only counts the messages.
+more than a second, the replay does not speed up to catch up. --dry-run counts the messages and checks --to-url.
 
 Each message gets two headers: x-millrace-lsn, its record number, and x-millrace-time, the time it was logged.
 Everything else is unchanged, including the routing key. A replay to the original exchanges applies CC and BCC
@@ -221,12 +223,18 @@ func (r *replay) run(c *cobra.Command) error {
 	return d.run(ctx, "replay")
 }
 
-// showPlan is the dry run. It does not connect to the destination.
+// showPlan is the dry run. It checks the destination only if the user has named one, and a refusal is only a warning.
 func (r *replay) showPlan(c *cobra.Command) error {
 	d := r.delivery
 	plan, refusal := newPlan(&d.config), error(nil)
+	checks, connects := rehearsal{delivery: d}, c.Flags().Changed("to-url")
+	ctx, giveUp := context.WithCancelCause(c.Context())
+	defer giveUp(nil)
+	d.config.Blocked = func(reason string) { giveUp(fmt.Errorf("the broker is blocking publishers (%s)", reason)) }
 	err := d.each(c.Context(), func(m *archive.Message) error {
-		if refusal == nil {
+		if refusal == nil && connects {
+			refusal = checks.add(ctx, m)
+		} else if refusal == nil {
 			refusal = d.takeHost(m.VHost)
 		}
 		return plan.add(m)
@@ -234,7 +242,7 @@ func (r *replay) showPlan(c *cobra.Command) error {
 	if err == nil {
 		err = plan.tell(c.OutOrStdout(), d)
 	}
-	if refusal != nil {
+	if refusal = checks.finish(ctx, refusal); refusal != nil {
 		tell(c, "this replay would be refused: %v", refusal)
 	}
 	return errors.Join(err, d.source.finish())

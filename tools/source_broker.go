@@ -63,6 +63,9 @@ func (s *brokerSource) count() error {
 func (s *brokerSource) each(ctx context.Context, fn func(*archive.Message) error) (err error) {
 	pass := func(got *forward.Message) error {
 		m := archived(got, s.address.VHost, s.queue)
+		if got.Redelivered && s.conn.Bridges() { // it is not scheduled, whatever its headers say
+			m.Released = m.Queues
+		}
 		if m.Exchange == "" {
 			m.Flags = segment.FlagMoved // it may have been, and then its key does not name the queue
 		}

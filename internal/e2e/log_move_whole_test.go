@@ -41,3 +41,23 @@ func TestMoveAndImportTakeLongPropertiesAndReleasedMessages(t *testing.T) {
 	run(t, "move", "--from-url", from.URL, "--to-url", to.URL, "w")
 	now.WantReady("w", 5)
 }
+
+func TestCopiesOfAQueueWaitAsTheirOriginalsDo(t *testing.T) {
+	from, to, old, now := twoBrokers(t)
+	old.Bind(old.Declare("w", brokertest.QueueSpec{Durable: true}), "", "amq.fanout", nil)
+	now.Bind(now.Declare("w", brokertest.QueueSpec{Durable: true}), "", "amq.fanout", nil)
+	old.ConfirmMode()
+	at, after := amqp091.Table{"x-opt-delivery-time": time.Now().Add(time.Hour).UnixMilli()}, amqp091.Table{"x-opt-delivery-delay": 3_600_000}
+	for id, headers := range map[string]amqp091.Table{"released": at, "at": at, "after": after} {
+		m := brokertest.Persistent(id)
+		m.MessageId, m.Headers = id, headers
+		old.SendConfirmed("amq.fanout", "", m)
+	}
+	from.Operate(t, "queue", "release", "w", "--message-id", "released")
+	for _, route := range []string{"--as-published", "--to-queues"} {
+		run(t, "replay", "--from-url", from.URL, "--from-queue", "w", "--to-url", to.URL, route)
+		if got, _, err := now.Get("w", true); err != nil || got.MessageId != "released" || got.MessageCount != 0 {
+			t.Errorf("%s: got %q before %d others, %v; want only the released message", route, got.MessageId, got.MessageCount, err)
+		}
+	}
+}

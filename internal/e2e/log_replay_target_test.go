@@ -88,3 +88,23 @@ func TestReplayAtATerminalNamesTheQueuesAndAsks(t *testing.T) {
 		c.WantReady("billing", sent)
 	}
 }
+
+func TestReplayChecksTopicPermissionsAndSizesFirst(t *testing.T) {
+	t.Parallel()
+	from, to := brokertest.Start(t, t.TempDir()), brokertest.Start(t, t.TempDir(), "--max-message-size", "4096")
+	source, target := from.Connect(t), to.Connect(t)
+	for _, c := range []*brokertest.Client{source, target} {
+		c.Bind(c.Declare("q", brokertest.QueueSpec{Durable: true}), "#", "amq.topic", nil)
+	}
+	source.ConfirmMode()
+	source.SendConfirmed("amq.topic", "small", brokertest.Persistent("x"))
+	source.SendConfirmed("amq.topic", "large", brokertest.Persistent(strings.Repeat("x", 5000)))
+	for writable, cause := range map[string]string{"small": "ACCESS_REFUSED", ".*": "a body of 5000 bytes"} {
+		to.Operate(t, "topic-permission", "set", "guest", "amq.topic", writable, ".*")
+		if out := brokertest.Run(t, replayTo(from, to.URL, "--dry-run")...); out.Code != 0 || !strings.Contains(out.Stderr, cause) {
+			t.Errorf("the dry run does not warn of %q: %+v", cause, out)
+		}
+		brokertest.Run(t, replayTo(from, to.URL)...).WantRefusal(t, 1, cause)
+		target.WantReady("q", 0)
+	}
+}

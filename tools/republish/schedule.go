@@ -47,3 +47,10 @@ func (s *Sender) withDue(ticket amqp.Ticket, m *archive.Message, queue string) a
 	}
 	return ticket
 }
+
+// wouldWaitAgain reports whether an ordinary publish would schedule a message that has finished waiting.
+func (s *Sender) wouldWaitAgain(m *archive.Message, header *amqp.Header) bool {
+	table, _ := header.Headers()
+	_, hasTime, _ := table.Lookup(headerDue)
+	return hasTime && s.withDue(amqp.TicketToExchange, m, "")&amqp.TicketDue != 0
+}

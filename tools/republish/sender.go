@@ -77,7 +77,7 @@ type Sender struct {
 	target    *target
 	publisher *client.Publisher
 	schedule  schedule
-	probed    map[probe]bool // see tryOut
+	probes    probes
 
 	waiting  []sent // for their confirm, in order
 	progress Progress
@@ -304,6 +304,8 @@ func (s *Sender) toExchange(ctx context.Context, m *archive.Message, header *amq
 	switch {
 	case s.target.conn.Transfers() && namesTransaction(header): // a publish would be held until a decision that never comes
 		p.Ticket = amqp.TicketToExchange
+	case s.wouldWaitAgain(m, header) && !copies(header): // a ticket would not follow CC and BCC
+		p.Ticket = amqp.TicketToExchange
 	case r.Exchange == nil && r.Key == nil && m.Flags&segment.FlagMoved == 0: // the publish is repeated, with its copies
 	case s.target.conn.Transfers():
 		p.Ticket = amqp.TicketToExchange
@@ -317,7 +319,7 @@ func (s *Sender) toExchange(ctx context.Context, m *archive.Message, header *amq
 
 func (s *Sender) send(ctx context.Context, p client.Publishing) (uint64, error) {
 	if s.target.rehearsing {
-		return 0, s.tryOut(p)
+		return 0, s.tryOut(ctx, p)
 	}
 	tag, err := s.publisher.Publish(ctx, p)
 	if err != nil {

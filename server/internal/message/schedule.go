@@ -90,3 +90,16 @@ func (m *Message) delayOf(at, delay amqp.Value) (ms int64, err error) {
 	}
 	return ms, nil
 }
+
+// WithDeliveryTime adds a delivery time in ms to a content header that has none, so that a copy does not start its delay again.
+func WithDeliveryTime(stored []byte, due int64) []byte {
+	header, err := amqp.ParseHeader(stored)
+	if err != nil {
+		return stored
+	}
+	table, _ := header.Headers()
+	if _, found, err := table.Lookup(headerDeliveryTime); found || err != nil {
+		return stored
+	}
+	return header.AppendWithHeaders(nil, amqp.AppendField(table[:len(table):len(table)], headerDeliveryTime, due))
+}

@@ -81,7 +81,13 @@ func (q *Queue) showNext(c *Consumer, now int64) (size uint32, shown bool) {
 	}
 	m := r.chosen[0]
 	r.chosen = r.chosen[1:]
-	q.handCopy(c, &m, uint64(m.LSN), now)
+	d := q.copyFor(c, &m, uint64(m.LSN), now)
+	if c.Transfers { // the flag tells it not to schedule its copy: see docs/moving.md
+		_, e, _ := q.lookup(m.LSN)
+		d.Redelivered = e.Wait.Kind() != segment.WaitScheduled || e.Wait.Until() <= now
+	}
+	c.Session.outlet.Deliver(d)
+	c.spend(m.LSN, m.Size)
 	return m.Size, true
 }
 

@@ -58,7 +58,7 @@ func (c *conn) AppendDelivery(out *frontend.Output, d *queue.Delivery, record se
 		header = c.fit(message.WithAnnotations(header, d.Annotations.Encoded), segment.FlagAMQP1)
 	}
 	if d.Returns > 0 {
-		header = c.withReturns(d, header)
+		header = c.withReturns(d, header, p.Due())
 	}
 	if d.Retries > 0 {
 		header = message.WithRetries(header, d.Retries)
@@ -102,13 +102,17 @@ func (c *conn) exceedsAnyFrame(header []byte) bool {
 	return len(header) > int(c.cfg.FrameMax)+deaths
 }
 
-// withReturns adds the delivery counts, or the offset in a stream, to a content header.
-func (c *conn) withReturns(d *queue.Delivery, header []byte) []byte {
+// withReturns adds the delivery counts, or the offset in a stream, to a content header. A client that copies a scheduled
+// message gets its due time instead.
+func (c *conn) withReturns(d *queue.Delivery, header []byte, due int64) []byte {
 	offset, ok := d.Offset()
 	if !ok {
 		return message.WithReturns(header, d.Returns.Acquisitions(), d.Returns.Failures())
 	}
 	if d.Consumer.Transfers {
+		if due != 0 && d.Consumer.Reading.Finder != nil && !d.Redelivered {
+			return message.WithDeliveryTime(header, due)
+		}
 		return header
 	}
 	if r := d.Consumer.Reading; r.Finder != nil {
