@@ -66,6 +66,9 @@ func (s *Supervisor) ownerOf(p *Plan) (access.Login, error) {
 // Owner returns the user as whom the link acts at this broker.
 func (a *Attempt) Owner() access.Login { return a.owner }
 
+// Link returns the link that makes the attempt.
+func (a *Attempt) Link() Link { return a.job.Link }
+
 // Meter returns the link's state and counters, which last from one attempt to the next.
 func (a *Attempt) Meter() *forward.Meter { return &a.job.meter }
 

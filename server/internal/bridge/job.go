@@ -1,7 +1,6 @@
 package bridge
 
 import (
-	"log/slog"
 	"sync"
 	"time"
 
@@ -16,6 +15,7 @@ type job struct {
 	created time.Time
 	meter   forward.Meter
 	log     causeLog
+	queues  *sourceQueues // the runner's
 
 	mu struct { // a leaf lock
 		sync.Mutex
@@ -26,9 +26,9 @@ type job struct {
 	}
 }
 
-func newJob(plan *Plan, logger *slog.Logger) *job {
-	j := &job{Plan: plan, created: time.Now()}
-	j.log.logger = logger.With("vhost", plan.VHost, "bridge", plan.Key.String())
+func (r *runner) newJob(plan *Plan) *job {
+	j := &job{Plan: plan, created: time.Now(), queues: &r.queues}
+	j.log.logger = r.supervisor.cfg.Logger.With("vhost", plan.VHost, "bridge", plan.Key.String())
 	j.meter.Reported = j.log.report
 	j.mu.source, j.mu.destination, j.mu.backlog = plan.Source, plan.Destination, Unknown
 	return j

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
@@ -80,9 +81,18 @@ func (f Failing) Run(context.Context, *Attempt) error { return f.Cause }
 
 // Retirer is a [Link] that leaves something at another broker.
 type Retirer interface {
-	// Retire removes that. It is called once, after the last Run, when no plan has the link's key any more. It is not called for a restart, a
-	// change of settings, a shutdown or a change of leader.
+	// Retire removes that. It is called after the last Run, when no plan has the link's key any more. It is not called for a restart, a
+	// change of settings, a shutdown or a change of leader. After an error it is called again, unless that is a forward.Final.
 	Retire(ctx context.Context, a *Attempt) error
+}
+
+// Leaver is a [Link] whose queue at a source must not go on growing after its settings have changed.
+type Leaver interface {
+	// Leaves returns the link's sources that next may not read.
+	Leaves(next Link) []spec.URI
+	// Leave unbinds the queue at one of them, and deletes it if it is empty. It does nothing if the next link reads that queue at another
+	// address. It runs beside that link, once that has connected, and is retried like Retire. next is nil if the link was removed.
+	Leave(ctx context.Context, a *Attempt, source spec.URI, next *Attempt) error
 }
 
 // Planner returns the links that a virtual host should have. It is called without a lock, one call at a time, after each change of

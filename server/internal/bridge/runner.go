@@ -11,14 +11,14 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 )
 
-// retireTimeout limits the time that a removed link takes to clean up at another broker.
-const retireTimeout = 10 * time.Second
-
 // runner runs the links of one key, one after the other.
 type runner struct {
 	// Immutable.
 	supervisor *Supervisor
 	key        Key
+
+	queues sourceQueues   // of a shovel
+	former []formerSource // owned by run
 
 	mu struct { // a leaf lock below the supervisor's
 		sync.Mutex
@@ -47,7 +47,7 @@ func (r *runner) want(plan *Plan) {
 	case old != nil && old.Version == plan.Version && old.Owner == plan.Owner && old.host == plan.host:
 		return
 	default:
-		r.mu.job = newJob(plan, r.supervisor.cfg.Logger)
+		r.mu.job = r.newJob(plan)
 	}
 	r.mu.interrupt()
 }
@@ -96,16 +96,24 @@ func (r *runner) run() {
 			if j == last {
 				j.meter.Report(forward.Starting, nil)
 			} else if last != nil {
-				r.changeShovel(last, j)
+				r.replaceShovel(last, j)
+				r.noteFormerSources(last, j)
 			}
+			wait := r.leaveFormerSources(ctx, j)
 			r.serve(ctx, j)
 			<-ctx.Done()
+			wait()
+			last = j
 		case last != nil:
-			r.retire(last)
-			r.finishShovel(ctx, last)
+			wait := r.leaveFormerSources(ctx, nil)
+			retired := r.retire(ctx, last)
+			if wait(); retired && len(r.former) == 0 {
+				r.finishShovel(last)
+				last = nil
+			}
 		}
 		interrupt()
-		if last = j; j == nil && s.forget(r) {
+		if last == nil && s.forget(r) {
 			return
 		}
 	}
@@ -114,7 +122,7 @@ func (r *runner) run() {
 // serve makes attempts until ctx ends, or the link does.
 func (r *runner) serve(ctx context.Context, j *job) {
 	_ = forward.Retry(ctx, &j.meter, j.ReconnectDelay, func(ctx context.Context) error { // the meter has the error
-		err := r.attempt(ctx, j, j.Link.Run)
+		err := r.attempt(ctx, j)
 		if err != nil && j.ReconnectDelay == 0 {
 			return forward.Final(err)
 		}
@@ -122,21 +130,7 @@ func (r *runner) serve(ctx context.Context, j *job) {
 	})
 }
 
-func (r *runner) retire(j *job) {
-	j.log.logger.Info("bridge removed")
-	if err := r.supervisor.pages.remove(r.key.ID()); err != nil {
-		j.log.logger.Warn("cannot remove the sequence numbers of a removed bridge", "error", err)
-	}
-	if link, ok := j.Link.(Retirer); ok {
-		ctx, cancel := context.WithTimeout(r.supervisor.serving, retireTimeout)
-		defer cancel()
-		if err := r.attempt(ctx, j, link.Retire); err != nil {
-			j.log.logger.Warn("cannot clean up after a removed bridge", "error", err)
-		}
-	}
-}
-
-func (r *runner) attempt(ctx context.Context, j *job, f func(context.Context, *Attempt) error) error {
+func (r *runner) attempt(ctx context.Context, j *job) error {
 	before := r.supervisor.cfg.Broker.Access()
 	a, err := newAttempt(ctx, r.supervisor, j)
 	if err != nil {
@@ -152,7 +146,7 @@ func (r *runner) attempt(ctx context.Context, j *job, f func(context.Context, *A
 	if left := time.Until(j.Expires); left > 0 {
 		defer time.AfterFunc(left, func() { r.restart() }).Stop()
 	}
-	return r.supervisor.contain(func() error { return f(ctx, a) })
+	return r.supervisor.contain(func() error { return j.Link.Run(ctx, a) })
 }
 
 func (r *runner) setAttempt(a *Attempt) {

@@ -42,9 +42,8 @@ type shovel struct {
 
 	// Set whenever the source is opened.
 	fromExchange atomic.Bool
-	volatile     atomic.Bool // see [forward.Options]
-
-	queues []sourceQueue // as they are stored; owned by the current call of the supervisor
+	volatile     atomic.Bool  // see [forward.Options]
+	queue        atomic.Value // the name of the sourceQueue, if there is one
 }
 
 // Run implements [Link].
@@ -53,7 +52,7 @@ func (s *shovel) Run(ctx context.Context, a *Attempt) error {
 	if err != nil {
 		return err
 	}
-	if s.queues, err = loadSourceQueues(s.host, sourceQueuesKey(a.job.Key)); err != nil {
+	if err := a.job.queues.load(s.host, sourceQueuesKey(a.job.Key)); err != nil {
 		return err
 	}
 	if after := s.Source.DeleteAfter; after.Counted {

@@ -49,7 +49,7 @@ func (s *shovel) receive(ctx context.Context, a *Attempt, u spec.URI, config amq
 		return source, nil
 	}
 	queue, err := s.replaceSubscription(ctx, a, u, subscription)
-	if client.ClosedWith(err, amqp.AccessRefused) && len(s.queues) == 0 {
+	if client.ClosedWith(err, amqp.AccessRefused) && len(a.job.queues.all()) == 0 {
 		a.Warn(fmt.Sprintf("scheduled messages will not survive a reconnect, because the shovel may not have a durable queue: %v", err))
 		return source, nil
 	}

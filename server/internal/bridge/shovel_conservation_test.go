@@ -181,3 +181,76 @@ func TestShovelNamesTheMessageThatItsDestinationCannotTake(t *testing.T) {
 		far.WantReady(q, 1)
 	})
 }
+
+func fromExchange(address string) object {
+	return object{"src-uri": "amqp://guest:guest@" + address, "src-queue": nil, "src-exchange": "amq.fanout"}
+}
+
+func TestQueueIsRemovedOnceAFormerSourceIsReachable(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	for _, leave := range []func(){
+		func() { near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil) },
+		func() { near.setShovel("guest", fromExchange(near.AMQP)) },
+	} {
+		proxy := brokertest.StartProxy(t, far.AMQP)
+		near.setShovel("guest", fromExchange(proxy.Address))
+		near.awaitRunning()
+		proxy.Redirect("")
+		before := proxy.Accepted()
+		leave()
+		brokertest.Eventually(t, "failed cleanups", func() bool { return proxy.Accepted() > before+1 })
+		proxy.Redirect(far.AMQP)
+		far.awaitOwnQueues(0)
+	}
+}
+
+func TestShovelMissesNothingWhenItsSourceGetsAnotherAddress(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	near.setShovel("guest", fromExchange(far.AMQP))
+	near.awaitRunning()
+	proxy := brokertest.StartProxy(t, far.AMQP)
+	proxy.Refuse()
+	near.setShovel("guest", fromExchange(proxy.Address))
+	near.awaitCause(proxy.Address)
+	far.publish("amq.fanout", "", "meanwhile")
+	proxy.Resume()
+	near.take("to", "meanwhile")
+}
+
+func TestStartDeletesTheLocalQueueOfADeletedShovel(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	local, proxy := fromExchange(""), brokertest.StartProxy(t, far.AMQP)
+	local["src-uri"] = "amqp://"
+	near.setShovel("guest", local)
+	near.awaitRunning()
+	near.SendConfirmed("amq.fanout", "", reminder()) // keeps the local queue
+	near.setShovel("guest", fromExchange(proxy.Address))
+	near.awaitRunning()
+	proxy.Refuse() // keeps the cleanup from ending
+	near.API(t, "DELETE", "parameters/shovel/%2F/s", nil, nil)
+	near.awaitOwnQueues(1)
+	near.restart().awaitOwnQueues(0)
+}
+
+func TestShovelDoublesNothingInAHostThatIgnoresSequences(t *testing.T) {
+	t.Parallel()
+	near, far := newSite(t, server.Config{}), newSite(t, server.Config{})
+	far.API(t, "PUT", "vhosts/%2F", object{"ignore_sequence": true}, nil)
+	near.fill("from", "once")
+	far.fill("to")
+	far.API(t, "PUT", "policies/%2F/full", object{"pattern": "^to$", "definition": object{"max-length": 0, "overflow": "reject-publish"}}, nil)
+	proxy := brokertest.StartProxy(t, near.AMQP)
+	far.setShovel("guest", object{"src-uri": "amqp://guest:guest@" + proxy.Address})
+	far.awaitCause("refused")
+	proxy.StallAfter(0) // the source never gets the ack
+	far.API(t, "DELETE", "policies/%2F/full", nil, nil)
+	far.take("to", "once")
+	proxy.Cut()
+	proxy.Resume()
+	near.WantReady("from", 0)
+	near.publish("", "from", "next")
+	far.take("to", "next")
+}

@@ -1,9 +1,11 @@
 package bridge
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
@@ -41,58 +43,89 @@ func brokerOf(u spec.URI) string {
 	return u.Address()
 }
 
-func loadSourceQueues(host *broker.VHost, key string) (queues []sourceQueue, err error) {
-	value, err := host.LoadState(key)
-	if err == nil && value != nil {
-		err = json.Unmarshal(value, &queues)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the names of the shovel's queues: %w", err)
-	}
-	return queues, nil
+// sourceQueues is the stored list of a shovel's queues. The running shovel and the cleanups of its former sources share it.
+type sourceQueues struct {
+	mu   sync.Mutex // comes before the broker's locks
+	host *broker.VHost
+	key  string
+	list []sourceQueue // replaced, never modified
 }
 
-// storeSourceQueues returns when the list is safe.
-func (s *shovel) storeSourceQueues(k Key, queues []sourceQueue) (err error) {
-	if !slices.Equal(queues, s.queues) {
-		change := broker.StateChange{Key: sourceQueuesKey(k)}
-		if len(queues) > 0 {
-			change.Value, _ = json.Marshal(queues) // strings always encode
-		}
-		err = s.host.StoreState(change)
+// load reads the list, unless it is already that of the host.
+func (l *sourceQueues) load(host *broker.VHost, key string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.host == host {
+		return nil
 	}
-	if err == nil {
-		s.queues, err = queues, s.broker.AwaitAllSafe()
+	var list []sourceQueue
+	value, err := host.LoadState(key)
+	if err == nil && value != nil {
+		err = json.Unmarshal(value, &list)
 	}
 	if err != nil {
-		return fmt.Errorf("store the names of the shovel's queues: %w", err)
+		return fmt.Errorf("read the names of the shovel's queues: %w", err)
 	}
+	l.host, l.key, l.list = host, key, list
 	return nil
 }
 
-// bindSourceQueue finds or declares the shovel's queue at a broker, and leaves it with the one binding. The binding is stored before it is
-// made, so no crash leaves a queue that collects messages for nobody.
+func (l *sourceQueues) all() []sourceQueue {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.list
+}
+
+// replace removes the entry of a name, and puts the given ones first. It does not wait for the sync.
+func (l *sourceQueues) replace(name string, with ...sourceQueue) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	list := slices.Concat(with, slices.DeleteFunc(slices.Clone(l.list), func(q sourceQueue) bool { return q.Name == name }))
+	if list = list[:min(len(list), maxSourceQueues)]; slices.Equal(list, l.list) {
+		return nil
+	}
+	change := broker.StateChange{Key: l.key}
+	if len(list) > 0 {
+		change.Value, _ = json.Marshal(list) // strings always encode
+	}
+	if err := l.host.StoreState(change); err != nil {
+		return fmt.Errorf("store the names of the shovel's queues: %w", err)
+	}
+	l.list = list
+	return nil
+}
+
+// bindSourceQueue finds or declares the shovel's queue at a broker, and leaves it with the one binding.
 func (s *shovel) bindSourceQueue(a *Attempt, conn *client.Conn, u spec.URI, exchange, key string) (*amqp.QueueDeclareOk, error) {
 	conn.SetTimeout(client.CallTimeout)
 	defer conn.SetTimeout(0)
-	old, queue, err := s.findSourceQueue(conn)
+	stored := a.job.queues
+	old, queue, err := findSourceQueue(conn, stored.all())
 	if err == nil && queue == nil {
 		queue, err = askQueue(conn, &amqp.QueueDeclare{Durable: true, Arguments: amqp.Table{"x-queue-type": "classic", ShovelArgument: s.parameter.Name}})
-	} else if err == nil && (old.Exchange != exchange || old.Key != key) {
-		err = old.unbind(conn)
 	}
 	if err != nil {
 		return nil, err
 	}
-	// An entry with the same address stays: a name in DNS or a load balancer may lead to its broker again.
-	queues := slices.DeleteFunc(slices.Clone(s.queues), func(q sourceQueue) bool { return q.Name == queue.Queue })
-	queues = slices.Insert(queues[:min(len(queues), maxSourceQueues-1)], 0, sourceQueue{queue.Queue, brokerOf(u), u.VHost, exchange, key})
-	if err = s.storeSourceQueues(a.job.Key, queues); err == nil {
-		_, err = conn.Ask(&amqp.QueueBind{Queue: queue.Queue, Exchange: exchange, RoutingKey: key}, amqp.QueueBindOkID)
+	s.queue.Store(queue.Queue)
+	q := sourceQueue{queue.Queue, brokerOf(u), u.VHost, exchange, key}
+	if old.Name != "" {
+		// The new binding comes first, so a message that matches both is not missed.
+		if err = q.bind(conn); err == nil && (old.Exchange != exchange || old.Key != key) {
+			err = old.unbind(conn)
+		}
+		if err == nil {
+			err = stored.replace(q.Name, q)
+		}
+		return queue, err
 	}
-	if err != nil && old.Name == "" { // the next attempt may not know the name, or may not be allowed to undo this binding
-		if _, failed := conn.Ask(&amqp.QueueDelete{Queue: queue.Queue, IfEmpty: true}, amqp.QueueDeleteOkID); failed == nil {
-			_ = s.storeSourceQueues(a.job.Key, queues[1:]) // a stale name does no harm
+	// The name is safe before the queue is bound, so no crash leaves an unknown queue that collects messages.
+	if err = cmp.Or(stored.replace(q.Name, q), s.broker.AwaitAllSafe()); err == nil {
+		err = q.bind(conn)
+	}
+	if err != nil { // the next attempt may not know the name, or may not be allowed to undo this binding
+		if _, failed := conn.Ask(&amqp.QueueDelete{Queue: q.Name, IfEmpty: true}, amqp.QueueDeleteOkID); failed == nil {
+			_ = stored.replace(q.Name) // a stale name does no harm
 		}
 	}
 	return queue, err
@@ -100,13 +133,18 @@ func (s *shovel) bindSourceQueue(a *Attempt, conn *client.Conn, u spec.URI, exch
 
 // findSourceQueue returns the first of the shovel's queues that a broker has, or zero values. It asks for each, because a broker may
 // have several addresses.
-func (s *shovel) findSourceQueue(conn *client.Conn) (sourceQueue, *amqp.QueueDeclareOk, error) {
-	for _, q := range s.queues {
+func findSourceQueue(conn *client.Conn, queues []sourceQueue) (sourceQueue, *amqp.QueueDeclareOk, error) {
+	for _, q := range queues {
 		if found, err := askQueue(conn, &amqp.QueueDeclare{Queue: q.Name, Passive: true}); !client.ClosedWith(err, amqp.NotFound) {
 			return q, found, err
 		}
 	}
 	return sourceQueue{}, nil, nil
+}
+
+func (q sourceQueue) bind(conn *client.Conn) error {
+	_, err := conn.Ask(&amqp.QueueBind{Queue: q.Name, Exchange: q.Exchange, RoutingKey: q.Key}, amqp.QueueBindOkID)
+	return err
 }
 
 func (q sourceQueue) unbind(conn *client.Conn) error {

@@ -42,7 +42,7 @@ type Supervisor struct {
 	lastPanic   atomic.Value  // the text that was logged last
 	connections atomic.Uint64 // counts those to this broker, whose names must differ
 	pages       pages
-	cleanups    atomic.Int32 // deleted shovels that try to reach their sources
+	cleanups    atomic.Int32 // calls of retryCleanup in progress
 	swept       sync.Once    // for abandonUnwanted
 	hosts       atomic.Pointer[Hosts]
 	followed    sync.Map   // the set of each *broker.VHost whose topology matters

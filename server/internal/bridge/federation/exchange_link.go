@@ -10,17 +10,22 @@ import (
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/bridge"
 	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
-	"github.com/millrace-mq/millrace/server/internal/broker"
 )
 
 // exchangeLink is the [bridge.Link] of a federated exchange.
-type exchangeLink struct{ link }
+type exchangeLink struct {
+	link
+	declared *string // the stored name of its queue at the upstream, or ""; Run sets it
+}
 
 var errExchangeDeleted = errors.New("the exchange was deleted")
 
 // Run implements [bridge.Link].
 func (l exchangeLink) Run(ctx context.Context, a *bridge.Attempt) error {
 	if err := l.checkDelegates(true); err != nil {
+		return err
+	}
+	if err := l.loadQueueName(); err != nil {
 		return err
 	}
 	watch, present, unwatch, err := watchBindings(l.host.Host.Host, l.Local)
@@ -31,11 +36,14 @@ func (l exchangeLink) Run(ctx context.Context, a *bridge.Attempt) error {
 
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	s, uri, err := l.connect(ctx, a)
+	s, uri, err := l.connect(ctx, a, l.upstream.URIs)
 	if err != nil {
 		return err
 	}
 	defer s.close()
+	if err := l.useFormerQueue(ctx, s); err != nil {
+		return err
+	}
 	s.bindings.apply(present)
 	if err := l.prepare(s, uri); err != nil {
 		return fmt.Errorf("%s: %w", bridge.Source, err)
@@ -55,65 +63,23 @@ func (l exchangeLink) Run(ctx context.Context, a *bridge.Attempt) error {
 	return context.Cause(ctx)
 }
 
-// Retire implements [bridge.Retirer].
-func (l exchangeLink) Retire(ctx context.Context, a *bridge.Attempt) error {
-	err := l.removeSite(ctx, a)
-	if l.lostOnlyItsPolicy() && (err != nil || l.upstream.KeepResources) { // the link may return to its queue
-		return err
-	}
-	return errors.Join(err, l.host.StoreState(broker.StateChange{Key: l.queueKey()}))
-}
-
-func (l exchangeLink) removeSite(ctx context.Context, a *bridge.Attempt) error {
-	if l.upstream.KeepResources || l.checkDelegates(true) != nil {
-		return nil
-	}
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	s, _, err := l.connect(ctx, a)
-	if err != nil {
-		return err
-	}
-	defer s.close()
-	return s.remove(l.lostOnlyItsPolicy())
-}
-
-// lostOnlyItsPolicy reports whether the link's upstream and exchange still exist. Its end may then be an accident, such as a new policy
-// with a higher priority.
-func (l exchangeLink) lostOnlyItsPolicy() bool {
-	p := l.parameter
-	if _, ok := l.broker.Access().VHostParameter(p.VHost, p.Component, p.Name); !ok {
-		return false
-	}
-	topology := &l.host.Host.Host.Topology
-	topology.RLock()
-	defer topology.RUnlock()
-	_, ok := topology.Router.Exchange(l.Local)
-	return ok
-}
-
 // farewell is how long a site's connection outlasts its context, so that it can close in good order.
 const farewell = time.Second
 
-// connect opens a site on the first of the upstream's URIs that works. The caller must end ctx.
-func (l exchangeLink) connect(ctx context.Context, a *bridge.Attempt) (s *site, uri spec.URI, err error) {
+// connect opens a site on the first of the URIs that works. The caller must end ctx.
+func (l exchangeLink) connect(ctx context.Context, a *bridge.Attempt, uris []spec.URI) (s *site, uri spec.URI, err error) {
 	lasting, hangUp := context.WithCancel(context.WithoutCancel(ctx))
 	context.AfterFunc(ctx, func() { time.AfterFunc(farewell, hangUp) })
-	conn, uri, err := l.dialUpstream(lasting, a)
+	conn, uri, err := dialUpstream(lasting, a, uris)
 	if err != nil {
 		return nil, uri, err
 	}
 	here := place{l.broker.Access().ClusterName(), l.VHost, l.Local}
 	there := place{clusterOf(conn), uri.VHost, l.Remote}
-	s = &site{
+	return &site{
 		conn: conn, queue: queueName(here, there),
 		bindings: bindingSet{local: here, upstream: there, maxHops: int64(l.upstream.MaxHops)},
-	}
-	if err := l.useFormerQueue(ctx, s); err != nil {
-		s.close()
-		return nil, uri, err
-	}
-	return s, uri, nil
+	}, uri, nil
 }
 
 // prepare makes the upstream send the wanted messages to the link's queue.

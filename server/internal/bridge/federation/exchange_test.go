@@ -387,3 +387,38 @@ func TestFederatedDeadLetterIsNoDuplicate(t *testing.T) {
 		down.wantOnly("unique", "1")
 	}
 }
+
+func TestQueueIsRemovedOnceAFormerUpstreamIsReachable(t *testing.T) {
+	t.Parallel()
+	up, other, down := startNode(t, "up"), startNode(t, "up"), startNode(t, "down")
+	down.federate("topic", nil)
+	for _, leave := range []func(){
+		func() { down.drop("parameters/federation-upstream/%2F/u") },
+		func() { down.upstream("u", other.AMQP, nil) },
+	} {
+		proxy := brokertest.StartProxy(t, up.AMQP)
+		down.upstream("u", proxy.Address, nil)
+		down.wantLink("running", "")
+		proxy.Redirect("")
+		before := proxy.Accepted()
+		leave()
+		brokertest.Eventually(t, "failed cleanups", func() bool { return proxy.Accepted() > before+1 })
+		proxy.Redirect(up.AMQP)
+		up.wantLeft()
+	}
+	other.wantLeft("down", "down B")
+}
+
+func TestAnotherAddressOfTheUpstreamKeepsTheQueue(t *testing.T) {
+	t.Parallel()
+	up, down := pair(t, nil)
+	proxy := brokertest.StartProxy(t, up.AMQP)
+	down.upstream("u", proxy.Address, nil)
+	brokertest.Eventually(t, "the end of the cleanup", func() bool { // the link has two connections, and the test has one
+		probed, open := proxy.Accepted() > 2, []object{}
+		up.API(t, "GET", "connections", nil, &open)
+		return probed && len(open) == 3
+	})
+	up.publish("a.1", "1")
+	down.wantOnly("q", "1")
+}

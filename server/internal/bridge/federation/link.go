@@ -62,7 +62,7 @@ func (l link) plan() bridge.Plan {
 		p.Source.Queue, p.Destination.Queue, p.Link = l.Remote, l.Local, queueLink{l, prefetch}
 		p.Version += fmt.Sprint(" ", l.queue.ID, " ", prefetch)
 	} else {
-		p.Source.Exchange, p.Destination.Exchange, p.Link = l.Remote, l.Local, exchangeLink{l}
+		p.Source.Exchange, p.Destination.Exchange, p.Link = l.Remote, l.Local, exchangeLink{l, new(string)}
 		p.Version += fmt.Sprint(" ", l.exchange.Type, l.exchange.Arguments)
 	}
 	return p
@@ -95,9 +95,9 @@ func (l link) checkDeclaration(uri spec.URI, what access.Resource) error {
 	return nil
 }
 
-// dialUpstream connects to the first of the upstream's URIs that works, and returns that too.
-func (l link) dialUpstream(ctx context.Context, a *bridge.Attempt) (conn *client.Conn, uri spec.URI, err error) {
-	conn, err = bridge.TryEach(ctx, l.upstream.URIs, func(u spec.URI) (*client.Conn, error) {
+// dialUpstream connects to the first of an upstream's URIs that works, and returns that too.
+func dialUpstream(ctx context.Context, a *bridge.Attempt, uris []spec.URI) (conn *client.Conn, uri spec.URI, err error) {
+	conn, err = bridge.TryEach(ctx, uris, func(u spec.URI) (*client.Conn, error) {
 		uri = u
 		return a.DialOne(ctx, bridge.Source, u)
 	})

@@ -51,7 +51,7 @@ func (l queueLink) Run(ctx context.Context, a *bridge.Attempt) error {
 		return err
 	}
 	source := func(ctx context.Context) (forward.Source, error) {
-		conn, uri, err := l.dialUpstream(ctx, a)
+		conn, uri, err := dialUpstream(ctx, a, l.upstream.URIs)
 		if err != nil {
 			return nil, err
 		}

@@ -20,14 +20,14 @@ func (l exchangeLink) queueKey() string { return schema.ShovelProgress.Key(l.Key
 
 // useFormerQueue points a site at the queue that the link had under an earlier name, if the upstream still has it.
 func (l exchangeLink) useFormerQueue(ctx context.Context, s *site) error {
-	former, err := l.host.LoadState(l.queueKey())
-	if err != nil || former == nil || string(former) == s.queue {
-		return err
+	former := *l.declared
+	if former == "" || former == s.queue {
+		return nil
 	}
 	ticker := time.NewTicker(time.Second / 4)
 	defer ticker.Stop()
 	for deadline := time.Now().Add(formerQueueTimeout); time.Now().Before(deadline); {
-		queue, err := s.findQueue(string(former))
+		queue, err := s.findQueue(former)
 		if queue == nil {
 			return err
 		}
@@ -44,10 +44,17 @@ func (l exchangeLink) useFormerQueue(ctx context.Context, s *site) error {
 	return nil
 }
 
+func (l exchangeLink) loadQueueName() error {
+	name, err := l.host.LoadState(l.queueKey())
+	*l.declared = string(name)
+	return err
+}
+
 // storeQueueName notes the queue that the link has.
 func (l exchangeLink) storeQueueName(name string) error {
-	if stored, err := l.host.LoadState(l.queueKey()); err != nil || string(stored) == name {
-		return err
+	if *l.declared == name {
+		return nil
 	}
+	*l.declared = name
 	return l.host.StoreState(broker.StateChange{Key: l.queueKey(), Value: []byte(name)})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/millrace-mq/millrace/internal/forward"
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
@@ -184,25 +185,32 @@ func (s *site) deleteExchange(letter string) error {
 
 // remove deletes the internal exchanges and the queue. With keepMessages a queue that has some stays, and the error says so.
 func (s *site) remove(keepMessages bool) error {
-	if err := s.checkQueueUnused(); err != nil {
+	kept := func(why string) error {
+		return forward.Final(fmt.Errorf("queue '%s' at the upstream is kept, because it has %s", s.queue, why))
+	}
+	const backlog = "messages; federate the exchange from there again, or delete the queue"
+	queue, err := s.findQueue(s.queue)
+	if err != nil {
 		return err
+	}
+	if queue != nil && queue.ConsumerCount > 0 { // a retry could delete the backlog of another link while that reconnects
+		return kept("a consumer")
 	}
 	if err := errors.Join(s.deleteExchange(letterA), s.deleteExchange(letterB)); err != nil {
 		return err
 	}
 	if keepMessages { // RabbitMQ's quorum queues do not support if-empty
-		queue, err := s.findQueue(s.queue)
-		if queue == nil {
+		if queue, err = s.findQueue(s.queue); queue == nil {
 			return err
 		}
-		if n := queue.MessageCount; n > 0 {
-			return fmt.Errorf("queue '%s' at the upstream is kept, because it has %d messages; federate the exchange again, or delete the queue", s.queue, n)
+		if queue.MessageCount > 0 {
+			return kept(backlog)
 		}
 	}
 	// Millrace does not count scheduled messages as ready.
-	_, err := s.ask(&amqp.QueueDelete{Queue: s.queue, IfEmpty: keepMessages && s.conn.Transfers()}, amqp.QueueDeleteOkID)
+	_, err = s.ask(&amqp.QueueDelete{Queue: s.queue, IfEmpty: keepMessages && s.conn.Transfers()}, amqp.QueueDeleteOkID)
 	if client.ClosedWith(err, amqp.PreconditionFailed) {
-		return fmt.Errorf("queue '%s' at the upstream is kept; federate the exchange again, or delete the queue: %w", s.queue, err)
+		return kept(backlog)
 	}
 	return err
 }

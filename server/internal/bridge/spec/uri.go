@@ -87,6 +87,16 @@ func (u URI) NamesFiles() bool {
 // String returns the URI as it was written, without credentials and options.
 func (u URI) String() string { return u.shown }
 
+// SameHost reports whether two URIs name the same virtual host at the same address.
+func (u URI) SameHost(o URI) bool {
+	return u.Host == o.Host && u.Port == o.Port && u.VHost == o.VHost && u.Hostname == o.Hostname
+}
+
+// Without returns the URIs whose virtual hosts none of the others name.
+func Without(uris, others []URI) []URI {
+	return slices.DeleteFunc(slices.Clone(uris), func(u URI) bool { return slices.ContainsFunc(others, u.SameHost) })
+}
+
 // GoString is String, so that no verb of package fmt prints the password.
 func (u URI) GoString() string { return u.shown }
 

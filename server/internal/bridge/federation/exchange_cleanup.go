@@ -1,0 +1,106 @@
+package federation
+
+import (
+	"context"
+	"slices"
+
+	"github.com/millrace-mq/millrace/internal/forward"
+	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/server/client"
+	"github.com/millrace-mq/millrace/server/internal/bridge"
+	"github.com/millrace-mq/millrace/server/internal/bridge/spec"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+)
+
+// Retire implements [bridge.Retirer].
+func (l exchangeLink) Retire(ctx context.Context, a *bridge.Attempt) error {
+	err := l.removeSite(ctx, a)
+	if err != nil && *l.declared == "" { // the link has never reached its upstream
+		return forward.Final(err)
+	}
+	if err != nil || l.upstream.KeepResources && l.mayReturn() { // the queue's name is still needed
+		return err
+	}
+	return l.host.StoreState(broker.StateChange{Key: l.queueKey()})
+}
+
+func (l exchangeLink) removeSite(ctx context.Context, a *bridge.Attempt) error {
+	if l.upstream.KeepResources || l.checkDelegates(true) != nil {
+		return nil
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	s, _, err := l.connect(ctx, a, l.upstream.URIs)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	if err := l.useFormerQueue(ctx, s); err != nil {
+		return err
+	}
+	return s.remove(l.mayReturn())
+}
+
+// mayReturn reports whether the link's exchange and its upstream still exist, the latter under any name. The link's end may then be an
+// accident, such as a new policy with a higher priority.
+func (l exchangeLink) mayReturn() bool {
+	if !slices.ContainsFunc(readUpstreams(l.broker.Access(), l.VHost).all, func(c choice) bool {
+		return c.parameter.Name == l.parameter.Name ||
+			c.remoteName(l.Kind, l.Local) == l.Remote && len(spec.Without(l.upstream.URIs, c.upstream.URIs)) < len(l.upstream.URIs)
+	}) {
+		return false
+	}
+	topology := &l.host.Host.Host.Topology
+	topology.RLock()
+	defer topology.RUnlock()
+	_, ok := topology.Router.Exchange(l.Local)
+	return ok
+}
+
+// Leaves implements [bridge.Leaver].
+func (l exchangeLink) Leaves(next bridge.Link) []spec.URI {
+	successor, ok := next.(exchangeLink)
+	if !ok || *l.declared == "" || l.upstream.KeepResources || successor.upstream.KeepResources {
+		return nil
+	}
+	return spec.Without(l.upstream.URIs, successor.upstream.URIs)
+}
+
+// Leave implements [bridge.Leaver].
+func (l exchangeLink) Leave(ctx context.Context, a *bridge.Attempt, source spec.URI, next *bridge.Attempt) error {
+	if l.checkDelegates(true) != nil {
+		return nil
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	s, _, err := l.connect(ctx, a, []spec.URI{source})
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	if s.queue = *l.declared; next != nil {
+		if same, err := next.Link().(exchangeLink).leadsTo(ctx, next, s); same || err != nil {
+			return err
+		}
+	}
+	return s.remove(true)
+}
+
+// leadsTo reports whether the link's upstream is the virtual host of a site. Neither addresses nor cluster names are unique, so it declares
+// an exclusive queue at the upstream, and looks for that queue at the site.
+func (l exchangeLink) leadsTo(ctx context.Context, a *bridge.Attempt, other *site) (bool, error) {
+	s, _, err := l.connect(ctx, a, l.upstream.URIs)
+	if err != nil {
+		return false, err
+	}
+	defer s.close()
+	probe := &amqp.QueueDeclare{Queue: s.internal("?"), Exclusive: true, Arguments: amqp.Table{"x-queue-type": "classic", purposeArgument: purpose}}
+	if _, err := s.ask(probe, amqp.QueueDeclareOkID); err != nil {
+		return false, err
+	}
+	found, err := other.findQueue(probe.Queue)
+	if client.ClosedWith(err, amqp.ResourceLocked) {
+		return true, nil
+	}
+	return found != nil, err
+}
