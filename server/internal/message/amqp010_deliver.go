@@ -95,16 +95,16 @@ func (a *AMQP010) readProperties(h *amqp010.Header, stored *amqp.Header, keys am
 	if keep(&a.entries, w.entries); len(w.entries) > 4 || hasTable && !HasHidden(flags) || rest.Message.ApplicationHeaders != nil {
 		m.ApplicationHeaders = w.entries
 	}
-	overlay(h, &rest, flags)
+	overlay(h, &rest, hasDied(stored, flags))
 	h.HasMessage = rest.HasMessage || hasFields(m)
 	return body
 }
 
 // overlay sets the fields that x-native has, except for the application headers.
-func overlay(h, rest *amqp010.Header, flags segment.Flags) {
+func overlay(h, rest *amqp010.Header, dead bool) {
 	d, m, restD, restM := &h.Delivery, &h.Message, &rest.Delivery, &rest.Message
 	d.DiscardUnroutable, d.ResumeID, d.ResumeTTL, m.ContentLength = restD.DiscardUnroutable, restD.ResumeID, restD.ResumeTTL, restM.ContentLength
-	if flags&segment.FlagDeadLettered == 0 { // a dead letter no longer expires
+	if !dead { // a dead letter no longer expires
 		if d.Expiration = restD.Expiration; !d.TTL.Set {
 			d.TTL.Set = restD.TTL.Set
 		}

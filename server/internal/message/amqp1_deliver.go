@@ -65,7 +65,7 @@ func (a *AMQP1) Encode(dst []byte, keys amqp.Keys, header, body []byte, flags se
 			last.set(&first, keys, s.Annotations, dst[start:])
 		}
 	}
-	if flags&segment.FlagDeadLettered != 0 {
+	if hasDied(&h, flags) {
 		s.Properties = withoutPastExpiry(s.Properties)
 	}
 	dst = append(append(dst, s.Properties...), s.Application...)

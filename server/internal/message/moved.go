@@ -23,3 +23,8 @@ func WasMoved(header []byte, flags segment.Flags) bool {
 	_, federated, _ := table.Lookup(trail.Header)
 	return !federated
 }
+
+// hasDied reports whether a stored message is a dead letter. One from another broker or an archive has only its headers to show that.
+func hasDied(h *amqp.Header, flags segment.Flags) bool {
+	return flags&segment.FlagDeadLettered != 0 || flags&segment.FlagMoved != 0 && DeathReason(h) != ""
+}

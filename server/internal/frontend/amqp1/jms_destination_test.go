@@ -1,6 +1,7 @@
 package amqp1_test
 
 import (
+	"net/url"
 	"testing"
 	"time"
 
@@ -90,4 +91,32 @@ func TestPolicyForQuorumQueuesDoesNotShortenASubscription(t *testing.T) {
 	f.publish("topic://news", "first")
 	f.publish("topic://news", "second")
 	f.want("messages", len(l.Drain(2)), 2)
+}
+
+func TestShovelledDeadLetterDoesNotLookExpired(t *testing.T) {
+	f := setUp(t)
+	properties := map[int]any{wire.AbsoluteExpiryTime: wire.Timestamp(time.Now().UnixMilli())}
+	f.send(f.deadLettering(), peer.Message{Header: &wire.Header{TTL: wire.Some[uint32](1)}, Properties: properties, Data: "m"}.Encode())
+	l, uri := f.session.Receiver(f.declare("moved")), "amqp:///"+url.PathEscape(f.vhost)
+	f.api("PUT", "parameters/shovel/%s/s", object{"value": object{"src-uri": uri, "src-queue": "q", "dest-uri": uri, "dest-queue": "moved"}})
+	f.want("the expiry time", []any{l.Take().Property(wire.AbsoluteExpiryTime)}, []any{nil})
+}
+
+func TestExportAndImportKeepJMSDestinations(t *testing.T) {
+	f, a := setUp(t), peer.From("first", "topic", "shared", "global")
+	a.Name, a.Source.Durable = "news", 2
+	f.session.Attach(a).Detach(false)
+	f.session.Sender("orders").Detach(true)
+	f.api("PUT", "policies/%s/poison", object{"pattern": "..", "definition": object{"delivery-limit": 1}})
+	var exported object
+	f.API(t, "GET", "definitions/"+url.PathEscape(f.vhost), nil, &exported)
+	for _, path := range []string{"policies/%s/poison", "queues/%s/orders", "queues/%s/jms.durable::news"} {
+		f.api("DELETE", path, nil)
+	}
+	f.api("POST", "definitions/%s", exported)
+	for _, name := range []string{"orders", "jms.durable::news"} {
+		f.AwaitText(t, "queues/"+url.PathEscape(f.vhost)+"/"+name, "poison")
+	}
+	f.publish("topic://first", "kept")
+	f.want("the subscription's message", f.session.Attach(a).Take().Body(), "kept")
 }
