@@ -129,7 +129,7 @@ type pace struct {
 	generation      uint64 // generation of the access state that the limits came from
 	messages, bytes []*rateLimit
 	stored          *rateLimit // nil if there is no limit
-	ceiling         int64      // the end of its workerHeadroom; 0 unless it has published at that limit
+	headroom        headroom
 	unpaid          struct{ messages, bytes int64 }
 	portion         struct{ messages, bytes int64 }
 

@@ -26,6 +26,14 @@ type stored struct {
 	countedAt atomic.Int64 // in ms
 	bytes     atomic.Int64 // the last count, plus the publishes since
 	held      atomic.Int64 // the part of the last count that prepared transactions hold
+	overshoot atomic.Int64 // all bytes ever published at the limit, except in the headroom of workers
+}
+
+// headroom is a connection's workerHeadroom. The overshoot of other publishers does not count against it, or they could stop the only worker.
+type headroom struct {
+	atLimit bool  // the connection has published at the limit
+	used    bool  // it was then allowed to go on as a worker
+	ceiling int64 // for stored.bytes minus stored.overshoot
 }
 
 // storedBytes estimates the size of the bodies in all queues.
@@ -49,22 +57,27 @@ func (vh *VHost) storedBytes() int64 {
 func (c *Connection) payStored(bytes int64) {
 	p := &c.pace
 	c.vhost.storedBytes()
-	if total := c.vhost.stored.bytes.Add(bytes); total >= p.stored.rate && p.ceiling == 0 {
-		p.ceiling = total + workerHeadroom
+	total := c.vhost.stored.bytes.Add(bytes)
+	if total < p.stored.rate || p.headroom.used {
+		return
+	}
+	if overshoot := c.vhost.stored.overshoot.Add(bytes); !p.headroom.atLimit {
+		p.headroom = headroom{atLimit: true, ceiling: total - overshoot + workerHeadroom}
 	}
 }
 
 // StorageFull reports whether the connection's next publish must wait for max-stored-bytes. The decision of a transaction never waits.
 // Only the connection's reader may call it, with no lock held.
-func (c *Connection) StorageFull() bool { return c.pace.ceiling != 0 && c.checkStored() }
+func (c *Connection) StorageFull() bool { return c.pace.headroom.atLimit && c.checkStored() }
 
 func (c *Connection) checkStored() (full bool) {
 	p, bytes := &c.pace, c.vhost.storedBytes()
 	if c.RateLimited(); p.stored == nil || bytes < p.stored.rate {
-		p.ceiling = 0
+		p.headroom = headroom{}
 		return false
 	}
-	if bytes < p.ceiling && c.HasUnacked() {
+	if bytes-c.vhost.stored.overshoot.Load() < p.headroom.ceiling && c.HasUnacked() {
+		p.headroom.used = true
 		return false
 	}
 	if c.reader != nil && c.transactional != nil && bytes-min(c.vhost.stored.held.Load(), heldHeadroom) < p.stored.rate {
@@ -87,4 +100,11 @@ func (c *Connection) HasUnacked() bool {
 	c.vhost.Queues.Lock()
 	defer c.vhost.Queues.Unlock()
 	return slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 })
+}
+
+// Consumes reports whether the client has consumers, or deliveries to settle. The caller must hold no lock.
+func (c *Connection) Consumes() bool {
+	c.vhost.Queues.Lock()
+	defer c.vhost.Queues.Unlock()
+	return slices.ContainsFunc(c.sessions, func(s *Session) bool { return s.Unsettled() > 0 || len(s.Consumers()) > 0 })
 }

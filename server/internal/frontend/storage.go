@@ -11,7 +11,7 @@ import (
 // publishers' credit. The other protocols cannot, so their publishes are postponed in memory, up to a bound. They are not confirmed yet.
 
 const (
-	// maxPostponed bounds the postponed bytes of a connection with unacked deliveries, and maxPostponedIdle those of any other.
+	// maxPostponed bounds the postponed bytes of a connection that consumes, and maxPostponedIdle those of any other.
 	maxPostponed     = 64 << 20
 	maxPostponedIdle = 1 << 20
 	// postponedOverhead is the memory of a postponed frame besides its bytes.
@@ -25,10 +25,13 @@ type FrameClass uint8
 const (
 	Command    FrameClass = iota // any frame of a channel that has no other class
 	Publish                      // begins a message that takes space
-	Content                      // continues a message
+	Content                      // waits for its turn, but settlements may overtake it
 	Settlement                   // may overtake messages, but not commands
 	Heartbeat                    // never waits
 	Last                         // ends the connection, so it follows all other frames
+
+	// Numbered is added to the class of a frame that the protocol identifies by its position in the channel: see [Conn.KeepPlace].
+	Numbered FrameClass = 1 << 7
 )
 
 // Classifier is a protocol whose frames [Conn.NextInput] can postpone.
@@ -38,9 +41,10 @@ type Classifier interface {
 }
 
 type postponedFrame struct {
-	data    []byte
-	channel uint16
-	class   FrameClass
+	data     []byte
+	channel  uint16
+	class    FrameClass
+	numbered bool
 }
 
 // postponed holds the frames that wait for max-stored-bytes. The reader owns it.
@@ -49,6 +53,8 @@ type postponed struct {
 	bytes    int
 	waiting  map[uint16]int // frames by channel
 	commands map[uint16]int // those among them that no settlement may overtake
+	numbered map[uint16]int // those among them that are Numbered
+	overtook bool           // the frame that is being handled has overtaken some of its channel
 	ending   bool           // no more input will be handled before them
 	next     Input
 }
@@ -59,6 +65,14 @@ func (p *postponed) count(f postponedFrame, change int) {
 	if p.waiting[f.channel] += change; f.class == Command || f.class == Settlement {
 		p.commands[f.channel] += change
 	}
+	if f.numbered {
+		p.numbered[f.channel] += change
+	}
+}
+
+func (p *postponed) push(f postponedFrame) {
+	p.frames = append(p.frames, f)
+	p.count(f, 1)
 }
 
 func (p *postponed) pop() *Input {
@@ -92,46 +106,60 @@ func (c *Conn) EndInput() bool {
 // the frames that must wait. Read returns [ErrWoken] when it is time to call again. NextInput calls flush before it waits.
 func (c *Conn) NextInput(in *Input, protocol Classifier, flush func() error) (*Input, error) {
 	if c.postponed == nil {
-		c.postponed = &postponed{waiting: map[uint16]int{}, commands: map[uint16]int{}}
+		c.postponed = &postponed{waiting: map[uint16]int{}, commands: map[uint16]int{}, numbered: map[uint16]int{}}
 	}
 	p, full := c.postponed, c.Client.StorageFull()
+	p.overtook = false
 	for {
 		switch {
 		case len(p.frames) == 0:
 		case !full || p.frames[0].class != Publish:
 			return p.pop(), nil
-		case p.ending && c.Client.HasUnacked(): // to wait would keep those deliveries from other consumers
-			return p.pop(), nil
 		case p.ending || !c.MayPostpone(p.bytes):
-			if err := c.AwaitStorage(flush); err != nil {
+			mayRead := false
+			if err := c.AwaitStorage(flush, func() bool {
+				mayRead = !p.ending && c.MayPostpone(p.bytes)
+				return mayRead || p.ending && c.Client.HasUnacked() // to wait would keep those deliveries from other consumers
+			}); err != nil {
 				c.postponed = nil
 				return nil, err
 			}
-			return p.pop(), nil
+			if !mayRead {
+				return p.pop(), nil
+			}
 		}
 		channel, class, size := protocol.Classify(in.Unread())
+		class, numbered := class&^Numbered, class&Numbered != 0
 		behind := p.waiting[channel] > 0 && (class != Settlement || p.commands[channel] > 0)
 		switch {
 		case class == Last && len(p.frames) > 0:
 			p.ending = true
 		case size > 0 && class != Heartbeat && (behind || class == Publish && full):
-			f := postponedFrame{bytes.Clone(in.Unread()[:size]), channel, class}
-			p.frames = append(p.frames, f)
-			p.count(f, 1)
+			p.push(postponedFrame{bytes.Clone(in.Unread()[:size]), channel, class, numbered})
 			in.Advance(size)
 		case len(p.frames) == 0:
 			c.postponed = nil
 			return in, nil
 		default:
+			p.overtook = p.waiting[channel] > 0
 			c.PollStorage()
 			return in, nil
 		}
 	}
 }
 
+// Overtook reports whether the frame that is being handled has overtaken postponed frames of its channel.
+func (c *Conn) Overtook() bool { return c.postponed != nil && c.postponed.overtook }
+
+// KeepPlace postpones a substitute for a Numbered frame that has overtaken others. It returns how many Numbered frames are before it.
+func (c *Conn) KeepPlace(channel uint16, substitute []byte) int {
+	c.postponed.push(postponedFrame{substitute, channel, Content, true})
+	return c.postponed.numbered[channel] - 1
+}
+
 // MayPostpone reports whether a connection that has postponed that many bytes may read more.
 func (c *Conn) MayPostpone(bytes int) bool {
-	return bytes < firstInput || c.Client.HasSpareMemory() && (bytes < maxPostponedIdle || bytes < maxPostponed && c.Client.HasUnacked())
+	return bytes < firstInput || c.Client.HasSpareMemory() && (bytes < maxPostponedIdle || bytes < maxPostponed && c.Client.Consumes())
 }
 
 // PollStorage shows the connection as throttled, and wakes the reader when it should check the limit again.
@@ -145,11 +173,11 @@ func (c *Conn) PollStorage() {
 	}
 }
 
-// AwaitStorage calls flush, and waits without reading while the virtual host is full. A shutdown or a broken socket ends the wait
-// without an error, so that the messages which have been read are stored.
-func (c *Conn) AwaitStorage(flush func() error) error {
+// AwaitStorage calls flush, and waits without reading while the virtual host is full and done returns false. A shutdown or a broken
+// socket ends the wait without an error, so that the messages which have been read are stored.
+func (c *Conn) AwaitStorage(flush func() error, done func() bool) error {
 	err := flush()
-	for err == nil && !c.leaving && c.Client.StorageFull() {
+	for err == nil && !c.leaving && c.Client.StorageFull() && !done() {
 		c.noteHeldBack(RetryInterval)
 		err = c.Wait(nil, RetryInterval)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/amqp010"
 	"github.com/millrace-mq/millrace/internal/amqp010test"
+	"github.com/millrace-mq/millrace/internal/amqp1"
 	"github.com/millrace-mq/millrace/internal/amqp1test"
 	"github.com/millrace-mq/millrace/internal/brokertest"
 	"github.com/millrace-mq/millrace/server"
@@ -111,4 +112,61 @@ func TestAMQP010SessionAcceptsWhileAnotherWaitsForStorage(t *testing.T) {
 		must(consumer.Accept(m.ID))
 	}
 	must(publisher.Run(&amqp010.ExecutionSync{}))
+}
+
+func TestAMQP010AcceptsAndCreditOvertakeTransfersOfTheirSession(t *testing.T) {
+	must := func(err error) {
+		if t.Helper(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c, err := amqp010test.Dial(startLimited(t).AMQP, amqp010test.Options{})
+	must(err)
+	defer c.Abort()
+	s, err := c.Attach("worker")
+	must(err)
+	must(s.Subscribe("q", "q", 0))
+	var last uint32
+	for _, body := range []string{overHeadroom, overHeadroom, "last"} {
+		last, err = s.Transfer(amqp010test.Persistent("", "q", body), true)
+		must(err)
+	}
+	for i := range 3 {
+		must(s.Run(&amqp010.MessageFlow{Destination: "q", Unit: amqp010.UnitMessage, Value: 1}))
+		m, err := s.Receive()
+		if must(err); i == 0 && s.Completed(last) {
+			t.Error("a postponed transfer is complete")
+		}
+		must(s.Accept(m.ID))
+	}
+	must(s.Run(&amqp010.ExecutionSync{}))
+}
+
+func TestOtherPublishersDoNotUseUpAWorkersHeadroom(t *testing.T) {
+	b := &brokertest.Broker{URL: "amqp://guest:guest@" + startLimited(t).AMQP}
+	worker, producer := b.Connect(t), b.Connect(t)
+	worker.ConfirmMode()
+	producer.ConfirmMode()
+	worker.SendConfirmed("", "q", brokertest.Persistent(strings.Repeat("m", 2000)))
+	worker.NewConsumer("q", brokertest.ConsumerSpec{}).Next()
+	producer.SendConfirmed("", "q", brokertest.Persistent(overHeadroom))
+	worker.SendConfirmed("", "q", brokertest.Persistent("result"))
+}
+
+func TestShovelledMessageWithLargePropertiesWaitsForStorage(t *testing.T) {
+	from, to := servertest.Start(t, server.Config{}), startLimited(t)
+	from.API(t, "PUT", "queues/%2F/q", object{"durable": true}, nil)
+	sender := from.Connect(t, amqp1test.Options{}).Begin().Sender("/queues/q")
+	sender.Publish(amqp1test.Data(strings.Repeat("m", 2000)))
+	sender.Publish(amqp1test.Message{Properties: map[int]any{amqp1.Subject: strings.Repeat("s", 200<<10)}, Data: "large"}.Encode())
+	from.API(t, "PUT", "parameters/shovel/%2F/s", object{"value": object{
+		"src-uri": "amqp://", "src-queue": "q", "dest-uri": "amqp://guest:guest@" + to.AMQP, "dest-queue": "q",
+	}}, nil)
+	to.AwaitText(t, "connections", "max-stored-bytes")
+	to.API(t, "DELETE", "vhost-limits/%2F/max-stored-bytes", nil, nil)
+	(&brokertest.Broker{URL: "amqp://guest:guest@" + to.AMQP}).Connect(t).WantReady("q", 2)
+	var links []object
+	if from.API(t, "GET", "bridges", nil, &links); links[0]["failures"] != 0.0 {
+		t.Errorf("the shovel has lost its connection: %v", links)
+	}
 }

@@ -7,6 +7,9 @@ import (
 // command executes a command. It ends the session if the command fails.
 func (s *session) command(a *wire.Assembly) error {
 	sync, err := s.decodeAndExecute(a)
+	if err == nil && s.conn.Overtook() {
+		return s.executedEarly(sync)
+	}
 	if err == nil {
 		s.executed(sync)
 		return nil

@@ -9,6 +9,9 @@ import (
 // Classify implements [frontend.Classifier].
 func (c *conn) Classify(input []byte) (channel uint16, class frontend.FrameClass, size int) {
 	f, size, err := amqp.ParseFrame(input, c.frameMax)
+	if err != nil {
+		f, size, err = c.parseLargeHeader(input, err)
+	}
 	if err != nil || size == 0 {
 		return 0, frontend.Command, 0
 	}

@@ -215,7 +215,7 @@ func (c *conn) handleInput() error {
 		}
 		f, n, err := amqp.ParseFrame(in.Unread(), c.frameMax)
 		if err != nil {
-			f, n, err = c.parseLargeHeader(err)
+			f, n, err = c.parseLargeHeader(in.Unread(), err)
 		}
 		if err == nil && n == 0 {
 			break

@@ -92,8 +92,7 @@ func (c *content) setHeader(payload []byte, maxSize uint64) (done bool, err erro
 
 // parseLargeHeader parses the next frame again after the given error. A client that moves messages may exceed the frame size with a
 // content header, which cannot be split: other protocols allow larger properties.
-func (c *conn) parseLargeHeader(refused error) (amqp.Frame, int, error) {
-	unread := c.in.Unread()
+func (c *conn) parseLargeHeader(unread []byte, refused error) (amqp.Frame, int, error) {
 	if !c.features.tickets || c.state != running || amqp.FrameType(unread[0]) != amqp.FrameHeader {
 		return amqp.Frame{}, 0, refused
 	}

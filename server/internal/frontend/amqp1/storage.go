@@ -19,7 +19,7 @@ func (l *link) creditForRoom(credit uint32) uint32 {
 // checkStorage withdraws or renews the publishers' credit, and stops reading a client that goes on publishing.
 func (c *conn) checkStorage() error {
 	if c.storageFull && c.overLimit > alarmTolerance {
-		if err := c.AwaitStorage(c.flush); err != nil {
+		if err := c.AwaitStorage(c.flush, func() bool { return false }); err != nil {
 			return err
 		}
 	}

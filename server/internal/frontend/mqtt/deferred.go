@@ -18,7 +18,7 @@ func (c *conn) mustDefer() bool { return c.Config.Alarms.Active() != 0 || c.Clie
 func (c *conn) deferPublish(wire []byte) error {
 	c.deferred = append(c.deferred, wire...)
 	for c.pollDeferred(); !c.mayDeferMore(); {
-		if err := c.awaitDeferred(); err != nil {
+		if err := c.awaitDeferred(c.mayDeferMore); err != nil {
 			return err
 		}
 	}
@@ -48,14 +48,14 @@ func (c *conn) finishDeferred() (err error) {
 		if c.Config.Alarms.Active() == 0 && c.Client.HasUnacked() { // to wait would keep those deliveries from being settled
 			return c.publishDeferred(true)
 		}
-		err = c.awaitDeferred()
+		err = c.awaitDeferred(c.Client.HasUnacked)
 	}
 	return err
 }
 
-// awaitDeferred blocks until it can handle deferred publishes, and does so.
-func (c *conn) awaitDeferred() error {
-	if err := c.AwaitStorage(c.flush); err != nil {
+// awaitDeferred blocks until it can handle deferred publishes, and does so. done ends a wait for max-stored-bytes early.
+func (c *conn) awaitDeferred(done func() bool) error {
+	if err := c.AwaitStorage(c.flush, done); err != nil {
 		return err
 	}
 	if err := c.AwaitAlarms(); err != nil {
