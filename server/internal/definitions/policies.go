@@ -14,7 +14,7 @@ import (
 // In returns the policy as it is to be set, and whether that would change present, the policy of its name or else the zero value. A policy
 // whose settings stay keeps its author, unless the file names one.
 func (p *Policy) In(s *access.State, present policy.Policy) (next policy.Policy, changes bool) {
-	next = p.Policy
+	next, present.CoversJMS = p.Policy, false // a file that is loaded at each start must not extend an old policy
 	if p.author.isNamed() {
 		author := p.author.in(s)
 		next.Author = string(author.AppendTo(nil))

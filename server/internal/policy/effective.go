@@ -10,7 +10,7 @@ import (
 // that had a hand in it. It holds for every queue, exclusive and server-named ones included (POL-05).
 func (s *Set) EffectiveQueue(name string, arguments Settings) (Settings, Applied) {
 	applied := s.apply(name, func(p *Policy) bool {
-		return p.ApplyTo.queues(arguments.Type) && (fits(p.Definition, arguments.Type) || fitsJMS(p.Definition, &arguments))
+		return p.ApplyTo.queues(arguments.Type) && (fits(p.Definition, arguments.Type) || p.CoversJMS && fitsJMS(p.Definition, &arguments))
 	})
 	granted := Defaults(arguments.Type)
 	for key, value := range applied.Definition {

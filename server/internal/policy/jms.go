@@ -23,6 +23,12 @@ func isJMSDestination(name string, args amqp.Table) bool {
 	return args[ArgJMSDestination] == true || slices.ContainsFunc(jmsPrefixes, func(p string) bool { return strings.HasPrefix(name, p) })
 }
 
+// CoverJMS sets CoversJMS for a policy that is about to be logged. Every node of the cluster must know that field.
+func (p *Policy) CoverJMS() { p.CoversJMS = p.Definition[keyDeliveryLimit] != nil }
+
+// NamesJMS reports whether the policy has the key jms-destination, which earlier versions do not know.
+func (p *Policy) NamesJMS() bool { return p.Definition[keyJMSDestination] != nil }
+
 // backlogKeys remove messages that no consumer has seen.
 var backlogKeys = []string{"message-ttl", "expires", "max-length", "max-length-bytes", "last-value-key"}
 
@@ -31,7 +37,7 @@ func fitsJMS(definition amqp.Table, s *Settings) bool {
 	if s.Type != Classic || !s.JMSDestination && definition[keyJMSDestination] != true {
 		return false
 	}
-	// Earlier versions skipped such a policy, which may be meant for quorum queues. An upgrade must not expire or shorten a backlog.
+	// Such a policy may be meant for quorum queues alone, as in RabbitMQ. It must not expire or shorten the backlog of a subscription.
 	if definition[keyJMSDestination] != true && slices.ContainsFunc(backlogKeys, func(key string) bool { return definition[key] != nil }) {
 		return false
 	}

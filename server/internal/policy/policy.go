@@ -62,6 +62,9 @@ type Policy struct {
 	// Author is the encoded access.SavedLogin of the user who set a policy that federates: its links may do no more than that user. It is
 	// empty for other policies, for those of administrators, and for definitions that name no owner.
 	Author string
+	// CoversJMS says that the policy's delivery limit applies to JMS destinations. Earlier versions skipped such a policy for them, so
+	// their records lack this field: an upgrade must not begin to drop messages. See [Policy.CoverJMS].
+	CoversJMS bool
 }
 
 // Invalid says what is wrong with a policy, in the words of the management API.
@@ -100,6 +103,9 @@ func (p Policy) Table() amqp.Table {
 	if p.Author != "" {
 		t["author"] = []byte(p.Author)
 	}
+	if p.CoversJMS {
+		t["covers_jms"] = true
+	}
 	return t
 }
 
@@ -109,7 +115,7 @@ func FromTable(vhost string, t amqp.Table) (Policy, error) {
 	p := Policy{
 		VHost: vhost, Name: f.Text("name"), Pattern: f.Text("pattern"), ApplyTo: ApplyTo(f.Text("apply_to")), Priority: f.Int("priority"),
 		Definition: schema.Field[amqp.Table](f, "definition"), Operator: f.Flag("operator"),
-		Author: string(schema.Optional[[]byte](f, "author")),
+		Author: string(schema.Optional[[]byte](f, "author")), CoversJMS: schema.Optional[bool](f, "covers_jms"),
 	}
 	if f.Err != nil {
 		return Policy{}, fmt.Errorf("policy %q: %w", p.Name, f.Err)

@@ -7,13 +7,14 @@ import (
 
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/definitions"
+	"github.com/millrace-mq/millrace/server/internal/group"
 )
 
 // planAccess returns the changes to users, virtual hosts, permissions and limits that d requires, and the state after them. It removes
 // what only previous has, except virtual hosts, whose queues would be lost. A broker that would have no virtual host gets the default one
 // (CONN-15). Permissions for missing users or virtual hosts are skipped.
 func (r *Registry) planAccess(d, previous *definitions.Definitions, skipped *definitions.Faults) ([]access.Change, *access.State, error) {
-	a := &accessPlan{state: r.Access(), users: make(map[string]bool), canIgnoreHeaders: r.CanIgnoreHeaders()}
+	a := &accessPlan{state: r.Access(), users: make(map[string]bool), canIgnoreHeaders: r.HasLevel(group.LevelConservation)}
 	a.hosts(d, r.cfg.FirstStart.VHost, r.groupsFor(d), skipped)
 	if err := a.putUsers(d); err != nil {
 		return nil, nil, err
@@ -60,6 +61,10 @@ func (a *accessPlan) hosts(d *definitions.Definitions, first access.VHost, group
 		if !ok {
 			present.Group = access.AnyGroup
 			present.Ignores.TransactionID = v.FromRabbitMQ && a.canIgnoreHeaders
+			if v.FromRabbitMQ && !a.canIgnoreHeaders && v.IgnoreTransactionID == nil {
+				skipped.Add(v.Where, "virtual host %q will hold messages with the header x-transaction-id, because the cluster's feature level is below %d; "+
+					"upgrade all nodes, then run 'millrace vhost ignore-header'", v.Name, group.LevelConservation)
+			}
 		}
 		switch { // only warnings, because an export must also fit a cluster with fewer groups
 		case v.Group == nil || *v.Group == present.Group:

@@ -35,10 +35,10 @@ func (r *Registry) planParameters(changes []access.Change) {
 	}
 }
 
-// CanIgnoreHeaders reports whether every node knows [access.IgnoredHeaders]. No lock may be held.
-func (r *Registry) CanIgnoreHeaders() bool {
+// HasLevel reports whether every node has a feature level. No lock may be held.
+func (r *Registry) HasLevel(level int) bool {
 	cluster := r.cfg.Term.Cluster()
-	return cluster == nil || cluster.Level() >= group.LevelConservation
+	return cluster == nil || cluster.Level() >= level
 }
 
 func ignoresHeaders(c access.Change) bool {
@@ -48,7 +48,7 @@ func ignoresHeaders(c access.Change) bool {
 
 // checkLevel refuses parameters and header settings of virtual hosts while a node of the cluster could not read their records. No lock may be held.
 func (r *Registry) checkLevel(changes []access.Change) error {
-	if slices.ContainsFunc(changes, ignoresHeaders) && !r.CanIgnoreHeaders() {
+	if slices.ContainsFunc(changes, ignoresHeaders) && !r.HasLevel(group.LevelConservation) {
 		return refusal.Errorf(refusal.Precondition,
 			"ignoring a header needs the cluster's feature level %d; upgrade and start all nodes", group.LevelConservation)
 	}

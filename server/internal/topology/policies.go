@@ -7,12 +7,16 @@ import (
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/group"
 	"github.com/millrace-mq/millrace/server/internal/policy"
+	"github.com/millrace-mq/millrace/server/internal/refusal"
 	"github.com/millrace-mq/millrace/server/internal/state"
 )
 
 // ErrNoPolicy answers the deletion of a policy that does not exist.
 var ErrNoPolicy = errors.New("no such policy")
+
+const jmsNeedsLevel = "jms-destination needs the cluster's feature level %d; upgrade and start all nodes"
 
 // SetPolicy adds a policy to the virtual host, or replaces the one of the same name in its list. It holds for
 // what exists and for what comes (POL-04), and is on disk when SetPolicy returns. A policy that is not valid
@@ -35,6 +39,11 @@ func (h *Host) setPolicy(p policy.Policy, author access.Author) error {
 	}
 	if p.ApplyTo == "" {
 		p.ApplyTo = policy.ApplyToAll
+	}
+	if h.of.HasLevel(group.LevelConservation) {
+		p.CoverJMS()
+	} else if p.NamesJMS() {
+		return refusal.Errorf(refusal.Precondition, jmsNeedsLevel, group.LevelConservation)
 	}
 	h.Topology.Lock()
 	if present, ok := h.Topology.Policies.Policy(p.Name, p.Operator); ok && reflect.DeepEqual(present, p) {

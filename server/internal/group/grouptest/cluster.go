@@ -87,7 +87,7 @@ func (c *Cluster) Level() int {
 	if c.Outdated {
 		return 1
 	}
-	return group.LevelBridges
+	return group.LevelConservation
 }
 
 // Room implements group.Cluster.
