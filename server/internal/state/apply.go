@@ -26,7 +26,7 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 		return err
 	case schema.DeleteExchange:
 		err := r.UnlinkExchange(c.Exchange.Name, h.unlinkLimit())
-		h.dropHolding(exchanges, c, lsn)
+		h.dropHolding(exchanges)
 		return err
 	case schema.DeclareHolding:
 		return h.applyDeclareHolding(c, lsn)
@@ -35,7 +35,7 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 	case schema.DeleteQueue:
 		h.holdRemoval(c, lsn) // first, so that the messages are never unprotected
 		h.applyDeleteQueue(&c.Queue)
-		h.dropHolding(exchanges, c, lsn)
+		h.dropHolding(exchanges)
 	case schema.PauseQueue, schema.ResumeQueue:
 		h.applyPause(&c.Queue, c.Op == schema.PauseQueue)
 	case schema.PurgeQueue:
@@ -53,7 +53,7 @@ func (h *Host) apply(c *Change, lsn segment.LSN, at int64) error {
 		return err
 	case schema.Unbind:
 		_, err := r.Unbind(c.Binding)
-		h.dropHolding(exchanges, c, lsn)
+		h.dropHolding(exchanges)
 		return err
 	case schema.PutPolicy, schema.DeletePolicy:
 		return h.applyPolicy(c, at)

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/millrace-mq/millrace/internal/schema"
 	"github.com/millrace-mq/millrace/segment"
@@ -14,9 +15,12 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 	s.batch.Reset()
 	s.batch.Vital = true
 	now := h.of.cfg.Now()
-	var delayed abandoned
+	for _, purge := range h.delayPurges(changes) {
+		defer h.BeginPurge(purge.Removal)()
+		changes = append(slices.Clip(changes), purge)
+	}
 	for _, c := range changes {
-		c.VHost, c.abandoned = h.ID, &delayed
+		c.VHost = h.ID
 		h.prepare(c)
 		s.encoded = c.AppendTo(s.encoded[:0])
 		s.batch.Append(segment.KindTopology, 0, h.ID, now, s.encoded)
@@ -46,10 +50,6 @@ func (h *Host) Commit(log Log, may func() error, changes ...*Change) (last segme
 		}
 		h.Unlock()
 		s.batch.Reset()
-	}
-	if delayed.purges != nil {
-		purged, _ := delayed.commit(h, log) // the changes stand in any case, and the caller's wait reports a failed log
-		last = max(last, purged)
 	}
 	return last, nil
 }

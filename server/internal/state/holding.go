@@ -1,6 +1,7 @@
 package state
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/millrace-mq/millrace/internal/schema"
@@ -125,7 +126,7 @@ func eachEntry(holder *queue.Queue, visit func(segment.LSN) error) (err error) {
 
 // dropHolding deletes the holding queues of deleted exchanges. It must follow every operation that can delete an exchange, and is
 // given the number of exchanges before that operation.
-func (h *Host) dropHolding(exchanges int, c *Change, lsn segment.LSN) {
+func (h *Host) dropHolding(exchanges int) {
 	if h.Topology.Router.CountExchanges() == exchanges {
 		return
 	}
@@ -136,9 +137,6 @@ func (h *Host) dropHolding(exchanges int, c *Change, lsn segment.LSN) {
 		delete(h.Topology.Holding, key)
 		h.charge(holdingFootprint(key), router.Footprint{})
 		h.Queues.Lock()
-		if c.abandoned != nil && key.Purpose == queue.ForLater {
-			c.abandoned.addLocked(h, q, lsn)
-		}
 		delete(h.Queues.ByID, q.ID)
 		q.Delete()
 		h.reviewWindowsLocked(q)
@@ -147,25 +145,41 @@ func (h *Host) dropHolding(exchanges int, c *Change, lsn segment.LSN) {
 	}
 }
 
-// abandoned lists the messages that were waiting in the delayed exchanges that a batch deletes. The leader logs each list as a purge of the
-// holding queue, which keeps the messages in the history for a rescue. The purges follow in a second batch, because only applying the
-// first shows which auto-delete exchanges go.
-type abandoned struct {
-	purges []*Change
-	ends   []func() // see BeginPurge
-}
-
-// addLocked adds a holding queue that is about to be deleted. It adds an empty one too: a transaction may still commit messages for it.
-func (a *abandoned) addLocked(h *Host, q *queue.Queue, deletion segment.LSN) {
-	purge := &Change{Op: schema.PurgeQueue, Messages: q.Ready() + q.Unsettled(), Removal: q.Removal(true, deletion)}
-	purge.Queue.ID, purge.Exchange.Name = q.ID, q.Name
-	a.purges, a.ends = append(a.purges, purge), append(a.ends, h.BeginPurge(purge.Removal))
-}
-
-func (a *abandoned) commit(h *Host, log Log) (segment.LSN, error) {
-	last, err := h.Commit(log, nil, a.purges...)
-	for _, end := range a.ends {
-		end()
+// delayPurges returns a purge of the holding queue of each delayed exchange that the changes will delete. It keeps the waiting messages in
+// the history for a rescue. An empty queue gets one too: a transaction may still commit messages for it.
+func (h *Host) delayPurges(changes []*Change) (purges []*Change) {
+	if len(h.Topology.Holding) == 0 || !slices.ContainsFunc(changes, (*Change).mayDeleteExchanges) {
+		return nil
 	}
-	return last, err
+	for _, name := range h.exchangesDeletedBy(changes) {
+		if q := h.Topology.Holding[HoldingKey{name, queue.ForLater}]; q != nil {
+			applied := h.of.Applied()
+			h.Queues.Lock()
+			purge := &Change{Op: schema.PurgeQueue, Messages: q.Ready() + q.Unsettled(), Removal: q.Removal(true, applied)}
+			h.Queues.Unlock()
+			purge.Queue.ID, purge.Exchange.Name = q.ID, name
+			purges = append(purges, purge)
+		}
+	}
+	return purges
+}
+
+func (c *Change) mayDeleteExchanges() bool {
+	return c.Op == schema.DeleteExchange || c.Op == schema.DeleteQueue || c.Op == schema.Unbind
+}
+
+// exchangesDeletedBy includes auto-delete exchanges. It relies on no batch both adding and removing bindings.
+func (h *Host) exchangesDeletedBy(changes []*Change) []string {
+	preview := h.Topology.Router.Preview()
+	for _, c := range changes {
+		switch c.Op {
+		case schema.Unbind:
+			preview.Unbind(c.Binding)
+		case schema.DeleteQueue:
+			preview.RemoveQueue(c.Queue.Name)
+		case schema.DeleteExchange:
+			preview.Delete(c.Exchange.Name)
+		}
+	}
+	return preview.Deleted
 }

@@ -46,8 +46,7 @@ type Change struct {
 	// Declarer is the user who declares an exchange, unless that is an administrator. Only the original record has it.
 	Declarer access.Identity
 
-	prepared  prepared
-	abandoned *abandoned // nil unless this node commits the change
+	prepared prepared
 }
 
 // AppendTo appends the payload of a topology record: an AMQP table with its fields sorted by name. It repeats the virtual host's id,
