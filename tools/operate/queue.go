@@ -286,14 +286,18 @@ func queueMove() *cobra.Command {
 			return command.Usagef("specify a destination: QUEUE, --to-exchange or --to-origin")
 		}
 		var done struct {
-			Moved, Left int
-			HeldBack    int `json:"held_back"`
-			Full        []string
+			Moved, Left      int
+			HeldBack         int `json:"held_back"`
+			Full, Overflowed []string
 		}
 		if err := a.do(ctx, http.MethodPost, path("queues", *vhost, args[0], "move"), ask, &done); err != nil {
 			return err
 		}
 		fmt.Fprintf(c.OutOrStdout(), "%s moved\n", messages(done.Moved))
+		for _, name := range done.Overflowed {
+			note(c, "Warning: queue %s exceeded its length limit, and drops or dead-letters the excess. "+
+				"To restore those messages, make room and run 'millrace undo --kind drop' for that queue.", name)
+		}
 		if done.Left > 0 {
 			if refused := done.Left - done.HeldBack; refused > 0 {
 				fmt.Fprintf(c.ErrOrStderr(), "%s not moved: not accepted by any queue\n", messages(refused))

@@ -84,8 +84,9 @@ func (d *queueDeletion) keepToDryRun(ctx context.Context, c *cobra.Command, a *a
 		names = append(names, q.text("name"))
 	}
 	var answer struct {
-		Queues  []string
-		Skipped int
+		Queues   []string
+		Skipped  int
+		NoDryRun bool `json:"no_dry_run"`
 	}
 	err = a.do(ctx, http.MethodPost, path("queue-matches", *d.vhost), object{"match": d.match, "queues": names, "dry_run": !d.yes}, &answer)
 	if r, ok := errors.AsType[*refused](err); ok {
@@ -96,6 +97,9 @@ func (d *queueDeletion) keepToDryRun(ctx context.Context, c *cobra.Command, a *a
 			note(c, "Too many queues match for the broker to remember a dry run; --yes deletes all matches.")
 			return names, nil
 		}
+	}
+	if answer.NoDryRun && len(answer.Queues) > 0 {
+		noteNoDryRun(c)
 	}
 	noteSkipped(c, answer.Skipped, "queue")
 	return answer.Queues, err

@@ -81,14 +81,16 @@ func describeUndo(u object) []string {
 	}
 	lines = appendCounts(lines, u, [][2]string{
 		{"messages_expired", "further messages that expire at once (--kind expire then restores them with a new TTL)"},
+		{"messages_parked", "of these, messages that are parked at once because their TTL has ended"},
+		{"expired_left_out", "messages skipped because their TTL has ended (their " + copies + " stay)"},
 		{"messages_over_limit", "messages skipped because of the length limit (undo again when there is room)"},
 		{"messages_replaced", "messages skipped because newer last values replace them"},
-		{"repeats_left_out", "messages skipped because the queue has received them again"},
+		{"repeats_left_out", "messages skipped because they are already back in this queue or the one that they came from"},
 		{"bindings", "bindings to restore"},
 		{"bindings_left_out", "bindings skipped because their exchange no longer exists"},
 		{"bindings_withheld", "bindings skipped because another user has redeclared their exchange (--force restores them)"},
 		{"dead_letters", copies + " to remove from their queues"},
-		{"dead_letters_left_out", copies + " that were already consumed or remain in a stream"},
+		{"dead_letters_left_out", copies + " that have already left their queues or remain in a stream"},
 		{"unacked_left_out", "messages restored by the seek that stay because they are unacked"},
 		{"consumed_left_out", "messages restored by the seek that have already left the queue"},
 	})
@@ -188,6 +190,9 @@ func printEffects(c *cobra.Command, answer object, describe func(object) []strin
 	if asJSON {
 		return print(c.OutOrStdout(), true, []object{answer})
 	}
+	if answer.flag("no_dry_run") {
+		noteNoDryRun(c)
+	}
 	end := "Dry run: nothing was changed. Add --yes to apply."
 	if applied {
 		end = "Done."
@@ -196,4 +201,8 @@ func printEffects(c *cobra.Command, answer object, describe func(object) []strin
 		fmt.Fprintln(c.OutOrStdout(), terminal.Safe(line))
 	}
 	return nil
+}
+
+func noteNoDryRun(c *cobra.Command) {
+	note(c, "Note: there was no dry run to keep to. The broker forgets one after 15 minutes, a restart or a change of leader.")
 }

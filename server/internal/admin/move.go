@@ -112,6 +112,9 @@ func moveMessages(r *request) (any, error) {
 	if result.HeldBack > 0 {
 		answer["held_back"] = result.HeldBack
 	}
+	if len(result.Overflowed) > 0 {
+		answer["overflowed"] = result.Overflowed
+	}
 	if len(result.Full) > 0 {
 		answer["full"] = result.Full
 	}

@@ -306,7 +306,7 @@ func matchQueues(r *request) (any, error) {
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return c.Host.QueueNamed(name) == nil || !bulk.Includes(name) })
 	bulk.Finish()
-	return object{"queues": listOf(names), "skipped": bulk.Skipped}, nil
+	return object{"queues": listOf(names), "skipped": bulk.Skipped, "no_dry_run": bulk.NoDryRun()}, nil
 }
 
 func isTrue(query url.Values, name string) bool { return query.Get(name) == "true" }

@@ -36,9 +36,10 @@ func undo(r *request) (any, error) {
 		"kind": u.Kind, "queue": u.Queue.Name, "record": u.Records.From, "time": timeText(u.Time),
 		"messages": u.Forecast.Staying, "bytes": u.Forecast.StayingBytes, "declares_queue": u.Declares, "bindings": u.Bound, "bindings_left_out": u.Unbound,
 		"dead_letters": u.LettersFound, "dead_letters_left_out": u.LettersTaken, "partial": u.Partial, "messages_missing": u.Missing, "dry_run": dryRun,
-		"repeats_left_out": u.Repeats, "bindings_withheld": u.Withheld,
+		"repeats_left_out": u.Repeats, "bindings_withheld": u.Withheld, "expired_left_out": u.Forecast.Stale, "messages_parked": u.Forecast.Parked,
 		"messages_expired": u.Forecast.Expired, "messages_replaced": u.Forecast.Replaced, "messages_over_limit": u.Forecast.NoRoom,
 	}
+	answer["no_dry_run"] = u.NoDryRun
 	others := []object{}
 	for _, l := range u.Others {
 		others = append(others, object{"kind": l.Kind, "record": l.Records.From, "time": timeText(l.Time)})
@@ -86,7 +87,7 @@ func rescue(r *request) (any, error) {
 	}
 	return object{
 		"queues": queues, "left": found.Left, "forbidden": found.Forbidden, "withheld": found.Withheld, "dry_run": asked.DryRun,
-		"messages_expired": expired, "messages_replaced": replaced, "messages_over_limit": overLimit,
+		"messages_expired": expired, "messages_replaced": replaced, "messages_over_limit": overLimit, "no_dry_run": found.NoDryRun,
 	}, nil
 }
 

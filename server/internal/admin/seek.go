@@ -29,7 +29,7 @@ func seekQueue(r *request) (any, error) {
 	answer := object{
 		"queue": r.names["queue"], "to": state.SeekTime(s.To), "messages": s.Forecast.Staying, "bytes": s.Forecast.StayingBytes,
 		"unacked_left_out": s.Removed.Unacked, "repeats_left_out": s.Repeats, "expired_left_out": s.Expired + s.Forecast.Expired, "dry_run": dryRun,
-		"messages_removed": s.Removed.Count, "messages_replaced": s.Forecast.Replaced, "waiting_left_out": s.Removed.Waiting,
+		"messages_removed": s.Removed.Count, "messages_replaced": s.Forecast.Replaced, "waiting_left_out": s.Removed.Waiting, "no_dry_run": s.NoDryRun,
 	}
 	if s.Record != 0 {
 		answer["record"] = s.Record

@@ -257,3 +257,6 @@ func (vh *VHost) CommitOnly(c *state.Change) error {
 func (vh *VHost) StoreBatch(batch *state.Batch) error {
 	return vh.storeDecision(batch, vh.broker.Now())
 }
+
+// TermLog returns the log that takes changes of the topology.
+func (b *Broker) TermLog() state.Log { return b.term }

@@ -63,12 +63,13 @@ func (c *Connection) routeMoved(p *message.Message, to Address) (*state.Route, e
 
 // MoveResult counts the messages of a move or a replay.
 type MoveResult struct {
-	Moved    int
-	Unrouted int      // had no address, or no queue at it
-	Refused  int      // were for one of the queues in Full
-	HeldBack int      // follow a message of their group that stays
-	Gone     int      // had left their queue, or the log
-	Full     []string // queues that refused a message
+	Moved      int
+	Unrouted   int      // had no address, or no queue at it
+	Refused    int      // were for one of the queues in Full
+	HeldBack   int      // follow a message of their group that stays
+	Gone       int      // had left their queue, or the log
+	Full       []string // queues that refused a message
+	Overflowed []string // queues that took more than their length limits, and drop the excess
 }
 
 // mover copies messages of the log to other queues, and removes them from their source in the same batch. The connection's reader
@@ -186,7 +187,7 @@ func (m *mover) step(lsns []segment.LSN) (done int, err error) {
 			return 0, err
 		}
 	}
-	last, err := m.commit()
+	last, err := m.commit(&staged)
 	if errors.Is(err, errDestinationChanged) {
 		m.result.Full = staged.Full
 		return 0, nil
@@ -309,8 +310,8 @@ func (m *mover) claim(lsn segment.LSN, now int64) bool {
 	return ok
 }
 
-// commit appends the batch and returns its last record, or 0 if it is empty.
-func (m *mover) commit() (last segment.LSN, err error) {
+// commit appends the batch and returns its last record, or 0 if it is empty. It notes overflowing queues in r.
+func (m *mover) commit(r *MoveResult) (last segment.LSN, err error) {
 	c := m.session.connection
 	if err := c.Flush(); err != nil || m.batch.Messages() == 0 { // counts and traces
 		return 0, err
@@ -326,6 +327,11 @@ func (m *mover) commit() (last segment.LSN, err error) {
 		m.claims[i].Finish()
 	}
 	m.claims = m.claims[:0]
+	for q := range m.batch.Queues {
+		if q.Overflows() && !slices.Contains(r.Overflowed, q.Name) {
+			r.Overflowed = append(r.Overflowed, q.Name)
+		}
+	}
 	c.vhost.unlockStateAt(now) // at which all of them can still be delivered (TTL-04)
 	c.brought(m.batch.Len(), true, now)
 	return stored.Last, nil

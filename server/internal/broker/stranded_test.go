@@ -1,13 +1,17 @@
 package broker_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/schema"
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/internal/broker"
 	"github.com/millrace-mq/millrace/server/internal/past"
+	"github.com/millrace-mq/millrace/server/internal/state"
 	"github.com/millrace-mq/millrace/server/internal/topology"
 )
 
@@ -177,4 +181,54 @@ func TestRescueGivesNoDelayedMessageToAnotherUsersExchange(t *testing.T) {
 	bob.delayInto(bob.durable("b"))
 	found := admin.rescueAll()
 	want(t, "withheld and queues", []int{found.Withheld, len(found.ByQueue)}, []int{1, 0})
+}
+
+// oneBatch is a log that fails after its first batch.
+type oneBatch struct {
+	state.Log
+	used bool
+}
+
+func (l *oneBatch) AppendIf(b *segment.Batch, may func() error, applied func(segment.LSN)) error {
+	if l.used {
+		return errors.New("crashed")
+	}
+	l.used = true
+	return l.Log.AppendIf(b, may, applied)
+}
+
+func TestDelayedMessagesAreListedInTheBatchThatDeletesTheirExchange(t *testing.T) {
+	c := withHistory(t)
+	c.delayInto(c.durable("first"))
+	c.exchange(topology.ExchangeDeclaration{Name: "between", Type: "fanout", Durable: true, AutoDelete: true})
+	c.f.succeeds(c.BindExchange("later", "between", "", nil))
+	c.durableBound("between", "last", "")
+	c.post("later", "", withXDelay(time.Hour), "m")
+	c.discardQueue("first")
+	want(t, "rescued while the exchange exists", len(c.rescueAll().ByQueue), 0)
+
+	h := c.VHost()
+	deletion := &state.Change{Op: schema.DeleteQueue, Queue: h.QueueNamed("last").Declaration}
+	h.Topology.Lock()
+	_, err := h.Commit(&oneBatch{Log: c.f.broker.TermLog()}, nil, deletion)
+	h.Topology.Unlock()
+	c.f.succeeds(err)
+	c.delayInto(c.durable("new"))
+	want(t, "rescued", len(c.rescueAll().ByQueue), 1)
+}
+
+func TestCommitForADeletedQueueIsReportedUntilItIsRescued(t *testing.T) {
+	c := withHistory(t)
+	f := c.f
+	reported := func() int { return len(c.VHost().MissedQueues(f.broker.Now())) }
+	c.holdEach(c.durable("q"), "held")
+	c.discardQueue("q")
+	c.commitEach("held")
+	want(t, "after the commit", reported(), 1)
+	f.crash(loseIndex)
+	c = f.client()
+	want(t, "after a crash", reported(), 1)
+	c.durable("q")
+	c.rescueAll()
+	want(t, "after the rescue", reported(), 0)
 }

@@ -233,3 +233,108 @@ func TestRemovalJustBeforeADeletionCanBeUndone(t *testing.T) {
 		want(t, "restored", c.undoLast(name, past.Rejection).Count, 1)
 	}
 }
+
+func (c *client) moveTo(from, to string) {
+	c.f.Helper()
+	_, err := c.moveAll(from, broker.Address{Queue: to}, nil)
+	c.f.succeeds(err)
+}
+
+func TestUndoOfAMoveKeepsCopiesThatWouldExpireInTheSource(t *testing.T) {
+	withCheckBacks(t, broker.Config{RetainBytes: 1 << 20}, func(t *testing.T, _ *fixture, c *client) {
+		c.durableWith("q", amqp.Table{"x-message-ttl": int32(1000)})
+		c.send("q", "stale")
+		c.moveTo("q", c.durable("target"))
+		elapse(2 * time.Second)
+		c.wantUndoRefused("q", "TTL")
+		c.send("q", "fresh")
+		c.moveTo("q", "target")
+		want(t, "skipped", c.undoLast("q", past.Move).Forecast.Stale, 1)
+		want(t, "messages", []string{c.inOrder("q"), c.inOrder("target")}, []string{"fresh", "stale"})
+	})
+}
+
+func TestUndoOfChainedMovesLeavesOneMessage(t *testing.T) {
+	t.Parallel()
+	for _, story := range []string{"a", "a b", "b a", "purge a c b", "reject a c"} { // a name undoes that queue's loss
+		t.Run(story, func(t *testing.T) {
+			c := withHistory(t)
+			c.durableBound("amq.fanout", "dead", "")
+			c.durableWith("c", deadLetters)
+			c.send(c.durable("a"), "m")
+			c.moveTo("a", c.durable("b"))
+			c.moveTo("b", "c")
+			for step := range strings.FieldsSeq(story) {
+				switch step {
+				case "purge":
+					c.purge("c")
+				case "reject":
+					c.settleNext("c", queue.Rejected)
+					c.f.eventually("the dead letter", func() bool { return c.ready("dead") == 1 })
+				default:
+					c.undoLast(step, "")
+				}
+			}
+			want(t, "ready", []int{c.ready("a"), c.ready("b"), c.ready("c"), c.ready("dead")}, []int{1, 0, 0, 0})
+		})
+	}
+}
+
+func TestUndoOfAMoveLeavesTheLostCopiesOfOtherQueuesRestorable(t *testing.T) {
+	c := withHistory(t)
+	c.durableBound("amq.fanout", "a", "")
+	c.durableBound("amq.fanout", "b", "")
+	c.post("amq.fanout", "", persistent, "m")
+	c.moveTo("a", c.durable("target"))
+	c.moveTo("b", "target")
+	c.purge("target")
+	c.undoLast("a", past.Move)
+	want(t, "restored", c.undoLast("target", past.Purge).Count, 1)
+}
+
+func TestRestoredParkedMessageOutlastsItsTTL(t *testing.T) {
+	for name, remove := range map[string]func(*client){
+		"purge": func(c *client) { c.purge("q") }, "cancel": func(c *client) { c.cancelWaiting("q") }, "delete": func(c *client) { c.discardQueue("q") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCheckBacks(t, broker.Config{RetainBytes: 1 << 20}, func(t *testing.T, f *fixture, c *client) {
+				c.durableWith("q", amqp.Table{"x-message-ttl": int32(1000), "x-retry-delays": "10ms"})
+				c.sendWith("q", "m", nil)
+				c.giveBack("q", queue.Rejected)
+				elapse(2 * time.Second)
+				remove(c)
+				want(t, "staying", c.undoLast("q", "").Forecast.Staying, 1)
+				elapse(2 * time.Second)
+				f.crash(loseIndex)
+				c = f.client()
+				c.releaseWaiting("q", "m")
+				want(t, "messages", c.inOrder("q"), "m")
+			})
+		})
+	}
+}
+
+func TestUndoInPartsKeepsTheOrderOfAGroup(t *testing.T) {
+	c := withHistory(t)
+	c.durableWith("q", amqp.Table{"x-message-groups": true, "x-max-length-bytes": int32(6)})
+	for _, body := range []string{"a", "bbbb", "c"} {
+		c.sendWith("q", body, amqp.Table{"x-group-id": "g"})
+	}
+	c.purge("q")
+	c.send("q", "new")
+	for _, part := range [][]string{{"a", "new"}, {"bbbb", "c"}} {
+		c.undoLast("q", past.Purge)
+		want(t, "messages", []string{c.settleNext("q", queue.Acked), c.settleNext("q", queue.Acked)}, part)
+	}
+}
+
+func TestMoveReportsAnOverflowWhichUndoReverses(t *testing.T) {
+	c := withHistory(t)
+	c.durableWith("short", amqp.Table{"x-max-length": int32(2)})
+	c.send("short", "x", "y")
+	c.send(c.durable("q"), "a", "b", "c", "d")
+	c.wantMove("q", broker.Address{Queue: "short"}, nil, broker.MoveResult{Moved: 4, Overflowed: []string{"short"}})
+	c.undoLast("q", past.Move)
+	c.undoLast("short", past.Overflow)
+	want(t, "messages", []string{c.inOrder("q"), c.inOrder("short")}, []string{"a b c d", "x y"})
+}

@@ -48,6 +48,7 @@ const (
 	HeldByHeader           = "held-by-header"
 	SequenceRestarted      = "sequence-restarted"
 	InDoubtTransactions    = "in-doubt-transactions"
+	CommitToDeletedQueue   = "commit-to-deleted-queue"
 
 	BridgeDown    = "bridge-down"
 	BridgeStalled = "bridge-stalled"
@@ -93,6 +94,7 @@ func (m *Monitor) Attention(ctx context.Context, pass func(vhost string) bool, m
 	all = append(all, parked(queues)...)
 	all = append(all, m.misreadHeaders(pass)...)
 	all = append(all, m.overdueTransactions(pass)...)
+	all = append(all, m.missedQueues(pass)...)
 	all = append(all, m.unroutable(pass)...)
 	all = append(all, m.held(pass)...)
 	all = append(all, m.fullAccounts(pass)...)

@@ -145,3 +145,21 @@ func (m *Monitor) overdueTransactions(pass func(string) bool) []Finding {
 	}
 	return slices.Concat(some(unanswered), some(inDoubt))
 }
+
+// missedQueues finds commits whose queue had been deleted.
+func (m *Monitor) missedQueues(pass func(string) bool) (found []Finding) {
+	for _, h := range m.hosts(pass) {
+		for _, q := range h.MissedQueues(m.broker.Now()) {
+			name := fmt.Sprintf("queue %q", q.Name)
+			if q.Name == "" {
+				name = fmt.Sprint("the queue declared in record ", q.ID)
+			}
+			found = append(found, Finding{
+				Kind: CommitToDeletedQueue, VHost: h.Name,
+				Text:   "a transaction committed messages for " + name + ", which had been deleted",
+				Advice: "restore the queue with 'millrace undo', or declare and bind it again and run 'millrace rescue'",
+			})
+		}
+	}
+	return some(found)
+}

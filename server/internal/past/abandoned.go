@@ -3,6 +3,8 @@ package past
 import (
 	"slices"
 
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -29,6 +31,27 @@ func (l *ledger) noteDeletedDelay(purge *state.Change, at segment.LSN) {
 	}
 }
 
+// noteForwarded notes a message that an exchange has passed on. One that fell due during a deletion is still in that deletion's list.
+func (l *ledger) noteForwarded(r segment.Record) error {
+	if l.delays == nil || r.Flags()&segment.FlagForwarded == 0 {
+		return nil
+	}
+	m, err := message.AsRouted(r)
+	if err != nil {
+		return err
+	}
+	exchange := string(m.RoutedFrom())
+	if l.forwarded[exchange] == nil {
+		l.forwarded[exchange] = roaring64.New()
+	}
+	l.forwarded[exchange].Add(uint64(m.Link.Original))
+	return nil
+}
+
+func (l *ledger) hasForwarded(exchange string, lsn segment.LSN) bool {
+	return l.forwarded[exchange] != nil && l.forwarded[exchange].Contains(uint64(lsn))
+}
+
 // oldestAbandoned returns the record at which a rescue begins. Abandoned messages may be older than the ledger.
 func (l *ledger) oldestAbandoned() segment.LSN {
 	oldest := l.from
@@ -41,7 +64,7 @@ func (l *ledger) oldestAbandoned() segment.LSN {
 // abandonedIn returns the deleted exchanges in which a message was waiting, unless it has been rescued.
 func (l *ledger) abandonedIn(p *published) (found []*deletedDelay) {
 	for _, id := range p.queues {
-		if d := l.delays[id]; d != nil && !l.rescued.Contains(uint64(p.LSN)) {
+		if d := l.delays[id]; d != nil && !l.rescued.Contains(uint64(p.LSN)) && !l.hasForwarded(d.exchange, p.LSN) {
 			if has, _ := d.removal.Has(&p.Restored, true); has || p.LSN > d.removal.AsOf {
 				found = append(found, d)
 			}

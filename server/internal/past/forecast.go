@@ -3,6 +3,7 @@ package past
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
@@ -19,8 +20,10 @@ type Forecast struct {
 	StayingBytes int64
 	// The TTL of the Expired messages is over, the Replaced ones have a newer last value, and the length limits have NoRoom for the rest.
 	Expired, Replaced, NoRoom int
+	// Stale counts the expired messages of a target that SkipsExpired. Parked counts those of Staying that are parked because they expire.
+	Stale, Parked int
 
-	unfit roaring64.Bitmap // those that are replaced or have no room
+	unfit roaring64.Bitmap // those that are stale, are replaced or have no room
 }
 
 // Target is the queue of a restore.
@@ -28,9 +31,30 @@ type Target struct {
 	Queue *queue.Queue // nil if it is yet to be declared
 	Rules queue.Rules
 	Now   int64 // in ms
+
+	SkipsExpired bool // expired messages are left out
+	OldestFirst  bool // the oldest messages get the room, and none overtakes another
 }
 
-// Forecast applies a target's rules to messages. The newest get the room that is left, as in a queue that drops its head.
+// byPrecedence yields messages in the order in which they get room.
+func (t *Target) byPrecedence(messages *state.Messages) iter.Seq[segment.Restored] {
+	if t.OldestFirst {
+		return messages.All
+	}
+	return func(yield func(segment.Restored) bool) {
+		var some []segment.Restored
+		for _, list := range slices.Backward(messages.Lists) {
+			some = slices.AppendSeq(some[:0], list.All)
+			for _, m := range slices.Backward(some) {
+				if !yield(m) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Forecast applies a target's rules to messages. By default the newest get the room that is left, as in a queue that drops its head.
 func (h History) Forecast(t Target, messages *state.Messages) (*Forecast, error) {
 	values, err := h.lastValues(t)
 	if err != nil {
@@ -39,35 +63,40 @@ func (h History) Forecast(t Target, messages *state.Messages) (*Forecast, error)
 	defer values.view.Release()
 	room := h.roomOf(t)
 	f, expired := &Forecast{}, t.Rules.ExpiredBy(t.Now)
-	var some []segment.Restored
-	for _, list := range slices.Backward(messages.Lists) {
-		some = slices.AppendSeq(some[:0], list.All)
-		for i := len(some) - 1; i >= 0; i-- {
-			m, replaced := &some[i], false
-			if m.Due <= t.Now {
-				if replaced, err = values.add(m.LSN); err != nil {
-					return nil, err
-				}
+	var m segment.Restored // escapes, so there is only one
+	for m = range t.byPrecedence(messages) {
+		over, replaced := expired(&m), false
+		if over && t.SkipsExpired {
+			f.Stale++
+			f.unfit.Add(uint64(m.LSN))
+			continue
+		}
+		if m.Due <= t.Now {
+			if replaced, err = values.add(m.LSN); err != nil {
+				return nil, err
 			}
-			switch {
-			case replaced:
-				f.Replaced++
-				f.unfit.Add(uint64(m.LSN))
-			case !room.take(m):
-				f.NoRoom++
-				f.unfit.Add(uint64(m.LSN))
-			case expired(m):
-				f.Expired++
-			default:
-				f.Staying++
-				f.StayingBytes += int64(m.Size)
+		}
+		switch {
+		case replaced:
+			f.Replaced++
+			f.unfit.Add(uint64(m.LSN))
+		case !room.take(&m):
+			f.NoRoom++
+			f.unfit.Add(uint64(m.LSN))
+		case over && !t.Rules.ParksRestored(&m):
+			f.Expired++
+		default:
+			f.Staying++
+			f.StayingBytes += int64(m.Size)
+			if over {
+				f.Parked++
 			}
 		}
 	}
 	return f, nil
 }
 
-// LeaveOut removes the messages that would be replaced or have no room.
+// LeaveOut removes the messages that are stale, would be replaced or have no room.
 func (f *Forecast) LeaveOut(messages *state.Messages) {
 	if !f.unfit.IsEmpty() {
 		messages.Edit(func(m *segment.Restored) bool { return !f.unfit.Contains(uint64(m.LSN)) })
@@ -79,6 +108,7 @@ type room struct {
 	Target
 	messages int
 	bytes    int64
+	closed   bool // a message waits for room, and later ones must not overtake it
 }
 
 func (h History) roomOf(t Target) *room {
@@ -96,9 +126,11 @@ func (r *room) take(m *segment.Restored) bool {
 	if !r.Rules.Limits(m, r.Now) {
 		return true
 	}
-	fits := r.Rules.Allows(r.messages+1, r.bytes+int64(m.Size))
+	fits := !r.closed && r.Rules.Allows(r.messages+1, r.bytes+int64(m.Size))
 	if fits {
 		r.messages, r.bytes = r.messages+1, r.bytes+int64(m.Size)
+	} else if r.OldestFirst && r.Rules.Allows(1, int64(m.Size)) { // a message that can never fit holds up no others
+		r.closed = true
 	}
 	return fits
 }

@@ -30,6 +30,8 @@ type ledger struct {
 	continues    map[segment.QueueID][]segment.QueueID // the queues whose deletion was undone into a queue
 	ackedLate    map[segment.QueueID]*roaring64.Bitmap // what transactions have acknowledged after the deletion of its queue
 	delays       map[segment.QueueID]*deletedDelay     // nil except in a rescue
+	forwarded    map[string]*roaring64.Bitmap          // by exchange; empty except in a rescue
+	undos        []*loggedUndo                         // nil unless restoresAfter is set
 
 	from      segment.LSN             // the first record read
 	exchanges map[string]incarnations // those declared in the records read
@@ -44,7 +46,7 @@ func (h History) newLedger() *ledger {
 	return &ledger{
 		history: h, restored: map[segment.QueueID]*roaring64.Bitmap{}, deleted: map[segment.QueueID]segment.LSN{},
 		continues: map[segment.QueueID][]segment.QueueID{}, exchanges: map[string]incarnations{}, deletedNames: map[segment.QueueID]string{},
-		sought: map[segment.LSN]*roaring64.Bitmap{}, ackedLate: map[segment.QueueID]*roaring64.Bitmap{},
+		sought: map[segment.LSN]*roaring64.Bitmap{}, ackedLate: map[segment.QueueID]*roaring64.Bitmap{}, forwarded: map[string]*roaring64.Bitmap{},
 	}
 }
 
@@ -60,7 +62,7 @@ func (l *ledger) read(from, to segment.LSN) error {
 				return err
 			}
 			link, err := p.Link()
-			return cmp.Or(err, l.link(r.LSN(), link.Original))
+			return cmp.Or(err, l.link(r.LSN(), link.Original), l.noteForwarded(r))
 		case segment.KindSettle:
 			s, err := r.Settle()
 			if err == nil && s.Reason == segment.SettleSeek && batch.Cause == state.Undo {
@@ -140,6 +142,9 @@ func (l *ledger) note(c *state.Change, at segment.LSN) (bytes int) {
 	case schema.RestoreQueue:
 		if c.Restore.Cause == state.Undo {
 			l.noteUndo(c.Queue.ID, c.Restore.Undoes.To)
+			if l.restoresAfter != 0 && at > l.restoresAfter {
+				l.undos = append(l.undos, &loggedUndo{undoes: c.Restore.Undoes, queue: c.Queue.ID})
+			}
 		}
 	}
 	return 0
@@ -180,6 +185,8 @@ func (l *ledger) restore(r segment.Record, batch *state.Restore) error {
 	for m := range restore.Messages.All {
 		size += 2 // in a bitmap
 		switch added := restored.CheckedAdd(uint64(m.LSN)); {
+		case batch.Cause == state.Undo && l.undos != nil:
+			l.undos[len(l.undos)-1].messages.Add(uint64(m.LSN))
 		case batch.Cause == state.Rescue:
 			l.rescued.Add(uint64(m.LSN))
 		case batch.Cause == state.Seek && added:

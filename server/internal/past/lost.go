@@ -26,7 +26,7 @@ type Lost struct {
 	Partial bool
 	Missing int
 
-	// Repeats counts the messages that are left out because the queue has received them again since.
+	// Repeats counts the messages that are left out because the queue, or the one that they came from, has them back.
 	Repeats int
 	// Into is the queue that has the name now, or nil. Continues is true if it is the queue of the loss, or an undo has made it continue
 	// that queue.

@@ -3,6 +3,8 @@ package past
 import (
 	"slices"
 
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
 	"github.com/millrace-mq/millrace/server/internal/queue"
@@ -15,6 +17,7 @@ type repeats struct {
 	inSeries bool
 	// Since the loss began, the queue got these by restores, and these in any way.
 	byRestore, all *received
+	takenBack      roaring64.Bitmap // see findTakenBack
 }
 
 // repeats prepares the search for a loss whose oldest message is record first. Messages routed from record since on have come back.
@@ -23,6 +26,9 @@ func (h History) repeats(l *Loss, first, since segment.LSN, found *Lost) (*repea
 	r, last := &repeats{ledger: h.newLedger(), inSeries: l.series != nil}, h.Log.Barrier()
 	r.restoresAfter = l.Records.From
 	if err := r.read(min(first, l.Records.From), last); err != nil {
+		return nil, err
+	}
+	if err := r.findTakenBack(l); err != nil {
 		return nil, err
 	}
 	lineage := r.lineage(l.Queue.ID, l.predecessors)
@@ -60,8 +66,11 @@ func (h History) predecessors(lineage []segment.QueueID, q *queue.Queue) []segme
 	return ids
 }
 
-// has reports whether a lost message has come back.
+// has reports whether a lost message has come back, to this queue or to the one that it was transferred from.
 func (r *repeats) has(p *published) bool {
+	if r.takenBack.Contains(uint64(p.LSN)) {
+		return true
+	}
 	if r.inSeries { // the message itself may have arrived during the series
 		return r.byRestore.has(p.LSN) || r.all.hasCopyOf(p.LSN)
 	}

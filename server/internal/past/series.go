@@ -131,32 +131,18 @@ func (h History) lostInSeries(l *Loss) (*Lost, error) {
 	return found, err
 }
 
-// findMoved finds the copies of moved messages. Each batch of a move has its copies first, and then one settle.
+// findMoved finds the copies of moved messages.
 func (h History) findMoved(l *Loss, letters *deadLetters) error {
-	const batch = 1024 // records; more than a move writes at once
-	var copies []link  // since the last settle
-	return h.walk(max(l.Records.From, batch+1)-batch, l.Records.To, func(r segment.Record, _ []segment.QueueID) error {
-		switch {
-		case r.Kind() == segment.KindPublish && r.Flags()&segment.FlagMoved != 0:
-			m, err := message.AsRouted(r)
-			copies = append(copies[max(len(copies)-batch, 0):], link{r.LSN(), m.Link.Original})
-			return err
-		case l.series.Contains(uint64(r.LSN())):
-			s, err := r.Settle()
-			moved := 0
-			for span := range s.Ranges() {
-				moved += int(span.To-span.From) + 1
-			}
-			for _, c := range copies[max(len(copies)-moved, 0):] {
-				letters.records.Add(uint64(c.copy))
-				letters.originals = append(letters.originals, c.original)
-			}
-			copies = copies[:0]
-			return err
+	return h.transfers(l.Records.From, l.Records.To, func(t transfer) {
+		if l.series.Contains(uint64(t.settle)) {
+			letters.records.Add(uint64(t.copy))
+			letters.originals = append(letters.originals, t.original)
 		}
-		return nil
 	})
 }
+
+// HasLetters reports whether the loss has made dead letters or moved copies.
+func (found *Lost) HasLetters() bool { return !found.letters.records.IsEmpty() }
 
 // delivered returns a record after which no message of a series has been delivered. q may be nil.
 func (h History) delivered(l *Loss, q *queue.Queue) segment.LSN {
@@ -168,31 +154,49 @@ func (h History) delivered(l *Loss, q *queue.Queue) segment.LSN {
 	return q.DeliveredUpTo()
 }
 
-// FindLetters finds the dead letters of the messages that an undo restores. The letter of any other message is all that is left of it,
-// so it stays.
+// FindLetters finds the dead letters of the messages that an undo restores, following later moves and dead-lettering. The letter of any
+// other message is all that is left of it, so it stays.
 func (h History) FindLetters(found *Lost) error {
 	letters := &found.letters
 	if letters.records.IsEmpty() {
 		return nil
 	}
-	var restored roaring64.Bitmap
+	var restored, wanted roaring64.Bitmap
 	for m := range found.All {
 		restored.Add(uint64(m.LSN))
 	}
+	for it, i := letters.records.Iterator(), 0; it.HasNext(); i++ {
+		if letter := it.Next(); restored.Contains(uint64(letters.originals[i])) {
+			wanted.Add(letter)
+		}
+	}
+	if wanted.IsEmpty() {
+		return nil
+	}
+	first, passedOn := segment.LSN(wanted.Minimum()), make(map[segment.LSN]int)
+	err := h.transfers(first, h.Log.Barrier(), func(t transfer) {
+		if wanted.Contains(uint64(t.original)) {
+			wanted.Add(uint64(t.copy))
+			passedOn[t.original]++
+		}
+	})
+	if err != nil {
+		return err
+	}
 	found.Letters = make(map[*queue.Queue][]segment.Range)
-	return h.messages(segment.LSN(letters.records.Minimum()), segment.LSN(letters.records.Maximum()), func(p *published) error {
-		if at := uint64(p.LSN); letters.records.Contains(at) && restored.Contains(uint64(letters.originals[letters.records.Rank(at)-1])) {
-			h.findLetter(found, p, letters.repeats.holders(p))
+	return h.messages(first, segment.LSN(wanted.Maximum()), func(p *published) error {
+		if wanted.Contains(uint64(p.LSN)) {
+			h.findLetter(found, p, letters.repeats.holders(p), passedOn[p.LSN])
 		}
 		return nil
 	})
 }
 
-// findLetter notes which queues still have a dead letter. Streams keep theirs.
-func (h History) findLetter(found *Lost, letter *published, holders []segment.QueueID) {
+// findLetter notes which queues still have a dead letter. Streams keep theirs. passedOn counts its transfers.
+func (h History) findLetter(found *Lost, letter *published, holders []segment.QueueID, passedOn int) {
 	h.Host.Queues.Lock()
 	defer h.Host.Queues.Unlock()
-	taken := len(letter.queues)
+	taken := len(letter.queues) - passedOn
 	for _, id := range holders {
 		q := h.Host.Queues.ByID[id]
 		if q == nil || q.Stream || !q.Has(letter.LSN) {

@@ -30,6 +30,8 @@ type Unroutable struct {
 	Forbidden, Withheld int
 	// Forecasts is for the caller to fill in, for each queue of ByQueue.
 	Forecasts map[*queue.Queue]*Forecast
+	// NoDryRun is for the caller to set if it rescues the messages without a dry run to keep to.
+	NoDryRun bool
 }
 
 // Unroutable finds the messages of a rescue.

@@ -26,6 +26,11 @@ func (q *Queue) Length() (messages int, bytes int64) {
 	return messages + q.lanes.ready(), bytes + q.lanes.readyBytes()
 }
 
+// Overflows reports whether a client's queue is over its length limits, so that it drops messages unless consumers take them at once.
+func (q *Queue) Overflows() bool {
+	return !q.deleted && q.schedules() && !q.rules.Rejects && !q.rules.Allows(q.Length())
+}
+
 // countsForLength reports whether Length includes a message.
 func (q *Queue) countsForLength(e *index.Entry, state index.States) bool {
 	return state&q.limitedStates() != 0 && (!e.Wait.Retried() || !q.sparesRetried())

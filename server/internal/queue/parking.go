@@ -17,8 +17,14 @@ func (r *Rules) parks() bool { return r.RetryDelays != "" && !r.DeadLetters }
 
 // protects reports whether a message must stay in the queue if it dies and no other queue takes it.
 func (q *Queue) protects(e *index.Entry, cause Cause) bool {
-	return e.Wait.Released() || q.rules.RetryDelays != "" && (e.Wait.Retried() || cause == CauseDeliveryLimit)
+	return e.Wait.Released() || q.rules.RetryDelays != "" && (e.Wait.Retried() || cause == CauseDeliveryLimit || q.mayHaveFailed(e))
 }
+
+// mayHaveFailed reports whether a message may have been retried or parked before a restore, which keeps only its redelivered flag.
+func (q *Queue) mayHaveFailed(e *index.Entry) bool { return e.Redelivered && e.LSN < q.Restored() }
+
+// ParksRestored reports whether a restored message is parked when its TTL ends.
+func (r *Rules) ParksRestored(m *segment.Restored) bool { return r.parks() && m.Redelivered }
 
 func (q *Queue) parkingWait(e *index.Entry) segment.Wait {
 	return e.Wait.Next(segment.WaitParked, q.agenda.now(), e.Wait.Attempts())

@@ -172,11 +172,23 @@ func (r *Replayer) applyPublish(record segment.Record, queues []segment.QueueID)
 				q.Push(m)
 				q.Settled(m.LSN, m.LSN)
 			}
-		} else if !r.wasDeleted(id) {
-			r.WithoutQueue++
+		} else {
+			r.noteMissing(id, record)
 		}
 	}
 	return nil
+}
+
+// noteMissing notes a message whose queue does not exist.
+func (r *Replayer) noteMissing(id segment.QueueID, record segment.Record) {
+	deleted := r.wasDeleted(id)
+	if !deleted {
+		r.WithoutQueue++
+	}
+	// The queue of a message before the snapshot may have been deleted later.
+	if h := r.state.host(record.VHost()); h != nil && (deleted || r.following) && record.LSN() > r.snapshotLSN {
+		h.successors.missed.addReplayed(id, record)
+	}
 }
 
 // wasDeleted reports whether the records so far show that a missing queue was deleted.

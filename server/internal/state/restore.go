@@ -132,6 +132,7 @@ func (r *Restore) applyLocked(q *queue.Queue) {
 func (h *Host) applyRestoreQueue(c *Change, lsn segment.LSN) {
 	if q, ok := h.Topology.Router.Queue(c.Queue.Name); ok && q.ID == c.Queue.ID {
 		q.RestoreLogged(cmp.Or(c.Restore.At, lsn))
+		h.successors.missed.restored(q.ID, c.Restore)
 		if c.Restore.Renewal.Time != 0 {
 			q.Renew(c.Restore.Renewal)
 		}

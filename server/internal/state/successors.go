@@ -15,6 +15,7 @@ import (
 type successors struct {
 	byID     sync.Map // segment.QueueID to *queue.Queue
 	warnedAt int64    // guarded by the state lock
+	missed   missedQueues
 }
 
 // warningPause is the least time between two warnings of a kind about one virtual host, in ms.
@@ -88,7 +89,13 @@ func (h *Host) warnOfDeletedLocked(queues []*queue.Queue) {
 	if i < 0 {
 		return
 	}
-	if now := h.of.cfg.Now(); now-h.successors.warnedAt >= warningPause {
+	now := h.of.cfg.Now()
+	for _, q := range queues[i:] {
+		if q.Deleted() && q.Durable && q.Rules().Holds == queue.ForConsumers {
+			h.successors.missed.add(MissedQueue{q.ID, q.Name, now})
+		}
+	}
+	if now-h.successors.warnedAt >= warningPause {
 		h.successors.warnedAt = now
 		h.of.cfg.Logger.Warn("a transaction was committed after its queue was deleted; use 'millrace undo', or declare the queue and use 'millrace rescue'",
 			"vhost", h.Name, "queue", queues[i].Name, "queue_id", queues[i].ID)

@@ -45,6 +45,9 @@ func (d *BulkDeletion) Includes(name string) bool {
 	return true
 }
 
+// NoDryRun reports whether this is a deletion without a dry run to keep to.
+func (d *BulkDeletion) NoDryRun() bool { return !d.isDryRun && !d.limited }
+
 // Finish remembers a dry run, or forgets it after the deletion.
 func (d *BulkDeletion) Finish() {
 	if !d.isDryRun {

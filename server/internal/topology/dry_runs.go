@@ -16,7 +16,7 @@ import (
 
 // "The latest loss" and "ten minutes ago" can mean something else by the time that an operator repeats a dry run with --yes. So the
 // leader remembers what each user's last dry run has chosen. The same request then does that, or is refused. A request without a dry run
-// chooses for itself.
+// chooses for itself. Its result says so, because the dry run may have been forgotten.
 
 const (
 	dryRunLife = 15 * 60_000 // ms
@@ -125,10 +125,13 @@ func (c *Caller) keepToShownQueues(filters string, queues []*queue.Queue) error 
 // SeekAsAsked is Seek to a time that the user has given as a text, such as "10m". After a dry run with the same text, it goes to that run's
 // time instead. An empty text stands for an absolute time.
 func (c *Caller) SeekAsAsked(name, asked string, to time.Time, isDryRun bool) (Sought, error) {
-	if shown, ok := c.lastDryRun(state.Seek, name); ok && !isDryRun && asked != "" && asked == shown.asked {
+	shown, ok := c.lastDryRun(state.Seek, name)
+	wanted, found := !isDryRun && asked != "", ok && asked == shown.asked
+	if wanted && found {
 		to = shown.to
 	}
 	s, err := c.Seek(name, to, isDryRun)
+	s.NoDryRun = wanted && !found
 	if err == nil && isDryRun {
 		c.noteDryRun(state.Seek, name, dryRun{asked: asked, to: to})
 	} else if err == nil {

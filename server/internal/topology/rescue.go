@@ -64,6 +64,8 @@ func (c *Caller) rescue(r past.Rescue, filters string, dryRun bool) (*past.Unrou
 	if err := c.keepToShownQueues(filters, queues); err != nil {
 		return nil, err
 	}
+	_, shown := c.lastDryRun(state.Rescue, filters)
+	found.NoDryRun = !shown
 	end, err := h.announce(queues...)
 	defer end()
 	changes := make([]*state.Change, len(queues))

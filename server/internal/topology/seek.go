@@ -21,6 +21,7 @@ type Sought struct {
 	Forecast *past.Forecast
 	Removed  past.Leaving
 	Record   segment.LSN // of the seek; 0 after a dry run, or if there was nothing to change
+	NoDryRun bool        // the time was given as a text, and there was no dry run to keep to
 }
 
 // Seek moves a queue to a time: its older messages leave, and those that it has received since then return. Unacked messages stay with

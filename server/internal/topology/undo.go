@@ -28,6 +28,8 @@ type Undone struct {
 	Forecast *past.Forecast
 	// Expires is the x-expires of a queue that is declared again, in ms, or 0.
 	Expires int64
+	// NoDryRun is set if the undo chose the latest loss without a dry run to keep to.
+	NoDryRun bool
 
 	renewal queue.Renewal
 }
@@ -53,6 +55,8 @@ func (c *Caller) undo(query past.Query, dryRun, force bool) (u Undone, err error
 		return u, err
 	}
 	if !dryRun {
+		shown, ok := c.lastDryRun(state.Undo, u.Queue.Name)
+		u.NoDryRun = query.Record == 0 && (!ok || query != shown.query)
 		if err := c.keepToShownLoss(query, u.Loss); err != nil {
 			return u, err
 		}
@@ -235,7 +239,7 @@ func (c *Caller) undoLocked(u *Undone, q *queue.Queue, changes []*state.Change) 
 	}
 	restore, err := c.restoreLocked(q, &state.Restore{
 		Cause: state.Undo, Undoes: u.Records, Predecessors: u.Predecessors, Messages: &u.Messages, Leaving: u.Letters,
-		Incomplete: u.Forecast.Replaced+u.Forecast.NoRoom > 0, Renewal: u.renewal,
+		Incomplete: u.Forecast.Replaced+u.Forecast.NoRoom+u.Forecast.Stale > 0, Renewal: u.renewal,
 	})
 	if err == nil {
 		_, err = h.commit(append(changes, restore)...)

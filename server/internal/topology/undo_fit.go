@@ -10,11 +10,14 @@ import (
 
 // fitUndo leaves out the messages that the queue would drop at once for a length limit or a newer last value. They stay a loss, which can
 // be undone again later. A message whose TTL is over is restored: a queue that delays by dead-lettering must still pass it on.
+// The exception is a message whose copy the undo would remove for good.
 func (h *Host) fitUndo(u *Undone) (err error) {
 	t := h.targetOf(u.Into, &u.Queue)
 	if u.Into == nil {
 		u.Expires = t.Rules.Expires
 	}
+	t.OldestFirst = t.Rules.Groups
+	t.SkipsExpired = u.Kind == past.Move || u.HasLetters() && !t.Rules.DeadLetters
 	switch u.Kind {
 	case past.Seek: // all must fit, in place of those that leave: see checkRoom
 		t.Rules.MaxLength, t.Rules.MaxBytes = -1, -1
@@ -41,6 +44,9 @@ func (h *Host) fitUndo(u *Undone) (err error) {
 	case f.Replaced > 0:
 		return refusal.Errorf(refusal.Precondition, "%s cannot be undone now: newer messages in the queue would replace its messages; "+
 			"consume those or remove the last-value key first", u.Loss)
+	case f.Stale > 0:
+		return refusal.Errorf(refusal.Precondition, "%s cannot be undone: the TTL of its messages has ended in that queue; "+
+			"move their copies back with 'millrace queue move', which starts the TTL again", u.Loss)
 	}
 	return h.history().FindLetters(u.Lost)
 }

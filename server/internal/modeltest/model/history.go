@@ -156,4 +156,5 @@ func (q *Queue) restore(entries []Entry) {
 		q.insert(Entry{Message: e.Message, Delivered: e.Delivered, MayBeFlagged: true, restored: true})
 	}
 	clear(q.series)
+	q.restored = q.host.broker.Now()
 }

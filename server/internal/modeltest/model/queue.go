@@ -35,6 +35,7 @@ type Queue struct {
 
 	host      *Host
 	declared  Seq
+	restored  Seq                // the time of its last restore
 	session   *Session           // whose own queue it is or was
 	lineage   []Seq              // the declarations of the queues that it continues by an undo, and its own
 	had       []arrival          // all messages that those have had

@@ -30,6 +30,7 @@ type Loss struct {
 	entries   []Entry
 	bindings  []Binding  // of a deleted queue
 	letters   []*Message // of a series
+	takenBack []arrival  // those of them whose originals an undo has restored
 	inSeries  bool
 	sought    []Entry // that a seek has restored
 	began     Seq     // of a seek, before it restored them
@@ -90,7 +91,7 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 	} else if kind == Deletion && q.session != nil {
 		h.unspecifiedIf(!maps.Equal(q.session.Subscriptions, l.Queue.session.Subscriptions), "a filter may get two bindings")
 	}
-	lost := slices.DeleteFunc(slices.Clone(l.entries), func(e Entry) bool { return l.cameBack(e.Message, q) })
+	lost := slices.DeleteFunc(slices.Clone(l.entries), func(e Entry) bool { return l.cameBack(e.Message, q) || l.returnedToSource(e.Message) })
 	for _, e := range lost {
 		h.unspecifiedIf((kind == Replacement || kind == Move) && !h.broker.Remembers(e.Seq), "the history may not have a replaced or moved message")
 		onlyOnLeader := h.broker.Replicated && q.keeps(e.Message) && !l.Queue.keeps(e.Message)
@@ -106,6 +107,10 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 		return 0, false
 	}
 	all := len(lost)
+	if kind == Move || len(l.letters) > 0 && !q.DeadLetters() { // the copies of expired messages stay
+		h.unspecifiedIf(kind == Expiry, "a renewed TTL may not have ended yet")
+		lost = slices.DeleteFunc(lost, func(e Entry) bool { return q.expires(e.Message) })
+	}
 	if lost = q.wouldKeep(lost); len(lost) == 0 && all > 0 && kind != Deletion {
 		return 0, false
 	}
@@ -121,6 +126,7 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 	for _, letter := range l.letters {
 		if slices.ContainsFunc(lost, func(e Entry) bool { return e.Message == letter.original }) {
 			h.withdraw(letter)
+			l.takenBack = append(l.takenBack, arrival{message: letter, seq: h.broker.next()})
 		}
 	}
 	for _, e := range lost {
@@ -133,13 +139,17 @@ func (h *Host) Undo(name string, kind LossKind, force bool) (messages int, ok bo
 	return len(lost), true
 }
 
-// wouldKeep returns the newest of some lost messages that no last value replaces and that fit the length limit.
+// wouldKeep returns the newest of some lost messages that no last value replaces and that fit the length limit. With groups it returns
+// the oldest.
 func (q *Queue) wouldKeep(lost []Entry) (kept []Entry) {
 	if q.Type == Stream {
 		return lost
 	}
-	values := q.Ready()
-	for _, e := range slices.Backward(slices.SortedFunc(slices.Values(lost), bySeq)) {
+	values, ordered := q.Ready(), slices.SortedFunc(slices.Values(lost), bySeq)
+	if !q.Grouped() {
+		slices.Reverse(ordered)
+	}
+	for _, e := range ordered {
 		if q.keepsLastValue() && e.Color != "" && !q.scheduled(e.Message) {
 			if slices.ContainsFunc(values, func(other Entry) bool { return other.Color == e.Color && other.Seq > e.Seq }) {
 				continue
@@ -147,9 +157,10 @@ func (q *Queue) wouldKeep(lost []Entry) (kept []Entry) {
 			values = append(values, e)
 		}
 		if q.limited(e) == 0 || !q.exceeds(q.limited(kept...)+1) {
-			kept = slices.Insert(kept, 0, e)
+			kept = append(kept, e)
 		}
 	}
+	slices.SortFunc(kept, bySeq)
 	return kept
 }
 
@@ -173,6 +184,32 @@ func (l *Loss) cameBack(m *Message, q *Queue) bool {
 	}, m)
 }
 
+// returnedToSource reports whether an undo since the loss has reversed a move or a death that a lost message stems from.
+func (l *Loss) returnedToSource(m *Message) bool {
+	h := l.Queue.host
+	for _, other := range h.losses {
+		for _, a := range other.takenBack {
+			if l.Queue.Type != Stream && a.seq > l.seq && h.stemsFrom(m, a.message) {
+				h.unspecifiedIf(!h.broker.Remembers(a.message.Seq), "the history may not link a copy to its original")
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// stemsFrom reports whether a message is a letter or a later copy of it.
+func (h *Host) stemsFrom(m, letter *Message) bool {
+	if m != letter && !m.isCopyOf(letter) {
+		return false
+	}
+	for ; m != letter; m = m.original {
+		logged := slices.ContainsFunc(h.losses, func(l *Loss) bool { return slices.Contains(l.letters, m) })
+		h.unspecifiedIf(!logged, "the log may not say that a copy has left an exclusive queue")
+	}
+	return true
+}
+
 // declareAgain brings back a deleted queue, without its messages and bindings.
 func (h *Host) declareAgain(deleted *Queue) *Queue {
 	q := h.DeclareQueue(deleted.Declaration)
@@ -185,13 +222,15 @@ func (h *Host) declareAgain(deleted *Queue) *Queue {
 	return q
 }
 
-// withdraw removes a dead letter from the queues that still have it. Streams keep theirs.
+// withdraw removes a dead letter and its later copies from the queues that still have them. Streams keep theirs.
 func (h *Host) withdraw(letter *Message) {
 	for _, q := range Sorted(h.Queues) {
-		h.unspecifiedIf(q.isWaiting(letter.Seq), "a dead letter is waiting")
-		if e := q.entry(letter.Seq); e != nil && q.Type != Stream {
-			h.unspecifiedIf(e.held, "a dead letter is unacked")
-			q.remove(letter.Seq)
+		for _, e := range q.All() {
+			if q.Type != Stream && h.stemsFrom(e.Message, letter) {
+				h.unspecifiedIf(e.State != "", "a dead letter is waiting")
+				h.unspecifiedIf(e.held, "a dead letter is unacked")
+				q.remove(e.Seq)
+			}
 		}
 	}
 }

@@ -65,7 +65,11 @@ func (q *Queue) parks() bool {
 // protects reports whether a message that dies is parked unless another queue takes it.
 func (q *Queue) protects(e Entry, reason string) bool {
 	_, retries := q.text("retry-delays")
-	return e.released && reason != "rejected" || retries && (e.retried || reason == "delivery_limit")
+	if e.released && reason != "rejected" || retries && (e.retried || reason == "delivery_limit" || e.restored && e.Delivered) {
+		return true
+	}
+	q.host.unspecifiedIf(retries && e.Seq <= q.restored && (e.Delivered || e.MayBeFlagged), "a message may have failed before a restore")
+	return false
 }
 
 // spares reports whether a length limit ignores a ready message.

@@ -1,0 +1,89 @@
+package past
+
+import (
+	"slices"
+
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
+	"github.com/millrace-mq/millrace/segment"
+	"github.com/millrace-mq/millrace/server/internal/message"
+)
+
+// transfer is a message that left a queue as a copy: it was moved or dead-lettered. A replayed message is no transfer.
+type transfer struct {
+	link
+	source segment.QueueID
+	settle segment.LSN
+}
+
+// transfers visits the transfers whose settle records are in a range, in the order of their copies.
+func (h History) transfers(from, to segment.LSN, visit func(transfer)) error {
+	const batch = 1024 // records; more than a move writes at once
+	var copies []link  // each batch of a move has its copies first, and then one settle
+	return h.walk(max(from, batch+1)-batch, to, func(r segment.Record, _ []segment.QueueID) error {
+		if r.Kind() == segment.KindPublish && r.Flags()&segment.FlagMoved != 0 {
+			m, err := message.AsRouted(r)
+			copies = append(copies[max(len(copies)-batch, 0):], link{r.LSN(), m.Link.Original})
+			return err
+		}
+		if r.Kind() != segment.KindSettle || r.LSN() < from {
+			return nil
+		}
+		s, err := r.Settle()
+		switch {
+		case s.Successor != 0:
+			for span := range s.Ranges() {
+				visit(transfer{link{s.Successor, span.From}, s.Queue, r.LSN()})
+			}
+		case s.Reason == segment.SettleAck && s.Mark == segment.RemovedMoved.Mark():
+			moved := 0
+			for span := range s.Ranges() {
+				moved += int(span.To-span.From) + 1
+			}
+			for _, c := range copies[max(len(copies)-moved, 0):] {
+				visit(transfer{c, s.Queue, r.LSN()})
+			}
+			copies = copies[:0]
+		}
+		return err
+	})
+}
+
+// loggedUndo is an undo that the ledger has read.
+type loggedUndo struct {
+	undoes   segment.Range
+	queue    segment.QueueID
+	lineage  []segment.QueueID // of the queue; set by findTakenBack
+	messages roaring64.Bitmap
+}
+
+func (u *loggedUndo) reverses(t transfer) bool {
+	return u.undoes.From <= t.settle && t.settle <= u.undoes.To && slices.Contains(u.lineage, t.source) && u.messages.Contains(uint64(t.original))
+}
+
+// findTakenBack finds the copies whose transfer has been undone since a loss. That undo would have removed them if they had not been
+// lost, so restoring them would double their messages. A stream keeps its copies.
+func (r *repeats) findTakenBack(l *Loss) error {
+	if len(r.undos) == 0 || len(r.links) == 0 || l.Queue.Stream {
+		return nil
+	}
+	from := l.Records.To
+	for _, u := range r.undos {
+		from, u.lineage = min(from, u.undoes.From), r.lineage(u.queue, r.history.predecessorsOf(u.queue))
+	}
+	return r.history.transfers(from, l.Records.To, func(t transfer) {
+		if r.takenBack.Contains(uint64(t.original)) || slices.ContainsFunc(r.undos, func(u *loggedUndo) bool { return u.reverses(t) }) {
+			r.takenBack.Add(uint64(t.copy))
+		}
+	})
+}
+
+// predecessorsOf returns the predecessors of a queue, or nil if it has been deleted.
+func (h History) predecessorsOf(id segment.QueueID) []segment.QueueID {
+	h.Host.Queues.Lock()
+	defer h.Host.Queues.Unlock()
+	if q := h.Host.Queues.ByID[id]; q != nil {
+		return q.Predecessors()
+	}
+	return nil
+}
