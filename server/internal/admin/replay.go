@@ -14,6 +14,8 @@ import (
 
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/internal/access"
+	"github.com/millrace-mq/millrace/server/internal/broker"
+	"github.com/millrace-mq/millrace/server/internal/message"
 	"github.com/millrace-mq/millrace/server/internal/past"
 )
 
@@ -141,7 +143,7 @@ func (p replay) write(w http.ResponseWriter, r *request) error {
 	if p.dryRun {
 		return nil
 	}
-	if err := p.publish(ctx, r, &found.lsns, out); err != nil && ctx.Err() == nil {
+	if err := p.publish(ctx, r, &found, out); err != nil && ctx.Err() == nil {
 		out.tell(object{"kind": "error", "reason": r.api.failureOf(r, err).reason})
 	}
 	return nil
@@ -154,6 +156,8 @@ type foundMessages struct {
 	bytes int64    // of their bodies
 	first [][]byte // the first lines
 	time  string   // as of which a queue held them
+
+	schedule replaySchedule
 }
 
 func (f *foundMessages) totals() object {
@@ -176,6 +180,7 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 		var record struct {
 			Kind string
 			LSN  uint64
+			ID   segment.QueueID
 			Size int64
 			Time string
 
@@ -187,7 +192,7 @@ func (a *API) findMessages(ctx context.Context, found *foundMessages, without *r
 			return err
 		}
 		if record.Kind == "queue" {
-			found.time = record.Time
+			found.time, found.schedule = record.Time, replaySchedule{queue: record.ID, asOf: segment.LSN(record.LSN)}
 		}
 		if record.Kind != "publish" || segment.LSN(record.LSN) < found.from || without != nil && without.Contains(record.LSN) {
 			return nil
@@ -243,7 +248,7 @@ type replayed struct {
 }
 
 // publish sends the messages at the requested rate. It waits while publishers are blocked.
-func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitmap, out *lines) error {
+func (p *replay) publish(ctx context.Context, r *request, found *foundMessages, out *lines) error {
 	atOnce := replayedAtOnce
 	if p.rate > 0 {
 		atOnce = max(1, min(atOnce, int(p.rate/10)))
@@ -258,7 +263,7 @@ func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitma
 		batch := make([]uint64, atOnce)
 		due := time.Now()
 		reported := due
-		for messages := found.ManyIterator(); ; {
+		for messages := found.lsns.ManyIterator(); ; {
 			taken := messages.NextMany(batch)
 			if n.Done = taken == 0; n.Done || time.Since(reported) >= reportEvery {
 				out.tell(n)
@@ -276,7 +281,15 @@ func (p *replay) publish(ctx context.Context, r *request, found *roaring64.Bitma
 			if err := cmp.Or(p.mayRead(c.Permits), c.MayStay()); err != nil {
 				return err
 			}
-			if err := c.republish(address, batch[:taken], &n); err != nil {
+			lsns := make([]segment.LSN, taken)
+			for i := range lsns {
+				lsns[i] = segment.LSN(batch[i])
+			}
+			dueTimes, err := found.schedule.dueTimes(ctx, r.api.Broker, lsns)
+			if err == nil {
+				err = c.republish(address, lsns, dueTimes, &n)
+			}
+			if err != nil {
 				out.tell(n)
 				return err
 			}
@@ -306,12 +319,11 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 // republish sends messages of the log and counts them in n. A full queue is an error.
-func (c *connection) republish(to *addresser, of []uint64, n *replayed) error {
-	lsns := make([]segment.LSN, len(of))
-	for i, lsn := range of {
-		lsns[i] = segment.LSN(lsn)
-	}
-	result, err := c.session.Replay(lsns, to.of)
+func (c *connection) republish(to *addresser, lsns []segment.LSN, dueTimes map[segment.LSN]int64, n *replayed) error {
+	result, err := c.session.Replay(lsns, func(m *message.Message) (broker.Address, bool) {
+		m.Due = dueTimes[m.Link.Original]
+		return to.of(m)
+	})
 	n.Messages += result.Moved + result.Unrouted
 	n.Unrouted += result.Unrouted
 	n.Gone += result.Gone
