@@ -163,6 +163,8 @@ func (e *explanation) head(b *strings.Builder, out terminal.Terminal) {
 	b.WriteByte('\n')
 	if m.FromLSN != 0 {
 		fmt.Fprintf(b, "Republished by the broker: it was message %d in queue %s\n", m.FromLSN, shownName(m.FromQueue))
+	} else if link, _ := e.publish.Link(); link.Original != 0 && e.record.Flags()&segment.FlagMoved != 0 {
+		fmt.Fprintf(b, "A copy of message %d\n", link.Original)
 	} else if e.record.Flags()&segment.FlagDeadLettered != 0 {
 		b.WriteString("Republished by the broker as a dead letter; the original message is no longer in the log\n")
 	}
@@ -369,6 +371,8 @@ func consumerText(c *history.Consumer) string {
 	who := "basic.get"
 	if c.Tag != "" {
 		who = fmt.Sprintf("consumer %q", c.Tag)
+	} else if _, subscribed := c.Fields["tag"]; subscribed { // MQTT has no consumer tags
+		who = "a subscriber"
 	}
 	from := c.Connection
 	if peer, _ := c.Fields["peer"].(string); peer != "" {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace-mq/millrace/router"
 	"github.com/millrace-mq/millrace/server/amqp"
+	"github.com/millrace-mq/millrace/tools/history"
 )
 
 // Whoever may bind chooses what stands there, and an operator's terminal shows it.
@@ -26,5 +27,11 @@ func TestArgumentsOfBindingsAreShownWithoutControls(t *testing.T) {
 				t.Errorf("%q, not %q", got, row.want)
 			}
 		})
+	}
+}
+
+func TestSubscriberWithoutATagIsNotCalledBasicGet(t *testing.T) {
+	if got := consumerText(&history.Consumer{User: "ann", Channel: 1, Fields: amqp.Table{"tag": ""}}); got != "a subscriber (user ann, channel 1)" {
+		t.Error(got)
 	}
 }

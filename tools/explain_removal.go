@@ -13,6 +13,9 @@ func (e *explanation) causeText(event history.Event, by string, out terminal.Ter
 	dropped := out.Paint(terminal.Red, "dropped") + ": "
 	switch event.Cause {
 	case segment.RemovedMoved:
+		if event.Consumer != nil {
+			by = " by user " + shownName(event.Consumer.User)
+		}
 		return out.Paint(terminal.Green, "moved") + " to another queue" + by
 	case segment.RemovedFiltered:
 		return dropped + "its MQTT subscriber had no matching subscription or no read permission, or had set No Local"
@@ -29,11 +32,18 @@ func (e *explanation) causeText(event history.Event, by string, out terminal.Ter
 	case segment.RemovedTargetFull:
 		return dropped + e.letterText(event, by) + " was refused by a full queue"
 	case segment.RemovedUndo:
-		return out.Paint(terminal.Yellow, "removed") + ": an undo restored the original of this dead letter"
+		return out.Paint(terminal.Yellow, "removed") + ": an undo restored the original of this copy"
 	case segment.RemovedDamaged:
 		return dropped + "its record is damaged"
 	case segment.RemovedWithQueue:
-		return out.Paint(terminal.Red, "deleted") + " with the queue" + deletionText(e.names.Queue(event.Queue))
+		q := e.names.Queue(event.Queue)
+		if q != nil && q.HoldsDelayed() {
+			return out.Paint(terminal.Red, "deleted") + " with its delayed exchange; see 'millrace rescue'"
+		}
+		if event.LSN == e.record.LSN() {
+			return out.Paint(terminal.Red, "not queued") + ": the queue had been deleted; see 'millrace undo' and 'millrace rescue'"
+		}
+		return out.Paint(terminal.Red, "deleted") + " with the queue" + deletionText(q)
 	}
 	return ""
 }

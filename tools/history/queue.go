@@ -51,6 +51,9 @@ func (q *Queue) Exists() bool { return q.Deleted.LSN == 0 }
 // HoldsClientState reports whether the queue is the hidden one for MQTT sessions, wills and retained messages.
 func (q *Queue) HoldsClientState() bool { return q.Keeps == keepsState }
 
+// HoldsDelayed reports whether the queue is the one in which a delayed exchange holds its messages.
+func (q *Queue) HoldsDelayed() bool { return q.Keeps == keepsDelayed }
+
 // String returns what people call the queue.
 func (q *Queue) String() string {
 	if q.HoldsClientState() {
@@ -83,7 +86,7 @@ const (
 type Consumer struct {
 	Started    Moment
 	Queue      segment.QueueID
-	Tag        string // empty for basic.get
+	Tag        string // empty for basic.get, a move and most MQTT subscribers
 	User       string
 	Connection string // its name
 	Channel    uint16

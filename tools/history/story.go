@@ -172,6 +172,10 @@ func (s *Story) publish(e Event, r segment.Record, queues []segment.QueueID, t *
 	s.transient = r.Flags()&segment.FlagTransient != 0 || header.DeliveryMode != amqp.Persistent
 	s.holding = slices.Clone(queues)
 	for _, id := range queues {
+		if t.deletedBefore(r, id) { // a transaction's message is routed before its commit
+			s.leave(e, QueueDeleted, id)
+			continue
+		}
 		s.tell(e, Published, id)
 		s.schedule(e, p.Due(), id, t)
 	}

@@ -31,6 +31,7 @@ type Topology struct {
 	unknown   map[string]int
 	groups    map[string]int // of all virtual hosts, remote ones too
 	directory segment.LSN
+	snapshot  segment.LSN // the last one that was applied
 
 	at        Moment
 	deleted   []*Queue // by the last record
@@ -94,7 +95,7 @@ func (t *Topology) catalogue(r segment.Record) error {
 		return nil
 	}
 	if !t.reading {
-		t.reading = true
+		t.reading, t.snapshot = true, r.LSN()
 		t.unclaimed = make(map[*Queue]struct{})
 		for _, q := range t.queues {
 			if q.Exists() {
@@ -264,6 +265,14 @@ func (t *Topology) has(id segment.QueueID) bool {
 		return q.Exists()
 	}
 	return !t.settled
+}
+
+// deletedBefore reports whether a queue that the current record names is known to have been deleted earlier.
+func (t *Topology) deletedBefore(r segment.Record, id segment.QueueID) bool {
+	if q := t.queues[id]; q != nil {
+		return !q.Exists() && q.Deleted.LSN < r.LSN()
+	}
+	return !t.missed && segment.LSN(id) < t.snapshot
 }
 
 // Consumer finds a consumer by the number of the record that told of it; nil if the log has not.
