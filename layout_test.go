@@ -88,7 +88,7 @@ var importTable = map[string]struct {
 	"tools/render":                     {ours: []string{"internal/amqp010", "internal/xnative", "internal/sections", "internal/schema", "segment", "server/amqp", "tools/history", "tools/terminal"}, forbidden: []string{"os", "net", "sync", "context"}},
 	"tools/internal/search":            {ours: []string{"internal/xnative", "internal/sections", "segment", "server/amqp", "server/mqtt", "tools/render"}, forbidden: []string{"os", "net", "time", "sync", "context"}},
 	"tools/archive":                    {ours: []string{"segment"}, forbidden: []string{"os", "net", "sync", "context"}},
-	"tools/republish":                  {ours: []string{"internal/sections", "server/client", "server/amqp", "segment", "tools/archive", "tools/wholefile"}},
+	"tools/republish":                  {ours: []string{"internal/routingkey", "internal/sections", "internal/xnative", "server/client", "server/amqp", "segment", "tools/archive", "tools/wholefile"}},
 	"tools/operate":                    {ours: []string{"server/control", "tools/command", "tools/selection", "tools/terminal", "tools/wholefile"}},
 	"tools/command":                    {ours: []string{"internal/spelling", "tools/terminal"}},
 	"tools/chaos":                      {ours: []string{"internal/amqp1", "internal/amqp1test", "internal/conservation", "internal/groupdir", "internal/smalldisk", "server/control", "server/mqtt", "wal", "segment"}},

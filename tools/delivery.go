@@ -36,12 +36,12 @@ type delivery struct {
 	queue     string
 	published bool
 	config    republish.Config
-	unrouted  bool // messages that reach no queue are no failure
 	asJSON    bool
 	total     int64 // messages that will be sent; 0: not known
 
 	host        *string     // the virtual host of the messages, once one has been read
 	checkedUpTo segment.LSN // the last record of the rehearsal; the log may have grown since
+	movedCopies uint64      // that the last call of each has skipped
 }
 
 // deliveryFlags gives a command the flags that say where messages go; the one for the broker has a name of its own.
@@ -57,10 +57,10 @@ func deliveryFlags(c *cobra.Command, broker string) *delivery {
 	f.StringVar(&d.key, "to-key", "", "send all messages with this routing `key`")
 	f.BoolVar(&d.config.Declare, "declare", false, "when sending directly to queues, create missing ones with their known arguments and bindings")
 	f.IntVar(&d.config.Window, "window", 1000, "maximum number of unconfirmed messages")
-	f.BoolVar(&d.config.DeadLetters, "dead-letters", false, "with --as-published, also send dead letters; they are skipped by default because the broker creates them again")
+	f.BoolVar(&d.config.DeadLetters, "dead-letters", false, "with --as-published, also send dead letters and moved copies, which would repeat their originals")
 	f.BoolVar(&d.config.WithoutUserID, "without-user-id", false, "remove the user-id property, which must otherwise match the logged-in user")
 	f.BoolVar(&d.config.Force, "force", false, "continue even if a broker would count deliveries, change routing keys or apply CC headers again")
-	f.BoolVar(&d.unrouted, "allow-unrouted", false, "exit with 0 even if messages are unroutable")
+	f.BoolVar(&d.config.AllowUnrouted, "allow-unrouted", false, "continue, and exit with 0, even if messages are unroutable")
 	f.BoolVar(&d.asJSON, "json", false, "print JSON, one object per line")
 	return d
 }
@@ -182,7 +182,7 @@ func (d *delivery) run(ctx context.Context, what string) error {
 			err = told
 		}
 	}
-	if err == nil && result.Lost() > 0 && !d.unrouted {
+	if err == nil && result.Lost() > 0 && !d.config.AllowUnrouted {
 		faults = command.ErrFaults
 	}
 	if err != nil {
@@ -202,6 +202,7 @@ type sentMessages struct {
 	Unrouted  map[string]uint64 `json:"unrouted,omitempty"`
 	Nowhere   uint64            `json:"nowhere,omitempty"`
 	Letters   uint64            `json:"dead_letters_left_out,omitempty"`
+	Moved     uint64            `json:"moved_copies_left_out,omitempty"`
 	Complete  bool              `json:"complete"`
 	Unbound   []unboundQueue    `json:"unbound,omitempty"` // bindings that queues had and have not any more
 }
@@ -210,7 +211,7 @@ func (d *delivery) tell(out io.Writer, r *republish.Result, failed error) error 
 	if d.asJSON {
 		return render.NewEncoder(out).Encode(sentMessages{
 			"sent",
-			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, failed == nil, unboundQueues(r.Unbound),
+			d.target(), r.Messages, r.Publishes, r.BodyBytes, uint64(r.Last), r.Unrouted, r.Nowhere, r.Letters, d.movedCopies, failed == nil, unboundQueues(r.Unbound),
 		})
 	}
 	var text strings.Builder
@@ -224,7 +225,7 @@ func (d *delivery) tell(out io.Writer, r *republish.Result, failed error) error 
 	if r.Nowhere > 0 {
 		fmt.Fprintf(&text, "%d messages not sent: they were not routed to any named queue\n", r.Nowhere)
 	}
-	_ = tellLetters(&text, r.Letters)
+	_ = d.tellSkipped(&text, r.Letters)
 	if err := tellUnbound(&text, r.Unbound, d.config.Address.VHost); err != nil {
 		return err
 	}
@@ -232,11 +233,14 @@ func (d *delivery) tell(out io.Writer, r *republish.Result, failed error) error 
 	return err
 }
 
-// tellLetters tells of dead letters that are left out.
-func tellLetters(out io.Writer, letters uint64) error {
-	if letters == 0 {
-		return nil
+// tellSkipped counts the dead letters and moved copies that are left out.
+func (d *delivery) tellSkipped(out io.Writer, letters uint64) (err error) {
+	const line = "%s skipped: %d; use --dead-letters to include them\n"
+	if letters > 0 {
+		err = showf(out, line, "dead letters", letters)
 	}
-	err := showf(out, "dead letters skipped: %d; use --dead-letters to include them\n", letters)
+	if d.movedCopies > 0 && err == nil {
+		err = showf(out, line, "moved copies", d.movedCopies)
+	}
 	return err
 }

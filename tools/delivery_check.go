@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net/url"
 
+	"github.com/RoaringBitmap/roaring/v2/roaring64"
+
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/republish"
@@ -35,11 +37,29 @@ func (d *delivery) takeHost(name string) error {
 }
 
 // each is source.each, with the route set for the archive that a message comes from: each of several joined archives goes where it would
-// go alone.
+// go alone. It skips a moved copy whose original is sent, if the route skips copies.
 func (d *delivery) each(ctx context.Context, fn func(*archive.Message) error) error {
+	var covered roaring64.Bitmap // the records that are sent, and their copies
+	part := 0
+	d.movedCopies = 0
 	return d.source.each(ctx, func(m *archive.Message) error {
 		if d.archive != nil {
 			d.throughQueues(&d.archive.head)
+			if part != d.archive.present { // it may come from another log
+				part = d.archive.present
+				covered.Clear()
+			}
+		}
+		if !d.config.SkipsCopies() {
+			return fn(m)
+		}
+		repeats, leftOut := m.Original != 0 && covered.Contains(uint64(m.Original)), d.config.LeavesOut(m)
+		if repeats || !leftOut {
+			covered.Add(uint64(m.LSN))
+		}
+		if repeats && !leftOut {
+			d.movedCopies++
+			return nil
 		}
 		return fn(m)
 	})

@@ -1,7 +1,10 @@
 package tools
 
 import (
+	"fmt"
 	"maps"
+	"math"
+	"net/url"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -34,6 +37,18 @@ func newFormerHosts(t *history.Topology, end segment.LSN, names []string) former
 	return f.withoutCounts()
 }
 
+// allFormerHosts is newFormerHosts for all names, including those that now belong to another raft group.
+func allFormerHosts(t *history.Topology, end segment.LSN) formerHosts {
+	f := formerHosts{present: make(map[string]uint32), asOf: end}
+	for name := range t.HostGroups() {
+		f.present[name] = math.MaxUint32 // no record has this id
+	}
+	for id, name := range t.VHosts() {
+		f.present[name] = id
+	}
+	return f.withoutCounts()
+}
+
 // withoutCounts returns a copy of f that has counted no records.
 func (f *formerHosts) withoutCounts() formerHosts {
 	return formerHosts{present: f.present, asOf: f.asOf, found: make(map[string]formerRecords)}
@@ -56,4 +71,14 @@ func (f *formerHosts) tell(c *cobra.Command) {
 		tell(c, "this includes %s of a deleted virtual host that was also named %s; use --from %d to exclude them",
 			counted(records.count, "record"), shownName(host), records.last+1)
 	}
+}
+
+// refuse returns an error if records of a former host of that name were counted.
+func (f *formerHosts) refuse(host string) error {
+	records, found := f.found[host]
+	if !found {
+		return nil
+	}
+	return fmt.Errorf("this includes %s of a deleted virtual host that was also named %s: use --from %d to exclude them, "+
+		"or end --to-url with /%s to send them to the new one", counted(records.count, "message"), shownName(host), records.last+1, url.PathEscape(host))
 }

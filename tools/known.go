@@ -128,13 +128,24 @@ func (p *past) checkNames(c *cobra.Command, s *selection.Selection) error {
 	if len(s.VHosts)+len(s.Queues)+len(s.Exchange) == 0 {
 		return nil
 	}
-	faults := p.faults
-	defer func() { p.faults = faults }() // who reads on comes upon them again
-	k := newKnown()
-	p.begin(p.reader.Last())
-	for p.next() {
-	}
+	p.goToEnd()
 	p.former = newFormerHosts(p.topology, p.last, s.VHosts)
+	return p.checkNamesFromEnd(c, s)
+}
+
+// goToEnd reads the newest topology. It ignores faults, which the caller meets again if it reads those records.
+func (p *past) goToEnd() {
+	faults := p.faults
+	for p.begin(p.reader.Last()); p.next(); {
+	}
+	p.faults = faults
+}
+
+// checkNamesFromEnd is checkNames after goToEnd.
+func (p *past) checkNamesFromEnd(c *cobra.Command, s *selection.Selection) error {
+	faults := p.faults
+	defer func() { p.faults = faults }() // as in goToEnd
+	k := newKnown()
 	k.learn(p.topology)
 	if k.check(s) == nil {
 		return nil

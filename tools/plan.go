@@ -24,7 +24,7 @@ type plan struct {
 	letters uint64 // that are left out
 }
 
-// group is messages of one virtual host and exchange that went to the same queues, whose names have a NUL between.
+// group is messages of one virtual host and exchange that go to the same queues, whose names have a NUL between.
 type group struct{ host, exchange, queues string }
 
 // shown names the queues.
@@ -49,13 +49,14 @@ const manyGroups = 1000
 
 func newPlan(c *republish.Config) *plan { return &plan{config: c, groups: map[group]*planned{}} }
 
-func (p *plan) add(m *archive.Message) error {
+// add counts a message under the given queues.
+func (p *plan) add(m *archive.Message, queues []string) {
 	if p.config.LeavesOut(m) {
 		p.letters++
-		return nil
+		return
 	}
 	p.totals.Add(m)
-	name := group{m.VHost, m.Exchange, strings.Join(m.Queues, "\x00")}
+	name := group{m.VHost, m.Exchange, strings.Join(queues, "\x00")}
 	g := p.groups[name]
 	if g == nil {
 		if len(p.groups) >= manyGroups {
@@ -69,7 +70,6 @@ func (p *plan) add(m *archive.Message) error {
 	}
 	g.messages++
 	g.bytes += uint64(len(m.Body))
-	return nil
 }
 
 // sorted is the groups, the largest first.
@@ -94,6 +94,7 @@ type plannedTotal struct {
 	Kind    string `json:"kind"` // total
 	Target  string `json:"target"`
 	Letters uint64 `json:"dead_letters_left_out,omitempty"`
+	Moved   uint64 `json:"moved_copies_left_out,omitempty"`
 	contained
 	Seconds *float64 `json:"seconds,omitempty"` // that it would take; absent: that depends on the broker
 }
@@ -111,7 +112,7 @@ func (p *plan) tell(out io.Writer, d *delivery) error {
 				return err
 			}
 		}
-		total := plannedTotal{Kind: "total", Target: d.target(), Letters: p.letters, contained: summarised("", p.totals)}
+		total := plannedTotal{Kind: "total", Target: d.target(), Letters: p.letters, Moved: d.movedCopies, contained: summarised("", p.totals)}
 		if seconds := takes.Seconds(); known {
 			total.Seconds = &seconds
 		}
@@ -131,7 +132,7 @@ func (p *plan) tell(out io.Writer, d *delivery) error {
 	if err := showf(out, "%s\nto %s\n", totalled(p.totals), terminal.Safe(d.target())); err != nil {
 		return err
 	}
-	if err := tellLetters(out, p.letters); err != nil || !known {
+	if err := d.tellSkipped(out, p.letters); err != nil || !known {
 		return err
 	}
 	err := showf(out, "estimated time: %v; use --speed, --rate or --flat-out to change it\n", takes.Round(time.Millisecond))

@@ -53,7 +53,7 @@ more than a second, the replay does not speed up to catch up. --dry-run counts t
 Each message gets two headers: x-millrace-lsn, its record number, and x-millrace-time, the time it was logged.
 Everything else is unchanged, including the routing key. A replay to the original exchanges applies CC and BCC
 headers; it skips dead letters and the copies made by delayed and recent-history exchanges, because the broker
-creates those again.
+creates those again. It also skips moved copies of the messages that it sends.
 
 --progress-file records which messages are confirmed, so that the same command can resume. It may send some messages
 twice, but skips none. Ctrl-C waits for outstanding confirms, saves the file and exits with code 130.
@@ -226,7 +226,7 @@ func (r *replay) run(c *cobra.Command) error {
 // showPlan is the dry run. It checks the destination only if the user has named one, and a refusal is only a warning.
 func (r *replay) showPlan(c *cobra.Command) error {
 	d := r.delivery
-	plan, refusal := newPlan(&d.config), error(nil)
+	plan, f, refusal := newPlan(&d.config), newForecast(d, &r.log), error(nil)
 	checks, connects := rehearsal{delivery: d}, c.Flags().Changed("to-url")
 	ctx, giveUp := context.WithCancelCause(c.Context())
 	defer giveUp(nil)
@@ -237,12 +237,19 @@ func (r *replay) showPlan(c *cobra.Command) error {
 		} else if refusal == nil {
 			refusal = d.takeHost(m.VHost)
 		}
-		return plan.add(m)
+		plan.add(m, f.add(m))
+		return nil
 	})
 	if err == nil {
 		err = plan.tell(c.OutOrStdout(), d)
 	}
-	if refusal = checks.finish(ctx, refusal); refusal != nil {
+	for _, warning := range f.warnings(!connects) {
+		tell(c, "%s", warning)
+	}
+	if refusal = checks.finish(ctx, refusal); refusal == nil {
+		refusal = r.checkFormerHost(c)
+	}
+	if refusal != nil {
 		tell(c, "this replay would be refused: %v", refusal)
 	}
 	return errors.Join(err, d.source.finish())
@@ -250,21 +257,37 @@ func (r *replay) showPlan(c *cobra.Command) error {
 
 // prepare checks all messages, and asks for confirmation at a terminal.
 func (r *replay) prepare(c *cobra.Command) error {
-	d, ctx := r.delivery, c.Context()
-	if r.yes || d.asJSON || !interactive(c) {
-		return d.rehearse(ctx, func(*archive.Message) {})
-	}
-	f := &forecast{delivery: d, messages: map[string]int{}}
-	if d.source == source(&r.log) {
-		if err := f.loadTopology(ctx, r.log.data); err != nil {
-			return err
+	d := r.delivery
+	f, asks := newForecast(d, &r.log), !r.yes && !d.asJSON && interactive(c)
+	err := d.rehearse(c.Context(), func(m *archive.Message) {
+		if asks {
+			f.add(m)
 		}
-	}
-	if err := d.rehearse(ctx, f.add); err != nil {
+	})
+	if err != nil {
 		return err
 	}
-	if r.log.p != nil {
-		r.log.p.progress.Close()
+	if err := r.checkFormerHost(c); err != nil || !asks {
+		return err
 	}
 	return f.confirm(c)
+}
+
+// checkFormerHost refuses the messages of a deleted virtual host whose name is in use again, or only warns if the user has named the
+// destination. All messages have been read.
+func (r *replay) checkFormerHost(c *cobra.Command) error {
+	p := r.log.p
+	if p == nil {
+		return nil
+	}
+	if p.progress != nil {
+		p.progress.Close()
+	}
+	former := p.former
+	p.former, r.log.former = formerHosts{}, formerHosts{} // so that the warning is not repeated
+	if !namesHost(r.delivery.url) {
+		return former.refuse(r.delivery.config.Address.VHost)
+	}
+	former.tell(c)
+	return nil
 }

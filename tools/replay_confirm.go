@@ -2,7 +2,6 @@ package tools
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -17,6 +16,7 @@ import (
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/tools/archive"
 	"github.com/millrace-mq/millrace/tools/history"
+	"github.com/millrace-mq/millrace/tools/republish"
 	"github.com/millrace-mq/millrace/tools/terminal"
 )
 
@@ -29,30 +29,26 @@ func interactive(c *cobra.Command) bool {
 // forecast counts the messages that each queue will receive from a replay.
 type forecast struct {
 	delivery *delivery
-	topology *history.Topology // of the source's folder, as it is now; nil if the source is not a folder
-	hosts    map[string]uint32 // in topology
-	messages map[string]int    // by the receiver's description
-	basis    string            // a note on where the routes come from
+	log      *logSource // has no topology unless it is the source
+	named    bool       // the URL names the virtual host
+
+	messages   map[string]int    // by the receiver's description
+	duplicates map[string]uint64 // messages that a queue may drop, by its name
+	missing    map[string]bool   // descriptions of the exchanges and queues that the data folder no longer has
+	basis      string            // a note on where the routes come from
 }
 
-// loadTopology makes the forecast route by the current bindings of a data folder.
-func (f *forecast) loadTopology(ctx context.Context, data string) error {
-	p, err := openPast(ctx, data)
-	if err != nil {
-		return err
+func newForecast(d *delivery, log *logSource) *forecast {
+	return &forecast{
+		delivery: d, log: log, named: namesHost(d.url),
+		messages: map[string]int{}, duplicates: map[string]uint64{}, missing: map[string]bool{},
 	}
-	defer p.close()
-	_, err = p.goTo(moment{})
-	f.topology, f.hosts = p.topology, map[string]uint32{}
-	for id, name := range p.topology.VHosts() {
-		f.hosts[name] = id
-	}
-	return err
 }
 
-func (f *forecast) add(m *archive.Message) {
+// add counts a message. It returns the queues that routing will find, or the original ones if it is not routed or they are unknown.
+func (f *forecast) add(m *archive.Message) []string {
 	if f.delivery.config.LeavesOut(m) {
-		return
+		return nil
 	}
 	queues, exchange, known := f.route(m)
 	switch {
@@ -64,6 +60,62 @@ func (f *forecast) add(m *archive.Message) {
 	for _, name := range queues {
 		f.messages["queue "+shownName(name)]++
 	}
+	route := f.delivery.config.Route
+	if !known || route.Queue != "" {
+		return m.Queues
+	}
+	if route == (republish.Route{}) {
+		f.checkQueues(m, queues)
+	}
+	return queues
+}
+
+// host finds the message's destination in the data folder.
+func (f *forecast) host(m *archive.Message) (id uint32, ok bool) {
+	name := m.VHost
+	if f.named {
+		name = f.delivery.config.Address.VHost
+	}
+	id, ok = f.log.former.present[name]
+	return id, ok && f.log.current.Router(id) != nil
+}
+
+// checkQueues notes the queues of a repeated publish that are missing, or may drop it as a duplicate.
+func (f *forecast) checkQueues(m *archive.Message, queues []string) {
+	header, err := amqp.ParseHeader(m.Header)
+	if err != nil {
+		return
+	}
+	host, inFolder := f.host(m)
+	for _, name := range queues {
+		mayDrop := history.HasDeduplicationHeaders(&header)
+		if inFolder {
+			q, exists := f.log.current.Router(host).Queue(name)
+			if !exists {
+				f.missing["queue "+shownName(name)] = true
+				continue
+			}
+			mayDrop = f.log.current.MayDeduplicate(q, m.Exchange, &header)
+		}
+		if mayDrop && m.Flags&segment.FlagMoved == 0 {
+			f.duplicates[name]++
+		}
+	}
+}
+
+// warnings says which messages may not arrive. unchecked says that the destination has not been asked for its exchanges and queues.
+func (f *forecast) warnings(unchecked bool) (lines []string) {
+	for _, name := range slices.Sorted(maps.Keys(f.duplicates)) {
+		lines = append(lines, fmt.Sprintf("queue %s may drop %s as already received; --to-queue bypasses deduplication",
+			shownName(name), counted(f.duplicates[name], "message")))
+	}
+	if missing := slices.Sorted(maps.Keys(f.missing)); unchecked && len(missing) > 0 {
+		if len(missing) > manyQueues {
+			missing = append(missing[:manyQueues], "…")
+		}
+		lines = append(lines, "the data folder no longer has "+strings.Join(missing, ", ")+"; add --to-url to check the destination")
+	}
+	return lines
 }
 
 // route returns the queues of a message, or its exchange if they are not known.
@@ -85,8 +137,11 @@ func (f *forecast) route(m *archive.Message) (queues []string, exchange string, 
 	case exchange == "":
 		return []string{key}, "", true
 	}
-	if host, ok := f.hosts[config.Address.VHost]; ok {
-		way, err := f.topology.RouteMessage(host, amqp.MakeKeys(exchange, key), m.Header, m.Body, flags)
+	if host, ok := f.host(m); ok {
+		if _, exists := f.log.current.Router(host).Exchange(exchange); !exists {
+			f.missing["exchange "+shownName(exchange)] = true
+		}
+		way, err := f.log.current.RouteMessage(host, amqp.MakeKeys(exchange, key), m.Header, m.Body, flags)
 		if err != nil || slices.ContainsFunc(way.Steps, func(s router.Step) bool { return s.Chance || s.Held }) {
 			return nil, exchange, false
 		}
@@ -114,6 +169,9 @@ func (f *forecast) confirm(c *cobra.Command) error {
 	fmt.Fprintf(&text, "Replay into virtual host %s of %s:\n", shownName(f.delivery.config.Address.VHost), terminal.Safe(f.delivery.target()))
 	for _, receiver := range slices.Sorted(maps.Keys(f.messages)) {
 		fmt.Fprintf(&text, "  %s to %s\n", counted(uint64(f.messages[receiver]), "message"), receiver)
+	}
+	for _, warning := range f.warnings(false) {
+		fmt.Fprintf(&text, "Note: %s.\n", warning)
 	}
 	if text.WriteString(f.basis); len(f.messages) > 1 {
 		text.WriteString("Use --to-queue to reach only one queue.\n")

@@ -32,7 +32,8 @@ type logSource struct {
 	declared []archive.Declaration // the queues that held them
 	host     string                // of the last message
 
-	former formerHosts // as checkNames found them
+	current *history.Topology // at the end of the log, once it has been opened
+	former  formerHosts
 
 	p      *past
 	filter *selection.Filter
@@ -95,10 +96,12 @@ func (s *logSource) open(ctx context.Context) (err error) {
 		names.Queues = nil
 	}
 	if !s.checked {
-		if err := s.p.checkNames(s.command, &names); err != nil {
+		s.p.goToEnd()
+		s.current, s.former = s.p.topology, allFormerHosts(s.p.topology, s.p.last)
+		if err := s.p.checkNamesFromEnd(s.command, &names); err != nil {
 			return err
 		}
-		s.checked, s.former = true, s.p.former
+		s.checked = true
 	}
 	s.p.former = s.former.withoutCounts()
 	if s.held {
@@ -236,6 +239,10 @@ func (s *logSource) give(fn func(*archive.Message) error, held *heldMessages) er
 	m := archive.Message{
 		LSN: r.LSN(), Time: s.p.when, Flags: r.Flags(), Exchange: string(exchange), Key: string(key),
 		Header: publish.Header, Body: publish.Body,
+	}
+	if m.Flags&(segment.FlagMoved|segment.FlagForwarded) != 0 && held == nil { // in a queue's contents, each copy counts
+		link, _ := publish.Link()
+		m.Original = link.Original
 	}
 	m.VHost, _ = s.p.VHostName(r.VHost())
 	s.host = m.VHost

@@ -1,11 +1,15 @@
 package e2e_test
 
 import (
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace-mq/millrace/internal/brokertest"
 )
@@ -107,4 +111,64 @@ func TestReplayChecksTopicPermissionsAndSizesFirst(t *testing.T) {
 		brokertest.Run(t, replayTo(from, to.URL)...).WantRefusal(t, 1, cause)
 		target.WantReady("q", 0)
 	}
+}
+
+func TestReplayKeepsADeletedHostsMessagesFromANewOneOfItsName(t *testing.T) {
+	b, _, _ := startWithJobs(t)
+	b.Operate(t, "vhost", "delete", "staging")
+	b.Operate(t, "vhost", "add", "staging")
+	b.Operate(t, "permission", "set", "guest", "-p", "staging")
+	c := b.As("guest", "guest", "staging").Connect(t)
+	c.Declare("jobs", brokertest.QueueSpec{Durable: true})
+	for _, selection := range []string{"--vhost=staging", "--limit=1"} {
+		brokertest.Run(t, replayTo(b, b.URL, selection)...).WantRefusal(t, 1, "a deleted virtual host")
+	}
+	c.WantReady("jobs", 0)
+	if out := brokertest.Run(t, replayTo(b, b.URL+"staging", "--vhost=staging")...); strings.Count(out.Stderr, "a deleted virtual host") != 1 {
+		t.Errorf("want one warning: %+v", out)
+	}
+	c.WantReady("jobs", 1)
+}
+
+func TestReplayDryRunFollowsTheCurrentBindings(t *testing.T) {
+	b, _, c := startWithJobs(t)
+	c.Must(c.ExchangeDeclare("shop", "fanout", true, false, false, false, nil))
+	c.Bind("jobs", "", "shop", nil)
+	c.SendConfirmed("shop", "", brokertest.Persistent("order"))
+	c.Must(c.QueueUnbind("jobs", "", "shop", nil))
+	c.Bind(c.Declare("billing", brokertest.QueueSpec{Durable: true}), "", "shop", nil)
+	dryRun := []string{"replay", "--data", b.Dir, "--exchange", "shop", "--dry-run", "--json"}
+	if out := run(t, dryRun...); !strings.Contains(out, `"queues":["billing"]`) {
+		t.Error(out)
+	}
+	c.Must(c.ExchangeDelete("shop", false, false))
+	if out := brokertest.Run(t, dryRun...); out.Code != 0 || !strings.Contains(out.Stderr, "no longer has exchange shop") {
+		t.Errorf("%+v", out)
+	}
+}
+
+func TestReplayThroughTheAPIKeepsSchedulesAndReleases(t *testing.T) {
+	t.Parallel()
+	b, api := startManaged(t)
+	c := b.Connect(t)
+	c.ConfirmMode()
+	c.Declare("reminders", brokertest.QueueSpec{Durable: true})
+	c.Declare("copy", brokertest.QueueSpec{Durable: true})
+	for _, id := range []string{"tomorrow", "released"} {
+		c.SendConfirmed("", "reminders", amqp.Publishing{MessageId: id, DeliveryMode: amqp.Persistent, Headers: amqp.Table{"x-opt-delivery-delay": 86_400_000}})
+	}
+	b.Operate(t, "queue", "release", "reminders", "--message-id", "released")
+	for ready, source := range []string{`"select":{"queue":"reminders"}`, `"queue":"reminders"`} {
+		r, err := http.NewRequestWithContext(t.Context(), "POST", api+"/api/replay/%2F", strings.NewReader(`{"to_queue":"copy",`+source+`}`))
+		c.Must(err)
+		r.SetBasicAuth("guest", "guest")
+		response, err := http.DefaultClient.Do(r)
+		c.Must(err)
+		_, err = io.Copy(io.Discard, response.Body)
+		c.Must(err)
+		c.Must(response.Body.Close())
+		c.WantReady("copy", ready)
+	}
+	b.Operate(t, "queue", "release", "copy", "--all")
+	c.WantReady("copy", 4)
 }

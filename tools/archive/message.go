@@ -21,6 +21,8 @@ type Message struct {
 	Body     []byte
 	// Released names those of Queues in which the message does not wait, whatever its headers say.
 	Released []string
+	// Original is the record of which a moved or forwarded message is a copy; 0 if there is none in its log.
+	Original segment.LSN
 }
 
 // The fields of a message, in the order in which they are written; docs/archive.md.
@@ -35,6 +37,7 @@ const (
 	messageHeader   protowire.Number = 8
 	messageBody     protowire.Number = 9
 	messageReleased protowire.Number = 10
+	messageOriginal protowire.Number = 11
 )
 
 // append appends the message's fields. What is zero or empty is left out.
@@ -54,7 +57,7 @@ func (m *Message) append(dst []byte) []byte {
 	for _, name := range m.Released {
 		dst = protowire.AppendString(protowire.AppendTag(dst, messageReleased, protowire.BytesType), name)
 	}
-	return dst
+	return appendNumber(dst, messageOriginal, uint64(m.Original))
 }
 
 // size is about how many octets append appends, and no fewer.
@@ -92,6 +95,8 @@ func (m *Message) decode(data []byte, known names) error {
 			m.Queues = append(m.Queues, known.of(f.bytes()))
 		case messageReleased:
 			m.Released = append(m.Released, known.of(f.bytes()))
+		case messageOriginal:
+			m.Original = segment.LSN(f.uint())
 		case messageHeader:
 			m.Header = f.bytes()
 		case messageBody:

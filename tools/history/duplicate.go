@@ -29,6 +29,33 @@ func (t *Topology) Deduplicates(vhost uint32) bool {
 	return false
 }
 
+// The policy keys that turn on deduplication. With "x-" they are arguments.
+const (
+	deduplicateIDs     = "deduplicate-ids"
+	deduplicateHeaders = "message-deduplication"
+)
+
+// MayDeduplicate reports whether an existing queue, or the exchange before it, may drop a message if it is published again.
+func (t *Topology) MayDeduplicate(q *Queue, exchange string, header *amqp.Header) bool {
+	v := t.hosts[q.VHost]
+	has := func(key string) bool { return q.Arguments["x-"+key] != nil || v.policies.setting(key, q) != "" }
+	if header.Has(amqp.PropertyMessageID) && has(deduplicateIDs) || HasDeduplicationHeaders(header) {
+		return true
+	}
+	x, found := v.router.Exchange(exchange)
+	return header.Has(amqp.PropertyHeaders) && (has(deduplicateHeaders) || found && x.Arguments["x-deduplication-header"] != nil)
+}
+
+// HasDeduplicationHeaders reports whether a message has a producer and a sequence number, or the default header for deduplication.
+func HasDeduplicationHeaders(header *amqp.Header) bool {
+	table, _ := header.Headers()
+	has := func(name string) bool {
+		_, found, _ := table.Lookup(name)
+		return found
+	}
+	return has("x-producer") && has("x-sequence") || has("x-deduplication-header")
+}
+
 // HoldsKeys reports whether the queue is a hidden one for deduplication. Its records are keys and notes, not messages.
 func (q *Queue) HoldsKeys() bool { return q.Keeps == keepsKeys }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace-mq/millrace/server/pattern"
 )
 
-// policies are those of a virtual host that affect routing or let queues expire.
+// policies are those of a virtual host that affect routing, deduplicate or let queues expire.
 type policies struct {
 	lists [2][]policy // the users', the operators'; in the order of precedence
 }
@@ -40,7 +40,8 @@ func (p *policies) put(t amqp.Table) error {
 		return fieldError(&f)
 	}
 	p.remove(made.name, operator)
-	if made.scope = cmp.Or(scope, "all"); !made.covers("exchanges") && made.definition["expires"] == nil {
+	sets := func(key string) bool { return made.definition[key] != nil }
+	if made.scope = cmp.Or(scope, "all"); !made.covers("exchanges") && !sets("expires") && !sets(deduplicateIDs) && !sets(deduplicateHeaders) {
 		return nil
 	}
 	var err error
@@ -82,15 +83,17 @@ func (p *policy) covers(scopes ...string) bool {
 	return p.scope == "all" || slices.Contains(scopes, p.scope)
 }
 
-// expiring returns the name of the first policy that matches a queue and sets expires, or "".
-func (p *policies) expiring(q *Queue) string {
+// setting returns the name of the first policy that matches a queue and sets a key, or "".
+func (p *policies) setting(key string, q *Queue) string {
 	kind := "classic_queues"
 	if q.Quorum {
 		kind = "quorum_queues"
+	} else if q.Stream {
+		kind = "streams"
 	}
 	for _, list := range slices.Backward(p.lists[:]) {
 		for _, have := range list {
-			if have.definition["expires"] != nil && have.covers("queues", kind) && have.pattern.Match(q.Name) {
+			if have.definition[key] != nil && have.covers("queues", kind) && have.pattern.Match(q.Name) {
 				return have.name
 			}
 		}

@@ -57,7 +57,7 @@ func (v *vhost) change(op string, f *schema.Fields, lsn segment.LSN) (err error)
 		v.deleteQueue(f.Text("name"), segment.QueueID(f.Int("id")))
 		if q := v.topology.Queue(segment.QueueID(f.Int("id"))); q != nil {
 			if q.DeletedBy = schema.Optional[string](f, "by"); q.DeletedBy == "" && f.Has("removed") { // a restart lists no messages
-				q.ExpiryPolicy = v.policies.expiring(q)
+				q.ExpiryPolicy = v.policies.setting("expires", q)
 			}
 		}
 	case schema.DeclareHolding:

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
+	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
 	"github.com/millrace-mq/millrace/tools/archive"
@@ -27,6 +29,7 @@ type probe struct {
 // probes is the state of a rehearsal.
 type probes struct {
 	seen   map[probe]bool
+	queues map[string]bool // that checkQueue has passed
 	last   amqp.BasicPublish
 	frames []byte // not sent yet
 	opened bool   // probeChannel is in a transaction
@@ -40,7 +43,34 @@ func (s *Sender) Rehearse(ctx context.Context, m *archive.Message) error {
 	}
 	s.target.rehearsing = true
 	defer func() { s.target.rehearsing = false }()
+	if err := s.checkQueue(m); err != nil {
+		return err
+	}
 	return s.prepareAndPublish(ctx, m)
+}
+
+// checkQueue refuses a message of the default exchange whose only queue is missing.
+func (s *Sender) checkQueue(m *archive.Message) error {
+	if s.config.AllowUnrouted || s.config.Route != (Route{}) || m.Exchange != "" || len(m.Queues) != 1 {
+		return nil
+	}
+	all, name := &s.probes, m.Queues[0]
+	if all.queues[name] || s.config.Declare && m.Flags&segment.FlagMoved != 0 { // it goes directly to its queue, which is then declared
+		return nil
+	}
+	if all.queues == nil || len(all.queues) == maxProbes {
+		all.queues = make(map[string]bool)
+	}
+	_, err := s.target.conn.Ask(&amqp.QueueDeclare{Queue: name, Passive: true}, amqp.QueueDeclareOkID)
+	switch {
+	case client.ClosedWith(err, amqp.NotFound):
+		return fmt.Errorf("no queue %q in virtual host %q of %s: declare it there, or use --allow-unrouted to send the other messages",
+			name, s.config.Address.VHost, s.config.Address.Host)
+	case client.ClosedWith(err, amqp.ResourceLocked), client.ClosedWith(err, amqp.AccessRefused): // a publish may still reach it
+		err = nil
+	}
+	all.queues[name] = err == nil
+	return err
 }
 
 // tryOut adds an empty probe for a publish, unless an earlier one needed the same permissions.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace-mq/millrace/internal/xnative"
 	"github.com/millrace-mq/millrace/segment"
 	"github.com/millrace-mq/millrace/server/amqp"
 	"github.com/millrace-mq/millrace/server/client"
@@ -31,6 +32,8 @@ type Config struct {
 	// DeadLetters sends also what the broker itself had published again when it dead-lettered a message; only where
 	// messages go as they were published, see Route.
 	DeadLetters bool
+	// AllowUnrouted lets a rehearsal pass messages for missing queues of the default exchange.
+	AllowUnrouted bool
 	// Force sends messages also where they lose their routing keys, or where the broker follows their CC and BCC headers again.
 	Force bool
 	// Progress is the file that is kept true; "" is none. Begin is what it said before.
@@ -45,7 +48,12 @@ type Config struct {
 // LeavesOut reports whether a message is not sent: a dead letter or a message that an exchange forwarded, where messages go as
 // they were published. The broker makes these copies again.
 func (c *Config) LeavesOut(m *archive.Message) bool {
-	return m.Flags&(segment.FlagDeadLettered|segment.FlagForwarded) != 0 && !c.DeadLetters && !c.Route.straight() && c.Route.Exchange == nil
+	return m.Flags&(segment.FlagDeadLettered|segment.FlagForwarded) != 0 && c.SkipsCopies()
+}
+
+// SkipsCopies reports whether the copies that a broker has made of a message are left out.
+func (c *Config) SkipsCopies() bool {
+	return !c.DeadLetters && !c.Route.straight() && c.Route.Exchange == nil
 }
 
 // Result is what became of messages.
@@ -197,6 +205,13 @@ func (s *Sender) prepareAndPublish(ctx context.Context, m *archive.Message) erro
 // edit returns the content header to send.
 func (s *Sender) edit(m *archive.Message, header *amqp.Header) ([]byte, error) {
 	raw := m.Header
+	if xnative.FromMQTT(header, m.Flags) {
+		converted, err := convertMQTT(header)
+		if err != nil {
+			return nil, err
+		}
+		*header, raw = converted, converted.Raw
+	}
 	if s.config.WithoutUserID && header.Has(amqp.PropertyUserID) {
 		s.cleaned = header.AppendWithout(s.cleaned[:0], amqp.PropertyUserID)
 		raw = s.cleaned
@@ -303,6 +318,8 @@ func (s *Sender) toExchange(ctx context.Context, m *archive.Message, header *amq
 	}
 	switch {
 	case s.target.conn.Transfers() && namesTransaction(header): // a publish would be held until a decision that never comes
+		p.Ticket = amqp.TicketToExchange
+	case s.target.conn.Transfers() && xnative.FromMQTT(header, m.Flags) && copies(header): // in MQTT they are ordinary properties
 		p.Ticket = amqp.TicketToExchange
 	case s.wouldWaitAgain(m, header) && !copies(header): // a ticket would not follow CC and BCC
 		p.Ticket = amqp.TicketToExchange
