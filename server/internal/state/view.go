@@ -80,7 +80,13 @@ type Inventory struct {
 
 // Inventory takes an inventory, which is cheap at any size.
 func (h *Host) Inventory() (i Inventory) {
-	h.of.cfg.Pause(func(segment.LSN) { i = Inventory{h.Topology.Router.Snapshot(), h.Topology.Policies} })
+	h.of.cfg.Pause(func(segment.LSN) {
+		r := h.Topology.Router
+		if h.Topology.Deleted { // Empty changes its router without the append lock
+			r = router.New[*queue.Queue]()
+		}
+		i = Inventory{r.Snapshot(), h.Topology.Policies}
+	})
 	return i
 }
 
