@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/spf13/cobra"
@@ -207,6 +208,8 @@ func startBusyBroker(t *testing.T, binary string) *releasedBroker {
 	}
 	c := b.dialAdmin()
 	c.awaitReady("late", 1)
+	c.declare("stamped", nil)
+	c.publish("", "stamped", amqp.Publishing{Timestamp: time.Unix(1, 0)}) // for head_message_timestamp
 	c.store("direct", "k", "routed")
 	c.store("direct", "no binding", "unroutable")
 	failOn(t, c.get("classic").Ack(false))

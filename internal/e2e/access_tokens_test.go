@@ -77,10 +77,8 @@ func permitted(t *testing.T, url, user, password string) string {
 			return err
 		}},
 		{"read orders", func(ch *amqp.Channel) error { _, _, err := ch.Get("orders", true); return err }},
-		{"write to the default exchange", func(ch *amqp.Channel) error { return ch.Publish("", "orders", false, false, amqp.Publishing{}) }},
-		{"write eu.paid", func(ch *amqp.Channel) error {
-			return ch.Publish("amq.topic", "eu.paid", false, false, amqp.Publishing{})
-		}},
+		{"write to the default exchange", publishAndWait("", "orders")},
+		{"write eu.paid", publishAndWait("amq.topic", "eu.paid")},
 		{"bind us.*", func(ch *amqp.Channel) error { return ch.QueueBind("orders", "us.*", "amq.topic", false, nil) }},
 	} {
 		ch, err := conn.Channel()
@@ -88,8 +86,7 @@ func permitted(t *testing.T, url, user, password string) string {
 			t.Fatal(err)
 		}
 		closed := ch.NotifyClose(make(chan *amqp.Error, 1))
-		if err = step.do(ch); err == nil {
-			_ = ch.Qos(0, 0, false) // wait for a refusal: the client drops one that races with its own close
+		if err = step.do(ch); err == nil && !ch.IsClosed() {
 			ch.Close()
 		}
 		if refused := <-closed; err == nil && refused != nil {
@@ -148,5 +145,20 @@ func tokensPermitTheSame(t *testing.T, i *issuer, b, r *brokertest.Broker) {
 	}
 	if r == nil {
 		t.Skip("not compared: rabbitmq-server is not installed")
+	}
+}
+
+// publishAndWait returns a step that ends with the confirm or the channel. A further method could follow the client's close-ok, which
+// would close the connection.
+func publishAndWait(exchange, key string) func(*amqp.Channel) error {
+	return func(ch *amqp.Channel) error {
+		if err := ch.Confirm(false); err != nil {
+			return err
+		}
+		confirm, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{})
+		if err == nil {
+			confirm.Wait()
+		}
+		return err
 	}
 }

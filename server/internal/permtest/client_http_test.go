@@ -54,7 +54,14 @@ func (c *cell) console() func(*http.Request) {
 		for _, cookie := range c.submit("POST /api/session").Cookies() {
 			c.session = cookie
 		}
-		c.fetch("http", "GET /api/users", "", func(r *http.Request) { r.AddCookie(c.session) })
+		r := c.request(c.t, "http", "GET /api/users", "")
+		r.AddCookie(c.session)
+		response, err := c.client.Do(r)
+		check(c.t, err)
+		response.Body.Close() // unread, because the broker cuts it short if the token expires meanwhile
+		if response.StatusCode != http.StatusOK {
+			c.refuse(response.Status)
+		}
 	}
 	return func(r *http.Request) { r.AddCookie(c.session) }
 }
