@@ -14,6 +14,8 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
+	"github.com/millrace-mq/millrace/internal/brokertest"
 )
 
 // releasedQueries replace the plain request for those GET routes that need a query or have several forms.
@@ -130,6 +132,9 @@ func TestReleasedHTTPStays(t *testing.T) {
 	today := promises{}
 
 	b := startBusyBroker(t, binary)
+	brokertest.Eventually(t, "enough samples for an average", func() bool {
+		return strings.Contains(b.api().must("GET /api/overview?msg_rates_age=60&msg_rates_incr=5"), `"avg_rate"`)
+	})
 	requests := apiRequests(b, b.api(), func(route string) { today.add("route %s", route) })
 	requests = append(requests, "GET /", "POST /api/session username=ann&password=secret", "DELETE /api/session")
 	listResponses(b, b.api(), "", requests, today.add, today.add)
