@@ -57,19 +57,27 @@ func TestLatencyAtARateThatWasNotReachedIsNone(t *testing.T) {
 	if _, delivered := r.EndToEndAtRate(); confirmed || delivered || r.Confirm == nil {
 		t.Errorf("reached: %+v", r.Pace)
 	}
-	// Publishing keeps up, and consumers do not: confirms have a latency, deliveries none.
-	for try := 1; ; try++ { // a busy machine may not keep up with anything
-		r = run(func(w *Workload) { w.Rate, w.ConsumerRate, w.Messages = 500, 250, 500 })
-		l, _ := r.ConfirmAtRate()
-		if _, delivered := r.EndToEndAtRate(); l != nil && !delivered {
-			break
-		} else if delivered || try == 10 {
-			t.Fatalf("slow consumers: %+v", r.Pace)
-		}
+	// Consumers that fall behind have no latency. Whether publishing keeps up depends on the machine.
+	r = run(func(w *Workload) { w.Rate, w.ConsumerRate, w.Messages = 500, 250, 500 })
+	if _, delivered := r.EndToEndAtRate(); delivered {
+		t.Errorf("slow consumers: %+v", r.Pace)
 	}
 	r = run(func(w *Workload) { w.Latency = true })
 	l, _ := r.ConfirmAtRate()
 	if e, _ := r.EndToEndAtRate(); l == nil || e == nil || r.Pace != nil {
 		t.Errorf("without a rate: %+v", r)
+	}
+}
+
+func TestConfirmsHaveALatencyWhenOnlyConsumersFallBehind(t *testing.T) {
+	t.Parallel()
+	m := Measurement{Workload: Base()}
+	m.Workload.Rate = 500
+	r := &Result{Published: 500, PublishTime: time.Second, Elapsed: 2 * time.Second, Confirm: &Latency{P50: time.Millisecond}}
+	var run running
+	run.produce = true
+	r.Pace = m.pace(&run, r)
+	if l, _ := r.ConfirmAtRate(); l == nil || r.Pace.Delivered {
+		t.Errorf("pace %+v, confirm latency %v", r.Pace, l)
 	}
 }
